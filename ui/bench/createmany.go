@@ -10,21 +10,12 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/ui/bench/load"
 )
 
 // Rate is what a workload has done in how long.
-type Rate struct {
-	Count   int64 // operations, or bytes
-	Elapsed time.Duration
-}
-
-// PerSecond is Count per second of Elapsed; 0 when no time has passed.
-func (r Rate) PerSecond() float64 {
-	if r.Elapsed <= 0 {
-		return 0
-	}
-	return float64(r.Count) / r.Elapsed.Seconds()
-}
+type Rate = load.Rate
 
 // CreateMany makes a fresh folder below dir and creates count empty files in it, one after the other, each by
 // open(O_CREAT|O_EXCL|O_WRONLY) and close. Making the folder is outside the measured time. The files stay: for seconds after

@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/ui/bench/load"
 )
 
 // The workloads that the caches under locks add to those of the foundation.
@@ -202,7 +204,7 @@ func (o locksOptions) round(ctx context.Context, s *system, seed uint64, found r
 	if err := o.chill(ctx, s); err != nil {
 		return err
 	}
-	list, err := ListLong(ctx, listed(s), o.files, int64(o.bytes))
+	list, err := load.ListLong(ctx, listed(s), o.files, int64(o.bytes))
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package bench
+package load
 
 import (
 	"context"
@@ -37,13 +37,13 @@ func TestCheckListing(t *testing.T) {
 
 func TestListLong(t *testing.T) {
 	ctx, dir := context.Background(), t.TempDir()
-	if err := createFiles(ctx, fileNames(dir, "f", 20), []byte("four")); err != nil {
+	if _, err := (Files{Dir: dir, Count: 20, Size: 4}).Run(ctx, Create); err != nil {
 		t.Fatal(err)
 	}
 	if rate, err := ListLong(ctx, dir, 20, 4); err != nil || rate.Count != 20 || rate.Elapsed <= 0 {
 		t.Errorf("ListLong: %+v, %v", rate, err)
 	}
-	if err := os.Truncate(filepath.Join(dir, "f0000007"), 3); err != nil {
+	if err := os.Truncate(filepath.Join(dir, "f7"), 3); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := ListLong(ctx, dir, 20, 4); err == nil {
