@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/ui/bench/load"
 )
 
 // cosSlice is one slice of work by two threads, each on its mount and in a folder of its own.
@@ -95,7 +97,7 @@ func (s *cosSlice) done() int64 { return s.threads[0].count.Load() + s.threads[1
 func (m *maker) work(ctx context.Context, s *cosSlice, other *maker) error {
 	changed := int64(0)
 	for ctx.Err() == nil && !s.over.Load() {
-		if err := createFiles(context.WithoutCancel(ctx), []string{m.file(m.folder, m.made.Load())}, nil); err != nil {
+		if err := load.CreateEmpty(m.file(m.folder, m.made.Load())); err != nil {
 			return err
 		}
 		m.made.Add(1)

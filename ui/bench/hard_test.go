@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/strakefs/strake/ui/bench/load"
 )
 
 // TestHardOnPlainFolders runs the whole experiment, ranks as processes, on two names of one folder.
@@ -95,7 +97,7 @@ func TestRecordsInterleave(t *testing.T) {
 
 func TestCheckFiles(t *testing.T) {
 	dir := t.TempDir()
-	if err := createFiles(context.Background(), fileNames(dir, "f", 3), []byte("four")); err != nil {
+	if _, err := (load.Files{Dir: dir, Count: 3, Size: 4}).Run(t.Context(), load.Create); err != nil {
 		t.Fatal(err)
 	}
 	if err := checkFiles(dir, 3, 4); err != nil {

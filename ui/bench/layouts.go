@@ -1,15 +1,14 @@
 package bench
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/ui/bench/load"
 )
 
 // The workloads of files whose bytes lie on the MDT.
@@ -53,41 +52,19 @@ func (o locksOptions) smallRound(ctx context.Context, s *system, _ uint64, found
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
-	paths, content := fileNames(folder, "f", o.files), block(o.bytes)
-	began := time.Now()
-	if err := createFiles(ctx, paths, content); err != nil {
+	files := load.Files{Dir: folder, Count: o.files, Size: o.bytes}
+	created, err := files.Run(ctx, load.Create)
+	if err != nil {
 		return err
 	}
-	found.add(s.name, SmallCreates, Rate{Count: int64(o.files), Elapsed: time.Since(began)})
-	if err := syncFile(paths[len(paths)-1]); err != nil { // so that none is read from a transaction group in memory
+	found.add(s.name, SmallCreates, created)
+	if err := syncFile(files.Path(o.files - 1)); err != nil { // so that none is read from a transaction group in memory
 		return err
 	}
 	if err := o.chill(ctx, s); err != nil {
 		return err
 	}
-	began = time.Now()
-	if err := readFiles(ctx, paths, content); err != nil {
-		return err
-	}
-	found.add(s.name, SmallReads, Rate{Count: int64(o.files), Elapsed: time.Since(began)})
-	return nil
-}
-
-// readFiles opens each path, reads it by one call and closes it, one after the other. Another content is an error.
-func readFiles(ctx context.Context, paths []string, content []byte) error {
-	buf := make([]byte, len(content))
-	for _, path := range paths {
-		fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-		if err != nil {
-			return fmt.Errorf("bench: open %s: %w", path, err)
-		}
-		n, err := unix.Read(fd, buf)
-		if err := errors.Join(err, unix.Close(fd), ctx.Err()); err != nil {
-			return fmt.Errorf("bench: read and close %s: %w", path, err)
-		}
-		if !bytes.Equal(buf[:n], content) {
-			return fmt.Errorf("bench: %s does not have what was written to it", path)
-		}
-	}
-	return nil
+	read, err := files.Run(ctx, load.Read)
+	found.add(s.name, SmallReads, read)
+	return err
 }

@@ -196,7 +196,8 @@ func (o locksOptions) prepare(ctx context.Context, s *system) error {
 	if err := os.Mkdir(listed(s), 0o755); err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
-	return createFiles(ctx, fileNames(listed(s), "f", o.files), block(o.bytes))
+	_, err := load.Files{Dir: listed(s), Count: o.files, Size: o.bytes}.Run(ctx, load.Create)
+	return err
 }
 
 // round runs every workload once on a system, the listing first.
@@ -238,7 +239,7 @@ func (o locksOptions) chill(ctx context.Context, s *system) error {
 	if o.cold != coldDrop {
 		return nil
 	}
-	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0); err != nil {
+	if err := dropHostCaches(); err != nil {
 		return fmt.Errorf("bench: drop the kernel's caches (--cold remount does without): %w", err)
 	}
 	return shell(ctx, "ls -ld /")

@@ -3,7 +3,6 @@ package bench
 import (
 	"bufio"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,7 +14,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/ui/bench/load"
 )
 
 // task is what one rank does. It crosses to the rank's process as JSON.
@@ -77,20 +77,15 @@ func (t task) run(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err := t.valid(); err != nil {
 		return err
 	}
-	var names []string
-	if t.Folder != "" {
-		names = fileNames(t.Folder, fmt.Sprintf("r%02d-", t.Index), t.Count)
-	}
-	content := block(t.Size)
 	fmt.Fprintln(out, lineReady)
 	if err := expectLine(bufio.NewReader(in), lineGo); err != nil {
 		return err
 	}
 	var err error
 	if t.Folder != "" {
-		err = createFiles(ctx, names, content)
+		_, err = load.Files{Dir: t.Folder, Prefix: fmt.Sprintf("r%02d-", t.Index), Count: t.Count, Size: t.Size}.Run(ctx, load.Create)
 	} else {
-		err = t.writeRecords(ctx, content)
+		_, err = t.records(t.File, t.Stride).WritePart(ctx, t.Index, 1)
 	}
 	if err == nil {
 		_, err = fmt.Fprintln(out, lineDone)
@@ -98,76 +93,20 @@ func (t task) run(ctx context.Context, in io.Reader, out io.Writer) error {
 	return err
 }
 
-// A record begins with recordHeader bytes and ends with the same ones:
-//
-//	0  4  index of the rank, little endian
-//	4  4  index of the record among the rank's, little endian
-//	8  8  the two again, inverted
-const recordHeader = 16
+// recordHeader is the bytes that tell a record from all others.
+const recordHeader = 8
 
-func mark(record []byte, index, i int) {
-	h := uint64(uint32(index)) | uint64(uint32(i))<<32
-	for _, at := range []int{0, len(record) - recordHeader} {
-		binary.LittleEndian.PutUint64(record[at:], h)
-		binary.LittleEndian.PutUint64(record[at+8:], ^h)
-	}
-}
-
-func (t task) writeRecords(ctx context.Context, record []byte) error {
-	fd, err := unix.Open(t.File, unix.O_CREAT|unix.O_WRONLY|unix.O_CLOEXEC, 0o644)
-	if err != nil {
-		return fmt.Errorf("bench: open %s: %w", t.File, err)
-	}
-	for i := 0; i < t.Count && err == nil; i++ {
-		mark(record, t.Index, i)
-		at := (int64(i)*int64(t.Stride) + int64(t.Index)) * int64(t.Size)
-		for rest := record; len(rest) > 0 && err == nil; {
-			if err = ctx.Err(); err != nil {
-				break
-			}
-			var n int
-			n, err = unix.Pwrite(fd, rest, at)
-			if err == nil && n == 0 {
-				err = io.ErrShortWrite
-			}
-			if err == nil {
-				rest, at = rest[n:], at+int64(n)
-			}
-		}
-	}
-	if err == nil {
-		err = unix.Fsync(fd)
-	}
-	if err = errors.Join(err, unix.Close(fd)); err != nil {
-		return fmt.Errorf("bench: records of %s: %w", t.File, err)
-	}
-	return nil
+// records are those of so many ranks with this task's sizes, interleaved in one file.
+func (t task) records(path string, ranks int) load.Stream {
+	s := load.OneFile(path, int64(t.Size), int64(t.Size))
+	s.Tasks, s.Segments, s.Fsync = ranks, t.Count, true
+	return s
 }
 
 // checkRecords says whether a file holds count records of each of ranks, interleaved, with nothing before or behind.
 func checkRecords(ctx context.Context, path string, ranks int, t task) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return fmt.Errorf("bench: %w", err)
-	}
-	defer f.Close()
-	got, want := make([]byte, t.Size), block(t.Size)
-	for n := range ranks * t.Count {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if _, err := io.ReadFull(f, got); err != nil {
-			return fmt.Errorf("bench: record %d of %s: %w", n, path, err)
-		}
-		mark(want, n%ranks, n/ranks)
-		if string(got) != string(want) {
-			return fmt.Errorf("bench: record %d of %s, written by rank %d, is not what it wrote", n, path, n%ranks)
-		}
-	}
-	if n, err := f.Read(got); n != 0 || !errors.Is(err, io.EOF) {
-		return fmt.Errorf("bench: %s goes on behind its %d records: %w", path, ranks*t.Count, err)
-	}
-	return nil
+	_, err := t.records(path, ranks).Verify(ctx)
+	return err
 }
 
 // rankProcess is a rank as the bench sees it.

@@ -3,130 +3,84 @@ package bench
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"math/rand/v2"
-	"time"
-	"unsafe"
 
-	"golang.org/x/sys/unix"
+	"github.com/spf13/cobra"
+
+	"github.com/strakefs/strake/ui/bench/load"
 )
 
-// StreamBlock is the size of one read or write of the streaming workloads, in bytes.
-const StreamBlock = 1 << 20
-
-// block returns length bytes that do not compress, at an address aligned to a page, as O_DIRECT asks for.
-func block(length int) []byte {
-	const page = 4096
-	raw := make([]byte, length+page)
-	skip := (page - int(uintptr(unsafe.Pointer(&raw[0]))%page)) % page
-	b := raw[skip : skip+length]
-	rng := rand.New(rand.NewPCG(1, 2))
-	for i := range b {
-		b[i] = byte(rng.Uint32())
-	}
-	return b
+// streamTool is `strake bench stream`.
+type streamTool struct {
+	tool
+	stream                                      load.Stream
+	own, write, read, verify, reorder, allocate bool
 }
 
-// StreamWrite creates path (or cuts it to nothing) and writes length bytes in blocks of StreamBlock. It returns two
-// rates: of open, writes and close; and of the same with an fsync after it.
-func StreamWrite(ctx context.Context, path string, length int64) (written, synced Rate, err error) {
-	buf := block(StreamBlock)
-	began := time.Now()
-	if err := writeFile(ctx, path, buf, length); err != nil {
-		return Rate{}, Rate{}, err
+func newStream() *cobra.Command {
+	o := &streamTool{}
+	cmd := &cobra.Command{
+		Use:   "stream DIR...",
+		Short: "Write and read large files on any file system, as IOR does",
+		Long: `Each task writes its blocks to a file of its own, or to a shared one, in a new folder below DIR. Then caches are emptied and the blocks are
+read. Times are from open to close. Unlike IOR, it has a file for each task and an fsync by default. Several DIRs are the same folder
+on several mounts, which the tasks use in turn; with -C a task then reads what was written through another mount.`,
+		Example: "  strake bench stream -b 4g -t 1m --verify /mnt/strake\n  strake bench stream --tasks 4 --shared -b 47008 -t 47008 -s 4000 -w /mnt/strake",
 	}
-	written = Rate{Count: length, Elapsed: time.Since(began)}
-	if err := syncFile(path); err != nil {
-		return Rate{}, Rate{}, err
+	f, s := o.bind(cmd, 2, true), &o.stream
+	f.VarP(sizeFlag(&s.BlockBytes, 512<<20, 1, mostBytes), "block", "b", "bytes of a task in each segment")
+	f.VarP(sizeFlag(&s.TransferBytes, StreamBlock, 1, mostTransfer), "transfer", "t", "bytes of one read or write")
+	f.VarP(countFlag(&s.Segments, 1, 1, mostItems), "segments", "s", "blocks of each task")
+	f.BoolVarP(&o.own, "file-per-process", "F", true, "a file for each task")
+	f.BoolVar(&s.Shared, "shared", false, "one file for all tasks")
+	f.BoolVarP(&s.Direct, "direct", "B", false, "O_DIRECT")
+	f.BoolVarP(&s.Fsync, "fsync", "e", true, "fsync after the last write, within the measured time")
+	f.BoolVarP(&o.write, "write", "w", false, "measure writing (default: writing and reading)")
+	f.BoolVarP(&o.read, "read", "r", false, "measure reading; the files are written first in any case")
+	f.BoolVarP(&o.verify, "verify", "W", false, "at the end, read everything and compare each byte")
+	f.BoolVarP(&o.reorder, "reorder", "C", false, "a task reads what the next one has written")
+	f.BoolVar(&o.allocate, "fallocate", true, "reserve the space of a task's own file before the clock runs, as fio does")
+	f.BoolVarP(&o.keep, "keep", "k", false, "leave the files")
+	o.coldFlags(f)
+	cmd.MarkFlagsMutuallyExclusive("file-per-process", "shared")
+	cmd.PreRun = func(*cobra.Command, []string) {
+		s.Shared = s.Shared || !o.own
+		o.own, o.allocate = !s.Shared, o.allocate && !s.Shared
+		o.write, o.read = o.write || !o.read, o.read || !o.write
 	}
-	return written, Rate{Count: length, Elapsed: time.Since(began)}, nil
+	o.valid, o.iterate = o.check, o.once
+	return cmd
 }
 
-// SmallBlock is the size of one write of SmallWrite, in bytes.
-const SmallBlock = 4096
-
-// SmallWrite creates path (or cuts it to nothing) and writes count blocks of SmallBlock bytes, one behind the other and
-// without an fsync: what is measured is open, writes and close.
-func SmallWrite(ctx context.Context, path string, count int) (Rate, error) {
-	buf := block(SmallBlock)
-	began := time.Now()
-	if err := writeFile(ctx, path, buf, int64(count)*SmallBlock); err != nil {
-		return Rate{}, err
+func (o *streamTool) check() error {
+	if o.stream.BlockBytes > mostBytes/int64(o.tasks*o.stream.Segments) {
+		return errors.New("-b times -s times --tasks is more than 1 PiB")
 	}
-	return Rate{Count: int64(count), Elapsed: time.Since(began)}, nil
+	return nil
 }
 
-// writeFile writes length bytes to path, made or cut to nothing, by calls of buf each.
-func writeFile(ctx context.Context, path string, buf []byte, length int64) error {
-	fd, err := unix.Open(path, unix.O_CREAT|unix.O_TRUNC|unix.O_WRONLY|unix.O_CLOEXEC, 0o644)
-	if err != nil {
-		return fmt.Errorf("bench: open %s: %w", path, err)
+func (o *streamTool) once(ctx context.Context, dirs []string) error {
+	s := o.stream
+	s.Dirs, s.Name, s.Tasks, s.Done = dirs, "stream", o.tasks, &o.done
+	if o.reorder {
+		s.Shift = 1
 	}
-	for done := int64(0); done < length && err == nil; {
-		if err = ctx.Err(); err == nil {
-			var n int
-			n, err = unix.Write(fd, buf[:min(int64(len(buf)), length-done)])
-			done += int64(n)
+	if o.allocate {
+		if err := s.Allocate(); err != nil {
+			return err
 		}
 	}
-	if err = errors.Join(err, unix.Close(fd)); err != nil {
-		return fmt.Errorf("bench: write %s: %w", path, err)
+	written, err := o.watch("write", inMiB, s.Bytes(), func() (Rate, error) { return s.Write(ctx) })
+	if o.write {
+		o.report.add("write", inMiB, written)
 	}
-	return nil
-}
-
-func syncFile(path string) error {
-	fd, err := unix.Open(path, unix.O_WRONLY|unix.O_CLOEXEC, 0)
-	if err == nil {
-		err = errors.Join(unix.Fsync(fd), unix.Close(fd))
+	if err == nil && (o.read || o.verify) {
+		err = o.chill(ctx)
 	}
-	if err != nil {
-		return fmt.Errorf("bench: fsync %s: %w", path, err)
+	if err == nil && o.read {
+		err = o.phase("read", inMiB, s.Bytes(), func() (Rate, error) { return s.Read(ctx) })
 	}
-	return nil
-}
-
-// DropPages makes the mount's kernel forget the clean pages of a file, so that the next reads pass through the file
-// system. Caches behind the mount stay warm.
-func DropPages(path string) error {
-	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err == nil {
-		err = errors.Join(unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED), unix.Close(fd))
+	if err == nil && o.verify {
+		err = o.phase("verify", inMiB, s.Bytes(), func() (Rate, error) { return s.Verify(ctx) })
 	}
-	if err != nil {
-		return fmt.Errorf("bench: drop the pages of %s: %w", path, err)
-	}
-	return nil
-}
-
-// StreamRead drops the mount's pages of path and reads it to its end in blocks of StreamBlock. Count is the bytes read.
-func StreamRead(ctx context.Context, path string) (Rate, error) {
-	if err := DropPages(path); err != nil {
-		return Rate{}, err
-	}
-	buf := block(StreamBlock)
-	began := time.Now()
-	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return Rate{}, fmt.Errorf("bench: open %s: %w", path, err)
-	}
-	var count int64
-	for err == nil {
-		if err = ctx.Err(); err == nil {
-			var n int
-			if n, err = unix.Read(fd, buf); err == nil && n == 0 {
-				err = io.EOF
-			}
-			count += int64(max(n, 0))
-		}
-	}
-	if !errors.Is(err, io.EOF) {
-		_ = unix.Close(fd)
-		return Rate{}, fmt.Errorf("bench: read %s: %w", path, err)
-	}
-	if err := unix.Close(fd); err != nil {
-		return Rate{}, fmt.Errorf("bench: close %s: %w", path, err)
-	}
-	return Rate{Count: count, Elapsed: time.Since(began)}, nil
+	return err
 }

@@ -111,3 +111,6 @@ func (f Files) List(ctx context.Context) (Rate, error) {
 	}
 	return rate, err
 }
+
+// CreateEmpty is one Create, for a caller with a loop of its own.
+func CreateEmpty(path string) error { return create(path, unix.O_WRONLY|unix.O_EXCL, nil, false) }
