@@ -45,6 +45,12 @@ type Opener interface {
 	OpenFile() (*os.File, error)
 }
 
+// Streamer is an Object that can write without filling a page cache.
+type Streamer interface {
+	// StreamAt is WriteAt for bytes that nobody is expected to read soon. They may go to the disk at once, and are durable no sooner than others.
+	StreamAt(b []byte, off int64) error
+}
+
 // Adviser is an Object whose bytes are in a page cache that takes advice.
 type Adviser interface {
 	// Advise tells that n bytes from off will be read soon, or with drop that they will not be read again. Both are wishes: an error says only

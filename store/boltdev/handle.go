@@ -99,7 +99,25 @@ func (h *handle) OpenFile() (*os.File, error) {
 }
 
 // WriteAt implements store.Object.
-func (h *handle) WriteAt(b []byte, off int64) error {
+func (h *handle) WriteAt(b []byte, off int64) error { return h.write(b, off, false) }
+
+// StreamAt implements store.Streamer.
+func (h *handle) StreamAt(b []byte, off int64) error { return h.write(b, off, true) }
+
+// pwrite is pwrite(2). The pages of a stream are written back at once and then dropped, where kernel and file system can do that. Unlike
+// O_DIRECT this waits for no disk, and is coherent with all other reads and writes.
+func (h *handle) pwrite(b []byte, off int64, stream bool) (int, error) {
+	if stream && !h.o.noStreams.Load() {
+		n, err := unix.Pwritev2(h.f.fd, [][]byte{b}, off, unix.RWF_DONTCACHE)
+		if err != unix.EOPNOTSUPP && err != unix.ENOSYS {
+			return n, err
+		}
+		h.o.noStreams.Store(true)
+	}
+	return unix.Pwrite(h.f.fd, b, off)
+}
+
+func (h *handle) write(b []byte, off int64, stream bool) error {
 	if err := h.use(); err != nil {
 		return err
 	}
@@ -107,7 +125,7 @@ func (h *handle) WriteAt(b []byte, off int64) error {
 		return h.wrap("write", unix.ENOSPC)
 	}
 	for n := 0; n < len(b); {
-		m, err := unix.Pwrite(h.f.fd, b[n:], off+int64(n))
+		m, err := h.pwrite(b[n:], off+int64(n), stream)
 		if err == unix.EINTR {
 			continue
 		}

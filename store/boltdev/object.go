@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -37,6 +38,8 @@ type objects struct {
 	d     *Device
 	root  *os.File // O
 	files fileCache
+	// noStreams says that the host has refused RWF_DONTCACHE.
+	noStreams atomic.Bool
 
 	flushMu sync.Mutex // held over one flush: who comes meanwhile waits, and has then little to do
 	// inherited says that an earlier process may have left changes in the host's page cache that nobody here knows of: the

@@ -37,7 +37,11 @@ func closeObject(t testing.TB, o store.Object) {
 
 func write(t testing.TB, o store.Object, s string, off int64) {
 	t.Helper()
-	if err := o.WriteAt([]byte(s), off); err != nil {
+	at := o.WriteAt
+	if stream, ok := o.(store.Streamer); ok && len(s)%2 == 1 { // Both keep the same promises.
+		at = stream.StreamAt
+	}
+	if err := at([]byte(s), off); err != nil {
 		t.Fatal(err)
 	}
 }
