@@ -30,8 +30,12 @@ const (
 	// unreadTime is how long nobody may read, and twice that at most; in a long run of requests wakeup.Pace makes it longer.
 	unreadTime = time.Millisecond
 	// largeBytes holds any request or answer with its headers, smallBytes most: thousands of these may wait for a server that is away.
-	largeBytes = maxWrite + pageSize
+	largeBytes = maxWrite + 2*pageSize
 	smallBytes = 2 * pageSize
+	// A request and an answer begin so far into a large buffer that the data of a WRITE and of a READ lie in whole pages: the kernel copies
+	// each in one piece, and a disk can fill them.
+	inSkip  = pageSize - unsafe.Sizeof(fuse.WriteIn{})
+	outSkip = pageSize - outHeaderSize
 )
 
 // Opcodes of the kernel that the reader looks at.
@@ -88,6 +92,7 @@ type server struct {
 type buffers struct {
 	in, out           [1][]byte
 	smallIn, smallOut [smallBytes]byte
+	largeIn, largeOut *[largeBytes]byte // while in and out lie there
 	// unique is the number of the request, whose interrupt closes cancel. guarded by server.mu
 	unique      uint64
 	cancel      chan struct{}
@@ -175,7 +180,7 @@ func (s *server) pending() bool {
 func (s *server) read(b *buffers) (*fuse.InHeader, error) {
 	into := s.large.Get().(*[largeBytes]byte) // The kernel takes no less.
 	for {
-		n, err := unix.Read(s.fd, into[:])
+		n, err := unix.Read(s.fd, into[inSkip:])
 		switch {
 		case errors.Is(err, unix.EINTR), errors.Is(err, unix.ENOENT): // The second is a request that was taken back.
 		case err != nil:
@@ -183,10 +188,10 @@ func (s *server) read(b *buffers) (*fuse.InHeader, error) {
 		case n < int(unsafe.Sizeof(fuse.InHeader{})):
 			return nil, fmt.Errorf("a request of %d bytes", n)
 		case n > smallBytes:
-			b.in[0] = into[:n]
+			b.in[0], b.largeIn = into[inSkip:][:n], into
 			return b.header(), nil
 		default:
-			b.in[0] = append(b.smallIn[:0], into[:n]...)
+			b.in[0] = append(b.smallIn[:0], into[inSkip:][:n]...)
 			s.large.Put(into)
 			return b.header(), nil
 		}
@@ -197,17 +202,18 @@ func (s *server) read(b *buffers) (*fuse.InHeader, error) {
 func (s *server) answer(b *buffers) {
 	h := b.header()
 	if b.out[0] = b.smallOut[:]; answersMuch(h) {
-		b.out[0] = s.large.Get().(*[largeBytes]byte)[:]
+		b.largeOut = s.large.Get().(*[largeBytes]byte)
+		b.out[0] = b.largeOut[outSkip:]
 	}
 	if n := s.handle(b); n > 0 {
 		_, _ = unix.Write(s.fd, b.out[0][:n]) // It fails where nobody waits for the answer any more.
 	}
-	for _, used := range [...][]byte{b.in[0], b.out[0]} {
-		if cap(used) == largeBytes {
-			s.large.Put((*[largeBytes]byte)(used[:largeBytes]))
+	for _, used := range [...]*[largeBytes]byte{b.largeIn, b.largeOut} {
+		if used != nil {
+			s.large.Put(used)
 		}
 	}
-	b.in[0], b.out[0] = nil, nil
+	b.in[0], b.out[0], b.largeIn, b.largeOut = nil, nil, nil, nil
 }
 
 // handle puts the answer to the request in b there, and tells its length; 0 where the kernel wants none.

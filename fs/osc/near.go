@@ -53,7 +53,7 @@ type nearLink struct {
 
 type nearFile struct {
 	lock atomic.Uint64 // the OST's handle of the last lock under which it served a READ
-	file atomic.Pointer[os.File]
+	file atomic.Pointer[near.File]
 
 	mu   sync.Mutex // held while the file is asked for
 	gone bool       // guarded by mu
@@ -161,18 +161,19 @@ func (o *Object) readNear(b []byte, off uint64, lock ldlm.Handle, awaited bool) 
 }
 
 // open asks for the file; nil when there is none to have.
-func (f *nearFile) open(c *near.Client, id fid.ObjectID) *os.File {
+func (f *nearFile) open(c *near.Client, id fid.ObjectID) *near.File {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	file := f.file.Load()
 	if file != nil || f.gone {
 		return file
 	}
-	file, err := c.Open(id)
+	given, err := c.Open(id)
 	if err != nil {
 		f.gone = true
 		return nil
 	}
+	file = near.NewFile(given)
 	f.file.Store(file)
 	return file
 }
