@@ -146,18 +146,18 @@ func (bl *block) lookup(pos, end uint64) ([]byte, uint64) {
 		if w.end <= pos || w.start >= end {
 			continue
 		}
-		if w.start > pos {
-			end = w.start
+		p := w.pages[find(w.pages, pos)]
+		if p.start > pos {
+			end = min(end, p.start)
 			continue
 		}
-		p := w.pages[find(w.pages, pos)]
 		end = min(end, p.end)
 		return p.bytes(pos, end), end - pos
 	}
 	return nil, end - pos
 }
 
-// full reports whether every byte is dirty, or a run of at least a quarter reaches the block's end: a stream has
+// full reports whether a run of at least a quarter reaches the block's end: a stream has
 // passed. Precondition: a byte at the block's end was just written.
 func (bl *block) full(size uint64) bool {
 	i := len(bl.dirty) - 1

@@ -90,7 +90,8 @@ func (c *OSC) sendWrite(w *write) {
 	for _, p := range w.pages {
 		w.req.Bulk = append(w.req.Bulk, p.bytes(p.start, p.end))
 	}
-	w.body.Object, w.body.Offset = o.name(&w.id), w.start
+	w.body.Object = o.name(&w.id)
+	place(&w.body, w.pages)
 	w.body.MtimeSec, w.body.MtimeNsec = w.mtime.Sec, w.mtime.Nsec
 	w.body.Uid, w.body.Gid, w.body.Project = owner.UID, owner.GID, owner.Project
 	w.body.GrantUsed = w.charged

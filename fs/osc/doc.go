@@ -6,7 +6,7 @@
 //   - dirty: accepted from a writer and not sent. Frozen or queued: turned into a WRITE that may not change any more.
 //     Unanswered: frozen, and its reply is not there yet. (Lustre's osc_extent: CACHE, LOCK_DONE, RPC.)
 //   - page: a run of dirty bytes in one buffer of 4 or 64 KiB. Block: an aligned range of an object, as long as a full
-//     RPC, that has dirty or unanswered data. Write: a frozen run of contiguous pages of one block: one request.
+//     RPC, that has dirty or unanswered data. Write: frozen pages of one block: one request; scattered, if they have gaps.
 //   - grant: space that the OST has promised for data gathered here (manual, "grant"). Every dirty byte is charged to it.
 //   - write-through: a write whose caller waits for the answer, because it asked for that or no grant was left.
 //   - kept: a change that was answered and may not be on the OST's disk (Lustre: unstable pages); spilled: kept where there was no room

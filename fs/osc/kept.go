@@ -20,8 +20,7 @@ type kept struct {
 	instance uint64
 	obj      *Object
 	op       wire.Op
-	// A write has start, mtime, owner and pages, whose bytes never change; any other change the body of its request.
-	start uint64
+	// A write has mtime, owner and pages, whose bytes never change; any other change the body of its request.
 	mtime attr.Time
 	owner Owner
 	pages []*page
@@ -74,7 +73,7 @@ func (c *OSC) keepWrite(w *write) bool {
 		return true
 	}
 	k := c.newKeptLocked(w.obj, &w.req)
-	k.start, k.mtime = w.start, w.mtime
+	k.mtime = w.mtime
 	k.owner = Owner{UID: w.body.Uid, GID: w.body.Gid, Project: w.body.Project}
 	k.pages = append(k.pages[:0], w.pages...)
 	clear(w.pages)

@@ -77,10 +77,12 @@ type OSC struct {
 	// block is the length of a block: RPCBytes.
 	block uint64
 	// brw is the largest bulk that the target takes.
-	brw  atomic.Uint64
-	life lifetime
-	wg   sync.WaitGroup
-	brws sync.Pool
+	brw atomic.Uint64
+	// scatter says that it takes scattered writes.
+	scatter atomic.Bool
+	life    lifetime
+	wg      sync.WaitGroup
+	brws    sync.Pool
 	// tickets holds those that no write refers to any more.
 	tickets sync.Pool
 	figs    figures
@@ -171,6 +173,7 @@ func New(o Options) *OSC {
 
 // Connected takes what a connect's reply promises; call it from rpc.ImportOptions.OnConnect. It does not wait.
 func (c *OSC) Connected(r *wirepb.ConnectReply) {
+	c.scatter.Store(wire.Features(r.Features).Has(wire.FeatureRuns))
 	if r.BrwSize != 0 {
 		c.brw.Store(min(max(uint64(r.BrwSize), minRPCBytes), wire.BulkMax))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
@@ -59,12 +60,17 @@ func (f *fakeImport) Do(ctx context.Context, r *rpc.Request) error {
 		if f.err != nil {
 			return f.err
 		}
-		if grow := int(m.Offset) + n - len(f.data); grow > 0 {
+		runs, err := wire.ParseRuns(nil, m.Offset, m.Runs, n)
+		if err != nil {
+			return err
+		}
+		if grow := int(runs[len(runs)-1].End) - len(f.data); grow > 0 {
 			f.data = append(f.data, make([]byte, grow)...)
 		}
-		at := m.Offset
 		for _, b := range r.Bulk {
-			at += uint64(copy(f.data[at:], b))
+			if runs[0].Start += uint64(copy(f.data[runs[0].Start:], b)); runs[0].Empty() {
+				runs = runs[1:]
+			}
 		}
 	case *wirepb.ReadRequest:
 		f.mu.Lock()
@@ -129,6 +135,7 @@ func TestCachedBytesAgainstACopy(t *testing.T) {
 		const size = 256 << 10
 		f := &fakeImport{hold: make(chan struct{})}
 		_, o, _ := newObject(t, Options{Import: f, RPCBytes: 64 << 10})
+		o.osc.scatter.Store(rapid.Bool().Draw(rt, "scatter"))
 		defer func() { o.osc.Close(bg) }()
 		defer close(f.hold)
 		want, n := make([]byte, size), byte(0)

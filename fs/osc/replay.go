@@ -135,9 +135,10 @@ func (c *OSC) fillReplay(q *rpc.Replay, k *kept) (n int) {
 	if k.op == wire.OpWrite {
 		var id wirepb.Object
 		m := wirepb.WriteRequest{
-			Object: k.obj.name(&id), Offset: k.start, MtimeSec: k.mtime.Sec, MtimeNsec: k.mtime.Nsec,
+			Object: k.obj.name(&id), MtimeSec: k.mtime.Sec, MtimeNsec: k.mtime.Nsec,
 			Uid: k.owner.UID, Gid: k.owner.GID, Project: k.owner.Project,
 		}
+		place(&m, k.pages)
 		id.Capability = k.obj.permits.Show(&k.obj.slot, k.obj.permitName(), permit.Write)
 		body = encode(body, &m)
 		for _, p := range k.pages {

@@ -93,7 +93,9 @@ func (o *Object) unsentLocked() (u unsent) {
 		}
 		for _, w := range bl.writes {
 			if !w.dropped {
-				add(w.start, w.end)
+				for _, p := range w.pages {
+					add(p.start, p.end)
+				}
 				if w.sending {
 					u.at = min(u.at, w.sentAt)
 				}

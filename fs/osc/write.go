@@ -1,16 +1,18 @@
 package osc
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
-// write is a frozen run of contiguous pages: one WRITE request. Its pages never change again.
+// write is frozen pages of one block: one WRITE request. They never change again. Gathered ones may have gaps between them.
 type write struct {
 	obj        *Object
 	bl         *block
@@ -47,7 +49,42 @@ type write struct {
 	reply wirepb.ObjectReply
 }
 
-func (w *write) len() uint64 { return w.end - w.start }
+// len is how many bytes the write has.
+func (w *write) len() uint64 { return cmp.Or(w.charged, w.end-w.start) }
+
+// place tells a request where the bytes of pages belong.
+func place(m *wirepb.WriteRequest, pages []*page) {
+	m.Offset, m.Runs = pages[0].start, m.Runs[:0]
+	run := extent.Extent{Start: m.Offset, End: m.Offset}
+	for _, p := range pages {
+		if p.start != run.End {
+			m.Runs, run.Start = wire.AppendRun(m.Runs, run), p.start
+		}
+		run.End = p.end
+	}
+	if len(m.Runs) > 0 {
+		m.Offset, m.Runs = wire.Scattered, wire.AppendRun(m.Runs, run)
+	}
+}
+
+// together tells how many of the first pages go into one write, and their bytes. A gap is passed only between pages of the write's lock,
+// so that the write spans no bytes that another client may have locked.
+func (c *OSC) together(pages []*page) (n int, size uint64) {
+	limit, lock, runs := c.rpcBytes(), pages[0].lock, 1
+	for n, size = 1, pages[0].end-pages[0].start; n < len(pages); n++ {
+		p := pages[n]
+		if p.start != pages[n-1].end {
+			if runs++; runs > wire.RunsMax || p.lock != lock || !c.scatter.Load() {
+				break
+			}
+		}
+		if size+p.end-p.start > limit {
+			break
+		}
+		size += p.end - p.start
+	}
+	return n, size
+}
 
 func (w *write) overlaps(e extent.Extent) bool { return w.start < e.End && e.Start < w.end }
 
@@ -96,13 +133,8 @@ func (o *Object) freezeLocked(bl *block) {
 		return
 	}
 	total := uint64(0)
-	limit := o.osc.rpcBytes()
 	for len(pages) > 0 {
-		n, size := 1, pages[0].end-pages[0].start
-		for n < len(pages) && pages[n].start == pages[n-1].end && size+pages[n].end-pages[n].start <= limit {
-			size += pages[n].end - pages[n].start
-			n++
-		}
+		n, size := o.osc.together(pages)
 		w := o.osc.newWrite()
 		w.pages = append(w.pages[:0], pages[:n]...)
 		w.start, w.end, w.charged, w.mtime = pages[0].start, pages[n-1].end, size, bl.mtime

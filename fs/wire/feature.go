@@ -1,10 +1,13 @@
 package wire
 
-// Features is what a client knows that versions before it do not, a bit each. It says so when it connects.
+// Features is what a client or a target knows that versions before it do not, a bit each. Both say so when they connect.
 type Features uint64
 
 // FeatureData: the client knows that a file's first bytes can lie on the MDT. Who does not is refused such files: it would read zeros.
 const FeatureData Features = 1 << 0
+
+// FeatureRuns: the OST takes scattered writes.
+const FeatureRuns Features = 1 << 1
 
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }

@@ -2,6 +2,7 @@ package ost
 
 import (
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
@@ -21,6 +22,7 @@ type handler struct{ o *OST }
 type scratch struct {
 	read      wirepb.ReadRequest
 	write     wirepb.WriteRequest
+	runs      []extent.Extent // of write
 	punch     wirepb.PunchRequest
 	allocate  wirepb.FallocateRequest
 	seek      wirepb.SeekRequest

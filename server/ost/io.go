@@ -90,7 +90,10 @@ func (o *OST) serveWrite(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if x.ReadOnly {
 		return status.ReadOnly
 	}
-	if err := checkRange(m.Offset, uint64(len(c.Bulk))); err != nil {
+	if sc.runs, err = wire.ParseRuns(sc.runs[:0], m.Offset, m.Runs, len(c.Bulk)); err != nil {
+		return err
+	}
+	if err := checkRange(sc.span().Start, sc.span().Len()); err != nil {
 		return err
 	}
 	if _, ok := o.o.FailPoints.Reach(failpoint.NoSpace, c.Header.Op.String(), o.o.Name); ok {
@@ -102,7 +105,7 @@ func (o *OST) serveWrite(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if replayOf(c) != 0 {
 		return o.replayWrite(e, c, id)
 	}
-	w := wanted{id: id, ext: extent.Extent{Start: m.Offset, End: m.Offset + uint64(len(c.Bulk))}, write: true, lock: m.Lock}
+	w := wanted{id: id, ext: sc.span(), write: true, lock: m.Lock}
 	if err := o.lock(c.Context(), e, x, w); err != nil {
 		return err
 	}
@@ -111,6 +114,11 @@ func (o *OST) serveWrite(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	return o.updateLVB(e, id, false)
+}
+
+// span reaches from the first byte of a write to its last.
+func (sc *scratch) span() extent.Extent {
+	return extent.Extent{Start: sc.runs[0].Start, End: sc.runs[len(sc.runs)-1].End}
 }
 
 // write does a write whose lock is held. One to an object that was destroyed succeeds and does nothing.
@@ -125,7 +133,7 @@ func (o *OST) write(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID) 
 		} else if m.QuotaAgain {
 			sc.admission.Asked = qsd.AskedBefore
 		}
-		if err := o.admitSpan(e, id, w, [2]uint64{m.Offset, m.Offset + uint64(len(c.Bulk))}); err != nil {
+		if err := o.admitSpan(e, id, w, [2]uint64{sc.span().Start, sc.span().End}); err != nil {
 			return err
 		}
 		defer sc.admission.Done()
@@ -171,16 +179,20 @@ func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) erro
 		return err
 	}
 	ob.changing.Add(1)
-	if len(c.Bulk) > 0 {
-		o.sums.forget(id, extent.Extent{Start: m.Offset, End: m.Offset + uint64(len(c.Bulk))})
-		if err := o.writeObject(ob, c.Bulk, int64(m.Offset)); err != nil {
+	for i, b := 0, c.Bulk; len(b) > 0; i++ {
+		run := sc.runs[i]
+		o.sums.forget(id, run)
+		if err := o.writeObject(ob, b[:run.Len()], int64(run.Start)); err != nil {
 			o.writeFailed(ob, m)
-			return fmt.Errorf("ost: write of %d bytes at %d of object %v: %w", len(c.Bulk), m.Offset, id, err)
+			return fmt.Errorf("ost: write of %d bytes at %d of object %v: %w", run.Len(), run.Start, id, err)
 		}
+		b = b[run.Len():]
+	}
+	if len(m.Runs) == 0 {
 		o.sums.keep(id, m.Offset, c.BulkSums)
 	}
 	ob.mu.Lock()
-	ob.size.Store(max(ob.size.Load(), int64(m.Offset)+int64(len(c.Bulk))))
+	ob.size.Store(max(ob.size.Load(), int64(sc.span().End)))
 	o.ownLocked(ob, m.Object, quota.Owner{UID: m.Uid, GID: m.Gid, Project: m.Project})
 	ob.touchLocked(m.MtimeSec, m.MtimeNsec)
 	c.Transno = o.changedLocked(ob, then)

@@ -171,6 +171,15 @@ func TestReplayWritesInOrder(t *testing.T) {
 			k.do(wire.OpFallocate, &wirepb.FallocateRequest{Object: object(1), Mode: store.FallocPunchHole | store.FallocKeepSize,
 				Offset: uint64(off), Length: uint64(size)}, nil)
 			clear(want[min(off, len(want)):min(off+size, len(want))])
+		case 2:
+			data, far := bytes.Repeat([]byte{byte(i + 1)}, size), off+size+50
+			runs := wire.AppendRun(nil, extent.Extent{Start: uint64(off), End: uint64(off + size)})
+			runs = wire.AppendRun(runs, extent.Extent{Start: uint64(far), End: uint64(far + 3)})
+			k.do(wire.OpWrite, &wirepb.WriteRequest{Object: object(1), Offset: wire.Scattered, Runs: runs, MtimeSec: 100, Uid: 1, Gid: 2, Project: 3},
+				append(data, "far"...))
+			want = append(want, make([]byte, max(0, far+3-len(want)))...)
+			copy(want[off:], data)
+			copy(want[far:], "far")
 		default:
 			data := bytes.Repeat([]byte{byte(i + 1)}, size)
 			k.write(1, uint64(off), data)

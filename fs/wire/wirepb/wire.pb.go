@@ -8887,6 +8887,8 @@ type WriteRequest struct {
 	QuotaRest bool `protobuf:"varint,14,opt,name=quota_rest,json=quotaRest,proto3" json:"quota_rest,omitempty"`
 	// quota_again says that the write comes again, after it was told so because the master had to be asked first.
 	QuotaAgain bool `protobuf:"varint,15,opt,name=quota_again,json=quotaAgain,proto3" json:"quota_again,omitempty"`
+	// runs says where the parts of a scattered write belong: package wire, ParseRuns. Only for an OST with FeatureRuns.
+	Runs []byte `protobuf:"bytes,16,opt,name=runs,proto3" json:"runs,omitempty"`
 	// lock is a lock of the sender, by the server's handle, that covers bytes of the request; 0: the server takes one of its
 	// own for as long as the request runs.
 	Lock          uint64 `protobuf:"fixed64,30,opt,name=lock,proto3" json:"lock,omitempty"`
@@ -9027,6 +9029,13 @@ func (x *WriteRequest) GetQuotaAgain() bool {
 		return x.QuotaAgain
 	}
 	return false
+}
+
+func (x *WriteRequest) GetRuns() []byte {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
 }
 
 func (x *WriteRequest) GetLock() uint64 {
@@ -10799,7 +10808,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06length\x18\x03 \x01(\rR\x06length\x12\x12\n" +
 	"\x04lock\x18\x1e \x01(\x06R\x04lock\"\x1f\n" +
 	"\tReadReply\x12\x12\n" +
-	"\x04size\x18\x01 \x01(\x04R\x04size\"\xd4\x03\n" +
+	"\x04size\x18\x01 \x01(\x04R\x04size\"\xe8\x03\n" +
 	"\fWriteRequest\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1b\n" +
@@ -10825,6 +10834,7 @@ const file_wire_proto_rawDesc = "" +
 	"quota_rest\x18\x0e \x01(\bR\tquotaRest\x12\x1f\n" +
 	"\vquota_again\x18\x0f \x01(\bR\n" +
 	"quotaAgain\x12\x12\n" +
+	"\x04runs\x18\x10 \x01(\fR\x04runs\x12\x12\n" +
 	"\x04lock\x18\x1e \x01(\x06R\x04lock\"\xd1\x02\n" +
 	"\vObjectReply\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +

@@ -7827,6 +7827,15 @@ func (m *WriteRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xf1
 	}
+	if len(m.Runs) > 0 {
+		i -= len(m.Runs)
+		copy(dAtA[i:], m.Runs)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Runs)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x82
+	}
 	if m.QuotaAgain {
 		i--
 		if m.QuotaAgain {
@@ -11275,7 +11284,9 @@ var vtprotoPool_WriteRequest = sync.Pool{
 func (m *WriteRequest) ResetVT() {
 	if m != nil {
 		m.Object.ReturnToVTPool()
+		f0 := m.Runs[:0]
 		m.Reset()
+		m.Runs = f0
 	}
 }
 func (m *WriteRequest) ReturnToVTPool() {
@@ -14709,6 +14720,10 @@ func (m *WriteRequest) SizeVT() (n int) {
 	}
 	if m.QuotaAgain {
 		n += 2
+	}
+	l = len(m.Runs)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	if m.Lock != 0 {
 		n += 10
@@ -35526,6 +35541,40 @@ func (m *WriteRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.QuotaAgain = bool(v != 0)
+		case 16:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Runs", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Runs = append(m.Runs[:0], dAtA[iNdEx:postIndex]...)
+			if m.Runs == nil {
+				m.Runs = []byte{}
+			}
+			iNdEx = postIndex
 		case 30:
 			if wireType != 1 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Lock", wireType)

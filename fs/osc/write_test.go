@@ -1,0 +1,61 @@
+package osc
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+func TestScatteredBytesLeaveTogether(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		features       wire.Features
+		runs, requests int
+	}{
+		{"few", wire.FeatureRuns, 10, 1},
+		{"more than a write may have", wire.FeatureRuns, wire.RunsMax + 1, 2},
+		{"to an older OST", 0, 10, 10},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f, o, h := newObject(t, Options{})
+			o.osc.Connected(&wirepb.ConnectReply{Grant: 1 << 30, Features: uint64(c.features)})
+			want := make([]byte, 3*c.runs)
+			for at := 2; at < len(want); at += 3 {
+				want[at] = byte(at) | 1
+				put(t, o, uint64(at), want[at:at+1])
+			}
+			if err := o.Flush(bg, all); err != nil || len(h.errs) > 0 {
+				t.Fatal(err, h.errs)
+			}
+			if same := slices.Equal(f.data, want); !same || len(f.sent()) != c.requests || o.Dirty() != 0 {
+				t.Errorf("%d requests, %d bytes dirty, the same bytes: %v", len(f.sent()), o.Dirty(), same)
+			}
+		})
+	}
+}
+
+func TestNoWriteSpansTheGapBetweenTwoLocks(t *testing.T) {
+	_, o, _ := newObject(t, Options{})
+	o.osc.scatter.Store(true)
+	if n, size := o.osc.together([]*page{{start: 0, end: 2, lock: 1}, {start: 4, end: 7, lock: 1}, {start: 9, end: 10, lock: 2}}); n != 2 || size != 5 {
+		t.Errorf("%d pages of %d bytes", n, size)
+	}
+}
+
+func TestReplayKeepsTheGaps(t *testing.T) {
+	_, o, _ := newObject(t, Options{})
+	buf := make([]byte, smallBytes)
+	var q rpc.Replay
+	n := o.osc.fillReplay(&q, &kept{obj: o, op: wire.OpWrite, pages: []*page{{start: 1, end: 2, buf: buf}, {start: 2, end: 4, buf: buf}, {start: 8, end: 9, buf: buf}}})
+	var m wirepb.WriteRequest
+	if err := m.UnmarshalVT(q.Msg.Request); err != nil {
+		t.Fatal(err)
+	}
+	if runs, err := wire.ParseRuns(nil, m.Offset, m.Runs, n); err != nil || !slices.Equal(runs, []extent.Extent{{Start: 1, End: 4}, {Start: 8, End: 9}}) {
+		t.Error(runs, err)
+	}
+}
