@@ -14,9 +14,10 @@ import (
 // requestContext is a request's context, without an allocation. It ends when the kernel has interrupted the request and
 // its caller is being killed, or the mount is gone.
 type requestContext struct {
-	cancel <-chan struct{}
-	pid    uint32
-	since  time.Time
+	watcher *watcher
+	cancel  <-chan struct{}
+	pid     uint32
+	since   time.Time
 	// tally gets the time of the request when it is freed; nil for none.
 	tally *stats.Tally
 	// ended is closed by the watcher; a context whose channel was closed is not used again.
@@ -34,6 +35,8 @@ type watcher struct {
 	done chan struct{}
 	// gone tells whether the kernel's side has ended, by abort or unmount: then nobody waits for an answer. nil never.
 	gone func() bool
+	// waits hears of a request, by its channel for an interrupt, that it is going to wait; it may be nil.
+	waits func(cancel <-chan struct{})
 
 	mu sync.Mutex
 	// head is a ring of the contexts in use. guarded by mu
@@ -42,7 +45,7 @@ type watcher struct {
 
 func (w *watcher) start() {
 	w.head.prev, w.head.next = &w.head, &w.head
-	w.pool.New = func() any { return &requestContext{ended: make(chan struct{})} }
+	w.pool.New = func() any { return &requestContext{watcher: w, ended: make(chan struct{})} }
 	w.stop, w.done = make(chan struct{}), make(chan struct{})
 	go w.run()
 }
@@ -158,8 +161,16 @@ func (w *watcher) free(c *requestContext) {
 // Deadline is never set.
 func (c *requestContext) Deadline() (time.Time, bool) { return time.Time{}, false }
 
-// Done is closed when the caller is being killed.
-func (c *requestContext) Done() <-chan struct{} { return c.ended }
+// Done is closed when the caller is being killed. Who asks for it is going to wait.
+func (c *requestContext) Done() <-chan struct{} {
+	if w := c.watcher; w.waits != nil {
+		w.mu.Lock()
+		cancel := c.cancel // The goroutine of a derived context may ask when the request is over.
+		w.mu.Unlock()
+		w.waits(cancel)
+	}
+	return c.ended
+}
 
 // Value keeps nothing.
 func (c *requestContext) Value(any) any { return nil }

@@ -172,6 +172,15 @@ func (f *FS) openFlags(h *client.Handle) uint32 {
 	return fuse.FOPEN_PARALLEL_DIRECT_WRITES | fuse.FOPEN_KEEP_CACHE
 }
 
+// opened answers an open with these flags of open(2). A reader's FLUSH has nothing to do but to release locks, if the client keeps any.
+func (f *FS) opened(h *client.Handle, flags uint32) fuse.OpenOut {
+	out := fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.openFlags(h)}
+	if flags&syscall.O_ACCMODE == syscall.O_RDONLY && f.opts.Flock != GlobalFlock {
+		out.OpenFlags |= fuse.FOPEN_NOFLUSH
+	}
+	return out
+}
+
 func (f *FS) keep(h *client.Handle) uint64 {
 	fh := f.nextFh.Add(1)
 	f.files.Store(fh, h)
@@ -209,7 +218,7 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 		return f.pathCode("create", &in.InHeader, err)
 	}
 	f.putEntry(&a, in.NodeId, name, &out.EntryOut)
-	out.OpenOut = fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.openFlags(h)}
+	out.OpenOut = f.opened(h, in.Flags)
 	return fuse.OK
 }
 
@@ -234,7 +243,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 		}
 		return f.code("open", in.NodeId, err)
 	}
-	*out = fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.openFlags(h)}
+	*out = f.opened(h, in.Flags)
 	return fuse.OK
 }
 

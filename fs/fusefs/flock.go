@@ -36,7 +36,7 @@ func flockOf(in *fuse.LkIn) (client.Flock, bool) {
 
 // GetLk answers fcntl(F_GETLK): the first lock in the way. The holder's process is named only if it is on this mount.
 func (f *FS) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Status {
-	if f.opts.NoFlock {
+	if f.opts.Flock == NoFlock {
 		return fuse.ENOSYS
 	}
 	h, code := f.file(in.Fh)
@@ -82,7 +82,7 @@ func (f *FS) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 }
 
 func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status {
-	if f.opts.NoFlock {
+	if f.opts.Flock == NoFlock {
 		return fuse.ENOSYS
 	}
 	h, code := f.file(in.Fh)

@@ -13,9 +13,14 @@ import (
 
 // frequentOpcodes has a bit for each of them.
 const frequentOpcodes uint64 = 1<<kernelLookup | 1<<kernelGetattr | 1<<kernelUnlink | 1<<kernelCreate | 1<<kernelOpen | 1<<kernelRead | 1<<kernelWrite |
-	1<<kernelFlush | 1<<kernelRelease
+	1<<kernelFlush | 1<<kernelRelease | 1<<kernelMknod | 1<<kernelMkdir | 1<<kernelRmdir | 1<<kernelGetxattr
 
 func isFrequent(h *fuse.InHeader) bool { return frequentOpcodes>>h.Opcode&1 != 0 }
+
+// isForget reports whether the kernel tells that it has dropped nodes, of which no table is kept here.
+func isForget(h *fuse.InHeader) bool {
+	return h.Opcode == kernelForget || h.Opcode == kernelBatchForget
+}
 
 // frequent serves the request in b, which is one of these, and tells how long the answer is behind its header.
 func (s *server) frequent(b *buffers) (size uintptr, code fuse.Status) {
@@ -35,6 +40,16 @@ func (s *server) frequent(b *buffers) (size uintptr, code fuse.Status) {
 		return n, s.fs.GetAttr(cancel, requestOf[fuse.GetAttrIn](b), out)
 	case kernelUnlink:
 		return 0, s.fs.Unlink(cancel, h, nameBehind[fuse.InHeader](b))
+	case kernelRmdir:
+		return 0, s.fs.Rmdir(cancel, h, nameBehind[fuse.InHeader](b))
+	case kernelMkdir:
+		out, n := answerOf[fuse.EntryOut](b)
+		return n, s.fs.Mkdir(cancel, requestOf[fuse.MkdirIn](b), nameBehind[fuse.MkdirIn](b), out)
+	case kernelMknod:
+		out, n := answerOf[fuse.EntryOut](b)
+		return n, s.fs.Mknod(cancel, requestOf[fuse.MknodIn](b), nameBehind[fuse.MknodIn](b), out)
+	case kernelGetxattr:
+		return s.getxattr(b)
 	case kernelCreate:
 		out, n := answerOf[fuse.CreateOut](b)
 		return n, s.fs.Create(cancel, requestOf[fuse.CreateIn](b), nameBehind[fuse.CreateIn](b), out)
@@ -59,6 +74,18 @@ func (s *server) frequent(b *buffers) (size uintptr, code fuse.Status) {
 		return 0, fuse.OK
 	}
 	return 0, fuse.ENOSYS
+}
+
+// getxattr answers with a value, or with its length where the request has no room.
+func (s *server) getxattr(b *buffers) (uintptr, fuse.Status) {
+	room := min(requestOf[fuse.GetXAttrIn](b).Size, maxWrite)
+	n, code := s.fs.GetXAttr(b.cancel, b.header(), nameBehind[fuse.GetXAttrIn](b), b.out[0][outHeaderSize:][:room])
+	if room > 0 || !code.Ok() && code != fuse.ERANGE {
+		return uintptr(n), code
+	}
+	out, size := answerOf[fuse.GetXAttrOut](b)
+	out.Size = n
+	return size, fuse.OK
 }
 
 // requestOf is the request in b, header included.

@@ -25,8 +25,8 @@ type Options struct {
 	UID, GID, Umask *uint32
 	// ACL and UserXattr allow POSIX ACLs and user.* attributes.
 	ACL, UserXattr bool
-	// NoFlock refuses locks of applications.
-	NoFlock bool
+	// Flock says who sees locks of flock(2) and fcntl(2).
+	Flock Flock
 	// Jobs tells to which job a caller belongs; nil: to none.
 	Jobs *Jobs
 	Log  *slog.Logger

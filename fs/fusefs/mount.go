@@ -30,8 +30,6 @@ type MountOptions struct {
 	// NoAtime and StrictAtime are shown among the mount's flags; the client follows them.
 	NoAtime, StrictAtime bool
 	Sync, DirSync        bool
-	// Flock says who sees locks of flock(2) and fcntl(2).
-	Flock Flock
 	// Spinners lets the reader wait awake for the next request of a task that works alone; it may be nil.
 	Spinners *wakeup.Spinners
 }
@@ -140,7 +138,6 @@ func Start(o MountOptions) (*Mount, error) {
 	if e, ok := mounttab.At(k.dir); ok {
 		k.device = e.Device
 	}
-	o.NoFlock = o.Flock == NoFlock
 	m := &Mount{fs: newFS(o.Options, k), kernel: k, dir: o.Dir, served: make(chan struct{})}
 	// The server owns fd from here on, whether it starts or not.
 	s, capabilities, err := newServer(fd, m.fs, &o)
@@ -149,6 +146,7 @@ func Start(o MountOptions) (*Mount, error) {
 		m.fs.close()
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
+	m.fs.requests.waits = s.waits
 	m.fs.mapsDirect.Store(capabilities&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0)
 	o.Client.SetKernel(m.fs)
 	go func() {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"sync/atomic"
-	"time"
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -14,21 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file reads the kernel's requests and writes the answers.
-//
-// While several tasks use the mount, a few goroutines sleep in read(2), and the last one to wake starts another. But most of what a request of one task
-// that works alone costs is to wake that reader. Then a single goroutine reads and serves, and waits awake for the next request; when it serves for long,
-// a timer starts another reader.
+// This file reads the kernel's requests and writes the answers; turn.go decides who does.
 
 const (
-	// readersMax is how many goroutines wait in read(2). Each keeps a Go processor until the scheduler takes it away.
-	readersMax = 3
-	// aloneAfter is how many small requests in a row come from one thread until it counts as alone.
-	aloneAfter = 16
-	// aloneBytes is the largest READ or WRITE that is small.
-	aloneBytes = 64 << 10
-	// unreadTime is how long nobody may read, and twice that at most; in a long run of requests wakeup.Pace makes it longer.
-	unreadTime = time.Millisecond
 	// largeBytes holds any request or answer with its headers, smallBytes most: thousands of these may wait for a server that is away.
 	largeBytes = maxWrite + 2*pageSize
 	smallBytes = 2 * pageSize
@@ -43,7 +29,10 @@ const (
 	kernelLookup      = 1
 	kernelForget      = 2
 	kernelGetattr     = 3
+	kernelMknod       = 8
+	kernelMkdir       = 9
 	kernelUnlink      = 10
+	kernelRmdir       = 11
 	kernelOpen        = 14
 	kernelRead        = 15
 	kernelWrite       = 16
@@ -69,23 +58,7 @@ type server struct {
 	buffers  sync.Pool // of *buffers
 	large    sync.Pool // of *[largeBytes]byte
 	workers  sync.WaitGroup
-	// spinning says that a goroutine uses waiter.
-	spinning atomic.Bool
-	waiter   wakeup.Waiter
-
-	mu      sync.Mutex
-	readers int // guarded by mu: goroutines that wait for a request, or are about to
-	// serving finds frequent requests by their numbers. guarded by mu
-	serving map[uint64]*buffers
-	// thread has sent the last request; run grows while that stays so. guarded by mu
-	thread uint32
-	run    int
-	// taken counts requests, seen is that when the timer was set. It is not set for each request: that wakes a thread too. guarded by mu
-	taken, seen uint64
-	timer       *time.Timer // guarded by mu
-	pace        wakeup.Pace // guarded by mu
-	armed       bool        // guarded by mu
-	ended       bool        // guarded by mu: the connection has
+	turns
 }
 
 // buffers is a goroutine's memory for a request and its answer.
@@ -97,6 +70,11 @@ type buffers struct {
 	unique      uint64
 	cancel      chan struct{}
 	interrupted bool
+	// turn gets true when an idle goroutine is to read again, false when it is to end.
+	turn chan bool
+	// long says that the turn was handed on before the request. guarded by server.mu
+	long   bool
+	waiter wakeup.Waiter
 }
 
 func (b *buffers) header() *fuse.InHeader { return requestOf[fuse.InHeader](b) }
@@ -107,17 +85,21 @@ func sizeOfIO(h *fuse.InHeader) uint32 { return (*fuse.ReadIn)(unsafe.Pointer(h)
 // answersMuch reports whether the answer to a request may be more than smallBytes.
 func answersMuch(h *fuse.InHeader) bool {
 	switch h.Opcode {
-	case kernelRead, kernelReaddir, kernelReaddirplus, kernelGetxattr, kernelListxattr, kernelIoctl:
-		return h.Opcode != kernelRead || sizeOfIO(h) > pageSize
+	case kernelRead:
+		return sizeOfIO(h) > pageSize
+	case kernelReaddir, kernelReaddirplus, kernelGetxattr, kernelListxattr, kernelIoctl:
+		return true
 	}
 	return false
 }
 
 // newServer answers the kernel's first request, and tells what that says the kernel can do. It owns fd, also after an error.
 func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capabilities uint64, err error) {
-	s = &server{fd: fd, fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log, waiter: wakeup.Waiter{Of: o.Spinners}}
-	s.serving = map[uint64]*buffers{}
-	s.buffers.New = func() any { return &buffers{cancel: make(chan struct{})} }
+	s = &server{fd: fd, fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}
+	s.turns.init(func() { s.workers.Go(s.work) })
+	s.buffers.New = func() any {
+		return &buffers{cancel: make(chan struct{}), turn: make(chan bool, 1), waiter: wakeup.Waiter{Of: o.Spinners}}
+	}
 	s.large.New = func() any { return new([largeBytes]byte) }
 	b := s.buffers.Get().(*buffers)
 	defer s.buffers.Put(b)
@@ -136,35 +118,26 @@ func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capab
 
 // serve returns when the connection has ended, and all requests.
 func (s *server) serve() {
-	s.mu.Lock()
-	s.startLocked()
-	s.mu.Unlock()
+	s.begin()
 	s.workers.Wait()
 	_ = unix.Close(s.fd)
 }
 
-func (s *server) startLocked() {
-	if !s.ended {
-		s.readers++
-		s.workers.Go(s.work)
-	}
-}
-
-// work reads and serves until enough others read.
+// work reads and serves whenever it has a turn.
 func (s *server) work() {
 	b := s.buffers.Get().(*buffers)
 	defer s.buffers.Put(b)
-	for more, alone := true, false; more; more, alone = s.next(b) {
-		if alone && s.spinning.CompareAndSwap(false, true) {
-			s.waiter.Spin(s.pending)
-			s.spinning.Store(false)
+	for more, awake := true, false; more; more, awake = s.next(b) {
+		if awake {
+			b.waiter.Spin(s.pending)
 		}
-		h, err := s.read(b)
-		if err != nil {
-			s.end(err)
+		if _, err := s.read(b); err != nil {
+			if s.end() && !errors.Is(err, unix.ENODEV) {
+				s.log.Error("the kernel's requests cannot be read", "err", err)
+			}
 			return
 		}
-		s.took(b, h)
+		s.took(b, s.pending)
 		s.answer(b)
 	}
 }
@@ -221,6 +194,8 @@ func (s *server) handle(b *buffers) int {
 	h := b.header()
 	size, code := uintptr(0), fuse.OK
 	switch {
+	case isForget(h):
+		return 0
 	case isFrequent(h):
 		size, code = s.frequent(b)
 	case h.Opcode == kernelInterrupt && s.interrupt(requestOf[fuse.InterruptIn](b).Unique):
@@ -237,81 +212,4 @@ func (s *server) handle(b *buffers) int {
 	}
 	*(*fuse.OutHeader)(unsafe.Pointer(&b.out[0][0])) = out
 	return int(out.Length)
-}
-
-// took notes that a reader begins to serve, and sees to it that somebody reads the next request.
-func (s *server) took(b *buffers, h *fuse.InHeader) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.readers--
-	s.taken++
-	if b.unique = h.Unique; isFrequent(h) {
-		s.serving[h.Unique] = b
-	}
-	switch {
-	case (h.Opcode == kernelRead || h.Opcode == kernelWrite) && (sizeOfIO(h) > aloneBytes || s.run >= aloneAfter && s.pending()):
-		s.run = 0 // One task has several under way: by read-ahead, or asynchronous I/O.
-	case h.Pid == 0: // what the kernel sends by itself, such as RELEASE
-	case h.Pid == s.thread:
-		s.run = min(s.run+1, 3*aloneAfter)
-	default: // A task may move to another thread, or make way for the next one, without being less alone.
-		s.thread, s.run = h.Pid, max(s.run-aloneAfter, 0)
-	}
-	switch {
-	case s.readers > 0, h.Opcode == kernelForget, h.Opcode == kernelBatchForget: // These wait for nothing, and come in floods.
-	case s.run < aloneAfter:
-		s.startLocked()
-	case !s.armed:
-		s.armLocked()
-	}
-}
-
-// next reports whether a goroutine that has answered is to read again, and whether as the only one, for a task that works alone.
-func (s *server) next(b *buffers) (more, alone bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.serving, b.unique)
-	if b.interrupted {
-		b.cancel, b.interrupted = make(chan struct{}), false
-	}
-	alone = s.run >= aloneAfter
-	if s.readers >= readersMax || alone && s.readers > 0 {
-		return false, false
-	}
-	s.readers++
-	return true, alone
-}
-
-func (s *server) armLocked() {
-	wait := s.pace.Next(unreadTime, s.taken-s.seen)
-	s.armed, s.seen = true, s.taken
-	if s.timer == nil {
-		s.timer = time.AfterFunc(wait, s.look)
-		return
-	}
-	s.timer.Reset(wait)
-}
-
-// look is what the timer does.
-func (s *server) look() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.armed = false
-	switch {
-	case s.seen != s.taken:
-		s.armLocked()
-	case s.readers == 0:
-		s.run = 0
-		s.startLocked()
-	}
-}
-
-// end notes that a reader has found the connection ended.
-func (s *server) end(err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.ended && !errors.Is(err, unix.ENODEV) {
-		s.log.Error("the kernel's requests cannot be read", "err", err)
-	}
-	s.ended = true
 }
