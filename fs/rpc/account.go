@@ -192,6 +192,7 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 	if a.take(cost, b.nodeBytes.Load()/8*eighths) {
 		return cost, nil
 	}
+	cn.flushAside()
 	b.waits.Note("requests wait: their node has rpc.server.max_node_memory_mb in use", "peer", cn.peer, "node", a.name)
 	for {
 		freed := a.watch()

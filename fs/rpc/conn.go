@@ -41,6 +41,7 @@ type Conn struct {
 
 	// Of the worker with the reading role:
 	header   wire.Header
+	row      row
 	aloneRun int // requests in a row that said that they were alone
 
 	mu      sync.Mutex
@@ -65,6 +66,8 @@ type worker struct {
 	// role gets true with the reading role, false to end.
 	role chan bool
 	e    *env.Env
+	// gathers says that the reply to its request may leave with the next one.
+	gathers bool
 }
 
 const (
@@ -112,7 +115,10 @@ func (cn *Conn) work(w *worker) {
 		}
 		cn.handOn(w, &c.Header)
 		cn.serve(w, c)
-		if !cn.again(w) {
+		if !w.gathers {
+			cn.l.flush() // The request may have been held.
+		}
+		if w.gathers = false; !cn.again(w) {
 			return
 		}
 	}
@@ -212,99 +218,6 @@ func (cn *Conn) admit(h *wire.Header) (*Call, error) {
 	return c, nil
 }
 
-// handOn gives the reading role to another worker if the next request has come already, or may come while much data is served.
-// Else w keeps it while it serves, and loses it when that takes long or waits for others.
-func (cn *Conn) handOn(w *worker, h *wire.Header) {
-	more := cn.l.buffered() > 0 || h.BulkLen > lazyBulkMax || h.BodyLen > lazyBodyMax
-	if h.Flags&wire.FlagAlone != 0 && !more {
-		cn.aloneRun = min(cn.aloneRun+1, aloneMost)
-	} else {
-		cn.aloneRun = max(cn.aloneRun-aloneAfter, 0)
-	}
-	cn.l.eager = cn.aloneRun > aloneAfter
-	cn.mu.Lock()
-	defer cn.mu.Unlock()
-	if !cn.l.eager {
-		cn.pace = wakeup.Pace{}
-	}
-	if more {
-		cn.passLocked()
-		return
-	}
-	cn.lazy = w
-	cn.lazies++
-	if !cn.armed {
-		cn.armLocked()
-	}
-}
-
-// letGo takes the role from a worker that is going to wait.
-func (cn *Conn) letGo(w *worker) {
-	cn.mu.Lock()
-	defer cn.mu.Unlock()
-	if cn.lazy == w && !cn.dead {
-		cn.lazy = nil
-		cn.passLocked()
-	}
-}
-
-func (cn *Conn) armLocked() {
-	wait := cn.pace.Next(aloneLimit, cn.lazies-cn.seen)
-	cn.armed, cn.seen = true, cn.lazies
-	if cn.timer == nil {
-		cn.timer = time.AfterFunc(wait, cn.takeRole)
-		return
-	}
-	cn.timer.Reset(wait)
-}
-
-// takeRole is what the timer does.
-func (cn *Conn) takeRole() {
-	cn.mu.Lock()
-	defer cn.mu.Unlock()
-	switch {
-	case cn.dead:
-	case cn.seen != cn.lazies:
-		cn.armLocked() // It is another request's worker, or was.
-		return
-	case cn.lazy != nil:
-		cn.lazy = nil
-		cn.passLocked()
-	}
-	cn.armed = false
-}
-
-// passLocked gives the reading role to an idle worker, or to a new one. Workers are bounded by what admit admits.
-func (cn *Conn) passLocked() {
-	n := len(cn.idle) - 1
-	if n < 0 {
-		cn.minIdle = 0
-		cn.startWorker()
-		return
-	}
-	w := cn.idle[n]
-	cn.idle = cn.idle[:n]
-	cn.minIdle = min(cn.minIdle, n)
-	w.role <- true
-}
-
-// again waits until w has the reading role; false says that w is to end.
-func (cn *Conn) again(w *worker) bool {
-	cn.mu.Lock()
-	if cn.lazy == w {
-		cn.lazy = nil
-		cn.mu.Unlock()
-		return true
-	}
-	if cn.dead {
-		cn.mu.Unlock()
-		return false
-	}
-	cn.idle = append(cn.idle, w)
-	cn.mu.Unlock()
-	return <-w.role
-}
-
 // serve runs one request.
 func (cn *Conn) serve(w *worker, c *Call) {
 	s := cn.s
@@ -335,7 +248,7 @@ func (cn *Conn) serve(w *worker, c *Call) {
 			cn.recycle(c)
 		}
 	} else {
-		cn.answer(c, err)
+		cn.reply(c, err, w.gathers && !s.draining.Load())
 		cn.recycle(c)
 	}
 	w.e.Reset()
@@ -358,9 +271,12 @@ func (cn *Conn) check(c *Call) error {
 	return nil
 }
 
-// answer implements callOwner. The request stops to count in flight before its reply leaves, because with the reply the
+// answer implements callOwner.
+func (cn *Conn) answer(c *Call, err error) { cn.reply(c, err, false) }
+
+// reply sends or gathers a reply. The request stops to count in flight before its reply leaves, because with the reply the
 // client may send the next one.
-func (cn *Conn) answer(c *Call, err error) {
+func (cn *Conn) reply(c *Call, err error, gather bool) {
 	s := cn.s
 	if err != nil {
 		cn.noteFailure(c.Header.Op, err)
@@ -376,9 +292,13 @@ func (cn *Conn) answer(c *Call, err error) {
 	cn.writing++
 	cn.mu.Unlock()
 	// An error ends the link, which the reading role notices.
-	if n > 0 && bulk == nil {
+	switch {
+	case n == 0 && gather:
+		cn.l.gather(c.out)
+	case n > 0 && bulk == nil:
+		cn.l.flush()
 		cn.l.sendFile(c.out, &c.file)
-	} else {
+	default:
 		cn.l.send(c.out, bulk, n)
 	}
 	cn.mu.Lock()

@@ -45,7 +45,10 @@
 // writes the reply itself. So a request meets no queue. Workers are bounded by the requests admitted; those that a while did not
 // need end.
 //
-// The role goes to an idle worker, or a new one, before the request is served where the next one has arrived with it, or where
+// Small requests that have arrived together on a control connection are a row: one worker serves them in turn for as long as they are quick, and their
+// replies leave together (gather.go). Invariant: a gathered reply leaves when its row ends, or its worker loses the role.
+//
+// The role goes to an idle worker, or a new one, before the request is served where any other has arrived with it, or where
 // it carries much bulk. Else the worker keeps it during the handler, which saves waking a thread for each request, and
 // loses it at once when the handler waits for others (env.Env.WillWait), or by a timer within a millisecond. While a client
 // sends one request at a time (wire.FlagAlone, several in a row) its worker also waits for the next one in ppoll(2).

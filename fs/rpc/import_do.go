@@ -123,6 +123,7 @@ var errEvicted error = &status.Error{Kind: status.IO, Text: "rpc: this client wa
 
 // run sends until there is an answer, and gives the flight back.
 func (x *exchange) run(ctx context.Context) error {
+	ended := ctx.Done() // Before send, which may read the reply itself: a mount learns by this that its request waits.
 	for {
 		ls, err := x.send(ctx)
 		if err != nil {
@@ -131,7 +132,7 @@ func (x *exchange) run(ctx context.Context) error {
 		}
 		select {
 		case <-x.f.done:
-		case <-ctx.Done():
+		case <-ended:
 			x.i.leave(x.f, ctx.Err())
 			return ctx.Err()
 		}
@@ -264,7 +265,12 @@ func (i *Import) post(p *posting, h *wire.Header) (alone, ok bool) {
 	h.XID, h.Slot, h.Generation, h.BodyLen = f.xid, f.slot, p.generation, uint32(len(f.buf)-wire.HeaderSize)
 	h.Put(f.buf, f.buf[wire.HeaderSize:])
 	i.stats.sent.Add(int64(h.BodyLen + h.BulkLen))
-	p.l.send(f.buf, p.bulk, int(h.BulkLen)) // an error closes the link, and the flight is lost
+	// An error closes the link, and the flight is lost.
+	if alone || h.BulkLen > 0 {
+		p.l.send(f.buf, p.bulk, int(h.BulkLen))
+	} else {
+		p.l.sendWithOthers(f.buf)
+	}
 	return alone, true
 }
 

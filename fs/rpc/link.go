@@ -71,12 +71,16 @@ type link struct {
 	dead        bool
 	outstanding int
 
-	wmu  sync.Mutex
-	mute bool        // nothing is written any more, as if the network lost it; guarded by wmu
-	wbuf []byte      // guarded by wmu
-	vec  [][]byte    // guarded by wmu
-	bufs net.Buffers // guarded by wmu
-	file fileSender  // guarded by wmu
+	// unflushed says that frames are gathered, and nobody has set out to send them.
+	unflushed atomic.Bool
+
+	wmu      sync.Mutex
+	gathered []byte      // whole frames; guarded by wmu
+	mute     bool        // nothing is written any more, as if the network lost it; guarded by wmu
+	wbuf     []byte      // guarded by wmu
+	vec      [][]byte    // guarded by wmu
+	bufs     net.Buffers // guarded by wmu
+	file     fileSender  // guarded by wmu
 }
 
 func newLink(nc net.Conn, spinners *wakeup.Spinners) *link {
@@ -268,7 +272,16 @@ func (l *link) send(head []byte, bulk [][]byte, bulkLen int) error {
 }
 
 func (l *link) sendLocked(head []byte, bulk [][]byte, bulkLen int) error {
-	if l.mute {
+	if n := len(l.gathered); n > 0 {
+		l.unflushed.Store(false)
+		if l.gathered = l.gathered[:0]; n+len(head) <= gatherBytes {
+			head = append(l.gathered[:n], head...)
+			l.gathered = head[:0]
+		} else if err := l.sendLocked(l.gathered[:n], nil, 0); err != nil {
+			return err
+		}
+	}
+	if l.mute || len(head) == 0 {
 		return nil
 	}
 	l.writes.Add(1)
