@@ -197,7 +197,7 @@ func (c *Client) left(child *attr.Attr) {
 		n.gone = true
 		n.mu.Unlock()
 	}
-	defer c.giveBack(child.FID)
+	defer c.locks.Shed(ldlm.InodeRes(child.FID))
 	in := c.find(ino)
 	if in == nil {
 		c.heads.Gone(child.FID)
@@ -209,7 +209,7 @@ func (c *Client) left(child *attr.Attr) {
 	c.put(in)
 }
 
-// giveBack gives up the locks on an inode, such as one without a name: nobody will ask for them any more.
+// giveBack gives up the locks on an inode at once.
 func (c *Client) giveBack(f fid.FID) {
 	r, ok := c.locks.Resource(ldlm.InodeRes(f))
 	if !ok {

@@ -190,6 +190,7 @@ type Cache struct {
 	cancelMemory sync.Pool
 	called       called
 	adoption     adoption
+	shedding     shedding
 	hints        hints
 	granted      grantedFlocks
 	mine         heldFlocks

@@ -19,6 +19,7 @@ const (
 	actRevoke action = iota // nothing: the lock is gone already
 	actCancel
 	actConvert
+	actShed // a job without a lock of its own: see Shed
 )
 
 // job is one lock on its way back. bits are those given up; of an inode's lock with actConvert, fewer than it has.
@@ -59,20 +60,29 @@ func (c *Cache) carryOut(fx *ldlm.Effects) { c.giveBack(fx, WhyBlocking) }
 // giveBack is carryOut for any reason.
 func (c *Cache) giveBack(fx *ldlm.Effects, why Why) {
 	for i := range fx.List {
-		e := &fx.List[i]
-		j := job{act: actCancel, why: why, own: e.Handle, remote: e.Remote, res: e.Res, desc: e.Desc, data: e.Data,
-			discard: e.Discard, bits: bitsOf(e.Res, e.Desc.Bits)}
-		if e.Kind == ldlm.EffectConvert {
-			j.act, j.bits = actConvert, e.Cancel
-			c.called.convert(e.Handle, true)
-		}
-		j.leave = c.leaving.add(&j)
+		j := c.jobOf(&fx.List[i], why)
 		c.revokes.push(&j)
 	}
 }
 
+// jobOf notes that an effect's lock is leaving, and makes its job.
+func (c *Cache) jobOf(e *ldlm.Effect, why Why) job {
+	j := job{act: actCancel, why: why, own: e.Handle, remote: e.Remote, res: e.Res, desc: e.Desc, data: e.Data,
+		discard: e.Discard, bits: bitsOf(e.Res, e.Desc.Bits)}
+	if e.Kind == ldlm.EffectConvert {
+		j.act, j.bits = actConvert, e.Cancel
+		c.called.convert(e.Handle, true)
+	}
+	j.leave = c.leaving.add(&j)
+	return j
+}
+
 // perform runs a job in a worker.
 func (c *Cache) perform(j *job) {
+	if j.act == actShed {
+		c.shed()
+		return
+	}
 	if j.act != actConvert || j.bits != 0 {
 		c.revoke(c.ctx, j)
 	} else { // an AST that came late named bits that are gone
