@@ -12,6 +12,9 @@ import (
 // million names is some hundreds of requests, while a folder handle stays small.
 const dirBuffer = 192 << 10
 
+// namesBuffer holds at least as many entries without attributes as twice that does with them.
+const namesBuffer = 64 << 10
+
 // Dir is an open folder. Entries are streamed: a Dir holds one buffer, whatever the folder's size.
 type Dir struct {
 	c   *Client
@@ -33,8 +36,7 @@ type Dir struct {
 	ent mdc.Dirent
 	// pending says that ent was decoded and not taken. guarded by mu
 	pending bool
-	// held says that locks on most entries of the last page were held already, so that there is no need to ask for those of
-	// the next. guarded by mu
+	// held says that locks on most entries of the next page are likely to be held already. guarded by mu
 	held bool
 }
 
@@ -49,7 +51,7 @@ func (c *Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags 
 	if e.Attr.FID == f {
 		c.keep(&k, e, false, name{})
 	}
-	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing)}
+	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing), held: c.names.knows(f.Ino())}
 	d.who.Groups = append([]uint32(nil), who.Groups...)
 	return d, nil
 }
@@ -98,7 +100,7 @@ func (d *Dir) Read(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc
 
 // completeDirent gives an entry the attributes that are cached; without them the kernel had better ask.
 func (c *Client) completeDirent(e *mdc.Dirent) bool {
-	return e.HasAttr && c.cachedAttr(c.nodes.find(e.FID.Ino()), &e.Attr)
+	return c.cachedAttr(c.nodes.find(e.FID.Ino()), &e.Attr)
 }
 
 func (d *Dir) fetch(ctx context.Context, plus bool) error {
@@ -113,26 +115,59 @@ func (d *Dir) fetch(ctx context.Context, plus bool) error {
 		return nil
 	}
 	p := mdc.Page{Cookie: d.at, Plus: plus, Buf: d.buf}
+	var before map[fid.FID]asked
+	if plus && d.held {
+		// Names cost the MDT a fifth, and are all that is missing where the attributes are cached.
+		if err := d.ask(ctx, &mdc.Page{Cookie: d.at, Buf: d.buf[:namesBuffer]}, nil); err != nil || d.c.covered(d.next) {
+			return err
+		}
+		before, d.held = d.c.locked(d.next)
+		if !d.eof {
+			p.Buf = d.buf[:2*namesBuffer] // No more entries than those.
+		}
+	}
 	if plus && !d.held {
 		p.Want = wanted
 	}
+	return d.ask(ctx, &p, before)
+}
+
+// ask fetches a page. before is what was known of its entries, as far as these were.
+func (d *Dir) ask(ctx context.Context, p *mdc.Page, before map[fid.FID]asked) error {
+	d.next, d.eof = nil, false
 	k := d.c.pageAsked(d.f)
-	if err := d.c.mdc.Readdir(ctx, &d.who, d.f, &p); err != nil {
+	if err := d.c.mdc.Readdir(ctx, &d.who, d.f, p); err != nil {
 		return err
 	}
-	if plus {
-		defer d.c.mdc.EndPage(&p)
-		if err := d.keep(&p, k.at); err != nil {
+	if p.Plus {
+		defer d.c.mdc.EndPage(p)
+		if err := d.keep(p, k.at, before); err != nil {
 			return err
 		}
 	}
-	d.c.keepPage(&k, d.f, &p)
+	d.c.keepPage(&k, d.f, p)
 	d.next, d.eof = d.buf[:p.N], p.EOF
 	return nil
 }
 
-// keep caches the entries of a page under the locks that came with them.
-func (d *Dir) keep(p *mdc.Page, at uint64) error {
+// locked tells under which locks the entries of a page are now, and whether those of most cover their attributes.
+func (c *Client) locked(page []byte) (under map[fid.FID]asked, most bool) {
+	under = map[fid.FID]asked{}
+	var e mdc.Dirent
+	all := 0
+	for err := error(nil); len(page) > 0; all++ {
+		if page, err = mdc.DecodeDirent(page, &e); err != nil {
+			break
+		}
+		if k := c.pageAsked(e.FID); k.held&attrBits == attrBits {
+			under[e.FID] = k
+		}
+	}
+	return under, len(under) >= all-all/16
+}
+
+// keep caches the entries of a page under the locks that came with them, or have been held since before.
+func (d *Dir) keep(p *mdc.Page, at uint64, before map[fid.FID]asked) error {
 	c := d.c
 	parent := d.f.Ino()
 	e := c.entry()
@@ -148,20 +183,17 @@ func (d *Dir) keep(p *mdc.Page, at uint64) error {
 		if c.nodes.find(x.FID.Ino()) != nil {
 			held++
 		}
-		if p.Want == 0 {
-			continue
+		if p.Want != 0 {
+			e.Lock, e.Bits = c.mdc.Adopt(p, x)
 		}
-		if e.Lock, e.Bits = c.mdc.Adopt(p, x); e.Lock == 0 || !x.HasAttr {
-			c.mdc.Settle(e)
-			continue
+		if k := before[x.FID]; x.HasAttr && (e.Lock != 0 || k.n != nil) {
+			e.Attr, e.Layout, k.at = x.Attr, append(e.Layout[:0], x.Layout...), at
+			entry := name{}
+			if !isDots(x.Name) {
+				entry = name{parent, string(x.Name)}
+			}
+			c.keep(&k, e, false, entry)
 		}
-		e.Attr, e.Layout = x.Attr, append(e.Layout[:0], x.Layout...)
-		k := asked{at: at}
-		entry := name{}
-		if !isDots(x.Name) {
-			entry = name{parent, string(x.Name)}
-		}
-		c.keep(&k, e, false, entry)
 		c.mdc.Settle(e)
 	}
 	d.held = held > files/2

@@ -104,3 +104,11 @@ func (n *Names) absent(dir uint64, name string) bool {
 	set, ok := n.dirs[dir]
 	return ok && set[maphash.String(n.seed, name)] == 0
 }
+
+// knows reports whether all names of a folder are known: this mount has made it, and nobody else has changed it.
+func (n *Names) knows(dir uint64) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	_, ok := n.dirs[dir]
+	return ok
+}

@@ -145,8 +145,8 @@ func (p *pages) size() int64 {
 // to be of use: where most locks on its entries are gone, one request brings them all again.
 func (c *Client) cachedPage(f fid.FID, cookie uint64, plus bool, buf []byte) (n int, eof, ok bool) {
 	g := c.pages.find(f.Ino(), cookie, plus)
-	if g == nil && !plus {
-		g = c.pages.find(f.Ino(), cookie, true)
+	if g == nil {
+		g = c.pages.find(f.Ino(), cookie, !plus)
 	}
 	if g == nil || len(g.data) > len(buf) {
 		c.pages.misses.Add(1)
@@ -157,7 +157,7 @@ func (c *Client) cachedPage(f fid.FID, cookie uint64, plus bool, buf []byte) (n 
 		c.pages.misses.Add(1)
 		return 0, false, false
 	}
-	if plus && !c.pageCovered(g) {
+	if plus && !c.covered(g.data) {
 		c.pages.misses.Add(1)
 		return 0, false, false
 	}
@@ -183,11 +183,11 @@ func (c *Client) pageRight(f fid.FID, g *page) bool {
 	return ok && !c.changes.since(g.ino, g.at)
 }
 
-// pageCovered reports whether most entries of a page are known under locks.
-func (c *Client) pageCovered(g *page) bool {
+// covered reports whether most entries of a page are known under locks.
+func (c *Client) covered(page []byte) bool {
 	var d mdc.Dirent
 	all, known := 0, 0
-	for rest := g.data; len(rest) > 0; all++ {
+	for rest := page; len(rest) > 0; all++ {
 		var err error
 		if rest, err = mdc.DecodeDirent(rest, &d); err != nil {
 			return false

@@ -80,8 +80,8 @@ func (l *Layout) Decode(b []byte) error {
 	l.Gen = uint32(d.uvarint(1<<32 - 1))
 	n := int(d.uvarint(MaxComponents))
 	comps := l.Components[:cap(l.Components)]
-	for len(comps) < n {
-		comps = append(comps, Component{})
+	if len(comps) < n {
+		comps = append(comps, make([]Component, n-len(comps))...)
 	}
 	l.Components = comps[:n]
 	start := uint64(0)

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -146,5 +147,27 @@ func TestListingsLeaveNoInodesBehind(t *testing.T) {
 			}
 			return nil
 		}))
+	})
+}
+
+// A client holds the locks of the files that it has written, and not their last attributes. One listing brings those of all its pages.
+func TestListingOfFilesJustWrittenCostsFewRequests(t *testing.T) {
+	small(t, func(t *testing.T, c *cluster) {
+		c.real(t)
+		dir := filepath.Join(c.folder(t), "d")
+		must(t, os.Mkdir(dir, 0o755))
+		const files = 3000
+		for i := range files {
+			must(t, os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), []byte("abc"), 0o644))
+		}
+		before := c.requests(t, "getattr")
+		out, err := exec.Command("ls", "-lU", dir).Output()
+		must(t, err)
+		if n := strings.Count(string(out), " root 3 "); n != files {
+			t.Errorf("%d files of 3 bytes are listed, want %d", n, files)
+		}
+		if n := c.requests(t, "getattr") - before; n > files/4 {
+			t.Errorf("%d getattrs for %d files", n, files)
+		}
 	})
 }
