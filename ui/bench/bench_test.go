@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/cli"
 	"github.com/strakefs/strake/ui/lfs"
+	"github.com/strakefs/strake/ui/nodes"
 	node "github.com/strakefs/strake/ui/process"
 )
 
@@ -26,7 +27,7 @@ func TestMain(m *testing.M) {
 		Start: func(ctx context.Context, cfg config.Config, log *slog.Logger) (cli.Node, error) {
 			return node.Start(ctx, cfg, "under test", log)
 		},
-		Tools: []*cobra.Command{NewCommand(), lfs.NewCommand()},
+		Tools: []*cobra.Command{NewCommand(), lfs.NewCommand(), nodes.NewTokenCommand()},
 	}))
 }
 

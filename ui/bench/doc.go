@@ -10,6 +10,9 @@
 // gives ratios of medians with limits. quota does so with a crew (threads of an ordinary user) and the ways of charging inodes, in rounds, and gives
 // medians of the rounds' ratios.
 //
+// The workloads are in package load. A tool runs one of them in a folder that its user names. peers runs all of them on entrants (systems
+// with a column in its report), heat by heat.
+//
 // Cold is said of a listing: its mount and the client's process are new, and with drop_caches the kernel has forgotten
 // what lies below as well. That goes for both sides, since what strake's servers read is to the loopback its own data.
 //

@@ -21,7 +21,7 @@ func NewCommand() *cobra.Command {
 	}
 	addTLSFlag(cmd)
 	cmd.AddCommand(newFoundation(), newLocks(), newLayouts(), newHard(), newCOS(), newCollecting(), newCapabilities(), newQuota(), newRank())
-	cmd.AddCommand(newTools()...)
+	cmd.AddCommand(append(newTools(), newPeers())...)
 	for _, sub := range cmd.Commands() {
 		if !sub.Hidden {
 			sub.RunE = interruptible(sub.RunE)

@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"strconv"
 	"sync/atomic"
 
@@ -48,7 +50,7 @@ func newTools() []*cobra.Command {
 // bind makes cmd run the tool, on one folder or on several mounts of one, and returns its flags.
 func (t *tool) bind(cmd *cobra.Command, tasks int, severalMounts bool) *pflag.FlagSet {
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 || len(args) > 1 && !severalMounts {
+		if len(args) == 0 || slices.Contains(args, "") || len(args) > 1 && !severalMounts {
 			return fmt.Errorf("bench: name the folder to measure, and nothing else: %s", cmd.UseLine())
 		}
 		return nil
@@ -139,6 +141,7 @@ func (t *tool) remove(dir string) error {
 // watch shows how far run is, which counts in t.done up to total; 0 if that is not known.
 func (t *tool) watch(name, unit string, total int64, run func() (Rate, error)) (Rate, error) {
 	t.done.Store(0)
+	runtime.GC() // Now, and not within a phase of a few milliseconds.
 	defer t.line.Show(func() string {
 		done := t.done.Load()
 		switch {

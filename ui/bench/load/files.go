@@ -98,7 +98,7 @@ func (f Files) List(ctx context.Context) (Rate, error) {
 					return named("list", f.Dir, err)
 				}
 				_, _, names = unix.ParseDirent(buf[:n], -1, names[:0])
-				err = t.repeat(int64(len(names)), 1, func(i int64) error { return statFile(f.Dir+"/"+names[i], f.Size) })
+				err = t.repeat(int64(len(names)), func(i int64) error { return statFile(f.Dir+"/"+names[i], f.Size) })
 				if err != nil {
 					return err
 				}

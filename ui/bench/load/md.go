@@ -96,7 +96,7 @@ func (m MD) Run(ctx context.Context, p Phase) (Rate, error) {
 			return rotate(t, int64(m.Items), path)
 		}
 		call := m.call(p, content)
-		return t.repeat(int64(m.Items), 1, func(i int64) error { return call(path(i)) })
+		return t.repeat(int64(m.Items), func(i int64) error { return call(path(i)) })
 	})
 }
 
@@ -128,7 +128,7 @@ func rotate(t task, count int64, path func(int64) string) error {
 	}
 	aside := path(0) + ".aside"
 	free := aside
-	return t.repeat(count, 1, func(i int64) error {
+	return t.repeat(count, func(i int64) error {
 		from, to := path(i), free
 		if i == count-1 {
 			from = aside
@@ -148,7 +148,7 @@ func (m MD) tree(ctx context.Context, p Phase) (Rate, error) {
 		trees = m.Tasks
 	}
 	rate, err := team{tasks: trees, done: m.Done}.run(ctx, func(t task) error {
-		return t.repeat(int64(len(folders)), 1, func(i int64) error { return call(m.top(t, t.index) + folders[i]) })
+		return t.repeat(int64(len(folders)), func(i int64) error { return call(m.top(t, t.index) + folders[i]) })
 	})
 	rate.Count /= int64(trees)
 	return rate, err

@@ -42,7 +42,7 @@ func (r Random) run(ctx context.Context, write bool) (Rate, error) {
 	return team{s.Tasks, r.Limit, s.Done}.run(ctx, func(t task) error {
 		buf, next := buffers[t.index], shuffled(places, rand.NewPCG(r.Seed, uint64(t.index)))
 		return s.open(s.path(t.index, s.shifted(t.index)), write, unix.FADV_RANDOM, func(fd int) error {
-			return t.repeat(cmp.Or(r.Count, math.MaxInt64), 1, func(i int64) error {
+			return t.repeat(cmp.Or(r.Count, math.MaxInt64), func(i int64) error {
 				if i > 0 && i%places == 0 && !s.Direct {
 					if err := unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED); err != nil {
 						return err

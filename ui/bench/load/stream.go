@@ -150,12 +150,20 @@ func (s Stream) Read(ctx context.Context) (Rate, error) {
 	return s.read(ctx, func(task, []byte, int64) error { return nil })
 }
 
-// Verify reads all blocks as they are, cached or not, and returns ErrContent unless the files' sizes and all bytes are as Write has left them.
-func (s Stream) Verify(ctx context.Context) (Rate, error) {
+// CheckSizes returns ErrContent unless the files are as long as Write leaves them.
+func (s Stream) CheckSizes() error {
 	for i := range s.Tasks {
 		if err := statFile(s.path(i, s.shifted(i)), int(s.fileBytes())); err != nil {
-			return Rate{}, err
+			return err
 		}
+	}
+	return nil
+}
+
+// Verify reads all blocks as they are, cached or not, and returns ErrContent unless the files' sizes and all bytes are as Write has left them.
+func (s Stream) Verify(ctx context.Context) (Rate, error) {
+	if err := s.CheckSizes(); err != nil {
+		return Rate{}, err
 	}
 	want := s.buffers(s.Tasks)
 	return s.read(ctx, func(t task, got []byte, offset int64) error {

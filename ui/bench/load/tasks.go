@@ -32,13 +32,13 @@ type task struct {
 	done  *atomic.Int64 // of all tasks
 }
 
-// repeat calls step for 0, 1, … count-1, until it fails or the phase is over. A step counts for weight.
-func (t task) repeat(count, weight int64, step func(i int64) error) error {
-	for i := int64(0); i < count && !t.over.Load(); i++ {
+// repeat calls step for 0, 1, … count-1, until it fails or the phase is over. The first step is made however late the task is.
+func (t task) repeat(count int64, step func(i int64) error) error {
+	for i := int64(0); i < count && (i == 0 || !t.over.Load()); i++ {
 		if err := step(i); err != nil {
 			return err
 		}
-		t.done.Add(weight)
+		t.done.Add(1)
 	}
 	return nil
 }

@@ -1,0 +1,240 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strakefs/strake/ui/terminal"
+)
+
+// The columns of `peers` beside the loopback and the peers.
+const (
+	strakeTLS   = "strake"
+	strakePlain = "strake --insecure"
+	bareDisk    = "disk"
+)
+
+// peersOptions are the flags and arguments of `strake bench peers`.
+type peersOptions struct {
+	common
+	example
+	randomWork
+	items, dirs, files, records int
+	only, restarts              []string
+	drop, plain                 bool
+
+	peers []peerMount
+	rows  []peerRow // those that are wanted
+}
+
+// peerMount is a file system that the user has mounted.
+type peerMount struct{ name, dir, restart string }
+
+// entrant is a system in a column of `peers`.
+type entrant struct {
+	*system
+	column  string
+	restart func() error // nil where nobody knows how
+}
+
+func newPeers() *cobra.Command {
+	o := &peersOptions{randomWork: usualRandomWork()}
+	cmd := &cobra.Command{
+		Use:   "peers [NAME=DIR]...",
+		Short: "Compare strake with other file systems that are mounted on this machine",
+		Long: `Starts strake with its defaults (one MDS, two OSS and a client, as processes over TLS), the same with --insecure, and go-fuse's loopback.
+Runs the same work on these and in a new folder below each DIR, in turn, and prints medians, the ratio to the best peer with its 95 %
+limits, the bar, and CPU time. For MooseFS, GlusterFS, JuiceFS and SeaweedFS, unless one is named, recorded figures stand in, scaled by
+the loopback and marked with ~. Needs root, /dev/fuse and setpriv. At the default sizes it takes half an hour or more.
+
+Rows: create-N, mkdir-N, stat-N, read-N and unlink-N for N = 1 and 16 tasks; stream-write, stream-read, rand-read, rand-write;
+small-create, small-read, small-unlink, ls; hard-write, easy-write.`,
+		Example: "  strake bench peers moosefs=/mnt/moose glusterfs=/mnt/gluster\n  strake bench peers --only 'small-*,create-16' --rounds 40 nfs=/mnt/nfs",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := errors.Join(o.namePeers(args), o.chooseRows(), atLeast1(map[string]int64{"rounds": int64(o.rounds)})); err != nil {
+				return err
+			}
+			return o.run(cmd)
+		},
+	}
+	f := cmd.Flags()
+	o.common.flags(f)
+	o.example.flags(f)
+	f.StringSliceVar(&o.only, "only", nil, "`rows` to measure, with commas between them; * stands for anything (default: all)")
+	f.Var(countFlag(&o.items, 6000, manyTasks, mostItems), "items", "empty files, of all tasks together")
+	f.Var(countFlag(&o.dirs, 6000, manyTasks, mostItems), "dirs", "directories, of all tasks together")
+	f.Var(countFlag(&o.files, usualSmallFiles, 1, mostItems), "files", "small files")
+	f.Var(countFlag(&o.records, 4000, 1, 1<<30), "records", "records of each task of hard-write; easy-write has as many bytes")
+	f.Var(sizeFlag(&o.readBytes, o.readBytes, StreamBlock, mostBytes), "size", "bytes of each of the two streamed files; those of rand-write have a quarter")
+	f.Var(&o.limit, "time", "length of rand-read and of rand-write")
+	f.StringArrayVar(&o.restarts, "restart", nil, "`NAME=COMMAND` restarts a peer's servers and mounts it anew, before stream-read")
+	f.BoolVar(&o.drop, "drop-caches", true, "drop the clean caches of this whole host before stream-read and rand-read")
+	f.BoolVar(&o.plain, "plain", true, "measure strake with --insecure as well")
+	return cmd
+}
+
+func (o *peersOptions) namePeers(args []string) error {
+	taken := []string{strakeTLS, strakePlain, loopback, bareDisk}
+	for _, arg := range args {
+		name, dir, _ := strings.Cut(arg, "=")
+		if name == "" || dir == "" {
+			return fmt.Errorf("bench: a peer is NAME=DIR, such as moosefs=/mnt/moose (got %q)", arg)
+		}
+		if slices.Contains(taken, name) {
+			return fmt.Errorf("bench: the name %s is taken", name)
+		}
+		taken, o.peers = append(taken, name), append(o.peers, peerMount{name: name, dir: dir})
+	}
+	for _, arg := range o.restarts {
+		name, command, _ := strings.Cut(arg, "=")
+		at := slices.IndexFunc(o.peers, func(p peerMount) bool { return p.name == name })
+		if at < 0 || command == "" {
+			return fmt.Errorf("bench: --restart takes NAME=COMMAND with the name of a peer (got %q)", arg)
+		}
+		o.peers[at].restart = command
+	}
+	return nil
+}
+
+func (o *peersOptions) chooseRows() error {
+	chosen := map[string]bool{}
+	for _, pattern := range o.only {
+		found := false
+		for _, r := range peerRows() {
+			if ok, _ := path.Match(pattern, r.name); ok { // A malformed pattern matches no row.
+				chosen[r.name], found = true, true
+			}
+		}
+		if !found {
+			return fmt.Errorf("bench: --only: no row is called %q; --help lists them", pattern)
+		}
+	}
+	chosen[easyWrite] = chosen[easyWrite] || chosen[hardWrite] // One is judged by the other.
+	o.rows = slices.DeleteFunc(peerRows(), func(r peerRow) bool { return len(o.only) > 0 && !chosen[r.name] })
+	return nil
+}
+
+func (o *peersOptions) wants(rows ...string) bool {
+	return slices.ContainsFunc(o.rows, func(r peerRow) bool { return slices.Contains(rows, r.name) })
+}
+
+func (o *peersOptions) run(cmd *cobra.Command) error {
+	if os.Geteuid() != 0 {
+		return errors.New("bench: peers mounts file systems and drops caches: run it as root")
+	}
+	o.writeBytes = o.readBytes / 4
+	ctx, out := context.WithValue(cmd.Context(), tlsKey{}, true), cmd.OutOrStdout()
+	base, err := os.MkdirTemp(o.dir, "strake-bench-")
+	if err != nil {
+		return fmt.Errorf("bench: %w", err)
+	}
+	found := peerSamples{}
+	field, err := o.start(ctx, base)
+	if err == nil {
+		err = o.measure(ctx, field, found, terminal.NewLine(out, cmd.ErrOrStderr()))
+	}
+	if err != nil {
+		return errors.Join(err, dismiss(field, base))
+	}
+	r := o.report(found)
+	r.Machine, r.Options = describe(ctx, base), flagValues(cmd)
+	if o.json {
+		err = printJSON(out, r)
+	} else {
+		err = r.print(out)
+	}
+	if err == nil && o.check && len(r.Missed) > 0 {
+		err = fmt.Errorf("bench: below the bar: %s", strings.Join(r.Missed, ", "))
+	}
+	return errors.Join(err, dismiss(field, base))
+}
+
+// dismiss stops what was started and removes what was made. A process that has died leaves the end of its log in the error.
+func dismiss(field []entrant, base string) (err error) {
+	for _, e := range field {
+		for _, p := range e.list {
+			err = errors.Join(err, p.ended())
+		}
+		err = errors.Join(err, e.close(false))
+	}
+	if err != nil {
+		return fmt.Errorf("%w (%s stays)", err, base) // Something may still be mounted below it.
+	}
+	return os.RemoveAll(base)
+}
+
+// start returns the entrants; with an error, those that have to be dismissed.
+func (o *peersOptions) start(ctx context.Context, base string) ([]entrant, error) {
+	var field []entrant
+	mounts := o.peers
+	if o.wants(streamWrite, streamRead) {
+		mounts = append(slices.Clone(mounts), peerMount{name: bareDisk, dir: base})
+	}
+	for _, p := range mounts {
+		s, err := startGiven([]string{p.dir})
+		if err != nil {
+			return field, fmt.Errorf("bench: cannot work in %s: %w", p.dir, rootCause(err))
+		}
+		e := entrant{system: s, column: p.name}
+		if p.restart != "" {
+			e.restart = func() error { return shell(ctx, p.restart) }
+		}
+		field = append(field, e)
+	}
+	own, err := o.startOwn(ctx, base)
+	return append(slices.DeleteFunc(own, func(e entrant) bool { return e.system == nil }), field...), err
+}
+
+func (o *peersOptions) startOwn(ctx context.Context, base string) (field []entrant, err error) {
+	if base, err = filepath.Abs(base); err == nil {
+		base, err = filepath.EvalSymlinks(base) // As the kernel's list of mounts has it.
+	}
+	binary, unknown := os.Executable()
+	if err := errors.Join(err, unknown); err != nil {
+		return nil, fmt.Errorf("bench: %w", err)
+	}
+	example, err := o.example.path(ctx, base)
+	if err != nil {
+		return nil, err
+	}
+	for i, column := range []string{strakeTLS, strakePlain} {
+		if column == strakePlain && !o.plain {
+			continue
+		}
+		s, err := startProcesses(context.WithValue(ctx, tlsKey{}, column == strakeTLS), filepath.Join(base, fmt.Sprint("strake", i)), binary, 1)
+		if field = append(field, entrant{s, column, func() error { return s.restartAll(ctx) }}); err != nil {
+			return field, err
+		}
+	}
+	s, err := startLoopback(filepath.Join(base, "loopback"), example)
+	return append(field, entrant{s, loopback, s.remount}), err
+}
+
+// restartAll stops the client and the servers of startProcesses, and starts them again on the same data.
+func (s *system) restartAll(ctx context.Context) error {
+	was := slices.Clone(s.list)
+	for i, p := range slices.Backward(was) {
+		s.list = s.list[:i]
+		if err := p.stop(); err != nil {
+			return err
+		}
+	}
+	for _, p := range was[:len(was)-1] {
+		if err := s.start(p.name, nil, p.cmd.Args...); err != nil {
+			return err
+		}
+		address := p.cmd.Args[slices.Index(p.cmd.Args, "--listen")+1]
+		if err := await(ctx, p.name+" at "+address, s.list, func() bool { return listening(address) }); err != nil {
+			return err
+		}
+	}
+	return s.attach()
+}

@@ -1,0 +1,206 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/ui/bench/load"
+	"github.com/strakefs/strake/ui/terminal"
+)
+
+const (
+	manyTasks = 16 // of the rows that end in -16
+	dataTasks = 2  // of streams and random I/O
+)
+
+// peerSample is one row on one system in one round.
+type peerSample struct {
+	Rate
+	serverCPU, clientCPU time.Duration // 0 where the processes are not the bench's
+}
+
+type peerCell struct{ row, column string }
+
+// peerSamples has the rounds of each cell, in order.
+type peerSamples map[peerCell][]peerSample
+
+// heat is work that gives several rows, since each needs what the one before has left. All entrants run one heat before any runs the next.
+type heat struct {
+	rows []string
+	run  func(l *lane, ctx context.Context)
+}
+
+func heats() []heat {
+	return []heat{
+		mdHeat(1), mdHeat(manyTasks),
+		{[]string{"small-create", "small-read", "ls", "small-unlink"}, (*lane).small},
+		{[]string{streamWrite, streamRead, randRead}, (*lane).streams},
+		{[]string{randWrite}, (*lane).randomWrites},
+		{[]string{hardWrite, easyWrite}, (*lane).io500},
+	}
+}
+
+// measure runs all rounds; who comes first changes with the round.
+func (o *peersOptions) measure(ctx context.Context, field []entrant, found peerSamples, line *terminal.Line) error {
+	var systems []*system
+	for _, e := range field {
+		systems = append(systems, e.system)
+	}
+	var text atomic.Value
+	text.Store("")
+	defer line.Show(func() string { return text.Load().(string) })()
+	for round := range o.rounds {
+		for _, h := range heats() {
+			for i := range field {
+				e := field[(i+round)%len(field)]
+				if !o.wants(h.rows...) || e.column == bareDisk && !slices.Contains(h.rows, streamRead) {
+					continue
+				}
+				l := lane{o: o, entrant: e, dir: e.mnts[0] + "/heat", found: found}
+				l.show = func(row string) { text.Store(fmt.Sprintf("round %d of %d, %s: %s", round+1, o.rounds, e.column, row)) }
+				unix.Sync() // Nobody pays for the writes of the one before.
+				l.do(func() error { return undisturbed(ctx, systems, e.system) })
+				l.do(func() error { return os.Mkdir(l.dir, 0o755) })
+				h.run(&l, ctx)
+				if l.do(func() error { return os.RemoveAll(l.dir) }); l.err != nil {
+					return fmt.Errorf("bench: %s: %w", e.column, l.err)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// lane is one entrant in one heat. After an error its steps do nothing.
+type lane struct {
+	entrant
+	o     *peersOptions
+	dir   string
+	found peerSamples
+	show  func(row string)
+	err   error
+}
+
+func (l *lane) do(step func() error) {
+	if l.err == nil {
+		l.err = step()
+	}
+}
+
+// take is a step that gives a row's sample.
+func (l *lane) take(row string, run func() (Rate, error)) {
+	l.do(func() error {
+		l.show(row)
+		runtime.GC() // Now, and not within a phase of a few milliseconds.
+		before, early := l.cpu()
+		rate, err := run()
+		after, late := l.cpu()
+		if err := errors.Join(early, err, late); err != nil {
+			return fmt.Errorf("%s: %w", row, err)
+		}
+		cell := peerCell{row, l.column}
+		l.found[cell] = append(l.found[cell], peerSample{rate, after.serverCPU - before.serverCPU, after.clientCPU - before.clientCPU})
+		return nil
+	})
+}
+
+func (l *lane) cpu() (s peerSample, err error) {
+	client := max(len(l.list)-1, 0)
+	if s.serverCPU, err = cpuOf(l.list[:client]); err == nil {
+		s.clientCPU, err = cpuOf(l.list[client:])
+	}
+	return s, err
+}
+
+// mdHeat is `md -u` without the stat and rename of directories, which are in no row.
+func mdHeat(tasks int) heat {
+	row := func(name string) string { return fmt.Sprintf("%s-%d", name, tasks) }
+	ofFiles := []string{row("create"), row("stat"), row("read"), row("unlink")}
+	return heat{append([]string{row("mkdir")}, ofFiles...), func(l *lane, ctx context.Context) {
+		phase := func(name string, p load.Phase, items int) {
+			m := load.MD{Dirs: []string{l.dir}, Tasks: tasks, Items: items / tasks, Unique: true}
+			l.take(name, func() (Rate, error) { return m.Run(ctx, p) })
+		}
+		phase(row("tree"), load.TreeCreation, 0)
+		if l.o.wants(row("mkdir")) {
+			phase(row("mkdir"), load.DirCreation, l.o.dirs)
+			phase(row("rmdir"), load.DirRemoval, l.o.dirs)
+		}
+		if l.o.wants(ofFiles...) {
+			for i, p := range []load.Phase{load.FileCreation, load.FileStat, load.FileRead, load.FileRemoval} {
+				phase(ofFiles[i], p, l.o.items)
+			}
+		}
+	}}
+}
+
+func (l *lane) small(ctx context.Context) {
+	for _, p := range smallPhases(ctx, load.Files{Dir: l.dir, Count: l.o.files, Size: SmallBlock}) {
+		l.take(p.row, p.run)
+	}
+}
+
+func (l *lane) streams(ctx context.Context) {
+	s := l.o.filling([]string{l.dir}, dataTasks)
+	l.do(s.Allocate)
+	l.take(streamWrite, func() (Rate, error) { return s.Write(ctx) })
+	if l.o.wants(streamRead) {
+		if l.restart != nil {
+			l.do(l.restart)
+		}
+		l.do(s.CheckSizes) // It waits for the servers, which the clock is not to do.
+		l.do(l.dropCaches)
+		l.take(streamRead, func() (Rate, error) { return s.Read(ctx) })
+	}
+	if l.o.wants(randRead) {
+		l.do(l.dropCaches)
+		l.take(randRead, func() (Rate, error) { return l.o.reads(s).Read(ctx) })
+	}
+}
+
+// dropCaches leaves the programs of the entrant's processes warm: one that has just started has not touched most of its code yet.
+func (l *lane) dropCaches() error {
+	if !l.o.drop {
+		return nil
+	}
+	if err := dropHostCaches(); err != nil {
+		return fmt.Errorf("%w (--drop-caches=false does without)", err)
+	}
+	for _, p := range l.list {
+		f, err := os.Open(fmt.Sprintf("/proc/%d/exe", p.cmd.Process.Pid))
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(io.Discard, f)
+		if err := errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *lane) randomWrites(ctx context.Context) {
+	r := l.o.writes([]string{l.dir}, dataTasks)
+	l.do(r.Files.Allocate)
+	l.take(randWrite, func() (Rate, error) { return r.Write(ctx) })
+}
+
+func (l *lane) io500(ctx context.Context) {
+	easy := load.Stream{Dirs: []string{l.dir}, Name: "easy", Tasks: hardRanks, BlockBytes: int64(l.o.records) * hardRecord, TransferBytes: StreamBlock, Fsync: true}
+	l.take(easyWrite, func() (Rate, error) { return easy.Write(ctx) })
+	if l.o.wants(hardWrite) {
+		hard := task{Count: l.o.records, Size: hardRecord}.records(l.dir+"/hard", hardRanks)
+		unix.Sync() // Not every peer's fsync reaches the disk.
+		l.take(hardWrite, func() (Rate, error) { return hard.Write(ctx) })
+		l.do(hard.CheckSizes)
+	}
+}
