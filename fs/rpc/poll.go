@@ -29,6 +29,8 @@ type poller struct {
 	waiter wakeup.Waiter
 	// muted says that the socket wakes nobody: see mute.
 	muted bool
+	// near says that the peer is on this host.
+	near bool
 }
 
 func (p *poller) init(nc net.Conn) {
@@ -41,6 +43,9 @@ func (p *poller) init(nc net.Conn) {
 		return
 	}
 	p.raw, p.try = raw, p.attempt
+	here, _ := nc.LocalAddr().(*net.TCPAddr)
+	there, _ := nc.RemoteAddr().(*net.TCPAddr)
+	p.near = here != nil && there != nil && here.IP.Equal(there.IP)
 }
 
 // read is net.Conn's Read. A deadline, or Close, ends it within pollTime.
@@ -91,6 +96,7 @@ func (p *poller) attempt(fd uintptr) bool {
 	if !p.tried {
 		p.tried = true
 		if p.waiter.Spin(func() bool { return p.peek(fd) }) {
+			p.makeWay(fd)
 			return true
 		}
 		p.mute(fd, false)
@@ -99,6 +105,17 @@ func (p *poller) attempt(fd uintptr) bool {
 		_, _ = unix.Ppoll(p.fds[:], &wait, nil) // The read says whether there is something.
 	}
 	return p.take(fd)
+}
+
+// makeWay takes a thread that spins in another one's way to the processor of its peer, which only waits for it. That other one is the application,
+// as a rule, and to wake it on a busy processor takes an interrupt: on two cores a create costs 175 µs then, and 100 in each other order.
+func (p *poller) makeWay(fd uintptr) {
+	if !p.near || !p.waiter.Shares() {
+		return
+	}
+	if cpu, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_INCOMING_CPU); err == nil {
+		wakeup.MoveTo(cpu)
+	}
 }
 
 // take reads without waiting, and reports whether the read is over.

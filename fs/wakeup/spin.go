@@ -13,6 +13,9 @@ const (
 	spinTime = 400 * time.Microsecond
 	// crowdedTime is an absence that shows that the processor was given to somebody who has kept it. A thread that sleeps would have been woken before.
 	crowdedTime = time.Millisecond
+	// sharedTime is an absence that shows that another thread has run on the processor, and sharedAfter how many spins in a row must see one.
+	sharedTime  = 5 * time.Microsecond
+	sharedAfter = 4
 	// pauseLeast and pauseMost bound how long nobody spins after that; it doubles each time that it happens again at once.
 	pauseLeast = 2 * time.Millisecond
 	pauseMost  = time.Second
@@ -53,6 +56,17 @@ type Waiter struct {
 	// misses counts spins in vain in a row, skip the waits that go without for it.
 	misses uint8
 	skip   int
+	// shared counts spins in a row during which another thread has run.
+	shared int
+}
+
+// Shares reports, once in a few spins, that another thread keeps coming to this one's processor.
+func (w *Waiter) Shares() bool {
+	if w.shared < sharedAfter {
+		return false
+	}
+	w.shared = 0
+	return true
 }
 
 // Spin calls ready, which must not wait, until that reports true, for 400 µs at most, and lets other threads run in between. False says that the caller
@@ -71,6 +85,7 @@ func (w *Waiter) Spin(ready func() bool) bool {
 	if s.free.Add(-1) < 0 || int64(began) < s.resume.Load() {
 		return false
 	}
+	shared := 0
 	for last := began; !ready(); {
 		if last-began > spinTime {
 			w.skip = 1<<w.misses - 1
@@ -79,11 +94,14 @@ func (w *Waiter) Spin(ready func() bool) bool {
 		}
 		_, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
 		now := time.Since(s.start)
+		if now-last > sharedTime {
+			shared = w.shared + 1
+		}
 		if now-last > crowdedTime {
 			s.crowded(last, now)
 		}
 		last = now
 	}
-	w.misses = 0
+	w.misses, w.shared = 0, shared
 	return true
 }
