@@ -105,6 +105,8 @@ const (
 	batchMax   = 128
 	queueMax   = 8192
 	gatherTime = 10 * time.Millisecond
+	// busyGatherTime follows a request of many reports. Each one holds up a task that works alone.
+	busyGatherTime = 30 * time.Millisecond
 )
 
 // closer gathers reports and sends them from one goroutine.
@@ -144,13 +146,13 @@ func (m *MDC) QueueReport(r Report) {
 	q.mu.Lock()
 	q.queue = append(q.queue, r)
 	q.queued++
-	first := len(q.queue) == 1 || len(q.queue) == batchMax
+	first, full := len(q.queue) == 1, len(q.queue) == batchMax
 	q.urgent = q.urgent || r.Urgent
 	q.mu.Unlock()
 	if first {
 		signal(q.wake)
 	}
-	if r.Urgent {
+	if r.Urgent || full {
 		signal(q.hurry)
 	}
 }
@@ -167,6 +169,10 @@ func (m *MDC) DrainReports(ctx context.Context) error {
 	q := &m.closes
 	q.mu.Lock()
 	upto := q.queued
+	if len(q.queue) > 0 {
+		q.urgent = true
+		signal(q.hurry)
+	}
 	q.mu.Unlock()
 	return q.wait(ctx, func() bool { return q.answered >= upto })
 }
@@ -223,7 +229,9 @@ func (q *closer) run(m *MDC) {
 				break
 			}
 			if n < batchMax && !urgent {
-				timer.Reset(gatherTime)
+				if timer.Reset(gatherTime); len(batch) >= batchMax/8 {
+					timer.Reset(busyGatherTime)
+				}
 				select {
 				case <-timer.C:
 				case <-q.hurry:
