@@ -63,6 +63,9 @@ type Options struct {
 
 // Client is one mount's state.
 type Client struct {
+	// usual is the last layout without objects that was decoded.
+	usual atomic.Pointer[decoded]
+
 	mdc     *mdc.MDC
 	locks   *lockcache.Cache
 	data    *lov.Set

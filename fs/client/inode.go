@@ -285,13 +285,35 @@ func (in *inode) follows(a *attr.Attr) {
 	}
 }
 
+// decoded is a layout in both its forms. It does not change.
+type decoded struct {
+	encoded string
+	layout  layout.Layout
+}
+
+// decode returns a layout that must not be changed: small files have no objects, so that most have the same one and share it.
+func (c *Client) decode(b []byte) (*layout.Layout, error) {
+	if d := c.usual.Load(); d != nil && d.encoded == string(b) {
+		return &d.layout, nil
+	}
+	d := new(decoded)
+	if err := d.layout.Decode(b); err != nil {
+		return nil, err
+	}
+	if !d.layout.HasObjects() {
+		d.encoded = string(b)
+		c.usual.Store(d)
+	}
+	return &d.layout, nil
+}
+
 // openData makes the data of an entry from its layout. No I/O.
 func (c *Client) openData(e *mdc.Entry) (*lov.File, error) {
-	var l layout.Layout
-	if err := l.Decode(e.Layout); err != nil {
+	l, err := c.decode(e.Layout)
+	if err != nil {
 		return nil, fmt.Errorf("client: layout of %v: %w", e.Attr.FID, err)
 	}
-	f, err := c.data.Open(e.Attr.FID, &l, lov.Owner{UID: e.Attr.UID, GID: e.Attr.GID, Project: e.Attr.ProjID})
+	f, err := c.data.Open(e.Attr.FID, l, lov.Owner{UID: e.Attr.UID, GID: e.Attr.GID, Project: e.Attr.ProjID})
 	if err != nil {
 		return nil, fmt.Errorf("client: data of %v: %w", e.Attr.FID, err)
 	}
