@@ -126,12 +126,10 @@ func Of(err error) Kind {
 	if err == nil {
 		return OK
 	}
-	var k Kind
-	if errors.As(err, &k) {
+	if k, ok := errors.AsType[Kind](err); ok {
 		return k
 	}
-	var e syscall.Errno
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[syscall.Errno](err); ok {
 		return Kind(e)
 	}
 	switch {
