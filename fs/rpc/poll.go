@@ -46,6 +46,10 @@ func (p *poller) init(nc net.Conn) {
 	here, _ := nc.LocalAddr().(*net.TCPAddr)
 	there, _ := nc.RemoteAddr().(*net.TCPAddr)
 	p.near = here != nil && there != nil && here.IP.Equal(there.IP)
+	if p.near {
+		// No network lies between. A host's default may pace by timers (BBR); Reno is in every kernel, and allowed to all.
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno") })
+	}
 }
 
 // read is net.Conn's Read. A deadline, or Close, ends it within pollTime.
