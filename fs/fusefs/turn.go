@@ -100,6 +100,7 @@ func (t *turns) took(b *buffers, pending func() bool) {
 	defer t.mu.Unlock()
 	t.readers--
 	t.taken++
+	b.waiter.Of.Served(t.taken)
 	if b.unique = h.Unique; isFrequent(h) {
 		t.serving[h.Unique] = b
 	}

@@ -1,6 +1,7 @@
 package wakeup
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -122,7 +123,9 @@ func (k *Keeper) run() {
 func (k *Keeper) watch(ticker *time.Ticker) {
 	var r rate
 	r.begin(time.Now(), k.o.Count())
+	s := cmp.Or(k.o.Spinners, new(Spinners))
 	for {
+		s.holding.Store(r.hold)
 		select {
 		case <-k.closed:
 			return
@@ -130,14 +133,20 @@ func (k *Keeper) watch(ticker *time.Ticker) {
 			if !k.on.Load() {
 				return
 			}
-		case now := <-ticker.C:
-			if !r.step(now, k.o.Count()) {
-				k.letGo()
-			} else if err := k.take(); err != nil {
-				k.on.Store(false)
-				k.o.Log.Debug("idle processors sleep as they like", "err", err)
-				return
+			continue
+		case <-s.burst:
+			if k.o.Count()-r.count < burstLength/2 { // too few to tell a rate by
+				continue
 			}
+			ticker.Reset(tick)
+		case <-ticker.C:
+		}
+		if !r.step(time.Now(), k.o.Count()) {
+			k.letGo()
+		} else if err := k.take(); err != nil {
+			k.on.Store(false)
+			k.o.Log.Debug("idle processors sleep as they like", "err", err)
+			return
 		}
 	}
 }

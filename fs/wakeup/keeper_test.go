@@ -24,13 +24,14 @@ type load struct {
 	held, tried atomic.Int64
 	err         error
 	stats       *stats.Registry
+	spinners    *Spinners
 }
 
 func (l *load) Close() error { l.held.Add(-1); return nil }
 
 func (l *load) start(on bool) *Keeper {
 	l.stats = stats.NewRegistry()
-	return Start(Options{On: on, Count: l.count.Load, Log: slog.New(slog.DiscardHandler), Stats: l.stats, Hold: func() (io.Closer, error) {
+	return Start(Options{On: on, Count: l.count.Load, Spinners: l.spinners, Log: slog.New(slog.DiscardHandler), Stats: l.stats, Hold: func() (io.Closer, error) {
 		l.tried.Add(1)
 		if l.err != nil {
 			return nil, l.err
@@ -152,4 +153,19 @@ func opened(t *testing.T) bool {
 		}
 	}
 	return false
+}
+
+func TestABurstIsNoticedBeforeTheNextLook(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := load{spinners: NewSpinners()}
+		defer l.start(true).Close()
+		for n := uint64(1); n <= burstLength; n++ {
+			time.Sleep(100 * time.Microsecond)
+			l.count.Add(1)
+			l.spinners.Served(n)
+		}
+		if synctest.Wait(); l.held.Load() != 1 {
+			t.Errorf("nothing is held after %d requests at 10,000 a second", burstLength)
+		}
+	})
 }

@@ -19,6 +19,8 @@ const (
 	// pauseLeast and pauseMost bound how long nobody spins after that; it doubles each time that it happens again at once.
 	pauseLeast = 2 * time.Millisecond
 	pauseMost  = time.Second
+	// burstLength requests within a tick are more than holdRate.
+	burstLength = 256
 	// missesMost bounds the doubling of the waits that go without spinning after spins in vain.
 	missesMost = 8
 )
@@ -31,13 +33,26 @@ type Spinners struct {
 	start time.Time
 	// resume is when the pause ends, since start, and pause how long it was; in nanoseconds.
 	resume, pause atomic.Int64
+	// burst tells the Keeper to look now; holding says that it need not.
+	burst   chan struct{}
+	holding atomic.Bool
 }
 
 // NewSpinners makes those of a process. None spins before a Keeper allows it.
 func NewSpinners() *Spinners {
-	s := &Spinners{start: time.Now()}
+	s := &Spinners{start: time.Now(), burst: make(chan struct{}, 1)}
 	s.free.Store(int32(runtime.NumCPU() / 2))
 	return s
+}
+
+// Served tells the running number of a request. A burst is noticed by that within burstLength requests, long before the Keeper's next look.
+func (s *Spinners) Served(number uint64) {
+	if number%burstLength == 0 && s != nil && !s.holding.Load() {
+		select {
+		case s.burst <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // crowded begins a pause after an absence from left until now.
