@@ -143,7 +143,7 @@ func (m *Mount) start(ctx context.Context) error {
 	return err
 }
 
-// namesMax bounds the names remembered to answer lookups of absent ones: some 30 MiB.
+// namesMax bounds the names remembered to answer lookups of absent ones: some 30 MiB, and 8 MiB for a filter of eight times as many.
 const namesMax = 1 << 20
 
 // source is what df(1) shows: HOST:/fsname, as mount(8) is told it.

@@ -66,6 +66,25 @@ func TestNamesKnowOnlyFoldersBegunEmpty(t *testing.T) {
 	}
 }
 
+func TestNamesOutgrowTheirMemory(t *testing.T) {
+	var n Names
+	n.init(1000)
+	n.begin(1)
+	asked := 0
+	for i := range 5000 {
+		if !n.absent(1, fmt.Sprint(i)) {
+			asked++
+		}
+		n.add(1, fmt.Sprint(i))
+		if n.absent(1, fmt.Sprint(i/2)) {
+			t.Fatalf("%d is there and was called absent", i/2)
+		}
+	}
+	if asked > 100 || n.len() > 1000 {
+		t.Fatalf("%d of 5000 new names had to be asked for; %d are remembered", asked, n.len())
+	}
+}
+
 func TestChangesAreSeenAfterTheirMark(t *testing.T) {
 	c := new(changes)
 	before := c.now()
