@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -23,6 +25,20 @@ const (
 	// connectBodyMax bounds the body of CONNECT, which comes before anybody is admitted.
 	connectBodyMax = 16 << 10
 )
+
+// connsFor is the default bound of a server's connections: one for each MiB of memory, of which it takes a sixth, as long as a quarter of the
+// descriptors is left for files; 4096 at least.
+func connsFor(memoryBytes, descriptors uint64) int {
+	return int(max(4096, min(memoryBytes>>20, descriptors/4*3, 1<<20)))
+}
+
+// hostConns is connsFor of this process. What the kernel does not tell counts as nothing.
+func hostConns() int {
+	var host unix.Sysinfo_t
+	var files unix.Rlimit
+	_, _ = unix.Sysinfo(&host), unix.Getrlimit(unix.RLIMIT_NOFILE, &files)
+	return connsFor(uint64(host.Totalram)*uint64(host.Unit), files.Cur)
+}
 
 // bounds are what peers may take of a server, and how often they wanted more. docs/limits.md explains each.
 type bounds struct {

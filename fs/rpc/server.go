@@ -50,7 +50,7 @@ type ServerOptions struct {
 	StatsPath string
 	// Find returns the target of a name, status.WrongTarget if it does not live here.
 	Find func(target string) (Target, error)
-	// MaxConns bounds the connections of other processes, 4096: each costs its read buffer of 64 KiB and some goroutines. Past it new ones are closed.
+	// MaxConns bounds the connections of other processes, by default see connsFor: each costs its read buffer of 64 KiB and some goroutines. Past it new ones are closed.
 	MaxConns int
 	// ConnectTimeout is how long a connection may take until its CONNECT is there, 10 s.
 	ConnectTimeout time.Duration
@@ -82,7 +82,7 @@ func (o *ServerOptions) setDefaults() {
 	def(&o.StuckTimeout, 60*time.Second)
 	def(&o.SilentTimeout, 90*time.Second)
 	if o.MaxConns == 0 {
-		o.MaxConns = 4096
+		o.MaxConns = hostConns()
 	}
 	if o.IdleBulkBytes == 0 {
 		o.IdleBulkBytes = 64 << 20
