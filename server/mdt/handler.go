@@ -42,7 +42,7 @@ type Tables struct {
 // Specs are the tables that an MDT keeps on its device, in the order of the fields of Tables.
 func Specs() []store.Spec {
 	return []store.Spec{
-		{Name: "inode", Merger: inodeMerger{}},
+		{Name: "inode", Merger: inodeMerger{}, Ascending: true},
 		{Name: "dirent"},
 		{Name: "xattr"},
 		{Name: "orphan"},
