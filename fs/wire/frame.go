@@ -142,3 +142,6 @@ func (h *Header) String() string {
 	return fmt.Sprintf("%v xid %d flags %#x status %d transno %d committed %d body %d bulk %d",
 		h.Op, h.XID, uint16(h.Flags), uint32(h.Status), h.Transno, h.LastCommitted, h.BodyLen, h.BulkLen)
 }
+
+// TargetsMax keeps a configuration under one frame: each target takes some 120 bytes.
+const TargetsMax = 1300

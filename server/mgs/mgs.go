@@ -32,9 +32,6 @@ const (
 	KindOST = 2
 )
 
-// targetsMax keeps a configuration under one frame: each target takes some 120 bytes.
-const targetsMax = 1300
-
 // Options of a new MGS.
 type Options struct {
 	FSName string

@@ -13,7 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
-// Bounds of permanent parameters. With targetsMax and those of pools they keep a configuration under one frame.
+// Bounds of permanent parameters. With wire.TargetsMax and those of pools they keep a configuration under one frame.
 const (
 	paramsMax     = 200
 	paramNameMax  = 128

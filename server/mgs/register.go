@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
@@ -141,7 +142,7 @@ func (m *MGS) placeLocked(s *session, q *wirepb.RegisterRequest) (targetKey, *re
 		next = uint32(q.Index)
 	case q.Kind == KindMDT && next > 0:
 		return targetKey{}, nil, status.Errorf(status.Refused, "the file system has its MDT already, and one is all it can have for now")
-	case len(m.targets) >= targetsMax:
+	case len(m.targets) >= wire.TargetsMax:
 		return targetKey{}, nil, status.Errorf(status.Refused, "the file system has %d targets already, the most it can have", len(m.targets))
 	}
 	if next > 0xffff {

@@ -71,6 +71,7 @@ func (d *Device) register() {
 	measured("database_bytes", "Size of the database in pages that are or were used.", d.figure(func(tx *bolt.Tx) int64 {
 		return tx.Size()
 	}))
+	measured("database_max_bytes", "Size of the database at which the target is full, whatever room its disk has.", func() int64 { return d.maxBytes - mapReserve })
 	measured("free_pages", "Pages of the database that are free to use.", func() int64 {
 		return int64(d.db.Load().Stats().FreePageN)
 	})

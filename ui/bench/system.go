@@ -35,6 +35,9 @@ type system struct {
 
 func newSystem(name, base string, mounts int) (*system, error) {
 	s := &system{name: name, base: base}
+	if err := os.MkdirAll(base, 0o755); err != nil {
+		return nil, fmt.Errorf("bench: %w", err)
+	}
 	for i := range mounts {
 		mnt := filepath.Join(base, fmt.Sprintf("mnt%d", i))
 		if err := os.MkdirAll(mnt, 0o755); err != nil {
