@@ -24,6 +24,8 @@ type Spec struct {
 	Merger Merger
 	// Ascending tells that new keys mostly come after the ones before them; it only steers how full pages get.
 	Ascending bool
+	// Scattered tells that keys are hashes, so that neighbours rarely change together; it only steers how they are written. Such a table has no Merger.
+	Scattered bool
 }
 
 // Merger gives deltas their meaning. Both methods append their result to dst and return it; they keep no argument.

@@ -43,7 +43,7 @@ type Tables struct {
 func Specs() []store.Spec {
 	return []store.Spec{
 		{Name: "inode", Merger: inodeMerger{}, Ascending: true},
-		{Name: "dirent"},
+		{Name: "dirent", Scattered: true},
 		{Name: "xattr"},
 		{Name: "orphan"},
 		{Name: "sequence", Merger: useMerger{}},

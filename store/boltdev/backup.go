@@ -66,6 +66,9 @@ func (d *Device) Backup(ctx context.Context, o BackupOptions) (b Backup, err err
 	if err := d.WaitCommitted(ctx, d.Last()); err != nil {
 		return b, err
 	}
+	if err := d.settle(ctx); err != nil {
+		return b, err
+	}
 	f, err := newBackupFile(o.Path, d.dbBytes.Load()+d.o.Reserve)
 	if err != nil {
 		return b, err

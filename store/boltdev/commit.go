@@ -102,6 +102,7 @@ func (d *Device) commit(l *layer) error {
 		d.writeMu.Unlock()
 		return err
 	}
+	d.showBacklogsLocked(0)
 	// What the layer took must be known before it stops counting as pending, or the next one is promised it too.
 	d.measure()
 	// Readers that see the view without the layer must read a database with it.
@@ -169,10 +170,15 @@ func (d *Device) write(l *layer, backup *tail) error {
 			if l.tables[i].count.Load() == 0 {
 				continue
 			}
-			if err := d.writeTable(tx, store.Table(i), &l.tables[i], backup); err != nil {
+			write := d.writeTable
+			if d.o.Specs[i].Scattered || len(d.sweepers[i].backlog) > 0 {
+				write = d.writeScattered
+			}
+			if err := write(tx, store.Table(i), l, backup); err != nil {
 				return fmt.Errorf("table %s: %w", d.o.Specs[i].Name, err)
 			}
 		}
+		d.showBacklogsLocked(store.Transno(l.last.Load()))
 		var b [8]byte
 		binary.BigEndian.PutUint64(b[:], l.last.Load())
 		return tx.Bucket(bucketDevice).Put(keyCommitted, b[:])
@@ -184,14 +190,14 @@ func (d *Device) write(l *layer, backup *tail) error {
 const fillAscending = 0.9
 
 // writeTable writes one table of a layer in key order.
-func (d *Device) writeTable(tx *bolt.Tx, t store.Table, l *tableLayer, backup *tail) error {
+func (d *Device) writeTable(tx *bolt.Tx, t store.Table, l *layer, backup *tail) error {
 	spec := d.o.Specs[t]
 	b := tx.Bucket(bucketOf(spec.Name))
 	if spec.Ascending {
 		b.FillPercent = fillAscending
 	}
 	var puts, deletes int64
-	for e := l.head[0].Load(); e != nil; e = e.next[0].Load() {
+	for e := l.tables[t].seek(nil); e != nil; e = e.next[0].Load() {
 		v := e.ver.Load()
 		value, kind := v.value, v.kind
 		if kind == store.Delta {
@@ -207,18 +213,12 @@ func (d *Device) writeTable(tx *bolt.Tx, t store.Table, l *tableLayer, backup *t
 			err = b.Put(e.key, value)
 		} else {
 			deletes++
-			err = b.Delete(e.key)
+			value, err = nil, b.Delete(e.key)
 		}
 		if err != nil {
 			return err
 		}
-		switch {
-		case backup == nil:
-		case kind == store.Put:
-			backup.put(t, e.key, value)
-		default:
-			backup.remove(t, e.key)
-		}
+		backup.note(t, e.key, value)
 	}
 	d.tableStats[t].puts.Add(puts)
 	d.tableStats[t].deletes.Add(deletes)

@@ -59,6 +59,9 @@ func (d *Device) Compact(ctx context.Context, progress func(copiedBytes int64)) 
 	if err := d.Err(); err != nil { // The folder may be another process's by now.
 		return Compacted{}, err
 	}
+	if err := d.settle(ctx); err != nil {
+		return Compacted{}, err
+	}
 	err := c.run(ctx)
 	if c.spare != nil {
 		d.readers.outlive()

@@ -63,6 +63,10 @@ type Device struct {
 	compactMu   sync.Mutex // held for the whole of a compaction
 	writeMu     sync.Mutex // held by who writes the database, and while it is replaced
 	writeFailed bool       // the database may show what is not on disk; guarded by writeMu
+	sweepers    []sweeper  // by table; guarded by writeMu
+
+	backlogs     atomic.Pointer[backlogs]
+	journalBytes atomic.Int64 // of all tables
 
 	wake  chan struct{} // capacity 1: the committer has something to look at
 	ended chan struct{} // the committer has returned

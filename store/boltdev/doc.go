@@ -18,7 +18,7 @@
 //	  meta.db.new     a format, restore or compaction that was cut short; removed at the next start
 //	  O/<group>/d<id mod 32>/<id>     objects, 0600; group and id in decimal
 //
-// The database, formats 1 and 2 (version.go). Numbers are 8 bytes, big-endian:
+// The database, formats 1 to 3 (version.go). Numbers are 8 bytes, big-endian:
 //
 //	bucket "device"     "format"     format version
 //	                    "starts"     start count: written before the first transno of a start is given
@@ -26,6 +26,7 @@
 //	                    "restored"   Restored as JSON, from a restore until the target has taken note
 //	bucket "label"      "record"     store.Label as JSON: fields may be added, unknown ones are ignored
 //	bucket "t/<name>"   the table: keys and values as they were put, deltas applied
+//	bucket "j/<name>"   the journal of a scattered table (journal.go)
 //
 // A transno:
 //
@@ -42,6 +43,17 @@
 // below every one of the next. The committer writes a closed layer in key order in one transaction of bbolt, together
 // with the committed transno. While three layers are alive and the open one is full, Throttle waits.
 //
+// # Backlogs
+//
+// In a large table of hashed keys each change would rewrite a page of its own. So a commit writes only so many pages of a scattered table. It
+// sweeps: it goes on in key order where the commit before has stopped. The changes that it does not reach are the backlog, and are in the
+// table's journal, which the same transaction of bbolt appends to. The backlog grows until a page takes several changes at once; in a small
+// table, or at a low rate, there is none. A reader has the backlog that belongs to its read transaction, and lays it over the bucket. A start
+// reads it from the journal. Backups and compactions settle it first, and none arises while they run.
+//
+// Invariant: the journal has every change of the table from some commit on, and the bucket has, of each key that the journal does not name,
+// the newest. So the journal, laid over the bucket, gives the table, however far sweeps have come.
+//
 // # Room
 //
 // A commit that finds no room stops the device, so nothing is published that a commit may not find room for. Throttle
@@ -51,7 +63,8 @@
 //
 // # Reading
 //
-// Readers take no lock but the short one around the pool of read transactions. A reader loads the newest published
+// Readers take no lock but the short one around the pool of read transactions, and for a scan the one under which a layer's
+// new keys are sorted. A reader loads the newest published
 // transno, then the view, then takes a read transaction: what is committed in between is in both the layer and the
 // database, never in neither. Puts may be found twice; deltas must not be applied twice: each snapshot holds the
 // transno it was committed with, and layers up to it do not count. A step newer than the transno loaded is passed over
@@ -69,7 +82,7 @@
 //
 // Invariant: a slice of a backup sees every commit that began before the backup had a tail; the tail has every one that began after.
 //
-// Lock order: objects.flushMu, Device.compactMu, Device.labelMu, Device.writeMu, Device.mu, readers.mu; objects.mu, fileCache.mu; space.mu and tail.mu are last.
+// Lock order: objects.flushMu, Device.compactMu, Device.labelMu, Device.writeMu, Device.mu, readers.mu; objects.mu, fileCache.mu; space.mu, tail.mu and tableLayer.mu are last.
 // bbolt's own locks come after all of them. Only writeMu, which no operation takes, is held over a commit; labelMu is held over the commit of a
 // label, flushMu over a flush, objects.mu over the making of a folder, once in the life of each.
 //

@@ -284,6 +284,7 @@ type opened struct {
 	bytes             int64
 	mapBytes          int // of the map that there was address space for
 	file              *os.File
+	sweepers          []sweeper
 }
 
 // openDB opens and reads a database that checkFile found good. Damage that shows makes bbolt panic: it becomes
@@ -363,6 +364,12 @@ func (g *opened) read(tx *bolt.Tx, o Options) error {
 	if g.starts+1 >= 1<<(64-store.CountBits) {
 		return fmt.Errorf("started %d times: transnos are used up", g.starts)
 	}
+	g.sweepers = make([]sweeper, len(o.Specs))
+	for i, s := range o.Specs {
+		if err := g.sweepers[i].load(tx, s.Name); err != nil {
+			return fmt.Errorf("journal of table %s: %w", s.Name, err)
+		}
+	}
 	return nil
 }
 
@@ -386,7 +393,8 @@ func start(o Options, lock *os.File) (*Device, error) {
 	d.dbBytes.Store(got.bytes)
 	d.last.Store(got.committed)
 	d.done.Store(got.committed)
-	d.readers.d = d
+	d.readers.d, d.sweepers = d, got.sweepers
+	d.showBacklogsLocked(0)
 	d.open = newLayer(len(o.Specs))
 	d.setViewLocked()
 	if err := d.begin(got.starts + 1); err != nil {

@@ -3,6 +3,8 @@ package boltdev
 import (
 	"bytes"
 	"math/bits"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/strakefs/strake/store"
@@ -35,15 +37,21 @@ const (
 const maxHeight = 12
 
 // tableLayer is one table in one layer: a hash table for points and a skip list for order, over the same entries.
-// There is one writer, under Device.mu; readers take no lock. Nothing is removed from it: deletes are versions.
+// There is one writer, under Device.mu. It leaves the order to who needs it, mostly the committer, which sorts thousands at once for less
+// and keeps no request waiting. Nothing is removed from it: deletes are versions.
 type tableLayer struct {
-	slots atomic.Pointer[[]atomic.Pointer[entry]] // open addressing, a power of two, half full at most; nil when empty
-	head  [maxHeight]atomic.Pointer[entry]
-	count atomic.Int64
-	// finger holds, per level, the last entry before where the last insertion went, nil for the head. Keys that come in
-	// order, as new FIDs do, are placed from here in a few steps.
-	finger [maxHeight]*entry
+	slots  atomic.Pointer[[]atomic.Pointer[entry]] // open addressing, a power of two, half full at most; nil when empty
+	head   [maxHeight]atomic.Pointer[entry]
+	count  atomic.Int64
 	random uint64
+	// unsorted are the entries that the skip list lacks, newest first, chained by next[0].
+	unsorted atomic.Pointer[entry]
+
+	mu      sync.Mutex
+	sorting []*entry // scratch of sort; guarded by mu
+	// finger holds, per level, the last entry before where the last insertion went, nil for the head. Keys that come in
+	// order, as new FIDs do, are placed from here in a few steps. guarded by mu
+	finger [maxHeight]*entry
 }
 
 // find returns the entry of a key, nil if there is none.
@@ -69,7 +77,11 @@ func (t *tableLayer) insert(a *arena, hash uint64, key []byte, v *version) {
 	e := a.entry(t.height())
 	e.key, e.hash = a.keep(key), hash
 	e.ver.Store(v)
-	t.link(e)
+	for pushed := false; !pushed; {
+		last := t.unsorted.Load()
+		e.next[0].Store(last)
+		pushed = t.unsorted.CompareAndSwap(last, e)
+	}
 	n := int(t.count.Add(1))
 	slots := t.slots.Load()
 	if slots == nil || 2*n > len(*slots) {
@@ -111,6 +123,20 @@ func (t *tableLayer) height() int {
 	t.random ^= t.random >> 7
 	t.random ^= t.random << 17
 	return min(1+bits.TrailingZeros64(t.random|1<<62)/2, maxHeight)
+}
+
+// sort brings every entry that was inserted before the call into the skip list.
+func (t *tableLayer) sort() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sorting = t.sorting[:0]
+	for e := t.unsorted.Swap(nil); e != nil; e = e.next[0].Load() {
+		t.sorting = append(t.sorting, e)
+	}
+	slices.SortFunc(t.sorting, func(a, b *entry) int { return bytes.Compare(a.key, b.key) })
+	for _, e := range t.sorting {
+		t.link(e)
+	}
 }
 
 // link puts e into the skip list.
@@ -162,6 +188,7 @@ func (t *tableLayer) seekFinger(key []byte) {
 
 // seek returns the first entry at or after key. Safe beside the writer.
 func (t *tableLayer) seek(key []byte) *entry {
+	t.sort()
 	var p *entry
 	for l := maxHeight - 1; l >= 0; l-- {
 		for n := t.after(p, l).Load(); n != nil && bytes.Compare(n.key, key) < 0; n = t.after(p, l).Load() {

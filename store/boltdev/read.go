@@ -23,6 +23,7 @@ type reader struct {
 	committed store.Transno // what this snapshot holds
 	gen       uint64
 	cursors   []*bolt.Cursor
+	backlogs  []backlog // by table, as this snapshot's buckets need them
 }
 
 // readers hands out read transactions.
@@ -73,6 +74,7 @@ func (p *readers) take() (*reader, error) {
 }
 
 func (p *readers) begin(gen uint64) (*reader, error) {
+	shown := p.d.backlogs.Load()
 	tx, err := p.d.db.Load().Begin(false)
 	if errors.Is(err, berrors.ErrDatabaseNotOpen) {
 		return nil, p.d.stoppedErr()
@@ -80,8 +82,14 @@ func (p *readers) begin(gen uint64) (*reader, error) {
 	if err != nil {
 		return nil, fmt.Errorf("boltdev: read: %w", err)
 	}
-	r := &reader{tx: tx, gen: gen, cursors: make([]*bolt.Cursor, len(p.d.o.Specs))}
-	r.committed = readCommitted(tx)
+	if shown != p.d.backlogs.Load() { // The snapshot may be of a commit that shown does not know.
+		_ = tx.Rollback()
+		return p.begin(gen)
+	}
+	r := &reader{tx: tx, gen: gen, backlogs: shown.after, cursors: make([]*bolt.Cursor, len(p.d.o.Specs))}
+	if r.committed = readCommitted(tx); r.committed < shown.at {
+		r.backlogs = shown.before
+	}
 	return r, nil
 }
 
@@ -182,8 +190,11 @@ func (d *Device) guarded(before bool, err *error) {
 	}
 }
 
-// exact returns the value of key in scratch memory of e, nil if there is none.
+// exact returns the value of key in scratch memory of e or in the backlog, nil if there is none.
 func (r *reader) exact(d *Device, e *env.Env, t store.Table, key []byte) (v []byte, err error) {
+	if i, ok := r.backlogs[t].search(key); ok {
+		return r.backlogs[t][i].value(), nil
+	}
 	before := debug.SetPanicOnFault(true)
 	defer d.guarded(before, &err)
 	c := r.cursor(d, t)
@@ -201,20 +212,41 @@ func (r *reader) exact(d *Device, e *env.Env, t store.Table, key []byte) (v []by
 func (r *reader) step(d *Device, s *scan, from []byte) (err error) {
 	before := debug.SetPanicOnFault(true)
 	defer d.guarded(before, &err)
-	var k, v []byte
 	if s.cursor == nil {
 		s.has = false
 		return nil
 	}
 	if from != nil {
-		k, v = s.cursor.Seek(from)
-	} else {
-		k, v = s.cursor.Next()
+		i, _ := s.backlog.search(from)
+		s.backlog, s.passed = s.backlog[i:], false
+		s.rawKey, s.rawValue = s.cursor.Seek(from)
 	}
-	checkSizes(k, v)
+	k, v := s.committedNext()
 	s.has = k != nil
 	s.key, s.value = append(s.key[:0], k...), append(s.value[:0], v...)
 	return nil
+}
+
+// committedNext takes the next pair of the bucket with the backlog over it; a nil key is the end.
+func (s *scan) committedNext() (key, value []byte) {
+	for {
+		if s.passed {
+			s.rawKey, s.rawValue = s.cursor.Next()
+		}
+		checkSizes(s.rawKey, s.rawValue)
+		if len(s.backlog) == 0 || s.rawKey != nil && bytes.Compare(s.rawKey, s.backlog[0].key()) < 0 {
+			s.passed = true
+			return s.rawKey, s.rawValue
+		}
+		c := s.backlog[0]
+		if s.end != nil && bytes.Compare(c.key(), s.end) >= 0 {
+			return nil, nil // Any number of deletes may follow.
+		}
+		s.backlog, s.passed = s.backlog[1:], bytes.Equal(s.rawKey, c.key())
+		if c.value() != nil {
+			return c.key(), c.value()
+		}
+	}
 }
 
 // checkSizes panics for sizes that nobody has put: a damaged page can name 4 GiB, and a copy would take them.

@@ -13,10 +13,15 @@ type scan struct {
 	layers [maxLayers]*layer // newest first, those that the database does not hold
 	at     [maxLayers]*entry
 	n      int
-	// The database's side: the pair that the cursor stands on, copied.
-	cursor     *bolt.Cursor
+	// The database's side: the pair that it stands on, copied.
 	has        bool
 	key, value []byte
+	// What that comes from: the rest of the backlog, and the cursor with its pair in the map, which passed says is used up.
+	backlog          backlog
+	cursor           *bolt.Cursor
+	rawKey, rawValue []byte
+	passed           bool
+	end              []byte // of the scan; nil for the table's
 	// out is the value given to fn, where it had to be made.
 	out []byte
 }
@@ -34,7 +39,7 @@ func takeScan(e *env.Env) *scan {
 
 // giveScan takes a scan back, without what it refers to.
 func giveScan(e *env.Env, s *scan) {
-	s.layers, s.at, s.n, s.cursor = [maxLayers]*layer{}, [maxLayers]*entry{}, 0, nil
+	*s = scan{key: s.key, value: s.value, out: s.out}
 	c := scratchOf(e)
 	c.scans = append(c.scans, s)
 }
@@ -67,7 +72,7 @@ func (d *Device) scanIn(e *env.Env, t store.Table, keys span, fn func(k, v []byt
 			s.n++
 		}
 	}
-	s.cursor = r.cursor(d, t)
+	s.cursor, s.backlog, s.end = r.cursor(d, t), r.backlogs[t], keys.to
 	from := keys.from
 	if from == nil {
 		from = []byte{}

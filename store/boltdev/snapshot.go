@@ -20,7 +20,7 @@ type committedView struct {
 
 // Scan implements store.View.
 func (v *committedView) Scan(t store.Table, from []byte, fn func(key, value []byte) bool) error {
-	s := scan{value: []byte{}, cursor: v.r.cursor(v.d, t)}
+	s := scan{value: []byte{}, cursor: v.r.cursor(v.d, t), backlog: v.r.backlogs[t]}
 	if from == nil {
 		from = []byte{}
 	}

@@ -65,6 +65,7 @@ func (d *Device) register() {
 	d.stats.symlinks = stats.NewRefusals(r, d.o.Log, p+"refused_symlinks", "Symbolic links met in the data folder, and not followed.",
 		stats.Metric(metricOf("refused_symlinks")+"_total"), target)
 	measured("overlay_bytes", "Memory of transactions that are not on disk.", d.pendingBytes)
+	measured("journal_bytes", "Size of the journal of committed folder entries that wait for their place in the table; it is in memory too.", d.journalBytes.Load)
 	measured("txgs_alive", "Transaction groups alive: open, closed, syncing.", func() int64 {
 		return int64(len(d.view.Load().layers))
 	})

@@ -16,6 +16,17 @@ type tail struct {
 	over  bool          // it was too much; guarded by mu
 }
 
+// note takes a put, or with a nil value a delete. A nil tail takes nothing.
+func (t *tail) note(table store.Table, key, value []byte) {
+	switch {
+	case t == nil:
+	case value != nil:
+		t.put(table, key, value)
+	default:
+		t.remove(table, key)
+	}
+}
+
 func (t *tail) put(table store.Table, key, value []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -20,7 +20,7 @@ type layer struct {
 	first  store.Transno // guarded by Device.mu; 0 while empty
 	ops    int           // transactions; guarded by Device.mu
 	bytes  atomic.Int64  // the arena's use
-	keys   atomic.Int64  // in all tables
+	keys   atomic.Int64  // in all tables; twice in a scattered one, where each may take one of the backlog along
 	begun  time.Time     // when the first transaction came; guarded by Device.mu
 	// last is the txg's last transno, MaxUint64 while it is open: a database that has committed it holds the layer.
 	last atomic.Uint64
@@ -140,6 +140,9 @@ func (d *Device) mergeLocked(l *layer, n store.Transno, s *store.Step) {
 		v.value = l.arena.keep(s.Value)
 		t.insert(&l.arena, hash, s.Key, v)
 		l.keys.Add(1)
+		if d.o.Specs[s.Table].Scattered {
+			l.keys.Add(1)
+		}
 		return
 	}
 	d.tableStats[s.Table].merged.Inc()
@@ -224,8 +227,11 @@ func (d *Device) room(reserve bool, n int64) bool {
 	if reserve {
 		return d.space.room(n + d.space.floor() - d.space.reserve)
 	}
-	return d.space.room(n) && d.dbBytes.Load() < d.maxBytes-mapReserve
+	return d.space.room(n+d.backlogCost()) && d.dbBytes.Load() < d.maxBytes-mapReserve
 }
+
+// backlogCost is what the buckets may grow by when the backlogs are swept into them.
+func (d *Device) backlogCost() int64 { return 2 * d.journalBytes.Load() }
 
 // pageCost is what a commit may write for a key: its leaf page, and a share of those above.
 const pageCost = pageBytes + pageBytes/4
@@ -234,10 +240,13 @@ const pageCost = pageBytes + pageBytes/4
 // may be random; but no page of the database is written twice in one commit, and pages are half full at least.
 func (d *Device) pendingCost() int64 {
 	var cost int64
-	db := d.dbBytes.Load()
+	db, owed := d.dbBytes.Load(), d.backlogCost()
 	for _, l := range d.view.Load().layers {
 		if n := l.keys.Load(); n > 0 {
-			cost += min(n*pageCost, db+2*l.bytes.Load()+minCommitBytes)
+			if owed > 0 {
+				n += sweepPages
+			}
+			cost += min(n*pageCost, db+owed+2*l.bytes.Load()+minCommitBytes)
 		}
 	}
 	return cost

@@ -13,12 +13,13 @@ import (
 // the records of all tables included. docs/upgrade.md says when it is raised.
 const (
 	formatOldest  = 1
-	formatVersion = 2
+	formatVersion = 3
 )
 
 // formatChanges says, for each format after the oldest, what happens to a folder that is brought to it.
 var formatChanges = [formatVersion + 1]string{
 	2: "format 2: no record is rewritten; from now on the registry may hold the cluster's authority, nodemaps and removed OSTs, which older programs would not heed",
+	3: "format 3: no record is rewritten; from now on the newest entries of large folders may be in a journal, which older programs would not read",
 }
 
 func checkFormat(version uint64) error {

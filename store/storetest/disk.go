@@ -36,7 +36,7 @@ const (
 // Specs returns the tables of the suite: one without deltas, sums of 64-bit numbers, where 0 removes the key, and the
 // last bytes of what was appended, where the order of deltas shows.
 func Specs() []store.Spec {
-	return []store.Spec{{Name: "plain"}, {Name: "sums", Merger: Sum{}}, {Name: "tails", Merger: Tail{}}}
+	return []store.Spec{{Name: "plain", Scattered: true}, {Name: "sums", Merger: Sum{}}, {Name: "tails", Merger: Tail{}}}
 }
 
 // Sum adds big-endian 64-bit numbers.
