@@ -122,7 +122,7 @@ func (s *scattered) holds(d *Device) {
 func (s *scattered) image() string {
 	dir, b := s.TempDir(), make([]byte, s.d.dbBytes.Load())
 	_, err := s.d.file.ReadAt(b, 0)
-	s.must(errors.Join(err, os.WriteFile(dir+"/"+dbName, b, 0o600)))
+	s.must(errors.Join(err, os.WriteFile(dir+"/"+dbName, b, 0o600), os.Mkdir(dir+"/"+objectsName, 0o700)))
 	return dir
 }
 
@@ -169,7 +169,7 @@ func TestBacklogIsInBackupsAndCompactions(t *testing.T) {
 	s.must(err)
 	_, err = Restore(file, dir, nil)
 	s.must(err)
-	s.holds(s.open(dir, true))
+	s.holds(s.open(dir, false))
 	s.fallBehind()
 	_, err = s.d.Compact(t.Context(), meanwhile())
 	s.must(err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -237,16 +238,18 @@ func (d *Device) backlogCost() int64 { return 2 * d.journalBytes.Load() }
 const pageCost = pageBytes + pageBytes/4
 
 // pendingCost is an upper bound of what the commits of the layers alive take of the disk: a page for each key, as keys
-// may be random; but no page of the database is written twice in one commit, and pages are half full at least.
+// may be random; but no page of the database is written twice in one commit, and new pages are a third full at least.
+// Each commit finds the database grown by those before it.
 func (d *Device) pendingCost() int64 {
 	var cost int64
 	db, owed := d.dbBytes.Load(), d.backlogCost()
-	for _, l := range d.view.Load().layers {
+	for _, l := range slices.Backward(d.view.Load().layers) {
 		if n := l.keys.Load(); n > 0 {
 			if owed > 0 {
 				n += sweepPages
 			}
-			cost += min(n*pageCost, db+owed+2*l.bytes.Load()+minCommitBytes)
+			db += 3 * l.bytes.Load()
+			cost += min(n*pageCost, db+owed+minCommitBytes)
 		}
 	}
 	return cost
