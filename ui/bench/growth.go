@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/ui/bench/load"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -141,7 +142,7 @@ func (r *growthRun) fill(ctx context.Context, s *growthSide) (err error) {
 }
 
 func (s *growthSide) create(ctx context.Context, folder string, index int) error {
-	return createFiles(ctx, []string{filepath.Join(s.mnts[0], folder, simName(index))}, nil)
+	return errors.Join(ctx.Err(), load.CreateEmpty(filepath.Join(s.mnts[0], folder, simName(index))))
 }
 
 // walkRounds is how often du and find run at most: a run over a million files is long enough to be steady.
