@@ -49,6 +49,7 @@ func tools() []*cobra.Command {
 
 // start starts what cfg asks for in this process.
 func start(ctx context.Context, cfg config.Config, log *slog.Logger) (cli.Node, error) {
+	process.KeepHeadroom()
 	return process.Start(ctx, cfg, cli.BuildVersion(version), log)
 }
 
