@@ -48,7 +48,7 @@ func (f Files) Path(number int) string {
 func (f Files) Run(ctx context.Context, op Op) (Rate, error) {
 	content := Block(f.Size)
 	var taken atomic.Int64
-	return team{f.Tasks, f.Limit, f.Done}.run(ctx, func(t task) error {
+	return team{f.Tasks, f.Limit, f.Done}.run(ctx, func(t *task) error {
 		call := f.call(op, content)
 		for !t.over.Load() {
 			i := int(taken.Add(1)) - 1
@@ -58,7 +58,7 @@ func (f Files) Run(ctx context.Context, op Op) (Rate, error) {
 			if err := call(f.Path(f.First + i)); err != nil {
 				return err
 			}
-			t.done.Add(1)
+			t.count(1)
 		}
 		return nil
 	})
@@ -89,7 +89,7 @@ func (f Files) call(op Op, content []byte) func(path string) error {
 // files of Size bytes.
 func (f Files) List(ctx context.Context) (Rate, error) {
 	buf := make([]byte, 32<<10) // as readdir(3) has it
-	rate, err := team{done: f.Done}.run(ctx, func(t task) error {
+	rate, err := team{done: f.Done}.run(ctx, func(t *task) error {
 		return withFile(f.Dir, unix.O_RDONLY|unix.O_DIRECTORY, func(fd int) error {
 			var names []string
 			for !t.over.Load() {

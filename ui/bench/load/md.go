@@ -69,7 +69,7 @@ func (m MD) folders() []string {
 }
 
 // top is that of the owner's tree, as a task sees it.
-func (m MD) top(t task, owner int) string {
+func (m MD) top(t *task, owner int) string {
 	if !m.Unique {
 		owner = 0
 	}
@@ -86,7 +86,7 @@ func (m MD) Run(ctx context.Context, p Phase) (Rate, error) {
 		kind, step = "file.", slices.Index([]Phase{FileCreation, FileStat, FileRead, FileRemoval}, p)
 	}
 	folders, content := m.folders(), Block(m.WriteBytes)
-	return team{tasks: m.Tasks, done: m.Done}.run(ctx, func(t task) error {
+	return team{tasks: m.Tasks, done: m.Done}.run(ctx, func(t *task) error {
 		owner := (t.index + step*(m.Shift%m.Tasks)) % m.Tasks
 		top, name := m.top(t, owner), kind+"mdtest."+strconv.Itoa(owner)+"."
 		path := func(i int64) string {
@@ -122,7 +122,7 @@ func (m MD) call(p Phase, content []byte) func(path string) error {
 }
 
 // rotate leaves the same names after count renames: the first item steps aside, each next one takes the name that is free, the first one takes the last.
-func rotate(t task, count int64, path func(int64) string) error {
+func rotate(t *task, count int64, path func(int64) string) error {
 	if count < 2 {
 		return nil
 	}
@@ -147,7 +147,7 @@ func (m MD) tree(ctx context.Context, p Phase) (Rate, error) {
 	if m.Unique {
 		trees = m.Tasks
 	}
-	rate, err := team{tasks: trees, done: m.Done}.run(ctx, func(t task) error {
+	rate, err := team{tasks: trees, done: m.Done}.run(ctx, func(t *task) error {
 		return t.repeat(int64(len(folders)), func(i int64) error { return call(m.top(t, t.index) + folders[i]) })
 	})
 	rate.Count /= int64(trees)

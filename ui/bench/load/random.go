@@ -39,7 +39,7 @@ func (r Random) run(ctx context.Context, write bool) (Rate, error) {
 		return Rate{}, fmt.Errorf("a file of %d bytes holds no transfer of %d", s.fileBytes(), s.TransferBytes)
 	}
 	buffers := s.buffers(s.Tasks)
-	return team{s.Tasks, r.Limit, s.Done}.run(ctx, func(t task) error {
+	return team{s.Tasks, r.Limit, s.Done}.run(ctx, func(t *task) error {
 		buf, next := buffers[t.index], shuffled(places, rand.NewPCG(r.Seed, uint64(t.index)))
 		return s.open(s.path(t.index, s.shifted(t.index)), write, unix.FADV_RANDOM, func(fd int) error {
 			return t.repeat(cmp.Or(r.Count, math.MaxInt64), func(i int64) error {

@@ -87,7 +87,7 @@ func (s Stream) buffers(tasks int) [][]byte {
 }
 
 // walk calls move for each transfer of an owner.
-func (s Stream) walk(t task, owner int, move func(offset, size int64) error) error {
+func (s Stream) walk(t *task, owner int, move func(offset, size int64) error) error {
 	for segment := int64(0); segment < int64(max(s.Segments, 1)) && !t.over.Load(); segment++ {
 		block := segment
 		if s.Shared {
@@ -98,7 +98,7 @@ func (s Stream) walk(t task, owner int, move func(offset, size int64) error) err
 			if err := move(offset, size); err != nil {
 				return fmt.Errorf("%d bytes at %d: %w", size, offset, err)
 			}
-			t.done.Add(size)
+			t.count(size)
 		}
 	}
 	return nil
@@ -131,7 +131,7 @@ func (s Stream) Write(ctx context.Context) (Rate, error) { return s.WritePart(ct
 // WritePart is Write by count of the tasks from first on; the others may be in other processes.
 func (s Stream) WritePart(ctx context.Context, first, count int) (Rate, error) {
 	buffers := s.buffers(count)
-	return team{tasks: count, done: s.Done}.run(ctx, func(t task) error {
+	return team{tasks: count, done: s.Done}.run(ctx, func(t *task) error {
 		owner, buf := first+t.index, buffers[t.index]
 		return s.open(s.path(owner, owner), true, unix.FADV_SEQUENTIAL, func(fd int) error {
 			return s.walk(t, owner, func(offset, size int64) error {
@@ -147,7 +147,7 @@ func (s Stream) Read(ctx context.Context) (Rate, error) {
 	if err := s.dropPages(); err != nil {
 		return Rate{}, err
 	}
-	return s.read(ctx, func(task, []byte, int64) error { return nil })
+	return s.read(ctx, func(*task, []byte, int64) error { return nil })
 }
 
 // CheckSizes returns ErrContent unless the files are as long as Write leaves them.
@@ -166,7 +166,7 @@ func (s Stream) Verify(ctx context.Context) (Rate, error) {
 		return Rate{}, err
 	}
 	want := s.buffers(s.Tasks)
-	return s.read(ctx, func(t task, got []byte, offset int64) error {
+	return s.read(ctx, func(t *task, got []byte, offset int64) error {
 		if stamp(want[t.index], s.shifted(t.index), offset); !bytes.HasPrefix(want[t.index], got) {
 			return ErrContent
 		}
@@ -174,9 +174,9 @@ func (s Stream) Verify(ctx context.Context) (Rate, error) {
 	})
 }
 
-func (s Stream) read(ctx context.Context, check func(t task, got []byte, offset int64) error) (Rate, error) {
+func (s Stream) read(ctx context.Context, check func(t *task, got []byte, offset int64) error) (Rate, error) {
 	buffers := s.buffers(s.Tasks)
-	return team{tasks: s.Tasks, done: s.Done}.run(ctx, func(t task) error {
+	return team{tasks: s.Tasks, done: s.Done}.run(ctx, func(t *task) error {
 		owner, buf := s.shifted(t.index), buffers[t.index]
 		return s.open(s.path(t.index, owner), false, unix.FADV_SEQUENTIAL, func(fd int) error {
 			return s.walk(t, owner, func(offset, size int64) error {

@@ -30,15 +30,32 @@ type task struct {
 	index int
 	over  *atomic.Bool  // the phase ends early
 	done  *atomic.Int64 // of all tasks
+
+	yielded time.Time
+	release func() // of its thread
+}
+
+// yieldTime is below the 10 ms after which the runtime's monitor preempts a goroutine and then polls every 20 µs for a while. That woke it 2,000 times a
+// second beside one task that created files.
+const yieldTime = 7 * time.Millisecond
+
+// count adds what a call has done.
+func (t *task) count(n int64) {
+	t.done.Add(n)
+	if time.Since(t.yielded) > yieldTime {
+		t.release() // A locked goroutine that yields has to wait for a second thread.
+		runtime.Gosched()
+		t.yielded, t.release = time.Now(), ownThread()
+	}
 }
 
 // repeat calls step for 0, 1, … count-1, until it fails or the phase is over. The first step is made however late the task is.
-func (t task) repeat(count int64, step func(i int64) error) error {
+func (t *task) repeat(count int64, step func(i int64) error) error {
 	for i := int64(0); i < count && (i == 0 || !t.over.Load()); i++ {
 		if err := step(i); err != nil {
 			return err
 		}
-		t.done.Add(1)
+		t.count(1)
 	}
 	return nil
 }
@@ -51,7 +68,7 @@ type team struct {
 }
 
 // run lets all tasks begin at once, each on a thread of its own. The first error ends all of them.
-func (m team) run(ctx context.Context, work func(t task) error) (Rate, error) {
+func (m team) run(ctx context.Context, work func(t *task) error) (Rate, error) {
 	if ctx.Err() != nil {
 		return Rate{}, context.Cause(ctx)
 	}
@@ -74,11 +91,13 @@ func (m team) run(ctx context.Context, work func(t task) error) (Rate, error) {
 	began, ended := make([]time.Time, tasks), make([]time.Time, tasks)
 	for i := range tasks {
 		left.Go(func() {
-			defer ownThread()()
+			t := &task{index: i, over: &over, done: m.done, release: ownThread()}
+			defer func() { t.release() }()
 			ready.Done()
 			<-start
-			began[i] = time.Now()
-			if err := work(task{i, &over, m.done}); err != nil {
+			t.yielded = time.Now()
+			began[i] = t.yielded
+			if err := work(t); err != nil {
 				fail(err)
 			}
 			ended[i] = time.Now()
