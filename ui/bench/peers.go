@@ -165,10 +165,10 @@ func dismiss(field []entrant, base string) (err error) {
 		}
 		err = errors.Join(err, e.close(false))
 	}
-	if err != nil {
-		return fmt.Errorf("%w (%s stays)", err, base) // Something may still be mounted below it.
+	if slices.ContainsFunc(field, func(e entrant) bool { return mounted(e.mnts[0]) }) {
+		return err // It names the mount.
 	}
-	return os.RemoveAll(base)
+	return errors.Join(err, os.RemoveAll(base))
 }
 
 // start returns the entrants; with an error, those that have to be dismissed.
