@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/wakeup"
 )
 
 // requestContext is a request's context, without an allocation. It ends when the kernel has interrupted the request and
@@ -35,8 +36,8 @@ type watcher struct {
 	done chan struct{}
 	// gone tells whether the kernel's side has ended, by abort or unmount: then nobody waits for an answer. nil never.
 	gone func() bool
-	// waits hears of a request, by its channel for an interrupt, that it is going to wait; it may be nil.
-	waits func(cancel <-chan struct{})
+	// turns hears of a request that it is going to wait, and lets it park; it may be nil.
+	turns *turns
 
 	mu sync.Mutex
 	// head is a ring of the contexts in use. guarded by mu
@@ -163,13 +164,21 @@ func (c *requestContext) Deadline() (time.Time, bool) { return time.Time{}, fals
 
 // Done is closed when the caller is being killed. Who asks for it is going to wait.
 func (c *requestContext) Done() <-chan struct{} {
-	if w := c.watcher; w.waits != nil {
+	if w := c.watcher; w.turns != nil {
 		w.mu.Lock()
 		cancel := c.cancel // The goroutine of a derived context may ask when the request is over.
 		w.mu.Unlock()
-		w.waits(cancel)
+		w.turns.waits(cancel)
 	}
 	return c.ended
+}
+
+// Park is for wakeup.ParkOf.
+func (c *requestContext) Park() wakeup.Park {
+	if t := c.watcher.turns; t != nil {
+		return t.parkOf(c.cancel)
+	}
+	return nil
 }
 
 // Value keeps nothing.

@@ -10,5 +10,7 @@
 // Interrupts: a signal alone does not end a request, because calls on files do not fail with EINTR on a local file
 // system either. A request ends early only when its caller is being killed, or when the kernel has ended the connection.
 //
-// Lock order: none of this package's locks is held across a call of the client.
+// Reading: turn.go says which goroutines read requests, park.go how one of them serves several at once.
+//
+// Lock order: none of this package's locks is held across a call of the client, but turns.mu across the methods of wakeup.Reply.
 package fusefs

@@ -146,7 +146,7 @@ func Start(o MountOptions) (*Mount, error) {
 		m.fs.close()
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
-	m.fs.requests.waits = s.waits
+	m.fs.requests.turns = &s.turns
 	m.fs.mapsDirect.Store(capabilities&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0)
 	o.Client.SetKernel(m.fs)
 	go func() {

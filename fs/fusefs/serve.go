@@ -8,7 +8,6 @@ import (
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/wakeup"
 	"golang.org/x/sys/unix"
 )
 
@@ -55,13 +54,11 @@ type server struct {
 	fs       fuse.RawFileSystem
 	protocol *fuse.ProtocolServer
 	log      *slog.Logger
-	buffers  sync.Pool // of *buffers
 	large    sync.Pool // of *[largeBytes]byte
-	workers  sync.WaitGroup
 	turns
 }
 
-// buffers is a goroutine's memory for a request and its answer.
+// buffers is the memory for a request and its answer.
 type buffers struct {
 	in, out           [1][]byte
 	smallIn, smallOut [smallBytes]byte
@@ -70,12 +67,10 @@ type buffers struct {
 	unique      uint64
 	cancel      chan struct{}
 	interrupted bool
-	// turn gets true when an idle goroutine is to read again, false when it is to end.
-	turn chan bool
-	// long says that the turn was handed on before the request. guarded by server.mu
-	long   bool
-	waiter wakeup.Waiter
+	coroutine
 }
+
+func newBuffers() *buffers { return &buffers{cancel: make(chan struct{})} }
 
 func (b *buffers) header() *fuse.InHeader { return requestOf[fuse.InHeader](b) }
 
@@ -96,13 +91,9 @@ func answersMuch(h *fuse.InHeader) bool {
 // newServer answers the kernel's first request, and tells what that says the kernel can do. It owns fd, also after an error.
 func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capabilities uint64, err error) {
 	s = &server{fd: fd, fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}
-	s.turns.init(func() { s.workers.Go(s.work) })
-	s.buffers.New = func() any {
-		return &buffers{cancel: make(chan struct{}), turn: make(chan bool, 1), waiter: wakeup.Waiter{Of: o.Spinners}}
-	}
+	s.turns.init(s.work, s.pending, o.Spinners)
 	s.large.New = func() any { return new([largeBytes]byte) }
-	b := s.buffers.Get().(*buffers)
-	defer s.buffers.Put(b)
+	b := newBuffers()
 	h, err := s.read(b)
 	if err == nil && h.Opcode != kernelInit {
 		err = fmt.Errorf("it has opcode %d", h.Opcode)
@@ -124,21 +115,21 @@ func (s *server) serve() {
 }
 
 // work reads and serves whenever it has a turn.
-func (s *server) work() {
-	b := s.buffers.Get().(*buffers)
-	defer s.buffers.Put(b)
-	for more, awake := true, false; more; more, awake = s.next(b) {
-		if awake {
-			b.waiter.Spin(s.pending)
-		}
-		if _, err := s.read(b); err != nil {
-			if s.end() && !errors.Is(err, unix.ENODEV) {
-				s.log.Error("the kernel's requests cannot be read", "err", err)
+func (s *server) work(r *reader) {
+	for more := true; more; more = s.next(r) {
+		if !s.choose(r) {
+			if _, err := s.read(r.b); err != nil {
+				if s.end(r) && !errors.Is(err, unix.ENODEV) {
+					s.log.Error("the kernel's requests cannot be read", "err", err)
+				}
+				return
 			}
-			return
+			if !s.took(r) {
+				s.answer(r.b)
+				continue
+			}
 		}
-		s.took(b, s.pending)
-		s.answer(b)
+		s.resume(r.b)
 	}
 }
 

@@ -13,17 +13,18 @@ import (
 // This file decides which goroutines read the kernel's requests.
 //
 // To wake a thread costs more than most requests do. So few goroutines have a turn to read, and one that has read a request keeps its turn while it
-// serves, and waits awake for the next. It hands the turn on before a request that takes long, and when the request begins to wait. For a task that
+// serves, and waits awake for the next. It hands the turn on before a request that takes long, and when the request begins to wait (but see park.go).
+// For a task that
 // works alone it does neither: nobody else is expected. A timer takes the turn from whoever has kept it for too long.
 //
 // Invariant: until the connection ends somebody reads, or the timer runs.
 
 const (
-	// turnsMax bounds the turns, of which there is one for two processors. All readers share one queue and its lock in the kernel.
+	// turnsMax bounds the turns, of which there is one for four processors. All readers share one queue and its lock in the kernel.
 	turnsMax = 8
 	// readersMax is how many goroutines wait in read(2) while requests take long. Each keeps a Go processor until the scheduler takes it away.
 	readersMax = 3
-	// idleMax is how many goroutines wait for a turn, with the stacks that they have grown.
+	// idleMax is how many goroutines wait for a turn, and coroutines for a request, with the stacks that they have grown.
 	idleMax = 32
 	// aloneAfter is how many small requests in a row come from one thread until it counts as alone.
 	aloneAfter = 16
@@ -33,15 +34,31 @@ const (
 	unreadTime = time.Millisecond
 )
 
+// reader is a goroutine that reads and serves when it has a turn.
+type reader struct {
+	// b is the request that it serves, or the memory for the next one. Written with turns.mu held.
+	b *buffers
+	// turn gets true when it is idle and is to read again, false when it is to end.
+	turn chan bool
+	// long says that it has handed its turn on before the request; awake that the next request is likely to come at once.
+	long, awake bool
+	waiter      wakeup.Waiter
+}
+
 type turns struct {
 	most int
-	// start starts a goroutine that has a turn.
-	start func()
+	// life is the life of a reader that has a turn. asks reports whether the kernel has a request; it does not wait.
+	life     func(*reader)
+	asks     func() bool
+	spinners *wakeup.Spinners
+	workers  sync.WaitGroup
 
 	mu      sync.Mutex
-	readers int        // guarded by mu: goroutines that wait for a request, or are about to
-	keepers []*buffers // guarded by mu: those that serve and have kept their turn
-	idle    []*buffers // guarded by mu: last in, first out
+	readers int        // guarded by mu: those that wait for a request, or are about to
+	keepers []*reader  // guarded by mu: those that serve and have kept their turn
+	idle    []*reader  // guarded by mu: last in, first out
+	free    []*buffers // guarded by mu
+	parking            // guarded by mu
 	// serving finds frequent requests by their numbers. guarded by mu
 	serving map[uint64]*buffers
 	// thread has sent the last request; run grows while that stays so. guarded by mu
@@ -55,8 +72,9 @@ type turns struct {
 	ended       bool        // guarded by mu: the connection has
 }
 
-func (t *turns) init(start func()) {
-	t.most, t.start, t.serving = min(max(runtime.NumCPU()/2, 1), turnsMax), start, map[uint64]*buffers{}
+func (t *turns) init(life func(*reader), asks func() bool, spinners *wakeup.Spinners) {
+	t.life, t.asks, t.spinners = life, asks, spinners
+	t.most, t.serving = min(max(runtime.NumCPU()/4, 1), turnsMax), map[uint64]*buffers{}
 }
 
 // begin gives the first turn.
@@ -66,7 +84,7 @@ func (t *turns) begin() {
 	t.fillLocked()
 }
 
-func (t *turns) aloneLocked() bool { return t.run >= aloneAfter }
+func (t *turns) aloneLocked() bool { return t.run >= aloneAfter && len(t.parked) == 0 }
 
 // freeLocked reports whether there is a turn that nobody has.
 func (t *turns) freeLocked() bool {
@@ -85,7 +103,8 @@ func (t *turns) fillLocked() {
 		t.idle = t.idle[:n]
 		return
 	}
-	t.start()
+	r := &reader{turn: make(chan bool, 1), waiter: wakeup.Waiter{Of: t.spinners}}
+	t.workers.Go(func() { t.life(r) })
 }
 
 // isQuick reports whether a request computes little, and tells when it waits: see waits. A READ may wait for a disk of this host without telling.
@@ -93,19 +112,18 @@ func isQuick(h *fuse.InHeader) bool {
 	return isFrequent(h) && h.Opcode != kernelRead && (h.Opcode != kernelWrite || sizeOfIO(h) <= aloneBytes) || isForget(h)
 }
 
-// took notes that a reader begins to serve the request in b, and sees to it that the next one will be read. pending tells whether that is there.
-func (t *turns) took(b *buffers, pending func() bool) {
-	h := b.header()
+// took notes that a reader begins to serve its request, and sees to it that the next one will be read. It reports whether the request may park.
+func (t *turns) took(r *reader) (parks bool) {
+	b, h := r.b, r.b.header()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.readers--
 	t.taken++
-	b.waiter.Of.Served(t.taken)
+	t.spinners.Served(t.taken)
 	if b.unique = h.Unique; isFrequent(h) {
 		t.serving[h.Unique] = b
 	}
 	switch {
-	case (h.Opcode == kernelRead || h.Opcode == kernelWrite) && (sizeOfIO(h) > aloneBytes || t.aloneLocked() && pending()):
+	case (h.Opcode == kernelRead || h.Opcode == kernelWrite) && (sizeOfIO(h) > aloneBytes || t.aloneLocked() && t.asks()):
 		t.run = 0 // One task has several under way: by read-ahead, or asynchronous I/O.
 	case h.Pid == 0: // what the kernel sends by itself, such as RELEASE
 	case h.Pid == t.thread:
@@ -113,8 +131,16 @@ func (t *turns) took(b *buffers, pending func() bool) {
 	default: // A task may move to another thread, or make way for the next one, without being less alone.
 		t.thread, t.run = h.Pid, max(t.run-aloneAfter, 0)
 	}
-	if b.long = !t.aloneLocked() && !isQuick(h); !b.long {
-		t.keepers = append(t.keepers, b)
+	t.serveLocked(r, !t.aloneLocked() && !isQuick(h))
+	b.parks = t.most == 1 && t.readers == 0 && !t.aloneLocked() && mayPark(h) && t.spinners.On()
+	return b.parks
+}
+
+// serveLocked notes that a reader serves, with its turn unless that takes long.
+func (t *turns) serveLocked(r *reader, long bool) {
+	t.readers--
+	if r.long = long; !long {
+		t.keepers = append(t.keepers, r)
 	}
 	if t.fillLocked(); t.readers == 0 && !t.armed {
 		t.armLocked()
@@ -133,29 +159,50 @@ func (t *turns) waits(cancel <-chan struct{}) {
 // dropLocked takes the turn from a request, and reports whether that had kept one.
 func (t *turns) dropLocked(cancel <-chan struct{}) bool {
 	n := len(t.keepers)
-	t.keepers = slices.DeleteFunc(t.keepers, func(b *buffers) bool { return b.cancel == cancel })
+	t.keepers = slices.DeleteFunc(t.keepers, func(r *reader) bool { return r.b.cancel == cancel })
 	return len(t.keepers) < n
 }
 
-// next waits until a goroutine that has answered has a turn; without more it is to end. awake says that the next request is likely to come at once.
-func (t *turns) next(b *buffers) (more, awake bool) {
+// next takes the request from a reader, answered or parked, and waits until the reader has a turn. False says that it is to end.
+func (t *turns) next(r *reader) bool {
 	t.mu.Lock()
-	delete(t.serving, b.unique)
-	kept := t.dropLocked(b.cancel)
-	if b.interrupted {
-		b.cancel, b.interrupted = make(chan struct{}), false
+	kept := t.dropLocked(r.b.cancel)
+	if r.b.awaited != nil {
+		t.parkLocked(r.b, kept && t.readers == 0)
+	} else {
+		t.finishLocked(r.b)
 	}
-	switch {
-	case t.freeLocked() || b.long && !t.ended && t.readers < readersMax:
-		more, awake = true, kept && t.readers == 0 && (t.aloneLocked() || len(t.serving) == 0)
+	r.b = nil
+	more := t.freeLocked() || r.long && !t.ended && t.readers < readersMax && len(t.parked) == 0
+	r.awake = more && kept && t.readers == 0 && (t.aloneLocked() || len(t.serving) == 0)
+	idles := !more && !t.ended && len(t.idle) < idleMax
+	if more {
 		t.readers++
-	case !t.ended && len(t.idle) < idleMax:
-		t.idle = append(t.idle, b)
-		t.mu.Unlock()
-		return <-b.turn, false
+	} else if idles {
+		t.idle = append(t.idle, r)
 	}
 	t.mu.Unlock()
-	return more, awake
+	return more || idles && <-r.turn
+}
+
+// buffersLocked gives memory for a request.
+func (t *turns) buffersLocked() (b *buffers) {
+	n := len(t.free) - 1
+	if n < 0 {
+		return newBuffers()
+	}
+	b, t.free = t.free[n], t.free[:n]
+	return b
+}
+
+// finishLocked takes that of an answered one back.
+func (t *turns) finishLocked(b *buffers) {
+	delete(t.serving, b.unique)
+	if b.interrupted || t.ended || len(t.free) == idleMax {
+		b.end()
+		return
+	}
+	t.free = append(t.free, b)
 }
 
 func (t *turns) armLocked() {
@@ -173,22 +220,27 @@ func (t *turns) look() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.armed = false
-	switch {
-	case t.seen != t.taken:
+	if t.seen != t.taken {
 		t.armLocked()
-	case t.readers == 0:
+		return
+	}
+	if t.dismissLocked(len(t.parked)); t.readers == 0 {
 		t.run, t.keepers = 0, t.keepers[:0]
 		t.fillLocked()
 	}
 }
 
 // end notes that a reader has found the connection ended, and reports whether it is the first.
-func (t *turns) end() (first bool) {
+func (t *turns) end(r *reader) (first bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, b := range t.idle {
-		b.turn <- false
+	for _, idle := range t.idle {
+		idle.turn <- false
 	}
-	first, t.ended, t.idle = !t.ended, true, nil
+	for _, b := range append(t.free, r.b) {
+		b.end()
+	}
+	t.dismissLocked(len(t.parked))
+	first, t.ended, t.idle, t.free = !t.ended, true, nil, nil
 	return first
 }

@@ -25,25 +25,24 @@ func TestWhenATurnIsHandedOn(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var s turns
-				started := 0
-				s.init(func() { started++ })
+				s.init(func(*reader) {}, func() bool { return false }, nil)
 				s.most, s.readers = 1, 1
 				if c.alone {
 					s.run = aloneAfter
 				}
-				b := &buffers{cancel: make(chan struct{})}
+				b := newBuffers()
 				b.in[0] = b.smallIn[:]
 				*requestOf[fuse.ReadIn](b) = fuse.ReadIn{InHeader: fuse.InHeader{Opcode: c.opcode}, Size: c.size}
-				if s.took(b, func() bool { return false }); started != c.took {
-					t.Errorf("%d readers started before the request, want %d", started, c.took)
+				if s.took(&reader{b: b}); s.readers != c.took {
+					t.Errorf("%d readers started before the request, want %d", s.readers, c.took)
 				}
-				w := watcher{waits: s.waits}
+				w := watcher{turns: &s}
 				w.start()
 				defer w.close()
 				ctx := w.begin(b.cancel, 0)
 				ctx.Done()
-				if ctx.Done(); started != c.waiting {
-					t.Errorf("%d readers started when it waits, want %d", started, c.waiting)
+				if ctx.Done(); s.readers != c.waiting {
+					t.Errorf("%d readers started when it waits, want %d", s.readers, c.waiting)
 				}
 			})
 		})

@@ -34,7 +34,7 @@ func (cn *Conn) Callback(ctx context.Context, r *Request) error {
 		cn.calls.free(f)
 		return fmt.Errorf("rpc: %v: %w", r.Op, err)
 	}
-	if _, ok := cn.calls.begin(f, cn.l, nil); !ok {
+	if _, ok := cn.calls.begin(f, cn.l, nil, false); !ok {
 		cn.calls.free(f)
 		return status.NotConnected
 	}

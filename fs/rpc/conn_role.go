@@ -17,7 +17,7 @@ func (cn *Conn) handOn(w *worker, h *wire.Header) {
 	} else {
 		cn.row = row{}
 	}
-	if h.Flags&wire.FlagAlone != 0 && !more {
+	if h.Flags&wire.FlagAlone != 0 && (inRow || !more) {
 		cn.aloneRun = min(cn.aloneRun+1, aloneMost)
 	} else {
 		cn.aloneRun = max(cn.aloneRun-aloneAfter, 0)

@@ -128,7 +128,7 @@
 // and the next caller that is alone reads until its own reply is there, without a thread being woken. A timer of a
 // millisecond brings the reader back when nobody reads, or when the caller has to wait long. The role is held by one
 // goroutine at a time; role.mu hands it over. Who lets it go looks afterwards whether a request is on its way: its caller may have found
-// the role taken.
+// the role taken. Callers that share a thread read for each other likewise: their flights are tended (import_park.go).
 //
 // Lock order: replayLog.mu; Import.mu; table.mu; limits.mu, slots.mu, answers.mu. role.mu, callbacks.mu, Conn.mu, Server.mu, link.wmu and buffers.mu
 // are taken alone, except that Server.accept starts a connection's first worker under Server.mu. No lock but link.wmu is

@@ -49,7 +49,8 @@ type flight struct {
 	// sentAt is when it was last sent, or earlier, in nanoseconds of the wall clock; zero where nobody cares.
 	sentAt int64
 	// done gets one token for each change from sent or receiving to replied or lost, under the table's mu.
-	done chan struct{}
+	done   chan struct{}
+	parked tended
 
 	// All below guarded by the table's mu.
 	state flightState
@@ -59,6 +60,8 @@ type flight struct {
 	orphan bool
 	// filling: the reader is writing into into.
 	filling bool
+	// tended: its caller does not rely on the reader; see Import.tend.
+	tended bool
 }
 
 // table holds the requests in flight of one sender.
@@ -89,7 +92,7 @@ func newTable(size int) *table {
 
 // begin notes that f goes out on l, with its first xid if it has none, and returns whether it is alone there. It returns
 // ok false when the link is dead already.
-func (t *table) begin(f *flight, l *link, into []byte) (alone, ok bool) {
+func (t *table) begin(f *flight, l *link, into []byte, tended bool) (alone, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if l.dead {
@@ -101,19 +104,22 @@ func (t *table) begin(f *flight, l *link, into []byte) (alone, ok bool) {
 	}
 	f.state, f.link, f.into = flightSent, l, into
 	l.outstanding++
+	if f.tended = tended; tended {
+		l.tended++
+	}
 	return l.outstanding == 1, true
 }
 
-// asked reports whether anything is on its way on l.
+// asked reports whether anything is on its way on l that is not tended.
 func (t *table) asked(l *link) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return l.outstanding > 0
+	return l.outstanding > l.tended
 }
 
 // beginOrphan is begin for a request without a Do.
 func (t *table) beginOrphan(f *flight, l *link) bool {
-	_, ok := t.begin(f, l, nil)
+	_, ok := t.begin(f, l, nil, false)
 	if ok {
 		t.mu.Lock()
 		f.orphan = true
@@ -142,7 +148,7 @@ func (t *table) releaseOrphans() {
 	}
 }
 
-// receive takes the reply whose header has just been read from l. last says that nothing else is in flight on l. Its error
+// receive takes the reply whose header has just been read from l. last says that nothing else is in flight on l, or only what is tended. Its error
 // ends the link.
 func (t *table) receive(l *link, h *wire.Header) (last bool, err error) {
 	i := uint64(h.XID) & (indexLimit - 1)
@@ -206,7 +212,7 @@ func (t *table) receiveBulk(l *link, f *flight) error {
 	return err
 }
 
-// arrived completes f, whose reply is there, and returns whether it was the last one in flight on l.
+// arrived completes f, whose reply is there, and returns receive's last.
 func (t *table) arrived(l *link, f *flight, h *wire.Header) (last bool) {
 	f.hdr = *h
 	if f.sentAt > l.vouched.Load() && h.Status != status.NotConnected { // only the reader of l writes it
@@ -217,7 +223,10 @@ func (t *table) arrived(l *link, f *flight, h *wire.Header) (last bool) {
 	}
 	t.mu.Lock()
 	l.outstanding--
-	last = l.outstanding == 0
+	if f.tended {
+		l.tended--
+	}
+	last = l.outstanding == l.tended
 	f.link, f.into = nil, nil
 	if f.orphan {
 		t.mu.Unlock()

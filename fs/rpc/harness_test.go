@@ -325,7 +325,7 @@ func testContext(t testing.TB) context.Context {
 
 func echo(ctx context.Context, i *rpc.Import, name string) error {
 	var reply wirepb.XattrReply
-	r := &rpc.Request{Op: wire.OpGetxattr, Body: &wirepb.XattrRequest{Name: []byte(name)}, Reply: &reply}
+	r := &rpc.Request{Parks: true, Op: wire.OpGetxattr, Body: &wirepb.XattrRequest{Name: []byte(name)}, Reply: &reply}
 	if err := i.Do(ctx, r); err != nil {
 		return err
 	}

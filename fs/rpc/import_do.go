@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
@@ -123,12 +124,15 @@ var errEvicted error = &status.Error{Kind: status.IO, Text: "rpc: this client wa
 
 // run sends until there is an answer, and gives the flight back.
 func (x *exchange) run(ctx context.Context) error {
-	ended := ctx.Done() // Before send, which may read the reply itself: a mount learns by this that its request waits.
 	for {
 		ls, err := x.send(ctx)
 		if err != nil {
 			x.i.leave(x.f, err)
 			return err
+		}
+		var ended <-chan struct{}
+		if len(x.f.done) == 0 { // To ask for it tells a mount that its request waits.
+			ended = ctx.Done()
 		}
 		select {
 		case <-x.f.done:
@@ -198,7 +202,7 @@ func (x *exchange) send(ctx context.Context) (*links, error) {
 		}
 		f.sentAt = x.sentAt.UnixNano()
 		// When the link is dead, its reader has taken ls out of i.full before it said so.
-		if i.transmit(f, ls, &x.h, x.r) {
+		if i.transmit(ctx, f, ls, &x.h, x.r) {
 			return ls, nil
 		}
 	}
@@ -219,16 +223,25 @@ func (x *exchange) move(ctx context.Context) error {
 }
 
 // transmit sends f with what h says of operation and bulk. It returns false when the link is dead. r is nil for an orphan.
-func (i *Import) transmit(f *flight, ls *links, h *wire.Header, r *Request) bool {
+func (i *Import) transmit(ctx context.Context, f *flight, ls *links, h *wire.Header, r *Request) bool {
 	p := posting{f: f, l: ls.of(f.op), generation: ls.generation}
+	var park wakeup.Park
 	if r != nil {
 		p.into, p.bulk = r.Into, r.Bulk
+		if r.Parks && h.BulkLen == 0 && p.l.poll.raw != nil {
+			park = wakeup.ParkOf(ctx)
+		}
+		if p.tended = park != nil; !p.tended {
+			ctx.Done() // The caller may read the reply itself, and that is waiting too.
+		}
 	}
 	alone, ok := i.post(&p, h)
 	switch {
 	case !ok:
 		return false
 	case r == nil:
+	case p.tended:
+		i.tend(p.l, f, park)
 	case alone && len(p.into) <= leadBulkMax:
 		i.lead(p.l, f)
 	default:
@@ -244,17 +257,18 @@ type posting struct {
 	generation uint64
 	into       []byte
 	bulk       [][]byte
+	tended     bool
 }
 
 // post sends a flight with what h says of operation and bulk, and returns whether it is alone on its way. ok is false when the
 // link is dead.
 func (i *Import) post(p *posting, h *wire.Header) (alone, ok bool) {
 	f := p.f
-	if alone, ok = i.table.begin(f, p.l, p.into); !ok {
+	if alone, ok = i.table.begin(f, p.l, p.into, p.tended); !ok {
 		return false, false
 	}
 	h.Flags &= wire.FlagBulkSum
-	if alone {
+	if alone || p.tended { // Its caller waits awake, and the server may as well.
 		h.Flags |= wire.FlagAlone
 	}
 	if f.sent {
@@ -266,9 +280,12 @@ func (i *Import) post(p *posting, h *wire.Header) (alone, ok bool) {
 	h.Put(f.buf, f.buf[wire.HeaderSize:])
 	i.stats.sent.Add(int64(h.BodyLen + h.BulkLen))
 	// An error closes the link, and the flight is lost.
-	if alone || h.BulkLen > 0 {
+	switch {
+	case p.tended:
+		p.l.gather(f.buf)
+	case alone || h.BulkLen > 0:
 		p.l.send(f.buf, p.bulk, int(h.BulkLen))
-	} else {
+	default:
 		p.l.sendWithOthers(f.buf)
 	}
 	return alone, true

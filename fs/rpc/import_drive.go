@@ -413,7 +413,7 @@ func (d *driver) fail() {
 func (d *driver) resend() {
 	for _, f := range d.i.table.lostOrphans() {
 		h := wire.Header{Op: f.op}
-		if !d.i.transmit(f, d.ls, &h, nil) {
+		if !d.i.transmit(d.i.life, f, d.ls, &h, nil) {
 			return
 		}
 	}

@@ -67,9 +67,10 @@ type link struct {
 	eager bool
 	poll  poller
 
-	// dead and outstanding are guarded by the mu of the table that sends on this link.
+	// dead, outstanding and tended are guarded by the mu of the table that sends on this link.
 	dead        bool
 	outstanding int
+	tended      int // of the outstanding ones
 
 	// unflushed says that frames are gathered, and nobody has set out to send them.
 	unflushed atomic.Bool

@@ -20,6 +20,8 @@ type Request struct {
 	// Reserve takes a slot of the reserve, as operations with wire.Op.Prior do: for an operation that changes nothing and
 	// that others in flight wait for, such as the enqueue that hands a lock back. It does not change the server's order.
 	Reserve bool
+	// Parks says that Do is called by the goroutine that serves its context, which may lend its thread meanwhile: see wakeup.Park.
+	Parks bool
 	// Covered is set for a modifying request whose body has a file's bytes, and reports whether the locks that they lie under are still held. It is asked,
 	// and must not wait, when the request is about to leave for the first time; if not, that fails as after an eviction. Such a request waits for room in
 	// the replay log whatever its Op, and is not given up at RetryLimit: it could arrive behind newer bytes.

@@ -29,6 +29,9 @@ type poller struct {
 	waiter wakeup.Waiter
 	// muted says that the socket wakes nobody: see mute.
 	muted bool
+	// ask is readable's function, and queued its answer.
+	ask    func(fd uintptr)
+	queued int
 	// near says that the peer is on this host.
 	near bool
 }
@@ -43,6 +46,7 @@ func (p *poller) init(nc net.Conn) {
 		return
 	}
 	p.raw, p.try = raw, p.attempt
+	p.ask = func(fd uintptr) { p.queued, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) }
 	here, _ := nc.LocalAddr().(*net.TCPAddr)
 	there, _ := nc.RemoteAddr().(*net.TCPAddr)
 	p.near = here != nil && there != nil && here.IP.Equal(there.IP)
@@ -65,6 +69,9 @@ func (p *poller) read(b []byte) (int, error) {
 	}
 	return p.n, err
 }
+
+// readable reports whether the socket has bytes, muted or not. It does not wait.
+func (p *poller) readable() bool { return p.raw.Control(p.ask) == nil && p.queued > 0 }
 
 // mutedBytes is more than the frames have that anybody spins for.
 const mutedBytes = 32 << 10

@@ -20,7 +20,7 @@ func TestNobodyIsLeftWithoutAReader(t *testing.T) {
 	i := &Import{table: newTable(4)}
 	f := &i.table.flights[0]
 	f.op = wire.OpGetattr
-	if alone, ok := i.table.begin(f, l, nil); !alone || !ok {
+	if alone, ok := i.table.begin(f, l, nil, false); !alone || !ok {
 		t.Fatal("not alone")
 	}
 	if l.role.take() {

@@ -9,6 +9,7 @@
 //     whatever end of the process.
 //   - to spin: of a thread that expects its next request or answer within microseconds: to ask for it again and again instead of sleeping. It needs no
 //     device, and works on virtual machines whose kernel has no say in how processors idle.
+//   - to park: of a request that waits for a reply: to lend its thread to other requests, so that none has to be woken for them.
 //
 // Measured: a byte there and back over pipes between two processors of a virtual machine takes 50 to 70 µs, and 4.6 µs while
 // a process holds.

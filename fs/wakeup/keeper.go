@@ -76,7 +76,7 @@ func (k *Keeper) allow(on bool) {
 }
 
 func (k *Keeper) text() string {
-	if s := k.o.Spinners; k.on.Load() || s != nil && s.on.Load() {
+	if k.on.Load() || k.o.Spinners.On() {
 		return "on"
 	}
 	return "off"

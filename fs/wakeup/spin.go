@@ -45,6 +45,9 @@ func NewSpinners() *Spinners {
 	return s
 }
 
+// On reports whether threads may wait awake at all.
+func (s *Spinners) On() bool { return s != nil && s.on.Load() }
+
 // Served tells the running number of a request. A burst is noticed by that within burstLength requests, long before the Keeper's next look.
 func (s *Spinners) Served(number uint64) {
 	if number%burstLength == 0 && s != nil && !s.holding.Load() {
@@ -88,7 +91,7 @@ func (w *Waiter) Shares() bool {
 // has to sleep; ready may not have been called at all. It does not allocate.
 func (w *Waiter) Spin(ready func() bool) bool {
 	s := w.Of
-	if s == nil || !s.on.Load() {
+	if !s.On() {
 		return false
 	}
 	if w.skip > 0 {

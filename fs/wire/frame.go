@@ -46,8 +46,8 @@ const (
 	FlagCallback
 	// FlagBulkSum says that BulkSum holds the crc32c of the bulk.
 	FlagBulkSum
-	// FlagAlone says that the sender has no other request in flight on this connection: a hint that nobody loses by when
-	// the receiver serves it before it reads on.
+	// FlagAlone says that the sender has no other request in flight on this connection, or that one thread waits for all of them: a hint that
+	// nobody loses by when the receiver serves it before it reads on.
 	FlagAlone
 	flagsEnd
 )
