@@ -19,6 +19,9 @@ const (
 	// pauseLeast and pauseMost bound how long nobody spins after that; it doubles each time that it happens again at once.
 	pauseLeast = 2 * time.Millisecond
 	pauseMost  = time.Second
+	// restEvery is less than the 10 ms after which the runtime's monitor takes the processor from a goroutine in a system call. It would then wake
+	// every 20 µs for a while.
+	restEvery = 9 * time.Millisecond
 	// burstLength requests within a tick are more than holdRate.
 	burstLength = 256
 	// missesMost bounds the doubling of the waits that go without spinning after spins in vain.
@@ -76,6 +79,8 @@ type Waiter struct {
 	skip   int
 	// shared counts spins in a row during which another thread has run.
 	shared int
+	// rested is when the goroutine last went through the scheduler, since the Spinners' start.
+	rested time.Duration
 }
 
 // Shares reports, once in a few spins, that another thread keeps coming to this one's processor.
@@ -99,6 +104,11 @@ func (w *Waiter) Spin(ready func() bool) bool {
 		return false
 	}
 	began := time.Since(s.start)
+	if began-w.rested > restEvery {
+		runtime.Gosched()
+		began = time.Since(s.start)
+		w.rested = began
+	}
 	defer s.free.Add(1)
 	if s.free.Add(-1) < 0 || int64(began) < s.resume.Load() {
 		return false
