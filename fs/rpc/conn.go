@@ -296,7 +296,7 @@ func (cn *Conn) reply(c *Call, err error, gather bool) {
 	case n == 0 && gather:
 		cn.l.gather(c.out)
 	case n > 0 && bulk == nil:
-		cn.l.flush()
+		cn.l.send(nil, nil, 0) // what is gathered
 		cn.l.sendFile(c.out, &c.file)
 	default:
 		cn.l.send(c.out, bulk, n)

@@ -27,6 +27,8 @@ func (cn *Conn) handOn(w *worker, h *wire.Header) {
 	defer cn.mu.Unlock()
 	if !cn.l.eager {
 		cn.pace = wakeup.Pace{}
+	} else if inRow {
+		cn.pace.Limit(rowLimit)
 	}
 	if more && !inRow {
 		cn.passLocked()

@@ -16,21 +16,23 @@ const (
 	gatherBytes = 16 << 10
 	// rowReplies is how many replies leave together: half of what a client has in flight by default, so that it works while the server does.
 	rowReplies = 8
+	// rowLimit bounds the period of the timer that takes the role from a stalled worker, while other requests wait behind it.
+	rowLimit = 2 * time.Millisecond
 	// rowTime is what the requests of a row may take on average. Slower ones are likely to wait for a disk, and get a worker each.
 	rowTime = 100 * time.Microsecond
 )
 
-// gather keeps a frame without bulk until the next send or flush. first says that none was kept before it.
-func (l *link) gather(frame []byte) (first bool) {
+// gather keeps a frame without bulk until the next send or flush.
+func (l *link) gather(frame []byte) {
 	l.wmu.Lock()
 	if len(l.gathered)+len(frame) > gatherBytes {
 		l.wmu.Unlock()
 		l.send(frame, nil, 0)
-		return false
+		return
 	}
 	defer l.wmu.Unlock()
 	l.gathered = append(l.gathered, frame...)
-	return !l.unflushed.Swap(true)
+	l.unflushed.Store(true)
 }
 
 // flush sends what is gathered. An error ends the link.
@@ -42,10 +44,9 @@ func (l *link) flush() {
 
 // sendWithOthers sends a frame without bulk together with those of goroutines that can run now.
 func (l *link) sendWithOthers(frame []byte) {
-	if l.gather(frame) {
-		runtime.Gosched()
-		l.flush()
-	}
+	l.gather(frame)
+	runtime.Gosched()
+	l.flush()
 }
 
 // requestBuffered reports whether a whole request that may be part of a row is next in the buffer.

@@ -283,7 +283,7 @@ func (i *Import) post(p *posting, h *wire.Header) (alone, ok bool) {
 	switch {
 	case p.tended:
 		p.l.gather(f.buf)
-	case alone || h.BulkLen > 0:
+	case alone || h.BulkLen > 0 || f.op.Prior():
 		p.l.send(f.buf, p.bulk, int(h.BulkLen))
 	default:
 		p.l.sendWithOthers(f.buf)

@@ -42,27 +42,12 @@ func (i *Import) tend(l *link, f *flight, park wakeup.Park) {
 		case l.unflushed.Load():
 			l.flush()
 		case l.role.take():
-			i.readArrived(l)
+			arrived := l.poll.readable()
+			i.readWhile(l, func() (more bool) {
+				more, arrived = arrived || l.buffered() > 0, false
+				return more
+			})
 		}
-	}
-}
-
-// readArrived reads the frames that have come, and gives the role up.
-func (i *Import) readArrived(l *link) {
-	var err error
-	l.eager = true
-	there := true
-	for more := l.poll.readable(); more; more = there && err == nil && l.buffered() > 0 {
-		if there, err = l.role.await(); there {
-			_, err = i.readFrame(l)
-		}
-	}
-	l.eager = false
-	if err != nil {
-		l.close(err) // The reader finds it closed, and ends it.
-	}
-	if l.role.release(there && err == nil); i.table.asked(l) {
-		l.role.summon()
 	}
 }
 

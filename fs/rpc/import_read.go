@@ -191,29 +191,23 @@ func (i *Import) lead(l *link, f *flight) {
 	if !l.role.take() {
 		return
 	}
-	l.eager = true
-	for {
-		there, err := l.role.await()
-		idle := false
-		if there {
-			idle, err = i.readFrame(l)
+	i.readWhile(l, func() bool { return len(f.done) == 0 })
+}
+
+// readWhile lets a caller that has taken the role read frames, and gives the role up: to the reader, if anybody relies on that.
+func (i *Import) readWhile(l *link, more func() bool) {
+	there, err := true, error(nil)
+	for l.eager = true; there && err == nil && more(); {
+		if there, err = l.role.await(); there {
+			_, err = i.readFrame(l)
 		}
-		if err != nil {
-			l.close(err) // the reader finds it closed, and ends it
-		}
-		if err != nil || !there {
-			l.eager = false
-			l.role.release(false)
-			return
-		}
-		if len(f.done) > 0 {
-			l.eager = false
-			l.role.release(idle)
-			if idle && i.table.asked(l) { // Since the reply was read: who asked may have found the role taken.
-				l.role.summon()
-			}
-			return
-		}
+	}
+	if l.eager = false; err != nil {
+		l.close(err) // The reader finds it closed, and ends it.
+	}
+	l.role.release(there && err == nil && l.buffered() == 0)
+	if i.table.asked(l) { // Who asked may have found the role taken.
+		l.role.summon()
 	}
 }
 

@@ -18,3 +18,6 @@ func (p *Pace) Next(least time.Duration, events uint64) time.Duration {
 	p.period = max(least, min(p.period+p.period/8, paceMost))
 	return p.period
 }
+
+// Limit takes the period back to most, if it has grown beyond.
+func (p *Pace) Limit(most time.Duration) { p.period = min(p.period, most) }
