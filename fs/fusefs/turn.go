@@ -43,6 +43,8 @@ type reader struct {
 	// long says that it has handed its turn on before the request; awake that the next request is likely to come at once.
 	long, awake bool
 	waiter      wakeup.Waiter
+	// began is turns.taken when it began to serve. guarded by turns.mu
+	began uint64
 }
 
 type turns struct {
@@ -139,7 +141,7 @@ func (t *turns) took(r *reader) (parks bool) {
 // serveLocked notes that a reader serves, with its turn unless that takes long.
 func (t *turns) serveLocked(r *reader, long bool) {
 	t.readers--
-	if r.long = long; !long {
+	if r.long, r.began = long, t.taken; !long {
 		t.keepers = append(t.keepers, r)
 	}
 	if t.fillLocked(); t.readers == 0 && !t.armed {
@@ -173,7 +175,7 @@ func (t *turns) next(r *reader) bool {
 		t.finishLocked(r.b)
 	}
 	r.b = nil
-	more := t.freeLocked() || r.long && !t.ended && t.readers < readersMax && len(t.parked) == 0
+	more := t.freeLocked() || !t.ended && (kept && t.readers == 0 || r.long && t.readers < readersMax && len(t.parked) == 0)
 	r.awake = more && kept && t.readers == 0 && (t.aloneLocked() || len(t.serving) == 0)
 	idles := !more && !t.ended && len(t.idle) < idleMax
 	if more {
@@ -221,6 +223,8 @@ func (t *turns) look() {
 	defer t.mu.Unlock()
 	t.armed = false
 	if t.seen != t.taken {
+		t.keepers = slices.DeleteFunc(t.keepers, func(r *reader) bool { return r.began <= t.seen })
+		t.fillLocked()
 		t.armLocked()
 		return
 	}
