@@ -118,7 +118,7 @@ func (d *Dir) fetch(ctx context.Context, plus bool) error {
 	var before map[fid.FID]asked
 	if plus && d.held {
 		// Names cost the MDT a fifth, and are all that is missing where the attributes are cached.
-		if err := d.ask(ctx, &mdc.Page{Cookie: d.at, Buf: d.buf[:namesBuffer]}, nil); err != nil || d.c.covered(d.next) {
+		if err := d.ask(ctx, &mdc.Page{Cookie: d.at, Buf: d.buf[:namesBuffer]}, nil); err != nil || d.c.covered(d.next, false) {
 			return err
 		}
 		before, d.held = d.c.locked(d.next)
@@ -196,7 +196,7 @@ func (d *Dir) keep(p *mdc.Page, at uint64, before map[fid.FID]asked) error {
 		}
 		c.mdc.Settle(e)
 	}
-	d.held = held > files/2
+	d.held = held >= files-files/16
 	return nil
 }
 

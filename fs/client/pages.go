@@ -157,7 +157,7 @@ func (c *Client) cachedPage(f fid.FID, cookie uint64, plus bool, buf []byte) (n 
 		c.pages.misses.Add(1)
 		return 0, false, false
 	}
-	if plus && !c.covered(g.data) {
+	if plus && !c.covered(g.data, g.plus) {
 		c.pages.misses.Add(1)
 		return 0, false, false
 	}
@@ -183,8 +183,9 @@ func (c *Client) pageRight(f fid.FID, g *page) bool {
 	return ok && !c.changes.since(g.ino, g.at)
 }
 
-// covered reports whether most entries of a page are known under locks.
-func (c *Client) covered(page []byte) bool {
+// covered reports whether most entries of a page are known under locks. Of one without attributes nearly all must be: statahead cannot help with
+// the others.
+func (c *Client) covered(page []byte, plus bool) bool {
 	var d mdc.Dirent
 	all, known := 0, 0
 	for rest := page; len(rest) > 0; all++ {
@@ -199,6 +200,9 @@ func (c *Client) covered(page []byte) bool {
 			}
 			n.mu.Unlock()
 		}
+	}
+	if !plus {
+		return known >= all-all/256-2
 	}
 	return known >= all-all/16-2 // the two are "." and ".."
 }
