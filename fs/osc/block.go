@@ -25,6 +25,8 @@ type block struct {
 	size uint64
 	// allowed is how much of it was charged to the owner's allowance.
 	allowed uint64
+	// last is where the last write ended; jumps counts those that began elsewhere since the block was clean.
+	last, jumps uint64
 
 	since      time.Time
 	prev, next *block
@@ -53,6 +55,13 @@ func find(pages []*page, pos uint64) int {
 // put gathers b at pos and returns how many bytes it took. Bytes that are dirty already are overwritten in place.
 // Precondition: b lies in the block; the object's mutex is held.
 func (bl *block) put(c *OSC, b []byte, pos uint64, lock ldlm.Handle) (int, shortage) {
+	if len(bl.dirty) == 0 {
+		bl.jumps = 0
+	}
+	goesOn := pos == bl.last
+	if bl.last = pos + uint64(len(b)); !goesOn {
+		bl.jumps++
+	}
 	n := 0
 	for i := find(bl.dirty, pos); n < len(b); {
 		at := pos + uint64(n)
@@ -67,7 +76,7 @@ func (bl *block) put(c *OSC, b []byte, pos uint64, lock ldlm.Handle) (int, short
 			}
 			limit = min(limit, p.start)
 		}
-		k, why := bl.grow(c, i, extent.Extent{Start: at, End: limit})
+		k, why := bl.grow(c, i, extent.Extent{Start: at, End: limit}, goesOn)
 		if why != enough {
 			return n, why
 		}
@@ -87,8 +96,8 @@ type growth struct {
 }
 
 // grow makes room for the start of e, which is not dirty and lies before page i: in the page before, or in a new one,
-// which it inserts at i.
-func (bl *block) grow(c *OSC, i int, e extent.Extent) (growth, shortage) {
+// which it inserts at i. goesOn says that the write began where the last one ended.
+func (bl *block) grow(c *OSC, i int, e extent.Extent, goesOn bool) (growth, shortage) {
 	follows := i > 0 && bl.dirty[i-1].end == e.Start
 	if follows && bl.dirty[i-1].room() > e.Start {
 		p := bl.dirty[i-1]
@@ -100,7 +109,7 @@ func (bl *block) grow(c *OSC, i int, e extent.Extent) (growth, shortage) {
 		return growth{end: end}, enough
 	}
 	size := uint64(smallBytes)
-	if follows || e.Len() > largeBytes/2 {
+	if follows && goesOn && i == len(bl.dirty) || e.Len() > largeBytes/2 { // Random writes follow their neighbours too.
 		size = largeBytes
 	}
 	end := min(e.End, e.Start&^(size-1)+size)
@@ -156,6 +165,10 @@ func (bl *block) lookup(pos, end uint64) ([]byte, uint64) {
 	}
 	return nil, end - pos
 }
+
+// random reports whether the block, of size bytes, is written in small pieces here and there. It is not sent for being full then: its
+// bytes are likely to be written again.
+func (bl *block) random(size uint64) bool { return bl.jumps > size/(4*smallBytes) }
 
 // full reports whether a run of at least a quarter reaches the block's end: a stream has
 // passed. Precondition: a byte at the block's end was just written.

@@ -1,8 +1,10 @@
 package osc
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/rpc"
@@ -35,6 +37,21 @@ func TestScatteredBytesLeaveTogether(t *testing.T) {
 				t.Errorf("%d requests, %d bytes dirty, the same bytes: %v", len(f.sent()), o.Dirty(), same)
 			}
 		})
+	}
+}
+
+func TestBlockThatIsFilledOutOfOrder(t *testing.T) {
+	for piece, leaves := range map[int]bool{smallBytes: false, largeBytes: true} {
+		_, o, _ := newObject(t, Options{MaxAge: time.Hour})
+		for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(DefaultRPCBytes / piece) {
+			put(t, o, uint64(i*piece), make([]byte, piece))
+		}
+		if used := o.osc.cache.Used(); used > DefaultRPCBytes+largeBytes {
+			t.Errorf("pieces of %d bytes take %d", piece, used)
+		}
+		if err := o.Settle(bg, all); err != nil || (o.Dirty() == 0) != leaves {
+			t.Errorf("pieces of %d bytes: %d stay dirty, %v", piece, o.Dirty(), err)
+		}
 	}
 }
 
