@@ -36,7 +36,7 @@ type Options struct {
 
 	// CommitEvery is the time from the first change to the commit that covers it; 0 is CommitEveryDefault.
 	CommitEvery time.Duration
-	// CommitBytes begins a commit early when that much was written since the last one; 0 is 256 MiB.
+	// CommitBytes begins a commit early when that much was written since the last one; 0 is 32 MiB. Clients keep all that in memory.
 	CommitBytes int64
 	// MaxOpen bounds the objects that nobody uses and whose file is kept open; 0 is 2,048: with two OSTs and a mount in one
 	// process that stays below the 4,096 files that old systems allow as a hard limit.
@@ -211,7 +211,7 @@ func (o *Options) defaults() {
 		o.CommitEvery = CommitEveryDefault
 	}
 	if o.CommitBytes <= 0 {
-		o.CommitBytes = 256 << 20
+		o.CommitBytes = 32 << 20
 	}
 	if o.MaxOpen <= 0 {
 		o.MaxOpen = 2048
