@@ -29,6 +29,7 @@ type Handle struct {
 	// flocks are the owners of application locks taken through this handle. guarded by in.mu
 	flocks flockOwners
 	reader lov.Reader
+	stream stream
 }
 
 // alive fails when this mount was evicted since the file was opened: others may have changed it as if it were closed.
@@ -265,6 +266,8 @@ func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error
 	n, err := h.put(ctx, w.Data, &o)
 	if o.how.Uncached && n > 0 {
 		h.dropWritten(w.Offset, uint64(n))
+	} else if !h.direct && !w.Mapped {
+		h.dropBehind(w.Offset, uint64(n))
 	}
 	return n, err
 }

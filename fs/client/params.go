@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/osc"
@@ -22,6 +23,8 @@ const aheadPart = 4
 type params struct {
 	cache *osc.Cache // nil: the mount has none to tell of
 	data  *lov.Set
+	// streamCached is write_cache_max_mb, in bytes.
+	streamCached atomic.Int64
 
 	mu    sync.Mutex
 	ahead lov.ReadAhead // as data was told; guarded by mu
@@ -30,6 +33,7 @@ type params struct {
 // begin sets what the parameters begin with.
 func (p *params) begin(cache *osc.Cache, data *lov.Set) {
 	p.cache, p.data = cache, data
+	p.streamCached.Store(defaultStreamCached)
 	if cache == nil || data == nil {
 		return
 	}
@@ -48,6 +52,8 @@ func (p *params) register(reg *stats.Registry, at string) {
 		p.cacheText, p.setCache)
 	reg.Param(at+"max_unstable_mb", "Memory of data that is answered and not on the OSTs' disks, in MiB, shared by the mounts of the process.",
 		func() string { return megabytes(p.cache.KeptLimit()) }, p.setKept)
+	reg.Param(at+"write_cache_max_mb", "MiB of a file that tasks write in turn that stay in the kernel's page cache.",
+		func() string { return megabytes(p.streamCached.Load()) }, p.setStreamCached)
 	reg.Text(at+"unstable_stats", "Data that is answered and not on the OSTs' disks, in pages of 4 KiB.", func() string {
 		n := p.cache.Kept()
 		return fmt.Sprintf("unstable_pages: %20d\nunstable_mb: %14d", n/memoryPage, n/mib)
