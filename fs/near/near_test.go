@@ -22,7 +22,7 @@ type host struct {
 	read atomic.Int64
 }
 
-func start(t *testing.T) *host {
+func start(t testing.TB) *host {
 	t.Helper()
 	h := &host{path: filepath.Join(t.TempDir(), "o")}
 	if err := os.WriteFile(h.path, []byte("the object's bytes"), 0o600); err != nil {
@@ -141,4 +141,26 @@ func TestAliveDoesNotAllocate(t *testing.T) {
 	}); n >= 1 {
 		t.Errorf("%v allocations", n)
 	}
+}
+
+// FuzzMessages: whatever a guest sends, the next one is served.
+func FuzzMessages(f *testing.F) {
+	f.Add(make([]byte, openBytes))
+	f.Add(make([]byte, countBytes))
+	h := start(f)
+	f.Fuzz(func(t *testing.T, b []byte) {
+		hostile, honest := h.Admit(), h.Admit()
+		defer hostile.End()
+		defer honest.End()
+		c := dial(t, hostile.Pass())
+		_, _ = c.c.Write(b)
+		if file, err := c.Open(fid.ObjectID{}); err == nil { // It returns when b was read.
+			file.Close()
+		}
+		file, err := dial(t, honest.Pass()).Open(fid.ObjectID{Group: 1, ID: 7})
+		if err != nil {
+			t.Fatal(err)
+		}
+		file.Close()
+	})
 }

@@ -21,5 +21,7 @@ func FuzzValues(f *testing.F) {
 		_, _ = parseEnd(s)
 		_, _ = parseMode(s)
 		_, _ = parseOSTNames(s)
+		_, _ = parseOffset(s)
+		_, _ = parseKinds(s)
 	})
 }
