@@ -87,6 +87,10 @@ func (s *Server) converts(k *work, cl *Client, c *rpc.Call) error {
 		return status.Errorf(status.Invalid, "lockd: a conversion of %v from %v %v to %v %v", l.Res, l.Desc.Mode, l.Desc.Bits, cv.Mode, cv.Bits)
 	case l.Res.Type == ldlm.TypeExtent && (cv.Mode == 0 || cv.Mode == l.Desc.Mode): // It would begin the time to give the lock back anew, without end.
 		return status.Errorf(status.Invalid, "lockd: a conversion of %v that gives nothing up", l.Res)
+	case l.Granted && (cv.Mode == 0 || cv.Mode == l.Desc.Mode) && (cv.Bits == 0 || cv.Bits == l.Desc.Bits):
+		// It was sent again, or answers a late callback. A lock that is called back stays so, with its deadline.
+		s.converted(k, c, &l.Desc)
+		return nil
 	}
 	r := s.ns.Convert(s.now(), &cv, &k.fx)
 	if r.Outcome == ldlm.Waiting {
@@ -97,11 +101,16 @@ func (s *Server) converts(k *work, cl *Client, c *rpc.Call) error {
 		return r.Status
 	}
 	cl.unprolong(append(k.handles[:0], cv.Handle))
+	s.converted(k, c, &r.Desc)
+	return nil
+}
+
+// converted answers a CONVERT with what the lock is now.
+func (s *Server) converted(k *work, c *rpc.Call, d *ldlm.Desc) {
 	k.convR.ResetVT()
-	wire.PutConvertReply(&k.convR, &r.Desc)
+	wire.PutConvertReply(&k.convR, d)
 	k.convR.Slv, k.convR.LockLimit = s.pool.volume()
 	c.Reply = &k.convR
-	return nil
 }
 
 // weaker reports whether a lock of mode held can become mode m at once: m keeps out nothing that held lets in.

@@ -38,8 +38,8 @@ func (s *Server) enqueue(k *work, cl *Client, c *rpc.Call) error {
 			return err
 		}
 	}
-	switch {
-	case !s.hasRoom(k, cl, ldlm.Flags(m.Flags)&ldlm.Replay == 0):
+	switch replay := ldlm.Flags(m.Flags)&ldlm.Replay != 0; {
+	case !s.hasRoom(k, cl, !replay) && (!replay || !s.takesBack()):
 		if !flock {
 			s.ns.Cancel(s.now(), cl.id, k.req.Cancels, &k.fx)
 			s.run(k)

@@ -336,3 +336,27 @@ func TestClientNearItsShareIsCalledBack(t *testing.T) {
 		t.Errorf("the other client has %d locks", n)
 	}
 }
+
+// A conversion that is sent again gives nothing up. It is answered, and gains no time.
+func TestEmptyConversionKeepsTheDeadline(t *testing.T) {
+	c := newCluster(t, lockd.Options{})
+	a, b := c.client("a"), c.client("b")
+	a.onBlocking = func(wire.AST, ldlm.Recall) error { return nil }
+	own, held, err := a.lock(bits(1, ldlm.PR, ldlm.Update))
+	if err != nil {
+		t.Fatal(err)
+	}
+	granted := later(func() error { _, _, err := b.lock(bits(1, ldlm.EX, ldlm.Update)); return err })
+	until(t, "the callback", func() bool { return a.count(wire.OpBlockingAST) > 0 })
+	before, _ := c.locks.Namespace().NextDeadline()
+	for _, m := range []*wirepb.ConvertRequest{{}, {Bits: uint32(ldlm.Update)}, {Mode: uint32(ldlm.PR)}} {
+		var r wirepb.ConvertReply
+		m.Lock = uint64(held.Remote)
+		err := a.do(wire.OpConvert, m, &r)
+		if after, _ := c.locks.Namespace().NextDeadline(); err != nil || after != before || r.Bits != uint32(ldlm.Update) {
+			t.Errorf("%v: bits %#x, %v; the deadline has moved by %v", m, r.Bits, err, after-before)
+		}
+	}
+	a.drop(own)
+	within(t, "the other lock", granted, nil)
+}

@@ -51,6 +51,8 @@ type Options struct {
 	// Busy reports whether a request of the client works under a lock of the resource now; such a client is spared for
 	// another timeout, up to ten in all. nil: never.
 	Busy func(c *Client, id ldlm.ResID) bool
+	// Recovering reports whether the target takes back the locks of an earlier start now. nil: never.
+	Recovering func() bool
 	// Limits are the engine's; zero fields are its defaults.
 	Limits ldlm.Limits
 	// MaxParallelAST bounds the goroutines that send, HeldMax the waiting calls kept of one client.

@@ -53,6 +53,11 @@ func (s *Server) hasRoom(k *work, cl *Client, recall bool) bool {
 	return ok
 }
 
+// takesBack reports whether locks that are handed back may pass a client's share: it may have been larger, and data lies under them.
+func (s *Server) takesBack() bool {
+	return s.o.Recovering != nil && s.o.Recovering() && !s.shared.full()
+}
+
 // recount gives the client new room, and says by how many locks it is over three quarters of its share.
 func (s *Server) recount(cl *Client) (ok bool, over int64) {
 	h := &cl.share
