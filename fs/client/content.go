@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"strconv"
 
 	"github.com/strakefs/strake/fs/extent"
@@ -10,7 +9,6 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
-	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 )
@@ -50,7 +48,7 @@ var versions = map[string]ldlm.Mode{virtual.Version: ldlm.PR, virtual.VersionNow
 func (c *Client) dataVersion(ctx context.Context, who *mdc.Caller, f fid.FID, mode ldlm.Mode, dst []byte) ([]byte, error) {
 	err := c.withData(ctx, who, f, func(file *lov.File) error {
 		v, err := file.Version(ctx, mode)
-		if errors.Is(err, permit.ErrNone) { // Locks for writing are for writers. The number is the same.
+		if mode == ldlm.PW && status.Of(err) == status.Access { // Locks for writing are for writers. The number is the same.
 			v, err = file.Version(ctx, ldlm.PR)
 		}
 		if err == nil {

@@ -20,6 +20,9 @@ type Keeper interface {
 	Dropped(l *ldlm.LockInfo)
 }
 
+// Permitted is the Data of a lock that is handed back with the capability that it was granted for.
+type Permitted interface{ Capability() []byte }
+
 // dropAll takes all locks out of the mirror and returns them. If the target is recovering, those stay that the owner keeps.
 func (c *Cache) dropAll(recovering bool) []ldlm.LockInfo {
 	keeper, _ := c.o.Owner.(Keeper)
@@ -82,6 +85,9 @@ func (c *Cache) handBackLock(ctx context.Context, im Import, l *ldlm.LockInfo) {
 	var reply wirepb.EnqueueReply
 	d := &l.Desc
 	wire.PutEnqueue(&m, &ldlm.Request{Res: l.Res, Mode: d.Mode, Bits: d.Bits, Extent: d.Extent, GID: d.GID, Flags: ldlm.Replay}, l.Handle)
+	if p, ok := l.Data.(Permitted); ok {
+		m.Capability = p.Capability()
+	}
 	err := im.Do(ctx, &rpc.Request{Op: wire.OpEnqueue, Body: &m, Reply: &reply, Reserve: true})
 	if ctx.Err() != nil || status.Of(err) == status.NotConnected {
 		return // The end, or another connect: nothing is known of this one's answer.

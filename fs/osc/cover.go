@@ -19,6 +19,8 @@ type cover struct {
 	comp   *layout.Component // nil: nothing of the kernel's lies under it
 	stripe layout.StripeIndex
 	epoch  uint64 // OSC.epoch when it was asked for
+	// capability is what it was asked for with; it does not change once the lock is granted.
+	capability []byte
 
 	// size is the object's size plus 1, 0 when it is not known. Once known it follows own changes alone: while the lock is held nobody
 	// else makes the object shorter than what of it lies under the lock. Written with mu held.

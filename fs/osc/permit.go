@@ -47,13 +47,16 @@ func (o *Object) do(ctx context.Context, r *rpc.Request) error {
 	})
 }
 
-// acquire asks for a lock, with a capability if it allows writing.
-func (o *Object) acquire(ctx context.Context, r *lockcache.Request) (g lockcache.Grant, err error) {
+// Capability implements lockcache.Permitted.
+func (v *cover) Capability() []byte { return v.capability }
+
+// acquire asks for the lock of v, with a capability if it allows writing.
+func (o *Object) acquire(ctx context.Context, v *cover, r *lockcache.Request) (g lockcache.Grant, err error) {
 	if r.Mode == ldlm.PR {
 		return o.osc.locks.Acquire(ctx, r)
 	}
 	err = o.permitted(ctx, permit.Write, func(capability []byte) (err error) {
-		r.Capability = capability
+		r.Capability, v.capability = capability, capability
 		g, err = o.osc.locks.Acquire(ctx, r)
 		return err
 	})

@@ -76,7 +76,7 @@ func (o *Object) lockSlow(ctx context.Context, a Ask, p *Pin) error {
 	if a.Mapped {
 		r.LeavingModes, r.LeavingStart = ldlm.EX|ldlm.PW|ldlm.PR, true
 	}
-	g, err := o.acquire(ctx, &r)
+	g, err := o.acquire(ctx, v, &r)
 	if err != nil {
 		c.covers.remove(v)
 		return fmt.Errorf("osc: %s: lock of object %v: %w", c.o.Name, o.id, err)

@@ -92,6 +92,12 @@ func (c *Capability) Old(nowNsec int64, serial uint32) bool {
 	return age >= c.Lifetime || age < -aheadMax || c.Serial < serial
 }
 
+// Lapsed reports whether c has been old for another lifetime and a minute. When the MDS goes down, a client that renews in time keeps capabilities that have
+// not lapsed for as long as any other client has one that is not old.
+func (c *Capability) Lapsed(nowNsec int64) bool {
+	return time.Duration(nowNsec-c.MadeNsec) >= 2*c.Lifetime+time.Minute
+}
+
 func objectOf(b []byte) Object {
 	be := binary.BigEndian
 	return Object{be.Uint32(b[2:]), fid.ObjectID{Group: be.Uint32(b[6:]), ID: be.Uint64(b[10:])}}

@@ -47,10 +47,10 @@ func (k *Key) sign(purpose byte, h *Holder, text []byte) [SealSize]byte {
 	return [SealSize]byte(sum[:])
 }
 
-// Ticket proves that h was allowed to open f in a mode. Its 64 bits can be guessed at only while an MDT waits for its clients.
-func (k *Key) Ticket(h *Holder, f fid.FID, m Mode) uint64 {
-	var b [fid.KeySize + 1]byte
-	sum := k.sign(forTicket, h, append(f.AppendKey(b[:0]), byte(m)))
+// Ticket proves that h was allowed to open f in a mode, in one life of its export. Its 64 bits can be guessed at only while an MDT waits for its clients.
+func (k *Key) Ticket(h *Holder, life uint64, f fid.FID, m Mode) uint64 {
+	var b [fid.KeySize + 1 + 8]byte
+	sum := k.sign(forTicket, h, binary.BigEndian.AppendUint64(append(f.AppendKey(b[:0]), byte(m)), life))
 	return binary.BigEndian.Uint64(sum[:])
 }
 

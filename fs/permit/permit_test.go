@@ -49,7 +49,7 @@ func TestSteadyPathDoesNotAllocate(t *testing.T) {
 	r.Take(b)
 	if n := testing.AllocsPerRun(100, func() {
 		k.Append(b[:0], h, c)
-		k.Ticket(h, c.File, Read)
+		k.Ticket(h, 1, c.File, Read)
 		_ = r.Use(t.Context(), s, c.Object, Write, func(b []byte) error { k.Open(b, h); return nil })
 	}); n != 0 {
 		t.Errorf("%v allocations", n)

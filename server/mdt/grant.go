@@ -210,6 +210,7 @@ func (h *Handler) startLocks() error {
 	h.ldlm = lockd.New(lockd.Options{
 		Name: Namespace(h.o.Name), Seed: binary.LittleEndian.Uint64(seed[:]), Shared: h.o.Locks, Limits: h.o.LockLimits,
 		ReconnectGrace: h.o.ReconnectGrace, Evict: h.evict, Log: h.o.Log, Stats: h.o.Stats,
+		Recovering: func() bool { return h.target.Recovering() },
 	})
 	h.ctimeAge.Store(int64(ctimeAgeLimit))
 	if r := h.o.Stats; r != nil {
@@ -372,6 +373,9 @@ func (o *op) mayEnqueue() error {
 	}
 	if dom && !o.child.IsFile() {
 		return status.Errorf(status.Invalid, "mdt: %v is no regular file, and has no data to lock", f)
+	}
+	if dom && m.Mode == uint32(ldlm.PW) {
+		return o.mayLockData(f, ldlm.Flags(m.Flags))
 	}
 	if inode && o.child.IsFile() && ldlm.Bits(m.Bits|m.TryBits)&ldlm.Update != 0 {
 		return status.Errorf(status.Invalid, "mdt: UPDATE of file %v is granted with answers only", f)

@@ -32,7 +32,7 @@ func (h *Handler) registerGuarding() {
 	r, base, g := h.o.Stats, "mdt."+h.o.Name, &h.guarding
 	g.fids = stats.NewRefusals(r, h.log, base+".refused_fids", "Requests for inodes outside of the client's fileset.")
 	g.ids = stats.NewRefusals(r, h.log, base+".refused_ids", "Requests with a user, group or project that the client's nodemap does not give it.")
-	g.proofs = stats.NewRefusals(r, h.log, base+".refused_capabilities", "Replays and opens handed back that the MDT has not signed.")
+	g.proofs = stats.NewRefusals(r, h.log, base+".refused_capabilities", "Replays and opens handed back that the MDT has not signed, and write locks without an open.")
 	if r == nil || h.o.Guard == nil {
 		return
 	}

@@ -257,3 +257,66 @@ func TestOpenAnsweredFromItsSlotAfterARestart(t *testing.T) {
 	got(cl.bring(lastOf(f, handle, bytesAt(0, 3, 'x'))))(t)
 	cl.wantData(f, []byte("xxx"))
 }
+
+func TestWriteLockOnDataIsForWriters(t *testing.T) {
+	c := newCluster(t, guarded)
+	f := c.client().must(rootFID, "f", reg|0o666)
+	cl := c.certified(1).client()
+	lock := func(flags ldlm.Flags) error {
+		var m wirepb.EnqueueRequest
+		var r wirepb.EnqueueReply
+		wire.PutEnqueue(&m, &ldlm.Request{Res: ldlm.InodeRes(f), Mode: ldlm.PW, Bits: ldlm.DOM, Flags: flags}, 1)
+		if err := cl.do(wire.OpEnqueue, &m, &r); err != nil {
+			return err
+		}
+		return cl.do(wire.OpCancel, &wirepb.CancelRequest{Locks: []uint64{r.Lock}}, nil)
+	}
+	wantKind(t, "not open", lock(0), status.Access)
+	wantKind(t, "as if handed back", lock(ldlm.Replay), status.Access)
+	got(cl.open(root, f, oRdonly))(t)
+	wantKind(t, "open to read", lock(0), status.Access)
+	w := got(cl.open(root, f, oWronly))(t)
+	c.policy(nodemap.Policy{ReadOnly: true})
+	wantKind(t, "open to write from before", lock(0), status.OK)
+	got(cl.bring(lastOf(f, w.Handle)))(t)
+	wantKind(t, "read-only", lock(0), status.Access)
+}
+
+// An eviction takes a client's files away for good, also if it comes back under its uuid and the MDT is started again.
+func TestEvictionEndsTickets(t *testing.T) {
+	c := newCluster(t, guarded, windowed)
+	c.policy(nodemap.Policy{Admin: true, Trusted: true})
+	cl := c.certified(1).keeper()
+	f := cl.must(rootFID, "f", reg|0o600)
+	open := got(cl.open(root, f, oRdonly))(t)
+	c.h.target.Evict(c.h.target.Exports()[0], "by the test")
+	k := cl.keeps
+	k.log = nil
+	k.connect()
+	k.opens = []*wirepb.Reopen{{Seq: uint64(f.Seq), Oid: f.OID, Handle: open.Handle, Ticket: open.Ticket}}
+	c.restart(true)
+	if r := got(k.recover())(t); cl.allowed(f) != 0 {
+		t.Errorf("the open was taken back: %v", r.Status)
+	}
+}
+
+// A change of one start cannot be made once more by giving it a transno of a later one.
+func TestSealIsOfOneStart(t *testing.T) {
+	c := newCluster(t, guarded, windowed)
+	c.policy(nodemap.Policy{Admin: true, Trusted: true})
+	cl := c.certified(1).keeper()
+	k := cl.keeps
+	f, handle := cl.small("f", 64<<10)
+	got(cl.bring(lastOf(f, handle, bytesAt(0, 3, 'x'))))(t)
+	old := k.log[len(k.log)-1]
+	c.restart(true)
+	got(k.recover())(t)
+	got(cl.bring(lastOf(f, got(cl.open(root, f, oWronly))(t).Handle, bytesAt(0, 3, 'y'))))(t)
+	wantKind(t, "sync", cl.do(wire.OpSync, &wirepb.SyncRequest{All: true}, nil), status.OK)
+	got(cl.setattr(root, f, attr.ValidMode, &wirepb.Attr{Mode: 0o400}, 0))(t)
+	last := k.log[len(k.log)-1]
+	last.Op, last.Request, last.Reply = old.Op, old.Request, old.Reply
+	c.restart(true)
+	got(k.recover())(t)
+	cl.wantData(f, []byte("yyy"))
+}

@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/store"
 )
 
 // This file signs what a client has to prove later: capabilities for the OSTs, tickets and seals for the next start of this target.
@@ -39,6 +41,15 @@ func (s *export) holds(f fid.FID) (m permit.Mode) {
 		m |= permit.Write
 	}
 	return m
+}
+
+// mayLockData keeps the write lock on a file's bytes for its writers. One that is handed back may have outlived the open that it came with.
+func (o *op) mayLockData(f fid.FID, flags ldlm.Flags) error {
+	if o.policy == nil || o.xs.holds(f)&permit.Write != 0 || flags&ldlm.Replay != 0 && o.x.Restored && o.h.target.Recovering() {
+		return nil
+	}
+	o.note(o.h.guarding.proofs, "write lock refused: the client does not have the file open for writing", "fid", f.String())
+	return status.Errorf(status.Access, "mdt: a write lock on %v, which is not open for writing", f)
 }
 
 // signs reports whether the answer gets signatures.
@@ -92,7 +103,7 @@ func (o *op) renew() error {
 // ticket completes the answer to an open or a truncate of f.
 func (o *op) ticket(r *wirepb.EntryReply, f fid.FID, m permit.Mode) {
 	if o.signs() {
-		r.Ticket, r.Squashed = o.h.o.Guard.Key().Ticket(&o.member.Holder, f, m), o.policy.Squashes()
+		r.Ticket, r.Squashed = o.h.o.Guard.Key().Ticket(&o.member.Holder, o.x.Life(), f, m), o.policy.Squashes()
 	}
 }
 
@@ -103,7 +114,7 @@ func (o *op) mayReopen(f fid.FID, p *wirepb.Reopen, due bool) error {
 	}
 	if key := o.h.o.Guard.Key(); key != nil && due {
 		for _, m := range [...]permit.Mode{permit.Read, permit.Write, permit.Read | permit.Write} {
-			if p.Ticket == key.Ticket(&o.member.Holder, f, m) && (m == modeOf(p.Flags) || p.Handle == 0 && p.Flags == 0) {
+			if p.Ticket == key.Ticket(&o.member.Holder, o.x.Life(), f, m) && (m == modeOf(p.Flags) || p.Handle == 0 && p.Flags == 0) {
 				p.Writer = p.Writer && m&permit.Write != 0
 				return nil
 			}
@@ -116,10 +127,11 @@ func (o *op) mayReopen(f fid.FID, p *wirepb.Reopen, due bool) error {
 var errUnsigned = status.Errorf(status.Access, "mdt: no earlier start has signed that for this client")
 
 // seal signs all that a replay believes: the request, its recovery bytes, and of an answer with an inode which one it is and its objects. Of
-// reports only which files get data counts: a writer may write what it likes.
-func (o *op) seal(notes []byte, r *wirepb.EntryReply) [permit.SealSize]byte {
+// reports only which files get data counts: a writer may write what it likes. It holds for this life of the export, and for the start that has the transno in.
+func (o *op) seal(in wire.Transno, notes []byte, r *wirepb.EntryReply) [permit.SealSize]byte {
 	be, op := binary.BigEndian, o.c.Header.Op
 	b := be.AppendUint16(o.sealed[:0], uint16(op))
+	b = be.AppendUint32(be.AppendUint64(b, o.x.Life()), uint32(in>>store.CountBits))
 	b = append(be.AppendUint32(b, uint32(len(notes))), notes...)
 	if r != nil {
 		b = strconv.AppendBool(be.AppendUint32(be.AppendUint64(b, r.Attr.GetSeq()), r.Attr.GetOid()), r.Created)
@@ -150,7 +162,7 @@ func (o *op) unseal(notes []byte, r *wirepb.EntryReply) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if want := o.seal(notes, r); subtle.ConstantTimeCompare(want[:], shown) != 1 {
+	if want := o.seal(o.c.Header.Transno, notes, r); subtle.ConstantTimeCompare(want[:], shown) != 1 {
 		o.note(o.h.guarding.proofs, "replay refused: it is not what the MDT has answered")
 		return nil, errUnsigned
 	}

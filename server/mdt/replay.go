@@ -80,7 +80,7 @@ func (o *op) noted(reply rpc.Message) {
 	if o.signs() {
 		b[0] = notesSealed
 		entry, _ := reply.(*wirepb.EntryReply)
-		seal := o.seal(b, entry)
+		seal := o.seal(o.h.target.First(), b, entry)
 		b = append(b, seal[:]...)
 	}
 	switch m := reply.(type) {

@@ -40,6 +40,7 @@ func (o *OST) openLocks() {
 	l := o.o.Locks
 	l.Name, l.Objects, l.Evict, l.Busy = "filter-"+o.o.Name, objects{o}, o.evict, o.busy
 	l.Log, l.Stats = o.o.Log, o.o.Stats
+	l.Recovering = func() bool { return o.t.Recovering() }
 	if l.Seed == 0 {
 		var b [8]byte
 		rand.Read(b[:]) //nolint:errcheck // It never fails.

@@ -38,16 +38,20 @@ type shown struct {
 	id    fid.ObjectID
 	mode  permit.Mode
 	lock  uint64
+	// back says that it comes with a lock that is handed back in a recovery.
+	back bool
 }
 
 // check decides whether a request may use an object. The capability returned has no Mode where none is needed.
 //
 // An old one is good for what must not wait for the MDT: a replay, and whatever is done under a lock that allows writing. Dirty data lies under
-// such locks alone, and none is granted for an old capability. A read lock is, so one that is called back is good for writing back only.
+// such locks alone, and none is granted for an old capability. A read lock is, so one that is called back is good for writing back only,
+// and not for long.
 func (o *OST) check(x *target.Export, c *rpc.Call, s shown) (permit.Capability, error) {
 	who, g := x.Member(), o.o.Guard
 	needed := who.Policy() != nil
-	if replayOf(c) != 0 {
+	again := replayOf(c) != 0 || s.back
+	if again {
 		needed = who.Certified() // Another may have come under a nodemap after it wrote.
 	}
 	if who == nil || !needed && len(s.bytes) == 0 {
@@ -61,7 +65,7 @@ func (o *OST) check(x *target.Export, c *rpc.Call, s shown) (permit.Capability, 
 	}
 	fits := genuine && k.Object == permit.Object{OST: o.o.Index, ID: s.id} && k.Mode&s.mode != 0
 	switch {
-	case fits && (replayOf(c) != 0 || !k.Old(g.NowNsec(), g.Table().Serial)):
+	case fits && (again || !k.Old(g.NowNsec(), g.Table().Serial)):
 		return k, nil
 	case !needed:
 		return permit.Capability{}, nil
@@ -79,7 +83,7 @@ func (o *OST) check(x *target.Export, c *rpc.Call, s shown) (permit.Capability, 
 		if !ok || !l.Granted || l.Res != ldlm.ObjectRes(s.id) {
 			return k, status.BadHandle // As useLock says: it may have another handle since a restart.
 		}
-		if mayWrite(&l) && (l.Desc.Mode != ldlm.PR || c.Header.Op == wire.OpWrite) {
+		if mayWrite(&l) && (l.Desc.Mode != ldlm.PR || c.Header.Op == wire.OpWrite && !k.Lapsed(g.NowNsec())) {
 			return k, nil
 		}
 	}
@@ -100,7 +104,7 @@ func (o *OST) permitted(e *env.Env, x *target.Export, c *rpc.Call, mode permit.M
 	if err != nil {
 		return id, err
 	}
-	if sc.capability, err = o.check(x, c, shown{m.Capability, id, mode, lock}); sc.capability.Mode != 0 {
+	if sc.capability, err = o.check(x, c, shown{m.Capability, id, mode, lock, false}); sc.capability.Mode != 0 {
 		m.OwnerSeq, m.OwnerOid = uint64(sc.capability.File.Seq), sc.capability.File.OID
 	}
 	return id, err
@@ -143,11 +147,9 @@ func (o *OST) mayLock(e *env.Env, x *target.Export, c *rpc.Call) error {
 		if err := c.Decode(m); err != nil || m.Mode&^reading == 0 {
 			return err
 		}
-		if ldlm.Flags(m.Flags)&ldlm.Replay != 0 && x.Restored && o.t.Recovering() {
-			return nil
-		}
+		back := ldlm.Flags(m.Flags)&ldlm.Replay != 0 && x.Restored && o.t.Recovering()
 		id := ldlm.ResID{Seq: m.ResSeq, OID: m.ResOid, Hash: m.ResHash, Type: ldlm.Type(m.ResType)}
-		_, err := o.check(x, c, shown{bytes: m.Capability, id: id.Object(), mode: permit.Write})
+		_, err := o.check(x, c, shown{bytes: m.Capability, id: id.Object(), mode: permit.Write, back: back})
 		return err
 	}
 	return nil

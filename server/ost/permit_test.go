@@ -158,7 +158,7 @@ func TestReaderCannotHaveDirtyDataDropped(t *testing.T) {
 	wantKind(t, err, status.Protocol)
 }
 
-// Anybody can come by a read lock that is called back. It lets an old capability write mapped pages back, and no more.
+// Anybody can come by a read lock that is called back. It lets an old capability write mapped pages back for a while, and no more.
 func TestOldCapabilityUnderAReadLock(t *testing.T) {
 	g := newGuarded(t)
 	old := &wirepb.Object{Id: 1, Capability: g.sign(func(s *signing) { s.Lifetime = 0 })}
@@ -175,6 +175,8 @@ func TestOldCapabilityUnderAReadLock(t *testing.T) {
 	wantKind(t, err, nil)
 	wantKind(t, ask(wire.OpRead, &wirepb.ReadRequest{Object: old, Lock: lock, Length: 6}), status.KeyExpired)
 	wantKind(t, ask(wire.OpPunch, &wirepb.PunchRequest{Object: old, Lock: lock, End: 1}), status.KeyExpired)
+	g.guard.SetClock(g.guard.NowNsec() + int64(2*time.Minute))
+	wantKind(t, ask(wire.OpWrite, &wirepb.WriteRequest{Object: old, Lock: lock}, []byte("late")), status.KeyExpired)
 	wantKind(t, ask(wire.OpDisconnect, nil), nil)
 	wantKind(t, (<-punched).Err, nil)
 }
@@ -187,4 +189,30 @@ func TestReaderCannotRenewItsDeadline(t *testing.T) {
 		_, err := g.p.Do(wire.Header{Op: wire.OpConvert}, &wirepb.ConvertRequest{Lock: lock, Mode: uint32(mode)}, nil)
 		wantKind(t, err, status.Invalid)
 	}
+}
+
+// A lock for writing comes back with the capability that it was granted for, however old. max_client_locks refuses none.
+func TestLocksHandedBack(t *testing.T) {
+	g := newGuarded(t)
+	old := g.sign(func(s *signing) { s.Lifetime = 0 })
+	g.n.options.Stats = stats.NewRegistry()
+	g.n.restart(g.keeper)
+	wantKind(t, g.n.options.Stats.Walk("ldlm.namespaces.*.max_client_locks", func(e stats.Entry) error { return e.Set("1024") }), nil)
+	answered(t, g.ends(1))
+	back := func(object, at uint64, capability []byte) error {
+		var q wirepb.EnqueueRequest
+		wire.PutEnqueue(&q, &ldlm.Request{Res: res(object), Mode: ldlm.PW, Extent: extent.Extent{Start: at << 20, End: (at + 1) << 20}, Flags: ldlm.Replay}, ldlm.Handle(at+1))
+		q.Capability = capability
+		_, err := g.p.Do(wire.Header{Op: wire.OpEnqueue}, &q, nil)
+		return err
+	}
+	if none, other := back(2, 0, nil), back(3, 0, old); status.Of(none) != status.KeyExpired || status.Of(other) != status.Access {
+		t.Errorf("without a capability: %v; with another object's: %v", none, other)
+	}
+	for at := range uint64(1100) {
+		wantKind(t, back(1, at, old), nil)
+	}
+	answered(t, g.ends(2))
+	wantKind(t, back(1, 2000, old), status.KeyExpired)
+	wantKind(t, back(1, 2000, g.sign(func(*signing) {})), status.NoMemory)
 }

@@ -65,6 +65,9 @@ func (t *Target) saveExport(x *Export) error {
 	return Status(err)
 }
 
+// Life tells the export from earlier ones of its uuid. A restart of the target keeps it, an eviction does not.
+func (x *Export) Life() uint64 { return uint64(x.Since.Unix())<<32 | uint64(x.Index) }
+
 func parseExport(key, v []byte) (*Export, error) {
 	head := clientHeader
 	if len(v) >= head && v[2]&clientNode != 0 {

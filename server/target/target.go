@@ -151,6 +151,9 @@ func (t *Target) Name() string { return t.o.Name }
 // Instance changes with each start of the target.
 func (t *Target) Instance() uint64 { return t.instance }
 
+// First is the first transno that this start of the target has published.
+func (t *Target) First() wire.Transno { return t.recovery.first }
+
 // Count is the number of exports.
 func (t *Target) Count() int {
 	t.mu.Lock()
