@@ -16,6 +16,8 @@ type account struct {
 	name  string
 	conns int // guarded by Server.mu
 	bytes atomic.Int64
+	// aside is the memory of requests that wait for others; bytes does not have it.
+	aside atomic.Int64
 	// freed is closed when bytes go down; nil while nobody waits.
 	freed atomic.Pointer[chan struct{}]
 }
@@ -144,7 +146,7 @@ func (s *Server) nodesText() string {
 	}
 	var lines []string
 	for a, version := range oldest {
-		lines = append(lines, fmt.Sprintf("%s protocol=%d connections=%d memory_bytes=%d", a.name, version, a.conns, a.bytes.Load()))
+		lines = append(lines, fmt.Sprintf("%s protocol=%d connections=%d memory_bytes=%d", a.name, version, a.conns, a.bytes.Load()+a.aside.Load()))
 	}
 	slices.Sort(lines)
 	return strings.Join(lines, "\n")
@@ -240,5 +242,31 @@ func (cn *Conn) releaseLocked(n int64) {
 	a.bytes.Add(-n)
 	if p := a.freed.Load(); p != nil && a.freed.CompareAndSwap(p, nil) {
 		close(*p)
+	}
+}
+
+// setAside stops charging the node for the request that w serves, which is about to wait for others: what ends the wait may be a
+// request of the same node. That holds up to the default of the limit, so a lower one stalls nobody whom the default would not.
+func (cn *Conn) setAside(w *worker) {
+	a, c := cn.account, w.call
+	room := nodeBytesDefault - cn.s.bounds.nodeBytes.Load()
+	if a == nil || room <= 0 {
+		return
+	}
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if a.aside.Add(c.cost) > room {
+		a.aside.Add(-c.cost)
+		return
+	}
+	cn.releaseLocked(c.cost)
+	w.aside, c.cost = w.aside+c.cost, 0
+}
+
+// served ends what setAside began.
+func (cn *Conn) served(w *worker) {
+	if w.aside != 0 {
+		cn.account.aside.Add(-w.aside)
+		w.aside = 0
 	}
 }

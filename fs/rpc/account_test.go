@@ -52,3 +52,43 @@ func TestNodeAtItsMemoryWaits(t *testing.T) {
 	close(gate)
 	readers.Wait()
 }
+
+// Reads that wait for a lock must not keep out the write with which the same node gives it back.
+func TestWaitingRequestsLeaveMemoryToOthers(t *testing.T) {
+	const reads = 6 // Five fit.
+	c, reg, ctx := newCluster(t, "tcp"), stats.NewRegistry(), testContext(t)
+	waiting, written := make(chan struct{}, reads), make(chan struct{})
+	c.options.Stats = reg
+	c.target.serve = func(e *env.Env, call *rpc.Call) error {
+		if call.Header.Op == wire.OpRead {
+			e.WillWait()
+			waiting <- struct{}{}
+			<-written
+		}
+		return nil
+	}
+	c.start()
+	if err := reg.Walk("rpc.server.max_node_memory_mb", func(e stats.Entry) error { return e.Set("32") }); err != nil {
+		t.Fatal(err)
+	}
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	defer close(written)
+	var i *rpc.Import
+	for n := range reads {
+		i = c.connect(func(o *rpc.ImportOptions) { o.Bulk, o.UUID[1] = true, byte(n) })
+		readers.Go(func() {
+			if err := i.Do(ctx, &rpc.Request{Op: wire.OpRead}); err != nil {
+				t.Error(err)
+			}
+		})
+		select {
+		case <-waiting:
+		case <-ctx.Done():
+			t.Fatalf("read %d stops its connection", n)
+		}
+	}
+	if err := i.Do(ctx, &rpc.Request{Op: wire.OpWrite}); err != nil {
+		t.Error(err)
+	}
+}

@@ -68,6 +68,9 @@ type worker struct {
 	e    *env.Env
 	// gathers says that the reply to its request may leave with the next one.
 	gathers bool
+	// call is what it serves; aside is what setAside has taken off its cost.
+	call  *Call
+	aside int64
 }
 
 const (
@@ -97,7 +100,7 @@ func (cn *Conn) startWorker() {
 	cn.s.workers.Go(func() {
 		defer cn.s.stats.workers.Add(-1)
 		w := &worker{role: make(chan bool, 1), e: env.New()}
-		w.e.OnWait(func() { cn.letGo(w) })
+		w.e.OnWait(func() { cn.letGo(w); cn.setAside(w) })
 		cn.work(w)
 	})
 }
@@ -221,6 +224,8 @@ func (cn *Conn) admit(h *wire.Header) (*Call, error) {
 // serve runs one request.
 func (cn *Conn) serve(w *worker, c *Call) {
 	s := cn.s
+	w.call = c
+	defer cn.served(w)
 	s.stats.received.Add(int64(len(c.Body) + len(c.Bulk)))
 	if c.Header.Flags&wire.FlagResent != 0 {
 		s.stats.resent.Inc()
