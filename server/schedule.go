@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -128,6 +129,9 @@ func (n *Node) backUpIfDue(want config.Backups) (time.Duration, error) {
 		return want.Every, err
 	}
 	m.plan.newest.Store(now.Unix())
+	if r, unsettled := m.objects.Restored(); unsettled {
+		made = withoutSource(made, r.Made)
+	}
 	old := made[:max(0, len(made)+1-want.Keep)]
 	for _, t := range old {
 		if err := os.Remove(path(t)); err != nil {
@@ -136,6 +140,16 @@ func (n *Node) backUpIfDue(want config.Backups) (time.Duration, error) {
 	}
 	n.log.Info("scheduled backup made", "file", path(now), "bytes", b.Bytes, "expired", len(old))
 	return want.Every - time.Since(now), nil
+}
+
+// withoutSource leaves out the backup that the MDT was restored from. It was named a moment before it was begun.
+func withoutSource(made []time.Time, begun time.Time) []time.Time {
+	for i, t := range slices.Backward(made) {
+		if !t.After(begun) {
+			return slices.Delete(made, i, i+1)
+		}
+	}
+	return made
 }
 
 // sweepBackups removes what crashes have left of scheduled backups, and returns the times of the whole ones, oldest first. One from the

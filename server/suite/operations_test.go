@@ -183,6 +183,9 @@ func TestNewAddressesAndRestoreElsewhere(t *testing.T) {
 		}
 		return nil
 	}))
+	source := strings.TrimSpace(shell(t, c.base, "ls backups/*.backup"))
+	mds.reload(t, "backup-dir: "+c.base+"/backups\nbackup-every: 1s\nbackup-keep: 1", `"expired":1`)
+	shell(t, c.base, "ls "+source)
 	c.atMDS(t, int(syscall.EBUSY), "restored", "del_ost", "OST0001")
 	c.atMDS(t, 0, "", "restored", "strake-MDT0000", "--destroy-orphans")
 }
