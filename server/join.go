@@ -9,6 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/authority"
@@ -157,6 +158,7 @@ func (n *Node) Obey(ctx context.Context, q *auth.Order) (out auth.Outcome, err e
 			return out, err
 		}
 		rpc.Learn(n.net, n.mgs.Config()) // first, so that the node hears no more
+		n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: node.Name, Title: "was revoked from the file system"})
 		limited, cancel := context.WithTimeout(ctx, announceTime)
 		defer cancel()
 		out.Nodes, out.Untold = []auth.Node{node}, n.mgs.Announce(limited)

@@ -20,6 +20,11 @@ type Command struct {
 	NID, ID         string
 }
 
+// String is the words of a change, for people.
+func (c Command) String() string {
+	return strings.Join(strings.Fields(fmt.Sprintln(c.Verb, c.Name, c.Range, c.IDType, c.Idmap, c.Property, c.Value)), " ")
+}
+
 // Run carries a command out. One that changes something returns the next table, the others an answer. An error is a sentence for who gave it.
 func (t *Table) Run(c Command) (next *Table, answer string, err error) {
 	switch c.Verb {

@@ -140,6 +140,7 @@ func TestNewAdministratorJoinsThreeNodes(t *testing.T) {
 		t.Fatal(list)
 	}
 	admin("node", "revoke", name[1])
+	c.atMDS(t, 0, "was revoked from the file system", "get_param", "events")
 	within(t, startTimeout, "a revoked client's mkdir", func() error {
 		if os.Mkdir(at("mnt/late"), 0o755) == nil {
 			return errors.New("it has worked")

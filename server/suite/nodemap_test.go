@@ -108,7 +108,10 @@ func TestNodemapOfAMount(t *testing.T) {
 	if a, b := m.lfs(t, "data_version", "-w", lab+"/of501"), m.lfs(t, "data_version", dir+"/of501"); a != b {
 		t.Errorf("data versions %q and %q", a, b)
 	}
+	must(t, os.WriteFile(dir+"/small", []byte("x"), 0o644))
+	m.lfs(t, "data_version", "-w", lab+"/small")
 	m.set(t, "mds", "nodemap.lab.readonly_mount=1")
+	m.atMDS(t, 0, "modify lab readonly_mount 1", "get_param", "events")
 	is(t, "mkdir", os.Mkdir(lab+"/d", 0o755), unix.EROFS)
 	m.crash(t, "mds")
 	is(t, "write after a restart", os.WriteFile(lab+"/roots", nil, 0), unix.EROFS)
@@ -179,5 +182,29 @@ func TestOpenFilesOutliveTheirCapabilities(t *testing.T) {
 	}
 	if n := m.logged("refused", `"node":"client`); n != 0 {
 		t.Errorf("an honest client was refused in %d bursts", n)
+	}
+}
+
+// The tickets from before an eviction are refused at the next start of the MDS. That does no harm to a newer open of the same file.
+func TestOpenAfterAnEvictionOutlivesTheMDS(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, layoutProcesses, clusterOptions{tls: true})
+	m, name := &mounts{cluster: c, at: c.dirs()}, c.mnt+"/f"
+	dead, err := os.Create(name)
+	must(t, err)
+	defer dead.Close()
+	m.evict(t, 0)
+	c.node(t, "client").said(t, "evicted by the MDT", 1)
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	must(t, err)
+	defer f.Close()
+	_, err = f.WriteString("before ")
+	must(t, err)
+	m.crash(t, "mds")
+	must(t, f.Sync())
+	_, err = f.WriteString("after")
+	must(t, errors.Join(err, f.Close()))
+	if got, err := os.ReadFile(name); string(got) != "before after" {
+		t.Errorf("%q, %v", got, err)
 	}
 }

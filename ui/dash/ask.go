@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/labstack/echo/v4"
+
+	"github.com/strakefs/strake/fs/status"
 )
 
 // Bounds of questions between dashboards.
@@ -119,6 +121,9 @@ func (s *Server) atHome(c echo.Context) (bool, error) {
 	}
 	s.feed.cluster.gather(c.Request().Context(), s.opts.Interval, true)
 	home := s.feed.cluster.home()
+	if err := s.feed.cluster.forbidden(); err != nil {
+		return true, refusal(err)
+	}
 	if home == "" {
 		return true, echo.NewHTTPError(http.StatusBadGateway, "the process of the metadata target has not reported")
 	}
@@ -140,6 +145,9 @@ func (s *Server) askNode(c echo.Context, node string) error {
 		q.Body = body
 	}
 	a, err := s.put(r.Context(), node, q)
+	if status.Of(err) == status.Perm {
+		return refusal(err)
+	}
 	if err != nil {
 		return echo.NewHTTPError(http.StatusBadGateway, fmt.Sprintf("%s: %v", printable(node), err))
 	}

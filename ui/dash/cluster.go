@@ -13,6 +13,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/strakefs/strake/fs/status"
 )
 
 // Link is the way to the MGS, over which processes hear of each other. Calls return when ctx ends.
@@ -243,6 +245,16 @@ func (c *cluster) gather(ctx context.Context, age time.Duration, watched bool) {
 		}
 	}
 	c.forgetGoneLocked()
+}
+
+// forbidden is the MGS's refusal to let this process look at others, nil without one.
+func (c *cluster) forbidden() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if status.Of(c.problem) != status.Perm {
+		return nil
+	}
+	return c.problem
 }
 
 // forgetGoneLocked keeps the newest maxGone of the clients that went without a good-bye.

@@ -3,8 +3,11 @@ package dash
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"runtime"
 	"slices"
@@ -13,7 +16,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/labstack/echo/v4"
+
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // fabric is an MGS of which the dashboards of a test know: what they tell, and the way to each.
@@ -318,4 +324,46 @@ func BenchmarkThousandClients(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+// confined is the link of a client that the MGS does not let look at others.
+type confined struct{ Link }
+
+func (confined) Gather(context.Context, uint64, bool) ([]Word, uint64, bool, error) {
+	return nil, 0, false, status.Perm
+}
+
+func (confined) Ask(context.Context, string, []byte) ([]byte, error) { return nil, status.Perm }
+
+func TestConfinedClientIsForbidden(t *testing.T) {
+	s := new(fabric).join(t, Self{Name: "n3:/mnt", Roles: []string{"client"}}, stats.NewRegistry(), func(o *Options) { o.Link = confined{o.Link} })
+	c := s.echo.NewContext(httptest.NewRequest("GET", "/api/v1/events", nil), httptest.NewRecorder())
+	_, atHome := s.atHome(c)
+	for _, err := range []error{atHome, s.askNode(c, "other")} {
+		if e := new(echo.HTTPError); !errors.As(err, &e) || e.Code != http.StatusForbidden {
+			t.Error(err)
+		}
+	}
+}
+
+// FuzzQuestion: queries and bodies of the API, as another process passes them on.
+func FuzzQuestion(f *testing.F) {
+	f.Add("GET", "params?pattern=a.*", "")
+	f.Add("GET", "events?limit=3", "")
+	f.Add("PUT", "params", `{"path":"a.b","value":"1"}`)
+	f.Add("PUT", "quota", `{"kind":"user","id":5}`)
+	f.Add("POST", "locks/cancel", `{"resource":"[0x1:0x2:0x0]"}`)
+	s := new(fabric).join(f, Self{Name: "n1", Home: true}, stats.NewRegistry(), nil)
+	f.Fuzz(func(t *testing.T, method, path, body string) {
+		q, err := pack(question{Method: method, URL: "/api/v1/" + path, Body: json.RawMessage(body)})
+		if err != nil {
+			q = []byte(body)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var r reply
+		if b, err := s.Answer(ctx, q, true); err == nil && (unpack(b, &r) != nil || r.Status == http.StatusInternalServerError) {
+			t.Errorf("status %d: %s", r.Status, r.Body)
+		}
+	})
 }
