@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"strings"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -54,26 +54,20 @@ that are no text are printed between quotes with escapes, unless -0 is given.`,
 	return c
 }
 
-// mountNamed finds a mount by a path on it, or by the file system's name.
+// mountNamed finds a mount by a path on it, or by the file system's name. It refuses a word that means one file system as a path and
+// another as a name: both have the same FIDs.
 func mountNamed(name string) (mount, error) {
-	m, err := mountOf(name)
-	if err == nil || strings.Contains(name, "/") {
-		return m, err
-	}
-	all, bad := mounts()
-	if bad != nil {
-		return mount{}, bad
-	}
-	var found []mount
-	for _, m := range all {
-		if info, bad := getInfo(m.dir); bad == nil && info.FSName == name {
-			found = append(found, m)
-		}
-	}
-	switch len(found) {
-	case 0:
+	all, err := mounts()
+	if err != nil {
 		return mount{}, err
-	case 1:
+	}
+	found := slices.DeleteFunc(all, func(m mount) bool { return m.fsname != name })
+	switch m, err := mountOf(name); {
+	case len(found) == 0, err == nil && m.fsname == name:
+		return m, err
+	case err == nil:
+		return mount{}, fmt.Errorf("is a file system, and a path on %s too: write %s or ./%s", safe(m.fsname), safe(found[0].dir), safe(name))
+	case len(found) == 1:
 		return found[0], nil
 	}
 	return mount{}, fmt.Errorf("%d mounts have this file system's name, such as %s and %s: give a path on one of them",

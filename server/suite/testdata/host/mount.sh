@@ -65,6 +65,9 @@ says 22 "choose one" lctl set_param -P jobid_name=x
 says 22 "choose one" lctl set_param --fsname= -P jobid_name=x
 says "[1-9]*" . strake token create --role client
 says 6 three lctl --fsname three dl
+mkdir a/two
+says 1 "a path on one too" env -C a lfs rmfid two "$(lfs path2fid a/x)"
+test -f a/x
 lctl pool_new two.p
 says 0 two.p lctl pool_list two
 says 1 "" grep -F .p <(lctl pool_list one)
@@ -133,3 +136,94 @@ says 1 "" grep -E "^fail +network" said
 grep -A1 health said
 says 1 "" grep . <(umount a 2>&1)
 not mounted "$A"
+
+echo "case 58, every verb: it works on the file system that it is told while the other one is stopped, and does not guess"
+mount -T fstab -a
+echo f >b/f
+echo g >b/g
+g=$(lfs path2fid b/g) mdt=two-MDT0000 idmap="--name n --idtype uid --idmap 5:6"
+cat >verbs <<END
+0 lctl --device $mdt changelog_register
+0 lfs changelog $mdt
+0 lfs mkdir b/d
+0 lfs changelog_clear $mdt cl1 0
+0 lctl --device $mdt changelog_deregister cl1
+0 lfs check all b
+0 lfs data_version b/f
+0 lfs df b
+0 lfs fid2path two $g
+0 lfs find b
+[1-9]* lfs flushctx b
+0 lfs getname b
+0 lfs getsom b/f
+0 lfs getstripe b/f -c
+0 lfs ladvise b/f -a willread
+0 lfs mdts b
+0 lfs swap_layouts b/f b/g
+0 lfs migrate b/f -i 0
+0 lfs osts b
+0 lfs path2fid b/f
+0 lfs pool_list two
+0 lfs project b/f
+0 lfs setquota -u 5 -B 1G b
+0 lfs quota -u 5 b
+0 lfs rmfid two $g
+0 lfs setstripe b/d -c 1
+0 lfs somsync b/f
+0 lfs sync b
+0 lctl abort_recovery $mdt
+0 lctl backup $mdt $W/two.backups/b
+0 lctl compact $mdt
+0 lctl device_list
+0 lctl get_param mdt.*.num_exports
+0 lctl list_param mdt.*
+0 lctl set_param osc.*.max_dirty_mb=64
+[012] lctl health
+0 lctl lustre_build_version
+0 lctl nodemap_activate 1
+0 lctl nodemap_add n
+0 lctl nodemap_add_idmap $idmap
+0 lctl nodemap_add_range --name n --range x
+0 lctl nodemap_modify --name n --property admin --value 1
+0 lctl nodemap_set_fileset --name n --fileset /d
+0 lctl nodemap_info n
+0 lctl nodemap_test_id --nid x --idtype uid --id 5
+0 lctl nodemap_test_nid x
+0 lctl nodemap_del_idmap $idmap
+0 lctl nodemap_del_range --name n --range x
+0 lctl nodemap_del n
+0 lctl pool_new two.q
+0 lctl pool_add two.q OST0001
+0 lctl pool_list two.q
+0 lctl pool_remove two.q OST0001
+0 lctl pool_destroy two.q
+0 lctl quota check
+0 lctl recovery_status
+0 lctl restored $mdt
+0 lctl drain OST0001
+0 lctl del_ost --dryrun OST0001
+0 lctl undrain OST0001
+0 lctl recover two-OST0001
+0 lctl deactivate two-OST0001
+0 lctl activate two-OST0001
+22 lctl evict_client $mdt nobody
+0 token create --role oss
+0 node list
+1 node release two-OST0001
+1 node revoke nobody
+END
+for tool in lctl lfs node token; do
+	for verb in $(strake $tool --help | sed -n '/^Available/,/^$/s/^  \([^ ]*\).*/\1/p'); do says 0 "$tool (.* )?$verb( |\$)" cat verbs; done
+done
+install -d -o 4711 two.backups
+stopped="$one $(client "$A")" turn=0
+while read -r _ words; do
+	says "[1-9]*" "choose one|say which" strake $words
+done < <(grep -E 'nodemap_|drain|del_ost| node | token ' verbs)
+says 22 "mount of all of two" lctl drain two-OST0001 --mount a
+kill -STOP $stopped
+while read -r want tool words; do
+	if [[ $tool = lctl ]] && ((turn++ % 2)); then words="--fsname two $words"; elif [[ $tool != lfs ]]; then words+=" --fsname=two"; fi
+	says "$want" "" timeout -s KILL 60 strake $tool $words </dev/null
+done <verbs
+kill -CONT $stopped
