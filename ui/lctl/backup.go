@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os/signal"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -94,31 +93,20 @@ func (s *session) backup(target, file string) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
 	var written atomic.Int64
 	defer s.line.Show(func() string { return target + ": " + terminal.Bytes(written.Load(), 0) + " written" })()
-	for {
-		text, err := value(p, name)
-		if err != nil {
-			return err
-		}
-		if n, err := strconv.ParseInt(valueIn(text, "bytes"), 10, 64); err == nil {
-			written.Store(n)
-		}
-		switch state := valueIn(text, "state"); {
-		case state == "complete":
-			s.printf("%s: %s bytes in %s s, transno %s: %s\n", target, valueIn(text, "bytes"), valueIn(text, "seconds"), valueIn(text, "transno"), printable(file))
-			return nil
-		case state != "running":
-			return fmt.Errorf("%s", rest(text, "error"))
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return setOne(p, name, "cancel")
-		}
+	text, err := follow(ctx, p, name, func(text string) bool {
+		written.Store(numberIn(text, "bytes"))
+		return valueIn(text, "state") == "running"
+	})
+	if err != nil {
+		return err
 	}
+	if valueIn(text, "state") != "complete" {
+		return fmt.Errorf("%s", rest(text, "error"))
+	}
+	s.printf("%s: %s bytes in %s s, transno %s: %s\n", target, valueIn(text, "bytes"), valueIn(text, "seconds"), valueIn(text, "transno"), printable(file))
+	return nil
 }
 
 // rest is everything from a key's value on.
@@ -169,22 +157,14 @@ nothing to settle it prints nothing.`,
 
 // restored prints what is kept, or with wait waits until it is settled.
 func (s *session) restored(p *param.Process, name string, wait bool) error {
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
 	defer s.line.Show(func() string { return "the OSTs are being told" })()
-	for {
-		text, err := value(p, name)
-		switch {
-		case err != nil:
-			return err
-		case text == "":
-			return nil
-		case !wait:
-			s.printf("%s\n", printable(text))
-			return nil
-		case valueIn(text, "state") != "settling":
-			return fmt.Errorf("%s", rest(text, "error"))
-		}
-		<-tick.C
+	text, err := follow(context.Background(), p, name, func(text string) bool { return wait && valueIn(text, "state") == "settling" })
+	switch {
+	case err != nil || text == "":
+		return err
+	case wait:
+		return fmt.Errorf("%s", rest(text, "error"))
 	}
+	s.printf("%s\n", printable(text))
+	return nil
 }

@@ -2,6 +2,7 @@ package lctl
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,6 +29,9 @@ const (
 	// drainSayEvery is the time between two lines of progress.
 	drainSayEvery = 10 * time.Second
 	drainJobsMax  = 64
+	// The move of a file of up to drainSmallBytes mostly waits for commits, which many can share: drainSmallPerJob of them count as one job.
+	drainSmallBytes  = 1 << 20
+	drainSmallPerJob = 8
 )
 
 // leavingOST is an OST and its task at the MGS.
@@ -88,7 +92,7 @@ func (o leavingOST) each(fn func(id string)) error {
 type draining struct {
 	ost        leavingOST
 	mover      *lfs.Mover
-	jobs       int
+	large      chan struct{} // has a place for each job
 	all, moved atomic.Int64
 
 	mu sync.Mutex
@@ -106,7 +110,7 @@ func newDrain(h *host) *cobra.Command {
 			if jobs < 1 || jobs > drainJobsMax {
 				return usagef("--jobs is 1 to %d", drainJobsMax)
 			}
-			d := &draining{s: s, jobs: jobs}
+			d := &draining{s: s, large: make(chan struct{}, jobs)}
 			if d.ost, err = s.leavingOST(args); err != nil {
 				return err
 			}
@@ -120,7 +124,7 @@ func newDrain(h *host) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&mount, "mount", "", "the mount `DIR` to work through (default: the only one of this host)")
-	c.Flags().IntVarP(&jobs, "jobs", "j", 4, "move `N` files at a time")
+	c.Flags().IntVarP(&jobs, "jobs", "j", 4, "move `N` large files at a time, and eight times as many small ones (64 at most)")
 	c.Flags().BoolVar(&list, "list", false, "print what needs the OST, which may be dead, and change nothing")
 	return c
 }
@@ -181,7 +185,7 @@ func (d *draining) pass(last bool) error {
 	ended := make(chan error)
 	go func() {
 		var movers sync.WaitGroup
-		places := make(chan struct{}, d.jobs)
+		places := make(chan struct{}, min(drainSmallPerJob*cap(d.large), drainJobsMax))
 		err := d.ost.each(func(id string) {
 			places <- struct{}{}
 			movers.Go(func() {
@@ -205,6 +209,10 @@ func (d *draining) pass(last bool) error {
 func (d *draining) move(id string, last bool) {
 	paths, err := d.mover.Paths(id)
 	if err == nil {
+		if fi, err := os.Lstat(paths[0]); err != nil || fi.Size() > drainSmallBytes {
+			d.large <- struct{}{}
+			defer func() { <-d.large }()
+		}
 		id, err = lfs.Printable(paths[0]), d.mover.Move(paths[0])
 	}
 	if err == nil {

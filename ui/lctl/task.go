@@ -30,23 +30,42 @@ func (t task) order(order string, far func(text string)) (string, error) {
 	if err := setOne(p, t.name, order); err != nil {
 		return "", err
 	}
-	for pause := time.Millisecond; ; pause = min(2*pause, lookEvery) {
-		text, err := value(p, t.name)
-		switch state := valueIn(text, "state"); {
-		case err != nil:
-			return "", err
-		case !strings.Contains(text+"\n", "\norder: "+order+"\n"):
-			return "", status.Errorf(status.Busy, "somebody else gives orders to %s: run one lctl at a time", t.name)
-		case ctx.Err() != nil:
-			return "", errors.Join(errors.New("interrupted"), setOne(p, t.name, "cancel"))
-		case state == "complete":
-			return text, nil
-		case state != "running":
-			return "", status.Errorf(status.Kind(max(numberIn(text, "errno"), 1)), "%s", rest(text, "error"))
-		case far != nil:
+	mine := func(text string) bool { return strings.Contains(text+"\n", "\norder: "+order+"\n") }
+	text, err := follow(ctx, p, t.name, func(text string) bool {
+		runs := mine(text) && valueIn(text, "state") == "running"
+		if runs && far != nil {
 			far(text)
 		}
-		time.Sleep(pause)
+		return runs
+	})
+	switch {
+	case err != nil:
+		return "", err
+	case !mine(text):
+		return "", status.Errorf(status.Busy, "somebody else gives orders to %s: run one lctl at a time", t.name)
+	case ctx.Err() != nil:
+		return "", errInterrupted
+	case valueIn(text, "state") != "complete":
+		return "", status.Errorf(status.Kind(max(numberIn(text, "errno"), 1)), "%s", rest(text, "error"))
+	}
+	return text, nil
+}
+
+var errInterrupted = errors.New("interrupted")
+
+// follow reads a parameter for as long as runs says that the work behind it goes on, and returns its last text. The first looks come soon, since most
+// work is short. The end of ctx cancels the work, and is an error.
+func follow(ctx context.Context, p *param.Process, name string, runs func(text string) bool) (string, error) {
+	for pause := time.Millisecond; ; pause = min(2*pause, lookEvery) {
+		text, err := value(p, name)
+		if err != nil || !runs(text) {
+			return text, err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return "", errors.Join(errInterrupted, setOne(p, name, "cancel"))
+		}
 	}
 }
 

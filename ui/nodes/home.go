@@ -68,7 +68,7 @@ func (h *home) isData(dir string) bool {
 
 // order gives an order to the one process that fits.
 func (h *home) order(ctx context.Context, q auth.Order) (out auth.Outcome, err error) {
-	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+	for began := time.Now(); ; {
 		switch found := h.sockets(ctx); {
 		case len(found) == 1:
 			out, err = order(ctx, found[0], q)
@@ -83,6 +83,11 @@ func (h *home) order(ctx context.Context, q auth.Order) (out auth.Outcome, err e
 		again := errors.Is(err, errNoHome) && waited < appearTime || status.Of(err) == status.NotConnected && waited < startTime
 		if !again {
 			return out, err
+		}
+		select {
+		case <-time.After(50 * time.Millisecond): // A process that is not there yet cannot say when it is.
+		case <-ctx.Done():
+			return out, ctx.Err()
 		}
 	}
 }
