@@ -48,6 +48,8 @@ type Options struct {
 	SavePath string
 	// Cache is the memory of dirty data, shared by the mounts of a process.
 	Cache *osc.Cache
+	// LargeTables is that of client.Options.
+	LargeTables bool
 	// Budget bounds the inodes that are cached, shared by the mounts of a process.
 	Budget  *client.Budget
 	Version string
@@ -126,7 +128,8 @@ func (m *Mount) start(ctx context.Context) error {
 	prefix := fmt.Sprintf("llite.%s-%d.", m.o.FSName, m.o.Number)
 	m.client = client.New(client.Options{
 		MDC: m.mdc, Data: m.data, Locks: m.locks, Owner: &m.owner, Budget: m.o.Budget, Cache: m.o.Cache, Alive: m.alive, Leased: m.leased, ReadOnly: m.o.Kernel.ReadOnly, Atime: m.o.Atime,
-		Sync: m.o.Kernel.Sync, DirSync: m.o.Kernel.Sync || m.o.Kernel.DirSync,
+		LargeTables: m.o.LargeTables,
+		Sync:        m.o.Kernel.Sync, DirSync: m.o.Kernel.Sync || m.o.Kernel.DirSync,
 		NamesMax: namesMax, Info: m.info, Pools: m.pools, Log: m.o.Log, Stats: m.o.Stats, StatsPrefix: prefix,
 	})
 	m.mu.Lock()

@@ -38,6 +38,8 @@ type Options struct {
 	Owner *Owner
 	// Budget bounds what is cached; nil leaves that to Locks.
 	Budget *Budget
+	// LargeTables gives the tables of inodes and names a server's size from the start: a benchmark's control.
+	LargeTables bool
 	// Cache is the memory of dirty data, shared by the mounts of a process; nil: it is not told of, and nothing is read ahead.
 	Cache    *osc.Cache
 	ReadOnly bool
@@ -112,6 +114,9 @@ func New(o Options) *Client {
 	o.Data.SetIssuer(o.MDC)
 	c.inodes.init()
 	c.nodes.init()
+	if o.LargeTables {
+		c.nodes.inos, c.nodes.names = largeTable(), largeTable()
+	}
 	c.names.init(o.NamesMax)
 	c.pages.init()
 	c.ahead.init(c)

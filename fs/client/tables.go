@@ -49,3 +49,16 @@ func fill[V any](s *stats.TableStats, m *xsync.Map[uint64, V]) {
 	s.Buckets, s.Entries, s.Empty = int64(st.RootBuckets), int64(st.Size), int64(st.EmptyBuckets)
 	s.Longest, s.Grows, s.Shrinks = int64(st.MaxEntries), st.TotalGrowths, st.TotalShrinks
 }
+
+// largeEntries makes a table of 64 MiB: two are the 128 MiB that an idle mount took before the field's LU-7689.
+const largeEntries = 1 << 21
+
+// largeTable is an empty table for largeEntries. Its pages are touched, so that those who use it do not pay for the faults.
+func largeTable() *xsync.Map[uint64, *node] {
+	m := xsync.NewMap[uint64, *node](xsync.WithPresize(largeEntries))
+	for key := range uint64(largeEntries / 16) { // Eight for each page.
+		m.Store(key, nil)
+		m.Delete(key)
+	}
+	return m
+}

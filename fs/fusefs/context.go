@@ -38,6 +38,8 @@ type watcher struct {
 	gone func() bool
 	// turns hears of a request that it is going to wait, and lets it park; it may be nil.
 	turns *turns
+	// fresh is the control of the field's LU-12034: no context is used twice.
+	fresh *stats.Control
 
 	mu sync.Mutex
 	// head is a ring of the contexts in use. guarded by mu
@@ -155,7 +157,9 @@ func (w *watcher) free(c *requestContext) {
 	select {
 	case <-c.ended:
 	default:
-		w.pool.Put(c)
+		if !w.fresh.On() {
+			w.pool.Put(c)
+		}
 	}
 }
 

@@ -80,6 +80,7 @@ func newFS(o Options, k *kernel) *FS {
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone = f.kernel.gone
+	f.requests.fresh = o.Stats.Control(o.StatsPrefix+"control_fresh_context", "each request makes the context that it waits with.", nil)
 	f.requests.start()
 	return f
 }

@@ -22,6 +22,7 @@ func (ns *Namespace) Register(reg *stats.Registry, name string) {
 		reg.Func(at+"lock_unused_count", "Granted locks without a user.", ns.UnusedCount)
 	}
 	reg.Table(strings.TrimSuffix(at, "."), "The resource table.", ns.tableStats)
+	reg.Control(at+"control_fixed_table", "the resource table does not grow.", ns.fixTable)
 	reg.Param(at+"contended_locks", "Conflicts in a window that make a resource contended.", func() string {
 		return strconv.FormatInt(ns.Limits().ContendedLocks, 10)
 	}, func(text string) error {

@@ -57,6 +57,7 @@ type table struct {
 	spare   *resource
 	nSpare  int
 	flocks  []*resource // those of TypeFlock, for evictions
+	fixed   bool        // see fixTable
 
 	grows, shrinks, hits, misses uint64
 }
@@ -100,7 +101,7 @@ func (t *table) findOrAdd(id ResID, hash uint64) *resource {
 	if len(t.buckets) == 0 {
 		t.buckets = make([]*resource, minBuckets)
 	}
-	if t.n++; float64(t.n) > growTheta*float64(len(t.buckets)) {
+	if t.n++; !t.fixed && float64(t.n) > growTheta*float64(len(t.buckets)) {
 		t.rehash(2 * len(t.buckets))
 		t.grows++
 	}
@@ -124,7 +125,7 @@ func (t *table) remove(r *resource) {
 		t.flocks[last] = nil
 		t.flocks = t.flocks[:last]
 	}
-	if len(t.buckets) > minBuckets && float64(t.n) < shrinkTheta*float64(len(t.buckets)) {
+	if !t.fixed && len(t.buckets) > minBuckets && float64(t.n) < shrinkTheta*float64(len(t.buckets)) {
 		t.rehash(len(t.buckets) / 2)
 		t.shrinks++
 	}
@@ -152,6 +153,24 @@ func (t *table) rehash(size int) {
 			r.chain, *at = *at, r
 			r = next
 		}
+	}
+}
+
+// fixedBuckets is the size of a namespace's table that does not grow: the 12 bits of a Lustre OSC's.
+const fixedBuckets = 1 << 12
+
+// fixTable gives the table fixedBuckets whatever it holds, as a benchmark's control, or lets it follow its entries again.
+func (ns *Namespace) fixTable(fixed bool) {
+	for i := range ns.shards {
+		sh := &ns.shards[i]
+		sh.mu.Lock()
+		size := fixedBuckets / len(ns.shards)
+		if !fixed {
+			size = max(minBuckets, 1<<bits.Len(uint(float64(sh.table.n)/growTheta)))
+		}
+		sh.table.fixed = fixed
+		sh.table.rehash(size)
+		sh.mu.Unlock()
 	}
 }
 

@@ -240,7 +240,7 @@ func (cn *Conn) serve(w *worker, c *Call) {
 		if s.draining.Load() {
 			err = status.Stopping
 		} else {
-			err = c.Session.Serve(w.e, c)
+			err = c.Session.Serve(cn.envFor(w), c)
 		}
 		s.stats.active.Add(-1)
 		if s.running.Add(-1); s.draining.Load() {

@@ -3,6 +3,7 @@ package rpc
 import (
 	"errors"
 
+	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/failpoint"
 	"github.com/strakefs/strake/fs/wire"
 )
@@ -67,4 +68,14 @@ func (cn *Conn) lose(h failpoint.Hit) {
 	cn.l.wmu.Lock()
 	cn.l.mute = true
 	cn.l.wmu.Unlock()
+}
+
+// envFor is the worker's env; under the control of the field's LU-11164, a new one that takes scratch memory only if it needs some.
+func (cn *Conn) envFor(w *worker) *env.Env {
+	if !cn.s.freshEnv.On() {
+		return w.e
+	}
+	e := new(env.Env)
+	e.OnWait(w.e.WillWait)
+	return e
 }

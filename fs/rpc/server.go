@@ -94,6 +94,7 @@ type Server struct {
 	o        ServerOptions
 	stats    *serverStats
 	bounds   bounds
+	freshEnv *stats.Control
 	pool     *buffers
 	running  atomic.Int64  // calls inside Serve
 	draining atomic.Bool   // new requests are answered with status.Stopping
@@ -122,6 +123,7 @@ func NewServer(o ServerOptions) *Server {
 		listeners: map[net.Listener]struct{}{}, conns: map[*Conn]struct{}{},
 		strangers: stats.NewRefusals(o.Stats, o.Log, "rpc.refused_connections", "Peers refused for their certificate, token or role, or for speaking no TLS."),
 		lobby:     lobby{hosts: map[string][]*Conn{}}, accounts: map[string]*account{},
+		freshEnv: o.Stats.Control(o.StatsPath+".control_fresh_env", "each request gets an env of its own.", nil),
 	}
 	s.bounds.init(&o)
 	if o.Stats != nil {

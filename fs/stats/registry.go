@@ -30,6 +30,8 @@ type Registry struct {
 
 	journal journal
 	pause   pause
+
+	controls bool // see AllowControls
 }
 
 // family is what the paths of one metric have in common.

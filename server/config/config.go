@@ -164,6 +164,8 @@ type Config struct {
 
 	// FaultInjection allows fail_loc (package failpoint).
 	FaultInjection bool
+	// LargeTables is the mount point whose hash tables have a server's size, for a benchmark; empty without FaultInjection.
+	LargeTables string
 
 	// SwitchAccounting allows quota_accounting, by which a benchmark turns quota off and on.
 	SwitchAccounting bool

@@ -51,7 +51,9 @@ const (
 
 	KeyWakeupLatency  = "wakeup-latency"
 	KeyFaultInjection = "fault-injection"
-	KeyAccounting     = "quota-accounting"
+	// KeyLargeTables is for benchmarks.
+	KeyLargeTables = "large-tables"
+	KeyAccounting  = "quota-accounting"
 )
 
 // keys is the constant table behind Keys.
@@ -108,6 +110,8 @@ var keys = [...]Key{
 		Help: "configuration file (default " + DefaultFile + " if it exists; none reads no file)"},
 	{Name: KeyFaultInjection, Arg: "on|off", Bare: "on", Hidden: true,
 		Help: "allow fail_loc to make this process fail, for tests of recovery (default off)"},
+	{Name: KeyLargeTables, Arg: "DIR", Hidden: true,
+		Help: "with fault injection: the mount on DIR gets hash tables of a server's size, to measure what they bring"},
 	{Name: KeyAccounting, Arg: "on|switch", Hidden: true,
 		Help: "switch: the parameters quota_accounting can turn quota off, to measure what it costs (default on)"},
 }

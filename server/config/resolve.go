@@ -146,6 +146,7 @@ func resolveFaults(c *Config, s Settings) error {
 	case "", "off", "false":
 	case "on", "true":
 		c.FaultInjection = true
+		c.LargeTables, _ = s.one(KeyLargeTables)
 		c.Notes = append(c.Notes, "fault injection is allowed: whoever reaches the parameter socket can make this process fail")
 	default:
 		return invalidf("%s: unknown mode %q; want on or off", s.origin(KeyFaultInjection), mode)

@@ -372,6 +372,9 @@ func (o *op) publishCreate(m *wirepb.CreateRequest, entry *dirent) error {
 		}
 		o.trackName(createType(n), n, parentLink{folder.FID, m.Name})
 	}
+	if o.h.controls.lateAttrs.On() {
+		o.putBySteps(n)
+	}
 	o.put(n, true)
 	o.used(n.FID)
 	var handle uint64

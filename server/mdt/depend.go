@@ -32,11 +32,18 @@ const depsMax = 7
 
 // depends declares that the operation rests on what s stamped.
 // Precondition: what is stamped is locked, so that it stays until the operation is published.
-func (o *op) depends(s stamp) { o.deps = append(o.deps, s) }
+func (o *op) depends(s stamp) {
+	if !o.h.controls.untracked.On() {
+		o.deps = append(o.deps, s)
+	}
+}
 
 // absent declares that the operation rests on a name not being there; s is where it would go. In the list that is the zero
 // stamp: a replay finds the name absent or not, whoever took it away. For commit on share it is the name's removal.
 func (o *op) absent(folder fid.FID, s *slot) {
+	if o.h.controls.untracked.On() {
+		return
+	}
 	o.depends(stamp{})
 	o.behind(o.h.sharing.removed.find(removalKey(folder, s.cookie), o.h.dev.Committed()))
 }
@@ -61,7 +68,7 @@ func (o *op) agree() error {
 	if o.again.on {
 		return o.same()
 	}
-	if o.h.sharing.level.Load() == shareNothing || o.c == nil {
+	if o.h.sharing.level.Load() == shareNothing || o.c == nil || o.h.controls.untracked.On() {
 		return nil
 	}
 	need, committed := o.beyond, o.h.dev.Committed()

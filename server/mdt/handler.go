@@ -143,6 +143,7 @@ type Handler struct {
 	users      folderUsers
 	usage      *quota.Book
 	accounting accounting
+	controls   controls
 	policy     dataPolicy
 	limited    quota.Enabled
 	projects   atomic.Int64 // who may change a file's project: projectsOfAll, or the members of this group
@@ -291,6 +292,7 @@ func (h *Handler) registerStats() {
 	}
 	h.maxOpens.init(&h.o)
 	h.registerSharing()
+	h.registerControls()
 	h.registerAccounting()
 	h.registerSpace()
 	h.registerProjects()

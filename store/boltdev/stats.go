@@ -22,6 +22,8 @@ type tableStats struct {
 	// published counts steps, merged those of them that found their key in the open txg; puts and deletes count what
 	// commits did.
 	published, merged, puts, deletes *stats.Counter
+	// deltas are those of the published steps that are neither puts nor deletes.
+	deltas *stats.Counter
 }
 
 // prefix is the path of the device's figures, with the last dot.
@@ -114,6 +116,7 @@ func (d *Device) registerTables(r *stats.Registry, p string, target stats.Label)
 		}
 		d.tableStats[i] = tableStats{
 			published: counter("published", "Steps of published transactions, by table."),
+			deltas:    counter("deltas", "Published steps that change a record without putting it."),
 			merged:    counter("merged", "Published steps that merged with an earlier one of their transaction group."),
 			puts:      counter("puts", "Records that commits have written, by table."),
 			deletes:   counter("deletes", "Records that commits have removed, by table."),

@@ -136,6 +136,9 @@ func (d *Device) mergeLocked(l *layer, n store.Transno, s *store.Step) {
 	v := l.arena.version()
 	v.n, v.kind = n, s.Kind
 	d.tableStats[s.Table].published.Inc()
+	if s.Kind == store.Delta {
+		d.tableStats[s.Table].deltas.Inc()
+	}
 	e := t.find(hash, s.Key)
 	if e == nil {
 		v.value = l.arena.keep(s.Value)

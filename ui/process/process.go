@@ -70,6 +70,8 @@ func (p *Process) start(ctx context.Context) error {
 	if p.cfg.FaultInjection {
 		fails = failpoint.New()
 		p.stats.SwitchCollecting()
+		p.stats.AllowControls()
+		metrics.RegisterProfile(p.stats)
 	}
 	failpoint.Register(p.stats, fails)
 	p.stats.Text("events", "What happened lately, oldest first.", p.stats.EventsText)
@@ -161,7 +163,7 @@ func (p *Process) mountOptions(node *server.Node, cache *osc.Cache, i int) fs.Op
 	o := fs.Options{
 		Network: node.Network(), MGS: node.MGSAddresses(), FSName: p.cfg.FSName, Fileset: m.Options.Fileset,
 		Timeout: p.cfg.MGSTimeout, RetryLimit: m.Options.IOTimeout, Cache: cache, Version: p.version, Log: p.log,
-		Stats: p.stats, Hosts: m.Hosts, Number: i, Answer: p.answer,
+		Stats: p.stats, Hosts: m.Hosts, Number: i, LargeTables: m.Dir == p.cfg.LargeTables, Answer: p.answer,
 		Kernel: fusefs.MountOptions{
 			Options: fusefs.Options{ACL: m.Options.ACL, UserXattr: m.Options.UserXattr, Flock: flockOf(m.Options.Flock)},
 			Dir:     m.Dir, ReadOnly: m.Options.ReadOnly, AllowOther: m.Options.AllowOther,
