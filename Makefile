@@ -83,6 +83,7 @@ lint: bundle
 bench: build
 	go test -run '^$$' -bench . -benchtime 1s -timeout 30m $(INPROCESS)
 	bin/strake bench foundation
+	dir=$$(mktemp -d) && bin/strake bench seeds "$$dir" && rmdir "$$dir"
 
 fuzz:
 	@FUZZTIME=$(FUZZTIME) .ci/fuzz

@@ -78,13 +78,16 @@ func (c *crew) run(work func(m *member) error) (time.Duration, error) {
 
 // beOrdinary gives this thread, and no other, the ordinary user's identity in file systems (setfsuid(2)). That takes root's capabilities there
 // away too.
-func beOrdinary() error {
+func beOrdinary() error { return become(ordinary) }
+
+// become is that for any user and the group of its number.
+func become(id int) error {
 	for _, set := range []func(int) (int, error){unix.SetfsgidRetGid, unix.SetfsuidRetUid} {
-		if _, err := set(ordinary); err != nil {
-			return fmt.Errorf("bench: become user %d: %w", ordinary, err)
+		if _, err := set(id); err != nil {
+			return fmt.Errorf("bench: become user %d: %w", id, err)
 		}
-		if now, err := set(-1); err != nil || now != ordinary { // The call says what was before, and fails without a word.
-			return fmt.Errorf("bench: become user %d: still %d (root may): %w", ordinary, now, errors.Join(err, os.ErrPermission))
+		if now, err := set(-1); err != nil || now != id { // The call says what was before, and fails without a word.
+			return fmt.Errorf("bench: become user %d: still %d (root may): %w", id, now, errors.Join(err, os.ErrPermission))
 		}
 	}
 	return nil

@@ -19,7 +19,7 @@ func NewCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newScale(), newGrowth())
+	cmd.AddCommand(newScale(), newGrowth(), newSeeds())
 	addTLSFlag(cmd)
 	cmd.AddCommand(newFoundation(), newLocks(), newLayouts(), newHard(), newCOS(), newCollecting(), newCapabilities(), newQuota(), newRank())
 	cmd.AddCommand(append(newTools(), newPeers())...)

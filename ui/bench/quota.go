@@ -108,12 +108,16 @@ func (o quotaOptions) valid() error {
 	if o.dir == "" {
 		return nil
 	}
-	entries, err := os.ReadDir(o.dir)
+	return mustBeEmpty(o.dir)
+}
+
+func mustBeEmpty(dir string) error {
+	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
 	if len(entries) > 0 {
-		return fmt.Errorf("bench: %s: %w", o.dir, errNotEmpty)
+		return fmt.Errorf("bench: %s: %w", dir, errNotEmpty)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ func paramsOf(ctx context.Context, pid int) (*param.Process, error) {
 		}
 		_ = p.Close()
 	}
-	return nil, fmt.Errorf("bench: process %d: %w", pid, errNoSocket)
+	return nil, fmt.Errorf("bench: process %d: %w", pid, cmp.Or(ctx.Err(), errNoSocket))
 }
 
 // setParam sets the parameters that match a pattern, of which there must be one at least.

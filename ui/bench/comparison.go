@@ -1,0 +1,137 @@
+package bench
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+)
+
+// The two arms of a comparison.
+const (
+	armOurs = iota
+	armControl
+)
+
+// How well a ratio is to be known: the distance from it to the further one of its 95 % limits, as a part of it.
+const (
+	// widthSettled is what is asked of every ratio with a bar.
+	widthSettled = 0.01
+	// widthJudged is where rounds end if there is time: of thirty ratios that are known to 1 %, one is off by more than that.
+	widthJudged = 0.006
+	// widthClose is for bars of 0.99 and 1, which leave less room.
+	widthClose = 0.003
+	// widthShown is for ratios without a bar.
+	widthShown = 0.03
+)
+
+const (
+	// leastRounds are needed for a verdict: limits from fewer are narrow by chance.
+	leastRounds = 40
+	// shownMost is the time of an arm after which a ratio without a bar leaves the rest to those that have one.
+	shownMost = 1500 * time.Millisecond
+	// lowSlack is how far below its bar the lower limit of a ratio may be.
+	lowSlack = 0.02
+)
+
+// comparison is one rate in two arms, measured in paired rounds.
+type comparison struct {
+	Name string  `json:"name"`
+	Bar  float64 `json:"bar,omitempty"` // 0: the ratio is only shown
+	outcome
+	Settled bool `json:"settled"` // the limits are within widthSettled
+	// Overall is the ratio of Rates, which are of all rounds together: it has what strikes few rounds, and their noise.
+	Overall float64    `json:"overall_ratio"`
+	Rates   [2]float64 `json:"per_second"`
+	CPU     [2]float64 `json:"server_cpu_seconds"` // for an operation
+
+	sums [2]piece
+}
+
+// outcome is the median of the rounds' ratios, ours to the control's, with its 95 % limits.
+type outcome struct {
+	Ratio  float64      `json:"ratio"`
+	Low    float64      `json:"low"`
+	High   float64      `json:"high"`
+	Holds  bool         `json:"holds"`
+	Rounds [][2]float32 `json:"rounds"` // operations per second, ours and the control's
+}
+
+func (p piece) plus(q piece) piece {
+	return piece{p.count + q.count, p.elapsed + q.elapsed, p.cpu + q.cpu}
+}
+
+// add enters a round. An arm that stood still counts as one operation, so that the round has a ratio; if both did, it has none.
+func (c *comparison) add(round [2]piece) {
+	var rates [2]float32
+	for arm, p := range round {
+		c.sums[arm] = c.sums[arm].plus(p)
+		p.count = max(p.count, 1)
+		rates[arm] = float32(p.rate())
+	}
+	if round[armOurs].count+round[armControl].count > 0 {
+		c.Rounds = append(c.Rounds, rates)
+	}
+}
+
+// judge brings the figures up to date with the rounds. The percentile bootstrap of a median needs no resampling: its limits are the values whose ranks
+// are 1.96 standard deviations of a fair coin's count away from the middle.
+func (c *comparison) judge() {
+	n := len(c.Rounds)
+	if n == 0 {
+		return
+	}
+	ratios := make([]float64, n)
+	for i, r := range c.Rounds {
+		ratios[i] = float64(r[armOurs]) / float64(r[armControl])
+	}
+	slices.Sort(ratios)
+	outside := max(int((float64(n-1)-1.96*math.Sqrt(float64(n)))/2), 0)
+	c.Ratio, c.Low, c.High = percentile(ratios, 0.5), ratios[outside], ratios[n-1-outside]
+	c.Settled = n >= leastRounds && c.width() <= widthSettled
+	c.Holds = c.Bar == 0 || n >= leastRounds && c.Ratio >= c.Bar && c.Low >= c.Bar-lowSlack
+	for arm, sum := range c.sums {
+		c.Rates[arm], c.CPU[arm] = sum.rate(), sum.cpuPerOp()
+	}
+	if c.Rates[armControl] > 0 {
+		c.Overall = c.Rates[armOurs] / c.Rates[armControl]
+	}
+}
+
+func (c *comparison) width() float64 { return max(c.High-c.Ratio, c.Ratio-c.Low) / c.Ratio }
+
+// need is how many times wider the limits are than they should be. It does not depend on which side of its bar the ratio is.
+func (c *comparison) need() float64 {
+	switch {
+	case len(c.Rounds) == 0, c.Bar > 0 && len(c.Rounds) < leastRounds:
+		return math.Inf(1)
+	case c.Bar == 0 && c.sums[armOurs].elapsed > shownMost:
+		return 0
+	case c.Bar == 0:
+		return c.width() / widthShown
+	case c.Bar >= 0.99:
+		return c.width() / widthClose
+	}
+	return c.width() / widthJudged
+}
+
+// comparisonHead names the columns of comparison.String, which are for a tabwriter.
+const comparisonHead = "ours/control\tper second\tserver CPU, us\trounds\tratio (95 % limits)\toverall\tbar"
+
+func (c *comparison) String() string {
+	verdict := "-"
+	if c.Bar > 0 {
+		if verdict = fmt.Sprintf("%.2f %s", c.Bar, holdsText(c.Holds)); !c.Settled {
+			verdict += ", not known to 1 %"
+		}
+	}
+	return fmt.Sprintf("%s\t%.0f / %.0f\t%.1f / %.1f\t%d\t%.3f (%.3f to %.3f)\t%.3f\t%s", c.Name, c.Rates[armOurs], c.Rates[armControl],
+		1e6*c.CPU[armOurs], 1e6*c.CPU[armControl], len(c.Rounds), c.Ratio, c.Low, c.High, c.Overall, verdict)
+}
+
+func holdsText(holds bool) string {
+	if holds {
+		return verdictHolds
+	}
+	return verdictNot
+}

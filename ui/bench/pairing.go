@@ -1,0 +1,236 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/pflag"
+)
+
+// pairing runs paired rounds. A round is four slices, of the arms A B B A with a coin to say which is A, so that neither a drift nor going first favours
+// an arm. A spell is some rounds of one workload, with what has to be done before and after them.
+type pairing struct {
+	minutes float64
+	slice   time.Duration
+	same    bool // ours runs in both arms
+
+	servers  []*process // whose CPU time is counted
+	deadline time.Time
+	now      doing
+}
+
+func (p *pairing) flags(f *pflag.FlagSet, minutes float64) {
+	f.Float64Var(&p.minutes, "minutes", minutes, "time for all rounds; they end earlier once the limits are narrow")
+	f.DurationVar(&p.slice, "slice", 5*time.Millisecond, "how long an arm runs at a time")
+	f.BoolVar(&p.same, "same", false, "check the method: both arms are alike, so every ratio should be 1")
+}
+
+func (p *pairing) length() time.Duration { return time.Duration(p.minutes * float64(time.Minute)) }
+
+func (p *pairing) late() bool { return time.Now().After(p.deadline) }
+
+// spell adds rounds to some comparisons each time it is run.
+type spell struct {
+	run   func() error
+	feeds []*comparison
+}
+
+func spellOf(run func() error, feeds ...*comparison) spell { return spell{run, feeds} }
+
+// settle runs each spell once, and then always the one with the ratio that is known worst, until all are known well enough or the time is over.
+func (p *pairing) settle(ctx context.Context, spells ...spell) error {
+	for turn := 0; ctx.Err() == nil; turn++ {
+		next := turn
+		if turn >= len(spells) {
+			if next = neediest(spells); next < 0 || p.late() {
+				break
+			}
+		}
+		s := spells[next]
+		p.now.begin("%s: %d rounds", s.feeds[0].Name, len(s.feeds[0].Rounds))
+		if err := s.run(); err != nil {
+			return fmt.Errorf("%s: %w", s.feeds[0].Name, err)
+		}
+		for _, c := range s.feeds {
+			c.judge()
+		}
+	}
+	return ctx.Err()
+}
+
+// neediest is the index of the spell with the greatest need, -1 if none needs more rounds.
+func neediest(spells []spell) int {
+	index, most := -1, 1.0
+	for i, s := range spells {
+		for _, c := range s.feeds {
+			if need := c.need(); need > most {
+				index, most = i, need
+			}
+		}
+	}
+	return index
+}
+
+// round adds one round to c, unless a slice fails.
+func (p *pairing) round(c *comparison, slice func(arm int) (piece, error)) error {
+	var sums [2]piece
+	first := rand.IntN(2)
+	for _, arm := range [...]int{first, 1 - first, 1 - first, first} {
+		done, err := slice(arm)
+		if err != nil {
+			return err
+		}
+		sums[arm] = sums[arm].plus(done)
+	}
+	c.add(sums)
+	return nil
+}
+
+// A spell lasts spellTime, or less at the deadline, but spellRounds at least.
+const (
+	spellTime   = time.Second
+	spellRounds = 3
+)
+
+// rounds adds the rounds of one spell to c.
+func (p *pairing) rounds(c *comparison, slice func(arm int) (piece, error)) (err error) {
+	for n, began := 0, time.Now(); err == nil && (n < spellRounds || time.Since(began) < spellTime && !p.late()); n++ {
+		err = p.round(c, slice)
+	}
+	return err
+}
+
+// longer runs four spells in a row, or fewer at the deadline: for work that takes long to prepare.
+func (p *pairing) longer(run func() error) error {
+	err := run()
+	for n := 1; n < 4 && err == nil && !p.late(); n++ {
+		err = run()
+	}
+	return err
+}
+
+// costed makes a slice of work that times itself.
+func (p *pairing) costed(work func(arm int) (Rate, error)) func(arm int) (piece, error) {
+	return func(arm int) (piece, error) {
+		before, early := cpuOf(p.servers)
+		rate, err := work(arm)
+		after, late := cpuOf(p.servers)
+		return piece{rate.Count, rate.Elapsed, after - before}, errors.Join(err, early, late)
+	}
+}
+
+// lever is a parameter of a process that chooses the arm.
+type lever struct {
+	of      *process
+	pattern string
+	values  [2]string // by arm
+}
+
+// controlOf is the lever of a stats.Control.
+func controlOf(of *process, pattern string) lever { return lever{of, pattern, [2]string{"off", "on"}} }
+
+// hold lets use choose arms, and leaves ours.
+func (l lever) hold(ctx context.Context, use func(to func(arm int) error) error) error {
+	socket, err := paramsOf(ctx, l.of.cmd.Process.Pid)
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+	return errors.Join(use(func(arm int) error { return setParam(socket, l.pattern, l.values[arm]) }), l.set(ctx, armOurs))
+}
+
+func (l lever) set(ctx context.Context, arm int) error {
+	return setOnAll(ctx, []*process{l.of}, l.pattern, l.values[arm])
+}
+
+// each calls do in the control's arm, and then in ours.
+func (l lever) each(ctx context.Context, do func(arm int) error) error {
+	for _, arm := range [...]int{armControl, armOurs} {
+		if err := l.set(ctx, arm); err != nil {
+			return err
+		}
+		if err := do(arm); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// gang is workers that repeat an operation.
+type gang struct {
+	workers int
+	// threads says that they make system calls: each has a thread, which ends with it.
+	threads bool
+	// stretch makes slices so many times longer, where an operation or a switch takes milliseconds.
+	stretch int
+	// step is a worker's operation number n of this spell. errNoTurns says that nothing is left, and ends the spell.
+	step func(worker, n int) error
+}
+
+// switched runs one spell of a gang while a lever goes to and fro.
+func (p *pairing) switched(ctx context.Context, c *comparison, l lever, g gang) error {
+	return l.hold(ctx, func(to func(int) error) error { return p.during(ctx, c, to, g) })
+}
+
+// during runs one spell of a gang, which never pauses. Every slice begins with a call of to, also where the arm stays.
+func (p *pairing) during(ctx context.Context, c *comparison, to func(arm int) error, g gang) error {
+	if g.threads { // Else a thread that returns from the kernel waits for Go's scheduler.
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(g.workers + 2))
+	}
+	var done atomic.Int64
+	var all sync.WaitGroup
+	working, end := context.WithCancel(ctx)
+	errs := make([]error, g.workers+1)
+	for i := range g.workers {
+		all.Go(func() {
+			defer end()
+			if g.threads {
+				runtime.LockOSThread()
+			}
+			for n := 0; working.Err() == nil; n++ {
+				if errs[i] = g.step(i, n); errs[i] != nil {
+					return
+				}
+				done.Add(1)
+			}
+		})
+	}
+	t := turns{to: to, look: func() (piece, error) {
+		cpu, err := cpuOf(p.servers)
+		return piece{count: done.Load(), cpu: cpu}, err
+	}}
+	errs[g.workers] = p.rounds(c, func(arm int) (piece, error) {
+		if p.same {
+			arm = armOurs
+		}
+		return t.piece(ctx, arm, p.slice*time.Duration(max(g.stretch, 1)), working.Done())
+	})
+	end()
+	all.Wait()
+	for _, err := range errs {
+		if err != nil && !errors.Is(err, errNoTurns) {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// repeat lets the gang work for a time, outside of any round, and counts its steps: one of each worker at least.
+func (g gang) repeat(ctx context.Context, length time.Duration) (float64, error) {
+	var done atomic.Int64
+	began := time.Now()
+	err := fanOut(ctx, g.workers, g.workers, func(ctx context.Context, i int) (err error) {
+		for n := 0; err == nil && ctx.Err() == nil && (n == 0 || time.Since(began) < length); n++ {
+			err = g.step(i, n)
+			done.Add(1)
+		}
+		return err
+	})
+	return float64(done.Load()), err
+}

@@ -1,0 +1,136 @@
+package bench
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/fs/fid"
+)
+
+// attributes is LU-13239 and LU-12151.
+func (r *seedRun) attributes(ctx context.Context) error {
+	f, late := r.found, controlOf(r.mds(), "mdt.*.control_late_attributes")
+	cost, err := r.storeCosts(ctx, late)
+	if err != nil {
+		return err
+	}
+	ours, control := cost[armOurs], cost[armControl]
+	f.require("inode puts per create", ours.inodePuts, "exactly 1", ours.inodePuts == 1)
+	f.require("dirent puts per create", ours.direntPuts, "exactly 1", ours.direntPuts == 1)
+	f.require("updates of the parent per create", ours.deltas, "exactly 1", ours.deltas == 1)
+	field, err := newQuotaField(r.s)
+	if err != nil {
+		return err
+	}
+	defer field.top.Close()
+	if err := field.limit(ctx, true); err != nil {
+		return err
+	}
+	put, user := f.about(1, "creates, same put/set afterwards"), f.compare(0.97, "creates on a mount, user/root")
+	err = r.settle(ctx, spellOf(func() error {
+		g, err := r.simulatedCreates(ctx)
+		if err != nil {
+			return err
+		}
+		return r.switched(ctx, put, late, g)
+	}, put), spellOf(func() error { return r.userAndRoot(ctx, field, user) }, user))
+	if err != nil {
+		return err
+	}
+	f.beside("creates a second, set afterwards -> same put", "39.2k -> 40.4k", "%.0f -> %.0f", put.Rates[armControl], put.Rates[armOurs])
+	f.beside("inode puts per create", "one fewer", "%.2f -> %.2f", control.inodePuts, ours.inodePuts)
+	f.beside("all store writes per create", "-", "%.2f -> %.2f", control.steps, ours.steps)
+	f.beside("their bytes in the txg", "-", "%.0f -> %.0f", control.bytes, ours.bytes)
+	f.beside("records committed per create", "-", "%.2f -> %.2f", control.records, ours.records)
+	f.beside("creates a second, user and root", "108k and 176k -> 185k both (LU-12151)", "%.0f and %.0f", user.Rates[armOurs], user.Rates[armControl])
+	return r.streamAfter(ctx, late)
+}
+
+// simulated is the experiment's one client without a kernel.
+func (r *seedRun) simulated(ctx context.Context) (*simClient, error) {
+	_, err := r.crowd.grow(ctx, 1)
+	return r.crowd.clients[0], err
+}
+
+// simulatedCreates keeps the MDS busy with creates in a new folder. Through a mount most of the time would be the kernel's and the client's.
+func (r *seedRun) simulatedCreates(ctx context.Context) (gang, error) {
+	c, err := r.simulated(ctx)
+	if err != nil {
+		return gang{}, err
+	}
+	folder, err := c.mkdir(ctx, fid.Root, rand.Text())
+	return gang{workers: simInFlight, step: func(worker, n int) error { return c.mknod(ctx, folder, n*simInFlight+worker, 0) }}, err
+}
+
+// storeCost is what one create asks of the MDT's store. steps are writes to any table; records are what is left of them when a txg is committed.
+type storeCost struct{ inodePuts, deltas, direntPuts, steps, bytes, records float64 }
+
+// storeCosts reads the store's counters around creates in each arm, from one commit to another.
+func (r *seedRun) storeCosts(ctx context.Context, l lever) (cost [2]storeCost, err error) {
+	err = l.each(ctx, func(arm int) error {
+		g, err := r.simulatedCreates(ctx)
+		if err != nil {
+			return err
+		}
+		var sums [2]struct{ inodes, deltas, dirents, steps, bytes, records int64 }
+		read := func(i int) error {
+			const at = "osd-strake.*."
+			s := &sums[i]
+			return errors.Join(r.crowd.clients[0].commit(ctx), figuresOf(ctx, r.servers[:1], map[string]*int64{
+				at + "table_inode.published": &s.inodes, at + "table_inode.deltas": &s.deltas, at + "table_dirent.published": &s.dirents,
+				at + "table_*.published": &s.steps, at + "txg_bytes": &s.bytes, at + "table_*.puts": &s.records}))
+		}
+		early := read(0)
+		count, err := g.repeat(ctx, min(r.probe, spellTime))
+		err = errors.Join(early, err, read(1))
+		each := func(n int64) float64 { return float64(n) / count }
+		was, is := sums[0], sums[1]
+		deltas := is.deltas - was.deltas
+		cost[arm] = storeCost{each(is.inodes - was.inodes - deltas), each(deltas), each(is.dirents - was.dirents),
+			each(is.steps - was.steps), each(is.bytes - was.bytes), each(is.records - was.records)}
+		return err
+	})
+	return cost, err
+}
+
+// userAndRoot lets one thread create files, as an ordinary user with limits and as root in turn.
+func (r *seedRun) userAndRoot(ctx context.Context, field *quotaField, found *comparison) error {
+	c, err := newCrew(int(field.top.Fd()), 1, rand.Text())
+	if err != nil {
+		return errors.Join(err, c.leave())
+	}
+	m := &c.members[0]
+	defer unix.Close(m.folder)
+	var wanted atomic.Int64
+	is := int64(armControl)
+	err = r.during(ctx, found, func(arm int) error { wanted.Store(int64(arm)); return nil }, gang{workers: 1, threads: true, step: func(int, int) (err error) {
+		if arm := wanted.Load(); arm != is {
+			is, err = arm, become([...]int{armOurs: ordinary, armControl: 0}[arm])
+		}
+		return errors.Join(err, m.create())
+	}})
+	return errors.Join(err, dropLocks(ctx, r.mounters()))
+}
+
+// streamAfter writes and reads a large file that was made in each arm, once.
+func (r *seedRun) streamAfter(ctx context.Context, l lever) error {
+	var written, read [2]Rate
+	path, size := filepath.Join(r.s.mnts[0], "stream"), int64(r.files)*RandomBlock
+	err := l.each(ctx, func(arm int) (err error) {
+		if _, written[arm], err = StreamWrite(ctx, path, size); err != nil {
+			return err
+		}
+		read[arm], err = StreamRead(ctx, path)
+		return errors.Join(err, os.Remove(path))
+	})
+	mib := func(r Rate) float64 { return r.PerSecond() / (1 << 20) }
+	r.found.beside("1 MiB writes and fsync afterwards, MiB/s, one run", "-", "%.0f -> %.0f", mib(written[armControl]), mib(written[armOurs]))
+	r.found.beside("1 MiB reads, MiB/s, one run", "-", "%.0f -> %.0f", mib(read[armControl]), mib(read[armOurs]))
+	return err
+}

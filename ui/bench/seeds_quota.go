@@ -1,0 +1,70 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// quota is LU-3966: what accounting and limits cost threads of an ordinary user, and what one lock for all ids would.
+func (r *seedRun) quota(ctx context.Context) error {
+	field, err := newQuotaField(r.s)
+	if err != nil {
+		return err
+	}
+	defer field.top.Close()
+	if err := field.limit(ctx, true); err != nil {
+		return err
+	}
+	f := r.found
+	var spells []spell
+	var on, locked [2]*comparison // creates and unlinks; after the loop, of the most threads
+	for _, threads := range quotaThreads {
+		for i, op := range [...]string{"creates", "unlinks"} {
+			on[i], locked[i] = f.about(quotaBar, "%s by %d, quota on/off", op, threads), f.compare(0, "%s by %d, on/global lock", op, threads)
+		}
+		spells = append(spells, r.quotaSpell(ctx, field, threads, quotaOff, on), r.quotaSpell(ctx, field, threads, quotaControl, locked))
+	}
+	if err := r.settle(ctx, spells...); err != nil {
+		return err
+	}
+	f.beside("16 threads lose with the global lock: creates, unlinks", "84 %, 92 %", "%.1f %%, %.1f %%",
+		100*(1-on[0].Ratio/locked[0].Ratio), 100*(1-on[1].Ratio/locked[1].Ratio))
+	f.beside("and without it", "0 to 11 %, 7 to 27 %", "%.1f %%, %.1f %%", 100*(1-on[0].Ratio), 100*(1-on[1].Ratio))
+	// Short slices spread a commit over both arms, so what quota adds to it is counted.
+	cost, err := r.storeCosts(ctx, r.quotaLever(quotaOff))
+	f.beside("records committed per create, off -> on", "-", "%.4f -> %.4f", cost[armControl].records, cost[armOurs].records)
+	return err
+}
+
+func (r *seedRun) quotaLever(control way) lever {
+	return lever{r.mds(), "mdt.*.quota_accounting", [2]string{string(quotaOn), string(control)}}
+}
+
+// quotaSpell lets threads create files, each in a new folder, and unlink them when they are on disk.
+func (r *seedRun) quotaSpell(ctx context.Context, field *quotaField, threads int, control way, found [2]*comparison) spell {
+	unlink := func(m *member) error {
+		if m.left() == 0 {
+			return errNoTurns
+		}
+		return m.remove()
+	}
+	return spellOf(func() error {
+		field.slices++
+		c, err := newCrew(int(field.top.Fd()), threads, fmt.Sprint("s", field.slices))
+		for i, op := range [...]func(*member) error{(*member).create, unlink} {
+			if err = errors.Join(err, field.commit()); err != nil {
+				break
+			}
+			err = r.switched(ctx, found[i], r.quotaLever(control), gang{workers: threads, threads: true, step: func(worker, n int) error {
+				if n == 0 {
+					if err := beOrdinary(); err != nil {
+						return err
+					}
+				}
+				return op(&c.members[worker])
+			}})
+		}
+		return errors.Join(err, c.leave())
+	}, found[:]...)
+}

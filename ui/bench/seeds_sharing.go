@@ -1,0 +1,121 @@
+package bench
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/fs/fid"
+)
+
+const (
+	// resourceLookup is the function that finds a lock resource, and profileTop the places of a profile that it must stay out of.
+	resourceLookup = "ldlm.(*table).find"
+	profileTop     = 20
+)
+
+// sharing is COS: creates on two mounts against an MDT that tracks no dependencies, and the size of the resource table.
+func (r *seedRun) sharing(ctx context.Context) error {
+	f, base := r.found, controlOf(r.mds(), "mdt.*.control_no_dependencies")
+	level := lever{r.mds(), "mdt.*.commit_on_sharing", [2]string{"1", "0"}}
+	at := func(c *comparison, arm int, shared bool) spell {
+		return spellOf(func() error {
+			return errors.Join(level.set(ctx, arm), r.twoCreate(ctx, shared, func(g gang) error { return r.switched(ctx, c, base, g) }))
+		}, c)
+	}
+	on := f.about(cosEstimate, "creates, COS=1/base")
+	spells := []spell{at(on, armOurs, false), at(f.compare(0, "creates, COS=0/base"), armControl, false),
+		at(f.compare(0, "sharing, COS=1/base"), armOurs, true), at(f.compare(0, "sharing, COS=0/base"), armControl, true)}
+	if err := r.resourceTable(ctx); err != nil {
+		return err
+	}
+	err := r.settle(ctx, spells...)
+	f.beside("COS=1 costs creates that share nothing", "6 %, after its fixes 2 %", "%.1f %%", 100*(1-on.Ratio))
+	return err
+}
+
+// twoCreate lets use run a thread on each of two mounts that creates files in a new folder of its own. If they share, each also changes the mode of the
+// newest file of the other.
+func (r *seedRun) twoCreate(ctx context.Context, shared bool, use func(gang) error) error {
+	// By descriptors: the root, which both change, would be asked for with every path.
+	var own [2]member
+	var others [2]int
+	for i := range own {
+		name := rand.Text()
+		if err := os.Mkdir(filepath.Join(r.s.mnts[i], name), 0o755); err != nil {
+			return fmt.Errorf("bench: %w", err)
+		}
+		seen := map[int]*int{i: &own[i].folder}
+		if shared {
+			seen[1-i] = &others[1-i]
+		}
+		for mount, fd := range seen {
+			dir, err := os.Open(filepath.Join(r.s.mnts[mount], name))
+			if err != nil {
+				return fmt.Errorf("bench: %w", err)
+			}
+			defer dir.Close()
+			*fd = int(dir.Fd())
+		}
+	}
+	g := gang{workers: 2, threads: true, step: func(i, _ int) error {
+		err := own[i].create()
+		if made := own[1-i].made.Load(); err == nil && shared && made > 0 {
+			err = os.NewSyscallError("chmod", unix.Fchmodat(others[i], fileName(made-1), 0o600, 0))
+		}
+		return err
+	}}
+	if shared {
+		g.stretch = 8
+	}
+	return errors.Join(use(g), dropLocks(ctx, r.mounters()))
+}
+
+// resourceTable lets the mounts create files while a third client holds a lock on each of its own, with the table growing and fixed.
+func (r *seedRun) resourceTable(ctx context.Context) error {
+	c, err := r.simulated(ctx)
+	if err != nil {
+		return err
+	}
+	defer r.crowd.close()
+	c.locks.SetCeiling(r.files)
+	folder, err := c.mkdir(ctx, fid.Root, "held")
+	if err == nil {
+		err = fanOut(ctx, r.files, simInFlight, func(ctx context.Context, i int) error { return c.mknod(ctx, folder, i, simBits) })
+	}
+	if err != nil {
+		return err
+	}
+	f, fixed := r.found, controlOf(r.mds(), "ldlm.namespaces.mdt-*.control_fixed_table")
+	var place, percent [2]float64
+	var table [2]map[string]string
+	err = fixed.each(ctx, func(arm int) error {
+		return r.twoCreate(ctx, false, func(g gang) error {
+			stacks, err := profiled(ctx, r.mds(), "cpu", func() error { _, err := g.repeat(ctx, r.probe); return err })
+			place[arm], percent[arm] = placeOf(stacks, resourceLookup)
+			if err == nil {
+				table[arm], err = hashStats(ctx, r.mds(), "ldlm.namespaces.mdt-*")
+			}
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	f.beside("resource lookup in the profile, table fixed -> growing", "on top", "place %.0f (%.1f %%) -> %.0f (%.1f %%)",
+		place[armControl], percent[armControl], place[armOurs], percent[armOurs])
+	f.beside("longest chain", "-", "%s of %s resources -> %s of %s", table[armControl]["maxdep"], table[armControl]["count"], table[armOurs]["maxdep"], table[armOurs]["count"])
+	// The control has to show the function, or the profile is searched for the wrong name.
+	f.require("place of resource lookup in the MDS's profile", place[armOurs], fmt.Sprint("above ", profileTop), place[armOurs] > profileTop && percent[armControl] > 0)
+	growing := f.compare(0, "creates, table growing/fixed")
+	defer growing.judge()
+	return r.twoCreate(ctx, false, func(g gang) error {
+		g.stretch = 4
+		return r.longer(func() error { return r.switched(ctx, growing, fixed, g) })
+	})
+}
