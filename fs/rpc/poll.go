@@ -19,6 +19,8 @@ const pollTime = time.Millisecond
 type poller struct {
 	raw syscall.RawConn // nil where the connection has no file descriptor
 	try func(fd uintptr) bool
+	// loud ends mute. Like try it is made once: a closure for each read would be allocated.
+	loud func(fd uintptr)
 
 	into  []byte
 	n     int
@@ -47,6 +49,7 @@ func (p *poller) init(nc net.Conn) {
 	}
 	p.raw, p.try = raw, p.attempt
 	p.ask = func(fd uintptr) { p.queued, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) }
+	p.loud = func(fd uintptr) { p.mute(fd, false) }
 	here, _ := nc.LocalAddr().(*net.TCPAddr)
 	there, _ := nc.RemoteAddr().(*net.TCPAddr)
 	p.near = here != nil && there != nil && here.IP.Equal(there.IP)
@@ -92,7 +95,7 @@ func (p *poller) mute(fd uintptr, on bool) {
 // unmute is for who is going to sleep in net.Conn's Read.
 func (p *poller) unmute() {
 	if p.muted {
-		_ = p.raw.Control(func(fd uintptr) { p.mute(fd, false) })
+		_ = p.raw.Control(p.loud)
 	}
 }
 
