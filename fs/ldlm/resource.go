@@ -104,6 +104,7 @@ type resource struct {
 	own        int32 // locks with Own, granted or waiting
 	counted    bool  // bits is in use
 	queued     bool  // in the list of resources that an eviction has to look at again
+	behind     uint8 // has the tags of all that follow in its chain
 }
 
 // trees are a resource's interval trees by mode.

@@ -53,17 +53,30 @@ func (s *TableStats) add(o *TableStats) {
 // table finds the resources of one shard by name.
 type table struct {
 	buckets []*resource
-	n       int
-	spare   *resource
-	nSpare  int
-	flocks  []*resource // those of TypeFlock, for evictions
-	fixed   bool        // see fixTable
+	// tags has for each bucket the tagOf its resources, and perhaps of some that have left. Every create searches for names that are not there, and
+	// each resource passed on the way would be a miss of the processor's cache.
+	tags   []uint8
+	n      int
+	spare  *resource
+	nSpare int
+	flocks []*resource // those of TypeFlock, for evictions
+	fixed  bool        // see fixTable
 
 	grows, shrinks, hits, misses uint64
 }
 
+// tagOf is one bit of eight, chosen by a part of the hash that chooses neither shard nor bucket.
+func tagOf(hash uint64) uint8 { return 1 << (hash >> 40 & 7) }
+
+// link puts r at the head of its chain.
+func (t *table) link(r *resource) {
+	i := r.hash & uint64(len(t.buckets)-1)
+	r.chain, r.behind = t.buckets[i], t.tags[i]
+	t.buckets[i], t.tags[i] = r, r.behind|tagOf(r.hash)
+}
+
 func (t *table) find(id ResID, hash uint64) *resource {
-	if len(t.buckets) > 0 {
+	if len(t.tags) > 0 && t.tags[hash&uint64(len(t.tags)-1)]&tagOf(hash) != 0 {
 		for r := t.buckets[hash&uint64(len(t.buckets)-1)]; r != nil; r = r.chain {
 			if r.hash == hash && r.id == id {
 				t.hits++
@@ -99,20 +112,25 @@ func (t *table) findOrAdd(id ResID, hash uint64) *resource {
 		t.flocks = append(t.flocks, r)
 	}
 	if len(t.buckets) == 0 {
-		t.buckets = make([]*resource, minBuckets)
+		t.rehash(minBuckets)
 	}
 	if t.n++; !t.fixed && float64(t.n) > growTheta*float64(len(t.buckets)) {
 		t.rehash(2 * len(t.buckets))
 		t.grows++
 	}
-	at := &t.buckets[hash&uint64(len(t.buckets)-1)]
-	r.chain, *at = *at, r
+	t.link(r)
 	return r
 }
 
 // remove takes an empty resource out and keeps it for reuse.
 func (t *table) remove(r *resource) {
-	at := &t.buckets[r.hash&uint64(len(t.buckets)-1)]
+	i := r.hash & uint64(len(t.buckets)-1)
+	at := &t.buckets[i]
+	if *at == r {
+		if t.tags[i] = r.behind; r.chain == nil {
+			t.tags[i] = 0
+		}
+	}
 	for *at != r {
 		at = &(*at).chain
 	}
@@ -145,12 +163,11 @@ func (t *table) remove(r *resource) {
 
 func (t *table) rehash(size int) {
 	old := t.buckets
-	t.buckets = make([]*resource, size)
+	t.buckets, t.tags = make([]*resource, size), make([]uint8, size)
 	for _, r := range old {
 		for r != nil {
 			next := r.chain
-			at := &t.buckets[r.hash&uint64(size-1)]
-			r.chain, *at = *at, r
+			t.link(r)
 			r = next
 		}
 	}
@@ -177,7 +194,7 @@ func (ns *Namespace) fixTable(fixed bool) {
 func (t *table) stats() TableStats {
 	s := TableStats{Buckets: len(t.buckets), Entries: t.n, Grows: t.grows, Shrinks: t.shrinks,
 		Hits: t.hits, Misses: t.misses}
-	s.Bytes = int64(cap(t.buckets)) * int64(unsafe.Sizeof((*resource)(nil)))
+	s.Bytes = int64(cap(t.buckets)) * int64(unsafe.Sizeof((*resource)(nil))+1)
 	for _, r := range t.buckets {
 		depth := 0
 		for ; r != nil; r = r.chain {
