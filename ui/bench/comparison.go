@@ -19,7 +19,7 @@ const (
 	widthSettled = 0.01
 	// widthJudged is where rounds end if there is time: of thirty ratios that are known to 1 %, one is off by more than that.
 	widthJudged = 0.006
-	// widthClose is for bars of 0.99 and 1, which leave less room.
+	// widthClose is for a bar that allows a cost of 1 % at most.
 	widthClose = 0.003
 	// widthShown is for ratios without a bar.
 	widthShown = 0.03
@@ -109,7 +109,7 @@ func (c *comparison) need() float64 {
 		return 0
 	case c.Bar == 0:
 		return c.width() / widthShown
-	case c.Bar >= 0.99:
+	case c.Bar >= 0.99 && c.Bar < 1:
 		return c.width() / widthClose
 	}
 	return c.width() / widthJudged

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ type pairing struct {
 
 func (p *pairing) flags(f *pflag.FlagSet, minutes float64) {
 	f.Float64Var(&p.minutes, "minutes", minutes, "time for all rounds; they end earlier once the limits are narrow")
-	f.DurationVar(&p.slice, "slice", 5*time.Millisecond, "how long an arm runs at a time")
+	f.DurationVar(&p.slice, "slice", time.Millisecond, "how long an arm runs at a time; a multiple of it where many operations are under way")
 	f.BoolVar(&p.same, "same", false, "check the method: both arms are alike, so every ratio should be 1")
 }
 
@@ -178,8 +179,19 @@ func (p *pairing) switched(ctx context.Context, c *comparison, l lever, g gang) 
 	return l.hold(ctx, func(to func(int) error) error { return p.during(ctx, c, to, g) })
 }
 
-// during runs one spell of a gang, which never pauses. Every slice begins with a call of to, also where the arm stays.
+// during runs one spell of a gang, which does not pause unless it is one worker. Every slice begins with a call of to, also where the arm stays.
 func (p *pairing) during(ctx context.Context, c *comparison, to func(arm int) error, g gang) error {
+	if choose := to; p.same {
+		to = func(int) error { return choose(armOurs) }
+	}
+	if g.workers == 1 {
+		ended := make(chan error)
+		go func() {
+			runtime.LockOSThread()
+			ended <- p.alone(ctx, c, to, g)
+		}()
+		return <-ended
+	}
 	if g.threads { // Else a thread that returns from the kernel waits for Go's scheduler.
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(g.workers + 2))
 	}
@@ -206,10 +218,7 @@ func (p *pairing) during(ctx context.Context, c *comparison, to func(arm int) er
 		return piece{count: done.Load(), cpu: cpu}, err
 	}}
 	errs[g.workers] = p.rounds(c, func(arm int) (piece, error) {
-		if p.same {
-			arm = armOurs
-		}
-		return t.piece(ctx, arm, p.slice*time.Duration(max(g.stretch, 1)), working.Done())
+		return t.piece(ctx, arm, p.slice*time.Duration(max(g.stretch, 1+g.workers/8)), working.Done())
 	})
 	end()
 	all.Wait()
@@ -219,6 +228,30 @@ func (p *pairing) during(ctx context.Context, c *comparison, to func(arm int) er
 		}
 	}
 	return ctx.Err()
+}
+
+// alone is during for one worker. It switches by itself, so that a slice is whole operations of one arm. The first one after a switch does not count: it
+// wakes those who have gone to sleep.
+func (p *pairing) alone(ctx context.Context, c *comparison, to func(arm int) error, g gang) error {
+	n := -1
+	step := func() error { n++; return g.step(0, n) }
+	slice := p.costed(func(int) (r Rate, err error) {
+		for began := time.Now(); err == nil && r.Elapsed < p.slice; r.Count++ {
+			err = step()
+			r.Elapsed = time.Since(began)
+		}
+		return r, err
+	})
+	err := p.rounds(c, func(arm int) (piece, error) {
+		if err := cmp.Or(ctx.Err(), to(arm), step()); err != nil {
+			return piece{}, err
+		}
+		return slice(arm)
+	})
+	if errors.Is(err, errNoTurns) {
+		return nil
+	}
+	return err
 }
 
 // repeat lets the gang work for a time, outside of any round, and counts its steps: one of each worker at least.

@@ -4,9 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"os"
 	"path/filepath"
-	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -49,7 +47,7 @@ func (r *seedRun) attributes(ctx context.Context) error {
 	f.beside("their bytes in the txg", "-", "%.0f -> %.0f", control.bytes, ours.bytes)
 	f.beside("records committed per create", "-", "%.2f -> %.2f", control.records, ours.records)
 	f.beside("creates a second, user and root", "108k and 176k -> 185k both (LU-12151)", "%.0f and %.0f", user.Rates[armOurs], user.Rates[armControl])
-	return r.streamAfter(ctx, late)
+	return r.streamAfter(ctx)
 }
 
 // simulated is the experiment's one client without a kernel.
@@ -107,30 +105,19 @@ func (r *seedRun) userAndRoot(ctx context.Context, field *quotaField, found *com
 	}
 	m := &c.members[0]
 	defer unix.Close(m.folder)
-	var wanted atomic.Int64
-	is := int64(armControl)
-	err = r.during(ctx, found, func(arm int) error { wanted.Store(int64(arm)); return nil }, gang{workers: 1, threads: true, step: func(int, int) (err error) {
-		if arm := wanted.Load(); arm != is {
-			is, err = arm, become([...]int{armOurs: ordinary, armControl: 0}[arm])
-		}
-		return errors.Join(err, m.create())
-	}})
+	to := func(arm int) error { return become([...]int{armOurs: ordinary, armControl: 0}[arm]) } // One worker switches on its own thread.
+	err = r.during(ctx, found, to, gang{workers: 1, threads: true, step: func(int, int) error { return m.create() }})
 	return errors.Join(err, dropLocks(ctx, r.mounters()))
 }
 
-// streamAfter writes and reads a large file that was made in each arm, once.
-func (r *seedRun) streamAfter(ctx context.Context, l lever) error {
-	var written, read [2]Rate
-	path, size := filepath.Join(r.s.mnts[0], "stream"), int64(r.files)*RandomBlock
-	err := l.each(ctx, func(arm int) (err error) {
-		if _, written[arm], err = StreamWrite(ctx, path, size); err != nil {
-			return err
-		}
-		read[arm], err = StreamRead(ctx, path)
-		return errors.Join(err, os.Remove(path))
-	})
-	mib := func(r Rate) float64 { return r.PerSecond() / (1 << 20) }
-	r.found.beside("1 MiB writes and fsync afterwards, MiB/s, one run", "-", "%.0f -> %.0f", mib(written[armControl]), mib(written[armOurs]))
-	r.found.beside("1 MiB reads, MiB/s, one run", "-", "%.0f -> %.0f", mib(read[armControl]), mib(read[armOurs]))
+// streamAfter writes and reads a large file, once. Both arms leave the same inode, so there is nothing to compare.
+func (r *seedRun) streamAfter(ctx context.Context) error {
+	path := filepath.Join(r.s.mnts[0], "stream")
+	_, written, err := StreamWrite(ctx, path, int64(max(r.files/256, 1))*StreamBlock)
+	if err != nil {
+		return err
+	}
+	read, err := StreamRead(ctx, path)
+	r.found.beside("streaming afterwards: write with fsync, read", "-", "%.0f and %.0f MiB/s", written.PerSecond()/(1<<20), read.PerSecond()/(1<<20))
 	return err
 }

@@ -76,7 +76,7 @@ func (r *seedRun) fakeReads(ctx context.Context) (gang, error) {
 		}
 		return err
 	})
-	return gang{workers: envClients, stretch: 2, step: func(i, _ int) error {
+	return gang{workers: envClients, stretch: 10, step: func(i, _ int) error {
 		n, err := clients[i].object.ReadThrough(ctx, blocks[i][:], rand.Uint64N(envBlocks)*RandomBlock)
 		if err == nil && n != RandomBlock {
 			err = io.ErrUnexpectedEOF

@@ -71,7 +71,7 @@ func (r *seedRun) twoCreate(ctx context.Context, shared bool, use func(gang) err
 		return err
 	}}
 	if shared {
-		g.stretch = 8
+		g.stretch = 20
 	}
 	return errors.Join(use(g), dropLocks(ctx, r.mounters()))
 }
@@ -115,7 +115,7 @@ func (r *seedRun) resourceTable(ctx context.Context) error {
 	growing := f.compare(0, "creates, table growing/fixed")
 	defer growing.judge()
 	return r.twoCreate(ctx, false, func(g gang) error {
-		g.stretch = 4
+		g.stretch = 10
 		return r.longer(func() error { return r.switched(ctx, growing, fixed, g) })
 	})
 }
