@@ -12,7 +12,7 @@ MOUNTED    = ./server/suite/...
 INPROCESS  = $$(go list ./... | grep -v '/server/suite')
 FUZZTIME  ?= 10m
 
-.PHONY: up down build bundle test soak lint bench fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
+.PHONY: up down build bundle test soak lint bench bench-check fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
 
 up:
 	@.ci/install --run
@@ -84,6 +84,9 @@ bench: build
 	go test -run '^$$' -bench . -benchtime 1s -timeout 30m $(INPROCESS)
 	bin/strake bench foundation
 	dir=$$(mktemp -d) && bin/strake bench seeds "$$dir" && rmdir "$$dir"
+
+bench-check:
+	@.ci/bench-check
 
 fuzz:
 	@FUZZTIME=$(FUZZTIME) .ci/fuzz
