@@ -21,7 +21,7 @@
 //
 // Invariant: an id up to the group's last one whose file is absent was destroyed. Writes to it succeed and do nothing.
 //
-// Invariant: the sum of grants is never above the free space when the last grant was given, less the reserve.
+// Invariant: the sum of grants is never above half the free space when the last grant was given, less the reserve.
 //
 // Invariant: bytes of an object are read and changed for a request only under a lock: one of the sender's, checked, or a local one.
 //

@@ -32,6 +32,7 @@ type space struct {
 	mu      sync.Mutex
 	granted int64 // the sum over exports; guarded by mu
 	dirty   int64 // what clients say they hold; guarded by mu
+	writers int64 // exports that may have grant; guarded by mu
 }
 
 type figure struct {
@@ -66,6 +67,7 @@ func (s *space) within(age time.Duration) store.Statfs {
 type grants struct {
 	granted int64 // guarded by space.mu
 	dirty   int64 // guarded by space.mu
+	counted bool  // in space.writers; guarded by space.mu
 }
 
 // connectReply gives a new connection its first grant. What the client held before it lost its connection it holds no
@@ -87,9 +89,14 @@ func (o *OST) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 
 // giveLocked promises up to want bytes more and returns how many.
 func (s *space) giveLocked(g *grants, want int64, avail uint64, limit int64) int64 {
-	free := int64(min(avail, 1<<62)) - s.granted
-	// No export is promised more than an eighth of what is left at once, so that several can gather until the end.
-	n := min(want, limit-g.granted, free/8)
+	if !g.counted {
+		g.counted = true
+		s.writers++
+	}
+	// Idle clients keep their grant. So half of the space is never promised, or a few hundred of them would fill an empty OST. Of the other half
+	// an export gets its share, and a quarter of what is left at once, so that several can gather until the end.
+	half := int64(min(avail, 1<<62)) / 2
+	n := min(want, min(limit, half/s.writers)-g.granted, (half-s.granted)/4)
 	if n <= 0 {
 		return 0
 	}
@@ -142,7 +149,10 @@ func (s *space) drop(g *grants) {
 	defer s.mu.Unlock()
 	s.granted -= g.granted
 	s.dirty -= g.dirty
-	g.granted, g.dirty = 0, 0
+	if g.counted {
+		s.writers--
+	}
+	*g = grants{}
 }
 
 // sums are the bytes promised and the bytes that clients hold.
