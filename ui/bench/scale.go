@@ -192,10 +192,13 @@ func (r *scaleRun) level(ctx context.Context, count int) error {
 	}
 	l := scaleLevel{Clients: count, JoinsPerSecond: float64(len(added)) / time.Since(began).Seconds()}
 	users := make([]*scaleUser, len(added))
-	err = fanOut(ctx, len(added), joinsAtOnce, func(ctx context.Context, i int) (err error) {
-		users[i], err = newScaleUser(ctx, added[i], added[i].index%r.oss)
-		return err
-	})
+	for i, c := range added { // One client makes all folders: with commit on share each further one would wait for a commit.
+		users[i] = &scaleUser{simClient: c}
+		if users[i].folder, err = added[0].mkdir(ctx, fid.Root, "client"+strconv.Itoa(c.index)); err != nil {
+			return err
+		}
+	}
+	err = fanOut(ctx, len(users), joinsAtOnce, func(ctx context.Context, i int) error { return users[i].prepare(ctx, users[i].index%r.oss) })
 	if err != nil {
 		return err
 	}
@@ -265,16 +268,12 @@ type scaleUser struct {
 	block, got [4096]byte
 }
 
-func newScaleUser(ctx context.Context, c *simClient, ost int) (u *scaleUser, err error) {
-	u = &scaleUser{simClient: c}
-	copy(u.block[:], bytes.Repeat(c.uuid[:], len(u.block)/len(c.uuid)))
-	if u.folder, err = c.mkdir(ctx, fid.Root, "client"+strconv.Itoa(c.index)); err != nil {
-		return nil, err
+func (u *scaleUser) prepare(ctx context.Context, ost int) error {
+	copy(u.block[:], bytes.Repeat(u.uuid[:], len(u.block)/len(u.uuid)))
+	if err := u.openObject(ctx, u.folder, ost); err != nil {
+		return err
 	}
-	if err := c.openObject(ctx, u.folder, ost); err != nil {
-		return nil, err
-	}
-	return u, u.write(ctx) // The OST makes the object's file now.
+	return u.write(ctx) // The OST makes the object's file now.
 }
 
 func (u *scaleUser) create(ctx context.Context) error {
