@@ -139,7 +139,7 @@ func (d *Device) showBacklogsLocked(at store.Transno) {
 	d.journalBytes.Store(int64(size))
 }
 
-// settle empties all backlogs, in transactions between those of the committer: for who copies buckets.
+// settle empties all backlogs, in transactions between those of the committer: a compaction copies buckets.
 // Precondition: the device has a tail, so that no commit adds to them.
 func (d *Device) settle(ctx context.Context) error {
 	for t := range d.sweepers {
@@ -165,9 +165,7 @@ func (d *Device) settleSome(t int) (done bool, err error) {
 		return false, d.stoppedErr()
 	case len(s.backlog) == 0:
 		return true, nil
-	case d.o.ReadOnly:
-		return false, ErrReadOnly
-	case !d.room(true, d.pendingCost()+settlePages*pageCost):
+	case !d.room(true, d.pendingCost()+int64(settlePages+d.db.Load().Stats().PendingPageN)*pageCost): // A reader may hold the pending ones.
 		return false, store.ErrNoSpace
 	}
 	err = d.updateLocked(func(tx *bolt.Tx) error {

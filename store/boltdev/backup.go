@@ -66,9 +66,6 @@ func (d *Device) Backup(ctx context.Context, o BackupOptions) (b Backup, err err
 	if err := d.WaitCommitted(ctx, d.Last()); err != nil {
 		return b, err
 	}
-	if err := d.settle(ctx); err != nil {
-		return b, err
-	}
 	f, err := newBackupFile(o.Path, d.dbBytes.Load()+d.o.Reserve)
 	if err != nil {
 		return b, err
@@ -171,14 +168,14 @@ func (w *backupWriter) slice(t store.Table) (err error) {
 	before := debug.SetPanicOnFault(true)
 	defer w.d.guarded(before, &err)
 	w.seen = max(w.seen, r.committed)
-	c := r.cursor(w.d, t)
+	s := scan{cursor: r.cursor(w.d, t), backlog: r.backlogs[t]}
 	began := time.Now()
-	k, v := c.Seek(w.next)
-	for n := 0; k != nil; k, v = c.Next() {
+	s.committedFrom(w.next)
+	k, v := s.committedNext()
+	for n := 0; k != nil; k, v = s.committedNext() {
 		if n++; len(w.out) >= sliceBytes || n%256 == 0 && time.Since(began) > sliceTime {
 			break
 		}
-		checkSizes(k, v)
 		w.out = appendPut(w.out, t, k, v)
 		w.keys++
 	}

@@ -49,7 +49,7 @@
 // sweeps: it goes on in key order where the commit before has stopped. The changes that it does not reach are the backlog, and are in the
 // table's journal, which the same transaction of bbolt appends to. The backlog grows until a page takes several changes at once; in a small
 // table, or at a low rate, there is none. A reader has the backlog that belongs to its read transaction, and lays it over the bucket. A start
-// reads it from the journal. Backups and compactions settle it first, and none arises while they run.
+// reads it from the journal. A compaction settles it first, and none arises while it runs.
 //
 // Invariant: the journal has every change of the table from some commit on, and the bucket has, of each key that the journal does not name,
 // the newest. So the journal, laid over the bucket, gives the table, however far sweeps have come.

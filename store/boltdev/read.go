@@ -217,14 +217,19 @@ func (r *reader) step(d *Device, s *scan, from []byte) (err error) {
 		return nil
 	}
 	if from != nil {
-		i, _ := s.backlog.search(from)
-		s.backlog, s.passed = s.backlog[i:], false
-		s.rawKey, s.rawValue = s.cursor.Seek(from)
+		s.committedFrom(from)
 	}
 	k, v := s.committedNext()
 	s.has = k != nil
 	s.key, s.value = append(s.key[:0], k...), append(s.value[:0], v...)
 	return nil
+}
+
+// committedFrom says where committedNext begins.
+func (s *scan) committedFrom(from []byte) {
+	i, _ := s.backlog.search(from)
+	s.backlog, s.passed = s.backlog[i:], false
+	s.rawKey, s.rawValue = s.cursor.Seek(from)
 }
 
 // committedNext takes the next pair of the bucket with the backlog over it; a nil key is the end.

@@ -21,7 +21,7 @@ type layer struct {
 	first  store.Transno // guarded by Device.mu; 0 while empty
 	ops    int           // transactions; guarded by Device.mu
 	bytes  atomic.Int64  // the arena's use
-	keys   atomic.Int64  // in all tables; twice in a scattered one, where each may take one of the backlog along
+	keys   atomic.Int64  // in all tables
 	begun  time.Time     // when the first transaction came; guarded by Device.mu
 	// last is the txg's last transno, MaxUint64 while it is open: a database that has committed it holds the layer.
 	last atomic.Uint64
@@ -144,9 +144,6 @@ func (d *Device) mergeLocked(l *layer, n store.Transno, s *store.Step) {
 		v.value = l.arena.keep(s.Value)
 		t.insert(&l.arena, hash, s.Key, v)
 		l.keys.Add(1)
-		if d.o.Specs[s.Table].Scattered {
-			l.keys.Add(1)
-		}
 		return
 	}
 	d.tableStats[s.Table].merged.Inc()
@@ -249,7 +246,7 @@ func (d *Device) pendingCost() int64 {
 	for _, l := range slices.Backward(d.view.Load().layers) {
 		if n := l.keys.Load(); n > 0 {
 			if owed > 0 {
-				n += sweepPages
+				n = 2*n + sweepPages // the most that a sweep writes
 			}
 			db += 3 * l.bytes.Load()
 			cost += min(n*pageCost, db+owed+minCommitBytes)
