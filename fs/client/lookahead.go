@@ -15,6 +15,9 @@ const (
 	lookupsPerPage = 48
 	// lookaheadPages bounds the pages of one folder: more would push each other out of the cache.
 	lookaheadPages = 64
+	// lookaheadLeast is how far a first page must get among the cookies, which are hashes of 63 bits. Below it all pages together would not bring
+	// a quarter of the folder, and few of the names that are wanted.
+	lookaheadLeast = 1 << 63 / (4 * lookaheadPages)
 	// lookaheadIdle is the pause after which lookups in a folder count anew.
 	lookaheadIdle = time.Second
 )
@@ -58,7 +61,7 @@ func (c *Client) lookedUp(ctx context.Context, who *mdc.Caller, folder fid.FID) 
 	for rest := d.next; err == nil && len(rest) > 0; l.cookie = d.ent.Cookie {
 		rest, err = mdc.DecodeDirent(rest, &d.ent)
 	}
-	if l.left--; err != nil || d.eof {
+	if l.left--; err != nil || d.eof || l.cookie < lookaheadLeast {
 		l.left = 0
 	}
 }

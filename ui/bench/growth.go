@@ -36,7 +36,7 @@ func newGrowth() *cobra.Command {
 		Long: `Starts two file systems, each one MDS, two OSS and a mount. Simulated clients fill one with 10,000 files and the other with 5 million,
 1 million of them in one folder. One thread then works through the two mounts in turn:
 
-  stat       of random files that the client has not cached: among many at least 0.8 of the rate among few
+  stat       of random files that the client has not cached (statahead off): among many at least 0.8 of the rate among few
   du, find   over 1 million files: at least 0.8 of the files per second over a tenth of them
   create     in the large folder: at least 0.9 of the rate in an empty one
 
@@ -243,7 +243,8 @@ func (r *growthRun) creates(ctx context.Context, large bool, round int) (p piece
 
 // stats is a slice of stats of different random files, half as many as the small side has. The client knows their folders and nothing else.
 func (r *growthRun) stats(ctx context.Context, s *growthSide) (piece, error) {
-	if err := dropLocks(ctx, s.list[3:]); err != nil {
+	// Statahead would fetch all of the small side, and the client's cache would answer.
+	if err := errors.Join(setOnAll(ctx, s.list[3:], "llite.*.statahead_max", "0"), dropLocks(ctx, s.list[3:])); err != nil {
 		return piece{}, err
 	}
 	paths := map[string]bool{}
