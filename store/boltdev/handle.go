@@ -121,7 +121,8 @@ func (h *handle) write(b []byte, off int64, stream bool) error {
 	if err := h.use(); err != nil {
 		return err
 	}
-	if !h.o.d.space.write(int64(len(b))) && !h.allocated(off, int64(len(b))) {
+	const block = 4096 // One byte may take so much.
+	if !h.o.d.space.write(max(int64(len(b)), block)) && !h.allocated(off, int64(len(b))) {
 		return h.wrap("write", unix.ENOSPC)
 	}
 	for n := 0; n < len(b); {
