@@ -7,7 +7,8 @@ import (
 )
 
 // Version is a file's data version, a decimal number: another one after each change of its data. Reading it writes back what clients have
-// written; with the ending of VersionNow nothing is, with that of VersionAlone they have nothing of the file cached afterwards.
+// written; with the ending of VersionNow nothing is, with that of VersionAlone they have nothing of the file cached afterwards, if this
+// mount may write it; for bytes on the MDT it must have it open for writing.
 const (
 	Version      = "strake.version"
 	VersionNow   = Version + ".nosync"
