@@ -28,6 +28,7 @@ func (c *Client) Getattr(ctx context.Context, who *mdc.Caller, f fid.FID, a *att
 		o = c.ahead.stat(f.Ino())
 	}
 	k := c.ask(f, e)
+	e.Parks = true
 	if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
 		return err
 	}

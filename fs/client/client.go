@@ -169,7 +169,7 @@ func (c *Client) entry() *mdc.Entry { return c.entries.Get().(*mdc.Entry) }
 // putEntry ends the use of an answer: what its lock covers is cached by now.
 func (c *Client) putEntry(e *mdc.Entry) {
 	c.mdc.Settle(e)
-	e.Want, e.Room = 0, 0
+	e.Want, e.Room, e.Parks = 0, 0, false
 	c.entries.Put(e)
 }
 

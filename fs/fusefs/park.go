@@ -24,7 +24,7 @@ const (
 )
 
 func mayPark(h *fuse.InHeader) bool {
-	const opcodes uint64 = 1<<kernelLookup | 1<<kernelCreate | 1<<kernelMknod | 1<<kernelMkdir | 1<<kernelOpen | 1<<kernelUnlink | 1<<kernelRmdir
+	const opcodes uint64 = 1<<kernelLookup | 1<<kernelGetattr | 1<<kernelCreate | 1<<kernelMknod | 1<<kernelMkdir | 1<<kernelOpen | 1<<kernelUnlink | 1<<kernelRmdir
 	return opcodes>>h.Opcode&1 != 0
 }
 

@@ -28,6 +28,8 @@ type Caller struct {
 
 // Entry is what the MDT says of one inode. Byte slices are its own and reused by the next call that fills it.
 type Entry struct {
+	// Parks is that of rpc.Request, for a request that does not always.
+	Parks   bool
 	Attr    attr.Attr
 	Layout  []byte
 	Symlink []byte
@@ -203,6 +205,7 @@ func (m *MDC) entry(ctx context.Context, op wire.Op, body rpc.Message, out *Entr
 		m.locks.Expect(&out.window)
 	}
 	r := m.request(op, body, p)
+	r.Parks = r.Parks || out.Parks
 	if op == wire.OpOpen || op == wire.OpCreate {
 		r.Answered = m.answered
 	}
