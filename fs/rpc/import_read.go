@@ -167,11 +167,12 @@ func (r *role) await() (bool, error) {
 	r.mu.Lock()
 	r.waiting = true
 	r.mu.Unlock()
+	r.l.poll.brief = true
 	err := r.l.fill(wire.HeaderSize)
+	r.l.poll.brief = false
 	r.mu.Lock()
 	r.waiting = false
-	kicked := r.kicked
-	if kicked {
+	if r.kicked {
 		r.kicked = false
 		r.l.nc.SetReadDeadline(time.Time{})
 		if err == nil {
@@ -179,7 +180,7 @@ func (r *role) await() (bool, error) {
 		}
 	}
 	r.mu.Unlock()
-	if kicked && errors.Is(err, os.ErrDeadlineExceeded) {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return false, nil
 	}
 	return err == nil, err

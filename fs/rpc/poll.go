@@ -3,6 +3,7 @@ package rpc
 import (
 	"io"
 	"net"
+	"os"
 	"syscall"
 	"time"
 
@@ -34,6 +35,8 @@ type poller struct {
 	// ask is readable's function, and queued its answer.
 	ask    func(fd uintptr)
 	queued int
+	// brief says that a read times out where its goroutine would park. A deadline does that too, with an error that is allocated.
+	brief bool
 	// near says that the peer is on this host.
 	near bool
 }
@@ -118,7 +121,11 @@ func (p *poller) attempt(fd uintptr) bool {
 		wait := unix.NsecToTimespec(int64(pollTime))
 		_, _ = unix.Ppoll(p.fds[:], &wait, nil) // The read says whether there is something.
 	}
-	return p.take(fd)
+	over := p.take(fd)
+	if !over && p.brief {
+		p.err = os.ErrDeadlineExceeded
+	}
+	return over || p.brief
 }
 
 // makeWay takes a thread that spins in another one's way to the processor of its peer, which only waits for it. That other one is the application,
