@@ -90,3 +90,6 @@ func percentile(sorted []float64, p float64) float64 {
 	high := min(low+1, len(sorted)-1)
 	return sorted[low] + (at-float64(low))*(sorted[high]-sorted[low])
 }
+
+// meets reports whether the estimate reaches a bar, with the lower limit at most lowSlack below that.
+func (i interval) meets(bar float64) bool { return i.Estimate >= bar && i.Low >= bar-lowSlack }

@@ -89,7 +89,7 @@ func (c *comparison) judge() {
 	outside := max(int((float64(n-1)-1.96*math.Sqrt(float64(n)))/2), 0)
 	c.Ratio, c.Low, c.High = percentile(ratios, 0.5), ratios[outside], ratios[n-1-outside]
 	c.Settled = n >= leastRounds && c.width() <= widthSettled
-	c.Holds = c.Bar == 0 || n >= leastRounds && c.Ratio >= c.Bar && c.Low >= c.Bar-lowSlack
+	c.Holds = c.Bar == 0 || n >= leastRounds && interval{c.Ratio, c.Low, c.High}.meets(c.Bar)
 	for arm, sum := range c.sums {
 		c.Rates[arm], c.CPU[arm] = sum.rate(), sum.cpuPerOp()
 	}

@@ -34,10 +34,10 @@ type growthRow struct {
 	Holds    bool         `json:"holds"`
 }
 
-// judge takes the ratio. It holds when the estimate meets the bar and the lower limit is at most 0.02 below it.
+// judge takes the ratio.
 func (r *growthRow) judge() {
 	r.Ratio = medianRatio(r.Rates[1], r.Rates[0], 1)
-	r.Holds = r.Ratio.Estimate >= r.Bar && r.Ratio.Low >= r.Bar-0.02
+	r.Holds = r.Ratio.meets(r.Bar)
 }
 
 // String is the table.

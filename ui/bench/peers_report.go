@@ -64,7 +64,7 @@ func (s peerSamples) figure(row, unit, column string) peerFigure {
 func (f peerFigure) against(other peerFigure, bar float64) peerVerdict {
 	v := peerVerdict{Against: other.System, Recorded: other.Recorded, Ratio: medianRatio(f.Rounds, other.Rounds, 1), Bar: bar}
 	if bar > 0 {
-		v.Holds = new(v.Ratio.Estimate >= bar && v.Ratio.Low >= bar-0.02)
+		v.Holds = new(v.Ratio.meets(bar))
 	}
 	return v
 }
