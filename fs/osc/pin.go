@@ -141,7 +141,7 @@ func (p *Pin) Reach(e extent.Extent) uint64 {
 }
 
 // Size is a size that the object has at least, as far as that lies under the lock; exact when nobody can change it while the
-// lock is held. known is false when the lock says nothing.
+// lock is held. One on its way back does not hear of this client's writes without a lock. known is false when the lock says nothing.
 func (p *Pin) Size() (size uint64, exact, known bool) {
 	if p.v == nil {
 		return 0, false, false
@@ -151,7 +151,7 @@ func (p *Pin) Size() (size uint64, exact, known bool) {
 		return 0, false, false
 	}
 	size = n - 1
-	return size, p.extent.End == extent.EOF && size >= p.extent.Start, true
+	return size, p.extent.End == extent.EOF && size >= p.extent.Start && !p.leaving, true
 }
 
 // Wrote notes that the object has end bytes at least by a write of this call.
