@@ -21,7 +21,8 @@ type inode struct {
 	// vanished says that an MDT which was started again has not taken back that the file is open.
 	vanished atomic.Bool
 	// io serialises appends, truncates and the first opening of the data, which must see one size.
-	io ioLock
+	io       ioLock
+	lastPage LastPage
 
 	mu sync.Mutex
 	// refs counts handles, operations and reports on their way; at 0 the table drops the inode. guarded by mu

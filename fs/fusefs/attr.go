@@ -21,7 +21,8 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	if code := f.getattr(cancel, &in.InHeader, byHandle, &a); code != fuse.OK {
 		return code
 	}
-	if byHandle && a.IsFile() && f.kernel.told.takenSince(in.NodeId, began) {
+	if h, open := f.files.Load(in.Fh()); byHandle && open && (!h.Alone() || f.kernel.told.takenSince(in.NodeId, began)) {
+		f.leaveTurn(cancel)
 		f.lengthen(in.NodeId, a.Size) // the kernel asks by handle before it reads
 	}
 	f.putAttr(&a, &out.Attr)

@@ -221,12 +221,16 @@ type writeTable struct {
 
 // writing is a WRITE under way. page is the offset of the page that the kernel may have locked until the answer, -1 for
 // none: one that is written in part and was not in its cache. The kernel ends a request with such a page.
-type writing struct{ page int64 }
+type writing struct {
+	page, off, end int64
+	// overtaken says that a READ has filled some of its pages meanwhile.
+	overtaken atomic.Bool
+}
 
 // begin notes a WRITE. Of one past the cache (direct), as those of O_APPEND are, the kernel has no page locked.
 func (t *writeTable) begin(in *fuse.WriteIn, direct bool) *writing {
-	w := &writing{page: -1}
 	end := in.Offset + uint64(in.Size)
+	w := &writing{page: -1, off: int64(in.Offset), end: int64(end)}
 	if !direct && in.Size > 0 && (end%pageSize != 0 || in.Offset%pageSize != 0 && in.Offset/pageSize == (end-1)/pageSize) {
 		w.page = int64((end - 1) / pageSize * pageSize)
 	}

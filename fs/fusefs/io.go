@@ -31,6 +31,8 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	read := h.Read
 	if !paged {
 		read = h.ReadPast
+	} else if !h.Alone() {
+		f.writes.overtake(in)
 	}
 	n, err := read(ctx, buf, in.Offset)
 	for again := 0; err == nil && paged && n < int(in.Size) && again < 2 && f.kernel.told.longer(in.NodeId, in.Offset+uint64(n), began); again++ {
@@ -50,6 +52,9 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 		r = f.short(in.NodeId, buf[:n], end, began)
 	}
 	if paged && !h.Alone() {
+		if f.writes.overtake(in); n > 0 {
+			h.LastPage().Read((end-1)/pageSize*pageSize, n < int(in.Size))
+		}
 		r = f.uncut(r, in.NodeId, in.Offset, end, began)
 	}
 	return r, fuse.OK
@@ -81,6 +86,9 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	n, err := h.Write(ctx, &w)
 	if n < int(in.Size) && !w.Mapped && !h.Append() && !h.Direct() {
 		f.dropRefused(in.NodeId, int64(in.Offset)+int64(n), int64(in.Offset)+int64(in.Size))
+	}
+	if !w.Mapped {
+		f.dropSpoiled(ctx, h, in.NodeId, r)
 	}
 	f.writes.end(in.NodeId, r)
 	f.kernel.told.tell(in.NodeId, in.Offset+uint64(in.Size))
@@ -127,6 +135,7 @@ func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
+	defer f.dropCleared(ctx, h, in.NodeId, in.Offset+in.Length)
 	return f.code("fallocate", in.NodeId, h.Fallocate(ctx, &who, in.Mode, in.Offset, in.Length))
 }
 

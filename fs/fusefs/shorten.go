@@ -75,6 +75,7 @@ type telling struct {
 
 	mu    sync.Mutex
 	sizes [4]toldSize // that attributes told, the oldest at next; guarded by mu
+	grown toldSize    // when attributes last told a larger size, and the size before that run of them; guarded by mu
 	next  uint8       // guarded by mu
 }
 
@@ -136,9 +137,16 @@ func (t *tellings) tell(node, size uint64) {
 // tellAttr is tell for a size in attributes, which the kernel may cut at.
 func (t *tellings) tellAttr(node, size uint64) {
 	s := t.slot(node)
+	before, now := s.size.Load(), time.Now().UnixNano()
 	t.tell(node, size)
 	s.mu.Lock()
-	s.sizes[s.next] = toldSize{time.Now().UnixNano(), size}
+	if size > before {
+		if s.grown.at > now-int64(shortenWait) {
+			before = min(before, s.grown.size)
+		}
+		s.grown = toldSize{now, before}
+	}
+	s.sizes[s.next] = toldSize{now, size}
 	s.next = (s.next + 1) % uint8(len(s.sizes))
 	s.mu.Unlock()
 }
@@ -222,16 +230,17 @@ func (t *tellings) takenSince(node uint64, began time.Time) bool {
 
 // shorten waits until the kernel believes a file to end at end or before. It is for a READ that is not answered yet.
 func (f *FS) shorten(node, end uint64) {
-	f.settle(node, func(size uint64) bool { return size <= end })
+	f.settle(node, false, func(size uint64) bool { return size <= end })
 }
 
 // lengthen waits until the kernel believes a file to end at end or behind. It is for a GETATTR that is not answered yet.
 func (f *FS) lengthen(node, end uint64) {
-	f.settle(node, func(size uint64) bool { return size >= end })
+	f.settle(node, true, func(size uint64) bool { return size >= end })
 }
 
-// settle makes the kernel ask for the attributes until what it believes the size to be is right, or shortenWait is over.
-func (f *FS) settle(node uint64, right func(size uint64) bool) {
+// settle makes the kernel ask for the attributes until what it believes the size to be is right, or shortenWait is over. Who is patient goes on for as long
+// as the answers are right: the kernel ignores them all while one of its writes extends the file.
+func (f *FS) settle(node uint64, patient bool, right func(size uint64) bool) {
 	file, err := f.kernel.openNode(node)
 	if err != nil {
 		f.log.Debug("the kernel's size of a file is not known", "node", f.node(node), "err", err)
@@ -241,7 +250,7 @@ func (f *FS) settle(node uint64, right func(size uint64) bool) {
 	t := f.kernel.told.slot(node)
 	t.settles.Add(1)
 	defer t.settles.Add(-1)
-	var asked chan struct{}
+	var asked chan uint64
 	asks := 0
 	limit := time.Now().Add(shortenWait)
 	for wait := 10 * time.Microsecond; ; wait = min(2*wait, time.Millisecond) {
@@ -256,8 +265,10 @@ func (f *FS) settle(node uint64, right func(size uint64) bool) {
 			asked = f.askSize(file)
 		}
 		select {
-		case <-asked: // something was told meanwhile again
-			asked = nil
+		case told := <-asked: // something was told meanwhile again
+			if asked = nil; patient && right(told) {
+				asks--
+			}
 		default:
 			time.Sleep(wait)
 		}
@@ -266,16 +277,16 @@ func (f *FS) settle(node uint64, right func(size uint64) bool) {
 
 // askSize makes the kernel ask for the attributes. It enters the size and then waits for the pages behind it, which
 // the READ holds: so this is not waited for.
-func (f *FS) askSize(file int) chan struct{} {
-	done := make(chan struct{})
+func (f *FS) askSize(file int) chan uint64 {
+	done := make(chan uint64, 1)
 	own, err := unix.FcntlInt(uintptr(file), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return done
 	}
 	f.wait.Go(func() {
-		_, _ = sizeOf(own, unix.AT_STATX_FORCE_SYNC)
+		size, _ := sizeOf(own, unix.AT_STATX_FORCE_SYNC)
 		_ = unix.Close(own)
-		close(done)
+		done <- size
 	})
 	return done
 }

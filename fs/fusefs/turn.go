@@ -158,6 +158,15 @@ func (t *turns) waits(cancel <-chan struct{}) {
 	}
 }
 
+// leave is waits, also for a task that works alone.
+func (t *turns) leave(cancel <-chan struct{}) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.dropLocked(cancel) {
+		t.fillLocked()
+	}
+}
+
 // dropLocked takes the turn from a request, and reports whether that had kept one.
 func (t *turns) dropLocked(cancel <-chan struct{}) bool {
 	n := len(t.keepers)

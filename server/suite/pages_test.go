@@ -164,3 +164,65 @@ func TestReadsOfAGrowingFileLeaveNoPages(t *testing.T) {
 		}
 	})
 }
+
+// TestAWriteBehindTheEndKeepsWhatOthersWroteThere: the kernel clears the page where it believes the file to end.
+func TestAWriteBehindTheEndKeepsWhatOthersWroteThere(t *testing.T) {
+	interleave(t, func(t *testing.T, files [2]*os.File) {
+		const size = 47008
+		for n, end := 2, time.Now().Add(pagesRun); time.Now().Before(end) && !t.Failed(); n += 3 {
+			writeNumbered(t, files[1], n+1, size)
+			writeNumbered(t, files[0], n, size)
+			readNumbered(t, files[0], n, size)
+			writeNumbered(t, files[0], n+2, size)
+			readNumbered(t, files[0], n+1, size)
+		}
+	})
+}
+
+// TestTasksOfTwoMountsReadBackTheirRecords: a file grows by writes that go without locks, and reads are served under locks on their way back.
+func TestTasksOfTwoMountsReadBackTheirRecords(t *testing.T) {
+	interleave(t, func(t *testing.T, files [2]*os.File) {
+		var g sync.WaitGroup
+		var next atomic.Int64
+		end := time.Now().Add(pagesRun)
+		for _, f := range files {
+			g.Go(func() {
+				for time.Now().Before(end) && !t.Failed() {
+					n := 100 + int(next.Add(1))
+					writeNumbered(t, f, n, 1001)
+					readNumbered(t, f, n, 1001)
+				}
+			})
+		}
+		g.Wait()
+	})
+}
+
+// interleave opens one new file on two mounts.
+func interleave(t *testing.T, run func(*testing.T, [2]*os.File)) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		var files [2]*os.File
+		for i, root := range m.folders(t)[:2] {
+			f, err := os.OpenFile(filepath.Join(root, "f"), os.O_RDWR|os.O_CREATE, 0o644)
+			must(t, err)
+			defer f.Close()
+			files[i] = f
+		}
+		run(t, files)
+	})
+}
+
+func numberedRecord(n, size int) []byte { return bytes.Repeat([]byte{byte(1 + n%255)}, size) }
+
+func writeNumbered(t *testing.T, f *os.File, n, size int) {
+	if _, err := f.WriteAt(numberedRecord(n, size), int64(n*size)); err != nil {
+		t.Error(err)
+	}
+}
+
+func readNumbered(t *testing.T, f *os.File, n, size int) {
+	got := make([]byte, size)
+	if _, err := f.ReadAt(got, int64(n*size)); err != nil || !bytes.Equal(got, numberedRecord(n, size)) {
+		t.Errorf("record %d on %s has %d zeros (%v)", n, f.Name(), bytes.Count(got, []byte{0}), err)
+	}
+}
