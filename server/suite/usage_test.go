@@ -20,7 +20,7 @@ import (
 // given away, and the last reports of closed files, travel by themselves. Nothing may be open without a name.
 func (c *cluster) sameUsage(t testing.TB) {
 	t.Helper()
-	must(t, poll(40*time.Second, func() error {
+	err := poll(40*time.Second, func() error {
 		want, err := usageBelow(c.mnt)
 		if err != nil {
 			return err
@@ -37,7 +37,10 @@ func (c *cluster) sameUsage(t testing.TB) {
 			return retry("KiB and inodes: the files have %v, charged are %v", want, got)
 		}
 		return nil
-	}))
+	})
+	if err != nil {
+		t.Error(err) // The checks that follow tell which side is wrong.
+	}
 }
 
 type usage struct{ kib, inodes int }
