@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -16,15 +17,27 @@ import (
 // goes on showing what the owner is charged. It does not wait.
 func (c *Client) Replayed(files []fid.FID) {
 	c.retire.aside(func() {
-		if c.mdc.DrainReports(c.ctx) != nil { // What was reported before is of before.
-			return
-		}
-		for _, f := range files {
-			if err := c.revise(c.ctx, f); err != nil && c.ctx.Err() == nil {
-				c.log.Warn("the MDT may show another space than the file takes", "fid", f, "err", err)
-			}
+		c.reviseAll(files)
+		select {
+		case <-time.After(reviseAgain):
+			c.reviseAll(files)
+		case <-c.ctx.Done():
 		}
 	})
+}
+
+// reviseAgain is when the files are looked at once more: a writer on any client may have reported meanwhile what it knew from before the restart.
+const reviseAgain = 5 * time.Second
+
+func (c *Client) reviseAll(files []fid.FID) {
+	if c.mdc.DrainReports(c.ctx) != nil { // What was reported before is of before.
+		return
+	}
+	for _, f := range files {
+		if err := c.revise(c.ctx, f); err != nil && c.ctx.Err() == nil {
+			c.log.Warn("the MDT may show another space than the file takes", "fid", f, "err", err)
+		}
+	}
 }
 
 // revise asks the OSTs for a file, and tells the MDT if it is wrong: it believes the OSTs from then on, until

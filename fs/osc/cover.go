@@ -3,6 +3,7 @@ package osc
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
@@ -287,17 +288,29 @@ func (c *covers) changed(id fid.ObjectID, r *wirepb.ObjectReply, mtime int64) {
 	}
 }
 
-// restarted notes that the OST has been started again: what it had told of blocks may not be what it charges now.
-func (c *covers) restarted() {
+// hotTime is longer than an OST keeps an object hot after its last change.
+const hotTime = 30 * time.Second
+
+// restarted notes that the OST has been started again: what it had told of blocks may not be what it charges now. It returns the files that were changed
+// last. The OST may have counted these anew, also where nothing is left to replay.
+func (c *covers) restarted() (hot []fid.FID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	changed, newest := map[fid.FID]int64{}, int64(0)
 	for _, v := range c.of {
 		for ; v != nil; v = v.next {
 			v.mu.Lock()
 			v.old = true
+			changed[v.file], newest = max(changed[v.file], v.lvb.Ctime), max(newest, v.lvb.Ctime)
 			v.mu.Unlock()
 		}
 	}
+	for f, at := range changed {
+		if at > 0 && at > newest-int64(hotTime) {
+			hot = append(hot, f)
+		}
+	}
+	return hot
 }
 
 func (c *covers) clear() {

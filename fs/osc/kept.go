@@ -258,7 +258,9 @@ func (c *OSC) reconnected(r *wirepb.ConnectReply) {
 	}
 	c.mu.Unlock()
 	if again {
-		c.covers.restarted()
+		if hot := c.covers.restarted(); len(hot) > 0 && c.o.Replayed != nil {
+			c.o.Replayed(hot)
+		}
 	}
 	c.tell(lost, errNotReplayed)
 	c.replayed(said)
