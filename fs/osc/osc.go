@@ -60,7 +60,7 @@ type Options struct {
 	// them without locks.
 	Locks *LockOptions
 	// Replayed hears of the files whose changes were said again to an OST that was started again, each once: it may count their blocks
-	// anew. It must not wait. It may be nil.
+	// anew. Before that it hears of those that were changed last, for the same reason. It must not wait. It may be nil.
 	Replayed func(files []fid.FID)
 	// Log may be nil.
 	Log *slog.Logger
