@@ -66,7 +66,7 @@ type run struct {
 	order []*issue
 	last  Summary
 	n     int
-	// moving are charges that did not stand still in the last rounds of a running file system.
+	// moving are charges that differed in any round of a running file system.
 	moving []*issue
 }
 

@@ -40,7 +40,7 @@ func (r *run) online(ctx context.Context) error {
 	}
 }
 
-// recount has the targets count what ids are charged whose counters were never seen to agree: those of who works do not stand still, and the targets
+// recount has the targets count what ids are charged whose counters were seen to differ: those of who works do not stand still, and the targets
 // count as one commit has left it.
 func (r *run) recount(ctx context.Context) error {
 	doubt := r.moving
@@ -56,7 +56,7 @@ func (r *run) recount(ctx context.Context) error {
 		if text := string(done[0]); text != "" && text != gone {
 			f := &r.note(ctx, i).finding
 			f.Done, f.Repaired = text, true
-			r.last.Busy--
+			r.last.Busy -= min(r.last.Busy, 1)
 		}
 	}
 	return nil
@@ -68,7 +68,6 @@ const gone = "gone meanwhile"
 // settle repeats rounds until what one found is what the next finds, settled, or nothing is left, and returns that.
 func (r *run) settle(ctx context.Context) (certain []*issue, err error) {
 	var before map[string]*issue
-	r.moving = nil
 	for n := 1; ; n++ {
 		p, err := r.pass(ctx)
 		if err != nil {
@@ -78,6 +77,10 @@ func (r *run) settle(ctx context.Context) (certain []*issue, err error) {
 		open := 0
 		for _, i := range p.issues {
 			now[i.key] = i
+			// A later round proves nothing: among files that come and go it can count a wrong figure by chance.
+			if i.finding.Kind == string(mdt.ProblemUsage) && !slices.ContainsFunc(r.moving, func(m *issue) bool { return m.key == i.key }) {
+				r.moving = append(r.moving, i)
+			}
 			if before[i.key] == nil || !i.settled {
 				open++
 			}
@@ -89,9 +92,6 @@ func (r *run) settle(ctx context.Context) (certain []*issue, err error) {
 					continue
 				}
 				r.last.Busy++
-				if i.finding.Kind == string(mdt.ProblemUsage) {
-					r.moving = append(r.moving, i)
-				}
 			}
 			return certain, nil
 		}
