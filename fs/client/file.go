@@ -137,6 +137,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	if writable(flags) || trunc {
 		in.writer, in.ticket = true, e.Ticket
 	}
+	in.paged = in.paged || writable(flags) && flags&(syscall.O_APPEND|syscall.O_DIRECT) == 0
 	in.unnamed = e.Attr.Nlink == 0
 	if e.Created || trunc || e.Attr.NoXattr && e.Bits&ldlm.Xattr != 0 {
 		in.caps = capsNone

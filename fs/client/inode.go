@@ -32,6 +32,8 @@ type inode struct {
 	// known says that file's size is the truth, because nobody else can change it while the MDT's Update lock is held and
 	// this mount knew it. guarded by mu
 	known bool
+	// level says that the kernel has had the size since it became known; paged that the file was opened to be written through its pages. guarded by mu
+	level, paged bool
 	// losses is how often the file had lost data when its size became known. guarded by mu
 	losses  uint32
 	handles int
@@ -248,7 +250,7 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 		file.SetBlocks(size, a.Blocks)
 	}
 	if alone && in.c.forgets.Load() == forgets {
-		in.known, in.losses = true, losses
+		in.known, in.level, in.losses = true, size == 0, losses
 		file.SetExclusive(true)
 		if file.Losses() != losses { // perhaps a moment ago
 			file.SetExclusive(false)
@@ -271,7 +273,7 @@ func (in *inode) knows() bool {
 
 // loseSizeLocked notes that others may change the size from now on.
 func (in *inode) loseSizeLocked() {
-	in.known = false
+	in.known, in.level = false, false
 	if in.file != nil {
 		in.file.SetExclusive(false)
 	}

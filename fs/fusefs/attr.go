@@ -21,7 +21,9 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	if code := f.getattr(cancel, &in.InHeader, byHandle, &a); code != fuse.OK {
 		return code
 	}
-	if h, open := f.files.Load(in.Fh()); byHandle && open && (!h.Alone() || f.kernel.told.takenSince(in.NodeId, began)) {
+	if f.exposed(&a) {
+		f.grow(cancel, &in.InHeader, &a)
+	} else if h, open := f.files.Load(in.Fh()); byHandle && open && (!h.Alone() || f.kernel.told.takenSince(in.NodeId, began)) {
 		f.leaveTurn(cancel)
 		f.lengthen(in.NodeId, a.Size) // the kernel asks by handle before it reads
 	}
@@ -69,6 +71,9 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	var a attr.Attr
 	if code := f.getattr(cancel, &in.InHeader, in.GetattrFlags&fuse.FUSE_GETATTR_FH != 0, &a); code != fuse.OK {
 		return code
+	}
+	if f.exposed(&a) {
+		f.grow(cancel, &in.InHeader, &a)
 	}
 	var s fuse.Attr
 	f.putAttr(&a, &s)
@@ -141,6 +146,10 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	var a attr.Attr
 	if err := f.c.Setattr(ctx, &who, f.node(in.NodeId), &set, &a); err != nil {
 		return f.code("setattr", in.NodeId, err)
+	}
+	if lags, _ := f.c.Lags(a.FID); lags && !valid.Has(attr.ValidSize) {
+		f.leaveTurn(cancel)
+		f.lengthen(in.NodeId, a.Size) // A larger size in this answer would make the kernel clear pages too.
 	}
 	f.putAttr(&a, &out.Attr)
 	out.SetTimeout(f.attrTimeout(&a))
@@ -247,6 +256,11 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, 
 
 // RemoveXAttr removes an extended attribute.
 func (f *FS) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
+	if e, own := f.errands.Load(h.Pid); own && name == holdName {
+		f.leaveTurn(cancel)
+		f.lengthen(h.NodeId, e.size)
+		return fuse.ENOATTR
+	}
 	if code := f.xattrName(name); code != fuse.OK {
 		return code
 	}

@@ -52,7 +52,9 @@ type FS struct {
 	nextFh   atomic.Uint64
 	files    *xsync.Map[uint64, *client.Handle]
 	dirs     *xsync.Map[uint64, *client.Dir]
-	busy     busyFolders
+	// errands has our own threads that are in the mount.
+	errands *xsync.Map[uint32, errand]
+	busy    busyFolders
 	// listing counts listings with attributes.
 	listing busyFolders
 	// dropped counts the times that entries were dropped.
@@ -76,7 +78,7 @@ func newFS(o Options, k *kernel) *FS {
 		kernel:        k,
 		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: o.Client, opts: o, log: o.Log,
 		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](),
-		drops: make(chan struct{}, dropsMax),
+		errands: xsync.NewMap[uint32, errand](), drops: make(chan struct{}, dropsMax),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone = f.kernel.gone
@@ -183,6 +185,9 @@ func (f *FS) putEntry(a *attr.Attr, parent uint64, name string, out *fuse.EntryO
 	}
 	if t.Attr {
 		out.SetAttrTimeout(cacheTime)
+	}
+	if f.exposed(a) {
+		f.ignore(out.NodeId)
 	}
 	f.putAttr(a, &out.Attr)
 }

@@ -13,7 +13,7 @@ import (
 //
 // Before a write behind the end that it knows, a recent kernel clears what its pages have between that end and the write. But a READ may have put there what others
 // have written since. So these pages are dropped before the WRITE is answered: from the last one that was read, or from the size that attributes have
-// just raised. In that second case a reader can see the zeros until then; no request tells of them earlier (docs/design.md).
+// just raised. grow.go keeps readers from seeing the zeros until then.
 //
 // The kernel puts a write into its pages before it sends the WRITE. Until that is served they can be dropped, and filled by a READ with the bytes
 // of before. Then they are dropped again.

@@ -233,7 +233,7 @@ func (f *FS) shorten(node, end uint64) {
 	f.settle(node, false, func(size uint64) bool { return size <= end })
 }
 
-// lengthen waits until the kernel believes a file to end at end or behind. It is for a GETATTR that is not answered yet.
+// lengthen waits until the kernel believes a file to end at end or behind. It is for a request that is not answered yet; grow.go says when.
 func (f *FS) lengthen(node, end uint64) {
 	f.settle(node, true, func(size uint64) bool { return size >= end })
 }
@@ -262,30 +262,24 @@ func (f *FS) settle(node uint64, patient bool, right func(size uint64) bool) {
 			if asks++; asks > asksMax {
 				return
 			}
-			asked = f.askSize(file)
+			asked = f.askSize(file, errand{held: patient})
 		}
 		select {
 		case told := <-asked: // something was told meanwhile again
 			if asked = nil; patient && right(told) {
 				asks--
 			}
-		default:
-			time.Sleep(wait)
+		case <-time.After(wait):
 		}
 	}
 }
 
 // askSize makes the kernel ask for the attributes. It enters the size and then waits for the pages behind it, which
 // the READ holds: so this is not waited for.
-func (f *FS) askSize(file int) chan uint64 {
+func (f *FS) askSize(file int, e errand) chan uint64 {
 	done := make(chan uint64, 1)
-	own, err := unix.FcntlInt(uintptr(file), unix.F_DUPFD_CLOEXEC, 0)
-	if err != nil {
-		return done
-	}
-	f.wait.Go(func() {
-		size, _ := sizeOf(own, unix.AT_STATX_FORCE_SYNC)
-		_ = unix.Close(own)
+	f.goErrand(file, e, func(file int) {
+		size, _ := sizeOf(file, unix.AT_STATX_FORCE_SYNC)
 		done <- size
 	})
 	return done

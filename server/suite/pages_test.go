@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -196,6 +197,46 @@ func TestTasksOfTwoMountsReadBackTheirRecords(t *testing.T) {
 		}
 		g.Wait()
 	})
+}
+
+// TestTasksReadAtTheEndWhileOthersOfTheirMountExtend: the kernel hears of a larger size while it clears pages behind the old one for a write.
+func TestTasksReadAtTheEndWhileOthersOfTheirMountExtend(t *testing.T) {
+	interleave(t, func(t *testing.T, files [2]*os.File) {
+		var g sync.WaitGroup
+		var next atomic.Int64
+		end := time.Now().Add(pagesRun)
+		for task := range 6 {
+			g.Go(func() {
+				for time.Now().Before(end) && !t.Failed() {
+					n, other := 100+int(next.Add(1)), files[1-task%2]
+					writeNumbered(t, files[task%2], n, 1001)
+					if size, err := sizeSomehow(other, n); err != nil || size < int64(n+1)*1001 {
+						t.Errorf("%s has %d bytes after record %d (%v)", other.Name(), size, n, err)
+					}
+					readNumbered(t, other, n, 1001)
+				}
+			})
+		}
+		g.Wait()
+		t.Logf("%d records", next.Load())
+	})
+}
+
+// sizeSomehow asks for a file's size in the nth of the ways by which the kernel learns it, or leaves that to the next read.
+func sizeSomehow(f *os.File, n int) (int64, error) {
+	var st unix.Stat_t
+	var err error
+	switch n % 4 {
+	case 0:
+		err = unix.Fstat(int(f.Fd()), &st)
+	case 1:
+		err = unix.Stat(f.Name(), &st)
+	case 2:
+		return f.Seek(0, io.SeekEnd)
+	case 3:
+		return math.MaxInt64, nil
+	}
+	return st.Size, err
 }
 
 // interleave opens one new file on two mounts.

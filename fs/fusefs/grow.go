@@ -1,0 +1,127 @@
+package fusefs
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"runtime"
+	"strconv"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/attr"
+	"golang.org/x/sys/unix"
+)
+
+// This file lets the kernel hear that others have made a file longer only while none of its own writes is beginning.
+//
+// A write notes the size, clears the pages from there on (shared.go), and only then shuts attributes out. A larger size in between would show
+// these zeros to readers. No request tells of that moment, but the write has the inode's lock. So the size is raised under that lock: a thread
+// of ours removes an extended attribute that nobody has, and while the kernel waits for this answer, another one asks for the size.
+//
+// Invariant, for a file that is written through pages: attributes with a larger size are given under the inode's lock, or after the kernel
+// has that size, or so that it ignores them.
+
+// holdName is that attribute. The kernel checks no permission bits for its name space, so it asks for no attributes first.
+const holdName = "trusted.strake.hold"
+
+// errand is what a thread of ours has gone into the mount for.
+type errand struct {
+	// held says that the inode's lock is held for it, or need not be.
+	held bool
+	// size is what the kernel is to know before holdName's request is answered.
+	size uint64
+}
+
+// goErrand runs call on a thread whose requests are known by their errand, with a descriptor of its own for file.
+func (f *FS) goErrand(file int, e errand, call func(file int)) {
+	own, err := unix.FcntlInt(uintptr(file), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return
+	}
+	f.wait.Go(func() {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		defer unix.Close(own)
+		thread := uint32(unix.Gettid())
+		f.errands.Store(thread, e)
+		defer f.errands.Delete(thread)
+		call(own)
+	})
+}
+
+// exposed reports whether the invariant is about these attributes.
+func (f *FS) exposed(a *attr.Attr) bool {
+	if !a.IsFile() || a.Size == 0 {
+		return false
+	}
+	lags, paged := f.c.Lags(a.FID)
+	return lags && paged
+}
+
+// ignore makes the kernel ignore the attributes of answers that it waits for. A stat(2) is told them all the same.
+func (f *FS) ignore(node uint64) { _ = f.kernel.invalidate(node, -1, 0) }
+
+// grow keeps the invariant for the answer to a GETATTR.
+func (f *FS) grow(cancel <-chan struct{}, h *fuse.InHeader, a *attr.Attr) {
+	e, own := f.errands.Load(h.Pid)
+	if e.held {
+		return
+	}
+	f.leaveTurn(cancel)
+	file, err := f.kernel.openNode(h.NodeId)
+	if err != nil {
+		f.log.Debug("the kernel's size of a file is not known", "node", a.FID, "err", err)
+		return
+	}
+	defer unix.Close(file)
+	switch {
+	case believes(file, a.Size):
+		f.c.CaughtUp(a.FID, a.Size)
+	case own: // A READ waits for a smaller size, and a write may wait for its page.
+		f.ignore(h.NodeId)
+	default:
+		f.raise(h, file, a.Size)
+	}
+}
+
+// believes reports whether the kernel believes a file to have size bytes at least.
+func believes(file int, size uint64) bool {
+	n, err := sizeOf(file, unix.AT_STATX_DONT_SYNC)
+	return err == nil && n >= size
+}
+
+// raise waits until the kernel believes in size, for shortenWait at most: the lock may be a write's that waits for an OST, and then
+// attributes are shut out.
+func (f *FS) raise(h *fuse.InHeader, file int, size uint64) {
+	over := make(chan struct{})
+	f.goErrand(file, errand{size: size}, func(file int) {
+		_ = unix.Removexattr("/proc/self/fd/"+strconv.Itoa(file), holdName)
+		close(over)
+	})
+	limit := time.Now().Add(shortenWait)
+	for !believes(file, size) && time.Now().Before(limit) {
+		if holdsInode(h.Pid) {
+			f.lengthen(h.NodeId, size)
+			return
+		}
+		select {
+		case <-over:
+			return
+		case <-time.After(time.Millisecond):
+		}
+	}
+}
+
+// holdsInode reports whether a thread that waits for a file's attributes is known to have its lock: these calls ask with it held.
+func holdsInode(thread uint32) bool {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread))
+	number, _, _ := bytes.Cut(b, []byte(" "))
+	call, err := strconv.Atoi(string(number))
+	switch call {
+	case unix.SYS_LSEEK, unix.SYS_UTIMENSAT, unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR,
+		unix.SYS_REMOVEXATTR, unix.SYS_LREMOVEXATTR, unix.SYS_FREMOVEXATTR:
+		return err == nil
+	}
+	return false
+}
