@@ -231,11 +231,14 @@ func (r *resource) bytes() int64 {
 	return int64(n)
 }
 
-// hashRes mixes a resource's name with the namespace's secret, so that peers who choose names cannot choose chains.
+// hashRes mixes a resource's name with the namespace's secret, so that peers who choose names cannot choose chains. Eight inodes in a row get buckets
+// side by side, in one line of the processor's cache: they are made, listed and removed together.
 func hashRes(id ResID, seed uint64) uint64 {
+	inRow := id.OID >> 32 & 7
+	id.OID ^= inRow << 32
 	h := mix(seed^0x9e3779b97f4a7c15, id.Seq^uint64(id.Type)<<56)
 	h = mix(h^0xbf58476d1ce4e5b9, id.OID^seed)
-	return mix(h^0x94d049bb133111eb, id.Hash^seed<<1^seed>>63)
+	return mix(h^0x94d049bb133111eb, id.Hash^seed<<1^seed>>63) ^ inRow
 }
 
 // mix folds the 128-bit product of two words.
