@@ -88,6 +88,8 @@ type Client struct {
 	life atomic.Uint32
 	// forgets counts the times that all locks of the MDT were lost.
 	forgets atomic.Uint64
+	// untold is when the kernel was last made to look all names up again, in nanoseconds.
+	untold atomic.Int64
 	// renames counts those under way; renamedAt is when the last one ended, in nanoseconds.
 	renames   atomic.Int64
 	renamedAt atomic.Int64

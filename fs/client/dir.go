@@ -15,6 +15,9 @@ const dirBuffer = 192 << 10
 // namesBuffer holds at least as many entries without attributes as twice that does with them.
 const namesBuffer = 64 << 10
 
+// alwaysTold is how many entries of a Read have their attributes even if the kernel has these. By their use it decides whether to ask for more.
+const alwaysTold = 4
+
 // Dir is an open folder. Entries are streamed: a Dir holds one buffer, whatever the folder's size.
 type Dir struct {
 	c   *Client
@@ -63,13 +66,14 @@ func (d *Dir) FID() fid.FID { return d.f }
 func (d *Dir) Release() { d.c.mdc.QueueReport(mdc.Report{FID: d.f, Handle: d.handle}) }
 
 // Read delivers entries behind cookie to fn until fn refuses one (it is delivered again by the next Read) or the folder
-// ends. whole says that the entry's attributes are all known. plus asks for attributes. fn must not keep the entry.
+// ends. whole says that the entry's attributes are all known, and may be new to the kernel. plus asks for attributes. fn must not keep the entry.
 func (d *Dir) Read(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc.Dirent, whole bool) bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if cookie != d.at {
 		d.at, d.next, d.eof, d.pending = cookie, nil, false, false
 	}
+	since, given := d.c.freshSince(), 0
 	for {
 		if !d.pending {
 			if len(d.next) == 0 {
@@ -87,20 +91,17 @@ func (d *Dir) Read(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc
 			}
 			d.next, d.pending = rest, true
 		}
-		whole := plus && d.c.completeDirent(&d.ent)
+		n := d.c.nodes.find(d.ent.FID.Ino())
+		tell := plus && (given < alwaysTold || !n.fresh(since))
+		whole := tell && d.c.cachedAttr(n, &d.ent.Attr)
 		if !fn(&d.ent, whole) {
 			return nil
 		}
-		if plus && !whole {
+		if given++; tell && !whole {
 			d.c.ahead.note(d.sizes, d.f.Ino(), &d.ent)
 		}
 		d.at, d.pending = d.ent.Cookie, false
 	}
-}
-
-// completeDirent gives an entry the attributes that are cached; without them the kernel had better ask.
-func (c *Client) completeDirent(e *mdc.Dirent) bool {
-	return c.cachedAttr(c.nodes.find(e.FID.Ino()), &e.Attr)
 }
 
 func (d *Dir) fetch(ctx context.Context, plus bool) error {

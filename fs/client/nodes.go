@@ -63,14 +63,6 @@ type node struct {
 	toldAt time.Time
 }
 
-// told is a set of what the kernel may believe.
-type told uint8
-
-const (
-	toldEntry told = 1 << iota
-	toldAttr
-)
-
 // nodes is the table of nodes. As many are there as inode locks are held, which the lock cache bounds.
 //
 // Lock order: node.mu, then a bucket of one of the maps.
@@ -390,6 +382,7 @@ func (c *Client) stale(ino uint64) {
 	if n := c.nodes.find(ino); n != nil {
 		n.mu.Lock()
 		n.valid &^= attrBits | ldlm.Xattr
+		n.told &^= toldLately
 		n.mu.Unlock()
 	}
 }
@@ -451,33 +444,6 @@ func (c *Client) cachedEntry(parent uint64, entry string, a *attr.Attr) bool {
 	ok = n.valid&ldlm.Lookup != 0 && n.leadsLocked(name{parent, entry})
 	n.mu.Unlock()
 	return ok && c.cachedAttr(n, a)
-}
-
-// Told is what the kernel may keep of an answer.
-type Told struct{ Entry, Attr bool }
-
-// Tell says what the kernel may keep of attributes that go to it now, as the answer about an entry or, with an empty name,
-// about an inode. What it may keep is taken back before its lock goes.
-func (c *Client) Tell(a *attr.Attr, parent uint64, entry string) Told {
-	var t Told
-	n := c.nodes.find(a.FID.Ino())
-	if n == nil || c.hot.is(a.FID.Ino()) {
-		return t
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	t.Attr = n.valid&attrBits == attrBits && a.Under == n.epoch && a.Under != 0 && !a.Volatile && (!a.IsFile() || a.SizeValid)
-	t.Entry = entry != "" && n.valid&ldlm.Lookup != 0 && n.leadsLocked(name{parent, entry}) && !c.hot.is(parent)
-	if t.Attr {
-		n.told |= toldAttr
-	}
-	if t.Entry {
-		n.told |= toldEntry
-	}
-	if t.Attr || t.Entry {
-		n.toldAt = time.Now()
-	}
-	return t
 }
 
 // hot remembers inodes that another client wanted a moment ago: the kernel keeps nothing of them, so that taking it back

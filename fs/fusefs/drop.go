@@ -188,6 +188,7 @@ func (f *FS) DropEntries(child fid.FID, names []client.Entry, believed bool) {
 
 // epoch makes the kernel look every name up again. One that cannot do that is told ESTALE when it next uses the node.
 func (f *FS) epoch(node uint64) {
+	f.c.UntoldNames()
 	if f.kernel.newEpoch() != nil {
 		f.suspect.add(node)
 		_ = f.kernel.invalidate(node, -1, 0)

@@ -34,6 +34,9 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 	return fuse.OK
 }
 
+// Forget tells that the kernel has dropped a node. Lookups are not counted.
+func (f *FS) Forget(node, _ uint64) { f.c.Untold(f.node(node)) }
+
 // making is a request that makes an inode without opening it.
 type making struct {
 	header *fuse.InHeader

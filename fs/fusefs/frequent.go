@@ -2,7 +2,9 @@ package fusefs
 
 import (
 	"bytes"
+	"encoding/binary"
 	"runtime/debug"
+	"slices"
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -20,6 +22,17 @@ func isFrequent(h *fuse.InHeader) bool { return frequentOpcodes>>h.Opcode&1 != 0
 // isForget reports whether the kernel tells that it has dropped nodes, of which no table is kept here.
 func isForget(h *fuse.InHeader) bool {
 	return h.Opcode == kernelForget || h.Opcode == kernelBatchForget
+}
+
+// forget serves such a request. A batch has count(4) 0(4), then node(8) lookups(8) for each.
+func (s *server) forget(b *buffers) {
+	if h := b.header(); h.Opcode == kernelForget {
+		s.fs.Forget(h.NodeId, 0)
+		return
+	}
+	for one := range slices.Chunk(b.in[0][unsafe.Sizeof(fuse.InHeader{})+8:], 16) {
+		s.fs.Forget(binary.NativeEndian.Uint64(one), 0)
+	}
 }
 
 // frequent serves the request in b, which is one of these, and tells how long the answer is behind its header.

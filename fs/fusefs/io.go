@@ -45,6 +45,7 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	if err != nil {
 		return nil, f.code("read", in.NodeId, err)
 	}
+	f.c.Untold(h.FID()) // for the access time
 	f.counts[opReadBytes].Observe(int64(n))
 	end := in.Offset + uint64(n)
 	r := fuse.ReadResultData(buf[:n])

@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/huge"
 	"golang.org/x/sys/unix"
 )
 
@@ -54,7 +55,9 @@ type server struct {
 	fs       fuse.RawFileSystem
 	protocol *fuse.ProtocolServer
 	log      *slog.Logger
-	large    sync.Pool // of *[largeBytes]byte
+	// Pools of *[largeBytes]byte. Those of streams, which a disk may fill, come from pages.
+	large, streams sync.Pool
+	pages          huge.Source
 	turns
 }
 
@@ -93,6 +96,7 @@ func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capab
 	s = &server{fd: fd, fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}
 	s.turns.init(s.work, s.pending, o.Spinners)
 	s.large.New = func() any { return new([largeBytes]byte) }
+	s.streams.New = func() any { return (*[largeBytes]byte)(s.pages.Make(largeBytes)) }
 	b := newBuffers()
 	h, err := s.read(b)
 	if err == nil && h.Opcode != kernelInit {
@@ -165,17 +169,22 @@ func (s *server) read(b *buffers) (*fuse.InHeader, error) {
 // answer serves the request in b.
 func (s *server) answer(b *buffers) {
 	h := b.header()
+	outs := &s.large
+	if h.Opcode == kernelRead && sizeOfIO(h) >= maxWrite/2 {
+		outs = &s.streams
+	}
 	if b.out[0] = b.smallOut[:]; answersMuch(h) {
-		b.largeOut = s.large.Get().(*[largeBytes]byte)
+		b.largeOut = outs.Get().(*[largeBytes]byte)
 		b.out[0] = b.largeOut[outSkip:]
 	}
 	if n := s.handle(b); n > 0 {
 		_, _ = unix.Write(s.fd, b.out[0][:n]) // It fails where nobody waits for the answer any more.
 	}
-	for _, used := range [...]*[largeBytes]byte{b.largeIn, b.largeOut} {
-		if used != nil {
-			s.large.Put(used)
-		}
+	if b.largeIn != nil {
+		s.large.Put(b.largeIn)
+	}
+	if b.largeOut != nil {
+		outs.Put(b.largeOut)
 	}
 	b.in[0], b.out[0], b.largeIn, b.largeOut = nil, nil, nil, nil
 }
@@ -186,6 +195,7 @@ func (s *server) handle(b *buffers) int {
 	size, code := uintptr(0), fuse.OK
 	switch {
 	case isForget(h):
+		s.forget(b)
 		return 0
 	case isFrequent(h):
 		size, code = s.frequent(b)
