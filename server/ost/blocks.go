@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/store"
 )
 
 const (
@@ -16,6 +17,8 @@ const (
 	unitBytes = 4096
 	// hostUnknown stands in a record for the host's blocks of a file that was being changed when they were read.
 	hostUnknown = ^uint64(0)
+	// tableShare bounds a host's tables of extents: a block for so many of data. One of ext4 holds 340 extents.
+	tableShare = 256
 )
 
 // blocksOf is how many blocks of 512 bytes an object counts of those that the host's file system has given its file: no more than
@@ -26,6 +29,37 @@ func blocksOf(host, size int64, ahead bool) uint64 {
 		return uint64(host)
 	}
 	return min(uint64(host), (uint64(size)+unitBytes-1)/unitBytes*(unitBytes/sectorBytes))
+}
+
+// describes reports whether a file of this size and with these blocks of the host is as it was when r was made. The host's figure alone does
+// not tell: it may grow by tables of extents at any time after. Then the file's data still fits into the figure of before.
+func (r *record) describes(h store.Object, size, host uint64) (bool, error) {
+	if size != r.size || host < r.host || host-r.host > unitBytes/sectorBytes+r.host/tableShare {
+		return false, nil
+	}
+	if host == r.host {
+		return true, nil
+	}
+	data, err := dataBytes(h, int64(size))
+	return uint64(data) <= r.host*sectorBytes, err
+}
+
+// dataBytes is how many bytes of a file lie in no hole.
+func dataBytes(h store.Object, size int64) (n int64, err error) {
+	for end := int64(0); end < size; {
+		start, err := h.SeekData(end)
+		if errors.Is(err, store.ErrNotFound) {
+			break
+		}
+		if err == nil {
+			end, err = h.SeekHole(start)
+		}
+		if err != nil {
+			return 0, err
+		}
+		n += end - start
+	}
+	return n, nil
 }
 
 // Accounts is told what ids use of the target as it changes, ahead of the tables, which follow with the commits. Bytes are

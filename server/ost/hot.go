@@ -125,9 +125,12 @@ func (o *OST) rescanOne(tx *store.Tx, e *env.Env, id fid.ObjectID) error {
 	}
 	tx.Delete(tableHot, objectKey(e, id))
 	var size, blocks int64
+	same := ob.recorded && ob.rec.size == 0 && ob.rec.host == 0 // if there is no file
 	h, err := o.o.Device.Objects().Open(id)
 	if err == nil {
-		size, blocks, err = h.Stat()
+		if size, blocks, err = h.Stat(); err == nil && ob.recorded {
+			same, err = ob.rec.describes(h, uint64(size), uint64(blocks))
+		}
 		err = errors.Join(err, h.Close())
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
@@ -136,7 +139,7 @@ func (o *OST) rescanOne(tx *store.Tx, e *env.Env, id fid.ObjectID) error {
 	if !ob.recorded && size == 0 && blocks == 0 {
 		return nil // Never written, or destroyed.
 	}
-	if ob.recorded && ob.rec.size == uint64(size) && ob.rec.host == uint64(blocks) {
+	if same {
 		return nil
 	}
 	ob.rec.size, ob.rec.host, ob.rec.blocks = uint64(size), uint64(blocks), blocksOf(blocks, size, ob.rec.ahead)
