@@ -35,6 +35,8 @@ type File struct {
 	length length
 	// sum is the file's blocks of 512 bytes as SetKnown said. They hold until this client changes an object.
 	sum atomic.Uint64
+	// glimpsed says that the OSTs were asked since: sum is older than what they said, or was never told.
+	glimpsed atomic.Bool
 	// exclusive says that size is the truth.
 	exclusive atomic.Bool
 	losses    atomic.Uint32
@@ -138,10 +140,11 @@ func (f *File) SetKnown(size, blocks uint64) {
 // Precondition: nobody writes the file.
 func (f *File) SetBlocks(size, blocks uint64) {
 	blocks -= min(blocks, f.HeadBlocks())
+	f.sum.Store(blocks)
+	f.glimpsed.Store(false)
 	if u := f.sumUsage(); u.Sure && u.Blocks == blocks {
 		return // as the OSTs have said
 	}
-	f.sum.Store(blocks)
 	v := f.view.Load()
 	var all, sum uint64
 	v.eachCut(size, func(_ int, _, data uint64) { all += blocksOf(data) })
@@ -199,7 +202,7 @@ func (f *File) Dirty() int64 {
 // At is the sum over the objects.
 func (f *File) Usage() osc.Usage {
 	u := f.sumUsage()
-	if !u.Sure && !u.Changed {
+	if !u.Sure && !u.Changed && !f.glimpsed.Load() {
 		// Nobody knows the objects' shares, but the file's blocks are known.
 		u.Blocks, u.Sure = f.sum.Load()+u.Unsent, true
 	}

@@ -96,6 +96,7 @@ func (v *view) glimpseInside(ctx context.Context, head *dom.Pin) (Sizes, error) 
 	if err != nil || out.Size == 0 && v.head != nil && !head.Held() {
 		return Sizes{}, err
 	}
+	f.glimpsed.Store(true)
 	if f.locked.Load() {
 		w.learn(out.Size)
 	} else {

@@ -25,9 +25,9 @@ type space struct {
 
 func alignUp(n uint64) uint64 { return (n + allocUnit - 1) &^ (allocUnit - 1) }
 
-// told notes an answer, unless a newer one has come before.
+// told notes an answer, unless a newer one has come before. Any is better than a share of the file's blocks.
 func (s *space) told(blocks, size, at uint64) {
-	if at >= s.at {
+	if at >= s.at || !s.sure {
 		s.blocks, s.size, s.at, s.sure = blocks, size, at, true
 	}
 }

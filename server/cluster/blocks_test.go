@@ -166,3 +166,121 @@ func TestBlocksAreWhatIsCharged(t *testing.T) {
 		}
 	}
 }
+
+// fill writes n bytes and makes them durable.
+func (m *mount) fill(h *client.Handle, n int, off uint64) {
+	m.t.Helper()
+	m.write(h, make([]byte, n), off)
+	if err := h.Fsync(m.t.Context()); err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+// finish closes the last handle of a file's last writer, and returns what the MDT makes of that.
+func (m *mount) finish(h *client.Handle) attr.Attr {
+	m.t.Helper()
+	f := h.FID()
+	h.Release()
+	until(m.t, "size at the MDT", func() bool { return m.atMDT(f).SizeValid })
+	if err := m.mdc.DrainReports(m.t.Context()); err != nil {
+		m.t.Fatal(err)
+	}
+	return m.atMDT(f)
+}
+
+// recount tells the MDT that the OSTs have counted a file's blocks anew.
+func (m *mount) recount(f fid.FID, blocks uint64) {
+	m.t.Helper()
+	if err := m.mdc.Report(m.t.Context(), &mdc.Report{FID: f, Blocks: blocks, BlocksAt: 1}); err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+// TestIdleWriterOutlivesAnOST: a writer that has the blocks from the OSTs, and changes no object, reports them also after these were started again.
+func TestIdleWriterOutlivesAnOST(t *testing.T) {
+	for _, stripes := range []uint32{1, 2} {
+		t.Run(fmt.Sprint(stripes, " stripes"), func(t *testing.T) {
+			s := newWideSystem(t, 2)
+			m := s.mount(false)
+			l := layout.Plain(stripes, layout.MinStripeSize)
+			h := m.createBy(l.Append(nil), "f", syscall.O_RDWR)
+			f := h.FID()
+			m.fill(h, 80<<10, 0)
+			m.finish(h)
+			m.recount(f, 1) // The MDT has no valid size, as of a file that was open when it was started again.
+			s.uuid = 1
+			if err := m.close(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			m = s.mount(false)
+			h = m.open(f, syscall.O_RDWR)
+			defer func() { _ = m.close(t.Context()) }() // before the new OSS ends
+			s.stopOSS()
+			s.startOSS()
+			if err := m.data.SyncAll(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if got, want := m.finish(h).Blocks, s.charged()[0]; int64(got) != want {
+				t.Errorf("the MDT says %d blocks, %d are charged", got, want)
+			}
+		})
+	}
+}
+
+// TestRecountReachesAWriter: a writer on another client gives up the blocks that it has from the MDT when OSTs have counted them anew. The
+// MDT remembers the recount only until the writer's close, and the writer may have opened the file again by then.
+func TestRecountReachesAWriter(t *testing.T) {
+	s := newSystem(t)
+	a := s.mount(false)
+	s.uuid = 1
+	b := s.mount(false)
+	h := a.createOnOST("f", syscall.O_RDWR)
+	f := h.FID()
+	a.fill(h, 80<<10, 0)
+	was := a.finish(h)
+	var e mdc.Entry
+	if err := a.mdc.Open(t.Context(), &root, f, syscall.O_RDWR, &e); err != nil {
+		t.Fatal(err)
+	}
+	old := mdc.Report{FID: f, Valid: attr.ValidSize, Size: was.Size, Blocks: was.Blocks - 8, Handle: e.Handle, Done: true}
+	if err := a.mdc.Report(t.Context(), &old); err != nil {
+		t.Fatal(err)
+	}
+	h = b.open(f, syscall.O_RDWR)
+	defer h.Release()
+	a.recount(f, was.Blocks)
+	if got := b.stat(f).Blocks; got != was.Blocks {
+		t.Errorf("the writer says %d blocks, want %d", got, was.Blocks)
+	}
+}
+
+// TestALockKnowsBetterThanAShare: what a lock knows of an object's blocks replaces its guessed share of the file's, also if a later answer
+// than the lock's had been heard before the guess.
+func TestALockKnowsBetterThanAShare(t *testing.T) {
+	s := newWideSystem(t, 2)
+	a := s.mount(false)
+	s.uuid = 1
+	b := s.mount(false)
+	const stripe = layout.MinStripeSize
+	l := layout.Plain(2, stripe)
+	h := a.createBy(l.Append(nil), "f", syscall.O_RDWR)
+	f := h.FID()
+	a.fill(h, stripe, 0)
+	a.finish(h)
+	other := b.createBy(l.Append(nil), "other", syscall.O_RDWR)
+	b.fill(other, 2*stripe, 0) // The OSTs' numbers move on.
+	b.finish(other)
+	reader := a.open(f, syscall.O_RDONLY)
+	defer reader.Release()
+	if err := reader.Fsync(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	h = b.open(f, syscall.O_RDWR)
+	b.fill(h, 4096, 2*stripe-4096)
+	want := b.finish(h).Blocks
+	a.stat(f)
+	defer b.open(f, syscall.O_RDWR).Release()
+	if got := a.stat(f).Blocks; got != want {
+		t.Errorf("%d blocks, want %d", got, want)
+	}
+}

@@ -137,6 +137,7 @@ func (s *system) startOSS() {
 type mount struct {
 	*client.Client
 	t     *testing.T
+	mdt   *rpc.Import
 	mdc   *mdc.MDC
 	locks *lockcache.Cache
 	owner client.Owner
@@ -154,9 +155,10 @@ func (s *system) mount(readOnly bool) *mount {
 	}
 	log := slog.New(slog.DiscardHandler)
 	type callback = func(*env.Env, *rpc.Call) error
-	dial := func(v *wirepb.Target, bulk bool, on func(*wirepb.ConnectReply), cb callback) *rpc.Import {
+	type restore = func(context.Context, *rpc.Recovery) error
+	dial := func(v *wirepb.Target, bulk bool, on func(*wirepb.ConnectReply), cb callback, back restore) *rpc.Import {
 		i, err := rpc.NewImport(rpc.ImportOptions{
-			Callback: cb, Features: wire.FeatureData,
+			Callback: cb, Restore: back, Features: wire.FeatureData,
 			Transport: tr, Addresses: []string{string(v.Addresses[len(v.Addresses)-1])}, FSName: "strake",
 			Target: string(v.Name), UUID: id, Peer: "test", Kind: rpc.KindClient, ReadOnly: readOnly, Bulk: bulk, OnConnect: on,
 		})
@@ -170,15 +172,16 @@ func (s *system) mount(readOnly bool) *mount {
 	for _, v := range s.config.Targets {
 		if v.Kind == mgc.KindMDT {
 			i := dial(v, false, func(r *wirepb.ConnectReply) { m.locks.Connected(r) },
-				func(e *env.Env, c *rpc.Call) error { return m.locks.Callback(e, c) })
+				func(e *env.Env, c *rpc.Call) error { return m.locks.Callback(e, c) }, nil)
 			m.locks = lockcache.New(lockcache.Options{Name: "mdc", Import: i, Owner: &m.owner, Seed: 1, Lease: s.lease})
-			m.mdc = mdc.New(mdc.Options{Import: i, Locks: m.locks, Log: log})
+			m.mdt, m.mdc = i, mdc.New(mdc.Options{Import: i, Locks: m.locks, Log: log})
 			imports = append(imports, i)
 			continue
 		}
 		var c *osc.OSC
 		i := dial(v, true, func(r *wirepb.ConnectReply) { c.Connected(r) },
-			func(e *env.Env, call *rpc.Call) error { return c.Callback(e, call) })
+			func(e *env.Env, call *rpc.Call) error { return c.Callback(e, call) },
+			func(ctx context.Context, r *rpc.Recovery) error { return c.Restore(ctx, r) })
 		c = osc.New(osc.Options{Import: i, Index: layout.OSTIndex(v.Index), Cache: osc.NewCache(32 << 20), MaxAge: 50 * time.Millisecond,
 			Locks: &osc.LockOptions{Seed: 2}})
 		m.data.Add(c)

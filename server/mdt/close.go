@@ -123,9 +123,9 @@ func (o *op) commitReport(reports []*wirepb.SizeReport, l load) error {
 }
 
 // reportBits is what a report locks of its file: UPDATE only if it changes the size, the times or what ends with the last
-// close, so that a close takes no lock from those who cache attributes.
+// close, so that a close takes no lock from those who cache attributes. A recount takes it from a writer, who asks the OSTs from then on.
 func (o *op) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, error) {
-	if r.Done {
+	if r.Done || isRecount(r) {
 		return opened, nil
 	}
 	n := &o.other
