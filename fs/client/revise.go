@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -12,32 +11,20 @@ import (
 	"github.com/strakefs/strake/fs/status"
 )
 
-// Replayed tells of files whose changes were said again to an OST that was started again. It may count their blocks anew (those of its own
+// Replayed tells of files that were changed last, or whose changes were said again, on an OST that was started again. It may count their blocks anew (those of its own
 // file system's tables come and go with a flush), while the MDT has what was reported at their last close. The MDT is told, so that stat(2)
 // goes on showing what the owner is charged. It does not wait.
 func (c *Client) Replayed(files []fid.FID) {
 	c.retire.aside(func() {
-		c.reviseAll(files)
-		select {
-		case <-time.After(reviseAgain):
-			c.reviseAll(files)
-		case <-c.ctx.Done():
+		if c.mdc.DrainReports(c.ctx) != nil { // What was reported before is of before.
+			return
+		}
+		for _, f := range files {
+			if err := c.revise(c.ctx, f); err != nil && c.ctx.Err() == nil {
+				c.log.Warn("the MDT may show another space than the file takes", "fid", f, "err", err)
+			}
 		}
 	})
-}
-
-// reviseAgain is when the files are looked at once more: a writer on any client may have reported meanwhile what it knew from before the restart.
-const reviseAgain = 5 * time.Second
-
-func (c *Client) reviseAll(files []fid.FID) {
-	if c.mdc.DrainReports(c.ctx) != nil { // What was reported before is of before.
-		return
-	}
-	for _, f := range files {
-		if err := c.revise(c.ctx, f); err != nil && c.ctx.Err() == nil {
-			c.log.Warn("the MDT may show another space than the file takes", "fid", f, "err", err)
-		}
-	}
 }
 
 // revise asks the OSTs for a file, and tells the MDT if it is wrong: it believes the OSTs from then on, until

@@ -288,7 +288,7 @@ func (c *covers) changed(id fid.ObjectID, r *wirepb.ObjectReply, mtime int64) {
 	}
 }
 
-// hotTime is longer than an OST keeps an object hot after its last change.
+// hotTime is longer than an OST keeps the mark of an object after its last change. Fresh objects are hot for longer.
 const hotTime = 30 * time.Second
 
 // restarted notes that the OST has been started again: what it had told of blocks may not be what it charges now. It returns the files that were changed
