@@ -235,7 +235,7 @@ func (in *inode) follow(e *mdc.Entry, valid attr.Valid) {
 	defer in.mu.Unlock()
 	in.last = e.Attr
 	if e.Attr.SetattrGen > in.gen {
-		in.gen = e.Attr.SetattrGen
+		in.gen, in.written.ctime = e.Attr.SetattrGen, attr.Time{}
 		in.hasMtime = in.hasMtime && !valid.Any(attr.ValidMtime|attr.ValidMtimeNow)
 	}
 	in.hasAtime = in.hasAtime && !valid.Any(attr.ValidAtime|attr.ValidAtimeNow)

@@ -54,6 +54,8 @@ type inode struct {
 	hasMtime bool
 	atime    attr.Time
 	hasAtime bool
+	// written is what the OSTs said of the last write when the size became known: a writer that is lost has not told the MDT. guarded by mu
+	written struct{ mtime, ctime attr.Time }
 	// last are the attributes that the MDT gave last, for permission bits and times. guarded by mu
 	last attr.Attr
 	gone bool
@@ -233,10 +235,10 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 	defer w.End()
 	losses := file.Losses()
 	size, told := a.Size, a.SizeValid
+	var s lov.Sizes
 	switch {
 	case alone && !(a.SizeValid && in.c.nodes.covers(a)):
-		s, err := held.Glimpse(ctx)
-		if err != nil {
+		if s, err = held.Glimpse(ctx); err != nil {
 			return fmt.Errorf("client: size of %v: %w", in.fid, err)
 		}
 		size, told = s.Size, false
@@ -246,6 +248,7 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	w.Known(size)
+	in.written.mtime, in.written.ctime = s.Mtime, s.Ctime
 	if told && file.Dirty() == 0 {
 		file.SetBlocks(size, a.Blocks)
 	}
@@ -328,6 +331,9 @@ func (in *inode) complete(a *attr.Attr) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.knowsLocked() {
+		if !a.SizeValid && in.written.ctime.Compare(a.Ctime) > 0 {
+			a.Mtime, a.Ctime = in.written.mtime, in.written.ctime
+		}
 		u := in.file.Usage()
 		a.Size, a.Blocks, a.SizeValid = in.file.Size(), u.Blocks+in.file.HeadBlocks(), true
 		a.Volatile = u.Guessed || !u.Sure
