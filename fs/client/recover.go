@@ -21,9 +21,6 @@ func (c *Client) Writers() (list []mdc.Mark) {
 
 // Vanished tells that an MDT which was started again does not take back that a file is open: its handles fail with EIO.
 func (c *Client) Vanished(f fid.FID, err error) {
-	if status.Of(err) == status.Access && c.life.Load() > 0 {
-		return // An open from before an eviction. It fails already, and newer ones of the file are good.
-	}
 	c.log.Error("a file that was open is lost: the MDT was started again without it", "fid", f, "err", err)
 	c.unbelieve(f)
 	if in := c.find(f.Ino()); in != nil {

@@ -219,6 +219,7 @@ func (c *Client) Forget() {
 // Evicted tells that the MDT has dropped this mount: what is open now is of no use any more. Forget comes beside it.
 func (c *Client) Evicted() {
 	c.life.Add(1)
+	c.mdc.Evicted()
 	c.inodes.each(func(in *inode) { // Times of writes that may never arrive.
 		in.mu.Lock()
 		in.hasMtime, in.hasAtime = false, false

@@ -206,7 +206,7 @@ func (m *MDC) entry(ctx context.Context, op wire.Op, body rpc.Message, out *Entr
 	}
 	r := m.request(op, body, p)
 	r.Parks = r.Parks || out.Parks
-	if op == wire.OpOpen || op == wire.OpCreate {
+	if op == wire.OpOpen || op == wire.OpCreate || op == wire.OpSetattr {
 		r.Answered = m.answered
 	}
 	out.Bytes = slices.Grow(out.Bytes[:0], out.Room)

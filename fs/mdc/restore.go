@@ -7,6 +7,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
@@ -19,6 +20,10 @@ import (
 type opens struct {
 	mu      sync.Mutex
 	handles map[uint64]opened // guarded by mu
+	// cuts are the files that a truncate has made this client a writer of, until a last report follows it. guarded by mu
+	cuts map[fid.FID]Mark
+	// evicted says that the MDT has dropped this client once: marks of writers may be of before. guarded by mu
+	evicted bool
 	// closing are the files of the reports on their way that end this client's part as a writer. guarded by mu
 	closing []Mark
 	// recoveries counts what was handed back. guarded by mu
@@ -39,11 +44,35 @@ type Mark struct {
 	Ticket uint64
 }
 
-func (o *opens) init() { o.handles = map[uint64]opened{} }
+func (o *opens) init() { o.handles, o.cuts = map[uint64]opened{}, map[fid.FID]Mark{} }
 
-// answered is Request.Answered of what may open: the open is noted.
+// Evicted tells that the MDT has dropped this client: what was open is not handed back any more. It does not wait.
+func (m *MDC) Evicted() {
+	m.opens.mu.Lock()
+	defer m.opens.mu.Unlock()
+	m.opens.init()
+	m.opens.evicted = true
+}
+
+// lapsed reports whether p may be a writer's mark from before an eviction. Its refusal says nothing of newer opens and truncates of the
+// file, which are handed back by themselves.
+func (o *opens) lapsed(f fid.FID, p *wirepb.Reopen) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	cut, ok := o.cuts[f]
+	return o.evicted && p.Handle == 0 && (!ok || cut.Ticket != p.Ticket)
+}
+
+// answered is Request.Answered of what may open or truncate: that is noted.
 func (o *opens) answered(r *rpc.Request) {
 	p := r.Reply.(*wirepb.EntryReply)
+	if q, ok := r.Body.(*wirepb.SetattrRequest); ok && attr.Valid(q.Valid).Has(attr.ValidSize) {
+		f := fid.FID{Seq: fid.Seq(q.Seq), OID: q.Oid}
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.cuts[f] = Mark{f, max(p.Attr.GetSetattrGen(), o.cuts[f].SetattrGen), p.Ticket}
+		return
+	}
 	if p.Handle == 0 || p.Attr == nil {
 		return
 	}
@@ -98,7 +127,11 @@ func (o *opens) sent(batch []Report, before int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i := range batch {
-		o.endLocked(batch[i].Handle, batch[i].FID)
+		r := &batch[i]
+		o.endLocked(r.Handle, r.FID)
+		if r.Done && r.SetattrGen >= o.cuts[r.FID].SetattrGen {
+			delete(o.cuts, r.FID)
+		}
 	}
 	return o.recoveries != before
 }
@@ -128,6 +161,9 @@ func (m *MDC) held(writers []Mark) []*wirepb.Reopen {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.recoveries++
+	for _, w := range o.cuts {
+		writers = append(writers, w)
+	}
 	list := make([]*wirepb.Reopen, 0, len(o.handles)+len(writers)+len(o.closing))
 	for h, v := range o.handles {
 		list = append(list, &wirepb.Reopen{Seq: uint64(v.fid.Seq), Oid: v.fid.OID, Handle: h, Flags: v.flags, Writer: writable(v.flags),
@@ -160,8 +196,9 @@ func (m *MDC) Restore(ctx context.Context, v *rpc.Recovery, writers []Mark, refu
 			return status.Errorf(status.Protocol, "mdc: %d opens handed back, %d answers", len(batch), len(p.Status))
 		}
 		for i, k := range p.Status {
-			if k != 0 {
-				refused(fid.FID{Seq: fid.Seq(batch[i].Seq), OID: batch[i].Oid}, status.Kind(k))
+			f := fid.FID{Seq: fid.Seq(batch[i].Seq), OID: batch[i].Oid}
+			if k != 0 && (status.Kind(k) != status.Access || !m.opens.lapsed(f, batch[i])) {
+				refused(f, status.Kind(k))
 			}
 		}
 	}

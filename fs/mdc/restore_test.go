@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/rpc"
@@ -28,6 +29,7 @@ type openMDT struct {
 	xids     map[wire.XID]bool         // answered closes, which outlive a restart; guarded by mu
 	lose     func()                    // in the middle of the next close, after it is done; guarded by mu
 	refuse   uint32                    // the object id that is not taken back; guarded by mu
+	unsigned bool                      // no ticket is good; guarded by mu
 	closedBy map[uint64]int            // how often a handle was closed; guarded by mu
 }
 
@@ -43,6 +45,12 @@ func (o *openMDT) serve(c *rpc.Call) error {
 		o.last++
 		o.handles[o.last] = &wirepb.Reopen{Oid: q.Oid, Flags: q.Flags}
 		c.Reply = &wirepb.EntryReply{Attr: &wirepb.Attr{Seq: q.Seq, Oid: q.Oid, Mode: syscall.S_IFREG}, Handle: o.last}
+	case wire.OpSetattr:
+		var q wirepb.SetattrRequest
+		if err := c.Decode(&q); err != nil {
+			return err
+		}
+		c.Reply = &wirepb.EntryReply{Attr: &wirepb.Attr{Seq: q.Seq, Oid: q.Oid, Mode: syscall.S_IFREG, SetattrGen: 2}}
 	case wire.OpReopen:
 		return o.reopen(c)
 	case wire.OpReportSizes:
@@ -61,6 +69,8 @@ func (o *openMDT) reopen(c *rpc.Call) error {
 	for _, r := range q.Opens {
 		k := status.OK
 		switch {
+		case o.unsigned:
+			k = status.Access
 		case r.Oid == o.refuse:
 			k = status.Stale
 		case r.Handle != 0:
@@ -207,5 +217,58 @@ func TestAnUnansweredCloseLeavesNothingOpen(t *testing.T) {
 	}
 	if len(o.handles) != 0 || len(o.writers) != 0 || c.Opens() != 0 || handed.Load() != 1 {
 		t.Errorf("%d handles, %d writers, %d opens, %d times handed back", len(o.handles), len(o.writers), c.Opens(), handed.Load())
+	}
+}
+
+// TestATruncateIsHandedBack: its answer makes this client a writer, before the caller can note that, and until a last report that follows it.
+func TestATruncateIsHandedBack(t *testing.T) {
+	o, c, m := newOpenMDT(t)
+	m.restore = func(ctx context.Context, v *rpc.Recovery) error {
+		return c.Restore(ctx, v, nil, func(f fid.FID, err error) { t.Errorf("%v: %v", f, err) })
+	}
+	for i, valid := range []attr.Valid{attr.ValidSize, attr.ValidSize, attr.ValidSize, attr.ValidMode} {
+		if err := c.Setattr(t.Context(), &mdc.Caller{}, file(uint32(i+1)), &mdc.Setting{Valid: valid}, &mdc.Entry{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.QueueReport(mdc.Report{FID: file(2), Done: true, SetattrGen: 1})
+	c.QueueReport(mdc.Report{FID: file(3), Done: true, SetattrGen: 2})
+	drain(t, c)
+	o.restart(m)
+	if err := c.Sync(t.Context(), fid.Root, false); err != nil {
+		t.Fatal(err)
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.writers[1] || !o.writers[2] || len(o.writers) != 2 {
+		t.Errorf("a writer of %v, want 1 and 2", o.writers)
+	}
+}
+
+// TestRefusalsAfterAnEviction: those of what was opened or truncated since are told of, and no others.
+func TestRefusalsAfterAnEviction(t *testing.T) {
+	o, c, m := newOpenMDT(t)
+	o.unsigned = true
+	var lost []fid.FID
+	m.restore = func(ctx context.Context, v *rpc.Recovery) error {
+		return c.Restore(ctx, v, []mdc.Mark{{FID: file(1)}}, func(f fid.FID, _ error) { lost = append(lost, f) })
+	}
+	use := func(opened, cut fid.FID) {
+		if err := c.Open(t.Context(), &mdc.Caller{}, opened, syscall.O_RDWR, &mdc.Entry{}); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.Setattr(t.Context(), &mdc.Caller{}, cut, &mdc.Setting{Valid: attr.ValidSize}, &mdc.Entry{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	use(file(1), file(2))
+	c.Evicted()
+	use(file(3), file(4))
+	o.restart(m)
+	if err := c.Sync(t.Context(), fid.Root, false); err != nil {
+		t.Fatal(err)
+	}
+	if want := []fid.FID{file(3), file(4)}; !slices.Equal(lost, want) {
+		t.Errorf("lost %v, want %v", lost, want)
 	}
 }
