@@ -139,8 +139,8 @@ func (n *node) write(im *image, b []byte, off int64) (int, error) {
 // truncate changes the size.
 func (n *node) truncate(im *image, size int64) error {
 	if size < n.size {
-		if tail := size % pageBytes; tail != 0 {
-			pg, err := n.page(im, size/pageBytes, false)
+		if p, tail := size/pageBytes, size%pageBytes; tail != 0 && (n.pages[p] != nil || n.placed(im, p)) {
+			pg, err := n.page(im, p, false)
 			if err != nil {
 				return err
 			}

@@ -343,3 +343,18 @@ func TestRoomEnds(t *testing.T) {
 		t.Fatalf("after a removal: %d bytes, %v", k, err)
 	}
 }
+
+// TestTruncateInAHoleTakesNoSpace: as on ext4.
+func TestTruncateInAHoleTakesNoSpace(t *testing.T) {
+	path := filepath.Join(newDisk(t).Dir, "f")
+	put(t, path, "", true)
+	for _, size := range []int64{9000, 5000} {
+		must(t, os.Truncate(path, size))
+		fsync(t, path)
+	}
+	must(t, os.Chmod(path, 0o644)) // The kernel takes new attributes.
+	var st unix.Stat_t
+	if must(t, unix.Stat(path, &st)); st.Blocks != 0 {
+		t.Errorf("%d blocks", st.Blocks)
+	}
+}
