@@ -4,12 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 
+	"github.com/strakefs/strake/fs/mounttab"
 	"golang.org/x/sys/unix"
 )
 
@@ -120,24 +118,10 @@ func (k *kernel) newEpoch() error { return k.notify(notifyIncEpoch) }
 
 // abort ends the connection of a mount that has no place in the tree any more, through fusectl.
 func (k *kernel) abort() error {
-	_, minor, ok := strings.Cut(k.device, ":")
-	if !ok {
-		return fmt.Errorf("device %q of the mount is not known", k.device)
-	}
-	const usual = "/sys/fs/fuse/connections"
-	err := os.WriteFile(filepath.Join(usual, minor, "abort"), []byte("1"), 0)
-	if !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	// Nobody has mounted fusectl here.
-	dir, err := os.MkdirTemp("", "strake-fusectl-")
+	f, err := mounttab.OpenAbort(k.device)
 	if err != nil {
 		return err
 	}
-	defer os.Remove(dir)
-	if err := unix.Mount("none", dir, "fusectl", 0, ""); err != nil {
-		return fmt.Errorf("fusectl: %w", err)
-	}
-	defer unix.Unmount(dir, unix.MNT_DETACH)
-	return os.WriteFile(filepath.Join(dir, minor, "abort"), []byte("1"), 0)
+	_, err = f.WriteString("1")
+	return errors.Join(err, f.Close())
 }

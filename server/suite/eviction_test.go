@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -376,5 +377,49 @@ func TestLockIsKeptWhileItsHolderWaitsElsewhere(t *testing.T) {
 		if !bytes.Equal(text, bytes.Repeat([]byte("1"), 4*stripeBytes)) {
 			t.Errorf("M%d reads %s", i, brief(text))
 		}
+	}
+}
+
+// TestAKilledClientLeavesThoughItWaitsForItself: one of its threads waits in the kernel for an answer of its own.
+func TestAKilledClientLeavesThoughItWaitsForItself(t *testing.T) {
+	// Not in parallel: another test's child would close these files, and wait for the stopped client.
+	m := newMounts(t, 2)
+	dirs := m.folders(t)
+	var fds [2]int
+	for i := range fds {
+		fd, err := unix.Open(dirs[1-i]+"/f", unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o644)
+		must(t, err)
+		defer unix.Close(fd)
+		fds[i] = fd
+	}
+	var next atomic.Int64
+	var over atomic.Bool
+	var g sync.WaitGroup
+	defer g.Wait()
+	defer over.Store(true)
+	for task := range 8 {
+		g.Go(func() {
+			for fd := fds[task%2]; !over.Load() && pwrite(fd, "record", next.Add(1001)) == nil; {
+				_ = unix.Fstat(fd, new(unix.Stat_t))
+			}
+		})
+	}
+	// A thread that a SIGSTOP does not reach is such a one.
+	victim := m.client(t, 1).cmd.Process
+	must(t, poll(time.Minute, func() error {
+		must(t, victim.Signal(unix.SIGSTOP))
+		time.Sleep(50 * time.Millisecond)
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", victim.Pid))
+		for _, name := range threads {
+			if b, _ := os.ReadFile(name); strings.Contains(string(b), ") D ") {
+				return nil
+			}
+		}
+		must(t, victim.Signal(unix.SIGCONT))
+		return retry("no thread of the client waits in its mount")
+	}))
+	rescue := time.AfterFunc(5*time.Second, func() { _ = unix.Unmount(m.at[1], unix.MNT_FORCE) })
+	if m.killClient(t, 1); !rescue.Stop() {
+		t.Error("the client did not leave before umount -f")
 	}
 }

@@ -86,6 +86,8 @@ func run(deps Deps, name string, args []string) error {
 	switch name {
 	case mountHelperName, typeHelperName:
 		return asMount(mountHelper(deps, args))
+	case watchName:
+		return watch(deps, args)
 	case umountHelperName:
 		return umountHelper(deps, args)
 	case "lfs", "lctl":

@@ -92,6 +92,9 @@ func (r *runner) run(ctx context.Context) error {
 	r.held.release()
 	r.log.Info("strake is up", "mounts", len(r.cfg.Mounts), "http", r.cfg.HTTP, "listen", r.cfg.Listen)
 	r.mounts = ownMounts(r.cfg)
+	if err := watchMounts(r.mounts); err != nil {
+		r.log.Warn("if this process is killed, its mounts may hang until umount -f", "error", err)
+	}
 	defer r.leaveHelper()()
 	defer r.notifyReady()()
 	return r.serve(s.node)
