@@ -21,6 +21,8 @@ type Handle struct {
 	direct bool
 	write  bool
 	sync   bool
+	// joined says that it goes past the kernel's pages for the sake of other writers: see Join.
+	joined bool
 	atime  Atime
 	// squashed says that limits of space count for root too, and that its writes clear set-uid.
 	squashed bool
@@ -190,6 +192,17 @@ func (h *Handle) Alone() bool { return h.in.knows() }
 // Growing reports whether others may be writing a file that was opened to be read.
 func (h *Handle) Growing() bool { return !h.write && !h.Alone() }
 
+// Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the kernel's pages. So these are
+// filled for mappings alone, and from now on under write locks: the kernel tells of no store, and writes whole pages back, so that two clients with one
+// page would undo each other's stores. Only the first of a file's writers has pages under read locks, which no write lock goes with.
+func (h *Handle) Join() {
+	h.joined = true
+	h.in.joined.Add(1)
+}
+
+// Paged reports whether writes go through the kernel's pages.
+func (h *Handle) Paged() bool { return !h.append && !h.direct && !h.joined }
+
 // ID is the MDT's number of the open.
 func (h *Handle) ID() uint64 { return h.id }
 
@@ -198,7 +211,11 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 	if err := h.alive(ctx); err != nil {
 		return 0, err
 	}
-	n, err := h.in.file.ReadBy(ctx, b, off, &h.reader)
+	read := h.in.file.ReadBy
+	if h.in.filled.Store(true); h.in.joined.Load() > 0 {
+		read = h.in.file.ReadSole
+	}
+	n, err := read(ctx, b, off, &h.reader)
 	if err == nil {
 		h.in.accessed(h.atime)
 	}
@@ -265,9 +282,9 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error) {
 	o := writing{off: w.Offset, mtime: t, how: lov.How{Direct: h.direct && !w.Mapped, Mapped: w.Mapped, Exempt: w.Exempt && !h.squashed}}
 	n, err := h.put(ctx, w.Data, &o)
-	if o.how.Uncached && n > 0 {
+	if past := h.joined && !w.Mapped; n > 0 && (past && h.in.filled.Load() || !past && o.how.Uncached) {
 		h.dropWritten(w.Offset, uint64(n))
-	} else if !h.direct && !w.Mapped {
+	} else if h.Paged() && !w.Mapped {
 		h.dropBehind(w.Offset, uint64(n))
 	}
 	return n, err
@@ -378,6 +395,9 @@ func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from,
 
 // Release ends the handle. It does not wait for data to be written.
 func (h *Handle) Release() {
+	if h.joined {
+		h.in.joined.Add(-1)
+	}
 	if h.in.flocked() {
 		h.unlockAll()
 	}

@@ -23,6 +23,9 @@ type inode struct {
 	// io serialises appends, truncates and the first opening of the data, which must see one size.
 	io       ioLock
 	lastPage LastPage
+	// joined counts handles after Join; filled says that the kernel has read pages.
+	joined atomic.Int32
+	filled atomic.Bool
 
 	mu sync.Mutex
 	// refs counts handles, operations and reports on their way; at 0 the table drops the inode. guarded by mu

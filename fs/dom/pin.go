@@ -29,13 +29,13 @@ func (o *Object) TryLock(mode ldlm.Mode, p *Pin) bool {
 	return ok
 }
 
-// Lock pins a lock and waits until others have given theirs back. awaited is for a call that a Revoke may wait for, because the kernel keeps pages
-// locked for it: any lock on its way back serves that too. Errors are those of lockcache.Cache.Acquire.
-func (o *Object) Lock(ctx context.Context, mode ldlm.Mode, awaited bool, p *Pin) error {
+// Lock pins a lock and waits until others have given theirs back. Locks of the modes in leaving serve on their way back too: that is for a call
+// that a Revoke may wait for, because the kernel keeps pages locked for it. Errors are those of lockcache.Cache.Acquire.
+func (o *Object) Lock(ctx context.Context, mode, leaving ldlm.Mode, p *Pin) error {
 	for {
 		losses := o.losses.Load()
 		g, err := o.set.locks.Acquire(ctx, &lockcache.Request{Res: ldlm.InodeRes(o.fid), Mode: mode, Bits: ldlm.DOM,
-			Leaving: awaited, LeavingModes: ldlm.PW | ldlm.PR})
+			Leaving: leaving != 0, LeavingModes: leaving})
 		if err != nil {
 			return o.fail(err)
 		}

@@ -146,7 +146,7 @@ func (o *Object) Announce(ctx context.Context) error {
 		return nil
 	}
 	var p Pin
-	if err := o.Lock(ctx, ldlm.PW, false, &p); err != nil && status.Of(err) != status.Access { // Else this mount is no writer any more.
+	if err := o.Lock(ctx, ldlm.PW, 0, &p); err != nil && status.Of(err) != status.Access { // Else this mount is no writer any more.
 		return err
 	}
 	o.owed.Store(false)

@@ -163,9 +163,10 @@ func (f *FS) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.E
 // openFlags says how the kernel caches an open file. A handle opened with O_APPEND goes past the cache: its offset is the
 // client's to find. So does one opened with O_DIRECT, whose reads would otherwise end in the cache where they are short. And so does one
 // that reads what another client is writing: of the page where the file ended the cache has zeros behind the end, and the kernel
-// shows them when it hears of the new size before it has dropped the page. Mappings have their pages in any case.
+// shows them when it hears of the new size before it has dropped the page. One that joins other writers does for the sake of mappings,
+// which have their pages in any case.
 func (f *FS) openFlags(h *client.Handle) uint32 {
-	if h.Append() {
+	if h.Append() || !h.Paged() && !h.Direct() {
 		return fuse.FOPEN_DIRECT_IO
 	}
 	if h.Direct() || h.Growing() && f.mapsDirect.Load() {
@@ -177,6 +178,9 @@ func (f *FS) openFlags(h *client.Handle) uint32 {
 
 // opened answers an open with these flags of open(2). A reader's FLUSH has nothing to do but to release locks, if the client keeps any.
 func (f *FS) opened(h *client.Handle, flags uint32) fuse.OpenOut {
+	if flags&syscall.O_ACCMODE == syscall.O_RDWR && !h.Alone() && f.mapsDirect.Load() {
+		h.Join()
+	}
 	out := fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.openFlags(h)}
 	if flags&syscall.O_ACCMODE == syscall.O_RDONLY && f.opts.Flock != GlobalFlock {
 		out.OpenFlags |= fuse.FOPEN_NOFLUSH

@@ -83,9 +83,9 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 		w.KillPriv = new(mdc.Caller)
 		f.caller(&in.InHeader, 0, w.KillPriv)
 	}
-	r := f.writes.begin(in, h.Append() || h.Direct() || w.Mapped) // A mapping's pages are valid: their lock must wait for them.
+	r := f.writes.begin(in, !h.Paged() || w.Mapped) // A mapping's pages are valid: their lock must wait for them.
 	n, err := h.Write(ctx, &w)
-	if n < int(in.Size) && !w.Mapped && !h.Append() && !h.Direct() {
+	if n < int(in.Size) && !w.Mapped && h.Paged() {
 		f.dropRefused(in.NodeId, int64(in.Offset)+int64(n), int64(in.Offset)+int64(in.Size))
 	}
 	if !w.Mapped {

@@ -59,7 +59,11 @@ func (p *pins) lockHead(ctx context.Context, a osc.Ask, held extent.Extent) erro
 		f.set.kernel.Hold(f.fid, held)
 		defer f.set.kernel.Free(f.fid, held)
 	}
-	return p.v.head.Lock(ctx, a.Mode, a.Paged, &p.head)
+	var leaving ldlm.Mode
+	if a.Paged {
+		leaving = ldlm.PW | a.Mode
+	}
+	return p.v.head.Lock(ctx, a.Mode, leaving, &p.head)
 }
 
 // readHead reads the part of b that lies in the head, and tells how long the file is at least; 0 for a call that does not use the head.
@@ -88,7 +92,7 @@ func (w *writing) toHead(ctx context.Context, b []byte, off uint64, pin *dom.Pin
 // mappedHead is mappedChunk for the head.
 func (w *writing) mappedHead(ctx context.Context, b []byte, off uint64) (int, error) {
 	var pin dom.Pin
-	if err := w.v.head.Lock(ctx, ldlm.PW, true, &pin); err != nil {
+	if err := w.v.head.Lock(ctx, ldlm.PW, ldlm.PW|ldlm.PR, &pin); err != nil {
 		return 0, err
 	}
 	defer pin.Unlock()
@@ -115,7 +119,7 @@ func (v *view) glimpseWithHead(ctx context.Context) (out Sizes, err error) {
 	held := v.head.TryLock(ldlm.PR, &pin)
 	if !held {
 		// The answer to a short READ may be kept until the kernel has the size, and a Revoke waits for that READ.
-		if err := v.head.Lock(ctx, ldlm.PR, true, &pin); err != nil {
+		if err := v.head.Lock(ctx, ldlm.PR, ldlm.PW|ldlm.PR, &pin); err != nil {
 			return Sizes{}, err
 		}
 	}

@@ -160,7 +160,7 @@ func (p *pins) lockSpans(ctx context.Context, a osc.Ask, held extent.Extent) err
 	if !p.v.f.locked.Load() {
 		return nil
 	}
-	if a.Mode == ldlm.PW {
+	if a.Mode == ldlm.PW && !a.Paged {
 		for i := range p.list {
 			if err := p.list[i].o.AwaitKilled(ctx); err != nil {
 				return err
@@ -230,6 +230,11 @@ func (f *File) pinOne(ctx context.Context, o *osc.Object, a osc.Ask, p *osc.Pin,
 }
 
 // askRead and askWrite are what reads and writes ask for.
-func askRead(h *How) osc.Ask { return osc.Ask{Mode: ldlm.PR, Paged: h.Paged} }
+func askRead(h *How) osc.Ask {
+	if h.Sole {
+		return osc.Ask{Mode: ldlm.PW, Paged: true}
+	}
+	return osc.Ask{Mode: ldlm.PR, Paged: h.Paged}
+}
 
 var askWrite = osc.Ask{Mode: ldlm.PW}

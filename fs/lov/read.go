@@ -22,6 +22,12 @@ func (f *File) ReadBy(ctx context.Context, b []byte, off uint64, r *Reader) (int
 	return f.read(ctx, b, off, &h)
 }
 
+// ReadSole is ReadBy for pages that a mapping may store into; see How.Sole.
+func (f *File) ReadSole(ctx context.Context, b []byte, off uint64, r *Reader) (int, error) {
+	h := How{Paged: true, Sole: true, Reader: r}
+	return f.read(ctx, b, off, &h)
+}
+
 // Read reads into b from off and returns how many bytes there are: fewer than len(b) only at the end of the file. It sees all
 // that any client has written; holes are zeros. The bytes are those of one moment, also where the call spans objects. It waits
 // for locks; ctx ending is kind Interrupted.
@@ -93,11 +99,10 @@ func (v *view) readOne(ctx context.Context, b []byte, c layout.Chunk, h *How) (i
 	f, tag := v.f, v.tag(c.Component, c.Stripe)
 	o := v.objects[tag]
 	sp := span{tag: tag, o: o, c: c.Component, s: c.Stripe, e: extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}}
-	if !o.TryLock(ldlm.PR, sp.e, &sp.pin) {
+	if a := askRead(h); !o.TryLock(a.Mode, sp.e, &sp.pin) {
 		if n, done, err := v.readLockless(ctx, b, &c, h); done || err != nil {
 			return n, err
 		}
-		a := askRead(h)
 		a.Extent = sp.e
 		if err := f.pinOne(ctx, o, a, &sp.pin, h.holds(c.FileOffset, len(b))); err != nil {
 			return 0, err

@@ -267,3 +267,32 @@ func readNumbered(t *testing.T, f *os.File, n, size int) {
 		t.Errorf("record %d on %s has %d zeros (%v)", n, f.Name(), bytes.Count(got, []byte{0}), err)
 	}
 }
+
+// TestMappingsOfTwoMountsShareAPage: each stores into its own bytes, and the kernels write whole pages back.
+func TestMappingsOfTwoMountsShareAPage(t *testing.T) {
+	interleave(t, func(t *testing.T, files [2]*os.File) {
+		const size, count = 1001, 300 // on the MDT, and behind it
+		must(t, files[0].Truncate(size*count))
+		var g sync.WaitGroup
+		var next atomic.Int64
+		for _, f := range files {
+			st, err := f.Stat()
+			must(t, err)
+			b, err := unix.Mmap(int(f.Fd()), 0, int(st.Size()), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+			must(t, err)
+			g.Go(func() {
+				defer unix.Munmap(b)
+				for n := int(next.Add(1)); n < count; n = int(next.Add(1)) {
+					copy(b[n*size:], numberedRecord(n, size))
+					if _, err := f.Stat(); errors.Join(err, unix.Msync(b, unix.MS_SYNC)) != nil {
+						t.Errorf("record %d is not stored", n)
+					}
+				}
+			})
+		}
+		g.Wait()
+		for n := 1; n < count && !t.Failed(); n++ {
+			readNumbered(t, files[n%2], n, size)
+		}
+	})
+}
