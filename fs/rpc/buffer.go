@@ -1,6 +1,10 @@
 package rpc
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/strakefs/strake/fs/huge"
+)
 
 // bufferClasses are the sizes of bulk buffers. The largest is wire.BulkMax; between two of them lies a factor of four, so
 // that a transfer wastes at most three quarters of its buffer and a pool mixes few lists.
@@ -9,6 +13,7 @@ var bufferClasses = [...]int{16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20}
 // buffers keeps bulk buffers for reuse. What lies idle is bounded by maxIdleBytes; more goes to the garbage collector.
 type buffers struct {
 	maxIdleBytes int
+	pages        huge.Source
 
 	mu        sync.Mutex
 	idle      [len(bufferClasses)][][]byte // guarded by mu
@@ -39,6 +44,9 @@ func (p *buffers) get(n int) []byte {
 		return b[:n]
 	}
 	p.mu.Unlock()
+	if bufferClasses[c] >= 1<<20 { // These may go straight to a disk.
+		return p.pages.Make(bufferClasses[c])[:n]
+	}
 	return make([]byte, n, bufferClasses[c])
 }
 

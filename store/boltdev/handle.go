@@ -104,19 +104,6 @@ func (h *handle) WriteAt(b []byte, off int64) error { return h.write(b, off, fal
 // StreamAt implements store.Streamer.
 func (h *handle) StreamAt(b []byte, off int64) error { return h.write(b, off, true) }
 
-// pwrite is pwrite(2). The pages of a stream are written back at once and then dropped, where kernel and file system can do that. Unlike
-// O_DIRECT this waits for no disk, and is coherent with all other reads and writes.
-func (h *handle) pwrite(b []byte, off int64, stream bool) (int, error) {
-	if stream && !h.o.noStreams.Load() {
-		n, err := unix.Pwritev2(h.f.fd, [][]byte{b}, off, unix.RWF_DONTCACHE)
-		if err != unix.EOPNOTSUPP && err != unix.ENOSYS {
-			return n, err
-		}
-		h.o.noStreams.Store(true)
-	}
-	return unix.Pwrite(h.f.fd, b, off)
-}
-
 func (h *handle) write(b []byte, off int64, stream bool) error {
 	if err := h.use(); err != nil {
 		return err
