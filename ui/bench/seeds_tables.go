@@ -135,15 +135,24 @@ func (r *seedRun) idleMemory(ctx context.Context) error {
 	return err
 }
 
-// privateMiB is the resident memory of processes, garbage included, without what each shares with others: the binary's pages.
+// privateMiB is the resident memory of processes and their children, garbage included, without what each shares with others: the binary's pages.
 func privateMiB(list []*process) (mib float64, err error) {
+	var pids []string
 	for _, p := range list {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", p.cmd.Process.Pid))
+		pids = append(pids, fmt.Sprint(p.cmd.Process.Pid))
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", p.cmd.Process.Pid))
+		for _, name := range threads {
+			text, _ := os.ReadFile(name) // A thread may have ended.
+			pids = append(pids, strings.Fields(string(text))...)
+		}
+	}
+	for _, pid := range pids {
+		text, err := os.ReadFile("/proc/" + pid + "/smaps_rollup")
 		for _, field := range [...]string{"Private_Clean:", "Private_Dirty:"} {
 			_, line, _ := strings.Cut(string(text), field)
 			var kib float64
 			if _, bad := fmt.Sscan(line, &kib); bad != nil {
-				return 0, fmt.Errorf("bench: memory of %s: %w", p.name, errors.Join(err, bad))
+				return 0, fmt.Errorf("bench: memory of process %s: %w", pid, errors.Join(err, bad))
 			}
 			mib += kib / 1024
 		}
