@@ -30,6 +30,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
@@ -142,7 +143,8 @@ func (s *tree) serve() (stop func()) {
 			return idleOST{}, nil
 		}})
 	h, err := mdt.New(mdt.Options{Name: "strake-MDT0000", FSName: "strake", Device: dev, Tables: mdt.TablesAt(0), Clients: clients,
-		Slots: clients + 1, Key: []byte("0123456789abcdef"), Objects: osts})
+		Slots: clients + 1, Key: []byte("0123456789abcdef"), Objects: osts,
+		Locks: lockd.NewShared(64 << 30)}) // A smaller pool would take locks back from a walk that lasts long.
 	if err == nil {
 		err = osts.SetOST(0, nil, true)
 	}
