@@ -115,6 +115,7 @@ func (s *step) evict(client ClientID) int {
 		}
 	}
 	for _, res := range again {
+		res.doubtLVBLocked()
 		s.reprocess(res)
 		res.queued = false
 		s.sh.tidyLocked(res)

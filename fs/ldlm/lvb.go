@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/extent"
 )
 
 // LVB is the lock value block of an object's resource: what a lock carries about the object. Times are nanoseconds
@@ -45,6 +47,9 @@ var ErrNoLVB = errors.New("ldlm: this namespace has no lock value blocks")
 // lvbState is a resource's LVB. Its mutex is held across LVB methods, so that many first locks of an object read it
 // from the store once, and an update that read early never overwrites one that read late.
 type lvbState struct {
+	// doubted says that value may count bytes that were lost with their writer. A step sets it, which must not wait for mu.
+	doubted atomic.Bool
+
 	mu    sync.Mutex
 	value LVB  // guarded by mu
 	disk  LVB  // guarded by mu; scratch of updates
@@ -53,6 +58,35 @@ type lvbState struct {
 	shrinks uint64
 	// changedAt is the BlocksAt of the newest change that the store has told of. guarded by mu
 	changedAt uint64
+}
+
+// lock takes mu, and drops a value that is doubted, with the answers that are on their way.
+func (s *lvbState) lock() {
+	s.mu.Lock()
+	if s.doubted.Swap(false) {
+		s.value, s.valid = LVB{}, false
+		s.shrinks++
+	}
+}
+
+// doubtLVBLocked is called when a client is gone with its locks: what it has answered to glimpses may never arrive, so the store is read
+// again. Not while another client has a write lock: a glimpse under way would lose that one's answer.
+func (res *resource) doubtLVBLocked() {
+	if res.lvb == nil || res.id.Type != TypeExtent {
+		return
+	}
+	written := false
+	for set := writeModes; set != 0 && res.trees != nil; {
+		var m Mode
+		m, set = set.lowest()
+		res.trees.granted[m.index()].overlapping(extent.Extent{End: extent.EOF}, func(h *lock) bool {
+			written = written || h.client != Local
+			return !written
+		})
+	}
+	if !written {
+		res.lvb.doubted.Store(true)
+	}
 }
 
 // forget is called when nobody uses the resource.
@@ -96,7 +130,7 @@ func (ns *Namespace) GetLVB(e *env.Env, id ResID) (LVB, error) {
 	}
 	sh, res, st := ns.pinLVB(id, true)
 	defer sh.unpinLVB(res)
-	st.mu.Lock()
+	st.lock()
 	defer st.mu.Unlock()
 	if err := ns.initLVB(e, id, st); err != nil {
 		return LVB{}, err
@@ -123,7 +157,7 @@ func (ns *Namespace) FillLVB(e *env.Env, id ResID, b []byte) ([]byte, error) {
 	}
 	sh, res, st := ns.pinLVB(id, true)
 	defer sh.unpinLVB(res)
-	st.mu.Lock()
+	st.lock()
 	defer st.mu.Unlock()
 	if err := ns.initLVB(e, id, st); err != nil {
 		return b, err
@@ -139,7 +173,7 @@ func (ns *Namespace) Shrinks(id ResID) uint64 {
 		return 0
 	}
 	defer sh.unpinLVB(res)
-	st.mu.Lock()
+	st.lock()
 	defer st.mu.Unlock()
 	return st.shrinks
 }
@@ -152,7 +186,7 @@ func (ns *Namespace) DropLVB(id ResID) {
 		return
 	}
 	defer sh.unpinLVB(res)
-	st.mu.Lock()
+	st.lock()
 	defer st.mu.Unlock()
 	st.value, st.valid, st.changedAt = LVB{}, false, 0
 	st.shrinks++
@@ -191,7 +225,7 @@ func (ns *Namespace) updateLVB(e *env.Env, id ResID, u *lvbUpdate) error {
 		return nil
 	}
 	defer sh.unpinLVB(res)
-	st.mu.Lock()
+	st.lock()
 	defer st.mu.Unlock()
 	if !increaseOnly {
 		st.shrinks++
