@@ -302,24 +302,26 @@ func (o *op) applyReport(n *inode, r *wirepb.SizeReport, st standing) (changed b
 		// are asked from now on.
 		n.SizeValid = false
 	}
-	if r.SetattrGen == n.SetattrGen && r.MtimeNsec < 1e9 && r.AtimeNsec < 1e9 {
+	if r.MtimeNsec < 1e9 && r.AtimeNsec < 1e9 {
 		o.reportTimes(n, r, valid)
 	}
 	return n.Attr != was
 }
 
-// reportTimes moves the times. A report that follows an older setattr generation never comes here. Between reports mtime
-// only grows, since writers report in any order; after utimes the first report may move it back.
+// reportTimes moves the times. Between reports mtime only grows, since writers report in any order. A time that utimes has chosen
+// is moved only by a report that follows its setattr generation, and by the first one also back. An mtime that is the ctime was not
+// chosen: there a later write counts, as it does for a stat that glimpses, though its writer has not heard of the generation.
 func (o *op) reportTimes(n *inode, r *wirepb.SizeReport, valid attr.Valid) {
-	if valid.Has(attr.ValidMtime) {
+	follows, chosen := r.SetattrGen == n.SetattrGen, n.Mtime != n.Ctime
+	if valid.Has(attr.ValidMtime) && (follows || !chosen) {
 		t := attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}
-		if n.flags&recMtimeSet != 0 || n.Mtime.Compare(t) < 0 {
+		if chosen && n.flags&recMtimeSet != 0 || n.Mtime.Compare(t) < 0 {
 			n.Mtime = t
 			n.flags &^= recMtimeSet
 		}
 		n.Ctime = n.Ctime.Later(t)
 	}
-	if valid.Has(attr.ValidAtime) {
+	if valid.Has(attr.ValidAtime) && follows {
 		n.Atime = n.Atime.Later(attr.Time{Sec: r.AtimeSec, Nsec: r.AtimeNsec})
 	}
 }
