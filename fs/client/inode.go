@@ -342,7 +342,10 @@ func (in *inode) complete(a *attr.Attr) {
 		a.Volatile = u.Guessed || !u.Sure
 	}
 	if in.hasMtime && in.gen >= a.SetattrGen {
-		a.Mtime = in.mtime
+		// Another mount may have written later. Only a time that utimes has put into the future goes back.
+		if in.mtime.Compare(a.Mtime) > 0 || a.Mtime.Compare(a.Ctime) > 0 {
+			a.Mtime = in.mtime
+		}
 		a.Ctime = a.Ctime.Later(in.mtime)
 	}
 	if in.hasAtime {
@@ -350,10 +353,12 @@ func (in *inode) complete(a *attr.Attr) {
 	}
 }
 
-// wrote notes a change of the data at time t.
+// wrote notes a change of the data at time t. Calls end in any order, and the OSTs keep the latest.
 func (in *inode) wrote(t attr.Time) {
 	in.mu.Lock()
-	in.mtime, in.hasMtime = t, true
+	if !in.hasMtime || t.Compare(in.mtime) > 0 {
+		in.mtime, in.hasMtime = t, true
+	}
 	in.mu.Unlock()
 }
 

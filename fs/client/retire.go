@@ -260,6 +260,9 @@ func (c *Client) retired(in *inode, err error, sized *lov.Sizes) (again bool) {
 	if sized != nil && !in.lost && in.writer && !r.Valid.Has(attr.ValidSize) {
 		r.Valid |= attr.ValidSize
 		r.Size, r.Blocks, r.BlocksAt = sized.Size, sized.Written, sized.BlocksAt
+		in.passOnLocked(&r, sized.Mtime)
+	} else if r.Valid.Has(attr.ValidSize) {
+		in.passOnLocked(&r, in.written.mtime)
 	}
 	r.Handle, in.closing = in.closing, 0
 	r.Urgent = in.gone || in.unnamed
@@ -272,6 +275,15 @@ func (c *Client) retired(in *inode, err error, sized *lov.Sizes) (again bool) {
 	}
 	c.mdc.QueueReport(r)
 	return false
+}
+
+// passOnLocked adds the time of the last write that the OSTs know to a report with a size: nobody may ask them after it, and who wrote
+// may be lost. An mtime other than the ctime stays: utimes may have chosen it after that write, which a clock that is ahead would hide.
+func (in *inode) passOnLocked(r *mdc.Report, t attr.Time) {
+	if in.last.Mtime == in.last.Ctime && t.Compare(in.last.Ctime) > 0 {
+		r.Valid |= attr.ValidMtime
+		r.Mtime = r.Mtime.Later(t)
+	}
 }
 
 // lostLocked notes that data could not be stored: whoever has the file open now is told, else the log.
