@@ -22,13 +22,16 @@ import (
 // watchName is the child's. It is not ours, so that pkill strake spares it.
 const watchName = "fuse-watch"
 
+// deathSignal is a real-time one, which nobody sends by habit.
+const deathSignal = syscall.Signal(44)
+
 // watchMounts starts the child, if there are mounts. It lives as long as this process: who gives up a stop needs it too.
 func watchMounts(own []mounttab.Entry) error {
 	if len(own) == 0 {
 		return nil
 	}
 	cmd := &exec.Cmd{Path: "/proc/self/exe", Args: []string{watchName, strconv.Itoa(len(own))}, Env: []string{"GOMAXPROCS=1"}, Dir: "/",
-		SysProcAttr: &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGUSR1}}
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true, Pdeathsig: deathSignal}}
 	for _, m := range own {
 		f, err := mounttab.OpenAbort(m.Device)
 		if err != nil {
@@ -59,8 +62,8 @@ func watch(deps Deps, args []string) error {
 		return usageError{err}
 	}
 	dead := make(chan os.Signal, 1)
-	signal.Notify(dead, syscall.SIGUSR1)
-	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP) // systemd sends them to the whole unit.
+	signal.Notify(dead, deathSignal)
+	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGABRT) // systemd sends them to the whole unit.
 	_ = os.WriteFile("/proc/self/comm", []byte(watchName), 0)
 	go func() { // The parent may have gone before the signal was listened for.
 		_, _ = io.Copy(io.Discard, deps.Stdin)
