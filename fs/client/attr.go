@@ -275,5 +275,6 @@ func (c *Client) truncateData(ctx context.Context, in *inode, size uint64) error
 		return fmt.Errorf("client: truncate of %v: %w", in.fid, err)
 	}
 	in.wrote(t)
+	in.heard(attr.SizeMax) // The kernel has asked for this size.
 	return nil
 }

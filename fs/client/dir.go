@@ -97,7 +97,8 @@ func (d *Dir) Read(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc
 		if !fn(&d.ent, whole) {
 			return nil
 		}
-		if given++; tell && !whole {
+		given++
+		if tell && !whole {
 			d.c.ahead.note(d.sizes, d.f.Ino(), &d.ent)
 		}
 		d.at, d.pending = d.ent.Cookie, false

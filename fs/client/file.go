@@ -72,6 +72,9 @@ func (c *Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uin
 	k := c.ask(f, e)
 	changes := writable(flags) || flags&syscall.O_TRUNC != 0
 	k.writer = changes
+	if flags&syscall.O_ACCMODE == syscall.O_RDWR {
+		e.Want |= ldlm.Update &^ k.held // also of a hot inode: without it the handle would Join for all its life
+	}
 	if changes {
 		c.stale(f.Ino())
 	}
@@ -192,8 +195,8 @@ func (h *Handle) Alone() bool { return h.in.knows() }
 // Growing reports whether others may be writing a file that was opened to be read.
 func (h *Handle) Growing() bool { return !h.write && !h.Alone() }
 
-// Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the kernel's pages. So these are
-// filled for mappings alone, and from now on under write locks: the kernel tells of no store, and writes whole pages back, so that two clients with one
+// Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the kernel's pages. While it is open these are
+// filled under write locks: the kernel tells of no store, and writes whole pages back, so that two clients with one
 // page would undo each other's stores. Only the first of a file's writers has pages under read locks, which no write lock goes with.
 func (h *Handle) Join() {
 	h.joined = true
@@ -212,7 +215,8 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 		return 0, err
 	}
 	read := h.in.file.ReadBy
-	if h.in.filled.Store(true); h.in.joined.Load() > 0 {
+	h.in.filled.Store(true)
+	if h.in.joined.Load() > 0 {
 		read = h.in.file.ReadSole
 	}
 	n, err := read(ctx, b, off, &h.reader)
@@ -246,6 +250,8 @@ type Write struct {
 	KillPriv *mdc.Caller
 	// Exempt says that root writes: limits of space do not count.
 	Exempt bool
+	// Sync makes this write durable, whatever the handle was opened with.
+	Sync bool
 }
 
 // Write writes at an offset, or at the end of the file for a handle opened with O_APPEND. It tells how many bytes were
@@ -271,7 +277,7 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 		h.in.wrote(t)
 		h.c.changes.mark(h.in.fid.Ino())
 	}
-	if err == nil && h.sync && !w.Mapped { // A Revoke may wait for mapped pages, and msync sends its own request.
+	if err == nil && (h.sync || w.Sync) && !w.Mapped { // A Revoke may wait for mapped pages, and msync sends its own request.
 		if err = h.Fsync(ctx); err != nil {
 			return 0, err // what is not on disk was not written
 		}
@@ -282,7 +288,11 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error) {
 	o := writing{off: w.Offset, mtime: t, how: lov.How{Direct: h.direct && !w.Mapped, Mapped: w.Mapped, Exempt: w.Exempt && !h.squashed}}
 	n, err := h.put(ctx, w.Data, &o)
-	if past := h.joined && !w.Mapped; n > 0 && (past && h.in.filled.Load() || !past && o.how.Uncached) {
+	stale := o.how.Uncached
+	if h.joined && !w.Mapped {
+		stale = h.in.filled.Load()
+	}
+	if stale && n > 0 {
 		h.dropWritten(w.Offset, uint64(n))
 	} else if h.Paged() && !w.Mapped {
 		h.dropBehind(w.Offset, uint64(n))

@@ -35,8 +35,10 @@ type inode struct {
 	// known says that file's size is the truth, because nobody else can change it while the MDT's Update lock is held and
 	// this mount knew it. guarded by mu
 	known bool
-	// level says that the kernel has had the size since it became known; paged that the file was opened to be written through its pages. guarded by mu
-	level, paged bool
+	// unheard is the size when it became known, until the kernel has that; then 0. guarded by mu
+	unheard uint64
+	// paged says that the file was opened to be written through the kernel's pages. guarded by mu
+	paged bool
 	// losses is how often the file had lost data when its size became known. guarded by mu
 	losses  uint32
 	handles int
@@ -256,7 +258,7 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 		file.SetBlocks(size, a.Blocks)
 	}
 	if alone && in.c.forgets.Load() == forgets {
-		in.known, in.level, in.losses = true, size == 0, losses
+		in.known, in.unheard, in.losses = true, size, losses
 		file.SetExclusive(true)
 		if file.Losses() != losses { // perhaps a moment ago
 			file.SetExclusive(false)
@@ -279,7 +281,7 @@ func (in *inode) knows() bool {
 
 // loseSizeLocked notes that others may change the size from now on.
 func (in *inode) loseSizeLocked() {
-	in.known, in.level = false, false
+	in.known = false
 	if in.file != nil {
 		in.file.SetExclusive(false)
 	}

@@ -1,10 +1,6 @@
 package client
 
-import (
-	"sync/atomic"
-
-	"github.com/strakefs/strake/fs/fid"
-)
+import "sync/atomic"
 
 // LastPage remembers the highest page of a file that the kernel has read while other clients may write. Safe for concurrent use.
 type LastPage struct {
@@ -34,29 +30,4 @@ func (l *LastPage) Take(end uint64) (page uint64, ever bool) {
 			return old - 1, true
 		}
 	}
-}
-
-// Lags reports whether others may have made an open file longer than the kernel believes, and whether it has been open for writes through
-// the kernel's pages.
-func (c *Client) Lags(f fid.FID) (lags, paged bool) {
-	in := c.find(f.Ino())
-	if in == nil {
-		return false, false
-	}
-	defer c.put(in)
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.handles > 0 && !(in.level && in.knowsLocked()), in.paged
-}
-
-// CaughtUp notes that the kernel believes a file to have size bytes at least.
-func (c *Client) CaughtUp(f fid.FID, size uint64) {
-	in := c.find(f.Ino())
-	if in == nil {
-		return
-	}
-	defer c.put(in)
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.level = in.knowsLocked() && in.file.Size() <= size
 }

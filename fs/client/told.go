@@ -74,3 +74,41 @@ func (n *node) fresh(since int64) bool {
 	defer n.mu.Unlock()
 	return n.told == toldEntry|toldAttr|toldLately && n.attr.IsFile() && n.attr.Nlink == 1 && n.toldAt.UnixNano() > since
 }
+
+// Unheard is how much of an open file's size in a may be the work of others that the kernel has not heard of; 0 for none. paged says that the file has been
+// open for writes through the kernel's pages.
+func (c *Client) Unheard(a *attr.Attr) (size uint64, paged bool) {
+	if !a.IsFile() || a.Size == 0 {
+		return 0, false
+	}
+	in := c.find(a.FID.Ino())
+	if in == nil {
+		return 0, false
+	}
+	defer c.put(in)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	switch {
+	case in.handles == 0:
+		return 0, false
+	case in.knowsLocked():
+		return min(a.Size, in.unheard), in.paged
+	}
+	return a.Size, in.paged
+}
+
+// Heard notes that the kernel believes a file to have size bytes at least.
+func (c *Client) Heard(f fid.FID, size uint64) {
+	if in := c.find(f.Ino()); in != nil {
+		in.heard(size)
+		c.put(in)
+	}
+}
+
+func (in *inode) heard(size uint64) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if size >= in.unheard {
+		in.unheard = 0
+	}
+}

@@ -21,9 +21,8 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	if code := f.getattr(cancel, &in.InHeader, byHandle, &a); code != fuse.OK {
 		return code
 	}
-	if f.exposed(&a) {
-		f.grow(cancel, &in.InHeader, &a)
-	} else if h, open := f.files.Load(in.Fh()); byHandle && open && (!h.Alone() || f.kernel.told.takenSince(in.NodeId, began)) {
+	grown := f.grow(cancel, &in.InHeader, &a)
+	if h, open := f.files.Load(in.Fh()); grown < a.Size && byHandle && open && (!h.Alone() || f.kernel.told.takenSince(in.NodeId, began)) {
 		f.leaveTurn(cancel)
 		f.lengthen(in.NodeId, a.Size) // the kernel asks by handle before it reads
 	}
@@ -72,9 +71,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	if code := f.getattr(cancel, &in.InHeader, in.GetattrFlags&fuse.FUSE_GETATTR_FH != 0, &a); code != fuse.OK {
 		return code
 	}
-	if f.exposed(&a) {
-		f.grow(cancel, &in.InHeader, &a)
-	}
+	f.grow(cancel, &in.InHeader, &a)
 	var s fuse.Attr
 	f.putAttr(&a, &s)
 	out.SetTimeout(f.attrTimeout(&a))
@@ -147,9 +144,10 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	if err := f.c.Setattr(ctx, &who, f.node(in.NodeId), &set, &a); err != nil {
 		return f.code("setattr", in.NodeId, err)
 	}
-	if lags, _ := f.c.Lags(a.FID); lags && !valid.Has(attr.ValidSize) {
+	if size, _ := f.c.Unheard(&a); size > 0 && !valid.Has(attr.ValidSize) {
 		f.leaveTurn(cancel)
-		f.lengthen(in.NodeId, a.Size) // A larger size in this answer would make the kernel clear pages too.
+		f.lengthen(in.NodeId, size) // A larger size in this answer would make the kernel clear pages too.
+		f.c.Heard(a.FID, size)
 	}
 	f.putAttr(&a, &out.Attr)
 	out.SetTimeout(f.attrTimeout(&a))

@@ -313,6 +313,7 @@ func (f *FS) DropPages(g fid.FID, off, n uint64) {
 			f.dropWriting(node, int64(off), end, locked)
 		}
 	}
+	f.log.Warn("a truncate holds back mapped pages whose lock has to go: they may overwrite what other clients write there now; msync before truncating", "fid", g)
 }
 
 // dropWriting drops those of the pages of writes under way that lie between off and end (-1: all). It goes on without one that

@@ -52,7 +52,8 @@ type FS struct {
 	nextFh   atomic.Uint64
 	files    *xsync.Map[uint64, *client.Handle]
 	dirs     *xsync.Map[uint64, *client.Dir]
-	// errands has our own threads that are in the mount.
+	// errands has our own threads that are in the mount; holds the nodes whose lock one of them is out for.
+	holds   *xsync.Map[uint64, chan struct{}]
 	errands *xsync.Map[uint32, errand]
 	busy    busyFolders
 	// listing counts listings with attributes.
@@ -78,7 +79,7 @@ func newFS(o Options, k *kernel) *FS {
 		kernel:        k,
 		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: o.Client, opts: o, log: o.Log,
 		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](),
-		errands: xsync.NewMap[uint32, errand](), drops: make(chan struct{}, dropsMax),
+		errands: xsync.NewMap[uint32, errand](), holds: xsync.NewMap[uint64, chan struct{}](), drops: make(chan struct{}, dropsMax),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone = f.kernel.gone
@@ -186,7 +187,7 @@ func (f *FS) putEntry(a *attr.Attr, parent uint64, name string, out *fuse.EntryO
 	if t.Attr {
 		out.SetAttrTimeout(cacheTime)
 	}
-	if f.exposed(a) {
+	if f.exposed(a) > 0 {
 		f.ignore(out.NodeId)
 	}
 	f.putAttr(a, &out.Attr)

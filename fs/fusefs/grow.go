@@ -37,7 +37,7 @@ type errand struct {
 func (f *FS) goErrand(file int, e errand, call func(file int)) {
 	own, err := unix.FcntlInt(uintptr(file), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return
+		own = -1 // The call fails at once.
 	}
 	f.wait.Go(func() {
 		runtime.LockOSThread()
@@ -50,39 +50,40 @@ func (f *FS) goErrand(file int, e errand, call func(file int)) {
 	})
 }
 
-// exposed reports whether the invariant is about these attributes.
-func (f *FS) exposed(a *attr.Attr) bool {
-	if !a.IsFile() || a.Size == 0 {
-		return false
+// exposed is the size that the invariant is about in these attributes, 0 for none.
+func (f *FS) exposed(a *attr.Attr) uint64 {
+	if size, paged := f.c.Unheard(a); paged {
+		return size
 	}
-	lags, paged := f.c.Lags(a.FID)
-	return lags && paged
+	return 0
 }
 
 // ignore makes the kernel ignore the attributes of answers that it waits for. A stat(2) is told them all the same.
 func (f *FS) ignore(node uint64) { _ = f.kernel.invalidate(node, -1, 0) }
 
-// grow keeps the invariant for the answer to a GETATTR.
-func (f *FS) grow(cancel <-chan struct{}, h *fuse.InHeader, a *attr.Attr) {
+// grow keeps the invariant for the answer to a GETATTR, and returns the size that it has seen to.
+func (f *FS) grow(cancel <-chan struct{}, h *fuse.InHeader, a *attr.Attr) uint64 {
+	size := f.exposed(a)
 	e, own := f.errands.Load(h.Pid)
-	if e.held {
-		return
+	if size == 0 || e.held {
+		return size
 	}
 	f.leaveTurn(cancel)
 	file, err := f.kernel.openNode(h.NodeId)
 	if err != nil {
 		f.log.Debug("the kernel's size of a file is not known", "node", a.FID, "err", err)
-		return
+		return 0
 	}
 	defer unix.Close(file)
 	switch {
-	case believes(file, a.Size):
-		f.c.CaughtUp(a.FID, a.Size)
+	case believes(file, size):
+		f.c.Heard(a.FID, size)
 	case own: // A READ waits for a smaller size, and a write may wait for its page.
 		f.ignore(h.NodeId)
 	default:
-		f.raise(h, file, a.Size)
+		f.raise(h, file, size)
 	}
+	return size
 }
 
 // believes reports whether the kernel believes a file to have size bytes at least.
@@ -94,34 +95,48 @@ func believes(file int, size uint64) bool {
 // raise waits until the kernel believes in size, for shortenWait at most: the lock may be a write's that waits for an OST, and then
 // attributes are shut out.
 func (f *FS) raise(h *fuse.InHeader, file int, size uint64) {
-	over := make(chan struct{})
-	f.goErrand(file, errand{size: size}, func(file int) {
-		_ = unix.Removexattr("/proc/self/fd/"+strconv.Itoa(file), holdName)
-		close(over)
-	})
-	limit := time.Now().Add(shortenWait)
-	for !believes(file, size) && time.Now().Before(limit) {
-		if holdsInode(h.Pid) {
+	var over <-chan struct{}
+	own := false
+	for began := time.Now(); !believes(file, size) && time.Since(began) < shortenWait; {
+		if holds, known := holdsInode(h.Pid); holds || !known && time.Since(began) > writingWait {
 			f.lengthen(h.NodeId, size)
 			return
 		}
+		if !own {
+			over, own = f.hold(h.NodeId, file, size)
+		}
 		select {
 		case <-over:
-			return
+			if own {
+				return
+			}
 		case <-time.After(time.Millisecond):
 		}
 	}
 }
 
-// holdsInode reports whether a thread that waits for a file's attributes is known to have its lock: these calls ask with it held.
-func holdsInode(thread uint32) bool {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread))
-	number, _, _ := bytes.Cut(b, []byte(" "))
-	call, err := strconv.Atoi(string(number))
-	switch call {
-	case unix.SYS_LSEEK, unix.SYS_UTIMENSAT, unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR,
-		unix.SYS_REMOVEXATTR, unix.SYS_LREMOVEXATTR, unix.SYS_FREMOVEXATTR:
-		return err == nil
+// hold sends a thread for a node's lock, unless one is on its way; over is closed when that is back.
+func (f *FS) hold(node uint64, file int, size uint64) (over chan struct{}, own bool) {
+	over, had := f.holds.LoadOrStore(node, make(chan struct{}))
+	if !had {
+		f.goErrand(file, errand{size: size}, func(file int) {
+			_ = unix.Removexattr("/proc/self/fd/"+strconv.Itoa(file), holdName)
+			f.holds.Delete(node)
+			close(over)
+		})
 	}
-	return false
+	return over, !had
+}
+
+// holdsInode reports whether a thread that waits for a file's attributes has its lock: these calls ask with it held. That is not known of a thread
+// that this process may not look at.
+func holdsInode(thread uint32) (holds, known bool) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread))
+	number, _, _ := bytes.Cut(b, []byte(" "))
+	switch call, _ := strconv.Atoi(string(number)); call {
+	case unix.SYS_LSEEK, unix.SYS_UTIMENSAT, unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR, unix.SYS_SETXATTRAT,
+		unix.SYS_REMOVEXATTR, unix.SYS_LREMOVEXATTR, unix.SYS_FREMOVEXATTR, unix.SYS_REMOVEXATTRAT:
+		return true, true
+	}
+	return false, err == nil
 }

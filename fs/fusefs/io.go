@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -78,7 +79,8 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	ctx := f.begin(cancel, in.Pid, opWrite)
 	defer f.requests.free(ctx)
 	w := client.Write{Data: data, Offset: in.Offset, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
-	w.Exempt = in.Uid == 0 && !w.Mapped // Nobody knows who has changed a mapping's pages.
+	w.Exempt = in.Uid == 0 && !w.Mapped                  // Nobody knows who has changed a mapping's pages.
+	w.Sync = in.Flags&syscall.O_DSYNC != 0 && !h.Paged() // RWF_DSYNC. After a write through pages the kernel sends FSYNC.
 	if in.WriteFlags&writeKillSuidgid != 0 && !w.Mapped {
 		w.KillPriv = new(mdc.Caller)
 		f.caller(&in.InHeader, 0, w.KillPriv)

@@ -296,3 +296,22 @@ func TestMappingsOfTwoMountsShareAPage(t *testing.T) {
 		}
 	})
 }
+
+// TestOneSynchronousWriteReachesTheDisk: past its pages the kernel leaves RWF_DSYNC to the file system.
+func TestOneSynchronousWriteReachesTheDisk(t *testing.T) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		roots := m.folders(t)
+		m.setstripe(t, roots[0]+"/f", 1, "1M")
+		for i, flags := range []int{unix.O_RDWR, unix.O_RDWR, unix.O_WRONLY | unix.O_APPEND} {
+			fd, err := unix.Open(roots[i]+"/f", flags|unix.O_CLOEXEC, 0)
+			must(t, err)
+			defer unix.Close(fd)
+			before, _ := m.lctl("get_param", "obdfilter.*.sync_count")
+			_, err = unix.Pwritev2(fd, [][]byte{[]byte("record")}, 0, unix.RWF_DSYNC)
+			must(t, err)
+			if after, err := m.lctl("get_param", "obdfilter.*.sync_count"); err != nil || after == before {
+				t.Errorf("writer %d: no OST has synced: %s (%v)", i, after, err)
+			}
+		}
+	})
+}
