@@ -109,6 +109,7 @@ type lock struct {
 	seq     uint64        // order of enqueueing in its shard
 	pid     uint32        // flock
 	pins    int32         // mirror: users
+	use     uint32        // mirror: the number of its last use in the namespace, which orders equal stamps
 	bits    Bits
 	tryBits Bits
 	called  Bits // bits that the blocking AST named

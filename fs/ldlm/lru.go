@@ -97,15 +97,15 @@ func (ns *Namespace) Trim(now time.Duration, p *LRU, to []Cancel) []Cancel {
 	return to
 }
 
-// oldest returns the shard with the longest unused lock, nil when no lock is unused.
+// oldest returns the shard with the longest unused lock, nil when no lock is unused. A coarse clock gives many locks one stamp.
 func (ns *Namespace) oldest() *shard {
 	var found *shard
-	stamp := never
+	stamp, use := never, uint32(0)
 	for i := range ns.shards {
 		sh := &ns.shards[i]
 		sh.mu.Lock()
-		if l := sh.unused.head; l != nil && (found == nil || l.stamp < stamp) {
-			found, stamp = sh, l.stamp
+		if l := sh.unused.head; l != nil && (found == nil || l.stamp < stamp || l.stamp == stamp && int32(l.use-use) < 0) {
+			found, stamp, use = sh, l.stamp, l.use
 		}
 		sh.mu.Unlock()
 	}

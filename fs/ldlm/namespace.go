@@ -58,7 +58,8 @@ type Namespace struct {
 	contentionWindow atomic.Int64
 	contentionHold   atomic.Int64
 	lockTimeout      atomic.Int64
-	unused           atomic.Int64 // mirror: locks in the LRUs
+	unused           atomic.Int64  // mirror: locks in the LRUs
+	uses             atomic.Uint32 // mirror: locks that have entered them; wraps
 }
 
 // shard is a part of a namespace: the resources whose hash falls into it and their locks.
@@ -270,6 +271,7 @@ func (sh *shard) listUnusedLocked(l *lock, now time.Duration) {
 	sh.unused.pushBack(l, linkAge)
 	if sh.ns.mirror {
 		sh.ns.unused.Add(1)
+		l.use = sh.ns.uses.Add(1)
 	}
 }
 

@@ -199,14 +199,14 @@ type Cache struct {
 	others       pool // all others on their way back
 	cancels      canceller
 
-	ctx      context.Context // ends with Close
-	stop     context.CancelFunc
-	kick     chan struct{} // one token: more unused locks than wanted
-	wg       sync.WaitGroup
-	trimming atomic.Bool
-	asking   atomic.Bool // a prolong or ping is on its way
-	flocks   atomic.Uint64
-	closed   sync.Once
+	ctx    context.Context // ends with Close
+	stop   context.CancelFunc
+	kick   chan struct{} // one token: more unused locks than wanted
+	wg     sync.WaitGroup
+	trims  atomic.Int64 // calls of trim that its goroutine has not served yet
+	asking atomic.Bool  // a prolong or ping is on its way
+	flocks atomic.Uint64
+	closed sync.Once
 
 	// life is read-locked while what the target granted is entered, and locked while all is lost.
 	life      sync.RWMutex

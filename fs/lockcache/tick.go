@@ -52,17 +52,19 @@ func wake(ch chan struct{}) {
 	}
 }
 
-// trim gives back what the LRU does not want, in a goroutine of which there is one at most.
+// trim gives back what the LRU does not want, in a goroutine of which there is one at most. It looks again if it was asked meanwhile: its last look
+// may have come before the lock that was one too many.
 func (c *Cache) trim() {
-	if c.ns.UnusedCount() == 0 || !c.trimming.CompareAndSwap(false, true) {
+	if c.ns.UnusedCount() == 0 || c.trims.Add(1) > 1 {
 		return
 	}
 	c.spawn(func() {
-		c.unuse(c.ctx, WhyUnused, func(to []ldlm.Cancel) []ldlm.Cancel {
-			p := c.set.policy()
-			return c.ns.Trim(c.now(), &p, to)
-		})
-		c.trimming.Store(false)
+		for asked := c.trims.Load(); asked > 0; asked = c.trims.Add(-asked) {
+			c.unuse(c.ctx, WhyUnused, func(to []ldlm.Cancel) []ldlm.Cancel {
+				p := c.set.policy()
+				return c.ns.Trim(c.now(), &p, to)
+			})
+		}
 	})
 }
 

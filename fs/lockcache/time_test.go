@@ -46,8 +46,10 @@ func TestLRUByNumber(t *testing.T) {
 		if n := f.UnusedCount(); n != 10 {
 			t.Errorf("%d unused locks", n)
 		}
-		if _, ok := f.Match(&ldlm.Wanted{Res: inode(41), Modes: ldlm.PR, Bits: ldlm.Update}); !ok {
-			t.Error("the newest lock is gone")
+		for n := uint64(32); n <= 41; n++ { // The clock stood still while they were used.
+			if _, ok := f.Match(&ldlm.Wanted{Res: inode(n), Modes: ldlm.PR, Bits: ldlm.Update}); !ok {
+				t.Errorf("the lock of inode %d is gone, one of the newest ten", n)
+			}
 		}
 	})
 }
