@@ -8,10 +8,13 @@ func Castagnoli() *crc32.Table { return castagnoli }
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Sum is the crc32c of bulk data.
-func Sum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
+func Sum(b []byte) uint32 { return SumMore(0, b) }
 
 // SumMore is the crc32c of what sum was made of and b behind it.
-func SumMore(sum uint32, b []byte) uint32 { return crc32.Update(sum, castagnoli, b) }
+func SumMore(sum uint32, b []byte) uint32 {
+	sum, b = sumFront(sum, b)
+	return crc32.Update(sum, castagnoli, b)
+}
 
 // SumBlock is the size of the blocks whose sums can be joined without their data.
 const SumBlock = 64 << 10

@@ -1,6 +1,9 @@
 package wire
 
 import (
+	"bytes"
+	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"testing"
 )
@@ -16,6 +19,41 @@ func TestJoinBlock(t *testing.T) {
 		}
 		if got, want := JoinBlock(Sum(b[:before]), Sum(b[before:])), Sum(b); got != want {
 			t.Errorf("seed %d, %d bytes before: %08x, want %08x", seed, before, got, want)
+		}
+	}
+}
+
+// TestSumIsCRC32C: at any length and alignment, and behind any sum, whichever way this processor takes.
+func TestSumIsCRC32C(t *testing.T) {
+	seed := rand.Uint64()
+	r := rand.New(rand.NewPCG(seed, 0))
+	data := make([]byte, 2*SumBlock)
+	for i := range data {
+		data[i] = byte(r.Uint32())
+	}
+	for n := 0; n < SumBlock; n += 1 + n/4096*61 {
+		b, before := data[r.IntN(SumBlock):][:n], r.Uint32()
+		if got, want := SumMore(before, b), crc32.Update(before, castagnoli, b); got != want {
+			t.Fatalf("seed %d, %d bytes: %08x, want %08x", seed, n, got, want)
+		}
+	}
+}
+
+// BenchmarkSum sums blocks that are in the processor's cache, and blocks that are not. hash/crc32 is the control.
+func BenchmarkSum(b *testing.B) {
+	data := bytes.Repeat([]byte{0xa5}, 256<<20)
+	for _, way := range []struct {
+		name string
+		sum  func([]byte) uint32
+	}{{"ours", Sum}, {"library", func(p []byte) uint32 { return crc32.Checksum(p, castagnoli) }}} {
+		for _, span := range []int{SumBlock, len(data)} {
+			b.Run(fmt.Sprintf("%s/among-%dKiB", way.name, span>>10), func(b *testing.B) {
+				b.ReportAllocs()
+				b.SetBytes(SumBlock)
+				for at := 0; b.Loop(); at = (at + SumBlock) % span {
+					way.sum(data[at:][:SumBlock])
+				}
+			})
 		}
 	}
 }

@@ -1,0 +1,6 @@
+//go:build !amd64
+
+package wire
+
+// sumFront leaves all of b to hash/crc32.
+func sumFront(sum uint32, b []byte) (uint32, []byte) { return sum, b }
