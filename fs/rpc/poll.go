@@ -55,7 +55,7 @@ func (p *poller) init(nc net.Conn) {
 	p.loud = func(fd uintptr) { p.mute(fd, false) }
 	here, _ := nc.LocalAddr().(*net.TCPAddr)
 	there, _ := nc.RemoteAddr().(*net.TCPAddr)
-	p.near = here != nil && there != nil && here.IP.Equal(there.IP)
+	p.near = here != nil && there != nil && (here.IP.Equal(there.IP) || there.IP.IsLoopback())
 	if p.near {
 		// No network lies between. A host's default may pace by timers (BBR); Reno is in every kernel, and allowed to all.
 		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno") })
