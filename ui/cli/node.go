@@ -67,8 +67,9 @@ type runner struct {
 
 // started is what Deps.Start returned.
 type started struct {
-	node Node
-	err  error
+	node   Node
+	mounts []mounttab.Entry
+	err    error
 }
 
 func (r *runner) run(ctx context.Context) error {
@@ -76,8 +77,9 @@ func (r *runner) run(ctx context.Context) error {
 	defer cancel()
 	result := make(chan started, 1)
 	go func() {
+		places := mountPlaces(r.cfg) // It may wait for another file system, and a signal must not.
 		node, err := r.deps.Start(startCtx, r.cfg, r.log)
-		result <- started{node, err}
+		result <- started{node, ownMounts(places), err}
 	}()
 	var s started
 	select {
@@ -91,7 +93,7 @@ func (r *runner) run(ctx context.Context) error {
 	}
 	r.held.release()
 	r.log.Info("strake is up", "mounts", len(r.cfg.Mounts), "http", r.cfg.HTTP, "listen", r.cfg.Listen)
-	r.mounts = ownMounts(r.cfg)
+	r.mounts = s.mounts
 	if err := watchMounts(r.mounts); err != nil {
 		r.log.Warn("if this process is killed, its mounts may hang until umount -f", "error", err)
 	}
@@ -110,7 +112,7 @@ func (r *runner) abandon(sig os.Signal, cancel func(), result <-chan started) er
 	select {
 	case s := <-result:
 		if s.err == nil {
-			r.mounts = ownMounts(r.cfg)
+			r.mounts = s.mounts
 			return r.stop(s.node)
 		}
 		if errors.Is(s.err, context.Canceled) {

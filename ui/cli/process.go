@@ -2,6 +2,7 @@ package cli
 
 import (
 	"log/slog"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"syscall"
@@ -46,11 +47,23 @@ func setIOFlusher(log *slog.Logger) {
 	}
 }
 
-// ownMounts are the entries of the mounts that this process has just made.
-func ownMounts(cfg config.Config) []mounttab.Entry {
-	var own []mounttab.Entry
+// mountPlaces are the mount points as the kernel's table will have them. They are asked for before the start: a process never touches its own mount.
+func mountPlaces(cfg config.Config) (places []string) {
 	for _, m := range cfg.Mounts {
-		if e, _ := mounttab.At(m.Dir); e.Type == mounttab.Strake {
+		place, _ := filepath.Abs(m.Dir)
+		if real, err := filepath.EvalSymlinks(place); err == nil {
+			place = real
+		}
+		places = append(places, place)
+	}
+	return places
+}
+
+// ownMounts are the entries of the mounts that this process has just made there.
+func ownMounts(places []string) []mounttab.Entry {
+	var own []mounttab.Entry
+	for _, place := range places {
+		if e, _ := mounttab.At(place); e.Type == mounttab.Strake {
 			own = append(own, e)
 		}
 	}
