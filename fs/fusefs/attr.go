@@ -8,6 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
@@ -125,9 +126,6 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	if valid.Has(attr.ValidMtimeNow) {
 		valid &^= attr.ValidMtime
 	}
-	if valid == 0 {
-		return f.chownNobody(ctx, &who, in, out)
-	}
 	set := client.Setting{Valid: valid, Attr: attr.Attr{
 		Mode: in.Mode & attr.PermMask, UID: in.Uid, GID: in.Gid, Size: in.Size,
 		Atime: attr.Time{Sec: int64(in.Atime), Nsec: in.Atimensec},
@@ -141,7 +139,13 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		set.Handle, _ = f.files.Load(fh)
 	}
 	var a attr.Attr
-	if err := f.c.Setattr(ctx, &who, f.node(in.NodeId), &set, &a); err != nil {
+	var err error
+	if valid == 0 {
+		err = f.chownNobody(ctx, &who, f.node(in.NodeId), &a)
+	} else {
+		err = f.c.Setattr(ctx, &who, f.node(in.NodeId), &set, &a)
+	}
+	if err != nil {
 		return f.code("setattr", in.NodeId, err)
 	}
 	if size, _ := f.c.Unheard(&a); size > 0 && !valid.Has(attr.ValidSize) {
@@ -157,25 +161,18 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 // chownNobody is a change that sets nothing: chown(2) with -1 for both ids, or the kernel's own clearing of privileges
 // before a write by somebody who need not be the owner. Both clear set-uid, and set-gid where the group can execute. For
 // root the two cannot be told apart where the file has capabilities: then a write clears what a chown does.
-func (f *FS) chownNobody(ctx context.Context, who *mdc.Caller, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
-	var a attr.Attr
-	node := f.node(in.NodeId)
-	err := f.c.Getattr(ctx, who, node, &a)
+func (f *FS) chownNobody(ctx context.Context, who *mdc.Caller, node fid.FID, a *attr.Attr) error {
+	err := f.c.Getattr(ctx, who, node, a)
 	if err == nil && !a.IsDir() && a.Mode&(attr.SetUID|attr.SetGID) != 0 {
 		set := client.Setting{Valid: attr.ValidKillSuid}
 		if who.Root() {
 			set = client.Setting{Valid: attr.ValidUID | attr.ValidGID, Attr: attr.Attr{UID: a.UID, GID: a.GID}}
 		}
-		if err = f.c.Setattr(ctx, who, node, &set, &a); status.Of(err) == status.Access {
+		if err = f.c.Setattr(ctx, who, node, &set, a); status.Of(err) == status.Access {
 			err = status.Perm // no writer asks: chown by who is not the owner
 		}
 	}
-	if err != nil {
-		return f.code("setattr", in.NodeId, err)
-	}
-	f.putAttr(&a, &out.Attr)
-	out.SetTimeout(f.attrTimeout(&a))
-	return fuse.OK
+	return err
 }
 
 // GetXAttr reads an extended attribute; an empty dest asks for its length.
