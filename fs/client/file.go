@@ -21,8 +21,10 @@ type Handle struct {
 	direct bool
 	write  bool
 	sync   bool
-	// joined says that it goes past the kernel's pages for the sake of other writers: see Join.
-	joined bool
+	// maps says that it counts among the mappers; joined that it goes past the kernel's pages for the sake of other writers: see Join.
+	maps, joined bool
+	// caches says that it uses the kernel's pages: see UsePages.
+	caches bool
 	atime  Atime
 	// squashed says that limits of space count for root too, and that its writes clear set-uid.
 	squashed bool
@@ -153,6 +155,9 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		write: writable(flags), atime: c.opts.Atime, life: o.life, squashed: e.Squashed,
 		sync: c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
 	}
+	if h.maps = flags&syscall.O_ACCMODE == syscall.O_RDWR; h.maps {
+		h.countMapper(1, 0)
+	}
 	if c.opts.ReadOnly || flags&syscall.O_NOATIME != 0 || e.Attr.Flags&attr.FlagNoAtime != 0 {
 		h.atime = NoAtime
 	}
@@ -195,14 +200,6 @@ func (h *Handle) Alone() bool { return h.in.knows() }
 // Growing reports whether others may be writing a file that was opened to be read.
 func (h *Handle) Growing() bool { return !h.write && !h.Alone() }
 
-// Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the kernel's pages. While it is open these are
-// filled under write locks: the kernel tells of no store, and writes whole pages back, so that two clients with one
-// page would undo each other's stores. Only the first of a file's writers has pages under read locks, which no write lock goes with.
-func (h *Handle) Join() {
-	h.joined = true
-	h.in.joined.Add(1)
-}
-
 // Paged reports whether writes go through the kernel's pages.
 func (h *Handle) Paged() bool { return !h.append && !h.direct && !h.joined }
 
@@ -214,12 +211,10 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 	if err := h.alive(ctx); err != nil {
 		return 0, err
 	}
-	read := h.in.file.ReadBy
 	h.in.filled.Store(true)
-	if h.in.joined.Load() > 0 {
-		read = h.in.file.ReadSole
-	}
-	n, err := read(ctx, b, off, &h.reader)
+	h.usesLayout()
+	m := h.mappers()
+	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Storable: m.open > 0, Sole: m.joined > 0, Reader: &h.reader})
 	if err == nil {
 		h.in.accessed(h.atime)
 	}
@@ -265,6 +260,7 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 			return 0, err
 		}
 	}
+	h.usesLayout()
 	t := now()
 	var n int
 	var err error
@@ -406,10 +402,13 @@ func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from,
 // Release ends the handle. It does not wait for data to be written.
 func (h *Handle) Release() {
 	if h.joined {
-		h.in.joined.Add(-1)
+		h.countMapper(-1, -1)
+	} else if h.maps {
+		h.countMapper(-1, 0)
 	}
 	if h.in.flocked() {
 		h.unlockAll()
 	}
+	h.leavePages()
 	h.c.release(h.in, h.id)
 }

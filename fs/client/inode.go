@@ -23,9 +23,10 @@ type inode struct {
 	// io serialises appends, truncates and the first opening of the data, which must see one size.
 	io       ioLock
 	lastPage LastPage
-	// joined counts handles after Join; filled says that the kernel has read pages.
-	joined atomic.Int32
+	// filled says that the kernel has read pages.
 	filled atomic.Bool
+	// followed says that the file is open, and that all of the kernel's pages are of its present layout: see keep.go.
+	followed atomic.Bool
 
 	mu sync.Mutex
 	// refs counts handles, operations and reports on their way; at 0 the table drops the inode. guarded by mu
@@ -42,6 +43,7 @@ type inode struct {
 	// losses is how often the file had lost data when its size became known. guarded by mu
 	losses  uint32
 	handles int
+	mappers mappers // guarded by mu
 	// writer says that the MDT counts this mount among the file's writers. guarded by mu
 	writer bool
 	// ticket proves that to an MDT that was started again. guarded by mu

@@ -150,7 +150,7 @@ func (c *Client) relayout(ctx context.Context, ino uint64, why lockcache.Why) {
 	}
 	defer c.put(in)
 	in.mu.Lock()
-	file := in.file
+	file, open := in.file, in.handles > 0
 	in.mu.Unlock()
 	blocking := why == lockcache.WhyBlocking
 	if file == nil {
@@ -164,7 +164,7 @@ func (c *Client) relayout(ctx context.Context, ino uint64, why lockcache.Why) {
 		ctx, cancel = context.WithTimeout(ctx, unusedWait)
 		defer cancel()
 	}
-	file.Expire(ctx, blocking)
+	file.Expire(ctx, blocking || open)
 }
 
 // doubtLayout makes a file ask for its layout before it relies on it again. It does not wait.

@@ -48,6 +48,8 @@ type node struct {
 	dead  bool // guarded by mu
 	// gone says that this client has removed the inode's last name: no answer that leads to it is on its way. guarded by mu
 	gone bool
+	// pages says that the kernel's pages were of the present layout when the file was closed last. It goes with Layout. guarded by mu
+	pages bool
 	// epoch changes when a bit is lost, and is never that of another node or time; never 0. guarded by mu
 	epoch uint32
 	attr  attr.Attr // guarded by mu

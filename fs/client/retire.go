@@ -177,6 +177,9 @@ func (in *inode) release(handle uint64) (retire bool) {
 	defer in.mu.Unlock()
 	in.handles--
 	last := in.handles == 0
+	if last {
+		in.followed.Store(false)
+	}
 	switch {
 	case last && in.writer && !in.retiring:
 		in.retiring, in.closing = true, handle

@@ -2,7 +2,7 @@
 // the only place where errors become errno.
 //
 // Words: those of fuse(4). A node number is the file's inode number; it is made from the FID and needs no table, so
-// FORGET means nothing here. A file handle (fh) is the number of an open file or folder in this mount.
+// FORGET only says that the next listing is to tell of it again. A file handle (fh) is the number of an open file or folder in this mount.
 //
 // Permission: the mount has default_permissions, so the kernel checks with the attributes it has; the servers check again
 // with the caller's ids, which is what counts.

@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"context"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -165,23 +166,26 @@ func (f *FS) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.E
 // that reads what another client is writing: of the page where the file ended the cache has zeros behind the end, and the kernel
 // shows them when it hears of the new size before it has dropped the page. One that joins other writers does for the sake of mappings,
 // which have their pages in any case.
-func (f *FS) openFlags(h *client.Handle) uint32 {
+func (f *FS) openFlags(ctx context.Context, h *client.Handle, flags uint32) uint32 {
 	if h.Append() || !h.Paged() && !h.Direct() {
 		return fuse.FOPEN_DIRECT_IO
 	}
 	if h.Direct() || h.Growing() && f.mapsDirect.Load() {
 		return fuse.FOPEN_DIRECT_IO | fuse.FOPEN_PARALLEL_DIRECT_WRITES
 	}
+	if !h.UsePages(ctx, flags) {
+		return fuse.FOPEN_PARALLEL_DIRECT_WRITES
+	}
 	// Pages lie under locks, which are given back when they are dropped.
 	return fuse.FOPEN_PARALLEL_DIRECT_WRITES | fuse.FOPEN_KEEP_CACHE
 }
 
 // opened answers an open with these flags of open(2). A reader's FLUSH has nothing to do but to release locks, if the client keeps any.
-func (f *FS) opened(h *client.Handle, flags uint32) fuse.OpenOut {
+func (f *FS) opened(ctx context.Context, h *client.Handle, flags uint32) fuse.OpenOut {
 	if flags&syscall.O_ACCMODE == syscall.O_RDWR && !h.Alone() && f.mapsDirect.Load() {
 		h.Join()
 	}
-	out := fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.openFlags(h)}
+	out := fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.openFlags(ctx, h, flags)}
 	if flags&syscall.O_ACCMODE == syscall.O_RDONLY && f.opts.Flock != GlobalFlock {
 		out.OpenFlags |= fuse.FOPEN_NOFLUSH
 	}
@@ -225,7 +229,7 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 		return f.pathCode("create", &in.InHeader, err)
 	}
 	f.putEntry(&a, in.NodeId, name, &out.EntryOut)
-	out.OpenOut = f.opened(h, in.Flags)
+	out.OpenOut = f.opened(ctx, h, in.Flags)
 	return fuse.OK
 }
 
@@ -250,7 +254,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 		}
 		return f.code("open", in.NodeId, err)
 	}
-	*out = f.opened(h, in.Flags)
+	*out = f.opened(ctx, h, in.Flags)
 	return fuse.OK
 }
 

@@ -357,9 +357,9 @@ func (l *following) changedLocked() {
 }
 
 // Expire tells that others may change the layout from when it returns. It waits for the calls that rely on it, drops what the kernel has of
-// holes, and writes back what is dirty, because objects may be replaced: when somebody is about to change something (now), all that the kernel
+// holes, and writes back what is dirty, because objects may be replaced: with all, every page that the kernel
 // has goes. It gives up after a while, or with ctx: an OST may be away.
-func (f *File) Expire(ctx context.Context, now bool) {
+func (f *File) Expire(ctx context.Context, all bool) {
 	l := &f.follow
 	if l.from == nil {
 		return
@@ -373,10 +373,10 @@ func (f *File) Expire(ctx context.Context, now bool) {
 	}
 	newer := l.sure // it lies under a newer lock already, whose Expire is to come
 	if !newer {
-		if now {
+		if all {
 			l.holes = extent.Extent{End: extent.EOF}
 		}
-		_ = f.dropLocked(ctx, !now) // as above
+		_ = f.dropLocked(ctx, !all) // as above
 	}
 	l.mu.Unlock()
 	if v := f.view.Load(); !newer && v.missing.Load() == 0 {
@@ -427,50 +427,6 @@ func (f *File) Doubt() {
 	l.doubts++
 	l.mu.Unlock()
 	f.unwhole()
-}
-
-// hole notes that the kernel may keep pages of what e has no objects for.
-// Precondition: the caller relies on v.
-func (f *File) hole(v *view, e extent.Extent) {
-	if v.whole || f.follow.from == nil || v.layout.Missing(e) == 0 {
-		return
-	}
-	l := &f.follow
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.holes.Empty() {
-		l.holes = e
-		return
-	}
-	l.holes = extent.Extent{Start: min(l.holes.Start, e.Start), End: max(l.holes.End, e.End)}
-}
-
-// dropLocked drops the kernel's pages of what holes covers, only those without objects if asked, and gives l.mu up meanwhile. Those that a
-// waiting call keeps locked are left out: a READ's are not valid yet, and a WRITE's are written when the layout is known.
-func (f *File) dropLocked(ctx context.Context, only bool) error {
-	l := &f.follow
-	e := l.holes
-	l.holes = extent.Extent{}
-	if e.Empty() {
-		return nil
-	}
-	list := []extent.Extent{e}
-	if only {
-		list = list[:0]
-		for v, i := f.view.Load(), 0; i < len(v.layout.Components); i++ {
-			if c := &v.layout.Components[i]; len(c.Stripes) == 0 && c.Pattern != layout.OnMDT && c.Extent.Overlaps(e) {
-				list = append(list, c.Extent.Intersect(e))
-			}
-		}
-	}
-	l.mu.Unlock()
-	f.set.kernel.Drop(ctx, f.fid, list)
-	l.mu.Lock()
-	if err := ctx.Err(); err != nil {
-		l.holes = e
-		return err
-	}
-	return nil
 }
 
 func (l *following) wakeLocked() {

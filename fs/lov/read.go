@@ -15,16 +15,10 @@ func (f *File) ReadAt(ctx context.Context, b []byte, off uint64) (int, error) {
 	return f.read(ctx, b, off, &h)
 }
 
-// ReadBy is a READ of the kernel into pages that it keeps locked until the answer, by an open file's Reader; see How.Paged. For any
-// other bytes use ReadAt: while a ReadBy waits for a lock, nobody drops pages of its range.
-func (f *File) ReadBy(ctx context.Context, b []byte, off uint64, r *Reader) (int, error) {
-	h := How{Paged: true, Reader: r}
-	return f.read(ctx, b, off, &h)
-}
-
-// ReadSole is ReadBy for pages that a mapping may store into; see How.Sole.
-func (f *File) ReadSole(ctx context.Context, b []byte, off uint64, r *Reader) (int, error) {
-	h := How{Paged: true, Sole: true, Reader: r}
+// ReadPages is a READ of the kernel into pages that it keeps locked until the answer; see How.Paged, which it sets. For any other bytes use
+// ReadAt: while a ReadPages waits for a lock, nobody drops pages of its range.
+func (f *File) ReadPages(ctx context.Context, b []byte, off uint64, h How) (int, error) {
+	h.Paged = true
 	return f.read(ctx, b, off, &h)
 }
 
@@ -47,7 +41,7 @@ func (f *File) read(ctx context.Context, b []byte, off uint64, h *How) (int, err
 
 // readOnce is read with the layout as it is; v is nil where that is not known.
 func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How) (v *view, n int, err error) {
-	v, err = f.use(ctx, extent.Extent{}, h.holds(off, len(b)))
+	v, err = f.useToRead(ctx, h.holds(off, len(b)), h.Storable)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -81,6 +75,17 @@ func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How) (v *v
 		v.readAhead(r, off, uint64(n))
 	}
 	return v, n, err
+}
+
+// useToRead is use for a read into the pages of held. Storable ones get objects first, so that extent locks cover them. Where none can be had they
+// are still read: a store into them fails when it is written back, as a rule.
+func (f *File) useToRead(ctx context.Context, held extent.Extent, storable bool) (*view, error) {
+	if storable {
+		if v, err := f.use(ctx, held, held); err == nil || ctx.Err() != nil {
+			return v, err
+		}
+	}
+	return f.use(ctx, extent.Extent{}, held)
 }
 
 // pageSize is the page in which figures of read-ahead count.

@@ -15,11 +15,11 @@ import (
 // cover is what an OSC keeps with a lock: which bytes of which file lie under it, and what the lock told of the object. It
 // outlives the file's Objects, because pages stay in the kernel's cache under unused locks.
 type cover struct {
-	id     fid.ObjectID
-	file   fid.FID
-	comp   *layout.Component // nil: nothing of the kernel's lies under it
-	stripe layout.StripeIndex
-	epoch  uint64 // OSC.epoch when it was asked for
+	id fid.ObjectID
+	// home is the object's place as of the lock's last use: first, until an exchange of layouts gives the object to another file.
+	home  atomic.Pointer[home]
+	first home
+	epoch uint64 // OSC.epoch when it was asked for
 	// capability is what it was asked for with; it does not change once the lock is granted.
 	capability []byte
 
@@ -38,6 +38,13 @@ type cover struct {
 	grown uint64
 
 	next *cover // guarded by covers.mu
+}
+
+// home is the place of an object in a file. It does not change.
+type home struct {
+	file   fid.FID
+	comp   *layout.Component // nil: nothing of the kernel's lies in it
+	stripe layout.StripeIndex
 }
 
 // changed counts this client's changes of an object that a size on its way here may not hold: whoever asks remembers what it was.
@@ -159,15 +166,15 @@ func (v *cover) touch(end uint64) {
 // rangesMax bounds the ranges of a file that are dropped one by one; more are dropped as one, with what lies between them.
 const rangesMax = 256
 
-// ranges gives the file's bytes that lie in the object's e and that the kernel may have cached. They are given stripe by
+// ranges gives the file's bytes that lie in the object's e below high, which the kernel may have cached. They are given stripe by
 // stripe: a mapped page of another stripe, dropped with them, would be written back, and that may need a lock whose holder
 // waits for the one being revoked.
-func (v *cover) ranges(e extent.Extent) []extent.Extent {
+func (v *home) ranges(e extent.Extent, high uint64) []extent.Extent {
 	if v.comp == nil {
 		return nil
 	}
 	e = e.Intersect(v.comp.ObjectExtent(v.stripe, v.comp.Extent)) // In front of a later component's bytes lie others'.
-	if e.End = min(e.End, v.high.Load()); e.Empty() {
+	if e.End = min(e.End, high); e.Empty() {
 		return nil
 	}
 	size := v.comp.StripeSize
@@ -301,7 +308,8 @@ func (c *covers) restarted() (hot []fid.FID) {
 		for ; v != nil; v = v.next {
 			v.mu.Lock()
 			v.old = true
-			changed[v.file], newest = max(changed[v.file], v.lvb.Ctime), max(newest, v.lvb.Ctime)
+			file := v.home.Load().file
+			changed[file], newest = max(changed[file], v.lvb.Ctime), max(newest, v.lvb.Ctime)
 			v.mu.Unlock()
 		}
 	}

@@ -67,7 +67,7 @@ func (o *Object) glimpse(ctx context.Context) (Glimpse, error) {
 		return Glimpse{}, fmt.Errorf("osc: %s: glimpse of object %v: %w", o.osc.o.Name, o.id, err)
 	case l.Matched:
 		o.osc.covers.remove(v)
-		p.take(o.osc, &l)
+		p.take(o, &l)
 		defer p.Unlock()
 		if g, ok := p.glimpse(); ok {
 			o.saw(&g)

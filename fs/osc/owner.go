@@ -96,8 +96,9 @@ func (w owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 
 func (c *OSC) dropPages(ctx context.Context, v *cover, e extent.Extent) {
 	if k := c.kernel.Load(); k != nil {
-		if list := v.ranges(e); len(list) > 0 {
-			k.Drop(ctx, v.file, list)
+		at := v.home.Load()
+		if list := at.ranges(e, v.high.Load()); len(list) > 0 {
+			k.Drop(ctx, at.file, list)
 		}
 	}
 }

@@ -43,14 +43,16 @@ func (o *Object) TryLock(mode ldlm.Mode, e extent.Extent, p *Pin) bool {
 	w := ldlm.Wanted{Res: ldlm.ObjectRes(o.id), Modes: lockcache.Serving(mode), Extent: e}
 	g, ok := c.locks.Match(&w)
 	if ok {
-		p.take(c, &g)
+		p.take(o, &g)
 	}
 	return ok
 }
 
-func (p *Pin) take(c *OSC, g *lockcache.Grant) {
-	p.c, p.use, p.own, p.mode, p.extent, p.leaving = c, g.Handle, g.Own, g.Desc.Mode, g.Desc.Extent, g.Leaving
-	p.v, _ = g.Data.(*cover)
+func (p *Pin) take(o *Object, g *lockcache.Grant) {
+	p.c, p.use, p.own, p.mode, p.extent, p.leaving = o.osc, g.Handle, g.Own, g.Desc.Mode, g.Desc.Extent, g.Leaving
+	if p.v, _ = g.Data.(*cover); p.v != nil && o.comp != nil && p.v.home.Load().file != o.file {
+		p.v.home.Store(&home{o.file, o.comp, o.place}) // The pages of the file before have gone with its layout.
+	}
 }
 
 // Lock pins a lock, a held one or one that the OST grants; it waits until others have given theirs back. Errors are those of
@@ -92,13 +94,14 @@ func (o *Object) lockSlow(ctx context.Context, a Ask, p *Pin) error {
 		seen := glimpsed(&g.LVB)
 		o.saw(&seen)
 	}
-	p.take(c, &g)
+	p.take(o, &g)
 	return nil
 }
 
 // newCover is for a lock that is about to be asked for.
 func (o *Object) newCover() *cover {
-	v := &cover{id: o.id, file: o.file, comp: o.comp, stripe: o.place, epoch: o.osc.epoch.Load()}
+	v := &cover{id: o.id, first: home{o.file, o.comp, o.place}, epoch: o.osc.epoch.Load()}
+	v.home.Store(&v.first)
 	o.osc.covers.add(v)
 	return v
 }

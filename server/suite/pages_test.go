@@ -297,6 +297,40 @@ func TestMappingsOfTwoMountsShareAPage(t *testing.T) {
 	})
 }
 
+// TestMappingsShareAPageWithoutObjects: a file is sized, and then mapped by all. A truncate gives objects only to the component of the last byte.
+func TestMappingsShareAPageWithoutObjects(t *testing.T) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		const at, length = 1 << 20, 1 << 30
+		roots := m.folders(t)
+		for round := range 8 {
+			name := fmt.Sprint("/f", round)
+			must(t, errors.Join(os.WriteFile(roots[0]+name, nil, 0o644), os.Truncate(roots[0]+name, length)))
+			reader, err := os.Open(roots[0] + name)
+			must(t, err)
+			defer reader.Close()
+			got := make([]byte, 2)
+			if round%2 == 1 { // The page is there before the first writer.
+				_, err = reader.ReadAt(got, at)
+				must(t, err)
+			}
+			var pages [2][]byte
+			for i := range pages {
+				f, err := os.OpenFile(roots[i]+name, os.O_RDWR, 0)
+				must(t, err)
+				defer f.Close()
+				pages[i], err = unix.Mmap(int(f.Fd()), at, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+				must(t, err)
+				defer unix.Munmap(pages[i])
+				pages[i][i] = 'a' + byte(i)
+			}
+			must(t, errors.Join(unix.Msync(pages[0], unix.MS_SYNC), unix.Msync(pages[1], unix.MS_SYNC)))
+			if _, err := reader.ReadAt(got, at); err != nil || string(got) != "ab" {
+				t.Errorf("round %d: the two stores read as %q (%v)", round, got, err)
+			}
+		}
+	})
+}
+
 // TestOneSynchronousWriteReachesTheDisk: past its pages the kernel leaves RWF_DSYNC to the file system.
 func TestOneSynchronousWriteReachesTheDisk(t *testing.T) {
 	coherent(t, func(t *testing.T, m *mounts) {

@@ -1,0 +1,75 @@
+package lov
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/layout"
+)
+
+// This file keeps track of loose pages: those of the kernel that lie on no object, and so under no extent lock.
+
+// hole notes that the kernel may keep pages of what e has no objects for.
+// Precondition: the caller relies on v.
+func (f *File) hole(v *view, e extent.Extent) {
+	if v.whole || f.follow.from == nil || v.layout.Missing(e) == 0 {
+		return
+	}
+	l := &f.follow
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.holes.Empty() {
+		l.holes = e
+		return
+	}
+	l.holes = extent.Extent{Start: min(l.holes.Start, e.Start), End: max(l.holes.End, e.End)}
+}
+
+// HasLoosePages reports whether the kernel may have any. Only this File knows of them: they must not be used after its Close.
+func (f *File) HasLoosePages() bool { return !f.loosePages().Empty() }
+
+// DropLoosePages drops them, and waits for that until ctx ends. They stay noted, so that no Expire ends before they are gone.
+func (f *File) DropLoosePages(ctx context.Context) {
+	if e := f.loosePages(); !e.Empty() {
+		f.set.kernel.Drop(ctx, f.fid, []extent.Extent{e})
+	}
+}
+
+// DropPages is DropLoosePages for all of the file's pages.
+func (f *File) DropPages(ctx context.Context) {
+	f.set.kernel.Drop(ctx, f.fid, []extent.Extent{{End: extent.EOF}})
+}
+
+func (f *File) loosePages() extent.Extent {
+	f.follow.mu.Lock()
+	defer f.follow.mu.Unlock()
+	return f.follow.holes
+}
+
+// dropLocked drops the kernel's pages of what holes covers, only those without objects if asked, and gives l.mu up meanwhile. Those that a
+// waiting call keeps locked are left out: a READ's are not valid yet, and a WRITE's are written when the layout is known.
+func (f *File) dropLocked(ctx context.Context, only bool) error {
+	l := &f.follow
+	e := l.holes
+	l.holes = extent.Extent{}
+	if e.Empty() {
+		return nil
+	}
+	list := []extent.Extent{e}
+	if only {
+		list = list[:0]
+		for v, i := f.view.Load(), 0; i < len(v.layout.Components); i++ {
+			if c := &v.layout.Components[i]; len(c.Stripes) == 0 && c.Pattern != layout.OnMDT && c.Extent.Overlaps(e) {
+				list = append(list, c.Extent.Intersect(e))
+			}
+		}
+	}
+	l.mu.Unlock()
+	f.set.kernel.Drop(ctx, f.fid, list)
+	l.mu.Lock()
+	if err := ctx.Err(); err != nil {
+		l.holes = e
+		return err
+	}
+	return nil
+}

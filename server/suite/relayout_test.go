@@ -1,0 +1,93 @@
+package suite
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"time"
+)
+
+// This file is about the kernel's pages of files whose layout changes. No extent lock is called back for that.
+
+const farByte = 1 << 20 // behind the MDT's part of the default layout
+
+// atRest waits until closes are reported and inodes no longer hot: before, a reader goes past its pages.
+func atRest() { time.Sleep(2500 * time.Millisecond) }
+
+func putFar(t *testing.T, path, text string) {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
+	must(t, err)
+	_, err = f.WriteAt([]byte(text), farByte)
+	must(t, errors.Join(err, f.Close()))
+}
+
+func wantFarIn(t *testing.T, f *os.File, want, when string) {
+	t.Helper()
+	got := make([]byte, len(want))
+	if _, err := f.ReadAt(got, farByte); err != nil || string(got) != want {
+		t.Errorf("%s, %s has %q in place of %q (%v)", when, f.Name(), got, want, err)
+	}
+}
+
+func wantFar(t *testing.T, path, want, when string) {
+	t.Helper()
+	f, err := os.Open(path)
+	must(t, err)
+	defer f.Close()
+	wantFarIn(t, f, want, when)
+}
+
+func TestPagesFollowTheLayout(t *testing.T) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		roots := m.folders(t)
+		reader, writer := roots[0]+"/", roots[1]+"/"
+		must(t, errors.Join(os.WriteFile(writer+"hole", nil, 0o644), os.Truncate(writer+"hole", 1<<30)))
+		for _, name := range []string{"a", "b", "c", "d"} {
+			m.setstripe(t, writer+name, 1, "1M")
+			putFar(t, writer+name, name)
+		}
+		atRest()
+		wantFar(t, reader+"hole", "\x00", "at first")
+		wantFar(t, reader+"a", "a", "at first")
+		wantFar(t, reader+"b", "b", "at first")
+		open, err := os.Open(reader + "c")
+		must(t, err)
+		defer open.Close()
+		wantFarIn(t, open, "c", "at first")
+		atRest()
+
+		putFar(t, writer+"hole", "h")
+		m.lfs(t, "swap_layouts", writer+"a", writer+"b")
+		atRest()
+		wantFar(t, reader+"hole", "h", "written where it had no objects")
+		wantFar(t, reader+"a", "b", "exchanged while it was closed")
+
+		_, err = m.lctl("set_param", "ldlm.namespaces.*-mdc*.lru_size=clear")
+		must(t, err)
+		m.lfs(t, "swap_layouts", writer+"c", writer+"d")
+		wantFarIn(t, open, "d", "exchanged after its lock had gone unused")
+	})
+}
+
+// TestLockFollowsItsObjectToAnotherFile: a lock that was taken for one file is matched for the other, whose pages have to go with it.
+func TestLockFollowsItsObjectToAnotherFile(t *testing.T) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		roots := m.folders(t)
+		reader, writer := roots[0]+"/", roots[1]+"/"
+		for _, name := range []string{"a", "b"} {
+			m.setstripe(t, writer+name, 1, "1M")
+			putFar(t, writer+name, name)
+		}
+		atRest()
+		wantFar(t, reader+"b", "b", "at first")
+		m.lfs(t, "swap_layouts", writer+"a", writer+"b")
+		atRest()
+		open, err := os.Open(reader + "a")
+		must(t, err)
+		defer open.Close()
+		wantFarIn(t, open, "b", "exchanged")
+		putFar(t, writer+"a", "A")
+		wantFarIn(t, open, "A", "written after the exchange")
+	})
+}
