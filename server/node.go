@@ -95,6 +95,11 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		n.objects.Register(o.Stats)
 	}
 	n.rpc = rpc.NewServer(rpc.ServerOptions{Log: o.Log, Stats: o.Stats, Find: n.find, FailPoints: o.FailPoints, Spinners: rpc.SpinnersOf(n.net)})
+	if o.Stats != nil && o.Config.OSTs() > 0 { // One pool of workers serves all of a process's targets.
+		for _, name := range []string{"stats", "threads_started", "req_active"} {
+			o.Stats.Alias("ost.OSS.ost_io."+name, "rpc.server."+name)
+		}
+	}
 	if err := n.start(ctx); err != nil {
 		bye, cancel := context.WithTimeout(context.Background(), closeTime)
 		defer cancel()

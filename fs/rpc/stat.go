@@ -103,7 +103,10 @@ func importPath(kind uint32, target string) string {
 	return "rpc." + element
 }
 
+const importTimes = "Time from sending a request to its reply."
+
 func newImportStats(r *stats.Registry, path string) *importStats {
+	histogram(r, path+".stats."+wire.OpPing.String(), importTimes) // So the stats file is there before the first request.
 	return &importStats{
 		inFlight:   gauge(r, path+".rpcs_in_flight", "Requests sent and not answered yet."),
 		resends:    counter(r, path+".resends", "Requests sent again after a lost connection or a checksum error."),
@@ -116,7 +119,7 @@ func newImportStats(r *stats.Registry, path string) *importStats {
 		timeouts:   counter(r, path+".timeouts_count", "Connections given up because the target was silent."),
 		sent:       counter(r, path+".bytes_sent", "Bytes of bodies and bulk sent in requests."),
 		received:   counter(r, path+".bytes_received", "Bytes of bodies and bulk received in replies."),
-		times:      opTimes{registry: r, prefix: path + ".stats", help: "Time from sending a request to its reply."},
+		times:      opTimes{registry: r, prefix: path + ".stats", help: importTimes},
 	}
 }
 

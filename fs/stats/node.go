@@ -57,6 +57,16 @@ func (r *Registry) List(pattern string, recursive bool) ([]Node, error) {
 	return nodes, nil
 }
 
+// Alias registers path as a second name of what get_param prints for another one, empty while that is not there. /metrics has the figures once.
+func (r *Registry) Alias(path, of string) {
+	r.Text(path, "The same as "+of+".", func() (text string) {
+		if nodes, _ := r.List(of, false); len(nodes) == 1 {
+			text, _ = nodes[0].Text()
+		}
+		return text
+	})
+}
+
 // Shows reports whether Text has something to print, without making it.
 func (n *Node) Shows() bool {
 	return n.e != nil || strings.HasSuffix(n.Path, "stats") && n.r.hasFigures(n.Path)

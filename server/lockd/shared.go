@@ -162,6 +162,8 @@ func (h *Shared) Register(reg *stats.Registry) {
 			return err
 		})
 	}
+	reg.Text("ldlm.reconnect_grace", "Seconds that a client without a connection keeps locks that others want. Clients rely on it, so it cannot be set.",
+		func() string { return strconv.Itoa(int(ReconnectGraceDefault / time.Second)) })
 	reg.Func("ldlm.lock_granted_count", "Locks of all namespaces, waiting ones included.", func() int64 {
 		var n int64
 		for _, s := range h.all() {
