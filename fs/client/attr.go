@@ -233,7 +233,9 @@ func (c *Client) tellSpace(ctx context.Context, in *inode) error {
 func (in *inode) follow(e *mdc.Entry, valid attr.Valid) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.last = e.Attr
+	if in.last = e.Attr; valid.Has(attr.ValidMode) {
+		in.doubtCapsLocked()
+	}
 	if e.Attr.SetattrGen > in.gen {
 		in.gen, in.written.ctime = e.Attr.SetattrGen, attr.Time{}
 		in.hasMtime = in.hasMtime && !valid.Any(attr.ValidMtime|attr.ValidMtimeNow)

@@ -20,7 +20,9 @@ type writing struct {
 // put writes to the file's data. The mount may have slept since the caller has asked for a sign of life, and lost the application's lock to
 // somebody who has written: so it is looked at once more under the locks of the data, which nobody else can have by then.
 func (h *Handle) put(ctx context.Context, data [][]byte, w *writing) (n int, err error) {
-	w.how.Standing = h
+	if w.how.Standing = h; w.how.Mapped {
+		w.how.Standing = (*mapping)(h)
+	}
 	for {
 		if w.append {
 			w.off, n, err = h.in.file.Append(ctx, data, w.mtime, w.how)
@@ -46,3 +48,9 @@ func (h *Handle) Stands() error {
 	}
 	return h.standing()
 }
+
+// mapping is a handle as the writer of mapped pages, which nobody would write again after errSlept.
+type mapping Handle
+
+// Stands implements lov.Standing.
+func (m *mapping) Stands() error { return (*Handle)(m).standing() }

@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -21,8 +23,8 @@ type Handle struct {
 	direct bool
 	write  bool
 	sync   bool
-	// maps says that it counts among the mappers; joined that it goes past the kernel's pages for the sake of other writers: see Join.
-	maps, joined bool
+	// joined says that it goes past the kernel's pages for the sake of other writers: see Join.
+	joined bool
 	// caches says that it uses the kernel's pages: see UsePages.
 	caches bool
 	atime  Atime
@@ -30,6 +32,8 @@ type Handle struct {
 	squashed bool
 	// life is the client's when the file was opened.
 	life uint32
+	// told is the number of the file's last delayed error that is no news to it: see report.
+	told atomic.Uint64
 	// flocks are the owners of application locks taken through this handle. guarded by in.mu
 	flocks flockOwners
 	reader lov.Reader
@@ -146,7 +150,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	}
 	in.paged = in.paged || writable(flags) && flags&(syscall.O_APPEND|syscall.O_DIRECT) == 0
 	in.unnamed = e.Attr.Nlink == 0
-	if e.Created || trunc || e.Attr.NoXattr && e.Bits&ldlm.Xattr != 0 {
+	if e.Bits&privBits == privBits && (e.Created || trunc || e.Attr.NoXattr) {
 		in.caps = capsNone
 	}
 	in.mu.Unlock()
@@ -154,9 +158,6 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		c: c, in: in, id: e.Handle, append: flags&syscall.O_APPEND != 0, direct: flags&syscall.O_DIRECT != 0,
 		write: writable(flags), atime: c.opts.Atime, life: o.life, squashed: e.Squashed,
 		sync: c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
-	}
-	if h.maps = flags&syscall.O_ACCMODE == syscall.O_RDWR; h.maps {
-		h.countMapper(1, 0)
 	}
 	if c.opts.ReadOnly || flags&syscall.O_NOATIME != 0 || e.Attr.Flags&attr.FlagNoAtime != 0 {
 		h.atime = NoAtime
@@ -170,6 +171,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	if err == nil {
 		in.mu.Lock()
 		in.file.SetJob(o.job)
+		h.told.Store(in.file.LastFailure().Number)
 		in.mu.Unlock()
 	}
 	if err == nil && trunc {
@@ -200,6 +202,28 @@ func (h *Handle) Alone() bool { return h.in.knows() }
 // Growing reports whether others may be writing a file that was opened to be read.
 func (h *Handle) Growing() bool { return !h.write && !h.Alone() }
 
+// Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the kernel's pages. While it is open these are
+// filled under write locks: the kernel tells of no store, and writes whole pages back, so that two clients with one
+// page would undo each other's stores. Only the first of a file's writers has pages under read locks, which no write lock goes with.
+func (h *Handle) Join() {
+	h.joined = true
+	h.joins(1)
+}
+
+// joins adds to the count of joined handles, and returns it. Those of before an eviction do not count: the MDT grants no write lock for them.
+func (h *Handle) joins(n int) int {
+	in := h.in
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if h.life > in.joinedIn {
+		in.joined, in.joinedIn = 0, h.life
+	}
+	if h.life == in.joinedIn {
+		in.joined += n
+	}
+	return in.joined
+}
+
 // Paged reports whether writes go through the kernel's pages.
 func (h *Handle) Paged() bool { return !h.append && !h.direct && !h.joined }
 
@@ -212,9 +236,8 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 		return 0, err
 	}
 	h.in.filled.Store(true)
-	h.usesLayout()
-	m := h.mappers()
-	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Storable: m.open > 0, Sole: m.joined > 0, Reader: &h.reader})
+	h.usesPages()
+	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Sole: h.joins(0) > 0, Reader: &h.reader})
 	if err == nil {
 		h.in.accessed(h.atime)
 	}
@@ -260,7 +283,7 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 			return 0, err
 		}
 	}
-	h.usesLayout()
+	h.usesPages()
 	t := now()
 	var n int
 	var err error
@@ -268,6 +291,9 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 		n, err = h.appendTo(ctx, w, t)
 	} else {
 		n, err = h.writeAt(ctx, w, t)
+	}
+	if err != nil && !w.Mapped {
+		err = h.report(err)
 	}
 	if n > 0 {
 		h.in.wrote(t)
@@ -324,7 +350,20 @@ func (h *Handle) Flush() error {
 	if err := h.standing(); err != nil {
 		return err
 	}
-	return h.in.file.TakeError()
+	return h.report(h.in.file.TakeError())
+}
+
+// report passes on the outcome of a call that takes the file's delayed error. Only one call does, and it may be a reader's close: so a writer is told
+// of one that another handle has taken since it was opened, once.
+func (h *Handle) report(err error) error {
+	last := h.in.file.LastFailure()
+	if err != nil && !errors.Is(err, last.Err) {
+		return err
+	}
+	if h.told.Swap(last.Number) < last.Number && h.write {
+		return last.Err
+	}
+	return err
 }
 
 // Fsync makes data, size and every change of the inode durable.
@@ -333,7 +372,7 @@ func (h *Handle) Fsync(ctx context.Context) error {
 		return err
 	}
 	if err := h.in.file.Sync(ctx); err != nil {
-		return err
+		return h.report(err)
 	}
 	if err := h.c.syncReport(ctx, h.in); err != nil {
 		return err
@@ -402,9 +441,7 @@ func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from,
 // Release ends the handle. It does not wait for data to be written.
 func (h *Handle) Release() {
 	if h.joined {
-		h.countMapper(-1, -1)
-	} else if h.maps {
-		h.countMapper(-1, 0)
+		h.joins(-1)
 	}
 	if h.in.flocked() {
 		h.unlockAll()

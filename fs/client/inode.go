@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -43,7 +44,11 @@ type inode struct {
 	// losses is how often the file had lost data when its size became known. guarded by mu
 	losses  uint32
 	handles int
-	mappers mappers // guarded by mu
+	// joined counts the handles after Join, of the life joinedIn. guarded by mu
+	joined   int
+	joinedIn uint32
+	// renewed is when its LAYOUT lock last went unused. guarded by mu
+	renewed time.Time
 	// writer says that the MDT counts this mount among the file's writers. guarded by mu
 	writer bool
 	// ticket proves that to an MDT that was started again. guarded by mu
@@ -53,8 +58,9 @@ type inode struct {
 	retiring, again, lost bool
 	// closing is the handle that the report of the running retirement closes, 0 for none. guarded by mu
 	closing uint64
-	// caps is what is known of the file's capabilities. guarded by mu
-	caps caps
+	// caps is what is known of the file's capabilities; capsChanges counts how often that was given up. guarded by mu
+	caps        caps
+	capsChanges uint32
 	// gen is the setattr generation that the times below follow. guarded by mu
 	gen      uint32
 	mtime    attr.Time

@@ -3,8 +3,10 @@ package client
 import (
 	"context"
 	"syscall"
+	"time"
 
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/mdc"
 )
 
 // This file decides whether the kernel keeps a file's pages at an open.
@@ -30,8 +32,6 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 			return false
 		}
 		in.file.DropPages(ctx) // The kernel would drop them under the writes of the others.
-	} else if h.maps {
-		in.file.DropLoosePages(ctx) // They must not be stored into.
 	}
 	if ctx.Err() != nil {
 		return false
@@ -40,15 +40,35 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 	return true
 }
 
-// usesLayout notes a read or write. The kernel is through with the open by then, and the lock stays young that the pages would go with.
-func (h *Handle) usesLayout() {
-	if !h.caches {
-		return
+// usesPages notes a read or write: the kernel is through with the open.
+func (h *Handle) usesPages() {
+	if h.caches {
+		h.in.followed.Store(true)
 	}
-	h.in.followed.Store(true)
-	if lock, ok := h.c.match(h.in.fid, ldlm.Layout); ok {
-		h.c.locks.Unpin(lock)
+}
+
+// renewEvery bounds how often an open file's LAYOUT lock is renewed: more files may be open than the LRU has room for.
+const renewEvery = 2 * time.Second
+
+// renewLayout takes a new LAYOUT lock for an open file whose old one goes unused, and is still held; it reports whether there is one. A file that is served
+// from the kernel's pages matches no lock, and would lose them all to each walk of a large tree.
+func (in *inode) renewLayout(ctx context.Context) bool {
+	c, now := in.c, time.Now()
+	in.mu.Lock()
+	due := in.followed.Load() && now.Sub(in.renewed) > renewEvery
+	in.renewed = now
+	in.mu.Unlock()
+	if !due {
+		return false
 	}
+	e := c.entry()
+	defer c.putEntry(e)
+	e.Want = ldlm.Layout
+	if c.mdc.Getattr(ctx, new(mdc.Caller), in.fid, e) != nil || e.Bits&ldlm.Layout == 0 {
+		return false
+	}
+	c.keepLayout(in.fid, e)
+	return true
 }
 
 // leavePages notes at a close whether the next open may keep the pages.

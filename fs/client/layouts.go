@@ -150,7 +150,7 @@ func (c *Client) relayout(ctx context.Context, ino uint64, why lockcache.Why) {
 	}
 	defer c.put(in)
 	in.mu.Lock()
-	file, open := in.file, in.handles > 0
+	file, open, gone := in.file, in.handles > 0, in.gone
 	in.mu.Unlock()
 	blocking := why == lockcache.WhyBlocking
 	if file == nil {
@@ -158,6 +158,13 @@ func (c *Client) relayout(ctx context.Context, ino uint64, why lockcache.Why) {
 			c.detach(ino)
 		}
 		return
+	}
+	if why == lockcache.WhyUnused && !gone {
+		ctx, cancel := context.WithTimeout(ctx, unusedWait)
+		defer cancel()
+		if in.renewLayout(ctx) {
+			return
+		}
 	}
 	if !blocking {
 		var cancel context.CancelFunc

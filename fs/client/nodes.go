@@ -179,6 +179,18 @@ func (t *nodes) covers(a *attr.Attr) bool {
 	return n.epoch == a.Under
 }
 
+// kept gives an inode's attributes as the MDT has told them, and reports whether locks cover them still.
+func (t *nodes) kept(ino uint64, a *attr.Attr) bool {
+	n := t.find(ino)
+	if n == nil {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	*a = n.attr
+	return n.valid&attrBits == attrBits
+}
+
 // hidden is a node whose entry was hidden, nil for none, and its epoch then.
 type hidden struct {
 	n     *node

@@ -11,12 +11,16 @@ import (
 )
 
 // caps is what is known of a file's capabilities, which live in an extended attribute of the kernel's name.
+// capsNone says too that the mode in inode.last is the file's: it lasts while the locks on both are held.
 type caps uint8
 
 const (
 	capsUnknown caps = iota
 	capsNone
 )
+
+// privBits cover the mode and the capabilities.
+const privBits = ldlm.Perm | ldlm.Xattr
 
 // unprivileged is who if a change of data by it clears set-uid and set-gid, else nil.
 func unprivileged(who *mdc.Caller) *mdc.Caller {
@@ -30,33 +34,22 @@ func unprivileged(who *mdc.Caller) *mdc.Caller {
 // if who is not nil. The kernel leaves both to the file system (FUSE_HANDLE_KILLPRIV_V2). A file that was not made here is
 // asked for capabilities once. With squashed a nil who is a root that only the kernel takes for one: it clears all.
 func (c *Client) killPriv(ctx context.Context, who *mdc.Caller, in *inode, squashed bool) error {
+	clears := func(mode uint32) bool { return (who != nil || squashed) && mode&(attr.SetUID|attr.SetGID) != 0 }
 	in.mu.Lock()
 	mode, known := in.last.Mode, in.caps
 	in.mu.Unlock()
-	suid := (who != nil || squashed) && mode&(attr.SetUID|attr.SetGID) != 0
-	if !suid && known == capsNone {
+	if known == capsNone && !clears(mode) {
 		return nil
 	}
 	root := new(mdc.Caller)
-	if !suid {
-		// That it has none is remembered while the lock on its attributes is held.
-		h, held := c.match(in.fid, ldlm.Xattr)
-		if held {
-			defer c.locks.Unpin(h)
+	if known != capsNone {
+		mode, has, err := c.privileges(ctx, in)
+		if err != nil || !has && !clears(mode) {
+			return err
 		}
-		_, err := c.Getxattr(ctx, root, in.fid, attr.XattrCapability, nil)
-		if err != nil {
-			if status.Of(err) != status.NoData {
-				return err
-			}
-			if held {
-				in.mu.Lock()
-				in.caps = capsNone
-				in.mu.Unlock()
-			}
-			return nil
+		if !clears(mode) {
+			who = root
 		}
-		who = root
 	}
 	c.stale(in.fid.Ino())
 	e := c.entry()
@@ -66,7 +59,7 @@ func (c *Client) killPriv(ctx context.Context, who *mdc.Caller, in *inode, squas
 	}
 	c.changes.mark(in.fid.Ino())
 	in.mu.Lock()
-	in.last, in.caps = e.Attr, capsNone
+	in.last = e.Attr
 	in.mu.Unlock()
 	if k := c.kernel.Load(); k != nil {
 		k.DropAttr(in.fid, false) // The kernel does not know that the mode has changed.
@@ -74,14 +67,46 @@ func (c *Client) killPriv(ctx context.Context, who *mdc.Caller, in *inode, squas
 	return nil
 }
 
-// capsChanged notes that a file's capabilities may have been set.
+// privileges finds out a file's mode, and whether it has capabilities. That it has none is remembered if locks have covered both from before.
+func (c *Client) privileges(ctx context.Context, in *inode) (mode uint32, has bool, err error) {
+	in.mu.Lock()
+	changes := in.capsChanges
+	in.mu.Unlock()
+	root, e := new(mdc.Caller), c.entry()
+	defer c.putEntry(e)
+	k := c.ask(in.fid, e)
+	if !c.nodes.kept(in.fid.Ino(), &e.Attr) {
+		if err := c.mdc.Getattr(ctx, root, in.fid, e); err != nil {
+			return 0, false, err
+		}
+		c.keep(&k, e, false, name{})
+		k.held |= e.Bits
+		c.mdc.Settle(e)
+	}
+	if _, err = c.Getxattr(ctx, root, in.fid, attr.XattrCapability, nil); status.Of(err) != status.NoData {
+		return e.Attr.Mode, true, err
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if k.held&privBits == privBits && in.capsChanges == changes {
+		in.last.Mode, in.caps = e.Attr.Mode, capsNone
+	}
+	return e.Attr.Mode, false, nil
+}
+
+// capsChanged notes that a file's capabilities or set-id bits may have been set.
 func (c *Client) capsChanged(ino uint64) {
 	in := c.find(ino)
 	if in == nil {
 		return
 	}
 	in.mu.Lock()
-	in.caps = capsUnknown
+	in.doubtCapsLocked()
 	in.mu.Unlock()
 	c.put(in)
+}
+
+func (in *inode) doubtCapsLocked() {
+	in.caps = capsUnknown
+	in.capsChanges++
 }

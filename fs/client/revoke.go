@@ -70,11 +70,11 @@ func (o *Owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 		c.names.forget(ino)
 		c.shared(ino)
 	}
-	if r.Bits&(ldlm.Xattr|ldlm.Perm) != 0 {
-		c.capsChanged(ino)
-	}
 	if n := c.nodes.find(ino); n != nil {
 		c.revoke(n, r.Bits, blocking)
+	}
+	if r.Bits&privBits != 0 { // behind the node, from which a write would learn them again
+		c.capsChanged(ino)
 	}
 	if r.Bits&ldlm.Layout != 0 && !r.Discard {
 		c.relayout(ctx, ino, r.Why)
@@ -209,6 +209,7 @@ func (c *Client) Forget() {
 	c.inodes.each(func(in *inode) {
 		in.mu.Lock()
 		in.loseSizeLocked()
+		in.doubtCapsLocked()
 		in.mu.Unlock()
 		in.doubtLayout()
 	})

@@ -85,12 +85,8 @@ func (p *Pin) Cut(ctx context.Context, size uint64, s Source) error {
 	if err := p.enterClean(ctx, false); err != nil {
 		return err
 	}
-	if p.o.data.Size == size {
-		p.o.unlock()
-		return nil
-	}
 	p.o.loaded = false
-	return p.change(ctx, mdc.Extent{Offset: size, Cut: true}, s)
+	return p.change(ctx, mdc.Extent{Offset: size, Cut: true}, s) // Also to the size that it has: others learn the time from it.
 }
 
 // Punch makes a hole of e; where the bytes end stays. It waits for the MDT.

@@ -45,14 +45,17 @@ type File struct {
 	// first is the memory of the view that a file begins with.
 	first firstView
 
+	stash stash
+
 	objMu  sync.Mutex  // held while objects are made
 	owner  Owner       // guarded by objMu
 	head   *dom.Object // guarded by objMu: nil until a view has one
 	closed bool        // guarded by objMu
 
-	mu    sync.Mutex
-	err   error     // guarded by mu: the oldest delayed error that nobody was told
-	mtime attr.Time // guarded by mu: of the newest write
+	mu     sync.Mutex
+	err    error     // guarded by mu: the oldest delayed error that nobody was told
+	failed Failure   // guarded by mu
+	mtime  attr.Time // guarded by mu: of the newest write
 }
 
 // Open returns a file's data. It does no I/O. The file keeps l, which must not change any more; a layout without
@@ -110,6 +113,20 @@ func (f *File) WriteFailed(err error) {
 	if f.err == nil {
 		f.err = err
 	}
+	f.failed = Failure{f.failed.Number + 1, f.err}
+}
+
+// Failure is a delayed error, numbered from 1.
+type Failure struct {
+	Number uint64
+	Err    error
+}
+
+// LastFailure is the newest delayed error, whether somebody has taken it or not; zero for none.
+func (f *File) LastFailure() Failure {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.failed
 }
 
 // TakeError returns the delayed error that nobody was told yet, and forgets it. It does not wait; Flush does.

@@ -42,6 +42,8 @@ type following struct {
 	changing bool
 	// holes covers what the kernel may have pages of that lie on no object. They are right while sure is. guarded by mu
 	holes extent.Extent
+	// noted counts what was added to holes. guarded by mu
+	noted uint64
 	wake  chan struct{} // guarded by mu: closed when any of these changed; nil when nobody waits
 }
 
@@ -92,6 +94,9 @@ func (h Held) Glimpse(ctx context.Context) (Sizes, error) {
 // use begins a call on the file's bytes, with the layout as it is: done ends it. Those of need have their objects, as far as the layout
 // reaches. held is what the kernel keeps locked meanwhile, empty for nothing.
 func (f *File) use(ctx context.Context, need, held extent.Extent) (*view, error) {
+	if err := f.awaitStash(ctx, held); err != nil {
+		return nil, err
+	}
 	v, err := f.hold(ctx, need, held)
 	if err != nil {
 		return nil, err

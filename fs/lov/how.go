@@ -10,9 +10,7 @@ type How struct {
 	// Paged: a READ of the kernel into pages that it keeps locked until the answer. It is served under a lock on its way back
 	// too, whose Revoke waits for these pages, and while it waits for a lock nobody waits for its pages (osc.Kernel).
 	Paged bool
-	// Storable: a mapping may store into the pages of such a READ. They get objects, if they have none.
-	Storable bool
-	// Sole: no other client is to have these pages meanwhile. It takes write locks.
+	// Sole: the pages of such a READ may be stored into, and no other client is to have them meanwhile. It takes write locks.
 	Sole bool
 	// Mapped: a WRITE of mapped pages. It never waits for a lock that waits for it (osc.Object.Lock), and is not atomic over
 	// a stripe's edge.

@@ -18,7 +18,7 @@ func (f *File) hole(v *view, e extent.Extent) {
 	l := &f.follow
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.holes.Empty() {
+	if l.noted++; l.holes.Empty() {
 		l.holes = e
 		return
 	}
@@ -26,32 +26,22 @@ func (f *File) hole(v *view, e extent.Extent) {
 }
 
 // HasLoosePages reports whether the kernel may have any. Only this File knows of them: they must not be used after its Close.
-func (f *File) HasLoosePages() bool { return !f.loosePages().Empty() }
-
-// DropLoosePages drops them, and waits for that until ctx ends. They stay noted, so that no Expire ends before they are gone.
-func (f *File) DropLoosePages(ctx context.Context) {
-	if e := f.loosePages(); !e.Empty() {
-		f.set.kernel.Drop(ctx, f.fid, []extent.Extent{e})
-	}
-}
-
-// DropPages is DropLoosePages for all of the file's pages.
-func (f *File) DropPages(ctx context.Context) {
-	f.set.kernel.Drop(ctx, f.fid, []extent.Extent{{End: extent.EOF}})
-}
-
-func (f *File) loosePages() extent.Extent {
+func (f *File) HasLoosePages() bool {
 	f.follow.mu.Lock()
 	defer f.follow.mu.Unlock()
-	return f.follow.holes
+	return !f.follow.holes.Empty()
+}
+
+// DropPages drops all of the file's pages, loose or not, and waits for that until ctx ends.
+func (f *File) DropPages(ctx context.Context) {
+	f.set.kernel.Drop(ctx, f.fid, []extent.Extent{{End: extent.EOF}})
 }
 
 // dropLocked drops the kernel's pages of what holes covers, only those without objects if asked, and gives l.mu up meanwhile. Those that a
 // waiting call keeps locked are left out: a READ's are not valid yet, and a WRITE's are written when the layout is known.
 func (f *File) dropLocked(ctx context.Context, only bool) error {
 	l := &f.follow
-	e := l.holes
-	l.holes = extent.Extent{}
+	e, noted := l.holes, l.noted // They stay noted meanwhile: nobody is to have objects made before they are gone.
 	if e.Empty() {
 		return nil
 	}
@@ -68,8 +58,10 @@ func (f *File) dropLocked(ctx context.Context, only bool) error {
 	f.set.kernel.Drop(ctx, f.fid, list)
 	l.mu.Lock()
 	if err := ctx.Err(); err != nil {
-		l.holes = e
 		return err
+	}
+	if l.noted == noted && l.holes == e {
+		l.holes = extent.Extent{}
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (f *File) read(ctx context.Context, b []byte, off uint64, h *How) (int, err
 
 // readOnce is read with the layout as it is; v is nil where that is not known.
 func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How) (v *view, n int, err error) {
-	v, err = f.useToRead(ctx, h.holds(off, len(b)), h.Storable)
+	v, err = f.use(ctx, extent.Extent{}, h.holds(off, len(b)))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -75,17 +75,6 @@ func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How) (v *v
 		v.readAhead(r, off, uint64(n))
 	}
 	return v, n, err
-}
-
-// useToRead is use for a read into the pages of held. Storable ones get objects first, so that extent locks cover them. Where none can be had they
-// are still read: a store into them fails when it is written back, as a rule.
-func (f *File) useToRead(ctx context.Context, held extent.Extent, storable bool) (*view, error) {
-	if storable {
-		if v, err := f.use(ctx, held, held); err == nil || ctx.Err() != nil {
-			return v, err
-		}
-	}
-	return f.use(ctx, extent.Extent{}, held)
 }
 
 // pageSize is the page in which figures of read-ahead count.

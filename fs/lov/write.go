@@ -296,21 +296,17 @@ func (w *writing) parallel(ctx context.Context, b []byte, off uint64, p *pins) (
 }
 
 // mapped writes pages of a mapping, chunk by chunk, each under a lock of its own: it may be called by a Revoke, and must not
-// hold one lock while it waits for another. Nor does it wait for the layout where there are objects to write to. Where there are none yet,
-// who drops these pages goes around them until they have some.
+// hold one lock while it waits for another. Nor does it wait for the layout: pages without objects are stashed.
 func (f *File) mapped(ctx context.Context, w *writing) (int, error) {
-	done, end := 0, w.off+w.n
+	done := 0
 	for _, b := range w.data {
 		for len(b) > 0 {
 			at := w.off + uint64(done)
 			w.v = f.view.Load()
-			if rest := (extent.Extent{Start: at, End: end}); w.v.layout.Missing(extent.Extent{Start: at, End: at + 1}) != 0 {
-				v, err := f.use(ctx, rest, rest)
-				if err != nil {
-					return done, err
-				}
-				f.done(v)
-				w.v = v
+			if f.follow.from != nil && w.v.layout.Missing(extent.Extent{Start: at, End: at + 1}) != 0 {
+				n := f.stow(w, b, at)
+				done, b = done+n, b[n:]
+				continue
 			}
 			if err := w.v.ready(); err != nil {
 				return done, err

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -323,10 +324,42 @@ func TestMappingsShareAPageWithoutObjects(t *testing.T) {
 				defer unix.Munmap(pages[i])
 				pages[i][i] = 'a' + byte(i)
 			}
-			must(t, errors.Join(unix.Msync(pages[0], unix.MS_SYNC), unix.Msync(pages[1], unix.MS_SYNC)))
-			if _, err := reader.ReadAt(got, at); err != nil || string(got) != "ab" {
-				t.Errorf("round %d: the two stores read as %q (%v)", round, got, err)
+			must(t, errors.Join(unix.Msync(pages[round/2%2], unix.MS_SYNC), unix.Msync(pages[1-round/2%2], unix.MS_SYNC)))
+			if _, err := reader.ReadAt(got, at); err != nil || string(got)+string(pages[0][:2])+string(pages[1][:2]) != "ababab" {
+				t.Errorf("round %d: the two stores read as %q (%v), in the mappings as %q and %q", round, got, err, pages[0][:2], pages[1][:2])
 			}
+		}
+	})
+}
+
+// TestMappingsFillAHoleTogether: both go on storing into the same pages while the component gets its objects.
+func TestMappingsFillAHoleTogether(t *testing.T) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		const at, length = 1 << 20, 1 << 20 // more dirty pages than the kernel has requests under way
+		roots := m.folders(t)
+		for round := range size(3, 50) {
+			name := fmt.Sprint("/f", round)
+			must(t, errors.Join(os.WriteFile(roots[0]+name, nil, 0o644), os.Truncate(roots[0]+name, 1<<30)))
+			var tasks []func() error
+			for i := range 2 {
+				f, err := os.OpenFile(roots[i]+name, os.O_RDWR, 0)
+				must(t, err)
+				defer f.Close()
+				b, err := unix.Mmap(int(f.Fd()), at, length, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+				must(t, err)
+				defer unix.Munmap(b)
+				tasks = append(tasks, func() (err error) {
+					for place := i; place < 8 && err == nil; place += 2 {
+						for n := place; n < length; n += 8 {
+							b[n] = 'x'
+						}
+						err = unix.Msync(b[:4096], unix.MS_SYNC)
+					}
+					return errors.Join(err, unix.Msync(b, unix.MS_SYNC))
+				})
+			}
+			together(t, time.Minute, tasks...)
+			wantFar(t, roots[2]+name, strings.Repeat("x", length), "filled by two")
 		}
 	})
 }

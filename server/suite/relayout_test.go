@@ -2,9 +2,12 @@ package suite
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // This file is about the kernel's pages of files whose layout changes. No extent lock is called back for that.
@@ -26,7 +29,7 @@ func wantFarIn(t *testing.T, f *os.File, want, when string) {
 	t.Helper()
 	got := make([]byte, len(want))
 	if _, err := f.ReadAt(got, farByte); err != nil || string(got) != want {
-		t.Errorf("%s, %s has %q in place of %q (%v)", when, f.Name(), got, want, err)
+		t.Errorf("%s, %s has %.40q in place of %.40q (%v)", when, f.Name(), got, want, err)
 	}
 }
 
@@ -90,4 +93,27 @@ func TestLockFollowsItsObjectToAnotherFile(t *testing.T) {
 		putFar(t, writer+"a", "A")
 		wantFarIn(t, open, "A", "written after the exchange")
 	})
+}
+
+// TestOpenFileKeepsItsPagesThroughAWalk: its locks at the MDT are the oldest of the LRU, since the kernel serves it alone.
+func TestOpenFileKeepsItsPagesThroughAWalk(t *testing.T) {
+	m := newMounts(t, 2)
+	dirs := m.folders(t)
+	putFar(t, dirs[1]+"/f", "f")
+	open, err := os.Open(dirs[1] + "/f")
+	must(t, err)
+	defer open.Close()
+	wantFarIn(t, open, "f", "at first")
+	m.set(t, "client1", "ldlm.namespaces.*-mdc*.lru_size=40")
+	for i := range 60 {
+		must(t, os.Mkdir(fmt.Sprint(dirs[1], "/", i), 0o755))
+	}
+	time.Sleep(200 * time.Millisecond) // Nothing tells that pages have stayed.
+	var st unix.Cachestat_t
+	if err := unix.Cachestat(uint(open.Fd()), &unix.CachestatRange{}, &st, 0); err != nil {
+		t.Skipf("the kernel does not tell what it caches: %v", err)
+	}
+	if st.Cache == 0 {
+		t.Error("the file's pages are gone")
+	}
 }

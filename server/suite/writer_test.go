@@ -1,0 +1,74 @@
+package suite
+
+import (
+	"errors"
+	"os"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// This file is about what happens to a file while it is open for writing.
+
+func TestWriteClearsSetuidThatAnotherMountHasSet(t *testing.T) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		roots := m.folders(t)
+		fd, err := unix.Open(roots[1]+"/f", unix.O_WRONLY|unix.O_CREAT|unix.O_CLOEXEC, 0o644)
+		must(t, err)
+		defer unix.Close(fd)
+		for round := range 3 {
+			must(t, unix.Chmod(roots[0]+"/f", 0o6777))
+			as(t, 1001, 1001, nil, func() { err = pwrite(fd, "x", 0) })
+			var st unix.Stat_t
+			if must(t, errors.Join(err, unix.Stat(roots[0]+"/f", &st))); st.Mode&0o7777 != 0o777 {
+				t.Errorf("round %d: mode %o after a user's write", round, st.Mode&0o7777)
+			}
+		}
+	})
+}
+
+func TestTruncateToTheSameSizeHasOneTime(t *testing.T) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		roots := m.folders(t)
+		must(t, os.WriteFile(roots[0]+"/f", nil, 0o644))
+		fd, err := unix.Open(roots[1]+"/f", unix.O_WRONLY|unix.O_TRUNC|unix.O_CLOEXEC, 0)
+		must(t, err)
+		defer unix.Close(fd)
+		var own, other unix.Stat_t
+		must(t, errors.Join(unix.Fstat(fd, &own), unix.Stat(roots[0]+"/f", &other)))
+		if own.Mtim != other.Mtim || own.Ctim != other.Ctim {
+			t.Errorf("mtime %v and ctime %v, on the other mount %v and %v", own.Mtim, own.Ctim, other.Mtim, other.Ctim)
+		}
+	})
+}
+
+// TestReaderDoesNotHideALossFromTheWriter: the file's next call is a reader's close. The writer hears of it too, once.
+func TestReaderDoesNotHideALossFromTheWriter(t *testing.T) {
+	m := newMounts(t, 2)
+	m.setParam(t, "ldlm.namespaces.filter-*.lock_timeout=2")
+	dirs := m.folders(t)
+	m.setstripe(t, dirs[0]+"/f", 1, "1M")
+	var fds [2]int
+	for i := range fds {
+		fd, err := unix.Open(dirs[i]+"/f", unix.O_WRONLY|unix.O_CLOEXEC, 0)
+		must(t, err)
+		defer unix.Close(fd)
+		fds[i] = fd
+	}
+	must(t, pwrite(fds[1], "lost", 0))
+	sleeper := m.client(t, 1)
+	sleeper.signal(t, syscall.SIGSTOP)
+	err := errors.Join(pwrite(fds[0], "kept", 0), unix.Fsync(fds[0]))
+	sleeper.signal(t, syscall.SIGCONT)
+	must(t, err)
+	must(t, poll(30*time.Second, func() error {
+		if !errors.Is(openClose(dirs[1]+"/f", unix.O_RDONLY), unix.EIO) {
+			return retry("no reader's close has heard of the loss")
+		}
+		return nil
+	}))
+	is(t, "the writer's fsync", unix.Fsync(fds[1]), unix.EIO)
+	must(t, unix.Fsync(fds[1]))
+}
