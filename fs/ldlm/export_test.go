@@ -13,6 +13,9 @@ const LockSize = unsafe.Sizeof(lock{})
 // ResourceSize is the size of one resource.
 const ResourceSize = unsafe.Sizeof(resource{})
 
+// MinBuckets is the size of a shard's smallest table.
+const MinBuckets = minBuckets
+
 // Verify checks the package's invariants over a whole namespace, the slow way.
 func (ns *Namespace) Verify() error {
 	for i := range ns.shards {

@@ -12,7 +12,8 @@ import (
 const (
 	growTheta   = 0.75
 	shrinkTheta = 0.30
-	minBuckets  = 8
+	// minBuckets has room for several runs of eight inodes (hashRes): with less, a batch of reports makes tables grow and shrink each time.
+	minBuckets = 64
 )
 
 // spareResources is the number of free resources that a shard keeps beside a quarter of the live ones.

@@ -40,7 +40,7 @@ func TestTableGrows(t *testing.T) {
 		switch {
 		case s.Entries != entries, buckets != s.Buckets, s.Buckets-used != s.Empty, s.Distribution[0] != s.Empty:
 			t.Fatalf("%d entries: %+v", entries, s)
-		case s.Theta > 0.75, s.Theta < 0.3 && s.Buckets > 4*8, s.MaxDepth > 12:
+		case s.Theta > 0.75, s.Theta < 0.3 && s.Buckets > 4*ldlm.MinBuckets, s.MaxDepth > 12:
 			t.Fatalf("%d entries: %+v", entries, s)
 		}
 		return s
