@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
@@ -34,6 +35,30 @@ func (c *Client) Getattr(ctx context.Context, who *mdc.Caller, f fid.FID, a *att
 	}
 	c.keep(&k, e, false, name{})
 	return c.fillStat(ctx, e, in, a, o)
+}
+
+// Permissions gives a folder's attributes of which only mode and owner are sure, and reports whether it can. It does so only for a hot one, where Getattr
+// would have to ask; then it calls enough, which says whether those two are. It sends nothing.
+func (c *Client) Permissions(f fid.FID, a *attr.Attr, enough func() bool) bool {
+	n := c.nodes.find(f.Ino())
+	if n == nil || !c.hot.is(f.Ino()) { // Later a Getattr gets locks, and the kernel need not ask at all.
+		return false
+	}
+	partial := func() bool {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		*a = n.attr
+		return n.permits && n.valid&attrBits != attrBits
+	}
+	if !partial() || !enough() {
+		return false
+	}
+	h, ok := c.match(f, ldlm.Perm)
+	if !ok {
+		return false
+	}
+	defer c.locks.Unpin(h)
+	return partial()
 }
 
 // fill completes an answer's attributes: from the inode in use (found before the request was sent, so that a report that

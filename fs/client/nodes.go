@@ -48,6 +48,8 @@ type node struct {
 	dead  bool // guarded by mu
 	// gone says that this client has removed the inode's last name: no answer that leads to it is on its way. guarded by mu
 	gone bool
+	// permits says that mode and owner in attr are right, whatever became of the rest. It goes with Perm. guarded by mu
+	permits bool
 	// pages says that the kernel's pages were of the present layout when the file was closed last. It goes with Layout. guarded by mu
 	pages bool
 	// epoch changes when a bit is lost, and is never that of another node or time; never 0. guarded by mu
@@ -351,6 +353,7 @@ func (c *Client) keep(k *asked, e *mdc.Entry, own bool, entry name) {
 	n.held |= e.Bits
 	if own {
 		n.xattrs, n.valid = nil, n.valid&^ldlm.Xattr // chmod changes an ACL
+		n.permits = false
 	}
 	usable &= n.held
 	if !newest || n.dead {
@@ -374,7 +377,10 @@ func (c *Client) fillLocked(n *node, e *mdc.Entry, usable ldlm.Bits, entry name)
 		n.attr.Under = n.epoch
 		n.valid |= attrBits
 		e.Attr.Under = n.epoch
+	} else if usable&ldlm.Perm != 0 && n.valid&attrBits == 0 && e.Attr.IsDir() {
+		n.attr = e.Attr
 	}
+	n.permits = n.permits || usable&ldlm.Perm != 0 && e.Attr.IsDir()
 	if usable&ldlm.Layout != 0 {
 		n.layout = append(n.layout[:0], e.Layout...)
 		n.valid |= ldlm.Layout
@@ -397,6 +403,7 @@ func (c *Client) stale(ino uint64) {
 		n.mu.Lock()
 		n.valid &^= attrBits | ldlm.Xattr
 		n.told &^= toldLately
+		n.permits = false
 		n.mu.Unlock()
 	}
 }

@@ -91,7 +91,7 @@ func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) {
 	}
 	n.epoch = c.nodes.nextEpoch()
 	n.attr.Under = n.epoch // What is still valid is as it was.
-	n.pages = n.pages && bits&ldlm.Layout == 0
+	n.pages, n.permits = n.pages && bits&ldlm.Layout == 0, n.permits && bits&ldlm.Perm == 0
 	if bits&ldlm.Xattr != 0 {
 		n.xattrs = nil
 	}
@@ -201,7 +201,7 @@ func (c *Client) Forget() {
 	c.nodes.each(func(n *node) {
 		n.mu.Lock()
 		c.nodes.unnameLocked(n, n.names)
-		n.held, n.valid, n.names, n.told, n.pages = 0, 0, nil, 0, false
+		n.held, n.valid, n.names, n.told, n.pages, n.permits = 0, 0, nil, 0, false, false
 		n.epoch = c.nodes.nextEpoch()
 		n.mu.Unlock()
 		c.nodes.drop(n)

@@ -18,6 +18,10 @@ import (
 func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	var a attr.Attr
 	byHandle := in.Flags()&fuse.FUSE_GETATTR_FH != 0
+	if !byHandle && f.suspect.n.Load() == 0 && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return onlyChecks(in.Pid) }) {
+		f.putAttr(&a, &out.Attr) // Without a timeout: whoever wants times or links asks again.
+		return fuse.OK
+	}
 	began := time.Now()
 	if code := f.getattr(cancel, &in.InHeader, byHandle, &a); code != fuse.OK {
 		return code

@@ -1,9 +1,6 @@
 package fusefs
 
 import (
-	"bytes"
-	"fmt"
-	"os"
 	"runtime"
 	"strconv"
 	"time"
@@ -126,17 +123,4 @@ func (f *FS) hold(node uint64, file int, size uint64) (over chan struct{}, own b
 		})
 	}
 	return over, !had
-}
-
-// holdsInode reports whether a thread that waits for a file's attributes has its lock: these calls ask with it held. That is not known of a thread
-// that this process may not look at.
-func holdsInode(thread uint32) (holds, known bool) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread))
-	number, _, _ := bytes.Cut(b, []byte(" "))
-	switch call, _ := strconv.Atoi(string(number)); call {
-	case unix.SYS_LSEEK, unix.SYS_UTIMENSAT, unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR, unix.SYS_SETXATTRAT,
-		unix.SYS_REMOVEXATTR, unix.SYS_LREMOVEXATTR, unix.SYS_FREMOVEXATTR, unix.SYS_REMOVEXATTRAT:
-		return true, true
-	}
-	return false, err == nil
 }

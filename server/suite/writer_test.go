@@ -2,7 +2,9 @@ package suite
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -71,4 +73,46 @@ func TestReaderDoesNotHideALossFromTheWriter(t *testing.T) {
 	}))
 	is(t, "the writer's fsync", unix.Fsync(fds[1]), unix.EIO)
 	must(t, unix.Fsync(fds[1]))
+}
+
+// TestOpensInAContendedFolder: the kernel's checks of permission cost no request while another mount creates there, and yet follow a chmod at once.
+func TestOpensInAContendedFolder(t *testing.T) {
+	m := newMounts(t, 2)
+	dirs := m.folders(t)
+	for _, dir := range []string{filepath.Dir(dirs[0]), dirs[0]} {
+		must(t, os.Chmod(dir, 0o755))
+	}
+	must(t, os.WriteFile(dirs[0]+"/f", nil, 0o644))
+	folder, err := unix.Open(dirs[0], unix.O_PATH|unix.O_CLOEXEC, 0)
+	must(t, err)
+	defer unix.Close(folder)
+	open := func() (err error) {
+		as(t, 1001, 1001, nil, func() {
+			var fd int
+			if fd, err = unix.Openat(folder, "f", unix.O_PATH|unix.O_CLOEXEC, 0); err == nil { // Only the kernel decides this one.
+				err = unix.Close(fd)
+			}
+		})
+		return err
+	}
+	const rounds, opens = 5, 40
+	before := m.requestKinds(t)["getattr"]
+	for round := range rounds {
+		must(t, os.Mkdir(fmt.Sprint(dirs[1], "/", round), 0o755))
+		for range opens {
+			must(t, open())
+		}
+		var st unix.Stat_t
+		if must(t, unix.Fstat(folder, &st)); int(st.Nlink) != 3+round {
+			t.Errorf("round %d: the folder has %d links", round, st.Nlink)
+		}
+		must(t, os.Chmod(dirs[1], 0o700))
+		is(t, "open in a folder that another mount has closed", open(), unix.EACCES)
+		must(t, os.Chmod(dirs[1], 0o755))
+	}
+	if n := m.requestKinds(t)["getattr"] - before; n >= rounds*opens {
+		t.Errorf("%d getattrs for %d opens", n, rounds*opens)
+	} else {
+		t.Logf("%d getattrs", n)
+	}
 }
