@@ -389,7 +389,7 @@ func TestCheckFindsAndMendsEachDamage(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

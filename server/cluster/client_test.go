@@ -32,7 +32,7 @@ import (
 
 // system is a file system of one MDS and one OSS process, which can go away each, in this process.
 type system struct {
-	t        *testing.T
+	t        testing.TB
 	mds, oss server.Options
 	stats    *stats.Registry // the MDS's
 	stopMDS  func()
@@ -43,13 +43,13 @@ type system struct {
 	lease func() time.Time
 }
 
-func newSystem(t *testing.T) *system { return newWideSystem(t, 1) }
+func newSystem(t testing.TB) *system { return newWideSystem(t, 1) }
 
 // newWideSystem is newSystem with so many OSTs.
-func newWideSystem(t *testing.T, osts int) *system { return newSystemAt(t, t.TempDir(), osts) }
+func newWideSystem(t testing.TB, osts int) *system { return newSystemAt(t, t.TempDir(), osts) }
 
 // newSystemAt is newSystem with its data below base, where there may be some already.
-func newSystemAt(t *testing.T, base string, osts int) *system {
+func newSystemAt(t testing.TB, base string, osts int) *system {
 	s := &system{t: t, stats: stats.NewRegistry()}
 	log := slog.New(slog.DiscardHandler)
 	s.mds = server.Options{Log: log, Stats: s.stats, Config: config.Config{
@@ -136,7 +136,7 @@ func (s *system) startOSS() {
 // mount is a client's state without a kernel.
 type mount struct {
 	*client.Client
-	t     *testing.T
+	t     testing.TB
 	mdt   *rpc.Import
 	mdc   *mdc.MDC
 	locks *lockcache.Cache
@@ -293,7 +293,7 @@ func (m *mount) atMDT(f fid.FID) attr.Attr {
 }
 
 // until waits for something that is to become true.
-func until(t *testing.T, what string, ok func() bool) {
+func until(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
