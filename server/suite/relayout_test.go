@@ -108,7 +108,12 @@ func TestOpenFileKeepsItsPagesThroughAWalk(t *testing.T) {
 	for i := range 60 {
 		must(t, os.Mkdir(fmt.Sprint(dirs[1], "/", i), 0o755))
 	}
-	time.Sleep(200 * time.Millisecond) // Nothing tells that pages have stayed.
+	must(t, poll(time.Minute, func() error { // A lock counts until what it covered is dropped.
+		if n := m.number(t, "client1", "ldlm.namespaces.*-mdc*.lock_count"); n > 40 {
+			return retry("%d locks", n)
+		}
+		return nil
+	}))
 	var st unix.Cachestat_t
 	if err := unix.Cachestat(uint(open.Fd()), &unix.CachestatRange{}, &st, 0); err != nil {
 		t.Skipf("the kernel does not tell what it caches: %v", err)
