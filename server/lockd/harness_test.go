@@ -56,6 +56,8 @@ type cluster struct {
 	store  *store
 	pipe   *rpc.Pipe
 	server *rpc.Server
+	// leaving are the sessions that end after a DISCONNECT: a million locks take seconds.
+	leaving sync.WaitGroup
 
 	mu       sync.Mutex
 	sessions map[[16]byte]*session // guarded by mu
@@ -99,6 +101,7 @@ func newCluster(t testing.TB, o lockd.Options) *cluster {
 	t.Cleanup(func() {
 		c.server.Close(context.Background())
 		<-done
+		c.leaving.Wait()
 		c.locks.Close()
 	})
 	return c
@@ -184,12 +187,12 @@ func (x *session) Serve(e *env.Env, c *rpc.Call) error {
 		return status.NotConnected
 	}
 	if c.Header.Op == wire.OpDisconnect {
-		go func() {
+		x.c.leaving.Go(func() {
 			x.c.mu.Lock()
 			delete(x.c.sessions, x.uuid)
 			x.c.mu.Unlock()
 			x.end()
-		}()
+		})
 		return nil
 	}
 	return x.c.locks.Serve(e, x.lock, c)
