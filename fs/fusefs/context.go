@@ -6,6 +6,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
@@ -13,7 +14,7 @@ import (
 )
 
 // requestContext is a request's context, without an allocation. It ends when the kernel has interrupted the request and
-// its caller is being killed, or the mount is gone.
+// its caller is being killed, when the mount is gone, or to make room.
 type requestContext struct {
 	watcher *watcher
 	cancel  <-chan struct{}
@@ -21,6 +22,8 @@ type requestContext struct {
 	since   time.Time
 	// tally gets the time of the request when it is freed; nil for none.
 	tally *stats.Tally
+	// spare says that the request may fail without harm: see makeRoom.
+	spare atomic.Bool
 	// ended is closed by the watcher; a context whose channel was closed is not used again.
 	ended      chan struct{}
 	prev, next *requestContext
@@ -36,6 +39,8 @@ type watcher struct {
 	done chan struct{}
 	// gone tells whether the kernel's side has ended, by abort or unmount: then nobody waits for an answer. nil never.
 	gone func() bool
+	// dropping tells whether somebody waits for the kernel to drop pages. nil never.
+	dropping func() bool
 	// turns hears of a request that it is going to wait, and lets it park; it may be nil.
 	turns *turns
 	// fresh is the control of the field's LU-12034: no context is used twice.
@@ -69,6 +74,9 @@ func (w *watcher) run() {
 			return
 		case now := <-tick.C:
 			look = w.interrupted(now, look[:0])
+			if w.dropping != nil && w.dropping() {
+				w.makeRoom(now)
+			}
 		}
 		if w.gone != nil && w.gone() {
 			w.endAll()
@@ -78,6 +86,28 @@ func (w *watcher) run() {
 			if s.pid == 0 || dying(s.pid) {
 				w.end(s.c, s.pid)
 			}
+		}
+	}
+}
+
+// makeRoom ends spare requests where many have been waiting for a while. The kernel has backgroundMax places for read-ahead and mapped pages together. It
+// writes a dirty page before it drops it, and READs that wait for that drop, here or on another mount, may have all places. Of a failed read-ahead
+// it asks again for each page that somebody needs, in the foreground.
+func (w *watcher) makeRoom(now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var late []*requestContext
+	for c := w.head.next; c != &w.head; c = c.next {
+		if now.Sub(c.since) >= watchEvery {
+			late = append(late, c)
+		}
+	}
+	if len(late) < backgroundMax/2 {
+		return
+	}
+	for _, c := range late {
+		if c.spare.Load() {
+			c.endLocked()
 		}
 	}
 }
@@ -150,6 +180,9 @@ func (w *watcher) free(c *requestContext) {
 	c.prev.next, c.next.prev = c.next, c.prev
 	c.prev, c.next, c.cancel = nil, nil, nil
 	w.mu.Unlock()
+	if c.spare.Load() {
+		c.spare.Store(false)
+	}
 	if c.tally != nil {
 		c.tally.Since(c.since)
 		c.tally = nil

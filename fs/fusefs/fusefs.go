@@ -82,7 +82,7 @@ func newFS(o Options, k *kernel) *FS {
 		errands: xsync.NewMap[uint32, errand](), holds: xsync.NewMap[uint64, chan struct{}](), drops: make(chan struct{}, dropsMax),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
-	f.requests.gone = f.kernel.gone
+	f.requests.gone, f.requests.dropping = f.kernel.gone, func() bool { return k.dropping.Load() > 0 }
 	f.requests.fresh = o.Stats.Control(o.StatsPrefix+"control_fresh_context", "each request makes the context that it waits with.", nil)
 	f.requests.start()
 	return f

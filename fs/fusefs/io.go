@@ -29,6 +29,7 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	began := time.Now()
 	buf = buf[:min(int(in.Size), len(buf))]
 	paged := in.ReadFlags&fuse.READ_LOCKOWNER == 0 // read(2) past the cache names its owner; who fills pages does not
+	ctx.spare.Store(paged && in.Size > pageSize)   // Only read-ahead fills several.
 	read := h.Read
 	if !paged {
 		read = h.ReadPast

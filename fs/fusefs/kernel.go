@@ -22,6 +22,8 @@ type kernel struct {
 	// opener is the thread that opens the root for openRoot, 0 for none; rootMu lets one at a time.
 	rootMu sync.Mutex
 	opener atomic.Int64
+	// dropping counts the invalidations of pages that are under way.
+	dropping atomic.Int64
 
 	mu sync.Mutex
 	fd int // guarded by mu; -1 once closed
@@ -97,6 +99,10 @@ func (k *kernel) send(b []byte) error {
 // invalidate drops a node's attributes, and its pages from off on for n bytes, 0 for all; a negative off drops none.
 // ENOENT: the kernel does not know the node.
 func (k *kernel) invalidate(node uint64, off, n int64) error {
+	if off >= 0 {
+		k.dropping.Add(1)
+		defer k.dropping.Add(-1)
+	}
 	k.told.await(node)
 	defer k.told.take(node)
 	return k.notify(notifyInvalNode, node, uint64(off), uint64(n))

@@ -364,6 +364,40 @@ func TestMappingsFillAHoleTogether(t *testing.T) {
 	})
 }
 
+// TestReadersDoNotKeepMappedPagesOut: reads that wait for the objects of a hole take all of the kernel's places for requests in the background. The
+// pages that have to be written before there are objects need one too.
+func TestReadersDoNotKeepMappedPagesOut(t *testing.T) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		const at, length, readers, apart = 1 << 20, 8 << 20, 100, 2 << 20
+		roots := m.folders(t)
+		must(t, errors.Join(os.WriteFile(roots[0]+"/f", nil, 0o644), os.Truncate(roots[0]+"/f", 1<<30)))
+		f, err := os.OpenFile(roots[0]+"/f", os.O_RDWR, 0)
+		must(t, err)
+		defer f.Close()
+		b, err := unix.Mmap(int(f.Fd()), at, length, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+		must(t, err)
+		defer unix.Munmap(b)
+		copy(b, strings.Repeat("x", length))
+		var tasks []func() error
+		for i := range readers {
+			f, err := os.Open(f.Name()) // with a read-ahead of its own
+			must(t, err)
+			defer f.Close()
+			tasks = append(tasks, func() error {
+				got := make([]byte, 16<<10)
+				if _, err := f.ReadAt(got, int64(32<<20+i*apart)); err != nil || strings.Trim(string(got), "\x00") != "" {
+					return fmt.Errorf("reader %d has no zeros (%v)", i, err)
+				}
+				return nil
+			})
+		}
+		must(t, unix.SyncFileRange(int(f.Fd()), at, 4096, unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER))
+		together(t, time.Minute, tasks...)
+		must(t, f.Sync())
+		wantFar(t, roots[1]+"/f", strings.Repeat("x", length), "filled beside readers")
+	})
+}
+
 // TestOneSynchronousWriteReachesTheDisk: past its pages the kernel leaves RWF_DSYNC to the file system.
 func TestOneSynchronousWriteReachesTheDisk(t *testing.T) {
 	coherent(t, func(t *testing.T, m *mounts) {
