@@ -53,8 +53,8 @@ type File struct {
 	closed bool        // guarded by objMu
 
 	mu     sync.Mutex
-	err    error     // guarded by mu: the oldest delayed error that nobody was told
 	failed Failure   // guarded by mu
+	untold bool      // guarded by mu: nobody has taken it
 	mtime  attr.Time // guarded by mu: of the newest write
 }
 
@@ -110,10 +110,10 @@ func (f *File) WriteFailed(err error) {
 	f.Unsure()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.err == nil {
-		f.err = err
+	if !f.untold {
+		f.failed.Err, f.untold = err, true
 	}
-	f.failed = Failure{f.failed.Number + 1, f.err}
+	f.failed.Number++
 }
 
 // Failure is a delayed error, numbered from 1.
@@ -133,9 +133,11 @@ func (f *File) LastFailure() Failure {
 func (f *File) TakeError() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	err := f.err
-	f.err = nil
-	return err
+	if !f.untold {
+		return nil
+	}
+	f.untold = false
+	return f.failed.Err
 }
 
 // Size is the file's size in bytes as far as this client knows: what SetSize said, grown by writes, set by truncates.
@@ -244,6 +246,7 @@ func (f *File) sumUsage() osc.Usage {
 // Discard drops dirty data unsent and forgets delayed errors: the file is unlinked and closed. What is on its way is
 // not recalled.
 func (f *File) Discard() {
+	f.stash.unwanted.Store(true)
 	v := f.view.Load()
 	for i, o := range v.objects {
 		if v.usable(i) {

@@ -36,6 +36,8 @@ type following struct {
 	sure bool
 	// doubts counts the calls of Doubt: what was answered before one counts for nothing after it. guarded by mu
 	doubts uint64
+	// heeded is doubts as it was when loose pages were dropped for them. guarded by mu
+	heeded uint64
 	// users counts calls that rely on a view that is not whole. guarded by mu
 	users int
 	// changing says that a call of this client asks for the layout or changes it: no other one begins to rely on it. guarded by mu
@@ -202,6 +204,13 @@ func (f *File) rely(ctx context.Context, need, held extent.Extent) (*view, error
 func (f *File) askLocked(ctx context.Context) (v *view, err error) {
 	l := &f.follow
 	l.changing = true
+	if doubts := l.doubts; doubts != l.heeded { // A loose page that the answer gives an object would be written whole.
+		if err := f.dropLocked(ctx, true); err != nil {
+			l.changedLocked()
+			return nil, err
+		}
+		l.heeded = doubts
+	}
 	l.mu.Unlock()
 	err = f.ask(ctx, extent.Extent{}, &v)
 	l.mu.Lock()
@@ -283,6 +292,12 @@ func (f *File) Change(ctx context.Context, change func() error) error {
 	l := &f.follow
 	if l.from == nil {
 		return change()
+	}
+	if err := f.DropLoosePages(ctx); err != nil { // What is stored in them belongs to the objects of before.
+		return f.fail(err)
+	}
+	if err := f.AwaitMerged(ctx); err != nil {
+		return err
 	}
 	if err := f.open(ctx); err != nil {
 		return f.fail(err)

@@ -438,3 +438,83 @@ func TestNoCallIsLostWhenObjectsAreReplaced(t *testing.T) {
 	stop()
 	g.Wait()
 }
+
+// looseStore is two clients of a sparse file, the first of which has stored 55 into a page without an object.
+type looseStore struct {
+	m      *metadata
+	fa, fb *lov.File
+	k      *kernel
+}
+
+const loosePage = 4 * stripe / page
+
+func newLooseStore(t *testing.T) looseStore {
+	s, m := newSite(t, siteOptions{osts: 4}), components(t, 4)
+	a, b := s.join(osc.Options{}), s.join(osc.Options{})
+	l := looseStore{m: m, fa: m.open(a.set), fb: m.open(b.set)}
+	if err := l.fb.Truncate(bg, 12*stripe, now()); err != nil {
+		t.Fatal(err)
+	}
+	l.k = newKernel(a, l.fa)
+	l.k.read(loosePage, 1)
+	if !l.k.store(loosePage, func(b []byte) { b[5] = 55 }) {
+		t.Fatal("page is not cached")
+	}
+	return l
+}
+
+func TestMappedPageIsWrittenWhileAnErrorWaits(t *testing.T) {
+	l := newLooseStore(t)
+	l.fa.WriteFailed(status.NoSpace)
+	l.fa.DropPages(bg)
+	if err := l.fa.Flush(bg); !errors.Is(err, status.NoSpace) {
+		t.Errorf("the earlier error became %v", err)
+	}
+	if got := mustRead(t, l.fb, page, loosePage*page); got[5] != 55 {
+		t.Error("the store is lost")
+	}
+}
+
+func TestLooseStoreDoesNotUndoATruncate(t *testing.T) {
+	for _, size := range []uint64{0, loosePage*page + 3} {
+		l := newLooseStore(t)
+		if err := l.fb.Truncate(bg, size, now()); err != nil {
+			t.Fatal(err)
+		}
+		l.fa.DropPages(bg)
+		if err := l.fa.Flush(bg); err != nil {
+			t.Fatal(err)
+		}
+		if s, err := l.fb.Glimpse(bg); err != nil || s.Size != size {
+			t.Errorf("a file that was cut to %d bytes has %d (%v)", size, s.Size, err)
+		}
+	}
+}
+
+// TestLooseStoreIsMergedAfterALostLock: the MDT has started again, and another client has objects made before this one has dropped its pages.
+func TestLooseStoreIsMergedAfterALostLock(t *testing.T) {
+	l := newLooseStore(t)
+	delete(l.m.told, l.fa)
+	l.fa.Doubt()
+	mustWrite(t, l.fb, []byte("new"), loosePage*page, false)
+	mustRead(t, l.fa, 1, 0)
+	l.fa.DropPages(bg)
+	if err := l.fa.Flush(bg); err != nil {
+		t.Fatal(err)
+	}
+	if got := mustRead(t, l.fb, 6, loosePage*page); string(got) != "new\x00\x00\x37" {
+		t.Errorf("the page has %q", got)
+	}
+}
+
+func TestLooseStoreIsWrittenBeforeOwnChange(t *testing.T) {
+	l := newLooseStore(t)
+	var got []byte
+	if err := l.fa.Change(bg, func() error {
+		got = make([]byte, page)
+		_, err := l.fb.Read(bg, got, loosePage*page, &lov.How{})
+		return err
+	}); err != nil || got[5] != 55 {
+		t.Errorf("the store is not in the objects that are given away (%v)", err)
+	}
+}

@@ -83,7 +83,7 @@ func (f *File) Flush(ctx context.Context) error {
 
 // FlushButCargo is Flush before the report of a close, which takes the Cargo along.
 func (f *File) FlushButCargo(ctx context.Context) error {
-	if err := f.awaitStash(ctx, extent.Extent{}); err != nil {
+	if err := f.AwaitMerged(ctx); err != nil {
 		return err
 	}
 	if err := f.view.Load().publish(ctx); err != nil {
@@ -166,7 +166,7 @@ func (v *view) on(i int, e extent.Extent) extent.Extent {
 // Sync is Flush, and then makes every object durable on its OST. A delayed error is reported once, and does not keep
 // the objects from being synced.
 func (f *File) Sync(ctx context.Context) error {
-	if err := f.awaitStash(ctx, extent.Extent{}); err != nil {
+	if err := f.AwaitMerged(ctx); err != nil {
 		return err
 	}
 	v := f.view.Load()

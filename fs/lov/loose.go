@@ -37,6 +37,13 @@ func (f *File) DropPages(ctx context.Context) {
 	f.set.kernel.Drop(ctx, f.fid, []extent.Extent{{End: extent.EOF}})
 }
 
+// DropLoosePages drops those that lie on no object, and waits for that until ctx ends.
+func (f *File) DropLoosePages(ctx context.Context) error {
+	f.follow.mu.Lock()
+	defer f.follow.mu.Unlock()
+	return f.dropLocked(ctx, true)
+}
+
 // dropLocked drops the kernel's pages of what holes covers, only those without objects if asked, and gives l.mu up meanwhile. Those that a
 // waiting call keeps locked are left out: a READ's are not valid yet, and a WRITE's are written when the layout is known.
 func (f *File) dropLocked(ctx context.Context, only bool) error {

@@ -26,8 +26,8 @@ const mergeBytes = 64 << 10
 
 // stash is a file's pages that wait for objects.
 type stash struct {
-	// busy says that over is not nil.
-	busy atomic.Bool
+	// busy says that over is not nil, unwanted that the file is unlinked and closed.
+	busy, unwanted atomic.Bool
 
 	mu    sync.Mutex
 	pages map[uint64][]byte // by offset; the last one of a file may be short. guarded by mu
@@ -52,6 +52,9 @@ func (f *File) stow(w *writing, b []byte, off uint64) int {
 	s.pages[off], s.last = bytes.Clone(b), writing{mtime: w.mtime, exempt: w.exempt, who: w.who}
 	return len(b)
 }
+
+// AwaitMerged waits until the loose pages that the kernel has written back are dirty data like any other, or ctx ends.
+func (f *File) AwaitMerged(ctx context.Context) error { return f.awaitStash(ctx, extent.Extent{}) }
 
 // awaitStash waits until nothing is stashed, or ctx ends. held is what the kernel keeps locked meanwhile.
 func (f *File) awaitStash(ctx context.Context, held extent.Extent) error {
@@ -86,7 +89,7 @@ func (f *File) unstash(first uint64) {
 		f.done(v)
 	}
 	for {
-		if err != nil {
+		if err != nil && !s.unwanted.Load() {
 			f.WriteFailed(err)
 		}
 		s.mu.Lock()
@@ -99,7 +102,7 @@ func (f *File) unstash(first uint64) {
 			return
 		}
 		s.mu.Unlock()
-		for places := slices.Sorted(maps.Keys(pages)); err == nil && len(places) > 0; {
+		for places := slices.Sorted(maps.Keys(pages)); err == nil && len(places) > 0 && !s.unwanted.Load(); {
 			off, run := places[0], pages[places[0]]
 			for places = places[1:]; len(places) > 0 && places[0] == off+uint64(len(run)) && places[0]%mergeBytes != 0; places = places[1:] {
 				run = append(run, pages[places[0]]...)
@@ -135,7 +138,12 @@ func (f *File) merge(ctx context.Context, w *writing, b []byte, off uint64) (err
 		return err
 	}
 	defer f.gate.leave()
-	merged := make([]byte, len(b))
+	n, err := w.v.within(ctx, off, uint64(len(b)), nil) // Another client's truncate drops no loose page.
+	if err != nil || n == 0 {
+		return err
+	}
+	b, c.Len = b[:n], n
+	merged := make([]byte, n)
 	if err := o.Read(ctx, merged, c.ObjectOffset, pin.Handle()); err != nil {
 		return err
 	}

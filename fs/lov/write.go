@@ -46,7 +46,7 @@ func (f *File) WriteAt(ctx context.Context, b []byte, off uint64, mtime attr.Tim
 
 // Write writes data, one piece behind the other, at off, with mtime as the time of the change, and returns how many bytes
 // were accepted; fewer than all come with an error. Nobody sees a part of it, where it is not interrupted or fails. A delayed
-// error of earlier writes comes first, once. Data is gathered in the cache under a lock; when the call is Direct, the
+// error of earlier writes comes first, once, but not to a mapping. Data is gathered in the cache under a lock; when the call is Direct, the
 // object contended, or where the OST promised no space, it goes through and the error is this write's own. It waits for locks
 // and room; ctx ending then is kind Interrupted, and accepted bytes are never dropped. FileTooBig is over an object's bound.
 func (f *File) Write(ctx context.Context, data [][]byte, off uint64, mtime attr.Time, h *How) (int, error) {
@@ -65,8 +65,10 @@ func (f *File) write(ctx context.Context, w writing, h *How) (int, error) {
 
 // writeOnce is write with the layout as it is; v is nil where that is not known.
 func (f *File) writeOnce(ctx context.Context, w writing, h *How) (v *view, n int, err error) {
-	if err := f.TakeError(); err != nil {
-		return nil, 0, err
+	if !h.Mapped { // The kernel counts a mapping's pages as clean, whatever it is answered.
+		if err := f.TakeError(); err != nil {
+			return nil, 0, err
+		}
 	}
 	for _, b := range w.data {
 		w.n += uint64(len(b))
