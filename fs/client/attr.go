@@ -198,12 +198,7 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 		defer c.put(in)
 	}
 	if in != nil && valid.Any(attr.ValidAtime|attr.ValidAtimeNow) && !valid.Any(attr.ValidMtime|attr.ValidMtimeNow) {
-		// A report of an earlier read, on its way, would move the access time after this: only changes of mtime open a
-		// generation.
-		in.mu.Lock()
-		in.hasAtime = false
-		in.mu.Unlock()
-		if err := c.mdc.DrainReports(ctx); err != nil {
+		if err := in.forgetAccess(ctx); err != nil {
 			return err
 		}
 	}
@@ -215,6 +210,10 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 	k := c.ask(f, e)
 	c.stale(f.Ino())
 	if err := c.mdc.Setattr(ctx, who, f, &set, e); err != nil {
+		if ctx.Err() != nil { // It may be carried out all the same, and calls no lock of this mount back.
+			c.changed(f.Ino())
+			c.giveBack(f)
+		}
 		return err
 	}
 	c.keep(&k, e, true, name{})
@@ -235,6 +234,14 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 		c.changes.mark(f.Ino())
 	}
 	return c.fill(ctx, e, in, a)
+}
+
+// forgetAccess comes before the access time alone is set. The report of an earlier read would move it afterwards: only changes of mtime open a generation.
+func (in *inode) forgetAccess(ctx context.Context) error {
+	in.mu.Lock()
+	in.hasAtime = false
+	in.mu.Unlock()
+	return in.c.mdc.DrainReports(ctx)
 }
 
 // tellSpace tells the MDT what a file takes that this mount has written: who gives it to another group or project needs room there.

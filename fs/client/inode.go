@@ -122,6 +122,18 @@ func (t *table) each(fn func(*inode)) {
 	}
 }
 
+// files lists the data of all inodes that have any.
+func (t *table) files() (list []*lov.File) {
+	t.each(func(in *inode) {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		if in.file != nil {
+			list = append(list, in.file)
+		}
+	})
+	return list
+}
+
 // find returns the inode with a reference, nil if the mount has none.
 func (c *Client) find(ino uint64) *inode {
 	s := c.inodes.shard(ino)

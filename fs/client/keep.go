@@ -67,7 +67,9 @@ func (in *inode) renewLayout(ctx context.Context) bool {
 	if c.mdc.Getattr(ctx, new(mdc.Caller), in.fid, e) != nil || e.Bits&ldlm.Layout == 0 {
 		return false
 	}
-	c.keepLayout(in.fid, e)
+	n := c.nodes.lock(in.fid)
+	defer n.mu.Unlock()
+	n.held |= ldlm.Layout // The answer's layout is not kept: this mount may have changed it since.
 	return true
 }
 

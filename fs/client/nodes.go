@@ -330,12 +330,7 @@ func (c *Client) entered(k *asked, folder fid.FID, a *attr.Attr, number wire.Tra
 // says that the answer is to a change by this client. entry leads to the inode; its name is empty where none was looked up.
 func (c *Client) keep(k *asked, e *mdc.Entry, own bool, entry name) {
 	f := e.Attr.FID
-	newest := false
-	if own {
-		newest = c.changes.markSince(f.Ino(), k.at)
-	} else {
-		newest = !c.changes.since(f.Ino(), k.at)
-	}
+	newest := own && c.changes.markSince(f.Ino(), k.at)
 	if e.Lock == 0 && k.n == nil {
 		return
 	}
@@ -346,6 +341,9 @@ func (c *Client) keep(k *asked, e *mdc.Entry, own bool, entry name) {
 		n.mu.Lock()
 	}
 	defer n.mu.Unlock()
+	if !own {
+		newest = !c.changes.since(f.Ino(), k.at) // Under the mutex: the answer to a change that is marked later is kept later.
+	}
 	usable := e.Bits
 	if n == k.n && n.epoch == k.epoch {
 		usable |= k.held

@@ -29,7 +29,7 @@ type Kernel interface {
 	// DropWritten drops pages of bytes that were just written, in the call that wrote them: it waits for some milliseconds at
 	// most, and goes on by itself where a read of them is under way.
 	DropWritten(f fid.FID, off, n uint64)
-	// DropAll makes the kernel ask for every name, and for attributes and pages of what is open, before it uses them again.
+	// DropAll makes the kernel ask for every name, and for attributes of what is open, before it uses them again.
 	// It does not wait.
 	DropAll()
 }
@@ -189,6 +189,9 @@ func (o *Owner) Silent(ctx context.Context) {
 		k.DropAll()
 	}
 	c.heads.Silent(ctx)
+	for _, file := range c.inodes.files() {
+		_ = file.DropLoosePages(ctx) // It fails when the mount ends.
+	}
 }
 
 // Forget drops everything that is believed without asking: the MDT has dropped this mount, or was started again and may
