@@ -9,10 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/ui/bench/load"
@@ -37,10 +39,10 @@ func newGrowth() *cobra.Command {
 1 million of them in one folder. One thread then works through the two mounts in turn:
 
   stat       of random files that the client has not cached (statahead off): among many at least 0.8 of the rate among few
-  du, find   over 1 million files: at least 0.8 of the files per second over a tenth of them
+  du, find   over 1 million files: at least 0.8 of the files per second over a tenth of them, both more than the client may cache
   create     in the large folder: at least 0.9 of the rate in an empty one
 
-Prints rates, ratios with 95 % limits, the servers' CPU time, and the MDS's memory per inode and lock. It takes about six minutes and 3 GiB of disk.`,
+Prints rates, ratios with 95 % limits, the servers' CPU time, and the MDS's memory per inode and lock. It takes about a quarter of an hour, and 3 GiB of disk and of memory.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			err := atLeast1(map[string]int64{"few": int64(o.few), "folder": int64(o.folder), "slices": int64(o.slices), "slice": o.slice.Milliseconds()})
@@ -59,8 +61,8 @@ Prints rates, ratios with 95 % limits, the servers' CPU time, and the MDS's memo
 	f.IntVar(&o.few, "few", 10_000, "files of the small file system, and of each ordinary folder")
 	f.IntVar(&o.folder, "folder", 1_000_000, "files of the large folder")
 	f.IntVar(&o.walk, "walk", 1_000_000, "files that du and find go through")
-	f.IntVar(&o.slices, "slices", 40, "slices of stat and create on each side")
-	f.DurationVar(&o.slice, "slice", time.Second, "time of a slice of creates")
+	f.IntVar(&o.slices, "slices", 40, "slices of creates on each side; of stats there are four times as many")
+	f.DurationVar(&o.slice, "slice", 3*time.Second, "time of a slice of creates")
 	f.BoolVar(&o.own, "own", false, "the mount itself makes and fills the folders that it creates in, and so knows which names are free (slower)")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when a bar is missed")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of a table")
@@ -145,8 +147,33 @@ func (s *growthSide) create(ctx context.Context, folder string, index int) error
 	return errors.Join(ctx.Err(), load.CreateEmpty(filepath.Join(s.mnts[0], folder, simName(index))))
 }
 
-// walkRounds is how often du and find run at most: a run over a million files is long enough to be steady.
-const walkRounds = 3
+const (
+	// walkRounds is how often du and find run at most: a run over a million files is long enough to be steady.
+	walkRounds = 3
+	// statSlices is how many slices of stats there are for one of creates: they end with the files of the small side.
+	statSlices = 4
+	// walkedPerMiB is for how many files of the shorter walk the client may cache a MiB, which holds 700.
+	walkedPerMiB = 4000
+)
+
+// keepCached keeps the database of an MDS in the host's memory until release is called. Some hosts page out what was not used for a minute, however
+// much memory is free: the large side would be measured cold, and the small one warm.
+func keepCached(mds *process) (release func(), err error) {
+	f, err := os.Open(filepath.Join(mds.cmd.Args[slices.Index(mds.cmd.Args, "--data")+1], "meta.db"))
+	if err != nil {
+		return nil, fmt.Errorf("bench: %w", err)
+	}
+	defer f.Close()
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, fmt.Errorf("bench: %w", err)
+	}
+	b, err := unix.Mmap(int(f.Fd()), 0, int(size), unix.PROT_READ, unix.MAP_SHARED|unix.MAP_LOCKED)
+	if err != nil {
+		return nil, fmt.Errorf("bench: keep %s in memory: %w", f.Name(), err)
+	}
+	return func() { _ = unix.Munmap(b) }, nil // It fails for a bad address only.
+}
 
 func (r *growthRun) measure(ctx context.Context) (err error) {
 	sides, folders := [2]*growthSide{&r.small, &r.large}, [2]int{r.walk / r.few / 10, r.walk / r.few}
@@ -156,6 +183,11 @@ func (r *growthRun) measure(ctx context.Context) (err error) {
 			return err
 		}
 		r.found.MDS[i] = growthMemory{r.size(s), f.heapBytes, f.databaseBytes}
+		release, err := keepCached(s.list[0])
+		if err != nil {
+			return err
+		}
+		defer release()
 	}
 	// Creates come first: the others make the mount forget what it knows.
 	err = r.compare(growthRow{Workload: "create", Bar: 0.9, Files: [2]int{0, r.folder}}, r.slices, func(side, round int) (piece, error) {
@@ -165,7 +197,7 @@ func (r *growthRun) measure(ctx context.Context) (err error) {
 		return err
 	}
 	r.large.inLarge = r.folder
-	err = r.compare(growthRow{Workload: "stat", Bar: 0.8, Files: [2]int{r.few, r.size(&r.large)}}, r.slices, func(side, _ int) (piece, error) {
+	err = r.compare(growthRow{Workload: "stat", Bar: 0.8, Files: [2]int{r.few, r.size(&r.large)}}, statSlices*r.slices, func(side, _ int) (piece, error) {
 		return r.stats(ctx, sides[side])
 	})
 	if err != nil {
@@ -268,9 +300,13 @@ func (r *growthRun) stats(ctx context.Context, s *growthSide) (piece, error) {
 	})
 }
 
-// walkWith runs du or find over so many ordinary folders of the large side, on a new mount.
+// walkWith runs du or find over so many ordinary folders of the large side, on a new mount. Both walks are longer than the client's cache:
+// past that each file makes another one leave it, which is a step in the cost of a file, and no growth.
 func (r *growthRun) walkWith(ctx context.Context, tool string, folders int) (piece, error) {
 	if err := r.large.remount(); err != nil {
+		return piece{}, err
+	}
+	if err := setOnAll(ctx, r.large.list[3:], "llite.*.max_cached_objects_mb", strconv.Itoa(min(max(r.walk/10/walkedPerMiB, 1), 256))); err != nil {
 		return piece{}, err
 	}
 	cmd := exec.CommandContext(ctx, tool)

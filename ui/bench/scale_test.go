@@ -62,7 +62,7 @@ func TestGrowthInSmall(t *testing.T) {
 		t.Fatal(r)
 	}
 	for _, row := range r.Rows {
-		if ratio := row.Rates[1][0] / row.Rates[0][0]; row.Ratio.Estimate != ratio || row.Holds != (ratio >= row.Bar) {
+		if ratio := median(row.Rates[1]) / median(row.Rates[0]); row.Ratio.Estimate != ratio || row.Holds != row.Ratio.meets(row.Bar) {
 			t.Errorf("%+v", row)
 		}
 	}
