@@ -66,7 +66,8 @@ type Options struct {
 // Client is one mount's state.
 type Client struct {
 	// usual is the last layout without objects that was decoded.
-	usual atomic.Pointer[decoded]
+	usual     atomic.Pointer[decoded]
+	streamers streamers
 
 	mdc     *mdc.MDC
 	locks   *lockcache.Cache

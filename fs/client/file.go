@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"golang.org/x/sys/unix"
 )
 
 // Handle is an open regular file. Its methods may be called at once from many goroutines.
@@ -25,6 +26,11 @@ type Handle struct {
 	sync   bool
 	// joined says that it goes past the kernel's pages for the sake of other writers: see Join.
 	joined bool
+	// bypasses says that it does for the sake of a stream: see Bypass. reserved says that it has announced one, and written nothing.
+	bypasses bool
+	reserved atomic.Bool
+	// thread has opened it.
+	thread uint32
 	// caches says that it uses the kernel's pages: see UsePages.
 	caches bool
 	atime  Atime
@@ -94,14 +100,15 @@ func (c *Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uin
 		return nil, err
 	}
 	c.keep(&k, e, changes, name{})
-	return c.opened(ctx, e, in, &opening{flags, life, who.Job}, a)
+	return c.opened(ctx, e, in, &opening{flags, life, who.PID, who.Job}, a)
 }
 
 // opening is what an open was asked with, and in which life of the client.
 type opening struct {
-	flags uint32
-	life  uint32
-	job   []byte
+	flags  uint32
+	life   uint32
+	thread uint32
+	job    []byte
 }
 
 // Create makes a regular file and opens it; one that exists is opened unless flags hold O_EXCL.
@@ -123,7 +130,7 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 		c.entered(&pk, parent, &e.Parent, e.Transno)
 	}
 	c.keep(&k, e, true, name{parent.Ino(), entry})
-	h, err := c.opened(ctx, e, c.get(e.Attr.FID), &opening{what.Flags, life, who.Job}, a)
+	h, err := c.opened(ctx, e, c.get(e.Attr.FID), &opening{what.Flags, life, who.PID, who.Job}, a)
 	if err == nil && e.Created && !what.Tmpfile {
 		if err = c.settle(ctx, &e.Parent, parent); err != nil {
 			h.Release()
@@ -156,7 +163,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	in.mu.Unlock()
 	h := &Handle{
 		c: c, in: in, id: e.Handle, append: flags&syscall.O_APPEND != 0, direct: flags&syscall.O_DIRECT != 0,
-		write: writable(flags), atime: c.opts.Atime, life: o.life, squashed: e.Squashed,
+		write: writable(flags), atime: c.opts.Atime, life: o.life, thread: o.thread, squashed: e.Squashed,
 		sync: c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
 	}
 	if c.opts.ReadOnly || flags&syscall.O_NOATIME != 0 || e.Attr.Flags&attr.FlagNoAtime != 0 {
@@ -225,7 +232,7 @@ func (h *Handle) joins(n int) int {
 }
 
 // Paged reports whether writes go through the kernel's pages.
-func (h *Handle) Paged() bool { return !h.append && !h.direct && !h.joined }
+func (h *Handle) Paged() bool { return !h.append && !h.direct && !h.joined && !h.bypasses }
 
 // ID is the MDT's number of the open.
 func (h *Handle) ID() uint64 { return h.id }
@@ -284,6 +291,7 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 		}
 	}
 	h.usesPages()
+	h.fills()
 	t := now()
 	var n int
 	var err error
@@ -311,13 +319,13 @@ func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error
 	o := writing{off: w.Offset, mtime: t, how: lov.How{Direct: h.direct && !w.Mapped, Mapped: w.Mapped, Exempt: w.Exempt && !h.squashed}}
 	n, err := h.put(ctx, w.Data, &o)
 	stale := o.how.Uncached
-	if h.joined && !w.Mapped {
+	if (h.joined || h.bypasses) && !w.Mapped {
 		stale = h.in.filled.Load()
 	}
 	if stale && n > 0 {
 		h.dropWritten(w.Offset, uint64(n))
-	} else if h.Paged() && !w.Mapped {
-		h.dropBehind(w.Offset, uint64(n))
+	} else if !w.Mapped {
+		h.follow(w.Offset, uint64(n))
 	}
 	return n, err
 }
@@ -396,10 +404,14 @@ func (h *Handle) Fallocate(ctx context.Context, who *mdc.Caller, mode uint32, of
 	}
 	defer h.in.io.unlock()
 	t := now()
+	announces := mode&^unix.FALLOC_FL_KEEP_SIZE == 0 && h.in.file.Size() == 0
 	if who.UID == 0 {
 		mode |= lov.Exempt
 	}
 	err := h.in.file.Fallocate(ctx, mode, off, n, t)
+	if err == nil && announces {
+		h.reserves(n)
+	}
 	h.in.wrote(t)
 	h.c.changes.mark(h.in.fid.Ino())
 	return err

@@ -52,6 +52,8 @@ type node struct {
 	permits bool
 	// pages says that the kernel's pages were of the present layout when the file was closed last. It goes with Layout. guarded by mu
 	pages bool
+	// reserved says that much was reserved for the file, and nothing else done with it. It goes with Update. guarded by mu
+	reserved bool
 	// epoch changes when a bit is lost, and is never that of another node or time; never 0. guarded by mu
 	epoch uint32
 	attr  attr.Attr // guarded by mu

@@ -52,7 +52,7 @@ func (p *params) register(reg *stats.Registry, at string) {
 		p.cacheText, p.setCache)
 	reg.Param(at+"max_unstable_mb", "Memory of data that is answered and not on the OSTs' disks, in MiB, shared by the mounts of the process.",
 		func() string { return megabytes(p.cache.KeptLimit()) }, p.setKept)
-	reg.Param(at+"write_cache_max_mb", "MiB of a file that tasks write in turn that stay in the kernel's page cache.",
+	reg.Param(at+"write_cache_max_mb", "MiB beyond which a file that is written counts as a stream, which does not stay in the kernel's page cache.",
 		func() string { return megabytes(p.streamCached.Load()) }, p.setStreamCached)
 	reg.Text(at+"unstable_stats", "Data that is answered and not on the OSTs' disks, in pages of 4 KiB.", func() string {
 		n := p.cache.Kept()

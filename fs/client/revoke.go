@@ -92,6 +92,7 @@ func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) {
 	n.epoch = c.nodes.nextEpoch()
 	n.attr.Under = n.epoch // What is still valid is as it was.
 	n.pages, n.permits = n.pages && bits&ldlm.Layout == 0, n.permits && bits&ldlm.Perm == 0
+	n.reserved = n.reserved && bits&ldlm.Update == 0
 	if bits&ldlm.Xattr != 0 {
 		n.xattrs = nil
 	}

@@ -3,11 +3,17 @@ package client
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
+	"syscall"
 
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/ldlm"
 )
 
-// This file drops the kernel's pages behind a stream: ascending writes with gaps, as of tasks that write one file in turn. The next writes
+// This file keeps streams, long runs of large ascending writes, out of the kernel's pages. To fill these takes a third of a stream's time.
+//
+// The kernel lets only the open decide whether a handle goes past them, and reads through such a handle are not cached either. So it does where a stream
+// is all but certain: see Bypass. Else pages are dropped behind a stream with gaps, as of tasks that write one file in turn. The next writes
 // then get memory that was used a moment ago, which costs far less on a virtual machine. Behind writes without gaps that gained nothing.
 
 const (
@@ -24,6 +30,63 @@ const (
 type stream struct {
 	mu                  sync.Mutex
 	start, end, dropped uint64 // guarded by mu
+}
+
+// longer reports whether it has more than so many bytes.
+func (s *stream) longer(bytes uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.end-s.start > bytes
+}
+
+// streamers has the threads that have written a stream longer than write_cache_max_mb since they last opened a file for writing alone. One that
+// loses its slot to another has its next file cached.
+type streamers [64]atomic.Uint32
+
+func (s *streamers) note(thread uint32) { s[thread%uint32(len(s))].Store(thread) }
+
+func (s *streamers) take(thread uint32) bool {
+	return thread != 0 && s[thread%uint32(len(s))].CompareAndSwap(thread, 0)
+}
+
+// Bypass is for a handle that was just opened with these flags of open(2), on a kernel that keeps pages and writes past them coherent. It makes the handle
+// go past the pages in two cases:
+//
+//   - More than write_cache_max_mb was reserved for the file while it was empty, and it has not been written or opened since.
+//   - It cannot read, and the file that its thread has written before was such a stream.
+func (h *Handle) Bypass(flags uint32) {
+	reserved := h.c.nodes.swapReserved(h.in.fid.Ino(), false) && h.write && flags&syscall.O_TRUNC == 0
+	follows := flags&syscall.O_ACCMODE == syscall.O_WRONLY && h.c.streamers.take(h.thread)
+	h.bypasses = reserved || follows
+}
+
+// reserves notes that n bytes were reserved for a file that was empty.
+func (h *Handle) reserves(n uint64) {
+	h.in.mu.Lock()
+	sole := h.in.handles == 1
+	h.in.mu.Unlock()
+	if sole && n > uint64(h.c.params.streamCached.Load()) {
+		h.reserved.Store(true)
+		h.c.nodes.swapReserved(h.in.fid.Ino(), true)
+	}
+}
+
+// fills takes that back before a write.
+func (h *Handle) fills() {
+	if h.reserved.Load() {
+		h.reserved.Store(false)
+		h.c.nodes.swapReserved(h.in.fid.Ino(), false)
+	}
+}
+
+// swapReserved sets node.reserved of an inode, and tells what it was.
+func (t *nodes) swapReserved(ino uint64, to bool) (was bool) {
+	if n := t.find(ino); n != nil {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		was, n.reserved = n.reserved, to && n.held&ldlm.Update != 0
+	}
+	return was
 }
 
 // wrote notes a write, and tells what to drop now: pages before it, and cached bytes or more behind the stream's start.
@@ -46,11 +109,15 @@ func (s *stream) wrote(off, n, cached uint64) extent.Extent {
 	return e
 }
 
-// dropBehind follows a write through the kernel's cache that is not answered yet, and has no lock pinned. It waits until the pages are gone: so
-// long the kernel begins no other such write to the file. A page that was dropped under one could be read again without its bytes.
-func (h *Handle) dropBehind(off, n uint64) {
-	e := h.stream.wrote(off, n, uint64(h.c.params.streamCached.Load()))
-	if k := h.c.kernel.Load(); k != nil && !e.Empty() {
+// follow follows a write that is not answered yet, and has no lock pinned. It waits until pages that it drops are gone: so
+// long the kernel begins no other write through them. A page that was dropped under one could be read again without its bytes.
+func (h *Handle) follow(off, n uint64) {
+	cached := uint64(h.c.params.streamCached.Load())
+	e := h.stream.wrote(off, n, cached)
+	if n >= streamWrite && h.stream.longer(cached) {
+		h.c.streamers.note(h.thread)
+	}
+	if k := h.c.kernel.Load(); k != nil && !e.Empty() && h.Paged() {
 		k.DropPages(h.in.fid, e.Start, e.Len())
 	}
 }

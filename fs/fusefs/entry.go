@@ -165,7 +165,7 @@ func (f *FS) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.E
 // client's to find. So does one opened with O_DIRECT, whose reads would otherwise end in the cache where they are short. And so does one
 // that reads what another client is writing: of the page where the file ended the cache has zeros behind the end, and the kernel
 // shows them when it hears of the new size before it has dropped the page. One that joins other writers does for the sake of mappings,
-// which have their pages in any case.
+// which have their pages in any case, and one that is going to write a stream does for speed.
 func (f *FS) openFlags(ctx context.Context, h *client.Handle, flags uint32) uint32 {
 	if h.Append() || !h.Paged() && !h.Direct() {
 		return fuse.FOPEN_DIRECT_IO
@@ -182,8 +182,10 @@ func (f *FS) openFlags(ctx context.Context, h *client.Handle, flags uint32) uint
 
 // opened answers an open with these flags of open(2). A reader's FLUSH has nothing to do but to release locks, if the client keeps any.
 func (f *FS) opened(ctx context.Context, h *client.Handle, flags uint32) fuse.OpenOut {
-	if flags&syscall.O_ACCMODE == syscall.O_RDWR && !h.Alone() && f.mapsDirect.Load() {
-		h.Join()
+	if f.mapsDirect.Load() {
+		if h.Bypass(flags); flags&syscall.O_ACCMODE == syscall.O_RDWR && !h.Alone() {
+			h.Join()
+		}
 	}
 	out := fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.openFlags(ctx, h, flags)}
 	if flags&syscall.O_ACCMODE == syscall.O_RDONLY && f.opts.Flock != GlobalFlock {
