@@ -246,7 +246,7 @@ func (f *File) sumUsage() osc.Usage {
 // Discard drops dirty data unsent and forgets delayed errors: the file is unlinked and closed. What is on its way is
 // not recalled.
 func (f *File) Discard() {
-	f.stash.unwanted.Store(true)
+	f.stash.discard()
 	v := f.view.Load()
 	for i, o := range v.objects {
 		if v.usable(i) {

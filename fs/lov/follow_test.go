@@ -518,3 +518,16 @@ func TestLooseStoreIsWrittenBeforeOwnChange(t *testing.T) {
 		t.Errorf("the store is not in the objects that are given away (%v)", err)
 	}
 }
+
+// TestLooseStoreAfterADiscard: an unlinked file can be opened again, by a handle or a descriptor of O_PATH, until the MDT has heard of its last close.
+func TestLooseStoreAfterADiscard(t *testing.T) {
+	l := newLooseStore(t)
+	l.fa.Discard()
+	l.fa.DropPages(bg)
+	if err := l.fa.Flush(bg); err != nil {
+		t.Fatal(err)
+	}
+	if got := mustRead(t, l.fa, page, loosePage*page); got[5] != 55 {
+		t.Error("the store is lost")
+	}
+}

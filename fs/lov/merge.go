@@ -26,7 +26,7 @@ const mergeBytes = 64 << 10
 
 // stash is a file's pages that wait for objects.
 type stash struct {
-	// busy says that over is not nil, unwanted that the file is unlinked and closed.
+	// busy says that over is not nil, unwanted that the file was unlinked and closed since. Both change under mu.
 	busy, unwanted atomic.Bool
 
 	mu    sync.Mutex
@@ -51,6 +51,13 @@ func (f *File) stow(w *writing, b []byte, off uint64) int {
 	b = b[:min(uint64(len(b)), pageSize-off%pageSize)]
 	s.pages[off], s.last = bytes.Clone(b), writing{mtime: w.mtime, exempt: w.exempt, who: w.who}
 	return len(b)
+}
+
+// discard gives up what is stashed now.
+func (s *stash) discard() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unwanted.Store(s.over != nil)
 }
 
 // AwaitMerged waits until the loose pages that the kernel has written back are dirty data like any other, or ctx ends.
@@ -98,6 +105,7 @@ func (f *File) unstash(first uint64) {
 			close(s.over)
 			s.over = nil
 			s.busy.Store(false)
+			s.unwanted.Store(false)
 			s.mu.Unlock()
 			return
 		}
