@@ -15,16 +15,16 @@ import (
 const streamBytes = 4 << 20
 
 // smallStreams runs f on one thread, with mounts for which streamBytes are a stream.
-func smallStreams(t *testing.T, f func(t *testing.T, roots []string)) {
+// ours is false on a local file system, which caches all.
+func smallStreams(t *testing.T, f func(t *testing.T, roots []string, ours bool)) {
 	coherent(t, func(t *testing.T, m *mounts) {
-		if m.plain {
-			t.Skip("a local file system caches all")
+		if !m.plain {
+			m.set(t, "client", "llite.*.write_cache_max_mb=2")
+			defer m.set(t, "client", "llite.*.write_cache_max_mb=64")
 		}
-		m.set(t, "client", "llite.*.write_cache_max_mb=2")
-		defer m.set(t, "client", "llite.*.write_cache_max_mb=64")
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		f(t, m.folders(t))
+		f(t, m.folders(t), !m.plain)
 	})
 }
 
@@ -44,7 +44,13 @@ func writesPast(t *testing.T, path string, flags, size int) bool {
 	f, err := os.OpenFile(path, flags|os.O_CREATE, 0o644)
 	must(t, err)
 	defer f.Close()
-	_, err = f.Write(bytes.Repeat([]byte{'s'}, size))
+	return goesPast(t, f, size)
+}
+
+// goesPast is writesPast for a file that is open.
+func goesPast(t *testing.T, f *os.File, size int) bool {
+	t.Helper()
+	_, err := f.Write(bytes.Repeat([]byte{'s'}, size))
 	must(t, err)
 	var s unix.Cachestat_t
 	must(t, unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{}, &s, 0))
@@ -52,7 +58,7 @@ func writesPast(t *testing.T, path string, flags, size int) bool {
 }
 
 func TestOnlyStreamsGoPastThePages(t *testing.T) {
-	smallStreams(t, func(t *testing.T, roots []string) {
+	smallStreams(t, func(t *testing.T, roots []string, ours bool) {
 		at := roots[0] + "/"
 		reserve(t, at+"reserved", streamBytes, "")
 		reserve(t, at+"small", 1<<20, "")
@@ -72,7 +78,7 @@ func TestOnlyStreamsGoPastThePages(t *testing.T) {
 			{"what follows a stream", "d", os.O_WRONLY, 1 << 20, true},
 			{"what follows a short file", "e", os.O_WRONLY, 1 << 20, false},
 		} {
-			if past := writesPast(t, at+step.name, step.flags, step.size); past != step.past {
+			if past := writesPast(t, at+step.name, step.flags, step.size); past != (step.past && ours) {
 				t.Errorf("%s: past the pages is %v", step.why, past)
 			}
 			got, err := os.ReadFile(roots[1] + "/" + step.name)
@@ -85,12 +91,15 @@ func TestOnlyStreamsGoPastThePages(t *testing.T) {
 
 // TestStreamIsCoherentWithPages: a mapping and a reader of the writer's own mount have pages of what it writes past them.
 func TestStreamIsCoherentWithPages(t *testing.T) {
-	smallStreams(t, func(t *testing.T, roots []string) {
+	smallStreams(t, func(t *testing.T, roots []string, ours bool) {
 		path := roots[0] + "/f"
 		reserve(t, path, streamBytes, "")
 		w, err := os.OpenFile(path, os.O_RDWR, 0)
 		must(t, err)
 		defer w.Close()
+		if past := goesPast(t, w, 4096); past != ours {
+			t.Fatalf("past the pages is %v", past)
+		}
 		r, err := os.Open(path)
 		must(t, err)
 		defer r.Close()
