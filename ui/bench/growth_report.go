@@ -58,6 +58,7 @@ func (r growthReport) String() string {
 	}
 	fmt.Fprintf(&b, "creates went into folders made by %s; the large one had %d files at the end\n", maker, r.FolderFiles)
 	fmt.Fprintln(&b, "stat ran with statahead_max=0 on both sides, so that the MDS answered each")
+	fmt.Fprintln(&b, "du and find ran with a client's cache that neither walk fits in; the databases were kept in memory")
 	for _, m := range r.MDS {
 		fmt.Fprintf(&b, "MDS with %d files: %.1f MiB of heap, %.1f MiB of database\n", m.Files, float64(m.HeapBytes)/(1<<20), float64(m.DatabaseBytes)/(1<<20))
 	}

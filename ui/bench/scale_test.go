@@ -62,7 +62,7 @@ func TestGrowthInSmall(t *testing.T) {
 		t.Fatal(r)
 	}
 	for _, row := range r.Rows {
-		if ratio := median(row.Rates[1]) / median(row.Rates[0]); row.Ratio.Estimate != ratio || row.Holds != row.Ratio.meets(row.Bar) {
+		if ratio := median(row.Rates[1]) / median(row.Rates[0]); row.Ratio.Estimate != ratio || row.Holds != (ratio >= row.Bar && row.Ratio.Low >= row.Bar-0.02) {
 			t.Errorf("%+v", row)
 		}
 	}
