@@ -2,6 +2,7 @@ package forgetfs
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -14,7 +15,7 @@ func (im *image) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *
 		return code
 	}
 	defer done()
-	n.opens++
+	out.Fh = n.open(im)
 	n.entry(im, &out.EntryOut)
 	out.OpenFlags = fuse.FOPEN_KEEP_CACHE
 	return fuse.OK
@@ -27,7 +28,7 @@ func (im *image) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fus
 		return code
 	}
 	defer done()
-	if n.opens == 0 {
+	if len(n.unclosed) == 0 {
 		n.evict()
 	}
 	if in.Flags&unix.O_TRUNC != 0 {
@@ -35,9 +36,23 @@ func (im *image) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fus
 			return status(err)
 		}
 	}
-	n.opens++
+	out.Fh = n.open(im)
 	out.OpenFlags = fuse.FOPEN_KEEP_CACHE
 	return fuse.OK
+}
+
+// open makes a handle.
+func (n *node) open(im *image) uint64 {
+	im.nextFh++
+	n.opens++
+	n.unclosed = append(n.unclosed, im.nextFh)
+	return im.nextFh
+}
+
+// closed notes that a handle's descriptor is gone. A close waits for its FLUSH; the RELEASE comes when the kernel likes, and the
+// next OPEN may overtake it.
+func (n *node) closed(fh uint64) {
+	n.unclosed = slices.DeleteFunc(n.unclosed, func(h uint64) bool { return h == fh })
 }
 
 // evict lets go of the pages whose fsync failed: once nobody has the file open, the disk's bytes are read again. A process that
@@ -52,6 +67,7 @@ func (im *image) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	defer im.mu.Unlock()
 	if n := im.nodes[in.NodeId]; n != nil {
 		n.opens--
+		n.closed(in.Fh)
 		if n.opens == 0 && n.file != nil && len(n.names) > 0 {
 			_ = n.file.Close() // what was written to it is in the host's cache
 			n.file = nil
@@ -92,7 +108,14 @@ func (im *image) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32
 }
 
 // Flush implements fuse.RawFileSystem: a close keeps nothing.
-func (im *image) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.OK }
+func (im *image) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	if n := im.nodes[in.NodeId]; n != nil {
+		n.closed(in.Fh)
+	}
+	return fuse.OK
+}
 
 // Fsync implements fuse.RawFileSystem.
 func (im *image) Fsync(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {

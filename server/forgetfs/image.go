@@ -53,6 +53,7 @@ type node struct {
 	label    string // the last name it was given
 	lookups  uint64
 	opens    int
+	unclosed []uint64 // those handles of opens that no close has flushed
 
 	// Of a folder.
 	parent   *node
