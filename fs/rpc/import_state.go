@@ -197,7 +197,8 @@ func (m *machine) connect(in input) output {
 	case evicted:
 		m.state, m.finished = StateEvicted, in.instance
 		return output{action: actFail}
-	case known && in.recovering && m.replays && m.finished != in.instance:
+	case in.recovered && in.recovering && m.replays && m.finished != in.instance:
+		// The target waits for whom it knows, also if this client never heard that its first connect had arrived.
 		if m.staged == in.instance {
 			m.state = StateReplayLocks
 			return output{action: actRestore}
