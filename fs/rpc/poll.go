@@ -140,19 +140,7 @@ func (p *poller) makeWay(fd uintptr) {
 }
 
 // take reads without waiting, and reports whether the read is over.
-func (p *poller) take(fd uintptr) bool {
-	for {
-		n, err := unix.Read(int(fd), p.into)
-		switch err {
-		case nil:
-			p.n = n
-		case unix.EINTR:
-			continue
-		case unix.EAGAIN:
-			return false
-		default:
-			p.err = err
-		}
-		return true
-	}
+func (p *poller) take(fd uintptr) (over bool) {
+	p.n, over, p.err = atOnce(unix.SYS_READ, fd, p.into)
+	return over
 }
