@@ -24,6 +24,7 @@ type inode struct {
 	// io serialises appends, truncates and the first opening of the data, which must see one size.
 	io       ioLock
 	lastPage LastPage
+	refills  Refills
 	// filled says that the kernel has read pages.
 	filled atomic.Bool
 	// followed says that the file is open, and that all of the kernel's pages are of its present layout: see keep.go.

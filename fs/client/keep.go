@@ -40,6 +40,15 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 	return true
 }
 
+// SparePages is UsePages for a handle whose calls go past the pages. Those that other handles use stay.
+func (h *Handle) SparePages() (keep bool) {
+	h.in.refills.expectUntold()
+	if keep = h.in.followed.Load(); keep {
+		h.in.filled.Store(true)
+	}
+	return keep
+}
+
 // usesPages notes a read or write: the kernel is through with the open.
 func (h *Handle) usesPages() {
 	if h.caches {

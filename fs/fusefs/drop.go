@@ -224,8 +224,6 @@ type writeTable struct {
 // none: one that is written in part and was not in its cache. The kernel ends a request with such a page.
 type writing struct {
 	page, off, end int64
-	// overtaken says that a READ has filled some of its pages meanwhile.
-	overtaken atomic.Bool
 }
 
 // begin notes a WRITE. Of one past the cache (direct), as those of O_APPEND are, the kernel has no page locked.

@@ -166,18 +166,20 @@ func (f *FS) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.E
 // that reads what another client is writing: of the page where the file ended the cache has zeros behind the end, and the kernel
 // shows them when it hears of the new size before it has dropped the page. One that joins other writers does for the sake of mappings,
 // which have their pages in any case, and one that is going to write a stream does for speed.
-func (f *FS) openFlags(ctx context.Context, h *client.Handle, flags uint32) uint32 {
-	if h.Append() || !h.Paged() && !h.Direct() {
-		return fuse.FOPEN_DIRECT_IO
+func (f *FS) openFlags(ctx context.Context, h *client.Handle, flags uint32) (how uint32) {
+	var keep bool
+	switch {
+	case h.Append() || !h.Paged() && !h.Direct():
+		how, keep = fuse.FOPEN_DIRECT_IO, h.SparePages()
+	case h.Direct() || h.Growing() && f.mapsDirect.Load():
+		how, keep = fuse.FOPEN_DIRECT_IO|fuse.FOPEN_PARALLEL_DIRECT_WRITES, h.SparePages()
+	default:
+		how, keep = fuse.FOPEN_PARALLEL_DIRECT_WRITES, h.UsePages(ctx, flags)
 	}
-	if h.Direct() || h.Growing() && f.mapsDirect.Load() {
-		return fuse.FOPEN_DIRECT_IO | fuse.FOPEN_PARALLEL_DIRECT_WRITES
+	if keep { // Pages lie under locks, which are given back when they are dropped.
+		how |= fuse.FOPEN_KEEP_CACHE
 	}
-	if !h.UsePages(ctx, flags) {
-		return fuse.FOPEN_PARALLEL_DIRECT_WRITES
-	}
-	// Pages lie under locks, which are given back when they are dropped.
-	return fuse.FOPEN_PARALLEL_DIRECT_WRITES | fuse.FOPEN_KEEP_CACHE
+	return how
 }
 
 // opened answers an open with these flags of open(2). A reader's FLUSH has nothing to do but to release locks, if the client keeps any.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/mdc"
 )
 
@@ -33,7 +34,7 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	read := h.Read
 	if !paged {
 		read = h.ReadPast
-	} else if !h.Alone() {
+	} else if h.Refills().Read(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}); !h.Alone() {
 		f.writes.overtake(in)
 	}
 	n, err := read(ctx, buf, in.Offset)

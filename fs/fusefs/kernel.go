@@ -24,6 +24,8 @@ type kernel struct {
 	opener atomic.Int64
 	// dropping counts the invalidations of pages that are under way.
 	dropping atomic.Int64
+	// drops counts them by slotOf their node, and wraps around.
+	drops [1 << 12]struct{ begun, ended atomic.Uint32 }
 
 	mu sync.Mutex
 	fd int // guarded by mu; -1 once closed
@@ -102,6 +104,8 @@ func (k *kernel) invalidate(node uint64, off, n int64) error {
 	if off >= 0 {
 		k.dropping.Add(1)
 		defer k.dropping.Add(-1)
+		k.drops[slotOf(node)].begun.Add(1)
+		defer k.drops[slotOf(node)].ended.Add(1)
 	}
 	k.told.await(node)
 	defer k.told.take(node)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/extent"
 )
 
 // This file keeps the kernel's pages right while this mount reads and writes a file that other clients write too.
@@ -15,8 +16,7 @@ import (
 // have written since. So these pages are dropped before the WRITE is answered: from the last one that was read, or from the size that attributes have
 // just raised. grow.go keeps readers from seeing the zeros until then.
 //
-// The kernel puts a write into its pages before it sends the WRITE. Until that is served they can be dropped, and filled by a READ with the bytes
-// of before. Then they are dropped again.
+// So are those that a READ may have filled with the bytes of before, on a lone mount too: see client.Refills.
 
 // overtake notes a READ into pages, at its start and at its end, with the WRITEs under way there. These have none of its pages locked.
 func (t *writeTable) overtake(in *fuse.ReadIn) {
@@ -25,9 +25,6 @@ func (t *writeTable) overtake(in *fuse.ReadIn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range s.m[in.NodeId] {
-		if w.off < end && off < w.end {
-			w.overtaken.Store(true)
-		}
 		if w.page >= off && w.page < end {
 			w.page = -1
 		}
@@ -37,10 +34,17 @@ func (t *writeTable) overtake(in *fuse.ReadIn) {
 // dropSpoiled drops both kinds of pages for a WRITE that is served and not answered yet.
 func (f *FS) dropSpoiled(ctx *requestContext, h *client.Handle, node uint64, w *writing) {
 	f.dropCleared(ctx, h, node, uint64(w.off))
-	if w.overtaken.Load() {
-		f.leaveTurn(ctx.cancel)
-		awaitDrop(f.dropAround(node, w.off, w.end, f.writes.pages(node)), shortenWait)
+	if !h.Paged() {
+		return
 	}
+	drops := &f.kernel.drops[slotOf(node)]
+	if e := h.Refills().Served(extent.Extent{Start: uint64(w.off), End: uint64(w.end)}, drops.begun.Load()); !e.Empty() {
+		f.leaveTurn(ctx.cancel)
+		locked := f.writes.pages(node)
+		awaitDrop(f.dropAround(node, int64(e.Start), int64(e.End), locked), shortenWait)
+		f.dropWriting(node, int64(e.Start), int64(e.End), locked)
+	}
+	h.Refills().Answered(drops.ended.Load())
 }
 
 // dropCleared drops the pages that the kernel may have cleared to extend a file up to end.
