@@ -92,7 +92,7 @@ func (w *watcher) run() {
 
 // makeRoom ends spare requests where many have been waiting for a while. The kernel has backgroundMax places for read-ahead and mapped pages together. It
 // writes a dirty page before it drops it, and READs that wait for that drop, here or on another mount, may have all places. Of a failed read-ahead
-// it asks again for each page that somebody needs, in the foreground.
+// it asks again for each page that somebody needs, in the foreground. It begins early: a mount that is not root's may have got fewer places.
 func (w *watcher) makeRoom(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,7 +102,7 @@ func (w *watcher) makeRoom(now time.Time) {
 			late = append(late, c)
 		}
 	}
-	if len(late) < backgroundMax/2 {
+	if len(late) < congested/2 {
 		return
 	}
 	for _, c := range late {

@@ -49,8 +49,12 @@ const (
 // maxWrite is the largest request: 256 pages, the kernel's default bound.
 const maxWrite = 1 << 20
 
-// backgroundMax is how many requests the kernel has under way that no task waits for itself: read-ahead, mapped pages, closes.
-const backgroundMax = 64
+// backgroundMax is how many requests the kernel has under way that no task waits for itself: read-ahead, mapped pages, closes. From congested
+// on it reads no further ahead than somebody waits for. The rest is room for mapped pages beside READs that cannot be failed: see makeRoom.
+const (
+	backgroundMax = 512
+	congested     = 48
+)
 
 // readAheadKB is the kernel's read-ahead for the mount, which it caps at 128 KiB by itself: eight requests of the largest
 // size keep several OSTs busy for one sequential reader.
@@ -165,7 +169,7 @@ func serverOptions(o *MountOptions) *fuse.MountOptions {
 	extra := uint64(fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_DONT_MASK | fuse.CAP_HANDLE_KILLPRIV_V2 |
 		fuse.CAP_READDIRPLUS_AUTO | fuse.CAP_ASYNC_DIO | fuse.CAP_DIRECT_IO_ALLOW_MMAP)
 	return &fuse.MountOptions{
-		MaxWrite: maxWrite, MaxBackground: backgroundMax, Name: "strake", FsName: o.Source,
+		MaxWrite: maxWrite, MaxBackground: backgroundMax, CongestionThreshold: congested, Name: "strake", FsName: o.Source,
 		EnableAcl: o.ACL, EnableSymlinkCaching: true, ExplicitDataCacheControl: true,
 		ExtraCapabilities: extra, DisableSplice: true, EnableLocks: o.Flock != LocalFlock,
 		Logger: log.New(io.Discard, "", 0),

@@ -365,10 +365,10 @@ func TestMappingsFillAHoleTogether(t *testing.T) {
 }
 
 // TestReadersDoNotKeepMappedPagesOut: reads that wait for the objects of a hole take all of the kernel's places for requests in the background. The
-// pages that have to be written before there are objects need one too.
+// pages that have to be written before there are objects need one too. The reads of a single page cannot be failed to make room.
 func TestReadersDoNotKeepMappedPagesOut(t *testing.T) {
 	coherent(t, func(t *testing.T, m *mounts) {
-		const at, length, readers, apart = 1 << 20, 8 << 20, 100, 2 << 20
+		const at, length, readers, single, apart = 1 << 20, 8 << 20, 700, 100, 1 << 20
 		roots := m.folders(t)
 		must(t, errors.Join(os.WriteFile(roots[0]+"/f", nil, 0o644), os.Truncate(roots[0]+"/f", 1<<30)))
 		f, err := os.OpenFile(roots[0]+"/f", os.O_RDWR, 0)
@@ -385,6 +385,9 @@ func TestReadersDoNotKeepMappedPagesOut(t *testing.T) {
 			defer f.Close()
 			tasks = append(tasks, func() error {
 				got := make([]byte, 16<<10)
+				if i < single {
+					got = got[:4096]
+				}
 				if _, err := f.ReadAt(got, int64(32<<20+i*apart)); err != nil || strings.Trim(string(got), "\x00") != "" {
 					return fmt.Errorf("reader %d has no zeros (%v)", i, err)
 				}
@@ -415,4 +418,58 @@ func TestOneSynchronousWriteReachesTheDisk(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestDropsUndoNoWrite: pages are dropped that a write has filled and not sent yet, and a reader fills them with the bytes of before.
+func TestDropsUndoNoWrite(t *testing.T) {
+	for name, drop := range map[string]func(here, there string) error{
+		"an open past the pages": func(here, _ string) error {
+			f, err := os.OpenFile(here, os.O_WRONLY|os.O_APPEND, 0)
+			return errors.Join(err, f.Close())
+		},
+		"a mapping of such a handle": func(here, _ string) error {
+			f, err := os.OpenFile(here, os.O_RDWR|os.O_APPEND, 0)
+			b, failed := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ, unix.MAP_SHARED)
+			return errors.Join(err, failed, unix.Munmap(b), f.Close())
+		},
+		"a read by another mount": func(_, there string) error { _, err := os.ReadFile(there); return err },
+	} {
+		t.Run(name, func(t *testing.T) {
+			coherent(t, func(t *testing.T, m *mounts) {
+				roots := m.folders(t)
+				readBack(t, roots[0]+"/f", func() error { return drop(roots[0]+"/f", roots[1]+"/f") })
+			})
+		})
+	}
+}
+
+// readBack overwrites a new file again and again and reads it back, beside another reader and drop.
+func readBack(t *testing.T, path string, drop func() error) {
+	f, err := os.Create(path)
+	must(t, err)
+	defer f.Close()
+	var over atomic.Bool
+	beside := func(step func() error) func() error {
+		return func() (err error) {
+			for err == nil && !over.Load() {
+				err = step()
+			}
+			return err
+		}
+	}
+	const length = 256<<10 - 100 // It ends within a page.
+	got, seen := make([]byte, length), make([]byte, length)
+	_, err = f.Write(make([]byte, 2*length))
+	must(t, err)
+	together(t, 10*time.Minute, func() error {
+		defer over.Store(true)
+		for i, began := 0, time.Now(); time.Since(began) < time.Duration(size(2, 60))*time.Second; i++ {
+			want := bytes.Repeat([]byte{byte(i)}, length)
+			_, err := f.WriteAt(want, 0)
+			if _, failed := f.ReadAt(got, 0); err != nil || failed != nil || !bytes.Equal(got, want) {
+				return fmt.Errorf("write %d is not read back (%v, %v)", i, err, failed)
+			}
+		}
+		return nil
+	}, beside(func() error { _, err := f.ReadAt(seen, 0); return err }), beside(drop))
 }
