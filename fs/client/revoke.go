@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -190,9 +191,13 @@ func (o *Owner) Silent(ctx context.Context) {
 		k.DropAll()
 	}
 	c.heads.Silent(ctx)
+	var drops sync.WaitGroup // A page that is dirty may wait for the MDT, and must not keep those of other files.
 	for _, file := range c.inodes.files() {
-		_ = file.DropLoosePages(ctx) // It fails when the mount ends.
+		if file.HasLoosePages() {
+			drops.Go(func() { _ = file.DropLoosePages(ctx) }) // It fails when the mount ends.
+		}
 	}
+	drops.Wait()
 }
 
 // Forget drops everything that is believed without asking: the MDT has dropped this mount, or was started again and may
