@@ -61,7 +61,7 @@ Prints rates, ratios with 95 % limits, the servers' CPU time, and the MDS's memo
 	f.IntVar(&o.few, "few", 10_000, "files of the small file system, and of each ordinary folder")
 	f.IntVar(&o.folder, "folder", 1_000_000, "files of the large folder")
 	f.IntVar(&o.walk, "walk", 1_000_000, "files that du and find go through")
-	f.IntVar(&o.slices, "slices", 40, "slices of creates on each side; of stats there are four times as many")
+	f.IntVar(&o.slices, "slices", 40, "slices of creates and of find on each side; of stats there are four times as many")
 	f.DurationVar(&o.slice, "slice", 3*time.Second, "time of a slice of creates")
 	f.BoolVar(&o.own, "own", false, "the mount itself makes and fills the folders that it creates in, and so knows which names are free (slower)")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when a bar is missed")
@@ -148,8 +148,8 @@ func (s *growthSide) create(ctx context.Context, folder string, index int) error
 }
 
 const (
-	// walkRounds is how often du and find run at most: a run over a million files is long enough to be steady.
-	walkRounds = 3
+	// duRounds is how often du runs at most: over a million files it takes a minute, which is steady. find takes three seconds, and runs for each slice.
+	duRounds = 3
 	// statSlices is how many slices of stats there are for one of creates: they end with the files of the small side.
 	statSlices = 4
 	// walkedPerMiB is for how many files of the shorter walk the client may cache a MiB, which holds 700.
@@ -204,8 +204,9 @@ func (r *growthRun) measure(ctx context.Context) (err error) {
 		return err
 	}
 	for _, tool := range []string{"du", "find"} {
+		rounds := map[string]int{"du": min(r.slices, duRounds), "find": r.slices}[tool]
 		row := growthRow{Workload: tool, Bar: 0.8, Files: [2]int{folders[0] * r.few, folders[1] * r.few}}
-		if err := r.compare(row, min(r.slices, walkRounds), func(side, _ int) (piece, error) { return r.walkWith(ctx, tool, folders[side]) }); err != nil {
+		if err := r.compare(row, rounds, func(side, _ int) (piece, error) { return r.walkWith(ctx, tool, folders[side]) }); err != nil {
 			return err
 		}
 	}
