@@ -221,7 +221,7 @@ func (m *Mount) connectMDT(ctx context.Context, c *wirepb.Config) error {
 	}
 	name := string(t.Name)
 	o := m.importOptions(name, m.addresses(t))
-	o.OnLate = func(op wire.Op, body []byte) { m.mdc.Late(op, body) }
+	o.OnLate = m.late
 	o.OnConnect, o.Features = m.connectedMDT, wire.FeatureData
 	o.Replay, o.Restore, o.OnRefused = true, m.restoreMDT, m.refused
 	o.Callback = func(e *env.Env, c *rpc.Call) error { return m.locks.Callback(e, c) }
@@ -287,6 +287,17 @@ func (m *Mount) refused(op wire.Op, body []byte, err error) {
 	m.mu.Unlock()
 	if told != nil {
 		told.Refused(op, body, err)
+	}
+}
+
+// late takes the answer to a request whose caller has left.
+func (m *Mount) late(op wire.Op, request, reply []byte) {
+	m.mdc.Late(op, reply)
+	m.mu.Lock()
+	told := m.told
+	m.mu.Unlock()
+	if told != nil && op.Modifies() {
+		told.Late(op, request, reply)
 	}
 }
 

@@ -210,10 +210,6 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 	k := c.ask(f, e)
 	c.stale(f.Ino())
 	if err := c.mdc.Setattr(ctx, who, f, &set, e); err != nil {
-		if ctx.Err() != nil { // It may be carried out all the same, and calls no lock of this mount back.
-			c.changed(f.Ino())
-			c.giveBack(f)
-		}
 		return err
 	}
 	c.keep(&k, e, true, name{})

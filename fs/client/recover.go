@@ -51,6 +51,18 @@ func (c *Client) Refused(op wire.Op, body []byte, err error) {
 	}
 }
 
+// Late tells of a change that was carried out after its caller had left, by the bodies of request and reply. The MDT calls back no lock of the mount
+// that makes a change, and nobody has taken the answer over: so those of its files are given back. It does not wait.
+func (c *Client) Late(op wire.Op, request, reply []byte) {
+	if op == wire.OpReportSizes { // It tells what this mount knows already.
+		return
+	}
+	for _, f := range append(mdc.Files(op, request), mdc.FilesFound(op, reply)...) {
+		c.changed(f.Ino())
+		c.giveBack(f)
+	}
+}
+
 // unbelieve forgets what is kept of an inode, in the kernel too.
 func (c *Client) unbelieve(f fid.FID) {
 	ino := f.Ino()

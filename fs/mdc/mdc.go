@@ -126,7 +126,7 @@ func (m *MDC) Close(ctx context.Context) error {
 }
 
 // Late closes what a request has opened, and gives back the locks that it has brought, whose caller was killed before the
-// answer came. Give it to rpc.ImportOptions.OnLate.
+// answer came. Call it from rpc.ImportOptions.OnLate, with the reply.
 func (m *MDC) Late(op wire.Op, body []byte) {
 	switch op {
 	case wire.OpLookup, wire.OpGetattr, wire.OpOpen, wire.OpCreate, wire.OpLink, wire.OpSetattr, wire.OpSetLayout,

@@ -248,6 +248,28 @@ func Files(op wire.Op, body []byte) (list []fid.FID) {
 	return list
 }
 
+// FilesFound lists the files that a modifying request has changed and knew by their names only, from its reply's body.
+func FilesFound(op wire.Op, body []byte) (list []fid.FID) {
+	var found []*wirepb.Attr
+	var unlinked wirepb.UnlinkReply
+	var renamed wirepb.RenameReply
+	var created wirepb.EntryReply
+	switch {
+	case op == wire.OpUnlink && unlinked.UnmarshalVT(body) == nil:
+		found = append(found, unlinked.Attr)
+	case op == wire.OpRename && renamed.UnmarshalVT(body) == nil:
+		found = append(found, renamed.Moved, renamed.Target)
+	case op == wire.OpCreate && created.UnmarshalVT(body) == nil: // Without O_EXCL it opens, and may truncate, what is there.
+		found = append(found, created.Attr)
+	}
+	for _, a := range found {
+		if f, err := wire.FID(a.GetSeq(), a.GetOid()); err == nil {
+			list = append(list, f)
+		}
+	}
+	return list
+}
+
 // attrFiles is Files of what changes attributes.
 func attrFiles(op wire.Op, body []byte) (list []fid.FID) {
 	one := func(err error, seq uint64, oid uint32) {

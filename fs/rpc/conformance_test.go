@@ -368,7 +368,7 @@ func TestLateReplyIsToldWithItsBody(t *testing.T) {
 		c.start()
 		late := make(chan uint64, 2)
 		i := c.connect(func(o *rpc.ImportOptions) {
-			o.OnLate = func(op wire.Op, body []byte) {
+			o.OnLate = func(op wire.Op, _, body []byte) {
 				var r wirepb.EntryReply
 				if err := r.UnmarshalVT(body); err != nil || op != wire.OpOpen {
 					t.Errorf("%v: %v", op, err)

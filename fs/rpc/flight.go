@@ -67,8 +67,8 @@ type flight struct {
 // table holds the requests in flight of one sender.
 type table struct {
 	flights []flight
-	// late hears of the replies whose Do has left, nil for nobody. It must not wait and keeps nothing of body.
-	late func(op wire.Op, body []byte)
+	// late hears of the replies whose Do has left, nil for nobody. It must not wait and keeps nothing of the bodies.
+	late func(op wire.Op, request, reply []byte)
 	// kept gets the modifying requests that are answered, before their callers have the answer; nil keeps none.
 	kept *replayLog
 
@@ -244,7 +244,7 @@ func (t *table) arrived(l *link, f *flight, h *wire.Header) (last bool) {
 // tellLate hands on the reply of a request whose Do has left.
 func (t *table) tellLate(f *flight) {
 	if t.late != nil && f.hdr.Status == status.OK {
-		t.late(f.op, f.reply)
+		t.late(f.op, f.buf[wire.HeaderSize:], f.reply)
 	}
 }
 

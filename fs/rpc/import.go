@@ -78,9 +78,9 @@ type ImportOptions struct {
 	// OnRefused hears of a request that was answered, and that the target has lost and refuses to repeat, with its body. It
 	// must not wait and keeps nothing of body.
 	OnRefused func(op wire.Op, body []byte, err error)
-	// OnLate gets the body of a reply of status 0 whose Do has left because its ctx ended: what was asked has happened, and
-	// nobody else knows what came of it. It must not wait and keeps nothing of body; nil ignores such replies.
-	OnLate func(op wire.Op, body []byte)
+	// OnLate gets the bodies of a request whose Do has left, and of its reply of status 0: what was asked has happened, and
+	// nobody else knows what came of it. It must not wait and keeps nothing of them; nil ignores such replies.
+	OnLate func(op wire.Op, request, reply []byte)
 	// Callback serves the server's calls to this client, at most CallbacksMax at once; nil answers status.NotSystem.
 	Callback func(e *env.Env, c *Call) error
 	// Log may be nil.
