@@ -97,7 +97,7 @@ func (r *seedRun) resourceTable(ctx context.Context) error {
 	var table [2]map[string]string
 	err = fixed.each(ctx, func(arm int) error {
 		return r.twoCreate(ctx, false, func(g gang) error {
-			length := [...]time.Duration{armOurs: 3 * r.probe, armControl: r.probe / 2}[arm] // The twentieth place takes many more samples than the first.
+			length := [...]time.Duration{armOurs: 5 * r.probe, armControl: r.probe / 2}[arm] // The twentieth place takes many more samples than the first.
 			stacks, err := profiled(ctx, r.mds(), "cpu", func() error { _, err := g.repeat(ctx, length); return err })
 			place[arm], percent[arm] = placeOf(stacks, resourceLookup)
 			if err == nil {
