@@ -462,9 +462,8 @@ func TestDownAndDeactivatedOSTsAreAvoided(t *testing.T) {
 	}
 	c.startOST(1)
 	eventually(t, "OST 1 is up", func() bool { return c.set.OSTs()[1].State() == "up" })
-	if sp := c.set.Statfs(); sp.TotalBytes != 2<<40 {
-		t.Fatalf("space %+v", sp)
-	}
+	// It is up with its connection, and may have been stopped before it first told its space.
+	eventually(t, "both count for the space", func() bool { return c.set.Statfs().TotalBytes == 2<<40 })
 }
 
 // watched is an import that tells when it is asked to try again.
