@@ -34,8 +34,11 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	read := h.Read
 	if !paged {
 		read = h.ReadPast
-	} else if h.Refills().Read(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}); !h.Alone() {
-		f.writes.overtake(in)
+	} else {
+		h.Refills().Read(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)})
+		if !h.Alone() {
+			f.writes.overtake(in)
+		}
 	}
 	n, err := read(ctx, buf, in.Offset)
 	for again := 0; err == nil && paged && n < int(in.Size) && again < 2 && f.kernel.told.longer(in.NodeId, in.Offset+uint64(n), began); again++ {
