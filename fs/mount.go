@@ -262,11 +262,16 @@ func (m *Mount) connectedMDT(r *wirepb.ConnectReply) {
 	m.locks.Connected(r)
 }
 
+// toTell is the client, nil until there is one.
+func (m *Mount) toTell() *client.Client {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.told
+}
+
 // restoreMDT hands opens, the locks of their data and applications' locks back to an MDT that was started again.
 func (m *Mount) restoreMDT(ctx context.Context, v *rpc.Recovery) error {
-	m.mu.Lock()
-	told := m.told
-	m.mu.Unlock()
+	told := m.toTell()
 	if told == nil {
 		return nil
 	}
@@ -282,9 +287,7 @@ func (m *Mount) restoreMDT(ctx context.Context, v *rpc.Recovery) error {
 
 // refused tells of a change that an MDT which was started again cannot repeat.
 func (m *Mount) refused(op wire.Op, body []byte, err error) {
-	m.mu.Lock()
-	told := m.told
-	m.mu.Unlock()
+	told := m.toTell()
 	if told != nil {
 		told.Refused(op, body, err)
 	}
@@ -293,9 +296,7 @@ func (m *Mount) refused(op wire.Op, body []byte, err error) {
 // late takes the answer to a request whose caller has left.
 func (m *Mount) late(op wire.Op, request, reply []byte) {
 	m.mdc.Late(op, reply)
-	m.mu.Lock()
-	told := m.told
-	m.mu.Unlock()
+	told := m.toTell()
 	if told != nil && op.Modifies() {
 		told.Late(op, request, reply)
 	}
