@@ -24,7 +24,7 @@ func (o *OST) writeObject(ob *object, b []byte, off int64) error {
 			return err
 		}
 	}
-	return o.writeFile(ob.h, b, off)
+	return o.writeFile(ob.h, ob.size.Load(), b, off)
 }
 
 // failIO waits and fails as told, and reports whether the disk is to be left alone.

@@ -15,15 +15,18 @@ type streamed struct {
 func (s *streamed) WriteAt([]byte, int64) error  { s.stream = false; return nil }
 func (s *streamed) StreamAt([]byte, int64) error { s.stream = true; return nil }
 
-func TestOnlyLargeWritesFarIntoAnObjectAreStreams(t *testing.T) {
+func TestOnlyLargeWritesOfLongObjectsAreStreams(t *testing.T) {
 	var o OST
 	o.cachedMiB.Store(2)
 	for _, c := range []struct {
-		off, size int64
-		stream    bool
-	}{{2<<20 - 1, streamBytes, false}, {2 << 20, streamBytes - 1, false}, {2 << 20, streamBytes, true}} {
+		object, off, size int64
+		stream            bool
+	}{
+		{0, 2<<20 - 1, streamBytes, false}, {0, 2 << 20, streamBytes - 1, false}, {0, 2 << 20, streamBytes, true},
+		{2 << 20, 0, streamBytes, false}, {2<<20 + 1, 0, streamBytes - 1, false}, {2<<20 + 1, 0, streamBytes, true},
+	} {
 		h := &streamed{stream: !c.stream}
-		if err := o.writeFile(h, make([]byte, c.size), c.off); err != nil || h.stream != c.stream {
+		if err := o.writeFile(h, c.object, make([]byte, c.size), c.off); err != nil || h.stream != c.stream {
 			t.Errorf("%+v: stream %v, %v", c, h.stream, err)
 		}
 	}
