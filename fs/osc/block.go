@@ -108,11 +108,12 @@ func (bl *block) grow(c *OSC, i int, e extent.Extent, goesOn bool) (growth, shor
 		p.end = end
 		return growth{end: end}, enough
 	}
-	size := uint64(smallBytes)
-	if follows && goesOn && i == len(bl.dirty) || e.Len() > largeBytes/2 { // Random writes follow their neighbours too.
+	size, base := uint64(smallBytes), e.Start&^(smallBytes-1)
+	streams := follows && goesOn && i == len(bl.dirty) // Random writes follow their neighbours too.
+	if streams || e.Len() > largeBytes/2 || follows && e.Len() > largeBytes/4 {
 		size = largeBytes
 	}
-	end := min(e.End, e.Start&^(size-1)+size)
+	end := min(e.End, base+size)
 	if why := c.reserve(bl, end-e.Start); why != enough {
 		return growth{}, why
 	}
@@ -122,7 +123,7 @@ func (bl *block) grow(c *OSC, i int, e extent.Extent, goesOn bool) (growth, shor
 			return growth{}, noRoom
 		}
 		size = smallBytes
-		end = min(e.End, e.Start&^(size-1)+size)
+		end = min(e.End, base+size)
 		if why := c.reserve(bl, end-e.Start); why != enough {
 			return growth{}, why
 		}
@@ -132,7 +133,7 @@ func (bl *block) grow(c *OSC, i int, e extent.Extent, goesOn bool) (growth, shor
 		}
 	}
 	p := c.cache.page(int64(size))
-	p.start, p.end, p.base = e.Start, end, e.Start&^(size-1)
+	p.start, p.end, p.base = e.Start, end, base
 	bl.dirty = append(bl.dirty, nil)
 	copy(bl.dirty[i+1:], bl.dirty[i:])
 	bl.dirty[i] = p

@@ -8,7 +8,7 @@ import (
 )
 
 // Sizes of the buffers that hold dirty data. A small one is a page of the machine, so that a random 4 KiB write costs
-// 4 KiB; a large one keeps the list of a streaming write short: 16 pieces in an RPC of 1 MiB.
+// 4 KiB; a large one keeps the list of a streaming write short: 64 pieces in an RPC of 4 MiB.
 const (
 	smallBytes = 4 << 10
 	largeBytes = 64 << 10
@@ -22,7 +22,7 @@ const (
 
 // page is a run of dirty bytes of one object in one buffer.
 //
-// Invariant: base <= start < end <= base+len(buf), and base is a multiple of len(buf).
+// Invariant: base <= start < end <= base+len(buf), and base is a multiple of smallBytes.
 type page struct {
 	start, end uint64
 	base       uint64
@@ -30,6 +30,8 @@ type page struct {
 	// held or being revoked for as long as they are dirty.
 	lock ldlm.Handle
 	buf  []byte
+	// huge says that buf is a part of a slab: see slabs.go.
+	huge bool
 }
 
 func (p *page) bytes(start, end uint64) []byte { return p.buf[start-p.base : end-p.base] }
@@ -47,7 +49,8 @@ type share struct {
 // their OSC can use, so that OSTs that are away never take all; the other half goes to whoever comes first. What is kept until it
 // is on an OST's disk has memory of its own beside, divided in the same way (unstable.go).
 //
-// Invariant: the bytes of all buffers, in use and free, never exceed the two limits, or what was in use when they were lowered.
+// Invariant: the bytes of all buffers, in use and free, never exceed the two limits, or what was in use when they were lowered. Slabs that are on their
+// way out may hold more for a while.
 type Cache struct {
 	limit     atomic.Int64 // changed under mu
 	keptLimit atomic.Int64 // changed under mu
@@ -64,6 +67,7 @@ type Cache struct {
 	small  []*page       // guarded by mu: free pages with small buffers
 	large  []*page       // guarded by mu: free pages with large buffers
 	wake   chan struct{} // guarded by mu: closed when room, grant or an answer came; nil when nobody waits
+	slabs  slabs         // guarded by mu, but for its source
 }
 
 // NewCache returns a cache of at most limitBytes, and as much again for what is kept; 0 is DefaultCacheBytes, less than
@@ -169,7 +173,11 @@ func (c *Cache) page(size int64) *page {
 		return p
 	}
 	c.shrinkLocked(c.limit.Load() + c.keptLimit.Load())
+	cut := size == largeBytes && c.slabs.cuts(c.used+c.kept)
 	c.mu.Unlock()
+	if cut {
+		return &page{buf: c.slabs.source.Make(largeBytes), huge: true}
+	}
 	return &page{buf: make([]byte, size)}
 }
 
@@ -188,6 +196,10 @@ func (c *Cache) shrinkLocked(most int64) {
 			list = &c.small
 		}
 		n := len(*list) - 1
+		if (*list)[n].huge {
+			c.retireSlabsLocked()
+			continue
+		}
 		c.free -= int64(len((*list)[n].buf))
 		(*list)[n] = nil
 		*list = (*list)[:n]
@@ -213,11 +225,13 @@ func (c *Cache) leaveLocked(s *share, n int64) {
 // freeLocked enters pages into the free lists.
 func (c *Cache) freeLocked(pages []*page) {
 	for i, p := range pages {
+		if pages[i] = nil; p.huge && c.slabs.retired {
+			continue
+		}
 		size := int64(len(p.buf))
 		c.free += size
 		list := c.listLocked(size)
 		*list = append(*list, p)
-		pages[i] = nil
 	}
 }
 
@@ -234,7 +248,7 @@ func (c *Cache) trim() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.used == 0 && c.kept == 0 {
-		c.small, c.large, c.free = nil, nil, 0
+		c.small, c.large, c.free, c.slabs.retired = nil, nil, 0, false
 	}
 }
 

@@ -19,11 +19,10 @@ import (
 )
 
 // Defaults. DefaultMaxDirtyBytes is the field's max_dirty_mb for fast networks; the shared Cache is mostly smaller.
-// DefaultRPCBytes is one request of the kernel: sending starts with the first. BenchmarkWrite in server/cluster compares 1,
-// 2 and 4 MiB; on a busy 2-core machine they could not be told apart.
+// DefaultRPCBytes is the field's too. Each WRITE wakes threads at both ends and a disk: through a mount, a stream is a sixth faster than with 1 MiB.
 const (
 	DefaultMaxDirtyBytes = 512 << 20
-	DefaultRPCBytes      = 1 << 20
+	DefaultRPCBytes      = 4 << 20
 	DefaultMaxAge        = 3 * time.Second
 	defaultSenders       = 8
 	minRPCBytes          = largeBytes

@@ -76,3 +76,17 @@ func TestReplayKeepsTheGaps(t *testing.T) {
 		t.Error(runs, err)
 	}
 }
+
+// TestInterleavedRecordsFitTheirBuffers: tasks that write one file in turn drift apart, and their blocks must stay until the last has passed.
+func TestInterleavedRecordsFitTheirBuffers(t *testing.T) {
+	const record, tasks, rounds = 47008, 4, 20
+	_, o, _ := newObject(t, Options{MaxAge: time.Hour})
+	for task := range tasks {
+		for i := range rounds {
+			put(t, o, uint64((i*tasks+task)*record), make([]byte, record))
+		}
+		if used := o.osc.cache.Used(); used > o.Dirty()*3/2 {
+			t.Errorf("after task %d, %d bytes take %d", task, o.Dirty(), used)
+		}
+	}
+}

@@ -44,7 +44,7 @@ func (p *buffers) get(n int) []byte {
 		return b[:n]
 	}
 	p.mu.Unlock()
-	if bufferClasses[c] == 1<<20 { // A stream's, which may go straight to a disk. A larger one would take a slab of its own.
+	if bufferClasses[c] >= 1<<20 { // A stream's, which may go straight to a disk.
 		return p.pages.Make(bufferClasses[c])[:n]
 	}
 	return make([]byte, n, bufferClasses[c])
