@@ -51,6 +51,7 @@ type Call struct {
 	file     fileBulk  // the reply's bulk, if it stands in a file
 	bodyBuf  []byte    // of the pool, for a body above keepBodySize
 	bulkBuf  []byte    // memory of Bulk, of pool
+	bulkSum  uint32    // of Bulk as it came
 	replyBuf []byte    // memory of ReplyBulk, of pool
 	prior    bool
 	cost     int64 // charged to its node

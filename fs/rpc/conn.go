@@ -182,7 +182,7 @@ func (cn *Conn) take(h *wire.Header) (*Call, error) {
 	if h.BulkLen > 0 {
 		c.bulkBuf = cn.s.pool.get(int(h.BulkLen))
 		c.Bulk = c.bulkBuf
-		if _, err := cn.l.read(c.Bulk); err != nil {
+		if err := c.readBulk(cn.l); err != nil {
 			return nil, err
 		}
 	}
@@ -269,7 +269,7 @@ func (cn *Conn) check(c *Call) error {
 		return status.Stopping
 	case h.Generation != c.Session.Generation():
 		return status.NotConnected
-	case h.BulkLen > 0 && h.Flags&wire.FlagBulkSum != 0 && c.sumBulk() != h.BulkSum:
+	case h.BulkLen > 0 && h.Flags&wire.FlagBulkSum != 0 && c.bulkSum != h.BulkSum:
 		cn.s.stats.checksums.Inc()
 		return status.Checksum
 	}

@@ -3,6 +3,7 @@ package rpc
 import (
 	"errors"
 	"io"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -47,15 +48,24 @@ func (c *Call) ReplyFile(f File, off int64, n int, sum uint32) {
 	c.file = fileBulk{f: f, off: off, n: n, sum: sum}
 }
 
-// sumBulk is the crc32c of Bulk, and keeps those of its blocks.
-func (c *Call) sumBulk() uint32 {
-	b, sum := c.Bulk, uint32(0)
-	for len(b) >= wire.SumBlock {
-		s := wire.Sum(b[:wire.SumBlock])
-		c.BulkSums = append(c.BulkSums, s)
-		sum, b = wire.JoinBlock(sum, s), b[wire.SumBlock:]
+// hotBytes is how much bulk is read before it is summed: so much is still in the processor's own cache.
+const hotBytes = 4 * wire.SumBlock
+
+// readBulk fills Bulk, and notes its crc32c and those of its blocks.
+func (c *Call) readBulk(l *link) error {
+	c.bulkSum = 0
+	for b := range slices.Chunk(c.Bulk, hotBytes) {
+		if _, err := l.read(b); err != nil {
+			return err
+		}
+		for ; len(b) >= wire.SumBlock; b = b[wire.SumBlock:] {
+			s := wire.Sum(b[:wire.SumBlock])
+			c.BulkSums = append(c.BulkSums, s)
+			c.bulkSum = wire.JoinBlock(c.bulkSum, s)
+		}
+		c.bulkSum = wire.SumMore(c.bulkSum, b)
 	}
-	return wire.SumMore(sum, b)
+	return nil
 }
 
 // fileSender writes a frame whose bulk stands in a file.

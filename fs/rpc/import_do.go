@@ -73,7 +73,9 @@ func (i *Import) Do(ctx context.Context, r *Request) error {
 	x.h.Op, x.h.BulkLen = r.Op, uint32(bulkLen)
 	if bulkLen > 0 {
 		x.h.Flags = wire.FlagBulkSum
-		x.h.BulkSum = sumOf(r.Bulk)
+		if x.h.BulkSum = r.BulkSum; r.BulkSum == 0 {
+			x.h.BulkSum = sumOf(r.Bulk)
+		}
 	}
 	x.sentAt = start
 	err = x.run(ctx)

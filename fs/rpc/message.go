@@ -32,6 +32,8 @@ type Request struct {
 	Reply Message
 	// Bulk is sent behind the body: at most wire.BulkMax bytes in all, unchanged until Do returns.
 	Bulk [][]byte
+	// BulkSum is the crc32c of Bulk, where the caller knows it; with 0 Do finds it.
+	BulkSum uint32
 	// Into is the room for the reply's bulk. A reply that has more is an error of kind Protocol.
 	Into []byte
 
