@@ -70,7 +70,7 @@ func (bl *block) put(c *OSC, b []byte, pos uint64, lock ldlm.Handle) (int, short
 			p := bl.dirty[i]
 			if p.start <= at {
 				p.lock = lock
-				n += copy(p.bytes(at, p.end), b[n:])
+				n += p.set(at, b[n:])
 				i++
 				continue
 			}
@@ -85,7 +85,7 @@ func (bl *block) put(c *OSC, b []byte, pos uint64, lock ldlm.Handle) (int, short
 		}
 		bl.size += k.end - at
 		bl.dirty[i-1].lock = lock
-		n += copy(bl.dirty[i-1].bytes(at, k.end), b[n:])
+		n += bl.dirty[i-1].set(at, b[n:])
 	}
 	return n, enough
 }

@@ -90,6 +90,7 @@ func (c *OSC) sendWrite(w *write) {
 	for _, p := range w.pages {
 		w.req.Bulk = append(w.req.Bulk, p.bytes(p.start, p.end))
 	}
+	w.req.BulkSum = sumOf(w.pages)
 	w.body.Object = o.name(&w.id)
 	place(&w.body, w.pages)
 	w.body.MtimeSec, w.body.MtimeNsec = w.mtime.Sec, w.mtime.Nsec

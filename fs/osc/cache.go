@@ -3,15 +3,17 @@ package osc
 import (
 	"sync"
 	"sync/atomic"
+	"weak"
 
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/wire"
 )
 
 // Sizes of the buffers that hold dirty data. A small one is a page of the machine, so that a random 4 KiB write costs
 // 4 KiB; a large one keeps the list of a streaming write short: 64 pieces in an RPC of 4 MiB.
 const (
 	smallBytes = 4 << 10
-	largeBytes = 64 << 10
+	largeBytes = wire.SumBlock
 )
 
 // DefaultCacheBytes is the limit of a Cache made without one; below MinCacheBytes one full write would not fit.
@@ -32,10 +34,35 @@ type page struct {
 	buf  []byte
 	// huge says that buf is a part of a slab: see slabs.go.
 	huge bool
+	// summed says that sum is the crc32c of all of buf.
+	summed bool
+	sum    uint32
 }
 
 func (p *page) bytes(start, end uint64) []byte { return p.buf[start-p.base : end-p.base] }
 func (p *page) room() uint64                   { return p.base + uint64(len(p.buf)) }
+
+// set copies as much of b to at as the page has behind that, and tells how much. It is the only way to change dirty bytes.
+// A stream's are summed now, while the processor has them in its cache.
+func (p *page) set(at uint64, b []byte) int {
+	n := copy(p.bytes(at, p.end), b)
+	if p.summed = n == wire.SumBlock; p.summed {
+		p.sum = wire.Sum(b[:n])
+	}
+	return n
+}
+
+// sumOf is the crc32c of pages, one behind the other.
+func sumOf(pages []*page) (sum uint32) {
+	for _, p := range pages {
+		if p.summed && p.end-p.start == wire.SumBlock {
+			sum = wire.JoinBlock(sum, p.sum)
+		} else {
+			sum = wire.SumMore(sum, p.bytes(p.start, p.end))
+		}
+	}
+	return sum
+}
 
 // share is what one OSC holds of a Cache.
 type share struct {
@@ -68,6 +95,8 @@ type Cache struct {
 	large  []*page       // guarded by mu: free pages with large buffers
 	wake   chan struct{} // guarded by mu: closed when room, grant or an answer came; nil when nobody waits
 	slabs  slabs         // guarded by mu, but for its source
+	// spare is the free large pages of before the last trim, until the collector takes them; no account has them. guarded by mu
+	spare weak.Pointer[[]*page]
 }
 
 // NewCache returns a cache of at most limitBytes, and as much again for what is kept; 0 is DefaultCacheBytes, less than
@@ -164,6 +193,9 @@ func (c *Cache) take(s *share, n int64) bool {
 func (c *Cache) page(size int64) *page {
 	c.mu.Lock()
 	list := c.listLocked(size)
+	if len(*list) == 0 && size == largeBytes {
+		c.reclaimLocked()
+	}
 	if n := len(*list); n > 0 {
 		p := (*list)[n-1]
 		(*list)[n-1] = nil
@@ -243,11 +275,24 @@ func bytesOf(pages []*page) (n int64) {
 	return n
 }
 
+// reclaimLocked takes back what trim has given away, if it is still there: new memory would have to be faulted in and cleared.
+// Precondition: no large page is free.
+func (c *Cache) reclaimLocked() {
+	if spare := c.spare.Value(); spare != nil {
+		c.large, c.spare = *spare, weak.Pointer[[]*page]{}
+		c.free += bytesOf(c.large)
+		c.shrinkLocked(c.limit.Load() + c.keptLimit.Load() + largeBytes) // The one that is wanted counts as used already.
+	}
+}
+
 // trim gives the free buffers of an idle cache to the garbage collector.
 func (c *Cache) trim() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.used == 0 && c.kept == 0 {
+		if large := c.large; len(large) > 0 {
+			c.spare = weak.Make(&large)
+		}
 		c.small, c.large, c.free, c.slabs.retired = nil, nil, 0, false
 	}
 }

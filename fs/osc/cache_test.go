@@ -1,6 +1,8 @@
 package osc
 
 import (
+	"runtime"
+	"runtime/debug"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -109,5 +111,25 @@ func TestCacheLimitCanBeChanged(t *testing.T) {
 	c.give(s, held[half:])
 	if c.used != 0 || c.common != 0 || s.used != 0 {
 		t.Errorf("used %d, common %d, share %d at the end", c.used, c.common, s.used)
+	}
+}
+
+func TestTrimmedBuffersComeBackUntilTheyAreCollected(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	c := NewCache(0)
+	s := c.join()
+	for _, collected := range []bool{false, true} {
+		c.take(s, largeBytes)
+		p := c.page(largeBytes)
+		c.give(s, []*page{p})
+		if c.trim(); collected {
+			runtime.GC()
+		}
+		c.take(s, largeBytes)
+		q := c.page(largeBytes)
+		if (p == q) == collected || c.free != 0 {
+			t.Errorf("collected %v: the same buffer %v, %d bytes free", collected, p == q, c.free)
+		}
+		c.give(s, []*page{q})
 	}
 }

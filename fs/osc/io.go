@@ -198,7 +198,7 @@ func (o *Object) submit(t *ticket, r rest) {
 		p := o.osc.cache.page(size)
 		p.base = pos &^ uint64(size-1)
 		p.start, p.end = pos, min(w.end, p.room())
-		copy(p.bytes(pos, p.end), b[pos-off:])
+		p.set(pos, b[pos-off:])
 		w.pages = append(w.pages, p)
 		pos = p.end
 	}

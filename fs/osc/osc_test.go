@@ -40,9 +40,12 @@ func (f *fakeImport) Do(ctx context.Context, r *rpc.Request) error {
 	r.N = 0
 	switch m := r.Body.(type) {
 	case *wirepb.WriteRequest:
-		n := 0
+		n, sum := 0, uint32(0)
 		for _, b := range r.Bulk {
-			n += len(b)
+			n, sum = n+len(b), wire.SumMore(sum, b)
+		}
+		if r.BulkSum != 0 && r.BulkSum != sum {
+			return status.Checksum
 		}
 		f.mu.Lock()
 		f.writes = append(f.writes, extent.Extent{Start: m.Offset, End: m.Offset + uint64(n)})

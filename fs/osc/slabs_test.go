@@ -1,6 +1,7 @@
 package osc
 
 import (
+	"runtime"
 	"slices"
 	"testing"
 
@@ -32,7 +33,8 @@ func TestSlabsGoTogether(t *testing.T) {
 		t.Error("new slabs were made at once")
 	}
 	c.give(s, held)
-	if c.trim(); !slices.ContainsFunc(fill(), isHuge) {
+	c.trim()
+	if runtime.GC(); !slices.ContainsFunc(fill(), isHuge) {
 		t.Error("no slabs after the cache was idle")
 	}
 }

@@ -1,6 +1,7 @@
 package osc
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -87,6 +88,26 @@ func TestInterleavedRecordsFitTheirBuffers(t *testing.T) {
 		}
 		if used := o.osc.cache.Used(); used > o.Dirty()*3/2 {
 			t.Errorf("after task %d, %d bytes take %d", task, o.Dirty(), used)
+		}
+	}
+}
+
+// TestSumFollowsItsPage: the fake import refuses a request whose sum is not that of its bytes.
+func TestSumFollowsItsPage(t *testing.T) {
+	other := bytes.Repeat([]byte{2}, largeBytes)
+	cut := func(o *Object) { o.Cut(largeBytes - 9) }
+	for name, change := range map[string]func(*Object){
+		"as it is":        func(*Object) {},
+		"a byte anew":     func(o *Object) { put(t, o, 7, other[:1]) },
+		"all anew":        func(o *Object) { put(t, o, 0, other) },
+		"cut":             cut,
+		"cut, then grown": func(o *Object) { cut(o); put(t, o, largeBytes-9, other[:9]) },
+	} {
+		f, o, h := newObject(t, Options{MaxAge: time.Hour})
+		put(t, o, 0, bytes.Repeat([]byte{1}, 2*largeBytes))
+		change(o)
+		if err := o.Flush(bg, all); err != nil || len(h.errs) > 0 || len(f.sent()) == 0 {
+			t.Errorf("%s: %v, %v, %d requests", name, err, h.errs, len(f.sent()))
 		}
 	}
 }
