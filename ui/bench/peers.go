@@ -29,7 +29,7 @@ type peersOptions struct {
 	randomWork
 	items, dirs, files, records int
 	only, restarts              []string
-	drop, plain                 bool
+	drop, plain, near           bool
 
 	peers []peerMount
 	rows  []peerRow // those that are wanted
@@ -78,6 +78,7 @@ small-create, small-read, small-unlink, ls; hard-write, easy-write.`,
 	f.StringArrayVar(&o.restarts, "restart", nil, "`NAME=COMMAND` restarts a peer's servers and mounts it anew, before stream-read")
 	f.BoolVar(&o.drop, "drop-caches", true, "drop the clean caches of this whole host before stream-read and rand-read")
 	f.BoolVar(&o.plain, "plain", true, "measure strake with --insecure as well")
+	f.BoolVar(&o.near, "near-reads", true, "let strake's client read from the files of this host's OSTs, as it does by default; false: over TCP, as from other hosts")
 	return cmd
 }
 

@@ -116,6 +116,9 @@ func (o *peersOptions) report(found peerSamples) peersReport {
 	if !o.drop && o.wants(streamRead, randRead) {
 		r.Conditions = append(r.Conditions, "no read is cold: the host's caches were not dropped")
 	}
+	if o.near && o.wants(streamRead, randRead) {
+		r.Conditions = append(r.Conditions, "strake reads from its OSTs' files, since they are on this host; --near-reads=false reads over TCP")
+	}
 	for _, p := range o.peers {
 		if p.restart == "" && o.wants(streamRead) {
 			r.Conditions = append(r.Conditions, p.name+" was not restarted before stream-read (--restart): its processes kept their caches")

@@ -158,13 +158,23 @@ func (l *lane) streams(ctx context.Context) {
 			l.do(l.restart)
 		}
 		l.do(s.CheckSizes) // It waits for the servers, which the clock is not to do.
+		l.do(func() error { return l.setNear(ctx) })
 		l.do(l.dropCaches)
 		l.take(streamRead, func() (Rate, error) { return s.Read(ctx) })
 	}
 	if l.o.wants(randRead) {
+		l.do(func() error { return l.setNear(ctx) })
 		l.do(l.dropCaches)
 		l.take(randRead, func() (Rate, error) { return l.o.reads(s).Read(ctx) })
 	}
+}
+
+// setNear tells strake's client of --near-reads, which it forgets when it is restarted.
+func (l *lane) setNear(ctx context.Context) error {
+	if l.o.near || l.column != strakeTLS && l.column != strakePlain {
+		return nil
+	}
+	return setOnAll(ctx, l.list[len(l.list)-1:], "osc.*.near_reads", "0")
 }
 
 // dropCaches leaves the programs of the entrant's processes warm: one that has just started has not touched most of its code yet.

@@ -61,7 +61,7 @@ func TestPeersMeasuresEveryRow(t *testing.T) {
 	}
 	t.Setenv("GORACE", "atexit_sleep_ms=0")
 	t.Setenv("STRAKE_WAKEUP_LATENCY", "off") // Nothing to wait for between systems.
-	const line = "peers --json --dir DIR --rounds 1 --items 16 --dirs 16 --files 4 --records 2 --size 2m --time 20ms --plain=false --drop-caches=false x=DIR"
+	const line = "peers --json --dir DIR --rounds 1 --items 16 --dirs 16 --files 4 --records 2 --size 2m --time 20ms --plain=false --drop-caches=false --near-reads=false x=DIR"
 	var out bytes.Buffer
 	var r peersReport
 	if err := runLine(t.Context(), &out, line, usersFolder(t)); err != nil || json.Unmarshal(out.Bytes(), &r) != nil || len(r.Rows) != 20 {
