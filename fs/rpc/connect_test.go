@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
 // TestServerCallsOnlyAfterItsAnswerToConnect: a target has something to tell a client, such as the recall of a lock, from the
@@ -107,5 +108,37 @@ func TestDeadAddressesAreLeftSoon(t *testing.T) {
 				c.stop()
 			})
 		})
+	}
+}
+
+// TestEvictionIsToldAfterHalfAConnect: the try that would have told of the eviction makes a new export, and its answer is lost.
+func TestEvictionIsToldAfterHalfAConnect(t *testing.T) {
+	c, ctx := newCluster(t, "tcp"), testContext(t)
+	var lose atomic.Bool
+	var current atomic.Pointer[rpc.Conn]
+	c.target.connecting = func(conn *rpc.Conn) {
+		if current.Store(conn); lose.Swap(false) {
+			conn.Close()
+		}
+	}
+	c.start()
+	recovered := make(chan bool, 3)
+	c.connect(func(o *rpc.ImportOptions) {
+		o.Bulk, o.OnConnect = false, func(r *wirepb.ConnectReply) { recovered <- r.Recovered }
+	})
+	<-recovered
+	for _, evicted := range []bool{false, true} {
+		if lose.Store(true); evicted {
+			c.target.evict()
+		}
+		current.Load().Close()
+		select {
+		case got := <-recovered:
+			if got == evicted {
+				t.Errorf("evicted %v, and told that the export has survived: %v", evicted, got)
+			}
+		case <-ctx.Done():
+			t.Fatal("no connect")
+		}
 	}
 }

@@ -29,7 +29,7 @@
 //
 // Invariant: a goroutine that reads a connection never waits for a consumer. A server's worker hands the reading role on
 // before it runs a handler; a client's reader completes flights and leaves callbacks to workers that were agreed.
-// The one exception is a node that has all the memory of its account in use: its next request waits unread (Conn.reserve).
+// The one exception is a node that has all the memory of its account in use: its next request waits unread (Conn.reserve, Conn.limitFor).
 //
 // Invariant: bulk lands in memory that was reserved before it was asked for: Request.Into at the client, buffers of the
 // server's pool for what was agreed to be in flight. Lengths are checked against what was agreed before memory is taken.
@@ -114,6 +114,8 @@
 //   - The same instance, or with anything to replay any instance, does not know the client any more: it was evicted. The
 //     replay log is given up. What was in flight fails with status.IO, because
 //     nobody can say whether it happened. What had not been sent goes to the new export.
+//   - The target knows the client, but by another export than that of its last whole connect (ConnectReply.Life): a try in between has made
+//     it, and its answer was lost. That is an eviction too.
 //   - The target refuses the client: what waits fails with the refusal, and the import tries again every 5 s.
 //   - Bulk arrives damaged: sent again under the same xid, five times in all, then status.IO. A damaged header or body ends
 //     the connection, because nothing after it can be believed.

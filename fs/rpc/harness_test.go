@@ -89,7 +89,7 @@ func (t *target) Connect(_ context.Context, conn *rpc.Conn, r *wirepb.ConnectReq
 		t.connecting(conn)
 	}
 	return s, &wirepb.ConnectReply{
-		Version: wire.Version, Generation: gen, Instance: t.instance, Recovered: known && r.Generation == gen,
+		Version: wire.Version, Generation: gen, Instance: t.instance, Recovered: known, Life: gen,
 		MaxRpcsInFlight: t.maxInFlight, BrwSize: t.brwSize, Recovering: t.recovering != nil && t.recovering(t.instance),
 		LockTimeoutMsec: uint32(t.lockTimeout.Milliseconds()), EvictAfterMsec: uint32(t.evictAfter.Milliseconds()),
 	}, nil

@@ -32,6 +32,7 @@ type driver struct {
 	first   bool         // not connected yet
 	kind    string       // of the last loss, for the log
 	after   wire.Transno // last_committed as the connect said
+	life    uint64       // of the export, as the last whole connect said
 	// patience is how long the address that is tried has to take a connection.
 	patience time.Duration
 	stage    stage
@@ -209,7 +210,10 @@ func (d *driver) dial(ctx context.Context, out *output) input {
 	if err != nil {
 		return d.dialFailed(addr, err)
 	}
-	d.ls = ls
+	if d.life != 0 && reply.Life != 0 && reply.Life != d.life {
+		reply.Recovered = false // The target knows this client from a try that was cut short, after it had evicted it.
+	}
+	d.ls, d.life = ls, reply.Life
 	d.after = wire.Transno(reply.LastCommitted)
 	if d.m.generation != 0 && d.m.instance != reply.Instance && reply.Recovered && !reply.Recovering {
 		i.unreplayed(ctx, d.after)

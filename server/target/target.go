@@ -237,7 +237,6 @@ func (t *Target) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 		t.recovery.reconnected(x)
 		reply := t.reply(x)
 		reply.Recovered = recovered
-		reply.Recovering = t.recovery.open.Load()
 		switch {
 		case reply.Recovering && x.Kind == rpc.KindClient:
 			reply.LastCommitted = uint64(t.recovery.point)
@@ -271,7 +270,7 @@ func (t *Target) reply(x *Export) *wirepb.ConnectReply {
 	r := &wirepb.ConnectReply{
 		Version: wire.Version, Generation: x.Generation(), Instance: t.instance,
 		LastCommitted: uint64(t.o.Committed()), MaxRpcsInFlight: t.o.MaxInFlight, BrwSize: wire.BulkMax,
-		EvictAfterMsec: msec(t.o.EvictAfter),
+		EvictAfterMsec: msec(t.o.EvictAfter), Life: x.Life(), Recovering: t.recovery.open.Load(),
 	}
 	if t.o.LockTimeout != nil {
 		r.LockTimeoutMsec = msec(t.o.LockTimeout())

@@ -297,6 +297,25 @@ func TestResentRequestIsAnsweredOnce(t *testing.T) {
 	}
 }
 
+// TestLifeEndsWithAnEviction, and not with a crash: a client tells by it whether its export is the one that it knows.
+func TestLifeEndsWithAnEviction(t *testing.T) {
+	f := newFixture(t, target.Options{})
+	life := func() uint64 {
+		_, reply, err := connect(t, f.target, 1, rpc.KindClient)
+		if err != nil || reply.Life == 0 {
+			t.Fatalf("life %d: %v", reply.GetLife(), err)
+		}
+		return reply.Life
+	}
+	first := life()
+	if f.crash(); life() != first {
+		t.Error("another life after a crash")
+	}
+	if f.target.Evict(f.target.Exports()[0], "the test says so"); life() == first {
+		t.Error("the same life after an eviction")
+	}
+}
+
 // TestReplySurvivesCrash cites the invariant that a slot's record and its change are in one transaction: at every sync
 // point a resent request is answered from the slot if its change is there, and run if it is not.
 func TestReplySurvivesCrash(t *testing.T) {

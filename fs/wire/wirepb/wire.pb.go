@@ -590,7 +590,10 @@ type ConnectReply struct {
 	QuotaFree  bool   `protobuf:"varint,17,opt,name=quota_free,json=quotaFree,proto3" json:"quota_free,omitempty"`
 	QuotaEpoch uint64 `protobuf:"varint,18,opt,name=quota_epoch,json=quotaEpoch,proto3" json:"quota_epoch,omitempty"`
 	// near is the pass with which a client of the same host gets object files (package near); empty: none are handed out (OST).
-	Near          []byte `protobuf:"bytes,19,opt,name=near,proto3" json:"near,omitempty"`
+	Near []byte `protobuf:"bytes,19,opt,name=near,proto3" json:"near,omitempty"`
+	// life tells the export from earlier ones of this uuid; a restart of the target keeps it, and 0 says nothing. If it is not that of the
+	// client's last connect, recovered counts as false: the export was made by a try whose answer the client never took.
+	Life          uint64 `protobuf:"fixed64,20,opt,name=life,proto3" json:"life,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -749,6 +752,13 @@ func (x *ConnectReply) GetNear() []byte {
 		return x.Near
 	}
 	return nil
+}
+
+func (x *ConnectReply) GetLife() uint64 {
+	if x != nil {
+		return x.Life
+	}
+	return 0
 }
 
 // ReplayRequest is a request that an earlier start of the target had answered, and whose change it may have lost. Bulk, if
@@ -10062,7 +10072,7 @@ const file_wire_proto_rawDesc = "" +
 	" \x01(\x04R\n" +
 	"generation\x12\x1a\n" +
 	"\binstance\x18\v \x01(\x04R\binstance\x12%\n" +
-	"\x0elast_committed\x18\f \x01(\x04R\rlastCommitted\"\xc1\x04\n" +
+	"\x0elast_committed\x18\f \x01(\x04R\rlastCommitted\"\xd5\x04\n" +
 	"\fConnectReply\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x1e\n" +
@@ -10088,7 +10098,8 @@ const file_wire_proto_rawDesc = "" +
 	"quota_free\x18\x11 \x01(\bR\tquotaFree\x12\x1f\n" +
 	"\vquota_epoch\x18\x12 \x01(\x04R\n" +
 	"quotaEpoch\x12\x12\n" +
-	"\x04near\x18\x13 \x01(\fR\x04nearJ\x04\b\t\x10\n" +
+	"\x04near\x18\x13 \x01(\fR\x04near\x12\x12\n" +
+	"\x04life\x18\x14 \x01(\x06R\x04lifeJ\x04\b\t\x10\n" +
 	"\"\x8f\x01\n" +
 	"\rReplayRequest\x12\x0e\n" +
 	"\x02op\x18\x01 \x01(\rR\x02op\x12\x10\n" +
