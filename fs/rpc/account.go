@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"strings"
@@ -178,27 +179,21 @@ func costOf(h *wire.Header) int64 {
 	return int64(n)
 }
 
-// reserve waits until the node has room for a request, or the link is closed, and returns what it has charged. Reads and writes
-// leave a quarter to the others, and these an eighth to what gives locks back.
+// reserve waits until the node has room for a request, or the link is closed, and returns what it has charged.
 func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 	a, b := cn.account, &cn.s.bounds
 	if a == nil {
 		return 0, nil
 	}
-	cost, eighths := costOf(h), int64(7)
-	if h.Op.Bulk() {
-		eighths = 6
-	} else if h.Op.Prior() {
-		eighths = 8
-	}
-	if a.take(cost, b.nodeBytes.Load()/8*eighths) {
+	cost := costOf(h)
+	if a.take(cost, cn.limitFor(h.Op)) {
 		return cost, nil
 	}
 	cn.flushAside()
 	b.waits.Note("requests wait: their node has rpc.server.max_node_memory_mb in use", "peer", cn.peer, "node", a.name)
 	for {
 		freed := a.watch()
-		if a.take(cost, b.nodeBytes.Load()/8*eighths) {
+		if a.take(cost, cn.limitFor(h.Op)) {
 			return cost, nil
 		}
 		select {
@@ -207,6 +202,25 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 			return 0, net.ErrClosed
 		}
 	}
+}
+
+// limitFor is how much the node may have in use with a request. Reads and writes leave a quarter to the others, and these an eighth to what gives
+// locks back. A connection's next replay always fits: those of the node's other mounts may be held until it has come.
+func (cn *Conn) limitFor(op wire.Op) int64 {
+	all := cn.s.bounds.nodeBytes.Load()
+	switch {
+	case op.Bulk():
+		return all / 8 * 6
+	case !op.Prior():
+		return all / 8 * 7
+	case cn.replays && (op == wire.OpReplay || op == wire.OpReplayDone):
+		cn.mu.Lock()
+		defer cn.mu.Unlock()
+		if cn.charged == 0 {
+			return math.MaxInt64
+		}
+	}
+	return all
 }
 
 func (a *account) take(n, most int64) bool {

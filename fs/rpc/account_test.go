@@ -92,3 +92,34 @@ func TestWaitingRequestsLeaveMemoryToOthers(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A target holds the replays of one mount until those with lower transnos have come from another one, of the same node.
+func TestHeldReplaysKeepNoOtherMountOut(t *testing.T) {
+	const fit = 7
+	c, reg, ctx := newCluster(t, "tcp"), stats.NewRegistry(), testContext(t)
+	held := make(chan *rpc.Call, fit+1)
+	c.options.Stats = reg
+	c.target.recovering = func(uint64) bool { return true }
+	c.target.serve = func(_ *env.Env, call *rpc.Call) error {
+		held <- call
+		return rpc.ErrHeld
+	}
+	c.start()
+	if err := reg.Walk("rpc.server.max_node_memory_mb", func(e stats.Entry) error { return e.Set("32") }); err != nil {
+		t.Fatal(err)
+	}
+	var senders sync.WaitGroup
+	defer senders.Wait()
+	for mount, replays := range []int{fit, 1} {
+		i := c.connect(func(o *rpc.ImportOptions) { o.UUID[1] = byte(mount) })
+		for range replays {
+			senders.Go(func() { _ = i.Do(ctx, &rpc.Request{Op: wire.OpReplay, Bulk: [][]byte{make([]byte, wire.BulkMax)}}) })
+			select {
+			case call := <-held:
+				defer call.Finish(nil)
+			case <-ctx.Done():
+				t.Fatalf("a replay of mount %d stays unread", mount)
+			}
+		}
+	}
+}

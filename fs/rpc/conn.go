@@ -36,6 +36,7 @@ type Conn struct {
 	peer    string
 	limit   int    // max_rpcs_in_flight
 	brwSize uint32 // largest bulk
+	replays bool   // it was made in a recovery window
 	version uint32
 	account *account // nil in the lobby and within the process; set under Server.mu
 

@@ -104,5 +104,6 @@ func (cn *Conn) join(r *wirepb.ConnectRequest) (Session, *wirepb.ConnectReply, e
 		reply.BrwSize = wire.BulkMax
 	}
 	cn.limit, cn.brwSize = int(reply.MaxRpcsInFlight), min(reply.BrwSize, wire.BulkMax)
+	cn.replays = reply.Recovering
 	return session, reply, nil
 }
