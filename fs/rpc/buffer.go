@@ -10,14 +10,16 @@ import (
 // that a transfer wastes at most three quarters of its buffer and a pool mixes few lists.
 var bufferClasses = [...]int{16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20}
 
-// buffers keeps bulk buffers for reuse. What lies idle is bounded by maxIdleBytes; more goes to the garbage collector.
+// idleBuffersMax bounds the idle buffers of one class.
+const idleBuffersMax = 128
+
+// buffers keeps bulk buffers for reuse. What lies idle is bounded for each class, so that a burst of one size displaces no other; more goes to the garbage collector.
 type buffers struct {
 	maxIdleBytes int
 	pages        huge.Source
 
-	mu        sync.Mutex
-	idle      [len(bufferClasses)][][]byte // guarded by mu
-	idleBytes int                          // guarded by mu
+	mu   sync.Mutex
+	idle [len(bufferClasses)][][]byte // guarded by mu
 }
 
 func newBuffers(maxIdleBytes int) *buffers { return &buffers{maxIdleBytes: maxIdleBytes} }
@@ -39,7 +41,6 @@ func (p *buffers) get(n int) []byte {
 	if last := len(p.idle[c]) - 1; last >= 0 {
 		b := p.idle[c][last]
 		p.idle[c] = p.idle[c][:last]
-		p.idleBytes -= bufferClasses[c]
 		p.mu.Unlock()
 		return b[:n]
 	}
@@ -54,9 +55,8 @@ func (p *buffers) get(n int) []byte {
 func (p *buffers) put(b []byte) {
 	c := classOf(cap(b))
 	p.mu.Lock()
-	if p.idleBytes+bufferClasses[c] <= p.maxIdleBytes {
+	if len(p.idle[c]) < min(p.maxIdleBytes/bufferClasses[c], idleBuffersMax) {
 		p.idle[c] = append(p.idle[c], b)
-		p.idleBytes += bufferClasses[c]
 	}
 	p.mu.Unlock()
 }

@@ -58,7 +58,7 @@ type ServerOptions struct {
 	StuckTimeout time.Duration
 	// SilentTimeout is how long a connection may carry nothing, 90 s: a living import pings every 5 s.
 	SilentTimeout time.Duration
-	// IdleBulkBytes bounds the bulk buffers kept for reuse, 64 MiB.
+	// IdleBulkBytes bounds the bulk buffers of each size that are kept for reuse, 64 MiB.
 	IdleBulkBytes int
 	// Spinners lets workers wait awake for the next request of a peer that sends one at a time; it may be nil.
 	Spinners *wakeup.Spinners
