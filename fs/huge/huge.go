@@ -18,7 +18,7 @@ const (
 	MaxBytes = 2 * pageBytes
 )
 
-// slab has MaxBytes in whole huge pages, wherever it begins. The rest is never touched.
+// slab has MaxBytes in whole huge pages, wherever it begins. The rest takes no memory, though the collector counts it.
 type slab [MaxBytes + pageBytes]byte
 
 // Source cuts buffers from slabs. The collector frees a slab with the last of its buffers. The zero value is ready, and safe for concurrent use.
@@ -32,16 +32,17 @@ type Source struct {
 func (s *Source) Make(n int) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	from := s.last.Value()
+	from, page := s.last.Value(), os.Getpagesize()
 	if from == nil || s.next+n > s.end {
 		from = new(slab)
 		s.last, s.next = weak.Make(from), int(-uintptr(unsafe.Pointer(from))%pageBytes)
 		s.end = s.next + MaxBytes
 		// Without either the buffers are ordinary ones. Memory that the heap has used before keeps its small pages unless they are dropped.
 		_ = unix.Madvise(from[s.next:s.end], unix.MADV_HUGEPAGE)
-		_ = unix.Madvise(from[s.next:s.end], unix.MADV_DONTNEED)
+		whole := from[s.next%page:] // Whole pages alone: the kernel would round up, into a neighbour.
+		_ = unix.Madvise(whole[:len(whole)/page*page], unix.MADV_DONTNEED)
 	}
-	b, page := from[s.next:s.end][:n:n], os.Getpagesize()
+	b := from[s.next:s.end][:n:n]
 	s.next += (n + page - 1) / page * page
 	return b
 }
