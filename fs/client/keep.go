@@ -34,6 +34,7 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 		in.file.DropPages(ctx) // The kernel would drop them under the writes of the others.
 	}
 	if ctx.Err() != nil {
+		in.refills.expectUntold() // The open is answered all the same, and the kernel drops them under the writes of the others.
 		return false
 	}
 	in.followed.Store(true)
