@@ -171,7 +171,7 @@ func (o *Object) put(b []byte, off uint64, s Source) (int, shortage) {
 			if clean {
 				o.osc.dirtied(bl)
 			}
-			if !bl.random(size) && (bl.size == size || off+uint64(n) == (bl.index+1)*size && bl.full(size)) {
+			if !bl.random(size) && (bl.size >= o.osc.fullBytes() || off+uint64(n) == (bl.index+1)*size && bl.full(size)) {
 				o.freezeLocked(bl)
 			}
 		}

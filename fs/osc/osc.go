@@ -198,6 +198,9 @@ func (c *OSC) Name() string { return c.o.Name }
 
 func (c *OSC) rpcBytes() uint64 { return min(c.block, c.brw.Load(), uint64(c.maxRPC.Load())) }
 
+// fullBytes is how much of a block is worth sending: a full WRITE, or less where a stream could else not gather the next one meanwhile.
+func (c *OSC) fullBytes() uint64 { return min(c.rpcBytes(), max(uint64(c.maxDirty.Load())/4, 1<<20)) }
+
 // Close writes back what is dirty until ctx ends, stops and waits for all goroutines. Data that could not be written is
 // lost then, which the error says. Objects must not be used afterwards.
 func (c *OSC) Close(ctx context.Context) error {

@@ -111,3 +111,17 @@ func TestSumFollowsItsPage(t *testing.T) {
 		}
 	}
 }
+
+func TestSmallerLimitsSendSooner(t *testing.T) {
+	for name, lower := range map[string]func(*OSC){
+		"max_pages_per_rpc": func(c *OSC) { c.maxRPC.Store(1 << 20) },
+		"max_dirty_mb":      func(c *OSC) { c.maxDirty.Store(4 << 20) },
+	} {
+		_, o, _ := newObject(t, Options{MaxAge: time.Hour})
+		lower(o.osc)
+		put(t, o, 0, make([]byte, 1<<20))
+		if err := o.Settle(bg, all); err != nil || o.Dirty() != 0 {
+			t.Errorf("%s: %d bytes stay dirty, %v", name, o.Dirty(), err)
+		}
+	}
+}

@@ -27,7 +27,7 @@ func (o *OST) writeFile(h store.Object, size int64, b []byte, off int64) error {
 }
 
 func (o *OST) registerStream(base string) {
-	o.o.Stats.Param(base+"write_cache_max_mb", "MiB of an object, written or reserved, above which large writes do not stay in the host's page cache.",
+	o.o.Stats.Param(base+"write_cache_max_mb", "Size of an object in MiB above which large writes do not stay in the host's page cache.",
 		func() string { return strconv.FormatInt(o.cachedMiB.Load(), 10) }, func(text string) error {
 			n, err := strconv.ParseInt(text, 10, 64)
 			if err != nil || n < 0 || n > maxCachedMiB {
