@@ -55,6 +55,9 @@ type firstView struct {
 // WriteFailed implements osc.Holder.
 func (b *band) WriteFailed(err error) { b.f.WriteFailed(err) }
 
+// Unsure implements osc.Holder.
+func (b *band) Unsure() { b.f.Unsure() }
+
 // Written grows the size to what an interrupted write reached after all. It implements osc.Holder.
 func (b *band) Written(stripe int, end uint64) {
 	b.f.grow(b.c.FileSize(layout.StripeIndex(stripe), end))

@@ -19,6 +19,8 @@ import (
 type Holder interface {
 	// WriteFailed tells that accepted data was lost, and why.
 	WriteFailed(err error)
+	// Unsure tells that a write-through has failed which the OST may have carried out, whole or in part.
+	Unsure()
 	// Written tells that a write-through whose caller was interrupted has reached the object's byte end-1 after all.
 	Written(tag int, end uint64)
 }

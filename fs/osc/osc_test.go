@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -92,10 +93,14 @@ func (f *fakeImport) sent() []extent.Extent {
 }
 
 type holder struct {
+	unsure atomic.Bool
+
 	mu   sync.Mutex
 	errs []error  // guarded by mu
 	ends []uint64 // guarded by mu
 }
+
+func (h *holder) Unsure() { h.unsure.Store(true) }
 
 func (h *holder) WriteFailed(err error) {
 	h.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
@@ -188,6 +189,8 @@ func (o *Object) finish(w *write, err error) (again bool) {
 		o.osc.covers.lost(w)
 		if t == nil || t.abandoned {
 			o.holder.WriteFailed(err)
+		} else if sent && status.Of(err) != status.Quota {
+			o.holder.Unsure()
 		}
 	}
 	if err == nil && sent {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
@@ -122,6 +123,17 @@ func TestSmallerLimitsSendSooner(t *testing.T) {
 		put(t, o, 0, make([]byte, 1<<20))
 		if err := o.Settle(bg, all); err != nil || o.Dirty() != 0 {
 			t.Errorf("%s: %d bytes stay dirty, %v", name, o.Dirty(), err)
+		}
+	}
+}
+
+// TestFailedWriteThroughMayHaveGrownTheObject: an eviction fails a request in flight, whatever the OST has made of it.
+func TestFailedWriteThroughMayHaveGrownTheObject(t *testing.T) {
+	for kind, unsure := range map[status.Kind]bool{status.IO: true, status.NoSpace: true, status.Quota: false} {
+		f, o, h := newObject(t, Options{})
+		f.err = kind
+		if _, err := o.WriteThrough(bg, make([]byte, smallBytes), 0, Source{}); err == nil || h.unsure.Load() != unsure || len(h.errs) > 0 {
+			t.Errorf("%v: %v; unsure %v, delayed errors %v", kind, err, h.unsure.Load(), h.errs)
 		}
 	}
 }

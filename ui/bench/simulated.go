@@ -151,6 +151,7 @@ func (uncached) Revoke(context.Context, *lockcache.Revocation) {}
 func (uncached) Glimpse(ldlm.ResID, any, *ldlm.LVB) bool       { return false }
 func (uncached) Lost()                                         {}
 func (uncached) Silent(context.Context)                        {}
+func (uncached) Unsure()                                       {}
 func (uncached) WriteFailed(error)                             {}
 func (uncached) Written(int, uint64)                           {}
 
