@@ -17,7 +17,7 @@ import (
 // of ours removes an extended attribute that nobody has, and while the kernel waits for this answer, another one asks for the size.
 //
 // Invariant, for a file that is written through pages: attributes with a larger size are given under the inode's lock, or after the kernel
-// has that size, or so that it ignores them.
+// has that size, or so that it ignores them. The lock is held until the kernel has cleared its pages behind the new size (awaitCut).
 
 // holdName is that attribute. The kernel checks no permission bits for its name space, so it asks for no attributes first.
 const holdName = "trusted.strake.hold"

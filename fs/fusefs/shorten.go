@@ -256,6 +256,9 @@ func (f *FS) settle(node uint64, patient bool, right func(size uint64) bool) {
 	for wait := 10 * time.Microsecond; ; wait = min(2*wait, time.Millisecond) {
 		size, err := sizeOf(file, unix.AT_STATX_DONT_SYNC)
 		if err != nil || right(size) || time.Now().After(limit) {
+			if patient && asked != nil {
+				awaitCut(asked, limit)
+			}
 			return
 		}
 		if asked == nil {
@@ -274,8 +277,17 @@ func (f *FS) settle(node uint64, patient bool, right func(size uint64) bool) {
 	}
 }
 
-// askSize makes the kernel ask for the attributes. It enters the size and then waits for the pages behind it, which
-// the READ holds: so this is not waited for.
+// awaitCut waits until the kernel is through with an answer that has raised the size. It shows the size first, and then clears what its pages have behind
+// it. A write that got the inode's lock in between would lose its bytes there, before its WRITE is read.
+func awaitCut(asked <-chan uint64, limit time.Time) {
+	select {
+	case <-asked:
+	case <-time.After(time.Until(limit)):
+	}
+}
+
+// askSize makes the kernel ask for the attributes. It enters the size and then waits for the pages behind it: so a READ that holds
+// these does not wait for that.
 func (f *FS) askSize(file int, e errand) chan uint64 {
 	done := make(chan uint64, 1)
 	f.goErrand(file, e, func(file int) {
