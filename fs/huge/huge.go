@@ -16,10 +16,12 @@ const (
 	pageBytes = 2 << 20
 	// MaxBytes is the size of the largest buffer.
 	MaxBytes = 2 * pageBytes
+	// SlabBytes is what such a buffer takes of the heap.
+	SlabBytes = MaxBytes + pageBytes
 )
 
 // slab has MaxBytes in whole huge pages, wherever it begins. The rest takes no memory, though the collector counts it.
-type slab [MaxBytes + pageBytes]byte
+type slab [SlabBytes]byte
 
 // Source cuts buffers from slabs. The collector frees a slab with the last of its buffers. The zero value is ready, and safe for concurrent use.
 type Source struct {

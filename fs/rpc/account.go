@@ -168,7 +168,7 @@ func costOf(h *wire.Header) int64 {
 		n += bufferClasses[classOf(int(h.BodyLen))]
 	}
 	if h.BulkLen > 0 {
-		n += bufferClasses[classOf(int(h.BulkLen))]
+		n += heapBytes(int(h.BulkLen))
 	}
 	switch h.Op {
 	case wire.OpRead:

@@ -95,7 +95,7 @@ func TestWaitingRequestsLeaveMemoryToOthers(t *testing.T) {
 
 // A target holds the replays of one mount until those with lower transnos have come from another one, of the same node.
 func TestHeldReplaysKeepNoOtherMountOut(t *testing.T) {
-	const fit = 7
+	const fit = 5
 	c, reg, ctx := newCluster(t, "tcp"), stats.NewRegistry(), testContext(t)
 	held := make(chan *rpc.Call, fit+1)
 	c.options.Stats = reg

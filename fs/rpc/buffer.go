@@ -34,6 +34,14 @@ func classOf(n int) int {
 	panic("rpc: a bulk buffer over the largest class")
 }
 
+// heapBytes is what a buffer for n bytes takes of the heap: the largest has a slab of its own.
+func heapBytes(n int) int {
+	if size := bufferClasses[classOf(n)]; size < huge.MaxBytes {
+		return size
+	}
+	return huge.SlabBytes
+}
+
 // get returns a buffer of n bytes with undefined content.
 func (p *buffers) get(n int) []byte {
 	c := classOf(n)

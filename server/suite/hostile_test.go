@@ -470,8 +470,7 @@ func (s *siege) bulk() int {
 		s.write(s.foe.above, headerBytes(wire.Header{Op: wire.OpWrite, XID: 2, BulkLen: wire.BulkMax}))
 	}
 	s.await("rpc.server.memory_waits", waits+35)
-	const margins = 5 * 2 << 10 // The heap counts 2 MiB that take no memory with each of the five buffers: see package huge.
-	if grown := s.footprint(s.t, "all").HeapKiB - before.HeapKiB; grown > 32<<10+margins {
+	if grown := s.footprint(s.t, "all").HeapKiB - before.HeapKiB; grown > 32<<10 {
 		s.t.Errorf("the heap has grown by %d KiB", grown)
 	}
 	return 35
