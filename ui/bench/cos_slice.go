@@ -68,10 +68,10 @@ func (s *cosSlice) end() { s.over.Store(true) }
 // CreateMany. It returns the error of the first call that fails. It runs once.
 func (s *cosSlice) run(ctx context.Context) (Rate, error) {
 	threads := &s.threads
-	ctx, cancel := context.WithTimeout(ctx, s.length)
+	began := time.Now()
+	ctx, cancel := context.WithDeadline(ctx, began.Add(s.length))
 	defer cancel()
 	var wg sync.WaitGroup
-	began := time.Now()
 	for i := range threads {
 		wg.Go(func() {
 			if threads[i].err = threads[i].work(ctx, s, &threads[1-i]); threads[i].err != nil {
