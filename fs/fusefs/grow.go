@@ -3,6 +3,7 @@ package fusefs
 import (
 	"runtime"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -24,8 +25,8 @@ const holdName = "trusted.strake.hold"
 
 // errand is what a thread of ours has gone into the mount for.
 type errand struct {
-	// held says that the inode's lock is held for it, or need not be.
-	held bool
+	// held says that the inode's lock is still held for it, or need not be; nil never was. Who holds it gives up on an answer that is late.
+	held *atomic.Bool
 	// size is what the kernel is to know before holdName's request is answered.
 	size uint64
 }
@@ -62,7 +63,7 @@ func (f *FS) ignore(node uint64) { _ = f.kernel.invalidate(node, -1, 0) }
 func (f *FS) grow(cancel <-chan struct{}, h *fuse.InHeader, a *attr.Attr) uint64 {
 	size := f.exposed(a)
 	e, own := f.errands.Load(h.Pid)
-	if size == 0 || e.held {
+	if size == 0 || e.held != nil && e.held.Load() {
 		return size
 	}
 	f.leaveTurn(cancel)

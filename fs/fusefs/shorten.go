@@ -251,13 +251,14 @@ func (f *FS) settle(node uint64, patient bool, right func(size uint64) bool) {
 	t.settles.Add(1)
 	defer t.settles.Add(-1)
 	var asked chan uint64
-	asks := 0
+	asks, held := 0, new(atomic.Bool)
+	held.Store(patient)
 	limit := time.Now().Add(shortenWait)
 	for wait := 10 * time.Microsecond; ; wait = min(2*wait, time.Millisecond) {
 		size, err := sizeOf(file, unix.AT_STATX_DONT_SYNC)
 		if err != nil || right(size) || time.Now().After(limit) {
-			if patient && asked != nil {
-				awaitCut(asked, limit)
+			if held.Store(false); patient && asked != nil {
+				awaitCut(asked, pick(err == nil && right(size), shortenWait, answerWait))
 			}
 			return
 		}
@@ -265,7 +266,7 @@ func (f *FS) settle(node uint64, patient bool, right func(size uint64) bool) {
 			if asks++; asks > asksMax {
 				return
 			}
-			asked = f.askSize(file, errand{held: patient})
+			asked = f.askSize(file, errand{held: held})
 		}
 		select {
 		case told := <-asked: // something was told meanwhile again
@@ -279,10 +280,10 @@ func (f *FS) settle(node uint64, patient bool, right func(size uint64) bool) {
 
 // awaitCut waits until the kernel is through with an answer that has raised the size. It shows the size first, and then clears what its pages have behind
 // it. A write that got the inode's lock in between would lose its bytes there, before its WRITE is read.
-func awaitCut(asked <-chan uint64, limit time.Time) {
+func awaitCut(asked <-chan uint64, wait time.Duration) {
 	select {
 	case <-asked:
-	case <-time.After(time.Until(limit)):
+	case <-time.After(wait):
 	}
 }
 

@@ -105,7 +105,7 @@ func (m *making) op() operation {
 }
 
 // pick is a if it is, b otherwise.
-func pick(is bool, a, b operation) operation {
+func pick[T any](is bool, a, b T) T {
 	if is {
 		return a
 	}
