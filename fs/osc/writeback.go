@@ -248,6 +248,8 @@ func (c *OSC) newWrite() *write {
 }
 
 func (c *OSC) freeWriteLocked(w *write) {
+	clear(w.req.Bulk[:cap(w.req.Bulk)]) // One stale slice would keep a whole slab from the collector.
+	clear(w.pages)
 	w.req.Bulk = w.req.Bulk[:0]
 	w.reply.Reset()
 	w.obj, w.bl, w.ticket, w.prev, w.next = nil, nil, nil, nil, nil
