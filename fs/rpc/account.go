@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"fmt"
-	"math"
 	"net"
 	"slices"
 	"strings"
@@ -19,6 +18,8 @@ type account struct {
 	bytes atomic.Int64
 	// aside is the memory of requests that wait for others; bytes does not have it.
 	aside atomic.Int64
+	// over is what replays have of bytes beyond the limit: see overdraw.
+	over atomic.Int64
 	// freed is closed when bytes go down; nil while nobody waits.
 	freed atomic.Pointer[chan struct{}]
 }
@@ -172,7 +173,7 @@ func costOf(h *wire.Header) int64 {
 	}
 	switch h.Op {
 	case wire.OpRead:
-		n += wire.BulkMax
+		n += heapBytes(wire.BulkMax)
 	case wire.OpReaddir, wire.OpReadData:
 		n += pageBytes
 	}
@@ -186,14 +187,14 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 		return 0, nil
 	}
 	cost := costOf(h)
-	if a.take(cost, cn.limitFor(h.Op)) {
+	if a.take(cost, cn.limitFor(h.Op)) || cn.overdraw(h.Op, cost) {
 		return cost, nil
 	}
 	cn.flushAside()
 	b.waits.Note("requests wait: their node has rpc.server.max_node_memory_mb in use", "peer", cn.peer, "node", a.name)
 	for {
 		freed := a.watch()
-		if a.take(cost, cn.limitFor(h.Op)) {
+		if a.take(cost, cn.limitFor(h.Op)) || cn.overdraw(h.Op, cost) {
 			return cost, nil
 		}
 		select {
@@ -205,22 +206,33 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 }
 
 // limitFor is how much the node may have in use with a request. Reads and writes leave a quarter to the others, and these an eighth to what gives
-// locks back. A connection's next replay always fits: those of the node's other mounts may be held until it has come.
+// locks back.
 func (cn *Conn) limitFor(op wire.Op) int64 {
-	all := cn.s.bounds.nodeBytes.Load()
+	all, over := cn.s.bounds.nodeBytes.Load(), cn.account.over.Load()
 	switch {
 	case op.Bulk():
 		return all / 8 * 6
 	case !op.Prior():
 		return all / 8 * 7
-	case cn.replays && (op == wire.OpReplay || op == wire.OpReplayDone):
-		cn.mu.Lock()
-		defer cn.mu.Unlock()
-		if cn.charged == 0 {
-			return math.MaxInt64
-		}
 	}
-	return all
+	return all + over
+}
+
+// overdraw charges a connection's only replay beyond the limit, and reports whether op is one: those of the node's other mounts may be held until it
+// has come. It takes no room from their pings and cancels.
+func (cn *Conn) overdraw(op wire.Op, cost int64) bool {
+	if !cn.replays || op != wire.OpReplay && op != wire.OpReplayDone {
+		return false
+	}
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	if cn.charged != 0 || cn.dead {
+		return false
+	}
+	cn.over = cost
+	cn.account.over.Add(cost)
+	cn.account.bytes.Add(cost)
+	return true
 }
 
 func (a *account) take(n, most int64) bool {
@@ -253,7 +265,10 @@ func (cn *Conn) releaseLocked(n int64) {
 	}
 	a := cn.account
 	cn.charged -= n
-	a.bytes.Add(-n)
+	if a.bytes.Add(-n); cn.charged == 0 && cn.over != 0 {
+		a.over.Add(-cn.over)
+		cn.over = 0
+	}
 	if p := a.freed.Load(); p != nil && a.freed.CompareAndSwap(p, nil) {
 		close(*p)
 	}

@@ -101,6 +101,9 @@ func TestHeldReplaysKeepNoOtherMountOut(t *testing.T) {
 	c.options.Stats = reg
 	c.target.recovering = func(uint64) bool { return true }
 	c.target.serve = func(_ *env.Env, call *rpc.Call) error {
+		if call.Header.Op != wire.OpReplay {
+			return nil
+		}
 		held <- call
 		return rpc.ErrHeld
 	}
@@ -110,8 +113,9 @@ func TestHeldReplaysKeepNoOtherMountOut(t *testing.T) {
 	}
 	var senders sync.WaitGroup
 	defer senders.Wait()
+	var i *rpc.Import
 	for mount, replays := range []int{fit, 1} {
-		i := c.connect(func(o *rpc.ImportOptions) { o.UUID[1] = byte(mount) })
+		i = c.connect(func(o *rpc.ImportOptions) { o.UUID[1] = byte(mount) })
 		for range replays {
 			senders.Go(func() { _ = i.Do(ctx, &rpc.Request{Op: wire.OpReplay, Bulk: [][]byte{make([]byte, wire.BulkMax)}}) })
 			select {
@@ -121,5 +125,8 @@ func TestHeldReplaysKeepNoOtherMountOut(t *testing.T) {
 				t.Fatalf("a replay of mount %d stays unread", mount)
 			}
 		}
+	}
+	if err := i.Do(ctx, &rpc.Request{Op: wire.OpCancel}); err != nil {
+		t.Errorf("a cancel beside the held replays: %v", err)
 	}
 }

@@ -59,6 +59,7 @@ type Conn struct {
 	writing int         // replies being written; guarded by mu
 	free    []*Call     // guarded by mu
 	charged int64       // to the account; guarded by mu
+	over    int64       // of that, beyond its limit; guarded by mu
 	dead    bool        // guarded by mu
 }
 

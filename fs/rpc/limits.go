@@ -20,7 +20,7 @@ const (
 	handshakesDefault = 512
 	// nodeConnsDefault is enough for 32 mounts of one node at a server of 16 OSTs.
 	nodeConnsDefault = 1024
-	// nodeBytesDefault lets one node have 189 full reads or writes at a server at once.
+	// nodeBytesDefault lets one node have 126 full reads or writes at a server at once.
 	nodeBytesDefault = 1 << 30
 	// connectBodyMax bounds the body of CONNECT, which comes before anybody is admitted.
 	connectBodyMax = 16 << 10
