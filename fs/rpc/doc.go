@@ -115,7 +115,7 @@
 //     replay log is given up. What was in flight fails with status.IO, because
 //     nobody can say whether it happened. What had not been sent goes to the new export.
 //   - The target knows the client, but by another export than that of its last whole connect (ConnectReply.Life): a try in between has made
-//     it, and its answer was lost. That is an eviction too.
+//     it, and its answer was lost. That is an eviction too. A recovery window that waits for the new export is told that nothing comes.
 //   - The target refuses the client: what waits fails with the refusal, and the import tries again every 5 s.
 //   - Bulk arrives damaged: sent again under the same xid, five times in all, then status.IO. A damaged header or body ends
 //     the connection, because nothing after it can be believed.

@@ -76,6 +76,9 @@ func (d *driver) run(ctx context.Context) {
 		case actAwait:
 			d.begin(evWindowOver, d.recovery().await)
 			in = d.wait(ctx, -1)
+		case actPass:
+			d.begin(evWindowOver, d.recovery().pass)
+			in = d.wait(ctx, -1)
 		case actResend:
 			d.resend()
 			in = input{event: evRecovered}
@@ -210,6 +213,7 @@ func (d *driver) dial(ctx context.Context, out *output) input {
 	if err != nil {
 		return d.dialFailed(addr, err)
 	}
+	awaited := reply.Recovered && reply.Recovering
 	if d.life != 0 && reply.Life != 0 && reply.Life != d.life {
 		reply.Recovered = false // The target knows this client from a try that was cut short, after it had evicted it.
 	}
@@ -242,7 +246,7 @@ func (d *driver) dial(ctx context.Context, out *output) input {
 		ls.readers.Go(func() { i.read(ls, ls.bulk) })
 	}
 	return input{
-		event: evConnected, generation: reply.Generation, instance: reply.Instance, recovered: reply.Recovered, recovering: reply.Recovering,
+		event: evConnected, generation: reply.Generation, instance: reply.Instance, recovered: reply.Recovered, recovering: reply.Recovering, awaited: awaited,
 	}
 }
 

@@ -75,7 +75,7 @@ type event uint8
 const (
 	evConnect    event = iota // somebody wants it connected, now
 	evTimer                   // the back-off is over
-	evConnected               // a connect succeeded: generation, instance, recovered, recovering
+	evConnected               // a connect succeeded: generation, instance, recovered, recovering, awaited
 	evFailed                  // a connect failed; quick says that the host is there
 	evRefused                 // the server will not have this client
 	evReplayed                // requests are replayed, and those of all other clients
@@ -97,7 +97,9 @@ type input struct {
 	instance   uint64
 	recovered  bool
 	recovering bool
-	quick      bool
+	// awaited says that the target's window waits for an export of this client, though that may be another one than the client knows.
+	awaited bool
+	quick   bool
 }
 
 // action is what the driver does next.
@@ -110,6 +112,7 @@ const (
 	actReplay                // replay requests, then evReplayed
 	actRestore               // hand opens and locks back, then evRestored
 	actAwait                 // wait for the end of the target's window, then evWindowOver
+	actPass                  // tell the target that nothing will be replayed or handed back, then as actAwait
 	actResend                // resend orphans, then evRecovered
 	actFlow                  // let requests flow
 	actFail                  // fail what is in flight, then evFlushed
@@ -138,7 +141,9 @@ type machine struct {
 	replays bool
 	// staged is the instance to which all requests are replayed, finished the one whose recovery, if it had one, is over.
 	staged, finished uint64
-	fullSince        time.Duration
+	// passes is the instance whose window waits for this client after its eviction.
+	passes    uint64
+	fullSince time.Duration
 }
 
 // step takes one event. Events that do not fit the state change nothing: they were on their way when it changed.
@@ -158,6 +163,9 @@ func (m *machine) step(in input) output {
 		switch {
 		case in.event == evLost:
 			m.connected = false
+		case in.event == evFlushed && m.connected && m.finished != m.instance:
+			m.state = StateReplayWait
+			return output{action: actPass}
 		case in.event == evFlushed && m.connected:
 			m.state = StateRecover
 			return output{action: actResend}
@@ -194,11 +202,18 @@ func (m *machine) connect(in input) output {
 	evicted := known && !in.recovered && (m.instance == in.instance || m.replays)
 	m.generation, m.instance, m.connected = in.generation, in.instance, true
 	switch {
+	case evicted && in.awaited && m.replays && m.finished != in.instance:
+		m.state, m.passes = StateEvicted, in.instance
+		return output{action: actFail}
 	case evicted:
 		m.state, m.finished = StateEvicted, in.instance
 		return output{action: actFail}
 	case in.recovered && in.recovering && m.replays && m.finished != in.instance:
 		// The target waits for whom it knows, also if this client never heard that its first connect had arrived.
+		if m.passes == in.instance {
+			m.state = StateReplayWait
+			return output{action: actPass}
+		}
 		if m.staged == in.instance {
 			m.state = StateReplayLocks
 			return output{action: actRestore}

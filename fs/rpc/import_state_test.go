@@ -14,10 +14,10 @@ var eventNames = map[string]event{
 	"replayed": evReplayed, "restored": evRestored, "window_over": evWindowOver, "recovered": evRecovered, "flushed": evFlushed, "lost": evLost, "evicted": evEvicted, "close": evClose,
 }
 
-var actionNames = [...]string{"-", "dial", "wait", "replay", "restore", "await", "resend", "flow", "fail", "refuse", "stop"}
+var actionNames = [...]string{"-", "dial", "wait", "replay", "restore", "await", "pass", "resend", "flow", "fail", "refuse", "stop"}
 
 // TestImportStates runs scripts of events through the machine and compares its trace. Commands: new addresses=N replays makes a
-// machine; step takes one event a line, with now= (ms), instance=, generation=, recovered, recovering, quick, jitter= in percent.
+// machine; step takes one event a line, with now= (ms), instance=, generation=, recovered, recovering, awaited, quick, jitter= in percent.
 // addresses=N gives the machine new addresses.
 func TestImportStates(t *testing.T) {
 	datadriven.Walk(t, "testdata/import", func(t *testing.T, path string) {
@@ -85,6 +85,8 @@ func parseInput(t *testing.T, d *datadriven.TestData, line string) input {
 			in.recovered = true
 		case "recovering":
 			in.recovering = true
+		case "awaited":
+			in.awaited = true
 		case "quick":
 			in.quick = true
 		case "jitter":

@@ -263,6 +263,14 @@ func (v *Recovery) await(ctx context.Context) error {
 	return err
 }
 
+// pass is await for a client that has lost what it could replay or hand back.
+func (v *Recovery) pass(ctx context.Context) error {
+	if err := v.done(ctx, 1); err != nil {
+		return err
+	}
+	return v.await(ctx)
+}
+
 // done tells the target that a stage has ended and waits until every client's has.
 func (v *Recovery) done(ctx context.Context, stage uint32) error {
 	err := v.Do(ctx, &Request{Op: wire.OpReplayDone, Body: &wirepb.ReplayDoneRequest{Stage: stage}})
