@@ -300,9 +300,6 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 	} else {
 		n, err = h.writeAt(ctx, w, t)
 	}
-	if err != nil && !w.Mapped {
-		err = h.report(err)
-	}
 	if n > 0 {
 		h.in.wrote(t)
 		h.c.changes.mark(h.in.fid.Ino())
@@ -361,8 +358,8 @@ func (h *Handle) Flush() error {
 	return h.report(h.in.file.TakeError())
 }
 
-// report passes on the outcome of a call that takes the file's delayed error. Only one call does, and it may be a reader's close: so a writer is told
-// of one that another handle has taken since it was opened, once.
+// report passes on the outcome of an fsync or close. Only one call takes the file's delayed error, and it may be a reader's close, or a write that its
+// program tries again: so a writer is told of one that was taken since it was opened, once.
 func (h *Handle) report(err error) error {
 	last := h.in.file.LastFailure()
 	if err != nil && !errors.Is(err, last.Err) {

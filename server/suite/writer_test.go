@@ -46,8 +46,17 @@ func TestTruncateToTheSameSizeHasOneTime(t *testing.T) {
 	})
 }
 
-// TestReaderDoesNotHideALossFromTheWriter: the file's next call is a reader's close. The writer hears of it too, once.
 func TestReaderDoesNotHideALossFromTheWriter(t *testing.T) {
+	fsyncTellsOfALoss(t, func(path string, _ int) error { return openClose(path, unix.O_RDONLY) })
+}
+
+// TestFailedWriteDoesNotHideALossFromFsync: a program may take the error for that of the write itself, and try again.
+func TestFailedWriteDoesNotHideALossFromFsync(t *testing.T) {
+	fsyncTellsOfALoss(t, func(_ string, writer int) error { return pwrite(writer, "next", 4) })
+}
+
+// fsyncTellsOfALoss lets a mount lose written bytes, and the file's next call take the error. The writer's fsync fails too, once.
+func fsyncTellsOfALoss(t *testing.T, next func(path string, writer int) error) {
 	m := newMounts(t, 2)
 	m.setParam(t, "ldlm.namespaces.filter-*.lock_timeout=2")
 	dirs := m.folders(t)
@@ -66,8 +75,8 @@ func TestReaderDoesNotHideALossFromTheWriter(t *testing.T) {
 	sleeper.signal(t, syscall.SIGCONT)
 	must(t, err)
 	must(t, poll(30*time.Second, func() error {
-		if !errors.Is(openClose(dirs[1]+"/f", unix.O_RDONLY), unix.EIO) {
-			return retry("no reader's close has heard of the loss")
+		if !errors.Is(next(dirs[1]+"/f", fds[1]), unix.EIO) {
+			return retry("no call has heard of the loss")
 		}
 		return nil
 	}))
