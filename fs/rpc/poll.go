@@ -39,6 +39,8 @@ type poller struct {
 	brief bool
 	// near says that the peer is on this host.
 	near bool
+	// several is above 0 while the peer has several opens under way: it works while it waits.
+	several int
 }
 
 func (p *poller) init(nc net.Conn) {
@@ -128,13 +130,21 @@ func (p *poller) attempt(fd uintptr) bool {
 	return over || p.brief
 }
 
+// severalLasts is how many other requests must come after a row of opens until the peer counts as one that only waits.
+const severalLasts = 32
+
 // makeWay takes a thread that spins in another one's way to the processor of its peer, which only waits for it. That other one is the application,
 // as a rule, and to wake it on a busy processor takes an interrupt: on two cores a create costs 175 µs then, and 100 in each other order.
+// A peer that works meanwhile needs its processor. The kernel wakes this thread there, and leaves it for many milliseconds beside an idle one.
 func (p *poller) makeWay(fd uintptr) {
-	if !p.near || !p.waiter.Shares() {
+	if !p.near || p.several == 0 && !p.waiter.Shares() {
 		return
 	}
-	if cpu, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_INCOMING_CPU); err == nil {
+	switch cpu, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_INCOMING_CPU); {
+	case err != nil:
+	case p.several > 0:
+		wakeup.MoveOff(cpu)
+	default:
 		wakeup.MoveTo(cpu)
 	}
 }

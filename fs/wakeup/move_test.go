@@ -16,8 +16,23 @@ func TestAMoveLeavesTheAffinityAsItWas(t *testing.T) {
 	}
 	for _, cpu := range []int{0, 1, 0, -1, 1 << 20} {
 		MoveTo(cpu)
+		MoveOff(cpu)
 		if err := unix.SchedGetaffinity(0, &after); err != nil || after != before {
 			t.Fatalf("after a move to %d: %v (%v), want %v", cpu, after, err, before)
 		}
+	}
+}
+
+func TestMoveOffTheOnlyProcessorStays(t *testing.T) {
+	runtime.LockOSThread() // The thread ends with the test.
+	var one, after unix.CPUSet
+	cpu := processor()
+	one.Set(cpu)
+	if err := unix.SchedSetaffinity(0, &one); err != nil {
+		t.Fatal(err)
+	}
+	MoveOff(cpu)
+	if err := unix.SchedGetaffinity(0, &after); err != nil || after != one || processor() != cpu {
+		t.Errorf("on %d with %v (%v), want %d alone", processor(), after, err, cpu)
 	}
 }
