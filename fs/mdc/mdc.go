@@ -208,6 +208,8 @@ func (m *MDC) entry(ctx context.Context, op wire.Op, body rpc.Message, out *Entr
 	r.Parks = r.Parks || out.Parks
 	if op == wire.OpOpen || op == wire.OpCreate || op == wire.OpSetattr {
 		r.Answered = m.answered
+		m.closes.opens(1)
+		defer m.closes.opens(-1)
 	}
 	out.Bytes = slices.Grow(out.Bytes[:0], out.Room)
 	if out.Room > 0 {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -107,6 +108,11 @@ const (
 	gatherTime = 10 * time.Millisecond
 	// busyGatherTime follows a request of many reports. Each one holds up a task that works alone.
 	busyGatherTime = 30 * time.Millisecond
+	// batchCrowded is batchMax while several tasks open files. Their requests wait behind a batch at the MDS, and the client has other work for
+	// as long as a small one takes.
+	batchCrowded = 32
+	// crowd is how many opens under way at once make batches small.
+	crowd = 4
 )
 
 // closer gathers reports and sends them from one goroutine.
@@ -120,6 +126,9 @@ type closer struct {
 	moved  chan struct{}
 	closed bool // guarded by mu
 	urgent bool // whether the queue does not gather; guarded by mu
+	// opening counts opens and creates under way; crowded says that they were a crowd since the last batch was taken.
+	opening atomic.Int32
+	crowded atomic.Bool
 	// inBatch is scratch of take: a request holds one report of a file at most, so that their order needs no rule.
 	inBatch map[fid.FID]bool
 	wake    chan struct{}
@@ -146,7 +155,7 @@ func (m *MDC) QueueReport(r Report) {
 	q.mu.Lock()
 	q.queue = append(q.queue, r)
 	q.queued++
-	first, full := len(q.queue) == 1, len(q.queue) == batchMax
+	first, full := len(q.queue) == 1, len(q.queue) == q.full()
 	q.urgent = q.urgent || r.Urgent
 	q.mu.Unlock()
 	if first {
@@ -154,6 +163,21 @@ func (m *MDC) QueueReport(r Report) {
 	}
 	if r.Urgent || full {
 		signal(q.hurry)
+	}
+}
+
+// full is how many reports are sent without waiting for more.
+func (q *closer) full() int {
+	if q.crowded.Load() {
+		return batchCrowded
+	}
+	return batchMax
+}
+
+// opens counts an open or a create that begins (1) or ends (-1).
+func (q *closer) opens(n int32) {
+	if q.opening.Add(n) == crowd {
+		q.crowded.Store(true)
 	}
 }
 
@@ -228,7 +252,7 @@ func (q *closer) run(m *MDC) {
 			if n == 0 {
 				break
 			}
-			if n < batchMax && !urgent {
+			if n < q.full() && !urgent {
 				if timer.Reset(gatherTime); len(batch) >= batchMax/8 {
 					timer.Reset(busyGatherTime)
 				}
@@ -303,6 +327,7 @@ func (q *closer) take(batch []Report) []Report {
 	defer q.mu.Unlock()
 	n := 0
 	clear(q.inBatch)
+	q.crowded.Store(q.opening.Load() >= crowd)
 	for n < min(len(q.queue), batchMax) && !q.inBatch[q.queue[n].FID] {
 		q.inBatch[q.queue[n].FID] = true
 		n++
