@@ -45,10 +45,12 @@ type Opener interface {
 	OpenFile() (*os.File, error)
 }
 
-// Streamer is an Object that can write without filling a page cache.
+// Streamer is an Object that can read and write without filling a page cache.
 type Streamer interface {
 	// StreamAt is WriteAt for bytes that nobody is expected to read soon. They may go to the disk at once, and are durable no sooner than others.
 	StreamAt(b []byte, off int64) error
+	// ReadStreamAt is ReadAt for bytes that nobody is expected to read again soon.
+	ReadStreamAt(b []byte, off int64) (int, error)
 }
 
 // Adviser is an Object whose bytes are in a page cache that takes advice.

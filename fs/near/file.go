@@ -5,17 +5,14 @@ import (
 	"io"
 	"os"
 	"sync"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/fs/huge"
 )
 
-const (
-	// directBytes is the shortest read that may go past the host's page cache.
-	directBytes = 512 << 10
-	// directAlign is what offset, length and address of such a read are multiples of.
-	directAlign = 4096
-)
+// directBytes is the shortest read that may go past the host's page cache.
+const directBytes = 512 << 10
 
 // File reads an object's file that was handed out. Large reads of what the host has not cached go from the disk straight into the caller's
 // buffer: the mount's kernel keeps these bytes, and would otherwise have them twice. Safe for concurrent use.
@@ -30,7 +27,7 @@ func NewFile(f *os.File) *File { return &File{cached: f} }
 
 // ReadAt implements io.ReaderAt. After Close the error is os.ErrClosed.
 func (f *File) ReadAt(b []byte, off int64) (int, error) {
-	if len(b) >= directBytes && (uintptr(unsafe.Pointer(&b[0]))|uintptr(len(b))|uintptr(off))%directAlign == 0 && f.cold(off, len(b)) {
+	if len(b) >= directBytes && huge.Aligned(b, off) && f.cold(off, len(b)) {
 		// The kernel writes back what has become dirty meanwhile before it reads. A disk may want more alignment, and refuse.
 		if n, err := f.direct.ReadAt(b, off); err == nil || err == io.EOF {
 			return n, err
@@ -39,17 +36,14 @@ func (f *File) ReadAt(b []byte, off int64) (int, error) {
 	return f.cached.ReadAt(b, off)
 }
 
-// cold reports whether n bytes from off are to be read from direct: some are not in the host's cache, and none are dirty there. Before
-// Linux 6.5 the kernel does not tell.
+// cold reports whether n bytes from off are to be read from direct.
 func (f *File) cold(off int64, n int) (cold bool) {
 	raw, err := f.cached.SyscallConn()
 	if err != nil {
 		return false
 	}
 	err = raw.Control(func(fd uintptr) {
-		var st unix.Cachestat_t
-		if unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(off), Len: uint64(n)}, &st, 0) != nil ||
-			st.Dirty > 0 || st.Cache >= uint64(n/os.Getpagesize()) {
+		if !huge.Cold(int(fd), off, n) {
 			return
 		}
 		f.once.Do(func() { f.direct, _ = os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", fd), os.O_RDONLY|unix.O_DIRECT, 0) })

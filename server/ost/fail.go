@@ -4,7 +4,7 @@ import "github.com/strakefs/strake/fs/failpoint"
 
 // readObject reads an object's file, or does what the fail points say.
 // Precondition: ob.io is held.
-func (o *OST) readObject(ob *object, b []byte, off int64) (int, error) {
+func (o *OST) readObject(ob *object, client uint32, b []byte, off int64) (int, error) {
 	if o.o.FailPoints.Armed() {
 		if fake, err := o.failIO("read"); err != nil {
 			return 0, err
@@ -13,7 +13,7 @@ func (o *OST) readObject(ob *object, b []byte, off int64) (int, error) {
 			return len(b), nil
 		}
 	}
-	return ob.h.ReadAt(b, off)
+	return o.readFile(ob, client, b, off)
 }
 
 // writeObject writes an object's file, or does what the fail points say.

@@ -61,7 +61,7 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 	n := int(min(uint64(m.Length), size-min(size, m.Offset)))
 	if n > 0 && !o.sendPages(c, ob, extent.Extent{Start: m.Offset, End: m.Offset + uint64(n)}, m.Lock != 0) {
 		b := c.BulkBuffer(n)
-		if n, err = o.readObject(ob, b[:n], int64(m.Offset)); err != nil {
+		if n, err = o.readObject(ob, x.Index, b[:n], int64(m.Offset)); err != nil {
 			return fmt.Errorf("ost: read of object %v: %w", id, err)
 		}
 		c.ReplyBulk = b[:n]

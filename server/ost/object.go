@@ -24,6 +24,8 @@ type object struct {
 	size   atomic.Int64 // of the file, changed with mu held
 	// changing counts changes from before they touch the file until they are counted, with mu held.
 	changing atomic.Int32
+	// reader is one more than the index of the only export that has read a stream of it; 0 for none, or severalReaders.
+	reader atomic.Uint32
 
 	mu       sync.Mutex
 	stated   bool         // size, rec and hot are there; guarded by mu, and by a reference: without users it holds still

@@ -94,8 +94,8 @@ type OST struct {
 	permits permits
 	// degraded is an administrator's word, or that of a script which watches the disks: new files are to avoid the OST.
 	degraded atomic.Bool
-	// cachedMiB is the parameter write_cache_max_mb.
-	cachedMiB atomic.Int64
+	// cachedMiB and readCachedMiB are the parameters write_cache_max_mb and read_cache_max_mb.
+	cachedMiB, readCachedMiB atomic.Int64
 
 	start     uint64        // numbers of this start are above it
 	seq       atomic.Uint64 // the newest number given
@@ -156,6 +156,7 @@ func New(ctx context.Context, o Options) (*OST, error) {
 	s.cache.init(o.Memory, o.MaxOpen)
 	s.space.init(o.Device)
 	s.cachedMiB.Store(defaultCachedMiB)
+	s.readCachedMiB.Store(defaultCachedMiB)
 	clean, err := s.restore()
 	if err != nil {
 		return nil, fmt.Errorf("ost: %s: reading the tables: %w", o.Name, err)

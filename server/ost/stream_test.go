@@ -6,7 +6,7 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// streamed notes how it was written last.
+// streamed notes how it was used last.
 type streamed struct {
 	store.Object
 	stream bool
@@ -14,6 +14,30 @@ type streamed struct {
 
 func (s *streamed) WriteAt([]byte, int64) error  { s.stream = false; return nil }
 func (s *streamed) StreamAt([]byte, int64) error { s.stream = true; return nil }
+
+func (s *streamed) ReadAt([]byte, int64) (int, error)       { s.stream = false; return 0, nil }
+func (s *streamed) ReadStreamAt([]byte, int64) (int, error) { s.stream = true; return 0, nil }
+
+func TestOnlyLargeReadsOfALongObjectsOnlyReaderAreStreams(t *testing.T) {
+	var o OST
+	o.readCachedMiB.Store(2)
+	h := new(streamed)
+	ob := &object{h: h}
+	for _, c := range []struct {
+		client       uint32
+		object, size int64
+		stream       bool
+	}{
+		{1, 2 << 20, streamBytes, false}, {1, 3 << 20, streamBytes - 1, false}, {0, 2<<20 + 1, streamBytes, true}, {0, 3 << 20, streamBytes, true},
+		{1, 3 << 20, streamBytes, false}, {0, 3 << 20, streamBytes, false},
+	} {
+		h.stream = !c.stream
+		ob.size.Store(c.object)
+		if _, err := o.readFile(ob, c.client, make([]byte, c.size), 0); err != nil || h.stream != c.stream {
+			t.Errorf("%+v: stream %v, %v", c, h.stream, err)
+		}
+	}
+}
 
 func TestOnlyLargeWritesOfLongObjectsAreStreams(t *testing.T) {
 	var o OST

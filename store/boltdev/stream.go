@@ -2,21 +2,28 @@ package boltdev
 
 import (
 	"strconv"
-	"unsafe"
 
+	"github.com/strakefs/strake/fs/huge"
 	"golang.org/x/sys/unix"
 )
 
 // This file keeps streams out of the host's page cache.
 
-// directAlign is what offset, length and address of a direct write are multiples of.
-const directAlign = 4096
+// ReadStreamAt implements store.Streamer.
+func (h *handle) ReadStreamAt(b []byte, off int64) (int, error) {
+	if h.use() == nil && h.takesDirect(b, off) && huge.Cold(h.f.fd, off, len(b)) {
+		if n, err := h.direct(unix.O_RDONLY, unix.Pread, b, off); err == nil && n == len(b) {
+			return n, nil
+		}
+	}
+	return h.ReadAt(b, off) // It says what is wrong, if anything is.
+}
 
 // pwrite is pwrite(2). A stream goes straight to the disk where it can. Else its pages are written back at once and then dropped, where kernel and
 // file system can do that.
 func (h *handle) pwrite(b []byte, off int64, stream bool) (int, error) {
 	if stream && h.takesDirect(b, off) {
-		if n, err := h.pwriteDirect(b, off); err != unix.EINVAL { // A disk may want more alignment.
+		if n, err := h.direct(unix.O_WRONLY, unix.Pwrite, b, off); err != unix.EINVAL { // A disk may want more alignment.
 			return n, err
 		}
 	}
@@ -30,20 +37,19 @@ func (h *handle) pwrite(b []byte, off int64, stream bool) (int, error) {
 	return unix.Pwrite(h.f.fd, b, off)
 }
 
-// takesDirect reports whether a write is aligned, and on a file system that lets no buffered write run beside a direct one: else a page that one has
+// takesDirect reports whether a transfer is aligned, and on a file system that lets no buffered write run beside a direct one: else a page that one has
 // dirtied could keep old bytes of the other.
 func (h *handle) takesDirect(b []byte, off int64) bool {
 	var st unix.Statfs_t
-	return (uintptr(unsafe.Pointer(&b[0]))|uintptr(len(b))|uintptr(off))%directAlign == 0 && unix.Fstatfs(h.f.fd, &st) == nil &&
-		(st.Type == unix.EXT4_SUPER_MAGIC || st.Type == unix.XFS_SUPER_MAGIC)
+	return huge.Aligned(b, off) && unix.Fstatfs(h.f.fd, &st) == nil && (st.Type == unix.EXT4_SUPER_MAGIC || st.Type == unix.XFS_SUPER_MAGIC)
 }
 
-// pwriteDirect writes with O_DIRECT; EINVAL says that it cannot. To open the file again costs a hundredth of the write.
-func (h *handle) pwriteDirect(b []byte, off int64) (int, error) {
-	fd, err := unix.Open("/proc/self/fd/"+strconv.Itoa(h.f.fd), unix.O_WRONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+// direct reads or writes with O_DIRECT; EINVAL says that it cannot. To open the file again costs a hundredth of the transfer.
+func (h *handle) direct(access int, transfer func(int, []byte, int64) (int, error), b []byte, off int64) (int, error) {
+	fd, err := unix.Open("/proc/self/fd/"+strconv.Itoa(h.f.fd), access|unix.O_DIRECT|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return 0, unix.EINVAL
 	}
 	defer unix.Close(fd)
-	return unix.Pwrite(fd, b, off)
+	return transfer(fd, b, off)
 }

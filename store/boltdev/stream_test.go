@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// TestStreamsAgreeWithThePageCache: neighbours write their parts of an object in every way, and read them through the cache.
+// TestStreamsAgreeWithThePageCache: neighbours write their parts of an object in every way, and read them in every way.
 func TestStreamsAgreeWithThePageCache(t *testing.T) {
 	d, id := mustOpen(t, options(t.TempDir())), fid.ObjectID{ID: 1}
 	defer mustClose(t, d)
@@ -28,7 +28,7 @@ func TestStreamsAgreeWithThePageCache(t *testing.T) {
 	var g sync.WaitGroup
 	for i := range int64(4) {
 		g.Go(func() {
-			want, got := pages.Make(part), make([]byte, part)
+			want, got := pages.Make(part), pages.Make(part)
 			for round := range 50 {
 				skip, write := []int{0, 4096, 100}[rand.N(3)], o.WriteAt
 				if rand.N(3) > 0 {
@@ -38,7 +38,8 @@ func TestStreamsAgreeWithThePageCache(t *testing.T) {
 				if err := write(want[skip:], i*part+int64(skip)); err != nil {
 					t.Error(err)
 				}
-				if _, err := o.ReadAt(got, i*part); err != nil || !bytes.Equal(got, want) {
+				read := []func([]byte, int64) (int, error){o.ReadAt, o.(store.Streamer).ReadStreamAt}[rand.N(2)]
+				if _, err := read(got, i*part); err != nil || !bytes.Equal(got, want) {
 					t.Errorf("part %d differs in round %d (%v)", i, round, err)
 				}
 			}
