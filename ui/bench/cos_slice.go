@@ -93,10 +93,10 @@ func (s *cosSlice) run(ctx context.Context) (Rate, error) {
 // done is how many operations there were until now.
 func (s *cosSlice) done() int64 { return s.threads[0].count.Load() + s.threads[1].count.Load() }
 
-// work creates files until ctx ends or s is over, and if they share changes the mode of each file of the other thread once.
+// work creates files until ctx ends or s is over, one at least, and if they share changes the mode of each file of the other thread once.
 func (m *maker) work(ctx context.Context, s *cosSlice, other *maker) error {
 	changed := int64(0)
-	for ctx.Err() == nil && !s.over.Load() {
+	for m.made.Load() == 0 || ctx.Err() == nil && !s.over.Load() {
 		if err := load.CreateEmpty(m.file(m.folder, m.made.Load())); err != nil {
 			return err
 		}

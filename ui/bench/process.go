@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -136,11 +137,20 @@ func listening(addr string) bool {
 	return conn.Close() == nil
 }
 
-// freePort is HOST:PORT on loopback that was free a moment ago.
-func freePort() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
+// freePorts is n different HOST:PORT on loopback that were free a moment ago. They lie below those that the kernel gives to outgoing connections.
+func freePorts(n int) (ports []string, err error) {
+	const least, most = 2000, 9000
+	syscall.ForkLock.RLock() // A child that is forked meanwhile would keep them until its exec.
+	defer syscall.ForkLock.RUnlock()
+	for range 100 * n {
+		var l net.Listener
+		if l, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", least+rand.N(most-least))); err != nil {
+			continue
+		}
+		defer l.Close()
+		if ports = append(ports, l.Addr().String()); len(ports) == n {
+			return ports, nil
+		}
 	}
-	return l.Addr().String(), l.Close()
+	return nil, fmt.Errorf("bench: no %d free ports from %d to %d: %w", n, least, most, err)
 }

@@ -148,13 +148,11 @@ func (r *scaleRun) measure(ctx context.Context, s *system) (err error) {
 func (s *system) furtherOSS(ctx context.Context, index int) error {
 	args := slices.Clone(s.list[1].cmd.Args)
 	args[slices.Index(args, "--data")+1] = filepath.Join(s.base, fmt.Sprintf("ost%d", index))
-	for _, flag := range []string{"--listen", "--http"} {
-		port, err := freePort()
-		if err != nil {
-			return fmt.Errorf("bench: %w", err)
-		}
-		args[slices.Index(args, flag)+1] = port
+	ports, err := freePorts(2)
+	if err != nil {
+		return err
 	}
+	args[slices.Index(args, "--listen")+1], args[slices.Index(args, "--http")+1] = ports[0], ports[1]
 	if err := s.start(fmt.Sprintf("oss%d", index), nil, args...); err != nil {
 		return err
 	}

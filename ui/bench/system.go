@@ -188,11 +188,11 @@ func startAll(ctx context.Context, base, binary string) (*system, error) {
 	if err != nil {
 		return nil, err
 	}
-	web, err := freePort()
+	web, err := freePorts(1)
 	if err != nil {
-		return s, fmt.Errorf("bench: %w", err)
+		return s, err
 	}
-	err = s.start("all", nil, binary, "--role=all", "--data", filepath.Join(base, "data"), "--mount", s.mnts[0], "--http", web)
+	err = s.start("all", nil, binary, "--role=all", "--data", filepath.Join(base, "data"), "--mount", s.mnts[0], "--http", web[0])
 	if err != nil {
 		return s, err
 	}
@@ -206,11 +206,9 @@ func startProcesses(ctx context.Context, base, binary string, clients int, flags
 	if err != nil {
 		return nil, err
 	}
-	var ports [6]string
-	for i := range ports {
-		if ports[i], err = freePort(); err != nil {
-			return s, fmt.Errorf("bench: %w", err)
-		}
+	ports, err := freePorts(6)
+	if err != nil {
+		return s, err
 	}
 	data := func(target string) string { return filepath.Join(base, target) }
 	trust := []string{"--insecure"}

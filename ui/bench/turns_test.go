@@ -39,7 +39,7 @@ func TestTurns(t *testing.T) {
 		t.Errorf("turns %v", c.seen)
 	}
 	bad := errors.New("bad")
-	c = &clockwork{speed: []int64{3, 5}}
+	c = &clockwork{speed: []int64{0, 0}}
 	if _, err := c.turns(time.Hour).during(t.Context(), func() error { return bad }, func() {}); !errors.Is(err, bad) || !errors.Is(err, errNoTurns) {
 		t.Errorf("work that failed at once: %v", err)
 	}
