@@ -206,7 +206,7 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 }
 
 // limitFor is how much the node may have in use with a request. Reads and writes leave a quarter to the others, and these an eighth to what gives
-// locks back.
+// locks back. Replays, which are held, leave a little to that too.
 func (cn *Conn) limitFor(op wire.Op) int64 {
 	all, over := cn.s.bounds.nodeBytes.Load(), cn.account.over.Load()
 	switch {
@@ -214,6 +214,8 @@ func (cn *Conn) limitFor(op wire.Op) int64 {
 		return all / 8 * 6
 	case !op.Prior():
 		return all / 8 * 7
+	case op == wire.OpReplay:
+		return all / 32 * 31
 	}
 	return all + over
 }

@@ -208,6 +208,9 @@ func (m *machine) connect(in input) output {
 	case evicted:
 		m.state, m.finished = StateEvicted, in.instance
 		return output{action: actFail}
+	case in.awaited && !in.recovered && m.replays && m.finished != in.instance: // It has dealt with the eviction before.
+		m.state, m.passes = StateReplayWait, in.instance
+		return output{action: actPass}
 	case in.recovered && in.recovering && m.replays && m.finished != in.instance:
 		// The target waits for whom it knows, also if this client never heard that its first connect had arrived.
 		if m.passes == in.instance {
