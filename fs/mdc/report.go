@@ -155,7 +155,7 @@ func (m *MDC) QueueReport(r Report) {
 	q.mu.Lock()
 	q.queue = append(q.queue, r)
 	q.queued++
-	first, full := len(q.queue) == 1, len(q.queue) == q.full()
+	first, full := len(q.queue) == 1, len(q.queue) == q.full() || len(q.queue) == batchMax
 	q.urgent = q.urgent || r.Urgent
 	q.mu.Unlock()
 	if first {
