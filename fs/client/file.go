@@ -38,8 +38,8 @@ type Handle struct {
 	squashed bool
 	// life is the client's when the file was opened.
 	life uint32
-	// told is the number of the file's last delayed error that is no news to it: see report.
-	told atomic.Uint64
+	// told is the number of the file's last delayed error that is no news to its close, synced to its fsync: see report.
+	told, synced atomic.Uint64
 	// flocks are the owners of application locks taken through this handle. guarded by in.mu
 	flocks flockOwners
 	reader lov.Reader
@@ -179,6 +179,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		in.mu.Lock()
 		in.file.SetJob(o.job)
 		h.told.Store(in.file.LastFailure().Number)
+		h.synced.Store(h.told.Load())
 		in.mu.Unlock()
 	}
 	if err == nil && trunc {
@@ -300,11 +301,15 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 	} else {
 		n, err = h.writeAt(ctx, w, t)
 	}
+	syncs := (h.sync || w.Sync) && !w.Mapped // A Revoke may wait for mapped pages, and msync sends its own request.
+	if err != nil && syncs {
+		err = h.reportSync(err)
+	}
 	if n > 0 {
 		h.in.wrote(t)
 		h.c.changes.mark(h.in.fid.Ino())
 	}
-	if err == nil && (h.sync || w.Sync) && !w.Mapped { // A Revoke may wait for mapped pages, and msync sends its own request.
+	if err == nil && syncs {
 		if err = h.Fsync(ctx); err != nil {
 			return 0, err // what is not on disk was not written
 		}
@@ -355,21 +360,24 @@ func (h *Handle) Flush() error {
 	if err := h.standing(); err != nil {
 		return err
 	}
-	return h.report(h.in.file.TakeError())
+	return h.report(h.in.file.TakeError(), &h.told)
 }
 
 // report passes on the outcome of an fsync or close. Only one call takes the file's delayed error, and it may be a reader's close, or a write that its
 // program tries again: so a writer is told of one that was taken since it was opened, once.
-func (h *Handle) report(err error) error {
+func (h *Handle) report(err error, told *atomic.Uint64) error {
 	last := h.in.file.LastFailure()
 	if err != nil && !errors.Is(err, last.Err) {
 		return err
 	}
-	if h.told.Swap(last.Number) < last.Number && h.write {
+	if told.Swap(last.Number) < last.Number && h.write {
 		return last.Err
 	}
 	return err
 }
+
+// reportSync is report for an fsync. A close does not tell in its place: nobody looks at that of a copy of the descriptor, such as a child has.
+func (h *Handle) reportSync(err error) error { return h.report(h.report(err, &h.told), &h.synced) }
 
 // Fsync makes data, size and every change of the inode durable.
 func (h *Handle) Fsync(ctx context.Context) error {
@@ -377,7 +385,7 @@ func (h *Handle) Fsync(ctx context.Context) error {
 		return err
 	}
 	if err := h.in.file.Sync(ctx); err != nil {
-		return h.report(err)
+		return h.reportSync(err)
 	}
 	if err := h.c.syncReport(ctx, h.in); err != nil {
 		return err
@@ -385,7 +393,7 @@ func (h *Handle) Fsync(ctx context.Context) error {
 	if err := h.c.mdc.Sync(ctx, h.in.fid, false); err != nil {
 		return err
 	}
-	return h.Flush() // The MDT that has answered may be one that has lost the bytes, and has evicted this mount or refused their replay.
+	return h.reportSync(h.Flush()) // The MDT that has answered may be one that has lost the bytes, and has evicted this mount or refused their replay.
 }
 
 // Fallocate does what fallocate(2) does, for the modes that the OSTs know.

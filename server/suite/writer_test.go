@@ -55,6 +55,15 @@ func TestFailedWriteDoesNotHideALossFromFsync(t *testing.T) {
 	fsyncTellsOfALoss(t, func(_ string, writer int) error { return pwrite(writer, "next", 4) })
 }
 
+// TestClosedCopyDoesNotHideALossFromFsync: a child closes what it has inherited.
+func TestClosedCopyDoesNotHideALossFromFsync(t *testing.T) {
+	fsyncTellsOfALoss(t, func(_ string, writer int) error {
+		other, err := unix.FcntlInt(uintptr(writer), unix.F_DUPFD_CLOEXEC, 0)
+		must(t, err)
+		return unix.Close(other)
+	})
+}
+
 // fsyncTellsOfALoss lets a mount lose written bytes, and the file's next call take the error. The writer's fsync fails too, once.
 func fsyncTellsOfALoss(t *testing.T, next func(path string, writer int) error) {
 	m := newMounts(t, 2)
