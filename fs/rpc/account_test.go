@@ -113,9 +113,10 @@ func TestHeldReplaysKeepNoOtherMountOut(t *testing.T) {
 	}
 	var senders sync.WaitGroup
 	defer senders.Wait()
-	var i *rpc.Import
+	var last *rpc.Import
 	for mount, replays := range []int{fit, 1} {
-		i = c.connect(func(o *rpc.ImportOptions) { o.UUID[1] = byte(mount) })
+		i := c.connect(func(o *rpc.ImportOptions) { o.UUID[1] = byte(mount) })
+		last = i
 		for range replays {
 			senders.Go(func() { _ = i.Do(ctx, &rpc.Request{Op: wire.OpReplay, Bulk: [][]byte{make([]byte, wire.BulkMax)}}) })
 			select {
@@ -126,7 +127,7 @@ func TestHeldReplaysKeepNoOtherMountOut(t *testing.T) {
 			}
 		}
 	}
-	if err := i.Do(ctx, &rpc.Request{Op: wire.OpCancel}); err != nil {
+	if err := last.Do(ctx, &rpc.Request{Op: wire.OpCancel}); err != nil {
 		t.Errorf("a cancel beside the held replays: %v", err)
 	}
 }
