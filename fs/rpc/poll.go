@@ -130,22 +130,31 @@ func (p *poller) attempt(fd uintptr) bool {
 	return over || p.brief
 }
 
-// severalLasts is how many other requests must come after a row of opens until the peer counts as one that only waits.
-const severalLasts = 32
+const (
+	// severalLasts is how many other requests must come after a row of opens until the peer counts as one that only waits.
+	severalLasts = 32
+	// A caller moves after callerShares spins in a row on a shared processor, a server after serverShares: much later, or it would follow the caller.
+	callerShares, serverShares = 3, 24
+)
 
-// makeWay takes a thread that spins in another one's way to the processor of its peer, which only waits for it. That other one is the application,
-// as a rule, and to wake it on a busy processor takes an interrupt: on two cores a create costs 175 µs then, and 100 in each other order.
-// A peer that works meanwhile needs its processor. The kernel wakes this thread there, and leaves it for many milliseconds beside an idle one.
+// makeWay moves a spinning thread where that helps. The best order on two cores has the application with its client, and the server alone: nobody
+// is woken on another processor then. A caller that has its server beside it leaves, for the processor where the application sleeps. A server that
+// has the application beside it goes to the caller, so that they change places.
+//
+// A peer with several opens under way needs its processor. The kernel wakes the server there, and leaves it for many milliseconds beside an idle one.
 func (p *poller) makeWay(fd uintptr) {
-	if !p.near || p.several == 0 && !p.waiter.Shares() {
+	move, after := wakeup.MoveTo, serverShares
+	switch {
+	case p.brief:
+		move, after = wakeup.MoveOff, callerShares
+	case p.several > 0:
+		move, after = wakeup.MoveOff, 0
+	}
+	if !p.near || !p.waiter.Shares(after) {
 		return
 	}
-	switch cpu, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_INCOMING_CPU); {
-	case err != nil:
-	case p.several > 0:
-		wakeup.MoveOff(cpu)
-	default:
-		wakeup.MoveTo(cpu)
+	if cpu, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_INCOMING_CPU); err == nil {
+		move(cpu)
 	}
 }
 

@@ -36,3 +36,10 @@ func TestMoveOffTheOnlyProcessorStays(t *testing.T) {
 		t.Errorf("on %d with %v (%v), want %d alone", processor(), after, err, cpu)
 	}
 }
+
+func TestSharingIsToldOnceInSoManySpins(t *testing.T) {
+	w := Waiter{shared: 3}
+	if w.Shares(4) || !w.Shares(3) || w.Shares(3) || !w.Shares(0) {
+		t.Errorf("%+v", w)
+	}
+}

@@ -13,9 +13,8 @@ const (
 	spinTime = 400 * time.Microsecond
 	// crowdedTime is an absence that shows that the processor was given to somebody who has kept it. A thread that sleeps would have been woken before.
 	crowdedTime = time.Millisecond
-	// sharedTime is an absence that shows that another thread has run on the processor, and sharedAfter how many spins in a row must see one.
-	sharedTime  = 5 * time.Microsecond
-	sharedAfter = 4
+	// sharedTime is an absence that shows that another thread has run on the processor.
+	sharedTime = 5 * time.Microsecond
 	// pauseLeast and pauseMost bound how long nobody spins after that; it doubles each time that it happens again at once.
 	pauseLeast = 2 * time.Millisecond
 	pauseMost  = time.Second
@@ -83,9 +82,9 @@ type Waiter struct {
 	rested time.Duration
 }
 
-// Shares reports, once in a few spins, that another thread keeps coming to this one's processor.
-func (w *Waiter) Shares() bool {
-	if w.shared < sharedAfter {
+// Shares reports, once in so many spins, that another thread has come to this one's processor in each.
+func (w *Waiter) Shares(spins int) bool {
+	if w.shared < spins {
 		return false
 	}
 	w.shared = 0
@@ -120,9 +119,10 @@ func (w *Waiter) Spin(ready func() bool) bool {
 			w.misses = min(w.misses+1, missesMost)
 			return false
 		}
+		asked := time.Since(s.start) // To ask may take long by itself, while the answer is being put into a socket.
 		_, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
 		now := time.Since(s.start)
-		if now-last > sharedTime {
+		if now-asked > sharedTime {
 			shared = w.shared + 1
 		}
 		if now-last > crowdedTime {
