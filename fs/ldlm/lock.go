@@ -78,6 +78,8 @@ const (
 	markPosix
 	// markDiscard: called back by a lock with DiscardData.
 	markDiscard
+	// markRevoked: nothing lies under a mirror's lock any more, and its cancel is on its way.
+	markRevoked
 )
 
 // The intrusive lists a lock can be in.

@@ -100,6 +100,18 @@ func (ns *Namespace) lockMirror(h Handle) (*shard, *lock) {
 	return sh, l
 }
 
+// Revoked notes that nothing lies under a lock any more, and returns the server's handle for its cancel: after a replay that is another one than
+// the effect had. It returns false when the lock is gone.
+func (ns *Namespace) Revoked(h Handle) (remote Handle, ok bool) {
+	sh, l := ns.lockMirror(h)
+	if l == nil {
+		return 0, false
+	}
+	defer sh.mu.Unlock()
+	l.marks |= markRevoked
+	return l.remote, true
+}
+
 // Drop forgets a lock whatever its state: the request was denied, the cancel has been sent, or the client was evicted.
 func (ns *Namespace) Drop(h Handle) bool {
 	sh, l := ns.lockMirror(h)

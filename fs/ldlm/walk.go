@@ -18,6 +18,7 @@ type LockInfo struct {
 	Flags          Flags
 	Granted        bool // false: waiting
 	Blocked        bool // called back
+	Revoked        bool // on a mirror: see Namespace.Revoked
 	Pins           int32
 	// Unused: in the LRU, on a mirror since Since; on a server granted to a client, and not called back, at Since. A waiting lock waits
 	// since Since.
@@ -30,7 +31,7 @@ type LockInfo struct {
 func (l *lock) info() LockInfo {
 	return LockInfo{Handle: l.handle, Remote: l.remote, Client: l.client, Res: l.res.id, Desc: l.desc(), Asked: l.req,
 		Flags: l.flags, Granted: l.state == stateGranted || l.state == stateCancelling, Blocked: l.has(markBlocked),
-		Pins: l.pins, Unused: l.has(markListed) && !l.has(markBlocked), Since: l.stamp, PID: l.pid, Data: l.data}
+		Revoked: l.has(markRevoked), Pins: l.pins, Unused: l.has(markListed) && !l.has(markBlocked), Since: l.stamp, PID: l.pid, Data: l.data}
 }
 
 // Lock returns a copy of a client's lock.

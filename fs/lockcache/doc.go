@@ -31,6 +31,8 @@
 // Invariant: an AST for an adopted lock that came before the lock is kept while a window is open that was open then, and
 // afterwards answered with a cancel.
 //
+// Invariant: a lock that was handed back is cancelled by its new handle: by who revokes it, or by Restored if that was first.
+//
 // Invariant: what was granted before a loss is never entered after it.
 //
 // Invariant: no mutex of this package is held across a request or a method of the Owner.

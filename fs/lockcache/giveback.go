@@ -71,7 +71,6 @@ func (c *Cache) jobOf(e *ldlm.Effect, why Why) job {
 		discard: e.Discard, bits: bitsOf(e.Res, e.Desc.Bits)}
 	if e.Kind == ldlm.EffectConvert {
 		j.act, j.bits = actConvert, e.Cancel
-		c.called.convert(e.Handle, true)
 	}
 	j.leave = c.leaving.add(&j)
 	return j
@@ -94,11 +93,7 @@ func (c *Cache) perform(j *job) {
 	}
 	switch j.act {
 	case actCancel:
-		remote := j.remote
-		if h, ok := c.Remote(j.own); ok { // handed back meanwhile, the lock has another one
-			remote = h
-		}
-		if j.why == WhyBlocking {
+		if remote := c.revoked(j); j.why == WhyBlocking {
 			c.cancels.push(j.own, remote)
 		} else {
 			c.cancels.gather(j.own, remote)
@@ -106,6 +101,14 @@ func (c *Cache) perform(j *job) {
 	case actConvert:
 		c.convert(j)
 	}
+}
+
+// revoked notes that a job's lock covers nothing any more, and returns the handle that its cancel names.
+func (c *Cache) revoked(j *job) ldlm.Handle {
+	if remote, ok := c.ns.Revoked(j.own); ok {
+		return remote
+	}
+	return j.remote
 }
 
 // revoke lets the owner clear what a job's lock covers.
@@ -133,7 +136,6 @@ func (c *Cache) convert(j *job) {
 	var reply wirepb.ConvertReply
 	err := c.do(c.ctx, &rpc.Request{Op: wire.OpConvert, Reply: &reply,
 		Body: &wirepb.ConvertRequest{Lock: uint64(j.remote), Bits: uint32(keep)}})
-	c.called.convert(j.own, false)
 	d, bad := wire.ConvertReply(&reply)
 	if err == nil {
 		err = bad

@@ -29,7 +29,7 @@ func (c *Cache) dropAll(recovering bool) []ldlm.LockInfo {
 	all := c.ns.Locks(ldlm.Local, nil)
 	lost := all[:0]
 	for i := range all {
-		if l := &all[i]; !recovering || keeper == nil || !c.holds(l) || !keeper.Keeps(l) {
+		if l := &all[i]; !recovering || keeper == nil || !holds(l) || !keeper.Keeps(l) {
 			c.ns.Drop(l.Handle)
 			c.dropped(l)
 			lost = append(lost, *l)
@@ -40,15 +40,13 @@ func (c *Cache) dropAll(recovering bool) []ldlm.LockInfo {
 
 // dropped tells a Keeper of a lost lock, unless that had been revoked already.
 func (c *Cache) dropped(l *ldlm.LockInfo) {
-	if keeper, ok := c.o.Owner.(Keeper); ok && c.holds(l) {
+	if keeper, ok := c.o.Owner.(Keeper); ok && holds(l) {
 		keeper.Dropped(l)
 	}
 }
 
 // holds reports whether something may lie under a lock: it is granted, and its cancel is not on its way.
-func (c *Cache) holds(l *ldlm.LockInfo) bool {
-	return l.Granted && (l.Pins > 0 || l.Unused || c.called.converting(l.Handle) || c.leaving.has(l.Res, l.Handle))
-}
+func holds(l *ldlm.LockInfo) bool { return l.Granted && !l.Revoked }
 
 // handBackSenders is how many locks are handed back at once.
 const handBackSenders = 4
@@ -102,7 +100,7 @@ func (c *Cache) Held(to []ldlm.LockInfo) []ldlm.LockInfo {
 	to = c.ns.Locks(ldlm.Local, to)
 	kept := to[:first]
 	for _, l := range to[first:] {
-		if c.holds(&l) {
+		if holds(&l) {
 			kept = append(kept, l)
 		}
 	}
@@ -112,12 +110,15 @@ func (c *Cache) Held(to []ldlm.LockInfo) []ldlm.LockInfo {
 
 // Restored enters the target's answer to a lock handed back: its new handle there. With an error the lock is lost.
 func (c *Cache) Restored(own, remote ldlm.Handle, err error) {
+	c.called.forget(own) // Who called it back is no more.
 	if err == nil {
 		c.ns.Settle(own, &ldlm.Answer{Remote: remote})
+		if l, ok := c.ns.Lock(ldlm.Local, own); !ok || l.Revoked { // It has gone back meanwhile, by a handle that this target does not know.
+			c.cancels.push(0, remote)
+		}
 		return
 	}
 	l, ok := c.ns.Lock(ldlm.Local, own)
-	c.called.forget(own)
 	if !ok || !c.ns.Drop(own) {
 		return
 	}

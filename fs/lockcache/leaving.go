@@ -166,18 +166,6 @@ func (k *leaving) try(w *ldlm.Wanted, late bool) sheltering {
 	return sheltering{next: k.changed}
 }
 
-// has reports whether the Revoke of a lock is not over.
-func (k *leaving) has(res ldlm.ResID, own ldlm.Handle) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for l := k.of[res]; l != nil; l = l.next {
-		if l.own == own {
-			return true
-		}
-	}
-	return false
-}
-
 // end ends a use.
 func (k *leaving) end(h ldlm.Handle) {
 	k.mu.Lock()

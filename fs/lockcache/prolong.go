@@ -15,7 +15,6 @@ import (
 type called struct {
 	mu    sync.Mutex
 	locks map[ldlm.Handle]calledLock // by own handle; guarded by mu
-	part  map[ldlm.Handle]struct{}   // locks whose conversion is on its way; guarded by mu
 }
 
 type calledLock struct {
@@ -25,7 +24,7 @@ type calledLock struct {
 }
 
 func (k *called) init() {
-	k.locks, k.part = map[ldlm.Handle]calledLock{}, map[ldlm.Handle]struct{}{}
+	k.locks = map[ldlm.Handle]calledLock{}
 }
 
 func (k *called) add(own, remote ldlm.Handle, now time.Duration) {
@@ -51,28 +50,9 @@ func (k *called) take(own ldlm.Handle) ldlm.Handle {
 	return l.remote
 }
 
-// convert notes that a conversion begins or has ended.
-func (k *called) convert(own ldlm.Handle, on bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if on {
-		k.part[own] = struct{}{}
-	} else {
-		delete(k.part, own)
-	}
-}
-
-func (k *called) converting(own ldlm.Handle) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	_, ok := k.part[own]
-	return ok
-}
-
 func (k *called) clear() {
 	k.mu.Lock()
 	clear(k.locks)
-	clear(k.part)
 	k.mu.Unlock()
 }
 

@@ -1,0 +1,94 @@
+package lockcache_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/lockcache"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+// newKeeping is a fixture whose locks outlive a restart.
+func newKeeping(t *testing.T) *fixture {
+	f := newFixture(t, func(o *lockcache.Options) { o.Replay = true })
+	f.Connected(&wirepb.ConnectReply{Generation: 1, Instance: 1})
+	return f
+}
+
+// restart lets the target be started again, and returns what is to be handed back.
+func (f *fixture) restart() []ldlm.LockInfo {
+	f.Connected(&wirepb.ConnectReply{Generation: 1, Instance: 2, Recovered: true, Recovering: true})
+	return f.Held(nil)
+}
+
+// The cancel names the lock as the former start did. A blocking AST that crosses it is answered well, so the target would wait, and evict.
+func TestLockThatGoesBackWhileItIsHandedBack(t *testing.T) {
+	for name, answered := range map[string]bool{"its cancel waits": false, "its cancel is answered": true} {
+		t.Run(name, func(t *testing.T) {
+			f := newKeeping(t)
+			g := f.acquire(read(inode(5), ldlm.Update))
+			if err := f.blocking(g.Handle, 0x101, inode(5), 0); err != nil {
+				t.Fatal(err)
+			}
+			if held := f.restart(); len(held) != 1 {
+				t.Fatalf("held %+v", held)
+			}
+			flows := make(chan struct{})
+			defer close(flows)
+			if !answered {
+				f.imp.on(wire.OpCancel, func(*rpc.Request) error { <-flows; return nil })
+			}
+			f.Unpin(g.Handle)
+			f.imp.await(t, "cancel [101]", 1)
+			if answered {
+				if _, err := f.Clear(f.ctx); err != nil {
+					t.Fatal(err)
+				}
+			}
+			f.Restored(g.Handle, 0x900, nil)
+			f.imp.await(t, "cancel [900]", 1)
+		})
+	}
+}
+
+// Bytes may lie under the locks of an early cancel until the Revoke of each is over, which may take a restart.
+func TestEarlyCancelsThatOutliveARestart(t *testing.T) {
+	f := newKeeping(t)
+	f.Unpin(f.acquire(read(inode(5), ldlm.Update)).Handle)
+	f.Unpin(f.acquire(read(inode(5), ldlm.Lookup)).Handle)
+	f.owner.hold = make(chan struct{})
+	var e lockcache.Early
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f.Early(f.ctx, &e, &ldlm.Early{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update | ldlm.Lookup})
+	}()
+	<-f.owner.seen
+	for _, l := range f.restart() {
+		f.Restored(l.Handle, l.Remote+0x800, nil)
+	}
+	close(f.owner.hold)
+	<-done
+	if slices.Sort(e.Handles); !slices.Equal(e.Handles, []uint64{0x901, 0x902}) {
+		t.Errorf("the request cancels %x", e.Handles)
+	}
+	f.EarlyDone(&e, nil)
+}
+
+func TestLockThatIsHandedBackIsProlongedByItsNewHandle(t *testing.T) {
+	timed(t, func(o *lockcache.Options) { o.Replay = true }, func(f *fixture) {
+		f.Connected(&wirepb.ConnectReply{Generation: 1, Instance: 1})
+		g := f.acquire(read(inode(5), ldlm.Update))
+		before := f.blocking(g.Handle, 0x101, inode(5), 0)
+		f.restart()
+		f.Restored(g.Handle, 0x900, nil)
+		if err := errors.Join(before, f.blocking(g.Handle, 0x900, inode(5), 0)); err != nil {
+			f.Fatal(err)
+		}
+		f.imp.await(f.T, "prolong [900]", 1)
+	})
+}
