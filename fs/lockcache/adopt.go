@@ -2,6 +2,7 @@ package lockcache
 
 import (
 	"sync"
+	"time"
 
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/wire"
@@ -24,6 +25,7 @@ type Window struct {
 type earlyRecall struct {
 	recall ldlm.Recall
 	upTo   uint64 // number of the newest window open then: the lock can only come with one of those
+	since  time.Duration
 }
 
 // earlyRecallsMax bounds recalls that came before their locks. At the bound, what open windows bring is given back.
@@ -162,7 +164,9 @@ func (a *adoption) find(c *Cache, res ldlm.ResID, remote ldlm.Handle, r ldlm.Rec
 		return 0, false
 	}
 	e := a.early[remote]
-	if e.upTo != 0 { // called back for more: a whole lock, named as no bits, stays a whole one
+	if e.upTo == 0 {
+		e.since = c.now()
+	} else { // called back for more: a whole lock, named as no bits, stays a whole one
 		if r.Bits != 0 && e.recall.Bits != 0 {
 			r.Bits |= e.recall.Bits
 		} else {
@@ -170,8 +174,27 @@ func (a *adoption) find(c *Cache, res ldlm.ResID, remote ldlm.Handle, r ldlm.Rec
 		}
 		r.Discard = r.Discard || e.recall.Discard
 	}
-	a.early[remote] = earlyRecall{recall: r, upTo: a.seq}
+	a.early[remote] = earlyRecall{recall: r, upTo: a.seq, since: e.since}
 	return 0, true
+}
+
+// giveUpRecalls cancels the locks whose recalls have waited a third of the lock timeout for them. Their answers may be lost, and the request of an open
+// window may wait for this very cancel.
+func (c *Cache) giveUpRecalls(now time.Duration) {
+	a, most := &c.adoption, c.ns.Limits().LockTimeout/3
+	var lost []ldlm.Handle
+	a.mu.Lock()
+	for h, r := range a.early {
+		if now-r.since >= most {
+			a.refuse = max(a.refuse, r.upTo)
+			delete(a.early, h)
+			lost = append(lost, h)
+		}
+	}
+	a.mu.Unlock()
+	for _, h := range lost {
+		c.cancels.push(0, h)
+	}
 }
 
 // arrived takes the recall that came before a lock, if there was one. refused: the lock must not be used.

@@ -28,8 +28,8 @@
 // overtakes the grant, or crosses the cancel, finds it; one that finds nothing is answered with status.BadHandle, and the
 // server takes the lock away.
 //
-// Invariant: an AST for an adopted lock that came before the lock is kept while a window is open that was open then, and
-// afterwards answered with a cancel.
+// Invariant: an AST for an adopted lock that came before the lock is kept while a window is open that was open then, a third of
+// the lock timeout at most, and afterwards answered with a cancel.
 //
 // Invariant: a lock that was handed back is cancelled by its new handle: by who revokes it, or by Restored if that was first.
 //

@@ -124,7 +124,7 @@ func (c *Cache) Restored(own, remote ldlm.Handle, err error) {
 	}
 	c.log.Warn("a lock could not be handed back", "resource", l.Res, "error", err)
 	c.dropped(&l)
-	if l.Granted {
+	if holds(&l) {
 		c.others.push(&job{act: actRevoke, own: own, res: l.Res, desc: l.Desc, data: l.Data, why: WhyEvicted,
 			bits: bitsOf(l.Res, l.Desc.Bits)})
 	}

@@ -84,11 +84,19 @@ func TestLockThatIsHandedBackIsProlongedByItsNewHandle(t *testing.T) {
 		f.Connected(&wirepb.ConnectReply{Generation: 1, Instance: 1})
 		g := f.acquire(read(inode(5), ldlm.Update))
 		before := f.blocking(g.Handle, 0x101, inode(5), 0)
+		flows := make(chan struct{})
+		f.imp.on(wire.OpProlong, func(r *rpc.Request) error {
+			<-flows
+			r.Reply.(*wirepb.ProlongReply).Unknown = []uint64{0x101}
+			return nil
+		})
+		f.imp.await(f.T, "prolong [101]", 1)
 		f.restart()
 		f.Restored(g.Handle, 0x900, nil)
 		if err := errors.Join(before, f.blocking(g.Handle, 0x900, inode(5), 0)); err != nil {
-			f.Fatal(err)
+			f.Error(err)
 		}
+		close(flows)
 		f.imp.await(f.T, "prolong [900]", 1)
 	})
 }

@@ -41,6 +41,15 @@ func (k *called) forget(own ldlm.Handle) {
 	k.mu.Unlock()
 }
 
+// unknown forgets a lock that the server does not know by that handle, unless it has been called back by another since: after a restart.
+func (k *called) unknown(own, remote ldlm.Handle) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.locks[own].remote == remote {
+		delete(k.locks, own)
+	}
+}
+
 // take forgets a lock and returns the server's handle, 0 when it was not called back.
 func (k *called) take(own ldlm.Handle) ldlm.Handle {
 	k.mu.Lock()
@@ -111,7 +120,7 @@ func (c *Cache) prolong(now time.Duration) {
 		for _, u := range reply.Unknown {
 			for i, h := range remote {
 				if h == u {
-					c.called.forget(own[i])
+					c.called.unknown(own[i], ldlm.Handle(h))
 				}
 			}
 		}

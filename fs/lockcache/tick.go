@@ -29,6 +29,7 @@ func (c *Cache) run() {
 		case <-ticks:
 			now := c.look()
 			c.prolong(now)
+			c.giveUpRecalls(now)
 			c.listen(now)
 			if l := c.lease() / 3; l != each && own != nil { // the target has told other times
 				each = l

@@ -301,3 +301,19 @@ func TestClearIsBounded(t *testing.T) {
 		synctest.Wait()
 	})
 }
+
+// The answer that had the lock is lost, and the request of the open window waits for its cancel.
+func TestRecallDoesNotWaitForAWindowUntilTheEviction(t *testing.T) {
+	timed(t, nil, func(f *fixture) {
+		var w lockcache.Window
+		f.Expect(&w)
+		defer f.Done(&w)
+		if err := f.blocking(0, 0x201, inode(5), 0); err != nil {
+			f.Fatal(err)
+		}
+		f.imp.await(f.T, "cancel [201]", 1)
+		if _, ok := f.Adopt(&w, grantOf(inode(5), 0x201, ldlm.Update), nil); ok {
+			f.Error("adopted after its cancel")
+		}
+	})
+}
