@@ -114,21 +114,9 @@ func (c *Cache) Adopt(w *Window, g *wirepb.LockGrant, data any) (Grant, bool) {
 			return had, true
 		}
 	}
-	c.life.RLock()
-	var own ldlm.Handle
-	if c.epoch == w.epoch && w.open && c.ctx.Err() == nil {
-		own = c.ns.Prepare(&ldlm.Request{Res: res, Mode: a.Desc.Mode, Bits: a.Desc.Bits, Extent: a.Desc.Extent, Data: data})
-		if own != 0 {
-			c.ns.Settle(own, &a)
-		}
-	}
-	c.life.RUnlock()
-	recall, called, refused := c.adoption.arrived(remote, w.seq)
+	own, recall, called := c.enterAdopted(w, res, &a, data)
 	switch {
-	case own == 0, refused:
-		if own != 0 {
-			c.ns.Drop(own)
-		}
+	case own == 0:
 		c.cancels.push(0, remote)
 		return Grant{}, false
 	case called:
@@ -150,7 +138,7 @@ func (c *Cache) Adopt(w *Window, g *wirepb.LockGrant, data any) (Grant, bool) {
 // find is what a blocking AST without own handle does: it returns the lock's own handle; 0 and true when the lock may be on
 // its way, then the recall is kept; false when this client does not have it.
 func (a *adoption) find(c *Cache, res ldlm.ResID, remote ldlm.Handle, r ldlm.Recall) (ldlm.Handle, bool) {
-	// Under mu from the search to the note, so that Adopt, which enters the lock and then looks for notes, misses none.
+	// Under mu from the search to the note, so that Adopt misses none.
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if own := c.remoteHandle(res, remote); own != 0 {
@@ -197,13 +185,22 @@ func (c *Cache) giveUpRecalls(now time.Duration) {
 	}
 }
 
-// arrived takes the recall that came before a lock, if there was one. refused: the lock must not be used.
-func (a *adoption) arrived(remote ldlm.Handle, seq uint64) (r ldlm.Recall, called, refused bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	e, called := a.early[remote]
-	delete(a.early, remote)
-	return e.recall, called, seq <= a.refuse
+// enterAdopted puts a lock into the mirror, unless it must not be used: then own is 0. It takes the recall that came before the lock, if there was one.
+func (c *Cache) enterAdopted(w *Window, res ldlm.ResID, a *ldlm.Answer, data any) (own ldlm.Handle, r ldlm.Recall, called bool) {
+	c.life.RLock()
+	defer c.life.RUnlock()
+	k := &c.adoption
+	k.mu.Lock() // No match may find a lock that is refused: its cancel may be at the server.
+	defer k.mu.Unlock()
+	e, called := k.early[a.Remote]
+	delete(k.early, a.Remote)
+	if c.epoch != w.epoch || !w.open || c.ctx.Err() != nil || w.seq <= k.refuse {
+		return 0, r, false
+	}
+	if own = c.ns.Prepare(&ldlm.Request{Res: res, Mode: a.Desc.Mode, Bits: a.Desc.Bits, Extent: a.Desc.Extent, Data: data}); own != 0 {
+		c.ns.Settle(own, a)
+	}
+	return own, e.recall, called
 }
 
 // settled forgets the recall of a lock that is given back at once.

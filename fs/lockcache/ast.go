@@ -75,10 +75,17 @@ func (c *Cache) blocking(s *astState) error {
 		if own == 0 { // its answer is on the way; Adopt finds the recall
 			return nil
 		}
-	} else if l, ok := c.ns.Lock(ldlm.Local, own); !ok || l.Remote != 0 && l.Remote != remote {
+	} else if !c.mayBe(own, remote) {
 		return status.BadHandle
 	}
 	return c.callBack(own, remote, &recall, &s.fx)
+}
+
+// mayBe reports whether the server may know a lock of the mirror by that handle: the answer that tells it may be on its way.
+func (c *Cache) mayBe(own, remote ldlm.Handle) bool {
+	_, handing := c.handing.Load(own) // First: when it ends the mirror has the new handle.
+	l, ok := c.ns.Lock(ldlm.Local, own)
+	return ok && (handing || l.Remote == 0 || l.Remote == remote)
 }
 
 // callBack enters a recall of a lock that the mirror has, or had just now.

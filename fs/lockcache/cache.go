@@ -198,6 +198,8 @@ type Cache struct {
 	revokes      pool // called-back locks
 	others       pool // all others on their way back
 	cancels      canceller
+	// handing has the own handles of locks whose hand-back is on its way.
+	handing sync.Map
 
 	ctx    context.Context // ends with Close
 	stop   context.CancelFunc

@@ -86,6 +86,8 @@ func (c *Cache) handBackLock(ctx context.Context, im Import, l *ldlm.LockInfo) {
 	if p, ok := l.Data.(Permitted); ok {
 		m.Capability = p.Capability()
 	}
+	c.handing.Store(l.Handle, nil)
+	defer c.handing.Delete(l.Handle)
 	err := im.Do(ctx, &rpc.Request{Op: wire.OpEnqueue, Body: &m, Reply: &reply, Reserve: true})
 	if ctx.Err() != nil || status.Of(err) == status.NotConnected {
 		return // The end, or another connect: nothing is known of this one's answer.
@@ -110,7 +112,6 @@ func (c *Cache) Held(to []ldlm.LockInfo) []ldlm.LockInfo {
 
 // Restored enters the target's answer to a lock handed back: its new handle there. With an error the lock is lost.
 func (c *Cache) Restored(own, remote ldlm.Handle, err error) {
-	c.called.forget(own) // Who called it back is no more.
 	if err == nil {
 		c.ns.Settle(own, &ldlm.Answer{Remote: remote})
 		if l, ok := c.ns.Lock(ldlm.Local, own); !ok || l.Revoked { // It has gone back meanwhile, by a handle that this target does not know.
@@ -119,6 +120,7 @@ func (c *Cache) Restored(own, remote ldlm.Handle, err error) {
 		return
 	}
 	l, ok := c.ns.Lock(ldlm.Local, own)
+	c.called.forget(own)
 	if !ok || !c.ns.Drop(own) {
 		return
 	}

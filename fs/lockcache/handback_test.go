@@ -100,3 +100,22 @@ func TestLockThatIsHandedBackIsProlongedByItsNewHandle(t *testing.T) {
 		f.imp.await(f.T, "prolong [900]", 1)
 	})
 }
+
+// BadHandle would let the target take away a lock that this client is about to enter as valid.
+func TestBlockingASTBeforeTheAnswerToAHandBack(t *testing.T) {
+	f := newKeeping(t)
+	g := f.acquire(read(inode(5), ldlm.Update))
+	f.restart()
+	f.imp.on(wire.OpEnqueue, func(r *rpc.Request) error {
+		if err := f.blocking(g.Handle, 0x900, inode(5), 0); err != nil {
+			t.Errorf("the AST is answered with: %v", err)
+		}
+		r.Reply.(*wirepb.EnqueueReply).Lock = 0x900
+		return nil
+	})
+	if err := f.HandBack(f.ctx, f.imp); err != nil {
+		t.Fatal(err)
+	}
+	f.Unpin(g.Handle)
+	f.imp.await(t, "cancel [900]", 1)
+}

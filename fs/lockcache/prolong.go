@@ -30,7 +30,7 @@ func (k *called) init() {
 func (k *called) add(own, remote ldlm.Handle, now time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if _, there := k.locks[own]; !there {
+	if l, there := k.locks[own]; !there || l.remote != remote {
 		k.locks[own] = calledLock{remote: remote, first: now, last: now}
 	}
 }

@@ -315,5 +315,8 @@ func TestRecallDoesNotWaitForAWindowUntilTheEviction(t *testing.T) {
 		if _, ok := f.Adopt(&w, grantOf(inode(5), 0x201, ldlm.Update), nil); ok {
 			f.Error("adopted after its cancel")
 		}
+		if n := f.Stats().Counts.Granted; n != 0 {
+			f.Error("it was in the mirror for a moment, where a match would find it")
+		}
 	})
 }

@@ -191,7 +191,6 @@ func TestBytesOnTheMDTOutliveItsCrash(t *testing.T) {
 
 // What an evicted mount had gathered never reaches a file that another one has written since.
 func TestGatheredBytesOfAnEvictedMountAreDropped(t *testing.T) {
-	t.Parallel()
 	m := newMounts(t, 2)
 	m.setParam(t, fmt.Sprintf("ldlm.lock_timeout=%d", int(shortTimeout.Seconds())))
 	dirs := m.onMDT(t, "64K")

@@ -132,7 +132,6 @@ func TestQuotaTools(t *testing.T) {
 
 // TestToolsOfADeadMDS: a tool that waits for an MDS which does not answer ends by a signal; lfs quota gives up by itself and names the target.
 func TestToolsOfADeadMDS(t *testing.T) {
-	t.Parallel()
 	if signal.Ignored(syscall.SIGINT) { // In a shell's background. Children inherit that, but not a handler.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGINT)
 	}

@@ -66,7 +66,6 @@ func TestClosedCopyDoesNotHideALossFromFsync(t *testing.T) {
 
 // fsyncTellsOfALoss lets a mount lose written bytes, and the file's next call take the error. The writer's fsync fails too, once.
 func fsyncTellsOfALoss(t *testing.T, next func(path string, writer int) error) {
-	t.Parallel()
 	m := newMounts(t, 2)
 	m.setParam(t, "ldlm.namespaces.filter-*.lock_timeout=2")
 	dirs := m.folders(t)
