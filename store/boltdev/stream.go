@@ -2,6 +2,7 @@ package boltdev
 
 import (
 	"strconv"
+	"unsafe"
 
 	"github.com/strakefs/strake/fs/huge"
 	"golang.org/x/sys/unix"
@@ -46,10 +47,13 @@ func (h *handle) takesDirect(b []byte, off int64) bool {
 
 // direct reads or writes with O_DIRECT; EINVAL says that it cannot. To open the file again costs a hundredth of the transfer.
 func (h *handle) direct(access int, transfer func(int, []byte, int64) (int, error), b []byte, off int64) (int, error) {
-	fd, err := unix.Open("/proc/self/fd/"+strconv.Itoa(h.f.fd), access|unix.O_DIRECT|unix.O_CLOEXEC, 0)
-	if err != nil {
+	var path [40]byte // It ends with a zero. unix.Open would allocate.
+	strconv.AppendInt(append(path[:0], "/proc/self/fd/"...), int64(h.f.fd), 10)
+	flags := access | unix.O_DIRECT | unix.O_CLOEXEC | unix.O_LARGEFILE
+	fd, _, errno := unix.Syscall6(unix.SYS_OPENAT, 0, uintptr(unsafe.Pointer(&path)), uintptr(flags), 0, 0, 0) // An absolute path needs no folder.
+	if errno != 0 {
 		return 0, unix.EINVAL
 	}
-	defer unix.Close(fd)
-	return transfer(fd, b, off)
+	defer unix.Close(int(fd))
+	return transfer(int(fd), b, off)
 }
