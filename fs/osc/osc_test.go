@@ -116,7 +116,7 @@ func (h *holder) Written(_ int, end uint64) {
 
 func newObject(t testing.TB, o Options) (*fakeImport, *Object, *holder) {
 	f, _ := o.Import.(*fakeImport)
-	if f == nil {
+	if o.Import == nil {
 		f = &fakeImport{}
 		o.Import = f
 	}
@@ -378,12 +378,25 @@ func TestSteadyCallsDoNotAllocate(t *testing.T) {
 	}
 }
 
+// sink is an OST that costs nothing and never runs out of grant.
+type sink struct{}
+
+func (sink) Do(_ context.Context, r *rpc.Request) error {
+	if m, ok := r.Body.(*wirepb.WriteRequest); ok {
+		r.Reply.(*wirepb.ObjectReply).Grant = m.GrantUsed + m.GrantWant
+	}
+	return nil
+}
+
 func BenchmarkWriteCached4K(b *testing.B) {
-	_, o, _ := newObject(b, Options{})
+	_, o, _ := newObject(b, Options{Import: sink{}})
 	buf := make([]byte, 4096)
 	b.SetBytes(4096)
 	b.ReportAllocs()
 	off := uint64(0)
+	for ; off < 2*DefaultCacheBytes; off += 4096 { // Until the cache has all its memory.
+		put(b, o, off%(64<<20), buf)
+	}
 	for b.Loop() {
 		put(b, o, off%(64<<20), buf)
 		off += 4096

@@ -375,6 +375,11 @@ func BenchmarkRead4K(b *testing.B) {
 				b.Fatal(err)
 			}
 			buf := make([]byte, 4<<10)
+			for off := uint64(0); off < size; off += 4096 { // The stream has gone past the OST's cache.
+				if _, err := f.ReadAt(bg, buf, off); err != nil {
+					b.Fatal(err)
+				}
+			}
 			b.SetBytes(int64(len(buf)))
 			b.ReportAllocs()
 			for b.Loop() {
