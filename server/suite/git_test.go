@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -36,9 +35,7 @@ func TestGitCloneBuildAndTestOfThisRepository(t *testing.T) {
 		bin := filepath.Join(dir, "bin")
 		must(t, os.Mkdir(bin, 0o755))
 		pkgs := strings.Fields(run(t, tree, "go", "list", "-e", "./fs/fid/...", "./fs/extent/...", "./fs/layout/..."))
-		if slices.Contains(layouts(false), c.layout) { // It is most of a minute of the compiler's, in each layout.
-			run(t, tree, "go", "build", "./...")
-		}
+		run(t, tree, append([]string{"go", "build"}, "./...")...)
 		run(t, tree, append([]string{"go", "test", "-count=1"}, pkgs...)...)
 		clean(t, tree)
 		git(t, tree, "gc", "-q", "--prune=now")
@@ -50,7 +47,7 @@ func TestGitCloneBuildAndTestOfThisRepository(t *testing.T) {
 // TestSmallModuleBuildsAndTests builds a module with no imports beside the standard library on the mount.
 func TestSmallModuleBuildsAndTests(t *testing.T) {
 	need(t, "go")
-	small(t, func(t *testing.T, c *cluster) {
+	judged(t, func(t *testing.T, c *cluster) {
 		dir := c.folder(t)
 		files := map[string]string{
 			"go.mod":         "module example.org/small\n\ngo 1.25\n",
