@@ -1,8 +1,10 @@
 package fusefs
 
 import (
+	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -76,7 +78,16 @@ type turns struct {
 
 func (t *turns) init(life func(*reader), asks func() bool, spinners *wakeup.Spinners) {
 	t.life, t.asks, t.spinners = life, asks, spinners
-	t.most, t.serving = min(max(runtime.NumCPU()/4, 1), turnsMax), map[uint64]*buffers{}
+	t.most, t.serving = min(max(processors()/4, 1), turnsMax), map[uint64]*buffers{}
+}
+
+// processors is the CPU count that sizes the set of readers. STRAKE_TEST_FUSE_CPUS overrides it, so that tests on a small host reach the
+// several concurrent readers that hosts with 8 processors or more run.
+func processors() int {
+	if n, err := strconv.Atoi(os.Getenv("STRAKE_TEST_FUSE_CPUS")); err == nil {
+		return n
+	}
+	return runtime.NumCPU()
 }
 
 // begin gives the first turn.
