@@ -268,8 +268,14 @@ func (h *Handle) ReadPast(ctx context.Context, b []byte, off uint64) (int, error
 type Write struct {
 	// Data is written in order, one piece behind the other.
 	Data [][]byte
-	// Offset is where; it means nothing on a handle opened with O_APPEND.
+	// Offset is where. For an append it is the end of the file as the kernel believes it, which may be out of date: Write sets it to where
+	// the data went.
 	Offset uint64
+	// HasFlags says that Append, Direct and Paged are set. fcntl(F_SETFL) changes them after the open, so each request carries its own.
+	// Without HasFlags, Write fills them in from the flags of the open.
+	HasFlags bool
+	// Append is O_APPEND and Direct is O_DIRECT. Paged says that the kernel has copied the data into its page cache at Offset.
+	Append, Direct, Paged bool
 	// Mapped says that the data comes from a shared mapping: it goes where Offset says, whatever the handle.
 	Mapped bool
 	// KillPriv, if not nil, is the caller whose write clears set-uid, set-gid and capabilities.
@@ -280,9 +286,12 @@ type Write struct {
 	Sync bool
 }
 
-// Write writes at an offset, or at the end of the file for a handle opened with O_APPEND. It tells how many bytes were
+// Write writes at an offset, or at the end of the file for an append. It tells how many bytes were
 // taken; fewer than asked come with an error.
 func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
+	if !w.HasFlags {
+		w.Append, w.Direct, w.Paged = h.append, h.direct, h.Paged()
+	}
 	if err := h.alive(ctx); err != nil {
 		return 0, err
 	}
@@ -296,7 +305,7 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 	t := now()
 	var n int
 	var err error
-	if h.append && !w.Mapped {
+	if w.Append && !w.Mapped {
 		n, err = h.appendTo(ctx, w, t)
 	} else {
 		n, err = h.writeAt(ctx, w, t)
@@ -318,11 +327,11 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 }
 
 func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error) {
-	o := writing{off: w.Offset, mtime: t, how: lov.How{Direct: h.direct && !w.Mapped, Mapped: w.Mapped, Exempt: w.Exempt && !h.squashed}}
+	o := writing{off: w.Offset, mtime: t, how: lov.How{Direct: w.Direct && !w.Mapped, Mapped: w.Mapped, Exempt: w.Exempt && !h.squashed}}
 	n, err := h.put(ctx, w.Data, &o)
 	stale := o.how.Uncached
-	if (h.joined || h.bypasses) && !w.Mapped {
-		stale = h.in.filled.Load()
+	if !w.Paged && !w.Direct && !w.Mapped {
+		stale = h.append || h.direct || h.in.filled.Load()
 	}
 	if stale && n > 0 {
 		h.dropWritten(w.Offset, uint64(n))
@@ -339,11 +348,12 @@ func (h *Handle) appendTo(ctx context.Context, w *Write, t attr.Time) (int, erro
 		return 0, err
 	}
 	defer h.in.io.unlock()
-	o := writing{append: true, mtime: t, how: lov.How{Direct: h.direct, Exempt: w.Exempt && !h.squashed}}
+	o := writing{append: true, mtime: t, how: lov.How{Direct: w.Direct, Exempt: w.Exempt && !h.squashed}}
 	n, err := h.put(ctx, w.Data, &o)
-	if n > 0 {
+	if n > 0 && (!w.Paged || o.off != w.Offset) {
 		h.dropWritten(o.off, uint64(n))
 	}
+	w.Offset = o.off
 	return n, err
 }
 
@@ -441,7 +451,7 @@ func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from,
 	for done < n {
 		got, err := h.ReadPast(ctx, buf[:min(n-done, step)], from+done)
 		if err == nil && got > 0 {
-			if got, err = dst.Write(ctx, &Write{Data: [][]byte{buf[:got]}, Offset: to + done, Exempt: who.UID == 0}); got > 0 {
+			if got, err = dst.Write(ctx, &Write{Data: [][]byte{buf[:got]}, Offset: to + done, HasFlags: true, Direct: dst.direct, Paged: dst.Paged(), Exempt: who.UID == 0}); got > 0 {
 				done += uint64(got)
 			}
 		}

@@ -84,16 +84,18 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	ctx := f.begin(cancel, in.Pid, opWrite)
 	defer f.requests.free(ctx)
 	w := client.Write{Data: data, Offset: in.Offset, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
+	w.HasFlags, w.Append, w.Direct = true, in.Flags&syscall.O_APPEND != 0, in.Flags&syscall.O_DIRECT != 0
+	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
 	w.Exempt = in.Uid == 0 && !w.Mapped                  // Nobody knows who has changed a mapping's pages.
 	w.Sync = in.Flags&syscall.O_DSYNC != 0 && !h.Paged() // RWF_DSYNC. After a write through pages the kernel sends FSYNC.
 	if in.WriteFlags&writeKillSuidgid != 0 && !w.Mapped {
 		w.KillPriv = new(mdc.Caller)
 		f.caller(&in.InHeader, 0, w.KillPriv)
 	}
-	r := f.writes.begin(in, !h.Paged() || w.Mapped) // A mapping's pages are valid: their lock must wait for them.
+	r := f.writes.begin(in, !w.Paged) // A mapping's pages are valid: their lock must wait for them.
 	n, err := h.Write(ctx, &w)
-	if n < int(in.Size) && !w.Mapped && h.Paged() {
-		f.dropRefused(in.NodeId, int64(in.Offset)+int64(n), int64(in.Offset)+int64(in.Size))
+	if kept := pick(w.Offset == in.Offset, n, 0); w.Paged && kept < int(in.Size) { // An append may have landed elsewhere.
+		f.dropRefused(in.NodeId, int64(in.Offset)+int64(kept), int64(in.Offset)+int64(in.Size))
 	}
 	if !w.Mapped {
 		f.dropSpoiled(ctx, h, in.NodeId, r)
