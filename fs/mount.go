@@ -92,6 +92,8 @@ type Mount struct {
 	met bool
 	// evictAfter is how long the MDT lets this mount be silent, in nanoseconds.
 	evictAfter atomic.Int64
+	// checksAccepted says that the MDT stated wire.FeatureChecked at the last connect.
+	checksAccepted atomic.Bool
 }
 
 // New mounts. The mount can be used when it returns. On an error nothing is left behind.
@@ -141,6 +143,7 @@ func (m *Mount) start(ctx context.Context) error {
 	}
 	k := m.o.Kernel
 	k.Client, k.Root, k.Log, k.Stats, k.StatsPrefix, k.Jobs = m.client, root, m.o.Log, m.o.Stats, prefix, m.o.Jobs
+	k.ChecksAccepted = m.checksAccepted.Load()
 	k.Source, k.Spinners = m.source(), rpc.SpinnersOf(m.o.Network)
 	m.kernel, err = fusefs.Start(k)
 	return err
@@ -251,6 +254,7 @@ func (m *Mount) connectMDT(ctx context.Context, c *wirepb.Config) error {
 // connectedMDT follows a connect to the MDT. One that does not know this mount any more has given what it held to others.
 func (m *Mount) connectedMDT(r *wirepb.ConnectReply) {
 	m.evictAfter.Store(int64(r.EvictAfterMsec) * int64(time.Millisecond))
+	m.checksAccepted.Store(wire.Features(r.Features).Has(wire.FeatureChecked))
 	m.mu.Lock()
 	evicted := m.met && !r.Recovered
 	m.met = true

@@ -5,16 +5,23 @@ import "slices"
 // GroupsMax bounds the supplementary groups of one caller: NGROUPS_MAX of Linux.
 const GroupsMax = 65536
 
-// Cred is who asks: the file system ids of the calling thread, its supplementary groups and its umask.
+// Cred is who asks: the file system ids of the calling thread, its supplementary groups, its umask and its privileges.
 type Cred struct {
 	UID    uint32
 	GID    uint32
 	Groups []uint32
 	Umask  uint32
+	// Caps counts only with ClaimCaps: ask Can.
+	Caps   Caps
+	Claims Claims
+	// Victims are the inode numbers that the names of an unlink or a rename led to when the kernel checked the request; 0 for none.
+	Victims [2]uint64
+	// Possible is the groups that a caller with unknown groups may be taken to be in; nil for none. A nodemap sets it, and it is never sent.
+	Possible GroupSet
 }
 
 // InGroup reports whether gid is the caller's group or one of its supplementary groups.
 func (c *Cred) InGroup(gid uint32) bool { return c.GID == gid || slices.Contains(c.Groups, gid) }
 
-// Root reports whether the caller may do what CAP_DAC_OVERRIDE, CAP_FOWNER and CAP_CHOWN allow.
-func (c *Cred) Root() bool { return c.UID == 0 }
+// Root reports whether the caller may administer the file system: whether it holds CAP_SYS_ADMIN.
+func (c *Cred) Root() bool { return c.Can(CapSysAdmin) }

@@ -202,7 +202,7 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 			return err
 		}
 	}
-	if who.UID != 0 && valid.Any(attr.ValidGID|attr.ValidProjID) {
+	if !who.Can(attr.CapsQuota) && valid.Any(attr.ValidGID|attr.ValidProjID) {
 		if err := c.tellSpace(ctx, in); err != nil {
 			return err
 		}

@@ -280,7 +280,7 @@ type Write struct {
 	Mapped bool
 	// KillPriv, if not nil, is the caller whose write clears set-uid, set-gid and capabilities.
 	KillPriv *mdc.Caller
-	// Exempt says that root writes: limits of space do not count.
+	// Exempt says that a privileged caller writes: limits of space do not count.
 	Exempt bool
 	// Sync makes this write durable, whatever the handle was opened with.
 	Sync bool
@@ -296,7 +296,7 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 		return 0, err
 	}
 	if !w.Mapped {
-		if err := h.c.killPriv(ctx, w.KillPriv, h.in, h.squashed && w.Exempt); err != nil {
+		if err := h.c.killPriv(ctx, w.KillPriv, h.in, h.squashed); err != nil {
 			return 0, err
 		}
 	}
@@ -420,7 +420,7 @@ func (h *Handle) Fallocate(ctx context.Context, who *mdc.Caller, mode uint32, of
 	defer h.in.io.unlock()
 	t := now()
 	announces := mode&^unix.FALLOC_FL_KEEP_SIZE == 0 && h.in.file.Size() == 0
-	if who.UID == 0 {
+	if who.Can(attr.CapsQuota) {
 		mode |= lov.Exempt
 	}
 	err := h.in.file.Fallocate(ctx, mode, off, n, t)
@@ -451,7 +451,7 @@ func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from,
 	for done < n {
 		got, err := h.ReadPast(ctx, buf[:min(n-done, step)], from+done)
 		if err == nil && got > 0 {
-			if got, err = dst.Write(ctx, &Write{Data: [][]byte{buf[:got]}, Offset: to + done, HasFlags: true, Direct: dst.direct, Paged: dst.Paged(), Exempt: who.UID == 0}); got > 0 {
+			if got, err = dst.Write(ctx, &Write{Data: [][]byte{buf[:got]}, Offset: to + done, HasFlags: true, Direct: dst.direct, Paged: dst.Paged(), Exempt: who.Can(attr.CapsQuota)}); got > 0 {
 				done += uint64(got)
 			}
 		}

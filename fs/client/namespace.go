@@ -164,11 +164,13 @@ func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	}
 	var out mdc.Unlinked
 	e := name{parent.Ino(), entry}
+	asks := *who
 	if n := c.nodes.hide(e).n; n != nil {
 		c.stale(n.fid.Ino())
+		asks.Victims[0] = n.fid.Ino()
 	}
 	pk := c.entering(parent)
-	if err := c.mdc.Unlink(ctx, who, parent, entry, rmdir, &out); err != nil {
+	if err := c.mdc.Unlink(ctx, &asks, parent, entry, rmdir, &out); err != nil {
 		return err
 	}
 	c.entered(&pk, parent, &out.Parent, out.Transno)
@@ -238,16 +240,18 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 	c.names.add(r.To.Ino(), r.ToName)
 	source, dest := name{r.From.Ino(), r.FromName}, name{r.To.Ino(), r.ToName}
 	moved, target := c.nodes.hide(source), c.nodes.hide(dest)
-	for _, h := range []hidden{moved, target} {
+	asks := *who
+	for i, h := range []hidden{moved, target} {
 		if h.n != nil {
 			c.stale(h.n.fid.Ino())
+			asks.Victims[i] = h.n.fid.Ino()
 		}
 	}
 	from, to := c.entering(r.From), c.entering(r.To)
 	c.renames.Add(1)
 	defer c.renamed()
 	var out mdc.Renamed
-	if err := c.mdc.Rename(ctx, who, r, &out); err != nil {
+	if err := c.mdc.Rename(ctx, &asks, r, &out); err != nil {
 		return err
 	}
 	c.entered(&from, r.From, &out.FromParent, out.Transno)

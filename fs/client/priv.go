@@ -24,7 +24,7 @@ const privBits = ldlm.Perm | ldlm.Xattr
 
 // unprivileged is who if a change of data by it clears set-uid and set-gid, else nil.
 func unprivileged(who *mdc.Caller) *mdc.Caller {
-	if who.Root() {
+	if who.Can(attr.CapFsetid) {
 		return nil
 	}
 	return who

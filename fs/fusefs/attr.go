@@ -123,6 +123,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 			valid |= b.valid
 		}
 	}
+	setattrCaller(&who, valid)
 	// The kernel sets the plain bit with the now bit.
 	if valid.Has(attr.ValidAtimeNow) {
 		valid &^= attr.ValidAtime
@@ -169,8 +170,10 @@ func (f *FS) chownNobody(ctx context.Context, who *mdc.Caller, node fid.FID, a *
 	err := f.c.Getattr(ctx, who, node, a)
 	if err == nil && !a.IsDir() && a.Mode&(attr.SetUID|attr.SetGID) != 0 {
 		set := client.Setting{Valid: attr.ValidKillSuid}
-		if who.Root() {
+		if who.Can(attr.CapFsetid) && who.Can(attr.CapChown) {
 			set = client.Setting{Valid: attr.ValidUID | attr.ValidGID, Attr: attr.Attr{UID: a.UID, GID: a.GID}}
+		} else {
+			who.SetCaps(attr.CapFsetid, false)
 		}
 		if err = f.c.Setattr(ctx, who, node, &set, a); status.Of(err) == status.Access {
 			err = status.Perm // no writer asks: chown by who is not the owner
@@ -188,6 +191,7 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, des
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(h, 0, &who)
+	xattrCaller(&who, name, false)
 	b, keep, err := f.c.TellXattr(ctx, &who, f.node(h.NodeId), name, dest[:0])
 	if !keep && (name == attr.XattrACLAccess || name == attr.XattrACLDefault) {
 		// The kernel would cache it: not if its ACLs are dropped while it waits for the answer.
@@ -244,12 +248,14 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, 
 		return code
 	}
 	if name == virtual.LayoutNext {
-		return f.next.set(&in.InHeader, data)
+		return f.next.set(f.callers.own(&in.InHeader), data)
 	}
 	ctx := f.begin(cancel, in.Pid, opSetxattr)
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
+	xattrCaller(&who, name, true)
+	aclCaller(&who, name, in.SetXAttrFlags)
 	return f.xattrCode("setxattr", in.NodeId, f.c.Setxattr(ctx, &who, f.node(in.NodeId), mdc.Xattr{Name: name, Value: data, Flags: in.Flags}))
 }
 
@@ -267,6 +273,7 @@ func (f *FS) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string) 
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(h, 0, &who)
+	xattrCaller(&who, name, true)
 	if name == attr.XattrCapability {
 		// The kernel has asked for CAP_SETFCAP already, or removes it by itself because its caller writes: with the
 		// caller's ids, who need not be allowed to.

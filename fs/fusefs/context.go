@@ -1,10 +1,7 @@
 package fusefs
 
 import (
-	"bytes"
 	"context"
-	"os"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,6 +38,8 @@ type watcher struct {
 	gone func() bool
 	// dropping tells whether somebody waits for the kernel to drop pages. nil never.
 	dropping func() bool
+	// proc tells which callers are being killed; it may be nil.
+	proc *procfs
 	// turns hears of a request that it is going to wait, and lets it park; it may be nil.
 	turns *turns
 	// fresh is the control of the field's LU-12034: no context is used twice.
@@ -83,7 +82,7 @@ func (w *watcher) run() {
 		}
 		for _, s := range look {
 			// Without the lock: the context may be freed meanwhile, which end sees.
-			if s.pid == 0 || dying(s.pid) {
+			if dying, known := w.proc.dying(s.pid); dying || !known && s.waited >= blindWait {
 				w.end(s.c, s.pid)
 			}
 		}
@@ -116,7 +115,13 @@ func (w *watcher) makeRoom(now time.Time) {
 type suspect struct {
 	c   *requestContext
 	pid uint32
+	// waited is how long the request has been running.
+	waited time.Duration
 }
+
+// blindWait is how long an interrupted request runs before it fails with EINTR, where its caller cannot be seen. The kernel sends the same interrupt
+// for a timer's signal as for SIGKILL: failing at once breaks programs that handle signals, and never failing makes them unkillable while a server is away.
+const blindWait = 10 * time.Second
 
 // interrupted collects the contexts that have run for a while and were interrupted.
 func (w *watcher) interrupted(now time.Time, out []suspect) []suspect {
@@ -128,7 +133,7 @@ func (w *watcher) interrupted(now time.Time, out []suspect) []suspect {
 		}
 		select {
 		case <-c.cancel:
-			out = append(out, suspect{c, c.pid})
+			out = append(out, suspect{c, c.pid, now.Sub(c.since)})
 		default:
 		}
 	}
@@ -229,33 +234,4 @@ func (c *requestContext) Err() error {
 	default:
 		return nil
 	}
-}
-
-// dying reports whether a thread is gone or has SIGKILL pending: the kernel turns every fatal signal into that.
-func dying(tid uint32) bool {
-	b, err := os.ReadFile("/proc/" + strconv.FormatUint(uint64(tid), 10) + "/status")
-	if err != nil {
-		return true
-	}
-	const sigkill = 1 << (9 - 1)
-	for _, field := range []string{"\nSigPnd:\t", "\nShdPnd:\t"} {
-		if v, ok := statusField(b, field); ok {
-			if n, err := strconv.ParseUint(string(v), 16, 64); err == nil && n&sigkill != 0 {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-func statusField(b []byte, field string) ([]byte, bool) {
-	i := bytes.Index(b, []byte(field))
-	if i < 0 {
-		return nil, false
-	}
-	v := b[i+len(field):]
-	if j := bytes.IndexByte(v, '\n'); j >= 0 {
-		v = v[:j]
-	}
-	return bytes.TrimSpace(v), true
 }

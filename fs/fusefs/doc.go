@@ -4,11 +4,12 @@
 // Words: those of fuse(4). A node number is the file's inode number; it is made from the FID and needs no table, so
 // FORGET only says that the next listing is to tell of it again. A file handle (fh) is the number of an open file or folder in this mount.
 //
-// Permission: the mount has default_permissions, so the kernel checks with the attributes it has; the servers check again
-// with the caller's ids, which is what counts.
+// Permission: the mount has default_permissions, so the kernel checks most requests, with all that it knows of the caller. checked.go says
+// which ones; the MDT accepts that check where the client's nodemap allows, and else judges by the ids, groups and capabilities of caller.go.
 //
 // Interrupts: a signal alone does not end a request, because calls on files do not fail with EINTR on a local file
-// system either. A request ends early only when its caller is being killed, or when the kernel has ended the connection.
+// system either. A request ends early only when its caller is being killed, or when the kernel has ended the connection. For a caller
+// outside this process's pid namespace see blindWait.
 //
 // Reading: turn.go says which goroutines read requests, park.go how one of them serves several at once.
 //

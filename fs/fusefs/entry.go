@@ -212,7 +212,7 @@ func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out 
 
 // Tmpfile makes and opens a file without a name.
 func (f *FS) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
-	what := mdc.Creation{Mode: in.Mode&attr.PermMask | attr.TypeFile, Open: true, Flags: in.Flags, Tmpfile: true, Layout: f.next.get(&in.InHeader)}
+	what := mdc.Creation{Mode: in.Mode&attr.PermMask | attr.TypeFile, Open: true, Flags: in.Flags, Tmpfile: true, Layout: f.next.get(f.callers.own(&in.InHeader))}
 	code := f.create(cancel, in, "", &what, out)
 	if what.Layout != nil && code != fuse.Status(syscall.ESTALE) { // After that the kernel asks again.
 		f.next.forget(&in.InHeader)
@@ -225,6 +225,7 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, in.Umask, &who)
+	killsOnTruncate(&who, in.Flags, in.OpenFlags)
 	var a attr.Attr
 	f.busy.enter(in.NodeId)
 	defer f.busy.leave(in.NodeId)
@@ -243,6 +244,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
+	killsOnTruncate(&who, in.Flags, in.Mode)
 	if f.suspect.take(in.NodeId) {
 		f.ahead.ask(in.Pid)
 		return fuse.Status(syscall.ESTALE)

@@ -11,7 +11,6 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -45,7 +44,7 @@ type FS struct {
 	c        *client.Client
 	opts     Options
 	log      *slog.Logger
-	groups   groupCache
+	callers  callers
 	requests watcher
 	counts   counts
 	kernel   *kernel
@@ -84,6 +83,8 @@ func newFS(o Options, k *kernel) *FS {
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone, f.requests.dropping = f.kernel.gone, func() bool { return k.dropping.Load() > 0 }
 	f.requests.fresh = o.Stats.Control(o.StatsPrefix+"control_fresh_context", "each request makes the context that it waits with.", nil)
+	f.callers.init(&o)
+	f.requests.proc = f.callers.proc
 	f.requests.start()
 	return f
 }
@@ -94,6 +95,7 @@ func (f *FS) close() {
 	f.kernel.close()
 	f.ahead.close()
 	f.wait.Wait()
+	f.callers.proc.close()
 	f.files.Range(func(fh uint64, h *client.Handle) bool {
 		if _, ok := f.files.LoadAndDelete(fh); ok {
 			h.Release()
@@ -125,14 +127,6 @@ func (f *FS) number(g fid.FID) uint64 {
 		return fuse.FUSE_ROOT_ID
 	}
 	return g.Ino()
-}
-
-// caller tells who sent a request. Root's groups decide nothing, so they are not asked for.
-func (f *FS) caller(h *fuse.InHeader, umask uint32, who *mdc.Caller) {
-	*who = mdc.Caller{Cred: attr.Cred{UID: h.Uid, GID: h.Gid, Umask: umask & 0o777}, PID: h.Pid, Job: f.opts.Jobs.of(h.Pid, h.Uid, h.Gid)}
-	if h.Uid != 0 && h.Pid != 0 {
-		who.Groups = f.groups.of(h.Pid, h.Uid, h.Gid)
-	}
 }
 
 // code turns an error into what the kernel is told. What no application can act on is logged.

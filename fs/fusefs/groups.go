@@ -1,11 +1,10 @@
 package fusefs
 
 import (
-	"bytes"
-	"os"
-	"strconv"
 	"sync"
 	"time"
+
+	"github.com/strakefs/strake/fs/attr"
 )
 
 // groupsAge is how long the groups of a thread are believed; a change (newgrp, setgroups) is seen after it. The kernel
@@ -15,55 +14,64 @@ const groupsAge = time.Second
 // groupsMax bounds the threads whose groups are remembered.
 const groupsMax = 4096
 
-// groupCache remembers the supplementary groups of calling threads, which a FUSE request does not carry.
+// groupCache remembers the supplementary groups and the user namespace of calling threads, which a FUSE request does not carry.
 type groupCache struct {
 	mu sync.Mutex
 	m  map[groupKey]groupEntry // guarded by mu
 }
 
-// groupKey is a thread as it called: one that changes its ids has other groups at once.
+// groupKey is a thread as it called: one that changes its ids, or gains capabilities in a new user namespace, is looked at again at once.
 type groupKey struct {
 	tid, uid, gid uint32
+	caps          attr.Caps
 }
 
 type groupEntry struct {
+	// groups is shared: not to be changed. It means nothing unless known.
 	groups []uint32
-	until  time.Time
+	known  bool
+	// privileged says that the thread's capabilities count for the whole file system.
+	privileged bool
+	until      time.Time
 }
 
-// of gives the supplementary groups of a thread that calls with these ids. The result is shared: not to be changed.
-func (g *groupCache) of(tid, uid, gid uint32) []uint32 {
-	now, key := time.Now(), groupKey{tid, uid, gid}
+// of tells of a thread that calls with these ids and capabilities. With noID for the ids it tells privileged alone.
+func (g *groupCache) of(proc *procfs, key groupKey) groupEntry {
+	now := time.Now()
 	g.mu.Lock()
 	e, ok := g.m[key]
 	g.mu.Unlock()
 	if ok && now.Before(e.until) {
-		return e.groups
+		return e
 	}
-	e = groupEntry{groups: readGroups(tid), until: now.Add(groupsAge)}
+	e = readGroups(proc, key)
+	e.until = now.Add(groupsAge)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.m == nil || len(g.m) >= groupsMax {
 		g.m = make(map[groupKey]groupEntry)
 	}
 	g.m[key] = e
-	return e.groups
+	return e
 }
 
-func readGroups(tid uint32) []uint32 {
-	b, err := os.ReadFile("/proc/" + strconv.FormatUint(uint64(tid), 10) + "/status")
+func readGroups(proc *procfs, key groupKey) (e groupEntry) {
+	if key.caps != 0 {
+		shares, known := proc.sharesUserNamespace(key.tid)
+		e.privileged = shares || !known && key.uid == 0
+	}
+	const needsNoGroups = attr.CapDACOverride | attr.CapFsetid | attr.CapChown
+	if key.uid == noID || key.uid == 0 && e.privileged && key.caps&needsNoGroups == needsNoGroups {
+		return e
+	}
+	status, err := proc.read(key.tid, "status")
 	if err != nil {
-		return nil
+		return e
 	}
-	v, ok := statusField(b, "\nGroups:\t")
-	if !ok {
-		return nil
+	if uid, gid, ok := statusIDs(status); !ok || uid != key.uid || gid != key.gid {
+		// The thread acts with credentials that are not its own, as under nfsd and overlayfs, or through an id-mapped mount.
+		return groupEntry{}
 	}
-	var out []uint32
-	for _, w := range bytes.Fields(v) {
-		if n, err := strconv.ParseUint(string(w), 10, 32); err == nil {
-			out = append(out, uint32(n))
-		}
-	}
-	return out
+	e.groups, e.known = statusNumbers(status, "\nGroups:"), true
+	return e
 }

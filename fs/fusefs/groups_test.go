@@ -12,7 +12,7 @@ func TestGroupsOfThisThread(t *testing.T) {
 		t.Fatal(err)
 	}
 	var g groupCache
-	got := g.of(uint32(os.Getpid()), 0, 0)
+	got := g.of(openProcfs(), groupKey{tid: uint32(os.Getpid()), uid: uint32(os.Getuid()), gid: uint32(os.Getgid())}).groups
 	if len(got) != len(want) {
 		t.Fatalf("groups %v, want %v", got, want)
 	}
@@ -24,10 +24,10 @@ func TestGroupsOfThisThread(t *testing.T) {
 }
 
 func TestAliveThreadIsNotDying(t *testing.T) {
-	if dying(uint32(os.Getpid())) {
+	if dying, _ := openProcfs().dying(uint32(os.Getpid())); dying {
 		t.Fatal("this process is taken for dying")
 	}
-	if !dying(1 << 30) {
+	if dying, _ := openProcfs().dying(1 << 30); !dying {
 		t.Fatal("a thread that does not exist is taken for alive")
 	}
 }

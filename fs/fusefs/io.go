@@ -86,11 +86,10 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	w := client.Write{Data: data, Offset: in.Offset, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
 	w.HasFlags, w.Append, w.Direct = true, in.Flags&syscall.O_APPEND != 0, in.Flags&syscall.O_DIRECT != 0
 	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
-	w.Exempt = in.Uid == 0 && !w.Mapped                  // Nobody knows who has changed a mapping's pages.
-	w.Sync = in.Flags&syscall.O_DSYNC != 0 && !h.Paged() // RWF_DSYNC. After a write through pages the kernel sends FSYNC.
+	w.Exempt = !w.Mapped && f.callers.exempt(in)                   // Nobody knows who has changed a mapping's pages.
+	w.Sync = in.Flags&syscall.O_DSYNC != 0 && !h.Paged()           // RWF_DSYNC. After a write through pages the kernel sends FSYNC.
 	if in.WriteFlags&writeKillSuidgid != 0 && !w.Mapped {
-		w.KillPriv = new(mdc.Caller)
-		f.caller(&in.InHeader, 0, w.KillPriv)
+		w.KillPriv = f.writer(&in.InHeader)
 	}
 	r := f.writes.begin(in, !w.Paged) // A mapping's pages are valid: their lock must wait for them.
 	n, err := h.Write(ctx, &w)

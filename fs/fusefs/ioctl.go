@@ -50,6 +50,7 @@ func (f *FS) Ioctl(cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
+	flagsCaller(&who, in.Cmd)
 	node := f.node(in.NodeId)
 	var a attr.Attr
 	le := binary.LittleEndian

@@ -113,6 +113,9 @@ func (j *Jobs) change(variable, name string) {
 	j.rule.Store(&jobRule{variable: variable, name: name, host: host})
 }
 
+// on reports whether requests name their job.
+func (j *Jobs) on() bool { return j != nil && j.rule.Load() != nil }
+
 // of is the job of a thread; nil for none, and for the kernel's own requests. The result is shared: not to be changed.
 func (j *Jobs) of(tid, uid, gid uint32) []byte {
 	if j == nil || tid == 0 {

@@ -32,6 +32,11 @@ type MountOptions struct {
 	Sync, DirSync        bool
 	// Spinners lets the reader wait awake for the next request of a task that works alone; it may be nil.
 	Spinners *wakeup.Spinners
+	Idmap    Idmap
+	// ChecksAccepted says that the MDT accepts the kernel's permission checks from this client (wire.FeatureChecked).
+	ChecksAccepted bool
+	// idmapped says that the kernel is offered id-mapped mounts.
+	idmapped bool
 }
 
 // Flock says how far locks of applications reach.
@@ -146,6 +151,7 @@ func Start(o MountOptions) (*Mount, error) {
 		k.device = e.Device
 	}
 	m := &Mount{fs: newFS(o.Options, k), kernel: k, dir: o.Dir, served: make(chan struct{})}
+	o.idmapped = m.fs.allowsIdmap(&o)
 	// The server owns fd from here on, whether it starts or not.
 	s, capabilities, err := newServer(fd, m.fs, &o)
 	if err != nil {
@@ -167,12 +173,13 @@ func Start(o MountOptions) (*Mount, error) {
 
 func serverOptions(o *MountOptions) *fuse.MountOptions {
 	extra := uint64(fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_DONT_MASK | fuse.CAP_HANDLE_KILLPRIV_V2 |
-		fuse.CAP_READDIRPLUS_AUTO | fuse.CAP_ASYNC_DIO | fuse.CAP_DIRECT_IO_ALLOW_MMAP)
+		fuse.CAP_READDIRPLUS_AUTO | fuse.CAP_ASYNC_DIO | fuse.CAP_DIRECT_IO_ALLOW_MMAP | fuse.CAP_SETXATTR_EXT)
 	return &fuse.MountOptions{
 		MaxWrite: maxWrite, MaxBackground: backgroundMax, CongestionThreshold: congested, Name: "strake", FsName: o.Source,
 		EnableAcl: o.ACL, EnableSymlinkCaching: true, ExplicitDataCacheControl: true,
 		ExtraCapabilities: extra, DisableSplice: true, EnableLocks: o.Flock != LocalFlock,
-		Logger: log.New(io.Discard, "", 0),
+		IDMappedMount: o.idmapped,
+		Logger:        log.New(io.Discard, "", 0),
 	}
 }
 

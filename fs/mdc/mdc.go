@@ -24,6 +24,14 @@ type Caller struct {
 	PID uint32
 	// Job is what the caller belongs to, for the targets' statistics; nil for nothing. It is shared and never changed.
 	Job []byte
+	// Identify completes Cred when a request is sent; nil if Cred is complete. A call that the cache serves is spared that work.
+	Identify Identifier
+}
+
+// Identifier finds out who a calling thread is.
+type Identifier interface {
+	// Identify returns cred with the ids, groups and capabilities of a thread filled in. It sends no request.
+	Identify(thread uint32, cred attr.Cred) attr.Cred
 }
 
 // Entry is what the MDT says of one inode. Byte slices are its own and reused by the next call that fills it.
@@ -288,7 +296,11 @@ func (e *Entry) take(op wire.Op, p *wirepb.EntryReply) error {
 
 func caller(c *Caller) *wirepb.Caller {
 	p := wirepb.CallerFromVTPool()
-	wire.PutCaller(p, &c.Cred)
+	cred := c.Cred
+	if c.Identify != nil {
+		cred = c.Identify.Identify(c.PID, cred)
+	}
+	wire.PutCaller(p, &cred)
 	p.Pid, p.Job = c.PID, append(p.Job[:0], c.Job...)
 	return p
 }

@@ -80,6 +80,7 @@ func Attr(m *wirepb.Attr, a *attr.Attr) error {
 func PutCaller(m *wirepb.Caller, c *attr.Cred) {
 	m.Uid, m.Gid, m.Umask = c.UID, c.GID, c.Umask
 	m.Groups = append(m.Groups[:0], c.Groups...)
+	m.Claims, m.Caps, m.Victim, m.OtherVictim = uint32(c.Claims), uint64(c.Caps), c.Victims[0], c.Victims[1]
 }
 
 // Caller fills c from m; Groups shares m's memory.
@@ -90,6 +91,7 @@ func Caller(m *wirepb.Caller, c *attr.Cred) error {
 	if len(m.Groups) > attr.GroupsMax {
 		return status.Errorf(status.Protocol, "wire: a caller with %d groups", len(m.Groups))
 	}
-	*c = attr.Cred{UID: m.Uid, GID: m.Gid, Groups: m.Groups, Umask: m.Umask & 0o777}
+	*c = attr.Cred{UID: m.Uid, GID: m.Gid, Groups: m.Groups, Umask: m.Umask & 0o777,
+		Claims: attr.Claims(m.Claims), Caps: attr.Caps(m.Caps), Victims: [2]uint64{m.Victim, m.OtherVictim}}
 	return nil
 }

@@ -9,6 +9,9 @@ const FeatureData Features = 1 << 0
 // FeatureRuns: the OST takes scattered writes.
 const FeatureRuns Features = 1 << 1
 
+// FeatureChecked: the MDT accepts the permission checks of this client's kernel (attr.ClaimChecked), as the client's nodemap is at this connect.
+const FeatureChecked Features = 1 << 2
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 

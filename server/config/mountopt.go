@@ -62,6 +62,8 @@ type MountOptions struct {
 	Umask    OptionalMode
 	// AllowOther lets users other than the one who mounts in. It is on by default: a mount made by root is for all.
 	AllowOther bool
+	// Idmap allows id-mapped mounts even in a pid namespace of the client's own, NoIdmap allows none. At most one is set.
+	Idmap, NoIdmap bool
 	// NoSuid, NoDev, NoExec and Sync, DirSync are the kernel's flags of these names.
 	NoSuid, NoDev, NoExec bool
 	Sync, DirSync         bool
@@ -139,6 +141,8 @@ func (o *MountOptions) applyFlag(name string) bool {
 		o.ACL = name == "acl"
 	case "allow_other", "noallow_other":
 		o.AllowOther = name == "allow_other"
+	case "idmap", "noidmap":
+		o.Idmap, o.NoIdmap = name == "idmap", name == "noidmap"
 	case "suid", "nosuid":
 		o.NoSuid = name == "nosuid"
 	case "dev", "nodev":
@@ -237,6 +241,8 @@ func (o MountOptions) String() string {
 	flag(!o.UserXattr, "nouser_xattr")
 	flag(!o.ACL, "noacl")
 	flag(!o.AllowOther, "noallow_other")
+	flag(o.Idmap, "idmap")
+	flag(o.NoIdmap, "noidmap")
 	flag(o.NoSuid, "nosuid")
 	flag(o.NoDev, "nodev")
 	flag(o.NoExec, "noexec")

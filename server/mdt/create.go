@@ -54,7 +54,7 @@ func (o *op) create() error {
 	if err != nil || existing.IsZero() {
 		return err
 	}
-	return o.openFID(existing, m.Flags|oCreat, m.Caller, m.Want, 0)
+	return o.openExisting(existing, m)
 }
 
 // checkCreate refuses what no create can ask for.
@@ -252,7 +252,7 @@ func (o *op) newInode(m *wirepb.CreateRequest, f fid.FID, objects *osp.Allocatio
 	case attr.TypeLink:
 		mode = attr.TypeLink | 0o777
 	case attr.TypeChar, attr.TypeBlock:
-		if !o.cred.Root() && (kind != attr.TypeChar || m.Rdev != 0) {
+		if !o.cred.Checked() && !o.cred.Can(attr.CapMknod) && (kind != attr.TypeChar || m.Rdev != 0) {
 			return status.Perm
 		}
 	}

@@ -300,8 +300,11 @@ func (h *Handler) registerStats() {
 	h.registerUsage()
 }
 
-func (h *Handler) connectReply(_ *target.Export, r *wirepb.ConnectReply) {
+func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
+	if x.Member().Policy().AcceptsChecks() {
+		r.Features |= uint64(wire.FeatureChecked)
+	}
 }
 
 // Serve implements target.Handler.

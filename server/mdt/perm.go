@@ -17,10 +17,7 @@ func permission(c *attr.Cred, n *inode, want uint32) error {
 	if want&mayWrite != 0 && n.Flags&attr.FlagImmutable != 0 {
 		return status.Perm
 	}
-	if modeAllows(c, n, want) {
-		return nil
-	}
-	if c.Root() && (n.IsDir() || want&mayExec == 0 || n.Mode&0o111 != 0) {
+	if kernelAllows(c, n, want) || modeAllows(c, n, want) || capsAllow(c, n, want) {
 		return nil
 	}
 	return status.Access
@@ -40,7 +37,9 @@ func modeAllows(c *attr.Cred, n *inode, want uint32) bool {
 }
 
 // owner reports whether the caller may do what only the owner may: inode_owner_or_capable.
-func owner(c *attr.Cred, n *inode) bool { return c.UID == n.UID || c.Root() }
+func owner(c *attr.Cred, n *inode) bool {
+	return c.UID == n.UID || c.Checked() || c.Can(attr.CapFowner)
+}
 
 // search checks that n is a folder that the caller may look names up in.
 func search(c *attr.Cred, n *inode) error {
@@ -65,9 +64,11 @@ func mayDelete(c *attr.Cred, folder, victim *inode, wantDir bool) error {
 		return err
 	}
 	const fixed = attr.FlagAppend | attr.FlagImmutable
-	sticky := folder.Mode&attr.Sticky != 0 && c.UID != victim.UID && c.UID != folder.UID && !c.Root()
+	if err := stickyAllows(c, folder, victim); err != nil {
+		return err
+	}
 	switch {
-	case folder.Flags&attr.FlagAppend != 0, sticky, victim.Flags&fixed != 0:
+	case folder.Flags&attr.FlagAppend != 0, victim.Flags&fixed != 0:
 		return status.Perm
 	case wantDir && !victim.IsDir():
 		return status.NotDir
@@ -146,12 +147,12 @@ func writes(flags uint32) bool { return flags&oAccMode != oRdonly }
 // dropSgid reports whether a change of the content or the owner by c clears n's set-gid bit:
 // setattr_should_drop_sgid. Without group execute the bit is kept for members of the group.
 func dropSgid(c *attr.Cred, n *inode) bool {
-	return n.Mode&attr.SetGID != 0 && (n.Mode&0o010 != 0 || !c.InGroup(n.GID) && !c.Root())
+	return n.Mode&attr.SetGID != 0 && (n.Mode&0o010 != 0 || !keepsSgid(c, n.GID))
 }
 
-// killSuid clears what a write by c clears: set-uid and set-gid of a regular file, unless root writes.
+// killSuid clears what a write by c clears: set-uid and set-gid of a regular file, unless c holds CAP_FSETID.
 func killSuid(c *attr.Cred, n *inode) {
-	if c.Root() || !n.IsFile() {
+	if c.Can(attr.CapFsetid) || !n.IsFile() {
 		return
 	}
 	drop := uint32(attr.SetUID)
@@ -170,7 +171,7 @@ func newOwner(c *attr.Cred, folder *inode, mode uint32) (uint32, uint32) {
 	if mode&attr.TypeMask == attr.TypeDir {
 		return mode | attr.SetGID, folder.GID
 	}
-	if mode&(attr.SetGID|0o010) == attr.SetGID|0o010 && !c.InGroup(folder.GID) && !c.Root() {
+	if mode&(attr.SetGID|0o010) == attr.SetGID|0o010 && !keepsSgid(c, folder.GID) {
 		mode &^= attr.SetGID
 	}
 	return mode, folder.GID

@@ -5,6 +5,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"github.com/strakefs/strake/fs/attr"
 )
 
 // projectsOfAll lets every owner change the project of a file. Otherwise only root may, and owners in one group: who could take files out of
@@ -30,7 +32,7 @@ func (h *Handler) registerProjects() {
 
 // mayProject reports whether who asks may change the project of what is theirs.
 func (o *op) mayProject() bool {
-	if o.cred.Root() {
+	if o.cred.Can(attr.CapsQuota) {
 		return true
 	}
 	gid := o.h.projects.Load()

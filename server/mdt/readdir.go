@@ -97,7 +97,7 @@ func (o *op) readdir() error {
 func (o *op) mayList(folder *inode, searches bool) error {
 	switch {
 	case searches:
-		return permission(&o.cred, folder, mayRead|mayExec)
+		return mayListAndSearch(o.cred, folder)
 	case o.xs.hasFolder(folder.FID):
 		return nil
 	}

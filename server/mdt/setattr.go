@@ -171,17 +171,18 @@ func (o *op) maySetattr(m *wirepb.SetattrRequest, n *inode, a *attr.Attr, valid 
 		if a.Flags&^flagsKept != 0 {
 			return status.NotSupport
 		}
-		if (a.Flags^n.Flags)&fixed != 0 && !c.Root() {
+		if (a.Flags^n.Flags)&fixed != 0 && !c.Can(attr.CapLinuxImmutable) {
 			return status.Perm
 		}
 		if a.Flags&(attr.FlagProjInh|attr.FlagDirSync) != 0 && !n.IsDir() {
 			return status.NotSupport
 		}
 	}
-	if valid.Has(attr.ValidUID) && !c.Root() && (c.UID != n.UID || a.UID != n.UID) {
+	chowns := c.Checked() || c.Can(attr.CapChown)
+	if valid.Has(attr.ValidUID) && !chowns && (c.UID != n.UID || a.UID != n.UID) {
 		return status.Perm
 	}
-	if valid.Has(attr.ValidGID) && !c.Root() && (c.UID != n.UID || a.GID != n.GID && !c.InGroup(a.GID)) {
+	if valid.Has(attr.ValidGID) && !chowns && (c.UID != n.UID || a.GID != n.GID && !c.MayBeInGroup(a.GID)) {
 		return status.Perm
 	}
 	if valid.Has(attr.ValidMode) && !owner(c, n) {
@@ -265,7 +266,7 @@ func (o *op) applyAttrs(n *inode, a *attr.Attr, valid attr.Valid) error {
 	if valid.Has(attr.ValidMode) {
 		o.chmod(n, a.Mode)
 	}
-	if valid.Has(attr.ValidKillSuid) {
+	if valid.Has(attr.ValidKillSuid) && !valid.Any(attr.ValidUID|attr.ValidGID) { // chownKills has judged by the group of before.
 		killSuid(&o.cred, n)
 		o.dropCapability(n)
 	}
@@ -304,7 +305,7 @@ func (o *op) chownKills(n *inode) {
 // chmod sets the permission bits, in the access ACL too. Set-gid is refused to who is not of the group.
 func (o *op) chmod(n *inode, mode uint32) {
 	mode &= attr.PermMask
-	if !o.cred.Root() && !o.cred.InGroup(n.GID) {
+	if !keepsSgid(&o.cred, n.GID) {
 		mode &^= attr.SetGID
 	}
 	n.Mode = n.Mode&attr.TypeMask | mode

@@ -58,7 +58,7 @@ func (o *op) admit(n *inode) error {
 		return nil
 	}
 	a := o.accounts(n)
-	if o.h.o.Limits == nil || o.cred.Root() || o.again.on || o.c == nil {
+	if o.h.o.Limits == nil || o.cred.Can(attr.CapsQuota) || o.again.on || o.c == nil {
 		o.charge(a, quota.Usage{Inodes: 1}, false)
 		return nil
 	}
@@ -144,7 +144,7 @@ func (o *op) room(n *inode, a *attr.Attr, valid attr.Valid) error {
 			continue
 		}
 		m := move{quota.ID{Kind: c.kind, Num: c.now}, int64(n.Blocks) * 512, n.space()}
-		if err := o.h.o.Limits.Move(o.ctx(), m.id, m.bytes+m.here, o.cred.Root()); err != nil {
+		if err := o.h.o.Limits.Move(o.ctx(), m.id, m.bytes+m.here, o.cred.Can(attr.CapsQuota)); err != nil {
 			return err
 		}
 		o.moves = append(o.moves, m)

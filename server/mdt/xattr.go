@@ -75,11 +75,11 @@ func mayXattr(c *attr.Cred, n *inode, k class, want uint32) error {
 	}
 	switch k {
 	case classTrusted:
-		if !c.Root() {
+		if !c.Checked() && !c.Root() {
 			return refused
 		}
 	case classSecurity:
-		if writing && !c.Root() {
+		if writing && !c.Checked() && !c.Can(attr.CapSysAdmin|attr.CapSetfcap) {
 			return status.Perm
 		}
 	case classUser:
@@ -314,7 +314,7 @@ func (o *op) setACL(n *inode, value []byte) error {
 	}
 	bits, minimal := a.mode()
 	mode := n.Mode&^0o777 | bits
-	if !o.cred.Root() && !o.cred.InGroup(n.GID) {
+	if !keepsSgid(&o.cred, n.GID) {
 		mode &^= attr.SetGID
 	}
 	n.Mode = mode

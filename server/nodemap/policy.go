@@ -125,7 +125,7 @@ func (p *Policy) Caller(k Kind, id uint32) (uint32, bool) {
 }
 
 // Cred makes a client's caller the file system's; false says that its uid is squashed. Supplementary groups that would be are left out; the others
-// are appended to groups.
+// are appended to groups. Privileges and claims stay as far as the policy allows them: see limit.
 func (p *Policy) Cred(c attr.Cred, groups []uint32) (_ attr.Cred, known bool) {
 	for _, g := range c.Groups {
 		if to, ok := p.Caller(GID, g); ok {
@@ -134,7 +134,9 @@ func (p *Policy) Cred(c attr.Cred, groups []uint32) (_ attr.Cred, known bool) {
 	}
 	c.Groups = groups
 	c.GID, _ = p.Caller(GID, c.GID)
+	root := c.UID == 0
 	c.UID, known = p.Caller(UID, c.UID)
+	p.limit(&c, known, root)
 	return c, known
 }
 

@@ -178,6 +178,12 @@ func (p *Process) mountOptions(node *server.Node, cache *osc.Cache, i int) fs.Op
 	case config.AtimeStrict:
 		o.Atime = client.StrictAtime
 	}
+	switch {
+	case m.Options.Idmap:
+		o.Kernel.Idmap = fusefs.IdmapOn
+	case m.Options.NoIdmap:
+		o.Kernel.Idmap = fusefs.IdmapOff
+	}
 	if m.Options.UID.Set {
 		o.Kernel.UID = &m.Options.UID.ID
 	}

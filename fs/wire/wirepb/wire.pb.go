@@ -111,14 +111,20 @@ func (x *ErrorReply) GetText() []byte {
 
 // Caller is who asks: file system ids, supplementary groups, umask, project of new inodes and job.
 type Caller struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Uid           uint32                 `protobuf:"varint,1,opt,name=uid,proto3" json:"uid,omitempty"`
-	Gid           uint32                 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
-	Groups        []uint32               `protobuf:"varint,3,rep,packed,name=groups,proto3" json:"groups,omitempty"`
-	Umask         uint32                 `protobuf:"varint,4,opt,name=umask,proto3" json:"umask,omitempty"`
-	Project       uint32                 `protobuf:"varint,5,opt,name=project,proto3" json:"project,omitempty"`
-	Pid           uint32                 `protobuf:"varint,6,opt,name=pid,proto3" json:"pid,omitempty"`
-	Job           []byte                 `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Uid     uint32                 `protobuf:"varint,1,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid     uint32                 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
+	Groups  []uint32               `protobuf:"varint,3,rep,packed,name=groups,proto3" json:"groups,omitempty"`
+	Umask   uint32                 `protobuf:"varint,4,opt,name=umask,proto3" json:"umask,omitempty"`
+	Project uint32                 `protobuf:"varint,5,opt,name=project,proto3" json:"project,omitempty"`
+	Pid     uint32                 `protobuf:"varint,6,opt,name=pid,proto3" json:"pid,omitempty"`
+	Job     []byte                 `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`
+	// claims and caps have the bits of attr.Claims and attr.Caps. Without claims, user 0 is privileged and nobody else.
+	Claims uint32 `protobuf:"varint,8,opt,name=claims,proto3" json:"claims,omitempty"`
+	Caps   uint64 `protobuf:"varint,9,opt,name=caps,proto3" json:"caps,omitempty"`
+	// victim and other_victim are the inode numbers that the names of an unlink or a rename led to when the client's kernel checked it.
+	Victim        uint64 `protobuf:"varint,10,opt,name=victim,proto3" json:"victim,omitempty"`
+	OtherVictim   uint64 `protobuf:"varint,11,opt,name=other_victim,json=otherVictim,proto3" json:"other_victim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -200,6 +206,34 @@ func (x *Caller) GetJob() []byte {
 		return x.Job
 	}
 	return nil
+}
+
+func (x *Caller) GetClaims() uint32 {
+	if x != nil {
+		return x.Claims
+	}
+	return 0
+}
+
+func (x *Caller) GetCaps() uint64 {
+	if x != nil {
+		return x.Caps
+	}
+	return 0
+}
+
+func (x *Caller) GetVictim() uint64 {
+	if x != nil {
+		return x.Victim
+	}
+	return 0
+}
+
+func (x *Caller) GetOtherVictim() uint64 {
+	if x != nil {
+		return x.OtherVictim
+	}
+	return 0
 }
 
 type Attr struct {
@@ -10017,7 +10051,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05Empty\" \n" +
 	"\n" +
 	"ErrorReply\x12\x12\n" +
-	"\x04text\x18\x01 \x01(\fR\x04text\"\x98\x01\n" +
+	"\x04text\x18\x01 \x01(\fR\x04text\"\xff\x01\n" +
 	"\x06Caller\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x16\n" +
@@ -10025,7 +10059,12 @@ const file_wire_proto_rawDesc = "" +
 	"\x05umask\x18\x04 \x01(\rR\x05umask\x12\x18\n" +
 	"\aproject\x18\x05 \x01(\rR\aproject\x12\x10\n" +
 	"\x03pid\x18\x06 \x01(\rR\x03pid\x12\x10\n" +
-	"\x03job\x18\a \x01(\fR\x03job\"\xcc\x04\n" +
+	"\x03job\x18\a \x01(\fR\x03job\x12\x16\n" +
+	"\x06claims\x18\b \x01(\rR\x06claims\x12\x12\n" +
+	"\x04caps\x18\t \x01(\x04R\x04caps\x12\x16\n" +
+	"\x06victim\x18\n" +
+	" \x01(\x04R\x06victim\x12!\n" +
+	"\fother_victim\x18\v \x01(\x04R\votherVictim\"\xcc\x04\n" +
 	"\x04Attr\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x12\n" +

@@ -123,6 +123,26 @@ func (m *Caller) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.OtherVictim != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OtherVictim))
+		i--
+		dAtA[i] = 0x58
+	}
+	if m.Victim != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Victim))
+		i--
+		dAtA[i] = 0x50
+	}
+	if m.Caps != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Caps))
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.Claims != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Claims))
+		i--
+		dAtA[i] = 0x40
+	}
 	if len(m.Job) > 0 {
 		i -= len(m.Job)
 		copy(dAtA[i:], m.Job)
@@ -11608,6 +11628,18 @@ func (m *Caller) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.Claims != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Claims))
+	}
+	if m.Caps != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Caps))
+	}
+	if m.Victim != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Victim))
+	}
+	if m.OtherVictim != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.OtherVictim))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -15408,6 +15440,82 @@ func (m *Caller) UnmarshalVT(dAtA []byte) error {
 				m.Job = []byte{}
 			}
 			iNdEx = postIndex
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Claims", wireType)
+			}
+			m.Claims = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Claims |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Caps", wireType)
+			}
+			m.Caps = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Caps |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Victim", wireType)
+			}
+			m.Victim = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Victim |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OtherVictim", wireType)
+			}
+			m.OtherVictim = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.OtherVictim |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -1,0 +1,54 @@
+package fusefs
+
+import (
+	"github.com/strakefs/strake/fs/attr"
+	"golang.org/x/sys/unix"
+)
+
+// Idmap says whether id-mapped mounts can be made of a mount (mount_setattr(2), Linux 6.12 and later).
+//
+// The price of allowing them is that the kernel leaves the caller's ids out of every request but those that create. The MDT then relies on the
+// kernel's permission check, and all else that needs the ids takes them from the calling thread.
+type Idmap uint8
+
+const (
+	// IdmapAuto allows them where every caller's thread can be seen, so that nothing is lost.
+	IdmapAuto Idmap = iota
+	// IdmapOn allows them in any pid namespace. Callers outside it count as user 65534 in the changelog and for the tools.
+	IdmapOn
+	// IdmapOff never allows them.
+	IdmapOff
+)
+
+// initialPidNamespace is the inode number that every kernel gives the pid namespace in which all processes can be seen.
+const initialPidNamespace = 0xeffffffc
+
+// allowsIdmap reports whether the kernel is offered id-mapped mounts. It logs why not, if they were asked for.
+func (f *FS) allowsIdmap(o *MountOptions) bool {
+	var why string
+	switch {
+	case o.Idmap == IdmapOff:
+		return false
+	case !o.ChecksAccepted:
+		why = "the MDT squashes root or maps ids for this client, or is of an older version"
+	case !f.callers.checked.Has(attr.ClaimChecked | attr.ClaimACL):
+		why = "the mount has one of the options uid, gid, umask and noacl"
+	default:
+		return o.Idmap == IdmapOn || f.callers.proc.showsAll()
+	}
+	if o.Idmap == IdmapOn {
+		f.log.Warn("id-mapped mounts are refused in spite of the option idmap", "why", why)
+	}
+	return false
+}
+
+// showsAll reports whether this process is in the initial pid namespace.
+func (p *procfs) showsAll() bool {
+	fd, err := p.open("self/ns/pid")
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	var st unix.Stat_t
+	return unix.Fstat(fd, &st) == nil && st.Ino == initialPidNamespace
+}

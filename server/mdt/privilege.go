@@ -1,0 +1,105 @@
+package mdt
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+// This file has what permits a request beside the caller's ids: capabilities, and the check that the client's kernel has made (attr.Claims).
+
+// errUnchecked is for a name that leads to another inode than the one that the client's kernel has checked. ESTALE makes the kernel look the name
+// up and check again. It is no bare status.Stale, which operations take for an inode that is gone.
+var errUnchecked = status.Errorf(status.Stale, "mdt: the name has changed since the client checked the permission")
+
+// capsAllow reports whether a capability overrides the permission bits. None makes a file executable that has no execute bit.
+func capsAllow(c *attr.Cred, n *inode, want uint32) bool {
+	if c.Can(attr.CapDACReadSearch) && (want == mayRead || n.IsDir() && want&mayWrite == 0) {
+		return true
+	}
+	return c.Can(attr.CapDACOverride) && (n.IsDir() || want&mayExec == 0 || n.Mode&0o111 != 0)
+}
+
+// kernelAllows reports whether the check of the client's kernel settles an access: outright, or by a group that the caller may be taken to be in.
+func kernelAllows(c *attr.Cred, n *inode, want uint32) bool {
+	switch {
+	case n.HasACL && !c.Claims.Has(attr.ClaimACL):
+		return false
+	case c.Checked():
+		return true
+	case c.Possible == nil:
+		return false
+	case !n.HasACL:
+		return allowsMember(c, n, n.GID, want)
+	}
+	a := acl(n.sec[secACL])
+	for i := range a.count() {
+		if a.tag(i) == aclGroupObj && allowsMember(c, n, n.GID, want) || a.tag(i) == aclGroup && allowsMember(c, n, a.id(i), want) {
+			return true
+		}
+	}
+	return false
+}
+
+// allowsMember reports whether the caller may be taken to be in a group, and has the access then.
+func allowsMember(c *attr.Cred, n *inode, gid, want uint32) bool {
+	return c.MayBeInGroup(gid) && modeAllows(&attr.Cred{UID: c.UID, GID: gid}, n, want)
+}
+
+// keepsSgid reports whether the caller may keep the set-gid bit of an inode of this group.
+func keepsSgid(c *attr.Cred, gid uint32) bool {
+	if c.InGroup(gid) || c.Can(attr.CapFsetid) {
+		return true
+	}
+	return c.Claims.Has(attr.ClaimSetGID) && (c.Checked() || c.MayBeInGroup(gid))
+}
+
+// stickyAllows checks that a directory's sticky bit lets the caller take a name from victim. The kernel's check counts only for the inode that it was
+// made on: another client may have given the name to somebody else's file since.
+func stickyAllows(c *attr.Cred, dir, victim *inode) error {
+	switch {
+	case dir.Mode&attr.Sticky == 0, c.UID == victim.UID, c.UID == dir.UID, c.Can(attr.CapFowner):
+		return nil
+	case !c.Checked():
+		return status.Perm
+	case !slices.Contains(c.Victims[:], victim.FID.Ino()):
+		return errUnchecked
+	}
+	return nil
+}
+
+// mayListAndSearch checks a listing with attributes for a caller that has not opened the directory. The kernel has checked read permission alone, which
+// settles it only where everybody who may read may search too.
+func mayListAndSearch(c attr.Cred, dir *inode) error {
+	if !readersSearch(dir) {
+		c.Uncheck()
+	}
+	return permission(&c, dir, mayRead|mayExec)
+}
+
+// readersSearch reports whether each class of a directory's mode, and each entry of its ACL, that gives read permission gives search permission.
+func readersSearch(dir *inode) bool {
+	a := acl(dir.sec[secACL])
+	for i := range a.count() {
+		if a.perm(i)&(mayRead|mayExec) == mayRead {
+			return false
+		}
+	}
+	return dir.Mode>>2&0o111&^dir.Mode == 0
+}
+
+// openExisting opens the file that a create has found under its name. The kernel has checked that the caller may create a file, and checks nothing
+// of the one that is opened instead. Where the ids alone do not permit the open, the kernel is made to decide.
+func (o *op) openExisting(f fid.FID, m *wirepb.CreateRequest) error {
+	checked := o.cred.Checked() || o.cred.Possible != nil
+	m.Caller.Claims &^= uint32(attr.ClaimChecked)
+	err := o.openFID(f, m.Flags|oCreat, m.Caller, m.Want, 0)
+	if checked && errors.Is(err, status.Access) {
+		return errUnchecked
+	}
+	return err
+}
