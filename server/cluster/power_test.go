@@ -100,12 +100,18 @@ func (p *power) on() {
 func (p *power) off() {
 	ctx, cancel := context.WithTimeout(bg, 10*time.Second)
 	defer cancel()
+	// The order is that of a node. A server that drains first would wait for lock requests that only the OST's Close ends.
+	var errs []error
+	for _, x := range p.osts {
+		errs = append(errs, x.Close(ctx))
+	}
 	_ = p.server.Close(ctx)
 	p.served.Wait()
-	for i, x := range p.osts {
-		if err := errors.Join(x.Close(ctx), p.devices[i].Close()); err != nil {
-			p.t.Error(err)
-		}
+	for _, d := range p.devices {
+		errs = append(errs, d.Close())
+	}
+	if err := errors.Join(errs...); err != nil {
+		p.t.Error(err)
 	}
 }
 
