@@ -1,8 +1,11 @@
 package dash_test
 
 import (
+	"crypto/pbkdf2"
+	"crypto/sha256"
 	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -194,6 +197,15 @@ func TestPassword(t *testing.T) {
 		t.Error("a password of five letters was taken")
 	}
 	if err := dash.SetPassword(g.dir, "correct horse"); err != nil {
+		t.Fatal(err)
+	}
+	g.login("correct horse")
+	// The same password with few rounds: under the race detector on a busy host, five full derivations outlast the minute that failures count for.
+	key, err := pbkdf2.Key(sha256.New, "correct horse", []byte("sixteen of salt."), 1000, sha256.Size)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(g.dir, dash.PasswordFile), fmt.Appendf(nil, "pbkdf2-sha256 1000 %x %x\n", "sixteen of salt.", key), 0o600)
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 	g.login("correct horse")
