@@ -70,7 +70,9 @@ export const rows = (id, what = 'textContent') =>
 
 export const row = (id, fits) => until(`a row in #${id} with ${fits}`, async () => (await rows(id)).find(fits))
 export const headline = (name) => page.locator(`.cell:has(dt:text-is("${name}")) .figure`).textContent()
-export const shot = (name) => page.screenshot({ path: `../bin/screenshots/${name}.png`, fullPage: true })
+/** Screenshots check nothing and cost processor time, so only that of a failure is taken unasked. */
+const shotsWanted = Boolean(process.env.STRAKE_SOAK || process.env.STRAKE_TEST_SCREENSHOTS)
+export const shot = async (name) => (shotsWanted || name === 'failed') && page.screenshot({ path: `../bin/screenshots/${name}.png`, fullPage: true })
 
 /** Keeps pictures in both themes and of a phone, where the page must not scroll sideways. No name has become an element. */
 export async function pictures(name) {

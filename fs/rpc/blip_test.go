@@ -43,6 +43,10 @@ func (c *cutting) cut(n int) {
 // Connections break at random moments while the target lives: every request ends well, reads and writes bring the right
 // bytes, and nothing that modifies happens twice.
 func TestBrokenConnectionsLoseAndRepeatNothing(t *testing.T) {
+	requests := 60
+	if testing.Short() {
+		requests = 20
+	}
 	eachTransport(t, func(t *testing.T, c *cluster) {
 		c.start()
 		network := &cutting{Transport: c.transport}
@@ -58,7 +62,7 @@ func TestBrokenConnectionsLoseAndRepeatNothing(t *testing.T) {
 			wg.Go(func() {
 				rnd := rand.New(rand.NewPCG(seed, uint64(g)))
 				buf, want := make([]byte, 1<<20), make([]byte, 1<<20)
-				for range 60 {
+				for range requests {
 					n := 1 + rnd.IntN(len(buf))
 					var r *rpc.Request
 					switch rnd.IntN(3) {

@@ -305,9 +305,13 @@ func until(t testing.TB, what string, ok func() bool) {
 // TestClosedAgainWhileWrittenBack: a file that was opened, written and closed again while it was being written back is
 // reported when that data too is on the OST.
 func TestClosedAgainWhileWrittenBack(t *testing.T) {
+	rounds := 20
+	if testing.Short() {
+		rounds = 8
+	}
 	s := newSystem(t)
 	m := s.mount(false)
-	for range 20 {
+	for range rounds {
 		h := m.createOnOST("f", syscall.O_RDWR)
 		f := h.FID()
 		const size = 1 << 20

@@ -105,6 +105,10 @@ func TestComponentsOfSeveralMounts(t *testing.T) {
 
 // TestManyFilesOfComponents: several mounts write, stat and append to the same new files at once.
 func TestManyFilesOfComponents(t *testing.T) {
+	files := 12
+	if testing.Short() {
+		files = 6
+	}
 	s := newWideSystem(t, 4)
 	var mounts []*mount
 	for range 3 {
@@ -112,7 +116,7 @@ func TestManyFilesOfComponents(t *testing.T) {
 		s.uuid++
 	}
 	const record, each = 30_000, 8
-	for i := range 12 {
+	for i := range files {
 		h := mounts[0].createLike(fmt.Sprint("f", i), components())
 		f := h.FID()
 		h.Release()

@@ -185,6 +185,10 @@ func write(t testing.TB, f *lov.File, b []byte, off uint64, direct bool) {
 
 // TestDataOverRealOSTs runs random calls against a shadow copy and reads all back through a second, cold client view.
 func TestDataOverRealOSTs(t *testing.T) {
+	steps := 600
+	if testing.Short() {
+		steps = 200
+	}
 	seed := uint64(time.Now().UnixNano())
 	if v := os.Getenv("STRAKE_SEED"); v != "" {
 		seed, _ = strconv.ParseUint(v, 10, 64)
@@ -197,7 +201,7 @@ func TestDataOverRealOSTs(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, uint64(stripes)))
 			const span = 2 << 20
 			want, size := make([]byte, span), uint64(0)
-			for step := range 600 {
+			for step := range steps {
 				off := rnd.Uint64N(span)
 				n := min(1+rnd.Uint64N(200000), span-off)
 				var err error

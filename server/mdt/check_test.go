@@ -158,6 +158,10 @@ func TestParallelOperations(t *testing.T) {
 
 // TestCrossRenamesDoNotDeadlock moves folders into each other from all sides.
 func TestCrossRenamesDoNotDeadlock(t *testing.T) {
+	renames := 1500
+	if testing.Short() {
+		renames = 600
+	}
 	c := newCluster(t, yielding)
 	cl := c.client()
 	var dirs []fid.FID
@@ -174,7 +178,7 @@ func TestCrossRenamesDoNotDeadlock(t *testing.T) {
 			wg.Go(func() {
 				rnd := rand.New(rand.NewPCG(uint64(i), uint64(time.Now().UnixNano())))
 				names := []string{"x", "y", "top0", "top1", "top2", "top3"}
-				for range 1500 {
+				for range renames {
 					_, err := cl.rename(root, dirs[rnd.IntN(5)], names[rnd.IntN(6)], dirs[rnd.IntN(5)], names[rnd.IntN(6)], uint32(rnd.IntN(2))*renameExchange)
 					if err == nil {
 						moved.Add(1)

@@ -338,9 +338,13 @@ func (b *blocksTest) restart() {
 // TestUsageIsWhatWasTold: the blocks that a client was told last of each object are what its record says and what its owner is charged,
 // at once in memory and with the commit on disk, through crashes, on a host that adds blocks of its own to files.
 func TestUsageIsWhatWasTold(t *testing.T) {
+	rounds := uint64(12)
+	if testing.Short() {
+		rounds = 4
+	}
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	for round := range uint64(12) {
+	for round := range rounds {
 		b := &blocksTest{t: t, rnd: rand.New(rand.NewPCG(seed, round)), host: &tables{with: map[fid.ObjectID]bool{}}, book: &book{of: map[quota.ID]used{}}}
 		b.node = newNode(t, ost.Options{Accounts: b.book})
 		b.node.stop()

@@ -510,6 +510,10 @@ func randomAgainstShadow(t *testing.T, o ost.Options) {
 }
 
 func shadow(t *testing.T, c *peer, r *rand.Rand, first uint64) {
+	steps := 300
+	if testing.Short() {
+		steps = 100
+	}
 	const span = 100 << 10
 	copies := map[uint64][]byte{}
 	grow := func(b []byte, n int) []byte {
@@ -518,7 +522,7 @@ func shadow(t *testing.T, c *peer, r *rand.Rand, first uint64) {
 		}
 		return b
 	}
-	for range 300 {
+	for range steps {
 		id, off, size := first+r.Uint64N(8), r.IntN(span), 1+r.IntN(20000)
 		switch r.IntN(6) {
 		case 0, 1:

@@ -100,6 +100,10 @@ func TestReadsLeaveThePageCacheWithoutACopy(t *testing.T) {
 // TestBytesChangeOnTheirWay: a client that writes what it is reading, which no lock keeps it from, gets bytes that match a sum, again and
 // again: the old ones or the new ones, never an error.
 func TestBytesChangeOnTheirWay(t *testing.T) {
+	writes := 200
+	if testing.Short() {
+		writes = 60
+	}
 	reg := stats.NewRegistry()
 	n := boltNode(t, &socket{Transport: rpc.NewTCP()}, ost.Options{Stats: reg})
 	must(n.connect(rpc.KindMDT, 1).precreate(4))
@@ -113,7 +117,7 @@ func TestBytesChangeOnTheirWay(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		defer done.Store(true)
-		for i := range 200 {
+		for i := range writes {
 			if err := m.writeUnder(lock, 1, bytes.Repeat([]byte{byte(i)}, size)); err != nil {
 				t.Error(err)
 				return
@@ -127,7 +131,7 @@ func TestBytesChangeOnTheirWay(t *testing.T) {
 		}
 	}
 	wg.Wait()
-	if k, err := m.readUnder(lock, 1, 0, got); err != nil || k != size || !bytes.Equal(got, bytes.Repeat([]byte{199}, size)) {
+	if k, err := m.readUnder(lock, 1, 0, got); err != nil || k != size || !bytes.Equal(got, bytes.Repeat([]byte{byte(writes - 1)}, size)) {
 		t.Errorf("at the end: %d bytes, %v, or others than the last write's", k, err)
 	}
 }

@@ -303,8 +303,12 @@ func TestALimitIsUsedToTheLastByteAndNeverPassed(t *testing.T) {
 
 // Random writes, deletions, limits and restarts: what is admitted is within the limit of then.
 func TestRandomWorkKeepsWithinTheLimits(t *testing.T) {
+	rounds := 12
+	if testing.Short() {
+		rounds = 3
+	}
 	seed := uint64(time.Now().UnixNano())
-	for round := range 12 {
+	for round := range rounds {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { randomWork(t, seed+uint64(round)) })
 		})

@@ -127,9 +127,13 @@ func (s *scattered) image() string {
 }
 
 func TestBacklogSurvivesACrashAfterEachCommit(t *testing.T) {
+	rounds := 24
+	if testing.Short() {
+		rounds = 16
+	}
 	s := newScattered(t)
 	s.fallBehind()
-	for round := range 24 {
+	for round := range rounds {
 		before := maps.Clone(s.model)
 		s.must(s.d.Snapshot(func(v store.View) error {
 			s.publish(1 << s.random.IntN(11))

@@ -37,9 +37,6 @@ func TestMedianRatioOfNothing(t *testing.T) {
 // TestMedianRatioCovers: of samples with a known ratio the limits hold it about as often as they say, and what slows both of a
 // pair does not count.
 func TestMedianRatioCovers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("60 bootstraps")
-	}
 	random := rand.New(rand.NewPCG(1, 2))
 	const runs, pairs, ratio = 60, 40, 0.98
 	held, width := 0, 0.0
