@@ -17,9 +17,7 @@ import (
 // lctlOf runs lctl for some of the cluster's processes alone, and returns its output and error.
 func (c *cluster) lctlOf(t testing.TB, nodes []string, args ...string) (string, error) {
 	t.Helper()
-	bin, err := strakeBinary()
-	must(t, err)
-	all := []string{bin, "lctl"}
+	all := []string{c.toolBinary(t), "lctl"}
 	for _, name := range nodes {
 		pid := c.node(t, name).cmd.Process.Pid
 		must(t, poll(startTimeout, func() error {
@@ -64,10 +62,10 @@ func (c *cluster) objectFiles(t testing.TB) (n int) {
 // oddTree makes what an MDT keeps beside names: links, an attribute, a project, components with holes, limits. The function returned describes all that.
 func (c *cluster) oddTree(t testing.TB) func() string {
 	t.Helper()
-	bin, err := strakeBinary()
-	must(t, err)
 	dir := c.open777(t, "odd")
-	do := func(script string) string { return shell(t, dir, strings.ReplaceAll(script, "lfs ", bin+" lfs ")) }
+	do := func(script string) string {
+		return shell(t, dir, strings.ReplaceAll(script, "lfs ", c.toolBinary(t)+" lfs "))
+	}
 	do(`lfs project -sp 7 .; lfs setquota -p 7 -B 1G -I 99 .; lfs setquota -t -p -b 3d .; lfs setstripe -E 1M -c 1 -E 2M -E eof -c 2 f
 		echo end | dd of=f bs=1M seek=3 conv=fsync status=none; ln f g; ln -s f s; echo small >h; sync h`)
 	must(t, unix.Setxattr(dir+"/f", "user.large", bytes.Repeat([]byte("x"), 5000), 0))

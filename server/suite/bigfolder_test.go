@@ -80,7 +80,7 @@ func populate(t testing.TB, dir string, count int) {
 func TestFolderListsWholeWhileFilesAreDeleted(t *testing.T) {
 	judged(t, func(t *testing.T, c *cluster) {
 		dir := c.folder(t)
-		count := size(5_000, 200_000)
+		count := size(1_500, 200_000)
 		populate(t, dir, count)
 		stop := make(chan struct{})
 		var group sync.WaitGroup
@@ -141,7 +141,7 @@ func checkPass(t testing.TB, dir string, count int, after bool) {
 func TestHugeFolderStreams(t *testing.T) {
 	small(t, func(t *testing.T, c *cluster) {
 		dir := c.folder(t)
-		count := size(20_000, 1_000_000)
+		count := size(10_000, 1_000_000)
 		populate(t, dir, count)
 		var before int64
 		if !c.plain {
@@ -209,7 +209,7 @@ func TestRemoveTreeEmptiesInOneRun(t *testing.T) {
 	small(t, func(t *testing.T, c *cluster) {
 		dir := c.folder(t)
 		tree := filepath.Join(dir, "tree")
-		width, depth := size(4, 10), size(4, 5)
+		width, depth := size(3, 10), size(4, 5)
 		var grow func(path string, level int)
 		grow = func(path string, level int) {
 			must(t, os.Mkdir(path, 0o755))

@@ -43,7 +43,7 @@ func visit(t *testing.T, mds *node, number int, jobs []string) {
 // MDS no larger by more than 64 MiB. Every request is counted, for its job or for all others.
 func TestManyJobsAndClients(t *testing.T) {
 	t.Parallel()
-	m := newMounts(t, 1)
+	m := &mounts{cluster: newCluster(t, layoutProcesses, clusterOptions{insecure: true})}
 	mds := m.mdsNode(t)
 	resident := func() int64 { return (&cluster{nodes: []*node{mds}}).resident(t) >> 20 }
 	odd := []string{"a\nb", `a"b`, "a: b", "größe", "\xff", `"\xff"`, "(other)", `"(other)"`, strings.Repeat("k", 1024)}

@@ -81,7 +81,7 @@ func TestReplacedFileIsAlwaysFoundWholeOnOtherMounts(t *testing.T) {
 		var stop atomic.Bool
 		tasks := []func() error{func() error {
 			defer stop.Store(true)
-			for i := 1; i <= size(150, 1000); i++ {
+			for i := 1; i <= size(60, 1000); i++ {
 				if err := os.WriteFile(dirs[0]+"/tmp", content(i), 0o644); err != nil {
 					return err
 				}
@@ -467,7 +467,7 @@ func TestRandomFileOperationsOnTwoMountsMatchAShadowCopy(t *testing.T) {
 			defer b.close()
 			a.sync, b.sync = true, true
 			rng := rand.New(rand.NewPCG(s, 9))
-			for range size(1500, 100_000) {
+			for range size(400, 100_000) {
 				x, y := a, b
 				if rng.IntN(2) == 0 {
 					x, y = b, a

@@ -193,7 +193,17 @@ func (m *mounts) logged(words ...string) int {
 	return count
 }
 
-// lctl runs `strake lctl args…` against this cluster's processes.
+// lctlOfAll runs `strake lctl args…` against all processes of this cluster, and no others.
+func (m *mounts) lctlOfAll(t testing.TB, args ...string) (string, error) {
+	t.Helper()
+	var names []string
+	for _, n := range m.nodes {
+		names = append(names, n.name)
+	}
+	return m.lctlOf(t, names, args...)
+}
+
+// lctl runs `strake lctl args…`. Without --sock that reaches every process of the host, those of other tests too.
 func (m *mounts) lctl(args ...string) (string, error) {
 	bin, err := strakeBinary()
 	if err != nil {

@@ -288,6 +288,7 @@ func TestRenamesAgainstRmdirOfAncestorsAndDescendants(t *testing.T) {
 		dirs := m.folders(t)
 		duration := size(3*time.Second, time.Minute)
 		s := seed(t)
+		const enough = 100 // calls that change something
 		var slowest, calls, worked, stale atomic.Int64
 		var list []func() error
 		path := func(rng *rand.Rand) string { // up to four levels of two names
@@ -348,12 +349,16 @@ func TestRenamesAgainstRmdirOfAncestorsAndDescendants(t *testing.T) {
 				}))
 			}
 		}
-		m.unpunished(t, func() { together(t, duration+3*callLimit, list...) })
+		m.unpunished(t, func() {
+			for began := time.Now(); worked.Load() < enough && time.Since(began) < time.Minute && !t.Failed(); { // A busy host takes longer.
+				together(t, duration+3*callLimit, list...)
+			}
+		})
 		t.Logf("%d calls, %d of them changed something, %d are stale, the slowest took %v", calls.Load(), worked.Load(), stale.Load(), time.Duration(slowest.Load()).Round(time.Millisecond))
 		if 10*stale.Load() > calls.Load() {
 			t.Errorf("%d calls give ESTALE: more than races explain", stale.Load())
 		}
-		if worked.Load() < 100 {
+		if worked.Load() < enough {
 			t.Errorf("only %d calls changed something", worked.Load())
 		}
 		var trees []string

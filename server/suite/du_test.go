@@ -172,7 +172,7 @@ func (s *spaceTest) change(f *os.File) error {
 // mounts, while files without a name are open, after they are closed, and after an OSS was killed.
 func TestDuIsWhatIsCharged(t *testing.T) {
 	s := seed(t)
-	c := newCluster(t, layoutProcesses, clusterOptions{osts: 4, clients: 2})
+	c := newCluster(t, layoutProcesses, clusterOptions{osts: 4, clients: 2, insecure: true})
 	c.real(t)
 	w := &spaceTest{cluster: c, t: t, rnd: rand.New(rand.NewPCG(s, 0)), mounts: []string{c.mnt, c.mnt + "1"}}
 	must(t, os.Symlink("f0", filepath.Join(c.mnt, "symlink")))

@@ -25,6 +25,14 @@ func faulty(t testing.TB, clients int) *mounts {
 	return &mounts{cluster: c, at: c.dirs()}
 }
 
+// shortenSilence makes the first client give up a silent connection to the MDT after 2 s. A soak run keeps the default.
+func (m *mounts) shortenSilence(t testing.TB) {
+	t.Helper()
+	if !soak() {
+		m.set(t, "client", "mdc.*.at_min=2", "mdc.*.at_max=2")
+	}
+}
+
 // sock is the parameter socket of a running node.
 func (n *node) sock(t testing.TB) string {
 	t.Helper()
@@ -223,6 +231,7 @@ var modifications = []modification{
 func TestLostReplyRepeatsNothing(t *testing.T) {
 	t.Parallel()
 	m := faulty(t, 2)
+	m.shortenSilence(t)
 	dirs := m.folders(t)
 	for i, c := range modifications {
 		lostReply(t, m, dirs, i, c, 0)
@@ -263,6 +272,7 @@ func lostReply(t *testing.T, m *mounts, dirs []string, i int, c modification, va
 func TestStoppedServerRepeatsNothing(t *testing.T) {
 	t.Parallel()
 	m := faulty(t, 2)
+	m.shortenSilence(t)
 	dirs := m.folders(t)
 	for i, c := range modifications {
 		dir := fmt.Sprintf("%s/%d", dirs[0], i)
@@ -288,11 +298,14 @@ func TestStoppedServerRepeatsNothing(t *testing.T) {
 		mds := m.node(t, "mds").cmd.Process
 		<-time.After(time.Second)
 		_ = mds.Signal(syscall.SIGSTOP)
-		<-time.After(25 * time.Second)
+		<-time.After(size(8*time.Second, 25*time.Second))
 		_ = mds.Signal(syscall.SIGCONT)
 	}()
 	together(t, 90*time.Second, tasks...)
 	<-stopped
+	if m.number(t, "client", "mdc.*.resends") == 0 {
+		t.Error("no request was resent: the stop was too short to test anything")
+	}
 	m.fail(t, "mds", "0", "0", "always")
 	for i, c := range modifications {
 		if c.after == nil {

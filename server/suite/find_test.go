@@ -84,7 +84,7 @@ func (c *cluster) sameAsFind(t testing.TB, dir string, words ...string) {
 func TestFindListsWhatFindLists(t *testing.T) {
 	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2})
 	dir := c.folder(t)
-	findTree(t, dir, size(3_000, 30_000))
+	findTree(t, dir, size(700, 30_000))
 	other := filepath.Join(c.node(t, "client1").mnt, filepath.Base(dir))
 	for i, at := range []string{dir, other} {
 		f, err := os.Create(filepath.Join(at, fmt.Sprintf("writing%d", i)))

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"testing"
 )
 
@@ -20,7 +20,7 @@ func git(t testing.TB, dir string, args ...string) string {
 	return run(t, dir, cmd...)
 }
 
-// TestGitCloneBuildAndTestOfThisRepository does a day's work on the mount.
+// TestGitCloneBuildAndTestOfThisRepository does a day's work on the mount. The whole history and the whole build are left to a soak run.
 func TestGitCloneBuildAndTestOfThisRepository(t *testing.T) {
 	need(t, "git", "go")
 	root := moduleRoot()
@@ -30,13 +30,19 @@ func TestGitCloneBuildAndTestOfThisRepository(t *testing.T) {
 	judged(t, func(t *testing.T, c *cluster) {
 		dir := c.folder(t)
 		tree := filepath.Join(dir, "tree")
-		git(t, dir, "clone", "-q", "file://"+root, "tree")
+		git(t, dir, slices.Concat([]string{"clone", "-q"}, size([]string{"--depth=1", "--sparse"}, nil), []string{"file://" + root, "tree"})...)
+		if !soak() {
+			git(t, tree, "sparse-checkout", "set", "fs")
+		}
 		clean(t, tree)
 		bin := filepath.Join(dir, "bin")
 		must(t, os.Mkdir(bin, 0o755))
-		pkgs := strings.Fields(run(t, tree, "go", "list", "-e", "./fs/fid/...", "./fs/extent/...", "./fs/layout/..."))
-		run(t, tree, append([]string{"go", "build"}, "./...")...)
-		run(t, tree, append([]string{"go", "test", "-count=1"}, pkgs...)...)
+		if soak() {
+			run(t, tree, "go", "build", "./...")
+			run(t, tree, "go", "test", "-count=1", "./fs/fid/...", "./fs/extent/...", "./fs/layout/...")
+		} else { // with the settings of make build, whose standard library is in the build cache
+			run(t, tree, "env", "CGO_ENABLED=0", "go", "test", "-trimpath", "-vet=off", "-count=1", "./fs/fid")
+		}
 		clean(t, tree)
 		git(t, tree, "gc", "-q", "--prune=now")
 		git(t, tree, "fsck", "--full", "--strict")
@@ -51,7 +57,7 @@ func TestSmallModuleBuildsAndTests(t *testing.T) {
 		dir := c.folder(t)
 		files := map[string]string{
 			"go.mod":         "module example.org/small\n\ngo 1.25\n",
-			"main.go":        "package main\n\nimport (\n\t\"fmt\"\n\n\t\"example.org/small/sum\"\n)\n\nfunc main() { fmt.Println(sum.Of(1, 2, 3)) }\n",
+			"main.go":        "package main\n\nimport \"example.org/small/sum\"\n\nfunc main() { println(sum.Of(1, 2, 3)) }\n",
 			"sum/sum.go":     "package sum\n\nfunc Of(n ...int) (s int) {\n\tfor _, v := range n {\n\t\ts += v\n\t}\n\treturn s\n}\n",
 			"sum/of_test.go": "package sum\n\nimport \"testing\"\n\nfunc TestOf(t *testing.T) {\n\tif Of(1, 2) != 3 {\n\t\tt.Fatal(\"wrong\")\n\t}\n}\n",
 		}
@@ -59,12 +65,19 @@ func TestSmallModuleBuildsAndTests(t *testing.T) {
 			must(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755))
 			must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
 		}
-		cache := filepath.Join(dir, "cache") // the build cache and the linker's output on the mount as well
-		run(t, dir, "env", "GOFLAGS=", "GOCACHE="+cache, "GOTMPDIR="+dir, "go", "build", "-o", "small", ".")
+		// The compiler's and the linker's output is on the mount. A build cache there has to compile the Go runtime, which takes
+		// longer than all the rest: outside a soak run only the first layout has one, and only for the build.
+		hostCache := []string{"env", "GOFLAGS=-trimpath", "CGO_ENABLED=0", "GOTMPDIR=" + dir}
+		ownCache := []string{"env", "GOFLAGS=", "GOCACHE=" + filepath.Join(dir, "cache"), "GOTMPDIR=" + dir}
+		build := hostCache
+		if soak() || c.layout == layouts(true)[0] {
+			build = ownCache
+		}
+		run(t, dir, slices.Concat(build, []string{"go", "build", "-o", "small", "."})...)
 		if got := run(t, dir, "./small"); got != "6\n" {
 			t.Fatalf("the program built there prints %q", got)
 		}
-		run(t, dir, "env", "GOFLAGS=", "GOCACHE="+cache, "GOTMPDIR="+dir, "go", "test", "./...")
+		run(t, dir, slices.Concat(size(hostCache, ownCache), []string{"go", "test", "-count=1", "./..."})...)
 	})
 }
 

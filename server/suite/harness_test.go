@@ -14,10 +14,12 @@
 //	STRAKE_SUITE_OLD_BIN  a binary of the protocol version before, from which the rolling restart is to begin
 //	STRAKE_SUITE_KEEP     a folder for the histories of calls that cannot be explained, and for the logs of nodes that hang
 //	STRAKE_SUITE_SEED     seed of the random tests (default: the clock's; each prints the one it used)
-//	STRAKE_SUITE_TLS      1: the nodes of clusters join with tokens and speak TLS, where they else run with --insecure
+//	STRAKE_SUITE_TLS      0: nodes run with --insecure; 1: all speak TLS (default: TLS, but for layout addresses)
+//	STRAKE_TEST_FUSE_CPUS the processors that every mount sizes its readers by (default: see manyReaders)
 //	STRAKE_SUITE_DEBIAN   a folder made by debootstrap, which the tests of packages copy in place of making one
 //	STRAKE_TORTURE        kinds of faults of the torture test: see torture_test.go
 //	STRAKE_SOAK           1: sizes as the field reports them, not the small ones that take seconds
+//	CI                    true: a test fails, and is not skipped, where no mount can be made
 package suite
 
 import (
@@ -84,7 +86,8 @@ type clusterOptions struct {
 	// default 1 (layout networks).
 	separate bool
 	bridges  int
-	tls      bool   // as STRAKE_SUITE_TLS
+	tls      bool   // TLS, whatever STRAKE_SUITE_TLS says
+	insecure bool   // plain TCP, whatever STRAKE_SUITE_TLS says: for tests that speak to a server without a certificate
 	binary   string // what the nodes run, default strakeBinary
 	disks    bool   // the data folders lie on disks that can lose what was not flushed (only several processes)
 }
@@ -96,6 +99,7 @@ type cluster struct {
 	mnt    string // the first mount, or STRAKE_SUITE_DIR
 	plain  bool   // mnt is a plain folder, no node runs
 	tls    bool   // its nodes have certificates
+	tools  string // the binary whose lfs and lctl are run, default strakeBinary
 	osts   int
 	mgs    string                    // HOST:PORT of the MGS, empty in layout all
 	nodes  []*node                   // in order of start: servers first, client last
@@ -208,14 +212,18 @@ func strakeBinary() (string, error) {
 	return builtBinary, errBuild
 }
 
-// needMount skips where no FUSE mount can be made.
+// needMount skips where no FUSE mount can be made. Under CI=true it fails there, so that a run without mounts is not green.
 func needMount(t testing.TB) {
 	t.Helper()
+	giveUp := t.Skip
+	if os.Getenv("CI") == "true" {
+		giveUp = t.Fatal
+	}
 	if os.Getuid() != 0 {
-		t.Skip("needs root: FUSE mounts, several users, devices")
+		giveUp("needs root: FUSE mounts, several users, devices")
 	}
 	if _, err := os.Stat("/dev/fuse"); err != nil {
-		t.Skip("no /dev/fuse here")
+		giveUp("no /dev/fuse here")
 	}
 }
 
@@ -495,7 +503,7 @@ func (c *cluster) add(name, web string, opts clusterOptions, args []string, data
 		args = append(args, "-o", opts.mount)
 	}
 	args = append(args, strings.Fields(opts.extra[name])...)
-	if i := slices.Index(args, "--insecure"); i >= 0 && (opts.tls || os.Getenv("STRAKE_SUITE_TLS") == "1") {
+	if i := slices.Index(args, "--insecure"); i >= 0 && c.wantsTLS(opts) {
 		c.tls = true
 		args = slices.Replace(args, i, i+1, append(c.trust(), "--node-name", name)...)
 	} else if i >= 0 && c.net != nil {
@@ -504,11 +512,28 @@ func (c *cluster) add(name, web string, opts clusterOptions, args []string, data
 	if c.net != nil && len(c.nodes) < c.net.count {
 		args = append(c.net.enter(len(c.nodes)), args...)
 	}
+	var defaults []string
+	if c.manyReaders(name) {
+		defaults = []string{"STRAKE_TEST_FUSE_CPUS=16"}
+	}
 	c.nodes = append(c.nodes, &node{
 		name: name, args: args, http: web, data: data,
-		env: append(os.Environ(), opts.env...),
+		env: slices.Concat(defaults, os.Environ(), opts.env),
 		log: filepath.Join(c.base, name+".log"),
 	})
+}
+
+// wantsTLS says whether the nodes join with tokens and speak TLS, as in production. Layout addresses is the default's one exception, since
+// plain TCP has paths of its own, such as sendfile(2).
+func (c *cluster) wantsTLS(opts clusterOptions) bool {
+	env := os.Getenv("STRAKE_SUITE_TLS")
+	return opts.tls || !opts.insecure && (env == "1" || env != "0" && c.layout != layoutAddresses)
+}
+
+// manyReaders says whether a node's mount reads /dev/fuse as on a host with 16 processors. The second and the fourth client do, and the only
+// one of layout addresses. So a small test machine runs both kinds of reader in every test of several mounts, and in every judged one.
+func (c *cluster) manyReaders(name string) bool {
+	return name == "client1" || name == "client3" || name == "client" && c.layout == layoutAddresses
 }
 
 // startAll starts the nodes in order and waits until every OST has registered and the mount is there.
@@ -793,11 +818,18 @@ func (c *cluster) resident(t testing.TB) int64 {
 func (c *cluster) lfs(t testing.TB, args ...string) string {
 	t.Helper()
 	c.real(t)
-	bin, err := strakeBinary()
-	if err != nil {
-		t.Fatal(err)
+	return run(t, "", append([]string{c.toolBinary(t), "lfs"}, args...)...)
+}
+
+// toolBinary is the binary that lfs and lctl are run from.
+func (c *cluster) toolBinary(t testing.TB) string {
+	t.Helper()
+	if c.tools != "" {
+		return c.tools
 	}
-	return run(t, "", append([]string{bin, "lfs"}, args...)...)
+	bin, err := strakeBinary()
+	must(t, err)
+	return bin
 }
 
 // setstripe makes a file with a layout; on a plain folder it only makes the file.

@@ -15,7 +15,7 @@ func hostScript(t *testing.T, name string) string {
 }
 
 // onOwnHost runs a script with mounts, processes and a network of its own, all of which end with it. $BIN is the binary, $SRC the
-// repository, $W an empty folder. Such a test is not parallel: for a moment it holds the mounts of the others.
+// repository, $W an empty folder. Such a test is of class host in .ci/schedule: for a moment it holds the mounts of the others.
 func onOwnHost(t *testing.T, name string, env ...string) {
 	t.Helper()
 	needCluster(t)

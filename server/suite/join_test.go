@@ -33,7 +33,8 @@ func (c *cluster) makeToken(mds *node) error {
 	if _, err := os.Stat(path); err == nil || !c.tls {
 		return nil
 	}
-	token, err := output("", builtBinary, "token", "create", "--role=oss,client", "--root", "--ttl=24h", "--data", mds.data[0])
+	isRole := func(arg string) bool { return strings.HasPrefix(arg, "--role=") } // follows the node's binary, which may be an older one
+	token, err := output("", mds.args[slices.IndexFunc(mds.args, isRole)-1], "token", "create", "--role=oss,client", "--root", "--ttl=24h", "--data", mds.data[0])
 	if err != nil {
 		return fmt.Errorf("token create: %w: %s", err, token)
 	}

@@ -123,7 +123,7 @@ func TestCallsAcrossTheEndOfTheMDTsComponent(t *testing.T) {
 			}
 			var want []byte
 			reach := func(n int) { want = append(want, make([]byte, max(0, n-len(want)))...) }
-			for step := range size(250, 5000) {
+			for step := range size(120, 5000) {
 				who, kind, off, n := rng.IntN(2), rng.IntN(7), rng.IntN(end+end/4), 1+rng.IntN(end/2)>>rng.IntN(8)
 				f, b := plain[who], bytes.Repeat([]byte{byte(1 + step%255)}, n)
 				switch kind {

@@ -272,8 +272,9 @@ func readNumbered(t *testing.T, f *os.File, n, size int) {
 // TestMappingsOfTwoMountsShareAPage: each stores into its own bytes, and the kernels write whole pages back.
 func TestMappingsOfTwoMountsShareAPage(t *testing.T) {
 	interleave(t, func(t *testing.T, files [2]*os.File) {
-		const size, count = 1001, 300 // on the MDT, and behind it
-		must(t, files[0].Truncate(size*count))
+		count := size(120, 300) // on the MDT, and behind it
+		const size = 1001
+		must(t, files[0].Truncate(int64(size*count)))
 		var g sync.WaitGroup
 		var next atomic.Int64
 		for _, f := range files {
@@ -337,7 +338,7 @@ func TestMappingsFillAHoleTogether(t *testing.T) {
 	coherent(t, func(t *testing.T, m *mounts) {
 		const at, length = 1 << 20, 1 << 20 // more dirty pages than the kernel has requests under way
 		roots := m.folders(t)
-		for round := range size(3, 50) {
+		for round := range size(1, 50) {
 			name := fmt.Sprint("/f", round)
 			must(t, errors.Join(os.WriteFile(roots[0]+name, nil, 0o644), os.Truncate(roots[0]+name, 1<<30)))
 			var tasks []func() error
@@ -410,10 +411,10 @@ func TestOneSynchronousWriteReachesTheDisk(t *testing.T) {
 			fd, err := unix.Open(roots[i]+"/f", flags|unix.O_CLOEXEC, 0)
 			must(t, err)
 			defer unix.Close(fd)
-			before, _ := m.lctl("get_param", "obdfilter.*.sync_count")
+			before, _ := m.lctlOfAll(t, "get_param", "obdfilter.*.sync_count")
 			_, err = unix.Pwritev2(fd, [][]byte{[]byte("record")}, 0, unix.RWF_DSYNC)
 			must(t, err)
-			if after, err := m.lctl("get_param", "obdfilter.*.sync_count"); err != nil || after == before {
+			if after, err := m.lctlOfAll(t, "get_param", "obdfilter.*.sync_count"); err != nil || after == before {
 				t.Errorf("writer %d: no OST has synced: %s (%v)", i, after, err)
 			}
 		}

@@ -66,7 +66,7 @@ func TestPagesFollowTheLayout(t *testing.T) {
 		wantFar(t, reader+"hole", "h", "written where it had no objects")
 		wantFar(t, reader+"a", "b", "exchanged while it was closed")
 
-		_, err = m.lctl("set_param", "ldlm.namespaces.*-mdc*.lru_size=clear")
+		_, err = m.lctlOfAll(t, "set_param", "ldlm.namespaces.*-mdc*.lru_size=clear")
 		must(t, err)
 		m.lfs(t, "swap_layouts", writer+"c", writer+"d")
 		wantFarIn(t, open, "d", "exchanged after its lock had gone unused")

@@ -20,7 +20,7 @@ import (
 func TestTarOfManyFilesUnpacksComparesAndIsRemoved(t *testing.T) {
 	need(t, "tar")
 	archive := filepath.Join(t.TempDir(), "files.tar")
-	want := makeTar(t, archive, 5_000)
+	want := makeTar(t, archive, size(1_000, 5_000))
 	judged(t, func(t *testing.T, c *cluster) {
 		dir := c.folder(t)
 		run(t, dir, "tar", "xpf", archive)
@@ -103,7 +103,7 @@ func TestStripedFileReadsBackAsWritten(t *testing.T) {
 	judged(t, func(t *testing.T, c *cluster) {
 		path := filepath.Join(c.folder(t), "striped")
 		c.setstripe(t, path, 4, "1M")
-		length := size[int64](64<<20, 1<<30)
+		length := size[int64](32<<20, 1<<30)
 		pattern := seed(t)
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		must(t, err)

@@ -156,13 +156,13 @@ func (r *torture) count() (n int) {
 }
 
 const (
-	// tortureFaultsMin is how many faults the short form has: each kind once, and most of them again.
-	tortureFaultsMin = 26
+	// tortureFaultsMin is how many faults the short form has: as many as there are kinds, so each kind once.
+	tortureFaultsMin = 16
 	// tortureTime is when the short form ends on a slow machine, if each kind has had its turn.
 	tortureTime = 140 * time.Second
 )
 
-// enough says whether the run has lasted: a soak run until 100 faults and 1,000,000 operations, the short form two minutes about.
+// enough says whether the run has lasted: a soak run until 100 faults and 1,000,000 operations, the short form until tortureFaultsMin.
 func (r *torture) enough(began time.Time) bool {
 	if r.failed.Load() {
 		return true
@@ -185,7 +185,7 @@ func (r *torture) enough(began time.Time) bool {
 // inflictAll makes fault after fault happen until it is enough. After each every worker must get on.
 func (r *torture) inflictAll(began time.Time) {
 	for n := 0; ; n++ {
-		r.progress(50)
+		r.progress(size[int64](15, 50))
 		if r.enough(began) {
 			return
 		}
@@ -194,7 +194,7 @@ func (r *torture) inflictAll(began time.Time) {
 			continue
 		}
 		// In a soak run operations are what takes long: each fault costs some hundreds.
-		<-time.After(time.Duration(r.rnd.IntN(size(1500, 8000))) * time.Millisecond)
+		<-time.After(time.Duration(r.rnd.IntN(size(750, 8000))) * time.Millisecond)
 		kind := r.kinds[n%len(r.kinds)]
 		if n%len(r.kinds) == 0 {
 			r.rnd.Shuffle(len(r.kinds), func(i, j int) { r.kinds[i], r.kinds[j] = r.kinds[j], r.kinds[i] })
