@@ -7,12 +7,15 @@ export GOTOOLCHAIN ?= auto
 
 VERSION   := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 GOBUILD    = CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=$(VERSION)"
+# The settings of GOBUILD that the build cache goes by: with them every step, and every checkout, shares compiled packages.
+GOENV      = CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
 # Packages that go through a mount or run for minutes; the race detector would only slow the kernel's clients down.
 MOUNTED    = ./server/suite/...
 INPROCESS  = $$(go list ./... | grep -v '/server/suite')
 FUZZTIME  ?= 10m
 
 .PHONY: up down build bundle test soak lint bench bench-check fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
+.PHONY: run-tests memory suite idle-check check check-source check-vet check-modules check-static check-api check-arm64
 
 up:
 	@.ci/install --run
@@ -55,19 +58,48 @@ test-packages:
 	@$(MAKE) --no-print-directory bundle build
 	STRAKE_SOAK=1 STRAKE_SUITE_BIN=$(CURDIR)/bin/strake go test -count=1 -timeout 1h -v -run '^TestPackage' $(MOUNTED)
 
+# The static checks take the processor time that the tests leave idle.
 test:
 	@.ci/install
 	@.ci/bundle
 	@$(MAKE) --no-print-directory build
-	go vet ./...
-	go test -count=1 -timeout 2m .
-	@$(MAKE) --no-print-directory race
-	@# The race detector allocates; what counts allocations runs again without it.
-	go test -count=1 -timeout 5m -run '(?i)alloc' $(INPROCESS)
-	if [ -d server/suite ]; then STRAKE_SUITE_BIN=$(CURDIR)/bin/strake go test -count=1 -timeout 30m $(MOUNTED); fi
+	@$(MAKE) --no-print-directory -k -j2 run-tests idle-check
 
-race:
-	go test -race -count=1 -timeout 20m $(INPROCESS)
+idle-check:
+	@nice -n 19 $(MAKE) --no-print-directory -k check
+
+# ONLY is a pattern for the jobs to run, such as "^suite" or "server/mdt"; RUNFLAGS=-v logs each test's time.
+run-tests:
+	@if [ "$${CI:-}" = true ] && ! { [ "$$(id -u)" = 0 ] && [ -c /dev/fuse ] && true <>/dev/fuse; }; then \
+		echo "make: CI=true needs root and /dev/fuse, or the tests on mounts would be skipped" >&2; exit 1; fi
+	@$(GOENV) go build -o bin/runner ./server/suite/internal/runner
+	STRAKE_SUITE_BIN=$(CURDIR)/bin/strake bin/runner -only '$(ONLY)' $(RUNFLAGS)
+
+race memory:
+	@$(MAKE) --no-print-directory run-tests ONLY='^$@ .*$(ONLY)'
+
+suite: build
+	@$(MAKE) --no-print-directory run-tests ONLY='^$@ .*$(ONLY)'
+
+check: check-source check-vet check-modules check-static check-api check-arm64
+
+check-source:
+	$(GOENV) go test -count=1 -vet=off -timeout 30m .
+
+check-vet:
+	$(GOENV) go vet ./...
+
+check-modules:
+	go mod tidy -diff
+
+check-static:
+	.ci/staticcheck
+
+check-api:
+	.ci/apidiff
+
+check-arm64:
+	$(GOENV) GOARCH=arm64 go build ./...
 
 soak:
 	@.ci/install --packages

@@ -64,6 +64,7 @@ var floors = map[string]place{
 	"server/forgetfs": {floor: 0}, "fs/mounttab": {floor: 0}, "fs/huge": {floor: 0},
 
 	"server/cluster": {floor: 7}, "server/suite": {floor: 7, beside: []string{"server/cluster"}},
+	"server/suite/internal/runner": {floor: 7},
 
 	"": {floor: 8},
 }
