@@ -108,6 +108,8 @@ type Client struct {
 	lost     *stats.Counter
 	// syncedLosses is lost and life together, as syncAll has told of them.
 	syncedLosses atomic.Int64
+	// syncfsLosses is the same for SyncFS.
+	syncfsLosses atomic.Int64
 }
 
 // New starts a client. Close stops it.

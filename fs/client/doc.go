@@ -36,11 +36,13 @@
 // Invariant: a report with Done is queued only when the file has no handle left and its data has been answered by the
 // OSTs. What is gathered for the MDT travels with the report.
 //
-// Invariant: closing never waits, neither for an OST nor for the MDT: the kernel has few places for closes, and what is
+// Invariant: close(2) succeeds for a process that has opened or written a file only when the servers have acknowledged the file's bytes (FlushFor).
+//
+// Invariant: Release never waits, neither for an OST nor for the MDT: the kernel has few places for releases, and what is
 // behind them would wait too.
 //
 // Lock order: table shard, inode.mu, the objects' of package osc and the queue's of package mdc; node.mu, buckets of the
-// tables of nodes, lov's of a layout; Dir.mu, statahead.mu; Names.mu, Budget.mu, params.mu, stream.mu and retirement.mu stand alone. None is held across a
+// tables of nodes, lov's of a layout; Dir.mu, statahead.mu; Names.mu, Budget.mu, params.mu, stream.mu, writerThreads.mu and retirement.mu stand alone. None is held across a
 // request or a call of Kernel, except Dir.mu (one reader of one folder handle) and inode.io, which serialises appends of one
 // file and whose wait ends with its context. inode.mu is never taken with a node.mu held, nor the other way round.
 package client

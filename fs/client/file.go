@@ -44,6 +44,8 @@ type Handle struct {
 	flocks flockOwners
 	reader lov.Reader
 	stream stream
+
+	writers writerThreads
 }
 
 // alive fails when this mount was evicted since the file was opened: others may have changed it as if it were closed.
@@ -284,6 +286,8 @@ type Write struct {
 	Exempt bool
 	// Sync makes this write durable, whatever the handle was opened with.
 	Sync bool
+	// Thread is the caller's, 0 if it is not known. A close by its process waits for these bytes.
+	Thread uint32
 }
 
 // Write writes at an offset, or at the end of the file for an append. It tells how many bytes were
@@ -313,6 +317,9 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 	syncs := (h.sync || w.Sync) && !w.Mapped // A Revoke may wait for mapped pages, and msync sends its own request.
 	if err != nil && syncs {
 		err = h.reportSync(err)
+	}
+	if n > 0 && !w.Mapped {
+		h.writers.add(w.Thread)
 	}
 	if n > 0 {
 		h.in.wrote(t)
@@ -364,8 +371,7 @@ func (h *Handle) dropWritten(off, n uint64) {
 	}
 }
 
-// Flush is close(2)'s share: it reports errors of earlier delayed writes and waits for nothing, the MDT included: a process that is
-// forked closes what it has inherited, whatever it is about to do.
+// Flush reports errors of earlier delayed writes and waits for nothing, the MDT included. FlushFor writes back before it.
 func (h *Handle) Flush() error {
 	if err := h.standing(); err != nil {
 		return err
@@ -451,7 +457,7 @@ func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from,
 	for done < n {
 		got, err := h.ReadPast(ctx, buf[:min(n-done, step)], from+done)
 		if err == nil && got > 0 {
-			if got, err = dst.Write(ctx, &Write{Data: [][]byte{buf[:got]}, Offset: to + done, HasFlags: true, Direct: dst.direct, Paged: dst.Paged(), Exempt: who.Can(attr.CapsQuota)}); got > 0 {
+			if got, err = dst.Write(ctx, &Write{Data: [][]byte{buf[:got]}, Offset: to + done, Thread: who.PID, HasFlags: true, Direct: dst.direct, Paged: dst.Paged(), Exempt: who.Can(attr.CapsQuota)}); got > 0 {
 				done += uint64(got)
 			}
 		}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
@@ -10,7 +11,14 @@ import (
 
 // syncAll makes all that this mount has done until now durable, on every target. As syncfs(2) does, it fails once when closed files have lost data since
 // it was called last, or the mount was evicted; an open file's loss is told to its next call.
-func (c *Client) syncAll(ctx context.Context) error {
+func (c *Client) syncAll(ctx context.Context) error { return c.syncTargets(ctx, &c.syncedLosses) }
+
+// SyncFS does for sync(2) and syncfs(2) what `lfs sync` does. It keeps its own count of the losses that it has reported: sync(2) ignores errors, and
+// must not hide one from `lfs sync`.
+func (c *Client) SyncFS(ctx context.Context) error { return c.syncTargets(ctx, &c.syncfsLosses) }
+
+// syncTargets writes back and commits on every target. It fails if the mount has had more losses than reported, and brings that up to date.
+func (c *Client) syncTargets(ctx context.Context, reported *atomic.Int64) error {
 	for _, file := range c.inodes.files() {
 		if err := file.AwaitMerged(ctx); err != nil {
 			return err
@@ -19,7 +27,7 @@ func (c *Client) syncAll(ctx context.Context) error {
 	if err := errors.Join(c.heads.Flush(ctx), c.data.SyncAll(ctx), c.mdc.DrainReports(ctx), c.mdc.Sync(ctx, fid.Root, true)); err != nil {
 		return err
 	}
-	if losses := int64(c.lost.Load()) + int64(c.life.Load()); c.syncedLosses.Swap(losses) < losses {
+	if losses := int64(c.lost.Load()) + int64(c.life.Load()); reported.Swap(losses) < losses {
 		return status.Errorf(status.IO, "client: this mount has lost data since it was synced last; its log says which")
 	}
 	return nil

@@ -7,7 +7,7 @@
 //   - lock: the bit DOM of the inode in a lock of its own, PR or PW, on the whole component. It comes with the answer to an open where it is free.
 //   - known: size and blocks are the truth. Loaded: the bytes are here too, all of them.
 //   - block: 4 KiB. It is present (takes space) or a hole, and dirty or clean.
-//   - gathered: written here and not sent yet. It leaves with the file's close, or when it is old, synced or called back.
+//   - gathered: written here and not sent yet. It leaves at close(2), before a write behind the component, or when it is old, synced or called back.
 //
 // # Invariants
 //

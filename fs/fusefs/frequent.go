@@ -15,7 +15,8 @@ import (
 
 // frequentOpcodes has a bit for each of them.
 const frequentOpcodes uint64 = 1<<kernelLookup | 1<<kernelGetattr | 1<<kernelUnlink | 1<<kernelCreate | 1<<kernelOpen | 1<<kernelRead | 1<<kernelWrite |
-	1<<kernelFlush | 1<<kernelRelease | 1<<kernelMknod | 1<<kernelMkdir | 1<<kernelRmdir | 1<<kernelGetxattr
+	1<<kernelFlush | 1<<kernelRelease | 1<<kernelMknod | 1<<kernelMkdir | 1<<kernelRmdir | 1<<kernelGetxattr |
+	1<<kernelSyncfs // Rare, but go-fuse has no handler for it.
 
 func isFrequent(h *fuse.InHeader) bool { return frequentOpcodes>>h.Opcode&1 != 0 }
 
@@ -82,6 +83,8 @@ func (s *server) frequent(b *buffers) (size uintptr, code fuse.Status) {
 		return n, code
 	case kernelFlush:
 		return 0, s.fs.Flush(cancel, requestOf[fuse.FlushIn](b))
+	case kernelSyncfs:
+		return 0, s.syncfs(b)
 	case kernelRelease:
 		s.fs.Release(cancel, requestOf[fuse.ReleaseIn](b))
 		return 0, fuse.OK

@@ -83,7 +83,7 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	}
 	ctx := f.begin(cancel, in.Pid, opWrite)
 	defer f.requests.free(ctx)
-	w := client.Write{Data: data, Offset: in.Offset, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
+	w := client.Write{Data: data, Thread: in.Pid, Offset: in.Offset, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
 	w.HasFlags, w.Append, w.Direct = true, in.Flags&syscall.O_APPEND != 0, in.Flags&syscall.O_DIRECT != 0
 	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
 	w.Exempt = !w.Mapped && f.callers.exempt(in)                   // Nobody knows who has changed a mapping's pages.
@@ -116,8 +116,10 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	ctx := f.begin(cancel, in.Pid, opFlush)
 	defer f.requests.free(ctx)
-	err := h.Flush()
-	if unlockErr := h.Unlock(ctx, in.LockOwner, false); err == nil {
+	err := h.FlushFor(ctx, in.Pid)
+	if ctx.Err() != nil {
+		h.UnlockInBackground(in.LockOwner)
+	} else if unlockErr := h.Unlock(ctx, in.LockOwner, false); err == nil {
 		err = unlockErr
 	}
 	return f.code("close", in.NodeId, err)

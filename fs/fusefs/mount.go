@@ -177,7 +177,7 @@ func serverOptions(o *MountOptions) *fuse.MountOptions {
 	return &fuse.MountOptions{
 		MaxWrite: maxWrite, MaxBackground: backgroundMax, CongestionThreshold: congested, Name: "strake", FsName: o.Source,
 		EnableAcl: o.ACL, EnableSymlinkCaching: true, ExplicitDataCacheControl: true,
-		ExtraCapabilities: extra, DisableSplice: true, EnableLocks: o.Flock != LocalFlock,
+		ExtraCapabilities: extra | initHasSyncfs, DisableSplice: true, EnableLocks: o.Flock != LocalFlock,
 		IDMappedMount: o.idmapped,
 		Logger:        log.New(io.Discard, "", 0),
 	}

@@ -120,7 +120,7 @@ func (p *procfs) dying(thread uint32) (dying, known bool) {
 			return true, true
 		}
 	}
-	return false, true
+	return exitsBySignal(status), true
 }
 
 // statusField is the value of a line of proc_pid_status(5), empty if there is none.

@@ -22,6 +22,7 @@
 // Invariant: while a stripe is cut or zeroed no call on the file's bytes runs, and none of the bytes meant is dirty or
 // unanswered. This holds on when the caller was interrupted.
 // Invariant: a delayed error is told once, never to nobody, unless the file is discarded.
+// Invariant: bytes behind the head are accepted only when the MDT has what was written to the head before them.
 // Invariant: reads behind an object's end and inside the size are zeros.
 // Invariant: a view never changes, and objects that are in the next one too keep what is dirty and known of them.
 // Invariant: the lock on a layout goes back, and this client changes it, only when no call relies on the view and the kernel has no page of a

@@ -96,6 +96,11 @@ func (f *File) writeOnce(ctx context.Context, w writing, h *How) (v *view, n int
 	if !h.Direct {
 		w.pages = wholePages(whole)
 	}
+	if w.off >= v.headEnd { // Before any lock is pinned, where that is possible: the MDT may be away.
+		if err := v.writeBackHead(ctx); err != nil {
+			return v, 0, err
+		}
+	}
 	if c, ok := v.chunk(w.off, w.n); ok {
 		n, err = w.one(ctx, c, h)
 		return v, n, err
@@ -241,6 +246,9 @@ func (w *writing) all(ctx context.Context, p *pins) (int, error) {
 	for _, b := range w.data {
 		n, err := w.toHead(ctx, b, w.off+uint64(done), &p.head)
 		if done, b = done+n, b[n:]; err == nil && len(b) > 0 {
+			err = w.v.writeBackHead(ctx)
+		}
+		if err == nil && len(b) > 0 {
 			if w.through {
 				n, err = w.parallel(ctx, b, w.off+uint64(done), p)
 			} else {
@@ -331,6 +339,9 @@ func (f *File) mapped(ctx context.Context, w *writing) (int, error) {
 func (w *writing) mappedPiece(ctx context.Context, b []byte, off uint64) (int, error) {
 	if off < w.v.headEnd {
 		return w.mappedHead(ctx, b, off)
+	}
+	if err := w.v.writeBackHead(ctx); err != nil && status.Of(err) != status.TimedOut { // The kernel would not send the pages again.
+		return 0, err
 	}
 	done := 0
 	var err error

@@ -71,6 +71,9 @@ type Write struct {
 	Check, Exempt bool
 	// Covered reports whether the lock is still held that they were made under. It must not wait.
 	Covered func() bool
+	// Parks and InFlight are those of rpc.Request, for WriteData.
+	Parks    bool
+	InFlight <-chan struct{}
 	// Answer is filled when they were taken.
 	Answer Data
 }

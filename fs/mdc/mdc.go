@@ -190,7 +190,7 @@ func (m *MDC) request(op wire.Op, body, reply rpc.Message) *rpc.Request {
 }
 
 func (m *MDC) done(r *rpc.Request) {
-	r.Body, r.Reply, r.Into = nil, nil, nil
+	r.Body, r.Reply, r.Into, r.InFlight = nil, nil, nil, nil
 	m.requests.Put(r)
 }
 

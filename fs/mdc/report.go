@@ -89,7 +89,12 @@ func (m *MDC) send(ctx context.Context, reports []Report) error {
 		}
 	}
 	r.Answered = m.reported
+	lone := reports[0].write
+	r.Parks = lone != nil && lone.Parks
 	err := m.imp.Do(ctx, r)
+	if r.Parks {
+		lone.InFlight = r.InFlight
+	}
 	for _, p := range q.Reports {
 		p.Data = nil
 	}

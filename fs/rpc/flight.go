@@ -58,6 +58,8 @@ type flight struct {
 	into  []byte
 	// orphan: Do has left; the table gives the slot back when the reply comes.
 	orphan bool
+	// ended is closed when the flight is freed; nil where nobody waits for that. See Request.InFlight.
+	ended chan struct{}
 	// filling: the reader is writing into into.
 	filling bool
 	// tended: its caller does not rely on the reader; see Import.tend.
@@ -293,6 +295,10 @@ func (t *table) settle(ctx context.Context) error {
 func (f *flight) freeLocked() *slots {
 	f.state, f.link, f.into, f.orphan, f.filling = flightFree, nil, nil, false, false
 	f.xid, f.sent, f.sentAt = 0, false, 0
+	if f.ended != nil {
+		close(f.ended)
+		f.ended = nil
+	}
 	if f.op != wire.OpReportSizes { // These come large again and again, with the bytes of small files, and in few slots.
 		shrink(&f.buf)
 	}
@@ -307,6 +313,14 @@ func (t *table) free(f *flight) {
 	t.takenLocked()
 	t.mu.Unlock()
 	pool.release(f.index)
+}
+
+// watch returns a channel that is closed when f is freed.
+func (t *table) watch(f *flight) <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f.ended = make(chan struct{})
+	return f.ended
 }
 
 // abandon is how Do leaves a request that it no longer wants to wait for. When it returns, nothing touches the caller's

@@ -129,7 +129,7 @@ func (x *exchange) run(ctx context.Context) error {
 	for {
 		ls, err := x.send(ctx)
 		if err != nil {
-			x.i.leave(x.f, err)
+			x.leave(ctx, err)
 			return err
 		}
 		var ended <-chan struct{}
@@ -139,7 +139,7 @@ func (x *exchange) run(ctx context.Context) error {
 		select {
 		case <-x.f.done:
 		case <-ended:
-			x.i.leave(x.f, ctx.Err())
+			x.leave(ctx, ctx.Err())
 			return ctx.Err()
 		}
 		if x.f.state == flightLost && x.f.op != wire.OpDisconnect {
@@ -152,6 +152,14 @@ func (x *exchange) run(ctx context.Context) error {
 		}
 		x.i.table.refused(x.f)
 	}
+}
+
+// leave gives the flight up without a reply, and sets Request.InFlight where that is due.
+func (x *exchange) leave(ctx context.Context, why error) {
+	if x.r.Covered != nil && ctx.Err() != nil {
+		x.r.InFlight = x.i.table.watch(x.f)
+	}
+	x.i.leave(x.f, why)
 }
 
 // leave is how Do goes away before there is an answer.

@@ -41,6 +41,10 @@ type Request struct {
 	// for a recovery what the answer has brought, an open or a copy of bulk, keeps it here. It must not wait.
 	Answered func(r *Request)
 
+	// InFlight is set when Do leaves a request with Covered because ctx has ended. It is closed when the request can no longer reach the target:
+	// newer bytes may be sent from then on.
+	InFlight <-chan struct{}
+
 	// N is how many bytes of reply bulk were put into Into.
 	N int
 	// Transno is the number of the modification, 0 for none.

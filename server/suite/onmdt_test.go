@@ -49,8 +49,8 @@ func readsAs(t testing.TB, f *os.File, want []byte, when string) {
 	}
 }
 
-// A small file costs two requests to the MDT at most when it is made, as many when it is read, and none to an OST. Those that are gathered count, and so
-// does giving the locks back.
+// A small file waits for two requests to the MDT when it is made, for one when it is read, and for none to an OST. Those that are gathered, and
+// giving the locks back, add one more at most.
 func TestSmallFilesCostTwoRequests(t *testing.T) {
 	const files = 500
 	m := newMounts(t, 2)
@@ -62,6 +62,10 @@ func TestSmallFilesCostTwoRequests(t *testing.T) {
 		return n
 	}
 	costs := func(what string, client int, before func(), each func(path string)) {
+		most := 2.0
+		if client == 0 { // The writer's close waits for a request of its own.
+			most++
+		}
 		all, _ := m.gauge(t, "strake_mdt_op_seconds_count")
 		osts := toOSTs()
 		before()
@@ -85,7 +89,7 @@ func TestSmallFilesCostTwoRequests(t *testing.T) {
 		now, _ := m.gauge(t, "strake_mdt_op_seconds_count")
 		per := (now - all) / files
 		t.Logf("%s: %.3f requests to the MDT a file", what, per)
-		if per < 1 || per > 2 || toOSTs() != osts {
+		if per < 1 || per > most || toOSTs() != osts {
 			t.Errorf("%s: %.3f requests to the MDT a file, %d to OSTs in all; since the start:\n%s", what, per, toOSTs()-osts,
 				strings.Join(regexp.MustCompile(`(?m)^strake_mdt_op_seconds_count.* [1-9].*`).FindAllString(scrape(t, m.node(t, "mds").http), -1), "\n"))
 		}

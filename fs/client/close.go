@@ -1,0 +1,113 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+)
+
+// FlushFor serves one close(2) by a thread, 0 if the kernel cannot name it. It returns nil when the servers have acknowledged all that was written to the
+// file on this mount, and otherwise the error of the write-back. It waits for servers that are away until ctx ends.
+//
+// A process that has only inherited the descriptor neither waits nor takes the error. Every forked child closes what it inherits, and it may be the
+// command that brings the server back. The process that wrote the bytes has its own close still to come.
+// Precondition: the caller is the goroutine that serves ctx.
+func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
+	if err := h.standing(); err != nil || !h.write {
+		return h.Flush()
+	}
+	file := h.in.file
+	writes := h.writers.count()
+	unwritten := file.Unwritten()
+	if !unwritten && file.LastFailure().Number == h.told.Load() {
+		h.writers.flushed(writes)
+		return nil
+	}
+	if !h.writers.includes(thread, h.thread) {
+		return nil
+	}
+	if unwritten {
+		if err := file.WriteBack(ctx); err != nil {
+			return err
+		}
+	}
+	h.writers.flushed(writes)
+	return h.Flush()
+}
+
+// UnlockInBackground releases an owner's fcntl locks for a close whose caller was killed during the write-back. The request must still be sent, and
+// nobody is left to wait for it.
+func (h *Handle) UnlockInBackground(owner uint64) {
+	h.c.retire.aside(func() {
+		if err := h.Unlock(h.c.ctx, owner, false); err != nil && h.c.ctx.Err() == nil {
+			h.c.log.Warn("locks of a killed process are not released", "fid", h.in.fid, "err", err)
+		}
+	})
+}
+
+// writerThreadsMax bounds the threads that a handle remembers. With more, every process that closes the handle waits.
+const writerThreadsMax = 256
+
+// writerThreads is the threads that have written through a handle since its data was last flushed. The zero value is empty.
+type writerThreads struct {
+	mu sync.Mutex
+	// ids has each thread once; 0 stands for threads that are not known. It begins in first, which saves most handles an allocation. guarded by mu
+	ids   []uint32
+	first [2]uint32
+	// writes counts the calls of add. guarded by mu
+	writes uint64
+}
+
+// add records a write whose bytes are in the cache.
+func (w *writerThreads) add(thread uint32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.writes++
+	if w.ids == nil {
+		w.ids = w.first[:0]
+	}
+	switch {
+	case slices.Contains(w.ids, thread):
+	case len(w.ids) < writerThreadsMax:
+		w.ids = append(w.ids, thread)
+	default:
+		w.ids[0] = 0
+	}
+}
+
+// count is the number of writes so far, for flushed.
+func (w *writerThreads) count() uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.writes
+}
+
+// flushed forgets the threads, unless there has been a write since count returned writes.
+func (w *writerThreads) flushed(writes uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.writes == writes {
+		w.ids = w.ids[:0]
+	}
+}
+
+// includes reports whether the thread closer may belong to a process that has written, or to that of the thread opener. In doubt it says yes.
+func (w *writerThreads) includes(closer, opener uint32) bool {
+	if closer == opener {
+		return true
+	}
+	w.mu.Lock()
+	ids := slices.Clone(w.ids)
+	w.mu.Unlock()
+	if slices.Contains(ids, closer) {
+		return true
+	}
+	p, known := processOf(closer)
+	if !known || p.has(opener) {
+		return true
+	}
+	if len(ids) == 0 { // The bytes are those of a mapping, or of another handle.
+		return !threadExists(opener)
+	}
+	return slices.ContainsFunc(ids, func(id uint32) bool { return p.has(id) || !threadExists(id) })
+}
