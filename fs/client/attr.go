@@ -302,7 +302,7 @@ func (c *Client) truncateData(ctx context.Context, in *inode, size uint64) error
 	defer in.io.unlock()
 	t := now()
 	if err := in.file.Truncate(ctx, size, t); err != nil {
-		return fmt.Errorf("client: truncate of %v: %w", in.fid, err)
+		return fmt.Errorf("client: truncate of %v: %w", in.fid, in.ioError(err))
 	}
 	in.wrote(t)
 	in.heard(attr.SizeMax) // The kernel has asked for this size.

@@ -30,7 +30,7 @@ func (h *Handle) put(ctx context.Context, data [][]byte, w *writing) (n int, err
 			n, err = h.in.file.Write(ctx, data, w.off, w.mtime, &w.how)
 		}
 		if !errors.Is(err, errSlept) {
-			return n, err
+			return n, h.in.ioError(err)
 		}
 		if err := h.alive(ctx); err != nil {
 			return 0, err

@@ -251,7 +251,7 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 	if err == nil {
 		h.in.accessed(h.atime)
 	}
-	return n, err
+	return n, h.in.ioError(err)
 }
 
 // ReadPast is Read for bytes that fill no page of the kernel's: they go past its cache.
@@ -263,7 +263,7 @@ func (h *Handle) ReadPast(ctx context.Context, b []byte, off uint64) (int, error
 	if err == nil {
 		h.in.accessed(h.atime)
 	}
-	return n, err
+	return n, h.in.ioError(err)
 }
 
 // Write is one write request.
@@ -435,7 +435,7 @@ func (h *Handle) Fallocate(ctx context.Context, who *mdc.Caller, mode uint32, of
 	}
 	h.in.wrote(t)
 	h.c.changes.mark(h.in.fid.Ino())
-	return err
+	return h.in.ioError(err)
 }
 
 // Seek finds the next data or hole at or behind off. NoDevice if there is none.

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -166,6 +167,7 @@ func (f *File) rely(ctx context.Context, need, held extent.Extent) (*view, error
 		f.set.kernel.Hold(f.fid, held)
 		defer f.set.kernel.Free(f.fid, held)
 	}
+	var wait mdc.OSTWait
 	for asked := 0; ; {
 		v := f.view.Load()
 		switch {
@@ -179,7 +181,14 @@ func (f *File) rely(ctx context.Context, need, held extent.Extent) (*view, error
 			if asked++; asked > needsMax {
 				return nil, status.Errorf(status.Again, "the MDT gives no objects to bytes %d to %d", need.Start, need.End)
 			}
-			if err := f.changeLocked(ctx, false, func() error { return f.ask(context.Background(), need, nil) }); err != nil {
+			err := f.changeLocked(ctx, false, func() error { return f.ask(context.Background(), need, nil) })
+			if status.Of(err) == status.NoOST && f.set.mdc != nil { // The rest of the file stays usable meanwhile.
+				asked--
+				l.mu.Unlock()
+				err = f.set.mdc.AwaitOST(ctx, &wait, err)
+				l.mu.Lock()
+			}
+			if err != nil {
 				return nil, err
 			}
 		case !l.sure:

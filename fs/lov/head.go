@@ -17,7 +17,7 @@ import (
 // AddMDT lets the set's files have heads, and returns who keeps them. The caller closes that.
 // Precondition: no file is open.
 func (s *Set) AddMDT(m *mdc.MDC, locks *lockcache.Cache) *dom.Set {
-	s.heads = dom.NewSet(m, locks, &s.kernel)
+	s.mdc, s.heads = m, dom.NewSet(m, locks, &s.kernel)
 	return s.heads
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/permit"
 )
@@ -27,6 +28,7 @@ type Set struct {
 	kernel  osc.Kernel
 	issuer  permit.Issuer // nil: no capability is renewed
 	heads   *dom.Set      // nil: no file has one
+	mdc     *mdc.MDC      // set with heads
 	pins    sync.Pool     // of *pins
 	watches sync.Pool     // of *Watch
 	limits  atomic.Pointer[ReadAhead]

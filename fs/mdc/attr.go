@@ -40,12 +40,12 @@ func (m *MDC) SetLayout(ctx context.Context, c *Caller, f fid.FID, layout []byte
 	q.Seq, q.Oid = uint64(f.Seq), f.OID
 	q.Layout = append(q.Layout[:0], layout...)
 	q.Want = m.want(out.Want)
-	return m.entry(ctx, wire.OpSetLayout, q, out)
+	return m.withOST(ctx, func() error { return m.entry(ctx, wire.OpSetLayout, q, out) })
 }
 
 // LayoutIntent gives a file's components that overlap e their objects, so that e can be written. The answer has the layout after it; a file that has them
 // already is not changed. It waits until no other client uses the old layout: who calls it must keep nobody from giving that up, so it holds no lock on objects, and does not count
-// itself among the users.
+// itself among the users. After an error of kind NoOST the caller lets others use the layout, calls AwaitOST and tries again.
 func (m *MDC) LayoutIntent(ctx context.Context, c *Caller, f fid.FID, e extent.Extent, out *Entry) error {
 	q := wirepb.LayoutIntentRequestFromVTPool()
 	defer q.ReturnToVTPool()

@@ -85,9 +85,11 @@ func (m *MDC) Create(ctx context.Context, c *Caller, parent fid.FID, name string
 	q.Layout = append(q.Layout[:0], what.Layout...)
 	q.Open, q.Flags, q.Tmpfile = what.Open, what.Flags, what.Tmpfile
 	q.Want = m.want(out.Want)
-	return m.withFID(ctx, func(f fid.FID) error {
-		q.Seq, q.Oid = uint64(f.Seq), f.OID
-		return m.entry(ctx, wire.OpCreate, q, out)
+	return m.withOST(ctx, func() error {
+		return m.withFID(ctx, func(f fid.FID) error {
+			q.Seq, q.Oid = uint64(f.Seq), f.OID
+			return m.entry(ctx, wire.OpCreate, q, out)
+		})
 	})
 }
 

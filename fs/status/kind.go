@@ -68,6 +68,8 @@ const (
 	WrongTarget
 	// Overtaken: the identifier of a new inode lies too far behind others of its client. Nothing was done: take another one.
 	Overtaken
+	// NoOST: new objects are needed, and the OSTs that could take them are down or deactivated. Nothing was done: send the request again later.
+	NoOST
 )
 
 // Error makes a Kind an error.
@@ -91,6 +93,8 @@ func (k Kind) Error() string {
 		return "no such target here"
 	case Overtaken:
 		return "identifier overtaken by younger ones"
+	case NoOST:
+		return "no OST can take new objects now"
 	}
 	if k < 1000 {
 		return syscall.Errno(k).Error()

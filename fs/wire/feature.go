@@ -12,6 +12,9 @@ const FeatureRuns Features = 1 << 1
 // FeatureChecked: the MDT accepts the permission checks of this client's kernel (attr.ClaimChecked), as the client's nodemap is at this connect.
 const FeatureChecked Features = 1 << 2
 
+// FeatureAwaitOST: the client repeats a request that fails with status.NoOST, so the MDT need not hold it while OSTs are away.
+const FeatureAwaitOST Features = 1 << 8
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 

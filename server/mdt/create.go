@@ -126,7 +126,7 @@ func (o *op) allocate(template []byte, folder *inode, f fid.FID) (*osp.Allocatio
 	if err := o.wishFor(template, folder); err != nil {
 		return nil, err
 	}
-	return o.h.o.Objects.Allocate(o.h.contextOf(o.c), &o.wish, f)
+	return o.reserveFirst(f, len(template) > 0)
 }
 
 // wishFor decodes the template that a new file in folder follows into o.wish.

@@ -51,7 +51,7 @@ func (o *op) layoutIntent() error {
 			return o.unchanged(&o.child)
 		}
 		o.unlockOne()
-		objects, err := o.h.o.Objects.Instantiate(o.h.contextOf(o.c), &o.wish, missing, f)
+		objects, err := o.reserveMissing(missing, f)
 		if err != nil {
 			return err
 		}

@@ -128,7 +128,7 @@ func (o *op) restripe(m *wirepb.LayoutRequest, f fid.FID) error {
 		return o.restripeLocked(f, nil)
 	}
 	o.complete()
-	objects, err := o.h.o.Objects.Allocate(o.h.contextOf(o.c), &o.wish, f)
+	objects, err := o.reserveFirst(f, true)
 	if err != nil {
 		return err
 	}

@@ -11,16 +11,15 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/store"
 )
 
 // Pool is what a metadata target wants of its OSTs. Set implements it.
 type Pool interface {
 	// Allocate chooses OSTs for a new file by its template and reserves one object on each: for the first component,
-	// unless its bytes stay on the MDT; an empty template is layout.Plain of one stripe. It waits only when objects are
-	// not ready, until ctx ends or the wait limit has passed. Call it before any lock. own is for errors. Errors: kind
-	// NoSpace with the reason, Invalid for OSTs that do not exist, ctx's.
+	// unless its bytes stay on the MDT; an empty template is layout.Plain of one stripe. It takes fewer stripes where fewer OSTs are usable. It waits when objects are
+	// not ready or OSTs are absent, until ctx ends or the wait limit has passed. Call it before any lock. own is for errors. Errors: kind
+	// NoSpace or NoOST with the reason, Invalid for OSTs that do not exist, ctx's.
 	// Every Allocation ends with Release. tmpl must not change before.
 	Allocate(ctx context.Context, tmpl *layout.Layout, own fid.FID) (*Allocation, error)
 	// Instantiate is Allocate for components of a file that is there: those of l at places, which have no objects yet.
@@ -48,6 +47,8 @@ type Allocation struct {
 	chosen []layout.OSTIndex
 	cands  []Candidate
 	pool   string // what the component at hand records
+	// patient says that absent OSTs are waited for; narrow, that the component at hand has waited long enough for its full stripe count.
+	patient, narrow bool
 }
 
 // part is what one component gets: the stripes from the part before up to end, and the name of the pool that they are from.
@@ -141,11 +142,16 @@ func (s *Set) Allocate(ctx context.Context, tmpl *layout.Layout, own fid.FID) (*
 
 // Instantiate implements Pool.
 func (s *Set) Instantiate(ctx context.Context, l *layout.Layout, places layout.Places, own fid.FID) (*Allocation, error) {
+	return s.instantiate(ctx, l, places, own, true)
+}
+
+// instantiate reserves objects for components. patient says whether it waits for OSTs that are absent.
+func (s *Set) instantiate(ctx context.Context, l *layout.Layout, places layout.Places, own fid.FID, patient bool) (*Allocation, error) {
 	a, _ := s.allocations.Get().(*Allocation)
 	if a == nil {
 		a = &Allocation{set: s}
 	}
-	a.tmpl = l
+	a.tmpl, a.patient = l, patient
 	comps := l.Components
 	if l.IsZero() {
 		comps = s.plain.Components
@@ -163,59 +169,6 @@ func (s *Set) Instantiate(ctx context.Context, l *layout.Layout, places layout.P
 	return a, nil
 }
 
-// fill chooses and takes until every stripe has its object.
-func (s *Set) fill(ctx context.Context, a *Allocation, c *layout.Component) error {
-	if err := s.try(a, c); err == nil || s.final(err, a, c) {
-		return err
-	}
-	begin := time.Now()
-	var limit *time.Timer
-	again := time.NewTicker(hurryEvery)
-	defer again.Stop()
-	for {
-		changed := s.watch() // Before the attempt: what changes after it is noticed.
-		err := s.try(a, c)
-		if err == nil || s.final(err, a, c) {
-			return err
-		}
-		if limit == nil {
-			limit = time.NewTimer(s.patience(a, c))
-			defer limit.Stop()
-			s.hurry(c)
-		}
-		select {
-		case <-changed:
-		case <-again.C:
-			s.hurry(c)
-		case <-ctx.Done():
-			return fmt.Errorf("waiting for OSTs: %w", ctx.Err())
-		case <-s.ctx.Done():
-			return status.Errorf(status.Stopping, "the target is stopping")
-		case <-limit.C:
-			if !errors.Is(err, errNotReady) {
-				return err
-			}
-			// An OST that was away has come, and gets the time that others have.
-			left := s.o.WaitLimit - time.Since(begin)
-			if left <= 0 {
-				return status.Errorf(status.NoSpace, "OSTs made no objects for %v", s.o.WaitLimit)
-			}
-			limit.Reset(left)
-		}
-	}
-}
-
-// patience is how long fill waits at first.
-func (s *Set) patience(a *Allocation, c *layout.Component) time.Duration {
-	switch {
-	case s.returning(a):
-		return min(returnTime, s.o.WaitLimit)
-	case s.freeing(a) || a.away(c):
-		return min(roomTime, s.o.WaitLimit)
-	}
-	return s.o.WaitLimit
-}
-
 // hurryEvery is the time between two tries to reach an OST that a create waits for: by itself a connection that was lost
 // for some seconds is tried as seldom as every few seconds.
 const hurryEvery = 250 * time.Millisecond
@@ -226,10 +179,12 @@ type reconnecter interface {
 	Reconnect()
 }
 
-// hurry has the OSTs tried again that do not answer, of those that c asks for by index and those that were just lost.
-func (s *Set) hurry(c *layout.Component) {
+// hurry has the OSTs tried again that do not answer, of those that c asks for by index and those that were just lost; all, if a's last attempt
+// found none to use.
+func (s *Set) hurry(a *Allocation, c *layout.Component) {
+	some := slices.ContainsFunc(a.cands, func(o Candidate) bool { return o.usable() })
 	for _, o := range s.list() {
-		if o.up.Load() || o.switchedOff() || !o.returning() && !asked(c, func(i layout.OSTIndex) bool { return i == o.index }) {
+		if o.up.Load() || o.switchedOff() || some && !o.returning() && !asked(c, func(i layout.OSTIndex) bool { return i == o.index }) {
 			continue
 		}
 		if r, ok := o.remote.(reconnecter); ok && r.State() == rpc.StateDisconn {
@@ -253,7 +208,7 @@ func (s *Set) returning(a *Allocation) bool {
 		if a.cands[i].Up || a.cands[i].Deactivated {
 			continue
 		}
-		if o := s.find(a.cands[i].Index); o != nil && o.returning() {
+		if o := s.find(a.cands[i].Index); o != nil && (o.returning() || o.up.Load()) { // The second: it is not marked down yet.
 			return true
 		}
 	}
@@ -274,43 +229,9 @@ func (s *Set) freeing(a *Allocation) bool {
 	return false
 }
 
-// away reports whether, at the last attempt, an OST that c asks for by index did not answer: for a moment it may be starting.
-func (a *Allocation) away(c *layout.Component) bool {
-	return asked(c, func(i layout.OSTIndex) bool {
-		o := find(a.cands, i)
-		return o != nil && !o.Up && !o.Deactivated
-	})
-}
-
 // asked reports whether fn holds for an OST that c asks for by index, and asks no further then.
 func asked(c *layout.Component, fn func(layout.OSTIndex) bool) bool {
 	return slices.ContainsFunc(c.Wanted, fn) || c.StripeOffset >= 0 && fn(layout.OSTIndex(c.StripeOffset))
-}
-
-// final reports whether waiting cannot mend err, the last attempt's: everything but objects that are not ready, full OSTs that
-// are about to get room, OSTs that have just been lost, and OSTs that are all down, as they are for a moment when the file system
-// starts. What the attempt
-// saw counts: an OST may have come since.
-func (s *Set) final(err error, a *Allocation, c *layout.Component) bool {
-	if errors.Is(err, errNotReady) {
-		return false
-	}
-	if !errors.Is(err, status.NoSpace) {
-		return true
-	}
-	if a.away(c) || s.returning(a) {
-		return false
-	}
-	if s.freeing(a) {
-		s.o.Device.Hasten(s.o.Device.Last())
-		return false
-	}
-	for i := range a.cands {
-		if a.cands[i].Up || a.cands[i].Deactivated {
-			return true
-		}
-	}
-	return false
 }
 
 // try makes one attempt without waiting. It does not allocate in steady state.

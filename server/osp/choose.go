@@ -79,6 +79,8 @@ type Wish struct {
 	// Turn starts the round: the number of stripes chosen before. Random decides the weighted choice.
 	Turn, Random uint64
 	Policy       Policy
+	// Narrow accepts any number of stripes below Count, if no more OSTs are usable.
+	Narrow bool
 }
 
 // Ranks of usable OSTs, best first, are sums of these: no OST is used while enough of better rank can do.
@@ -107,7 +109,7 @@ type choice struct {
 //
 // OSTs that have little space beside others, or are poor, are used when the better ones do not suffice. Among equals the OSTs go round while
 // free space is even, in the order of w.Round; else they are drawn by free space, less what was used just now. Of a count that is more than what is
-// usable, three quarters do; of one that is more than there can be, all. OSTs named by the wish are taken exactly.
+// usable, three quarters do, or with w.Narrow one OST; of one that is more than there can be, all. OSTs named by the wish are taken exactly.
 //
 // The error is of kind NoSpace with the reason of each OST, Invalid for OSTs that do not exist or are named too often, or errNotReady.
 func Choose(dst []layout.OSTIndex, cands []Candidate, w Wish) ([]layout.OSTIndex, error) {
@@ -135,7 +137,7 @@ func (c *choice) open() error {
 		}
 		count = min(max(width, 1)*each, layout.MaxStripes)
 	}
-	if c.total == 0 || c.total*each < (count*3+3)/4 {
+	if c.total == 0 || !c.w.Narrow && c.total*each < (count*3+3)/4 {
 		return c.noSpace(count)
 	}
 	count = min(count, c.total*each)

@@ -17,6 +17,8 @@
 //     owner, of what the OST must do. A record is sent only when its transaction is on disk, and goes only when the
 //     OST has committed what it asked.
 //
+// Invariant: an OST that is down is never a reason for NoSpace (shortage.go).
+//
 // Invariant: an object id is given to one file at most; one that was given back (Cancel) may be given again.
 //
 // Invariant: no OST is asked to destroy or change an object on behalf of a transaction that a crash could undo.

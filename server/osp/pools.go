@@ -209,6 +209,7 @@ func (s *Set) choose(a *Allocation, c *layout.Component) error {
 	w := Wish{
 		Count: count, PerOST: each, Offset: c.StripeOffset, Wanted: c.Wanted, Pool: p.name, Round: r.round,
 		Turn: p.turn.Add(width) - width, Random: s.o.Rand(), Policy: s.policy.now(),
+		Narrow: a.narrow || !s.returning(a) && !s.freeing(a), // A stripe count stays for good, so it is worth a short wait.
 	}
 	var err error
 	if a.chosen, err = Choose(a.chosen[:0], a.cands, w); err != nil {

@@ -14,7 +14,7 @@ import (
 // candidate is the OST as Choose sees it now.
 func (o *OSP) candidate() Candidate {
 	c := Candidate{
-		Index: o.index, Up: o.up.Load(), Full: o.full.Load(), Deactivated: o.switchedOff(), Poor: o.degraded.Load() || o.barren.Load(),
+		Index: o.index, Up: o.up.Load() && o.reachable(), Full: o.full.Load(), Deactivated: o.switchedOff(), Poor: o.degraded.Load() || o.barren.Load(),
 		Leaving: o.deactivated.Load(),
 	}
 	if s := o.space.Load(); s != nil {
