@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -12,16 +13,32 @@ import (
 	"github.com/strakefs/strake/fs/virtual"
 )
 
-// ListStriping appends the name of virtual.Striping, ended by NUL, for an inode that has it.
+// ownerWrite is the owner's write permission in a mode.
+const ownerWrite = 0o200
+
+// ListStriping appends the name of virtual.Striping, ended by NUL, for an inode that has it and that its owner may write. The kernel lets only
+// writers set a user attribute, so tar and rsync would fail on the copy of a read-only one, and leave its content out.
 func (c *Client) ListStriping(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
 	var l layout.Layout
 	if err := c.decodeLayout(ctx, who, f, &l); err != nil || l.IsUsual() {
 		return dst, err
 	}
+	var a attr.Attr
+	if !c.nodes.kept(f.Ino(), &a) {
+		e := c.entry()
+		defer c.putEntry(e)
+		if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
+			return dst, err
+		}
+		a = e.Attr
+	}
+	if a.Mode&ownerWrite == 0 {
+		return dst, nil
+	}
 	return append(append(dst, virtual.Striping...), 0), nil
 }
 
-// striping appends the value of virtual.Striping. NoData where it is not listed.
+// striping appends the value of virtual.Striping. NoData for the usual layout.
 func (c *Client) striping(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
 	var l layout.Layout
 	if err := c.decodeLayout(ctx, who, f, &l); err != nil {

@@ -23,7 +23,7 @@ const (
 	// EOPNOTSUPP where the mount cannot keep it in mind for this thread.
 	LayoutNext = "strake.layout.next"
 	// Striping is how wide a file is striped, or a folder's default, as ordinary tools copy it along with other attributes: an encoded template
-	// without OSTs. It is listed where it says more than one stripe of the default size. Setting it is done where it can be, on a folder and on a file that was never
+	// without OSTs. It is listed where it says more than one stripe of the default size and the owner may write. Setting it is done where it can be, on a folder and on a file that was never
 	// written, and changes nothing anywhere else; nor does removing it.
 	Striping = "user.strake.layout"
 	// Paths holds an inode's paths from the file system's root, without a leading slash but for the root itself, each
