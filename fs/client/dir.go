@@ -28,6 +28,9 @@ type Dir struct {
 
 	// sizes is what asks for the entries' sizes ahead of their stats. It outlives the Dir, and as a part of it would keep buf alive.
 	sizes *listing
+	// wide is set once, under width: see Wide.
+	wide  bool
+	width sync.Once
 
 	mu sync.Mutex
 	// buf holds fetched entries; next is their undelivered rest. guarded by mu
@@ -41,6 +44,11 @@ type Dir struct {
 	pending bool
 	// held says that locks on most entries of the next page are likely to be held already. guarded by mu
 	held bool
+	// first says that no entry of the page has been delivered. guarded by mu
+	first bool
+	// positions and ahead, the entry behind ent, are ReadNarrow's. guarded by mu
+	positions positions
+	ahead     mdc.Dirent
 }
 
 // OpenDir opens a folder for reading. It lives on at the MDT without a name until Release, as an open file does.
@@ -70,6 +78,11 @@ func (d *Dir) Release() { d.c.mdc.QueueReport(mdc.Report{FID: d.f, Handle: d.han
 func (d *Dir) Read(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc.Dirent, whole bool) bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return d.readLocked(ctx, cookie, plus, fn)
+}
+
+// readLocked is Read for who holds d.mu.
+func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc.Dirent, whole bool) bool) error {
 	if cookie != d.at {
 		d.at, d.next, d.eof, d.pending = cookie, nil, false, false
 	}
@@ -84,6 +97,7 @@ func (d *Dir) Read(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc
 				if err := d.fetch(ctx, plus); err != nil || len(d.next) == 0 {
 					return err
 				}
+				d.first = true
 			}
 			rest, err := mdc.DecodeDirent(d.next, &d.ent)
 			if err != nil {
@@ -101,7 +115,7 @@ func (d *Dir) Read(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc
 		if tell && !whole {
 			d.c.ahead.note(d.sizes, d.f.Ino(), &d.ent)
 		}
-		d.at, d.pending = d.ent.Cookie, false
+		d.at, d.pending, d.first = d.ent.Cookie, false, false
 	}
 }
 

@@ -75,7 +75,10 @@ func (f *FS) readDir(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, fn func
 	}
 	ctx := f.begin(cancel, in.Pid, opReaddir)
 	defer f.requests.free(ctx)
-	return f.code("readdir", in.NodeId, d.Read(ctx, in.Offset, plus, fn))
+	if d.Wide(func() bool { return f.callers.proc.takesWideOffsets(in.Pid) }) {
+		return f.code("readdir", in.NodeId, d.Read(ctx, in.Offset, plus, fn))
+	}
+	return f.code("readdir", in.NodeId, d.ReadNarrow(ctx, in.Offset, plus, fn))
 }
 
 // FsyncDir makes a folder's entries durable.
