@@ -47,6 +47,9 @@ const (
 	FlagProjInh   Flags = 0x20000000
 )
 
+// FlagsProtecting are the flags that protect what a file holds.
+const FlagsProtecting = FlagImmutable | FlagAppend
+
 // Time is a point in time since 1970-01-01 UTC. Nsec is 0 to 999,999,999.
 type Time struct {
 	Sec  int64

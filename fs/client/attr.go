@@ -207,6 +207,7 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 			return err
 		}
 	}
+	c.flushMapped(in, s)
 	k := c.ask(f, e)
 	c.stale(f.Ino())
 	if err := c.mdc.Setattr(ctx, who, f, &set, e); err != nil {
@@ -261,7 +262,7 @@ func (c *Client) tellSpace(ctx context.Context, in *inode) error {
 func (in *inode) follow(e *mdc.Entry, valid attr.Valid) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.last = e.Attr; valid.Has(attr.ValidMode) {
+	if in.last = e.Attr; valid.Any(attr.ValidMode | attr.ValidFlags) {
 		in.doubtCapsLocked()
 	}
 	if e.Attr.SetattrGen > in.gen {

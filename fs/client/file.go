@@ -299,6 +299,9 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 	if err := h.alive(ctx); err != nil {
 		return 0, err
 	}
+	if err := h.mayWrite(ctx, w); err != nil {
+		return 0, err
+	}
 	if !w.Mapped {
 		if err := h.c.killPriv(ctx, w.KillPriv, h.in, h.squashed); err != nil {
 			return 0, err
@@ -417,6 +420,9 @@ func (h *Handle) Fallocate(ctx context.Context, who *mdc.Caller, mode uint32, of
 	if err := h.alive(ctx); err != nil {
 		return err
 	}
+	if err := h.mayAllocate(ctx, mode); err != nil {
+		return err
+	}
 	if err := h.c.killPriv(ctx, unprivileged(who), h.in, h.squashed); err != nil {
 		return err
 	}
@@ -448,6 +454,9 @@ func (h *Handle) Seek(ctx context.Context, off uint64, hole bool) (uint64, error
 
 // CopyTo copies n bytes to another open file, which who writes, and tells how many arrived; fewer is no error.
 func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from, to, n uint64) (int, error) {
+	if err := dst.mayCopyTo(ctx); err != nil {
+		return 0, err
+	}
 	if err := h.c.killPriv(ctx, unprivileged(who), dst.in, dst.squashed); err != nil {
 		return 0, err
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // caps is what is known of a file's capabilities, which live in an extended attribute of the kernel's name.
-// capsNone says too that the mode in inode.last is the file's: it lasts while the locks on both are held.
+// capsNone says too that the mode and the flags in inode.last are the file's: it lasts while the locks on both are held.
 type caps uint8
 
 const (
@@ -43,11 +43,11 @@ func (c *Client) killPriv(ctx context.Context, who *mdc.Caller, in *inode, squas
 	}
 	root := new(mdc.Caller)
 	if known != capsNone {
-		mode, has, err := c.privileges(ctx, in)
-		if err != nil || !has && !clears(mode) {
+		a, has, err := c.privileges(ctx, in)
+		if err != nil || !has && !clears(a.Mode) {
 			return err
 		}
-		if !clears(mode) {
+		if !clears(a.Mode) {
 			who = root
 		}
 	}
@@ -67,8 +67,8 @@ func (c *Client) killPriv(ctx context.Context, who *mdc.Caller, in *inode, squas
 	return nil
 }
 
-// privileges finds out a file's mode, and whether it has capabilities. That it has none is remembered if locks have covered both from before.
-func (c *Client) privileges(ctx context.Context, in *inode) (mode uint32, has bool, err error) {
+// privileges finds out a file's mode and flags, and whether it has capabilities. That it has none is remembered if locks have covered both from before.
+func (c *Client) privileges(ctx context.Context, in *inode) (a attr.Attr, has bool, err error) {
 	in.mu.Lock()
 	changes := in.capsChanges
 	in.mu.Unlock()
@@ -77,21 +77,21 @@ func (c *Client) privileges(ctx context.Context, in *inode) (mode uint32, has bo
 	k := c.ask(in.fid, e)
 	if !c.nodes.kept(in.fid.Ino(), &e.Attr) {
 		if err := c.mdc.Getattr(ctx, root, in.fid, e); err != nil {
-			return 0, false, err
+			return a, false, err
 		}
 		c.keep(&k, e, false, name{})
 		k.held |= e.Bits
 		c.mdc.Settle(e)
 	}
 	if _, err = c.Getxattr(ctx, root, in.fid, attr.XattrCapability, nil); status.Of(err) != status.NoData {
-		return e.Attr.Mode, true, err
+		return e.Attr, true, err
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if k.held&privBits == privBits && in.capsChanges == changes {
-		in.last.Mode, in.caps = e.Attr.Mode, capsNone
+		in.last.Mode, in.last.Flags, in.caps = e.Attr.Mode, e.Attr.Flags, capsNone
 	}
-	return e.Attr.Mode, false, nil
+	return e.Attr, false, nil
 }
 
 // capsChanged notes that a file's capabilities or set-id bits may have been set.

@@ -65,7 +65,7 @@ func (o *op) setattr() error {
 	}
 	bits |= setattrTakes(n, valid)
 	for {
-		if err := o.lockOne(f, ldlm.EX, bits); err != nil {
+		if err := o.lockSetattr(f, bits, a, valid); err != nil {
 			return err
 		}
 		if !o.again.on { // Then it was allowed, maybe to who had it open.
@@ -154,6 +154,9 @@ func (o *op) maySetattr(m *wirepb.SetattrRequest, n *inode, a *attr.Attr, valid 
 		if err := permission(c, n, mayWrite); err != nil {
 			return err // Whoever cannot write cannot clear set-uid either.
 		}
+	}
+	if err := immutableAllows(n, a, valid); err != nil {
+		return err
 	}
 	const fixed = attr.FlagAppend | attr.FlagImmutable
 	if valid.Any(attr.ValidMode|attr.ValidUID|attr.ValidGID) || explicit {

@@ -1,0 +1,74 @@
+package client
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/status"
+	"golang.org/x/sys/unix"
+)
+
+// This file holds the flags immutable and append-only against handles that are open. The MDT checks them at an open and for every change that it makes
+// itself, but data does not pass through it, and the kernel knows no flags of a FUSE inode.
+
+// flags returns a file's present flags. They are cached under the PERM lock, which whoever changes them calls back; without it the MDT is asked.
+func (c *Client) flags(ctx context.Context, in *inode) (attr.Flags, error) {
+	in.mu.Lock()
+	flags, cached := in.last.Flags, in.caps == capsNone
+	in.mu.Unlock()
+	if cached {
+		return flags, nil
+	}
+	a, _, err := c.privileges(ctx, in)
+	if err != nil {
+		return flags, err
+	}
+	return a.Flags, nil
+}
+
+// mayWrite refuses a write that the file's flags forbid, with an error of kind Perm.
+func (h *Handle) mayWrite(ctx context.Context, w *Write) error {
+	flags, err := h.c.flags(ctx, h.in)
+	switch {
+	case err != nil && !w.Mapped: // The kernel sends mapped pages only once, so the last known flags decide for them.
+		return err
+	case flags&attr.FlagsProtecting == 0:
+		return nil
+	case w.Mapped:
+		// The kernel takes the pages for clean afterwards, and would go on showing what was refused.
+		var size uint64
+		for _, b := range w.Data {
+			size += uint64(len(b))
+		}
+		h.dropWritten(w.Offset, size)
+	case flags&attr.FlagImmutable != 0:
+	case w.Append, h.Alone() && w.Offset >= h.in.file.Size(): // Beside other writers only O_APPEND is sure to miss their bytes.
+		return nil
+	}
+	return status.Perm
+}
+
+// mayAllocate refuses a mode of fallocate(2) that the file's flags forbid. An append-only file may only have space reserved.
+func (h *Handle) mayAllocate(ctx context.Context, mode uint32) error {
+	flags, err := h.c.flags(ctx, h.in)
+	if err == nil && (flags&attr.FlagImmutable != 0 || flags&attr.FlagAppend != 0 && mode&^unix.FALLOC_FL_KEEP_SIZE != 0) {
+		return status.Perm
+	}
+	return err
+}
+
+// mayCopyTo refuses a copy into an immutable file, also one of no bytes, before it clears any set-id bit.
+func (h *Handle) mayCopyTo(ctx context.Context) error { return h.mayAllocate(ctx, 0) }
+
+// flushMapped writes this mount's mapped pages of a file back before it gets a flag that would refuse them. The MDT makes other mounts do the same.
+func (c *Client) flushMapped(in *inode, s *Setting) {
+	if in == nil || !s.Valid.Has(attr.ValidFlags) || s.Attr.Flags&attr.FlagsProtecting == 0 {
+		return
+	}
+	in.mu.Lock()
+	writer := in.writer
+	in.mu.Unlock()
+	if k := c.kernel.Load(); k != nil && writer {
+		k.DropPages(in.fid, 0, 0)
+	}
+}
