@@ -54,6 +54,8 @@ type export struct {
 	// locks is the client in the namespace; nil for exports that are no mounts. sent are the locks that went with answers.
 	locks *lockd.Client
 	sent  sentGrants
+	// programs is the MDT's, and hears of every handle.
+	programs *programs
 	// nid is where the client is, as records of changes have it.
 	nid atomic.Pointer[[]byte]
 }
@@ -62,6 +64,7 @@ type export struct {
 func (h *Handler) newExport(x *target.Export) {
 	s := &export{
 		handles: map[uint64]handle{}, folders: map[fid.FID]int{}, writing: map[fid.FID]struct{}{}, reading: map[fid.FID]int{},
+		programs: &h.programs,
 		// Handles of an earlier start of the target are none of this one.
 		last: uint64(h.o.Clock().UnixNano()) << 1 >> 21 << 20,
 	}
@@ -94,6 +97,7 @@ func (s *export) addHandle(h handle, dir bool, most int64) (uint64, error) {
 
 // countLocked counts a new handle.
 func (s *export) countLocked(h handle, dir bool) {
+	s.programs.count(s, h, 1)
 	if dir {
 		s.folders[h.fid]++
 	} else if modeOf(h.flags)&permit.Read != 0 {
@@ -136,6 +140,7 @@ func (s *export) dropHandle(id uint64, f fid.FID) (handle, bool) {
 		return handle{}, false
 	}
 	delete(s.handles, id)
+	s.programs.count(s, v, -1)
 	counts := s.folders
 	if counts[f] == 0 && modeOf(v.flags)&permit.Read != 0 {
 		counts = s.reading
@@ -211,6 +216,9 @@ func (h *Handler) ExportGone(x *target.Export) {
 	handles, writing := s.handles, s.writing
 	s.handles, s.folders, s.writing = map[uint64]handle{}, map[fid.FID]int{}, map[fid.FID]struct{}{}
 	s.mu.Unlock()
+	for _, v := range handles {
+		h.programs.count(s, v, -1)
+	}
 	for f := range writing {
 		h.opens.evictWriter(f, s)
 	}

@@ -152,6 +152,7 @@ type Handler struct {
 	endLife  context.CancelFunc
 	ctimeAge atomic.Int64 // a time.Duration
 	opens    *openTable
+	programs programs
 	maxOpens openBound
 	syncs    syncer
 	sharing  sharing

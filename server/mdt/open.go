@@ -1,6 +1,8 @@
 package mdt
 
 import (
+	"time"
+
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -95,7 +97,10 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 		}
 		bits |= contentTakes(&o.child)
 	}
-	for {
+	if executes(flags) {
+		mode = ldlm.EX
+	}
+	for deadline := (time.Time{}); ; {
 		if flags&oTrunc != 0 || writes(flags) && !o.isWriter(f) {
 			mode, bits = ldlm.EX, bits|opened
 		}
@@ -107,6 +112,14 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 		}
 		if err := o.knowsData(&o.child); err != nil {
 			return err
+		}
+		if o.textBusy(f, flags) {
+			o.unlockOne()
+			var err error
+			if deadline, err = o.awaitText(f, flags, deadline); err != nil {
+				return err
+			}
+			continue
 		}
 		more := ldlm.Bits(0)
 		if flags&oTrunc != 0 {

@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -64,7 +65,7 @@ func (o *op) setattr() error {
 		return err
 	}
 	bits |= setattrTakes(n, valid)
-	for {
+	for deadline := (time.Time{}); ; {
 		if err := o.lockSetattr(f, bits, a, valid); err != nil {
 			return err
 		}
@@ -72,6 +73,13 @@ func (o *op) setattr() error {
 			if err := o.maySetattr(m, n, a, valid); err != nil {
 				return err
 			}
+		}
+		if valid.Has(attr.ValidSize) && o.textBusy(f, oTrunc) {
+			o.unlockOne()
+			if deadline, err = o.awaitText(f, oTrunc, deadline); err != nil {
+				return err
+			}
+			continue
 		}
 		more := setattrTakes(n, valid) &^ bits
 		if more == 0 {

@@ -1,0 +1,109 @@
+package mdt
+
+import (
+	"sync"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+)
+
+// This file keeps a file from being written on one client while it runs as a program on another: whoever comes second gets ETXTBSY. Within one
+// mount the kernel does that. The kernel opens a program with oExec, and keeps it open until the last process that runs it has ended.
+//
+// Invariant: but for opens that are handed back after a restart, no file has a handle with oExec of one client and a handle for writing of another.
+// Opens with oExec hold OPEN in mode EX, so that none is checked and counted beside an open for writing.
+
+// closeWait is how long a request waits for the handles in its way to be closed. A client hears of a file's last close after close(2) or exit(2) has
+// returned, and reports it in a batch: without the wait a program could not be run on one client right after it was built on another.
+const (
+	closeWait = time.Second
+	closePoll = 2 * time.Millisecond
+)
+
+// executes reports whether an open is that of an execve(2).
+func executes(flags uint32) bool { return flags&oExec != 0 && !writes(flags) }
+
+// programs counts the handles with oExec, by file and client. Its zero value is empty.
+type programs struct {
+	mu      sync.RWMutex
+	handles map[fid.FID]map[*export]int // guarded by mu
+}
+
+// count adds n, which is 1 or -1, if the handle is a program's.
+func (p *programs) count(x *export, h handle, n int) {
+	if !executes(h.flags) {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.handles == nil {
+		p.handles = map[fid.FID]map[*export]int{}
+	}
+	clients := p.handles[h.fid]
+	if clients == nil {
+		clients = map[*export]int{}
+		p.handles[h.fid] = clients
+	}
+	if clients[x] += n; clients[x] <= 0 {
+		delete(clients, x)
+	}
+	if len(clients) == 0 {
+		delete(p.handles, h.fid)
+	}
+}
+
+// runsElsewhere reports whether another client than x runs a file.
+func (p *programs) runsElsewhere(f fid.FID, x *export) bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	clients := p.handles[f]
+	return len(clients) > 1 || len(clients) == 1 && clients[x] == 0
+}
+
+// writtenElsewhere reports whether another client than x has a file open for writing.
+func (t *openTable) writtenElsewhere(f fid.FID, x *export) bool {
+	s := t.shard(f)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if v := s.files[f]; v != nil {
+		for _, w := range v.writers {
+			if w.x != x && w.handles > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// textBusy reports whether another client's handle is in the way of an open with these flags. A replay was allowed when it ran first.
+func (o *op) textBusy(f fid.FID, flags uint32) bool {
+	switch {
+	case o.again.on:
+		return false
+	case writes(flags) || flags&oTrunc != 0:
+		return o.h.programs.runsElsewhere(f, o.xs)
+	}
+	return executes(flags) && o.h.opens.writtenElsewhere(f, o.xs)
+}
+
+// awaitText waits until textBusy is false, and returns status.TextBusy if that is not so by the deadline. A zero deadline is set to closeWait from now.
+// Precondition: no lock is held, since a close needs OPEN.
+func (o *op) awaitText(f fid.FID, flags uint32, deadline time.Time) (time.Time, error) {
+	if deadline.IsZero() {
+		deadline = time.Now().Add(closeWait)
+	}
+	poll := time.NewTicker(closePoll)
+	defer poll.Stop()
+	for time.Now().Before(deadline) {
+		select {
+		case <-poll.C:
+		case <-o.ctx().Done():
+			return deadline, o.ctx().Err()
+		}
+		if !o.textBusy(f, flags) {
+			return deadline, nil
+		}
+	}
+	return deadline, status.TextBusy
+}
