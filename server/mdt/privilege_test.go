@@ -1,0 +1,28 @@
+package mdt
+
+import (
+	"testing"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+// TestKernelCheckCoversOnlyWhatTheKernelSaw: a name that another client has given to somebody's file meanwhile is not opened or removed on its strength.
+func TestKernelCheckCoversOnlyWhatTheKernelSaw(t *testing.T) {
+	cl := newCluster(t).client()
+	dir := cl.must(rootFID, "tmp", attr.TypeDir|0o1777)
+	file := cl.must(dir, "f", attr.TypeFile|0o600)
+	checked := func(victim uint64) *wirepb.Caller {
+		return &wirepb.Caller{Uid: 4002, Gid: 4002, Claims: uint32(attr.ClaimCaps | attr.ClaimChecked | attr.ClaimACL), Victim: victim}
+	}
+	_, err := cl.make(who{}, dir, "f", attr.TypeFile|0o600, withOpen(oRdwr|oCreat), func(m *wirepb.CreateRequest) { m.Caller = checked(0) })
+	wantKind(t, "a create that finds a file", err, status.Stale)
+	unlink := func(victim uint64) error {
+		m := &wirepb.UnlinkRequest{Caller: checked(victim), ParentSeq: uint64(dir.Seq), ParentOid: dir.OID, Name: []byte("f")}
+		return cl.do(wire.OpUnlink, m, &wirepb.UnlinkReply{})
+	}
+	wantKind(t, "unlink of another inode than was checked", unlink(file.Ino()+1), status.Stale)
+	wantKind(t, "unlink of the one that was checked", unlink(file.Ino()), status.OK)
+}
