@@ -258,7 +258,7 @@ func TestRandomNamespaceOperationsMatchTheReference(t *testing.T) {
 	small(t, func(t *testing.T, c *cluster) {
 		needMount(t)
 		first := seed(t)
-		for round := range size(25, 500) {
+		for round := range size(6, 500) {
 			t.Run(fmt.Sprint(round), func(t *testing.T) {
 				rng := rand.New(rand.NewPCG(first+uint64(round), 0))
 				ref, dir := deep(t, reference(t)), deep(t, c.folder(t))

@@ -75,11 +75,15 @@ func TestReserve(t *testing.T) {
 // TestFullDiskNeverStopsTheDevice fills a small disk with random keys and large transactions, empties it through the
 // reserve and fills it again: every call is refused or kept, no commit fails.
 func TestFullDiskNeverStopsTheDevice(t *testing.T) {
+	size := "size=48m"
+	if testing.Short() {
+		size = "size=24m"
+	}
 	if os.Getuid() != 0 {
 		t.Skip("mounting needs root")
 	}
 	mount := tempDir(t)
-	if err := unix.Mount("tmpfs", mount, "tmpfs", 0, "size=48m"); err != nil {
+	if err := unix.Mount("tmpfs", mount, "tmpfs", 0, size); err != nil {
 		t.Skipf("no tmpfs: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(mount, unix.MNT_DETACH) })
