@@ -105,6 +105,7 @@ soak:
 	@.ci/install --packages
 	@$(MAKE) --no-print-directory build
 	STRAKE_SOAK=1 STRAKE_SUITE_BIN=$(CURDIR)/bin/strake go test -count=1 -timeout 12h -v ./...
+	go test -race -count=1 -timeout 1h $(INPROCESS)
 
 lint: bundle
 	go vet ./...

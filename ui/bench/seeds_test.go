@@ -67,6 +67,9 @@ func TestSeeds(t *testing.T) {
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Geteuid() != 0 {
 		t.Skip("needs root and /dev/fuse")
 	}
+	if raceOn && testing.Short() {
+		t.Skip("takes minutes under the race detector; make test runs it without")
+	}
 	t.Setenv("GORACE", "atexit_sleep_ms=0") // Forty processes would each sleep for a second.
 	var out bytes.Buffer
 	cmd, dir := NewCommand(), t.TempDir()

@@ -19,7 +19,8 @@ type stage string
 const (
 	// stageRace is every test outside the suite, under the race detector.
 	stageRace stage = "race"
-	// stageMemory repeats without the race detector the tests that measure memory, since the detector allocates and changes sizes.
+	// stageMemory repeats without the race detector the tests that measure memory, since the detector allocates and changes sizes,
+	// and the few that it would slow down by minutes.
 	stageMemory stage = "memory"
 	// stageSuite is the suite on real mounts, without the race detector.
 	stageSuite stage = "suite"
@@ -152,7 +153,7 @@ func plan(all sources, s schedule) ([]job, error) {
 		if pkg == suitePackage {
 			rest.stage = stageSuite
 		}
-		memory := job{binary: &binary{stage: stageMemory, pkg: pkg}, class: classBusy, rank: len(s)}
+		memory := job{binary: &binary{stage: stageMemory, pkg: pkg}, class: e.class, rank: len(s)}
 		for _, file := range slices.Sorted(maps.Keys(all[pkg])) {
 			batch := job{binary: rest.binary, name: file, class: e.class, rank: e.rank}
 			for _, m := range testFunc.FindAllStringSubmatch(all[pkg][file], -1) {
