@@ -378,6 +378,8 @@ func (m *treeMount) settled(most int64) {
 func TestWalkStaysWithinItsBudget(t *testing.T) {
 	n, memory := 20_000, uint64(160<<20)
 	switch {
+	case memoryRaceOn && testing.Short():
+		t.Skip("make test runs it without the race detector")
 	case memoryRaceOn:
 		n = perFolder
 	case memorySoak():

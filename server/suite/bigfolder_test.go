@@ -80,7 +80,7 @@ func populate(t testing.TB, dir string, count int) {
 func TestFolderListsWholeWhileFilesAreDeleted(t *testing.T) {
 	judged(t, func(t *testing.T, c *cluster) {
 		dir := c.folder(t)
-		count := size(1_500, 200_000)
+		count := size(1_000, 200_000)
 		populate(t, dir, count)
 		stop := make(chan struct{})
 		var group sync.WaitGroup

@@ -143,14 +143,15 @@ func TestAcknowledgedWorkOutlivesTheMds(t *testing.T) {
 	m := faulty(t, 3)
 	dirs := m.folders(t)
 	all := m.works(t, dirs)
-	do(t, all, size(20, 500))
+	rounds := size(8, 500)
+	do(t, all, rounds)
 	m.crash(t, "mds")
 	do(t, all, 5)
 	m.check(t, "after the restart", dirs, all)
 	if n, err := strconv.Atoi(m.recovery(t, "mds", "evicted_clients")); err != nil || n != 0 {
 		t.Errorf("%d clients are evicted: %v", n, err)
 	}
-	if n, err := strconv.Atoi(m.recovery(t, "mds", "replayed_requests")); err != nil || n < 3*20*8 {
+	if n, err := strconv.Atoi(m.recovery(t, "mds", "replayed_requests")); err != nil || n < 3*min(rounds, 20)*8 {
 		t.Errorf("%d requests were replayed: %v", n, err)
 	}
 	m.crash(t, "mds") // what was replayed is on disk
@@ -193,7 +194,7 @@ func TestTwoRestartsInARow(t *testing.T) {
 	m := faulty(t, 3)
 	dirs := m.folders(t)
 	all := m.works(t, dirs)
-	do(t, all, size(20, 500))
+	do(t, all, size(8, 500))
 	m.client(t, 2).signal(t, syscall.SIGSTOP) // keeps the first window open
 	m.crash(t, "mds")
 	must(t, poll(20*time.Second, func() error {

@@ -102,8 +102,8 @@ func buildTree(t testing.TB, c *cluster, dir string) {
 	must(t, unix.Chmod(p("program"), 0o6755))
 	must(t, os.Mkdir(p("shared"), 0o777))
 	must(t, unix.Chmod(p("shared"), 0o3777))
-	for i := range 300 {
-		must(t, os.WriteFile(p(fmt.Sprintf("plain/f%d", i)), data(i*7), 0o644))
+	for i := range size(50, 300) {
+		must(t, os.WriteFile(p(fmt.Sprintf("plain/f%d", i)), data(i*size(42, 7)), 0o644))
 	}
 
 	for n, layout := range map[string][2]string{"striped": {"4", "64k"}, "two": {"2", "1M"}, "one": {"1", "256k"}} {

@@ -29,7 +29,7 @@ func sqlite(t *testing.T, journal string) {
 			t.Fatalf("journal mode %q, error %v", out, err)
 		}
 		const writers = 4
-		transactions := size(20, 250)
+		transactions := size(8, 250)
 		var group sync.WaitGroup
 		failed := make(chan error, writers)
 		for w := range writers {

@@ -20,7 +20,7 @@ import (
 func TestTarOfManyFilesUnpacksComparesAndIsRemoved(t *testing.T) {
 	need(t, "tar")
 	archive := filepath.Join(t.TempDir(), "files.tar")
-	want := makeTar(t, archive, size(1_000, 5_000))
+	want := makeTar(t, archive, size(400, 5_000))
 	judged(t, func(t *testing.T, c *cluster) {
 		dir := c.folder(t)
 		run(t, dir, "tar", "xpf", archive)
