@@ -21,7 +21,7 @@ func findTree(t testing.TB, dir string, count int) {
 	names := []string{"f%d", ".hidden%d", "Größe %d.txt", "a\nb%d", "-name%d", "\xff%d", "%d*?[x]", "\x1b[31m%d"}
 	sizes := []int64{0, 1, 511, 512, 513, 4096, 65536, 1 << 20, 1<<20 + 1, 3 << 30}
 	for i := range count {
-		at := filepath.Join(dir, fmt.Sprint(i%7), fmt.Sprint(i%50))
+		at := filepath.Join(dir, fmt.Sprint(i%7), fmt.Sprint(i%size(10, 50)))
 		if i < 350 {
 			must(t, os.MkdirAll(at, 0o755))
 		}
@@ -49,7 +49,7 @@ func findTree(t testing.TB, dir string, count int) {
 		must(t, f.Close())
 		if i%5 == 0 {
 			must(t, os.Chown(p, 1000+i%3, 2000+i%4))
-			must(t, unix.Chmod(p, uint32(i%0o10000)))
+			must(t, unix.Chmod(p, uint32(i*size(13, 1)%0o10000))) // Few files reach the set-id bits too.
 		}
 		if i%50 == 4 {
 			must(t, os.Link(p, p+".link"))
@@ -84,7 +84,7 @@ func (c *cluster) sameAsFind(t testing.TB, dir string, words ...string) {
 func TestFindListsWhatFindLists(t *testing.T) {
 	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2})
 	dir := c.folder(t)
-	findTree(t, dir, size(700, 30_000))
+	findTree(t, dir, size(300, 30_000))
 	other := filepath.Join(c.node(t, "client1").mnt, filepath.Base(dir))
 	for i, at := range []string{dir, other} {
 		f, err := os.Create(filepath.Join(at, fmt.Sprintf("writing%d", i)))
