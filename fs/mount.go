@@ -38,6 +38,8 @@ type Options struct {
 	// Kernel says where and how the kernel mounts. Its Client and Root are filled in here.
 	Kernel fusefs.MountOptions
 	Atime  client.Atime
+	// NoDirAtime leaves the access times of directories alone, whatever Atime says.
+	NoDirAtime bool
 	// Fileset is the folder that becomes the mount's root, "" or "/" for the file system's.
 	Fileset string
 	// Timeout bounds the wait for the MGS and the MDT at the start.
@@ -130,8 +132,8 @@ func (m *Mount) start(ctx context.Context) error {
 	prefix := fmt.Sprintf("llite.%s-%d.", m.o.FSName, m.o.Number)
 	m.client = client.New(client.Options{
 		MDC: m.mdc, Data: m.data, Locks: m.locks, Owner: &m.owner, Budget: m.o.Budget, Cache: m.o.Cache, Alive: m.alive, Leased: m.leased, ReadOnly: m.o.Kernel.ReadOnly, Atime: m.o.Atime,
-		LargeTables: m.o.LargeTables,
-		Sync:        m.o.Kernel.Sync, DirSync: m.o.Kernel.Sync || m.o.Kernel.DirSync,
+		LargeTables: m.o.LargeTables, NoDirAtime: m.o.NoDirAtime,
+		Sync: m.o.Kernel.Sync, DirSync: m.o.Kernel.Sync || m.o.Kernel.DirSync,
 		NamesMax: namesMax, Info: m.info, Pools: m.pools, Log: m.o.Log, Stats: m.o.Stats, StatsPrefix: prefix,
 	})
 	m.mu.Lock()

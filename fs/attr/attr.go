@@ -99,6 +99,8 @@ type Attr struct {
 	Ctime  Time
 	// Btime is the birth time: set at creation, never changed.
 	Btime Time
+	// MtimeAsOfNs is MtimeAsOf in nanoseconds since the epoch, 0 where that is Ctime. It is never stored.
+	MtimeAsOfNs int64
 	// SizeValid says that Size, Blocks and Mtime are the file's whole truth; while it is false for a regular file,
 	// the OSTs must be asked.
 	SizeValid bool

@@ -70,6 +70,7 @@ func (c *Client) fill(ctx context.Context, e *mdc.Entry, in *inode, a *attr.Attr
 // fillStat is fill for a stat, with the glimpse that ran meanwhile; nil for none.
 func (c *Client) fillStat(ctx context.Context, e *mdc.Entry, in *inode, a *attr.Attr, o *overlap) error {
 	*a = e.Attr
+	c.atimes.complete(a)
 	if in != nil {
 		in.complete(a)
 		if a.Volatile {
@@ -153,8 +154,8 @@ func (c *Client) dataOf(ctx context.Context, e *mdc.Entry, in *inode) (file *lov
 // sized completes attributes with what the OSTs know.
 func sized(a *attr.Attr, s *lov.Sizes) {
 	a.Size, a.Blocks = s.Size, s.Blocks
-	if s.Ctime.Compare(a.Ctime) > 0 {
-		a.Ctime, a.Mtime = s.Ctime, s.Mtime
+	if s.Ctime.Compare(a.MtimeAsOf()) > 0 {
+		a.Ctime, a.Mtime = a.Ctime.Later(s.Ctime), s.Mtime
 	}
 }
 
@@ -197,10 +198,8 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 	} else if in = c.find(f.Ino()); in != nil {
 		defer c.put(in)
 	}
-	if in != nil && valid.Any(attr.ValidAtime|attr.ValidAtimeNow) && !valid.Any(attr.ValidMtime|attr.ValidMtimeNow) {
-		if err := in.forgetAccess(ctx); err != nil {
-			return err
-		}
+	if err := c.beforeAtimeIsSet(ctx, f, in, valid); err != nil {
+		return err
 	}
 	if !who.Can(attr.CapsQuota) && valid.Any(attr.ValidGID|attr.ValidProjID) {
 		if err := c.tellSpace(ctx, in); err != nil {
@@ -214,6 +213,9 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 		return err
 	}
 	c.keep(&k, e, true, name{})
+	if valid.Any(attr.ValidFlags | attr.ValidProjID) { // They come by ioctl, after which the kernel keeps its ctime.
+		c.dropKernelAttr(f)
+	}
 	if in != nil {
 		in.follow(e, valid)
 		in.permit(e) // They name the owner.
@@ -266,10 +268,14 @@ func (in *inode) follow(e *mdc.Entry, valid attr.Valid) {
 		in.doubtCapsLocked()
 	}
 	if e.Attr.SetattrGen > in.gen {
-		in.gen, in.written.ctime = e.Attr.SetattrGen, attr.Time{}
+		in.written.ctime = attr.Time{}
 		in.hasMtime = in.hasMtime && !valid.Any(attr.ValidMtime|attr.ValidMtimeNow)
+		in.followGenLocked(&e.Attr)
 	}
-	in.hasAtime = in.hasAtime && !valid.Any(attr.ValidAtime|attr.ValidAtimeNow)
+	if valid.Any(attr.ValidAtime | attr.ValidAtimeNow) {
+		in.hasAtime = false
+		in.notReads.Add(1)
+	}
 	if in.file != nil && valid.Any(attr.ValidUID|attr.ValidGID|attr.ValidProjID) {
 		in.file.Chown(lov.Owner{UID: e.Attr.UID, GID: e.Attr.GID, Project: e.Attr.ProjID})
 	}

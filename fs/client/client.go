@@ -44,6 +44,8 @@ type Options struct {
 	Cache    *osc.Cache
 	ReadOnly bool
 	Atime    Atime
+	// NoDirAtime leaves the access times of directories alone, whatever Atime says.
+	NoDirAtime bool
 	// Sync makes every write durable before it is answered, DirSync every change of a folder.
 	Sync, DirSync bool
 	// Alive makes sure that the MDT cannot have given away what this mount holds, before an open file is used: a mount that
@@ -84,6 +86,7 @@ type Client struct {
 	ahead   statahead
 	params  params
 
+	atimes    pendingAtimes
 	lookahead lookahead
 	// life counts evictions: a handle of an earlier life is of no use.
 	life atomic.Uint32
@@ -117,6 +120,7 @@ func New(o Options) *Client {
 	c := &Client{mdc: o.MDC, locks: o.Locks, data: o.Data, opts: o, log: o.Log}
 	c.heads = o.Data.AddMDT(o.MDC, o.Locks)
 	o.Data.SetIssuer(o.MDC)
+	c.atimes = newPendingAtimes()
 	c.inodes.init()
 	c.nodes.init()
 	if o.LargeTables {

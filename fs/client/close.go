@@ -13,6 +13,8 @@ import (
 // command that brings the server back. The process that wrote the bytes has its own close still to come.
 // Precondition: the caller is the goroutine that serves ctx.
 func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
+	h.cached.flushed.Store(true)
+	h.noteCachedReads()
 	if err := h.standing(); err != nil || !h.write {
 		return h.Flush()
 	}

@@ -3,7 +3,9 @@ package client
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 )
@@ -25,6 +27,10 @@ type Dir struct {
 	who mdc.Caller
 	// handle is the MDT's number of the open.
 	handle uint64
+	// opened is its attributes at the open, atime the policy of this open. accessed says that a listing has moved its access time.
+	opened   attr.Attr
+	atime    Atime
+	accessed atomic.Bool
 
 	// sizes is what asks for the entries' sizes ahead of their stats. It outlives the Dir, and as a part of it would keep buf alive.
 	sizes *listing
@@ -63,6 +69,7 @@ func (c *Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags 
 		c.keep(&k, e, false, name{})
 	}
 	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing), held: c.names.knows(f.Ino())}
+	d.opened, d.atime = e.Attr, c.atimePolicy(&e.Attr, flags)
 	d.who.Groups = append([]uint32(nil), who.Groups...)
 	return d, nil
 }
@@ -71,7 +78,13 @@ func (c *Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags 
 func (d *Dir) FID() fid.FID { return d.f }
 
 // Release ends the use of the folder. It waits for nothing.
-func (d *Dir) Release() { d.c.mdc.QueueReport(mdc.Report{FID: d.f, Handle: d.handle}) }
+func (d *Dir) Release() {
+	r := mdc.Report{FID: d.f, Handle: d.handle}
+	if d.accessed.Load() {
+		r = d.c.withAtime(r)
+	}
+	d.c.mdc.QueueReport(r)
+}
 
 // Read delivers entries behind cookie to fn until fn refuses one (it is delivered again by the next Read) or the folder
 // ends. whole says that the entry's attributes are all known, and may be new to the kernel. plus asks for attributes. fn must not keep the entry.

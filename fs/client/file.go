@@ -46,6 +46,7 @@ type Handle struct {
 	stream stream
 
 	writers writerThreads
+	cached  cachedReads
 }
 
 // alive fails when this mount was evicted since the file was opened: others may have changed it as if it were closed.
@@ -165,12 +166,10 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	in.mu.Unlock()
 	h := &Handle{
 		c: c, in: in, id: e.Handle, append: flags&syscall.O_APPEND != 0, direct: flags&syscall.O_DIRECT != 0,
-		write: writable(flags), atime: c.opts.Atime, life: o.life, thread: o.thread, squashed: e.Squashed,
+		write: writable(flags), atime: c.atimePolicy(&e.Attr, flags), life: o.life, thread: o.thread, squashed: e.Squashed,
 		sync: c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
 	}
-	if c.opts.ReadOnly || flags&syscall.O_NOATIME != 0 || e.Attr.Flags&attr.FlagNoAtime != 0 {
-		h.atime = NoAtime
-	}
+	h.expectCachedReads(e, flags)
 	if e.HasData {
 		head := c.heads.Open(in.fid)
 		defer head.Close() // The file has it in use by then.
@@ -249,7 +248,7 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 	h.usesPages()
 	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Sole: h.joins(0) > 0, Reader: &h.reader})
 	if err == nil {
-		h.in.accessed(h.atime)
+		h.noteRead()
 	}
 	return n, h.in.ioError(err)
 }
@@ -261,7 +260,7 @@ func (h *Handle) ReadPast(ctx context.Context, b []byte, off uint64) (int, error
 	}
 	n, err := h.in.file.Read(ctx, b, off, &lov.How{Direct: h.direct, Reader: &h.reader})
 	if err == nil {
-		h.in.accessed(h.atime)
+		h.noteRead()
 	}
 	return n, h.in.ioError(err)
 }
@@ -482,6 +481,9 @@ func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from,
 
 // Release ends the handle. It does not wait for data to be written.
 func (h *Handle) Release() {
+	if !h.cached.flushed.Load() {
+		h.noteCachedReads()
+	}
 	if h.joined {
 		h.joins(-1)
 	}

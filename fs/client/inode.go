@@ -29,6 +29,8 @@ type inode struct {
 	filled atomic.Bool
 	// followed says that the file is open, and that all of the kernel's pages are of its present layout: see keep.go.
 	followed atomic.Bool
+	// notReads counts the calls that show a handle to be open for something else than reading: see noteCachedReads.
+	notReads atomic.Uint32
 
 	mu sync.Mutex
 	// refs counts handles, operations and reports on their way; at 0 the table drops the inode. guarded by mu
@@ -224,9 +226,7 @@ func (in *inode) attach(ctx context.Context, e *mdc.Entry) error {
 	if in.last.Ctime.Compare(e.Attr.Ctime) <= 0 {
 		in.last = e.Attr
 	}
-	if in.gen < e.Attr.SetattrGen {
-		in.gen, in.hasMtime = e.Attr.SetattrGen, false
-	}
+	in.followGenLocked(&e.Attr)
 	in.mu.Unlock()
 	file, err := in.dataLocked(e)
 	if err != nil {
@@ -357,8 +357,8 @@ func (in *inode) complete(a *attr.Attr) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.knowsLocked() {
-		if !a.SizeValid && in.written.ctime.Compare(a.Ctime) > 0 {
-			a.Mtime, a.Ctime = in.written.mtime, in.written.ctime
+		if !a.SizeValid && in.written.ctime.Compare(a.MtimeAsOf()) > 0 {
+			a.Mtime, a.Ctime = in.written.mtime, a.Ctime.Later(in.written.ctime)
 		}
 		u := in.file.Usage()
 		a.Size, a.Blocks, a.SizeValid = in.file.Size(), u.Blocks+in.file.HeadBlocks(), true
@@ -371,7 +371,7 @@ func (in *inode) complete(a *attr.Attr) {
 		}
 		a.Ctime = a.Ctime.Later(in.mtime)
 	}
-	if in.hasAtime {
+	if in.hasAtime && (in.gen >= a.SetattrGen || in.atime.Compare(a.Ctime) > 0) { // Else another mount has set it since.
 		a.Atime = in.atime
 	}
 }
@@ -385,28 +385,26 @@ func (in *inode) wrote(t attr.Time) {
 	in.mu.Unlock()
 }
 
-// accessed notes a read and moves the access time as the policy says.
-func (in *inode) accessed(policy Atime) {
+// accessed notes a read and moves the access time as the policy says. It reports whether that has moved.
+func (in *inode) accessed(policy Atime) bool {
 	if policy == NoAtime {
-		return
+		return false
 	}
 	t := now()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if policy == Relatime {
-		old, m, ct := in.last.Atime, in.last.Mtime, in.last.Ctime
-		if in.hasAtime {
-			old = in.atime
-		}
-		if in.hasMtime {
-			m, ct = in.mtime, ct.Later(in.mtime)
-		}
-		const day = 24 * 60 * 60
-		if old.Compare(m) > 0 && old.Compare(ct) > 0 && t.Sec-old.Sec < day {
-			return
-		}
+	old, m, ct := in.last.Atime, in.last.Mtime, in.last.Ctime
+	if in.hasAtime {
+		old = in.atime
+	}
+	if in.hasMtime {
+		m, ct = in.mtime, ct.Later(in.mtime)
+	}
+	if !policy.due(old, m, ct, t) {
+		return false
 	}
 	in.atime, in.hasAtime = t, true
+	return true
 }
 
 // reportLocked says what the MDT has to know now. done adds that nothing is left to write. After a loss the OSTs know the

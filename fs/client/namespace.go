@@ -129,6 +129,9 @@ func (c *Client) Readlink(ctx context.Context, who *mdc.Caller, f fid.FID) ([]by
 	if err := c.mdc.Readlink(ctx, who, f, e); err != nil {
 		return nil, err
 	}
+	if c.noteAccess(e.Attr, c.atimePolicy(&e.Attr, 0)) {
+		c.mdc.QueueReport(c.withAtime(mdc.Report{FID: f}))
+	}
 	return append([]byte(nil), e.Symlink...), nil
 }
 

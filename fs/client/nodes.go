@@ -432,6 +432,9 @@ func (c *Client) cachedAttr(n *node, a *attr.Attr) bool {
 		*a = n.attr
 	}
 	n.mu.Unlock()
+	if ok {
+		c.atimes.complete(a)
+	}
 	if ok && a.IsFile() {
 		in := c.find(a.FID.Ino())
 		if in != nil {

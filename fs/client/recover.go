@@ -7,13 +7,14 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 )
 
-// Writers lists the files that this mount is a writer of, for an MDT that was started again.
+// Writers lists the files that this mount is a writer of, for an MDT that was started again, and queues reports of their mtimes.
 func (c *Client) Writers() (list []mdc.Mark) {
 	c.inodes.each(func(in *inode) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		if in.writer {
 			list = append(list, mdc.Mark{FID: in.fid, SetattrGen: in.gen, Ticket: in.ticket})
+			in.queueMtimeLocked() // The MDT no longer knows which changes of ctime came after the last write.
 		}
 	})
 	return list

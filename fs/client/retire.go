@@ -281,9 +281,9 @@ func (c *Client) retired(in *inode, err error, sized *lov.Sizes) (again bool) {
 }
 
 // passOnLocked adds the time of the last write that the OSTs know to a report with a size: nobody may ask them after it, and who wrote
-// may be lost. An mtime other than the ctime stays: utimes may have chosen it after that write, which a clock that is ahead would hide.
+// may be lost. An mtime other than MtimeAsOf stays: utimes may have chosen it after that write, which a clock that is ahead would hide.
 func (in *inode) passOnLocked(r *mdc.Report, t attr.Time) {
-	if in.last.Mtime == in.last.Ctime && t.Compare(in.last.Ctime) > 0 {
+	if in.last.Mtime == in.last.MtimeAsOf() && t.Compare(in.last.Mtime) > 0 {
 		r.Valid |= attr.ValidMtime
 		r.Mtime = r.Mtime.Later(t)
 	}

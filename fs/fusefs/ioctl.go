@@ -55,6 +55,10 @@ func (f *FS) Ioctl(cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *
 	var a attr.Attr
 	le := binary.LittleEndian
 	switch in.Cmd {
+	case getFlags, getFlags32, setFlags, setFlags32, getFsxattr, setFsxattr:
+		f.c.NoteFlagsIoctl(node)
+	}
+	switch in.Cmd {
 	case getFlags, getFlags32:
 		if len(outbuf) < 4 {
 			return fuse.EINVAL

@@ -51,6 +51,9 @@ func (r *Report) put(p *wirepb.SizeReport) {
 	p.Seq, p.Oid = uint64(r.FID.Seq), r.FID.OID
 	p.Size, p.Blocks, p.BlocksAt = r.Size, r.Blocks, r.BlocksAt
 	p.MtimeSec, p.MtimeNsec = r.Mtime.Sec, r.Mtime.Nsec
+	if r.Valid.Has(attr.ValidMtime) {
+		p.MtimeAgeNs = int64(time.Since(time.Unix(r.Mtime.Sec, int64(r.Mtime.Nsec))))
+	}
 	p.AtimeSec, p.AtimeNsec = r.Atime.Sec, r.Atime.Nsec
 	p.SetattrGen, p.Valid, p.Done, p.Handle = r.SetattrGen, uint32(r.Valid), r.Done, r.Handle
 	if r.write != nil {

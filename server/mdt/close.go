@@ -137,6 +137,8 @@ func (o *op) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, error) {
 		return 0, err
 	case n.Nlink == 0, n.IsFile() && !o.x.ReadOnly && o.applyReport(n, r, o.h.opens.standing(f, o.xs)):
 		return opened, nil
+	case !n.IsFile() && !o.x.ReadOnly && o.reportAtime(n, r):
+		return opened, nil
 	}
 	return ldlm.Open, nil
 }
@@ -241,7 +243,13 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 			return o.destroy(n)
 		}
 	}
-	if !n.IsFile() || o.x.ReadOnly {
+	if file.gone || o.x.ReadOnly {
+		return nil
+	}
+	if !n.IsFile() {
+		if o.locks.find(f).bits&ldlm.Update != 0 && o.reportAtime(n, r) {
+			o.putAtime(n)
+		}
 		return nil
 	}
 	if isRecount(r) {
@@ -254,6 +262,9 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 		if st.writer && attr.Valid(r.Valid).Has(attr.ValidSize) {
 			o.h.opens.sized(f, r.BlocksAt)
 		}
+	}
+	if n.SizeValid {
+		o.h.mtimes.forget(f)
 	}
 	if changed {
 		o.put(n, false)
@@ -309,11 +320,11 @@ func (o *op) applyReport(n *inode, r *wirepb.SizeReport, st standing) (changed b
 }
 
 // reportTimes moves the times. Between reports mtime only grows, since writers report in any order. A time that utimes has chosen
-// is moved only by a report that follows its setattr generation, and by the first one also back. An mtime that is the ctime was not
+// is moved only by a report that follows its setattr generation or is of a later write, and by the first one also back. An mtime that is the ctime was not
 // chosen: there a later write counts, as it does for a stat that glimpses, though its writer has not heard of the generation.
 func (o *op) reportTimes(n *inode, r *wirepb.SizeReport, valid attr.Valid) {
 	follows, chosen := r.SetattrGen == n.SetattrGen, n.Mtime != n.Ctime
-	if valid.Has(attr.ValidMtime) && (follows || !chosen) {
+	if valid.Has(attr.ValidMtime) && (follows || !chosen || o.writtenLater(n, r)) {
 		t := attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}
 		if chosen && n.flags&recMtimeSet != 0 || n.Mtime.Compare(t) < 0 {
 			n.Mtime = t
@@ -321,7 +332,5 @@ func (o *op) reportTimes(n *inode, r *wirepb.SizeReport, valid attr.Valid) {
 		}
 		n.Ctime = n.Ctime.Later(t)
 	}
-	if valid.Has(attr.ValidAtime) && follows {
-		n.Atime = n.Atime.Later(attr.Time{Sec: r.AtimeSec, Nsec: r.AtimeNsec})
-	}
+	o.reportAtime(n, r)
 }

@@ -153,6 +153,7 @@ type Handler struct {
 	ctimeAge atomic.Int64 // a time.Duration
 	opens    *openTable
 	programs programs
+	mtimes   mtimeMarks
 	maxOpens openBound
 	syncs    syncer
 	sharing  sharing

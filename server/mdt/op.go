@@ -321,7 +321,10 @@ func (o *op) put(n *inode, fresh bool) {
 }
 
 // touch sets ctime to now. It never goes back.
-func (o *op) touch(n *inode) { n.Ctime = o.now.Later(n.Ctime) }
+func (o *op) touch(n *inode) {
+	o.markMtime(n)
+	n.Ctime = o.now.Later(n.Ctime)
+}
 
 // delta adds a change of a folder's shared attributes, and makes it in n too, for the reply.
 func (o *op) delta(n *inode, nlink int32, entries int64) {
@@ -412,6 +415,9 @@ func (o *op) putAttr(m *wirepb.Attr, n *inode) {
 	n.NoXattr = len(n.sec[secXattrs]) == 0 && len(n.sec[secACL]) == 0 && len(n.sec[secDefaultACL]) == 0
 	wire.PutAttr(m, &n.Attr)
 	m.Blocks = n.allBlocks()
+	if t := o.h.mtimes.asOf(n); t != n.Ctime {
+		m.MtimeAsOfNs = t.Sec*1e9 + int64(t.Nsec)
+	}
 	if o.policy != nil {
 		o.show(m, n)
 	}

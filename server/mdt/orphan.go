@@ -56,6 +56,7 @@ func (o *op) unname(n *inode, l parentLink) error {
 // destroy puts the end of an inode: its record, its xattrs, its data, and the destroy records of its objects.
 func (o *op) destroy(n *inode) error {
 	o.died = append(o.died, n.FID)
+	o.h.mtimes.forget(n.FID)
 	o.discharge(n)
 	o.tx.Delete(o.h.tables.Inode, n.FID.AppendKey(o.e.Alloc(fid.KeySize)[:0]))
 	if err := o.deleteLargeXattrs(n); err != nil {

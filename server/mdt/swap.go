@@ -156,6 +156,7 @@ func (o *op) swapObjects(a, b *inode) error {
 		n.SizeValid = known
 		n.flags |= written
 		o.touch(n)
+		o.h.mtimes.forget(n.FID) // The times of the objects that it gets are not its own.
 		o.h.opens.taint(n.FID)
 	}
 	return o.swapData(a, b)

@@ -172,6 +172,7 @@ func (p *Process) mountOptions(node *server.Node, cache *osc.Cache, i int) fs.Op
 			Sync: m.Options.Sync, DirSync: m.Options.DirSync,
 		},
 	}
+	o.NoDirAtime = m.Options.NoDirAtime
 	switch m.Options.Atime {
 	case config.AtimeNever:
 		o.Atime = client.NoAtime

@@ -261,7 +261,9 @@ type Attr struct {
 	SetattrGen uint32                 `protobuf:"varint,21,opt,name=setattr_gen,json=setattrGen,proto3" json:"setattr_gen,omitempty"`
 	HasAcl     bool                   `protobuf:"varint,22,opt,name=has_acl,json=hasAcl,proto3" json:"has_acl,omitempty"`
 	// no_xattr says that the inode has no extended attribute at all, ACLs included.
-	NoXattr       bool `protobuf:"varint,23,opt,name=no_xattr,json=noXattr,proto3" json:"no_xattr,omitempty"`
+	NoXattr bool `protobuf:"varint,23,opt,name=no_xattr,json=noXattr,proto3" json:"no_xattr,omitempty"`
+	// mtime_as_of_ns is when mtime was last known to be true, in nanoseconds since the epoch, if the size is not valid and that is not the ctime.
+	MtimeAsOfNs   int64 `protobuf:"varint,60,opt,name=mtime_as_of_ns,json=mtimeAsOfNs,proto3" json:"mtime_as_of_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -455,6 +457,13 @@ func (x *Attr) GetNoXattr() bool {
 		return x.NoXattr
 	}
 	return false
+}
+
+func (x *Attr) GetMtimeAsOfNs() int64 {
+	if x != nil {
+		return x.MtimeAsOfNs
+	}
+	return 0
 }
 
 type ConnectRequest struct {
@@ -7211,7 +7220,9 @@ type SizeReport struct {
 	// exempt says that root writes: with check, space counts and limits do not.
 	Exempt bool `protobuf:"varint,17,opt,name=exempt,proto3" json:"exempt,omitempty"`
 	// job is the job that data is counted for; empty for none.
-	Job           []byte `protobuf:"bytes,18,opt,name=job,proto3" json:"job,omitempty"`
+	Job []byte `protobuf:"bytes,18,opt,name=job,proto3" json:"job,omitempty"`
+	// mtime_age_ns is how long ago mtime was by the sender's clock, 0 if it does not say.
+	MtimeAgeNs    int64 `protobuf:"varint,60,opt,name=mtime_age_ns,json=mtimeAgeNs,proto3" json:"mtime_age_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7370,6 +7381,13 @@ func (x *SizeReport) GetJob() []byte {
 		return x.Job
 	}
 	return nil
+}
+
+func (x *SizeReport) GetMtimeAgeNs() int64 {
+	if x != nil {
+		return x.MtimeAgeNs
+	}
+	return 0
 }
 
 type CloseRequest struct {
@@ -10064,7 +10082,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x04caps\x18\t \x01(\x04R\x04caps\x12\x16\n" +
 	"\x06victim\x18\n" +
 	" \x01(\x04R\x06victim\x12!\n" +
-	"\fother_victim\x18\v \x01(\x04R\votherVictim\"\xcc\x04\n" +
+	"\fother_victim\x18\v \x01(\x04R\votherVictim\"\xf1\x04\n" +
 	"\x04Attr\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x12\n" +
@@ -10095,7 +10113,8 @@ const file_wire_proto_rawDesc = "" +
 	"\vsetattr_gen\x18\x15 \x01(\rR\n" +
 	"setattrGen\x12\x17\n" +
 	"\ahas_acl\x18\x16 \x01(\bR\x06hasAcl\x12\x19\n" +
-	"\bno_xattr\x18\x17 \x01(\bR\anoXattr\"\xc6\x02\n" +
+	"\bno_xattr\x18\x17 \x01(\bR\anoXattr\x12#\n" +
+	"\x0emtime_as_of_ns\x18< \x01(\x03R\vmtimeAsOfNs\"\xc6\x02\n" +
 	"\x0eConnectRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x16\n" +
@@ -10717,7 +10736,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\fR\x05bytes\x12\x14\n" +
 	"\x05zeros\x18\x03 \x01(\x04R\x05zeros\x12\x10\n" +
-	"\x03cut\x18\x04 \x01(\bR\x03cut\"\xe0\x03\n" +
+	"\x03cut\x18\x04 \x01(\bR\x03cut\"\x82\x04\n" +
 	"\n" +
 	"SizeReport\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
@@ -10742,7 +10761,9 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"data_mtime\x18\x10 \x01(\x03R\tdataMtime\x12\x16\n" +
 	"\x06exempt\x18\x11 \x01(\bR\x06exempt\x12\x10\n" +
-	"\x03job\x18\x12 \x01(\fR\x03job\"\x95\x01\n" +
+	"\x03job\x18\x12 \x01(\fR\x03job\x12 \n" +
+	"\fmtime_age_ns\x18< \x01(\x03R\n" +
+	"mtimeAgeNs\"\x95\x01\n" +
 	"\fCloseRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x16\n" +

@@ -228,6 +228,13 @@ func (m *Attr) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MtimeAsOfNs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MtimeAsOfNs))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe0
+	}
 	if m.NoXattr {
 		i--
 		if m.NoXattr {
@@ -6270,6 +6277,13 @@ func (m *SizeReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MtimeAgeNs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MtimeAgeNs))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe0
+	}
 	if len(m.Job) > 0 {
 		i -= len(m.Job)
 		copy(dAtA[i:], m.Job)
@@ -11719,6 +11733,9 @@ func (m *Attr) SizeVT() (n int) {
 	if m.NoXattr {
 		n += 3
 	}
+	if m.MtimeAsOfNs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MtimeAsOfNs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -14164,6 +14181,9 @@ func (m *SizeReport) SizeVT() (n int) {
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.MtimeAgeNs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MtimeAgeNs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -16006,6 +16026,25 @@ func (m *Attr) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.NoXattr = bool(v != 0)
+		case 60:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MtimeAsOfNs", wireType)
+			}
+			m.MtimeAsOfNs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MtimeAsOfNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -31842,6 +31881,25 @@ func (m *SizeReport) UnmarshalVT(dAtA []byte) error {
 				m.Job = []byte{}
 			}
 			iNdEx = postIndex
+		case 60:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MtimeAgeNs", wireType)
+			}
+			m.MtimeAgeNs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MtimeAgeNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
