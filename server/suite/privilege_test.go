@@ -396,6 +396,14 @@ func TestCallersOfAContainedClient(t *testing.T) {
 	})
 }
 
+// TestIdmappedMountOfAContainedClient: its requests have neither ids nor a thread, and the kernel's check is all there is.
+func TestIdmappedMountOfAContainedClient(t *testing.T) {
+	t.Parallel()
+	needIdmap(t)
+	mnt, _ := startContained(t, "--role=all", "--data", t.TempDir(), "-o", "idmap")
+	sameOutcomes(t, throughIdmap(t, mnt), throughIdmap(t, reference(t)))
+}
+
 // TestSquashBoundsPrivileges: where root is squashed no capability counts, and supplementary groups do, also if the client cannot see them.
 func TestSquashBoundsPrivileges(t *testing.T) {
 	t.Parallel()
@@ -403,7 +411,7 @@ func TestSquashBoundsPrivileges(t *testing.T) {
 	m := &mounts{cluster: c, at: c.dirs()}
 	shell(t, c.mnt, `mkdir group rootgroup; echo x > secret; chown 4001:4001 secret; chmod 600 secret; chgrp 5000 group; chmod 770 group rootgroup`)
 	m.nodemap(t, "add lab", "modify --name lab --property trusted --value 1", "add_range --name lab --range role:client")
-	unseen, _ := startContained(t, append(c.trust(), "--role=client", "--mgs", c.mgs, "--node-name", "contained", "-o", "idmap")...)
+	unseen, _ := startContained(t, append(c.trust(), "--role=client", "--mgs", c.mgs, "--node-name", "contained")...)
 	places := []string{unseen, c.mnt} // The second was mounted before the nodemap was made, so that its requests may carry no ids.
 	all := []int{unix.CAP_DAC_OVERRIDE, unix.CAP_DAC_READ_SEARCH, unix.CAP_FOWNER, unix.CAP_CHOWN}
 	for i, mnt := range places {
@@ -422,7 +430,9 @@ func TestSquashBoundsPrivileges(t *testing.T) {
 			is(t, "a member's chgrp", unix.Chown(mnt+"/group"+name, -1, 5000), nil)
 		})
 	}
-	_, err := idmappedView(t, unseen, 300000)
+	m.client(t, 0).terminate(t)
+	m.startClient(t, 0)
+	_, err := idmappedView(t, c.mnt, 300000)
 	is(t, "an id-mapped mount of a squashed client", err, unix.EINVAL)
 
 	t.Run("a signal does not end the call of a caller that cannot be seen", func(t *testing.T) {
