@@ -74,8 +74,12 @@ func TestLostClientTakesNoOneAlong(t *testing.T) {
 
 // TestLostClientAfterAStorm: the same after random operations of both clients in the same few folders.
 func TestLostClientAfterAStorm(t *testing.T) {
+	seeds := uint64(30)
+	if testing.Short() {
+		seeds = 6
+	}
 	refused := map[string]int{}
-	for seed := range uint64(30) {
+	for seed := range seeds {
 		for _, level := range []string{"0", "1"} {
 			t.Run(fmt.Sprintf("seed %d, commit_on_sharing=%s", seed, level), func(t *testing.T) {
 				l := newLosing(t, level)
