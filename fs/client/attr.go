@@ -307,11 +307,12 @@ func (c *Client) truncateData(ctx context.Context, in *inode, size uint64) error
 		return err
 	}
 	defer in.io.unlock()
+	in.truncates(true)
+	defer in.truncates(false)
 	t := now()
 	if err := in.file.Truncate(ctx, size, t); err != nil {
 		return fmt.Errorf("client: truncate of %v: %w", in.fid, in.ioError(err))
 	}
 	in.wrote(t)
-	in.heard(attr.SizeMax) // The kernel has asked for this size.
 	return nil
 }

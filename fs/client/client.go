@@ -98,6 +98,9 @@ type Client struct {
 	renames   atomic.Int64
 	renamedAt atomic.Int64
 
+	// takingAll is held while the kernel is made to forget all that it was told, so that nobody finds that done before it is.
+	takingAll sync.Mutex
+
 	refreshing sync.Once // starts refreshLoop
 
 	retire retirement

@@ -13,8 +13,10 @@ type writing struct {
 	// off is where; for an append it is set to where the bytes went.
 	off    uint64
 	append bool
-	how    lov.How
-	mtime  attr.Time
+	// end is the lock that an append goes under, nil for one of its own.
+	end   *lov.EndLock
+	how   lov.How
+	mtime attr.Time
 }
 
 // put writes to the file's data. The mount may have slept since the caller has asked for a sign of life, and lost the application's lock to
@@ -24,7 +26,9 @@ func (h *Handle) put(ctx context.Context, data [][]byte, w *writing) (n int, err
 		w.how.Standing = (*mapping)(h)
 	}
 	for {
-		if w.append {
+		if w.end != nil {
+			w.off, n, err = w.end.Append(ctx, data, w.mtime, w.how)
+		} else if w.append {
 			w.off, n, err = h.in.file.Append(ctx, data, w.mtime, w.how)
 		} else {
 			n, err = h.in.file.Write(ctx, data, w.off, w.mtime, &w.how)

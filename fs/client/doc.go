@@ -24,7 +24,7 @@
 // Invariant: what the kernel was told of a node is remembered there, and taken back by the Revoke of the lock that it hangs
 // on. What is not written to the kernel yet when Revoke begins is not told (Tell decides as the answer is made).
 //
-// Invariant: Revoke waits for no request to a server and for no request of the kernel, but where it gives back the LAYOUT lock of a file that
+// Invariant: Revoke waits for no request to a server and for no request of an application, but where it gives back the LAYOUT lock of a file that
 // has bytes without objects, or objects that may be replaced: then it waits for calls on that file's data, which wait for no lock of the MDT but
 // DOM, and a second at most for the lock's renewal. DOM is a lock of its own, and package dom says what its Revoke waits for.
 //

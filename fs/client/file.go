@@ -29,6 +29,8 @@ type Handle struct {
 	// bypasses says that it does for the sake of a stream: see Bypass. reserved says that it has announced one, and written nothing.
 	bypasses bool
 	reserved atomic.Bool
+	// forced says that it goes through the pages in spite of all that: see ForcePages.
+	forced bool
 	// thread has opened it.
 	thread uint32
 	// caches says that it uses the kernel's pages: see UsePages.
@@ -158,7 +160,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	if writable(flags) || trunc {
 		in.writer, in.ticket = true, e.Ticket
 	}
-	in.paged = in.paged || writable(flags) && flags&(syscall.O_APPEND|syscall.O_DIRECT) == 0
+	in.mappable = in.mappable || flags&syscall.O_ACCMODE == syscall.O_RDWR
 	in.unnamed = e.Attr.Nlink == 0
 	if e.Bits&privBits == privBits && (e.Created || trunc || e.Attr.NoXattr) {
 		in.caps = capsNone
@@ -191,6 +193,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		h.Release()
 		return nil, err
 	}
+	in.hearAtOpen(e.Created || trunc)
 	*a = e.Attr
 	in.complete(a)
 	return h, nil
@@ -207,34 +210,6 @@ func (h *Handle) Direct() bool { return h.direct }
 
 // Alone reports whether no other client can change the file's size.
 func (h *Handle) Alone() bool { return h.in.knows() }
-
-// Growing reports whether others may be writing a file that was opened to be read.
-func (h *Handle) Growing() bool { return !h.write && !h.Alone() }
-
-// Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the kernel's pages. While it is open these are
-// filled under write locks: the kernel tells of no store, and writes whole pages back, so that two clients with one
-// page would undo each other's stores. Only the first of a file's writers has pages under read locks, which no write lock goes with.
-func (h *Handle) Join() {
-	h.joined = true
-	h.joins(1)
-}
-
-// joins adds to the count of joined handles, and returns it. Those of before an eviction do not count: the MDT grants no write lock for them.
-func (h *Handle) joins(n int) int {
-	in := h.in
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if h.life > in.joinedIn {
-		in.joined, in.joinedIn = 0, h.life
-	}
-	if h.life == in.joinedIn {
-		in.joined += n
-	}
-	return in.joined
-}
-
-// Paged reports whether writes go through the kernel's pages.
-func (h *Handle) Paged() bool { return !h.append && !h.direct && !h.joined && !h.bypasses }
 
 // ID is the MDT's number of the open.
 func (h *Handle) ID() uint64 { return h.id }
@@ -277,6 +252,10 @@ type Write struct {
 	HasFlags bool
 	// Append is O_APPEND and Direct is O_DIRECT. Paged says that the kernel has copied the data into its page cache at Offset.
 	Append, Direct, Paged bool
+	// LockEnd asks an append to lock the end of the file for so many bytes, and to leave the lock in End. An append with End goes on under that lock.
+	// Either way the caller unlocks it.
+	LockEnd uint64
+	End     *lov.EndLock
 	// Mapped says that the data comes from a shared mapping: it goes where Offset says, whatever the handle.
 	Mapped bool
 	// KillPriv, if not nil, is the caller whose write clears set-uid, set-gid and capabilities.
@@ -301,7 +280,7 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 	if err := h.mayWrite(ctx, w); err != nil {
 		return 0, err
 	}
-	if !w.Mapped {
+	if !w.Mapped && w.End == nil {
 		if err := h.c.killPriv(ctx, w.KillPriv, h.in, h.squashed); err != nil {
 			return 0, err
 		}
@@ -351,18 +330,23 @@ func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error
 }
 
 // appendTo writes at the end of the file, wherever that is by then. The kernel does not know where the bytes went, and may
-// hold the page that they begin in.
-func (h *Handle) appendTo(ctx context.Context, w *Write, t attr.Time) (int, error) {
-	if err := h.in.io.lock(ctx); err != nil {
-		return 0, err
+// hold the page that they begin in. The pages of a paged append are its caller's to drop.
+func (h *Handle) appendTo(ctx context.Context, w *Write, t attr.Time) (n int, err error) {
+	o := writing{append: true, end: w.End, mtime: t, how: lov.How{Direct: w.Direct, Exempt: w.Exempt && !h.squashed}}
+	if w.End != nil {
+		n, err = h.put(ctx, w.Data, &o)
+	} else if err = h.in.io.lock(ctx); err == nil {
+		if w.LockEnd > 0 {
+			w.End, err = h.in.file.LockEnd(ctx, w.LockEnd)
+		}
+		if o.end = w.End; err == nil {
+			n, err = h.put(ctx, w.Data, &o)
+		}
+		h.in.io.unlock()
 	}
-	defer h.in.io.unlock()
-	o := writing{append: true, mtime: t, how: lov.How{Direct: w.Direct, Exempt: w.Exempt && !h.squashed}}
-	n, err := h.put(ctx, w.Data, &o)
-	if n > 0 && (!w.Paged || o.off != w.Offset) {
+	if w.Offset = o.off; n > 0 && !w.Paged {
 		h.dropWritten(o.off, uint64(n))
 	}
-	w.Offset = o.off
 	return n, err
 }
 

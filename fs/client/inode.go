@@ -40,8 +40,10 @@ type inode struct {
 	// known says that file's size is the truth, because nobody else can change it while the MDT's Update lock is held and
 	// this mount knew it. guarded by mu
 	known bool
-	// unheard is the size when it became known, until the kernel has that; then 0. guarded by mu
-	unheard uint64
+	// heard says that the kernel has had the right size since it became known, truncating that this mount is changing it: see kernelsize.go. guarded by mu
+	heard, truncating bool
+	// mappable says that the file was opened with O_RDWR. guarded by mu
+	mappable bool
 	// paged says that the file was opened to be written through the kernel's pages. guarded by mu
 	paged bool
 	// losses is how often the file had lost data when its size became known. guarded by mu
@@ -279,7 +281,7 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 		file.SetBlocks(size, a.Blocks)
 	}
 	if alone && in.c.forgets.Load() == forgets {
-		in.known, in.unheard, in.losses = true, size, losses
+		in.known, in.heard, in.losses = true, false, losses
 		file.SetExclusive(true)
 		if file.Losses() != losses { // perhaps a moment ago
 			file.SetExclusive(false)

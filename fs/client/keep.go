@@ -21,6 +21,11 @@ import (
 func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 	in := h.in
 	h.caches = true
+	if h.write {
+		in.mu.Lock()
+		in.paged = true
+		in.mu.Unlock()
+	}
 	if flags&syscall.O_TRUNC != 0 { // The kernel drops them all, and writes none back meanwhile.
 		return true
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,18 +21,15 @@ type Entry struct {
 // Kernel is the side of the mount that keeps what the client told it.
 type Kernel interface {
 	// DropAttr makes the kernel ask for an inode's attributes and ACLs before it uses them again. recent says that an answer
-	// which the kernel may keep can still be on its way there. It waits for some milliseconds at most.
+	// which the kernel may keep can still be on its way there. It waits for no request to a server.
 	DropAttr(f fid.FID, recent bool)
-	// DropEntries makes the kernel look names up again that led to child, within some milliseconds if it may believe them. Entries
-	// of a folder go even if it does not: it keeps them, and cannot follow the folder to another place while it has them.
+	// DropEntries makes the kernel look names up again that led to child, if it may believe them. It waits for no request to a server.
 	DropEntries(child fid.FID, names []Entry, believed bool)
 	// DropPages drops an inode's pages from byte off on, n of them, 0 for all. It waits for reads of them under way.
 	DropPages(f fid.FID, off, n uint64)
-	// DropWritten drops pages of bytes that were just written, in the call that wrote them: it waits for some milliseconds at
-	// most, and goes on by itself where a read of them is under way.
+	// DropWritten drops pages of bytes that were just written, in the call that wrote them, which has no lock pinned. It waits for reads of them under way.
 	DropWritten(f fid.FID, off, n uint64)
-	// DropAll makes the kernel ask for every name, and for attributes of what is open, before it uses them again.
-	// It does not wait.
+	// DropAll makes the kernel ask for the attributes of what is open before it uses them again. It does not wait.
 	DropAll()
 }
 
@@ -98,19 +96,17 @@ func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) {
 		n.xattrs = nil
 	}
 	var names []link
-	dropEntry, dropAttr := false, false
+	var lost told
 	folder := n.attr.IsDir()
 	if bits&ldlm.Lookup != 0 {
 		names, n.names = n.names, nil
 		c.nodes.unnameLocked(n, names)
-		dropEntry = n.told&toldEntry != 0
-		n.told &^= toldEntry
+		lost |= toldEntry
 	}
 	if bits&(attrBits|ldlm.Xattr) != 0 {
-		dropAttr = n.told&toldAttr != 0
-		n.told &^= toldAttr
+		lost |= toldAttr | toldSize
 	}
-	recent := !n.gone && !n.toldAt.IsZero() && time.Since(n.toldAt) < recently
+	believed := n.believedLocked(lost, names)
 	empty := n.held == 0
 	n.mu.Unlock()
 	if empty {
@@ -121,15 +117,11 @@ func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) {
 			c.hot.mark(l.entry.parent)
 		}
 	}
-	k := c.kernel.Load()
-	if k == nil {
-		return
-	}
-	if dropEntry || folder && len(names) > 0 {
-		k.DropEntries(n.fid, entries(names), dropEntry)
-	}
-	if dropAttr {
-		k.DropAttr(n.fid, recent)
+	c.takeBack(n.fid, believed)
+	if k := c.kernel.Load(); k != nil && blocking && folder && len(names) > 0 {
+		if m, ok := k.Kernel.(Mover); ok {
+			m.MayMove(n.fid)
+		}
 	}
 }
 
@@ -182,11 +174,14 @@ func (o *Owner) Silent(ctx context.Context) {
 	if c == nil {
 		return
 	}
+	c.takingAll.Lock()
 	c.nodes.each(func(n *node) {
 		n.mu.Lock()
-		n.told = 0
+		believed := n.believedLocked(toldAll, slices.Clone(n.names))
 		n.mu.Unlock()
+		c.takeBack(n.fid, believed)
 	})
+	c.takingAll.Unlock()
 	if k := c.kernel.Load(); k != nil {
 		k.DropAll()
 	}
@@ -201,8 +196,11 @@ func (o *Owner) Silent(ctx context.Context) {
 }
 
 // Forget drops everything that is believed without asking: the MDT has dropped this mount, or was started again and may
-// have lost its newest changes. It does not wait.
+// have lost its newest changes. It waits for the kernel, and for no request: until it returns, a restarted MDT lets no other client change anything.
 func (c *Client) Forget() {
+	c.takingAll.Lock()
+	defer c.takingAll.Unlock()
+	believed := map[fid.FID]belief{}
 	c.forgets.Add(1)
 	c.names.reset()
 	c.changes.markAll()
@@ -210,7 +208,10 @@ func (c *Client) Forget() {
 	c.nodes.each(func(n *node) {
 		n.mu.Lock()
 		c.nodes.unnameLocked(n, n.names)
-		n.held, n.valid, n.names, n.told, n.pages, n.permits = 0, 0, nil, 0, false, false
+		if b := n.believedLocked(toldAll, n.names); b.told != 0 {
+			believed[n.fid] = b
+		}
+		n.held, n.valid, n.names, n.pages, n.permits = 0, 0, nil, false, false
 		n.epoch = c.nodes.nextEpoch()
 		n.mu.Unlock()
 		c.nodes.drop(n)
@@ -222,6 +223,9 @@ func (c *Client) Forget() {
 		in.mu.Unlock()
 		in.doubtLayout()
 	})
+	for f, b := range believed {
+		c.takeBack(f, b)
+	}
 	if k := c.kernel.Load(); k != nil {
 		k.DropAll()
 	}

@@ -16,6 +16,9 @@ const (
 	toldAttr
 	// toldLately is no promise: the kernel is likely to have the attributes still.
 	toldLately
+	// toldSize goes with toldAttr where that stands for the size too, and not for an ACL alone.
+	toldSize
+	toldAll = toldEntry | toldAttr | toldLately | toldSize
 )
 
 // Told is what the kernel may keep of an answer.
@@ -34,7 +37,7 @@ func (c *Client) Tell(a *attr.Attr, parent uint64, entry string) Told {
 	t.Attr = n.valid&attrBits == attrBits && a.Under == n.epoch && a.Under != 0 && !a.Volatile && (!a.IsFile() || a.SizeValid)
 	t.Entry = entry != "" && n.valid&ldlm.Lookup != 0 && n.leadsLocked(name{parent, entry}) && !c.hot.is(parent)
 	if t.Attr {
-		n.told |= toldAttr | toldLately
+		n.told |= toldAttr | toldLately | toldSize
 	}
 	if t.Entry {
 		n.told |= toldEntry
@@ -43,6 +46,41 @@ func (c *Client) Tell(a *attr.Attr, parent uint64, entry string) Told {
 		n.toldAt = time.Now()
 	}
 	return t
+}
+
+// toldFor is longer than the kernel believes what it was told.
+const toldFor = 2 * time.Minute
+
+// belief is what the kernel has to forget of one inode.
+type belief struct {
+	names []link
+	told  told
+	// recent says that an answer may still be on its way to the kernel.
+	recent bool
+}
+
+// believedLocked is what of bits the kernel may still believe, which has to be taken back: the node forgets that it was told.
+func (n *node) believedLocked(bits told, names []link) belief {
+	b, age := belief{names: names, told: n.told & bits}, time.Since(n.toldAt)
+	if n.told &^= bits; age > toldFor {
+		b.told = 0
+	}
+	b.recent = !n.gone && age < recently
+	return b
+}
+
+// takeBack makes the kernel forget a belief.
+func (c *Client) takeBack(f fid.FID, b belief) {
+	k := c.kernel.Load()
+	if k == nil {
+		return
+	}
+	if b.told&toldEntry != 0 {
+		k.DropEntries(f, entries(b.names), true)
+	}
+	if b.told&toldAttr != 0 {
+		k.DropAttr(f, b.recent)
+	}
 }
 
 // toldFresh is for how long a listing does not tell again what the kernel was told: a small part of the time that it may keep it.
@@ -72,43 +110,5 @@ func (n *node) fresh(since int64) bool {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.told == toldEntry|toldAttr|toldLately && n.attr.IsFile() && n.attr.Nlink == 1 && n.toldAt.UnixNano() > since
-}
-
-// Unheard is how much of an open file's size in a may be the work of others that the kernel has not heard of; 0 for none. paged says that the file has been
-// open for writes through the kernel's pages.
-func (c *Client) Unheard(a *attr.Attr) (size uint64, paged bool) {
-	if !a.IsFile() || a.Size == 0 {
-		return 0, false
-	}
-	in := c.find(a.FID.Ino())
-	if in == nil {
-		return 0, false
-	}
-	defer c.put(in)
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	switch {
-	case in.handles == 0:
-		return 0, false
-	case in.knowsLocked():
-		return min(a.Size, in.unheard), in.paged
-	}
-	return a.Size, in.paged
-}
-
-// Heard notes that the kernel believes a file to have size bytes at least.
-func (c *Client) Heard(f fid.FID, size uint64) {
-	if in := c.find(f.Ino()); in != nil {
-		in.heard(size)
-		c.put(in)
-	}
-}
-
-func (in *inode) heard(size uint64) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if size >= in.unheard {
-		in.unheard = 0
-	}
+	return n.told == toldEntry|toldAttr|toldLately|toldSize && n.attr.IsFile() && n.attr.Nlink == 1 && n.toldAt.UnixNano() > since
 }

@@ -3,7 +3,6 @@ package fusefs
 import (
 	"context"
 	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
@@ -18,18 +17,12 @@ import (
 func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	var a attr.Attr
 	byHandle := in.Flags()&fuse.FUSE_GETATTR_FH != 0
-	if !byHandle && f.suspect.n.Load() == 0 && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return onlyChecks(in.Pid) }) {
+	if !byHandle && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return f.proc.onlyChecks(in.Pid) }) {
 		f.putAttr(&a, &out.Attr) // Without a timeout: whoever wants times or links asks again.
 		return fuse.OK
 	}
-	began := time.Now()
 	if code := f.getattr(cancel, &in.InHeader, byHandle, &a); code != fuse.OK {
 		return code
-	}
-	grown := f.grow(cancel, &in.InHeader, &a)
-	if h, open := f.files.Load(in.Fh()); grown < a.Size && byHandle && open && (!h.Alone() || f.kernel.told.takenSince(in.NodeId, began)) {
-		f.leaveTurn(cancel)
-		f.lengthen(in.NodeId, a.Size) // the kernel asks by handle before it reads
 	}
 	f.putAttr(&a, &out.Attr)
 	out.SetTimeout(f.attrTimeout(&a))
@@ -39,15 +32,12 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 func (f *FS) getattr(cancel <-chan struct{}, h *fuse.InHeader, byHandle bool, a *attr.Attr) fuse.Status {
 	ctx := f.begin(cancel, h.Pid, opGetattr)
 	defer f.requests.free(ctx)
-	if !byHandle && f.suspect.take(h.NodeId) {
-		f.ahead.ask(h.Pid)
-		return fuse.Status(syscall.ESTALE)
-	}
+	version := f.sizes.version(h.NodeId)
 	var who mdc.Caller
 	f.caller(h, 0, &who)
 	err := f.c.Getattr(ctx, &who, f.node(h.NodeId), a)
-	for again := 0; err == nil && again < asksMax && a.IsFile() && f.kernel.told.awaitTails(h.NodeId); again++ {
-		err = f.c.Getattr(ctx, &who, f.node(h.NodeId), a)
+	if err == nil && a.IsFile() {
+		return f.code("getattr", h.NodeId, f.syncAttr(ctx, h, a, version, byHandle))
 	}
 	if k := status.Of(err); !byHandle && (k == status.NotExist || k == status.Stale) {
 		if link, _, ok := f.ahead.linkOf(h.Pid, f.node(h.NodeId)); ok {
@@ -76,7 +66,6 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	if code := f.getattr(cancel, &in.InHeader, in.GetattrFlags&fuse.FUSE_GETATTR_FH != 0, &a); code != fuse.OK {
 		return code
 	}
-	f.grow(cancel, &in.InHeader, &a)
 	var s fuse.Attr
 	f.putAttr(&a, &s)
 	out.SetTimeout(f.attrTimeout(&a))
@@ -139,6 +128,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	if valid.Has(attr.ValidSize) {
 		f.truncating.Store(in.NodeId, nil) // The kernel sends one at a time.
 		defer f.truncating.Delete(in.NodeId)
+		f.appends.finish(in.NodeId, nil)
 	}
 	if fh, ok := in.GetFh(); ok {
 		set.Handle, _ = f.files.Load(fh)
@@ -153,13 +143,16 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	if err != nil {
 		return f.code("setattr", in.NodeId, err)
 	}
-	if size, _ := f.c.Unheard(&a); size > 0 && !valid.Has(attr.ValidSize) {
-		f.leaveTurn(cancel)
-		f.lengthen(in.NodeId, size) // A larger size in this answer would make the kernel clear pages too.
-		f.c.Heard(a.FID, size)
+	if valid.Has(attr.ValidSize) {
+		f.sizes.outdate(in.NodeId)
+	} else if a.IsFile() {
+		f.syncLocked(ctx, &a)
 	}
 	f.putAttr(&a, &out.Attr)
-	out.SetTimeout(f.attrTimeout(&a))
+	if f.sees(&in.InHeader) { // The kernel takes these attributes even if they were taken back before it got to them.
+		f.replies.expect(&in.InHeader, in.NodeId, false)
+		out.SetTimeout(f.attrTimeout(&a))
+	}
 	return fuse.OK
 }
 
@@ -261,11 +254,6 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, 
 
 // RemoveXAttr removes an extended attribute.
 func (f *FS) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
-	if e, own := f.errands.Load(h.Pid); own && name == holdName {
-		f.leaveTurn(cancel)
-		f.lengthen(h.NodeId, e.size)
-		return fuse.ENOATTR
-	}
 	if code := f.xattrName(name); code != fuse.OK {
 		return code
 	}

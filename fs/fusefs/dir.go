@@ -7,9 +7,6 @@ import (
 
 // OpenDir opens a folder.
 func (f *FS) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	if f.kernel.isOwn(&in.InHeader) {
-		return fuse.OK // a place to start from: nothing is read there
-	}
 	ctx := f.begin(cancel, in.Pid, opOpen)
 	defer f.requests.free(ctx)
 	var who mdc.Caller
@@ -42,30 +39,28 @@ func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 // ReadDirPlus lists names with attributes, which the kernel keeps as if it had looked each name up. An entry whose
 // attributes no lock covers goes out without them.
 func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	f.listing.enter(in.NodeId)
-	defer f.listing.left(in.NodeId)
-	before := f.dropped.Load()
-	var told []*fuse.EntryOut
-	code := f.readDir(cancel, in, true, func(e *mdc.Dirent, whole bool) bool {
-		o := out.AddDirLookupEntry(fuse.DirEntry{Mode: e.Mode, Name: string(e.Name), Ino: f.number(e.FID), Off: e.Cookie})
+	noted := false
+	return f.readDir(cancel, in, true, func(e *mdc.Dirent, whole bool) bool {
+		node, at := f.number(e.FID), dirName{in.NodeId, string(e.Name)}
+		o := out.AddDirLookupEntry(fuse.DirEntry{Mode: e.Mode, Name: at.name, Ino: node, Off: e.Cookie})
 		if o == nil {
 			return false
 		}
-		dots := len(e.Name) == 1 && e.Name[0] == '.' || len(e.Name) == 2 && e.Name[0] == '.' && e.Name[1] == '.'
-		if whole && !dots {
-			f.putEntry(&e.Attr, in.NodeId, string(e.Name), o)
-			told = append(told, o)
+		// A directory that has moved and a size that others change are left to a LOOKUP, which can wait for the kernel.
+		if !whole || at.name == "." || at.name == ".." || !f.sees(&in.InHeader) || !f.directories.agrees(at, node) {
+			return true
 		}
+		if shared, _ := f.c.SharedSize(e.FID); shared {
+			return true
+		}
+		if !noted {
+			noted = true
+			f.replies.expect(&in.InHeader, in.NodeId, true)
+		}
+		f.fillEntry(&e.Attr, at, o)
+		f.tell(&e.Attr, at, o)
 		return true
 	})
-	if f.dropped.Load() != before {
-		// What was dropped meanwhile may be among them, and the kernel does not have them yet.
-		for _, o := range told {
-			o.SetEntryTimeout(0)
-			o.SetAttrTimeout(0)
-		}
-	}
-	return code
 }
 
 func (f *FS) readDir(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, fn func(*mdc.Dirent, bool) bool) fuse.Status {

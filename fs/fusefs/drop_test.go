@@ -52,7 +52,7 @@ func listened(t *testing.T) (*FS, int) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { k.close(); unix.Close(fds[0]); unix.Close(fds[1]) })
-	return &FS{kernel: k, log: slog.New(slog.DiscardHandler), drops: make(chan struct{}, dropsMax)}, fds[1]
+	return &FS{kernel: k, log: slog.New(slog.DiscardHandler), drops: make(chan struct{}, notificationsMax)}, fds[1]
 }
 
 // TestANotificationIsNotWaitedForBehindARequest: a request that comes while the kernel is told to drop an entry has the folder locked, and
@@ -60,14 +60,14 @@ func listened(t *testing.T) (*FS, int) {
 func TestANotificationIsNotWaitedForBehindARequest(t *testing.T) {
 	const folder = 7
 	for _, before := range []bool{true, false} {
-		f := &FS{drops: make(chan struct{}, dropsMax)}
+		f := &FS{drops: make(chan struct{}, notificationsMax)}
 		begun, free := make(chan struct{}), make(chan struct{})
 		if before {
 			f.busy.enter(folder)
 		}
 		over := make(chan bool)
 		go func() {
-			_, done := f.notified(time.Minute, f.busy.watch(folder), func() error { close(begun); <-free; return nil })
+			done, _ := f.notified(time.Minute, f.busy.watch(folder), func() error { close(begun); <-free; return nil })
 			over <- done
 		}()
 		<-begun
@@ -85,7 +85,7 @@ func TestANotificationIsNotWaitedForBehindARequest(t *testing.T) {
 		close(free)
 		f.wait.Wait()
 		f.busy.leave(folder)
-		if _, done := f.notified(time.Minute, f.busy.watch(folder), func() error { return nil }); !done {
+		if done, _ := f.notified(time.Minute, f.busy.watch(folder), func() error { return nil }); !done {
 			t.Error("nobody is in the way, and it is not waited for")
 		}
 	}

@@ -25,18 +25,24 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 		name = "."
 	}
 	err := f.lookup(ctx, &who, h.NodeId, name, &a)
-	for again := 0; err == nil && again < asksMax && a.IsFile() && f.kernel.told.awaitTails(f.number(a.FID)); again++ {
-		err = f.c.Lookup(ctx, &who, f.node(h.NodeId), name, &a)
+	if err == nil || status.Of(err) == status.NotExist {
+		f.checkPlaces(ctx, h, name, pick(err == nil, f.number(a.FID), 0))
 	}
 	if err != nil {
 		return f.pathCode("lookup", h, err)
 	}
-	f.putEntry(&a, h.NodeId, name, out)
+	if a.IsFile() {
+		f.guardLookup(ctx, &a)
+	}
+	f.putEntry(&a, h, name, out)
 	return fuse.OK
 }
 
-// Forget tells that the kernel has dropped a node. Lookups are not counted.
-func (f *FS) Forget(node, _ uint64) { f.c.Untold(f.node(node)) }
+// Forget tells that the kernel has dropped a node, which so many answers had brought.
+func (f *FS) Forget(node, lookups uint64) {
+	f.directories.forget(node, lookups)
+	f.c.Untold(f.node(node))
+}
 
 // making is a request that makes an inode without opening it.
 type making struct {
@@ -61,7 +67,7 @@ func (f *FS) make(cancel <-chan struct{}, m *making, out *fuse.EntryOut) fuse.St
 	if err := f.c.Make(ctx, &who, f.node(h.NodeId), m.name, &m.what, &a); err != nil {
 		return f.pathCode("create", h, err)
 	}
-	f.putEntry(&a, h.NodeId, m.name, out)
+	f.putEntry(&a, h, m.name, out)
 	return fuse.OK
 }
 
@@ -115,7 +121,8 @@ func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fus
 	if err := f.c.Link(ctx, &who, f.node(in.Oldnodeid), f.node(in.NodeId), name, &a); err != nil {
 		return f.pathCode("link", &in.InHeader, err)
 	}
-	f.putEntry(&a, in.NodeId, name, out)
+	f.syncLocked(ctx, &a)
+	f.putEntry(&a, &in.InHeader, name, out)
 	return fuse.OK
 }
 
@@ -126,7 +133,11 @@ func (f *FS) unlink(cancel <-chan struct{}, h *fuse.InHeader, name string, rmdir
 	f.caller(h, 0, &who)
 	f.busy.enter(h.NodeId)
 	defer f.busy.leave(h.NodeId)
-	return f.pathCode("unlink", h, f.c.Unlink(ctx, &who, f.node(h.NodeId), name, rmdir))
+	err := f.c.Unlink(ctx, &who, f.node(h.NodeId), name, rmdir)
+	if err == nil && rmdir {
+		f.directories.removed(dirName{h.NodeId, name})
+	}
+	return f.pathCode("unlink", h, err)
 }
 
 // Unlink removes a name.
@@ -155,6 +166,9 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 	err := f.c.Rename(ctx, &who, &mdc.Renaming{
 		From: f.node(in.NodeId), FromName: from, To: f.node(in.Newdir), ToName: to, Flags: in.Flags,
 	})
+	if err == nil {
+		f.directories.renamed(dirName{in.NodeId, from}, dirName{in.Newdir, to}, in.Flags&client.RenameExchange != 0)
+	}
 	return f.pathCode("rename", &in.InHeader, err)
 }
 
@@ -169,12 +183,12 @@ func (f *FS) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.E
 func (f *FS) openFlags(ctx context.Context, h *client.Handle, flags uint32) (how uint32) {
 	var keep bool
 	switch {
+	case h.Paged() && !(h.Growing() && f.features.has(featureDirectMmap)):
+		how, keep = fuse.FOPEN_PARALLEL_DIRECT_WRITES, h.UsePages(ctx, flags)
 	case h.Append() || !h.Paged() && !h.Direct():
 		how, keep = fuse.FOPEN_DIRECT_IO, h.SparePages()
-	case h.Direct() || h.Growing() && f.mapsDirect.Load():
-		how, keep = fuse.FOPEN_DIRECT_IO|fuse.FOPEN_PARALLEL_DIRECT_WRITES, h.SparePages()
 	default:
-		how, keep = fuse.FOPEN_PARALLEL_DIRECT_WRITES, h.UsePages(ctx, flags)
+		how, keep = fuse.FOPEN_DIRECT_IO|fuse.FOPEN_PARALLEL_DIRECT_WRITES, h.SparePages()
 	}
 	if keep { // Pages lie under locks, which are given back when they are dropped.
 		how |= fuse.FOPEN_KEEP_CACHE
@@ -182,13 +196,32 @@ func (f *FS) openFlags(ctx context.Context, h *client.Handle, flags uint32) (how
 	return how
 }
 
-// opened answers an open with these flags of open(2). A reader's FLUSH has nothing to do but to release locks, if the client keeps any.
-func (f *FS) opened(ctx context.Context, h *client.Handle, flags uint32) fuse.OpenOut {
-	if f.mapsDirect.Load() {
-		if h.Bypass(flags); flags&syscall.O_ACCMODE == syscall.O_RDWR && !h.Alone() {
-			h.Join()
-		}
+// chooseCaching overrules the flags of an open where the kernel or the caller calls for it.
+func (f *FS) chooseCaching(ctx context.Context, caller *fuse.InHeader, h *client.Handle, flags uint32) {
+	access, directMmap := flags&syscall.O_ACCMODE, f.features.has(featureDirectMmap)
+	if directMmap {
+		h.Bypass(flags)
 	}
+	if access == syscall.O_RDWR && !h.Alone() {
+		h.Join()
+	}
+	switch {
+	case !directMmap && access != syscall.O_WRONLY:
+		// With both flags the kernel would send the parts of a large append in parallel.
+		if !h.Paged() && !(h.Append() && h.Direct()) {
+			h.ForcePages(ctx)
+		}
+	case access != syscall.O_RDONLY && !(f.sees(caller) && f.features.has(featureCallerSyscall)):
+		h.AvoidPages() // A write through the pages makes it necessary to know who holds the inode's lock: see awaitInodeLock.
+	}
+}
+
+// opened answers an open with these flags of open(2). A reader's FLUSH has nothing to do but to release locks, if the client keeps any.
+func (f *FS) opened(ctx context.Context, caller *fuse.InHeader, h *client.Handle, flags uint32) fuse.OpenOut {
+	if flags&syscall.O_TRUNC != 0 {
+		f.sizes.outdate(f.number(h.FID()))
+	}
+	f.chooseCaching(ctx, caller, h, flags)
 	out := fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.openFlags(ctx, h, flags)}
 	if flags&syscall.O_ACCMODE == syscall.O_RDONLY && f.opts.Flock != GlobalFlock {
 		out.OpenFlags |= fuse.FOPEN_NOFLUSH
@@ -233,8 +266,11 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 	if err != nil {
 		return f.pathCode("create", &in.InHeader, err)
 	}
-	f.putEntry(&a, in.NodeId, name, &out.EntryOut)
-	out.OpenOut = f.opened(ctx, h, in.Flags)
+	out.OpenOut = f.opened(ctx, &in.InHeader, h, in.Flags)
+	if !h.Sole() {
+		f.syncLocked(ctx, &a)
+	}
+	f.putEntry(&a, &in.InHeader, name, &out.EntryOut)
 	return fuse.OK
 }
 
@@ -245,10 +281,6 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
 	killsOnTruncate(&who, in.Flags, in.Mode)
-	if f.suspect.take(in.NodeId) {
-		f.ahead.ask(in.Pid)
-		return fuse.Status(syscall.ESTALE)
-	}
 	var a attr.Attr
 	h, err := f.c.Open(ctx, &who, f.node(in.NodeId), in.Flags, &a)
 	f.ahead.done(in.Pid)
@@ -260,7 +292,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 		}
 		return f.code("open", in.NodeId, err)
 	}
-	*out = f.opened(ctx, h, in.Flags)
+	*out = f.opened(ctx, &in.InHeader, h, in.Flags)
 	return fuse.OK
 }
 

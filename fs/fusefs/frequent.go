@@ -3,6 +3,7 @@ package fusefs
 import (
 	"bytes"
 	"encoding/binary"
+	"log/slog"
 	"runtime/debug"
 	"slices"
 	"unsafe"
@@ -20,7 +21,7 @@ const frequentOpcodes uint64 = 1<<kernelLookup | 1<<kernelGetattr | 1<<kernelUnl
 
 func isFrequent(h *fuse.InHeader) bool { return frequentOpcodes>>h.Opcode&1 != 0 }
 
-// isForget reports whether the kernel tells that it has dropped nodes, of which no table is kept here.
+// isForget reports whether the kernel tells that it has dropped nodes.
 func isForget(h *fuse.InHeader) bool {
 	return h.Opcode == kernelForget || h.Opcode == kernelBatchForget
 }
@@ -28,11 +29,11 @@ func isForget(h *fuse.InHeader) bool {
 // forget serves such a request. A batch has count(4) 0(4), then node(8) lookups(8) for each.
 func (s *server) forget(b *buffers) {
 	if h := b.header(); h.Opcode == kernelForget {
-		s.fs.Forget(h.NodeId, 0)
+		s.fs.Forget(h.NodeId, requestOf[fuse.ForgetIn](b).Nlookup)
 		return
 	}
 	for one := range slices.Chunk(b.in[0][unsafe.Sizeof(fuse.InHeader{})+8:], 16) {
-		s.fs.Forget(binary.NativeEndian.Uint64(one), 0)
+		s.fs.Forget(binary.NativeEndian.Uint64(one), binary.NativeEndian.Uint64(one[8:]))
 	}
 }
 
@@ -41,8 +42,7 @@ func (s *server) frequent(b *buffers) (size uintptr, code fuse.Status) {
 	h, cancel := b.header(), b.cancel
 	defer func() {
 		if why := recover(); why != nil { // One request fails, as with go-fuse, and what other files have gathered is still written.
-			s.log.Error("request failed", "opcode", h.Opcode, "panic", why, "stack", string(debug.Stack()))
-			size, code = 0, fuse.EIO
+			size, code = 0, logPanic(s.log, why)
 		}
 	}()
 	switch h.Opcode {
@@ -90,6 +90,12 @@ func (s *server) frequent(b *buffers) (size uintptr, code fuse.Status) {
 		return 0, fuse.OK
 	}
 	return 0, fuse.ENOSYS
+}
+
+// logPanic logs the panic of a handler, in the deferred call that has recovered from it, and returns the request's error.
+func logPanic(log *slog.Logger, why any) fuse.Status {
+	log.Error("request failed", "panic", why, "stack", string(debug.Stack()))
+	return fuse.EIO
 }
 
 // getxattr answers with a value, or with its length where the request has no room.

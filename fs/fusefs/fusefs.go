@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"context"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -51,26 +52,33 @@ type FS struct {
 	nextFh   atomic.Uint64
 	files    *xsync.Map[uint64, *client.Handle]
 	dirs     *xsync.Map[uint64, *client.Dir]
-	// errands has our own threads that are in the mount; holds the nodes whose lock one of them is out for.
-	holds   *xsync.Map[uint64, chan struct{}]
-	errands *xsync.Map[uint32, errand]
-	busy    busyFolders
-	// listing counts listings with attributes.
-	listing busyFolders
-	// dropped counts the times that entries were dropped.
-	dropped atomic.Uint64
+	// proc is callers.proc.
+	proc      *procfs
+	features  featureSet
+	fallbacks fallbacks
+	// life ends with the mount.
+	life context.Context
+	end  context.CancelFunc
+
+	errands errands
+	anchor  anchor
+	// replies are those with names and attributes that the kernel may not have acted on; shortReads those to a READ of a file's last page.
+	replies, shortReads replyTable
+	directories         directoryTable
+	followers           chan struct{} // bounds the directories that are followed
+	busy                busyFolders
+	sizes               sizeTable
+	inodeLocks          inodeLocks
+	appends             splitAppends
 	// truncating has the nodes whose size the kernel is changing: until that is answered it writes none of their mapped pages back.
 	truncating sync.Map
 	// writes are the WRITE requests under way.
 	writes  writeTable
 	drops   chan struct{} // bounds the notifications that wait for the kernel
-	suspect suspects
 	retries retries
 	ahead   aheadOpens
 	next    nextLayouts
 	wait    sync.WaitGroup
-	// mapsDirect says that the kernel maps files that are opened past its cache.
-	mapsDirect atomic.Bool
 }
 
 func newFS(o Options, k *kernel) *FS {
@@ -78,13 +86,23 @@ func newFS(o Options, k *kernel) *FS {
 		kernel:        k,
 		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: o.Client, opts: o, log: o.Log,
 		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](),
-		errands: xsync.NewMap[uint32, errand](), holds: xsync.NewMap[uint64, chan struct{}](), drops: make(chan struct{}, dropsMax),
+		drops: make(chan struct{}, notificationsMax), followers: make(chan struct{}, followersMax),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone, f.requests.dropping = f.kernel.gone, func() bool { return k.dropping.Load() > 0 }
 	f.requests.fresh = o.Stats.Control(o.StatsPrefix+"control_fresh_context", "each request makes the context that it waits with.", nil)
 	f.callers.init(&o)
-	f.requests.proc = f.callers.proc
+	f.requests.proc, f.proc = f.callers.proc, f.callers.proc
+	f.life, f.end = context.WithCancel(context.Background())
+	f.errands.byThread, f.anchor.root = xsync.NewMap[uint32, *errand](), -1
+	f.inodeLocks.waiting, f.appends.byNode = map[uint64]*inodeLock{}, map[uint64]*splitAppend{}
+	f.directories.init()
+	f.features.set(featureCallerSyscall, f.proc.showsCalls())
+	f.fallbacks.register(o.Stats, o.StatsPrefix+"fallback_stats")
+	if o.Stats != nil {
+		o.Stats.Text(o.StatsPrefix+"kernel_features", "What the mount has found that its kernel and its privileges allow.", f.features.String)
+	}
+	f.wait.Go(f.sweepReplies)
 	f.requests.start()
 	return f
 }
@@ -92,9 +110,11 @@ func newFS(o Options, k *kernel) *FS {
 // close ends what newFS started and releases what the kernel has left open.
 func (f *FS) close() {
 	f.requests.close()
+	f.end()
 	f.kernel.close()
 	f.ahead.close()
 	f.wait.Wait()
+	f.anchor.closeUnused()
 	f.callers.proc.close()
 	f.files.Range(func(fh uint64, h *client.Handle) bool {
 		if _, ok := f.files.LoadAndDelete(fh); ok {
@@ -154,9 +174,6 @@ func (f *FS) putAttr(a *attr.Attr, out *fuse.Attr) {
 		Mode: a.Mode, Nlink: a.Nlink, Owner: fuse.Owner{Uid: a.UID, Gid: a.GID},
 		Rdev: a.Rdev, Blksize: blockSize,
 	}
-	if a.IsFile() {
-		f.kernel.told.tellAttr(out.Ino, a.Size)
-	}
 	if f.opts.UID != nil {
 		out.Uid = *f.opts.UID
 	}
@@ -171,20 +188,23 @@ func (f *FS) putAttr(a *attr.Attr, out *fuse.Attr) {
 // generation of all nodes: numbers are not used again.
 const generation = 1
 
-// putEntry answers with an inode that a name in a folder leads to. An empty name is of no entry.
-func (f *FS) putEntry(a *attr.Attr, parent uint64, name string, out *fuse.EntryOut) {
-	t := f.c.Tell(a, f.node(parent).Ino(), name)
+// putEntry answers a request with the inode that a name in its folder leads to. An empty name is of no entry. The handler must not wait afterwards.
+func (f *FS) putEntry(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.EntryOut) {
+	at := dirName{h.NodeId, name}
+	f.fillEntry(a, at, out)
+	if f.sees(h) {
+		f.replies.expect(h, out.NodeId, false)
+		f.tell(a, at, out)
+	}
+}
+
+// fillEntry is an answer with an inode of which the kernel keeps nothing.
+func (f *FS) fillEntry(a *attr.Attr, at dirName, out *fuse.EntryOut) {
 	*out = fuse.EntryOut{NodeId: f.number(a.FID), Generation: generation}
-	if t.Entry {
-		out.SetEntryTimeout(cacheTime)
-	}
-	if t.Attr {
-		out.SetAttrTimeout(cacheTime)
-	}
-	if f.exposed(a) > 0 {
-		f.ignore(out.NodeId)
-	}
 	f.putAttr(a, &out.Attr)
+	if a.IsDir() {
+		f.directories.add(out.NodeId, at)
+	}
 }
 
 // attrTimeout is how long the kernel may keep these attributes, which go to it now.

@@ -2,12 +2,14 @@ package fusefs
 
 import (
 	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/status"
+	"golang.org/x/sys/unix"
 )
 
 // file finds an open file by its handle.
@@ -27,44 +29,43 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	}
 	ctx := f.begin(cancel, in.Pid, opRead)
 	defer f.requests.free(ctx)
-	began := time.Now()
 	buf = buf[:min(int(in.Size), len(buf))]
-	paged := in.ReadFlags&fuse.READ_LOCKOWNER == 0 // read(2) past the cache names its owner; who fills pages does not
-	ctx.spare.Store(paged && in.Size > pageSize)   // Only read-ahead fills several.
-	read := h.Read
-	if !paged {
-		read = h.ReadPast
+	var n int
+	var err error
+	if in.ReadFlags&fuse.READ_LOCKOWNER != 0 { // read(2) past the cache names its owner; who fills pages does not
+		n, err = h.ReadPast(ctx, buf, in.Offset)
 	} else {
-		h.Refills().Read(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)})
-		if !h.Alone() {
-			f.writes.overtake(in)
-		}
-	}
-	n, err := read(ctx, buf, in.Offset)
-	for again := 0; err == nil && paged && n < int(in.Size) && again < 2 && f.kernel.told.longer(in.NodeId, in.Offset+uint64(n), began); again++ {
-		// A longer file was told meanwhile: what was appended must not be missing from the page.
-		was := n
-		if n, err = read(ctx, buf, in.Offset); n <= was {
-			break
-		}
+		n, err = f.readPages(ctx, h, in, buf)
 	}
 	if err != nil {
 		return nil, f.code("read", in.NodeId, err)
 	}
 	f.c.Untold(h.FID()) // for the access time
 	f.counts[opReadBytes].Observe(int64(n))
-	end := in.Offset + uint64(n)
-	r := fuse.ReadResultData(buf[:n])
-	if paged && n < int(in.Size) {
-		r = f.short(in.NodeId, buf[:n], end, began)
+	return fuse.ReadResultData(buf[:n]), fuse.OK
+}
+
+// readPages serves a READ into the kernel's page cache.
+func (f *FS) readPages(ctx *requestContext, h *client.Handle, in *fuse.ReadIn, buf []byte) (int, error) {
+	ctx.spare.Store(in.Size > pageSize) // Only read-ahead fills several.
+	h.Refills().Read(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)})
+	if !h.Alone() {
+		f.writes.overtake(in)
 	}
-	if paged && !h.Alone() {
-		if f.writes.overtake(in); n > 0 {
-			h.LastPage().Read((end-1)/pageSize*pageSize, n < int(in.Size))
-		}
-		r = f.uncut(r, in.NodeId, in.Offset, end, began)
+	n, err := h.Read(ctx, buf, in.Offset)
+	if err != nil || !h.SharedSize() {
+		return n, err
 	}
-	return r, fuse.OK
+	if n < len(buf) {
+		n, err = f.endRead(ctx, in, n, func() (int, error) { return h.Read(ctx, buf, in.Offset) })
+	}
+	if f.writes.overtake(in); err == nil && n > 0 {
+		h.LastPage().Read((in.Offset+uint64(n)-1)/pageSize*pageSize, n < len(buf))
+	}
+	if n < len(buf) && in.Size == pageSize && f.sees(&in.InHeader) {
+		f.shortReads.expect(&in.InHeader, in.NodeId, false)
+	}
+	return n, err
 }
 
 // Write writes one piece.
@@ -87,25 +88,65 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	w.HasFlags, w.Append, w.Direct = true, in.Flags&syscall.O_APPEND != 0, in.Flags&syscall.O_DIRECT != 0
 	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
 	w.Exempt = !w.Mapped && f.callers.exempt(in)                   // Nobody knows who has changed a mapping's pages.
-	w.Sync = in.Flags&syscall.O_DSYNC != 0 && !h.Paged()           // RWF_DSYNC. After a write through pages the kernel sends FSYNC.
+	w.Sync = in.Flags&syscall.O_DSYNC != 0 && !w.Paged             // RWF_DSYNC. After a write through pages the kernel sends FSYNC.
 	if in.WriteFlags&writeKillSuidgid != 0 && !w.Mapped {
 		w.KillPriv = f.writer(&in.InHeader)
 	}
-	r := f.writes.begin(in, !w.Paged) // A mapping's pages are valid: their lock must wait for them.
-	n, err := h.Write(ctx, &w)
-	if kept := pick(w.Offset == in.Offset, n, 0); w.Paged && kept < int(in.Size) { // An append may have landed elsewhere.
-		f.dropRefused(in.NodeId, int64(in.Offset)+int64(kept), int64(in.Offset)+int64(in.Size))
-	}
-	if !w.Mapped {
-		f.dropSpoiled(ctx, h, in.NodeId, r)
-	}
-	f.writes.end(in.NodeId, r)
-	f.kernel.told.tell(in.NodeId, in.Offset+uint64(in.Size))
+	n, err := f.write(ctx, h, in, &w)
 	if err != nil && n == 0 {
 		return 0, f.code("write", in.NodeId, err)
 	}
 	f.counts[opWriteBytes].Observe(int64(n))
 	return uint32(n), fuse.OK
+}
+
+// write serves a WRITE, and leaves no wrong bytes in the kernel's pages.
+func (f *FS) write(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, w *client.Write) (n int, err error) {
+	node, off, end := in.NodeId, in.Offset, in.Offset+uint64(in.Size)
+	r := f.writes.begin(in, !w.Paged) // A mapping's pages are valid: their lock must wait for them.
+	defer f.writes.end(node, r)
+	if err = f.admitWrite(h, in, w); err == nil {
+		n, err = h.Write(ctx, w)
+	}
+	if w.LockEnd > 0 && err == nil {
+		f.keepEnd(in, w.End)
+	} else if w.End != nil {
+		w.End.Unlock()
+	}
+	if w.Mapped {
+		return n, err
+	}
+	if w.Paged { // The kernel has put the bytes into its pages before it asked, and not every version takes refused ones back.
+		if w.Offset == off {
+			off += uint64(n)
+		} else {
+			f.dropForWrite(ctx, node, extent.Extent{Start: w.Offset, End: w.Offset + uint64(n)})
+		}
+		f.dropForWrite(ctx, node, extent.Extent{Start: off, End: end})
+	}
+	f.dropSpoiled(ctx, h, node, r, w.Paged)
+	return n, err
+}
+
+// admitWrite refuses a WRITE that an expired wait has made unsafe, and gives an append that the kernel splits its lock.
+func (f *FS) admitWrite(h *client.Handle, in *fuse.WriteIn, w *client.Write) error {
+	why := ""
+	if w.Mapped {
+		if f.sizes.isLate(in.NodeId, extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}) && !h.Alone() {
+			why = "a truncate has held these mapped pages back while another client could write there: msync before truncating"
+		}
+	} else if end, torn := f.continueAppend(in, w.Paged && w.Append); torn {
+		why = "another client may have appended between the two parts of this append"
+	} else if w.End = end; w.Paged && len(w.Data) == 1 && f.sizes.mayBeCleared(in.NodeId, in.Offset, w.Data[0]) {
+		why = "the kernel may have cleared these bytes for another client's truncate"
+	} else if w.Paged && w.Append && maySplit(in) {
+		w.LockEnd = pageSize + maxWrite
+	}
+	if why == "" {
+		return nil
+	}
+	f.fallbacks[fallbackWriteRefused].Inc()
+	return status.Errorf(status.IO, "%s", why)
 }
 
 // Flush is sent for each close(2).
@@ -146,8 +187,13 @@ func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
-	defer f.dropCleared(ctx, h, in.NodeId, in.Offset+in.Length)
-	return f.code("fallocate", in.NodeId, h.Fallocate(ctx, &who, in.Mode, in.Offset, in.Length))
+	f.appends.finish(in.NodeId, nil)
+	err := h.Fallocate(ctx, &who, in.Mode, in.Offset, in.Length)
+	if err == nil && in.Mode&unix.FALLOC_FL_KEEP_SIZE == 0 {
+		// After the reply the kernel clears its pages from its own size on, and with them what other clients have written there.
+		f.syncLocked(ctx, &attr.Attr{FID: h.FID()})
+	}
+	return f.code("fallocate", in.NodeId, err)
 }
 
 // Values of lseek(2).

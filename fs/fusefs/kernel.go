@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/strakefs/strake/fs/mounttab"
 	"golang.org/x/sys/unix"
@@ -17,11 +18,6 @@ type kernel struct {
 	device string
 	// dir is the mount point. Set before requests are served.
 	dir string
-	// told is what the kernel was told last.
-	told tellings
-	// opener is the thread that opens the root for openRoot, 0 for none; rootMu lets one at a time.
-	rootMu sync.Mutex
-	opener atomic.Int64
 	// dropping counts the invalidations of pages that are under way.
 	dropping atomic.Int64
 	// drops counts them by slotOf their node, and wraps around.
@@ -67,8 +63,11 @@ const (
 	outHeaderSize    = 16
 	notifyInvalNode  = 2 // node(8) offset(8) length(8)
 	notifyInvalEntry = 3 // folder(8) length of the name(4) flags(4) name, NUL
-	notifyIncEpoch   = 8 // nothing
+	notifyStore      = 4 // node(8) offset(8) length(4) 0(4) data
 )
+
+// expireOnly is the flag of notifyInvalEntry that keeps the dentry.
+const expireOnly = 1
 
 // notify sends a message. Precondition: payload is that of code.
 func (k *kernel) notify(code uint32, payload ...uint64) error {
@@ -80,22 +79,48 @@ func (k *kernel) notify(code uint32, payload ...uint64) error {
 	return k.send(b)
 }
 
+// dup returns a descriptor of the connection for a call that may wait, which it must not do under the mutex.
+func (k *kernel) dup() (int, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.fd < 0 {
+		return -1, unix.ENOTCONN
+	}
+	return unix.FcntlInt(uintptr(k.fd), unix.F_DUPFD_CLOEXEC, 0)
+}
+
 // send sends a message whose length is filled in here.
 func (k *kernel) send(b []byte) error {
 	binary.NativeEndian.PutUint32(b, uint32(len(b)))
-	k.mu.Lock()
-	fd, err := -1, error(nil)
-	if k.fd >= 0 {
-		// Invalidation of pages waits for reads under way: not under the mutex.
-		fd, err = unix.FcntlInt(uintptr(k.fd), unix.F_DUPFD_CLOEXEC, 0)
-	}
-	k.mu.Unlock()
-	if fd < 0 || err != nil {
-		return errors.Join(err, unix.ENOTCONN)
+	fd, err := k.dup()
+	if err != nil {
+		return err
 	}
 	defer unix.Close(fd)
 	_, err = unix.Write(fd, b)
 	return err
+}
+
+// raiseSize makes a node's size size at least, and changes no cached byte. It announces a store of the last byte and gives address 0 as the data: the
+// kernel raises the size first, and then fails to copy. It waits for the lock of that byte's page.
+func (k *kernel) raiseSize(node, size uint64) error {
+	const messageSize = outHeaderSize + 24
+	var b [messageSize]byte
+	binary.NativeEndian.PutUint32(b[0:], messageSize+1)
+	binary.NativeEndian.PutUint32(b[4:], notifyStore)
+	binary.NativeEndian.PutUint64(b[16:], node)
+	binary.NativeEndian.PutUint64(b[24:], size-1)
+	binary.NativeEndian.PutUint32(b[32:], 1)
+	fd, err := k.dup()
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	parts := [2]unix.Iovec{{Base: &b[0], Len: messageSize}, {Len: 1}}
+	if _, _, errno := unix.Syscall(unix.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(&parts)), uintptr(len(parts))); errno != 0 && errno != unix.EFAULT {
+		return fmt.Errorf("notification of a larger size: %w", errno)
+	}
+	return nil
 }
 
 // invalidate drops a node's attributes, and its pages from off on for n bytes, 0 for all; a negative off drops none.
@@ -107,24 +132,20 @@ func (k *kernel) invalidate(node uint64, off, n int64) error {
 		k.drops[slotOf(node)].begun.Add(1)
 		defer k.drops[slotOf(node)].ended.Add(1)
 	}
-	k.told.await(node)
-	defer k.told.take(node)
 	return k.notify(notifyInvalNode, node, uint64(off), uint64(n))
 }
 
-// dropEntry makes the kernel look a name up again. It waits for the folder's lock. ENOENT: the kernel has no such entry.
-func (k *kernel) dropEntry(parent uint64, name string) error {
-	b := make([]byte, outHeaderSize, outHeaderSize+16+len(name)+1)
+// dropEntry makes the kernel look a name up again. Without the flag expireOnly it removes the dentry, even one in use. It waits for the folder's lock.
+// ENOENT: the kernel has no such entry.
+func (k *kernel) dropEntry(at dirName, flags uint32) error {
+	b := make([]byte, outHeaderSize, outHeaderSize+16+len(at.name)+1)
 	binary.NativeEndian.PutUint32(b[4:], notifyInvalEntry)
-	b = binary.NativeEndian.AppendUint64(b, parent)
-	b = binary.NativeEndian.AppendUint32(b, uint32(len(name)))
-	b = binary.NativeEndian.AppendUint32(b, 0) // flags: the entry stays if it is used
-	b = append(append(b, name...), 0)
+	b = binary.NativeEndian.AppendUint64(b, at.parent)
+	b = binary.NativeEndian.AppendUint32(b, uint32(len(at.name)))
+	b = binary.NativeEndian.AppendUint32(b, flags)
+	b = append(append(b, at.name...), 0)
 	return k.send(b)
 }
-
-// newEpoch makes the kernel look every name up again. Kernels before 6.16 do not know it.
-func (k *kernel) newEpoch() error { return k.notify(notifyIncEpoch) }
 
 // abort ends the connection of a mount that has no place in the tree any more, through fusectl.
 func (k *kernel) abort() error {

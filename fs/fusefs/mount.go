@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -83,6 +82,9 @@ var (
 
 // Check refuses a mount point that cannot be used, before anything is started. The error says what to do.
 func Check(dir string) error {
+	if err := CheckPageSize(); err != nil {
+		return err
+	}
 	fi, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -153,15 +155,15 @@ func Start(o MountOptions) (*Mount, error) {
 	m := &Mount{fs: newFS(o.Options, k), kernel: k, dir: o.Dir, served: make(chan struct{})}
 	o.idmapped = m.fs.allowsIdmap(&o)
 	// The server owns fd from here on, whether it starts or not.
-	s, capabilities, err := newServer(fd, m.fs, &o)
+	s, _, err := newServer(fd, m.fs, &o)
 	if err != nil {
 		_ = unix.Unmount(o.Dir, unix.MNT_DETACH)
 		m.fs.close()
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
 	m.fs.requests.turns = &s.turns
-	m.fs.mapsDirect.Store(capabilities&fuse.CAP_DIRECT_IO_ALLOW_MMAP != 0)
 	o.Client.SetKernel(m.fs)
+	m.fs.wait.Go(m.fs.probeFileHandles) // Not waited for: an automounter keeps the path blocked until the mount is reported.
 	go func() {
 		s.serve()
 		m.fs.close()
@@ -179,7 +181,8 @@ func serverOptions(o *MountOptions) *fuse.MountOptions {
 		EnableAcl: o.ACL, EnableSymlinkCaching: true, ExplicitDataCacheControl: true,
 		ExtraCapabilities: extra | initHasSyncfs, DisableSplice: true, EnableLocks: o.Flock != LocalFlock,
 		IDMappedMount: o.idmapped,
-		Logger:        log.New(io.Discard, "", 0),
+		Logger:        slog.NewLogLogger(o.Log.Handler(), slog.LevelWarn),
+		PanicHandler:  func(why any) fuse.Status { return logPanic(o.Log, why) },
 	}
 }
 

@@ -39,9 +39,12 @@ const (
 	kernelRelease     = 18
 	kernelGetxattr    = 22
 	kernelListxattr   = 23
+	kernelRemovexattr = 24
 	kernelFlush       = 25
 	kernelInit        = 26
+	kernelOpendir     = 27
 	kernelReaddir     = 28
+	kernelReleasedir  = 29
 	kernelCreate      = 35
 	kernelInterrupt   = 36
 	kernelIoctl       = 39
@@ -51,8 +54,10 @@ const (
 
 // server serves one connection to the kernel.
 type server struct {
-	fd       int
-	fs       fuse.RawFileSystem
+	fd int
+	fs fuse.RawFileSystem
+	// mount is fs where that is a real one, else nil.
+	mount    *FS
 	protocol *fuse.ProtocolServer
 	log      *slog.Logger
 	// Pools of *[largeBytes]byte. Those of streams, which a disk may fill, come from pages.
@@ -106,7 +111,11 @@ func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capab
 		_ = unix.Close(fd)
 		return nil, 0, fmt.Errorf("the kernel's first request: %w", err)
 	}
-	capabilities = (*fuse.InitIn)(unsafe.Pointer(h)).Flags64()
+	init := (*fuse.InitIn)(unsafe.Pointer(h))
+	capabilities = init.Flags64()
+	if s.mount, _ = fs.(*FS); s.mount != nil {
+		s.mount.features.readInit(capabilities, init.Minor)
+	}
 	s.answer(b)
 	return s, capabilities, nil
 }
@@ -177,8 +186,16 @@ func (s *server) answer(b *buffers) {
 		b.largeOut = outs.Get().(*[largeBytes]byte)
 		b.out[0] = b.largeOut[outSkip:]
 	}
+	if s.mount != nil {
+		s.mount.replies.received(h)
+		s.mount.shortReads.received(h)
+	}
 	if n := s.handle(b); n > 0 {
 		_, _ = unix.Write(s.fd, b.out[0][:n]) // It fails where nobody waits for the answer any more.
+	}
+	if s.mount != nil {
+		s.mount.replies.replied(h)
+		s.mount.shortReads.replied(h)
 	}
 	if b.largeIn != nil {
 		s.large.Put(b.largeIn)
@@ -192,8 +209,12 @@ func (s *server) answer(b *buffers) {
 // handle puts the answer to the request in b there, and tells its length; 0 where the kernel wants none.
 func (s *server) handle(b *buffers) int {
 	h := b.header()
-	size, code := uintptr(0), fuse.OK
+	size, code, internal := uintptr(0), fuse.OK, false
+	if s.mount != nil {
+		size, code, internal = s.mount.internal(b)
+	}
 	switch {
+	case internal:
 	case isForget(h):
 		s.forget(b)
 		return 0

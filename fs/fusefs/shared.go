@@ -1,10 +1,6 @@
 package fusefs
 
 import (
-	"math"
-	"slices"
-	"time"
-
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/extent"
@@ -13,8 +9,8 @@ import (
 // This file keeps the kernel's pages right while this mount reads and writes a file that other clients write too.
 //
 // Before a write behind the end that it knows, a recent kernel clears what its pages have between that end and the write. But a READ may have put there what others
-// have written since. So these pages are dropped before the WRITE is answered: from the last one that was read, or from the size that attributes have
-// just raised. grow.go keeps readers from seeing the zeros until then.
+// have written since. So these pages are dropped before the WRITE is answered: from the last one that was read.
+// size.go keeps readers from seeing the zeros until then.
 //
 // So are those that a READ may have filled with the bytes of before, on a lone mount too: see client.Refills.
 
@@ -32,47 +28,15 @@ func (t *writeTable) overtake(in *fuse.ReadIn) {
 }
 
 // dropSpoiled drops both kinds of pages for a WRITE that is served and not answered yet.
-func (f *FS) dropSpoiled(ctx *requestContext, h *client.Handle, node uint64, w *writing) {
-	f.dropCleared(ctx, h, node, uint64(w.off))
-	if !h.Paged() {
+func (f *FS) dropSpoiled(ctx *requestContext, h *client.Handle, node uint64, w *writing, paged bool) {
+	from, _ := h.LastPage().Take(uint64(w.off))
+	f.dropForWrite(ctx, node, extent.Extent{Start: from, End: uint64(w.off)})
+	if !paged {
 		return
 	}
 	drops := &f.kernel.drops[slotOf(node)]
-	if e := h.Refills().Served(extent.Extent{Start: uint64(w.off), End: uint64(w.end)}, drops.begun.Load()); !e.Empty() {
-		f.leaveTurn(ctx.cancel)
-		locked := f.writes.pages(node)
-		awaitDrop(f.dropAround(node, int64(e.Start), int64(e.End), locked), shortenWait)
-		f.dropWriting(node, int64(e.Start), int64(e.End), locked)
-	}
+	f.dropForWrite(ctx, node, h.Refills().Served(extent.Extent{Start: uint64(w.off), End: uint64(w.end)}, drops.begun.Load()))
 	h.Refills().Answered(drops.ended.Load())
-}
-
-// dropCleared drops the pages that the kernel may have cleared to extend a file up to end.
-func (f *FS) dropCleared(ctx *requestContext, h *client.Handle, node, end uint64) {
-	from, ever := h.LastPage().Take(end)
-	if ever {
-		from = min(from, f.kernel.told.grownFrom(node, ctx.since))
-	}
-	if from >= end {
-		return
-	}
-	f.leaveTurn(ctx.cancel)
-	locked := f.writes.pages(node)
-	awaitDrop(f.dropAround(node, int64(from), int64(end), locked), shortenWait)
-	if page := int64(end-1) / pageSize * pageSize; slices.Contains(locked, page) { // Only the kernel knows whether it is.
-		awaitDrop(f.dropAround(node, page, page+pageSize, nil), time.Millisecond)
-	}
-}
-
-// grownFrom is the least size that attributes have raised lately, math.MaxUint64 for none.
-func (t *tellings) grownFrom(node uint64, began time.Time) uint64 {
-	s := t.slot(node)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.grown.at < began.UnixNano()-int64(shortenWait) {
-		return math.MaxUint64
-	}
-	return s.grown.size
 }
 
 // leaveTurn is for a request that is going to wait for others of this mount.

@@ -2,6 +2,7 @@ package fusefs
 
 import (
 	"bytes"
+	"math"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -9,40 +10,66 @@ import (
 
 // This file finds out what a GETATTR is for, which the kernel does not tell, by the system call that its thread waits in (proc_pid_syscall(5)).
 
-// callOf is the number of that call, -1 where there is none or the thread is running. known is false for a thread that this process may not look at.
-func callOf(thread uint32) (call int, known bool) {
-	fd, err := unix.Open("/proc/"+strconv.FormatUint(uint64(thread), 10)+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+// systemCall is the call that a thread waits in.
+type systemCall struct {
+	// number is -1 where there is none or the thread is running.
+	number int
+	// compat says that a 32-bit program has made it, whose calls have other numbers.
+	compat bool
+}
+
+// callOf is the call of a thread. known is false for a thread that this process may not look at.
+func (p *procfs) callOf(thread uint32) (call systemCall, known bool) {
+	fd, err := p.open(strconv.FormatUint(uint64(thread), 10) + "/syscall")
 	if err != nil {
-		return -1, false
+		return systemCall{number: -1}, false
 	}
 	defer unix.Close(fd)
 	var text [256]byte
 	n, err := unix.Read(fd, text[:])
 	if err != nil {
-		return -1, false
+		return systemCall{number: -1}, false
 	}
-	number, _, _ := bytes.Cut(text[:n], []byte(" "))
-	call, err = strconv.Atoi(string(number))
-	if err != nil || bytes.HasSuffix(text[:n], []byte(" 0x0\n")) { // A worker of io_uring shows its maker's call, and no program counter.
-		return -1, true
-	}
-	return call, true
+	return parseSystemCall(text[:n]), true
 }
 
-// holdsInode reports whether a thread that waits for a file's attributes has its lock: these calls ask with it held.
-func holdsInode(thread uint32) (holds, known bool) {
-	call, known := callOf(thread)
-	switch call {
+// parseSystemCall reads the call's number, its six arguments, the stack pointer and the program counter.
+func parseSystemCall(text []byte) systemCall {
+	first, _, _ := bytes.Cut(text, []byte(" "))
+	number, err := strconv.Atoi(string(first))
+	if err != nil || bytes.HasSuffix(text, []byte(" 0x0\n")) { // A worker of io_uring shows its maker's call, and no program counter.
+		return systemCall{number: -1}
+	}
+	text = text[:max(bytes.LastIndexByte(text, ' '), 0)]
+	stack, err := strconv.ParseUint(string(text[bytes.LastIndexByte(text, ' ')+1:]), 0, 64)
+	return systemCall{number: number, compat: err == nil && stack <= math.MaxUint32}
+}
+
+// The numbers of lseek and _llseek for 32-bit programs, which are the same on x86 and arm.
+const compatLseek, compatLlseek = 19, 140
+
+// holdsInode reports whether the call asks for a file's attributes with the inode's lock held.
+func (c systemCall) holdsInode() bool {
+	if c.compat {
+		return c.number == compatLseek || c.number == compatLlseek
+	}
+	switch c.number {
 	case unix.SYS_LSEEK, unix.SYS_UTIMENSAT, unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR, unix.SYS_SETXATTRAT,
 		unix.SYS_REMOVEXATTR, unix.SYS_LREMOVEXATTR, unix.SYS_FREMOVEXATTR, unix.SYS_REMOVEXATTRAT:
-		return true, true
+		return true
 	}
-	return false, known
+	return false
 }
 
 // onlyChecks reports whether a thread waits for a folder's attributes to check permission and no more: an open returns none. The kernel asks
 // twice for each create.
-func onlyChecks(thread uint32) bool {
-	call, _ := callOf(thread)
-	return call == unix.SYS_OPENAT
+func (p *procfs) onlyChecks(thread uint32) bool {
+	call, _ := p.callOf(thread)
+	return call == systemCall{number: unix.SYS_OPENAT}
+}
+
+// showsCalls reports whether this process may look at the calls of other users' threads.
+func (p *procfs) showsCalls() bool {
+	_, known := p.callOf(uint32(unix.Getpid()))
+	return known && hasCapability(unix.CAP_SYS_PTRACE)
 }

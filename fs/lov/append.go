@@ -46,13 +46,19 @@ var errShort = errors.New("lov: the file ends in its head")
 // append writes at the end of the file, unless it finds that objects are missing there: then need says where, and otherwise it is empty.
 func (w *writing) append(ctx context.Context, head bool, need *extent.Extent) (n int, err error) {
 	*need = extent.Extent{}
-	f, p := w.v.f, w.v.takePins()
+	p := w.v.takePins()
 	defer p.give()
 	p.all()
 	p.usesHead = head && w.v.head != nil
 	if err := p.lock(ctx, askWrite, extent.Extent{}); err != nil {
 		return 0, err
 	}
+	return w.appendUnder(ctx, p, need)
+}
+
+// appendUnder is append with all objects locked in p.
+func (w *writing) appendUnder(ctx context.Context, p *pins, need *extent.Extent) (n int, err error) {
+	f := w.v.f
 	if err := f.enter(ctx, w.v); err != nil {
 		return 0, err
 	}

@@ -18,6 +18,9 @@ func whole(kind int16) *unix.Flock_t { return &unix.Flock_t{Type: kind, Whence: 
 
 // helperMain is what this test binary does when a test starts it as a child process.
 func helperMain(mode string) int {
+	if mode == "confine" {
+		return confine(os.Args[1], os.Args[2:])
+	}
 	path := os.Getenv("STRAKE_SUITE_FILE")
 	fd, err := unix.Open(path, unix.O_RDWR, 0)
 	if err == nil {

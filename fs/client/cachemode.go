@@ -1,0 +1,62 @@
+package client
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/fid"
+)
+
+// This file decides, at the open, whether a handle's calls go through the kernel's page cache.
+
+// Growing reports whether others may be writing a file that was opened to be read.
+func (h *Handle) Growing() bool { return !h.write && !h.Alone() }
+
+// Join is for a handle that was just opened to read and write a file that others may write, and whose calls go past the kernel's pages. While it is open these are
+// filled under write locks: the kernel tells of no store, and writes whole pages back, so that two clients with one
+// page would undo each other's stores. Only the first of a file's writers has pages under read locks, which no write lock goes with.
+func (h *Handle) Join() {
+	h.joined = true
+	h.joins(1)
+}
+
+// joins adds to the count of joined handles, and returns it. Those of before an eviction do not count: the MDT grants no write lock for them.
+func (h *Handle) joins(n int) int {
+	in := h.in
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if h.life > in.joinedIn {
+		in.joined, in.joinedIn = 0, h.life
+	}
+	if h.life == in.joinedIn {
+		in.joined += n
+	}
+	return in.joined
+}
+
+// Paged reports whether writes go through the kernel's pages.
+func (h *Handle) Paged() bool { return h.forced || !h.append && !h.direct && !h.joined && !h.bypasses }
+
+// ForcePages makes a handle that was just opened go through the page cache whatever its flags: before Linux 6.6 no other handle can be mapped shared.
+// Where it has joined other writers, the pages that were filled under read locks are dropped; that waits until ctx ends.
+func (h *Handle) ForcePages(ctx context.Context) {
+	h.forced = true
+	h.in.refills.expectUntold() // The kernel drops pages by itself around a write with O_DIRECT.
+	if h.joined {
+		h.in.file.DropPages(ctx)
+	}
+}
+
+// AvoidPages makes a handle that was just opened go past the page cache.
+func (h *Handle) AvoidPages() { h.bypasses = true }
+
+// Mappable reports whether a file is open, and has been with O_RDWR: only then can the kernel have dirty pages of it.
+func (c *Client) Mappable(f fid.FID) bool {
+	in := c.find(f.Ino())
+	if in == nil {
+		return false
+	}
+	defer c.put(in)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.mappable && in.handles > 0
+}

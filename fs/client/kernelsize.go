@@ -1,0 +1,111 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+)
+
+// This file says when the kernel's size of an open file can be trusted. It can while no other client may change the size, once the kernel is known to
+// have had the right one: from then on every change passes through the kernel. Otherwise the size is shared, and package fusefs guards it.
+
+// SharedSize reports whether a file is open and the kernel's size of it cannot be trusted. pagedWriter says that the file has been open for writes through
+// the kernel's page cache.
+func (c *Client) SharedSize(f fid.FID) (shared, pagedWriter bool) {
+	in := c.find(f.Ino())
+	if in == nil {
+		return false, false
+	}
+	defer c.put(in)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.handles > 0 && in.file != nil && !in.trustedLocked(), in.paged
+}
+
+// SharedSize is Client.SharedSize of the handle's file.
+func (h *Handle) SharedSize() bool {
+	h.in.mu.Lock()
+	defer h.in.mu.Unlock()
+	return !h.in.trustedLocked()
+}
+
+func (in *inode) trustedLocked() bool { return in.heard && in.knowsLocked() }
+
+// Unheard is SharedSize for attributes: the size in a if that is shared, else 0.
+func (c *Client) Unheard(a *attr.Attr) (size uint64, paged bool) {
+	if shared, paged := c.SharedSize(a.FID); shared {
+		return a.Size, paged
+	}
+	return 0, false
+}
+
+// Heard notes that the kernel has this size of a file.
+func (c *Client) Heard(f fid.FID, size uint64) {
+	in := c.find(f.Ino())
+	if in == nil {
+		return
+	}
+	defer c.put(in)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.heard = in.heard || in.knowsLocked() && !in.truncating && in.file.Size() == size
+}
+
+// hearAtOpen trusts the size of a file that no other handle has open: set says that the kernel sets the size at this open.
+func (in *inode) hearAtOpen(set bool) {
+	told := set || in.c.nodes.toldSize(in.fid.Ino())
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.heard = in.heard || told && in.handles == 1 && in.knowsLocked()
+}
+
+// toldSize reports whether the kernel was given a file's size under the lock that is still held.
+func (t *nodes) toldSize(ino uint64) bool {
+	n := t.find(ino)
+	if n == nil {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.told&toldSize != 0
+}
+
+// truncates marks the start and the end of a truncate. The kernel takes the new size only later, with the reply.
+func (in *inode) truncates(begins bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.truncating, in.heard = begins, false
+}
+
+// Size tells the size of an open file, from the targets that hold its data if others may have changed it.
+func (c *Client) Size(ctx context.Context, f fid.FID) (uint64, error) {
+	in := c.find(f.Ino())
+	if in == nil {
+		return 0, status.Stale
+	}
+	defer c.put(in)
+	in.mu.Lock()
+	file, known := in.file, in.knowsLocked()
+	in.mu.Unlock()
+	switch {
+	case file == nil:
+		return 0, status.Stale
+	case known:
+		return file.Size(), nil
+	}
+	s, err := file.Glimpse(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("client: size of %v: %w", f, err)
+	}
+	return s.Size, nil
+}
+
+// Sole reports whether the mount has the file open through no other handle.
+func (h *Handle) Sole() bool {
+	h.in.mu.Lock()
+	defer h.in.mu.Unlock()
+	return h.in.handles == 1
+}

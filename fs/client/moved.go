@@ -1,0 +1,27 @@
+package client
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/status"
+)
+
+// Mover is a Kernel that follows directories to where other clients move them.
+type Mover interface {
+	// MayMove tells that another client has recalled the name of a directory, perhaps to rename it. It does not wait.
+	MayMove(dir fid.FID)
+}
+
+// Place asks the MDT for the name of a directory. NotExist for the root, and for one that was removed.
+func (c *Client) Place(ctx context.Context, dir fid.FID) (Entry, error) {
+	links, err := c.mdc.Parents(ctx, new(mdc.Caller), dir)
+	if err != nil {
+		return Entry{}, err
+	}
+	if len(links) == 0 {
+		return Entry{}, status.NotExist
+	}
+	return Entry{Parent: links[0].Parent, Name: links[0].Name}, nil
+}

@@ -1,0 +1,164 @@
+package fusefs
+
+import (
+	"bytes"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"unsafe"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/extent"
+	"golang.org/x/sys/unix"
+)
+
+func TestInstallPageHasTheTableOfFeatures(t *testing.T) {
+	page, err := os.ReadFile("../../docs/install.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range Features() {
+		if row := "| `" + f.Name + "` | " + f.Needs + " | " + f.Without + " |\n"; !strings.Contains(string(page), row) {
+			t.Errorf("docs/install.md lacks the row\n%s", row)
+		}
+	}
+}
+
+func TestOtherPageSizesAreRefusedByName(t *testing.T) {
+	if err := checkPageSize(64 << 10); err == nil || !strings.Contains(err.Error(), "64 KiB") || checkPageSize(4096) != nil {
+		t.Errorf("pages of 64 KiB: %v; of 4 KiB: %v", err, checkPageSize(4096))
+	}
+}
+
+// panicking fails in a handler that go-fuse calls, and in one that the reader calls itself.
+type panicking struct{ fuse.RawFileSystem }
+
+func (panicking) StatFs(<-chan struct{}, *fuse.InHeader, *fuse.StatfsOut) fuse.Status {
+	panic("in statfs")
+}
+
+func (panicking) GetAttr(<-chan struct{}, *fuse.GetAttrIn, *fuse.AttrOut) fuse.Status {
+	panic("in getattr")
+}
+
+func TestAPanicInAHandlerIsLogged(t *testing.T) {
+	const kernelStatfs = 17
+	for opcode, want := range map[uint32]string{kernelStatfs: "in statfs", kernelGetattr: "in getattr"} {
+		var log bytes.Buffer
+		o := &MountOptions{Options: Options{Log: slog.New(slog.NewTextHandler(&log, nil))}}
+		fs := panicking{fuse.NewDefaultRawFileSystem()}
+		s, b := &server{fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}, newBuffers()
+		size := pick(opcode == kernelStatfs, unsafe.Sizeof(fuse.InHeader{}), unsafe.Sizeof(fuse.GetAttrIn{}))
+		b.in[0], b.out[0] = b.smallIn[:size], b.smallOut[:]
+		*b.header() = fuse.InHeader{Length: uint32(size), Opcode: opcode, Unique: 2, NodeId: 1}
+		s.handle(b)
+		if reply := (*fuse.OutHeader)(unsafe.Pointer(&b.smallOut[0])); reply.Status != -int32(unix.EIO) || !strings.Contains(log.String(), want) {
+			t.Errorf("opcode %d: status %d, log %q", opcode, reply.Status, log.String())
+		}
+	}
+}
+
+func TestAReplyIsPendingUntilItsThreadIsPastIt(t *testing.T) {
+	var table replyTable
+	lookup := &fuse.InHeader{Opcode: kernelLookup, Unique: 10, Caller: fuse.Caller{Pid: 77}}
+	table.expect(lookup, 5, false)
+	if table.applied(nil, 77, 10) {
+		t.Error("a reply counts as applied before it is sent")
+	}
+	table.replied(lookup)
+	all := func(pendingReply) bool { return true }
+	if table.received(&fuse.InHeader{Opcode: kernelRead, Unique: 12, Caller: fuse.Caller{Pid: 77}}); len(table.pending(all)) != 1 {
+		t.Error("read-ahead counts as the thread's next request")
+	}
+	if table.received(&fuse.InHeader{Opcode: kernelOpen, Unique: 14, Caller: fuse.Caller{Pid: 77}}); len(table.pending(all)) != 0 {
+		t.Error("the reply is pending after the thread's next request")
+	}
+	var r pendingReply
+	for i, c := range []struct {
+		state threadState
+		past  bool
+	}{{threadState{'R', 40}, false}, {threadState{'R', 41}, false}, {threadState{'R', 42}, true}, {threadState{'S', 40}, true}, {threadState{}, true}} {
+		if r.observe(c.state) != c.past {
+			t.Errorf("look %d, %+v: past is %v", i, c.state, !c.past)
+		}
+	}
+}
+
+func TestThreadsAreReadFromProc(t *testing.T) {
+	if got := parseThreadState([]byte("9 (a) D (b) R 1 9 9 0 -1 4194304 82 0 0 0 7 3 0 0 20 0 1 0\n")); got != (threadState{'R', 10}) {
+		t.Errorf("state %+v", got)
+	}
+	for text, holds := range map[string]bool{
+		"140 0x3 0x0 0x0 0xffd3a2b8 0x2 0x0 0xffd3a298 0xf7f1c549\n":  true,  // _llseek of a 32-bit program
+		"19 0x3 0x7ffc10 0x1 0x0 0x0 0x0 0x7ffc2a0e5f08 0x7f51c2f1\n": false, // the same number as its lseek, of a 64-bit one
+		"running\n": false,
+	} {
+		if parseSystemCall([]byte(text)).holdsInode() != holds {
+			t.Errorf("%q holds the inode's lock: %v", text, !holds)
+		}
+	}
+}
+
+func TestDirectoryTableFollowsTheKernel(t *testing.T) {
+	var table directoryTable
+	table.init()
+	a, b, below := dirName{1, "a"}, dirName{1, "b"}, dirName{10, "c"}
+	table.add(10, a)
+	table.add(11, below)
+	table.renamed(a, b, false)
+	if path, _ := table.path(dirName{11, "f"}); path != "/b/c/f" || table.found(a, 0) != 0 {
+		t.Errorf("after a rename by this mount: %q", path)
+	}
+	if table.agrees(a, 10) || table.agrees(b, 12) || !table.agrees(b, 10) || !table.agrees(a, 12) {
+		t.Error("a listing may move or replace a directory, or may not tell an unchanged name")
+	}
+	for range 2 { // The kernel sends the LOOKUP twice.
+		if former := table.found(b, 0); former != 10 {
+			t.Errorf("the name of a directory that another client has renamed has led to %d", former)
+		}
+	}
+	table.add(10, a)
+	if table.forget(10, 1); table.found(b, 0) != 10 {
+		t.Error("a directory is forgotten while the kernel counts a lookup of it")
+	}
+	table.forget(10, 1)
+	if table.forget(11, 1); table.found(b, 0) != 0 || len(table.byNode)+len(table.byName)+len(table.vacated) != 0 {
+		t.Errorf("left: %v %v %v", table.byNode, table.byName, table.vacated)
+	}
+}
+
+// TestASizeIsNotRaisedWhenItMayBeWrong: a size that was fetched before a short READ may be from before a truncate, and a cut leaves zeros in the last page.
+func TestASizeIsNotRaisedWhenItMayBeWrong(t *testing.T) {
+	const node = 7
+	for what, meanwhile := range map[string]func(*sizeTable){
+		"a short READ": func(s *sizeTable) { s.outdate(node) },
+		"a cut":        func(s *sizeTable) { s.begin(node, sizeChange{cuts: true}) },
+	} {
+		f, notes := listened(t)
+		r := &resizing{node: node, size: 9000, version: f.sizes.version(node)}
+		meanwhile(&f.sizes)
+		raised, err := f.raise(t.Context(), r)
+		if _, sent := unix.Read(notes, make([]byte, 64)); raised || err != nil || sent != unix.EAGAIN || f.sizes.raisingBeyond(node, 0) {
+			t.Errorf("after %s: raised %v, %v; notification: %v", what, raised, err, sent)
+		}
+	}
+}
+
+func TestUnsafeWritesAreRecognised(t *testing.T) {
+	const node = 7
+	var table sizeTable
+	cut := table.begin(node, sizeChange{cleared: extent.Extent{Start: 1000, End: pageSize}})
+	late := table.begin(node, sizeChange{late: extent.Extent{Start: 2 * pageSize, End: extent.EOF}})
+	cleared := append([]byte("kept"), make([]byte, 96)...)
+	if !table.mayBeCleared(node, 996, cleared) || table.mayBeCleared(node, 998, cleared) || table.mayBeCleared(node, 0, cleared) {
+		t.Error("only a WRITE with nothing but zeros behind the cut may have been cleared")
+	}
+	if !table.isLate(node, extent.Extent{Start: 0, End: 3 * pageSize}) || table.isLate(node, extent.Extent{End: pageSize}) {
+		t.Error("only mapped pages in the range are late")
+	}
+	table.end(node, cut)
+	if table.end(node, late); table.mayBeCleared(node, 996, cleared) || table.count.Load() != 0 {
+		t.Error("a change outlives its end")
+	}
+}

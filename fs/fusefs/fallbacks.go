@@ -1,0 +1,51 @@
+package fusefs
+
+import "github.com/strakefs/strake/fs/stats"
+
+// fallback is a slower or stricter way that the mount takes when a wait for the kernel ends without the result.
+type fallback uint8
+
+const (
+	// fallbackNameByHandle: the directory's lock was not free, so a name was expired without it.
+	fallbackNameByHandle fallback = iota
+	// fallbackNameRemoved: a name could not be expired, so it was removed from the kernel's cache.
+	fallbackNameRemoved
+	// fallbackMoveLate: a LOOKUP was answered before the kernel had followed a renamed directory.
+	fallbackMoveLate
+	// fallbackSizeDeferred: a stat was answered, and the kernel was made to ignore the size in the reply.
+	fallbackSizeDeferred
+	// fallbackInodeLockBusy: the kernel's size was changed without the inode's lock.
+	fallbackInodeLockBusy
+	// fallbackReadRefused: a READ failed, because the kernel would have shown zeros behind the end of the file.
+	fallbackReadRefused
+	// fallbackWriteRefused: a WRITE failed, because its bytes may have been cleared, or would undo or split another write.
+	fallbackWriteRefused
+	// fallbackPageLocked: a page was left to be dropped later, because a WRITE keeps it locked and invalid.
+	fallbackPageLocked
+	// fallbackPagesLate: an extent lock went back while the kernel still held mapped pages under it.
+	fallbackPagesLate
+	// fallbackAppendUnlocked: the end of a file was unlocked before the kernel had finished an append.
+	fallbackAppendUnlocked
+	fallbackCount
+)
+
+var fallbackNames = [fallbackCount]string{
+	fallbackNameByHandle: "name_by_handle", fallbackNameRemoved: "name_removed", fallbackMoveLate: "move_late",
+	fallbackSizeDeferred: "size_deferred", fallbackInodeLockBusy: "inode_lock_busy", fallbackReadRefused: "read_refused",
+	fallbackWriteRefused: "write_refused", fallbackPageLocked: "page_locked", fallbackPagesLate: "pages_late",
+	fallbackAppendUnlocked: "append_unlocked",
+}
+
+// fallbacks are the rows of a mount's fallback_stats.
+type fallbacks [fallbackCount]*stats.Tally
+
+// register makes the rows; without a registry they count unseen.
+func (c *fallbacks) register(reg *stats.Registry, path string) {
+	rows := new(stats.Rows)
+	if reg != nil {
+		rows = reg.Rows(path, "Waits for the kernel's caches that ended without the result, by what the mount did instead.")
+	}
+	for i, name := range fallbackNames {
+		c[i] = rows.Row(name, stats.Requests)
+	}
+}

@@ -1,0 +1,111 @@
+package fusefs
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+)
+
+// Feature is something that a mount uses of its kernel or its privileges, and can do without.
+type Feature struct {
+	// Name stands for the feature in the parameter llite.*.kernel_features.
+	Name string
+	// Needs is the first Linux release, or the privilege, that has the feature. Distributions add some to older releases.
+	Needs string
+	// Without says how a mount behaves that lacks the feature.
+	Without string
+}
+
+// feature is an index into Features.
+type feature uint8
+
+const (
+	featureExpireOnly feature = iota
+	featureDirectMmap
+	featureIdmap
+	featureWritebackWait
+	featureSyncfs
+	featureFileHandles
+	featureCallerSyscall
+	featureCount
+)
+
+// Features lists all that a mount probes for. `strake doctor` and docs/install.md print this table.
+func Features() []Feature {
+	return []Feature{
+		featureExpireOnly: {"expire_only", "Linux 6.2", "Cached names are expired by file handle, which is slower."},
+		featureDirectMmap: {"direct_mmap", "Linux 6.6", "Files that several clients write go through the page cache, which is slower. " +
+			"A shared mmap of a file opened with both O_APPEND and O_DIRECT fails with ENODEV."},
+		featureIdmap: {"idmap", "Linux 6.12", "An id-mapped mount is refused with EINVAL."},
+		featureWritebackWait: {"writeback_wait", "Linux 6.18",
+			"Before a lock on a file that is open with O_RDWR goes to another client, the mount checks for page write-back itself, which is slower."},
+		featureSyncfs: {"syncfs", "FUSE protocol 7.47", "sync(1) and syncfs(2) do not reach the servers. Use fsync(2) or `lfs sync`."},
+		featureFileHandles: {"file_handles", "CAP_DAC_READ_SEARCH",
+			"The kernel caches no names: each component of a path costs a FUSE request, which the client answers from its own cache."},
+		featureCallerSyscall: {"caller_syscall", "CAP_SYS_PTRACE",
+			"Files that are open for writing bypass the page cache, which is slower. " +
+				"Callers outside the client's pid namespace are always served so, and get no cached names."},
+	}
+}
+
+// Flags of the kernel's INIT request (include/uapi/linux/fuse.h).
+const (
+	initExpireOnly = 1 << 35
+	initDirectMmap = 1 << 36
+	initIdmap      = 1 << 40
+	initSyncfs     = 1 << 43
+)
+
+// writebackWaitMinor is the first FUSE protocol version that came after the kernel stopped writing mapped pages back through temporary copies.
+// No INIT flag tells of that change.
+const writebackWaitMinor = 45
+
+// featureSet is what one mount has found. Safe for concurrent use; the zero value has nothing, which is always safe.
+type featureSet struct{ bits atomic.Uint32 }
+
+func (s *featureSet) has(f feature) bool { return s.bits.Load()>>f&1 != 0 }
+
+func (s *featureSet) set(f feature, on bool) {
+	if on {
+		s.bits.Or(1 << f)
+	}
+}
+
+// readInit takes the features that the kernel's INIT request announces.
+func (s *featureSet) readInit(flags uint64, minor uint32) {
+	s.set(featureExpireOnly, flags&initExpireOnly != 0)
+	s.set(featureDirectMmap, flags&initDirectMmap != 0)
+	s.set(featureIdmap, flags&initIdmap != 0)
+	s.set(featureSyncfs, flags&initSyncfs != 0)
+	s.set(featureWritebackWait, minor >= writebackWaitMinor)
+}
+
+// String is the text of llite.*.kernel_features: a line "name: yes" or "name: no" for each feature.
+func (s *featureSet) String() string {
+	lines := make([]string, featureCount)
+	for i, f := range Features() {
+		lines[i] = f.Name + ": " + pick(s.has(feature(i)), "yes", "no")
+	}
+	return strings.Join(lines, "\n")
+}
+
+// hasCapability reports whether this process has a capability in its effective set.
+func hasCapability(number uint) bool {
+	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+	var sets [2]unix.CapUserData
+	return unix.Capget(&header, &sets[0]) == nil && sets[number/32].Effective>>(number%32)&1 != 0
+}
+
+// CheckPageSize refuses a kernel whose pages are not 4 KiB. Extent locks are rounded to 4 KiB, so a larger page could lie under the locks of two clients.
+func CheckPageSize() error { return checkPageSize(os.Getpagesize()) }
+
+func checkPageSize(bytes int) error {
+	if bytes != pageSize {
+		return fmt.Errorf("this kernel has pages of %d KiB, and a strake client needs pages of 4 KiB: boot a kernel with 4 KiB pages "+
+			"(CONFIG_ARM64_4K_PAGES on arm64) to mount here", bytes>>10)
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package fusefs
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+)
+
+// This file takes the kernel's lock of a file's inode, which every write(2) holds from its start to its end. A thread of this process removes an
+// extended attribute that no file has, and the reply to that request is held back.
+
+// lockName is that attribute. The kernel checks no permission for its name space, so it asks for no attributes first.
+const lockName = "system.strake.lock"
+
+// lockWait is how long the lock is waited for where the holder may be waiting for the request in hand.
+const lockWait = 20 * time.Millisecond
+
+// inodeLock is one acquisition. All who ask before it is granted share it.
+type inodeLock struct {
+	// granted is closed when the lock is held, or when err says why it cannot be.
+	granted chan struct{}
+	err     error
+	users   sync.WaitGroup
+}
+
+// inodeLocks has the acquisitions that are not granted yet, by node.
+type inodeLocks struct {
+	mu      sync.Mutex
+	waiting map[uint64]*inodeLock // guarded by mu
+}
+
+// lockInode asks for the lock of an open file and does not wait. Each call is followed by release, whether the lock was granted or not.
+func (f *FS) lockInode(node uint64) *inodeLock {
+	t := &f.inodeLocks
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.waiting[node]
+	if l != nil {
+		l.users.Add(1)
+		return l
+	}
+	l = &inodeLock{granted: make(chan struct{})}
+	l.users.Add(1)
+	t.waiting[node] = l
+	grant := func(err error) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.waiting[node] == l {
+			delete(t.waiting, node)
+			l.err = err
+			close(l.granted)
+		}
+	}
+	e := &errand{removexattr: func() {
+		grant(nil)
+		l.users.Wait()
+	}}
+	f.wait.Go(func() {
+		grant(f.withFile(node, unix.O_PATH, e, func(fd int) error { return unix.Removexattr("/proc/self/fd/"+strconv.Itoa(fd), lockName) }))
+	})
+	return l
+}
+
+// share adds a user. Precondition: the caller is one.
+func (l *inodeLock) share() { l.users.Add(1) }
+
+func (l *inodeLock) release() { l.users.Done() }
+
+// awaitInodeLock waits for the lock on behalf of a GETATTR, unless the caller holds the lock itself, as lseek(2) does: then it reports true.
+//
+// Of a caller whose system call cannot be seen that is presumed when the lock does not come and no WRITE explains why. It reports false then.
+func (f *FS) awaitInodeLock(ctx context.Context, l *inodeLock, h *fuse.InHeader) (callerHolds bool, err error) {
+	began := time.Now()
+	decided := func() bool {
+		call, known := f.proc.callOf(h.Pid)
+		if !known && time.Since(began) > lockWait && !f.writes.any(h.NodeId) {
+			f.fallbacks[fallbackInodeLockBusy].Inc()
+			return true
+		}
+		callerHolds = call.holdsInode()
+		return callerHolds
+	}
+	if !decided() {
+		err = poll(ctx, l.granted, decided)
+	}
+	if err == nil && closed(l.granted) {
+		return false, l.err
+	}
+	return callerHolds, err
+}

@@ -1,0 +1,142 @@
+package fusefs
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"golang.org/x/sys/unix"
+)
+
+// This file makes the kernel follow a directory that another client has renamed, so that getcwd(3) keeps working in it and below it.
+//
+// No notification moves a dentry. But a directory has only one, which the kernel moves when a lookup finds the directory under another name. So a thread
+// of this process looks the new path up.
+
+const (
+	// followersMax bounds the directories that are followed at once. A further one is followed when its old or new name is looked up.
+	followersMax = 64
+	// followWait is how long a LOOKUP waits for the move. Its own caller may hold the lock of a directory on the new path.
+	followWait = 20 * time.Millisecond
+	// followTime is how long after a recall the rename is expected: it waits for the other clients' locks too.
+	followTime = 2 * time.Second
+)
+
+// MayMove implements client.Mover.
+func (f *FS) MayMove(dir fid.FID) {
+	node := f.number(dir)
+	before, known := f.directories.place(node)
+	if !known {
+		return
+	}
+	f.startFollower(func(ctx context.Context) {
+		for pause := time.Millisecond; pause < followTime; pause *= 4 {
+			select {
+			case <-time.After(pause):
+			case <-ctx.Done():
+				return
+			}
+			at, err := f.placeOf(ctx, node)
+			if err != nil {
+				return
+			}
+			if at != before {
+				f.follow(ctx, node)
+				return
+			}
+		}
+	})
+}
+
+// startFollower runs fn in the background, unless too many do. The channel is closed when fn has returned or was not begun.
+func (f *FS) startFollower(fn func(ctx context.Context)) <-chan struct{} {
+	done := make(chan struct{})
+	select {
+	case f.followers <- struct{}{}:
+	default:
+		close(done)
+		return done
+	}
+	f.wait.Go(func() {
+		fn(f.life)
+		<-f.followers
+		close(done)
+	})
+	return done
+}
+
+// checkPlaces comes before the reply that a name leads to node, 0 for nothing.
+//
+// If the kernel has another directory under the name, it unhashes that dentry after the reply and sends the LOOKUP once more. The dentry is put in its
+// new place before that second reply, so that the caller never finds it missing.
+func (f *FS) checkPlaces(ctx *requestContext, h *fuse.InHeader, name string, node uint64) {
+	at := dirName{h.NodeId, name}
+	if name == "." || name == ".." || f.errands.of(h) != nil {
+		return
+	}
+	if former := f.directories.found(at, node); former != 0 {
+		f.leaveTurn(ctx.cancel)
+		limit := time.NewTimer(followWait)
+		defer limit.Stop()
+		select {
+		case <-f.startFollower(func(ctx context.Context) { f.follow(ctx, former) }):
+		case <-limit.C:
+			f.fallbacks[fallbackMoveLate].Inc()
+		}
+	}
+	// To move a dentry between directories the kernel needs locks that the caller may hold itself, and then it fails the call with ESTALE. The old name is
+	// not true any more, and without its dentry there is nothing to move.
+	if old, _ := f.directories.place(node); old.parent != 0 && old.parent != at.parent {
+		f.leaveTurn(ctx.cancel)
+		_, _ = f.notified(notifyWait, nil, func() error { return f.kernel.dropEntry(old, 0) })
+	}
+}
+
+// placeOf asks the MDT for the name of a directory.
+func (f *FS) placeOf(ctx context.Context, node uint64) (dirName, error) {
+	e, err := f.c.Place(ctx, f.node(node))
+	if err != nil {
+		return dirName{}, err
+	}
+	return dirName{f.number(e.Parent), e.Name}, nil
+}
+
+// follow looks up the present path of a directory. It does nothing for one that was removed, or moved out of the mount's root.
+func (f *FS) follow(ctx context.Context, node uint64) {
+	names, err := f.namesOf(ctx, node)
+	if err != nil {
+		return
+	}
+	root, err := f.useAnchor()
+	if err != nil {
+		return
+	}
+	defer f.releaseAnchor()
+	_ = f.errands.run(&errand{ordinary: true}, func() error {
+		dir := root
+		for _, name := range names { // One at a time, since the path may be longer than PATH_MAX.
+			if dir, err = unix.Openat(dir, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0); err != nil {
+				return err
+			}
+			defer unix.Close(dir)
+		}
+		return nil
+	})
+}
+
+// namesOf is the path of a directory from the root of the mount.
+func (f *FS) namesOf(ctx context.Context, node uint64) (names []string, err error) {
+	for at := (dirName{parent: node}); f.node(at.parent) != f.opts.Root; names = append(names, at.name) {
+		if len(names) == depthMax {
+			return nil, status.Stale
+		}
+		if at, err = f.placeOf(ctx, at.parent); err != nil {
+			return nil, err
+		}
+	}
+	slices.Reverse(names)
+	return names, nil
+}

@@ -1,0 +1,47 @@
+package fusefs
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"unsafe"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+)
+
+// Probe tells, by the names of Features, what a mount by this process would find. It reads the first request of a FUSE file system that it never
+// attaches anywhere, which takes CAP_SYS_ADMIN.
+func Probe() (map[string]bool, error) {
+	device, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrNoFuse, err)
+	}
+	config, err := unix.Fsopen("fuse", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("probe of FUSE: %w", err), unix.Close(device))
+	}
+	defer unix.Close(config)
+	defer unix.Close(device)                                                                                                     // First, so that the end of the file system waits for no reply.
+	for key, value := range map[string]int{"fd": device, "rootmode": 40000, "user_id": os.Geteuid(), "group_id": os.Getegid()} { // rootmode is read as octal.
+		err = errors.Join(err, unix.FsconfigSetString(config, key, strconv.Itoa(value)))
+	}
+	request := make([]byte, smallBytes)
+	if err = errors.Join(err, unix.FsconfigCreate(config)); err == nil {
+		_, err = unix.Read(device, request)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("probe of FUSE: %w", err)
+	}
+	var set featureSet
+	init := (*fuse.InitIn)(unsafe.Pointer(&request[0]))
+	set.readInit(init.Flags64(), init.Minor)
+	set.set(featureFileHandles, hasCapability(unix.CAP_DAC_READ_SEARCH))
+	set.set(featureCallerSyscall, hasCapability(unix.CAP_SYS_PTRACE))
+	found := map[string]bool{}
+	for i, f := range Features() {
+		found[f.Name] = set.has(feature(i))
+	}
+	return found, nil
+}

@@ -1,0 +1,212 @@
+package fusefs
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/status"
+	"golang.org/x/sys/unix"
+)
+
+// This file changes the kernel's size of an open file; size.go says when.
+//
+// The size is raised by a notification, which the kernel always takes and which clears nothing. It is lowered by a stat of this process, whose GETATTR
+// gets the smaller size. After that reply the kernel cuts its cache: it zeroes the rest of the page where the file now ends, once it has that page's lock.
+// By then the page may hold what another client has appended since. So the page is dropped after the cut.
+//
+// Invariant: the size is not raised while a cut is under way.
+
+// sizeTable has the changes of the kernel's sizes that are under way. Safe for concurrent use.
+type sizeTable struct {
+	// versions change, by slotOf the node, when sizes that were fetched before may be too large.
+	versions [1 << 12]atomic.Uint32
+	// count is len(byNode), so that a WRITE needs no lock to find nothing.
+	count  atomic.Int32
+	mu     sync.Mutex
+	byNode map[uint64][]*sizeChange // guarded by mu
+}
+
+// sizeChange is one such change. Its fields are guarded by the table's mutex.
+type sizeChange struct {
+	// raisesTo is the size of a notification, 0 for none.
+	raisesTo uint64
+	// cuts says that the kernel may have cached zeros in place of the file's bytes until the change ends.
+	cuts bool
+	// cleared is what a cut without the inode's lock may have zeroed under a write(2), between its copy into the page and its WRITE.
+	cleared extent.Extent
+	// late is where the kernel may still write mapped pages back whose extent lock has gone.
+	late extent.Extent
+}
+
+func (t *sizeTable) version(node uint64) uint32 { return t.versions[slotOf(node)].Load() }
+
+// outdate keeps the sizes that were fetched until now from being given to the kernel.
+func (t *sizeTable) outdate(node uint64) { t.versions[slotOf(node)].Add(1) }
+
+// begin enters a change.
+func (t *sizeTable) begin(node uint64, c sizeChange) *sizeChange {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byNode == nil {
+		t.byNode = make(map[uint64][]*sizeChange)
+	}
+	t.byNode[node] = append(t.byNode[node], &c)
+	t.count.Store(int32(len(t.byNode)))
+	return &c
+}
+
+// end takes a change out, if it is still there.
+func (t *sizeTable) end(node uint64, c *sizeChange) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byNode[node] = slices.DeleteFunc(t.byNode[node], func(d *sizeChange) bool { return d == c }); len(t.byNode[node]) == 0 {
+		delete(t.byNode, node)
+	}
+	t.count.Store(int32(len(t.byNode)))
+}
+
+func (t *sizeTable) any(node uint64, is func(*sizeChange) bool) bool {
+	if t.count.Load() == 0 {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.byNode[node], is)
+}
+
+func (t *sizeTable) cutting(node uint64) bool {
+	return t.any(node, func(c *sizeChange) bool { return c.cuts })
+}
+
+func (t *sizeTable) raisingBeyond(node, end uint64) bool {
+	return t.any(node, func(c *sizeChange) bool { return c.raisesTo > end })
+}
+
+func (t *sizeTable) quiet(node uint64) bool { return !t.cutting(node) && !t.raisingBeyond(node, 0) }
+
+// mayBeCleared reports whether a paged WRITE has only zeros where a cut may have cleared its page.
+func (t *sizeTable) mayBeCleared(node, off uint64, data []byte) bool {
+	return t.any(node, func(c *sizeChange) bool {
+		e := c.cleared.Intersect(extent.Extent{Start: off, End: off + uint64(len(data))})
+		return !e.Empty() && !slices.ContainsFunc(data[e.Start-off:e.End-off], func(b byte) bool { return b != 0 })
+	})
+}
+
+// isLate reports whether a WRITE of mapped pages comes after their extent lock has gone.
+func (t *sizeTable) isLate(node uint64, e extent.Extent) bool {
+	return t.any(node, func(c *sizeChange) bool { return !c.late.Empty() && c.late.Overlaps(e) })
+}
+
+// raisesMax bounds the notifications for one request. One is undone only by a truncate of this mount at the same moment.
+const raisesMax = 16
+
+// raise makes the kernel's size r.size at least. It reports false if that size has to be fetched again.
+func (f *FS) raise(ctx context.Context, r *resizing) (bool, error) {
+	node, size := r.node, r.size
+	change := f.sizes.begin(node, sizeChange{raisesTo: size})
+	if f.sizes.version(node) != r.version || f.sizes.cutting(node) {
+		f.sizes.end(node, change)
+		return false, nil
+	}
+	call := f.startCall(func() error {
+		defer f.sizes.end(node, change)
+		return f.kernel.raiseSize(node, size)
+	})
+	// The kernel sets the size and then waits for the last page, which a READ may hold that waits for this change to end.
+	err := poll(ctx, call.done, func() bool {
+		have, _ := f.kernelSize(node)
+		return have >= size && f.blocked(call)
+	})
+	if err != nil {
+		return false, err
+	}
+	f.sizes.end(node, change)
+	if closed(call.done) && call.err != nil {
+		return false, call.err
+	}
+	have, err := f.kernelSize(node)
+	if r.raises++; err == nil && have < size && r.raises > raisesMax {
+		return false, status.Errorf(status.IO, "the kernel does not take a larger size from a notification")
+	}
+	return have >= size, err
+}
+
+// lower tries once to lower the kernel's size to the file's. It does not wait for the cut, which may wait for the page of a READ that calls this.
+// l is the inode's lock, nil if none is needed.
+func (f *FS) lower(ctx context.Context, node uint64, l *inodeLock) error {
+	cut := f.sizes.begin(node, sizeChange{cuts: true})
+	f.sizes.outdate(node)
+	if l != nil {
+		l.share()
+	}
+	var told atomic.Pointer[uint64]
+	var unlocked atomic.Pointer[sizeChange]
+	e := &errand{getattr: func(cancel <-chan struct{}, h *fuse.InHeader, out *fuse.AttrOut) fuse.Status {
+		lowered, err := f.loweredAttr(cancel, h, &out.Attr)
+		if lowered {
+			if size := out.Size; l != nil && !(closed(l.granted) && l.err == nil) {
+				f.fallbacks[fallbackInodeLockBusy].Inc()
+				unlocked.Store(f.sizes.begin(node, sizeChange{cleared: extent.Extent{Start: size, End: pageEnd(size)}}))
+			}
+			told.Store(new(out.Size))
+		}
+		return f.code("getattr", node, err)
+	}}
+	stat := f.startCall(func() error {
+		return f.withFile(node, unix.O_PATH, e, func(fd int) error {
+			return unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, new(unix.Statx_t))
+		})
+	})
+	f.wait.Go(func() {
+		<-stat.done
+		if size := told.Load(); size != nil && *size%pageSize != 0 {
+			_ = f.kernel.invalidate(node, int64(*size), 1)
+		}
+		f.sizes.end(node, cut)
+		if c := unlocked.Load(); c != nil {
+			<-l.granted // Each write(2) that may have met the cut has ended.
+			f.sizes.end(node, c)
+		}
+		if l != nil {
+			l.release()
+		}
+	})
+	err := poll(ctx, stat.done, func() bool {
+		size := told.Load()
+		have, err := f.kernelSize(node)
+		return size != nil && err == nil && have <= *size
+	})
+	if err == nil && closed(stat.done) {
+		return stat.err
+	}
+	return err
+}
+
+// loweredAttr gives the attributes that the kernel has of a file, with the file's size if that is smaller. It does not ask the MDT, which may be away.
+func (f *FS) loweredAttr(cancel <-chan struct{}, h *fuse.InHeader, out *fuse.Attr) (lowered bool, err error) {
+	ctx := f.requests.begin(cancel, h.Pid)
+	defer f.requests.free(ctx)
+	f.leaveTurn(cancel)
+	var st unix.Statx_t
+	err = f.withFile(h.NodeId, unix.O_PATH, new(errand), func(fd int) (err error) {
+		st, err = cachedStat(fd)
+		return err
+	})
+	if err != nil {
+		return false, err
+	}
+	size, err := f.c.Size(ctx, f.node(h.NodeId))
+	*out = fuse.Attr{
+		Ino: h.NodeId, Size: min(size, st.Size), Blocks: st.Blocks, Mode: uint32(st.Mode), Nlink: st.Nlink, Blksize: blockSize,
+		Atime: uint64(st.Atime.Sec), Mtime: uint64(st.Mtime.Sec), Ctime: uint64(st.Ctime.Sec),
+		Atimensec: st.Atime.Nsec, Mtimensec: st.Mtime.Nsec, Ctimensec: st.Ctime.Nsec, Owner: fuse.Owner{Uid: st.Uid, Gid: st.Gid},
+	}
+	return err == nil && size < st.Size, err
+}
+
+// pageEnd rounds an offset up to a page boundary.
+func pageEnd(off uint64) uint64 { return (off + pageSize - 1) / pageSize * pageSize }

@@ -1,0 +1,221 @@
+package fusefs
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/status"
+	"golang.org/x/sys/unix"
+)
+
+// This file keeps the kernel's size (i_size) of an open file right while other clients can change the file's size.
+//
+// The kernel ignores the size in a reply, and the end that a short READ shows, if anything else has touched the inode since the request was made. It does
+// not say so. Then lseek(SEEK_END) returns an old end, and a read shows the zeros that pad a short READ. So replies are not relied on: the kernel's
+// size is read through a descriptor of this process, and set by the means of resize.go, before the reply is sent.
+//
+// Invariant: when the reply to a short READ is sent, the kernel's size is not behind the READ's end, and no older, larger size is on its way there.
+// Invariant: a reply to an application changes the kernel's size of such a file only where the kernel holds the inode's lock for the request.
+//
+// A wait that expires here fails the request with EIO, or leaves a stat answered and the kernel without attributes.
+
+const (
+	// statWait is how long a stat waits for the kernel to take the size. A write that waits for an OST can hold the inode's lock for much longer.
+	statWait = time.Second
+	// readWait is the same for a short READ. The kernel takes no smaller size while a write extends the file, and that write may wait for the READ's page.
+	readWait = 5 * time.Second
+	// readAheadWait is readWait for read-ahead, whose failure costs nothing: the kernel asks again for the pages that it needs.
+	readAheadWait = 100 * time.Millisecond
+)
+
+// kernelSize is the size that the kernel has of an open file.
+func (f *FS) kernelSize(node uint64) (size uint64, err error) {
+	err = f.withFile(node, unix.O_PATH, new(errand), func(fd int) error {
+		st, err := cachedStat(fd)
+		size = st.Size
+		return err
+	})
+	if err != nil {
+		return 0, status.Errorf(status.IO, "the kernel's size of the file cannot be read: %v", err)
+	}
+	return size, nil
+}
+
+// resizing is one attempt to give the kernel the size of a file.
+type resizing struct {
+	node uint64
+	// size is the file's, and version is sizeTable.version from before it was fetched.
+	size    uint64
+	version uint32
+	// lock is the inode's lock, which may not be granted; nil where no write(2) goes through the page cache, or the request's caller holds it.
+	lock *inodeLock
+	// refetch says that size is not to be used.
+	refetch bool
+	// raises counts the notifications that were sent.
+	raises int
+}
+
+// syncAttr comes before the reply to a GETATTR or STATX with the attributes a, which were fetched at version. The kernel asks by handle before it reads
+// or seeks, and then uses its own size and not the reply's.
+func (f *FS) syncAttr(request *requestContext, h *fuse.InHeader, a *attr.Attr, version uint32, byHandle bool) error {
+	shared, pagedWriter := f.c.SharedSize(a.FID)
+	if !shared {
+		return nil
+	}
+	f.leaveTurn(request.cancel)
+	r := resizing{node: h.NodeId, size: a.Size, version: version}
+	if same, err := f.sizeMatches(&r); same && err == nil {
+		return nil
+	}
+	var ctx context.Context = request
+	if !byHandle {
+		limited, cancel := context.WithTimeout(ctx, statWait)
+		defer cancel()
+		ctx = limited
+	}
+	err := f.syncSizeFor(ctx, h, &r, pagedWriter)
+	f.ignore(h.NodeId)
+	if err != nil && !byHandle {
+		f.fallbacks[fallbackSizeDeferred].Inc()
+		return nil
+	}
+	return err
+}
+
+// sizeMatches reports whether the kernel has the size already, and nobody is changing it.
+func (f *FS) sizeMatches(r *resizing) (bool, error) {
+	quiet := f.sizes.quiet(r.node)
+	have, err := f.kernelSize(r.node)
+	if err != nil || !quiet || have != r.size {
+		return false, err
+	}
+	f.c.Heard(f.node(r.node), have)
+	return true, nil
+}
+
+// guardLookup comes before a reply with attributes for which the kernel holds a directory's lock, so it waits for nothing.
+func (f *FS) guardLookup(request *requestContext, a *attr.Attr) {
+	if shared, _ := f.c.SharedSize(a.FID); shared {
+		f.leaveTurn(request.cancel)
+		r := resizing{node: f.number(a.FID), size: a.Size}
+		if same, _ := f.sizeMatches(&r); !same {
+			f.ignore(r.node)
+		}
+	}
+}
+
+// syncSizeFor is syncSize for a request whose caller may hold the inode's lock.
+//
+// A write(2) beyond the kernel's size first clears the cached bytes in between (shared.go). A larger size at that moment would show the zeros to readers.
+func (f *FS) syncSizeFor(ctx context.Context, h *fuse.InHeader, r *resizing, pagedWriter bool) error {
+	if pagedWriter {
+		l := f.lockInode(r.node)
+		defer l.release()
+		callerHolds, err := f.awaitInodeLock(ctx, l, h)
+		if err != nil {
+			return fmt.Errorf("the kernel's lock of the inode: %w", err)
+		}
+		r.lock = pick(callerHolds, nil, l)
+	}
+	return f.syncSize(ctx, r)
+}
+
+// syncSize gives the kernel a size that the file has had since r.version was taken.
+func (f *FS) syncSize(ctx context.Context, r *resizing) error {
+	for fetched := r.refetch; ; fetched = true {
+		if err := pollUntil(ctx, func() bool { return !f.sizes.cutting(r.node) }); err != nil {
+			return err
+		}
+		have, err := f.kernelSize(r.node)
+		if err == nil && fetched { // After the kernel's size, so that a write of this mount in between does not look like a truncate.
+			r.version = f.sizes.version(r.node)
+			r.size, err = f.c.Size(ctx, f.node(r.node))
+		}
+		switch {
+		case err != nil || ctx.Err() != nil:
+			return cmp.Or(err, ctx.Err())
+		case have == r.size:
+			return nil
+		case have < r.size:
+			if raised, err := f.raise(ctx, r); raised || err != nil {
+				return err
+			}
+		case fetched:
+			if err := f.lower(ctx, r.node, r.lock); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// syncLocked comes before a reply whose size the kernel always takes. The kernel holds the inode's lock for the request. The change that the request asked
+// for is done, so a failure here is not its failure: the reply then keeps the size that the kernel has, and is marked as not to be cached.
+func (f *FS) syncLocked(request *requestContext, a *attr.Attr) {
+	if shared, _ := f.c.SharedSize(a.FID); !shared {
+		return
+	}
+	f.leaveTurn(request.cancel)
+	ctx, cancel := context.WithTimeout(request, statWait)
+	defer cancel()
+	node := f.number(a.FID)
+	if err := f.syncSize(ctx, &resizing{node: node, refetch: true}); err != nil {
+		f.fallbacks[fallbackSizeDeferred].Inc()
+	}
+	if have, err := f.kernelSize(node); err == nil {
+		a.Size = have
+	}
+	a.Volatile = true
+}
+
+// endRead keeps the invariant for a READ that has n bytes only. It returns how many it has in the end: read reads it again.
+func (f *FS) endRead(request *requestContext, in *fuse.ReadIn, n int, read func() (int, error)) (int, error) {
+	f.leaveTurn(request.cancel)
+	ahead := in.Size > pageSize
+	ctx, cancel := context.WithTimeout(request, pick(ahead, readAheadWait, readWait))
+	defer cancel()
+	for before := -1; n < int(in.Size); {
+		// The file may have grown since it was read, so it is read again before the kernel's size is taken for too large.
+		fits, err := f.endsBy(ctx, in.NodeId, in.Offset+uint64(n), n == before)
+		if err == nil && !fits {
+			err = ctx.Err()
+		}
+		if err != nil {
+			f.fallbacks[fallbackReadRefused].Inc()
+			// Nobody sees the error of read-ahead, so it is one that is not logged.
+			return 0, status.Errorf(pick(ahead || request.Err() != nil, status.Interrupted, status.IO), "the kernel does not take the file's size: %v", err)
+		}
+		if before = n; fits {
+			break
+		}
+		if n, err = read(); err != nil {
+			return 0, err
+		}
+	}
+	return n, nil
+}
+
+// endsBy reports whether the kernel's size of a file is end or less, and stays so until the file grows. With lower it first tries to make it so.
+func (f *FS) endsBy(ctx context.Context, node, end uint64, lower bool) (bool, error) {
+	if lower {
+		var l *inodeLock
+		if _, pagedWriter := f.c.SharedSize(f.node(node)); pagedWriter {
+			l = f.lockInode(node)
+			defer l.release()
+			began := time.Now()
+			_ = poll(ctx, l.granted, func() bool { return time.Since(began) > lockWait }) // Its holder may wait for the READ's page.
+		}
+		if err := f.lower(ctx, node, l); err != nil {
+			return false, err
+		}
+	}
+	f.sizes.outdate(node)
+	if err := pollUntil(ctx, func() bool { return !f.sizes.raisingBeyond(node, end) }); err != nil {
+		return false, err
+	}
+	have, err := f.kernelSize(node)
+	return have <= end, err
+}

@@ -1,0 +1,132 @@
+package fusefs
+
+import (
+	"bytes"
+	"context"
+	"runtime"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// This file observes threads through proc(5). FUSE does not tell when the kernel has acted on a reply, nor what a notification is waiting for.
+
+// threadState is what proc_pid_stat(5) says of a thread.
+type threadState struct {
+	// code is 'R' for runnable, 'D' for blocked on a kernel lock or I/O, 'S' for asleep, and 0 for a thread that is gone or cannot be seen.
+	code byte
+	// ticks is its processor time.
+	ticks uint64
+}
+
+// threadFile is the path of a thread's own file below the root of proc(5). The files directly under its number sum up the whole process.
+func threadFile(thread uint32, name string) string {
+	number := strconv.FormatUint(uint64(thread), 10)
+	return number + "/task/" + number + "/" + name
+}
+
+func (p *procfs) state(thread uint32) threadState {
+	text, _ := p.readFile(threadFile(thread, "stat"))
+	return parseThreadState(text)
+}
+
+func parseThreadState(stat []byte) threadState {
+	const userTicks, systemTicks = 11, 12 // Counted from the field behind the command's name, which may hold blanks and parentheses.
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	if len(fields) <= systemTicks {
+		return threadState{}
+	}
+	user, _ := strconv.ParseUint(string(fields[userTicks]), 10, 64)
+	system, _ := strconv.ParseUint(string(fields[systemTicks]), 10, 64)
+	return threadState{code: fields[0][0], ticks: user + system}
+}
+
+// waitsForDentry reports whether a blocked thread waits for another thread's lookup of a name.
+func (p *procfs) waitsForDentry(thread uint32) bool {
+	function, _ := p.readFile(threadFile(thread, "wchan"))
+	return bytes.HasPrefix(function, []byte("d_alloc_parallel")) || bytes.HasPrefix(function, []byte("d_wait_lookup"))
+}
+
+// kernelCall is a system call that may block in the kernel for as long as one of this mount's requests is unanswered. It runs on a thread of its own.
+type kernelCall struct {
+	// done is closed when the call has returned err.
+	done   chan struct{}
+	err    error
+	thread atomic.Uint32
+}
+
+// startCall starts fn, which makes the call.
+func (f *FS) startCall(fn func() error) *kernelCall {
+	c := &kernelCall{done: make(chan struct{})}
+	f.wait.Go(func() {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		c.thread.Store(uint32(unix.Gettid()))
+		c.err = fn()
+		close(c.done)
+	})
+	return c
+}
+
+// blocked reports whether the call sleeps on a lock of the kernel. A call that the scheduler has merely not run yet is not blocked.
+func (f *FS) blocked(c *kernelCall) bool {
+	thread := c.thread.Load()
+	return thread != 0 && f.proc.state(thread).code == 'D' && !closed(c.done)
+}
+
+// awaitCall waits until a call has returned, and reports false if it is blocked instead. One look can meet a short sleep in the kernel, so it takes two
+// in a row, and none before patience has passed.
+func (f *FS) awaitCall(c *kernelCall, patience time.Duration) (returned bool) {
+	began, looks := time.Now(), 0
+	_ = poll(context.Background(), c.done, func() bool {
+		if looks++; time.Since(began) < patience || !f.blocked(c) {
+			looks = 0
+		}
+		return looks == 2
+	})
+	return closed(c.done)
+}
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// Bounds of the pause between two looks at the kernel's state.
+const (
+	pollFirst = 50 * time.Microsecond
+	pollMost  = 2 * time.Millisecond
+)
+
+// poll waits until done is closed or until reached, which it calls after each pause, reports true. done may be nil. The error is ctx's.
+func poll(ctx context.Context, done <-chan struct{}, reached func() bool) error {
+	pause := time.NewTimer(pollFirst)
+	defer pause.Stop()
+	for wait := pollFirst; ; pause.Reset(wait) {
+		select {
+		case <-done:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-pause.C:
+		}
+		if reached() {
+			return nil
+		}
+		wait = min(2*wait, pollMost)
+	}
+}
+
+// pollUntil is poll for a state that may be reached already.
+func pollUntil(ctx context.Context, reached func() bool) error {
+	if reached() {
+		return nil
+	}
+	return poll(ctx, nil, reached)
+}

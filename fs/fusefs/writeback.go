@@ -1,0 +1,64 @@
+package fusefs
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// This file waits for the write-back of mapped pages on kernels without featureWritebackWait.
+//
+// Such a kernel writes a page back from a temporary copy, and counts the page itself as clean at once. So dropping the page does not wait for the WRITE,
+// which could then arrive after the extent lock has gone, and undo what another client has stored. A read past the page cache does wait for such copies
+// in its range. This process makes one with a buffer at address 0: it fails with EFAULT after the wait, and before any READ is sent.
+
+const (
+	// probeBytes is the range of one such read. The kernel shortens reads to just under 2 GiB.
+	probeBytes = 1 << 30
+	// probePause is the first pause before another read is started. One that finds a copy waits for the inode's lock, whose holder may wait for the
+	// extent lock that is going; a later one finds the WRITE answered and needs no lock.
+	probePause = 2 * time.Millisecond
+)
+
+// awaitWriteback waits until the kernel has had replies to all WRITE requests of mapped pages from off to end (-1: all) that it has begun.
+func (f *FS) awaitWriteback(node uint64, off, end int64) error {
+	over := make(chan error, 1)
+	finish := func(err error) {
+		select {
+		case over <- err:
+		default:
+		}
+	}
+	for pause := probePause; ; pause *= 2 {
+		f.wait.Go(func() {
+			finish(f.withFile(node, unix.O_RDONLY, new(errand), func(fd int) error {
+				finish(readNothing(fd, off, end)) // Before the close, which waits for the inode's lock before Linux 5.16.
+				return nil
+			}))
+		})
+		select {
+		case err := <-over:
+			return pick(errors.Is(err, unix.ESTALE), nil, err) // The kernel does not have the file.
+		case <-f.life.Done():
+			return context.Canceled
+		case <-time.After(pause):
+		}
+	}
+}
+
+func readNothing(fd int, off, end int64) error {
+	st, err := cachedStat(fd)
+	if err != nil {
+		return err
+	}
+	if size := int64(pageEnd(st.Size)); end < 0 || end > size {
+		end = size
+	}
+	for ; off < end; off += probeBytes {
+		// Any other error is that of an earlier WRITE, which fsync(2) reports.
+		_, _, _ = unix.Syscall6(unix.SYS_PREAD64, uintptr(fd), 0, uintptr(min(end-off, probeBytes)), uintptr(off), 0, 0)
+	}
+	return nil
+}

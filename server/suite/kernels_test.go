@@ -1,0 +1,267 @@
+package suite
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// The cases of this file and of kernelnames_test.go are those in which kernels and privileges differ. They need no program but strake, so that
+// .ci/kernels can run them in a virtual machine.
+
+// raceRun is how long each racing case goes on.
+var raceRun = size(600*time.Millisecond, 20*time.Second)
+
+// kernelCase works in one new directory, seen through two mounts as a and b.
+type kernelCase struct {
+	name string
+	run  func(t *testing.T, m *mounts, a, b string)
+}
+
+func runKernelCases(t *testing.T, m *mounts) {
+	for _, c := range []kernelCase{
+		{"restart", namesAfterRestart}, {"ageing", placesOutliveLocks}, {"rename", placesFollowRenames}, {"fstat", fstatBesideRenames},
+		{"unlink", unlinksCross}, {"extend", recordsUnderFlock}, {"truncate", readsBesideTruncates}, {"tail", tailOfAGrowingFile},
+		{"append", splitAppendsStayWhole}, {"msync", storesSurviveMsync}, {"mmap", everyHandleMaps},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			roots := m.folders(t)
+			c.run(t, m, roots[0], roots[1])
+		})
+	}
+}
+
+func TestExactWithAllPrivileges(t *testing.T) { runKernelCases(t, newMounts(t, 2)) }
+
+func TestExactWithoutFileHandles(t *testing.T) { runKernelCases(t, confinedMounts(t, "no-handles")) }
+
+func TestExactInAContainer(t *testing.T) { runKernelCases(t, confinedMounts(t, "container")) }
+
+// confinedMounts starts a cluster whose two clients run under confine.
+func confinedMounts(t *testing.T, how string) *mounts {
+	m := newMounts(t, 2)
+	self, err := os.Executable()
+	must(t, err)
+	for i := range m.at {
+		n := m.client(t, i)
+		n.terminate(t)
+		n.args, n.env = append([]string{self, how}, n.args...), append(n.env, "STRAKE_SUITE_HELPER=confine")
+		must(t, n.start())
+	}
+	must(t, m.waitMounted())
+	return m
+}
+
+// confine runs a command without CAP_DAC_READ_SEARCH. For "container" it has Docker's default capabilities and SYS_ADMIN, in a pid namespace of its own.
+func confine(how string, command []string) int {
+	runtime.LockOSThread() // The bounding set is the thread's.
+	keep := ^uint64(1 << unix.CAP_DAC_READ_SEARCH)
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = os.Stdout, os.Stderr, &syscall.SysProcAttr{}
+	if how == "container" {
+		const dockerDefault = 0xa80425fb
+		keep, cmd.SysProcAttr.Cloneflags = dockerDefault|1<<unix.CAP_SYS_ADMIN, unix.CLONE_NEWPID
+	}
+	for number := range uintptr(unix.CAP_LAST_CAP + 1) {
+		if keep>>number&1 == 0 {
+			_ = unix.Prctl(unix.PR_CAPBSET_DROP, number, 0, 0, 0) // An older kernel has fewer capabilities.
+		}
+	}
+	if how != "container" {
+		fmt.Println("error:", unix.Exec(command[0], command, os.Environ()))
+		return 1
+	}
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGTERM)
+	if err := cmd.Start(); err != nil {
+		fmt.Println("error:", err)
+		return 1
+	}
+	go func() { _ = cmd.Process.Signal(<-signals) }()
+	_ = cmd.Wait() // The exit code says the same.
+	return cmd.ProcessState.ExitCode()
+}
+
+// sideBySide runs the steps side by side, each again and again for raceRun and at least three times, until one fails.
+func sideBySide(t *testing.T, steps ...func() error) {
+	var g sync.WaitGroup
+	var behind atomic.Int32
+	behind.Store(int32(len(steps)))
+	end := time.Now().Add(raceRun)
+	for _, step := range steps {
+		g.Go(func() {
+			for round := 1; !t.Failed() && (behind.Load() > 0 || time.Now().Before(end)); round++ {
+				if err := step(); err != nil {
+					t.Error(err)
+				}
+				if round == 3 {
+					behind.Add(-1)
+				}
+			}
+		})
+	}
+	g.Wait()
+}
+
+// noZeros checks what a read of a file without zero bytes has brought.
+func noZeros(b []byte, n int, err error) error {
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if at := bytes.IndexByte(b[:n], 0); at >= 0 {
+		return fmt.Errorf("a read of %d bytes has a zero at %d, which the file never held", n, at)
+	}
+	return nil
+}
+
+// recordsUnderFlock: two mounts extend a file in turn by lseek(SEEK_END) and write, while the first one reads along.
+func recordsUnderFlock(t *testing.T, _ *mounts, a, b string) {
+	first := openFile(t, a+"/f", unix.O_RDWR|unix.O_CREAT)
+	reader, second := openFile(t, a+"/f", unix.O_RDONLY), openFile(t, b+"/f", unix.O_RDWR)
+	record, buf := strings.Repeat("x", 100), make([]byte, 8192)
+	var records atomic.Int64
+	extend := func(f *os.File) func() error {
+		return func() error {
+			locked := unix.Flock(int(f.Fd()), unix.LOCK_EX)
+			end, sought := f.Seek(0, io.SeekEnd)
+			if want := (records.Add(1) - 1) * int64(len(record)); sought == nil && end != want {
+				sought = fmt.Errorf("the end is at %d, want %d", end, want)
+			}
+			_, wrote := f.WriteString(record)
+			return errors.Join(locked, sought, wrote, unix.Flock(int(f.Fd()), unix.LOCK_UN))
+		}
+	}
+	sideBySide(t, extend(first), extend(second), func() error {
+		_, statErr := reader.Stat()
+		n, err := reader.Read(buf)
+		return errors.Join(statErr, noZeros(buf, n, err))
+	})
+	holdsOnAll(t, []string{a, b}, "f", strings.Repeat(record, int(records.Load())))
+}
+
+// readsBesideTruncates: the reader has opened the file before the writer, so its reads go through the page cache.
+func readsBesideTruncates(t *testing.T, _ *mounts, a, b string) {
+	data, buf := bytes.Repeat([]byte("x"), 200_000), make([]byte, 200_000)
+	must(t, os.WriteFile(b+"/f", data, 0o644))
+	reader, writer := openFile(t, b+"/f", unix.O_RDONLY), openFile(t, a+"/f", unix.O_WRONLY)
+	sideBySide(t, func() error {
+		_, err := writer.WriteAt(data, 0)
+		return errors.Join(err, writer.Truncate(1000))
+	}, func() error {
+		n, err := unix.Pread(int(reader.Fd()), buf, 0)
+		return noZeros(buf, max(n, 0), err)
+	})
+}
+
+// tailOfAGrowingFile: a reader sees every byte whose append had returned before its read began.
+func tailOfAGrowingFile(t *testing.T, _ *mounts, a, b string) {
+	reader, writer := openFile(t, b+"/f", unix.O_RDONLY|unix.O_CREAT), openFile(t, a+"/f", unix.O_WRONLY|unix.O_APPEND)
+	line, buf, at := strings.Repeat("x", 99)+"\n", make([]byte, 8192), int64(0)
+	var written atomic.Int64
+	sideBySide(t, func() error {
+		n, err := writer.WriteString(line)
+		written.Add(int64(n))
+		return err
+	}, func() error {
+		least := min(written.Load(), at+int64(len(buf)))
+		n, err := reader.Read(buf)
+		if at += int64(n); at < least {
+			return fmt.Errorf("a read ends at %d (%v), and %d bytes were written", at, err, least)
+		}
+		return noZeros(buf, n, err)
+	}, func() error {
+		_, err := reader.Stat()
+		return err
+	})
+}
+
+// splitAppendsStayWhole: most records cross a page boundary, where the kernel splits a write that goes through its cache.
+func splitAppendsStayWhole(t *testing.T, _ *mounts, a, b string) {
+	const recordBytes = 3000
+	var records atomic.Int64
+	var steps []func() error
+	for i, root := range []string{a, b} {
+		f := openFile(t, root+"/f", unix.O_WRONLY|unix.O_CREAT)
+		setFlags(t, f, unix.O_APPEND)
+		steps = append(steps, func() error {
+			records.Add(1)
+			_, err := f.Write(bytes.Repeat([]byte{'a' + byte(i)}, recordBytes))
+			return err
+		})
+	}
+	sideBySide(t, steps...)
+	got, err := os.ReadFile(a + "/f")
+	if must(t, err); int64(len(got)) != records.Load()*recordBytes {
+		t.Fatalf("%d bytes for %d records", len(got), records.Load())
+	}
+	for at := 0; at < len(got); at += recordBytes {
+		if got[at] == 0 || bytes.Count(got[at:at+recordBytes], got[at:at+1]) != recordBytes {
+			t.Fatalf("the record at %d is not whole", at)
+		}
+	}
+	holdsOnAll(t, []string{b}, "f", string(got))
+}
+
+func mapShared(t *testing.T, f *os.File, length, protection int) []byte {
+	t.Helper()
+	b, err := unix.Mmap(int(f.Fd()), 0, length, protection, unix.MAP_SHARED)
+	must(t, err)
+	t.Cleanup(func() { _ = unix.Munmap(b) })
+	return b
+}
+
+// storesSurviveMsync: each mount counts in its own byte of one page.
+func storesSurviveMsync(t *testing.T, _ *mounts, a, b string) {
+	const length, page = 256 << 10, 128 << 10
+	must(t, os.WriteFile(a+"/f", make([]byte, length), 0o644))
+	var steps []func() error
+	for i, root := range []string{a, b} {
+		mapping, count := mapShared(t, openFile(t, root+"/f", unix.O_RDWR), length, unix.PROT_READ|unix.PROT_WRITE), byte(0)
+		// A page fault of Go code would hold a processor of the runtime, of which a small machine has one. A system call gives it up.
+		var pipe [2]int
+		must(t, unix.Pipe2(pipe[:], unix.O_CLOEXEC))
+		t.Cleanup(func() { unix.Close(pipe[0]); unix.Close(pipe[1]) })
+		copyByte := func(to, from []byte) error {
+			_, wrote := unix.Write(pipe[1], from[:1])
+			_, read := unix.Read(pipe[0], to[:1])
+			return errors.Join(wrote, read)
+		}
+		steps = append(steps, func() error {
+			got := []byte{0}
+			if err := copyByte(got, mapping[page+i:]); err != nil || got[0] != count {
+				return fmt.Errorf("mount %d has stored %d and finds %d (%v)", i, count, got[0], err)
+			}
+			count++
+			return errors.Join(copyByte(mapping[page+i:], []byte{count}), unix.Msync(mapping, unix.MS_SYNC))
+		})
+	}
+	sideBySide(t, steps...)
+}
+
+// everyHandleMaps: O_APPEND and O_DIRECT do not keep a file from being mapped, and the mapping shows what the other mount writes.
+func everyHandleMaps(t *testing.T, _ *mounts, a, b string) {
+	for _, flags := range []int{unix.O_RDWR | unix.O_APPEND, unix.O_RDONLY | unix.O_APPEND, unix.O_RDONLY | unix.O_DIRECT, unix.O_RDWR | unix.O_DIRECT} {
+		name := fmt.Sprint("f", flags)
+		must(t, os.WriteFile(filepath.Join(a, name), []byte("old"), 0o644))
+		mapping := mapShared(t, openFile(t, filepath.Join(b, name), flags), 3, unix.PROT_READ)
+		before := string(mapping)
+		_, err := openFile(t, filepath.Join(a, name), unix.O_WRONLY).WriteString("new")
+		if must(t, err); before != "old" || string(mapping) != "new" {
+			t.Errorf("flags %#o: the mapping shows %q, then %q", flags, before, mapping)
+		}
+	}
+}
