@@ -44,7 +44,7 @@ func TestSickHost(t *testing.T) {
 	e.judgeSpace("/a", &unix.Statfs_t{Type: unix.TMPFS_MAGIC, Bsize: 4096, Bavail: 256}, []string{"nobarrier"})
 	e.judgeSpace("/b", &unix.Statfs_t{Bsize: 4096, Bavail: 1 << 20, Files: 1000, Ffree: 3}, nil)
 	for what, l := range map[string]level{
-		"before 5.11": warn, "before 6.16": note, "nothing can be mounted": fail, "only 100 MiB": warn, "only 1024 files": warn,
+		"before 5.11": warn, "direct_mmap: no, it needs Linux 6.6": note, "nothing can be mounted": fail, "only 100 MiB": warn, "only 1024 files": warn,
 		"8 GiB of address space": fail, "more than 4096 bytes": fail, "eth0: 7 errors": warn, "/mnt does not wait": warn, "token of /mnt": warn,
 		"needs /sbin/mount.strake": warn, `a.yaml:2: unknown key "datta"`: fail, "can read the secret in": warn, "can change": warn,
 		"insecure: any": warn, "MGS at 127.0.0.1:1": fail, "meta.db holds secrets and has mode 0666": warn, "fstab cannot be written": fail, "none.sock": fail,

@@ -38,8 +38,7 @@ var features = [...]struct {
 }{
 	{4, 20, warn, "requests have 128 KiB at most, in place of 1 MiB"},
 	{5, 11, warn, "each write costs a further request"},
-	{6, 7, note, "who reads the end of a file while another client appends to it may get zeros"},
-	{6, 16, note, "names that another client changes are dropped in a slower way"},
+	{5, 14, warn, "strake is not known to keep the kernel's caches coherent"},
 }
 
 func (e *exam) checkKernel() {
@@ -59,6 +58,7 @@ func (e *exam) checkKernel() {
 			e.say(f.level, "A newer kernel on clients, unless the distribution has brought this back to its own.", "before %d.%d %s", f.major, f.minor, f.without)
 		}
 	}
+	e.checkFeatures(major, minor)
 	f, err := os.OpenFile(e.root+"/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
 		e.say(fail, "modprobe fuse, and mount as root; a container needs --device /dev/fuse.", "nothing can be mounted: %v", err)

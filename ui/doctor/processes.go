@@ -53,6 +53,7 @@ func (e *exam) checkProcesses(ctx context.Context) {
 func (e *exam) checkProcess(p *param.Process) {
 	who := fmt.Sprintf("%s (pid %d)", p.Role, p.PID)
 	e.checkHealth(who, p)
+	e.checkPrivileges(who, p)
 	var data []string
 	if nodes, _ := p.Get("process.data", false); len(nodes) == 1 && nodes[0].Text != "" {
 		data = strings.Split(nodes[0].Text, "\n")
