@@ -15,7 +15,7 @@ INPROCESS  = $$(go list ./... | grep -v '/server/suite')
 FUZZTIME  ?= 10m
 
 .PHONY: up down build bundle test soak lint bench bench-check fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
-.PHONY: run-tests memory suite idle-check check check-source check-vet check-modules check-static check-api check-arm64
+.PHONY: test-kernels test-kernels-short run-tests memory suite idle-check check check-source check-vet check-modules check-static check-api check-arm64
 
 up:
 	@.ci/install --run
@@ -63,7 +63,19 @@ test:
 	@.ci/install
 	@.ci/bundle
 	@$(MAKE) --no-print-directory build
-	@$(MAKE) --no-print-directory -k -j2 run-tests idle-check
+	@$(MAKE) --no-print-directory -k -j3 run-tests test-kernels-short idle-check
+
+# The tests of two mounts on Debian's kernels under qemu, whose software emulation is about 16 times slower than its host.
+KERNELS = 6.1 6.12
+KERNEL_TESTS = ^Test(Exact|Mappings|TasksOfTwoMounts|TasksReadAtTheEnd|WritesOfTwoMounts|WritesFollowThe|ReadBesideATruncate|AWriteBehindTheEnd|DropsUndoNoWrite|AppendsOfAllMounts|ReaderOfAGrowingFile|SizeIsRightOnBoth|DirectAndBuffered|MountsThatFight|AnOldHandleReads)
+
+test-kernels:
+	@.ci/install
+	@$(MAKE) --no-print-directory build
+	KERNEL_SHIFT=1 .ci/kernels bin/strake '$(KERNEL_TESTS)' $(KERNELS)
+
+test-kernels-short:
+	.ci/kernels bin/strake '^TestExactWithAllPrivileges$$/^(restart|ageing|rename|unlink|extend|truncate|append|msync|mmap)$$' $(KERNELS)
 
 idle-check:
 	@nice -n 19 $(MAKE) --no-print-directory -k check
