@@ -169,6 +169,10 @@ func (m *dataModel) apply(x *wirepb.DataExtent) {
 
 // TestDataFollowsAModel: random writes, holes and cuts; now and then a commit, and a crash, which leaves exactly what was committed.
 func TestDataFollowsAModel(t *testing.T) {
+	steps := 400
+	if testing.Short() {
+		steps = 150
+	}
 	for _, end := range []int{smallEnd, mib} {
 		seed := uint64(time.Now().UnixNano())
 		t.Run(fmt.Sprintf("%d bytes, seed %d", end, seed), func(t *testing.T) {
@@ -177,7 +181,7 @@ func TestDataFollowsAModel(t *testing.T) {
 			f, _ := cl.small("f", uint64(end))
 			var m, durable dataModel
 			version := uint64(0)
-			for i := range 400 {
+			for i := range steps {
 				switch i % 50 {
 				case 0, 40:
 					got(0, c.dev.Commit())(t)

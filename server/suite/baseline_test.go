@@ -97,7 +97,7 @@ func storeEveryRecord(t testing.TB, c *cluster) func() []string {
 	return func() []string {
 		return slices.Concat(inventory(t, c, tree), []string{odd(), lctl("pool_list", "strake.p"), lctl("get_param", "nodemap.lab.idmap"),
 			c.mustLctl(t, []string{c.nodes[len(c.nodes)-1].name}, "get_param", "-n", "osc.*.max_rpcs_in_flight"),
-			c.lfs(t, "changelog", "strake-MDT0000", "1", "5")})
+			run(t, c.mnt, c.toolBinary(t), "lfs", "changelog", "strake-MDT0000", "1", "5")}) // The working directory chooses among the host's mounts.
 	}
 }
 
