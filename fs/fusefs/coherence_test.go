@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"unsafe"
@@ -78,7 +79,7 @@ func TestAReplyIsPendingUntilItsThreadIsPastIt(t *testing.T) {
 	for i, c := range []struct {
 		state threadState
 		past  bool
-	}{{threadState{'R', 40}, false}, {threadState{'R', 41}, false}, {threadState{'R', 42}, true}, {threadState{'S', 40}, true}, {threadState{}, true}} {
+	}{{threadState{'R', 40}, false}, {threadState{'R', 41}, false}, {threadState{'R', 40 + applyTime}, true}, {threadState{'S', 0}, true}, {threadState{}, true}} {
 		if r.observe(c.state) != c.past {
 			t.Errorf("look %d, %+v: past is %v", i, c.state, !c.past)
 		}
@@ -86,8 +87,12 @@ func TestAReplyIsPendingUntilItsThreadIsPastIt(t *testing.T) {
 }
 
 func TestThreadsAreReadFromProc(t *testing.T) {
-	if got := parseThreadState([]byte("9 (a) D (b) R 1 9 9 0 -1 4194304 82 0 0 0 7 3 0 0 20 0 1 0\n")); got != (threadState{'R', 10}) {
-		t.Errorf("state %+v", got)
+	proc := openProcfs()
+	defer proc.close()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if own := proc.state(uint32(unix.Gettid())); own.code != 'R' || !proc.showsThreads() || proc.state(0).code != 0 {
+		t.Errorf("this thread: %+v", own)
 	}
 	for text, holds := range map[string]bool{
 		"140 0x3 0x0 0x0 0xffd3a2b8 0x2 0x0 0xffd3a298 0xf7f1c549\n":  true,  // _llseek of a 32-bit program

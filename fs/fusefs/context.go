@@ -38,6 +38,8 @@ type watcher struct {
 	gone func() bool
 	// dropping tells whether somebody waits for the kernel to drop pages. nil never.
 	dropping func() bool
+	// refused counts the requests that makeRoom ends. It is set where dropping is.
+	refused *stats.Tally
 	// proc tells which callers are being killed; it may be nil.
 	proc *procfs
 	// turns hears of a request that it is going to wait, and lets it park; it may be nil.
@@ -105,7 +107,8 @@ func (w *watcher) makeRoom(now time.Time) {
 		return
 	}
 	for _, c := range late {
-		if c.spare.Load() {
+		if c.spare.Load() && c.Err() == nil {
+			w.refused.Inc()
 			c.endLocked()
 		}
 	}

@@ -87,6 +87,13 @@ func (t *directoryTable) place(node uint64) (dirName, bool) {
 	return d.at, known
 }
 
+// nodeAt is the directory that the kernel has under a name, 0 for none.
+func (t *directoryTable) nodeAt(at dirName) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byName[at]
+}
+
 // agrees reports whether the kernel would keep all its directories in place if it were told that a name leads to node.
 func (t *directoryTable) agrees(at dirName, node uint64) bool {
 	t.mu.Lock()

@@ -25,6 +25,12 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 		name = "."
 	}
 	err := f.lookup(ctx, &who, h.NodeId, name, &a)
+	if err != nil {
+		var keep bool
+		if keep, err = f.spareDirectory(ctx, &who, dirName{h.NodeId, name}, &a, err); keep {
+			return fuse.Status(syscall.ENOMEM)
+		}
+	}
 	if err == nil || status.Of(err) == status.NotExist {
 		f.checkPlaces(ctx, h, name, pick(err == nil, f.number(a.FID), 0))
 	}

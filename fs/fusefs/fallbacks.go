@@ -26,6 +26,8 @@ const (
 	fallbackPagesLate
 	// fallbackAppendUnlocked: the end of a file was unlocked before the kernel had finished an append.
 	fallbackAppendUnlocked
+	// fallbackReadAheadEnded: read-ahead failed, to make room for the write-back of mapped pages.
+	fallbackReadAheadEnded
 	fallbackCount
 )
 
@@ -33,7 +35,7 @@ var fallbackNames = [fallbackCount]string{
 	fallbackNameByHandle: "name_by_handle", fallbackNameRemoved: "name_removed", fallbackMoveLate: "move_late",
 	fallbackSizeDeferred: "size_deferred", fallbackInodeLockBusy: "inode_lock_busy", fallbackReadRefused: "read_refused",
 	fallbackWriteRefused: "write_refused", fallbackPageLocked: "page_locked", fallbackPagesLate: "pages_late",
-	fallbackAppendUnlocked: "append_unlocked",
+	fallbackAppendUnlocked: "append_unlocked", fallbackReadAheadEnded: "read_ahead_ended",
 }
 
 // fallbacks are the rows of a mount's fallback_stats.

@@ -52,10 +52,11 @@ type FS struct {
 	nextFh   atomic.Uint64
 	files    *xsync.Map[uint64, *client.Handle]
 	dirs     *xsync.Map[uint64, *client.Dir]
-	// proc is callers.proc.
-	proc      *procfs
-	features  featureSet
-	fallbacks fallbacks
+	// proc is callers.proc; seesThreads says that it shows the states of threads.
+	seesThreads bool
+	proc        *procfs
+	features    featureSet
+	fallbacks   fallbacks
 	// life ends with the mount.
 	life context.Context
 	end  context.CancelFunc
@@ -97,8 +98,10 @@ func newFS(o Options, k *kernel) *FS {
 	f.errands.byThread, f.anchor.root = xsync.NewMap[uint32, *errand](), -1
 	f.inodeLocks.waiting, f.appends.byNode = map[uint64]*inodeLock{}, map[uint64]*splitAppend{}
 	f.directories.init()
+	f.seesThreads = f.proc.showsThreads()
 	f.features.set(featureCallerSyscall, f.proc.showsCalls())
 	f.fallbacks.register(o.Stats, o.StatsPrefix+"fallback_stats")
+	f.requests.refused = f.fallbacks[fallbackReadAheadEnded]
 	if o.Stats != nil {
 		o.Stats.Text(o.StatsPrefix+"kernel_features", "What the mount has found that its kernel and its privileges allow.", f.features.String)
 	}

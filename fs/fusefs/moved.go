@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"golang.org/x/sys/unix"
 )
@@ -93,6 +95,30 @@ func (f *FS) checkPlaces(ctx *requestContext, h *fuse.InHeader, name string, nod
 		f.leaveTurn(ctx.cancel)
 		_, _ = f.notified(notifyWait, nil, func() error { return f.kernel.dropEntry(old, 0) })
 	}
+}
+
+// spareDirectory comes after a LOOKUP that has failed with err. The kernel takes every error but EINTR and ENOMEM for the end of the name, and would
+// unhash a directory's dentry under those who work there.
+//
+// A caller whom only the MDT refuses, such as a squashed root, gets the directory in a and no error if the name is still true, as it would from the
+// kernel's cache. For a name that cannot be checked, keep says that the reply has to be ENOMEM.
+func (f *FS) spareDirectory(ctx context.Context, who *mdc.Caller, at dirName, a *attr.Attr, err error) (keep bool, _ error) {
+	kind := status.Of(err)
+	if kind == status.NotExist || kind == status.Stale || kind == status.Interrupted || ctx.Err() != nil {
+		return false, err
+	}
+	node := f.directories.nodeAt(at)
+	switch {
+	case node == 0:
+		return false, err
+	case kind == status.Access:
+		if now, _ := f.placeOf(ctx, node); now == at {
+			err = f.c.Getattr(ctx, who, f.node(node), a)
+		}
+		return false, err
+	}
+	f.log.Error("a directory's name cannot be checked: its caller gets ENOMEM, so that the kernel keeps the name", "fid", f.node(node), "err", err)
+	return true, err
 }
 
 // placeOf asks the MDT for the name of a directory.

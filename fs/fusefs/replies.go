@@ -35,13 +35,13 @@ type pendingReply struct {
 	listing      bool
 	// sent says that the kernel has the reply.
 	sent bool
-	// runnable says that the thread was seen runnable since, with so many ticks of processor time.
+	// runnable says that the thread was seen runnable since, with ran as its processor time.
 	runnable bool
-	ticks    uint64
+	ran      time.Duration
 }
 
-// ticksToApply is how much processor time proves that a thread is past a reply. One tick can be charged for a few microseconds.
-const ticksToApply = 2
+// applyTime is how much processor time proves that a thread is past a reply. A listing, the longest one, takes some tens of microseconds.
+const applyTime = 2 * time.Millisecond
 
 func (t *replyTable) shard(thread uint32) *replyShard { return &t.shards[thread%uint32(len(t.shards))] }
 
@@ -156,9 +156,9 @@ func (r *pendingReply) observe(s threadState) bool {
 	case s.code != 'R':
 		return true
 	case !r.runnable:
-		r.runnable, r.ticks = true, s.ticks
+		r.runnable, r.ran = true, s.ran
 	}
-	return s.ticks >= r.ticks+ticksToApply
+	return s.ran >= r.ran+applyTime
 }
 
 // sweepReplies runs until the mount ends.
@@ -177,4 +177,4 @@ func (f *FS) sweepReplies() {
 }
 
 // sees reports whether the thread of a request can be observed. Any other one gets no reply that the kernel could cache in a race with its recall.
-func (f *FS) sees(h *fuse.InHeader) bool { return h.Pid != 0 && f.proc != nil }
+func (f *FS) sees(h *fuse.InHeader) bool { return h.Pid != 0 && f.seesThreads }

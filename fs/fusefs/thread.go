@@ -13,39 +13,44 @@ import (
 
 // This file observes threads through proc(5). FUSE does not tell when the kernel has acted on a reply, nor what a notification is waiting for.
 
-// threadState is what proc_pid_stat(5) says of a thread.
+// threadState is what a thread is doing. It is not read from proc_pid_stat(5), which waits for an execve(2) that may be closing a file of this mount.
 type threadState struct {
 	// code is 'R' for runnable, 'D' for blocked on a kernel lock or I/O, 'S' for asleep, and 0 for a thread that is gone or cannot be seen.
 	code byte
-	// ticks is its processor time.
-	ticks uint64
+	// ran is its processor time, if it is runnable.
+	ran time.Duration
 }
 
-// threadFile is the path of a thread's own file below the root of proc(5). The files directly under its number sum up the whole process.
-func threadFile(thread uint32, name string) string {
-	number := strconv.FormatUint(uint64(thread), 10)
-	return number + "/task/" + number + "/" + name
-}
-
-func (p *procfs) state(thread uint32) threadState {
-	text, _ := p.readFile(threadFile(thread, "stat"))
-	return parseThreadState(text)
-}
-
-func parseThreadState(stat []byte) threadState {
-	const userTicks, systemTicks = 11, 12 // Counted from the field behind the command's name, which may hold blanks and parentheses.
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) <= systemTicks {
-		return threadState{}
+func (p *procfs) state(thread uint32) (s threadState) {
+	status, _ := p.read(thread, "status")
+	if code := statusField(status, "\nState:"); len(code) > 0 {
+		s.code = code[0]
 	}
-	user, _ := strconv.ParseUint(string(fields[userTicks]), 10, 64)
-	system, _ := strconv.ParseUint(string(fields[systemTicks]), 10, 64)
-	return threadState{code: fields[0][0], ticks: user + system}
+	if s.code == 'R' {
+		s.ran, _ = p.processorTime(thread)
+	}
+	return s
+}
+
+func (p *procfs) processorTime(thread uint32) (time.Duration, error) {
+	text, err := p.read(thread, "schedstat")
+	if err != nil {
+		return 0, err
+	}
+	first, _, _ := bytes.Cut(text, []byte(" "))
+	nanoseconds, err := strconv.ParseInt(string(first), 10, 64)
+	return time.Duration(nanoseconds), err
+}
+
+// showsThreads reports whether state works.
+func (p *procfs) showsThreads() bool {
+	ran, _ := p.processorTime(uint32(unix.Getpid()))
+	return ran > 0
 }
 
 // waitsForDentry reports whether a blocked thread waits for another thread's lookup of a name.
 func (p *procfs) waitsForDentry(thread uint32) bool {
-	function, _ := p.readFile(threadFile(thread, "wchan"))
+	function, _ := p.read(thread, "wchan")
 	return bytes.HasPrefix(function, []byte("d_alloc_parallel")) || bytes.HasPrefix(function, []byte("d_wait_lookup"))
 }
 

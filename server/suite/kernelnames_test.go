@@ -190,3 +190,19 @@ func unlinksCross(t *testing.T, _ *mounts, a, b string) {
 		return nil
 	})
 }
+
+// TestARefusedLookupTakesNoNameAway: the kernel lets root pass, and only the MDT refuses it once it is squashed.
+func TestARefusedLookupTakesNoNameAway(t *testing.T) {
+	c := newCluster(t, layoutProcesses, clusterOptions{tls: true})
+	m, home := &mounts{cluster: c, at: c.dirs()}, c.mnt+"/home"
+	must(t, errors.Join(os.MkdirAll(home+"/job", 0o755), os.Chmod(home, 0o700), os.Chown(home, 4001, 4001)))
+	getcwd := workIn(t, home+"/job")
+	m.nodemap(t, "add lab", "modify --name lab --property trusted --value 1", "add_range --name lab --range role:client")
+	_, err := c.lctlOf(t, []string{"client"}, "set_param", "ldlm.namespaces.*mdc*.lru_size=clear")
+	must(t, err)
+	is(t, "a name that the kernel does not have", unix.Access(home+"/other", unix.F_OK), unix.EACCES)
+	t.Log("a name that it has:", unix.Access(home+"/job", unix.F_OK)) // Refused or not, as caches have it.
+	if cwd, err := getcwd(); err != nil || cwd != home+"/job" {
+		t.Errorf("getcwd: %q, %v", cwd, err)
+	}
+}
