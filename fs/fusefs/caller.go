@@ -26,6 +26,7 @@ const (
 type callers struct {
 	proc   *procfs
 	groups groupCache
+	pidfds pidfds
 	// checked is what the kernel's check is worth on this mount; stripsSgid says that the kernel itself takes set-gid from the mode of a new file.
 	checked    attr.Claims
 	stripsSgid bool
@@ -35,6 +36,11 @@ type callers struct {
 
 func (c *callers) init(o *Options) {
 	c.proc, c.checked, c.stripsSgid = openProcfs(), checkedClaims(o), kernelStripsSgid()
+}
+
+func (c *callers) close() {
+	c.pidfds.close()
+	c.proc.close()
 }
 
 // caller tells who sent a request, and claims the kernel's check for it. A handler takes that claim back where the kernel has made none.
@@ -128,23 +134,15 @@ func capsOf(thread uint32) (caps attr.Caps, seen bool) {
 	return attr.Caps(sets[0].Effective) & attr.CapsAll, true
 }
 
-// pidfdThread is PIDFD_THREAD of pidfd_open(2).
-const pidfdThread = unix.O_EXCL
-
 // idsOf returns the file system ids that a thread has now. They are never cached: a file server changes them between any two calls.
 func (c *callers) idsOf(thread uint32) (uid, gid uint32) {
 	if thread == 0 {
 		return nobody, nobody
 	}
 	if !c.noPidfd.Load() {
-		info := unix.PidfdInfo{Mask: unix.PIDFD_INFO_CREDS}
-		fd, err := unix.PidfdOpen(int(thread), pidfdThread)
+		uid, gid, err := c.pidfds.ids(thread)
 		if err == nil {
-			err = unix.IoctlPidfdInfo(fd, &info)
-			_ = unix.Close(fd)
-		}
-		if err == nil {
-			return info.Fsuid, info.Fsgid
+			return uid, gid
 		}
 		c.noPidfd.Store(errors.Is(err, unix.ENOTTY))
 	}

@@ -118,7 +118,7 @@ func (f *FS) close() {
 	f.ahead.close()
 	f.wait.Wait()
 	f.anchor.closeUnused()
-	f.callers.proc.close()
+	f.callers.close()
 	f.files.Range(func(fh uint64, h *client.Handle) bool {
 		if _, ok := f.files.LoadAndDelete(fh); ok {
 			h.Release()
