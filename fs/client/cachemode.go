@@ -49,6 +49,9 @@ func (h *Handle) ForcePages(ctx context.Context) {
 // AvoidPages makes a handle that was just opened go past the page cache.
 func (h *Handle) AvoidPages() { h.bypasses = true }
 
+// WriteFailed notes that bytes of a mapping were not taken. The file's next fsync or close fails with err.
+func (h *Handle) WriteFailed(err error) { h.in.file.WriteFailed(err) }
+
 // Mappable reports whether a file is open, and has been with O_RDWR: only then can the kernel have dirty pages of it.
 func (c *Client) Mappable(f fid.FID) bool {
 	in := c.find(f.Ino())

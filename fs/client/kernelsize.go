@@ -35,6 +35,8 @@ func (h *Handle) SharedSize() bool {
 func (in *inode) trustedLocked() bool { return in.heard && in.knowsLocked() }
 
 // Unheard is SharedSize for attributes: the size in a if that is shared, else 0.
+//
+// Deprecated: use SharedSize.
 func (c *Client) Unheard(a *attr.Attr) (size uint64, paged bool) {
 	if shared, paged := c.SharedSize(a.FID); shared {
 		return a.Size, paged

@@ -195,5 +195,5 @@ func (f *FS) probeFileHandles() {
 		}
 		return nil
 	})
-	f.features.set(featureFileHandles, err == nil && lookups == 1)
+	f.features.set(featureFileHandles, err == nil && lookups == 1 && f.seesThreads)
 }

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/lov"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // This file keeps an append in one piece where it goes through the page cache: on a handle that has set O_APPEND after the open, and on every mappable
@@ -82,6 +84,22 @@ func (f *FS) continueAppend(in *fuse.WriteIn, pagedAppend bool) (end *lov.EndLoc
 	return nil, false
 }
 
+// admitDirectAppend is for an append with O_DIRECT on a handle that was opened for the page cache. The kernel sends the parts of a large one in parallel.
+// Where it knows the end, each part goes to its offset. Otherwise only an append of one part is taken.
+func (f *FS) admitDirectAppend(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, w *client.Write) error {
+	if !h.SharedSize() {
+		w.Append = false
+		return nil
+	}
+	f.leaveTurn(ctx.cancel)
+	end, err := f.kernelSize(in.NodeId)
+	if err == nil && in.Offset > end {
+		f.fallbacks[fallbackWriteRefused].Inc()
+		return status.Errorf(status.IO, "the parts of a direct append over 1 MiB come in any order: give O_APPEND and O_DIRECT to open(2), not to fcntl(2)")
+	}
+	return err
+}
+
 // keepEnd takes over the lock after a WRITE of which maySplit is true.
 func (f *FS) keepEnd(in *fuse.WriteIn, end *lov.EndLock) {
 	t, node := &f.appends, in.NodeId
@@ -99,12 +117,18 @@ func (f *FS) keepEnd(in *fuse.WriteIn, end *lov.EndLock) {
 		}
 		l := f.lockInode(node)
 		l.release() // Only the grant is of interest.
-		for expired := time.After(appendWait); ; {
+		for granted, expired := l.granted, time.After(appendWait); ; {
 			select {
 			case <-s.over:
 				return
-			case <-l.granted:
+			case <-f.life.Done():
 				return
+			case <-granted:
+				if l.err == nil {
+					return
+				}
+				granted = nil // Nothing shows that the write(2) has ended.
+				continue
 			case <-expired:
 			}
 			t.mu.Lock()

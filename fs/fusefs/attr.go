@@ -104,6 +104,9 @@ const fattrKillSuidgid = 1 << 11
 func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	ctx := f.begin(cancel, in.Pid, pick(in.Valid&fuse.FATTR_SIZE != 0, opTruncate, opSetattr))
 	defer f.requests.free(ctx)
+	if f.rollsBack(ctx, in) {
+		return fuse.EPERM // The kernel does not look at the result.
+	}
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
 	var valid attr.Valid

@@ -15,14 +15,13 @@ type dirName struct {
 }
 
 const (
-	// directoriesMax bounds the table at about 25 MiB. The kernel is not made to follow a rename of a further directory.
-	directoriesMax = 1 << 17
 	// vacatedMax bounds the names that directories have left, and vacatedTime is how long each is remembered: lookups of it may be under way.
 	vacatedMax  = 1024
 	vacatedTime = 2 * time.Second
 )
 
-// directoryTable knows where the kernel has the dentry of each directory. Safe for concurrent use.
+// directoryTable knows where the kernel has the dentry of each directory. The kernel's cache of inodes, which takes several times the memory for each, bounds it.
+// Safe for concurrent use.
 type directoryTable struct {
 	mu     sync.Mutex
 	byNode map[uint64]directory // guarded by mu
@@ -51,10 +50,7 @@ func (t *directoryTable) init() {
 func (t *directoryTable) add(node uint64, at dirName) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	d, known := t.byNode[node]
-	if !known && len(t.byNode) >= directoriesMax {
-		return
-	}
+	d := t.byNode[node]
 	d.lookups++
 	if d.at != at && at.name != "." && at.name != ".." {
 		t.vacateLocked(d.at)

@@ -27,7 +27,7 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 	err := f.lookup(ctx, &who, h.NodeId, name, &a)
 	if err != nil {
 		var keep bool
-		if keep, err = f.spareDirectory(ctx, &who, dirName{h.NodeId, name}, &a, err); keep {
+		if keep, err = f.spareDirectory(ctx, &who, h, name, &a, err); keep {
 			return fuse.Status(syscall.ENOMEM)
 		}
 	}
@@ -181,11 +181,12 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 // Access answers access(2) where the kernel does not decide itself.
 func (f *FS) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.ENOSYS }
 
-// openFlags says how the kernel caches an open file. A handle opened with O_APPEND goes past the cache: its offset is the
-// client's to find. So does one opened with O_DIRECT, whose reads would otherwise end in the cache where they are short. And so does one
-// that reads what another client is writing: of the page where the file ended the cache has zeros behind the end, and the kernel
-// shows them when it hears of the new size before it has dropped the page. One that joins other writers does for the sake of mappings,
-// which have their pages in any case, and one that is going to write a stream does for speed.
+// openFlags says whether an open file's calls go through the kernel's page cache. Unless chooseCaching has overruled it, these go past the cache:
+//
+//   - a handle with O_APPEND, whose offset is the client's to find;
+//   - one with O_DIRECT, whose reads would otherwise end in the cache where they are short;
+//   - a reader of a file that another client is writing, since the cache has zeros behind the end of the last page;
+//   - one that joins other writers, so that only its mappings have pages, and one that is going to write a stream, for speed.
 func (f *FS) openFlags(ctx context.Context, h *client.Handle, flags uint32) (how uint32) {
 	var keep bool
 	switch {
@@ -306,6 +307,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	if h, ok := f.files.LoadAndDelete(in.Fh); ok {
 		f.counts[opClose].Inc()
+		f.failedWrites.take(in.Fh)
 		h.Release() // Locks of flock(2) go with it.
 	}
 }

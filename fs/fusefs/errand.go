@@ -31,8 +31,9 @@ func nodeDirectoryName() string { return strings.Repeat("#", attr.NameMax+1) }
 
 // errand says how the internal requests of one thread are answered. The zero value opens nodes.
 type errand struct {
-	// ordinary says that they are served like those of an application.
+	// ordinary says that they are served like those of an application, and finds is the directory that the next LOOKUP is expected to find.
 	ordinary bool
+	finds    atomic.Uint64
 	// getattr, if not nil, answers GETATTR of a regular file.
 	getattr func(cancel <-chan struct{}, h *fuse.InHeader, out *fuse.AttrOut) fuse.Status
 	// removexattr, if not nil, runs while the kernel holds the inode's lock for a REMOVEXATTR.
@@ -42,6 +43,8 @@ type errand struct {
 	parent, child uint64
 	childType     uint32
 	retried       atomic.Bool
+	// abandoned says that the lock under which that name was true has gone.
+	abandoned atomic.Bool
 	// lookups counts the LOOKUP requests.
 	lookups atomic.Int32
 }
@@ -110,6 +113,8 @@ func (f *FS) internalLookup(e *errand, parent uint64, name string, out *fuse.Ent
 	*out = fuse.EntryOut{Generation: generation}
 	node, err := strconv.ParseUint(name, 10, 64)
 	switch {
+	case e.abandoned.Load():
+		return fuse.EINTR // It leaves the kernel's cache as it is.
 	case parent == e.parent && name != ".":
 		out.NodeId, out.Attr = e.child, f.placeholder(e.child, e.childType)
 	case parent == fuse.FUSE_ROOT_ID && len(name) > attr.NameMax:

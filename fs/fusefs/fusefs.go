@@ -66,11 +66,13 @@ type FS struct {
 	// replies are those with names and attributes that the kernel may not have acted on; shortReads those to a READ of a file's last page.
 	replies, shortReads replyTable
 	directories         directoryTable
-	followers           chan struct{} // bounds the directories that are followed
-	busy                busyFolders
-	sizes               sizeTable
-	inodeLocks          inodeLocks
-	appends             splitAppends
+	// followers bounds the directories that are followed after a recall, and lookupFollowers those for which a LOOKUP waits.
+	followers, lookupFollowers chan struct{}
+	busy                       busyFolders
+	sizes                      sizeTable
+	inodeLocks                 inodeLocks
+	appends                    splitAppends
+	failedWrites               failedWrites
 	// truncating has the nodes whose size the kernel is changing: until that is answered it writes none of their mapped pages back.
 	truncating sync.Map
 	// writes are the WRITE requests under way.
@@ -87,7 +89,8 @@ func newFS(o Options, k *kernel) *FS {
 		kernel:        k,
 		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: o.Client, opts: o, log: o.Log,
 		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](),
-		drops: make(chan struct{}, notificationsMax), followers: make(chan struct{}, followersMax),
+		drops:     make(chan struct{}, notificationsMax),
+		followers: make(chan struct{}, followersMax), lookupFollowers: make(chan struct{}, followersMax),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone, f.requests.dropping = f.kernel.gone, func() bool { return k.dropping.Load() > 0 }
@@ -99,7 +102,7 @@ func newFS(o Options, k *kernel) *FS {
 	f.inodeLocks.waiting, f.appends.byNode = map[uint64]*inodeLock{}, map[uint64]*splitAppend{}
 	f.directories.init()
 	f.seesThreads = f.proc.showsThreads()
-	f.features.set(featureCallerSyscall, f.proc.showsCalls())
+	f.features.set(featureCallerSyscall, f.seesThreads && f.proc.showsCalls())
 	f.fallbacks.register(o.Stats, o.StatsPrefix+"fallback_stats")
 	f.requests.refused = f.fallbacks[fallbackReadAheadEnded]
 	if o.Stats != nil {

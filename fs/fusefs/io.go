@@ -105,8 +105,11 @@ func (f *FS) write(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, w *c
 	node, off, end := in.NodeId, in.Offset, in.Offset+uint64(in.Size)
 	r := f.writes.begin(in, !w.Paged) // A mapping's pages are valid: their lock must wait for them.
 	defer f.writes.end(node, r)
-	if err = f.admitWrite(h, in, w); err == nil {
+	if err = f.admitWrite(ctx, h, in, w); err == nil {
 		n, err = h.Write(ctx, w)
+	}
+	if err != nil && w.Direct {
+		f.failedWrites.note(in.Fh)
 	}
 	if w.LockEnd > 0 && err == nil {
 		f.keepEnd(in, w.End)
@@ -129,7 +132,7 @@ func (f *FS) write(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, w *c
 }
 
 // admitWrite refuses a WRITE that an expired wait has made unsafe, and gives an append that the kernel splits its lock.
-func (f *FS) admitWrite(h *client.Handle, in *fuse.WriteIn, w *client.Write) error {
+func (f *FS) admitWrite(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, w *client.Write) error {
 	why := ""
 	if w.Mapped {
 		if f.sizes.isLate(in.NodeId, extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}) && !h.Alone() {
@@ -141,12 +144,18 @@ func (f *FS) admitWrite(h *client.Handle, in *fuse.WriteIn, w *client.Write) err
 		why = "the kernel may have cleared these bytes for another client's truncate"
 	} else if w.Paged && w.Append && maySplit(in) {
 		w.LockEnd = pageSize + maxWrite
+	} else if w.Append && !w.Paged && h.Paged() {
+		return f.admitDirectAppend(ctx, h, in, w)
 	}
 	if why == "" {
 		return nil
 	}
 	f.fallbacks[fallbackWriteRefused].Inc()
-	return status.Errorf(status.IO, "%s", why)
+	err := status.Errorf(status.IO, "%s", why)
+	if w.Mapped {
+		h.WriteFailed(err) // The kernel's own record of the error is cleared by awaitWriteback.
+	}
+	return err
 }
 
 // Flush is sent for each close(2).

@@ -1,6 +1,7 @@
 package fusefs
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -34,7 +35,7 @@ func (f *FS) MayMove(dir fid.FID) {
 	if !known {
 		return
 	}
-	f.startFollower(func(ctx context.Context) {
+	f.startFollower(f.followers, func(ctx context.Context) {
 		for pause := time.Millisecond; pause < followTime; pause *= 4 {
 			select {
 			case <-time.After(pause):
@@ -53,18 +54,17 @@ func (f *FS) MayMove(dir fid.FID) {
 	})
 }
 
-// startFollower runs fn in the background, unless too many do. The channel is closed when fn has returned or was not begun.
-func (f *FS) startFollower(fn func(ctx context.Context)) <-chan struct{} {
-	done := make(chan struct{})
+// startFollower runs fn in the background if slots has room. The channel is closed when fn has returned, and nil if it was not begun.
+func (f *FS) startFollower(slots chan struct{}, fn func(ctx context.Context)) <-chan struct{} {
 	select {
-	case f.followers <- struct{}{}:
+	case slots <- struct{}{}:
 	default:
-		close(done)
-		return done
+		return nil
 	}
+	done := make(chan struct{})
 	f.wait.Go(func() {
 		fn(f.life)
-		<-f.followers
+		<-slots
 		close(done)
 	})
 	return done
@@ -84,13 +84,13 @@ func (f *FS) checkPlaces(ctx *requestContext, h *fuse.InHeader, name string, nod
 		limit := time.NewTimer(followWait)
 		defer limit.Stop()
 		select {
-		case <-f.startFollower(func(ctx context.Context) { f.follow(ctx, former) }):
+		case <-f.startFollower(f.lookupFollowers, func(ctx context.Context) { f.follow(ctx, former) }):
 		case <-limit.C:
 			f.fallbacks[fallbackMoveLate].Inc()
 		}
 	}
 	// To move a dentry between directories the kernel needs locks that the caller may hold itself, and then it fails the call with ESTALE. The old name is
-	// not true any more, and without its dentry there is nothing to move.
+	// not true any more, so its dentry is removed; one that is in use stays, and is moved by this lookup or by the follower.
 	if old, _ := f.directories.place(node); old.parent != 0 && old.parent != at.parent {
 		f.leaveTurn(ctx.cancel)
 		_, _ = f.notified(notifyWait, nil, func() error { return f.kernel.dropEntry(old, 0) })
@@ -102,12 +102,16 @@ func (f *FS) checkPlaces(ctx *requestContext, h *fuse.InHeader, name string, nod
 //
 // A caller whom only the MDT refuses, such as a squashed root, gets the directory in a and no error if the name is still true, as it would from the
 // kernel's cache. For a name that cannot be checked, keep says that the reply has to be ENOMEM.
-func (f *FS) spareDirectory(ctx context.Context, who *mdc.Caller, at dirName, a *attr.Attr, err error) (keep bool, _ error) {
+func (f *FS) spareDirectory(ctx context.Context, who *mdc.Caller, h *fuse.InHeader, name string, a *attr.Attr, err error) (keep bool, _ error) {
 	kind := status.Of(err)
 	if kind == status.NotExist || kind == status.Stale || kind == status.Interrupted || ctx.Err() != nil {
 		return false, err
 	}
+	at := dirName{h.NodeId, name}
 	node := f.directories.nodeAt(at)
+	if e := f.errands.of(h); e != nil { // The follower is root too, and has to reach the directories that only their owners may enter.
+		node = e.finds.Load()
+	}
 	switch {
 	case node == 0:
 		return false, err
@@ -132,7 +136,7 @@ func (f *FS) placeOf(ctx context.Context, node uint64) (dirName, error) {
 
 // follow looks up the present path of a directory. It does nothing for one that was removed, or moved out of the mount's root.
 func (f *FS) follow(ctx context.Context, node uint64) {
-	names, err := f.namesOf(ctx, node)
+	path, err := f.pathOf(ctx, node)
 	if err != nil {
 		return
 	}
@@ -141,10 +145,12 @@ func (f *FS) follow(ctx context.Context, node uint64) {
 		return
 	}
 	defer f.releaseAnchor()
-	_ = f.errands.run(&errand{ordinary: true}, func() error {
+	e := &errand{ordinary: true}
+	_ = f.errands.run(e, func() error {
 		dir := root
-		for _, name := range names { // One at a time, since the path may be longer than PATH_MAX.
-			if dir, err = unix.Openat(dir, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0); err != nil {
+		for _, step := range path { // One at a time, since the path may be longer than PATH_MAX.
+			e.finds.Store(step.node)
+			if dir, err = unix.Openat(dir, step.name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0); err != nil {
 				return err
 			}
 			defer unix.Close(dir)
@@ -153,16 +159,21 @@ func (f *FS) follow(ctx context.Context, node uint64) {
 	})
 }
 
-// namesOf is the path of a directory from the root of the mount.
-func (f *FS) namesOf(ctx context.Context, node uint64) (names []string, err error) {
-	for at := (dirName{parent: node}); f.node(at.parent) != f.opts.Root; names = append(names, at.name) {
-		if len(names) == depthMax {
-			return nil, status.Stale
+// pathStep is a directory and its name.
+type pathStep struct {
+	name string
+	node uint64
+}
+
+// pathOf is the path of a directory from the root of the mount.
+func (f *FS) pathOf(ctx context.Context, node uint64) (path []pathStep, err error) {
+	for f.node(node) != f.opts.Root {
+		at, err := f.placeOf(ctx, node)
+		if err != nil || len(path) == depthMax {
+			return nil, cmp.Or(err, error(status.Stale))
 		}
-		if at, err = f.placeOf(ctx, at.parent); err != nil {
-			return nil, err
-		}
+		path, node = append(path, pathStep{at.name, node}), at.parent
 	}
-	slices.Reverse(names)
-	return names, nil
+	slices.Reverse(path)
+	return path, nil
 }

@@ -216,6 +216,7 @@ func (f *FS) revalidate(root int, at dirName, node uint64, fileType uint32) erro
 		})
 	})
 	// The walk blocks on the directory's lock only if the kernel has no such dentry.
+	defer e.abandoned.Store(true)
 	if !f.awaitCall(call, notifyWait) || errors.Is(call.err, unix.ENOENT) {
 		return nil
 	}

@@ -155,6 +155,8 @@ func (r *pendingReply) observe(s threadState) bool {
 	switch {
 	case s.code != 'R':
 		return true
+	case s.ran == 0:
+		return false
 	case !r.runnable:
 		r.runnable, r.ran = true, s.ran
 	}

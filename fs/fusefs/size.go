@@ -19,7 +19,7 @@ import (
 // size is read through a descriptor of this process, and set by the means of resize.go, before the reply is sent.
 //
 // Invariant: when the reply to a short READ is sent, the kernel's size is not behind the READ's end, and no older, larger size is on its way there.
-// Invariant: a reply to an application changes the kernel's size of such a file only where the kernel holds the inode's lock for the request.
+// Invariant: a reply to an application changes the kernel's size of such a file only in syncLocked.
 //
 // A wait that expires here fails the request with EIO, or leaves a stat answered and the kernel without attributes.
 
@@ -97,12 +97,17 @@ func (f *FS) sizeMatches(r *resizing) (bool, error) {
 	return true, nil
 }
 
-// guardLookup comes before a reply with attributes for which the kernel holds a directory's lock, so it waits for nothing.
+// guardLookup comes before a reply with attributes for which the kernel may hold a directory's lock. So it does not wait for the kernel to take the
+// size, nor go through the node directory, whose lookup may need the lock of the root.
 func (f *FS) guardLookup(request *requestContext, a *attr.Attr) {
 	if shared, _ := f.c.SharedSize(a.FID); shared {
 		f.leaveTurn(request.cancel)
 		r := resizing{node: f.number(a.FID), size: a.Size}
-		if same, _ := f.sizeMatches(&r); !same {
+		same := false
+		if f.features.has(featureFileHandles) {
+			same, _ = f.sizeMatches(&r)
+		}
+		if !same {
 			f.ignore(r.node)
 		}
 	}
@@ -152,21 +157,29 @@ func (f *FS) syncSize(ctx context.Context, r *resizing) error {
 	}
 }
 
-// syncLocked comes before a reply whose size the kernel always takes. The kernel holds the inode's lock for the request. The change that the request asked
-// for is done, so a failure here is not its failure: the reply then keeps the size that the kernel has, and is marked as not to be cached.
+// syncLocked comes before a reply whose size the kernel always takes: to SETATTR, FALLOCATE and LINK, which hold the inode's lock, and to a CREATE that
+// finds an open file. The change is done, so a failure here is not the request's: the reply then keeps the size that the kernel has, if that is known.
+// The attributes are marked as not to be cached.
 func (f *FS) syncLocked(request *requestContext, a *attr.Attr) {
 	if shared, _ := f.c.SharedSize(a.FID); !shared {
 		return
 	}
 	f.leaveTurn(request.cancel)
-	ctx, cancel := context.WithTimeout(request, statWait)
+	ctx, cancel := context.WithTimeout(f.life, statWait)
 	defer cancel()
-	node := f.number(a.FID)
-	if err := f.syncSize(ctx, &resizing{node: node, refetch: true}); err != nil {
-		f.fallbacks[fallbackSizeDeferred].Inc()
-	}
-	if have, err := f.kernelSize(node); err == nil {
-		a.Size = have
+	node, size := f.number(a.FID), a.Size
+	// Beside the request, since the node directory's lookup may wait for the root, which the request may have locked.
+	call := f.startCall(func() (err error) {
+		if f.syncSize(ctx, &resizing{node: node, refetch: true}) != nil {
+			f.fallbacks[fallbackSizeDeferred].Inc()
+		}
+		size, err = f.kernelSize(node)
+		return err
+	})
+	select {
+	case <-call.done:
+		a.Size = pick(call.err == nil, size, a.Size)
+	case <-time.After(2 * statWait):
 	}
 	a.Volatile = true
 }

@@ -14,7 +14,7 @@ import (
 type systemCall struct {
 	// number is -1 where there is none or the thread is running.
 	number int
-	// compat says that a 32-bit program has made it, whose calls have other numbers.
+	// compat says that its stack lies below 4 GiB: most likely a 32-bit program has made it, whose calls have other numbers.
 	compat bool
 }
 
@@ -50,12 +50,22 @@ const compatLseek, compatLlseek = 19, 140
 
 // holdsInode reports whether the call asks for a file's attributes with the inode's lock held.
 func (c systemCall) holdsInode() bool {
-	if c.compat {
-		return c.number == compatLseek || c.number == compatLlseek
+	if c.compat && (c.number == compatLseek || c.number == compatLlseek) {
+		return true
 	}
 	switch c.number {
 	case unix.SYS_LSEEK, unix.SYS_UTIMENSAT, unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR, unix.SYS_SETXATTRAT,
 		unix.SYS_REMOVEXATTR, unix.SYS_LREMOVEXATTR, unix.SYS_FREMOVEXATTR, unix.SYS_REMOVEXATTRAT:
+		return true
+	}
+	return false
+}
+
+// writes reports whether the call writes to a file.
+func (c systemCall) writes() bool {
+	switch c.number {
+	case unix.SYS_WRITE, unix.SYS_PWRITE64, unix.SYS_WRITEV, unix.SYS_PWRITEV, unix.SYS_PWRITEV2, unix.SYS_IO_SUBMIT, unix.SYS_IO_URING_ENTER,
+		unix.SYS_SENDFILE, unix.SYS_SPLICE, unix.SYS_COPY_FILE_RANGE:
 		return true
 	}
 	return false

@@ -3,6 +3,7 @@ package fusefs
 import (
 	"bytes"
 	"context"
+	"errors"
 	"runtime"
 	"strconv"
 	"sync/atomic"
@@ -22,7 +23,10 @@ type threadState struct {
 }
 
 func (p *procfs) state(thread uint32) (s threadState) {
-	status, _ := p.read(thread, "status")
+	status, err := p.read(thread, "status")
+	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOMEM) {
+		return threadState{code: 'R'} // Nothing is known of the thread for now, so it has not been seen to move.
+	}
 	if code := statusField(status, "\nState:"); len(code) > 0 {
 		s.code = code[0]
 	}

@@ -56,9 +56,13 @@ func readNothing(fd int, off, end int64) error {
 	if size := int64(pageEnd(st.Size)); end < 0 || end > size {
 		end = size
 	}
-	for ; off < end; off += probeBytes {
-		// Any other error is that of an earlier WRITE, which fsync(2) reports.
-		_, _, _ = unix.Syscall6(unix.SYS_PREAD64, uintptr(fd), 0, uintptr(min(end-off, probeBytes)), uintptr(off), 0, 0)
+	for failures := 0; off < end; {
+		_, _, errno := unix.Syscall6(unix.SYS_PREAD64, uintptr(fd), 0, uintptr(min(end-off, probeBytes)), uintptr(off), 0, 0)
+		if errno == 0 || errno == unix.EFAULT {
+			off += probeBytes
+		} else if failures++; failures > 2 { // The error of an earlier WRITE ends a read before the wait, once.
+			return errno
+		}
 	}
 	return nil
 }

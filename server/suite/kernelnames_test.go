@@ -193,7 +193,7 @@ func unlinksCross(t *testing.T, _ *mounts, a, b string) {
 
 // TestARefusedLookupTakesNoNameAway: the kernel lets root pass, and only the MDT refuses it once it is squashed.
 func TestARefusedLookupTakesNoNameAway(t *testing.T) {
-	c := newCluster(t, layoutProcesses, clusterOptions{tls: true})
+	c := newCluster(t, layoutProcesses, clusterOptions{tls: true, clients: 2})
 	m, home := &mounts{cluster: c, at: c.dirs()}, c.mnt+"/home"
 	must(t, errors.Join(os.MkdirAll(home+"/job", 0o755), os.Chmod(home, 0o700), os.Chown(home, 4001, 4001)))
 	getcwd := workIn(t, home+"/job")
@@ -205,4 +205,13 @@ func TestARefusedLookupTakesNoNameAway(t *testing.T) {
 	if cwd, err := getcwd(); err != nil || cwd != home+"/job" {
 		t.Errorf("getcwd: %q, %v", cwd, err)
 	}
+	owner := principal{uid: 4001}
+	owner.do(t, func() { is(t, "rename", unix.Rename(m.at[1]+"/home/job", m.at[1]+"/home/moved"), nil) })
+	owner.do(t, func() { is(t, "the old name", unix.Access(home+"/job", unix.F_OK), unix.ENOENT) })
+	must(t, poll(10*time.Second, func() error {
+		if cwd, err := getcwd(); cwd != home+"/moved" {
+			return retry("getcwd after a rename by the other mount: %q, %v", cwd, err)
+		}
+		return nil
+	}))
 }

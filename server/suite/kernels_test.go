@@ -36,7 +36,7 @@ func runKernelCases(t *testing.T, m *mounts) {
 	for _, c := range []kernelCase{
 		{"restart", namesAfterRestart}, {"ageing", placesOutliveLocks}, {"rename", placesFollowRenames}, {"fstat", fstatBesideRenames},
 		{"unlink", unlinksCross}, {"extend", recordsUnderFlock}, {"truncate", readsBesideTruncates}, {"tail", tailOfAGrowingFile},
-		{"append", splitAppendsStayWhole}, {"msync", storesSurviveMsync}, {"mmap", everyHandleMaps},
+		{"append", splitAppendsStayWhole}, {"msync", storesSurviveMsync}, {"mmap", everyHandleMaps}, {"direct", directWritesOnAPagedHandle},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			roots := m.folders(t)
@@ -214,6 +214,30 @@ func splitAppendsStayWhole(t *testing.T, _ *mounts, a, b string) {
 		}
 	}
 	holdsOnAll(t, []string{b}, "f", string(got))
+}
+
+// directWritesOnAPagedHandle: the kernel serves O_DIRECT from fcntl(2) in another way than O_DIRECT from open(2).
+func directWritesOnAPagedHandle(t *testing.T, m *mounts, a, b string) {
+	const end = 1 << 20
+	m.lfs(t, "setstripe", "-E", "1M", "-c", "1", a+"/f")
+	first, second := openFile(t, a+"/f", unix.O_WRONLY), openFile(t, b+"/f", unix.O_WRONLY)
+	_, err := second.WriteString("kept")
+	must(t, err)
+	setFlags(t, first, unix.O_DIRECT)
+	if _, err := first.WriteAt(make([]byte, 4096), end); err == nil {
+		t.Error("a write behind the layout's end has succeeded")
+	}
+	holdsOnAll(t, []string{b, a}, "f", "kept")
+
+	var want []byte
+	for part := range byte(4) {
+		want = append(want, bytes.Repeat([]byte{'a' + part}, end)...)
+	}
+	lone := openFile(t, a+"/appended", unix.O_WRONLY|unix.O_CREAT)
+	setFlags(t, lone, unix.O_DIRECT|unix.O_APPEND)
+	_, err = lone.Write(want)
+	must(t, err)
+	holdsOnAll(t, []string{b}, "appended", string(want))
 }
 
 func mapShared(t *testing.T, f *os.File, length, protection int) []byte {
