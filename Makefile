@@ -75,7 +75,7 @@ test-kernels:
 	KERNEL_SHIFT=1 .ci/kernels bin/strake '$(KERNEL_TESTS)' $(KERNELS)
 
 test-kernels-short:
-	.ci/kernels bin/strake '^TestExactWithAllPrivileges$$/^(restart|ageing|rename|unlink|extend|truncate|append|msync|mmap)$$' $(KERNELS)
+	.ci/kernels bin/strake '^TestExactWithAllPrivileges$$/^(restart|extend|msync|mmap)$$' $(firstword $(KERNELS))
 
 idle-check:
 	@nice -n 19 $(MAKE) --no-print-directory -k check

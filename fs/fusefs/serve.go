@@ -114,6 +114,7 @@ func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capab
 	init := (*fuse.InitIn)(unsafe.Pointer(h))
 	capabilities = init.Flags64()
 	if s.mount, _ = fs.(*FS); s.mount != nil {
+		s.errands = &s.mount.errands
 		s.mount.features.readInit(capabilities, init.Minor)
 	}
 	s.answer(b)

@@ -55,7 +55,9 @@ type turns struct {
 	life     func(*reader)
 	asks     func() bool
 	spinners *wakeup.Spinners
-	workers  sync.WaitGroup
+	// errands knows the internal requests, which are quick too; it may be nil.
+	errands *errands
+	workers sync.WaitGroup
 
 	mu      sync.Mutex
 	readers int        // guarded by mu: those that wait for a request, or are about to
@@ -122,7 +124,8 @@ func (t *turns) fillLocked() {
 
 // isQuick reports whether a request computes little, and tells when it waits: see waits. A READ may wait for a disk of this host without telling.
 func isQuick(h *fuse.InHeader) bool {
-	return isFrequent(h) && h.Opcode != kernelRead && (h.Opcode != kernelWrite || sizeOfIO(h) <= aloneBytes) || isForget(h)
+	return isFrequent(h) && h.Opcode != kernelRead && (h.Opcode != kernelWrite || sizeOfIO(h) <= aloneBytes) || isForget(h) ||
+		h.Opcode == kernelReleasedir
 }
 
 // took notes that a reader begins to serve its request, and sees to it that the next one will be read. It reports whether the request may park.
@@ -144,7 +147,7 @@ func (t *turns) took(r *reader) (parks bool) {
 	default: // A task may move to another thread, or make way for the next one, without being less alone.
 		t.thread, t.run = h.Pid, max(t.run-aloneAfter, 0)
 	}
-	t.serveLocked(r, !t.aloneLocked() && !isQuick(h))
+	t.serveLocked(r, !t.aloneLocked() && !isQuick(h) && (t.errands == nil || t.errands.of(h) == nil))
 	b.parks = t.most == 1 && t.readers == 0 && !t.aloneLocked() && mayPark(h) && t.spinners.On()
 	return b.parks
 }
