@@ -14,8 +14,10 @@ type Cred struct {
 	// Caps counts only with ClaimCaps: ask Can.
 	Caps   Caps
 	Claims Claims
-	// Victims are the inode numbers that the names of an unlink or a rename led to when the kernel checked the request; 0 for none.
+	// Victims are the numbers of the inodes whose owner the kernel has checked: the one that is changed, or those that the names of an unlink or a
+	// rename led to; 0 for none. Owners are the owners that it had cached of them.
 	Victims [2]uint64
+	Owners  [2]Ownership
 	// Possible is the groups that a caller with unknown groups may be taken to be in; nil for none. A nodemap sets it, and it is never sent.
 	Possible GroupSet
 }

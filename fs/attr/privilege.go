@@ -75,6 +75,23 @@ func (c *Cred) SetCaps(caps Caps, held bool) {
 // Checked reports whether the client's kernel has permitted the request.
 func (c *Cred) Checked() bool { return c.Claims.Has(ClaimChecked) }
 
+// Ownership is an inode's user in the upper 32 bits and its group in the lower.
+type Ownership uint64
+
+// OwnedBy is the Ownership of a user and a group.
+func OwnedBy(uid, gid uint32) Ownership { return Ownership(uid)<<32 | Ownership(gid) }
+
+// CheckedOwner reports whether the client's kernel has permitted the request with a's present owner and group. The kernel does not refresh them before
+// it applies a rule for owners, so another client may have changed them.
+func (c *Cred) CheckedOwner(a *Attr) bool {
+	for i, ino := range c.Victims {
+		if ino == a.FID.Ino() && c.Owners[i] == OwnedBy(a.UID, a.GID) {
+			return c.Checked()
+		}
+	}
+	return false
+}
+
 // Uncheck withdraws all that rests on the kernel's check. It is for a request, or a part of one, that the kernel has not judged.
 func (c *Cred) Uncheck() {
 	c.Claims &^= ClaimChecked | ClaimSetGID

@@ -160,6 +160,17 @@ func (c *Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, e
 	return c.settle(ctx, &e.Parent, parent)
 }
 
+// CachedName is the inode that a name leads to, if a lock covers that. It sends nothing.
+func (c *Client) CachedName(parent fid.FID, entry string) (f fid.FID, ok bool) {
+	n := c.nodes.byName(parent.Ino(), entry)
+	if n == nil {
+		return fid.FID{}, false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.fid, n.leadsLocked(name{parent.Ino(), entry})
+}
+
 // Unlink removes a name, of a folder if rmdir.
 func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, rmdir bool) error {
 	if c.opts.ReadOnly {
@@ -167,13 +178,11 @@ func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	}
 	var out mdc.Unlinked
 	e := name{parent.Ino(), entry}
-	asks := *who
 	if n := c.nodes.hide(e).n; n != nil {
 		c.stale(n.fid.Ino())
-		asks.Victims[0] = n.fid.Ino()
 	}
 	pk := c.entering(parent)
-	if err := c.mdc.Unlink(ctx, &asks, parent, entry, rmdir, &out); err != nil {
+	if err := c.mdc.Unlink(ctx, who, parent, entry, rmdir, &out); err != nil {
 		return err
 	}
 	c.entered(&pk, parent, &out.Parent, out.Transno)
@@ -243,18 +252,16 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 	c.names.add(r.To.Ino(), r.ToName)
 	source, dest := name{r.From.Ino(), r.FromName}, name{r.To.Ino(), r.ToName}
 	moved, target := c.nodes.hide(source), c.nodes.hide(dest)
-	asks := *who
-	for i, h := range []hidden{moved, target} {
+	for _, h := range []hidden{moved, target} {
 		if h.n != nil {
 			c.stale(h.n.fid.Ino())
-			asks.Victims[i] = h.n.fid.Ino()
 		}
 	}
 	from, to := c.entering(r.From), c.entering(r.To)
 	c.renames.Add(1)
 	defer c.renamed()
 	var out mdc.Renamed
-	if err := c.mdc.Rename(ctx, &asks, r, &out); err != nil {
+	if err := c.mdc.Rename(ctx, who, r, &out); err != nil {
 		return err
 	}
 	c.entered(&from, r.From, &out.FromParent, out.Transno)

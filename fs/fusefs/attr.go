@@ -19,12 +19,14 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	byHandle := in.Flags()&fuse.FUSE_GETATTR_FH != 0
 	if !byHandle && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return f.proc.onlyChecks(in.Pid) }) {
 		f.putAttr(&a, &out.Attr) // Without a timeout: whoever wants times or links asks again.
+		f.owners.tell(in.NodeId, &a, in.Pid, 0)
 		return fuse.OK
 	}
 	if code := f.getattr(cancel, &in.InHeader, byHandle, &a); code != fuse.OK {
 		return code
 	}
 	f.putAttr(&a, &out.Attr)
+	f.owners.tell(in.NodeId, &a, in.Pid, 0)
 	out.SetTimeout(f.attrTimeout(&a))
 	return fuse.OK
 }
@@ -68,6 +70,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	}
 	var s fuse.Attr
 	f.putAttr(&a, &s)
+	f.owners.tell(in.NodeId, &a, in.Pid, 0)
 	out.SetTimeout(f.attrTimeout(&a))
 	out.Statx = fuse.Statx{
 		Mask: statxBasic | statxBtime, Blksize: s.Blksize, Nlink: s.Nlink, Uid: s.Uid, Gid: s.Gid, Mode: uint16(s.Mode),
@@ -116,6 +119,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		}
 	}
 	setattrCaller(&who, valid)
+	f.nameOwner(&who, &in.InHeader)
 	// The kernel sets the plain bit with the now bit.
 	if valid.Has(attr.ValidAtimeNow) {
 		valid &^= attr.ValidAtime
@@ -152,6 +156,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		f.syncLocked(ctx, &a)
 	}
 	f.putAttr(&a, &out.Attr)
+	f.owners.set(in.NodeId, &a)
 	if f.sees(&in.InHeader) { // The kernel takes these attributes even if they were taken back before it got to them.
 		f.replies.expect(&in.InHeader, in.NodeId, false)
 		out.SetTimeout(f.attrTimeout(&a))
@@ -251,6 +256,7 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, 
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
 	xattrCaller(&who, name, true)
+	f.nameOwner(&who, &in.InHeader)
 	aclCaller(&who, name, in.SetXAttrFlags)
 	return f.xattrCode("setxattr", in.NodeId, f.c.Setxattr(ctx, &who, f.node(in.NodeId), mdc.Xattr{Name: name, Value: data, Flags: in.Flags}))
 }
@@ -265,6 +271,7 @@ func (f *FS) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string) 
 	var who mdc.Caller
 	f.caller(h, 0, &who)
 	xattrCaller(&who, name, true)
+	f.nameOwner(&who, h)
 	if name == attr.XattrCapability {
 		// The kernel has asked for CAP_SETFCAP already, or removes it by itself because its caller writes: with the
 		// caller's ids, who need not be allowed to.

@@ -57,7 +57,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 			noted = true
 			f.replies.expect(&in.InHeader, in.NodeId, true)
 		}
-		f.fillEntry(&e.Attr, at, o)
+		f.fillEntry(&e.Attr, at, in.Pid, o)
 		f.tell(&e.Attr, at, o)
 		return true
 	})

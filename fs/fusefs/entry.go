@@ -47,6 +47,7 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 // Forget tells that the kernel has dropped a node, which so many answers had brought.
 func (f *FS) Forget(node, lookups uint64) {
 	f.directories.forget(node, lookups)
+	f.owners.forget(node, lookups)
 	f.c.Untold(f.node(node))
 }
 
@@ -139,6 +140,7 @@ func (f *FS) unlink(cancel <-chan struct{}, h *fuse.InHeader, name string, rmdir
 	f.caller(h, 0, &who)
 	f.busy.enter(h.NodeId)
 	defer f.busy.leave(h.NodeId)
+	f.nameVictims(&who, dirName{h.NodeId, name})
 	err := f.c.Unlink(ctx, &who, f.node(h.NodeId), name, rmdir)
 	if err == nil && rmdir {
 		f.directories.removed(dirName{h.NodeId, name})
@@ -169,6 +171,7 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 	defer f.busy.leave(in.NodeId)
 	f.busy.enter(in.Newdir)
 	defer f.busy.leave(in.Newdir)
+	f.nameVictims(&who, dirName{in.NodeId, from}, dirName{in.Newdir, to})
 	err := f.c.Rename(ctx, &who, &mdc.Renaming{
 		From: f.node(in.NodeId), FromName: from, To: f.node(in.Newdir), ToName: to, Flags: in.Flags,
 	})

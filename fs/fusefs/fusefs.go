@@ -73,6 +73,7 @@ type FS struct {
 	inodeLocks                 inodeLocks
 	appends                    splitAppends
 	failedWrites               failedWrites
+	owners                     ownerTable
 	// truncating has the nodes whose size the kernel is changing: until that is answered it writes none of their mapped pages back.
 	truncating sync.Map
 	// writes are the WRITE requests under way.
@@ -101,6 +102,7 @@ func newFS(o Options, k *kernel) *FS {
 	f.errands.byThread, f.anchor.root = xsync.NewMap[uint32, *errand](), -1
 	f.inodeLocks.waiting, f.appends.byNode = map[uint64]*inodeLock{}, map[uint64]*splitAppend{}
 	f.directories.init()
+	f.owners.init()
 	f.seesThreads = f.proc.showsThreads()
 	f.features.set(featureCallerSyscall, f.seesThreads && f.proc.showsCalls())
 	f.fallbacks.register(o.Stats, o.StatsPrefix+"fallback_stats")
@@ -197,17 +199,19 @@ const generation = 1
 // putEntry answers a request with the inode that a name in its folder leads to. An empty name is of no entry. The handler must not wait afterwards.
 func (f *FS) putEntry(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.EntryOut) {
 	at := dirName{h.NodeId, name}
-	f.fillEntry(a, at, out)
+	f.fillEntry(a, at, h.Pid, out)
 	if f.sees(h) {
 		f.replies.expect(h, out.NodeId, false)
 		f.tell(a, at, out)
 	}
 }
 
-// fillEntry is an answer with an inode of which the kernel keeps nothing.
-func (f *FS) fillEntry(a *attr.Attr, at dirName, out *fuse.EntryOut) {
+// fillEntry is an answer to a thread with an inode of which the kernel keeps nothing.
+func (f *FS) fillEntry(a *attr.Attr, at dirName, thread uint32, out *fuse.EntryOut) {
 	*out = fuse.EntryOut{NodeId: f.number(a.FID), Generation: generation}
 	f.putAttr(a, &out.Attr)
+	f.owners.tell(out.NodeId, a, thread, 1)
+	f.owners.slot(at).Store(out.NodeId)
 	if a.IsDir() {
 		f.directories.add(out.NodeId, at)
 	}

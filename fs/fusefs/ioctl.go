@@ -51,6 +51,7 @@ func (f *FS) Ioctl(cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
 	flagsCaller(&who, in.Cmd)
+	f.nameOwner(&who, &in.InHeader)
 	node := f.node(in.NodeId)
 	var a attr.Attr
 	le := binary.LittleEndian

@@ -82,6 +82,7 @@ func PutCaller(m *wirepb.Caller, c *attr.Cred) {
 	m.Uid, m.Gid, m.Umask = c.UID, c.GID, c.Umask
 	m.Groups = append(m.Groups[:0], c.Groups...)
 	m.Claims, m.Caps, m.Victim, m.OtherVictim = uint32(c.Claims), uint64(c.Caps), c.Victims[0], c.Victims[1]
+	m.VictimOwner, m.OtherVictimOwner = uint64(c.Owners[0]), uint64(c.Owners[1])
 }
 
 // Caller fills c from m; Groups shares m's memory.
@@ -93,6 +94,7 @@ func Caller(m *wirepb.Caller, c *attr.Cred) error {
 		return status.Errorf(status.Protocol, "wire: a caller with %d groups", len(m.Groups))
 	}
 	*c = attr.Cred{UID: m.Uid, GID: m.Gid, Groups: m.Groups, Umask: m.Umask & 0o777,
-		Claims: attr.Claims(m.Claims), Caps: attr.Caps(m.Caps), Victims: [2]uint64{m.Victim, m.OtherVictim}}
+		Claims: attr.Claims(m.Claims), Caps: attr.Caps(m.Caps), Victims: [2]uint64{m.Victim, m.OtherVictim},
+		Owners: [2]attr.Ownership{attr.Ownership(m.VictimOwner), attr.Ownership(m.OtherVictimOwner)}}
 	return nil
 }

@@ -36,7 +36,8 @@ func modeAllows(c *attr.Cred, n *inode, want uint32) bool {
 	return mode&want == want
 }
 
-// owner reports whether the caller may do what only the owner may: inode_owner_or_capable.
+// owner reports whether the caller may do what only the owner may: inode_owner_or_capable. Where the kernel has not refreshed its attributes
+// for the call, uncheckFormerOwner comes first.
 func owner(c *attr.Cred, n *inode) bool {
 	return c.UID == n.UID || c.Checked() || c.Can(attr.CapFowner)
 }

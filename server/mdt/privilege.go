@@ -2,7 +2,6 @@ package mdt
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -58,15 +57,23 @@ func keepsSgid(c *attr.Cred, gid uint32) bool {
 	return c.Claims.Has(attr.ClaimSetGID) && (c.Checked() || c.MayBeInGroup(gid))
 }
 
-// stickyAllows checks that a directory's sticky bit lets the caller take a name from victim. The kernel's check counts only for the inode that it was
-// made on: another client may have given the name to somebody else's file since.
+// uncheckFormerOwner withdraws the kernel's check from a request that changes n, unless it was made with n's present owner and group. The caller's own ids
+// and capabilities decide then.
+func uncheckFormerOwner(c *attr.Cred, n *inode) {
+	if c.Checked() && !c.CheckedOwner(&n.Attr) {
+		c.Uncheck()
+	}
+}
+
+// stickyAllows checks that a directory's sticky bit lets the caller take a name from victim. The kernel's check counts only for the inode and the
+// owner that it was made on: another client may have changed either since.
 func stickyAllows(c *attr.Cred, dir, victim *inode) error {
 	switch {
 	case dir.Mode&attr.Sticky == 0, c.UID == victim.UID, c.UID == dir.UID, c.Can(attr.CapFowner):
 		return nil
 	case !c.Checked():
 		return status.Perm
-	case !slices.Contains(c.Victims[:], victim.FID.Ino()):
+	case !c.CheckedOwner(&victim.Attr):
 		return errUnchecked
 	}
 	return nil

@@ -14,8 +14,9 @@ func TestKernelCheckCoversOnlyWhatTheKernelSaw(t *testing.T) {
 	cl := newCluster(t).client()
 	dir := cl.must(rootFID, "tmp", attr.TypeDir|0o1777)
 	file := cl.must(dir, "f", attr.TypeFile|0o600)
+	var owner attr.Ownership
 	checked := func(victim uint64) *wirepb.Caller {
-		return &wirepb.Caller{Uid: 4002, Gid: 4002, Claims: uint32(attr.ClaimCaps | attr.ClaimChecked | attr.ClaimACL), Victim: victim}
+		return &wirepb.Caller{Uid: 4002, Gid: 4002, Claims: uint32(attr.ClaimCaps | attr.ClaimChecked | attr.ClaimACL), Victim: victim, VictimOwner: uint64(owner)}
 	}
 	_, err := cl.make(who{}, dir, "f", attr.TypeFile|0o600, withOpen(oRdwr|oCreat), func(m *wirepb.CreateRequest) { m.Caller = checked(0) })
 	wantKind(t, "a create that finds a file", err, status.Stale)
@@ -24,5 +25,8 @@ func TestKernelCheckCoversOnlyWhatTheKernelSaw(t *testing.T) {
 		return cl.do(wire.OpUnlink, m, &wirepb.UnlinkReply{})
 	}
 	wantKind(t, "unlink of another inode than was checked", unlink(file.Ino()+1), status.Stale)
+	owner = attr.OwnedBy(4002, 4002)
+	wantKind(t, "unlink that was checked with another owner", unlink(file.Ino()), status.Stale)
+	owner = attr.OwnedBy(0, 0)
 	wantKind(t, "unlink of the one that was checked", unlink(file.Ino()), status.OK)
 }

@@ -26,6 +26,9 @@ const (
 // ownChecks are changes that clear set-uid too, under checks of their own.
 const ownChecks = attr.ValidSize | attr.ValidUID | attr.ValidGID | attr.ValidMode
 
+// ownerRules are changes that an inode's owner may make for being that.
+const ownerRules = attr.ValidMode | attr.ValidUID | attr.ValidGID | attr.ValidFlags | attr.ValidProjID | timesValid | nowValid
+
 // setattr changes attributes as notify_change of Linux does. A new size is only noted: the client that asks becomes a writer,
 // cuts the objects and reports.
 func (o *op) setattr() error {
@@ -152,6 +155,9 @@ func contentTakes(n *inode) ldlm.Bits {
 // maySetattr checks the change: may_setattr and setattr_prepare of Linux, and what open and truncate check before them.
 func (o *op) maySetattr(m *wirepb.SetattrRequest, n *inode, a *attr.Attr, valid attr.Valid) error {
 	c := &o.cred
+	if valid.Any(ownerRules) {
+		uncheckFormerOwner(c, n)
+	}
 	explicit := valid.Any(timesValid) || valid.Any(nowValid) && !valid.Has(nowValid)
 	if valid.Has(attr.ValidSize) {
 		if err := o.mayTruncate(m, n, a.Size, valid); err != nil {

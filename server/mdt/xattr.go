@@ -290,6 +290,7 @@ func mayACL(c *attr.Cred, n *inode, a acl, k class) error {
 		}
 		return status.Access
 	}
+	uncheckFormerOwner(c, n)
 	if !owner(c, n) {
 		return status.Perm
 	}

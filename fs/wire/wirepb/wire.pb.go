@@ -122,11 +122,15 @@ type Caller struct {
 	// claims and caps have the bits of attr.Claims and attr.Caps. Without claims, user 0 is privileged and nobody else.
 	Claims uint32 `protobuf:"varint,8,opt,name=claims,proto3" json:"claims,omitempty"`
 	Caps   uint64 `protobuf:"varint,9,opt,name=caps,proto3" json:"caps,omitempty"`
-	// victim and other_victim are the inode numbers that the names of an unlink or a rename led to when the client's kernel checked it.
-	Victim        uint64 `protobuf:"varint,10,opt,name=victim,proto3" json:"victim,omitempty"`
-	OtherVictim   uint64 `protobuf:"varint,11,opt,name=other_victim,json=otherVictim,proto3" json:"other_victim,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// victim and other_victim are the numbers of the inodes whose owner the client's kernel has checked: the one that is changed, or those that the names of
+	// an unlink or a rename led to.
+	Victim      uint64 `protobuf:"varint,10,opt,name=victim,proto3" json:"victim,omitempty"`
+	OtherVictim uint64 `protobuf:"varint,11,opt,name=other_victim,json=otherVictim,proto3" json:"other_victim,omitempty"`
+	// victim_owner and other_victim_owner are the owners that the kernel had cached of them: the user in the upper 32 bits, the group in the lower.
+	VictimOwner      uint64 `protobuf:"varint,12,opt,name=victim_owner,json=victimOwner,proto3" json:"victim_owner,omitempty"`
+	OtherVictimOwner uint64 `protobuf:"varint,13,opt,name=other_victim_owner,json=otherVictimOwner,proto3" json:"other_victim_owner,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Caller) Reset() {
@@ -232,6 +236,20 @@ func (x *Caller) GetVictim() uint64 {
 func (x *Caller) GetOtherVictim() uint64 {
 	if x != nil {
 		return x.OtherVictim
+	}
+	return 0
+}
+
+func (x *Caller) GetVictimOwner() uint64 {
+	if x != nil {
+		return x.VictimOwner
+	}
+	return 0
+}
+
+func (x *Caller) GetOtherVictimOwner() uint64 {
+	if x != nil {
+		return x.OtherVictimOwner
 	}
 	return 0
 }
@@ -10069,7 +10087,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05Empty\" \n" +
 	"\n" +
 	"ErrorReply\x12\x12\n" +
-	"\x04text\x18\x01 \x01(\fR\x04text\"\xff\x01\n" +
+	"\x04text\x18\x01 \x01(\fR\x04text\"\xd0\x02\n" +
 	"\x06Caller\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x16\n" +
@@ -10082,7 +10100,9 @@ const file_wire_proto_rawDesc = "" +
 	"\x04caps\x18\t \x01(\x04R\x04caps\x12\x16\n" +
 	"\x06victim\x18\n" +
 	" \x01(\x04R\x06victim\x12!\n" +
-	"\fother_victim\x18\v \x01(\x04R\votherVictim\"\xf1\x04\n" +
+	"\fother_victim\x18\v \x01(\x04R\votherVictim\x12!\n" +
+	"\fvictim_owner\x18\f \x01(\x04R\vvictimOwner\x12,\n" +
+	"\x12other_victim_owner\x18\r \x01(\x04R\x10otherVictimOwner\"\xf1\x04\n" +
 	"\x04Attr\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x12\n" +

@@ -123,6 +123,16 @@ func (m *Caller) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.OtherVictimOwner != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OtherVictimOwner))
+		i--
+		dAtA[i] = 0x68
+	}
+	if m.VictimOwner != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.VictimOwner))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.OtherVictim != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OtherVictim))
 		i--
@@ -11654,6 +11664,12 @@ func (m *Caller) SizeVT() (n int) {
 	if m.OtherVictim != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.OtherVictim))
 	}
+	if m.VictimOwner != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.VictimOwner))
+	}
+	if m.OtherVictimOwner != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.OtherVictimOwner))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -15532,6 +15548,44 @@ func (m *Caller) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.OtherVictim |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field VictimOwner", wireType)
+			}
+			m.VictimOwner = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.VictimOwner |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OtherVictimOwner", wireType)
+			}
+			m.OtherVictimOwner = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.OtherVictimOwner |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
