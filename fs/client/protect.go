@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"golang.org/x/sys/unix"
 )
@@ -13,9 +15,7 @@ import (
 
 // flags returns a file's present flags. They are cached under the PERM lock, which whoever changes them calls back; without it the MDT is asked.
 func (c *Client) flags(ctx context.Context, in *inode) (attr.Flags, error) {
-	in.mu.Lock()
-	flags, cached := in.last.Flags, in.caps == capsNone
-	in.mu.Unlock()
+	flags, cached := in.lastFlags()
 	if cached {
 		return flags, nil
 	}
@@ -26,16 +26,44 @@ func (c *Client) flags(ctx context.Context, in *inode) (attr.Flags, error) {
 	return a.Flags, nil
 }
 
+// lastFlags returns the flags that the MDT told last, and whether a lock still covers them.
+func (in *inode) lastFlags() (flags attr.Flags, cached bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.last.Flags, in.caps == capsNone
+}
+
+// mappedFlagsWait is how long a mapped write waits for an MDT that is connected but does not answer.
+const mappedFlagsWait = time.Second
+
+// mappedFlags is flags for a mapped write, and falls back on the last known ones. The kernel sends mapped pages only once, and the return of an OST's
+// lock may wait for them: that must not depend on the MDT.
+func (c *Client) mappedFlags(ctx context.Context, in *inode) attr.Flags {
+	flags, cached := in.lastFlags()
+	if cached || c.mdc.Import().State() != rpc.StateFull {
+		return flags
+	}
+	ctx, cancel := context.WithTimeout(ctx, mappedFlagsWait)
+	defer cancel()
+	flags, _ = c.flags(ctx, in)
+	return flags
+}
+
 // mayWrite refuses a write that the file's flags forbid, with an error of kind Perm.
 func (h *Handle) mayWrite(ctx context.Context, w *Write) error {
+	if w.Mapped {
+		if h.c.mappedFlags(ctx, h.in)&attr.FlagsProtecting == 0 {
+			return nil
+		}
+		h.dropRefused(w)
+		return status.Perm
+	}
 	flags, err := h.c.flags(ctx, h.in)
 	switch {
-	case err != nil && !w.Mapped: // The kernel sends mapped pages only once, so the last known flags decide for them.
+	case err != nil:
 		return err
 	case flags&attr.FlagsProtecting == 0:
 		return nil
-	case w.Mapped:
-		h.dropRefused(w)
 	case flags&attr.FlagImmutable != 0:
 	case w.Append, h.Alone() && w.Offset >= h.in.file.Size(): // Beside other writers only O_APPEND is sure to miss their bytes.
 		return nil

@@ -13,6 +13,17 @@ func (o *Object) Dirty() bool {
 	return !o.dirty.Empty()
 }
 
+// StartFlush sends what is dirty in the background, unless it is doing so already. It does not wait. A failure becomes the file's delayed error.
+func (o *Object) StartFlush() {
+	if !o.Dirty() || o.starting.Swap(true) {
+		return
+	}
+	go func() {
+		defer o.starting.Store(false)
+		_ = o.Flush(o.set.life) // What it could not wait for stays dirty.
+	}()
+}
+
 // FlushInline is Flush for a system call that waits for the result. It sends from the caller's goroutine, which saves every small file's close two
 // goroutine switches. If ctx ends while a request is in flight, the bytes stay dirty and the Object stays busy until that request has ended, so
 // that no later write can overtake it.

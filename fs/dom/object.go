@@ -28,6 +28,8 @@ type Object struct {
 	old atomic.Bool
 	// owed says that it was written under a read lock: see Announce.
 	owed atomic.Bool
+	// starting says that a goroutine of StartFlush runs.
+	starting atomic.Bool
 	// losses counts the times that a lock was lost. Written with mu held.
 	losses atomic.Uint32
 

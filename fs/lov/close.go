@@ -45,7 +45,7 @@ func (f *File) WriteBack(ctx context.Context) error {
 	return nil
 }
 
-// writeBackHead flushes the DoM component if it is dirty. Writes call it before they cache bytes behind that component: objects are written back as
+// writeBackHead flushes the DoM component if it is dirty. Writes other than mapped ones call it before they cache bytes behind that component: objects are written back as
 // soon as an RPC is full, and a client that died then would leave a file that begins with zeros. Holding back the objects' RPCs instead would make the
 // return of an OST's lock depend on the MDT.
 // Precondition: as for WriteBack.

@@ -340,8 +340,8 @@ func (w *writing) mappedPiece(ctx context.Context, b []byte, off uint64) (int, e
 	if off < w.v.headEnd {
 		return w.mappedHead(ctx, b, off)
 	}
-	if err := w.v.writeBackHead(ctx); err != nil && status.Of(err) != status.TimedOut { // The kernel would not send the pages again.
-		return 0, err
+	if w.v.head != nil {
+		w.v.head.StartFlush() // The return of an OST's lock may wait for these pages, and must not depend on the MDT.
 	}
 	done := 0
 	var err error
