@@ -4,13 +4,15 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // FlushFor serves one close(2) by a thread, 0 if the kernel cannot name it. It returns nil when the servers have acknowledged all that was written to the
 // file on this mount, and otherwise the error of the write-back. It waits for servers that are away until ctx ends.
 //
 // A process that has only inherited the descriptor neither waits nor takes the error. Every forked child closes what it inherits, and it may be the
-// command that brings the server back. The process that wrote the bytes has its own close still to come.
+// command that brings the server back. The process that wrote the bytes has its own close still to come. A close by any process but the opener's leaves
+// the error to be reported again, because a child that exits ignores it.
 // Precondition: the caller is the goroutine that serves ctx.
 func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 	h.cached.flushed.Store(true)
@@ -34,7 +36,12 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 		}
 	}
 	h.writers.flushed(writes)
-	return h.Flush()
+	if file.LastFailure().Number == h.told.Load() || sameProcess(thread, h.thread) {
+		return h.Flush()
+	}
+	var told atomic.Uint64
+	told.Store(h.told.Load())
+	return h.flush(&told)
 }
 
 // UnlockInBackground releases an owner's fcntl locks for a close whose caller was killed during the write-back. The request must still be sent, and

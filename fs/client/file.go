@@ -358,11 +358,14 @@ func (h *Handle) dropWritten(off, n uint64) {
 }
 
 // Flush reports errors of earlier delayed writes and waits for nothing, the MDT included. FlushFor writes back before it.
-func (h *Handle) Flush() error {
+func (h *Handle) Flush() error { return h.flush(&h.told) }
+
+// flush is Flush for a caller that knows of the delayed errors up to told.
+func (h *Handle) flush(told *atomic.Uint64) error {
 	if err := h.standing(); err != nil {
 		return err
 	}
-	return h.report(h.in.file.TakeError(), &h.told)
+	return h.report(h.in.file.TakeError(), told)
 }
 
 // report passes on the outcome of an fsync or close. Only one call takes the file's delayed error, and it may be a reader's close, or a write that its

@@ -27,6 +27,15 @@ func processOf(thread uint32) (p process, known bool) {
 	return process(id), err == nil && process(id).has(thread)
 }
 
+// sameProcess reports whether two threads are known to be of one process.
+func sameProcess(a, b uint32) bool {
+	if a == b {
+		return a != 0
+	}
+	p, known := processOf(a)
+	return known && p.has(b)
+}
+
 // has reports whether a thread is one of p's. Signal 0 is not delivered: the kernel only looks for its receiver.
 func (p process) has(thread uint32) bool { return receiverFound(unix.Tgkill(int(p), int(thread), 0)) }
 

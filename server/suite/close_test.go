@@ -137,6 +137,15 @@ func TestCloseAndItsServers(t *testing.T) {
 			run(t, "", "true") // The child's close must leave the error to this process.
 			is(t, "close", f.Close(), unix.ENOSPC)
 		})
+		t.Run("error of "+server+" in a child", func(t *testing.T) {
+			f := dirty(t, server)
+			m.fail(t, server, "error_reply", "ENOSPC", "op:"+op)
+			defer m.fail(t, server, "0", "0", "")
+			child := exec.Command("sh", "-c", "printf child")
+			child.Stdout = f
+			must(t, child.Run()) // Its exit ignores the error.
+			is(t, "the opener's close", f.Close(), unix.ENOSPC)
+		})
 		t.Run("waits for "+server, func(t *testing.T) {
 			f := dirty(t, server)
 			writer := exec.Command("sh", "-c", "printf child; echo >&2; exec sleep 600")
