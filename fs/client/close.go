@@ -12,7 +12,7 @@ import (
 //
 // A process that has only inherited the descriptor neither waits nor takes the error. Every forked child closes what it inherits, and it may be the
 // command that brings the server back. The process that wrote the bytes has its own close still to come. A close by any process but the opener's leaves
-// the error to be reported again, because a child that exits ignores it.
+// the error to be reported again, because a child that exits ignores it. Nobody knows who has stored into a mapping, so every process waits for such bytes.
 // Precondition: the caller is the goroutine that serves ctx.
 func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 	h.cached.flushed.Store(true)
@@ -21,13 +21,13 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 		return h.Flush()
 	}
 	file := h.in.file
-	writes := h.writers.count()
+	writes, mapped := h.writers.count(), h.in.mappedWrites.Load()
 	unwritten := file.Unwritten()
 	if !unwritten && file.LastFailure().Number == h.told.Load() {
-		h.writers.flushed(writes)
+		h.flushed(writes, mapped)
 		return nil
 	}
-	if !h.writers.includes(thread, h.thread) {
+	if mapped == h.in.mappedFlushed.Load() && !h.writers.includes(thread, h.thread) {
 		return nil
 	}
 	if unwritten {
@@ -35,13 +35,19 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 			return err
 		}
 	}
-	h.writers.flushed(writes)
+	h.flushed(writes, mapped)
 	if file.LastFailure().Number == h.told.Load() || sameProcess(thread, h.thread) {
 		return h.Flush()
 	}
 	var told atomic.Uint64
 	told.Store(h.told.Load())
 	return h.flush(&told)
+}
+
+// flushed notes that so many writes through the handle, and so many mapped writes to its file, have been written back.
+func (h *Handle) flushed(writes, mapped uint64) {
+	h.writers.flushed(writes)
+	h.in.mappedFlushed.Store(mapped)
 }
 
 // UnlockInBackground releases an owner's fcntl locks for a close whose caller was killed during the write-back. The request must still be sent, and
@@ -115,7 +121,7 @@ func (w *writerThreads) includes(closer, opener uint32) bool {
 	if !known || p.has(opener) {
 		return true
 	}
-	if len(ids) == 0 { // The bytes are those of a mapping, or of another handle.
+	if len(ids) == 0 { // The bytes are those of another handle.
 		return !threadExists(opener)
 	}
 	return slices.ContainsFunc(ids, func(id uint32) bool { return p.has(id) || !threadExists(id) })

@@ -301,6 +301,8 @@ func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
 	}
 	if n > 0 && !w.Mapped {
 		h.writers.add(w.Thread)
+	} else if n > 0 {
+		h.in.mappedWrites.Add(1)
 	}
 	if n > 0 {
 		h.in.wrote(t)

@@ -31,6 +31,8 @@ type inode struct {
 	followed atomic.Bool
 	// notReads counts the calls that show a handle to be open for something else than reading: see noteCachedReads.
 	notReads atomic.Uint32
+	// mappedWrites counts the writes of mapped pages, which the kernel sends through any handle; mappedFlushed is that count at the last write-back by a close.
+	mappedWrites, mappedFlushed atomic.Uint64
 
 	mu sync.Mutex
 	// refs counts handles, operations and reports on their way; at 0 the table drops the inode. guarded by mu
