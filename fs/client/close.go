@@ -32,7 +32,7 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 	}
 	if unwritten {
 		if err := file.WriteBack(ctx); err != nil {
-			return err
+			return h.in.ioError(err)
 		}
 	}
 	h.flushed(writes, mapped)
@@ -41,7 +41,7 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 	}
 	var told atomic.Uint64
 	told.Store(h.told.Load())
-	return h.flush(&told)
+	return h.in.ioError(h.flush(&told))
 }
 
 // flushed notes that so many writes through the handle, and so many mapped writes to its file, have been written back.

@@ -360,7 +360,7 @@ func (h *Handle) dropWritten(off, n uint64) {
 }
 
 // Flush reports errors of earlier delayed writes and waits for nothing, the MDT included. FlushFor writes back before it.
-func (h *Handle) Flush() error { return h.flush(&h.told) }
+func (h *Handle) Flush() error { return h.in.ioError(h.flush(&h.told)) }
 
 // flush is Flush for a caller that knows of the delayed errors up to told.
 func (h *Handle) flush(told *atomic.Uint64) error {
@@ -387,7 +387,9 @@ func (h *Handle) report(err error, told *atomic.Uint64) error {
 func (h *Handle) reportSync(err error) error { return h.report(h.report(err, &h.told), &h.synced) }
 
 // Fsync makes data, size and every change of the inode durable.
-func (h *Handle) Fsync(ctx context.Context) error {
+func (h *Handle) Fsync(ctx context.Context) error { return h.in.ioError(h.fsync(ctx)) }
+
+func (h *Handle) fsync(ctx context.Context) error {
 	if err := h.alive(ctx); err != nil {
 		return err
 	}
@@ -400,7 +402,7 @@ func (h *Handle) Fsync(ctx context.Context) error {
 	if err := h.c.mdc.Sync(ctx, h.in.fid, false); err != nil {
 		return err
 	}
-	return h.reportSync(h.Flush()) // The MDT that has answered may be one that has lost the bytes, and has evicted this mount or refused their replay.
+	return h.reportSync(h.flush(&h.told)) // The MDT that has answered may be one that has lost the bytes, and has evicted this mount or refused their replay.
 }
 
 // Fallocate does what fallocate(2) does, for the modes that the OSTs know.
@@ -437,7 +439,8 @@ func (h *Handle) Seek(ctx context.Context, off uint64, hole bool) (uint64, error
 	if err := h.alive(ctx); err != nil {
 		return 0, err
 	}
-	return h.in.file.Seek(ctx, off, hole)
+	at, err := h.in.file.Seek(ctx, off, hole)
+	return at, h.in.ioError(err)
 }
 
 // CopyTo copies n bytes to another open file, which who writes, and tells how many arrived; fewer is no error.
