@@ -13,7 +13,8 @@ import (
 
 // This file finds out who has sent a request. The request has the caller's thread and, unless the mount allows id-mapped mounts, its ids. Groups,
 // capabilities and the user namespace come from the thread. A thread outside this process's pid namespace has number 0 and cannot be looked at: it
-// counts as privileged if it is user 0, and its groups are unknown.
+// counts as privileged if it is user 0, and its groups are unknown. A kernel thread, as of nfsd, acts for somebody whom only the request's ids could name:
+// without them it counts as nobody.
 
 const (
 	// noID is the uid and gid in a request that has none.
@@ -83,7 +84,8 @@ func (w *writers) Identify(thread uint32, cred attr.Cred) attr.Cred {
 
 // Identify implements mdc.Identifier.
 func (c *callers) Identify(thread uint32, cred attr.Cred) attr.Cred {
-	if cred.UID == noID {
+	withoutIDs := cred.UID == noID
+	if withoutIDs {
 		cred.UID, cred.GID = c.idsOf(thread)
 	}
 	caps, seen := capsOf(thread)
@@ -91,7 +93,10 @@ func (c *callers) Identify(thread uint32, cred attr.Cred) attr.Cred {
 		cred.Claims |= attr.ClaimGroupsUnknown
 		return cred
 	}
-	e := c.groups.of(c.proc, groupKey{thread, cred.UID, cred.GID, caps})
+	e := c.groups.of(c.proc, groupKey{thread, cred.UID, cred.GID, caps, withoutIDs})
+	if e.kernel {
+		cred.UID, cred.GID = nobody, nobody
+	}
 	cred.Groups, cred.Claims = e.groups, cred.Claims|attr.ClaimCaps
 	if e.privileged {
 		cred.Caps = caps
@@ -114,7 +119,8 @@ func (c *callers) exempt(in *fuse.WriteIn) bool {
 		return false
 	}
 	// The kernel counts CAP_FSETID only in the initial user namespace.
-	return fsetid || c.groups.of(c.proc, groupKey{in.Pid, noID, noID, caps}).privileged
+	withoutIDs := in.Uid == noID
+	return fsetid && !withoutIDs || c.groups.of(c.proc, groupKey{in.Pid, noID, noID, caps, withoutIDs}).privileged
 }
 
 // own returns the header of a request with the thread's own ids. On a mount that allows id-mapped mounts a create has mapped ones, and other requests none.

@@ -24,6 +24,8 @@ type groupCache struct {
 type groupKey struct {
 	tid, uid, gid uint32
 	caps          attr.Caps
+	// withoutIDs says that the request had no ids.
+	withoutIDs bool
 }
 
 type groupEntry struct {
@@ -32,7 +34,9 @@ type groupEntry struct {
 	known  bool
 	// privileged says that the thread's capabilities count for the whole file system.
 	privileged bool
-	until      time.Time
+	// kernel says that a request without ids came from a kernel thread. All else is unset then.
+	kernel bool
+	until  time.Time
 }
 
 // of tells of a thread that calls with these ids and capabilities. With noID for the ids it tells privileged alone.
@@ -56,6 +60,9 @@ func (g *groupCache) of(proc *procfs, key groupKey) groupEntry {
 }
 
 func readGroups(proc *procfs, key groupKey) (e groupEntry) {
+	if key.withoutIDs && key.caps == attr.CapsAll && proc.isKernelThread(key.tid) {
+		return groupEntry{kernel: true}
+	}
 	if key.caps != 0 {
 		shares, known := proc.sharesUserNamespace(key.tid)
 		e.privileged = shares || !known && key.uid == 0

@@ -106,6 +106,12 @@ func (p *procfs) sharesUserNamespace(thread uint32) (shares, known bool) {
 	return err == nil && bytes.Equal(m, p.uidMap), err == nil
 }
 
+// isKernelThread reports whether a thread is the kernel's own. Every kernel that has id-mapped FUSE mounts tells that.
+func (p *procfs) isKernelThread(thread uint32) bool {
+	status, _ := p.read(thread, "status")
+	return string(statusField(status, "\nKthread:")) == "1"
+}
+
 // dying reports whether a thread is gone or has SIGKILL pending: the kernel turns every fatal signal into that. known is false for a thread that
 // cannot be seen.
 func (p *procfs) dying(thread uint32) (dying, known bool) {
