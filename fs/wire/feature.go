@@ -15,6 +15,9 @@ const FeatureChecked Features = 1 << 2
 // FeatureAwaitOST: the client repeats a request that fails with status.NoOST, so the MDT need not hold it while OSTs are away.
 const FeatureAwaitOST Features = 1 << 8
 
+// FeatureCloseFlushes: the client writes a file back in close(2), so it closes its handle at the MDT right afterwards.
+const FeatureCloseFlushes Features = 1 << 9
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 

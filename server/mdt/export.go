@@ -56,6 +56,8 @@ type export struct {
 	sent  sentGrants
 	// programs is the MDT's, and hears of every handle.
 	programs *programs
+	// peer is the target's side of this export.
+	peer *target.Export
 	// nid is where the client is, as records of changes have it.
 	nid atomic.Pointer[[]byte]
 }
@@ -64,7 +66,7 @@ type export struct {
 func (h *Handler) newExport(x *target.Export) {
 	s := &export{
 		handles: map[uint64]handle{}, folders: map[fid.FID]int{}, writing: map[fid.FID]struct{}{}, reading: map[fid.FID]int{},
-		programs: &h.programs,
+		programs: &h.programs, peer: x,
 		// Handles of an earlier start of the target are none of this one.
 		last: uint64(h.o.Clock().UnixNano()) << 1 >> 21 << 20,
 	}

@@ -6,12 +6,14 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 )
 
 // This file keeps a file from being written on one client while it runs as a program on another: whoever comes second gets ETXTBSY. Within one
 // mount the kernel does that. The kernel opens a program with oExec, and keeps it open until the last process that runs it has ended.
 //
-// Invariant: but for opens that are handed back after a restart, no file has a handle with oExec of one client and a handle for writing of another.
+// Invariant: but for opens that are handed back after a restart, and writers without wire.FeatureCloseFlushes, no file has a handle with oExec of one
+// client and a handle for writing of another.
 // Opens with oExec hold OPEN in mode EX, so that none is checked and counted beside an open for writing.
 
 // closeWait is how long a request waits for the handles in its way to be closed. A client hears of a file's last close after close(2) or exit(2) has
@@ -61,14 +63,15 @@ func (p *programs) runsElsewhere(f fid.FID, x *export) bool {
 	return len(clients) > 1 || len(clients) == 1 && clients[x] == 0
 }
 
-// writtenElsewhere reports whether another client than x has a file open for writing.
+// writtenElsewhere reports whether another client than x has a file open for writing. A client that writes back after close(2) does not count: it keeps
+// its handle until then, for longer than closeWait.
 func (t *openTable) writtenElsewhere(f fid.FID, x *export) bool {
 	s := t.shard(f)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if v := s.files[f]; v != nil {
 		for _, w := range v.writers {
-			if w.x != x && w.handles > 0 {
+			if w.x != x && w.handles > 0 && w.x.peer.Features().Has(wire.FeatureCloseFlushes) {
 				return true
 			}
 		}
