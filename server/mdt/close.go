@@ -137,10 +137,14 @@ func (o *op) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, error) {
 		return 0, err
 	case n.Nlink == 0, n.IsFile() && !o.x.ReadOnly && o.applyReport(n, r, o.h.opens.standing(f, o.xs)):
 		return opened, nil
-	case !n.IsFile() && !o.x.ReadOnly && o.reportAtime(n, r):
-		return opened, nil
 	}
 	return ldlm.Open, nil
+}
+
+// namedNonFile reports whether r is of a directory or symbolic link that has a name. Its report never waits for UPDATE.
+func (o *op) namedNonFile(f fid.FID, r *wirepb.SizeReport) bool {
+	n := &o.other
+	return attr.Valid(r.Valid)&^attr.ValidAtime == 0 && !isRecount(r) && o.get(f, n) == nil && !n.IsFile() && n.Nlink > 0
 }
 
 // errLocksBusy is the answer to reports that bring data and would have to wait.
@@ -153,6 +157,7 @@ func (o *op) lockReported(reports []*wirepb.SizeReport, l load) error {
 	bits := ldlm.Open
 	for {
 		o.locks.reset()
+		spared := false
 		for i, r := range reports {
 			f, err := anyFID(r.Seq, r.Oid)
 			if err != nil {
@@ -167,6 +172,9 @@ func (o *op) lockReported(reports []*wirepb.SizeReport, l load) error {
 				o.locks.beside(f, ldlm.CR, ldlm.Update)
 			case r.Done || len(r.Data) > 0:
 				o.locks.child(f, ldlm.EX, opened, false)
+			case bits == opened && o.namedNonFile(f, r):
+				spared = true
+				o.locks.child(f, ldlm.EX, ldlm.Open, false)
 			default:
 				o.locks.child(f, ldlm.EX, bits, false)
 			}
@@ -178,7 +186,7 @@ func (o *op) lockReported(reports []*wirepb.SizeReport, l load) error {
 		} else if err := o.lockAll(); err != nil || l.pure {
 			return err
 		}
-		if bits == opened {
+		if bits == opened && !spared {
 			return nil
 		}
 		enough := true
@@ -193,7 +201,7 @@ func (o *op) lockReported(reports []*wirepb.SizeReport, l load) error {
 		if enough {
 			return nil
 		}
-		bits = opened // Of all: the next attempt is the last.
+		bits = opened // Of all files: the next attempt is the last, unless a directory is removed meanwhile.
 		o.locks.release()
 	}
 }
@@ -247,10 +255,7 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 		return nil
 	}
 	if !n.IsFile() {
-		if o.locks.find(f).bits&ldlm.Update != 0 && o.reportAtime(n, r) {
-			o.putAtime(n)
-		}
-		return nil
+		return o.tryAtime(n, r)
 	}
 	if isRecount(r) {
 		o.h.opens.recounted(f, recount{r.Blocks, r.BlocksAt})

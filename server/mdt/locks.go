@@ -223,6 +223,18 @@ func (s *lockSet) try(ctx context.Context) bool {
 	return true
 }
 
+// tryBeside takes one more lock on an inode if it is free, and keeps the others either way. It calls nobody back.
+// Precondition: all locks of the set are held.
+func (s *lockSet) tryBeside(ctx context.Context, f fid.FID, m ldlm.Mode, b ldlm.Bits) bool {
+	s.beside(f, m, b)
+	if s.take(ctx, &s.wants[s.held], true) != nil {
+		s.wants = s.wants[:s.held]
+		return false
+	}
+	s.held++
+	return true
+}
+
 // clear waits for each lock by itself, so that who holds one gives it back.
 func (s *lockSet) clear(ctx context.Context, wants []want) error {
 	for i := range wants {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
@@ -118,6 +119,25 @@ func (o *op) reportAtime(n *inode, r *wirepb.SizeReport) bool {
 	}
 	n.Atime = t
 	return true
+}
+
+// tryAtime moves the access time of a directory or symbolic link to that of a report, unless another client caches its attributes or an operation works on
+// it. Waiting for that client would hold up all closes of the batch.
+func (o *op) tryAtime(n *inode, r *wirepb.SizeReport) error {
+	if !o.reportAtime(n, r) {
+		return nil
+	}
+	if o.locks.find(n.FID).bits&ldlm.Update == 0 {
+		if !o.locks.tryBeside(o.ctx(), n.FID, ldlm.EX, ldlm.Update) {
+			return nil
+		}
+		// Others may have changed the record before the lock was taken.
+		if err := o.get(n.FID, n); err != nil || !o.reportAtime(n, r) {
+			return err
+		}
+	}
+	o.putAtime(n)
+	return nil
 }
 
 // putAtime adds the record of a directory or symbolic link whose access time alone has moved. It keeps its stamp: no operation depends on that time, so

@@ -165,12 +165,19 @@ func TestAccessTimeOfEveryKindOfRead(t *testing.T) {
 		must(t, c.make(here))
 		backdate(t, here)
 		m.reportsDone(t)
-		before := timesOf(t, there)
-		timesOf(t, here) // The kernel has them now.
+		cachedThere := name != "directory" && name != "symlink" // Their access time is dropped while another mount caches them.
+		if cachedThere {
+			timesOf(t, there)
+		}
+		before := timesOf(t, here) // The kernel has them now.
 		must(t, c.read(here))
 		after := timesOf(t, here)
 		if got := after.moved(before); got != c.moves {
 			t.Errorf("%s: a read moves %s, want %s", name, got, c.moves)
+		}
+		if !cachedThere {
+			must(t, opensWith(unix.O_RDONLY)("", m.at[0])) // Its close is reported behind the access time.
+			m.reportsDone(t)
 		}
 		must(t, poll(10*time.Second, func() error {
 			if differ := timesOf(t, there).moved(after); differ != "---" {
@@ -199,6 +206,30 @@ func TestAccessTimeOfEveryKindOfRead(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestListingWaitsForNoOtherClient: a client that hangs while it caches a directory does not hold up the closes of a mount that lists it.
+func TestListingWaitsForNoOtherClient(t *testing.T) {
+	t.Parallel()
+	m := newMounts(t, 2)
+	dir, file := m.at[0]+"/d", m.at[0]+"/f"
+	must(t, errors.Join(os.Mkdir(dir, 0o755), touch(file)))
+	backdate(t, dir)
+	backdate(t, file)
+	m.reportsDone(t)
+	timesOf(t, m.at[1]+"/d")
+	m.client(t, 1).signal(t, unix.SIGSTOP)
+	defer m.client(t, 1).signal(t, unix.SIGCONT)
+	_, err := os.ReadDir(dir)
+	must(t, err)
+	_, err = os.ReadFile(file) // Its access time needs UPDATE, in the same batch.
+	must(t, err)
+	must(t, poll(5*time.Second, func() error { // reportsDone would ask the client that hangs too.
+		if n, _ := (&cluster{nodes: []*node{m.node(t, "mds")}}).gauge(t, "strake_mdt_open_files"); n != 0 {
+			return retry("%v files are open", n)
+		}
+		return nil
+	}))
 }
 
 // TestStrictatimeAndNodiratime: every cached read moves a file's access time, and no listing a directory's.
