@@ -52,7 +52,7 @@ func (f *FS) caller(h *fuse.InHeader, umask uint32, who *mdc.Caller) {
 	} else {
 		who.Cred = f.callers.Identify(h.Pid, who.Cred)
 	}
-	who.Job = f.opts.Jobs.of(h.Pid, who.UID, who.GID)
+	who.Job = f.opts.Jobs.of(f.callers.proc, h.Pid, who.UID, who.GID)
 }
 
 // mostlyCached reports whether the client serves most requests of a kind without the MDT, and never looks at their caller itself.

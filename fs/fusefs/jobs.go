@@ -117,7 +117,7 @@ func (j *Jobs) change(variable, name string) {
 func (j *Jobs) on() bool { return j != nil && j.rule.Load() != nil }
 
 // of is the job of a thread; nil for none, and for the kernel's own requests. The result is shared: not to be changed.
-func (j *Jobs) of(tid, uid, gid uint32) []byte {
+func (j *Jobs) of(proc *procfs, tid, uid, gid uint32) []byte {
 	if j == nil || tid == 0 {
 		return nil
 	}
@@ -132,7 +132,7 @@ func (j *Jobs) of(tid, uid, gid uint32) []byte {
 	if ok && e.rule == rule && e.uid == uid && now.Before(e.until) {
 		return e.job
 	}
-	e = jobEntry{job: rule.read(tid, uid, gid), rule: rule, uid: uid, until: now.Add(jobAge)}
+	e = jobEntry{job: rule.read(proc, tid, uid, gid), rule: rule, uid: uid, until: now.Add(jobAge)}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.m == nil || len(j.m) >= jobsMax {
@@ -143,18 +143,18 @@ func (j *Jobs) of(tid, uid, gid uint32) []byte {
 }
 
 // read names the job of a process. One without the variable has none.
-func (r *jobRule) read(tid, uid, gid uint32) []byte {
-	proc := "/proc/" + strconv.FormatUint(uint64(tid), 10) + "/"
+func (r *jobRule) read(proc *procfs, tid, uid, gid uint32) []byte {
 	switch r.variable {
 	case jobsByName:
 		return r.format(jobNameGiven, proc, tid, uid, gid)
 	case jobsOfNode:
 		return r.format(r.name, proc, tid, uid, gid)
 	}
-	f, err := os.Open(proc + "environ")
+	fd, err := proc.open(strconv.FormatUint(uint64(tid), 10) + "/environ")
 	if err != nil {
 		return nil
 	}
+	f := os.NewFile(uintptr(fd), "environ")
 	defer f.Close()
 	b := make([]byte, environMax)
 	n := 0
@@ -173,7 +173,7 @@ func (r *jobRule) read(tid, uid, gid uint32) []byte {
 }
 
 // format fills a name in.
-func (r *jobRule) format(name, proc string, tid, uid, gid uint32) []byte {
+func (r *jobRule) format(name string, proc *procfs, tid, uid, gid uint32) []byte {
 	var out []byte
 	for i := 0; i < len(name); i++ {
 		if name[i] != '%' || i+1 == len(name) {
@@ -183,7 +183,7 @@ func (r *jobRule) format(name, proc string, tid, uid, gid uint32) []byte {
 		i++
 		switch name[i] {
 		case 'e':
-			comm, err := os.ReadFile(proc + "comm")
+			comm, err := proc.read(tid, "comm")
 			if err != nil {
 				comm = []byte("?")
 			}

@@ -25,6 +25,8 @@ func TestJobsOfProcesses(t *testing.T) {
 	}
 	r, jobs := stats.NewRegistry(), &Jobs{}
 	jobs.Register(r)
+	proc := openProcfs()
+	defer proc.close()
 	set := func(name, value string) error {
 		nodes, err := r.List(name, false)
 		if err != nil || len(nodes) != 1 {
@@ -32,7 +34,7 @@ func TestJobsOfProcesses(t *testing.T) {
 		}
 		return nodes[0].Set(value)
 	}
-	if got := jobs.of(pid, 1, 2); got != nil {
+	if got := jobs.of(proc, pid, 1, 2); got != nil {
 		t.Errorf("at first: %q", got)
 	}
 	if err := set("jobid_name", "%H-%e.%u.%g.%p%%"); err != nil {
@@ -50,7 +52,7 @@ func TestJobsOfProcesses(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 { // read, then remembered
-			if got := jobs.of(pid, 1000, 100); string(got) != c.want {
+			if got := jobs.of(proc, pid, 1000, 100); string(got) != c.want {
 				t.Errorf("%s: %q, want %q", c.variable, got, c.want)
 			}
 		}
@@ -60,7 +62,7 @@ func TestJobsOfProcesses(t *testing.T) {
 			t.Errorf("jobid_var took %q", bad)
 		}
 	}
-	if n := testing.AllocsPerRun(100, func() { jobs.of(pid, 1000, 100) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { jobs.of(proc, pid, 1000, 100) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
