@@ -366,6 +366,8 @@ func startContained(t *testing.T, args ...string) (string, *os.Process) {
 		}
 		return nil
 	}))
+	_, err = os.Stat(mnt) // It waits for the reply to INIT, before which the kernel refuses id-mapped mounts.
+	must(t, err)
 	return mnt, cmd.Process
 }
 
