@@ -155,7 +155,7 @@ func (f *FS) DropPages(g fid.FID, off, n uint64) {
 // patience at least: the kernel has that page locked, and not valid, until the write is answered.
 func (f *FS) dropWriting(node uint64, off, end int64, pages []int64, patience time.Duration) {
 	for _, p := range pages {
-		if p+pageSize <= off || end >= 0 && p >= end {
+		if p <= off-pageSize || end >= 0 && p >= end {
 			continue
 		}
 		if !f.awaitCall(f.startCall(func() error { return f.kernel.invalidate(node, p, pageSize) }), patience) {
@@ -170,14 +170,14 @@ func (f *FS) dropAround(node uint64, off, end int64, locked []int64) <-chan stru
 	f.wait.Go(func() {
 		defer close(over)
 		for _, p := range locked {
-			if p+pageSize <= off || end >= 0 && p >= end {
+			if p <= off-pageSize || end >= 0 && p >= end {
 				continue
 			}
 			if p > off {
 				_ = f.kernel.invalidate(node, off, p-off)
 			}
 			off = p + pageSize
-			if end >= 0 && off >= end {
+			if off < 0 || end >= 0 && off >= end { // The last possible page ends at 2^63.
 				return
 			}
 		}
