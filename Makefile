@@ -72,7 +72,7 @@ KERNEL_TESTS = ^Test(Exact|Mappings|TasksOfTwoMounts|TasksReadAtTheEnd|WritesOfT
 test-kernels:
 	@.ci/install
 	@$(MAKE) --no-print-directory build
-	KERNEL_SHIFT=1 .ci/kernels bin/strake '$(KERNEL_TESTS)' $(KERNELS)
+	KERNEL_SHIFT=2 .ci/kernels bin/strake '$(KERNEL_TESTS)' $(KERNELS)
 
 test-kernels-short:
 	.ci/kernels bin/strake '^TestExactWithAllPrivileges$$/^(restart|extend|msync|mmap)$$' $(firstword $(KERNELS))

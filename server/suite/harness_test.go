@@ -516,6 +516,9 @@ func (c *cluster) add(name, web string, opts clusterOptions, args []string, data
 	if c.manyReaders(name) {
 		defaults = []string{"STRAKE_TEST_FUSE_CPUS=16"}
 	}
+	if c.layout != layoutAddresses && name != "all" && name != "client" { // Many clusters share the processors, which waiting awake would take.
+		defaults = append(defaults, "STRAKE_WAKEUP_LATENCY=off")
+	}
 	c.nodes = append(c.nodes, &node{
 		name: name, args: args, http: web, data: data,
 		env: slices.Concat(defaults, os.Environ(), opts.env),
