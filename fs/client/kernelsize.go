@@ -32,6 +32,13 @@ func (h *Handle) SharedSize() bool {
 	return !h.in.trustedLocked()
 }
 
+// TrustedSize is the file's size, if the kernel's can be trusted.
+func (h *Handle) TrustedSize() (size uint64, trusted bool) {
+	h.in.mu.Lock()
+	defer h.in.mu.Unlock()
+	return h.in.file.Size(), h.in.trustedLocked()
+}
+
 func (in *inode) trustedLocked() bool { return in.heard && in.knowsLocked() }
 
 // Unheard is SharedSize for attributes: the size in a if that is shared, else 0.

@@ -71,6 +71,7 @@ type FS struct {
 	busy                       busyFolders
 	sizes                      sizeTable
 	inodeLocks                 inodeLocks
+	flaggedWrites              flaggedWrites
 	appends                    splitAppends
 	failedWrites               failedWrites
 	owners                     ownerTable

@@ -85,7 +85,7 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	ctx := f.begin(cancel, in.Pid, opWrite)
 	defer f.requests.free(ctx)
 	w := client.Write{Data: data, Thread: in.Pid, Offset: in.Offset, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
-	w.HasFlags, w.Append, w.Direct = true, in.Flags&syscall.O_APPEND != 0, in.Flags&syscall.O_DIRECT != 0
+	w.HasFlags, w.Append, w.Direct = true, !w.Mapped && f.appendsFor(ctx, h, in), in.Flags&syscall.O_DIRECT != 0
 	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
 	w.Exempt = !w.Mapped && f.callers.exempt(in)                   // Nobody knows who has changed a mapping's pages.
 	w.Sync = in.Flags&syscall.O_DSYNC != 0 && !w.Paged             // RWF_DSYNC. After a write through pages the kernel sends FSYNC.

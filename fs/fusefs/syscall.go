@@ -16,6 +16,10 @@ type systemCall struct {
 	number int
 	// compat says that its stack lies below 4 GiB: most likely a 32-bit program has made it, whose calls have other numbers.
 	compat bool
+	// running says that the thread has not gone to sleep, so its call cannot be read yet.
+	running bool
+	// lastArgument is the sixth one.
+	lastArgument uint64
 }
 
 // callOf is the call of a thread. known is false for a thread that this process may not look at.
@@ -38,11 +42,18 @@ func parseSystemCall(text []byte) systemCall {
 	first, _, _ := bytes.Cut(text, []byte(" "))
 	number, err := strconv.Atoi(string(first))
 	if err != nil || bytes.HasSuffix(text, []byte(" 0x0\n")) { // A worker of io_uring shows its maker's call, and no program counter.
-		return systemCall{number: -1}
+		return systemCall{number: -1, running: bytes.HasPrefix(text, []byte("running"))}
+	}
+	dropWord := func() (uint64, error) {
+		at := bytes.LastIndexByte(text, ' ')
+		word := text[at+1:]
+		text = text[:max(at, 0)]
+		return strconv.ParseUint(string(word), 0, 64)
 	}
 	text = text[:max(bytes.LastIndexByte(text, ' '), 0)]
-	stack, err := strconv.ParseUint(string(text[bytes.LastIndexByte(text, ' ')+1:]), 0, 64)
-	return systemCall{number: number, compat: err == nil && stack <= math.MaxUint32}
+	stack, err := dropWord()
+	last, _ := dropWord()
+	return systemCall{number: number, compat: err == nil && stack <= math.MaxUint32, lastArgument: last}
 }
 
 // The numbers of lseek and _llseek for 32-bit programs, which are the same on x86 and arm.
@@ -75,7 +86,7 @@ func (c systemCall) writes() bool {
 // twice for each create.
 func (p *procfs) onlyChecks(thread uint32) bool {
 	call, _ := p.callOf(thread)
-	return call == systemCall{number: unix.SYS_OPENAT}
+	return call.number == unix.SYS_OPENAT && !call.compat
 }
 
 // showsCalls reports whether this process may look at the calls of other users' threads.

@@ -3,6 +3,7 @@ package suite
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -33,6 +34,34 @@ func holdsOnAll(t testing.TB, roots []string, name, want string) {
 			t.Errorf("%s on mount %d: %.80q, %v; want %.80q", name, i, got, err, want)
 		}
 	}
+}
+
+// TestWritesFollowTheFlagsOfTheCall: pwritev2(2) overrules O_APPEND for one call.
+func TestWritesFollowTheFlagsOfTheCall(t *testing.T) {
+	coherent(t, func(t *testing.T, m *mounts) {
+		roots := m.folders(t)[:2]
+		write := func(f *os.File, text string, flags int) {
+			t.Helper()
+			_, err := unix.Pwritev2(int(f.Fd()), [][]byte{[]byte(text)}, 0, flags)
+			if err == unix.EOPNOTSUPP {
+				t.Skip("this kernel has no RWF_NOAPPEND")
+			}
+			must(t, err)
+		}
+		plain := openFile(t, roots[0]+"/f", unix.O_WRONLY|unix.O_CREAT)
+		write(plain, "start ", 0)
+		other, long := openFile(t, roots[1]+"/f", unix.O_WRONLY|unix.O_APPEND), strings.Repeat("a", 3<<20)
+		write(other, "other ", 0)
+		write(plain, long, unix.RWF_APPEND)
+		holdsOnAll(t, roots, "f", "start other "+long)
+		write(other, "START", unix.RWF_NOAPPEND)
+		holdsOnAll(t, roots, "f", "START other "+long)
+
+		lone := openFile(t, roots[0]+"/lone", unix.O_WRONLY|unix.O_CREAT|unix.O_APPEND)
+		write(lone, "xxx", 0)
+		write(lone, "N", unix.RWF_NOAPPEND)
+		holdsOnAll(t, roots, "lone", "Nxx")
+	})
 }
 
 // TestWritesFollowTheAppendFlagOfTheMoment: fcntl(F_SETFL) sets and clears O_APPEND on an open file.
