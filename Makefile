@@ -8,7 +8,7 @@ export GOTOOLCHAIN ?= auto
 VERSION   := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 GOBUILD    = CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=$(VERSION)"
 # The settings of GOBUILD that the build cache goes by: with them every step, and every checkout, shares compiled packages.
-GOENV      = CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
+GOENV      = GOGC=400 CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
 # Packages that go through a mount or run for minutes; the race detector would only slow the kernel's clients down.
 MOUNTED    = ./server/suite/...
 INPROCESS  = $$(go list ./... | grep -v '/server/suite')
@@ -78,7 +78,7 @@ test-kernels-short:
 	.ci/kernels bin/strake '^TestExactWithAllPrivileges$$/^(restart|extend|msync|mmap)$$' $(firstword $(KERNELS))
 
 idle-check:
-	@nice -n 19 $(MAKE) --no-print-directory -k check
+	@GOGC=400 nice -n 19 $(MAKE) --no-print-directory -k check
 
 # ONLY is a pattern for the jobs to run, such as "^suite" or "server/mdt"; RUNFLAGS=-v logs each test's time.
 run-tests:

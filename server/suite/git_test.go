@@ -66,18 +66,15 @@ func TestSmallModuleBuildsAndTests(t *testing.T) {
 			must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644))
 		}
 		// The compiler's and the linker's output is on the mount. A build cache there has to compile the Go runtime, which takes
-		// longer than all the rest: outside a soak run only the first layout has one, and only for the build.
+		// longer than all the rest: only a soak run has one.
 		hostCache := []string{"env", "GOFLAGS=-trimpath", "CGO_ENABLED=0", "GOTMPDIR=" + dir}
 		ownCache := []string{"env", "GOFLAGS=", "GOCACHE=" + filepath.Join(dir, "cache"), "GOTMPDIR=" + dir}
-		build := hostCache
-		if soak() || c.layout == layouts(true)[0] {
-			build = ownCache
-		}
+		build := size(hostCache, ownCache)
 		run(t, dir, slices.Concat(build, []string{"go", "build", "-o", "small", "."})...)
 		if got := run(t, dir, "./small"); got != "6\n" {
 			t.Fatalf("the program built there prints %q", got)
 		}
-		run(t, dir, slices.Concat(size(hostCache, ownCache), []string{"go", "test", "-count=1", "./..."})...)
+		run(t, dir, slices.Concat(build, []string{"go", "test", "-count=1", "./..."})...)
 	})
 }
 

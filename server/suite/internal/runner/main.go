@@ -24,6 +24,9 @@ const jobTimeout = 15 * time.Minute
 // outputDir gets the test binaries and the log of each job.
 const outputDir = "bin/test"
 
+// lessCollecting trades memory for processor time, where no test measures memory.
+const lessCollecting = "GOGC=400"
+
 type runner struct {
 	verbose bool
 
@@ -157,6 +160,9 @@ func (r *runner) execute(ctx context.Context, j job, log string) (time.Duration,
 	cmd.Dir, cmd.Stdout, cmd.Stderr = j.pkg, out, out
 	// By default a process under the race detector sleeps for a second at its exit, and some tests start many.
 	cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
+	if j.stage == stageRace {
+		cmd.Env = append(cmd.Env, lessCollecting)
+	}
 	if err = cmd.Run(); cmd.ProcessState == nil {
 		return 0, err
 	}
@@ -170,7 +176,7 @@ func (b *binary) build(ctx context.Context) error {
 		race, cgo = "-race=true", "CGO_ENABLED=1"
 	}
 	cmd := exec.CommandContext(ctx, "go", "test", "-c", race, "-trimpath", "-vet=off", "-ldflags=-s -w", "-o", b.path(), "./"+b.pkg)
-	cmd.Env = append(os.Environ(), cgo)
+	cmd.Env = append(os.Environ(), cgo, lessCollecting)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build: %w\n%s", err, out)
 	}

@@ -28,6 +28,10 @@ const (
 
 const suitePackage = "server/suite"
 
+// instruments are the packages that only measure or test the product. They take minutes under the race detector, so all their tests are of
+// stageMemory; make soak runs them under the detector.
+func instruments() []string { return []string{"ui/bench", "server/forgetfs"} }
+
 type class string
 
 const (
@@ -152,6 +156,8 @@ func plan(all sources, s schedule) ([]job, error) {
 		rest := job{binary: &binary{stage: stageRace, pkg: pkg}, class: e.class, rank: e.rank}
 		if pkg == suitePackage {
 			rest.stage = stageSuite
+		} else if slices.Contains(instruments(), pkg) {
+			rest.stage = stageMemory
 		}
 		memory := job{binary: &binary{stage: stageMemory, pkg: pkg}, class: e.class, rank: len(s)}
 		for _, file := range slices.Sorted(maps.Keys(all[pkg])) {
