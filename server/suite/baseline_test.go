@@ -321,6 +321,12 @@ func offeredBy(t *testing.T, bin string) offer {
 	c.mustLctl(t, []string{"all"}, "pool_new", "strake.p")
 	c.mustLctl(t, []string{"all"}, "nodemap_add", "lab")
 	c.oddTree(t)()
+	must(t, poll(startTimeout, func() error { // Shares of processor time exist from the second sample of the host on.
+		if !strings.Contains(scrape(t, n.http), "strake_host_cpu_iowait_permille") {
+			return retry("the host has not been sampled twice")
+		}
+		return nil
+	}))
 	o := offer{nameSet{}, nameSet{}, nameSet{}}
 
 	// Data directories, mounts and exports have random names.
