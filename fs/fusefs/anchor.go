@@ -172,6 +172,7 @@ func (f *FS) withFile(node uint64, flags int, e *errand, fn func(fd int) error) 
 // probeFileHandles finds out whether open_by_handle_at(2) is allowed and expires a cached name. It also makes the kernel cache the node directory's name,
 // so that later lookups do not wait for the lock of the root.
 func (f *FS) probeFileHandles() {
+	defer f.probed.Store(true)
 	root, err := f.useAnchor()
 	if err != nil {
 		if !f.kernel.gone() {

@@ -83,6 +83,9 @@ func (f *FS) internal(b *buffers) (size uintptr, code fuse.Status, ok bool) {
 	if e == nil || e.ordinary {
 		return 0, fuse.OK, false
 	}
+	if h.Opcode == kernelGetattr && h.NodeId == fuse.FUSE_ROOT_ID && !f.probed.Load() {
+		return 0, fuse.OK, false // The root has mode 0 until its first real attributes, and a placeholder would make the kernel ignore an application's.
+	}
 	switch h.Opcode {
 	case kernelLookup:
 		out, n := answerOf[fuse.EntryOut](b)

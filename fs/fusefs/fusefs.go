@@ -61,6 +61,8 @@ type FS struct {
 	life context.Context
 	end  context.CancelFunc
 
+	// probed says that probeFileHandles has ended.
+	probed  atomic.Bool
 	errands errands
 	anchor  anchor
 	// replies are those with names and attributes that the kernel may not have acted on; shortReads those to a READ of a file's last page.
