@@ -1022,7 +1022,12 @@ func freePort(host string) (string, error) {
 		var l net.Listener
 		if l, err = net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(least+(firstPort+int(portsTried.Add(1)))%(most-least)))); err == nil {
 			defer l.Close()
-			return l.Addr().String(), nil
+			// Test processes run side by side. An abstract socket, open until this one ends, claims the port among them.
+			claim, _ := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+			if err = unix.Bind(claim, &unix.SockaddrUnix{Name: "@strake-suite-" + l.Addr().String()}); err == nil {
+				return l.Addr().String(), nil
+			}
+			unix.Close(claim)
 		}
 	}
 	return "", err
