@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/wakeup"
 )
 
@@ -45,7 +46,7 @@ type reader struct {
 	// long says that it has handed its turn on before the request; awake that the next request is likely to come at once.
 	long, awake bool
 	waiter      wakeup.Waiter
-	// began is turns.taken when it began to serve. guarded by turns.mu
+	// began is turns.timer.Steps when it began to serve. guarded by turns.mu
 	began uint64
 }
 
@@ -70,17 +71,14 @@ type turns struct {
 	// thread has sent the last request; run grows while that stays so. guarded by mu
 	thread uint32
 	run    int
-	// taken counts requests, seen is that when the timer was set. It is not set for each request: that wakes a thread too. guarded by mu
-	taken, seen uint64
-	timer       *time.Timer // guarded by mu
-	pace        wakeup.Pace // guarded by mu
-	armed       bool        // guarded by mu
-	ended       bool        // guarded by mu: the connection has
+	timer  handover.Timer // its steps are the requests read; guarded by mu
+	ended  bool           // guarded by mu: the connection has
 }
 
 func (t *turns) init(life func(*reader), asks func() bool, spinners *wakeup.Spinners) {
 	t.life, t.asks, t.spinners = life, asks, spinners
 	t.most, t.serving = min(max(processors()/4, 1), turnsMax), map[uint64]*buffers{}
+	t.timer.Init(&t.mu, unreadTime, t.checkLocked)
 }
 
 // processors is the CPU count that sizes the set of readers. STRAKE_TEST_FUSE_CPUS overrides it, so that tests on a small host reach the
@@ -133,8 +131,8 @@ func (t *turns) took(r *reader) (parks bool) {
 	b, h := r.b, r.b.header()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.taken++
-	t.spinners.Served(t.taken)
+	t.timer.Steps++
+	t.spinners.Served(t.timer.Steps)
 	if b.unique = h.Unique; isFrequent(h) {
 		t.serving[h.Unique] = b
 	}
@@ -155,11 +153,11 @@ func (t *turns) took(r *reader) (parks bool) {
 // serveLocked notes that a reader serves, with its turn unless that takes long.
 func (t *turns) serveLocked(r *reader, long bool) {
 	t.readers--
-	if r.long, r.began = long, t.taken; !long {
+	if r.long, r.began = long, t.timer.Steps; !long {
 		t.keepers = append(t.keepers, r)
 	}
-	if t.fillLocked(); t.readers == 0 && !t.armed {
-		t.armLocked()
+	if t.fillLocked(); t.readers == 0 {
+		t.timer.Arm()
 	}
 }
 
@@ -230,31 +228,15 @@ func (t *turns) finishLocked(b *buffers) {
 	t.free = append(t.free, b)
 }
 
-func (t *turns) armLocked() {
-	wait := t.pace.Next(unreadTime, t.taken-t.seen)
-	t.armed, t.seen = true, t.taken
-	if t.timer == nil {
-		t.timer = time.AfterFunc(wait, t.look)
-		return
-	}
-	t.timer.Reset(wait)
-}
-
-// look is what the timer does.
-func (t *turns) look() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.armed = false
-	if t.seen != t.taken {
-		t.keepers = slices.DeleteFunc(t.keepers, func(r *reader) bool { return r.began <= t.seen })
-		t.fillLocked()
-		t.armLocked()
-		return
-	}
-	if t.dismissLocked(len(t.parked)); t.readers == 0 {
+// checkLocked is the timer's check: it takes the turn from each reader that has served one request for a whole period.
+func (t *turns) checkLocked(stalled bool) (again bool) {
+	if !stalled {
+		t.keepers = slices.DeleteFunc(t.keepers, func(r *reader) bool { return r.began <= t.timer.Checked })
+	} else if t.dismissLocked(len(t.parked)); t.readers == 0 {
 		t.run, t.keepers = 0, t.keepers[:0]
-		t.fillLocked()
 	}
+	t.fillLocked()
+	return !stalled
 }
 
 // end notes that a reader has found the connection ended, and reports whether it is the first.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/fs/wire"
 )
 
@@ -46,21 +46,17 @@ type Conn struct {
 	aloneRun int // requests in a row that said that they were alone
 
 	mu      sync.Mutex
-	idle    []*worker   // last one in, first one out; guarded by mu
-	minIdle int         // fewest idle since the last sweep; guarded by mu
-	lazy    *worker     // serves while it keeps the reading role; guarded by mu
-	lazies  uint64      // requests that were served so; guarded by mu
-	seen    uint64      // lazies when the timer was last set; guarded by mu
-	timer   *time.Timer // takes the role from lazy; guarded by mu
-	pace    wakeup.Pace // of the timer; it grows only while requests come alone; guarded by mu
-	armed   bool        // the timer runs; guarded by mu
-	normal  int         // requests taken and not answered, of those that count in flight; guarded by mu
-	prior   int         // as above, of the reserve; guarded by mu
-	writing int         // replies being written; guarded by mu
-	free    []*Call     // guarded by mu
-	charged int64       // to the account; guarded by mu
-	over    int64       // of that, beyond its limit; guarded by mu
-	dead    bool        // guarded by mu
+	idle    []*worker      // last one in, first one out; guarded by mu
+	minIdle int            // fewest idle since the last sweep; guarded by mu
+	lazy    *worker        // serves while it keeps the reading role; guarded by mu
+	timer   handover.Timer // takes the role from lazy; its pace grows only while requests come alone; guarded by mu
+	normal  int            // requests taken and not answered, of those that count in flight; guarded by mu
+	prior   int            // as above, of the reserve; guarded by mu
+	writing int            // replies being written; guarded by mu
+	free    []*Call        // guarded by mu
+	charged int64          // to the account; guarded by mu
+	over    int64          // of that, beyond its limit; guarded by mu
+	dead    bool           // guarded by mu
 }
 
 // worker is one goroutine of a connection.
@@ -84,8 +80,7 @@ const (
 	lazyBulkMax = 128 << 10
 	// lazyBodyMax is the same of its body: a larger one is about many files.
 	lazyBodyMax = 16 << 10
-	// aloneLimit is how long a worker with the role may take, and twice that at most, before it is taken from it. The timer is
-	// not set for each request: that wakes a thread too.
+	// aloneLimit is how long a worker with the role may take, and twice that at most, before it is taken from it.
 	aloneLimit = 500 * time.Microsecond
 )
 
@@ -93,6 +88,7 @@ func newConn(s *Server, nc net.Conn) *Conn {
 	cn := &Conn{s: s, l: newLink(nc, s.o.Spinners), calls: newTable(CallbacksMax), callIDs: newSlots(0, CallbacksMax), peer: nc.RemoteAddr().String(),
 		greeted: make(chan struct{}), host: remoteHost(nc)}
 	cn.ctx, cn.cancel = context.WithCancel(context.Background())
+	cn.timer.Init(&cn.mu, aloneLimit, cn.checkRoleLocked)
 	return cn
 }
 
@@ -347,9 +343,7 @@ func (cn *Conn) end(err error) {
 		w.role <- false
 	}
 	cn.idle = nil
-	if cn.timer != nil {
-		cn.timer.Stop()
-	}
+	cn.timer.Stop()
 	cn.mu.Unlock()
 	cn.calls.drop(cn.l)
 	cn.noteEnd(err)

@@ -1,8 +1,6 @@
 package rpc
 
 import (
-	"time"
-
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/fs/wire"
 )
@@ -30,19 +28,17 @@ func (cn *Conn) handOn(w *worker, h *wire.Header) {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
 	if !cn.l.eager {
-		cn.pace = wakeup.Pace{}
+		cn.timer.Pace = wakeup.Pace{}
 	} else if inRow {
-		cn.pace.Limit(rowLimit)
+		cn.timer.Pace.Limit(rowLimit)
 	}
 	if more && !inRow {
 		cn.passLocked()
 		return
 	}
 	cn.lazy = w
-	cn.lazies++
-	if !cn.armed {
-		cn.armLocked()
-	}
+	cn.timer.Steps++
+	cn.timer.Arm()
 }
 
 // letGo takes the role from a worker that is going to wait.
@@ -55,30 +51,13 @@ func (cn *Conn) letGo(w *worker) {
 	}
 }
 
-func (cn *Conn) armLocked() {
-	wait := cn.pace.Next(aloneLimit, cn.lazies-cn.seen)
-	cn.armed, cn.seen = true, cn.lazies
-	if cn.timer == nil {
-		cn.timer = time.AfterFunc(wait, cn.takeRole)
-		return
-	}
-	cn.timer.Reset(wait)
-}
-
-// takeRole is what the timer does.
-func (cn *Conn) takeRole() {
-	cn.mu.Lock()
-	defer cn.mu.Unlock()
-	switch {
-	case cn.dead:
-	case cn.seen != cn.lazies:
-		cn.armLocked() // It is another request's worker, or was.
-		return
-	case cn.lazy != nil:
+// checkRoleLocked is the timer's check: it takes the reading role from a worker that has stalled.
+func (cn *Conn) checkRoleLocked(stalled bool) (again bool) {
+	if stalled && cn.lazy != nil && !cn.dead {
 		cn.lazy = nil
 		cn.passLocked()
 	}
-	cn.armed = false
+	return !stalled && !cn.dead
 }
 
 // passLocked gives the reading role to an idle worker, or to a new one. Workers are bounded by what admit admits.

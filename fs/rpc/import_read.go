@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strakefs/strake/fs/wakeup"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/wire"
 )
 
@@ -38,18 +38,13 @@ const (
 
 // role says who reads a connection of an import.
 type role struct {
-	l     *link
-	limit time.Duration
+	l *link
 	// back gets one token when the reader has the role again.
 	back chan struct{}
 
 	mu     sync.Mutex
-	holder roleHolder  // guarded by mu
-	timer  *time.Timer // guarded by mu
-	pace   wakeup.Pace // guarded by mu
-	armed  bool        // the timer runs; guarded by mu
-	// changes counts what happened to the role, seen is changes when the timer was last set. guarded by mu
-	changes, seen uint64
+	holder roleHolder     // guarded by mu
+	timer  handover.Timer // its steps are the changes of holder; guarded by mu
 	// waiting: the caller waits for a header, of which it has consumed nothing. guarded by mu
 	waiting bool
 	// kicked: a deadline in the past takes the caller out of that. guarded by mu
@@ -57,7 +52,9 @@ type role struct {
 }
 
 func newRole(l *link, limit time.Duration) *role {
-	return &role{l: l, limit: limit, back: make(chan struct{}, 1)}
+	r := &role{l: l, back: make(chan struct{}, 1)}
+	r.timer.Init(&r.mu, limit, r.checkLocked)
+	return r
 }
 
 // stepBack gives up the reader's role, and waits until it is back. asked reports whether a request is on its way: its caller may have come
@@ -86,42 +83,25 @@ func (r *role) stepBack(asked func() bool) {
 	}
 }
 
-// changedLocked notes that the role has another holder than the reader. The timer is not set for each change: that wakes a
-// thread. So it finds what has not changed for limit to twice that, or what wakeup.Pace makes of it in a long run of calls.
+// changedLocked notes that the role has another holder than the reader.
 func (r *role) changedLocked() {
-	r.changes++
-	if !r.armed {
-		r.armLocked()
-	}
+	r.timer.Steps++
+	r.timer.Arm()
 }
 
-func (r *role) armLocked() {
-	wait := r.pace.Next(r.limit, r.changes-r.seen)
-	r.armed, r.seen = true, r.changes
-	if r.timer == nil {
-		r.timer = time.AfterFunc(wait, r.expired)
-		return
-	}
-	r.timer.Reset(wait)
-}
-
-// expired is what the timer does.
-func (r *role) expired() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.armed = false
+// checkLocked is the timer's check: it brings the reader back if nobody has read for a period, or a caller has waited that long.
+func (r *role) checkLocked(stalled bool) (again bool) {
 	switch {
 	case r.holder == heldByReader:
-	case r.seen != r.changes:
-		r.armLocked()
-	case r.holder == heldByNobody:
+	case stalled && r.holder == heldByNobody:
 		r.returnLocked()
-	case r.waiting:
+	case stalled && r.waiting:
 		r.kicked = true
 		r.l.nc.SetReadDeadline(time.Unix(1, 0))
-	default: // a caller in the middle of a frame
-		r.armLocked()
+	default: // The role is in use, or a caller is in the middle of a frame.
+		return true
 	}
+	return false
 }
 
 func (r *role) returnLocked() {
@@ -245,9 +225,7 @@ func (i *Import) ponged(l *link, h *wire.Header) {
 // end stops the timer when the reader has left. No caller leads any more: the reader had the role.
 func (r *role) end() {
 	r.mu.Lock()
-	if r.timer != nil {
-		r.timer.Stop()
-	}
+	r.timer.Stop()
 	r.mu.Unlock()
 }
 
