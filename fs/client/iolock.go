@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"sync"
+
+	"github.com/strakefs/strake/fs/internal/handover"
 )
 
 // ioLock is a mutex whose wait ends with a context: its holder may wait for an OST that is away, and who is being killed
@@ -27,6 +29,7 @@ func (l *ioLock) lock(ctx context.Context) error {
 		}
 		wake := l.wake
 		l.mu.Unlock()
+		handover.WillWait(ctx)
 		select {
 		case <-wake:
 		case <-ctx.Done():

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
@@ -289,6 +290,7 @@ func (s *statahead) answered(ctx context.Context, o *overlap, e *mdc.Entry, a *a
 	}
 	same := bare(&e.Attr) == o.attr && bytes.Equal(e.Layout, o.layout)
 	if same && !a.SizeValid {
+		handover.WillWait(ctx)
 		select {
 		case <-o.done:
 		case <-ctx.Done():

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -80,6 +81,7 @@ func (o *Object) await(ctx context.Context, done <-chan struct{}) error {
 	if limit := o.set.mdc.Import().RetryLimit(); limit > 0 {
 		late = time.After(limit)
 	}
+	handover.WillWait(ctx)
 	select {
 	case <-done:
 		return nil

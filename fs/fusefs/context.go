@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
 )
@@ -207,15 +208,17 @@ func (w *watcher) free(c *requestContext) {
 // Deadline is never set.
 func (c *requestContext) Deadline() (time.Time, bool) { return time.Time{}, false }
 
-// Done is closed when the caller is being killed. Who asks for it is going to wait.
-func (c *requestContext) Done() <-chan struct{} {
+// Done is closed when the caller is being killed.
+func (c *requestContext) Done() <-chan struct{} { return c.ended }
+
+// WillWait implements handover.Request.
+func (c *requestContext) WillWait() {
 	if w := c.watcher; w.turns != nil {
 		w.mu.Lock()
-		cancel := c.cancel // The goroutine of a derived context may ask when the request is over.
+		cancel := c.cancel // The request may be over.
 		w.mu.Unlock()
 		w.turns.waits(cancel)
 	}
-	return c.ended
 }
 
 // Park is for wakeup.ParkOf.
@@ -226,8 +229,13 @@ func (c *requestContext) Park() wakeup.Park {
 	return nil
 }
 
-// Value keeps nothing.
-func (c *requestContext) Value(any) any { return nil }
+// Value offers the request to handover.WillWait.
+func (c *requestContext) Value(key any) any {
+	if key == (handover.Key{}) {
+		return c
+	}
+	return nil
+}
 
 // Err is context.Canceled once Done is closed.
 func (c *requestContext) Err() error {

@@ -101,6 +101,7 @@ func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status
 	}
 	request := f.begin(cancel, in.Pid, opFlock)
 	defer f.requests.free(request)
+	request.WillWait()
 	ended := request.Done() // with the mount too
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()

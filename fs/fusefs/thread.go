@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"golang.org/x/sys/unix"
 )
 
@@ -115,6 +116,7 @@ const (
 
 // poll waits until done is closed or until reached, which it calls after each pause, reports true. done may be nil. The error is ctx's.
 func poll(ctx context.Context, done <-chan struct{}, reached func() bool) error {
+	handover.WillWait(ctx)
 	pause := time.NewTimer(pollFirst)
 	defer pause.Stop()
 	for wait := pollFirst; ; pause.Reset(wait) {

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/internal/handover"
 )
 
 // Time stands still here, so no reader is started by the timer.
@@ -40,8 +41,11 @@ func TestWhenATurnIsHandedOn(t *testing.T) {
 				w.start()
 				defer w.close()
 				ctx := w.begin(b.cancel, 0)
-				ctx.Done()
-				if ctx.Done(); s.readers != c.waiting {
+				if ctx.Done(); s.readers != c.took {
+					t.Error("Done has started a reader")
+				}
+				handover.WillWait(ctx)
+				if handover.WillWait(ctx); s.readers != c.waiting {
 					t.Errorf("%d readers started when it waits, want %d", s.readers, c.waiting)
 				}
 			})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -235,6 +236,7 @@ func (c *Cache) send(ctx context.Context, own ldlm.Handle, w *waiter) error {
 		c.EarlyDone(&w.early, errClosed)
 		return errClosed
 	}
+	handover.WillWait(ctx)
 	select {
 	case err := <-w.replied:
 		return err
@@ -334,6 +336,7 @@ func (c *Cache) await(ctx context.Context, w *waiter) (Grant, error) {
 				return g, nil
 			}
 		}
+		handover.WillWait(ctx)
 		select {
 		case <-w.done:
 			return Grant{}, nil

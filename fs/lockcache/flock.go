@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
@@ -58,6 +59,7 @@ func (c *Cache) flock(ctx context.Context, r *ldlm.FlockRequest) error {
 	if err == nil && w.reply.Waiting {
 		c.figs.waits.Inc()
 		if c.park(own, w) {
+			handover.WillWait(ctx)
 			select {
 			case <-w.done:
 				return w.err

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 )
 
@@ -104,6 +105,7 @@ func (k *leaving) finish(ctx context.Context, l *leave) bool {
 	}
 	k.mu.Unlock()
 	if idle != nil {
+		handover.WillWait(ctx)
 		select {
 		case <-idle:
 		case <-ctx.Done():
@@ -196,6 +198,7 @@ func (c *Cache) shelter(ctx context.Context, w *ldlm.Wanted) (Grant, <-chan stru
 			return Grant{}, s.next
 		}
 		t := time.NewTimer(lateServe)
+		handover.WillWait(ctx)
 		select {
 		case <-s.over:
 		case <-ctx.Done():

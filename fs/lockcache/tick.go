@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
@@ -76,6 +77,7 @@ func (c *Cache) Clear(ctx context.Context) (int, error) {
 	if ctx.Err() != nil {
 		return n, ctx.Err()
 	}
+	handover.WillWait(ctx)
 	select {
 	case <-c.cancels.flushed():
 		return n, nil
@@ -104,6 +106,7 @@ func (c *Cache) unuse(ctx context.Context, why Why, next func([]ldlm.Cancel) []l
 			c.others.push(&j)
 		}
 		total += len(list)
+		handover.WillWait(ctx)
 		select {
 		case <-b.over:
 		case <-ctx.Done():

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/osc"
@@ -362,6 +363,7 @@ func (f *File) changeLocked(ctx context.Context, replaces bool, change func() er
 	})
 	l.mu.Unlock()
 	defer l.mu.Lock()
+	handover.WillWait(ctx)
 	select {
 	case err := <-done:
 		return err
@@ -473,6 +475,7 @@ func (l *following) waitLocked(ctx context.Context) error {
 	ch := l.wake
 	l.mu.Unlock()
 	defer l.mu.Lock()
+	handover.WillWait(ctx)
 	select {
 	case <-ch:
 		return nil

@@ -3,6 +3,8 @@ package lov
 import (
 	"context"
 	"sync"
+
+	"github.com/strakefs/strake/fs/internal/handover"
 )
 
 // gate lets many calls in that share a file's bytes, or one that cuts them. Unlike a sync.RWMutex it gives up when ctx
@@ -71,6 +73,7 @@ func (g *gate) waitLocked(ctx context.Context) error {
 	ch := g.wake
 	g.mu.Unlock()
 	defer g.mu.Lock()
+	handover.WillWait(ctx)
 	select {
 	case <-ch:
 		return nil

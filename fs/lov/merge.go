@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/osc"
 )
@@ -79,6 +80,7 @@ func (f *File) awaitStash(ctx context.Context, held extent.Extent) error {
 		f.set.kernel.Hold(f.fid, held)
 		defer f.set.kernel.Free(f.fid, held)
 	}
+	handover.WillWait(ctx)
 	select {
 	case <-over:
 		return nil

@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -218,6 +219,7 @@ func (v *view) alone(ctx context.Context, p *pins, prepare func(context.Context)
 			}
 		}
 	})
+	handover.WillWait(ctx)
 	select {
 	case err := <-done:
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -29,6 +30,7 @@ func (m *MDC) AwaitOST(ctx context.Context, w *OSTWait, refusal error) error {
 	}
 	pause := time.NewTimer(min(max(waited/4, ostPauseMin), ostPauseMax))
 	defer pause.Stop()
+	handover.WillWait(ctx)
 	select {
 	case <-pause.C:
 		return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -66,6 +67,7 @@ const reportingMax = 4
 
 // Report sends one report and waits for the answer.
 func (m *MDC) Report(ctx context.Context, r *Report) error {
+	handover.WillWait(ctx)
 	select {
 	case m.reporting <- struct{}{}:
 	case <-ctx.Done():
@@ -227,6 +229,7 @@ func (q *closer) wait(ctx context.Context, ok func() bool) error {
 		}
 		moved := q.moved
 		q.mu.Unlock()
+		handover.WillWait(ctx)
 		select {
 		case <-moved:
 		case <-ctx.Done():

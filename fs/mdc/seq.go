@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -49,6 +50,7 @@ func (m *MDC) newFID(ctx context.Context) (fid.FID, error) {
 		}
 		wait := m.fetching
 		m.seqMu.Unlock()
+		handover.WillWait(ctx)
 		select {
 		case <-wait:
 		case <-ctx.Done():

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -169,6 +170,7 @@ func (o *Object) settleGathered(ctx context.Context) error {
 		done := o.done
 		o.mu.Unlock()
 		var err error
+		handover.WillWait(ctx)
 		select {
 		case <-done:
 		case <-o.osc.life.done:

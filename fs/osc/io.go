@@ -5,6 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -68,6 +69,7 @@ func (o *Object) writeSlow(ctx context.Context, r rest, n int) (int, error) {
 			k, err := o.WriteThrough(ctx, b[n:], off+uint64(n), r.s)
 			return n + k, err
 		}
+		handover.WillWait(ctx)
 		select {
 		case <-ch:
 		case <-o.osc.life.done:
@@ -117,6 +119,7 @@ func (o *Object) through(ctx context.Context, b []byte, off uint64, s Source) (i
 	if t.pending > 0 {
 		t.waiting = true
 		o.mu.Unlock()
+		handover.WillWait(ctx)
 		select {
 		case <-t.done:
 		case <-ctx.Done():
@@ -175,6 +178,7 @@ func (o *Object) room(ctx context.Context, off uint64, n int) error {
 			return nil
 		}
 		o.osc.press(noRoom)
+		handover.WillWait(ctx)
 		select {
 		case <-ch:
 		case <-o.osc.life.done:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/handover"
 )
 
 // Pages drops what the kernel caches of files' bytes.
@@ -120,6 +121,7 @@ func (k *Kernel) Drop(ctx context.Context, f fid.FID, ranges []extent.Extent) {
 			close(done)
 		})
 		over := false
+		handover.WillWait(ctx)
 		select {
 		case <-done:
 			over = true

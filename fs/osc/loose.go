@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 )
@@ -44,6 +45,7 @@ func (l *loose) enter(ctx context.Context) error {
 		}
 		ch := l.wake
 		l.mu.Unlock()
+		handover.WillWait(ctx)
 		select {
 		case <-ch:
 		case <-ctx.Done():

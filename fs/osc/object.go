@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
@@ -242,6 +243,7 @@ func (o *Object) settleLocked(ctx context.Context, e extent.Extent, out func(*wr
 		ch := o.done
 		o.mu.Unlock()
 		var err error
+		handover.WillWait(ctx)
 		select {
 		case <-ch:
 		case <-ctx.Done():

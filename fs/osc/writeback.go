@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/strakefs/strake/fs/internal/handover"
 )
 
 // ageList links blocks with dirty data, oldest first.
@@ -396,6 +398,7 @@ func (c *OSC) flush(ctx context.Context) error {
 		if done {
 			return nil
 		}
+		handover.WillWait(ctx)
 		select {
 		case <-ch:
 		case <-c.life.done:

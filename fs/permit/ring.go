@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -126,6 +127,7 @@ func (r *Ring) Use(ctx context.Context, s *Slot, o Object, m Mode, send func(cap
 				return err
 			}
 		}
+		handover.WillWait(ctx)
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 )
@@ -283,6 +284,7 @@ func (t *table) settle(ctx context.Context) error {
 		}
 		freed := t.freed
 		t.mu.Unlock()
+		handover.WillWait(ctx)
 		select {
 		case <-freed:
 		case <-ctx.Done():

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -270,6 +271,7 @@ func (i *Import) await(ctx context.Context, op wire.Op, limit time.Time) (*links
 			defer t.Stop()
 			timeout = t.C
 		}
+		handover.WillWait(ctx)
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/fs/wire"
@@ -37,7 +38,7 @@ func (i *Import) slotsOf(op wire.Op) *slots {
 //
 // With ImportOptions.Replay a modifying request waits while the replay log is full, but for those of wire.Op.Prior without Covered.
 //
-// Do waits for a free slot, for the connection, for the reply. ctx may be any implementation; only Done and Err are used.
+// Do waits for a free slot, for the connection, for the reply. ctx may be any implementation; only Done, Err and Value are used.
 // Its end interrupts each of the waits, but neither a frame that is half written nor, for a caller that reads its own
 // reply (up to 64 KiB of bulk), one that is half read; such a caller notices within milliseconds.
 func (i *Import) Do(ctx context.Context, r *Request) error {
@@ -133,7 +134,8 @@ func (x *exchange) run(ctx context.Context) error {
 			return err
 		}
 		var ended <-chan struct{}
-		if len(x.f.done) == 0 { // To ask for it tells a mount that its request waits.
+		if len(x.f.done) == 0 { // A reply that has arrived wins over a context that has ended.
+			handover.WillWait(ctx)
 			ended = ctx.Done()
 		}
 		select {
@@ -242,7 +244,7 @@ func (i *Import) transmit(ctx context.Context, f *flight, ls *links, h *wire.Hea
 			park = wakeup.ParkOf(ctx)
 		}
 		if p.tended = park != nil; !p.tended {
-			ctx.Done() // The caller may read the reply itself, and that is waiting too.
+			handover.WillWait(ctx) // The caller may read the reply itself, and that is waiting too.
 		}
 	}
 	alone, ok := i.post(&p, h)

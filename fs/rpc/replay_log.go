@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/wire"
 )
 
@@ -217,6 +218,7 @@ func (l *replayLog) room(ctx context.Context, stop <-chan struct{}) error {
 		l.mu.Unlock()
 		timer := time.NewTimer(2 * askTime) // The commit that was asked for may not have covered all.
 		var err error
+		handover.WillWait(ctx)
 		select {
 		case <-moved:
 		case <-timer.C:

@@ -4,6 +4,8 @@ import (
 	"context"
 	"math/bits"
 	"sync"
+
+	"github.com/strakefs/strake/fs/internal/handover"
 )
 
 // MaxInFlightLimit is the largest max_rpcs_in_flight. Two sets of slots and the reserve stay below indexLimit.
@@ -72,6 +74,7 @@ func (s *slots) acquire(ctx context.Context, stop <-chan struct{}) (uint32, erro
 	s.waiters++
 	s.mu.Unlock()
 	var err error
+	handover.WillWait(ctx)
 	select {
 	case i := <-s.hand:
 		return i, nil
