@@ -7,7 +7,9 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +23,8 @@ const Device = "/dev/cpu_dma_latency"
 type Options struct {
 	// On says whether to begin with holding allowed; the parameter wakeup_latency changes it.
 	On bool
+	// SpinOnly limits On to spinning: nothing is held until the parameter is set to on.
+	SpinOnly bool
 	// Count returns how many requests have come since the start. It is called five times a second and must not wait.
 	Count func() int64
 	// Hold begins to hold, until what it returns is closed; nil is Device.
@@ -40,6 +44,7 @@ type Keeper struct {
 	kick   chan struct{} // on has changed
 	closed chan struct{}
 	ended  chan struct{}
+	refits sync.WaitGroup
 
 	hold io.Closer // of the goroutine; nil while nothing is held
 }
@@ -51,6 +56,10 @@ func Start(o Options) *Keeper {
 	}
 	k := &Keeper{o: o, kick: make(chan struct{}, 1), closed: make(chan struct{}), ended: make(chan struct{})}
 	k.allow(o.On)
+	k.on.Store(o.On && !o.SpinOnly)
+	if o.Spinners != nil {
+		k.refits.Go(k.refit)
+	}
 	o.Stats.Param("wakeup_latency", "on: idle processors of this machine stay awake while many requests come; off: never.", k.text, k.set)
 	o.Stats.Func("wakeup_latency_held", "1 while this process keeps idle processors awake.", func() int64 {
 		if k.held.Load() {
@@ -66,6 +75,18 @@ func Start(o Options) *Keeper {
 func (k *Keeper) Close() {
 	close(k.closed)
 	<-k.ended
+	k.refits.Wait()
+}
+
+// refit follows the cgroup's CPU quota, which can change while the process runs.
+func (k *Keeper) refit() {
+	for every := time.Tick(10 * time.Second); ; k.o.Spinners.fit(os.DirFS("/"), runtime.NumCPU()) {
+		select {
+		case <-k.closed:
+			return
+		case <-every:
+		}
+	}
 }
 
 func (k *Keeper) allow(on bool) {

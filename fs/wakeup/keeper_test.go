@@ -25,13 +25,14 @@ type load struct {
 	err         error
 	stats       *stats.Registry
 	spinners    *Spinners
+	spinOnly    bool
 }
 
 func (l *load) Close() error { l.held.Add(-1); return nil }
 
 func (l *load) start(on bool) *Keeper {
 	l.stats = stats.NewRegistry()
-	return Start(Options{On: on, Count: l.count.Load, Spinners: l.spinners, Log: slog.New(slog.DiscardHandler), Stats: l.stats, Hold: func() (io.Closer, error) {
+	return Start(Options{On: on, SpinOnly: l.spinOnly, Count: l.count.Load, Spinners: l.spinners, Log: slog.New(slog.DiscardHandler), Stats: l.stats, Hold: func() (io.Closer, error) {
 		l.tried.Add(1)
 		if l.err != nil {
 			return nil, l.err

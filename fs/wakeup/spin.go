@@ -1,6 +1,8 @@
 package wakeup
 
 import (
+	"io/fs"
+	"os"
 	"runtime"
 	"sync/atomic"
 	"time"
@@ -25,14 +27,18 @@ const (
 	burstLength = 256
 	// missesMost bounds the doubling of the waits that go without spinning after spins in vain.
 	missesMost = 8
+	// spinnersMax bounds the threads of a process that spin at once: on a large host the other processors belong to the users' jobs.
+	spinnersMax = 2
 )
 
-// Spinners is the threads of a process that wait awake. They are half of the processors at most, and none while others have use for these.
+// Spinners is the threads of a process that wait awake. They are two at most, and half of the processors that the process may use; none spins
+// while other threads want the processors.
 // Safe for concurrent use; nil allows none.
 type Spinners struct {
-	on    atomic.Bool
-	free  atomic.Int32
-	start time.Time
+	on atomic.Bool
+	// most is how many threads may spin at once, and spinning how many do.
+	most, spinning atomic.Int32
+	start          time.Time
 	// resume is when the pause ends, since start, and pause how long it was; in nanoseconds.
 	resume, pause atomic.Int64
 	// burst tells the Keeper to look now; holding says that it need not.
@@ -43,8 +49,13 @@ type Spinners struct {
 // NewSpinners makes those of a process. None spins before a Keeper allows it.
 func NewSpinners() *Spinners {
 	s := &Spinners{start: time.Now(), burst: make(chan struct{}, 1)}
-	s.free.Store(int32(runtime.NumCPU() / 2))
+	s.fit(os.DirFS("/"), runtime.NumCPU())
 	return s
+}
+
+// fit sets how many threads may spin. Spinning uses up a cgroup's CPU quota, and the kernel then stops the whole process.
+func (s *Spinners) fit(root fs.FS, processors int) {
+	s.most.Store(int32(min(usableProcessors(root, processors)/2, spinnersMax)))
 }
 
 // On reports whether threads may wait awake at all.
@@ -108,8 +119,8 @@ func (w *Waiter) Spin(ready func() bool) bool {
 		began = time.Since(s.start)
 		w.rested = began
 	}
-	defer s.free.Add(1)
-	if s.free.Add(-1) < 0 || int64(began) < s.resume.Load() {
+	defer s.spinning.Add(-1)
+	if s.spinning.Add(1) > s.most.Load() || int64(began) < s.resume.Load() {
 		return false
 	}
 	shared := 0

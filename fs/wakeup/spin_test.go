@@ -9,7 +9,7 @@ import (
 func oneSpinner() *Spinners {
 	s := NewSpinners()
 	s.on.Store(true)
-	s.free.Store(1)
+	s.most.Store(1)
 	return s
 }
 

@@ -161,6 +161,8 @@ type Config struct {
 
 	// WakeupLatency allows to keep idle processors awake while many requests come (package wakeup).
 	WakeupLatency bool
+	// SpinOnly keeps a process without a server role from holding /dev/cpu_dma_latency unless that was asked for: it runs beside users' jobs.
+	SpinOnly bool
 
 	// FaultInjection allows fail_loc (package failpoint).
 	FaultInjection bool

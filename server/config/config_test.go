@@ -199,3 +199,16 @@ func TestIsLoopback(t *testing.T) {
 		}
 	}
 }
+
+func TestAClientAloneHoldsTheWakeupLatencyOnlyOnRequest(t *testing.T) {
+	for line, spinOnly := range map[string]bool{
+		"--role=client --mgs=m --mount=m":                     true,
+		"--role=client --mgs=m --mount=m --wakeup-latency=on": false,
+		"--role=all --data=d --mount=m":                       false,
+		"--role=oss --data=d --mgs=m":                         false,
+	} {
+		if c, err := config.New(settings(t, strings.Fields(line)...)); err != nil || !c.WakeupLatency || c.SpinOnly != spinOnly {
+			t.Errorf("%s: WakeupLatency %v, SpinOnly %v (%v)", line, c.WakeupLatency, c.SpinOnly, err)
+		}
+	}
+}

@@ -105,7 +105,7 @@ var keys = [...]Key{
 	{Name: KeyLogLevel, Arg: "LEVEL",
 		Help: "debug, info, warn or error (default info)"},
 	{Name: KeyWakeupLatency, Arg: "on|off", Bare: "on",
-		Help: "keep idle processors of this machine awake while 1,000 requests a second come: faster, for more power (default on)"},
+		Help: "keep idle processors of this machine awake while 1,000 requests a second come: faster, for more power (default: on for servers; a client alone only polls briefly for its next request)"},
 	{Name: KeyConfig, Arg: "FILE",
 		Help: "configuration file (default " + DefaultFile + " if it exists; none reads no file)"},
 	{Name: KeyFaultInjection, Arg: "on|off", Bare: "on", Hidden: true,

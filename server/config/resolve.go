@@ -171,7 +171,7 @@ func resolveWakeup(c *Config, s Settings) error {
 	mode, _ := s.one(KeyWakeupLatency)
 	switch mode {
 	case "", "on", "true":
-		c.WakeupLatency = true
+		c.WakeupLatency, c.SpinOnly = true, mode == "" && !c.Roles.Servers()
 	case "off", "false":
 		c.WakeupLatency = false
 	default:

@@ -93,7 +93,8 @@ func (p *Process) start(ctx context.Context) error {
 	}
 	p.registerMGS()
 	p.dash.Ready()
-	p.wakeup = wakeup.Start(wakeup.Options{On: p.cfg.WakeupLatency, Count: p.requests, Spinners: rpc.SpinnersOf(node.Network()), Log: p.log, Stats: p.stats})
+	p.wakeup = wakeup.Start(wakeup.Options{On: p.cfg.WakeupLatency, SpinOnly: p.cfg.SpinOnly, Count: p.requests,
+		Spinners: rpc.SpinnersOf(node.Network()), Log: p.log, Stats: p.stats})
 	return nil
 }
 
