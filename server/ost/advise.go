@@ -24,13 +24,11 @@ func (o *OST) serveAdvise(e *env.Env, c *rpc.Call) error {
 		return err
 	}
 	e.WillWait()
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.RLock()
-	defer ob.io.RUnlock()
-	if there, err := o.load(e, ob); err != nil || !there {
+	ob, err := o.acquire(e, id, ioShared)
+	if ob == nil {
 		return err
 	}
+	defer o.release(ob, ioShared)
 	if a, ok := ob.h.(store.Adviser); ok {
 		if err := a.Advise(m.Drop, int64(m.Offset), int64(m.Length)); err != nil {
 			return fmt.Errorf("ost: object %v: %w", id, err)

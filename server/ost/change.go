@@ -51,18 +51,15 @@ func (o *OST) changeUnderLock(e *env.Env, x *target.Export, c *rpc.Call, w wante
 
 // change runs one with the object held whole. One of an object that was destroyed succeeds and does nothing.
 func (o *OST) change(e *env.Env, c *rpc.Call, ch change) error {
-	ob := o.cache.get(ch.id)
-	defer o.cache.put(ob)
-	ob.io.Lock()
-	defer ob.io.Unlock()
-	there, err := o.load(e, ob)
+	ob, err := o.acquire(e, ch.id, ioExclusive)
 	if err != nil {
 		return err
 	}
+	defer o.release(ob, ioExclusive)
 	r := &scratchOf(e).objectReply
 	r.Reset()
 	c.Reply = r
-	if !there {
+	if ob == nil {
 		return o.missing(ch.id)
 	}
 	then := replayOf(c)
@@ -221,15 +218,12 @@ func (o *OST) serveSetattr(e *env.Env, c *rpc.Call) error {
 	if err != nil {
 		return err
 	}
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.RLock()
-	defer ob.io.RUnlock()
-	there, err := o.load(e, ob)
+	ob, err := o.acquire(e, id, ioShared)
 	if err != nil {
 		return err
 	}
-	if !there {
+	defer o.release(ob, ioShared)
+	if ob == nil {
 		// A destroyed one has no owner any more. The number makes the MDT wait for the commit of the destroy.
 		c.Transno = wire.Transno(o.next())
 		return o.missing(id)

@@ -46,15 +46,12 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.unlock(e)
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.RLock()
-	defer ob.io.RUnlock()
-	there, err := o.load(e, ob)
+	ob, err := o.acquire(e, id, ioShared)
 	if err != nil {
 		return err
 	}
-	if !there {
+	defer o.release(ob, ioShared)
+	if ob == nil {
 		return status.Errorf(status.NotExist, "%s: object %v is not there", o.o.Name, id)
 	}
 	size := uint64(ob.size.Load())
@@ -156,19 +153,16 @@ func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) erro
 	sc := scratchOf(e)
 	m := &sc.write
 	start := time.Now()
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.RLock()
-	defer ob.io.RUnlock()
-	there, err := o.load(e, ob)
+	ob, err := o.acquire(e, id, ioShared)
 	if err != nil {
 		return err
 	}
+	defer o.release(ob, ioShared)
 	r := &sc.objectReply
 	r.Reset()
 	c.Reply = r
 	r.Grant = grant
-	if !there {
+	if ob == nil {
 		return o.missing(id)
 	}
 	then := replayOf(c)
@@ -289,13 +283,11 @@ func (o *OST) versionFor(ctx context.Context, e *env.Env, x *target.Export, id f
 // dataVersion is the number of the newest change of an object's data: of a replay, the one of then. It is kept with the record, so that it stays
 // the same until the next change, whatever starts and stops meanwhile. 0 is an object that was never written, or is not there.
 func (o *OST) dataVersion(e *env.Env, id fid.ObjectID) (uint64, error) {
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.RLock()
-	defer ob.io.RUnlock()
-	if there, err := o.load(e, ob); err != nil || !there {
+	ob, err := o.acquire(e, id, ioShared)
+	if ob == nil {
 		return 0, err
 	}
+	defer o.release(ob, ioShared)
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
 	return max(ob.rec.upTo, ob.said), nil
@@ -321,15 +313,12 @@ func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.unlock(e)
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.RLock()
-	defer ob.io.RUnlock()
-	there, err := o.load(e, ob)
+	ob, err := o.acquire(e, id, ioShared)
 	if err != nil {
 		return err
 	}
-	if !there {
+	defer o.release(ob, ioShared)
+	if ob == nil {
 		return status.Errorf(status.NotExist, "%s: object %v is not there", o.o.Name, id)
 	}
 	seek := ob.h.SeekData
@@ -371,18 +360,15 @@ func (o *OST) serveSync(e *env.Env, c *rpc.Call) error {
 	if err != nil {
 		return err
 	}
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.RLock()
-	defer ob.io.RUnlock()
-	there, err := o.load(e, ob)
+	ob, err := o.acquire(e, id, ioShared)
 	if err != nil {
 		return err
 	}
+	defer o.release(ob, ioShared)
 	r := &sc.objectReply
 	r.Reset()
 	c.Reply = r
-	if !there {
+	if ob == nil {
 		return o.missing(id)
 	}
 	o.stats.syncs.Inc()

@@ -147,10 +147,8 @@ func (o *OST) drop(e *env.Env, t store.Table, key []byte) error {
 
 // saveAnew writes an object's record from memory. One that is not known there loses its record: it is charged again with its next change.
 func (o *OST) saveAnew(e *env.Env, id fid.ObjectID) (string, error) {
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.Lock()
-	defer ob.io.Unlock()
+	ob := o.lockObject(id, ioExclusive)
+	defer o.release(ob, ioExclusive)
 	o.pubMu.Lock()
 	defer o.pubMu.Unlock()
 	ob.mu.Lock()
@@ -213,10 +211,8 @@ func (o *OST) remake(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID)
 }
 
 func (o *OST) recreate(ctx context.Context, id fid.ObjectID) error {
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.Lock()
-	defer ob.io.Unlock()
+	ob := o.lockObject(id, ioExclusive)
+	defer o.release(ob, ioExclusive)
 	objects := o.o.Device.Objects()
 	h, err := objects.Open(id)
 	if err == nil {

@@ -50,6 +50,49 @@ type object struct {
 	chain  *object            // the next one of its bucket; guarded by the shard's mu
 }
 
+// ioMode says how a request holds object.io.
+type ioMode bool
+
+const (
+	ioShared    ioMode = false
+	ioExclusive ioMode = true
+)
+
+// acquire returns an object that is referenced, locked in mode and loaded; the caller gives it to release with the same mode.
+// The object is nil, and nothing is held, if it has no file or if there is an error.
+func (o *OST) acquire(e *env.Env, id fid.ObjectID, mode ioMode) (*object, error) {
+	ob := o.lockObject(id, mode)
+	if exists, err := o.load(e, ob); !exists {
+		o.release(ob, mode)
+		return nil, err
+	}
+	return ob, nil
+}
+
+// lockObject is acquire without loading, for repairs of an object whose file or record is missing or damaged. It never returns nil.
+func (o *OST) lockObject(id fid.ObjectID, mode ioMode) *object {
+	ob := o.cache.get(id)
+	if mode == ioExclusive {
+		ob.io.Lock()
+	} else {
+		ob.io.RLock()
+	}
+	return ob
+}
+
+// release undoes acquire or lockObject. It does nothing for a nil object.
+func (o *OST) release(ob *object, mode ioMode) {
+	if ob == nil {
+		return
+	}
+	if mode == ioExclusive {
+		ob.io.Unlock()
+	} else {
+		ob.io.RUnlock()
+	}
+	o.cache.put(ob)
+}
+
 // load opens the object and reads its record, as far as that is not there. It returns false for one without a file.
 // Precondition: the caller has a reference.
 func (o *OST) load(e *env.Env, ob *object) (bool, error) {

@@ -115,14 +115,11 @@ func (o *OST) leaveLimits(x *target.Export, conn *rpc.Conn) {
 // waits. The worker's admission, whose Asked the caller has set, holds what it was given: qsd.Slave.Admit.
 func (o *OST) admitSpan(e *env.Env, id fid.ObjectID, w quota.Owner, span [2]uint64) error {
 	to := &scratchOf(e).admission
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	ob.io.RLock()
-	defer ob.io.RUnlock()
-	there, err := o.load(e, ob)
-	if err != nil || !there {
+	ob, err := o.acquire(e, id, ioShared)
+	if ob == nil {
 		return err
 	}
+	defer o.release(ob, ioShared)
 	ob.mu.Lock()
 	if ob.rec.owned {
 		w = ob.rec.ids()
