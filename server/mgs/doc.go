@@ -20,6 +20,8 @@
 //
 // Invariant: a registration is on disk before it is answered.
 //
+// Every write to the table passes through commit, and every new version of the configuration through announce (update.go).
+//
 // Stored in table Spec of the device that it shares with the first MDT, keys and values:
 //
 //	"fs"                    16 bytes uuid, 16 bytes key of the hash of names

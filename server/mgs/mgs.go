@@ -116,16 +116,15 @@ func (m *MGS) format(ctx context.Context, e *env.Env) error {
 	}
 	copy(m.fsUUID[:], b[:])
 	copy(m.fsKey[:], b[16:])
-	tx := m.o.KV.Begin(e)
-	tx.Put(m.o.Table, []byte("fs"), b[:])
-	return m.publish(ctx, tx)
+	return m.put(ctx, e, "fs", b[:])
 }
 
-func (m *MGS) publish(ctx context.Context, tx *store.Tx) error {
-	n, err := m.o.KV.Publish(tx)
-	if err == nil {
-		err = m.o.KV.WaitCommitted(ctx, n)
-	}
+// put stores one record and waits until it is on disk.
+func (m *MGS) put(ctx context.Context, e *env.Env, key string, value []byte) error {
+	err := m.commit(ctx, e, func(tx *store.Tx) (func(), error) {
+		tx.Put(m.o.Table, []byte(key), value)
+		return nil, nil
+	})
 	if err != nil {
 		return fmt.Errorf("mgs: %w", err)
 	}

@@ -82,16 +82,13 @@ func (m *MGS) runNodemap(r *stats.Registry, c nodemap.Command) (string, error) {
 		return answer, err
 	}
 	b := next.Encode()
-	tx := m.o.KV.Begin(env.New())
-	tx.Put(m.o.Table, []byte(nodemapsKey), b)
-	if err := m.publish(context.Background(), tx); err != nil {
+	if err := m.put(context.Background(), env.New(), nodemapsKey, b); err != nil {
 		return "", err
 	}
 	m.o.Guard.SetTable(next)
 	m.mu.Lock()
 	m.nodemaps.encoded = b
-	m.version++
-	m.wakeLocked(nil)
+	m.announceLocked()
 	m.mu.Unlock()
 	r.Note(stats.Event{Kind: stats.EventChange, Subject: "nodemaps", Title: "were changed", Cause: c.String()})
 	// What the MDT has done meanwhile under the old idmaps must not be left to a replay under the new ones.

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/store"
+	"google.golang.org/protobuf/proto"
 )
 
 // allows says why a session may not ask for an operation. What other processes tell includes names of files and jobs of all users.
@@ -58,38 +59,20 @@ func (m *MGS) claimLocked(s *session, q *wirepb.RegisterRequest) (uint64, error)
 
 // Release lets the next node that registers a target have it. It waits for the disk. A target that is served is refused with status.Busy.
 func (m *MGS) Release(ctx context.Context, name string) error {
-	n, err := m.release(name)
-	if err != nil {
-		return err
-	}
-	return m.o.KV.WaitCommitted(ctx, n)
-}
-
-func (m *MGS) release(name string) (store.Transno, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for k, r := range m.targets {
-		if string(r.pb.Name) != name {
-			continue
+	return m.commit(ctx, env.New(), func(tx *store.Tx) (func(), error) {
+		for k, r := range m.targets {
+			if string(r.pb.Name) != name {
+				continue
+			}
+			if r.owner != nil && time.Since(r.reported) < AliveTime {
+				return nil, status.Errorf(status.Busy, "%s is served by %s: stop that first", name, r.pb.Server)
+			}
+			released := proto.CloneOf(r.pb)
+			released.Node = 0
+			return func() { r.pb = released }, m.putMessage(tx, storeKey(k), released)
 		}
-		if r.owner != nil && time.Since(r.reported) < AliveTime {
-			return 0, status.Errorf(status.Busy, "%s is served by %s: stop that first", name, r.pb.Server)
-		}
-		owner := r.pb.Node
-		r.pb.Node = 0
-		var n store.Transno
-		value, err := r.pb.MarshalVT()
-		if err == nil {
-			tx := m.o.KV.Begin(env.New())
-			tx.Put(m.o.Table, storeKey(k), value)
-			n, err = m.o.KV.Publish(tx)
-		}
-		if err != nil {
-			r.pb.Node = owner
-		}
-		return n, err
-	}
-	return 0, status.Errorf(status.NotExist, "no target is called %.40q: see strake node list", name)
+		return nil, status.Errorf(status.NotExist, "no target is called %.40q: see strake node list", name)
+	})
 }
 
 // ServerAt reports whether a target is registered at a host by a node that is not revoked.
@@ -109,11 +92,7 @@ func (m *MGS) ServerAt(host netip.Addr) bool {
 // Announce makes a new version of the configuration, since Options.Revoked has changed, and waits until the servers that are connected have applied
 // it, or ctx ends. It returns the targets whose servers have not, in order; those of revoked nodes do not count.
 func (m *MGS) Announce(ctx context.Context) []string {
-	m.mu.Lock()
-	m.version++
-	version := m.version
-	m.wakeLocked(nil)
-	m.mu.Unlock()
+	version := m.announce()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {

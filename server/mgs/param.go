@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/store"
 )
 
 // Bounds of permanent parameters. With wire.TargetsMax and those of pools they keep a configuration under one frame.
@@ -32,42 +33,21 @@ func (m *MGS) SetParam(ctx context.Context, e *env.Env, name, value string) erro
 	if err := stats.CheckPattern(name); err != nil {
 		return status.Errorf(status.Invalid, "%v", err)
 	}
-	m.mu.Lock()
-	if m.closed {
-		m.mu.Unlock()
-		return status.Stopping
-	}
-	params, changed := withParam(m.params, name, value)
-	if !changed {
-		m.mu.Unlock()
-		return nil
-	}
-	if len(params) > paramsMax {
-		m.mu.Unlock()
-		return status.Errorf(status.NoSpace, "mgs: %d permanent parameters are the most there can be", paramsMax)
-	}
-	key := append([]byte{'p'}, name...)
-	tx := m.o.KV.Begin(e)
-	if value == "" {
-		tx.Delete(m.o.Table, key)
-	} else {
-		tx.Put(m.o.Table, key, []byte(value))
-	}
-	n, err := m.o.KV.Publish(tx)
-	if err != nil {
-		m.mu.Unlock()
-		return err
-	}
-	m.params = params
-	m.mu.Unlock()
-	if err := m.o.KV.WaitCommitted(ctx, n); err != nil {
-		return err
-	}
-	m.mu.Lock()
-	m.version++
-	m.wakeLocked(nil)
-	m.mu.Unlock()
-	return nil
+	return m.update(ctx, e, func(tx *store.Tx) (func(), error) {
+		params, changed := withParam(m.params, name, value)
+		if !changed {
+			return nil, nil
+		}
+		if len(params) > paramsMax {
+			return nil, status.Errorf(status.NoSpace, "mgs: %d permanent parameters are the most there can be", paramsMax)
+		}
+		if key := append([]byte{'p'}, name...); value == "" {
+			tx.Delete(m.o.Table, key)
+		} else {
+			tx.Put(m.o.Table, key, []byte(value))
+		}
+		return func() { m.params = params }, nil
+	})
 }
 
 func isParamText(s string, limit int) bool {

@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/store"
 )
 
 // Bounds of pools, to keep a configuration under one frame: a pool takes its name and a bit for each OST.
@@ -98,55 +99,28 @@ func (m *MGS) changeMembers(ctx context.Context, e *env.Env, name string, osts [
 
 // changePool replaces a pool by what change makes of it, with m.mu held: nil stands for no pool, and the same one for no change.
 func (m *MGS) changePool(ctx context.Context, e *env.Env, name string, change func(old *wirepb.Pool) (*wirepb.Pool, error)) error {
-	m.mu.Lock()
-	if m.closed {
-		m.mu.Unlock()
-		return status.Stopping
-	}
-	i, found := slices.BinarySearchFunc(m.pools, name, func(p *wirepb.Pool, name string) int { return bytes.Compare(p.Name, []byte(name)) })
-	var old *wirepb.Pool
-	if found {
-		old = m.pools[i]
-	}
-	next, err := change(old)
-	if err != nil || next == old {
-		m.mu.Unlock()
-		return err
-	}
-	pools := slices.Clone(m.pools) // Views that were given out keep theirs.
-	if found {
-		pools = slices.Delete(pools, i, i+1)
-	}
-	tx := m.o.KV.Begin(e)
-	if next == nil {
-		tx.Delete(m.o.Table, poolKey(name))
-	} else {
+	return m.update(ctx, e, func(tx *store.Tx) (func(), error) {
+		i, found := slices.BinarySearchFunc(m.pools, name, func(p *wirepb.Pool, name string) int { return bytes.Compare(p.Name, []byte(name)) })
+		var old *wirepb.Pool
+		pools := slices.Clone(m.pools) // Views that were given out keep theirs.
+		if found {
+			old, pools = m.pools[i], slices.Delete(pools, i, i+1)
+		}
+		next, err := change(old)
+		if err != nil || next == old {
+			return nil, err
+		}
+		apply := func() { m.pools = pools }
+		if next == nil {
+			tx.Delete(m.o.Table, poolKey(name))
+			return apply, nil
+		}
 		pools = slices.Insert(pools, i, next)
-		value, err := next.MarshalVT()
-		if err == nil {
-			err = checkPools(pools)
+		if err := checkPools(pools); err != nil {
+			return nil, err
 		}
-		if err != nil {
-			m.mu.Unlock()
-			return err
-		}
-		tx.Put(m.o.Table, poolKey(name), value)
-	}
-	n, err := m.o.KV.Publish(tx)
-	if err != nil {
-		m.mu.Unlock()
-		return err
-	}
-	m.pools = pools
-	m.mu.Unlock()
-	if err := m.o.KV.WaitCommitted(ctx, n); err != nil {
-		return err
-	}
-	m.mu.Lock()
-	m.version++
-	m.wakeLocked(nil)
-	m.mu.Unlock()
-	return nil
+		return apply, m.putMessage(tx, poolKey(name), next)
+	})
 }
 
 func poolKey(name string) []byte { return append([]byte{'o'}, name...) }

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/store"
 )
 
 // AliveTime is how long a target that has not reported is taken to be running, when another process claims its place.
@@ -28,54 +29,41 @@ func (m *MGS) register(ctx context.Context, e *env.Env, s *session, q *wirepb.Re
 	if err := m.checkRegister(q); err != nil {
 		return nil, err
 	}
-	m.mu.Lock()
-	node, err := m.claimLocked(s, q)
+	var pb *wirepb.Target
+	var changed bool
+	var version uint64
+	err := m.commit(ctx, e, func(tx *store.Tx) (func(), error) {
+		node, err := m.claimLocked(s, q)
+		if err != nil {
+			return nil, err
+		}
+		key, rec, err := m.placeLocked(s, q)
+		if err != nil {
+			return nil, err
+		}
+		changed = rec.pb == nil || rec.pb.Node != node || !slices.EqualFunc(rec.pb.Addresses, q.Addresses, bytes.Equal)
+		version = m.version
+		pb = &wirepb.Target{
+			Name: []byte(TargetName(m.o.FSName, key.kind, key.index)), Kind: key.kind, Index: key.index,
+			Uuid: bytes.Clone(q.Uuid), Addresses: cloneAll(q.Addresses), Active: rec.pb == nil || rec.pb.Active, Server: bytes.Clone(q.Server), Node: node,
+		}
+		return func() {
+			rec.pb, rec.owner, rec.reported, rec.state = pb, s, time.Now(), "starting"
+			m.targets[key] = rec
+			if !slices.Contains(s.mine, key) {
+				s.mine = append(s.mine, key)
+			}
+		}, m.putMessage(tx, storeKey(key), pb)
+	})
 	if err != nil {
-		m.mu.Unlock()
-		return nil, err
-	}
-	key, rec, err := m.placeLocked(s, q)
-	if err != nil {
-		m.mu.Unlock()
-		return nil, err
-	}
-	changed := rec.pb == nil || rec.pb.Node != node || !slices.EqualFunc(rec.pb.Addresses, q.Addresses, bytes.Equal)
-	pb := &wirepb.Target{
-		Name: []byte(TargetName(m.o.FSName, key.kind, key.index)), Kind: key.kind, Index: key.index,
-		Uuid: bytes.Clone(q.Uuid), Addresses: cloneAll(q.Addresses), Active: rec.pb == nil || rec.pb.Active, Server: bytes.Clone(q.Server), Node: node,
-	}
-	value, err := pb.MarshalVT()
-	if err != nil {
-		m.mu.Unlock()
-		return nil, err
-	}
-	tx := m.o.KV.Begin(e)
-	tx.Put(m.o.Table, storeKey(key), value)
-	n, err := m.o.KV.Publish(tx)
-	if err != nil {
-		m.mu.Unlock()
-		return nil, err
-	}
-	rec.pb, rec.owner, rec.reported, rec.state = pb, s, time.Now(), "starting"
-	m.targets[key] = rec
-	if !slices.Contains(s.mine, key) {
-		s.mine = append(s.mine, key)
-	}
-	version := m.version
-	m.mu.Unlock()
-	if err := m.o.KV.WaitCommitted(ctx, n); err != nil {
 		return nil, err
 	}
 	if changed {
-		m.mu.Lock()
-		m.version++
-		version = m.version
-		m.wakeLocked(nil)
-		m.mu.Unlock()
+		version = m.announce()
 	}
 	m.o.Log.Debug(string(pb.Name)+" has registered", "addresses", q.Addresses, "server", string(q.Server), "peer", s.peer)
-	r := &wirepb.RegisterReply{Index: key.index, FsUuid: m.fsUUID[:], ConfigVersion: version}
-	if key.kind == KindMDT {
+	r := &wirepb.RegisterReply{Index: pb.Index, FsUuid: m.fsUUID[:], ConfigVersion: version}
+	if pb.Kind == KindMDT {
 		r.FsKey = m.fsKey[:]
 	}
 	return r, nil
@@ -159,8 +147,7 @@ func (m *MGS) report(s *session, q *wirepb.ReportRequest) error {
 	news := false
 	defer func() {
 		if news {
-			m.version++
-			m.wakeLocked(nil)
+			m.announceLocked()
 		}
 	}()
 	for _, t := range q.Targets {

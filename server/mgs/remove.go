@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/store"
+	"google.golang.org/protobuf/proto"
 )
 
 func (m *MGS) loadRemoved(e *env.Env) error {
@@ -57,15 +58,9 @@ func (m *MGS) SetActive(ctx context.Context, index uint32, active bool) error {
 				return nil, err
 			}
 		}
-		pb := new(wirepb.Target)
-		value, err := r.pb.MarshalVT()
-		if err = errors.Join(err, pb.UnmarshalVT(value)); err != nil {
-			return nil, err
-		}
+		pb := proto.CloneOf(r.pb)
 		pb.Active = active
-		value, err = pb.MarshalVT()
-		tx.Put(m.o.Table, storeKey(targetKey{KindOST, index}), value)
-		return func() { r.pb = pb }, err
+		return func() { r.pb = pb }, m.putMessage(tx, storeKey(targetKey{KindOST, index}), pb)
 	})
 }
 
@@ -97,60 +92,26 @@ func (m *MGS) Remove(ctx context.Context, index uint32) error {
 		for i, p := range pools {
 			members := slices.DeleteFunc(layout.OSTsOf(p.Osts), func(i layout.OSTIndex) bool { return uint32(i) == index })
 			pools[i] = &wirepb.Pool{Name: p.Name, Osts: layout.OSTBits(members)}
-			value, err := pools[i].MarshalVT()
-			if err != nil {
+			if err := m.putMessage(tx, poolKey(string(p.Name)), pools[i]); err != nil {
 				return nil, err
 			}
-			tx.Put(m.o.Table, poolKey(string(p.Name)), value)
 		}
 		key := targetKey{KindOST, index}
-		value, err := r.pb.MarshalVT()
 		tx.Delete(m.o.Table, storeKey(key))
-		tx.Put(m.o.Table, binary.BigEndian.AppendUint32([]byte{'g'}, index), value)
 		return func() {
 			m.pools, m.removed[index] = pools, r.pb
 			delete(m.targets, key)
-		}, err
+		}, m.putMessage(tx, binary.BigEndian.AppendUint32([]byte{'g'}, index), r.pb)
 	})
 }
 
-// ostChange fills a transaction, and returns what follows in memory once that is published. Both run with m.mu held.
-type ostChange func(r *record, tx *store.Tx) (published func(), err error)
-
-// changeOST makes a change, waits for the disk, and tells everybody.
-func (m *MGS) changeOST(ctx context.Context, index uint32, change ostChange) error {
-	n, err := m.publishOST(index, change)
-	if err == nil {
-		err = m.o.KV.WaitCommitted(ctx, n)
-	}
-	if err != nil {
-		return err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.version++
-	m.wakeLocked(nil)
-	return nil
-}
-
-func (m *MGS) publishOST(index uint32, change ostChange) (store.Transno, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	r := m.targets[targetKey{KindOST, index}]
-	switch {
-	case m.closed:
-		return 0, status.Stopping
-	case r == nil:
-		return 0, status.Errorf(status.NoDevice, "%s is not part of the file system", TargetName(m.o.FSName, KindOST, index))
-	}
-	tx := m.o.KV.Begin(env.New())
-	published, err := change(r, tx)
-	if err != nil {
-		return 0, err
-	}
-	n, err := m.o.KV.Publish(tx)
-	if err == nil {
-		published()
-	}
-	return n, err
+// changeOST is update with a mutation of one registered OST.
+func (m *MGS) changeOST(ctx context.Context, index uint32, change func(r *record, tx *store.Tx) (apply func(), err error)) error {
+	return m.update(ctx, env.New(), func(tx *store.Tx) (func(), error) {
+		r := m.targets[targetKey{KindOST, index}]
+		if r == nil {
+			return nil, status.Errorf(status.NoDevice, "%s is not part of the file system", TargetName(m.o.FSName, KindOST, index))
+		}
+		return change(r, tx)
+	})
 }
