@@ -17,7 +17,7 @@ import (
 func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	var a attr.Attr
 	byHandle := in.Flags()&fuse.FUSE_GETATTR_FH != 0
-	if !byHandle && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return f.proc.onlyChecks(in.Pid) }) {
+	if !byHandle && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return f.proc.OnlyChecks(in.Pid) }) {
 		f.putAttr(&a, &out.Attr) // Without a timeout: whoever wants times or links asks again.
 		f.owners.tell(in.NodeId, &a, in.Pid, 0)
 		return fuse.OK

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/mdc"
 	"golang.org/x/sys/unix"
 )
@@ -25,7 +26,7 @@ const (
 
 // callers identifies the callers of one mount.
 type callers struct {
-	proc   *procfs
+	proc   *procfs.FS
 	groups groupCache
 	pidfds pidfds
 	// checked is what the kernel's check is worth on this mount; stripsSgid says that the kernel itself takes set-gid from the mode of a new file.
@@ -36,12 +37,12 @@ type callers struct {
 }
 
 func (c *callers) init(o *Options) {
-	c.proc, c.checked, c.stripsSgid = openProcfs(), checkedClaims(o), kernelStripsSgid()
+	c.proc, c.checked, c.stripsSgid = procfs.Mount(), checkedClaims(o), kernelStripsSgid()
 }
 
 func (c *callers) close() {
 	c.pidfds.close()
-	c.proc.close()
+	c.proc.Close()
 }
 
 // caller tells who sent a request, and claims the kernel's check for it. A handler takes that claim back where the kernel has made none.
@@ -152,8 +153,8 @@ func (c *callers) idsOf(thread uint32) (uid, gid uint32) {
 		}
 		c.noPidfd.Store(errors.Is(err, unix.ENOTTY))
 	}
-	status, _ := c.proc.read(thread, "status")
-	if uid, gid, ok := statusIDs(status); ok {
+	status, _ := c.proc.Read(thread, "status")
+	if uid, gid, ok := procfs.StatusIDs(status); ok {
 		return uid, gid
 	}
 	return nobody, nobody

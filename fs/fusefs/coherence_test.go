@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"log/slog"
 	"os"
-	"runtime"
 	"strings"
 	"testing"
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -77,30 +77,11 @@ func TestAReplyIsPendingUntilItsThreadIsPastIt(t *testing.T) {
 	}
 	var r pendingReply
 	for i, c := range []struct {
-		state threadState
+		state procfs.ThreadState
 		past  bool
-	}{{threadState{'R', 40}, false}, {threadState{'R', 41}, false}, {threadState{'R', 40 + applyTime}, true}, {threadState{'S', 0}, true}, {threadState{}, true}} {
+	}{{procfs.ThreadState{Code: 'R', Ran: 40}, false}, {procfs.ThreadState{Code: 'R', Ran: 41}, false}, {procfs.ThreadState{Code: 'R', Ran: 40 + applyTime}, true}, {procfs.ThreadState{Code: 'S', Ran: 0}, true}, {procfs.ThreadState{}, true}} {
 		if r.observe(c.state) != c.past {
 			t.Errorf("look %d, %+v: past is %v", i, c.state, !c.past)
-		}
-	}
-}
-
-func TestThreadsAreReadFromProc(t *testing.T) {
-	proc := openProcfs()
-	defer proc.close()
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	if own := proc.state(uint32(unix.Gettid())); own.code != 'R' || !proc.showsThreads() || proc.state(0).code != 0 {
-		t.Errorf("this thread: %+v", own)
-	}
-	for text, holds := range map[string]bool{
-		"140 0x3 0x0 0x0 0xffd3a2b8 0x2 0x0 0xffd3a298 0xf7f1c549\n":  true,  // _llseek of a 32-bit program
-		"19 0x3 0x7ffc10 0x1 0x0 0x0 0x0 0x7ffc2a0e5f08 0x7f51c2f1\n": false, // the same number as its lseek, of a 64-bit one
-		"running\n": false,
-	} {
-		if parseSystemCall([]byte(text)).holdsInode() != holds {
-			t.Errorf("%q holds the inode's lock: %v", text, !holds)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
 )
@@ -42,7 +43,7 @@ type watcher struct {
 	// refused counts the requests that makeRoom ends. It is set where dropping is.
 	refused *stats.Tally
 	// proc tells which callers are being killed; it may be nil.
-	proc *procfs
+	proc *procfs.FS
 	// turns hears of a request that it is going to wait, and lets it park; it may be nil.
 	turns *turns
 	// fresh is the control of the field's LU-12034: no context is used twice.
@@ -85,7 +86,7 @@ func (w *watcher) run() {
 		}
 		for _, s := range look {
 			// Without the lock: the context may be freed meanwhile, which end sees.
-			if dying, known := w.proc.dying(s.pid); dying || !known && s.waited >= blindWait {
+			if Dying, known := w.proc.Dying(s.pid); Dying || !known && s.waited >= blindWait {
 				w.end(s.c, s.pid)
 			}
 		}

@@ -71,7 +71,7 @@ func (f *FS) readDir(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, fn func
 	ctx := f.begin(cancel, in.Pid, opReaddir)
 	defer f.requests.free(ctx)
 	d.NoteListing()
-	if d.Wide(func() bool { return f.callers.proc.takesWideOffsets(in.Pid) }) {
+	if d.Wide(func() bool { return f.callers.proc.TakesWideOffsets(in.Pid) }) {
 		return f.code("readdir", in.NodeId, d.Read(ctx, in.Offset, plus, fn))
 	}
 	return f.code("readdir", in.NodeId, d.ReadNarrow(ctx, in.Offset, plus, fn))

@@ -5,8 +5,6 @@ import (
 	"os"
 	"strings"
 	"sync/atomic"
-
-	"golang.org/x/sys/unix"
 )
 
 // Feature is something that a mount uses of its kernel or its privileges, and can do without.
@@ -90,13 +88,6 @@ func (s *featureSet) String() string {
 		lines[i] = f.Name + ": " + pick(s.has(feature(i)), "yes", "no")
 	}
 	return strings.Join(lines, "\n")
-}
-
-// hasCapability reports whether this process has a capability in its effective set.
-func hasCapability(number uint) bool {
-	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
-	var sets [2]unix.CapUserData
-	return unix.Capget(&header, &sets[0]) == nil && sets[number/32].Effective>>(number%32)&1 != 0
 }
 
 // CheckPageSize refuses a kernel whose pages are not 4 KiB. Extent locks are rounded to 4 KiB, so a larger page could lie under the locks of two clients.

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -54,7 +55,7 @@ type FS struct {
 	dirs     *xsync.Map[uint64, *client.Dir]
 	// proc is callers.proc; seesThreads says that it shows the states of threads.
 	seesThreads bool
-	proc        *procfs
+	proc        *procfs.FS
 	features    featureSet
 	fallbacks   fallbacks
 	// life ends with the mount.
@@ -106,8 +107,8 @@ func newFS(o Options, k *kernel) *FS {
 	f.inodeLocks.waiting, f.appends.byNode = map[uint64]*inodeLock{}, map[uint64]*splitAppend{}
 	f.directories.init()
 	f.owners.init()
-	f.seesThreads = f.proc.showsThreads()
-	f.features.set(featureCallerSyscall, f.seesThreads && f.proc.showsCalls())
+	f.seesThreads = f.proc.ShowsThreads()
+	f.features.set(featureCallerSyscall, f.seesThreads && f.proc.ShowsCalls())
 	f.fallbacks.register(o.Stats, o.StatsPrefix+"fallback_stats")
 	f.requests.refused = f.fallbacks[fallbackReadAheadEnded]
 	if o.Stats != nil {

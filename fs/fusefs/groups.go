@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/internal/procfs"
 )
 
 // groupsAge is how long the groups of a thread are believed; a change (newgrp, setgroups) is seen after it. The kernel
@@ -40,7 +41,7 @@ type groupEntry struct {
 }
 
 // of tells of a thread that calls with these ids and capabilities. With noID for the ids it tells privileged alone.
-func (g *groupCache) of(proc *procfs, key groupKey) groupEntry {
+func (g *groupCache) of(proc *procfs.FS, key groupKey) groupEntry {
 	now := time.Now()
 	g.mu.Lock()
 	e, ok := g.m[key]
@@ -59,26 +60,26 @@ func (g *groupCache) of(proc *procfs, key groupKey) groupEntry {
 	return e
 }
 
-func readGroups(proc *procfs, key groupKey) (e groupEntry) {
-	if key.withoutIDs && key.caps == attr.CapsAll && proc.isKernelThread(key.tid) {
+func readGroups(proc *procfs.FS, key groupKey) (e groupEntry) {
+	if key.withoutIDs && key.caps == attr.CapsAll && proc.IsKernelThread(key.tid) {
 		return groupEntry{kernel: true}
 	}
 	if key.caps != 0 {
-		shares, known := proc.sharesUserNamespace(key.tid)
+		shares, known := proc.SharesUserNamespace(key.tid)
 		e.privileged = shares || !known && key.uid == 0
 	}
 	const needsNoGroups = attr.CapDACOverride | attr.CapFsetid | attr.CapChown
 	if key.uid == noID || key.uid == 0 && e.privileged && key.caps&needsNoGroups == needsNoGroups {
 		return e
 	}
-	status, err := proc.read(key.tid, "status")
+	status, err := proc.Read(key.tid, "status")
 	if err != nil {
 		return e
 	}
-	if uid, gid, ok := statusIDs(status); !ok || uid != key.uid || gid != key.gid {
+	if uid, gid, ok := procfs.StatusIDs(status); !ok || uid != key.uid || gid != key.gid {
 		// The thread acts with credentials that are not its own, as under nfsd and overlayfs, or through an id-mapped mount.
 		return groupEntry{}
 	}
-	e.groups, e.known = statusNumbers(status, "\nGroups:"), true
+	e.groups, e.known = procfs.StatusNumbers(status, "\nGroups:"), true
 	return e
 }

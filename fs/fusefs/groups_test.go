@@ -4,6 +4,8 @@ import (
 	"os"
 	"slices"
 	"testing"
+
+	"github.com/strakefs/strake/fs/internal/procfs"
 )
 
 func TestGroupsOfThisThread(t *testing.T) {
@@ -12,7 +14,7 @@ func TestGroupsOfThisThread(t *testing.T) {
 		t.Fatal(err)
 	}
 	var g groupCache
-	got := g.of(openProcfs(), groupKey{tid: uint32(os.Getpid()), uid: uint32(os.Getuid()), gid: uint32(os.Getgid())}).groups
+	got := g.of(procfs.Mount(), groupKey{tid: uint32(os.Getpid()), uid: uint32(os.Getuid()), gid: uint32(os.Getgid())}).groups
 	if len(got) != len(want) {
 		t.Fatalf("groups %v, want %v", got, want)
 	}
@@ -24,10 +26,10 @@ func TestGroupsOfThisThread(t *testing.T) {
 }
 
 func TestAliveThreadIsNotDying(t *testing.T) {
-	if dying, _ := openProcfs().dying(uint32(os.Getpid())); dying {
-		t.Fatal("this process is taken for dying")
+	if Dying, _ := procfs.Mount().Dying(uint32(os.Getpid())); Dying {
+		t.Fatal("this process is taken for Dying")
 	}
-	if dying, _ := openProcfs().dying(1 << 30); !dying {
+	if Dying, _ := procfs.Mount().Dying(1 << 30); !Dying {
 		t.Fatal("a thread that does not exist is taken for alive")
 	}
 }

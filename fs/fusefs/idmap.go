@@ -2,7 +2,6 @@ package fusefs
 
 import (
 	"github.com/strakefs/strake/fs/attr"
-	"golang.org/x/sys/unix"
 )
 
 // Idmap says whether id-mapped mounts can be made of a mount (mount_setattr(2), Linux 6.12 and later).
@@ -20,9 +19,6 @@ const (
 	IdmapOff
 )
 
-// initialPidNamespace is the inode number that every kernel gives the pid namespace in which all processes can be seen.
-const initialPidNamespace = 0xeffffffc
-
 // allowsIdmap reports whether the kernel is offered id-mapped mounts. It logs why not, if they were asked for.
 func (f *FS) allowsIdmap(o *MountOptions) bool {
 	var why string
@@ -34,21 +30,10 @@ func (f *FS) allowsIdmap(o *MountOptions) bool {
 	case !f.callers.checked.Has(attr.ClaimChecked | attr.ClaimACL):
 		why = "the mount has one of the options uid, gid, umask and noacl"
 	default:
-		return o.Idmap == IdmapOn || f.callers.proc.showsAll()
+		return o.Idmap == IdmapOn || f.callers.proc.ShowsAll()
 	}
 	if o.Idmap == IdmapOn {
 		f.log.Warn("id-mapped mounts are refused in spite of the option idmap", "why", why)
 	}
 	return false
-}
-
-// showsAll reports whether this process is in the initial pid namespace.
-func (p *procfs) showsAll() bool {
-	fd, err := p.open("self/ns/pid")
-	if err != nil {
-		return false
-	}
-	defer unix.Close(fd)
-	var st unix.Stat_t
-	return unix.Fstat(fd, &st) == nil && st.Ino == initialPidNamespace
 }

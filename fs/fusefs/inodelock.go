@@ -76,12 +76,12 @@ func (l *inodeLock) release() { l.users.Done() }
 func (f *FS) awaitInodeLock(ctx context.Context, l *inodeLock, h *fuse.InHeader) (callerHolds bool, err error) {
 	began := time.Now()
 	decided := func() bool {
-		call, known := f.proc.callOf(h.Pid)
+		call, known := f.proc.CallOf(h.Pid)
 		if !known && time.Since(began) > lockWait && !f.writes.any(h.NodeId) {
 			f.fallbacks[fallbackInodeLockBusy].Inc()
 			return true
 		}
-		callerHolds = call.holdsInode()
+		callerHolds = call.HoldsInode()
 		return callerHolds
 	}
 	if !decided() {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -117,7 +118,7 @@ func (j *Jobs) change(variable, name string) {
 func (j *Jobs) on() bool { return j != nil && j.rule.Load() != nil }
 
 // of is the job of a thread; nil for none, and for the kernel's own requests. The result is shared: not to be changed.
-func (j *Jobs) of(proc *procfs, tid, uid, gid uint32) []byte {
+func (j *Jobs) of(proc *procfs.FS, tid, uid, gid uint32) []byte {
 	if j == nil || tid == 0 {
 		return nil
 	}
@@ -143,14 +144,14 @@ func (j *Jobs) of(proc *procfs, tid, uid, gid uint32) []byte {
 }
 
 // read names the job of a process. One without the variable has none.
-func (r *jobRule) read(proc *procfs, tid, uid, gid uint32) []byte {
+func (r *jobRule) read(proc *procfs.FS, tid, uid, gid uint32) []byte {
 	switch r.variable {
 	case jobsByName:
 		return r.format(jobNameGiven, proc, tid, uid, gid)
 	case jobsOfNode:
 		return r.format(r.name, proc, tid, uid, gid)
 	}
-	fd, err := proc.open(strconv.FormatUint(uint64(tid), 10) + "/environ")
+	fd, err := proc.Open(strconv.FormatUint(uint64(tid), 10) + "/environ")
 	if err != nil {
 		return nil
 	}
@@ -173,7 +174,7 @@ func (r *jobRule) read(proc *procfs, tid, uid, gid uint32) []byte {
 }
 
 // format fills a name in.
-func (r *jobRule) format(name string, proc *procfs, tid, uid, gid uint32) []byte {
+func (r *jobRule) format(name string, proc *procfs.FS, tid, uid, gid uint32) []byte {
 	var out []byte
 	for i := 0; i < len(name); i++ {
 		if name[i] != '%' || i+1 == len(name) {
@@ -183,7 +184,7 @@ func (r *jobRule) format(name string, proc *procfs, tid, uid, gid uint32) []byte
 		i++
 		switch name[i] {
 		case 'e':
-			comm, err := proc.read(tid, "comm")
+			comm, err := proc.Read(tid, "comm")
 			if err != nil {
 				comm = []byte("?")
 			}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
 )
 
@@ -25,8 +26,8 @@ func TestJobsOfProcesses(t *testing.T) {
 	}
 	r, jobs := stats.NewRegistry(), &Jobs{}
 	jobs.Register(r)
-	proc := openProcfs()
-	defer proc.close()
+	proc := procfs.Mount()
+	defer proc.Close()
 	set := func(name, value string) error {
 		nodes, err := r.List(name, false)
 		if err != nil || len(nodes) != 1 {

@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -37,8 +38,8 @@ func Probe() (map[string]bool, error) {
 	var set featureSet
 	init := (*fuse.InitIn)(unsafe.Pointer(&request[0]))
 	set.readInit(init.Flags64(), init.Minor)
-	set.set(featureFileHandles, hasCapability(unix.CAP_DAC_READ_SEARCH))
-	set.set(featureCallerSyscall, hasCapability(unix.CAP_SYS_PTRACE))
+	set.set(featureFileHandles, procfs.HasCapability(unix.CAP_DAC_READ_SEARCH))
+	set.set(featureCallerSyscall, procfs.HasCapability(unix.CAP_SYS_PTRACE))
 	found := map[string]bool{}
 	for i, f := range Features() {
 		found[f.Name] = set.has(feature(i))

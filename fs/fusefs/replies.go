@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/internal/procfs"
 )
 
 // This file tracks replies that the kernel may not have acted on yet.
@@ -109,21 +110,21 @@ func (t *replyTable) pending(matches func(pendingReply) bool) (list []threadRepl
 }
 
 // await waits until the kernel has acted on all replies that match now.
-func (t *replyTable) await(proc *procfs, matches func(pendingReply) bool) {
+func (t *replyTable) await(proc *procfs.FS, matches func(pendingReply) bool) {
 	for _, r := range t.pending(matches) {
 		_ = pollUntil(context.Background(), func() bool { return t.applied(proc, r.thread, r.unique) })
 	}
 }
 
 // sweep forgets the replies that the kernel has acted on, so that threads which never come back do not fill the table.
-func (t *replyTable) sweep(proc *procfs) {
+func (t *replyTable) sweep(proc *procfs.FS) {
 	for _, r := range t.pending(func(r pendingReply) bool { return r.sent }) {
 		t.applied(proc, r.thread, r.unique)
 	}
 }
 
 // applied looks at a thread once, and reports whether it is past the reply with this number.
-func (t *replyTable) applied(proc *procfs, thread uint32, unique uint64) bool {
+func (t *replyTable) applied(proc *procfs.FS, thread uint32, unique uint64) bool {
 	s := t.shard(thread)
 	s.mu.Lock()
 	r, ok := s.byThread[thread]
@@ -134,8 +135,8 @@ func (t *replyTable) applied(proc *procfs, thread uint32, unique uint64) bool {
 	if !r.sent {
 		return false
 	}
-	state := proc.state(thread)
-	past := r.observe(state) && !(state.code == 'D' && r.listing && proc.waitsForDentry(thread))
+	state := proc.State(thread)
+	past := r.observe(state) && !(state.Code == 'D' && r.listing && proc.WaitsForDentry(thread))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -151,16 +152,16 @@ func (t *replyTable) applied(proc *procfs, thread uint32, unique uint64) bool {
 }
 
 // observe takes a state that the thread had after the reply was sent, and reports whether the thread has run since.
-func (r *pendingReply) observe(s threadState) bool {
+func (r *pendingReply) observe(s procfs.ThreadState) bool {
 	switch {
-	case s.code != 'R':
+	case s.Code != 'R':
 		return true
-	case s.ran == 0:
+	case s.Ran == 0:
 		return false
 	case !r.runnable:
-		r.runnable, r.ran = true, s.ran
+		r.runnable, r.ran = true, s.Ran
 	}
-	return s.ran >= r.ran+applyTime
+	return s.Ran >= r.ran+applyTime
 }
 
 // sweepReplies runs until the mount ends.

@@ -34,8 +34,8 @@ func (f *FS) rollsBack(request *requestContext, in *fuse.SetAttrIn) bool {
 	if shared, _ := f.c.SharedSize(f.node(in.NodeId)); !shared {
 		return false
 	}
-	if call, _ := f.proc.callOf(in.Pid); call.number >= 0 && !call.compat {
-		return call.writes() // Also after EFAULT, for which no WRITE is sent.
+	if call, _ := f.proc.CallOf(in.Pid); call.Number >= 0 && !call.Compat {
+		return call.Writes() // Also after EFAULT, for which no WRITE is sent.
 	}
 	if !failed {
 		return false

@@ -1,11 +1,8 @@
 package fusefs
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"runtime"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -14,50 +11,6 @@ import (
 )
 
 // This file observes threads through proc(5). FUSE does not tell when the kernel has acted on a reply, nor what a notification is waiting for.
-
-// threadState is what a thread is doing. It is not read from proc_pid_stat(5), which waits for an execve(2) that may be closing a file of this mount.
-type threadState struct {
-	// code is 'R' for runnable, 'D' for blocked on a kernel lock or I/O, 'S' for asleep, and 0 for a thread that is gone or cannot be seen.
-	code byte
-	// ran is its processor time, if it is runnable.
-	ran time.Duration
-}
-
-func (p *procfs) state(thread uint32) (s threadState) {
-	status, err := p.read(thread, "status")
-	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOMEM) {
-		return threadState{code: 'R'} // Nothing is known of the thread for now, so it has not been seen to move.
-	}
-	if code := statusField(status, "\nState:"); len(code) > 0 {
-		s.code = code[0]
-	}
-	if s.code == 'R' {
-		s.ran, _ = p.processorTime(thread)
-	}
-	return s
-}
-
-func (p *procfs) processorTime(thread uint32) (time.Duration, error) {
-	text, err := p.read(thread, "schedstat")
-	if err != nil {
-		return 0, err
-	}
-	first, _, _ := bytes.Cut(text, []byte(" "))
-	nanoseconds, err := strconv.ParseInt(string(first), 10, 64)
-	return time.Duration(nanoseconds), err
-}
-
-// showsThreads reports whether state works.
-func (p *procfs) showsThreads() bool {
-	ran, _ := p.processorTime(uint32(unix.Getpid()))
-	return ran > 0
-}
-
-// waitsForDentry reports whether a blocked thread waits for another thread's lookup of a name.
-func (p *procfs) waitsForDentry(thread uint32) bool {
-	function, _ := p.read(thread, "wchan")
-	return bytes.HasPrefix(function, []byte("d_alloc_parallel")) || bytes.HasPrefix(function, []byte("d_wait_lookup"))
-}
 
 // kernelCall is a system call that may block in the kernel for as long as one of this mount's requests is unanswered. It runs on a thread of its own.
 type kernelCall struct {
@@ -83,7 +36,7 @@ func (f *FS) startCall(fn func() error) *kernelCall {
 // blocked reports whether the call sleeps on a lock of the kernel. A call that the scheduler has merely not run yet is not blocked.
 func (f *FS) blocked(c *kernelCall) bool {
 	thread := c.thread.Load()
-	return thread != 0 && f.proc.state(thread).code == 'D' && !closed(c.done)
+	return thread != 0 && f.proc.State(thread).Code == 'D' && !closed(c.done)
 }
 
 // awaitCall waits until a call has returned, and reports false if it is blocked instead. One look can meet a short sleep in the kernel, so it takes two

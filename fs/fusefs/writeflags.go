@@ -5,6 +5,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -30,14 +31,14 @@ func (f *FS) appendsFor(ctx *requestContext, h *client.Handle, in *fuse.WriteIn)
 			return flagged
 		}
 	}
-	var call systemCall
+	var call procfs.SystemCall
 	_ = pollUntil(ctx, func() bool {
-		call, _ = f.proc.callOf(in.Pid)
-		return !call.running
+		call, _ = f.proc.CallOf(in.Pid)
+		return !call.Running
 	})
-	if call.number != unix.SYS_PWRITEV2 || call.lastArgument&(unix.RWF_APPEND|unix.RWF_NOAPPEND) == 0 {
+	if call.Number != unix.SYS_PWRITEV2 || call.LastArgument&(unix.RWF_APPEND|unix.RWF_NOAPPEND) == 0 {
 		return flagged
 	}
 	next.Store(in.Offset + uint64(in.Size))
-	return call.lastArgument&unix.RWF_APPEND != 0
+	return call.LastArgument&unix.RWF_APPEND != 0
 }

@@ -1,0 +1,27 @@
+package procfs
+
+import (
+	"runtime"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestThreadsAreReadFromProc(t *testing.T) {
+	proc := Mount()
+	defer proc.Close()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if own := proc.State(uint32(unix.Gettid())); own.Code != 'R' || !proc.ShowsThreads() || proc.State(0).Code != 0 {
+		t.Errorf("this thread: %+v", own)
+	}
+	for text, holds := range map[string]bool{
+		"140 0x3 0x0 0x0 0xffd3a2b8 0x2 0x0 0xffd3a298 0xf7f1c549\n":  true,  // _llseek of a 32-bit program
+		"19 0x3 0x7ffc10 0x1 0x0 0x0 0x0 0x7ffc2a0e5f08 0x7f51c2f1\n": false, // the same number as its lseek, of a 64-bit one
+		"running\n": false,
+	} {
+		if parseSystemCall([]byte(text)).HoldsInode() != holds {
+			t.Errorf("%q holds the inode's lock: %v", text, !holds)
+		}
+	}
+}

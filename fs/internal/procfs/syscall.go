@@ -1,0 +1,94 @@
+package procfs
+
+import (
+	"bytes"
+	"math"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+// SystemCall is the call that a thread waits in (proc_pid_syscall(5)). It tells what a FUSE request is for, which the request does not.
+type SystemCall struct {
+	// Number is -1 where there is none or the thread is running.
+	Number int
+	// Compat says that its stack lies below 4 GiB: most likely a 32-bit program has made it, whose calls have other numbers.
+	Compat bool
+	// Running says that the thread has not gone to sleep, so its call cannot be read yet.
+	Running bool
+	// LastArgument is the sixth one.
+	LastArgument uint64
+}
+
+// CallOf is the call of a thread. known is false for a thread that this process may not look at.
+func (p *FS) CallOf(thread uint32) (call SystemCall, known bool) {
+	fd, err := p.Open(strconv.FormatUint(uint64(thread), 10) + "/syscall")
+	if err != nil {
+		return SystemCall{Number: -1}, false
+	}
+	defer unix.Close(fd)
+	var text [256]byte
+	n, err := unix.Read(fd, text[:])
+	if err != nil {
+		return SystemCall{Number: -1}, false
+	}
+	return parseSystemCall(text[:n]), true
+}
+
+// parseSystemCall reads the call's number, its six arguments, the stack pointer and the program counter.
+func parseSystemCall(text []byte) SystemCall {
+	first, _, _ := bytes.Cut(text, []byte(" "))
+	number, err := strconv.Atoi(string(first))
+	if err != nil || bytes.HasSuffix(text, []byte(" 0x0\n")) { // A worker of io_uring shows its maker's call, and no program counter.
+		return SystemCall{Number: -1, Running: bytes.HasPrefix(text, []byte("running"))}
+	}
+	dropWord := func() (uint64, error) {
+		at := bytes.LastIndexByte(text, ' ')
+		word := text[at+1:]
+		text = text[:max(at, 0)]
+		return strconv.ParseUint(string(word), 0, 64)
+	}
+	text = text[:max(bytes.LastIndexByte(text, ' '), 0)]
+	stack, err := dropWord()
+	last, _ := dropWord()
+	return SystemCall{Number: number, Compat: err == nil && stack <= math.MaxUint32, LastArgument: last}
+}
+
+// The numbers of lseek and _llseek for 32-bit programs, which are the same on x86 and arm.
+const compatLseek, compatLlseek = 19, 140
+
+// HoldsInode reports whether the call asks for a file's attributes with the inode's lock held.
+func (c SystemCall) HoldsInode() bool {
+	if c.Compat && (c.Number == compatLseek || c.Number == compatLlseek) {
+		return true
+	}
+	switch c.Number {
+	case unix.SYS_LSEEK, unix.SYS_UTIMENSAT, unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR, unix.SYS_SETXATTRAT,
+		unix.SYS_REMOVEXATTR, unix.SYS_LREMOVEXATTR, unix.SYS_FREMOVEXATTR, unix.SYS_REMOVEXATTRAT:
+		return true
+	}
+	return false
+}
+
+// Writes reports whether the call writes to a file.
+func (c SystemCall) Writes() bool {
+	switch c.Number {
+	case unix.SYS_WRITE, unix.SYS_PWRITE64, unix.SYS_WRITEV, unix.SYS_PWRITEV, unix.SYS_PWRITEV2, unix.SYS_IO_SUBMIT, unix.SYS_IO_URING_ENTER,
+		unix.SYS_SENDFILE, unix.SYS_SPLICE, unix.SYS_COPY_FILE_RANGE:
+		return true
+	}
+	return false
+}
+
+// OnlyChecks reports whether a thread waits for a directory's attributes to check permission and no more: an open returns none. The kernel asks
+// twice for each create.
+func (p *FS) OnlyChecks(thread uint32) bool {
+	call, _ := p.CallOf(thread)
+	return call.Number == unix.SYS_OPENAT && !call.Compat
+}
+
+// ShowsCalls reports whether this process may look at the calls of other users' threads.
+func (p *FS) ShowsCalls() bool {
+	_, known := p.CallOf(uint32(unix.Getpid()))
+	return known && HasCapability(unix.CAP_SYS_PTRACE)
+}
