@@ -33,7 +33,7 @@ var floors = map[string]place{
 	"server/config": {floor: 0},
 
 	"fs/changelog": {floor: 1}, "fs/layout": {floor: 1}, "fs/near": {floor: 1}, "fs/ldlm": {floor: 1}, "store": {floor: 1},
-	"fs/permit":       {floor: 1},
+	"fs/permit": {floor: 1}, "fs/internal/kernelcache": {floor: 1},
 	"store/boltdev":   {floor: 1, beside: []string{"store"}},
 	"store/memdev":    {floor: 1, beside: []string{"store"}},
 	"store/faultdev":  {floor: 1, beside: []string{"store"}},

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 )
 
 // This file decides, at the open, whether a handle's calls go through the kernel's page cache.
@@ -40,7 +41,7 @@ func (h *Handle) Paged() bool { return h.forced || !h.append && !h.direct && !h.
 // Where it has joined other writers, the pages that were filled under read locks are dropped; that waits until ctx ends.
 func (h *Handle) ForcePages(ctx context.Context) {
 	h.forced = true
-	h.in.refills.expectUntold() // The kernel drops pages by itself around a write with O_DIRECT.
+	h.in.refills.ExpectSilentDrops() // The kernel drops pages by itself around a write with O_DIRECT.
 	if h.joined {
 		h.in.file.DropPages(ctx)
 	}
@@ -63,3 +64,15 @@ func (c *Client) Mappable(f fid.FID) bool {
 	defer in.mu.Unlock()
 	return in.mappable && in.handles > 0
 }
+
+// Refills detects that a READ may have undone a write.
+type Refills = kernelcache.Refills
+
+// Refills is that of the handle's file.
+func (h *Handle) Refills() *Refills { return &h.in.refills }
+
+// LastPage remembers the highest page that the kernel has read of a file that other clients may write.
+type LastPage = kernelcache.LastPage
+
+// LastPage is that of the handle's file.
+func (h *Handle) LastPage() *LastPage { return &h.in.lastPage }

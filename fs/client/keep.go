@@ -39,7 +39,7 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 		in.file.DropPages(ctx) // The kernel would drop them under the writes of the others.
 	}
 	if ctx.Err() != nil {
-		in.refills.expectUntold() // The open is answered all the same, and the kernel drops them under the writes of the others.
+		in.refills.ExpectSilentDrops() // The open is answered all the same, and the kernel drops them under the writes of the others.
 		return false
 	}
 	in.followed.Store(true)
@@ -48,7 +48,7 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 
 // SparePages is UsePages for a handle whose calls go past the pages. Those that other handles use stay.
 func (h *Handle) SparePages() (keep bool) {
-	h.in.refills.expectUntold()
+	h.in.refills.ExpectSilentDrops()
 	if keep = h.in.followed.Load(); keep {
 		h.in.filled.Store(true)
 	}

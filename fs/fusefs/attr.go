@@ -17,7 +17,7 @@ import (
 func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	var a attr.Attr
 	byHandle := in.Flags()&fuse.FUSE_GETATTR_FH != 0
-	if !byHandle && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return f.proc.OnlyChecks(in.Pid) }) {
+	if !byHandle && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return f.callers.proc.OnlyChecks(in.Pid) }) {
 		f.putAttr(&a, &out.Attr) // Without a timeout: whoever wants times or links asks again.
 		f.owners.tell(in.NodeId, &a, in.Pid, 0)
 		return fuse.OK
@@ -34,13 +34,9 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 func (f *FS) getattr(cancel <-chan struct{}, h *fuse.InHeader, byHandle bool, a *attr.Attr) fuse.Status {
 	ctx := f.begin(cancel, h.Pid, opGetattr)
 	defer f.requests.free(ctx)
-	version := f.sizes.version(h.NodeId)
 	var who mdc.Caller
 	f.caller(h, 0, &who)
-	err := f.c.Getattr(ctx, &who, f.node(h.NodeId), a)
-	if err == nil && a.IsFile() {
-		return f.code("getattr", h.NodeId, f.syncAttr(ctx, h, a, version, byHandle))
-	}
+	err := f.cache.Attrs.Getattr(ctx, h, a, byHandle, func() error { return f.c.Getattr(ctx, &who, f.node(h.NodeId), a) })
 	if k := status.Of(err); !byHandle && (k == status.NotExist || k == status.Stale) {
 		if link, _, ok := f.ahead.linkOf(h.Pid, f.node(h.NodeId)); ok {
 			*a = link
@@ -107,9 +103,6 @@ const fattrKillSuidgid = 1 << 11
 func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	ctx := f.begin(cancel, in.Pid, pick(in.Valid&fuse.FATTR_SIZE != 0, opTruncate, opSetattr))
 	defer f.requests.free(ctx)
-	if f.rollsBack(ctx, in) {
-		return fuse.EPERM // The kernel does not look at the result.
-	}
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
 	var valid attr.Valid
@@ -132,33 +125,22 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		Atime: attr.Time{Sec: int64(in.Atime), Nsec: in.Atimensec},
 		Mtime: attr.Time{Sec: int64(in.Mtime), Nsec: in.Mtimensec},
 	}}
-	if valid.Has(attr.ValidSize) {
-		f.truncating.Store(in.NodeId, nil) // The kernel sends one at a time.
-		defer f.truncating.Delete(in.NodeId)
-		f.appends.finish(in.NodeId, nil)
-	}
 	if fh, ok := in.GetFh(); ok {
 		set.Handle, _ = f.files.Load(fh)
 	}
 	var a attr.Attr
-	var err error
-	if valid == 0 {
-		err = f.chownNobody(ctx, &who, f.node(in.NodeId), &a)
-	} else {
-		err = f.c.Setattr(ctx, &who, f.node(in.NodeId), &set, &a)
-	}
+	cacheable, err := f.cache.Attrs.Setattr(ctx, in, &a, func() error {
+		if valid == 0 {
+			return f.chownNobody(ctx, &who, f.node(in.NodeId), &a)
+		}
+		return f.c.Setattr(ctx, &who, f.node(in.NodeId), &set, &a)
+	})
 	if err != nil {
 		return f.code("setattr", in.NodeId, err)
 	}
-	if valid.Has(attr.ValidSize) {
-		f.sizes.outdate(in.NodeId)
-	} else if a.IsFile() {
-		f.syncLocked(ctx, &a)
-	}
 	f.putAttr(&a, &out.Attr)
 	f.owners.set(in.NodeId, &a)
-	if f.sees(&in.InHeader) { // The kernel takes these attributes even if they were taken back before it got to them.
-		f.replies.expect(&in.InHeader, in.NodeId, false)
+	if cacheable {
 		out.SetTimeout(f.attrTimeout(&a))
 	}
 	return fuse.OK
@@ -196,7 +178,7 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, des
 	b, keep, err := f.c.TellXattr(ctx, &who, f.node(h.NodeId), name, dest[:0])
 	if !keep && (name == attr.XattrACLAccess || name == attr.XattrACLDefault) {
 		// The kernel would cache it: not if its ACLs are dropped while it waits for the answer.
-		_ = f.kernel.invalidate(h.NodeId, -1, 0)
+		f.cache.Attrs.Invalidate(h.NodeId)
 	}
 	return f.fit(b, dest, f.xattrCode("getxattr", h.NodeId, err))
 }

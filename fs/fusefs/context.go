@@ -41,7 +41,7 @@ type watcher struct {
 	// dropping tells whether somebody waits for the kernel to drop pages. nil never.
 	dropping func() bool
 	// refused counts the requests that makeRoom ends. It is set where dropping is.
-	refused *stats.Tally
+	refused func()
 	// proc tells which callers are being killed; it may be nil.
 	proc *procfs.FS
 	// turns hears of a request that it is going to wait, and lets it park; it may be nil.
@@ -110,7 +110,7 @@ func (w *watcher) makeRoom(now time.Time) {
 	}
 	for _, c := range late {
 		if c.spare.Load() && c.Err() == nil {
-			w.refused.Inc()
+			w.refused()
 			c.endLocked()
 		}
 	}
@@ -219,6 +219,13 @@ func (c *requestContext) WillWait() {
 		cancel := c.cancel // The request may be over.
 		w.mu.Unlock()
 		w.turns.waits(cancel)
+	}
+}
+
+// YieldReader implements kernelcache.Request. Unlike WillWait it gives up the turn even if only one task is active.
+func (c *requestContext) YieldReader() {
+	if t := c.watcher.turns; t != nil {
+		t.leave(c.cancel)
 	}
 }
 

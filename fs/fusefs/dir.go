@@ -39,27 +39,15 @@ func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 // ReadDirPlus lists names with attributes, which the kernel keeps as if it had looked each name up. An entry whose
 // attributes no lock covers goes out without them.
 func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	noted := false
 	return f.readDir(cancel, in, true, func(e *mdc.Dirent, whole bool) bool {
-		node, at := f.number(e.FID), dirName{in.NodeId, string(e.Name)}
-		o := out.AddDirLookupEntry(fuse.DirEntry{Mode: e.Mode, Name: at.name, Ino: node, Off: e.Cookie})
-		if o == nil {
-			return false
+		name := string(e.Name)
+		o := out.AddDirLookupEntry(fuse.DirEntry{Mode: e.Mode, Name: name, Ino: f.number(e.FID), Off: e.Cookie})
+		if o != nil && whole {
+			if may := f.cache.Names.ReplyListed(&in.InHeader, name, &e.Attr); may.Attr {
+				f.fillEntry(&e.Attr, &in.InHeader, name, may, o)
+			}
 		}
-		// A directory that has moved and a size that others change are left to a LOOKUP, which can wait for the kernel.
-		if !whole || at.name == "." || at.name == ".." || !f.sees(&in.InHeader) || !f.directories.agrees(at, node) {
-			return true
-		}
-		if shared, _ := f.c.SharedSize(e.FID); shared {
-			return true
-		}
-		if !noted {
-			noted = true
-			f.replies.expect(&in.InHeader, in.NodeId, true)
-		}
-		f.fillEntry(&e.Attr, at, in.Pid, o)
-		f.tell(&e.Attr, at, o)
-		return true
+		return o != nil
 	})
 }
 

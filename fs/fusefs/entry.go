@@ -26,19 +26,17 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 	}
 	err := f.lookup(ctx, &who, h.NodeId, name, &a)
 	if err != nil {
-		var keep bool
-		if keep, err = f.spareDirectory(ctx, &who, h, name, &a, err); keep {
+		if dir, keep := f.cache.Names.LookupFailed(ctx, h, name, err); keep {
 			return fuse.Status(syscall.ENOMEM)
+		} else if !dir.IsZero() {
+			err = f.c.Getattr(ctx, &who, dir, &a)
 		}
 	}
 	if err == nil || status.Of(err) == status.NotExist {
-		f.checkPlaces(ctx, h, name, pick(err == nil, f.number(a.FID), 0))
+		f.cache.Names.LookedUp(ctx, h, name, pick(err == nil, &a, nil))
 	}
 	if err != nil {
 		return f.pathCode("lookup", h, err)
-	}
-	if a.IsFile() {
-		f.guardLookup(ctx, &a)
 	}
 	f.putEntry(&a, h, name, out)
 	return fuse.OK
@@ -46,7 +44,7 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 
 // Forget tells that the kernel has dropped a node, which so many answers had brought.
 func (f *FS) Forget(node, lookups uint64) {
-	f.directories.forget(node, lookups)
+	f.cache.Names.Forget(node, lookups)
 	f.owners.forget(node, lookups)
 	f.c.Untold(f.node(node))
 }
@@ -69,8 +67,8 @@ func (f *FS) make(cancel <-chan struct{}, m *making, out *fuse.EntryOut) fuse.St
 	var who mdc.Caller
 	f.caller(h, m.umask, &who)
 	var a attr.Attr
-	f.busy.enter(h.NodeId)
-	defer f.busy.leave(h.NodeId)
+	f.cache.Names.Enter(h.NodeId)
+	defer f.cache.Names.Leave(h.NodeId)
 	if err := f.c.Make(ctx, &who, f.node(h.NodeId), m.name, &m.what, &a); err != nil {
 		return f.pathCode("create", h, err)
 	}
@@ -123,12 +121,12 @@ func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fus
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
 	var a attr.Attr
-	f.busy.enter(in.NodeId)
-	defer f.busy.leave(in.NodeId)
+	f.cache.Names.Enter(in.NodeId)
+	defer f.cache.Names.Leave(in.NodeId)
 	if err := f.c.Link(ctx, &who, f.node(in.Oldnodeid), f.node(in.NodeId), name, &a); err != nil {
 		return f.pathCode("link", &in.InHeader, err)
 	}
-	f.syncLocked(ctx, &a)
+	f.cache.Attrs.Linked(ctx, &a)
 	f.putEntry(&a, &in.InHeader, name, out)
 	return fuse.OK
 }
@@ -138,12 +136,12 @@ func (f *FS) unlink(cancel <-chan struct{}, h *fuse.InHeader, name string, rmdir
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(h, 0, &who)
-	f.busy.enter(h.NodeId)
-	defer f.busy.leave(h.NodeId)
+	f.cache.Names.Enter(h.NodeId)
+	defer f.cache.Names.Leave(h.NodeId)
 	f.nameVictims(&who, dirName{h.NodeId, name})
 	err := f.c.Unlink(ctx, &who, f.node(h.NodeId), name, rmdir)
 	if err == nil && rmdir {
-		f.directories.removed(dirName{h.NodeId, name})
+		f.cache.Names.Removed(h, name)
 	}
 	return f.pathCode("unlink", h, err)
 }
@@ -167,16 +165,16 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
-	f.busy.enter(in.NodeId)
-	defer f.busy.leave(in.NodeId)
-	f.busy.enter(in.Newdir)
-	defer f.busy.leave(in.Newdir)
+	f.cache.Names.Enter(in.NodeId)
+	defer f.cache.Names.Leave(in.NodeId)
+	f.cache.Names.Enter(in.Newdir)
+	defer f.cache.Names.Leave(in.Newdir)
 	f.nameVictims(&who, dirName{in.NodeId, from}, dirName{in.Newdir, to})
 	err := f.c.Rename(ctx, &who, &mdc.Renaming{
 		From: f.node(in.NodeId), FromName: from, To: f.node(in.Newdir), ToName: to, Flags: in.Flags,
 	})
 	if err == nil {
-		f.directories.renamed(dirName{in.NodeId, from}, dirName{in.Newdir, to}, in.Flags&client.RenameExchange != 0)
+		f.cache.Names.Renamed(in, from, to)
 	}
 	return f.pathCode("rename", &in.InHeader, err)
 }
@@ -184,55 +182,9 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 // Access answers access(2) where the kernel does not decide itself.
 func (f *FS) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.ENOSYS }
 
-// openFlags says whether an open file's calls go through the kernel's page cache. Unless chooseCaching has overruled it, these go past the cache:
-//
-//   - a handle with O_APPEND, whose offset is the client's to find;
-//   - one with O_DIRECT, whose reads would otherwise end in the cache where they are short;
-//   - a reader of a file that another client is writing, since the cache has zeros behind the end of the last page;
-//   - one that joins other writers, so that only its mappings have pages, and one that is going to write a stream, for speed.
-func (f *FS) openFlags(ctx context.Context, h *client.Handle, flags uint32) (how uint32) {
-	var keep bool
-	switch {
-	case h.Paged() && !(h.Growing() && f.features.has(featureDirectMmap)):
-		how, keep = fuse.FOPEN_PARALLEL_DIRECT_WRITES, h.UsePages(ctx, flags)
-	case h.Append() || !h.Paged() && !h.Direct():
-		how, keep = fuse.FOPEN_DIRECT_IO, h.SparePages()
-	default:
-		how, keep = fuse.FOPEN_DIRECT_IO|fuse.FOPEN_PARALLEL_DIRECT_WRITES, h.SparePages()
-	}
-	if keep { // Pages lie under locks, which are given back when they are dropped.
-		how |= fuse.FOPEN_KEEP_CACHE
-	}
-	return how
-}
-
-// chooseCaching overrules the flags of an open where the kernel or the caller calls for it.
-func (f *FS) chooseCaching(ctx context.Context, caller *fuse.InHeader, h *client.Handle, flags uint32) {
-	access, directMmap := flags&syscall.O_ACCMODE, f.features.has(featureDirectMmap)
-	if directMmap {
-		h.Bypass(flags)
-	}
-	if access == syscall.O_RDWR && !h.Alone() {
-		h.Join()
-	}
-	switch {
-	case !directMmap && access != syscall.O_WRONLY:
-		// With both flags the kernel would send the parts of a large append in parallel.
-		if !h.Paged() && !(h.Append() && h.Direct()) {
-			h.ForcePages(ctx)
-		}
-	case access != syscall.O_RDONLY && !(f.sees(caller) && f.features.has(featureCallerSyscall)):
-		h.AvoidPages() // A write through the pages makes it necessary to know who holds the inode's lock: see awaitInodeLock.
-	}
-}
-
 // opened answers an open with these flags of open(2). A reader's FLUSH has nothing to do but to release locks, if the client keeps any.
 func (f *FS) opened(ctx context.Context, caller *fuse.InHeader, h *client.Handle, flags uint32) fuse.OpenOut {
-	if flags&syscall.O_TRUNC != 0 {
-		f.sizes.outdate(f.number(h.FID()))
-	}
-	f.chooseCaching(ctx, caller, h, flags)
-	out := fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.openFlags(ctx, h, flags)}
+	out := fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.cache.Pages.Open(ctx, caller, h, flags)}
 	if flags&syscall.O_ACCMODE == syscall.O_RDONLY && f.opts.Flock != GlobalFlock {
 		out.OpenFlags |= fuse.FOPEN_NOFLUSH
 	}
@@ -270,15 +222,15 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 	f.caller(&in.InHeader, in.Umask, &who)
 	killsOnTruncate(&who, in.Flags, in.OpenFlags)
 	var a attr.Attr
-	f.busy.enter(in.NodeId)
-	defer f.busy.leave(in.NodeId)
+	f.cache.Names.Enter(in.NodeId)
+	defer f.cache.Names.Leave(in.NodeId)
 	h, err := f.c.Create(ctx, &who, f.node(in.NodeId), name, what, &a)
 	if err != nil {
 		return f.pathCode("create", &in.InHeader, err)
 	}
 	out.OpenOut = f.opened(ctx, &in.InHeader, h, in.Flags)
 	if !h.Sole() {
-		f.syncLocked(ctx, &a)
+		f.cache.Attrs.Linked(ctx, &a)
 	}
 	f.putEntry(&a, &in.InHeader, name, &out.EntryOut)
 	return fuse.OK
@@ -310,7 +262,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	if h, ok := f.files.LoadAndDelete(in.Fh); ok {
 		f.counts[opClose].Inc()
-		f.failedWrites.take(in.Fh)
+		f.cache.Pages.Release(in.Fh)
 		h.Release() // Locks of flock(2) go with it.
 	}
 }

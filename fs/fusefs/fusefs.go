@@ -1,9 +1,7 @@
 package fusefs
 
 import (
-	"context"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,7 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/procfs"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -36,10 +34,6 @@ type Options struct {
 	StatsPrefix string
 }
 
-// cacheTime is how long the kernel may use what it was told under a lock. It is the eviction time: a stopped client process
-// cannot take back what its kernel believes.
-const cacheTime = 60 * time.Second
-
 // FS serves one mount.
 type FS struct {
 	fuse.RawFileSystem
@@ -49,72 +43,29 @@ type FS struct {
 	callers  callers
 	requests watcher
 	counts   counts
-	kernel   *kernel
+	cache    *kernelcache.Cache
+	nodes    kernelcache.Nodes
 	nextFh   atomic.Uint64
 	files    *xsync.Map[uint64, *client.Handle]
 	dirs     *xsync.Map[uint64, *client.Dir]
-	// proc is callers.proc; seesThreads says that it shows the states of threads.
-	seesThreads bool
-	proc        *procfs.FS
-	features    featureSet
-	fallbacks   fallbacks
-	// life ends with the mount.
-	life context.Context
-	end  context.CancelFunc
-
-	// probed says that probeFileHandles has ended.
-	probed  atomic.Bool
-	errands errands
-	anchor  anchor
-	// replies are those with names and attributes that the kernel may not have acted on; shortReads those to a READ of a file's last page.
-	replies, shortReads replyTable
-	directories         directoryTable
-	// followers bounds the directories that are followed after a recall, and lookupFollowers those for which a LOOKUP waits.
-	followers, lookupFollowers chan struct{}
-	busy                       busyFolders
-	sizes                      sizeTable
-	inodeLocks                 inodeLocks
-	flaggedWrites              flaggedWrites
-	appends                    splitAppends
-	failedWrites               failedWrites
-	owners                     ownerTable
-	// truncating has the nodes whose size the kernel is changing: until that is answered it writes none of their mapped pages back.
-	truncating sync.Map
-	// writes are the WRITE requests under way.
-	writes  writeTable
-	drops   chan struct{} // bounds the notifications that wait for the kernel
-	retries retries
-	ahead   aheadOpens
-	next    nextLayouts
-	wait    sync.WaitGroup
+	owners   ownerTable
+	retries  retries
+	ahead    aheadOpens
+	next     nextLayouts
 }
 
-func newFS(o Options, k *kernel) *FS {
+func newFS(o Options, k *kernelcache.Conn) *FS {
 	f := &FS{
-		kernel:        k,
-		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: o.Client, opts: o, log: o.Log,
+		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: o.Client, opts: o, log: o.Log, nodes: kernelcache.Nodes{Root: o.Root},
 		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](),
-		drops:     make(chan struct{}, notificationsMax),
-		followers: make(chan struct{}, followersMax), lookupFollowers: make(chan struct{}, followersMax),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
-	f.requests.gone, f.requests.dropping = f.kernel.gone, func() bool { return k.dropping.Load() > 0 }
+	f.requests.gone, f.requests.dropping = k.Gone, k.Dropping
 	f.requests.fresh = o.Stats.Control(o.StatsPrefix+"control_fresh_context", "each request makes the context that it waits with.", nil)
 	f.callers.init(&o)
-	f.requests.proc, f.proc = f.callers.proc, f.callers.proc
-	f.life, f.end = context.WithCancel(context.Background())
-	f.errands.byThread, f.anchor.root = xsync.NewMap[uint32, *errand](), -1
-	f.inodeLocks.waiting, f.appends.byNode = map[uint64]*inodeLock{}, map[uint64]*splitAppend{}
-	f.directories.init()
 	f.owners.init()
-	f.seesThreads = f.proc.ShowsThreads()
-	f.features.set(featureCallerSyscall, f.seesThreads && f.proc.ShowsCalls())
-	f.fallbacks.register(o.Stats, o.StatsPrefix+"fallback_stats")
-	f.requests.refused = f.fallbacks[fallbackReadAheadEnded]
-	if o.Stats != nil {
-		o.Stats.Text(o.StatsPrefix+"kernel_features", "What the mount has found that its kernel and its privileges allow.", f.features.String)
-	}
-	f.wait.Go(f.sweepReplies)
+	f.cache = kernelcache.New(kernelcache.Options{Nodes: f.nodes, Client: o.Client, Conn: k, Proc: f.callers.proc, Log: o.Log, Stats: o.Stats, StatsPrefix: o.StatsPrefix})
+	f.requests.proc, f.requests.refused = f.callers.proc, f.cache.EndedReadAhead
 	f.requests.start()
 	return f
 }
@@ -122,11 +73,8 @@ func newFS(o Options, k *kernel) *FS {
 // close ends what newFS started and releases what the kernel has left open.
 func (f *FS) close() {
 	f.requests.close()
-	f.end()
-	f.kernel.close()
 	f.ahead.close()
-	f.wait.Wait()
-	f.anchor.closeUnused()
+	f.cache.Close()
 	f.callers.close()
 	f.files.Range(func(fh uint64, h *client.Handle) bool {
 		if _, ok := f.files.LoadAndDelete(fh); ok {
@@ -146,20 +94,10 @@ func (f *FS) close() {
 func (f *FS) String() string { return "strake" }
 
 // node gives the FID of a node number.
-func (f *FS) node(n uint64) fid.FID {
-	if n == fuse.FUSE_ROOT_ID {
-		return f.opts.Root
-	}
-	return fid.FromIno(n)
-}
+func (f *FS) node(n uint64) fid.FID { return f.nodes.FID(n) }
 
 // number gives the node number of a FID.
-func (f *FS) number(g fid.FID) uint64 {
-	if g == f.opts.Root {
-		return fuse.FUSE_ROOT_ID
-	}
-	return g.Ino()
-}
+func (f *FS) number(g fid.FID) uint64 { return f.nodes.Node(g) }
 
 // code turns an error into what the kernel is told. What no application can act on is logged.
 func (f *FS) code(op string, n uint64, err error) fuse.Status {
@@ -173,10 +111,6 @@ func (f *FS) code(op string, n uint64, err error) fuse.Status {
 	return e
 }
 
-// blockSize is what stat(2) calls the best size of I/O: 1 MiB requests reach the client whole, but programs that buffer
-// st_blksize bytes for each open file should not take that much.
-const blockSize = 64 << 10
-
 func (f *FS) putAttr(a *attr.Attr, out *fuse.Attr) {
 	*out = fuse.Attr{
 		Ino: f.number(a.FID), Size: a.Size, Blocks: a.Blocks,
@@ -184,7 +118,7 @@ func (f *FS) putAttr(a *attr.Attr, out *fuse.Attr) {
 		Mtime: uint64(a.Mtime.Sec), Mtimensec: a.Mtime.Nsec,
 		Ctime: uint64(a.Ctime.Sec), Ctimensec: a.Ctime.Nsec,
 		Mode: a.Mode, Nlink: a.Nlink, Owner: fuse.Owner{Uid: a.UID, Gid: a.GID},
-		Rdev: a.Rdev, Blksize: blockSize,
+		Rdev: a.Rdev, Blksize: kernelcache.BlockSize,
 	}
 	if f.opts.UID != nil {
 		out.Uid = *f.opts.UID
@@ -197,34 +131,28 @@ func (f *FS) putAttr(a *attr.Attr, out *fuse.Attr) {
 	}
 }
 
-// generation of all nodes: numbers are not used again.
-const generation = 1
-
 // putEntry answers a request with the inode that a name in its folder leads to. An empty name is of no entry. The handler must not wait afterwards.
 func (f *FS) putEntry(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.EntryOut) {
-	at := dirName{h.NodeId, name}
-	f.fillEntry(a, at, h.Pid, out)
-	if f.sees(h) {
-		f.replies.expect(h, out.NodeId, false)
-		f.tell(a, at, out)
-	}
+	f.fillEntry(a, h, name, f.cache.Names.Reply(h, name, a), out)
 }
 
-// fillEntry is an answer to a thread with an inode of which the kernel keeps nothing.
-func (f *FS) fillEntry(a *attr.Attr, at dirName, thread uint32, out *fuse.EntryOut) {
-	*out = fuse.EntryOut{NodeId: f.number(a.FID), Generation: generation}
+// fillEntry fills a reply with an inode, and lets the kernel cache those cacheable parts that locks cover.
+func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may kernelcache.Cacheable, out *fuse.EntryOut) {
+	*out = fuse.EntryOut{NodeId: f.number(a.FID), Generation: kernelcache.Generation}
 	f.putAttr(a, &out.Attr)
-	f.owners.tell(out.NodeId, a, thread, 1)
-	f.owners.slot(at).Store(out.NodeId)
-	if a.IsDir() {
-		f.directories.add(out.NodeId, at)
+	f.owners.tell(out.NodeId, a, h.Pid, 1)
+	f.owners.slot(dirName{h.NodeId, name}).Store(out.NodeId)
+	if may.Attr {
+		t := f.c.Tell(a, f.node(h.NodeId).Ino(), pick(may.Name, name, ""))
+		out.SetEntryTimeout(pick(t.Entry, kernelcache.Timeout, 0))
+		out.SetAttrTimeout(pick(t.Attr, kernelcache.Timeout, 0))
 	}
 }
 
 // attrTimeout is how long the kernel may keep these attributes, which go to it now.
 func (f *FS) attrTimeout(a *attr.Attr) time.Duration {
 	if f.c.Tell(a, 0, "").Attr {
-		return cacheTime
+		return kernelcache.Timeout
 	}
 	return 0
 }

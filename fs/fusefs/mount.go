@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/fs/wakeup"
 	"golang.org/x/sys/unix"
@@ -67,7 +68,7 @@ const readAheadKB = 8 << 10
 // Mount is a served mount.
 type Mount struct {
 	fs     *FS
-	kernel *kernel
+	kernel *kernelcache.Conn
 	dir    string
 	served chan struct{}
 }
@@ -134,23 +135,23 @@ func Start(o MountOptions) (*Mount, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoFuse, err)
 	}
-	k, err := newKernel(fd)
+	k, err := kernelcache.NewConn(fd)
 	if err != nil {
 		_ = unix.Close(fd)
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
-	if k.dir, err = place(o.Dir); err != nil {
-		k.close()
+	if k.Dir, err = place(o.Dir); err != nil {
+		k.Close()
 		_ = unix.Close(fd)
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
 	if err := mountKernel(fd, &o); err != nil {
-		k.close()
+		k.Close()
 		_ = unix.Close(fd)
 		return nil, err
 	}
-	if e, ok := mounttab.At(k.dir); ok {
-		k.device = e.Device
+	if e, ok := mounttab.At(k.Dir); ok {
+		k.Device = e.Device
 	}
 	m := &Mount{fs: newFS(o.Options, k), kernel: k, dir: o.Dir, served: make(chan struct{})}
 	o.idmapped = m.fs.allowsIdmap(&o)
@@ -163,7 +164,7 @@ func Start(o MountOptions) (*Mount, error) {
 	}
 	m.fs.requests.turns = &s.turns
 	o.Client.SetKernel(m.fs)
-	m.fs.wait.Go(m.fs.probeFileHandles) // Not waited for: an automounter keeps the path blocked until the mount is reported.
+	m.fs.cache.Start()
 	go func() {
 		s.serve()
 		m.fs.close()
@@ -217,7 +218,7 @@ func mountKernel(fd int, o *MountOptions) error {
 // raiseReadAhead lets the kernel read further ahead. It is a matter of speed only: where /sys does not allow it, nothing
 // is lost.
 func (m *Mount) raiseReadAhead() {
-	path := fmt.Sprintf("/sys/class/bdi/%s/read_ahead_kb", m.kernel.device)
+	path := fmt.Sprintf("/sys/class/bdi/%s/read_ahead_kb", m.kernel.Device)
 	if err := os.WriteFile(path, []byte(strconv.Itoa(readAheadKB)), 0); err != nil {
 		m.fs.log.Debug("read-ahead stays at the kernel's default", "err", err)
 	}
@@ -225,8 +226,8 @@ func (m *Mount) raiseReadAhead() {
 
 // inPlace reports whether what is seen at the mount point is this mount. After umount -l it may be its successor.
 func (m *Mount) inPlace() bool {
-	e, _ := mounttab.At(m.kernel.dir)
-	return e.Device == m.kernel.device
+	e, _ := mounttab.At(m.kernel.Dir)
+	return e.Device == m.kernel.Device
 }
 
 // Done is closed when the mount is gone, by Unmount or from outside.
@@ -285,10 +286,10 @@ func (m *Mount) settle(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
-	if m.kernel.gone() {
+	if m.kernel.Gone() {
 		return m.aborted()
 	}
-	if err := m.kernel.abort(); err != nil {
+	if err := m.kernel.Abort(); err != nil {
 		return fmt.Errorf("unmount %s: it was detached and is in use: %w", m.dir, err)
 	}
 	return m.aborted()

@@ -9,7 +9,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/mdc"
-	"golang.org/x/sys/unix"
 )
 
 // This file knows the owner that the kernel has cached of each node. The kernel applies the rules for owners (chmod, chown, times, ACLs, flags, the
@@ -17,6 +16,12 @@ import (
 
 // ownerSettles is how long after the kernel was told of another client's chown a request may still arrive that it has checked before.
 const ownerSettles = time.Second
+
+// dirName is a name in the directory with the node number parent.
+type dirName struct {
+	parent uint64
+	name   string
+}
 
 // toldOwner is what the kernel was told of a node's owner.
 type toldOwner struct {
@@ -108,13 +113,10 @@ func (f *FS) nameOwner(who *mdc.Caller, h *fuse.InHeader) {
 	if !known || !who.Checked() {
 		return
 	}
-	if e.changed != 0 && e.file && f.features.has(featureFileHandles) {
+	if e.changed != 0 && e.file {
 		// The kernel ignores a reply that a write has overtaken. Where it cannot be asked, it is taken to have what it was told.
-		_ = f.withFile(h.NodeId, unix.O_PATH, new(errand), func(fd int) error {
-			st, err := cachedStat(fd)
-			known = err != nil || attr.OwnedBy(st.Uid, st.Gid) == e.owner
-			return err
-		})
+		cached, ok := f.cache.Attrs.Owner(h.NodeId)
+		known = !ok || cached == e.owner
 	}
 	if known {
 		who.Victims[0], who.Owners[0] = f.node(h.NodeId).Ino(), e.owner

@@ -8,9 +8,18 @@ import (
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/internal/procfs"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"golang.org/x/sys/unix"
 )
+
+// Feature is something that a mount uses of its kernel or its privileges, and can do without.
+type Feature = kernelcache.Feature
+
+// Features lists all that a mount probes for.
+func Features() []Feature { return kernelcache.Features() }
+
+// CheckPageSize refuses a kernel whose pages are not 4 KiB.
+func CheckPageSize() error { return kernelcache.CheckPageSize() }
 
 // Probe tells, by the names of Features, what a mount by this process would find. It reads the first request of a FUSE file system that it never
 // attaches anywhere, which takes CAP_SYS_ADMIN.
@@ -35,14 +44,5 @@ func Probe() (map[string]bool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("probe of FUSE: %w", err)
 	}
-	var set featureSet
-	init := (*fuse.InitIn)(unsafe.Pointer(&request[0]))
-	set.readInit(init.Flags64(), init.Minor)
-	set.set(featureFileHandles, procfs.HasCapability(unix.CAP_DAC_READ_SEARCH))
-	set.set(featureCallerSyscall, procfs.HasCapability(unix.CAP_SYS_PTRACE))
-	found := map[string]bool{}
-	for i, f := range Features() {
-		found[f.Name] = set.has(feature(i))
-	}
-	return found, nil
+	return kernelcache.Probed((*fuse.InitIn)(unsafe.Pointer(&request[0]))), nil
 }

@@ -15,6 +15,7 @@ import (
 // This file reads the kernel's requests and writes the answers; turn.go decides who does.
 
 const (
+	pageSize, outHeaderSize = 4096, 16
 	// largeBytes holds any request or answer with its headers, smallBytes most: thousands of these may wait for a server that is away.
 	largeBytes = maxWrite + 2*pageSize
 	smallBytes = 2 * pageSize
@@ -39,10 +40,8 @@ const (
 	kernelRelease     = 18
 	kernelGetxattr    = 22
 	kernelListxattr   = 23
-	kernelRemovexattr = 24
 	kernelFlush       = 25
 	kernelInit        = 26
-	kernelOpendir     = 27
 	kernelReaddir     = 28
 	kernelReleasedir  = 29
 	kernelCreate      = 35
@@ -111,11 +110,11 @@ func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capab
 		_ = unix.Close(fd)
 		return nil, 0, fmt.Errorf("the kernel's first request: %w", err)
 	}
-	init := (*fuse.InitIn)(unsafe.Pointer(h))
+	init := requestOf[fuse.InitIn](b)
 	capabilities = init.Flags64()
-	if s.mount, _ = fs.(*FS); s.mount != nil {
-		s.errands = &s.mount.errands
-		s.mount.features.readInit(capabilities, init.Minor)
+	if mount, ok := fs.(*FS); ok {
+		s.mount, s.cache = mount, mount.cache
+		s.cache.Init(init)
 	}
 	s.answer(b)
 	return s, capabilities, nil
@@ -188,15 +187,13 @@ func (s *server) answer(b *buffers) {
 		b.out[0] = b.largeOut[outSkip:]
 	}
 	if s.mount != nil {
-		s.mount.replies.received(h)
-		s.mount.shortReads.received(h)
+		s.cache.Received(h)
 	}
 	if n := s.handle(b); n > 0 {
 		_, _ = unix.Write(s.fd, b.out[0][:n]) // It fails where nobody waits for the answer any more.
 	}
 	if s.mount != nil {
-		s.mount.replies.replied(h)
-		s.mount.shortReads.replied(h)
+		s.cache.Replied(h)
 	}
 	if b.largeIn != nil {
 		s.large.Put(b.largeIn)
@@ -211,8 +208,10 @@ func (s *server) answer(b *buffers) {
 func (s *server) handle(b *buffers) int {
 	h := b.header()
 	size, code, internal := uintptr(0), fuse.OK, false
-	if s.mount != nil {
-		size, code, internal = s.mount.internal(b)
+	if s.mount != nil && s.cache.IsInternal(h) {
+		ctx := s.mount.requests.begin(b.cancel, h.Pid)
+		size, code, internal = s.cache.ServeInternal(ctx, b.in[0], b.out[0][outHeaderSize:])
+		s.mount.requests.free(ctx)
 	}
 	switch {
 	case internal:

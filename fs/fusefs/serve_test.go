@@ -1,7 +1,9 @@
 package fusefs
 
 import (
+	"bytes"
 	"log/slog"
+	"strings"
 	"testing"
 	"unsafe"
 
@@ -75,4 +77,32 @@ func TestAStalledRequestOfALoneTaskKeepsNobodyOut(t *testing.T) {
 	}
 	_ = unix.Close(kernel)
 	<-served
+}
+
+// panicking fails in a handler that go-fuse calls, and in one that the reader calls itself.
+type panicking struct{ fuse.RawFileSystem }
+
+func (panicking) StatFs(<-chan struct{}, *fuse.InHeader, *fuse.StatfsOut) fuse.Status {
+	panic("in statfs")
+}
+
+func (panicking) GetAttr(<-chan struct{}, *fuse.GetAttrIn, *fuse.AttrOut) fuse.Status {
+	panic("in getattr")
+}
+
+func TestAPanicInAHandlerIsLogged(t *testing.T) {
+	const kernelStatfs = 17
+	for opcode, want := range map[uint32]string{kernelStatfs: "in statfs", kernelGetattr: "in getattr"} {
+		var log bytes.Buffer
+		o := &MountOptions{Options: Options{Log: slog.New(slog.NewTextHandler(&log, nil))}}
+		fs := panicking{fuse.NewDefaultRawFileSystem()}
+		s, b := &server{fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}, newBuffers()
+		size := pick(opcode == kernelStatfs, unsafe.Sizeof(fuse.InHeader{}), unsafe.Sizeof(fuse.GetAttrIn{}))
+		b.in[0], b.out[0] = b.smallIn[:size], b.smallOut[:]
+		*b.header() = fuse.InHeader{Length: uint32(size), Opcode: opcode, Unique: 2, NodeId: 1}
+		s.handle(b)
+		if reply := (*fuse.OutHeader)(unsafe.Pointer(&b.smallOut[0])); reply.Status != -int32(unix.EIO) || !strings.Contains(log.String(), want) {
+			t.Errorf("opcode %d: status %d, log %q", opcode, reply.Status, log.String())
+		}
+	}
 }

@@ -1,10 +1,12 @@
 package fusefs
 
 import (
+	"os"
 	"testing"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
 )
@@ -12,7 +14,7 @@ import (
 // TestEveryRequestHasItsRow: a request is counted when its context is freed, under its own name, once.
 func TestEveryRequestHasItsRow(t *testing.T) {
 	reg := stats.NewRegistry()
-	f := newFS(Options{Stats: reg, StatsPrefix: "llite.fs-0."}, &kernel{fd: -1})
+	f := newFS(Options{Stats: reg, StatsPrefix: "llite.fs-0."}, closedConn(t))
 	defer f.close()
 	cancel := make(chan struct{})
 	for op := range opTimed {
@@ -56,7 +58,7 @@ func TestRowOfAnInodeMade(t *testing.T) {
 
 // TestAnsweredRequestsAreCounted: through the methods that the kernel's requests arrive at.
 func TestAnsweredRequestsAreCounted(t *testing.T) {
-	f := newFS(Options{}, &kernel{fd: -1})
+	f := newFS(Options{}, closedConn(t))
 	defer f.close()
 	f.ReleaseDir(&fuse.ReleaseIn{Fh: 7}) // nobody's handle
 	if n := f.counts[opClose].Count(); n != 0 {
@@ -72,7 +74,7 @@ func TestAnsweredRequestsAreCounted(t *testing.T) {
 }
 
 func TestCountedRequestDoesNotAllocate(t *testing.T) {
-	f := newFS(Options{Stats: stats.NewRegistry(), StatsPrefix: "llite.fs-0."}, &kernel{fd: -1})
+	f := newFS(Options{Stats: stats.NewRegistry(), StatsPrefix: "llite.fs-0."}, closedConn(t))
 	defer f.close()
 	cancel := make(chan struct{})
 	f.requests.free(f.begin(cancel, 1, opRead))
@@ -86,7 +88,7 @@ func TestCountedRequestDoesNotAllocate(t *testing.T) {
 }
 
 func BenchmarkCountedRequest(b *testing.B) {
-	f := newFS(Options{Stats: stats.NewRegistry(), StatsPrefix: "llite.fs-0."}, &kernel{fd: -1})
+	f := newFS(Options{Stats: stats.NewRegistry(), StatsPrefix: "llite.fs-0."}, closedConn(b))
 	defer f.close()
 	cancel := make(chan struct{})
 	b.Run("counted", func(b *testing.B) {
@@ -101,4 +103,14 @@ func BenchmarkCountedRequest(b *testing.B) {
 			f.requests.free(f.requests.begin(cancel, 1))
 		}
 	})
+}
+
+// closedConn is a connection that has ended.
+func closedConn(t testing.TB) *kernelcache.Conn {
+	k, err := kernelcache.NewConn(int(os.Stderr.Fd()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.Close()
+	return k
 }

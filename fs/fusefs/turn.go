@@ -10,6 +10,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/wakeup"
 )
 
@@ -56,8 +57,8 @@ type turns struct {
 	life     func(*reader)
 	asks     func() bool
 	spinners *wakeup.Spinners
-	// errands knows the internal requests, which are quick too; it may be nil.
-	errands *errands
+	// cache knows the internal requests, which are quick too; it may be nil.
+	cache   *kernelcache.Cache
 	workers sync.WaitGroup
 
 	mu      sync.Mutex
@@ -145,7 +146,7 @@ func (t *turns) took(r *reader) (parks bool) {
 	default: // A task may move to another thread, or make way for the next one, without being less alone.
 		t.thread, t.run = h.Pid, max(t.run-aloneAfter, 0)
 	}
-	t.serveLocked(r, !t.aloneLocked() && !isQuick(h) && (t.errands == nil || t.errands.of(h) == nil))
+	t.serveLocked(r, !t.aloneLocked() && !isQuick(h) && (t.cache == nil || !t.cache.IsInternal(h)))
 	b.parks = t.most == 1 && t.readers == 0 && !t.aloneLocked() && mayPark(h) && t.spinners.On()
 	return b.parks
 }
@@ -170,7 +171,7 @@ func (t *turns) waits(cancel <-chan struct{}) {
 	}
 }
 
-// leave is waits, also for a task that works alone.
+// leave lets another goroutine read /dev/fuse before this request blocks, even if only one task is active.
 func (t *turns) leave(cancel <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -1,4 +1,4 @@
-package client
+package kernelcache
 
 import "sync/atomic"
 
@@ -8,10 +8,7 @@ type LastPage struct {
 	ever   atomic.Bool
 }
 
-// LastPage is that of the handle's file.
-func (h *Handle) LastPage() *LastPage { return &h.in.lastPage }
-
-// Read notes a page by its offset. final says that the file ends there, which may have been longer before.
+// Read records a page by its offset. final says that the file ends in that page, so that a higher one from before a truncate is forgotten.
 func (l *LastPage) Read(page uint64, final bool) {
 	l.ever.Store(true)
 	for old := l.behind.Load(); (final || old <= page) && !l.behind.CompareAndSwap(old, page+1); {
@@ -19,7 +16,7 @@ func (l *LastPage) Read(page uint64, final bool) {
 	}
 }
 
-// Take returns the page and forgets it, if it begins before end; else end. ever says that there has been any.
+// Take returns the page's offset and forgets it, if it lies before end; otherwise it returns end. ever says that any page was ever recorded.
 func (l *LastPage) Take(end uint64) (page uint64, ever bool) {
 	for {
 		old := l.behind.Load()

@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import "github.com/strakefs/strake/fs/stats"
 
@@ -10,9 +10,9 @@ const (
 	fallbackNameByHandle fallback = iota
 	// fallbackNameRemoved: a name could not be expired, so it was removed from the kernel's cache.
 	fallbackNameRemoved
-	// fallbackMoveLate: a LOOKUP was answered before the kernel had followed a renamed directory.
+	// fallbackMoveLate: a LOOKUP got its reply before the kernel had followed a renamed directory.
 	fallbackMoveLate
-	// fallbackSizeDeferred: a stat was answered, and the kernel was made to ignore the size in the reply.
+	// fallbackSizeDeferred: a stat got its reply, and the kernel was made to ignore the size in the reply.
 	fallbackSizeDeferred
 	// fallbackInodeLockBusy: the kernel's size was changed without the inode's lock.
 	fallbackInodeLockBusy

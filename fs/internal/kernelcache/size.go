@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/status"
-	"golang.org/x/sys/unix"
 )
 
 // This file keeps the kernel's size (i_size) of an open file right while other clients can change the file's size.
@@ -32,17 +31,20 @@ const (
 	readAheadWait = 100 * time.Millisecond
 )
 
+// sizes guards the kernel's sizes of open files.
+type sizes struct {
+	*mount
+	sizeTable
+	inodeLocks inodeLocks
+}
+
 // kernelSize is the size that the kernel has of an open file.
-func (f *FS) kernelSize(node uint64) (size uint64, err error) {
-	err = f.withFile(node, unix.O_PATH, new(errand), func(fd int) error {
-		st, err := cachedStat(fd)
-		size = st.Size
-		return err
-	})
+func (s *sizes) kernelSize(node uint64) (uint64, error) {
+	st, err := s.statFile(node)
 	if err != nil {
 		return 0, status.Errorf(status.IO, "the kernel's size of the file cannot be read: %v", err)
 	}
-	return size, nil
+	return st.Size, nil
 }
 
 // resizing is one attempt to give the kernel the size of a file.
@@ -61,14 +63,14 @@ type resizing struct {
 
 // syncAttr comes before the reply to a GETATTR or STATX with the attributes a, which were fetched at version. The kernel asks by handle before it reads
 // or seeks, and then uses its own size and not the reply's.
-func (f *FS) syncAttr(request *requestContext, h *fuse.InHeader, a *attr.Attr, version uint32, byHandle bool) error {
-	shared, pagedWriter := f.c.SharedSize(a.FID)
+func (s *sizes) syncAttr(request Request, h *fuse.InHeader, a *attr.Attr, version uint32, byHandle bool) error {
+	shared, pagedWriter := s.client.SharedSize(a.FID)
 	if !shared {
 		return nil
 	}
-	f.leaveTurn(request.cancel)
+	request.YieldReader()
 	r := resizing{node: h.NodeId, size: a.Size, version: version}
-	if same, err := f.sizeMatches(&r); same && err == nil {
+	if same, err := s.sizeMatches(&r); same && err == nil {
 		return nil
 	}
 	var ctx context.Context = request
@@ -77,38 +79,38 @@ func (f *FS) syncAttr(request *requestContext, h *fuse.InHeader, a *attr.Attr, v
 		defer cancel()
 		ctx = limited
 	}
-	err := f.syncSizeFor(ctx, h, &r, pagedWriter)
-	f.ignore(h.NodeId)
+	err := s.syncSizeFor(ctx, h, &r, pagedWriter)
+	s.ignore(h.NodeId)
 	if err != nil && !byHandle {
-		f.fallbacks[fallbackSizeDeferred].Inc()
+		s.fallbacks[fallbackSizeDeferred].Inc()
 		return nil
 	}
 	return err
 }
 
 // sizeMatches reports whether the kernel has the size already, and nobody is changing it.
-func (f *FS) sizeMatches(r *resizing) (bool, error) {
-	quiet := f.sizes.quiet(r.node)
-	have, err := f.kernelSize(r.node)
+func (s *sizes) sizeMatches(r *resizing) (bool, error) {
+	quiet := s.quiet(r.node)
+	have, err := s.kernelSize(r.node)
 	if err != nil || !quiet || have != r.size {
 		return false, err
 	}
-	f.c.Heard(f.node(r.node), have)
+	s.client.Heard(s.FID(r.node), have)
 	return true, nil
 }
 
 // guardLookup comes before a reply with attributes for which the kernel may hold a directory's lock. So it does not wait for the kernel to take the
 // size, nor go through the node directory, whose lookup may need the lock of the root.
-func (f *FS) guardLookup(request *requestContext, a *attr.Attr) {
-	if shared, _ := f.c.SharedSize(a.FID); shared {
-		f.leaveTurn(request.cancel)
-		r := resizing{node: f.number(a.FID), size: a.Size}
+func (s *sizes) guardLookup(request Request, a *attr.Attr) {
+	if shared, _ := s.client.SharedSize(a.FID); shared {
+		request.YieldReader()
+		r := resizing{node: s.Node(a.FID), size: a.Size}
 		same := false
-		if f.features.has(featureFileHandles) {
-			same, _ = f.sizeMatches(&r)
+		if s.features.has(featureFileHandles) {
+			same, _ = s.sizeMatches(&r)
 		}
 		if !same {
-			f.ignore(r.node)
+			s.ignore(r.node)
 		}
 	}
 }
@@ -116,29 +118,29 @@ func (f *FS) guardLookup(request *requestContext, a *attr.Attr) {
 // syncSizeFor is syncSize for a request whose caller may hold the inode's lock.
 //
 // A write(2) beyond the kernel's size first clears the cached bytes in between (shared.go). A larger size at that moment would show the zeros to readers.
-func (f *FS) syncSizeFor(ctx context.Context, h *fuse.InHeader, r *resizing, pagedWriter bool) error {
+func (s *sizes) syncSizeFor(ctx context.Context, h *fuse.InHeader, r *resizing, pagedWriter bool) error {
 	if pagedWriter {
-		l := f.lockInode(r.node)
+		l := s.lockInode(r.node)
 		defer l.release()
-		callerHolds, err := f.awaitInodeLock(ctx, l, h)
+		callerHolds, err := s.awaitInodeLock(ctx, l, h)
 		if err != nil {
 			return fmt.Errorf("the kernel's lock of the inode: %w", err)
 		}
 		r.lock = pick(callerHolds, nil, l)
 	}
-	return f.syncSize(ctx, r)
+	return s.syncSize(ctx, r)
 }
 
 // syncSize gives the kernel a size that the file has had since r.version was taken.
-func (f *FS) syncSize(ctx context.Context, r *resizing) error {
+func (s *sizes) syncSize(ctx context.Context, r *resizing) error {
 	for fetched := r.refetch; ; fetched = true {
-		if err := pollUntil(ctx, func() bool { return !f.sizes.cutting(r.node) }); err != nil {
+		if err := pollUntil(ctx, func() bool { return !s.cutting(r.node) }); err != nil {
 			return err
 		}
-		have, err := f.kernelSize(r.node)
+		have, err := s.kernelSize(r.node)
 		if err == nil && fetched { // After the kernel's size, so that a write of this mount in between does not look like a truncate.
-			r.version = f.sizes.version(r.node)
-			r.size, err = f.c.Size(ctx, f.node(r.node))
+			r.version = s.version(r.node)
+			r.size, err = s.client.Size(ctx, s.FID(r.node))
 		}
 		switch {
 		case err != nil || ctx.Err() != nil:
@@ -146,11 +148,11 @@ func (f *FS) syncSize(ctx context.Context, r *resizing) error {
 		case have == r.size:
 			return nil
 		case have < r.size:
-			if raised, err := f.raise(ctx, r); raised || err != nil {
+			if raised, err := s.raise(ctx, r); raised || err != nil {
 				return err
 			}
 		case fetched:
-			if err := f.lower(ctx, r.node, r.lock); err != nil {
+			if err := s.lower(ctx, r.node, r.lock); err != nil {
 				return err
 			}
 		}
@@ -160,20 +162,20 @@ func (f *FS) syncSize(ctx context.Context, r *resizing) error {
 // syncLocked comes before a reply whose size the kernel always takes: to SETATTR, FALLOCATE and LINK, which hold the inode's lock, and to a CREATE that
 // finds an open file. The change is done, so a failure here is not the request's: the reply then keeps the size that the kernel has, if that is known.
 // The attributes are marked as not to be cached.
-func (f *FS) syncLocked(request *requestContext, a *attr.Attr) {
-	if shared, _ := f.c.SharedSize(a.FID); !shared {
+func (s *sizes) syncLocked(request Request, a *attr.Attr) {
+	if shared, _ := s.client.SharedSize(a.FID); !shared {
 		return
 	}
-	f.leaveTurn(request.cancel)
-	ctx, cancel := context.WithTimeout(f.life, statWait)
+	request.YieldReader()
+	ctx, cancel := context.WithTimeout(s.life, statWait)
 	defer cancel()
-	node, size := f.number(a.FID), a.Size
+	node, size := s.Node(a.FID), a.Size
 	// Beside the request, since the node directory's lookup may wait for the root, which the request may have locked.
-	call := f.startCall(func() (err error) {
-		if f.syncSize(ctx, &resizing{node: node, refetch: true}) != nil {
-			f.fallbacks[fallbackSizeDeferred].Inc()
+	call := s.startCall(func() (err error) {
+		if s.syncSize(ctx, &resizing{node: node, refetch: true}) != nil {
+			s.fallbacks[fallbackSizeDeferred].Inc()
 		}
-		size, err = f.kernelSize(node)
+		size, err = s.kernelSize(node)
 		return err
 	})
 	select {
@@ -185,19 +187,19 @@ func (f *FS) syncLocked(request *requestContext, a *attr.Attr) {
 }
 
 // endRead keeps the invariant for a READ that has n bytes only. It returns how many it has in the end: read reads it again.
-func (f *FS) endRead(request *requestContext, in *fuse.ReadIn, n int, read func() (int, error)) (int, error) {
-	f.leaveTurn(request.cancel)
+func (s *sizes) endRead(request Request, in *fuse.ReadIn, n int, read func() (int, error)) (int, error) {
+	request.YieldReader()
 	ahead := in.Size > pageSize
 	ctx, cancel := context.WithTimeout(request, pick(ahead, readAheadWait, readWait))
 	defer cancel()
 	for before := -1; n < int(in.Size); {
 		// The file may have grown since it was read, so it is read again before the kernel's size is taken for too large.
-		fits, err := f.endsBy(ctx, in.NodeId, in.Offset+uint64(n), n == before)
+		fits, err := s.endsBy(ctx, in.NodeId, in.Offset+uint64(n), n == before)
 		if err == nil && !fits {
 			err = ctx.Err()
 		}
 		if err != nil {
-			f.fallbacks[fallbackReadRefused].Inc()
+			s.fallbacks[fallbackReadRefused].Inc()
 			// Nobody sees the error of read-ahead, so it is one that is not logged.
 			return 0, status.Errorf(pick(ahead || request.Err() != nil, status.Interrupted, status.IO), "the kernel does not take the file's size: %v", err)
 		}
@@ -212,23 +214,23 @@ func (f *FS) endRead(request *requestContext, in *fuse.ReadIn, n int, read func(
 }
 
 // endsBy reports whether the kernel's size of a file is end or less, and stays so until the file grows. With lower it first tries to make it so.
-func (f *FS) endsBy(ctx context.Context, node, end uint64, lower bool) (bool, error) {
+func (s *sizes) endsBy(ctx context.Context, node, end uint64, lower bool) (bool, error) {
 	if lower {
 		var l *inodeLock
-		if _, pagedWriter := f.c.SharedSize(f.node(node)); pagedWriter {
-			l = f.lockInode(node)
+		if _, pagedWriter := s.client.SharedSize(s.FID(node)); pagedWriter {
+			l = s.lockInode(node)
 			defer l.release()
 			began := time.Now()
 			_ = poll(ctx, l.granted, func() bool { return time.Since(began) > lockWait }) // Its holder may wait for the READ's page.
 		}
-		if err := f.lower(ctx, node, l); err != nil {
+		if err := s.lower(ctx, node, l); err != nil {
 			return false, err
 		}
 	}
-	f.sizes.outdate(node)
-	if err := pollUntil(ctx, func() bool { return !f.sizes.raisingBeyond(node, end) }); err != nil {
+	s.outdate(node)
+	if err := pollUntil(ctx, func() bool { return !s.raisingBeyond(node, end) }); err != nil {
 		return false, err
 	}
-	have, err := f.kernelSize(node)
+	have, err := s.kernelSize(node)
 	return have <= end, err
 }

@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"encoding/binary"
@@ -28,12 +28,12 @@ type anchor struct {
 }
 
 // useAnchor returns the root of the anchor, which stays open until releaseAnchor.
-func (f *FS) useAnchor() (root int, err error) {
-	a := &f.anchor
+func (m *mount) useAnchor() (root int, err error) {
+	a := &m.anchor
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.root < 0 {
-		if a.mount, a.root, err = f.openAnchor(); err != nil {
+		if a.mount, a.root, err = m.openAnchor(); err != nil {
 			return -1, fmt.Errorf("this process cannot reach its own mount: %w", err)
 		}
 	}
@@ -41,8 +41,8 @@ func (f *FS) useAnchor() (root int, err error) {
 	return a.root, nil
 }
 
-func (f *FS) releaseAnchor() {
-	a := &f.anchor
+func (m *mount) releaseAnchor() {
+	a := &m.anchor
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch a.users--; {
@@ -68,17 +68,17 @@ func (a *anchor) closeUnused() {
 	}
 }
 
-func (f *FS) openAnchor() (mount, root int, err error) {
-	if f.kernel.gone() { // The mount point may belong to a successor.
+func (m *mount) openAnchor() (mount, root int, err error) {
+	if m.conn.Gone() { // The mount point may belong to a successor.
 		return -1, -1, unix.ENOTCONN
 	}
-	if mount, err = f.kernel.cloneMount(); err != nil {
+	if mount, err = m.conn.cloneMount(); err != nil {
 		var second error
-		if mount, second = f.kernel.mountAgain(); second != nil {
+		if mount, second = m.conn.mountAgain(); second != nil {
 			return -1, -1, errors.Join(err, second)
 		}
 	}
-	err = f.errands.run(new(errand), func() (err error) {
+	err = m.internal.run(new(internalReplies), func() (err error) {
 		root, err = unix.Openat(mount, ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		return err
 	})
@@ -90,25 +90,25 @@ func (f *FS) openAnchor() (mount, root int, err error) {
 }
 
 // cloneMount makes a private copy of the mount at the mount point. Where a seccomp filter forbids that, it opens the mount itself.
-func (k *kernel) cloneMount() (int, error) {
-	fd, err := unix.OpenTree(unix.AT_FDCWD, k.dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_NO_AUTOMOUNT)
+func (k *Conn) cloneMount() (int, error) {
+	fd, err := unix.OpenTree(unix.AT_FDCWD, k.Dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_NO_AUTOMOUNT)
 	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
-		fd, err = unix.Open(k.dir, unix.O_PATH|unix.O_CLOEXEC, 0)
+		fd, err = unix.Open(k.Dir, unix.O_PATH|unix.O_CLOEXEC, 0)
 	}
 	if err != nil {
-		return -1, fmt.Errorf("open %s: %w", k.dir, err)
+		return -1, fmt.Errorf("open %s: %w", k.Dir, err)
 	}
 	st, err := cachedStat(fd)
-	if err != nil || st.Ino > fuse.FUSE_ROOT_ID || fmt.Sprintf("%d:%d", st.Dev_major, st.Dev_minor) != k.device {
+	if err != nil || st.Ino > fuse.FUSE_ROOT_ID || fmt.Sprintf("%d:%d", st.Dev_major, st.Dev_minor) != k.Device {
 		_ = unix.Close(fd)
-		return -1, errors.Join(fmt.Errorf("it is not mounted at %s any more", k.dir), err)
+		return -1, errors.Join(fmt.Errorf("it is not mounted at %s any more", k.Dir), err)
 	}
 	return fd, nil
 }
 
 // mountAgain makes a private mount from the connection, for a file system that was moved, covered or lazily unmounted (Linux 5.15). It is the second
 // choice because it waits for a sync(2) that is under way.
-func (k *kernel) mountAgain() (int, error) {
+func (k *Conn) mountAgain() (int, error) {
 	connection, err := k.dup()
 	if err != nil {
 		return -1, err
@@ -135,31 +135,31 @@ func cachedStat(fd int) (st unix.Statx_t, err error) {
 const fileidIno64Gen = 0x81
 
 // openByHandle opens a node that the kernel has, else it fails with ESTALE. It takes no directory's lock, and as a side effect expires the node's newest
-// cached name. Precondition: it runs in an errand.
+// cached name. Precondition: it runs under internalThreads.run.
 func openByHandle(root int, node uint64, flags int) (int, error) {
 	if node == fuse.FUSE_ROOT_ID {
 		return unix.FcntlInt(uintptr(root), unix.F_DUPFD_CLOEXEC, 0)
 	}
 	b := binary.NativeEndian.AppendUint32(nil, uint32(node>>32))
 	b = binary.NativeEndian.AppendUint32(b, uint32(node))
-	b = binary.NativeEndian.AppendUint32(b, generation)
+	b = binary.NativeEndian.AppendUint32(b, Generation)
 	return unix.OpenByHandleAt(root, unix.NewFileHandle(fileidIno64Gen, b), flags|unix.O_CLOEXEC)
 }
 
-// openByNumber opens a regular file through the node directory. Precondition: it runs in an errand.
+// openByNumber opens a regular file through the node directory. Precondition: it runs under internalThreads.run.
 func openByNumber(root int, node uint64, flags int) (int, error) {
 	return unix.Openat(root, nodeDirectoryName()+"/"+strconv.FormatUint(node, 10), flags|unix.O_CLOEXEC, 0)
 }
 
-// withFile calls fn in the errand e, with a descriptor of a regular file that an application has open. flags are O_PATH or O_RDONLY.
-func (f *FS) withFile(node uint64, flags int, e *errand, fn func(fd int) error) error {
-	root, err := f.useAnchor()
+// withFile calls fn, whose requests e answers, with a descriptor of a regular file that an application has open. flags are O_PATH or O_RDONLY.
+func (m *mount) withFile(node uint64, flags int, e *internalReplies, fn func(fd int) error) error {
+	root, err := m.useAnchor()
 	if err != nil {
 		return err
 	}
-	defer f.releaseAnchor()
-	open := pick(f.features.has(featureFileHandles), openByHandle, openByNumber)
-	return f.errands.run(e, func() error {
+	defer m.releaseAnchor()
+	open := pick(m.features.has(featureFileHandles), openByHandle, openByNumber)
+	return m.internal.run(e, func() error {
 		fd, err := open(root, node, flags)
 		if err != nil {
 			return err
@@ -169,22 +169,31 @@ func (f *FS) withFile(node uint64, flags int, e *errand, fn func(fd int) error) 
 	})
 }
 
+// statFile is what the kernel has cached of a regular file that an application has open.
+func (m *mount) statFile(node uint64) (st unix.Statx_t, err error) {
+	err = m.withFile(node, unix.O_PATH, new(internalReplies), func(fd int) (err error) {
+		st, err = cachedStat(fd)
+		return err
+	})
+	return st, err
+}
+
 // probeFileHandles finds out whether open_by_handle_at(2) is allowed and expires a cached name. It also makes the kernel cache the node directory's name,
 // so that later lookups do not wait for the lock of the root.
-func (f *FS) probeFileHandles() {
-	defer f.probed.Store(true)
-	root, err := f.useAnchor()
+func (m *mount) probeFileHandles() {
+	defer m.probed.Store(true)
+	root, err := m.useAnchor()
 	if err != nil {
-		if !f.kernel.gone() {
-			f.log.Warn("files that other clients write may give I/O errors here: allow open_tree(2) and CAP_DAC_OVERRIDE", "err", err)
+		if !m.conn.Gone() {
+			m.log.Warn("files that other clients write may give I/O errors here: allow open_tree(2) and CAP_DAC_OVERRIDE", "err", err)
 		}
 		return
 	}
-	defer f.anchor.closeUnused()
-	defer f.releaseAnchor()
-	e := new(errand)
+	defer m.anchor.closeUnused()
+	defer m.releaseAnchor()
+	e := new(internalReplies)
 	var lookups int32
-	err = f.errands.run(e, func() error {
+	err = m.internal.run(e, func() error {
 		for _, open := range []func(int, uint64, int) (int, error){openByNumber, openByHandle, openByNumber} {
 			before := e.lookups.Load()
 			fd, err := open(root, probeNode, unix.O_PATH)
@@ -196,5 +205,5 @@ func (f *FS) probeFileHandles() {
 		}
 		return nil
 	})
-	f.features.set(featureFileHandles, err == nil && lookups == 1 && f.seesThreads)
+	m.features.set(featureFileHandles, err == nil && lookups == 1 && m.seesThreads)
 }

@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"encoding/binary"
@@ -22,7 +22,7 @@ func TestTheAppendsOwnPageIsDropped(t *testing.T) {
 		f, notes := listened(t)
 		in := &fuse.WriteIn{InHeader: fuse.InHeader{NodeId: g.Ino()}, Offset: 5000, Size: 200}
 		w := f.writes.begin(in, c.direct)
-		f.DropWritten(g, 5000, 200)
+		f.Pages.DropWritten(g, 5000, 200)
 		f.writes.end(g.Ino(), w)
 		f.wait.Wait()
 		for _, want := range c.want {
@@ -40,39 +40,39 @@ func TestTheAppendsOwnPageIsDropped(t *testing.T) {
 	}
 }
 
-// listened is an FS whose notifications come out of a socket.
-func listened(t *testing.T) (*FS, int) {
+// listened is a Cache whose notifications come out of a socket.
+func listened(t *testing.T) (*Cache, int) {
 	t.Helper()
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := newKernel(fds[0])
+	k, err := NewConn(fds[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { k.close(); unix.Close(fds[0]); unix.Close(fds[1]) })
-	return &FS{kernel: k, log: slog.New(slog.DiscardHandler), drops: make(chan struct{}, notificationsMax)}, fds[1]
+	t.Cleanup(func() { k.Close(); unix.Close(fds[0]); unix.Close(fds[1]) })
+	return New(Options{Conn: k, Log: slog.New(slog.DiscardHandler)}), fds[1]
 }
 
-// TestANotificationIsNotWaitedForBehindARequest: a request that comes while the kernel is told to drop an entry has the folder locked, and
+// TestANotificationIsNotWaitedForBehindARequest: a request that comes while the kernel is told to drop an entry has the directory locked, and
 // may wait at the MDT for the very lock that is given back by that.
 func TestANotificationIsNotWaitedForBehindARequest(t *testing.T) {
-	const folder = 7
+	const directory = 7
 	for _, before := range []bool{true, false} {
-		f := &FS{drops: make(chan struct{}, notificationsMax)}
+		f := &Names{mount: new(mount), drops: make(chan struct{}, notificationsMax)}
 		begun, free := make(chan struct{}), make(chan struct{})
 		if before {
-			f.busy.enter(folder)
+			f.busy.enter(directory)
 		}
 		over := make(chan bool)
 		go func() {
-			done, _ := f.notified(time.Minute, f.busy.watch(folder), func() error { close(begun); <-free; return nil })
+			done, _ := f.notified(time.Minute, f.busy.watch(directory), func() error { close(begun); <-free; return nil })
 			over <- done
 		}()
 		<-begun
 		if !before {
-			f.busy.enter(folder)
+			f.busy.enter(directory)
 		}
 		select {
 		case done := <-over:
@@ -84,8 +84,8 @@ func TestANotificationIsNotWaitedForBehindARequest(t *testing.T) {
 		}
 		close(free)
 		f.wait.Wait()
-		f.busy.leave(folder)
-		if done, _ := f.notified(time.Minute, f.busy.watch(folder), func() error { return nil }); !done {
+		f.busy.leave(directory)
+		if done, _ := f.notified(time.Minute, f.busy.watch(directory), func() error { return nil }); !done {
 			t.Error("nobody is in the way, and it is not waited for")
 		}
 	}

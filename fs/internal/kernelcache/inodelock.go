@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"context"
@@ -34,8 +34,8 @@ type inodeLocks struct {
 }
 
 // lockInode asks for the lock of an open file and does not wait. Each call is followed by release, whether the lock was granted or not.
-func (f *FS) lockInode(node uint64) *inodeLock {
-	t := &f.inodeLocks
+func (s *sizes) lockInode(node uint64) *inodeLock {
+	t := &s.inodeLocks
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.waiting[node]
@@ -55,12 +55,12 @@ func (f *FS) lockInode(node uint64) *inodeLock {
 			close(l.granted)
 		}
 	}
-	e := &errand{removexattr: func() {
+	e := &internalReplies{removexattr: func() {
 		grant(nil)
 		l.users.Wait()
 	}}
-	f.wait.Go(func() {
-		grant(f.withFile(node, unix.O_PATH, e, func(fd int) error { return unix.Removexattr("/proc/self/fd/"+strconv.Itoa(fd), lockName) }))
+	s.wait.Go(func() {
+		grant(s.withFile(node, unix.O_PATH, e, func(fd int) error { return unix.Removexattr("/proc/self/fd/"+strconv.Itoa(fd), lockName) }))
 	})
 	return l
 }
@@ -73,12 +73,12 @@ func (l *inodeLock) release() { l.users.Done() }
 // awaitInodeLock waits for the lock on behalf of a GETATTR, unless the caller holds the lock itself, as lseek(2) does: then it reports true.
 //
 // Of a caller whose system call cannot be seen that is presumed when the lock does not come and no WRITE explains why. It reports false then.
-func (f *FS) awaitInodeLock(ctx context.Context, l *inodeLock, h *fuse.InHeader) (callerHolds bool, err error) {
+func (s *sizes) awaitInodeLock(ctx context.Context, l *inodeLock, h *fuse.InHeader) (callerHolds bool, err error) {
 	began := time.Now()
 	decided := func() bool {
-		call, known := f.proc.CallOf(h.Pid)
-		if !known && time.Since(began) > lockWait && !f.writes.any(h.NodeId) {
-			f.fallbacks[fallbackInodeLockBusy].Inc()
+		call, known := s.proc.CallOf(h.Pid)
+		if !known && time.Since(began) > lockWait && !s.writes.any(h.NodeId) {
+			s.fallbacks[fallbackInodeLockBusy].Inc()
 			return true
 		}
 		callerHolds = call.HoldsInode()

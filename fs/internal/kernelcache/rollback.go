@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"sync"
@@ -25,22 +25,22 @@ func (t *failedWrites) take(fh uint64) bool {
 }
 
 // rollsBack reports whether a SETATTR is such a truncate of a file whose size is shared.
-func (f *FS) rollsBack(request *requestContext, in *fuse.SetAttrIn) bool {
+func (p *Pages) rollsBack(request Request, in *fuse.SetAttrIn) bool {
 	fh, byHandle := in.GetFh()
 	if !byHandle || in.Valid&fuse.FATTR_SIZE == 0 {
 		return false
 	}
-	failed := f.failedWrites.take(fh)
-	if shared, _ := f.c.SharedSize(f.node(in.NodeId)); !shared {
+	failed := p.failedWrites.take(fh)
+	if shared, _ := p.client.SharedSize(p.FID(in.NodeId)); !shared {
 		return false
 	}
-	if call, _ := f.proc.CallOf(in.Pid); call.Number >= 0 && !call.Compat {
+	if call, _ := p.proc.CallOf(in.Pid); call.Number >= 0 && !call.Compat {
 		return call.Writes() // Also after EFAULT, for which no WRITE is sent.
 	}
 	if !failed {
 		return false
 	}
-	f.leaveTurn(request.cancel)
-	have, err := f.kernelSize(in.NodeId)
+	request.YieldReader()
+	have, err := p.sizes.kernelSize(in.NodeId)
 	return err != nil || have >= in.Size
 }

@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"context"
@@ -23,7 +23,7 @@ const (
 )
 
 // awaitWriteback waits until the kernel has had replies to all WRITE requests of mapped pages from off to end (-1: all) that it has begun.
-func (f *FS) awaitWriteback(node uint64, off, end int64) error {
+func (p *Pages) awaitWriteback(node uint64, off, end int64) error {
 	over := make(chan error, 1)
 	finish := func(err error) {
 		select {
@@ -32,8 +32,8 @@ func (f *FS) awaitWriteback(node uint64, off, end int64) error {
 		}
 	}
 	for pause := probePause; ; pause *= 2 {
-		f.wait.Go(func() {
-			finish(f.withFile(node, unix.O_RDONLY, new(errand), func(fd int) error {
+		p.wait.Go(func() {
+			finish(p.withFile(node, unix.O_RDONLY, new(internalReplies), func(fd int) error {
 				finish(readNothing(fd, off, end)) // Before the close, which waits for the inode's lock before Linux 5.16.
 				return nil
 			}))
@@ -41,7 +41,7 @@ func (f *FS) awaitWriteback(node uint64, off, end int64) error {
 		select {
 		case err := <-over:
 			return pick(errors.Is(err, unix.ESTALE), nil, err) // The kernel does not have the file.
-		case <-f.life.Done():
+		case <-p.life.Done():
 			return context.Canceled
 		case <-time.After(pause):
 		}

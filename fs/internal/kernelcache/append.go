@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"sync"
@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/lov"
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/status"
+	"golang.org/x/sys/unix"
 )
 
 // This file keeps an append in one piece where it goes through the page cache: on a handle that has set O_APPEND after the open, and on every mappable
@@ -25,18 +25,21 @@ const (
 	appendWait = time.Second
 )
 
+// EndLock is a lock on the end of a file.
+type EndLock interface{ Unlock() }
+
 // splitAppend is an append of which a second WRITE may follow.
 type splitAppend struct {
 	thread uint32
 	// next is the offset of that WRITE.
 	next uint64
 	// end is the lock, nil once it was taken or given up. guarded by splitAppends.mu
-	end *lov.EndLock
+	end EndLock
 	// over is closed when the append has left the table.
 	over chan struct{}
 }
 
-// splitAppends has them by node. The inode's lock allows one for each.
+// splitAppends has the split appends by node. The inode's lock allows one for each.
 type splitAppends struct {
 	count  atomic.Int32
 	mu     sync.Mutex
@@ -48,8 +51,8 @@ func maySplit(in *fuse.WriteIn) bool {
 	return in.Offset%pageSize != 0 && in.Offset+uint64(in.Size) == pageEnd(in.Offset)
 }
 
-// remove takes a node's append out of the table, if it is only, or only is nil. end is its lock, which passes to the caller.
-func (t *splitAppends) remove(node uint64, only *splitAppend) (s *splitAppend, end *lov.EndLock) {
+// remove takes a node's append out of the table; with only not nil, it takes no other append than that. The append's lock passes to the caller.
+func (t *splitAppends) remove(node uint64, only *splitAppend) (s *splitAppend, end EndLock) {
 	if t.count.Load() == 0 {
 		return nil, nil
 	}
@@ -73,8 +76,8 @@ func (t *splitAppends) finish(node uint64, only *splitAppend) {
 }
 
 // continueAppend returns the lock of the append that a WRITE continues, nil if it continues none. torn says that it comes too late.
-func (f *FS) continueAppend(in *fuse.WriteIn, pagedAppend bool) (end *lov.EndLock, torn bool) {
-	s, end := f.appends.remove(in.NodeId, nil)
+func (p *Pages) continueAppend(in *fuse.WriteIn, pagedAppend bool) (end EndLock, torn bool) {
+	s, end := p.appends.remove(in.NodeId, nil)
 	if s != nil && pagedAppend && s.thread == in.Pid && s.next == in.Offset {
 		return end, end == nil
 	}
@@ -86,42 +89,42 @@ func (f *FS) continueAppend(in *fuse.WriteIn, pagedAppend bool) (end *lov.EndLoc
 
 // admitDirectAppend is for an append with O_DIRECT on a handle that was opened for the page cache. The kernel sends the parts of a large one in parallel.
 // Where it knows the end, each part goes to its offset. Otherwise only an append of one part is taken.
-func (f *FS) admitDirectAppend(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, w *client.Write) error {
+func (p *Pages) admitDirectAppend(ctx Request, h File, in *fuse.WriteIn, w *WritePlan) error {
 	if !h.SharedSize() {
 		w.Append = false
 		return nil
 	}
-	f.leaveTurn(ctx.cancel)
-	end, err := f.kernelSize(in.NodeId)
+	ctx.YieldReader()
+	end, err := p.sizes.kernelSize(in.NodeId)
 	if err == nil && in.Offset > end {
-		f.fallbacks[fallbackWriteRefused].Inc()
+		p.fallbacks[fallbackWriteRefused].Inc()
 		return status.Errorf(status.IO, "the parts of a direct append over 1 MiB come in any order: give O_APPEND and O_DIRECT to open(2), not to fcntl(2)")
 	}
 	return err
 }
 
 // keepEnd takes over the lock after a WRITE of which maySplit is true.
-func (f *FS) keepEnd(in *fuse.WriteIn, end *lov.EndLock) {
-	t, node := &f.appends, in.NodeId
+func (p *Pages) keepEnd(in *fuse.WriteIn, end EndLock) {
+	t, node := &p.appends, in.NodeId
 	s := &splitAppend{thread: in.Pid, next: in.Offset + uint64(in.Size), end: end, over: make(chan struct{})}
 	t.mu.Lock()
 	t.byNode[node] = s
 	t.count.Store(int32(len(t.byNode)))
 	t.mu.Unlock()
-	f.wait.Go(func() {
+	p.wait.Go(func() {
 		defer t.finish(node, s)
 		select {
 		case <-s.over:
 			return
 		case <-time.After(appendPause):
 		}
-		l := f.lockInode(node)
+		l := p.sizes.lockInode(node)
 		l.release() // Only the grant is of interest.
 		for granted, expired := l.granted, time.After(appendWait); ; {
 			select {
 			case <-s.over:
 				return
-			case <-f.life.Done():
+			case <-p.life.Done():
 				return
 			case <-granted:
 				if l.err == nil {
@@ -136,9 +139,41 @@ func (f *FS) keepEnd(in *fuse.WriteIn, end *lov.EndLock) {
 			s.end = nil
 			t.mu.Unlock()
 			if end != nil {
-				f.fallbacks[fallbackAppendUnlocked].Inc()
+				p.fallbacks[fallbackAppendUnlocked].Inc()
 				end.Unlock()
 			}
 		}
 	})
+}
+
+// flaggedWrites has, by slotOf the node, the offset at which a call with RWF_APPEND or RWF_NOAPPEND would go on.
+type flaggedWrites [1 << 6]atomic.Uint64
+
+// appendsFor reports whether a WRITE that is not of mapped pages appends. The request has the flags of the open file, and not RWF_APPEND or RWF_NOAPPEND of
+// pwritev2(2), which overrule them for one call. The kernel gives an append its own size as the offset, so only a surprising offset needs a closer look.
+func (p *Pages) appendsFor(ctx Request, h File, in *fuse.WriteIn) bool {
+	flagged := in.Flags&unix.O_APPEND != 0
+	if size, trusted := h.TrustedSize(); trusted && (!flagged || in.Offset == size) {
+		return flagged // The kernel's offset is right. An append stays one, since another client may begin to append just now.
+	}
+	// The caller of a write with O_DIRECT need not be waiting for it.
+	if in.Flags&unix.O_DIRECT != 0 || !p.sees(&in.InHeader) || !p.features.has(featureCallerSyscall) {
+		return flagged
+	}
+	next := &p.flaggedWrites[slotOf(in.NodeId)%len(p.flaggedWrites)]
+	if p.features.has(featureFileHandles) && (in.Offset == 0 || next.Load() != in.Offset) {
+		if end, err := p.sizes.kernelSize(in.NodeId); err == nil && flagged == (in.Offset == end) {
+			return flagged
+		}
+	}
+	var call procfs.SystemCall
+	_ = pollUntil(ctx, func() bool {
+		call, _ = p.proc.CallOf(in.Pid)
+		return !call.Running
+	})
+	if call.Number != unix.SYS_PWRITEV2 || call.LastArgument&(unix.RWF_APPEND|unix.RWF_NOAPPEND) == 0 {
+		return flagged
+	}
+	next.Store(in.Offset + uint64(in.Size))
+	return call.LastArgument&unix.RWF_APPEND != 0
 }

@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"encoding/binary"
@@ -12,31 +12,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernel is a second hold on the mount's connection, for what the server of requests does not send or tell.
-type kernel struct {
-	// device is the mount's "major:minor"; the minor one names the connection in fusectl. Set before requests are served.
-	device string
-	// dir is the mount point. Set before requests are served.
-	dir string
+// Conn is a second descriptor of a mount's FUSE connection, through which notifications are sent. Safe for concurrent use.
+type Conn struct {
+	// Dir is the mount point, and Device the mount's "major:minor". Both are set before requests are served.
+	Dir, Device string
 	// dropping counts the invalidations of pages that are under way.
 	dropping atomic.Int64
-	// drops counts them by slotOf their node, and wraps around.
+	// drops counts those invalidations by slotOf their node, and wraps around.
 	drops [1 << 12]struct{ begun, ended atomic.Uint32 }
 
 	mu sync.Mutex
 	fd int // guarded by mu; -1 once closed
 }
 
-// newKernel holds the connection of fd, which stays the caller's.
-func newKernel(fd int) (*kernel, error) {
+// NewConn duplicates fd, a descriptor of /dev/fuse, which stays the caller's.
+func NewConn(fd int) (*Conn, error) {
 	own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("hold on the connection to the kernel: %w", err)
+		return nil, fmt.Errorf("duplicate the connection to the kernel: %w", err)
 	}
-	return &kernel{fd: own}, nil
+	return &Conn{fd: own}, nil
 }
 
-func (k *kernel) close() {
+// Dropping reports whether a notification is dropping pages.
+func (k *Conn) Dropping() bool { return k.dropping.Load() > 0 }
+
+// Close closes the descriptor. Later notifications fail with ENOTCONN.
+func (k *Conn) Close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.fd >= 0 {
@@ -45,8 +47,8 @@ func (k *kernel) close() {
 	}
 }
 
-// gone reports whether the kernel has ended the connection: nobody waits for an answer any more.
-func (k *kernel) gone() bool {
+// Gone reports whether the kernel has ended the connection: nobody waits for a reply any more.
+func (k *Conn) Gone() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.fd < 0 {
@@ -57,30 +59,30 @@ func (k *kernel) gone() bool {
 	return err == nil && n > 0 && p[0].Revents&(unix.POLLERR|unix.POLLHUP|unix.POLLNVAL) != 0
 }
 
-// Messages that the kernel takes without having asked: struct fuse_out_header of 16 bytes (length, code, and 8 bytes 0),
+// Notifications: struct fuse_out_header of 16 bytes (length, code, and 8 bytes 0),
 // then the message's own struct. All in the machine's byte order.
 const (
 	outHeaderSize    = 16
 	notifyInvalNode  = 2 // node(8) offset(8) length(8)
-	notifyInvalEntry = 3 // folder(8) length of the name(4) flags(4) name, NUL
+	notifyInvalEntry = 3 // directory(8) length of the name(4) flags(4) name, NUL
 	notifyStore      = 4 // node(8) offset(8) length(4) 0(4) data
 )
 
 // expireOnly is the flag of notifyInvalEntry that keeps the dentry.
 const expireOnly = 1
 
-// notify sends a message. Precondition: payload is that of code.
-func (k *kernel) notify(code uint32, payload ...uint64) error {
+// notification starts a notification with the given 64-bit fields. send fills in its length.
+func notification(code uint32, fields ...uint64) []byte {
 	b := make([]byte, outHeaderSize, outHeaderSize+24)
 	binary.NativeEndian.PutUint32(b[4:], code)
-	for _, v := range payload {
+	for _, v := range fields {
 		b = binary.NativeEndian.AppendUint64(b, v)
 	}
-	return k.send(b)
+	return b
 }
 
 // dup returns a descriptor of the connection for a call that may wait, which it must not do under the mutex.
-func (k *kernel) dup() (int, error) {
+func (k *Conn) dup() (int, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.fd < 0 {
@@ -90,7 +92,7 @@ func (k *kernel) dup() (int, error) {
 }
 
 // send sends a message whose length is filled in here.
-func (k *kernel) send(b []byte) error {
+func (k *Conn) send(b []byte) error {
 	binary.NativeEndian.PutUint32(b, uint32(len(b)))
 	fd, err := k.dup()
 	if err != nil {
@@ -103,20 +105,15 @@ func (k *kernel) send(b []byte) error {
 
 // raiseSize makes a node's size size at least, and changes no cached byte. It announces a store of the last byte and gives address 0 as the data: the
 // kernel raises the size first, and then fails to copy. It waits for the lock of that byte's page.
-func (k *kernel) raiseSize(node, size uint64) error {
-	const messageSize = outHeaderSize + 24
-	var b [messageSize]byte
-	binary.NativeEndian.PutUint32(b[0:], messageSize+1)
-	binary.NativeEndian.PutUint32(b[4:], notifyStore)
-	binary.NativeEndian.PutUint64(b[16:], node)
-	binary.NativeEndian.PutUint64(b[24:], size-1)
-	binary.NativeEndian.PutUint32(b[32:], 1)
+func (k *Conn) raiseSize(node, size uint64) error {
+	b := append(binary.NativeEndian.AppendUint32(notification(notifyStore, node, size-1), 1), 0, 0, 0, 0)
+	binary.NativeEndian.PutUint32(b, uint32(len(b)+1))
 	fd, err := k.dup()
 	if err != nil {
 		return err
 	}
 	defer unix.Close(fd)
-	parts := [2]unix.Iovec{{Base: &b[0], Len: messageSize}, {Len: 1}}
+	parts := [2]unix.Iovec{{Base: &b[0], Len: uint64(len(b))}, {Len: 1}}
 	if _, _, errno := unix.Syscall(unix.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(&parts)), uintptr(len(parts))); errno != 0 && errno != unix.EFAULT {
 		return fmt.Errorf("notification of a larger size: %w", errno)
 	}
@@ -125,31 +122,28 @@ func (k *kernel) raiseSize(node, size uint64) error {
 
 // invalidate drops a node's attributes, and its pages from off on for n bytes, 0 for all; a negative off drops none.
 // ENOENT: the kernel does not know the node.
-func (k *kernel) invalidate(node uint64, off, n int64) error {
+func (k *Conn) invalidate(node uint64, off, n int64) error {
 	if off >= 0 {
 		k.dropping.Add(1)
 		defer k.dropping.Add(-1)
 		k.drops[slotOf(node)].begun.Add(1)
 		defer k.drops[slotOf(node)].ended.Add(1)
 	}
-	return k.notify(notifyInvalNode, node, uint64(off), uint64(n))
+	return k.send(notification(notifyInvalNode, node, uint64(off), uint64(n)))
 }
 
-// dropEntry makes the kernel look a name up again. Without the flag expireOnly it removes the dentry, even one in use. It waits for the folder's lock.
+// dropEntry makes the kernel look a name up again. Without the flag expireOnly it removes the dentry, even one in use. It waits for the directory's lock.
 // ENOENT: the kernel has no such entry.
-func (k *kernel) dropEntry(at dirName, flags uint32) error {
-	b := make([]byte, outHeaderSize, outHeaderSize+16+len(at.name)+1)
-	binary.NativeEndian.PutUint32(b[4:], notifyInvalEntry)
-	b = binary.NativeEndian.AppendUint64(b, at.parent)
-	b = binary.NativeEndian.AppendUint32(b, uint32(len(at.name)))
+func (k *Conn) dropEntry(at dirName, flags uint32) error {
+	b := binary.NativeEndian.AppendUint32(notification(notifyInvalEntry, at.parent), uint32(len(at.name)))
 	b = binary.NativeEndian.AppendUint32(b, flags)
 	b = append(append(b, at.name...), 0)
 	return k.send(b)
 }
 
-// abort ends the connection of a mount that has no place in the tree any more, through fusectl.
-func (k *kernel) abort() error {
-	f, err := mounttab.OpenAbort(k.device)
+// Abort ends the connection of a mount that has no place in the tree any more, through fusectl.
+func (k *Conn) Abort() error {
+	f, err := mounttab.OpenAbort(k.Device)
 	if err != nil {
 		return err
 	}

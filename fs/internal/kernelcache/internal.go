@@ -1,6 +1,7 @@
-package fusefs
+package kernelcache
 
 import (
+	"bytes"
 	"os"
 	"runtime"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/puzpuzpuz/xsync/v4"
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/status"
 	"golang.org/x/sys/unix"
 )
 
@@ -29,13 +31,13 @@ const (
 // nodeDirectoryName is longer than any name of the file system, so it hides none.
 func nodeDirectoryName() string { return strings.Repeat("#", attr.NameMax+1) }
 
-// errand says how the internal requests of one thread are answered. The zero value opens nodes.
-type errand struct {
-	// ordinary says that they are served like those of an application, and finds is the directory that the next LOOKUP is expected to find.
+// internalReplies says how the internal requests of one thread are answered. The zero value opens nodes.
+type internalReplies struct {
+	// ordinary says that the requests are served like those of an application, and finds is the directory that the next LOOKUP is expected to find.
 	ordinary bool
 	finds    atomic.Uint64
 	// getattr, if not nil, answers GETATTR of a regular file.
-	getattr func(cancel <-chan struct{}, h *fuse.InHeader, out *fuse.AttrOut) fuse.Status
+	getattr func(r Request, h *fuse.InHeader, out *fuse.AttrOut) error
 	// removexattr, if not nil, runs while the kernel holds the inode's lock for a REMOVEXATTR.
 	removexattr func()
 	// parent is a directory whose first GETATTR fails with ESTALE, which makes the kernel walk the path again and look up even cached names. A LOOKUP
@@ -49,14 +51,14 @@ type errand struct {
 	lookups atomic.Int32
 }
 
-// errands finds errands by their thread.
-type errands struct {
+// internalThreads has the threads that are causing internal requests.
+type internalThreads struct {
 	count    atomic.Int32
-	byThread *xsync.Map[uint32, *errand]
+	byThread *xsync.Map[uint32, *internalReplies]
 }
 
-// run calls fn on a thread whose requests are e's. Other goroutines must be reading the kernel's requests meanwhile.
-func (t *errands) run(e *errand, fn func() error) error {
+// run calls fn on a thread whose requests e answers. Other goroutines must be reading the kernel's requests meanwhile.
+func (t *internalThreads) run(e *internalReplies, fn func() error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	thread := uint32(unix.Gettid())
@@ -67,8 +69,8 @@ func (t *errands) run(e *errand, fn func() error) error {
 	return fn()
 }
 
-// of is the errand of a request, nil for an application's.
-func (t *errands) of(h *fuse.InHeader) *errand {
+// of returns what answers a request, nil for the request of an application.
+func (t *internalThreads) of(h *fuse.InHeader) *internalReplies {
 	if t.count.Load() == 0 {
 		return nil
 	}
@@ -76,56 +78,68 @@ func (t *errands) of(h *fuse.InHeader) *errand {
 	return e
 }
 
-// internal serves the request in b if it is an internal one, and tells how long the reply is behind its header.
-func (f *FS) internal(b *buffers) (size uintptr, code fuse.Status, ok bool) {
-	h := b.header()
-	e := f.errands.of(h)
+// IsInternal reports whether a thread of this process has caused a request.
+func (c *Cache) IsInternal(h *fuse.InHeader) bool { return c.internal.of(h) != nil }
+
+// ServeInternal serves an internal request. in is the request with its header; the body of the reply goes to out, and size is its length. If ok is
+// false the request is to be served like an application's.
+func (c *Cache) ServeInternal(r Request, in, out []byte) (size uintptr, code fuse.Status, ok bool) {
+	m, h := c.mount, (*fuse.InHeader)(unsafe.Pointer(&in[0]))
+	e := m.internal.of(h)
 	if e == nil || e.ordinary {
 		return 0, fuse.OK, false
 	}
-	if h.Opcode == kernelGetattr && h.NodeId == fuse.FUSE_ROOT_ID && !f.probed.Load() {
+	if h.Opcode == opGetattr && h.NodeId == fuse.FUSE_ROOT_ID && !m.probed.Load() {
 		return 0, fuse.OK, false // The root has mode 0 until its first real attributes, and a placeholder would make the kernel ignore an application's.
 	}
 	switch h.Opcode {
-	case kernelLookup:
-		out, n := answerOf[fuse.EntryOut](b)
-		return n, f.internalLookup(e, h.NodeId, nameBehind[fuse.InHeader](b), out), true
-	case kernelGetattr:
-		out, n := answerOf[fuse.AttrOut](b)
-		return n, f.internalGetattr(e, b, out), true
-	case kernelOpen, kernelOpendir:
-		out, _ := answerOf[fuse.OpenOut](b)
-		out.OpenFlags = fuse.FOPEN_KEEP_CACHE | fuse.FOPEN_NOFLUSH | pick[uint32](h.Opcode == kernelOpen, fuse.FOPEN_DIRECT_IO, 0)
-		return unsafe.Sizeof(*out), fuse.OK, true
-	case kernelGetxattr: // An ACL. The kernel does not cache this error, and goes on to check capabilities.
+	case opLookup:
+		name, _, _ := bytes.Cut(in[unsafe.Sizeof(*h):], []byte{0})
+		reply, n := replyIn[fuse.EntryOut](out)
+		return n, m.internalLookup(e, h.NodeId, string(name), reply), true
+	case opGetattr:
+		reply, n := replyIn[fuse.AttrOut](out)
+		return n, m.internalGetattr(r, e, h, reply), true
+	case opOpen, opOpendir:
+		reply, n := replyIn[fuse.OpenOut](out)
+		reply.OpenFlags = fuse.FOPEN_KEEP_CACHE | fuse.FOPEN_NOFLUSH | pick[uint32](h.Opcode == opOpen, fuse.FOPEN_DIRECT_IO, 0)
+		return n, fuse.OK, true
+	case opGetxattr: // An ACL. The kernel does not cache this error, and goes on to check capabilities.
 		return 0, fuse.EACCES, true
-	case kernelRemovexattr:
+	case opRemovexattr:
 		if e.removexattr != nil {
-			f.leaveTurn(b.cancel)
+			r.YieldReader()
 			e.removexattr()
 		}
 		return 0, fuse.ENOATTR, true
-	case kernelFlush:
+	case opFlush:
 		return 0, fuse.OK, true
 	}
 	return 0, fuse.OK, false
 }
 
-func (f *FS) internalLookup(e *errand, parent uint64, name string, out *fuse.EntryOut) fuse.Status {
+// replyIn clears a reply of type T at the start of b, and returns it with its size.
+func replyIn[T any](b []byte) (*T, uintptr) {
+	reply := (*T)(unsafe.Pointer(&b[0]))
+	*reply = *new(T)
+	return reply, unsafe.Sizeof(*reply)
+}
+
+func (m *mount) internalLookup(e *internalReplies, parent uint64, name string, out *fuse.EntryOut) fuse.Status {
 	e.lookups.Add(1)
-	*out = fuse.EntryOut{Generation: generation}
+	out.Generation = Generation
 	node, err := strconv.ParseUint(name, 10, 64)
 	switch {
 	case e.abandoned.Load():
 		return fuse.EINTR // It leaves the kernel's cache as it is.
 	case parent == e.parent && name != ".":
-		out.NodeId, out.Attr = e.child, f.placeholder(e.child, e.childType)
+		out.NodeId, out.Attr = e.child, m.placeholder(e.child, e.childType)
 	case parent == fuse.FUSE_ROOT_ID && len(name) > attr.NameMax:
 		out.NodeId, out.Attr = nodeDirectory, nodeDirectoryAttr()
 		out.SetEntryTimeout(forever)
 		out.SetAttrTimeout(forever)
 	case parent == nodeDirectory && err == nil:
-		out.NodeId, out.Attr = node, f.placeholder(node, attr.TypeFile)
+		out.NodeId, out.Attr = node, m.placeholder(node, attr.TypeFile)
 		out.SetEntryTimeout(forever)
 	default: // open_by_handle_at(2) looks "." up in a node that the kernel does not have.
 		return fuse.ENOENT
@@ -140,28 +154,30 @@ func nodeDirectoryAttr() fuse.Attr {
 	return fuse.Attr{Ino: nodeDirectory, Mode: attr.TypeDir | 0o700, Nlink: 2, Owner: fuse.Owner{Uid: uint32(os.Geteuid()), Gid: uint32(os.Getegid())}}
 }
 
-func (f *FS) internalGetattr(e *errand, b *buffers, out *fuse.AttrOut) fuse.Status {
-	switch h := b.header(); {
+func (m *mount) internalGetattr(r Request, e *internalReplies, h *fuse.InHeader, out *fuse.AttrOut) fuse.Status {
+	switch {
 	case h.NodeId == e.parent && !e.retried.Swap(true):
 		return fuse.Status(unix.ESTALE)
 	case h.NodeId == nodeDirectory:
 		out.Attr = nodeDirectoryAttr()
 		out.SetTimeout(forever)
 	case h.NodeId == e.parent, h.NodeId == fuse.FUSE_ROOT_ID:
-		out.Attr = f.placeholder(h.NodeId, attr.TypeDir)
+		out.Attr = m.placeholder(h.NodeId, attr.TypeDir)
 	case e.getattr != nil:
-		return e.getattr(b.cancel, h, out)
+		if err := e.getattr(r, h, out); err != nil {
+			return fuse.Status(status.Errno(err)) // The thread's system call fails, and its caller reports that.
+		}
 	default:
-		out.Attr = f.placeholder(h.NodeId, attr.TypeFile)
+		out.Attr = m.placeholder(h.NodeId, attr.TypeFile)
 	}
 	return fuse.OK
 }
 
 // placeholder returns attributes for a reply that must have some, and makes the kernel ignore them.
-func (f *FS) placeholder(node uint64, fileType uint32) fuse.Attr {
-	f.ignore(node)
-	return fuse.Attr{Ino: node, Mode: fileType, Nlink: 1, Blksize: blockSize}
+func (m *mount) placeholder(node uint64, fileType uint32) fuse.Attr {
+	m.ignore(node)
+	return fuse.Attr{Ino: node, Mode: fileType, Nlink: 1, Blksize: BlockSize}
 }
 
 // ignore makes the kernel ignore the attributes in the replies that it is waiting for, and ask again before it uses any. A stat(2) gets them all the same.
-func (f *FS) ignore(node uint64) { _ = f.kernel.invalidate(node, -1, 0) }
+func (m *mount) ignore(node uint64) { _ = m.conn.invalidate(node, -1, 0) }

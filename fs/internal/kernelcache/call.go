@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file observes threads through proc(5). FUSE does not tell when the kernel has acted on a reply, nor what a notification is waiting for.
+// This file waits for system calls by observing their threads through proc(5), since FUSE does not tell what a notification is waiting for.
 
 // kernelCall is a system call that may block in the kernel for as long as one of this mount's requests is unanswered. It runs on a thread of its own.
 type kernelCall struct {
@@ -21,9 +21,9 @@ type kernelCall struct {
 }
 
 // startCall starts fn, which makes the call.
-func (f *FS) startCall(fn func() error) *kernelCall {
+func (m *mount) startCall(fn func() error) *kernelCall {
 	c := &kernelCall{done: make(chan struct{})}
-	f.wait.Go(func() {
+	m.wait.Go(func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		c.thread.Store(uint32(unix.Gettid()))
@@ -34,17 +34,17 @@ func (f *FS) startCall(fn func() error) *kernelCall {
 }
 
 // blocked reports whether the call sleeps on a lock of the kernel. A call that the scheduler has merely not run yet is not blocked.
-func (f *FS) blocked(c *kernelCall) bool {
+func (m *mount) blocked(c *kernelCall) bool {
 	thread := c.thread.Load()
-	return thread != 0 && f.proc.State(thread).Code == 'D' && !closed(c.done)
+	return thread != 0 && m.proc.State(thread).Code == 'D' && !closed(c.done)
 }
 
 // awaitCall waits until a call has returned, and reports false if it is blocked instead. One look can meet a short sleep in the kernel, so it takes two
 // in a row, and none before patience has passed.
-func (f *FS) awaitCall(c *kernelCall, patience time.Duration) (returned bool) {
+func (m *mount) awaitCall(c *kernelCall, patience time.Duration) (returned bool) {
 	began, looks := time.Now(), 0
 	_ = poll(context.Background(), c.done, func() bool {
-		if looks++; time.Since(began) < patience || !f.blocked(c) {
+		if looks++; time.Since(began) < patience || !m.blocked(c) {
 			looks = 0
 		}
 		return looks == 2

@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"context"
@@ -105,30 +105,30 @@ func (t *sizeTable) isLate(node uint64, e extent.Extent) bool {
 const raisesMax = 16
 
 // raise makes the kernel's size r.size at least. It reports false if that size has to be fetched again.
-func (f *FS) raise(ctx context.Context, r *resizing) (bool, error) {
+func (s *sizes) raise(ctx context.Context, r *resizing) (bool, error) {
 	node, size := r.node, r.size
-	change := f.sizes.begin(node, sizeChange{raisesTo: size})
-	if f.sizes.version(node) != r.version || f.sizes.cutting(node) {
-		f.sizes.end(node, change)
+	change := s.begin(node, sizeChange{raisesTo: size})
+	if s.version(node) != r.version || s.cutting(node) {
+		s.end(node, change)
 		return false, nil
 	}
-	call := f.startCall(func() error {
-		defer f.sizes.end(node, change)
-		return f.kernel.raiseSize(node, size)
+	call := s.startCall(func() error {
+		defer s.end(node, change)
+		return s.conn.raiseSize(node, size)
 	})
 	// The kernel sets the size and then waits for the last page, which a READ may hold that waits for this change to end.
 	err := poll(ctx, call.done, func() bool {
-		have, _ := f.kernelSize(node)
-		return have >= size && f.blocked(call)
+		have, _ := s.kernelSize(node)
+		return have >= size && s.blocked(call)
 	})
 	if err != nil {
 		return false, err
 	}
-	f.sizes.end(node, change)
+	s.end(node, change)
 	if closed(call.done) && call.err != nil {
 		return false, call.err
 	}
-	have, err := f.kernelSize(node)
+	have, err := s.kernelSize(node)
 	if r.raises++; err == nil && have < size && r.raises > raisesMax {
 		return false, status.Errorf(status.IO, "the kernel does not take a larger size from a notification")
 	}
@@ -137,47 +137,47 @@ func (f *FS) raise(ctx context.Context, r *resizing) (bool, error) {
 
 // lower tries once to lower the kernel's size to the file's. It does not wait for the cut, which may wait for the page of a READ that calls this.
 // l is the inode's lock, nil if none is needed.
-func (f *FS) lower(ctx context.Context, node uint64, l *inodeLock) error {
-	cut := f.sizes.begin(node, sizeChange{cuts: true})
-	f.sizes.outdate(node)
+func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
+	cut := s.begin(node, sizeChange{cuts: true})
+	s.outdate(node)
 	if l != nil {
 		l.share()
 	}
-	var told atomic.Pointer[uint64]
+	var replied atomic.Pointer[uint64]
 	var unlocked atomic.Pointer[sizeChange]
-	e := &errand{getattr: func(cancel <-chan struct{}, h *fuse.InHeader, out *fuse.AttrOut) fuse.Status {
-		lowered, err := f.loweredAttr(cancel, h, &out.Attr)
+	e := &internalReplies{getattr: func(r Request, h *fuse.InHeader, out *fuse.AttrOut) error {
+		lowered, err := s.loweredAttr(r, h, &out.Attr)
 		if lowered {
 			if size := out.Size; l != nil && !(closed(l.granted) && l.err == nil) {
-				f.fallbacks[fallbackInodeLockBusy].Inc()
-				unlocked.Store(f.sizes.begin(node, sizeChange{cleared: extent.Extent{Start: size, End: pageEnd(size)}}))
+				s.fallbacks[fallbackInodeLockBusy].Inc()
+				unlocked.Store(s.begin(node, sizeChange{cleared: extent.Extent{Start: size, End: pageEnd(size)}}))
 			}
-			told.Store(new(out.Size))
+			replied.Store(new(out.Size))
 		}
-		return f.code("getattr", node, err)
+		return err
 	}}
-	stat := f.startCall(func() error {
-		return f.withFile(node, unix.O_PATH, e, func(fd int) error {
+	stat := s.startCall(func() error {
+		return s.withFile(node, unix.O_PATH, e, func(fd int) error {
 			return unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, new(unix.Statx_t))
 		})
 	})
-	f.wait.Go(func() {
+	s.wait.Go(func() {
 		<-stat.done
-		if size := told.Load(); size != nil && *size%pageSize != 0 {
-			_ = f.kernel.invalidate(node, int64(*size), 1)
+		if size := replied.Load(); size != nil && *size%pageSize != 0 {
+			_ = s.conn.invalidate(node, int64(*size), 1)
 		}
-		f.sizes.end(node, cut)
+		s.end(node, cut)
 		if c := unlocked.Load(); c != nil {
 			<-l.granted // Each write(2) that may have met the cut has ended.
-			f.sizes.end(node, c)
+			s.end(node, c)
 		}
 		if l != nil {
 			l.release()
 		}
 	})
 	err := poll(ctx, stat.done, func() bool {
-		size := told.Load()
-		have, err := f.kernelSize(node)
+		size := replied.Load()
+		have, err := s.kernelSize(node)
 		return size != nil && err == nil && have <= *size
 	})
 	if err == nil && closed(stat.done) {
@@ -187,21 +187,15 @@ func (f *FS) lower(ctx context.Context, node uint64, l *inodeLock) error {
 }
 
 // loweredAttr gives the attributes that the kernel has of a file, with the file's size if that is smaller. It does not ask the MDT, which may be away.
-func (f *FS) loweredAttr(cancel <-chan struct{}, h *fuse.InHeader, out *fuse.Attr) (lowered bool, err error) {
-	ctx := f.requests.begin(cancel, h.Pid)
-	defer f.requests.free(ctx)
-	f.leaveTurn(cancel)
-	var st unix.Statx_t
-	err = f.withFile(h.NodeId, unix.O_PATH, new(errand), func(fd int) (err error) {
-		st, err = cachedStat(fd)
-		return err
-	})
+func (s *sizes) loweredAttr(ctx Request, h *fuse.InHeader, out *fuse.Attr) (lowered bool, err error) {
+	ctx.YieldReader()
+	st, err := s.statFile(h.NodeId)
 	if err != nil {
 		return false, err
 	}
-	size, err := f.c.Size(ctx, f.node(h.NodeId))
+	size, err := s.client.Size(ctx, s.FID(h.NodeId))
 	*out = fuse.Attr{
-		Ino: h.NodeId, Size: min(size, st.Size), Blocks: st.Blocks, Mode: uint32(st.Mode), Nlink: st.Nlink, Blksize: blockSize,
+		Ino: h.NodeId, Size: min(size, st.Size), Blocks: st.Blocks, Mode: uint32(st.Mode), Nlink: st.Nlink, Blksize: BlockSize,
 		Atime: uint64(st.Atime.Sec), Mtime: uint64(st.Mtime.Sec), Ctime: uint64(st.Ctime.Sec),
 		Atimensec: st.Atime.Nsec, Mtimensec: st.Mtime.Nsec, Ctimensec: st.Ctime.Nsec, Owner: fuse.Owner{Uid: st.Uid, Gid: st.Gid},
 	}

@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"context"
@@ -76,7 +76,7 @@ func (t *replyTable) replied(h *fuse.InHeader) {
 // queued in the background before them.
 func (t *replyTable) received(h *fuse.InHeader) {
 	s := t.shard(h.Pid)
-	if s.count.Load() == 0 || h.Opcode == kernelRead || h.Opcode == kernelWrite || h.Opcode == kernelRelease || h.Opcode == kernelReleasedir {
+	if s.count.Load() == 0 || h.Opcode == opRead || h.Opcode == opWrite || h.Opcode == opRelease || h.Opcode == opReleasedir {
 		return
 	}
 	s.mu.Lock()
@@ -165,19 +165,19 @@ func (r *pendingReply) observe(s procfs.ThreadState) bool {
 }
 
 // sweepReplies runs until the mount ends.
-func (f *FS) sweepReplies() {
+func (m *mount) sweepReplies() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
 		select {
-		case <-f.life.Done():
+		case <-m.life.Done():
 			return
 		case <-tick.C:
-			f.replies.sweep(f.proc)
-			f.shortReads.sweep(f.proc)
+			m.replies.sweep(m.proc)
+			m.shortReads.sweep(m.proc)
 		}
 	}
 }
 
 // sees reports whether the thread of a request can be observed. Any other one gets no reply that the kernel could cache in a race with its recall.
-func (f *FS) sees(h *fuse.InHeader) bool { return h.Pid != 0 && f.seesThreads }
+func (m *mount) sees(h *fuse.InHeader) bool { return h.Pid != 0 && m.seesThreads }

@@ -1,4 +1,4 @@
-package fusefs
+package kernelcache
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"golang.org/x/sys/unix"
 )
@@ -28,26 +27,26 @@ const (
 	followTime = 2 * time.Second
 )
 
-// MayMove implements client.Mover.
-func (f *FS) MayMove(dir fid.FID) {
-	node := f.number(dir)
-	before, known := f.directories.place(node)
+// MayMove follows a directory whose name another client has recalled, perhaps to rename it. It does not block.
+func (n *Names) MayMove(dir fid.FID) {
+	node := n.Node(dir)
+	before, known := n.directories.place(node)
 	if !known {
 		return
 	}
-	f.startFollower(f.followers, func(ctx context.Context) {
+	n.startFollower(n.followers, func(ctx context.Context) {
 		for pause := time.Millisecond; pause < followTime; pause *= 4 {
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():
 				return
 			}
-			at, err := f.placeOf(ctx, node)
+			at, err := n.placeOf(ctx, node)
 			if err != nil {
 				return
 			}
 			if at != before {
-				f.follow(ctx, node)
+				n.follow(ctx, node)
 				return
 			}
 		}
@@ -55,98 +54,109 @@ func (f *FS) MayMove(dir fid.FID) {
 }
 
 // startFollower runs fn in the background if slots has room. The channel is closed when fn has returned, and nil if it was not begun.
-func (f *FS) startFollower(slots chan struct{}, fn func(ctx context.Context)) <-chan struct{} {
+func (n *Names) startFollower(slots chan struct{}, fn func(ctx context.Context)) <-chan struct{} {
 	select {
 	case slots <- struct{}{}:
 	default:
 		return nil
 	}
 	done := make(chan struct{})
-	f.wait.Go(func() {
-		fn(f.life)
+	n.wait.Go(func() {
+		fn(n.life)
 		<-slots
 		close(done)
 	})
 	return done
 }
 
+// LookedUp comes before the reply to a LOOKUP that has found the inode a, or with nil no such name. It may wait for the kernel.
+func (n *Names) LookedUp(r Request, h *fuse.InHeader, name string, a *attr.Attr) {
+	if a == nil {
+		n.checkPlaces(r, h, name, 0)
+		return
+	}
+	if n.checkPlaces(r, h, name, n.Node(a.FID)); a.IsFile() {
+		n.sizes.guardLookup(r, a)
+	}
+}
+
 // checkPlaces comes before the reply that a name leads to node, 0 for nothing.
 //
 // If the kernel has another directory under the name, it unhashes that dentry after the reply and sends the LOOKUP once more. The dentry is put in its
 // new place before that second reply, so that the caller never finds it missing.
-func (f *FS) checkPlaces(ctx *requestContext, h *fuse.InHeader, name string, node uint64) {
+func (n *Names) checkPlaces(ctx Request, h *fuse.InHeader, name string, node uint64) {
 	at := dirName{h.NodeId, name}
-	if name == "." || name == ".." || f.errands.of(h) != nil {
+	if name == "." || name == ".." || n.internal.of(h) != nil {
 		return
 	}
-	if former := f.directories.found(at, node); former != 0 {
-		f.leaveTurn(ctx.cancel)
+	if former := n.directories.found(at, node); former != 0 {
+		ctx.YieldReader()
 		limit := time.NewTimer(followWait)
 		defer limit.Stop()
 		select {
-		case <-f.startFollower(f.lookupFollowers, func(ctx context.Context) { f.follow(ctx, former) }):
+		case <-n.startFollower(n.lookupFollowers, func(ctx context.Context) { n.follow(ctx, former) }):
 		case <-limit.C:
-			f.fallbacks[fallbackMoveLate].Inc()
+			n.fallbacks[fallbackMoveLate].Inc()
 		}
 	}
 	// To move a dentry between directories the kernel needs locks that the caller may hold itself, and then it fails the call with ESTALE. The old name is
 	// not true any more, so its dentry is removed; one that is in use stays, and is moved by this lookup or by the follower.
-	if old, _ := f.directories.place(node); old.parent != 0 && old.parent != at.parent {
-		f.leaveTurn(ctx.cancel)
-		_, _ = f.notified(notifyWait, nil, func() error { return f.kernel.dropEntry(old, 0) })
+	if old, _ := n.directories.place(node); old.parent != 0 && old.parent != at.parent {
+		ctx.YieldReader()
+		_, _ = n.notified(notifyWait, nil, func() error { return n.conn.dropEntry(old, 0) })
 	}
 }
 
-// spareDirectory comes after a LOOKUP that has failed with err. The kernel takes every error but EINTR and ENOMEM for the end of the name, and would
-// unhash a directory's dentry under those who work there.
+// LookupFailed comes after a LOOKUP that has failed with err. The kernel takes every error but EINTR and ENOMEM for the end of the name, and would
+// unhash a directory's dentry under the processes that work there.
 //
-// A caller whom only the MDT refuses, such as a squashed root, gets the directory in a and no error if the name is still true, as it would from the
-// kernel's cache. For a name that cannot be checked, keep says that the reply has to be ENOMEM.
-func (f *FS) spareDirectory(ctx context.Context, who *mdc.Caller, h *fuse.InHeader, name string, a *attr.Attr, err error) (keep bool, _ error) {
+// dir, if not zero, is a directory that the name still leads to: a caller whom only the MDT refuses, such as a squashed root, is to get it, as it would
+// from the kernel's cache. keep says that the name cannot be checked, and that the reply has to be ENOMEM.
+func (n *Names) LookupFailed(ctx Request, h *fuse.InHeader, name string, err error) (dir fid.FID, keep bool) {
 	kind := status.Of(err)
 	if kind == status.NotExist || kind == status.Stale || kind == status.Interrupted || ctx.Err() != nil {
-		return false, err
+		return dir, false
 	}
 	at := dirName{h.NodeId, name}
-	node := f.directories.nodeAt(at)
-	if e := f.errands.of(h); e != nil { // The follower is root too, and has to reach the directories that only their owners may enter.
+	node := n.directories.nodeAt(at)
+	if e := n.internal.of(h); e != nil { // The follower is root too, and has to reach the directories that only their owners may enter.
 		node = e.finds.Load()
 	}
 	switch {
 	case node == 0:
-		return false, err
+		return dir, false
 	case kind == status.Access:
-		if now, _ := f.placeOf(ctx, node); now == at {
-			err = f.c.Getattr(ctx, who, f.node(node), a)
+		if now, _ := n.placeOf(ctx, node); now == at {
+			dir = n.FID(node)
 		}
-		return false, err
+		return dir, false
 	}
-	f.log.Error("a directory's name cannot be checked: its caller gets ENOMEM, so that the kernel keeps the name", "fid", f.node(node), "err", err)
-	return true, err
+	n.log.Error("a directory's name cannot be checked: its caller gets ENOMEM, so that the kernel keeps the name", "fid", n.FID(node), "err", err)
+	return dir, true
 }
 
 // placeOf asks the MDT for the name of a directory.
-func (f *FS) placeOf(ctx context.Context, node uint64) (dirName, error) {
-	e, err := f.c.Place(ctx, f.node(node))
+func (n *Names) placeOf(ctx context.Context, node uint64) (dirName, error) {
+	e, err := n.client.Place(ctx, n.FID(node))
 	if err != nil {
 		return dirName{}, err
 	}
-	return dirName{f.number(e.Parent), e.Name}, nil
+	return dirName{n.Node(e.Parent), e.Name}, nil
 }
 
 // follow looks up the present path of a directory. It does nothing for one that was removed, or moved out of the mount's root.
-func (f *FS) follow(ctx context.Context, node uint64) {
-	path, err := f.pathOf(ctx, node)
+func (n *Names) follow(ctx context.Context, node uint64) {
+	path, err := n.pathOf(ctx, node)
 	if err != nil {
 		return
 	}
-	root, err := f.useAnchor()
+	root, err := n.useAnchor()
 	if err != nil {
 		return
 	}
-	defer f.releaseAnchor()
-	e := &errand{ordinary: true}
-	_ = f.errands.run(e, func() error {
+	defer n.releaseAnchor()
+	e := &internalReplies{ordinary: true}
+	_ = n.internal.run(e, func() error {
 		dir := root
 		for _, step := range path { // One at a time, since the path may be longer than PATH_MAX.
 			e.finds.Store(step.node)
@@ -166,9 +176,9 @@ type pathStep struct {
 }
 
 // pathOf is the path of a directory from the root of the mount.
-func (f *FS) pathOf(ctx context.Context, node uint64) (path []pathStep, err error) {
-	for f.node(node) != f.opts.Root {
-		at, err := f.placeOf(ctx, node)
+func (n *Names) pathOf(ctx context.Context, node uint64) (path []pathStep, err error) {
+	for n.FID(node) != n.Root {
+		at, err := n.placeOf(ctx, node)
 		if err != nil || len(path) == depthMax {
 			return nil, cmp.Or(err, error(status.Stale))
 		}

@@ -1,12 +1,9 @@
-package fusefs
+package kernelcache
 
 import (
-	"bytes"
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
-	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/extent"
@@ -15,7 +12,7 @@ import (
 )
 
 func TestInstallPageHasTheTableOfFeatures(t *testing.T) {
-	page, err := os.ReadFile("../../docs/install.md")
+	page, err := os.ReadFile("../../../docs/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,47 +29,19 @@ func TestOtherPageSizesAreRefusedByName(t *testing.T) {
 	}
 }
 
-// panicking fails in a handler that go-fuse calls, and in one that the reader calls itself.
-type panicking struct{ fuse.RawFileSystem }
-
-func (panicking) StatFs(<-chan struct{}, *fuse.InHeader, *fuse.StatfsOut) fuse.Status {
-	panic("in statfs")
-}
-
-func (panicking) GetAttr(<-chan struct{}, *fuse.GetAttrIn, *fuse.AttrOut) fuse.Status {
-	panic("in getattr")
-}
-
-func TestAPanicInAHandlerIsLogged(t *testing.T) {
-	const kernelStatfs = 17
-	for opcode, want := range map[uint32]string{kernelStatfs: "in statfs", kernelGetattr: "in getattr"} {
-		var log bytes.Buffer
-		o := &MountOptions{Options: Options{Log: slog.New(slog.NewTextHandler(&log, nil))}}
-		fs := panicking{fuse.NewDefaultRawFileSystem()}
-		s, b := &server{fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}, newBuffers()
-		size := pick(opcode == kernelStatfs, unsafe.Sizeof(fuse.InHeader{}), unsafe.Sizeof(fuse.GetAttrIn{}))
-		b.in[0], b.out[0] = b.smallIn[:size], b.smallOut[:]
-		*b.header() = fuse.InHeader{Length: uint32(size), Opcode: opcode, Unique: 2, NodeId: 1}
-		s.handle(b)
-		if reply := (*fuse.OutHeader)(unsafe.Pointer(&b.smallOut[0])); reply.Status != -int32(unix.EIO) || !strings.Contains(log.String(), want) {
-			t.Errorf("opcode %d: status %d, log %q", opcode, reply.Status, log.String())
-		}
-	}
-}
-
 func TestAReplyIsPendingUntilItsThreadIsPastIt(t *testing.T) {
 	var table replyTable
-	lookup := &fuse.InHeader{Opcode: kernelLookup, Unique: 10, Caller: fuse.Caller{Pid: 77}}
+	lookup := &fuse.InHeader{Opcode: opLookup, Unique: 10, Caller: fuse.Caller{Pid: 77}}
 	table.expect(lookup, 5, false)
 	if table.applied(nil, 77, 10) {
 		t.Error("a reply counts as applied before it is sent")
 	}
 	table.replied(lookup)
 	all := func(pendingReply) bool { return true }
-	if table.received(&fuse.InHeader{Opcode: kernelRead, Unique: 12, Caller: fuse.Caller{Pid: 77}}); len(table.pending(all)) != 1 {
+	if table.received(&fuse.InHeader{Opcode: opRead, Unique: 12, Caller: fuse.Caller{Pid: 77}}); len(table.pending(all)) != 1 {
 		t.Error("read-ahead counts as the thread's next request")
 	}
-	if table.received(&fuse.InHeader{Opcode: kernelOpen, Unique: 14, Caller: fuse.Caller{Pid: 77}}); len(table.pending(all)) != 0 {
+	if table.received(&fuse.InHeader{Opcode: opOpen, Unique: 14, Caller: fuse.Caller{Pid: 77}}); len(table.pending(all)) != 0 {
 		t.Error("the reply is pending after the thread's next request")
 	}
 	var r pendingReply
@@ -121,11 +90,12 @@ func TestASizeIsNotRaisedWhenItMayBeWrong(t *testing.T) {
 		"a short READ": func(s *sizeTable) { s.outdate(node) },
 		"a cut":        func(s *sizeTable) { s.begin(node, sizeChange{cuts: true}) },
 	} {
-		f, notes := listened(t)
-		r := &resizing{node: node, size: 9000, version: f.sizes.version(node)}
-		meanwhile(&f.sizes)
+		c, notes := listened(t)
+		f := c.Pages.sizes
+		r := &resizing{node: node, size: 9000, version: f.version(node)}
+		meanwhile(&f.sizeTable)
 		raised, err := f.raise(t.Context(), r)
-		if _, sent := unix.Read(notes, make([]byte, 64)); raised || err != nil || sent != unix.EAGAIN || f.sizes.raisingBeyond(node, 0) {
+		if _, sent := unix.Read(notes, make([]byte, 64)); raised || err != nil || sent != unix.EAGAIN || f.raisingBeyond(node, 0) {
 			t.Errorf("after %s: raised %v, %v; notification: %v", what, raised, err, sent)
 		}
 	}

@@ -1,10 +1,14 @@
-package fusefs
+package kernelcache
 
 import (
 	"fmt"
 	"os"
 	"strings"
 	"sync/atomic"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/internal/procfs"
+	"golang.org/x/sys/unix"
 )
 
 // Feature is something that a mount uses of its kernel or its privileges, and can do without.
@@ -73,12 +77,13 @@ func (s *featureSet) set(f feature, on bool) {
 }
 
 // readInit takes the features that the kernel's INIT request announces.
-func (s *featureSet) readInit(flags uint64, minor uint32) {
+func (s *featureSet) readInit(init *fuse.InitIn) {
+	flags := init.Flags64()
 	s.set(featureExpireOnly, flags&initExpireOnly != 0)
 	s.set(featureDirectMmap, flags&initDirectMmap != 0)
 	s.set(featureIdmap, flags&initIdmap != 0)
 	s.set(featureSyncfs, flags&initSyncfs != 0)
-	s.set(featureWritebackWait, minor >= writebackWaitMinor)
+	s.set(featureWritebackWait, init.Minor >= writebackWaitMinor)
 }
 
 // String is the text of llite.*.kernel_features: a line "name: yes" or "name: no" for each feature.
@@ -88,6 +93,19 @@ func (s *featureSet) String() string {
 		lines[i] = f.Name + ": " + pick(s.has(feature(i)), "yes", "no")
 	}
 	return strings.Join(lines, "\n")
+}
+
+// Probed tells, by the names of Features, what a mount by this process would find on a kernel with this INIT request.
+func Probed(init *fuse.InitIn) map[string]bool {
+	var set featureSet
+	set.readInit(init)
+	set.set(featureFileHandles, procfs.HasCapability(unix.CAP_DAC_READ_SEARCH))
+	set.set(featureCallerSyscall, procfs.HasCapability(unix.CAP_SYS_PTRACE))
+	found := map[string]bool{}
+	for i, f := range Features() {
+		found[f.Name] = set.has(feature(i))
+	}
+	return found
 }
 
 // CheckPageSize refuses a kernel whose pages are not 4 KiB. Extent locks are rounded to 4 KiB, so a larger page could lie under the locks of two clients.

@@ -1,0 +1,39 @@
+package fusefs
+
+import (
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
+)
+
+// DropAttr implements client.Kernel.
+func (f *FS) DropAttr(g fid.FID, recent bool) { f.cache.Attrs.Drop(g, recent) }
+
+// DropEntries implements client.Kernel.
+func (f *FS) DropEntries(child fid.FID, names []client.Entry, believed bool) {
+	if believed {
+		f.cache.Names.Drop(child, names)
+	}
+}
+
+// MayMove implements client.Mover.
+func (f *FS) MayMove(dir fid.FID) { f.cache.Names.MayMove(dir) }
+
+// DropPages implements client.Kernel.
+func (f *FS) DropPages(g fid.FID, off, n uint64) { f.cache.Pages.Drop(g, off, n) }
+
+// DropWritten implements client.Kernel.
+func (f *FS) DropWritten(g fid.FID, off, n uint64) { f.cache.Pages.DropWritten(g, off, n) }
+
+// DropAll implements client.Kernel. The client takes back names and other attributes one by one; pages lie under locks of the OSTs.
+func (f *FS) DropAll() {
+	f.files.Range(func(_ uint64, h *client.Handle) bool {
+		f.cache.Attrs.Invalidate(f.number(h.FID()))
+		return true
+	})
+	f.dirs.Range(func(_ uint64, d *client.Dir) bool {
+		f.cache.Attrs.Invalidate(f.number(d.FID()))
+		return true
+	})
+	f.cache.Attrs.Invalidate(fuse.FUSE_ROOT_ID)
+}

@@ -1,0 +1,166 @@
+package kernelcache
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/puzpuzpuz/xsync/v4"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/procfs"
+	"github.com/strakefs/strake/fs/stats"
+)
+
+const (
+	// Timeout is how long the kernel may cache a name or attributes under a lock. It equals the eviction time, since a stopped client process can
+	// invalidate nothing.
+	Timeout = 60 * time.Second
+	// Generation is that of every node: node numbers are never reused.
+	Generation = 1
+	// BlockSize is st_blksize. Requests of 1 MiB reach the client whole, but programs that buffer st_blksize bytes for each open file should not take that much.
+	BlockSize = 64 << 10
+
+	pageSize = 4096
+)
+
+// Opcodes of FUSE requests (include/uapi/linux/fuse.h).
+const (
+	opLookup, opGetattr, opOpen, opRead, opWrite, opRelease     = 1, 3, 14, 15, 16, 18
+	opGetxattr, opRemovexattr, opFlush, opOpendir, opReleasedir = 22, 24, 25, 27, 29
+)
+
+// Client is what the package needs of the file system. Its methods are those of client.Client.
+type Client interface {
+	Place(ctx context.Context, dir fid.FID) (Entry, error)
+	Renaming() bool
+	Mappable(f fid.FID) bool
+	SharedSize(f fid.FID) (shared, pagedWriter bool)
+	Size(ctx context.Context, f fid.FID) (uint64, error)
+	Heard(f fid.FID, size uint64)
+}
+
+// Request is the context of a FUSE request.
+type Request interface {
+	context.Context
+	// YieldReader lets another goroutine read /dev/fuse, because this request is going to wait for other requests of the same mount.
+	YieldReader()
+}
+
+// Nodes converts between FIDs and the node numbers of a mount whose root is Root.
+type Nodes struct{ Root fid.FID }
+
+// FID is the FID of a node number.
+func (n Nodes) FID(node uint64) fid.FID {
+	return pick(node == fuse.FUSE_ROOT_ID, n.Root, fid.FromIno(node))
+}
+
+// Node is the node number of a FID.
+func (n Nodes) Node(f fid.FID) uint64 { return pick(f == n.Root, fuse.FUSE_ROOT_ID, f.Ino()) }
+
+// Options of a Cache.
+type Options struct {
+	Nodes
+	Client Client
+	// Conn is closed by Cache.Close.
+	Conn *Conn
+	// Proc may be nil, and stays the caller's.
+	Proc *procfs.FS
+	Log  *slog.Logger
+	// Stats gets StatsPrefix+"fallback_stats" and StatsPrefix+"kernel_features"; it may be nil.
+	Stats       *stats.Registry
+	StatsPrefix string
+}
+
+// Cache stands for the kernel's caches of one mount. Safe for concurrent use.
+type Cache struct {
+	Names Names
+	Attrs Attrs
+	Pages Pages
+	*mount
+}
+
+// mount is what the three caches share: the connection, and the means to observe the kernel.
+type mount struct {
+	Nodes
+	client    Client
+	conn      *Conn
+	log       *slog.Logger
+	features  featureSet
+	fallbacks fallbacks
+	// seesThreads says that proc shows the states of threads.
+	proc        *procfs.FS
+	seesThreads bool
+	// life ends with the mount, and wait has the goroutines that Close waits for.
+	life context.Context
+	stop context.CancelFunc
+	wait sync.WaitGroup
+
+	// probed says that probeFileHandles has ended.
+	probed   atomic.Bool
+	internal internalThreads
+	anchor   anchor
+	// replies are those with names and attributes that the kernel may not have applied; shortReads are those to a READ of a file's last page.
+	replies, shortReads replyTable
+	writes              writeTable
+}
+
+// New makes the Cache of a mount. Init, Start and Close follow in that order.
+func New(o Options) *Cache {
+	m := &mount{Nodes: o.Nodes, client: o.Client, conn: o.Conn, log: o.Log, proc: o.Proc, seesThreads: o.Proc.ShowsThreads()}
+	m.life, m.stop = context.WithCancel(context.Background())
+	m.internal.byThread, m.anchor.root = xsync.NewMap[uint32, *internalReplies](), -1
+	m.features.set(featureCallerSyscall, m.seesThreads && m.proc.ShowsCalls())
+	m.fallbacks.register(o.Stats, o.StatsPrefix+"fallback_stats")
+	if o.Stats != nil {
+		o.Stats.Text(o.StatsPrefix+"kernel_features", "What the mount has found that its kernel and its privileges allow.", m.features.String)
+	}
+	s := &sizes{mount: m, inodeLocks: inodeLocks{waiting: map[uint64]*inodeLock{}}}
+	c := &Cache{mount: m, Pages: Pages{mount: m, sizes: s, appends: splitAppends{byNode: map[uint64]*splitAppend{}}}}
+	c.Attrs = Attrs{mount: m, sizes: s, pages: &c.Pages}
+	c.Names = Names{mount: m, sizes: s, drops: make(chan struct{}, notificationsMax),
+		followers: make(chan struct{}, followersMax), lookupFollowers: make(chan struct{}, followersMax)}
+	c.Names.directories.init()
+	return c
+}
+
+// Init takes the features that the kernel's INIT request announces.
+func (c *Cache) Init(init *fuse.InitIn) { c.features.readInit(init) }
+
+// Start probes the remaining features. It does not wait for the result: an automounter keeps the path blocked until the mount is reported.
+func (c *Cache) Start() {
+	c.wait.Go(c.probeFileHandles)
+	c.wait.Go(c.sweepReplies)
+}
+
+// Close waits for the package's goroutines. Precondition: the connection has ended, or was never served.
+func (c *Cache) Close() {
+	c.stop()
+	c.conn.Close()
+	c.wait.Wait()
+	c.anchor.closeUnused()
+}
+
+// Received is called for every request, before its handler.
+func (c *Cache) Received(h *fuse.InHeader) {
+	c.replies.received(h)
+	c.shortReads.received(h)
+}
+
+// Replied is called for every request, after its reply was written.
+func (c *Cache) Replied(h *fuse.InHeader) {
+	c.replies.replied(h)
+	c.shortReads.replied(h)
+}
+
+// EndedReadAhead counts a READ that the server has failed because read-ahead kept mapped pages from being written back and dropped.
+func (c *Cache) EndedReadAhead() { c.fallbacks[fallbackReadAheadEnded].Inc() }
+
+func pick[T any](is bool, a, b T) T {
+	if is {
+		return a
+	}
+	return b
+}

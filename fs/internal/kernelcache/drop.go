@@ -1,0 +1,140 @@
+package kernelcache
+
+import (
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/fid"
+)
+
+// This file drops the kernel's pages.
+
+const (
+	// dropWait is how often a drop that waits looks at what holds it up.
+	dropWait = 5 * time.Millisecond
+	// launderWait is how long a drop that is blocked on a page may be waiting for the page's own write-back, whose WRITE has not been read yet.
+	launderWait = 20 * time.Millisecond
+	// truncateWaits is how many times dropWait pages are waited for during a truncate, before they are taken for dirty ones of a mapping.
+	truncateWaits = 100
+)
+
+// Drop drops n bytes of a file's pages from off on, 0 for all, for a lock recall. It waits for READs of those pages, but not for WRITEs, which may be
+// waiting for the lock that is recalled. A page that the kernel keeps locked for a WRITE is partly written and not valid, so nobody can read it. The
+// kernel does not lock such a page if it is valid, and does not tell which case it is: so the page is dropped too, unless that drop blocks.
+//
+// Drop does not wait long during a truncate either, which may also need the lock: dirty mapped pages leave only after its reply. Their WRITE is then
+// refused if another client may have written there.
+func (p *Pages) Drop(g fid.FID, off, n uint64) {
+	node, mappable := p.Node(g), p.client.Mappable(g)
+	from, end := int64(off), pick(n == 0, -1, int64(off+n))
+	drop := func(locked []int64) <-chan struct{} {
+		over := p.dropAround(node, from, end, locked)
+		p.dropWriting(node, from, end, locked, pick(mappable, launderWait, 0))
+		if !mappable || p.features.has(featureWritebackWait) {
+			return over
+		}
+		written := make(chan struct{})
+		p.wait.Go(func() {
+			defer close(written)
+			<-over
+			for p.awaitWriteback(node, from, end) != nil && p.client.Mappable(g) && p.life.Err() == nil {
+				time.Sleep(launderWait) // Without proof the lock stays, until the file is closed or the OST evicts this mount.
+			}
+		})
+		return written
+	}
+	locked := p.writes.pages(node)
+	over := drop(locked)
+	limit := time.NewTicker(dropWait)
+	defer limit.Stop()
+	for stuck := 0; stuck < truncateWaits; {
+		select {
+		case <-over:
+			// A reader that waited for the last page may still be about to use it, with a size that is raised by then.
+			p.shortReads.await(p.proc, func(r pendingReply) bool { return r.node == node })
+			return
+		case <-limit.C:
+		}
+		if _, ok := p.truncating.Load(node); ok && mappable {
+			stuck++
+		}
+		// A WRITE that has arrived since may block the drop, so drop around its page too.
+		if now := p.writes.pages(node); !slices.Equal(now, locked) {
+			locked = now
+			over = drop(locked)
+		}
+	}
+	p.fallbacks[fallbackPagesLate].Inc()
+	late := p.sizes.begin(node, sizeChange{late: extent.Extent{Start: off, End: pick(n == 0, extent.EOF, off+n)}})
+	p.wait.Go(func() {
+		<-over
+		p.sizes.end(node, late)
+	})
+}
+
+// dropWriting drops those of the pages of writes under way that lie between off and end (-1: all). It goes on without one whose drop is blocked, for
+// patience at least: the kernel has that page locked, and not valid, until the reply to the WRITE.
+func (p *Pages) dropWriting(node uint64, off, end int64, pages []int64, patience time.Duration) {
+	for _, page := range pages {
+		if page <= off-pageSize || end >= 0 && page >= end {
+			continue
+		}
+		if !p.awaitCall(p.startCall(func() error { return p.conn.invalidate(node, page, pageSize) }), patience) {
+			p.fallbacks[fallbackPageLocked].Inc()
+		}
+	}
+}
+
+// dropAround drops the pages from off to end (-1: all) but for those locked, in a goroutine; the channel is closed at the end.
+func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan struct{} {
+	over := make(chan struct{})
+	p.wait.Go(func() {
+		defer close(over)
+		for _, page := range locked {
+			if page <= off-pageSize || end >= 0 && page >= end {
+				continue
+			}
+			if page > off {
+				_ = p.conn.invalidate(node, off, page-off)
+			}
+			off = page + pageSize
+			if off < 0 || end >= 0 && off >= end { // The last possible page ends at 2^63.
+				return
+			}
+		}
+		n := int64(0)
+		if end >= 0 {
+			n = end - off
+		}
+		_ = p.conn.invalidate(node, off, n)
+	})
+	return over
+}
+
+// DropWritten drops the pages of n bytes at off that a request has just written past the page cache. It waits for READs of those pages.
+func (p *Pages) DropWritten(g fid.FID, off, n uint64) {
+	node := p.Node(g)
+	<-p.dropAround(node, int64(off), int64(off+n), p.writes.pages(node))
+}
+
+// dropForWrite drops pages that hold wrong bytes because of a WRITE that has no reply yet. If the caller is killed first the drop goes on, and the
+// kernel's size is not raised until it has ended.
+func (p *Pages) dropForWrite(ctx Request, node uint64, e extent.Extent) {
+	if e.Empty() {
+		return
+	}
+	ctx.YieldReader()
+	locked := p.writes.pages(node)
+	over := p.dropAround(node, int64(e.Start), int64(e.End), locked)
+	p.dropWriting(node, int64(e.Start), int64(e.End), locked, 0)
+	select {
+	case <-over:
+	case <-ctx.Done():
+		cut := p.sizes.begin(node, sizeChange{cuts: true})
+		p.wait.Go(func() {
+			<-over
+			p.sizes.end(node, cut)
+		})
+	}
+}

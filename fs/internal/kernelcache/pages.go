@@ -1,0 +1,158 @@
+package kernelcache
+
+import (
+	"context"
+	"sync"
+	"syscall"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/status"
+)
+
+// Pages keeps the kernel's page cache true.
+type Pages struct {
+	*mount
+	sizes         *sizes
+	appends       splitAppends
+	flaggedWrites flaggedWrites
+	failedWrites  failedWrites
+	// truncating has the nodes whose size the kernel is changing: until the reply it writes none of their mapped pages back.
+	truncating sync.Map
+}
+
+// File is an open file. Its methods are those of client.Handle.
+type File interface {
+	Alone() bool
+	Paged() bool
+	SharedSize() bool
+	TrustedSize() (size uint64, trusted bool)
+	Refills() *Refills
+	LastPage() *LastPage
+	Read(ctx context.Context, b []byte, off uint64) (int, error)
+	WriteFailed(err error)
+}
+
+// Read serves a READ into the page cache, and returns the count of bytes.
+func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, error) {
+	h.Refills().Read(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)})
+	if !h.Alone() {
+		p.writes.overtake(in)
+	}
+	n, err := h.Read(ctx, buf, in.Offset)
+	if err != nil || !h.SharedSize() {
+		return n, err
+	}
+	if n < len(buf) {
+		n, err = p.sizes.endRead(ctx, in, n, func() (int, error) { return h.Read(ctx, buf, in.Offset) })
+	}
+	if p.writes.overtake(in); err == nil && n > 0 {
+		h.LastPage().Read((in.Offset+uint64(n)-1)/pageSize*pageSize, n < len(buf))
+	}
+	if n < len(buf) && in.Size == pageSize && p.sees(&in.InHeader) {
+		p.shortReads.expect(&in.InHeader, in.NodeId, false)
+	}
+	return n, err
+}
+
+// WritePlan says how a WRITE is to be executed.
+type WritePlan struct {
+	// Mapped says that the bytes come from a shared mapping, and Paged that write(2) has copied them into the page cache.
+	Mapped, Paged bool
+	// Append says that the bytes go to the end of the file, whatever the request's offset.
+	Append bool
+	// KeepEnd asks an append to lock the end of the file for one more WRITE, and to return that lock.
+	KeepEnd bool
+	// End is the lock of the append that this WRITE continues, nil if it continues none.
+	End EndLock
+}
+
+// WriteResult is what a WRITE has done.
+type WriteResult struct {
+	// Count bytes were written at Offset.
+	Count  int
+	Offset uint64
+	// End is the lock on the end of the file that is still held, nil for none.
+	End EndLock
+}
+
+// Write serves a WRITE of data by calling write, unless it is refused, and leaves no wrong bytes in the kernel's pages. It returns the count of bytes.
+func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, write func(WritePlan) (WriteResult, error)) (int, error) {
+	node, off, end := in.NodeId, in.Offset, in.Offset+uint64(in.Size)
+	w := WritePlan{Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
+	w.Append = !w.Mapped && p.appendsFor(ctx, h, in)
+	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
+	pending := p.writes.begin(in, !w.Paged)                        // A mapping's pages are valid, so a recall of their lock must wait for them.
+	defer p.writes.end(node, pending)
+	err := p.admitWrite(ctx, h, in, data, &w)
+	done := WriteResult{Offset: off, End: w.End}
+	if err == nil {
+		done, err = write(w)
+	}
+	if err != nil && in.Flags&syscall.O_DIRECT != 0 {
+		p.failedWrites.note(in.Fh)
+	}
+	if w.KeepEnd && err == nil {
+		p.keepEnd(in, done.End)
+	} else if done.End != nil {
+		done.End.Unlock()
+	}
+	if w.Paged { // The kernel has copied the bytes into its pages before the request, and not every version takes refused ones back.
+		if done.Offset == off {
+			off += uint64(done.Count)
+		} else {
+			p.dropForWrite(ctx, node, extent.Extent{Start: done.Offset, End: done.Offset + uint64(done.Count)})
+		}
+		p.dropForWrite(ctx, node, extent.Extent{Start: off, End: end})
+	}
+	if !w.Mapped {
+		p.dropSpoiled(ctx, h, node, pending, w.Paged)
+	}
+	return done.Count, err
+}
+
+// admitWrite refuses a WRITE that an expired wait has made unsafe, and gives an append that the kernel splits its lock.
+func (p *Pages) admitWrite(ctx Request, h File, in *fuse.WriteIn, data [][]byte, w *WritePlan) error {
+	why := ""
+	if w.Mapped {
+		if p.sizes.isLate(in.NodeId, extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}) && !h.Alone() {
+			why = "a truncate has held these mapped pages back while another client could write there: msync before truncating"
+		}
+	} else if end, torn := p.continueAppend(in, w.Paged && w.Append); torn {
+		why = "another client may have appended between the two parts of this append"
+	} else if w.End = end; w.Paged && len(data) == 1 && p.sizes.mayBeCleared(in.NodeId, in.Offset, data[0]) {
+		why = "the kernel may have cleared these bytes for another client's truncate"
+	} else if w.Paged && w.Append && maySplit(in) {
+		w.KeepEnd = true
+	} else if w.Append && !w.Paged && h.Paged() {
+		return p.admitDirectAppend(ctx, h, in, w)
+	}
+	if why == "" {
+		return nil
+	}
+	p.fallbacks[fallbackWriteRefused].Inc()
+	err := status.Errorf(status.IO, "%s", why)
+	if w.Mapped {
+		h.WriteFailed(err) // The kernel's own record of the error is cleared by awaitWriteback.
+	}
+	return err
+}
+
+// dropSpoiled drops two kinds of wrong pages before the reply to a WRITE.
+//
+// Before a write beyond its own size, a recent kernel clears the cached bytes between that size and the write. A READ may have put other clients' data
+// there, so the pages from the last one read on are dropped; size.go keeps readers from seeing the zeros until then. The second kind is pages that a
+// READ may have refilled with older bytes, even on a lone mount: see Refills.
+func (p *Pages) dropSpoiled(ctx Request, h File, node uint64, w *writing, paged bool) {
+	from, _ := h.LastPage().Take(uint64(w.off))
+	p.dropForWrite(ctx, node, extent.Extent{Start: from, End: uint64(w.off)})
+	if !paged {
+		return
+	}
+	drops := &p.conn.drops[slotOf(node)]
+	p.dropForWrite(ctx, node, h.Refills().Served(extent.Extent{Start: uint64(w.off), End: uint64(w.end)}, drops.begun.Load()))
+	h.Refills().Answered(drops.ended.Load())
+}
+
+// Release forgets an open file by its FUSE file handle.
+func (p *Pages) Release(fh uint64) { p.failedWrites.take(fh) }

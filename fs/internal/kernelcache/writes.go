@@ -1,0 +1,84 @@
+package kernelcache
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+)
+
+// writeTable has the WRITE requests in progress, by node.
+type writeTable struct {
+	shards [64]struct {
+		mu sync.Mutex
+		m  map[uint64][]*writing // guarded by mu
+	}
+}
+
+// writing is a WRITE in progress. page is the offset of the page that the kernel may keep locked until the reply, -1 for none: a page that is
+// partly written and was not cached. Such a page is always the last one of its request.
+type writing struct {
+	page, off, end int64
+}
+
+// begin records a WRITE. direct says that the kernel has no page locked for it.
+func (t *writeTable) begin(in *fuse.WriteIn, direct bool) *writing {
+	end := in.Offset + uint64(in.Size)
+	w := &writing{page: -1, off: int64(in.Offset), end: int64(end)}
+	if !direct && in.Size > 0 && (end%pageSize != 0 || in.Offset%pageSize != 0 && in.Offset/pageSize == (end-1)/pageSize) {
+		w.page = int64((end - 1) / pageSize * pageSize)
+	}
+	s := &t.shards[in.NodeId%64]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.m == nil {
+		s.m = make(map[uint64][]*writing)
+	}
+	s.m[in.NodeId] = append(s.m[in.NodeId], w)
+	return w
+}
+
+func (t *writeTable) end(node uint64, w *writing) {
+	s := &t.shards[node%64]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.m[node] = slices.DeleteFunc(s.m[node], func(v *writing) bool { return v == w }); len(s.m[node]) == 0 {
+		delete(s.m, node)
+	}
+}
+
+// any reports whether a WRITE of a node is under way.
+func (t *writeTable) any(node uint64) bool {
+	s := &t.shards[node%64]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.m[node]) > 0
+}
+
+// pages are the offsets of pages that the kernel may have locked for a WRITE, in ascending order.
+func (t *writeTable) pages(node uint64) []int64 {
+	s := &t.shards[node%64]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var out []int64
+	for _, w := range s.m[node] {
+		if w.page >= 0 {
+			out = append(out, w.page)
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// overtake is called at the start and at the end of a READ into the page cache. The READ holds the locks of its pages, so no WRITE in progress does.
+func (t *writeTable) overtake(in *fuse.ReadIn) {
+	off, end := int64(in.Offset), int64(in.Offset)+int64(in.Size)
+	s := &t.shards[in.NodeId%64]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.m[in.NodeId] {
+		if w.page >= off && w.page < end {
+			w.page = -1
+		}
+	}
+}
