@@ -212,16 +212,19 @@ func TestCrashAtEverySync(t *testing.T) {
 
 func crashOnce(t *testing.T, at int) {
 	failed := make(chan struct{})
+	var started atomic.Bool
+	var syncs atomic.Int32 // since the start, which takes more or fewer of them
 	c := newCluster(t, func(c *cluster) {
 		c.ivl = 2 * time.Millisecond
-		c.onSync = func(s memdev.Sync) error {
-			if s.N == at {
+		c.onSync = func(memdev.Sync) error {
+			if started.Load() && int(syncs.Add(1)) == at-1 {
 				close(failed)
 				return errors.New("power cut")
 			}
 			return nil
 		}
 	})
+	started.Store(true)
 	type made struct {
 		name    string
 		transno wire.Transno
