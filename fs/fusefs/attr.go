@@ -152,6 +152,10 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 func (f *FS) chownNobody(ctx context.Context, who *mdc.Caller, node fid.FID, a *attr.Attr) error {
 	err := f.c.Getattr(ctx, who, node, a)
 	if err == nil && !a.IsDir() && a.Mode&(attr.SetUID|attr.SetGID) != 0 {
+		clears := a.Mode&(attr.SetUID|0o010) != 0 || !who.MayBeInGroup(a.GID) && !who.Can(attr.CapFsetid)
+		if clears && who.UID != a.UID && !who.Can(attr.CapFowner) && f.callers.proc.AwaitCall(ctx, who.PID).Chowns() {
+			return status.Perm // Write permission is enough for the write, but not for the chown.
+		}
 		set := client.Setting{Valid: attr.ValidKillSuid}
 		if who.Can(attr.CapFsetid) && who.Can(attr.CapChown) {
 			set = client.Setting{Valid: attr.ValidUID | attr.ValidGID, Attr: attr.Attr{UID: a.UID, GID: a.GID}}

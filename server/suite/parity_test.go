@@ -103,6 +103,7 @@ func errorFixture(root string) error {
 		os.WriteFile(p("closed/f"), nil, 0o666), os.WriteFile(p("mine"), []byte("m"), 0o600), os.Chown(p("mine"), 1001, 1001),
 		os.WriteFile(p("wide"), []byte("w"), 0o666), unix.Lsetxattr(p("file"), "user.have", []byte("12345678"), 0),
 		os.Mkdir(p("sgid"), 0o777), os.Chown(p("sgid"), 0, 2001), unix.Chmod(p("sgid"), 0o2777),
+		os.WriteFile(p("setuid"), nil, 0o666), unix.Chmod(p("setuid"), 0o4777),
 		os.Mkdir(p("readonly"), 0o555), os.Mkdir(p("unlisted"), 0o711), os.WriteFile(p("unlisted/f"), nil, 0o644))
 }
 
@@ -164,6 +165,7 @@ func errorTable() []operation {
 			return errors.Join(unix.Chown(p("mine"), -1, 1002), unix.Chmod(p("mine"), 0o2755))
 		})
 		add(who, "setgid chmod of an own file", func(p func(string) string) error { return unix.Chmod(p("mine"), 0o2755) })
+		add(who, "chown to nobody of a foreign, writable setuid file", func(p func(string) string) error { return unix.Chown(p("setuid"), -1, -1) })
 		add(who, "chgrp to an own group", func(p func(string) string) error { return unix.Chown(p("mine"), -1, 1001) })
 		add(who, "mknod char", func(p func(string) string) error {
 			return unix.Mknod(p("new"), unix.S_IFCHR|0o600, int(unix.Mkdev(1, 3)))

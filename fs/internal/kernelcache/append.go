@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/status"
 	"golang.org/x/sys/unix"
 )
@@ -166,11 +165,7 @@ func (p *Pages) appendsFor(ctx Request, h File, in *fuse.WriteIn) bool {
 			return flagged
 		}
 	}
-	var call procfs.SystemCall
-	_ = pollUntil(ctx, func() bool {
-		call, _ = p.proc.CallOf(in.Pid)
-		return !call.Running
-	})
+	call := p.proc.AwaitCall(ctx, in.Pid)
 	if call.Number != unix.SYS_PWRITEV2 || call.LastArgument&(unix.RWF_APPEND|unix.RWF_NOAPPEND) == 0 {
 		return flagged
 	}

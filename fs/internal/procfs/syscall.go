@@ -2,8 +2,11 @@ package procfs
 
 import (
 	"bytes"
+	"context"
 	"math"
+	"runtime"
 	"strconv"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -33,6 +36,15 @@ func (p *FS) CallOf(thread uint32) (call SystemCall, known bool) {
 		return SystemCall{Number: -1}, false
 	}
 	return parseSystemCall(text[:n]), true
+}
+
+// AwaitCall is CallOf for a thread that waits for a reply, and may not have gone to sleep yet. It waits until the thread has, or ctx ends.
+func (p *FS) AwaitCall(ctx context.Context, thread uint32) SystemCall {
+	for ; ; time.Sleep(50 * time.Microsecond) {
+		if call, _ := p.CallOf(thread); !call.Running || ctx.Err() != nil {
+			return call
+		}
+	}
 }
 
 // parseSystemCall reads the call's number, its six arguments, the stack pointer and the program counter.
@@ -78,6 +90,12 @@ func (c SystemCall) Writes() bool {
 		return true
 	}
 	return false
+}
+
+// Chowns reports whether the call is chown(2) or one of its variants.
+func (c SystemCall) Chowns() bool {
+	const chown, lchown = 92, 94 // Newer architectures lack these two.
+	return !c.Compat && (c.Number == unix.SYS_FCHOWNAT || c.Number == unix.SYS_FCHOWN || runtime.GOARCH == "amd64" && (c.Number == chown || c.Number == lchown))
 }
 
 // OnlyChecks reports whether a thread waits for a directory's attributes to check permission and no more: an open returns none. The kernel asks
