@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 
@@ -24,8 +25,8 @@ func (h *Handler) registerUsage() {
 // countUsage counts inodes and their bytes as one commit has left them, and tells where the table of usage of the same commit differs. With mend the
 // table, and the book, move by the difference, which is on disk when it returns: the next count sees it.
 func (h *Handler) countUsage(mend bool) ([]quota.Drift, error) {
-	h.mending.count <- struct{}{}
-	defer func() { <-h.mending.count }()
+	_ = h.mending.count.Acquire(context.Background(), 1) // It fails only when its context ends.
+	defer h.mending.count.Release(1)
 	moved := map[quota.Owner]quota.Usage{}
 	sums := map[quota.ID][2]quota.Usage{} // charged, found
 	err := h.dev.Snapshot(func(v store.View) error {

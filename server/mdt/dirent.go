@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/dchest/siphash"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/store"
@@ -26,6 +27,21 @@ const (
 
 // nameHash is the 56-bit keyed hash of a name, never 0, so that every cookie is above the kept ones.
 type nameHash uint64
+
+// hashKey is the key of the file system's hash of names.
+type hashKey struct {
+	k0, k1 uint64
+	// mask leaves all 56 bits of a hash; tests make collisions with less.
+	mask nameHash
+}
+
+// hashKeyOf reads the 16 key bytes, little-endian halves.
+func hashKeyOf(b []byte) hashKey {
+	return hashKey{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:]), 1<<hashBits - 1}
+}
+
+// sum is SipHash-2-4 of b. Cookies on disk are made from it, so it can never change.
+func (k hashKey) sum(b []byte) uint64 { return siphash.Hash(k.k0, k.k1, b) }
 
 func (k hashKey) name(b []byte) nameHash {
 	if h := nameHash(k.sum(b)>>(64-hashBits)) & k.mask; h != 0 {

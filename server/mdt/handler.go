@@ -26,6 +26,7 @@ import (
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
+	"golang.org/x/sync/semaphore"
 )
 
 // errFormat is a record on disk that this version does not read.
@@ -194,7 +195,7 @@ func New(o Options) (*Handler, error) {
 		h.usage = quota.NewBook(nil)
 	}
 	h.inspector = target.Inspector{KV: o.Device, Tables: o.Inspect}
-	h.mending.turn, h.mending.count = make(chan struct{}, 1), make(chan struct{}, 1)
+	h.mending.turn, h.mending.count = semaphore.NewWeighted(1), semaphore.NewWeighted(1)
 	h.life, h.endLife = context.WithCancel(context.Background())
 	h.registerStats()
 	if o.ReplayWindow > 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/store"
+	"golang.org/x/sync/semaphore"
 )
 
 // RepairMax is the most problems of one REPAIR. A request goes over all entries once, whatever it has.
@@ -22,9 +23,9 @@ const RepairMax = 256
 
 // mending is what a target that runs keeps for REPAIR.
 type mending struct {
-	turn  chan struct{} // holds one while a request is at work
-	count chan struct{} // holds one while inodes are counted
-	r     *Repairer     // of whose turn it is
+	turn  *semaphore.Weighted // held while a request is at work
+	count *semaphore.Weighted // held while inodes are counted
+	r     *Repairer           // of whose turn it is
 }
 
 // repair answers REPAIR: problems that a tool has found are judged again and mended, one after the other.
@@ -41,12 +42,10 @@ func (o *op) repair() error {
 	}
 	h, ctx := o.h, o.ctx()
 	o.e.WillWait()
-	select {
-	case h.mending.turn <- struct{}{}:
-		defer func() { <-h.mending.turn }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := h.mending.turn.Acquire(ctx, 1); err != nil {
+		return err
 	}
+	defer h.mending.turn.Release(1)
 	r := h.mending.r
 	if r == nil {
 		r = &Repairer{dev: h.dev, live: true, o: h.begin(env.New(), nil, nil)}

@@ -3,7 +3,7 @@ package mdt
 import (
 	"context"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/quota"
+	"golang.org/x/sync/errgroup"
 )
 
 // promise is space under an owner's limits that is set aside for what the writers of one file gather.
@@ -77,16 +78,20 @@ const (
 func (h *Handler) RecallPromises(ctx context.Context, a *quota.Account) {
 	files := h.opens.recalling(a)
 	back := make(chan struct{}, len(files))
-	var next atomic.Int64
-	for range min(len(files), recallers) {
-		go func() { // It waits for locks only, which ends with the handler.
-			e := env.New()
-			for i := next.Add(1); i <= int64(len(files)) && h.life.Err() == nil; i = next.Add(1) {
-				h.recallPromise(e, files[i-1])
+	go func() { // The recalls wait for locks only, which ends with the handler.
+		envs := sync.Pool{New: func() any { return env.New() }}
+		var recalls errgroup.Group
+		recalls.SetLimit(recallers)
+		for i := 0; i < len(files) && h.life.Err() == nil; i++ {
+			recalls.Go(func() error {
+				e := envs.Get().(*env.Env)
+				defer envs.Put(e)
+				h.recallPromise(e, files[i])
 				back <- struct{}{}
-			}
-		}()
-	}
+				return nil
+			})
+		}
+	}()
 	for range files {
 		select {
 		case <-back:
