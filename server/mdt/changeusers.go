@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -254,7 +255,7 @@ func (l *changeLog) publishLocked(build func(tx *store.Tx)) (store.Transno, erro
 	tx := l.o.Device.Begin(l.e)
 	tx.Put(l.o.Tables.ChangelogUsers, changeUserKey(0), l.own.encode())
 	build(tx)
-	n, err := l.o.Device.Publish(tx)
+	n, err := target.Publish(l.o.Device, tx)
 	if err != nil {
 		return 0, fmt.Errorf("mdt: changelog: %w", err)
 	}

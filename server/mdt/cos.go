@@ -1,7 +1,6 @@
 package mdt
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -13,7 +12,6 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -34,24 +32,15 @@ var errShared = errors.New("mdt: depends on a change that is not committed")
 // goroutine of its own, or a client that goes on changing what another one wants would keep it waiting for ever.
 const sharePatience = 2
 
-// sharing makes operations wait for the commit of what they depend on. A call that waits is held: it has no worker and no
-// lock. When its commit is done, a goroutine of its own serves it again from its beginning.
+// sharing is the state of commit on share. An operation that has to wait is held in the target's commit queue, and starts over.
 type sharing struct {
 	dev     store.Device
 	level   atomic.Int32
 	removed removals
 	stats   shareStats
 
-	wake   chan struct{}
-	cancel context.CancelFunc
-	done   sync.WaitGroup // the goroutine that waits for commits
-	again  sync.WaitGroup // calls that are served again
-
-	mu      sync.Mutex
-	waiters []shareWaiter // guarded by mu
-	envs    []*env.Env    // spare ones; guarded by mu
-	forced  store.Transno // commits have been started of all up to this; guarded by mu
-	stopped bool          // guarded by mu
+	mu     sync.Mutex
+	forced store.Transno // commits have been started of all up to this; guarded by mu
 }
 
 // shareStats are commit on share's figures.
@@ -60,25 +49,10 @@ type shareStats struct {
 	time          *stats.Histogram
 }
 
-// shareWaiter is a held call and what it waits for.
-type shareWaiter struct {
-	call    *rpc.Call
-	x       *target.Export
-	transno store.Transno
-	tries   int // waits before this one
-	since   time.Time
-}
-
-// init starts the goroutine that waits for commits. Level and figures are ready before.
-func (s *sharing) init(dev store.Device) {
-	ctx, cancel := context.WithCancel(context.Background())
-	s.dev, s.cancel, s.wake = dev, cancel, make(chan struct{}, 1)
-	s.done.Go(func() { s.run(ctx) })
-}
-
 // register enters the parameter and the figures, under Lustre's names where it has them.
 func (h *Handler) registerSharing() {
 	s := &h.sharing
+	s.dev = h.dev
 	s.level.Store(shareWrites)
 	s.stats = shareStats{&stats.Counter{}, &stats.Counter{}, &stats.Histogram{}}
 	r := h.o.Stats
@@ -136,10 +110,6 @@ func (o *op) awaitShared(n store.Transno) error {
 func (s *sharing) force(n store.Transno) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.forceLocked(n)
-}
-
-func (s *sharing) forceLocked(n store.Transno) {
 	if n <= s.forced || n <= s.dev.Committed() {
 		return
 	}
@@ -148,127 +118,38 @@ func (s *sharing) forceLocked(n store.Transno) {
 	s.forced = max(n, s.dev.Last()) // The txg that closes now holds all that is published.
 }
 
-// hold keeps a call until what its operation depends on is on disk.
-// Precondition: the operation holds no lock, and nothing in c lies in memory of its Env.
-func (s *sharing) hold(w shareWaiter) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.stopped:
-		return status.Stopping
-	case len(s.waiters) >= waitersMax:
-		return status.Errorf(status.NoMemory, "mdt: %d requests wait for a commit", waitersMax)
-	}
-	w.since = time.Now()
-	s.waiters = append(s.waiters, w)
-	s.stats.waits.Inc()
-	s.forceLocked(w.transno)
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-	return target.ErrAgain
+// retryShared has a call start over when transno n is on disk. tries is how often it has waited before.
+// Precondition: as for target.RetryAfterCommit.
+func (h *Handler) retryShared(x *target.Export, c *rpc.Call, n store.Transno, tries int) error {
+	since := time.Now()
+	h.sharing.stats.waits.Inc()
+	h.sharing.force(n)
+	return h.target.RetryAfterCommit(c, n, func(e *env.Env) error {
+		h.sharing.stats.time.Observe(time.Since(since))
+		o := opOf(e)
+		o.tries = tries + 1
+		defer func() { o.tries = 0 }()
+		return x.Serve(e, c)
+	})
 }
 
-func (s *sharing) run(ctx context.Context) {
-	for {
-		select {
-		case <-s.wake:
-		case <-ctx.Done():
-			return
+// sync answers when a file's newest change is on disk, whoever made it: its own stamp, which every change of its names moves
+// too, and for a folder the content stamp. It holds no worker while it waits.
+func (o *op) sync() error {
+	m := &o.req.sync
+	if err := o.decode(m); err != nil {
+		return err
+	}
+	n := o.h.dev.Last()
+	if !m.All {
+		f, err := o.fid(m.Seq, m.Oid)
+		if err != nil {
+			return err
 		}
-		for n := s.lowest(); n != 0 && ctx.Err() == nil; n = s.lowest() {
-			err := s.dev.WaitCommitted(ctx, n)
-			if ctx.Err() == nil {
-				s.resume(s.dev.Committed(), err)
-			}
+		if err := o.get(f, &o.child); err != nil {
+			return err
 		}
+		n = max(o.child.own.transno, o.child.content.transno)
 	}
-}
-
-// lowest is the least transno that a call waits for, 0 when none waits.
-func (s *sharing) lowest() store.Transno {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var n store.Transno
-	for _, w := range s.waiters {
-		if n == 0 || w.transno < n {
-			n = w.transno
-		}
-	}
-	return n
-}
-
-// resume serves the calls again whose dependency is on disk. With an error of the device it serves all: they find it.
-func (s *sharing) resume(committed store.Transno, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	kept := s.waiters[:0]
-	for _, w := range s.waiters {
-		if w.transno > committed && err == nil {
-			kept = append(kept, w)
-			continue
-		}
-		s.stats.time.Observe(time.Since(w.since))
-		e := s.spareLocked()
-		s.again.Go(func() { s.serve(e, w) })
-	}
-	clear(s.waiters[len(kept):])
-	s.waiters = kept
-}
-
-// shareEnvs bounds the spare Envs: more calls than that seldom wait for one commit.
-const shareEnvs = 64
-
-func (s *sharing) spareLocked() *env.Env {
-	if n := len(s.envs) - 1; n >= 0 {
-		e := s.envs[n]
-		s.envs = s.envs[:n]
-		return e
-	}
-	return env.New()
-}
-
-// serve serves a call that waited. Each has a goroutine of its own: one may wait for what another one has locked.
-func (s *sharing) serve(e *env.Env, w shareWaiter) {
-	opOf(e).tries = w.tries + 1
-	if err := w.x.Serve(e, w.call); err != rpc.ErrHeld {
-		w.call.Finish(err)
-	}
-	opOf(e).tries = 0
-	e.Reset()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.envs) < shareEnvs {
-		s.envs = append(s.envs, e)
-	}
-}
-
-// stop ends what waits. Later operations do not wait; drained waits for those that are being served again.
-func (s *sharing) stop() {
-	s.mu.Lock()
-	held := s.waiters
-	s.waiters, s.stopped = nil, true
-	s.mu.Unlock()
-	s.cancel()
-	s.done.Wait()
-	for _, w := range held {
-		w.call.Finish(status.Stopping)
-	}
-}
-
-// drained waits until no call is being served again.
-// Precondition: stop has returned.
-func (s *sharing) drained(ctx context.Context) error {
-	done := make(chan struct{})
-	go func() {
-		s.again.Wait()
-		close(done)
-	}()
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("mdt: calls that waited for commits still run: %w", ctx.Err())
-	}
+	return o.h.target.ReplyAfterCommit(o.c, n)
 }

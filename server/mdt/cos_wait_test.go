@@ -89,11 +89,7 @@ func until(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-func (c *cluster) sharersWaiting() int {
-	c.h.sharing.mu.Lock()
-	defer c.h.sharing.mu.Unlock()
-	return len(c.h.sharing.waiters)
-}
+func (c *cluster) sharersWaiting() int { return c.h.target.Waiting() }
 
 // TestSharersHoldNothing: operations in every slot of a client wait for a commit, and hold no worker and no lock: the files
 // that they would change, their folder and the client's other requests are free (DESIGN §3, "No waiting request may keep out

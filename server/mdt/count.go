@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -73,7 +74,7 @@ func (h *Handler) countUsage(mend bool) ([]quota.Drift, error) {
 	if tx.Empty() {
 		return drift, nil
 	}
-	n, err := h.dev.Publish(tx)
+	n, err := target.Publish(h.dev, tx)
 	if err != nil {
 		return drift, err
 	}

@@ -258,7 +258,7 @@ func (h *Handler) closeEvicted(e *env.Env, s *export, v handle) error {
 	if o.tx.Empty() {
 		return nil
 	}
-	_, err = h.dev.Publish(o.tx)
+	_, err = target.Publish(h.dev, o.tx)
 	if err == nil {
 		o.charged()
 	}

@@ -156,7 +156,6 @@ type Handler struct {
 	programs programs
 	mtimes   mtimeMarks
 	maxOpens openBound
-	syncs    syncer
 	sharing  sharing
 	changes  changeLog
 	mending  mending
@@ -211,8 +210,6 @@ func New(o Options) (*Handler, error) {
 		return nil, fmt.Errorf("mdt: starting %s: %w", o.Name, err)
 	}
 	h.changes.start()
-	h.syncs.init(o.Device)
-	h.sharing.init(o.Device)
 	t, err := target.New(target.Options{
 		Name: o.Name, FSName: o.FSName, Device: o.Device, Clients: o.Clients, Slots: o.Slots, Handler: h,
 		Log: o.Log, Stats: o.Stats, Prefix: "mdt", EvictAfter: o.EvictAfter,
@@ -222,8 +219,6 @@ func New(o Options) (*Handler, error) {
 	})
 	if err != nil {
 		h.endLife()
-		h.sharing.stop()
-		h.syncs.stop()
 		h.changes.stop()
 		h.ldlm.Close()
 		return nil, err
@@ -265,10 +260,8 @@ func (h *Handler) Close(ctx context.Context) error {
 	h.target.Stop()
 	h.endLife()
 	h.ldlm.Close() // Ends what waits for locks.
-	h.syncs.stop()
-	h.sharing.stop()
 	h.changes.stop()
-	return errors.Join(h.target.Close(ctx), h.sharing.drained(ctx))
+	return h.target.Close(ctx)
 }
 
 func (h *Handler) registerStats() {
@@ -328,7 +321,7 @@ func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 	}
 	c.Reply, c.ReplyBulk = nil, nil
 	o.end() // Before another goroutine may have the call.
-	return h.sharing.hold(shareWaiter{call: c, x: x, transno: o.awaits, tries: o.tries})
+	return h.retryShared(x, c, o.awaits, o.tries)
 }
 
 func (o *op) serve() error {

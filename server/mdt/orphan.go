@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/target"
 )
 
 // orphanVersion is the one byte of an orphan's record; its key is the FID. A record is there for every inode without a
@@ -175,7 +176,7 @@ func (h *Handler) removeBatch(e *env.Env, batch []fid.FID) error {
 	if o.tx.Empty() {
 		return nil
 	}
-	_, err := h.dev.Publish(o.tx)
+	_, err := target.Publish(h.dev, o.tx)
 	if err == nil {
 		o.charged()
 	}
@@ -200,7 +201,7 @@ func (h *Handler) makeRoot(e *env.Env) error {
 	n.Atime, n.Mtime, n.Ctime, n.Btime = o.now, o.now, o.now, o.now
 	o.beginTx()
 	o.put(n, true)
-	last, err := h.dev.Publish(o.tx)
+	last, err := target.Publish(h.dev, o.tx)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -44,7 +45,7 @@ func (r *Repairer) takeSequence() error {
 	}
 	o.beginTx()
 	o.putNextSequence(next + 1)
-	if _, err := r.dev.Publish(o.tx); err != nil {
+	if _, err := target.Publish(r.dev, o.tx); err != nil {
 		return fmt.Errorf("mdt: repair: %w", err)
 	}
 	o.h.nextSeq = next + 1

@@ -78,7 +78,7 @@ func (r *Repairer) transaction(ctx context.Context, name func(s *lockSet), fn fu
 	err := fn()
 	if err == nil && !o.tx.Empty() {
 		var n store.Transno
-		if n, err = r.dev.Publish(o.tx); err != nil {
+		if n, err = target.Publish(r.dev, o.tx); err != nil {
 			err = fmt.Errorf("mdt: repair: %w", err)
 		} else {
 			o.charged()

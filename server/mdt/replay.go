@@ -409,6 +409,6 @@ func (o *op) reopenOne(p *wirepb.Reopen, due bool) error {
 	n.SizeValid = false
 	n.flags |= recWritten
 	o.put(n, false)
-	_, err = o.h.dev.Publish(o.tx)
+	_, err = target.Publish(o.h.dev, o.tx)
 	return target.Status(err)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -50,7 +51,7 @@ func DoubtSizes(ctx context.Context, dev store.Device, t Tables) (files int, err
 			err = bad
 		}
 		if err == nil && !tx.Empty() {
-			_, err = dev.Publish(tx)
+			_, err = target.Publish(dev, tx)
 		}
 		if err != nil {
 			return files, fmt.Errorf("mdt: sizes of before the restore: %w", err)

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -218,7 +219,7 @@ func (o *op) newSequences() (fid.Seq, store.Transno, error) {
 		o.xs.seqs = append(o.xs.seqs[:0], o.xs.seqs[extra:]...)
 	}
 	o.xs.mu.Unlock()
-	n, err := h.dev.Publish(o.tx)
+	n, err := target.Publish(h.dev, o.tx)
 	if err == nil {
 		h.nextSeq += seqBatch
 	}
@@ -347,7 +348,7 @@ func (h *Handler) deleteSequences(seqs []*seqUse) error {
 	for _, s := range seqs {
 		tx.Delete(h.tables.Sequence, binary.BigEndian.AppendUint64(nil, uint64(s.seq)))
 	}
-	_, err := h.dev.Publish(tx)
+	_, err := target.Publish(h.dev, tx)
 	return err
 }
 
@@ -360,7 +361,7 @@ func (h *Handler) recordSequences(f fid.FID) error {
 	o.beginTx()
 	h.nextSeq = max(h.nextSeq, f.Seq+1)
 	o.putNextSequence(h.nextSeq)
-	_, err := h.dev.Publish(o.tx)
+	_, err := target.Publish(h.dev, o.tx)
 	h.seqMu.Unlock()
 	for _, x := range h.target.Exports() {
 		s, ok := x.State.(*export)
@@ -395,7 +396,7 @@ func (h *Handler) recordSequence(holder [16]byte, s *seqUse, f fid.FID) error {
 	copy(v[8:], holder[:])
 	tx := h.dev.Begin(e)
 	tx.Put(h.tables.Sequence, key, s.use.appendTo(v))
-	_, err := h.dev.Publish(tx)
+	_, err := target.Publish(h.dev, tx)
 	return err
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/server/target"
 )
 
 // Limits is what an MDT wants of the quota master; qmt.Master is one.
@@ -187,7 +188,7 @@ func (h *Handler) loadUsage(e *env.Env) error {
 		h.usage.Of(owner).Add(n.Bytes, n.Inodes)
 		tx.Delta(h.tables.Usage, owner.AppendKey(nil), n.Append(nil))
 	}
-	_, err = h.dev.Publish(tx)
+	_, err = target.Publish(h.dev, tx)
 	return err
 }
 

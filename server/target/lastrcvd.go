@@ -60,7 +60,7 @@ func (t *Target) saveExport(x *Export) error {
 	v = append(v, x.Peer...)
 	tx := t.o.Device.Begin(env.New())
 	tx.Put(t.o.Clients, x.UUID[:], v, 16)
-	n, err := t.o.Device.Publish(tx)
+	n, err := Publish(t.o.Device, tx)
 	x.saved.Store(uint64(n))
 	return Status(err)
 }
@@ -100,7 +100,7 @@ func (t *Target) dropExport(x *Export) (store.Transno, error) {
 		}
 	}
 	x.mu.Unlock()
-	return t.o.Device.Publish(tx)
+	return Publish(t.o.Device, tx)
 }
 
 // restore reads the exports of an earlier start with their slots, and gives this start its instance.
@@ -148,7 +148,7 @@ func (t *Target) restore() error {
 	case kept:
 		tx.Delete(t.o.Clients, pointKey)
 	}
-	n, err := t.o.Device.Publish(tx)
+	n, err := Publish(t.o.Device, tx)
 	t.recovery.first = wire.Transno(n)
 	return err
 }

@@ -99,7 +99,7 @@ func KeepReplayPoint(ctx context.Context, dev store.Device, clients store.Table)
 	}
 	tx := dev.Begin(e)
 	tx.Put(clients, pointKey, binary.BigEndian.AppendUint64(nil, uint64(dev.Committed())))
-	_, err = dev.Publish(tx)
+	_, err = Publish(dev, tx)
 	return err
 }
 

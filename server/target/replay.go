@@ -239,7 +239,7 @@ func KeepPoint(dev store.Device, clients store.Table) error {
 	e := env.New()
 	tx := dev.Begin(e)
 	tx.Put(clients, pointKey, binary.BigEndian.AppendUint64(nil, uint64(dev.Committed())))
-	_, err = dev.Publish(tx)
+	_, err = Publish(dev, tx)
 	return err
 }
 
@@ -252,6 +252,6 @@ func (t *Target) putPoint(tx *store.Tx, e *env.Env, n wire.Transno) {
 func (t *Target) dropPoint() (store.Transno, error) {
 	tx := t.o.Device.Begin(env.New())
 	tx.Delete(t.o.Clients, pointKey)
-	n, err := t.o.Device.Publish(tx)
+	n, err := Publish(t.o.Device, tx)
 	return n, Status(err)
 }

@@ -90,7 +90,7 @@ func (t *Target) Commit(e *env.Env, c *rpc.Call, tx *store.Tx, reply rpc.Message
 	var transno store.Transno
 	if !tx.Empty() {
 		tx.Put(t.o.Slots, slotKey(e.Alloc(slotKeySize), x.UUID, c.Header.Slot), value, slotTransnoAt)
-		n, err := t.o.Device.Publish(tx)
+		n, err := Publish(t.o.Device, tx)
 		if err != nil {
 			return Status(fmt.Errorf("target: %s: %v: %w", t.o.Name, c.Header.Op, err))
 		}

@@ -109,6 +109,7 @@ type Target struct {
 	stats    opStats
 	recovery recovery
 	nodes    nodeExports
+	commits  commitQueue
 
 	mu      sync.Mutex
 	exports exportTable // guarded by mu
@@ -141,6 +142,7 @@ func New(o Options) (*Target, error) {
 	if err := t.recovery.start(); err != nil {
 		return nil, fmt.Errorf("target: %s: starting: %w", o.Name, err)
 	}
+	t.commits.start(o.Device)
 	t.done.Go(t.evictLoop)
 	return t, nil
 }
@@ -180,6 +182,7 @@ func (t *Target) Stop() { t.stopped.Store(true) }
 func (t *Target) Close(ctx context.Context) error {
 	t.stopped.Store(true)
 	t.stopOnce.Do(func() { close(t.stop) })
+	t.commits.stop()
 	t.recovery.close()
 	t.done.Wait()
 	drained := make(chan struct{})
@@ -188,6 +191,7 @@ func (t *Target) Close(ctx context.Context) error {
 			x.drain()
 		}
 		t.recovery.done.Wait()
+		t.commits.retries.Wait()
 		close(drained)
 	}()
 	select {
