@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // TestReadsDoNotAllocate: a worker in steady state (LU-11164).
@@ -81,7 +82,7 @@ func TestChangelogDoesNotAllocate(t *testing.T) {
 		n := testing.AllocsPerRun(200, func() {
 			d.e.Reset()
 			o.beginTx()
-			o.trackName(changelog.Create, &o.child, parentLink{fid.Root, name})
+			o.trackName(changelog.Create, &o.child, record.Link{Dir: fid.Root, Name: name})
 			o.trackOf(changelog.Setattr, f)
 			if o.tx.Empty() == followed {
 				t.Error("the transaction is empty, or not")
@@ -100,19 +101,19 @@ func TestSharingDoesNotAllocate(t *testing.T) {
 	p := cl.must(fid.Root, "p", dir|0o755)
 	d := newDirect(c, cl)
 	_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(p.Seq), Oid: p.OID})
-	o, s := opOf(d.e), slot{cookie: nameHash(7).cookie(0)}
+	o, s := opOf(d.e), slot{cookie: record.NameHash(7).Cookie(0)}
 	last := c.kv.Last()
 	r := &c.h.sharing.removed
-	r.add(removalKey(p, s.cookie), stamp{last, o.client}, c.kv.Committed())
+	r.add(removalKey(p, s.cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())
 	n := testing.AllocsPerRun(200, func() {
 		o.deps = o.deps[:0]
-		o.depends(stamp{last, o.client})
-		o.depends(stamp{c.kv.Committed(), o.client + 1})
+		o.depends(record.Stamp{Transno: last, Client: o.client})
+		o.depends(record.Stamp{Transno: c.kv.Committed(), Client: o.client + 1})
 		o.absent(p, &s)
 		if err := o.agree(); err != nil {
 			t.Error(err)
 		}
-		r.add(removalKey(p, s.cookie), stamp{last, o.client}, c.kv.Committed())
+		r.add(removalKey(p, s.cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())
 	})
 	if n != 0 {
 		t.Errorf("%v allocations", n)

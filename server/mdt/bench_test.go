@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
@@ -93,7 +94,7 @@ func benchRecord(b *testing.B, before ...func(*cluster)) {
 	f := cl.must(fid.Root, "f", reg|0o644)
 	d := newDirect(c, cl)
 	_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(f.Seq), Oid: f.OID})
-	o, l := opOf(d.e), parentLink{fid.Root, []byte("file00000001")}
+	o, l := opOf(d.e), record.Link{Dir: fid.Root, Name: []byte("file00000001")}
 	o.beginTx()
 	b.ReportAllocs()
 	for b.Loop() {
@@ -265,8 +266,8 @@ func BenchmarkAgree(b *testing.B) {
 			p := cl.must(fid.Root, "p", dir|0o755)
 			d := newDirect(c, cl)
 			_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(p.Seq), Oid: p.OID})
-			o, s := opOf(d.e), slot{cookie: nameHash(7).cookie(0)}
-			own := stamp{c.kv.Committed(), o.client + other}
+			o, s := opOf(d.e), slot{cookie: record.NameHash(7).Cookie(0)}
+			own := record.Stamp{Transno: c.kv.Committed(), Client: o.client + other}
 			b.ReportAllocs()
 			for b.Loop() {
 				o.deps = o.deps[:0]

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // Browsed is a file or folder, with some of a folder's entries in the order of their places.
@@ -43,7 +44,7 @@ func (h *Handler) Browse(path string, after uint64, count int) (*Browsed, error)
 		if err != nil {
 			return nil, fmt.Errorf("mdt: %q in %v: %w", name, b.FID, err)
 		}
-		b.FID = d.child
+		b.FID = d.Child
 	}
 	key := b.FID.AppendKey(nil)
 	v, err := h.dev.Get(o.e, h.tables.Inode, key)
@@ -61,7 +62,7 @@ func (h *Handler) Browse(path string, after uint64, count int) (*Browsed, error)
 
 // browseEntries adds entries behind a place.
 func (o *op) browseEntries(b *Browsed, after uint64, count int) error {
-	from, to := appendDirentKey(nil, b.FID, max(after+1, firstCookie)), appendDirentKey(nil, b.FID, cookieLimit)
+	from, to := record.AppendDirentKey(nil, b.FID, max(after+1, record.FirstCookie)), record.AppendDirentKey(nil, b.FID, record.CookieLimit)
 	var bad error
 	err := o.h.dev.Scan(o.e, o.h.tables.Dirent, from, to, func(k, v []byte) bool {
 		var e Entry
@@ -88,7 +89,7 @@ func (o *op) browseEntries(b *Browsed, after uint64, count int) error {
 		e := &b.Below[i]
 		if o.get(e.Child, &o.child) == nil {
 			e.Attr = o.child.Attr
-			e.Attr.Blocks = o.child.allBlocks()
+			e.Attr.Blocks = o.child.AllBlocks()
 		}
 	}
 	return nil

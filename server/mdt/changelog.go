@@ -4,6 +4,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -31,12 +32,12 @@ func (o *op) track(r *changelog.Record) {
 }
 
 // trackName is track for a change of one name.
-func (o *op) trackName(t changelog.Type, n *inode, l parentLink) {
+func (o *op) trackName(t changelog.Type, n *record.Inode, l record.Link) {
 	if !o.tracks(t) {
 		return
 	}
 	r := o.change(t, n.FID)
-	r.Parent, r.Name = l.folder, l.name
+	r.Parent, r.Name = l.Dir, l.Name
 	if (t == changelog.Unlink || t == changelog.Rmdir) && n.Nlink == 0 {
 		r.Flags |= changelog.LastLink
 	}
@@ -52,7 +53,7 @@ func (o *op) trackOf(t changelog.Type, f fid.FID) {
 }
 
 // createType is the type of an inode's first name.
-func createType(n *inode) changelog.Type {
+func createType(n *record.Inode) changelog.Type {
 	switch n.Type() {
 	case attr.TypeFile:
 		return changelog.Create
@@ -96,13 +97,13 @@ func (o *op) trackRename(r *renaming) {
 		}
 	}
 	if r.flags&renameWhiteout != 0 {
-		o.trackName(changelog.Mknod, &o.step, parentLink{r.from, r.fromName})
+		o.trackName(changelog.Mknod, &o.step, record.Link{Dir: r.from, Name: r.fromName})
 	}
 }
 
 // trackClose writes down that a handle which was open for write is closed, and what a replay needs to write it again.
 func (o *op) trackClose(h handle) {
-	if !writes(h.flags) || !o.tracks(changelog.Close) {
+	if !record.Writes(h.flags) || !o.tracks(changelog.Close) {
 		return
 	}
 	o.trackClosed(h.fid, h.uid, h.gid)

@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -111,7 +112,7 @@ func (h *changeHead) encode() []byte {
 func decodeChangeUser(k, v []byte, h *changeHead) (u changeUser, err error) {
 	be := binary.BigEndian
 	if len(k) != 4 || len(v) < changeHeadSize || v[0] != changeVersion || be.Uint32(k) != 0 && len(v) < changeUserSize {
-		return u, fmt.Errorf("%w: a changelog user of %d and %d bytes", errFormat, len(k), len(v))
+		return u, fmt.Errorf("%w: a changelog user of %d and %d bytes", record.ErrFormat, len(k), len(v))
 	}
 	if u.id = be.Uint32(k); u.id == 0 {
 		*h = changeHead{changelog.Mask(be.Uint32(v[1:])), be.Uint64(v[5:]), be.Uint32(v[13:])}
@@ -222,7 +223,7 @@ func (l *changeLog) recordLocked(index uint64) ([]byte, error) {
 	l.e.Reset()
 	b, err := l.o.Device.Get(l.e, l.o.Tables.Changelog, binary.BigEndian.AppendUint64(nil, index))
 	if err == nil && len(b) < store.SeriesKey {
-		err = fmt.Errorf("%w: record %d of the changelog has %d bytes", errFormat, index, len(b))
+		err = fmt.Errorf("%w: record %d of the changelog has %d bytes", record.ErrFormat, index, len(b))
 	}
 	return b, err
 }

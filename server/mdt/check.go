@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -23,16 +24,16 @@ import (
 // and each problem.
 type Checker struct {
 	o     CheckOptions
-	key   *hashKey
+	key   *record.HashKey
 	seed  maphash.Seed
 	nodes nodeTable
-	n     inode
+	n     record.Inode
 	tmpl  layout.Layout
 	walk  entryWalk
 	// large counts what is in the xattr table by inode; full holds the links of inodes that may not name all.
 	large map[uint32]*largeXattrs
 	full  map[uint32]map[uint64]struct{}
-	uses  map[fid.Seq]*use
+	uses  map[fid.Seq]*record.Use
 	// nextSeq is the next sequence that the target would hand out.
 	nextSeq fid.Seq
 	missing map[fid.FID]bool // folders whose entries are there
@@ -69,9 +70,9 @@ type File struct {
 // NewChecker makes a checker.
 func NewChecker(o CheckOptions) *Checker {
 	c := &Checker{o: o, seed: maphash.MakeSeed(), large: map[uint32]*largeXattrs{}, full: map[uint32]map[uint64]struct{}{},
-		uses: map[fid.Seq]*use{}, nextSeq: fid.SeqFirst, missing: map[fid.FID]bool{}, owned: map[quota.Owner]quota.Usage{}}
+		uses: map[fid.Seq]*record.Use{}, nextSeq: fid.SeqFirst, missing: map[fid.FID]bool{}, owned: map[quota.Owner]quota.Usage{}}
 	if len(o.Key) == 16 {
-		k := hashKeyOf(o.Key)
+		k := record.HashKeyOf(o.Key)
 		c.key = &k
 	}
 	c.walk.c = c
@@ -105,7 +106,7 @@ func (c *Checker) Known(f fid.FID) (there, good bool) {
 // tell: of others every FID counts as used.
 func (c *Checker) Used(f fid.FID) bool {
 	u, ok := c.uses[f.Seq]
-	return !ok || u.has(f.OID)
+	return !ok || u.Has(f.OID)
 }
 
 func (c *Checker) add(p *Problem) { c.found = append(c.found, p) }
@@ -180,18 +181,6 @@ func (c *Checker) find(f fid.FID) int {
 	return -1
 }
 
-// inodeKey reads the key of an inode record.
-func inodeKey(k []byte) (fid.FID, error) {
-	f, err := fid.FromKey(k)
-	if err != nil {
-		return f, err
-	}
-	if len(k) != fid.KeySize || !f.IsFile() {
-		return f, fmt.Errorf("%w: the key %x names no inode", errFormat, k)
-	}
-	return f, nil
-}
-
 // Inodes goes over the inodes for the first time.
 func (c *Checker) Inodes(ctx context.Context) error {
 	var err error
@@ -199,7 +188,7 @@ func (c *Checker) Inodes(ctx context.Context) error {
 		return err
 	}
 	err = c.o.Records.Scan(ctx, c.o.Tables.Inode, nil, func(k, v []byte) bool {
-		f, err := inodeKey(k)
+		f, err := record.ParseInodeKey(k)
 		if err != nil {
 			c.bad(c.o.Tables.Inode, k, fid.FID{}, err)
 			return true
@@ -216,9 +205,9 @@ func (c *Checker) Inodes(ctx context.Context) error {
 func (c *Checker) inode(f fid.FID, v []byte) {
 	x := node{ino: f.Ino(), sum: uint32(maphash.Bytes(c.seed, v))}
 	n := &c.n
-	err := n.decode(f, v)
+	err := n.Decode(f, v)
 	if err == nil {
-		err = c.sections(n)
+		err = n.Verify(&c.tmpl)
 	}
 	if err != nil {
 		c.bad(c.o.Tables.Inode, f.AppendKey(nil), f, err)
@@ -227,19 +216,19 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 		return
 	}
 	c.owned[ownerOf(n)] = c.owned[ownerOf(n)].Plus(usageOf(n))
-	d := n.data()
-	for piece := range d.records {
+	d := n.Data()
+	for piece := range d.Records {
 		x.pieces += c.pieceSum(piece)
 	}
-	x.kind, x.nlink, x.content = uint8(attr.DirentType(n.Mode)), n.Nlink, uint64(n.content.transno)
-	x.entries = uint32(min(n.entries, 1<<32-1))
-	if len(n.sec[secLinks]) >= linksMax-linkSlack {
+	x.kind, x.nlink, x.content = n.Kind(), n.Nlink, uint64(n.Content.Transno)
+	x.entries = uint32(min(n.Entries, 1<<32-1))
+	if len(n.Links) >= record.LinksMax-record.LinkSizeMax {
 		x.flags |= nodeFull
 	}
 	i := c.nodes.add(x)
-	c.links(i, n.sec[secLinks])
-	c.xattrs(i, n.sec[secXattrs])
-	if n.IsFile() && len(n.sec[secLayout]) > 0 {
+	c.links(i, n.Links)
+	c.xattrs(i, n.Xattrs)
+	if n.IsFile() && len(n.Layout) > 0 {
 		c.files++
 		if c.o.File != nil {
 			c.o.File(c.file(n))
@@ -247,36 +236,10 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 	}
 }
 
-// linkSlack is the most that one link takes: with less room left a section may not hold all names.
-const linkSlack = 12 + 2 + attr.NameMax
-
-// sections reads the sections that decode leaves as they are. The layout is in c.tmpl then.
-func (c *Checker) sections(n *inode) error {
-	for rest := n.sec[secLinks]; ; {
-		_, next, ok, err := nextLink(rest)
-		if err != nil {
-			return err
-		}
-		if !ok {
-			break
-		}
-		rest = next
-	}
-	if _, err := tallyXattrs(n.sec[secXattrs]); err != nil {
-		return err
-	}
-	for _, s := range [...]int{secDefault, secLayout} { // the layout last
-		if err := c.tmpl.Decode(n.sec[s]); err != nil {
-			return fmt.Errorf("%w: layout: %w", errFormat, err)
-		}
-	}
-	return nil
-}
-
 // file is what Inodes and Finish tell of a regular file. Precondition: its layout is in c.tmpl.
-func (c *Checker) file(n *inode) *File {
+func (c *Checker) file(n *record.Inode) *File {
 	return &File{FID: n.FID, UID: n.UID, GID: n.GID, Project: n.ProjID, Size: n.Size, SizeValid: n.SizeValid, Layout: &c.tmpl,
-		DataSize: uint64(n.data().size)}
+		DataSize: uint64(n.Data().Size)}
 }
 
 // nameSum is the hash of one name of an inode.
@@ -285,15 +248,10 @@ func (c *Checker) nameSum(folder fid.FID, name []byte) uint64 {
 	return maphash.Bytes(c.seed, append(folder.AppendKey(b[:0]), name...))
 }
 
-func (c *Checker) links(i int, section []byte) {
+func (c *Checker) links(i int, section record.Links) {
 	x := c.nodes.at(i)
-	for rest := section; ; {
-		l, next, ok, err := nextLink(rest)
-		if err != nil || !ok {
-			return
-		}
-		rest = next
-		h := c.nameSum(l.folder, l.name)
+	for l := range section.All { // Verify has found no damage.
+		h := c.nameSum(l.Dir, l.Name)
 		if x.flags&nodeFull == 0 {
 			x.links -= h
 			continue
@@ -310,20 +268,15 @@ type largeXattrs struct {
 	names map[string]bool // found
 }
 
-func (c *Checker) xattrs(i int, section []byte) {
-	for rest := section; len(rest) > 0; {
-		x, next, err := nextXattr(rest)
-		if err != nil {
-			return
-		}
-		rest = next
-		if !x.large {
+func (c *Checker) xattrs(i int, section record.Xattrs) {
+	for x := range section.All {
+		if !x.Large {
 			continue
 		}
 		if c.large[uint32(i)] == nil {
 			c.large[uint32(i)] = &largeXattrs{names: map[string]bool{}}
 		}
-		c.large[uint32(i)].names[string(x.name)] = false
+		c.large[uint32(i)].names[string(x.Name)] = false
 	}
 }
 
@@ -331,7 +284,7 @@ func (c *Checker) xattrs(i int, section []byte) {
 func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 	at := 0
 	err := c.o.Records.Scan(ctx, c.o.Tables.Inode, nil, func(k, v []byte) bool {
-		f, err := inodeKey(k)
+		f, err := record.ParseInodeKey(k)
 		if err != nil {
 			return true
 		}
@@ -348,7 +301,7 @@ func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 		}
 		x.flags |= nodeStable
 		if c.o.Again != nil && uint32(x.kind) == attr.DirentType(attr.TypeFile) {
-			if n := &c.n; n.decode(f, v) == nil && len(n.sec[secLayout]) > 0 && c.tmpl.Decode(n.sec[secLayout]) == nil {
+			if n := &c.n; n.Decode(f, v) == nil && len(n.Layout) > 0 && c.tmpl.Decode(n.Layout) == nil {
 				c.o.Again(c.file(n))
 			}
 		}

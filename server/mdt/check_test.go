@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/memdev"
@@ -79,7 +80,7 @@ func storm(c *cluster, cl *client, seed uint64, n int, dirs []fid.FID) {
 		case 1, 2:
 			_, _ = cl.make(root, p, a, attr.TypeFifo|0o644)
 		case 3:
-			if r, err := cl.make(root, p, a, reg|0o644, withOpen(oRdwr)); err == nil {
+			if r, err := cl.make(root, p, a, reg|0o644, withOpen(record.ORdwr)); err == nil {
 				_, _ = cl.unlink(root, p, a, false)
 				_ = cl.closeFile(fidOf(r.Attr), r.Handle, &wirepb.SizeReport{Done: true, Valid: uint32(attr.ValidSize)})
 			}
@@ -259,7 +260,7 @@ func crashOnce(t *testing.T, at int) {
 					Seq: uint64(f.Seq), Oid: f.OID, Mode: []uint32{dir, reg}[j%2] | 0o755,
 				}, Reply: &wirepb.EntryReply{}}
 				if m := r.Body.(*wirepb.CreateRequest); j%4 == 1 {
-					m.Layout, m.Open, m.Flags = onMDT(smallEnd), true, oRdwr
+					m.Layout, m.Open, m.Flags = onMDT(smallEnd), true, record.ORdwr
 				}
 				if cl.imp.Do(ctx, &r) == nil {
 					w := rpc.Request{Op: wire.OpReportSizes, Body: &wirepb.ReportSizesRequest{Reports: []*wirepb.SizeReport{dataOf(f, bytesAt(0, 9000, 1))}}}
@@ -290,7 +291,7 @@ func crashOnce(t *testing.T, at int) {
 	c.kv, c.h.dev = dev, dev
 	o := c.h.begin(env.New(), nil, nil)
 	for f, transno := range writes {
-		if there := o.get(f, &o.child) == nil && o.child.data().size == 9000; there != (store.Transno(transno) <= dev.Committed()) {
+		if there := o.get(f, &o.child) == nil && o.child.Data().Size == 9000; there != (store.Transno(transno) <= dev.Committed()) {
 			t.Errorf("crash at %d: the data of transno %x is there: %v; committed %x", at, transno, there, dev.Committed())
 		}
 	}
@@ -346,7 +347,7 @@ func TestRestartKeepsEverything(t *testing.T) {
 			cl := c.client()
 			dirs := stormTree(cl)
 			storm(c, cl, 5, 500, dirs)
-			r, err := cl.make(root, fid.Root, "open", reg|0o644, withOpen(oRdwr))
+			r, err := cl.make(root, fid.Root, "open", reg|0o644, withOpen(record.ORdwr))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -30,7 +30,7 @@ func (c *Checker) judge() {
 		if x.pieces != 0 {
 			report(ProblemData, 0, "the records of its data are not those that it lists")
 		}
-		if u, ok := c.uses[f.Seq]; ok && !u.has(f.OID) {
+		if u, ok := c.uses[f.Seq]; ok && !u.Has(f.OID) {
 			report(ProblemSequence, 0, "its sequence does not count it as used")
 		}
 		if f != rootFID && f.Seq >= c.nextSeq && (i == c.nodes.n-1 || c.nodes.at(i+1).fid().Seq > f.Seq) {
@@ -151,9 +151,6 @@ func validName(name []byte) bool {
 	}
 	return true
 }
-
-// isLater reports whether a record's first byte is that of a later version.
-func isLater(v []byte, version byte) bool { return len(v) > 0 && v[0] > version }
 
 // foundName is the name in lost+found of an inode that has lost its own.
 func foundName(f fid.FID) []byte { return []byte(fmt.Sprintf("%#x:%#x", uint64(f.Seq), f.OID)) }

@@ -3,11 +3,10 @@ package mdt
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"fmt"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -49,8 +48,8 @@ func (c *Checker) Names(ctx context.Context) error {
 // entry takes one record of the entries' table.
 func (w *entryWalk) entry(k, v []byte) bool {
 	c := w.c
-	var d dirent
-	err := d.decode(k, v)
+	var d record.Dirent
+	err := d.Decode(k, v)
 	folder, bad := fid.FromKey(k)
 	if bad == nil && (!w.begun || folder != w.folder) {
 		w.endFolder()
@@ -64,17 +63,17 @@ func (w *entryWalk) entry(k, v []byte) bool {
 		return true
 	}
 	report := func(kind ProblemKind, format string, args ...any) {
-		c.add(&Problem{Kind: kind, Folder: folder, Name: string(d.name), Cookie: d.cookie, FID: d.child,
+		c.add(&Problem{Kind: kind, Folder: folder, Name: string(d.Name), Cookie: d.Cookie, FID: d.Child,
 			Detail: fmt.Sprintf(format, args...), Settled: true})
 	}
-	ordinal := d.cookie % ordinals
-	if hash := d.cookie / ordinals; hash != w.hash {
+	ordinal := d.Cookie % record.Ordinals
+	if hash := d.Cookie / record.Ordinals; hash != w.hash {
 		w.hash, w.first, w.names = hash, false, w.names[:0]
 	}
 	if ordinal == 0 {
-		w.first = d.run
+		w.first = d.Run
 	}
-	if len(d.name) == 0 {
+	if len(d.Name) == 0 {
 		if ordinal != 0 {
 			report(ProblemEntry, "an entry without a name")
 		}
@@ -87,33 +86,33 @@ func (w *entryWalk) entry(k, v []byte) bool {
 }
 
 // place checks that a lookup finds the entry, and only this one.
-func (w *entryWalk) place(d *dirent, report func(ProblemKind, string, ...any)) {
+func (w *entryWalk) place(d *record.Dirent, report func(ProblemKind, string, ...any)) {
 	for _, name := range w.names {
-		if bytes.Equal(name, d.name) {
+		if bytes.Equal(name, d.Name) {
 			report(ProblemEntry, "the name is in the folder twice")
 			return
 		}
 	}
-	w.names = append(w.names, bytes.Clone(d.name))
+	w.names = append(w.names, bytes.Clone(d.Name))
 	switch {
-	case !validName(d.name):
+	case !validName(d.Name):
 		report(ProblemEntry, "no name can be so")
-	case w.c.key != nil && uint64(w.c.key.name(d.name)) != d.cookie/ordinals:
-		report(ProblemPlace, "it stands at hash %#x, its name's is %#x", d.cookie/ordinals, uint64(w.c.key.name(d.name)))
-	case d.cookie%ordinals != 0 && !w.first:
+	case w.c.key != nil && uint64(w.c.key.Hash(d.Name)) != d.Cookie/record.Ordinals:
+		report(ProblemPlace, "it stands at hash %#x, its name's is %#x", d.Cookie/record.Ordinals, uint64(w.c.key.Hash(d.Name)))
+	case d.Cookie%record.Ordinals != 0 && !w.first:
 		report(ProblemPlace, "nothing at ordinal 0 says that its hash has more")
 	}
 }
 
 // child checks the inode that the entry leads to, and counts the name.
-func (w *entryWalk) child(d *dirent, report func(ProblemKind, string, ...any)) {
+func (w *entryWalk) child(d *record.Dirent, report func(ProblemKind, string, ...any)) {
 	c := w.c
-	isDir := uint32(d.kind) == attr.DirentType(attr.TypeDir)
-	i := c.find(d.child)
+	isDir := d.IsDir()
+	i := c.find(d.Child)
 	switch {
 	case i < 0:
 		report(ProblemDangling, "there is no inode")
-	case d.child == rootFID:
+	case d.Child == rootFID:
 		report(ProblemEntry, "it leads to the root")
 	default:
 		x := c.nodes.at(i)
@@ -121,8 +120,8 @@ func (w *entryWalk) child(d *dirent, report func(ProblemKind, string, ...any)) {
 			break
 		}
 		isDir = x.isDir()
-		if x.kind != d.kind {
-			report(ProblemEntryType, "its type is %d, the inode's %d", d.kind, x.kind)
+		if x.kind != d.Kind {
+			report(ProblemEntryType, "its type is %d, the inode's %d", d.Kind, x.kind)
 		}
 		x.names++
 		if x.isDir() && x.names == 1 {
@@ -132,7 +131,7 @@ func (w *entryWalk) child(d *dirent, report func(ProblemKind, string, ...any)) {
 				x.flags |= nodeSafe
 			}
 		}
-		h := c.nameSum(w.folder, d.name)
+		h := c.nameSum(w.folder, d.Name)
 		if x.flags&nodeFull == 0 {
 			x.links += h
 		} else {
@@ -144,7 +143,7 @@ func (w *entryWalk) child(d *dirent, report func(ProblemKind, string, ...any)) {
 	}
 	if w.at >= 0 {
 		p := c.nodes.at(w.at)
-		p.latest = max(p.latest, uint64(d.stamp.transno))
+		p.latest = max(p.latest, uint64(d.Stamp.Transno))
 	}
 }
 
@@ -182,9 +181,9 @@ func (w *entryWalk) endFolder() {
 }
 
 func (c *Checker) orphan(k, v []byte) bool {
-	f, err := inodeKey(k)
-	if err == nil && (len(v) != 1 || v[0] != orphanVersion) {
-		err = fmt.Errorf("%w: orphan %v of %d bytes", errFormat, f, len(v))
+	f, err := record.ParseInodeKey(k)
+	if err == nil && (len(v) != 1 || v[0] != record.OrphanVersion) {
+		err = fmt.Errorf("%w: orphan %v of %d bytes", record.ErrFormat, f, len(v))
 	}
 	if err != nil {
 		c.bad(c.o.Tables.Orphan, k, fid.FID{}, err)
@@ -201,7 +200,7 @@ func (c *Checker) orphan(k, v []byte) bool {
 func (c *Checker) xattr(k, _ []byte) bool {
 	f, err := fid.FromKey(k)
 	if err == nil && len(k) == fid.KeySize {
-		err = fmt.Errorf("%w: an xattr without a name", errFormat)
+		err = fmt.Errorf("%w: an xattr without a name", record.ErrFormat)
 	}
 	if err != nil {
 		c.bad(c.o.Tables.Xattr, k, fid.FID{}, err)
@@ -224,22 +223,14 @@ func (c *Checker) xattr(k, _ []byte) bool {
 }
 
 func (c *Checker) sequence(k, v []byte) bool {
-	if len(k) != 8 || len(v) < 16 || v[0] != seqVersion {
-		c.bad(c.o.Tables.Sequence, k, fid.FID{}, fmt.Errorf("%w: sequence of %d and %d bytes", errFormat, len(k), len(v)))
+	var s record.Sequence
+	if err := s.Decode(k, v); err != nil {
+		c.bad(c.o.Tables.Sequence, k, fid.FID{}, err)
 		return true
 	}
-	seq := fid.Seq(binary.BigEndian.Uint64(k))
-	if seq == 0 {
-		c.nextSeq = max(c.nextSeq, fid.Seq(binary.BigEndian.Uint64(v[8:])))
-		return true
+	if s.Seq != 0 {
+		c.uses[s.Seq] = &s.Use
 	}
-	if len(v) < seqAtUse+useMin || len(v) > seqAtUse+useMax {
-		c.bad(c.o.Tables.Sequence, k, fid.FID{}, fmt.Errorf("%w: sequence %#x of %d bytes", errFormat, uint64(seq), len(v)))
-		return true
-	}
-	u := &use{}
-	u.decode(v[seqAtUse:])
-	c.uses[seq] = u
-	c.nextSeq = max(c.nextSeq, seq+1)
+	c.nextSeq = max(c.nextSeq, record.NextSequence(k, v))
 	return true
 }

@@ -6,10 +6,10 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -90,7 +90,7 @@ func (o *op) report(reports []*wirepb.SizeReport) error {
 
 // reportedFile is the file of one report while its batch is applied.
 type reportedFile struct {
-	inode
+	record.Inode
 	// gone says that it is not there: only its FID is set.
 	gone bool
 	// grown is how much more space its data takes after the report.
@@ -114,7 +114,7 @@ func (o *op) commitReport(reports []*wirepb.SizeReport, l load) error {
 		if rest[0] == nil {
 			rest[0] = &wirepb.Data{}
 		}
-		o.putData(rest[0], &o.reported[i].inode)
+		o.putData(rest[0], &o.reported[i].Inode)
 		o.countBytes(r.Job, jobWriteBytes, bytesOf(r))
 		rest = rest[1:]
 	}
@@ -214,7 +214,7 @@ func (o *op) readReported(reports []*wirepb.SizeReport, full bool) error {
 		f := &o.reported[i]
 		*f = reportedFile{}
 		f.FID = reportFID(r)
-		err := o.get(f.FID, &f.inode)
+		err := o.get(f.FID, &f.Inode)
 		if f.gone = stale(err); f.gone {
 			continue // Unlinked meanwhile, and what was written to it is gone.
 		}
@@ -233,10 +233,10 @@ func (o *op) readReported(reports []*wirepb.SizeReport, full bool) error {
 
 // reportOne applies the report of one file, and closes its handle.
 func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
-	n, f := &file.inode, file.FID
+	n, f := &file.Inode, file.FID
 	o.chargeSpace(n, file.grown)
 	closed, closes := o.xs.dropHandle(r.Handle, f)
-	if closes && writes(closed.flags) {
+	if closes && record.Writes(closed.flags) {
 		o.h.opens.closeWrite(f, o.xs)
 		o.trackClose(closed)
 	}
@@ -281,23 +281,18 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 // isRecount reports whether r tells blocks alone: those that OSTs have counted anew.
 func isRecount(r *wirepb.SizeReport) bool { return r.Valid == 0 && r.BlocksAt != 0 }
 
-// allHere reports whether all of n's bytes are on the MDT. It reads n's layout into l.
-func (n *inode) allHere(l *layout.Layout) bool {
-	return n.onMDT() > 0 && l.Decode(n.sec[secLayout]) == nil && !l.HasObjects()
-}
-
 // applyReport moves size and times to what a writer says, and reports whether anything changed. Once nobody else has bytes
 // that the size does not count, it is the file's. Of several writers each reports what it has seen in the end; the
 // greatest of these is right, unless one of them has truncated it.
-func (o *op) applyReport(n *inode, r *wirepb.SizeReport, st standing) (changed bool) {
+func (o *op) applyReport(n *record.Inode, r *wirepb.SizeReport, st standing) (changed bool) {
 	valid := attr.Valid(r.Valid)
 	was := n.Attr
 	if c := st.recount; c.at != 0 && r.BlocksAt <= c.at && r.Blocks != c.blocks {
 		st.whole = false // The writer's blocks are of before.
 	}
 	switch {
-	case st.last && n.allHere(&o.tmpl): // Whoever has written it, the MDT knows.
-		n.Size, n.Blocks, n.SizeValid = uint64(n.data().size), 0, true
+	case st.last && n.AllOnMDT(&o.tmpl): // Whoever has written it, the MDT knows.
+		n.Size, n.Blocks, n.SizeValid = uint64(n.Data().Size), 0, true
 	case isRecount(r):
 		n.SizeValid = n.SizeValid && r.Blocks == n.Blocks
 	case !valid.Has(attr.ValidSize) || r.Size > attr.SizeMax:
@@ -327,13 +322,13 @@ func (o *op) applyReport(n *inode, r *wirepb.SizeReport, st standing) (changed b
 // reportTimes moves the times. Between reports mtime only grows, since writers report in any order. A time that utimes has chosen
 // is moved only by a report that follows its setattr generation or is of a later write, and by the first one also back. An mtime that is the ctime was not
 // chosen: there a later write counts, as it does for a stat that glimpses, though its writer has not heard of the generation.
-func (o *op) reportTimes(n *inode, r *wirepb.SizeReport, valid attr.Valid) {
+func (o *op) reportTimes(n *record.Inode, r *wirepb.SizeReport, valid attr.Valid) {
 	follows, chosen := r.SetattrGen == n.SetattrGen, n.Mtime != n.Ctime
 	if valid.Has(attr.ValidMtime) && (follows || !chosen || o.writtenLater(n, r)) {
 		t := attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}
-		if chosen && n.flags&recMtimeSet != 0 || n.Mtime.Compare(t) < 0 {
+		if chosen && n.State&record.StateMtimeSet != 0 || n.Mtime.Compare(t) < 0 {
 			n.Mtime = t
-			n.flags &^= recMtimeSet
+			n.State &^= record.StateMtimeSet
 		}
 		n.Ctime = n.Ctime.Later(t)
 	}

@@ -1,12 +1,11 @@
 package mdt
 
 import (
-	"fmt"
-
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // Verbs of a LayoutEditRequest.
@@ -34,7 +33,7 @@ func (o *op) layoutEdit() error {
 	if err := o.mayEdit(n, m.Gen); err != nil {
 		return err
 	}
-	o.depends(n.own)
+	o.depends(n.Own)
 	if err := o.agree(); err != nil {
 		return err
 	}
@@ -42,7 +41,7 @@ func (o *op) layoutEdit() error {
 	if err := o.edit(n, m); err != nil {
 		return err
 	}
-	n.sec[secLayout] = o.encodeLayout(&o.tmpl)
+	n.Layout = o.encodeLayout(&o.tmpl)
 	o.touch(n)
 	o.put(n, false)
 	o.trackOf(changelog.Layout, f)
@@ -51,15 +50,15 @@ func (o *op) layoutEdit() error {
 }
 
 // mayEdit reads n's layout into o.tmpl and checks that it may be changed, and is the one that the client has seen, if it says which.
-func (o *op) mayEdit(n *inode, gen uint32) error {
+func (o *op) mayEdit(n *record.Inode, gen uint32) error {
 	if !n.IsFile() {
 		return status.Errorf(status.Invalid, "mdt: components of files can be changed, a folder's default is set as a whole")
 	}
-	if err := mayChangeLayout(&o.cred, n); err != nil {
+	if err := record.MayChangeLayout(&o.cred, n); err != nil {
 		return err
 	}
-	if err := o.tmpl.Decode(n.sec[secLayout]); err != nil {
-		return fmt.Errorf("%w: layout of %v: %w", errFormat, n.FID, err)
+	if err := n.DecodeLayout(&o.tmpl); err != nil {
+		return err
 	}
 	if gen != 0 && gen != o.tmpl.Gen {
 		return status.Errorf(status.Busy, "mdt: the layout of %v has changed: its generation is %d, not %d", n.FID, o.tmpl.Gen, gen)
@@ -68,7 +67,7 @@ func (o *op) mayEdit(n *inode, gen uint32) error {
 }
 
 // edit changes o.tmpl, the layout of n.
-func (o *op) edit(n *inode, m *wirepb.LayoutEditRequest) error {
+func (o *op) edit(n *record.Inode, m *wirepb.LayoutEditRequest) error {
 	l := &o.tmpl
 	switch m.Verb {
 	case verbAdd:
@@ -90,7 +89,7 @@ func (o *op) edit(n *inode, m *wirepb.LayoutEditRequest) error {
 
 // deleteComponents takes all components from number keep on out of o.tmpl, the layout of n, and destroys their objects. If there are any, nobody knows how long
 // the file is without them, so from then on its size is asked from the objects that are left: no report of a present writer is the whole truth.
-func (o *op) deleteComponents(n *inode, keep int) {
+func (o *op) deleteComponents(n *record.Inode, keep int) {
 	gone := layout.Layout{Components: o.tmpl.Components[keep:]}
 	o.tmpl.Components = o.tmpl.Components[:keep]
 	if !gone.HasObjects() {

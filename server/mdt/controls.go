@@ -3,6 +3,7 @@ package mdt
 import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // controls are what `strake bench seeds` compares the MDT with. They are nil without fault injection.
@@ -18,12 +19,12 @@ func (h *Handler) registerControls() {
 
 // putBySteps puts what comes before a whole new inode where attributes are set one after the other, as before the field's LU-13239 and LU-12151:
 // the bare inode, then its owner, then its times. The caller's put, which adds layout and ACL, replaces them within the transaction.
-func (o *op) putBySteps(n *inode) {
+func (o *op) putBySteps(n *record.Inode) {
 	s := &o.step
 	put := func() {
-		o.tx.Put(o.h.tables.Inode, s.FID.AppendKey(o.e.Alloc(fid.KeySize)[:0]), s.appendTo(o.e.Alloc(s.encodedSize())[:0]), atOwnStamp)
+		o.tx.Put(o.h.tables.Inode, s.FID.AppendKey(o.e.Alloc(fid.KeySize)[:0]), s.AppendTo(o.e.Alloc(s.EncodedSize())[:0]), record.AtOwnStamp)
 	}
-	*s = inode{}
+	*s = record.Inode{}
 	s.FID, s.Mode, s.Nlink = n.FID, n.Mode, n.Nlink
 	put()
 	s.UID, s.GID, s.ProjID = n.UID, n.GID, n.ProjID

@@ -149,7 +149,7 @@ func (o *op) sync() error {
 		if err := o.get(f, &o.child); err != nil {
 			return err
 		}
-		n = max(o.child.own.transno, o.child.content.transno)
+		n = max(o.child.Own.Transno, o.child.Content.Transno)
 	}
 	return o.h.target.ReplyAfterCommit(o.c, n)
 }

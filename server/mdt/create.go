@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
 )
@@ -48,7 +49,7 @@ func (o *op) create() error {
 		if f, err = o.fid(o.again.entry.Attr.GetSeq(), o.again.entry.Attr.GetOid()); err != nil {
 			return err
 		}
-		return o.openFID(f, m.Flags|oCreat, m.Caller, nil, 0)
+		return o.openFID(f, m.Flags|record.OCreat, m.Caller, nil, 0)
 	}
 	existing, err := o.tryCreate(m, parent, f)
 	if err != nil || existing.IsZero() {
@@ -96,7 +97,7 @@ func (o *op) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existing fid
 	if err := o.get(parent, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
-	if err := search(&o.cred, &o.folder); err != nil {
+	if err := record.MaySearch(&o.cred, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
 	claimed, err := o.claim(f)
@@ -122,7 +123,7 @@ func (o *op) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existing fid
 }
 
 // allocate reserves objects by the file's own template, or its folder's default, or the file system's.
-func (o *op) allocate(template []byte, folder *inode, f fid.FID) (*osp.Allocation, error) {
+func (o *op) allocate(template []byte, folder *record.Inode, f fid.FID) (*osp.Allocation, error) {
 	if err := o.wishFor(template, folder); err != nil {
 		return nil, err
 	}
@@ -130,7 +131,7 @@ func (o *op) allocate(template []byte, folder *inode, f fid.FID) (*osp.Allocatio
 }
 
 // wishFor decodes the template that a new file in folder follows into o.wish.
-func (o *op) wishFor(template []byte, folder *inode) error {
+func (o *op) wishFor(template []byte, folder *record.Inode) error {
 	own := len(template) > 0
 	if !own {
 		template = o.defaultLayout(folder)
@@ -155,8 +156,8 @@ func (o *op) complete() {
 }
 
 // defaultLayout is what new inodes in a folder follow: its own default, or the root folder's, or the built-in one.
-func (o *op) defaultLayout(folder *inode) []byte {
-	if b := folder.sec[secDefault]; len(b) > 0 {
+func (o *op) defaultLayout(folder *record.Inode) []byte {
+	if b := folder.DefaultLayout; len(b) > 0 {
 		return b
 	}
 	if b := o.h.rootDef.Load(); b != nil {
@@ -198,7 +199,7 @@ func (o *op) createLocked(m *wirepb.CreateRequest, parent, f fid.FID, objects *o
 		o.locks.folder(parent, ldlm.CR)
 	} else {
 		o.locks.folder(parent, ldlm.CW)
-		o.locks.name(parent, o.h.key.name(m.Name))
+		o.locks.name(parent, o.h.key.Hash(m.Name))
 	}
 	if err := o.lockAll(); err != nil {
 		return fid.FID{}, err
@@ -207,15 +208,15 @@ func (o *op) createLocked(m *wirepb.CreateRequest, parent, f fid.FID, objects *o
 	if err := o.get(parent, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
-	if err := search(&o.cred, &o.folder); err != nil {
+	if err := record.MaySearch(&o.cred, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
-	entry := dirent{kind: uint8(attr.DirentType(m.Mode)), child: f, name: m.Name}
+	entry := record.Dirent{Kind: uint8(attr.DirentType(m.Mode)), Child: f, Name: m.Name}
 	if !m.Tmpfile {
 		found, free, err := o.find(parent, m.Name)
 		if err == nil {
-			if m.Open && m.Flags&oExcl == 0 && !o.again.on {
-				return found.child, nil
+			if m.Open && m.Flags&record.OExcl == 0 && !o.again.on {
+				return found.Child, nil
 			}
 			return fid.FID{}, status.Exist
 		}
@@ -224,10 +225,10 @@ func (o *op) createLocked(m *wirepb.CreateRequest, parent, f fid.FID, objects *o
 		}
 		o.free = free
 	}
-	if err := mayCreate(&o.cred, &o.folder); err != nil {
+	if err := record.MayCreate(&o.cred, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
-	o.depends(o.folder.own)
+	o.depends(o.folder.Own)
 	if !m.Tmpfile {
 		o.absent(parent, &o.free)
 	}
@@ -256,10 +257,10 @@ func (o *op) newInode(m *wirepb.CreateRequest, f fid.FID, objects *osp.Allocatio
 			return status.Perm
 		}
 	}
-	*n = inode{}
+	*n = record.Inode{}
 	n.FID, n.Nlink, n.SizeValid = f, 1, true
 	n.UID = o.cred.UID
-	n.Mode, n.GID = newOwner(&o.cred, folder, mode)
+	n.Mode, n.GID = record.NewOwner(&o.cred, folder, mode)
 	n.ProjID = m.Caller.Project
 	if folder.Flags&attr.FlagProjInh != 0 {
 		n.ProjID = folder.ProjID
@@ -273,16 +274,16 @@ func (o *op) newInode(m *wirepb.CreateRequest, f fid.FID, objects *osp.Allocatio
 		n.Rdev = m.Rdev
 	}
 	if !m.Tmpfile {
-		o.addLink(n, parentLink{folder.FID, m.Name})
+		n.AddParent(o.e, record.Link{Dir: folder.FID, Name: m.Name})
 	}
 	switch kind {
 	case attr.TypeLink:
-		n.sec[secSymlink] = m.Symlink
+		n.Symlink = m.Symlink
 		n.Size = uint64(len(m.Symlink))
 		return nil
 	case attr.TypeDir:
 		n.Nlink = 2
-		n.Size = folderSize(0)
+		n.Size = record.DirSize(0)
 		if err := o.newFolderDefault(m, folder, n); err != nil {
 			return err
 		}
@@ -294,7 +295,7 @@ func (o *op) newInode(m *wirepb.CreateRequest, f fid.FID, objects *osp.Allocatio
 			break
 		}
 		objects.Fill(&o.tmpl, o.tx, o.e)
-		n.sec[secLayout] = o.encodeLayout(&o.tmpl)
+		n.Layout = o.encodeLayout(&o.tmpl)
 	}
 	o.inheritACL(folder, n)
 	return nil
@@ -302,16 +303,16 @@ func (o *op) newInode(m *wirepb.CreateRequest, f fid.FID, objects *osp.Allocatio
 
 // newFolderDefault gives a new folder its default layout: the one asked for, or its parent's. The root's default stays
 // where it is, so that changing it reaches all that have none of their own.
-func (o *op) newFolderDefault(m *wirepb.CreateRequest, folder, n *inode) error {
+func (o *op) newFolderDefault(m *wirepb.CreateRequest, folder, n *record.Inode) error {
 	if len(m.Layout) > 0 {
 		if err := o.wish.Decode(m.Layout); err != nil {
 			return err
 		}
-		n.sec[secDefault] = m.Layout
+		n.DefaultLayout = m.Layout
 		return o.checkWish()
 	}
 	if folder.FID != rootFID {
-		n.sec[secDefault] = folder.sec[secDefault]
+		n.DefaultLayout = folder.DefaultLayout
 	}
 	return nil
 }
@@ -334,43 +335,43 @@ func inheritedFlags(folder attr.Flags, kind uint32) attr.Flags {
 }
 
 // inheritACL gives a new inode its ACLs, or applies the umask where the folder has no default ACL: posix_acl_create.
-func (o *op) inheritACL(folder, n *inode) {
-	def := acl(folder.sec[secDefaultACL])
+func (o *op) inheritACL(folder, n *record.Inode) {
+	def := folder.DefaultACL
 	if len(def) == 0 {
 		n.Mode &^= o.cred.Umask
 		return
 	}
-	access := acl(o.e.Copy(def))
-	mode, minimal := access.inherit(n.Mode)
+	access := record.ACL(o.e.Copy(def))
+	mode, minimal := access.Inherit(n.Mode)
 	n.Mode = mode
 	if !minimal {
-		n.sec[secACL] = access
+		n.ACL = access
 		n.HasACL = true
 	}
 	if n.IsDir() {
-		n.sec[secDefaultACL] = def
+		n.DefaultACL = def
 	}
 }
 
 // publishCreate puts the inode, the entry and the folder's delta, opens the new inode if asked, and publishes.
-func (o *op) publishCreate(m *wirepb.CreateRequest, entry *dirent) error {
+func (o *op) publishCreate(m *wirepb.CreateRequest, entry *record.Dirent) error {
 	n, folder := &o.child, &o.folder
-	if m.Open && writes(m.Flags) {
+	if m.Open && record.Writes(m.Flags) {
 		n.SizeValid = false
-		n.flags |= recWritten
+		n.State |= record.StateWritten
 	}
 	if m.Tmpfile {
 		n.Nlink = 0
-		n.flags |= recTmpfile
-		if m.Flags&oExcl != 0 {
-			n.flags |= recNoLink
+		n.State |= record.StateTmpfile
+		if m.Flags&record.OExcl != 0 {
+			n.State |= record.StateNoLink
 		}
 		o.putOrphan(n.FID)
 	} else {
 		if err := o.putNew(folder.FID, entry, &o.free); err != nil {
 			return err
 		}
-		o.trackName(createType(n), n, parentLink{folder.FID, m.Name})
+		o.trackName(createType(n), n, record.Link{Dir: folder.FID, Name: m.Name})
 	}
 	if o.h.controls.lateAttrs.On() {
 		o.putBySteps(n)
@@ -405,6 +406,18 @@ func (o *op) publishCreate(m *wirepb.CreateRequest, entry *dirent) error {
 	}
 	if err != nil && r.Handle != 0 {
 		o.dropOpen(n.FID, r.Handle)
+	}
+	return err
+}
+
+// openExisting opens the file that a create has found under its name. The kernel has checked that the caller may create a file, and checks nothing
+// of the one that is opened instead. Where the ids alone do not permit the open, the kernel is made to decide.
+func (o *op) openExisting(f fid.FID, m *wirepb.CreateRequest) error {
+	checked := o.cred.Checked() || o.cred.Possible != nil
+	m.Caller.Claims &^= uint32(attr.ClaimChecked)
+	err := o.openFID(f, m.Flags|record.OCreat, m.Caller, m.Want, 0)
+	if checked && errors.Is(err, status.Access) {
+		return record.ErrUnchecked
 	}
 	return err
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -52,7 +53,7 @@ func got[T any](v T, err error) func(testing.TB) T {
 // small makes a file with a component on the MDT, open for write.
 func (cl *client) small(name string, end uint64) (f fid.FID, handle uint64) {
 	cl.t.Helper()
-	r := got(cl.make(root, fid.Root, name, reg|0o644, withLayout(onMDT(end)), withOpen(oRdwr)))(cl.t)
+	r := got(cl.make(root, fid.Root, name, reg|0o644, withLayout(onMDT(end)), withOpen(record.ORdwr)))(cl.t)
 	return fidOf(r.Attr), r.Handle
 }
 
@@ -125,7 +126,7 @@ func (c *cluster) entry(path string) (found *stats.Entry) {
 func randomExtent(rnd *rand.Rand, end int) *wirepb.DataExtent {
 	point := func() int {
 		at := rnd.IntN(end + wire.DataBlock)
-		return min(end, max(0, []int{at, at &^ (wire.DataBlock - 1), pieceStart(pieceAt(at)) + rnd.IntN(3) - 1, rnd.IntN(200)}[rnd.IntN(4)]))
+		return min(end, max(0, []int{at, at &^ (wire.DataBlock - 1), record.PieceStart(record.PieceAt(at)) + rnd.IntN(3) - 1, rnd.IntN(200)}[rnd.IntN(4)]))
 	}
 	a, b := point(), point()
 	x, length := &wirepb.DataExtent{Offset: uint64(min(a, b))}, max(a, b)-min(a, b)
@@ -190,7 +191,7 @@ func TestDataFollowsAModel(t *testing.T) {
 					c.restart(true)
 					checkDevice(t, c.dev)
 					cl, m = c.client(), durable
-					got(cl.open(root, f, oRdwr))(t)
+					got(cl.open(root, f, record.ORdwr))(t)
 				}
 				r := dataOf(f)
 				for range 1 + rnd.IntN(4) {
@@ -231,7 +232,7 @@ func TestLifeOfASmallFile(t *testing.T) {
 		t.Errorf("open: %v with %d bytes", r, len(bulk))
 	}
 	tight, bulk := b.openData(root, f, 0, 4999)
-	blind, secret := b.openData(who{uid: 8, gid: 8}, f, oWronly, smallEnd)
+	blind, secret := b.openData(who{uid: 8, gid: 8}, f, record.OWronly, smallEnd)
 	if len(bulk)+len(secret) != 0 {
 		t.Errorf("%d bytes without room for all, %d for who may not read", len(bulk), len(secret))
 	}
@@ -253,7 +254,7 @@ func TestRefusedData(t *testing.T) {
 	good, handle := cl.small("good", mib)
 	f, _ := cl.small("f", smallEnd)
 	foreign, _ := c.client().small("foreign", smallEnd)
-	plain := cl.must(fid.Root, "plain", reg|0o644, withLayout(threeParts()), withOpen(oRdwr))
+	plain := cl.must(fid.Root, "plain", reg|0o644, withLayout(threeParts()), withOpen(record.ORdwr))
 	many := dataOf(f)
 	for range wire.DataExtentsMax {
 		many.Data = append(many.Data, bytesAt(0, 1, 1))
@@ -302,7 +303,7 @@ func TestRefusedData(t *testing.T) {
 func TestDataLocks(t *testing.T) {
 	c := newCluster(t)
 	a, b := c.holding(func(h *holder) { h.bits = allBits | ldlm.DOM }), c.holding(func(h *holder) { h.bits, h.never = 0, true })
-	made := got(a.make(root, fid.Root, "f", reg|0o644, withLayout(onMDT(smallEnd)), withOpen(oRdwr)))(t)
+	made := got(a.make(root, fid.Root, "f", reg|0o644, withLayout(onMDT(smallEnd)), withOpen(record.ORdwr)))(t)
 	f := fidOf(made.Attr)
 	if l := made.Locks; len(l) != 2 || l[0].Bits != uint32(allBits) || l[1].Bits != uint32(ldlm.DOM) || l[1].Mode != uint32(ldlm.PW) {
 		t.Fatalf("locks of the create: %v", l)
@@ -366,7 +367,7 @@ func TestSwapOfData(t *testing.T) {
 	long, short := bytesAt(0, 100<<10, 'g'), bytesAt(0, 5000, 'f')
 	before := got(b.bring(dataOf(g, long)))(t)[0].Version
 	f := a.must(fid.Root, "f", reg|0o644, withLayout(onMDT(smallEnd)))
-	a.openData(root, f, oRdwr, 0)
+	a.openData(root, f, record.ORdwr, 0)
 	called, done := a.h.next(), make(chan error)
 	go func() { _, err := a.swap(root, f, g); done <- err }()
 	<-called
@@ -399,7 +400,7 @@ func TestReplayOfDataWithoutAClient(t *testing.T) {
 	c := newCluster(t, windowed, func(c *cluster) { c.window, c.shares = 300*time.Millisecond, true })
 	a, b := c.keeper(), c.keeper()
 	f, handle := a.small("f", smallEnd)
-	r := got(b.open(root, f, oRdwr))(t)
+	r := got(b.open(root, f, record.ORdwr))(t)
 	got(b.bring(lastOf(f, r.Handle, bytesAt(0, 9000, 'b'))))(t)
 	got(a.bring(dataOf(f, bytesAt(1, 3, 'a'))))(t)
 	got(a.bring(lastOf(f, handle, bytesAt(2, 1, 'c'))))(t)
@@ -415,7 +416,7 @@ func TestReplayOfDataWithoutAClient(t *testing.T) {
 
 // changeData makes or finds a file, and writes to it if it has a component on the MDT.
 func changeData(cl *client, rnd *rand.Rand, p fid.FID, name string) {
-	r, err := cl.make(root, p, name, reg|0o644, withLayout(onMDT(smallEnd)), withOpen(oRdwr))
+	r, err := cl.make(root, p, name, reg|0o644, withLayout(onMDT(smallEnd)), withOpen(record.ORdwr))
 	if err != nil {
 		return
 	}
@@ -543,18 +544,4 @@ func BenchmarkReportsWithData(b *testing.B) {
 	}
 }
 
-// FuzzDataSection: a section that is taken for valid can be read, and is written back with the same meaning.
-func FuzzDataSection(f *testing.F) {
-	f.Add(append(make([]byte, dataAtBlocks), 1, 1, 3, 2, 'x'))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		var n, back inode
-		if n.sec[secData] = b; !validData(b) {
-			return
-		}
-		d := n.data()
-		(&op{e: env.New()}).setData(&back, &d)
-		if !validData(back.sec[secData]) || back.space() != n.space() || fmt.Sprint(back.data()) != fmt.Sprint(d) {
-			t.Errorf("%x is written as %x", b, back.sec[secData])
-		}
-	})
-}
+func trimZeros(b []byte) []byte { return bytes.TrimRight(b, "\x00") }

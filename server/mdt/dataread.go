@@ -6,6 +6,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // readData answers with bytes of a file's component on the MDT. It takes no lock: the client holds DOM, so only its own requests, and the
@@ -26,15 +27,15 @@ func (o *op) readData() error {
 		return status.Errorf(status.Invalid, "mdt: a read of %d bytes, at most %d", m.Length, layout.MaxOnMDT)
 	}
 	n := &o.child
-	for tried := (stamp{}); ; tried = n.own {
+	for tried := (record.Stamp{}); ; tried = n.Own {
 		if err := o.get(f, n); err != nil {
 			return err
 		}
-		if err != nil && n.own == tried {
+		if err != nil && n.Own == tried {
 			return err
 		}
 		if m.Length > 0 && (o.policy == nil || o.xs.holds(f) == 0) { // A mount asks as root, which may be squashed.
-			if err := permission(&o.cred, n, mayRead); err != nil {
+			if err := record.Permission(&o.cred, n, record.Read); err != nil {
 				return err
 			}
 		}
@@ -42,16 +43,16 @@ func (o *op) readData() error {
 			break
 		}
 	}
-	o.reads(n.own)
+	o.reads(n.Own)
 	o.rep.readData.Data = o.putData(&o.rep.data, n)
 	o.c.Reply = &o.rep.readData
 	return nil
 }
 
 // sendData makes n's bytes from an offset on the bulk of the answer: up to the data's end, at most length.
-func (o *op) sendData(n *inode, offset, length int) error {
-	d := n.data()
-	if length = min(length, d.size-offset); length <= 0 {
+func (o *op) sendData(n *record.Inode, offset, length int) error {
+	d := n.Data()
+	if length = min(length, d.Size-offset); length <= 0 {
 		return nil
 	}
 	b := o.c.BulkBuffer(length)[:length]
@@ -65,11 +66,11 @@ func (o *op) sendData(n *inode, offset, length int) error {
 }
 
 // putData fills m with what is known of n's bytes on the MDT, and returns it. It is empty for a file without such a component.
-func (o *op) putData(m *wirepb.Data, n *inode) *wirepb.Data {
+func (o *op) putData(m *wirepb.Data, n *record.Inode) *wirepb.Data {
 	m.Size, m.Present, m.Version, m.Mtime, m.Gather = 0, nil, 0, 0, 0
-	if end := n.onMDT(); end > 0 {
-		d := n.data()
-		m.Size, m.Present, m.Version, m.Mtime = uint64(d.size), n.present(), d.version, d.mtime
+	if end := n.OnMDT(); end > 0 {
+		d := n.Data()
+		m.Size, m.Present, m.Version, m.Mtime = uint64(d.Size), n.Present(), d.Version, d.Mtime
 		if o.mayGather(n, int64(end)) {
 			m.Gather = uint64(end)
 		}
@@ -79,13 +80,13 @@ func (o *op) putData(m *wirepb.Data, n *inode) *wirepb.Data {
 
 // grantData tries to give the client DOM with an open of n, in a lock of its own.
 // Precondition: OPEN of n is held, so that its data is still as it was read; or n is new.
-func (o *op) grantData(n *inode, want *wirepb.LockWant, flags uint32) {
-	if ldlm.Bits(want.GetTryBits())&ldlm.DOM == 0 || o.xs.locks == nil || n.onMDT() == 0 {
+func (o *op) grantData(n *record.Inode, want *wirepb.LockWant, flags uint32) {
+	if ldlm.Bits(want.GetTryBits())&ldlm.DOM == 0 || o.xs.locks == nil || n.OnMDT() == 0 {
 		return
 	}
 	w := &o.rep.dataWant
 	w.Mode, w.Bits = uint32(ldlm.PR), uint32(ldlm.DOM)
-	if writes(flags) || flags&oTrunc != 0 {
+	if record.Writes(flags) || flags&record.OTrunc != 0 {
 		w.Mode = uint32(ldlm.PW)
 	}
 	o.dataGranted = o.h.ldlm.Grant(o.e, o.xs.locks, ldlm.InodeRes(n.FID), w, &o.rep.dataGrant)
@@ -100,11 +101,14 @@ func (o *op) ungrantData() {
 }
 
 // knowsData refuses a file with a component on the MDT to a client that would take it for a hole.
-func (o *op) knowsData(n *inode) error {
-	if n.onMDT() > 0 && !o.x.Features().Has(wire.FeatureData) {
+func (o *op) knowsData(n *record.Inode) error {
+	if n.OnMDT() > 0 && !o.x.Features().Has(wire.FeatureData) {
 		return errOldClient
 	}
 	return nil
 }
 
 var errOldClient = status.Errorf(status.NotSupport, "mdt: the file has data on the MDT, which takes a later version of the client")
+
+// Records count space in the unit that the protocol states.
+var _ [wire.DataBlock]byte = [record.DataBlock]byte{}

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 )
 
@@ -105,7 +106,7 @@ func (h *Handler) hasLimit(a *quota.Account) bool { return a.Held.Load() && h.li
 
 // mayGather reports whether writers may gather what they write to n's component, which ends at end. Under a limit they may while it is far,
 // and what the component can still take is set aside until the last of them is done, or it is recalled.
-func (o *op) mayGather(n *inode, end int64) bool {
+func (o *op) mayGather(n *record.Inode, end int64) bool {
 	may := !o.h.short(o.now)
 	if o.h.accounting.off() {
 		return may
@@ -114,7 +115,7 @@ func (o *op) mayGather(n *inode, end int64) bool {
 	if !slices.ContainsFunc(a.Of[:], o.h.hasLimit) {
 		return may
 	}
-	rest := end - n.space()
+	rest := end - n.Space()
 	may = may && o.isWriter(n.FID)
 	for _, account := range a.Of {
 		may = may && (!o.h.hasLimit(account) || o.h.o.Limits.Far(account, rest))
@@ -123,7 +124,7 @@ func (o *op) mayGather(n *inode, end int64) bool {
 }
 
 // needs notes that the limits of n's owner have to allow so many bytes more.
-func (o *op) needs(n *inode, bytes int64) {
+func (o *op) needs(n *record.Inode, bytes int64) {
 	if o.h.accounting.off() {
 		return
 	}
@@ -162,7 +163,7 @@ func (o *op) allow() (again bool, err error) {
 }
 
 // chargeSpace charges n's owner for bytes on the MDT. More is in the book at once: what was set aside for it ends before the transaction is published.
-func (o *op) chargeSpace(n *inode, bytes int64) {
+func (o *op) chargeSpace(n *record.Inode, bytes int64) {
 	if bytes == 0 || o.h.accounting.off() {
 		return
 	}

@@ -1,17 +1,19 @@
 package mdt
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // draft is the data of one file while the extents of a report change it. Each piece is read and put once, however many of them meet it.
 type draft struct {
-	data
+	record.Data
 	o    *op
 	file fid.FID
 	// changed are the pieces that differ from what is stored, in the order of their numbers.
@@ -25,10 +27,10 @@ type draftPiece struct {
 }
 
 // writeData puts what the extents of a report make of n's pieces, and changes n's section, which the caller puts.
-func (o *op) writeData(n *inode, r *wirepb.SizeReport) error {
+func (o *op) writeData(n *record.Inode, r *wirepb.SizeReport) error {
 	d := &o.draft
-	d.data, d.o, d.file, d.changed = n.data(), o, n.FID, d.changed[:0]
-	end := uint64(n.onMDT())
+	d.Data, d.o, d.file, d.changed = n.Data(), o, n.FID, d.changed[:0]
+	end := uint64(n.OnMDT())
 	for _, x := range r.Data {
 		if err := d.apply(x, end); err != nil {
 			return err
@@ -37,17 +39,17 @@ func (o *op) writeData(n *inode, r *wirepb.SizeReport) error {
 	for _, p := range d.changed {
 		switch {
 		case p.number == 0:
-			d.inline = p.bytes
+			d.Inline = p.bytes
 			continue
 		case len(p.bytes) > 0:
 			o.tx.Put(o.h.tables.Data, o.pieceKey(n.FID, p.number), p.bytes)
-		case d.pieces.has(p.number):
+		case d.Pieces.Has(p.number):
 			o.tx.Delete(o.h.tables.Data, o.pieceKey(n.FID, p.number))
 		}
-		d.pieces.set(p.number, p.number+1, len(p.bytes) > 0)
+		d.Pieces.Set(p.number, p.number+1, len(p.bytes) > 0)
 	}
-	d.version, d.mtime = o.nextVersion(d.version), max(d.mtime, r.DataMtime)
-	o.setData(n, &d.data)
+	d.Version, d.Mtime = o.nextVersion(d.Version), max(d.Mtime, r.DataMtime)
+	n.SetData(o.e, &d.Data)
 	return nil
 }
 
@@ -60,13 +62,13 @@ func (d *draft) apply(x *wirepb.DataExtent, end uint64) error {
 	case end == 0 || x.Offset > end || length > end-x.Offset:
 		return status.Errorf(status.Invalid, "mdt: %d bytes at %d of %v, which has room for %d on the MDT", length, x.Offset, d.file, end)
 	case x.Cut:
-		err := d.punch(at, d.size)
-		d.size = at
+		err := d.punch(at, d.Size)
+		d.Size = at
 		return err
 	case len(x.Bytes) > 0:
 		return d.write(x.Bytes, at)
 	default:
-		return d.punch(at, min(at+int(length), d.size))
+		return d.punch(at, min(at+int(length), d.Size))
 	}
 }
 
@@ -75,7 +77,7 @@ func blocksTo(offset int) int { return (offset + wire.DataBlock - 1) / wire.Data
 
 func (d *draft) write(b []byte, offset int) error {
 	end := offset + len(b)
-	for number := pieceAt(offset); number <= pieceAt(end-1); number++ {
+	for number := record.PieceAt(offset); number <= record.PieceAt(end-1); number++ {
 		p, from, to, err := d.open(number, offset, end)
 		if err != nil {
 			return err
@@ -89,8 +91,8 @@ func (d *draft) write(b []byte, offset int) error {
 		}
 		b = b[copy(p.bytes[from:to], b):]
 	}
-	d.blocks.set(offset/wire.DataBlock, blocksTo(end), true)
-	d.size = max(d.size, end)
+	d.Blocks.Set(offset/wire.DataBlock, blocksTo(end), true)
+	d.Size = max(d.Size, end)
 	return nil
 }
 
@@ -99,33 +101,33 @@ func (d *draft) punch(offset, end int) error {
 	if offset >= end {
 		return nil
 	}
-	for number := pieceAt(offset); number <= pieceAt(end-1); number++ {
+	for number := record.PieceAt(offset); number <= record.PieceAt(end-1); number++ {
 		p, from, to, err := d.open(number, offset, end)
 		if err != nil {
 			return err
 		}
 		clear(p.bytes[min(from, len(p.bytes)):min(to, len(p.bytes))])
-		p.bytes = p.bytes[:len(trimZeros(p.bytes))]
+		p.bytes = p.bytes[:len(bytes.TrimRight(p.bytes, "\x00"))]
 	}
 	whole := end / wire.DataBlock
-	if end == d.size {
+	if end == d.Size {
 		whole = blocksTo(end)
 	}
-	d.blocks.set(blocksTo(offset), whole, false)
+	d.Blocks.Set(blocksTo(offset), whole, false)
 	return nil
 }
 
 // open returns a piece for a change of the file's bytes [offset, end), which are its bytes [from, to). It is read only if some of it stays.
 func (d *draft) open(number, offset, end int) (p *draftPiece, from, to int, err error) {
-	start, next := pieceStart(number), pieceStart(number+1)
+	start, next := record.PieceStart(number), record.PieceStart(number+1)
 	i, found := slices.BinarySearchFunc(d.changed, number, func(p draftPiece, n int) int { return p.number - n })
 	if !found {
 		d.changed = slices.Insert(d.changed, i, draftPiece{number: number})
 	}
 	p = &d.changed[i]
-	if !found && (offset > start || end < min(next, d.size)) {
+	if !found && (offset > start || end < min(next, d.Size)) {
 		var stored []byte
-		if stored, err = d.o.piece(d.file, &d.data, number); len(stored) > 0 {
+		if stored, err = d.o.piece(d.file, &d.Data, number); len(stored) > 0 {
 			p.bytes = append(d.room(number), stored...)
 		}
 	}
@@ -134,7 +136,7 @@ func (d *draft) open(number, offset, end int) (p *draftPiece, from, to int, err 
 
 // room is empty memory that a piece fits in.
 func (d *draft) room(number int) []byte {
-	return d.o.e.Alloc(pieceStart(number+1) - pieceStart(number))[:0]
+	return d.o.e.Alloc(record.PieceStart(number+1) - record.PieceStart(number))[:0]
 }
 
 // load is what the reports of one request bring.
@@ -176,30 +178,30 @@ func (o *op) takeData(f *reportedFile, r *wirepb.SizeReport, full bool) error {
 		return status.Errorf(status.BadHandle, "mdt: data for %v from a client that is no writer of it", f.FID)
 	}
 	o.behind(st.swapped)
-	before := f.space()
-	if err := o.writeData(&f.inode, r); err != nil {
+	before := f.Space()
+	if err := o.writeData(&f.Inode, r); err != nil {
 		return err
 	}
-	if f.grown = f.space() - before; f.grown <= 0 || !r.Check {
+	if f.grown = f.Space() - before; f.grown <= 0 || !r.Check {
 		return nil
 	}
 	if full {
 		return status.Errorf(status.NoSpace, "mdt: %s has no space for data", o.h.o.Name)
 	}
 	if !r.Exempt {
-		o.needs(&f.inode, f.grown)
+		o.needs(&f.Inode, f.grown)
 	}
 	return nil
 }
 
 // replayData writes what the reports of a replay bring for n, and tells whether there is any. Bytes for a component that the file does not have are
 // left out, so that those of other files are not refused with them: that takes a lost exchange of layouts, which commit on share rules out.
-func (o *op) replayData(n *inode, reports []*wirepb.SizeReport) bool {
+func (o *op) replayData(n *record.Inode, reports []*wirepb.SizeReport) bool {
 	i := slices.IndexFunc(reports, func(r *wirepb.SizeReport) bool { return reportFID(r) == n.FID })
 	if i < 0 || len(reports[i].Data) == 0 {
 		return false
 	}
-	before := n.space()
+	before := n.Space()
 	err := o.writeData(n, reports[i])
 	reports[i].Seq = 0 // Once, however many outcomes name the file.
 	if err != nil {
@@ -207,6 +209,6 @@ func (o *op) replayData(n *inode, reports []*wirepb.SizeReport) bool {
 		o.h.log.Error("data of a replay is lost", "target", o.h.o.Name, "peer", o.x.Peer, "err", err)
 		return false
 	}
-	o.chargeSpace(n, n.space()-before)
+	o.chargeSpace(n, n.Space()-before)
 	return true
 }

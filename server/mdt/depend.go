@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -32,7 +33,7 @@ const depsMax = 7
 
 // depends declares that the operation rests on what s stamped.
 // Precondition: what is stamped is locked, so that it stays until the operation is published.
-func (o *op) depends(s stamp) {
+func (o *op) depends(s record.Stamp) {
 	if !o.h.controls.untracked.On() {
 		o.deps = append(o.deps, s)
 	}
@@ -44,20 +45,20 @@ func (o *op) absent(folder fid.FID, s *slot) {
 	if o.h.controls.untracked.On() {
 		return
 	}
-	o.depends(stamp{})
+	o.depends(record.Stamp{})
 	o.behind(o.h.sharing.removed.find(removalKey(folder, s.cookie), o.h.dev.Committed()))
 }
 
 // behind notes a stamp that the operation rests on besides those it declares: only commit on share looks at it.
-func (o *op) behind(s stamp) {
-	if s.transno > o.beyond && o.shares(s, o.h.dev.Committed()) {
-		o.beyond = s.transno
+func (o *op) behind(s record.Stamp) {
+	if s.Transno > o.beyond && o.shares(s, o.h.dev.Committed()) {
+		o.beyond = s.Transno
 	}
 }
 
 // shares reports whether s is another client's change that is not on disk.
-func (o *op) shares(s stamp, committed store.Transno) bool {
-	return s.client != o.client && s.transno > committed
+func (o *op) shares(s record.Stamp, committed store.Transno) bool {
+	return s.Client != o.client && s.Transno > committed
 }
 
 // agree is called once when all is declared. An error, and the operation must not be carried out: it returns it as it is.
@@ -74,24 +75,24 @@ func (o *op) agree() error {
 	need, committed := o.beyond, o.h.dev.Committed()
 	for _, s := range o.deps {
 		if o.shares(s, committed) {
-			need = max(need, s.transno)
+			need = max(need, s.Transno)
 		}
 	}
 	return o.awaitShared(need)
 }
 
 // reads notes that the answer shows what s stamped. settled ends a reading operation.
-func (o *op) reads(s stamp) {
+func (o *op) reads(s record.Stamp) {
 	if o.h.sharing.level.Load() == shareReads && o.shares(s, o.h.dev.Committed()) {
-		o.shown = max(o.shown, s.transno)
+		o.shown = max(o.shown, s.Transno)
 	}
 }
 
 // readsInode notes that the answer shows an inode's attributes.
-func (o *op) readsInode(n *inode) {
-	o.reads(n.own)
+func (o *op) readsInode(n *record.Inode) {
+	o.reads(n.Own)
 	if n.IsDir() {
-		o.reads(n.content)
+		o.reads(n.Content)
 	}
 }
 
@@ -99,4 +100,4 @@ func (o *op) readsInode(n *inode) {
 func (o *op) settled() error { return o.awaitShared(o.shown) }
 
 // newDeps makes room for the declared dependencies of an op.
-func newDeps() []stamp { return slices.Grow([]stamp(nil), depsMax) }
+func newDeps() []record.Stamp { return slices.Grow([]record.Stamp(nil), depsMax) }

@@ -5,11 +5,11 @@ import (
 	"math"
 	"strings"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // This file keeps a client inside its fileset. Every FID that it names is followed up its parent links, so nothing has to be done at a rename.
@@ -25,13 +25,13 @@ func (o *op) top() (fid.FID, error) {
 	at := rootFID
 	for name := range strings.SplitSeq(o.policy.Fileset[1:], "/") {
 		d, _, err := o.find(at, append(o.e.Alloc(len(name))[:0], name...))
-		if errors.Is(err, status.NotExist) || err == nil && uint32(d.kind) != attr.DirentType(attr.TypeDir) {
+		if errors.Is(err, status.NotExist) || err == nil && !d.IsDir() {
 			err = status.Errorf(status.Stale, "mdt: the fileset %s of the nodemap %v is no folder: make it, or see lctl nodemap_set_fileset", o.policy.Fileset, o.policy)
 		}
 		if err != nil {
 			return fid.FID{}, err
 		}
-		at = d.child
+		at = d.Child
 	}
 	o.fileset = at
 	return at, nil
@@ -53,21 +53,21 @@ func (o *op) reach(f fid.FID) error {
 	if held && op != wire.OpOpen && op != wire.OpLink {
 		return nil
 	}
-	for tried := (stamp{transno: math.MaxUint64}); ; {
+	for tried := (record.Stamp{Transno: math.MaxUint64}); ; {
 		n := &o.fence
 		if err := o.get(f, n); err != nil {
 			return err
 		}
 		switch {
-		case o.isTop(f), n.Nlink == 0 && (held || o.xs.hasFolder(f)), n.lostLinks() && o.xs.saw(f, o.policy.Fileset):
+		case o.isTop(f), n.Nlink == 0 && (held || o.xs.hasFolder(f)), n.LostLinks() && o.xs.saw(f, o.policy.Fileset):
 			return nil
 		case n.Nlink == 0:
 			return status.Stale
-		case n.own == tried: // Else it may have been moved during the walk.
+		case n.Own == tried: // Else it may have been moved during the walk.
 			o.note(o.h.guarding.fids, "FID refused: it is outside of the client's fileset", "fid", f.String())
 			return status.Stale
 		}
-		tried = n.own
+		tried = n.Own
 		if links, err := o.linksInside(n); err != nil || len(links) > 0 {
 			return err
 		}
@@ -75,8 +75,8 @@ func (o *op) reach(f fid.FID) error {
 }
 
 // linksInside returns those of n's parent links that are in the fileset. n may be o.fence, which is overwritten.
-func (o *op) linksInside(n *inode) ([]byte, error) {
-	rest := n.sec[secLinks]
+func (o *op) linksInside(n *record.Inode) (record.Links, error) {
+	rest := n.Links
 	if !o.policy.Fenced() {
 		return rest, nil
 	}
@@ -84,18 +84,18 @@ func (o *op) linksInside(n *inode) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for inside := o.e.Alloc(len(rest))[:0]; ; {
-		l, next, ok, err := nextLink(rest)
-		if err != nil || !ok {
-			return inside, err
-		}
-		if ok, err = o.below(l.folder, top); err != nil {
+	inside := o.e.Alloc(len(rest))[:0]
+	for l, err := range rest.All {
+		if err != nil {
 			return nil, err
 		}
-		if rest = next; ok {
-			inside = appendLink(inside, l)
+		if ok, err := o.below(l.Dir, top); err != nil {
+			return nil, err
+		} else if ok {
+			inside = record.AppendLink(inside, l)
 		}
 	}
+	return inside, nil
 }
 
 // below reports whether a folder is top or lies under it.
@@ -109,25 +109,13 @@ func (o *op) below(folder, top fid.FID) (bool, error) {
 		} else if err != nil {
 			return false, err
 		}
-		l, ok := o.fence.parent()
+		l, ok := o.fence.Parent()
 		if !ok {
 			break
 		}
-		folder = l.folder
+		folder = l.Dir
 	}
 	return false, nil
-}
-
-// lostLinks reports whether n has names that its parent links had no room for.
-func (n *inode) lostLinks() bool {
-	if n.IsDir() {
-		return false
-	}
-	rest, ok := n.sec[secLinks], true
-	for i := uint32(0); i < n.Nlink && ok; i++ {
-		_, rest, ok, _ = nextLink(rest)
-	}
-	return !ok
 }
 
 // seenMax bounds export.seen. Past it any one is forgotten, and is stale to its client until that looks it up again.

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // lookupTries bounds how often a lookup starts over because the inode went between reading its entry and itself.
@@ -32,7 +33,7 @@ func (o *op) lookup() error {
 		if err := o.get(parent, &o.folder); err != nil {
 			return err
 		}
-		if err := search(&o.cred, &o.folder); err != nil {
+		if err := record.MaySearch(&o.cred, &o.folder); err != nil {
 			return err
 		}
 		if err := wire.Name(m.Name); err != nil {
@@ -42,15 +43,15 @@ func (o *op) lookup() error {
 		if err != nil {
 			return o.notFound(parent, &free, err)
 		}
-		o.reads(d.stamp)
-		err = o.read(d.child, &o.child, want)
+		o.reads(d.Stamp)
+		err = o.read(d.Child, &o.child, want)
 		if errors.Is(err, status.Stale) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		if len(o.granted) > 0 && o.rep.grant.Bits&uint32(ldlm.Lookup) != 0 && !o.leads(parent, m.Name, d.child) {
+		if len(o.granted) > 0 && o.rep.grant.Bits&uint32(ldlm.Lookup) != 0 && !o.leads(parent, m.Name, d.Child) {
 			o.ungrant()
 			want = 0 // A name that moves this fast is not worth a lock.
 			continue
@@ -77,7 +78,7 @@ func (o *op) notFound(parent fid.FID, s *slot, err error) error {
 // leads reports whether a name leads to f now.
 func (o *op) leads(folder fid.FID, name []byte, f fid.FID) bool {
 	d, _, err := o.find(folder, name)
-	return err == nil && d.child == f
+	return err == nil && d.Child == f
 }
 
 // getattr answers with an inode's attributes and layout. It waits for no lock and needs no permission: whoever has the FID
@@ -122,7 +123,7 @@ func (o *op) readlink() error {
 	if o.child.Type() != attr.TypeLink {
 		return status.Invalid
 	}
-	o.reads(o.child.own)
+	o.reads(o.child.Own)
 	o.c.Reply = o.entryReply(&o.child)
 	return nil
 }
@@ -172,7 +173,7 @@ func (o *op) unlockOne() {
 }
 
 // settleGrant makes sure that the lock granted by lockOne may go with n as the operation leaves it.
-func (o *op) settleGrant(n *inode) {
+func (o *op) settleGrant(n *record.Inode) {
 	if len(o.granted) > 0 && o.rep.grant.Bits&uint32(ldlm.Update) != 0 && !o.mayUpdate(n) {
 		o.ungrant()
 	}

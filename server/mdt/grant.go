@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/lockd"
 )
 
@@ -86,12 +87,12 @@ func (o *op) cancels(handles []uint64) error {
 // mayUpdate reports whether the client may cache what UPDATE covers of n as it was just read. Of a file: while its size is
 // the record's, or only this client can change it. Of a folder: when it changed it last itself, or when nobody has for a
 // while.
-func (o *op) mayUpdate(n *inode) bool {
+func (o *op) mayUpdate(n *record.Inode) bool {
 	switch {
 	case n.IsDir():
 		age := time.Duration(o.now.Sec-n.Ctime.Sec)*time.Second + time.Duration(o.now.Nsec) - time.Duration(n.Ctime.Nsec)
 		limit := time.Duration(o.h.ctimeAge.Load())
-		return limit == 0 || n.content.client == o.client || age >= limit
+		return limit == 0 || n.Content.Client == o.client || age >= limit
 	case n.IsFile() && !n.SizeValid:
 		mine, others := o.h.opens.writers(n.FID, o.xs)
 		return mine && !others
@@ -100,7 +101,7 @@ func (o *op) mayUpdate(n *inode) bool {
 }
 
 // read grants what is wanted of f and then reads it into n, so that what is read is covered by the lock.
-func (o *op) read(f fid.FID, n *inode, want ldlm.Bits) error {
+func (o *op) read(f fid.FID, n *record.Inode, want ldlm.Bits) error {
 	want = o.withoutWriters(f, want)
 	for {
 		got := o.grant(f, want, &o.rep.grant)

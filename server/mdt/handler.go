@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
@@ -28,9 +29,6 @@ import (
 	"github.com/strakefs/strake/store"
 	"golang.org/x/sync/semaphore"
 )
-
-// errFormat is a record on disk that this version does not read.
-var errFormat = errors.New("mdt: a record is damaged, or of a later version")
 
 // rootFID names the root folder.
 var rootFID = fid.Root
@@ -43,11 +41,11 @@ type Tables struct {
 // Specs are the tables that an MDT keeps on its device, in the order of the fields of Tables.
 func Specs() []store.Spec {
 	return []store.Spec{
-		{Name: "inode", Merger: inodeMerger{}, Ascending: true},
+		{Name: "inode", Merger: record.InodeMerger{}, Ascending: true},
 		{Name: "dirent", Scattered: true},
 		{Name: "xattr"},
 		{Name: "orphan"},
-		{Name: "sequence", Merger: useMerger{}},
+		{Name: "sequence", Merger: record.UseMerger{}},
 		{Name: "usage", Merger: quota.UsageMerger{}},
 		{Name: "changelog", Ascending: true},
 		{Name: "changelog_users"},
@@ -138,7 +136,7 @@ type Handler struct {
 	o          Options
 	dev        store.Device
 	tables     Tables
-	key        hashKey
+	key        record.HashKey
 	target     *target.Target
 	ldlm       *lockd.Server
 	users      folderUsers
@@ -187,7 +185,7 @@ func New(o Options) (*Handler, error) {
 		o.Clock = time.Now
 	}
 	h := &Handler{
-		o: o, usage: o.Usage, dev: o.Device, tables: o.Tables, key: hashKeyOf(o.Key), opens: newOpenTable(),
+		o: o, usage: o.Usage, dev: o.Device, tables: o.Tables, key: record.HashKeyOf(o.Key), opens: newOpenTable(),
 		log: o.Log, contextOf: (*rpc.Call).Context, restored: map[[16]byte][]*seqUse{},
 	}
 	if h.usage == nil {
@@ -249,7 +247,7 @@ func (h *Handler) start() error {
 	if err := h.makeRoot(e); err != nil {
 		return err
 	}
-	return h.loadSequences(e)
+	return h.loadSequences()
 }
 
 // Target is what the MDT's server offers under its name.

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -51,47 +52,38 @@ type Xattr struct {
 
 // DecodeInode reads an inode's record.
 func DecodeInode(k, v []byte) (*Inode, error) {
-	f, err := inodeKey(k)
+	f, err := record.ParseInodeKey(k)
 	if err != nil {
 		return nil, err
 	}
-	var n inode
-	if err := n.decode(f, v); err != nil {
+	var n record.Inode
+	if err := n.Decode(f, v); err != nil {
 		return nil, err
 	}
-	c := NewChecker(CheckOptions{})
-	if err := c.sections(&n); err != nil {
+	var l layout.Layout
+	if err := n.Verify(&l); err != nil {
 		return nil, err
 	}
 	x := &Inode{
-		Attr: n.Attr, Entries: n.entries, NoLink: n.flags&recNoLink != 0, MtimeSet: n.flags&recMtimeSet != 0,
-		Tmpfile: n.flags&recTmpfile != 0, Written: n.flags&recWritten != 0, Own: Stamp{n.own.transno, n.own.client},
-		Content: Stamp{n.content.transno, n.content.client}, Symlink: string(n.sec[secSymlink]),
-		ACLBytes: len(n.sec[secACL]), DefaultACLBytes: len(n.sec[secDefaultACL]),
-		LinksBytes: len(n.sec[secLinks]), XBytes: len(n.sec[secXattrs]),
-		DataSize: uint64(n.data().size), DataSpace: uint64(n.space()), DataVersion: n.data().version,
+		Attr: n.Attr, Entries: n.Entries, NoLink: n.State&record.StateNoLink != 0, MtimeSet: n.State&record.StateMtimeSet != 0,
+		Tmpfile: n.State&record.StateTmpfile != 0, Written: n.State&record.StateWritten != 0, Own: Stamp(n.Own),
+		Content: Stamp(n.Content), Symlink: string(n.Symlink),
+		ACLBytes: len(n.ACL), DefaultACLBytes: len(n.DefaultACL),
+		LinksBytes: len(n.Links), XBytes: len(n.Xattrs),
+		DataSize: uint64(n.Data().Size), DataSpace: uint64(n.Space()), DataVersion: n.Data().Version,
 	}
-	for s, to := range map[int]**layout.Layout{secLayout: &x.Layout, secDefault: &x.Default} {
-		if len(n.sec[s]) > 0 {
-			*to = &layout.Layout{}
-			if err := (*to).Decode(n.sec[s]); err != nil {
-				return nil, err
-			}
-		}
+	if len(n.Layout) > 0 {
+		x.Layout = &l
 	}
-	for rest := n.sec[secLinks]; len(rest) > 0; {
-		l, next, _, err := nextLink(rest)
-		if err != nil {
-			return nil, err
-		}
-		x.Links, rest = append(x.Links, Link{l.folder, string(l.name)}), next
+	if len(n.DefaultLayout) > 0 {
+		x.Default = &layout.Layout{}
+		_ = x.Default.Decode(n.DefaultLayout) // Verify has read all sections.
 	}
-	for rest := n.sec[secXattrs]; len(rest) > 0; {
-		a, next, err := nextXattr(rest)
-		if err != nil {
-			return nil, err
-		}
-		x.Xattrs, rest = append(x.Xattrs, Xattr{string(a.name), a.size, a.large, string(a.value)}), next
+	for l := range n.Links.All {
+		x.Links = append(x.Links, Link{l.Dir, string(l.Name)})
+	}
+	for a := range n.Xattrs.All {
+		x.Xattrs = append(x.Xattrs, Xattr{string(a.Name), a.Size, a.Large, string(a.Value)})
 	}
 	return x, nil
 }
@@ -108,16 +100,16 @@ type Entry struct {
 
 // DecodeEntry reads an entry's record.
 func DecodeEntry(k, v []byte) (Entry, error) {
-	var d dirent
-	if err := d.decode(k, v); err != nil {
+	var d record.Dirent
+	if err := d.Decode(k, v); err != nil {
 		return Entry{}, err
 	}
 	folder, err := fid.FromKey(k)
-	return Entry{folder, d.child, string(d.name), d.cookie, d.kind, d.run, Stamp{d.stamp.transno, d.stamp.client}}, err
+	return Entry{folder, d.Child, string(d.Name), d.Cookie, d.Kind, d.Run, Stamp(d.Stamp)}, err
 }
 
 // EntryKey is where the entries of a folder begin.
-func EntryKey(folder fid.FID) []byte { return appendDirentKey(nil, folder, 0) }
+func EntryKey(folder fid.FID) []byte { return record.AppendDirentKey(nil, folder, 0) }
 
 // Find looks a path up, from the root, by the entries' records; key is that of the hash of names.
 func Find(ctx context.Context, r target.Records, t Tables, key []byte, path string) (fid.FID, error) {
@@ -125,20 +117,20 @@ func Find(ctx context.Context, r target.Records, t Tables, key []byte, path stri
 	if len(key) != 16 {
 		return at, fmt.Errorf("mdt: the key of names has %d bytes, want 16", len(key))
 	}
-	hash := hashKeyOf(key)
+	hash := record.HashKeyOf(key)
 	for _, name := range strings.Split(path, "/") {
 		if name == "" || name == "." {
 			continue
 		}
-		h := hash.name([]byte(name))
+		h := hash.Hash([]byte(name))
 		found := fid.FID{}
-		err := r.Scan(ctx, t.Dirent, appendDirentKey(nil, at, h.cookie(0)), func(k, v []byte) bool {
-			var d dirent
-			if !bytes.HasPrefix(k, at.AppendKey(nil)) || d.decode(k, v) != nil || d.cookie/ordinals != uint64(h) {
+		err := r.Scan(ctx, t.Dirent, record.AppendDirentKey(nil, at, h.Cookie(0)), func(k, v []byte) bool {
+			var d record.Dirent
+			if !bytes.HasPrefix(k, at.AppendKey(nil)) || d.Decode(k, v) != nil || d.Cookie/record.Ordinals != uint64(h) {
 				return false
 			}
-			if string(d.name) == name {
-				found = d.child
+			if string(d.Name) == name {
+				found = d.Child
 			}
 			return found.IsZero()
 		})
@@ -169,15 +161,15 @@ func PathOf(ctx context.Context, r target.Records, t Tables, f fid.FID) (string,
 		if err != nil {
 			break
 		}
-		var n inode
-		if n.decode(f, v) != nil {
+		var n record.Inode
+		if n.Decode(f, v) != nil {
 			break
 		}
-		l, ok := n.parent()
+		l, ok := n.Parent()
 		if !ok {
 			break
 		}
-		names, f = append(names, string(l.name)), l.folder
+		names, f = append(names, string(l.Name)), l.Dir
 	}
 	names = append(names, f.String())
 	slices.Reverse(names)
@@ -186,13 +178,12 @@ func PathOf(ctx context.Context, r target.Records, t Tables, f fid.FID) (string,
 
 // DecodeSequence reads a sequence's record: whose it is, and the highest id in use. Key 0 holds the next sequence.
 func DecodeSequence(k, v []byte) (seq fid.Seq, uuid [16]byte, high uint32, err error) {
-	c := NewChecker(CheckOptions{})
-	c.sequence(k, v)
-	if len(c.found) > 0 {
-		return 0, uuid, 0, fmt.Errorf("%s", c.found[0].Detail)
+	var s record.Sequence
+	if err := s.Decode(k, v); err != nil {
+		return 0, uuid, 0, err
 	}
-	for s, u := range c.uses {
-		return s, [16]byte(v[8:24]), u.high, nil
+	if s.Seq == 0 {
+		s.Seq = max(fid.SeqFirst, record.NextSequence(k, v))
 	}
-	return c.nextSeq, uuid, 0, nil
+	return s.Seq, s.Holder, s.Use.High, nil
 }

@@ -2,7 +2,6 @@ package mdt
 
 import (
 	"bytes"
-	"fmt"
 
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/extent"
@@ -10,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -71,7 +71,7 @@ func (o *op) layoutIntent() error {
 
 // missing reads n's layout into o.wish, stretches it for a write to e, and tells which components that overlap e have no objects then, and whether there is
 // anything to do. Whoever writes the file already may ask; who does not needs permission to.
-func (o *op) missing(n *inode, e extent.Extent) (p layout.Places, changes bool, err error) {
+func (o *op) missing(n *record.Inode, e extent.Extent) (p layout.Places, changes bool, err error) {
 	if !n.IsFile() {
 		return 0, false, status.Errorf(status.Invalid, "mdt: only files have objects")
 	}
@@ -79,12 +79,12 @@ func (o *op) missing(n *inode, e extent.Extent) (p layout.Places, changes bool, 
 		if o.frozen() {
 			return 0, false, status.ReadOnly
 		}
-		if err := permission(&o.cred, n, mayWrite); err != nil {
+		if err := record.Permission(&o.cred, n, record.Write); err != nil {
 			return 0, false, err
 		}
 	}
-	if err := o.wish.Decode(n.sec[secLayout]); err != nil {
-		return 0, false, fmt.Errorf("%w: layout of %v: %w", errFormat, n.FID, err)
+	if err := n.DecodeLayout(&o.wish); err != nil {
+		return 0, false, err
 	}
 	stretched := o.wish.Stretch(e, o.h.o.Objects.HasRoom)
 	p = o.wish.Missing(e)
@@ -92,7 +92,7 @@ func (o *op) missing(n *inode, e extent.Extent) (p layout.Places, changes bool, 
 }
 
 // unchanged answers a request that might have changed n, and had no need to.
-func (o *op) unchanged(n *inode) error {
+func (o *op) unchanged(n *record.Inode) error {
 	if err := o.settled(); err != nil {
 		return err
 	}
@@ -104,20 +104,20 @@ func (o *op) unchanged(n *inode) error {
 // layout is another one by now.
 func (o *op) instantiate(f fid.FID, objects *osp.Allocation) (done bool, err error) {
 	n := &o.child
-	was := n.sec[secLayout]
+	was := n.Layout
 	o.locks.reset()
 	o.locks.child(f, ldlm.EX, ldlm.Layout, false)
 	o.locks.beside(f, ldlm.CR, ldlm.Update) // Nothing changes that UPDATE covers, but nobody else may put the record.
-	if !o.again.on && n.onMDT() > 0 {
+	if !o.again.on && n.OnMDT() > 0 {
 		o.locks.beside(f, ldlm.CW, ldlm.Open) // Nor may who brings data, and has UPDATE in the same mode.
 	}
 	if err := o.lockNamed(f); err != nil {
 		return false, err
 	}
-	if !o.again.on && !bytes.Equal(was, n.sec[secLayout]) {
+	if !o.again.on && !bytes.Equal(was, n.Layout) {
 		return false, nil
 	}
-	o.depends(n.own)
+	o.depends(n.Own)
 	if err := o.agree(); err != nil {
 		return false, err
 	}
@@ -129,11 +129,11 @@ func (o *op) instantiate(f fid.FID, objects *osp.Allocation) (done bool, err err
 	} else {
 		objects.Fill(&o.tmpl, o.tx, o.e)
 		o.tmpl.Change()
-		n.sec[secLayout] = o.encodeLayout(&o.tmpl)
+		n.Layout = o.encodeLayout(&o.tmpl)
 	}
-	if n.flags&recGiven != 0 { // Else the first write tells the new objects whose they are.
-		if err := o.tmpl.Decode(n.sec[secLayout]); err != nil {
-			return false, fmt.Errorf("%w: layout of %v: %w", errFormat, f, err)
+	if n.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
+		if err := n.DecodeLayout(&o.tmpl); err != nil {
+			return false, err
 		}
 		o.h.o.Objects.Chown(o.tx, o.e, &o.tmpl, objectOwner(n))
 	}

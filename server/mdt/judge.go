@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -59,7 +59,7 @@ func (r *Repairer) lock(p *Problem) {
 	case ProblemNoFolder, ProblemRoot, ProblemNames, ProblemCircle, ProblemLost:
 		s.rename(ldlm.EX)
 		for _, l := range r.linksOf(p.FID) {
-			s.folder(l.folder, ldlm.EX)
+			s.folder(l.Dir, ldlm.EX)
 		}
 		if !r.lost.IsZero() {
 			s.folder(r.lost, ldlm.EX)
@@ -131,22 +131,22 @@ func (r *Repairer) judgeEntry(p *Problem) error {
 	}
 	switch p.Kind {
 	case ProblemEntry:
-		twin, _, err := o.find(p.Folder, d.name)
-		return mustBe(!validName(d.name) || d.child == rootFID || err == nil && twin.cookie != d.cookie)
+		twin, _, err := o.find(p.Folder, d.Name)
+		return mustBe(!validName(d.Name) || d.Child == rootFID || err == nil && twin.Cookie != d.Cookie)
 	case ProblemPlace:
-		if uint64(o.h.key.name(d.name)) != d.cookie/ordinals {
+		if uint64(o.h.key.Hash(d.Name)) != d.Cookie/record.Ordinals {
 			return nil
 		}
-		first := dirent{}
-		key := appendDirentKey(o.e.Alloc(direntKeySize)[:0], p.Folder, d.cookie-d.cookie%ordinals)
+		first := record.Dirent{}
+		key := record.AppendDirentKey(o.e.Alloc(record.DirentKeySize)[:0], p.Folder, d.Cookie-d.Cookie%record.Ordinals)
 		v, err := r.dev.Get(o.e, o.h.tables.Dirent, key)
-		return mustBe(d.cookie%ordinals != 0 && (err != nil || first.decode(key, v) != nil || !first.run))
+		return mustBe(d.Cookie%record.Ordinals != 0 && (err != nil || first.Decode(key, v) != nil || !first.Run))
 	}
-	err = o.get(d.child, &o.other)
+	err = o.get(d.Child, &o.other)
 	if p.Kind == ProblemDangling {
 		return mustBe(errors.Is(err, status.Stale))
 	}
-	return mustBe(err == nil && d.kind != uint8(attr.DirentType(o.other.Mode)))
+	return mustBe(err == nil && d.Kind != o.other.Kind())
 }
 
 // entriesOf counts the entries of a folder and those that lead to folders, and tells their newest stamp.
@@ -157,15 +157,15 @@ func (r *Repairer) entriesOf(f fid.FID) (entries, subdirs uint64, newest store.T
 		if !bytes.HasPrefix(k, prefix) {
 			return false
 		}
-		var d dirent
-		if d.decode(k, v) != nil || len(d.name) == 0 {
+		var d record.Dirent
+		if d.Decode(k, v) != nil || len(d.Name) == 0 {
 			return true
 		}
 		entries++
-		if uint32(d.kind) == attr.DirentType(attr.TypeDir) {
+		if d.IsDir() {
 			subdirs++
 		}
-		newest = max(newest, d.stamp.transno)
+		newest = max(newest, d.Stamp.Transno)
 		return true
 	})
 	return entries, subdirs, newest, err
@@ -219,7 +219,7 @@ func (r *Repairer) isOrphan(f fid.FID) (bool, error) {
 }
 
 // judgeInode judges what an inode's record says.
-func (r *Repairer) judgeInode(p *Problem, n *inode) error {
+func (r *Repairer) judgeInode(p *Problem, n *record.Inode) error {
 	names := uint32(0)
 	if found := r.names[p.FID]; found != nil {
 		names = found.count
@@ -258,33 +258,33 @@ func (r *Repairer) judgeInode(p *Problem, n *inode) error {
 		return mustBe(uint64(n.Nlink) != p.want)
 	case ProblemEntries:
 		p.want = entries
-		return mustBe(n.IsDir() && n.entries != entries)
+		return mustBe(n.IsDir() && n.Entries != entries)
 	case ProblemStamp:
-		return mustBe(newest > n.content.transno)
+		return mustBe(newest > n.Content.Transno)
 	}
 	return fmt.Errorf("mdt: %w: a problem of kind %q", ErrNotRepaired, p.Kind)
 }
 
 // judgeCircle goes up from a folder, by parent links that the entries bear out.
-func (r *Repairer) judgeCircle(n *inode) error {
+func (r *Repairer) judgeCircle(n *record.Inode) error {
 	o := r.o
 	start := n.FID
 	o.step = *n
 	for range pathDepth {
-		l, ok := o.step.parent()
+		l, ok := o.step.Parent()
 		if !ok {
 			return fmt.Errorf("mdt: %w: the parent links of %v have to be mended first: repair again", ErrNotRepaired, o.step.FID)
 		}
-		if d, _, err := o.find(l.folder, l.name); err != nil || d.child != o.step.FID {
+		if d, _, err := o.find(l.Dir, l.Name); err != nil || d.Child != o.step.FID {
 			return fmt.Errorf("mdt: %w: the parent links of %v have to be mended first: repair again", ErrNotRepaired, o.step.FID)
 		}
-		switch l.folder {
+		switch l.Dir {
 		case start:
 			return nil
 		case rootFID:
 			return errPassed
 		}
-		if err := o.get(l.folder, &o.step); err != nil {
+		if err := o.get(l.Dir, &o.step); err != nil {
 			return err
 		}
 	}
@@ -303,11 +303,11 @@ func (r *Repairer) judgeXattr(p *Problem) error {
 	}
 	listed := false
 	if err == nil {
-		x, _, ok, err := findXattr(o.child.sec[secXattrs], name)
-		if err != nil {
+		x, err := o.child.Xattrs.Find(name)
+		if err != nil && !errors.Is(err, status.NoData) {
 			return err
 		}
-		listed = ok && x.large
+		listed = x.Large
 	}
 	_, err = r.dev.Get(o.e, o.h.tables.Xattr, o.xattrKey(f, name))
 	if err != nil && !errors.Is(err, store.ErrNotFound) {

@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -77,16 +78,16 @@ func (o *op) setDefault(f fid.FID, template []byte) error {
 	if err := o.lockOne(f, ldlm.EX, ldlm.Layout|ldlm.Update); err != nil {
 		return err
 	}
-	if err := mayChangeLayout(&o.cred, n); err != nil {
+	if err := record.MayChangeLayout(&o.cred, n); err != nil {
 		return err
 	}
-	o.depends(n.own)
-	o.depends(n.content)
+	o.depends(n.Own)
+	o.depends(n.Content)
 	if err := o.agree(); err != nil {
 		return err
 	}
 	o.beginTx()
-	n.sec[secDefault] = template
+	n.DefaultLayout = template
 	o.touch(n)
 	o.put(n, false)
 	o.trackOf(changelog.Layout, f)
@@ -98,17 +99,6 @@ func (o *op) setDefault(f fid.FID, template []byte) error {
 		o.h.setRootDefault(template)
 	}
 	return nil
-}
-
-// mayChangeLayout: the owner may, or who can write to the inode, but to no immutable or append-only one.
-func mayChangeLayout(c *attr.Cred, n *inode) error {
-	if n.Flags&(attr.FlagImmutable|attr.FlagAppend) != 0 {
-		return status.Perm
-	}
-	if owner(c, n) {
-		return nil
-	}
-	return permission(c, n, mayWrite)
 }
 
 // setRootDefault keeps the root folder's default where every create finds it.
@@ -145,25 +135,25 @@ func (o *op) restripeLocked(f fid.FID, objects *osp.Allocation) error {
 	if err := o.lockLayout(f, true); err != nil {
 		return err
 	}
-	if err := mayChangeLayout(&o.cred, n); err != nil {
+	if err := record.MayChangeLayout(&o.cred, n); err != nil {
 		return err
 	}
-	if n.flags&recWritten != 0 || n.Size > 0 {
+	if n.State&record.StateWritten != 0 || n.Size > 0 {
 		return status.Errorf(status.Exist, "mdt: the layout of a file that was written cannot change")
 	}
 	if o.h.opens.count(f) > 0 {
 		// Who has it open reads the old objects.
 		return status.Errorf(status.Busy, "mdt: the layout of an open file cannot change")
 	}
-	o.depends(n.own)
-	o.depends(n.content)
+	o.depends(n.Own)
+	o.depends(n.Content)
 	if err := o.agree(); err != nil {
 		return err
 	}
 	o.beginTx()
 	gen := uint32(1)
-	if len(n.sec[secLayout]) > 0 {
-		if err := o.tmpl.Decode(n.sec[secLayout]); err != nil {
+	if len(n.Layout) > 0 {
+		if err := o.tmpl.Decode(n.Layout); err != nil {
 			return err
 		}
 		gen = o.tmpl.Gen + 1
@@ -176,7 +166,7 @@ func (o *op) restripeLocked(f fid.FID, objects *osp.Allocation) error {
 	} else {
 		objects.Fill(&o.tmpl, o.tx, o.e)
 		o.tmpl.Gen = gen
-		n.sec[secLayout] = o.encodeLayout(&o.tmpl)
+		n.Layout = o.encodeLayout(&o.tmpl)
 	}
 	o.touch(n)
 	o.put(n, false)

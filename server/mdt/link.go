@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // link gives an inode one more name.
@@ -40,7 +41,7 @@ func (o *op) link() error {
 	}
 	o.locks.reset()
 	o.locks.folder(parent, ldlm.CW)
-	o.locks.name(parent, o.h.key.name(m.Name))
+	o.locks.name(parent, o.h.key.Hash(m.Name))
 	o.locks.child(f, ldlm.EX, ldlm.Update, false)
 	if err := o.lockAll(); err != nil {
 		return err
@@ -54,7 +55,7 @@ func (o *op) linkLocked(m *wirepb.LinkRequest, parent, f fid.FID) error {
 	if err := o.get(parent, folder); err != nil {
 		return err
 	}
-	if err := search(&o.cred, folder); err != nil {
+	if err := record.MaySearch(&o.cred, folder); err != nil {
 		return err
 	}
 	_, free, err := o.find(parent, m.Name)
@@ -67,27 +68,27 @@ func (o *op) linkLocked(m *wirepb.LinkRequest, parent, f fid.FID) error {
 	if err := o.get(f, n); err != nil {
 		return err
 	}
-	if err := mayCreate(&o.cred, folder); err != nil {
+	if err := record.MayCreate(&o.cred, folder); err != nil {
 		return err
 	}
 	switch {
 	case n.Flags&(attr.FlagAppend|attr.FlagImmutable) != 0, n.IsDir():
 		return status.Perm
-	case n.Nlink == 0 && (n.flags&recTmpfile == 0 || n.flags&recNoLink != 0):
+	case n.Nlink == 0 && (n.State&record.StateTmpfile == 0 || n.State&record.StateNoLink != 0):
 		return status.NotExist
 	case n.Nlink >= attr.LinkMax:
 		return status.TooManyLink
 	case folder.Flags&attr.FlagProjInh != 0 && folder.ProjID != n.ProjID:
 		return status.CrossDevice
 	}
-	o.depends(folder.own)
+	o.depends(folder.Own)
 	o.absent(parent, &free)
-	o.depends(n.own)
+	o.depends(n.Own)
 	if err := o.agree(); err != nil {
 		return err
 	}
 	o.beginTx()
-	entry := dirent{kind: uint8(attr.DirentType(n.Mode)), child: f, name: m.Name}
+	entry := record.Dirent{Kind: n.Kind(), Child: f, Name: m.Name}
 	if err := o.putNew(parent, &entry, &free); err != nil {
 		return err
 	}
@@ -95,13 +96,13 @@ func (o *op) linkLocked(m *wirepb.LinkRequest, parent, f fid.FID) error {
 	if n.Nlink == 0 {
 		kind = createType(n)
 		o.deleteOrphan(f)
-		n.flags &^= recTmpfile
+		n.State &^= record.StateTmpfile
 	}
 	n.Nlink++
 	o.touch(n)
-	o.addLink(n, parentLink{parent, m.Name})
+	n.AddParent(o.e, record.Link{Dir: parent, Name: m.Name})
 	o.put(n, false)
-	o.trackName(kind, n, parentLink{parent, m.Name})
+	o.trackName(kind, n, record.Link{Dir: parent, Name: m.Name})
 	o.delta(folder, 0, 1)
 	return o.commitEntry(o.entryReply(n), folder)
 }

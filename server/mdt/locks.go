@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/lockd"
 )
 
@@ -87,7 +88,7 @@ func (s *lockSet) folder(f fid.FID, m ldlm.Mode) {
 	s.add(want{res: ldlm.InodeRes(f), mode: m, bits: ldlm.Update, level: levelFolder})
 }
 
-func (s *lockSet) name(f fid.FID, h nameHash) {
+func (s *lockSet) name(f fid.FID, h record.NameHash) {
 	s.add(want{res: ldlm.NameRes(f, uint64(h)), mode: ldlm.EX, bits: ldlm.Update, level: levelName})
 }
 

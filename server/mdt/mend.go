@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/store"
 	"golang.org/x/sync/semaphore"
@@ -135,12 +136,12 @@ func (r *Repairer) list(problems []*Problem) error {
 	if len(l.asked) == 0 {
 		return nil
 	}
-	var n inode
+	var n record.Inode
 	var lay layout.Layout
 	return r.dev.Snapshot(func(v store.View) error {
 		return v.Scan(r.o.h.tables.Inode, nil, func(k, value []byte) bool {
 			f, err := fid.FromKey(k)
-			if err != nil || n.decode(f, value) != nil || !n.IsFile() || lay.Decode(n.sec[secLayout]) != nil {
+			if err != nil || n.Decode(f, value) != nil || !n.IsFile() || lay.Decode(n.Layout) != nil {
 				return true
 			}
 			for i := range lay.Components {
@@ -189,11 +190,11 @@ func (r *Repairer) tellOwner(ctx context.Context, f fid.FID) error {
 		if err := o.get(f, &o.child); err != nil {
 			return err
 		}
-		if !o.child.IsFile() || len(o.child.sec[secLayout]) == 0 {
+		if !o.child.IsFile() || len(o.child.Layout) == 0 {
 			return errPassed
 		}
-		if err := o.tmpl.Decode(o.child.sec[secLayout]); err != nil {
-			return fmt.Errorf("%w: layout of %v: %w", errFormat, f, err)
+		if err := o.child.DecodeLayout(&o.tmpl); err != nil {
+			return err
 		}
 		o.h.o.Objects.Chown(o.tx, o.e, &o.tmpl, objectOwner(&o.child))
 		return nil

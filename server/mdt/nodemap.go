@@ -2,7 +2,6 @@ package mdt
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"math"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
 )
 
@@ -119,7 +119,7 @@ func (o *op) named(k nodemap.Kind, id uint32) (uint32, error) {
 }
 
 // mapOwner maps the ids that a setattr sets on n. One that n is shown with stays what it is: chattr(1) sends the project back with the flags.
-func (o *op) mapOwner(a *attr.Attr, valid attr.Valid, n *inode) (err error) {
+func (o *op) mapOwner(a *attr.Attr, valid attr.Valid, n *record.Inode) (err error) {
 	one := func(bit attr.Valid, k nodemap.Kind, id, now uint32) uint32 {
 		if err != nil || !valid.Has(bit) {
 			return id
@@ -138,50 +138,47 @@ func (o *op) mapOwner(a *attr.Attr, valid attr.Valid, n *inode) (err error) {
 }
 
 // show makes the attributes of n in m the client's.
-func (o *op) show(m *wirepb.Attr, n *inode) {
+func (o *op) show(m *wirepb.Attr, n *record.Inode) {
 	m.Uid, _ = o.policy.ToClient(nodemap.UID, m.Uid)
 	m.Gid, _ = o.policy.ToClient(nodemap.GID, m.Gid)
 	m.Project, _ = o.policy.ToClient(nodemap.Project, m.Project)
-	if o.policy.Fenced() && n.lostLinks() {
+	if o.policy.Fenced() && n.LostLinks() {
 		o.xs.see(n.FID, o.policy.Fileset)
 	}
 }
 
-// kind is that of the id in an entry, if it has one.
-func (a acl) kind(i int) (nodemap.Kind, bool) {
-	if a.tag(i) == aclGroup {
-		return nodemap.GID, true
+// idKind is the kind of the id in an ACL entry.
+func idKind(group bool) nodemap.Kind {
+	if group {
+		return nodemap.GID
 	}
-	return nodemap.UID, a.tag(i) == aclUser
+	return nodemap.UID
 }
 
 // takeACL is parseACL with the ids mapped, in place. It refuses the squashed id: an ACL that was read and is written back would give to that what
 // belonged to those whom the client does not know.
-func (o *op) takeACL(value []byte) (acl, error) {
-	a, err := parseACL(value)
-	for i := range a.count() {
-		if k, ok := a.kind(i); ok {
-			id, known := o.policy.ToFS(k, a.id(i))
-			if !known {
-				return nil, o.unknown(status.Perm, k, a.id(i))
-			}
-			binary.LittleEndian.PutUint32(a.entry(i)[4:], id)
-		}
+func (o *op) takeACL(value []byte) (record.ACL, error) {
+	a, err := record.ParseACL(value)
+	if err != nil {
+		return nil, err
 	}
-	return a, err
+	return a, a.MapIDs(func(group bool, id uint32) (uint32, error) {
+		to, known := o.policy.ToFS(idKind(group), id)
+		if !known {
+			return 0, o.unknown(status.Perm, idKind(group), id)
+		}
+		return to, nil
+	})
 }
 
 // showACL is an ACL with the client's ids.
-func (o *op) showACL(a acl) acl {
-	if !o.policy.MapsAny() {
-		return a
-	}
-	a = o.e.Copy(a)
-	for i := range a.count() {
-		if k, ok := a.kind(i); ok {
-			id, _ := o.policy.ToClient(k, a.id(i))
-			binary.LittleEndian.PutUint32(a.entry(i)[4:], id)
-		}
+func (o *op) showACL(a record.ACL) record.ACL {
+	if o.policy.MapsAny() {
+		a = o.e.Copy(a)
+		_ = a.MapIDs(func(group bool, id uint32) (uint32, error) {
+			shown, _ := o.policy.ToClient(idKind(group), id)
+			return shown, nil
+		})
 	}
 	return a
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
@@ -43,7 +44,7 @@ type op struct {
 	fileset fid.FID
 	// Memory for the caller's groups, a walk to the fileset, capabilities and a seal.
 	groups  []uint32
-	fence   inode
+	fence   record.Inode
 	signed  layout.Layout
 	objects []permit.Object
 	sealed  []byte
@@ -69,13 +70,13 @@ type op struct {
 	dataGranted bool
 	// folder, to, child and other are the inodes of the operation, by their part in it.
 	// step is one of a walk, and the whiteout of a rename.
-	folder, to, child, other, step inode
+	folder, to, child, other, step record.Inode
 	move                           renaming
 	// again is what a replay knows of its first run; outcomes is what the reports of this one have made of their files.
 	again    again
 	outcomes []byte
 	// deps is what the operation has declared to depend on since it took its locks: see depend.go.
-	deps []stamp
+	deps []record.Stamp
 	// beyond is the newest change of another client that it rests on besides, shown the newest that its answer shows, and
 	// awaits what has to be on disk before it starts over; tries is how often it has waited for that.
 	beyond, shown, awaits store.Transno
@@ -288,13 +289,13 @@ func (o *op) noteRemoved(n store.Transno) {
 		return
 	}
 	for _, key := range o.removed {
-		o.h.sharing.removed.add(key, stamp{n, o.client}, o.h.dev.Committed())
+		o.h.sharing.removed.add(key, record.Stamp{Transno: n, Client: o.client}, o.h.dev.Committed())
 	}
 }
 
 // get reads an inode. One that is not there is Stale: the request named it by a FID that is gone, and the kernel of the
 // client looks its name up again once.
-func (o *op) get(f fid.FID, n *inode) error {
+func (o *op) get(f fid.FID, n *record.Inode) error {
 	v, err := o.h.dev.Get(o.e, o.h.tables.Inode, f.AppendKey(o.e.Alloc(fid.KeySize)[:0]))
 	if errors.Is(err, store.ErrNotFound) {
 		return status.Stale
@@ -302,38 +303,38 @@ func (o *op) get(f fid.FID, n *inode) error {
 	if err != nil {
 		return fmt.Errorf("mdt: reading inode %v: %w", f, err)
 	}
-	return n.decode(f, v)
+	return n.Decode(f, v)
 }
 
 // put adds an inode's record to the transaction, stamped with it. A new folder's content is stamped too.
-func (o *op) put(n *inode, fresh bool) {
-	n.own = stamp{client: n.own.followed(o.client, o.h.dev.Committed())}
+func (o *op) put(n *record.Inode, fresh bool) {
+	n.Own = record.Stamp{Client: n.Own.Followed(o.client, o.h.dev.Committed())}
 	key := n.FID.AppendKey(o.e.Alloc(fid.KeySize)[:0])
 	if fresh && n.FID != o.admitted && !o.h.accounting.off() {
 		o.charge(o.accounts(n), usageOf(n), false)
 	}
 	if fresh && n.IsDir() {
-		n.content = n.own
-		o.tx.Put(o.h.tables.Inode, key, n.appendTo(o.e.Alloc(n.encodedSize())[:0]), atOwnStamp, atContentNo)
+		n.Content = n.Own
+		o.tx.Put(o.h.tables.Inode, key, n.AppendTo(o.e.Alloc(n.EncodedSize())[:0]), record.AtOwnStamp, record.AtContentStamp)
 		return
 	}
-	o.tx.Put(o.h.tables.Inode, key, n.appendTo(o.e.Alloc(n.encodedSize())[:0]), atOwnStamp)
+	o.tx.Put(o.h.tables.Inode, key, n.AppendTo(o.e.Alloc(n.EncodedSize())[:0]), record.AtOwnStamp)
 }
 
 // touch sets ctime to now. It never goes back.
-func (o *op) touch(n *inode) {
+func (o *op) touch(n *record.Inode) {
 	o.markMtime(n)
 	n.Ctime = o.now.Later(n.Ctime)
 }
 
 // delta adds a change of a folder's shared attributes, and makes it in n too, for the reply.
-func (o *op) delta(n *inode, nlink int32, entries int64) {
-	d := o.e.Alloc(deltaSize)
-	putDelta(d, nlink, entries, o.now, stamp{o.h.dev.Committed(), o.client})
-	o.tx.Delta(o.h.tables.Inode, n.FID.AppendKey(o.e.Alloc(fid.KeySize)[:0]), d, deltaAtContent)
+func (o *op) delta(n *record.Inode, nlink int32, entries int64) {
+	d := o.e.Alloc(record.DeltaSize)
+	record.PutDelta(d, nlink, entries, o.now, record.Stamp{Transno: o.h.dev.Committed(), Client: o.client})
+	o.tx.Delta(o.h.tables.Inode, n.FID.AppendKey(o.e.Alloc(fid.KeySize)[:0]), d, record.DeltaAtContent)
 	n.Nlink += uint32(nlink)
-	n.entries += uint64(entries)
-	n.Size = folderSize(n.entries)
+	n.Entries += uint64(entries)
+	n.Size = record.DirSize(n.Entries)
 	n.Mtime = o.now
 	o.touch(n)
 }
@@ -341,7 +342,7 @@ func (o *op) delta(n *inode, nlink int32, entries int64) {
 // settle reports whether the attributes of folder n in a reply that was made before publishing are what they were right
 // after it. If other operations worked in the folder meanwhile, they are read again and settle returns true when the reply
 // has to be encoded once more. The client takes those of the reply with the highest transno.
-func (o *op) settle(n *inode, m *wirepb.Attr) bool {
+func (o *op) settle(n *record.Inode, m *wirepb.Attr) bool {
 	if o.locks.alone(n.FID) {
 		return false
 	}
@@ -362,7 +363,7 @@ func (o *op) resend(m rpc.Message) {
 }
 
 // entryReply fills the entry reply with an inode.
-func (o *op) entryReply(n *inode) *wirepb.EntryReply {
+func (o *op) entryReply(n *record.Inode) *wirepb.EntryReply {
 	r := &o.rep.entry
 	o.putAttr(&o.rep.attr, n)
 	r.Attr, r.Parent, r.Data = &o.rep.attr, nil, nil
@@ -371,22 +372,22 @@ func (o *op) entryReply(n *inode) *wirepb.EntryReply {
 	r.Capabilities, r.Ticket, r.Squashed = nil, 0, false
 	switch n.Type() {
 	case attr.TypeFile:
-		if r.Layout = n.sec[secLayout]; n.onMDT() > 0 {
+		if r.Layout = n.Layout; n.OnMDT() > 0 {
 			r.Data = o.putData(&o.rep.data, n)
 		}
 		if o.signs() && o.c.Header.Op != wire.OpLookup {
 			r.Capabilities = o.capabilities(n, permit.Object{})
 		}
 	case attr.TypeDir:
-		r.Layout = n.sec[secDefault]
+		r.Layout = n.DefaultLayout
 	case attr.TypeLink:
-		r.Symlink = n.sec[secSymlink]
+		r.Symlink = n.Symlink
 	}
 	return r
 }
 
 // commitEntry publishes with an entry reply whose parent is the folder changed.
-func (o *op) commitEntry(r *wirepb.EntryReply, folder *inode) error {
+func (o *op) commitEntry(r *wirepb.EntryReply, folder *record.Inode) error {
 	o.putAttr(&o.rep.parent, folder)
 	r.Parent = &o.rep.parent
 	if err := o.commit(r); err != nil {
@@ -411,10 +412,10 @@ func (o *op) commitGranted(r *wirepb.EntryReply) error {
 }
 
 // putAttr fills m with n's attributes, as the client is to see them.
-func (o *op) putAttr(m *wirepb.Attr, n *inode) {
-	n.NoXattr = len(n.sec[secXattrs]) == 0 && len(n.sec[secACL]) == 0 && len(n.sec[secDefaultACL]) == 0
+func (o *op) putAttr(m *wirepb.Attr, n *record.Inode) {
+	n.NoXattr = len(n.Xattrs) == 0 && len(n.ACL) == 0 && len(n.DefaultACL) == 0
 	wire.PutAttr(m, &n.Attr)
-	m.Blocks = n.allBlocks()
+	m.Blocks = n.AllBlocks()
 	if t := o.h.mtimes.asOf(n); t != n.Ctime {
 		m.MtimeAsOfNs = t.Sec*1e9 + int64(t.Nsec)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // open makes a handle. A first open for write, or O_TRUNC, clears size_valid in its own transaction; any other open changes
@@ -33,7 +34,7 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 	if err := o.as(caller); err != nil {
 		return err
 	}
-	changes := writes(flags) || flags&oTrunc != 0
+	changes := record.Writes(flags) || flags&record.OTrunc != 0
 	if changes {
 		if o.x.ReadOnly || o.frozen() {
 			return status.ReadOnly
@@ -47,7 +48,7 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 		return err
 	}
 	if n.IsFile() && changes {
-		o.depends(n.own)
+		o.depends(n.Own)
 	} else {
 		o.readsInode(n)
 		if err := o.settled(); err != nil {
@@ -59,7 +60,7 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 	}
 	o.beginTx()
 	// What the size was worth before this open: a writer that knows it need not ask the OSTs.
-	known := n.SizeValid || flags&oTrunc != 0
+	known := n.SizeValid || flags&record.OTrunc != 0
 	if n.IsFile() && changes {
 		o.openForWrite(n, flags)
 	}
@@ -74,7 +75,7 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 	r.Handle, r.Attr.SizeValid = id, known
 	o.ticket(r, f, modeOf(flags))
 	o.grantData(n, want, flags)
-	if size := r.Data.GetSize(); size > 0 && size <= uint64(room) && permission(&o.cred, n, mayRead) == nil {
+	if size := r.Data.GetSize(); size > 0 && size <= uint64(room) && record.Permission(&o.cred, n, record.Read) == nil {
 		_ = o.sendData(n, 0, int(size)) // Without bytes the client reads them, and hears of the error: a damaged file can still be written anew.
 	}
 	o.settleGrant(n)
@@ -90,8 +91,8 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 // they do not know the size.
 func (o *op) lockOpen(f fid.FID, flags uint32) error {
 	mode, bits := ldlm.CW, ldlm.Open
-	o.writing = writes(flags) || flags&oTrunc != 0
-	if flags&oTrunc != 0 {
+	o.writing = record.Writes(flags) || flags&record.OTrunc != 0
+	if flags&record.OTrunc != 0 {
 		if err := o.get(f, &o.child); err != nil {
 			return err
 		}
@@ -101,13 +102,13 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 		mode = ldlm.EX
 	}
 	for deadline := (time.Time{}); ; {
-		if flags&oTrunc != 0 || writes(flags) && !o.isWriter(f) {
+		if flags&record.OTrunc != 0 || record.Writes(flags) && !o.isWriter(f) {
 			mode, bits = ldlm.EX, bits|opened
 		}
 		if err := o.lockOne(f, mode, bits); err != nil {
 			return err
 		}
-		if err := mayOpen(&o.cred, &o.child, flags); err != nil {
+		if err := record.MayOpen(&o.cred, &o.child, flags); err != nil {
 			return err
 		}
 		if err := o.knowsData(&o.child); err != nil {
@@ -122,10 +123,10 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 			continue
 		}
 		more := ldlm.Bits(0)
-		if flags&oTrunc != 0 {
+		if flags&record.OTrunc != 0 {
 			more = contentTakes(&o.child) &^ bits
 		}
-		if more == 0 && (mode == ldlm.EX || !writes(flags) || o.isWriter(f) || !o.child.IsFile()) {
+		if more == 0 && (mode == ldlm.EX || !record.Writes(flags) || o.isWriter(f) || !o.child.IsFile()) {
 			return nil
 		}
 		bits |= more
@@ -134,11 +135,11 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 }
 
 // openForWrite puts what an open for write or with O_TRUNC changes, if it changes anything.
-func (o *op) openForWrite(n *inode, flags uint32) {
-	dirty := n.SizeValid || n.flags&recWritten == 0 || o.again.on // A replay is one because its first run put something.
+func (o *op) openForWrite(n *record.Inode, flags uint32) {
+	dirty := n.SizeValid || n.State&record.StateWritten == 0 || o.again.on // A replay is one because its first run put something.
 	n.SizeValid = false
-	n.flags |= recWritten
-	if flags&oTrunc != 0 {
+	n.State |= record.StateWritten
+	if flags&record.OTrunc != 0 {
 		o.truncate(n, 0)
 		o.trackOf(changelog.Truncate, n.FID)
 		dirty = true
@@ -149,14 +150,14 @@ func (o *op) openForWrite(n *inode, flags uint32) {
 }
 
 // truncate sets the size that the client is going to cut the objects to: it is a writer until it reports.
-func (o *op) truncate(n *inode, size uint64) {
+func (o *op) truncate(n *record.Inode, size uint64) {
 	n.Size, n.SizeValid = size, false
 	n.SetattrGen++
-	n.flags |= recWritten
-	n.flags &^= recMtimeSet
+	n.State |= record.StateWritten
+	n.State &^= record.StateMtimeSet
 	n.Mtime = o.now
 	o.touch(n)
-	killSuid(&o.cred, n)
+	record.KillSuid(&o.cred, n)
 	o.dropCapability(n)
 	if !o.again.on {
 		o.h.opens.addWriter(n.FID, o.xs, 0, n.SetattrGen)
@@ -165,7 +166,7 @@ func (o *op) truncate(n *inode, size uint64) {
 
 // openHandle makes a handle on n and counts the open.
 // Precondition: n's lock is held, or n is new and nobody can know it.
-func (o *op) openHandle(n *inode, flags uint32) (uint64, error) {
+func (o *op) openHandle(n *record.Inode, flags uint32) (uint64, error) {
 	id, err := o.xs.addHandle(handle{fid: n.FID, flags: flags, uid: o.cred.UID, gid: o.cred.GID}, n.IsDir(), o.h.maxOpens.most.Load())
 	if err != nil {
 		o.h.maxOpens.refused.Note("open refused: the client has max_client_opens", "target", o.h.o.Name, "peer", o.x.Peer, "error", err)
@@ -173,7 +174,7 @@ func (o *op) openHandle(n *inode, flags uint32) (uint64, error) {
 	}
 	o.h.opens.open(n.FID)
 	o.h.stats.opens.Add(1)
-	if n.IsFile() && writes(flags) {
+	if n.IsFile() && record.Writes(flags) {
 		o.h.opens.addWriter(n.FID, o.xs, 1, 0)
 	}
 	return id, nil
@@ -182,7 +183,7 @@ func (o *op) openHandle(n *inode, flags uint32) (uint64, error) {
 // dropOpen takes back a handle whose reply was never given.
 func (o *op) dropOpen(f fid.FID, id uint64) {
 	if v, ok := o.xs.dropHandle(id, f); ok {
-		if writes(v.flags) {
+		if record.Writes(v.flags) {
 			o.h.opens.closeWrite(f, o.xs)
 		}
 		o.h.opens.close(f)
@@ -199,5 +200,5 @@ func (o *op) isWriter(f fid.FID) bool {
 // canWrite reports whether the client's handle is one of f open for write.
 func (o *op) canWrite(f fid.FID, id uint64) bool {
 	v, ok := o.xs.handleOf(id, f)
-	return ok && writes(v.flags)
+	return ok && record.Writes(v.flags)
 }

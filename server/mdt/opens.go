@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // writer is a client that may hold bytes of a file which the size in its record does not count.
@@ -34,7 +35,7 @@ type openFile struct {
 	// recount is the newest that somebody has told of since then.
 	recount recount
 	// swapped is the last exchange of its data with another file's. A replay of bytes that came after it needs it.
-	swapped stamp
+	swapped record.Stamp
 	// promise is what is set aside for its writers.
 	promise promise
 }
@@ -85,7 +86,7 @@ func (s *openShard) with(f fid.FID, fn func(*openFile)) {
 	}
 	if v.handles == 0 && len(v.writers) == 0 {
 		delete(s.files, f)
-		v.tainted, v.swapped = false, stamp{}
+		v.tainted, v.swapped = false, record.Stamp{}
 		if len(s.free) < 1024 {
 			s.free = append(s.free, v)
 		}
@@ -173,7 +174,7 @@ func (t *openTable) recounted(f fid.FID, r recount) {
 }
 
 // swapped notes that the data of files was exchanged.
-func (t *openTable) swapped(s stamp, files ...fid.FID) {
+func (t *openTable) swapped(s record.Stamp, files ...fid.FID) {
 	for _, f := range files {
 		t.shard(f).with(f, func(v *openFile) { v.swapped = s })
 	}
@@ -208,7 +209,7 @@ type standing struct {
 	// reported: one of the present writers has said a size; blocksAt is the newest that they said of blocks.
 	reported bool
 	blocksAt uint64
-	swapped  stamp
+	swapped  record.Stamp
 	recount  recount
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"golang.org/x/sys/unix"
 )
 
@@ -191,6 +192,19 @@ var testCallers = []who{
 	{}, {}, {}, {umask: 0o022}, {umask: 0o022}, {uid: 1000, gid: 1000, groups: []uint32{2000}, umask: 0o022}, {uid: 1000, gid: 1000, groups: []uint32{2000}},
 	{uid: 1001, gid: 1001, groups: []uint32{1000}, umask: 0o077}, {uid: 1002, gid: 2000},
 }
+
+// The form of an ACL: <linux/posix_acl.h>.
+const (
+	aclUserObj = 1 << iota
+	aclUser
+	aclGroupObj
+	aclGroup
+	aclMask
+	aclOther
+
+	aclVersion = 2
+	aclNoID    = ^uint32(0)
+)
 
 func testACL(entries ...[3]uint32) []byte {
 	b := binary.LittleEndian.AppendUint32(nil, aclVersion)
@@ -424,7 +438,7 @@ func (s shim) tree(t *testing.T) map[string]string {
 			t.Fatalf("list %s: %v", at, err)
 		}
 		for _, d := range ds {
-			if d.Cookie < firstCookie {
+			if d.Cookie < record.FirstCookie {
 				continue
 			}
 			p := filepath.Join(at, string(d.Name))
@@ -478,7 +492,7 @@ func compareRun(t *testing.T, seed uint64, calls int) {
 	o := newOracle(t)
 	c := newCluster(t)
 	if seed%2 == 0 {
-		c.h.key.mask = 1 // All names are in one run.
+		c.h.key.Mask = 1 // All names are in one run.
 	}
 	s := shim{c.client()}
 	if _, err := s.cl.setattr(root, fid.Root, attr.ValidMode, &wirepb.Attr{Mode: 0o777}, 0); err != nil {

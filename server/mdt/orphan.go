@@ -9,17 +9,14 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 )
-
-// orphanVersion is the one byte of an orphan's record; its key is the FID. A record is there for every inode without a
-// name, and for no other.
-const orphanVersion = 1
 
 // putOrphan notes in the transaction that an inode has no name.
 func (o *op) putOrphan(f fid.FID) {
 	v := o.e.Alloc(1)
-	v[0] = orphanVersion
+	v[0] = record.OrphanVersion
 	o.tx.Put(o.h.tables.Orphan, f.AppendKey(o.e.Alloc(fid.KeySize)[:0]), v)
 	o.h.stats.orphans.Add(1)
 }
@@ -31,7 +28,7 @@ func (o *op) deleteOrphan(f fid.FID) {
 
 // unname puts what taking one name off n means: a link less, an orphan while somebody has it open, else its end.
 // Precondition: lostName of n is held.
-func (o *op) unname(n *inode, l parentLink) error {
+func (o *op) unname(n *record.Inode, l record.Link) error {
 	o.touch(n)
 	if n.IsDir() {
 		n.Nlink = 0
@@ -39,7 +36,7 @@ func (o *op) unname(n *inode, l parentLink) error {
 		n.Nlink--
 	}
 	if n.Nlink > 0 {
-		if err := o.dropLink(n, l); err != nil {
+		if err := n.DropParent(o.e, l); err != nil {
 			return err
 		}
 		o.put(n, false)
@@ -48,14 +45,14 @@ func (o *op) unname(n *inode, l parentLink) error {
 	if o.h.opens.count(n.FID) == 0 && !o.again.on { // After a restart nobody knows yet who has it open.
 		return o.destroy(n)
 	}
-	n.sec[secLinks] = nil
+	n.Links = nil
 	o.put(n, false)
 	o.putOrphan(n.FID)
 	return nil
 }
 
 // destroy puts the end of an inode: its record, its xattrs, its data, and the destroy records of its objects.
-func (o *op) destroy(n *inode) error {
+func (o *op) destroy(n *record.Inode) error {
 	o.died = append(o.died, n.FID)
 	o.h.mtimes.forget(n.FID)
 	o.discharge(n)
@@ -68,12 +65,12 @@ func (o *op) destroy(n *inode) error {
 }
 
 // destroyObjects puts the destroy records of a regular file's objects.
-func (o *op) destroyObjects(n *inode) error {
-	if !n.IsFile() || len(n.sec[secLayout]) == 0 {
+func (o *op) destroyObjects(n *record.Inode) error {
+	if !n.IsFile() || len(n.Layout) == 0 {
 		return nil
 	}
-	if err := o.tmpl.Decode(n.sec[secLayout]); err != nil {
-		return fmt.Errorf("%w: layout of %v: %w", errFormat, n.FID, err)
+	if err := n.DecodeLayout(&o.tmpl); err != nil {
+		return err
 	}
 	o.h.o.Objects.Destroy(o.tx, o.e, &o.tmpl)
 	return nil
@@ -114,7 +111,7 @@ func (h *Handler) endReplay() error {
 		err := h.dev.Scan(e, h.tables.Orphan, from, nil, func(key, _ []byte) bool {
 			f, err := fid.FromKey(key)
 			if err != nil {
-				bad = fmt.Errorf("%w: orphan: %w", errFormat, err)
+				bad = fmt.Errorf("%w: orphan: %w", record.ErrFormat, err)
 				return false
 			}
 			from = append(append(from[:0], key...), 0)
@@ -189,14 +186,14 @@ func (h *Handler) makeRoot(e *env.Env) error {
 	o := h.begin(e, nil, nil)
 	err := o.get(rootFID, &o.child)
 	if err == nil {
-		h.setRootDefault(o.child.sec[secDefault])
+		h.setRootDefault(o.child.DefaultLayout)
 		return nil
 	}
 	if !errors.Is(err, status.Stale) {
 		return err
 	}
 	n := &o.child
-	*n = inode{}
+	*n = record.Inode{}
 	n.FID, n.Mode, n.Nlink, n.SizeValid = rootFID, attr.TypeDir|0o755, 2, true
 	n.Atime, n.Mtime, n.Ctime, n.Btime = o.now, o.now, o.now, o.now
 	o.beginTx()

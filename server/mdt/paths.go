@@ -22,12 +22,10 @@ func (h *Handler) Paths(f fid.FID) ([]string, error) {
 	}
 	var paths []string
 	total := 0
-	for rest := o.child.sec[secLinks]; total <= pathsMax; {
-		l, next, ok, err := nextLink(rest)
-		if err != nil || !ok {
+	for l, err := range o.child.Links.All {
+		if err != nil || total > pathsMax {
 			return paths, err
 		}
-		rest = next
 		p, err := o.pathOf(l)
 		if err != nil {
 			return paths, fmt.Errorf("mdt: paths of %v: %w", f, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -20,10 +21,10 @@ import (
 
 // modeOf is what an open with these flags was allowed: see mayOpen.
 func modeOf(flags uint32) (m permit.Mode) {
-	if flags&oAccMode != oWronly {
+	if flags&record.OAccMode != record.OWronly {
 		m = permit.Read
 	}
-	if writes(flags) || flags&oTrunc != 0 {
+	if record.Writes(flags) || flags&record.OTrunc != 0 {
 		m |= permit.Write
 	}
 	return m
@@ -58,10 +59,10 @@ func (o *op) signs() bool {
 }
 
 // capabilities are for the objects of n, if the client holds it: the batch that has an object, or the first one for the zero Object.
-func (o *op) capabilities(n *inode, of permit.Object) []byte {
+func (o *op) capabilities(n *record.Inode, of permit.Object) []byte {
 	l, g := &o.signed, o.h.o.Guard
 	mode := o.xs.holds(n.FID)
-	if mode == 0 || l.Decode(n.sec[secLayout]) != nil || !l.HasObjects() { // The client finds a damaged layout too.
+	if mode == 0 || l.Decode(n.Layout) != nil || !l.HasObjects() { // The client finds a damaged layout too.
 		return nil
 	}
 	o.objects = o.objects[:0]

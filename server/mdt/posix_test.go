@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 var user = who{uid: 1000, gid: 1000}
@@ -24,7 +25,7 @@ func TestTmpfile(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
 	tmp := func(flags uint32) *wirepb.EntryReply {
-		r, err := cl.make(root, fid.Root, "", reg|0o600, withOpen(flags|oRdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
+		r, err := cl.make(root, fid.Root, "", reg|0o600, withOpen(flags|record.ORdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
 		if err != nil || r.Attr.Nlink != 0 {
 			t.Fatalf("%v %v", r, err)
 		}
@@ -41,7 +42,7 @@ func TestTmpfile(t *testing.T) {
 	if _, err := cl.lookup(root, fid.Root, "named"); err != nil {
 		t.Fatal(err)
 	}
-	r = tmp(oExcl)
+	r = tmp(record.OExcl)
 	_, err = cl.link(root, fidOf(r.Attr), fid.Root, "excl")
 	wantKind(t, "link of O_EXCL", err, status.NotExist)
 	if err := cl.closeFile(fidOf(r.Attr), r.Handle, nil); err != nil {
@@ -50,7 +51,7 @@ func TestTmpfile(t *testing.T) {
 	_, err = cl.getattr(fidOf(r.Attr))
 	wantKind(t, "after close", err, status.Stale)
 	// A file that lost its last name is no O_TMPFILE.
-	r, _ = cl.make(root, fid.Root, "x", reg|0o600, withOpen(oRdwr))
+	r, _ = cl.make(root, fid.Root, "x", reg|0o600, withOpen(record.ORdwr))
 	if _, err := cl.unlink(root, fid.Root, "x", false); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +87,7 @@ func TestImmutableAndAppend(t *testing.T) {
 	}
 	errOf := func(_ any, err error) error { return err }
 	perm := map[string]error{
-		"open for write": errOf(cl.open(root, f, oWronly)), "unlink": errOf(cl.unlink(root, fid.Root, "f", false)),
+		"open for write": errOf(cl.open(root, f, record.OWronly)), "unlink": errOf(cl.unlink(root, fid.Root, "f", false)),
 		"rename": errOf(cl.rename(root, fid.Root, "f", fid.Root, "g", 0)), "link": errOf(cl.link(root, f, fid.Root, "g")),
 		"chmod": errOf(cl.setattr(root, f, attr.ValidMode, &wirepb.Attr{}, 0)), "chown": chown(f),
 		"truncate": errOf(cl.setattr(root, f, attr.ValidSize, &wirepb.Attr{}, 0)),
@@ -96,13 +97,13 @@ func TestImmutableAndAppend(t *testing.T) {
 	for what, err := range perm {
 		wantKind(t, "immutable: "+what, err, status.Perm)
 	}
-	wantKind(t, "open for read", errOf(cl.open(root, f, oRdonly)), status.OK)
+	wantKind(t, "open for read", errOf(cl.open(root, f, record.ORdonly)), status.OK)
 	if err := flag(root, f, attr.FlagAppend); err != nil {
 		t.Fatal(err)
 	}
-	wantKind(t, "append: open for write", errOf(cl.open(root, f, oWronly)), status.Perm)
-	wantKind(t, "append: open with O_APPEND", errOf(cl.open(root, f, oWronly|oAppend)), status.OK)
-	wantKind(t, "append: open with O_TRUNC", errOf(cl.open(root, f, oWronly|oAppend|oTrunc)), status.Perm)
+	wantKind(t, "append: open for write", errOf(cl.open(root, f, record.OWronly)), status.Perm)
+	wantKind(t, "append: open with O_APPEND", errOf(cl.open(root, f, record.OWronly|record.OAppend)), status.OK)
+	wantKind(t, "append: open with O_TRUNC", errOf(cl.open(root, f, record.OWronly|record.OAppend|record.OTrunc)), status.Perm)
 	wantKind(t, "append: truncate", errOf(cl.setattr(root, f, attr.ValidSize, &wirepb.Attr{}, 0)), status.Perm)
 	wantKind(t, "append: touch", errOf(cl.setattr(root, f, attr.ValidAtimeNow|attr.ValidMtimeNow, &wirepb.Attr{}, 0)), status.OK)
 	wantKind(t, "append: explicit times", errOf(cl.setattr(root, f, attr.ValidMtime, &wirepb.Attr{}, 0)), status.Perm)
@@ -321,7 +322,7 @@ func TestKillSuidNeedsAWriter(t *testing.T) {
 	f := cl.must(fid.Root, "f", reg|0o4755)
 	_, err := cl.setattr(user, f, attr.ValidKillSuid, nil, 0)
 	wantKind(t, "without write permission", err, status.Access)
-	if _, err := cl.open(root, f, oWronly); err != nil {
+	if _, err := cl.open(root, f, record.OWronly); err != nil {
 		t.Fatal(err)
 	}
 	r, err := cl.setattr(user, f, attr.ValidKillSuid, nil, 0)
@@ -336,7 +337,7 @@ func TestManyOrphans(t *testing.T) {
 	cl := c.client()
 	var last *wirepb.EntryReply
 	for range 2*orphanBatch + 10 {
-		r, err := cl.make(root, fid.Root, "", reg|0o600, withOpen(oRdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
+		r, err := cl.make(root, fid.Root, "", reg|0o600, withOpen(record.ORdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -409,7 +410,7 @@ func TestRemovedFolder(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
 	d := cl.must(fid.Root, "d", dir|0o755)
-	o, err := cl.open(root, d, oRdonly|oDirectory)
+	o, err := cl.open(root, d, record.ORdonly|record.ODirectory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -440,10 +441,10 @@ func TestReadOnlyExport(t *testing.T) {
 	if _, err := ro.lookup(root, fid.Root, "f"); err != nil {
 		t.Error(err)
 	}
-	if _, err := ro.open(root, f, oRdonly); err != nil {
+	if _, err := ro.open(root, f, record.ORdonly); err != nil {
 		t.Error(err)
 	}
-	_, err := ro.open(root, f, oWronly)
+	_, err := ro.open(root, f, record.OWronly)
 	wantKind(t, "open for write", err, status.ReadOnly)
 	_, err = ro.unlink(root, fid.Root, "f", false)
 	wantKind(t, "unlink", err, status.ReadOnly)
@@ -465,10 +466,10 @@ func TestFullDevice(t *testing.T) {
 // TestHashRuns: names with one hash live side by side up to 128.
 func TestHashRuns(t *testing.T) {
 	c := newCluster(t)
-	c.h.key.mask = 1
+	c.h.key.Mask = 1
 	cl := c.client()
 	d := cl.must(fid.Root, "d", dir|0o755)
-	for i := range ordinals {
+	for i := range record.Ordinals {
 		cl.must(d, fmt.Sprint(i), attr.TypeFifo|0o644)
 	}
 	_, err := cl.make(root, d, "one more", attr.TypeFifo|0o644)
@@ -483,13 +484,13 @@ func TestHashRuns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for i := 1; i < ordinals; i++ {
+	for i := 1; i < record.Ordinals; i++ {
 		_, err := cl.lookup(root, d, fmt.Sprint(i))
 		if want := i != 64; (err == nil) != want {
 			t.Errorf("%d: %v", i, err)
 		}
 	}
-	if after, _ := cl.list(d, 1<<20, false, nil); len(after) != ordinals || after[len(after)-1].Cookie != cookie {
+	if after, _ := cl.list(d, 1<<20, false, nil); len(after) != record.Ordinals || after[len(after)-1].Cookie != cookie {
 		t.Errorf("%d entries, last cookie %d, was %d", len(after), after[len(after)-1].Cookie, cookie)
 	}
 	cl.must(d, "again", attr.TypeFifo|0o644)

@@ -5,11 +5,12 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // immutableAllows refuses what a setattr would change of an inode that is immutable and stays so, beside its mode, owner, size and times: other flags,
 // the project and set-id bits. To set the flags that it has already is allowed.
-func immutableAllows(n *inode, a *attr.Attr, valid attr.Valid) error {
+func immutableAllows(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
 	if n.Flags&attr.FlagImmutable == 0 || valid.Has(attr.ValidFlags) && a.Flags&attr.FlagImmutable == 0 {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // Bounds of one page of a listing.
@@ -26,7 +27,7 @@ const (
 // dirScan collects a batch of entries. Its fn is bound once, so that a listing makes no closure.
 type dirScan struct {
 	fn      func(key, value []byte) bool
-	entries []dirent
+	entries []record.Dirent
 	names   []byte
 	err     error
 	// locks are those granted on the entries, spare are those of them that are not sent.
@@ -37,18 +38,18 @@ type dirScan struct {
 func (s *dirScan) init() { s.fn = s.visit }
 
 func (s *dirScan) visit(key, value []byte) bool {
-	var d dirent
-	if s.err = d.decode(key, value); s.err != nil {
+	var d record.Dirent
+	if s.err = d.Decode(key, value); s.err != nil {
 		return false
 	}
-	if len(d.name) == 0 {
+	if len(d.Name) == 0 {
 		return true
 	}
 	// Names are copied: what a scan shows is valid during the call only. A batch's names fit the capacity taken once, so
 	// that the slices handed out before stay where they are.
 	at := len(s.names)
-	s.names = append(s.names, d.name...)
-	d.name = s.names[at:]
+	s.names = append(s.names, d.Name...)
+	d.Name = s.names[at:]
 	s.entries = append(s.entries, d)
 	return len(s.entries) < scanBatch
 }
@@ -80,7 +81,7 @@ func (o *op) readdir() error {
 	r := &o.rep.readdir
 	r.Count, r.Eof, r.Locks = 0, true, o.grants()
 	most := int(min(max(m.MaxBytes, readdirMin), readdirMax)) // A buffer may be larger.
-	p := page{o: o, plus: m.Plus, want: o.wants(m.Want, true), stamp: n.content, b: o.c.BulkBuffer(most)[:most]}
+	p := page{o: o, plus: m.Plus, want: o.wants(m.Want, true), stamp: n.Content, b: o.c.BulkBuffer(most)[:most]}
 	if n.Nlink > 0 {
 		r.Eof, err = o.fillPage(&p, n, m.Cookie)
 		if err != nil {
@@ -94,14 +95,14 @@ func (o *op) readdir() error {
 
 // mayList checks that the caller may list a folder. Who has it open was allowed to then, but that may be another one of the same client: who searches,
 // without opening folders, needs the permissions of both open(2) and stat(2).
-func (o *op) mayList(folder *inode, searches bool) error {
+func (o *op) mayList(folder *record.Inode, searches bool) error {
 	switch {
 	case searches:
-		return mayListAndSearch(o.cred, folder)
+		return record.MayListAndSearch(o.cred, folder)
 	case o.xs.hasFolder(folder.FID):
 		return nil
 	}
-	return permission(&o.cred, folder, mayRead)
+	return record.Permission(&o.cred, folder, record.Read)
 }
 
 // page is the part of a listing that one reply carries.
@@ -114,26 +115,26 @@ type page struct {
 	// want is what the client would like of each entry's inode, with attributes. stamp is the folder's content stamp from
 	// before the batch was scanned, locks are the locks of the batch's first entries.
 	want  ldlm.Bits
-	stamp stamp
+	stamp record.Stamp
 	locks []wirepb.LockGrant
 }
 
 // fillPage adds entries behind cookie until the page is full or, then eof, none is left.
-func (o *op) fillPage(p *page, n *inode, cookie uint64) (eof bool, err error) {
-	if cookie < cookieDotDot {
+func (o *op) fillPage(p *page, n *record.Inode, cookie uint64) (eof bool, err error) {
+	if cookie < record.CookieDotDot {
 		if ok, err := o.addDots(p, n, cookie); err != nil || !ok {
 			return false, err
 		}
 	}
-	next := max(cookie+1, firstCookie)
-	for next < cookieLimit {
+	next := max(cookie+1, record.FirstCookie)
+	for next < record.CookieLimit {
 		s := &o.list
 		s.entries, s.names, s.err = s.entries[:0], s.names[:0], nil
 		if cap(s.names) < scanBatch*attr.NameMax {
 			s.names = make([]byte, 0, scanBatch*attr.NameMax)
 		}
-		from := appendDirentKey(o.e.Alloc(direntKeySize)[:0], n.FID, next)
-		to := appendDirentKey(o.e.Alloc(direntKeySize)[:0], n.FID, cookieLimit)
+		from := record.AppendDirentKey(o.e.Alloc(record.DirentKeySize)[:0], n.FID, next)
+		to := record.AppendDirentKey(o.e.Alloc(record.DirentKeySize)[:0], n.FID, record.CookieLimit)
 		if err := o.h.dev.Scan(o.e, o.h.tables.Dirent, from, to, s.fn); err != nil {
 			return false, err
 		}
@@ -144,7 +145,7 @@ func (o *op) fillPage(p *page, n *inode, cookie uint64) (eof bool, err error) {
 			return false, err
 		}
 		if len(s.entries) > 0 {
-			next = s.entries[len(s.entries)-1].cookie + 1
+			next = s.entries[len(s.entries)-1].Cookie + 1
 		}
 		if len(s.entries) < scanBatch {
 			return true, nil
@@ -163,7 +164,7 @@ const lockedMin = 128
 const pageLocks = sentMax / 2
 
 // addBatch adds scanned entries, with locks on their inodes if they are wanted. False when the page is full.
-func (p *page) addBatch(folder fid.FID, entries []dirent) (bool, error) {
+func (p *page) addBatch(folder fid.FID, entries []record.Dirent) (bool, error) {
 	p.locks = nil
 	if p.plus && p.want != 0 {
 		if err := p.lock(folder, entries); err != nil {
@@ -185,7 +186,7 @@ func (p *page) addBatch(folder fid.FID, entries []dirent) (bool, error) {
 
 // lock grants what is wanted on the entries' inodes, and then makes sure that the entries still lead there: the folder's
 // content stamp is what it was before they were scanned, or else each is looked at again.
-func (p *page) lock(folder fid.FID, entries []dirent) error {
+func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
 	o := p.o
 	n := min(len(entries), (len(p.b)-p.used)/lockedMin, pageLocks-len(o.granted))
 	if n <= 0 {
@@ -200,16 +201,16 @@ func (p *page) lock(folder fid.FID, entries []dirent) error {
 	}
 	before := p.stamp
 	err := o.get(folder, &o.to)
-	if err == nil && o.to.content == before {
+	if err == nil && o.to.Content == before {
 		return nil
 	}
 	if err != nil && !errors.Is(err, status.Stale) {
 		p.unlock()
 		return err
 	}
-	p.stamp = o.to.content
+	p.stamp = o.to.Content
 	for i := range p.locks {
-		if g := &p.locks[i]; g.Lock != 0 && !o.leads(folder, entries[i].name, entries[i].child) {
+		if g := &p.locks[i]; g.Lock != 0 && !o.leads(folder, entries[i].Name, entries[i].Child) {
 			o.list.spare = append(o.list.spare, g.Lock)
 			g.Lock = 0
 		}
@@ -218,17 +219,17 @@ func (p *page) lock(folder fid.FID, entries []dirent) error {
 }
 
 // lockEntry grants what is wanted of one entry's inode.
-func (p *page) lockEntry(d *dirent, g *wirepb.LockGrant) {
+func (p *page) lockEntry(d *record.Dirent, g *wirepb.LockGrant) {
 	o := p.o
-	want := o.withoutWriters(d.child, p.want)
-	if d.kind == attr.TypeDir>>12 && want&ldlm.Update != 0 && o.h.ctimeAge.Load() > 0 {
-		if err := o.get(d.child, &o.child); err != nil || !o.mayUpdate(&o.child) {
+	want := o.withoutWriters(d.Child, p.want)
+	if d.IsDir() && want&ldlm.Update != 0 && o.h.ctimeAge.Load() > 0 {
+		if err := o.get(d.Child, &o.child); err != nil || !o.mayUpdate(&o.child) {
 			want &^= ldlm.Update
 		}
 	}
 	w := &o.rep.want
 	w.Mode, w.Bits, w.TryBits = uint32(ldlm.PR), 0, uint32(want)
-	if want == 0 || !o.h.ldlm.Grant(o.e, o.xs.locks, ldlm.InodeRes(d.child), w, g) {
+	if want == 0 || !o.h.ldlm.Grant(o.e, o.xs.locks, ldlm.InodeRes(d.Child), w, g) {
 		g.Lock = 0
 	}
 }
@@ -249,31 +250,31 @@ func (p *page) unlock() {
 }
 
 // addDots adds "." and ".." behind cookie.
-func (o *op) addDots(p *page, n *inode, cookie uint64) (bool, error) {
+func (o *op) addDots(p *page, n *record.Inode, cookie uint64) (bool, error) {
 	const kind = attr.TypeDir >> 12
-	if cookie < cookieDot {
-		if ok, err := p.add(&dirent{cookie: cookieDot, kind: kind, child: n.FID, name: o.dots[:1]}, nil); err != nil || !ok {
+	if cookie < record.CookieDot {
+		if ok, err := p.add(&record.Dirent{Cookie: record.CookieDot, Kind: kind, Child: n.FID, Name: o.dots[:1]}, nil); err != nil || !ok {
 			return ok, err
 		}
 	}
 	up := n.FID
-	if l, ok := n.parent(); ok && !o.isTop(n.FID) {
-		up = l.folder
+	if l, ok := n.Parent(); ok && !o.isTop(n.FID) {
+		up = l.Dir
 	}
-	return p.add(&dirent{cookie: cookieDotDot, kind: kind, child: up, name: o.dots[:2]}, nil)
+	return p.add(&record.Dirent{Cookie: record.CookieDotDot, Kind: kind, Child: up, Name: o.dots[:2]}, nil)
 }
 
 // add adds one entry, with the lock on its inode if it has one: its length as a uvarint, then a wirepb.Dirent. False if it
 // does not fit. With attributes asked for, an entry whose inode went meanwhile is left out.
-func (p *page) add(d *dirent, g *wirepb.LockGrant) (bool, error) {
+func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 	o := p.o
 	m := &o.rep.dirent
-	m.Cookie, m.Name = d.cookie, d.name
-	m.Seq, m.Oid = uint64(d.child.Seq), d.child.OID
-	m.Mode = uint32(d.kind) << 12
+	m.Cookie, m.Name = d.Cookie, d.Name
+	m.Seq, m.Oid = uint64(d.Child.Seq), d.Child.OID
+	m.Mode = uint32(d.Kind) << 12
 	m.Attr, m.Layout, m.Lock = nil, nil, nil
 	if p.plus {
-		err := o.get(d.child, &o.child)
+		err := o.get(d.Child, &o.child)
 		if errors.Is(err, status.Stale) {
 			return true, nil
 		}
@@ -310,7 +311,7 @@ func (p *page) attach(m *wirepb.Dirent) {
 	p.o.putAttr(&p.o.rep.attr, n)
 	m.Attr, m.Mode = &p.o.rep.attr, n.Mode
 	if n.IsFile() {
-		m.Layout = n.sec[secLayout]
+		m.Layout = n.Layout
 	}
 }
 
@@ -335,24 +336,19 @@ func (o *op) parents() error {
 	if err := o.get(f, &o.child); err != nil {
 		return err
 	}
-	o.reads(o.child.own)
+	o.reads(o.child.Own)
 	r := &wirepb.ParentsReply{}
 	rest, err := o.linksInside(&o.child)
 	if err != nil {
 		return err
 	}
-	for {
-		l, next, ok, err := nextLink(rest)
+	for l, err := range rest.All {
 		if err != nil {
 			return err
 		}
-		if !ok {
-			break
-		}
 		r.Links = append(r.Links, &wirepb.ParentsReply_Link{
-			Seq: uint64(l.folder.Seq), Oid: l.folder.OID, Name: bytes.Clone(l.name),
+			Seq: uint64(l.Dir.Seq), Oid: l.Dir.OID, Name: bytes.Clone(l.Name),
 		})
-		rest = next
 	}
 	if o.isTop(f) {
 		r.Links = append(r.Links, &wirepb.ParentsReply_Link{Seq: uint64(f.Seq), Oid: f.OID})
@@ -378,7 +374,7 @@ func (o *op) path() error {
 	if err := o.get(f, &o.child); err != nil {
 		return err
 	}
-	o.reads(o.child.own)
+	o.reads(o.child.Own)
 	r := &wirepb.PathReply{}
 	if o.isTop(f) {
 		r.Paths = [][]byte{[]byte("/")}
@@ -390,16 +386,15 @@ func (o *op) path() error {
 	if err != nil {
 		return err
 	}
-	for i := uint32(0); ; i++ {
-		l, next, ok, err := nextLink(rest)
+	for l, err := range rest.All {
 		if err != nil {
 			return err
 		}
-		if !ok || total > pathsMax {
+		if total > pathsMax {
 			break
 		}
-		rest = next
-		if i < m.Link {
+		if m.Link > 0 {
+			m.Link--
 			continue
 		}
 		p, err := o.pathOf(l)
@@ -420,25 +415,25 @@ func (o *op) path() error {
 const pathsMax = 128 << 10
 
 // pathOf builds the path of one name, without a leading slash.
-func (o *op) pathOf(l parentLink) ([]byte, error) {
+func (o *op) pathOf(l record.Link) ([]byte, error) {
 	var parts [][]byte
 	size := 0
 	for range depthMax {
-		parts = append(parts, l.name)
-		if size += len(l.name) + 1; size > pathsMax {
+		parts = append(parts, l.Name)
+		if size += len(l.Name) + 1; size > pathsMax {
 			return nil, status.NameTooLong
 		}
-		if err := o.get(l.folder, &o.step); err != nil {
+		if err := o.get(l.Dir, &o.step); err != nil {
 			return nil, err
 		}
-		if err := search(&o.cred, &o.step); err != nil {
+		if err := record.MaySearch(&o.cred, &o.step); err != nil {
 			return nil, err
 		}
-		if o.isTop(l.folder) {
+		if o.isTop(l.Dir) {
 			break
 		}
 		var ok bool
-		if l, ok = o.step.parent(); !ok {
+		if l, ok = o.step.Parent(); !ok {
 			return nil, status.NotExist
 		}
 	}

@@ -3,7 +3,6 @@ package mdt
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -27,13 +27,7 @@ func (r *Repairer) takeSequence() error {
 	next := max(o.h.nextSeq, fid.SeqFirst)
 	if !r.live {
 		err := r.dev.Scan(o.e, o.h.tables.Sequence, nil, nil, func(k, v []byte) bool {
-			if len(k) == 8 && len(v) >= 16 {
-				if s := fid.Seq(binary.BigEndian.Uint64(k)); s != 0 {
-					next = max(next, s+1)
-				} else {
-					next = max(next, fid.Seq(binary.BigEndian.Uint64(v[8:])))
-				}
-			}
+			next = max(next, record.NextSequence(k, v))
 			return true
 		})
 		if err != nil {
@@ -61,9 +55,9 @@ func (r *Repairer) newFID() fid.FID {
 }
 
 // newNode makes an inode of root's that nobody else may read, without names.
-func (r *Repairer) newNode(f fid.FID, mode uint32) inode {
+func (r *Repairer) newNode(f fid.FID, mode uint32) record.Inode {
 	now := r.o.now
-	n := inode{}
+	n := record.Inode{}
 	n.FID, n.Mode, n.Nlink, n.SizeValid = f, mode, 1, true
 	if n.IsDir() {
 		n.Nlink = 2
@@ -93,9 +87,9 @@ func (r *Repairer) makeLost(ctx context.Context) error {
 			return fmt.Errorf("mdt: the root folder: %w", err)
 		}
 		n := r.newNode(r.newFID(), attr.TypeDir|0o700)
-		o.addLink(&n, parentLink{rootFID, []byte(lostFound)})
+		n.AddParent(o.e, record.Link{Dir: rootFID, Name: []byte(lostFound)})
 		o.put(&n, true)
-		if err := o.putNew(rootFID, &dirent{kind: uint8(attr.DirentType(n.Mode)), child: n.FID, name: []byte(lostFound)}, &slot); err != nil {
+		if err := o.putNew(rootFID, &record.Dirent{Kind: n.Kind(), Child: n.FID, Name: []byte(lostFound)}, &slot); err != nil {
 			return err
 		}
 		o.delta(&o.folder, 1, 1)
@@ -111,16 +105,16 @@ func (r *Repairer) findLost() (bool, error) {
 		return false, nil
 	case err != nil:
 		return false, err
-	case uint32(d.kind) != attr.DirentType(attr.TypeDir):
+	case !d.IsDir():
 		return false, fmt.Errorf("mdt: %w: /%s is no folder: give it another name", ErrNotRepaired, lostFound)
 	}
-	r.lost = d.child
+	r.lost = d.Child
 	return true, nil
 }
 
 // enter gives an inode a name in lost+found. n's record is put with it.
 // Precondition: makeLost has returned.
-func (r *Repairer) enter(n *inode, name []byte) error {
+func (r *Repairer) enter(n *record.Inode, name []byte) error {
 	o := r.o
 	if err := o.get(r.lost, &o.folder); err != nil || o.folder.Nlink == 0 {
 		return fmt.Errorf("mdt: %w: /%s was removed meanwhile", ErrNotRepaired, lostFound)
@@ -132,10 +126,10 @@ func (r *Repairer) enter(n *inode, name []byte) error {
 	if !errors.Is(err, status.NotExist) {
 		return err
 	}
-	n.sec[secLinks] = nil
-	o.addLink(n, parentLink{r.lost, name})
+	n.Links = nil
+	n.AddParent(o.e, record.Link{Dir: r.lost, Name: name})
 	o.put(n, false)
-	if err := o.putNew(r.lost, &dirent{kind: uint8(attr.DirentType(n.Mode)), child: n.FID, name: name}, &slot); err != nil {
+	if err := o.putNew(r.lost, &record.Dirent{Kind: n.Kind(), Child: n.FID, Name: name}, &slot); err != nil {
 		return err
 	}
 	nlink := int32(0)
@@ -163,11 +157,11 @@ func (r *Repairer) reconnect(f fid.FID) (string, error) {
 // cut takes a folder out of the circle that it is in.
 func (r *Repairer) cut(f fid.FID) (string, error) {
 	for _, l := range r.linksOf(f) {
-		d, _, err := r.o.find(l.folder, l.name)
-		if err != nil || d.child != f {
+		d, _, err := r.o.find(l.Dir, l.Name)
+		if err != nil || d.Child != f {
 			continue
 		}
-		if err := r.remove(l.folder, &d); err != nil {
+		if err := r.remove(l.Dir, &d); err != nil {
 			return "", err
 		}
 	}
@@ -182,9 +176,9 @@ func (r *Repairer) oneName(f fid.FID) error {
 		return err
 	}
 	keep := 0
-	if own, ok := o.child.parent(); ok {
+	if own, ok := o.child.Parent(); ok {
 		for i, l := range names {
-			if l.folder == own.folder && bytes.Equal(l.name, own.name) {
+			if l.Dir == own.Dir && bytes.Equal(l.Name, own.Name) {
 				keep = i
 			}
 		}
@@ -193,11 +187,11 @@ func (r *Repairer) oneName(f fid.FID) error {
 		if i == keep {
 			continue
 		}
-		d, _, err := o.find(l.folder, l.name)
-		if err != nil || d.child != f {
+		d, _, err := o.find(l.Dir, l.Name)
+		if err != nil || d.Child != f {
 			continue
 		}
-		if err := r.remove(l.folder, &d); err != nil {
+		if err := r.remove(l.Dir, &d); err != nil {
 			return err
 		}
 	}
@@ -217,13 +211,13 @@ func (r *Repairer) makeFolder(p *Problem) (string, error) {
 	if p.FID == rootFID {
 		n.Mode = attr.TypeDir | 0o755
 	}
-	n.Nlink, n.entries = 2+uint32(p.subdirs), p.want
+	n.Nlink, n.Entries = 2+uint32(p.subdirs), p.want
 	r.relink(&n)
-	if len(n.sec[secLinks]) > 0 {
+	if len(n.Links) > 0 {
 		for _, l := range r.linksOf(p.FID) {
-			if d, _, err := o.find(l.folder, l.name); err == nil && uint32(d.kind) != attr.DirentType(attr.TypeDir) {
-				d.kind = uint8(attr.DirentType(attr.TypeDir))
-				o.putRaw(l.folder, &d)
+			if d, _, err := o.find(l.Dir, l.Name); err == nil && !d.IsDir() {
+				d.Kind = uint8(attr.DirentType(attr.TypeDir))
+				o.putRaw(l.Dir, &d)
 			}
 		}
 	}
@@ -233,7 +227,7 @@ func (r *Repairer) makeFolder(p *Problem) (string, error) {
 
 // Unsize clears the mark that says that a file's size is the whole truth: it is asked from the objects from then on.
 func (r *Repairer) Unsize(ctx context.Context, f fid.FID) error {
-	return r.change(ctx, f, func(n *inode) error {
+	return r.change(ctx, f, func(n *record.Inode) error {
 		if !n.SizeValid {
 			return status.NotExist // Somebody writes it meanwhile.
 		}
@@ -243,7 +237,7 @@ func (r *Repairer) Unsize(ctx context.Context, f fid.FID) error {
 }
 
 // change puts an inode's record with a change.
-func (r *Repairer) change(ctx context.Context, f fid.FID, fn func(*inode) error) error {
+func (r *Repairer) change(ctx context.Context, f fid.FID, fn func(*record.Inode) error) error {
 	return r.transaction(ctx, func(*lockSet) { r.lockInode(f) }, func() error {
 		if err := r.o.get(f, &r.o.child); err != nil {
 			return err
@@ -269,13 +263,13 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 		n := r.newNode(f, attr.TypeFile|0o600)
 		n.UID, n.GID, n.ProjID, n.Size = found.UID, found.GID, found.Project, found.Size
 		n.SizeValid = false // The object knows its blocks, and a client may have more of it.
-		n.flags |= recWritten
+		n.State |= record.StateWritten
 		l := layout.Plain(1, layout.StripeSizeDefault)
 		c := &l.Components[0]
 		c.Stripes, c.StripeCount, c.StripeOffset = []layout.Stripe{s}, 1, int32(s.OST)
 		c.Flags |= layout.FlagInit
 		l.Gen = 1
-		n.sec[secLayout] = l.Append(nil)
+		n.Layout = l.Append(nil)
 		r.o.charge(r.o.accounts(&n), usageOf(&n), false)
 		if r.live {
 			r.o.h.o.Objects.Chown(r.o.tx, r.o.e, &l, objectOwner(&n))

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -20,21 +21,21 @@ type removals struct {
 // removalShard keeps two maps: what was removed since old was last emptied, and what before that.
 type removalShard struct {
 	mu        sync.Mutex
-	now, old  map[uint64]stamp // guarded by mu
-	oldNewest store.Transno    // of old; guarded by mu
-	nowNewest store.Transno    // of now; guarded by mu
+	now, old  map[uint64]record.Stamp // guarded by mu
+	oldNewest store.Transno           // of old; guarded by mu
+	nowNewest store.Transno           // of now; guarded by mu
 }
 
 // removalKey names an entry by its folder and the hash in its cookie.
 func removalKey(folder fid.FID, cookie uint64) uint64 {
 	h := uint64(folder.Seq)*0x9e3779b97f4a7c15 ^ uint64(folder.OID)*0xc2b2ae3d27d4eb4f
-	return (h ^ cookie>>ordinalBits) * 0xff51afd7ed558ccd
+	return (h ^ cookie>>record.OrdinalBits) * 0xff51afd7ed558ccd
 }
 
 func (r *removals) shard(key uint64) *removalShard { return &r.shards[key>>58] }
 
 // add notes a removal. What is on disk up to committed is forgotten.
-func (r *removals) add(key uint64, s stamp, committed store.Transno) {
+func (r *removals) add(key uint64, s record.Stamp, committed store.Transno) {
 	sh := r.shard(key)
 	sh.mu.Lock()
 	if sh.oldNewest <= committed {
@@ -43,19 +44,19 @@ func (r *removals) add(key uint64, s stamp, committed store.Transno) {
 		sh.oldNewest, sh.nowNewest = sh.nowNewest, 0
 	}
 	if sh.now == nil {
-		sh.now = map[uint64]stamp{}
+		sh.now = map[uint64]record.Stamp{}
 	}
 	sh.now[key] = s
-	sh.nowNewest = max(sh.nowNewest, s.transno)
+	sh.nowNewest = max(sh.nowNewest, s.Transno)
 	sh.mu.Unlock()
-	for n := r.newest.Load(); n < uint64(s.transno) && !r.newest.CompareAndSwap(n, uint64(s.transno)); n = r.newest.Load() {
+	for n := r.newest.Load(); n < uint64(s.Transno) && !r.newest.CompareAndSwap(n, uint64(s.Transno)); n = r.newest.Load() {
 	}
 }
 
 // find returns the stamp of a removal that is not on disk; zero if there is none.
-func (r *removals) find(key uint64, committed store.Transno) stamp {
+func (r *removals) find(key uint64, committed store.Transno) record.Stamp {
 	if store.Transno(r.newest.Load()) <= committed {
-		return stamp{}
+		return record.Stamp{}
 	}
 	sh := r.shard(key)
 	sh.mu.Lock()
@@ -64,8 +65,8 @@ func (r *removals) find(key uint64, committed store.Transno) stamp {
 	if !ok {
 		s = sh.old[key]
 	}
-	if s.transno <= committed {
-		return stamp{}
+	if s.Transno <= committed {
+		return record.Stamp{}
 	}
 	return s
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // Flags of renameat2(2).
@@ -25,7 +26,7 @@ const (
 type renaming struct {
 	from, to         fid.FID
 	fromName, toName []byte
-	source, target   dirent
+	source, target   record.Dirent
 	hasTarget        bool
 	// free is where the new entry goes, when there was none.
 	free     slot
@@ -104,13 +105,13 @@ func (o *op) tryRename(r *renaming) (again bool, err error) {
 		}
 		return false, err
 	}
-	source, target, had := r.source.child, r.target.child, r.hasTarget
+	source, target, had := r.source.Child, r.target.Child, r.hasTarget
 	moves := o.child.IsDir() || r.exchange() && had && o.other.IsDir()
 	if err := o.lockFolders(r, moves); err != nil {
 		return false, err
 	}
-	o.locks.name(r.from, o.h.key.name(r.fromName))
-	o.locks.name(r.to, o.h.key.name(r.toName))
+	o.locks.name(r.from, o.h.key.Hash(r.fromName))
+	o.locks.name(r.to, o.h.key.Hash(r.toName))
 	o.locks.child(source, ldlm.EX, ldlm.Lookup|ldlm.Update, o.child.IsDir())
 	if had {
 		bits := lostName(&o.other)
@@ -127,7 +128,7 @@ func (o *op) tryRename(r *renaming) (again bool, err error) {
 	if err := o.readRename(r); err != nil {
 		return false, err
 	}
-	if r.source.child != source || r.hasTarget != had || r.target.child != target {
+	if r.source.Child != source || r.hasTarget != had || r.target.Child != target {
 		return true, nil
 	}
 	if done, err := o.mayRename(r); err != nil || done {
@@ -146,21 +147,21 @@ func (o *op) dependRename(r *renaming, moves bool) {
 	if moves {
 		o.beyond = max(o.beyond, o.above)
 	}
-	o.depends(o.folder.own)
+	o.depends(o.folder.Own)
 	if r.cross() {
-		o.depends(o.to.own)
+		o.depends(o.to.Own)
 	}
-	o.depends(r.source.stamp)
+	o.depends(r.source.Stamp)
 	if r.hasTarget {
-		o.depends(r.target.stamp)
+		o.depends(r.target.Stamp)
 	} else {
 		o.absent(r.to, &r.free)
 	}
-	o.depends(o.child.own)
+	o.depends(o.child.Own)
 	if r.hasTarget {
-		o.depends(o.other.own)
+		o.depends(o.other.Own)
 		if o.other.IsDir() && !r.exchange() {
-			o.depends(o.other.content)
+			o.depends(o.other.Content)
 		}
 	}
 }
@@ -174,7 +175,7 @@ func (o *op) renameStale(r *renaming) (again bool, err error) {
 }
 
 // toFolder is the folder of the new name.
-func (o *op) toFolder(r *renaming) *inode {
+func (o *op) toFolder(r *renaming) *record.Inode {
 	if r.cross() {
 		return &o.to
 	}
@@ -187,14 +188,14 @@ func (o *op) readRename(r *renaming) error {
 	if err := o.get(r.from, &o.folder); err != nil {
 		return err
 	}
-	if err := search(&o.cred, &o.folder); err != nil {
+	if err := record.MaySearch(&o.cred, &o.folder); err != nil {
 		return err
 	}
 	if r.cross() {
 		if err := o.get(r.to, &o.to); err != nil {
 			return err
 		}
-		if err := search(&o.cred, &o.to); err != nil {
+		if err := record.MaySearch(&o.cred, &o.to); err != nil {
 			return err
 		}
 	}
@@ -202,7 +203,7 @@ func (o *op) readRename(r *renaming) error {
 	if r.source, _, err = o.find(r.from, r.fromName); err != nil {
 		return err
 	}
-	if err := o.get(r.source.child, &o.child); err != nil {
+	if err := o.get(r.source.Child, &o.child); err != nil {
 		return err
 	}
 	r.target, r.free, err = o.find(r.to, r.toName)
@@ -215,14 +216,14 @@ func (o *op) readRename(r *renaming) error {
 		return status.Exist
 	case !r.hasTarget && r.exchange():
 		return status.NotExist
-	case r.source.child == r.to:
+	case r.source.Child == r.to:
 		return status.Invalid
-	case r.hasTarget && r.target.child == r.from && r.exchange():
+	case r.hasTarget && r.target.Child == r.from && r.exchange():
 		return status.Invalid
-	case r.hasTarget && r.target.child == r.from:
+	case r.hasTarget && r.target.Child == r.from:
 		return status.NotEmpty
 	case r.hasTarget:
-		return o.get(r.target.child, &o.other)
+		return o.get(r.target.Child, &o.other)
 	}
 	return nil
 }
@@ -244,22 +245,22 @@ func (o *op) lockFolders(r *renaming, moves bool) error {
 	}
 	o.locks.folder(r.from, ldlm.CW)
 	o.locks.folder(r.to, ldlm.CW)
-	under, err := o.walkUp(r.to, r.from, r.source.child)
+	under, err := o.walkUp(r.to, r.from, r.source.Child)
 	if err != nil {
 		return err
 	}
-	if under == r.source.child && o.child.IsDir() {
+	if under == r.source.Child && o.child.IsDir() {
 		return status.Invalid
 	}
 	if under == r.from {
 		o.locks.ancestor(r.from)
 		return nil
 	}
-	over, err := o.walkUp(r.from, r.to, r.target.child)
+	over, err := o.walkUp(r.from, r.to, r.target.Child)
 	if err != nil {
 		return err
 	}
-	if r.hasTarget && over == r.target.child && o.other.IsDir() {
+	if r.hasTarget && over == r.target.Child && o.other.IsDir() {
 		if r.exchange() {
 			return status.Invalid
 		}
@@ -291,16 +292,16 @@ func (o *op) walkUp(at, a, b fid.FID) (met fid.FID, err error) {
 			}
 			return fid.FID{}, err
 		}
-		if o.step.own.transno > o.above && o.shares(o.step.own, o.h.dev.Committed()) {
-			o.above = o.step.own.transno
+		if o.step.Own.Transno > o.above && o.shares(o.step.Own, o.h.dev.Committed()) {
+			o.above = o.step.Own.Transno
 		}
-		l, ok := o.step.parent()
+		l, ok := o.step.Parent()
 		if !ok {
 			return fid.FID{}, nil // Removed, or open without a name.
 		}
-		at = l.folder
+		at = l.Dir
 	}
-	return fid.FID{}, fmt.Errorf("%w: %v is in a circle of folders", errFormat, start)
+	return fid.FID{}, fmt.Errorf("%w: %v is in a circle of folders", record.ErrFormat, start)
 }
 
 // mayRename checks as vfs_rename does. done says that there is nothing to do, and the reply is given.
@@ -311,27 +312,27 @@ func (o *op) mayRename(r *renaming) (done bool, err error) {
 		o.beginTx()
 		return true, o.commit(o.renameReply(r))
 	}
-	if err := mayDelete(c, from, source, source.IsDir()); err != nil {
+	if err := record.MayDelete(c, from, source, source.IsDir()); err != nil {
 		return false, err
 	}
 	switch {
 	case !r.hasTarget:
-		err = mayCreate(c, to)
+		err = record.MayCreate(c, to)
 	case r.exchange():
-		err = mayDelete(c, to, target, target.IsDir())
+		err = record.MayDelete(c, to, target, target.IsDir())
 	default:
-		err = mayDelete(c, to, target, source.IsDir())
+		err = record.MayDelete(c, to, target, source.IsDir())
 	}
 	if err != nil {
 		return false, err
 	}
 	if r.cross() && source.IsDir() {
-		if err := permission(c, source, mayWrite); err != nil {
+		if err := record.Permission(c, source, record.Write); err != nil {
 			return false, err
 		}
 	}
 	if r.cross() && r.exchange() && target.IsDir() {
-		if err := permission(c, target, mayWrite); err != nil {
+		if err := record.Permission(c, target, record.Write); err != nil {
 			return false, err
 		}
 	}
@@ -339,7 +340,7 @@ func (o *op) mayRename(r *renaming) (done bool, err error) {
 		r.exchange() && from.Flags&attr.FlagProjInh != 0 && from.ProjID != target.ProjID {
 		return false, status.CrossDevice
 	}
-	if r.hasTarget && !r.exchange() && target.IsDir() && target.entries > 0 {
+	if r.hasTarget && !r.exchange() && target.IsDir() && target.Entries > 0 {
 		return false, status.NotEmpty
 	}
 	return false, nil
@@ -375,7 +376,7 @@ func (o *op) publishRename(r *renaming) error {
 }
 
 // folderLinks is 1 for a folder, whose ".." is a link of its parent, else 0.
-func folderLinks(n *inode) int32 {
+func folderLinks(n *record.Inode) int32 {
 	if n.IsDir() {
 		return 1
 	}
@@ -383,11 +384,11 @@ func folderLinks(n *inode) int32 {
 }
 
 // relink gives n one name for another.
-func (o *op) relink(n *inode, old, now parentLink) error {
-	if err := o.dropLink(n, old); err != nil {
+func (o *op) relink(n *record.Inode, old, now record.Link) error {
+	if err := n.DropParent(o.e, old); err != nil {
 		return err
 	}
-	o.addLink(n, now)
+	n.AddParent(o.e, now)
 	o.touch(n)
 	o.put(n, false)
 	return nil
@@ -396,12 +397,12 @@ func (o *op) relink(n *inode, old, now parentLink) error {
 // moveName moves the source to the new name, and takes that name from what had it.
 func (o *op) moveName(r *renaming) error {
 	from, to, source, target := &o.folder, o.toFolder(r), &o.child, &o.other
-	entry := dirent{kind: r.source.kind, child: source.FID, name: r.toName}
+	entry := record.Dirent{Kind: r.source.Kind, Child: source.FID, Name: r.toName}
 	links, entries := folderLinks(source), int64(1)
 	if r.hasTarget {
-		entry.cookie, entry.run = r.target.cookie, r.target.run
+		entry.Cookie, entry.Run = r.target.Cookie, r.target.Run
 		links, entries = links-folderLinks(target), 0
-		if err := o.unname(target, parentLink{r.to, r.toName}); err != nil {
+		if err := o.unname(target, record.Link{Dir: r.to, Name: r.toName}); err != nil {
 			return err
 		}
 	}
@@ -410,8 +411,8 @@ func (o *op) moveName(r *renaming) error {
 	} else if err := o.putNew(r.to, &entry, &r.free); err != nil {
 		return err
 	}
-	if r.free.mark && !r.cross() && r.free.first.cookie == r.source.cookie {
-		r.source.run = true // The new name is the second of the old one's run.
+	if r.free.mark && !r.cross() && r.free.first.Cookie == r.source.Cookie {
+		r.source.Run = true // The new name is the second of the old one's run.
 	}
 	lost := int64(-1)
 	if r.flags&renameWhiteout != 0 {
@@ -422,7 +423,7 @@ func (o *op) moveName(r *renaming) error {
 	} else {
 		o.deleteEntry(r.from, &r.source)
 	}
-	if err := o.relink(source, parentLink{r.from, r.fromName}, parentLink{r.to, r.toName}); err != nil {
+	if err := o.relink(source, record.Link{Dir: r.from, Name: r.fromName}, record.Link{Dir: r.to, Name: r.toName}); err != nil {
 		return err
 	}
 	if !r.cross() {
@@ -435,12 +436,12 @@ func (o *op) moveName(r *renaming) error {
 }
 
 // putWhiteout leaves a character device 0:0 under the old name.
-func (o *op) putWhiteout(r *renaming, folder *inode) error {
+func (o *op) putWhiteout(r *renaming, folder *record.Inode) error {
 	n := &o.step
-	*n = inode{}
+	*n = record.Inode{}
 	n.FID, n.Nlink, n.SizeValid = r.whiteout, 1, true
 	n.UID = o.cred.UID
-	n.Mode, n.GID = newOwner(&o.cred, folder, attr.TypeChar)
+	n.Mode, n.GID = record.NewOwner(&o.cred, folder, attr.TypeChar)
 	n.ProjID = o.caller.Project
 	if folder.Flags&attr.FlagProjInh != 0 {
 		n.ProjID = folder.ProjID
@@ -449,12 +450,12 @@ func (o *op) putWhiteout(r *renaming, folder *inode) error {
 		return err
 	}
 	n.Atime, n.Mtime, n.Ctime, n.Btime = o.now, o.now, o.now, o.now
-	o.addLink(n, parentLink{folder.FID, r.fromName})
+	n.AddParent(o.e, record.Link{Dir: folder.FID, Name: r.fromName})
 	o.inheritACL(folder, n)
 	o.put(n, true)
 	o.used(n.FID)
-	o.putEntry(folder.FID, &dirent{
-		cookie: r.source.cookie, run: r.source.run, kind: uint8(attr.DirentType(n.Mode)), child: n.FID, name: r.fromName,
+	o.putEntry(folder.FID, &record.Dirent{
+		Cookie: r.source.Cookie, Run: r.source.Run, Kind: n.Kind(), Child: n.FID, Name: r.fromName,
 	})
 	return nil
 }
@@ -462,9 +463,9 @@ func (o *op) putWhiteout(r *renaming, folder *inode) error {
 // exchange swaps what two names lead to.
 func (o *op) exchange(r *renaming) error {
 	from, to, source, target := &o.folder, o.toFolder(r), &o.child, &o.other
-	here, there := parentLink{r.from, r.fromName}, parentLink{r.to, r.toName}
-	o.putEntry(r.from, &dirent{cookie: r.source.cookie, run: r.source.run, kind: r.target.kind, child: target.FID, name: r.fromName})
-	o.putEntry(r.to, &dirent{cookie: r.target.cookie, run: r.target.run, kind: r.source.kind, child: source.FID, name: r.toName})
+	here, there := record.Link{Dir: r.from, Name: r.fromName}, record.Link{Dir: r.to, Name: r.toName}
+	o.putEntry(r.from, &record.Dirent{Cookie: r.source.Cookie, Run: r.source.Run, Kind: r.target.Kind, Child: target.FID, Name: r.fromName})
+	o.putEntry(r.to, &record.Dirent{Cookie: r.target.Cookie, Run: r.target.Run, Kind: r.source.Kind, Child: source.FID, Name: r.toName})
 	if err := o.relink(source, here, there); err != nil {
 		return err
 	}

@@ -3,7 +3,6 @@ package mdt
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -11,8 +10,8 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -42,8 +41,8 @@ type Repairer struct {
 
 // named is what a scan of all entries has found of an inode.
 type named struct {
-	links []parentLink // as many as its record holds
-	count uint32       // of its names
+	links []record.Link // as many as its record holds
+	count uint32        // of its names
 	// record is the inode's before the scan, on a target that runs: while it is the same, so are the names.
 	record []byte
 }
@@ -53,7 +52,7 @@ func NewRepairer(dev store.Device, tables Tables, key []byte) (*Repairer, error)
 	if len(key) != 16 {
 		return nil, fmt.Errorf("mdt: the key of names has %d bytes, want 16", len(key))
 	}
-	h := &Handler{dev: dev, tables: tables, key: hashKeyOf(key), usage: quota.NewBook(nil), o: Options{Clock: time.Now}}
+	h := &Handler{dev: dev, tables: tables, key: record.HashKeyOf(key), usage: quota.NewBook(nil), o: Options{Clock: time.Now}}
 	h.registerStats()
 	return &Repairer{dev: dev, o: h.begin(env.New(), nil, nil)}, nil
 }
@@ -106,14 +105,14 @@ func (r *Repairer) Prepare(problems []*Problem) error {
 		}
 	}
 	return target.DeviceRecords{KV: r.dev}.Scan(context.Background(), r.o.h.tables.Dirent, nil, func(k, v []byte) bool {
-		var d dirent
-		if d.decode(k, v) != nil || len(d.name) == 0 {
+		var d record.Dirent
+		if d.Decode(k, v) != nil || len(d.Name) == 0 {
 			return true
 		}
-		n := r.names[d.child]
+		n := r.names[d.Child]
 		if folder, err := fid.FromKey(k); n != nil && err == nil {
-			if n.count++; len(n.links)*linkSlack < linksMax {
-				n.links = append(n.links, parentLink{folder, bytes.Clone(d.name)})
+			if n.count++; len(n.links)*record.LinkSizeMax < record.LinksMax {
+				n.links = append(n.links, record.Link{Dir: folder, Name: bytes.Clone(d.Name)})
 			}
 		}
 		return true
@@ -130,7 +129,7 @@ func (p *Problem) byNames() bool {
 }
 
 // linksOf are the names of an inode that Prepare has found.
-func (r *Repairer) linksOf(f fid.FID) []parentLink {
+func (r *Repairer) linksOf(f fid.FID) []record.Link {
 	if n := r.names[f]; n != nil {
 		return n.links
 	}
@@ -223,11 +222,10 @@ func (r *Repairer) fixRecord(p *Problem) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	version := byte(1) // of every record here
-	if isLater(v, version) && (p.Table == o.h.tables.Inode || p.Table == o.h.tables.Dirent) {
+	if record.IsNewer(v) && (p.Table == o.h.tables.Inode || p.Table == o.h.tables.Dirent) {
 		return "", fmt.Errorf("%w: %w", ErrNotRepaired, errNewer)
 	}
-	if p.Table == o.h.tables.Inode && !p.FID.IsZero() && salvage(p.FID, v, &o.child) {
+	if p.Table == o.h.tables.Inode && !p.FID.IsZero() && record.Salvage(p.FID, v, &o.child) {
 		o.put(&o.child, false)
 		return "kept what can be read", nil
 	}
@@ -235,51 +233,10 @@ func (r *Repairer) fixRecord(p *Problem) (string, error) {
 	return "record removed", nil
 }
 
-// salvage reads a record as far as it goes: sections that cannot be read are dropped, and parent links are made anew by the
-// next round of checks.
-func salvage(f fid.FID, v []byte, n *inode) bool {
-	if len(v) < recordFixed || v[0] != recordVersion {
-		return false
-	}
-	fixed := bytes.Clone(v[:recordFixed])
-	fixed[1] &= recFlagsEnd - 1
-	if n.decode(f, fixed) != nil {
-		return false
-	}
-	switch n.Type() {
-	case attr.TypeFile, attr.TypeDir, attr.TypeLink, attr.TypeChar, attr.TypeBlock, attr.TypeFifo, attr.TypeSocket:
-	default:
-		return false
-	}
-	rest := bytes.Clone(v[recordFixed:])
-	_ = n.decodeSections(rest) // Those before the damage are in place.
-	var l layout.Layout
-	for _, s := range [...]int{secLayout, secDefault} {
-		if l.Decode(n.sec[s]) != nil {
-			n.sec[s] = nil
-		}
-	}
-	if _, err := tallyXattrs(n.sec[secXattrs]); err != nil {
-		n.sec[secXattrs] = nil
-	}
-	links := n.sec[secLinks]
-	for at := links; ; {
-		_, next, ok, err := nextLink(at)
-		if err != nil {
-			n.sec[secLinks] = links[:len(links)-len(at)]
-		}
-		if err != nil || !ok {
-			break
-		}
-		at = next
-	}
-	return true
-}
-
 // entryOf reads the entry that a problem is about.
-func (r *Repairer) entryOf(p *Problem) (dirent, error) {
-	var d dirent
-	key := appendDirentKey(r.o.e.Alloc(direntKeySize)[:0], p.Folder, p.Cookie)
+func (r *Repairer) entryOf(p *Problem) (record.Dirent, error) {
+	var d record.Dirent
+	key := record.AppendDirentKey(r.o.e.Alloc(record.DirentKeySize)[:0], p.Folder, p.Cookie)
 	v, err := r.dev.Get(r.o.e, r.o.h.tables.Dirent, key)
 	if errors.Is(err, store.ErrNotFound) {
 		return d, status.NotExist
@@ -287,10 +244,10 @@ func (r *Repairer) entryOf(p *Problem) (dirent, error) {
 	if err != nil {
 		return d, err
 	}
-	if err := d.decode(key, v); err != nil {
+	if err := d.Decode(key, v); err != nil {
 		return d, err
 	}
-	if string(d.name) != p.Name || d.child != p.FID {
+	if string(d.Name) != p.Name || d.Child != p.FID {
 		return d, status.NotExist
 	}
 	return d, nil
@@ -305,10 +262,10 @@ func (r *Repairer) dropEntry(p *Problem) error {
 	return r.remove(p.Folder, &d)
 }
 
-func (r *Repairer) remove(folder fid.FID, d *dirent) error {
+func (r *Repairer) remove(folder fid.FID, d *record.Dirent) error {
 	o := r.o
-	named, isDir := len(d.name) > 0, uint32(d.kind) == attr.DirentType(attr.TypeDir)
-	if err := o.get(d.child, &o.other); err == nil {
+	named, isDir := len(d.Name) > 0, d.IsDir()
+	if err := o.get(d.Child, &o.other); err == nil {
 		isDir = o.other.IsDir()
 	}
 	o.deleteEntry(folder, d)
@@ -330,20 +287,20 @@ func (r *Repairer) moveEntry(p *Problem) error {
 		return err
 	}
 	o := r.o
-	if h := o.h.key.name(d.name); uint64(h) == d.cookie/ordinals {
+	if h := o.h.key.Hash(d.Name); uint64(h) == d.Cookie/record.Ordinals {
 		// Only ordinal 0 of its run has to be told.
-		first := dirent{cookie: h.cookie(0)}
-		key := appendDirentKey(o.e.Alloc(direntKeySize)[:0], p.Folder, first.cookie)
+		first := record.Dirent{Cookie: h.Cookie(0)}
+		key := record.AppendDirentKey(o.e.Alloc(record.DirentKeySize)[:0], p.Folder, first.Cookie)
 		if v, err := r.dev.Get(o.e, o.h.tables.Dirent, key); err == nil {
-			if err := first.decode(key, v); err != nil {
+			if err := first.Decode(key, v); err != nil {
 				return err
 			}
 		}
-		first.run = true
+		first.Run = true
 		o.putRaw(p.Folder, &first)
 		return nil
 	}
-	_, slot, err := o.find(p.Folder, d.name)
+	_, slot, err := o.find(p.Folder, d.Name)
 	if err == nil {
 		return r.remove(p.Folder, &d) // The name is there already.
 	}
@@ -351,7 +308,7 @@ func (r *Repairer) moveEntry(p *Problem) error {
 		return err
 	}
 	o.deleteEntry(p.Folder, &d)
-	return o.putNew(p.Folder, &dirent{kind: d.kind, child: d.child, name: d.name}, &slot)
+	return o.putNew(p.Folder, &record.Dirent{Kind: d.Kind, Child: d.Child, Name: d.Name}, &slot)
 }
 
 func (r *Repairer) retype(p *Problem) error {
@@ -360,10 +317,10 @@ func (r *Repairer) retype(p *Problem) error {
 		return err
 	}
 	o := r.o
-	if err := o.get(d.child, &o.child); err != nil {
+	if err := o.get(d.Child, &o.child); err != nil {
 		return err
 	}
-	d.kind = uint8(attr.DirentType(o.child.Mode))
+	d.Kind = o.child.Kind()
 	o.putRaw(p.Folder, &d)
 	return nil
 }
@@ -420,7 +377,7 @@ func (r *Repairer) fixSequence(p *Problem) error {
 	}
 	next := fid.Seq(p.want)
 	if v, err := r.dev.Get(o.e, o.h.tables.Sequence, o.seqKey(0)); err == nil && len(v) == 16 {
-		next = max(next, fid.Seq(binary.BigEndian.Uint64(v[8:])))
+		next = max(next, record.NextSequence(o.seqKey(0), v))
 	}
 	o.putNextSequence(next)
 	return nil
@@ -442,7 +399,7 @@ func (r *Repairer) fixInode(p *Problem) (string, error) {
 			return "removed, nobody has it open", o.destroy(n)
 		}
 	case ProblemEntries:
-		n.entries, done = p.want, fmt.Sprintf("set to %d", p.want)
+		n.Entries, done = p.want, fmt.Sprintf("set to %d", p.want)
 	case ProblemLinks:
 		r.relink(n)
 		done = "made anew"
@@ -456,9 +413,9 @@ func (r *Repairer) fixInode(p *Problem) (string, error) {
 }
 
 // relink makes an inode's parent links from its names.
-func (r *Repairer) relink(n *inode) {
-	n.sec[secLinks] = nil
+func (r *Repairer) relink(n *record.Inode) {
+	n.Links = nil
 	for _, l := range r.linksOf(n.FID) {
-		r.o.addLink(n, l)
+		n.AddParent(r.o.e, l)
 	}
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -76,7 +78,7 @@ func (b *broken) fill(cl *client) {
 
 func (b *broken) publish(fn func(tx *store.Tx, o *op)) {
 	b.t.Helper()
-	h := &Handler{dev: b.dev, tables: b.tb, key: hashKeyOf(checkKey), o: Options{Clock: time.Now}}
+	h := &Handler{dev: b.dev, tables: b.tb, key: record.HashKeyOf(checkKey), o: Options{Clock: time.Now}}
 	h.registerStats()
 	o := h.begin(env.New(), nil, nil)
 	o.beginTx()
@@ -87,7 +89,7 @@ func (b *broken) publish(fn func(tx *store.Tx, o *op)) {
 }
 
 // edit changes an inode's record.
-func (b *broken) edit(name string, fn func(n *inode)) {
+func (b *broken) edit(name string, fn func(n *record.Inode)) {
 	b.publish(func(_ *store.Tx, o *op) {
 		if err := o.get(b.fids[name], &o.child); err != nil {
 			b.t.Fatal(err)
@@ -110,7 +112,7 @@ func (b *broken) drop(folder fid.FID, name string, counted bool) {
 				b.t.Fatal(err)
 			}
 			nlink := int32(0)
-			if uint32(d.kind) == attr.DirentType(attr.TypeDir) {
+			if d.IsDir() {
 				nlink = -1
 			}
 			o.delta(&o.folder, nlink, -1)
@@ -121,17 +123,17 @@ func (b *broken) drop(folder fid.FID, name string, counted bool) {
 func (b *broken) key(name string) []byte { return b.fids[name].AppendKey(nil) }
 
 // enter puts an entry, counted, at the place that its name has, or at another.
-func (b *broken) enter(folder fid.FID, d dirent, cookie uint64) {
+func (b *broken) enter(folder fid.FID, d record.Dirent, cookie uint64) {
 	b.publish(func(_ *store.Tx, o *op) {
-		d.cookie = cookie
+		d.Cookie = cookie
 		if cookie == 0 {
-			_, s, _ := o.find(folder, d.name)
-			d.cookie = s.cookie
+			_, s, _ := o.find(folder, d.Name)
+			d.Cookie = s.cookie
 		}
 		o.putEntry(folder, &d)
 		if o.get(folder, &o.folder) == nil {
 			nlink := int32(0)
-			if uint32(d.kind) == attr.DirentType(attr.TypeDir) {
+			if d.IsDir() {
 				nlink = 1
 			}
 			o.delta(&o.folder, nlink, 1)
@@ -202,7 +204,7 @@ func damages() map[string]damage {
 			b.publish(func(tx *store.Tx, _ *op) { tx.Put(b.tb.Data, b.key("small"), []byte("x")) })
 		}, "bad-record"},
 		"what an inode says of its data": {func(b *broken) {
-			b.edit("small", func(n *inode) { n.sec[secData] = []byte("x") })
+			b.edit("small", func(n *record.Inode) { n.SetData(env.New(), &record.Data{Size: layout.MaxOnMDT + 1}) })
 		}, "bad-record"},
 		"the bytes that are charged": {func(b *broken) {
 			b.publish(func(tx *store.Tx, _ *op) {
@@ -215,39 +217,47 @@ func damages() map[string]damage {
 		"a name goes uncounted":  {func(b *broken) { b.drop(b.fids["dir"], "file", false) }, "entry-count lost-inode"},
 		"a folder's name goes":   {func(b *broken) { b.drop(b.fids["dir"], "sub", true) }, "lost-inode"},
 		"one of two names goes":  {func(b *broken) { b.drop(b.fids["dir"], "two-again", true) }, "link-count parent-links"},
-		"a link count":           {func(b *broken) { b.edit("file", func(n *inode) { n.Nlink = 7 }) }, "link-count"},
-		"a link count of 0":      {func(b *broken) { b.edit("two", func(n *inode) { n.Nlink = 0 }) }, "link-count"},
-		"a folder's links":       {func(b *broken) { b.edit("dir", func(n *inode) { n.Nlink = 9 }) }, "link-count"},
-		"a folder's count":       {func(b *broken) { b.edit("dir", func(n *inode) { n.entries = 3 }) }, "entry-count"},
+		"a link count":           {func(b *broken) { b.edit("file", func(n *record.Inode) { n.Nlink = 7 }) }, "link-count"},
+		"a link count of 0":      {func(b *broken) { b.edit("two", func(n *record.Inode) { n.Nlink = 0 }) }, "link-count"},
+		"a folder's links":       {func(b *broken) { b.edit("dir", func(n *record.Inode) { n.Nlink = 9 }) }, "link-count"},
+		"a folder's count":       {func(b *broken) { b.edit("dir", func(n *record.Inode) { n.Entries = 3 }) }, "entry-count"},
 		"parent links": {func(b *broken) {
-			b.edit("file", func(n *inode) { n.sec[secLinks] = appendLink(nil, parentLink{fid.Root, []byte("no")}) })
+			b.edit("file", func(n *record.Inode) {
+				n.Links = record.AppendLink(nil, record.Link{Dir: fid.Root, Name: []byte("no")})
+			})
 		}, "parent-links"},
-		"no parent links":             {func(b *broken) { b.edit("sub", func(n *inode) { n.sec[secLinks] = nil }) }, "parent-links"},
-		"an entry of nothing":         {func(b *broken) { b.enter(fid.Root, dirent{kind: fileKind, child: stranger, name: []byte("x")}, 0) }, "dangling-entry"},
-		"an entry's type":             {func(b *broken) { b.retype("fifo") }, "entry-type"},
-		"an entry at a wrong place":   {func(b *broken) { b.misplace("file") }, "entry-place"},
-		"a run without a beginning":   {func(b *broken) { b.ordinal("file") }, "entry-place"},
-		"a name twice":                {func(b *broken) { b.twice("file") }, "bad-entry link-count parent-links"},
-		"an entry that leads to root": {func(b *broken) { b.enter(b.fids["dir"], dirent{kind: dirKind, child: fid.Root, name: []byte("up")}, 0) }, "bad-entry"},
+		"no parent links": {func(b *broken) { b.edit("sub", func(n *record.Inode) { n.Links = nil }) }, "parent-links"},
+		"an entry of nothing": {func(b *broken) {
+			b.enter(fid.Root, record.Dirent{Kind: fileKind, Child: stranger, Name: []byte("x")}, 0)
+		}, "dangling-entry"},
+		"an entry's type":           {func(b *broken) { b.retype("fifo") }, "entry-type"},
+		"an entry at a wrong place": {func(b *broken) { b.misplace("file") }, "entry-place"},
+		"a run without a beginning": {func(b *broken) { b.ordinal("file") }, "entry-place"},
+		"a name twice":              {func(b *broken) { b.twice("file") }, "bad-entry link-count parent-links"},
+		"an entry that leads to root": {func(b *broken) {
+			b.enter(b.fids["dir"], record.Dirent{Kind: dirKind, Child: fid.Root, Name: []byte("up")}, 0)
+		}, "bad-entry"},
 		"a name with a slash": {func(b *broken) {
-			b.enter(b.fids["dir"], dirent{kind: fileKind, child: b.fids["two"], name: []byte("a/b")}, 0)
+			b.enter(b.fids["dir"], record.Dirent{Kind: fileKind, Child: b.fids["two"], Name: []byte("a/b")}, 0)
 		}, "bad-entry link-count parent-links"},
 		"a folder with two names": {func(b *broken) {
-			b.enter(fid.Root, dirent{kind: dirKind, child: b.fids["sub"], name: []byte("sub2")}, 0)
+			b.enter(fid.Root, record.Dirent{Kind: dirKind, Child: b.fids["sub"], Name: []byte("sub2")}, 0)
 		}, "folder-names parent-links"},
 		"a circle": {func(b *broken) {
 			b.drop(fid.Root, "dir", true)
-			b.enter(b.fids["sub"], dirent{kind: dirKind, child: b.fids["dir"], name: []byte("dir")}, 0)
-			b.edit("dir", func(n *inode) { n.sec[secLinks] = appendLink(nil, parentLink{b.fids["sub"], []byte("dir")}) })
+			b.enter(b.fids["sub"], record.Dirent{Kind: dirKind, Child: b.fids["dir"], Name: []byte("dir")}, 0)
+			b.edit("dir", func(n *record.Inode) {
+				n.Links = record.AppendLink(nil, record.Link{Dir: b.fids["sub"], Name: []byte("dir")})
+			})
 		}, "folder-circle"},
 		"entries of a file": {func(b *broken) {
-			b.enter(b.fids["file"], dirent{kind: fileKind, child: b.fids["two"], name: []byte("x")}, 0)
+			b.enter(b.fids["file"], record.Dirent{Kind: fileKind, Child: b.fids["two"], Name: []byte("x")}, 0)
 		}, "link-count not-a-folder parent-links"},
 		"an orphan record too many":   {func(b *broken) { b.publish(func(_ *store.Tx, o *op) { o.putOrphan(b.fids["file"]) }) }, "orphan-record"},
 		"an orphan record of nothing": {func(b *broken) { b.publish(func(_ *store.Tx, o *op) { o.putOrphan(stranger) }) }, "orphan-record"},
 		"unlinked without a record": {func(b *broken) {
 			b.drop(b.fids["dir"], "file", true)
-			b.edit("file", func(n *inode) { n.Nlink, n.sec[secLinks] = 0, nil })
+			b.edit("file", func(n *record.Inode) { n.Nlink, n.Links = 0, nil })
 		}, "orphan-record"},
 		"a large xattr goes": {func(b *broken) {
 			b.publish(func(tx *store.Tx, _ *op) { tx.Delete(b.tb.Xattr, append(b.key("big"), "trusted.x"...)) })
@@ -256,18 +266,18 @@ func damages() map[string]damage {
 			b.publish(func(tx *store.Tx, _ *op) { tx.Put(b.tb.Xattr, append(b.key("file"), "trusted.y"...), []byte("v")) })
 		}, "xattr"},
 		"an inode's first byte": {func(b *broken) { b.corrupt("file", 0, 0) }, "bad-record"},
-		"an inode's sections":   {func(b *broken) { b.corrupt("file", recordFixed, 0xee) }, "bad-record"},
+		"an inode's sections":   {func(b *broken) { b.corrupt("file", record.InodeFixed, 0xee) }, "bad-record"},
 		"a root without record": {func(b *broken) {
 			b.publish(func(tx *store.Tx, _ *op) { tx.Delete(b.tb.Inode, fid.Root.AppendKey(nil)) })
 		}, "missing-root not-a-folder"},
 		"an entry's record": {func(b *broken) {
 			b.publish(func(tx *store.Tx, o *op) {
 				d, _, _ := o.find(b.fids["dir"], []byte("file"))
-				tx.Put(b.tb.Dirent, appendDirentKey(nil, b.fids["dir"], d.cookie), []byte("\x00hort"))
+				tx.Put(b.tb.Dirent, record.AppendDirentKey(nil, b.fids["dir"], d.Cookie), []byte("\x00hort"))
 			})
 		}, "bad-record lost-inode"},
 		"a content stamp": {func(b *broken) {
-			b.edit("dir", func(n *inode) { n.content.transno = 1 })
+			b.edit("dir", func(n *record.Inode) { n.Content.Transno = 1 })
 		}, "content-stamp"},
 		"the next sequence": {func(b *broken) {
 			b.publish(func(tx *store.Tx, o *op) {
@@ -276,9 +286,8 @@ func damages() map[string]damage {
 		}, "sequence"},
 		"use of a sequence": {func(b *broken) {
 			b.publish(func(tx *store.Tx, o *op) {
-				v := make([]byte, seqAtUse+useMin)
-				v[0], v[1] = seqVersion, seqAtUse
-				tx.Put(b.tb.Sequence, o.seqKey(b.fids["dir"].Seq), v)
+				key, v := (&record.Sequence{Seq: b.fids["dir"].Seq}).Encode()
+				tx.Put(b.tb.Sequence, key, v)
 			})
 		}, strings.Repeat("sequence ", 8)},
 	}
@@ -307,7 +316,7 @@ func (b *broken) retype(name string) {
 		if err != nil {
 			b.t.Fatal(err)
 		}
-		d.kind = fileKind
+		d.Kind = fileKind
 		o.putRaw(b.fids["dir"], &d)
 	})
 }
@@ -323,10 +332,10 @@ func (b *broken) move(name string, to func(cookie uint64) uint64, keep bool) {
 		}
 		if keep {
 			first := d
-			first.run = true
+			first.Run = true
 			o.putRaw(b.fids["dir"], &first)
 		}
-		d.cookie = to(d.cookie)
+		d.Cookie = to(d.Cookie)
 		o.putRaw(b.fids["dir"], &d)
 		if keep {
 			if err := o.get(b.fids["dir"], &o.folder); err != nil {
@@ -358,7 +367,7 @@ func (b *broken) corrupt(name string, at int, with byte) {
 // TestRecordsOfALaterVersionStay: a checker that is too old changes nothing that it does not know.
 func TestRecordsOfALaterVersionStay(t *testing.T) {
 	b := newBroken(t)
-	b.corrupt("file", 0, recordVersion+1)
+	b.corrupt("file", 0, record.InodeVersion+1)
 	problems := problemsOf(t, b.dev, b.tb, checkKey)
 	r, err := NewRepairer(b.dev, b.tb, checkKey)
 	if err != nil || len(problems) != 1 || r.Prepare(problems) != nil {
@@ -375,7 +384,7 @@ func TestRecordsOfALaterVersionStay(t *testing.T) {
 // FuzzCheck: whatever stands in the tables, the checker ends and a repair leaves something that it can check.
 func FuzzCheck(f *testing.F) {
 	f.Add(byte(0), fid.Root.AppendKey(nil), []byte{1})
-	f.Add(byte(1), appendDirentKey(nil, fid.Root, 1<<20), bytes.Repeat([]byte{1}, 40))
+	f.Add(byte(1), record.AppendDirentKey(nil, fid.Root, 1<<20), bytes.Repeat([]byte{1}, 40))
 	f.Add(byte(4), binary.BigEndian.AppendUint64(nil, 7), bytes.Repeat([]byte{1}, 300))
 	f.Fuzz(func(t *testing.T, table byte, key, value []byte) {
 		if len(key) == 0 || len(key) > 1000 {

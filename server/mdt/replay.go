@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -72,9 +73,9 @@ func (o *op) noted(reply rpc.Message) {
 	size := notesFixed + 8*len(o.deps) + len(o.outcomes)
 	b := o.e.Alloc(size + permit.SealSize)[:size]
 	b[0], b[1] = notesVersion, byte(len(o.deps))
-	putTime(b[2:], o.now)
+	record.PutTime(b[2:], o.now)
 	for i, d := range o.deps {
-		binary.BigEndian.PutUint64(b[notesFixed+8*i:], uint64(d.transno))
+		binary.BigEndian.PutUint64(b[notesFixed+8*i:], uint64(d.Transno))
 	}
 	copy(b[notesFixed+8*len(o.deps):], o.outcomes)
 	if o.signs() {
@@ -151,7 +152,7 @@ func (a *again) read(b []byte, now *attr.Time) error {
 	if len(b) < notesFixed || b[0] != notesVersion && b[0] != notesSealed || int(b[1]) > depsMax || len(b) < notesFixed+8*int(b[1]) {
 		return status.Errorf(status.Protocol, "mdt: a replay with %d bytes about its first run", len(b))
 	}
-	*now = getTime(b[2:])
+	*now = record.GetTime(b[2:])
 	a.nDeps = int(b[1])
 	for i := range a.nDeps {
 		a.deps[i] = store.Transno(binary.BigEndian.Uint64(b[notesFixed+8*i:]))
@@ -170,8 +171,8 @@ func (o *op) same() error {
 		return status.Errorf(status.Stale, "mdt: the replay depends on %d changes, its first run did on %d", len(o.deps), a.nDeps)
 	}
 	for i, d := range o.deps {
-		if d.transno != a.deps[i] {
-			return status.Errorf(status.Stale, "mdt: the replay's dependency %d was changed in %#x, for its first run in %#x", i, uint64(d.transno), uint64(a.deps[i]))
+		if d.Transno != a.deps[i] {
+			return status.Errorf(status.Stale, "mdt: the replay's dependency %d was changed in %#x, for its first run in %#x", i, uint64(d.Transno), uint64(a.deps[i]))
 		}
 	}
 	return nil
@@ -198,28 +199,28 @@ func (o *op) replayObjects() error {
 	if err := o.h.o.Objects.Replay(o.tx, o.e, &o.tmpl); err != nil {
 		return err
 	}
-	o.child.sec[secLayout] = o.encodeLayout(&o.tmpl)
+	o.child.Layout = o.encodeLayout(&o.tmpl)
 	return nil
 }
 
 // outcome notes what a report has made of n.
-func (o *op) outcome(n *inode) {
+func (o *op) outcome(n *record.Inode) {
 	be := binary.BigEndian
 	at := len(o.outcomes)
 	o.outcomes = slices.Grow(o.outcomes, outcomeSize)[:at+outcomeSize]
 	b := o.outcomes[at:]
 	be.PutUint64(b, uint64(n.FID.Seq))
 	be.PutUint32(b[8:], n.FID.OID)
-	b[12] = n.flags & recMtimeSet
+	b[12] = n.State & record.StateMtimeSet
 	if n.SizeValid {
-		b[12] |= recSizeValid
+		b[12] |= record.StateSizeValid
 	}
 	be.PutUint32(b[13:], n.SetattrGen)
 	be.PutUint64(b[17:], n.Size)
 	be.PutUint64(b[25:], n.Blocks)
-	putTime(b[33:], n.Atime)
-	putTime(b[45:], n.Mtime)
-	putTime(b[57:], n.Ctime)
+	record.PutTime(b[33:], n.Atime)
+	record.PutTime(b[45:], n.Mtime)
+	record.PutTime(b[57:], n.Ctime)
 }
 
 // outcomeClosed notes that the record of a close was written.
@@ -281,12 +282,12 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 		}
 		return nil
 	}
-	n.Size, n.Blocks, n.SizeValid = size, be.Uint64(b[25:]), b[12]&recSizeValid != 0
-	if n.SizeValid && n.allHere(&o.tmpl) {
-		n.Size = uint64(n.data().size) // Less than then, if a client stays away that had written its end.
+	n.Size, n.Blocks, n.SizeValid = size, be.Uint64(b[25:]), b[12]&record.StateSizeValid != 0
+	if n.SizeValid && n.AllOnMDT(&o.tmpl) {
+		n.Size = uint64(n.Data().Size) // Less than then, if a client stays away that had written its end.
 	}
-	n.flags = n.flags&^recMtimeSet | b[12]&recMtimeSet
-	n.Atime, n.Mtime, n.Ctime = getTime(b[33:]), getTime(b[45:]), getTime(b[57:]).Later(n.Ctime)
+	n.State = n.State&^record.StateMtimeSet | b[12]&record.StateMtimeSet
+	n.Atime, n.Mtime, n.Ctime = record.GetTime(b[33:]), record.GetTime(b[45:]), record.GetTime(b[57:]).Later(n.Ctime)
 	if n.Atime.Nsec >= 1e9 || n.Mtime.Nsec >= 1e9 || n.Ctime.Nsec >= 1e9 {
 		return status.Errorf(status.Protocol, "mdt: a replay with times of no clock")
 	}
@@ -326,7 +327,7 @@ func (o *op) reopen() error {
 
 // lockReopen locks and reads an inode as lockOpen does, for who opens it to write or is a writer of it.
 func (o *op) lockReopen(f fid.FID, p *wirepb.Reopen) error {
-	if !p.Writer && !writes(p.Flags) {
+	if !p.Writer && !record.Writes(p.Flags) {
 		return o.lockOne(f, ldlm.CW, ldlm.Open)
 	}
 	if o.x.ReadOnly {
@@ -362,7 +363,7 @@ func (h *Handler) answered(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return fmt.Errorf("mdt: %w: %v is not what its slot has answered", status.Protocol, c.Header.Op)
 	}
 	p.Seq, p.Oid, p.Handle, p.Ticket = r.Attr.GetSeq(), r.Attr.GetOid(), r.Handle, r.Ticket
-	if p.Writer = p.Writer || p.Flags&oTrunc != 0 && !r.Created; p.Writer {
+	if p.Writer = p.Writer || p.Flags&record.OTrunc != 0 && !r.Created; p.Writer {
 		p.SetattrGen = r.Attr.GetSetattrGen()
 	}
 	if err := o.reopenOne(&p, true); !stale(err) { // A file that is gone since was made or opened all the same.
@@ -394,20 +395,20 @@ func (o *op) reopenOne(p *wirepb.Reopen, due bool) error {
 		o.h.opens.open(f)
 		o.h.stats.opens.Add(1)
 	}
-	if !n.IsFile() || !p.Writer && !writes(p.Flags) {
+	if !n.IsFile() || !p.Writer && !record.Writes(p.Flags) {
 		return nil
 	}
 	handles := 0
-	if p.Handle != 0 && writes(p.Flags) {
+	if p.Handle != 0 && record.Writes(p.Flags) {
 		handles = 1
 	}
 	o.h.opens.restoreWriter(f, o.xs, handles, p.SetattrGen)
-	if !n.SizeValid && n.flags&recWritten != 0 {
+	if !n.SizeValid && n.State&record.StateWritten != 0 {
 		return nil
 	}
 	o.beginTx()
 	n.SizeValid = false
-	n.flags |= recWritten
+	n.State |= record.StateWritten
 	o.put(n, false)
 	_, err = target.Publish(o.h.dev, o.tx)
 	return target.Status(err)

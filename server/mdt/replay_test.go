@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -222,10 +223,10 @@ func dump(t *testing.T, dev store.Device) map[string]string {
 			// Whether a change followed one that was not on disk is no more so after the restart.
 			switch v = bytes.Clone(v); spec.Name {
 			case "inode":
-				clear(v[atOwnStamp+8 : atContentNo])
-				clear(v[atContentCli:recordFixed])
+				clear(v[record.AtOwnStamp+8 : record.AtContentStamp])
+				clear(v[record.AtContentStamp+8 : record.InodeFixed])
 			case "dirent":
-				clear(v[direntAtStamp+8 : direntFixed])
+				clear(v[record.DirentAtStamp+8 : record.DirentFixed])
 			}
 			all[fmt.Sprintf("%s %x", spec.Name, k)] = fmt.Sprintf("%x", v)
 			return true
@@ -288,7 +289,7 @@ func changes(cl *client, rnd *rand.Rand, n int, dirs []fid.FID) {
 		case 3:
 			_, _ = cl.make(root, p, a, reg|0o644, func(m *wirepb.CreateRequest) { m.Layout = template })
 		case 4, 5: // written, and sometimes reported when it has no name any more
-			r, err := cl.make(root, p, a, reg|0o6644, withOpen(oRdwr))
+			r, err := cl.make(root, p, a, reg|0o6644, withOpen(record.ORdwr))
 			if err != nil {
 				break
 			}
@@ -326,7 +327,7 @@ func changes(cl *client, rnd *rand.Rand, n int, dirs []fid.FID) {
 			})
 		case 14:
 			at(func(f fid.FID) {
-				flags := []uint32{oWronly, oWronly | oTrunc, oRdwr}[rnd.IntN(3)]
+				flags := []uint32{record.OWronly, record.OWronly | record.OTrunc, record.ORdwr}[rnd.IntN(3)]
 				r, err := cl.open(root, f, flags)
 				if err == nil {
 					_ = cl.closeFile(f, r.Handle, &wirepb.SizeReport{Done: true, Size: uint64(rnd.IntN(1000)), Valid: uint32(attr.ValidSize), SetattrGen: r.Attr.SetattrGen})
@@ -335,7 +336,7 @@ func changes(cl *client, rnd *rand.Rand, n int, dirs []fid.FID) {
 		case 15, 16:
 			changeComponents(cl, rnd, p, a)
 		default:
-			if r, err := cl.make(root, p, "", reg|0o600, func(m *wirepb.CreateRequest) { m.Tmpfile, m.Open, m.Flags = true, true, oRdwr }); err == nil {
+			if r, err := cl.make(root, p, "", reg|0o600, func(m *wirepb.CreateRequest) { m.Tmpfile, m.Open, m.Flags = true, true, record.ORdwr }); err == nil {
 				_, _ = cl.link(root, fidOf(r.Attr), q, b)
 				_ = cl.closeFile(fidOf(r.Attr), r.Handle, &wirepb.SizeReport{Done: true, Valid: uint32(attr.ValidSize)})
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -26,20 +27,20 @@ func DoubtSizes(ctx context.Context, dev store.Device, t Tables) (files int, err
 		e.Reset()
 		tx := dev.Begin(e)
 		seen := 0
-		var n inode
+		var n record.Inode
 		var l layout.Layout
 		var bad error
 		err := dev.Scan(e, t.Inode, from, nil, func(k, v []byte) bool {
 			var f fid.FID
 			if f, bad = fid.FromKey(k); bad == nil {
-				bad = n.decode(f, v)
+				bad = n.Decode(f, v)
 			}
 			if bad != nil {
 				return false
 			}
-			if n.IsFile() && n.SizeValid && !n.allHere(&l) {
+			if n.IsFile() && n.SizeValid && !n.AllOnMDT(&l) {
 				v = e.Copy(v)
-				v[1] &^= recSizeValid
+				record.ClearSizeValid(v)
 				tx.Put(t.Inode, e.Copy(k), v)
 				files++
 			}

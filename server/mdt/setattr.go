@@ -1,7 +1,6 @@
 package mdt
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -10,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -77,9 +77,9 @@ func (o *op) setattr() error {
 				return err
 			}
 		}
-		if valid.Has(attr.ValidSize) && o.textBusy(f, oTrunc) {
+		if valid.Has(attr.ValidSize) && o.textBusy(f, record.OTrunc) {
 			o.unlockOne()
-			if deadline, err = o.awaitText(f, oTrunc, deadline); err != nil {
+			if deadline, err = o.awaitText(f, record.OTrunc, deadline); err != nil {
 				return err
 			}
 			continue
@@ -95,8 +95,8 @@ func (o *op) setattr() error {
 }
 
 // publishAttrs makes a change that is allowed, under its locks.
-func (o *op) publishAttrs(n *inode, a *attr.Attr, valid attr.Valid) error {
-	o.depends(n.own)
+func (o *op) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
+	o.depends(n.Own)
 	if err := o.agree(); err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func setattrBits(valid attr.Valid) ldlm.Bits {
 }
 
 // setattrTakes is what it changes besides in this inode: set-uid, capabilities, the access ACL that is an xattr too.
-func setattrTakes(n *inode, valid attr.Valid) ldlm.Bits {
+func setattrTakes(n *record.Inode, valid attr.Valid) ldlm.Bits {
 	b := ldlm.Bits(0)
 	if valid.Any(attr.ValidSize | attr.ValidKillSuid | attr.ValidUID | attr.ValidGID) {
 		b = contentTakes(n)
@@ -139,24 +139,22 @@ func setattrTakes(n *inode, valid attr.Valid) ldlm.Bits {
 }
 
 // contentTakes is what a change of a file's content or owner can take from it beside its size.
-func contentTakes(n *inode) ldlm.Bits {
+func contentTakes(n *record.Inode) ldlm.Bits {
 	b := ldlm.Bits(0)
 	if n.Mode&(attr.SetUID|attr.SetGID) != 0 {
 		b = ldlm.Perm
 	}
-	if len(n.sec[secXattrs]) > 0 {
-		if _, _, ok, err := findXattr(n.sec[secXattrs], []byte(attr.XattrCapability)); ok && err == nil {
-			b |= ldlm.Xattr
-		}
+	if n.HasCapability() {
+		b |= ldlm.Xattr
 	}
 	return b
 }
 
 // maySetattr checks the change: may_setattr and setattr_prepare of Linux, and what open and truncate check before them.
-func (o *op) maySetattr(m *wirepb.SetattrRequest, n *inode, a *attr.Attr, valid attr.Valid) error {
+func (o *op) maySetattr(m *wirepb.SetattrRequest, n *record.Inode, a *attr.Attr, valid attr.Valid) error {
 	c := &o.cred
 	if valid.Any(ownerRules) {
-		uncheckFormerOwner(c, n)
+		record.UncheckFormerOwner(c, n)
 	}
 	explicit := valid.Any(timesValid) || valid.Any(nowValid) && !valid.Has(nowValid)
 	if valid.Has(attr.ValidSize) {
@@ -164,8 +162,8 @@ func (o *op) maySetattr(m *wirepb.SetattrRequest, n *inode, a *attr.Attr, valid 
 			return err
 		}
 	}
-	if valid.Has(attr.ValidKillSuid) && !valid.Any(ownChecks) && !owner(c, n) && !o.isWriter(n.FID) {
-		if err := permission(c, n, mayWrite); err != nil {
+	if valid.Has(attr.ValidKillSuid) && !valid.Any(ownChecks) && !record.IsOwner(c, n) && !o.isWriter(n.FID) {
+		if err := record.Permission(c, n, record.Write); err != nil {
 			return err // Whoever cannot write cannot clear set-uid either.
 		}
 	}
@@ -178,7 +176,7 @@ func (o *op) maySetattr(m *wirepb.SetattrRequest, n *inode, a *attr.Attr, valid 
 			return status.Perm
 		}
 	}
-	if valid.Any(attr.ValidFlags|attr.ValidProjID) && !owner(c, n) {
+	if valid.Any(attr.ValidFlags|attr.ValidProjID) && !record.IsOwner(c, n) {
 		return status.Perm
 	}
 	if (valid.Has(attr.ValidProjID) && a.ProjID != n.ProjID || valid.Has(attr.ValidFlags) && (a.Flags^n.Flags)&attr.FlagProjInh != 0) && !o.mayProject() {
@@ -202,14 +200,14 @@ func (o *op) maySetattr(m *wirepb.SetattrRequest, n *inode, a *attr.Attr, valid 
 	if valid.Has(attr.ValidGID) && !chowns && (c.UID != n.UID || a.GID != n.GID && !c.MayBeInGroup(a.GID)) {
 		return status.Perm
 	}
-	if valid.Has(attr.ValidMode) && !owner(c, n) {
+	if valid.Has(attr.ValidMode) && !record.IsOwner(c, n) {
 		return status.Perm
 	}
 	return o.maySetTimes(m, n, valid, explicit)
 }
 
 // mayTruncate checks a new size.
-func (o *op) mayTruncate(m *wirepb.SetattrRequest, n *inode, size uint64, valid attr.Valid) error {
+func (o *op) mayTruncate(m *wirepb.SetattrRequest, n *record.Inode, size uint64, valid attr.Valid) error {
 	switch {
 	case n.IsDir():
 		return status.IsDir
@@ -219,7 +217,7 @@ func (o *op) mayTruncate(m *wirepb.SetattrRequest, n *inode, size uint64, valid 
 		return status.FileTooBig
 	}
 	if !valid.Has(attr.ValidOpenHandle) || !o.canWrite(n.FID, m.Handle) {
-		if err := permission(&o.cred, n, mayWrite); err != nil {
+		if err := record.Permission(&o.cred, n, record.Write); err != nil {
 			return err
 		}
 	}
@@ -229,8 +227,8 @@ func (o *op) mayTruncate(m *wirepb.SetattrRequest, n *inode, size uint64, valid 
 	if err := o.knowsData(n); err != nil {
 		return err
 	}
-	if err := o.tmpl.Decode(n.sec[secLayout]); err != nil {
-		return fmt.Errorf("%w: layout of %v: %w", errFormat, n.FID, err)
+	if err := n.DecodeLayout(&o.tmpl); err != nil {
+		return err
 	}
 	if most := o.tmpl.MaxSize(); size > most {
 		return status.Errorf(status.FileTooBig, "mdt: the layout of %v ends at %d", n.FID, most)
@@ -239,18 +237,18 @@ func (o *op) mayTruncate(m *wirepb.SetattrRequest, n *inode, size uint64, valid 
 }
 
 // maySetTimes checks a change of times. Explicit ones need the owner; "now" for both needs the owner or write permission.
-func (o *op) maySetTimes(m *wirepb.SetattrRequest, n *inode, valid attr.Valid, explicit bool) error {
+func (o *op) maySetTimes(m *wirepb.SetattrRequest, n *record.Inode, valid attr.Valid, explicit bool) error {
 	switch {
 	case explicit:
-		if !owner(&o.cred, n) && !(valid.Any(attr.ValidSize|attr.ValidKillSuid) && !valid.Any(timesValid)) {
+		if !record.IsOwner(&o.cred, n) && !(valid.Any(attr.ValidSize|attr.ValidKillSuid) && !valid.Any(timesValid)) {
 			return status.Perm
 		}
 	case valid.Has(nowValid):
 		if n.Flags&attr.FlagImmutable != 0 {
 			return status.Perm
 		}
-		if !owner(&o.cred, n) && !(valid.Has(attr.ValidOpenHandle) && o.canWrite(n.FID, m.Handle)) {
-			return permission(&o.cred, n, mayWrite)
+		if !record.IsOwner(&o.cred, n) && !(valid.Has(attr.ValidOpenHandle) && o.canWrite(n.FID, m.Handle)) {
+			return record.Permission(&o.cred, n, record.Write)
 		}
 	}
 	return nil
@@ -258,7 +256,7 @@ func (o *op) maySetTimes(m *wirepb.SetattrRequest, n *inode, valid attr.Valid, e
 
 // applyAttrs makes the change in n, and adds what it means for n's objects.
 // Precondition: maySetattr allowed it.
-func (o *op) applyAttrs(n *inode, a *attr.Attr, valid attr.Valid) error {
+func (o *op) applyAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
 	owns := n.UID != a.UID && valid.Has(attr.ValidUID) || n.GID != a.GID && valid.Has(attr.ValidGID) ||
 		n.ProjID != a.ProjID && valid.Has(attr.ValidProjID)
 	was := o.accounts(n)
@@ -284,7 +282,7 @@ func (o *op) applyAttrs(n *inode, a *attr.Attr, valid attr.Valid) error {
 		o.chmod(n, a.Mode)
 	}
 	if valid.Has(attr.ValidKillSuid) && !valid.Any(attr.ValidUID|attr.ValidGID) { // chownKills has judged by the group of before.
-		killSuid(&o.cred, n)
+		record.KillSuid(&o.cred, n)
 		o.dropCapability(n)
 	}
 	o.touch(n)
@@ -292,27 +290,27 @@ func (o *op) applyAttrs(n *inode, a *attr.Attr, valid attr.Valid) error {
 		o.truncate(n, a.Size)
 	}
 	o.setTimes(n, a, valid)
-	if owns && n.IsFile() && len(n.sec[secLayout]) > 0 {
-		if err := o.tmpl.Decode(n.sec[secLayout]); err != nil {
-			return fmt.Errorf("%w: layout of %v: %w", errFormat, n.FID, err)
+	if owns && n.IsFile() && len(n.Layout) > 0 {
+		if err := n.DecodeLayout(&o.tmpl); err != nil {
+			return err
 		}
-		n.flags |= recGiven
+		n.State |= record.StateChowned
 		o.h.o.Objects.Chown(o.tx, o.e, &o.tmpl, objectOwner(n))
 	}
 	return nil
 }
 
 // objectOwner is what n's objects say of themselves.
-func objectOwner(n *inode) osp.Owner {
+func objectOwner(n *record.Inode) osp.Owner {
 	return osp.Owner{UID: n.UID, GID: n.GID, Project: n.ProjID, File: n.FID}
 }
 
 // chownKills clears set-uid, set-gid and capabilities of what is no folder, whoever changes the owner.
-func (o *op) chownKills(n *inode) {
+func (o *op) chownKills(n *record.Inode) {
 	if n.IsDir() {
 		return
 	}
-	if dropSgid(&o.cred, n) {
+	if record.DropSgid(&o.cred, n) {
 		n.Mode &^= attr.SetGID
 	}
 	n.Mode &^= attr.SetUID
@@ -320,22 +318,22 @@ func (o *op) chownKills(n *inode) {
 }
 
 // chmod sets the permission bits, in the access ACL too. Set-gid is refused to who is not of the group.
-func (o *op) chmod(n *inode, mode uint32) {
+func (o *op) chmod(n *record.Inode, mode uint32) {
 	mode &= attr.PermMask
-	if !keepsSgid(&o.cred, n.GID) {
+	if !record.KeepsSgid(&o.cred, n.GID) {
 		mode &^= attr.SetGID
 	}
 	n.Mode = n.Mode&attr.TypeMask | mode
 	if n.HasACL {
-		access := acl(o.e.Copy(n.sec[secACL]))
-		access.chmod(mode)
-		n.sec[secACL] = access
+		access := record.ACL(o.e.Copy(n.ACL))
+		access.Chmod(mode)
+		n.ACL = access
 	}
 }
 
 // setTimes moves the times. Every explicit change opens a new setattr generation, so that no report of writes before it
 // moves mtime.
-func (o *op) setTimes(n *inode, a *attr.Attr, valid attr.Valid) {
+func (o *op) setTimes(n *record.Inode, a *attr.Attr, valid attr.Valid) {
 	switch {
 	case valid.Has(attr.ValidAtime):
 		n.Atime = a.Atime
@@ -356,5 +354,5 @@ func (o *op) setTimes(n *inode, a *attr.Attr, valid attr.Valid) {
 	if !valid.Has(attr.ValidSize) {
 		n.SetattrGen++
 	}
-	n.flags |= recMtimeSet
+	n.State |= record.StateMtimeSet
 }

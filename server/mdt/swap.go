@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -52,8 +53,8 @@ func (o *op) swapLayouts() error {
 			return err
 		}
 	}
-	o.depends(o.child.own)
-	o.depends(o.to.own)
+	o.depends(o.child.Own)
+	o.depends(o.to.Own)
 	if err := o.agree(); err != nil {
 		return err
 	}
@@ -69,13 +70,13 @@ func (o *op) swapLayouts() error {
 	if err := o.commitGranted(o.entryReply(&o.child)); err != nil {
 		return err
 	}
-	o.h.opens.swapped(stamp{store.Transno(o.c.Transno), o.client}, f, g)
+	o.h.opens.swapped(record.Stamp{Transno: store.Transno(o.c.Transno), Client: o.client}, f, g)
 	return nil
 }
 
 // maySwap: who may write both files, which are one owner's: what their objects are charged to stays.
-func (o *op) maySwap(a, b *inode) error {
-	for _, n := range [...]*inode{a, b} {
+func (o *op) maySwap(a, b *record.Inode) error {
+	for _, n := range [...]*record.Inode{a, b} {
 		switch {
 		case n.IsDir():
 			return status.IsDir
@@ -83,12 +84,12 @@ func (o *op) maySwap(a, b *inode) error {
 			return status.Invalid
 		case n.Flags&(attr.FlagAppend|attr.FlagImmutable) != 0:
 			return status.Perm
-		case !o.again.on && o.policy.Confined() && o.xs.holds(n.FID)&permit.Read == 0 && !owner(&o.cred, n) && permission(&o.cred, n, mayRead) != nil:
+		case !o.again.on && o.policy.Confined() && o.xs.holds(n.FID)&permit.Read == 0 && !record.IsOwner(&o.cred, n) && record.Permission(&o.cred, n, record.Read) != nil:
 			return status.Access // Its bytes could be read in the other file.
 		case o.again.on || o.isWriter(n.FID):
 			continue
 		}
-		if err := permission(&o.cred, n, mayWrite); err != nil {
+		if err := record.Permission(&o.cred, n, record.Write); err != nil {
 			return err
 		}
 	}
@@ -117,9 +118,9 @@ func (o *op) writtenBack(check bool, version uint64) error {
 }
 
 // dataVersion asks the OSTs for the data version of a file, and adds that of its bytes here.
-func (o *op) dataVersion(n *inode) (uint64, error) {
-	if err := o.tmpl.Decode(n.sec[secLayout]); err != nil {
-		return 0, fmt.Errorf("%w: layout of %v: %w", errFormat, n.FID, err)
+func (o *op) dataVersion(n *record.Inode) (uint64, error) {
+	if err := n.DecodeLayout(&o.tmpl); err != nil {
+		return 0, err
 	}
 	o.e.WillWait()
 	ctx, cancel := context.WithTimeout(o.ctx(), versionWait)
@@ -128,33 +129,33 @@ func (o *op) dataVersion(n *inode) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("mdt: data version of %v: %w", n.FID, err)
 	}
-	if n.onMDT() > 0 {
-		now += n.data().version
+	if n.OnMDT() > 0 {
+		now += n.Data().Version
 	}
 	return now, nil
 }
 
 // swapObjects exchanges layouts and sizes. A writer of either file has counted bytes that are the other one's now, so its reports are not the whole truth.
-func (o *op) swapObjects(a, b *inode) error {
+func (o *op) swapObjects(a, b *record.Inode) error {
 	la, lb := &o.tmpl, &o.wish
-	if err := la.Decode(a.sec[secLayout]); err != nil {
-		return fmt.Errorf("%w: layout of %v: %w", errFormat, a.FID, err)
+	if err := a.DecodeLayout(la); err != nil {
+		return err
 	}
-	if err := lb.Decode(b.sec[secLayout]); err != nil {
-		return fmt.Errorf("%w: layout of %v: %w", errFormat, b.FID, err)
+	if err := b.DecodeLayout(lb); err != nil {
+		return err
 	}
 	la.Change()
 	lb.Change()
 	la.Gen = max(la.Gen, lb.Gen)
 	lb.Gen = la.Gen
-	a.sec[secLayout], b.sec[secLayout] = o.encodeLayout(lb), o.encodeLayout(la)
+	a.Layout, b.Layout = o.encodeLayout(lb), o.encodeLayout(la)
 	o.h.o.Objects.Chown(o.tx, o.e, lb, objectOwner(a))
 	o.h.o.Objects.Chown(o.tx, o.e, la, objectOwner(b))
 	a.Size, b.Size, a.Blocks, b.Blocks = b.Size, a.Size, b.Blocks, a.Blocks
-	known, written := a.SizeValid && b.SizeValid, (a.flags|b.flags)&recWritten
-	for _, n := range [...]*inode{a, b} {
+	known, written := a.SizeValid && b.SizeValid, (a.State|b.State)&record.StateWritten
+	for _, n := range [...]*record.Inode{a, b} {
 		n.SizeValid = known
-		n.flags |= written
+		n.State |= written
 		o.touch(n)
 		o.h.mtimes.forget(n.FID) // The times of the objects that it gets are not its own.
 		o.h.opens.taint(n.FID)

@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // This file keeps a file from being written on one client while it runs as a program on another: whoever comes second gets ETXTBSY. Within one
@@ -24,7 +25,7 @@ const (
 )
 
 // executes reports whether an open is that of an execve(2).
-func executes(flags uint32) bool { return flags&oExec != 0 && !writes(flags) }
+func executes(flags uint32) bool { return flags&record.OExec != 0 && !record.Writes(flags) }
 
 // programs counts the handles with oExec, by file and client. Its zero value is empty.
 type programs struct {
@@ -84,7 +85,7 @@ func (o *op) textBusy(f fid.FID, flags uint32) bool {
 	switch {
 	case o.again.on:
 		return false
-	case writes(flags) || flags&oTrunc != 0:
+	case record.Writes(flags) || flags&record.OTrunc != 0:
 		return o.h.programs.runsElsewhere(f, o.xs)
 	}
 	return executes(flags) && o.h.opens.writtenElsewhere(f, o.xs)

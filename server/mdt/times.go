@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // While a file has writers, the time of its last write is on the OSTs. A client takes that for the mtime if it is later than the moment at which the
@@ -35,7 +36,7 @@ type mtimeMarks struct {
 }
 
 // keep marks n with its present ctime, unless it has a mark of its generation.
-func (t *mtimeMarks) keep(n *inode) {
+func (t *mtimeMarks) keep(n *record.Inode) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	mark, found := t.files[n.FID]
@@ -67,7 +68,7 @@ func (t *mtimeMarks) forget(f fid.FID) {
 }
 
 // asOf is the moment after which a write supersedes the mtime in n's record.
-func (t *mtimeMarks) asOf(n *inode) attr.Time {
+func (t *mtimeMarks) asOf(n *record.Inode) attr.Time {
 	if n.SizeValid || t.count.Load() == 0 {
 		return n.Ctime
 	}
@@ -84,7 +85,7 @@ func (t *mtimeMarks) asOf(n *inode) attr.Time {
 }
 
 // markMtime is called before n's ctime moves.
-func (o *op) markMtime(n *inode) {
+func (o *op) markMtime(n *record.Inode) {
 	switch {
 	case !n.IsFile():
 	case n.SizeValid || n.Mtime == o.now:
@@ -96,7 +97,7 @@ func (o *op) markMtime(n *inode) {
 
 // writtenLater reports whether the write that r tells of came after n's mtime was last set, though its writer has not heard of that change. An mtime
 // that utimes has chosen must not yield to a client whose clock is ahead, so there the age of the write has to confirm it on this host's clock.
-func (o *op) writtenLater(n *inode, r *wirepb.SizeReport) bool {
+func (o *op) writtenLater(n *record.Inode, r *wirepb.SizeReport) bool {
 	asOf := o.h.mtimes.asOf(n)
 	if (attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}).Compare(asOf) <= 0 {
 		return false
@@ -107,7 +108,7 @@ func (o *op) writtenLater(n *inode, r *wirepb.SizeReport) bool {
 
 // reportAtime moves n's access time to that of a report, and reports whether it has changed. Reports come in any order, so it goes back only from
 // a time that utimes has put into the future.
-func (o *op) reportAtime(n *inode, r *wirepb.SizeReport) bool {
+func (o *op) reportAtime(n *record.Inode, r *wirepb.SizeReport) bool {
 	t := attr.Time{Sec: r.AtimeSec, Nsec: r.AtimeNsec}
 	switch {
 	case !attr.Valid(r.Valid).Has(attr.ValidAtime) || t.Nsec >= 1e9 || t == n.Atime:
@@ -123,7 +124,7 @@ func (o *op) reportAtime(n *inode, r *wirepb.SizeReport) bool {
 
 // tryAtime moves the access time of a directory or symbolic link to that of a report, unless another client caches its attributes or an operation works on
 // it. Waiting for that client would hold up all closes of the batch.
-func (o *op) tryAtime(n *inode, r *wirepb.SizeReport) error {
+func (o *op) tryAtime(n *record.Inode, r *wirepb.SizeReport) error {
 	if !o.reportAtime(n, r) {
 		return nil
 	}
@@ -143,7 +144,7 @@ func (o *op) tryAtime(n *inode, r *wirepb.SizeReport) error {
 // putAtime adds the record of a directory or symbolic link whose access time alone has moved. It keeps its stamp: no operation depends on that time, so
 // none has to wait for its commit, and no replay is refused when a crash has taken it.
 // Precondition: n's UPDATE is locked EX.
-func (o *op) putAtime(n *inode) {
+func (o *op) putAtime(n *record.Inode) {
 	key := n.FID.AppendKey(o.e.Alloc(fid.KeySize)[:0])
-	o.tx.Put(o.h.tables.Inode, key, n.appendTo(o.e.Alloc(n.encodedSize())[:0]))
+	o.tx.Put(o.h.tables.Inode, key, n.AppendTo(o.e.Alloc(n.EncodedSize())[:0]))
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // unlink removes a name, of a folder if rmdir asks for it.
@@ -39,28 +40,28 @@ func (o *op) unlink() error {
 }
 
 // victim finds what a name to remove leads to and checks that the caller may remove it.
-func (o *op) victim(m *wirepb.UnlinkRequest, parent fid.FID) (dirent, error) {
+func (o *op) victim(m *wirepb.UnlinkRequest, parent fid.FID) (record.Dirent, error) {
 	if err := o.get(parent, &o.folder); err != nil {
-		return dirent{}, err
+		return record.Dirent{}, err
 	}
-	if err := search(&o.cred, &o.folder); err != nil {
-		return dirent{}, err
+	if err := record.MaySearch(&o.cred, &o.folder); err != nil {
+		return record.Dirent{}, err
 	}
 	if err := wire.Name(m.Name); err != nil {
-		return dirent{}, err
+		return record.Dirent{}, err
 	}
 	d, _, err := o.find(parent, m.Name)
 	if err != nil {
-		return dirent{}, err
+		return record.Dirent{}, err
 	}
-	if err := o.get(d.child, &o.child); err != nil {
-		return dirent{}, err
+	if err := o.get(d.Child, &o.child); err != nil {
+		return record.Dirent{}, err
 	}
-	if err := mayDelete(&o.cred, &o.folder, &o.child, m.Rmdir); err != nil {
-		return dirent{}, err
+	if err := record.MayDelete(&o.cred, &o.folder, &o.child, m.Rmdir); err != nil {
+		return record.Dirent{}, err
 	}
-	if m.Rmdir && o.child.entries > 0 {
-		return dirent{}, status.NotEmpty
+	if m.Rmdir && o.child.Entries > 0 {
+		return record.Dirent{}, status.NotEmpty
 	}
 	return d, nil
 }
@@ -76,8 +77,8 @@ func (o *op) tryUnlink(m *wirepb.UnlinkRequest, parent fid.FID) (again bool, err
 	}
 	o.locks.reset()
 	o.locks.folder(parent, ldlm.CW)
-	o.locks.name(parent, o.h.key.name(m.Name))
-	o.locks.child(before.child, ldlm.EX, lostName(&o.child), m.Rmdir)
+	o.locks.name(parent, o.h.key.Hash(m.Name))
+	o.locks.child(before.Child, ldlm.EX, lostName(&o.child), m.Rmdir)
 	if ok, err := o.acquire(); !ok {
 		return true, err
 	}
@@ -86,7 +87,7 @@ func (o *op) tryUnlink(m *wirepb.UnlinkRequest, parent fid.FID) (again bool, err
 	if err != nil {
 		return false, err
 	}
-	if d.child != before.child {
+	if d.Child != before.Child {
 		return true, nil
 	}
 	return false, o.publishUnlink(&d)
@@ -94,7 +95,7 @@ func (o *op) tryUnlink(m *wirepb.UnlinkRequest, parent fid.FID) (again bool, err
 
 // lostName is the bits of an inode that go with one of its names: with the last one all but DOM, which is called back
 // when the inode has ended.
-func lostName(n *inode) ldlm.Bits {
+func lostName(n *record.Inode) ldlm.Bits {
 	if n.IsDir() || n.Nlink <= 1 {
 		return ldlm.Full &^ ldlm.DOM
 	}
@@ -112,13 +113,13 @@ func (o *op) goneBehind(folder fid.FID) (again bool, err error) {
 }
 
 // publishUnlink removes the entry d of o.folder that leads to o.child.
-func (o *op) publishUnlink(d *dirent) error {
+func (o *op) publishUnlink(d *record.Dirent) error {
 	folder, n := &o.folder, &o.child
-	o.depends(folder.own)
-	o.depends(d.stamp)
-	o.depends(n.own)
+	o.depends(folder.Own)
+	o.depends(d.Stamp)
+	o.depends(n.Own)
 	if n.IsDir() {
-		o.depends(n.content)
+		o.depends(n.Content)
 	}
 	if err := o.agree(); err != nil {
 		return err
@@ -129,10 +130,10 @@ func (o *op) publishUnlink(d *dirent) error {
 	if n.IsDir() {
 		links, kind = -1, changelog.Rmdir
 	}
-	if err := o.unname(n, parentLink{folder.FID, d.name}); err != nil {
+	if err := o.unname(n, record.Link{Dir: folder.FID, Name: d.Name}); err != nil {
 		return err
 	}
-	o.trackName(kind, n, parentLink{folder.FID, d.name})
+	o.trackName(kind, n, record.Link{Dir: folder.FID, Name: d.Name})
 	o.delta(folder, links, -1)
 	r := &o.rep.unlink
 	o.putAttr(&o.rep.attr, n)

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 )
@@ -39,13 +40,15 @@ type charge struct {
 	counted  bool
 }
 
-func ownerOf(n *inode) quota.Owner { return quota.Owner{UID: n.UID, GID: n.GID, Project: n.ProjID} }
+func ownerOf(n *record.Inode) quota.Owner {
+	return quota.Owner{UID: n.UID, GID: n.GID, Project: n.ProjID}
+}
 
 // usageOf is what an inode counts for here.
-func usageOf(n *inode) quota.Usage { return quota.Usage{Inodes: 1, Bytes: n.space()} }
+func usageOf(n *record.Inode) quota.Usage { return quota.Usage{Inodes: 1, Bytes: n.Space()} }
 
 // accounts are those of an inode's owner. Most operations of a worker concern the same one.
-func (o *op) accounts(n *inode) *quota.Accounts {
+func (o *op) accounts(n *record.Inode) *quota.Accounts {
 	if owner := ownerOf(n); o.lastOwner == nil || o.lastBook != o.h.usage || o.lastOwner.Owner != owner {
 		o.lastOwner, o.lastBook = o.h.usage.Of(owner), o.h.usage
 	}
@@ -53,7 +56,7 @@ func (o *op) accounts(n *inode) *quota.Accounts {
 }
 
 // admit charges a new inode to its owner, unless a limit forbids it. Root makes what it wants, and what is replayed was admitted.
-func (o *op) admit(n *inode) error {
+func (o *op) admit(n *record.Inode) error {
 	o.admitted = n.FID
 	if o.h.accounting.off() {
 		return nil
@@ -79,7 +82,7 @@ func (h *Handler) passed(a *quota.Account, count int64) error {
 }
 
 // discharge takes an inode that ends off its owner's usage.
-func (o *op) discharge(n *inode) {
+func (o *op) discharge(n *record.Inode) {
 	if !o.h.accounting.off() {
 		o.charge(o.accounts(n), usageOf(n).Negated(), false)
 	}
@@ -112,14 +115,14 @@ func (o *op) uncharge() {
 }
 
 // chown moves an inode's charge. was is its owner before; who is not root needs room under the limits of the new one.
-func (o *op) chown(was *quota.Accounts, n *inode) error {
+func (o *op) chown(was *quota.Accounts, n *record.Inode) error {
 	if o.h.accounting.off() || was.Owner == ownerOf(n) {
 		return nil
 	}
 	if err := o.admit(n); err != nil {
 		return err
 	}
-	o.chargeSpace(n, n.space())
+	o.chargeSpace(n, n.Space())
 	o.charge(was, usageOf(n).Negated(), false)
 	return nil
 }
@@ -132,8 +135,8 @@ type move struct {
 
 // room tells the quota master which ids get a file's space, and refuses a change by who is not root where one has no room for it. It may wait,
 // so it comes before any lock; moved follows in any case.
-func (o *op) room(n *inode, a *attr.Attr, valid attr.Valid) error {
-	if o.h.o.Limits == nil || o.h.accounting.off() || o.again.on || n.allBlocks() == 0 {
+func (o *op) room(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
+	if o.h.o.Limits == nil || o.h.accounting.off() || o.again.on || n.AllBlocks() == 0 {
 		return nil
 	}
 	for _, c := range [...]struct {
@@ -144,7 +147,7 @@ func (o *op) room(n *inode, a *attr.Attr, valid attr.Valid) error {
 		if !valid.Has(c.bit) || c.was == c.now {
 			continue
 		}
-		m := move{quota.ID{Kind: c.kind, Num: c.now}, int64(n.Blocks) * 512, n.space()}
+		m := move{quota.ID{Kind: c.kind, Num: c.now}, int64(n.Blocks) * 512, n.Space()}
 		if err := o.h.o.Limits.Move(o.ctx(), m.id, m.bytes+m.here, o.cred.Can(attr.CapsQuota)); err != nil {
 			return err
 		}
@@ -198,9 +201,9 @@ func CountInodes(scan func(fn func(k, v []byte) bool) error) (map[quota.Owner]qu
 	var bad error
 	err := scan(func(k, v []byte) bool {
 		var f fid.FID
-		var n inode
+		var n record.Inode
 		if f, bad = fid.FromKey(k); bad == nil {
-			bad = n.decode(f, v)
+			bad = n.Decode(f, v)
 		}
 		if bad != nil {
 			return false

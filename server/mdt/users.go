@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -22,22 +23,22 @@ func UsersOf(ctx context.Context, dev store.Device, t Tables, ost layout.OSTInde
 	if err := dev.WaitCommitted(ctx, dev.Last()); err != nil {
 		return err
 	}
-	var n inode
+	var n record.Inode
 	var l layout.Layout
 	look := func(k, v []byte) (more bool, err error) {
 		f, err := fid.FromKey(k)
 		if err == nil {
-			err = n.decode(f, v)
+			err = n.Decode(f, v)
 		}
 		if err != nil {
 			return false, err
 		}
-		for _, b := range [...][]byte{n.sec[secLayout], n.sec[secDefault]} {
+		for _, b := range [...][]byte{n.Layout, n.DefaultLayout} {
 			if len(b) == 0 {
 				continue
 			}
 			if err := l.Decode(b); err != nil {
-				return false, fmt.Errorf("%w: layout of %v: %w", errFormat, f, err)
+				return false, fmt.Errorf("%w: layout of %v: %w", record.ErrFormat, f, err)
 			}
 			if l.Needs(ost) {
 				return fn(User{FID: f, Folder: n.IsDir()}), ctx.Err()

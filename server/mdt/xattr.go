@@ -1,7 +1,6 @@
 package mdt
 
 import (
-	"bytes"
 	"strings"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -9,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // decodeXattr reads an xattr request and the FID in it is checked.
@@ -18,84 +18,6 @@ func (o *op) decodeXattr() (*wirepb.XattrRequest, error) {
 		return nil, err
 	}
 	return m, o.as(m.Caller)
-}
-
-// class says which rules an attribute's name is under.
-type class int
-
-const (
-	classNone class = iota
-	classUser
-	classTrusted
-	classSecurity
-	classACL
-	classDefaultACL
-)
-
-var prefixes = [...]struct {
-	prefix string
-	class  class
-}{{attr.XattrUser, classUser}, {attr.XattrTrusted, classTrusted}, {attr.XattrSecurity, classSecurity}}
-
-// classOf finds the rules of a name: NotSupport for a namespace that is not kept, Invalid for a bare prefix, Range for a
-// name that is too long or empty.
-func classOf(name []byte) (class, error) {
-	if len(name) == 0 || len(name) > attr.XattrNameMax {
-		return classNone, status.Range
-	}
-	if bytes.IndexByte(name, 0) >= 0 {
-		return classNone, status.Invalid
-	}
-	switch string(name) {
-	case attr.XattrACLAccess:
-		return classACL, nil
-	case attr.XattrACLDefault:
-		return classDefaultACL, nil
-	}
-	for _, p := range prefixes {
-		if len(name) >= len(p.prefix) && string(name[:len(p.prefix)]) == p.prefix {
-			if len(name) == len(p.prefix) {
-				return classNone, status.Invalid
-			}
-			return p.class, nil
-		}
-	}
-	return classNone, status.NotSupport
-}
-
-// mayXattr is xattr_permission of Linux, and cap_inode_setxattr for security attributes.
-func mayXattr(c *attr.Cred, n *inode, k class, want uint32) error {
-	writing := want&mayWrite != 0
-	if writing && n.Flags&(attr.FlagImmutable|attr.FlagAppend) != 0 {
-		return status.Perm
-	}
-	refused := error(status.NoData)
-	if writing {
-		refused = status.Perm
-	}
-	switch k {
-	case classTrusted:
-		if !c.Checked() && !c.Root() {
-			return refused
-		}
-	case classSecurity:
-		if writing && !c.Checked() && !c.Can(attr.CapSysAdmin|attr.CapSetfcap) {
-			return status.Perm
-		}
-	case classUser:
-		if !n.IsFile() && !n.IsDir() {
-			return refused
-		}
-		if n.IsDir() && n.Mode&attr.Sticky != 0 && writing && !owner(c, n) {
-			return status.Perm
-		}
-		return permission(c, n, want)
-	case classACL, classDefaultACL:
-		if n.Type() == attr.TypeLink && !writing {
-			return status.NotSupport
-		}
-	}
-	return nil
 }
 
 func (o *op) getxattr() error {
@@ -111,26 +33,23 @@ func (o *op) getxattr() error {
 	if err := o.read(f, n, o.wants(m.Want, false)); err != nil {
 		return err
 	}
-	k, err := classOf(m.Name)
+	k, err := record.ClassOf(m.Name)
 	if err != nil {
 		return err
 	}
-	if err := mayXattr(&o.cred, n, k, mayRead); err != nil {
+	if err := record.MayXattr(&o.cred, n, k, record.Read); err != nil {
 		return err
 	}
 	var value []byte
 	switch k {
-	case classACL:
-		value = n.sec[secACL]
-	case classDefaultACL:
-		value = n.sec[secDefaultACL]
+	case record.ClassACL:
+		value = n.ACL
+	case record.ClassDefaultACL:
+		value = n.DefaultACL
 	default:
-		x, _, ok, err := findXattr(n.sec[secXattrs], m.Name)
+		x, err := n.Xattrs.Find(m.Name)
 		if err != nil {
 			return err
-		}
-		if !ok {
-			return status.NoData
 		}
 		if value, err = o.xattrValue(f, &x); err != nil {
 			return err
@@ -145,7 +64,7 @@ func (o *op) getxattr() error {
 	return nil
 }
 
-func (o *op) xattrReply(value []byte, n *inode) {
+func (o *op) xattrReply(value []byte, n *record.Inode) {
 	r := &o.rep.xattr
 	r.Value, r.Attr, r.Locks, r.Recovery = value, nil, o.grants(), nil
 	if n != nil {
@@ -169,21 +88,19 @@ func (o *op) listxattr() error {
 	if err := o.read(f, n, o.wants(m.Want, false)); err != nil {
 		return err
 	}
-	list := o.e.Alloc(len(n.sec[secXattrs]) + len(attr.XattrACLAccess) + len(attr.XattrACLDefault) + 2)[:0]
-	for rest := n.sec[secXattrs]; len(rest) > 0; {
-		x, next, err := nextXattr(rest)
+	list := o.e.Alloc(len(n.Xattrs) + len(attr.XattrACLAccess) + len(attr.XattrACLDefault) + 2)[:0]
+	for x, err := range n.Xattrs.All {
 		if err != nil {
 			return err
 		}
-		if o.cred.Root() || !strings.HasPrefix(string(x.name), attr.XattrTrusted) {
-			list = append(append(list, x.name...), 0)
+		if o.cred.Root() || !strings.HasPrefix(string(x.Name), attr.XattrTrusted) {
+			list = append(append(list, x.Name...), 0)
 		}
-		rest = next
 	}
-	if len(n.sec[secACL]) > 0 {
+	if len(n.ACL) > 0 {
 		list = append(append(list, attr.XattrACLAccess...), 0)
 	}
-	if len(n.sec[secDefaultACL]) > 0 {
+	if len(n.DefaultACL) > 0 {
 		list = append(append(list, attr.XattrACLDefault...), 0)
 	}
 	o.xattrReply(list, nil)
@@ -201,11 +118,11 @@ func (o *op) setxattr() error {
 	if m.Flags&^(attr.XattrFlagCreate|attr.XattrFlagReplace) != 0 {
 		return status.Invalid
 	}
-	return o.changeXattr(m, func(k class) error {
+	return o.changeXattr(m, func(k record.XattrClass) error {
 		switch k {
-		case classACL:
+		case record.ClassACL:
 			return o.setACL(&o.child, m.Value)
-		case classDefaultACL:
+		case record.ClassDefaultACL:
 			return o.setDefaultACL(&o.child, m.Value)
 		}
 		return o.setStored(&o.child, m)
@@ -217,11 +134,11 @@ func (o *op) removexattr() error {
 	if err != nil {
 		return err
 	}
-	return o.changeXattr(m, func(k class) error {
+	return o.changeXattr(m, func(k record.XattrClass) error {
 		switch k {
-		case classACL:
+		case record.ClassACL:
 			return o.setACL(&o.child, nil)
-		case classDefaultACL:
+		case record.ClassDefaultACL:
 			return o.setDefaultACL(&o.child, nil)
 		}
 		return o.removeStored(&o.child, m.Name)
@@ -229,12 +146,12 @@ func (o *op) removexattr() error {
 }
 
 // changeXattr locks the inode, checks, changes and publishes. reserve lets it use the last of the device.
-func (o *op) changeXattr(m *wirepb.XattrRequest, change func(class) error, reserve bool) error {
+func (o *op) changeXattr(m *wirepb.XattrRequest, change func(record.XattrClass) error, reserve bool) error {
 	f, err := o.fid(m.Seq, m.Oid)
 	if err != nil {
 		return err
 	}
-	k, err := classOf(m.Name)
+	k, err := record.ClassOf(m.Name)
 	if err != nil {
 		return err
 	}
@@ -246,22 +163,22 @@ func (o *op) changeXattr(m *wirepb.XattrRequest, change func(class) error, reser
 	}
 	n := &o.child
 	bits := ldlm.Xattr | ldlm.Update
-	if k == classACL || k == classDefaultACL {
+	if k == record.ClassACL || k == record.ClassDefaultACL {
 		bits |= ldlm.Perm
 	}
 	if err := o.lockOne(f, ldlm.EX, bits); err != nil {
 		return err
 	}
-	if err := mayXattr(&o.cred, n, k, mayWrite); err != nil {
+	if err := record.MayXattr(&o.cred, n, k, record.Write); err != nil {
 		return err
 	}
 	o.beginTx()
 	if err := change(k); err != nil {
 		return err
 	}
-	o.depends(n.own)
-	if k == classDefaultACL {
-		o.depends(n.content)
+	o.depends(n.Own)
+	if k == record.ClassDefaultACL {
+		o.depends(n.Content)
 	}
 	if err := o.agree(); err != nil {
 		return err
@@ -279,61 +196,40 @@ func (o *op) changeXattr(m *wirepb.XattrRequest, change func(class) error, reser
 	return o.commit(r)
 }
 
-// mayACL checks a new ACL: set_posix_acl of Linux. a is nil for a removal.
-func mayACL(c *attr.Cred, n *inode, a acl, k class) error {
-	if n.Type() == attr.TypeLink {
-		return status.NotSupport
-	}
-	if k == classDefaultACL && !n.IsDir() {
-		if a == nil {
-			return nil
-		}
-		return status.Access
-	}
-	uncheckFormerOwner(c, n)
-	if !owner(c, n) {
-		return status.Perm
-	}
-	if a == nil {
-		return nil
-	}
-	return a.check()
-}
-
 // setACL sets or, with an empty value, removes the access ACL. One that the mode can say alone becomes the mode.
-func (o *op) setACL(n *inode, value []byte) error {
+func (o *op) setACL(n *record.Inode, value []byte) error {
 	a, err := o.takeACL(value)
 	if err != nil {
 		return err
 	}
-	if err := mayACL(&o.cred, n, a, classACL); err != nil {
+	if err := record.MayACL(&o.cred, n, a, record.ClassACL); err != nil {
 		return err
 	}
-	n.sec[secACL], n.HasACL = nil, false
+	n.ACL, n.HasACL = nil, false
 	if a == nil {
 		return nil
 	}
-	bits, minimal := a.mode()
+	bits, minimal := a.Mode()
 	mode := n.Mode&^0o777 | bits
-	if !keepsSgid(&o.cred, n.GID) {
+	if !record.KeepsSgid(&o.cred, n.GID) {
 		mode &^= attr.SetGID
 	}
 	n.Mode = mode
 	if !minimal {
-		n.sec[secACL], n.HasACL = a, true
+		n.ACL, n.HasACL = a, true
 	}
 	return nil
 }
 
 // setDefaultACL sets or, with an empty value, removes a folder's default ACL.
-func (o *op) setDefaultACL(n *inode, value []byte) error {
+func (o *op) setDefaultACL(n *record.Inode, value []byte) error {
 	a, err := o.takeACL(value)
 	if err != nil {
 		return err
 	}
-	if err := mayACL(&o.cred, n, a, classDefaultACL); err != nil {
+	if err := record.MayACL(&o.cred, n, a, record.ClassDefaultACL); err != nil {
 		return err
 	}
-	n.sec[secDefaultACL] = a
+	n.DefaultACL = a
 	return nil
 }

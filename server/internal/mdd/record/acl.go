@@ -1,4 +1,4 @@
-package mdt
+package record
 
 import (
 	"encoding/binary"
@@ -24,28 +24,28 @@ const (
 	aclEntriesMax = 500
 )
 
-// acl is an access control list as the value of its extended attribute, little-endian:
+// ACL is an access control list as the value of its extended attribute, little-endian:
 //
 //	0 4  version (2), then for each entry:
 //	0 2  tag
 //	2 2  permissions, 0 to 7
 //	4 4  user or group, all ones where the tag has none
 //
-// An acl that a record holds has passed check: entries stand in the order of their tags, the obj ones once each.
-type acl []byte
+// An ACL that a record holds has passed check: entries stand in the order of their tags, the obj ones once each.
+type ACL []byte
 
-func (a acl) count() int         { return max(0, len(a)-aclHeader) / aclEntrySize }
-func (a acl) entry(i int) []byte { return a[aclHeader+i*aclEntrySize:][:aclEntrySize] }
-func (a acl) tag(i int) uint16   { return binary.LittleEndian.Uint16(a.entry(i)) }
-func (a acl) perm(i int) uint32  { return uint32(binary.LittleEndian.Uint16(a.entry(i)[2:])) }
-func (a acl) id(i int) uint32    { return binary.LittleEndian.Uint32(a.entry(i)[4:]) }
-func (a acl) setPerm(i int, p uint32) {
+func (a ACL) count() int         { return max(0, len(a)-aclHeader) / aclEntrySize }
+func (a ACL) entry(i int) []byte { return a[aclHeader+i*aclEntrySize:][:aclEntrySize] }
+func (a ACL) tag(i int) uint16   { return binary.LittleEndian.Uint16(a.entry(i)) }
+func (a ACL) perm(i int) uint32  { return uint32(binary.LittleEndian.Uint16(a.entry(i)[2:])) }
+func (a ACL) id(i int) uint32    { return binary.LittleEndian.Uint32(a.entry(i)[4:]) }
+func (a ACL) setPerm(i int, p uint32) {
 	binary.LittleEndian.PutUint16(a.entry(i)[2:], uint16(p&7))
 }
 
-// parseACL reads the value of an ACL attribute; an empty value or one without entries is a nil acl, which removes. It looks
-// at the form only: posix_acl_from_xattr of Linux. check does the rest.
-func parseACL(v []byte) (acl, error) {
+// ParseACL reads the value of an ACL attribute, as posix_acl_from_xattr of Linux does. An empty value, or one without entries, is the nil ACL,
+// which removes. It checks the form only; MayACL checks the entries.
+func ParseACL(v []byte) (ACL, error) {
 	if len(v) == 0 {
 		return nil, nil
 	}
@@ -58,7 +58,7 @@ func parseACL(v []byte) (acl, error) {
 	if (len(v)-aclHeader)%aclEntrySize != 0 {
 		return nil, status.Invalid
 	}
-	a := acl(v)
+	a := ACL(v)
 	if a.count() == 0 {
 		return nil, nil
 	}
@@ -69,7 +69,7 @@ func parseACL(v []byte) (acl, error) {
 }
 
 // check refuses a list that is none: posix_acl_valid of Linux.
-func (a acl) check() error {
+func (a ACL) check() error {
 	state, needMask := uint16(aclUserObj), false
 	for i := range a.count() {
 		tag := a.tag(i)
@@ -105,8 +105,8 @@ func aclNext(state, tag uint16) (uint16, bool) {
 	return 0, false
 }
 
-// mode gives the permission bits that a stands for; minimal says that they say all of it.
-func (a acl) mode() (bits uint32, minimal bool) {
+// Mode returns the permission bits that a stands for. minimal says that the bits express all of a.
+func (a ACL) Mode() (bits uint32, minimal bool) {
 	minimal = true
 	for i := range a.count() {
 		switch p := a.perm(i); a.tag(i) {
@@ -126,9 +126,9 @@ func (a acl) mode() (bits uint32, minimal bool) {
 	return bits, minimal
 }
 
-// chmod writes the permission bits of mode into a, as posix_acl_chmod does: the group bits go to the mask where there is
+// Chmod writes the permission bits of mode into a, as posix_acl_chmod does: the group bits go to the mask where there is
 // one. a is changed in place.
-func (a acl) chmod(mode uint32) {
+func (a ACL) Chmod(mode uint32) {
 	group := -1
 	for i := range a.count() {
 		switch a.tag(i) {
@@ -149,9 +149,9 @@ func (a acl) chmod(mode uint32) {
 	}
 }
 
-// inherit makes the access ACL of a new inode from a, a copy of its folder's default ACL, and returns the mode with what
-// both allow; minimal says that the mode says all of it. It is posix_acl_create_masq.
-func (a acl) inherit(mode uint32) (uint32, bool) {
+// Inherit turns a, a copy of a directory's default ACL, into a new inode's access ACL, as posix_acl_create_masq does. It returns the mode
+// reduced to what both allow, and whether that mode expresses all of a.
+func (a ACL) Inherit(mode uint32) (uint32, bool) {
 	group, mask := -1, -1
 	for i := range a.count() {
 		switch a.tag(i) {
@@ -174,13 +174,12 @@ func (a acl) inherit(mode uint32) (uint32, bool) {
 		a.setPerm(group, a.perm(group)&(mode>>3))
 		mode &= a.perm(group)<<3 | ^uint32(0o070)
 	}
-	_, minimal := a.mode()
+	_, minimal := a.Mode()
 	return mode, minimal
 }
 
-// allows checks want (read 4, write 2, execute 1) as posix_acl_permission does for a caller who is not the owner's
-// superior. owner and group are the inode's.
-func (a acl) allows(c *attr.Cred, owner, group, want uint32) bool {
+// allows checks want (Read, Write, Exec) as posix_acl_permission does, without regard to capabilities. owner and group are the inode's.
+func (a ACL) allows(c *attr.Cred, owner, group, want uint32) bool {
 	mask := uint32(7)
 	for i := range a.count() {
 		if a.tag(i) == aclMask {
@@ -215,4 +214,18 @@ func (a acl) allows(c *attr.Cred, owner, group, want uint32) bool {
 		}
 	}
 	return false
+}
+
+// MapIDs replaces the user or group of each entry that names one by fn's result, in place. It stops at fn's first error.
+func (a ACL) MapIDs(fn func(group bool, id uint32) (uint32, error)) error {
+	for i := range a.count() {
+		if tag := a.tag(i); tag == aclUser || tag == aclGroup {
+			id, err := fn(tag == aclGroup, a.id(i))
+			if err != nil {
+				return err
+			}
+			binary.LittleEndian.PutUint32(a.entry(i)[4:], id)
+		}
+	}
+	return nil
 }

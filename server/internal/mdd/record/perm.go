@@ -1,0 +1,247 @@
+package record
+
+import (
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+)
+
+// Kinds of access to an inode.
+const (
+	Exec  = 1
+	Write = 2
+	Read  = 4
+)
+
+// Permission is inode_permission of Linux: nil, Perm for a write to an immutable inode, or Access.
+func Permission(c *attr.Cred, n *Inode, want uint32) error {
+	if want&Write != 0 && n.Flags&attr.FlagImmutable != 0 {
+		return status.Perm
+	}
+	if kernelAllows(c, n, want) || modeAllows(c, n, want) || capsAllow(c, n, want) {
+		return nil
+	}
+	return status.Access
+}
+
+func modeAllows(c *attr.Cred, n *Inode, want uint32) bool {
+	mode := n.Mode
+	switch {
+	case n.UID == c.UID:
+		mode >>= 6
+	case n.HasACL && mode&0o070 != 0:
+		return n.ACL.allows(c, n.UID, n.GID, want)
+	case c.InGroup(n.GID):
+		mode >>= 3
+	}
+	return mode&want == want
+}
+
+// IsOwner reports whether the caller may do what only the owner may: inode_owner_or_capable. Where the kernel has not refreshed its attributes
+// for the call, UncheckFormerOwner comes first.
+func IsOwner(c *attr.Cred, n *Inode) bool {
+	return c.UID == n.UID || c.Checked() || c.Can(attr.CapFowner)
+}
+
+// MaySearch checks that n is a directory that the caller may look names up in.
+func MaySearch(c *attr.Cred, n *Inode) error {
+	if !n.IsDir() {
+		return status.NotDir
+	}
+	return Permission(c, n, Exec)
+}
+
+// MayCreate is may_create of Linux: the directory can take a new entry.
+func MayCreate(c *attr.Cred, dir *Inode) error {
+	if dir.Nlink == 0 {
+		return status.NotExist
+	}
+	return Permission(c, dir, Write|Exec)
+}
+
+// MayDelete is may_delete of Linux: the directory can lose the entry of victim; wantDir says that it must be a directory, or
+// must not be one.
+func MayDelete(c *attr.Cred, dir, victim *Inode, wantDir bool) error {
+	if err := Permission(c, dir, Write|Exec); err != nil {
+		return err
+	}
+	const fixed = attr.FlagAppend | attr.FlagImmutable
+	if err := stickyAllows(c, dir, victim); err != nil {
+		return err
+	}
+	switch {
+	case dir.Flags&attr.FlagAppend != 0, victim.Flags&fixed != 0:
+		return status.Perm
+	case wantDir && !victim.IsDir():
+		return status.NotDir
+	case wantDir && victim.FID == fid.Root:
+		return status.Busy
+	case !wantDir && victim.IsDir():
+		return status.IsDir
+	case dir.Nlink == 0:
+		return status.NotExist
+	}
+	return nil
+}
+
+// MayOpen is may_open of Linux for the flags of open(2).
+func MayOpen(c *attr.Cred, n *Inode, flags uint32) error {
+	access := flags & OAccMode
+	switch n.Type() {
+	case attr.TypeLink:
+		if flags&ODirectory != 0 {
+			return status.NotDir
+		}
+		return status.Loop
+	case attr.TypeDir:
+		if access != ORdonly || flags&(OTrunc|OCreat) != 0 {
+			return status.IsDir
+		}
+	default:
+		if flags&ODirectory != 0 {
+			return status.NotDir
+		}
+	}
+	var want uint32
+	switch {
+	case flags&OExec != 0 && access == ORdonly:
+		want = Exec
+	case access == ORdonly:
+		want = Read
+	case access == OWronly:
+		want = Write
+	default:
+		want = Read | Write
+	}
+	if flags&OTrunc != 0 {
+		want |= Write
+	}
+	if err := Permission(c, n, want); err != nil {
+		return err
+	}
+	if n.Flags&attr.FlagAppend != 0 && (access != ORdonly && flags&OAppend == 0 || flags&OTrunc != 0) {
+		return status.Perm
+	}
+	if flags&ONoatime != 0 && !IsOwner(c, n) {
+		return status.Perm
+	}
+	return nil
+}
+
+// Flags of open(2) on Linux that a request carries. OExec is the kernel's own mark of an execve.
+const (
+	OAccMode   = 0o3
+	ORdonly    = 0o0
+	OWronly    = 0o1
+	ORdwr      = 0o2
+	OExec      = 0o40
+	OCreat     = 0o100
+	OExcl      = 0o200
+	OTrunc     = 0o1000
+	OAppend    = 0o2000
+	ODirectory = 0o200000
+	ONoatime   = 0o1000000
+)
+
+// Writes reports whether an open with these flags can write.
+func Writes(flags uint32) bool { return flags&OAccMode != ORdonly }
+
+// DropSgid reports whether a change of the content or the owner by c clears n's set-gid bit:
+// setattr_should_drop_sgid. Without group execute the bit is kept for members of the group.
+func DropSgid(c *attr.Cred, n *Inode) bool {
+	return n.Mode&attr.SetGID != 0 && (n.Mode&0o010 != 0 || !KeepsSgid(c, n.GID))
+}
+
+// KillSuid clears what a write by c clears: set-uid and set-gid of a regular file, unless c holds CAP_FSETID.
+func KillSuid(c *attr.Cred, n *Inode) {
+	if c.Can(attr.CapFsetid) || !n.IsFile() {
+		return
+	}
+	drop := uint32(attr.SetUID)
+	if DropSgid(c, n) {
+		drop |= attr.SetGID
+	}
+	n.Mode &^= drop
+}
+
+// NewOwner gives mode and group of a new inode in a directory, before umask and ACLs: inode_init_owner and
+// mode_strip_sgid of Linux.
+func NewOwner(c *attr.Cred, dir *Inode, mode uint32) (uint32, uint32) {
+	if dir.Mode&attr.SetGID == 0 {
+		return mode, c.GID
+	}
+	if mode&attr.TypeMask == attr.TypeDir {
+		return mode | attr.SetGID, dir.GID
+	}
+	if mode&(attr.SetGID|0o010) == attr.SetGID|0o010 && !KeepsSgid(c, dir.GID) {
+		mode &^= attr.SetGID
+	}
+	return mode, dir.GID
+}
+
+// MayXattr is xattr_permission of Linux, and cap_inode_setxattr for security attributes.
+func MayXattr(c *attr.Cred, n *Inode, k XattrClass, want uint32) error {
+	writing := want&Write != 0
+	if writing && n.Flags&(attr.FlagImmutable|attr.FlagAppend) != 0 {
+		return status.Perm
+	}
+	refused := error(status.NoData)
+	if writing {
+		refused = status.Perm
+	}
+	switch k {
+	case ClassTrusted:
+		if !c.Checked() && !c.Root() {
+			return refused
+		}
+	case ClassSecurity:
+		if writing && !c.Checked() && !c.Can(attr.CapSysAdmin|attr.CapSetfcap) {
+			return status.Perm
+		}
+	case ClassUser:
+		if !n.IsFile() && !n.IsDir() {
+			return refused
+		}
+		if n.IsDir() && n.Mode&attr.Sticky != 0 && writing && !IsOwner(c, n) {
+			return status.Perm
+		}
+		return Permission(c, n, want)
+	case ClassACL, ClassDefaultACL:
+		if n.Type() == attr.TypeLink && !writing {
+			return status.NotSupport
+		}
+	}
+	return nil
+}
+
+// MayACL checks a new ACL: set_posix_acl of Linux. a is nil for a removal.
+func MayACL(c *attr.Cred, n *Inode, a ACL, k XattrClass) error {
+	if n.Type() == attr.TypeLink {
+		return status.NotSupport
+	}
+	if k == ClassDefaultACL && !n.IsDir() {
+		if a == nil {
+			return nil
+		}
+		return status.Access
+	}
+	UncheckFormerOwner(c, n)
+	if !IsOwner(c, n) {
+		return status.Perm
+	}
+	if a == nil {
+		return nil
+	}
+	return a.check()
+}
+
+// MayChangeLayout checks a change of n's layout: the caller owns n or may write it, and n is neither immutable nor append-only.
+func MayChangeLayout(c *attr.Cred, n *Inode) error {
+	if n.Flags&(attr.FlagImmutable|attr.FlagAppend) != 0 {
+		return status.Perm
+	}
+	if IsOwner(c, n) {
+		return nil
+	}
+	return Permission(c, n, Write)
+}
