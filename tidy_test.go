@@ -43,7 +43,8 @@ var floors = map[string]place{
 
 	"fs/rpc": {floor: 3}, "fs/rpc/rpctest": {floor: 3, beside: []string{"fs/rpc"}}, "server/jobstats": {floor: 3}, "server/quota": {floor: 3},
 
-	"server/internal/mdd/record": {floor: 2},
+	"server/internal/mdd/record":    {floor: 2},
+	"server/internal/mdd/changelog": {floor: 3},
 
 	"fs/auth": {floor: 3, beside: []string{"fs/rpc"}}, "server/authority": {floor: 4},
 	"server/nodemap": {floor: 3, beside: []string{"fs/rpc"}},

@@ -5,11 +5,10 @@ import (
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/internal/mdd/record"
-	"github.com/strakefs/strake/store"
 )
 
 // tracks reports whether changes of a type are written down. It is all that the log costs while nobody reads it.
-func (o *op) tracks(t changelog.Type) bool { return changelog.Mask(o.h.changes.mask.Load()).Has(t) }
+func (o *op) tracks(t changelog.Type) bool { return o.h.changes.Mask().Has(t) }
 
 // change begins the record of a change of f that the operation makes.
 func (o *op) change(t changelog.Type, f fid.FID) changelog.Record {
@@ -25,12 +24,6 @@ func (o *op) change(t changelog.Type, f fid.FID) changelog.Record {
 	return r
 }
 
-// track puts a record into the transaction, which numbers it when it is published: so a record is on disk with its change or not at all, and
-// a replay makes it again.
-func (o *op) track(r *changelog.Record) {
-	o.tx.Append(o.h.tables.Changelog, &o.h.changes.series, o.e.Alloc(store.SeriesKey), r.Append(o.e.Alloc(r.Size())[:0]))
-}
-
 // trackName is track for a change of one name.
 func (o *op) trackName(t changelog.Type, n *record.Inode, l record.Link) {
 	if !o.tracks(t) {
@@ -41,14 +34,14 @@ func (o *op) trackName(t changelog.Type, n *record.Inode, l record.Link) {
 	if (t == changelog.Unlink || t == changelog.Rmdir) && n.Nlink == 0 {
 		r.Flags |= changelog.LastLink
 	}
-	o.track(&r)
+	o.h.changes.Append(o.tx, o.e, &r)
 }
 
 // trackOf is track for a change that is about no name.
 func (o *op) trackOf(t changelog.Type, f fid.FID) {
 	if o.tracks(t) {
 		r := o.change(t, f)
-		o.track(&r)
+		o.h.changes.Append(o.tx, o.e, &r)
 	}
 }
 
@@ -90,10 +83,10 @@ func (o *op) trackRename(r *renaming) {
 			}
 		}
 		c.Source, c.SourceParent, c.SourceName, c.Parent, c.Name = o.child.FID, r.from, r.fromName, r.to, r.toName
-		o.track(&c)
+		o.h.changes.Append(o.tx, o.e, &c)
 		if r.exchange() {
 			c.Source, c.SourceParent, c.SourceName, c.Parent, c.Name = o.other.FID, r.to, r.toName, r.from, r.fromName
-			o.track(&c)
+			o.h.changes.Append(o.tx, o.e, &c)
 		}
 	}
 	if r.flags&renameWhiteout != 0 {
@@ -113,5 +106,5 @@ func (o *op) trackClose(h handle) {
 func (o *op) trackClosed(f fid.FID, uid, gid uint32) {
 	r := o.change(changelog.Close, f)
 	r.Flags, r.UID, r.GID = 0, uid, gid
-	o.track(&r)
+	o.h.changes.Append(o.tx, o.e, &r)
 }

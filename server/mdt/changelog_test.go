@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/memdev"
@@ -28,7 +29,7 @@ import (
 // follow registers a user of the changelog.
 func (c *cluster) follow(name string, mask changelog.Mask) string {
 	c.t.Helper()
-	user, err := c.h.changes.register(name, mask)
+	user, err := c.h.changes.Register(name, mask)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -194,14 +195,14 @@ func TestRecordsAfterCrashes(t *testing.T) {
 		// The next start goes on with the next number.
 		left.Store(1 << 40)
 		c.start()
-		if last := c.h.changes.series.Last(); last != uint64(n) {
+		if last := c.h.changes.Last(); last != uint64(n) {
 			t.Errorf("crash at %d: %d records, the last has number %d", at, n, last)
 		}
 		c.client().must(fid.Root, "after", reg|0o644)
 		if got := sameTree(t, c.kv); got != n+1 {
 			t.Errorf("crash at %d: %d records, then %d", at, n, got)
 		}
-		if _, err := c.h.changes.deregister(user); err != nil {
+		if _, err := c.h.changes.Deregister(user); err != nil {
 			t.Error(err)
 		}
 		if t.Failed() {
@@ -429,17 +430,17 @@ func TestChangelogUsers(t *testing.T) {
 
 	c.restart(true) // Both places and all records are on disk, or are again as they were.
 	cl = c.client()
-	if got := c.h.changes.series.Last(); got != 15 {
+	if got := c.h.changes.Last(); got != 15 {
 		t.Errorf("after a restart the last record is %d", got)
 	}
 	if err := cl.clearChanges("cl1", 0); err != nil {
 		t.Fatal(err)
 	}
-	if id, err := c.h.changes.deregister("audit"); err != nil || id != 2 {
+	if id, err := c.h.changes.Deregister("audit"); err != nil || id != 2 {
 		t.Errorf("user %d: %v", id, err)
 	}
 	until(t, "all records go", func() bool { return len(records(t, c.kv)) == 0 })
-	if n := c.h.changes.size(); n != 0 {
+	if n := c.h.changes.Size(); n != 0 {
 		t.Errorf("%d bytes are left", n)
 	}
 	c.restart(false)
@@ -447,8 +448,8 @@ func TestChangelogUsers(t *testing.T) {
 	if all := records(t, c.kv); len(all) != 1 || all[0].Index != 16 {
 		t.Errorf("%d records, the first has number %d", len(all), all[0].Index)
 	}
-	if _, err := c.h.changes.deregister("1"); err != nil || c.h.changes.mask.Load() != 0 {
-		t.Errorf("mask %#x without a user: %v", c.h.changes.mask.Load(), err)
+	if _, err := c.h.changes.Deregister("1"); err != nil || c.h.changes.Mask() != 0 {
+		t.Errorf("mask %#x without a user: %v", c.h.changes.Mask(), err)
 	}
 	if name := c.follow("", 0); name != "cl3" {
 		t.Errorf("a new user is %s", name)
@@ -463,18 +464,16 @@ func TestIdleChangelogUsersAreDropped(t *testing.T) {
 	var ahead atomic.Int64
 	clock := func() time.Time { return now.Add(time.Duration(ahead.Load())) }
 	c.now.Store(&clock)
-	l := &c.h.changes
+	l := c.h.changes
 	names := func() (all []string) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for i := range l.users {
-			all = append(all, l.users[i].String())
+		for _, line := range strings.Split(l.UsersText(), "\n")[2:] {
+			all = append(all, strings.Fields(line)[0])
 		}
 		return all
 	}
 	check := func(what string, want ...string) {
 		t.Helper()
-		if err := l.keep(); err != nil {
+		if err := l.Trim(); err != nil {
 			t.Fatal(err)
 		}
 		if got := names(); !slices.Equal(got, want) {
@@ -486,30 +485,30 @@ func TestIdleChangelogUsersAreDropped(t *testing.T) {
 	for i := range 20 {
 		cl.must(fid.Root, fmt.Sprint(i), reg|0o644)
 	}
-	if err := l.clear("cl2", 10); err != nil {
+	if err := l.Clear("cl2", 10); err != nil {
 		t.Fatal(err)
 	}
 	check("a log that is small", "cl1", "cl2")
-	l.gc.Store(false)
-	l.maxBytes.Store(l.size() - 1)
+	l.GC.Store(false)
+	l.MaxBytes.Store(l.Size() - 1)
 	check("too large, gc off", "cl1", "cl2")
-	l.gc.Store(true)
+	l.GC.Store(true)
 	check("too large", "cl2")
 	if all := records(t, c.kv); len(all) != 10 {
 		t.Errorf("%d records are left", len(all))
 	}
-	l.maxBytes.Store(changeMaxBytes)
+	l.MaxBytes.Store(mddlog.DefaultMaxBytes)
 	c.follow("", 0)
-	ahead.Store(int64(changeMaxIdle + time.Hour))
+	ahead.Store(int64(mddlog.DefaultMaxIdle + time.Hour))
 	check("silent, and nothing is new for cl3", "cl3")
-	l.maxIdle.Store(1 << 62)
+	l.MaxIdle.Store(1 << 62)
 	cl.must(fid.Root, "more", reg|0o644)
 	check("silent, and may be", "cl3")
 	cl.must(fid.Root, "and more", reg|0o644)
-	l.maxIdleCount.Store(1)
+	l.MaxIdleCount.Store(1)
 	check("far behind")
-	if n := l.size(); n != 0 || l.mask.Load() != 0 {
-		t.Errorf("without users the log has %d bytes, and records %#x", n, l.mask.Load())
+	if n := l.Size(); n != 0 || l.Mask() != 0 {
+		t.Errorf("without users the log has %d bytes, and records %#x", n, l.Mask())
 	}
 }
 
@@ -574,7 +573,7 @@ func TestForgetChangelogUsers(t *testing.T) {
 	}
 	c.start()
 	until(t, "the records go", func() bool { return len(records(t, c.kv)) == 0 })
-	if name := c.follow("", 0); name != fmt.Sprintf("cl%d", 2+restoredUsers) {
+	if name := c.follow("", 0); name != fmt.Sprintf("cl%d", 2+mddlog.RestoredUsers) {
 		t.Errorf("a new user is %s", name)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
@@ -155,7 +156,7 @@ type Handler struct {
 	mtimes   mtimeMarks
 	maxOpens openBound
 	sharing  sharing
-	changes  changeLog
+	changes  *mddlog.Log
 	mending  mending
 	guarding guarding
 	stats    handlerStats
@@ -207,7 +208,7 @@ func New(o Options) (*Handler, error) {
 		h.ldlm.Close()
 		return nil, fmt.Errorf("mdt: starting %s: %w", o.Name, err)
 	}
-	h.changes.start()
+	h.changes.Start()
 	t, err := target.New(target.Options{
 		Name: o.Name, FSName: o.FSName, Device: o.Device, Clients: o.Clients, Slots: o.Slots, Handler: h,
 		Log: o.Log, Stats: o.Stats, Prefix: "mdt", EvictAfter: o.EvictAfter,
@@ -217,7 +218,7 @@ func New(o Options) (*Handler, error) {
 	})
 	if err != nil {
 		h.endLife()
-		h.changes.stop()
+		h.changes.Wait()
 		h.ldlm.Close()
 		return nil, err
 	}
@@ -240,14 +241,22 @@ func (h *Handler) start() error {
 	if err := h.startDataPolicy(); err != nil {
 		return err
 	}
-	if err := h.changes.load(h.life, &h.o); err != nil {
+	var err error
+	h.changes, err = mddlog.Open(h.life, mddlog.Options{Name: h.o.Name, Device: h.dev, Records: h.tables.Changelog, Users: h.tables.ChangelogUsers,
+		Publish: publisher(h.dev), Clock: h.o.Clock, Log: h.log})
+	if err != nil {
 		return err
 	}
-	h.changes.registerParams(h.o.Stats)
+	h.changes.RegisterParams(h.o.Stats)
 	if err := h.makeRoot(e); err != nil {
 		return err
 	}
 	return h.loadSequences()
+}
+
+// publisher gives the packages below the MDT, which know no target, their way to target.Publish.
+func publisher(kv store.KV) func(*store.Tx) (store.Transno, error) {
+	return func(tx *store.Tx) (store.Transno, error) { return target.Publish(kv, tx) }
 }
 
 // Target is what the MDT's server offers under its name.
@@ -258,7 +267,7 @@ func (h *Handler) Close(ctx context.Context) error {
 	h.target.Stop()
 	h.endLife()
 	h.ldlm.Close() // Ends what waits for locks.
-	h.changes.stop()
+	h.changes.Wait()
 	return h.target.Close(ctx)
 }
 

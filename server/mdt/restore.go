@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -61,4 +62,10 @@ func DoubtSizes(ctx context.Context, dev store.Device, t Tables) (files int, err
 			return files, nil
 		}
 	}
+}
+
+// ForgetChangelogUsers puts into tx that nobody is registered any more: what was done between a backup and now is in no record, so whoever
+// follows the changes has to begin anew, and to be told.
+func ForgetChangelogUsers(dev store.Device, t Tables, tx *store.Tx) error {
+	return mddlog.ForgetUsers(dev, t.ChangelogUsers, tx)
 }

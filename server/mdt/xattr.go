@@ -188,7 +188,7 @@ func (o *op) changeXattr(m *wirepb.XattrRequest, change func(record.XattrClass) 
 	if o.tracks(changelog.Xattr) {
 		c := o.change(changelog.Xattr, f)
 		c.XattrName = m.Name
-		o.track(&c)
+		o.h.changes.Append(o.tx, o.e, &c)
 	}
 	r := &o.rep.xattr
 	o.putAttr(&o.rep.attr, n)

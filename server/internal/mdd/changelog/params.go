@@ -1,4 +1,4 @@
-package mdt
+package changelog
 
 import (
 	"errors"
@@ -12,15 +12,15 @@ import (
 	"github.com/strakefs/strake/fs/status"
 )
 
-// registerParams enters the log's parameters, under Lustre's names where it has them.
-func (l *changeLog) registerParams(r *stats.Registry) {
+// RegisterParams enters the log's parameters, under Lustre's names where it has them.
+func (l *Log) RegisterParams(r *stats.Registry) {
 	if r == nil {
 		return
 	}
 	base := "mdd." + l.o.Name + ".changelog_"
 	r.Command(base+"register", "Write user=<name> and mask=<types>, or neither, to register a user of the changelog; answers with its name.", l.registerText)
 	r.Command(base+"deregister", "Write a user's name or number to end its use of the changelog.", func(text string) (string, error) {
-		id, err := l.deregister(strings.TrimSpace(text))
+		id, err := l.Deregister(strings.TrimSpace(text))
 		return fmt.Sprint(id), err
 	})
 	r.Param(base+"mask", "The types of records that users of the changelog get who have not said which.", func() string {
@@ -29,10 +29,10 @@ func (l *changeLog) registerParams(r *stats.Registry) {
 		return l.own.mask.String()
 	}, l.setMask)
 	r.Text(base+"current_mask", "The types of records that are written now.", func() string { return changelog.Mask(l.mask.Load()).String() })
-	r.Text(base+"users", "Who reads the changelog, up to which record it is done, and how long it has been silent.", l.usersText)
-	r.Func(base+"size", "Bytes of the records in the changelog.", l.size)
+	r.Text(base+"users", "Who reads the changelog, up to which record it is done, and how long it has been silent.", l.UsersText)
+	r.Func(base+"size", "Bytes of the records in the changelog.", l.Size)
 	r.Param(base+"gc", "1: users that hold back too much are dropped; 0: none is, and the log may fill the disk.", func() string {
-		if l.gc.Load() {
+		if l.GC.Load() {
 			return "1"
 		}
 		return "0"
@@ -41,7 +41,7 @@ func (l *changeLog) registerParams(r *stats.Registry) {
 		if on != "0" && on != "1" {
 			return fmt.Errorf("%q is not 0 or 1", text)
 		}
-		l.gc.Store(on == "1")
+		l.GC.Store(on == "1")
 		return nil
 	})
 	number := func(name, help string, least, most int64, get func() int64, set func(int64)) {
@@ -55,15 +55,15 @@ func (l *changeLog) registerParams(r *stats.Registry) {
 		})
 	}
 	number("max_mb", "MiB of records above which the user that is the farthest behind is dropped.", 1, 1<<20,
-		func() int64 { return l.maxBytes.Load() >> 20 }, func(n int64) { l.maxBytes.Store(n << 20) })
+		func() int64 { return l.MaxBytes.Load() >> 20 }, func(n int64) { l.MaxBytes.Store(n << 20) })
 	number("max_idle_time", "Seconds without a clear after which a user that holds records back is dropped.", 1, 1<<31-1,
-		func() int64 { return l.maxIdle.Load() / int64(time.Second) }, func(n int64) { l.maxIdle.Store(n * int64(time.Second)) })
+		func() int64 { return l.MaxIdle.Load() / int64(time.Second) }, func(n int64) { l.MaxIdle.Store(n * int64(time.Second)) })
 	number("max_idle_indexes", "Records behind the last one at which a user is dropped.", 1, 1<<62,
-		func() int64 { return int64(l.maxIdleCount.Load()) }, func(n int64) { l.maxIdleCount.Store(uint64(n)) })
+		func() int64 { return int64(l.MaxIdleCount.Load()) }, func(n int64) { l.MaxIdleCount.Store(uint64(n)) })
 }
 
 // registerText registers a user as a tool asks for it.
-func (l *changeLog) registerText(text string) (string, error) {
+func (l *Log) registerText(text string) (string, error) {
 	name, mask := "", changelog.Mask(0)
 	for _, word := range strings.Fields(text) {
 		key, value, _ := strings.Cut(word, "=")
@@ -85,11 +85,11 @@ func (l *changeLog) registerText(text string) (string, error) {
 			return "", status.Errorf(status.Invalid, "%q is not user=<name> or mask=<types>", word)
 		}
 	}
-	return l.register(name, mask)
+	return l.Register(name, mask)
 }
 
-// usersText lists the users in the field's form.
-func (l *changeLog) usersText() string {
+// UsersText lists the users in the field's form.
+func (l *Log) UsersText() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var b strings.Builder

@@ -1,4 +1,4 @@
-package mdt
+package changelog
 
 import (
 	"encoding/binary"
@@ -10,31 +10,32 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// How often the keeper looks at the log's size while somebody reads it, and how many records one transaction removes.
+// How often the log's size is checked while it has users, and how many records one transaction removes.
 const (
-	changeLook  = 5 * time.Second
-	changeBatch = 1024
+	trimInterval = 5 * time.Second
+	purgeBatch   = 1024
 )
 
-// changeFree is what a log may have however little room the disk has left.
-const changeFree = 64 << 20
+// sizeAlwaysAllowed is how large a log may be however little room the disk has left.
+const sizeAlwaysAllowed = 64 << 20
 
-// start begins to remove what every user is done with.
-func (l *changeLog) start() { l.done.Go(l.run) }
+// Start begins to trim the log in the background.
+func (l *Log) Start() { l.done.Go(l.run) }
 
-// stop ends that. Precondition: life has ended.
-func (l *changeLog) stop() { l.done.Wait() }
+// Wait waits for the end of background trimming.
+// Precondition: the context given to Open has ended.
+func (l *Log) Wait() { l.done.Wait() }
 
-func (l *changeLog) run() {
-	timer := time.NewTimer(changeLook)
+func (l *Log) run() {
+	timer := time.NewTimer(trimInterval)
 	defer timer.Stop()
 	for l.life.Err() == nil {
-		if err := l.keep(); err != nil && l.life.Err() == nil && l.o.Device.Err() == nil {
-			l.log.Error("the changelog is not kept small", "target", l.o.Name, "err", err)
+		if err := l.Trim(); err != nil && l.life.Err() == nil && l.o.Device.Err() == nil {
+			l.o.Log.Error("the changelog is not kept small", "target", l.o.Name, "err", err)
 		}
 		var look <-chan time.Time
 		if l.mask.Load() != 0 {
-			timer.Reset(changeLook)
+			timer.Reset(trimInterval)
 			look = timer.C
 		}
 		select {
@@ -45,8 +46,8 @@ func (l *changeLog) run() {
 	}
 }
 
-// keep removes what is cleared; while the log is too large, or somebody too far behind, it drops who is.
-func (l *changeLog) keep() error {
+// Trim removes the records that all users have cleared, and drops users for as long as a limit is exceeded. It may wait for the disk.
+func (l *Log) Trim() error {
 	for {
 		if err := l.purge(); err != nil {
 			return err
@@ -58,7 +59,7 @@ func (l *changeLog) keep() error {
 }
 
 // purge removes the records that every user is done with, some at a time.
-func (l *changeLog) purge() error {
+func (l *Log) purge() error {
 	for {
 		if err := l.o.Device.Throttle(l.life, true); err != nil {
 			return err
@@ -69,10 +70,10 @@ func (l *changeLog) purge() error {
 	}
 }
 
-func (l *changeLog) purgeSome() (more bool, err error) {
+func (l *Log) purgeSome() (more bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	upto := min(l.cleared.Load(), l.first+changeBatch-1)
+	upto := min(l.cleared.Load(), l.first+purgeBatch-1)
 	if upto < l.first {
 		return false, nil
 	}
@@ -88,7 +89,7 @@ func (l *changeLog) purgeSome() (more bool, err error) {
 	l.own.gone = upto
 	_, err = l.publishLocked(func(tx *store.Tx) {
 		for i := l.first; i <= upto; i++ {
-			tx.Delete(l.o.Tables.Changelog, binary.BigEndian.AppendUint64(nil, i))
+			tx.Delete(l.o.Records, binary.BigEndian.AppendUint64(nil, i))
 		}
 	})
 	if err != nil {
@@ -100,22 +101,22 @@ func (l *changeLog) purgeSome() (more bool, err error) {
 	return true, nil
 }
 
-// size is how many bytes the records have that are there.
-func (l *changeLog) size() int64 { return max(int64(l.series.Bytes()-l.bytesGone.Load()), 0) }
+// Size is the number of bytes of the records that are kept.
+func (l *Log) Size() int64 { return max(int64(l.series.Bytes()-l.bytesGone.Load()), 0) }
 
 // dropIdle drops the user that is the farthest behind, if the log is too large, or it has been silent for too long or is too far behind.
-func (l *changeLog) dropIdle() (bool, error) {
-	if !l.gc.Load() {
+func (l *Log) dropIdle() (bool, error) {
+	if !l.GC.Load() {
 		return false, nil
 	}
-	size, limit := l.size(), l.maxBytes.Load()
-	if size > changeFree {
+	size, limit := l.Size(), l.MaxBytes.Load()
+	if size > sizeAlwaysAllowed {
 		s, err := l.o.Device.Statfs()
 		if err != nil {
 			return false, err
 		}
 		// The log takes no more than the half of what would be free without it.
-		limit = min(limit, max(int64(min(s.Avail, 1<<62)), changeFree))
+		limit = min(limit, max(int64(min(s.Avail, 1<<62)), sizeAlwaysAllowed))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -133,22 +134,22 @@ func (l *changeLog) dropIdle() (bool, error) {
 	switch {
 	case size > limit:
 		why = fmt.Sprintf("the log has %d bytes, %d are the most", size, limit)
-	case silent > time.Duration(l.maxIdle.Load()):
-		why = fmt.Sprintf("it has been silent for longer than %v", time.Duration(l.maxIdle.Load()))
-	case last-u.done > l.maxIdleCount.Load():
-		why = fmt.Sprintf("it is more than %d records behind", l.maxIdleCount.Load())
+	case silent > time.Duration(l.MaxIdle.Load()):
+		why = fmt.Sprintf("it has been silent for longer than %v", time.Duration(l.MaxIdle.Load()))
+	case last-u.done > l.MaxIdleCount.Load():
+		why = fmt.Sprintf("it is more than %d records behind", l.MaxIdleCount.Load())
 	default:
 		return false, nil
 	}
 	if _, err := l.dropLocked(idlest); err != nil {
 		return false, err
 	}
-	l.log.Warn("changelog user dropped: it has missed changes, and has to register again", "target", l.o.Name, "user", u.String(),
+	l.o.Log.Warn("changelog user dropped: it has missed changes, and has to register again", "target", l.o.Name, "user", u.String(),
 		"records", last-u.done, "silent", silent.String(), "why", why)
 	return true, nil
 }
 
 // behind reports whether u holds more records back than v, or as many for longer.
-func (u *changeUser) behind(v *changeUser) bool {
+func (u *user) behind(v *user) bool {
 	return u.done < v.done || u.done == v.done && u.active < v.active
 }
