@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -82,9 +83,9 @@ func TestChangelogDoesNotAllocate(t *testing.T) {
 		n := testing.AllocsPerRun(200, func() {
 			d.e.Reset()
 			o.beginTx()
-			o.trackName(changelog.Create, &o.child, record.Link{Dir: fid.Root, Name: name})
-			o.trackOf(changelog.Setattr, f)
-			if o.tx.Empty() == followed {
+			o.txn.LogName(changelog.Create, &o.child, record.Link{Dir: fid.Root, Name: name})
+			o.txn.Log(changelog.Setattr, f)
+			if o.txn.Tx.Empty() == followed {
 				t.Error("the transaction is empty, or not")
 			}
 		})
@@ -101,10 +102,10 @@ func TestSharingDoesNotAllocate(t *testing.T) {
 	p := cl.must(fid.Root, "p", dir|0o755)
 	d := newDirect(c, cl)
 	_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(p.Seq), Oid: p.OID})
-	o, s := opOf(d.e), slot{cookie: record.NameHash(7).Cookie(0)}
+	o, s := opOf(d.e), mdd.Slot{Cookie: record.NameHash(7).Cookie(0)}
 	last := c.kv.Last()
 	r := &c.h.sharing.removed
-	r.add(removalKey(p, s.cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())
+	r.add(removalKey(p, s.Cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())
 	n := testing.AllocsPerRun(200, func() {
 		o.deps = o.deps[:0]
 		o.depends(record.Stamp{Transno: last, Client: o.client})
@@ -113,7 +114,7 @@ func TestSharingDoesNotAllocate(t *testing.T) {
 		if err := o.agree(); err != nil {
 			t.Error(err)
 		}
-		r.add(removalKey(p, s.cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())
+		r.add(removalKey(p, s.Cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())
 	})
 	if n != 0 {
 		t.Errorf("%v allocations", n)

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -99,8 +100,8 @@ func benchRecord(b *testing.B, before ...func(*cluster)) {
 	b.ReportAllocs()
 	for b.Loop() {
 		d.e.Reset()
-		o.tx.Reset()
-		o.trackName(changelog.Create, &o.child, l)
+		o.txn.Tx.Reset()
+		o.txn.LogName(changelog.Create, &o.child, l)
 	}
 }
 
@@ -266,7 +267,7 @@ func BenchmarkAgree(b *testing.B) {
 			p := cl.must(fid.Root, "p", dir|0o755)
 			d := newDirect(c, cl)
 			_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(p.Seq), Oid: p.OID})
-			o, s := opOf(d.e), slot{cookie: record.NameHash(7).Cookie(0)}
+			o, s := opOf(d.e), mdd.Slot{Cookie: record.NameHash(7).Cookie(0)}
 			own := record.Stamp{Transno: c.kv.Committed(), Client: o.client + other}
 			b.ReportAllocs()
 			for b.Loop() {

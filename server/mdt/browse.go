@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -29,9 +29,7 @@ type BrowsedEntry struct {
 // Browse looks a path up from the file system's root and returns what it finds, with up to count entries behind the place after: for who shows
 // files in this process. It is not bound by permissions, takes no lock, and may wait for the disk. Errors: kind NotExist, NotDir.
 func (h *Handler) Browse(path string, after uint64, count int) (*Browsed, error) {
-	o := h.begin(env.New(), nil, nil)
-	defer o.end()
-	o.cred = attr.Cred{}
+	t := h.ns.NewTxn()
 	b := &Browsed{FID: rootFID}
 	for name := range strings.SplitSeq(path, "/") {
 		if name == "" {
@@ -40,14 +38,14 @@ func (h *Handler) Browse(path string, after uint64, count int) (*Browsed, error)
 		if len(name) > attr.NameMax {
 			return nil, status.NotExist
 		}
-		d, _, err := o.find(b.FID, []byte(name))
+		d, _, err := t.Lookup(b.FID, []byte(name))
 		if err != nil {
 			return nil, fmt.Errorf("mdt: %q in %v: %w", name, b.FID, err)
 		}
 		b.FID = d.Child
 	}
 	key := b.FID.AppendKey(nil)
-	v, err := h.dev.Get(o.e, h.tables.Inode, key)
+	v, err := h.dev.Get(t.Env, h.tables.Inode, key)
 	if err != nil {
 		return nil, fmt.Errorf("mdt: %v: %w", b.FID, err)
 	}
@@ -57,14 +55,14 @@ func (h *Handler) Browse(path string, after uint64, count int) (*Browsed, error)
 	if !b.IsDir() {
 		return b, nil
 	}
-	return b, o.browseEntries(b, after, count)
+	return b, browseEntries(t, b, after, count)
 }
 
 // browseEntries adds entries behind a place.
-func (o *op) browseEntries(b *Browsed, after uint64, count int) error {
+func browseEntries(t *mdd.Txn, b *Browsed, after uint64, count int) error {
 	from, to := record.AppendDirentKey(nil, b.FID, max(after+1, record.FirstCookie)), record.AppendDirentKey(nil, b.FID, record.CookieLimit)
 	var bad error
-	err := o.h.dev.Scan(o.e, o.h.tables.Dirent, from, to, func(k, v []byte) bool {
+	err := t.NS.KV.Scan(t.Env, t.NS.Tables.Dirent, from, to, func(k, v []byte) bool {
 		var e Entry
 		if e, bad = DecodeEntry(k, v); bad != nil {
 			return false
@@ -85,11 +83,12 @@ func (o *op) browseEntries(b *Browsed, after uint64, count int) error {
 	if err != nil {
 		return fmt.Errorf("mdt: entries of %v: %w", b.FID, err)
 	}
+	var n record.Inode
 	for i := range b.Below {
 		e := &b.Below[i]
-		if o.get(e.Child, &o.child) == nil {
-			e.Attr = o.child.Attr
-			e.Attr.Blocks = o.child.AllBlocks()
+		if t.Get(e.Child, &n) == nil {
+			e.Attr = n.Attr
+			e.Attr.Blocks = n.AllBlocks()
 		}
 	}
 	return nil

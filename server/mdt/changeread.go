@@ -16,10 +16,7 @@ const (
 // changelog answers who reads the log, or is done with records. Only root may: names of all folders are in it.
 func (o *op) changelog() error {
 	m := &wirepb.ChangelogRequest{}
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	if err := o.as(m.Caller); err != nil {
+	if err := o.decodeAs(m); err != nil {
 		return err
 	}
 	if !o.cred.Root() || o.policy.Fenced() || o.policy.MapsAny() {

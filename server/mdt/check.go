@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
@@ -215,7 +216,7 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 		c.nodes.add(x)
 		return
 	}
-	c.owned[ownerOf(n)] = c.owned[ownerOf(n)].Plus(usageOf(n))
+	c.owned[mdd.OwnerOf(n)] = c.owned[mdd.OwnerOf(n)].Plus(mdd.UsageOf(n))
 	d := n.Data()
 	for piece := range d.Records {
 		x.pieces += c.pieceSum(piece)

@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -95,9 +96,9 @@ func storm(c *cluster, cl *client, seed uint64, n int, dirs []fid.FID) {
 		case 7, 8:
 			_, _ = cl.rename(root, p, a, q, b, 0)
 		case 9:
-			_, _ = cl.rename(root, p, a, q, b, renameExchange)
+			_, _ = cl.rename(root, p, a, q, b, mdd.RenameExchange)
 		case 10:
-			_, _ = cl.rename(root, p, a, q, b, renameWhiteout)
+			_, _ = cl.rename(root, p, a, q, b, mdd.RenameWhiteout)
 		case 11:
 			if r, err := cl.lookup(root, p, a); err == nil {
 				_, _ = cl.setattr(root, fidOf(r.Attr), attr.ValidMode, &wirepb.Attr{Mode: 0o700 + uint32(rnd.IntN(64))}, 0)
@@ -180,7 +181,7 @@ func TestCrossRenamesDoNotDeadlock(t *testing.T) {
 				rnd := rand.New(rand.NewPCG(uint64(i), uint64(time.Now().UnixNano())))
 				names := []string{"x", "y", "top0", "top1", "top2", "top3"}
 				for range renames {
-					_, err := cl.rename(root, dirs[rnd.IntN(5)], names[rnd.IntN(6)], dirs[rnd.IntN(5)], names[rnd.IntN(6)], uint32(rnd.IntN(2))*renameExchange)
+					_, err := cl.rename(root, dirs[rnd.IntN(5)], names[rnd.IntN(6)], dirs[rnd.IntN(5)], names[rnd.IntN(6)], uint32(rnd.IntN(2))*mdd.RenameExchange)
 					if err == nil {
 						moved.Add(1)
 					}
@@ -288,17 +289,17 @@ func crashOnce(t *testing.T, at int) {
 	}
 	defer dev.Close()
 	checkDevice(t, dev)
-	c.kv, c.h.dev = dev, dev
+	c.kv, c.h.ns.KV = dev, dev
 	o := c.h.begin(env.New(), nil, nil)
 	for f, transno := range writes {
-		if there := o.get(f, &o.child) == nil && o.child.Data().Size == 9000; there != (store.Transno(transno) <= dev.Committed()) {
+		if there := o.txn.Get(f, &o.child) == nil && o.child.Data().Size == 9000; there != (store.Transno(transno) <= dev.Committed()) {
 			t.Errorf("crash at %d: the data of transno %x is there: %v; committed %x", at, transno, there, dev.Committed())
 		}
 	}
 	for _, m := range all {
-		_, _, err := o.find(fid.Root, []byte(m.name))
+		_, _, err := o.txn.Lookup(fid.Root, []byte(m.name))
 		if err != nil {
-			_, _, err = o.find(fid.Root, []byte(m.name+"r"))
+			_, _, err = o.txn.Lookup(fid.Root, []byte(m.name+"r"))
 		}
 		if there := err == nil; there != (store.Transno(m.transno) <= dev.Committed()) {
 			t.Errorf("crash at %d: %s of transno %x is there: %v; committed %x", at, m.name, m.transno, there, dev.Committed())

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -37,18 +38,18 @@ func (c *Checker) piece(k, _ []byte) bool {
 func (r *Repairer) fixData(f fid.FID) (string, error) {
 	o, n := r.o, &r.o.child
 	var d record.Data
-	if err := o.get(f, n); err == nil {
+	if err := o.txn.Get(f, n); err == nil {
 		d = n.Data()
-	} else if !stale(err) {
+	} else if !mdd.IsGone(err) {
 		return "", err
 	}
 	var found record.Bitmap
 	stray, lost := 0, 0
-	err := r.dev.Scan(env.New(), o.h.tables.Data, o.pieceKey(f, 1), o.pieceKey(f, record.PiecesMax), func(k, _ []byte) bool {
+	err := r.dev.Scan(env.New(), o.h.tables.Data, o.txn.PieceKey(f, 1), o.txn.PieceKey(f, record.PiecesMax), func(k, _ []byte) bool {
 		if _, piece, err := record.ParsePieceKey(k); err == nil && d.Pieces.Has(piece) && piece <= record.PieceAt(d.Size) {
 			found.Set(piece, piece+1, true)
 		} else {
-			o.tx.Delete(o.h.tables.Data, bytes.Clone(k))
+			o.txn.Tx.Delete(o.h.tables.Data, bytes.Clone(k))
 			stray++
 		}
 		return true
@@ -64,8 +65,8 @@ func (r *Repairer) fixData(f fid.FID) (string, error) {
 	if found == d.Pieces {
 		return fmt.Sprintf("%d records removed", stray), mustBe(stray > 0)
 	}
-	d.Pieces, d.Version = found, o.nextVersion(d.Version)
+	d.Pieces, d.Version = found, o.txn.NextVersion(d.Version)
 	n.SetData(o.e, &d)
-	o.put(n, false)
+	o.txn.Put(n)
 	return fmt.Sprintf("%d bytes are lost, and read as zeros", lost), nil
 }

@@ -52,9 +52,9 @@ func (c *Checker) usage(ctx context.Context) error {
 // fixUsage sets what an owner is charged.
 func (r *Repairer) fixUsage(p *Problem) string {
 	if p.usage == (quota.Usage{}) {
-		r.o.tx.Delete(p.Table, []byte(p.RecordKey))
+		r.o.txn.Tx.Delete(p.Table, []byte(p.RecordKey))
 	} else {
-		r.o.tx.Put(p.Table, []byte(p.RecordKey), p.usage.Append(nil))
+		r.o.txn.Tx.Put(p.Table, []byte(p.RecordKey), p.usage.Append(nil))
 	}
 	return fmt.Sprintf("set to %v", p.usage)
 }

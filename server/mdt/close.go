@@ -5,10 +5,12 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -101,7 +103,7 @@ func reportFID(r *wirepb.SizeReport) fid.FID { return fid.FID{Seq: fid.Seq(r.Seq
 
 // commitReport publishes with the outcomes, if anything has changed, and with what has become of data.
 func (o *op) commitReport(reports []*wirepb.SizeReport, l load) error {
-	if o.tx.Empty() && l.files == 0 {
+	if o.txn.Tx.Empty() && l.files == 0 {
 		return o.commit(nil)
 	}
 	m := &o.rep.report
@@ -129,13 +131,13 @@ func (o *op) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, error) {
 		return opened, nil
 	}
 	n := &o.other
-	err := o.get(f, n)
+	err := o.txn.Get(f, n)
 	switch {
 	case errors.Is(err, status.Stale):
 		return ldlm.Open, nil
 	case err != nil:
 		return 0, err
-	case n.Nlink == 0, n.IsFile() && !o.x.ReadOnly && o.applyReport(n, r, o.h.opens.standing(f, o.xs)):
+	case n.Nlink == 0, n.IsFile() && !o.x.ReadOnly && o.txn.ApplyReport(n, sizeReport(r, o.now), o.h.opens.standing(f, o.xs)):
 		return opened, nil
 	}
 	return ldlm.Open, nil
@@ -144,7 +146,7 @@ func (o *op) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, error) {
 // namedNonFile reports whether r is of a directory or symbolic link that has a name. Its report never waits for UPDATE.
 func (o *op) namedNonFile(f fid.FID, r *wirepb.SizeReport) bool {
 	n := &o.other
-	return attr.Valid(r.Valid)&^attr.ValidAtime == 0 && !isRecount(r) && o.get(f, n) == nil && !n.IsFile() && n.Nlink > 0
+	return attr.Valid(r.Valid)&^attr.ValidAtime == 0 && !isRecount(r) && o.txn.Get(f, n) == nil && !n.IsFile() && n.Nlink > 0
 }
 
 // errLocksBusy is the answer to reports that bring data and would have to wait.
@@ -214,8 +216,8 @@ func (o *op) readReported(reports []*wirepb.SizeReport, full bool) error {
 		f := &o.reported[i]
 		*f = reportedFile{}
 		f.FID = reportFID(r)
-		err := o.get(f.FID, &f.Inode)
-		if f.gone = stale(err); f.gone {
+		err := o.txn.Get(f.FID, &f.Inode)
+		if f.gone = mdd.IsGone(err); f.gone {
 			continue // Unlinked meanwhile, and what was written to it is gone.
 		}
 		if err == nil && o.policy.Confined() {
@@ -234,7 +236,7 @@ func (o *op) readReported(reports []*wirepb.SizeReport, full bool) error {
 // reportOne applies the report of one file, and closes its handle.
 func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 	n, f := &file.Inode, file.FID
-	o.chargeSpace(n, file.grown)
+	o.txn.ChargeSpace(n, file.grown)
 	closed, closes := o.xs.dropHandle(r.Handle, f)
 	if closes && record.Writes(closed.flags) {
 		o.h.opens.closeWrite(f, o.xs)
@@ -247,8 +249,8 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 	if closes {
 		o.h.stats.opens.Add(-1)
 		if o.h.opens.close(f) == 0 && n.Nlink == 0 && !file.gone {
-			o.deleteOrphan(f)
-			return o.destroy(n)
+			o.txn.DeleteOrphan(f)
+			return o.txn.Destroy(n)
 		}
 	}
 	if file.gone || o.x.ReadOnly {
@@ -258,21 +260,21 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 		return o.tryAtime(n, r)
 	}
 	if isRecount(r) {
-		o.h.opens.recounted(f, recount{r.Blocks, r.BlocksAt})
+		o.h.opens.recounted(f, mdd.Recount{Blocks: r.Blocks, At: r.BlocksAt})
 	}
 	changed := len(r.Data) > 0
 	// Without UPDATE the report changed nothing when it was looked at, and others may have changed the record since.
 	if o.locks.find(f).bits&ldlm.Update != 0 {
-		changed = o.applyReport(n, r, st) || changed
-		if st.writer && attr.Valid(r.Valid).Has(attr.ValidSize) {
+		changed = o.txn.ApplyReport(n, sizeReport(r, o.now), st) || changed
+		if st.Writer && attr.Valid(r.Valid).Has(attr.ValidSize) {
 			o.h.opens.sized(f, r.BlocksAt)
 		}
 	}
 	if n.SizeValid {
-		o.h.mtimes.forget(f)
+		o.h.ns.Mtimes.Forget(f)
 	}
 	if changed {
-		o.put(n, false)
+		o.txn.Put(n)
 		o.outcome(n)
 	}
 	return nil
@@ -281,56 +283,37 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 // isRecount reports whether r tells blocks alone: those that OSTs have counted anew.
 func isRecount(r *wirepb.SizeReport) bool { return r.Valid == 0 && r.BlocksAt != 0 }
 
-// applyReport moves size and times to what a writer says, and reports whether anything changed. Once nobody else has bytes
-// that the size does not count, it is the file's. Of several writers each reports what it has seen in the end; the
-// greatest of these is right, unless one of them has truncated it.
-func (o *op) applyReport(n *record.Inode, r *wirepb.SizeReport, st standing) (changed bool) {
-	valid := attr.Valid(r.Valid)
-	was := n.Attr
-	if c := st.recount; c.at != 0 && r.BlocksAt <= c.at && r.Blocks != c.blocks {
-		st.whole = false // The writer's blocks are of before.
+// tryAtime moves the access time of a directory or symbolic link to that of a report, unless another client caches its attributes or an operation works on
+// it. Waiting for that client would hold up all closes of the batch.
+func (o *op) tryAtime(n *record.Inode, r *wirepb.SizeReport) error {
+	report := sizeReport(r, o.now)
+	if !report.ApplyAtime(n) {
+		return nil
 	}
-	switch {
-	case st.last && n.AllOnMDT(&o.tmpl): // Whoever has written it, the MDT knows.
-		n.Size, n.Blocks, n.SizeValid = uint64(n.Data().Size), 0, true
-	case isRecount(r):
-		n.SizeValid = n.SizeValid && r.Blocks == n.Blocks
-	case !valid.Has(attr.ValidSize) || r.Size > attr.SizeMax:
-	case !n.SizeValid && !st.writer: // nothing that it knows counts any more
-	case !n.SizeValid && st.several:
-		if r.Size >= n.Size || !st.reported {
-			n.Size = r.Size
+	if o.locks.find(n.FID).bits&ldlm.Update == 0 {
+		if !o.locks.tryBeside(o.ctx(), n.FID, ldlm.EX, ldlm.Update) {
+			return nil
 		}
-		if r.BlocksAt >= st.blocksAt {
-			n.Blocks = r.Blocks
+		// Others may have changed the record before the lock was taken.
+		if err := o.txn.Get(n.FID, n); err != nil || !report.ApplyAtime(n) {
+			return err
 		}
-		n.SizeValid = st.last && st.whole
-	case !n.SizeValid:
-		n.Size, n.Blocks = r.Size, r.Blocks
-		n.SizeValid = st.last && st.whole
-	case r.Size != n.Size, r.Blocks != n.Blocks:
-		// A writer that this target does not know: its open was lost with a crash. What it wrote is on the OSTs, so they
-		// are asked from now on.
-		n.SizeValid = false
 	}
-	if r.MtimeNsec < 1e9 && r.AtimeNsec < 1e9 {
-		o.reportTimes(n, r, valid)
-	}
-	return n.Attr != was
+	o.txn.PutAtime(n)
+	return nil
 }
 
-// reportTimes moves the times. Between reports mtime only grows, since writers report in any order. A time that utimes has chosen
-// is moved only by a report that follows its setattr generation or is of a later write, and by the first one also back. An mtime that is the ctime was not
-// chosen: there a later write counts, as it does for a stat that glimpses, though its writer has not heard of the generation.
-func (o *op) reportTimes(n *record.Inode, r *wirepb.SizeReport, valid attr.Valid) {
-	follows, chosen := r.SetattrGen == n.SetattrGen, n.Mtime != n.Ctime
-	if valid.Has(attr.ValidMtime) && (follows || !chosen || o.writtenLater(n, r)) {
-		t := attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}
-		if chosen && n.State&record.StateMtimeSet != 0 || n.Mtime.Compare(t) < 0 {
-			n.Mtime = t
-			n.State &^= record.StateMtimeSet
-		}
-		n.Ctime = n.Ctime.Later(t)
+// sizeReport takes a report from the wire.
+func sizeReport(r *wirepb.SizeReport, now attr.Time) *mdd.SizeReport {
+	return &mdd.SizeReport{Valid: attr.Valid(r.Valid), Size: r.Size, Blocks: r.Blocks, BlocksAt: r.BlocksAt, SetattrGen: r.SetattrGen, MtimeAgeNs: r.MtimeAgeNs,
+		Atime: attr.Time{Sec: r.AtimeSec, Nsec: r.AtimeNsec}, Mtime: attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}, Received: now}
+}
+
+// trackClose writes down that a handle which was open for write is closed, and what a replay needs to write it again.
+func (o *op) trackClose(h handle) {
+	if !record.Writes(h.flags) || !o.txn.Logs(changelog.Close) {
+		return
 	}
-	o.reportAtime(n, r)
+	o.txn.LogClose(h.fid, h.uid, h.gid)
+	o.outcomeClosed(h)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -164,7 +165,7 @@ func (w *world) step(k *cacher) {
 		}
 	case 4:
 		q, to := w.folder(), w.name()
-		if r, err := k.rename(root, p, name, q, to, uint32(w.rnd.IntN(2))*renameExchange); err == nil {
+		if r, err := k.rename(root, p, name, q, to, uint32(w.rnd.IntN(2))*mdd.RenameExchange); err == nil {
 			k.changed(p, name)
 			k.changed(q, to)
 			k.keep(r.FromParent, nil, false)
@@ -392,7 +393,7 @@ func TestGrantsCoverWhatIsRead(t *testing.T) {
 		_, err := a.setattr(root, f, attr.ValidMode, &wirepb.Attr{Mode: uint32(i) & 0o777}, 0)
 		return err
 	})
-	change(func(int) error { _, err := a.rename(root, p, "f", p, "g", renameExchange); return err })
+	change(func(int) error { _, err := a.rename(root, p, "f", p, "g", mdd.RenameExchange); return err })
 	change(func(i int) error {
 		if i%2 == 1 {
 			_, err := a.unlink(root, p, "h", false)
@@ -502,7 +503,7 @@ func TestNamesChangeBeforeTheGrant(t *testing.T) {
 	p := a.must(fid.Root, "p", dir|0o755)
 	f, g := a.must(p, "f", reg|0o644), a.must(p, "g", reg|0o644)
 	rename := func() {
-		if _, err := a.rename(root, p, "f", p, "g", renameExchange); err != nil {
+		if _, err := a.rename(root, p, "f", p, "g", mdd.RenameExchange); err != nil {
 			t.Error(err)
 		}
 	}

@@ -1,7 +1,6 @@
 package mdt
 
 import (
-	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -41,12 +40,9 @@ func (o *op) layoutEdit() error {
 	if err := o.edit(n, m); err != nil {
 		return err
 	}
-	n.Layout = o.encodeLayout(&o.tmpl)
-	o.touch(n)
-	o.put(n, false)
-	o.trackOf(changelog.Layout, f)
-	o.settleGrant(n)
-	return o.commitGranted(o.entryReply(n))
+	n.Layout = o.txn.EncodeLayout(&o.tmpl)
+	o.txn.Touch(n)
+	return o.commitLayout(n)
 }
 
 // mayEdit reads n's layout into o.tmpl and checks that it may be changed, and is the one that the client has seen, if it says which.
@@ -95,7 +91,7 @@ func (o *op) deleteComponents(n *record.Inode, keep int) {
 	if !gone.HasObjects() {
 		return
 	}
-	o.h.o.Objects.Destroy(o.tx, o.e, &gone)
+	o.h.o.Objects.Destroy(o.txn.Tx, o.e, &gone)
 	n.SizeValid = false
 	o.h.opens.taint(n.FID)
 }

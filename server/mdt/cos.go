@@ -146,7 +146,7 @@ func (o *op) sync() error {
 		if err != nil {
 			return err
 		}
-		if err := o.get(f, &o.child); err != nil {
+		if err := o.txn.Get(f, &o.child); err != nil {
 			return err
 		}
 		n = max(o.child.Own.Transno, o.child.Content.Transno)

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -82,7 +83,7 @@ func (s *sharers) rename(cl *client, p fid.FID, name string, q fid.FID, to strin
 }
 
 func (s *sharers) swap(cl *client, p fid.FID, name string, q fid.FID, to string) error {
-	_, err := cl.rename(root, p, name, q, to, renameExchange)
+	_, err := cl.rename(root, p, name, q, to, mdd.RenameExchange)
 	return err
 }
 

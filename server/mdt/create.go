@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -10,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
@@ -19,10 +21,7 @@ import (
 // O_EXCL a name that is there is opened instead.
 func (o *op) create() error {
 	m := &o.req.create
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	if err := o.as(m.Caller); err != nil {
+	if err := o.decodeAs(m); err != nil {
 		return err
 	}
 	parent, err := o.fid(m.ParentSeq, m.ParentOid)
@@ -39,10 +38,7 @@ func (o *op) create() error {
 	if err := checkCreate(m); err != nil {
 		return err
 	}
-	if err := o.cancels(m.Cancels); err != nil {
-		return err
-	}
-	if err := o.throttle(false); err != nil {
+	if err := o.prepare(m.Cancels, false); err != nil {
 		return err
 	}
 	if o.again.on && m.Open && !o.again.entry.Created { // It opened what was there.
@@ -94,10 +90,7 @@ func checkCreate(m *wirepb.CreateRequest) error {
 
 // tryCreate makes the inode. If the name is there and may be opened instead, it returns its FID and has done nothing.
 func (o *op) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existing fid.FID, err error) {
-	if err := o.get(parent, &o.folder); err != nil {
-		return fid.FID{}, err
-	}
-	if err := record.MaySearch(&o.cred, &o.folder); err != nil {
+	if err := o.txn.GetDir(&o.cred, parent, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
 	claimed, err := o.claim(f)
@@ -199,187 +192,69 @@ func (o *op) createLocked(m *wirepb.CreateRequest, parent, f fid.FID, objects *o
 		o.locks.folder(parent, ldlm.CR)
 	} else {
 		o.locks.folder(parent, ldlm.CW)
-		o.locks.name(parent, o.h.key.Hash(m.Name))
+		o.locks.name(parent, o.h.ns.Key.Hash(m.Name))
 	}
 	if err := o.lockAll(); err != nil {
 		return fid.FID{}, err
 	}
 	o.locks.mark(parent)
-	if err := o.get(parent, &o.folder); err != nil {
+	if err := o.txn.GetDir(&o.cred, parent, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
-	if err := record.MaySearch(&o.cred, &o.folder); err != nil {
-		return fid.FID{}, err
-	}
-	entry := record.Dirent{Kind: uint8(attr.DirentType(m.Mode)), Child: f, Name: m.Name}
+	var free mdd.Slot
 	if !m.Tmpfile {
-		found, free, err := o.find(parent, m.Name)
-		if err == nil {
-			if m.Open && m.Flags&record.OExcl == 0 && !o.again.on {
-				return found.Child, nil
-			}
-			return fid.FID{}, status.Exist
+		var found record.Dirent
+		switch found, free, err = o.txn.Lookup(parent, m.Name); {
+		case err == nil && m.Open && m.Flags&record.OExcl == 0 && !o.again.on:
+			return found.Child, nil
+		case !errors.Is(err, status.NotExist):
+			return fid.FID{}, cmp.Or(err, error(status.Exist))
 		}
-		if !errors.Is(err, status.NotExist) {
-			return fid.FID{}, err
-		}
-		o.free = free
 	}
 	if err := record.MayCreate(&o.cred, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
 	o.depends(o.folder.Own)
 	if !m.Tmpfile {
-		o.absent(parent, &o.free)
+		o.absent(parent, &free)
 	}
 	if err := o.agree(); err != nil {
 		return fid.FID{}, err
 	}
 	o.beginTx()
-	if err := o.newInode(m, f, objects); err != nil {
+	a := mdd.CreateArgs{FID: f, Name: m.Name, Symlink: m.Symlink, Mode: m.Mode, Rdev: m.Rdev, Project: m.Caller.Project,
+		Tmpfile: m.Tmpfile, NoLink: m.Flags&record.OExcl != 0, Writer: m.Open && record.Writes(m.Flags)}
+	if err := o.txn.NewInode(&o.child, &o.folder, &a); err != nil {
 		return fid.FID{}, err
 	}
-	return fid.FID{}, o.publishCreate(m, &entry)
+	encoded, err := o.firstLayout(&o.child, m.Layout, objects)
+	if err == nil {
+		err = o.txn.Create(&o.child, &o.folder, &a, &free, encoded)
+	}
+	if err != nil {
+		return fid.FID{}, err
+	}
+	return fid.FID{}, o.publishCreate(m)
 }
 
-// newInode makes o.child in o.folder with all its first attributes.
-func (o *op) newInode(m *wirepb.CreateRequest, f fid.FID, objects *osp.Allocation) error {
-	folder, n := &o.folder, &o.child
-	kind := m.Mode & attr.TypeMask
-	mode := m.Mode
-	switch kind {
-	case attr.TypeDir:
-		mode &= attr.TypeMask | 0o1777
-	case attr.TypeLink:
-		mode = attr.TypeLink | 0o777
-	case attr.TypeChar, attr.TypeBlock:
-		if !o.cred.Checked() && !o.cred.Can(attr.CapMknod) && (kind != attr.TypeChar || m.Rdev != 0) {
-			return status.Perm
-		}
+// firstLayout returns a new file's layout with its objects, or the default layout that a new directory was asked to have.
+func (o *op) firstLayout(n *record.Inode, template []byte, objects *osp.Allocation) ([]byte, error) {
+	switch {
+	case n.IsFile():
+		return o.fillLayout(objects, nil)
+	case !n.IsDir() || len(template) == 0:
+		return nil, nil
 	}
-	*n = record.Inode{}
-	n.FID, n.Nlink, n.SizeValid = f, 1, true
-	n.UID = o.cred.UID
-	n.Mode, n.GID = record.NewOwner(&o.cred, folder, mode)
-	n.ProjID = m.Caller.Project
-	if folder.Flags&attr.FlagProjInh != 0 {
-		n.ProjID = folder.ProjID
+	if err := o.wish.Decode(template); err != nil {
+		return nil, err
 	}
-	if err := o.admit(n); err != nil {
-		return err
-	}
-	n.Flags = inheritedFlags(folder.Flags, kind)
-	n.Atime, n.Mtime, n.Ctime, n.Btime = o.now, o.now, o.now, o.now
-	if kind == attr.TypeChar || kind == attr.TypeBlock {
-		n.Rdev = m.Rdev
-	}
-	if !m.Tmpfile {
-		n.AddParent(o.e, record.Link{Dir: folder.FID, Name: m.Name})
-	}
-	switch kind {
-	case attr.TypeLink:
-		n.Symlink = m.Symlink
-		n.Size = uint64(len(m.Symlink))
-		return nil
-	case attr.TypeDir:
-		n.Nlink = 2
-		n.Size = record.DirSize(0)
-		if err := o.newFolderDefault(m, folder, n); err != nil {
-			return err
-		}
-	case attr.TypeFile:
-		if o.again.on {
-			if err := o.replayObjects(); err != nil {
-				return err
-			}
-			break
-		}
-		objects.Fill(&o.tmpl, o.tx, o.e)
-		n.Layout = o.encodeLayout(&o.tmpl)
-	}
-	o.inheritACL(folder, n)
-	return nil
+	return template, o.checkWish()
 }
 
-// newFolderDefault gives a new folder its default layout: the one asked for, or its parent's. The root's default stays
-// where it is, so that changing it reaches all that have none of their own.
-func (o *op) newFolderDefault(m *wirepb.CreateRequest, folder, n *record.Inode) error {
-	if len(m.Layout) > 0 {
-		if err := o.wish.Decode(m.Layout); err != nil {
-			return err
-		}
-		n.DefaultLayout = m.Layout
-		return o.checkWish()
-	}
-	if folder.FID != rootFID {
-		n.DefaultLayout = folder.DefaultLayout
-	}
-	return nil
-}
-
-// encodeLayout encodes l into scratch memory.
-func (o *op) encodeLayout(l *layout.Layout) []byte {
-	o.layoutBuf = l.Append(o.layoutBuf[:0])
-	return o.e.Copy(o.layoutBuf)
-}
-
-// inheritedFlags are the chattr flags that a new inode takes from its folder: ext4's EXT4_FL_INHERITED, by type.
-func inheritedFlags(folder attr.Flags, kind uint32) attr.Flags {
-	switch kind {
-	case attr.TypeDir:
-		return folder & (attr.FlagSync | attr.FlagNoDump | attr.FlagNoAtime | attr.FlagDirSync | attr.FlagProjInh)
-	case attr.TypeFile:
-		return folder & (attr.FlagSync | attr.FlagNoDump | attr.FlagNoAtime)
-	}
-	return folder & (attr.FlagNoDump | attr.FlagNoAtime)
-}
-
-// inheritACL gives a new inode its ACLs, or applies the umask where the folder has no default ACL: posix_acl_create.
-func (o *op) inheritACL(folder, n *record.Inode) {
-	def := folder.DefaultACL
-	if len(def) == 0 {
-		n.Mode &^= o.cred.Umask
-		return
-	}
-	access := record.ACL(o.e.Copy(def))
-	mode, minimal := access.Inherit(n.Mode)
-	n.Mode = mode
-	if !minimal {
-		n.ACL = access
-		n.HasACL = true
-	}
-	if n.IsDir() {
-		n.DefaultACL = def
-	}
-}
-
-// publishCreate puts the inode, the entry and the folder's delta, opens the new inode if asked, and publishes.
-func (o *op) publishCreate(m *wirepb.CreateRequest, entry *record.Dirent) error {
-	n, folder := &o.child, &o.folder
-	if m.Open && record.Writes(m.Flags) {
-		n.SizeValid = false
-		n.State |= record.StateWritten
-	}
-	if m.Tmpfile {
-		n.Nlink = 0
-		n.State |= record.StateTmpfile
-		if m.Flags&record.OExcl != 0 {
-			n.State |= record.StateNoLink
-		}
-		o.putOrphan(n.FID)
-	} else {
-		if err := o.putNew(folder.FID, entry, &o.free); err != nil {
-			return err
-		}
-		o.trackName(createType(n), n, record.Link{Dir: folder.FID, Name: m.Name})
-	}
-	if o.h.controls.lateAttrs.On() {
-		o.putBySteps(n)
-	}
-	o.put(n, true)
-	o.used(n.FID)
+// publishCreate opens the new inode if asked, and publishes.
+func (o *op) publishCreate(m *wirepb.CreateRequest) (err error) {
+	n := &o.child
 	var handle uint64
-	var err error
 	if m.Open && !o.again.on {
 		if handle, err = o.openHandle(n, m.Flags); err != nil {
 			return err
@@ -397,12 +272,7 @@ func (o *op) publishCreate(m *wirepb.CreateRequest, entry *record.Dirent) error 
 	if m.Tmpfile {
 		err = o.commitGranted(r)
 	} else {
-		links := int32(0)
-		if n.IsDir() {
-			links = 1
-		}
-		o.delta(folder, links, 1)
-		err = o.commitEntry(r, folder)
+		err = o.commitEntry(r, &o.folder)
 	}
 	if err != nil && r.Handle != 0 {
 		o.dropOpen(n.FID, r.Handle)

@@ -13,13 +13,7 @@ import (
 // file's end, can take a piece away meanwhile. Then it looks again.
 func (o *op) readData() error {
 	m := &o.req.readData
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	if err := o.as(m.Caller); err != nil {
-		return err
-	}
-	f, err := o.fid(m.Seq, m.Oid)
+	f, err := o.decodeFor(m)
 	if err != nil {
 		return err
 	}
@@ -28,7 +22,7 @@ func (o *op) readData() error {
 	}
 	n := &o.child
 	for tried := (record.Stamp{}); ; tried = n.Own {
-		if err := o.get(f, n); err != nil {
+		if err := o.txn.Get(f, n); err != nil {
 			return err
 		}
 		if err != nil && n.Own == tried {
@@ -56,7 +50,7 @@ func (o *op) sendData(n *record.Inode, offset, length int) error {
 		return nil
 	}
 	b := o.c.BulkBuffer(length)[:length]
-	if err := o.readAt(n.FID, &d, b, offset); err != nil {
+	if err := o.txn.ReadAt(n.FID, &d, b, offset); err != nil {
 		return err
 	}
 	o.c.ReplyBulk = b

@@ -108,10 +108,10 @@ func (h *Handler) hasLimit(a *quota.Account) bool { return a.Held.Load() && h.li
 // and what the component can still take is set aside until the last of them is done, or it is recalled.
 func (o *op) mayGather(n *record.Inode, end int64) bool {
 	may := !o.h.short(o.now)
-	if o.h.accounting.off() {
+	if o.h.ns.Accounting.Off() {
 		return may
 	}
-	a := o.accounts(n)
+	a := o.txn.Accounts(n)
 	if !slices.ContainsFunc(a.Of[:], o.h.hasLimit) {
 		return may
 	}
@@ -125,10 +125,10 @@ func (o *op) mayGather(n *record.Inode, end int64) bool {
 
 // needs notes that the limits of n's owner have to allow so many bytes more.
 func (o *op) needs(n *record.Inode, bytes int64) {
-	if o.h.accounting.off() {
+	if o.h.ns.Accounting.Off() {
 		return
 	}
-	for _, a := range o.accounts(n).Of {
+	for _, a := range o.txn.Accounts(n).Of {
 		if !o.h.hasLimit(a) {
 			continue
 		}
@@ -160,16 +160,4 @@ func (o *op) allow() (again bool, err error) {
 		o.moves, again = append(o.moves, need), true
 	}
 	return again, nil
-}
-
-// chargeSpace charges n's owner for bytes on the MDT. More is in the book at once: what was set aside for it ends before the transaction is published.
-func (o *op) chargeSpace(n *record.Inode, bytes int64) {
-	if bytes == 0 || o.h.accounting.off() {
-		return
-	}
-	a, u := o.accounts(n), quota.Usage{Bytes: bytes}
-	if bytes > 0 {
-		o.h.accounting.add(a, u)
-	}
-	o.charge(a, u, bytes > 0)
 }

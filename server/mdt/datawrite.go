@@ -1,143 +1,14 @@
 package mdt
 
 import (
-	"bytes"
 	"slices"
 
-	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
-
-// draft is the data of one file while the extents of a report change it. Each piece is read and put once, however many of them meet it.
-type draft struct {
-	record.Data
-	o    *op
-	file fid.FID
-	// changed are the pieces that differ from what is stored, in the order of their numbers.
-	changed []draftPiece
-}
-
-// draftPiece has the bytes of a piece in memory of the Env, with room for all of it; nil for one that goes.
-type draftPiece struct {
-	number int
-	bytes  []byte
-}
-
-// writeData puts what the extents of a report make of n's pieces, and changes n's section, which the caller puts.
-func (o *op) writeData(n *record.Inode, r *wirepb.SizeReport) error {
-	d := &o.draft
-	d.Data, d.o, d.file, d.changed = n.Data(), o, n.FID, d.changed[:0]
-	end := uint64(n.OnMDT())
-	for _, x := range r.Data {
-		if err := d.apply(x, end); err != nil {
-			return err
-		}
-	}
-	for _, p := range d.changed {
-		switch {
-		case p.number == 0:
-			d.Inline = p.bytes
-			continue
-		case len(p.bytes) > 0:
-			o.tx.Put(o.h.tables.Data, o.pieceKey(n.FID, p.number), p.bytes)
-		case d.Pieces.Has(p.number):
-			o.tx.Delete(o.h.tables.Data, o.pieceKey(n.FID, p.number))
-		}
-		d.Pieces.Set(p.number, p.number+1, len(p.bytes) > 0)
-	}
-	d.Version, d.Mtime = o.nextVersion(d.Version), max(d.Mtime, r.DataMtime)
-	n.SetData(o.e, &d.Data)
-	return nil
-}
-
-// apply makes one change, in a component that ends at end.
-func (d *draft) apply(x *wirepb.DataExtent, end uint64) error {
-	length := max(uint64(len(x.Bytes)), x.Zeros)
-	switch at := int(x.Offset); {
-	case len(x.Bytes) > 0 && x.Zeros > 0, x.Cut && length > 0:
-		return status.Errorf(status.Invalid, "mdt: an extent of %v has more than one of bytes, zeros and cut", d.file)
-	case end == 0 || x.Offset > end || length > end-x.Offset:
-		return status.Errorf(status.Invalid, "mdt: %d bytes at %d of %v, which has room for %d on the MDT", length, x.Offset, d.file, end)
-	case x.Cut:
-		err := d.punch(at, d.Size)
-		d.Size = at
-		return err
-	case len(x.Bytes) > 0:
-		return d.write(x.Bytes, at)
-	default:
-		return d.punch(at, min(at+int(length), d.Size))
-	}
-}
-
-// blocksTo is how many blocks begin before an offset.
-func blocksTo(offset int) int { return (offset + wire.DataBlock - 1) / wire.DataBlock }
-
-func (d *draft) write(b []byte, offset int) error {
-	end := offset + len(b)
-	for number := record.PieceAt(offset); number <= record.PieceAt(end-1); number++ {
-		p, from, to, err := d.open(number, offset, end)
-		if err != nil {
-			return err
-		}
-		if p.bytes == nil {
-			p.bytes = d.room(number)
-		}
-		if had := len(p.bytes); had < to {
-			p.bytes = p.bytes[:to]
-			clear(p.bytes[min(had, from):from])
-		}
-		b = b[copy(p.bytes[from:to], b):]
-	}
-	d.Blocks.Set(offset/wire.DataBlock, blocksTo(end), true)
-	d.Size = max(d.Size, end)
-	return nil
-}
-
-// punch makes [offset, end) a hole, which ends with the data or before.
-func (d *draft) punch(offset, end int) error {
-	if offset >= end {
-		return nil
-	}
-	for number := record.PieceAt(offset); number <= record.PieceAt(end-1); number++ {
-		p, from, to, err := d.open(number, offset, end)
-		if err != nil {
-			return err
-		}
-		clear(p.bytes[min(from, len(p.bytes)):min(to, len(p.bytes))])
-		p.bytes = p.bytes[:len(bytes.TrimRight(p.bytes, "\x00"))]
-	}
-	whole := end / wire.DataBlock
-	if end == d.Size {
-		whole = blocksTo(end)
-	}
-	d.Blocks.Set(blocksTo(offset), whole, false)
-	return nil
-}
-
-// open returns a piece for a change of the file's bytes [offset, end), which are its bytes [from, to). It is read only if some of it stays.
-func (d *draft) open(number, offset, end int) (p *draftPiece, from, to int, err error) {
-	start, next := record.PieceStart(number), record.PieceStart(number+1)
-	i, found := slices.BinarySearchFunc(d.changed, number, func(p draftPiece, n int) int { return p.number - n })
-	if !found {
-		d.changed = slices.Insert(d.changed, i, draftPiece{number: number})
-	}
-	p = &d.changed[i]
-	if !found && (offset > start || end < min(next, d.Size)) {
-		var stored []byte
-		if stored, err = d.o.piece(d.file, &d.Data, number); len(stored) > 0 {
-			p.bytes = append(d.room(number), stored...)
-		}
-	}
-	return p, max(offset, start) - start, min(end, next) - start, err
-}
-
-// room is empty memory that a piece fits in.
-func (d *draft) room(number int) []byte {
-	return d.o.e.Alloc(record.PieceStart(number+1) - record.PieceStart(number))[:0]
-}
 
 // load is what the reports of one request bring.
 type load struct {
@@ -174,12 +45,12 @@ func bytesOf(r *wirepb.SizeReport) (size int) {
 // request can still be refused. full says that the device has only its reserve left.
 func (o *op) takeData(f *reportedFile, r *wirepb.SizeReport, full bool) error {
 	st := o.h.opens.standing(f.FID, o.xs)
-	if !st.writer {
+	if !st.Writer {
 		return status.Errorf(status.BadHandle, "mdt: data for %v from a client that is no writer of it", f.FID)
 	}
-	o.behind(st.swapped)
+	o.behind(st.Swapped)
 	before := f.Space()
-	if err := o.writeData(&f.Inode, r); err != nil {
+	if err := o.txn.WriteData(&f.Inode, o.extentsOf(r), r.DataMtime); err != nil {
 		return err
 	}
 	if f.grown = f.Space() - before; f.grown <= 0 || !r.Check {
@@ -202,13 +73,22 @@ func (o *op) replayData(n *record.Inode, reports []*wirepb.SizeReport) bool {
 		return false
 	}
 	before := n.Space()
-	err := o.writeData(n, reports[i])
+	err := o.txn.WriteData(n, o.extentsOf(reports[i]), reports[i].DataMtime)
 	reports[i].Seq = 0 // Once, however many outcomes name the file.
 	if err != nil {
 		o.h.stats.vbrRefused.Inc()
 		o.h.log.Error("data of a replay is lost", "target", o.h.o.Name, "peer", o.x.Peer, "err", err)
 		return false
 	}
-	o.chargeSpace(n, n.Space()-before)
+	o.txn.ChargeSpace(n, n.Space()-before)
 	return true
+}
+
+// extentsOf takes the data of a report from the wire. The result is valid until the next call.
+func (o *op) extentsOf(r *wirepb.SizeReport) []mdd.Extent {
+	o.extents = o.extents[:0]
+	for _, x := range r.Data {
+		o.extents = append(o.extents, mdd.Extent{Offset: x.Offset, Zeros: x.Zeros, Bytes: x.Bytes, Cut: x.Cut})
+	}
+	return o.extents
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -41,12 +42,12 @@ func (o *op) depends(s record.Stamp) {
 
 // absent declares that the operation rests on a name not being there; s is where it would go. In the list that is the zero
 // stamp: a replay finds the name absent or not, whoever took it away. For commit on share it is the name's removal.
-func (o *op) absent(folder fid.FID, s *slot) {
+func (o *op) absent(folder fid.FID, s *mdd.Slot) {
 	if o.h.controls.untracked.On() {
 		return
 	}
 	o.depends(record.Stamp{})
-	o.behind(o.h.sharing.removed.find(removalKey(folder, s.cookie), o.h.dev.Committed()))
+	o.behind(o.h.sharing.removed.find(removalKey(folder, s.Cookie), o.h.dev.Committed()))
 }
 
 // behind notes a stamp that the operation rests on besides those it declares: only commit on share looks at it.

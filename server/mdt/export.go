@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/target"
 )
@@ -247,7 +248,7 @@ func (h *Handler) closeEvicted(e *env.Env, s *export, v handle) error {
 		o.locks.release()
 		err = o.lockOne(f, ldlm.EX, opened)
 	}
-	if err != nil && !stale(err) {
+	if err != nil && !mdd.IsGone(err) {
 		return err
 	}
 	o.beginTx()
@@ -255,13 +256,5 @@ func (h *Handler) closeEvicted(e *env.Env, s *export, v handle) error {
 	if err := o.release(f); err != nil {
 		return err
 	}
-	if o.tx.Empty() {
-		return nil
-	}
-	_, err = target.Publish(h.dev, o.tx)
-	if err == nil {
-		o.charged()
-	}
-	o.finish(err)
-	return err
+	return o.publish()
 }

@@ -24,7 +24,7 @@ func (o *op) top() (fid.FID, error) {
 	}
 	at := rootFID
 	for name := range strings.SplitSeq(o.policy.Fileset[1:], "/") {
-		d, _, err := o.find(at, append(o.e.Alloc(len(name))[:0], name...))
+		d, _, err := o.txn.Lookup(at, append(o.e.Alloc(len(name))[:0], name...))
 		if errors.Is(err, status.NotExist) || err == nil && !d.IsDir() {
 			err = status.Errorf(status.Stale, "mdt: the fileset %s of the nodemap %v is no folder: make it, or see lctl nodemap_set_fileset", o.policy.Fileset, o.policy)
 		}
@@ -55,7 +55,7 @@ func (o *op) reach(f fid.FID) error {
 	}
 	for tried := (record.Stamp{Transno: math.MaxUint64}); ; {
 		n := &o.fence
-		if err := o.get(f, n); err != nil {
+		if err := o.txn.Get(f, n); err != nil {
 			return err
 		}
 		switch {
@@ -76,46 +76,14 @@ func (o *op) reach(f fid.FID) error {
 
 // linksInside returns those of n's parent links that are in the fileset. n may be o.fence, which is overwritten.
 func (o *op) linksInside(n *record.Inode) (record.Links, error) {
-	rest := n.Links
 	if !o.policy.Fenced() {
-		return rest, nil
+		return n.Links, nil
 	}
 	top, err := o.top()
 	if err != nil {
 		return nil, err
 	}
-	inside := o.e.Alloc(len(rest))[:0]
-	for l, err := range rest.All {
-		if err != nil {
-			return nil, err
-		}
-		if ok, err := o.below(l.Dir, top); err != nil {
-			return nil, err
-		} else if ok {
-			inside = record.AppendLink(inside, l)
-		}
-	}
-	return inside, nil
-}
-
-// below reports whether a folder is top or lies under it.
-func (o *op) below(folder, top fid.FID) (bool, error) {
-	for range depthMax {
-		if folder == top || folder == rootFID {
-			return folder == top, nil
-		}
-		if err := o.get(folder, &o.fence); stale(err) {
-			break
-		} else if err != nil {
-			return false, err
-		}
-		l, ok := o.fence.Parent()
-		if !ok {
-			break
-		}
-		folder = l.Dir
-	}
-	return false, nil
+	return o.txn.LinksBelow(n.Links, top)
 }
 
 // seenMax bounds export.seen. Past it any one is forgotten, and is stale to its client until that looks it up again.

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -18,10 +19,7 @@ const lookupTries = 8
 // the name is looked up for good.
 func (o *op) lookup() error {
 	m := &o.req.lookup
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	if err := o.as(m.Caller); err != nil {
+	if err := o.decodeAs(m); err != nil {
 		return err
 	}
 	parent, err := o.fid(m.ParentSeq, m.ParentOid)
@@ -30,16 +28,13 @@ func (o *op) lookup() error {
 	}
 	want := o.wants(m.Want, true)
 	for range lookupTries {
-		if err := o.get(parent, &o.folder); err != nil {
-			return err
-		}
-		if err := record.MaySearch(&o.cred, &o.folder); err != nil {
+		if err := o.txn.GetDir(&o.cred, parent, &o.folder); err != nil {
 			return err
 		}
 		if err := wire.Name(m.Name); err != nil {
 			return err
 		}
-		d, free, err := o.find(parent, m.Name)
+		d, free, err := o.txn.Lookup(parent, m.Name)
 		if err != nil {
 			return o.notFound(parent, &free, err)
 		}
@@ -51,7 +46,7 @@ func (o *op) lookup() error {
 		if err != nil {
 			return err
 		}
-		if len(o.granted) > 0 && o.rep.grant.Bits&uint32(ldlm.Lookup) != 0 && !o.leads(parent, m.Name, d.Child) {
+		if len(o.granted) > 0 && o.rep.grant.Bits&uint32(ldlm.Lookup) != 0 && !o.txn.LeadsTo(parent, m.Name, d.Child) {
 			o.ungrant()
 			want = 0 // A name that moves this fast is not worth a lock.
 			continue
@@ -65,20 +60,14 @@ func (o *op) lookup() error {
 }
 
 // notFound is the end of a lookup of a name that is not there, which shows that it was taken away.
-func (o *op) notFound(parent fid.FID, s *slot, err error) error {
+func (o *op) notFound(parent fid.FID, s *mdd.Slot, err error) error {
 	if errors.Is(err, status.NotExist) && o.h.sharing.level.Load() == shareReads {
-		o.reads(o.h.sharing.removed.find(removalKey(parent, s.cookie), o.h.dev.Committed()))
+		o.reads(o.h.sharing.removed.find(removalKey(parent, s.Cookie), o.h.dev.Committed()))
 		if err := o.settled(); err != nil {
 			return err
 		}
 	}
 	return err
-}
-
-// leads reports whether a name leads to f now.
-func (o *op) leads(folder fid.FID, name []byte, f fid.FID) bool {
-	d, _, err := o.find(folder, name)
-	return err == nil && d.Child == f
 }
 
 // getattr answers with an inode's attributes and layout. It waits for no lock and needs no permission: whoever has the FID
@@ -117,7 +106,7 @@ func (o *op) readlink() error {
 	if err != nil {
 		return err
 	}
-	if err := o.get(f, &o.child); err != nil {
+	if err := o.txn.Get(f, &o.child); err != nil {
 		return err
 	}
 	if o.child.Type() != attr.TypeLink {
@@ -152,13 +141,13 @@ func (o *op) lockNamed(f fid.FID) error {
 		return err
 	}
 	o.grant(f, o.likely(f, o.want), &o.rep.grant)
-	return o.get(f, &o.child)
+	return o.txn.Get(f, &o.child)
 }
 
 // likely leaves UPDATE out where settleGrant is going to find that the client may not have it: all would go with it.
 func (o *op) likely(f fid.FID, want ldlm.Bits) ldlm.Bits {
 	want = o.withoutWriters(f, want)
-	if n := &o.other; want&ldlm.Update != 0 && o.get(f, n) == nil && !o.mayUpdate(n) && !(n.IsFile() && o.writing) {
+	if n := &o.other; want&ldlm.Update != 0 && o.txn.Get(f, n) == nil && !o.mayUpdate(n) && !(n.IsFile() && o.writing) {
 		want &^= ldlm.Update
 	}
 	return want

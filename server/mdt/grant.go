@@ -105,7 +105,7 @@ func (o *op) read(f fid.FID, n *record.Inode, want ldlm.Bits) error {
 	want = o.withoutWriters(f, want)
 	for {
 		got := o.grant(f, want, &o.rep.grant)
-		if err := o.get(f, n); err != nil {
+		if err := o.txn.Get(f, n); err != nil {
 			if got != 0 {
 				o.ungrant()
 			}
@@ -165,7 +165,7 @@ func (o *op) attach() {
 // finish does what follows from how the operation ended, while its locks are held: a lock that is not told is taken back,
 // and waits for what died end.
 func (o *op) finish(err error) {
-	o.uncharge()
+	o.txn.Abort()
 	if err == nil {
 		o.bury()
 	}
@@ -191,12 +191,12 @@ func (o *op) finish(err error) {
 
 // bury ends the waits for inodes that are gone, and tells other clients that hold DOM of one that its bytes are of no use.
 func (o *op) bury() {
-	for _, f := range o.died {
+	for _, f := range o.txn.Died {
 		o.h.ldlm.Deny(o.e, ldlm.InodeRes(f), status.Stale)
 		o.h.ldlm.Deny(o.e, ldlm.FlockRes(f), status.Stale)
 		o.h.ldlm.Discard(o.e, &lockd.LocalLock{Res: ldlm.InodeRes(f), Mode: ldlm.EX, Bits: ldlm.DOM, Cause: o.locks.cause, Own: true})
 	}
-	o.died = o.died[:0]
+	o.txn.Died = o.txn.Died[:0]
 }
 
 // Namespace is the name of an MDT's lock namespace: ldlm.namespaces.<that>.
@@ -369,7 +369,7 @@ func (o *op) mayEnqueue() error {
 	if _, err := o.fid(uint64(f.Seq), f.OID); err != nil || f.Ver != 0 {
 		return status.Stale
 	}
-	if err := o.get(f, &o.child); err != nil {
+	if err := o.txn.Get(f, &o.child); err != nil {
 		return err
 	}
 	if dom && !o.child.IsFile() {

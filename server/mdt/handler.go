@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/jobstats"
@@ -83,6 +85,13 @@ type Pool interface {
 	Use(tx *store.Tx, e *env.Env, st layout.Stripe) error
 }
 
+// objectLog is a Pool as the name space uses it.
+type objectLog struct{ Pool }
+
+func (p objectLog) Chown(tx *store.Tx, e *env.Env, l *layout.Layout, file fid.FID, o quota.Owner) {
+	p.Pool.Chown(tx, e, l, osp.Owner{UID: o.UID, GID: o.GID, Project: o.Project, File: file})
+}
+
 // Options of an MDT.
 type Options struct {
 	// Name is "strake-MDT0000"; FSName is the file system's.
@@ -127,33 +136,31 @@ type Options struct {
 
 // handlerStats are figures of one MDT.
 type handlerStats struct {
-	hashRunsFull, restarts, granted, takenBack, vbrRefused *stats.Counter
-	readBytes, writeBytes                                  *stats.Counter
-	opens, orphans                                         *stats.Gauge
+	restarts, granted, takenBack, vbrRefused *stats.Counter
+	readBytes, writeBytes                    *stats.Counter
+	opens                                    *stats.Gauge
 }
 
 // Handler is a metadata target: what its requests mean. It implements target.Handler.
 type Handler struct {
-	o          Options
-	dev        store.Device
-	tables     Tables
-	key        record.HashKey
-	target     *target.Target
-	ldlm       *lockd.Server
-	users      folderUsers
-	usage      *quota.Book
-	accounting accounting
-	controls   controls
-	policy     dataPolicy
-	limited    quota.Enabled
-	projects   atomic.Int64 // who may change a file's project: projectsOfAll, or the members of this group
+	o        Options
+	dev      store.Device
+	tables   Tables
+	ns       *mdd.Namespace
+	target   *target.Target
+	ldlm     *lockd.Server
+	users    folderUsers
+	usage    *quota.Book
+	controls controls
+	policy   dataPolicy
+	limited  quota.Enabled
+	projects atomic.Int64 // who may change a file's project: projectsOfAll, or the members of this group
 	// life is what operations without a call wait in.
 	life     context.Context
 	endLife  context.CancelFunc
 	ctimeAge atomic.Int64 // a time.Duration
 	opens    *openTable
 	programs programs
-	mtimes   mtimeMarks
 	maxOpens openBound
 	sharing  sharing
 	changes  *mddlog.Log
@@ -176,8 +183,9 @@ type Handler struct {
 // New opens the metadata target on a device: it makes the root folder at the first start, removes what an earlier life
 // left unlinked, and starts answering. Close it before the device.
 func New(o Options) (*Handler, error) {
-	if len(o.Key) != 16 {
-		return nil, fmt.Errorf("mdt: %s: the key of names has %d bytes, want 16", o.Name, len(o.Key))
+	ns, err := mdd.New(o.Device, mdd.Tables(o.Tables), o.Key, publisher(o.Device))
+	if err != nil {
+		return nil, fmt.Errorf("mdt: %s: %w", o.Name, err)
 	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -186,11 +194,13 @@ func New(o Options) (*Handler, error) {
 		o.Clock = time.Now
 	}
 	h := &Handler{
-		o: o, usage: o.Usage, dev: o.Device, tables: o.Tables, key: record.HashKeyOf(o.Key), opens: newOpenTable(),
+		o: o, dev: o.Device, tables: o.Tables, ns: ns, opens: newOpenTable(),
 		log: o.Log, contextOf: (*rpc.Call).Context, restored: map[[16]byte][]*seqUse{},
 	}
-	if h.usage == nil {
-		h.usage = quota.NewBook(nil)
+	h.usage = cmp.Or(o.Usage, ns.Usage)
+	ns.Usage, ns.Objects = h.usage, objectLog{o.Objects}
+	if o.Limits != nil {
+		ns.OverBound = h.passed
 	}
 	h.inspector = target.Inspector{KV: o.Device, Tables: o.Inspect}
 	h.mending.turn, h.mending.count = semaphore.NewWeighted(1), semaphore.NewWeighted(1)
@@ -243,12 +253,13 @@ func (h *Handler) start() error {
 	}
 	var err error
 	h.changes, err = mddlog.Open(h.life, mddlog.Options{Name: h.o.Name, Device: h.dev, Records: h.tables.Changelog, Users: h.tables.ChangelogUsers,
-		Publish: publisher(h.dev), Clock: h.o.Clock, Log: h.log})
+		Publish: h.ns.Publish, Clock: h.o.Clock, Log: h.log})
 	if err != nil {
 		return err
 	}
+	h.ns.Changelog = h.changes
 	h.changes.RegisterParams(h.o.Stats)
-	if err := h.makeRoot(e); err != nil {
+	if err := h.makeRoot(); err != nil {
 		return err
 	}
 	return h.loadSequences()
@@ -277,26 +288,28 @@ func (h *Handler) registerStats() {
 		h.jobs.Register(h.o.Stats, "mdt."+h.o.Name, "mdt", h.o.Name)
 	}
 	s := &h.stats
-	s.hashRunsFull, s.restarts, s.granted, s.takenBack = &stats.Counter{}, &stats.Counter{}, &stats.Counter{}, &stats.Counter{}
-	s.opens, s.orphans, s.vbrRefused = &stats.Gauge{}, &stats.Gauge{}, &stats.Counter{}
+	s.restarts, s.granted, s.takenBack = &stats.Counter{}, &stats.Counter{}, &stats.Counter{}
+	s.opens, s.vbrRefused = &stats.Gauge{}, &stats.Counter{}
 	s.readBytes, s.writeBytes = &stats.Counter{}, &stats.Counter{}
 	if r := h.o.Stats; r != nil {
 		base := "mdt." + h.o.Name
 		s.readBytes = r.Counter(base+".read_bytes", "Bytes of files read from the MDT.")
 		s.writeBytes = r.Counter(base+".write_bytes", "Bytes of files written to the MDT.")
-		s.hashRunsFull = r.Counter(base+".hash_runs_full", "Creates refused because 128 names of a folder have one hash.")
+		h.ns.HashRunsFull = r.Counter(base+".hash_runs_full", "Creates refused because 128 names of a folder have one hash.")
 		s.restarts = r.Counter(base+".lock_restarts", "Operations that looked their names up again after locking.")
 		s.granted = r.Counter(base+".locks_granted", "Locks that went with answers to requests.")
 		s.takenBack = r.Counter(base+".locks_taken_back", "Locks granted with an answer that did not come to be, or was lost.")
 		s.vbrRefused = r.Counter(base+".vbr_refused", "Replays refused because what they rest on is not what it was.")
 		s.opens = r.Gauge(base+".open_files", "Inodes that a client has open.")
 		r.Table(base+".open_files", "Inodes that a client has open or writes.", h.opens.tableStats)
-		s.orphans = r.Gauge(base+".orphans", "Inodes without a name that live until their last close.")
+		h.ns.Orphans = r.Gauge(base+".orphans", "Inodes without a name that live until their last close.")
 	}
 	h.maxOpens.init(&h.o)
 	h.registerSharing()
 	h.registerControls()
-	h.registerAccounting()
+	if h.o.SwitchAccounting && h.o.Stats != nil {
+		h.ns.Accounting.Register(h.o.Stats, "mdt."+h.o.Name+".quota_accounting")
+	}
 	h.registerSpace()
 	h.registerProjects()
 	h.registerGuarding()
@@ -383,9 +396,9 @@ var operations = [...]func(*op) error{
 	wire.OpReaddir - wire.OpLookup:      (*op).readdir,
 	wire.OpReadlink - wire.OpLookup:     (*op).readlink,
 	wire.OpGetxattr - wire.OpLookup:     (*op).getxattr,
-	wire.OpSetxattr - wire.OpLookup:     (*op).setxattr,
+	wire.OpSetxattr - wire.OpLookup:     (*op).changeXattr,
 	wire.OpListxattr - wire.OpLookup:    (*op).listxattr,
-	wire.OpRemovexattr - wire.OpLookup:  (*op).removexattr,
+	wire.OpRemovexattr - wire.OpLookup:  (*op).changeXattr,
 	wire.OpClose - wire.OpLookup:        (*op).close,
 	wire.OpReportSizes - wire.OpLookup:  (*op).reportSizes,
 	wire.OpSeq - wire.OpLookup:          (*op).seq,
@@ -417,7 +430,7 @@ func (o *op) statfs() error {
 	}
 	f, err := o.fid(m.Seq, m.Oid)
 	if err == nil {
-		err = o.get(f, &o.child)
+		err = o.txn.Get(f, &o.child)
 	}
 	if err == nil && o.child.ProjID != 0 && o.child.IsDir() && o.child.Flags&attr.FlagProjInh != 0 {
 		o.e.WillWait()

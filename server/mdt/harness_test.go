@@ -21,6 +21,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/quota"
@@ -419,7 +420,7 @@ func (cl *client) rename(w who, p fid.FID, name string, q fid.FID, to string, fl
 	m := &wirepb.RenameRequest{
 		Caller: w.pb(), FromSeq: uint64(p.Seq), FromOid: p.OID, FromName: []byte(name), ToSeq: uint64(q.Seq), ToOid: q.OID, ToName: []byte(to), Flags: flags,
 	}
-	if flags&renameWhiteout != 0 {
+	if flags&mdd.RenameWhiteout != 0 {
 		f := cl.next()
 		m.WhiteoutSeq, m.WhiteoutOid = uint64(f.Seq), f.OID
 	}

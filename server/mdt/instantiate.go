@@ -3,7 +3,6 @@ package mdt
 import (
 	"bytes"
 
-	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
@@ -18,20 +17,11 @@ import (
 // and no lock is called back for it.
 func (o *op) layoutIntent() error {
 	m := &o.req.intent
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	if err := o.as(m.Caller); err != nil {
-		return err
-	}
-	f, err := o.fid(m.Seq, m.Oid)
+	f, err := o.decodeFor(m)
 	if err != nil {
 		return err
 	}
-	if err := o.cancels(m.Cancels); err != nil {
-		return err
-	}
-	if err := o.throttle(false); err != nil {
+	if err := o.prepare(m.Cancels, false); err != nil {
 		return err
 	}
 	o.want = o.wants(m.Want, false)
@@ -122,23 +112,11 @@ func (o *op) instantiate(f fid.FID, objects *osp.Allocation) (done bool, err err
 		return false, err
 	}
 	o.beginTx()
-	if o.again.on {
-		if err := o.replayObjects(); err != nil {
-			return false, err
-		}
-	} else {
-		objects.Fill(&o.tmpl, o.tx, o.e)
-		o.tmpl.Change()
-		n.Layout = o.encodeLayout(&o.tmpl)
+	if n.Layout, err = o.fillLayout(objects, (*layout.Layout).Change); err != nil {
+		return false, err
 	}
 	if n.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
-		if err := n.DecodeLayout(&o.tmpl); err != nil {
-			return false, err
-		}
-		o.h.o.Objects.Chown(o.tx, o.e, &o.tmpl, objectOwner(n))
+		o.txn.ChownObjects(n, &o.tmpl)
 	}
-	o.put(n, false)
-	o.trackOf(changelog.Layout, f)
-	o.settleGrant(n)
-	return true, o.commitGranted(o.entryReply(n))
+	return true, o.commitLayout(n)
 }

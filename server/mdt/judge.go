@@ -71,7 +71,7 @@ func (r *Repairer) lock(p *Problem) {
 }
 
 func (r *Repairer) isFolder(f fid.FID) bool {
-	return r.o.get(f, &r.o.step) == nil && r.o.step.IsDir()
+	return r.o.txn.Get(f, &r.o.step) == nil && r.o.step.IsDir()
 }
 
 // lockInode names all of an inode, and a folder's entries.
@@ -106,7 +106,7 @@ func (r *Repairer) judge(p *Problem) error {
 	case ProblemXattr:
 		return r.judgeXattr(p)
 	}
-	err := r.o.get(p.FID, &r.o.child)
+	err := r.o.txn.Get(p.FID, &r.o.child)
 	if p.Kind == ProblemOrphan {
 		return r.judgeOrphan(p, err)
 	}
@@ -131,10 +131,10 @@ func (r *Repairer) judgeEntry(p *Problem) error {
 	}
 	switch p.Kind {
 	case ProblemEntry:
-		twin, _, err := o.find(p.Folder, d.Name)
+		twin, _, err := o.txn.Lookup(p.Folder, d.Name)
 		return mustBe(!validName(d.Name) || d.Child == rootFID || err == nil && twin.Cookie != d.Cookie)
 	case ProblemPlace:
-		if uint64(o.h.key.Hash(d.Name)) != d.Cookie/record.Ordinals {
+		if uint64(o.h.ns.Key.Hash(d.Name)) != d.Cookie/record.Ordinals {
 			return nil
 		}
 		first := record.Dirent{}
@@ -142,7 +142,7 @@ func (r *Repairer) judgeEntry(p *Problem) error {
 		v, err := r.dev.Get(o.e, o.h.tables.Dirent, key)
 		return mustBe(d.Cookie%record.Ordinals != 0 && (err != nil || first.Decode(key, v) != nil || !first.Run))
 	}
-	err = o.get(d.Child, &o.other)
+	err = o.txn.Get(d.Child, &o.other)
 	if p.Kind == ProblemDangling {
 		return mustBe(errors.Is(err, status.Stale))
 	}
@@ -173,7 +173,7 @@ func (r *Repairer) entriesOf(f fid.FID) (entries, subdirs uint64, newest store.T
 
 // judgeNoFolder judges entries whose folder is not there, or is none.
 func (r *Repairer) judgeNoFolder(p *Problem) error {
-	err := r.o.get(p.FID, &r.o.child)
+	err := r.o.txn.Get(p.FID, &r.o.child)
 	if err != nil && !errors.Is(err, status.Stale) {
 		return err
 	}
@@ -275,7 +275,7 @@ func (r *Repairer) judgeCircle(n *record.Inode) error {
 		if !ok {
 			return fmt.Errorf("mdt: %w: the parent links of %v have to be mended first: repair again", ErrNotRepaired, o.step.FID)
 		}
-		if d, _, err := o.find(l.Dir, l.Name); err != nil || d.Child != o.step.FID {
+		if d, _, err := o.txn.Lookup(l.Dir, l.Name); err != nil || d.Child != o.step.FID {
 			return fmt.Errorf("mdt: %w: the parent links of %v have to be mended first: repair again", ErrNotRepaired, o.step.FID)
 		}
 		switch l.Dir {
@@ -284,7 +284,7 @@ func (r *Repairer) judgeCircle(n *record.Inode) error {
 		case rootFID:
 			return errPassed
 		}
-		if err := o.get(l.Dir, &o.step); err != nil {
+		if err := o.txn.Get(l.Dir, &o.step); err != nil {
 			return err
 		}
 	}
@@ -297,7 +297,7 @@ func (r *Repairer) judgeXattr(p *Problem) error {
 	if p.RecordKey != "" {
 		name = []byte(p.RecordKey)[min(fid.KeySize, len(p.RecordKey)):]
 	}
-	err := o.get(f, &o.child)
+	err := o.txn.Get(f, &o.child)
 	if err != nil && !errors.Is(err, status.Stale) {
 		return err
 	}
@@ -309,7 +309,7 @@ func (r *Repairer) judgeXattr(p *Problem) error {
 		}
 		listed = x.Large
 	}
-	_, err = r.dev.Get(o.e, o.h.tables.Xattr, o.xattrKey(f, name))
+	_, err = r.dev.Get(o.e, o.h.tables.Xattr, o.txn.XattrKey(f, name))
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
@@ -369,7 +369,7 @@ func (r *Repairer) fixCounted(ctx context.Context, p *Problem) (done string, ok 
 		return "", true, err
 	}
 	if p.Kind == ProblemSequence {
-		if err := r.o.get(p.FID, &r.o.child); err != nil {
+		if err := r.o.txn.Get(p.FID, &r.o.child); err != nil {
 			return "", true, err
 		}
 		return "counted as used", true, r.o.h.recordSequences(p.FID)

@@ -6,6 +6,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -57,7 +58,7 @@ func (o *op) setLayout() error {
 		return err
 	}
 	n := &o.child
-	if err := o.get(f, n); err != nil {
+	if err := o.txn.Get(f, n); err != nil {
 		return err
 	}
 	switch n.Type() {
@@ -88,11 +89,8 @@ func (o *op) setDefault(f fid.FID, template []byte) error {
 	}
 	o.beginTx()
 	n.DefaultLayout = template
-	o.touch(n)
-	o.put(n, false)
-	o.trackOf(changelog.Layout, f)
-	o.settleGrant(n)
-	if err := o.commitGranted(o.entryReply(n)); err != nil {
+	o.txn.Touch(n)
+	if err := o.commitLayout(n); err != nil {
 		return err
 	}
 	if f == rootFID {
@@ -157,20 +155,20 @@ func (o *op) restripeLocked(f fid.FID, objects *osp.Allocation) error {
 			return err
 		}
 		gen = o.tmpl.Gen + 1
-		o.h.o.Objects.Destroy(o.tx, o.e, &o.tmpl)
+		o.h.o.Objects.Destroy(o.txn.Tx, o.e, &o.tmpl)
 	}
-	if o.again.on {
-		if err := o.replayObjects(); err != nil {
-			return err
-		}
-	} else {
-		objects.Fill(&o.tmpl, o.tx, o.e)
-		o.tmpl.Gen = gen
-		n.Layout = o.encodeLayout(&o.tmpl)
+	var err error
+	if n.Layout, err = o.fillLayout(objects, func(l *layout.Layout) { l.Gen = gen }); err != nil {
+		return err
 	}
-	o.touch(n)
-	o.put(n, false)
-	o.trackOf(changelog.Layout, f)
+	o.txn.Touch(n)
+	return o.commitLayout(n)
+}
+
+// commitLayout stores n after a change of its layout or default layout, and publishes.
+func (o *op) commitLayout(n *record.Inode) error {
+	o.txn.Put(n)
+	o.txn.Log(changelog.Layout, n.FID)
 	o.settleGrant(n)
 	return o.commitGranted(o.entryReply(n))
 }

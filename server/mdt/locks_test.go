@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 )
@@ -84,7 +85,7 @@ func TestWhatAnOperationCallsBack(t *testing.T) {
 		{"rename across", nil, func(x *pair) { _, err := x.a.rename(root, x.p, "s", x.q, "n", 0); x.must(err) }, bits{"p": up, "q": up, "s": lu}},
 		{"rename of a folder", nil, func(x *pair) { _, err := x.a.rename(root, x.p, "d", x.q, "n", 0); x.must(err) }, bits{"p": up, "q": up, "d": lu}},
 		{"rename over", nil, func(x *pair) { _, err := x.a.rename(root, x.p, "f", x.p, "s", 0); x.must(err) }, bits{"p": up, "f": lu, "s": allBits}},
-		{"exchange", nil, func(x *pair) { _, err := x.a.rename(root, x.p, "d", x.p, "s", renameExchange); x.must(err) }, bits{"p": up, "d": lu, "s": lu}},
+		{"exchange", nil, func(x *pair) { _, err := x.a.rename(root, x.p, "d", x.p, "s", mdd.RenameExchange); x.must(err) }, bits{"p": up, "d": lu, "s": lu}},
 		{"chmod", nil, func(x *pair) { attrs(x, x.s, attr.ValidMode, &wirepb.Attr{Mode: 0o600}) }, bits{"s": per}},
 		{"chmod of a folder", nil, func(x *pair) { attrs(x, x.p, attr.ValidMode, &wirepb.Attr{Mode: 0o700}) }, bits{"p": per}},
 		{"chmod with an ACL", func(x *pair) {

@@ -170,7 +170,7 @@ func (r *Repairer) mend(ctx context.Context, p *Problem) (done string, err error
 		highest := r.objects.highest[p.Object.OST]
 		done = fmt.Sprintf("set to %d at least", highest)
 		err = r.transaction(ctx, func(*lockSet) {}, func() error {
-			return r.o.h.o.Objects.Use(r.o.tx, r.o.e, layout.Stripe{OST: p.Object.OST, Object: fid.ObjectID{Group: p.Object.Object.Group, ID: highest}})
+			return r.o.h.o.Objects.Use(r.o.txn.Tx, r.o.e, layout.Stripe{OST: p.Object.OST, Object: fid.ObjectID{Group: p.Object.Object.Group, ID: highest}})
 		})
 	case ProblemLog:
 		done, err = "record removed", r.dropLog(ctx, p)
@@ -187,7 +187,7 @@ func (r *Repairer) mend(ctx context.Context, p *Problem) (done string, err error
 func (r *Repairer) tellOwner(ctx context.Context, f fid.FID) error {
 	o := r.o
 	return r.transaction(ctx, func(s *lockSet) { s.child(f, ldlm.EX, ldlm.Perm|ldlm.Layout, false) }, func() error {
-		if err := o.get(f, &o.child); err != nil {
+		if err := o.txn.Get(f, &o.child); err != nil {
 			return err
 		}
 		if !o.child.IsFile() || len(o.child.Layout) == 0 {
@@ -196,7 +196,7 @@ func (r *Repairer) tellOwner(ctx context.Context, f fid.FID) error {
 		if err := o.child.DecodeLayout(&o.tmpl); err != nil {
 			return err
 		}
-		o.h.o.Objects.Chown(o.tx, o.e, &o.tmpl, objectOwner(&o.child))
+		o.txn.ChownObjects(&o.child, &o.tmpl)
 		return nil
 	})
 }
@@ -213,7 +213,7 @@ func (r *Repairer) mendObject(ctx context.Context, p *Problem) (string, error) {
 	l := layout.Plain(1, layout.StripeSizeDefault)
 	l.Components[0].Stripes = []layout.Stripe{p.Object}
 	return "its OST is told to destroy it", r.transaction(ctx, func(*lockSet) {}, func() error {
-		r.o.h.o.Objects.Destroy(r.o.tx, r.o.e, &l)
+		r.o.h.o.Objects.Destroy(r.o.txn.Tx, r.o.e, &l)
 		return nil
 	})
 }
@@ -232,7 +232,7 @@ func (r *Repairer) dropLog(ctx context.Context, p *Problem) error {
 		if err == nil && (l.Owner != (osp.Owner{}) || !r.objects.asked[layout.Stripe{OST: l.OST, Object: l.Object}]) {
 			return errPassed
 		}
-		r.o.tx.Delete(p.Table, []byte(p.RecordKey))
+		r.o.txn.Tx.Delete(p.Table, []byte(p.RecordKey))
 		return nil
 	})
 }

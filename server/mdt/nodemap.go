@@ -155,14 +155,17 @@ func idKind(group bool) nodemap.Kind {
 	return nodemap.UID
 }
 
-// takeACL is parseACL with the ids mapped, in place. It refuses the squashed id: an ACL that was read and is written back would give to that what
+// takeACL maps the ids in the value of an attribute that is an ACL, in place. It refuses the squashed id: an ACL that was read and is written back would give to that what
 // belonged to those whom the client does not know.
-func (o *op) takeACL(value []byte) (record.ACL, error) {
+func (o *op) takeACL(k record.XattrClass, value []byte) error {
+	if !k.IsACL() {
+		return nil
+	}
 	a, err := record.ParseACL(value)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return a, a.MapIDs(func(group bool, id uint32) (uint32, error) {
+	return a.MapIDs(func(group bool, id uint32) (uint32, error) {
 		to, known := o.policy.ToFS(idKind(group), id)
 		if !known {
 			return 0, o.unknown(status.Perm, idKind(group), id)

@@ -3,7 +3,6 @@ package mdt
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -13,12 +12,11 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
-	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -31,7 +29,7 @@ type op struct {
 	x      *target.Export
 	xs     *export
 	c      *rpc.Call
-	tx     *store.Tx
+	txn    mdd.Txn
 	client uint64
 	cred   attr.Cred
 	caller *wirepb.Caller
@@ -50,28 +48,24 @@ type op struct {
 	sealed  []byte
 
 	locks lockSet
-	scan  entryScan
-	free  slot
 	list  dirScan
 	// tmpl is the layout being made or destroyed, wish the template it follows.
 	tmpl, wish layout.Layout
-	layoutBuf  []byte
 	dots       [2]byte
 	// want is the bits that the client would like of the inode that lockOne is about to lock; granted are the locks that go
-	// with the answer; died are the inodes that the transaction ends.
+	// with the answer.
 	want    ldlm.Bits
 	writing bool // the operation makes the client a writer
 	granted []uint64
-	died    []fid.FID
 	// reported are the files of the batch of reports being applied.
 	reported []reportedFile
-	draft    draft
+	extents  []mdd.Extent
 	// dataGranted says that DOM goes with the answer, beside granted.
 	dataGranted bool
 	// folder, to, child and other are the inodes of the operation, by their part in it.
-	// step is one of a walk, and the whiteout of a rename.
+	// step is one of a walk.
 	folder, to, child, other, step record.Inode
-	move                           renaming
+	move                           mdd.Rename
 	// again is what a replay knows of its first run; outcomes is what the reports of this one have made of their files.
 	again    again
 	outcomes []byte
@@ -81,17 +75,10 @@ type op struct {
 	// awaits what has to be on disk before it starts over; tries is how often it has waited for that.
 	beyond, shown, awaits store.Transno
 	// above is the newest change of another client among the folders that a rename has walked.
-	above store.Transno
-	tries int
-	// removed are the names that the transaction takes away, by removalKey.
-	removed []uint64
-	// charges are what the transaction changes in the usage; lastOwner is that of the operation before, of lastBook.
-	charges   []charge
-	moves     []move  // what the quota master has allowed the operation
-	needed    []move  // what it has to allow the data of reports
-	admitted  fid.FID // the new inode that is charged already
-	lastOwner *quota.Accounts
-	lastBook  *quota.Book
+	above  store.Transno
+	tries  int
+	moves  []move // what the quota master has allowed the operation
+	needed []move // what it has to allow the data of reports
 
 	req requests
 	rep replies
@@ -162,7 +149,6 @@ func opOf(e *env.Env) *op {
 	o, ok := e.State(env.LayerMDT).(*op)
 	if !ok {
 		o = &op{dots: [2]byte{'.', '.'}, deps: newDeps()}
-		o.scan.init()
 		o.list.init()
 		e.SetState(env.LayerMDT, o)
 	}
@@ -183,9 +169,10 @@ func (h *Handler) begin(e *env.Env, x *target.Export, c *rpc.Call) *op {
 	}
 	o.policy, o.fileset = o.member.Policy(), fid.FID{}
 	o.locks.begin(h, e, cause)
-	o.tx, o.caller = nil, nil
+	o.txn.Bind(h.ns, e)
+	o.caller = nil
 	o.beyond, o.shown, o.awaits = 0, 0, 0
-	o.want, o.writing, o.granted, o.died = 0, false, o.granted[:0], o.died[:0]
+	o.want, o.writing, o.granted = 0, false, o.granted[:0]
 	o.again.on, o.outcomes = false, o.outcomes[:0]
 	o.now = attr.TimeOf(h.o.Clock())
 	return o
@@ -194,13 +181,53 @@ func (h *Handler) begin(e *env.Env, x *target.Export, c *rpc.Call) *op {
 // end gives back what the operation holds.
 func (o *op) end() { o.locks.release() }
 
-// decode reads the request into m and its caller.
-func (o *op) decode(m interface {
+// request is a message that can be used again.
+type request interface {
 	rpc.Message
 	ResetVT()
-}) error {
+}
+
+// decode reads the request into m.
+func (o *op) decode(m request) error {
 	m.ResetVT()
 	return o.c.Decode(m)
+}
+
+// callerRequest is a request that says who asks, and inodeRequest one that also addresses an inode.
+type (
+	callerRequest interface {
+		request
+		GetCaller() *wirepb.Caller
+	}
+	inodeRequest interface {
+		callerRequest
+		GetSeq() uint64
+		GetOid() uint32
+	}
+)
+
+// decodeAs is decode, and takes the request's caller.
+func (o *op) decodeAs(m callerRequest) error {
+	if err := o.decode(m); err != nil {
+		return err
+	}
+	return o.as(m.GetCaller())
+}
+
+// decodeFor is decodeAs, and returns the inode that the request addresses.
+func (o *op) decodeFor(m inodeRequest) (fid.FID, error) {
+	if err := o.decodeAs(m); err != nil {
+		return fid.FID{}, err
+	}
+	return o.fid(m.GetSeq(), m.GetOid())
+}
+
+// prepare does what comes before the first lock of a change: it cancels the locks that the client gives up, and throttles.
+func (o *op) prepare(cancels []uint64, reserve bool) error {
+	if err := o.cancels(cancels); err != nil {
+		return err
+	}
+	return o.throttle(reserve)
 }
 
 // as takes the caller of a request.
@@ -264,79 +291,49 @@ func (o *op) lockAll() error {
 	}
 }
 
-// beginTx makes the operation's transaction.
+// beginTx makes the operation's transaction. A replay has the time of its first run.
 func (o *op) beginTx() {
-	o.uncharge()
-	o.admitted = fid.FID{}
-	o.tx = o.h.dev.Begin(o.e)
-	o.died, o.removed = o.died[:0], o.removed[:0]
+	by := mdd.Origin{Now: o.now, Client: o.client, Replay: o.again.on}
+	if o.caller != nil {
+		by.Cred, by.Job = &o.cred, o.caller.Job
+	}
+	if o.xs != nil {
+		if nid := o.xs.nid.Load(); nid != nil {
+			by.NID = *nid
+		}
+	}
+	o.txn.Begin(by)
 }
 
-// commit publishes the transaction with the reply.
-func (o *op) commit(reply rpc.Message) error {
-	o.noted(reply)
-	if err := o.h.target.Commit(o.e, o.c, o.tx, reply); err != nil {
-		return err
-	}
-	o.charged()
-	o.noteRemoved(store.Transno(o.c.Transno))
-	return nil
+// publish publishes a transaction that no reply goes with, and finishes the operation.
+func (o *op) publish() error {
+	_, err := o.txn.Publish()
+	o.finish(err)
+	return err
 }
 
 // noteRemoved remembers who took names away in transaction n, for commit on share. The names are locked until then.
 func (o *op) noteRemoved(n store.Transno) {
-	if len(o.removed) == 0 || o.h.sharing.level.Load() == shareNothing {
+	if o.h.sharing.level.Load() == shareNothing {
 		return
 	}
-	for _, key := range o.removed {
-		o.h.sharing.removed.add(key, record.Stamp{Transno: n, Client: o.client}, o.h.dev.Committed())
+	for _, e := range o.txn.Removed {
+		o.h.sharing.removed.add(removalKey(e.Dir, e.Cookie), record.Stamp{Transno: n, Client: o.client}, o.h.dev.Committed())
 	}
 }
 
-// get reads an inode. One that is not there is Stale: the request named it by a FID that is gone, and the kernel of the
-// client looks its name up again once.
-func (o *op) get(f fid.FID, n *record.Inode) error {
-	v, err := o.h.dev.Get(o.e, o.h.tables.Inode, f.AppendKey(o.e.Alloc(fid.KeySize)[:0]))
-	if errors.Is(err, store.ErrNotFound) {
-		return status.Stale
-	}
-	if err != nil {
-		return fmt.Errorf("mdt: reading inode %v: %w", f, err)
-	}
-	return n.Decode(f, v)
-}
+// mayBeOpen reports whether a client may have f open. During replay nobody knows yet.
+func (o *op) mayBeOpen(f fid.FID) bool { return o.again.on || o.h.opens.count(f) > 0 }
 
-// put adds an inode's record to the transaction, stamped with it. A new folder's content is stamped too.
-func (o *op) put(n *record.Inode, fresh bool) {
-	n.Own = record.Stamp{Client: n.Own.Followed(o.client, o.h.dev.Committed())}
-	key := n.FID.AppendKey(o.e.Alloc(fid.KeySize)[:0])
-	if fresh && n.FID != o.admitted && !o.h.accounting.off() {
-		o.charge(o.accounts(n), usageOf(n), false)
+// commit publishes the transaction with the reply.
+func (o *op) commit(reply rpc.Message) error {
+	o.noted(reply)
+	if err := o.h.target.Commit(o.e, o.c, o.txn.Tx, reply); err != nil {
+		return err
 	}
-	if fresh && n.IsDir() {
-		n.Content = n.Own
-		o.tx.Put(o.h.tables.Inode, key, n.AppendTo(o.e.Alloc(n.EncodedSize())[:0]), record.AtOwnStamp, record.AtContentStamp)
-		return
-	}
-	o.tx.Put(o.h.tables.Inode, key, n.AppendTo(o.e.Alloc(n.EncodedSize())[:0]), record.AtOwnStamp)
-}
-
-// touch sets ctime to now. It never goes back.
-func (o *op) touch(n *record.Inode) {
-	o.markMtime(n)
-	n.Ctime = o.now.Later(n.Ctime)
-}
-
-// delta adds a change of a folder's shared attributes, and makes it in n too, for the reply.
-func (o *op) delta(n *record.Inode, nlink int32, entries int64) {
-	d := o.e.Alloc(record.DeltaSize)
-	record.PutDelta(d, nlink, entries, o.now, record.Stamp{Transno: o.h.dev.Committed(), Client: o.client})
-	o.tx.Delta(o.h.tables.Inode, n.FID.AppendKey(o.e.Alloc(fid.KeySize)[:0]), d, record.DeltaAtContent)
-	n.Nlink += uint32(nlink)
-	n.Entries += uint64(entries)
-	n.Size = record.DirSize(n.Entries)
-	n.Mtime = o.now
-	o.touch(n)
+	o.txn.Published()
+	o.noteRemoved(store.Transno(o.c.Transno))
+	return nil
 }
 
 // settle reports whether the attributes of folder n in a reply that was made before publishing are what they were right
@@ -346,7 +343,7 @@ func (o *op) settle(n *record.Inode, m *wirepb.Attr) bool {
 	if o.locks.alone(n.FID) {
 		return false
 	}
-	if err := o.get(n.FID, n); err != nil {
+	if err := o.txn.Get(n.FID, n); err != nil {
 		return false
 	}
 	o.putAttr(m, n)
@@ -416,7 +413,7 @@ func (o *op) putAttr(m *wirepb.Attr, n *record.Inode) {
 	n.NoXattr = len(n.Xattrs) == 0 && len(n.ACL) == 0 && len(n.DefaultACL) == 0
 	wire.PutAttr(m, &n.Attr)
 	m.Blocks = n.AllBlocks()
-	if t := o.h.mtimes.asOf(n); t != n.Ctime {
+	if t := o.h.ns.Mtimes.AsOf(n); t != n.Ctime {
 		m.MtimeAsOfNs = t.Sec*1e9 + int64(t.Nsec)
 	}
 	if o.policy != nil {

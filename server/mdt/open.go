@@ -3,7 +3,6 @@ package mdt
 import (
 	"time"
 
-	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
@@ -62,10 +61,13 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 	// What the size was worth before this open: a writer that knows it need not ask the OSTs.
 	known := n.SizeValid || flags&record.OTrunc != 0
 	if n.IsFile() && changes {
-		o.openForWrite(n, flags)
+		o.txn.OpenForWrite(n, flags&record.OTrunc != 0)
 	}
 	if o.again.on {
 		return o.commitGranted(o.entryReply(n)) // Its client hands the open back with REOPEN, if it has it still.
+	}
+	if n.IsFile() && flags&record.OTrunc != 0 {
+		o.h.opens.addWriter(f, o.xs, 0, n.SetattrGen) // The client cuts the objects, and is a writer until it reports.
 	}
 	id, err := o.openHandle(n, flags)
 	if err != nil {
@@ -93,7 +95,7 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 	mode, bits := ldlm.CW, ldlm.Open
 	o.writing = record.Writes(flags) || flags&record.OTrunc != 0
 	if flags&record.OTrunc != 0 {
-		if err := o.get(f, &o.child); err != nil {
+		if err := o.txn.Get(f, &o.child); err != nil {
 			return err
 		}
 		bits |= contentTakes(&o.child)
@@ -131,36 +133,6 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 		}
 		bits |= more
 		o.unlockOne()
-	}
-}
-
-// openForWrite puts what an open for write or with O_TRUNC changes, if it changes anything.
-func (o *op) openForWrite(n *record.Inode, flags uint32) {
-	dirty := n.SizeValid || n.State&record.StateWritten == 0 || o.again.on // A replay is one because its first run put something.
-	n.SizeValid = false
-	n.State |= record.StateWritten
-	if flags&record.OTrunc != 0 {
-		o.truncate(n, 0)
-		o.trackOf(changelog.Truncate, n.FID)
-		dirty = true
-	}
-	if dirty {
-		o.put(n, false)
-	}
-}
-
-// truncate sets the size that the client is going to cut the objects to: it is a writer until it reports.
-func (o *op) truncate(n *record.Inode, size uint64) {
-	n.Size, n.SizeValid = size, false
-	n.SetattrGen++
-	n.State |= record.StateWritten
-	n.State &^= record.StateMtimeSet
-	n.Mtime = o.now
-	o.touch(n)
-	record.KillSuid(&o.cred, n)
-	o.dropCapability(n)
-	if !o.again.on {
-		o.h.opens.addWriter(n.FID, o.xs, 0, n.SetattrGen)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -33,7 +34,7 @@ type openFile struct {
 	// tainted: a writer was evicted since the first of the present ones came, so nobody knows the size.
 	tainted bool
 	// recount is the newest that somebody has told of since then.
-	recount recount
+	recount mdd.Recount
 	// swapped is the last exchange of its data with another file's. A replay of bytes that came after it needs it.
 	swapped record.Stamp
 	// promise is what is set aside for its writers.
@@ -137,7 +138,7 @@ func (t *openTable) addWriter(f fid.FID, x *export, handles int, gen uint32) {
 		if w == nil {
 			v.several = len(v.writers) > 0
 			if !v.several {
-				v.tainted, v.cut, v.reported, v.blocksAt, v.recount = false, false, false, 0, recount{}
+				v.tainted, v.cut, v.reported, v.blocksAt, v.recount = false, false, false, 0, mdd.Recount{}
 			}
 			v.writers = append(v.writers, writer{x: x})
 			w = &v.writers[len(v.writers)-1]
@@ -161,13 +162,10 @@ func (t *openTable) taint(f fid.FID) {
 	t.shard(f).with(f, func(v *openFile) { v.tainted = true })
 }
 
-// recount is a file's blocks as OSTs have counted them after a restart, and their blocks_at; zero for none.
-type recount struct{ blocks, at uint64 }
-
 // recounted notes a recount for f's present writers.
-func (t *openTable) recounted(f fid.FID, r recount) {
+func (t *openTable) recounted(f fid.FID, r mdd.Recount) {
 	t.shard(f).with(f, func(v *openFile) {
-		if r.at >= v.recount.at {
+		if r.At >= v.recount.At {
 			v.recount = r
 		}
 	})
@@ -199,30 +197,16 @@ func (t *openTable) closeWrite(f fid.FID, x *export) {
 	})
 }
 
-// standing is what a report's sender is to a file when it is applied.
-type standing struct {
-	// writer: it was a writer until now. last: it is none any more, and none is left.
-	writer, last bool
-	// whole: nobody whose bytes are not known has gone since the first of the present writers came, so that the writers' reports have the
-	// file's size. several: they were more than one, so that it is the greatest.
-	whole, several bool
-	// reported: one of the present writers has said a size; blocksAt is the newest that they said of blocks.
-	reported bool
-	blocksAt uint64
-	swapped  record.Stamp
-	recount  recount
-}
-
-func (v *openFile) standing(x *export) standing {
+func (v *openFile) standing(x *export) mdd.Standing {
 	if v == nil || v.find(x) == nil {
-		return standing{}
+		return mdd.Standing{}
 	}
-	return standing{writer: true, whole: !v.tainted && !(v.several && v.cut), several: v.several, reported: v.reported,
-		blocksAt: v.blocksAt, swapped: v.swapped, recount: v.recount}
+	return mdd.Standing{Writer: true, Whole: !v.tainted && !(v.several && v.cut), Several: v.several, Reported: v.reported,
+		BlocksAt: v.blocksAt, Swapped: v.swapped, Recount: v.recount}
 }
 
 // standing is x's part in f.
-func (t *openTable) standing(f fid.FID, x *export) standing {
+func (t *openTable) standing(f fid.FID, x *export) mdd.Standing {
 	s := t.shard(f)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -230,7 +214,7 @@ func (t *openTable) standing(f fid.FID, x *export) standing {
 }
 
 // doneWriter takes x off the writers of f, on a report that follows generation gen, unless it has become one again since.
-func (t *openTable) doneWriter(f fid.FID, x *export, gen uint32) (st standing) {
+func (t *openTable) doneWriter(f fid.FID, x *export, gen uint32) (st mdd.Standing) {
 	gone := false
 	t.shard(f).with(f, func(v *openFile) {
 		st = v.standing(x)
@@ -238,7 +222,7 @@ func (t *openTable) doneWriter(f fid.FID, x *export, gen uint32) (st standing) {
 			return
 		}
 		v.remove(x)
-		gone, st.last = true, len(v.writers) == 0
+		gone, st.Last = true, len(v.writers) == 0
 	})
 	if gone {
 		x.setWriting(f, false)

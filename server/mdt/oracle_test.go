@@ -492,7 +492,7 @@ func compareRun(t *testing.T, seed uint64, calls int) {
 	o := newOracle(t)
 	c := newCluster(t)
 	if seed%2 == 0 {
-		c.h.key.Mask = 1 // All names are in one run.
+		c.h.ns.Key.Mask = 1 // All names are in one run.
 	}
 	s := shim{c.client()}
 	if _, err := s.cl.setattr(root, fid.Root, attr.ValidMode, &wirepb.Attr{Mode: 0o777}, 0); err != nil {

@@ -94,7 +94,7 @@ func (o *op) renew() error {
 	if o.member == nil || o.h.o.Guard.Key() == nil || o.xs.holds(f) == 0 {
 		return nil
 	}
-	if err := o.get(f, &o.child); err != nil {
+	if err := o.txn.Get(f, &o.child); err != nil {
 		return err
 	}
 	r.Capabilities = o.capabilities(&o.child, permit.Object{OST: m.Ost, ID: fid.ObjectID{Group: m.Group, ID: m.Id}})

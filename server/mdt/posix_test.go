@@ -466,7 +466,7 @@ func TestFullDevice(t *testing.T) {
 // TestHashRuns: names with one hash live side by side up to 128.
 func TestHashRuns(t *testing.T) {
 	c := newCluster(t)
-	c.h.key.Mask = 1
+	c.h.ns.Key.Mask = 1
 	cl := c.client()
 	d := cl.must(fid.Root, "d", dir|0o755)
 	for i := range record.Ordinals {
@@ -474,7 +474,7 @@ func TestHashRuns(t *testing.T) {
 	}
 	_, err := cl.make(root, d, "one more", attr.TypeFifo|0o644)
 	wantKind(t, "129th", err, status.NoSpace)
-	if n := c.h.stats.hashRunsFull.Load(); n != 1 {
+	if n := c.h.ns.HashRunsFull.Load(); n != 1 {
 		t.Errorf("counted %d", n)
 	}
 	ds, _ := cl.list(d, 1<<20, false, nil)

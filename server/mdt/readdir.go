@@ -58,13 +58,7 @@ func (s *dirScan) visit(key, value []byte) bool {
 // what comes and goes meanwhile makes no other entry appear twice or not at all.
 func (o *op) readdir() error {
 	m := &o.req.readdir
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	if err := o.as(m.Caller); err != nil {
-		return err
-	}
-	f, err := o.fid(m.Seq, m.Oid)
+	f, err := o.decodeFor(m)
 	if err != nil {
 		return err
 	}
@@ -200,7 +194,7 @@ func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
 		return nil
 	}
 	before := p.stamp
-	err := o.get(folder, &o.to)
+	err := o.txn.Get(folder, &o.to)
 	if err == nil && o.to.Content == before {
 		return nil
 	}
@@ -210,7 +204,7 @@ func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
 	}
 	p.stamp = o.to.Content
 	for i := range p.locks {
-		if g := &p.locks[i]; g.Lock != 0 && !o.leads(folder, entries[i].Name, entries[i].Child) {
+		if g := &p.locks[i]; g.Lock != 0 && !o.txn.LeadsTo(folder, entries[i].Name, entries[i].Child) {
 			o.list.spare = append(o.list.spare, g.Lock)
 			g.Lock = 0
 		}
@@ -223,7 +217,7 @@ func (p *page) lockEntry(d *record.Dirent, g *wirepb.LockGrant) {
 	o := p.o
 	want := o.withoutWriters(d.Child, p.want)
 	if d.IsDir() && want&ldlm.Update != 0 && o.h.ctimeAge.Load() > 0 {
-		if err := o.get(d.Child, &o.child); err != nil || !o.mayUpdate(&o.child) {
+		if err := o.txn.Get(d.Child, &o.child); err != nil || !o.mayUpdate(&o.child) {
 			want &^= ldlm.Update
 		}
 	}
@@ -274,7 +268,7 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 	m.Mode = uint32(d.Kind) << 12
 	m.Attr, m.Layout, m.Lock = nil, nil, nil
 	if p.plus {
-		err := o.get(d.Child, &o.child)
+		err := o.txn.Get(d.Child, &o.child)
 		if errors.Is(err, status.Stale) {
 			return true, nil
 		}
@@ -333,7 +327,7 @@ func (o *op) parents() error {
 	if err != nil {
 		return err
 	}
-	if err := o.get(f, &o.child); err != nil {
+	if err := o.txn.Get(f, &o.child); err != nil {
 		return err
 	}
 	o.reads(o.child.Own)
@@ -361,17 +355,11 @@ func (o *op) parents() error {
 // caller must be allowed to search every folder on it.
 func (o *op) path() error {
 	m := &o.req.path
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	if err := o.as(m.Caller); err != nil {
-		return err
-	}
-	f, err := o.fid(m.Seq, m.Oid)
+	f, err := o.decodeFor(m)
 	if err != nil {
 		return err
 	}
-	if err := o.get(f, &o.child); err != nil {
+	if err := o.txn.Get(f, &o.child); err != nil {
 		return err
 	}
 	o.reads(o.child.Own)
@@ -381,68 +369,17 @@ func (o *op) path() error {
 		o.c.Reply = r
 		return nil
 	}
-	total := 0
-	rest, err := o.linksInside(&o.child)
+	links, err := o.linksInside(&o.child)
 	if err != nil {
 		return err
 	}
-	for l, err := range rest.All {
-		if err != nil {
-			return err
-		}
-		if total > pathsMax {
-			break
-		}
-		if m.Link > 0 {
-			m.Link--
-			continue
-		}
-		p, err := o.pathOf(l)
-		if err != nil {
-			return err
-		}
-		total += len(p)
-		r.Paths = append(r.Paths, p)
+	top, _ := o.top() // linksInside has met its error.
+	if r.Paths, err = o.txn.Paths(&o.cred, links, top, m.Link); err != nil {
+		return err
 	}
 	if len(r.Paths) == 0 {
 		return status.NotExist
 	}
 	o.c.Reply = r
 	return nil
-}
-
-// pathsMax bounds the paths of one reply, so that it fits a frame's body.
-const pathsMax = 128 << 10
-
-// pathOf builds the path of one name, without a leading slash.
-func (o *op) pathOf(l record.Link) ([]byte, error) {
-	var parts [][]byte
-	size := 0
-	for range depthMax {
-		parts = append(parts, l.Name)
-		if size += len(l.Name) + 1; size > pathsMax {
-			return nil, status.NameTooLong
-		}
-		if err := o.get(l.Dir, &o.step); err != nil {
-			return nil, err
-		}
-		if err := record.MaySearch(&o.cred, &o.step); err != nil {
-			return nil, err
-		}
-		if o.isTop(l.Dir) {
-			break
-		}
-		var ok bool
-		if l, ok = o.step.Parent(); !ok {
-			return nil, status.NotExist
-		}
-	}
-	out := make([]byte, 0, size)
-	for i := len(parts) - 1; i >= 0; i-- {
-		out = append(out, parts[i]...)
-		if i > 0 {
-			out = append(out, '/')
-		}
-	}
-	return out, nil
 }

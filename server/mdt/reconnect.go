@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -38,8 +39,8 @@ func (r *Repairer) takeSequence() error {
 		return status.Errorf(status.NoSpace, "mdt: all sequences are handed out")
 	}
 	o.beginTx()
-	o.putNextSequence(next + 1)
-	if _, err := target.Publish(r.dev, o.tx); err != nil {
+	o.txn.PutNextSequence(next + 1)
+	if _, err := target.Publish(r.dev, o.txn.Tx); err != nil {
 		return fmt.Errorf("mdt: repair: %w", err)
 	}
 	o.h.nextSeq = next + 1
@@ -52,18 +53,6 @@ func (r *Repairer) takeSequence() error {
 func (r *Repairer) newFID() fid.FID {
 	r.oid++
 	return fid.FID{Seq: r.seq, OID: r.oid}
-}
-
-// newNode makes an inode of root's that nobody else may read, without names.
-func (r *Repairer) newNode(f fid.FID, mode uint32) record.Inode {
-	now := r.o.now
-	n := record.Inode{}
-	n.FID, n.Mode, n.Nlink, n.SizeValid = f, mode, 1, true
-	if n.IsDir() {
-		n.Nlink = 2
-	}
-	n.Atime, n.Mtime, n.Ctime, n.Btime = now, now, now, now
-	return n
 }
 
 // makeLost finds lost+found, or makes it.
@@ -79,27 +68,28 @@ func (r *Repairer) makeLost(ctx context.Context) error {
 		if there, err := r.findLost(); there || err != nil {
 			return err
 		}
-		_, slot, err := o.find(rootFID, []byte(lostFound))
+		_, slot, err := o.txn.Lookup(rootFID, []byte(lostFound))
 		if !errors.Is(err, status.NotExist) {
 			return err
 		}
-		if err := o.get(rootFID, &o.folder); err != nil {
+		if err := o.txn.Get(rootFID, &o.folder); err != nil {
 			return fmt.Errorf("mdt: the root folder: %w", err)
 		}
-		n := r.newNode(r.newFID(), attr.TypeDir|0o700)
+		n := mdd.BlankInode(r.newFID(), attr.TypeDir|0o700, r.o.now)
 		n.AddParent(o.e, record.Link{Dir: rootFID, Name: []byte(lostFound)})
-		o.put(&n, true)
-		if err := o.putNew(rootFID, &record.Dirent{Kind: n.Kind(), Child: n.FID, Name: []byte(lostFound)}, &slot); err != nil {
+		o.txn.Charge(&n)
+		o.txn.PutNew(&n)
+		if err := o.txn.InsertEntry(rootFID, n.Entry([]byte(lostFound)), &slot); err != nil {
 			return err
 		}
-		o.delta(&o.folder, 1, 1)
+		o.txn.UpdateDir(&o.folder, 1, 1)
 		r.lost = n.FID
 		return nil
 	})
 }
 
 func (r *Repairer) findLost() (bool, error) {
-	d, _, err := r.o.find(rootFID, []byte(lostFound))
+	d, _, err := r.o.txn.Lookup(rootFID, []byte(lostFound))
 	switch {
 	case errors.Is(err, status.NotExist):
 		return false, nil
@@ -116,10 +106,10 @@ func (r *Repairer) findLost() (bool, error) {
 // Precondition: makeLost has returned.
 func (r *Repairer) enter(n *record.Inode, name []byte) error {
 	o := r.o
-	if err := o.get(r.lost, &o.folder); err != nil || o.folder.Nlink == 0 {
+	if err := o.txn.Get(r.lost, &o.folder); err != nil || o.folder.Nlink == 0 {
 		return fmt.Errorf("mdt: %w: /%s was removed meanwhile", ErrNotRepaired, lostFound)
 	}
-	_, slot, err := o.find(r.lost, name)
+	_, slot, err := o.txn.Lookup(r.lost, name)
 	if err == nil {
 		return fmt.Errorf("mdt: %w: /%s/%s is there already", ErrNotRepaired, lostFound, name)
 	}
@@ -128,22 +118,22 @@ func (r *Repairer) enter(n *record.Inode, name []byte) error {
 	}
 	n.Links = nil
 	n.AddParent(o.e, record.Link{Dir: r.lost, Name: name})
-	o.put(n, false)
-	if err := o.putNew(r.lost, &record.Dirent{Kind: n.Kind(), Child: n.FID, Name: name}, &slot); err != nil {
+	o.txn.Put(n)
+	if err := o.txn.InsertEntry(r.lost, n.Entry(name), &slot); err != nil {
 		return err
 	}
 	nlink := int32(0)
 	if n.IsDir() {
 		nlink = 1
 	}
-	o.delta(&o.folder, nlink, 1)
+	o.txn.UpdateDir(&o.folder, nlink, 1)
 	return nil
 }
 
 // reconnect gives an inode without a name one in lost+found.
 func (r *Repairer) reconnect(f fid.FID) (string, error) {
 	o := r.o
-	if err := o.get(f, &o.child); err != nil {
+	if err := o.txn.Get(f, &o.child); err != nil {
 		return "", err
 	}
 	n := o.child
@@ -157,7 +147,7 @@ func (r *Repairer) reconnect(f fid.FID) (string, error) {
 // cut takes a folder out of the circle that it is in.
 func (r *Repairer) cut(f fid.FID) (string, error) {
 	for _, l := range r.linksOf(f) {
-		d, _, err := r.o.find(l.Dir, l.Name)
+		d, _, err := r.o.txn.Lookup(l.Dir, l.Name)
 		if err != nil || d.Child != f {
 			continue
 		}
@@ -172,7 +162,7 @@ func (r *Repairer) cut(f fid.FID) (string, error) {
 func (r *Repairer) oneName(f fid.FID) error {
 	o := r.o
 	names := r.linksOf(f)
-	if err := o.get(f, &o.child); err != nil || len(names) < 2 {
+	if err := o.txn.Get(f, &o.child); err != nil || len(names) < 2 {
 		return err
 	}
 	keep := 0
@@ -187,7 +177,7 @@ func (r *Repairer) oneName(f fid.FID) error {
 		if i == keep {
 			continue
 		}
-		d, _, err := o.find(l.Dir, l.Name)
+		d, _, err := o.txn.Lookup(l.Dir, l.Name)
 		if err != nil || d.Child != f {
 			continue
 		}
@@ -201,13 +191,13 @@ func (r *Repairer) oneName(f fid.FID) error {
 // makeFolder makes a folder whose entries are there, or the root, anew.
 func (r *Repairer) makeFolder(p *Problem) (string, error) {
 	o := r.o
-	if err := o.get(p.FID, &o.child); !errors.Is(err, status.Stale) {
+	if err := o.txn.Get(p.FID, &o.child); !errors.Is(err, status.Stale) {
 		if err == nil && p.Kind == ProblemRoot {
 			return "", fmt.Errorf("mdt: %w: the root's record is not a folder's: restore a backup", ErrNotRepaired)
 		}
 		return "there meanwhile", err
 	}
-	n := r.newNode(p.FID, attr.TypeDir|0o700)
+	n := mdd.BlankInode(p.FID, attr.TypeDir|0o700, r.o.now)
 	if p.FID == rootFID {
 		n.Mode = attr.TypeDir | 0o755
 	}
@@ -215,13 +205,14 @@ func (r *Repairer) makeFolder(p *Problem) (string, error) {
 	r.relink(&n)
 	if len(n.Links) > 0 {
 		for _, l := range r.linksOf(p.FID) {
-			if d, _, err := o.find(l.Dir, l.Name); err == nil && !d.IsDir() {
+			if d, _, err := o.txn.Lookup(l.Dir, l.Name); err == nil && !d.IsDir() {
 				d.Kind = uint8(attr.DirentType(attr.TypeDir))
-				o.putRaw(l.Dir, &d)
+				o.txn.PutEntryAsIs(l.Dir, &d)
 			}
 		}
 	}
-	o.put(&n, true)
+	o.txn.Charge(&n)
+	o.txn.PutNew(&n)
 	return "made anew, for root alone", nil
 }
 
@@ -239,13 +230,13 @@ func (r *Repairer) Unsize(ctx context.Context, f fid.FID) error {
 // change puts an inode's record with a change.
 func (r *Repairer) change(ctx context.Context, f fid.FID, fn func(*record.Inode) error) error {
 	return r.transaction(ctx, func(*lockSet) { r.lockInode(f) }, func() error {
-		if err := r.o.get(f, &r.o.child); err != nil {
+		if err := r.o.txn.Get(f, &r.o.child); err != nil {
 			return err
 		}
 		if err := fn(&r.o.child); err != nil {
 			return err
 		}
-		r.o.put(&r.o.child, false)
+		r.o.txn.Put(&r.o.child)
 		return nil
 	})
 }
@@ -260,7 +251,7 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 	}
 	f := r.newFID()
 	return f, r.transaction(ctx, func(s *lockSet) { s.folder(r.lost, ldlm.EX) }, func() error {
-		n := r.newNode(f, attr.TypeFile|0o600)
+		n := mdd.BlankInode(f, attr.TypeFile|0o600, r.o.now)
 		n.UID, n.GID, n.ProjID, n.Size = found.UID, found.GID, found.Project, found.Size
 		n.SizeValid = false // The object knows its blocks, and a client may have more of it.
 		n.State |= record.StateWritten
@@ -270,9 +261,9 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 		c.Flags |= layout.FlagInit
 		l.Gen = 1
 		n.Layout = l.Append(nil)
-		r.o.charge(r.o.accounts(&n), usageOf(&n), false)
+		r.o.txn.Charge(&n)
 		if r.live {
-			r.o.h.o.Objects.Chown(r.o.tx, r.o.e, &l, objectOwner(&n))
+			r.o.txn.ChownObjects(&n, &l)
 		}
 		return r.enter(&n, []byte(name))
 	})
@@ -281,7 +272,7 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 // Delete removes a record of any table of the device in a transaction of its own.
 func (r *Repairer) Delete(ctx context.Context, t store.Table, key []byte) error {
 	return r.transaction(ctx, func(*lockSet) {}, func() error {
-		r.o.tx.Delete(t, key)
+		r.o.txn.Tx.Delete(t, key)
 		return nil
 	})
 }
@@ -289,7 +280,7 @@ func (r *Repairer) Delete(ctx context.Context, t store.Table, key []byte) error 
 // Put puts a record of any table of the device in a transaction of its own.
 func (r *Repairer) Put(ctx context.Context, t store.Table, key, value []byte) error {
 	return r.transaction(ctx, func(*lockSet) {}, func() error {
-		r.o.tx.Put(t, key, value)
+		r.o.txn.Tx.Put(t, key, value)
 		return nil
 	})
 }

@@ -161,7 +161,7 @@ func reopens(t *testing.T, committed bool) {
 	if r, err := a.getattr(fidOf(gone.Attr)); err != nil || r.Attr.Nlink != 0 {
 		t.Fatalf("an orphan that is open: %v", err)
 	}
-	if n := c.h.stats.orphans.Load(); n != 1 {
+	if n := c.h.ns.Orphans.Load(); n != 1 {
 		t.Errorf("%d orphans", n)
 	}
 	if n := c.h.stats.opens.Load(); n != 4 {

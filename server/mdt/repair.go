@@ -11,8 +11,8 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
-	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -49,10 +49,11 @@ type named struct {
 
 // NewRepairer makes one for the device of a target that does not run. key is that of the hash of names, 16 bytes.
 func NewRepairer(dev store.Device, tables Tables, key []byte) (*Repairer, error) {
-	if len(key) != 16 {
-		return nil, fmt.Errorf("mdt: the key of names has %d bytes, want 16", len(key))
+	ns, err := mdd.New(dev, mdd.Tables(tables), key, publisher(dev))
+	if err != nil {
+		return nil, fmt.Errorf("mdt: %w", err)
 	}
-	h := &Handler{dev: dev, tables: tables, key: record.HashKeyOf(key), usage: quota.NewBook(nil), o: Options{Clock: time.Now}}
+	h := &Handler{dev: dev, tables: tables, ns: ns, o: Options{Clock: time.Now}}
 	h.registerStats()
 	return &Repairer{dev: dev, o: h.begin(env.New(), nil, nil)}, nil
 }
@@ -75,12 +76,12 @@ func (r *Repairer) transaction(ctx context.Context, name func(s *lockSet), fn fu
 	}
 	o.beginTx()
 	err := fn()
-	if err == nil && !o.tx.Empty() {
+	if err == nil && !o.txn.Tx.Empty() {
 		var n store.Transno
-		if n, err = target.Publish(r.dev, o.tx); err != nil {
+		if n, err = target.Publish(r.dev, o.txn.Tx); err != nil {
 			err = fmt.Errorf("mdt: repair: %w", err)
 		} else {
-			o.charged()
+			o.txn.Published()
 			o.noteRemoved(n)
 		}
 	}
@@ -226,10 +227,10 @@ func (r *Repairer) fixRecord(p *Problem) (string, error) {
 		return "", fmt.Errorf("%w: %w", ErrNotRepaired, errNewer)
 	}
 	if p.Table == o.h.tables.Inode && !p.FID.IsZero() && record.Salvage(p.FID, v, &o.child) {
-		o.put(&o.child, false)
+		o.txn.Put(&o.child)
 		return "kept what can be read", nil
 	}
-	o.tx.Delete(p.Table, []byte(p.RecordKey))
+	o.txn.Tx.Delete(p.Table, []byte(p.RecordKey))
 	return "record removed", nil
 }
 
@@ -265,18 +266,18 @@ func (r *Repairer) dropEntry(p *Problem) error {
 func (r *Repairer) remove(folder fid.FID, d *record.Dirent) error {
 	o := r.o
 	named, isDir := len(d.Name) > 0, d.IsDir()
-	if err := o.get(d.Child, &o.other); err == nil {
+	if err := o.txn.Get(d.Child, &o.other); err == nil {
 		isDir = o.other.IsDir()
 	}
-	o.deleteEntry(folder, d)
-	if err := o.get(folder, &o.folder); err != nil || !named || !o.folder.IsDir() {
+	o.txn.RemoveEntry(folder, d)
+	if err := o.txn.Get(folder, &o.folder); err != nil || !named || !o.folder.IsDir() {
 		return nil //nolint:nilerr // Without a folder there is nothing to count out of.
 	}
 	nlink := int32(0)
 	if isDir {
 		nlink = -1
 	}
-	o.delta(&o.folder, nlink, -1)
+	o.txn.UpdateDir(&o.folder, nlink, -1)
 	return nil
 }
 
@@ -287,7 +288,7 @@ func (r *Repairer) moveEntry(p *Problem) error {
 		return err
 	}
 	o := r.o
-	if h := o.h.key.Hash(d.Name); uint64(h) == d.Cookie/record.Ordinals {
+	if h := o.h.ns.Key.Hash(d.Name); uint64(h) == d.Cookie/record.Ordinals {
 		// Only ordinal 0 of its run has to be told.
 		first := record.Dirent{Cookie: h.Cookie(0)}
 		key := record.AppendDirentKey(o.e.Alloc(record.DirentKeySize)[:0], p.Folder, first.Cookie)
@@ -297,18 +298,18 @@ func (r *Repairer) moveEntry(p *Problem) error {
 			}
 		}
 		first.Run = true
-		o.putRaw(p.Folder, &first)
+		o.txn.PutEntryAsIs(p.Folder, &first)
 		return nil
 	}
-	_, slot, err := o.find(p.Folder, d.Name)
+	_, slot, err := o.txn.Lookup(p.Folder, d.Name)
 	if err == nil {
 		return r.remove(p.Folder, &d) // The name is there already.
 	}
 	if !errors.Is(err, status.NotExist) {
 		return err
 	}
-	o.deleteEntry(p.Folder, &d)
-	return o.putNew(p.Folder, &record.Dirent{Kind: d.Kind, Child: d.Child, Name: d.Name}, &slot)
+	o.txn.RemoveEntry(p.Folder, &d)
+	return o.txn.InsertEntry(p.Folder, d, &slot)
 }
 
 func (r *Repairer) retype(p *Problem) error {
@@ -317,11 +318,11 @@ func (r *Repairer) retype(p *Problem) error {
 		return err
 	}
 	o := r.o
-	if err := o.get(d.Child, &o.child); err != nil {
+	if err := o.txn.Get(d.Child, &o.child); err != nil {
 		return err
 	}
 	d.Kind = o.child.Kind()
-	o.putRaw(p.Folder, &d)
+	o.txn.PutEntryAsIs(p.Folder, &d)
 	return nil
 }
 
@@ -332,7 +333,7 @@ func (r *Repairer) dropEntries(f fid.FID) (string, error) {
 		if !bytes.HasPrefix(k, f.AppendKey(nil)) {
 			return false
 		}
-		r.o.tx.Delete(r.o.h.tables.Dirent, bytes.Clone(k))
+		r.o.txn.Tx.Delete(r.o.h.tables.Dirent, bytes.Clone(k))
 		n++
 		return n < 10_000 // A next round takes the rest.
 	})
@@ -343,28 +344,28 @@ func (r *Repairer) dropEntries(f fid.FID) (string, error) {
 func (r *Repairer) fixXattr(p *Problem) (string, error) {
 	o := r.o
 	if p.RecordKey != "" {
-		o.tx.Delete(p.Table, []byte(p.RecordKey))
+		o.txn.Tx.Delete(p.Table, []byte(p.RecordKey))
 		return "value removed", nil
 	}
-	if err := o.get(p.FID, &o.child); err != nil {
+	if err := o.txn.Get(p.FID, &o.child); err != nil {
 		return "", err
 	}
-	if err := o.removeStored(&o.child, []byte(p.Name)); err != nil {
+	if err := o.txn.RemoveXattr(&o.child, record.ClassUser, []byte(p.Name)); err != nil {
 		return "", err
 	}
-	o.put(&o.child, false)
+	o.txn.Put(&o.child)
 	return "name removed", nil
 }
 
 func (r *Repairer) fixOrphan(p *Problem) (string, error) {
 	if p.want == 0 {
-		r.o.deleteOrphan(p.FID)
+		r.o.txn.DeleteOrphan(p.FID)
 		return "orphan record removed", nil
 	}
 	if r.live && r.o.h.opens.count(p.FID) == 0 {
-		return "removed, nobody has it open", r.o.destroy(&r.o.child)
+		return "removed, nobody has it open", r.o.txn.Destroy(&r.o.child)
 	}
-	r.o.putOrphan(p.FID)
+	r.o.txn.PutOrphan(p.FID)
 	return "orphan record made: the target's next start removes it", nil
 }
 
@@ -372,14 +373,14 @@ func (r *Repairer) fixOrphan(p *Problem) (string, error) {
 func (r *Repairer) fixSequence(p *Problem) error {
 	o := r.o
 	if p.want == 0 {
-		o.used(p.FID)
+		o.txn.UseFID(p.FID)
 		return nil
 	}
 	next := fid.Seq(p.want)
-	if v, err := r.dev.Get(o.e, o.h.tables.Sequence, o.seqKey(0)); err == nil && len(v) == 16 {
-		next = max(next, record.NextSequence(o.seqKey(0), v))
+	if v, err := r.dev.Get(o.e, o.h.tables.Sequence, record.AppendSequenceKey(nil, 0)); err == nil && len(v) == 16 {
+		next = max(next, record.NextSequence(record.AppendSequenceKey(nil, 0), v))
 	}
-	o.putNextSequence(next)
+	o.txn.PutNextSequence(next)
 	return nil
 }
 
@@ -387,7 +388,7 @@ func (r *Repairer) fixSequence(p *Problem) error {
 func (r *Repairer) fixInode(p *Problem) (string, error) {
 	o := r.o
 	n := &o.child
-	if err := o.get(p.FID, n); err != nil {
+	if err := o.txn.Get(p.FID, n); err != nil {
 		return "", err
 	}
 	done := ""
@@ -395,8 +396,8 @@ func (r *Repairer) fixInode(p *Problem) (string, error) {
 	case ProblemNlink:
 		n.Nlink, done = uint32(p.want), fmt.Sprintf("set to %d", p.want)
 		if r.live && p.want == 0 && o.h.opens.count(n.FID) == 0 {
-			o.deleteOrphan(n.FID)
-			return "removed, nobody has it open", o.destroy(n)
+			o.txn.DeleteOrphan(n.FID)
+			return "removed, nobody has it open", o.txn.Destroy(n)
 		}
 	case ProblemEntries:
 		n.Entries, done = p.want, fmt.Sprintf("set to %d", p.want)
@@ -404,11 +405,10 @@ func (r *Repairer) fixInode(p *Problem) (string, error) {
 		r.relink(n)
 		done = "made anew"
 	case ProblemStamp:
-		o.admitted = n.FID // It is there, and charged.
-		o.put(n, true)
+		o.txn.PutNew(n)
 		return "folder stamped", nil
 	}
-	o.put(n, false)
+	o.txn.Put(n)
 	return done, nil
 }
 

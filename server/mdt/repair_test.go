@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
@@ -78,12 +77,14 @@ func (b *broken) fill(cl *client) {
 
 func (b *broken) publish(fn func(tx *store.Tx, o *op)) {
 	b.t.Helper()
-	h := &Handler{dev: b.dev, tables: b.tb, key: record.HashKeyOf(checkKey), o: Options{Clock: time.Now}}
-	h.registerStats()
-	o := h.begin(env.New(), nil, nil)
+	r, err := NewRepairer(b.dev, b.tb, checkKey)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	o := r.o
 	o.beginTx()
-	fn(o.tx, o)
-	if _, err := b.dev.Publish(o.tx); err != nil {
+	fn(o.txn.Tx, o)
+	if _, err := b.dev.Publish(o.txn.Tx); err != nil {
 		b.t.Fatal(err)
 	}
 }
@@ -91,31 +92,31 @@ func (b *broken) publish(fn func(tx *store.Tx, o *op)) {
 // edit changes an inode's record.
 func (b *broken) edit(name string, fn func(n *record.Inode)) {
 	b.publish(func(_ *store.Tx, o *op) {
-		if err := o.get(b.fids[name], &o.child); err != nil {
+		if err := o.txn.Get(b.fids[name], &o.child); err != nil {
 			b.t.Fatal(err)
 		}
 		fn(&o.child)
-		o.put(&o.child, false)
+		o.txn.Put(&o.child)
 	})
 }
 
 // drop removes an entry and nothing else; counted removes it from its folder's figures too.
 func (b *broken) drop(folder fid.FID, name string, counted bool) {
 	b.publish(func(_ *store.Tx, o *op) {
-		d, _, err := o.find(folder, []byte(name))
+		d, _, err := o.txn.Lookup(folder, []byte(name))
 		if err != nil {
 			b.t.Fatal(err)
 		}
-		o.deleteEntry(folder, &d)
+		o.txn.RemoveEntry(folder, &d)
 		if counted {
-			if err := o.get(folder, &o.folder); err != nil {
+			if err := o.txn.Get(folder, &o.folder); err != nil {
 				b.t.Fatal(err)
 			}
 			nlink := int32(0)
 			if d.IsDir() {
 				nlink = -1
 			}
-			o.delta(&o.folder, nlink, -1)
+			o.txn.UpdateDir(&o.folder, nlink, -1)
 		}
 	})
 }
@@ -127,16 +128,16 @@ func (b *broken) enter(folder fid.FID, d record.Dirent, cookie uint64) {
 	b.publish(func(_ *store.Tx, o *op) {
 		d.Cookie = cookie
 		if cookie == 0 {
-			_, s, _ := o.find(folder, d.Name)
-			d.Cookie = s.cookie
+			_, s, _ := o.txn.Lookup(folder, d.Name)
+			d.Cookie = s.Cookie
 		}
-		o.putEntry(folder, &d)
-		if o.get(folder, &o.folder) == nil {
+		o.txn.PutEntry(folder, &d)
+		if o.txn.Get(folder, &o.folder) == nil {
 			nlink := int32(0)
 			if d.IsDir() {
 				nlink = 1
 			}
-			o.delta(&o.folder, nlink, 1)
+			o.txn.UpdateDir(&o.folder, nlink, 1)
 		}
 	})
 }
@@ -190,13 +191,13 @@ func damages() map[string]damage {
 	stranger := fid.FID{Seq: fid.SeqFirst, OID: 77777}
 	return map[string]damage{
 		"a piece of data goes": {func(b *broken) {
-			b.publish(func(tx *store.Tx, o *op) { tx.Delete(b.tb.Data, o.pieceKey(b.fids["small"], 2)) })
+			b.publish(func(tx *store.Tx, o *op) { tx.Delete(b.tb.Data, o.txn.PieceKey(b.fids["small"], 2)) })
 		}, "data-on-mdt"},
 		"pieces that nobody lists": {func(b *broken) {
 			b.publish(func(tx *store.Tx, o *op) {
 				for _, f := range []fid.FID{b.fids["small"], stranger} {
-					tx.Put(b.tb.Data, o.pieceKey(f, 8), []byte("x"))
-					tx.Put(b.tb.Data, o.pieceKey(f, 9), []byte("x"))
+					tx.Put(b.tb.Data, o.txn.PieceKey(f, 8), []byte("x"))
+					tx.Put(b.tb.Data, o.txn.PieceKey(f, 9), []byte("x"))
 				}
 			})
 		}, "data-on-mdt data-on-mdt"},
@@ -253,8 +254,8 @@ func damages() map[string]damage {
 		"entries of a file": {func(b *broken) {
 			b.enter(b.fids["file"], record.Dirent{Kind: fileKind, Child: b.fids["two"], Name: []byte("x")}, 0)
 		}, "link-count not-a-folder parent-links"},
-		"an orphan record too many":   {func(b *broken) { b.publish(func(_ *store.Tx, o *op) { o.putOrphan(b.fids["file"]) }) }, "orphan-record"},
-		"an orphan record of nothing": {func(b *broken) { b.publish(func(_ *store.Tx, o *op) { o.putOrphan(stranger) }) }, "orphan-record"},
+		"an orphan record too many":   {func(b *broken) { b.publish(func(_ *store.Tx, o *op) { o.txn.PutOrphan(b.fids["file"]) }) }, "orphan-record"},
+		"an orphan record of nothing": {func(b *broken) { b.publish(func(_ *store.Tx, o *op) { o.txn.PutOrphan(stranger) }) }, "orphan-record"},
 		"unlinked without a record": {func(b *broken) {
 			b.drop(b.fids["dir"], "file", true)
 			b.edit("file", func(n *record.Inode) { n.Nlink, n.Links = 0, nil })
@@ -272,7 +273,7 @@ func damages() map[string]damage {
 		}, "missing-root not-a-folder"},
 		"an entry's record": {func(b *broken) {
 			b.publish(func(tx *store.Tx, o *op) {
-				d, _, _ := o.find(b.fids["dir"], []byte("file"))
+				d, _, _ := o.txn.Lookup(b.fids["dir"], []byte("file"))
 				tx.Put(b.tb.Dirent, record.AppendDirentKey(nil, b.fids["dir"], d.Cookie), []byte("\x00hort"))
 			})
 		}, "bad-record lost-inode"},
@@ -312,36 +313,36 @@ func TestEveryDamageIsFoundAndMended(t *testing.T) {
 
 func (b *broken) retype(name string) {
 	b.publish(func(_ *store.Tx, o *op) {
-		d, _, err := o.find(b.fids["dir"], []byte(name))
+		d, _, err := o.txn.Lookup(b.fids["dir"], []byte(name))
 		if err != nil {
 			b.t.Fatal(err)
 		}
 		d.Kind = fileKind
-		o.putRaw(b.fids["dir"], &d)
+		o.txn.PutEntryAsIs(b.fids["dir"], &d)
 	})
 }
 
 func (b *broken) move(name string, to func(cookie uint64) uint64, keep bool) {
 	b.publish(func(_ *store.Tx, o *op) {
-		d, _, err := o.find(b.fids["dir"], []byte(name))
+		d, _, err := o.txn.Lookup(b.fids["dir"], []byte(name))
 		if err != nil {
 			b.t.Fatal(err)
 		}
 		if !keep {
-			o.deleteEntry(b.fids["dir"], &d)
+			o.txn.RemoveEntry(b.fids["dir"], &d)
 		}
 		if keep {
 			first := d
 			first.Run = true
-			o.putRaw(b.fids["dir"], &first)
+			o.txn.PutEntryAsIs(b.fids["dir"], &first)
 		}
 		d.Cookie = to(d.Cookie)
-		o.putRaw(b.fids["dir"], &d)
+		o.txn.PutEntryAsIs(b.fids["dir"], &d)
 		if keep {
-			if err := o.get(b.fids["dir"], &o.folder); err != nil {
+			if err := o.txn.Get(b.fids["dir"], &o.folder); err != nil {
 				b.t.Fatal(err)
 			}
-			o.delta(&o.folder, 0, 1)
+			o.txn.UpdateDir(&o.folder, 0, 1)
 		}
 	})
 }

@@ -9,14 +9,17 @@ import (
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
+	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -67,7 +70,7 @@ type again struct {
 
 // noted sets the recovery bytes of a reply that is about to be published.
 func (o *op) noted(reply rpc.Message) {
-	if o.again.on || o.tx.Empty() {
+	if o.again.on || o.txn.Tx.Empty() {
 		return
 	}
 	size := notesFixed + 8*len(o.deps) + len(o.outcomes)
@@ -191,16 +194,19 @@ func (o *op) refused(err error) error {
 	return fmt.Errorf("%w: a replay: %w", status.Stale, err)
 }
 
-// replayObjects gives o.child exactly the objects of the first run.
-func (o *op) replayObjects() error {
-	if err := o.tmpl.Decode(o.again.entry.Layout); err != nil {
-		return fmt.Errorf("mdt: %w: the layout of a replay: %w", status.Protocol, err)
+// fillLayout returns the layout that has the reserved objects, after adjust if that is not nil, and counts the objects as used. A replay gets
+// exactly the layout of its first run.
+func (o *op) fillLayout(objects *osp.Allocation, adjust func(*layout.Layout)) ([]byte, error) {
+	if !o.again.on {
+		if objects.Fill(&o.tmpl, o.txn.Tx, o.e); adjust != nil {
+			adjust(&o.tmpl)
+		}
+	} else if err := o.tmpl.Decode(o.again.entry.Layout); err != nil {
+		return nil, fmt.Errorf("mdt: %w: the layout of a replay: %w", status.Protocol, err)
+	} else if err := o.h.o.Objects.Replay(o.txn.Tx, o.e, &o.tmpl); err != nil {
+		return nil, err
 	}
-	if err := o.h.o.Objects.Replay(o.tx, o.e, &o.tmpl); err != nil {
-		return err
-	}
-	o.child.Layout = o.encodeLayout(&o.tmpl)
-	return nil
+	return o.txn.EncodeLayout(&o.tmpl), nil
 }
 
 // outcome notes what a report has made of n.
@@ -258,14 +264,14 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 		return err
 	}
 	if b[12]&outcomeClose != 0 {
-		if o.tracks(changelog.Close) {
-			o.trackClosed(f, be.Uint32(b[13:]), be.Uint32(b[17:]))
+		if o.txn.Logs(changelog.Close) {
+			o.txn.LogClose(f, be.Uint32(b[13:]), be.Uint32(b[17:]))
 		}
 		return nil
 	}
 	n := &o.child
-	if err := o.get(f, n); err != nil {
-		if stale(err) {
+	if err := o.txn.Get(f, n); err != nil {
+		if mdd.IsGone(err) {
 			return nil
 		}
 		return err
@@ -278,7 +284,7 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 	if be.Uint32(b[13:]) != n.SetattrGen {
 		if n.SizeValid || written {
 			n.SizeValid = false
-			o.put(n, false)
+			o.txn.Put(n)
 		}
 		return nil
 	}
@@ -291,7 +297,7 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 	if n.Atime.Nsec >= 1e9 || n.Mtime.Nsec >= 1e9 || n.Ctime.Nsec >= 1e9 {
 		return status.Errorf(status.Protocol, "mdt: a replay with times of no clock")
 	}
-	o.put(n, false)
+	o.txn.Put(n)
 	return nil
 }
 
@@ -366,7 +372,7 @@ func (h *Handler) answered(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if p.Writer = p.Writer || p.Flags&record.OTrunc != 0 && !r.Created; p.Writer {
 		p.SetattrGen = r.Attr.GetSetattrGen()
 	}
-	if err := o.reopenOne(&p, true); !stale(err) { // A file that is gone since was made or opened all the same.
+	if err := o.reopenOne(&p, true); !mdd.IsGone(err) { // A file that is gone since was made or opened all the same.
 		return err
 	}
 	return nil
@@ -409,7 +415,7 @@ func (o *op) reopenOne(p *wirepb.Reopen, due bool) error {
 	o.beginTx()
 	n.SizeValid = false
 	n.State |= record.StateWritten
-	o.put(n, false)
-	_, err = target.Publish(o.h.dev, o.tx)
+	o.txn.Put(n)
+	_, err = o.txn.Publish()
 	return target.Status(err)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -306,7 +307,7 @@ func changes(cl *client, rnd *rand.Rand, n int, dirs []fid.FID) {
 		case 9, 10:
 			_, _ = cl.rename(root, p, a, q, b, 0)
 		case 11:
-			_, _ = cl.rename(root, p, a, q, b, []uint32{renameExchange, renameWhiteout}[rnd.IntN(2)])
+			_, _ = cl.rename(root, p, a, q, b, []uint32{mdd.RenameExchange, mdd.RenameWhiteout}[rnd.IntN(2)])
 		case 12:
 			at(func(f fid.FID) {
 				_, _ = cl.setattr(root, f, attr.ValidUID|attr.ValidGID, &wirepb.Attr{Uid: 1000, Gid: uint32(rnd.IntN(3))}, 0)

@@ -1,7 +1,6 @@
 package mdt
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -63,34 +62,24 @@ func (o *op) newSequences() (fid.Seq, store.Transno, error) {
 		return 0, 0, status.Errorf(status.NoSpace, "mdt: %s has handed out all sequences", h.o.Name)
 	}
 	o.beginTx()
-	o.putNextSequence(first + seqBatch)
+	o.txn.PutNextSequence(first + seqBatch)
 	for i := range fid.Seq(seqBatch) {
 		key, v := (&record.Sequence{Seq: first + i, Holder: o.x.UUID}).Encode()
-		o.tx.Put(h.tables.Sequence, key, v)
+		o.txn.Tx.Put(h.tables.Sequence, key, v)
 	}
 	o.xs.mu.Lock()
 	if extra := len(o.xs.seqs) + seqBatch - seqsPerExport; extra > 0 {
 		for _, s := range o.xs.seqs[:extra] {
-			o.tx.Delete(h.tables.Sequence, o.seqKey(s.seq))
+			o.txn.Tx.Delete(h.tables.Sequence, record.AppendSequenceKey(nil, s.seq))
 		}
 		o.xs.seqs = append(o.xs.seqs[:0], o.xs.seqs[extra:]...)
 	}
 	o.xs.mu.Unlock()
-	n, err := target.Publish(h.dev, o.tx)
+	n, err := o.txn.Publish()
 	if err == nil {
 		h.nextSeq += seqBatch
 	}
 	return first, n, err
-}
-
-// putNextSequence puts which sequence is handed out next.
-func (o *op) putNextSequence(next fid.Seq) {
-	key, v := record.EncodeNextSequence(next)
-	o.tx.Put(o.h.tables.Sequence, key, v)
-}
-
-func (o *op) seqKey(s fid.Seq) []byte {
-	return binary.BigEndian.AppendUint64(o.e.Alloc(8)[:0], uint64(s))
 }
 
 // claim takes a FID that the client has chosen for a new inode. unclaim gives it back when the operation fails. One that too
@@ -127,13 +116,6 @@ func (s *export) sequence(seq fid.Seq) *seqUse {
 		}
 	}
 	return nil
-}
-
-// used adds the use of a claimed FID to the transaction.
-func (o *op) used(f fid.FID) {
-	var u record.Use
-	u.Add(f.OID)
-	o.tx.Delta(o.h.tables.Sequence, o.seqKey(f.Seq), u.AppendTo(o.e.Alloc(12)[:0]))
 }
 
 // loadSequences reads who holds which sequences, and where the next one is.
@@ -205,8 +187,8 @@ func (h *Handler) recordSequences(f fid.FID) error {
 	o := h.begin(env.New(), nil, nil)
 	o.beginTx()
 	h.nextSeq = max(h.nextSeq, f.Seq+1)
-	o.putNextSequence(h.nextSeq)
-	_, err := target.Publish(h.dev, o.tx)
+	o.txn.PutNextSequence(h.nextSeq)
+	_, err := o.txn.Publish()
 	h.seqMu.Unlock()
 	for _, x := range h.target.Exports() {
 		s, ok := x.State.(*export)

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -42,7 +42,7 @@ func (o *op) swapLayouts() error {
 	if err := o.lockNamed(f); err != nil {
 		return err
 	}
-	if err := o.get(g, &o.to); err != nil {
+	if err := o.txn.Get(g, &o.to); err != nil {
 		return err
 	}
 	if err := o.maySwap(&o.child, &o.to); err != nil {
@@ -59,13 +59,13 @@ func (o *op) swapLayouts() error {
 		return err
 	}
 	o.beginTx()
-	if err := o.swapObjects(&o.child, &o.to); err != nil {
+	err = o.txn.SwapLayouts(&o.child, &o.to)
+	// A writer of either file has counted bytes that are the other one's now, so its reports are not the whole truth.
+	o.h.opens.taint(f)
+	o.h.opens.taint(g)
+	if err != nil {
 		return err
 	}
-	o.put(&o.child, false)
-	o.put(&o.to, false)
-	o.trackOf(changelog.Layout, o.child.FID)
-	o.trackOf(changelog.Layout, o.to.FID)
 	o.settleGrant(&o.child)
 	if err := o.commitGranted(o.entryReply(&o.child)); err != nil {
 		return err
@@ -93,7 +93,7 @@ func (o *op) maySwap(a, b *record.Inode) error {
 			return err
 		}
 	}
-	if ownerOf(a) != ownerOf(b) {
+	if mdd.OwnerOf(a) != mdd.OwnerOf(b) {
 		return status.Errorf(status.Perm, "mdt: the files %v and %v do not belong to the same user, group and project", a.FID, b.FID)
 	}
 	return nil
@@ -133,32 +133,4 @@ func (o *op) dataVersion(n *record.Inode) (uint64, error) {
 		now += n.Data().Version
 	}
 	return now, nil
-}
-
-// swapObjects exchanges layouts and sizes. A writer of either file has counted bytes that are the other one's now, so its reports are not the whole truth.
-func (o *op) swapObjects(a, b *record.Inode) error {
-	la, lb := &o.tmpl, &o.wish
-	if err := a.DecodeLayout(la); err != nil {
-		return err
-	}
-	if err := b.DecodeLayout(lb); err != nil {
-		return err
-	}
-	la.Change()
-	lb.Change()
-	la.Gen = max(la.Gen, lb.Gen)
-	lb.Gen = la.Gen
-	a.Layout, b.Layout = o.encodeLayout(lb), o.encodeLayout(la)
-	o.h.o.Objects.Chown(o.tx, o.e, lb, objectOwner(a))
-	o.h.o.Objects.Chown(o.tx, o.e, la, objectOwner(b))
-	a.Size, b.Size, a.Blocks, b.Blocks = b.Size, a.Size, b.Blocks, a.Blocks
-	known, written := a.SizeValid && b.SizeValid, (a.State|b.State)&record.StateWritten
-	for _, n := range [...]*record.Inode{a, b} {
-		n.SizeValid = known
-		n.State |= written
-		o.touch(n)
-		o.h.mtimes.forget(n.FID) // The times of the objects that it gets are not its own.
-		o.h.opens.taint(n.FID)
-	}
-	return o.swapData(a, b)
 }

@@ -1,32 +1,26 @@
 package mdt
 
 import (
-	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // unlink removes a name, of a folder if rmdir asks for it.
 func (o *op) unlink() error {
 	m := &o.req.unlink
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	if err := o.as(m.Caller); err != nil {
+	if err := o.decodeAs(m); err != nil {
 		return err
 	}
 	parent, err := o.fid(m.ParentSeq, m.ParentOid)
 	if err != nil {
 		return err
 	}
-	if err := o.cancels(m.Cancels); err != nil {
-		return err
-	}
-	if err := o.throttle(true); err != nil {
+	if err := o.prepare(m.Cancels, true); err != nil {
 		return err
 	}
 	for {
@@ -41,20 +35,17 @@ func (o *op) unlink() error {
 
 // victim finds what a name to remove leads to and checks that the caller may remove it.
 func (o *op) victim(m *wirepb.UnlinkRequest, parent fid.FID) (record.Dirent, error) {
-	if err := o.get(parent, &o.folder); err != nil {
-		return record.Dirent{}, err
-	}
-	if err := record.MaySearch(&o.cred, &o.folder); err != nil {
+	if err := o.txn.GetDir(&o.cred, parent, &o.folder); err != nil {
 		return record.Dirent{}, err
 	}
 	if err := wire.Name(m.Name); err != nil {
 		return record.Dirent{}, err
 	}
-	d, _, err := o.find(parent, m.Name)
+	d, _, err := o.txn.Lookup(parent, m.Name)
 	if err != nil {
 		return record.Dirent{}, err
 	}
-	if err := o.get(d.Child, &o.child); err != nil {
+	if err := o.txn.Get(d.Child, &o.child); err != nil {
 		return record.Dirent{}, err
 	}
 	if err := record.MayDelete(&o.cred, &o.folder, &o.child, m.Rmdir); err != nil {
@@ -69,7 +60,7 @@ func (o *op) victim(m *wirepb.UnlinkRequest, parent fid.FID) (record.Dirent, err
 // tryUnlink makes one attempt; again says that the name led elsewhere once it was locked, or a lock was busy.
 func (o *op) tryUnlink(m *wirepb.UnlinkRequest, parent fid.FID) (again bool, err error) {
 	before, err := o.victim(m, parent)
-	if stale(err) {
+	if mdd.IsGone(err) {
 		return o.goneBehind(parent)
 	}
 	if err != nil {
@@ -77,7 +68,7 @@ func (o *op) tryUnlink(m *wirepb.UnlinkRequest, parent fid.FID) (again bool, err
 	}
 	o.locks.reset()
 	o.locks.folder(parent, ldlm.CW)
-	o.locks.name(parent, o.h.key.Hash(m.Name))
+	o.locks.name(parent, o.h.ns.Key.Hash(m.Name))
 	o.locks.child(before.Child, ldlm.EX, lostName(&o.child), m.Rmdir)
 	if ok, err := o.acquire(); !ok {
 		return true, err
@@ -102,13 +93,10 @@ func lostName(n *record.Inode) ldlm.Bits {
 	return takenName
 }
 
-// stale reports whether an inode was gone.
-func stale(err error) bool { k, ok := err.(status.Kind); return ok && k == status.Stale }
-
 // goneBehind decides after a Stale without locks whether a folder itself is gone (then that is the answer) or the name's
 // inode went between reading the entry and itself (then the operation starts over).
 func (o *op) goneBehind(folder fid.FID) (again bool, err error) {
-	err = o.get(folder, &o.folder)
+	err = o.txn.Get(folder, &o.folder)
 	return err == nil, err
 }
 
@@ -125,16 +113,9 @@ func (o *op) publishUnlink(d *record.Dirent) error {
 		return err
 	}
 	o.beginTx()
-	o.deleteEntry(folder.FID, d)
-	links, kind := int32(0), changelog.Unlink
-	if n.IsDir() {
-		links, kind = -1, changelog.Rmdir
-	}
-	if err := o.unname(n, record.Link{Dir: folder.FID, Name: d.Name}); err != nil {
+	if err := o.txn.Unlink(folder, n, d, o.mayBeOpen(n.FID)); err != nil {
 		return err
 	}
-	o.trackName(kind, n, record.Link{Dir: folder.FID, Name: d.Name})
-	o.delta(folder, links, -1)
 	r := &o.rep.unlink
 	o.putAttr(&o.rep.attr, n)
 	o.putAttr(&o.rep.parent, folder)

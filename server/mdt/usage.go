@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
@@ -33,98 +34,12 @@ type Limits interface {
 	Project(ctx context.Context, project uint32, r *wirepb.StatfsReply)
 }
 
-// charge is a change of usage by the operation's transaction. counted says that it is in the book already.
-type charge struct {
-	accounts *quota.Accounts
-	usage    quota.Usage
-	counted  bool
-}
-
-func ownerOf(n *record.Inode) quota.Owner {
-	return quota.Owner{UID: n.UID, GID: n.GID, Project: n.ProjID}
-}
-
-// usageOf is what an inode counts for here.
-func usageOf(n *record.Inode) quota.Usage { return quota.Usage{Inodes: 1, Bytes: n.Space()} }
-
-// accounts are those of an inode's owner. Most operations of a worker concern the same one.
-func (o *op) accounts(n *record.Inode) *quota.Accounts {
-	if owner := ownerOf(n); o.lastOwner == nil || o.lastBook != o.h.usage || o.lastOwner.Owner != owner {
-		o.lastOwner, o.lastBook = o.h.usage.Of(owner), o.h.usage
-	}
-	return o.lastOwner
-}
-
-// admit charges a new inode to its owner, unless a limit forbids it. Root makes what it wants, and what is replayed was admitted.
-func (o *op) admit(n *record.Inode) error {
-	o.admitted = n.FID
-	if o.h.accounting.off() {
-		return nil
-	}
-	a := o.accounts(n)
-	if o.h.o.Limits == nil || o.cred.Can(attr.CapsQuota) || o.again.on || o.c == nil {
-		o.charge(a, quota.Usage{Inodes: 1}, false)
-		return nil
-	}
-	if err := o.h.accounting.admit(a, o.h.passed); err != nil {
-		return err
-	}
-	o.charge(a, quota.Usage{Inodes: 1}, true)
-	return nil
-}
-
 // passed decides on a new inode of an account that passes its bound.
 func (h *Handler) passed(a *quota.Account, count int64) error {
 	if !h.limited.Has(a.ID.Kind) {
 		return nil
 	}
 	return h.o.Limits.Inode(a, count)
-}
-
-// discharge takes an inode that ends off its owner's usage.
-func (o *op) discharge(n *record.Inode) {
-	if !o.h.accounting.off() {
-		o.charge(o.accounts(n), usageOf(n).Negated(), false)
-	}
-}
-
-// charge enters a change of usage in the transaction, and in the book once that is published.
-func (o *op) charge(a *quota.Accounts, u quota.Usage, counted bool) {
-	o.tx.Delta(o.h.tables.Usage, a.Owner.AppendKey(o.e.Alloc(quota.OwnerSize)[:0]), u.Append(o.e.Alloc(quota.UsageSize)[:0]))
-	o.charges = append(o.charges, charge{a, u, counted})
-}
-
-// charged enters in the book what a published transaction has changed.
-func (o *op) charged() {
-	for _, c := range o.charges {
-		if !c.counted {
-			o.h.accounting.add(c.accounts, c.usage)
-		}
-	}
-	o.charges = o.charges[:0]
-}
-
-// uncharge takes out of the book what no transaction has changed after all.
-func (o *op) uncharge() {
-	for _, c := range o.charges {
-		if c.counted {
-			o.h.accounting.add(c.accounts, c.usage.Negated())
-		}
-	}
-	o.charges = o.charges[:0]
-}
-
-// chown moves an inode's charge. was is its owner before; who is not root needs room under the limits of the new one.
-func (o *op) chown(was *quota.Accounts, n *record.Inode) error {
-	if o.h.accounting.off() || was.Owner == ownerOf(n) {
-		return nil
-	}
-	if err := o.admit(n); err != nil {
-		return err
-	}
-	o.chargeSpace(n, n.Space())
-	o.charge(was, usageOf(n).Negated(), false)
-	return nil
 }
 
 // move is space that a change of owner, or a write, brings to an id: bytes on OSTs, and here.
@@ -136,7 +51,7 @@ type move struct {
 // room tells the quota master which ids get a file's space, and refuses a change by who is not root where one has no room for it. It may wait,
 // so it comes before any lock; moved follows in any case.
 func (o *op) room(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
-	if o.h.o.Limits == nil || o.h.accounting.off() || o.again.on || n.AllBlocks() == 0 {
+	if o.h.o.Limits == nil || o.h.ns.Accounting.Off() || o.again.on || n.AllBlocks() == 0 {
 		return nil
 	}
 	for _, c := range [...]struct {
@@ -208,7 +123,7 @@ func CountInodes(scan func(fn func(k, v []byte) bool) error) (map[quota.Owner]qu
 		if bad != nil {
 			return false
 		}
-		sums[ownerOf(&n)] = sums[ownerOf(&n)].Plus(usageOf(&n))
+		sums[mdd.OwnerOf(&n)] = sums[mdd.OwnerOf(&n)].Plus(mdd.UsageOf(&n))
 		return true
 	})
 	if err = errors.Join(err, bad); err != nil {
@@ -223,10 +138,7 @@ var errNoLimits = status.Errorf(status.NotSupport, "mdt: no quota master here")
 // quotactl hands a tool's request to the quota master.
 func (o *op) quotactl() error {
 	m := &o.req.quotactl
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	if err := o.as(m.Caller); err != nil {
+	if err := o.decodeAs(m); err != nil {
 		return err
 	}
 	if o.h.o.Limits == nil {

@@ -124,3 +124,6 @@ func (d *Dirent) Decode(key, v []byte) error {
 
 // IsDir reports whether the entry's type is that of a directory.
 func (d *Dirent) IsDir() bool { return d.Kind == attr.TypeDir>>12 }
+
+// Entry returns an entry that leads to n under a name. Its cookie and stamp are set when it is inserted.
+func (n *Inode) Entry(name []byte) Dirent { return Dirent{Kind: n.Kind(), Child: n.FID, Name: name} }

@@ -155,6 +155,9 @@ const (
 	ClassDefaultACL
 )
 
+// IsACL reports whether the attribute is one of the two ACLs.
+func (k XattrClass) IsACL() bool { return k == ClassACL || k == ClassDefaultACL }
+
 var prefixes = [...]struct {
 	prefix string
 	class  XattrClass

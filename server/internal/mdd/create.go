@@ -1,0 +1,158 @@
+package mdd
+
+import (
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+)
+
+// CreateArgs describe a new inode.
+type CreateArgs struct {
+	FID fid.FID
+	// Name is ignored with Tmpfile, Symlink for all but symbolic links, and Rdev for all but devices.
+	Name, Symlink []byte
+	Mode, Rdev    uint32
+	// Project counts unless the directory passes on its own.
+	Project uint32
+	// Tmpfile makes an orphan, as O_TMPFILE does; with NoLink it can never get a name. Writer says that the file is opened for writing.
+	Tmpfile, NoLink, Writer bool
+}
+
+// BlankInode returns an inode that root owns, with the link count of one name and all times set to now.
+func BlankInode(f fid.FID, mode uint32, now attr.Time) (n record.Inode) {
+	n.FID, n.Mode, n.Nlink, n.SizeValid = f, mode, 1, true
+	n.Atime, n.Mtime, n.Ctime, n.Btime = now, now, now, now
+	if n.IsDir() {
+		n.Nlink, n.Size = 2, record.DirSize(0)
+	}
+	return n
+}
+
+// NewInode fills n with the first attributes of an inode in dir, as Linux derives them from the caller and the directory, and charges n
+// to its owner. Errors: Perm for a device that the caller may not make, and that of a quota limit. Create stores n.
+// Precondition: record.MayCreate has allowed it.
+func (t *Txn) NewInode(n, dir *record.Inode, a *CreateArgs) error {
+	kind, mode, rdev := a.Mode&attr.TypeMask, a.Mode, uint32(0)
+	switch kind {
+	case attr.TypeDir:
+		mode &= attr.TypeMask | 0o1777
+	case attr.TypeLink:
+		mode = attr.TypeLink | 0o777
+	case attr.TypeChar, attr.TypeBlock:
+		if rdev = a.Rdev; !t.Cred.Checked() && !t.Cred.Can(attr.CapMknod) && (kind != attr.TypeChar || rdev != 0) {
+			return status.Perm
+		}
+	}
+	mode, gid := record.NewOwner(t.Cred, dir, mode)
+	*n = BlankInode(a.FID, mode, t.Now)
+	n.UID, n.GID, n.ProjID, n.Rdev, n.Flags = t.Cred.UID, gid, a.Project, rdev, inheritedFlags(dir.Flags, kind)
+	if dir.Flags&attr.FlagProjInh != 0 {
+		n.ProjID = dir.ProjID
+	}
+	if !a.Tmpfile {
+		n.AddParent(t.Env, record.Link{Dir: dir.FID, Name: a.Name})
+	}
+	if kind == attr.TypeLink {
+		n.Symlink, n.Size = a.Symlink, uint64(len(a.Symlink))
+	} else {
+		t.inheritACL(dir, n)
+	}
+	return t.admit(n)
+}
+
+// Create stores an inode that NewInode has made: its record, its entry in slot s and the directory's delta, or else its orphan record;
+// the use of its FID; the changelog's record. encoded is a file's layout with its objects, or a directory's default layout.
+func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byte) error {
+	switch {
+	case n.IsFile():
+		n.Layout = encoded
+	case n.IsDir() && len(encoded) > 0:
+		n.DefaultLayout = encoded
+	case n.IsDir() && dir.FID != fid.Root: // The root's default is not copied, so that a change of it reaches all that have none of their own.
+		n.DefaultLayout = dir.DefaultLayout
+	}
+	if a.Writer {
+		n.SizeValid = false
+		n.State |= record.StateWritten
+	}
+	if a.Tmpfile {
+		n.Nlink = 0
+		if n.State |= record.StateTmpfile; a.NoLink {
+			n.State |= record.StateNoLink
+		}
+		t.PutOrphan(n.FID)
+	} else {
+		if err := t.InsertEntry(dir.FID, n.Entry(a.Name), s); err != nil {
+			return err
+		}
+		t.UpdateDir(dir, n.DirLinks(), 1)
+		t.LogName(createType(n), n, record.Link{Dir: dir.FID, Name: a.Name})
+	}
+	if t.NS.LateAttrs.On() {
+		t.putBySteps(n)
+	}
+	t.PutNew(n)
+	t.UseFID(n.FID)
+	return nil
+}
+
+// inheritedFlags are the chattr flags that a new inode takes from its directory: ext4's EXT4_FL_INHERITED, by type.
+func inheritedFlags(dir attr.Flags, kind uint32) attr.Flags {
+	switch kind {
+	case attr.TypeDir:
+		return dir & (attr.FlagSync | attr.FlagNoDump | attr.FlagNoAtime | attr.FlagDirSync | attr.FlagProjInh)
+	case attr.TypeFile:
+		return dir & (attr.FlagSync | attr.FlagNoDump | attr.FlagNoAtime)
+	}
+	return dir & (attr.FlagNoDump | attr.FlagNoAtime)
+}
+
+// inheritACL gives a new inode its ACLs, or applies the umask where the directory has no default ACL: posix_acl_create.
+func (t *Txn) inheritACL(dir, n *record.Inode) {
+	def := dir.DefaultACL
+	if len(def) == 0 {
+		n.Mode &^= t.Cred.Umask
+		return
+	}
+	access := record.ACL(t.Env.Copy(def))
+	mode, minimal := access.Inherit(n.Mode)
+	n.Mode = mode
+	if !minimal {
+		n.ACL = access
+		n.HasACL = true
+	}
+	if n.IsDir() {
+		n.DefaultACL = def
+	}
+}
+
+// putBySteps imitates a server that sets a new inode's attributes one after the other, as Lustre did before LU-13239 and LU-12151: it puts the
+// bare inode, then its owner, then its times. The caller's put replaces these within the transaction.
+func (t *Txn) putBySteps(n *record.Inode) {
+	s := &t.step
+	put := func() {
+		t.Tx.Put(t.NS.Tables.Inode, t.key(s.FID), t.encode(s), record.AtOwnStamp)
+	}
+	*s = record.Inode{}
+	s.FID, s.Mode, s.Nlink = n.FID, n.Mode, n.Nlink
+	put()
+	s.UID, s.GID, s.ProjID = n.UID, n.GID, n.ProjID
+	put()
+	s.Atime, s.Mtime, s.Ctime, s.Btime = n.Atime, n.Mtime, n.Ctime, n.Btime
+	put()
+}
+
+// UseFID records that a FID is taken.
+func (t *Txn) UseFID(f fid.FID) {
+	const keySize, deltaSize = 8, 12
+	var u record.Use
+	u.Add(f.OID)
+	t.Tx.Delta(t.NS.Tables.Sequence, record.AppendSequenceKey(t.Env.Alloc(keySize)[:0], f.Seq), u.AppendTo(t.Env.Alloc(deltaSize)[:0]))
+}
+
+// PutNextSequence records which sequence is handed out next.
+func (t *Txn) PutNextSequence(next fid.Seq) {
+	key, v := record.EncodeNextSequence(next)
+	t.Tx.Put(t.NS.Tables.Sequence, key, v)
+}

@@ -1,0 +1,31 @@
+// Package mdd is the name space of a metadata target: inodes, entries, links, attributes, data on the MDT and their quota charges, over
+// a store.KV and a store.Tx. The name is Lustre's, whose MDD stands between the MDT's request handlers and the store.
+//
+// It knows no request, connection or lock. The caller locks, checks permission (the May functions here and in package record), and then
+// builds one transaction with a Txn. Time, credentials and layout are arguments, so a replay is the same call with recorded arguments, and
+// an offline repair needs nothing but a Namespace.
+//
+// Words, besides those of package record:
+//
+//   - origin: who makes a change, and when.
+//   - slot: the place where a new entry goes. It has nothing to do with a reply slot.
+//   - orphan: an inode without a name that somebody has open, or that O_TMPFILE made.
+//   - charge: a change of an owner's usage. book: the usage in memory, which limits are checked against.
+//   - writer: a client that may hold bytes of a file which the size in its record does not count. size report: its statement of size and times.
+//
+// Invariant: every entry leads to an inode whose parent links name it (while the links fit their bound), and a file has as
+// many links as entries that lead to it.
+//
+// Invariant: a directory's entry count, nlink and content stamp are those of its entries, in every committed state.
+//
+// Invariant: an inode without a name has an orphan record, and no other inode has one.
+//
+// Invariant: the table data has exactly the pieces that inodes list.
+//
+// Invariant: the table usage, the changelog and the logs for the OSTs change in the transaction of their cause.
+//
+// Precondition of every change: the caller keeps others from changing what it has read until the transaction is published. Only UpdateDir
+// may run side by side on one directory. A Txn does not see its own steps, and never waits but for a page of the store.
+//
+// MtimeMarks.mu is taken alone.
+package mdd

@@ -1,0 +1,176 @@
+package mdd
+
+import (
+	"bytes"
+	"errors"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/store"
+)
+
+// EntryID names an entry by its place.
+type EntryID struct {
+	Dir    fid.FID
+	Cookie uint64
+}
+
+func (t *Txn) entryKey(dir fid.FID, cookie uint64) []byte {
+	return record.AppendDirentKey(t.Env.Alloc(record.DirentKeySize)[:0], dir, cookie)
+}
+
+// EntryAt reads the entry with a cookie, which may be a placeholder without a name; NotExist if there is none.
+func (t *Txn) EntryAt(dir fid.FID, cookie uint64) (d record.Dirent, err error) {
+	key := t.entryKey(dir, cookie)
+	v, err := t.NS.KV.Get(t.Env, t.NS.Tables.Dirent, key)
+	if errors.Is(err, store.ErrNotFound) {
+		return d, status.NotExist
+	}
+	if err == nil {
+		err = d.Decode(key, v)
+	}
+	return d, err
+}
+
+// Slot is where a new entry goes.
+type Slot struct {
+	Cookie uint64
+	run    bool
+	// mark says that first, ordinal 0 of the run, has to be told that it has more now.
+	mark  bool
+	first record.Dirent
+}
+
+// entryScan looks for one name among the entries of its hash. Its fn is bound once, so that a lookup makes no closure.
+type entryScan struct {
+	fn    func(key, value []byte) bool
+	name  []byte
+	found bool
+	entry record.Dirent
+	err   error
+	used  [record.Ordinals / 64]uint64
+	count int
+}
+
+func (s *entryScan) visit(key, value []byte) bool {
+	var d record.Dirent
+	if s.err = d.Decode(key, value); s.err != nil {
+		return false
+	}
+	if len(d.Name) == 0 {
+		return true
+	}
+	o := key[len(key)-1] & (record.Ordinals - 1)
+	s.used[o/64] |= 1 << (o % 64)
+	s.count++
+	if !bytes.Equal(d.Name, s.name) {
+		return true
+	}
+	s.entry, s.found = d, true
+	s.entry.Name = s.name
+	return false
+}
+
+// Lookup finds a name in a directory; the entry's Name is the argument. Without the name the error is NotExist, and the slot is where its
+// entry would go.
+func (t *Txn) Lookup(dir fid.FID, name []byte) (record.Dirent, Slot, error) {
+	h := t.NS.Key.Hash(name)
+	d, err := t.EntryAt(dir, h.Cookie(0))
+	if err != nil {
+		return record.Dirent{}, Slot{Cookie: h.Cookie(0)}, err
+	}
+	if bytes.Equal(d.Name, name) {
+		d.Name = name
+		return d, Slot{}, nil
+	}
+	if !d.Run {
+		return record.Dirent{}, Slot{Cookie: h.Cookie(1), mark: true, first: d}, status.NotExist
+	}
+	return t.lookupInRun(dir, name, &d)
+}
+
+// lookupInRun looks a name up among the entries of its hash. first is ordinal 0.
+func (t *Txn) lookupInRun(dir fid.FID, name []byte, first *record.Dirent) (record.Dirent, Slot, error) {
+	h := t.NS.Key.Hash(name)
+	s := &t.scan
+	s.name, s.found, s.err, s.count = name, false, nil, 0
+	clear(s.used[:])
+	from := t.entryKey(dir, h.Cookie(0))
+	to := t.entryKey(dir, h.Cookie(0)+record.Ordinals)
+	if err := t.NS.KV.Scan(t.Env, t.NS.Tables.Dirent, from, to, s.fn); err != nil {
+		return record.Dirent{}, Slot{}, err
+	}
+	switch {
+	case s.err != nil:
+		return record.Dirent{}, Slot{}, s.err
+	case s.found:
+		return s.entry, Slot{}, nil
+	case s.count >= record.Ordinals:
+		return record.Dirent{}, Slot{}, status.NotExist
+	}
+	for i := range record.Ordinals {
+		if s.used[i/64]&(1<<(i%64)) == 0 {
+			return record.Dirent{}, Slot{Cookie: h.Cookie(i), run: i == 0 && first.Run}, status.NotExist
+		}
+	}
+	panic("mdt: no free ordinal")
+}
+
+// InsertEntry adds entry d in the slot that Lookup has found for its name; NoSpace if the name's run is full. It leaves the
+// directory's counts to UpdateDir.
+func (t *Txn) InsertEntry(dir fid.FID, d record.Dirent, s *Slot) error {
+	if s.Cookie == 0 {
+		t.NS.HashRunsFull.Add(1)
+		return status.Errorf(status.NoSpace, "mdt: %d names of %v have the hash of the new one", record.Ordinals, dir)
+	}
+	if s.mark {
+		s.first.Run = true
+		t.PutEntryAsIs(dir, &s.first)
+	}
+	d.Cookie, d.Run = s.Cookie, s.run
+	t.PutEntry(dir, &d)
+	return nil
+}
+
+// PutEntry adds an entry at its cookie, stamped with the transaction.
+func (t *Txn) PutEntry(dir fid.FID, d *record.Dirent) {
+	d.Stamp = record.Stamp{Client: t.Client}
+	key := t.entryKey(dir, d.Cookie)
+	value := d.AppendTo(t.Env.Alloc(record.DirentFixed + len(d.Name))[:0])
+	t.Tx.Put(t.NS.Tables.Dirent, key, value, record.DirentAtStamp)
+}
+
+// PutEntryAsIs adds an entry at its cookie, with the stamp that it has.
+func (t *Txn) PutEntryAsIs(dir fid.FID, d *record.Dirent) {
+	key := t.entryKey(dir, d.Cookie)
+	t.Tx.Put(t.NS.Tables.Dirent, key, d.AppendTo(t.Env.Alloc(record.DirentFixed + len(d.Name))[:0]))
+}
+
+// RemoveEntry removes an entry, and leaves the directory's counts to UpdateDir. Ordinal 0 of a longer run stays as a placeholder.
+func (t *Txn) RemoveEntry(dir fid.FID, d *record.Dirent) {
+	t.Removed = append(t.Removed, EntryID{dir, d.Cookie})
+	if d.Run && d.Cookie%record.Ordinals == 0 {
+		t.PutEntry(dir, &record.Dirent{Cookie: d.Cookie, Run: true})
+		return
+	}
+	t.Tx.Delete(t.NS.Tables.Dirent, t.entryKey(dir, d.Cookie))
+}
+
+// LeadsTo reports whether a name leads to f now.
+func (t *Txn) LeadsTo(dir fid.FID, name []byte, f fid.FID) bool {
+	d, _, err := t.Lookup(dir, name)
+	return err == nil && d.Child == f
+}
+
+// FreeSlot returns where a new entry of a name goes; Exist if the directory has the name.
+func (t *Txn) FreeSlot(dir fid.FID, name []byte) (Slot, error) {
+	_, free, err := t.Lookup(dir, name)
+	switch {
+	case err == nil:
+		return free, status.Exist
+	case errors.Is(err, status.NotExist):
+		return free, nil
+	}
+	return free, err
+}

@@ -1,0 +1,127 @@
+package mdd
+
+import (
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/changelog"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+)
+
+// MayLink checks that c may give n a name in dir, as vfs_link of Linux does.
+func MayLink(c *attr.Cred, dir, n *record.Inode) error {
+	if err := record.MayCreate(c, dir); err != nil {
+		return err
+	}
+	switch {
+	case n.Flags&(attr.FlagAppend|attr.FlagImmutable) != 0, n.IsDir():
+		return status.Perm
+	case n.Nlink == 0 && (n.State&record.StateTmpfile == 0 || n.State&record.StateNoLink != 0):
+		return status.NotExist
+	case n.Nlink >= attr.LinkMax:
+		return status.TooManyLink
+	case dir.Flags&attr.FlagProjInh != 0 && dir.ProjID != n.ProjID:
+		return status.CrossDevice
+	}
+	return nil
+}
+
+// AddLink gives n a name in dir, in slot s. An orphan of O_TMPFILE stops being one.
+// Precondition: MayLink has allowed it.
+func (t *Txn) AddLink(dir, n *record.Inode, name []byte, s *Slot) error {
+	if err := t.InsertEntry(dir.FID, n.Entry(name), s); err != nil {
+		return err
+	}
+	kind, l := changelog.Hardlink, record.Link{Dir: dir.FID, Name: name}
+	if n.Nlink == 0 {
+		kind = createType(n)
+		t.DeleteOrphan(n.FID)
+		n.State &^= record.StateTmpfile
+	}
+	n.Nlink++
+	t.Touch(n)
+	n.AddParent(t.Env, l)
+	t.Put(n)
+	t.LogName(kind, n, l)
+	t.UpdateDir(dir, 0, 1)
+	return nil
+}
+
+// Unlink removes dir's entry d, which leads to n. open is as for DropLink.
+// Precondition: record.MayDelete has allowed it, and n has no entries.
+func (t *Txn) Unlink(dir, n *record.Inode, d *record.Dirent, open bool) error {
+	kind, l := changelog.Unlink, record.Link{Dir: dir.FID, Name: d.Name}
+	if n.IsDir() {
+		kind = changelog.Rmdir
+	}
+	t.RemoveEntry(dir.FID, d)
+	if err := t.DropLink(n, l, open); err != nil {
+		return err
+	}
+	t.LogName(kind, n, l)
+	t.UpdateDir(dir, -n.DirLinks(), -1)
+	return nil
+}
+
+// DropLink takes a name off inode n, and leaves the entry to the caller. With its last name n is destroyed, or becomes an orphan if open
+// says that a client may have it open.
+func (t *Txn) DropLink(n *record.Inode, l record.Link, open bool) error {
+	t.Touch(n)
+	if n.Nlink--; n.IsDir() {
+		n.Nlink = 0
+	}
+	switch {
+	case n.Nlink > 0:
+		if err := n.DropParent(t.Env, l); err != nil {
+			return err
+		}
+	case open:
+		n.Links = nil
+		t.PutOrphan(n.FID)
+	default:
+		return t.Destroy(n)
+	}
+	t.Put(n)
+	return nil
+}
+
+// PutOrphan records that an inode has no name.
+func (t *Txn) PutOrphan(f fid.FID) {
+	v := t.Env.Alloc(1)
+	v[0] = record.OrphanVersion
+	t.Tx.Put(t.NS.Tables.Orphan, t.key(f), v)
+	t.NS.Orphans.Add(1)
+}
+
+// DeleteOrphan removes an inode's orphan record.
+func (t *Txn) DeleteOrphan(f fid.FID) {
+	t.Tx.Delete(t.NS.Tables.Orphan, t.key(f))
+	t.NS.Orphans.Add(-1)
+}
+
+// Destroy removes an inode: its record, xattrs, data and charge. It logs the end of its objects for the OSTs.
+func (t *Txn) Destroy(n *record.Inode) error {
+	t.Died = append(t.Died, n.FID)
+	t.NS.Mtimes.Forget(n.FID)
+	if !t.NS.Accounting.Off() {
+		t.charge(t.Accounts(n), UsageOf(n).Negated(), false)
+	}
+	t.Tx.Delete(t.NS.Tables.Inode, t.key(n.FID))
+	for x, err := range n.Xattrs.All {
+		if err != nil {
+			return err
+		}
+		if x.Large {
+			t.Tx.Delete(t.NS.Tables.Xattr, t.XattrKey(n.FID, x.Name))
+		}
+	}
+	t.deletePieces(n)
+	if !n.IsFile() || len(n.Layout) == 0 {
+		return nil
+	}
+	if err := n.DecodeLayout(&t.tmpl); err != nil {
+		return err
+	}
+	t.NS.Objects.Destroy(t.Tx, t.Env, &t.tmpl)
+	return nil
+}

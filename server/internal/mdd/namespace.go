@@ -1,0 +1,132 @@
+package mdd
+
+import (
+	"fmt"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/stats"
+	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/store"
+)
+
+// Tables are the indices of the name space's tables among the device's.
+type Tables struct {
+	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data store.Table
+}
+
+// Objects logs in a transaction what the OSTs have to be told once that is on disk.
+type Objects interface {
+	// Destroy logs the end of the objects of l.
+	Destroy(tx *store.Tx, e *env.Env, l *layout.Layout)
+	// Chown logs that the objects of l belong to a file and are charged to its owner.
+	Chown(tx *store.Tx, e *env.Env, l *layout.Layout, file fid.FID, owner quota.Owner)
+}
+
+// Namespace is what all transactions on one name space share. Its fields are set before the first transaction.
+type Namespace struct {
+	KV     store.KV
+	Tables Tables
+	Key    record.HashKey
+	// Publish publishes a transaction on KV.
+	Publish func(*store.Tx) (store.Transno, error)
+	// Objects and Changelog may be nil for an offline repair, which uses neither.
+	Objects   Objects
+	Changelog *mddlog.Log
+
+	// Usage is the book of inodes and of bytes on the MDT. OverBound decides whether an account may have count inodes, which is above
+	// its bound, and waits for nothing. Without OverBound there are no limits.
+	Usage      *quota.Book
+	OverBound  func(a *quota.Account, count int64) error
+	Accounting Accounting
+	Mtimes     MtimeMarks
+
+	// HashRunsFull counts the names refused because their run was full, Orphans the orphan records.
+	HashRunsFull *stats.Counter
+	Orphans      *stats.Gauge
+	// LateAttrs is a control for benchmarks (see putBySteps), and may be nil.
+	LateAttrs *stats.Control
+}
+
+// New returns the name space on kv, with an empty book and metrics that are registered nowhere. key has the 16 bytes that key the hash of names.
+func New(kv store.KV, tables Tables, key []byte, publish func(*store.Tx) (store.Transno, error)) (*Namespace, error) {
+	if len(key) != 16 {
+		return nil, fmt.Errorf("the key of names has %d bytes, want 16", len(key))
+	}
+	return &Namespace{KV: kv, Tables: tables, Key: record.HashKeyOf(key), Publish: publish, Usage: quota.NewBook(nil),
+		HashRunsFull: &stats.Counter{}, Orphans: &stats.Gauge{}}, nil
+}
+
+// Origin is who makes a change, and when. A replay passes the Origin of its first run.
+type Origin struct {
+	Now attr.Time
+	// Client goes into stamps; 0 is the target itself.
+	Client uint64
+	// Cred is nil for a change that no caller has asked for. The changelog records it, with Job and the client's address NID.
+	Cred     *attr.Cred
+	Job, NID []byte
+	// Replay exempts from quota limits, which the first run has passed.
+	Replay bool
+}
+
+// Txn reads a name space and builds one transaction after the other. It belongs to one goroutine and reuses its memory. What it reads lies
+// in the memory of Env. Reading needs Bind; changing needs Begin too, and ends with Publish, Published or Abort.
+type Txn struct {
+	NS  *Namespace
+	Env *env.Env
+	Tx  *store.Tx
+	Origin
+	// Died are the inodes that the transaction ends, Removed the entries that it takes away.
+	Died    []fid.FID
+	Removed []EntryID
+
+	charges []charge
+	// lastOwner caches the accounts looked up last, in lastBook.
+	lastOwner *quota.Accounts
+	lastBook  *quota.Book
+
+	// Scratch memory. step is an inode on a walk towards the root, or a rename's whiteout.
+	step      record.Inode
+	tmpl      layout.Layout
+	layoutBuf []byte
+	scan      entryScan
+	draft     draft
+}
+
+// NewTxn returns a Txn that is bound to ns and to an Env of its own.
+func (ns *Namespace) NewTxn() *Txn {
+	t := &Txn{}
+	t.Bind(ns, env.New())
+	return t
+}
+
+// Bind readies t, which may be the zero value, to read ns with the memory of e.
+func (t *Txn) Bind(ns *Namespace, e *env.Env) {
+	t.NS, t.Env, t.Tx, t.Died = ns, e, nil, t.Died[:0]
+	if t.scan.fn == nil {
+		t.scan.fn = t.scan.visit
+	}
+}
+
+// Begin starts an empty transaction, and aborts one that was not published.
+func (t *Txn) Begin(by Origin) {
+	t.Abort()
+	t.Origin, t.Tx = by, t.NS.KV.Begin(t.Env)
+	t.Died, t.Removed = t.Died[:0], t.Removed[:0]
+}
+
+// Publish publishes the transaction, and calls Published. For an empty one it does nothing and returns 0.
+func (t *Txn) Publish() (store.Transno, error) {
+	if t.Tx.Empty() {
+		return 0, nil
+	}
+	n, err := t.NS.Publish(t.Tx)
+	if err == nil {
+		t.Published()
+	}
+	return n, err
+}

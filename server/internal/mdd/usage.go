@@ -1,0 +1,161 @@
+package mdd
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/quota"
+)
+
+// Accounting is how inodes are charged. All ways but the first, its zero value, are for measuring that cost in file systems made for it.
+type Accounting struct {
+	way atomic.Int32
+	one quota.OneLock
+}
+
+// Ways of accounting.
+const (
+	// accountByID: an operation touches the counters of its own ids.
+	accountByID = iota
+	// accountNothing: neither accounting nor limits.
+	accountNothing
+	// accountOneLock: all ids are behind one lock, as in kernels before the field's LU-3966.
+	accountOneLock
+)
+
+var accountingWays = [...]string{accountByID: "on", accountNothing: "off", accountOneLock: "lock"}
+
+// Off reports whether there is neither accounting nor limits.
+func (a *Accounting) Off() bool { return a.way.Load() == accountNothing }
+
+func (a *Accounting) admit(acc *quota.Accounts, over func(*quota.Account, int64) error) error {
+	if a.way.Load() == accountOneLock {
+		return a.one.Admit(acc, 1, over)
+	}
+	return acc.Admit(1, over)
+}
+
+func (a *Accounting) add(acc *quota.Accounts, u quota.Usage) {
+	if a.way.Load() == accountOneLock {
+		a.one.Add(acc, u.Bytes, u.Inodes)
+		return
+	}
+	acc.Add(u.Bytes, u.Inodes)
+}
+
+// Register enters the parameter by which a benchmark chooses the way. The books stay right if what is made while accounting is off is removed
+// before it is on again.
+func (a *Accounting) Register(r *stats.Registry, path string) {
+	r.Param(path, "on, off or lock: how inodes are charged, for benchmarks.",
+		func() string { return accountingWays[a.way.Load()] }, func(text string) error {
+			for i, w := range accountingWays {
+				if w == text {
+					a.way.Store(int32(i))
+					return nil
+				}
+			}
+			return fmt.Errorf("%q is not on, off or lock", text)
+		})
+}
+
+// charge is a change of usage by the operation's transaction. counted says that it is in the book already.
+type charge struct {
+	accounts *quota.Accounts
+	usage    quota.Usage
+	counted  bool
+}
+
+// OwnerOf is whom an inode is charged to.
+func OwnerOf(n *record.Inode) quota.Owner {
+	return quota.Owner{UID: n.UID, GID: n.GID, Project: n.ProjID}
+}
+
+// UsageOf is what an inode counts for here.
+func UsageOf(n *record.Inode) quota.Usage { return quota.Usage{Inodes: 1, Bytes: n.Space()} }
+
+// Accounts returns those of an inode's owner. The last ones are cached, since most operations of a worker concern one owner.
+func (t *Txn) Accounts(n *record.Inode) *quota.Accounts {
+	if owner := OwnerOf(n); t.lastOwner == nil || t.lastBook != t.NS.Usage || t.lastOwner.Owner != owner {
+		t.lastOwner, t.lastBook = t.NS.Usage.Of(owner), t.NS.Usage
+	}
+	return t.lastOwner
+}
+
+// admit charges a new inode to its owner, unless a quota limit forbids it. Root and replays are exempt from limits.
+func (t *Txn) admit(n *record.Inode) error {
+	if t.NS.Accounting.Off() {
+		return nil
+	}
+	a := t.Accounts(n)
+	if t.NS.OverBound == nil || t.Cred.Can(attr.CapsQuota) || t.Replay {
+		t.charge(a, quota.Usage{Inodes: 1}, false)
+		return nil
+	}
+	if err := t.NS.Accounting.admit(a, t.NS.OverBound); err != nil {
+		return err
+	}
+	t.charge(a, quota.Usage{Inodes: 1}, true)
+	return nil
+}
+
+// charge enters a change of usage in the transaction, and in the book once that is published.
+func (t *Txn) charge(a *quota.Accounts, u quota.Usage, counted bool) {
+	t.Tx.Delta(t.NS.Tables.Usage, a.Owner.AppendKey(t.Env.Alloc(quota.OwnerSize)[:0]), u.Append(t.Env.Alloc(quota.UsageSize)[:0]))
+	t.charges = append(t.charges, charge{a, u, counted})
+}
+
+// Published enters the transaction's charges in the book. It is for a caller that has published Tx itself.
+func (t *Txn) Published() {
+	for _, c := range t.charges {
+		if !c.counted {
+			t.NS.Accounting.add(c.accounts, c.usage)
+		}
+	}
+	t.charges = t.charges[:0]
+}
+
+// Abort takes back from the book what an unpublished transaction has entered in advance. After Published it does nothing.
+func (t *Txn) Abort() {
+	for _, c := range t.charges {
+		if c.counted {
+			t.NS.Accounting.add(c.accounts, c.usage.Negated())
+		}
+	}
+	t.charges = t.charges[:0]
+}
+
+// chown moves an inode's charge. was is its owner before; who is not root needs room under the limits of the new one.
+func (t *Txn) chown(was *quota.Accounts, n *record.Inode) error {
+	if t.NS.Accounting.Off() || was.Owner == OwnerOf(n) {
+		return nil
+	}
+	if err := t.admit(n); err != nil {
+		return err
+	}
+	t.ChargeSpace(n, n.Space())
+	t.charge(was, UsageOf(n).Negated(), false)
+	return nil
+}
+
+// ChargeSpace charges n's owner for bytes on the MDT, which may be negative. Growth enters the book at once, because its quota reservation
+// ends before the transaction is published.
+func (t *Txn) ChargeSpace(n *record.Inode, bytes int64) {
+	if bytes == 0 || t.NS.Accounting.Off() {
+		return
+	}
+	a, u := t.Accounts(n), quota.Usage{Bytes: bytes}
+	if bytes > 0 {
+		t.NS.Accounting.add(a, u)
+	}
+	t.charge(a, u, bytes > 0)
+}
+
+// Charge charges a new inode to its owner without regard to limits.
+func (t *Txn) Charge(n *record.Inode) {
+	if !t.NS.Accounting.Off() {
+		t.charge(t.Accounts(n), UsageOf(n), false)
+	}
+}
