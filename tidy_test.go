@@ -46,6 +46,7 @@ var floors = map[string]place{
 	"server/internal/mdd/record":    {floor: 2},
 	"server/internal/mdd/changelog": {floor: 3},
 	"server/internal/mdd":           {floor: 4},
+	"server/internal/mdd/fsck":      {floor: 4, beside: []string{"server/internal/mdd"}},
 
 	"fs/auth": {floor: 3, beside: []string{"fs/rpc"}}, "server/authority": {floor: 4},
 	"server/nodemap": {floor: 3, beside: []string{"fs/rpc"}},

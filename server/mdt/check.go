@@ -2,48 +2,21 @@ package mdt
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"hash/maphash"
-	"sort"
+	"time"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/internal/mdd"
-	"github.com/strakefs/strake/server/internal/mdd/record"
-	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/server/internal/mdd/fsck"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
-// A Checker holds an MDT's records against the invariants of doc.go. It goes over the inodes, then over everything that
-// speaks of them, then over the inodes once more: what has the same record both times did not change in between, since every
-// change of an inode's names, and of a folder's entries, is in its record. So on a running target it knows what it is sure of.
-//
-// It keeps nodeBytes for each inode, an inode with values in the xattr table or with more names than fit its record some more,
-// and each problem.
-type Checker struct {
-	o     CheckOptions
-	key   *record.HashKey
-	seed  maphash.Seed
-	nodes nodeTable
-	n     record.Inode
-	tmpl  layout.Layout
-	walk  entryWalk
-	// large counts what is in the xattr table by inode; full holds the links of inodes that may not name all.
-	large map[uint32]*largeXattrs
-	full  map[uint32]map[uint64]struct{}
-	uses  map[fid.Seq]*record.Use
-	// nextSeq is the next sequence that the target would hand out.
-	nextSeq fid.Seq
-	missing map[fid.FID]bool // folders whose entries are there
-	stray   fid.FID          // the last inode of which there is data alone
-	found   []*Problem
-	files   uint64
-	// charged is the table of usage before the inodes were looked at, owned how many there were.
-	charged, owned map[quota.Owner]quota.Usage
-}
+// Checker holds an MDT's records against their invariants: Check, or Inodes, Names and Finish in turn. Package server/internal/mdd/fsck does the work.
+type Checker struct{ *checker }
+
+type checker = fsck.Checker
 
 // CheckOptions of a Checker.
 type CheckOptions struct {
@@ -58,277 +31,62 @@ type CheckOptions struct {
 }
 
 // File is a regular file as the checker found it. Layout is valid during the call.
-type File struct {
-	FID               fid.FID
-	UID, GID, Project uint32
-	Size              uint64
-	SizeValid         bool
-	Layout            *layout.Layout
-	// DataSize is where its bytes on the MDT end.
-	DataSize uint64
-}
+type File fsck.File
 
 // NewChecker makes a checker.
 func NewChecker(o CheckOptions) *Checker {
-	c := &Checker{o: o, seed: maphash.MakeSeed(), large: map[uint32]*largeXattrs{}, full: map[uint32]map[uint64]struct{}{},
-		uses: map[fid.Seq]*record.Use{}, nextSeq: fid.SeqFirst, missing: map[fid.FID]bool{}, owned: map[quota.Owner]quota.Usage{}}
-	if len(o.Key) == 16 {
-		k := record.HashKeyOf(o.Key)
-		c.key = &k
+	adapt := func(fn func(*File)) func(*fsck.File) {
+		if fn == nil {
+			return nil
+		}
+		return func(f *fsck.File) { fn((*File)(f)) }
 	}
-	c.walk.c = c
-	return c
+	return &Checker{fsck.NewChecker(fsck.Options{Records: o.Records, Tables: mdd.Tables(o.Tables), Key: o.Key, File: adapt(o.File), Again: adapt(o.Again)})}
 }
 
 // Check runs all of it.
 func (c *Checker) Check(ctx context.Context) ([]*Problem, error) {
-	if err := c.Inodes(ctx); err != nil {
-		return nil, err
-	}
-	if err := c.Names(ctx); err != nil {
-		return nil, err
-	}
-	return c.Finish(ctx)
-}
-
-// Count is the number of inodes and of regular files with objects.
-func (c *Checker) Count() (inodes, files uint64) { return uint64(c.nodes.n), c.files }
-
-// Known reports whether an inode was there, and whether its record could be read.
-func (c *Checker) Known(f fid.FID) (there, good bool) {
-	i := c.find(f)
-	if i < 0 {
-		return false, false
-	}
-	return true, c.nodes.at(i).flags&nodeBad == 0
-}
-
-// Used reports whether a FID was ever given to an inode that reached the disk, as far as sequences that clients still hold
-// tell: of others every FID counts as used.
-func (c *Checker) Used(f fid.FID) bool {
-	u, ok := c.uses[f.Seq]
-	return !ok || u.Has(f.OID)
-}
-
-func (c *Checker) add(p *Problem) { c.found = append(c.found, p) }
-
-// bad reports a record that cannot be read.
-func (c *Checker) bad(t store.Table, k []byte, f fid.FID, err error) {
-	c.add(&Problem{Kind: ProblemRecord, Table: t, RecordKey: string(k), FID: f, Detail: err.Error(), Settled: true})
-}
-
-// node is what the checker keeps of an inode.
-type node struct {
-	ino uint64
-	// links is the sum of the hashes of its names less those of its parent links.
-	links uint64
-	// content is the stamp of a folder's content, latest the latest stamp of its entries.
-	content, latest uint64
-	sum             uint32 // hash of the record
-	names, nlink    uint32
-	entries, listed uint32 // of a folder: by its record, and found
-	subdirs         uint32
-	pieces          uint32 // the sum of the hashes of those that it lists, less those found
-	parent          uint32 // of a folder: where its name is
-	kind            uint8  // d_type
-	flags           uint8
-}
-
-// Flags of a node.
-const (
-	nodeBad     = 1 << iota // its record does not decode
-	nodeOrphan              // has an orphan record
-	nodeStable              // its record has not changed
-	nodeFull                // may have more names than links
-	nodeBlurred             // a folder with entries that could not be read
-	nodeSafe                // leads to the root, or to what is reported
-	nodeWalked              // on the way that is being walked
-)
-
-func (n *node) fid() fid.FID { return fid.FromIno(n.ino) }
-func (n *node) isDir() bool  { return uint32(n.kind) == attr.DirentType(attr.TypeDir) }
-
-const nodeChunk = 1 << 13
-
-// nodeTable is the nodes in the order of their FIDs, in chunks that never move.
-type nodeTable struct {
-	chunks [][]node
-	n      int
-}
-
-func (t *nodeTable) at(i int) *node { return &t.chunks[i/nodeChunk][i%nodeChunk] }
-
-func (t *nodeTable) add(x node) int {
-	if t.n%nodeChunk == 0 {
-		t.chunks = append(t.chunks, make([]node, 0, nodeChunk))
-	}
-	last := len(t.chunks) - 1
-	t.chunks[last] = append(t.chunks[last], x)
-	t.n++
-	return t.n - 1
-}
-
-// find gives the index of an inode, -1 without one.
-func (c *Checker) find(f fid.FID) int {
-	if !f.IsFile() {
-		return -1
-	}
-	ino := f.Ino()
-	t := &c.nodes
-	i := sort.Search(t.n, func(i int) bool { return t.at(i).ino >= ino })
-	if i < t.n && t.at(i).ino == ino {
-		return i
-	}
-	return -1
-}
-
-// Inodes goes over the inodes for the first time.
-func (c *Checker) Inodes(ctx context.Context) error {
-	var err error
-	if c.charged, err = c.charges(ctx); err != nil {
-		return err
-	}
-	err = c.o.Records.Scan(ctx, c.o.Tables.Inode, nil, func(k, v []byte) bool {
-		f, err := record.ParseInodeKey(k)
-		if err != nil {
-			c.bad(c.o.Tables.Inode, k, fid.FID{}, err)
-			return true
-		}
-		c.inode(f, v)
-		return true
-	})
-	if err != nil {
-		return fmt.Errorf("mdt: check: inodes: %w", err)
-	}
-	return nil
-}
-
-func (c *Checker) inode(f fid.FID, v []byte) {
-	x := node{ino: f.Ino(), sum: uint32(maphash.Bytes(c.seed, v))}
-	n := &c.n
-	err := n.Decode(f, v)
-	if err == nil {
-		err = n.Verify(&c.tmpl)
-	}
-	if err != nil {
-		c.bad(c.o.Tables.Inode, f.AppendKey(nil), f, err)
-		x.flags = nodeBad
-		c.nodes.add(x)
-		return
-	}
-	c.owned[mdd.OwnerOf(n)] = c.owned[mdd.OwnerOf(n)].Plus(mdd.UsageOf(n))
-	d := n.Data()
-	for piece := range d.Records {
-		x.pieces += c.pieceSum(piece)
-	}
-	x.kind, x.nlink, x.content = n.Kind(), n.Nlink, uint64(n.Content.Transno)
-	x.entries = uint32(min(n.Entries, 1<<32-1))
-	if len(n.Links) >= record.LinksMax-record.LinkSizeMax {
-		x.flags |= nodeFull
-	}
-	i := c.nodes.add(x)
-	c.links(i, n.Links)
-	c.xattrs(i, n.Xattrs)
-	if n.IsFile() && len(n.Layout) > 0 {
-		c.files++
-		if c.o.File != nil {
-			c.o.File(c.file(n))
-		}
-	}
-}
-
-// file is what Inodes and Finish tell of a regular file. Precondition: its layout is in c.tmpl.
-func (c *Checker) file(n *record.Inode) *File {
-	return &File{FID: n.FID, UID: n.UID, GID: n.GID, Project: n.ProjID, Size: n.Size, SizeValid: n.SizeValid, Layout: &c.tmpl,
-		DataSize: uint64(n.Data().Size)}
-}
-
-// nameSum is the hash of one name of an inode.
-func (c *Checker) nameSum(folder fid.FID, name []byte) uint64 {
-	var b [fid.KeySize + attr.NameMax + 1]byte
-	return maphash.Bytes(c.seed, append(folder.AppendKey(b[:0]), name...))
-}
-
-func (c *Checker) links(i int, section record.Links) {
-	x := c.nodes.at(i)
-	for l := range section.All { // Verify has found no damage.
-		h := c.nameSum(l.Dir, l.Name)
-		if x.flags&nodeFull == 0 {
-			x.links -= h
-			continue
-		}
-		if c.full[uint32(i)] == nil {
-			c.full[uint32(i)] = map[uint64]struct{}{}
-		}
-		c.full[uint32(i)][h] = struct{}{}
-	}
-}
-
-// largeXattrs is what an inode has in the xattr table by its own account, less what was found there.
-type largeXattrs struct {
-	names map[string]bool // found
-}
-
-func (c *Checker) xattrs(i int, section record.Xattrs) {
-	for x := range section.All {
-		if !x.Large {
-			continue
-		}
-		if c.large[uint32(i)] == nil {
-			c.large[uint32(i)] = &largeXattrs{names: map[string]bool{}}
-		}
-		c.large[uint32(i)].names[string(x.Name)] = false
-	}
+	return exported(c.checker.Check(ctx))
 }
 
 // Finish goes over the inodes again and returns what is wrong. Nothing else may be called after it but Count.
 func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
-	at := 0
-	err := c.o.Records.Scan(ctx, c.o.Tables.Inode, nil, func(k, v []byte) bool {
-		f, err := record.ParseInodeKey(k)
-		if err != nil {
-			return true
-		}
-		ino := f.Ino()
-		for at < c.nodes.n && c.nodes.at(at).ino < ino {
-			at++
-		}
-		if at == c.nodes.n || c.nodes.at(at).ino != ino {
-			return true // new
-		}
-		x := c.nodes.at(at)
-		if x.flags&nodeBad != 0 || x.sum != uint32(maphash.Bytes(c.seed, v)) {
-			return true
-		}
-		x.flags |= nodeStable
-		if c.o.Again != nil && uint32(x.kind) == attr.DirentType(attr.TypeFile) {
-			if n := &c.n; n.Decode(f, v) == nil && len(n.Layout) > 0 && c.tmpl.Decode(n.Layout) == nil {
-				c.o.Again(c.file(n))
-			}
-		}
-		return true
-	})
+	return exported(c.checker.Finish(ctx))
+}
+
+// ErrNotRepaired says that a problem is left as it is; the error's text says why.
+var ErrNotRepaired = fsck.ErrNotRepaired
+
+// Repairer mends the records of a target that does not run, one transaction a problem. Package server/internal/mdd/fsck does the work.
+type Repairer struct{ *repairer }
+
+type repairer = fsck.Repairer
+
+// NewRepairer makes one for the device of a target that does not run. key is that of the hash of names, 16 bytes.
+func NewRepairer(dev store.Device, tables Tables, key []byte) (*Repairer, error) {
+	ns, err := mdd.New(dev, mdd.Tables(tables), key, publisher(dev))
 	if err != nil {
-		return nil, fmt.Errorf("mdt: check: inodes once more: %w", err)
+		return nil, fmt.Errorf("mdt: %w", err)
 	}
-	c.judge()
-	c.circles()
-	if err := c.usage(ctx); err != nil {
-		return nil, err
-	}
-	return c.result(), nil
+	return &Repairer{fsck.NewRepairer(ns.NewTxn(), target.DeviceRecords{KV: dev}, time.Now, nil)}, nil
 }
 
-// result is the problems, without the entries that lead to a folder that is itself reported as missing.
-func (c *Checker) result() []*Problem {
-	kept := c.found[:0]
-	for _, p := range c.found {
-		if p.Kind != ProblemDangling || !c.missing[p.FID] {
-			kept = append(kept, p)
-		}
+// Prepare finds out what the problems need to know: the names of the inodes whose links are to be made anew.
+func (r *Repairer) Prepare(problems []*Problem) error {
+	all := make([]*fsck.Problem, len(problems))
+	for i, p := range problems {
+		all[i] = p.internal()
 	}
-	return kept
+	return r.repairer.Prepare(all)
 }
 
-// errNewer is a record of a later version, which nobody changes.
-var errNewer = errors.New("mdt: a record of a later version")
+// Fix mends one problem and says what it did. The error wraps ErrNotRepaired for what it leaves alone; another one is the device's.
+// Precondition: Prepare had the problem.
+func (r *Repairer) Fix(ctx context.Context, p *Problem) (done string, err error) {
+	return r.repairer.Fix(ctx, p.internal())
+}
+
+// Adopt makes a file of one stripe in lost+found, under the name given, for an object that has lost its file, and returns its FID.
+func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, found File) (fid.FID, error) {
+	return r.repairer.Adopt(ctx, name, s, fsck.File(found))
+}

@@ -244,8 +244,7 @@ func New(o Options) (*Handler, error) {
 
 // start prepares what is on the device.
 func (h *Handler) start() error {
-	e := env.New()
-	if err := h.loadUsage(e); err != nil {
+	if err := h.ns.LoadUsage(); err != nil {
 		return err
 	}
 	if err := h.startDataPolicy(); err != nil {

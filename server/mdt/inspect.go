@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -186,4 +187,15 @@ func DecodeSequence(k, v []byte) (seq fid.Seq, uuid [16]byte, high uint32, err e
 		s.Seq = max(fid.SeqFirst, record.NextSequence(k, v))
 	}
 	return s.Seq, s.Holder, s.Use.High, nil
+}
+
+// DecodeData reads the key of a record of the table data: whose bytes its value is, and from which offset on.
+func DecodeData(k []byte) (f fid.FID, offset int, err error) {
+	f, piece, err := record.ParsePieceKey(k)
+	return f, record.PieceStart(piece), err
+}
+
+// DecodeUsage reads a record of the table of usage.
+func DecodeUsage(k, v []byte) (owner quota.Owner, u quota.Usage, err error) {
+	return quota.ParseUsage(k, v)
 }

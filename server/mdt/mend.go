@@ -1,10 +1,6 @@
 package mdt
 
 import (
-	"context"
-	"errors"
-	"fmt"
-
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
@@ -13,8 +9,9 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdd/fsck"
 	"github.com/strakefs/strake/server/osp"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 	"golang.org/x/sync/semaphore"
 )
@@ -26,7 +23,7 @@ const RepairMax = 256
 type mending struct {
 	turn  *semaphore.Weighted // held while a request is at work
 	count *semaphore.Weighted // held while inodes are counted
-	r     *Repairer           // of whose turn it is
+	r     *fsck.Repairer      // of whose turn it is
 }
 
 // repair answers REPAIR: problems that a tool has found are judged again and mended, one after the other.
@@ -47,14 +44,12 @@ func (o *op) repair() error {
 		return err
 	}
 	defer h.mending.turn.Release(1)
-	r := h.mending.r
-	if r == nil {
-		r = &Repairer{dev: h.dev, live: true, o: h.begin(env.New(), nil, nil)}
-		h.mending.r = r
+	if h.mending.r == nil {
+		own := h.begin(env.New(), nil, nil)
+		h.mending.r = fsck.NewRepairer(&own.txn, target.DeviceRecords{KV: h.dev}, h.o.Clock, liveTarget{own})
 	}
-	r.lost = fid.FID{} // Somebody may have moved it since.
 	reply.Done, reply.Left = make([][]byte, len(m.Problems)), make([][]byte, len(m.Problems))
-	var problems []*Problem
+	var problems []*fsck.Problem
 	var at []int
 	for i, x := range m.Problems {
 		p, err := h.problem(x)
@@ -62,24 +57,21 @@ func (o *op) repair() error {
 			reply.Left[i] = []byte(err.Error())
 			continue
 		}
-		problems, at = append(problems, p), append(at, i)
+		problems, at = append(problems, p.internal()), append(at, i)
 	}
-	if err := errors.Join(r.Prepare(problems), r.list(problems)); err != nil {
-		return err
-	}
-	for i, p := range problems {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		done, err := r.mend(ctx, p)
-		if h.dev.Err() != nil {
-			return err
-		}
-		if err != nil {
-			reply.Left[at[i]] = []byte(err.Error())
-		} else {
+	err := fsck.RepairLive(ctx, h.mending.r, problems, func(i int, done string, err error) error {
+		switch {
+		case err == nil:
 			reply.Done[at[i]] = []byte(done)
+		case h.dev.Err() != nil:
+			return err
+		default:
+			reply.Left[at[i]] = []byte(err.Error())
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	o.c.Reply = reply
 	return h.dev.WaitCommitted(ctx, h.dev.Last())
@@ -117,122 +109,54 @@ func (p *Problem) Wire(table string) *wirepb.Problem {
 		Name: []byte(p.Name), Cookie: p.Cookie, Table: []byte(table), Key: []byte(p.RecordKey)}
 }
 
-// listing is what files list, as one commit has left it: an object that has a record on its OST and is in no file then will never be in one.
-type listing struct {
-	asked   map[layout.Stripe]bool // whether a file has it
-	highest map[layout.OSTIndex]uint64
+// liveTarget implements fsck.Target with an operation of the target's own, in whose transaction the repairs are built.
+type liveTarget struct{ o *op }
+
+func (l liveTarget) WantRename()       { l.o.locks.rename(ldlm.EX) }
+func (l liveTarget) WantDir(f fid.FID) { l.o.locks.folder(f, ldlm.EX) }
+func (l liveTarget) WantInode(f fid.FID, b ldlm.Bits, isDir bool) {
+	l.o.locks.child(f, ldlm.EX, b, isDir)
+}
+func (l liveTarget) IsOpen(f fid.FID) bool           { return l.o.h.opens.count(f) > 0 }
+func (l liveTarget) RecordSequences(f fid.FID) error { return l.o.h.recordSequences(f) }
+func (l liveTarget) UseObject(s layout.Stripe) error {
+	return l.o.h.o.Objects.Use(l.o.txn.Tx, l.o.e, s)
 }
 
-// list finds out what files list, if a problem needs it.
-func (r *Repairer) list(problems []*Problem) error {
-	l := listing{asked: map[layout.Stripe]bool{}, highest: map[layout.OSTIndex]uint64{}}
-	for _, p := range problems {
-		switch p.Kind {
-		case ProblemOrphanObject, ProblemObjectRecord, ProblemLastUsed, ProblemLog:
-			l.asked[p.Object] = false
-		}
+func (l liveTarget) Acquire() error {
+	err := l.o.lockAll()
+	if err != nil {
+		l.o.locks.reset()
 	}
-	r.objects = l
-	if len(l.asked) == 0 {
-		return nil
-	}
-	var n record.Inode
-	var lay layout.Layout
-	return r.dev.Snapshot(func(v store.View) error {
-		return v.Scan(r.o.h.tables.Inode, nil, func(k, value []byte) bool {
-			f, err := fid.FromKey(k)
-			if err != nil || n.Decode(f, value) != nil || !n.IsFile() || lay.Decode(n.Layout) != nil {
-				return true
-			}
-			for i := range lay.Components {
-				for _, s := range lay.Components[i].Stripes {
-					l.highest[s.OST] = max(l.highest[s.OST], s.Object.ID)
-					if _, ok := l.asked[s]; ok {
-						l.asked[s] = true
-					}
-				}
-			}
-			return true
-		})
-	})
+	return err
 }
 
-// mend mends one problem, of this target's records or between them and an OST's.
-func (r *Repairer) mend(ctx context.Context, p *Problem) (done string, err error) {
-	switch p.Kind {
-	case ProblemSize:
-		done, err = "the objects are asked from now on", r.Unsize(ctx, p.FID)
-	case ProblemObjectOwner, ProblemObjectIDs:
-		done, err = "its OST is told", r.tellOwner(ctx, p.FID)
-	case ProblemOrphanObject, ProblemObjectRecord:
-		done, err = r.mendObject(ctx, p)
-	case ProblemLastUsed:
-		highest := r.objects.highest[p.Object.OST]
-		done = fmt.Sprintf("set to %d at least", highest)
-		err = r.transaction(ctx, func(*lockSet) {}, func() error {
-			return r.o.h.o.Objects.Use(r.o.txn.Tx, r.o.e, layout.Stripe{OST: p.Object.OST, Object: fid.ObjectID{Group: p.Object.Object.Group, ID: highest}})
-		})
-	case ProblemLog:
-		done, err = "record removed", r.dropLog(ctx, p)
-	default:
-		return r.Fix(ctx, p)
+func (l liveTarget) Release(n store.Transno, err error) {
+	if n != 0 {
+		l.o.noteRemoved(n)
 	}
-	if errors.Is(err, status.Stale) || errors.Is(err, status.NotExist) {
-		return "gone meanwhile", nil
-	}
-	return done, err
+	l.o.finish(err)
+	l.o.locks.release()
+	l.o.locks.reset()
 }
 
-// tellOwner has the OSTs of a file told whose its objects are.
-func (r *Repairer) tellOwner(ctx context.Context, f fid.FID) error {
-	o := r.o
-	return r.transaction(ctx, func(s *lockSet) { s.child(f, ldlm.EX, ldlm.Perm|ldlm.Layout, false) }, func() error {
-		if err := o.txn.Get(f, &o.child); err != nil {
-			return err
-		}
-		if !o.child.IsFile() || len(o.child.Layout) == 0 {
-			return errPassed
-		}
-		if err := o.child.DecodeLayout(&o.tmpl); err != nil {
-			return err
-		}
-		o.txn.ChownObjects(&o.child, &o.tmpl)
-		return nil
-	})
+func (l liveTarget) TakeSequence() (fid.Seq, error) {
+	h := l.o.h
+	h.seqMu.Lock()
+	defer h.seqMu.Unlock()
+	if err := l.o.txn.TakeSequence(h.nextSeq); err != nil {
+		return 0, err
+	}
+	h.nextSeq++
+	return h.nextSeq - 1, nil
 }
 
-// mendObject gives an object that no file lists a file, or has it destroyed when there is nothing in it.
-func (r *Repairer) mendObject(ctx context.Context, p *Problem) (string, error) {
-	if r.objects.asked[p.Object] {
-		return "", errPassed
-	}
-	if p.Kind == ProblemOrphanObject && p.Found.Size > 0 {
-		_, err := r.Adopt(ctx, p.Name, p.Object, p.Found)
-		return fmt.Sprintf("its bytes are in /%s/%s", lostFound, p.Name), err
-	}
-	l := layout.Plain(1, layout.StripeSizeDefault)
-	l.Components[0].Stripes = []layout.Stripe{p.Object}
-	return "its OST is told to destroy it", r.transaction(ctx, func(*lockSet) {}, func() error {
-		r.o.h.o.Objects.Destroy(r.o.txn.Tx, r.o.e, &l)
-		return nil
-	})
+func (l liveTarget) RecountUsage() (bool, error) {
+	drift, err := l.o.h.countUsage(true)
+	return len(drift) > 0, err
 }
 
-// dropLog removes a record of what an OST has to be told that cannot be read, or would destroy an object that a file lists.
-func (r *Repairer) dropLog(ctx context.Context, p *Problem) error {
-	return r.transaction(ctx, func(*lockSet) {}, func() error {
-		v, err := r.dev.Get(r.o.e, p.Table, []byte(p.RecordKey))
-		if errors.Is(err, store.ErrNotFound) {
-			return errPassed
-		}
-		if err != nil {
-			return err
-		}
-		l, err := osp.DecodeLog([]byte(p.RecordKey), v)
-		if err == nil && (l.Owner != (osp.Owner{}) || !r.objects.asked[layout.Stripe{OST: l.OST, Object: l.Object}]) {
-			return errPassed
-		}
-		r.o.txn.Tx.Delete(p.Table, []byte(p.RecordKey))
-		return nil
-	})
+func (liveTarget) ParseLog(key, value []byte) (layout.Stripe, bool, error) {
+	r, err := osp.DecodeLog(key, value)
+	return layout.Stripe{OST: r.OST, Object: r.Object}, r.Owner == osp.Owner{}, err
 }

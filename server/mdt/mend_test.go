@@ -284,7 +284,7 @@ func TestObjectsOfNobodyAreMended(t *testing.T) {
 	if caches.h.recalled()[ldlm.InodeRes(fid.Root)] == 0 {
 		t.Error("lost+found was made, and who had the root folder's names was not told")
 	}
-	lost, err := r.c.client().lookup(root, fid.Root, lostFound)
+	lost, err := r.c.client().lookup(root, fid.Root, "lost+found")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -63,9 +63,8 @@ type op struct {
 	// dataGranted says that DOM goes with the answer, beside granted.
 	dataGranted bool
 	// folder, to, child and other are the inodes of the operation, by their part in it.
-	// step is one of a walk.
-	folder, to, child, other, step record.Inode
-	move                           mdd.Rename
+	folder, to, child, other record.Inode
+	move                     mdd.Rename
 	// again is what a replay knows of its first run; outcomes is what the reports of this one have made of their files.
 	again    again
 	outcomes []byte

@@ -5,68 +5,42 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/server/internal/mdd/fsck"
 	"github.com/strakefs/strake/store"
 )
 
 // ProblemKind is what a record says that cannot be. The texts are what people and scripts read; they never change.
 type ProblemKind string
 
-// Kinds of problems of an MDT's records. Beside each: what Repairer.Fix does.
+// Kinds of problems. Package server/internal/mdd/fsck says what each one means and how it is repaired.
 const (
-	// ProblemRecord: a record does not decode. What can be read of an inode is kept, everything else goes. One of a later
-	// version is left alone.
-	ProblemRecord ProblemKind = "bad-record"
-	// ProblemDangling: an entry leads to an inode that is not there. It goes.
-	ProblemDangling ProblemKind = "dangling-entry"
-	// ProblemEntry: an entry has a name that cannot be, leads to the root, or comes twice. It goes.
-	ProblemEntry ProblemKind = "bad-entry"
-	// ProblemPlace: an entry stands where no lookup finds it. It moves.
-	ProblemPlace ProblemKind = "entry-place"
-	// ProblemEntryType: an entry's type is not its inode's. It takes that.
-	ProblemEntryType ProblemKind = "entry-type"
-	// ProblemNoFolder: entries of a folder that is not there. It is made anew, with them.
-	ProblemNoFolder ProblemKind = "missing-folder"
-	// ProblemNotFolder: entries of what is no folder, or of a removed one. They go.
-	ProblemNotFolder ProblemKind = "not-a-folder"
-	// ProblemLost: an inode has no name. It goes into lost+found.
-	ProblemLost ProblemKind = "lost-inode"
-	// ProblemCircle: folders are inside each other. One of them goes into lost+found.
-	ProblemCircle ProblemKind = "folder-circle"
-	// ProblemNames: a folder has several names. One stays.
-	ProblemNames ProblemKind = "folder-names"
-	// ProblemNlink: a link count is not the number of names. It is set.
-	ProblemNlink ProblemKind = "link-count"
-	// ProblemEntries: a folder's count is not the number of its entries. It is set.
-	ProblemEntries ProblemKind = "entry-count"
-	// ProblemLinks: parent links are not the names. They are made anew.
-	ProblemLinks ProblemKind = "parent-links"
-	// ProblemStamp: an entry is stamped later than its folder's content. The folder is stamped.
-	ProblemStamp ProblemKind = "content-stamp"
-	// ProblemOrphan: an unlinked inode has no orphan record, or a record of what has a name or is not there. It is put, or goes.
-	ProblemOrphan ProblemKind = "orphan-record"
-	// ProblemXattr: a value in the xattr table and the inode's own list do not agree. What is on one side only goes.
-	ProblemXattr ProblemKind = "xattr"
-	// ProblemData: the records of a file's bytes on the MDT are not those that its inode lists. What is too many goes, what is missing
-	// becomes zeros.
-	ProblemData ProblemKind = "data-on-mdt"
-	// ProblemSequence: an inode's FID is not counted as used. It is.
-	ProblemSequence ProblemKind = "sequence"
-	// ProblemRoot: there is no root folder. It is made.
-	ProblemRoot ProblemKind = "missing-root"
-	// ProblemUsage: what an owner is charged is not the number of its inodes, and their space on the MDT. It is set.
-	ProblemUsage ProblemKind = "usage"
-)
-
-// Kinds of problems between an MDT and its OSTs that the MDT mends while it runs. Package check finds them, and says what they are.
-const (
-	ProblemOrphanObject ProblemKind = "orphan-object"
-	ProblemObjectRecord ProblemKind = "object-record"
-	ProblemObjectOwner  ProblemKind = "object-owner"
-	ProblemObjectIDs    ProblemKind = "object-ids"
-	ProblemSize         ProblemKind = "size-on-mdt"
-	ProblemLog          ProblemKind = "log-record"
-	ProblemLastUsed     ProblemKind = "last-used-id"
+	ProblemRecord       ProblemKind = fsck.ProblemRecord
+	ProblemDangling     ProblemKind = fsck.ProblemDangling
+	ProblemEntry        ProblemKind = fsck.ProblemEntry
+	ProblemPlace        ProblemKind = fsck.ProblemPlace
+	ProblemEntryType    ProblemKind = fsck.ProblemEntryType
+	ProblemNoFolder     ProblemKind = fsck.ProblemNoFolder
+	ProblemNotFolder    ProblemKind = fsck.ProblemNotFolder
+	ProblemLost         ProblemKind = fsck.ProblemLost
+	ProblemCircle       ProblemKind = fsck.ProblemCircle
+	ProblemNames        ProblemKind = fsck.ProblemNames
+	ProblemNlink        ProblemKind = fsck.ProblemNlink
+	ProblemEntries      ProblemKind = fsck.ProblemEntries
+	ProblemLinks        ProblemKind = fsck.ProblemLinks
+	ProblemStamp        ProblemKind = fsck.ProblemStamp
+	ProblemOrphan       ProblemKind = fsck.ProblemOrphan
+	ProblemXattr        ProblemKind = fsck.ProblemXattr
+	ProblemData         ProblemKind = fsck.ProblemData
+	ProblemSequence     ProblemKind = fsck.ProblemSequence
+	ProblemRoot         ProblemKind = fsck.ProblemRoot
+	ProblemUsage        ProblemKind = fsck.ProblemUsage
+	ProblemOrphanObject ProblemKind = fsck.ProblemOrphanObject
+	ProblemObjectRecord ProblemKind = fsck.ProblemObjectRecord
+	ProblemObjectOwner  ProblemKind = fsck.ProblemObjectOwner
+	ProblemObjectIDs    ProblemKind = fsck.ProblemObjectIDs
+	ProblemSize         ProblemKind = fsck.ProblemSize
+	ProblemLog          ProblemKind = fsck.ProblemLog
+	ProblemLastUsed     ProblemKind = fsck.ProblemLastUsed
 )
 
 // Problem is one thing that is wrong. Two of the same Key are the same.
@@ -87,9 +61,7 @@ type Problem struct {
 	// Object is one of an OST, Found what that has of it, for problems between the two.
 	Object layout.Stripe
 	Found  File
-	// want is the right figure, also that of subfolders in subdirs.
-	want, subdirs uint64
-	usage         quota.Usage
+	right  fsck.Figures
 }
 
 // Key names the problem.
@@ -98,10 +70,18 @@ func (p *Problem) Key() string {
 }
 
 // Structural reports whether mending the problem moves figures of others: it comes before those are set.
-func (p *Problem) Structural() bool {
-	switch p.Kind {
-	case ProblemNlink, ProblemEntries, ProblemLinks, ProblemStamp, ProblemUsage:
-		return false
+func (p *Problem) Structural() bool { return p.internal().Structural() }
+
+func (p *Problem) internal() *fsck.Problem {
+	return &fsck.Problem{Kind: string(p.Kind), FID: p.FID, Dir: p.Folder, Name: p.Name, Cookie: p.Cookie, Table: p.Table, RecordKey: p.RecordKey,
+		Object: p.Object, Found: fsck.File(p.Found), Right: p.right}
+}
+
+// exported gives a checker's result the types of this package.
+func exported(found []*fsck.Problem, err error) (problems []*Problem, _ error) {
+	for _, p := range found {
+		problems = append(problems, &Problem{Kind: ProblemKind(p.Kind), FID: p.FID, Folder: p.Dir, Name: p.Name, Cookie: p.Cookie, Table: p.Table,
+			RecordKey: p.RecordKey, Detail: p.Detail, Settled: p.Settled, right: p.Right})
 	}
-	return true
+	return problems, err
 }

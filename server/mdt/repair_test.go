@@ -9,12 +9,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
@@ -32,6 +34,8 @@ type broken struct {
 	dev  store.Device
 	tb   Tables
 	fids map[string]fid.FID
+	// child and folder are read for a change.
+	child, folder record.Inode
 }
 
 func newBroken(t *testing.T) *broken {
@@ -75,48 +79,48 @@ func (b *broken) fill(cl *client) {
 	}
 }
 
-func (b *broken) publish(fn func(tx *store.Tx, o *op)) {
+func (b *broken) publish(fn func(tx *store.Tx, o *mdd.Txn)) {
 	b.t.Helper()
-	r, err := NewRepairer(b.dev, b.tb, checkKey)
+	ns, err := mdd.New(b.dev, mdd.Tables(b.tb), checkKey, b.dev.Publish)
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	o := r.o
-	o.beginTx()
-	fn(o.txn.Tx, o)
-	if _, err := b.dev.Publish(o.txn.Tx); err != nil {
+	o := ns.NewTxn()
+	o.Begin(mdd.Origin{Now: attr.TimeOf(time.Now())})
+	fn(o.Tx, o)
+	if _, err := b.dev.Publish(o.Tx); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
 // edit changes an inode's record.
 func (b *broken) edit(name string, fn func(n *record.Inode)) {
-	b.publish(func(_ *store.Tx, o *op) {
-		if err := o.txn.Get(b.fids[name], &o.child); err != nil {
+	b.publish(func(_ *store.Tx, o *mdd.Txn) {
+		if err := o.Get(b.fids[name], &b.child); err != nil {
 			b.t.Fatal(err)
 		}
-		fn(&o.child)
-		o.txn.Put(&o.child)
+		fn(&b.child)
+		o.Put(&b.child)
 	})
 }
 
 // drop removes an entry and nothing else; counted removes it from its folder's figures too.
 func (b *broken) drop(folder fid.FID, name string, counted bool) {
-	b.publish(func(_ *store.Tx, o *op) {
-		d, _, err := o.txn.Lookup(folder, []byte(name))
+	b.publish(func(_ *store.Tx, o *mdd.Txn) {
+		d, _, err := o.Lookup(folder, []byte(name))
 		if err != nil {
 			b.t.Fatal(err)
 		}
-		o.txn.RemoveEntry(folder, &d)
+		o.RemoveEntry(folder, &d)
 		if counted {
-			if err := o.txn.Get(folder, &o.folder); err != nil {
+			if err := o.Get(folder, &b.folder); err != nil {
 				b.t.Fatal(err)
 			}
 			nlink := int32(0)
 			if d.IsDir() {
 				nlink = -1
 			}
-			o.txn.UpdateDir(&o.folder, nlink, -1)
+			o.UpdateDir(&b.folder, nlink, -1)
 		}
 	})
 }
@@ -125,19 +129,19 @@ func (b *broken) key(name string) []byte { return b.fids[name].AppendKey(nil) }
 
 // enter puts an entry, counted, at the place that its name has, or at another.
 func (b *broken) enter(folder fid.FID, d record.Dirent, cookie uint64) {
-	b.publish(func(_ *store.Tx, o *op) {
+	b.publish(func(_ *store.Tx, o *mdd.Txn) {
 		d.Cookie = cookie
 		if cookie == 0 {
-			_, s, _ := o.txn.Lookup(folder, d.Name)
+			_, s, _ := o.Lookup(folder, d.Name)
 			d.Cookie = s.Cookie
 		}
-		o.txn.PutEntry(folder, &d)
-		if o.txn.Get(folder, &o.folder) == nil {
+		o.PutEntry(folder, &d)
+		if o.Get(folder, &b.folder) == nil {
 			nlink := int32(0)
 			if d.IsDir() {
 				nlink = 1
 			}
-			o.txn.UpdateDir(&o.folder, nlink, 1)
+			o.UpdateDir(&b.folder, nlink, 1)
 		}
 	})
 }
@@ -191,29 +195,29 @@ func damages() map[string]damage {
 	stranger := fid.FID{Seq: fid.SeqFirst, OID: 77777}
 	return map[string]damage{
 		"a piece of data goes": {func(b *broken) {
-			b.publish(func(tx *store.Tx, o *op) { tx.Delete(b.tb.Data, o.txn.PieceKey(b.fids["small"], 2)) })
+			b.publish(func(tx *store.Tx, o *mdd.Txn) { tx.Delete(b.tb.Data, o.PieceKey(b.fids["small"], 2)) })
 		}, "data-on-mdt"},
 		"pieces that nobody lists": {func(b *broken) {
-			b.publish(func(tx *store.Tx, o *op) {
+			b.publish(func(tx *store.Tx, o *mdd.Txn) {
 				for _, f := range []fid.FID{b.fids["small"], stranger} {
-					tx.Put(b.tb.Data, o.txn.PieceKey(f, 8), []byte("x"))
-					tx.Put(b.tb.Data, o.txn.PieceKey(f, 9), []byte("x"))
+					tx.Put(b.tb.Data, o.PieceKey(f, 8), []byte("x"))
+					tx.Put(b.tb.Data, o.PieceKey(f, 9), []byte("x"))
 				}
 			})
 		}, "data-on-mdt data-on-mdt"},
 		"the key of a piece": {func(b *broken) {
-			b.publish(func(tx *store.Tx, _ *op) { tx.Put(b.tb.Data, b.key("small"), []byte("x")) })
+			b.publish(func(tx *store.Tx, _ *mdd.Txn) { tx.Put(b.tb.Data, b.key("small"), []byte("x")) })
 		}, "bad-record"},
 		"what an inode says of its data": {func(b *broken) {
 			b.edit("small", func(n *record.Inode) { n.SetData(env.New(), &record.Data{Size: layout.MaxOnMDT + 1}) })
 		}, "bad-record"},
 		"the bytes that are charged": {func(b *broken) {
-			b.publish(func(tx *store.Tx, _ *op) {
+			b.publish(func(tx *store.Tx, _ *mdd.Txn) {
 				tx.Delta(b.tb.Usage, quota.Owner{UID: 5}.AppendKey(nil), quota.Usage{Bytes: 4096}.Append(nil))
 			})
 		}, "usage"},
-		"an inode's record goes": {func(b *broken) { b.publish(func(tx *store.Tx, _ *op) { tx.Delete(b.tb.Inode, b.key("file")) }) }, "dangling-entry"},
-		"a folder's record goes": {func(b *broken) { b.publish(func(tx *store.Tx, _ *op) { tx.Delete(b.tb.Inode, b.key("sub")) }) }, "missing-folder"},
+		"an inode's record goes": {func(b *broken) { b.publish(func(tx *store.Tx, _ *mdd.Txn) { tx.Delete(b.tb.Inode, b.key("file")) }) }, "dangling-entry"},
+		"a folder's record goes": {func(b *broken) { b.publish(func(tx *store.Tx, _ *mdd.Txn) { tx.Delete(b.tb.Inode, b.key("sub")) }) }, "missing-folder"},
 		"a name goes":            {func(b *broken) { b.drop(b.fids["dir"], "file", true) }, "lost-inode"},
 		"a name goes uncounted":  {func(b *broken) { b.drop(b.fids["dir"], "file", false) }, "entry-count lost-inode"},
 		"a folder's name goes":   {func(b *broken) { b.drop(b.fids["dir"], "sub", true) }, "lost-inode"},
@@ -254,26 +258,26 @@ func damages() map[string]damage {
 		"entries of a file": {func(b *broken) {
 			b.enter(b.fids["file"], record.Dirent{Kind: fileKind, Child: b.fids["two"], Name: []byte("x")}, 0)
 		}, "link-count not-a-folder parent-links"},
-		"an orphan record too many":   {func(b *broken) { b.publish(func(_ *store.Tx, o *op) { o.txn.PutOrphan(b.fids["file"]) }) }, "orphan-record"},
-		"an orphan record of nothing": {func(b *broken) { b.publish(func(_ *store.Tx, o *op) { o.txn.PutOrphan(stranger) }) }, "orphan-record"},
+		"an orphan record too many":   {func(b *broken) { b.publish(func(_ *store.Tx, o *mdd.Txn) { o.PutOrphan(b.fids["file"]) }) }, "orphan-record"},
+		"an orphan record of nothing": {func(b *broken) { b.publish(func(_ *store.Tx, o *mdd.Txn) { o.PutOrphan(stranger) }) }, "orphan-record"},
 		"unlinked without a record": {func(b *broken) {
 			b.drop(b.fids["dir"], "file", true)
 			b.edit("file", func(n *record.Inode) { n.Nlink, n.Links = 0, nil })
 		}, "orphan-record"},
 		"a large xattr goes": {func(b *broken) {
-			b.publish(func(tx *store.Tx, _ *op) { tx.Delete(b.tb.Xattr, append(b.key("big"), "trusted.x"...)) })
+			b.publish(func(tx *store.Tx, _ *mdd.Txn) { tx.Delete(b.tb.Xattr, append(b.key("big"), "trusted.x"...)) })
 		}, "xattr"},
 		"a large xattr of nobody": {func(b *broken) {
-			b.publish(func(tx *store.Tx, _ *op) { tx.Put(b.tb.Xattr, append(b.key("file"), "trusted.y"...), []byte("v")) })
+			b.publish(func(tx *store.Tx, _ *mdd.Txn) { tx.Put(b.tb.Xattr, append(b.key("file"), "trusted.y"...), []byte("v")) })
 		}, "xattr"},
 		"an inode's first byte": {func(b *broken) { b.corrupt("file", 0, 0) }, "bad-record"},
 		"an inode's sections":   {func(b *broken) { b.corrupt("file", record.InodeFixed, 0xee) }, "bad-record"},
 		"a root without record": {func(b *broken) {
-			b.publish(func(tx *store.Tx, _ *op) { tx.Delete(b.tb.Inode, fid.Root.AppendKey(nil)) })
+			b.publish(func(tx *store.Tx, _ *mdd.Txn) { tx.Delete(b.tb.Inode, fid.Root.AppendKey(nil)) })
 		}, "missing-root not-a-folder"},
 		"an entry's record": {func(b *broken) {
-			b.publish(func(tx *store.Tx, o *op) {
-				d, _, _ := o.txn.Lookup(b.fids["dir"], []byte("file"))
+			b.publish(func(tx *store.Tx, o *mdd.Txn) {
+				d, _, _ := o.Lookup(b.fids["dir"], []byte("file"))
 				tx.Put(b.tb.Dirent, record.AppendDirentKey(nil, b.fids["dir"], d.Cookie), []byte("\x00hort"))
 			})
 		}, "bad-record lost-inode"},
@@ -281,12 +285,12 @@ func damages() map[string]damage {
 			b.edit("dir", func(n *record.Inode) { n.Content.Transno = 1 })
 		}, "content-stamp"},
 		"the next sequence": {func(b *broken) {
-			b.publish(func(tx *store.Tx, o *op) {
-				_ = b.dev.Scan(o.e, b.tb.Sequence, nil, nil, func(k, _ []byte) bool { tx.Delete(b.tb.Sequence, bytes.Clone(k)); return true })
+			b.publish(func(tx *store.Tx, o *mdd.Txn) {
+				_ = b.dev.Scan(o.Env, b.tb.Sequence, nil, nil, func(k, _ []byte) bool { tx.Delete(b.tb.Sequence, bytes.Clone(k)); return true })
 			})
 		}, "sequence"},
 		"use of a sequence": {func(b *broken) {
-			b.publish(func(tx *store.Tx, o *op) {
+			b.publish(func(tx *store.Tx, o *mdd.Txn) {
 				key, v := (&record.Sequence{Seq: b.fids["dir"].Seq}).Encode()
 				tx.Put(b.tb.Sequence, key, v)
 			})
@@ -312,37 +316,37 @@ func TestEveryDamageIsFoundAndMended(t *testing.T) {
 }
 
 func (b *broken) retype(name string) {
-	b.publish(func(_ *store.Tx, o *op) {
-		d, _, err := o.txn.Lookup(b.fids["dir"], []byte(name))
+	b.publish(func(_ *store.Tx, o *mdd.Txn) {
+		d, _, err := o.Lookup(b.fids["dir"], []byte(name))
 		if err != nil {
 			b.t.Fatal(err)
 		}
 		d.Kind = fileKind
-		o.txn.PutEntryAsIs(b.fids["dir"], &d)
+		o.PutEntryAsIs(b.fids["dir"], &d)
 	})
 }
 
 func (b *broken) move(name string, to func(cookie uint64) uint64, keep bool) {
-	b.publish(func(_ *store.Tx, o *op) {
-		d, _, err := o.txn.Lookup(b.fids["dir"], []byte(name))
+	b.publish(func(_ *store.Tx, o *mdd.Txn) {
+		d, _, err := o.Lookup(b.fids["dir"], []byte(name))
 		if err != nil {
 			b.t.Fatal(err)
 		}
 		if !keep {
-			o.txn.RemoveEntry(b.fids["dir"], &d)
+			o.RemoveEntry(b.fids["dir"], &d)
 		}
 		if keep {
 			first := d
 			first.Run = true
-			o.txn.PutEntryAsIs(b.fids["dir"], &first)
+			o.PutEntryAsIs(b.fids["dir"], &first)
 		}
 		d.Cookie = to(d.Cookie)
-		o.txn.PutEntryAsIs(b.fids["dir"], &d)
+		o.PutEntryAsIs(b.fids["dir"], &d)
 		if keep {
-			if err := o.txn.Get(b.fids["dir"], &o.folder); err != nil {
+			if err := o.Get(b.fids["dir"], &b.folder); err != nil {
 				b.t.Fatal(err)
 			}
-			o.txn.UpdateDir(&o.folder, 0, 1)
+			o.UpdateDir(&b.folder, 0, 1)
 		}
 	})
 }
@@ -354,8 +358,8 @@ func (b *broken) ordinal(name string) { b.move(name, func(c uint64) uint64 { ret
 func (b *broken) twice(name string)   { b.move(name, func(c uint64) uint64 { return c + 1 }, true) }
 
 func (b *broken) corrupt(name string, at int, with byte) {
-	b.publish(func(tx *store.Tx, o *op) {
-		v, err := b.dev.Get(o.e, b.tb.Inode, b.key(name))
+	b.publish(func(tx *store.Tx, o *mdd.Txn) {
+		v, err := b.dev.Get(o.Env, b.tb.Inode, b.key(name))
 		if err != nil {
 			b.t.Fatal(err)
 		}

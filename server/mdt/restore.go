@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/strakefs/strake/fs/env"
-	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -32,11 +31,7 @@ func DoubtSizes(ctx context.Context, dev store.Device, t Tables) (files int, err
 		var l layout.Layout
 		var bad error
 		err := dev.Scan(e, t.Inode, from, nil, func(k, v []byte) bool {
-			var f fid.FID
-			if f, bad = fid.FromKey(k); bad == nil {
-				bad = n.Decode(f, v)
-			}
-			if bad != nil {
+			if bad = n.DecodeRecord(k, v); bad != nil {
 				return false
 			}
 			if n.IsFile() && n.SizeValid && !n.AllOnMDT(&l) {

@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -122,24 +123,10 @@ func (s *export) sequence(seq fid.Seq) *seqUse {
 func (h *Handler) loadSequences() (err error) {
 	h.seqMu.Lock()
 	defer h.seqMu.Unlock()
-	h.nextSeq, err = scanSequences(h.dev, h.tables, func(s *record.Sequence) {
+	h.nextSeq, err = mdd.ScanSequences(h.dev, h.tables.Sequence, func(s *record.Sequence) {
 		h.restored[s.Holder] = append(h.restored[s.Holder], &seqUse{seq: s.Seq, use: s.Use})
 	})
 	return err
-}
-
-// scanSequences calls fn for each sequence that a client holds, and returns the next one to hand out.
-func scanSequences(kv store.KV, t Tables, fn func(*record.Sequence)) (next fid.Seq, err error) {
-	var s record.Sequence
-	var bad error
-	err = kv.Scan(env.New(), t.Sequence, nil, nil, func(key, v []byte) bool {
-		if bad = s.Decode(key, v); bad == nil && s.Seq != 0 {
-			fn(&s)
-		}
-		next = max(next, record.NextSequence(key, v))
-		return bad == nil
-	})
-	return max(next, fid.SeqFirst), errors.Join(err, bad)
 }
 
 // dropSequences removes the records of sequences whose clients have no export any more.
@@ -231,7 +218,7 @@ const restoredSkip = 1 << 24
 // SkipSequences puts into tx that no sequence is given out that may have been since the backup that a device was restored from,
 // and that nobody holds those of then. Call it before New, with the clients' exports gone.
 func SkipSequences(dev store.Device, t Tables, tx *store.Tx) error {
-	next, err := scanSequences(dev, t, func(s *record.Sequence) { tx.Delete(t.Sequence, record.AppendSequenceKey(nil, s.Seq)) })
+	next, err := mdd.ScanSequences(dev, t.Sequence, func(s *record.Sequence) { tx.Delete(t.Sequence, record.AppendSequenceKey(nil, s.Seq)) })
 	if err != nil {
 		return err
 	}

@@ -2,18 +2,12 @@ package mdt
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/env"
-	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
-	"github.com/strakefs/strake/server/target"
 )
 
 // Limits is what an MDT wants of the quota master; qmt.Master is one.
@@ -78,58 +72,6 @@ func (o *op) moved() {
 		o.h.o.Limits.Charged(m.id, m.here)
 	}
 	o.moves = o.moves[:0]
-}
-
-// loadUsage reads the table of usage into the book. A device of a version that kept none has its inodes counted.
-func (h *Handler) loadUsage(e *env.Env) error {
-	found := false
-	var bad error
-	err := h.dev.Scan(e, h.tables.Usage, nil, nil, func(k, v []byte) bool {
-		var owner quota.Owner
-		var n quota.Usage
-		if owner, n, bad = quota.ParseUsage(k, v); bad == nil {
-			h.usage.Of(owner).Add(n.Bytes, n.Inodes)
-			found = true
-		}
-		return bad == nil
-	})
-	if err = errors.Join(err, bad); err != nil || found {
-		return err
-	}
-	sums, err := CountInodes(func(fn func(k, v []byte) bool) error { return h.dev.Scan(e, h.tables.Inode, nil, nil, fn) })
-	if err != nil || len(sums) == 0 {
-		return err
-	}
-	e.Reset()
-	tx := h.dev.Begin(e)
-	for owner, n := range sums {
-		h.usage.Of(owner).Add(n.Bytes, n.Inodes)
-		tx.Delta(h.tables.Usage, owner.AppendKey(nil), n.Append(nil))
-	}
-	_, err = target.Publish(h.dev, tx)
-	return err
-}
-
-// CountInodes counts the inodes of each owner, and their bytes here, in the records of an inode table.
-func CountInodes(scan func(fn func(k, v []byte) bool) error) (map[quota.Owner]quota.Usage, error) {
-	sums := map[quota.Owner]quota.Usage{}
-	var bad error
-	err := scan(func(k, v []byte) bool {
-		var f fid.FID
-		var n record.Inode
-		if f, bad = fid.FromKey(k); bad == nil {
-			bad = n.Decode(f, v)
-		}
-		if bad != nil {
-			return false
-		}
-		sums[mdd.OwnerOf(&n)] = sums[mdd.OwnerOf(&n)].Plus(mdd.UsageOf(&n))
-		return true
-	})
-	if err = errors.Join(err, bad); err != nil {
-		return nil, fmt.Errorf("mdt: counting inodes: %w", err)
-	}
-	return sums, nil
 }
 
 // errNoLimits is the answer of an MDT without a quota master.

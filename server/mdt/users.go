@@ -26,11 +26,7 @@ func UsersOf(ctx context.Context, dev store.Device, t Tables, ost layout.OSTInde
 	var n record.Inode
 	var l layout.Layout
 	look := func(k, v []byte) (more bool, err error) {
-		f, err := fid.FromKey(k)
-		if err == nil {
-			err = n.Decode(f, v)
-		}
-		if err != nil {
+		if err := n.DecodeRecord(k, v); err != nil {
 			return false, err
 		}
 		for _, b := range [...][]byte{n.Layout, n.DefaultLayout} {
@@ -38,10 +34,10 @@ func UsersOf(ctx context.Context, dev store.Device, t Tables, ost layout.OSTInde
 				continue
 			}
 			if err := l.Decode(b); err != nil {
-				return false, fmt.Errorf("%w: layout of %v: %w", record.ErrFormat, f, err)
+				return false, fmt.Errorf("%w: layout of %v: %w", record.ErrFormat, n.FID, err)
 			}
 			if l.Needs(ost) {
-				return fn(User{FID: f, Folder: n.IsDir()}), ctx.Err()
+				return fn(User{FID: n.FID, Folder: n.IsDir()}), ctx.Err()
 			}
 		}
 		return true, ctx.Err()

@@ -142,17 +142,3 @@ func (t *Txn) putBySteps(n *record.Inode) {
 	s.Atime, s.Mtime, s.Ctime, s.Btime = n.Atime, n.Mtime, n.Ctime, n.Btime
 	put()
 }
-
-// UseFID records that a FID is taken.
-func (t *Txn) UseFID(f fid.FID) {
-	const keySize, deltaSize = 8, 12
-	var u record.Use
-	u.Add(f.OID)
-	t.Tx.Delta(t.NS.Tables.Sequence, record.AppendSequenceKey(t.Env.Alloc(keySize)[:0], f.Seq), u.AppendTo(t.Env.Alloc(deltaSize)[:0]))
-}
-
-// PutNextSequence records which sequence is handed out next.
-func (t *Txn) PutNextSequence(next fid.Seq) {
-	key, v := record.EncodeNextSequence(next)
-	t.Tx.Put(t.NS.Tables.Sequence, key, v)
-}

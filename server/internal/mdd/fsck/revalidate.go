@@ -1,4 +1,4 @@
-package mdt
+package fsck
 
 import (
 	"bytes"
@@ -12,29 +12,24 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
 )
 
-// What a Repairer does besides on a target that runs: it takes the locks of what it changes and of what has to stay as it is judged,
-// and judges by the records alone. So whoever asks for a repair, and however long ago he looked, only what is wrong is changed.
+// On a running target a Repairer locks what it changes and what its decision rests on, and then revalidates the problem against the records
+// alone. So only what is wrong is changed, whoever asks for the repair and however old the finding is.
 
-// errPassed says that there is nothing to mend: it was a passing state, or somebody has mended it.
+// pathDepth bounds a walk towards the root, which has no end in a circle.
+const pathDepth = 4096
+
+// errPassed says that there is nothing to repair: the state was transient, or somebody has repaired it.
 const errPassed = status.NotExist
-
-// ofNames reports whether judging the problem needs the inode's names. Of a folder's figures its entries tell more.
-func (p *Problem) ofNames() bool {
-	switch p.Kind {
-	case ProblemLost, ProblemNlink, ProblemOrphan:
-		return true
-	}
-	return false
-}
 
 // remember notes the records of the inodes whose names are about to be looked for.
 func (r *Repairer) remember() error {
 	e := env.New()
 	for f, n := range r.names {
-		v, err := r.dev.Get(e, r.o.h.tables.Inode, f.AppendKey(nil))
+		v, err := r.t.NS.KV.Get(e, r.t.NS.Tables.Inode, f.AppendKey(nil))
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
@@ -44,25 +39,24 @@ func (r *Repairer) remember() error {
 	return nil
 }
 
-// lock names the locks that mending a problem takes. Two folders are locked under the rename lock only, so that nobody else does it meanwhile.
+// lock names the locks that repairing a problem takes. Two directories are locked under the rename lock only, so that nobody else does it meanwhile.
 func (r *Repairer) lock(p *Problem) {
-	s := &r.o.locks
 	switch p.Kind {
 	case ProblemUsage, ProblemSequence:
 		return
 	case ProblemDangling, ProblemEntry, ProblemPlace, ProblemEntryType:
-		s.folder(p.Folder, ldlm.EX)
-		if p.FID.IsFile() && p.FID != rootFID {
-			s.child(p.FID, ldlm.EX, takenName, r.isFolder(p.FID))
+		r.live.WantDir(p.Dir)
+		if p.FID.IsFile() && p.FID != fid.Root {
+			r.live.WantInode(p.FID, ldlm.Lookup|ldlm.Update|ldlm.Open, r.isDir(p.FID))
 		}
 		return
 	case ProblemNoFolder, ProblemRoot, ProblemNames, ProblemCircle, ProblemLost:
-		s.rename(ldlm.EX)
+		r.live.WantRename()
 		for _, l := range r.linksOf(p.FID) {
-			s.folder(l.Dir, ldlm.EX)
+			r.live.WantDir(l.Dir)
 		}
 		if !r.lost.IsZero() {
-			s.folder(r.lost, ldlm.EX)
+			r.live.WantDir(r.lost)
 		}
 	}
 	if p.FID.IsFile() {
@@ -70,23 +64,23 @@ func (r *Repairer) lock(p *Problem) {
 	}
 }
 
-func (r *Repairer) isFolder(f fid.FID) bool {
-	return r.o.txn.Get(f, &r.o.step) == nil && r.o.step.IsDir()
+func (r *Repairer) isDir(f fid.FID) bool {
+	return r.t.Get(f, &r.step) == nil && r.step.IsDir()
 }
 
-// lockInode names all of an inode, and a folder's entries.
+// lockInode names all of an inode, and a directory's entries.
 func (r *Repairer) lockInode(f fid.FID) {
-	folder := r.isFolder(f) || f == rootFID
-	if folder {
-		r.o.locks.folder(f, ldlm.EX)
+	dir := r.isDir(f) || f == fid.Root
+	if dir {
+		r.live.WantDir(f)
 	}
-	r.o.locks.child(f, ldlm.EX, ldlm.Full&^ldlm.DOM, folder)
+	r.live.WantInode(f, ldlm.Full&^ldlm.DOM, dir)
 }
 
-// judge looks at a problem once more, and sets what is right. errPassed says that there is none.
-func (r *Repairer) judge(p *Problem) error {
+// revalidate looks at a problem once more, and sets what is right. errPassed says that there is none.
+func (r *Repairer) revalidate(p *Problem) error {
 	if n := r.names[p.FID]; n != nil {
-		v, err := r.dev.Get(r.o.e, r.o.h.tables.Inode, p.FID.AppendKey(nil))
+		v, err := r.t.NS.KV.Get(r.t.Env, r.t.NS.Tables.Inode, p.FID.AppendKey(nil))
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
@@ -98,22 +92,22 @@ func (r *Repairer) judge(p *Problem) error {
 	case ProblemUsage, ProblemSequence, ProblemData:
 		return nil
 	case ProblemRecord:
-		return r.judgeRecord(p)
+		return r.revalidateRecord(p)
 	case ProblemDangling, ProblemEntry, ProblemPlace, ProblemEntryType:
-		return r.judgeEntry(p)
+		return r.revalidateEntry(p)
 	case ProblemNoFolder, ProblemRoot, ProblemNotFolder:
-		return r.judgeNoFolder(p)
+		return r.revalidateNoDir(p)
 	case ProblemXattr:
-		return r.judgeXattr(p)
+		return r.revalidateXattr(p)
 	}
-	err := r.o.txn.Get(p.FID, &r.o.child)
+	err := r.t.Get(p.FID, &r.child)
 	if p.Kind == ProblemOrphan {
-		return r.judgeOrphan(p, err)
+		return r.revalidateOrphan(p, err)
 	}
 	if err != nil {
 		return err
 	}
-	return r.judgeInode(p, &r.o.child)
+	return r.revalidateInode(p, &r.child)
 }
 
 func mustBe(wrong bool) error {
@@ -123,37 +117,34 @@ func mustBe(wrong bool) error {
 	return errPassed
 }
 
-func (r *Repairer) judgeEntry(p *Problem) error {
-	o := r.o
+func (r *Repairer) revalidateEntry(p *Problem) error {
 	d, err := r.entryOf(p)
 	if err != nil {
 		return err
 	}
 	switch p.Kind {
 	case ProblemEntry:
-		twin, _, err := o.txn.Lookup(p.Folder, d.Name)
-		return mustBe(!validName(d.Name) || d.Child == rootFID || err == nil && twin.Cookie != d.Cookie)
+		twin, _, err := r.t.Lookup(p.Dir, d.Name)
+		return mustBe(!validName(d.Name) || d.Child == fid.Root || err == nil && twin.Cookie != d.Cookie)
 	case ProblemPlace:
-		if uint64(o.h.ns.Key.Hash(d.Name)) != d.Cookie/record.Ordinals {
+		if uint64(r.t.NS.Key.Hash(d.Name)) != d.Cookie/record.Ordinals {
 			return nil
 		}
-		first := record.Dirent{}
-		key := record.AppendDirentKey(o.e.Alloc(record.DirentKeySize)[:0], p.Folder, d.Cookie-d.Cookie%record.Ordinals)
-		v, err := r.dev.Get(o.e, o.h.tables.Dirent, key)
-		return mustBe(d.Cookie%record.Ordinals != 0 && (err != nil || first.Decode(key, v) != nil || !first.Run))
+		first, err := r.t.EntryAt(p.Dir, d.Cookie-d.Cookie%record.Ordinals)
+		return mustBe(d.Cookie%record.Ordinals != 0 && (err != nil || !first.Run))
 	}
-	err = o.txn.Get(d.Child, &o.other)
+	err = r.t.Get(d.Child, &r.other)
 	if p.Kind == ProblemDangling {
 		return mustBe(errors.Is(err, status.Stale))
 	}
-	return mustBe(err == nil && d.Kind != o.other.Kind())
+	return mustBe(err == nil && d.Kind != r.other.Kind())
 }
 
-// entriesOf counts the entries of a folder and those that lead to folders, and tells their newest stamp.
-// Precondition: the folder is locked.
+// entriesOf counts the entries of a directory and those that lead to directories, and tells their newest stamp.
+// Precondition: the directory is locked.
 func (r *Repairer) entriesOf(f fid.FID) (entries, subdirs uint64, newest store.Transno, err error) {
 	prefix := f.AppendKey(nil)
-	err = r.dev.Scan(env.New(), r.o.h.tables.Dirent, prefix, nil, func(k, v []byte) bool {
+	err = r.t.NS.KV.Scan(env.New(), r.t.NS.Tables.Dirent, prefix, nil, func(k, v []byte) bool {
 		if !bytes.HasPrefix(k, prefix) {
 			return false
 		}
@@ -171,27 +162,27 @@ func (r *Repairer) entriesOf(f fid.FID) (entries, subdirs uint64, newest store.T
 	return entries, subdirs, newest, err
 }
 
-// judgeNoFolder judges entries whose folder is not there, or is none.
-func (r *Repairer) judgeNoFolder(p *Problem) error {
-	err := r.o.txn.Get(p.FID, &r.o.child)
+// revalidateNoDir revalidates entries whose directory is not there, or is none.
+func (r *Repairer) revalidateNoDir(p *Problem) error {
+	err := r.t.Get(p.FID, &r.child)
 	if err != nil && !errors.Is(err, status.Stale) {
 		return err
 	}
 	there := err == nil
-	if p.want, p.subdirs, _, err = r.entriesOf(p.FID); err != nil {
+	if p.Right.Count, p.Right.Subdirs, _, err = r.entriesOf(p.FID); err != nil {
 		return err
 	}
 	switch p.Kind {
 	case ProblemRoot:
-		return mustBe(!there && p.FID == rootFID)
+		return mustBe(!there && p.FID == fid.Root)
 	case ProblemNoFolder:
-		return mustBe(!there && p.want > 0)
+		return mustBe(!there && p.Right.Count > 0)
 	}
-	return mustBe(p.want > 0 && (!there && !p.FID.IsFile() || there && (!r.o.child.IsDir() || r.o.child.Nlink == 0)))
+	return mustBe(p.Right.Count > 0 && (!there && !p.FID.IsFile() || there && (!r.child.IsDir() || r.child.Nlink == 0)))
 }
 
-// judgeOrphan judges an orphan record; err is what reading its inode, into op.child, has met.
-func (r *Repairer) judgeOrphan(p *Problem, err error) error {
+// revalidateOrphan revalidates an orphan record; err is what reading its inode, into r.child, has met.
+func (r *Repairer) revalidateOrphan(p *Problem, err error) error {
 	if err != nil && !errors.Is(err, status.Stale) {
 		return err
 	}
@@ -199,27 +190,27 @@ func (r *Repairer) judgeOrphan(p *Problem, err error) error {
 	if bad != nil {
 		return bad
 	}
-	p.want = 0
+	p.Right.Count = 0
 	switch names := r.names[p.FID]; {
 	case err != nil || names != nil && names.count > 0:
 		return mustBe(has)
-	case r.o.child.Nlink > 0:
+	case r.child.Nlink > 0:
 		return errPassed // A link count, or an inode that has lost its name.
 	}
-	p.want = 1
+	p.Right.Count = 1
 	return mustBe(!has)
 }
 
 func (r *Repairer) isOrphan(f fid.FID) (bool, error) {
-	_, err := r.dev.Get(r.o.e, r.o.h.tables.Orphan, f.AppendKey(nil))
+	_, err := r.t.NS.KV.Get(r.t.Env, r.t.NS.Tables.Orphan, f.AppendKey(nil))
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// judgeInode judges what an inode's record says.
-func (r *Repairer) judgeInode(p *Problem, n *record.Inode) error {
+// revalidateInode revalidates what an inode's record says.
+func (r *Repairer) revalidateInode(p *Problem, n *record.Inode) error {
 	names := uint32(0)
 	if found := r.names[p.FID]; found != nil {
 		names = found.count
@@ -230,13 +221,13 @@ func (r *Repairer) judgeInode(p *Problem, n *record.Inode) error {
 		if err != nil {
 			return err
 		}
-		return mustBe(names == 0 && n.Nlink > 0 && !orphan && p.FID != rootFID)
+		return mustBe(names == 0 && n.Nlink > 0 && !orphan && p.FID != fid.Root)
 	case ProblemNames:
 		return mustBe(n.IsDir() && names > 1)
 	case ProblemLinks:
 		return mustBe(names > 0)
 	case ProblemCircle:
-		return r.judgeCircle(n)
+		return r.revalidateCircle(n)
 	}
 	entries, subdirs, newest, err := uint64(0), uint64(0), store.Transno(0), error(nil)
 	if n.IsDir() {
@@ -246,18 +237,18 @@ func (r *Repairer) judgeInode(p *Problem, n *record.Inode) error {
 	}
 	switch p.Kind {
 	case ProblemNlink:
-		p.want = uint64(names)
-		if n.IsDir() && (names > 0 || p.FID == rootFID) {
-			p.want = 2 + subdirs
+		p.Right.Count = uint64(names)
+		if n.IsDir() && (names > 0 || p.FID == fid.Root) {
+			p.Right.Count = 2 + subdirs
 		}
-		if p.want == 0 {
+		if p.Right.Count == 0 {
 			if orphan, err := r.isOrphan(p.FID); err != nil || !orphan {
 				return cmp.Or(err, error(errPassed)) // It has lost its name.
 			}
 		}
-		return mustBe(uint64(n.Nlink) != p.want)
+		return mustBe(uint64(n.Nlink) != p.Right.Count)
 	case ProblemEntries:
-		p.want = entries
+		p.Right.Count = entries
 		return mustBe(n.IsDir() && n.Entries != entries)
 	case ProblemStamp:
 		return mustBe(newest > n.Content.Transno)
@@ -265,51 +256,46 @@ func (r *Repairer) judgeInode(p *Problem, n *record.Inode) error {
 	return fmt.Errorf("mdt: %w: a problem of kind %q", ErrNotRepaired, p.Kind)
 }
 
-// judgeCircle goes up from a folder, by parent links that the entries bear out.
-func (r *Repairer) judgeCircle(n *record.Inode) error {
-	o := r.o
+// revalidateCircle goes up from a directory, by parent links that the entries bear out.
+func (r *Repairer) revalidateCircle(n *record.Inode) error {
 	start := n.FID
-	o.step = *n
+	r.step = *n
 	for range pathDepth {
-		l, ok := o.step.Parent()
-		if !ok {
-			return fmt.Errorf("mdt: %w: the parent links of %v have to be mended first: repair again", ErrNotRepaired, o.step.FID)
-		}
-		if d, _, err := o.txn.Lookup(l.Dir, l.Name); err != nil || d.Child != o.step.FID {
-			return fmt.Errorf("mdt: %w: the parent links of %v have to be mended first: repair again", ErrNotRepaired, o.step.FID)
+		l, ok := r.step.Parent()
+		if !ok || !r.t.LeadsTo(l.Dir, l.Name, r.step.FID) {
+			return fmt.Errorf("mdt: %w: the parent links of %v have to be mended first: repair again", ErrNotRepaired, r.step.FID)
 		}
 		switch l.Dir {
 		case start:
 			return nil
-		case rootFID:
+		case fid.Root:
 			return errPassed
 		}
-		if err := o.txn.Get(l.Dir, &o.step); err != nil {
+		if err := r.t.Get(l.Dir, &r.step); err != nil {
 			return err
 		}
 	}
 	return errPassed
 }
 
-func (r *Repairer) judgeXattr(p *Problem) error {
-	o := r.o
+func (r *Repairer) revalidateXattr(p *Problem) error {
 	f, name := p.FID, []byte(p.Name)
 	if p.RecordKey != "" {
 		name = []byte(p.RecordKey)[min(fid.KeySize, len(p.RecordKey)):]
 	}
-	err := o.txn.Get(f, &o.child)
+	err := r.t.Get(f, &r.child)
 	if err != nil && !errors.Is(err, status.Stale) {
 		return err
 	}
 	listed := false
 	if err == nil {
-		x, err := o.child.Xattrs.Find(name)
+		x, err := r.child.Xattrs.Find(name)
 		if err != nil && !errors.Is(err, status.NoData) {
 			return err
 		}
 		listed = x.Large
 	}
-	_, err = r.dev.Get(o.e, o.h.tables.Xattr, o.txn.XattrKey(f, name))
+	_, err = r.t.NS.KV.Get(r.t.Env, r.t.NS.Tables.Xattr, r.t.XattrKey(f, name))
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
@@ -320,24 +306,24 @@ func (r *Repairer) judgeXattr(p *Problem) error {
 	return mustBe(listed && !there)
 }
 
-// judgeRecord reads a record as the checker does.
-func (r *Repairer) judgeRecord(p *Problem) error {
-	v, err := r.dev.Get(r.o.e, p.Table, []byte(p.RecordKey))
+// revalidateRecord reads a record as the checker does.
+func (r *Repairer) revalidateRecord(p *Problem) error {
+	v, err := r.t.NS.KV.Get(r.t.Env, p.Table, []byte(p.RecordKey))
 	if errors.Is(err, store.ErrNotFound) {
 		return errPassed
 	}
 	if err != nil {
 		return err
 	}
-	t, k := &r.o.h.tables, []byte(p.RecordKey)
-	c := NewChecker(CheckOptions{Tables: *t})
+	t, k := &r.t.NS.Tables, []byte(p.RecordKey)
+	c := NewChecker(Options{Tables: *t})
 	switch p.Table {
 	case t.Inode:
-		_, err := DecodeInode(k, v)
-		return mustBe(err != nil)
+		f, err := record.ParseInodeKey(k)
+		return mustBe(err != nil || r.other.Decode(f, v) != nil || r.other.Verify(&r.tmpl) != nil)
 	case t.Dirent:
-		_, err := DecodeEntry(k, v)
-		return mustBe(err != nil)
+		_, err := fid.FromKey(k)
+		return mustBe(err != nil || new(record.Dirent).Decode(k, v) != nil)
 	case t.Orphan:
 		c.orphan(k, v)
 	case t.Xattr:
@@ -347,7 +333,7 @@ func (r *Repairer) judgeRecord(p *Problem) error {
 	case t.Sequence:
 		c.sequence(k, v)
 	case t.Usage:
-		_, _, err := DecodeUsage(k, v)
+		_, _, err := quota.ParseUsage(k, v)
 		return mustBe(err != nil)
 	default:
 		return fmt.Errorf("mdt: %w: a record of another table", ErrNotRepaired)
@@ -360,22 +346,22 @@ func (r *Repairer) judgeRecord(p *Problem) error {
 	return errPassed
 }
 
-// fixCounted mends what a target that runs has in memory too; ok is false for all other problems.
+// fixCounted repairs the kinds of problems whose state a running target also has in memory; ok is false for all others.
 func (r *Repairer) fixCounted(ctx context.Context, p *Problem) (done string, ok bool, err error) {
 	if p.Kind != ProblemUsage && p.Kind != ProblemSequence {
 		return "", false, nil
 	}
-	if err := r.dev.Throttle(ctx, true); err != nil {
+	if err := r.t.NS.KV.Throttle(ctx, true); err != nil {
 		return "", true, err
 	}
 	if p.Kind == ProblemSequence {
-		if err := r.o.txn.Get(p.FID, &r.o.child); err != nil {
+		if err := r.t.Get(p.FID, &r.child); err != nil {
 			return "", true, err
 		}
-		return "counted as used", true, r.o.h.recordSequences(p.FID)
+		return "counted as used", true, r.live.RecordSequences(p.FID)
 	}
-	drift, err := r.o.h.countUsage(true)
-	if err == nil && len(drift) == 0 {
+	changed, err := r.live.RecountUsage()
+	if err == nil && !changed {
 		err = errPassed
 	}
 	return "counted anew, with all others", true, err

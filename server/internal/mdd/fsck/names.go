@@ -1,21 +1,24 @@
-package mdt
+package fsck
 
 import (
 	"bytes"
 	"context"
 	"fmt"
+	"hash/maphash"
+	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
 )
 
-// entryWalk is where the scan of the entries stands: in which folder, and in which run of one hash.
+// entryWalk is where the scan of the entries stands: in which directory, and in which run of one hash.
 type entryWalk struct {
 	c      *Checker
-	folder fid.FID
+	dir    fid.FID
 	begun  bool
-	at     int // index of the folder, -1 without one
+	at     int // index of the dir, -1 without one
 	listed uint64
 	sub    uint64
 
@@ -39,7 +42,7 @@ func (c *Checker) Names(ctx context.Context) error {
 			return fmt.Errorf("mdt: check: %s: %w", s.what, err)
 		}
 		if s.table == t.Dirent {
-			c.walk.endFolder()
+			c.walk.endDir()
 		}
 	}
 	return nil
@@ -50,10 +53,10 @@ func (w *entryWalk) entry(k, v []byte) bool {
 	c := w.c
 	var d record.Dirent
 	err := d.Decode(k, v)
-	folder, bad := fid.FromKey(k)
-	if bad == nil && (!w.begun || folder != w.folder) {
-		w.endFolder()
-		w.beginFolder(folder)
+	dir, bad := fid.FromKey(k)
+	if bad == nil && (!w.begun || dir != w.dir) {
+		w.endDir()
+		w.beginDir(dir)
 	}
 	if err != nil {
 		c.bad(c.o.Tables.Dirent, k, fid.FID{}, err)
@@ -62,8 +65,8 @@ func (w *entryWalk) entry(k, v []byte) bool {
 		}
 		return true
 	}
-	report := func(kind ProblemKind, format string, args ...any) {
-		c.add(&Problem{Kind: kind, Folder: folder, Name: string(d.Name), Cookie: d.Cookie, FID: d.Child,
+	report := func(kind string, format string, args ...any) {
+		c.add(&Problem{Kind: kind, Dir: dir, Name: string(d.Name), Cookie: d.Cookie, FID: d.Child,
 			Detail: fmt.Sprintf(format, args...), Settled: true})
 	}
 	ordinal := d.Cookie % record.Ordinals
@@ -86,7 +89,7 @@ func (w *entryWalk) entry(k, v []byte) bool {
 }
 
 // place checks that a lookup finds the entry, and only this one.
-func (w *entryWalk) place(d *record.Dirent, report func(ProblemKind, string, ...any)) {
+func (w *entryWalk) place(d *record.Dirent, report func(string, string, ...any)) {
 	for _, name := range w.names {
 		if bytes.Equal(name, d.Name) {
 			report(ProblemEntry, "the name is in the folder twice")
@@ -105,14 +108,14 @@ func (w *entryWalk) place(d *record.Dirent, report func(ProblemKind, string, ...
 }
 
 // child checks the inode that the entry leads to, and counts the name.
-func (w *entryWalk) child(d *record.Dirent, report func(ProblemKind, string, ...any)) {
+func (w *entryWalk) child(d *record.Dirent, report func(string, string, ...any)) {
 	c := w.c
 	isDir := d.IsDir()
 	i := c.find(d.Child)
 	switch {
 	case i < 0:
 		report(ProblemDangling, "there is no inode")
-	case d.Child == rootFID:
+	case d.Child == fid.Root:
 		report(ProblemEntry, "it leads to the root")
 	default:
 		x := c.nodes.at(i)
@@ -125,13 +128,13 @@ func (w *entryWalk) child(d *record.Dirent, report func(ProblemKind, string, ...
 		}
 		x.names++
 		if x.isDir() && x.names == 1 {
-			x.parent = uint32(max(w.at, 0)) // Of a folder that is not there: it is reported, and the way ends well at any.
+			x.parent = uint32(max(w.at, 0)) // Of a dir that is not there: it is reported, and the way ends well at any.
 			if w.at < 0 {
 				x.parent = uint32(i)
 				x.flags |= nodeSafe
 			}
 		}
-		h := c.nameSum(w.folder, d.Name)
+		h := c.nameSum(w.dir, d.Name)
 		if x.flags&nodeFull == 0 {
 			x.links += h
 		} else {
@@ -147,24 +150,24 @@ func (w *entryWalk) child(d *record.Dirent, report func(ProblemKind, string, ...
 	}
 }
 
-func (w *entryWalk) beginFolder(f fid.FID) {
-	w.folder, w.begun, w.at = f, true, w.c.find(f)
+func (w *entryWalk) beginDir(f fid.FID) {
+	w.dir, w.begun, w.at = f, true, w.c.find(f)
 	w.listed, w.sub, w.hash, w.first, w.names = 0, 0, 0, false, w.names[:0]
 }
 
-// endFolder closes the counts of a folder.
-func (w *entryWalk) endFolder() {
+// endDir closes the counts of a directory.
+func (w *entryWalk) endDir() {
 	c := w.c
 	if !w.begun || w.listed == 0 {
 		return
 	}
 	if w.at < 0 {
 		kind := ProblemNoFolder
-		if !w.folder.IsFile() || w.folder == rootFID {
+		if !w.dir.IsFile() || w.dir == fid.Root {
 			kind = ProblemNotFolder
 		}
-		c.missing[w.folder] = true
-		c.add(&Problem{Kind: kind, FID: w.folder, want: w.listed, subdirs: w.sub, Settled: true,
+		c.missing[w.dir] = true
+		c.add(&Problem{Kind: kind, FID: w.dir, Right: Figures{Count: w.listed, Subdirs: w.sub}, Settled: true,
 			Detail: fmt.Sprintf("%d entries of a folder that is not there", w.listed)})
 		return
 	}
@@ -174,7 +177,7 @@ func (w *entryWalk) endFolder() {
 	}
 	x.listed, x.subdirs = uint32(w.listed), uint32(w.sub)
 	if !x.isDir() || x.nlink == 0 {
-		c.add(&Problem{Kind: ProblemNotFolder, FID: w.folder, Settled: true,
+		c.add(&Problem{Kind: ProblemNotFolder, FID: w.dir, Settled: true,
 			Detail: fmt.Sprintf("%d entries of what is no folder, or was removed", w.listed)})
 		x.flags |= nodeBlurred
 	}
@@ -233,4 +236,62 @@ func (c *Checker) sequence(k, v []byte) bool {
 	}
 	c.nextSeq = max(c.nextSeq, record.NextSequence(k, v))
 	return true
+}
+
+// pieceSum is the hash of a piece's number; never 0.
+func (c *Checker) pieceSum(piece int) uint32 { return uint32(maphash.Comparable(c.seed, piece)) | 1 }
+
+// piece takes one record of the table data.
+func (c *Checker) piece(k, _ []byte) bool {
+	f, piece, err := record.ParsePieceKey(k)
+	if err != nil {
+		c.bad(c.o.Tables.Data, k, fid.FID{}, err)
+	} else if i := c.find(f); i >= 0 {
+		c.nodes.at(i).pieces -= c.pieceSum(piece)
+	} else if f != c.stray {
+		c.stray = f
+		c.add(&Problem{Kind: ProblemData, FID: f, Detail: "data of an inode that is not there", Settled: true})
+	}
+	return true
+}
+
+// charges reads the table of usage.
+func (c *Checker) charges(ctx context.Context) (map[quota.Owner]quota.Usage, error) {
+	all := map[quota.Owner]quota.Usage{}
+	err := c.o.Records.Scan(ctx, c.o.Tables.Usage, nil, func(k, v []byte) bool {
+		if owner, n, err := quota.ParseUsage(k, v); err == nil {
+			all[owner] = n
+		} else {
+			c.add(&Problem{Kind: ProblemRecord, Table: c.o.Tables.Usage, RecordKey: string(k), Detail: err.Error(), Settled: true})
+		}
+		return true
+	})
+	if err != nil {
+		return nil, fmt.Errorf("mdt: check: usage: %w", err)
+	}
+	return all, nil
+}
+
+// usage compares what owners are charged with the inodes that they have. An owner whose charge has moved meanwhile proves nothing, nor do
+// figures while there is worse: repairing that changes them.
+func (c *Checker) usage(ctx context.Context) error {
+	if slices.ContainsFunc(c.found, (*Problem).Structural) {
+		return nil
+	}
+	after, err := c.charges(ctx)
+	if err != nil {
+		return err
+	}
+	for owner := range c.charged {
+		if _, ok := c.owned[owner]; !ok {
+			c.owned[owner] = quota.Usage{}
+		}
+	}
+	for owner, n := range c.owned {
+		if before := c.charged[owner]; before != n || after[owner] != n {
+			c.add(&Problem{Kind: ProblemUsage, Table: c.o.Tables.Usage, RecordKey: string(owner.AppendKey(nil)), Right: Figures{Usage: n}, Settled: before == after[owner],
+				Detail: fmt.Sprintf("uid %d, gid %d, project %d are charged for %v, and have %v", owner.UID, owner.GID, owner.Project, before, n)})
+		}
+	}
+	return nil
 }

@@ -1,4 +1,4 @@
-package mdt
+package fsck
 
 import (
 	"fmt"
@@ -7,10 +7,10 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 )
 
-// judge reports what does not agree, inode by inode.
-func (c *Checker) judge() {
-	if there, _ := c.Known(rootFID); !there {
-		c.add(&Problem{Kind: ProblemRoot, FID: rootFID, Detail: "there is no root folder", Settled: true})
+// report reports what does not agree, inode by inode.
+func (c *Checker) report() {
+	if there, _ := c.Known(fid.Root); !there {
+		c.add(&Problem{Kind: ProblemRoot, FID: fid.Root, Detail: "there is no root folder", Settled: true})
 	}
 	for i := range c.nodes.n {
 		x := c.nodes.at(i)
@@ -18,22 +18,22 @@ func (c *Checker) judge() {
 			continue
 		}
 		f := x.fid()
-		report := func(kind ProblemKind, want uint64, format string, args ...any) {
-			c.add(&Problem{Kind: kind, FID: f, want: want, Detail: fmt.Sprintf(format, args...), Settled: x.flags&nodeStable != 0})
+		report := func(kind string, want uint64, format string, args ...any) {
+			c.add(&Problem{Kind: kind, FID: f, Right: Figures{Count: want}, Detail: fmt.Sprintf(format, args...), Settled: x.flags&nodeStable != 0})
 		}
-		if x.names == 0 && f != rootFID {
-			c.judgeNameless(x, report)
+		if x.names == 0 && f != fid.Root {
+			c.reportNameless(x, report)
 		} else {
-			c.judgeNamed(i, x, report)
+			c.reportNamed(i, x, report)
 		}
-		c.judgeFolder(x, report)
+		c.reportDir(x, report)
 		if x.pieces != 0 {
 			report(ProblemData, 0, "the records of its data are not those that it lists")
 		}
 		if u, ok := c.uses[f.Seq]; ok && !u.Has(f.OID) {
 			report(ProblemSequence, 0, "its sequence does not count it as used")
 		}
-		if f != rootFID && f.Seq >= c.nextSeq && (i == c.nodes.n-1 || c.nodes.at(i+1).fid().Seq > f.Seq) {
+		if f != fid.Root && f.Seq >= c.nextSeq && (i == c.nodes.n-1 || c.nodes.at(i+1).fid().Seq > f.Seq) {
 			report(ProblemSequence, uint64(f.Seq)+1, "the next sequence to hand out is %#x", uint64(c.nextSeq))
 		}
 		if l := c.large[uint32(i)]; l != nil {
@@ -47,9 +47,9 @@ func (c *Checker) judge() {
 	}
 }
 
-type reportFunc func(kind ProblemKind, want uint64, format string, args ...any)
+type reportFunc func(kind string, want uint64, format string, args ...any)
 
-func (c *Checker) judgeNameless(x *node, report reportFunc) {
+func (c *Checker) reportNameless(x *node, report reportFunc) {
 	orphan := x.flags&nodeOrphan != 0
 	switch {
 	case orphan && x.nlink > 0:
@@ -61,7 +61,7 @@ func (c *Checker) judgeNameless(x *node, report reportFunc) {
 	}
 }
 
-func (c *Checker) judgeNamed(i int, x *node, report reportFunc) {
+func (c *Checker) reportNamed(i int, x *node, report reportFunc) {
 	f := x.fid()
 	if x.flags&nodeOrphan != 0 {
 		report(ProblemOrphan, 0, "an orphan record of an inode that has a name")
@@ -73,7 +73,7 @@ func (c *Checker) judgeNamed(i int, x *node, report reportFunc) {
 		}
 		want = 2 + x.subdirs
 	}
-	if f == rootFID && !x.isDir() {
+	if f == fid.Root && !x.isDir() {
 		report(ProblemRoot, 0, "the root is no folder")
 		return
 	}
@@ -86,7 +86,7 @@ func (c *Checker) judgeNamed(i int, x *node, report reportFunc) {
 	}
 }
 
-func (c *Checker) judgeFolder(x *node, report reportFunc) {
+func (c *Checker) reportDir(x *node, report reportFunc) {
 	if !x.isDir() || x.flags&nodeBlurred != 0 {
 		return
 	}
@@ -98,7 +98,7 @@ func (c *Checker) judgeFolder(x *node, report reportFunc) {
 	}
 }
 
-// circles walks from every folder to the root. Ways that meet what is reported, or what has changed meanwhile, end there.
+// circles walks from every directory to the root. Ways that meet what is reported, or what has changed meanwhile, end there.
 func (c *Checker) circles() {
 	var way []int
 	for i := range c.nodes.n {
@@ -124,7 +124,7 @@ func (c *Checker) circles() {
 	}
 }
 
-// circle reports the circle that the end of a way makes with the folder at from, by the lowest FID in it.
+// circle reports the circle that the end of a way makes with the directory at from, by the lowest FID in it.
 func (c *Checker) circle(way []int, from int) {
 	lowest, settled, count := from, true, 0
 	for k := len(way) - 1; k >= 0; k-- {

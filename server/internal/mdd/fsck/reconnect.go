@@ -1,4 +1,4 @@
-package mdt
+package fsck
 
 import (
 	"bytes"
@@ -9,43 +9,30 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
-	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
 // takeSequence makes sure that newFID has a FID to give, out of a sequence that nobody else gets.
-func (r *Repairer) takeSequence() error {
+func (r *Repairer) takeSequence() (err error) {
 	if r.seq != 0 && r.oid+1 < fid.Width {
 		return nil
 	}
-	o := r.o
-	o.h.seqMu.Lock()
-	defer o.h.seqMu.Unlock()
-	next := max(o.h.nextSeq, fid.SeqFirst)
-	if !r.live {
-		err := r.dev.Scan(o.e, o.h.tables.Sequence, nil, nil, func(k, v []byte) bool {
-			next = max(next, record.NextSequence(k, v))
-			return true
-		})
-		if err != nil {
-			return err
-		}
+	next := fid.SeqFirst
+	if r.live != nil {
+		next, err = r.live.TakeSequence()
+	} else if err = r.t.NS.KV.Scan(r.t.Env, r.t.NS.Tables.Sequence, nil, nil, func(k, v []byte) bool {
+		next = max(next, record.NextSequence(k, v))
+		return true
+	}); err == nil {
+		err = r.t.TakeSequence(next)
 	}
-	if next >= fid.SeqLast {
-		return status.Errorf(status.NoSpace, "mdt: all sequences are handed out")
+	if err == nil {
+		r.seq, r.oid = next, 0
 	}
-	o.beginTx()
-	o.txn.PutNextSequence(next + 1)
-	if _, err := target.Publish(r.dev, o.txn.Tx); err != nil {
-		return fmt.Errorf("mdt: repair: %w", err)
-	}
-	o.h.nextSeq = next + 1
-	r.seq, r.oid = next, 0
-	return nil
+	return err
 }
 
 // newFID gives a FID to an inode that a repair makes.
@@ -63,33 +50,32 @@ func (r *Repairer) makeLost(ctx context.Context) error {
 	if err := r.takeSequence(); err != nil {
 		return err
 	}
-	o := r.o
-	return r.transaction(ctx, func(s *lockSet) { s.folder(rootFID, ldlm.EX) }, func() error {
+	return r.transaction(ctx, func() { r.live.WantDir(fid.Root) }, func() error {
 		if there, err := r.findLost(); there || err != nil {
 			return err
 		}
-		_, slot, err := o.txn.Lookup(rootFID, []byte(lostFound))
+		_, slot, err := r.t.Lookup(fid.Root, []byte(lostFound))
 		if !errors.Is(err, status.NotExist) {
 			return err
 		}
-		if err := o.txn.Get(rootFID, &o.folder); err != nil {
+		if err := r.t.Get(fid.Root, &r.dir); err != nil {
 			return fmt.Errorf("mdt: the root folder: %w", err)
 		}
-		n := mdd.BlankInode(r.newFID(), attr.TypeDir|0o700, r.o.now)
-		n.AddParent(o.e, record.Link{Dir: rootFID, Name: []byte(lostFound)})
-		o.txn.Charge(&n)
-		o.txn.PutNew(&n)
-		if err := o.txn.InsertEntry(rootFID, n.Entry([]byte(lostFound)), &slot); err != nil {
+		n := mdd.BlankInode(r.newFID(), attr.TypeDir|0o700, r.t.Now)
+		n.AddParent(r.t.Env, record.Link{Dir: fid.Root, Name: []byte(lostFound)})
+		r.t.Charge(&n)
+		r.t.PutNew(&n)
+		if err := r.t.InsertEntry(fid.Root, n.Entry([]byte(lostFound)), &slot); err != nil {
 			return err
 		}
-		o.txn.UpdateDir(&o.folder, 1, 1)
+		r.t.UpdateDir(&r.dir, 1, 1)
 		r.lost = n.FID
 		return nil
 	})
 }
 
 func (r *Repairer) findLost() (bool, error) {
-	d, _, err := r.o.txn.Lookup(rootFID, []byte(lostFound))
+	d, _, err := r.t.Lookup(fid.Root, []byte(lostFound))
 	switch {
 	case errors.Is(err, status.NotExist):
 		return false, nil
@@ -105,38 +91,32 @@ func (r *Repairer) findLost() (bool, error) {
 // enter gives an inode a name in lost+found. n's record is put with it.
 // Precondition: makeLost has returned.
 func (r *Repairer) enter(n *record.Inode, name []byte) error {
-	o := r.o
-	if err := o.txn.Get(r.lost, &o.folder); err != nil || o.folder.Nlink == 0 {
+	if err := r.t.Get(r.lost, &r.dir); err != nil || r.dir.Nlink == 0 {
 		return fmt.Errorf("mdt: %w: /%s was removed meanwhile", ErrNotRepaired, lostFound)
 	}
-	_, slot, err := o.txn.Lookup(r.lost, name)
-	if err == nil {
+	slot, err := r.t.FreeSlot(r.lost, name)
+	if errors.Is(err, status.Exist) {
 		return fmt.Errorf("mdt: %w: /%s/%s is there already", ErrNotRepaired, lostFound, name)
 	}
-	if !errors.Is(err, status.NotExist) {
+	if err != nil {
 		return err
 	}
 	n.Links = nil
-	n.AddParent(o.e, record.Link{Dir: r.lost, Name: name})
-	o.txn.Put(n)
-	if err := o.txn.InsertEntry(r.lost, n.Entry(name), &slot); err != nil {
+	n.AddParent(r.t.Env, record.Link{Dir: r.lost, Name: name})
+	r.t.Put(n)
+	if err := r.t.InsertEntry(r.lost, n.Entry(name), &slot); err != nil {
 		return err
 	}
-	nlink := int32(0)
-	if n.IsDir() {
-		nlink = 1
-	}
-	o.txn.UpdateDir(&o.folder, nlink, 1)
+	r.t.UpdateDir(&r.dir, n.DirLinks(), 1)
 	return nil
 }
 
 // reconnect gives an inode without a name one in lost+found.
 func (r *Repairer) reconnect(f fid.FID) (string, error) {
-	o := r.o
-	if err := o.txn.Get(f, &o.child); err != nil {
+	if err := r.t.Get(f, &r.child); err != nil {
 		return "", err
 	}
-	n := o.child
+	n := r.child
 	if !n.IsDir() {
 		n.Nlink = 1
 	}
@@ -144,10 +124,10 @@ func (r *Repairer) reconnect(f fid.FID) (string, error) {
 	return fmt.Sprintf("named /%s/%s", lostFound, name), r.enter(&n, name)
 }
 
-// cut takes a folder out of the circle that it is in.
+// cut takes a directory out of the circle that it is in.
 func (r *Repairer) cut(f fid.FID) (string, error) {
 	for _, l := range r.linksOf(f) {
-		d, _, err := r.o.txn.Lookup(l.Dir, l.Name)
+		d, _, err := r.t.Lookup(l.Dir, l.Name)
 		if err != nil || d.Child != f {
 			continue
 		}
@@ -158,15 +138,14 @@ func (r *Repairer) cut(f fid.FID) (string, error) {
 	return r.reconnect(f)
 }
 
-// oneName leaves a folder the name that its parent link has, or else the first.
+// oneName leaves a directory the name that its parent link has, or else the first.
 func (r *Repairer) oneName(f fid.FID) error {
-	o := r.o
 	names := r.linksOf(f)
-	if err := o.txn.Get(f, &o.child); err != nil || len(names) < 2 {
+	if err := r.t.Get(f, &r.child); err != nil || len(names) < 2 {
 		return err
 	}
 	keep := 0
-	if own, ok := o.child.Parent(); ok {
+	if own, ok := r.child.Parent(); ok {
 		for i, l := range names {
 			if l.Dir == own.Dir && bytes.Equal(l.Name, own.Name) {
 				keep = i
@@ -177,7 +156,7 @@ func (r *Repairer) oneName(f fid.FID) error {
 		if i == keep {
 			continue
 		}
-		d, _, err := o.txn.Lookup(l.Dir, l.Name)
+		d, _, err := r.t.Lookup(l.Dir, l.Name)
 		if err != nil || d.Child != f {
 			continue
 		}
@@ -188,35 +167,34 @@ func (r *Repairer) oneName(f fid.FID) error {
 	return nil
 }
 
-// makeFolder makes a folder whose entries are there, or the root, anew.
-func (r *Repairer) makeFolder(p *Problem) (string, error) {
-	o := r.o
-	if err := o.txn.Get(p.FID, &o.child); !errors.Is(err, status.Stale) {
+// makeDir makes a directory whose entries are there, or the root, anew.
+func (r *Repairer) makeDir(p *Problem) (string, error) {
+	if err := r.t.Get(p.FID, &r.child); !errors.Is(err, status.Stale) {
 		if err == nil && p.Kind == ProblemRoot {
 			return "", fmt.Errorf("mdt: %w: the root's record is not a folder's: restore a backup", ErrNotRepaired)
 		}
 		return "there meanwhile", err
 	}
-	n := mdd.BlankInode(p.FID, attr.TypeDir|0o700, r.o.now)
-	if p.FID == rootFID {
+	n := mdd.BlankInode(p.FID, attr.TypeDir|0o700, r.t.Now)
+	if p.FID == fid.Root {
 		n.Mode = attr.TypeDir | 0o755
 	}
-	n.Nlink, n.Entries = 2+uint32(p.subdirs), p.want
+	n.Nlink, n.Entries = 2+uint32(p.Right.Subdirs), p.Right.Count
 	r.relink(&n)
 	if len(n.Links) > 0 {
 		for _, l := range r.linksOf(p.FID) {
-			if d, _, err := o.txn.Lookup(l.Dir, l.Name); err == nil && !d.IsDir() {
+			if d, _, err := r.t.Lookup(l.Dir, l.Name); err == nil && !d.IsDir() {
 				d.Kind = uint8(attr.DirentType(attr.TypeDir))
-				o.txn.PutEntryAsIs(l.Dir, &d)
+				r.t.PutEntryAsIs(l.Dir, &d)
 			}
 		}
 	}
-	o.txn.Charge(&n)
-	o.txn.PutNew(&n)
+	r.t.Charge(&n)
+	r.t.PutNew(&n)
 	return "made anew, for root alone", nil
 }
 
-// Unsize clears the mark that says that a file's size is the whole truth: it is asked from the objects from then on.
+// Unsize clears a file's size_valid, so that clients ask the objects for its size from then on.
 func (r *Repairer) Unsize(ctx context.Context, f fid.FID) error {
 	return r.change(ctx, f, func(n *record.Inode) error {
 		if !n.SizeValid {
@@ -229,14 +207,14 @@ func (r *Repairer) Unsize(ctx context.Context, f fid.FID) error {
 
 // change puts an inode's record with a change.
 func (r *Repairer) change(ctx context.Context, f fid.FID, fn func(*record.Inode) error) error {
-	return r.transaction(ctx, func(*lockSet) { r.lockInode(f) }, func() error {
-		if err := r.o.txn.Get(f, &r.o.child); err != nil {
+	return r.transaction(ctx, func() { r.lockInode(f) }, func() error {
+		if err := r.t.Get(f, &r.child); err != nil {
 			return err
 		}
-		if err := fn(&r.o.child); err != nil {
+		if err := fn(&r.child); err != nil {
 			return err
 		}
-		r.o.txn.Put(&r.o.child)
+		r.t.Put(&r.child)
 		return nil
 	})
 }
@@ -250,8 +228,8 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 		return fid.FID{}, err
 	}
 	f := r.newFID()
-	return f, r.transaction(ctx, func(s *lockSet) { s.folder(r.lost, ldlm.EX) }, func() error {
-		n := mdd.BlankInode(f, attr.TypeFile|0o600, r.o.now)
+	return f, r.transaction(ctx, func() { r.live.WantDir(r.lost) }, func() error {
+		n := mdd.BlankInode(f, attr.TypeFile|0o600, r.t.Now)
 		n.UID, n.GID, n.ProjID, n.Size = found.UID, found.GID, found.Project, found.Size
 		n.SizeValid = false // The object knows its blocks, and a client may have more of it.
 		n.State |= record.StateWritten
@@ -261,9 +239,9 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 		c.Flags |= layout.FlagInit
 		l.Gen = 1
 		n.Layout = l.Append(nil)
-		r.o.txn.Charge(&n)
-		if r.live {
-			r.o.txn.ChownObjects(&n, &l)
+		r.t.Charge(&n)
+		if r.live != nil {
+			r.t.ChownObjects(&n, &l)
 		}
 		return r.enter(&n, []byte(name))
 	})
@@ -271,16 +249,16 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 
 // Delete removes a record of any table of the device in a transaction of its own.
 func (r *Repairer) Delete(ctx context.Context, t store.Table, key []byte) error {
-	return r.transaction(ctx, func(*lockSet) {}, func() error {
-		r.o.txn.Tx.Delete(t, key)
+	return r.transaction(ctx, nil, func() error {
+		r.t.Tx.Delete(t, key)
 		return nil
 	})
 }
 
 // Put puts a record of any table of the device in a transaction of its own.
 func (r *Repairer) Put(ctx context.Context, t store.Table, key, value []byte) error {
-	return r.transaction(ctx, func(*lockSet) {}, func() error {
-		r.o.txn.Tx.Put(t, key, value)
+	return r.transaction(ctx, nil, func() error {
+		r.t.Tx.Put(t, key, value)
 		return nil
 	})
 }

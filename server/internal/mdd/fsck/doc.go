@@ -1,0 +1,16 @@
+// Package fsck checks the records of a metadata target against the invariants of package mdd, and repairs them. It works on a stopped
+// target's device with nothing but an mdd.Txn, and on a running target through the interface Target. Package server/check adds the OSTs.
+//
+// Words:
+//
+//   - problem: one thing that a Checker has found wrong. It is settled if its records did not change during the check.
+//   - structural problem: one whose repair changes counts elsewhere, so that it is repaired before those are.
+//   - revalidate: to decide again, under locks and from the records alone, whether a problem exists.
+//   - lost+found: the directory in the root that takes what has lost its name.
+//
+// Invariant: a repair is one transaction, and on a running target it changes nothing that is right.
+//
+// Invariant: a record of a later version is never changed.
+//
+// The package has no locks of its own. Those of a Locker follow the order of package mdt.
+package fsck

@@ -1,0 +1,251 @@
+package fsck
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/store"
+)
+
+// fixRecord keeps what can be read of an inode, and removes any other record.
+func (r *Repairer) fixRecord(p *Problem) (string, error) {
+	v, err := r.t.NS.KV.Get(r.t.Env, p.Table, []byte(p.RecordKey))
+	if errors.Is(err, store.ErrNotFound) {
+		return "gone meanwhile", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	if record.IsNewer(v) && (p.Table == r.t.NS.Tables.Inode || p.Table == r.t.NS.Tables.Dirent) {
+		return "", fmt.Errorf("%w: %w", ErrNotRepaired, errNewer)
+	}
+	if p.Table == r.t.NS.Tables.Inode && !p.FID.IsZero() && record.Salvage(p.FID, v, &r.child) {
+		r.t.Put(&r.child)
+		return "kept what can be read", nil
+	}
+	r.t.Tx.Delete(p.Table, []byte(p.RecordKey))
+	return "record removed", nil
+}
+
+// entryOf reads the entry that a problem is about.
+func (r *Repairer) entryOf(p *Problem) (record.Dirent, error) {
+	d, err := r.t.EntryAt(p.Dir, p.Cookie)
+	if err != nil {
+		return d, err
+	}
+	if string(d.Name) != p.Name || d.Child != p.FID {
+		return d, status.NotExist
+	}
+	return d, nil
+}
+
+// dropEntry removes an entry and counts it out.
+func (r *Repairer) dropEntry(p *Problem) error {
+	d, err := r.entryOf(p)
+	if err != nil {
+		return err
+	}
+	return r.remove(p.Dir, &d)
+}
+
+func (r *Repairer) remove(dir fid.FID, d *record.Dirent) error {
+	named, isDir := len(d.Name) > 0, d.IsDir()
+	if err := r.t.Get(d.Child, &r.other); err == nil {
+		isDir = r.other.IsDir()
+	}
+	r.t.RemoveEntry(dir, d)
+	if err := r.t.Get(dir, &r.dir); err != nil || !named || !r.dir.IsDir() {
+		return nil //nolint:nilerr // Without a dir there is nothing to count out of.
+	}
+	nlink := int32(0)
+	if isDir {
+		nlink = -1
+	}
+	r.t.UpdateDir(&r.dir, nlink, -1)
+	return nil
+}
+
+// moveEntry puts an entry where a lookup finds it.
+func (r *Repairer) moveEntry(p *Problem) error {
+	d, err := r.entryOf(p)
+	if err != nil {
+		return err
+	}
+	if h := r.t.NS.Key.Hash(d.Name); uint64(h) == d.Cookie/record.Ordinals {
+		// Only ordinal 0 of its run has to be told.
+		first, err := r.t.EntryAt(p.Dir, h.Cookie(0))
+		if err != nil && !errors.Is(err, status.NotExist) {
+			return err
+		}
+		first.Cookie, first.Run = h.Cookie(0), true
+		r.t.PutEntryAsIs(p.Dir, &first)
+		return nil
+	}
+	_, slot, err := r.t.Lookup(p.Dir, d.Name)
+	if err == nil {
+		return r.remove(p.Dir, &d) // The name is there already.
+	}
+	if !errors.Is(err, status.NotExist) {
+		return err
+	}
+	r.t.RemoveEntry(p.Dir, &d)
+	return r.t.InsertEntry(p.Dir, d, &slot)
+}
+
+func (r *Repairer) retype(p *Problem) error {
+	d, err := r.entryOf(p)
+	if err != nil {
+		return err
+	}
+	if err := r.t.Get(d.Child, &r.child); err != nil {
+		return err
+	}
+	d.Kind = r.child.Kind()
+	r.t.PutEntryAsIs(p.Dir, &d)
+	return nil
+}
+
+// dropEntries removes the entries of what is no directory; the inodes that they led to are lost then.
+func (r *Repairer) dropEntries(f fid.FID) (string, error) {
+	n := 0
+	err := r.t.NS.KV.Scan(env.New(), r.t.NS.Tables.Dirent, f.AppendKey(nil), nil, func(k, _ []byte) bool {
+		if !bytes.HasPrefix(k, f.AppendKey(nil)) {
+			return false
+		}
+		r.t.Tx.Delete(r.t.NS.Tables.Dirent, bytes.Clone(k))
+		n++
+		return n < 10_000 // A next round takes the rest.
+	})
+	return fmt.Sprintf("%d entries removed", n), err
+}
+
+// fixXattr removes what is on one side only.
+func (r *Repairer) fixXattr(p *Problem) (string, error) {
+	if p.RecordKey != "" {
+		r.t.Tx.Delete(p.Table, []byte(p.RecordKey))
+		return "value removed", nil
+	}
+	if err := r.t.Get(p.FID, &r.child); err != nil {
+		return "", err
+	}
+	if err := r.t.RemoveXattr(&r.child, record.ClassUser, []byte(p.Name)); err != nil {
+		return "", err
+	}
+	r.t.Put(&r.child)
+	return "name removed", nil
+}
+
+func (r *Repairer) fixOrphan(p *Problem) (string, error) {
+	if p.Right.Count == 0 {
+		r.t.DeleteOrphan(p.FID)
+		return "orphan record removed", nil
+	}
+	if r.live != nil && !r.live.IsOpen(p.FID) {
+		return "removed, nobody has it open", r.t.Destroy(&r.child)
+	}
+	r.t.PutOrphan(p.FID)
+	return "orphan record made: the target's next start removes it", nil
+}
+
+// fixSequence counts a FID as used, or moves the next sequence on.
+func (r *Repairer) fixSequence(p *Problem) error {
+	if p.Right.Count == 0 {
+		r.t.UseFID(p.FID)
+		return nil
+	}
+	next := fid.Seq(p.Right.Count)
+	if v, err := r.t.NS.KV.Get(r.t.Env, r.t.NS.Tables.Sequence, record.AppendSequenceKey(nil, 0)); err == nil && len(v) == 16 {
+		next = max(next, record.NextSequence(record.AppendSequenceKey(nil, 0), v))
+	}
+	r.t.PutNextSequence(next)
+	return nil
+}
+
+// fixInode sets what an inode's record has to say.
+func (r *Repairer) fixInode(p *Problem) (string, error) {
+	n := &r.child
+	if err := r.t.Get(p.FID, n); err != nil {
+		return "", err
+	}
+	done := ""
+	switch p.Kind {
+	case ProblemNlink:
+		n.Nlink, done = uint32(p.Right.Count), fmt.Sprintf("set to %d", p.Right.Count)
+		if r.live != nil && p.Right.Count == 0 && !r.live.IsOpen(n.FID) {
+			r.t.DeleteOrphan(n.FID)
+			return "removed, nobody has it open", r.t.Destroy(n)
+		}
+	case ProblemEntries:
+		n.Entries, done = p.Right.Count, fmt.Sprintf("set to %d", p.Right.Count)
+	case ProblemLinks:
+		r.relink(n)
+		done = "made anew"
+	case ProblemStamp:
+		r.t.PutNew(n)
+		return "folder stamped", nil
+	}
+	r.t.Put(n)
+	return done, nil
+}
+
+// relink makes an inode's parent links from its names.
+func (r *Repairer) relink(n *record.Inode) {
+	n.Links = nil
+	for _, l := range r.linksOf(n.FID) {
+		n.AddParent(r.t.Env, l)
+	}
+}
+
+// fixData removes the pieces that an inode does not list, and makes those zeros that it lists and that are not there.
+func (r *Repairer) fixData(f fid.FID) (string, error) {
+	n := &r.child
+	var d record.Data
+	if err := r.t.Get(f, n); err == nil {
+		d = n.Data()
+	} else if !mdd.IsGone(err) {
+		return "", err
+	}
+	var found record.Bitmap
+	stray, lost := 0, 0
+	err := r.t.NS.KV.Scan(env.New(), r.t.NS.Tables.Data, r.t.PieceKey(f, 1), r.t.PieceKey(f, record.PiecesMax), func(k, _ []byte) bool {
+		if _, piece, err := record.ParsePieceKey(k); err == nil && d.Pieces.Has(piece) && piece <= record.PieceAt(d.Size) {
+			found.Set(piece, piece+1, true)
+		} else {
+			r.t.Tx.Delete(r.t.NS.Tables.Data, bytes.Clone(k))
+			stray++
+		}
+		return true
+	})
+	if err != nil {
+		return "", err
+	}
+	for piece := range d.Records {
+		if !found.Has(piece) {
+			lost += min(record.PieceStart(piece+1), d.Size) - record.PieceStart(piece)
+		}
+	}
+	if found == d.Pieces {
+		return fmt.Sprintf("%d records removed", stray), mustBe(stray > 0)
+	}
+	d.Pieces, d.Version = found, r.t.NextVersion(d.Version)
+	n.SetData(r.t.Env, &d)
+	r.t.Put(n)
+	return fmt.Sprintf("%d bytes are lost, and read as zeros", lost), nil
+}
+
+// fixUsage sets what an owner is charged.
+func (r *Repairer) fixUsage(p *Problem) string {
+	if p.Right.Usage == (quota.Usage{}) {
+		r.t.Tx.Delete(p.Table, []byte(p.RecordKey))
+	} else {
+		r.t.Tx.Put(p.Table, []byte(p.RecordKey), p.Right.Usage.Append(nil))
+	}
+	return fmt.Sprintf("set to %v", p.Right.Usage)
+}

@@ -1,0 +1,53 @@
+package mdd
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/store"
+)
+
+// UseFID records that a FID is taken.
+func (t *Txn) UseFID(f fid.FID) {
+	const keySize, deltaSize = 8, 12
+	var u record.Use
+	u.Add(f.OID)
+	t.Tx.Delta(t.NS.Tables.Sequence, record.AppendSequenceKey(t.Env.Alloc(keySize)[:0], f.Seq), u.AppendTo(t.Env.Alloc(deltaSize)[:0]))
+}
+
+// PutNextSequence records which sequence is handed out next.
+func (t *Txn) PutNextSequence(next fid.Seq) {
+	key, v := record.EncodeNextSequence(next)
+	t.Tx.Put(t.NS.Tables.Sequence, key, v)
+}
+
+// TakeSequence publishes, in a transaction of its own, that next is handed out to a repair.
+func (t *Txn) TakeSequence(next fid.Seq) error {
+	if next >= fid.SeqLast {
+		return status.Errorf(status.NoSpace, "mdt: all sequences are handed out")
+	}
+	t.Begin(Origin{})
+	t.PutNextSequence(next + 1)
+	if _, err := t.Publish(); err != nil {
+		return fmt.Errorf("mdt: repair: %w", err)
+	}
+	return nil
+}
+
+// ScanSequences calls fn for each sequence that a client holds, and returns the next one to hand out.
+func ScanSequences(kv store.KV, table store.Table, fn func(*record.Sequence)) (next fid.Seq, err error) {
+	var s record.Sequence
+	var bad error
+	err = kv.Scan(env.New(), table, nil, nil, func(key, v []byte) bool {
+		if bad = s.Decode(key, v); bad == nil && s.Seq != 0 {
+			fn(&s)
+		}
+		next = max(next, record.NextSequence(key, v))
+		return bad == nil
+	})
+	return max(next, fid.SeqFirst), errors.Join(err, bad)
+}
