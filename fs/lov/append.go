@@ -29,7 +29,11 @@ func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How
 		if w.v, err = f.use(ctx, need, extent.Extent{}); err != nil {
 			return 0, 0, err
 		}
-		n, err = w.append(ctx, short || f.Size() < w.v.headEnd, &need)
+		locked := w.v.stripes
+		if short || f.Size() < w.v.prefixEnd {
+			locked = w.v.objects
+		}
+		n, err = w.append(ctx, locked, &need)
 		f.done(w.v)
 		if short = errors.Is(err, errShort); short || err != nil && n == 0 && w.v.left() {
 			continue
@@ -40,16 +44,15 @@ func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How
 	}
 }
 
-// errShort ends an append that has not locked the head, and finds that the file ends there.
-var errShort = errors.New("lov: the file ends in its head")
+// errShort ends an append that has not locked the prefix, and finds that the file ends there.
+var errShort = errors.New("lov: the file ends in its prefix")
 
-// append writes at the end of the file, unless it finds that objects are missing there: then need says where, and otherwise it is empty.
-func (w *writing) append(ctx context.Context, head bool, need *extent.Extent) (n int, err error) {
+// append locks slots and writes at the end of the file, unless it finds that objects are missing there: then need says where, and otherwise it is empty.
+func (w *writing) append(ctx context.Context, slots []slot, need *extent.Extent) (n int, err error) {
 	*need = extent.Extent{}
 	p := w.v.takePins()
 	defer p.give()
-	p.all()
-	p.usesHead = head && w.v.head != nil
+	p.all(slots)
 	if err := p.lock(ctx, askWrite, extent.Extent{}); err != nil {
 		return 0, err
 	}
@@ -69,7 +72,7 @@ func (w *writing) appendUnder(ctx context.Context, p *pins, need *extent.Extent)
 	if w.off, err = p.end(ctx); err != nil || w.n == 0 {
 		return 0, err
 	}
-	if w.off < w.v.headEnd && !p.usesHead {
+	if w.off < w.v.prefixEnd && len(p.list) < len(w.v.objects) {
 		return 0, errShort
 	}
 	if w.off > attr.SizeMax || w.n > attr.SizeMax-w.off {

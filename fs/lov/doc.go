@@ -10,7 +10,10 @@
 //   - gate: what keeps reads and writes of this client apart from truncate, fallocate and seek.
 //   - view: a layout with its objects; band: one component of it. Whole: of a view in which every byte has its object. To rely on a view
 //     that is not: to need that no component gets objects meanwhile. Hole: bytes without objects, which read as zeros.
-//   - head: the component on the MDT, which package dom keeps. It tells the size only where no object has anything.
+//   - object: what holds some of a file's bytes, behind the interface of that name: a stripe on an OST (stripe.go, over package osc), or the DoM
+//     component on the MDT (dom.go, over package dom). Slot: an object with its place in a view. File.viewLocked chooses the kind.
+//   - prefix: the object that holds a file's first bytes apart from the stripes, which is the DoM component. prefix.go has the rules of order
+//     between the two.
 //   - pins: the locks that a call holds on the objects it touches, each a span. Truth: the size kept here is the file's.
 //
 // # Invariants
@@ -22,13 +25,13 @@
 // Invariant: while a stripe is cut or zeroed no call on the file's bytes runs, and none of the bytes meant is dirty or
 // unanswered. This holds on when the caller was interrupted.
 // Invariant: a delayed error is told once, never to nobody, unless the file is discarded.
-// Invariant: bytes behind the head are accepted only when the MDT has what was written to the head before them.
+// Invariant: bytes behind the prefix are accepted only when the MDT has what was written to the prefix before them.
 // Invariant: reads behind an object's end and inside the size are zeros.
 // Invariant: a view never changes, and objects that are in the next one too keep what is dirty and known of them.
 // Invariant: the lock on a layout goes back, and this client changes it, only when no call relies on the view and the kernel has no page of a
 // hole. A call begins to rely on it before it has any lock pinned, and asks the MDT for nothing afterwards.
 //
-// Invariant: a call pins its locks in ascending order of the objects (component, then stripe), the head's last, and keeps all until it ends, so that
+// Invariant: a call pins its locks in ascending order of the objects (component, then stripe), the prefix's last, and keeps all until it ends, so that
 // it is one for every other client; only glimpses ask for anything while a lock is pinned, and they wait for no lock.
 //
 // # Locks

@@ -42,8 +42,7 @@ func (f *File) LockEnd(ctx context.Context, room uint64) (*EndLock, error) {
 // lockEnd pins the whole file. need is where objects are missing behind its end, empty for nowhere.
 func (p *pins) lockEnd(ctx context.Context, room uint64) (need extent.Extent, err error) {
 	v, f := p.v, p.v.f
-	p.all()
-	p.usesHead = v.head != nil
+	p.all(v.objects)
 	if err := p.lock(ctx, askWrite, extent.Extent{}); err != nil {
 		return need, err
 	}

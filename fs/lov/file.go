@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
@@ -47,10 +46,10 @@ type File struct {
 
 	stash stash
 
-	objMu  sync.Mutex  // held while objects are made
-	owner  Owner       // guarded by objMu
-	head   *dom.Object // guarded by objMu: nil until a view has one
-	closed bool        // guarded by objMu
+	objMu  sync.Mutex // held while objects are made
+	owner  Owner      // guarded by objMu
+	dom    domObject  // guarded by objMu: set once, before the first view with a DoM component
+	closed bool       // guarded by objMu
 
 	mu     sync.Mutex
 	failed Failure   // guarded by mu
@@ -64,7 +63,7 @@ func (s *Set) Open(id fid.FID, l *layout.Layout, o Owner) (*File, error) {
 	if err := l.Check(); err != nil {
 		return nil, fmt.Errorf("lov: %v: %w", id, err)
 	}
-	if l.OnMDT() > 0 && s.heads == nil {
+	if l.OnMDT() > 0 && s.dom == nil {
 		return nil, status.Errorf(status.Invalid, "lov: %v has bytes on the MDT, and the set has none", id)
 	}
 	f := &File{set: s, fid: id, owner: o}
@@ -167,7 +166,7 @@ func (f *File) SetBlocks(size, blocks uint64) {
 	v := f.view.Load()
 	var all, sum uint64
 	v.eachCut(size, func(_ int, _, data uint64) { all += blocksOf(data) })
-	last := len(v.objects) - 1
+	last := len(v.stripes) - 1
 	v.eachCut(size, func(i int, cut, data uint64) {
 		share := blocksOf(data)
 		if blocks < all {
@@ -179,8 +178,8 @@ func (f *File) SetBlocks(size, blocks uint64) {
 			share = blocks - min(sum, blocks)
 		}
 		sum += share
-		if v.usable(i) {
-			v.objects[i].SetSpace(cut, share, len(v.objects) == 1 || blocks == 0)
+		if sl := &v.stripes[i]; v.usable(sl) {
+			sl.stripe.SetSpace(cut, share, len(v.stripes) == 1 || blocks == 0)
 		}
 	})
 }
@@ -198,9 +197,9 @@ func (f *File) Chown(o Owner) {
 	f.objMu.Lock()
 	defer f.objMu.Unlock()
 	f.owner = o
-	for _, x := range f.view.Load().objects {
-		if x.Ready() {
-			x.Chown(o)
+	for _, sl := range f.view.Load().stripes {
+		if sl.stripe.Ready() {
+			sl.stripe.Chown(o)
 		}
 	}
 }
@@ -208,11 +207,8 @@ func (f *File) Chown(o Owner) {
 // Dirty is how many bytes of the objects are dirty or unanswered.
 func (f *File) Dirty() int64 {
 	var n int64
-	v := f.view.Load()
-	for i, o := range v.objects {
-		if v.usable(i) {
-			n += o.Dirty()
-		}
+	for o := range f.view.Load().usableStripes {
+		n += o.Dirty()
 	}
 	return n
 }
@@ -231,12 +227,12 @@ func (f *File) Usage() osc.Usage {
 func (f *File) sumUsage() osc.Usage {
 	sum := osc.Usage{Sure: true}
 	v := f.view.Load()
-	for i, o := range v.objects {
-		if !v.usable(i) {
+	for i := range v.stripes {
+		if !v.usable(&v.stripes[i]) {
 			sum.Sure = false
 			continue
 		}
-		u := o.Usage()
+		u := v.stripes[i].stripe.Usage()
 		sum.Blocks, sum.Unsent, sum.At = sum.Blocks+u.Blocks, sum.Unsent+u.Unsent, sum.At+u.At
 		sum.Sure, sum.Changed, sum.Guessed = sum.Sure && u.Sure, sum.Changed || u.Changed, sum.Guessed || u.Guessed
 	}
@@ -247,11 +243,8 @@ func (f *File) sumUsage() osc.Usage {
 // not recalled.
 func (f *File) Discard() {
 	f.stash.discard()
-	v := f.view.Load()
-	for i, o := range v.objects {
-		if v.usable(i) {
-			o.Discard()
-		}
+	for o := range f.view.Load().usableStripes {
+		o.Discard()
 	}
 	_ = f.TakeError()
 }
@@ -260,17 +253,14 @@ func (f *File) Discard() {
 // errors have nobody left to be told to.
 // Precondition: no handle is left.
 func (f *File) Close() {
-	v := f.view.Load()
-	for i, o := range v.objects {
-		if v.usable(i) {
-			o.Start(extent.Extent{End: extent.EOF})
-			o.DropAhead()
-		}
+	for o := range f.view.Load().usableStripes {
+		o.Start(extent.Extent{End: extent.EOF})
+		o.DropAhead()
 	}
 	f.objMu.Lock()
 	defer f.objMu.Unlock()
-	if f.head != nil && !f.closed {
-		f.head.Close()
+	if f.dom.Object != nil && !f.closed {
+		f.dom.Close()
 	}
 	f.closed = true
 }

@@ -2,7 +2,6 @@ package lov
 
 import (
 	"context"
-	"sync"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
@@ -30,31 +29,12 @@ type part struct {
 
 // parts splits b at off into chunks. What no initialised component covers is left out: left is where it starts.
 func (v *view) parts(b []byte, off uint64) (list []part, left int) {
-	n := v.layout.Chunks(off, uint64(len(b)), func(c layout.Chunk) bool {
+	n := v.chunks(off, len(b), func(c layout.Chunk) bool {
 		at := c.FileOffset - off
 		list = append(list, part{Chunk: c, b: b[at : at+c.Len]})
 		return true
 	})
 	return list, int(n)
-}
-
-// forParts runs fn for all parts, parallelMax at a time, the last one in this goroutine.
-func forParts(list []part, fn func(*part)) {
-	if len(list) == 0 {
-		return
-	}
-	slots := make(chan struct{}, parallelMax)
-	var g sync.WaitGroup
-	last := len(list) - 1
-	for i := range list[:last] {
-		slots <- struct{}{}
-		g.Go(func() {
-			fn(&list[i])
-			<-slots
-		})
-	}
-	fn(&list[last])
-	g.Wait()
 }
 
 // stopped says why a write could not go on at a byte: no object holds it.
@@ -75,7 +55,7 @@ func (f *File) changed(mtime attr.Time) {
 // Flush sends all dirty data of the file and waits until it is answered. It returns the delayed error of these and
 // earlier writes, once; ctx ending is kind Interrupted, and nothing is lost by it.
 func (f *File) Flush(ctx context.Context) error {
-	if err := f.view.Load().flushHead(ctx); err != nil {
+	if err := f.view.Load().flushPrefix(ctx, flushWait); err != nil {
 		return err
 	}
 	return f.FlushButCargo(ctx)
@@ -92,16 +72,15 @@ func (f *File) FlushButCargo(ctx context.Context) error {
 	return f.TakeError()
 }
 
-// publish writes back what is dirty of the objects, and makes other clients see what mappings have written to the head.
+// publish makes other clients see what this client has written, but for data that the report of a close can carry.
 func (v *view) publish(ctx context.Context) error {
-	err := v.ready()
-	if err == nil {
-		err = v.flushAll(ctx)
+	if err := v.ready(); err != nil {
+		return err
 	}
-	if err == nil && v.head != nil {
-		err = v.head.Announce(ctx)
+	if err := v.awaitKilled(ctx); err != nil {
+		return err
 	}
-	return err
+	return v.flushObjects(ctx, flushVisible)
 }
 
 // SettleBlocks asks the OSTs for the blocks of objects that this client does not know, if the file's are not known without. An error
@@ -110,9 +89,8 @@ func (f *File) SettleBlocks(ctx context.Context) error {
 	if f.Usage().Sure {
 		return nil
 	}
-	v := f.view.Load()
-	for i, o := range v.objects {
-		if v.usable(i) && !o.Usage().Sure {
+	for o := range f.view.Load().usableStripes {
+		if !o.Usage().Sure {
 			if _, err := o.Glimpse(ctx); err != nil {
 				return err
 			}
@@ -121,46 +99,63 @@ func (f *File) SettleBlocks(ctx context.Context) error {
 	return nil
 }
 
-// flushAll writes back all that is dirty, and waits for writes of interrupted calls.
-func (v *view) flushAll(ctx context.Context) error {
-	for _, o := range v.objects {
+// awaitKilled waits for the lockless writes of interrupted calls.
+func (v *view) awaitKilled(ctx context.Context) error {
+	for o := range v.usableStripes {
 		if err := o.AwaitKilled(ctx); err != nil {
-			return err
-		}
-	}
-	return v.flush(ctx, extent.Extent{End: extent.EOF})
-}
-
-// flush writes back what is dirty in a range of the file.
-func (v *view) flush(ctx context.Context, e extent.Extent) error {
-	for i, o := range v.objects {
-		o.Start(v.on(i, e))
-	}
-	for i, o := range v.objects {
-		if err := o.Flush(ctx, v.on(i, e)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// on gives the part of object i that holds the file range e.
-func (v *view) on(i int, e extent.Extent) extent.Extent {
-	if e.Start == 0 && e.End == extent.EOF {
-		return e
+// startStripes starts the write-back of all stripes, so that waiting for one after the other takes as long as the slowest.
+func (v *view) startStripes() {
+	for o := range v.usableStripes {
+		o.Start(extent.Extent{End: extent.EOF})
 	}
-	for k := range v.layout.Components {
-		c := &v.layout.Components[k]
-		if i < len(c.Stripes) {
-			part := e.Intersect(c.Extent)
-			if part.Empty() {
-				return extent.Extent{}
-			}
-			return c.ObjectExtent(layout.StripeIndex(i), part)
+}
+
+// flushObjects flushes every object. Precondition: the view is ready.
+func (v *view) flushObjects(ctx context.Context, mode flushMode) error {
+	v.startStripes()
+	for i := range v.objects {
+		if err := v.objects[i].object.flush(ctx, mode); err != nil {
+			return err
 		}
-		i -= len(c.Stripes)
 	}
-	return extent.Extent{}
+	return nil
+}
+
+// flushAll writes back all that is dirty of the stripes, and waits for writes of interrupted calls.
+func (v *view) flushAll(ctx context.Context) error {
+	if err := v.awaitKilled(ctx); err != nil {
+		return err
+	}
+	return v.flush(ctx, extent.Extent{End: extent.EOF})
+}
+
+// flush writes back what is dirty of the stripes in a range of the file.
+func (v *view) flush(ctx context.Context, e extent.Extent) error {
+	on := func(sl *slot) extent.Extent {
+		if e.Start == 0 && e.End == extent.EOF {
+			return e
+		}
+		return sl.extentOf(e)
+	}
+	for i := range v.stripes {
+		if sl := &v.stripes[i]; v.usable(sl) {
+			sl.stripe.Start(on(sl))
+		}
+	}
+	for i := range v.stripes {
+		if sl := &v.stripes[i]; v.usable(sl) {
+			if err := sl.stripe.Flush(ctx, on(sl)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // Sync is Flush, and then makes every object durable on its OST. A delayed error is reported once, and does not keep
@@ -170,7 +165,7 @@ func (f *File) Sync(ctx context.Context) error {
 		return err
 	}
 	v := f.view.Load()
-	err := v.flushHead(ctx)
+	err := v.flushPrefix(ctx, flushWait)
 	if err == nil {
 		err = v.publish(ctx)
 	}
@@ -192,7 +187,7 @@ func (f *File) Sync(ctx context.Context) error {
 }
 
 func (v *view) sync(ctx context.Context) error {
-	return v.each(func(i int, _ *layout.Component, _ layout.StripeIndex) error { return v.objects[i].Sync(ctx) })
+	return fanOut(v.stripes, func(sl *slot) error { return sl.stripe.Sync(ctx) })
 }
 
 // outlived reports whether the view has an object on an OST that was removed.

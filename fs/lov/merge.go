@@ -138,7 +138,7 @@ func (f *File) merge(ctx context.Context, w *writing, b []byte, off uint64) (err
 	if !ok {
 		return w.v.stopped(off)
 	}
-	o := w.v.object(c.Component, c.Stripe)
+	o := w.v.slot(c.Component, c.Stripe).stripe
 	var pin osc.Pin
 	if err := o.Lock(ctx, osc.Ask{Mode: ldlm.PW, Extent: extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}}, &pin); err != nil {
 		return err

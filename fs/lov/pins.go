@@ -2,9 +2,7 @@ package lov
 
 import (
 	"context"
-	"sync"
 
-	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -13,12 +11,9 @@ import (
 
 // span is what a call uses of one object, and the lock on it.
 type span struct {
-	tag int // of the object
-	o   *osc.Object
-	c   *layout.Component
-	s   layout.StripeIndex
+	*slot
 	e   extent.Extent // of the object
-	pin osc.Pin
+	pin pin
 }
 
 // pins is what a call uses of a file, in ascending order of the objects.
@@ -26,9 +21,6 @@ type pins struct {
 	v       *view
 	list    []span
 	curtain osc.Curtain
-	// head is pinned behind all others if the call usesHead.
-	head     dom.Pin
-	usesHead bool
 }
 
 // takePins returns an empty pins; give gives it back.
@@ -37,7 +29,7 @@ func (v *view) takePins() *pins {
 	if p == nil {
 		p = new(pins)
 	}
-	p.v, p.usesHead = v, false
+	p.v = v
 	return p
 }
 
@@ -51,7 +43,6 @@ func (p *pins) give() {
 }
 
 func (p *pins) unlock() {
-	p.head.Unlock()
 	for i := range p.list {
 		p.list[i].pin.Unlock()
 	}
@@ -59,72 +50,56 @@ func (p *pins) unlock() {
 
 // cover adds what the file's e touches of each object. With an End of extent.EOF that is the rest of each.
 func (p *pins) cover(e extent.Extent) {
-	p.usesHead = e.Start < p.v.headEnd
-	tag := 0
-	for i := range p.v.layout.Components {
-		c := &p.v.layout.Components[i]
-		if part := e.Intersect(c.Extent); !part.Empty() && len(c.Stripes) > 0 {
-			p.stripes(tag, c, part)
+	for rest := p.v.objects; len(rest) > 0; {
+		c := rest[0].c
+		width := max(len(c.Stripes), 1)
+		if part := e.Intersect(c.Extent); !part.Empty() {
+			p.coverComponent(rest[:width], part)
 		}
-		tag += len(c.Stripes)
+		rest = rest[width:]
 	}
 }
 
-// stripes adds the stripes of c that e touches.
-func (p *pins) stripes(tag int, c *layout.Component, e extent.Extent) {
-	n := uint64(len(c.Stripes))
-	first, last := e.Start/c.StripeSize, (e.End-1)/c.StripeSize
-	if last-first >= n-1 {
-		p.run(tag, c, e, extent.Extent{End: n})
-		return
+// coverComponent adds the objects of one component that e touches.
+func (p *pins) coverComponent(slots []slot, e extent.Extent) {
+	if n := uint64(len(slots)); n > 1 {
+		size := slots[0].c.StripeSize
+		if first, last := e.Start/size, (e.End-1)/size; last-first < n-1 {
+			a, b := first%n, last%n
+			if a > b {
+				p.addTouched(slots[:b+1], e)
+				b = n - 1
+			}
+			slots = slots[a : b+1]
+		}
 	}
-	a, b := first%n, last%n
-	if a <= b {
-		p.run(tag, c, e, extent.Extent{Start: a, End: b + 1})
-		return
-	}
-	p.run(tag, c, e, extent.Extent{End: b + 1})
-	p.run(tag, c, e, extent.Extent{Start: a, End: n})
+	p.addTouched(slots, e)
 }
 
-// run adds some stripes.
-func (p *pins) run(tag int, c *layout.Component, e, which extent.Extent) {
-	for s := which.Start; s < which.End; s++ {
-		if part := c.ObjectExtent(layout.StripeIndex(s), e); !part.Empty() {
-			p.add(tag+int(s), c, layout.StripeIndex(s), part)
+// addTouched adds what the file's e touches of each of slots.
+func (p *pins) addTouched(slots []slot, e extent.Extent) {
+	for i := range slots {
+		if part := slots[i].extentOf(e); !part.Empty() {
+			p.add(&slots[i], part)
 		}
 	}
 }
 
-func (p *pins) add(tag int, c *layout.Component, s layout.StripeIndex, e extent.Extent) {
-	p.list = append(p.list, span{tag: tag, o: p.v.objects[tag], c: c, s: s, e: e})
-}
+func (p *pins) add(sl *slot, e extent.Extent) { p.list = append(p.list, span{slot: sl, e: e}) }
 
 // tail adds of each object what a truncate to size cuts, or has to make longer.
 func (p *pins) tail(size uint64) {
-	p.usesHead = p.v.head != nil && size <= p.v.headEnd
-	tag := 0
-	for i := range p.v.layout.Components {
-		c := &p.v.layout.Components[i]
-		for s := range c.Stripes {
-			if c.Extent.End >= size {
-				s := layout.StripeIndex(s)
-				p.add(tag, c, s, extent.Extent{Start: c.ObjectSize(s, size), End: extent.EOF})
-			}
-			tag++
+	for i := range p.v.objects {
+		if sl := &p.v.objects[i]; sl.c.Extent.End >= size {
+			p.add(sl, extent.Extent{Start: sl.sizeAt(size), End: extent.EOF})
 		}
 	}
 }
 
-// all adds every object from start to end.
-func (p *pins) all() {
-	tag := 0
-	for i := range p.v.layout.Components {
-		c := &p.v.layout.Components[i]
-		for s := range c.Stripes {
-			p.add(tag, c, layout.StripeIndex(s), extent.Extent{End: extent.EOF})
-			tag++
-		}
+// all adds each of slots from start to end.
+func (p *pins) all(slots []slot) {
+	for i := range slots {
+		p.add(&slots[i], extent.Extent{End: extent.EOF})
 	}
 }
 
@@ -138,41 +113,31 @@ func (p *pins) of(tag int) *span {
 	return nil
 }
 
+// ofChunk finds the span of the object that holds a chunk.
+func (p *pins) ofChunk(c *layout.Chunk) *span { return p.of(p.v.slot(c.Component, c.Stripe).tag) }
+
 // fetchFrom is how many locks must be missing for them to be asked for in parallel first: for two it is not worth that
 // another client may take the first back before both are here.
 const fetchFrom = 3
 
 // lock pins a lock of this mode on each span, in ascending order: two calls that wait for each other's locks would have to
 // hold them in opposite orders. On an error nothing is pinned. held are the file's bytes whose pages the kernel holds for
-// this call, empty for none.
+// this call, empty for none. Many locks of stripes that are not here yet are fetched in parallel before, with none of them pinned.
 func (p *pins) lock(ctx context.Context, a osc.Ask, held extent.Extent) error {
-	err := p.lockSpans(ctx, a, held)
-	if err == nil {
-		if err = p.lockHead(ctx, a, held); err != nil {
-			p.unlock()
-		}
-	}
-	return err
-}
-
-// lockSpans is lock without the head. Many locks that are not here yet are fetched in parallel before, with none of them pinned.
-func (p *pins) lockSpans(ctx context.Context, a osc.Ask, held extent.Extent) error {
 	if !p.v.f.locked.Load() {
 		return nil
 	}
+	stripes, _ := p.split()
 	if a.Mode == ldlm.PW && !a.Paged {
-		for i := range p.list {
-			if err := p.list[i].o.AwaitKilled(ctx); err != nil {
+		for i := range stripes {
+			if err := stripes[i].stripe.AwaitKilled(ctx); err != nil {
 				return err
 			}
 		}
 	}
 	n := 0
-	for ; n < len(p.list); n++ {
-		sp := &p.list[n]
-		if !sp.o.TryLock(a.Mode, sp.e, &sp.pin) {
-			break
-		}
+	for n < len(p.list) && p.list[n].object.tryLock(a.Mode, &p.list[n]) {
+		n++
 	}
 	if n == len(p.list) {
 		return nil
@@ -182,15 +147,13 @@ func (p *pins) lockSpans(ctx context.Context, a osc.Ask, held extent.Extent) err
 		f.set.kernel.Hold(f.fid, held)
 		defer f.set.kernel.Free(f.fid, held)
 	}
-	if len(p.list)-n >= fetchFrom {
+	if len(stripes)-n >= fetchFrom {
 		p.unlock()
-		p.fetch(ctx, a)
+		fetch(ctx, a, stripes)
 		n = 0
 	}
 	for ; n < len(p.list); n++ {
-		sp := &p.list[n]
-		a.Extent = sp.e
-		if err := sp.o.Lock(ctx, a, &sp.pin); err != nil {
+		if err := p.list[n].object.lock(ctx, a, &p.list[n]); err != nil {
 			p.unlock()
 			return err
 		}
@@ -199,22 +162,11 @@ func (p *pins) lockSpans(ctx context.Context, a osc.Ask, held extent.Extent) err
 }
 
 // fetch asks for the locks in parallel and keeps none pinned. What fails, fails again when it is asked for one by one.
-func (p *pins) fetch(ctx context.Context, a osc.Ask) {
-	var g sync.WaitGroup
-	slots := make(chan struct{}, parallelMax)
-	for i := range p.list {
-		sp := &p.list[i]
-		slots <- struct{}{}
-		g.Go(func() {
-			ask := a
-			ask.Extent = sp.e
-			if sp.o.Lock(ctx, ask, &sp.pin) == nil {
-				sp.pin.Unlock()
-			}
-			<-slots
-		})
-	}
-	g.Wait()
+func fetch(ctx context.Context, a osc.Ask, spans []span) {
+	_ = fanOut(spans, func(sp *span) error {
+		defer sp.pin.Unlock()
+		return sp.object.lock(ctx, a, sp)
+	})
 }
 
 // pinOne pins a lock for a call on one chunk.

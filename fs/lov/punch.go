@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
@@ -38,19 +37,14 @@ func (f *File) Truncate(ctx context.Context, size uint64, mtime attr.Time) error
 	p := v.takePins()
 	p.tail(size)
 	err = v.alone(ctx, p, func(ctx context.Context) error {
-		return p.eachSpan(func(sp *span) error { return sp.o.PrepareTruncate(ctx, sp.e.Start) })
+		stripes, _ := p.split()
+		return fanOut(stripes, func(sp *span) error { return sp.stripe.PrepareTruncate(ctx, sp.e.Start) })
 	}, func() error {
 		f.changed(mtime)
 		w := f.Watch()
 		defer w.End()
 		if err := p.cutAll(size, mtime); err != nil {
 			return err
-		}
-		if p.usesHead { // behind the objects: a client that dies between leaves a beginning of the file, not a hole in it
-			if err := p.head.Cut(context.Background(), size, dom.Source{Holder: f, Mtime: mtime}); err != nil {
-				f.Unsure()
-				return err
-			}
 		}
 		if w.truncated(size) || !f.truth() {
 			return nil
@@ -94,7 +88,7 @@ func (p *pins) cutAll(size uint64, mtime attr.Time) error {
 	case alone && (end < 0 || end == longest):
 		last = -1 // no other object has anything to be cut, nor has to take over the file's end
 	}
-	return p.inOrder(first, last, func(sp *span) error { return sp.o.Truncate(sp.e.Start, mtime, &sp.pin) })
+	return p.inOrder(first, last, func(sp *span) error { return sp.object.truncate(sp, mtime) })
 }
 
 // longest is how long the file may be, as its locks tell or size, and the object that makes it so; -1 for none of them. alone says that
@@ -102,18 +96,19 @@ func (p *pins) cutAll(size uint64, mtime attr.Time) error {
 func (p *pins) longest(size uint64) (was uint64, tag int, alone bool) {
 	tag = -1
 	data := 0
-	for i := range p.list {
-		sp := &p.list[i]
+	stripes, _ := p.split()
+	for i := range stripes {
+		sp := &stripes[i]
 		n, _, known := sp.pin.Size()
 		if !known {
 			n = sp.c.ObjectSize(sp.s, size)
-			if len(p.list) > 1 && p.v.f.locked.Load() {
-				if g, err := sp.o.Glimpse(context.Background()); err == nil {
+			if len(stripes) > 1 && p.v.f.locked.Load() {
+				if g, err := sp.stripe.Glimpse(context.Background()); err == nil {
 					n = g.Size
 				}
 			}
 		}
-		if n = max(n, sp.o.DirtyEnd()); n <= sp.e.Start {
+		if n = max(n, sp.stripe.DirtyEnd()); n <= sp.e.Start {
 			continue // it has nothing to be cut off
 		}
 		data++
@@ -124,41 +119,35 @@ func (p *pins) longest(size uint64) (was uint64, tag int, alone bool) {
 	return max(was, size), tag, data < 2
 }
 
-// inOrder runs fn for the span of the object first, if it is there, then for all others in parallel, and then for that of last.
+// inOrder runs fn for the span of the stripe first, if it is there, then for all other stripes in parallel, then for the stripe last, and in the
+// end for the prefix.
 func (p *pins) inOrder(first, last int, fn func(*span) error) error {
 	if sp := p.of(first); sp != nil {
 		if err := fn(sp); err != nil {
 			return err
 		}
 	}
-	err := p.eachSpan(func(sp *span) error {
+	stripes, prefix := p.split()
+	err := fanOut(stripes, func(sp *span) error {
 		if sp.tag == first || sp.tag == last {
 			return nil
 		}
 		return fn(sp)
 	})
 	if sp := p.of(last); err == nil && sp != nil {
-		return fn(sp)
+		err = fn(sp)
+	}
+	if err == nil {
+		if err = fanOut(prefix, fn); err != nil {
+			p.v.f.Unsure() // The stripes have changed, and the prefix may have.
+		}
 	}
 	return err
 }
 
-// eachSpan runs fn for each span, in parallel, and returns the error of the lowest object.
-func (p *pins) eachSpan(fn func(*span) error) error {
-	if len(p.list) == 1 {
-		return fn(&p.list[0])
-	}
-	return p.v.each(func(i int, _ *layout.Component, _ layout.StripeIndex) error {
-		if sp := p.of(i); sp != nil {
-			return fn(sp)
-		}
-		return nil
-	})
-}
-
 // fits refuses a size that no object can have.
 func (v *view) fits(size uint64) error {
-	if size <= v.headEnd {
+	if size <= v.prefixEnd {
 		return nil
 	}
 	c := v.layout.At(size - 1)
@@ -267,8 +256,9 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n uint64, mtime 
 	p := v.takePins()
 	p.cover(e)
 	prepare := func(ctx context.Context) error {
-		for i := range p.list {
-			if err := p.list[i].o.SettleOthers(ctx, p.list[i].e); err != nil {
+		stripes, _ := p.split()
+		for i := range stripes {
+			if err := stripes[i].stripe.SettleOthers(ctx, stripes[i].e); err != nil {
 				return err
 			}
 		}
@@ -282,19 +272,8 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n uint64, mtime 
 		if sp := p.lastSpan(off, n); sp != nil && mode&KeepSize == 0 {
 			first = sp.tag // it makes the file as long as it will be
 		}
-		err := p.inOrder(first, -1, func(sp *span) error {
-			err := sp.o.Fallocate(mode|exempt, sp.e, mtime, sp.pin.Handle())
-			if err == nil && mode&KeepSize == 0 {
-				sp.pin.Wrote(sp.e.End)
-			}
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		if err = p.fallocateHead(mode|exempt, e, mtime); err != nil {
-			f.Unsure()
-		} else if mode&KeepSize == 0 {
+		err := p.inOrder(first, -1, func(sp *span) error { return sp.object.fallocate(sp, mode|exempt, mtime) })
+		if err == nil && mode&KeepSize == 0 {
 			f.grow(e.End)
 		}
 		return err

@@ -6,7 +6,6 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/ldlm"
 )
 
 // ReadAt is Read with no wishes, for bytes that do not come into the kernel's pages: CopyTo, tools.
@@ -90,19 +89,18 @@ func (h *How) holds(off uint64, n int) extent.Extent {
 
 // readOne reads bytes of one chunk.
 func (v *view) readOne(ctx context.Context, b []byte, c layout.Chunk, h *How) (int, error) {
-	f, tag := v.f, v.tag(c.Component, c.Stripe)
-	o := v.objects[tag]
-	sp := span{tag: tag, o: o, c: c.Component, s: c.Stripe, e: extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}}
-	if a := askRead(h); !o.TryLock(a.Mode, sp.e, &sp.pin) {
+	sp := span{slot: v.slot(c.Component, c.Stripe), e: extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}}
+	f, o := v.f, sp.stripe
+	if a := askRead(h); !o.TryLock(a.Mode, sp.e, &sp.pin.Pin) {
 		if n, done, err := v.readLockless(ctx, b, &c, h); done || err != nil {
 			return n, err
 		}
 		a.Extent = sp.e
-		if err := f.pinOne(ctx, o, a, &sp.pin, h.holds(c.FileOffset, len(b))); err != nil {
+		if err := f.pinOne(ctx, o, a, &sp.pin.Pin, h.holds(c.FileOffset, len(b))); err != nil {
 			return 0, err
 		}
 	}
-	defer sp.pin.Unlock()
+	defer sp.pin.Pin.Unlock()
 	if err := f.enter(ctx, v); err != nil {
 		return 0, err
 	}
@@ -123,7 +121,7 @@ func (v *view) readOne(ctx context.Context, b []byte, c layout.Chunk, h *How) (i
 // readLockless reads a chunk under a lock that the OST takes, when that is what the call wants, or the OST. done is false
 // when a lock must be had: own dirty data is there, or what is behind the object's end lies inside the file or not.
 func (v *view) readLockless(ctx context.Context, b []byte, c *layout.Chunk, h *How) (n int, done bool, err error) {
-	f, o := v.f, v.object(c.Component, c.Stripe)
+	f, o := v.f, v.slot(c.Component, c.Stripe).stripe
 	if !f.locked.Load() || !h.Direct && !(h.mayUncache() && o.Lockless()) || o.Holds() {
 		return 0, false, nil
 	}
@@ -135,7 +133,7 @@ func (v *view) readLockless(ctx context.Context, b []byte, c *layout.Chunk, h *H
 	if err != nil {
 		return 0, false, err
 	}
-	if n < len(b) && len(v.objects) > 1 {
+	if n < len(b) && len(v.stripes) > 1 {
 		return 0, false, nil
 	}
 	h.Uncached = !h.Direct
@@ -160,7 +158,7 @@ func (v *view) readMany(ctx context.Context, b []byte, off uint64, h *How) (int,
 	if !h.Direct {
 		p.touch()
 	}
-	least, err := p.readHead(ctx, b, off, h)
+	least, err := p.readPrefix(ctx, b, off, h.Paged)
 	if err != nil {
 		return 0, err
 	}
@@ -172,18 +170,18 @@ func (v *view) readMany(ctx context.Context, b []byte, off uint64, h *How) (int,
 		return 0, err
 	}
 	n = max(n, least-min(least, off))
-	done := v.inHead(off, int(n))
+	done := v.inPrefix(off, int(n))
 	if done > 0 && least < off+uint64(done) { // A hole, or a write of this client has come between.
-		if _, err := p.readHead(ctx, b, off, h); err != nil {
+		if _, err := p.readPrefix(ctx, b, off, h.Paged); err != nil {
 			return 0, err
 		}
 	}
-	more, err := v.readChunks(ctx, b[done:n], off+uint64(done), p)
+	more, err := v.readChunks(ctx, b[done:n], off+uint64(done), p, h.Paged)
 	return done + more, err
 }
 
 // readChunks reads the chunks in parallel. Bytes without objects are zeros.
-func (v *view) readChunks(ctx context.Context, b []byte, off uint64, p *pins) (int, error) {
+func (v *view) readChunks(ctx context.Context, b []byte, off uint64, p *pins, paged bool) (int, error) {
 	var list []part
 	for at := 0; at < len(b); {
 		more, n := v.parts(b[at:], off+uint64(at))
@@ -201,12 +199,10 @@ func (v *view) readChunks(ctx context.Context, b []byte, off uint64, p *pins) (i
 			at = int(end)
 		}
 	}
-	forParts(list, func(q *part) {
-		var lock ldlm.Handle
-		if sp := p.of(v.tag(q.Component, q.Stripe)); sp != nil {
-			lock = sp.pin.Handle()
-		}
-		q.err = v.object(q.Component, q.Stripe).Read(ctx, q.b, q.ObjectOffset, lock)
+	_ = fanOut(list, func(q *part) error { // The first error is returned below, with its place.
+		sp := p.ofChunk(&q.Chunk)
+		_, q.err = sp.object.read(ctx, sp, q.b, q.ObjectOffset, paged)
+		return q.err
 	})
 	for i := range list {
 		if err := list[i].err; err != nil {

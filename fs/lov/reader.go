@@ -139,7 +139,7 @@ func (v *view) readPiece(e extent.Extent, l *ReadAhead) bool {
 	more := true
 	v.layout.Chunks(e.Start, e.Len(), func(c layout.Chunk) bool {
 		st := &v.f.set.ahead
-		switch v.object(c.Component, c.Stripe).ReadAhead(extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}, l.Max) {
+		switch v.slot(c.Component, c.Stripe).stripe.ReadAhead(extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}, l.Max) {
 		case osc.AheadNear:
 			more = false
 		case osc.AheadNoLock:

@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
@@ -31,10 +30,11 @@ func (f *File) Seek(ctx context.Context, off uint64, hole bool) (uint64, error) 
 	}
 	defer f.gate.leave()
 	size := f.Size()
+	stripes, prefix := p.split()
 	if !f.truth() {
 		g, err := v.glimpse(ctx)
 		if err == nil {
-			err = g.addHead(ctx, &p.head)
+			err = g.addSpans(ctx, prefix)
 		}
 		if err != nil {
 			return 0, err
@@ -47,15 +47,15 @@ func (f *File) Seek(ctx context.Context, off uint64, hole bool) (uint64, error) 
 	if err := v.flush(ctx, extent.Extent{Start: off, End: extent.EOF}); err != nil {
 		return 0, err
 	}
-	best, err := p.seekHead(ctx, off, hole)
+	best, err := seek(ctx, prefix, off, hole)
 	if err == nil && best == extent.EOF {
-		best, err = v.seek(ctx, off, hole, p)
+		best, err = seek(ctx, stripes, off, hole)
 	}
 	if err != nil {
 		return 0, err
 	}
 	if hole {
-		return min(best, v.uncovered(max(off, v.headEnd)), size), nil
+		return min(best, v.uncovered(max(off, v.prefixEnd)), size), nil
 	}
 	if best >= size {
 		return 0, f.fail(status.NoDevice)
@@ -63,27 +63,22 @@ func (f *File) Seek(ctx context.Context, off uint64, hole bool) (uint64, error) 
 	return best, nil
 }
 
-// seek is the first byte from off on that an object has as data, or as a hole; extent.EOF for none.
-func (v *view) seek(ctx context.Context, off uint64, hole bool, p *pins) (uint64, error) {
+// seek is the first byte of the file from off on that an object of spans has as data, or as a hole; extent.EOF for none.
+func seek(ctx context.Context, spans []span, off uint64, hole bool) (uint64, error) {
 	best := uint64(extent.EOF)
 	var mu sync.Mutex
-	err := v.each(func(i int, c *layout.Component, s layout.StripeIndex) error {
-		from := extent.Extent{Start: max(off, c.Extent.Start), End: c.Extent.End}
-		if from.Empty() {
+	err := fanOut(spans, func(sp *span) error {
+		if off >= sp.c.Extent.End {
 			return nil
 		}
-		var lock ldlm.Handle
-		if sp := p.of(i); sp != nil {
-			lock = sp.pin.Handle()
-		}
-		at, found, err := v.objects[i].Seek(ctx, c.ObjectExtent(s, from).Start, hole, lock)
+		at, found, err := sp.object.seek(ctx, sp, sp.extentOf(extent.Extent{Start: off, End: extent.EOF}).Start, hole)
 		if err != nil || !found {
 			return err
 		}
-		pos := c.FileOffset(s, at)
+		pos := sp.fileOffset(at)
 		mu.Lock()
 		defer mu.Unlock()
-		if pos < c.Extent.End {
+		if pos < sp.c.Extent.End {
 			best = min(best, pos)
 		}
 		return nil

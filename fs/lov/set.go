@@ -17,9 +17,6 @@ import (
 	"github.com/strakefs/strake/fs/permit"
 )
 
-// parallelMax bounds the requests that one call sends at once: a file may have 2,000 stripes.
-const parallelMax = 16
-
 // Set is the OSCs of a mount by OST index. It may grow and shrink. Safe for concurrent use.
 type Set struct {
 	mu   sync.RWMutex
@@ -27,8 +24,8 @@ type Set struct {
 
 	kernel  osc.Kernel
 	issuer  permit.Issuer // nil: no capability is renewed
-	heads   *dom.Set      // nil: no file has one
-	mdc     *mdc.MDC      // set with heads
+	dom     *dom.Set      // nil: no file has a DoM component
+	mdc     *mdc.MDC      // set with dom
 	pins    sync.Pool     // of *pins
 	watches sync.Pool     // of *Watch
 	limits  atomic.Pointer[ReadAhead]

@@ -5,16 +5,14 @@ import (
 	"sync"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 )
 
 // truth reports whether the size kept here is the file's.
 func (f *File) truth() bool { return f.exclusive.Load() || !f.locked.Load() }
 
-// within is how many of n bytes from off are inside the file; the head is not asked. last is the span of the last byte, with its lock pinned, nil
+// within is how many of n bytes from off are inside the file; the prefix is not asked. last is the span of the last byte, with its lock pinned, nil
 // when no object holds it; only says that the file has no other object.
 //
 // In a file that others may change, the object's size as the lock tells it is enough for bytes in front of it: nobody else can
@@ -30,7 +28,7 @@ func (v *view) within(ctx context.Context, off, n uint64, last *span) (uint64, e
 			switch {
 			case known && at < have:
 				return n, nil
-			case known && exact && len(v.objects) == 1:
+			case known && exact && len(v.stripes) == 1:
 				size = last.c.FileSize(last.s, have)
 				return min(n, size-min(size, off)), nil
 			}
@@ -47,7 +45,7 @@ func (v *view) within(ctx context.Context, off, n uint64, last *span) (uint64, e
 // Sizes is what a glimpse tells of a file: bytes, blocks of 512 bytes, time of the newest change of data, and of any change.
 type Sizes struct {
 	Size, Blocks uint64
-	// Written is Blocks without the head's, and without what dirty data is guessed to take. BlocksAt orders: of two, the higher one is of the newer Written.
+	// Written is Blocks without the DoM component's, and without what dirty data is guessed to take. BlocksAt orders: of two, the higher one is of the newer Written.
 	Written, BlocksAt uint64
 	Mtime, Ctime      attr.Time
 	// Held says that locks which were held already told it, on all objects: no OST was asked.
@@ -56,7 +54,7 @@ type Sizes struct {
 }
 
 // Glimpse asks what is the file's size now, on all OSTs in parallel, with what any client has not written back yet. A lock
-// held on a whole object answers without a request. It waits for no lock but the layout's and the head's. Size is from then on what it found, if
+// held on a whole object answers without a request. It waits for no lock but the layout's and the DoM component's. Size is from then on what it found, if
 // no other call changed it meanwhile.
 func (f *File) Glimpse(ctx context.Context) (Sizes, error) {
 	for {
@@ -74,14 +72,14 @@ func (f *File) Glimpse(ctx context.Context) (Sizes, error) {
 
 // glimpseNow is Glimpse with the layout at hand.
 func (v *view) glimpseNow(ctx context.Context) (Sizes, error) {
-	if v.head != nil {
-		return v.glimpseWithHead(ctx)
+	if v.prefixEnd > 0 {
+		return v.glimpseWithPrefix(ctx)
 	}
-	return v.glimpseInside(ctx, new(dom.Pin))
+	return v.glimpseInside(ctx, nil)
 }
 
-// glimpseInside asks the objects, and the head if its lock is pinned, and enters the size if that is enough to know it.
-func (v *view) glimpseInside(ctx context.Context, head *dom.Pin) (Sizes, error) {
+// glimpseInside asks the stripes, and the prefix if its span is given, and enters the size if that is enough to know it.
+func (v *view) glimpseInside(ctx context.Context, prefix []span) (Sizes, error) {
 	f := v.f
 	if err := f.gate.share(ctx); err != nil {
 		return Sizes{}, f.fail(err)
@@ -91,9 +89,9 @@ func (v *view) glimpseInside(ctx context.Context, head *dom.Pin) (Sizes, error) 
 	defer w.End()
 	out, err := v.glimpse(ctx)
 	if err == nil {
-		err = out.addHead(ctx, head)
+		err = out.addSpans(ctx, prefix)
 	}
-	if err != nil || out.Size == 0 && v.head != nil && !head.Held() {
+	if err != nil || out.Size == 0 && len(prefix) < len(v.prefix()) {
 		return Sizes{}, err
 	}
 	f.glimpsed.Store(true)
@@ -115,11 +113,14 @@ const (
 	timesMax = 4
 )
 
-// glimpse is Glimpse of the objects alone, within a call. A call that changes several objects may come between the looks at two of them, one of another client
+// glimpse is Glimpse of the stripes alone, within a call. A call that changes several objects may come between the looks at two of them, one of another client
 // or, under locks of all, which then asks nobody, of this one through another File: so it looks until it has seen the same twice.
 func (v *view) glimpse(ctx context.Context) (Sizes, error) {
-	if len(v.objects) <= 1 {
-		return v.glimpseFirst(ctx)
+	switch len(v.stripes) {
+	case 0:
+		return Sizes{Held: true}, nil
+	case 1:
+		return v.stripes[0].glimpseStripe(ctx) // This does not allocate.
 	}
 	out, err := v.look(ctx)
 	held := out.Held // else the locks are here only now
@@ -142,22 +143,29 @@ func (v *view) lookHeld(ctx context.Context) (out Sizes, ok bool, err error) {
 	}
 	p := v.takePins()
 	defer p.give()
-	p.all()
+	p.all(v.stripes)
 	for i := range p.list {
-		if sp := &p.list[i]; !sp.o.TryLock(ldlm.PR, sp.e, &sp.pin) {
+		if sp := &p.list[i]; !sp.object.tryLock(ldlm.PR, sp) {
 			return Sizes{}, false, nil
 		}
 	}
 	out.Held = true
-	for i := range p.list {
-		sp := &p.list[i]
-		one, err := v.glimpseOne(ctx, sp.tag, sp.c, sp.s)
-		if err != nil {
-			return Sizes{}, false, err
-		}
-		out.add(&one)
+	if err := out.addSpans(ctx, p.list); err != nil {
+		return Sizes{}, false, err
 	}
 	return out, true, nil
+}
+
+// addSpans adds a glimpse of each span's object. Precondition: their locks are pinned.
+func (s *Sizes) addSpans(ctx context.Context, spans []span) error {
+	for i := range spans {
+		one, err := spans[i].object.glimpse(ctx, &spans[i])
+		if err != nil {
+			return err
+		}
+		s.add(&one)
+	}
+	return nil
 }
 
 func (s *Sizes) add(one *Sizes) {
@@ -174,8 +182,8 @@ func (v *view) look(ctx context.Context) (Sizes, error) {
 	}
 	var out Sizes
 	var mu sync.Mutex
-	err := v.each(func(i int, c *layout.Component, s layout.StripeIndex) error {
-		one, err := v.glimpseOne(ctx, i, c, s)
+	err := fanOut(v.stripes, func(sl *slot) error {
+		one, err := sl.glimpseStripe(ctx)
 		if err != nil {
 			return err
 		}
@@ -190,29 +198,6 @@ func (v *view) look(ctx context.Context) (Sizes, error) {
 	return out, nil
 }
 
-// glimpseFirst is glimpse of a file with one object, or none. It does not allocate.
-func (v *view) glimpseFirst(ctx context.Context) (Sizes, error) {
-	for i := range v.layout.Components {
-		if c := &v.layout.Components[i]; len(c.Stripes) == 1 {
-			return v.glimpseOne(ctx, 0, c, 0)
-		}
-	}
-	return Sizes{Held: true}, nil
-}
-
-// glimpseOne is what one object tells of the file.
-func (v *view) glimpseOne(ctx context.Context, i int, c *layout.Component, s layout.StripeIndex) (Sizes, error) {
-	o := v.objects[i]
-	dirty := o.DirtyEnd() // it may be answered before the OST looks, or after
-	g, err := o.Glimpse(ctx)
-	if err != nil {
-		return Sizes{}, err
-	}
-	u := o.Usage() // with the glimpse's, or an answer that is newer
-	return Sizes{Size: c.FileSize(s, max(g.Size, dirty, o.DirtyEnd())), Blocks: u.Blocks + g.Unsent, Written: u.Blocks - u.Unsent, BlocksAt: u.At,
-		Mtime: g.Mtime, Ctime: g.Ctime, Held: g.Held}, nil
-}
-
 // end is the file's size, with every object's lock pinned from start to end, so that nobody else changes it.
 func (p *pins) end(ctx context.Context) (uint64, error) {
 	if f := p.v.f; f.truth() {
@@ -221,34 +206,29 @@ func (p *pins) end(ctx context.Context) (uint64, error) {
 	size := uint64(0)
 	for i := range p.list {
 		sp := &p.list[i]
-		n, exact, known := sp.pin.Size()
-		if !exact || !known {
-			g, err := sp.o.Glimpse(ctx)
-			if err != nil {
-				return 0, err
-			}
-			n = g.Size
+		if size > 0 && sp.tag >= len(p.v.stripes) {
+			break // The file does not end in the prefix.
 		}
-		size = max(size, sp.c.FileSize(sp.s, max(n, sp.o.DirtyEnd())))
-	}
-	if size == 0 && p.usesHead {
-		d, err := p.head.Stat(ctx, true)
-		return d.Size, err
+		n, err := sp.object.fileSize(ctx, sp)
+		if err != nil {
+			return 0, err
+		}
+		size = max(size, n)
 	}
 	return size, nil
 }
 
-// lastSpan is the span of the last byte of a call; nil when no object holds it.
+// lastSpan is the span of the last byte of a call; nil when no stripe holds it.
 func (p *pins) lastSpan(off, n uint64) *span {
 	c := p.v.layout.At(off + n - 1)
 	if c == nil || len(c.Stripes) == 0 {
 		return nil
 	}
 	s, _ := c.Locate(off + n - 1)
-	return p.of(p.v.tag(c, s))
+	return p.of(p.v.slot(c, s).tag)
 }
 
-// touch notes that the kernel may cache what the spans cover.
+// touch notes that the kernel may cache what the spans of stripes cover.
 func (p *pins) touch() {
 	for i := range p.list {
 		if e := p.list[i].e; e.End != extent.EOF {

@@ -2,10 +2,9 @@ package lov
 
 import (
 	"context"
-	"sync"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/osc"
 )
@@ -22,8 +21,7 @@ func (f *File) Version(ctx context.Context, mode ldlm.Mode) (uint64, error) {
 	p := v.takePins()
 	defer p.give()
 	if mode != ldlm.NL {
-		p.all()
-		p.usesHead = v.head != nil
+		p.all(v.objects)
 		if err := p.lock(ctx, osc.Ask{Mode: mode}, extent.Extent{}); err != nil {
 			return 0, err
 		}
@@ -31,28 +29,17 @@ func (f *File) Version(ctx context.Context, mode ldlm.Mode) (uint64, error) {
 			return 0, f.fail(err)
 		}
 		defer f.gate.leave()
-		if err := v.flush(ctx, extent.Extent{End: extent.EOF}); err != nil {
-			return 0, err
-		}
-		if err := v.flushHead(ctx); err != nil {
+		if err := v.flushObjects(ctx, flushWait); err != nil {
 			return 0, err
 		}
 	}
-	var mu sync.Mutex
-	sum := uint64(0)
-	if v.head != nil {
-		if sum, err = v.head.Version(ctx); err != nil {
-			return 0, err
-		}
-	}
-	err = v.each(func(i int, _ *layout.Component, _ layout.StripeIndex) error {
-		n, err := v.objects[i].Version(ctx)
-		mu.Lock()
-		defer mu.Unlock()
-		sum += n
+	var sum atomic.Uint64
+	err = fanOut(v.objects, func(sl *slot) error {
+		n, err := sl.object.Version(ctx)
+		sum.Add(n)
 		return err
 	})
-	return sum, err
+	return sum.Load(), err
 }
 
 // Advise tells the OSTs that bytes of the file will be read soon, or with drop that they will not be read again.
@@ -65,5 +52,6 @@ func (f *File) Advise(ctx context.Context, drop bool, e extent.Extent) error {
 	p := v.takePins()
 	defer p.give()
 	p.cover(e)
-	return p.eachSpan(func(sp *span) error { return sp.o.Advise(ctx, drop, sp.e) })
+	stripes, _ := p.split()
+	return fanOut(stripes, func(sp *span) error { return sp.stripe.Advise(ctx, drop, sp.e) })
 }

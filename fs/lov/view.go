@@ -3,10 +3,8 @@ package lov
 import (
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 
-	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/osc"
@@ -19,12 +17,12 @@ type view struct {
 	f      *File
 	layout *layout.Layout
 	// whole says that every byte which the file can ever have has its object, so that nobody gives it more.
-	whole   bool
-	bands   []*band
-	objects []*osc.Object // of all bands, stripe after stripe; a place here is an object's tag
-	// head has the bytes up to headEnd; nil and 0 where the MDT has none.
-	head    *dom.Object
-	headEnd uint64
+	whole bool
+	bands []*band
+	// objects are in the order of locking: the stripes of all bands, then the prefix. stripes is the first part.
+	objects, stripes []slot
+	// prefixEnd is behind the bytes of the prefix; 0 for a file without one.
+	prefixEnd uint64
 	// missing counts objects whose OST was not in the set yet.
 	missing atomic.Int32
 }
@@ -44,12 +42,12 @@ func (v *view) left() bool { return v.whole && v.f.view.Load() != v }
 // errLeft ends a call that has not begun to do anything.
 var errLeft = status.Errorf(status.Again, "lov: the layout has changed")
 
-// firstView is memory for a view with one band, and for the list of one object.
+// firstView is memory for a view with one band, and for the slots of a stripe and a prefix.
 type firstView struct {
 	view    view
 	band    band
 	bands   [1]*band
-	objects [1]*osc.Object
+	objects [2]slot
 }
 
 // WriteFailed implements osc.Holder.
@@ -72,15 +70,8 @@ func (f *File) viewLocked(l *layout.Layout) *view {
 	} else {
 		v = new(view)
 	}
-	if v.headEnd = l.OnMDT(); v.headEnd > 0 {
-		if f.head == nil {
-			f.head = f.set.heads.Open(f.fid)
-		}
-		v.head = f.head
-		f.locked.Store(true)
-	}
-	v.f, v.layout, v.whole = f, l, whole(l)
-	n := 0
+	v.f, v.layout, v.whole, v.prefixEnd = f, l, whole(l), l.OnMDT()
+	n := 1 // for a prefix
 	for i := range l.Components {
 		n += len(l.Components[i].Stripes)
 	}
@@ -99,8 +90,16 @@ func (f *File) viewLocked(l *layout.Layout) *view {
 		}
 		v.bands = append(v.bands, b)
 		for k := range b.objects {
-			v.objects = append(v.objects, &b.objects[k])
+			v.objects = append(v.objects, slot{object: stripeObject{&b.objects[k]}, stripe: &b.objects[k], c: c, s: layout.StripeIndex(k), tag: len(v.objects)})
 		}
+	}
+	v.stripes = v.objects
+	if v.prefixEnd > 0 {
+		if f.dom.Object == nil {
+			f.dom = domObject{Object: f.set.dom.Open(f.fid), holder: f}
+		}
+		v.objects = append(v.objects, slot{object: &f.dom, c: &l.Components[0], tag: len(v.objects)})
+		f.locked.Store(true)
 	}
 	v.findLocked()
 	return v
@@ -176,23 +175,30 @@ func (v *view) ready() error {
 	return nil
 }
 
-// usable reports whether object i has its OST.
-func (v *view) usable(i int) bool {
-	if v.missing.Load() == 0 {
+// usable reports whether an object has its server. Nothing was written to a stripe whose OST this mount does not know.
+func (v *view) usable(sl *slot) bool {
+	if v.missing.Load() == 0 || sl.stripe == nil {
 		return true
 	}
 	v.f.objMu.Lock()
 	defer v.f.objMu.Unlock()
-	return v.objects[i].Ready()
+	return sl.stripe.Ready()
 }
 
-// object gives the object of a component's stripe.
-func (v *view) object(c *layout.Component, s layout.StripeIndex) *osc.Object {
-	return v.objects[v.tag(c, s)]
+// usableStripes iterates over the stripes that have their OST.
+func (v *view) usableStripes(yield func(*osc.Object) bool) {
+	for i := range v.stripes {
+		if sl := &v.stripes[i]; v.usable(sl) && !yield(sl.stripe) {
+			return
+		}
+	}
 }
 
-// tag gives the number of that object.
-func (v *view) tag(c *layout.Component, s layout.StripeIndex) int {
+// slot returns the slot of stripe s of a component, or that of the prefix for its component.
+func (v *view) slot(c *layout.Component, s layout.StripeIndex) *slot {
+	if len(c.Stripes) == 0 {
+		return &v.prefix()[0]
+	}
 	tag := int(s)
 	for i := range v.layout.Components {
 		if &v.layout.Components[i] == c {
@@ -200,57 +206,24 @@ func (v *view) tag(c *layout.Component, s layout.StripeIndex) int {
 		}
 		tag += len(v.layout.Components[i].Stripes)
 	}
-	return tag
+	return &v.objects[tag]
 }
 
-// eachCut calls fn with each object's size in a file of size bytes without holes, and how many bytes of the file are in it: in front of
+// chunks is layout.Layout.Chunks, with the part that lies in the prefix as the first chunk.
+func (v *view) chunks(off uint64, n int, fn func(layout.Chunk) bool) uint64 {
+	first := uint64(v.inPrefix(off, n))
+	if first > 0 && !fn(layout.Chunk{Component: v.prefix()[0].c, FileOffset: off, ObjectOffset: off, Len: first}) {
+		return first
+	}
+	return first + v.layout.Chunks(off+first, uint64(n)-first, fn)
+}
+
+// eachCut calls fn with each stripe's size in a file of size bytes without holes, and how many bytes of the file are in it: in front of
 // a later component's first byte there is nothing.
 func (v *view) eachCut(size uint64, fn func(i int, cut, data uint64)) {
-	i := 0
-	for k := range v.layout.Components {
-		c := &v.layout.Components[k]
-		for s := range c.Stripes {
-			s := layout.StripeIndex(s)
-			cut := c.ObjectSize(s, size)
-			fn(i, cut, cut-min(cut, c.ObjectExtent(s, c.Extent).Start))
-			i++
-		}
+	for i := range v.stripes {
+		sl := &v.stripes[i]
+		cut := sl.sizeAt(size)
+		fn(i, cut, cut-min(cut, sl.extentOf(sl.c.Extent).Start))
 	}
-}
-
-// each calls fn for every object, in parallel, started in ascending order, and returns the error of the lowest stripe.
-func (v *view) each(fn func(i int, c *layout.Component, s layout.StripeIndex) error) error {
-	if len(v.objects) == 0 {
-		return nil
-	}
-	if len(v.objects) == 1 {
-		for i := range v.layout.Components {
-			if c := &v.layout.Components[i]; len(c.Stripes) == 1 {
-				return fn(0, c, 0)
-			}
-		}
-	}
-	errs := make([]error, len(v.objects))
-	slots := make(chan struct{}, parallelMax)
-	var g sync.WaitGroup
-	tag := 0
-	for i := range v.layout.Components {
-		c := &v.layout.Components[i]
-		for s := range c.Stripes {
-			slots <- struct{}{}
-			i := tag
-			g.Go(func() {
-				errs[i] = fn(i, c, layout.StripeIndex(s))
-				<-slots
-			})
-			tag++
-		}
-	}
-	g.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

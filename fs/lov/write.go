@@ -96,8 +96,8 @@ func (f *File) writeOnce(ctx context.Context, w writing, h *How) (v *view, n int
 	if !h.Direct {
 		w.pages = wholePages(whole)
 	}
-	if w.off >= v.headEnd { // Before any lock is pinned, where that is possible: the MDT may be away.
-		if err := v.writeBackHead(ctx); err != nil {
+	if w.off >= v.prefixEnd { // Before any lock is pinned, where that is possible: the MDT may be away.
+		if err := v.flushPrefix(ctx, flushInline); err != nil {
 			return v, 0, err
 		}
 	}
@@ -131,7 +131,7 @@ func (w *writing) stands() error {
 
 // one writes to one object.
 func (w *writing) one(ctx context.Context, c layout.Chunk, h *How) (int, error) {
-	f, o := w.v.f, w.v.object(c.Component, c.Stripe)
+	f, o := w.v.f, w.v.slot(c.Component, c.Stripe).stripe
 	e := extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}
 	if err := o.AwaitKilled(ctx); err != nil {
 		return 0, err
@@ -145,7 +145,7 @@ func (w *writing) one(ctx context.Context, c layout.Chunk, h *How) (int, error) 
 		}
 	}
 	defer pin.Unlock()
-	if !f.loose(&pin) {
+	if !f.loose(pin.Handle() != 0) {
 		if err := f.enter(ctx, w.v); err != nil {
 			return 0, err
 		}
@@ -176,14 +176,14 @@ func (w *writing) one(ctx context.Context, c layout.Chunk, h *How) (int, error) 
 
 // loose reports whether a call goes without a lock. It may wait at the OST for who wants a lock that another call has pinned, which
 // waits to get in alone; so it stays outside.
-func (f *File) loose(pin *osc.Pin) bool { return pin.Handle() == 0 && f.locked.Load() }
+func (f *File) loose(pinned bool) bool { return !pinned && f.locked.Load() }
 
 // piece writes b to c's object from c's offset on, under a pin, which may hold no lock.
 func (w *writing) piece(ctx context.Context, c layout.Chunk, b []byte, pin *osc.Pin) (int, error) {
 	if c.ObjectOffset >= layout.MaxObjectSize {
 		return 0, w.v.f.fail(status.FileTooBig)
 	}
-	o := w.v.object(c.Component, c.Stripe)
+	o := w.v.slot(c.Component, c.Stripe).stripe
 	k := int(min(uint64(len(b)), layout.MaxObjectSize-c.ObjectOffset))
 	var n int
 	var err error
@@ -214,24 +214,23 @@ func (w *writing) piece(ctx context.Context, c layout.Chunk, b []byte, pin *osc.
 
 // under writes to several objects, whose locks are pinned. Others see the file grow once, by all that was gathered.
 func (w *writing) under(ctx context.Context, p *pins) (int, error) {
-	if w.through || len(p.list) <= 1 && len(w.data) == 1 {
+	stripes, _ := p.split()
+	if w.through || len(stripes) <= 1 && len(w.data) == 1 {
 		return w.all(ctx, p)
 	}
 	w.hidden = true
 	p.curtain.Lower()
-	for i := range p.list {
-		p.list[i].o.Hide(&p.curtain)
+	for i := range stripes {
+		stripes[i].stripe.Hide(&p.curtain)
 	}
 	n, err := w.all(ctx, p)
 	p.curtain.Lift()
 	wrote := extent.Extent{Start: w.off, End: w.off + uint64(n)} // nothing, perhaps
-	for i := range p.list {
-		sp := &p.list[i]
-		sp.o.Show(&p.curtain)
-		if e := wrote.Intersect(sp.c.Extent); !e.Empty() {
-			if e = sp.c.ObjectExtent(sp.s, e); !e.Empty() {
-				sp.pin.Wrote(e.End)
-			}
+	for i := range stripes {
+		sp := &stripes[i]
+		sp.stripe.Show(&p.curtain)
+		if e := sp.extentOf(wrote); !e.Empty() {
+			sp.pin.Wrote(e.End)
 		}
 	}
 	if n > 0 {
@@ -241,37 +240,42 @@ func (w *writing) under(ctx context.Context, p *pins) (int, error) {
 }
 
 // all writes the pieces one after the other.
-func (w *writing) all(ctx context.Context, p *pins) (int, error) {
-	done := 0
+func (w *writing) all(ctx context.Context, p *pins) (done int, err error) {
 	for _, b := range w.data {
-		n, err := w.toHead(ctx, b, w.off+uint64(done), &p.head)
-		if done, b = done+n, b[n:]; err == nil && len(b) > 0 {
-			err = w.v.writeBackHead(ctx)
+		for len(b) > 0 && err == nil {
+			var n int
+			n, err = w.next(ctx, b, w.off+uint64(done), p)
+			done, b = done+n, b[n:]
 		}
-		if err == nil && len(b) > 0 {
-			if w.through {
-				n, err = w.parallel(ctx, b, w.off+uint64(done), p)
-			} else {
-				n, err = w.inOrder(ctx, b, w.off+uint64(done), p)
-			}
-			done += n
-		}
-		if p.usesHead && !w.hidden && done > 0 {
+		if !w.hidden && done > 0 {
 			w.v.f.grow(w.off + uint64(done))
 		}
 		if err != nil {
-			return done, err
+			break
 		}
 	}
-	return done, nil
+	return done, err
+}
+
+// next writes as much of b as the order of write-back allows at once.
+func (w *writing) next(ctx context.Context, b []byte, off uint64, p *pins) (int, error) {
+	n, err := w.v.orderWrite(ctx, off, len(b), flushInline)
+	switch {
+	case err != nil:
+		return 0, err
+	case w.through:
+		return w.parallel(ctx, b[:n], off, p)
+	}
+	return w.inOrder(ctx, b[:n], off, p)
 }
 
 func (w *writing) inOrder(ctx context.Context, b []byte, off uint64, p *pins) (int, error) {
 	done := 0
 	var err error
-	n := w.v.layout.Chunks(off, uint64(len(b)), func(c layout.Chunk) bool {
+	n := w.v.chunks(off, len(b), func(c layout.Chunk) bool {
 		var k int
-		k, err = w.piece(ctx, c, b[done:done+int(c.Len)], &p.of(w.v.tag(c.Component, c.Stripe)).pin)
+		sp := p.ofChunk(&c)
+		k, err = sp.object.write(ctx, sp, *w, c, b[done:done+int(c.Len)])
 		done += k
 		return err == nil
 	})
@@ -287,9 +291,11 @@ func (w *writing) parallel(ctx context.Context, b []byte, off uint64, p *pins) (
 	if left == 0 {
 		return 0, w.v.stopped(off)
 	}
-	one := *w // so that the calls that need no goroutine do not allocate theirs
-	forParts(list, func(q *part) {
-		q.n, q.err = one.piece(ctx, q.Chunk, q.b, &p.of(one.v.tag(q.Component, q.Stripe)).pin)
+	one := *w                              // so that the calls that need no goroutine do not allocate theirs
+	_ = fanOut(list, func(q *part) error { // The first error is returned below, with its place.
+		sp := p.ofChunk(&q.Chunk)
+		q.n, q.err = sp.object.write(ctx, sp, one, q.Chunk, q.b)
+		return q.err
 	})
 	done := 0
 	for i := range list {
@@ -335,17 +341,15 @@ func (f *File) mapped(ctx context.Context, w *writing) (int, error) {
 	return done, nil
 }
 
-// mappedPiece writes as much of b as lies in the head, or on objects.
+// mappedPiece writes as much of b as lies in the prefix, or on stripes.
 func (w *writing) mappedPiece(ctx context.Context, b []byte, off uint64) (int, error) {
-	if off < w.v.headEnd {
-		return w.mappedHead(ctx, b, off)
-	}
-	if w.v.head != nil {
-		w.v.head.StartFlush() // The return of an OST's lock may wait for these pages, and must not depend on the MDT.
+	// In the background: the return of an OST's lock may wait for these pages, and must not depend on the MDT.
+	n, err := w.v.orderWrite(ctx, off, len(b), flushBackground)
+	if err != nil {
+		return 0, err
 	}
 	done := 0
-	var err error
-	w.v.layout.Chunks(off, uint64(len(b)), func(c layout.Chunk) bool {
+	w.v.chunks(off, n, func(c layout.Chunk) bool {
 		var k int
 		k, err = w.mappedChunk(ctx, c, b[done:done+int(c.Len)])
 		done += k
@@ -359,21 +363,25 @@ func (w *writing) mappedPiece(ctx context.Context, b []byte, off uint64) (int, e
 
 // mappedChunk writes as much of a chunk as lies under one lock.
 func (w *writing) mappedChunk(ctx context.Context, c layout.Chunk, b []byte) (int, error) {
-	f, o := w.v.f, w.v.object(c.Component, c.Stripe)
-	var pin osc.Pin
-	e := extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}
-	if err := o.Lock(ctx, osc.Ask{Mode: ldlm.PW, Extent: e, Mapped: true}, &pin); err != nil {
+	f, p := w.v.f, w.v.takePins()
+	defer p.give()
+	p.add(w.v.slot(c.Component, c.Stripe), extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len})
+	sp := &p.list[0]
+	if err := sp.object.lock(ctx, osc.Ask{Mode: ldlm.PW, Mapped: true}, sp); err != nil {
 		return 0, err
 	}
-	defer pin.Unlock()
-	if !f.loose(&pin) {
+	if !f.loose(sp.pin.held()) {
 		if err := f.enter(ctx, w.v); err != nil {
 			return 0, err
 		}
 		defer f.gate.leave()
 	}
 	one := *w
-	one.through = f.locked.Load() && (pin.Leaving() || pin.Handle() == 0)
-	c.Len = pin.Reach(e)
-	return one.piece(ctx, c, b[:c.Len], &pin)
+	one.through = f.locked.Load() && (sp.pin.Leaving() || !sp.pin.held())
+	c.Len = sp.pin.Reach(sp.e)
+	n, err := sp.object.write(ctx, sp, one, c, b[:c.Len])
+	if n > 0 {
+		f.grow(c.FileOffset + uint64(n))
+	}
+	return n, err
 }

@@ -1,0 +1,86 @@
+package lov
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/osc"
+)
+
+// stripeObject is the object of one stripe on an OST.
+type stripeObject struct{ *osc.Object }
+
+func (o stripeObject) tryLock(mode ldlm.Mode, sp *span) bool {
+	return o.TryLock(mode, sp.e, &sp.pin.Pin)
+}
+
+func (o stripeObject) lock(ctx context.Context, a osc.Ask, sp *span) error {
+	a.Extent = sp.e
+	return o.Lock(ctx, a, &sp.pin.Pin)
+}
+
+func (o stripeObject) read(ctx context.Context, sp *span, b []byte, off uint64, _ bool) (uint64, error) {
+	return 0, o.Read(ctx, b, off, sp.pin.Handle())
+}
+
+func (o stripeObject) write(ctx context.Context, sp *span, w writing, c layout.Chunk, b []byte) (int, error) {
+	return w.piece(ctx, c, b, &sp.pin.Pin)
+}
+
+func (o stripeObject) seek(ctx context.Context, sp *span, off uint64, hole bool) (uint64, bool, error) {
+	return o.Seek(ctx, off, hole, sp.pin.Handle())
+}
+
+func (o stripeObject) truncate(sp *span, mtime attr.Time) error {
+	return o.Truncate(sp.e.Start, mtime, &sp.pin.Pin)
+}
+
+func (o stripeObject) fallocate(sp *span, mode uint32, mtime attr.Time) error {
+	err := o.Fallocate(mode, sp.e, mtime, sp.pin.Handle())
+	if err == nil && mode&KeepSize == 0 {
+		sp.pin.Wrote(sp.e.End)
+	}
+	return err
+}
+
+func (o stripeObject) fileSize(ctx context.Context, sp *span) (uint64, error) {
+	n, exact, known := sp.pin.Size()
+	if !exact || !known {
+		g, err := o.Glimpse(ctx)
+		if err != nil {
+			return 0, err
+		}
+		n = g.Size
+	}
+	return sp.c.FileSize(sp.s, max(n, o.DirtyEnd())), nil
+}
+
+func (o stripeObject) glimpse(ctx context.Context, sp *span) (Sizes, error) {
+	return sp.glimpseStripe(ctx)
+}
+
+// glimpseStripe is object.glimpse of a stripe, which needs no lock: the OST asks the clients that hold write locks.
+func (sl *slot) glimpseStripe(ctx context.Context) (Sizes, error) {
+	o := sl.stripe
+	dirty := o.DirtyEnd() // Dirty data may be acknowledged before the OST looks, or after.
+	g, err := o.Glimpse(ctx)
+	if err != nil {
+		return Sizes{}, err
+	}
+	u := o.Usage() // This has the glimpse's blocks, or those of a newer reply.
+	return Sizes{Size: sl.c.FileSize(sl.s, max(g.Size, dirty, o.DirtyEnd())), Blocks: u.Blocks + g.Unsent, Written: u.Blocks - u.Unsent, BlocksAt: u.At,
+		Mtime: g.Mtime, Ctime: g.Ctime, Held: g.Held}, nil
+}
+
+func (o stripeObject) dirty() bool { return o.Dirty() > 0 }
+
+func (o stripeObject) flush(ctx context.Context, mode flushMode) error {
+	if mode == flushBackground {
+		o.Start(extent.Extent{End: extent.EOF})
+		return nil
+	}
+	return o.Flush(ctx, extent.Extent{End: extent.EOF})
+}
