@@ -19,7 +19,7 @@ func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How
 	if err := f.tail.own(ctx); err != nil {
 		return 0, 0, f.fail(err)
 	}
-	defer f.tail.leave()
+	defer f.tail.disown()
 	w := writing{data: data, mtime: mtime, through: h.Direct, exempt: h.Exempt, who: h.Standing}
 	for _, b := range data {
 		w.n += uint64(len(b))

@@ -49,5 +49,5 @@
 // between the two.
 //
 // Lock order: tail, the view (following), pins, gate, File.objMu, osc's locks, File.mu. None of the mutexes is held over a call that waits;
-// Set.mu, gate.mu, length.mu, stash.mu and following.mu are innermost, but that osc's Kernel is told of READs that wait with following.mu held.
+// Set.mu, length.mu, stash.mu and following.mu are innermost, but that osc's Kernel is told of READs that wait with following.mu held.
 package lov

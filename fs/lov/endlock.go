@@ -23,7 +23,7 @@ func (f *File) LockEnd(ctx context.Context, room uint64) (*EndLock, error) {
 	for need := (extent.Extent{}); ; {
 		v, err := f.use(ctx, need, extent.Extent{})
 		if err != nil {
-			f.tail.leave()
+			f.tail.disown()
 			return nil, err
 		}
 		p := v.takePins()
@@ -33,7 +33,7 @@ func (f *File) LockEnd(ctx context.Context, room uint64) (*EndLock, error) {
 		p.give()
 		f.done(v)
 		if err != nil && !errors.Is(err, errLeft) {
-			f.tail.leave()
+			f.tail.disown()
 			return nil, err
 		}
 	}
@@ -79,5 +79,5 @@ func (l *EndLock) Unlock() {
 	v := l.p.v
 	l.p.give()
 	v.f.done(v)
-	v.f.tail.leave()
+	v.f.tail.disown()
 }

@@ -66,7 +66,7 @@ func (s *Set) Open(id fid.FID, l *layout.Layout, o Owner) (*File, error) {
 	if l.OnMDT() > 0 && s.dom == nil {
 		return nil, status.Errorf(status.Invalid, "lov: %v has bytes on the MDT, and the set has none", id)
 	}
-	f := &File{set: s, fid: id, owner: o}
+	f := &File{set: s, fid: id, owner: o, gate: newGate(), tail: newGate()}
 	f.permits.File, f.permits.Issuer = id, s.issuer
 	f.objMu.Lock()
 	defer f.objMu.Unlock()

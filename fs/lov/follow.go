@@ -425,7 +425,7 @@ func (f *File) open(ctx context.Context) error {
 	if err := f.gate.own(ctx); err != nil {
 		return err
 	}
-	f.gate.leave()
+	f.gate.disown()
 	f.objMu.Lock()
 	defer f.objMu.Unlock()
 	l.emptied = max(l.emptied, left)

@@ -2,82 +2,36 @@ package lov
 
 import (
 	"context"
-	"sync"
+	"math"
 
 	"github.com/strakefs/strake/fs/internal/handover"
+	"golang.org/x/sync/semaphore"
 )
 
-// gate lets many calls in that share a file's bytes, or one that cuts them. Unlike a sync.RWMutex it gives up when ctx
-// ends, and who is inside may be another goroutine than who entered. A call that cuts keeps later ones out while it waits.
-type gate struct {
-	mu      sync.Mutex
-	shared  int           // guarded by mu
-	alone   bool          // guarded by mu
-	waiting int           // guarded by mu: calls that want to be alone
-	wake    chan struct{} // guarded by mu: closed when somebody left; nil when nobody waits
-}
+// gate admits many calls that share a file's bytes, or one that has them alone. Unlike a sync.RWMutex it gives up when ctx ends. Calls are
+// admitted in order of arrival, so one that waits to be alone keeps later ones out. Another goroutine may leave than the one that entered.
+type gate struct{ sem semaphore.Weighted }
 
-// share enters beside others. It allocates only when it has to wait.
-func (g *gate) share(ctx context.Context) error {
-	g.mu.Lock()
-	for g.alone || g.waiting > 0 {
-		if err := g.waitLocked(ctx); err != nil {
-			g.mu.Unlock()
-			return err
-		}
-	}
-	g.shared++
-	g.mu.Unlock()
-	return nil
-}
+// gateWeight is the whole gate; a call that shares it takes 1.
+const gateWeight = math.MaxInt32
 
-// own enters alone.
-func (g *gate) own(ctx context.Context) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.waiting++
-	defer func() { g.waiting-- }()
-	for g.alone || g.shared > 0 {
-		if err := g.waitLocked(ctx); err != nil {
-			g.wakeLocked() // those whom this one kept out
-			return err
-		}
-	}
-	g.alone = true
-	return nil
-}
+func newGate() gate { return gate{sem: *semaphore.NewWeighted(gateWeight)} }
 
-// leave ends share or own.
-func (g *gate) leave() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.alone {
-		g.alone = false
-	} else {
-		g.shared--
-	}
-	g.wakeLocked()
-}
+// share enters beside others, until leave.
+func (g *gate) share(ctx context.Context) error { return g.acquire(ctx, 1) }
 
-func (g *gate) wakeLocked() {
-	if g.wake != nil {
-		close(g.wake)
-		g.wake = nil
-	}
-}
+func (g *gate) leave() { g.sem.Release(1) }
 
-func (g *gate) waitLocked(ctx context.Context) error {
-	if g.wake == nil {
-		g.wake = make(chan struct{})
-	}
-	ch := g.wake
-	g.mu.Unlock()
-	defer g.mu.Lock()
-	handover.WillWait(ctx)
-	select {
-	case <-ch:
+// own enters alone, until disown.
+func (g *gate) own(ctx context.Context) error { return g.acquire(ctx, gateWeight) }
+
+func (g *gate) disown() { g.sem.Release(gateWeight) }
+
+// acquire allocates and looks at ctx only when it has to wait.
+func (g *gate) acquire(ctx context.Context, weight int64) error {
+	if g.sem.TryAcquire(weight) {
 		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
+	handover.WillWait(ctx)
+	return g.sem.Acquire(ctx, weight)
 }

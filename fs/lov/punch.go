@@ -179,7 +179,7 @@ func (v *view) alone(ctx context.Context, p *pins, prepare func(context.Context)
 		return f.fail(err)
 	}
 	leave := func() {
-		f.gate.leave()
+		f.gate.disown()
 		give()
 	}
 	if v.left() {

@@ -28,7 +28,7 @@ func (f *File) Seek(ctx context.Context, off uint64, hole bool) (uint64, error) 
 	if err := f.gate.own(ctx); err != nil {
 		return 0, f.fail(err)
 	}
-	defer f.gate.leave()
+	defer f.gate.disown()
 	size := f.Size()
 	stripes, prefix := p.split()
 	if !f.truth() {

@@ -28,7 +28,7 @@ func (f *File) Version(ctx context.Context, mode ldlm.Mode) (uint64, error) {
 		if err := f.gate.own(ctx); err != nil {
 			return 0, f.fail(err)
 		}
-		defer f.gate.leave()
+		defer f.gate.disown()
 		if err := v.flushObjects(ctx, flushWait); err != nil {
 			return 0, err
 		}

@@ -11,6 +11,7 @@ import (
 
 // loose bounds the reads and writes in flight that go under no lock of this client. Such a request may wait at the OST for who
 // wants a lock of this client; what is written back before that lock goes must find a slot of the import all the same.
+// It is no semaphore.Weighted, because the bound follows max_rpcs_in_flight while requests hold places, and a Weighted cannot be resized.
 type loose struct {
 	mu   sync.Mutex
 	n    int           // guarded by mu
