@@ -2,14 +2,14 @@ package osp
 
 import (
 	"context"
-	"errors"
-	"sync"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"golang.org/x/sync/errgroup"
 )
 
 // versionsAtOnce bounds the objects of one file that are asked at once.
@@ -17,24 +17,18 @@ const versionsAtOnce = 64
 
 // Version implements Pool.
 func (s *Set) Version(ctx context.Context, l *layout.Layout) (uint64, error) {
-	var all sync.WaitGroup
-	var mu sync.Mutex
-	var sum uint64 // guarded by mu
-	var errs error // guarded by mu
-	slots := make(chan struct{}, versionsAtOnce)
+	var g errgroup.Group
+	g.SetLimit(versionsAtOnce)
+	var sum atomic.Uint64
 	each(l, func(st layout.Stripe) {
-		slots <- struct{}{}
-		all.Go(func() {
-			defer func() { <-slots }()
+		g.Go(func() error {
 			v, err := s.objectVersion(ctx, st)
-			mu.Lock()
-			defer mu.Unlock()
-			sum += v
-			errs = errors.Join(errs, err)
+			sum.Add(v)
+			return err
 		})
 	})
-	all.Wait()
-	return sum, errs
+	err := g.Wait()
+	return sum.Load(), err
 }
 
 func (s *Set) objectVersion(ctx context.Context, st layout.Stripe) (uint64, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/ui/lfs"
 	"github.com/strakefs/strake/ui/terminal"
+	"golang.org/x/sync/errgroup"
 )
 
 const drainLong = `drain closes an OST for new objects, until lctl undrain, and moves every file that has one there to other OSTs, as lfs migrate
@@ -184,16 +185,15 @@ func (d *draining) run() error {
 func (d *draining) pass(last bool) error {
 	ended := make(chan error)
 	go func() {
-		var movers sync.WaitGroup
-		places := make(chan struct{}, min(drainSmallPerJob*cap(d.large), drainJobsMax))
+		var movers errgroup.Group
+		movers.SetLimit(min(drainSmallPerJob*cap(d.large), drainJobsMax))
 		err := d.ost.each(func(id string) {
-			places <- struct{}{}
-			movers.Go(func() {
+			movers.Go(func() error {
 				d.move(id, last)
-				<-places
+				return nil
 			})
 		})
-		movers.Wait()
+		_ = movers.Wait() // move reports its own failures.
 		ended <- err
 	}()
 	for {
