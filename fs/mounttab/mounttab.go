@@ -2,12 +2,14 @@ package mounttab
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -23,22 +25,23 @@ type Entry struct {
 	Device string
 	// Dir is the mount point.
 	Dir, Type, Source string
+	// Subdir is the directory of the file system that a bind mount shows, without a leading slash; empty for the root.
+	Subdir string
 	// Options are those of the mount, then those of its file system.
 	Options []string
 }
 
-var unescaper = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
 // Parse reads the text of a table. Lines that are no entry are passed over.
 func Parse(text string) []Entry {
 	var all []Entry
-	for line := range strings.Lines(text) {
-		head, tail, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " - ")
-		h, t := strings.Split(head, " "), strings.Split(tail, " ") // a source may be empty
-		if len(h) >= 6 && len(t) >= 3 {
-			all = append(all, Entry{Device: h[2], Dir: unescaper.Replace(h[4]), Type: t[0], Source: unescaper.Replace(t[1]),
-				Options: strings.Split(h[5]+","+t[2], ",")})
+	for line := range strings.Lines(text) { // One by one, because the library rejects a whole table for one bad line.
+		parsed, err := mountinfo.GetMountsFromReader(strings.NewReader(line), nil)
+		if err != nil || len(parsed) != 1 || parsed[0].Mountpoint == "" {
+			continue
 		}
+		m := parsed[0]
+		all = append(all, Entry{Device: fmt.Sprintf("%d:%d", m.Major, m.Minor), Dir: m.Mountpoint, Type: m.FSType, Source: m.Source,
+			Subdir: strings.TrimPrefix(m.Root, "/"), Options: strings.Split(m.Options+","+m.VFSOptions, ",")})
 	}
 	return all
 }

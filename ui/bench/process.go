@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -11,10 +10,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
+	"github.com/strakefs/strake/fs/mounttab"
 	"golang.org/x/sys/unix"
 )
 
@@ -109,17 +108,8 @@ func await(ctx context.Context, what string, list []*process, ready func() bool)
 
 // mounted says whether a file system is mounted on dir, without touching it.
 func mounted(dir string) bool {
-	f, err := os.Open("/proc/self/mountinfo")
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	for s := bufio.NewScanner(f); s.Scan(); {
-		if fields := strings.Fields(s.Text()); len(fields) > 4 && fields[4] == dir {
-			return true
-		}
-	}
-	return false
+	_, ok := mounttab.At(dir)
+	return ok
 }
 
 // unmount detaches whatever is left on dir.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/server/check"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/nodes"
@@ -216,17 +216,10 @@ func mountedFrom(dir string) (mgs, fsname string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	f, err := os.Open("/proc/self/mounts")
-	if err != nil {
-		return "", "", err
-	}
-	defer f.Close()
-	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 	source := ""
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		fields := strings.Fields(lines.Text())
-		if len(fields) > 2 && unescape.Replace(fields[1]) == abs && fields[2] == "fuse.strake" {
-			source = unescape.Replace(fields[0])
+	for _, e := range mounttab.All() {
+		if e.Dir == abs && e.Type == mounttab.Strake {
+			source = e.Source
 		}
 	}
 	i := strings.Index(source, ":/")

@@ -5,14 +5,11 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"strconv"
 	"strings"
 
+	"github.com/strakefs/strake/fs/mounttab"
 	"golang.org/x/sys/unix"
 )
-
-// mountType is the type of our mounts in the kernel's list.
-const mountType = "fuse.strake"
 
 // mount is an entry of /proc/self/mountinfo (proc_pid_mountinfo(5)).
 type mount struct {
@@ -39,15 +36,10 @@ func mounts() ([]mount, error) {
 func parseMounts(text string) []mount {
 	var out []mount
 	top := make(map[string]string) // mount point -> device mounted there last
-	for line := range strings.Lines(text) {
-		left, right, ok := strings.Cut(line, " - ")
-		l, r := strings.Fields(left), strings.Fields(right)
-		if !ok || len(l) < 6 || len(r) < 2 {
-			continue
-		}
-		m := mount{dev: l[2], root: unescape(l[3]), dir: unescape(l[4]), fileset: filesetOf(unescape(r[1])), fsname: fsnameOf(unescape(r[1]))}
+	for _, e := range mounttab.Parse(text) {
+		m := mount{dev: e.Device, root: "/" + e.Subdir, dir: e.Dir, fileset: filesetOf(e.Source), fsname: fsnameOf(e.Source)}
 		top[m.dir] = m.dev
-		if r[0] == mountType {
+		if e.Type == mounttab.Strake {
 			out = append(out, m)
 		}
 	}
@@ -78,22 +70,6 @@ func fsnameOf(source string) string {
 	_, p, _ := strings.Cut(source, ":/")
 	name, _, _ := strings.Cut(p, "/")
 	return name
-}
-
-// unescape undoes the octal escapes of mountinfo.
-func unescape(s string) string {
-	var b strings.Builder
-	for i := 0; i < len(s); i++ {
-		if s[i] == '\\' && i+3 < len(s) {
-			if n, err := strconv.ParseUint(s[i+1:i+4], 8, 8); err == nil {
-				b.WriteByte(byte(n))
-				i += 3
-				continue
-			}
-		}
-		b.WriteByte(s[i])
-	}
-	return b.String()
 }
 
 // mountOf finds the mount that a path is on: of the mounts with the path's device the one that holds it most closely.
