@@ -344,7 +344,9 @@ func (c *Cache) lose(keep, recovering bool) {
 	c.cancels.forgetAll()
 	c.hints.clear()
 	c.life.Unlock()
-	c.figs.lost.Inc()
+	if !keep { // A target that was restarted and still knows this client has not evicted it.
+		c.figs.lost.Inc()
+	}
 	c.log.Warn("all locks of the target are lost", "locks", len(held))
 	c.o.Owner.Lost()
 	c.spawn(func() { c.revokeLost(held) })

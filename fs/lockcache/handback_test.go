@@ -3,11 +3,13 @@ package lockcache_test
 import (
 	"errors"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
@@ -118,4 +120,30 @@ func TestBlockingASTBeforeTheAnswerToAHandBack(t *testing.T) {
 	}
 	f.Unpin(g.Handle)
 	f.imp.await(t, "cancel [900]", 1)
+}
+
+// The dashboard, lctl health and doctor warn of an eviction whenever the counter grows.
+func TestRestartIsNotCountedAsEviction(t *testing.T) {
+	reg := stats.NewRegistry()
+	f := newFixture(t, func(o *lockcache.Options) { o.Stats = reg })
+	for _, step := range []struct {
+		name            string
+		reply           *wirepb.ConnectReply
+		lost, evictions int
+	}{
+		{"first connect", &wirepb.ConnectReply{Generation: 1, Instance: 1}, 0, 0},
+		{"restart", &wirepb.ConnectReply{Generation: 1, Instance: 2, Recovered: true, Recovering: true}, 1, 0},
+		{"eviction", &wirepb.ConnectReply{Generation: 2, Instance: 2}, 2, 1},
+		{"eviction across a restart", &wirepb.ConnectReply{Generation: 3, Instance: 3}, 3, 2},
+	} {
+		f.Connected(step.reply)
+		evictions := ""
+		_ = reg.Walk("ldlm.namespaces.*.evictions", func(e stats.Entry) error {
+			evictions = e.Text()
+			return nil
+		})
+		if _, lost, _ := f.owner.count(); lost != step.lost || evictions != strconv.Itoa(step.evictions) {
+			t.Errorf("%s: locks were lost %d times, in %q evictions; want %d and %d", step.name, lost, evictions, step.lost, step.evictions)
+		}
+	}
 }

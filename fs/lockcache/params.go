@@ -163,7 +163,7 @@ func (c *Cache) register(reg *stats.Registry) {
 	f.adopted = counter("adopted", "Locks that came with the answers to other requests.")
 	f.adoptedTwice = counter("adopted_twice", "Of those, locks on what was locked already, given back.")
 	f.contended = counter("contention_hints", "Answers that asked to read and write without locks.")
-	f.lost = counter("evictions", "Times that all locks were lost.")
+	f.lost = counter("evictions", "Times that all locks were lost because the target had evicted this client.")
 	f.silences = counter("silences", "Times that the target was silent for so long that it may have given the locks to others.")
 	f.sheltered = counter("sheltered", "Calls served under a lock on its way back.")
 	f.cancelRPCs = counter("cancel_rpcs", "CANCEL requests sent.")
