@@ -15,7 +15,6 @@ const (
 	sumShards = 16
 	// partBlocks is how many blocks stand in one part: 4 MiB.
 	partBlocks = 64
-	partBytes  = partBlocks * wire.SumBlock
 	// maxParts bounds the parts of an OST: 20 MiB for the sums of 256 GiB.
 	maxParts = 1 << 16
 	// sendMin is the shortest read that is worth a sendfile(2).

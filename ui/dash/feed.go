@@ -102,29 +102,21 @@ func (f *feed) about(t topic, now time.Time) about {
 	var a about
 	switch t {
 	case topicHealth:
-		v := f.health(now).Health
-		a.Health = &v
+		a.Health = new(f.health(now).Health)
 	case topicLocks:
-		v := f.allLocks(now)
-		a.Locks = &v
+		a.Locks = new(f.allLocks(now))
 	case topicTables:
-		v := f.allTables(now)
-		a.Tables = &v
+		a.Tables = new(f.allTables(now))
 	case topicRecovery:
-		v := f.allRecovery(now)
-		a.Recovery = &v
+		a.Recovery = new(f.allRecovery(now))
 	case topicTargets:
-		v := f.allTargets(now)
-		a.Targets = &v
+		a.Targets = new(f.allTargets(now))
 	case topicClients:
-		v := f.allClients(now, maxLiveClients)
-		a.Clients = &v
+		a.Clients = new(f.allClients(now, maxLiveClients))
 	case topicJobs:
-		v := f.allJobs(now)
-		a.Jobs = &v
+		a.Jobs = new(f.allJobs(now))
 	case topicQuota:
-		v := f.allQuota(now)
-		a.Quota = &v
+		a.Quota = new(f.allQuota(now))
 	}
 	return a
 }

@@ -31,17 +31,7 @@ written back first.`,
 		} else if write {
 			name = virtual.VersionAlone
 		}
-		for _, p := range args {
-			v, err := dataVersion(p, name)
-			if err != nil {
-				s.fail(p, err)
-				continue
-			}
-			if len(args) > 1 {
-				s.printf("%s: ", safe(p))
-			}
-			s.printf("%s\n", v)
-		}
+		s.printEach(args, func(p string) (string, error) { return dataVersion(p, name) })
 		return nil
 	})
 	return c

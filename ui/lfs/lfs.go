@@ -79,6 +79,21 @@ func (s *session) count() (end func()) {
 	return s.line.Show(func() string { return fmt.Sprintf("%d looked at", s.looked.Load()) })
 }
 
+// printEach prints the text of each path on a line, behind the path if there are several. A path that fails is reported and passed over.
+func (s *session) printEach(paths []string, textOf func(path string) (string, error)) {
+	for _, p := range paths {
+		text, err := textOf(p)
+		if err != nil {
+			s.fail(p, err)
+			continue
+		}
+		if len(paths) > 1 {
+			s.printf("%s: ", safe(p))
+		}
+		s.printf("%s\n", text)
+	}
+}
+
 // usage is an error of the command line.
 type usage struct{ text string }
 

@@ -27,17 +27,7 @@ name in it, all on one line with tabs between them.`,
 	}
 	c.Flags().BoolVar(&parents, "parents", false, "FID of the parent folder and name, for each hard link")
 	c.RunE = run(1, -1, func(s *session, args []string) error {
-		for _, p := range args {
-			text, err := fidText(p, parents)
-			if err != nil {
-				s.fail(p, err)
-				continue
-			}
-			if len(args) > 1 {
-				s.printf("%s: ", safe(p))
-			}
-			s.printf("%s\n", text)
-		}
+		s.printEach(args, func(p string) (string, error) { return fidText(p, parents) })
 		return nil
 	})
 	return c
