@@ -1134,7 +1134,9 @@ func (c *cluster) folder(t testing.TB) string {
 // reference makes a folder on the local file system to compare with.
 func reference(t testing.TB) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(os.Getenv("STRAKE_SUITE_REF"), "strake-reference-")
+	root, err := referenceRoot()
+	must(t, err)
+	dir, err := os.MkdirTemp(root, "")
 	must(t, err)
 	must(t, os.Chmod(dir, 0o755))
 	t.Cleanup(func() { os.RemoveAll(dir) })
