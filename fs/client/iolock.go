@@ -12,30 +12,20 @@ import (
 type ioLock struct {
 	mu   sync.Mutex
 	held bool          // guarded by mu
-	wake chan struct{} // guarded by mu: closed when the lock is given back; nil when nobody waits
+	wake handover.Cond // guarded by mu
 }
 
 // lock takes the lock, or returns ctx's error.
 func (l *ioLock) lock(ctx context.Context) error {
-	for {
-		l.mu.Lock()
-		if !l.held {
-			l.held = true
-			l.mu.Unlock()
-			return nil
-		}
-		if l.wake == nil {
-			l.wake = make(chan struct{})
-		}
-		wake := l.wake
-		l.mu.Unlock()
-		handover.WillWait(ctx)
-		select {
-		case <-wake:
-		case <-ctx.Done():
-			return ctx.Err()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for l.held {
+		if err := l.wake.Wait(ctx, &l.mu); err != nil {
+			return err
 		}
 	}
+	l.held = true
+	return nil
 }
 
 // try takes the lock if it is free.
@@ -51,8 +41,5 @@ func (l *ioLock) unlock() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.held = false
-	if l.wake != nil {
-		close(l.wake)
-		l.wake = nil
-	}
+	l.wake.Broadcast()
 }

@@ -289,13 +289,8 @@ func (s *statahead) answered(ctx context.Context, o *overlap, e *mdc.Entry, a *a
 		return false
 	}
 	same := bare(&e.Attr) == o.attr && bytes.Equal(e.Layout, o.layout)
-	if same && !a.SizeValid {
-		handover.WillWait(ctx)
-		select {
-		case <-o.done:
-		case <-ctx.Done():
-			return false
-		}
+	if same && !a.SizeValid && handover.Await(ctx, o.done) != nil {
+		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

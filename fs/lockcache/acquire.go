@@ -165,7 +165,7 @@ func (c *Cache) Unpin(h ldlm.Handle) {
 	c.ns.Unpin(c.now(), h, &fx)
 	c.carryOut(&fx)
 	if most := c.set.most.Load(); most > 0 && c.ns.UnusedCount() > most {
-		wake(c.kick)
+		handover.Wake(c.kick)
 	}
 }
 

@@ -105,11 +105,7 @@ func (k *leaving) finish(ctx context.Context, l *leave) bool {
 	}
 	k.mu.Unlock()
 	if idle != nil {
-		handover.WillWait(ctx)
-		select {
-		case <-idle:
-		case <-ctx.Done():
-		}
+		_ = handover.Await(ctx, idle)
 	}
 	return false
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/stats"
 )
@@ -55,7 +56,7 @@ func (c *Cache) SetCeiling(n int) {
 	c.set.ceiling.Store(int64(max(n, 1)))
 	if size := c.set.size.Load(); size == 0 {
 		c.set.setSize(0)
-		wake(c.kick)
+		handover.Wake(c.kick)
 	}
 }
 
@@ -273,6 +274,6 @@ func (c *Cache) setLRUSize(text string) error {
 		return err
 	}
 	c.set.setSize(n)
-	wake(c.kick)
+	handover.Wake(c.kick)
 	return nil
 }

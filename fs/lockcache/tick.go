@@ -46,14 +46,6 @@ func (c *Cache) run() {
 	}
 }
 
-// wake puts the one token in.
-func wake(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 // trim gives back what the LRU does not want, in a goroutine of which there is one at most. It looks again if it was asked meanwhile: its last look
 // may have come before the lock that was one too many.
 func (c *Cache) trim() {
@@ -106,11 +98,7 @@ func (c *Cache) unuse(ctx context.Context, why Why, next func([]ldlm.Cancel) []l
 			c.others.push(&j)
 		}
 		total += len(list)
-		handover.WillWait(ctx)
-		select {
-		case <-b.over:
-		case <-ctx.Done():
-		}
+		_ = handover.Await(ctx, b.over)
 	}
 	return total
 }
@@ -118,7 +106,7 @@ func (c *Cache) unuse(ctx context.Context, why Why, next func([]ldlm.Cancel) []l
 // observe enters what a reply says of the server's pool.
 func (c *Cache) observe(slv, limit uint64) {
 	if slv != 0 && c.set.observe(slv, limit) {
-		wake(c.kick)
+		handover.Wake(c.kick)
 	}
 }
 

@@ -48,7 +48,7 @@ type following struct {
 	holes extent.Extent
 	// noted counts what was added to holes. guarded by mu
 	noted uint64
-	wake  chan struct{} // guarded by mu: closed when any of these changed; nil when nobody waits
+	wake  handover.Cond // guarded by mu: broadcast when any of these changed
 }
 
 const (
@@ -151,7 +151,7 @@ func (l *following) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.users--; l.users == 0 {
-		l.wakeLocked()
+		l.wake.Broadcast()
 	}
 }
 
@@ -175,7 +175,7 @@ func (f *File) rely(ctx context.Context, need, held extent.Extent) (*view, error
 		case v.whole:
 			return v, nil
 		case l.changing:
-			if err := l.waitLocked(ctx); err != nil {
+			if err := l.wake.Wait(ctx, &l.mu); err != nil {
 				return nil, err
 			}
 		case v.layout.Missing(need) != 0:
@@ -228,7 +228,7 @@ func (f *File) askLocked(ctx context.Context) (v *view, err error) {
 	if err != nil && v != nil && !v.whole {
 		l.users--
 	}
-	l.wakeLocked()
+	l.wake.Broadcast()
 	return v, err
 }
 
@@ -318,7 +318,7 @@ func (f *File) Change(ctx context.Context, change func() error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for l.changing {
-		if err := l.waitLocked(ctx); err != nil {
+		if err := l.wake.Wait(ctx, &l.mu); err != nil {
 			return f.fail(err)
 		}
 	}
@@ -375,7 +375,7 @@ func (f *File) changeLocked(ctx context.Context, replaces bool, change func() er
 // drainLocked waits until no call relies on the view.
 func (l *following) drainLocked(ctx context.Context) error {
 	for l.users > 0 {
-		if err := l.waitLocked(ctx); err != nil {
+		if err := l.wake.Wait(ctx, &l.mu); err != nil {
 			return err
 		}
 	}
@@ -384,7 +384,7 @@ func (l *following) drainLocked(ctx context.Context) error {
 
 func (l *following) changedLocked() {
 	l.changing = false
-	l.wakeLocked()
+	l.wake.Broadcast()
 }
 
 // Expire tells that others may change the layout from when it returns. It waits for the calls that rely on it, drops what the kernel has of
@@ -400,7 +400,7 @@ func (f *File) Expire(ctx context.Context, all bool) {
 	_ = f.open(ctx) // It has given up.
 	l.mu.Lock()
 	l.sure = false
-	for l.users > 0 && !l.sure && l.waitLocked(ctx) == nil {
+	for l.users > 0 && !l.sure && l.wake.Wait(ctx, &l.mu) == nil {
 	}
 	newer := l.sure // it lies under a newer lock already, whose Expire is to come
 	if !newer {
@@ -458,28 +458,4 @@ func (f *File) Doubt() {
 	l.doubts++
 	l.mu.Unlock()
 	f.unwhole()
-}
-
-func (l *following) wakeLocked() {
-	if l.wake != nil {
-		close(l.wake)
-		l.wake = nil
-	}
-}
-
-// waitLocked gives mu up until something has changed; the error is the end of ctx.
-func (l *following) waitLocked(ctx context.Context) error {
-	if l.wake == nil {
-		l.wake = make(chan struct{})
-	}
-	ch := l.wake
-	l.mu.Unlock()
-	defer l.mu.Lock()
-	handover.WillWait(ctx)
-	select {
-	case <-ch:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -30,13 +30,7 @@ func (m *MDC) AwaitOST(ctx context.Context, w *OSTWait, refusal error) error {
 	}
 	pause := time.NewTimer(min(max(waited/4, ostPauseMin), ostPauseMax))
 	defer pause.Stop()
-	handover.WillWait(ctx)
-	select {
-	case <-pause.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return handover.Await(ctx, pause.C)
 }
 
 // withOST runs a request that may need new objects, and repeats it for as long as the MDT has no OST for them.

@@ -132,8 +132,8 @@ type closer struct {
 	queue []Report
 	// queued counts reports ever queued, answered those whose fate is known. guarded by mu
 	queued, answered uint64
-	// moved is closed when answered grows or the queue ends; nil when nobody waits. guarded by mu
-	moved  chan struct{}
+	// moved is broadcast when answered grows or the queue ends. guarded by mu
+	moved  handover.Cond
 	closed bool // guarded by mu
 	urgent bool // whether the queue does not gather; guarded by mu
 	// opening counts opens and creates under way; crowded says that they were a crowd since the last batch was taken.
@@ -169,10 +169,10 @@ func (m *MDC) QueueReport(r Report) {
 	q.urgent = q.urgent || r.Urgent
 	q.mu.Unlock()
 	if first {
-		signal(q.wake)
+		handover.Wake(q.wake)
 	}
 	if r.Urgent || full {
-		signal(q.hurry)
+		handover.Wake(q.hurry)
 	}
 }
 
@@ -191,13 +191,6 @@ func (q *closer) opens(n int32) {
 	}
 }
 
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 // DrainReports waits until every report queued before is answered.
 func (m *MDC) DrainReports(ctx context.Context) error {
 	q := &m.closes
@@ -205,7 +198,7 @@ func (m *MDC) DrainReports(ctx context.Context) error {
 	upto := q.queued
 	if len(q.queue) > 0 {
 		q.urgent = true
-		signal(q.hurry)
+		handover.Wake(q.hurry)
 	}
 	q.mu.Unlock()
 	return q.wait(ctx, func() bool { return q.answered >= upto })
@@ -218,31 +211,14 @@ func (q *closer) room(ctx context.Context) error {
 
 // wait waits until ok, which runs under mu, or until the queue has ended.
 func (q *closer) wait(ctx context.Context, ok func() bool) error {
-	for {
-		q.mu.Lock()
-		if ok() || q.closed {
-			q.mu.Unlock()
-			return nil
-		}
-		if q.moved == nil {
-			q.moved = make(chan struct{})
-		}
-		moved := q.moved
-		q.mu.Unlock()
-		handover.WillWait(ctx)
-		select {
-		case <-moved:
-		case <-ctx.Done():
-			return ctx.Err()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for !ok() && !q.closed {
+		if err := q.moved.Wait(ctx, &q.mu); err != nil {
+			return err
 		}
 	}
-}
-
-func (q *closer) movedLocked() {
-	if q.moved != nil {
-		close(q.moved)
-		q.moved = nil
-	}
+	return nil
 }
 
 func (q *closer) run(m *MDC) {
@@ -284,7 +260,7 @@ func (q *closer) run(m *MDC) {
 			}
 			q.mu.Lock()
 			q.answered += uint64(len(batch))
-			q.movedLocked()
+			q.moved.Broadcast()
 			q.mu.Unlock()
 			clear(batch)
 		}
@@ -357,7 +333,7 @@ func (q *closer) stop(ctx context.Context) error {
 	q.mu.Lock()
 	q.closed = true
 	left := q.queued - q.answered
-	q.movedLocked()
+	q.moved.Broadcast()
 	q.mu.Unlock()
 	q.cancel()
 	<-q.done

@@ -50,11 +50,8 @@ func (m *MDC) newFID(ctx context.Context) (fid.FID, error) {
 		}
 		wait := m.fetching
 		m.seqMu.Unlock()
-		handover.WillWait(ctx)
-		select {
-		case <-wait:
-		case <-ctx.Done():
-			return fid.FID{}, ctx.Err()
+		if err := handover.Await(ctx, wait); err != nil {
+			return fid.FID{}, err
 		}
 	}
 }

@@ -164,10 +164,7 @@ func (o *Object) settleGathered(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for o.gatheredLocked(seq) {
-		if o.done == nil {
-			o.done = make(chan struct{})
-		}
-		done := o.done
+		done := o.done.Next()
 		o.mu.Unlock()
 		var err error
 		handover.WillWait(ctx)

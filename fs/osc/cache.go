@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"weak"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/wire"
 )
@@ -322,13 +323,6 @@ func (c *Cache) press() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.shares {
-		kick(s.press)
-	}
-}
-
-func kick(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		handover.Wake(s.press)
 	}
 }

@@ -119,11 +119,7 @@ func (o *Object) through(ctx context.Context, b []byte, off uint64, s Source) (i
 	if t.pending > 0 {
 		t.waiting = true
 		o.mu.Unlock()
-		handover.WillWait(ctx)
-		select {
-		case <-t.done:
-		case <-ctx.Done():
-		}
+		_ = handover.Await(ctx, t.done)
 		o.mu.Lock()
 	}
 	defer o.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -157,7 +158,7 @@ func (c *OSC) linkLocked(k *kept) {
 		l.newest = k
 	}
 	if l.count++; l.count == 1 {
-		kick(l.kick)
+		handover.Wake(l.kick)
 	}
 }
 

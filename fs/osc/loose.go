@@ -16,7 +16,7 @@ type loose struct {
 	mu   sync.Mutex
 	n    int           // guarded by mu
 	most int           // guarded by mu
-	wake chan struct{} // guarded by mu: closed when a place is free; nil when nobody waits
+	wake handover.Cond // guarded by mu
 }
 
 // looseKept is how many slots are kept for requests under locks, which wait for nobody.
@@ -27,35 +27,19 @@ func (l *loose) limit(slots int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.most = max(1, slots-looseKept)
-	l.wakeLocked()
-}
-
-func (l *loose) wakeLocked() {
-	if l.wake != nil {
-		close(l.wake)
-		l.wake = nil
-	}
+	l.wake.Broadcast()
 }
 
 // enter waits for a place. It allocates only when it has to wait.
 func (l *loose) enter(ctx context.Context) error {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	for l.n >= l.most {
-		if l.wake == nil {
-			l.wake = make(chan struct{})
+		if err := l.wake.Wait(ctx, &l.mu); err != nil {
+			return err
 		}
-		ch := l.wake
-		l.mu.Unlock()
-		handover.WillWait(ctx)
-		select {
-		case <-ch:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		l.mu.Lock()
 	}
 	l.n++
-	l.mu.Unlock()
 	return nil
 }
 
@@ -63,7 +47,7 @@ func (l *loose) leave() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.n--
-	l.wakeLocked()
+	l.wake.Broadcast()
 }
 
 // doUnder is do for a read or write under the lock that the OST knows as remote; 0 is a loose one.

@@ -65,7 +65,7 @@ type Object struct {
 	blocks map[uint64]*block // guarded by mu: by offset / OSC.block; only those with data
 	dirty  int64             // guarded by mu: bytes dirty or unanswered
 	space  space             // guarded by mu
-	done   chan struct{}     // guarded by mu: closed when a write ended; nil when nobody waits
+	done   handover.Cond     // guarded by mu: broadcast when a write ended
 	// curtain hides what is gathered behind shown. guarded by mu
 	curtain *Curtain
 	shown   uint64
@@ -237,21 +237,8 @@ func (o *Object) settleLocked(ctx context.Context, e extent.Extent, out func(*wr
 	}
 	seq := o.osc.lastSeq()
 	for o.unansweredLocked(e, seq, out) {
-		if o.done == nil {
-			o.done = make(chan struct{})
-		}
-		ch := o.done
-		o.mu.Unlock()
-		var err error
-		handover.WillWait(ctx)
-		select {
-		case <-ch:
-		case <-ctx.Done():
-			err = o.fail("flush", e.Start, ctx.Err())
-		}
-		o.mu.Lock()
-		if err != nil {
-			return err
+		if err := o.done.Wait(ctx, &o.mu); err != nil {
+			return o.fail("flush", e.Start, err)
 		}
 	}
 	return nil

@@ -244,8 +244,5 @@ func (o *Object) dropBlockLocked(bl *block) {
 }
 
 func (o *Object) announceLocked() {
-	if o.done != nil {
-		close(o.done)
-		o.done = nil
-	}
+	o.done.Broadcast()
 }

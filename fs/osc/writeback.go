@@ -114,7 +114,7 @@ func (c *OSC) dirtied(bl *block) {
 	c.age.push(bl)
 	if !c.armed {
 		c.armed = true
-		kick(c.share.kick)
+		handover.Wake(c.share.kick)
 	}
 }
 

@@ -127,11 +127,8 @@ func (r *Ring) Use(ctx context.Context, s *Slot, o Object, m Mode, send func(cap
 				return err
 			}
 		}
-		handover.WillWait(ctx)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := handover.Await(ctx, time.After(pause)); err != nil {
+			return err
 		}
 		capabilities, err := r.Issuer.Permit(ctx, r.File, o)
 		if err != nil {

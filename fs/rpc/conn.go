@@ -242,7 +242,7 @@ func (cn *Conn) serve(w *worker, c *Call) {
 		}
 		s.stats.active.Add(-1)
 		if s.running.Add(-1); s.draining.Load() {
-			defer wake(s.drained)
+			defer handover.Wake(s.drained)
 		}
 	}
 	if err == ErrHeld {

@@ -77,7 +77,7 @@ type table struct {
 
 	mu    sync.Mutex
 	seq   uint64        // upper bits of the last xid; guarded by mu
-	freed chan struct{} // closed when a reply has been taken; nil when settle does not wait; guarded by mu
+	freed handover.Cond // broadcast when a reply has been taken; guarded by mu
 }
 
 func newTable(size int) *table {
@@ -255,42 +255,22 @@ func (t *table) tellLate(f *flight) {
 func (t *table) refused(f *flight) {
 	t.mu.Lock()
 	f.state = flightLost
-	t.takenLocked()
+	t.freed.Broadcast()
 	t.mu.Unlock()
-}
-
-// takenLocked notes that a caller is through with a reply.
-func (t *table) takenLocked() {
-	if t.freed != nil {
-		close(t.freed)
-		t.freed = nil
-	}
 }
 
 // settle waits until every caller has taken the reply that is there for it. Precondition: nobody reads any more.
 func (t *table) settle(ctx context.Context) error {
-	for {
-		t.mu.Lock()
-		waits := false
-		for k := range t.flights {
-			waits = waits || t.flights[k].state == flightReplied
-		}
-		if !waits {
-			t.mu.Unlock()
-			return nil
-		}
-		if t.freed == nil {
-			t.freed = make(chan struct{})
-		}
-		freed := t.freed
-		t.mu.Unlock()
-		handover.WillWait(ctx)
-		select {
-		case <-freed:
-		case <-ctx.Done():
-			return ctx.Err()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for k := range t.flights {
+		for t.flights[k].state == flightReplied { // Without a reader no other flight enters that state meanwhile.
+			if err := t.freed.Wait(ctx, &t.mu); err != nil {
+				return err
+			}
 		}
 	}
+	return nil
 }
 
 // freeLocked makes f ready for its next request; the caller then releases its index to the pool returned.
@@ -312,7 +292,7 @@ func (f *flight) freeLocked() *slots {
 func (t *table) free(f *flight) {
 	t.mu.Lock()
 	pool := f.freeLocked()
-	t.takenLocked()
+	t.freed.Broadcast()
 	t.mu.Unlock()
 	pool.release(f.index)
 }

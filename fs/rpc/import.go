@@ -236,7 +236,7 @@ func (i *Import) Connect(ctx context.Context) error {
 	i.refusal = nil
 	i.want.connect = true
 	i.mu.Unlock()
-	wake(i.kick)
+	handover.Wake(i.kick)
 	_, err := i.await(ctx, wire.OpConnect, time.Time{})
 	if err != nil && ctx.Err() != nil {
 		i.mu.Lock()
@@ -329,7 +329,7 @@ func (i *Import) SetAddresses(a []string) {
 	i.addresses = append([]string(nil), a...)
 	i.want.addresses = true
 	i.mu.Unlock()
-	wake(i.kick)
+	handover.Wake(i.kick)
 }
 
 // NewInstance is what the MGS tells: the target's instance is n now. An import that is connected to an earlier one drops that
@@ -352,7 +352,7 @@ func (i *Import) Reconnect() {
 	i.mu.Lock()
 	i.want.connect = true
 	i.mu.Unlock()
-	wake(i.kick)
+	handover.Wake(i.kick)
 }
 
 // disconnectTimeout bounds the farewell to a target that does not answer.

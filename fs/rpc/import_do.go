@@ -174,7 +174,7 @@ func (i *Import) leave(f *flight, why error) {
 		i.mu.Lock()
 		i.want.resend = true
 		i.mu.Unlock()
-		wake(i.kick)
+		handover.Wake(i.kick)
 	}
 }
 
@@ -414,5 +414,5 @@ func (i *Import) evict(ls *links) {
 	i.mu.Lock()
 	i.want.evicted = true
 	i.mu.Unlock()
-	wake(i.kick)
+	handover.Wake(i.kick)
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/strakefs/strake/fs/internal/handover"
 )
 
 // pipeBufferSize is what one direction of a pipe holds when nobody reads. It fits the small frames of all requests in
@@ -157,13 +159,6 @@ func newPipeHalf() *pipeHalf {
 	return &pipeHalf{canRead: make(chan struct{}, 1), canWrite: make(chan struct{}, 1)}
 }
 
-func wake(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 func (l *pipeLimit) passed() bool { return !l.at.IsZero() && !time.Now().Before(l.at) }
 
 func (h *pipeHalf) setDeadline(l *pipeLimit, at time.Time) {
@@ -175,7 +170,7 @@ func (h *pipeHalf) setDeadline(l *pipeLimit, at time.Time) {
 		l.timer = nil
 	}
 	if !at.IsZero() {
-		l.timer = time.AfterFunc(time.Until(at), func() { wake(h.canRead); wake(h.canWrite) })
+		l.timer = time.AfterFunc(time.Until(at), func() { handover.Wake(h.canRead); handover.Wake(h.canWrite) })
 	}
 }
 
@@ -192,8 +187,8 @@ func (h *pipeHalf) close(byWriter bool) {
 		}
 	}
 	h.mu.Unlock()
-	wake(h.canRead)
-	wake(h.canWrite)
+	handover.Wake(h.canRead)
+	handover.Wake(h.canWrite)
 }
 
 func (h *pipeHalf) read(b []byte) (int, error) {
@@ -239,7 +234,7 @@ func (h *pipeHalf) takeLocked(b []byte) int {
 		h.r = 0
 	}
 	if full {
-		wake(h.canWrite)
+		handover.Wake(h.canWrite)
 	}
 	return n
 }
@@ -275,7 +270,7 @@ func (h *pipeHalf) giveLocked(b []byte) int {
 	if h.n == 0 && h.want != nil {
 		n := copy(h.want, b)
 		h.want, h.got = nil, n
-		wake(h.canRead)
+		handover.Wake(h.canRead)
 		return n
 	}
 	if h.buf == nil {
@@ -291,6 +286,6 @@ func (h *pipeHalf) giveLocked(b []byte) int {
 	}
 	n := copy(h.buf[w:end], b)
 	h.n += n
-	wake(h.canRead)
+	handover.Wake(h.canRead)
 	return n
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -112,7 +113,7 @@ func (v *Recovery) wait(ctx context.Context, f *flight, r *Request) error {
 		i.mu.Lock()
 		i.want.evicted = true
 		i.mu.Unlock()
-		wake(i.kick)
+		handover.Wake(i.kick)
 		return errLost
 	}
 	return errorOf(h.Status, f.reply)

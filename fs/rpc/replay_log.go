@@ -67,7 +67,7 @@ type replayLog struct {
 	pinned    bool          // a replay reads them; guarded by mu
 	asking    bool          // guarded by mu
 	askedAt   time.Time     // guarded by mu
-	moved     chan struct{} // closed when chunks were dropped; nil when nobody waits; guarded by mu
+	moved     handover.Cond // broadcast when chunks were dropped; guarded by mu
 }
 
 func newReplayLog(maxBytes int, ask func()) *replayLog {
@@ -166,10 +166,7 @@ func (l *replayLog) dropLocked() {
 	if l.bytes < l.max.Load() {
 		l.full.Store(false)
 	}
-	if l.moved != nil {
-		close(l.moved)
-		l.moved = nil
-	}
+	l.moved.Broadcast()
 }
 
 func (l *replayLog) recycleLocked(c *logChunk) {
@@ -211,10 +208,7 @@ func (l *replayLog) room(ctx context.Context, stop <-chan struct{}) error {
 			return nil
 		}
 		l.askLocked()
-		if l.moved == nil {
-			l.moved = make(chan struct{})
-		}
-		moved := l.moved
+		moved := l.moved.Next()
 		l.mu.Unlock()
 		timer := time.NewTimer(2 * askTime) // The commit that was asked for may not have covered all.
 		var err error

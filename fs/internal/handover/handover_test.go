@@ -49,3 +49,22 @@ func TestTimerReportsThePeriodWithoutAStep(t *testing.T) {
 		}
 	})
 }
+
+func TestACondWaitEndsWithABroadcastOrItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		var cond handover.Cond
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		mu.Lock()
+		defer mu.Unlock()
+		go func() {
+			mu.Lock()
+			defer mu.Unlock()
+			cond.Broadcast()
+		}()
+		if first, second := cond.Wait(ctx, &mu), cond.Wait(ctx, &mu); first != nil || second != context.DeadlineExceeded || mu.TryLock() {
+			t.Errorf("the waits end with %v and %v, or without the mutex", first, second)
+		}
+	})
+}
