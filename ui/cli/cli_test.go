@@ -131,7 +131,7 @@ func TestCommandLine(t *testing.T) {
 		{name: "helper sloppy", args: []string{"mount.strake", "127.0.0.1:/fs", "/mnt", "-sf", "-o", "intr,vers=4"}},
 		{name: "helper sloppy, bad value", args: []string{"mount.strake", "127.0.0.1:/fs", "/mnt", "-sf", "-o", "fileset=x"}, status: 1, stderr: "fileset"},
 		{name: "helper fake", args: []string{"mount.strake", "10.0.0.1,10.0.0.2:99:/fs/home", "/mnt", "-fv", "-o",
-			"rw,_netdev,insecure=any,mgs-timeout=5s,umask=022"}},
+			"rw,_netdev,insecure=any,mgs-timeout=5s,wakeup-latency=on,umask=022"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			r := call(tc.env, never(t), tc.args...)

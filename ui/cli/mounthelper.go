@@ -147,7 +147,7 @@ func (c helperCall) flags() ([]string, error) {
 		ownFile = ownFile || name == config.KeyConfig
 		switch name {
 		case config.KeyInsecure, config.KeyLogLevel, config.KeyMGSTimeout, config.KeyHTTP, config.KeyConfig,
-			config.KeyToken, config.KeyTokenFile, config.KeyNodeName, config.KeyCertDir:
+			config.KeyToken, config.KeyTokenFile, config.KeyNodeName, config.KeyCertDir, config.KeyWakeupLatency:
 			flags = append(flags, "--"+o)
 		default:
 			if !c.sloppy || config.KnownMountOption(name) {
