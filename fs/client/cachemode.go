@@ -66,13 +66,13 @@ func (c *Client) Mappable(f fid.FID) bool {
 }
 
 // Refills detects that a READ may have undone a write.
-type Refills = kernelcache.Refills
+type Refills struct{ kernelcache.Refills }
 
 // Refills is that of the handle's file.
 func (h *Handle) Refills() *Refills { return &h.in.refills }
 
 // LastPage remembers the highest page that the kernel has read of a file that other clients may write.
-type LastPage = kernelcache.LastPage
+type LastPage struct{ kernelcache.LastPage }
 
 // LastPage is that of the handle's file.
 func (h *Handle) LastPage() *LastPage { return &h.in.lastPage }

@@ -15,13 +15,13 @@ type Mover interface {
 }
 
 // Place asks the MDT for the name of a directory. NotExist for the root, and for one that was removed.
-func (c *Client) Place(ctx context.Context, dir fid.FID) (Entry, error) {
+func (c *Client) Place(ctx context.Context, dir fid.FID) (parent fid.FID, name string, err error) {
 	links, err := c.mdc.Parents(ctx, new(mdc.Caller), dir)
 	if err != nil {
-		return Entry{}, err
+		return parent, name, err
 	}
 	if len(links) == 0 {
-		return Entry{}, status.NotExist
+		return parent, name, status.NotExist
 	}
-	return Entry{Parent: links[0].Parent, Name: links[0].Name}, nil
+	return links[0].Parent, links[0].Name, nil
 }

@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
 )
 
 // Entry is a name in a folder of this file system.
-type Entry = kernelcache.Entry
+type Entry struct {
+	Parent fid.FID
+	Name   string
+}
 
 // Kernel is the side of the mount that keeps what the client told it.
 type Kernel interface {

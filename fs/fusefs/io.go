@@ -19,6 +19,12 @@ func (f *FS) file(fh uint64) (*client.Handle, fuse.Status) {
 	return h, fuse.OK
 }
 
+// cachedFile is a handle as a kernelcache.File.
+type cachedFile struct{ *client.Handle }
+
+func (c cachedFile) Refills() *kernelcache.Refills   { return &c.Handle.Refills().Refills }
+func (c cachedFile) LastPage() *kernelcache.LastPage { return &c.Handle.LastPage().LastPage }
+
 // Read reads into the kernel's own buffer.
 func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	h, code := f.file(in.Fh)
@@ -34,7 +40,7 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 		n, err = h.ReadPast(ctx, buf, in.Offset)
 	} else {
 		ctx.spare.Store(in.Size > pageSize) // Only read-ahead fills several pages.
-		n, err = f.cache.Pages.Read(ctx, h, in, buf)
+		n, err = f.cache.Pages.Read(ctx, cachedFile{h}, in, buf)
 	}
 	if err != nil {
 		return nil, f.code("read", in.NodeId, err)
@@ -60,7 +66,7 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	}
 	ctx := f.begin(cancel, in.Pid, opWrite)
 	defer f.requests.free(ctx)
-	n, err := f.cache.Pages.Write(ctx, h, in, data, func(plan kernelcache.WritePlan) (done kernelcache.WriteResult, err error) {
+	n, err := f.cache.Pages.Write(ctx, cachedFile{h}, in, data, func(plan kernelcache.WritePlan) (done kernelcache.WriteResult, err error) {
 		w := client.Write{Data: data, Thread: in.Pid, Offset: in.Offset, HasFlags: true, Direct: in.Flags&syscall.O_DIRECT != 0,
 			Mapped: plan.Mapped, Paged: plan.Paged, Append: plan.Append, LockEnd: pick[uint64](plan.KeepEnd, pageSize+maxWrite, 0)}
 		w.End, _ = plan.End.(*lov.EndLock)

@@ -11,8 +11,11 @@ func (f *FS) DropAttr(g fid.FID, recent bool) { f.cache.Attrs.Drop(g, recent) }
 
 // DropEntries implements client.Kernel.
 func (f *FS) DropEntries(child fid.FID, names []client.Entry, believed bool) {
-	if believed {
-		f.cache.Names.Drop(child, names)
+	if !believed {
+		return
+	}
+	for _, e := range names {
+		f.cache.Names.Drop(e.Parent, e.Name, child)
 	}
 }
 

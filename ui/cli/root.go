@@ -14,7 +14,7 @@ import (
 const rootLong = `strake is a parallel file system in one binary: files striped over many storage servers, one coherent POSIX
 name space.
 
-A node is one process with one or more roles. Role all is every role in one process:
+A process has one or more roles. Role all is every role in one process:
 
   strake --role=all --data /srv/strake --mount /mnt/strake
 
@@ -26,9 +26,9 @@ Three nodes. They speak TLS, and each joins once, with a token that the first MD
   mds1#    strake token create --role client --root
   client#  strake --role=client --mgs mds1 --mount /mnt/strake --token TOKEN
 
-An absent or empty data folder is formatted at the first start. Every flag can also be set in the environment
+An absent or empty data directory is formatted at the first start. Every flag can also be set in the environment
 (STRAKE_MGS_TIMEOUT=1m) and in the file (mgs-timeout: 1m); flags win over the environment, the environment over the
-file. SIGHUP has a node read the file again; its log says what has changed, and what needs a restart.
+file. SIGHUP makes a process read the file again; its log says what has changed, and what needs a restart.
 
 Mount options (-o): ro, rw, flock (default), localflock, noflock, relatime (default), noatime, strictatime,
 nodiratime, user_xattr (default), nouser_xattr, acl (default), noacl, fileset=/DIR, uid=N, gid=N, umask=OCTAL,

@@ -34,7 +34,7 @@ const (
 
 // Client is what the package needs of the file system. Its methods are those of client.Client.
 type Client interface {
-	Place(ctx context.Context, dir fid.FID) (Entry, error)
+	Place(ctx context.Context, dir fid.FID) (parent fid.FID, name string, err error)
 	Renaming() bool
 	Mappable(f fid.FID) bool
 	SharedSize(f fid.FID) (shared, pagedWriter bool)

@@ -41,12 +41,6 @@ type Names struct {
 	followers, lookupFollowers chan struct{}
 }
 
-// Entry is a name in a directory.
-type Entry struct {
-	Parent fid.FID
-	Name   string
-}
-
 // Cacheable says which parts of a reply may have a timeout, provided that locks cover them.
 type Cacheable struct{ Attr, Name bool }
 
@@ -121,22 +115,19 @@ func (n *Names) notified(wait time.Duration, stop <-chan struct{}, fn func() err
 	return false, nil
 }
 
-// Drop makes the kernel look up the names of child again. It waits for no request of this mount.
-func (n *Names) Drop(child fid.FID, names []Entry) {
-	node := n.Node(child)
-	for _, e := range names {
-		at := dirName{n.Node(e.Parent), e.Name}
-		n.replies.await(n.proc, func(r pendingReply) bool { return r.node == pick(r.listing, at.parent, node) })
-		if n.expireByNotification(at) {
-			continue
-		}
-		if err := n.expireByHandle(at, node); err != nil && !n.conn.Gone() {
-			n.fallbacks[fallbackNameRemoved].Inc()
-			n.log.Warn("a cached name cannot be expired and is removed: mounts below it are detached", "fid", child, "err", err)
-			select {
-			case <-n.startCall(func() error { return n.conn.dropEntry(at, 0) }).done:
-			case <-time.After(Timeout): // The name has timed out.
-			}
+// Drop makes the kernel look a name of child up again. It waits for no request of this mount.
+func (n *Names) Drop(parent fid.FID, name string, child fid.FID) {
+	node, at := n.Node(child), dirName{n.Node(parent), name}
+	n.replies.await(n.proc, func(r pendingReply) bool { return r.node == pick(r.listing, at.parent, node) })
+	if n.expireByNotification(at) {
+		return
+	}
+	if err := n.expireByHandle(at, node); err != nil && !n.conn.Gone() {
+		n.fallbacks[fallbackNameRemoved].Inc()
+		n.log.Warn("a cached name cannot be expired and is removed: mounts below it are detached", "fid", child, "err", err)
+		select {
+		case <-n.startCall(func() error { return n.conn.dropEntry(at, 0) }).done:
+		case <-time.After(Timeout): // The name has timed out.
 		}
 	}
 }
