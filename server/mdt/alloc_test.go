@@ -107,11 +107,11 @@ func TestSharingDoesNotAllocate(t *testing.T) {
 	r := &c.h.sharing.removed
 	r.add(removalKey(p, s.Cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())
 	n := testing.AllocsPerRun(200, func() {
-		o.deps = o.deps[:0]
-		o.depends(record.Stamp{Transno: last, Client: o.client})
-		o.depends(record.Stamp{Transno: c.kv.Committed(), Client: o.client + 1})
-		o.absent(p, &s)
-		if err := o.agree(); err != nil {
+		o.deps.list = o.deps.list[:0]
+		o.deps.add(record.Stamp{Transno: last, Client: o.client})
+		o.deps.add(record.Stamp{Transno: c.kv.Committed(), Client: o.client + 1})
+		o.deps.absent(p, &s)
+		if err := o.deps.agree(); err != nil {
 			t.Error(err)
 		}
 		r.add(removalKey(p, s.Cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())

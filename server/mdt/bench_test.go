@@ -230,7 +230,7 @@ func BenchmarkReaddirPlus(b *testing.B) {
 						b.Fatalf("%d locks", got)
 					}
 					o := c.h.begin(e, exportOf(c, cl), nil)
-					o.takeBack(x.sent.takeAll())
+					o.grants.takeBack(x.sent.takeAll())
 					b.StartTimer()
 				}
 			}
@@ -271,10 +271,10 @@ func BenchmarkAgree(b *testing.B) {
 			own := record.Stamp{Transno: c.kv.Committed(), Client: o.client + other}
 			b.ReportAllocs()
 			for b.Loop() {
-				o.deps = o.deps[:0]
-				o.depends(own)
-				o.absent(p, &s)
-				if err := o.agree(); err != nil {
+				o.deps.list = o.deps.list[:0]
+				o.deps.add(own)
+				o.deps.absent(p, &s)
+				if err := o.deps.agree(); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -19,7 +19,7 @@ func (o *op) changelog() error {
 	if err := o.decodeAs(m); err != nil {
 		return err
 	}
-	if !o.cred.Root() || o.policy.Fenced() || o.policy.MapsAny() {
+	if !o.cred.Root() || o.guard.policy.Fenced() || o.guard.policy.MapsAny() {
 		return status.Perm
 	}
 	switch m.Cmd {
@@ -28,7 +28,7 @@ func (o *op) changelog() error {
 		o.c.Reply = &wirepb.ChangelogReply{Page: page}
 		return err
 	case changesClear:
-		if o.frozen() {
+		if o.guard.frozen() {
 			return status.ReadOnly
 		}
 		if err := o.throttle(true); err != nil {

@@ -26,7 +26,7 @@ func (o *op) close() error {
 	if r == nil {
 		r = &wirepb.SizeReport{}
 	}
-	if err := o.cancels(m.Cancels); err != nil {
+	if err := o.grants.cancels(m.Cancels); err != nil {
 		return err
 	}
 	r.Seq, r.Oid, r.Handle = m.Seq, m.Oid, m.Handle
@@ -67,7 +67,7 @@ func (o *op) report(reports []*wirepb.SizeReport) error {
 	if o.again.on {
 		return o.replayReports(reports)
 	}
-	defer o.moved()
+	defer o.reserved.moved()
 	for again := true; again; {
 		if err := o.lockReported(reports, l); err != nil {
 			return err
@@ -75,11 +75,11 @@ func (o *op) report(reports []*wirepb.SizeReport) error {
 		if err := o.readReported(reports, full); err != nil {
 			return err
 		}
-		if again, err = o.allow(); err != nil {
+		if again, err = o.reserved.allow(o.ctx(), &o.locks); err != nil {
 			return err
 		}
 	}
-	if err := o.agree(); err != nil {
+	if err := o.deps.agree(); err != nil {
 		return err
 	}
 	for i, r := range reports {
@@ -117,7 +117,7 @@ func (o *op) commitReport(reports []*wirepb.SizeReport, l load) error {
 			rest[0] = &wirepb.Data{}
 		}
 		o.putData(rest[0], &o.reported[i].Inode)
-		o.countBytes(r.Job, jobWriteBytes, bytesOf(r))
+		o.h.countBytes(r.Job, jobWriteBytes, bytesOf(r), o.now)
 		rest = rest[1:]
 	}
 	o.h.stats.writeBytes.Add(int64(l.bytes))
@@ -182,7 +182,7 @@ func (o *op) lockReported(reports []*wirepb.SizeReport, l load) error {
 			}
 		}
 		if l.files > 0 && !l.pure {
-			if o.deps = o.deps[:0]; !o.locks.try(o.ctx()) {
+			if o.deps.list = o.deps.list[:0]; !o.locks.try(o.ctx()) {
 				return errLocksBusy
 			}
 		} else if err := o.lockAll(); err != nil || l.pure {
@@ -211,7 +211,7 @@ func (o *op) lockReported(reports []*wirepb.SizeReport, l load) error {
 // readReported reads the files of a batch, and begins their transaction with the data. Up to here a request can be refused as a whole.
 func (o *op) readReported(reports []*wirepb.SizeReport, full bool) error {
 	o.beginTx()
-	o.reported, o.needed = slices.Grow(o.reported[:0], len(reports))[:len(reports)], o.needed[:0]
+	o.reported, o.reserved.needed = slices.Grow(o.reported[:0], len(reports))[:len(reports)], o.reserved.needed[:0]
 	for i, r := range reports {
 		f := &o.reported[i]
 		*f = reportedFile{}
@@ -220,8 +220,8 @@ func (o *op) readReported(reports []*wirepb.SizeReport, full bool) error {
 		if f.gone = mdd.IsGone(err); f.gone {
 			continue // Unlinked meanwhile, and what was written to it is gone.
 		}
-		if err == nil && o.policy.Confined() {
-			o.confine(f, r)
+		if err == nil && o.guard.policy.Confined() {
+			o.guard.confine(f.FID, r)
 		}
 		if err == nil && len(r.Data) > 0 {
 			err = o.takeData(f, r, full)
@@ -275,7 +275,7 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 	}
 	if changed {
 		o.txn.Put(n)
-		o.outcome(n)
+		o.outcomes.add(n)
 	}
 	return nil
 }
@@ -315,5 +315,5 @@ func (o *op) trackClose(h handle) {
 		return
 	}
 	o.txn.LogClose(h.fid, h.uid, h.gid)
-	o.outcomeClosed(h)
+	o.outcomes.addClose(h)
 }

@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -29,53 +30,51 @@ func (o *op) layoutEdit() error {
 		return err
 	}
 	n := &o.child
-	if err := o.mayEdit(n, m.Gen); err != nil {
+	if err := o.layouts.mayEdit(&o.cred, n, m.Gen); err != nil {
 		return err
 	}
-	o.depends(n.Own)
-	if err := o.agree(); err != nil {
+	if err := o.beginAfter(n.Own); err != nil {
 		return err
 	}
-	o.beginTx()
-	if err := o.edit(n, m); err != nil {
+	if err := o.layouts.edit(n, m); err != nil {
 		return err
 	}
-	n.Layout = o.txn.EncodeLayout(&o.tmpl)
+	n.Layout = o.txn.EncodeLayout(&o.layouts.tmpl)
 	o.txn.Touch(n)
 	return o.commitLayout(n)
 }
 
-// mayEdit reads n's layout into o.tmpl and checks that it may be changed, and is the one that the client has seen, if it says which.
-func (o *op) mayEdit(n *record.Inode, gen uint32) error {
+// mayEdit reads n's layout into p.tmpl and checks that it may be changed, and is the one that the client has seen, if it says which.
+func (p *layoutPlan) mayEdit(who *attr.Cred, n *record.Inode, gen uint32) error {
 	if !n.IsFile() {
 		return status.Errorf(status.Invalid, "mdt: components of files can be changed, a folder's default is set as a whole")
 	}
-	if err := record.MayChangeLayout(&o.cred, n); err != nil {
+	if err := record.MayChangeLayout(who, n); err != nil {
 		return err
 	}
-	if err := n.DecodeLayout(&o.tmpl); err != nil {
+	if err := n.DecodeLayout(&p.tmpl); err != nil {
 		return err
 	}
-	if gen != 0 && gen != o.tmpl.Gen {
-		return status.Errorf(status.Busy, "mdt: the layout of %v has changed: its generation is %d, not %d", n.FID, o.tmpl.Gen, gen)
+	if gen != 0 && gen != p.tmpl.Gen {
+		return status.Errorf(status.Busy, "mdt: the layout of %v has changed: its generation is %d, not %d", n.FID, p.tmpl.Gen, gen)
 	}
 	return nil
 }
 
-// edit changes o.tmpl, the layout of n.
-func (o *op) edit(n *record.Inode, m *wirepb.LayoutEditRequest) error {
-	l := &o.tmpl
+// edit changes p.tmpl, the layout of n.
+func (p *layoutPlan) edit(n *record.Inode, m *wirepb.LayoutEditRequest) error {
+	l := &p.tmpl
 	switch m.Verb {
 	case verbAdd:
-		o.wish.Inherit()
-		return l.Extend(&o.wish)
+		p.wish.Inherit()
+		return l.Extend(&p.wish)
 	case verbDelete:
 		keep, err := l.Keep(m.Ids)
 		if err != nil {
 			return err
 		}
 		l.Change()
-		o.deleteComponents(n, keep)
+		p.deleteComponents(n, keep)
 		return nil
 	case verbFlags:
 		return changeFlags(l, m)
@@ -83,17 +82,17 @@ func (o *op) edit(n *record.Inode, m *wirepb.LayoutEditRequest) error {
 	return status.Errorf(status.Invalid, "mdt: a change of components of kind %d", m.Verb)
 }
 
-// deleteComponents takes all components from number keep on out of o.tmpl, the layout of n, and destroys their objects. If there are any, nobody knows how long
+// deleteComponents takes all components from number keep on out of p.tmpl, the layout of n, and destroys their objects. If there are any, nobody knows how long
 // the file is without them, so from then on its size is asked from the objects that are left: no report of a present writer is the whole truth.
-func (o *op) deleteComponents(n *record.Inode, keep int) {
-	gone := layout.Layout{Components: o.tmpl.Components[keep:]}
-	o.tmpl.Components = o.tmpl.Components[:keep]
+func (p *layoutPlan) deleteComponents(n *record.Inode, keep int) {
+	gone := layout.Layout{Components: p.tmpl.Components[keep:]}
+	p.tmpl.Components = p.tmpl.Components[:keep]
 	if !gone.HasObjects() {
 		return
 	}
-	o.h.o.Objects.Destroy(o.txn.Tx, o.e, &gone)
+	p.h.o.Objects.Destroy(p.txn.Tx, p.txn.Env, &gone)
 	n.SizeValid = false
-	o.h.opens.taint(n.FID)
+	p.h.opens.taint(n.FID)
 }
 
 // changeFlags sets and clears flags of the components named.

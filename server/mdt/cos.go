@@ -24,7 +24,7 @@ const (
 	shareReads   = 2 // who would see it, too
 )
 
-// errShared says that an operation depends on another client's change that is not on disk (op.awaits). It has changed
+// errShared says that an operation depends on another client's change that is not on disk (dependencies.awaits). It has changed
 // nothing, and starts over when that is.
 var errShared = errors.New("mdt: depends on a change that is not committed")
 
@@ -87,18 +87,18 @@ func (h *Handler) setSharing(text string) error {
 }
 
 // awaitShared returns nil when all up to n is on disk; else the operation has to start over, or to end.
-func (o *op) awaitShared(n store.Transno) error {
-	if n <= o.h.dev.Committed() {
+func (d *dependencies) awaitShared(n store.Transno) error {
+	if n <= d.h.dev.Committed() {
 		return nil
 	}
-	if o.tries < sharePatience {
-		o.awaits = n
+	if d.tries < sharePatience {
+		d.awaits = n
 		return errShared
 	}
-	s := &o.h.sharing
+	s := &d.h.sharing
 	s.force(n)
 	began := time.Now()
-	if err := o.h.dev.WaitCommitted(o.ctx(), n); err != nil {
+	if err := d.h.dev.WaitCommitted(d.h.contextFor(d.c, d.again.on), n); err != nil {
 		return fmt.Errorf("mdt: committing what clients share: %w", err)
 	}
 	s.stats.waits.Inc()
@@ -127,8 +127,8 @@ func (h *Handler) retryShared(x *target.Export, c *rpc.Call, n store.Transno, tr
 	return h.target.RetryAfterCommit(c, n, func(e *env.Env) error {
 		h.sharing.stats.time.Observe(time.Since(since))
 		o := opOf(e)
-		o.tries = tries + 1
-		defer func() { o.tries = 0 }()
+		o.deps.tries = tries + 1
+		defer func() { o.deps.tries = 0 }()
 		return x.Serve(e, c)
 	})
 }

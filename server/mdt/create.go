@@ -6,7 +6,6 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -32,7 +31,7 @@ func (o *op) create() error {
 	if err != nil {
 		return err
 	}
-	if m.Caller.Project, err = o.named(nodemap.Project, m.Caller.Project); err != nil {
+	if m.Caller.Project, err = o.guard.named(nodemap.Project, m.Caller.Project); err != nil {
 		return err
 	}
 	if err := checkCreate(m); err != nil {
@@ -93,13 +92,13 @@ func (o *op) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existing fid
 	if err := o.txn.GetDir(&o.cred, parent, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
-	claimed, err := o.claim(f)
+	claimed, err := o.xs.claim(f, o.again.on)
 	if err != nil {
 		return fid.FID{}, err
 	}
 	var objects *osp.Allocation
 	if m.Mode&attr.TypeMask == attr.TypeFile && !o.again.on {
-		if objects, err = o.allocate(m.Layout, &o.folder, f); err != nil {
+		if objects, err = o.layouts.allocate(m.Layout, &o.folder, f); err != nil {
 			claimed.unclaim(f)
 			return fid.FID{}, err
 		}
@@ -113,76 +112,6 @@ func (o *op) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existing fid
 	}
 	objects.Release()
 	return fid.FID{}, nil
-}
-
-// allocate reserves objects by the file's own template, or its folder's default, or the file system's.
-func (o *op) allocate(template []byte, folder *record.Inode, f fid.FID) (*osp.Allocation, error) {
-	if err := o.wishFor(template, folder); err != nil {
-		return nil, err
-	}
-	return o.reserveFirst(f, len(template) > 0)
-}
-
-// wishFor decodes the template that a new file in folder follows into o.wish.
-func (o *op) wishFor(template []byte, folder *record.Inode) error {
-	own := len(template) > 0
-	if !own {
-		template = o.defaultLayout(folder)
-	}
-	if err := o.wish.Decode(template); err != nil {
-		return err
-	}
-	if own {
-		if err := o.checkWish(); err != nil {
-			return err
-		}
-	}
-	o.complete()
-	return nil
-}
-
-// complete makes o.wish, a template, what a new file's layout begins with.
-func (o *op) complete() {
-	o.fitData()
-	o.wish.Inherit()
-	o.wish.Number()
-}
-
-// defaultLayout is what new inodes in a folder follow: its own default, or the root folder's, or the built-in one.
-func (o *op) defaultLayout(folder *record.Inode) []byte {
-	if b := folder.DefaultLayout; len(b) > 0 {
-		return b
-	}
-	if b := o.h.rootDef.Load(); b != nil {
-		return *b
-	}
-	return o.h.o.Layout
-}
-
-// checkWish refuses a template that somebody asks for, in o.wish. A pool that is not there is an error to who names it; one that goes later is
-// none to the files that follow a folder's default, nor to a replay.
-func (o *op) checkWish() error {
-	if err := checkTemplate(&o.wish); err != nil || o.again.on {
-		return err
-	}
-	if o.wish.OnMDT() > 0 && !o.x.Features().Has(wire.FeatureData) {
-		return errOldClient
-	}
-	return o.h.o.Objects.CheckPools(&o.wish)
-}
-
-// checkTemplate refuses a peer's template that holds objects or asks for what is not there yet.
-func checkTemplate(l *layout.Layout) error {
-	for i := range l.Components {
-		c := &l.Components[i]
-		if len(c.Stripes) > 0 {
-			return status.Errorf(status.Invalid, "mdt: a layout template with objects")
-		}
-		if bad := c.Flags &^ (layout.FlagsOfUsers | layout.FlagExtension); bad != 0 {
-			return status.Errorf(status.NotSupport, "mdt: a layout template with component flags %#x", uint32(bad))
-		}
-	}
-	return nil
 }
 
 // createLocked does the create under its locks.
@@ -214,20 +143,19 @@ func (o *op) createLocked(m *wirepb.CreateRequest, parent, f fid.FID, objects *o
 	if err := record.MayCreate(&o.cred, &o.folder); err != nil {
 		return fid.FID{}, err
 	}
-	o.depends(o.folder.Own)
+	o.deps.add(o.folder.Own)
 	if !m.Tmpfile {
-		o.absent(parent, &free)
+		o.deps.absent(parent, &free)
 	}
-	if err := o.agree(); err != nil {
+	if err := o.beginAfter(); err != nil {
 		return fid.FID{}, err
 	}
-	o.beginTx()
 	a := mdd.CreateArgs{FID: f, Name: m.Name, Symlink: m.Symlink, Mode: m.Mode, Rdev: m.Rdev, Project: m.Caller.Project,
 		Tmpfile: m.Tmpfile, NoLink: m.Flags&record.OExcl != 0, Writer: m.Open && record.Writes(m.Flags)}
 	if err := o.txn.NewInode(&o.child, &o.folder, &a); err != nil {
 		return fid.FID{}, err
 	}
-	encoded, err := o.firstLayout(&o.child, m.Layout, objects)
+	encoded, err := o.layouts.first(&o.child, m.Layout, objects)
 	if err == nil {
 		err = o.txn.Create(&o.child, &o.folder, &a, &free, encoded)
 	}
@@ -237,45 +165,31 @@ func (o *op) createLocked(m *wirepb.CreateRequest, parent, f fid.FID, objects *o
 	return fid.FID{}, o.publishCreate(m)
 }
 
-// firstLayout returns a new file's layout with its objects, or the default layout that a new directory was asked to have.
-func (o *op) firstLayout(n *record.Inode, template []byte, objects *osp.Allocation) ([]byte, error) {
-	switch {
-	case n.IsFile():
-		return o.fillLayout(objects, nil)
-	case !n.IsDir() || len(template) == 0:
-		return nil, nil
-	}
-	if err := o.wish.Decode(template); err != nil {
-		return nil, err
-	}
-	return template, o.checkWish()
-}
-
 // publishCreate opens the new inode if asked, and publishes.
 func (o *op) publishCreate(m *wirepb.CreateRequest) (err error) {
 	n := &o.child
 	var handle uint64
 	if m.Open && !o.again.on {
-		if handle, err = o.openHandle(n, m.Flags); err != nil {
+		if handle, err = o.h.openHandle(o.xs, &o.cred, n, m.Flags); err != nil {
 			return err
 		}
-		o.grantData(n, m.Want, m.Flags)
+		o.grants.grantData(n, m.Want, m.Flags)
 	}
 	r := o.entryReply(n)
 	r.Created, r.Handle = m.Open, handle
 	if m.Open {
-		o.ticket(r, n.FID, modeOf(m.Flags))
+		o.guard.ticket(r, n.FID, modeOf(m.Flags))
 	}
 	// The first writer need not ask for the size of what is new.
 	r.Attr.SizeValid = true
-	o.grant(n.FID, o.wants(m.Want, !m.Tmpfile), &o.rep.grant) // Before anybody can know the inode.
+	o.grants.grant(n.FID, o.grants.wants(m.Want, !m.Tmpfile), &o.grants.msg.grant) // Before anybody can know the inode.
 	if m.Tmpfile {
 		err = o.commitGranted(r)
 	} else {
 		err = o.commitEntry(r, &o.folder)
 	}
 	if err != nil && r.Handle != 0 {
-		o.dropOpen(n.FID, r.Handle)
+		o.h.dropOpen(o.xs, n.FID, r.Handle)
 	}
 	return err
 }

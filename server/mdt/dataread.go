@@ -2,7 +2,6 @@ package mdt
 
 import (
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -28,7 +27,7 @@ func (o *op) readData() error {
 		if err != nil && n.Own == tried {
 			return err
 		}
-		if m.Length > 0 && (o.policy == nil || o.xs.holds(f) == 0) { // A mount asks as root, which may be squashed.
+		if m.Length > 0 && (o.guard.policy == nil || o.xs.holds(f) == 0) { // A mount asks as root, which may be squashed.
 			if err := record.Permission(&o.cred, n, record.Read); err != nil {
 				return err
 			}
@@ -37,7 +36,7 @@ func (o *op) readData() error {
 			break
 		}
 	}
-	o.reads(n.Own)
+	o.deps.reads(n.Own)
 	o.rep.readData.Data = o.putData(&o.rep.data, n)
 	o.c.Reply = &o.rep.readData
 	return nil
@@ -55,7 +54,7 @@ func (o *op) sendData(n *record.Inode, offset, length int) error {
 	}
 	o.c.ReplyBulk = b
 	o.h.stats.readBytes.Add(int64(length))
-	o.countBytes(o.caller.GetJob(), jobReadBytes, length)
+	o.h.countBytes(o.caller.GetJob(), jobReadBytes, length, o.now)
 	return nil
 }
 
@@ -72,31 +71,9 @@ func (o *op) putData(m *wirepb.Data, n *record.Inode) *wirepb.Data {
 	return m
 }
 
-// grantData tries to give the client DOM with an open of n, in a lock of its own.
-// Precondition: OPEN of n is held, so that its data is still as it was read; or n is new.
-func (o *op) grantData(n *record.Inode, want *wirepb.LockWant, flags uint32) {
-	if ldlm.Bits(want.GetTryBits())&ldlm.DOM == 0 || o.xs.locks == nil || n.OnMDT() == 0 {
-		return
-	}
-	w := &o.rep.dataWant
-	w.Mode, w.Bits = uint32(ldlm.PR), uint32(ldlm.DOM)
-	if record.Writes(flags) || flags&record.OTrunc != 0 {
-		w.Mode = uint32(ldlm.PW)
-	}
-	o.dataGranted = o.h.ldlm.Grant(o.e, o.xs.locks, ldlm.InodeRes(n.FID), w, &o.rep.dataGrant)
-}
-
-// ungrantData takes DOM back, if grantData has given it.
-func (o *op) ungrantData() {
-	if o.dataGranted {
-		o.takeBack([]uint64{o.rep.dataGrant.Lock})
-		o.dataGranted = false
-	}
-}
-
 // knowsData refuses a file with a component on the MDT to a client that would take it for a hole.
-func (o *op) knowsData(n *record.Inode) error {
-	if n.OnMDT() > 0 && !o.x.Features().Has(wire.FeatureData) {
+func (s *export) knowsData(n *record.Inode) error {
+	if n.OnMDT() > 0 && !s.peer.Features().Has(wire.FeatureData) {
 		return errOldClient
 	}
 	return nil

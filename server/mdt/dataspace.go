@@ -11,7 +11,6 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 )
@@ -86,21 +85,6 @@ func (h *Handler) short(now attr.Time) bool {
 	return p.availBytes.Load() <= p.thresholdBytes.Load()
 }
 
-// fitData cuts the component on the MDT of o.wish, a new file's template, down to what the MDT keeps at present. The bytes that it loses
-// go to OSTs.
-func (o *op) fitData() {
-	if o.wish.OnMDT() == 0 {
-		return
-	}
-	most := o.h.policy.stripeBytes.Load()
-	if !o.x.Features().Has(wire.FeatureData) || o.h.short(o.now) {
-		most = 0
-	}
-	if o.wish.LimitOnMDT(most); most > 0 {
-		o.wish.Components[0].Flags |= layout.FlagInit
-	}
-}
-
 // hasLimit reports whether a limit of space holds for an account.
 func (h *Handler) hasLimit(a *quota.Account) bool { return a.Held.Load() && h.limited.Has(a.ID.Kind) }
 
@@ -116,48 +100,9 @@ func (o *op) mayGather(n *record.Inode, end int64) bool {
 		return may
 	}
 	rest := end - n.Space()
-	may = may && o.isWriter(n.FID)
+	may = may && o.h.opens.isWriter(n.FID, o.xs)
 	for _, account := range a.Of {
 		may = may && (!o.h.hasLimit(account) || o.h.o.Limits.Far(account, rest))
 	}
 	return o.h.opens.promise(n.FID, a, rest, may) && may
-}
-
-// needs notes that the limits of n's owner have to allow so many bytes more.
-func (o *op) needs(n *record.Inode, bytes int64) {
-	if o.h.ns.Accounting.Off() {
-		return
-	}
-	for _, a := range o.txn.Accounts(n).Of {
-		if !o.h.hasLimit(a) {
-			continue
-		}
-		if i := slices.IndexFunc(o.needed, func(m move) bool { return m.id == a.ID }); i >= 0 {
-			o.needed[i].here += bytes
-		} else {
-			o.needed = append(o.needed, move{id: a.ID, here: bytes})
-		}
-	}
-}
-
-// allow asks the quota master for what is needed and was not allowed yet. That may wait, so the locks go first: again says that the
-// operation has to begin anew. moved follows in any case.
-func (o *op) allow() (again bool, err error) {
-	for _, need := range o.needed {
-		for _, m := range o.moves {
-			if m.id == need.id {
-				need.here -= m.here
-			}
-		}
-		if need.here <= 0 {
-			continue
-		}
-		o.locks.release()
-		o.e.WillWait()
-		if err := o.h.o.Limits.Move(o.ctx(), need.id, need.here, false); err != nil {
-			return false, err
-		}
-		o.moves, again = append(o.moves, need), true
-	}
-	return again, nil
 }

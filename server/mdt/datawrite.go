@@ -48,7 +48,7 @@ func (o *op) takeData(f *reportedFile, r *wirepb.SizeReport, full bool) error {
 	if !st.Writer {
 		return status.Errorf(status.BadHandle, "mdt: data for %v from a client that is no writer of it", f.FID)
 	}
-	o.behind(st.Swapped)
+	o.deps.behind(st.Swapped)
 	before := f.Space()
 	if err := o.txn.WriteData(&f.Inode, o.extentsOf(r), r.DataMtime); err != nil {
 		return err
@@ -60,7 +60,7 @@ func (o *op) takeData(f *reportedFile, r *wirepb.SizeReport, full bool) error {
 		return status.Errorf(status.NoSpace, "mdt: %s has no space for data", o.h.o.Name)
 	}
 	if !r.Exempt {
-		o.needs(&f.Inode, f.grown)
+		o.reserved.needs(o.txn.Accounts(&f.Inode), f.grown)
 	}
 	return nil
 }

@@ -1,9 +1,11 @@
 package mdt
 
 import (
-	"slices"
+	"errors"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
@@ -32,73 +34,133 @@ const depsMax = 7
 // Then it calls agree. A folder's times, nlink and entries are no dependency, nor is what a size report says: it is true
 // whatever was before it.
 
-// depends declares that the operation rests on what s stamped.
+// dependencies is what one operation rests on, for version-based recovery and for commit on share.
+type dependencies struct {
+	h      *Handler
+	c      *rpc.Call
+	client uint64
+	again  *again
+	// list is what the operation has declared since it took its locks.
+	list []record.Stamp
+	// The newest uncommitted changes of other clients: beyond among what the operation rests on besides list, above among the
+	// directories that a rename has walked, shown among what the reply shows.
+	beyond, above, shown store.Transno
+	// awaits has to be on disk before the operation starts over. tries is how often it has done so.
+	awaits store.Transno
+	tries  int
+}
+
+func (d *dependencies) begin(h *Handler, c *rpc.Call, client uint64) {
+	d.h, d.c, d.client, d.beyond, d.shown, d.awaits = h, c, client, 0, 0, 0
+}
+
+// add declares that the operation rests on what s stamped.
 // Precondition: what is stamped is locked, so that it stays until the operation is published.
-func (o *op) depends(s record.Stamp) {
-	if !o.h.controls.untracked.On() {
-		o.deps = append(o.deps, s)
+func (d *dependencies) add(s record.Stamp) {
+	if !d.h.controls.untracked.On() {
+		d.list = append(d.list, s)
 	}
 }
 
 // absent declares that the operation rests on a name not being there; s is where it would go. In the list that is the zero
 // stamp: a replay finds the name absent or not, whoever took it away. For commit on share it is the name's removal.
-func (o *op) absent(folder fid.FID, s *mdd.Slot) {
-	if o.h.controls.untracked.On() {
+func (d *dependencies) absent(folder fid.FID, s *mdd.Slot) {
+	if d.h.controls.untracked.On() {
 		return
 	}
-	o.depends(record.Stamp{})
-	o.behind(o.h.sharing.removed.find(removalKey(folder, s.Cookie), o.h.dev.Committed()))
+	d.add(record.Stamp{})
+	d.behind(d.h.sharing.removed.find(removalKey(folder, s.Cookie), d.h.dev.Committed()))
 }
 
 // behind notes a stamp that the operation rests on besides those it declares: only commit on share looks at it.
-func (o *op) behind(s record.Stamp) {
-	if s.Transno > o.beyond && o.shares(s, o.h.dev.Committed()) {
-		o.beyond = s.Transno
+func (d *dependencies) behind(s record.Stamp) {
+	if s.Transno > d.beyond && d.shares(s, d.h.dev.Committed()) {
+		d.beyond = s.Transno
 	}
 }
 
 // shares reports whether s is another client's change that is not on disk.
-func (o *op) shares(s record.Stamp, committed store.Transno) bool {
-	return s.Client != o.client && s.Transno > committed
+func (d *dependencies) shares(s record.Stamp, committed store.Transno) bool {
+	return s.Client != d.client && s.Transno > committed
 }
 
 // agree is called once when all is declared. An error, and the operation must not be carried out: it returns it as it is.
-func (o *op) agree() error {
-	if len(o.deps) > depsMax {
+func (d *dependencies) agree() error {
+	if len(d.list) > depsMax {
 		panic("mdt: an operation with more dependencies than depsMax")
 	}
-	if o.again.on {
-		return o.same()
+	if d.again.on {
+		return d.same()
 	}
-	if o.h.sharing.level.Load() == shareNothing || o.c == nil || o.h.controls.untracked.On() {
+	if d.h.sharing.level.Load() == shareNothing || d.c == nil || d.h.controls.untracked.On() {
 		return nil
 	}
-	need, committed := o.beyond, o.h.dev.Committed()
-	for _, s := range o.deps {
-		if o.shares(s, committed) {
+	need, committed := d.beyond, d.h.dev.Committed()
+	for _, s := range d.list {
+		if d.shares(s, committed) {
 			need = max(need, s.Transno)
 		}
 	}
-	return o.awaitShared(need)
+	return d.awaitShared(need)
 }
 
 // reads notes that the answer shows what s stamped. settled ends a reading operation.
-func (o *op) reads(s record.Stamp) {
-	if o.h.sharing.level.Load() == shareReads && o.shares(s, o.h.dev.Committed()) {
-		o.shown = max(o.shown, s.Transno)
+func (d *dependencies) reads(s record.Stamp) {
+	if d.h.sharing.level.Load() == shareReads && d.shares(s, d.h.dev.Committed()) {
+		d.shown = max(d.shown, s.Transno)
 	}
 }
 
 // readsInode notes that the answer shows an inode's attributes.
-func (o *op) readsInode(n *record.Inode) {
-	o.reads(n.Own)
+func (d *dependencies) readsInode(n *record.Inode) {
+	d.reads(n.Own)
 	if n.IsDir() {
-		o.reads(n.Content)
+		d.reads(n.Content)
 	}
 }
 
 // settled is called when all that an answer shows is read. An error, and the answer must not be given.
-func (o *op) settled() error { return o.awaitShared(o.shown) }
+func (d *dependencies) settled() error { return d.awaitShared(d.shown) }
 
-// newDeps makes room for the declared dependencies of an op.
-func newDeps() []record.Stamp { return slices.Grow([]record.Stamp(nil), depsMax) }
+// addRename declares what a rename depends on. One that moves a folder rests on where all folders above it are: else it
+// could close a circle once another client's move is lost.
+func (d *dependencies) addRename(r *mdd.Rename, moves bool) {
+	if moves {
+		d.beyond = max(d.beyond, d.above)
+	}
+	d.add(r.FromDir.Own)
+	if r.Cross() {
+		d.add(r.ToDir().Own)
+	}
+	d.add(r.Source.Stamp)
+	if r.HasTarget {
+		d.add(r.Target.Stamp)
+	} else {
+		d.absent(r.To, &r.Free)
+	}
+	d.add(r.Moved.Own)
+	if r.HasTarget {
+		d.add(r.Other.Own)
+		if r.Other.IsDir() && !r.Exchange() {
+			d.add(r.Other.Content)
+		}
+	}
+}
+
+// walked notes the own stamp of a folder above those of a rename.
+func (d *dependencies) walked(s record.Stamp) {
+	if s.Transno > d.above && d.shares(s, d.h.dev.Committed()) {
+		d.above = s.Transno
+	}
+}
+
+// notFound is the end of a lookup of a name that is not there, which shows that it was taken away.
+func (d *dependencies) notFound(parent fid.FID, s *mdd.Slot, err error) error {
+	if errors.Is(err, status.NotExist) && d.h.sharing.level.Load() == shareReads {
+		d.reads(d.h.sharing.removed.find(removalKey(parent, s.Cookie), d.h.dev.Committed()))
+		if err := d.settled(); err != nil {
+			return err
+		}
+	}
+	return err
+}

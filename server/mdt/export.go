@@ -241,7 +241,7 @@ func (h *Handler) ExportGone(x *target.Export) {
 // closeEvicted takes one open off an inode and removes it if it was the last and no name is left.
 func (h *Handler) closeEvicted(e *env.Env, s *export, v handle) error {
 	o, f := h.begin(e, nil, nil), v.fid
-	defer o.end()
+	defer o.locks.release()
 	o.xs = s
 	err := o.lockOne(f, ldlm.EX, ldlm.Open)
 	if err == nil && o.child.Nlink == 0 {

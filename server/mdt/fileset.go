@@ -15,75 +15,75 @@ import (
 // This file keeps a client inside its fileset. Every FID that it names is followed up its parent links, so nothing has to be done at a rename.
 
 // top is the highest folder that the client may see. The fileset is a path: it is looked up once for each request, and follows no symlink.
-func (o *op) top() (fid.FID, error) {
-	if !o.policy.Fenced() {
+func (g *guard) top() (fid.FID, error) {
+	if !g.policy.Fenced() {
 		return rootFID, nil
 	}
-	if !o.fileset.IsZero() {
-		return o.fileset, nil
+	if !g.fileset.IsZero() {
+		return g.fileset, nil
 	}
 	at := rootFID
-	for name := range strings.SplitSeq(o.policy.Fileset[1:], "/") {
-		d, _, err := o.txn.Lookup(at, append(o.e.Alloc(len(name))[:0], name...))
+	for name := range strings.SplitSeq(g.policy.Fileset[1:], "/") {
+		d, _, err := g.txn.Lookup(at, append(g.txn.Env.Alloc(len(name))[:0], name...))
 		if errors.Is(err, status.NotExist) || err == nil && !d.IsDir() {
-			err = status.Errorf(status.Stale, "mdt: the fileset %s of the nodemap %v is no folder: make it, or see lctl nodemap_set_fileset", o.policy.Fileset, o.policy)
+			err = status.Errorf(status.Stale, "mdt: the fileset %s of the nodemap %v is no folder: make it, or see lctl nodemap_set_fileset", g.policy.Fileset, g.policy)
 		}
 		if err != nil {
 			return fid.FID{}, err
 		}
 		at = d.Child
 	}
-	o.fileset = at
+	g.fileset = at
 	return at, nil
 }
 
 // isTop reports whether f is the client's root.
-func (o *op) isTop(f fid.FID) bool {
-	top, err := o.top()
+func (g *guard) isTop(f fid.FID) bool {
+	top, err := g.top()
 	return err == nil && f == top
 }
 
 // reach refuses an inode outside of the client's fileset, just as one that is not there. A file that is open stays in reach wherever it goes, but
 // not to be opened again or given a name. A replay was in reach then.
-func (o *op) reach(f fid.FID) error {
-	if !o.policy.Fenced() || o.again.on {
+func (g *guard) reach(f fid.FID) error {
+	if !g.policy.Fenced() || g.again.on {
 		return nil
 	}
-	op, held := o.c.Header.Op, o.xs.holds(f) != 0
+	op, held := g.c.Header.Op, g.xs.holds(f) != 0
 	if held && op != wire.OpOpen && op != wire.OpLink {
 		return nil
 	}
 	for tried := (record.Stamp{Transno: math.MaxUint64}); ; {
-		n := &o.fence
-		if err := o.txn.Get(f, n); err != nil {
+		n := &g.fence
+		if err := g.txn.Get(f, n); err != nil {
 			return err
 		}
 		switch {
-		case o.isTop(f), n.Nlink == 0 && (held || o.xs.hasFolder(f)), n.LostLinks() && o.xs.saw(f, o.policy.Fileset):
+		case g.isTop(f), n.Nlink == 0 && (held || g.xs.hasFolder(f)), n.LostLinks() && g.xs.saw(f, g.policy.Fileset):
 			return nil
 		case n.Nlink == 0:
 			return status.Stale
 		case n.Own == tried: // Else it may have been moved during the walk.
-			o.note(o.h.guarding.fids, "FID refused: it is outside of the client's fileset", "fid", f.String())
+			g.note(g.h.guarding.fids, "FID refused: it is outside of the client's fileset", "fid", f.String())
 			return status.Stale
 		}
 		tried = n.Own
-		if links, err := o.linksInside(n); err != nil || len(links) > 0 {
+		if links, err := g.linksInside(n); err != nil || len(links) > 0 {
 			return err
 		}
 	}
 }
 
-// linksInside returns those of n's parent links that are in the fileset. n may be o.fence, which is overwritten.
-func (o *op) linksInside(n *record.Inode) (record.Links, error) {
-	if !o.policy.Fenced() {
+// linksInside returns those of n's parent links that are in the fileset.
+func (g *guard) linksInside(n *record.Inode) (record.Links, error) {
+	if !g.policy.Fenced() {
 		return n.Links, nil
 	}
-	top, err := o.top()
+	top, err := g.top()
 	if err != nil {
 		return nil, err
 	}
-	return o.txn.LinksBelow(n.Links, top)
+	return g.txn.LinksBelow(n.Links, top)
 }
 
 // seenMax bounds export.seen. Past it any one is forgotten, and is stale to its client until that looks it up again.
@@ -117,5 +117,5 @@ func (o *op) mayTestFlock() error {
 	if err := o.decode(m); err != nil || !m.Test {
 		return err
 	}
-	return o.reach(ldlm.ResID{Seq: m.ResSeq, OID: m.ResOid}.FID())
+	return o.guard.reach(ldlm.ResID{Seq: m.ResSeq, OID: m.ResOid}.FID())
 }

@@ -8,8 +8,6 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/server/internal/mdd"
-	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // lookupTries bounds how often a lookup starts over because the inode went between reading its entry and itself.
@@ -26,7 +24,7 @@ func (o *op) lookup() error {
 	if err != nil {
 		return err
 	}
-	want := o.wants(m.Want, true)
+	want := o.grants.wants(m.Want, true)
 	for range lookupTries {
 		if err := o.txn.GetDir(&o.cred, parent, &o.folder); err != nil {
 			return err
@@ -36,9 +34,9 @@ func (o *op) lookup() error {
 		}
 		d, free, err := o.txn.Lookup(parent, m.Name)
 		if err != nil {
-			return o.notFound(parent, &free, err)
+			return o.deps.notFound(parent, &free, err)
 		}
-		o.reads(d.Stamp)
+		o.deps.reads(d.Stamp)
 		err = o.read(d.Child, &o.child, want)
 		if errors.Is(err, status.Stale) {
 			continue
@@ -46,28 +44,17 @@ func (o *op) lookup() error {
 		if err != nil {
 			return err
 		}
-		if len(o.granted) > 0 && o.rep.grant.Bits&uint32(ldlm.Lookup) != 0 && !o.txn.LeadsTo(parent, m.Name, d.Child) {
-			o.ungrant()
+		if len(o.grants.granted) > 0 && o.grants.msg.grant.Bits&uint32(ldlm.Lookup) != 0 && !o.txn.LeadsTo(parent, m.Name, d.Child) {
+			o.grants.ungrant()
 			want = 0 // A name that moves this fast is not worth a lock.
 			continue
 		}
 		r := o.entryReply(&o.child)
-		r.Locks = o.grants()
+		r.Locks = o.grants.list()
 		o.c.Reply = r
 		return nil
 	}
 	return status.NotExist
-}
-
-// notFound is the end of a lookup of a name that is not there, which shows that it was taken away.
-func (o *op) notFound(parent fid.FID, s *mdd.Slot, err error) error {
-	if errors.Is(err, status.NotExist) && o.h.sharing.level.Load() == shareReads {
-		o.reads(o.h.sharing.removed.find(removalKey(parent, s.Cookie), o.h.dev.Committed()))
-		if err := o.settled(); err != nil {
-			return err
-		}
-	}
-	return err
 }
 
 // getattr answers with an inode's attributes and layout. It waits for no lock and needs no permission: whoever has the FID
@@ -80,18 +67,18 @@ func (o *op) getattr() error {
 	var f fid.FID
 	var err error
 	if m.Root {
-		f, err = o.top()
+		f, err = o.guard.top()
 	} else {
 		f, err = o.fid(m.Seq, m.Oid)
 	}
 	if err != nil {
 		return err
 	}
-	if err := o.read(f, &o.child, o.wants(m.Want, false)); err != nil {
+	if err := o.read(f, &o.child, o.grants.wants(m.Want, false)); err != nil {
 		return err
 	}
 	r := o.entryReply(&o.child)
-	r.Locks = o.grants()
+	r.Locks = o.grants.list()
 	o.c.Reply = r
 	return nil
 }
@@ -112,7 +99,7 @@ func (o *op) readlink() error {
 	if o.child.Type() != attr.TypeLink {
 		return status.Invalid
 	}
-	o.reads(o.child.Own)
+	o.deps.reads(o.child.Own)
 	o.c.Reply = o.entryReply(&o.child)
 	return nil
 }
@@ -140,14 +127,14 @@ func (o *op) lockNamed(f fid.FID) error {
 	if err := o.lockAll(); err != nil {
 		return err
 	}
-	o.grant(f, o.likely(f, o.want), &o.rep.grant)
+	o.grants.grant(f, o.likely(f, o.want), &o.grants.msg.grant)
 	return o.txn.Get(f, &o.child)
 }
 
 // likely leaves UPDATE out where settleGrant is going to find that the client may not have it: all would go with it.
 func (o *op) likely(f fid.FID, want ldlm.Bits) ldlm.Bits {
-	want = o.withoutWriters(f, want)
-	if n := &o.other; want&ldlm.Update != 0 && o.txn.Get(f, n) == nil && !o.mayUpdate(n) && !(n.IsFile() && o.writing) {
+	want = o.grants.withoutWriters(f, want)
+	if n := &o.other; want&ldlm.Update != 0 && o.txn.Get(f, n) == nil && !o.grants.mayUpdate(n) && !(n.IsFile() && o.writing) {
 		want &^= ldlm.Update
 	}
 	return want
@@ -155,15 +142,8 @@ func (o *op) likely(f fid.FID, want ldlm.Bits) ldlm.Bits {
 
 // unlockOne undoes lockOne, to begin again with more bits.
 func (o *op) unlockOne() {
-	if len(o.granted) > 0 {
-		o.ungrant()
+	if len(o.grants.granted) > 0 {
+		o.grants.ungrant()
 	}
 	o.locks.release()
-}
-
-// settleGrant makes sure that the lock granted by lockOne may go with n as the operation leaves it.
-func (o *op) settleGrant(n *record.Inode) {
-	if len(o.granted) > 0 && o.rep.grant.Bits&uint32(ldlm.Update) != 0 && !o.mayUpdate(n) {
-		o.ungrant()
-	}
 }

@@ -12,9 +12,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -31,45 +33,68 @@ const grantable = ldlm.Lookup | ldlm.Update | ldlm.Layout | ldlm.Perm | ldlm.Xat
 // called back does not ask again for a while by itself.
 const ctimeAgeLimit time.Duration = 0
 
+// grants is the locks that go to the client with one reply.
+type grants struct {
+	h      *Handler
+	e      *env.Env
+	xs     *export
+	client uint64
+	now    attr.Time
+	again  *again
+	// granted are the handles of the locks. dataGranted says that DOM goes with them.
+	granted     []uint64
+	dataGranted bool
+	msg         struct {
+		want, dataWant   wirepb.LockWant
+		grant, dataGrant wirepb.LockGrant
+		locks            [2]*wirepb.LockGrant
+		lockOnly         wirepb.EntryReply
+	}
+}
+
+func (g *grants) begin(h *Handler, e *env.Env, xs *export, client uint64, now attr.Time) {
+	g.h, g.e, g.xs, g.client, g.now, g.granted = h, e, xs, client, now, g.granted[:0]
+}
+
 // wants returns the bits that a request would like with its answer, 0 for none. LOOKUP is left out where the operation
 // does not check that a name leads to the inode.
-func (o *op) wants(m *wirepb.LockWant, named bool) ldlm.Bits {
-	if m == nil || o.xs == nil || o.xs.locks == nil || o.again.on || ldlm.Mode(m.Mode) != ldlm.PR {
+func (g *grants) wants(m *wirepb.LockWant, named bool) ldlm.Bits {
+	if m == nil || g.xs == nil || g.xs.locks == nil || g.again.on || ldlm.Mode(m.Mode) != ldlm.PR {
 		return 0
 	}
 	b := ldlm.Bits(m.Bits|m.TryBits) & grantable
 	if !named {
 		b &^= ldlm.Lookup
 	}
-	o.rep.want.Own = m.Own
+	g.msg.want.Own = m.Own
 	return b
 }
 
 // grant gives the client what is free of the bits of an inode, and returns what that is. The lock is taken back when the
 // operation ends with an error.
-func (o *op) grant(f fid.FID, b ldlm.Bits, to *wirepb.LockGrant) ldlm.Bits {
-	w := &o.rep.want
+func (g *grants) grant(f fid.FID, b ldlm.Bits, to *wirepb.LockGrant) ldlm.Bits {
+	w := &g.msg.want
 	w.Mode, w.Bits, w.TryBits = uint32(ldlm.PR), 0, uint32(b)
-	if b == 0 || !o.h.ldlm.Grant(o.e, o.xs.locks, ldlm.InodeRes(f), w, to) {
+	if b == 0 || !g.h.ldlm.Grant(g.e, g.xs.locks, ldlm.InodeRes(f), w, to) {
 		return 0
 	}
-	o.granted = append(o.granted, to.Lock)
+	g.granted = append(g.granted, to.Lock)
 	return ldlm.Bits(to.Bits)
 }
 
 // ungrant takes the newest lock that was granted back.
-func (o *op) ungrant() {
-	last := len(o.granted) - 1
-	o.takeBack(o.granted[last:])
-	o.granted = o.granted[:last]
+func (g *grants) ungrant() {
+	last := len(g.granted) - 1
+	g.takeBack(g.granted[last:])
+	g.granted = g.granted[:last]
 }
 
 // takeBack cancels locks of the client that it was not told of.
-func (o *op) takeBack(handles []uint64) {
-	o.h.stats.takenBack.Add(int64(len(handles)))
+func (g *grants) takeBack(handles []uint64) {
+	g.h.stats.takenBack.Add(int64(len(handles)))
 	for len(handles) > 0 {
 		n := min(len(handles), wire.CancelsMax)
-		if err := o.h.ldlm.CancelEarly(o.e, o.xs.locks, handles[:n]); err != nil {
+		if err := g.h.ldlm.CancelEarly(g.e, g.xs.locks, handles[:n]); err != nil {
 			panic("mdt: " + err.Error()) // Only a count that is too high is an error.
 		}
 		handles = handles[n:]
@@ -77,24 +102,24 @@ func (o *op) takeBack(handles []uint64) {
 }
 
 // cancels gives up locks of the client that it names in a request that changes something, before it is carried out.
-func (o *op) cancels(handles []uint64) error {
-	if len(handles) == 0 || o.xs == nil || o.xs.locks == nil || o.again.on {
+func (g *grants) cancels(handles []uint64) error {
+	if len(handles) == 0 || g.xs == nil || g.xs.locks == nil || g.again.on {
 		return nil
 	}
-	return o.h.ldlm.CancelEarly(o.e, o.xs.locks, handles)
+	return g.h.ldlm.CancelEarly(g.e, g.xs.locks, handles)
 }
 
 // mayUpdate reports whether the client may cache what UPDATE covers of n as it was just read. Of a file: while its size is
 // the record's, or only this client can change it. Of a folder: when it changed it last itself, or when nobody has for a
 // while.
-func (o *op) mayUpdate(n *record.Inode) bool {
+func (g *grants) mayUpdate(n *record.Inode) bool {
 	switch {
 	case n.IsDir():
-		age := time.Duration(o.now.Sec-n.Ctime.Sec)*time.Second + time.Duration(o.now.Nsec) - time.Duration(n.Ctime.Nsec)
-		limit := time.Duration(o.h.ctimeAge.Load())
-		return limit == 0 || n.Content.Client == o.client || age >= limit
+		age := time.Duration(g.now.Sec-n.Ctime.Sec)*time.Second + time.Duration(g.now.Nsec) - time.Duration(n.Ctime.Nsec)
+		limit := time.Duration(g.h.ctimeAge.Load())
+		return limit == 0 || n.Content.Client == g.client || age >= limit
 	case n.IsFile() && !n.SizeValid:
-		mine, others := o.h.opens.writers(n.FID, o.xs)
+		mine, others := g.h.opens.writers(n.FID, g.xs)
 		return mine && !others
 	}
 	return true
@@ -102,101 +127,86 @@ func (o *op) mayUpdate(n *record.Inode) bool {
 
 // read grants what is wanted of f and then reads it into n, so that what is read is covered by the lock.
 func (o *op) read(f fid.FID, n *record.Inode, want ldlm.Bits) error {
-	want = o.withoutWriters(f, want)
+	want = o.grants.withoutWriters(f, want)
 	for {
-		got := o.grant(f, want, &o.rep.grant)
+		got := o.grants.grant(f, want, &o.grants.msg.grant)
 		if err := o.txn.Get(f, n); err != nil {
 			if got != 0 {
-				o.ungrant()
+				o.grants.ungrant()
 			}
 			return err
 		}
-		if got&ldlm.Update == 0 || o.mayUpdate(n) {
-			o.readsInode(n)
+		if got&ldlm.Update == 0 || o.grants.mayUpdate(n) {
+			o.deps.readsInode(n)
 			return nil
 		}
-		o.ungrant()
+		o.grants.ungrant()
 		want &^= ldlm.Update
 	}
 }
 
 // withoutWriters leaves UPDATE out where it could not stay because others write the file.
-func (o *op) withoutWriters(f fid.FID, want ldlm.Bits) ldlm.Bits {
+func (g *grants) withoutWriters(f fid.FID, want ldlm.Bits) ldlm.Bits {
 	if want&ldlm.Update != 0 {
-		if _, others := o.h.opens.writers(f, o.xs); others {
+		if _, others := g.h.opens.writers(f, g.xs); others {
 			want &^= ldlm.Update
 		}
 	}
 	return want
 }
 
-// grants is what the reply says of the locks granted by read or lockOne, and by grantData.
-func (o *op) grants() []*wirepb.LockGrant {
-	locks := o.rep.locks[:0]
-	if len(o.granted) > 0 {
-		locks = append(locks, &o.rep.grant)
+// list is what the reply says of the locks granted by read or lockOne, and by grantData.
+func (g *grants) list() []*wirepb.LockGrant {
+	locks := g.msg.locks[:0]
+	if len(g.granted) > 0 {
+		locks = append(locks, &g.msg.grant)
 	}
-	if o.dataGranted {
-		locks = append(locks, &o.rep.dataGrant)
+	if g.dataGranted {
+		locks = append(locks, &g.msg.dataGrant)
 	}
 	return locks
 }
 
 // attach adds the lock granted to a reply that was published. What the slot keeps for a resend goes without: the lock may
 // be called back before that.
-func (o *op) attach() {
-	m := &o.rep.lockOnly
-	if m.Locks = o.grants(); len(m.Locks) == 0 {
+func (g *grants) attach(c *rpc.Call) {
+	m := &g.msg.lockOnly
+	if m.Locks = g.list(); len(m.Locks) == 0 {
 		return
 	}
-	raw := o.c.RawReply
-	b := o.e.Alloc(len(raw) + m.SizeVT())
+	raw := c.RawReply
+	b := g.e.Alloc(len(raw) + m.SizeVT())
 	copy(b, raw)
 	if _, err := m.MarshalToSizedBufferVT(b[len(raw):]); err != nil {
-		for len(o.granted) > 0 {
-			o.ungrant()
+		for len(g.granted) > 0 {
+			g.ungrant()
 		}
-		o.ungrantData()
+		g.ungrantData()
 		return
 	}
-	o.c.RawReply = b
+	c.RawReply = b
 }
 
-// finish does what follows from how the operation ended, while its locks are held: a lock that is not told is taken back,
-// and waits for what died end.
-func (o *op) finish(err error) {
-	o.txn.Abort()
-	if err == nil {
-		o.bury()
+// finish takes the locks back that an error keeps from the client, and remembers the others in case the reply is lost.
+func (g *grants) finish(c *rpc.Call, err error) {
+	if c != nil && c.Header.Op.Modifies() && g.xs != nil && g.xs.locks != nil {
+		g.xs.sent.inSlot(c.Header.Slot, g.list(), err)
 	}
-	if o.c != nil && o.c.Header.Op.Modifies() && o.xs != nil && o.xs.locks != nil {
-		o.xs.sent.inSlot(o.c.Header.Slot, o.grants(), err)
+	if g.dataGranted {
+		g.granted, g.dataGranted = append(g.granted, g.msg.dataGrant.Lock), false
 	}
-	if o.dataGranted {
-		o.granted, o.dataGranted = append(o.granted, o.rep.dataGrant.Lock), false
-	}
-	if len(o.granted) == 0 {
+	if len(g.granted) == 0 {
 		return
 	}
 	if err != nil {
-		o.takeBack(o.granted)
+		g.takeBack(g.granted)
 	} else {
-		o.h.stats.granted.Add(int64(len(o.granted)))
-		if !o.c.Header.Op.Modifies() {
-			o.xs.sent.add(o.c.Header.XID, o.granted)
+		g.h.stats.granted.Add(int64(len(g.granted)))
+		if !c.Header.Op.Modifies() {
+			g.xs.sent.add(c.Header.XID, g.granted)
 		}
 	}
-	o.granted = o.granted[:0]
-}
-
-// bury ends the waits for inodes that are gone, and tells other clients that hold DOM of one that its bytes are of no use.
-func (o *op) bury() {
-	for _, f := range o.txn.Died {
-		o.h.ldlm.Deny(o.e, ldlm.InodeRes(f), status.Stale)
-		o.h.ldlm.Deny(o.e, ldlm.FlockRes(f), status.Stale)
-		o.h.ldlm.Discard(o.e, &lockd.LocalLock{Res: ldlm.InodeRes(f), Mode: ldlm.EX, Bits: ldlm.DOM, Cause: o.locks.cause, Own: true})
-	}
-	o.txn.Died = o.txn.Died[:0]
+	g.granted = g.granted[:0]
 }
 
 // Namespace is the name of an MDT's lock namespace: ldlm.namespaces.<that>.
@@ -323,12 +333,12 @@ func (s *sentGrants) take(xid wire.XID, b []uint64) []uint64 {
 }
 
 // resent takes back what was granted with the answer to the request when it came first: that answer was lost.
-func (o *op) resent() {
-	if o.xs == nil || o.xs.locks == nil {
+func (g *grants) resent(xid wire.XID) {
+	if g.xs == nil || g.xs.locks == nil {
 		return
 	}
-	if lost := o.xs.sent.take(o.c.Header.XID, nil); len(lost) > 0 {
-		o.takeBack(lost)
+	if lost := g.xs.sent.take(xid, nil); len(lost) > 0 {
+		g.takeBack(lost)
 	}
 }
 
@@ -342,7 +352,7 @@ func (o *op) lockRequest() error {
 			return err
 		}
 	}
-	if o.c.Header.Op == wire.OpFlock && o.policy.Fenced() {
+	if o.c.Header.Op == wire.OpFlock && o.guard.policy.Fenced() {
 		if err := o.mayTestFlock(); err != nil {
 			return err
 		}
@@ -376,10 +386,39 @@ func (o *op) mayEnqueue() error {
 		return status.Errorf(status.Invalid, "mdt: %v is no regular file, and has no data to lock", f)
 	}
 	if dom && m.Mode == uint32(ldlm.PW) {
-		return o.mayLockData(f, ldlm.Flags(m.Flags))
+		return o.guard.mayLockData(f, ldlm.Flags(m.Flags))
 	}
 	if inode && o.child.IsFile() && ldlm.Bits(m.Bits|m.TryBits)&ldlm.Update != 0 {
 		return status.Errorf(status.Invalid, "mdt: UPDATE of file %v is granted with answers only", f)
 	}
 	return nil
+}
+
+// revalidate makes sure that the lock granted by lockOne may go with n as the operation leaves it.
+func (g *grants) revalidate(n *record.Inode) {
+	if len(g.granted) > 0 && g.msg.grant.Bits&uint32(ldlm.Update) != 0 && !g.mayUpdate(n) {
+		g.ungrant()
+	}
+}
+
+// grantData tries to give the client DOM with an open of n, in a lock of its own.
+// Precondition: OPEN of n is held, so that its data is still as it was read; or n is new.
+func (g *grants) grantData(n *record.Inode, want *wirepb.LockWant, flags uint32) {
+	if ldlm.Bits(want.GetTryBits())&ldlm.DOM == 0 || g.xs.locks == nil || n.OnMDT() == 0 {
+		return
+	}
+	w := &g.msg.dataWant
+	w.Mode, w.Bits = uint32(ldlm.PR), uint32(ldlm.DOM)
+	if record.Writes(flags) || flags&record.OTrunc != 0 {
+		w.Mode = uint32(ldlm.PW)
+	}
+	g.dataGranted = g.h.ldlm.Grant(g.e, g.xs.locks, ldlm.InodeRes(n.FID), w, &g.msg.dataGrant)
+}
+
+// ungrantData takes DOM back, if grantData has given it.
+func (g *grants) ungrantData() {
+	if g.dataGranted {
+		g.takeBack([]uint64{g.msg.dataGrant.Lock})
+		g.dataGranted = false
+	}
 }

@@ -325,13 +325,13 @@ func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 // Serve implements target.Handler.
 func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 	o := h.begin(e, x, c)
-	defer o.end()
+	defer o.locks.release()
 	err := o.remember()
 	if err == nil {
 		err = o.serve()
 	}
 	if err != nil && o.again.on {
-		err = o.refused(err)
+		err = h.refused(err)
 	}
 	o.finish(err)
 	if !errors.Is(err, errShared) {
@@ -339,14 +339,14 @@ func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	c.Reply, c.ReplyBulk = nil, nil
-	o.end() // Before another goroutine may have the call.
-	return h.retryShared(x, c, o.awaits, o.tries)
+	o.locks.release() // Before another goroutine may have the call.
+	return h.retryShared(x, c, o.deps.awaits, o.deps.tries)
 }
 
 func (o *op) serve() error {
 	h := o.h
 	if o.c.Header.Flags&wire.FlagResent != 0 {
-		o.resent()
+		o.grants.resent(o.c.Header.XID)
 	}
 	switch op := o.c.Header.Op; op {
 	case wire.OpEnqueue, wire.OpConvert, wire.OpCancel, wire.OpProlong, wire.OpFlock:
@@ -366,13 +366,13 @@ func (o *op) serve() error {
 		if i < 0 || i >= len(operations) || operations[i] == nil {
 			return status.Errorf(status.NotSupport, "mdt: %s does not know %v", h.o.Name, op)
 		}
-		if (o.x.ReadOnly || o.frozen() && op != wire.OpLayoutIntent) && op.Modifies() && !readOnlyMay(op) {
+		if (o.x.ReadOnly || o.guard.frozen() && op != wire.OpLayoutIntent) && op.Modifies() && !readOnlyMay(op) {
 			return status.ReadOnly
 		}
 		if err := operations[i](o); err != nil || op.Modifies() {
 			return err
 		}
-		return o.settled()
+		return o.deps.settled()
 	}
 }
 

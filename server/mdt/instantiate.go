@@ -24,7 +24,7 @@ func (o *op) layoutIntent() error {
 	if err := o.prepare(m.Cancels, false); err != nil {
 		return err
 	}
-	o.want = o.wants(m.Want, false)
+	o.want = o.grants.wants(m.Want, false)
 	if o.again.on {
 		_, err := o.instantiate(f, nil)
 		return err
@@ -41,7 +41,7 @@ func (o *op) layoutIntent() error {
 			return o.unchanged(&o.child)
 		}
 		o.unlockOne()
-		objects, err := o.reserveMissing(missing, f)
+		objects, err := o.layouts.reserveMissing(missing, f)
 		if err != nil {
 			return err
 		}
@@ -59,31 +59,31 @@ func (o *op) layoutIntent() error {
 	}
 }
 
-// missing reads n's layout into o.wish, stretches it for a write to e, and tells which components that overlap e have no objects then, and whether there is
+// missing reads n's layout into o.layouts.wish, stretches it for a write to e, and tells which components that overlap e have no objects then, and whether there is
 // anything to do. Whoever writes the file already may ask; who does not needs permission to.
 func (o *op) missing(n *record.Inode, e extent.Extent) (p layout.Places, changes bool, err error) {
 	if !n.IsFile() {
 		return 0, false, status.Errorf(status.Invalid, "mdt: only files have objects")
 	}
-	if !o.isWriter(n.FID) {
-		if o.frozen() {
+	if !o.h.opens.isWriter(n.FID, o.xs) {
+		if o.guard.frozen() {
 			return 0, false, status.ReadOnly
 		}
 		if err := record.Permission(&o.cred, n, record.Write); err != nil {
 			return 0, false, err
 		}
 	}
-	if err := n.DecodeLayout(&o.wish); err != nil {
+	if err := n.DecodeLayout(&o.layouts.wish); err != nil {
 		return 0, false, err
 	}
-	stretched := o.wish.Stretch(e, o.h.o.Objects.HasRoom)
-	p = o.wish.Missing(e)
+	stretched := o.layouts.wish.Stretch(e, o.h.o.Objects.HasRoom)
+	p = o.layouts.wish.Missing(e)
 	return p, stretched || p != 0, nil
 }
 
 // unchanged answers a request that might have changed n, and had no need to.
 func (o *op) unchanged(n *record.Inode) error {
-	if err := o.settled(); err != nil {
+	if err := o.deps.settled(); err != nil {
 		return err
 	}
 	o.beginTx()
@@ -107,16 +107,14 @@ func (o *op) instantiate(f fid.FID, objects *osp.Allocation) (done bool, err err
 	if !o.again.on && !bytes.Equal(was, n.Layout) {
 		return false, nil
 	}
-	o.depends(n.Own)
-	if err := o.agree(); err != nil {
+	if err := o.beginAfter(n.Own); err != nil {
 		return false, err
 	}
-	o.beginTx()
-	if n.Layout, err = o.fillLayout(objects, (*layout.Layout).Change); err != nil {
+	if n.Layout, err = o.layouts.fill(objects, (*layout.Layout).Change); err != nil {
 		return false, err
 	}
 	if n.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
-		o.txn.ChownObjects(n, &o.tmpl)
+		o.txn.ChownObjects(n, &o.layouts.tmpl)
 	}
 	return true, o.commitLayout(n)
 }

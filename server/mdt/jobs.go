@@ -51,7 +51,7 @@ func (o *op) countJob() {
 	if len(job) == 0 {
 		return
 	}
-	op, ok := o.jobOp()
+	op, ok := o.req.jobOp(o.c.Header.Op)
 	if !ok {
 		return
 	}
@@ -61,21 +61,21 @@ func (o *op) countJob() {
 }
 
 // countBytes counts bytes of data for a job.
-func (o *op) countBytes(job []byte, op jobstats.Op, size int) {
+func (h *Handler) countBytes(job []byte, op jobstats.Op, size int, now attr.Time) {
 	if len(job) > 0 && size > 0 {
-		o.h.jobs.Add(job, op, int64(size), time.Unix(o.now.Sec, int64(o.now.Nsec)))
+		h.jobs.Add(job, op, int64(size), time.Unix(now.Sec, int64(now.Nsec)))
 	}
 }
 
 // jobOp is what a request counts as; false for what the field does not count.
-func (o *op) jobOp() (jobstats.Op, bool) {
-	switch o.c.Header.Op {
+func (q *requests) jobOp(op wire.Op) (jobstats.Op, bool) {
+	switch op {
 	case wire.OpLookup, wire.OpGetattr, wire.OpReadlink:
 		return jobGetattr, true
 	case wire.OpOpen:
 		return jobOpen, true
 	case wire.OpCreate:
-		switch m := &o.req.create; {
+		switch m := &q.create; {
 		case m.Open:
 			return jobOpen, true
 		case m.Mode&attr.TypeMask == attr.TypeDir:
@@ -85,7 +85,7 @@ func (o *op) jobOp() (jobstats.Op, bool) {
 	case wire.OpLink:
 		return jobLink, true
 	case wire.OpUnlink:
-		if o.req.unlink.Rmdir {
+		if q.unlink.Rmdir {
 			return jobRmdir, true
 		}
 		return jobUnlink, true

@@ -25,7 +25,7 @@ type relayout struct {
 	frees   bool
 }
 
-// relayout checks that, with the wish in o.wish, and does what comes before the first lock.
+// relayout checks that, with the wish in o.layouts.wish, and does what comes before the first lock.
 func (o *op) relayout(m *relayout) (fid.FID, error) {
 	if err := o.as(m.caller); err != nil {
 		return fid.FID{}, err
@@ -34,16 +34,16 @@ func (o *op) relayout(m *relayout) (fid.FID, error) {
 	if err != nil {
 		return f, err
 	}
-	if err := o.wish.Decode(m.wish); err != nil {
+	if err := o.layouts.wish.Decode(m.wish); err != nil {
 		return f, err
 	}
-	if err := o.checkWish(); err != nil {
+	if err := o.layouts.checkWish(); err != nil {
 		return f, err
 	}
-	if err := o.cancels(m.cancels); err != nil {
+	if err := o.grants.cancels(m.cancels); err != nil {
 		return f, err
 	}
-	o.want = o.wants(m.want, false)
+	o.want = o.grants.wants(m.want, false)
 	return f, o.throttle(m.frees)
 }
 
@@ -82,12 +82,9 @@ func (o *op) setDefault(f fid.FID, template []byte) error {
 	if err := record.MayChangeLayout(&o.cred, n); err != nil {
 		return err
 	}
-	o.depends(n.Own)
-	o.depends(n.Content)
-	if err := o.agree(); err != nil {
+	if err := o.beginAfter(n.Own, n.Content); err != nil {
 		return err
 	}
-	o.beginTx()
 	n.DefaultLayout = template
 	o.txn.Touch(n)
 	if err := o.commitLayout(n); err != nil {
@@ -115,8 +112,8 @@ func (o *op) restripe(m *wirepb.LayoutRequest, f fid.FID) error {
 	if o.again.on {
 		return o.restripeLocked(f, nil)
 	}
-	o.complete()
-	objects, err := o.reserveFirst(f, true)
+	o.layouts.complete()
+	objects, err := o.layouts.reserveFirst(f, true)
 	if err != nil {
 		return err
 	}
@@ -143,22 +140,19 @@ func (o *op) restripeLocked(f fid.FID, objects *osp.Allocation) error {
 		// Who has it open reads the old objects.
 		return status.Errorf(status.Busy, "mdt: the layout of an open file cannot change")
 	}
-	o.depends(n.Own)
-	o.depends(n.Content)
-	if err := o.agree(); err != nil {
+	if err := o.beginAfter(n.Own, n.Content); err != nil {
 		return err
 	}
-	o.beginTx()
 	gen := uint32(1)
 	if len(n.Layout) > 0 {
-		if err := o.tmpl.Decode(n.Layout); err != nil {
+		if err := o.layouts.tmpl.Decode(n.Layout); err != nil {
 			return err
 		}
-		gen = o.tmpl.Gen + 1
-		o.h.o.Objects.Destroy(o.txn.Tx, o.e, &o.tmpl)
+		gen = o.layouts.tmpl.Gen + 1
+		o.h.o.Objects.Destroy(o.txn.Tx, o.e, &o.layouts.tmpl)
 	}
 	var err error
-	if n.Layout, err = o.fillLayout(objects, func(l *layout.Layout) { l.Gen = gen }); err != nil {
+	if n.Layout, err = o.layouts.fill(objects, func(l *layout.Layout) { l.Gen = gen }); err != nil {
 		return err
 	}
 	o.txn.Touch(n)
@@ -169,6 +163,6 @@ func (o *op) restripeLocked(f fid.FID, objects *osp.Allocation) error {
 func (o *op) commitLayout(n *record.Inode) error {
 	o.txn.Put(n)
 	o.txn.Log(changelog.Layout, n.FID)
-	o.settleGrant(n)
+	o.grants.revalidate(n)
 	return o.commitGranted(o.entryReply(n))
 }

@@ -51,13 +51,11 @@ func (o *op) linkLocked(m *wirepb.LinkRequest, parent, f fid.FID) error {
 	if err := mdd.MayLink(&o.cred, folder, n); err != nil {
 		return err
 	}
-	o.depends(folder.Own)
-	o.absent(parent, &free)
-	o.depends(n.Own)
-	if err := o.agree(); err != nil {
+	o.deps.add(folder.Own)
+	o.deps.absent(parent, &free)
+	if err := o.beginAfter(n.Own); err != nil {
 		return err
 	}
-	o.beginTx()
 	if err := o.txn.AddLink(folder, n, m.Name, &free); err != nil {
 		return err
 	}

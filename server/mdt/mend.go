@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd/fsck"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -133,7 +134,7 @@ func (l liveTarget) Acquire() error {
 
 func (l liveTarget) Release(n store.Transno, err error) {
 	if n != 0 {
-		l.o.noteRemoved(n)
+		l.o.h.sharing.noteRemoved(l.o.txn.Removed, record.Stamp{Transno: n})
 	}
 	l.o.finish(err)
 	l.o.locks.release()

@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math"
 	"strings"
@@ -9,17 +10,50 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
+	"github.com/strakefs/strake/server/target"
 )
 
 // This file applies a client's policy to ids: they are the file system's from where a request is decoded to where its answer is made.
+
+// guard holds one request to its client's nodemap: ids (here), fileset (fileset.go) and signatures (permit.go).
+type guard struct {
+	h     *Handler
+	x     *target.Export
+	xs    *export
+	c     *rpc.Call
+	txn   *mdd.Txn // for reading
+	again *again
+	// member is who the client is and policy what it may do, as when the request came; both may be nil. fileset is the client's root
+	// directory, once that is looked up.
+	member  *nodemap.Member
+	policy  *nodemap.Policy
+	fileset fid.FID
+	// Memory for the caller's groups, an inode that is tested against the fileset, capabilities and a seal.
+	groups  []uint32
+	fence   record.Inode
+	signed  layout.Layout
+	objects []permit.Object
+	sealed  []byte
+}
+
+func (g *guard) begin(h *Handler, x *target.Export, xs *export, c *rpc.Call) {
+	g.h, g.x, g.xs, g.c, g.member, g.fileset = h, x, xs, c, nil, fid.FID{}
+	if x != nil {
+		g.member = x.Member()
+	}
+	g.policy = g.member.Policy()
+}
 
 // guarding is what the MDT counts of clients that go beyond their nodemaps.
 type guarding struct {
@@ -51,8 +85,8 @@ func (h *Handler) registerGuarding() {
 }
 
 // note counts a refusal, and logs the first of a burst.
-func (o *op) note(r *stats.Refusals, msg string, args ...any) {
-	r.Note(msg, append(args, "target", o.h.o.Name, "node", o.member.Identity.Node, "nodemap", o.policy.String(), "peer", o.x.Peer, "op", o.c.Header.Op.String())...)
+func (g *guard) note(r *stats.Refusals, msg string, args ...any) {
+	r.Note(msg, append(args, "target", g.h.o.Name, "node", g.member.Identity.Node, "nodemap", g.policy.String(), "peer", g.x.Peer, "op", g.c.Header.Op.String())...)
 }
 
 // nodemapsChanged calls back the locks of clients that see the file system otherwise than before.
@@ -74,17 +108,14 @@ func (h *Handler) nodemapsChanged(before *nodemap.Table) {
 }
 
 // frozen reports whether the client's nodemap forbids new changes. A replay was allowed then.
-func (o *op) frozen() bool { return o.policy.Frozen() && !o.again.on }
+func (g *guard) frozen() bool { return g.policy.Frozen() && !g.again.on }
 
-// mapCaller makes o.cred the file system's, or refuses the caller.
-func (o *op) mapCaller() error {
-	uid, known := o.cred.UID, false
-	o.cred, known = o.policy.Cred(o.cred, o.groups[:0])
-	o.groups = o.cred.Groups
-	if known || !o.policy.DenyUnknown || o.again.on || uid == 0 && o.mountsOwn() {
-		return nil
-	}
-	return o.unknown(status.Access, nodemap.UID, uid)
+// mapCaller gives c the file system's ids, and reports whether the client's nodemap admits that caller.
+func (g *guard) mapCaller(c *attr.Cred) bool {
+	var known bool
+	*c, known = g.policy.Cred(*c, g.groups[:0])
+	g.groups = c.Groups
+	return known || !g.policy.DenyUnknown || g.again.on
 }
 
 // mountsOwn reports whether the request is one that a mount sends as root whoever works: to find its folder, and for files that are open.
@@ -97,38 +128,38 @@ func (o *op) mountsOwn() bool {
 	case wire.OpReadData:
 		return q.readData.Length == 0 || o.xs.holds(fid.FID{Seq: fid.Seq(q.readData.Seq), OID: q.readData.Oid}) != 0
 	case wire.OpLayoutIntent:
-		return o.isWriter(fid.FID{Seq: fid.Seq(q.intent.Seq), OID: q.intent.Oid})
+		return o.h.opens.isWriter(fid.FID{Seq: fid.Seq(q.intent.Seq), OID: q.intent.Oid}, o.xs)
 	case wire.OpSetattr:
-		return attr.Valid(q.setattr.Valid) == attr.ValidKillSuid && o.isWriter(fid.FID{Seq: fid.Seq(q.setattr.Seq), OID: q.setattr.Oid})
+		return attr.Valid(q.setattr.Valid) == attr.ValidKillSuid && o.h.opens.isWriter(fid.FID{Seq: fid.Seq(q.setattr.Seq), OID: q.setattr.Oid}, o.xs)
 	}
 	return false
 }
 
-func (o *op) unknown(kind status.Kind, k nodemap.Kind, id uint32) error {
-	o.note(o.h.guarding.ids, "id refused: the client's nodemap does not have it", k.String(), id)
-	return status.Errorf(kind, "mdt: the nodemap %v has no %v %d: see lctl nodemap_add_idmap", o.policy, k, id)
+func (g *guard) unknown(kind status.Kind, k nodemap.Kind, id uint32) error {
+	g.note(g.h.guarding.ids, "id refused: the client's nodemap does not have it", k.String(), id)
+	return status.Errorf(kind, "mdt: the nodemap %v has no %v %d: see lctl nodemap_add_idmap", g.policy, k, id)
 }
 
 // named maps an id that a request names. The squashed id, which files are shown with, names itself.
-func (o *op) named(k nodemap.Kind, id uint32) (uint32, error) {
-	to, ok := o.policy.ToFS(k, id)
+func (g *guard) named(k nodemap.Kind, id uint32) (uint32, error) {
+	to, ok := g.policy.ToFS(k, id)
 	if !ok && to != id {
-		return 0, o.unknown(status.Perm, k, id)
+		return 0, g.unknown(status.Perm, k, id)
 	}
 	return to, nil
 }
 
 // mapOwner maps the ids that a setattr sets on n. One that n is shown with stays what it is: chattr(1) sends the project back with the flags.
-func (o *op) mapOwner(a *attr.Attr, valid attr.Valid, n *record.Inode) (err error) {
+func (g *guard) mapOwner(a *attr.Attr, valid attr.Valid, n *record.Inode) (err error) {
 	one := func(bit attr.Valid, k nodemap.Kind, id, now uint32) uint32 {
 		if err != nil || !valid.Has(bit) {
 			return id
 		}
-		_, known := o.policy.ToFS(k, id)
-		if shown, _ := o.policy.ToClient(k, now); !known && shown == id {
+		_, known := g.policy.ToFS(k, id)
+		if shown, _ := g.policy.ToClient(k, now); !known && shown == id {
 			return now
 		}
-		id, err = o.named(k, id)
+		id, err = g.named(k, id)
 		return id
 	}
 	a.UID = one(attr.ValidUID, nodemap.UID, a.UID, n.UID)
@@ -138,12 +169,12 @@ func (o *op) mapOwner(a *attr.Attr, valid attr.Valid, n *record.Inode) (err erro
 }
 
 // show makes the attributes of n in m the client's.
-func (o *op) show(m *wirepb.Attr, n *record.Inode) {
-	m.Uid, _ = o.policy.ToClient(nodemap.UID, m.Uid)
-	m.Gid, _ = o.policy.ToClient(nodemap.GID, m.Gid)
-	m.Project, _ = o.policy.ToClient(nodemap.Project, m.Project)
-	if o.policy.Fenced() && n.LostLinks() {
-		o.xs.see(n.FID, o.policy.Fileset)
+func (g *guard) show(m *wirepb.Attr, n *record.Inode) {
+	m.Uid, _ = g.policy.ToClient(nodemap.UID, m.Uid)
+	m.Gid, _ = g.policy.ToClient(nodemap.GID, m.Gid)
+	m.Project, _ = g.policy.ToClient(nodemap.Project, m.Project)
+	if g.policy.Fenced() && n.LostLinks() {
+		g.xs.see(n.FID, g.policy.Fileset)
 	}
 }
 
@@ -157,7 +188,7 @@ func idKind(group bool) nodemap.Kind {
 
 // takeACL maps the ids in the value of an attribute that is an ACL, in place. It refuses the squashed id: an ACL that was read and is written back would give to that what
 // belonged to those whom the client does not know.
-func (o *op) takeACL(k record.XattrClass, value []byte) error {
+func (g *guard) takeACL(k record.XattrClass, value []byte) error {
 	if !k.IsACL() {
 		return nil
 	}
@@ -166,20 +197,20 @@ func (o *op) takeACL(k record.XattrClass, value []byte) error {
 		return err
 	}
 	return a.MapIDs(func(group bool, id uint32) (uint32, error) {
-		to, known := o.policy.ToFS(idKind(group), id)
+		to, known := g.policy.ToFS(idKind(group), id)
 		if !known {
-			return 0, o.unknown(status.Perm, idKind(group), id)
+			return 0, g.unknown(status.Perm, idKind(group), id)
 		}
 		return to, nil
 	})
 }
 
 // showACL is an ACL with the client's ids.
-func (o *op) showACL(a record.ACL) record.ACL {
-	if o.policy.MapsAny() {
-		a = o.e.Copy(a)
+func (g *guard) showACL(a record.ACL) record.ACL {
+	if g.policy.MapsAny() {
+		a = g.txn.Env.Copy(a)
 		_ = a.MapIDs(func(group bool, id uint32) (uint32, error) {
-			shown, _ := o.policy.ToClient(idKind(group), id)
+			shown, _ := g.policy.ToClient(idKind(group), id)
 			return shown, nil
 		})
 	}
@@ -198,28 +229,28 @@ const (
 )
 
 // askMaster runs a QUOTACTL within the client's policy. Root of a client that has a part of the file system manages the ids of its idmaps, and no more.
-func (o *op) askMaster(m *wirepb.QuotactlRequest, r *wirepb.QuotactlReply) (err error) {
-	p, k := o.policy, nodemap.Kind(m.Kind-1)
+func (g *guard) askMaster(ctx context.Context, who *attr.Cred, m *wirepb.QuotactlRequest, r *wirepb.QuotactlReply) (err error) {
+	p, k := g.policy, nodemap.Kind(m.Kind-1)
 	if !p.Confined() || m.Kind-1 > uint32(nodemap.Project) || m.Cmd == quotaGetGrace || m.Cmd == quotaGetDefault {
-		return o.h.o.Limits.Quotactl(o.ctx(), &o.cred, m, r)
+		return g.h.o.Limits.Quotactl(ctx, who, m, r)
 	}
 	said, known := m.Id, false
 	switch {
 	case m.Cmd == quotaGet:
-		m.Id, err = o.named(k, said)
+		m.Id, err = g.named(k, said)
 	case m.Cmd == quotaList && p.Maps(k):
-		return o.listQuota(k, m, r)
+		return g.listQuota(ctx, who, k, m, r)
 	case m.Cmd != quotaList && p.Frozen():
 		return status.ReadOnly
 	case (m.Cmd == quotaSet || m.Cmd == quotaForget) && p.Maps(k):
 		if m.Id, known = p.ToFS(k, said); !known {
-			return o.unknown(status.Perm, k, said)
+			return g.unknown(status.Perm, k, said)
 		}
 	case p.Fenced() || p.MapsAny():
 		return status.Errorf(status.Perm, "mdt: the nodemap %v has a part of the file system, and this concerns all of it", p)
 	}
 	if err == nil {
-		err = o.h.o.Limits.Quotactl(o.ctx(), &o.cred, m, r)
+		err = g.h.o.Limits.Quotactl(ctx, who, m, r)
 	}
 	if m.Cmd == quotaGet && len(r.Reports) == 1 {
 		r.Reports[0].Id = said
@@ -228,15 +259,15 @@ func (o *op) askMaster(m *wirepb.QuotactlRequest, r *wirepb.QuotactlReply) (err 
 }
 
 // listQuota answers a list with what the first idmap has that has anything, so that ids come in the client's order.
-func (o *op) listQuota(k nodemap.Kind, m *wirepb.QuotactlRequest, r *wirepb.QuotactlReply) error {
+func (g *guard) listQuota(ctx context.Context, who *attr.Cred, k nodemap.Kind, m *wirepb.QuotactlRequest, r *wirepb.QuotactlReply) error {
 	first, last := m.Id, cmp.Or(m.Last, math.MaxUint32)
-	for _, x := range o.policy.Idmaps[k] {
+	for _, x := range g.policy.Idmaps[k] {
 		from, to := max(first, x.Client), min(last, x.Client+x.Count-1)
 		if from > to {
 			continue
 		}
 		m.Id, m.Last = from-x.Client+x.FS, to-x.Client+x.FS
-		if err := o.h.o.Limits.Quotactl(o.ctx(), &o.cred, m, r); err != nil {
+		if err := g.h.o.Limits.Quotactl(ctx, who, m, r); err != nil {
 			return err
 		}
 		for _, one := range r.Reports {
@@ -251,9 +282,9 @@ func (o *op) listQuota(k nodemap.Kind, m *wirepb.QuotactlRequest, r *wirepb.Quot
 }
 
 // confine takes out of a report what the client may not say. The other reports of its batch bring data, so none is refused for it.
-func (o *op) confine(f *reportedFile, r *wirepb.SizeReport) {
-	r.Exempt = r.Exempt && !o.policy.Squashes()
-	held := o.xs.holds(f.FID)
+func (g *guard) confine(f fid.FID, r *wirepb.SizeReport) {
+	r.Exempt = r.Exempt && !g.policy.Squashes()
+	held := g.xs.holds(f)
 	if held&permit.Write != 0 {
 		return
 	}
@@ -261,7 +292,7 @@ func (o *op) confine(f *reportedFile, r *wirepb.SizeReport) {
 	if held == 0 {
 		r.Valid &^= uint32(attr.ValidAtime)
 	}
-	if o.frozen() || o.reach(f.FID) != nil {
+	if g.frozen() || g.reach(f) != nil {
 		r.Valid, r.BlocksAt = 0, 0
 	}
 }

@@ -8,76 +8,55 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
-// op is one operation that runs: what it knows, its locks, its transaction, its messages. One belongs to each worker's Env
-// and is used again, so that an operation allocates nothing.
+// op is one request that is being served. It decodes, locks, calls the name space (txn), publishes and replies; its parts keep the state of
+// one concern each. One op belongs to each worker's Env and is used again, so that a request allocates nothing.
 type op struct {
 	h      *Handler
 	e      *env.Env
 	x      *target.Export
 	xs     *export
 	c      *rpc.Call
-	txn    mdd.Txn
 	client uint64
 	cred   attr.Cred
 	caller *wirepb.Caller
 	now    attr.Time
+	// again is what a replay knows of its first run; outcomes is what the reports of this one have made of their files.
+	again    again
+	outcomes outcomes
 
-	// member is who the client is and policy what it may do, as when the request came; both may be nil. fileset is its folder, once that is
-	// looked up.
-	member  *nodemap.Member
-	policy  *nodemap.Policy
-	fileset fid.FID
-	// Memory for the caller's groups, a walk to the fileset, capabilities and a seal.
-	groups  []uint32
-	fence   record.Inode
-	signed  layout.Layout
-	objects []permit.Object
-	sealed  []byte
+	txn      mdd.Txn
+	locks    lockSet
+	deps     dependencies
+	grants   grants
+	guard    guard
+	layouts  layoutPlan
+	reserved reservations
 
-	locks lockSet
-	list  dirScan
-	// tmpl is the layout being made or destroyed, wish the template it follows.
-	tmpl, wish layout.Layout
-	dots       [2]byte
-	// want is the bits that the client would like of the inode that lockOne is about to lock; granted are the locks that go
-	// with the answer.
+	// want is the bits that the client would like of the inode that lockOne is about to lock.
 	want    ldlm.Bits
 	writing bool // the operation makes the client a writer
-	granted []uint64
-	// reported are the files of the batch of reports being applied.
-	reported []reportedFile
-	extents  []mdd.Extent
-	// dataGranted says that DOM goes with the answer, beside granted.
-	dataGranted bool
 	// folder, to, child and other are the inodes of the operation, by their part in it.
 	folder, to, child, other record.Inode
 	move                     mdd.Rename
-	// again is what a replay knows of its first run; outcomes is what the reports of this one have made of their files.
-	again    again
-	outcomes []byte
-	// deps is what the operation has declared to depend on since it took its locks: see depend.go.
-	deps []record.Stamp
-	// beyond is the newest change of another client that it rests on besides, shown the newest that its answer shows, and
-	// awaits what has to be on disk before it starts over; tries is how often it has waited for that.
-	beyond, shown, awaits store.Transno
-	// above is the newest change of another client among the folders that a rename has walked.
-	above  store.Transno
-	tries  int
-	moves  []move // what the quota master has allowed the operation
-	needed []move // what it has to allow the data of reports
+	// reported are the files of the batch of reports being applied, extents the data of one.
+	reported []reportedFile
+	extents  []mdd.Extent
+	list     dirScan
+	dots     [2]byte
 
 	req requests
 	rep replies
@@ -134,20 +113,15 @@ type replies struct {
 	readData wirepb.ReadDataReply
 	permit   wirepb.PermitReply
 	data     wirepb.Data
-
-	want      wirepb.LockWant
-	grant     wirepb.LockGrant
-	dataWant  wirepb.LockWant
-	dataGrant wirepb.LockGrant
-	locks     [2]*wirepb.LockGrant
-	lockOnly  wirepb.EntryReply
 }
 
 // opOf is the op of an Env, made at its first use.
 func opOf(e *env.Env) *op {
 	o, ok := e.State(env.LayerMDT).(*op)
 	if !ok {
-		o = &op{dots: [2]byte{'.', '.'}, deps: newDeps()}
+		o = &op{dots: [2]byte{'.', '.'}}
+		o.deps.again, o.grants.again, o.guard.again, o.layouts.again = &o.again, &o.again, &o.again, &o.again
+		o.guard.txn, o.layouts.txn = &o.txn, &o.txn
 		o.list.init()
 		e.SetState(env.LayerMDT, o)
 	}
@@ -157,28 +131,24 @@ func opOf(e *env.Env) *op {
 // begin readies the worker's op for a request.
 func (h *Handler) begin(e *env.Env, x *target.Export, c *rpc.Call) *op {
 	o := opOf(e)
-	o.h, o.e, o.x, o.c = h, e, x, c
-	o.client, o.xs, o.member = 0, nil, nil
+	o.h, o.e, o.x, o.c, o.now = h, e, x, c, attr.TimeOf(h.o.Clock())
+	o.client, o.xs, o.caller, o.want, o.writing = 0, nil, nil, 0, false
+	o.again.on, o.outcomes = false, o.outcomes[:0]
 	cause := ldlm.Local
 	if x != nil {
-		o.client, o.member = binary.BigEndian.Uint64(x.UUID[:]), x.Member()
+		o.client = binary.BigEndian.Uint64(x.UUID[:])
 		if o.xs, _ = x.State.(*export); o.xs != nil && o.xs.locks != nil {
 			cause = o.xs.locks.ID()
 		}
 	}
-	o.policy, o.fileset = o.member.Policy(), fid.FID{}
-	o.locks.begin(h, e, cause)
 	o.txn.Bind(h.ns, e)
-	o.caller = nil
-	o.beyond, o.shown, o.awaits = 0, 0, 0
-	o.want, o.writing, o.granted = 0, false, o.granted[:0]
-	o.again.on, o.outcomes = false, o.outcomes[:0]
-	o.now = attr.TimeOf(h.o.Clock())
+	o.locks.begin(h, e, cause)
+	o.deps.begin(h, c, o.client)
+	o.grants.begin(h, e, o.xs, o.client, o.now)
+	o.guard.begin(h, x, o.xs, c)
+	o.layouts.h, o.layouts.x, o.layouts.c, o.layouts.now, o.reserved.h = h, x, c, o.now, h
 	return o
 }
-
-// end gives back what the operation holds.
-func (o *op) end() { o.locks.release() }
 
 // request is a message that can be used again.
 type request interface {
@@ -223,7 +193,7 @@ func (o *op) decodeFor(m inodeRequest) (fid.FID, error) {
 
 // prepare does what comes before the first lock of a change: it cancels the locks that the client gives up, and throttles.
 func (o *op) prepare(cancels []uint64, reserve bool) error {
-	if err := o.cancels(cancels); err != nil {
+	if err := o.grants.cancels(cancels); err != nil {
 		return err
 	}
 	return o.throttle(reserve)
@@ -232,10 +202,13 @@ func (o *op) prepare(cancels []uint64, reserve bool) error {
 // as takes the caller of a request.
 func (o *op) as(m *wirepb.Caller) error {
 	o.caller = m
-	if err := wire.Caller(m, &o.cred); err != nil || o.policy == nil {
+	if err := wire.Caller(m, &o.cred); err != nil || o.guard.policy == nil {
 		return err
 	}
-	return o.mapCaller()
+	if uid := o.cred.UID; !o.guard.mapCaller(&o.cred) && (uid != 0 || !o.mountsOwn()) {
+		return o.guard.unknown(status.Access, nodemap.UID, uid)
+	}
+	return nil
 }
 
 // fid joins and checks the FID of a request that addresses an inode, which must be in the client's fileset.
@@ -244,7 +217,7 @@ func (o *op) fid(seq uint64, oid uint32) (fid.FID, error) {
 	if err != nil {
 		return f, err
 	}
-	return f, o.reach(f)
+	return f, o.guard.reach(f)
 }
 
 // anyFID is fid wherever the inode is: for new ones, and where the client's right to it is checked otherwise.
@@ -263,16 +236,18 @@ func (o *op) throttle(reserve bool) error {
 }
 
 // ctx ends with the call's connection; without a call, and for a replay, with the target.
-func (o *op) ctx() context.Context {
-	if o.c == nil || o.again.on {
-		return o.h.life
+func (o *op) ctx() context.Context { return o.h.contextFor(o.c, o.again.on) }
+
+func (h *Handler) contextFor(c *rpc.Call, replay bool) context.Context {
+	if c == nil || replay {
+		return h.life
 	}
-	return o.h.contextOf(o.c)
+	return h.contextOf(c)
 }
 
 // acquire takes the locks named; see lockSet.acquire.
 func (o *op) acquire() (bool, error) {
-	o.deps, o.beyond = o.deps[:0], 0
+	o.deps.list, o.deps.beyond = o.deps.list[:0], 0
 	ok, err := o.locks.acquire(o.ctx())
 	if err != nil {
 		return false, fmt.Errorf("mdt: waiting for a lock: %w", err)
@@ -304,21 +279,23 @@ func (o *op) beginTx() {
 	o.txn.Begin(by)
 }
 
+// beginAfter declares the operation's last dependencies, and makes its transaction if it may go on: see dependencies.agree.
+func (o *op) beginAfter(stamps ...record.Stamp) error {
+	for _, s := range stamps {
+		o.deps.add(s)
+	}
+	err := o.deps.agree()
+	if err == nil {
+		o.beginTx()
+	}
+	return err
+}
+
 // publish publishes a transaction that no reply goes with, and finishes the operation.
 func (o *op) publish() error {
 	_, err := o.txn.Publish()
 	o.finish(err)
 	return err
-}
-
-// noteRemoved remembers who took names away in transaction n, for commit on share. The names are locked until then.
-func (o *op) noteRemoved(n store.Transno) {
-	if o.h.sharing.level.Load() == shareNothing {
-		return
-	}
-	for _, e := range o.txn.Removed {
-		o.h.sharing.removed.add(removalKey(e.Dir, e.Cookie), record.Stamp{Transno: n, Client: o.client}, o.h.dev.Committed())
-	}
 }
 
 // mayBeOpen reports whether a client may have f open. During replay nobody knows yet.
@@ -331,7 +308,7 @@ func (o *op) commit(reply rpc.Message) error {
 		return err
 	}
 	o.txn.Published()
-	o.noteRemoved(store.Transno(o.c.Transno))
+	o.h.sharing.noteRemoved(o.txn.Removed, record.Stamp{Transno: store.Transno(o.c.Transno), Client: o.client})
 	return nil
 }
 
@@ -371,8 +348,8 @@ func (o *op) entryReply(n *record.Inode) *wirepb.EntryReply {
 		if r.Layout = n.Layout; n.OnMDT() > 0 {
 			r.Data = o.putData(&o.rep.data, n)
 		}
-		if o.signs() && o.c.Header.Op != wire.OpLookup {
-			r.Capabilities = o.capabilities(n, permit.Object{})
+		if o.guard.signs() && o.c.Header.Op != wire.OpLookup {
+			r.Capabilities = o.guard.capabilities(n, permit.Object{})
 		}
 	case attr.TypeDir:
 		r.Layout = n.DefaultLayout
@@ -390,11 +367,11 @@ func (o *op) commitEntry(r *wirepb.EntryReply, folder *record.Inode) error {
 		return err
 	}
 	if o.settle(folder, &o.rep.parent) {
-		r.Locks = o.grants()
+		r.Locks = o.grants.list()
 		o.resend(r)
 		return nil
 	}
-	o.attach()
+	o.grants.attach(o.c)
 	return nil
 }
 
@@ -403,7 +380,7 @@ func (o *op) commitGranted(r *wirepb.EntryReply) error {
 	if err := o.commit(r); err != nil {
 		return err
 	}
-	o.attach()
+	o.grants.attach(o.c)
 	return nil
 }
 
@@ -415,7 +392,32 @@ func (o *op) putAttr(m *wirepb.Attr, n *record.Inode) {
 	if t := o.h.ns.Mtimes.AsOf(n); t != n.Ctime {
 		m.MtimeAsOfNs = t.Sec*1e9 + int64(t.Nsec)
 	}
-	if o.policy != nil {
-		o.show(m, n)
+	if o.guard.policy != nil {
+		o.guard.show(m, n)
 	}
+}
+
+// retry runs attempt until it does not ask to run again, and gives the locks back in between.
+func (o *op) retry(attempt func() (again bool, err error)) error {
+	for {
+		if again, err := attempt(); err != nil || !again {
+			return err
+		}
+		o.locks.release()
+		o.h.stats.restarts.Inc()
+	}
+}
+
+// finish does what follows from how the operation ended, while its locks are held. It ends the waits for inodes that are gone, and tells other
+// clients that hold DOM of one that its bytes are of no use.
+func (o *op) finish(err error) {
+	o.txn.Abort()
+	for i := 0; err == nil && i < len(o.txn.Died); i++ {
+		f := o.txn.Died[i]
+		o.h.ldlm.Deny(o.e, ldlm.InodeRes(f), status.Stale)
+		o.h.ldlm.Deny(o.e, ldlm.FlockRes(f), status.Stale)
+		o.h.ldlm.Discard(o.e, &lockd.LocalLock{Res: ldlm.InodeRes(f), Mode: ldlm.EX, Bits: ldlm.DOM, Cause: o.locks.cause, Own: true})
+	}
+	o.txn.Died = o.txn.Died[:0]
+	o.grants.finish(o.c, err)
 }

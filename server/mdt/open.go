@@ -3,6 +3,7 @@ package mdt
 import (
 	"time"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
@@ -21,7 +22,7 @@ func (o *op) open() error {
 	if err != nil {
 		return err
 	}
-	if err := o.cancels(m.Cancels); err != nil {
+	if err := o.grants.cancels(m.Cancels); err != nil {
 		return err
 	}
 	return o.openFID(f, m.Flags, m.Caller, m.Want, m.DataRoom)
@@ -29,13 +30,13 @@ func (o *op) open() error {
 
 // openFID opens an inode with the flags of open(2). room is how many of its bytes the answer may bring.
 func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirepb.LockWant, room uint32) error {
-	o.want = o.wants(want, false)
+	o.want = o.grants.wants(want, false)
 	if err := o.as(caller); err != nil {
 		return err
 	}
 	changes := record.Writes(flags) || flags&record.OTrunc != 0
 	if changes {
-		if o.x.ReadOnly || o.frozen() {
+		if o.x.ReadOnly || o.guard.frozen() {
 			return status.ReadOnly
 		}
 		if err := o.throttle(true); err != nil {
@@ -47,17 +48,16 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 		return err
 	}
 	if n.IsFile() && changes {
-		o.depends(n.Own)
+		o.deps.add(n.Own)
 	} else {
-		o.readsInode(n)
-		if err := o.settled(); err != nil {
+		o.deps.readsInode(n)
+		if err := o.deps.settled(); err != nil {
 			return err
 		}
 	}
-	if err := o.agree(); err != nil {
+	if err := o.beginAfter(); err != nil {
 		return err
 	}
-	o.beginTx()
 	// What the size was worth before this open: a writer that knows it need not ask the OSTs.
 	known := n.SizeValid || flags&record.OTrunc != 0
 	if n.IsFile() && changes {
@@ -69,20 +69,20 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 	if n.IsFile() && flags&record.OTrunc != 0 {
 		o.h.opens.addWriter(f, o.xs, 0, n.SetattrGen) // The client cuts the objects, and is a writer until it reports.
 	}
-	id, err := o.openHandle(n, flags)
+	id, err := o.h.openHandle(o.xs, &o.cred, n, flags)
 	if err != nil {
 		return err
 	}
 	r := o.entryReply(n)
 	r.Handle, r.Attr.SizeValid = id, known
-	o.ticket(r, f, modeOf(flags))
-	o.grantData(n, want, flags)
+	o.guard.ticket(r, f, modeOf(flags))
+	o.grants.grantData(n, want, flags)
 	if size := r.Data.GetSize(); size > 0 && size <= uint64(room) && record.Permission(&o.cred, n, record.Read) == nil {
 		_ = o.sendData(n, 0, int(size)) // Without bytes the client reads them, and hears of the error: a damaged file can still be written anew.
 	}
-	o.settleGrant(n)
+	o.grants.revalidate(n)
 	if err := o.commitGranted(r); err != nil {
-		o.dropOpen(f, id)
+		o.h.dropOpen(o.xs, f, id)
 		return err
 	}
 	return nil
@@ -104,7 +104,7 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 		mode = ldlm.EX
 	}
 	for deadline := (time.Time{}); ; {
-		if flags&record.OTrunc != 0 || record.Writes(flags) && !o.isWriter(f) {
+		if flags&record.OTrunc != 0 || record.Writes(flags) && !o.h.opens.isWriter(f, o.xs) {
 			mode, bits = ldlm.EX, bits|opened
 		}
 		if err := o.lockOne(f, mode, bits); err != nil {
@@ -113,13 +113,13 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 		if err := record.MayOpen(&o.cred, &o.child, flags); err != nil {
 			return err
 		}
-		if err := o.knowsData(&o.child); err != nil {
+		if err := o.xs.knowsData(&o.child); err != nil {
 			return err
 		}
-		if o.textBusy(f, flags) {
+		if !o.again.on && o.h.textBusy(o.xs, f, flags) {
 			o.unlockOne()
 			var err error
-			if deadline, err = o.awaitText(f, flags, deadline); err != nil {
+			if deadline, err = o.h.awaitText(o.ctx(), o.xs, f, flags, deadline); err != nil {
 				return err
 			}
 			continue
@@ -128,7 +128,7 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 		if flags&record.OTrunc != 0 {
 			more = contentTakes(&o.child) &^ bits
 		}
-		if more == 0 && (mode == ldlm.EX || !record.Writes(flags) || o.isWriter(f) || !o.child.IsFile()) {
+		if more == 0 && (mode == ldlm.EX || !record.Writes(flags) || o.h.opens.isWriter(f, o.xs) || !o.child.IsFile()) {
 			return nil
 		}
 		bits |= more
@@ -138,39 +138,33 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 
 // openHandle makes a handle on n and counts the open.
 // Precondition: n's lock is held, or n is new and nobody can know it.
-func (o *op) openHandle(n *record.Inode, flags uint32) (uint64, error) {
-	id, err := o.xs.addHandle(handle{fid: n.FID, flags: flags, uid: o.cred.UID, gid: o.cred.GID}, n.IsDir(), o.h.maxOpens.most.Load())
+func (h *Handler) openHandle(xs *export, who *attr.Cred, n *record.Inode, flags uint32) (uint64, error) {
+	id, err := xs.addHandle(handle{fid: n.FID, flags: flags, uid: who.UID, gid: who.GID}, n.IsDir(), h.maxOpens.most.Load())
 	if err != nil {
-		o.h.maxOpens.refused.Note("open refused: the client has max_client_opens", "target", o.h.o.Name, "peer", o.x.Peer, "error", err)
+		h.maxOpens.refused.Note("open refused: the client has max_client_opens", "target", h.o.Name, "peer", xs.peer.Peer, "error", err)
 		return 0, err
 	}
-	o.h.opens.open(n.FID)
-	o.h.stats.opens.Add(1)
+	h.opens.open(n.FID)
+	h.stats.opens.Add(1)
 	if n.IsFile() && record.Writes(flags) {
-		o.h.opens.addWriter(n.FID, o.xs, 1, 0)
+		h.opens.addWriter(n.FID, xs, 1, 0)
 	}
 	return id, nil
 }
 
 // dropOpen takes back a handle whose reply was never given.
-func (o *op) dropOpen(f fid.FID, id uint64) {
-	if v, ok := o.xs.dropHandle(id, f); ok {
+func (h *Handler) dropOpen(xs *export, f fid.FID, id uint64) {
+	if v, ok := xs.dropHandle(id, f); ok {
 		if record.Writes(v.flags) {
-			o.h.opens.closeWrite(f, o.xs)
+			h.opens.closeWrite(f, xs)
 		}
-		o.h.opens.close(f)
-		o.h.stats.opens.Add(-1)
+		h.opens.close(f)
+		h.stats.opens.Add(-1)
 	}
 }
 
-// isWriter reports whether the client is a writer of f.
-func (o *op) isWriter(f fid.FID) bool {
-	mine, _ := o.h.opens.writers(f, o.xs)
-	return mine
-}
-
 // canWrite reports whether the client's handle is one of f open for write.
-func (o *op) canWrite(f fid.FID, id uint64) bool {
-	v, ok := o.xs.handleOf(id, f)
+func (s *export) canWrite(f fid.FID, id uint64) bool {
+	v, ok := s.handleOf(id, f)
 	return ok && record.Writes(v.flags)
 }

@@ -263,3 +263,9 @@ func (t *openTable) writers(f fid.FID, x *export) (mine, others bool) {
 	mine = v.find(x) != nil
 	return mine, len(v.writers) > 1 || !mine && len(v.writers) > 0
 }
+
+// isWriter reports whether the client is a writer of f.
+func (t *openTable) isWriter(f fid.FID, x *export) bool {
+	mine, _ := t.writers(f, x)
+	return mine
+}

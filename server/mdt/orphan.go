@@ -83,7 +83,7 @@ func (h *Handler) endReplay() error {
 // removeBatch removes orphans that nobody has open.
 func (h *Handler) removeBatch(e *env.Env, batch []fid.FID) error {
 	o := h.begin(e, nil, nil)
-	defer o.end()
+	defer o.locks.release()
 	o.locks.reset()
 	for _, f := range batch {
 		o.locks.child(f, ldlm.EX, opened, false)

@@ -45,40 +45,40 @@ func (s *export) holds(f fid.FID) (m permit.Mode) {
 }
 
 // mayLockData keeps the write lock on a file's bytes for its writers. One that is handed back may have outlived the open that it came with.
-func (o *op) mayLockData(f fid.FID, flags ldlm.Flags) error {
-	if o.policy == nil || o.xs.holds(f)&permit.Write != 0 || flags&ldlm.Replay != 0 && o.x.Restored && o.h.target.Recovering() {
+func (g *guard) mayLockData(f fid.FID, flags ldlm.Flags) error {
+	if g.policy == nil || g.xs.holds(f)&permit.Write != 0 || flags&ldlm.Replay != 0 && g.x.Restored && g.h.target.Recovering() {
 		return nil
 	}
-	o.note(o.h.guarding.proofs, "write lock refused: the client does not have the file open for writing", "fid", f.String())
+	g.note(g.h.guarding.proofs, "write lock refused: the client does not have the file open for writing", "fid", f.String())
 	return status.Errorf(status.Access, "mdt: a write lock on %v, which is not open for writing", f)
 }
 
 // signs reports whether the answer gets signatures.
-func (o *op) signs() bool {
-	return o.member != nil && !o.again.on && (o.policy != nil || o.h.guarding.always.Load()) && o.h.o.Guard.Key() != nil
+func (g *guard) signs() bool {
+	return g.member != nil && !g.again.on && (g.policy != nil || g.h.guarding.always.Load()) && g.h.o.Guard.Key() != nil
 }
 
 // capabilities are for the objects of n, if the client holds it: the batch that has an object, or the first one for the zero Object.
-func (o *op) capabilities(n *record.Inode, of permit.Object) []byte {
-	l, g := &o.signed, o.h.o.Guard
-	mode := o.xs.holds(n.FID)
+func (g *guard) capabilities(n *record.Inode, of permit.Object) []byte {
+	l, keys := &g.signed, g.h.o.Guard
+	mode := g.xs.holds(n.FID)
 	if mode == 0 || l.Decode(n.Layout) != nil || !l.HasObjects() { // The client finds a damaged layout too.
 		return nil
 	}
-	o.objects = o.objects[:0]
+	g.objects = g.objects[:0]
 	for i := range l.Components {
 		for _, s := range l.Components[i].Stripes {
-			o.objects = append(o.objects, permit.Object{OST: uint32(s.OST), ID: s.Object})
+			g.objects = append(g.objects, permit.Object{OST: uint32(s.OST), ID: s.Object})
 		}
 	}
-	first := max(slices.Index(o.objects, of), 0) / permit.BatchMax * permit.BatchMax
-	batch := o.objects[first:min(first+permit.BatchMax, len(o.objects))]
-	t := g.Table()
+	first := max(slices.Index(g.objects, of), 0) / permit.BatchMax * permit.BatchMax
+	batch := g.objects[first:min(first+permit.BatchMax, len(g.objects))]
+	t := keys.Table()
 	c := permit.Capability{Mode: mode, File: n.FID, UID: n.UID, GID: n.GID, Project: n.ProjID,
-		MadeNsec: g.NowNsec(), Lifetime: time.Duration(t.LifetimeSec) * time.Second, Serial: t.Serial}
-	b := o.e.Alloc(len(batch) * permit.Size)[:0]
+		MadeNsec: keys.NowNsec(), Lifetime: time.Duration(t.LifetimeSec) * time.Second, Serial: t.Serial}
+	b := g.txn.Env.Alloc(len(batch) * permit.Size)[:0]
 	for _, c.Object = range batch {
-		b = g.Key().Append(b, &o.member.Holder, &c)
+		b = keys.Key().Append(b, &g.member.Holder, &c)
 	}
 	return b
 }
@@ -91,37 +91,37 @@ func (o *op) renew() error {
 	}
 	r.Capabilities, o.c.Reply = nil, r
 	f := fid.FID{Seq: fid.Seq(m.Seq), OID: m.Oid}
-	if o.member == nil || o.h.o.Guard.Key() == nil || o.xs.holds(f) == 0 {
+	if o.guard.member == nil || o.h.o.Guard.Key() == nil || o.xs.holds(f) == 0 {
 		return nil
 	}
 	if err := o.txn.Get(f, &o.child); err != nil {
 		return err
 	}
-	r.Capabilities = o.capabilities(&o.child, permit.Object{OST: m.Ost, ID: fid.ObjectID{Group: m.Group, ID: m.Id}})
+	r.Capabilities = o.guard.capabilities(&o.child, permit.Object{OST: m.Ost, ID: fid.ObjectID{Group: m.Group, ID: m.Id}})
 	return nil
 }
 
 // ticket completes the answer to an open or a truncate of f.
-func (o *op) ticket(r *wirepb.EntryReply, f fid.FID, m permit.Mode) {
-	if o.signs() {
-		r.Ticket, r.Squashed = o.h.o.Guard.Key().Ticket(&o.member.Holder, o.x.Life(), f, m), o.policy.Squashes()
+func (g *guard) ticket(r *wirepb.EntryReply, f fid.FID, m permit.Mode) {
+	if g.signs() {
+		r.Ticket, r.Squashed = g.h.o.Guard.Key().Ticket(&g.member.Holder, g.x.Life(), f, m), g.policy.Squashes()
 	}
 }
 
 // mayReopen checks what a client with a certificate hands back: it gets capabilities for that, without any permission being looked at.
-func (o *op) mayReopen(f fid.FID, p *wirepb.Reopen, due bool) error {
-	if !o.member.Certified() {
+func (g *guard) mayReopen(f fid.FID, p *wirepb.Reopen, due bool) error {
+	if !g.member.Certified() {
 		return nil
 	}
-	if key := o.h.o.Guard.Key(); key != nil && due {
+	if key := g.h.o.Guard.Key(); key != nil && due {
 		for _, m := range [...]permit.Mode{permit.Read, permit.Write, permit.Read | permit.Write} {
-			if p.Ticket == key.Ticket(&o.member.Holder, o.x.Life(), f, m) && (m == modeOf(p.Flags) || p.Handle == 0 && p.Flags == 0) {
+			if p.Ticket == key.Ticket(&g.member.Holder, g.x.Life(), f, m) && (m == modeOf(p.Flags) || p.Handle == 0 && p.Flags == 0) {
 				p.Writer = p.Writer && m&permit.Write != 0
 				return nil
 			}
 		}
 	}
-	o.note(o.h.guarding.proofs, "open refused: it is handed back without its ticket, or outside of a recovery", "fid", f.String())
+	g.note(g.h.guarding.proofs, "open refused: it is handed back without its ticket, or outside of a recovery", "fid", f.String())
 	return errUnsigned
 }
 
@@ -129,42 +129,37 @@ var errUnsigned = status.Errorf(status.Access, "mdt: no earlier start has signed
 
 // seal signs all that a replay believes: the request, its recovery bytes, and of an answer with an inode which one it is and its objects. Of
 // reports only which files get data counts: a writer may write what it likes. It holds for this life of the export, and for the start that has the transno in.
-func (o *op) seal(in wire.Transno, notes []byte, r *wirepb.EntryReply) [permit.SealSize]byte {
-	be, op := binary.BigEndian, o.c.Header.Op
-	b := be.AppendUint16(o.sealed[:0], uint16(op))
-	b = be.AppendUint32(be.AppendUint64(b, o.x.Life()), uint32(in>>store.CountBits))
+func (g *guard) seal(in wire.Transno, notes []byte, r *wirepb.EntryReply, reports []*wirepb.SizeReport) [permit.SealSize]byte {
+	be, op := binary.BigEndian, g.c.Header.Op
+	b := be.AppendUint16(g.sealed[:0], uint16(op))
+	b = be.AppendUint32(be.AppendUint64(b, g.x.Life()), uint32(in>>store.CountBits))
 	b = append(be.AppendUint32(b, uint32(len(notes))), notes...)
 	if r != nil {
 		b = strconv.AppendBool(be.AppendUint32(be.AppendUint64(b, r.Attr.GetSeq()), r.Attr.GetOid()), r.Created)
 		b = append(be.AppendUint32(b, uint32(len(r.Layout))), r.Layout...)
 	}
 	if op != wire.OpReportSizes {
-		b = append(b, o.c.Body...)
+		b = append(b, g.c.Body...)
 	} else {
-		for _, r := range o.req.reports.Reports {
+		for _, r := range reports {
 			b = strconv.AppendBool(reportFID(r).AppendKey(b), len(r.Data) > 0)
 		}
 	}
-	o.sealed = b
-	return o.h.o.Guard.Key().Seal(&o.member.Holder, b)
+	g.sealed = b
+	return g.h.o.Guard.Key().Seal(&g.member.Holder, b)
 }
 
 // unseal returns a replay's recovery bytes without their seal, which those of a client with a certificate must have.
-func (o *op) unseal(notes []byte, r *wirepb.EntryReply) ([]byte, error) {
+func (g *guard) unseal(notes []byte, r *wirepb.EntryReply, reports []*wirepb.SizeReport) ([]byte, error) {
 	var shown []byte
 	if at := len(notes) - permit.SealSize; at > 0 && notes[0] == notesSealed {
 		notes, shown = notes[:at], notes[at:]
 	}
-	if !o.member.Certified() {
+	if !g.member.Certified() {
 		return notes, nil
 	}
-	if o.c.Header.Op == wire.OpReportSizes {
-		if err := o.decode(&o.req.reports); err != nil {
-			return nil, err
-		}
-	}
-	if want := o.seal(o.c.Header.Transno, notes, r); subtle.ConstantTimeCompare(want[:], shown) != 1 {
-		o.note(o.h.guarding.proofs, "replay refused: it is not what the MDT has answered")
+	if want := g.seal(g.c.Header.Transno, notes, r, reports); subtle.ConstantTimeCompare(want[:], shown) != 1 {
+		g.note(g.h.guarding.proofs, "replay refused: it is not what the MDT has answered")
 		return nil, errUnsigned
 	}
 	return notes, nil

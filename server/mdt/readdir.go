@@ -63,21 +63,21 @@ func (o *op) readdir() error {
 		return err
 	}
 	n := &o.folder
-	if err := o.read(f, n, o.wants(m.WantFolder, false)); err != nil {
+	if err := o.read(f, n, o.grants.wants(m.WantFolder, false)); err != nil {
 		return err
 	}
 	if !n.IsDir() {
 		return status.NotDir
 	}
-	if err := o.mayList(n, m.Search); err != nil {
+	if err := o.xs.mayList(&o.cred, n, m.Search); err != nil {
 		return err
 	}
 	r := &o.rep.readdir
-	r.Count, r.Eof, r.Locks = 0, true, o.grants()
+	r.Count, r.Eof, r.Locks = 0, true, o.grants.list()
 	most := int(min(max(m.MaxBytes, readdirMin), readdirMax)) // A buffer may be larger.
-	p := page{o: o, plus: m.Plus, want: o.wants(m.Want, true), stamp: n.Content, b: o.c.BulkBuffer(most)[:most]}
+	p := page{o: o, plus: m.Plus, want: o.grants.wants(m.Want, true), stamp: n.Content, b: o.c.BulkBuffer(most)[:most]}
 	if n.Nlink > 0 {
-		r.Eof, err = o.fillPage(&p, n, m.Cookie)
+		r.Eof, err = p.fillPage(n, m.Cookie)
 		if err != nil {
 			return err
 		}
@@ -89,14 +89,14 @@ func (o *op) readdir() error {
 
 // mayList checks that the caller may list a folder. Who has it open was allowed to then, but that may be another one of the same client: who searches,
 // without opening folders, needs the permissions of both open(2) and stat(2).
-func (o *op) mayList(folder *record.Inode, searches bool) error {
+func (s *export) mayList(who *attr.Cred, folder *record.Inode, searches bool) error {
 	switch {
 	case searches:
-		return record.MayListAndSearch(o.cred, folder)
-	case o.xs.hasFolder(folder.FID):
+		return record.MayListAndSearch(*who, folder)
+	case s.hasFolder(folder.FID):
 		return nil
 	}
-	return record.Permission(&o.cred, folder, record.Read)
+	return record.Permission(who, folder, record.Read)
 }
 
 // page is the part of a listing that one reply carries.
@@ -114,22 +114,22 @@ type page struct {
 }
 
 // fillPage adds entries behind cookie until the page is full or, then eof, none is left.
-func (o *op) fillPage(p *page, n *record.Inode, cookie uint64) (eof bool, err error) {
+func (p *page) fillPage(n *record.Inode, cookie uint64) (eof bool, err error) {
 	if cookie < record.CookieDotDot {
-		if ok, err := o.addDots(p, n, cookie); err != nil || !ok {
+		if ok, err := p.addDots(n, cookie); err != nil || !ok {
 			return false, err
 		}
 	}
 	next := max(cookie+1, record.FirstCookie)
 	for next < record.CookieLimit {
-		s := &o.list
+		s := &p.o.list
 		s.entries, s.names, s.err = s.entries[:0], s.names[:0], nil
 		if cap(s.names) < scanBatch*attr.NameMax {
 			s.names = make([]byte, 0, scanBatch*attr.NameMax)
 		}
-		from := record.AppendDirentKey(o.e.Alloc(record.DirentKeySize)[:0], n.FID, next)
-		to := record.AppendDirentKey(o.e.Alloc(record.DirentKeySize)[:0], n.FID, record.CookieLimit)
-		if err := o.h.dev.Scan(o.e, o.h.tables.Dirent, from, to, s.fn); err != nil {
+		from := record.AppendDirentKey(p.o.e.Alloc(record.DirentKeySize)[:0], n.FID, next)
+		to := record.AppendDirentKey(p.o.e.Alloc(record.DirentKeySize)[:0], n.FID, record.CookieLimit)
+		if err := p.o.h.dev.Scan(p.o.e, p.o.h.tables.Dirent, from, to, s.fn); err != nil {
 			return false, err
 		}
 		if s.err != nil {
@@ -182,7 +182,7 @@ func (p *page) addBatch(folder fid.FID, entries []record.Dirent) (bool, error) {
 // content stamp is what it was before they were scanned, or else each is looked at again.
 func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
 	o := p.o
-	n := min(len(entries), (len(p.b)-p.used)/lockedMin, pageLocks-len(o.granted))
+	n := min(len(entries), (len(p.b)-p.used)/lockedMin, pageLocks-len(o.grants.granted))
 	if n <= 0 {
 		return nil
 	}
@@ -215,13 +215,13 @@ func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
 // lockEntry grants what is wanted of one entry's inode.
 func (p *page) lockEntry(d *record.Dirent, g *wirepb.LockGrant) {
 	o := p.o
-	want := o.withoutWriters(d.Child, p.want)
+	want := o.grants.withoutWriters(d.Child, p.want)
 	if d.IsDir() && want&ldlm.Update != 0 && o.h.ctimeAge.Load() > 0 {
-		if err := o.txn.Get(d.Child, &o.child); err != nil || !o.mayUpdate(&o.child) {
+		if err := o.txn.Get(d.Child, &o.child); err != nil || !o.grants.mayUpdate(&o.child) {
 			want &^= ldlm.Update
 		}
 	}
-	w := &o.rep.want
+	w := &o.grants.msg.want
 	w.Mode, w.Bits, w.TryBits = uint32(ldlm.PR), 0, uint32(want)
 	if want == 0 || !o.h.ldlm.Grant(o.e, o.xs.locks, ldlm.InodeRes(d.Child), w, g) {
 		g.Lock = 0
@@ -237,25 +237,25 @@ func (p *page) unlock() {
 		}
 	}
 	if len(s.spare) > 0 {
-		p.o.takeBack(s.spare)
+		p.o.grants.takeBack(s.spare)
 		s.spare = s.spare[:0]
 	}
 	p.locks = nil
 }
 
 // addDots adds "." and ".." behind cookie.
-func (o *op) addDots(p *page, n *record.Inode, cookie uint64) (bool, error) {
+func (p *page) addDots(n *record.Inode, cookie uint64) (bool, error) {
 	const kind = attr.TypeDir >> 12
 	if cookie < record.CookieDot {
-		if ok, err := p.add(&record.Dirent{Cookie: record.CookieDot, Kind: kind, Child: n.FID, Name: o.dots[:1]}, nil); err != nil || !ok {
+		if ok, err := p.add(&record.Dirent{Cookie: record.CookieDot, Kind: kind, Child: n.FID, Name: p.o.dots[:1]}, nil); err != nil || !ok {
 			return ok, err
 		}
 	}
 	up := n.FID
-	if l, ok := n.Parent(); ok && !o.isTop(n.FID) {
+	if l, ok := n.Parent(); ok && !p.o.guard.isTop(n.FID) {
 		up = l.Dir
 	}
-	return p.add(&record.Dirent{Cookie: record.CookieDotDot, Kind: kind, Child: up, Name: o.dots[:2]}, nil)
+	return p.add(&record.Dirent{Cookie: record.CookieDotDot, Kind: kind, Child: up, Name: p.o.dots[:2]}, nil)
 }
 
 // add adds one entry, with the lock on its inode if it has one: its length as a uvarint, then a wirepb.Dirent. False if it
@@ -275,9 +275,9 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		o.readsInode(&o.child)
+		o.deps.readsInode(&o.child)
 		p.attach(m)
-		if m.Lock = g; g != nil && ldlm.Bits(g.Bits)&ldlm.Update != 0 && !o.mayUpdate(&o.child) {
+		if m.Lock = g; g != nil && ldlm.Bits(g.Bits)&ldlm.Update != 0 && !o.grants.mayUpdate(&o.child) {
 			m.Lock = nil
 		}
 	}
@@ -294,7 +294,7 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 	p.used += size
 	p.count++
 	if m.Lock != nil {
-		o.granted = append(o.granted, g.Lock)
+		o.grants.granted = append(o.grants.granted, g.Lock)
 		g.Lock = 0
 	}
 	return true, nil
@@ -330,9 +330,9 @@ func (o *op) parents() error {
 	if err := o.txn.Get(f, &o.child); err != nil {
 		return err
 	}
-	o.reads(o.child.Own)
+	o.deps.reads(o.child.Own)
 	r := &wirepb.ParentsReply{}
-	rest, err := o.linksInside(&o.child)
+	rest, err := o.guard.linksInside(&o.child)
 	if err != nil {
 		return err
 	}
@@ -344,7 +344,7 @@ func (o *op) parents() error {
 			Seq: uint64(l.Dir.Seq), Oid: l.Dir.OID, Name: bytes.Clone(l.Name),
 		})
 	}
-	if o.isTop(f) {
+	if o.guard.isTop(f) {
 		r.Links = append(r.Links, &wirepb.ParentsReply_Link{Seq: uint64(f.Seq), Oid: f.OID})
 	}
 	o.c.Reply = r
@@ -362,18 +362,18 @@ func (o *op) path() error {
 	if err := o.txn.Get(f, &o.child); err != nil {
 		return err
 	}
-	o.reads(o.child.Own)
+	o.deps.reads(o.child.Own)
 	r := &wirepb.PathReply{}
-	if o.isTop(f) {
+	if o.guard.isTop(f) {
 		r.Paths = [][]byte{[]byte("/")}
 		o.c.Reply = r
 		return nil
 	}
-	links, err := o.linksInside(&o.child)
+	links, err := o.guard.linksInside(&o.child)
 	if err != nil {
 		return err
 	}
-	top, _ := o.top() // linksInside has met its error.
+	top, _ := o.guard.top() // linksInside has met its error.
 	if r.Paths, err = o.txn.Paths(&o.cred, links, top, m.Link); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -69,4 +70,14 @@ func (r *removals) find(key uint64, committed store.Transno) record.Stamp {
 		return record.Stamp{}
 	}
 	return s
+}
+
+// noteRemoved remembers that a published transaction, stamped by, has taken entries away. Their names are locked until then.
+func (s *sharing) noteRemoved(entries []mdd.EntryID, by record.Stamp) {
+	if s.level.Load() == shareNothing {
+		return
+	}
+	for _, e := range entries {
+		s.removed.add(removalKey(e.Dir, e.Cookie), by, s.dev.Committed())
+	}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
-	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // rename moves, replaces or exchanges names, as renameat2(2) does.
@@ -35,41 +34,31 @@ func (o *op) rename() error {
 	if err := o.prepare(m.Cancels, false); err != nil {
 		return err
 	}
+	attempt := func() (bool, error) { return o.tryRename(r) }
 	if m.Flags&mdd.RenameWhiteout == 0 {
-		return o.renameLoop(r)
+		return o.retry(attempt)
 	}
 	if r.Whiteout, err = anyFID(m.WhiteoutSeq, m.WhiteoutOid); err != nil {
 		return err
 	}
-	claimed, err := o.claim(r.Whiteout)
+	claimed, err := o.xs.claim(r.Whiteout, o.again.on)
 	if err != nil {
 		return err
 	}
-	if err := o.renameLoop(r); err != nil {
+	if err := o.retry(attempt); err != nil {
 		claimed.unclaim(r.Whiteout)
 		return err
 	}
 	return nil
 }
 
-func (o *op) renameLoop(r *mdd.Rename) error {
-	for {
-		again, err := o.tryRename(r)
-		if err != nil || !again {
-			return err
-		}
-		o.locks.release()
-		o.h.stats.restarts.Inc()
-	}
-}
-
 // tryRename makes one attempt; again says that a name led elsewhere once it was locked, or a lock was busy.
 func (o *op) tryRename(r *mdd.Rename) (again bool, err error) {
 	o.locks.reset()
-	o.above = 0
+	o.deps.above = 0
 	if err := o.txn.ReadRename(&o.cred, r); err != nil {
 		if mdd.IsGone(err) {
-			return o.renameStale(r)
+			return o.goneBehind(r.From, r.To)
 		}
 		return false, err
 	}
@@ -106,44 +95,11 @@ func (o *op) tryRename(r *mdd.Rename) (again bool, err error) {
 	if err := r.Check(&o.cred); err != nil {
 		return false, err
 	}
-	o.dependRename(r, moves)
-	if err := o.agree(); err != nil {
+	o.deps.addRename(r, moves)
+	if err := o.deps.agree(); err != nil {
 		return false, err
 	}
 	return false, o.publishRename(r)
-}
-
-// dependRename declares what a rename depends on. One that moves a folder rests on where all folders above it are: else it
-// could close a circle once another client's move is lost.
-func (o *op) dependRename(r *mdd.Rename, moves bool) {
-	if moves {
-		o.beyond = max(o.beyond, o.above)
-	}
-	o.depends(r.FromDir.Own)
-	if r.Cross() {
-		o.depends(r.ToDir().Own)
-	}
-	o.depends(r.Source.Stamp)
-	if r.HasTarget {
-		o.depends(r.Target.Stamp)
-	} else {
-		o.absent(r.To, &r.Free)
-	}
-	o.depends(r.Moved.Own)
-	if r.HasTarget {
-		o.depends(r.Other.Own)
-		if r.Other.IsDir() && !r.Exchange() {
-			o.depends(r.Other.Content)
-		}
-	}
-}
-
-// renameStale decides after a Stale without locks: it is the answer if a folder is gone, else the operation starts over.
-func (o *op) renameStale(r *mdd.Rename) (again bool, err error) {
-	if again, err = o.goneBehind(r.From); err != nil || !r.Cross() {
-		return again, err
-	}
-	return o.goneBehind(r.To)
 }
 
 // lockFolders names the folders' locks, in their order. Two folders need the rename lock first: under it nobody's place
@@ -163,18 +119,11 @@ func (o *op) lockFolders(r *mdd.Rename, moves bool) error {
 	}
 	o.locks.folder(r.From, ldlm.CW)
 	o.locks.folder(r.To, ldlm.CW)
-	ancestor, err := o.txn.CheckAncestry(r, o.walked)
+	ancestor, err := o.txn.CheckAncestry(r, o.deps.walked)
 	if err == nil && !ancestor.IsZero() {
 		o.locks.ancestor(ancestor)
 	}
 	return err
-}
-
-// walked notes the own stamp of a folder above those of a rename.
-func (o *op) walked(s record.Stamp) {
-	if s.Transno > o.above && o.shares(s, o.h.dev.Committed()) {
-		o.above = s.Transno
-	}
 }
 
 // publishRename builds and publishes the change.

@@ -9,7 +9,6 @@ import (
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/rpc"
@@ -19,7 +18,6 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
-	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -73,18 +71,18 @@ func (o *op) noted(reply rpc.Message) {
 	if o.again.on || o.txn.Tx.Empty() {
 		return
 	}
-	size := notesFixed + 8*len(o.deps) + len(o.outcomes)
+	size := notesFixed + 8*len(o.deps.list) + len(o.outcomes)
 	b := o.e.Alloc(size + permit.SealSize)[:size]
-	b[0], b[1] = notesVersion, byte(len(o.deps))
+	b[0], b[1] = notesVersion, byte(len(o.deps.list))
 	record.PutTime(b[2:], o.now)
-	for i, d := range o.deps {
+	for i, d := range o.deps.list {
 		binary.BigEndian.PutUint64(b[notesFixed+8*i:], uint64(d.Transno))
 	}
-	copy(b[notesFixed+8*len(o.deps):], o.outcomes)
-	if o.signs() {
+	copy(b[notesFixed+8*len(o.deps.list):], o.outcomes)
+	if o.guard.signs() {
 		b[0] = notesSealed
 		entry, _ := reply.(*wirepb.EntryReply)
-		seal := o.seal(o.h.target.First(), b, entry)
+		seal := o.guard.seal(o.h.target.First(), b, entry, o.req.reports.Reports)
 		b = append(b, seal[:]...)
 	}
 	switch m := reply.(type) {
@@ -144,7 +142,12 @@ func (o *op) remember() error {
 	if err != nil {
 		return fmt.Errorf("mdt: %w: the reply of a replay: %w", status.Protocol, err)
 	}
-	if notes, err = o.unseal(notes, entry); err != nil {
+	if o.c.Header.Op == wire.OpReportSizes && o.guard.member.Certified() { // The seal covers what the reports say.
+		if err := o.decode(&o.req.reports); err != nil {
+			return err
+		}
+	}
+	if notes, err = o.guard.unseal(notes, entry, o.req.reports.Reports); err != nil {
 		return err
 	}
 	return a.read(notes, &o.now)
@@ -168,53 +171,45 @@ func (a *again) read(b []byte, now *attr.Time) error {
 }
 
 // same reports whether what the replay depends on is what its first run did: DESIGN §8, version-based recovery.
-func (o *op) same() error {
-	a := &o.again
-	if len(o.deps) != a.nDeps {
-		return status.Errorf(status.Stale, "mdt: the replay depends on %d changes, its first run did on %d", len(o.deps), a.nDeps)
+func (d *dependencies) same() error {
+	a := d.again
+	if len(d.list) != a.nDeps {
+		return status.Errorf(status.Stale, "mdt: the replay depends on %d changes, its first run did on %d", len(d.list), a.nDeps)
 	}
-	for i, d := range o.deps {
-		if d.Transno != a.deps[i] {
-			return status.Errorf(status.Stale, "mdt: the replay's dependency %d was changed in %#x, for its first run in %#x", i, uint64(d.Transno), uint64(a.deps[i]))
+	for i, s := range d.list {
+		if s.Transno != a.deps[i] {
+			return status.Errorf(status.Stale, "mdt: the replay's dependency %d was changed in %#x, for its first run in %#x", i, uint64(s.Transno), uint64(a.deps[i]))
 		}
 	}
 	return nil
 }
 
 // refused makes any failure of a replay a refusal, and counts it: what it rests on is not there.
-func (o *op) refused(err error) error {
+func (h *Handler) refused(err error) error {
 	k := status.Of(err)
-	if k == status.Stopping || o.h.dev.Err() != nil || o.h.life.Err() != nil {
+	if k == status.Stopping || h.dev.Err() != nil || h.life.Err() != nil {
 		return err
 	}
-	o.h.stats.vbrRefused.Inc()
+	h.stats.vbrRefused.Inc()
 	if k == status.Stale || k == status.Protocol {
 		return err
 	}
 	return fmt.Errorf("%w: a replay: %w", status.Stale, err)
 }
 
-// fillLayout returns the layout that has the reserved objects, after adjust if that is not nil, and counts the objects as used. A replay gets
-// exactly the layout of its first run.
-func (o *op) fillLayout(objects *osp.Allocation, adjust func(*layout.Layout)) ([]byte, error) {
-	if !o.again.on {
-		if objects.Fill(&o.tmpl, o.txn.Tx, o.e); adjust != nil {
-			adjust(&o.tmpl)
-		}
-	} else if err := o.tmpl.Decode(o.again.entry.Layout); err != nil {
-		return nil, fmt.Errorf("mdt: %w: the layout of a replay: %w", status.Protocol, err)
-	} else if err := o.h.o.Objects.Replay(o.txn.Tx, o.e, &o.tmpl); err != nil {
-		return nil, err
-	}
-	return o.txn.EncodeLayout(&o.tmpl), nil
+// outcomes is the encoded outcomes of one request's reports.
+type outcomes []byte
+
+// grow appends an outcome of zeros, and returns it.
+func (s *outcomes) grow() []byte {
+	*s = append(*s, make([]byte, outcomeSize)...)
+	return (*s)[len(*s)-outcomeSize:]
 }
 
-// outcome notes what a report has made of n.
-func (o *op) outcome(n *record.Inode) {
+// add notes what a report has made of n.
+func (s *outcomes) add(n *record.Inode) {
 	be := binary.BigEndian
-	at := len(o.outcomes)
-	o.outcomes = slices.Grow(o.outcomes, outcomeSize)[:at+outcomeSize]
-	b := o.outcomes[at:]
+	b := s.grow()
 	be.PutUint64(b, uint64(n.FID.Seq))
 	be.PutUint32(b[8:], n.FID.OID)
 	b[12] = n.State & record.StateMtimeSet
@@ -229,13 +224,10 @@ func (o *op) outcome(n *record.Inode) {
 	record.PutTime(b[57:], n.Ctime)
 }
 
-// outcomeClosed notes that the record of a close was written.
-func (o *op) outcomeClosed(h handle) {
+// addClose notes that the record of a close was written.
+func (s *outcomes) addClose(h handle) {
 	be := binary.BigEndian
-	at := len(o.outcomes)
-	o.outcomes = slices.Grow(o.outcomes, outcomeSize)[:at+outcomeSize]
-	b := o.outcomes[at:]
-	clear(b)
+	b := s.grow()
 	be.PutUint64(b, uint64(h.fid.Seq))
 	be.PutUint32(b[8:], h.fid.OID)
 	b[12] = outcomeClose
@@ -289,7 +281,7 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 		return nil
 	}
 	n.Size, n.Blocks, n.SizeValid = size, be.Uint64(b[25:]), b[12]&record.StateSizeValid != 0
-	if n.SizeValid && n.AllOnMDT(&o.tmpl) {
+	if n.SizeValid && n.AllOnMDT(&o.layouts.tmpl) {
 		n.Size = uint64(n.Data().Size) // Less than then, if a client stays away that had written its end.
 	}
 	n.State = n.State&^record.StateMtimeSet | b[12]&record.StateMtimeSet
@@ -352,7 +344,7 @@ func (o *op) lockReopen(f fid.FID, p *wirepb.Reopen) error {
 // would be no writer here: its bytes would be refused, and its capabilities not renewed.
 func (h *Handler) answered(e *env.Env, x *target.Export, c *rpc.Call) error {
 	o := h.begin(e, x, c)
-	defer o.end()
+	defer o.locks.release()
 	var r wirepb.EntryReply
 	var p wirepb.Reopen
 	switch q := &o.req; {
@@ -384,11 +376,11 @@ func (o *op) reopenOne(p *wirepb.Reopen, due bool) error {
 	if err != nil {
 		return err
 	}
-	if err := o.mayReopen(f, p, due); err != nil {
+	if err := o.guard.mayReopen(f, p, due); err != nil {
 		return err
 	}
-	p.Uid, _ = o.policy.Caller(nodemap.UID, p.Uid)
-	p.Gid, _ = o.policy.Caller(nodemap.GID, p.Gid)
+	p.Uid, _ = o.guard.policy.Caller(nodemap.UID, p.Uid)
+	p.Gid, _ = o.guard.policy.Caller(nodemap.GID, p.Gid)
 	if err := o.lockReopen(f, p); err != nil {
 		return err
 	}

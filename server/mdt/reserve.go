@@ -2,44 +2,177 @@ package mdt
 
 import (
 	"errors"
+	"fmt"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
+	"github.com/strakefs/strake/server/target"
 )
 
-// reserveFirst reserves the objects of a new layout, o.wish. explicit says that the request has brought the template, rather than inherited it.
-func (o *op) reserveFirst(f fid.FID, explicit bool) (*osp.Allocation, error) {
+// layoutPlan turns the template of one request into a layout with objects.
+type layoutPlan struct {
+	h     *Handler
+	x     *target.Export
+	c     *rpc.Call
+	txn   *mdd.Txn
+	now   attr.Time
+	again *again
+	// wish is the template, tmpl the layout that is being made or changed.
+	wish, tmpl layout.Layout
+}
+
+// allocate reserves objects by the file's own template, or its folder's default, or the file system's.
+func (p *layoutPlan) allocate(template []byte, folder *record.Inode, f fid.FID) (*osp.Allocation, error) {
+	if err := p.wishFor(template, folder); err != nil {
+		return nil, err
+	}
+	return p.reserveFirst(f, len(template) > 0)
+}
+
+// wishFor decodes the template that a new file in folder follows into p.wish.
+func (p *layoutPlan) wishFor(template []byte, folder *record.Inode) error {
+	own := len(template) > 0
+	if !own {
+		template = p.defaultOf(folder)
+	}
+	if err := p.wish.Decode(template); err != nil {
+		return err
+	}
+	if own {
+		if err := p.checkWish(); err != nil {
+			return err
+		}
+	}
+	p.complete()
+	return nil
+}
+
+// complete makes p.wish, a template, what a new file's layout begins with.
+func (p *layoutPlan) complete() {
+	p.fitData()
+	p.wish.Inherit()
+	p.wish.Number()
+}
+
+// fitData cuts the component on the MDT of p.wish, a new file's template, down to what the MDT keeps at present. The bytes that it loses
+// go to OSTs.
+func (p *layoutPlan) fitData() {
+	if p.wish.OnMDT() == 0 {
+		return
+	}
+	most := p.h.policy.stripeBytes.Load()
+	if !p.x.Features().Has(wire.FeatureData) || p.h.short(p.now) {
+		most = 0
+	}
+	if p.wish.LimitOnMDT(most); most > 0 {
+		p.wish.Components[0].Flags |= layout.FlagInit
+	}
+}
+
+// defaultOf is what new inodes in a folder follow: its own default, or the root folder's, or the built-in one.
+func (p *layoutPlan) defaultOf(folder *record.Inode) []byte {
+	if b := folder.DefaultLayout; len(b) > 0 {
+		return b
+	}
+	if b := p.h.rootDef.Load(); b != nil {
+		return *b
+	}
+	return p.h.o.Layout
+}
+
+// checkWish refuses a template that somebody asks for, in p.wish. A pool that is not there is an error to who names it; one that goes later is
+// none to the files that follow a folder's default, nor to a replay.
+func (p *layoutPlan) checkWish() error {
+	if err := checkTemplate(&p.wish); err != nil || p.again.on {
+		return err
+	}
+	if p.wish.OnMDT() > 0 && !p.x.Features().Has(wire.FeatureData) {
+		return errOldClient
+	}
+	return p.h.o.Objects.CheckPools(&p.wish)
+}
+
+// checkTemplate refuses a peer's template that holds objects or asks for what is not there yet.
+func checkTemplate(l *layout.Layout) error {
+	for i := range l.Components {
+		c := &l.Components[i]
+		if len(c.Stripes) > 0 {
+			return status.Errorf(status.Invalid, "mdt: a layout template with objects")
+		}
+		if bad := c.Flags &^ (layout.FlagsOfUsers | layout.FlagExtension); bad != 0 {
+			return status.Errorf(status.NotSupport, "mdt: a layout template with component flags %#x", uint32(bad))
+		}
+	}
+	return nil
+}
+
+// first returns a new file's layout with its objects, or the default layout that a new directory was asked to have.
+func (p *layoutPlan) first(n *record.Inode, template []byte, objects *osp.Allocation) ([]byte, error) {
+	switch {
+	case n.IsFile():
+		return p.fill(objects, nil)
+	case !n.IsDir() || len(template) == 0:
+		return nil, nil
+	}
+	if err := p.wish.Decode(template); err != nil {
+		return nil, err
+	}
+	return template, p.checkWish()
+}
+
+// fill returns the layout that has the reserved objects, after adjust if that is not nil, and counts the objects as used. A replay gets
+// exactly the layout of its first run.
+func (p *layoutPlan) fill(objects *osp.Allocation, adjust func(*layout.Layout)) ([]byte, error) {
+	if !p.again.on {
+		if objects.Fill(&p.tmpl, p.txn.Tx, p.txn.Env); adjust != nil {
+			adjust(&p.tmpl)
+		}
+	} else if err := p.tmpl.Decode(p.again.entry.Layout); err != nil {
+		return nil, fmt.Errorf("mdt: %w: the layout of a replay: %w", status.Protocol, err)
+	} else if err := p.h.o.Objects.Replay(p.txn.Tx, p.txn.Env, &p.tmpl); err != nil {
+		return nil, err
+	}
+	return p.txn.EncodeLayout(&p.tmpl), nil
+}
+
+// reserveFirst reserves the objects of a new layout, p.wish. explicit says that the request has brought the template, rather than inherited it.
+func (p *layoutPlan) reserveFirst(f fid.FID, explicit bool) (*osp.Allocation, error) {
 	const first layout.Places = 1
-	objects, err := o.reserveAsWished(first, f, true)
+	objects, err := p.reserveAsWished(first, f, true)
 	if !explicit && errors.Is(err, osp.ErrDeactivated) {
-		forgetNamedOSTs(&o.wish, first)
-		return o.reserveAsWished(first, f, true)
+		forgetNamedOSTs(&p.wish, first)
+		return p.reserveAsWished(first, f, true)
 	}
 	return objects, err
 }
 
-// reserveMissing reserves the objects of those components of o.wish that a write has reached.
-func (o *op) reserveMissing(places layout.Places, f fid.FID) (*osp.Allocation, error) {
-	objects, err := o.reserveAsWished(places, f, false)
+// reserveMissing reserves the objects of those components of p.wish that a write has reached.
+func (p *layoutPlan) reserveMissing(places layout.Places, f fid.FID) (*osp.Allocation, error) {
+	objects, err := p.reserveAsWished(places, f, false)
 	if errors.Is(err, osp.ErrDeactivated) {
-		forgetNamedOSTs(&o.wish, places)
-		return o.reserveAsWished(places, f, false)
+		forgetNamedOSTs(&p.wish, places)
+		return p.reserveAsWished(places, f, false)
 	}
 	return objects, err
 }
 
 // reserveAsWished asks the OSTs' proxies once. A client that repeats its request by itself is not kept waiting for an absent OST.
-func (o *op) reserveAsWished(places layout.Places, f fid.FID, isNew bool) (*osp.Allocation, error) {
-	ctx, pool := o.h.contextOf(o.c), o.h.o.Objects
-	if trier, ok := pool.(osp.Trier); ok && o.x.Features().Has(wire.FeatureAwaitOST) {
-		return trier.TryInstantiate(ctx, &o.wish, places, f)
+func (p *layoutPlan) reserveAsWished(places layout.Places, f fid.FID, isNew bool) (*osp.Allocation, error) {
+	ctx, pool := p.h.contextOf(p.c), p.h.o.Objects
+	if trier, ok := pool.(osp.Trier); ok && p.x.Features().Has(wire.FeatureAwaitOST) {
+		return trier.TryInstantiate(ctx, &p.wish, places, f)
 	}
 	if isNew {
-		return pool.Allocate(ctx, &o.wish, f)
+		return pool.Allocate(ctx, &p.wish, f)
 	}
-	return pool.Instantiate(ctx, &o.wish, places, f)
+	return pool.Instantiate(ctx, &p.wish, places, f)
 }
 
 // forgetNamedOSTs leaves the choice of OSTs open in some components. Their template was made before an OST that it names was deactivated, and the

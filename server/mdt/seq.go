@@ -85,21 +85,21 @@ func (o *op) newSequences() (fid.Seq, store.Transno, error) {
 
 // claim takes a FID that the client has chosen for a new inode. unclaim gives it back when the operation fails. One that too
 // many younger ones have overtaken is of kind Overtaken: the client takes another.
-func (o *op) claim(f fid.FID) (*seqUse, error) {
-	s := o.xs.sequence(f.Seq)
-	if s == nil {
-		return nil, status.Errorf(status.Protocol, "mdt: %v is in no sequence of %s", f, o.x.Peer)
+func (s *export) claim(f fid.FID, replay bool) (*seqUse, error) {
+	u := s.sequence(f.Seq)
+	if u == nil {
+		return nil, status.Errorf(status.Protocol, "mdt: %v is in no sequence of %s", f, s.peer.Peer)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.use.Behind(f.OID) && !o.again.on {
-		return nil, status.Errorf(status.Overtaken, "mdt: %v of %s lies %d behind its highest", f, o.x.Peer, s.use.High-f.OID)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.use.Behind(f.OID) && !replay {
+		return nil, status.Errorf(status.Overtaken, "mdt: %v of %s lies %d behind its highest", f, s.peer.Peer, u.use.High-f.OID)
 	}
-	if s.use.Has(f.OID) && !s.use.Behind(f.OID) {
-		return nil, status.Errorf(status.Protocol, "mdt: %v of %s was used before", f, o.x.Peer)
+	if u.use.Has(f.OID) && !u.use.Behind(f.OID) {
+		return nil, status.Errorf(status.Protocol, "mdt: %v of %s was used before", f, s.peer.Peer)
 	}
-	s.use.Add(f.OID)
-	return s, nil
+	u.use.Add(f.OID)
+	return u, nil
 }
 
 func (s *seqUse) unclaim(f fid.FID) {

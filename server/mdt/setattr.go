@@ -28,18 +28,20 @@ func (o *op) setattr() error {
 	if err := o.prepare(m.Cancels, valid.Has(attr.ValidSize)); err != nil {
 		return err
 	}
-	o.want, o.writing = o.wants(m.Want, false), valid.Has(attr.ValidSize)
+	o.want, o.writing = o.grants.wants(m.Want, false), valid.Has(attr.ValidSize)
 	n := &o.child
 	bits := setattrBits(valid)
 	if err := o.txn.Get(f, n); err != nil {
 		return err
 	}
-	if err := o.mapOwner(a, valid, n); err != nil {
+	if err := o.guard.mapOwner(a, valid, n); err != nil {
 		return err
 	}
-	defer o.moved()
-	if err := o.room(n, a, valid); err != nil {
-		return err
+	defer o.reserved.moved()
+	if !o.again.on {
+		if err := o.reserved.room(o.ctx(), &o.cred, n, a, valid); err != nil {
+			return err
+		}
 	}
 	bits |= setattrTakes(n, valid)
 	for deadline := (time.Time{}); ; {
@@ -47,15 +49,15 @@ func (o *op) setattr() error {
 			return err
 		}
 		if !o.again.on { // Then it was allowed, maybe to who had it open.
-			rights := mdd.Rights{Writer: valid.Has(attr.ValidKillSuid) && o.isWriter(f), WriteHandle: valid.Has(attr.ValidOpenHandle) && o.canWrite(f, m.Handle),
-				ProjectGID: o.h.projects.Load(), NoTruncate: o.knowsData(n)}
+			rights := mdd.Rights{Writer: valid.Has(attr.ValidKillSuid) && o.h.opens.isWriter(f, o.xs), WriteHandle: valid.Has(attr.ValidOpenHandle) && o.xs.canWrite(f, m.Handle),
+				ProjectGID: o.h.projects.Load(), NoTruncate: o.xs.knowsData(n)}
 			if err := o.txn.MaySetAttr(&o.cred, n, a, valid, &rights); err != nil {
 				return err
 			}
 		}
-		if valid.Has(attr.ValidSize) && o.textBusy(f, record.OTrunc) {
+		if valid.Has(attr.ValidSize) && !o.again.on && o.h.textBusy(o.xs, f, record.OTrunc) {
 			o.unlockOne()
-			if deadline, err = o.awaitText(f, record.OTrunc, deadline); err != nil {
+			if deadline, err = o.h.awaitText(o.ctx(), o.xs, f, record.OTrunc, deadline); err != nil {
 				return err
 			}
 			continue
@@ -72,21 +74,19 @@ func (o *op) setattr() error {
 
 // publishAttrs makes a change that is allowed, under its locks.
 func (o *op) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
-	o.depends(n.Own)
-	if err := o.agree(); err != nil {
+	if err := o.beginAfter(n.Own); err != nil {
 		return err
 	}
-	o.beginTx()
 	if err := o.txn.SetAttr(n, a, valid); err != nil {
 		return err
 	}
 	if valid.Has(attr.ValidSize) && !o.again.on {
 		o.h.opens.addWriter(n.FID, o.xs, 0, n.SetattrGen)
 	}
-	o.settleGrant(n)
+	o.grants.revalidate(n)
 	r := o.entryReply(n)
 	if valid.Has(attr.ValidSize) {
-		o.ticket(r, n.FID, permit.Write)
+		o.guard.ticket(r, n.FID, permit.Write)
 	}
 	return o.commitGranted(r)
 }

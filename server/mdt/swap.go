@@ -49,16 +49,13 @@ func (o *op) swapLayouts() error {
 		return err
 	}
 	if !o.again.on {
-		if err := o.writtenBack(m.Check, m.Version); err != nil {
+		if err := o.layouts.writtenBack(o.ctx(), &o.child, &o.to, m.Check, m.Version); err != nil {
 			return err
 		}
 	}
-	o.depends(o.child.Own)
-	o.depends(o.to.Own)
-	if err := o.agree(); err != nil {
+	if err := o.beginAfter(o.child.Own, o.to.Own); err != nil {
 		return err
 	}
-	o.beginTx()
 	err = o.txn.SwapLayouts(&o.child, &o.to)
 	// A writer of either file has counted bytes that are the other one's now, so its reports are not the whole truth.
 	o.h.opens.taint(f)
@@ -66,7 +63,7 @@ func (o *op) swapLayouts() error {
 	if err != nil {
 		return err
 	}
-	o.settleGrant(&o.child)
+	o.grants.revalidate(&o.child)
 	if err := o.commitGranted(o.entryReply(&o.child)); err != nil {
 		return err
 	}
@@ -84,9 +81,9 @@ func (o *op) maySwap(a, b *record.Inode) error {
 			return status.Invalid
 		case n.Flags&(attr.FlagAppend|attr.FlagImmutable) != 0:
 			return status.Perm
-		case !o.again.on && o.policy.Confined() && o.xs.holds(n.FID)&permit.Read == 0 && !record.IsOwner(&o.cred, n) && record.Permission(&o.cred, n, record.Read) != nil:
+		case !o.again.on && o.guard.policy.Confined() && o.xs.holds(n.FID)&permit.Read == 0 && !record.IsOwner(&o.cred, n) && record.Permission(&o.cred, n, record.Read) != nil:
 			return status.Access // Its bytes could be read in the other file.
-		case o.again.on || o.isWriter(n.FID):
+		case o.again.on || o.h.opens.isWriter(n.FID, o.xs):
 			continue
 		}
 		if err := record.Permission(&o.cred, n, record.Write); err != nil {
@@ -105,27 +102,27 @@ const versionWait = 10 * time.Second
 // writtenBack has the OSTs call in what clients have written to either file and not sent yet: who had an OST away gave LAYOUT back with such data, and who lost
 // it with an earlier start of this target was not asked. With check it refuses to go on when the first file's data is not of the version that its client has seen.
 // Only this operation asks OSTs while it has a lock: the answer counts as long as nobody can write.
-func (o *op) writtenBack(check bool, version uint64) error {
-	now, err := o.dataVersion(&o.child)
+func (p *layoutPlan) writtenBack(ctx context.Context, a, b *record.Inode, check bool, version uint64) error {
+	now, err := p.dataVersion(ctx, a)
 	if err != nil {
 		return err
 	}
 	if check && now != version {
-		return status.Errorf(status.Again, "mdt: %v was written meanwhile: its data version is %d, not %d", o.child.FID, now, version)
+		return status.Errorf(status.Again, "mdt: %v was written meanwhile: its data version is %d, not %d", a.FID, now, version)
 	}
-	_, err = o.dataVersion(&o.to)
+	_, err = p.dataVersion(ctx, b)
 	return err
 }
 
 // dataVersion asks the OSTs for the data version of a file, and adds that of its bytes here.
-func (o *op) dataVersion(n *record.Inode) (uint64, error) {
-	if err := n.DecodeLayout(&o.tmpl); err != nil {
+func (p *layoutPlan) dataVersion(ctx context.Context, n *record.Inode) (uint64, error) {
+	if err := n.DecodeLayout(&p.tmpl); err != nil {
 		return 0, err
 	}
-	o.e.WillWait()
-	ctx, cancel := context.WithTimeout(o.ctx(), versionWait)
+	p.txn.Env.WillWait()
+	ctx, cancel := context.WithTimeout(ctx, versionWait)
 	defer cancel()
-	now, err := o.h.o.Objects.Version(ctx, &o.tmpl)
+	now, err := p.h.o.Objects.Version(ctx, &p.tmpl)
 	if err != nil {
 		return 0, fmt.Errorf("mdt: data version of %v: %w", n.FID, err)
 	}

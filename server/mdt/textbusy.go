@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -80,20 +81,17 @@ func (t *openTable) writtenElsewhere(f fid.FID, x *export) bool {
 	return false
 }
 
-// textBusy reports whether another client's handle is in the way of an open with these flags. A replay was allowed when it ran first.
-func (o *op) textBusy(f fid.FID, flags uint32) bool {
-	switch {
-	case o.again.on:
-		return false
-	case record.Writes(flags) || flags&record.OTrunc != 0:
-		return o.h.programs.runsElsewhere(f, o.xs)
+// textBusy reports whether another client's handle is in the way of an open with these flags. A replay does not ask: it was allowed when it ran first.
+func (h *Handler) textBusy(xs *export, f fid.FID, flags uint32) bool {
+	if record.Writes(flags) || flags&record.OTrunc != 0 {
+		return h.programs.runsElsewhere(f, xs)
 	}
-	return executes(flags) && o.h.opens.writtenElsewhere(f, o.xs)
+	return executes(flags) && h.opens.writtenElsewhere(f, xs)
 }
 
 // awaitText waits until textBusy is false, and returns status.TextBusy if that is not so by the deadline. A zero deadline is set to closeWait from now.
 // Precondition: no lock is held, since a close needs OPEN.
-func (o *op) awaitText(f fid.FID, flags uint32, deadline time.Time) (time.Time, error) {
+func (h *Handler) awaitText(ctx context.Context, xs *export, f fid.FID, flags uint32, deadline time.Time) (time.Time, error) {
 	if deadline.IsZero() {
 		deadline = time.Now().Add(closeWait)
 	}
@@ -102,10 +100,10 @@ func (o *op) awaitText(f fid.FID, flags uint32, deadline time.Time) (time.Time, 
 	for time.Now().Before(deadline) {
 		select {
 		case <-poll.C:
-		case <-o.ctx().Done():
-			return deadline, o.ctx().Err()
+		case <-ctx.Done():
+			return deadline, ctx.Err()
 		}
-		if !o.textBusy(f, flags) {
+		if !h.textBusy(xs, f, flags) {
 			return deadline, nil
 		}
 	}

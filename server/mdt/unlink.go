@@ -23,14 +23,7 @@ func (o *op) unlink() error {
 	if err := o.prepare(m.Cancels, true); err != nil {
 		return err
 	}
-	for {
-		again, err := o.tryUnlink(m, parent)
-		if err != nil || !again {
-			return err
-		}
-		o.locks.release()
-		o.h.stats.restarts.Inc()
-	}
+	return o.retry(func() (bool, error) { return o.tryUnlink(m, parent) })
 }
 
 // victim finds what a name to remove leads to and checks that the caller may remove it.
@@ -93,26 +86,29 @@ func lostName(n *record.Inode) ldlm.Bits {
 	return takenName
 }
 
-// goneBehind decides after a Stale without locks whether a folder itself is gone (then that is the answer) or the name's
+// goneBehind decides after a Stale without locks whether one of the folders is gone (then that is the answer) or a name's
 // inode went between reading the entry and itself (then the operation starts over).
-func (o *op) goneBehind(folder fid.FID) (again bool, err error) {
-	err = o.txn.Get(folder, &o.folder)
-	return err == nil, err
+func (o *op) goneBehind(folders ...fid.FID) (again bool, err error) {
+	for _, f := range folders {
+		if err := o.txn.Get(f, &o.folder); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // publishUnlink removes the entry d of o.folder that leads to o.child.
 func (o *op) publishUnlink(d *record.Dirent) error {
 	folder, n := &o.folder, &o.child
-	o.depends(folder.Own)
-	o.depends(d.Stamp)
-	o.depends(n.Own)
+	o.deps.add(folder.Own)
+	o.deps.add(d.Stamp)
+	o.deps.add(n.Own)
 	if n.IsDir() {
-		o.depends(n.Content)
+		o.deps.add(n.Content)
 	}
-	if err := o.agree(); err != nil {
+	if err := o.beginAfter(); err != nil {
 		return err
 	}
-	o.beginTx()
 	if err := o.txn.Unlink(folder, n, d, o.mayBeOpen(n.FID)); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"context"
+	"slices"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/status"
@@ -42,10 +43,56 @@ type move struct {
 	bytes, here int64
 }
 
+// reservations is the space that one request has reserved with the quota master.
+type reservations struct {
+	h      *Handler
+	moves  []move // what the quota master has allowed
+	needed []move // what it has yet to allow for the data of reports
+}
+
+// needs notes that the limits of an owner have to allow so many bytes more.
+func (r *reservations) needs(owner *quota.Accounts, bytes int64) {
+	if r.h.ns.Accounting.Off() {
+		return
+	}
+	for _, a := range owner.Of {
+		if !r.h.hasLimit(a) {
+			continue
+		}
+		if i := slices.IndexFunc(r.needed, func(m move) bool { return m.id == a.ID }); i >= 0 {
+			r.needed[i].here += bytes
+		} else {
+			r.needed = append(r.needed, move{id: a.ID, here: bytes})
+		}
+	}
+}
+
+// allow asks the quota master for what is needed and was not allowed yet. That may wait, so the locks go first: again says that the
+// operation has to begin anew. moved follows in any case.
+func (r *reservations) allow(ctx context.Context, locks *lockSet) (again bool, err error) {
+	for _, need := range r.needed {
+		for _, m := range r.moves {
+			if m.id == need.id {
+				need.here -= m.here
+			}
+		}
+		if need.here <= 0 {
+			continue
+		}
+		locks.release()
+		locks.e.WillWait()
+		if err := r.h.o.Limits.Move(ctx, need.id, need.here, false); err != nil {
+			return false, err
+		}
+		r.moves, again = append(r.moves, need), true
+	}
+	return again, nil
+}
+
 // room tells the quota master which ids get a file's space, and refuses a change by who is not root where one has no room for it. It may wait,
 // so it comes before any lock; moved follows in any case.
-func (o *op) room(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
-	if o.h.o.Limits == nil || o.h.ns.Accounting.Off() || o.again.on || n.AllBlocks() == 0 {
+func (r *reservations) room(ctx context.Context, who *attr.Cred, n *record.Inode, a *attr.Attr, valid attr.Valid) error {
+	if r.h.o.Limits == nil || r.h.ns.Accounting.Off() || n.AllBlocks() == 0 {
 		return nil
 	}
 	for _, c := range [...]struct {
@@ -57,21 +104,21 @@ func (o *op) room(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
 			continue
 		}
 		m := move{quota.ID{Kind: c.kind, Num: c.now}, int64(n.Blocks) * 512, n.Space()}
-		if err := o.h.o.Limits.Move(o.ctx(), m.id, m.bytes+m.here, o.cred.Can(attr.CapsQuota)); err != nil {
+		if err := r.h.o.Limits.Move(ctx, m.id, m.bytes+m.here, who.Can(attr.CapsQuota)); err != nil {
 			return err
 		}
-		o.moves = append(o.moves, m)
+		r.moves = append(r.moves, m)
 	}
 	return nil
 }
 
 // moved ends what room or allow began.
-func (o *op) moved() {
-	for _, m := range o.moves {
-		o.h.o.Limits.Moved(m.id, m.bytes)
-		o.h.o.Limits.Charged(m.id, m.here)
+func (r *reservations) moved() {
+	for _, m := range r.moves {
+		r.h.o.Limits.Moved(m.id, m.bytes)
+		r.h.o.Limits.Charged(m.id, m.here)
 	}
-	o.moves = o.moves[:0]
+	r.moves = r.moves[:0]
 }
 
 // errNoLimits is the answer of an MDT without a quota master.
@@ -89,7 +136,7 @@ func (o *op) quotactl() error {
 	o.e.WillWait()
 	r := &o.rep.quotactl
 	r.Reset()
-	if err := o.askMaster(m, r); err != nil {
+	if err := o.guard.askMaster(o.ctx(), &o.cred, m, r); err != nil {
 		return err
 	}
 	o.c.Reply = r

@@ -15,7 +15,7 @@ func (o *op) getxattr() error {
 		return err
 	}
 	n := &o.child
-	if err := o.read(f, n, o.wants(m.Want, false)); err != nil {
+	if err := o.read(f, n, o.grants.wants(m.Want, false)); err != nil {
 		return err
 	}
 	k, err := record.ClassOf(m.Name)
@@ -30,7 +30,7 @@ func (o *op) getxattr() error {
 		return err
 	}
 	if k.IsACL() {
-		value = o.showACL(value)
+		value = o.guard.showACL(value)
 	}
 	o.xattrReply(value)
 	return nil
@@ -38,7 +38,7 @@ func (o *op) getxattr() error {
 
 func (o *op) xattrReply(value []byte) {
 	r := &o.rep.xattr
-	r.Value, r.Attr, r.Locks, r.Recovery = value, nil, o.grants(), nil
+	r.Value, r.Attr, r.Locks, r.Recovery = value, nil, o.grants.list(), nil
 	o.c.Reply = r
 }
 
@@ -49,7 +49,7 @@ func (o *op) listxattr() error {
 	if err != nil {
 		return err
 	}
-	if err := o.read(f, &o.child, o.wants(m.Want, false)); err != nil {
+	if err := o.read(f, &o.child, o.grants.wants(m.Want, false)); err != nil {
 		return err
 	}
 	list, err := o.txn.ListXattrs(&o.cred, &o.child)
@@ -94,17 +94,17 @@ func (o *op) changeXattr() error {
 	o.beginTx()
 	if removes {
 		err = o.txn.RemoveXattr(n, k, m.Name)
-	} else if err = o.takeACL(k, m.Value); err == nil {
+	} else if err = o.guard.takeACL(k, m.Value); err == nil {
 		err = o.txn.SetXattr(n, k, m.Name, m.Value, m.Flags)
 	}
 	if err != nil {
 		return err
 	}
-	o.depends(n.Own)
+	o.deps.add(n.Own)
 	if k == record.ClassDefaultACL {
-		o.depends(n.Content)
+		o.deps.add(n.Content)
 	}
-	if err := o.agree(); err != nil {
+	if err := o.deps.agree(); err != nil {
 		return err
 	}
 	o.txn.PutXattrs(n, m.Name)
