@@ -55,41 +55,53 @@ func (h *Handler) Browse(path string, after uint64, count int) (*Browsed, error)
 	if !b.IsDir() {
 		return b, nil
 	}
-	return b, browseEntries(t, b, after, count)
+	if err := browseEntries(t, b, after, count); err != nil {
+		return b, fmt.Errorf("mdt: entries of %v: %w", b.FID, err)
+	}
+	return b, nil
 }
 
 // browseEntries adds entries behind a place.
 func browseEntries(t *mdd.Txn, b *Browsed, after uint64, count int) error {
-	from, to := record.AppendDirentKey(nil, b.FID, max(after+1, record.FirstCookie)), record.AppendDirentKey(nil, b.FID, record.CookieLimit)
-	var bad error
-	err := t.NS.KV.Scan(t.Env, t.NS.Tables.Dirent, from, to, func(k, v []byte) bool {
-		var e Entry
-		if e, bad = DecodeEntry(k, v); bad != nil {
-			return false
+	var batch mdd.Batch
+	var n record.Inode
+	for {
+		entries, err := t.ReadDir(&batch, b.FID, max(after+1, record.FirstCookie), record.CookieLimit)
+		for _, d := range entries {
+			if len(b.Below) == count {
+				b.Next = after
+				return nil
+			}
+			e := BrowsedEntry{Entry: entryOf(b.FID, &d)}
+			if t.Get(d.Child, &n) == nil {
+				e.Attr = n.Attr
+				e.Attr.Blocks = n.AllBlocks()
+			}
+			b.Below, after = append(b.Below, e), d.Cookie
 		}
-		switch {
-		case e.Name == "":
-		case len(b.Below) == count:
-			b.Next = b.Below[count-1].Cookie
-			return false
-		default:
-			b.Below = append(b.Below, BrowsedEntry{Entry: e})
+		if err != nil || len(entries) < mdd.BatchSize {
+			return err
 		}
-		return true
-	})
-	if err == nil {
-		err = bad
 	}
-	if err != nil {
-		return fmt.Errorf("mdt: entries of %v: %w", b.FID, err)
+}
+
+// Paths returns the paths of an inode from the file system's root, without a leading slash but for the root itself, as far
+// as its names are known: for who shows a FID in this process. It is not bound by permissions, and may wait for the disk.
+func (h *Handler) Paths(f fid.FID) (paths []string, err error) {
+	if f == rootFID {
+		return []string{"/"}, nil
 	}
 	var n record.Inode
-	for i := range b.Below {
-		e := &b.Below[i]
-		if t.Get(e.Child, &n) == nil {
-			e.Attr = n.Attr
-			e.Attr.Blocks = n.AllBlocks()
-		}
+	var found [][]byte
+	t := h.ns.NewTxn()
+	if err = t.Get(f, &n); err == nil {
+		found, err = t.Paths(&attr.Cred{}, n.Links, rootFID, 0)
 	}
-	return nil
+	for _, p := range found {
+		paths = append(paths, string(p))
+	}
+	if err != nil {
+		err = fmt.Errorf("mdt: paths of %v: %w", f, err)
+	}
+	return paths, err
 }

@@ -54,11 +54,7 @@ func (h *Handler) registerSharing() {
 	s := &h.sharing
 	s.dev = h.dev
 	s.level.Store(shareWrites)
-	s.stats = shareStats{&stats.Counter{}, &stats.Counter{}, &stats.Histogram{}}
-	r := h.o.Stats
-	if r == nil {
-		return
-	}
+	r := h.registry
 	base, of := "mdt."+h.o.Name, stats.Label{Name: "target", Value: h.o.Name}
 	s.stats.forced = r.Counter(base+".async_commit_count", "Commits started because an operation depended on another client's change.",
 		stats.Metric("strake_commit_on_share_forced_total"), of)

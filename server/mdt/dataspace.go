@@ -41,10 +41,7 @@ func (h *Handler) startDataPolicy() error {
 	p.stripeBytes.Store(layout.MaxOnMDT)
 	p.thresholdBytes.Store(min(s.Total/10, thresholdMax))
 	p.availBytes.Store(s.Avail)
-	r, base := h.o.Stats, "lod."+stats.Element(h.o.Name)+"-mdtlov."
-	if r == nil {
-		return nil
-	}
+	r, base := h.registry, "lod."+stats.Element(h.o.Name)+"-mdtlov."
 	r.Param(base+"dom_stripesize", "The most bytes of a new file that stay on the MDT: a multiple of 64K up to 1M; 0: none.",
 		func() string { return strconv.FormatUint(p.stripeBytes.Load(), 10) }, p.setStripe)
 	r.Param(base+"dom_threshold_free_mb", "Free space of the MDT, in MiB, below which new files keep no bytes on it.",

@@ -57,7 +57,7 @@ func (d *dependencies) begin(h *Handler, c *rpc.Call, client uint64) {
 // add declares that the operation rests on what s stamped.
 // Precondition: what is stamped is locked, so that it stays until the operation is published.
 func (d *dependencies) add(s record.Stamp) {
-	if !d.h.controls.untracked.On() {
+	if !d.h.untracked.On() {
 		d.list = append(d.list, s)
 	}
 }
@@ -65,7 +65,7 @@ func (d *dependencies) add(s record.Stamp) {
 // absent declares that the operation rests on a name not being there; s is where it would go. In the list that is the zero
 // stamp: a replay finds the name absent or not, whoever took it away. For commit on share it is the name's removal.
 func (d *dependencies) absent(folder fid.FID, s *mdd.Slot) {
-	if d.h.controls.untracked.On() {
+	if d.h.untracked.On() {
 		return
 	}
 	d.add(record.Stamp{})
@@ -92,7 +92,7 @@ func (d *dependencies) agree() error {
 	if d.again.on {
 		return d.same()
 	}
-	if d.h.sharing.level.Load() == shareNothing || d.c == nil || d.h.controls.untracked.On() {
+	if d.h.sharing.level.Load() == shareNothing || d.c == nil || d.h.untracked.On() {
 		return nil
 	}
 	need, committed := d.beyond, d.h.dev.Committed()

@@ -85,15 +85,7 @@ func (o *op) getattr() error {
 
 // readlink answers with a symlink's target.
 func (o *op) readlink() error {
-	m := &o.req.getattr
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	f, err := o.fid(m.Seq, m.Oid)
-	if err != nil {
-		return err
-	}
-	if err := o.txn.Get(f, &o.child); err != nil {
+	if err := o.decodeInode(); err != nil {
 		return err
 	}
 	if o.child.Type() != attr.TypeLink {

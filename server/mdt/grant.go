@@ -224,19 +224,17 @@ func (h *Handler) startLocks() error {
 		Recovering: func() bool { return h.target.Recovering() },
 	})
 	h.ctimeAge.Store(int64(ctimeAgeLimit))
-	if r := h.o.Stats; r != nil {
-		r.Param("ldlm.namespaces."+stats.Element(Namespace(h.o.Name))+".ctime_age_limit",
-			"Seconds that a folder must have been left alone by others until a client may cache its entries, 0 to 3600.",
-			func() string { return strconv.FormatInt(h.ctimeAge.Load()/int64(time.Second), 10) },
-			func(text string) error {
-				n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 12)
-				if err != nil || n > 3600 {
-					return fmt.Errorf("mdt: ctime_age_limit is a number of seconds from 0 to 3600, not %q", text)
-				}
-				h.ctimeAge.Store(int64(n) * int64(time.Second))
-				return nil
-			})
-	}
+	h.registry.Param("ldlm.namespaces."+stats.Element(Namespace(h.o.Name))+".ctime_age_limit",
+		"Seconds that a folder must have been left alone by others until a client may cache its entries, 0 to 3600.",
+		func() string { return strconv.FormatInt(h.ctimeAge.Load()/int64(time.Second), 10) },
+		func(text string) error {
+			n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 12)
+			if err != nil || n > 3600 {
+				return fmt.Errorf("mdt: ctime_age_limit is a number of seconds from 0 to 3600, not %q", text)
+			}
+			h.ctimeAge.Store(int64(n) * int64(time.Second))
+			return nil
+		})
 	return nil
 }
 

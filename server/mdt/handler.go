@@ -143,18 +143,18 @@ type handlerStats struct {
 
 // Handler is a metadata target: what its requests mean. It implements target.Handler.
 type Handler struct {
-	o        Options
-	dev      store.Device
-	tables   Tables
-	ns       *mdd.Namespace
-	target   *target.Target
-	ldlm     *lockd.Server
-	users    folderUsers
-	usage    *quota.Book
-	controls controls
-	policy   dataPolicy
-	limited  quota.Enabled
-	projects atomic.Int64 // who may change a file's project: projectsOfAll, or the members of this group
+	o         Options
+	dev       store.Device
+	tables    Tables
+	ns        *mdd.Namespace
+	target    *target.Target
+	ldlm      *lockd.Server
+	users     folderUsers
+	usage     *quota.Book
+	untracked *stats.Control // for `strake bench seeds`: operations declare no dependencies; nil without fault injection
+	policy    dataPolicy
+	limited   quota.Enabled
+	projects  atomic.Int64 // who may change a file's project: projectsOfAll, or the members of this group
 	// life is what operations without a call wait in.
 	life     context.Context
 	endLife  context.CancelFunc
@@ -167,6 +167,7 @@ type Handler struct {
 	mending  mending
 	guarding guarding
 	stats    handlerStats
+	registry *stats.Registry // o.Stats, or one that nobody reads
 	jobs     *jobstats.Table
 	log      *slog.Logger
 	// inspector answers tools.
@@ -195,7 +196,7 @@ func New(o Options) (*Handler, error) {
 	}
 	h := &Handler{
 		o: o, dev: o.Device, tables: o.Tables, ns: ns, opens: newOpenTable(),
-		log: o.Log, contextOf: (*rpc.Call).Context, restored: map[[16]byte][]*seqUse{},
+		log: o.Log, registry: cmp.Or(o.Stats, stats.NewRegistry()), contextOf: (*rpc.Call).Context, restored: map[[16]byte][]*seqUse{},
 	}
 	h.usage = cmp.Or(o.Usage, ns.Usage)
 	ns.Usage, ns.Objects = h.usage, objectLog{o.Objects}
@@ -257,7 +258,7 @@ func (h *Handler) start() error {
 		return err
 	}
 	h.ns.Changelog = h.changes
-	h.changes.RegisterParams(h.o.Stats)
+	h.changes.RegisterParams(h.registry)
 	if err := h.makeRoot(); err != nil {
 		return err
 	}
@@ -282,33 +283,28 @@ func (h *Handler) Close(ctx context.Context) error {
 }
 
 func (h *Handler) registerStats() {
+	s, r, base := &h.stats, h.registry, "mdt."+h.o.Name
 	h.jobs = jobstats.New(jobOps())
 	if h.o.Stats != nil {
-		h.jobs.Register(h.o.Stats, "mdt."+h.o.Name, "mdt", h.o.Name)
+		h.jobs.Register(r, base, "mdt", h.o.Name)
 	}
-	s := &h.stats
-	s.restarts, s.granted, s.takenBack = &stats.Counter{}, &stats.Counter{}, &stats.Counter{}
-	s.opens, s.vbrRefused = &stats.Gauge{}, &stats.Counter{}
-	s.readBytes, s.writeBytes = &stats.Counter{}, &stats.Counter{}
-	if r := h.o.Stats; r != nil {
-		base := "mdt." + h.o.Name
-		s.readBytes = r.Counter(base+".read_bytes", "Bytes of files read from the MDT.")
-		s.writeBytes = r.Counter(base+".write_bytes", "Bytes of files written to the MDT.")
-		h.ns.HashRunsFull = r.Counter(base+".hash_runs_full", "Creates refused because 128 names of a folder have one hash.")
-		s.restarts = r.Counter(base+".lock_restarts", "Operations that looked their names up again after locking.")
-		s.granted = r.Counter(base+".locks_granted", "Locks that went with answers to requests.")
-		s.takenBack = r.Counter(base+".locks_taken_back", "Locks granted with an answer that did not come to be, or was lost.")
-		s.vbrRefused = r.Counter(base+".vbr_refused", "Replays refused because what they rest on is not what it was.")
-		s.opens = r.Gauge(base+".open_files", "Inodes that a client has open.")
-		r.Table(base+".open_files", "Inodes that a client has open or writes.", h.opens.tableStats)
-		h.ns.Orphans = r.Gauge(base+".orphans", "Inodes without a name that live until their last close.")
+	s.readBytes = r.Counter(base+".read_bytes", "Bytes of files read from the MDT.")
+	s.writeBytes = r.Counter(base+".write_bytes", "Bytes of files written to the MDT.")
+	h.ns.HashRunsFull = r.Counter(base+".hash_runs_full", "Creates refused because 128 names of a folder have one hash.")
+	s.restarts = r.Counter(base+".lock_restarts", "Operations that looked their names up again after locking.")
+	s.granted = r.Counter(base+".locks_granted", "Locks that went with answers to requests.")
+	s.takenBack = r.Counter(base+".locks_taken_back", "Locks granted with an answer that did not come to be, or was lost.")
+	s.vbrRefused = r.Counter(base+".vbr_refused", "Replays refused because what they rest on is not what it was.")
+	s.opens = r.Gauge(base+".open_files", "Inodes that a client has open.")
+	r.Table(base+".open_files", "Inodes that a client has open or writes.", h.opens.tableStats)
+	h.ns.Orphans = r.Gauge(base+".orphans", "Inodes without a name that live until their last close.")
+	if h.o.SwitchAccounting {
+		h.ns.Accounting.Register(r, base+".quota_accounting")
 	}
+	h.ns.LateAttrs = r.Control(base+".control_late_attributes", "a new inode is put bare, and its attributes are set afterwards.", nil)
+	h.untracked = r.Control(base+".control_no_dependencies", "operations declare no dependencies, so that recovery is unsafe.", nil)
 	h.maxOpens.init(&h.o)
 	h.registerSharing()
-	h.registerControls()
-	if h.o.SwitchAccounting && h.o.Stats != nil {
-		h.ns.Accounting.Register(h.o.Stats, "mdt."+h.o.Name+".quota_accounting")
-	}
 	h.registerSpace()
 	h.registerProjects()
 	h.registerGuarding()

@@ -106,7 +106,11 @@ func DecodeEntry(k, v []byte) (Entry, error) {
 		return Entry{}, err
 	}
 	folder, err := fid.FromKey(k)
-	return Entry{folder, d.Child, string(d.Name), d.Cookie, d.Kind, d.Run, Stamp(d.Stamp)}, err
+	return entryOf(folder, &d), err
+}
+
+func entryOf(folder fid.FID, d *record.Dirent) Entry {
+	return Entry{folder, d.Child, string(d.Name), d.Cookie, d.Kind, d.Run, Stamp(d.Stamp)}
 }
 
 // EntryKey is where the entries of a folder begin.

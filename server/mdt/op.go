@@ -122,7 +122,6 @@ func opOf(e *env.Env) *op {
 		o = &op{dots: [2]byte{'.', '.'}}
 		o.deps.again, o.grants.again, o.guard.again, o.layouts.again = &o.again, &o.again, &o.again, &o.again
 		o.guard.txn, o.layouts.txn = &o.txn, &o.txn
-		o.list.init()
 		e.SetState(env.LayerMDT, o)
 	}
 	return o
@@ -189,6 +188,19 @@ func (o *op) decodeFor(m inodeRequest) (fid.FID, error) {
 		return fid.FID{}, err
 	}
 	return o.fid(m.GetSeq(), m.GetOid())
+}
+
+// decodeInode reads a GetattrRequest, and the inode that it addresses into o.child. It takes no caller: who has the FID has looked it up.
+func (o *op) decodeInode() error {
+	m := &o.req.getattr
+	if err := o.decode(m); err != nil {
+		return err
+	}
+	f, err := o.fid(m.Seq, m.Oid)
+	if err != nil {
+		return err
+	}
+	return o.txn.Get(f, &o.child)
 }
 
 // prepare does what comes before the first lock of a change: it cancels the locks that the client gives up, and throttles.

@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -111,14 +112,19 @@ func (t *openTable) close(f fid.FID) (left int) {
 }
 
 // count is the number of opens.
-func (t *openTable) count(f fid.FID) int {
+func (t *openTable) count(f fid.FID) (handles int) {
+	t.peek(f, func(v *openFile) { handles = v.handles })
+	return handles
+}
+
+// peek runs fn on f's entry, if there is one.
+func (t *openTable) peek(f fid.FID, fn func(*openFile)) {
 	s := t.shard(f)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if v := s.files[f]; v != nil {
-		return v.handles
+		fn(v)
 	}
-	return 0
 }
 
 // find gives x's place among the writers, nil if it is none.
@@ -180,12 +186,7 @@ func (t *openTable) swapped(s record.Stamp, files ...fid.FID) {
 
 // sized notes that one of f's writers has said a size, and blocks as of blocksAt, if it has any still.
 func (t *openTable) sized(f fid.FID, blocksAt uint64) {
-	s := t.shard(f)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if v := s.files[f]; v != nil {
-		v.reported, v.blocksAt = true, max(v.blocksAt, blocksAt)
-	}
+	t.peek(f, func(v *openFile) { v.reported, v.blocksAt = true, max(v.blocksAt, blocksAt) })
 }
 
 // closeWrite counts a handle open for write less. The client stays a writer until it reports.
@@ -198,7 +199,7 @@ func (t *openTable) closeWrite(f fid.FID, x *export) {
 }
 
 func (v *openFile) standing(x *export) mdd.Standing {
-	if v == nil || v.find(x) == nil {
+	if v.find(x) == nil {
 		return mdd.Standing{}
 	}
 	return mdd.Standing{Writer: true, Whole: !v.tainted && !(v.several && v.cut), Several: v.several, Reported: v.reported,
@@ -206,11 +207,9 @@ func (v *openFile) standing(x *export) mdd.Standing {
 }
 
 // standing is x's part in f.
-func (t *openTable) standing(f fid.FID, x *export) mdd.Standing {
-	s := t.shard(f)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.files[f].standing(x)
+func (t *openTable) standing(f fid.FID, x *export) (st mdd.Standing) {
+	t.peek(f, func(v *openFile) { st = v.standing(x) })
+	return st
 }
 
 // doneWriter takes x off the writers of f, on a report that follows generation gen, unless it has become one again since.
@@ -241,27 +240,16 @@ func (t *openTable) evictWriter(f fid.FID, x *export) {
 }
 
 func (v *openFile) remove(x *export) {
-	for i := range v.writers {
-		if v.writers[i].x == x {
-			last := len(v.writers) - 1
-			v.writers[i], v.writers[last] = v.writers[last], writer{}
-			v.writers = v.writers[:last]
-			return
-		}
-	}
+	v.writers = slices.DeleteFunc(v.writers, func(w writer) bool { return w.x == x })
 }
 
 // writers reports whether x, and whether anybody else, is a writer of f.
 func (t *openTable) writers(f fid.FID, x *export) (mine, others bool) {
-	s := t.shard(f)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	v := s.files[f]
-	if v == nil {
-		return false, false
-	}
-	mine = v.find(x) != nil
-	return mine, len(v.writers) > 1 || !mine && len(v.writers) > 0
+	t.peek(f, func(v *openFile) {
+		mine = v.find(x) != nil
+		others = len(v.writers) > 1 || !mine && len(v.writers) > 0
+	})
+	return mine, others
 }
 
 // isWriter reports whether the client is a writer of f.

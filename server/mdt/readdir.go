@@ -10,7 +10,9 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // Bounds of one page of a listing.
@@ -18,40 +20,16 @@ const (
 	// readdirMax bounds a reply's bulk, whatever the client asks for; readdirMin fits the longest entry.
 	readdirMax = 1 << 20
 	readdirMin = 4 << 10
-	// scanBatch is how many entries are read before their attributes are.
-	scanBatch = 128
 	// direntMin is the least that an entry takes in a reply.
 	direntMin = 20
 )
 
-// dirScan collects a batch of entries. Its fn is bound once, so that a listing makes no closure.
+// dirScan is the memory of a listing.
 type dirScan struct {
-	fn      func(key, value []byte) bool
-	entries []record.Dirent
-	names   []byte
-	err     error
+	batch mdd.Batch
 	// locks are those granted on the entries, spare are those of them that are not sent.
-	locks [scanBatch]wirepb.LockGrant
+	locks [mdd.BatchSize]wirepb.LockGrant
 	spare []uint64
-}
-
-func (s *dirScan) init() { s.fn = s.visit }
-
-func (s *dirScan) visit(key, value []byte) bool {
-	var d record.Dirent
-	if s.err = d.Decode(key, value); s.err != nil {
-		return false
-	}
-	if len(d.Name) == 0 {
-		return true
-	}
-	// Names are copied: what a scan shows is valid during the call only. A batch's names fit the capacity taken once, so
-	// that the slices handed out before stay where they are.
-	at := len(s.names)
-	s.names = append(s.names, d.Name...)
-	d.Name = s.names[at:]
-	s.entries = append(s.entries, d)
-	return len(s.entries) < scanBatch
 }
 
 // readdir answers with entries behind a cookie, in cookie order, "." and ".." first. An entry's cookie never changes, so
@@ -122,26 +100,17 @@ func (p *page) fillPage(n *record.Inode, cookie uint64) (eof bool, err error) {
 	}
 	next := max(cookie+1, record.FirstCookie)
 	for next < record.CookieLimit {
-		s := &p.o.list
-		s.entries, s.names, s.err = s.entries[:0], s.names[:0], nil
-		if cap(s.names) < scanBatch*attr.NameMax {
-			s.names = make([]byte, 0, scanBatch*attr.NameMax)
-		}
-		from := record.AppendDirentKey(p.o.e.Alloc(record.DirentKeySize)[:0], n.FID, next)
-		to := record.AppendDirentKey(p.o.e.Alloc(record.DirentKeySize)[:0], n.FID, record.CookieLimit)
-		if err := p.o.h.dev.Scan(p.o.e, p.o.h.tables.Dirent, from, to, s.fn); err != nil {
+		entries, err := p.o.txn.ReadDir(&p.o.list.batch, n.FID, next, record.CookieLimit)
+		if err != nil {
 			return false, err
 		}
-		if s.err != nil {
-			return false, s.err
-		}
-		if ok, err := p.addBatch(n.FID, s.entries); err != nil || !ok {
+		if ok, err := p.addBatch(n.FID, entries); err != nil || !ok {
 			return false, err
 		}
-		if len(s.entries) > 0 {
-			next = s.entries[len(s.entries)-1].Cookie + 1
+		if len(entries) > 0 {
+			next = entries[len(entries)-1].Cookie + 1
 		}
-		if len(s.entries) < scanBatch {
+		if len(entries) < mdd.BatchSize {
 			return true, nil
 		}
 		if len(p.b)-p.used < direntMin {
@@ -282,7 +251,7 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 		}
 	}
 	size := m.SizeVT()
-	head := uvarintLen(uint64(size))
+	head := protowire.SizeVarint(uint64(size))
 	if p.used+head+size > len(p.b) {
 		return false, nil
 	}
@@ -309,25 +278,9 @@ func (p *page) attach(m *wirepb.Dirent) {
 	}
 }
 
-func uvarintLen(v uint64) int {
-	n := 1
-	for ; v >= 0x80; v >>= 7 {
-		n++
-	}
-	return n
-}
-
 // parents answers with the names of an inode.
 func (o *op) parents() error {
-	m := &o.req.getattr
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	f, err := o.fid(m.Seq, m.Oid)
-	if err != nil {
-		return err
-	}
-	if err := o.txn.Get(f, &o.child); err != nil {
+	if err := o.decodeInode(); err != nil {
 		return err
 	}
 	o.deps.reads(o.child.Own)
@@ -344,7 +297,7 @@ func (o *op) parents() error {
 			Seq: uint64(l.Dir.Seq), Oid: l.Dir.OID, Name: bytes.Clone(l.Name),
 		})
 	}
-	if o.guard.isTop(f) {
+	if f := o.child.FID; o.guard.isTop(f) {
 		r.Links = append(r.Links, &wirepb.ParentsReply_Link{Seq: uint64(f.Seq), Oid: f.OID})
 	}
 	o.c.Reply = r

@@ -107,39 +107,27 @@ func (o *op) remember() error {
 	}
 	a := &o.again
 	a.on = true
-	var notes []byte
-	var entry *wirepb.EntryReply
-	var err error
+	var first interface {
+		request
+		GetRecovery() []byte
+	}
 	switch o.c.Header.Op {
 	case wire.OpCreate, wire.OpOpen, wire.OpLink, wire.OpSetattr, wire.OpSetLayout, wire.OpLayoutIntent, wire.OpLayoutEdit,
 		wire.OpSwapLayouts:
-		a.entry.ResetVT()
-		err = a.entry.UnmarshalVT(raw)
-		notes, entry = a.entry.Recovery, &a.entry
+		first = &a.entry
 	case wire.OpUnlink:
-		m := &o.rep.unlink
-		m.ResetVT()
-		err = m.UnmarshalVT(raw)
-		notes = m.Recovery
+		first = &o.rep.unlink
 	case wire.OpRename:
-		m := &o.rep.rename
-		m.ResetVT()
-		err = m.UnmarshalVT(raw)
-		notes = m.Recovery
+		first = &o.rep.rename
 	case wire.OpSetxattr, wire.OpRemovexattr:
-		m := &o.rep.xattr
-		m.ResetVT()
-		err = m.UnmarshalVT(raw)
-		notes = m.Recovery
+		first = &o.rep.xattr
 	case wire.OpClose, wire.OpReportSizes:
-		m := &a.report
-		m.ResetVT()
-		err = m.UnmarshalVT(raw)
-		notes = m.Recovery
+		first = &a.report
 	default:
 		return status.Errorf(status.Protocol, "mdt: a replay of %v", o.c.Header.Op)
 	}
-	if err != nil {
+	first.ResetVT()
+	if err := first.UnmarshalVT(raw); err != nil {
 		return fmt.Errorf("mdt: %w: the reply of a replay: %w", status.Protocol, err)
 	}
 	if o.c.Header.Op == wire.OpReportSizes && o.guard.member.Certified() { // The seal covers what the reports say.
@@ -147,7 +135,9 @@ func (o *op) remember() error {
 			return err
 		}
 	}
-	if notes, err = o.guard.unseal(notes, entry, o.req.reports.Reports); err != nil {
+	entry, _ := first.(*wirepb.EntryReply)
+	notes, err := o.guard.unseal(first.GetRecovery(), entry, o.req.reports.Reports)
+	if err != nil {
 		return err
 	}
 	return a.read(notes, &o.now)

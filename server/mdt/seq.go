@@ -6,22 +6,15 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
-	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
-// Sequences of a client, and their use.
-const (
-	// seqBatch is how many sequences one request gets.
-	seqBatch = 1
-	// seqsPerExport bounds those that one client may hold unused parts of; the oldest are given up beyond it.
-	seqsPerExport = 64
-)
+// seqsPerExport bounds the sequences that one client may hold unused parts of; the oldest are given up beyond it.
+const seqsPerExport = 64
 
 // seqUse is a sequence that a client holds.
 type seqUse struct {
@@ -35,52 +28,45 @@ func (o *op) seq() error {
 	if err := o.throttle(false); err != nil {
 		return err
 	}
-	first, n, err := o.newSequences()
+	seq, n, err := o.newSequence()
 	if err != nil {
 		return err
 	}
-	// The sequences are on disk before the answer is even made: no crash can hand them out twice.
+	// The sequence is on disk before the answer is even made: no crash can hand it out twice.
 	if err := o.h.dev.WaitCommitted(o.h.contextOf(o.c), n); err != nil {
 		return fmt.Errorf("mdt: waiting for new sequences to be on disk: %w", err)
 	}
 	o.xs.mu.Lock()
-	for i := range fid.Seq(seqBatch) {
-		o.xs.seqs = append(o.xs.seqs, &seqUse{seq: first + i})
-	}
+	o.xs.seqs = append(o.xs.seqs, &seqUse{seq: seq})
 	o.xs.mu.Unlock()
-	o.rep.seq.First, o.rep.seq.Count = uint64(first), seqBatch
+	o.rep.seq.First, o.rep.seq.Count = uint64(seq), 1
 	o.beginTx()
 	return o.commit(&o.rep.seq)
 }
 
-// newSequences publishes the record of the client's next sequences, and drops its oldest when it holds too many.
-func (o *op) newSequences() (fid.Seq, store.Transno, error) {
+// newSequence publishes the record of the client's next sequence, and drops its oldest when it holds too many.
+func (o *op) newSequence() (fid.Seq, store.Transno, error) {
 	h := o.h
 	h.seqMu.Lock()
 	defer h.seqMu.Unlock()
-	first := h.nextSeq
-	if first+seqBatch > fid.SeqLast {
+	seq := h.nextSeq
+	if seq >= fid.SeqLast {
 		return 0, 0, status.Errorf(status.NoSpace, "mdt: %s has handed out all sequences", h.o.Name)
 	}
 	o.beginTx()
-	o.txn.PutNextSequence(first + seqBatch)
-	for i := range fid.Seq(seqBatch) {
-		key, v := (&record.Sequence{Seq: first + i, Holder: o.x.UUID}).Encode()
-		o.txn.Tx.Put(h.tables.Sequence, key, v)
-	}
+	o.txn.PutNextSequence(seq + 1)
+	o.txn.PutSequence(&record.Sequence{Seq: seq, Holder: o.x.UUID})
 	o.xs.mu.Lock()
-	if extra := len(o.xs.seqs) + seqBatch - seqsPerExport; extra > 0 {
-		for _, s := range o.xs.seqs[:extra] {
-			o.txn.Tx.Delete(h.tables.Sequence, record.AppendSequenceKey(nil, s.seq))
-		}
-		o.xs.seqs = append(o.xs.seqs[:0], o.xs.seqs[extra:]...)
+	for len(o.xs.seqs) >= seqsPerExport {
+		o.txn.DeleteSequence(o.xs.seqs[0].seq)
+		o.xs.seqs = slices.Delete(o.xs.seqs, 0, 1)
 	}
 	o.xs.mu.Unlock()
 	n, err := o.txn.Publish()
 	if err == nil {
-		h.nextSeq += seqBatch
+		h.nextSeq++
 	}
-	return first, n, err
+	return seq, n, err
 }
 
 // claim takes a FID that the client has chosen for a new inode. unclaim gives it back when the operation fails. One that too
@@ -155,14 +141,12 @@ func (h *Handler) forgetSequences(s *export) {
 }
 
 func (h *Handler) deleteSequences(seqs []*seqUse) error {
-	if len(seqs) == 0 {
-		return nil
-	}
-	tx := h.dev.Begin(env.New())
+	t := h.ns.NewTxn()
+	t.Begin(mdd.Origin{})
 	for _, s := range seqs {
-		tx.Delete(h.tables.Sequence, record.AppendSequenceKey(nil, s.seq))
+		t.DeleteSequence(s.seq)
 	}
-	_, err := target.Publish(h.dev, tx)
+	_, err := t.Publish()
 	return err
 }
 
@@ -171,11 +155,11 @@ func (h *Handler) deleteSequences(seqs []*seqUse) error {
 // Precondition: there is an inode f.
 func (h *Handler) recordSequences(f fid.FID) error {
 	h.seqMu.Lock()
-	o := h.begin(env.New(), nil, nil)
-	o.beginTx()
+	t := h.ns.NewTxn()
+	t.Begin(mdd.Origin{})
 	h.nextSeq = max(h.nextSeq, f.Seq+1)
-	o.txn.PutNextSequence(h.nextSeq)
-	_, err := o.txn.Publish()
+	t.PutNextSequence(h.nextSeq)
+	_, err := t.Publish()
 	h.seqMu.Unlock()
 	for _, x := range h.target.Exports() {
 		s, ok := x.State.(*export)
@@ -196,18 +180,17 @@ func (h *Handler) recordSequences(f fid.FID) error {
 
 // recordSequence puts the record of a sequence that a client holds, if it has none or f is of it.
 func (h *Handler) recordSequence(holder [16]byte, s *seqUse, f fid.FID) error {
-	e := env.New()
+	t := h.ns.NewTxn()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.seq == f.Seq {
 		s.use.Add(f.OID)
-	} else if _, err := h.dev.Get(e, h.tables.Sequence, record.AppendSequenceKey(nil, s.seq)); !errors.Is(err, store.ErrNotFound) {
+	} else if _, err := h.dev.Get(t.Env, h.tables.Sequence, record.AppendSequenceKey(nil, s.seq)); !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
-	key, v := (&record.Sequence{Seq: s.seq, Holder: holder, Use: s.use}).Encode()
-	tx := h.dev.Begin(e)
-	tx.Put(h.tables.Sequence, key, v)
-	_, err := target.Publish(h.dev, tx)
+	t.Begin(mdd.Origin{})
+	t.PutSequence(&record.Sequence{Seq: s.seq, Holder: holder, Use: s.use})
+	_, err := t.Publish()
 	return err
 }
 

@@ -11,9 +11,6 @@ func (h *Handler) Statfs() (store.Statfs, error) {
 
 // registerSpace enters the figures of Statfs under the field's names.
 func (h *Handler) registerSpace() {
-	if h.o.Stats == nil {
-		return
-	}
 	for _, f := range []struct {
 		name, help string
 		get        func(store.Statfs) uint64
@@ -24,7 +21,7 @@ func (h *Handler) registerSpace() {
 		{"filestotal", "Inodes, used and free.", func(s store.Statfs) uint64 { return s.Inodes }},
 		{"filesfree", "Free inodes.", func(s store.Statfs) uint64 { return s.FreeInodes }},
 	} {
-		h.o.Stats.Func("mdt."+h.o.Name+"."+f.name, f.help, func() int64 {
+		h.registry.Func("mdt."+h.o.Name+"."+f.name, f.help, func() int64 {
 			s, _ := h.Statfs() // A device that cannot tell has no room.
 			return int64(f.get(s))
 		})

@@ -67,18 +67,13 @@ func (p *programs) runsElsewhere(f fid.FID, x *export) bool {
 
 // writtenElsewhere reports whether another client than x has a file open for writing. A client that writes back after close(2) does not count: it keeps
 // its handle until then, for longer than closeWait.
-func (t *openTable) writtenElsewhere(f fid.FID, x *export) bool {
-	s := t.shard(f)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if v := s.files[f]; v != nil {
+func (t *openTable) writtenElsewhere(f fid.FID, x *export) (written bool) {
+	t.peek(f, func(v *openFile) {
 		for _, w := range v.writers {
-			if w.x != x && w.handles > 0 && w.x.peer.Features().Has(wire.FeatureCloseFlushes) {
-				return true
-			}
+			written = written || w.x != x && w.handles > 0 && w.x.peer.Features().Has(wire.FeatureCloseFlushes)
 		}
-	}
-	return false
+	})
+	return written
 }
 
 // textBusy reports whether another client's handle is in the way of an open with these flags. A replay does not ask: it was allowed when it ran first.

@@ -2,11 +2,16 @@ package mdt
 
 import (
 	"context"
+	"fmt"
+	"math"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 )
@@ -141,4 +146,41 @@ func (o *op) quotactl() error {
 	}
 	o.c.Reply = r
 	return nil
+}
+
+// registerUsage enters the parameters of quota.
+func (h *Handler) registerUsage() {
+	t := quota.Target{Name: h.o.Name, Book: h.usage, Enabled: &h.limited, Unit: 1, Count: h.countUsage,
+		Info: func() string { return "conn to master: setup" },
+		Limit: func(a *quota.Account) (int64, bool) {
+			n := a.Bound.Load()
+			return n, n != quota.Unlimited
+		}}
+	t.Register(h.o.Stats)
+}
+
+// countUsage is mdd's CountUsage, one at a time.
+func (h *Handler) countUsage(mend bool) ([]quota.Drift, error) {
+	_ = h.mending.count.Acquire(context.Background(), 1) // It fails only when its context ends.
+	defer h.mending.count.Release(1)
+	return h.ns.CountUsage(h.life, mend)
+}
+
+// CountInodes counts the inodes of each owner, and their bytes here, in the records of an inode table.
+func CountInodes(scan func(fn func(k, v []byte) bool) error) (map[quota.Owner]quota.Usage, error) {
+	return mdd.CountInodes(scan)
+}
+
+// registerProjects enters the parameter, with the field's name and meaning.
+func (h *Handler) registerProjects() {
+	h.registry.Param("mdt."+h.o.Name+".enable_chprojid_gid",
+		"Group whose members may change the project of their files and folders; 0: root alone, -1: every owner.",
+		func() string { return strconv.FormatInt(h.projects.Load(), 10) }, func(text string) error {
+			n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+			if err != nil || n < mdd.ProjectsOfAll || n >= math.MaxUint32 {
+				return fmt.Errorf("%q is no group id, 0 or -1", text)
+			}
+			h.projects.Store(n)
+			return nil
+		})
 }

@@ -2,8 +2,10 @@ package mdd
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -42,36 +44,6 @@ type Slot struct {
 	first record.Dirent
 }
 
-// entryScan looks for one name among the entries of its hash. Its fn is bound once, so that a lookup makes no closure.
-type entryScan struct {
-	fn    func(key, value []byte) bool
-	name  []byte
-	found bool
-	entry record.Dirent
-	err   error
-	used  [record.Ordinals / 64]uint64
-	count int
-}
-
-func (s *entryScan) visit(key, value []byte) bool {
-	var d record.Dirent
-	if s.err = d.Decode(key, value); s.err != nil {
-		return false
-	}
-	if len(d.Name) == 0 {
-		return true
-	}
-	o := key[len(key)-1] & (record.Ordinals - 1)
-	s.used[o/64] |= 1 << (o % 64)
-	s.count++
-	if !bytes.Equal(d.Name, s.name) {
-		return true
-	}
-	s.entry, s.found = d, true
-	s.entry.Name = s.name
-	return false
-}
-
 // Lookup finds a name in a directory; the entry's Name is the argument. Without the name the error is NotExist, and the slot is where its
 // entry would go.
 func (t *Txn) Lookup(dir fid.FID, name []byte) (record.Dirent, Slot, error) {
@@ -90,31 +62,56 @@ func (t *Txn) Lookup(dir fid.FID, name []byte) (record.Dirent, Slot, error) {
 	return t.lookupInRun(dir, name, &d)
 }
 
-// lookupInRun looks a name up among the entries of its hash. first is ordinal 0.
+// lookupInRun finds a name among the entries of its hash. first is ordinal 0.
 func (t *Txn) lookupInRun(dir fid.FID, name []byte, first *record.Dirent) (record.Dirent, Slot, error) {
-	h := t.NS.Key.Hash(name)
-	s := &t.scan
-	s.name, s.found, s.err, s.count = name, false, nil, 0
-	clear(s.used[:])
-	from := t.entryKey(dir, h.Cookie(0))
-	to := t.entryKey(dir, h.Cookie(0)+record.Ordinals)
-	if err := t.NS.KV.Scan(t.Env, t.NS.Tables.Dirent, from, to, s.fn); err != nil {
-		return record.Dirent{}, Slot{}, err
-	}
-	switch {
-	case s.err != nil:
-		return record.Dirent{}, Slot{}, s.err
-	case s.found:
-		return s.entry, Slot{}, nil
-	case s.count >= record.Ordinals:
-		return record.Dirent{}, Slot{}, status.NotExist
-	}
-	for i := range record.Ordinals {
-		if s.used[i/64]&(1<<(i%64)) == 0 {
-			return record.Dirent{}, Slot{Cookie: h.Cookie(i), run: i == 0 && first.Run}, status.NotExist
+	entries, err := t.ReadDir(&t.run, dir, first.Cookie, first.Cookie+record.Ordinals)
+	free := first.Cookie
+	for _, d := range entries {
+		if bytes.Equal(d.Name, name) {
+			d.Name = name
+			return d, Slot{}, nil
+		}
+		if d.Cookie == free {
+			free++
 		}
 	}
-	panic("mdt: no free ordinal")
+	if err != nil || len(entries) == record.Ordinals {
+		return record.Dirent{}, Slot{}, cmp.Or(err, error(status.NotExist))
+	}
+	return record.Dirent{}, Slot{Cookie: free, run: free == first.Cookie}, status.NotExist
+}
+
+// BatchSize is the most entries that one ReadDir returns. A whole run fits.
+const BatchSize = record.Ordinals
+
+// Batch is the memory of ReadDir, used again with each call. The zero value is ready.
+type Batch struct {
+	fn      func(key, value []byte) bool // visit, bound once so that a scan allocates no closure
+	entries []record.Dirent
+	names   []byte
+	err     error
+}
+
+func (b *Batch) visit(key, value []byte) bool {
+	var d record.Dirent
+	if b.err = d.Decode(key, value); b.err != nil || len(d.Name) == 0 {
+		return b.err == nil
+	}
+	b.names = append(b.names, d.Name...) // What a scan shows is valid during the call only.
+	d.Name = b.names[len(b.names)-len(d.Name):]
+	b.entries = append(b.entries, d)
+	return len(b.entries) < BatchSize
+}
+
+// ReadDir returns the first entries of a directory whose cookies are in [from, to), in cookie order and in the memory of b. Fewer than
+// BatchSize are all that there are. With an error come the entries before it.
+func (t *Txn) ReadDir(b *Batch, dir fid.FID, from, to uint64) ([]record.Dirent, error) {
+	if b.fn == nil {
+		b.fn, b.names = b.visit, make([]byte, 0, BatchSize*attr.NameMax)
+	}
+	b.entries, b.names, b.err = b.entries[:0], b.names[:0], nil
+	err := t.NS.KV.Scan(t.Env, t.NS.Tables.Dirent, t.entryKey(dir, from), t.entryKey(dir, to), b.fn)
+	return b.entries, cmp.Or(err, b.err)
 }
 
 // InsertEntry adds entry d in the slot that Lookup has found for its name; NoSpace if the name's run is full. It leaves the

@@ -93,7 +93,7 @@ type Txn struct {
 	step      record.Inode
 	tmpl      layout.Layout
 	layoutBuf []byte
-	scan      entryScan
+	run       Batch
 	draft     draft
 }
 
@@ -107,9 +107,6 @@ func (ns *Namespace) NewTxn() *Txn {
 // Bind readies t, which may be the zero value, to read ns with the memory of e.
 func (t *Txn) Bind(ns *Namespace, e *env.Env) {
 	t.NS, t.Env, t.Tx, t.Died = ns, e, nil, t.Died[:0]
-	if t.scan.fn == nil {
-		t.scan.fn = t.scan.visit
-	}
 }
 
 // Begin starts an empty transaction, and aborts one that was not published.

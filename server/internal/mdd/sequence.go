@@ -51,3 +51,14 @@ func ScanSequences(kv store.KV, table store.Table, fn func(*record.Sequence)) (n
 	})
 	return max(next, fid.SeqFirst), errors.Join(err, bad)
 }
+
+// PutSequence records that a client holds a sequence.
+func (t *Txn) PutSequence(s *record.Sequence) {
+	key, v := s.Encode()
+	t.Tx.Put(t.NS.Tables.Sequence, key, v)
+}
+
+// DeleteSequence records that no client holds a sequence any more.
+func (t *Txn) DeleteSequence(s fid.Seq) {
+	t.Tx.Delete(t.NS.Tables.Sequence, record.AppendSequenceKey(nil, s))
+}

@@ -14,9 +14,6 @@ import (
 
 // RegisterParams enters the log's parameters, under Lustre's names where it has them.
 func (l *Log) RegisterParams(r *stats.Registry) {
-	if r == nil {
-		return
-	}
 	base := "mdd." + l.o.Name + ".changelog_"
 	r.Command(base+"register", "Write user=<name> and mask=<types>, or neither, to register a user of the changelog; answers with its name.", l.registerText)
 	r.Command(base+"deregister", "Write a user's name or number to end its use of the changelog.", func(text string) (string, error) {
