@@ -16,7 +16,7 @@
 // only about what came or went meanwhile, and FIDs and object ids are never used twice: what two rounds find, settled in the last, is so.
 //
 // Repair mends in rounds, each problem in a transaction of its own: first what moves names and inodes, then counts and links. Targets that do not run are
-// mended here; those that do are sent orders, which they judge by their own records, under their locks (mdt.Repairer, ost mend.go): a finding is a hint
+// mended here; those that do are sent orders, which they judge by their own records, under their locks (mdd/fsck, ost mend.go): a finding is a hint
 // to them, never a command. Nothing that holds bytes is destroyed: inodes without a name, and objects without a file, go into
 // /lost+found.
 //

@@ -123,7 +123,7 @@ func (o *op) lockNamed(f fid.FID) error {
 	return o.txn.Get(f, &o.child)
 }
 
-// likely leaves UPDATE out where settleGrant is going to find that the client may not have it: all would go with it.
+// likely leaves UPDATE out where grants.revalidate is going to find that the client may not have it: all would go with it.
 func (o *op) likely(f fid.FID, want ldlm.Bits) ldlm.Bits {
 	want = o.grants.withoutWriters(f, want)
 	if n := &o.other; want&ldlm.Update != 0 && o.txn.Get(f, n) == nil && !o.grants.mayUpdate(n) && !(n.IsFile() && o.writing) {

@@ -154,7 +154,7 @@ type Handler struct {
 	untracked *stats.Control // for `strake bench seeds`: operations declare no dependencies; nil without fault injection
 	policy    dataPolicy
 	limited   quota.Enabled
-	projects  atomic.Int64 // who may change a file's project: projectsOfAll, or the members of this group
+	projects  atomic.Int64 // who may change a file's project: mdd.ProjectsOfAll, or the members of this group
 	// life is what operations without a call wait in.
 	life     context.Context
 	endLife  context.CancelFunc

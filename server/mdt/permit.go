@@ -19,7 +19,7 @@ import (
 
 // This file signs what a client has to prove later: capabilities for the OSTs, tickets and seals for the next start of this target.
 
-// modeOf is what an open with these flags was allowed: see mayOpen.
+// modeOf is what an open with these flags was allowed: see record.MayOpen.
 func modeOf(flags uint32) (m permit.Mode) {
 	if flags&record.OAccMode != record.OWronly {
 		m = permit.Read

@@ -12,11 +12,11 @@ import (
 )
 
 // This file keeps a file from being written on one client while it runs as a program on another: whoever comes second gets ETXTBSY. Within one
-// mount the kernel does that. The kernel opens a program with oExec, and keeps it open until the last process that runs it has ended.
+// mount the kernel does that. The kernel opens a program with OExec, and keeps it open until the last process that runs it has ended.
 //
-// Invariant: but for opens that are handed back after a restart, and writers without wire.FeatureCloseFlushes, no file has a handle with oExec of one
+// Invariant: but for opens that are handed back after a restart, and writers without wire.FeatureCloseFlushes, no file has a handle with OExec of one
 // client and a handle for writing of another.
-// Opens with oExec hold OPEN in mode EX, so that none is checked and counted beside an open for writing.
+// Opens with OExec hold OPEN in mode EX, so that none is checked and counted beside an open for writing.
 
 // closeWait is how long a request waits for the handles in its way to be closed. A client hears of a file's last close after close(2) or exit(2) has
 // returned, and reports it in a batch: without the wait a program could not be run on one client right after it was built on another.
@@ -28,7 +28,7 @@ const (
 // executes reports whether an open is that of an execve(2).
 func executes(flags uint32) bool { return flags&record.OExec != 0 && !record.Writes(flags) }
 
-// programs counts the handles with oExec, by file and client. Its zero value is empty.
+// programs counts the handles with OExec, by file and client. Its zero value is empty.
 type programs struct {
 	mu      sync.RWMutex
 	handles map[fid.FID]map[*export]int // guarded by mu

@@ -58,7 +58,7 @@ func (t *Txn) ReadAt(f fid.FID, d *record.Data, b []byte, offset int) error {
 	return nil
 }
 
-// deletePieces puts the end of n's records in the table data.
+// deletePieces removes n's records from the data table.
 func (t *Txn) deletePieces(n *record.Inode) {
 	d := n.Data()
 	for piece := range d.Records {
@@ -108,7 +108,7 @@ type draft struct {
 	changed []draftPiece
 }
 
-// draftPiece has the bytes of a piece in memory of the Env, with room for all of it; nil for one that goes.
+// draftPiece holds a piece's bytes in the Env's memory, with capacity for the whole piece. A piece without bytes is removed.
 type draftPiece struct {
 	number int
 	bytes  []byte

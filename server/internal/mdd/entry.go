@@ -39,7 +39,7 @@ func (t *Txn) EntryAt(dir fid.FID, cookie uint64) (d record.Dirent, err error) {
 type Slot struct {
 	Cookie uint64
 	run    bool
-	// mark says that first, ordinal 0 of the run, has to be told that it has more now.
+	// mark says that first, ordinal 0 of the run, has to be marked as having more ordinals.
 	mark  bool
 	first record.Dirent
 }

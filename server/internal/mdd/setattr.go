@@ -19,10 +19,10 @@ const (
 	nowValid   = attr.ValidAtimeNow | attr.ValidMtimeNow
 )
 
-// ownChecks are changes that clear set-uid too, under checks of their own.
+// ownChecks are the changes that clear set-uid as a side effect, and have permission checks of their own.
 const ownChecks = attr.ValidSize | attr.ValidUID | attr.ValidGID | attr.ValidMode
 
-// ownerRules are changes that an inode's owner may make for being that.
+// ownerRules are the changes that are permitted to an inode's owner.
 const ownerRules = attr.ValidMode | attr.ValidUID | attr.ValidGID | attr.ValidFlags | attr.ValidProjID | timesValid | nowValid
 
 // ProjectsOfAll as Rights.ProjectGID lets every owner change a file's project. That is not the default, since an owner who can take files out
@@ -216,7 +216,7 @@ func (t *Txn) chownKills(n *record.Inode) {
 	t.dropCapability(n)
 }
 
-// chmod sets the permission bits, in the access ACL too. Set-gid is refused to who is not of the group.
+// chmod sets the permission bits, in the access ACL too. A caller outside the group cannot set set-gid.
 func (t *Txn) chmod(n *record.Inode, mode uint32) {
 	mode &= attr.PermMask
 	if !record.KeepsSgid(t.Cred, n.GID) {
@@ -270,7 +270,7 @@ func (t *Txn) truncate(n *record.Inode, size uint64) {
 
 // OpenForWrite stores what an open for writing, or with O_TRUNC, changes in a file, if anything.
 func (t *Txn) OpenForWrite(n *record.Inode, truncate bool) {
-	dirty := n.SizeValid || n.State&record.StateWritten == 0 || t.Replay // A replay is one because its first run put something.
+	dirty := n.SizeValid || n.State&record.StateWritten == 0 || t.Replay // An open is replayed only if its first run stored something.
 	n.SizeValid = false
 	n.State |= record.StateWritten
 	if truncate {

@@ -88,15 +88,15 @@ func (r *SizeReport) ApplyAtime(n *record.Inode) bool {
 func (t *Txn) ApplyReport(n *record.Inode, r *SizeReport, st Standing) (changed bool) {
 	was := n.Attr
 	if c := st.Recount; c.At != 0 && r.BlocksAt <= c.At && r.Blocks != c.Blocks {
-		st.Whole = false // The writer's blocks are of before.
+		st.Whole = false // The writer's blocks predate the recount.
 	}
 	switch {
-	case st.Last && n.AllOnMDT(&t.tmpl): // Whoever has written it, the MDT knows.
+	case st.Last && n.AllOnMDT(&t.tmpl): // The MDT has all the bytes, whoever wrote them.
 		n.Size, n.Blocks, n.SizeValid = uint64(n.Data().Size), 0, true
 	case r.Valid == 0 && r.BlocksAt != 0: // A recount.
 		n.SizeValid = n.SizeValid && r.Blocks == n.Blocks
 	case !r.Valid.Has(attr.ValidSize) || r.Size > attr.SizeMax:
-	case !n.SizeValid && !st.Writer: // nothing that it knows counts any more
+	case !n.SizeValid && !st.Writer: // The sender is no writer, so its size is outdated.
 	case !n.SizeValid && st.Several:
 		if r.Size >= n.Size || !st.Reported {
 			n.Size = r.Size

@@ -28,7 +28,7 @@ const (
 	accountByID = iota
 	// accountNothing: neither accounting nor limits.
 	accountNothing
-	// accountOneLock: all ids are behind one lock, as in kernels before the field's LU-3966.
+	// accountOneLock: all ids are behind one lock, as in kernels before Lustre's LU-3966.
 	accountOneLock
 )
 
@@ -133,7 +133,7 @@ func (t *Txn) Abort() {
 	t.charges = t.charges[:0]
 }
 
-// chown moves an inode's charge. was is its owner before; who is not root needs room under the limits of the new one.
+// chown moves n's charge from the accounts was to its new owner, whose limits apply unless the caller is root.
 func (t *Txn) chown(was *quota.Accounts, n *record.Inode) error {
 	if t.NS.Accounting.Off() || was.Owner == OwnerOf(n) {
 		return nil

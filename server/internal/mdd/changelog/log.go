@@ -56,7 +56,7 @@ type Log struct {
 	first uint64   // the oldest record that is there, or would be; guarded by mu
 }
 
-// Default limits of a log. A user that has been silent for a month is dropped, as in the field.
+// Default limits of a log. A user that has been silent for a month is dropped, as in Lustre.
 const (
 	DefaultMaxBytes     = 4 << 30
 	DefaultMaxIdle      = 30 * 24 * time.Hour
@@ -163,7 +163,7 @@ func (l *Log) Append(tx *store.Tx, e *env.Env, r *changelog.Record) {
 	tx.Append(l.o.Records, &l.series, e.Alloc(store.SeriesKey), r.Append(e.Alloc(r.Size())[:0]))
 }
 
-// scanMax bounds the records that one request looks at, so that a worker is not long away with a user who wants few.
+// scanMax bounds the records that one request looks at, so that a user who wants few types does not occupy a worker for long.
 const scanMax = 16 << 10
 
 // Read returns a page of the records on disk from index first to last (0: no end), of the types that user who wants. For first 0 it begins

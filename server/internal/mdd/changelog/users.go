@@ -203,7 +203,7 @@ func (l *Log) Deregister(who string) (uint32, error) {
 		err = l.o.Device.WaitCommitted(l.life, n)
 	}
 	l.mu.Lock()
-	l.followUsersLocked() // Operations that had still found the user have ended: without others their records go too.
+	l.followUsersLocked() // Operations that still saw the user have ended by now. With no other user, their records can go too.
 	l.mu.Unlock()
 	return id, err
 }

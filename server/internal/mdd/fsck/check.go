@@ -30,7 +30,7 @@ type Options struct {
 	Key []byte
 	// File, if not nil, is called for every regular file with objects, by Inodes.
 	File func(*File)
-	// Again, if not nil, is called by Finish for those whose record is what it was then.
+	// Again, if not nil, is called by Finish for each of those files whose record has not changed.
 	Again func(*File)
 }
 
@@ -49,8 +49,8 @@ type File struct {
 // inodes again. Every change of an inode's names, or of a directory's entries, changes its record, so an inode with the same record in both
 // scans did not change in between. That is how a check of a running target knows which findings are certain.
 //
-// It keeps nodeBytes for each inode, an inode with values in the xattr table or with more names than fit its record some more,
-// and each problem.
+// A Checker keeps one node for each inode, and each problem. An inode with values in the xattr table, or with more names than fit its
+// record, takes some more memory.
 type Checker struct {
 	o     Options
 	key   *record.HashKey
@@ -59,17 +59,17 @@ type Checker struct {
 	n     record.Inode
 	tmpl  layout.Layout
 	walk  entryWalk
-	// large counts what is in the xattr table by inode; full holds the links of inodes that may not name all.
+	// large and full are by node index: the values in the xattr table, and the parent links of inodes that may have more names than links.
 	large map[uint32]*largeXattrs
 	full  map[uint32]map[uint64]struct{}
 	uses  map[fid.Seq]*record.Use
 	// nextSeq is the next sequence that the target would hand out.
 	nextSeq fid.Seq
-	missing map[fid.FID]bool // directories whose entries are there
-	stray   fid.FID          // the last inode of which there is data alone
+	missing map[fid.FID]bool // missing directories whose entries exist
+	stray   fid.FID          // the last missing inode whose data was found
 	found   []*Problem
 	files   uint64
-	// charged is the table of usage before the inodes were looked at, owned how many there were.
+	// charged is the table of usage before the first scan, owned the usage that the scan has counted.
 	charged, owned map[quota.Owner]quota.Usage
 }
 
@@ -85,7 +85,7 @@ func NewChecker(o Options) *Checker {
 	return c
 }
 
-// Check runs all of it.
+// Check runs Inodes, Names and Finish.
 func (c *Checker) Check(ctx context.Context) ([]*Problem, error) {
 	if err := c.Inodes(ctx); err != nil {
 		return nil, err
@@ -108,8 +108,8 @@ func (c *Checker) Known(f fid.FID) (there, good bool) {
 	return true, c.nodes.at(i).flags&nodeBad == 0
 }
 
-// Used reports whether a FID was ever given to an inode that reached the disk, as far as sequences that clients still hold
-// tell: of others every FID counts as used.
+// Used reports whether a FID was ever given to an inode that reached the disk. Only sequences that clients still hold record that; in all
+// others every FID counts as used.
 func (c *Checker) Used(f fid.FID) bool {
 	u, ok := c.uses[f.Seq]
 	return !ok || u.Has(f.OID)
@@ -131,10 +131,10 @@ type node struct {
 	content, latest uint64
 	sum             uint32 // hash of the record
 	names, nlink    uint32
-	entries, listed uint32 // of a dir: by its record, and found
+	entries, listed uint32 // of a directory: by its record, and found
 	subdirs         uint32
 	pieces          uint32 // the sum of the hashes of those that it lists, less those found
-	parent          uint32 // of a dir: where its name is
+	parent          uint32 // of a directory: where its name is
 	kind            uint8  // d_type
 	flags           uint8
 }
@@ -145,7 +145,7 @@ const (
 	nodeOrphan              // has an orphan record
 	nodeStable              // its record has not changed
 	nodeFull                // may have more names than links
-	nodeBlurred             // a dir with entries that could not be read
+	nodeBlurred             // a directory with entries that could not be read
 	nodeSafe                // leads to the root, or to what is reported
 	nodeWalked              // on the way that is being walked
 )
@@ -269,7 +269,7 @@ func (c *Checker) links(i int, section record.Links) {
 	}
 }
 
-// largeXattrs is what an inode has in the xattr table by its own account, less what was found there.
+// largeXattrs lists the names whose values an inode has in the xattr table, and whether each was found there.
 type largeXattrs struct {
 	names map[string]bool // found
 }

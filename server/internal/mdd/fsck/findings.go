@@ -7,7 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 )
 
-// report reports what does not agree, inode by inode.
+// report turns the counts that the scans have left in each node into problems.
 func (c *Checker) report() {
 	if there, _ := c.Known(fid.Root); !there {
 		c.add(&Problem{Kind: ProblemRoot, FID: fid.Root, Detail: "there is no root folder", Settled: true})
@@ -98,7 +98,8 @@ func (c *Checker) reportDir(x *node, report reportFunc) {
 	}
 }
 
-// circles walks from every directory to the root. Ways that meet what is reported, or what has changed meanwhile, end there.
+// circles finds directories that contain each other, by walking from every directory to the root. A walk ends early at a directory that is
+// already reported or has changed meanwhile.
 func (c *Checker) circles() {
 	var way []int
 	for i := range c.nodes.n {
@@ -124,7 +125,7 @@ func (c *Checker) circles() {
 	}
 }
 
-// circle reports the circle that the end of a way makes with the directory at from, by the lowest FID in it.
+// circle reports the circle that a walk has closed at the node from. The lowest FID in the circle names the problem.
 func (c *Checker) circle(way []int, from int) {
 	lowest, settled, count := from, true, 0
 	for k := len(way) - 1; k >= 0; k-- {

@@ -46,7 +46,7 @@ func (r *Repairer) entryOf(p *Problem) (record.Dirent, error) {
 	return d, nil
 }
 
-// dropEntry removes an entry and counts it out.
+// dropEntry removes an entry and takes it off its directory's counts.
 func (r *Repairer) dropEntry(p *Problem) error {
 	d, err := r.entryOf(p)
 	if err != nil {
@@ -62,7 +62,7 @@ func (r *Repairer) remove(dir fid.FID, d *record.Dirent) error {
 	}
 	r.t.RemoveEntry(dir, d)
 	if err := r.t.Get(dir, &r.dir); err != nil || !named || !r.dir.IsDir() {
-		return nil //nolint:nilerr // Without a dir there is nothing to count out of.
+		return nil //nolint:nilerr // Without a directory there are no counts to lower.
 	}
 	nlink := int32(0)
 	if isDir {
@@ -79,7 +79,7 @@ func (r *Repairer) moveEntry(p *Problem) error {
 		return err
 	}
 	if h := r.t.NS.Key.Hash(d.Name); uint64(h) == d.Cookie/record.Ordinals {
-		// Only ordinal 0 of its run has to be told.
+		// The entry is in the right run, whose ordinal 0 lacks the mark that there are more.
 		first, err := r.t.EntryAt(p.Dir, h.Cookie(0))
 		if err != nil && !errors.Is(err, status.NotExist) {
 			return err
@@ -126,7 +126,7 @@ func (r *Repairer) dropEntries(f fid.FID) (string, error) {
 	return fmt.Sprintf("%d entries removed", n), err
 }
 
-// fixXattr removes what is on one side only.
+// fixXattr removes a value that its inode does not list, or a name whose value is missing.
 func (r *Repairer) fixXattr(p *Problem) (string, error) {
 	if p.RecordKey != "" {
 		r.t.Tx.Delete(p.Table, []byte(p.RecordKey))
@@ -203,7 +203,7 @@ func (r *Repairer) relink(n *record.Inode) {
 	}
 }
 
-// fixData removes the pieces that an inode does not list, and makes those zeros that it lists and that are not there.
+// fixData removes the pieces that an inode does not list. Listed pieces that are missing become holes.
 func (r *Repairer) fixData(f fid.FID) (string, error) {
 	n := &r.child
 	var d record.Data

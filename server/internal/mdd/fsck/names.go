@@ -18,7 +18,7 @@ type entryWalk struct {
 	c      *Checker
 	dir    fid.FID
 	begun  bool
-	at     int // index of the dir, -1 without one
+	at     int // index of the directory, -1 without one
 	listed uint64
 	sub    uint64
 
@@ -27,7 +27,8 @@ type entryWalk struct {
 	names [][]byte
 }
 
-// Names goes over all that speaks of inodes: entries, orphans, xattrs, sequences, data. Inodes comes before.
+// Names scans all that refers to inodes: entries, orphans, xattrs, sequences, data.
+// Precondition: Inodes has run.
 func (c *Checker) Names(ctx context.Context) error {
 	t := &c.o.Tables
 	for _, s := range [...]struct {
@@ -128,7 +129,7 @@ func (w *entryWalk) child(d *record.Dirent, report func(string, string, ...any))
 		}
 		x.names++
 		if x.isDir() && x.names == 1 {
-			x.parent = uint32(max(w.at, 0)) // Of a dir that is not there: it is reported, and the way ends well at any.
+			x.parent = uint32(max(w.at, 0)) // A missing parent is reported by itself, so the walk to the root may end here.
 			if w.at < 0 {
 				x.parent = uint32(i)
 				x.flags |= nodeSafe
@@ -272,8 +273,8 @@ func (c *Checker) charges(ctx context.Context) (map[quota.Owner]quota.Usage, err
 	return all, nil
 }
 
-// usage compares what owners are charged with the inodes that they have. An owner whose charge has moved meanwhile proves nothing, nor do
-// figures while there is worse: repairing that changes them.
+// usage compares each owner's charge with the inodes that it owns. A charge that has moved during the check proves nothing. The comparison is
+// skipped while there are structural problems, whose repair changes the charges.
 func (c *Checker) usage(ctx context.Context) error {
 	if slices.ContainsFunc(c.found, (*Problem).Structural) {
 		return nil

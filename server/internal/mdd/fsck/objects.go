@@ -96,7 +96,7 @@ func (r *Repairer) tellOwner(ctx context.Context, f fid.FID) error {
 	})
 }
 
-// fixObject gives an object that no file lists a file, or has it destroyed when there is nothing in it.
+// fixObject adopts an object that no file lists into lost+found, or has it destroyed if it is empty.
 func (r *Repairer) fixObject(ctx context.Context, p *Problem) (string, error) {
 	if r.objects.asked[p.Object] {
 		return "", errPassed

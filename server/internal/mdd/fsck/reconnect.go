@@ -138,7 +138,7 @@ func (r *Repairer) cut(f fid.FID) (string, error) {
 	return r.reconnect(f)
 }
 
-// oneName leaves a directory the name that its parent link has, or else the first.
+// oneName removes all names of a directory but the one in its parent link, or else the first.
 func (r *Repairer) oneName(f fid.FID) error {
 	names := r.linksOf(f)
 	if err := r.t.Get(f, &r.child); err != nil || len(names) < 2 {
@@ -167,7 +167,7 @@ func (r *Repairer) oneName(f fid.FID) error {
 	return nil
 }
 
-// makeDir makes a directory whose entries are there, or the root, anew.
+// makeDir recreates the missing root, or a missing directory whose entries exist.
 func (r *Repairer) makeDir(p *Problem) (string, error) {
 	if err := r.t.Get(p.FID, &r.child); !errors.Is(err, status.Stale) {
 		if err == nil && p.Kind == ProblemRoot {

@@ -39,7 +39,8 @@ func (r *Repairer) remember() error {
 	return nil
 }
 
-// lock names the locks that repairing a problem takes. Two directories are locked under the rename lock only, so that nobody else does it meanwhile.
+// lock names the locks for the repair of a problem. Two directories are locked only under the rename lock, which keeps others from locking the
+// same two in another order.
 func (r *Repairer) lock(p *Problem) {
 	switch p.Kind {
 	case ProblemUsage, ProblemSequence:
@@ -77,7 +78,7 @@ func (r *Repairer) lockInode(f fid.FID) {
 	r.live.WantInode(f, ldlm.Full&^ldlm.DOM, dir)
 }
 
-// revalidate looks at a problem once more, and sets what is right. errPassed says that there is none.
+// revalidate checks that a problem still exists, and sets p.Right from the present records. It returns errPassed if the problem is gone.
 func (r *Repairer) revalidate(p *Problem) error {
 	if n := r.names[p.FID]; n != nil {
 		v, err := r.t.NS.KV.Get(r.t.Env, r.t.NS.Tables.Inode, p.FID.AppendKey(nil))
@@ -195,7 +196,7 @@ func (r *Repairer) revalidateOrphan(p *Problem, err error) error {
 	case err != nil || names != nil && names.count > 0:
 		return mustBe(has)
 	case r.child.Nlink > 0:
-		return errPassed // A link count, or an inode that has lost its name.
+		return errPassed // This is a ProblemNlink or a ProblemLost.
 	}
 	p.Right.Count = 1
 	return mustBe(!has)
@@ -243,7 +244,7 @@ func (r *Repairer) revalidateInode(p *Problem, n *record.Inode) error {
 		}
 		if p.Right.Count == 0 {
 			if orphan, err := r.isOrphan(p.FID); err != nil || !orphan {
-				return cmp.Or(err, error(errPassed)) // It has lost its name.
+				return cmp.Or(err, error(errPassed)) // This is a ProblemLost.
 			}
 		}
 		return mustBe(uint64(n.Nlink) != p.Right.Count)

@@ -93,7 +93,7 @@ const (
 //	120  8  content stamp: client
 //	128     sections, each: 1 number, v length, bytes; ascending numbers:
 //	        0 layout, 1 default layout of a directory, 2 symlink target, 3 access ACL, 4 default ACL (both as xattrs),
-//	        5 parent links (links.go), 6 xattrs (xattrs.go), 7 data on the MDT (data.go)
+//	        5 parent links (links.go), 6 xattrs (xattr.go), 7 data on the MDT (data.go)
 type Inode struct {
 	attr.Attr
 	// State holds the State bits, but for StateSizeValid, which is Attr.SizeValid.

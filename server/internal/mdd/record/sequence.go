@@ -90,7 +90,7 @@ type Use struct {
 	bits [UseWindow / 64]uint64
 }
 
-// decode reads what appendTo wrote.
+// decode reads what AppendTo wrote.
 // Precondition: useMin <= len(b) <= useMax.
 func (u *Use) decode(b []byte) {
 	u.High = binary.BigEndian.Uint32(b)
