@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -48,7 +49,7 @@ var floors = map[string]place{
 	"server/internal/mdd":           {floor: 4},
 	"server/internal/mdd/fsck":      {floor: 4, beside: []string{"server/internal/mdd"}},
 
-	"fs/auth": {floor: 3, beside: []string{"fs/rpc"}}, "server/authority": {floor: 4},
+	"fs/auth": {floor: 3, beside: []string{"fs/rpc"}}, "server/authority": {floor: 4, beside: []string{"server/target"}},
 	"server/nodemap": {floor: 3, beside: []string{"fs/rpc"}},
 
 	"fs/mgc": {floor: 4}, "fs/lockcache": {floor: 4},
@@ -82,6 +83,7 @@ const uiFloor = 7
 type listed struct {
 	ImportPath, Dir                              string
 	Imports, TestImports, XTestImports           []string
+	Deps                                         []string
 	GoFiles, TestGoFiles, XTestGoFiles, CgoFiles []string
 }
 
@@ -178,6 +180,55 @@ func forbidden(pkg, dep string) string {
 		return "configuration knows floor 0 only"
 	}
 	return ""
+}
+
+// TestNameSpaceKnowsNoRequest holds that mdd and the packages under it reach neither the protocol nor the lock server, through whatever package.
+func TestNameSpaceKnowsNoRequest(t *testing.T) {
+	for _, p := range packages(t) {
+		for _, dep := range []string{"/fs/rpc", "/fs/wire/wirepb", "/server/lockd"} {
+			if strings.HasPrefix(p.ImportPath, module+"/server/internal/mdd") && slices.Contains(p.Deps, module+dep) {
+				t.Errorf("%s depends on %s", p.ImportPath, module+dep)
+			}
+		}
+	}
+}
+
+// matches returns the matches of a pattern in the product code of the packages at or under dir, each behind its file's name.
+func matches(t *testing.T, dir, pattern string) (found []string) {
+	re := regexp.MustCompile(pattern)
+	for _, p := range packages(t) {
+		pkg, _ := short(p.ImportPath)
+		if !strings.HasPrefix(pkg+"/", dir+"/") {
+			continue
+		}
+		for _, name := range p.GoFiles {
+			text, err := os.ReadFile(filepath.Join(p.Dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, m := range re.FindAll(text, -1) {
+				found = append(found, pkg+"/"+name+": "+string(m))
+			}
+		}
+	}
+	return found
+}
+
+// TestMethodsOfOp holds that the MDT's request stays small: a new concern gets a type of its own, or belongs in mdd.
+func TestMethodsOfOp(t *testing.T) {
+	const most = 120
+	if n := len(matches(t, "server/mdt", `(?m)^func \((\w+ )?\*?op\) `)); n == 0 || n > most {
+		t.Errorf("mdt.op has %d methods, at most %d", n, most)
+	}
+}
+
+// TestOnePublish holds that a server's changes reach the store through target.Publish alone. The packages of mdd are handed that function.
+func TestOnePublish(t *testing.T) {
+	for _, call := range matches(t, "server", `[\w.]+\.Publish\([\w.]+\)`) {
+		if call != "server/target/commit.go: kv.Publish(tx)" && !strings.HasPrefix(call, "server/internal/mdd/") {
+			t.Errorf("%s: call target.Publish", call)
+		}
+	}
 }
 
 // TestTopLevel holds the set of top-level names.

@@ -51,7 +51,7 @@ func takeNote(ctx context.Context, dev *boltdev.Device, log *slog.Logger) error 
 		return fmt.Errorf("users of the changelog before the restore: %w", err)
 	}
 	osp.MarkRestored(tx, osp.TablesAt(at.logs), note.Made)
-	n, err := dev.Publish(tx)
+	n, err := target.Publish(dev, tx)
 	if err == nil {
 		err = dev.WaitCommitted(ctx, n)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -191,7 +192,7 @@ func (a *Authority) publish(decide func(now time.Time) (edits, error)) (store.Tr
 			tx.Put(a.o.Table, []byte(k), v)
 		}
 	}
-	n, err := a.o.KV.Publish(tx)
+	n, err := target.Publish(a.o.KV, tx)
 	if err != nil {
 		return 0, fmt.Errorf("authority: %w", err)
 	}

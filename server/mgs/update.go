@@ -5,6 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -39,7 +40,7 @@ func (m *MGS) commit(ctx context.Context, e *env.Env, mutate mutation) error {
 		m.mu.Unlock()
 		return err
 	}
-	transno, err := m.o.KV.Publish(tx)
+	transno, err := target.Publish(m.o.KV, tx)
 	if err == nil && apply != nil {
 		apply()
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -131,7 +132,7 @@ func (o *OSP) survey(ctx context.Context) error {
 		v[0] = recordVersion
 		binary.BigEndian.PutUint64(v[8:], last)
 		tx.Put(s.o.Tables.Kept, keptKey(r), v)
-		n, err := s.o.Device.Publish(tx)
+		n, err := target.Publish(s.o.Device, tx)
 		if err == nil {
 			err = s.o.Device.WaitCommitted(ctx, n)
 		}
@@ -214,7 +215,7 @@ func (s *Set) settle(destroy bool) error {
 	}
 	tx := s.o.Device.Begin(env.New())
 	tx.Delete(s.o.Tables.Kept, keptMode)
-	n, err := s.o.Device.Publish(tx)
+	n, err := target.Publish(s.o.Device, tx)
 	if err != nil {
 		return err
 	}
@@ -243,6 +244,6 @@ func (s *Set) settleOne(r Kept, destroy bool) error {
 	// What lies above the last used id is destroyed by the next start, and passed over by a check.
 	addUsed(tx, e, s.o.Tables.LastUsed, layout.Stripe{OST: r.OST, Object: fid.ObjectID{Group: s.o.Group, ID: r.Last}})
 	tx.Delete(s.o.Tables.Kept, keptKey(r))
-	_, err := s.o.Device.Publish(tx)
+	_, err := target.Publish(s.o.Device, tx)
 	return err
 }

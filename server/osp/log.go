@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -142,7 +143,7 @@ func (o *OSP) forget() error {
 	if tx.Empty() {
 		return nil
 	}
-	_, err := o.set.o.Device.Publish(tx)
+	_, err := target.Publish(o.set.o.Device, tx)
 	return err
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -87,7 +88,7 @@ func (s *Set) dropLog(ctx context.Context, t store.Table, index layout.OSTIndex)
 		if err := s.o.Device.Throttle(ctx, true); err != nil {
 			return err
 		}
-		if _, err := s.o.Device.Publish(tx); err != nil {
+		if _, err := target.Publish(s.o.Device, tx); err != nil {
 			return err
 		}
 	}

@@ -255,7 +255,7 @@ func (o *OST) serveSetattr(e *env.Env, c *rpc.Call) error {
 		}
 		tx := o.o.Device.Begin(e)
 		ob.saveLocked(tx, e)
-		if _, err := o.o.Device.Publish(tx); err != nil {
+		if _, err := target.Publish(o.o.Device, tx); err != nil {
 			return err
 		}
 	}

@@ -292,7 +292,7 @@ func (r *Repairer) publish(ctx context.Context, fn func(tx *store.Tx) error) err
 	if err := fn(tx); err != nil || tx.Empty() {
 		return err
 	}
-	if _, err := r.dev.Publish(tx); err != nil {
+	if _, err := target.Publish(r.dev, tx); err != nil {
 		return fmt.Errorf("ost: repair: %w", err)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -267,7 +268,7 @@ func (o *OST) publishRecords(list []*object, covers uint64) (store.Transno, erro
 		kept = append(kept, ob)
 	}
 	tx.Put(tableMeta, metaKey, putMeta(o.pubEnv.Alloc(metaSize), false, covers), metaStampAt)
-	n, err := o.o.Device.Publish(tx)
+	n, err := target.Publish(o.o.Device, tx)
 	for _, ob := range cold {
 		o.cache.unpin(ob)
 		ob.io.Unlock()
@@ -351,5 +352,5 @@ func (o *OST) publishOne(e *env.Env, ob *object, covers uint64) (store.Transno, 
 	tx := o.o.Device.Begin(e)
 	ob.saveLocked(tx, e)
 	ob.covered = covers
-	return o.o.Device.Publish(tx)
+	return target.Publish(o.o.Device, tx)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -131,7 +132,7 @@ func (o *OST) correct(key []byte, id quota.ID, by usage) error {
 	tx := o.o.Device.Begin(e)
 	d := binary.BigEndian.AppendUint64(nil, uint64(by.blocks))
 	tx.Delta(tableUsage, key, binary.BigEndian.AppendUint64(d, uint64(by.objects)))
-	if _, err := o.o.Device.Publish(tx); err != nil {
+	if _, err := target.Publish(o.o.Device, tx); err != nil {
 		return err
 	}
 	o.limits.book.Load(id, by.blocks*sectorBytes, by.objects)

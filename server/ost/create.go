@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -118,7 +119,7 @@ func (o *OST) publishGroup(g *group, from, last uint64) (store.Transno, error) {
 	}
 	key := binary.BigEndian.AppendUint32(o.pubEnv.Alloc(4)[:0], g.id)
 	tx.Put(tableGroups, key, putGroup(o.pubEnv.Alloc(groupSize), last, bound))
-	return o.o.Device.Publish(tx)
+	return target.Publish(o.o.Device, tx)
 }
 
 // destroyOrphans destroys the objects of a group above the last used id, or of these the ones up to m.Upto, if that is not 0.
@@ -276,6 +277,6 @@ func (o *OST) forget(e *env.Env, obs []*object) error {
 	if tx.Empty() {
 		return nil
 	}
-	_, err := o.o.Device.Publish(tx)
+	_, err := target.Publish(o.o.Device, tx)
 	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -19,7 +20,7 @@ func (o *OST) heat(ctx context.Context, e *env.Env, ob *object) error {
 	}
 	tx := o.o.Device.Begin(e)
 	tx.Put(tableHot, objectKey(e, ob.id), hotValue)
-	n, err := o.o.Device.Publish(tx)
+	n, err := target.Publish(o.o.Device, tx)
 	if err == nil {
 		err = o.o.Device.WaitCommitted(ctx, n)
 	}
@@ -114,7 +115,7 @@ func (o *OST) rescanSome(e *env.Env, ids []fid.ObjectID) error {
 			return fmt.Errorf("object %v: %w", id, err)
 		}
 	}
-	_, err := o.o.Device.Publish(tx)
+	_, err := target.Publish(o.o.Device, tx)
 	return err
 }
 

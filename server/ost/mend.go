@@ -141,7 +141,7 @@ func (o *OST) mendRecord(e *env.Env, p *wirepb.Problem) (string, error) {
 func (o *OST) drop(e *env.Env, t store.Table, key []byte) error {
 	tx := o.o.Device.Begin(e)
 	tx.Delete(t, key)
-	_, err := o.o.Device.Publish(tx)
+	_, err := target.Publish(o.o.Device, tx)
 	return err
 }
 
@@ -158,7 +158,7 @@ func (o *OST) saveAnew(e *env.Env, id fid.ObjectID) (string, error) {
 	}
 	tx := o.o.Device.Begin(e)
 	ob.saveLocked(tx, e)
-	_, err := o.o.Device.Publish(tx)
+	_, err := target.Publish(o.o.Device, tx)
 	return "made anew", err
 }
 
@@ -171,7 +171,7 @@ func (o *OST) saveGroup(id uint32) error {
 	defer o.pubMu.Unlock()
 	tx := o.o.Device.Begin(env.New())
 	tx.Put(tableGroups, binary.BigEndian.AppendUint32(nil, id), putGroup(make([]byte, groupSize), g.last.Load(), g.fresh.Load()))
-	_, err := o.o.Device.Publish(tx)
+	_, err := target.Publish(o.o.Device, tx)
 	return err
 }
 

@@ -308,7 +308,7 @@ func (o *OST) closeClean(ctx context.Context) error {
 	}
 	o.activeMu.Unlock()
 	tx.Put(tableMeta, metaKey, putMeta(o.pubEnv.Alloc(metaSize), true, o.committed.Load()), metaStampAt)
-	n, err := o.o.Device.Publish(tx)
+	n, err := target.Publish(o.o.Device, tx)
 	o.pubMu.Unlock()
 	if err == nil {
 		err = o.o.Device.WaitCommitted(ctx, n)
@@ -326,7 +326,7 @@ func (o *OST) saveMeta(clean bool, committed uint64) (store.Transno, error) {
 	o.pubEnv.Reset()
 	tx := o.o.Device.Begin(o.pubEnv)
 	tx.Put(tableMeta, metaKey, putMeta(o.pubEnv.Alloc(metaSize), clean, committed), metaStampAt)
-	return o.o.Device.Publish(tx)
+	return target.Publish(o.o.Device, tx)
 }
 
 // restore reads the meta record and the groups; clean says that the last stop was clean, or that the device is new.

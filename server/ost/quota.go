@@ -69,7 +69,7 @@ func (o *OST) saveLimit(id quota.ID, limited bool) error {
 	} else {
 		tx.Delete(tableLimited, id.AppendKey(nil))
 	}
-	_, err := o.o.Device.Publish(tx)
+	_, err := target.Publish(o.o.Device, tx)
 	return err
 }
 

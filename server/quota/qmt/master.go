@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -230,7 +231,7 @@ func (m *Master) put(fn func(tx *store.Tx)) error {
 	if tx.Empty() {
 		return nil
 	}
-	_, err := m.o.Device.Publish(tx)
+	_, err := target.Publish(m.o.Device, tx)
 	return err
 }
 
