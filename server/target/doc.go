@@ -20,6 +20,8 @@
 // in ExportGone, and gives Target.Evict to the namespace as its way to end a client. Connected comes when nothing of an earlier
 // connection runs and before requests of the new one do; ExportGone when nothing of the export runs nor will.
 //
+// Every change of a target passes Publish, and the calls that wait for a commit are held in one queue (commit.go).
+//
 // Invariant: of one export, a slot runs one request at a time.
 //
 // Invariant: a slot's record and the change that it answers for are in one transaction: after a crash both are there
@@ -37,7 +39,8 @@
 //
 // Invariant: when the end of the window is told, all that was replayed and that end are on disk.
 //
-// Lock order: Target.mu, Export.gate, Export.mu, slot.mu; recovery.mu is taken alone. Target.mu and Export.mu are never held
+// Lock order: Target.mu, Export.gate, Export.mu, slot.mu; recovery.mu and commitQueue.mu are taken alone.
+// Target.mu and Export.mu are never held
 // across a call of the handler or the device's waiting methods; Export.gate is held, shared, while a request of the export is
 // served, and whole across Options.Connected.
 //
