@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/ui/param"
 )
 
 // figuresOf adds up, over processes, the numbers that match each pattern.
@@ -32,11 +33,7 @@ func figuresOf(ctx context.Context, list []*process, into map[string]*int64) err
 // setOnAll sets a parameter in each process.
 func setOnAll(ctx context.Context, list []*process, pattern, value string) error {
 	for _, server := range list {
-		p, err := paramsOf(ctx, server.cmd.Process.Pid)
-		if err == nil {
-			err = errors.Join(setParam(p, pattern, value), p.Close())
-		}
-		if err != nil {
+		if err := server.ask(ctx, func(p *param.Process) error { return setParam(p, pattern, value) }); err != nil {
 			return err
 		}
 	}

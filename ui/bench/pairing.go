@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/strakefs/strake/ui/param"
 )
 
 // pairing runs paired rounds. A round is four slices, of the arms A B B A with a coin to say which is A, so that neither a drift nor going first favours
@@ -138,12 +140,9 @@ func controlOf(of *process, pattern string) lever { return lever{of, pattern, [2
 
 // hold lets use choose arms, and leaves ours.
 func (l lever) hold(ctx context.Context, use func(to func(arm int) error) error) error {
-	socket, err := paramsOf(ctx, l.of.cmd.Process.Pid)
-	if err != nil {
-		return err
-	}
-	defer socket.Close()
-	return errors.Join(use(func(arm int) error { return setParam(socket, l.pattern, l.values[arm]) }), l.set(ctx, armOurs))
+	return l.of.ask(ctx, func(socket *param.Process) error {
+		return errors.Join(use(func(arm int) error { return setParam(socket, l.pattern, l.values[arm]) }), l.set(ctx, armOurs))
+	})
 }
 
 func (l lever) set(ctx context.Context, arm int) error {

@@ -204,16 +204,6 @@ func newQuotaField(s *system) (*quotaField, error) {
 // servers are the system's: the MDS and two OSS.
 func (f *quotaField) servers() []*process { return f.s.list[:3] }
 
-// ask lets do speak to a server, by a connection of its own: servers close what says nothing for some seconds.
-func (f *quotaField) ask(ctx context.Context, server *process, do func(p *param.Process) error) error {
-	p, err := paramsOf(ctx, server.cmd.Process.Pid)
-	if err != nil {
-		return err
-	}
-	defer p.Close()
-	return do(p)
-}
-
 // closed waits until the MDT has heard that nothing is open that was removed: such an inode is charged as long.
 func (f *quotaField) closed(ctx context.Context, mds *param.Process) error {
 	var bad error
@@ -227,7 +217,7 @@ func (f *quotaField) closed(ctx context.Context, mds *param.Process) error {
 
 // turn lets all servers charge in one way, once all that was done before is over.
 func (f *quotaField) turn(ctx context.Context, w way) error {
-	err := f.ask(ctx, f.servers()[0], func(p *param.Process) error {
+	err := f.servers()[0].ask(ctx, func(p *param.Process) error {
 		if err := f.closed(ctx, p); err != nil {
 			return err
 		}
@@ -236,12 +226,10 @@ func (f *quotaField) turn(ctx context.Context, w way) error {
 	if w == quotaControl {
 		w = quotaOn // An OST has nothing to do with creates and unlinks of empty files.
 	}
-	for _, oss := range f.servers()[1:] {
-		if err == nil {
-			err = f.ask(ctx, oss, func(p *param.Process) error { return setParam(p, "obdfilter.*.quota_accounting", string(w)) })
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	return setOnAll(ctx, f.servers()[1:], "obdfilter.*.quota_accounting", string(w))
 }
 
 // limit sets limits far above what the ordinary user and its group will use, or takes them away.
@@ -303,7 +291,7 @@ func (f *quotaField) measure(ctx context.Context, c *crew, length time.Duration,
 	if err := f.commit(); err != nil {
 		return nil, err
 	}
-	err = f.ask(ctx, f.servers()[0], func(mds *param.Process) error {
+	err = f.servers()[0].ask(ctx, func(mds *param.Process) error {
 		t := turns{ways: len(quotaWays), length: length, random: f.random,
 			to: func(w int) error { return setParam(mds, "mdt.*.quota_accounting", string(quotaWays[w])) },
 			look: func() (piece, error) {
@@ -332,7 +320,7 @@ var errUneven = errors.New("the books are not what the files are")
 // even lets the MDT count anew what was made and removed while accounting was switched all the time, and checks that its books are right
 // afterwards.
 func (f *quotaField) even(ctx context.Context) error {
-	err := f.ask(ctx, f.servers()[0], func(p *param.Process) error {
+	err := f.servers()[0].ask(ctx, func(p *param.Process) error {
 		err := errors.Join(f.closed(ctx, p), f.commit()) // What is counted is on disk.
 		if err == nil {
 			err = errors.Join(setParam(p, "osd-strake.*.quota_slave.recount", "1"), f.commit())

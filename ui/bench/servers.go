@@ -36,6 +36,16 @@ func paramsOf(ctx context.Context, pid int) (*param.Process, error) {
 	return nil, fmt.Errorf("bench: process %d: %w", pid, cmp.Or(ctx.Err(), errNoSocket))
 }
 
+// ask runs do on a new connection to the process's parameter socket. Connections are not kept: the process closes idle ones.
+func (p *process) ask(ctx context.Context, do func(*param.Process) error) error {
+	socket, err := paramsOf(ctx, p.cmd.Process.Pid)
+	if err != nil {
+		return err
+	}
+	defer socket.Close()
+	return do(socket)
+}
+
 // setParam sets the parameters that match a pattern, of which there must be one at least.
 func setParam(p *param.Process, pattern, value string) error {
 	nodes, err := p.Set(pattern, value)
@@ -59,19 +69,14 @@ func dropLocks(ctx context.Context, clients []*process) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for _, c := range clients {
-		if err := dropLocksOf(ctx, c); err != nil {
+		if err := c.ask(ctx, func(p *param.Process) error { return dropLocksOf(ctx, p) }); err != nil {
 			return fmt.Errorf("bench: unused locks of %s: %w", c.name, err)
 		}
 	}
 	return nil
 }
 
-func dropLocksOf(ctx context.Context, c *process) error {
-	p, err := paramsOf(ctx, c.cmd.Process.Pid) // anew: a socket that nobody uses for some seconds is closed
-	if err != nil {
-		return err
-	}
-	defer p.Close()
+func dropLocksOf(ctx context.Context, p *param.Process) error {
 	if _, err := p.Set(unusedLocks, "clear"); err != nil {
 		return err
 	}
