@@ -111,10 +111,6 @@ func (o foundationOptions) experiment() experiment {
 }
 
 func (o foundationOptions) starters(ctx context.Context, base string) ([]starter, error) {
-	binary, err := os.Executable()
-	if err != nil {
-		return nil, fmt.Errorf("bench: %w", err)
-	}
 	example, err := o.example.path(ctx, base)
 	if err != nil {
 		return nil, err
@@ -122,8 +118,8 @@ func (o foundationOptions) starters(ctx context.Context, base string) ([]starter
 	return []starter{
 		func() (*system, error) { return startLoopback(filepath.Join(base, "loopback"), example) },
 		func() (*system, error) { return startPassthrough(ctx, filepath.Join(base, "passthrough"), example) },
-		func() (*system, error) { return startProcesses(ctx, filepath.Join(base, "processes"), binary, 1) },
-		func() (*system, error) { return startAll(ctx, filepath.Join(base, "all"), binary) },
+		func() (*system, error) { return startProcesses(ctx, filepath.Join(base, "processes"), 1) },
+		func() (*system, error) { return startAll(ctx, filepath.Join(base, "all")) },
 	}, nil
 }
 

@@ -100,11 +100,7 @@ func (o hardOptions) starters(ctx context.Context, base string) ([]starter, erro
 	if len(o.mounts) > 0 {
 		return []starter{func() (*system, error) { return startGiven(o.mounts) }}, nil
 	}
-	binary, err := os.Executable()
-	if err != nil {
-		return nil, fmt.Errorf("bench: %w", err)
-	}
-	return []starter{func() (*system, error) { return startProcesses(ctx, filepath.Join(base, "processes"), binary, 2) }}, nil
+	return []starter{func() (*system, error) { return startProcesses(ctx, filepath.Join(base, "processes"), 2) }}, nil
 }
 
 // pattern is one run of all ranks.

@@ -164,10 +164,6 @@ func (o locksOptions) coldness() string {
 }
 
 func (o locksOptions) starters(ctx context.Context, base string) ([]starter, error) {
-	binary, err := os.Executable()
-	if err != nil {
-		return nil, fmt.Errorf("bench: %w", err)
-	}
 	example, err := o.example.path(ctx, base)
 	if err != nil {
 		return nil, err
@@ -185,7 +181,7 @@ func (o locksOptions) starters(ctx context.Context, base string) ([]starter, err
 			return s, err
 		}), nil
 	}
-	return append(list, func() (*system, error) { return startProcesses(ctx, filepath.Join(base, "processes"), binary, 1) }), nil
+	return append(list, func() (*system, error) { return startProcesses(ctx, filepath.Join(base, "processes"), 1) }), nil
 }
 
 // listed is the folder that is listed.

@@ -198,8 +198,7 @@ func (o *peersOptions) startOwn(ctx context.Context, base string) (field []entra
 	if base, err = filepath.Abs(base); err == nil {
 		base, err = filepath.EvalSymlinks(base) // As the kernel's list of mounts has it.
 	}
-	binary, unknown := os.Executable()
-	if err := errors.Join(err, unknown); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
 	example, err := o.example.path(ctx, base)
@@ -210,7 +209,7 @@ func (o *peersOptions) startOwn(ctx context.Context, base string) (field []entra
 		if column == strakePlain && !o.plain {
 			continue
 		}
-		s, err := startProcesses(context.WithValue(ctx, tlsKey{}, column == strakeTLS), filepath.Join(base, fmt.Sprint("strake", i)), binary, 1)
+		s, err := startProcesses(context.WithValue(ctx, tlsKey{}, column == strakeTLS), filepath.Join(base, fmt.Sprint("strake", i)), 1)
 		if field = append(field, entrant{s, column, func() error { return s.restartAll(ctx) }}); err != nil {
 			return field, err
 		}

@@ -183,7 +183,11 @@ func newLoopback(name, base string) (s *system, data string, err error) {
 }
 
 // startAll mounts strake as one process with two OSTs.
-func startAll(ctx context.Context, base, binary string) (*system, error) {
+func startAll(ctx context.Context, base string) (*system, error) {
+	binary, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("bench: %w", err)
+	}
 	s, err := newSystem(single, base, 1)
 	if err != nil {
 		return nil, err
@@ -201,7 +205,11 @@ func startAll(ctx context.Context, base, binary string) (*system, error) {
 
 // startProcesses mounts strake as one MDS, two OSS and so many clients, all processes that speak TCP, or TLS, over loopback. flags are further ones
 // of the servers; clients get faultInjection too.
-func startProcesses(ctx context.Context, base, binary string, clients int, flags ...string) (*system, error) {
+func startProcesses(ctx context.Context, base string, clients int, flags ...string) (*system, error) {
+	binary, err := os.Executable()
+	if err != nil {
+		return nil, fmt.Errorf("bench: %w", err)
+	}
 	s, err := newSystem(processes, base, clients)
 	if err != nil {
 		return nil, err

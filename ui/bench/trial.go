@@ -18,10 +18,6 @@ type trial struct {
 // run starts strake in a fresh folder below dir, lets measure work on it, stops it and removes the folder. After an error of measure data and
 // logs stay, and the error says where. It blocks until done.
 func (t trial) run(ctx context.Context, measure func(s *system) error) (machine, error) {
-	binary, err := os.Executable()
-	if err != nil {
-		return machine{}, fmt.Errorf("bench: %w", err)
-	}
 	base, err := os.MkdirTemp(t.dir, "strake-bench-")
 	if err == nil {
 		base, err = filepath.Abs(base) // As the kernel's list of mounts has it.
@@ -29,7 +25,7 @@ func (t trial) run(ctx context.Context, measure func(s *system) error) (machine,
 	if err != nil {
 		return machine{}, fmt.Errorf("bench: %w", err)
 	}
-	s, err := startProcesses(ctx, filepath.Join(base, "processes"), binary, t.clients, t.flags...)
+	s, err := startProcesses(ctx, filepath.Join(base, "processes"), t.clients, t.flags...)
 	if err == nil {
 		err = measure(s)
 	}
