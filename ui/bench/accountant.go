@@ -2,6 +2,7 @@ package bench
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/server/quota"
@@ -44,7 +45,7 @@ func accountants() []accountantLine {
 
 // account lets threads call op for a slice, all for one owner or each for its own, and returns the calls per second.
 func account(book *quota.Book, threads int, own bool, op func(*quota.Accounts)) float64 {
-	counts := make([]int64, threads)
+	var total atomic.Int64
 	var wg sync.WaitGroup
 	began := time.Now()
 	for i := range threads {
@@ -60,13 +61,9 @@ func account(book *quota.Book, threads int, own bool, op func(*quota.Accounts)) 
 				}
 				count += accountantBatch
 			}
-			counts[i] = count
+			total.Add(count)
 		})
 	}
 	wg.Wait()
-	rate := Rate{Elapsed: time.Since(began)}
-	for _, n := range counts {
-		rate.Count += n
-	}
-	return rate.PerSecond()
+	return Rate{Count: total.Load(), Elapsed: time.Since(began)}.PerSecond()
 }

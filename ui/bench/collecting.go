@@ -113,11 +113,8 @@ func (o collectingOptions) turn(ctx context.Context, s *system, random *rand.Ran
 
 // report writes one line per arm and the verdict.
 func (o collectingOptions) report(w io.Writer, found []collectingSlice) error {
-	row := func(arm int, figure func(piece) float64) (list []float64) {
-		for _, s := range found {
-			list = append(list, figure(s[arm]))
-		}
-		return list
+	row := func(arm int, figure func(piece) float64) []float64 {
+		return mapSamples(found, func(s collectingSlice) float64 { return figure(s[arm]) })
 	}
 	fmt.Fprintf(w, "1 MDT, 2 OSTs, two clients, a thread on each; %d slices of %v in random turns, means, ratios with 95 %% limits (seed %d)\n", len(found), o.slice, o.seed)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -17,15 +17,6 @@ type cosSample struct {
 // cosSamples are the slices of each arm, in the order of the turns.
 type cosSamples map[string][]cosSample
 
-// row is one figure of an arm's slices.
-func (s cosSamples) row(name string, figure func(cosSample) float64) []float64 {
-	list := make([]float64, len(s[name]))
-	for i, v := range s[name] {
-		list[i] = figure(v)
-	}
-	return list
-}
-
 func rateOf(s cosSample) float64   { return s.rate }
 func cpuTime(s cosSample) float64  { return s.cpu }
 func forcedOf(s cosSample) float64 { return s.forced }
@@ -66,10 +57,10 @@ func (s cosSamples) report(o cosOptions) cosReport {
 	r := cosReport{Experiment: "cos", Slices: o.slices, Slice: o.slice, Seed: o.seed}
 	bases := map[string]string{armOff: armBase, armOn: armBase, armShared: armSharedBase}
 	for _, a := range cosArms(o.shared) {
-		rates, cpu := s.row(a.name, rateOf), s.row(a.name, cpuTime)
-		l := cosLine{Arm: a.name, Median: median(rates), Slices: rates, CPU: median(cpu), Forced: median(s.row(a.name, forcedOf)), Of: bases[a.name]}
+		rates, cpu := mapSamples(s[a.name], rateOf), mapSamples(s[a.name], cpuTime)
+		l := cosLine{Arm: a.name, Median: median(rates), Slices: rates, CPU: median(cpu), Forced: median(mapSamples(s[a.name], forcedOf)), Of: bases[a.name]}
 		if l.Of != "" {
-			ratio, cost := medianRatio(rates, s.row(l.Of, rateOf), o.seed), medianRatio(cpu, s.row(l.Of, cpuTime), o.seed)
+			ratio, cost := medianRatio(rates, mapSamples(s[l.Of], rateOf), o.seed), medianRatio(cpu, mapSamples(s[l.Of], cpuTime), o.seed)
 			l.Ratio, l.CPURatio = &ratio, &cost
 			if a.name == armOn {
 				r.Verdict = verdictOf(o.slices, ratio)

@@ -76,10 +76,7 @@ func (o *peersOptions) standIns(row peerRow, now peerFigure) (list []peerFigure)
 		if row.recorded[i] == 0 || slices.ContainsFunc(o.peers, func(p peerMount) bool { return strings.HasPrefix(strings.ToLower(p.name), stem) }) {
 			continue
 		}
-		var rounds []float64
-		for _, v := range now.Rounds {
-			rounds = append(rounds, row.recorded[i]*v/row.loopback)
-		}
+		rounds := mapSamples(now.Rounds, func(v float64) float64 { return row.recorded[i] * v / row.loopback })
 		f := peerFigureOf(name, rounds)
 		f.Recorded = true
 		list = append(list, f)

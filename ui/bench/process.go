@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,20 +55,13 @@ func (p *process) ended() error {
 	case err := <-p.done:
 		p.done <- err
 		text, _ := os.ReadFile(p.log)
-		return fmt.Errorf("bench: %s has ended (%w): %s", p.name, orExit0(err), bytes.TrimSpace(text[max(0, len(text)-2000):]))
+		return fmt.Errorf("bench: %s has ended (%w): %s", p.name, cmp.Or(err, errExit0), bytes.TrimSpace(text[max(0, len(text)-2000):]))
 	default:
 		return nil
 	}
 }
 
 var errExit0 = errors.New("exit status 0")
-
-func orExit0(err error) error {
-	if err == nil {
-		return errExit0
-	}
-	return err
-}
 
 // stop sends SIGTERM and, past the limit, SIGKILL.
 func (p *process) stop() error {

@@ -46,21 +46,12 @@ func (q quotaSamples) add(p quotaPoint, w way, s quotaSample) {
 	q[p][w] = append(q[p][w], s)
 }
 
-// row is one figure of a point's slices.
-func (q quotaSamples) row(p quotaPoint, w way, figure func(quotaSample) float64) []float64 {
-	list := make([]float64, len(q[p][w]))
-	for i, s := range q[p][w] {
-		list[i] = figure(s)
-	}
-	return list
-}
-
 func quotaRate(s quotaSample) float64 { return s.rate }
 func quotaCPU(s quotaSample) float64  { return s.cpu }
 
 // ratio is the median of the ratios of two ways' slices of one round, with its limits.
 func (q quotaSamples) ratio(p quotaPoint, over way, figure func(quotaSample) float64, seed uint64) interval {
-	return pairedRatio(q.row(p, over, figure), q.row(p, quotaOff, figure), seed)
+	return pairedRatio(mapSamples(q[p][over], figure), mapSamples(q[p][quotaOff], figure), seed)
 }
 
 // settled reports whether every point is known well enough after so many rounds.
@@ -110,9 +101,9 @@ func (q quotaSamples) report(o quotaOptions) quotaReport {
 	for i, p := range quotaPoints() {
 		l := quotaLine{
 			Op: p.op, Threads: p.threads,
-			Off: q.row(p, quotaOff, quotaRate), On: q.row(p, quotaOn, quotaRate), Control: q.row(p, quotaControl, quotaRate),
+			Off: mapSamples(q[p][quotaOff], quotaRate), On: mapSamples(q[p][quotaOn], quotaRate), Control: mapSamples(q[p][quotaControl], quotaRate),
 			Ratio: q.ratio(p, quotaOn, quotaRate, o.seed), ControlRatio: q.ratio(p, quotaControl, quotaRate, o.seed),
-			CPU:      median(q.row(p, quotaOff, quotaCPU)),
+			CPU:      median(mapSamples(q[p][quotaOff], quotaCPU)),
 			CPURatio: q.ratio(p, quotaOn, quotaCPU, o.seed), ControlCPURatio: q.ratio(p, quotaControl, quotaCPU, o.seed),
 		}
 		if i == 0 || l.Ratio.Estimate < r.Worst {

@@ -117,11 +117,6 @@ type rankProcess struct {
 	stderr *strings.Builder
 }
 
-// expect reads one line.
-func (p *rankProcess) expect(want string) error {
-	return expectLine(p.out, want)
-}
-
 // expectLine reads one line and compares it.
 func expectLine(in *bufio.Reader, want string) error {
 	line, err := in.ReadString('\n')
@@ -184,7 +179,7 @@ func runRanks(ctx context.Context, tasks []task) (elapsed time.Duration, err err
 		list = append(list, p)
 	}
 	for _, p := range list {
-		if err := p.expect(lineReady); err != nil {
+		if err := expectLine(p.out, lineReady); err != nil {
 			return 0, err
 		}
 	}
@@ -195,7 +190,7 @@ func runRanks(ctx context.Context, tasks []task) (elapsed time.Duration, err err
 		}
 	}
 	for _, p := range list {
-		if err := p.expect(lineDone); err != nil {
+		if err := expectLine(p.out, lineDone); err != nil {
 			return 0, err
 		}
 	}

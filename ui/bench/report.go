@@ -33,8 +33,7 @@ func median(values []float64) float64 {
 	if len(values) == 0 {
 		return 0
 	}
-	v := slices.Sorted(slices.Values(values))
-	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2
+	return sortedMedian(slices.Clone(values))
 }
 
 // spread is (max-min)/median; 0 for none.
@@ -75,15 +74,11 @@ func (r results) rows(c contest) []row {
 		over := median(r[c.base][b.workload]) / scale
 		holds := false
 		for _, s := range c.columns {
-			values := make([]float64, len(r[s][b.workload]))
-			for i, v := range r[s][b.workload] {
-				values[i] = v / scale
-			}
+			values := mapSamples(r[s][b.workload], func(v float64) float64 { return v / scale })
 			f := figure{System: s, Median: median(values), Spread: spread(values), Rounds: values}
 			if s != c.base && over > 0 && len(values) > 0 {
-				ratio := f.Median / over
-				f.Ratio = &ratio
-				holds = holds || s == c.judged && ratio >= b.least
+				f.Ratio = new(f.Median / over)
+				holds = holds || s == c.judged && *f.Ratio >= b.least
 			}
 			line.Figures = append(line.Figures, f)
 		}
@@ -185,4 +180,13 @@ func number(v float64) string {
 		return fmt.Sprintf("%.1f", v)
 	}
 	return fmt.Sprintf("%.2f", v)
+}
+
+// mapSamples returns one figure of each sample, in order.
+func mapSamples[T any](samples []T, figure func(T) float64) []float64 {
+	list := make([]float64, len(samples))
+	for i, s := range samples {
+		list[i] = figure(s)
+	}
+	return list
 }

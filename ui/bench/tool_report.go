@@ -62,10 +62,7 @@ func (r *toolReport) add(operation, unit string, rate Rate) {
 	}
 	v := &r.Results[at]
 	v.Iterations = append(v.Iterations, toolIteration{rate.Count, rate.Elapsed.Seconds(), rateIn(unit, rate)})
-	var rates []float64
-	for _, it := range v.Iterations {
-		rates = append(rates, it.Rate)
-	}
+	rates := mapSamples(v.Iterations, func(it toolIteration) float64 { return it.Rate })
 	v.Max, v.Min, v.Mean, v.Median = slices.Max(rates), slices.Min(rates), mean(rates), median(rates)
 	squares := 0.0
 	for _, x := range rates {

@@ -62,7 +62,7 @@ func (t turns) run(ctx context.Context, ended <-chan struct{}) ([]piece, error) 
 			if err != nil {
 				return nil, err
 			}
-			sums[w] = piece{sums[w].count + p.count, sums[w].elapsed + p.elapsed, sums[w].cpu + p.cpu}
+			sums[w] = sums[w].plus(p)
 		}
 	}
 	return sums, nil
@@ -88,10 +88,8 @@ func (t turns) piece(ctx context.Context, way int, length time.Duration, ended <
 		return piece{}, err
 	}
 	began := time.Now()
-	timer := time.NewTimer(length)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(length):
 	case <-ended:
 		return piece{}, errNoTurns
 	case <-ctx.Done():
