@@ -139,11 +139,7 @@ func (s *session) changelog(ctx context.Context, f *changelogFlags, args []strin
 func (s *session) follow(ctx context.Context, dir string, q virtual.ChangelogQuery, mask changelog.Mask, on bool) error {
 	page := make([]byte, changelog.PageMax)
 	for q.Last == 0 || q.First <= q.Last {
-		var n int
-		err := again(func() (err error) {
-			n, err = unix.Getxattr(dir, q.Name(), page)
-			return err
-		})
+		n, err := againInt(func() (int, error) { return unix.Getxattr(dir, q.Name(), page) })
 		if err != nil {
 			return changelogError(&q, err)
 		}

@@ -62,10 +62,8 @@ func regular(path string) error {
 
 // writeBack does fsync(2).
 func writeBack(path string) error {
-	var fd int
-	err := again(func() (err error) {
-		fd, err = unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-		return err
+	fd, err := againInt(func() (int, error) {
+		return unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	})
 	if err != nil {
 		return err

@@ -178,11 +178,7 @@ func (l *looker) read(p *part) error {
 	if err != nil {
 		return err
 	}
-	n := 0
-	err = again(func() (err error) {
-		n, err = unix.Lgetxattr(short, q.Name(), l.page)
-		return err
-	})
+	n, err := againInt(func() (int, error) { return unix.Lgetxattr(short, q.Name(), l.page) })
 	done()
 	switch {
 	case errors.Is(err, unix.ENODATA), errors.Is(err, unix.EOPNOTSUPP):

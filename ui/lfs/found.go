@@ -144,11 +144,7 @@ func (e *found) learnXattrs() error {
 	}
 	defer done()
 	list := make([]byte, attr.XattrListMax)
-	var n int
-	err = again(func() (err error) {
-		n, err = unix.Llistxattr(name, list)
-		return err
-	})
+	n, err := againInt(func() (int, error) { return unix.Llistxattr(name, list) })
 	if err != nil {
 		return err
 	}
@@ -209,10 +205,8 @@ func shorten(name string) (short string, done func(), err error) {
 			shut()
 			return "", nil, unix.ENAMETOOLONG
 		}
-		next := 0
-		err := again(func() (err error) {
-			next, err = unix.Openat(at, name[:cut], unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-			return err
+		next, err := againInt(func() (int, error) {
+			return unix.Openat(at, name[:cut], unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		})
 		shut()
 		if err != nil {

@@ -86,10 +86,8 @@ func syncSom(path string) error {
 	if err != nil || som.Sure {
 		return err
 	}
-	var fd int
-	err = again(func() (err error) {
-		fd, err = unix.Open(path, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-		return err
+	fd, err := againInt(func() (int, error) {
+		return unix.Open(path, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	})
 	if errors.Is(err, unix.ELOOP) {
 		return errors.New("is a symbolic link")

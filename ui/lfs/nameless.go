@@ -116,10 +116,6 @@ func giveAway(f *os.File, path string, like *unix.Stat_t) error {
 // getOpen reads a short virtual attribute of an open file.
 func getOpen(f *os.File, name string) ([]byte, error) {
 	b := make([]byte, 256)
-	var n int
-	err := again(func() (err error) {
-		n, err = unix.Fgetxattr(int(f.Fd()), name, b)
-		return err
-	})
+	n, err := againInt(func() (int, error) { return unix.Fgetxattr(int(f.Fd()), name, b) })
 	return b[:max(n, 0)], err
 }

@@ -173,12 +173,10 @@ func (w *projectWalk) inside(at int, name, shown string) {
 	}
 }
 
-func openFolder(at int, name string) (fd int, err error) {
-	err = again(func() error {
-		fd, err = unix.Openat(at, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-		return err
+func openFolder(at int, name string) (int, error) {
+	return againInt(func() (int, error) {
+		return unix.Openat(at, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	})
-	return fd, err
 }
 
 // here reports whether a folder belongs to the same file system.

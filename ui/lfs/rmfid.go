@@ -60,10 +60,8 @@ func (m *mount) remove(text string) error {
 
 // unlinkIf removes a name if it still leads to the file with a FID.
 func unlinkIf(name string, id fid.FID) error {
-	var dir int
-	err := again(func() (err error) {
-		dir, err = unix.Open(path.Dir(name), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-		return err
+	dir, err := againInt(func() (int, error) {
+		return unix.Open(path.Dir(name), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	})
 	if err != nil {
 		return err

@@ -48,11 +48,7 @@ func get(path, name string) ([]byte, error) {
 func lgetxattr(path, name string) ([]byte, error) {
 	for size := valueUsual; ; size = valueMax {
 		b := make([]byte, size)
-		var n int
-		err := again(func() (err error) {
-			n, err = unix.Lgetxattr(path, name, b)
-			return err
-		})
+		n, err := againInt(func() (int, error) { return unix.Lgetxattr(path, name, b) })
 		if errors.Is(err, unix.ERANGE) && size < valueMax {
 			continue
 		}
@@ -68,6 +64,15 @@ func again(call func() error) error {
 	for {
 		if err := call(); !errors.Is(err, unix.EINTR) {
 			return err
+		}
+	}
+}
+
+// againInt is again for a system call that returns a descriptor or a length.
+func againInt(call func() (int, error)) (int, error) {
+	for {
+		if n, err := call(); !errors.Is(err, unix.EINTR) {
+			return n, err
 		}
 	}
 }
