@@ -44,11 +44,7 @@ that are no text are printed between quotes with escapes, unless -0 is given.`,
 		if err != nil {
 			return inPath(args, err)
 		}
-		for _, text := range args[1:] {
-			if err := s.fid2path(&f, &m, text); err != nil {
-				s.fail(text, err)
-			}
-		}
+		s.each(args[1:], func(text string) error { return s.fid2path(&f, &m, text) })
 		return nil
 	})
 	return c

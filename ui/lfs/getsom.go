@@ -70,11 +70,7 @@ somebody is writing is left to them. The caller must be allowed to write the fil
 		Example: "  lfs find /mnt/strake -type f -print0 | xargs -0 lfs somsync",
 	}
 	c.RunE = run(1, -1, func(s *session, args []string) error {
-		for _, p := range args {
-			if err := syncSom(p); err != nil {
-				s.fail(p, err)
-			}
-		}
+		s.each(args, syncSom)
 		return nil
 	})
 	return c

@@ -34,15 +34,13 @@ before many clients want them, dontneed lets what is on their disks go from memo
 		if err != nil {
 			return err
 		}
-		for _, p := range args {
+		s.each(args, func(p string) error {
 			err := regular(p)
 			if err == nil {
 				_, err = get(p, q.Name())
 			}
-			if err != nil {
-				s.fail(p, err)
-			}
-		}
+			return err
+		})
 		return nil
 	})
 	return c

@@ -79,6 +79,15 @@ func (s *session) count() (end func()) {
 	return s.line.Show(func() string { return fmt.Sprintf("%d looked at", s.looked.Load()) })
 }
 
+// each runs do on every argument. It reports each failure under its argument and goes on with the next.
+func (s *session) each(args []string, do func(arg string) error) {
+	for _, arg := range args {
+		if err := do(arg); err != nil {
+			s.fail(arg, err)
+		}
+	}
+}
+
 // printEach prints the text of each path on a line, behind the path if there are several. A path that fails is reported and passed over.
 func (s *session) printEach(paths []string, textOf func(path string) (string, error)) {
 	for _, p := range paths {

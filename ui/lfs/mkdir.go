@@ -43,11 +43,7 @@ else is refused, and no folder is made.`,
 		if err != nil {
 			return err
 		}
-		for _, p := range args {
-			if err := f.make(p, mode); err != nil {
-				s.fail(p, err)
-			}
-		}
+		s.each(args, func(p string) error { return f.make(p, mode) })
 		return nil
 	})
 	return c

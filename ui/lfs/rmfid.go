@@ -27,12 +27,10 @@ Folders are left alone.`,
 			return inPath(args, err)
 		}
 		defer s.count()()
-		for _, text := range args[1:] {
+		s.each(args[1:], func(text string) error {
 			s.looked.Add(1)
-			if err := m.remove(text); err != nil {
-				s.fail(text, err)
-			}
-		}
+			return m.remove(text)
+		})
 		return nil
 	})
 	return c

@@ -56,11 +56,7 @@ away with the data in them, --component-set changes their flags.`,
 		if err != nil {
 			return err
 		}
-		for _, p := range args {
-			if err := do(p); err != nil {
-				s.fail(p, err)
-			}
-		}
+		s.each(args, do)
 		return nil
 	})
 	return attached(c, "N")

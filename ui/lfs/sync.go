@@ -19,11 +19,7 @@ were written through that mount are on disk. The kernel does not pass sync(2) an
 		Example: "  tar -xf data.tar -C /mnt/strake && lfs sync /mnt/strake",
 	}
 	c.RunE = run(1, -1, func(s *session, args []string) error {
-		for _, p := range args {
-			if err := syncMount(p); err != nil {
-				s.fail(p, err)
-			}
-		}
+		s.each(args, syncMount)
 		return nil
 	})
 	return c
