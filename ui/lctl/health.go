@@ -1,6 +1,7 @@
 package lctl
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -44,13 +45,7 @@ somebody should look, 2 when something keeps work from being done.`,
 // health asks one process of each file system, that of the MGS if it is here: it has heard most.
 func (s *session) health(asJSON bool) error {
 	slices.SortStableFunc(s.procs, func(a, b *param.Process) int {
-		switch {
-		case a.MGS && !b.MGS:
-			return -1
-		case b.MGS && !a.MGS:
-			return 1
-		}
-		return strings.Compare(a.FSName, b.FSName)
+		return cmp.Or(boolCompare(b.MGS, a.MGS), strings.Compare(a.FSName, b.FSName))
 	})
 	asked := map[string]bool{}
 	worst := 0

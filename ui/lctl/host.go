@@ -46,9 +46,6 @@ type dialed struct {
 // connected runs fn with all processes that answer. One that is gone is passed over, of one that does not answer it is
 // said; it fails when there is nobody to ask.
 func (s *session) connected(ctx context.Context, fn func() error) error {
-	if ctx == nil {
-		ctx = context.Background()
-	}
 	named, found := s.host.paths()
 	sockets := len(named) + len(found)
 	if fsname := s.host.fsname; fsname != "" {

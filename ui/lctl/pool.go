@@ -1,6 +1,7 @@
 package lctl
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -106,8 +107,7 @@ func (s *session) of(fsname string) {
 
 // ostName is an OST as the field's tools name it.
 func ostName(fsname string, index uint32) string {
-	digits := strconv.FormatUint(uint64(index), 16)
-	return fsname + "-OST" + strings.Repeat("0", max(4-len(digits), 0)) + digits + "_UUID"
+	return fmt.Sprintf("%s-OST%04x_UUID", fsname, index)
 }
 
 // ostsMax bounds what one command names: more than a file system can have.

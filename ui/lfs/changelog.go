@@ -110,9 +110,6 @@ func recordNumber(text string) (uint64, error) {
 }
 
 func (s *session) changelog(ctx context.Context, f *changelogFlags, args []string) error {
-	if ctx == nil {
-		ctx = context.Background()
-	}
 	mask := changelog.All | changelog.Unsupported
 	if f.mask != "" {
 		var err error

@@ -30,13 +30,8 @@ func (b bound) has(v uint64) bool { return !b.on || cmp.Compare(v, b.at) == b.si
 // parseBound reads a place with + for larger or - for smaller before it.
 func parseBound(text string) (bound, error) {
 	b := bound{on: true}
-	if text != "" && text != "-1" {
-		switch text[0] {
-		case '+':
-			b.side, text = 1, text[1:]
-		case '-':
-			b.side, text = -1, text[1:]
-		}
+	if text != "-1" {
+		b.side, text = cutSign(text)
 	}
 	var err error
 	b.at, err = parseOffset(text)

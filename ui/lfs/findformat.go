@@ -357,9 +357,7 @@ func (n *idNames) of(kind virtual.QuotaKind, id uint32) string {
 	key := owner{kind: kind, id: id}
 	name, ok := n.have[key]
 	if !ok {
-		if name = namesOf(kind, []uint32{id})[id]; name == "" {
-			name = strconv.FormatUint(uint64(id), 10)
-		}
+		name = nameOf(kind, id)
 		n.have[key] = name
 	}
 	return name

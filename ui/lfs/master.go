@@ -34,12 +34,10 @@ func patient[T any](m *master, call func() (T, error)) (T, error) {
 		v, err := call()
 		done <- answered[T]{v, err}
 	}()
-	timer := time.NewTimer(m.wait)
-	defer timer.Stop()
 	select {
 	case a := <-done:
 		return a.value, a.err
-	case <-timer.C:
+	case <-time.After(m.wait):
 		var none T
 		return none, fmt.Errorf("%s has not answered for %v: is its server up?", m.name(), m.wait)
 	}

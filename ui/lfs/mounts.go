@@ -5,6 +5,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/strakefs/strake/fs/mounttab"
@@ -43,13 +44,7 @@ func parseMounts(text string) []mount {
 			out = append(out, m)
 		}
 	}
-	seen := out[:0]
-	for _, m := range out {
-		if top[m.dir] == m.dev {
-			seen = append(seen, m)
-		}
-	}
-	return seen
+	return slices.DeleteFunc(out, func(m mount) bool { return top[m.dir] != m.dev })
 }
 
 // filesetOf reads the fileset off a mount's source, HOST:/fsname/folder.

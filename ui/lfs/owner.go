@@ -2,6 +2,7 @@ package lfs
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -190,8 +191,11 @@ func ownOf(kind virtual.QuotaKind) owner {
 	if kind == virtual.QuotaGroup {
 		o.id = uint32(os.Getgid())
 	}
-	if o.name = namesOf(kind, []uint32{o.id})[o.id]; o.name == "" {
-		o.name = strconv.FormatUint(uint64(o.id), 10)
-	}
+	o.name = nameOf(kind, o.id)
 	return o
+}
+
+// nameOf returns the name of an id, or its number if it has no name.
+func nameOf(kind virtual.QuotaKind, id uint32) string {
+	return cmp.Or(namesOf(kind, []uint32{id})[id], strconv.FormatUint(uint64(id), 10))
 }

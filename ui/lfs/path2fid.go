@@ -1,10 +1,10 @@
 package lfs
 
 import (
-	"bytes"
 	"fmt"
 	"path"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -79,11 +79,5 @@ func parentsText(name string) (string, error) {
 
 // splitPaths splits the paths of an answer, each ended by NUL.
 func splitPaths(b []byte) []string {
-	var out []string
-	for p := range bytes.SplitSeq(b, []byte{0}) {
-		if len(p) > 0 {
-			out = append(out, string(p))
-		}
-	}
-	return out
+	return strings.FieldsFunc(string(b), func(r rune) bool { return r == 0 })
 }

@@ -201,18 +201,17 @@ func (w *projectWalk) one(name, shown string, dir bool) error {
 	w.s.looked.Add(1)
 	f := w.f
 	var set virtual.ProjectSetting
-	no, yes := false, true
 	switch {
 	case f.forSet:
 		if f.id != "" {
 			set.ID = &f.want.id
 		}
 		if f.inherit && dir {
-			set.Inherit = &yes
+			set.Inherit = new(true)
 		}
 		return setProject(name, &set)
 	case f.clear:
-		if set.Inherit = &no; !f.keep {
+		if set.Inherit = new(false); !f.keep {
 			set.ID = new(uint32)
 		}
 		return setProject(name, &set)

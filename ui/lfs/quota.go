@@ -1,6 +1,7 @@
 package lfs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -308,11 +309,7 @@ func (t *quotaTable) list(dir string, q virtual.QuotaQuery) error {
 		}
 		for i := range a.Reports {
 			r := &a.Reports[i]
-			name := names[r.ID]
-			if name == "" {
-				name = strconv.FormatUint(uint64(r.ID), 10)
-			}
-			t.usage(safe(name), r)
+			t.usage(safe(cmp.Or(names[r.ID], count(uint64(r.ID)))), r)
 			for j := range r.Targets {
 				t.target(&r.Targets[j])
 			}

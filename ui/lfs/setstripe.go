@@ -2,6 +2,7 @@ package lfs
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -158,22 +159,13 @@ func (f *setstripeFlags) agree() error {
 		return usagef("-I and --component-flags go with --component-del and --component-set only")
 	case f.mode != "" && (f.remove || f.add || f.del || f.set):
 		return usagef("--mode is for a file that is created, and %s creates none", chosen)
-	case f.add && !hasEnd(f.components):
+	case f.add && !slices.ContainsFunc(f.components, func(g given) bool { return g.name == endFlag }):
 		return usagef("--component-add wants -E: where the new component ends")
 	}
 	return nil
 }
 
 func (f *setstripeFlags) copies() bool { return f.model+f.file != "" }
-
-func hasEnd(list []given) bool {
-	for _, g := range list {
-		if g.name == endFlag {
-			return true
-		}
-	}
-	return false
-}
 
 // shortOf is the letter of a component's flag.
 func shortOf(name string) string {
