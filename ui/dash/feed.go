@@ -152,22 +152,19 @@ func (f *feed) run(ctx context.Context) {
 	wg.Go(func() { f.pollWhileWatched(ctx) })
 	wg.Go(func() { f.paths.run(ctx) })
 	wg.Go(func() {
-		f.quotas.run(ctx, f.interval, func() bool { return f.watchedFor(topicQuota) || f.watchedFor(topicHealth) })
+		every(ctx, f.interval, func() {
+			if f.watchedFor(topicQuota) || f.watchedFor(topicHealth) {
+				f.quotas.refresh(ctx)
+			}
+		})
 	})
 	defer wg.Wait()
 	f.last = readSums(f.registry, time.Now())
-	t := time.NewTicker(f.interval)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-			if f.registry.Collecting() {
-				f.step(time.Now())
-			}
+	every(ctx, f.interval, func() {
+		if f.registry.Collecting() {
+			f.step(time.Now())
 		}
-	}
+	})
 }
 
 // pollWhileWatched refreshes the view each interval while a page listens.
@@ -175,19 +172,12 @@ func (f *feed) pollWhileWatched(ctx context.Context) {
 	if pause(ctx, f.interval*9/10) != nil { // shortly before each tick, so that the tick carries the news
 		return
 	}
-	t := time.NewTicker(f.interval)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-			if f.watched() {
-				f.poller.refresh(ctx)
-				f.cluster.gather(ctx, f.interval/2, true)
-			}
+	every(ctx, f.interval, func() {
+		if f.watched() {
+			f.poller.refresh(ctx)
+			f.cluster.gather(ctx, f.interval/2, true)
 		}
-	}
+	})
 }
 
 func (f *feed) watched() bool {
@@ -327,4 +317,18 @@ func (f *feed) past() past {
 		}
 	}
 	return h
+}
+
+// every calls do at each interval until ctx ends.
+func every(ctx context.Context, interval time.Duration, do func()) {
+	t := time.NewTicker(interval)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+			do()
+		}
+	}
 }

@@ -152,22 +152,6 @@ func newQuotas(ask func(context.Context, int) ([]QuotaID, error)) *quotas {
 	return q
 }
 
-// run asks while somebody watches, until ctx ends.
-func (q *quotas) run(ctx context.Context, interval time.Duration, watched func() bool) {
-	t := time.NewTicker(interval)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-			if watched() {
-				q.refresh(ctx)
-			}
-		}
-	}
-}
-
 // refresh asks again unless that was done a moment ago. It blocks for viewTimeout at most, or until ctx ends.
 func (q *quotas) refresh(ctx context.Context) {
 	if q.ask == nil {
