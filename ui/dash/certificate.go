@@ -15,6 +15,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
@@ -82,12 +83,7 @@ func writeAnew(path string, b []byte) error {
 
 // covers reports whether a certificate is for all names.
 func covers(c *x509.Certificate, names []string) bool {
-	for _, n := range names {
-		if c.VerifyHostname(n) != nil {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(names, func(n string) bool { return c.VerifyHostname(n) != nil })
 }
 
 func makeCertificate(names []string, now time.Time) (certPEM, keyPEM []byte, err error) {

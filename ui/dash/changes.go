@@ -6,13 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/labstack/echo/v4"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
@@ -112,14 +113,9 @@ func (s *Server) forward(c echo.Context, body any) (bool, error) {
 	if err != nil {
 		return true, err
 	}
-	c.Request().Body = readCloser{bytes.NewReader(b)}
+	c.Request().Body = io.NopCloser(bytes.NewReader(b))
 	return s.atHome(c)
 }
-
-type readCloser struct{ *bytes.Reader }
-
-// Close implements io.Closer.
-func (readCloser) Close() error { return nil }
 
 // manyTimeout is how long each process has to answer when several are asked: one that hangs must not keep the answers of the others.
 const manyTimeout = 10 * time.Second
@@ -147,21 +143,21 @@ func (s *Server) set(c echo.Context, q paramChange, concerned func(*neighbour) b
 	if len(others) > 0 { // Each logs what it changes, but its log may not be the administrator's.
 		s.opts.Log.Info("change passed on by the dashboard", "by", by, "what", q.Path, "value", q.Value, "nodes", len(others), "first", others[0].node)
 	}
-	var wait sync.WaitGroup
-	answers, slots := make([][]changedParam, len(others)), make(chan struct{}, 16)
+	var requests errgroup.Group
+	requests.SetLimit(16)
+	answers := make([][]changedParam, len(others))
 	for i, n := range others {
-		slots <- struct{}{}
-		wait.Go(func() {
-			defer func() { <-slots }()
+		requests.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, limit)
 			defer cancel()
 			var err error
 			if answers[i], err = s.setAt(ctx, paramChange{Path: q.Path, Value: q.Value, Node: n.node}, by); err != nil {
 				answers[i] = []changedParam{{Node: n.node, Path: q.Path, Error: printable(err.Error()), unreached: true}}
 			}
+			return nil
 		})
 	}
-	wait.Wait()
+	_ = requests.Wait() // Failures are in answers.
 	return append(changed, slices.Concat(answers...)...), nil
 }
 

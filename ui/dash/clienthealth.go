@@ -32,9 +32,7 @@ func judgeClients(v *clientsView) health {
 	default:
 		h.Title = fmt.Sprintf("All %d clients work.", n)
 	}
-	if len(h.Findings) > maxFindings {
-		h.Findings = h.Findings[:maxFindings]
-	}
+	h.Findings = firstOf(h.Findings, maxFindings)
 	return h
 }
 

@@ -1,6 +1,7 @@
 package dash
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -109,12 +110,8 @@ func New(opts Options) (*Server, error) {
 	if opts.Registry == nil || opts.Log == nil || opts.Link != nil && opts.Self == nil {
 		return nil, errors.New("dash: needs a registry and a logger, and with a link a name")
 	}
-	if opts.Listen == "" {
-		opts.Listen = "127.0.0.1:9881"
-	}
-	if opts.Interval == 0 {
-		opts.Interval = time.Second
-	}
+	opts.Listen = cmp.Or(opts.Listen, "127.0.0.1:9881")
+	opts.Interval = cmp.Or(opts.Interval, time.Second)
 	if opts.Assets == nil {
 		opts.Assets = assets.FS()
 	}

@@ -158,9 +158,7 @@ func (g *gate) enter(r *http.Request, secret string, now time.Time) (string, *lo
 		}
 	}
 	var random [32]byte
-	if _, err := rand.Read(random[:]); err != nil {
-		return "", nil, err
-	}
+	rand.Read(random[:])
 	value := hex.EncodeToString(random[:])
 	mac := hmac.New(sha256.New, g.seal[:])
 	mac.Write(random[:])
@@ -275,8 +273,7 @@ func whoIs(c echo.Context) string {
 
 // retryAfter is in seconds what an error asks to wait, 0 for none.
 func retryAfter(err error) int {
-	var w *errWait
-	if errors.As(err, &w) {
+	if w, ok := errors.AsType[*errWait](err); ok {
 		return int(w.after/time.Second) + 1
 	}
 	return 0

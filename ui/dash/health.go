@@ -51,7 +51,7 @@ func remedy(state string) string {
 // judge makes the answer from the targets and nodes of an overview.
 func judge(o *overview) health {
 	h := health{Tone: toneOK, Findings: []finding{}}
-	bad, trouble, idle := 0, 0, 0
+	idle := 0
 	for i := range o.Targets {
 		if o.Targets[i].Tone == toneIdle {
 			idle++
@@ -64,14 +64,7 @@ func judge(o *overview) health {
 				fmt.Sprintf("has not reported for %s", words(n.AgeMs)), remedy(StateUnreachable)})
 		}
 	}
-	for _, f := range h.Findings {
-		switch f.Tone {
-		case toneBad:
-			bad++
-		case toneWarn:
-			trouble++
-		}
-	}
+	bad, trouble := countTones(h.Findings)
 	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })
 	switch {
 	case len(o.Targets) == 0:
@@ -160,4 +153,17 @@ func words(ms int64) string {
 		return fmt.Sprintf("%d h", d/time.Hour)
 	}
 	return fmt.Sprintf("%d days", d/(24*time.Hour))
+}
+
+// countTones returns how many findings are critical and how many are warnings.
+func countTones(findings []finding) (bad, warn int) {
+	for _, f := range findings {
+		switch f.Tone {
+		case toneBad:
+			bad++
+		case toneWarn:
+			warn++
+		}
+	}
+	return bad, warn
 }

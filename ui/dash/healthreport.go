@@ -36,15 +36,7 @@ func (f *feed) health(now time.Time) healthReport {
 		}
 	}
 	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })
-	bad, warn := 0, 0
-	for _, found := range h.Findings {
-		switch found.Tone {
-		case toneBad:
-			bad++
-		case toneWarn:
-			warn++
-		}
-	}
+	bad, warn := countTones(h.Findings)
 	switch {
 	case bad > 0:
 		r.Exit, h.Tone = 2, toneBad

@@ -1,6 +1,7 @@
 package dash
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"net/http"
@@ -153,10 +154,7 @@ func (s *Server) getHistory(c echo.Context) error {
 		}
 	}
 	now := time.Now()
-	v := historyView{AtMs: now.UnixMilli(), Of: c.QueryParam("of"), Keys: []string{}, T: []int64{}, V: []rawColumn{}}
-	if v.Of == "" {
-		v.Of = ofCluster
-	}
+	v := historyView{AtMs: now.UnixMilli(), Of: cmp.Or(c.QueryParam("of"), ofCluster), Keys: []string{}, T: []int64{}, V: []rawColumn{}}
 	var keys []string
 	if text := c.QueryParam("keys"); text != "" {
 		keys = strings.Split(text, ",")

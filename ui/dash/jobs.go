@@ -3,6 +3,7 @@ package dash
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 )
@@ -125,17 +126,12 @@ func plus[T int64 | float64](a, b *T) *T {
 	if a == nil || b == nil {
 		return cmp.Or(a, b)
 	}
-	sum := *a + *b
-	return &sum
+	return new(*a + *b)
 }
 
 // topJobs sorts jobs, the busiest first, and puts what is past the limit together with what is "other" already, which stands last.
 func topJobs(byName map[string]*jobView, limit int) []jobView {
-	all := make([]*jobView, 0, len(byName))
-	for _, j := range byName {
-		all = append(all, j)
-	}
-	slices.SortFunc(all, func(a, b *jobView) int {
+	all := slices.SortedFunc(maps.Values(byName), func(a, b *jobView) int {
 		if a.Other != b.Other {
 			if a.Other {
 				return 1

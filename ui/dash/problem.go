@@ -26,8 +26,7 @@ type problem struct {
 // refuse answers with an error's status and words.
 func (s *Server) refuse(err error, c echo.Context) {
 	p := problem{Type: "about:blank", Status: http.StatusInternalServerError, Detail: "Something went wrong here; the log has it."}
-	var he *echo.HTTPError
-	if errors.As(err, &he) {
+	if he, ok := errors.AsType[*echo.HTTPError](err); ok {
 		p.Status, p.Detail = he.Code, http.StatusText(he.Code)
 		if m, ok := he.Message.(string); ok {
 			p.Detail = m

@@ -197,9 +197,7 @@ func (q *quotas) view(r *stats.Registry, now time.Time) quotaView {
 	ids, taken, problem := q.ids, q.taken, q.problem // replaced, never changed
 	q.mu.Unlock()
 	v := quotaView{AtMs: now.UnixMilli(), IDs: []quotaIDView{}, quotaCounts: readQuotaCounts(r)}
-	if !taken.IsZero() {
-		v.TakenMs = taken.UnixMilli()
-	}
+	v.TakenMs = unixMilli(taken)
 	if problem != nil {
 		v.Problem = printable(problem.Error())
 	}
@@ -234,8 +232,7 @@ func viewQuota(q *QuotaID, now time.Time) quotaIDView {
 func (u *QuotaUse) view(now time.Time) quotaUseView {
 	v := quotaUseView{Used: u.Used, Soft: u.Soft, Hard: u.Hard, Share: u.fullness(now)}
 	if !u.GraceEnds.IsZero() {
-		ms := u.GraceEnds.UnixMilli()
-		v.GraceEndsMs = &ms
+		v.GraceEndsMs = new(u.GraceEnds.UnixMilli())
 	}
 	return v
 }

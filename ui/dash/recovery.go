@@ -166,14 +166,12 @@ func (v *recoveries) target(r *stats.Registry, t *RecoveryTarget, now time.Time)
 		end := now
 		if !t.Ended.IsZero() {
 			end = t.Ended
-			ms := t.Ended.UnixMilli()
-			w.EndedMs = &ms
+			w.EndedMs = new(t.Ended.UnixMilli())
 		} else {
 			left := max(t.Left, 0).Seconds()
 			w.TimeRemainingSec, w.Tone = &left, toneBusy
 		}
-		took := max(end.Sub(t.Started), 0).Seconds()
-		w.DurationSec = &took
+		w.DurationSec = new(max(end.Sub(t.Started), 0).Seconds())
 	}
 	if t.Kind == "MDT" {
 		w.COS = v.cos(r, t.Name, now)

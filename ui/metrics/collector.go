@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -84,10 +85,8 @@ func metricOf(e *stats.Entry) prometheus.Metric {
 // figureOf is one number of a text.
 func figureOf(e *stats.Entry, f *stats.Figure) prometheus.Metric {
 	var names, values []string
-	for _, labels := range [][]stats.Label{e.Labels, f.Labels} {
-		for _, l := range labels {
-			names, values = append(names, l.Name), append(values, l.Value)
-		}
+	for _, l := range slices.Concat(e.Labels, f.Labels) {
+		names, values = append(names, l.Name), append(values, l.Value)
 	}
 	desc := prometheus.NewDesc(e.Metric+"_"+f.Name, e.Help, names, nil)
 	kind := prometheus.GaugeValue

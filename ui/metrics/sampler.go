@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -48,9 +49,7 @@ func StartSampler(opts SamplerOptions) (*Sampler, error) {
 	if opts.Registry == nil || opts.Log == nil {
 		return nil, errors.New("metrics: sampler needs a registry and a logger")
 	}
-	if opts.Interval == 0 {
-		opts.Interval = time.Second
-	}
+	opts.Interval = cmp.Or(opts.Interval, time.Second)
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Sampler{
 		opts: opts, cancel: cancel, done: make(chan struct{}),
