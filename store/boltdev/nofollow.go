@@ -52,10 +52,7 @@ func (o *objects) openFolder(k folder, make bool) (*os.File, error) {
 func (o *objects) step(dir *os.File, name string, make bool) (*os.File, error) {
 	path := filepath.Join(dir.Name(), name)
 	if make {
-		err := unix.Mkdirat(int(dir.Fd()), name, 0o700)
-		for err == unix.EINTR {
-			err = unix.Mkdirat(int(dir.Fd()), name, 0o700)
-		}
+		err := retry(func() error { return unix.Mkdirat(int(dir.Fd()), name, 0o700) })
 		if err == nil { // Rare, and then at once durable: a flush need not think of the folders above.
 			err = dir.Sync()
 		}

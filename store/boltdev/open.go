@@ -53,14 +53,11 @@ func open(o Options) (d *Device, err error) {
 		return openToRead(o)
 	}
 	made, err := makeDir(o.Dir)
-	undo := func() {
-		for _, dir := range made {
-			_ = os.Remove(dir) // only if it is empty still
-		}
-	}
 	defer func() {
 		if err != nil {
-			undo()
+			for _, dir := range made {
+				_ = os.Remove(dir) // only if it is empty still
+			}
 		}
 	}()
 	if err != nil {
@@ -306,14 +303,7 @@ func openDB(o Options) (db *bolt.DB, got opened, err error) {
 		file = f
 		return f, err
 	}
-	for options.InitialMmapSize = mapBytes; ; options.InitialMmapSize /= 4 {
-		options.MaxSize = options.InitialMmapSize
-		db, err = bolt.Open(filepath.Join(o.Dir, dbName), 0o600, options)
-		// Where address space is limited, a smaller map does; the file stays below it.
-		if !errors.Is(err, unix.ENOMEM) || options.InitialMmapSize < 1<<30 {
-			break
-		}
-	}
+	db, err = openMapped(filepath.Join(o.Dir, dbName), options)
 	if errors.Is(err, berrors.ErrTimeout) {
 		return nil, got, ErrInUse
 	}

@@ -1,6 +1,7 @@
 package boltdev
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/store"
 	bolt "go.etcd.io/bbolt"
+	"golang.org/x/sys/unix"
 )
 
 // Label is the identity record of a device.
@@ -71,25 +73,12 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	def := func(v *int64, d int64) {
-		if *v == 0 {
-			*v = d
-		}
-	}
-	def(&o.TxgMaxBytes, 32<<20)
-	def(&o.Reserve, 256<<20)
-	if o.TxgMaxOps == 0 {
-		o.TxgMaxOps = 20_000
-	}
-	if o.CommitInterval == 0 {
-		o.CommitInterval = 500 * time.Millisecond
-	}
-	if o.MaxOpen == 0 {
-		o.MaxOpen = 1024
-	}
-	if o.LockTimeout == 0 {
-		o.LockTimeout = time.Second
-	}
+	o.TxgMaxBytes = cmp.Or(o.TxgMaxBytes, 32<<20)
+	o.Reserve = cmp.Or(o.Reserve, 256<<20)
+	o.TxgMaxOps = cmp.Or(o.TxgMaxOps, 20_000)
+	o.CommitInterval = cmp.Or(o.CommitInterval, 500*time.Millisecond)
+	o.MaxOpen = cmp.Or(o.MaxOpen, 1024)
+	o.LockTimeout = cmp.Or(o.LockTimeout, time.Second)
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
@@ -129,6 +118,18 @@ func boltOptions() *bolt.Options {
 		// commits of 20,000: 3.6 s against 4.1 s) and a commit of one create a third longer (0.9 ms against 0.67 ms): keys of
 		// folder entries are random, each of them rewrites a page.
 		PageSize: pageBytes,
+	}
+}
+
+// openMapped opens a database. Where address space is limited, a smaller map does; the file stays below it.
+// options.MaxSize holds the size of the map afterwards.
+func openMapped(path string, options *bolt.Options) (*bolt.DB, error) {
+	for ; ; options.InitialMmapSize /= 4 {
+		options.MaxSize = options.InitialMmapSize
+		db, err := bolt.Open(path, 0o600, options)
+		if !errors.Is(err, unix.ENOMEM) || options.InitialMmapSize < 1<<30 {
+			return db, err
+		}
 	}
 }
 

@@ -152,25 +152,17 @@ func restoreInto(f *watched, h *header, dir string) (err error) {
 	options := boltOptions()
 	// The map must not have to grow while pages of it are in use, and need not: it costs address space only.
 	options.NoSync, options.NoFreelistSync = true, false
-	for ; ; options.InitialMmapSize /= 4 {
-		options.MaxSize = options.InitialMmapSize
-		var db *bolt.DB
-		db, err = bolt.Open(path, 0o600, options)
-		if errors.Is(err, unix.ENOMEM) && options.InitialMmapSize >= 1<<30 {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		l := loader{db: db, in: recordReader{in: bufio.NewReaderSize(f, 1<<20)}, h: h}
-		err = l.run()
-		if err == nil {
-			err = db.Sync()
-		}
-		if err = errors.Join(err, db.Close()); err != nil {
-			return err
-		}
-		break
+	db, err := openMapped(path, options)
+	if err != nil {
+		return err
+	}
+	l := loader{db: db, in: recordReader{in: bufio.NewReaderSize(f, 1<<20)}, h: h}
+	err = l.run()
+	if err == nil {
+		err = db.Sync()
+	}
+	if err = errors.Join(err, db.Close()); err != nil {
+		return err
 	}
 	if err := syncPath(path); err != nil {
 		return err

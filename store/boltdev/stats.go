@@ -31,13 +31,9 @@ func (o Options) prefix() string { return o.StatsClass + "." + o.StatsName + "."
 
 // register enters the figures.
 func (d *Device) register() {
-	r := d.o.Stats
+	r, p := d.o.Stats, d.o.prefix()
 	if r == nil {
-		r = stats.NewRegistry()
-	}
-	p := d.o.prefix()
-	if d.o.Stats == nil {
-		p = "osd.none."
+		r, p = stats.NewRegistry(), "osd.none."
 	}
 	target := stats.Label{Name: "target", Value: d.o.StatsName}
 	counter := func(name, help string) *stats.Counter {
@@ -71,9 +67,13 @@ func (d *Device) register() {
 	measured("txgs_alive", "Transaction groups alive: open, closed, syncing.", func() int64 {
 		return int64(len(d.view.Load().layers))
 	})
-	measured("database_bytes", "Size of the database in pages that are or were used.", d.figure(func(tx *bolt.Tx) int64 {
-		return tx.Size()
-	}))
+	measured("database_bytes", "Size of the database in pages that are or were used.", func() (n int64) {
+		_ = d.db.Load().View(func(tx *bolt.Tx) error { // fails only when it is closed
+			n = tx.Size()
+			return nil
+		})
+		return n
+	})
 	measured("database_max_bytes", "Size of the database at which the target is full, whatever room its disk has.", func() int64 { return d.maxBytes - mapReserve })
 	measured("free_pages", "Pages of the database that are free to use.", func() int64 {
 		return int64(d.db.Load().Stats().FreePageN)
@@ -121,17 +121,6 @@ func (d *Device) registerTables(r *stats.Registry, p string, target stats.Label)
 			puts:      counter("puts", "Records that commits have written, by table."),
 			deletes:   counter("deletes", "Records that commits have removed, by table."),
 		}
-	}
-}
-
-// figure returns a function that asks the database, 0 once it is closed.
-func (d *Device) figure(f func(*bolt.Tx) int64) func() int64 {
-	return func() (n int64) {
-		_ = d.db.Load().View(func(tx *bolt.Tx) error { // fails only when it is closed
-			n = f(tx)
-			return nil
-		})
-		return n
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -204,11 +205,7 @@ func parseRule(f []string) (r Rule, err error) {
 		return r, errSyntax
 	}
 	r.Op = Op(f[0])
-	known := false
-	for _, op := range ops {
-		known = known || op == r.Op
-	}
-	if !known {
+	if !slices.Contains(ops, r.Op) {
 		return r, fmt.Errorf("no op %q", f[0])
 	}
 	if f[1] != "*" {

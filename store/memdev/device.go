@@ -1,6 +1,7 @@
 package memdev
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -90,9 +91,7 @@ type entry struct {
 
 // Open starts using a disk. The device holds what was durable when the last one crashed or closed.
 func Open(disk *Disk, o Options) (*Device, error) {
-	if o.CommitInterval == 0 {
-		o.CommitInterval = 500 * time.Millisecond
-	}
+	o.CommitInterval = cmp.Or(o.CommitInterval, 500*time.Millisecond)
 	disk.mu.Lock()
 	defer disk.mu.Unlock()
 	if disk.inUse {
