@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -55,13 +56,9 @@ func (n *Node) addresses() [][]byte {
 func (n *Node) hosts() []string {
 	var out []string
 	add := func(ip net.IP) {
-		s := ip.String()
-		for _, have := range out {
-			if have == s {
-				return
-			}
+		if s := ip.String(); !slices.Contains(out, s) {
+			out = append(out, s)
 		}
-		out = append(out, s)
 	}
 	for _, m := range n.o.Config.MGS {
 		// A UDP socket finds the route and sends nothing.

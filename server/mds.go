@@ -126,10 +126,7 @@ func checkBase(dir string) error {
 
 // openDevice opens a data folder, formatted first if it is new.
 func (n *Node) openDevice(dir string, kind store.TargetKind, specs []store.Spec) (*boltdev.Device, error) {
-	uuid, err := newUUID()
-	if err != nil {
-		return nil, err
-	}
+	uuid := newUUID()
 	o := boltdev.Options{
 		Dir: dir, Specs: specs, Upgrade: true, Log: n.log, Stats: n.o.Stats, StatsClass: "osd-strake", StatsName: hex.EncodeToString(uuid[:]),
 		Label: store.Label{FSName: n.o.Config.FSName, Kind: kind, Index: -1, UUID: hex.EncodeToString(uuid[:])},
@@ -237,14 +234,10 @@ func (n *Node) startMDS(ctx context.Context) error {
 	m.name = mgs.TargetName(label.FSName, mgs.KindMDT, uint32(label.Index))
 	m.dev.SetStatsName(m.name)
 	n.fails.name(m.dir, m.name)
-	uuid, err := newUUID()
-	if err != nil {
-		return err
-	}
 	specs, at := mdsSpecs()
 	objects := osp.New(osp.Options{
 		Device: m.dev, Tables: osp.TablesAt(at.logs), Group: uint32(label.Index), FSName: label.FSName, Name: m.name,
-		Peer: m.name + " on " + n.server, UUID: uuid, Transport: n.net, Log: n.log, Stats: n.o.Stats,
+		Peer: m.name + " on " + n.server, UUID: newUUID(), Transport: n.net, Log: n.log, Stats: n.o.Stats,
 		Ask: func(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
 			return m.quota.Ask(ctx, ost, q, r)
 		},

@@ -74,9 +74,7 @@ type Node struct {
 // sentence that says what, where and what to do; nothing is left running then.
 func Start(ctx context.Context, o Options) (*Node, error) {
 	var id [8]byte
-	if _, err := rand.Read(id[:]); err != nil {
-		return nil, err
-	}
+	rand.Read(id[:])
 	host, err := os.Hostname()
 	if err != nil {
 		host = "unknown"
@@ -222,12 +220,9 @@ func (n *Node) serve(name string, t rpc.Target) {
 
 // configure gets the configuration to start from. A node that holds no target with a saved configuration needs the MGS.
 func (n *Node) configure(ctx context.Context) (*wirepb.Config, error) {
-	uuid, err := newUUID()
-	if err != nil {
-		return nil, err
-	}
+	var err error
 	n.mgsImp, err = rpc.NewImport(rpc.ImportOptions{
-		Transport: n.net, Addresses: n.MGSAddresses(), FSName: n.o.Config.FSName, Target: mgs.Name, UUID: uuid,
+		Transport: n.net, Addresses: n.MGSAddresses(), FSName: n.o.Config.FSName, Target: mgs.Name, UUID: newUUID(),
 		Peer: n.server, Kind: rpc.KindOST, Log: n.log, Stats: n.o.Stats, Callback: mgc.Callback(n.o.Answer),
 	})
 	if err != nil {
@@ -288,7 +283,7 @@ func (n *Node) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func newUUID() (u [16]byte, err error) {
-	_, err = rand.Read(u[:])
-	return u, err
+func newUUID() (u [16]byte) {
+	rand.Read(u[:])
+	return u
 }

@@ -1,7 +1,6 @@
 package stats
 
 import (
-	"fmt"
 	"sync/atomic"
 )
 
@@ -16,16 +15,6 @@ func (r *Registry) Collecting() bool { return !r.pause.drops() }
 // SwitchCollecting enters the parameter collecting, by which a benchmark finds out what the figures cost. Counters and gauges go on while it
 // is off: decisions rest on some of them.
 func (r *Registry) SwitchCollecting() {
-	r.Param("collecting", "on or off: whether times are recorded, sampled and reported, for benchmarks.", func() string {
-		if r.Collecting() {
-			return "on"
-		}
-		return "off"
-	}, func(text string) error {
-		if text != "on" && text != "off" {
-			return fmt.Errorf("%q is not on or off", text)
-		}
-		r.pause.on.Store(text == "off")
-		return nil
-	})
+	r.onOff("collecting", "on or off: whether times are recorded, sampled and reported, for benchmarks.", r.Collecting,
+		func(on bool) { r.pause.on.Store(!on) })
 }

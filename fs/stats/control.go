@@ -23,8 +23,19 @@ func (r *Registry) Control(path, help string, changed func(on bool)) *Control {
 		return nil
 	}
 	c := new(Control)
-	r.Param(path, "on or off, for benchmarks: "+help, func() string {
-		if c.On() {
+	r.onOff(path, "on or off, for benchmarks: "+help, c.On, func(on bool) {
+		c.on.Store(on)
+		if changed != nil {
+			changed(on)
+		}
+	})
+	return c
+}
+
+// onOff registers a parameter whose values are "on" and "off".
+func (r *Registry) onOff(path, help string, get func() bool, set func(on bool)) {
+	r.Param(path, help, func() string {
+		if get() {
 			return "on"
 		}
 		return "off"
@@ -32,10 +43,7 @@ func (r *Registry) Control(path, help string, changed func(on bool)) *Control {
 		if text != "on" && text != "off" {
 			return fmt.Errorf("%q is not on or off", text)
 		}
-		if c.on.Store(text == "on"); changed != nil {
-			changed(text == "on")
-		}
+		set(text == "on")
 		return nil
 	})
-	return c
 }

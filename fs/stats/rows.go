@@ -88,9 +88,7 @@ func (t *Tally) Row(name string, unit Unit) Row {
 }
 
 // Clear begins anew.
-func (t *Tally) Clear() { t.clear() }
-
-func (t *Tally) clear() {
+func (t *Tally) Clear() {
 	for _, v := range []*atomic.Int64{&t.count, &t.minPlus1, &t.max, &t.sum, &t.sumSq} {
 		v.Store(0)
 	}
@@ -164,7 +162,7 @@ func (r *Rows) clear(string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, x := range r.rows {
-		x.tally.clear()
+		x.tally.Clear()
 	}
 	r.began = time.Now()
 	return nil
