@@ -14,6 +14,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -181,7 +183,7 @@ func (n *neighbour) origin(now time.Time) origin {
 type cluster struct {
 	link Link // nil: there is nobody else
 
-	turn chan struct{} // holds one token: who has it may gather
+	turn *semaphore.Weighted // of weight 1: who has it may gather
 
 	mu      sync.Mutex
 	all     map[string]*neighbour // replaced one by one, never changed; guarded by mu
@@ -191,9 +193,7 @@ type cluster struct {
 }
 
 func newCluster(link Link) *cluster {
-	c := &cluster{link: link, all: map[string]*neighbour{}, turn: make(chan struct{}, 1)}
-	c.turn <- struct{}{}
-	return c
+	return &cluster{link: link, all: map[string]*neighbour{}, turn: semaphore.NewWeighted(1)}
 }
 
 // gather hears what is new, unless that was done less than age ago. It blocks for viewTimeout at most, or until ctx ends.
@@ -201,12 +201,10 @@ func (c *cluster) gather(ctx context.Context, age time.Duration, watched bool) {
 	if c.link == nil {
 		return
 	}
-	select {
-	case <-ctx.Done():
+	if c.turn.Acquire(ctx, 1) != nil {
 		return
-	case <-c.turn:
 	}
-	defer func() { c.turn <- struct{}{} }()
+	defer c.turn.Release(1)
 	began := time.Now()
 	c.mu.Lock()
 	fresh := began.Sub(c.asked) < age

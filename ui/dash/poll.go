@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 )
 
 // viewTimeout bounds one call of Options.Cluster.
@@ -14,7 +16,7 @@ const viewTimeout = 3 * time.Second
 type poller struct {
 	ask      func(context.Context) (ClusterView, error)
 	interval time.Duration
-	turn     chan struct{} // holds one token: who has it may ask
+	turn     *semaphore.Weighted // of weight 1: who has it may ask
 
 	mu      sync.Mutex
 	view    ClusterView // guarded by mu
@@ -24,20 +26,16 @@ type poller struct {
 }
 
 func newPoller(ask func(context.Context) (ClusterView, error), interval time.Duration) *poller {
-	p := &poller{ask: ask, interval: interval, turn: make(chan struct{}, 1)}
-	p.turn <- struct{}{}
-	return p
+	return &poller{ask: ask, interval: interval, turn: semaphore.NewWeighted(1)}
 }
 
 // refresh asks again unless that was done within the interval. It blocks for viewTimeout at
 // most, or until ctx ends.
 func (p *poller) refresh(ctx context.Context) {
-	select {
-	case <-ctx.Done():
+	if p.turn.Acquire(ctx, 1) != nil {
 		return
-	case <-p.turn:
 	}
-	defer func() { p.turn <- struct{}{} }()
+	defer p.turn.Release(1)
 	p.mu.Lock()
 	fresh := time.Since(p.asked) < p.interval/2
 	p.mu.Unlock()

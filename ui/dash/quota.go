@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/stats"
 )
 
@@ -137,7 +139,7 @@ type quotaCounts struct {
 // quotas asks for the ids near a limit, never twice at a time, and keeps the last answer.
 type quotas struct {
 	ask  func(ctx context.Context, limit int) ([]QuotaID, error) // nil: this process has no master of quota
-	turn chan struct{}                                           // holds one token: who has it may ask
+	turn *semaphore.Weighted                                     // of weight 1: who has it may ask
 
 	mu      sync.Mutex
 	ids     []QuotaID // guarded by mu
@@ -147,9 +149,7 @@ type quotas struct {
 }
 
 func newQuotas(ask func(context.Context, int) ([]QuotaID, error)) *quotas {
-	q := &quotas{ask: ask, turn: make(chan struct{}, 1)}
-	q.turn <- struct{}{}
-	return q
+	return &quotas{ask: ask, turn: semaphore.NewWeighted(1)}
 }
 
 // refresh asks again unless that was done a moment ago. It blocks for viewTimeout at most, or until ctx ends.
@@ -157,12 +157,10 @@ func (q *quotas) refresh(ctx context.Context) {
 	if q.ask == nil {
 		return
 	}
-	select {
-	case <-ctx.Done():
+	if q.turn.Acquire(ctx, 1) != nil {
 		return
-	case <-q.turn:
 	}
-	defer func() { q.turn <- struct{}{} }()
+	defer q.turn.Release(1)
 	began := time.Now()
 	q.mu.Lock()
 	fresh := began.Before(q.next)

@@ -132,8 +132,7 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 		locks := f.locks(now)
 		v.Namespaces = slices.DeleteFunc(locks.Namespaces, func(ns map[string]any) bool { return ns["side"] != sideServer })
 		v.Resources = locks.Resources[:min(len(locks.Resources), reportResources)]
-		counts := readQuotaCounts(f.registry)
-		v.Quota = &counts
+		v.Quota = new(readQuotaCounts(f.registry))
 		v.find(topicLocks, locks.Health.Findings)
 		v.Imports = recovery.Imports[:min(len(recovery.Imports), reportImports)]
 	}
@@ -167,9 +166,9 @@ func (v *report) addTables(t tablesView, server bool) {
 	}
 	for i := range t.Tables {
 		one := &t.Tables[i]
-		v.Series["tableBytes"] += float64(max(figure(one.Bytes), 0))
-		v.Series["tableEntries"] += float64(max(figure(one.Count), 0))
-		v.Series["tableResizes"] += float64(max(figure(one.Rehash), 0))
+		v.Series["tableBytes"] += float64(max(known(one.Bytes), 0))
+		v.Series["tableEntries"] += float64(max(known(one.Count), 0))
+		v.Series["tableResizes"] += float64(max(known(one.Rehash), 0))
 	}
 	v.find(topicTables, t.Health.Findings)
 	slices.SortStableFunc(t.Tables, func(a, b tableView) int { return severity(b.Tone) - severity(a.Tone) })
@@ -195,8 +194,7 @@ func (m *meters) rate(before *meters, name string, value float64) *float64 {
 	if !ok || value < was || !m.at.After(before.at) {
 		return nil
 	}
-	perSec := (value - was) / m.at.Sub(before.at).Seconds()
-	return &perSec
+	return new((value - was) / m.at.Sub(before.at).Seconds())
 }
 
 // grown is what a histogram has gained since the last report, and false when it was not there.

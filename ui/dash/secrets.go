@@ -55,10 +55,8 @@ func (s *secrets) create() (bool, error) {
 		return false, fmt.Errorf("dash: %w", err)
 	}
 	var b [32]byte
-	_, err = rand.Read(b[:])
-	if err == nil {
-		_, err = f.WriteString(hex.EncodeToString(b[:]) + "\n")
-	}
+	rand.Read(b[:])
+	_, err = f.WriteString(hex.EncodeToString(b[:]) + "\n")
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return false, fmt.Errorf("dash: %s: %w", f.Name(), err)
 	}
@@ -112,9 +110,7 @@ func SetPassword(dir, password string) error {
 		return fmt.Errorf("a password has %d to %d bytes", passwordLeast, passwordMost)
 	}
 	var salt [16]byte
-	if _, err := rand.Read(salt[:]); err != nil {
-		return err
-	}
+	rand.Read(salt[:])
 	key, err := pbkdf2.Key(sha256.New, password, salt[:], passwordRounds, sha256.Size)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package dash
 
 import (
+	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -60,14 +61,8 @@ func appendValue(b []byte, v float64) []byte {
 
 // MarshalJSON writes {"t":unixMs,"v":[…]}.
 func (p point) MarshalJSON() ([]byte, error) {
-	b := append(strconv.AppendInt([]byte(`{"t":`), p.at.UnixMilli(), 10), `,"v":[`...)
-	for i, v := range p.values {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = appendValue(b, v)
-	}
-	return append(b, "]}"...), nil
+	values, err := rawColumn(p.values[:]).MarshalJSON()
+	return fmt.Appendf(nil, `{"t":%d,"v":%s}`, p.at.UnixMilli(), values), err
 }
 
 // sums are the cumulative and momentary figures that a point is made of.

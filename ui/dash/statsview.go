@@ -81,8 +81,7 @@ func statOf(e *stats.Entry) statView {
 	} else if h, ok := e.Histogram(); ok {
 		v.Histogram = histogramOf(&h)
 	} else {
-		text := e.Text()
-		v.Text = &text
+		v.Text = new(e.Text())
 	}
 	return v
 }

@@ -89,7 +89,7 @@ func readTables(r *stats.Registry, now time.Time, current bool) tablesView {
 // finish sorts the tables and judges them.
 func (v *tablesView) finish(findings []finding) {
 	slices.SortStableFunc(v.Tables, func(a, b tableView) int {
-		return cmp.Or(cmp.Compare(figure(b.Bytes), figure(a.Bytes)), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Table, b.Table))
+		return cmp.Or(cmp.Compare(known(b.Bytes), known(a.Bytes)), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Table, b.Table))
 	})
 	h := health{Tone: toneOK, Findings: findings}
 	switch n := len(v.Tables) + v.More; {
@@ -113,8 +113,7 @@ func tableOf(s *stats.TableStats) tableView {
 		CacheMiss: measured(s.Misses), LRUPurged: measured(s.Evictions), Bytes: measured(s.Bytes),
 		LimitBytes: measured(s.LimitBytes), LimitEntries: measured(s.LimitEntries)}
 	if theta, ok := s.Theta(); ok {
-		theta = math.Round(theta*1000) / 1000
-		t.Theta = &theta
+		t.Theta = new(math.Round(theta*1000) / 1000)
 	}
 	if s.GrowTheta > 0 {
 		t.TMin, t.TMax = &s.ShrinkTheta, &s.GrowTheta
@@ -134,13 +133,6 @@ func measured(v int64) *int64 {
 		return nil
 	}
 	return &v
-}
-
-func figure(v *int64) int64 {
-	if v == nil {
-		return -1
-	}
-	return *v
 }
 
 // judgeTable says what is wrong with a table; false when nothing is.

@@ -21,10 +21,8 @@ func (s *Server) tellLoop(ctx context.Context) {
 		if s.opts.Registry.Collecting() {
 			next = s.tell(ctx)
 		}
-		select {
-		case <-ctx.Done():
+		if pause(ctx, next) != nil {
 			return
-		case <-time.After(next):
 		}
 	}
 }

@@ -127,8 +127,7 @@ func (t *targetFigures) addStore(e *stats.Entry, rest string) {
 	case "freelist_bytes":
 		s.FreelistBytes = valueOf(e)
 	case "oldest_reader_ns":
-		ms := n / 1e6
-		s.OldestReadMs = &ms
+		s.OldestReadMs = new(n / 1e6)
 	}
 }
 
@@ -236,8 +235,7 @@ func (t *tree) machine() *machineView {
 	}
 	m := &machineView{CPUPermille: at("cpu_busy_permille"), IOWaitPermille: at("cpu_iowait_permille"), MemoryTotalBytes: at("memory_total_bytes"), LoadMilli: at("load1_milli")}
 	if free := at("memory_available_bytes"); free != nil && m.MemoryTotalBytes != nil {
-		used := *m.MemoryTotalBytes - *free
-		m.MemoryUsedBytes = &used
+		m.MemoryUsedBytes = new(*m.MemoryTotalBytes - *free)
 	}
 	return m
 }

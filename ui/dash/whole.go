@@ -174,9 +174,7 @@ func (f *feed) allTargets(now time.Time) targetsView {
 		c := cards[t.Name]
 		c.Name, c.Kind, c.Index, c.State, c.Tone, c.Reason = t.Name, t.Kind, t.Index, t.State, t.Tone, t.Reason
 		c.Space, c.Inodes = t.Space, t.Inodes
-		if c.Host == "" {
-			c.Host = t.Address
-		}
+		c.Host = cmp.Or(c.Host, t.Address)
 		if t.Stale {
 			c.Stale, c.AgeMs = true, t.AgeMs
 		}
@@ -221,8 +219,8 @@ func (f *feed) allClients(now time.Time, limit int) clientsView {
 // skewFrom is from when on a clock is wrong, in milliseconds: below it the difference may be the report's way.
 const skewFrom = 2000
 
-// known is a figure, -1 for one that was not measured.
-func known(v *float64) float64 {
+// known returns a figure, or -1 if it was not measured.
+func known[T int64 | float64](v *T) T {
 	if v == nil {
 		return -1
 	}
