@@ -91,11 +91,7 @@ func sameConn(c *rpc.Call, p Peer) bool {
 // Disconnected tells that a connection has ended, the control connection or another one. Calls held on it are dropped,
 // their waits end; what the client was told to wait for is suspended, and its granted locks stay, until it comes back or is gone.
 func (cl *Client) Disconnected(p Peer) {
-	cl.mu.Lock()
-	if cl.peer == p {
-		cl.peer, cl.alone = nil, time.Now()
-	}
-	cl.mu.Unlock()
+	cl.lost(p)
 	cl.dropHeld(func(c *rpc.Call) bool { return sameConn(c, p) })
 	cl.placeWaits()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -129,9 +130,7 @@ func (t *sender) back(cl *Client, j job) {
 		q.head--
 		q.jobs[q.head] = j
 	} else {
-		q.jobs = append(q.jobs, job{})
-		copy(q.jobs[1:], q.jobs)
-		q.jobs[0] = j
+		q.jobs = slices.Insert(q.jobs, 0, j)
 	}
 	t.wakeLocked(cl)
 	t.mu.Unlock()

@@ -2,6 +2,8 @@ package lockd
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -106,11 +108,7 @@ func (h *Shared) full() bool {
 func (h *Shared) all() []*Server {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	all := make([]*Server, 0, len(h.servers))
-	for s := range h.servers {
-		all = append(all, s)
-	}
-	return all
+	return slices.Collect(maps.Keys(h.servers))
 }
 
 // SetBounds sets the memory in bytes above which the oldest locks are called back, and above which new requests wait; 0

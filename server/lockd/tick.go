@@ -2,6 +2,8 @@ package lockd
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,11 +55,7 @@ func (s *Server) expired(f *ldlm.Effect) {
 func (s *Server) allClients() []*Client {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	all := make([]*Client, 0, len(s.clients))
-	for _, cl := range s.clients {
-		all = append(all, cl)
-	}
-	return all
+	return slices.Collect(maps.Values(s.clients))
 }
 
 // lookForAbsent evicts clients that are wanted and away: without a connection for ReconnectGrace, or, where an application
@@ -85,10 +83,7 @@ func (s *Server) lookForAbsent() {
 // wanted reports whether somebody waits for an answer of the client, or for a lock of it that was called back.
 func (s *Server) wanted(cl *Client) bool {
 	s.send.mu.Lock()
-	waits := false
-	for _, j := range cl.queue.jobs[cl.queue.head:] {
-		waits = waits || j.kind == jobBlocking || j.kind == jobGlimpse
-	}
+	waits := slices.ContainsFunc(cl.queue.jobs[cl.queue.head:], func(j job) bool { return j.kind == jobBlocking || j.kind == jobGlimpse })
 	s.send.mu.Unlock()
 	if waits || !cl.recalled.Swap(false) {
 		return waits

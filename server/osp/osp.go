@@ -146,10 +146,8 @@ func (o *OSP) pause(d time.Duration) bool { return o.pauseOr(d, nil) }
 
 // pauseOr is pause that early ends.
 func (o *OSP) pauseOr(d time.Duration, early <-chan struct{}) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return true
 	case <-early:
 		return true

@@ -1,6 +1,7 @@
 package osp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -99,10 +100,10 @@ type Set struct {
 
 // New makes a set without OSTs. Call it before the device's first publish.
 func New(o Options) *Set {
-	o.CreateCount = cmpOr(o.CreateCount, 32)
-	o.CreateMax = cmpOr(o.CreateMax, 20000)
-	o.StatfsEvery = cmpOr(o.StatfsEvery, time.Second)
-	o.WaitLimit = cmpOr(o.WaitLimit, 30*time.Second)
+	o.CreateCount = cmp.Or(o.CreateCount, 32)
+	o.CreateMax = cmp.Or(o.CreateMax, 20000)
+	o.StatfsEvery = cmp.Or(o.StatfsEvery, time.Second)
+	o.WaitLimit = cmp.Or(o.WaitLimit, 30*time.Second)
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
@@ -129,14 +130,6 @@ func New(o Options) *Set {
 		}
 	})
 	return s
-}
-
-func cmpOr[T comparable](v, def T) T {
-	var zero T
-	if v == zero {
-		return def
-	}
-	return v
 }
 
 // wake leaves one token for a loop.

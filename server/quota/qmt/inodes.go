@@ -1,21 +1,15 @@
 package qmt
 
 import (
+	"cmp"
+
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/quota"
 )
 
 // bound is how many inodes an id may have before anybody has to look.
 func (l *limits) bound() int64 {
-	switch {
-	case l.inodes.Soft != 0 && l.inodes.Hard != 0:
-		return min(l.inodes.Soft, l.inodes.Hard)
-	case l.inodes.Soft != 0:
-		return l.inodes.Soft
-	case l.inodes.Hard != 0:
-		return l.inodes.Hard
-	}
-	return quota.Unlimited
+	return min(cmp.Or(l.inodes.Soft, quota.Unlimited), cmp.Or(l.inodes.Hard, quota.Unlimited))
 }
 
 // Opened gives a new account of the metadata target its bound. It is the book's function for new accounts.

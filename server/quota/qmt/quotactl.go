@@ -1,6 +1,7 @@
 package qmt
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -94,10 +95,7 @@ func (l *limits) message() *wirepb.QuotaLimits {
 
 // change gives what a request makes of limits: what it does not name stays.
 func (l limits) change(q *wirepb.QuotactlRequest) (limits, error) {
-	n := q.Limits
-	if n == nil {
-		n = &wirepb.QuotaLimits{}
-	}
+	n := cmp.Or(q.Limits, &wirepb.QuotaLimits{})
 	for _, f := range [...]struct {
 		bit uint32
 		v   uint64

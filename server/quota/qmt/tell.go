@@ -3,6 +3,7 @@ package qmt
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -142,10 +143,7 @@ func (m *Master) tick() {
 			return
 		}
 		m.watchedMu.Lock()
-		list := make([]*entry, 0, len(m.watched))
-		for e := range m.watched {
-			list = append(list, e)
-		}
+		list := slices.Collect(maps.Keys(m.watched))
 		m.watchedMu.Unlock()
 		for _, e := range list {
 			if m.look(e) {

@@ -199,9 +199,7 @@ func (h *hold) recalled(serial uint64, give bool, now time.Time) (share, used, p
 	if give { // A write that has just ended may be counted twice here: that must not raise the share.
 		h.share = min(h.share, used)
 	}
-	if serial > h.serial {
-		h.serial = serial
-	}
+	h.serial = max(h.serial, serial)
 	return max(h.share, used), used, promised
 }
 

@@ -2,6 +2,7 @@ package qsd
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -125,10 +126,7 @@ func (s *Slave) callBack(ctx context.Context, b *batch) error {
 		m.Ids = append(m.Ids, &wirepb.QuotaID{Kind: uint32(id.Kind), Id: id.Num})
 	}
 	s.mu.RLock()
-	clients := make([]*Client, 0, len(s.clients))
-	for c := range s.clients {
-		clients = append(clients, c)
-	}
+	clients := slices.Collect(maps.Keys(s.clients))
 	s.mu.RUnlock()
 	limited, cancel := context.WithTimeout(ctx, s.o.RecallLimit)
 	defer cancel()

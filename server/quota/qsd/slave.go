@@ -1,8 +1,10 @@
 package qsd
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -57,12 +59,8 @@ type Slave struct {
 
 // New makes a slave without limits. Start tells it those of before.
 func New(o Options) *Slave {
-	if o.AskLimit == 0 {
-		o.AskLimit = 30 * time.Second
-	}
-	if o.RecallLimit == 0 {
-		o.RecallLimit = 10 * time.Second
-	}
+	o.AskLimit = cmp.Or(o.AskLimit, 30*time.Second)
+	o.RecallLimit = cmp.Or(o.RecallLimit, 10*time.Second)
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
@@ -118,11 +116,7 @@ func (s *Slave) Free() (free bool, epoch uint64) {
 	epoch = s.epoch.Load()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	free = len(s.holds) == 0
-	for _, d := range s.defaults {
-		free = free && !d
-	}
-	return free, epoch
+	return len(s.holds) == 0 && !slices.Contains(s.defaults[:], true), epoch
 }
 
 // Enabled says for which kinds limits hold here.
