@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -131,8 +130,7 @@ func (n *node) write(im *image, b []byte, off int64) (int, error) {
 		done += k
 		n.size = max(n.size, at+int64(k))
 	}
-	n.mtime = time.Now()
-	n.ctime, n.plain = n.mtime, false
+	n.changed()
 	return done, nil
 }
 
@@ -150,8 +148,7 @@ func (n *node) truncate(im *image, size int64) error {
 		n.hide(im, first, endless)
 	}
 	n.size = size
-	n.mtime = time.Now()
-	n.ctime, n.plain = n.mtime, false
+	n.changed()
 	return nil
 }
 
@@ -196,8 +193,7 @@ func (n *node) zero(im *image, start, end int64) error {
 	if first < last {
 		n.hide(im, first, last)
 	}
-	n.mtime = time.Now()
-	n.ctime, n.plain = n.mtime, false
+	n.changed()
 	return nil
 }
 

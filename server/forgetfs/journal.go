@@ -201,8 +201,7 @@ func (n *node) hold(im *image) error {
 	if n.mode&unix.S_IFMT != unix.S_IFREG || len(n.names) > 1 || n.lookups == 0 || n.file != nil {
 		return nil
 	}
-	f, err := os.OpenFile(im.path(n.names[0]), os.O_RDWR, 0)
-	n.file = f
+	_, err := n.backingFile(im)
 	return err
 }
 

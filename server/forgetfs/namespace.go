@@ -29,7 +29,7 @@ func (im *image) add(in *fuse.InHeader, mode uint32, name string) (*node, func()
 	return n, done, fuse.OK
 }
 
-// changed notes that a name in the folder has changed.
+// changed notes that the bytes of a file or the entries of a directory have changed.
 func (n *node) changed() {
 	n.touch()
 	n.mtime = n.ctime

@@ -121,10 +121,7 @@ func (s *server) obey(words []string) (string, error) {
 	}
 	switch strings.Join(words[:min(len(words), 1)], "") + "/" + strconv.Itoa(len(words)) {
 	case "off/1":
-		s.im.mu.Lock()
-		defer s.im.mu.Unlock()
-		s.im.dead = true
-		return "", nil
+		return "", s.with(func(im *image) { im.dead = true })
 	case "forget/1":
 		return "", s.cut(func(*image) error { return nil })
 	case "tear/3":
