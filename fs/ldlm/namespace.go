@@ -177,23 +177,21 @@ func (ns *Namespace) Limits() Limits {
 
 // LockCount is the number of locks known, waiting ones included.
 func (ns *Namespace) LockCount() int64 {
-	var n int64
-	for i := range ns.shards {
-		sh := &ns.shards[i]
-		sh.mu.Lock()
-		n += int64(sh.locks.live)
-		sh.mu.Unlock()
-	}
-	return n
+	return int64(ns.sumShards(func(sh *shard) int { return sh.locks.live }))
 }
 
 // WaitingCount is the number of locks that wait to be granted; those that convert or are suspended are not among them.
 func (ns *Namespace) WaitingCount() int64 {
-	var n int64
+	return int64(ns.sumShards(func(sh *shard) int { return sh.waiting }))
+}
+
+// sumShards adds up count over all shards. It calls count with that shard's mutex held.
+func (ns *Namespace) sumShards(count func(*shard) int) int {
+	n := 0
 	for i := range ns.shards {
 		sh := &ns.shards[i]
 		sh.mu.Lock()
-		n += int64(sh.waiting)
+		n += count(sh)
 		sh.mu.Unlock()
 	}
 	return n

@@ -112,14 +112,7 @@ func (ns *Namespace) Counts() Counts {
 
 // ResourceCount is the number of resources known.
 func (ns *Namespace) ResourceCount() int64 {
-	n := 0
-	for i := range ns.shards {
-		sh := &ns.shards[i]
-		sh.mu.Lock()
-		n += sh.table.n
-		sh.mu.Unlock()
-	}
-	return int64(n)
+	return int64(ns.sumShards(func(sh *shard) int { return sh.table.n }))
 }
 
 // tableStats gives the registry the figures of the resource tables of all shards.

@@ -66,16 +66,12 @@ func (ns *Namespace) Locks(client ClientID, to []LockInfo) []LockInfo {
 
 // ClientLockCount is the number of a client's locks.
 func (ns *Namespace) ClientLockCount(client ClientID) int {
-	n := 0
-	for i := range ns.shards {
-		sh := &ns.shards[i]
-		sh.mu.Lock()
+	return ns.sumShards(func(sh *shard) int {
 		if mine := sh.clients[client]; mine != nil {
-			n += int(mine.n)
+			return int(mine.n)
 		}
-		sh.mu.Unlock()
-	}
-	return n
+		return 0
+	})
 }
 
 // Forget drops what is kept for a client without locks: after its last one is gone and it has disconnected.
