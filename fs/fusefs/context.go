@@ -86,7 +86,7 @@ func (w *watcher) run() {
 		}
 		for _, s := range look {
 			// Without the lock: the context may be freed meanwhile, which end sees.
-			if Dying, known := w.proc.Dying(s.pid); Dying || !known && s.waited >= blindWait {
+			if dying, known := w.proc.Dying(s.pid); dying || !known && s.waited >= blindWait {
 				w.end(s.c, s.pid)
 			}
 		}

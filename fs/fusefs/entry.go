@@ -126,7 +126,7 @@ func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fus
 	if err := f.c.Link(ctx, &who, f.node(in.Oldnodeid), f.node(in.NodeId), name, &a); err != nil {
 		return f.pathCode("link", &in.InHeader, err)
 	}
-	f.cache.Attrs.Linked(ctx, &a)
+	f.cache.Attrs.SyncSize(ctx, &a)
 	f.putEntry(&a, &in.InHeader, name, out)
 	return fuse.OK
 }
@@ -230,7 +230,7 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 	}
 	out.OpenOut = f.opened(ctx, &in.InHeader, h, in.Flags)
 	if !h.Sole() {
-		f.cache.Attrs.Linked(ctx, &a)
+		f.cache.Attrs.SyncSize(ctx, &a)
 	}
 	f.putEntry(&a, &in.InHeader, name, &out.EntryOut)
 	return fuse.OK

@@ -26,10 +26,10 @@ func TestGroupsOfThisThread(t *testing.T) {
 }
 
 func TestAliveThreadIsNotDying(t *testing.T) {
-	if Dying, _ := procfs.Mount().Dying(uint32(os.Getpid())); Dying {
-		t.Fatal("this process is taken for Dying")
+	if dying, _ := procfs.Mount().Dying(uint32(os.Getpid())); dying {
+		t.Fatal("this process is taken for dying")
 	}
-	if Dying, _ := procfs.Mount().Dying(1 << 30); !Dying {
+	if dying, _ := procfs.Mount().Dying(1 << 30); !dying {
 		t.Fatal("a thread that does not exist is taken for alive")
 	}
 }

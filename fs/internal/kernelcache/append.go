@@ -156,7 +156,7 @@ func (p *Pages) appendsFor(ctx Request, h File, in *fuse.WriteIn) bool {
 		return flagged // The kernel's offset is right. An append stays one, since another client may begin to append just now.
 	}
 	// The caller of a write with O_DIRECT need not be waiting for it.
-	if in.Flags&unix.O_DIRECT != 0 || !p.sees(&in.InHeader) || !p.features.has(featureCallerSyscall) {
+	if in.Flags&unix.O_DIRECT != 0 || !p.canObserve(&in.InHeader) || !p.features.has(featureCallerSyscall) {
 		return flagged
 	}
 	next := &p.flaggedWrites[slotOf(in.NodeId)%len(p.flaggedWrites)]

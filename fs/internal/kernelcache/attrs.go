@@ -45,7 +45,7 @@ func (t *Attrs) Setattr(r Request, in *fuse.SetAttrIn, a *attr.Attr, change func
 	} else if a.IsFile() {
 		t.sizes.syncLocked(r, a)
 	}
-	if cacheable = t.sees(&in.InHeader); cacheable { // The kernel takes these attributes even if a notification has overtaken the reply.
+	if cacheable = t.canObserve(&in.InHeader); cacheable { // The kernel takes these attributes even if a notification has overtaken the reply.
 		t.replies.expect(&in.InHeader, in.NodeId, false)
 	}
 	return cacheable, nil
@@ -62,8 +62,8 @@ func (t *Attrs) Fallocate(r Request, in *fuse.FallocateIn, change func() error) 
 	return err
 }
 
-// Linked comes before the reply to a LINK, or to a CREATE that has found a file which is open already. It may change the size in a.
-func (t *Attrs) Linked(r Request, a *attr.Attr) { t.sizes.syncLocked(r, a) }
+// SyncSize comes before the reply to a LINK, or to a CREATE that has found a file which is open already. It may change the size in a.
+func (t *Attrs) SyncSize(r Request, a *attr.Attr) { t.sizes.syncLocked(r, a) }
 
 // Owner is the owner that the kernel has cached of a regular file. ok is false where that cannot be read.
 func (t *Attrs) Owner(node uint64) (owner attr.Ownership, ok bool) {
@@ -75,7 +75,7 @@ func (t *Attrs) Owner(node uint64) (owner attr.Ownership, ok bool) {
 }
 
 // Invalidate makes the kernel request a node's attributes and ACLs again, and ignore those in replies that it is waiting for. It does not block.
-func (t *Attrs) Invalidate(node uint64) { t.ignore(node) }
+func (t *Attrs) Invalidate(node uint64) { t.invalidateAttrs(node) }
 
 // Drop is Invalidate for a lock recall: it first waits until the kernel has applied the replies that it has. recent says that a listing may be about to
 // bring the node. The kernel takes no lock for the notification.
@@ -84,6 +84,6 @@ func (t *Attrs) Drop(g fid.FID, recent bool) {
 	t.replies.await(t.proc, func(r pendingReply) bool { return r.node == node && !r.listing })
 	if err := t.conn.invalidate(node, -1, 0); recent && errors.Is(err, unix.ENOENT) {
 		t.replies.await(t.proc, func(r pendingReply) bool { return r.listing })
-		t.ignore(node)
+		t.invalidateAttrs(node)
 	}
 }

@@ -165,7 +165,11 @@ func (m *mount) internalGetattr(r Request, e *internalReplies, h *fuse.InHeader,
 		out.Attr = m.placeholder(h.NodeId, attr.TypeDir)
 	case e.getattr != nil:
 		if err := e.getattr(r, h, out); err != nil {
-			return fuse.Status(status.Errno(err)) // The thread's system call fails, and its caller reports that.
+			code := fuse.Status(status.Errno(err))
+			if code == fuse.EIO { // The thread's system call gets the errno, but not the reason.
+				m.log.Error("request failed", "op", "getattr", "node", m.FID(h.NodeId), "err", err)
+			}
+			return code
 		}
 	default:
 		out.Attr = m.placeholder(h.NodeId, attr.TypeFile)
@@ -175,9 +179,9 @@ func (m *mount) internalGetattr(r Request, e *internalReplies, h *fuse.InHeader,
 
 // placeholder returns attributes for a reply that must have some, and makes the kernel ignore them.
 func (m *mount) placeholder(node uint64, fileType uint32) fuse.Attr {
-	m.ignore(node)
+	m.invalidateAttrs(node)
 	return fuse.Attr{Ino: node, Mode: fileType, Nlink: 1, Blksize: BlockSize}
 }
 
-// ignore makes the kernel ignore the attributes in the replies that it is waiting for, and ask again before it uses any. A stat(2) gets them all the same.
-func (m *mount) ignore(node uint64) { _ = m.conn.invalidate(node, -1, 0) }
+// invalidateAttrs makes the kernel ignore the attributes in the replies that it is waiting for, and ask again before it uses any. A stat(2) gets them all the same.
+func (m *mount) invalidateAttrs(node uint64) { _ = m.conn.invalidate(node, -1, 0) }

@@ -46,7 +46,7 @@ type Cacheable struct{ Attr, Name bool }
 
 // Reply records a reply that gives the kernel the inode a under a name in the request's directory. The handler must not block afterwards.
 func (n *Names) Reply(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
-	node, seen := n.Node(a.FID), n.sees(h)
+	node, seen := n.Node(a.FID), n.canObserve(h)
 	if a.IsDir() {
 		n.directories.add(node, dirName{h.NodeId, name})
 	}
@@ -60,7 +60,7 @@ func (n *Names) Reply(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
 // moved and a size that other clients change are left to a LOOKUP, which can wait for the kernel.
 func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
 	node, at := n.Node(a.FID), dirName{h.NodeId, name}
-	if name == "." || name == ".." || !n.sees(h) || !n.directories.agrees(at, node) {
+	if name == "." || name == ".." || !n.canObserve(h) || !n.directories.agrees(at, node) {
 		return Cacheable{}
 	}
 	if shared, _ := n.client.SharedSize(a.FID); shared {
@@ -197,7 +197,7 @@ func (n *Names) revalidate(root int, at dirName, node uint64, fileType uint32) e
 		return n.internal.run(e, func() error {
 			for e.lookups.Load() == 0 { // Another thread may have refreshed the directory's attributes before this one needed them.
 				e.retried.Store(false)
-				n.ignore(at.parent)
+				n.invalidateAttrs(at.parent)
 				fd, err := unix.Openat(parent, at.name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 				if err != nil {
 					return err

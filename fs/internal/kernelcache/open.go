@@ -70,7 +70,7 @@ func (p *Pages) chooseCaching(ctx context.Context, caller *fuse.InHeader, h Open
 		if !h.Paged() && !(h.Append() && h.Direct()) {
 			h.ForcePages(ctx)
 		}
-	case access != syscall.O_RDONLY && !(p.sees(caller) && p.features.has(featureCallerSyscall)):
+	case access != syscall.O_RDONLY && !(p.canObserve(caller) && p.features.has(featureCallerSyscall)):
 		h.AvoidPages() // A write through the pages makes it necessary to know who holds the inode's lock: see awaitInodeLock.
 	}
 }

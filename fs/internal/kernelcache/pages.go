@@ -49,7 +49,7 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 	if p.writes.overtake(in); err == nil && n > 0 {
 		h.LastPage().Read((in.Offset+uint64(n)-1)/pageSize*pageSize, n < len(buf))
 	}
-	if n < len(buf) && in.Size == pageSize && p.sees(&in.InHeader) {
+	if n < len(buf) && in.Size == pageSize && p.canObserve(&in.InHeader) {
 		p.shortReads.expect(&in.InHeader, in.NodeId, false)
 	}
 	return n, err

@@ -179,5 +179,5 @@ func (m *mount) sweepReplies() {
 	}
 }
 
-// sees reports whether the thread of a request can be observed. Any other one gets no reply that the kernel could cache in a race with its recall.
-func (m *mount) sees(h *fuse.InHeader) bool { return h.Pid != 0 && m.seesThreads }
+// canObserve reports whether the thread of a request can be observed. Any other one gets no reply that the kernel could cache in a race with its recall.
+func (m *mount) canObserve(h *fuse.InHeader) bool { return h.Pid != 0 && m.seesThreads }

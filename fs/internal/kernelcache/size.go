@@ -80,7 +80,7 @@ func (s *sizes) syncAttr(request Request, h *fuse.InHeader, a *attr.Attr, versio
 		ctx = limited
 	}
 	err := s.syncSizeFor(ctx, h, &r, pagedWriter)
-	s.ignore(h.NodeId)
+	s.invalidateAttrs(h.NodeId)
 	if err != nil && !byHandle {
 		s.fallbacks[fallbackSizeDeferred].Inc()
 		return nil
@@ -110,14 +110,14 @@ func (s *sizes) guardLookup(request Request, a *attr.Attr) {
 			same, _ = s.sizeMatches(&r)
 		}
 		if !same {
-			s.ignore(r.node)
+			s.invalidateAttrs(r.node)
 		}
 	}
 }
 
 // syncSizeFor is syncSize for a request whose caller may hold the inode's lock.
 //
-// A write(2) beyond the kernel's size first clears the cached bytes in between (shared.go). A larger size at that moment would show the zeros to readers.
+// A write(2) beyond the kernel's size first clears the cached bytes in between (see Pages.dropSpoiled). A larger size at that moment would show the zeros to readers.
 func (s *sizes) syncSizeFor(ctx context.Context, h *fuse.InHeader, r *resizing, pagedWriter bool) error {
 	if pagedWriter {
 		l := s.lockInode(r.node)

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"golang.org/x/sys/unix"
 )
 
@@ -44,6 +45,7 @@ func (p *FS) AwaitCall(ctx context.Context, thread uint32) SystemCall {
 		if call, _ := p.CallOf(thread); !call.Running || ctx.Err() != nil {
 			return call
 		}
+		handover.WillWait(ctx)
 	}
 }
 

@@ -57,7 +57,7 @@ func (p *FS) WaitsForDentry(thread uint32) bool {
 
 // Dying reports whether a thread is gone or has SIGKILL pending: the kernel turns every fatal signal into that. known is false for a thread that
 // cannot be seen.
-func (p *FS) Dying(thread uint32) (Dying, known bool) {
+func (p *FS) Dying(thread uint32) (dying, known bool) {
 	status, err := p.Read(thread, "status")
 	if err != nil {
 		gone := thread != 0 && errors.Is(unix.Kill(int(thread), 0), unix.ESRCH)
