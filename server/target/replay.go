@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
@@ -187,31 +189,15 @@ func withoutLocks(b []byte) ([]byte, error) {
 			return b[:at:at], nil
 		}
 		at += n
-		size := uint64(0)
-		switch tag & 7 {
-		case 0:
-			_, n := binary.Uvarint(b[at:])
-			if n <= 0 {
-				return nil, errReply
-			}
-			size = uint64(n)
-		case 1:
-			size = 8
-		case 2:
-			l, n := binary.Uvarint(b[at:])
-			if n <= 0 || l > uint64(len(b)) {
-				return nil, errReply
-			}
-			size = uint64(n) + l
-		case 5:
-			size = 4
-		default:
+		kind := protowire.Type(tag & 7)
+		if kind == protowire.StartGroupType { // No reply has groups.
 			return nil, errReply
 		}
-		if size > uint64(len(b)-at) {
+		size := protowire.ConsumeFieldValue(protowire.Number(tag>>3), kind, b[at:])
+		if size < 0 {
 			return nil, errReply
 		}
-		at += int(size)
+		at += size
 	}
 	return b, nil
 }
