@@ -104,9 +104,7 @@ func New(ctx context.Context, o Options) (*Mount, error) {
 		return nil, err
 	}
 	m := &Mount{o: o, osts: make(map[uint32]*ost)}
-	if _, err := rand.Read(m.uuid[:]); err != nil {
-		return nil, fmt.Errorf("mount: %w", err)
-	}
+	rand.Read(m.uuid[:]) //nolint:errcheck // It never fails.
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	if err := m.start(ctx); err != nil {
 		m.stop(ctx)
@@ -234,12 +232,8 @@ func (m *Mount) connectMDT(ctx context.Context, c *wirepb.Config) error {
 	if m.mdtImp, err = rpc.NewImport(o); err != nil {
 		return err
 	}
-	seed, err := newSeed()
-	if err != nil {
-		return err
-	}
 	m.locks = lockcache.New(lockcache.Options{
-		Name: m.figureName(name) + "-mdc", Import: m.mdtImp, Owner: &m.owner, Seed: seed,
+		Name: m.figureName(name) + "-mdc", Import: m.mdtImp, Owner: &m.owner, Seed: newSeed(),
 		Lease: m.mdtImp.LeasedUntil, Log: m.o.Log, Stats: m.o.Stats,
 	})
 	m.mdc = mdc.New(mdc.Options{

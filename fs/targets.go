@@ -64,10 +64,6 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 		return nil
 	}
 	n := &ost{name: string(t.Name), fsUUID: string(fsUUID)}
-	seed, err := newSeed()
-	if err != nil {
-		return err
-	}
 	o := m.importOptions(n.name, addresses)
 	o.Bulk = true
 	o.OnConnect = func(r *wirepb.ConnectReply) { n.osc.Connected(r) }
@@ -84,7 +80,7 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 	n.imp = imp
 	n.osc = osc.New(osc.Options{
 		Import: imp, Index: layout.OSTIndex(t.Index), Name: m.figureName(n.name), Cache: m.o.Cache, Log: m.o.Log, Stats: m.o.Stats,
-		Locks: &osc.LockOptions{Seed: seed, Lease: imp.LeasedUntil}, Replayed: m.replayed,
+		Locks: &osc.LockOptions{Seed: newSeed(), Lease: imp.LeasedUntil}, Replayed: m.replayed,
 	})
 	m.osts[t.Index] = n
 	m.data.Add(n.osc)
@@ -143,12 +139,10 @@ func (m *Mount) replayed(files []fid.FID) {
 }
 
 // newSeed is random.
-func newSeed() (uint64, error) {
+func newSeed() uint64 {
 	var b [8]byte
-	if _, err := rand.Read(b[:]); err != nil {
-		return 0, fmt.Errorf("mount: %w", err)
-	}
-	return binary.NativeEndian.Uint64(b[:]), nil
+	rand.Read(b[:]) //nolint:errcheck // It never fails.
+	return binary.NativeEndian.Uint64(b[:])
 }
 
 // figureName names an OST in the statistics: those of a process's second mount must not be the first one's.

@@ -56,9 +56,7 @@ func Connect(ctx context.Context, o Remote) (_ *Set, err error) {
 		}
 	}()
 	var uuid [16]byte
-	if _, err := rand.Read(uuid[:]); err != nil {
-		return nil, err
-	}
+	rand.Read(uuid[:]) //nolint:errcheck // It never fails.
 	c, err := s.config(ctx, &o, uuid)
 	if err != nil {
 		return nil, err

@@ -213,11 +213,9 @@ func (g *grants) finish(c *rpc.Call, err error) {
 func Namespace(target string) string { return "mdt-" + target }
 
 // startLocks makes the namespace.
-func (h *Handler) startLocks() error {
+func (h *Handler) startLocks() {
 	var seed [8]byte
-	if _, err := rand.Read(seed[:]); err != nil {
-		return fmt.Errorf("mdt: the seed of %s's locks: %w", h.o.Name, err)
-	}
+	rand.Read(seed[:]) //nolint:errcheck // It never fails.
 	h.ldlm = lockd.New(lockd.Options{
 		Name: Namespace(h.o.Name), Seed: binary.LittleEndian.Uint64(seed[:]), Shared: h.o.Locks, Limits: h.o.LockLimits,
 		ReconnectGrace: h.o.ReconnectGrace, Evict: h.evict, Log: h.o.Log, Stats: h.o.Stats,
@@ -235,7 +233,6 @@ func (h *Handler) startLocks() error {
 			h.ctimeAge.Store(int64(n) * int64(time.Second))
 			return nil
 		})
-	return nil
 }
 
 // sentMax bounds the locks whose replies may have been lost: those of a few pages of a listing, and of all other requests in

@@ -212,9 +212,7 @@ func New(o Options) (*Handler, error) {
 			return nil, fmt.Errorf("mdt: starting %s: %w", o.Name, err)
 		}
 	}
-	if err := h.startLocks(); err != nil {
-		return nil, err
-	}
+	h.startLocks()
 	if err := h.start(); err != nil {
 		h.ldlm.Close()
 		return nil, fmt.Errorf("mdt: starting %s: %w", o.Name, err)

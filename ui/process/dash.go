@@ -16,10 +16,7 @@ import (
 // startDash opens the dashboard's port and serves, before there is anything to show. A process without a port reports to the others all the
 // same, and answers them.
 func (p *Process) startDash() error {
-	l, err := newLink(p)
-	if err != nil {
-		return err
-	}
+	l := newLink(p)
 	v := &viewer{p: p, link: l, since: make(map[string]state)}
 	o := dash.Options{
 		Registry: p.stats, Log: p.log, Listen: cmp.Or(p.cfg.HTTP, dash.NoListener), Hosts: p.cfg.HTTPHosts, CertFile: p.cfg.HTTPCert, KeyFile: p.cfg.HTTPKey,

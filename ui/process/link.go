@@ -22,10 +22,10 @@ type link struct {
 	id [16]byte
 }
 
-func newLink(p *Process) (*link, error) {
+func newLink(p *Process) *link {
 	l := &link{p: p}
-	_, err := rand.Read(l.id[:])
-	return l, err
+	rand.Read(l.id[:]) //nolint:errcheck // It never fails.
+	return l
 }
 
 // mgc is the MGS as this process sees it: as a node, or as its first mount does.
