@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 )
@@ -51,8 +52,8 @@ func (q *fifo) pop() *inode {
 // file in them has some, or leaves soon.
 type retirement struct {
 	mu   sync.Mutex
-	work *sync.Cond // signalled when a queue grows and at the stop
-	idle *sync.Cond // signalled when busy reaches 0
+	work *sync.Cond    // signalled when a queue grows and at the stop
+	idle handover.Cond // broadcast when busy reaches 0
 	// fresh holds files that nobody has waited for, late those that were waited for in vain. guarded by mu
 	fresh, late fifo
 	// busy counts files that are queued or at a worker. guarded by mu
@@ -61,7 +62,7 @@ type retirement struct {
 	workers sync.WaitGroup
 }
 
-func (r *retirement) init() { r.work, r.idle = sync.NewCond(&r.mu), sync.NewCond(&r.mu) }
+func (r *retirement) init() { r.work = sync.NewCond(&r.mu) }
 
 // add hands a file over. It never waits: closing must not wait for an OST.
 func (r *retirement) add(in *inode) {
@@ -109,16 +110,10 @@ func (r *retirement) done(in *inode, again bool) {
 
 // drain waits until no file is left.
 func (r *retirement) drain(ctx context.Context) error {
-	stop := context.AfterFunc(ctx, func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.idle.Broadcast()
-	})
-	defer stop()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for r.busy > 0 && ctx.Err() == nil {
-		r.idle.Wait()
+		_ = r.idle.Wait(ctx, &r.mu)
 	}
 	if r.busy > 0 {
 		return fmt.Errorf("client: %d files are not written back: %w", r.busy, ctx.Err())

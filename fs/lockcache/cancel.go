@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
@@ -35,7 +36,7 @@ type canceller struct {
 	waiting   []ldlm.Handle // wishes to withdraw; guarded by mu
 	senders   int           // guarded by mu
 	inFlight  int           // handles; guarded by mu
-	idle      chan struct{} // closed when all is sent; nil when nobody waits; guarded by mu
+	idle      handover.Cond // broadcast when all is sent; guarded by mu
 	due       bool          // something that is queued waits for no more; guarded by mu
 	gathering bool          // a timer will start a sender; guarded by mu
 	closed    bool          // guarded by mu
@@ -149,9 +150,8 @@ func (k *canceller) take(s *cancelling) bool {
 		return true
 	}
 	k.senders--
-	if k.idle != nil && k.senders == 0 {
-		close(k.idle)
-		k.idle = nil
+	if k.senders == 0 {
+		k.idle.Broadcast()
 	}
 	return false
 }
@@ -175,10 +175,7 @@ func (k *canceller) flushed() <-chan struct{} {
 		close(done)
 		return done
 	}
-	if k.idle == nil {
-		k.idle = make(chan struct{})
-	}
-	return k.idle
+	return k.idle.Next()
 }
 
 // depth is the number of locks whose cancel is queued or not answered.

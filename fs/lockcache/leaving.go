@@ -37,8 +37,8 @@ type leave struct {
 	rounds int    // Revokes begun
 	uses   int
 	served bool          // since the last Revoke began
-	idle   chan struct{} // closed with the last use; nil when nobody waits
-	over   chan struct{} // closed when the Revoke is over; nil when nobody waits
+	idle   handover.Cond // broadcast with the last use
+	over   handover.Cond // broadcast when the Revoke is over
 }
 
 // leavesKept bounds the free ones.
@@ -50,14 +50,13 @@ type leaving struct {
 	of      map[ldlm.ResID]*leave  // guarded by mu
 	uses    map[ldlm.Handle]*leave // guarded by mu
 	seq     uint64                 // guarded by mu
-	watched bool                   // somebody waits for changed; guarded by mu
-	changed chan struct{}          // closed when a lock is added, if watched; guarded by mu
+	changed handover.Cond          // broadcast when a lock is added; guarded by mu
 	free    *leave                 // guarded by mu
 	spare   int                    // in free; guarded by mu
 }
 
 func (k *leaving) init() {
-	k.of, k.uses, k.changed = map[ldlm.ResID]*leave{}, map[ldlm.Handle]*leave{}, make(chan struct{})
+	k.of, k.uses = map[ldlm.ResID]*leave{}, map[ldlm.Handle]*leave{}
 }
 
 // add enters a job's lock.
@@ -73,11 +72,7 @@ func (k *leaving) add(j *job) *leave {
 	}
 	*l = leave{res: j.res, desc: j.desc, bits: j.bits, own: j.own, data: j.data, why: j.why, next: k.of[j.res]}
 	k.of[j.res] = l
-	if k.watched {
-		k.watched = false
-		close(k.changed)
-		k.changed = make(chan struct{})
-	}
+	k.changed.Broadcast()
 	return l
 }
 
@@ -98,10 +93,9 @@ func (k *leaving) finish(ctx context.Context, l *leave) bool {
 		k.removeLocked(l)
 		return true
 	}
-	var idle chan struct{}
+	var idle <-chan struct{}
 	if l.uses > 0 {
-		idle = make(chan struct{})
-		l.idle = idle
+		idle = l.idle.Next()
 	}
 	k.mu.Unlock()
 	if idle != nil {
@@ -111,9 +105,7 @@ func (k *leaving) finish(ctx context.Context, l *leave) bool {
 }
 
 func (k *leaving) removeLocked(l *leave) {
-	if l.over != nil {
-		close(l.over)
-	}
+	l.over.Broadcast()
 	if first := k.of[l.res]; first != l {
 		at := first
 		for at.next != l {
@@ -148,10 +140,7 @@ func (k *leaving) try(w *ldlm.Wanted, late bool) sheltering {
 			continue
 		}
 		if l.rounds > promptRounds && !late {
-			if l.over == nil {
-				l.over = make(chan struct{})
-			}
-			return sheltering{over: l.over}
+			return sheltering{over: l.over.Next()}
 		}
 		l.uses++
 		l.served = true
@@ -160,8 +149,7 @@ func (k *leaving) try(w *ldlm.Wanted, late bool) sheltering {
 		k.uses[h] = l
 		return sheltering{handle: h, of: l}
 	}
-	k.watched = true
-	return sheltering{next: k.changed}
+	return sheltering{next: k.changed.Next()}
 }
 
 // end ends a use.
@@ -173,9 +161,8 @@ func (k *leaving) end(h ldlm.Handle) {
 		panic("lockcache: unpin of lock " + h.String() + " that is not pinned")
 	}
 	delete(k.uses, h)
-	if l.uses--; l.uses == 0 && l.idle != nil {
-		close(l.idle)
-		l.idle = nil
+	if l.uses--; l.uses == 0 {
+		l.idle.Broadcast()
 	}
 }
 

@@ -80,13 +80,10 @@ func (f *File) awaitStash(ctx context.Context, held extent.Extent) error {
 		f.set.kernel.Hold(f.fid, held)
 		defer f.set.kernel.Free(f.fid, held)
 	}
-	handover.WillWait(ctx)
-	select {
-	case <-over:
-		return nil
-	case <-ctx.Done():
-		return f.fail(ctx.Err())
+	if err := handover.Await(ctx, over); err != nil {
+		return f.fail(err)
 	}
+	return nil
 }
 
 // unstash writes what is stashed, the page at first among it. A failure is a delayed error. It ends with the mount at the latest.
