@@ -130,10 +130,7 @@ func (m *Mount) SetMGS(addresses []string) { m.mgs.SetAddresses(addresses) }
 
 // replayed hands the files whose data was said again to an OST to the client, which tells the MDT what they take now.
 func (m *Mount) replayed(files []fid.FID) {
-	m.mu.Lock()
-	c := m.told
-	m.mu.Unlock()
-	if c != nil {
+	if c := m.toTell(); c != nil {
 		c.Replayed(files)
 	}
 }

@@ -121,9 +121,7 @@ func (c *Client) glimpse(ctx context.Context, e *mdc.Entry, in *inode, a *attr.A
 // kept where it is told of changes.
 func (c *Client) dataOf(ctx context.Context, e *mdc.Entry, in *inode) (file *lov.File, done func(), err error) {
 	if in != nil {
-		in.mu.Lock()
-		file = in.file
-		in.mu.Unlock()
+		file = in.data()
 	}
 	if file == nil {
 		if file, err = c.openData(e); err != nil {

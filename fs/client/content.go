@@ -26,9 +26,7 @@ func (c *Client) withData(ctx context.Context, who *mdc.Caller, f fid.FID, fn fu
 	}
 	if in := c.find(f.Ino()); in != nil {
 		defer c.put(in)
-		in.mu.Lock()
-		file := in.file
-		in.mu.Unlock()
+		file := in.data()
 		if file != nil {
 			return fn(file)
 		}

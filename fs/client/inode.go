@@ -132,10 +132,8 @@ func (t *table) each(fn func(*inode)) {
 // files lists the data of all inodes that have any.
 func (t *table) files() (list []*lov.File) {
 	t.each(func(in *inode) {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		if in.file != nil {
-			list = append(list, in.file)
+		if file := in.data(); file != nil {
+			list = append(list, file)
 		}
 	})
 	return list

@@ -30,10 +30,7 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 		return true
 	}
 	if !in.followed.Load() && !h.c.nodes.hasPages(in.fid.Ino()) {
-		in.mu.Lock()
-		sole := in.handles == 1
-		in.mu.Unlock()
-		if sole {
+		if h.Sole() {
 			return false
 		}
 		in.file.DropPages(ctx) // The kernel would drop them under the writes of the others.
@@ -94,9 +91,7 @@ func (h *Handle) leavePages() {
 	if n == nil {
 		return
 	}
-	h.in.mu.Lock()
-	file := h.in.file
-	h.in.mu.Unlock()
+	file := h.in.data()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.pages = (n.pages || h.caches) && n.held&ldlm.Layout != 0 && file != nil && !file.HasLoosePages()

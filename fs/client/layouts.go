@@ -96,12 +96,17 @@ func (c *Client) relaid(ino uint64) {
 	}
 }
 
+// data returns the file's data, or nil if it is not open yet.
+func (in *inode) data() *lov.File {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.file
+}
+
 // dataLocked gives the inode its data, made from an answer if it has none.
 // Precondition: in.io is held.
 func (in *inode) dataLocked(e *mdc.Entry) (*lov.File, error) {
-	in.mu.Lock()
-	file := in.file
-	in.mu.Unlock()
+	file := in.data()
 	if file != nil {
 		return file, nil
 	}
@@ -176,9 +181,7 @@ func (c *Client) relayout(ctx context.Context, ino uint64, why lockcache.Why) {
 
 // doubtLayout makes a file ask for its layout before it relies on it again. It does not wait.
 func (in *inode) doubtLayout() {
-	in.mu.Lock()
-	file := in.file
-	in.mu.Unlock()
+	file := in.data()
 	if file != nil {
 		file.Doubt()
 	}
@@ -200,9 +203,7 @@ func (c *Client) relaying(ctx context.Context, files []fid.FID, change func(ctx 
 		return c.relayClosed(ctx, f, next)
 	}
 	defer c.put(in)
-	in.mu.Lock()
-	file := in.file
-	in.mu.Unlock()
+	file := in.data()
 	if file == nil {
 		return c.relayClosed(ctx, f, next)
 	}

@@ -198,8 +198,7 @@ func (c *Client) left(child *attr.Attr) {
 		return
 	}
 	ino := child.FID.Ino()
-	c.changes.mark(ino)
-	c.stale(ino)
+	c.changed(ino)
 	if child.IsDir() {
 		c.names.forget(ino)
 	}

@@ -14,9 +14,7 @@ func (in *inode) permit(e *mdc.Entry) {
 	if len(e.Capabilities) == 0 {
 		return
 	}
-	in.mu.Lock()
-	file := in.file
-	in.mu.Unlock()
+	file := in.data()
 	if file != nil {
 		file.Permits().Take(e.Capabilities)
 		in.c.refreshing.Do(func() { in.c.retire.aside(in.c.refreshLoop) })

@@ -308,8 +308,7 @@ func (in *inode) Reported(error) {
 	}
 	in.mu.Unlock()
 	// What is cached of its attributes is of before.
-	in.c.changes.mark(in.fid.Ino())
-	in.c.stale(in.fid.Ino())
+	in.c.changed(in.fid.Ino())
 	in.c.put(in)
 }
 

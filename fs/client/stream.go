@@ -62,10 +62,7 @@ func (h *Handle) Bypass(flags uint32) {
 
 // reserves notes that n bytes were reserved for a file that was empty.
 func (h *Handle) reserves(n uint64) {
-	h.in.mu.Lock()
-	sole := h.in.handles == 1
-	h.in.mu.Unlock()
-	if sole && n > uint64(h.c.params.streamCached.Load()) {
+	if h.Sole() && n > uint64(h.c.params.streamCached.Load()) {
 		h.reserved.Store(true)
 		h.c.nodes.swapReserved(h.in.fid.Ino(), true)
 	}
