@@ -84,10 +84,9 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 	})
 	m.osts[t.Index] = n
 	m.data.Add(n.osc)
-	m.wait.Add(1)
 	ctx, cancel := context.WithCancel(m.ctx)
 	n.cancel = cancel
-	go m.connectOST(ctx, n)
+	m.wait.Go(func() { m.connectOST(ctx, n) })
 	return nil
 }
 
@@ -152,7 +151,6 @@ func (m *Mount) figureName(target string) string {
 
 // connectOST connects for the first time, for as long as it takes; afterwards the import reconnects by itself.
 func (m *Mount) connectOST(ctx context.Context, n *ost) {
-	defer m.wait.Done()
 	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
 		err := n.imp.Connect(ctx)
 		if err == nil || ctx.Err() != nil {

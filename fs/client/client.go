@@ -155,8 +155,7 @@ func New(o Options) *Client {
 		o.Budget.join(o.Locks, &c.pages, o.StatsPrefix, o.Stats)
 	}
 	for i := range retireWorkers {
-		c.retire.workers.Add(1)
-		go c.retireLoop(i < lateWorkers)
+		c.retire.workers.Go(func() { c.retireLoop(i < lateWorkers) })
 	}
 	return c
 }

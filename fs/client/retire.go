@@ -196,7 +196,6 @@ func (in *inode) release(handle uint64) (retire bool) {
 }
 
 func (c *Client) retireLoop(lateFirst bool) {
-	defer c.retire.workers.Done()
 	for {
 		in, slice := c.retire.next(lateFirst)
 		if in == nil {

@@ -1,6 +1,7 @@
 package lockcache
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,11 +52,7 @@ func (h *hints) expire(now time.Duration) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for res, until := range h.m {
-		if now >= until {
-			delete(h.m, res)
-		}
-	}
+	maps.DeleteFunc(h.m, func(_ ldlm.ResID, until time.Duration) bool { return now >= until })
 	h.n.Store(int64(len(h.m)))
 }
 

@@ -242,9 +242,7 @@ func (m *MGC) Watch(fn func(*wirepb.Config)) {
 	if c := m.Last(); c != nil { // now, not when the goroutine runs: a Fetch meanwhile is news to fn
 		seen = c.Version
 	}
-	m.wait.Add(1)
-	go func() {
-		defer m.wait.Done()
+	m.wait.Go(func() {
 		for m.ctx.Err() == nil {
 			c, err := m.fetch(m.ctx, seen, watchTime)
 			if err != nil {
@@ -259,7 +257,7 @@ func (m *MGC) Watch(fn func(*wirepb.Config)) {
 				fn(c)
 			}
 		}
-	}()
+	})
 }
 
 // Register enters a target and returns its place. It waits until the MGS has it on disk.

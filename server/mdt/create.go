@@ -3,6 +3,7 @@ package mdt
 import (
 	"cmp"
 	"errors"
+	"slices"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -72,10 +73,8 @@ func checkCreate(m *wirepb.CreateRequest) error {
 		if len(m.Symlink) > attr.SymlinkMax {
 			return status.NameTooLong
 		}
-		for _, c := range m.Symlink {
-			if c == 0 {
-				return status.Invalid
-			}
+		if slices.Contains(m.Symlink, 0) {
+			return status.Invalid
 		}
 	case attr.TypeFile, attr.TypeDir, attr.TypeFifo, attr.TypeSocket, attr.TypeChar, attr.TypeBlock:
 	default:

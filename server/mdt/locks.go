@@ -146,13 +146,7 @@ func compareWants(a, b want) int {
 		}
 		return 1
 	}
-	if c := cmp.Compare(a.res.Seq, b.res.Seq); c != 0 {
-		return c
-	}
-	if c := cmp.Compare(a.res.OID, b.res.OID); c != 0 {
-		return c
-	}
-	return cmp.Compare(a.res.Hash, b.res.Hash)
+	return cmp.Or(cmp.Compare(a.res.Seq, b.res.Seq), cmp.Compare(a.res.OID, b.res.OID), cmp.Compare(a.res.Hash, b.res.Hash))
 }
 
 // clearAfter is how many failed tries it takes until acquire first has everybody's locks called back, one at a time.

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -112,12 +113,7 @@ func (o *OST) busy(cl *lockd.Client, id ldlm.ResID) bool {
 	p := peerOf(x)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, ob := range p.working {
-		if ob == id.Object() {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(p.working, id.Object())
 }
 
 // serveLocks does a lock request of a client mount.
@@ -228,13 +224,10 @@ func (o *OST) unlock(e *env.Env) {
 	}
 	a.client = nil
 	p.mu.Lock()
-	for i, id := range p.working {
-		if id == a.id {
-			last := len(p.working) - 1
-			p.working[i] = p.working[last]
-			p.working = p.working[:last]
-			break
-		}
+	if i := slices.Index(p.working, a.id); i >= 0 {
+		last := len(p.working) - 1
+		p.working[i] = p.working[last]
+		p.working = p.working[:last]
 	}
 	p.mu.Unlock()
 	if a.called {

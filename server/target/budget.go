@@ -3,6 +3,7 @@ package target
 import (
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -115,12 +116,7 @@ func (b *Budget) Leave(c Cache) {
 	b.used.Add(-c.Used())
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var all []*member
-	for _, o := range *b.caches.Load() {
-		if o.Cache != c {
-			all = append(all, o)
-		}
-	}
+	all := slices.DeleteFunc(slices.Clone(*b.caches.Load()), func(o *member) bool { return o.Cache == c })
 	b.caches.Store(&all)
 }
 

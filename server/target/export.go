@@ -2,6 +2,7 @@ package target
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -81,11 +82,8 @@ func (x *Export) Disconnected(conn *rpc.Conn) {
 func (x *Export) lose(conn *rpc.Conn) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for i, c := range x.conns {
-		if c == conn {
-			x.conns = append(x.conns[:i], x.conns[i+1:]...)
-			break
-		}
+	if i := slices.Index(x.conns, conn); i >= 0 {
+		x.conns = slices.Delete(x.conns, i, i+1)
 	}
 	if len(x.conns) == 0 && x.alone.IsZero() {
 		x.alone = time.Now()

@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -124,14 +125,14 @@ func (t *Target) restore() error {
 		}
 		return bad == nil
 	})
-	if err = first(err, bad); err != nil {
+	if err = cmp.Or(err, bad); err != nil {
 		return err
 	}
 	err = t.o.Device.Scan(e, t.o.Slots, nil, nil, func(k, v []byte) bool {
 		bad = t.restoreSlot(k, v)
 		return bad == nil
 	})
-	if err = first(err, bad); err != nil {
+	if err = cmp.Or(err, bad); err != nil {
 		return err
 	}
 	// The clock alone could repeat a number after a step back, the stored one alone after a crash before its commit.
@@ -180,15 +181,6 @@ func (t *Target) restoreSlot(k, v []byte) error {
 		return err
 	}
 	x.slots[number-1] = s
-	return nil
-}
-
-func first(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
 	return nil
 }
 

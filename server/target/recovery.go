@@ -141,10 +141,8 @@ func (r *recovery) run() {
 
 // sleep waits until something has come, for at most d.
 func (r *recovery) sleep(d time.Duration) {
-	timer := time.NewTimer(max(d, 0))
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 	case <-r.wake:
 	case <-r.t.stop:
 	}

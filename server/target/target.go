@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -167,11 +168,7 @@ func (t *Target) Count() int {
 func (t *Target) Exports() []*Export {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make([]*Export, 0, t.exports.n)
-	for x := range t.exports.all() {
-		all = append(all, x)
-	}
-	return all
+	return slices.AppendSeq(make([]*Export, 0, t.exports.n), t.exports.all())
 }
 
 // Stop makes the target answer everything with status.Stopping from now on. It does not wait; Close does the rest.

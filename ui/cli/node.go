@@ -107,8 +107,6 @@ func (r *runner) abandon(sig os.Signal, cancel func(), result <-chan started) er
 	r.held.release()
 	r.log.Info("stopping before the start is done", "signal", sig.String())
 	cancel()
-	limit := time.NewTimer(stopLimit)
-	defer limit.Stop()
 	select {
 	case s := <-result:
 		if s.err == nil {
@@ -121,7 +119,7 @@ func (r *runner) abandon(sig os.Signal, cancel func(), result <-chan started) er
 		return s.err
 	case <-r.signals:
 		return errForced
-	case <-limit.C:
+	case <-time.After(stopLimit):
 		return fmt.Errorf("did not stop within %v: %w", stopLimit, errForced)
 	}
 }
@@ -149,8 +147,6 @@ func (r *runner) stop(node Node) error {
 	defer cancel()
 	closed := make(chan error, 1)
 	go func() { closed <- node.Close(ctx) }()
-	limit := time.NewTimer(stopLimit)
-	defer limit.Stop()
 	select {
 	case err := <-closed:
 		if err != nil {
@@ -161,7 +157,7 @@ func (r *runner) stop(node Node) error {
 	case <-r.signals:
 		detachMounts(r.mounts, r.log)
 		return errForced
-	case <-limit.C:
+	case <-time.After(stopLimit):
 		detachMounts(r.mounts, r.log)
 		return fmt.Errorf("did not stop within %v: %w", stopLimit, errForced)
 	}

@@ -64,9 +64,7 @@ func newRoot(deps Deps) *cobra.Command {
 		f.NoOptDefVal, f.Hidden = k.Bare, k.Hidden
 	}
 	root.AddCommand(newVersion(deps))
-	for _, tool := range deps.Tools {
-		root.AddCommand(tool)
-	}
+	root.AddCommand(deps.Tools...)
 	return root
 }
 
