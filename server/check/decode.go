@@ -24,23 +24,18 @@ type decoder func(k, v []byte) (Fields, error)
 
 // decoders are what reads the records of a target's tables, by name.
 func decoders(isMDT bool) map[string]decoder {
-	all := map[string]decoder{"clients": decodeClient, "reply_slots": decodeSlot}
 	if isMDT {
-		for name, fn := range map[string]decoder{
+		return map[string]decoder{
+			"clients": decodeClient, "reply_slots": decodeSlot,
 			"inode": decodeInode, "dirent": decodeEntry, "xattr": decodeXattr, "orphan": decodeOrphan, "sequence": decodeSequence, "usage": decodeInodeUsage,
 			"changelog": decodeChange, "changelog_users": decodeChangeUser, "data": decodeData,
 			"destroy_log": decodeLog, "object_setattr_log": decodeLog, "ost_last_used": decodeLastUsed, "kept_objects": decodeKept, "mgs": decodeRegistry,
-		} {
-			all[name] = fn
 		}
-		return all
 	}
-	for name, fn := range map[string]decoder{
+	return map[string]decoder{
+		"clients": decodeClient, "reply_slots": decodeSlot,
 		"objects": decodeObject, "hot": decodeHot, "groups": decodeGroup, "usage": decodeUsage, "ost_meta": decodeMeta,
-	} {
-		all[name] = fn
 	}
-	return all
 }
 
 func timeText(t attr.Time) string {

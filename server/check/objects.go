@@ -145,11 +145,8 @@ func (r *round) spares(o *ostRound) error {
 	if o.side.dev == nil {
 		return nil
 	}
-	var records map[uint64]bool // few: unlisted ones with a record are findings
+	records := map[uint64]bool{} // few: unlisted ones with a record are findings
 	for _, x := range o.unlisted {
-		if records == nil {
-			records = map[uint64]bool{}
-		}
 		records[x.ID.ID] = true
 	}
 	return o.side.dev.Objects().Walk(r.s.mdt.index, func(id fid.ObjectID) bool {
