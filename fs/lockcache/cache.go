@@ -252,7 +252,7 @@ func (c *Cache) Close() {
 		c.others.close()
 		c.cancels.close()
 		if c.o.Stats != nil {
-			c.unregister(c.o.Stats)
+			c.o.Stats.Unregister(c.path())
 		}
 	})
 	c.wg.Wait()

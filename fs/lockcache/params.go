@@ -137,8 +137,6 @@ func (f *figures) rate(cancel bool) int64 {
 
 func (c *Cache) path() string { return "ldlm.namespaces." + stats.Element(c.o.Name) }
 
-func (c *Cache) unregister(reg *stats.Registry) { reg.Unregister(c.path()) }
-
 // register makes the figures, and enters all into a registry if there is one.
 func (c *Cache) register(reg *stats.Registry) {
 	at := c.path() + "."

@@ -122,7 +122,7 @@ func (v *view) readOne(ctx context.Context, b []byte, c layout.Chunk, h *How) (i
 // when a lock must be had: own dirty data is there, or what is behind the object's end lies inside the file or not.
 func (v *view) readLockless(ctx context.Context, b []byte, c *layout.Chunk, h *How) (n int, done bool, err error) {
 	f, o := v.f, v.slot(c.Component, c.Stripe).stripe
-	if !f.locked.Load() || !h.Direct && !(h.mayUncache() && o.Lockless()) || o.Holds() {
+	if !f.locked.Load() || !h.Direct && !(h.told && o.Lockless()) || o.Holds() {
 		return 0, false, nil
 	}
 	if held := h.holds(c.FileOffset, len(b)); !held.Empty() {
@@ -139,9 +139,6 @@ func (v *view) readLockless(ctx context.Context, b []byte, c *layout.Chunk, h *H
 	h.Uncached = !h.Direct
 	return n, true, nil
 }
-
-// mayUncache: calls without a How of the caller's cannot tell him.
-func (h *How) mayUncache() bool { return h.told }
 
 // readMany reads bytes of several chunks, or of none.
 func (v *view) readMany(ctx context.Context, b []byte, off uint64, h *How) (int, error) {

@@ -148,8 +148,6 @@ type closer struct {
 	done    chan struct{}
 }
 
-func (q *closer) context() context.Context { return q.ctx }
-
 func (q *closer) start(m *MDC) {
 	q.wake = make(chan struct{}, 1)
 	q.hurry = make(chan struct{}, 1)

@@ -34,7 +34,7 @@ func (m *MDC) newFID(ctx context.Context) (fid.FID, error) {
 		// A refusal is not asked about again with every create.
 		again := m.seqErr == nil || left%(fetchAhead/64) == 0
 		if left < fetchAhead && m.spare == 0 && m.fetching == nil && again {
-			if err := m.closes.context().Err(); err != nil {
+			if err := m.closes.ctx.Err(); err != nil {
 				m.seqMu.Unlock()
 				return fid.FID{}, fmt.Errorf("mdc: new file identifier: %w", err)
 			}
@@ -85,12 +85,12 @@ func (m *MDC) ForgetSequences() {
 func (m *MDC) fetchSeq(done chan struct{}, life uint64) {
 	defer m.wait.Done()
 	var p wirepb.SeqReply
-	_, err := m.call(m.closes.context(), wire.OpSeq, nil, &p, nil)
+	_, err := m.call(m.closes.ctx, wire.OpSeq, nil, &p, nil)
 	seq := fid.Seq(p.First)
 	if err == nil && (seq < fid.SeqFirst || seq > fid.SeqLast) {
 		err = status.Errorf(status.Protocol, "mdc: the MDT gave sequence %#x", p.First)
 	}
-	if err != nil && m.closes.context().Err() == nil {
+	if err != nil && m.closes.ctx.Err() == nil {
 		m.log.Error("no file identifiers from the MDT", "err", err)
 	}
 	m.seqMu.Lock()
