@@ -81,9 +81,7 @@ func testStopped(t *testing.T, maker Maker) {
 	wait := make(chan error)
 	go func() { wait <- d.WaitCommitted(context.Background(), n+1) }()
 	id := fid.ObjectID{ID: 1}
-	if err := d.Objects().Create([]fid.ObjectID{id}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, d.Objects().Create([]fid.ObjectID{id}))
 	closeDevice(t, d)
 	closeDevice(t, d)
 	_, getErr := d.Get(e, Plain, []byte("k"))

@@ -128,3 +128,11 @@ func closeDevice(t testing.TB, d store.Device) {
 		t.Fatalf("close: %v", err)
 	}
 }
+
+// must ends the test if err is not nil.
+func must(t testing.TB, err error) {
+	if err != nil {
+		t.Helper()
+		t.Fatal(err)
+	}
+}

@@ -18,21 +18,15 @@ import (
 // openObject makes an object and opens it.
 func openObject(t testing.TB, d store.Device, id fid.ObjectID) store.Object {
 	t.Helper()
-	if err := d.Objects().Create([]fid.ObjectID{id}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, d.Objects().Create([]fid.ObjectID{id}))
 	o, err := d.Objects().Open(id)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return o
 }
 
 func closeObject(t testing.TB, o store.Object) {
 	t.Helper()
-	if err := o.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, o.Close())
 }
 
 func write(t testing.TB, o store.Object, s string, off int64) {
@@ -41,27 +35,21 @@ func write(t testing.TB, o store.Object, s string, off int64) {
 	if stream, ok := o.(store.Streamer); ok && len(s)%2 == 1 { // Both keep the same promises.
 		at = stream.StreamAt
 	}
-	if err := at([]byte(s), off); err != nil {
-		t.Fatal(err)
-	}
+	must(t, at([]byte(s), off))
 }
 
 func read(t testing.TB, o store.Object, n int, off int64) string {
 	t.Helper()
 	b := bytes.Repeat([]byte{0xee}, n)
 	m, err := o.ReadAt(b, off)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return string(b[:m])
 }
 
 func size(t testing.TB, o store.Object) int64 {
 	t.Helper()
 	n, _, err := o.Stat()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return n
 }
 
@@ -100,15 +88,11 @@ func testObjectLife(t *testing.T, maker Maker) {
 	for i := range uint64(70) {
 		ids = append(ids, fid.ObjectID{Group: 4, ID: i + 1})
 	}
-	if err := d.Objects().Create(ids); err != nil {
-		t.Fatal(err)
-	}
+	must(t, d.Objects().Create(ids))
 	var seen []fid.ObjectID
 	walk := func(group uint32, n int) []fid.ObjectID {
 		seen = nil
-		if err := d.Objects().Walk(group, func(id fid.ObjectID) bool { seen = append(seen, id); return len(seen) < n }); err != nil {
-			t.Fatal(err)
-		}
+		must(t, d.Objects().Walk(group, func(id fid.ObjectID) bool { seen = append(seen, id); return len(seen) < n }))
 		slices.SortFunc(seen, fid.ObjectID.Compare)
 		return seen
 	}
@@ -132,9 +116,7 @@ func testObjectRemovedWhileOpen(t *testing.T, maker Maker) {
 	id := fid.ObjectID{ID: 5}
 	o := openObject(t, d, id)
 	write(t, o, "data", 0)
-	if err := d.Objects().Remove(id); err != nil {
-		t.Fatal(err)
-	}
+	must(t, d.Objects().Remove(id))
 	if _, err := d.Objects().Open(id); !errors.Is(err, store.ErrNotFound) {
 		t.Fatalf("open after remove: %v", err)
 	}
@@ -142,9 +124,7 @@ func testObjectRemovedWhileOpen(t *testing.T, maker Maker) {
 	if got := read(t, o, 10, 0); got != "datamore" {
 		t.Fatalf("%q", got)
 	}
-	if err := errors.Join(o.Sync(), d.Objects().Flush(context.Background())); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(o.Sync(), d.Objects().Flush(context.Background())))
 	closeObject(t, o)
 	if err := d.Objects().Remove(id); !errors.Is(err, store.ErrNotFound) {
 		t.Fatalf("second remove: %v", err)
@@ -176,15 +156,11 @@ func testObjectHoles(t *testing.T, maker Maker) {
 	seek(o.SeekHole, 1<<20, 1<<20+1)
 	seek(o.SeekData, 1<<20+1, -1)
 	seek(o.SeekHole, 1<<20+1, -1)
-	if err := o.Truncate(2 << 20); err != nil {
-		t.Fatal(err)
-	}
+	must(t, o.Truncate(2<<20))
 	seek(o.SeekData, 1<<20+4096, -1)
 	seek(o.SeekHole, 1<<20+4096, 1<<20+4096)
 	// A size taken down and up again reads as zeros.
-	if err := errors.Join(o.Truncate(1<<20), o.Truncate(1<<20+10)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(o.Truncate(1<<20), o.Truncate(1<<20+10)))
 	if got := read(t, o, 20, 1<<20); got != string(make([]byte, 10)) {
 		t.Fatalf("%q", got)
 	}
@@ -320,14 +296,10 @@ func testObjectsSurviveFlush(t *testing.T, maker Maker) {
 			write(t, o, "flushed", int64(i))
 			closeObject(t, o)
 		}
-		if err := d.Objects().Flush(context.Background()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, d.Objects().Flush(context.Background()))
 		o := openObject(t, d, id(n))
 		write(t, o, "synced", 0)
-		if err := o.Sync(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, o.Sync())
 		closeObject(t, o)
 		disk.Crash(t)
 		d = disk.Open(t, Specs(), Never)
@@ -345,9 +317,7 @@ func testObjectsSurviveFlush(t *testing.T, maker Maker) {
 			}
 			closeObject(t, o)
 		}
-		if err := d.Objects().Remove(id(0)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, d.Objects().Remove(id(0)))
 		closeDevice(t, d)
 		d = disk.Open(t, Specs(), Never)
 		if _, err := d.Objects().Open(id(0)); !errors.Is(err, store.ErrNotFound) {
