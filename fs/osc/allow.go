@@ -2,6 +2,7 @@ package osc
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
@@ -119,14 +120,7 @@ func (c *OSC) recallQuota(_ *env.Env, call *rpc.Call) error {
 	if err := call.Decode(&m); err != nil {
 		return err
 	}
-	touches := func(w Owner) bool {
-		for _, id := range m.Ids {
-			if w.has(id) {
-				return true
-			}
-		}
-		return m.All
-	}
+	touches := func(w Owner) bool { return m.All || slices.ContainsFunc(m.Ids, w.has) }
 	c.mu.Lock()
 	c.allowed.epoch, c.allowed.free = max(c.allowed.epoch, m.Epoch), false
 	for w, a := range c.allowed.of {
@@ -217,10 +211,8 @@ const (
 func (c *OSC) later(w *write) {
 	w.pause = min(max(2*w.pause, againMin), againMax)
 	c.wg.Go(func() { // A sender calls this, so the group is not empty.
-		t := time.NewTimer(w.pause)
-		defer t.Stop()
 		select {
-		case <-t.C:
+		case <-time.After(w.pause):
 		case <-c.life.done:
 		}
 		c.push(w)

@@ -1,6 +1,7 @@
 package osc
 
 import (
+	"slices"
 	"sort"
 	"time"
 
@@ -134,9 +135,7 @@ func (bl *block) grow(c *OSC, i int, e extent.Extent, goesOn bool) (growth, shor
 	}
 	p := c.cache.page(int64(size))
 	p.start, p.end, p.base = e.Start, end, base
-	bl.dirty = append(bl.dirty, nil)
-	copy(bl.dirty[i+1:], bl.dirty[i:])
-	bl.dirty[i] = p
+	bl.dirty = slices.Insert(bl.dirty, i, p)
 	return growth{end: end, fresh: true}, enough
 }
 

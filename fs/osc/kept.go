@@ -322,11 +322,9 @@ func (c *OSC) heard(r *rpc.Request, err error) {
 	if moved {
 		return
 	}
-	t := time.NewTimer(keptPause)
-	defer t.Stop()
 	select {
 	case <-c.life.done:
-	case <-t.C:
+	case <-time.After(keptPause):
 	}
 }
 

@@ -2,6 +2,7 @@ package osc
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/strakefs/strake/fs/extent"
@@ -60,13 +61,10 @@ func (k *Kernel) Free(f fid.FID, e extent.Extent) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	h := k.waiting[f]
-	for i, r := range h.reads {
-		if r == e {
-			last := len(h.reads) - 1
-			h.reads[i] = h.reads[last]
-			h.reads = h.reads[:last]
-			break
-		}
+	if i := slices.Index(h.reads, e); i >= 0 {
+		last := len(h.reads) - 1
+		h.reads[i] = h.reads[last]
+		h.reads = h.reads[:last]
 	}
 	k.tidyLocked(f, h)
 }

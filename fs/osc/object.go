@@ -287,9 +287,7 @@ func (o *Object) cutLocked(bl *block, e extent.Extent) (gone uint64) {
 		return 0
 	}
 	o.osc.cache.give(o.osc.share, bl.dirty[i:j])
-	n := i + copy(bl.dirty[i:], bl.dirty[j:])
-	clear(bl.dirty[n:])
-	bl.dirty = bl.dirty[:n]
+	bl.dirty = slices.Delete(bl.dirty, i, j)
 	bl.size -= gone
 	o.dirty -= int64(gone)
 	o.osc.unreserve(bl, gone)

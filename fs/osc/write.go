@@ -2,6 +2,7 @@ package osc
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -204,13 +205,8 @@ func (o *Object) finish(w *write, err error) (again bool) {
 	// What was read ahead before the answer is older; until now the write hid it.
 	o.osc.aheads.drop(o.osc, o.id, extent.Extent{Start: w.start, End: w.end})
 	bl := w.bl
-	for i, v := range bl.writes {
-		if v == w {
-			copy(bl.writes[i:], bl.writes[i+1:])
-			bl.writes[len(bl.writes)-1] = nil
-			bl.writes = bl.writes[:len(bl.writes)-1]
-			break
-		}
+	if i := slices.Index(bl.writes, w); i >= 0 {
+		bl.writes = slices.Delete(bl.writes, i, i+1)
 	}
 	for i, v := range bl.writes {
 		if v.blocked && !blockedBy(bl.writes[:i], v) {

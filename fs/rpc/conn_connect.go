@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -53,18 +54,11 @@ func (cn *Conn) connect() error {
 		if session != nil {
 			session.Disconnected(cn)
 		}
-		return fmt.Errorf("rpc: connect: %w", firstError(err, sendErr))
+		return fmt.Errorf("rpc: connect: %w", cmp.Or(err, sendErr))
 	}
 	cn.session = session
 	close(cn.greeted)
 	return nil
-}
-
-func firstError(a, b error) error {
-	if a != nil {
-		return a
-	}
-	return b
 }
 
 // join finds the target and lets it admit the peer.

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -117,13 +118,7 @@ type answerFigures struct {
 func (a *answers) figures(now time.Time, history time.Duration) answerFigures {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if w := max(history/answerBins, time.Second); w != a.width {
-		a.width = w
-	}
+	a.width = max(history/answerBins, time.Second)
 	a.moveLocked(now)
-	f := answerFigures{ever: a.worst, everAt: a.worstAt, bins: a.bins}
-	for _, d := range a.bins {
-		f.worst = max(f.worst, d)
-	}
-	return f
+	return answerFigures{worst: slices.Max(a.bins[:]), ever: a.worst, everAt: a.worstAt, bins: a.bins}
 }

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -157,10 +158,7 @@ func (v *Recovery) Replay(ctx context.Context, next func(q *Replay) bool, answer
 		if err != nil && (ctx.Err() != nil || v.ls.lost()) {
 			over = true
 			if end == nil {
-				end = errLost
-				if ctx.Err() != nil {
-					end = ctx.Err()
-				}
+				end = cmp.Or(ctx.Err(), error(errLost))
 			}
 			return false
 		}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -208,11 +210,7 @@ func (s *Server) Requests() int64 { return s.stats.times.count() }
 func (s *Server) connections() []*Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	list := make([]*Conn, 0, len(s.conns))
-	for cn := range s.conns {
-		list = append(list, cn)
-	}
-	return list
+	return slices.Collect(maps.Keys(s.conns))
 }
 
 // sweepInterval is how often the janitor looks, unless its limits are shorter.
