@@ -100,10 +100,6 @@ func (h *Handle) TestFlock(ctx context.Context, l *Flock) (lockcache.FlockHolder
 // through whichever handle.
 func (h *Handle) Unlock(ctx context.Context, owner uint64, bsd bool) error {
 	l := Flock{Owner: owner, BSD: bsd, Op: ldlm.FlockUnlock, Extent: extent.Extent{End: extent.EOF}}
-	return h.unlock(ctx, &l)
-}
-
-func (h *Handle) unlock(ctx context.Context, l *Flock) error {
 	o := l.owner()
 	h.in.mu.Lock()
 	_, ok := h.in.flocks[o]
@@ -113,7 +109,7 @@ func (h *Handle) unlock(ctx context.Context, l *Flock) error {
 	if !ok {
 		return nil
 	}
-	r := h.flockRequest(l)
+	r := h.flockRequest(&l)
 	return h.c.locks.Unflock(ctx, &r)
 }
 

@@ -66,10 +66,6 @@ type Usage struct {
 func (o *Object) Usage() Usage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.usageLocked()
-}
-
-func (o *Object) usageLocked() Usage {
 	s := &o.space
 	blocks, certain := s.guess(o.unsentLocked())
 	return Usage{Blocks: blocks, Unsent: blocks - s.blocks, At: s.at, Sure: s.sure && s.start == o.osc.starts.Load(), Changed: s.changed,

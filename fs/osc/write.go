@@ -224,7 +224,7 @@ func (o *Object) finish(w *write, err error) (again bool) {
 	}
 	// Memory and grant are back before a waiter hears of it.
 	o.osc.ended(w, sent)
-	o.announceLocked()
+	o.done.Broadcast()
 	return false
 }
 
@@ -237,8 +237,4 @@ func (o *Object) dropBlockLocked(bl *block) {
 			o.osc.live.leave(o)
 		}
 	}
-}
-
-func (o *Object) announceLocked() {
-	o.done.Broadcast()
 }

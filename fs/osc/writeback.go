@@ -387,9 +387,7 @@ func (c *OSC) busy() bool {
 // flush writes back everything that is dirty now and waits for the answers, and for those that were on their way.
 func (c *OSC) flush(ctx context.Context) error {
 	c.freezeSince(time.Now())
-	c.mu.Lock()
-	seq := c.seq
-	c.mu.Unlock()
+	seq := c.lastSeq()
 	for {
 		ch := c.cache.waiter()
 		c.mu.Lock()

@@ -462,8 +462,7 @@ func (d *driver) sendPing(l *link) {
 	if !ok {
 		return
 	}
-	f := &i.table.flights[index]
-	f.op, f.pool, f.slot = wire.OpPing, i.pings, 0
+	f := i.prepare(index, wire.OpPing, i.pings)
 	if err := encodeBody(&f.buf, nil); err != nil {
 		panic(err) // an empty body
 	}

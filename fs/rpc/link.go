@@ -117,12 +117,8 @@ func (l *link) isClosed() bool {
 
 // err is why the link ended: what close was told, else what the connection said.
 func (l *link) err(read error) error {
-	select {
-	case <-l.closed:
-		if l.cause != nil {
-			return l.cause
-		}
-	default:
+	if l.isClosed() && l.cause != nil {
+		return l.cause
 	}
 	return read
 }
