@@ -247,7 +247,7 @@ func (c *Cache) Close() {
 		c.usable.Store(false)
 		c.stop()
 		c.life.Unlock()
-		c.waiters.fail(errClosed, false, false)
+		c.waiters.fail(errClosed, everyWaiter)
 		c.revokes.close()
 		c.others.close()
 		c.cancels.close()
@@ -305,7 +305,8 @@ func (c *Cache) Connected(r *wirepb.ConnectReply) (handBack bool) {
 	lost := c.connected && (!r.Recovered || r.Instance != c.instance && !c.o.Replay)
 	if c.connected && !lost && r.Instance != c.instance {
 		handBack = true
-		c.waiters.fail(errAgain, true, false) // the new start does not know who waits
+		// The import resends the requests that are not parked.
+		c.waiters.fail(errAgain, func(w *waiter) bool { return w.parked }) // the new start does not know who waits
 	}
 	c.connected, c.instance = true, r.Instance
 	c.life.Unlock()
@@ -335,10 +336,11 @@ func (c *Cache) lose(keep, recovering bool) {
 	c.epoch++
 	held := c.dropAll(recovering)
 	if keep {
-		c.waiters.askAgain()
-		c.waiters.fail(errAgain, false, true)
+		// Applications' requests that are parked are made once more.
+		c.waiters.fail(errAgain, func(w *waiter) bool { return w.flock && w.parked })
+		c.waiters.fail(errAgain, func(w *waiter) bool { return !w.flock })
 	} else {
-		c.waiters.fail(errEvicted, false, false)
+		c.waiters.fail(errEvicted, everyWaiter)
 	}
 	c.called.clear()
 	c.cancels.forgetAll()
