@@ -198,22 +198,22 @@ func (t *openTable) closeWrite(f fid.FID, x *export) {
 	})
 }
 
-func (v *openFile) standing(x *export) mdd.Standing {
+func (v *openFile) standing(x *export) mdd.WriterState {
 	if v.find(x) == nil {
-		return mdd.Standing{}
+		return mdd.WriterState{}
 	}
-	return mdd.Standing{Writer: true, Whole: !v.tainted && !(v.several && v.cut), Several: v.several, Reported: v.reported,
+	return mdd.WriterState{Writer: true, SizeComplete: !v.tainted && !(v.several && v.cut), MultipleWriters: v.several, Reported: v.reported,
 		BlocksAt: v.blocksAt, Swapped: v.swapped, Recount: v.recount}
 }
 
 // standing is x's part in f.
-func (t *openTable) standing(f fid.FID, x *export) (st mdd.Standing) {
+func (t *openTable) standing(f fid.FID, x *export) (st mdd.WriterState) {
 	t.peek(f, func(v *openFile) { st = v.standing(x) })
 	return st
 }
 
 // doneWriter takes x off the writers of f, on a report that follows generation gen, unless it has become one again since.
-func (t *openTable) doneWriter(f fid.FID, x *export, gen uint32) (st mdd.Standing) {
+func (t *openTable) doneWriter(f fid.FID, x *export, gen uint32) (st mdd.WriterState) {
 	gone := false
 	t.shard(f).with(f, func(v *openFile) {
 		st = v.standing(x)

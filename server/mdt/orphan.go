@@ -120,7 +120,7 @@ func (h *Handler) makeRoot() error {
 	}
 	t.Begin(mdd.Origin{Now: attr.TimeOf(h.o.Clock())})
 	n = mdd.BlankInode(rootFID, attr.TypeDir|0o755, t.Now)
-	t.Charge(&n)
+	t.ChargeUnchecked(&n)
 	t.PutNew(&n)
 	last, err := t.Publish()
 	if err != nil {

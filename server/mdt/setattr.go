@@ -50,7 +50,7 @@ func (o *op) setattr() error {
 		}
 		if !o.again.on { // Then it was allowed, maybe to who had it open.
 			rights := mdd.Rights{Writer: valid.Has(attr.ValidKillSuid) && o.h.opens.isWriter(f, o.xs), WriteHandle: valid.Has(attr.ValidOpenHandle) && o.xs.canWrite(f, m.Handle),
-				ProjectGID: o.h.projects.Load(), NoTruncate: o.xs.knowsData(n)}
+				ProjectGID: o.h.projects.Load(), TruncateErr: o.xs.knowsData(n)}
 			if err := o.txn.MaySetAttr(&o.cred, n, a, valid, &rights); err != nil {
 				return err
 			}

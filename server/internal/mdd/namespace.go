@@ -61,7 +61,7 @@ func New(kv store.KV, tables Tables, key []byte, publish func(*store.Tx) (store.
 		HashRunsFull: &stats.Counter{}, Orphans: &stats.Gauge{}}, nil
 }
 
-// Origin is who makes a change, and when. A replay passes the Origin of its first run.
+// Origin is who makes a change, and when. A replay passes the time of its first run.
 type Origin struct {
 	Now attr.Time
 	// Client goes into stamps; 0 is the target itself.

@@ -35,8 +35,8 @@ type Rights struct {
 	Writer, WriteHandle bool
 	// ProjectGID is the group whose members may change projects, 0 for root alone, or ProjectsOfAll.
 	ProjectGID int64
-	// NoTruncate, if not nil, is the error for a new size that the caller's permissions would allow.
-	NoTruncate error
+	// TruncateErr, if not nil, is the error for a new size that the caller's permissions would allow.
+	TruncateErr error
 }
 
 // mayProject reports whether c may change the project of an inode that it owns.
@@ -128,7 +128,7 @@ func (t *Txn) mayTruncate(c *attr.Cred, n *record.Inode, size uint64, r *Rights)
 	if n.Flags&(attr.FlagAppend|attr.FlagImmutable) != 0 {
 		return status.Perm
 	}
-	if err := cmp.Or(r.NoTruncate, n.DecodeLayout(&t.tmpl)); err != nil {
+	if err := cmp.Or(r.TruncateErr, n.DecodeLayout(&t.tmpl)); err != nil {
 		return err
 	}
 	if most := t.tmpl.MaxSize(); size > most {

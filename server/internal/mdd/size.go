@@ -25,13 +25,13 @@ type SizeReport struct {
 // Recount is a file's blocks as OSTs have counted them after a restart, and their blocks_at; zero for none.
 type Recount struct{ Blocks, At uint64 }
 
-// Standing is the part that a report's sender has among the file's present writers.
-type Standing struct {
+// WriterState is the part that a report's sender has among the file's present writers.
+type WriterState struct {
 	// Writer: the sender was a writer until this report. Last: it has now stopped being one, and no other is left.
 	Writer, Last bool
-	// Whole: no writer has left with bytes unaccounted for, so the reports have the file's size. Several: there was more than one
+	// SizeComplete: no writer has left with bytes unaccounted for, so the reports have the file's size. MultipleWriters: there was more than one
 	// writer, so the size is the greatest reported.
-	Whole, Several bool
+	SizeComplete, MultipleWriters bool
 	// Reported: a present writer has stated a size. BlocksAt is that of the newest blocks stated.
 	Reported bool
 	BlocksAt uint64
@@ -85,10 +85,10 @@ func (r *SizeReport) ApplyAtime(n *record.Inode) bool {
 // ApplyReport moves n's size and times to those of a report, and reports whether anything changed; the caller puts n. The size becomes valid
 // once no other client has bytes that it does not count. Of several writers each reports the size it saw last, and the greatest is right
 // unless one has truncated the file.
-func (t *Txn) ApplyReport(n *record.Inode, r *SizeReport, st Standing) (changed bool) {
+func (t *Txn) ApplyReport(n *record.Inode, r *SizeReport, st WriterState) (changed bool) {
 	was := n.Attr
 	if c := st.Recount; c.At != 0 && r.BlocksAt <= c.At && r.Blocks != c.Blocks {
-		st.Whole = false // The writer's blocks predate the recount.
+		st.SizeComplete = false // The writer's blocks predate the recount.
 	}
 	switch {
 	case st.Last && n.AllOnMDT(&t.tmpl): // The MDT has all the bytes, whoever wrote them.
@@ -97,17 +97,17 @@ func (t *Txn) ApplyReport(n *record.Inode, r *SizeReport, st Standing) (changed 
 		n.SizeValid = n.SizeValid && r.Blocks == n.Blocks
 	case !r.Valid.Has(attr.ValidSize) || r.Size > attr.SizeMax:
 	case !n.SizeValid && !st.Writer: // The sender is no writer, so its size is outdated.
-	case !n.SizeValid && st.Several:
+	case !n.SizeValid && st.MultipleWriters:
 		if r.Size >= n.Size || !st.Reported {
 			n.Size = r.Size
 		}
 		if r.BlocksAt >= st.BlocksAt {
 			n.Blocks = r.Blocks
 		}
-		n.SizeValid = st.Last && st.Whole
+		n.SizeValid = st.Last && st.SizeComplete
 	case !n.SizeValid:
 		n.Size, n.Blocks = r.Size, r.Blocks
-		n.SizeValid = st.Last && st.Whole
+		n.SizeValid = st.Last && st.SizeComplete
 	case r.Size != n.Size, r.Blocks != n.Blocks:
 		// A writer that this target does not know: its open was lost with a crash. What it wrote is on the OSTs, so they
 		// are asked from now on.

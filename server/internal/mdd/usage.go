@@ -159,8 +159,8 @@ func (t *Txn) ChargeSpace(n *record.Inode, bytes int64) {
 	t.charge(a, u, bytes > 0)
 }
 
-// Charge charges a new inode to its owner without regard to limits.
-func (t *Txn) Charge(n *record.Inode) {
+// ChargeUnchecked charges a new inode to its owner without regard to limits.
+func (t *Txn) ChargeUnchecked(n *record.Inode) {
 	if !t.NS.Accounting.Off() {
 		t.charge(t.Accounts(n), UsageOf(n), false)
 	}

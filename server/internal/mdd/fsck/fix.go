@@ -232,7 +232,7 @@ func (r *Repairer) fixData(f fid.FID) (string, error) {
 		}
 	}
 	if found == d.Pieces {
-		return fmt.Sprintf("%d records removed", stray), mustBe(stray > 0)
+		return fmt.Sprintf("%d records removed", stray), stillWrong(stray > 0)
 	}
 	d.Pieces, d.Version = found, r.t.NextVersion(d.Version)
 	n.SetData(r.t.Env, &d)

@@ -86,7 +86,7 @@ func (r *Repairer) tellOwner(ctx context.Context, f fid.FID) error {
 			return err
 		}
 		if !r.child.IsFile() || len(r.child.Layout) == 0 {
-			return errPassed
+			return errNothingToRepair
 		}
 		if err := r.child.DecodeLayout(&r.tmpl); err != nil {
 			return err
@@ -99,7 +99,7 @@ func (r *Repairer) tellOwner(ctx context.Context, f fid.FID) error {
 // fixObject adopts an object that no file lists into lost+found, or has it destroyed if it is empty.
 func (r *Repairer) fixObject(ctx context.Context, p *Problem) (string, error) {
 	if r.objects.asked[p.Object] {
-		return "", errPassed
+		return "", errNothingToRepair
 	}
 	if p.Kind == ProblemOrphanObject && p.Found.Size > 0 {
 		_, err := r.Adopt(ctx, p.Name, p.Object, p.Found)
@@ -118,14 +118,14 @@ func (r *Repairer) dropLog(ctx context.Context, p *Problem) error {
 	return r.transaction(ctx, nil, func() error {
 		v, err := r.t.NS.KV.Get(r.t.Env, p.Table, []byte(p.RecordKey))
 		if errors.Is(err, store.ErrNotFound) {
-			return errPassed
+			return errNothingToRepair
 		}
 		if err != nil {
 			return err
 		}
 		object, destroys, err := r.live.ParseLog([]byte(p.RecordKey), v)
 		if err == nil && (!destroys || !r.objects.asked[object]) {
-			return errPassed
+			return errNothingToRepair
 		}
 		r.t.Tx.Delete(p.Table, []byte(p.RecordKey))
 		return nil

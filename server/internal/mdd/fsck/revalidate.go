@@ -22,8 +22,8 @@ import (
 // pathDepth bounds a walk towards the root, which has no end in a circle.
 const pathDepth = 4096
 
-// errPassed says that there is nothing to repair: the state was transient, or somebody has repaired it.
-const errPassed = status.NotExist
+// errNothingToRepair says that there is nothing to repair: the state was transient, or somebody has repaired it.
+const errNothingToRepair = status.NotExist
 
 // remember notes the records of the inodes whose names are about to be looked for.
 func (r *Repairer) remember() error {
@@ -78,7 +78,7 @@ func (r *Repairer) lockInode(f fid.FID) {
 	r.live.WantInode(f, ldlm.Full&^ldlm.DOM, dir)
 }
 
-// revalidate checks that a problem still exists, and sets p.Right from the present records. It returns errPassed if the problem is gone.
+// revalidate checks that a problem still exists, and sets p.Right from the present records. It returns errNothingToRepair if the problem is gone.
 func (r *Repairer) revalidate(p *Problem) error {
 	if n := r.names[p.FID]; n != nil {
 		v, err := r.t.NS.KV.Get(r.t.Env, r.t.NS.Tables.Inode, p.FID.AppendKey(nil))
@@ -86,7 +86,7 @@ func (r *Repairer) revalidate(p *Problem) error {
 			return err
 		}
 		if !bytes.Equal(v, n.record) {
-			return errPassed // Its names may be others now: the next check sees it.
+			return errNothingToRepair // Its names may be others now: the next check sees it.
 		}
 	}
 	switch p.Kind {
@@ -111,11 +111,11 @@ func (r *Repairer) revalidate(p *Problem) error {
 	return r.revalidateInode(p, &r.child)
 }
 
-func mustBe(wrong bool) error {
+func stillWrong(wrong bool) error {
 	if wrong {
 		return nil
 	}
-	return errPassed
+	return errNothingToRepair
 }
 
 func (r *Repairer) revalidateEntry(p *Problem) error {
@@ -126,19 +126,19 @@ func (r *Repairer) revalidateEntry(p *Problem) error {
 	switch p.Kind {
 	case ProblemEntry:
 		twin, _, err := r.t.Lookup(p.Dir, d.Name)
-		return mustBe(!validName(d.Name) || d.Child == fid.Root || err == nil && twin.Cookie != d.Cookie)
+		return stillWrong(!validName(d.Name) || d.Child == fid.Root || err == nil && twin.Cookie != d.Cookie)
 	case ProblemPlace:
 		if uint64(r.t.NS.Key.Hash(d.Name)) != d.Cookie/record.Ordinals {
 			return nil
 		}
 		first, err := r.t.EntryAt(p.Dir, d.Cookie-d.Cookie%record.Ordinals)
-		return mustBe(d.Cookie%record.Ordinals != 0 && (err != nil || !first.Run))
+		return stillWrong(d.Cookie%record.Ordinals != 0 && (err != nil || !first.Run))
 	}
 	err = r.t.Get(d.Child, &r.other)
 	if p.Kind == ProblemDangling {
-		return mustBe(errors.Is(err, status.Stale))
+		return stillWrong(errors.Is(err, status.Stale))
 	}
-	return mustBe(err == nil && d.Kind != r.other.Kind())
+	return stillWrong(err == nil && d.Kind != r.other.Kind())
 }
 
 // entriesOf counts the entries of a directory and those that lead to directories, and tells their newest stamp.
@@ -175,11 +175,11 @@ func (r *Repairer) revalidateNoDir(p *Problem) error {
 	}
 	switch p.Kind {
 	case ProblemRoot:
-		return mustBe(!there && p.FID == fid.Root)
+		return stillWrong(!there && p.FID == fid.Root)
 	case ProblemNoFolder:
-		return mustBe(!there && p.Right.Count > 0)
+		return stillWrong(!there && p.Right.Count > 0)
 	}
-	return mustBe(p.Right.Count > 0 && (!there && !p.FID.IsFile() || there && (!r.child.IsDir() || r.child.Nlink == 0)))
+	return stillWrong(p.Right.Count > 0 && (!there && !p.FID.IsFile() || there && (!r.child.IsDir() || r.child.Nlink == 0)))
 }
 
 // revalidateOrphan revalidates an orphan record; err is what reading its inode, into r.child, has met.
@@ -194,12 +194,12 @@ func (r *Repairer) revalidateOrphan(p *Problem, err error) error {
 	p.Right.Count = 0
 	switch names := r.names[p.FID]; {
 	case err != nil || names != nil && names.count > 0:
-		return mustBe(has)
+		return stillWrong(has)
 	case r.child.Nlink > 0:
-		return errPassed // This is a ProblemNlink or a ProblemLost.
+		return errNothingToRepair // This is a ProblemNlink or a ProblemLost.
 	}
 	p.Right.Count = 1
-	return mustBe(!has)
+	return stillWrong(!has)
 }
 
 func (r *Repairer) isOrphan(f fid.FID) (bool, error) {
@@ -222,11 +222,11 @@ func (r *Repairer) revalidateInode(p *Problem, n *record.Inode) error {
 		if err != nil {
 			return err
 		}
-		return mustBe(names == 0 && n.Nlink > 0 && !orphan && p.FID != fid.Root)
+		return stillWrong(names == 0 && n.Nlink > 0 && !orphan && p.FID != fid.Root)
 	case ProblemNames:
-		return mustBe(n.IsDir() && names > 1)
+		return stillWrong(n.IsDir() && names > 1)
 	case ProblemLinks:
-		return mustBe(names > 0)
+		return stillWrong(names > 0)
 	case ProblemCircle:
 		return r.revalidateCircle(n)
 	}
@@ -244,15 +244,15 @@ func (r *Repairer) revalidateInode(p *Problem, n *record.Inode) error {
 		}
 		if p.Right.Count == 0 {
 			if orphan, err := r.isOrphan(p.FID); err != nil || !orphan {
-				return cmp.Or(err, error(errPassed)) // This is a ProblemLost.
+				return cmp.Or(err, error(errNothingToRepair)) // This is a ProblemLost.
 			}
 		}
-		return mustBe(uint64(n.Nlink) != p.Right.Count)
+		return stillWrong(uint64(n.Nlink) != p.Right.Count)
 	case ProblemEntries:
 		p.Right.Count = entries
-		return mustBe(n.IsDir() && n.Entries != entries)
+		return stillWrong(n.IsDir() && n.Entries != entries)
 	case ProblemStamp:
-		return mustBe(newest > n.Content.Transno)
+		return stillWrong(newest > n.Content.Transno)
 	}
 	return fmt.Errorf("mdt: %w: a problem of kind %q", ErrNotRepaired, p.Kind)
 }
@@ -270,13 +270,13 @@ func (r *Repairer) revalidateCircle(n *record.Inode) error {
 		case start:
 			return nil
 		case fid.Root:
-			return errPassed
+			return errNothingToRepair
 		}
 		if err := r.t.Get(l.Dir, &r.step); err != nil {
 			return err
 		}
 	}
-	return errPassed
+	return errNothingToRepair
 }
 
 func (r *Repairer) revalidateXattr(p *Problem) error {
@@ -302,16 +302,16 @@ func (r *Repairer) revalidateXattr(p *Problem) error {
 	}
 	there := err == nil
 	if p.RecordKey != "" {
-		return mustBe(there && !listed)
+		return stillWrong(there && !listed)
 	}
-	return mustBe(listed && !there)
+	return stillWrong(listed && !there)
 }
 
 // revalidateRecord reads a record as the checker does.
 func (r *Repairer) revalidateRecord(p *Problem) error {
 	v, err := r.t.NS.KV.Get(r.t.Env, p.Table, []byte(p.RecordKey))
 	if errors.Is(err, store.ErrNotFound) {
-		return errPassed
+		return errNothingToRepair
 	}
 	if err != nil {
 		return err
@@ -321,10 +321,10 @@ func (r *Repairer) revalidateRecord(p *Problem) error {
 	switch p.Table {
 	case t.Inode:
 		f, err := record.ParseInodeKey(k)
-		return mustBe(err != nil || r.other.Decode(f, v) != nil || r.other.Verify(&r.tmpl) != nil)
+		return stillWrong(err != nil || r.other.Decode(f, v) != nil || r.other.Verify(&r.tmpl) != nil)
 	case t.Dirent:
 		_, err := fid.FromKey(k)
-		return mustBe(err != nil || new(record.Dirent).Decode(k, v) != nil)
+		return stillWrong(err != nil || new(record.Dirent).Decode(k, v) != nil)
 	case t.Orphan:
 		c.orphan(k, v)
 	case t.Xattr:
@@ -335,7 +335,7 @@ func (r *Repairer) revalidateRecord(p *Problem) error {
 		c.sequence(k, v)
 	case t.Usage:
 		_, _, err := quota.ParseUsage(k, v)
-		return mustBe(err != nil)
+		return stillWrong(err != nil)
 	default:
 		return fmt.Errorf("mdt: %w: a record of another table", ErrNotRepaired)
 	}
@@ -344,7 +344,7 @@ func (r *Repairer) revalidateRecord(p *Problem) error {
 			return nil
 		}
 	}
-	return errPassed
+	return errNothingToRepair
 }
 
 // fixCounted repairs the kinds of problems whose state a running target also has in memory; ok is false for all others.
@@ -363,7 +363,7 @@ func (r *Repairer) fixCounted(ctx context.Context, p *Problem) (done string, ok 
 	}
 	changed, err := r.live.RecountUsage()
 	if err == nil && !changed {
-		err = errPassed
+		err = errNothingToRepair
 	}
 	return "counted anew, with all others", true, err
 }
