@@ -40,7 +40,7 @@ func (s *stream) longer(bytes uint64) bool {
 }
 
 // streamers has the threads that have written a stream longer than write_cache_max_mb since they last opened a file for writing alone. One that
-// loses its slot to another has its next file cached.
+// loses its slot to another has its next file cached. The guess gives 1.06 times the rate of large files in a row (docs/performance.md, "Scheduling").
 type streamers [64]atomic.Uint32
 
 func (s *streamers) note(thread uint32) { s[thread%uint32(len(s))].Store(thread) }

@@ -21,10 +21,6 @@ func (cn *Conn) handOn(w *worker, h *wire.Header) {
 		cn.aloneRun = max(cn.aloneRun-aloneAfter, 0)
 	}
 	cn.l.eager = cn.aloneRun > aloneAfter
-	// A client has more work with opens than its server. Other rows are served a tenth faster where the kernel puts them.
-	if cn.l.poll.several = max(cn.l.poll.several-1, 0); inRow && (h.Op == wire.OpOpen || h.Op == wire.OpCreate) {
-		cn.l.poll.several = severalLasts
-	}
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
 	if !cn.l.eager {

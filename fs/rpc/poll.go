@@ -37,10 +37,6 @@ type poller struct {
 	queued int
 	// brief says that a read times out where its goroutine would park. A deadline does that too, with an error that is allocated.
 	brief bool
-	// near says that the peer is on this host.
-	near bool
-	// several is above 0 while the peer has several opens under way: it works while it waits.
-	several int
 }
 
 func (p *poller) init(nc net.Conn) {
@@ -57,8 +53,7 @@ func (p *poller) init(nc net.Conn) {
 	p.loud = func(fd uintptr) { p.mute(fd, false) }
 	here, _ := nc.LocalAddr().(*net.TCPAddr)
 	there, _ := nc.RemoteAddr().(*net.TCPAddr)
-	p.near = here != nil && there != nil && (here.IP.Equal(there.IP) || there.IP.IsLoopback())
-	if p.near {
+	if here != nil && there != nil && (here.IP.Equal(there.IP) || there.IP.IsLoopback()) {
 		// No network lies between. A host's default may pace by timers (BBR); Reno is in every kernel, and allowed to all.
 		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno") })
 	}
@@ -115,7 +110,6 @@ func (p *poller) attempt(fd uintptr) bool {
 	if !p.tried {
 		p.tried = true
 		if p.waiter.Spin(func() bool { return p.peek(fd) }) {
-			p.makeWay(fd)
 			return true
 		}
 		p.mute(fd, false)
@@ -130,36 +124,12 @@ func (p *poller) attempt(fd uintptr) bool {
 	return over || p.brief
 }
 
-const (
-	// severalLasts is how many other requests must come after a row of opens until the peer counts as one that only waits.
-	severalLasts = 32
-	// A caller moves after callerShares spins in a row on a shared processor, a server after serverShares: much later, or it would follow the caller.
-	callerShares, serverShares = 3, 24
-)
-
-// makeWay moves a spinning thread where that helps. The best order on two cores has the application with its client, and the server alone: nobody
-// is woken on another processor then. A caller that has its server beside it leaves, for the processor where the application sleeps. A server that
-// has the application beside it goes to the caller, so that they change places.
-//
-// A peer with several opens under way needs its processor. The kernel wakes the server there, and leaves it for many milliseconds beside an idle one.
-func (p *poller) makeWay(fd uintptr) {
-	move, after := wakeup.MoveTo, serverShares
-	switch {
-	case p.brief:
-		move, after = wakeup.MoveOff, callerShares
-	case p.several > 0:
-		move, after = wakeup.MoveOff, 0
-	}
-	if !p.near || !p.waiter.Shares(after) {
-		return
-	}
-	if cpu, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_INCOMING_CPU); err == nil {
-		move(cpu)
-	}
-}
-
 // take reads without waiting, and reports whether the read is over.
 func (p *poller) take(fd uintptr) (over bool) {
-	p.n, over, p.err = atOnce(unix.SYS_READ, fd, p.into)
-	return over
+	n, err := unix.Read(int(fd), p.into) // The descriptor does not block, so no signal interrupts the read.
+	if err == unix.EAGAIN {
+		return false
+	}
+	p.n, p.err = max(n, 0), err
+	return true
 }

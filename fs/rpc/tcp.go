@@ -21,21 +21,12 @@ func NewTCP() Transport { return tcp{} }
 func (tcp) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	d := net.Dialer{KeepAliveConfig: tcpKeepAlive}
 	d.SetMultipathTCP(false)
-	return newSocket(d.DialContext(ctx, "tcp", addr))
+	return d.DialContext(ctx, "tcp", addr)
 }
 
 // Listen implements Transport.
 func (tcp) Listen(addr string) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAliveConfig: tcpKeepAlive}
 	lc.SetMultipathTCP(false)
-	l, err := lc.Listen(context.Background(), "tcp", addr)
-	if err != nil {
-		return nil, err
-	}
-	return socketListener{l}, nil
+	return lc.Listen(context.Background(), "tcp", addr)
 }
-
-type socketListener struct{ net.Listener }
-
-// Accept implements net.Listener.
-func (l socketListener) Accept() (net.Conn, error) { return newSocket(l.Listener.Accept()) }

@@ -101,7 +101,7 @@ func (c SystemCall) Chowns() bool {
 }
 
 // OnlyChecks reports whether a thread waits for a directory's attributes to check permission and no more: an open returns none. The kernel asks
-// twice for each create.
+// twice for each create. Knowing this gives 1.33 times the creates of two clients in one directory (docs/performance.md, "Scheduling").
 func (p *FS) OnlyChecks(thread uint32) bool {
 	call, _ := p.CallOf(thread)
 	return call.Number == unix.SYS_OPENAT && !call.Compat
