@@ -33,8 +33,6 @@ type page struct {
 	// held or being revoked for as long as they are dirty.
 	lock ldlm.Handle
 	buf  []byte
-	// huge says that buf is a part of a slab: see slabs.go.
-	huge bool
 	// summed says that sum is the crc32c of all of buf.
 	summed bool
 	sum    uint32
@@ -77,8 +75,7 @@ type share struct {
 // their OSC can use, so that OSTs that are away never take all; the other half goes to whoever comes first. What is kept until it
 // is on an OST's disk has memory of its own beside, divided in the same way (unstable.go).
 //
-// Invariant: the bytes of all buffers, in use and free, never exceed the two limits, or what was in use when they were lowered. Slabs that are on their
-// way out may hold more for a while.
+// Invariant: the bytes of all buffers, in use and free, never exceed the two limits, or what was in use when they were lowered.
 type Cache struct {
 	limit     atomic.Int64 // changed under mu
 	keptLimit atomic.Int64 // changed under mu
@@ -95,7 +92,6 @@ type Cache struct {
 	small  []*page       // guarded by mu: free pages with small buffers
 	large  []*page       // guarded by mu: free pages with large buffers
 	wake   chan struct{} // guarded by mu: closed when room, grant or an answer came; nil when nobody waits
-	slabs  slabs         // guarded by mu, but for its source
 	// spare is the free large pages of before the last trim, until the collector takes them; no account has them. guarded by mu
 	spare weak.Pointer[[]*page]
 }
@@ -206,11 +202,7 @@ func (c *Cache) page(size int64) *page {
 		return p
 	}
 	c.shrinkLocked(c.limit.Load() + c.keptLimit.Load())
-	cut := size == largeBytes && c.slabs.cuts(c.used+c.kept)
 	c.mu.Unlock()
-	if cut {
-		return &page{buf: c.slabs.source.Make(largeBytes), huge: true}
-	}
 	return &page{buf: make([]byte, size)}
 }
 
@@ -229,10 +221,6 @@ func (c *Cache) shrinkLocked(most int64) {
 			list = &c.small
 		}
 		n := len(*list) - 1
-		if (*list)[n].huge {
-			c.retireSlabsLocked()
-			continue
-		}
 		c.free -= int64(len((*list)[n].buf))
 		(*list)[n] = nil
 		*list = (*list)[:n]
@@ -258,9 +246,7 @@ func (c *Cache) leaveLocked(s *share, n int64) {
 // freeLocked enters pages into the free lists.
 func (c *Cache) freeLocked(pages []*page) {
 	for i, p := range pages {
-		if pages[i] = nil; p.huge && c.slabs.retired {
-			continue
-		}
+		pages[i] = nil
 		size := int64(len(p.buf))
 		c.free += size
 		list := c.listLocked(size)
@@ -294,7 +280,7 @@ func (c *Cache) trim() {
 		if large := c.large; len(large) > 0 {
 			c.spare = weak.Make(&large)
 		}
-		c.small, c.large, c.free, c.slabs.retired = nil, nil, 0, false
+		c.small, c.large, c.free = nil, nil, 0
 	}
 }
 

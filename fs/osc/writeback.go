@@ -250,7 +250,7 @@ func (c *OSC) newWrite() *write {
 }
 
 func (c *OSC) freeWriteLocked(w *write) {
-	clear(w.req.Bulk[:cap(w.req.Bulk)]) // One stale slice would keep a whole slab from the collector.
+	clear(w.req.Bulk[:cap(w.req.Bulk)]) // One stale slice would keep its buffer from the collector.
 	clear(w.pages)
 	w.req.Bulk = w.req.Bulk[:0]
 	w.reply.Reset()
