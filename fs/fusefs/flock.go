@@ -34,18 +34,21 @@ func flockOf(in *fuse.LkIn) (client.Flock, bool) {
 	return l, !l.Extent.Empty()
 }
 
+// lockRequest decodes a request about a lock.
+func (f *FS) lockRequest(in *fuse.LkIn) (h *client.Handle, l client.Flock, code fuse.Status) {
+	if f.opts.Flock == NoFlock {
+		return nil, l, fuse.ENOSYS
+	}
+	h, code = f.file(in.Fh)
+	l, ok := flockOf(in)
+	return h, l, pick(code == fuse.OK && !ok, fuse.EINVAL, code)
+}
+
 // GetLk answers fcntl(F_GETLK): the first lock in the way. The holder's process is named only if it is on this mount.
 func (f *FS) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Status {
-	if f.opts.Flock == NoFlock {
-		return fuse.ENOSYS
-	}
-	h, code := f.file(in.Fh)
+	h, l, code := f.lockRequest(in)
 	if code != fuse.OK {
 		return code
-	}
-	l, ok := flockOf(in)
-	if !ok {
-		return fuse.EINVAL
 	}
 	ctx := f.begin(cancel, in.Pid, opFlock)
 	defer f.requests.free(ctx)
@@ -82,16 +85,9 @@ func (f *FS) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 }
 
 func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status {
-	if f.opts.Flock == NoFlock {
-		return fuse.ENOSYS
-	}
-	h, code := f.file(in.Fh)
+	h, l, code := f.lockRequest(in)
 	if code != fuse.OK {
 		return code
-	}
-	l, ok := flockOf(in)
-	if !ok {
-		return fuse.EINVAL
 	}
 	l.Wait = wait
 	if !wait {
@@ -105,15 +101,13 @@ func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status
 	ended := request.Done() // with the mount too
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	over := make(chan struct{})
-	defer close(over)
 	go func() {
 		select {
 		case <-cancel:
 			stop()
 		case <-ended:
 			stop()
-		case <-over:
+		case <-ctx.Done():
 		}
 	}()
 	err := h.Flock(ctx, &l)

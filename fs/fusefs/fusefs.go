@@ -151,10 +151,7 @@ func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may kernelca
 
 // attrTimeout is how long the kernel may keep these attributes, which go to it now.
 func (f *FS) attrTimeout(a *attr.Attr) time.Duration {
-	if f.c.Tell(a, 0, "").Attr {
-		return kernelcache.Timeout
-	}
-	return 0
+	return pick(f.c.Tell(a, 0, "").Attr, kernelcache.Timeout, 0)
 }
 
 // StatFs answers statfs(2). Names are of 255 bytes.

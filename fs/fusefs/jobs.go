@@ -3,6 +3,7 @@ package fusefs
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"regexp"
 	"strconv"
@@ -158,13 +159,7 @@ func (r *jobRule) read(proc *procfs.FS, tid, uid, gid uint32) []byte {
 	f := os.NewFile(uintptr(fd), "environ")
 	defer f.Close()
 	b := make([]byte, environMax)
-	n := 0
-	for n < len(b) {
-		got, err := f.Read(b[n:])
-		if n += got; err != nil || got == 0 {
-			break
-		}
-	}
+	n, _ := io.ReadFull(f, b) // Most environments are shorter.
 	for entry := range bytes.SplitSeq(b[:n], []byte{0}) {
 		if value, ok := bytes.CutPrefix(entry, []byte(r.variable+"=")); ok {
 			return bytes.Clone(value[:min(len(value), jobMax)])

@@ -77,10 +77,7 @@ func (sl *slot) glimpseStripe(ctx context.Context) (Sizes, error) {
 
 func (o stripeObject) dirty() bool { return o.Dirty() > 0 }
 
-func (o stripeObject) flush(ctx context.Context, mode flushMode) error {
-	if mode == flushBackground {
-		o.Start(extent.Extent{End: extent.EOF})
-		return nil
-	}
+// flush ignores the mode: only the DoM component is written back in the background.
+func (o stripeObject) flush(ctx context.Context, _ flushMode) error {
 	return o.Flush(ctx, extent.Extent{End: extent.EOF})
 }

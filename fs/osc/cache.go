@@ -91,7 +91,7 @@ type Cache struct {
 	shares []*share      // guarded by mu
 	small  []*page       // guarded by mu: free pages with small buffers
 	large  []*page       // guarded by mu: free pages with large buffers
-	wake   chan struct{} // guarded by mu: closed when room, grant or an answer came; nil when nobody waits
+	wake   handover.Cond // guarded by mu: broadcast when room, grant or an answer came
 	// spare is the free large pages of before the last trim, until the collector takes them; no account has them. guarded by mu
 	spare weak.Pointer[[]*page]
 }
@@ -288,20 +288,14 @@ func (c *Cache) trim() {
 func (c *Cache) waiter() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.wake == nil {
-		c.wake = make(chan struct{})
-	}
-	return c.wake
+	return c.wake.Next()
 }
 
 // announce wakes all waiters: memory, grant or an answer has come.
 func (c *Cache) announce() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.wake != nil {
-		close(c.wake)
-		c.wake = nil
-	}
+	c.wake.Broadcast()
 }
 
 // press asks every OSC to write back.

@@ -12,7 +12,8 @@ type busyDirectories struct {
 
 func slotOf(node uint64) int { return int((node * 0x9e3779b97f4a7c15) >> 52) }
 
-func (b *busyDirectories) enter(node uint64) {
+// Enter begins a request during which the kernel holds the lock of a directory.
+func (b *busyDirectories) Enter(node uint64) {
 	i := slotOf(node)
 	b.slots[i].Add(1)
 	if next := b.next[i].Load(); next != nil && b.next[i].CompareAndSwap(next, nil) {
@@ -31,13 +32,14 @@ func (b *busyDirectories) watch(node uint64) <-chan struct{} {
 				continue
 			}
 		}
-		if b.is(node) && b.next[i].CompareAndSwap(next, nil) { // The request may have arrived before the channel was stored.
+		if b.isBusy(node) && b.next[i].CompareAndSwap(next, nil) { // The request may have arrived before the channel was stored.
 			close(*next)
 		}
 		return *next
 	}
 }
 
-func (b *busyDirectories) leave(node uint64) { b.slots[slotOf(node)].Add(-1) }
+// Leave ends what Enter has begun.
+func (b *busyDirectories) Leave(node uint64) { b.slots[slotOf(node)].Add(-1) }
 
-func (b *busyDirectories) is(node uint64) bool { return b.slots[slotOf(node)].Load() > 0 }
+func (b *busyDirectories) isBusy(node uint64) bool { return b.slots[slotOf(node)].Load() > 0 }

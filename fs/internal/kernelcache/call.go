@@ -33,6 +33,22 @@ func (m *mount) startCall(fn func() error) *kernelCall {
 	return c
 }
 
+// startBounded runs fn in the background if slots has room. The channel is closed when fn has returned, and nil if it was not begun.
+func (m *mount) startBounded(slots chan struct{}, fn func(ctx context.Context)) <-chan struct{} {
+	select {
+	case slots <- struct{}{}:
+	default:
+		return nil
+	}
+	done := make(chan struct{})
+	m.wait.Go(func() {
+		fn(m.life)
+		<-slots
+		close(done)
+	})
+	return done
+}
+
 // blocked reports whether the call sleeps on a lock of the kernel. A call that the scheduler has merely not run yet is not blocked.
 func (m *mount) blocked(c *kernelCall) bool {
 	thread := c.thread.Load()

@@ -63,16 +63,16 @@ func TestANotificationIsNotWaitedForBehindARequest(t *testing.T) {
 		f := &Names{mount: new(mount), drops: make(chan struct{}, notificationsMax)}
 		begun, free := make(chan struct{}), make(chan struct{})
 		if before {
-			f.busy.enter(directory)
+			f.Enter(directory)
 		}
 		over := make(chan bool)
 		go func() {
-			done, _ := f.notified(time.Minute, f.busy.watch(directory), func() error { close(begun); <-free; return nil })
+			done, _ := f.notified(time.Minute, f.watch(directory), func() error { close(begun); <-free; return nil })
 			over <- done
 		}()
 		<-begun
 		if !before {
-			f.busy.enter(directory)
+			f.Enter(directory)
 		}
 		select {
 		case done := <-over:
@@ -84,8 +84,8 @@ func TestANotificationIsNotWaitedForBehindARequest(t *testing.T) {
 		}
 		close(free)
 		f.wait.Wait()
-		f.busy.leave(directory)
-		if done, _ := f.notified(time.Minute, f.busy.watch(directory), func() error { return nil }); !done {
+		f.Leave(directory)
+		if done, _ := f.notified(time.Minute, f.watch(directory), func() error { return nil }); !done {
 			t.Error("nobody is in the way, and it is not waited for")
 		}
 	}

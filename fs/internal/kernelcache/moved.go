@@ -34,7 +34,7 @@ func (n *Names) MayMove(dir fid.FID) {
 	if !known {
 		return
 	}
-	n.startFollower(n.followers, func(ctx context.Context) {
+	n.startBounded(n.followers, func(ctx context.Context) {
 		for pause := time.Millisecond; pause < followTime; pause *= 4 {
 			select {
 			case <-time.After(pause):
@@ -51,22 +51,6 @@ func (n *Names) MayMove(dir fid.FID) {
 			}
 		}
 	})
-}
-
-// startFollower runs fn in the background if slots has room. The channel is closed when fn has returned, and nil if it was not begun.
-func (n *Names) startFollower(slots chan struct{}, fn func(ctx context.Context)) <-chan struct{} {
-	select {
-	case slots <- struct{}{}:
-	default:
-		return nil
-	}
-	done := make(chan struct{})
-	n.wait.Go(func() {
-		fn(n.life)
-		<-slots
-		close(done)
-	})
-	return done
 }
 
 // LookedUp comes before the reply to a LOOKUP that has found the inode a, or with nil no such name. It may wait for the kernel.
@@ -91,11 +75,9 @@ func (n *Names) checkPlaces(ctx Request, h *fuse.InHeader, name string, node uin
 	}
 	if former := n.directories.found(at, node); former != 0 {
 		ctx.YieldReader()
-		limit := time.NewTimer(followWait)
-		defer limit.Stop()
 		select {
-		case <-n.startFollower(n.lookupFollowers, func(ctx context.Context) { n.follow(ctx, former) }):
-		case <-limit.C:
+		case <-n.startBounded(n.lookupFollowers, func(ctx context.Context) { n.follow(ctx, former) }):
+		case <-time.After(followWait):
 			n.fallbacks[fallbackMoveLate].Inc()
 		}
 	}

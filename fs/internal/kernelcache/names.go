@@ -1,6 +1,7 @@
 package kernelcache
 
 import (
+	"context"
 	"errors"
 	"os"
 	"strconv"
@@ -34,7 +35,7 @@ type Names struct {
 	*mount
 	sizes       *sizes
 	directories directoryTable
-	busy        busyDirectories
+	busyDirectories
 	// drops bounds the notifications that wait in the kernel.
 	drops chan struct{}
 	// followers bounds the directories that are followed after a recall, and lookupFollowers those for which a LOOKUP waits.
@@ -72,12 +73,6 @@ func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheab
 	return Cacheable{Attr: true, Name: n.features.has(featureFileHandles)}
 }
 
-// Enter begins a request during which the kernel holds the lock of the directory dir.
-func (n *Names) Enter(dir uint64) { n.busy.enter(dir) }
-
-// Leave ends what Enter has begun.
-func (n *Names) Leave(dir uint64) { n.busy.leave(dir) }
-
 // Removed records a successful RMDIR.
 func (n *Names) Removed(h *fuse.InHeader, name string) {
 	n.directories.removed(dirName{h.NodeId, name})
@@ -94,23 +89,16 @@ func (n *Names) Forget(node, lookups uint64) { n.directories.forget(node, lookup
 // notified runs the notification fn in a goroutine of its own, and waits for it until the time is over or stop is closed. done is false if the
 // notification is still blocked, or was not sent because too many others are.
 func (n *Names) notified(wait time.Duration, stop <-chan struct{}, fn func() error) (done bool, err error) {
-	select {
-	case n.drops <- struct{}{}:
-	default:
+	var result error
+	over := n.startBounded(n.drops, func(context.Context) { result = fn() })
+	if over == nil {
 		return false, nil
 	}
-	over := make(chan error, 1)
-	n.wait.Go(func() {
-		over <- fn()
-		<-n.drops
-	})
-	limit := time.NewTimer(wait)
-	defer limit.Stop()
 	select {
-	case err := <-over:
-		return true, err
+	case <-over:
+		return true, result
 	case <-stop:
-	case <-limit.C:
+	case <-time.After(wait):
 	}
 	return false, nil
 }
@@ -137,8 +125,8 @@ func (n *Names) expireByNotification(at dirName) bool {
 	if !n.features.has(featureExpireOnly) {
 		return false
 	}
-	if !n.busy.is(at.parent) {
-		done, err := n.notified(notifyWait, n.busy.watch(at.parent), func() error { return n.conn.dropEntry(at, expireOnly) })
+	if !n.isBusy(at.parent) {
+		done, err := n.notified(notifyWait, n.watch(at.parent), func() error { return n.conn.dropEntry(at, expireOnly) })
 		// A rename by this mount may have moved the dentry to another name, with its timeout.
 		if done && (err == nil || errors.Is(err, unix.ENOENT) && !n.client.Renaming()) {
 			return true

@@ -26,17 +26,11 @@ type SystemCall struct {
 
 // CallOf is the call of a thread. known is false for a thread that this process may not look at.
 func (p *FS) CallOf(thread uint32) (call SystemCall, known bool) {
-	fd, err := p.Open(strconv.FormatUint(uint64(thread), 10) + "/syscall")
+	text, err := p.Read(thread, "syscall")
 	if err != nil {
 		return SystemCall{Number: -1}, false
 	}
-	defer unix.Close(fd)
-	var text [256]byte
-	n, err := unix.Read(fd, text[:])
-	if err != nil {
-		return SystemCall{Number: -1}, false
-	}
-	return parseSystemCall(text[:n]), true
+	return parseSystemCall(text), true
 }
 
 // AwaitCall is CallOf for a thread that waits for a reply, and may not have gone to sleep yet. It waits until the thread has, or ctx ends.
