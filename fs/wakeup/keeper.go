@@ -36,15 +36,14 @@ type Options struct {
 	Stats *stats.Registry
 }
 
-// Keeper holds the latency of this machine at nothing while requests come. Its goroutine ends with Close.
+// Keeper holds the latency of this machine at nothing while requests come. Its goroutines end with Close.
 type Keeper struct {
-	o      Options
-	on     atomic.Bool
-	held   atomic.Bool
-	kick   chan struct{} // on has changed
-	closed chan struct{}
-	ended  chan struct{}
-	refits sync.WaitGroup
+	o       Options
+	on      atomic.Bool
+	held    atomic.Bool
+	kick    chan struct{} // on has changed
+	closed  chan struct{}
+	running sync.WaitGroup
 
 	hold io.Closer // of the goroutine; nil while nothing is held
 }
@@ -54,11 +53,11 @@ func Start(o Options) *Keeper {
 	if o.Hold == nil {
 		o.Hold = hold
 	}
-	k := &Keeper{o: o, kick: make(chan struct{}, 1), closed: make(chan struct{}), ended: make(chan struct{})}
+	k := &Keeper{o: o, kick: make(chan struct{}, 1), closed: make(chan struct{})}
 	k.allow(o.On)
 	k.on.Store(o.On && !o.SpinOnly)
 	if o.Spinners != nil {
-		k.refits.Go(k.refit)
+		k.running.Go(k.refit)
 	}
 	o.Stats.Param("wakeup_latency", "on: idle processors of this machine stay awake while many requests come; off: never.", k.text, k.set)
 	o.Stats.Func("wakeup_latency_held", "1 while this process keeps idle processors awake.", func() int64 {
@@ -67,15 +66,14 @@ func Start(o Options) *Keeper {
 		}
 		return 0
 	})
-	go k.run()
+	k.running.Go(k.run)
 	return k
 }
 
-// Close lets go and returns when the goroutine has ended.
+// Close lets go and returns when the goroutines have ended.
 func (k *Keeper) Close() {
 	close(k.closed)
-	<-k.ended
-	k.refits.Wait()
+	k.running.Wait()
 }
 
 // refit follows the cgroup's CPU quota, which can change while the process runs.
@@ -121,7 +119,6 @@ func (k *Keeper) set(text string) error {
 
 // run looks at the count while that is allowed, and sleeps otherwise.
 func (k *Keeper) run() {
-	defer close(k.ended)
 	defer k.letGo()
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()

@@ -46,15 +46,14 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 	}
 	locked := p.writes.pages(node)
 	over := drop(locked)
-	limit := time.NewTicker(dropWait)
-	defer limit.Stop()
+	limit := time.Tick(dropWait)
 	for stuck := 0; stuck < truncateWaits; {
 		select {
 		case <-over:
 			// A reader that waited for the last page may still be about to use it, with a size that is raised by then.
 			p.shortReads.await(p.proc, func(r pendingReply) bool { return r.node == node })
 			return
-		case <-limit.C:
+		case <-limit:
 		}
 		if _, ok := p.truncating.Load(node); ok && mappable {
 			stuck++

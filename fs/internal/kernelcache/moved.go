@@ -120,10 +120,7 @@ func (n *Names) LookupFailed(ctx Request, h *fuse.InHeader, name string, err err
 // placeOf asks the MDT for the name of a directory.
 func (n *Names) placeOf(ctx context.Context, node uint64) (dirName, error) {
 	parent, name, err := n.client.Place(ctx, n.FID(node))
-	if err != nil {
-		return dirName{}, err
-	}
-	return dirName{n.Node(parent), name}, nil
+	return pick(err == nil, dirName{n.Node(parent), name}, dirName{}), err
 }
 
 // follow looks up the present path of a directory. It does nothing for one that was removed, or moved out of the mount's root.

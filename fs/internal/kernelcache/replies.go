@@ -166,13 +166,11 @@ func (r *pendingReply) observe(s procfs.ThreadState) bool {
 
 // sweepReplies runs until the mount ends.
 func (m *mount) sweepReplies() {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
+	for tick := time.Tick(time.Second); ; {
 		select {
 		case <-m.life.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 			m.replies.sweep(m.proc)
 			m.shortReads.sweep(m.proc)
 		}
