@@ -16,10 +16,10 @@ import (
 // TestBytesPerObject).
 const objectBytes = 1280
 
-// spareBytes is what a mount's namespace keeps of free locks and resources beside those in use, and leastObjects what it may hold
-// however many mounts there are.
+// spareBytes is what a mount keeps besides the inodes in use: free locks and resources, and the arrays of its tables, which grow
+// while a listing is ahead of the trim and shrink only by halves. leastObjects is what a mount may hold however many mounts there are.
 const (
-	spareBytes   = 160 << 10
+	spareBytes   = 320 << 10
 	leastObjects = 64
 )
 
