@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
@@ -74,15 +75,16 @@ const CommitEveryDefault = 2 * time.Second
 
 // OST is one object storage target. Make it with New. It implements rpc.Target.
 type OST struct {
-	o     Options
-	t     *target.Target
-	locks *lockd.Server
-	cache cache
-	sums  sums
-	near  *near.Server // nil: no files are handed out
-	space space
-	stats ostStats
-	jobs  *jobstats.Table
+	o      Options
+	t      *target.Target
+	locks  *lockd.Server
+	cache  cache
+	sums   sums
+	near   *near.Server // nil: no files are handed out
+	space  space
+	stats  ostStats
+	jobs   *jobstats.Table
+	ledger *scrub.Ledger
 	// inspector answers tools.
 	inspector target.Inspector
 	counting  chan struct{}   // holds one while usage is counted
@@ -157,6 +159,10 @@ func New(ctx context.Context, o Options) (*OST, error) {
 	s.space.init(o.Device)
 	s.cachedMiB.Store(defaultCachedMiB)
 	s.readCachedMiB.Store(defaultCachedMiB)
+	var err error
+	if s.ledger, err = scrub.OpenLedger(o.Device, tableScrub, o.Log.With("target", o.Name)); err != nil {
+		return nil, fmt.Errorf("ost: %s: %w", o.Name, err)
+	}
 	clean, err := s.restore()
 	if err != nil {
 		return nil, fmt.Errorf("ost: %s: reading the tables: %w", o.Name, err)

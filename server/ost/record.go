@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -21,6 +22,7 @@ const (
 	tableUsage
 	tableMeta
 	tableLimited
+	tableScrub
 )
 
 // Specs are the tables that an OST's device is opened with, these and no others.
@@ -32,6 +34,7 @@ func Specs() []store.Spec {
 		store.Spec{Name: "usage", Merger: sumMerger{}},
 		store.Spec{Name: "ost_meta"},
 		store.Spec{Name: "limited"}, // ids with a limit of space: key quota.ID, value version
+		scrub.Spec(),
 	)
 }
 
