@@ -23,6 +23,7 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
@@ -38,7 +39,7 @@ var rootFID = fid.Root
 
 // Tables are the indices of the MDT's tables among the device's.
 type Tables struct {
-	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data store.Table
+	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub store.Table
 }
 
 // Specs are the tables that an MDT keeps on its device, in the order of the fields of Tables.
@@ -53,13 +54,14 @@ func Specs() []store.Spec {
 		{Name: "changelog", Ascending: true},
 		{Name: "changelog_users"},
 		{Name: "data", Ascending: true},
+		scrub.Spec(),
 	}
 }
 
 // TablesAt says that the device's specs hold those of Specs from index first on.
 func TablesAt(first store.Table) Tables {
 	return Tables{Inode: first, Dirent: first + 1, Xattr: first + 2, Orphan: first + 3, Sequence: first + 4, Usage: first + 5,
-		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8}
+		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9}
 }
 
 // Pool is what an MDT wants of its OSTs; osp.Set is one.
@@ -164,6 +166,7 @@ type Handler struct {
 	maxOpens openBound
 	sharing  sharing
 	changes  *mddlog.Log
+	ledger   *scrub.Ledger
 	mending  mending
 	guarding guarding
 	stats    handlerStats
@@ -242,14 +245,16 @@ func New(o Options) (*Handler, error) {
 }
 
 // start prepares what is on the device.
-func (h *Handler) start() error {
+func (h *Handler) start() (err error) {
+	if h.ledger, err = scrub.OpenLedger(h.dev, h.tables.Scrub, h.log.With("target", h.o.Name)); err != nil {
+		return err
+	}
 	if err := h.ns.LoadUsage(); err != nil {
 		return err
 	}
 	if err := h.startDataPolicy(); err != nil {
 		return err
 	}
-	var err error
 	h.changes, err = mddlog.Open(h.life, mddlog.Options{Name: h.o.Name, Device: h.dev, Records: h.tables.Changelog, Users: h.tables.ChangelogUsers,
 		Publish: h.ns.Publish, Clock: h.o.Clock, Log: h.log})
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 // Tables are the indices of the name space's tables among the device's.
 type Tables struct {
-	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data store.Table
+	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub store.Table
 }
 
 // Objects logs in a transaction what the OSTs have to be told once that is on disk.
