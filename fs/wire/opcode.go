@@ -19,6 +19,8 @@ const (
 	OpInspect Op = 7
 	// OpRepair mends what a tool has found wrong in the target's records (RepairRequest, RepairReply).
 	OpRepair Op = 8
+	// OpDamaged lists the files that the target knows to be damaged (DamagedRequest, DamagedReply).
+	OpDamaged Op = 9
 )
 
 // Lock operations, of every target with a namespace.
@@ -127,7 +129,7 @@ const (
 
 var opNames = map[Op]string{
 	OpConnect: "connect", OpDisconnect: "disconnect", OpPing: "ping", OpStatfs: "statfs", OpReplayDone: "replay_done",
-	OpReplay: "replay", OpInspect: "inspect", OpRepair: "repair", OpReopen: "reopen",
+	OpReplay: "replay", OpInspect: "inspect", OpRepair: "repair", OpDamaged: "damaged", OpReopen: "reopen",
 	OpRegister: "register", OpConfig: "config", OpReport: "report",
 	OpTell: "tell", OpGather: "gather", OpAsk: "ask", OpAsked: "asked",
 	OpLookup: "lookup", OpGetattr: "getattr", OpOpen: "open", OpCreate: "create", OpLink: "link", OpUnlink: "unlink",

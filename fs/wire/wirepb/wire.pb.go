@@ -1463,7 +1463,9 @@ type StatfsReply struct {
 	ProjectInodes     uint64 `protobuf:"varint,9,opt,name=project_inodes,json=projectInodes,proto3" json:"project_inodes,omitempty"`
 	ProjectInodesUsed uint64 `protobuf:"varint,10,opt,name=project_inodes_used,json=projectInodesUsed,proto3" json:"project_inodes_used,omitempty"`
 	// degraded is an OST's: it works, and new files are to go elsewhere while they can.
-	Degraded      bool `protobuf:"varint,11,opt,name=degraded,proto3" json:"degraded,omitempty"`
+	Degraded bool `protobuf:"varint,11,opt,name=degraded,proto3" json:"degraded,omitempty"`
+	// reusable_bytes is an MDT's that shares its disk with OSTs: free pages of its database, which the OSTs count as used.
+	ReusableBytes uint64 `protobuf:"varint,12,opt,name=reusable_bytes,json=reusableBytes,proto3" json:"reusable_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1575,6 +1577,121 @@ func (x *StatfsReply) GetDegraded() bool {
 	return false
 }
 
+func (x *StatfsReply) GetReusableBytes() uint64 {
+	if x != nil {
+		return x.ReusableBytes
+	}
+	return 0
+}
+
+// DamagedRequest asks a target for its damaged files, in order of FID.
+type DamagedRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// after is the last FID of the page before, as a key of 16 bytes; empty for the first page.
+	After         []byte `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DamagedRequest) Reset() {
+	*x = DamagedRequest{}
+	mi := &file_wire_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DamagedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DamagedRequest) ProtoMessage() {}
+
+func (x *DamagedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DamagedRequest.ProtoReflect.Descriptor instead.
+func (*DamagedRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DamagedRequest) GetAfter() []byte {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+type DamagedReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// fids are keys of 16 bytes, one behind the other.
+	Fids []byte `protobuf:"bytes,1,opt,name=fids,proto3" json:"fids,omitempty"`
+	More bool   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// unlisted says that the target knows of damage that it cannot name a file for.
+	Unlisted      bool `protobuf:"varint,3,opt,name=unlisted,proto3" json:"unlisted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DamagedReply) Reset() {
+	*x = DamagedReply{}
+	mi := &file_wire_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DamagedReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DamagedReply) ProtoMessage() {}
+
+func (x *DamagedReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DamagedReply.ProtoReflect.Descriptor instead.
+func (*DamagedReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *DamagedReply) GetFids() []byte {
+	if x != nil {
+		return x.Fids
+	}
+	return nil
+}
+
+func (x *DamagedReply) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *DamagedReply) GetUnlisted() bool {
+	if x != nil {
+		return x.Unlisted
+	}
+	return false
+}
+
 // LVB is the lock value block of an object's resource. Times are nanoseconds since the epoch.
 type LVB struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1593,7 +1710,7 @@ type LVB struct {
 
 func (x *LVB) Reset() {
 	*x = LVB{}
-	mi := &file_wire_proto_msgTypes[15]
+	mi := &file_wire_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1722,7 @@ func (x *LVB) String() string {
 func (*LVB) ProtoMessage() {}
 
 func (x *LVB) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[15]
+	mi := &file_wire_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1735,7 @@ func (x *LVB) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LVB.ProtoReflect.Descriptor instead.
 func (*LVB) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{15}
+	return file_wire_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LVB) GetSize() uint64 {
@@ -1706,7 +1823,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_wire_proto_msgTypes[16]
+	mi := &file_wire_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1835,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[16]
+	mi := &file_wire_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1848,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{16}
+	return file_wire_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EnqueueRequest) GetOwn() uint64 {
@@ -1904,7 +2021,7 @@ type EnqueueReply struct {
 
 func (x *EnqueueReply) Reset() {
 	*x = EnqueueReply{}
-	mi := &file_wire_proto_msgTypes[17]
+	mi := &file_wire_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +2033,7 @@ func (x *EnqueueReply) String() string {
 func (*EnqueueReply) ProtoMessage() {}
 
 func (x *EnqueueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[17]
+	mi := &file_wire_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +2046,7 @@ func (x *EnqueueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueReply.ProtoReflect.Descriptor instead.
 func (*EnqueueReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{17}
+	return file_wire_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EnqueueReply) GetLock() uint64 {
@@ -2057,7 +2174,7 @@ type LockWant struct {
 
 func (x *LockWant) Reset() {
 	*x = LockWant{}
-	mi := &file_wire_proto_msgTypes[18]
+	mi := &file_wire_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2069,7 +2186,7 @@ func (x *LockWant) String() string {
 func (*LockWant) ProtoMessage() {}
 
 func (x *LockWant) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[18]
+	mi := &file_wire_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2082,7 +2199,7 @@ func (x *LockWant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWant.ProtoReflect.Descriptor instead.
 func (*LockWant) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{18}
+	return file_wire_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LockWant) GetOwn() uint64 {
@@ -2136,7 +2253,7 @@ type LockGrant struct {
 
 func (x *LockGrant) Reset() {
 	*x = LockGrant{}
-	mi := &file_wire_proto_msgTypes[19]
+	mi := &file_wire_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2265,7 @@ func (x *LockGrant) String() string {
 func (*LockGrant) ProtoMessage() {}
 
 func (x *LockGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[19]
+	mi := &file_wire_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2278,7 @@ func (x *LockGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGrant.ProtoReflect.Descriptor instead.
 func (*LockGrant) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{19}
+	return file_wire_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LockGrant) GetOwn() uint64 {
@@ -2268,7 +2385,7 @@ type ConvertRequest struct {
 
 func (x *ConvertRequest) Reset() {
 	*x = ConvertRequest{}
-	mi := &file_wire_proto_msgTypes[20]
+	mi := &file_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2280,7 +2397,7 @@ func (x *ConvertRequest) String() string {
 func (*ConvertRequest) ProtoMessage() {}
 
 func (x *ConvertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[20]
+	mi := &file_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2293,7 +2410,7 @@ func (x *ConvertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertRequest.ProtoReflect.Descriptor instead.
 func (*ConvertRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{20}
+	return file_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ConvertRequest) GetLock() uint64 {
@@ -2332,7 +2449,7 @@ type ConvertReply struct {
 
 func (x *ConvertReply) Reset() {
 	*x = ConvertReply{}
-	mi := &file_wire_proto_msgTypes[21]
+	mi := &file_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2344,7 +2461,7 @@ func (x *ConvertReply) String() string {
 func (*ConvertReply) ProtoMessage() {}
 
 func (x *ConvertReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[21]
+	mi := &file_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2357,7 +2474,7 @@ func (x *ConvertReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertReply.ProtoReflect.Descriptor instead.
 func (*ConvertReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{21}
+	return file_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ConvertReply) GetMode() uint32 {
@@ -2414,7 +2531,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_wire_proto_msgTypes[22]
+	mi := &file_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2426,7 +2543,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[22]
+	mi := &file_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2439,7 +2556,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{22}
+	return file_wire_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CancelRequest) GetLocks() []uint64 {
@@ -2468,7 +2585,7 @@ type CancelReply struct {
 
 func (x *CancelReply) Reset() {
 	*x = CancelReply{}
-	mi := &file_wire_proto_msgTypes[23]
+	mi := &file_wire_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2480,7 +2597,7 @@ func (x *CancelReply) String() string {
 func (*CancelReply) ProtoMessage() {}
 
 func (x *CancelReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[23]
+	mi := &file_wire_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2493,7 +2610,7 @@ func (x *CancelReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelReply.ProtoReflect.Descriptor instead.
 func (*CancelReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{23}
+	return file_wire_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelReply) GetSlv() uint64 {
@@ -2527,7 +2644,7 @@ type ProlongRequest struct {
 
 func (x *ProlongRequest) Reset() {
 	*x = ProlongRequest{}
-	mi := &file_wire_proto_msgTypes[24]
+	mi := &file_wire_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2656,7 @@ func (x *ProlongRequest) String() string {
 func (*ProlongRequest) ProtoMessage() {}
 
 func (x *ProlongRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[24]
+	mi := &file_wire_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2669,7 @@ func (x *ProlongRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProlongRequest.ProtoReflect.Descriptor instead.
 func (*ProlongRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{24}
+	return file_wire_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ProlongRequest) GetLocks() []uint64 {
@@ -2574,7 +2691,7 @@ type ProlongReply struct {
 
 func (x *ProlongReply) Reset() {
 	*x = ProlongReply{}
-	mi := &file_wire_proto_msgTypes[25]
+	mi := &file_wire_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2703,7 @@ func (x *ProlongReply) String() string {
 func (*ProlongReply) ProtoMessage() {}
 
 func (x *ProlongReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[25]
+	mi := &file_wire_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2716,7 @@ func (x *ProlongReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProlongReply.ProtoReflect.Descriptor instead.
 func (*ProlongReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{25}
+	return file_wire_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ProlongReply) GetUnknown() []uint64 {
@@ -2642,7 +2759,7 @@ type FlockRequest struct {
 
 func (x *FlockRequest) Reset() {
 	*x = FlockRequest{}
-	mi := &file_wire_proto_msgTypes[26]
+	mi := &file_wire_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2654,7 +2771,7 @@ func (x *FlockRequest) String() string {
 func (*FlockRequest) ProtoMessage() {}
 
 func (x *FlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[26]
+	mi := &file_wire_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2667,7 +2784,7 @@ func (x *FlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlockRequest.ProtoReflect.Descriptor instead.
 func (*FlockRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{26}
+	return file_wire_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FlockRequest) GetResSeq() uint64 {
@@ -2749,7 +2866,7 @@ type FlockReply struct {
 
 func (x *FlockReply) Reset() {
 	*x = FlockReply{}
-	mi := &file_wire_proto_msgTypes[27]
+	mi := &file_wire_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2878,7 @@ func (x *FlockReply) String() string {
 func (*FlockReply) ProtoMessage() {}
 
 func (x *FlockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[27]
+	mi := &file_wire_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2891,7 @@ func (x *FlockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlockReply.ProtoReflect.Descriptor instead.
 func (*FlockReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{27}
+	return file_wire_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FlockReply) GetHeld() bool {
@@ -2844,7 +2961,7 @@ type BlockingAST struct {
 
 func (x *BlockingAST) Reset() {
 	*x = BlockingAST{}
-	mi := &file_wire_proto_msgTypes[28]
+	mi := &file_wire_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2856,7 +2973,7 @@ func (x *BlockingAST) String() string {
 func (*BlockingAST) ProtoMessage() {}
 
 func (x *BlockingAST) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[28]
+	mi := &file_wire_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2869,7 +2986,7 @@ func (x *BlockingAST) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockingAST.ProtoReflect.Descriptor instead.
 func (*BlockingAST) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{28}
+	return file_wire_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BlockingAST) GetOwn() uint64 {
@@ -2990,7 +3107,7 @@ type CompletionAST struct {
 
 func (x *CompletionAST) Reset() {
 	*x = CompletionAST{}
-	mi := &file_wire_proto_msgTypes[29]
+	mi := &file_wire_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3002,7 +3119,7 @@ func (x *CompletionAST) String() string {
 func (*CompletionAST) ProtoMessage() {}
 
 func (x *CompletionAST) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[29]
+	mi := &file_wire_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3015,7 +3132,7 @@ func (x *CompletionAST) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompletionAST.ProtoReflect.Descriptor instead.
 func (*CompletionAST) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{29}
+	return file_wire_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CompletionAST) GetOwn() uint64 {
@@ -3150,7 +3267,7 @@ type GlimpseAST struct {
 
 func (x *GlimpseAST) Reset() {
 	*x = GlimpseAST{}
-	mi := &file_wire_proto_msgTypes[30]
+	mi := &file_wire_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3279,7 @@ func (x *GlimpseAST) String() string {
 func (*GlimpseAST) ProtoMessage() {}
 
 func (x *GlimpseAST) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[30]
+	mi := &file_wire_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3292,7 @@ func (x *GlimpseAST) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseAST.ProtoReflect.Descriptor instead.
 func (*GlimpseAST) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{30}
+	return file_wire_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GlimpseAST) GetOwn() uint64 {
@@ -3216,7 +3333,7 @@ type GlimpseReply struct {
 
 func (x *GlimpseReply) Reset() {
 	*x = GlimpseReply{}
-	mi := &file_wire_proto_msgTypes[31]
+	mi := &file_wire_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3228,7 +3345,7 @@ func (x *GlimpseReply) String() string {
 func (*GlimpseReply) ProtoMessage() {}
 
 func (x *GlimpseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[31]
+	mi := &file_wire_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3241,7 +3358,7 @@ func (x *GlimpseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseReply.ProtoReflect.Descriptor instead.
 func (*GlimpseReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{31}
+	return file_wire_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GlimpseReply) GetLvb() *LVB {
@@ -3269,14 +3386,17 @@ type Target struct {
 	// age_msec is how long ago the target last reported, measured by the MGS; 0 with no statfs: never.
 	AgeMsec uint64 `protobuf:"varint,11,opt,name=age_msec,json=ageMsec,proto3" json:"age_msec,omitempty"`
 	// node is the number of the node that may serve the target; 0: any that has the role.
-	Node          uint64 `protobuf:"fixed64,40,opt,name=node,proto3" json:"node,omitempty"`
+	Node uint64 `protobuf:"fixed64,40,opt,name=node,proto3" json:"node,omitempty"`
+	// disk is equal for targets on one file system of one host; 0: not known.
+	Disk          uint64     `protobuf:"fixed64,41,opt,name=disk,proto3" json:"disk,omitempty"`
+	Integrity     *Integrity `protobuf:"bytes,42,opt,name=integrity,proto3" json:"integrity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_wire_proto_msgTypes[32]
+	mi := &file_wire_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3288,7 +3408,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[32]
+	mi := &file_wire_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3301,7 +3421,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{32}
+	return file_wire_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Target) GetName() []byte {
@@ -3388,6 +3508,153 @@ func (x *Target) GetNode() uint64 {
 	return 0
 }
 
+func (x *Target) GetDisk() uint64 {
+	if x != nil {
+		return x.Disk
+	}
+	return 0
+}
+
+func (x *Target) GetIntegrity() *Integrity {
+	if x != nil {
+		return x.Integrity
+	}
+	return nil
+}
+
+// Integrity is what reads and scrub have found on a target.
+type Integrity struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	DamagedFiles uint64                 `protobuf:"varint,1,opt,name=damaged_files,json=damagedFiles,proto3" json:"damaged_files,omitempty"`
+	// damaged_ranges counts the damaged records and pages of the database.
+	DamagedRanges uint64 `protobuf:"varint,2,opt,name=damaged_ranges,json=damagedRanges,proto3" json:"damaged_ranges,omitempty"`
+	// scrub_overdue says that no pass has been completed for twice the interval.
+	ScrubOverdue bool `protobuf:"varint,3,opt,name=scrub_overdue,json=scrubOverdue,proto3" json:"scrub_overdue,omitempty"`
+	// found is what is new since the last report. The MGS does not pass it on.
+	Found         []*Damage `protobuf:"bytes,4,rep,name=found,proto3" json:"found,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Integrity) Reset() {
+	*x = Integrity{}
+	mi := &file_wire_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Integrity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Integrity) ProtoMessage() {}
+
+func (x *Integrity) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
+func (*Integrity) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *Integrity) GetDamagedFiles() uint64 {
+	if x != nil {
+		return x.DamagedFiles
+	}
+	return 0
+}
+
+func (x *Integrity) GetDamagedRanges() uint64 {
+	if x != nil {
+		return x.DamagedRanges
+	}
+	return 0
+}
+
+func (x *Integrity) GetScrubOverdue() bool {
+	if x != nil {
+		return x.ScrubOverdue
+	}
+	return false
+}
+
+func (x *Integrity) GetFound() []*Damage {
+	if x != nil {
+		return x.Found
+	}
+	return nil
+}
+
+type Damage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// seq and oid are the file's, 0 if it is not known.
+	Seq           uint64 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid           uint32 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
+	Detail        []byte `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Damage) Reset() {
+	*x = Damage{}
+	mi := &file_wire_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Damage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Damage) ProtoMessage() {}
+
+func (x *Damage) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Damage.ProtoReflect.Descriptor instead.
+func (*Damage) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *Damage) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *Damage) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *Damage) GetDetail() []byte {
+	if x != nil {
+		return x.Detail
+	}
+	return nil
+}
+
 type RegisterRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Fsname []byte                 `protobuf:"bytes,1,opt,name=fsname,proto3" json:"fsname,omitempty"`
@@ -3405,7 +3672,7 @@ type RegisterRequest struct {
 
 func (x *RegisterRequest) Reset() {
 	*x = RegisterRequest{}
-	mi := &file_wire_proto_msgTypes[33]
+	mi := &file_wire_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3417,7 +3684,7 @@ func (x *RegisterRequest) String() string {
 func (*RegisterRequest) ProtoMessage() {}
 
 func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[33]
+	mi := &file_wire_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3430,7 +3697,7 @@ func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterRequest.ProtoReflect.Descriptor instead.
 func (*RegisterRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{33}
+	return file_wire_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RegisterRequest) GetFsname() []byte {
@@ -3495,7 +3762,7 @@ type RegisterReply struct {
 
 func (x *RegisterReply) Reset() {
 	*x = RegisterReply{}
-	mi := &file_wire_proto_msgTypes[34]
+	mi := &file_wire_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3774,7 @@ func (x *RegisterReply) String() string {
 func (*RegisterReply) ProtoMessage() {}
 
 func (x *RegisterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[34]
+	mi := &file_wire_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3787,7 @@ func (x *RegisterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterReply.ProtoReflect.Descriptor instead.
 func (*RegisterReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{34}
+	return file_wire_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RegisterReply) GetIndex() uint32 {
@@ -3563,7 +3830,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_wire_proto_msgTypes[35]
+	mi := &file_wire_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3575,7 +3842,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[35]
+	mi := &file_wire_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3588,7 +3855,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{35}
+	return file_wire_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ConfigRequest) GetFsname() []byte {
@@ -3622,7 +3889,7 @@ type Param struct {
 
 func (x *Param) Reset() {
 	*x = Param{}
-	mi := &file_wire_proto_msgTypes[36]
+	mi := &file_wire_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3634,7 +3901,7 @@ func (x *Param) String() string {
 func (*Param) ProtoMessage() {}
 
 func (x *Param) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[36]
+	mi := &file_wire_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3647,7 +3914,7 @@ func (x *Param) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Param.ProtoReflect.Descriptor instead.
 func (*Param) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{36}
+	return file_wire_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Param) GetName() []byte {
@@ -3676,7 +3943,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_wire_proto_msgTypes[37]
+	mi := &file_wire_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3688,7 +3955,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[37]
+	mi := &file_wire_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3701,7 +3968,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{37}
+	return file_wire_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Pool) GetName() []byte {
@@ -3739,7 +4006,7 @@ type Config struct {
 
 func (x *Config) Reset() {
 	*x = Config{}
-	mi := &file_wire_proto_msgTypes[38]
+	mi := &file_wire_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +4018,7 @@ func (x *Config) String() string {
 func (*Config) ProtoMessage() {}
 
 func (x *Config) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[38]
+	mi := &file_wire_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +4031,7 @@ func (x *Config) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Config.ProtoReflect.Descriptor instead.
 func (*Config) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{38}
+	return file_wire_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Config) GetFsname() []byte {
@@ -3848,7 +4115,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_wire_proto_msgTypes[39]
+	mi := &file_wire_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +4127,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[39]
+	mi := &file_wire_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +4140,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{39}
+	return file_wire_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReportRequest) GetFsname() []byte {
@@ -3906,7 +4173,7 @@ type TellRequest struct {
 
 func (x *TellRequest) Reset() {
 	*x = TellRequest{}
-	mi := &file_wire_proto_msgTypes[40]
+	mi := &file_wire_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3918,7 +4185,7 @@ func (x *TellRequest) String() string {
 func (*TellRequest) ProtoMessage() {}
 
 func (x *TellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[40]
+	mi := &file_wire_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3931,7 +4198,7 @@ func (x *TellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TellRequest.ProtoReflect.Descriptor instead.
 func (*TellRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{40}
+	return file_wire_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TellRequest) GetFsname() []byte {
@@ -3974,7 +4241,7 @@ type TellReply struct {
 
 func (x *TellReply) Reset() {
 	*x = TellReply{}
-	mi := &file_wire_proto_msgTypes[41]
+	mi := &file_wire_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3986,7 +4253,7 @@ func (x *TellReply) String() string {
 func (*TellReply) ProtoMessage() {}
 
 func (x *TellReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[41]
+	mi := &file_wire_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3999,7 +4266,7 @@ func (x *TellReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TellReply.ProtoReflect.Descriptor instead.
 func (*TellReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{41}
+	return file_wire_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TellReply) GetName() []byte {
@@ -4030,7 +4297,7 @@ type GatherRequest struct {
 
 func (x *GatherRequest) Reset() {
 	*x = GatherRequest{}
-	mi := &file_wire_proto_msgTypes[42]
+	mi := &file_wire_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4042,7 +4309,7 @@ func (x *GatherRequest) String() string {
 func (*GatherRequest) ProtoMessage() {}
 
 func (x *GatherRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[42]
+	mi := &file_wire_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4055,7 +4322,7 @@ func (x *GatherRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatherRequest.ProtoReflect.Descriptor instead.
 func (*GatherRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{42}
+	return file_wire_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GatherRequest) GetFsname() []byte {
@@ -4095,7 +4362,7 @@ type Told struct {
 
 func (x *Told) Reset() {
 	*x = Told{}
-	mi := &file_wire_proto_msgTypes[43]
+	mi := &file_wire_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4107,7 +4374,7 @@ func (x *Told) String() string {
 func (*Told) ProtoMessage() {}
 
 func (x *Told) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[43]
+	mi := &file_wire_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4120,7 +4387,7 @@ func (x *Told) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Told.ProtoReflect.Descriptor instead.
 func (*Told) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{43}
+	return file_wire_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Told) GetName() []byte {
@@ -4177,7 +4444,7 @@ type GatherReply struct {
 
 func (x *GatherReply) Reset() {
 	*x = GatherReply{}
-	mi := &file_wire_proto_msgTypes[44]
+	mi := &file_wire_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4189,7 +4456,7 @@ func (x *GatherReply) String() string {
 func (*GatherReply) ProtoMessage() {}
 
 func (x *GatherReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[44]
+	mi := &file_wire_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4202,7 +4469,7 @@ func (x *GatherReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatherReply.ProtoReflect.Descriptor instead.
 func (*GatherReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{44}
+	return file_wire_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GatherReply) GetSeen() uint64 {
@@ -4240,7 +4507,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_wire_proto_msgTypes[45]
+	mi := &file_wire_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4252,7 +4519,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[45]
+	mi := &file_wire_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4265,7 +4532,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{45}
+	return file_wire_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AskRequest) GetFsname() []byte {
@@ -4305,7 +4572,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_wire_proto_msgTypes[46]
+	mi := &file_wire_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4317,7 +4584,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[46]
+	mi := &file_wire_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4330,7 +4597,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{46}
+	return file_wire_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AskReply) GetBody() []byte {
@@ -4358,7 +4625,7 @@ type QuotaAsk struct {
 
 func (x *QuotaAsk) Reset() {
 	*x = QuotaAsk{}
-	mi := &file_wire_proto_msgTypes[47]
+	mi := &file_wire_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4370,7 +4637,7 @@ func (x *QuotaAsk) String() string {
 func (*QuotaAsk) ProtoMessage() {}
 
 func (x *QuotaAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[47]
+	mi := &file_wire_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4383,7 +4650,7 @@ func (x *QuotaAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAsk.ProtoReflect.Descriptor instead.
 func (*QuotaAsk) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{47}
+	return file_wire_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *QuotaAsk) GetKind() uint32 {
@@ -4449,7 +4716,7 @@ type QuotaAskReply struct {
 
 func (x *QuotaAskReply) Reset() {
 	*x = QuotaAskReply{}
-	mi := &file_wire_proto_msgTypes[48]
+	mi := &file_wire_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4461,7 +4728,7 @@ func (x *QuotaAskReply) String() string {
 func (*QuotaAskReply) ProtoMessage() {}
 
 func (x *QuotaAskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[48]
+	mi := &file_wire_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4474,7 +4741,7 @@ func (x *QuotaAskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAskReply.ProtoReflect.Descriptor instead.
 func (*QuotaAskReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{48}
+	return file_wire_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *QuotaAskReply) GetShare() uint64 {
@@ -4532,7 +4799,7 @@ type QuotaSlaveRequest struct {
 
 func (x *QuotaSlaveRequest) Reset() {
 	*x = QuotaSlaveRequest{}
-	mi := &file_wire_proto_msgTypes[49]
+	mi := &file_wire_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4544,7 +4811,7 @@ func (x *QuotaSlaveRequest) String() string {
 func (*QuotaSlaveRequest) ProtoMessage() {}
 
 func (x *QuotaSlaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[49]
+	mi := &file_wire_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4557,7 +4824,7 @@ func (x *QuotaSlaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSlaveRequest.ProtoReflect.Descriptor instead.
 func (*QuotaSlaveRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{49}
+	return file_wire_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *QuotaSlaveRequest) GetSerial() uint64 {
@@ -4647,7 +4914,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_wire_proto_msgTypes[50]
+	mi := &file_wire_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4659,7 +4926,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[50]
+	mi := &file_wire_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4672,7 +4939,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{50}
+	return file_wire_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -4706,7 +4973,7 @@ type QuotaShare struct {
 
 func (x *QuotaShare) Reset() {
 	*x = QuotaShare{}
-	mi := &file_wire_proto_msgTypes[51]
+	mi := &file_wire_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4985,7 @@ func (x *QuotaShare) String() string {
 func (*QuotaShare) ProtoMessage() {}
 
 func (x *QuotaShare) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[51]
+	mi := &file_wire_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4998,7 @@ func (x *QuotaShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaShare.ProtoReflect.Descriptor instead.
 func (*QuotaShare) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{51}
+	return file_wire_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *QuotaShare) GetKind() uint32 {
@@ -4788,7 +5055,7 @@ type QuotaSlaveReply struct {
 
 func (x *QuotaSlaveReply) Reset() {
 	*x = QuotaSlaveReply{}
-	mi := &file_wire_proto_msgTypes[52]
+	mi := &file_wire_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4800,7 +5067,7 @@ func (x *QuotaSlaveReply) String() string {
 func (*QuotaSlaveReply) ProtoMessage() {}
 
 func (x *QuotaSlaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[52]
+	mi := &file_wire_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4813,7 +5080,7 @@ func (x *QuotaSlaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSlaveReply.ProtoReflect.Descriptor instead.
 func (*QuotaSlaveReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{52}
+	return file_wire_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *QuotaSlaveReply) GetShares() []*QuotaShare {
@@ -4843,7 +5110,7 @@ type QuotaRecall struct {
 
 func (x *QuotaRecall) Reset() {
 	*x = QuotaRecall{}
-	mi := &file_wire_proto_msgTypes[53]
+	mi := &file_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4855,7 +5122,7 @@ func (x *QuotaRecall) String() string {
 func (*QuotaRecall) ProtoMessage() {}
 
 func (x *QuotaRecall) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[53]
+	mi := &file_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4868,7 +5135,7 @@ func (x *QuotaRecall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaRecall.ProtoReflect.Descriptor instead.
 func (*QuotaRecall) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{53}
+	return file_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *QuotaRecall) GetEpoch() uint64 {
@@ -4910,7 +5177,7 @@ type QuotaLimits struct {
 
 func (x *QuotaLimits) Reset() {
 	*x = QuotaLimits{}
-	mi := &file_wire_proto_msgTypes[54]
+	mi := &file_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4922,7 +5189,7 @@ func (x *QuotaLimits) String() string {
 func (*QuotaLimits) ProtoMessage() {}
 
 func (x *QuotaLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[54]
+	mi := &file_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4935,7 +5202,7 @@ func (x *QuotaLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaLimits.ProtoReflect.Descriptor instead.
 func (*QuotaLimits) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{54}
+	return file_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *QuotaLimits) GetBlockSoft() uint64 {
@@ -5010,7 +5277,7 @@ type QuotactlRequest struct {
 
 func (x *QuotactlRequest) Reset() {
 	*x = QuotactlRequest{}
-	mi := &file_wire_proto_msgTypes[55]
+	mi := &file_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5022,7 +5289,7 @@ func (x *QuotactlRequest) String() string {
 func (*QuotactlRequest) ProtoMessage() {}
 
 func (x *QuotactlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[55]
+	mi := &file_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5035,7 +5302,7 @@ func (x *QuotactlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotactlRequest.ProtoReflect.Descriptor instead.
 func (*QuotactlRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{55}
+	return file_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *QuotactlRequest) GetCaller() *Caller {
@@ -5116,7 +5383,7 @@ type QuotactlReply struct {
 
 func (x *QuotactlReply) Reset() {
 	*x = QuotactlReply{}
-	mi := &file_wire_proto_msgTypes[56]
+	mi := &file_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5128,7 +5395,7 @@ func (x *QuotactlReply) String() string {
 func (*QuotactlReply) ProtoMessage() {}
 
 func (x *QuotactlReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[56]
+	mi := &file_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5141,7 +5408,7 @@ func (x *QuotactlReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotactlReply.ProtoReflect.Descriptor instead.
 func (*QuotactlReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{56}
+	return file_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *QuotactlReply) GetReports() []*QuotaReport {
@@ -5198,7 +5465,7 @@ type QuotaReport struct {
 
 func (x *QuotaReport) Reset() {
 	*x = QuotaReport{}
-	mi := &file_wire_proto_msgTypes[57]
+	mi := &file_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5210,7 +5477,7 @@ func (x *QuotaReport) String() string {
 func (*QuotaReport) ProtoMessage() {}
 
 func (x *QuotaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[57]
+	mi := &file_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5223,7 +5490,7 @@ func (x *QuotaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaReport.ProtoReflect.Descriptor instead.
 func (*QuotaReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{57}
+	return file_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *QuotaReport) GetKind() uint32 {
@@ -5296,7 +5563,7 @@ type QuotaTarget struct {
 
 func (x *QuotaTarget) Reset() {
 	*x = QuotaTarget{}
-	mi := &file_wire_proto_msgTypes[58]
+	mi := &file_wire_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5308,7 +5575,7 @@ func (x *QuotaTarget) String() string {
 func (*QuotaTarget) ProtoMessage() {}
 
 func (x *QuotaTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[58]
+	mi := &file_wire_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5321,7 +5588,7 @@ func (x *QuotaTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTarget.ProtoReflect.Descriptor instead.
 func (*QuotaTarget) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{58}
+	return file_wire_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *QuotaTarget) GetName() []byte {
@@ -5380,7 +5647,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_wire_proto_msgTypes[59]
+	mi := &file_wire_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5392,7 +5659,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[59]
+	mi := &file_wire_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5405,7 +5672,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{59}
+	return file_wire_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LookupRequest) GetCaller() *Caller {
@@ -5463,7 +5730,7 @@ type Data struct {
 
 func (x *Data) Reset() {
 	*x = Data{}
-	mi := &file_wire_proto_msgTypes[60]
+	mi := &file_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5475,7 +5742,7 @@ func (x *Data) String() string {
 func (*Data) ProtoMessage() {}
 
 func (x *Data) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[60]
+	mi := &file_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5488,7 +5755,7 @@ func (x *Data) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Data.ProtoReflect.Descriptor instead.
 func (*Data) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{60}
+	return file_wire_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Data) GetSize() uint64 {
@@ -5559,7 +5826,7 @@ type EntryReply struct {
 
 func (x *EntryReply) Reset() {
 	*x = EntryReply{}
-	mi := &file_wire_proto_msgTypes[61]
+	mi := &file_wire_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5571,7 +5838,7 @@ func (x *EntryReply) String() string {
 func (*EntryReply) ProtoMessage() {}
 
 func (x *EntryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[61]
+	mi := &file_wire_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5584,7 +5851,7 @@ func (x *EntryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryReply.ProtoReflect.Descriptor instead.
 func (*EntryReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{61}
+	return file_wire_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *EntryReply) GetAttr() *Attr {
@@ -5686,7 +5953,7 @@ type GetattrRequest struct {
 
 func (x *GetattrRequest) Reset() {
 	*x = GetattrRequest{}
-	mi := &file_wire_proto_msgTypes[62]
+	mi := &file_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5698,7 +5965,7 @@ func (x *GetattrRequest) String() string {
 func (*GetattrRequest) ProtoMessage() {}
 
 func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[62]
+	mi := &file_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5711,7 +5978,7 @@ func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetattrRequest.ProtoReflect.Descriptor instead.
 func (*GetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{62}
+	return file_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetattrRequest) GetCaller() *Caller {
@@ -5768,7 +6035,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_wire_proto_msgTypes[63]
+	mi := &file_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +6047,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[63]
+	mi := &file_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +6060,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{63}
+	return file_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *OpenRequest) GetCaller() *Caller {
@@ -5875,7 +6142,7 @@ type CreateRequest struct {
 
 func (x *CreateRequest) Reset() {
 	*x = CreateRequest{}
-	mi := &file_wire_proto_msgTypes[64]
+	mi := &file_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5887,7 +6154,7 @@ func (x *CreateRequest) String() string {
 func (*CreateRequest) ProtoMessage() {}
 
 func (x *CreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[64]
+	mi := &file_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5900,7 +6167,7 @@ func (x *CreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{64}
+	return file_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CreateRequest) GetCaller() *Caller {
@@ -6031,7 +6298,7 @@ type LinkRequest struct {
 
 func (x *LinkRequest) Reset() {
 	*x = LinkRequest{}
-	mi := &file_wire_proto_msgTypes[65]
+	mi := &file_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6043,7 +6310,7 @@ func (x *LinkRequest) String() string {
 func (*LinkRequest) ProtoMessage() {}
 
 func (x *LinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[65]
+	mi := &file_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6056,7 +6323,7 @@ func (x *LinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRequest.ProtoReflect.Descriptor instead.
 func (*LinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{65}
+	return file_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LinkRequest) GetCaller() *Caller {
@@ -6123,7 +6390,7 @@ type UnlinkRequest struct {
 
 func (x *UnlinkRequest) Reset() {
 	*x = UnlinkRequest{}
-	mi := &file_wire_proto_msgTypes[66]
+	mi := &file_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6135,7 +6402,7 @@ func (x *UnlinkRequest) String() string {
 func (*UnlinkRequest) ProtoMessage() {}
 
 func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[66]
+	mi := &file_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6148,7 +6415,7 @@ func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkRequest.ProtoReflect.Descriptor instead.
 func (*UnlinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{66}
+	return file_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *UnlinkRequest) GetCaller() *Caller {
@@ -6206,7 +6473,7 @@ type UnlinkReply struct {
 
 func (x *UnlinkReply) Reset() {
 	*x = UnlinkReply{}
-	mi := &file_wire_proto_msgTypes[67]
+	mi := &file_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6218,7 +6485,7 @@ func (x *UnlinkReply) String() string {
 func (*UnlinkReply) ProtoMessage() {}
 
 func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[67]
+	mi := &file_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6231,7 +6498,7 @@ func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkReply.ProtoReflect.Descriptor instead.
 func (*UnlinkReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{67}
+	return file_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *UnlinkReply) GetAttr() *Attr {
@@ -6277,7 +6544,7 @@ type RenameRequest struct {
 
 func (x *RenameRequest) Reset() {
 	*x = RenameRequest{}
-	mi := &file_wire_proto_msgTypes[68]
+	mi := &file_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6289,7 +6556,7 @@ func (x *RenameRequest) String() string {
 func (*RenameRequest) ProtoMessage() {}
 
 func (x *RenameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[68]
+	mi := &file_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6302,7 +6569,7 @@ func (x *RenameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameRequest.ProtoReflect.Descriptor instead.
 func (*RenameRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{68}
+	return file_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RenameRequest) GetCaller() *Caller {
@@ -6397,7 +6664,7 @@ type RenameReply struct {
 
 func (x *RenameReply) Reset() {
 	*x = RenameReply{}
-	mi := &file_wire_proto_msgTypes[69]
+	mi := &file_wire_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6409,7 +6676,7 @@ func (x *RenameReply) String() string {
 func (*RenameReply) ProtoMessage() {}
 
 func (x *RenameReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[69]
+	mi := &file_wire_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6422,7 +6689,7 @@ func (x *RenameReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameReply.ProtoReflect.Descriptor instead.
 func (*RenameReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{69}
+	return file_wire_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RenameReply) GetMoved() *Attr {
@@ -6478,7 +6745,7 @@ type SetattrRequest struct {
 
 func (x *SetattrRequest) Reset() {
 	*x = SetattrRequest{}
-	mi := &file_wire_proto_msgTypes[70]
+	mi := &file_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6490,7 +6757,7 @@ func (x *SetattrRequest) String() string {
 func (*SetattrRequest) ProtoMessage() {}
 
 func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[70]
+	mi := &file_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6503,7 +6770,7 @@ func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetattrRequest.ProtoReflect.Descriptor instead.
 func (*SetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{70}
+	return file_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SetattrRequest) GetCaller() *Caller {
@@ -6586,7 +6853,7 @@ type ReaddirRequest struct {
 
 func (x *ReaddirRequest) Reset() {
 	*x = ReaddirRequest{}
-	mi := &file_wire_proto_msgTypes[71]
+	mi := &file_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +6865,7 @@ func (x *ReaddirRequest) String() string {
 func (*ReaddirRequest) ProtoMessage() {}
 
 func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[71]
+	mi := &file_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6611,7 +6878,7 @@ func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirRequest.ProtoReflect.Descriptor instead.
 func (*ReaddirRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{71}
+	return file_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReaddirRequest) GetCaller() *Caller {
@@ -6690,7 +6957,7 @@ type ReaddirReply struct {
 
 func (x *ReaddirReply) Reset() {
 	*x = ReaddirReply{}
-	mi := &file_wire_proto_msgTypes[72]
+	mi := &file_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6702,7 +6969,7 @@ func (x *ReaddirReply) String() string {
 func (*ReaddirReply) ProtoMessage() {}
 
 func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[72]
+	mi := &file_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6715,7 +6982,7 @@ func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirReply.ProtoReflect.Descriptor instead.
 func (*ReaddirReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{72}
+	return file_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReaddirReply) GetCount() uint32 {
@@ -6757,7 +7024,7 @@ type Dirent struct {
 
 func (x *Dirent) Reset() {
 	*x = Dirent{}
-	mi := &file_wire_proto_msgTypes[73]
+	mi := &file_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6769,7 +7036,7 @@ func (x *Dirent) String() string {
 func (*Dirent) ProtoMessage() {}
 
 func (x *Dirent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[73]
+	mi := &file_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6782,7 +7049,7 @@ func (x *Dirent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dirent.ProtoReflect.Descriptor instead.
 func (*Dirent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{73}
+	return file_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Dirent) GetCookie() uint64 {
@@ -6860,7 +7127,7 @@ type XattrRequest struct {
 
 func (x *XattrRequest) Reset() {
 	*x = XattrRequest{}
-	mi := &file_wire_proto_msgTypes[74]
+	mi := &file_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6872,7 +7139,7 @@ func (x *XattrRequest) String() string {
 func (*XattrRequest) ProtoMessage() {}
 
 func (x *XattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[74]
+	mi := &file_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6885,7 +7152,7 @@ func (x *XattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrRequest.ProtoReflect.Descriptor instead.
 func (*XattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{74}
+	return file_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *XattrRequest) GetCaller() *Caller {
@@ -6959,7 +7226,7 @@ type XattrReply struct {
 
 func (x *XattrReply) Reset() {
 	*x = XattrReply{}
-	mi := &file_wire_proto_msgTypes[75]
+	mi := &file_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6971,7 +7238,7 @@ func (x *XattrReply) String() string {
 func (*XattrReply) ProtoMessage() {}
 
 func (x *XattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[75]
+	mi := &file_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6984,7 +7251,7 @@ func (x *XattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrReply.ProtoReflect.Descriptor instead.
 func (*XattrReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{75}
+	return file_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *XattrReply) GetValue() []byte {
@@ -7030,7 +7297,7 @@ type ReadDataRequest struct {
 
 func (x *ReadDataRequest) Reset() {
 	*x = ReadDataRequest{}
-	mi := &file_wire_proto_msgTypes[76]
+	mi := &file_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7042,7 +7309,7 @@ func (x *ReadDataRequest) String() string {
 func (*ReadDataRequest) ProtoMessage() {}
 
 func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[76]
+	mi := &file_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7055,7 +7322,7 @@ func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataRequest.ProtoReflect.Descriptor instead.
 func (*ReadDataRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{76}
+	return file_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReadDataRequest) GetCaller() *Caller {
@@ -7103,7 +7370,7 @@ type ReadDataReply struct {
 
 func (x *ReadDataReply) Reset() {
 	*x = ReadDataReply{}
-	mi := &file_wire_proto_msgTypes[77]
+	mi := &file_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7115,7 +7382,7 @@ func (x *ReadDataReply) String() string {
 func (*ReadDataReply) ProtoMessage() {}
 
 func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[77]
+	mi := &file_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7128,7 +7395,7 @@ func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataReply.ProtoReflect.Descriptor instead.
 func (*ReadDataReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{77}
+	return file_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ReadDataReply) GetData() *Data {
@@ -7153,7 +7420,7 @@ type DataExtent struct {
 
 func (x *DataExtent) Reset() {
 	*x = DataExtent{}
-	mi := &file_wire_proto_msgTypes[78]
+	mi := &file_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7165,7 +7432,7 @@ func (x *DataExtent) String() string {
 func (*DataExtent) ProtoMessage() {}
 
 func (x *DataExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[78]
+	mi := &file_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7178,7 +7445,7 @@ func (x *DataExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataExtent.ProtoReflect.Descriptor instead.
 func (*DataExtent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{78}
+	return file_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DataExtent) GetOffset() uint64 {
@@ -7247,7 +7514,7 @@ type SizeReport struct {
 
 func (x *SizeReport) Reset() {
 	*x = SizeReport{}
-	mi := &file_wire_proto_msgTypes[79]
+	mi := &file_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7259,7 +7526,7 @@ func (x *SizeReport) String() string {
 func (*SizeReport) ProtoMessage() {}
 
 func (x *SizeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[79]
+	mi := &file_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7272,7 +7539,7 @@ func (x *SizeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SizeReport.ProtoReflect.Descriptor instead.
 func (*SizeReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{79}
+	return file_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SizeReport) GetSeq() uint64 {
@@ -7422,7 +7689,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_wire_proto_msgTypes[80]
+	mi := &file_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7434,7 +7701,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[80]
+	mi := &file_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7447,7 +7714,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{80}
+	return file_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CloseRequest) GetSeq() uint64 {
@@ -7495,7 +7762,7 @@ type ReportSizesRequest struct {
 
 func (x *ReportSizesRequest) Reset() {
 	*x = ReportSizesRequest{}
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7507,7 +7774,7 @@ func (x *ReportSizesRequest) String() string {
 func (*ReportSizesRequest) ProtoMessage() {}
 
 func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7520,7 +7787,7 @@ func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportSizesRequest.ProtoReflect.Descriptor instead.
 func (*ReportSizesRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{81}
+	return file_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReportSizesRequest) GetReports() []*SizeReport {
@@ -7543,7 +7810,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7555,7 +7822,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7568,7 +7835,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{82}
+	return file_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReportReply) GetData() []*Data {
@@ -7595,7 +7862,7 @@ type ReopenRequest struct {
 
 func (x *ReopenRequest) Reset() {
 	*x = ReopenRequest{}
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7607,7 +7874,7 @@ func (x *ReopenRequest) String() string {
 func (*ReopenRequest) ProtoMessage() {}
 
 func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7620,7 +7887,7 @@ func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenRequest.ProtoReflect.Descriptor instead.
 func (*ReopenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{83}
+	return file_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReopenRequest) GetOpens() []*Reopen {
@@ -7652,7 +7919,7 @@ type Reopen struct {
 
 func (x *Reopen) Reset() {
 	*x = Reopen{}
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7664,7 +7931,7 @@ func (x *Reopen) String() string {
 func (*Reopen) ProtoMessage() {}
 
 func (x *Reopen) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7677,7 +7944,7 @@ func (x *Reopen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reopen.ProtoReflect.Descriptor instead.
 func (*Reopen) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{84}
+	return file_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Reopen) GetSeq() uint64 {
@@ -7759,7 +8026,7 @@ type ChangelogRequest struct {
 
 func (x *ChangelogRequest) Reset() {
 	*x = ChangelogRequest{}
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7771,7 +8038,7 @@ func (x *ChangelogRequest) String() string {
 func (*ChangelogRequest) ProtoMessage() {}
 
 func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7784,7 +8051,7 @@ func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogRequest.ProtoReflect.Descriptor instead.
 func (*ChangelogRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{85}
+	return file_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ChangelogRequest) GetCaller() *Caller {
@@ -7832,7 +8099,7 @@ type ChangelogReply struct {
 
 func (x *ChangelogReply) Reset() {
 	*x = ChangelogReply{}
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7844,7 +8111,7 @@ func (x *ChangelogReply) String() string {
 func (*ChangelogReply) ProtoMessage() {}
 
 func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7857,7 +8124,7 @@ func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogReply.ProtoReflect.Descriptor instead.
 func (*ChangelogReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{86}
+	return file_wire_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ChangelogReply) GetPage() []byte {
@@ -7877,7 +8144,7 @@ type ReopenReply struct {
 
 func (x *ReopenReply) Reset() {
 	*x = ReopenReply{}
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7889,7 +8156,7 @@ func (x *ReopenReply) String() string {
 func (*ReopenReply) ProtoMessage() {}
 
 func (x *ReopenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7902,7 +8169,7 @@ func (x *ReopenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenReply.ProtoReflect.Descriptor instead.
 func (*ReopenReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{87}
+	return file_wire_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ReopenReply) GetStatus() []uint32 {
@@ -7924,7 +8191,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7936,7 +8203,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7949,7 +8216,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{88}
+	return file_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SyncRequest) GetSeq() uint64 {
@@ -7983,7 +8250,7 @@ type SeqReply struct {
 
 func (x *SeqReply) Reset() {
 	*x = SeqReply{}
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7995,7 +8262,7 @@ func (x *SeqReply) String() string {
 func (*SeqReply) ProtoMessage() {}
 
 func (x *SeqReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8008,7 +8275,7 @@ func (x *SeqReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeqReply.ProtoReflect.Descriptor instead.
 func (*SeqReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{89}
+	return file_wire_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SeqReply) GetFirst() uint64 {
@@ -8038,7 +8305,7 @@ type PathRequest struct {
 
 func (x *PathRequest) Reset() {
 	*x = PathRequest{}
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8050,7 +8317,7 @@ func (x *PathRequest) String() string {
 func (*PathRequest) ProtoMessage() {}
 
 func (x *PathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8063,7 +8330,7 @@ func (x *PathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathRequest.ProtoReflect.Descriptor instead.
 func (*PathRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{90}
+	return file_wire_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PathRequest) GetCaller() *Caller {
@@ -8103,7 +8370,7 @@ type PathReply struct {
 
 func (x *PathReply) Reset() {
 	*x = PathReply{}
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8115,7 +8382,7 @@ func (x *PathReply) String() string {
 func (*PathReply) ProtoMessage() {}
 
 func (x *PathReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8128,7 +8395,7 @@ func (x *PathReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathReply.ProtoReflect.Descriptor instead.
 func (*PathReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{91}
+	return file_wire_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PathReply) GetPaths() [][]byte {
@@ -8155,7 +8422,7 @@ type LayoutRequest struct {
 
 func (x *LayoutRequest) Reset() {
 	*x = LayoutRequest{}
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8167,7 +8434,7 @@ func (x *LayoutRequest) String() string {
 func (*LayoutRequest) ProtoMessage() {}
 
 func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8180,7 +8447,7 @@ func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutRequest.ProtoReflect.Descriptor instead.
 func (*LayoutRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{92}
+	return file_wire_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *LayoutRequest) GetCaller() *Caller {
@@ -8244,7 +8511,7 @@ type LayoutIntentRequest struct {
 
 func (x *LayoutIntentRequest) Reset() {
 	*x = LayoutIntentRequest{}
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8256,7 +8523,7 @@ func (x *LayoutIntentRequest) String() string {
 func (*LayoutIntentRequest) ProtoMessage() {}
 
 func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8269,7 +8536,7 @@ func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutIntentRequest.ProtoReflect.Descriptor instead.
 func (*LayoutIntentRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{93}
+	return file_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *LayoutIntentRequest) GetCaller() *Caller {
@@ -8347,7 +8614,7 @@ type LayoutEditRequest struct {
 
 func (x *LayoutEditRequest) Reset() {
 	*x = LayoutEditRequest{}
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8359,7 +8626,7 @@ func (x *LayoutEditRequest) String() string {
 func (*LayoutEditRequest) ProtoMessage() {}
 
 func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8372,7 +8639,7 @@ func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutEditRequest.ProtoReflect.Descriptor instead.
 func (*LayoutEditRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{94}
+	return file_wire_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *LayoutEditRequest) GetCaller() *Caller {
@@ -8473,7 +8740,7 @@ type SwapLayoutsRequest struct {
 
 func (x *SwapLayoutsRequest) Reset() {
 	*x = SwapLayoutsRequest{}
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8485,7 +8752,7 @@ func (x *SwapLayoutsRequest) String() string {
 func (*SwapLayoutsRequest) ProtoMessage() {}
 
 func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8498,7 +8765,7 @@ func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapLayoutsRequest.ProtoReflect.Descriptor instead.
 func (*SwapLayoutsRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{95}
+	return file_wire_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SwapLayoutsRequest) GetCaller() *Caller {
@@ -8573,7 +8840,7 @@ type ParentsReply struct {
 
 func (x *ParentsReply) Reset() {
 	*x = ParentsReply{}
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8585,7 +8852,7 @@ func (x *ParentsReply) String() string {
 func (*ParentsReply) ProtoMessage() {}
 
 func (x *ParentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8598,7 +8865,7 @@ func (x *ParentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply.ProtoReflect.Descriptor instead.
 func (*ParentsReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{96}
+	return file_wire_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ParentsReply) GetLinks() []*ParentsReply_Link {
@@ -8623,7 +8890,7 @@ type PermitRequest struct {
 
 func (x *PermitRequest) Reset() {
 	*x = PermitRequest{}
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8635,7 +8902,7 @@ func (x *PermitRequest) String() string {
 func (*PermitRequest) ProtoMessage() {}
 
 func (x *PermitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8648,7 +8915,7 @@ func (x *PermitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitRequest.ProtoReflect.Descriptor instead.
 func (*PermitRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{97}
+	return file_wire_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PermitRequest) GetSeq() uint64 {
@@ -8695,7 +8962,7 @@ type PermitReply struct {
 
 func (x *PermitReply) Reset() {
 	*x = PermitReply{}
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8707,7 +8974,7 @@ func (x *PermitReply) String() string {
 func (*PermitReply) ProtoMessage() {}
 
 func (x *PermitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8720,7 +8987,7 @@ func (x *PermitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitReply.ProtoReflect.Descriptor instead.
 func (*PermitReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{98}
+	return file_wire_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PermitReply) GetCapabilities() []byte {
@@ -8748,7 +9015,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8760,7 +9027,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8773,7 +9040,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{99}
+	return file_wire_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Object) GetGroup() uint32 {
@@ -8839,7 +9106,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8851,7 +9118,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8864,7 +9131,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{100}
+	return file_wire_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ReadRequest) GetObject() *Object {
@@ -8906,7 +9173,7 @@ type ReadReply struct {
 
 func (x *ReadReply) Reset() {
 	*x = ReadReply{}
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8918,7 +9185,7 @@ func (x *ReadReply) String() string {
 func (*ReadReply) ProtoMessage() {}
 
 func (x *ReadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8931,7 +9198,7 @@ func (x *ReadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReply.ProtoReflect.Descriptor instead.
 func (*ReadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{101}
+	return file_wire_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ReadReply) GetSize() uint64 {
@@ -8978,7 +9245,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8990,7 +9257,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9003,7 +9270,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{102}
+	return file_wire_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *WriteRequest) GetObject() *Object {
@@ -9153,7 +9420,7 @@ type ObjectReply struct {
 
 func (x *ObjectReply) Reset() {
 	*x = ObjectReply{}
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9165,7 +9432,7 @@ func (x *ObjectReply) String() string {
 func (*ObjectReply) ProtoMessage() {}
 
 func (x *ObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9178,7 +9445,7 @@ func (x *ObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
 func (*ObjectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{103}
+	return file_wire_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ObjectReply) GetSize() uint64 {
@@ -9284,7 +9551,7 @@ type PunchRequest struct {
 
 func (x *PunchRequest) Reset() {
 	*x = PunchRequest{}
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9296,7 +9563,7 @@ func (x *PunchRequest) String() string {
 func (*PunchRequest) ProtoMessage() {}
 
 func (x *PunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9309,7 +9576,7 @@ func (x *PunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PunchRequest.ProtoReflect.Descriptor instead.
 func (*PunchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{104}
+	return file_wire_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *PunchRequest) GetObject() *Object {
@@ -9389,7 +9656,7 @@ type FallocateRequest struct {
 
 func (x *FallocateRequest) Reset() {
 	*x = FallocateRequest{}
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9401,7 +9668,7 @@ func (x *FallocateRequest) String() string {
 func (*FallocateRequest) ProtoMessage() {}
 
 func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9414,7 +9681,7 @@ func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FallocateRequest.ProtoReflect.Descriptor instead.
 func (*FallocateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{105}
+	return file_wire_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *FallocateRequest) GetObject() *Object {
@@ -9523,7 +9790,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9535,7 +9802,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9548,7 +9815,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{106}
+	return file_wire_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SeekRequest) GetObject() *Object {
@@ -9590,7 +9857,7 @@ type GlimpseRequest struct {
 
 func (x *GlimpseRequest) Reset() {
 	*x = GlimpseRequest{}
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9602,7 +9869,7 @@ func (x *GlimpseRequest) String() string {
 func (*GlimpseRequest) ProtoMessage() {}
 
 func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9615,7 +9882,7 @@ func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseRequest.ProtoReflect.Descriptor instead.
 func (*GlimpseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{107}
+	return file_wire_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *GlimpseRequest) GetObject() *Object {
@@ -9647,7 +9914,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9659,7 +9926,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9672,7 +9939,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{108}
+	return file_wire_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *AdviseRequest) GetObject() *Object {
@@ -9713,7 +9980,7 @@ type ObjectSyncRequest struct {
 
 func (x *ObjectSyncRequest) Reset() {
 	*x = ObjectSyncRequest{}
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9725,7 +9992,7 @@ func (x *ObjectSyncRequest) String() string {
 func (*ObjectSyncRequest) ProtoMessage() {}
 
 func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9738,7 +10005,7 @@ func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSyncRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{109}
+	return file_wire_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ObjectSyncRequest) GetObject() *Object {
@@ -9773,7 +10040,7 @@ type ObjectSetattrRequest struct {
 
 func (x *ObjectSetattrRequest) Reset() {
 	*x = ObjectSetattrRequest{}
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9785,7 +10052,7 @@ func (x *ObjectSetattrRequest) String() string {
 func (*ObjectSetattrRequest) ProtoMessage() {}
 
 func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9798,7 +10065,7 @@ func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSetattrRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{110}
+	return file_wire_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ObjectSetattrRequest) GetObject() *Object {
@@ -9865,7 +10132,7 @@ type PrecreateRequest struct {
 
 func (x *PrecreateRequest) Reset() {
 	*x = PrecreateRequest{}
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9877,7 +10144,7 @@ func (x *PrecreateRequest) String() string {
 func (*PrecreateRequest) ProtoMessage() {}
 
 func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9890,7 +10157,7 @@ func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateRequest.ProtoReflect.Descriptor instead.
 func (*PrecreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{111}
+	return file_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PrecreateRequest) GetGroup() uint32 {
@@ -9930,7 +10197,7 @@ type PrecreateReply struct {
 
 func (x *PrecreateReply) Reset() {
 	*x = PrecreateReply{}
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9942,7 +10209,7 @@ func (x *PrecreateReply) String() string {
 func (*PrecreateReply) ProtoMessage() {}
 
 func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9955,7 +10222,7 @@ func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateReply.ProtoReflect.Descriptor instead.
 func (*PrecreateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{112}
+	return file_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *PrecreateReply) GetLast() uint64 {
@@ -9976,7 +10243,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9988,7 +10255,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10001,7 +10268,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{113}
+	return file_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -10029,7 +10296,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10041,7 +10308,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10054,7 +10321,7 @@ func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply_Link.ProtoReflect.Descriptor instead.
 func (*ParentsReply_Link) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{96, 0}
+	return file_wire_proto_rawDescGZIP(), []int{100, 0}
 }
 
 func (x *ParentsReply_Link) GetSeq() uint64 {
@@ -10229,7 +10496,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x04left\x18\x02 \x03(\fR\x04left\"3\n" +
 	"\rStatfsRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
-	"\x03oid\x18\x02 \x01(\rR\x03oid\"\x92\x03\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\"\xb9\x03\n" +
 	"\vStatfsReply\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +
@@ -10246,7 +10513,14 @@ const file_wire_proto_rawDesc = "" +
 	"\x0eproject_inodes\x18\t \x01(\x04R\rprojectInodes\x12.\n" +
 	"\x13project_inodes_used\x18\n" +
 	" \x01(\x04R\x11projectInodesUsed\x12\x1a\n" +
-	"\bdegraded\x18\v \x01(\bR\bdegraded\"\xc3\x01\n" +
+	"\bdegraded\x18\v \x01(\bR\bdegraded\x12%\n" +
+	"\x0ereusable_bytes\x18\f \x01(\x04R\rreusableBytes\"&\n" +
+	"\x0eDamagedRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\fR\x05after\"R\n" +
+	"\fDamagedReply\x12\x12\n" +
+	"\x04fids\x18\x01 \x01(\fR\x04fids\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1a\n" +
+	"\bunlisted\x18\x03 \x01(\bR\bunlisted\"\xc3\x01\n" +
 	"\x03LVB\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06blocks\x18\x02 \x01(\x04R\x06blocks\x12\x1d\n" +
@@ -10413,7 +10687,7 @@ const file_wire_proto_rawDesc = "" +
 	"\ares_seq\x18\x03 \x01(\x06R\x06resSeq\x12\x17\n" +
 	"\ares_oid\x18\x04 \x01(\x06R\x06resOid\"2\n" +
 	"\fGlimpseReply\x12\"\n" +
-	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\xbb\x02\n" +
+	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\x85\x03\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -10427,7 +10701,18 @@ const file_wire_proto_rawDesc = "" +
 	"\x05state\x18\n" +
 	" \x01(\fR\x05state\x12\x19\n" +
 	"\bage_msec\x18\v \x01(\x04R\aageMsec\x12\x12\n" +
-	"\x04node\x18( \x01(\x06R\x04node\"\xb6\x01\n" +
+	"\x04node\x18( \x01(\x06R\x04node\x12\x12\n" +
+	"\x04disk\x18) \x01(\x06R\x04disk\x124\n" +
+	"\tintegrity\x18* \x01(\v2\x16.strake.wire.IntegrityR\tintegrity\"\xa7\x01\n" +
+	"\tIntegrity\x12#\n" +
+	"\rdamaged_files\x18\x01 \x01(\x04R\fdamagedFiles\x12%\n" +
+	"\x0edamaged_ranges\x18\x02 \x01(\x04R\rdamagedRanges\x12#\n" +
+	"\rscrub_overdue\x18\x03 \x01(\bR\fscrubOverdue\x12)\n" +
+	"\x05found\x18\x04 \x03(\v2\x13.strake.wire.DamageR\x05found\"D\n" +
+	"\x06Damage\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\fR\x06detail\"\xb6\x01\n" +
 	"\x0fRegisterRequest\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -11018,7 +11303,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 	return file_wire_proto_rawDescData
 }
 
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
 var file_wire_proto_goTypes = []any{
 	(*Empty)(nil),                // 0: strake.wire.Empty
 	(*ErrorReply)(nil),           // 1: strake.wire.ErrorReply
@@ -11035,194 +11320,200 @@ var file_wire_proto_goTypes = []any{
 	(*RepairReply)(nil),          // 12: strake.wire.RepairReply
 	(*StatfsRequest)(nil),        // 13: strake.wire.StatfsRequest
 	(*StatfsReply)(nil),          // 14: strake.wire.StatfsReply
-	(*LVB)(nil),                  // 15: strake.wire.LVB
-	(*EnqueueRequest)(nil),       // 16: strake.wire.EnqueueRequest
-	(*EnqueueReply)(nil),         // 17: strake.wire.EnqueueReply
-	(*LockWant)(nil),             // 18: strake.wire.LockWant
-	(*LockGrant)(nil),            // 19: strake.wire.LockGrant
-	(*ConvertRequest)(nil),       // 20: strake.wire.ConvertRequest
-	(*ConvertReply)(nil),         // 21: strake.wire.ConvertReply
-	(*CancelRequest)(nil),        // 22: strake.wire.CancelRequest
-	(*CancelReply)(nil),          // 23: strake.wire.CancelReply
-	(*ProlongRequest)(nil),       // 24: strake.wire.ProlongRequest
-	(*ProlongReply)(nil),         // 25: strake.wire.ProlongReply
-	(*FlockRequest)(nil),         // 26: strake.wire.FlockRequest
-	(*FlockReply)(nil),           // 27: strake.wire.FlockReply
-	(*BlockingAST)(nil),          // 28: strake.wire.BlockingAST
-	(*CompletionAST)(nil),        // 29: strake.wire.CompletionAST
-	(*GlimpseAST)(nil),           // 30: strake.wire.GlimpseAST
-	(*GlimpseReply)(nil),         // 31: strake.wire.GlimpseReply
-	(*Target)(nil),               // 32: strake.wire.Target
-	(*RegisterRequest)(nil),      // 33: strake.wire.RegisterRequest
-	(*RegisterReply)(nil),        // 34: strake.wire.RegisterReply
-	(*ConfigRequest)(nil),        // 35: strake.wire.ConfigRequest
-	(*Param)(nil),                // 36: strake.wire.Param
-	(*Pool)(nil),                 // 37: strake.wire.Pool
-	(*Config)(nil),               // 38: strake.wire.Config
-	(*ReportRequest)(nil),        // 39: strake.wire.ReportRequest
-	(*TellRequest)(nil),          // 40: strake.wire.TellRequest
-	(*TellReply)(nil),            // 41: strake.wire.TellReply
-	(*GatherRequest)(nil),        // 42: strake.wire.GatherRequest
-	(*Told)(nil),                 // 43: strake.wire.Told
-	(*GatherReply)(nil),          // 44: strake.wire.GatherReply
-	(*AskRequest)(nil),           // 45: strake.wire.AskRequest
-	(*AskReply)(nil),             // 46: strake.wire.AskReply
-	(*QuotaAsk)(nil),             // 47: strake.wire.QuotaAsk
-	(*QuotaAskReply)(nil),        // 48: strake.wire.QuotaAskReply
-	(*QuotaSlaveRequest)(nil),    // 49: strake.wire.QuotaSlaveRequest
-	(*QuotaID)(nil),              // 50: strake.wire.QuotaID
-	(*QuotaShare)(nil),           // 51: strake.wire.QuotaShare
-	(*QuotaSlaveReply)(nil),      // 52: strake.wire.QuotaSlaveReply
-	(*QuotaRecall)(nil),          // 53: strake.wire.QuotaRecall
-	(*QuotaLimits)(nil),          // 54: strake.wire.QuotaLimits
-	(*QuotactlRequest)(nil),      // 55: strake.wire.QuotactlRequest
-	(*QuotactlReply)(nil),        // 56: strake.wire.QuotactlReply
-	(*QuotaReport)(nil),          // 57: strake.wire.QuotaReport
-	(*QuotaTarget)(nil),          // 58: strake.wire.QuotaTarget
-	(*LookupRequest)(nil),        // 59: strake.wire.LookupRequest
-	(*Data)(nil),                 // 60: strake.wire.Data
-	(*EntryReply)(nil),           // 61: strake.wire.EntryReply
-	(*GetattrRequest)(nil),       // 62: strake.wire.GetattrRequest
-	(*OpenRequest)(nil),          // 63: strake.wire.OpenRequest
-	(*CreateRequest)(nil),        // 64: strake.wire.CreateRequest
-	(*LinkRequest)(nil),          // 65: strake.wire.LinkRequest
-	(*UnlinkRequest)(nil),        // 66: strake.wire.UnlinkRequest
-	(*UnlinkReply)(nil),          // 67: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),        // 68: strake.wire.RenameRequest
-	(*RenameReply)(nil),          // 69: strake.wire.RenameReply
-	(*SetattrRequest)(nil),       // 70: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),       // 71: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),         // 72: strake.wire.ReaddirReply
-	(*Dirent)(nil),               // 73: strake.wire.Dirent
-	(*XattrRequest)(nil),         // 74: strake.wire.XattrRequest
-	(*XattrReply)(nil),           // 75: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),      // 76: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),        // 77: strake.wire.ReadDataReply
-	(*DataExtent)(nil),           // 78: strake.wire.DataExtent
-	(*SizeReport)(nil),           // 79: strake.wire.SizeReport
-	(*CloseRequest)(nil),         // 80: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),   // 81: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),          // 82: strake.wire.ReportReply
-	(*ReopenRequest)(nil),        // 83: strake.wire.ReopenRequest
-	(*Reopen)(nil),               // 84: strake.wire.Reopen
-	(*ChangelogRequest)(nil),     // 85: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),       // 86: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),          // 87: strake.wire.ReopenReply
-	(*SyncRequest)(nil),          // 88: strake.wire.SyncRequest
-	(*SeqReply)(nil),             // 89: strake.wire.SeqReply
-	(*PathRequest)(nil),          // 90: strake.wire.PathRequest
-	(*PathReply)(nil),            // 91: strake.wire.PathReply
-	(*LayoutRequest)(nil),        // 92: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),  // 93: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),    // 94: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),   // 95: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),         // 96: strake.wire.ParentsReply
-	(*PermitRequest)(nil),        // 97: strake.wire.PermitRequest
-	(*PermitReply)(nil),          // 98: strake.wire.PermitReply
-	(*Object)(nil),               // 99: strake.wire.Object
-	(*ReadRequest)(nil),          // 100: strake.wire.ReadRequest
-	(*ReadReply)(nil),            // 101: strake.wire.ReadReply
-	(*WriteRequest)(nil),         // 102: strake.wire.WriteRequest
-	(*ObjectReply)(nil),          // 103: strake.wire.ObjectReply
-	(*PunchRequest)(nil),         // 104: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),     // 105: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),          // 106: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),       // 107: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),        // 108: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),    // 109: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil), // 110: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),     // 111: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),       // 112: strake.wire.PrecreateReply
-	(*DestroyRequest)(nil),       // 113: strake.wire.DestroyRequest
-	(*ParentsReply_Link)(nil),    // 114: strake.wire.ParentsReply.Link
+	(*DamagedRequest)(nil),       // 15: strake.wire.DamagedRequest
+	(*DamagedReply)(nil),         // 16: strake.wire.DamagedReply
+	(*LVB)(nil),                  // 17: strake.wire.LVB
+	(*EnqueueRequest)(nil),       // 18: strake.wire.EnqueueRequest
+	(*EnqueueReply)(nil),         // 19: strake.wire.EnqueueReply
+	(*LockWant)(nil),             // 20: strake.wire.LockWant
+	(*LockGrant)(nil),            // 21: strake.wire.LockGrant
+	(*ConvertRequest)(nil),       // 22: strake.wire.ConvertRequest
+	(*ConvertReply)(nil),         // 23: strake.wire.ConvertReply
+	(*CancelRequest)(nil),        // 24: strake.wire.CancelRequest
+	(*CancelReply)(nil),          // 25: strake.wire.CancelReply
+	(*ProlongRequest)(nil),       // 26: strake.wire.ProlongRequest
+	(*ProlongReply)(nil),         // 27: strake.wire.ProlongReply
+	(*FlockRequest)(nil),         // 28: strake.wire.FlockRequest
+	(*FlockReply)(nil),           // 29: strake.wire.FlockReply
+	(*BlockingAST)(nil),          // 30: strake.wire.BlockingAST
+	(*CompletionAST)(nil),        // 31: strake.wire.CompletionAST
+	(*GlimpseAST)(nil),           // 32: strake.wire.GlimpseAST
+	(*GlimpseReply)(nil),         // 33: strake.wire.GlimpseReply
+	(*Target)(nil),               // 34: strake.wire.Target
+	(*Integrity)(nil),            // 35: strake.wire.Integrity
+	(*Damage)(nil),               // 36: strake.wire.Damage
+	(*RegisterRequest)(nil),      // 37: strake.wire.RegisterRequest
+	(*RegisterReply)(nil),        // 38: strake.wire.RegisterReply
+	(*ConfigRequest)(nil),        // 39: strake.wire.ConfigRequest
+	(*Param)(nil),                // 40: strake.wire.Param
+	(*Pool)(nil),                 // 41: strake.wire.Pool
+	(*Config)(nil),               // 42: strake.wire.Config
+	(*ReportRequest)(nil),        // 43: strake.wire.ReportRequest
+	(*TellRequest)(nil),          // 44: strake.wire.TellRequest
+	(*TellReply)(nil),            // 45: strake.wire.TellReply
+	(*GatherRequest)(nil),        // 46: strake.wire.GatherRequest
+	(*Told)(nil),                 // 47: strake.wire.Told
+	(*GatherReply)(nil),          // 48: strake.wire.GatherReply
+	(*AskRequest)(nil),           // 49: strake.wire.AskRequest
+	(*AskReply)(nil),             // 50: strake.wire.AskReply
+	(*QuotaAsk)(nil),             // 51: strake.wire.QuotaAsk
+	(*QuotaAskReply)(nil),        // 52: strake.wire.QuotaAskReply
+	(*QuotaSlaveRequest)(nil),    // 53: strake.wire.QuotaSlaveRequest
+	(*QuotaID)(nil),              // 54: strake.wire.QuotaID
+	(*QuotaShare)(nil),           // 55: strake.wire.QuotaShare
+	(*QuotaSlaveReply)(nil),      // 56: strake.wire.QuotaSlaveReply
+	(*QuotaRecall)(nil),          // 57: strake.wire.QuotaRecall
+	(*QuotaLimits)(nil),          // 58: strake.wire.QuotaLimits
+	(*QuotactlRequest)(nil),      // 59: strake.wire.QuotactlRequest
+	(*QuotactlReply)(nil),        // 60: strake.wire.QuotactlReply
+	(*QuotaReport)(nil),          // 61: strake.wire.QuotaReport
+	(*QuotaTarget)(nil),          // 62: strake.wire.QuotaTarget
+	(*LookupRequest)(nil),        // 63: strake.wire.LookupRequest
+	(*Data)(nil),                 // 64: strake.wire.Data
+	(*EntryReply)(nil),           // 65: strake.wire.EntryReply
+	(*GetattrRequest)(nil),       // 66: strake.wire.GetattrRequest
+	(*OpenRequest)(nil),          // 67: strake.wire.OpenRequest
+	(*CreateRequest)(nil),        // 68: strake.wire.CreateRequest
+	(*LinkRequest)(nil),          // 69: strake.wire.LinkRequest
+	(*UnlinkRequest)(nil),        // 70: strake.wire.UnlinkRequest
+	(*UnlinkReply)(nil),          // 71: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),        // 72: strake.wire.RenameRequest
+	(*RenameReply)(nil),          // 73: strake.wire.RenameReply
+	(*SetattrRequest)(nil),       // 74: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),       // 75: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),         // 76: strake.wire.ReaddirReply
+	(*Dirent)(nil),               // 77: strake.wire.Dirent
+	(*XattrRequest)(nil),         // 78: strake.wire.XattrRequest
+	(*XattrReply)(nil),           // 79: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),      // 80: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),        // 81: strake.wire.ReadDataReply
+	(*DataExtent)(nil),           // 82: strake.wire.DataExtent
+	(*SizeReport)(nil),           // 83: strake.wire.SizeReport
+	(*CloseRequest)(nil),         // 84: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),   // 85: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),          // 86: strake.wire.ReportReply
+	(*ReopenRequest)(nil),        // 87: strake.wire.ReopenRequest
+	(*Reopen)(nil),               // 88: strake.wire.Reopen
+	(*ChangelogRequest)(nil),     // 89: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),       // 90: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),          // 91: strake.wire.ReopenReply
+	(*SyncRequest)(nil),          // 92: strake.wire.SyncRequest
+	(*SeqReply)(nil),             // 93: strake.wire.SeqReply
+	(*PathRequest)(nil),          // 94: strake.wire.PathRequest
+	(*PathReply)(nil),            // 95: strake.wire.PathReply
+	(*LayoutRequest)(nil),        // 96: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),  // 97: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),    // 98: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),   // 99: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),         // 100: strake.wire.ParentsReply
+	(*PermitRequest)(nil),        // 101: strake.wire.PermitRequest
+	(*PermitReply)(nil),          // 102: strake.wire.PermitReply
+	(*Object)(nil),               // 103: strake.wire.Object
+	(*ReadRequest)(nil),          // 104: strake.wire.ReadRequest
+	(*ReadReply)(nil),            // 105: strake.wire.ReadReply
+	(*WriteRequest)(nil),         // 106: strake.wire.WriteRequest
+	(*ObjectReply)(nil),          // 107: strake.wire.ObjectReply
+	(*PunchRequest)(nil),         // 108: strake.wire.PunchRequest
+	(*FallocateRequest)(nil),     // 109: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),          // 110: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),       // 111: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),        // 112: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),    // 113: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil), // 114: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),     // 115: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),       // 116: strake.wire.PrecreateReply
+	(*DestroyRequest)(nil),       // 117: strake.wire.DestroyRequest
+	(*ParentsReply_Link)(nil),    // 118: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
-	99,  // 0: strake.wire.Problem.object:type_name -> strake.wire.Object
+	103, // 0: strake.wire.Problem.object:type_name -> strake.wire.Object
 	10,  // 1: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
-	15,  // 2: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
+	17,  // 2: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
 	14,  // 3: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
-	32,  // 4: strake.wire.Config.targets:type_name -> strake.wire.Target
-	36,  // 5: strake.wire.Config.params:type_name -> strake.wire.Param
-	37,  // 6: strake.wire.Config.pools:type_name -> strake.wire.Pool
-	32,  // 7: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
-	43,  // 8: strake.wire.GatherReply.told:type_name -> strake.wire.Told
-	51,  // 9: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
-	50,  // 10: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
-	50,  // 11: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
-	50,  // 12: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
-	51,  // 13: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
-	50,  // 14: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
-	2,   // 15: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
-	54,  // 16: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
-	57,  // 17: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
-	54,  // 18: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
-	58,  // 19: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
-	2,   // 20: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
-	18,  // 21: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
-	3,   // 22: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
-	3,   // 23: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
-	60,  // 24: strake.wire.EntryReply.data:type_name -> strake.wire.Data
-	19,  // 25: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	2,   // 26: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	18,  // 27: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	2,   // 28: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	18,  // 29: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	2,   // 30: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	18,  // 31: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	2,   // 32: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	2,   // 33: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	3,   // 34: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	3,   // 35: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	2,   // 36: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	3,   // 37: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	3,   // 38: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	3,   // 39: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	3,   // 40: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	2,   // 41: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	3,   // 42: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	18,  // 43: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	2,   // 44: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	18,  // 45: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	18,  // 46: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	19,  // 47: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	3,   // 48: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	19,  // 49: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	2,   // 50: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	18,  // 51: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	3,   // 52: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	19,  // 53: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	2,   // 54: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	60,  // 55: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	78,  // 56: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	79,  // 57: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	79,  // 58: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	60,  // 59: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	84,  // 60: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	2,   // 61: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	2,   // 62: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	2,   // 63: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	18,  // 64: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	2,   // 65: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	18,  // 66: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	2,   // 67: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	18,  // 68: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	2,   // 69: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	18,  // 70: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	114, // 71: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	99,  // 72: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	99,  // 73: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	99,  // 74: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	99,  // 75: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	99,  // 76: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	99,  // 77: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	99,  // 78: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	99,  // 79: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	99,  // 80: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	81,  // [81:81] is the sub-list for method output_type
-	81,  // [81:81] is the sub-list for method input_type
-	81,  // [81:81] is the sub-list for extension type_name
-	81,  // [81:81] is the sub-list for extension extendee
-	0,   // [0:81] is the sub-list for field type_name
+	35,  // 4: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
+	36,  // 5: strake.wire.Integrity.found:type_name -> strake.wire.Damage
+	34,  // 6: strake.wire.Config.targets:type_name -> strake.wire.Target
+	40,  // 7: strake.wire.Config.params:type_name -> strake.wire.Param
+	41,  // 8: strake.wire.Config.pools:type_name -> strake.wire.Pool
+	34,  // 9: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
+	47,  // 10: strake.wire.GatherReply.told:type_name -> strake.wire.Told
+	55,  // 11: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
+	54,  // 12: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
+	54,  // 13: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
+	54,  // 14: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
+	55,  // 15: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
+	54,  // 16: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
+	2,   // 17: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
+	58,  // 18: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
+	61,  // 19: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
+	58,  // 20: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
+	62,  // 21: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
+	2,   // 22: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
+	20,  // 23: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
+	3,   // 24: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
+	3,   // 25: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
+	64,  // 26: strake.wire.EntryReply.data:type_name -> strake.wire.Data
+	21,  // 27: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
+	2,   // 28: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	20,  // 29: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	2,   // 30: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	20,  // 31: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	2,   // 32: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	20,  // 33: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	2,   // 34: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	2,   // 35: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	3,   // 36: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	3,   // 37: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	2,   // 38: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	3,   // 39: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	3,   // 40: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	3,   // 41: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	3,   // 42: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	2,   // 43: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	3,   // 44: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	20,  // 45: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	2,   // 46: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	20,  // 47: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	20,  // 48: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	21,  // 49: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	3,   // 50: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	21,  // 51: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	2,   // 52: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	20,  // 53: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	3,   // 54: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	21,  // 55: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	2,   // 56: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	64,  // 57: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	82,  // 58: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	83,  // 59: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	83,  // 60: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	64,  // 61: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	88,  // 62: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	2,   // 63: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	2,   // 64: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	2,   // 65: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	20,  // 66: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	2,   // 67: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	20,  // 68: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	2,   // 69: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	20,  // 70: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	2,   // 71: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	20,  // 72: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	118, // 73: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	103, // 74: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	103, // 75: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	103, // 76: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	103, // 77: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	103, // 78: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	103, // 79: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	103, // 80: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	103, // 81: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	103, // 82: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	83,  // [83:83] is the sub-list for method output_type
+	83,  // [83:83] is the sub-list for method input_type
+	83,  // [83:83] is the sub-list for extension type_name
+	83,  // [83:83] is the sub-list for extension extendee
+	0,   // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -11236,7 +11527,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   115,
+			NumMessages:   119,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
