@@ -18,6 +18,9 @@ const FeatureAwaitOST Features = 1 << 8
 // FeatureCloseFlushes: the client writes a file back in close(2), so it closes its handle at the MDT right afterwards.
 const FeatureCloseFlushes Features = 1 << 9
 
+// FeatureDamaged: the client takes the reply to a LOOKUP that names an inode which cannot be read, so that the name can be removed.
+const FeatureDamaged Features = 1 << 12
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 
