@@ -14,9 +14,10 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// Words that the parameters backup and restored take beside a file's name.
+// Words that the parameters backup, restored and spliced take beside a file's name.
 const (
 	wordCancel  = "cancel"
+	wordAccept  = "accept"
 	wordKeep    = "keep"
 	wordDestroy = "destroy"
 )
@@ -44,6 +45,13 @@ func (m *mds) registerBackup(n *Node) {
 	}
 	r.Param("mdt."+m.name+".backup", "The last backup. Set to a file's name it makes one, set to cancel it ends the one that runs.",
 		m.backup.text, func(text string) error { return m.startBackup(strings.TrimSpace(text)) })
+	r.Param("mdt."+m.name+".spliced", "Files whose first bytes are older than the rest since a restore. Set to accept it forgets them.",
+		func() string { return m.splicedText(n.ctx) }, func(text string) error {
+			if text = strings.TrimSpace(text); text != wordAccept {
+				return status.Errorf(status.Invalid, "spliced is set to %s, not to %q", wordAccept, text)
+			}
+			return m.mdt.AcceptSpliced(n.ctx)
+		})
 	r.Param("mdt."+m.name+".restored", "What is kept since the target was restored from a backup. Set to destroy or keep it settles that.",
 		m.restoredText, func(text string) error {
 			switch text := strings.TrimSpace(text); text {
@@ -78,7 +86,7 @@ func (m *mds) startBackup(file string) error {
 	o := boltdev.BackupOptions{Path: file, Target: m.name, Instance: m.mdt.Target().Instance(), Progress: b.progress}
 	b.wait.Go(func() {
 		defer cancel()
-		made, err := m.dev.Backup(ctx, o)
+		made, err := m.backUp(ctx, o)
 		if errors.Is(err, context.Canceled) {
 			err = errors.New("cancelled")
 		}
@@ -87,6 +95,15 @@ func (m *mds) startBackup(file string) error {
 		b.cancel, b.made, b.err, b.took = nil, made, err, time.Since(b.started)
 	})
 	return nil
+}
+
+// backUp writes a backup that lets a restore tell which objects were changed since.
+func (m *mds) backUp(ctx context.Context, o boltdev.BackupOptions) (made boltdev.Backup, err error) {
+	err = m.mdt.WithMarks(ctx, func() (err error) {
+		made, err = m.dev.Backup(ctx, o)
+		return err
+	})
+	return made, err
 }
 
 func (b *backup) progress(written int64) {

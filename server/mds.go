@@ -243,6 +243,9 @@ func (n *Node) startMDS(ctx context.Context) error {
 		},
 		Introduce: func(o *osp.OSP) { m.quota.Connected(o) },
 	})
+	if err := objects.Verify(); err != nil {
+		return errors.Join(fmt.Errorf("MDT in %s: %w", m.dir, err), objects.Close(ctx))
+	}
 	usage := quota.NewBook(func(a *quota.Account) { m.quota.Opened(a) })
 	m.quota, err = qmt.New(qmt.Options{
 		Device: m.dev, Tables: qmt.TablesAt(at.limits), FSName: label.FSName, Target: m.name, Inodes: usage,

@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/config"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/nodemap"
@@ -103,6 +104,9 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		defer cancel()
 		if bad := n.Close(bye); bad != nil {
 			o.Log.Debug("stopping what had started", "err", bad)
+		}
+		if mdd.IsDamaged(err) {
+			err = fmt.Errorf("%w: run strake check --repair on the data directories of the stopped targets", err)
 		}
 		if len(n.upgraded) > 0 { // The log of a start that fails is not shown.
 			err = fmt.Errorf("%w (upgraded by now, and refused by older programs: %v)", err, n.upgraded)

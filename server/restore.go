@@ -4,11 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strconv"
+	"strings"
 
-	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
-	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store/boltdev"
 )
 
@@ -28,37 +29,49 @@ func Restore(path, dir string, far func(done, all int64)) (Backup, error) {
 	return boltdev.Restore(path, dir, far)
 }
 
-// takeNote prepares the device of an MDT that was restored from a backup, once, before anything reads it: FIDs and object
-// ids that may have been given since are passed over, clients and users of the changelog are forgotten, OSTs are asked for sizes, orphans are kept until an
-// administrator has spoken. A crash in between does it again.
+// takeNote prepares the device of an MDT that was restored from a backup, once, before anything reads it. A crash in between does it again.
 func takeNote(ctx context.Context, dev *boltdev.Device, log *slog.Logger) error {
 	note, ok := dev.RestoredFrom()
 	if !ok {
 		return nil
 	}
 	_, at := mdsSpecs()
-	if _, err := mdt.DoubtSizes(ctx, dev, mdt.TablesAt(0)); err != nil {
+	if err := mdt.PrepareRestored(ctx, dev, mdt.TablesAt(0), at.clients, osp.TablesAt(at.logs), note.Made); err != nil {
 		return err
-	}
-	tx := dev.Begin(env.New())
-	if err := target.ForgetClients(dev, at.clients, at.clients+1, tx); err != nil {
-		return fmt.Errorf("clients of before the restore: %w", err)
-	}
-	if err := mdt.SkipSequences(dev, mdt.TablesAt(0), tx); err != nil {
-		return fmt.Errorf("sequences after the restore: %w", err)
-	}
-	if err := mdt.ForgetChangelogUsers(dev, mdt.TablesAt(0), tx); err != nil {
-		return fmt.Errorf("users of the changelog before the restore: %w", err)
-	}
-	osp.MarkRestored(tx, osp.TablesAt(at.logs), note.Made)
-	n, err := target.Publish(dev, tx)
-	if err == nil {
-		err = dev.WaitCommitted(ctx, n)
-	}
-	if err != nil {
-		return fmt.Errorf("taking note of the restore: %w", err)
 	}
 	log.Warn("this MDT was restored from a backup: objects made since are kept on the OSTs until 'lctl restored' says what shall be",
 		"made", note.Made, "transno", uint64(note.Transno))
 	return dev.TakenNote()
+}
+
+// splicedShown bounds the paths that splicedText has.
+const splicedShown = 1000
+
+// splicedText names the spliced files, one in each line; empty when there are none and all suspects are decided.
+func (m *mds) splicedText(ctx context.Context) string {
+	var lines []string
+	count := 0
+	undecided, err := m.mdt.Spliced(ctx, func(f fid.FID) {
+		if count++; count > splicedShown {
+			return
+		}
+		name := f.String()
+		if paths, _ := m.mdt.Paths(f); len(paths) > 0 { // Without a path the FID has to do.
+			name = "/" + paths[0]
+		}
+		if quoted := strconv.Quote(name); quoted[1:len(quoted)-1] != name {
+			name = quoted
+		}
+		lines = append(lines, "spliced: "+name)
+	})
+	if count > splicedShown {
+		lines = append(lines, fmt.Sprintf("more: %d spliced files, which lfs find --damaged lists", count-splicedShown))
+	}
+	if undecided > 0 {
+		lines = append(lines, fmt.Sprintf("undecided: %d files, whose OSTs have yet to tell whether they are spliced", undecided))
+	}
+	if err != nil {
+		lines = append(lines, fmt.Sprintf("error: %v", err))
+	}
+	return strings.Join(lines, "\n")
 }

@@ -124,7 +124,7 @@ func (n *Node) backUpIfDue(want config.Backups) (time.Duration, error) {
 	path := func(t time.Time) string {
 		return filepath.Join(want.Dir, prefix+t.UTC().Format(backupStamp)+backupSuffix)
 	}
-	b, err := m.dev.Backup(n.ctx, boltdev.BackupOptions{Path: path(now), Target: m.name, Instance: m.mdt.Target().Instance()})
+	b, err := m.backUp(n.ctx, boltdev.BackupOptions{Path: path(now), Target: m.name, Instance: m.mdt.Target().Instance()})
 	if err != nil {
 		return want.Every, err
 	}

@@ -62,12 +62,12 @@ func (c *Client) putEntries(f fid.FID, q *virtual.EntriesQuery, p *mdc.Page, dst
 			continue
 		}
 		e.Name, e.Layout = d.Name, d.Layout
-		if q.Names {
+		if q.Names || !d.HasAttr { // The MDT sends none of a damaged inode.
 			e.Attr = attr.Attr{FID: d.FID, Mode: d.Mode}
 		} else if e.Attr = d.Attr; e.Nlink == 0 {
 			continue // It is being removed.
 		}
-		if e.IsFile() && !q.Names {
+		if e.IsFile() && d.HasAttr {
 			c.completeUsed(&e.Attr)
 		}
 		if !out.Add(&e) {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -12,7 +13,7 @@ import (
 )
 
 // Lookup finds a name. NotExist if there is none. "." is the folder itself and ".." the one above it, for a server of
-// this mount over NFS.
+// this mount over NFS. With mdc.ErrDamagedInode a holds the stand-in.
 func (c *Client) Lookup(ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, a *attr.Attr) error {
 	switch entry {
 	case ".":
@@ -47,6 +48,9 @@ func (c *Client) askEntry(ctx context.Context, who *mdc.Caller, parent fid.FID, 
 	}
 	k, o := c.ask(before, e), c.ahead.lookup(parent.Ino(), entry)
 	if err := c.mdc.Lookup(ctx, who, parent, entry, e); err != nil {
+		if errors.Is(err, mdc.ErrDamagedInode) {
+			*a = e.Attr
+		}
 		return false, err
 	}
 	if e.Attr.FID != before {

@@ -1,6 +1,7 @@
 package dom
 
 import (
+	"bytes"
 	"context"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -49,7 +50,9 @@ func (p *Pin) Allocate(ctx context.Context, e extent.Extent, s Source) error {
 // store makes the blocks of e dirty, with b at its start.
 func (p *Pin) store(ctx context.Context, e extent.Extent, b []byte, s Source) error {
 	o := p.o
-	if err := p.enter(ctx, true); err != nil {
+	if err := p.enter(ctx, true); status.Of(err) == status.IO && len(b) > 0 {
+		return p.overwrite(ctx, mdc.Extent{Offset: e.Start, Bytes: bytes.Clone(b)}, s)
+	} else if err != nil {
 		return err
 	}
 	through := s.Through || p.leaving || e.End > o.data.Gather || o.set.cached.Load() > cachedMax
@@ -77,6 +80,17 @@ func (p *Pin) store(ctx context.Context, e extent.Extent, b []byte, s Source) er
 	o.data.Present.Set(e)
 	o.data.Size, o.data.Mtime = max(o.data.Size, e.End), o.data.Mtime.Later(s.Mtime)
 	return nil
+}
+
+// overwrite writes through without the present bytes, which the MDT cannot read. It refuses a write that replaces only a part of a lost record.
+func (p *Pin) overwrite(ctx context.Context, x mdc.Extent, s Source) error {
+	if err := p.enterClean(ctx, false); err != nil {
+		return err
+	}
+	if p.o.loaded = false; p.shared {
+		p.o.owed.Store(true)
+	}
+	return p.change(ctx, x, s)
 }
 
 // Cut makes the bytes end at size: earlier, or later by a hole. It waits for the MDT.

@@ -2,11 +2,13 @@ package fusefs
 
 import (
 	"context"
+	"errors"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -25,6 +27,14 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 		name = "."
 	}
 	err := f.lookup(ctx, &who, h.NodeId, name, &a)
+	if errors.Is(err, mdc.ErrDamagedInode) {
+		// The kernel unlinks or replaces only a name that it has looked up. It may cache nothing of the stand-in, so that every other
+		// call goes on to ask for the attributes, and gets EIO.
+		f.cache.Names.LookedUp(ctx, h, name, &a)
+		f.cache.Names.Reply(h, name, &a)
+		f.fillEntry(&a, h, name, kernelcache.Cacheable{}, out)
+		return fuse.OK
+	}
 	if err != nil {
 		if dir, keep := f.cache.Names.LookupFailed(ctx, h, name, err); keep {
 			return fuse.Status(syscall.ENOMEM)

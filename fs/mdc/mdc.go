@@ -283,6 +283,9 @@ func (e *Entry) take(op wire.Op, p *wirepb.EntryReply) error {
 	if err := wire.Attr(p.Attr, &e.Attr); err != nil {
 		return fmt.Errorf("mdc: %v: %w", op, err)
 	}
+	if p.Damaged {
+		return ErrDamagedInode
+	}
 	e.Layout = append(e.Layout[:0], p.Layout...)
 	e.Symlink = append(e.Symlink[:0], p.Symlink...)
 	e.Handle, e.Created = p.Handle, p.Created

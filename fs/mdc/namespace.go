@@ -5,9 +5,14 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
+
+// ErrDamagedInode is the error of a Lookup whose name exists, and leads to an inode that the MDT cannot read. The attributes come
+// with it, and are a stand-in: only their FID and type are true.
+var ErrDamagedInode = status.Errorf(status.IO, "mdc: the inode is damaged on the MDT")
 
 // Lookup finds a name in a folder. The kinds NotExist, NotDir, Access and Stale come back as POSIX has them.
 func (m *MDC) Lookup(ctx context.Context, c *Caller, parent fid.FID, name string, out *Entry) error {

@@ -94,7 +94,7 @@ func (h *Handler) Paths(f fid.FID) (paths []string, err error) {
 	var n record.Inode
 	var found [][]byte
 	t := h.ns.NewTxn()
-	if err = t.Get(f, &n); err == nil {
+	if err = t.GetNames(f, &n); err == nil {
 		found, err = t.Paths(&attr.Cred{}, n.Links, rootFID, 0)
 	}
 	for _, p := range found {

@@ -116,6 +116,7 @@ const (
 	ProblemSequence     ProblemKind = fsck.ProblemSequence
 	ProblemRoot         ProblemKind = fsck.ProblemRoot
 	ProblemUsage        ProblemKind = fsck.ProblemUsage
+	ProblemDamagedFile  ProblemKind = fsck.ProblemDamagedFile
 	ProblemOrphanObject ProblemKind = fsck.ProblemOrphanObject
 	ProblemObjectRecord ProblemKind = fsck.ProblemObjectRecord
 	ProblemObjectOwner  ProblemKind = fsck.ProblemObjectOwner
@@ -140,6 +141,8 @@ type Problem struct {
 	Detail    string
 	// Settled is false for what may have changed while it was looked at.
 	Settled bool
+	// Lost says that no repair can help: the file gives EIO until it is overwritten or removed.
+	Lost bool
 	// Object is one of an OST, Found what that has of it, for problems between the two.
 	Object layout.Stripe
 	Found  File
@@ -148,7 +151,7 @@ type Problem struct {
 
 // Key names the problem.
 func (p *Problem) Key() string {
-	return fmt.Sprintf("%s %v %v %d %d %q %q", p.Kind, p.FID, p.Folder, p.Cookie, p.Table, p.RecordKey, p.Name)
+	return fmt.Sprintf("%s %v %v %d %d %q %q %v", p.Kind, p.FID, p.Folder, p.Cookie, p.Table, p.RecordKey, p.Name, p.Lost)
 }
 
 // Structural reports whether mending the problem moves figures of others: it comes before those are set.
@@ -156,14 +159,14 @@ func (p *Problem) Structural() bool { return p.internal().Structural() }
 
 func (p *Problem) internal() *fsck.Problem {
 	return &fsck.Problem{Kind: string(p.Kind), FID: p.FID, Dir: p.Folder, Name: p.Name, Cookie: p.Cookie, Table: p.Table, RecordKey: p.RecordKey,
-		Object: p.Object, Found: fsck.File(p.Found), Right: p.right}
+		Object: p.Object, Found: fsck.File(p.Found), Right: p.right, Lost: p.Lost}
 }
 
 // exported gives a checker's result the types of this package.
 func exported(found []*fsck.Problem, err error) (problems []*Problem, _ error) {
 	for _, p := range found {
 		problems = append(problems, &Problem{Kind: ProblemKind(p.Kind), FID: p.FID, Folder: p.Dir, Name: p.Name, Cookie: p.Cookie, Table: p.Table,
-			RecordKey: p.RecordKey, Detail: p.Detail, Settled: p.Settled, right: p.Right})
+			RecordKey: p.RecordKey, Detail: p.Detail, Settled: p.Settled, Lost: p.Lost, right: p.Right})
 	}
 	return problems, err
 }

@@ -133,7 +133,7 @@ func (o *op) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, error) {
 	n := &o.other
 	err := o.txn.Get(f, n)
 	switch {
-	case errors.Is(err, status.Stale):
+	case errors.Is(err, status.Stale), mdd.IsDamaged(err):
 		return ldlm.Open, nil
 	case err != nil:
 		return 0, err
@@ -217,8 +217,8 @@ func (o *op) readReported(reports []*wirepb.SizeReport, full bool) error {
 		*f = reportedFile{}
 		f.FID = reportFID(r)
 		err := o.txn.Get(f.FID, &f.Inode)
-		if f.gone = mdd.IsGone(err); f.gone {
-			continue // Unlinked meanwhile, and what was written to it is gone.
+		if f.gone = mdd.IsGone(err) || mdd.IsDamaged(err) && len(r.Data) == 0; f.gone {
+			continue // Unlinked meanwhile, and what was written to it is gone. A damaged one is closed, and holds up no other.
 		}
 		if err == nil && o.guard.policy.Confined() {
 			o.guard.confine(f.FID, r)

@@ -25,6 +25,9 @@ func (o *op) readData() error {
 			return err
 		}
 		if err != nil && n.Own == tried {
+			if loss, _ := o.txn.Examine(f); loss.Err != nil { // The client hears of the read's own error.
+				o.h.ns.Losses.Note(loss)
+			}
 			return err
 		}
 		if m.Length > 0 && (o.guard.policy == nil || o.xs.holds(f) == 0) { // A mount asks as root, which may be squashed.

@@ -248,7 +248,7 @@ func (h *Handler) closeEvicted(e *env.Env, s *export, v handle) error {
 		o.locks.release()
 		err = o.lockOne(f, ldlm.EX, opened)
 	}
-	if err != nil && !mdd.IsGone(err) {
+	if err != nil && !mdd.IsGone(err) && !mdd.IsDamaged(err) {
 		return err
 	}
 	o.beginTx()

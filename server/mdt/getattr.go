@@ -1,13 +1,12 @@
 package mdt
 
 import (
-	"errors"
-
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd"
 )
 
 // lookupTries bounds how often a lookup starts over because the inode went between reading its entry and itself.
@@ -37,12 +36,11 @@ func (o *op) lookup() error {
 			return o.deps.notFound(parent, &free, err)
 		}
 		o.deps.reads(d.Stamp)
-		err = o.read(d.Child, &o.child, want)
-		if errors.Is(err, status.Stale) {
+		if o.read(d.Child, &o.child, want) != nil {
+			if err := o.txn.GetChild(parent, &d, &o.child); err != nil && !mdd.IsGone(err) {
+				return replyDamaged(o, &d, err)
+			}
 			continue
-		}
-		if err != nil {
-			return err
 		}
 		if len(o.grants.granted) > 0 && o.grants.msg.grant.Bits&uint32(ldlm.Lookup) != 0 && !o.txn.LeadsTo(parent, m.Name, d.Child) {
 			o.grants.ungrant()

@@ -39,7 +39,7 @@ var rootFID = fid.Root
 
 // Tables are the indices of the MDT's tables among the device's.
 type Tables struct {
-	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub store.Table
+	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects store.Table
 }
 
 // Specs are the tables that an MDT keeps on its device, in the order of the fields of Tables.
@@ -55,13 +55,14 @@ func Specs() []store.Spec {
 		{Name: "changelog_users"},
 		{Name: "data", Ascending: true},
 		scrub.Spec(),
+		{Name: "suspects"},
 	}
 }
 
 // TablesAt says that the device's specs hold those of Specs from index first on.
 func TablesAt(first store.Table) Tables {
 	return Tables{Inode: first, Dirent: first + 1, Xattr: first + 2, Orphan: first + 3, Sequence: first + 4, Usage: first + 5,
-		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9}
+		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9, Suspects: first + 10}
 }
 
 // Pool is what an MDT wants of its OSTs; osp.Set is one.
@@ -167,6 +168,7 @@ type Handler struct {
 	sharing  sharing
 	changes  *mddlog.Log
 	ledger   *scrub.Ledger
+	suspects suspects
 	mending  mending
 	guarding guarding
 	stats    handlerStats
@@ -207,7 +209,8 @@ func New(o Options) (*Handler, error) {
 		ns.OverBound = h.passed
 	}
 	h.inspector = target.Inspector{KV: o.Device, Tables: o.Inspect}
-	h.mending.turn, h.mending.count = semaphore.NewWeighted(1), semaphore.NewWeighted(1)
+	h.mending.turn, h.mending.count, h.mending.search = semaphore.NewWeighted(1), semaphore.NewWeighted(1), semaphore.NewWeighted(1)
+	h.suspects.h = h
 	h.life, h.endLife = context.WithCancel(context.Background())
 	h.registerStats()
 	if o.ReplayWindow > 0 {
@@ -238,7 +241,7 @@ func New(o Options) (*Handler, error) {
 	if o.Guard != nil {
 		o.Guard.Watch(h.nodemapsChanged)
 	}
-	if err := h.dropSequences(); err != nil {
+	if err := errors.Join(h.dropSequences(), h.suspects.start()); err != nil {
 		return nil, errors.Join(err, h.Close(context.Background()))
 	}
 	return h, nil
@@ -246,7 +249,7 @@ func New(o Options) (*Handler, error) {
 
 // start prepares what is on the device.
 func (h *Handler) start() (err error) {
-	if h.ledger, err = scrub.OpenLedger(h.dev, h.tables.Scrub, h.log.With("target", h.o.Name)); err != nil {
+	if err := h.openLedger(); err != nil {
 		return err
 	}
 	if err := h.ns.LoadUsage(); err != nil {
@@ -282,6 +285,7 @@ func (h *Handler) Close(ctx context.Context) error {
 	h.endLife()
 	h.ldlm.Close() // Ends what waits for locks.
 	h.changes.Wait()
+	h.suspects.done.Wait()
 	return h.target.Close(ctx)
 }
 
@@ -323,6 +327,13 @@ func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 
 // Serve implements target.Handler.
 func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
+	if err := h.serveOnce(e, x, c); err != nil {
+		return h.serveAfterSearch(e, x, c, err)
+	}
+	return nil
+}
+
+func (h *Handler) serveOnce(e *env.Env, x *target.Export, c *rpc.Call) error {
 	o := h.begin(e, x, c)
 	defer o.locks.release()
 	err := o.remember()

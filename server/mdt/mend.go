@@ -24,7 +24,9 @@ const RepairMax = 256
 type mending struct {
 	turn  *semaphore.Weighted // held while a request is at work
 	count *semaphore.Weighted // held while inodes are counted
-	r     *fsck.Repairer      // of whose turn it is
+	// search is held while the inodes are searched for lost entries.
+	search *semaphore.Weighted
+	r      *fsck.Repairer // of whose turn it is
 }
 
 // repair answers REPAIR: problems that a tool has found are judged again and mended, one after the other.

@@ -56,7 +56,7 @@ func (r *running) mendRunning() {
 	var last string
 	for range 12 {
 		problems := problemsOf(r.t, r.dev, r.tb, checkKey)
-		problems = slices.DeleteFunc(problems, func(p *Problem) bool { return !p.Settled })
+		problems = slices.DeleteFunc(problems, func(p *Problem) bool { return !p.Settled || p.Lost })
 		if len(problems) == 0 {
 			return
 		}
@@ -146,12 +146,12 @@ func TestEveryDamageIsMendedWhileClientsWork(t *testing.T) {
 			close(stop)
 			busy.Wait()
 			r.mendRunning() // What was not settled.
-			if got := r.kinds(); len(got) > 0 {
+			if got := r.kinds(); strings.Join(got, " ") != lostAfter(name) {
 				t.Errorf("after it: %v", got)
 			}
 			r.c.restart(false)
 			r.dev = r.c.kv
-			if got := r.kinds(); len(got) > 0 {
+			if got := r.kinds(); strings.Join(got, " ") != lostAfter(name) {
 				t.Errorf("after a restart: %v", got)
 			}
 		})

@@ -354,7 +354,7 @@ func (o *op) entryReply(n *record.Inode) *wirepb.EntryReply {
 	r.Attr, r.Parent, r.Data = &o.rep.attr, nil, nil
 	r.Layout, r.Symlink, r.Recovery = nil, nil, nil
 	r.Handle, r.Created, r.Locks = 0, false, nil
-	r.Capabilities, r.Ticket, r.Squashed = nil, 0, false
+	r.Capabilities, r.Ticket, r.Squashed, r.Damaged = nil, 0, false, false
 	switch n.Type() {
 	case attr.TypeFile:
 		if r.Layout = n.Layout; n.OnMDT() > 0 {

@@ -42,6 +42,9 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 		if err := o.throttle(true); err != nil {
 			return err
 		}
+		if err := o.h.suspects.beforeWrite(o, f); err != nil {
+			return err
+		}
 	}
 	n := &o.child
 	if err := o.lockOpen(f, flags); err != nil {

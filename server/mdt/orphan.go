@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/store"
 )
 
 // release counts an open less and puts the inode's end if it was the last and no name is left.
@@ -22,7 +24,7 @@ func (o *op) release(f fid.FID) error {
 		return nil
 	}
 	err := o.txn.Get(f, &o.other)
-	if errors.Is(err, status.Stale) {
+	if errors.Is(err, status.Stale) || mdd.IsDamaged(err) { // The next start removes a damaged orphan.
 		return nil
 	}
 	if err != nil || o.other.Nlink > 0 {
@@ -45,7 +47,7 @@ func (h *Handler) endReplay() error {
 		var batch []fid.FID
 		var bad error
 		seen := 0
-		err := h.dev.Scan(e, h.tables.Orphan, from, nil, func(key, _ []byte) bool {
+		err := store.ScanReadable(h.dev, e, store.Range{Table: h.tables.Orphan, From: from}, func(key, _ []byte) bool {
 			f, err := fid.FromKey(key)
 			if err != nil {
 				bad = fmt.Errorf("%w: orphan: %w", record.ErrFormat, err)
@@ -59,7 +61,7 @@ func (h *Handler) endReplay() error {
 				batch = append(batch, f)
 			}
 			return seen < orphanBatch
-		})
+		}, func(*store.Damage) bool { return true }) // A check finds the orphans whose records are lost.
 		if err = errors.Join(err, bad); err != nil {
 			return err
 		}
@@ -94,6 +96,9 @@ func (h *Handler) removeBatch(e *env.Env, batch []fid.FID) error {
 	o.beginTx()
 	for _, f := range batch {
 		err := o.txn.Get(f, &o.child)
+		if mdd.IsDamaged(err) {
+			err = cmp.Or(o.txn.Purge(f), error(status.Stale))
+		}
 		if err != nil && !mdd.IsGone(err) {
 			return err
 		}

@@ -53,9 +53,11 @@ func (o *op) readdir() error {
 	r := &o.rep.readdir
 	r.Count, r.Eof, r.Locks = 0, true, o.grants.list()
 	most := int(min(max(m.MaxBytes, readdirMin), readdirMax)) // A buffer may be larger.
-	p := page{o: o, plus: m.Plus, want: o.grants.wants(m.Want, true), stamp: n.Content, b: o.c.BulkBuffer(most)[:most]}
+	p := page{o: o, dir: f, plus: m.Plus, want: o.grants.wants(m.Want, true), stamp: n.Content, b: o.c.BulkBuffer(most)[:most]}
 	if n.Nlink > 0 {
-		r.Eof, err = p.fillPage(n, m.Cookie)
+		if r.Eof, err = p.fillPage(n, m.Cookie); r.Eof {
+			r.Eof, err = p.end()
+		}
 		if err != nil {
 			return err
 		}
@@ -80,6 +82,7 @@ func (s *export) mayList(who *attr.Cred, folder *record.Inode, searches bool) er
 // page is the part of a listing that one reply carries.
 type page struct {
 	o     *op
+	dir   fid.FID
 	plus  bool
 	b     []byte
 	used  int
@@ -118,6 +121,17 @@ func (p *page) fillPage(n *record.Inode, cookie uint64) (eof bool, err error) {
 		}
 	}
 	return true, nil
+}
+
+// end is called behind the last entry that can be read. If others are lost, the listing has no end: the request after this page fails.
+func (p *page) end() (eof bool, err error) {
+	err = p.o.txn.Complete(p.dir)
+	if p.count > 0 && mdd.IsDamaged(err) {
+		if _, again := errors.AsType[*mdd.Unsearched](err); !again {
+			return false, nil
+		}
+	}
+	return err == nil, err
 }
 
 // lockedMin is about what an entry with attributes and a lock takes: more of a batch are not locked than may fit.
@@ -228,7 +242,7 @@ func (p *page) addDots(n *record.Inode, cookie uint64) (bool, error) {
 }
 
 // add adds one entry, with the lock on its inode if it has one: its length as a uvarint, then a wirepb.Dirent. False if it
-// does not fit. With attributes asked for, an entry whose inode went meanwhile is left out.
+// does not fit. With attributes asked for, an entry whose inode went meanwhile is left out, and one whose inode cannot be read has none.
 func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 	o := p.o
 	m := &o.rep.dirent
@@ -237,17 +251,17 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 	m.Mode = uint32(d.Kind) << 12
 	m.Attr, m.Layout, m.Lock = nil, nil, nil
 	if p.plus {
-		err := o.txn.Get(d.Child, &o.child)
-		if errors.Is(err, status.Stale) {
+		switch err := o.txn.GetChild(p.dir, d, &o.child); {
+		case err == nil:
+			o.deps.readsInode(&o.child)
+			p.attach(m)
+			if m.Lock = g; g != nil && ldlm.Bits(g.Bits)&ldlm.Update != 0 && !o.grants.mayUpdate(&o.child) {
+				m.Lock = nil
+			}
+		case mdd.IsGone(err):
 			return true, nil
-		}
-		if err != nil {
+		case !mdd.IsDamaged(err):
 			return false, err
-		}
-		o.deps.readsInode(&o.child)
-		p.attach(m)
-		if m.Lock = g; g != nil && ldlm.Bits(g.Bits)&ldlm.Update != 0 && !o.grants.mayUpdate(&o.child) {
-			m.Lock = nil
 		}
 	}
 	size := m.SizeVT()
@@ -312,7 +326,7 @@ func (o *op) path() error {
 	if err != nil {
 		return err
 	}
-	if err := o.txn.Get(f, &o.child); err != nil {
+	if err := o.txn.GetNames(f, &o.child); err != nil {
 		return err
 	}
 	o.deps.reads(o.child.Own)

@@ -163,7 +163,7 @@ func (b *broken) mend() {
 		b.t.Fatal(err)
 	}
 	for range 8 {
-		problems := problemsOf(b.t, b.dev, b.tb, checkKey)
+		problems := slices.DeleteFunc(problemsOf(b.t, b.dev, b.tb, checkKey), func(p *Problem) bool { return p.Lost })
 		if len(problems) == 0 {
 			return
 		}
@@ -274,7 +274,7 @@ func damages() map[string]damage {
 		"an inode's sections":   {func(b *broken) { b.corrupt("file", record.InodeFixed, 0xee) }, "bad-record"},
 		"a root without record": {func(b *broken) {
 			b.publish(func(tx *store.Tx, _ *mdd.Txn) { tx.Delete(b.tb.Inode, fid.Root.AppendKey(nil)) })
-		}, "missing-root not-a-folder"},
+		}, "missing-root"},
 		"an entry's record": {func(b *broken) {
 			b.publish(func(tx *store.Tx, o *mdd.Txn) {
 				d, _, _ := o.Lookup(b.fids["dir"], []byte("file"))
@@ -298,6 +298,19 @@ func damages() map[string]damage {
 	}
 }
 
+// lostAfter is the kind of problem that no repair of a damage can end.
+func lostAfter(damage string) string {
+	switch damage {
+	case "a piece of data goes":
+		return "data-on-mdt"
+	case "a large xattr goes":
+		return "xattr"
+	case "an inode's record goes", "an entry of nothing", "an inode's first byte", "an inode's sections", "what an inode says of its data":
+		return "damaged-file"
+	}
+	return ""
+}
+
 func TestEveryDamageIsFoundAndMended(t *testing.T) {
 	for name, c := range damages() {
 		t.Run(name, func(t *testing.T) {
@@ -311,6 +324,9 @@ func TestEveryDamageIsFoundAndMended(t *testing.T) {
 			}
 			b.mend()
 			b.mend() // There is nothing left to do.
+			if got := strings.Join(b.kinds(), " "); got != lostAfter(name) {
+				t.Errorf("left: %q, want %q", got, lostAfter(name))
+			}
 		})
 	}
 }

@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -177,7 +178,7 @@ func (d *dependencies) same() error {
 // refused makes any failure of a replay a refusal, and counts it: what it rests on is not there.
 func (h *Handler) refused(err error) error {
 	k := status.Of(err)
-	if k == status.Stopping || h.dev.Err() != nil || h.life.Err() != nil {
+	if _, again := errors.AsType[*mdd.Unsearched](err); again || k == status.Stopping || h.dev.Err() != nil || h.life.Err() != nil {
 		return err
 	}
 	h.stats.vbrRefused.Inc()
@@ -253,7 +254,7 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 	}
 	n := &o.child
 	if err := o.txn.Get(f, n); err != nil {
-		if mdd.IsGone(err) {
+		if mdd.IsGone(err) || mdd.IsDamaged(err) { // The other files of the batch keep their outcomes.
 			return nil
 		}
 		return err

@@ -3,60 +3,113 @@ package mdt
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/mdd"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
-// doubtBatch bounds the inodes of one transaction of DoubtSizes.
-const doubtBatch = 1024
+// PrepareRestored prepares a device that was set back to an earlier state, of the time made, for its first start: FIDs that may have been
+// given since are passed over, clients and users of the changelog are forgotten, sizes are doubted, files that may be spliced are
+// listed, and objects that no file knows are kept until an administrator has decided. clients is the first table of package target.
+// Call it before New. It returns when all is on disk, and may be repeated after a crash.
+func PrepareRestored(ctx context.Context, dev store.Device, t Tables, clients store.Table, logs osp.Tables, made time.Time) error {
+	if err := listSuspects(ctx, dev, t, made); err != nil {
+		return fmt.Errorf("files that the restore may have spliced: %w", err)
+	}
+	if _, err := DoubtSizes(ctx, dev, t); err != nil {
+		return err
+	}
+	tx := dev.Begin(env.New())
+	if err := target.ForgetClients(dev, clients, clients+1, tx); err != nil {
+		return fmt.Errorf("clients of before the restore: %w", err)
+	}
+	if err := SkipSequences(dev, t, tx); err != nil {
+		return fmt.Errorf("sequences after the restore: %w", err)
+	}
+	if err := ForgetChangelogUsers(dev, t, tx); err != nil {
+		return fmt.Errorf("users of the changelog before the restore: %w", err)
+	}
+	osp.MarkRestored(tx, logs, made)
+	tx.Delete(t.Suspects, []byte(record.MarksKey))
+	n, err := target.Publish(dev, tx)
+	if err == nil {
+		err = dev.WaitCommitted(ctx, n)
+	}
+	if err != nil {
+		return fmt.Errorf("taking note of the restore: %w", err)
+	}
+	return nil
+}
+
+// rewriteInodes calls fn for every inode that can be read, with its record, and publishes what fn puts into tx in batches. fn must not wait.
+func rewriteInodes(ctx context.Context, dev store.Device, t Tables, fn func(tx *store.Tx, n *record.Inode, value []byte)) (err error) {
+	e := env.New()
+	var n record.Inode
+	for from := []byte{}; from != nil && err == nil; {
+		if err := dev.Throttle(ctx, true); err != nil {
+			return err
+		}
+		tx := dev.Begin(e)
+		from, err = mdd.ScanStep(dev, t.Inode, from, func(key, value []byte) bool {
+			if n.DecodeRecord(key, value) == nil {
+				fn(tx, &n, value)
+			}
+			return true
+		})
+		if err == nil && !tx.Empty() {
+			_, err = target.Publish(dev, tx)
+		}
+	}
+	return err
+}
+
+// listSuspects gives every file that may be spliced a record. One from an earlier restore stays: its first bytes are older still.
+func listSuspects(ctx context.Context, dev store.Device, t Tables, made time.Time) error {
+	e := env.New()
+	v, err := dev.Get(e, t.Suspects, []byte(record.MarksKey))
+	if err != nil && !errors.Is(err, store.ErrNotFound) && !mdd.IsDamaged(err) {
+		return err
+	}
+	marks := record.DecodeMarks(v)
+	return rewriteInodes(ctx, dev, t, func(tx *store.Tx, n *record.Inode, _ []byte) {
+		s, ok := record.NewSuspect(n, marks, made)
+		if !ok {
+			return
+		}
+		e.Reset()
+		key := n.FID.AppendKey(nil)
+		v, _ := dev.Get(e, t.Suspects, key) // One that cannot be read is replaced.
+		if earlier, err := record.DecodeSuspect(v); err != nil || earlier.DataVersion != s.DataVersion {
+			tx.Put(t.Suspects, key, s.Encode())
+		}
+	})
+}
 
 // DoubtSizes makes the OSTs say how long each file is, on a device that was restored from a backup: they have what was written since. Call it
 // before New. It publishes as it goes, and may be repeated. It returns when the device has taken everything, not when it is on disk.
 func DoubtSizes(ctx context.Context, dev store.Device, t Tables) (files int, err error) {
-	e := env.New()
-	for from := []byte(nil); ; {
-		if err := dev.Throttle(ctx, true); err != nil {
-			return files, err
+	var l layout.Layout
+	err = rewriteInodes(ctx, dev, t, func(tx *store.Tx, n *record.Inode, value []byte) {
+		if n.IsFile() && n.SizeValid && !n.AllOnMDT(&l) {
+			value = bytes.Clone(value)
+			record.ClearSizeValid(value)
+			tx.Put(t.Inode, n.FID.AppendKey(nil), value)
+			files++
 		}
-		e.Reset()
-		tx := dev.Begin(e)
-		seen := 0
-		var n record.Inode
-		var l layout.Layout
-		var bad error
-		err := dev.Scan(e, t.Inode, from, nil, func(k, v []byte) bool {
-			if bad = n.DecodeRecord(k, v); bad != nil {
-				return false
-			}
-			if n.IsFile() && n.SizeValid && !n.AllOnMDT(&l) {
-				v = e.Copy(v)
-				record.ClearSizeValid(v)
-				tx.Put(t.Inode, e.Copy(k), v)
-				files++
-			}
-			seen++
-			from = append(bytes.Clone(k), 0)
-			return seen < doubtBatch
-		})
-		if err == nil {
-			err = bad
-		}
-		if err == nil && !tx.Empty() {
-			_, err = target.Publish(dev, tx)
-		}
-		if err != nil {
-			return files, fmt.Errorf("mdt: sizes of before the restore: %w", err)
-		}
-		if seen < doubtBatch {
-			return files, nil
-		}
+	})
+	if err != nil {
+		return files, fmt.Errorf("mdt: sizes of before the restore: %w", err)
 	}
+	return files, nil
 }
 
 // ForgetChangelogUsers puts into tx that nobody is registered any more: what was done between a backup and now is in no record, so whoever

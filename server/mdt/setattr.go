@@ -28,6 +28,11 @@ func (o *op) setattr() error {
 	if err := o.prepare(m.Cancels, valid.Has(attr.ValidSize)); err != nil {
 		return err
 	}
+	if valid.Has(attr.ValidSize) {
+		if err := o.h.suspects.beforeWrite(o, f); err != nil {
+			return err
+		}
+	}
 	o.want, o.writing = o.grants.wants(m.Want, false), valid.Has(attr.ValidSize)
 	n := &o.child
 	bits := setattrBits(valid)

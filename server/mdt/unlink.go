@@ -38,7 +38,7 @@ func (o *op) victim(m *wirepb.UnlinkRequest, parent fid.FID) (record.Dirent, err
 	if err != nil {
 		return record.Dirent{}, err
 	}
-	if err := o.txn.Get(d.Child, &o.child); err != nil {
+	if err := o.txn.GetVictim(&o.folder, &d, &o.child); err != nil {
 		return record.Dirent{}, err
 	}
 	if err := record.MayDelete(&o.cred, &o.folder, &o.child, m.Rmdir); err != nil {

@@ -157,11 +157,11 @@ func (o *OSP) collect(t store.Table, setattr bool, limit int) error {
 	if o.index == layout.OSTIndex(^uint32(0)) {
 		to = nil
 	}
-	var bad error
-	err := o.set.o.Device.Scan(o.log.env, t, from, to, func(k, v []byte) bool {
-		var r entry
-		if r, bad = parseEntry(k, v); bad != nil {
-			return false
+	// A record that cannot be read is passed over. Its object stays as it is, until a check finds it.
+	return store.ScanReadable(o.set.o.Device, o.log.env, store.Range{Table: t, From: from, To: to}, func(k, v []byte) bool {
+		r, err := parseEntry(k, v)
+		if err != nil {
+			return true
 		}
 		if r.stamp > committed {
 			return true
@@ -179,8 +179,7 @@ func (o *OSP) collect(t store.Table, setattr bool, limit int) error {
 		}
 		o.log.batch = append(o.log.batch, r)
 		return true
-	})
-	return errors.Join(err, bad)
+	}, func(*store.Damage) bool { return true })
 }
 
 // note enters what the OST has answered for. An answer of an instance that is gone counts for nothing.

@@ -77,11 +77,11 @@ func (s *Set) dropLog(ctx context.Context, t store.Table, index layout.OSTIndex)
 	for {
 		e := env.New()
 		tx := s.o.Device.Begin(e)
-		err := s.o.Device.Scan(e, t, from, to, func(k, _ []byte) bool {
+		err := store.ScanReadable(s.o.Device, e, store.Range{Table: t, From: from, To: to}, func(k, _ []byte) bool {
 			from = bytes.Clone(k)
 			tx.Delete(t, from)
 			return len(tx.Steps) < destroyBatch
-		})
+		}, func(*store.Damage) bool { return true })
 		if err != nil || tx.Empty() {
 			return err
 		}

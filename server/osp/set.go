@@ -132,6 +132,15 @@ func New(o Options) *Set {
 	return s
 }
 
+// Verify returns an error if the records that tell which objects are in use cannot be read. No OST may be used then: it would be told to
+// destroy the objects of files.
+func (s *Set) Verify() error {
+	s.mu.Lock()
+	bad := s.keep.bad
+	s.mu.Unlock()
+	return errors.Join(bad, s.o.Device.Scan(env.New(), s.o.Tables.LastUsed, nil, nil, func(_, _ []byte) bool { return true }))
+}
+
 // wake leaves one token for a loop.
 func wake(c chan struct{}) {
 	select {

@@ -2,8 +2,10 @@ package osp
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
@@ -36,8 +38,49 @@ func (s *Set) objectVersion(ctx context.Context, st layout.Stripe) (uint64, erro
 	if o == nil {
 		return 0, status.Errorf(status.IO, "there is no OST with index %d", st.OST)
 	}
+	r, err := o.glimpse(ctx, st)
+	return r.DataVersion, err
+}
+
+func (o *OSP) glimpse(ctx context.Context, st layout.Stripe) (*wirepb.ObjectReply, error) {
 	r := &wirepb.ObjectReply{}
 	q := &wirepb.GlimpseRequest{Object: &wirepb.Object{Group: st.Object.Group, Id: st.Object.ID}, Version: true}
-	err := o.remote.Do(ctx, &rpc.Request{Op: wire.OpGlimpse, Body: q, Reply: r})
-	return r.DataVersion, err
+	return r, o.remote.Do(ctx, &rpc.Request{Op: wire.OpGlimpse, Body: q, Reply: r})
+}
+
+// ObjectState returns an object's data version and mtime, with what clients have written to it; both are zero if it does not exist. It
+// fails at once with kind NotConnected while the OST is down.
+func (s *Set) ObjectState(ctx context.Context, st layout.Stripe) (version uint64, mtime attr.Time, err error) {
+	o := s.find(st.OST)
+	if o == nil || !o.up.Load() {
+		return 0, mtime, status.Errorf(status.NotConnected, "%s is not connected", TargetName(s.o.FSName, st.OST))
+	}
+	r, err := o.glimpse(ctx, st)
+	if status.Of(err) == status.NotExist {
+		return 0, mtime, nil
+	}
+	return r.DataVersion, attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}, err
+}
+
+// Marks makes the OSTs commit, and returns for each one that has done so before ctx ends a number that is at least the data version of
+// all its objects so far, and below that of every later change.
+func (s *Set) Marks(ctx context.Context) map[layout.OSTIndex]uint64 {
+	all := s.list()
+	numbers := make([]uint64, len(all))
+	var asking sync.WaitGroup
+	for i, o := range all {
+		asking.Go(func() {
+			if o.up.Load() && o.remote.Do(ctx, &rpc.Request{Op: wire.OpObjectSync, Body: &wirepb.ObjectSyncRequest{All: true}}) == nil {
+				numbers[i] = max(uint64(o.remote.LastCommitted()), 1)
+			}
+		})
+	}
+	asking.Wait()
+	marks := map[layout.OSTIndex]uint64{}
+	for i, o := range all {
+		if numbers[i] != 0 {
+			marks[o.index] = numbers[i]
+		}
+	}
+	return marks
 }

@@ -53,6 +53,10 @@ func (i *Inspector) Serve(e *env.Env, x *Export, c *rpc.Call) error {
 		return err
 	}
 	c.Reply = r
+	if m.Damage {
+		i.damage(r)
+		return nil
+	}
 	if len(m.Ids) > 0 {
 		return i.objects(m, r)
 	}
@@ -62,7 +66,7 @@ func (i *Inspector) Serve(e *env.Env, x *Export, c *rpc.Call) error {
 	}
 	if m.Exact {
 		v, err := i.KV.Get(e, t, m.From)
-		if errors.Is(err, store.ErrNotFound) {
+		if errors.Is(err, store.ErrNotFound) || m.Readable && errors.Is(err, store.ErrDamaged) {
 			return nil
 		}
 		r.Keys, r.Values = append(r.Keys, m.From), append(r.Values, v)
@@ -74,7 +78,7 @@ func (i *Inspector) Serve(e *env.Env, x *Export, c *rpc.Call) error {
 func (i *Inspector) scan(e *env.Env, t store.Table, m *wirepb.InspectRequest, r *wirepb.InspectReply) error {
 	limit := min(int(min(m.Limit, inspectBytes)), inspectBytes)
 	size := 0
-	return i.KV.Scan(e, t, m.From, nil, func(k, v []byte) bool {
+	take := func(k, v []byte) bool {
 		if m.KeysOnly {
 			v = nil
 		}
@@ -85,7 +89,11 @@ func (i *Inspector) scan(e *env.Env, t store.Table, m *wirepb.InspectRequest, r 
 		}
 		r.Keys, r.Values = append(r.Keys, bytes.Clone(k)), append(r.Values, bytes.Clone(v))
 		return true
-	})
+	}
+	if m.Readable {
+		return scanReadable(i.KV, e, t, m.From, take)
+	}
+	return i.KV.Scan(e, t, m.From, nil, take)
 }
 
 func (i *Inspector) objects(m *wirepb.InspectRequest, r *wirepb.InspectReply) error {
@@ -104,10 +112,13 @@ type RemoteRecords struct {
 	Specs []store.Spec
 	// KeysOnly are the tables whose values nobody wants.
 	KeysOnly []store.Table
+	// Readable makes damaged records count as absent; Damaged lists them.
+	Readable bool
 }
 
 func (r *RemoteRecords) ask(ctx context.Context, m *wirepb.InspectRequest) (*wirepb.InspectReply, error) {
 	reply := &wirepb.InspectReply{}
+	m.Readable = r.Readable
 	err := r.Import.Do(ctx, &rpc.Request{Op: wire.OpInspect, Body: m, Reply: reply})
 	if err == nil && (len(reply.Keys) != len(reply.Values) || len(reply.There) != len(reply.Sizes) || len(reply.There) != len(reply.Blocks)) {
 		err = status.Errorf(status.Protocol, "an answer of %d keys with %d values", len(reply.Keys), len(reply.Values))

@@ -110,7 +110,10 @@ func (t *Target) restore() error {
 	var bad error
 	var last, point uint64
 	kept := false
-	err := t.o.Device.Scan(e, t.o.Clients, nil, nil, func(k, v []byte) bool {
+	if err := t.forgetDamagedClients(); err != nil {
+		return err
+	}
+	err := scanReadable(t.o.Device, e, t.o.Clients, nil, func(k, v []byte) bool {
 		switch {
 		case len(k) == len(instanceKey) && len(v) == 8:
 			last = binary.BigEndian.Uint64(v)
@@ -128,7 +131,7 @@ func (t *Target) restore() error {
 	if err = cmp.Or(err, bad); err != nil {
 		return err
 	}
-	err = t.o.Device.Scan(e, t.o.Slots, nil, nil, func(k, v []byte) bool {
+	err = scanReadable(t.o.Device, e, t.o.Slots, nil, func(k, v []byte) bool {
 		bad = t.restoreSlot(k, v)
 		return bad == nil
 	})

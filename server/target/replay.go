@@ -214,7 +214,7 @@ var pointKey = []byte("replay_point")
 // comes before all that a start publishes. clients is the table of clients.
 func KeepPoint(dev store.Device, clients store.Table) error {
 	found, kept := false, false
-	err := dev.Scan(env.New(), clients, nil, nil, func(k, v []byte) bool {
+	err := scanReadable(dev, env.New(), clients, nil, func(k, v []byte) bool {
 		kept = kept || string(k) == string(pointKey)
 		found = found || len(k) == 16 && len(v) >= clientHeader && uint32(v[1]) == rpc.KindClient
 		return !kept

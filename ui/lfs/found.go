@@ -74,6 +74,9 @@ func vanished(err error) bool {
 // learn sees to it that what a test or an action needs is known.
 func (e *found) learn(need needs, lazy bool) error {
 	need &^= e.have
+	if need&(needAttr|needNow|needLayout|needXattr) != 0 && !e.top && e.Nlink == 0 {
+		return unix.EIO // The MDT lists a damaged inode without attributes.
+	}
 	if need&needAttr != 0 && e.top {
 		if err := e.learnProject(); err != nil {
 			return err

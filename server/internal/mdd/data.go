@@ -35,7 +35,7 @@ func (t *Txn) piece(f fid.FID, d *record.Data, piece int) ([]byte, error) {
 	v, err := t.NS.KV.Get(t.Env, t.NS.Tables.Data, t.PieceKey(f, piece))
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		return nil, fmt.Errorf("%w: the bytes of %v from %d on are not there", record.ErrFormat, f, record.PieceStart(piece))
+		return nil, fmt.Errorf("%w: the bytes of %v from %d on are lost", store.ErrDamaged, f, record.PieceStart(piece))
 	case err != nil:
 		return nil, fmt.Errorf("mdt: reading data of %v: %w", f, err)
 	}

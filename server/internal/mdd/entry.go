@@ -29,10 +29,13 @@ func (t *Txn) EntryAt(dir fid.FID, cookie uint64) (d record.Dirent, err error) {
 	if errors.Is(err, store.ErrNotFound) {
 		return d, status.NotExist
 	}
-	if err == nil {
-		err = d.Decode(key, v)
+	if err != nil {
+		return d, err
 	}
-	return d, err
+	if err := d.Decode(key, v); err != nil {
+		return d, undecodable(key, err)
+	}
+	return d, nil
 }
 
 // Slot is where a new entry goes.
@@ -50,6 +53,9 @@ func (t *Txn) Lookup(dir fid.FID, name []byte) (record.Dirent, Slot, error) {
 	h := t.NS.Key.Hash(name)
 	d, err := t.EntryAt(dir, h.Cookie(0))
 	if err != nil {
+		if damage, ok := errors.AsType[*store.Damage](err); ok {
+			return t.lookupAround(dir, name, damage)
+		}
 		return record.Dirent{}, Slot{Cookie: h.Cookie(0)}, err
 	}
 	if bytes.Equal(d.Name, name) {
@@ -75,6 +81,9 @@ func (t *Txn) lookupInRun(dir fid.FID, name []byte, first *record.Dirent) (recor
 			free++
 		}
 	}
+	if err == nil && t.run.gaps {
+		err = t.Complete(dir)
+	}
 	if err != nil || len(entries) == record.Ordinals {
 		return record.Dirent{}, Slot{}, cmp.Or(err, error(status.NotExist))
 	}
@@ -90,28 +99,41 @@ type Batch struct {
 	entries []record.Dirent
 	names   []byte
 	err     error
+	// gaps says that damaged keys were passed over.
+	gaps bool
 }
 
 func (b *Batch) visit(key, value []byte) bool {
 	var d record.Dirent
-	if b.err = d.Decode(key, value); b.err != nil || len(d.Name) == 0 {
-		return b.err == nil
+	if err := d.Decode(key, value); err != nil {
+		b.err = undecodable(key, err)
+		return false
 	}
-	b.names = append(b.names, d.Name...) // What a scan shows is valid during the call only.
-	d.Name = b.names[len(b.names)-len(d.Name):]
-	b.entries = append(b.entries, d)
+	return b.add(&d)
+}
+
+// add takes an entry, and reports whether there is room for another.
+func (b *Batch) add(d *record.Dirent) bool {
+	if len(d.Name) > 0 {
+		b.names = append(b.names, d.Name...) // What a scan shows is valid during the call only.
+		d.Name = b.names[len(b.names)-len(d.Name):]
+		b.entries = append(b.entries, *d)
+	}
 	return len(b.entries) < BatchSize
 }
 
 // ReadDir returns the first entries of a directory whose cookies are in [from, to), in cookie order and in the memory of b. Fewer than
-// BatchSize are all that there are. With an error come the entries before it.
+// BatchSize are all that can be read: Complete tells whether others are lost. With an error come the entries before it.
 func (t *Txn) ReadDir(b *Batch, dir fid.FID, from, to uint64) ([]record.Dirent, error) {
 	if b.fn == nil {
 		b.fn, b.names = b.visit, make([]byte, 0, BatchSize*attr.NameMax)
 	}
-	b.entries, b.names, b.err = b.entries[:0], b.names[:0], nil
+	b.entries, b.names, b.err, b.gaps = b.entries[:0], b.names[:0], nil, false
 	err := t.NS.KV.Scan(t.Env, t.NS.Tables.Dirent, t.entryKey(dir, from), t.entryKey(dir, to), b.fn)
-	return b.entries, cmp.Or(err, b.err)
+	if err = cmp.Or(err, b.err); errors.Is(err, store.ErrDamaged) {
+		return t.readAround(b, dir, from, to)
+	}
+	return b.entries, err
 }
 
 // InsertEntry adds entry d in the slot that Lookup has found for its name; NoSpace if the name's run is full. It leaves the

@@ -18,15 +18,27 @@ func (t *Txn) key(f fid.FID) []byte { return f.AppendKey(t.Env.Alloc(fid.KeySize
 func (t *Txn) encode(n *record.Inode) []byte { return n.AppendTo(t.Env.Alloc(n.EncodedSize())[:0]) }
 
 // Get reads an inode into n. One that does not exist is status.Stale, which makes a client's kernel look its name up again once.
+// One that is damaged or lost satisfies IsDamaged. n has StateLost then if, and only if, it holds the placeholder of a repair.
 func (t *Txn) Get(f fid.FID, n *record.Inode) error {
 	v, err := t.NS.KV.Get(t.Env, t.NS.Tables.Inode, t.key(f))
-	if errors.Is(err, store.ErrNotFound) {
-		return status.Stale
+	switch {
+	case err == nil:
+		if err = n.Decode(f, v); err == nil && (n.State&record.StateLost == 0 || t.Repairing) {
+			return nil
+		}
+		if err == nil {
+			return fmt.Errorf("mdt: %v: %w", f, ErrLost)
+		}
+	case !errors.Is(err, store.ErrNotFound):
+		err = fmt.Errorf("mdt: reading inode %v: %w", f, err)
+	default:
+		if _, named := t.NS.Losses.name(f); !named || t.Repairing {
+			return status.Stale
+		}
+		err = fmt.Errorf("mdt: %v: %w", f, ErrLost)
 	}
-	if err != nil {
-		return fmt.Errorf("mdt: reading inode %v: %w", f, err)
-	}
-	return n.Decode(f, v)
+	n.State = 0
+	return err
 }
 
 // IsGone reports whether err is Get's for an inode that does not exist. Other errors of kind Stale are not.

@@ -71,11 +71,13 @@ func (t *Txn) DropLink(n *record.Inode, l record.Link, open bool) error {
 		n.Nlink = 0
 	}
 	switch {
+	case n.Unread:
+		return t.Purge(n.FID)
 	case n.Nlink > 0:
-		if err := n.DropParent(t.Env, l); err != nil {
-			return err
+		if n.DropParent(t.Env, l) != nil {
+			n.Links = nil // They do not decode. A check rebuilds them.
 		}
-	case open:
+	case open && n.State&record.StateLost == 0:
 		n.Links = nil
 		t.PutOrphan(n.FID)
 	default:
@@ -109,19 +111,17 @@ func (t *Txn) Destroy(n *record.Inode) error {
 	t.Tx.Delete(t.NS.Tables.Inode, t.key(n.FID))
 	for x, err := range n.Xattrs.All {
 		if err != nil {
-			return err
+			if err := t.purgeTable(t.NS.Tables.Xattr, n.FID); err != nil {
+				return err
+			}
 		}
 		if x.Large {
 			t.Tx.Delete(t.NS.Tables.Xattr, t.XattrKey(n.FID, x.Name))
 		}
 	}
 	t.deletePieces(n)
-	if !n.IsFile() || len(n.Layout) == 0 {
-		return nil
+	if n.IsFile() && len(n.Layout) > 0 && n.DecodeLayout(&t.tmpl) == nil { // A check finds the objects of a layout that does not decode.
+		t.NS.Objects.Destroy(t.Tx, t.Env, &t.tmpl)
 	}
-	if err := n.DecodeLayout(&t.tmpl); err != nil {
-		return err
-	}
-	t.NS.Objects.Destroy(t.Tx, t.Env, &t.tmpl)
 	return nil
 }

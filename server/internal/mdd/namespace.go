@@ -16,7 +16,7 @@ import (
 
 // Tables are the indices of the name space's tables among the device's.
 type Tables struct {
-	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub store.Table
+	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects store.Table
 }
 
 // Objects logs in a transaction what the OSTs have to be told once that is on disk.
@@ -44,6 +44,7 @@ type Namespace struct {
 	OverBound  func(a *quota.Account, count int64) error
 	Accounting Accounting
 	Mtimes     MtimeMarks
+	Losses     Losses
 
 	// HashRunsFull counts the names refused because their run was full, Orphans the orphan records.
 	HashRunsFull *stats.Counter
@@ -80,6 +81,8 @@ type Txn struct {
 	Env *env.Env
 	Tx  *store.Tx
 	Origin
+	// Repairing makes Get return the placeholder of a lost inode without an error, and disregard Losses.
+	Repairing bool
 	// Died are the inodes that the transaction ends, Removed the entries that it takes away.
 	Died    []fid.FID
 	Removed []EntryID

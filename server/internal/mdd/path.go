@@ -91,7 +91,11 @@ func (t *Txn) pathOf(c *attr.Cred, l record.Link, top fid.FID) ([]byte, error) {
 		if size += len(l.Name) + 1; size > pathsMax {
 			return nil, status.NameTooLong
 		}
-		if err := t.GetDir(c, l.Dir, &t.step); err != nil {
+		err := t.GetDir(c, l.Dir, &t.step)
+		if IsDamaged(err) && c.Root() {
+			err = t.GetNames(l.Dir, &t.step)
+		}
+		if err != nil {
 			return nil, err
 		}
 		if l.Dir == top {

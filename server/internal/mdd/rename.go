@@ -72,7 +72,7 @@ func (t *Txn) ReadRename(c *attr.Cred, r *Rename) error {
 	if r.Source, _, err = t.Lookup(r.From, r.FromName); err != nil {
 		return err
 	}
-	if err := t.Get(r.Source.Child, &r.Moved); err != nil {
+	if err := t.GetChild(r.From, &r.Source, &r.Moved); err != nil {
 		return err
 	}
 	r.Target, r.Free, err = t.Lookup(r.To, r.ToName)
@@ -91,8 +91,10 @@ func (t *Txn) ReadRename(c *attr.Cred, r *Rename) error {
 		return status.Invalid
 	case r.HasTarget && r.Target.Child == r.From:
 		return status.NotEmpty
+	case r.HasTarget && r.Exchange():
+		return t.GetChild(r.To, &r.Target, &r.Other)
 	case r.HasTarget:
-		return t.Get(r.Target.Child, &r.Other)
+		return t.GetVictim(r.ToDir(), &r.Target, &r.Other)
 	}
 	return nil
 }

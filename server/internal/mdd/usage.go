@@ -115,6 +115,7 @@ func (t *Txn) charge(a *quota.Accounts, u quota.Usage, counted bool) {
 
 // Published enters the transaction's charges in the book. It is for a caller that has published Tx itself.
 func (t *Txn) Published() {
+	t.NS.Losses.Forget(t.Died...)
 	for _, c := range t.charges {
 		if !c.counted {
 			t.NS.Accounting.add(c.accounts, c.usage)
@@ -166,35 +167,48 @@ func (t *Txn) ChargeUnchecked(n *record.Inode) {
 	}
 }
 
-// LoadUsage reads the table of usage into the book. A device of a version that kept none has its inodes counted.
+// LoadUsage reads the table of usage into the book. If the table is damaged, or is that of a version that kept none, the inodes are counted.
 func (ns *Namespace) LoadUsage() error {
 	e := env.New()
-	found := false
+	sums := map[quota.Owner]quota.Usage{}
 	var bad error
 	err := ns.KV.Scan(e, ns.Tables.Usage, nil, nil, func(k, v []byte) bool {
 		var owner quota.Owner
 		var n quota.Usage
 		if owner, n, bad = quota.ParseUsage(k, v); bad == nil {
-			ns.Usage.Of(owner).Add(n.Bytes, n.Inodes)
-			found = true
+			sums[owner] = n
 		}
 		return bad == nil
 	})
-	if err = errors.Join(err, bad); err != nil || found {
+	damaged := bad != nil || IsDamaged(err)
+	if err != nil && !damaged {
 		return err
 	}
-	sums, err := CountInodes(func(fn func(k, v []byte) bool) error { return ns.KV.Scan(e, ns.Tables.Inode, nil, nil, fn) })
-	if err != nil || len(sums) == 0 {
-		return err
+	empty := len(sums) == 0 && !damaged
+	if damaged || empty {
+		if sums, err = ns.countReadable(); err != nil {
+			return err
+		}
 	}
-	e.Reset()
 	tx := ns.KV.Begin(e)
 	for owner, n := range sums {
-		ns.Usage.Of(owner).Add(n.Bytes, n.Inodes)
-		tx.Delta(ns.Tables.Usage, owner.AppendKey(nil), n.Append(nil))
+		if ns.Usage.Of(owner).Add(n.Bytes, n.Inodes); empty {
+			tx.Delta(ns.Tables.Usage, owner.AppendKey(nil), n.Append(nil))
+		}
 	}
-	_, err = ns.Publish(tx)
+	if !tx.Empty() {
+		_, err = ns.Publish(tx)
+	}
 	return err
+}
+
+// countReadable is CountInodes of the inodes that can be read.
+func (ns *Namespace) countReadable() (map[quota.Owner]quota.Usage, error) {
+	var n record.Inode
+	return CountInodes(func(fn func(k, v []byte) bool) error {
+		return store.ScanReadable(ns.KV, env.New(), store.Range{Table: ns.Tables.Inode},
+			func(k, v []byte) bool { return n.DecodeRecord(k, v) != nil || fn(k, v) }, func(*store.Damage) bool { return true })
+	})
 }
 
 // CountInodes counts the inodes of each owner, and their bytes here, in the records of an inode table.

@@ -2,6 +2,7 @@ package mdd
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -70,9 +71,26 @@ func (t *Txn) GetXattr(n *record.Inode, k record.XattrClass, name []byte) ([]byt
 	if err != nil || !x.Large {
 		return x.Value, err
 	}
-	v, err := t.NS.KV.Get(t.Env, t.NS.Tables.Xattr, t.XattrKey(n.FID, name))
+	v, err := t.largeXattr(n.FID, name)
+	if err == nil || !IsDamaged(err) {
+		return v, err
+	}
+	switch failed := t.Get(n.FID, &t.step); {
+	case failed != nil:
+		return nil, failed
+	case t.step.Own != n.Own: // It may have been removed since the inode was read.
+		now := t.step
+		return t.GetXattr(&now, k, name)
+	}
+	t.NS.Losses.Note(Loss{FID: n.FID, Err: err})
+	return nil, err
+}
+
+// largeXattr reads a value that an inode has in the xattr table.
+func (t *Txn) largeXattr(f fid.FID, name []byte) ([]byte, error) {
+	v, err := t.NS.KV.Get(t.Env, t.NS.Tables.Xattr, t.XattrKey(f, name))
 	if errors.Is(err, store.ErrNotFound) {
-		return nil, status.NoData // Removed since the inode was read.
+		return nil, fmt.Errorf("%w: the value of attribute %q of %v is lost", store.ErrDamaged, name, f)
 	}
 	return v, err
 }

@@ -94,12 +94,17 @@ func Open(life context.Context, o Options) (*Log, error) {
 // findRecordsLocked finds the first and the last record. Indexes have no gap, so a galloping search is enough.
 func (l *Log) findRecordsLocked() error {
 	l.first = 0
-	err := l.o.Device.Scan(l.e, l.o.Records, nil, nil, func(k, _ []byte) bool {
+	err := store.ScanReadable(l.o.Device, l.e, store.Range{Table: l.o.Records}, func(k, _ []byte) bool {
 		l.first = binary.BigEndian.Uint64(k)
 		return false
-	})
+	}, func(*store.Damage) bool { return true })
 	if err != nil {
 		return err
+	}
+	if there, err := l.thereLocked(l.own.gone + 1); err != nil {
+		return err
+	} else if there {
+		l.first = l.own.gone + 1 // Its record may be damaged.
 	}
 	if l.first == 0 {
 		l.first = l.own.gone + 1
@@ -120,23 +125,29 @@ func (l *Log) findRecordsLocked() error {
 			step *= 2
 		}
 	}
-	oldest, err := l.recordLocked(l.first)
-	if err != nil {
-		return err
-	}
-	l.bytesGone.Store(changelog.Before(oldest))
 	newest, err := l.recordLocked(last)
 	if err != nil {
-		return err
+		return err // Without it nobody knows where the log ends.
 	}
 	l.series.Set(last, changelog.Before(newest)+uint64(len(newest)))
+	bytesGone := l.series.Bytes()
+	if oldest, err := l.recordLocked(l.first); err == nil {
+		bytesGone = changelog.Before(oldest)
+	} else if !errors.Is(err, store.ErrDamaged) {
+		return err
+	}
+	l.bytesGone.Store(bytesGone)
 	return nil
 }
 
+// thereLocked reports whether the log has, or had, a record. Damage that reaches the end of the table does not tell.
 func (l *Log) thereLocked(index uint64) (bool, error) {
 	_, err := l.recordLocked(index)
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
+	}
+	if d, ok := errors.AsType[*store.Damage](err); ok && d.To != nil {
+		return true, nil
 	}
 	return err == nil, err
 }
@@ -191,8 +202,8 @@ func (l *Log) Read(who string, first, last uint64) ([]byte, error) {
 		return page, nil
 	}
 	var bad error
+	seen := 0
 	err := l.o.Device.Snapshot(func(v store.View) error {
-		seen := 0
 		return v.Scan(l.o.Records, binary.BigEndian.AppendUint64(nil, next), func(k, b []byte) bool {
 			var r changelog.Record
 			if bad = r.Decode(b); bad != nil {
@@ -212,8 +223,11 @@ func (l *Log) Read(who string, first, last uint64) ([]byte, error) {
 			return fits && seen < scanMax
 		})
 	})
+	if seen > 0 && errors.Is(err, store.ErrDamaged) {
+		err = nil // The next page begins at the damage.
+	}
 	if err = errors.Join(err, bad); err != nil {
-		return nil, fmt.Errorf("mdt: reading the changelog: %w", err)
+		return nil, fmt.Errorf("mdt: reading the changelog from record %d: %w", next, err)
 	}
 	changelog.SetNext(page, next)
 	return page, nil

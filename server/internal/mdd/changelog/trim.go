@@ -82,6 +82,8 @@ func (l *Log) purgeSome() (more bool, err error) {
 	switch {
 	case err == nil:
 		bytes = changelog.Before(next)
+	case errors.Is(err, store.ErrDamaged):
+		bytes = l.bytesGone.Load()
 	case !errors.Is(err, store.ErrNotFound):
 		return false, err
 	}

@@ -1,10 +1,13 @@
 package fsck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"maps"
+	"slices"
 	"sort"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -65,8 +68,8 @@ type Checker struct {
 	uses  map[fid.Seq]*record.Use
 	// nextSeq is the next sequence that the target would hand out.
 	nextSeq fid.Seq
-	missing map[fid.FID]bool // missing directories whose entries exist
-	stray   fid.FID          // the last missing inode whose data was found
+	missing map[fid.FID]*Problem // missing directories whose entries exist
+	stray   fid.FID              // the last missing inode whose data was found
 	found   []*Problem
 	files   uint64
 	// charged is the table of usage before the first scan, owned the usage that the scan has counted.
@@ -76,7 +79,7 @@ type Checker struct {
 // NewChecker makes a checker.
 func NewChecker(o Options) *Checker {
 	c := &Checker{o: o, seed: maphash.MakeSeed(), large: map[uint32]*largeXattrs{}, full: map[uint32]map[uint64]struct{}{},
-		uses: map[fid.Seq]*record.Use{}, nextSeq: fid.SeqFirst, missing: map[fid.FID]bool{}, owned: map[quota.Owner]quota.Usage{}}
+		uses: map[fid.Seq]*record.Use{}, nextSeq: fid.SeqFirst, missing: map[fid.FID]*Problem{}, owned: map[quota.Owner]quota.Usage{}}
 	if len(o.Key) == 16 {
 		k := record.HashKeyOf(o.Key)
 		c.key = &k
@@ -99,10 +102,10 @@ func (c *Checker) Check(ctx context.Context) ([]*Problem, error) {
 // Count is the number of inodes and of regular files with objects.
 func (c *Checker) Count() (inodes, files uint64) { return uint64(c.nodes.n), c.files }
 
-// Known reports whether an inode was there, and whether its record could be read.
+// Known reports whether an inode was there, and whether its record could be read. The placeholder of a lost inode is not there.
 func (c *Checker) Known(f fid.FID) (there, good bool) {
 	i := c.find(f)
-	if i < 0 {
+	if i < 0 || c.nodes.at(i).flags&nodeLost != 0 {
 		return false, false
 	}
 	return true, c.nodes.at(i).flags&nodeBad == 0
@@ -148,6 +151,7 @@ const (
 	nodeBlurred             // a directory with entries that could not be read
 	nodeSafe                // leads to the root, or to what is reported
 	nodeWalked              // on the way that is being walked
+	nodeLost                // the placeholder of a lost inode
 )
 
 func (n *node) fid() fid.FID { return fid.FromIno(n.ino) }
@@ -221,6 +225,10 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 		c.nodes.add(x)
 		return
 	}
+	if n.State&record.StateLost != 0 {
+		x.flags = nodeLost
+		c.add(&Problem{Kind: ProblemDamagedFile, FID: f, Detail: mdd.ErrLost.Error(), Settled: true, Lost: true})
+	}
 	c.owned[mdd.OwnerOf(n)] = c.owned[mdd.OwnerOf(n)].Plus(mdd.UsageOf(n))
 	d := n.Data()
 	for piece := range d.Records {
@@ -289,6 +297,7 @@ func (c *Checker) xattrs(i int, section record.Xattrs) {
 // Finish goes over the inodes again and returns what is wrong. Nothing else may be called after it but Count.
 func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 	at := 0
+	listed := map[fid.FID]record.Data{} // of files whose pieces are others
 	err := c.o.Records.Scan(ctx, c.o.Tables.Inode, nil, func(k, v []byte) bool {
 		f, err := record.ParseInodeKey(k)
 		if err != nil {
@@ -306,6 +315,9 @@ func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 			return true
 		}
 		x.flags |= nodeStable
+		if x.pieces != 0 && c.n.Decode(f, v) == nil {
+			listed[f] = c.n.Data()
+		}
 		if c.o.Again != nil && uint32(x.kind) == attr.DirentType(attr.TypeFile) {
 			if n := &c.n; n.Decode(f, v) == nil && len(n.Layout) > 0 && c.tmpl.Decode(n.Layout) == nil {
 				c.o.Again(c.file(n))
@@ -316,6 +328,11 @@ func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mdt: check: inodes once more: %w", err)
 	}
+	for _, f := range slices.SortedFunc(maps.Keys(listed), func(a, b fid.FID) int { return cmp.Compare(a.Ino(), b.Ino()) }) {
+		if err := c.comparePieces(ctx, f, listed[f]); err != nil {
+			return nil, fmt.Errorf("mdt: check: data of %v: %w", f, err)
+		}
+	}
 	c.report()
 	c.circles()
 	if err := c.usage(ctx); err != nil {
@@ -324,11 +341,13 @@ func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 	return c.result(), nil
 }
 
-// result is the problems, without the entries that lead to a directory that is itself reported as missing.
+// result is the problems, without the entries that lead to a directory that is itself reported as missing: that gets the name.
 func (c *Checker) result() []*Problem {
 	kept := c.found[:0]
 	for _, p := range c.found {
-		if p.Kind != ProblemDangling || !c.missing[p.FID] {
+		if dir := c.missing[p.FID]; p.Kind == ProblemDangling && dir != nil {
+			dir.Dir, dir.Name = p.Dir, p.Name
+		} else {
 			kept = append(kept, p)
 		}
 	}

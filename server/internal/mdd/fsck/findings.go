@@ -1,10 +1,14 @@
 package fsck
 
 import (
+	"bytes"
+	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // report turns the counts that the scans have left in each node into problems.
@@ -27,7 +31,7 @@ func (c *Checker) report() {
 			c.reportNamed(i, x, report)
 		}
 		c.reportDir(x, report)
-		if x.pieces != 0 {
+		if x.pieces != 0 && x.flags&nodeStable == 0 { // comparePieces has the others.
 			report(ProblemData, 0, "the records of its data are not those that it lists")
 		}
 		if u, ok := c.uses[f.Seq]; ok && !u.Has(f.OID) {
@@ -39,12 +43,42 @@ func (c *Checker) report() {
 		if l := c.large[uint32(i)]; l != nil {
 			for name, found := range l.names {
 				if !found {
-					c.add(&Problem{Kind: ProblemXattr, FID: f, Name: name, Detail: fmt.Sprintf("the value of %q is not there", name),
-						Settled: x.flags&nodeStable != 0})
+					c.add(&Problem{Kind: ProblemXattr, FID: f, Name: name, Detail: fmt.Sprintf("the value of %q is lost", name),
+						Settled: x.flags&nodeStable != 0, Lost: true})
 				}
 			}
 		}
 	}
+}
+
+// comparePieces reports the records of a file's data that are too many, and those that are lost.
+func (c *Checker) comparePieces(ctx context.Context, f fid.FID, d record.Data) error {
+	var found record.Bitmap
+	stray, prefix := 0, f.AppendKey(nil)
+	err := c.o.Records.Scan(ctx, c.o.Tables.Data, prefix, func(k, _ []byte) bool {
+		switch owner, piece, err := record.ParsePieceKey(k); {
+		case err != nil || owner != f:
+		case d.Pieces.Has(piece) && piece <= record.PieceAt(d.Size):
+			found.Set(piece, piece+1, true)
+		default:
+			stray++
+		}
+		return bytes.HasPrefix(k, prefix)
+	})
+	if stray > 0 {
+		c.add(&Problem{Kind: ProblemData, FID: f, Detail: fmt.Sprintf("%d records of data that it does not list", stray), Settled: true})
+	}
+	first, lost := 0, 0
+	for piece := range d.Records {
+		if !found.Has(piece) {
+			first = cmp.Or(first, record.PieceStart(piece))
+			lost += min(record.PieceStart(piece+1), d.Size) - record.PieceStart(piece)
+		}
+	}
+	if lost > 0 {
+		c.add(&Problem{Kind: ProblemData, FID: f, Detail: fmt.Sprintf("%d bytes are lost, from offset %d on", lost, first), Settled: true, Lost: true})
+	}
+	return err
 }
 
 type reportFunc func(kind string, want uint64, format string, args ...any)

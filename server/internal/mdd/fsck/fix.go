@@ -2,6 +2,7 @@ package fsck
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -14,7 +15,7 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// fixRecord keeps what can be read of an inode, and removes any other record.
+// fixRecord removes a record, unless it is an inode that can be salvaged. The next round finds the names of an inode that is removed.
 func (r *Repairer) fixRecord(p *Problem) (string, error) {
 	v, err := r.t.NS.KV.Get(r.t.Env, p.Table, []byte(p.RecordKey))
 	if errors.Is(err, store.ErrNotFound) {
@@ -126,20 +127,13 @@ func (r *Repairer) dropEntries(f fid.FID) (string, error) {
 	return fmt.Sprintf("%d entries removed", n), err
 }
 
-// fixXattr removes a value that its inode does not list, or a name whose value is missing.
+// fixXattr removes a value that its inode does not list. A name whose value is lost stays.
 func (r *Repairer) fixXattr(p *Problem) (string, error) {
 	if p.RecordKey != "" {
 		r.t.Tx.Delete(p.Table, []byte(p.RecordKey))
 		return "value removed", nil
 	}
-	if err := r.t.Get(p.FID, &r.child); err != nil {
-		return "", err
-	}
-	if err := r.t.RemoveXattr(&r.child, record.ClassUser, []byte(p.Name)); err != nil {
-		return "", err
-	}
-	r.t.Put(&r.child)
-	return "name removed", nil
+	return "", errLost
 }
 
 func (r *Repairer) fixOrphan(p *Problem) (string, error) {
@@ -177,6 +171,11 @@ func (r *Repairer) fixInode(p *Problem) (string, error) {
 	done := ""
 	switch p.Kind {
 	case ProblemNlink:
+		if r.live == nil && !n.IsDir() && p.Right.Count > 0 && p.Right.Count < uint64(n.Nlink) {
+			if restored, err := r.restoreNames(n, r.lostNames(n)); restored > 0 || err != nil {
+				return fmt.Sprintf("%d names are restored", restored), err
+			}
+		}
 		n.Nlink, done = uint32(p.Right.Count), fmt.Sprintf("set to %d", p.Right.Count)
 		if r.live != nil && p.Right.Count == 0 && !r.live.IsOpen(n.FID) {
 			r.t.DeleteOrphan(n.FID)
@@ -203,7 +202,7 @@ func (r *Repairer) relink(n *record.Inode) {
 	}
 }
 
-// fixData removes the pieces that an inode does not list. Listed pieces that are missing become holes.
+// fixData removes the pieces that an inode does not list. Those that are lost stay listed, so that reading them fails.
 func (r *Repairer) fixData(f fid.FID) (string, error) {
 	n := &r.child
 	var d record.Data
@@ -212,32 +211,15 @@ func (r *Repairer) fixData(f fid.FID) (string, error) {
 	} else if !mdd.IsGone(err) {
 		return "", err
 	}
-	var found record.Bitmap
-	stray, lost := 0, 0
+	stray := 0
 	err := r.t.NS.KV.Scan(env.New(), r.t.NS.Tables.Data, r.t.PieceKey(f, 1), r.t.PieceKey(f, record.PiecesMax), func(k, _ []byte) bool {
-		if _, piece, err := record.ParsePieceKey(k); err == nil && d.Pieces.Has(piece) && piece <= record.PieceAt(d.Size) {
-			found.Set(piece, piece+1, true)
-		} else {
+		if _, piece, err := record.ParsePieceKey(k); err != nil || !d.Pieces.Has(piece) || piece > record.PieceAt(d.Size) {
 			r.t.Tx.Delete(r.t.NS.Tables.Data, bytes.Clone(k))
 			stray++
 		}
 		return true
 	})
-	if err != nil {
-		return "", err
-	}
-	for piece := range d.Records {
-		if !found.Has(piece) {
-			lost += min(record.PieceStart(piece+1), d.Size) - record.PieceStart(piece)
-		}
-	}
-	if found == d.Pieces {
-		return fmt.Sprintf("%d records removed", stray), stillWrong(stray > 0)
-	}
-	d.Pieces, d.Version = found, r.t.NextVersion(d.Version)
-	n.SetData(r.t.Env, &d)
-	r.t.Put(n)
-	return fmt.Sprintf("%d bytes are lost, and read as zeros", lost), nil
+	return fmt.Sprintf("%d records removed", stray), cmp.Or(err, stillWrong(stray > 0))
 }
 
 // fixUsage sets what an owner is charged.

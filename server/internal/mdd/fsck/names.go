@@ -78,7 +78,9 @@ func (w *entryWalk) entry(k, v []byte) bool {
 		w.first = d.Run
 	}
 	if len(d.Name) == 0 {
-		if ordinal != 0 {
+		if d.Cookie == record.CookieLost {
+			report(ProblemEntry, "the directory is marked as having lost entries")
+		} else if ordinal != 0 {
 			report(ProblemEntry, "an entry without a name")
 		}
 		return true
@@ -159,17 +161,17 @@ func (w *entryWalk) beginDir(f fid.FID) {
 // endDir closes the counts of a directory.
 func (w *entryWalk) endDir() {
 	c := w.c
-	if !w.begun || w.listed == 0 {
+	if !w.begun || w.listed == 0 || w.at < 0 && w.dir == fid.Root { // A missing root is a problem of its own, and keeps its entries.
 		return
 	}
 	if w.at < 0 {
 		kind := ProblemNoFolder
-		if !w.dir.IsFile() || w.dir == fid.Root {
+		if !w.dir.IsFile() {
 			kind = ProblemNotFolder
 		}
-		c.missing[w.dir] = true
-		c.add(&Problem{Kind: kind, FID: w.dir, Right: Figures{Count: w.listed, Subdirs: w.sub}, Settled: true,
-			Detail: fmt.Sprintf("%d entries of a folder that is not there", w.listed)})
+		c.missing[w.dir] = &Problem{Kind: kind, FID: w.dir, Right: Figures{Count: w.listed, Subdirs: w.sub}, Settled: true,
+			Detail: fmt.Sprintf("%d entries of a folder that is not there", w.listed)}
+		c.add(c.missing[w.dir])
 		return
 	}
 	x := c.nodes.at(w.at)

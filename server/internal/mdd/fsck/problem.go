@@ -9,10 +9,10 @@ import (
 
 // Kinds of problems of an MDT's records, each with what Repairer.Fix does. People and scripts read the texts, which never change.
 const (
-	// ProblemRecord: a record does not decode. What can be read of an inode is kept, everything else goes. One of a later
+	// ProblemRecord: a record does not decode. It goes, unless it is an inode with only its parent links damaged. One of a later
 	// version is left alone.
 	ProblemRecord = "bad-record"
-	// ProblemDangling: an entry leads to an inode that is not there. It goes.
+	// ProblemDangling: an entry leads to an inode that is not there. A directory is made anew, anything else gets a placeholder.
 	ProblemDangling = "dangling-entry"
 	// ProblemEntry: an entry has a name that cannot be, leads to the root, or comes twice. It goes.
 	ProblemEntry = "bad-entry"
@@ -24,7 +24,7 @@ const (
 	ProblemNoFolder = "missing-folder"
 	// ProblemNotFolder: entries of what is no directory, or of a removed one. They go.
 	ProblemNotFolder = "not-a-folder"
-	// ProblemLost: an inode has no name. It goes into lost+found.
+	// ProblemLost: an inode has no name. It gets those in its parent links back, or else goes into lost+found.
 	ProblemLost = "lost-inode"
 	// ProblemCircle: directories are inside each other. One of them goes into lost+found.
 	ProblemCircle = "folder-circle"
@@ -40,15 +40,17 @@ const (
 	ProblemStamp = "content-stamp"
 	// ProblemOrphan: an unlinked inode has no orphan record, or a record of what has a name or is not there. It is put, or goes.
 	ProblemOrphan = "orphan-record"
-	// ProblemXattr: a value in the xattr table and the inode's own list do not agree. What is on one side only goes.
+	// ProblemXattr: a value in the xattr table and the inode's own list do not agree. A value too many goes, a missing one is lost.
 	ProblemXattr = "xattr"
 	// ProblemData: the records of a file's bytes on the MDT are not those that its inode lists. What is too many goes, what is missing
-	// becomes zeros.
+	// is lost.
 	ProblemData = "data-on-mdt"
 	// ProblemSequence: an inode's FID is not counted as used. It is.
 	ProblemSequence = "sequence"
 	// ProblemRoot: there is no root directory. It is made.
 	ProblemRoot = "missing-root"
+	// ProblemDamagedFile: an inode is the placeholder of one that is lost.
+	ProblemDamagedFile = "damaged-file"
 	// ProblemUsage: what an owner is charged is not the number of its inodes, and their space on the MDT. It is set.
 	ProblemUsage = "usage"
 )
@@ -79,6 +81,8 @@ type Problem struct {
 	Detail    string
 	// Settled is false if the records may have changed while they were checked.
 	Settled bool
+	// Lost says that no repair can help: the file gives EIO until it is overwritten or removed.
+	Lost bool
 	// Object is an OST's object and Found what the OST says of it, for problems between the two targets.
 	Object layout.Stripe
 	Found  File
@@ -97,13 +101,13 @@ func (p *Problem) Structural() bool {
 	case ProblemNlink, ProblemEntries, ProblemLinks, ProblemStamp, ProblemUsage:
 		return false
 	}
-	return true
+	return !p.Lost
 }
 
 // byNames reports whether repairing the problem needs the inode's names.
 func (p *Problem) byNames() bool {
 	switch p.Kind {
-	case ProblemLinks, ProblemNames, ProblemNoFolder, ProblemCircle, ProblemRecord:
+	case ProblemLinks, ProblemNames, ProblemNoFolder, ProblemCircle, ProblemRecord, ProblemDangling:
 		return true
 	}
 	return false

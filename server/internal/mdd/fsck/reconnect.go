@@ -191,7 +191,7 @@ func (r *Repairer) makeDir(p *Problem) (string, error) {
 	}
 	r.t.ChargeUnchecked(&n)
 	r.t.PutNew(&n)
-	return "made anew, for root alone", nil
+	return "made anew for root: its owner, mode and other attributes are lost", nil
 }
 
 // Unsize clears a file's size_valid, so that clients ask the objects for its size from then on.

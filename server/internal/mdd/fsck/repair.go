@@ -65,6 +65,7 @@ type Repairer struct {
 
 // NewRepairer returns a Repairer that works in t. records are the tables of t's name space, for long scans. live is nil if the target does not run.
 func NewRepairer(t *mdd.Txn, records Records, clock func() time.Time, live Target) *Repairer {
+	t.Repairing = true
 	return &Repairer{t: t, records: records, clock: clock, live: live}
 }
 
@@ -99,6 +100,9 @@ const lostFound = "lost+found"
 
 // ErrNotRepaired says that a problem is left as it is; the error's text says why.
 var ErrNotRepaired = errors.New("not repaired")
+
+// errLost is the result for a problem that is Lost.
+var errLost = fmt.Errorf("%w: it gives EIO until it is overwritten or removed", ErrNotRepaired)
 
 // named is what a scan of all entries has found of an inode.
 type named struct {
@@ -151,6 +155,9 @@ func (r *Repairer) linksOf(f fid.FID) []record.Link {
 // device's.
 // Precondition: Prepare had the problem.
 func (r *Repairer) Fix(ctx context.Context, p *Problem) (done string, err error) {
+	if p.Lost {
+		return "", errLost
+	}
 	counted := false
 	if r.live != nil {
 		done, counted, err = r.fixCounted(ctx, p)
@@ -171,8 +178,10 @@ func (r *Repairer) fixRecords(ctx context.Context, p *Problem) (done string, err
 				return "", err
 			}
 		}
-		if err := r.makeLost(ctx); err != nil {
-			return "", err
+		if p.Kind == ProblemCircle || r.t.Get(p.FID, &r.child) == nil && len(r.lostNames(&r.child)) == 0 {
+			if err := r.makeLost(ctx); err != nil {
+				return "", err
+			}
 		}
 	}
 	err = r.transaction(ctx, func() { r.lock(p) }, func() (err error) {
@@ -191,7 +200,9 @@ func (r *Repairer) fix(p *Problem) (string, error) {
 	switch p.Kind {
 	case ProblemRecord:
 		return r.fixRecord(p)
-	case ProblemDangling, ProblemEntry:
+	case ProblemDangling:
+		return r.replaceInode(p)
+	case ProblemEntry:
 		return "entry removed", r.dropEntry(p)
 	case ProblemPlace:
 		return "entry moved", r.moveEntry(p)
@@ -202,7 +213,7 @@ func (r *Repairer) fix(p *Problem) (string, error) {
 	case ProblemNotFolder:
 		return r.dropEntries(p.FID)
 	case ProblemLost:
-		return r.reconnect(p.FID)
+		return r.rename(p.FID)
 	case ProblemCircle:
 		return r.cut(p.FID)
 	case ProblemNames:

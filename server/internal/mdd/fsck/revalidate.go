@@ -56,6 +56,11 @@ func (r *Repairer) lock(p *Problem) {
 		for _, l := range r.linksOf(p.FID) {
 			r.live.WantDir(l.Dir)
 		}
+		if p.Kind == ProblemLost && r.t.Get(p.FID, &r.step) == nil {
+			for l := range r.step.Links.All {
+				r.live.WantDir(l.Dir)
+			}
+		}
 		if !r.lost.IsZero() {
 			r.live.WantDir(r.lost)
 		}
@@ -126,7 +131,7 @@ func (r *Repairer) revalidateEntry(p *Problem) error {
 	switch p.Kind {
 	case ProblemEntry:
 		twin, _, err := r.t.Lookup(p.Dir, d.Name)
-		return stillWrong(!validName(d.Name) || d.Child == fid.Root || err == nil && twin.Cookie != d.Cookie)
+		return stillWrong(d.Cookie == record.CookieLost || !validName(d.Name) || d.Child == fid.Root || err == nil && twin.Cookie != d.Cookie)
 	case ProblemPlace:
 		if uint64(r.t.NS.Key.Hash(d.Name)) != d.Cookie/record.Ordinals {
 			return nil

@@ -21,6 +21,8 @@ const (
 	Ordinals    = 1 << OrdinalBits
 	hashBits    = 56
 	CookieLimit = uint64(1) << (hashBits + OrdinalBits)
+	// CookieLost is that of an entry without a name, which marks a directory that has lost entries.
+	CookieLost = CookieLimit + 1
 )
 
 // NameHash is the 56-bit keyed hash of a name, never 0, so that every cookie is above the kept ones.

@@ -51,6 +51,8 @@ const (
 	StateWritten
 	// StateChowned: has had another user, group or project, which a client that has it open may still name to OSTs.
 	StateChowned
+	// StateLost: a placeholder that a repair has made for an inode that is lost. It has a type and names, and gives EIO until it is removed.
+	StateLost
 	recFlagsEnd
 )
 
@@ -72,7 +74,7 @@ const (
 // An inode record, numbers big-endian, uvarint where marked v:
 //
 //	  0  1  version (1)
-//	  1  1  flags: 1 size_valid, 2 never linkable, 4 mtime was set, 8 never had a name, 16 written, 32 had another owner
+//	  1  1  flags: 1 size_valid, 2 never linkable, 4 mtime was set, 8 never had a name, 16 written, 32 had another owner, 64 lost
 //	  2  2  mode
 //	  4  4  uid
 //	  8  4  gid
@@ -98,6 +100,8 @@ type Inode struct {
 	attr.Attr
 	// State holds the State bits, but for StateSizeValid, which is Attr.SizeValid.
 	State uint8
+	// Unread marks a stand-in for an inode whose record cannot be read. It is never stored.
+	Unread bool
 	// Entries counts a directory's entries.
 	Entries uint64
 	// Own stamps the last change of the inode itself, Content that of a directory's entries.
@@ -354,40 +358,18 @@ func ParseInodeKey(k []byte) (fid.FID, error) {
 	return f, nil
 }
 
-// Salvage reads a damaged inode record as far as it can, and reports whether it is usable. Unreadable sections are dropped; the next check
-// finds and rebuilds missing parent links.
+// Salvage reads an inode record that fails Verify, and reports whether it is usable: only if the damage is in the parent links, which the
+// next check rebuilds. Without any other section a file would have zeros for bytes, or more permissions than it had.
 func Salvage(f fid.FID, v []byte, n *Inode) bool {
-	if len(v) < InodeFixed || v[0] != InodeVersion {
+	if n.Decode(f, bytes.Clone(v)) != nil {
 		return false
-	}
-	fixed := bytes.Clone(v[:InodeFixed])
-	fixed[1] &= recFlagsEnd - 1
-	if n.Decode(f, fixed) != nil {
-		return false
-	}
-	switch n.Type() {
-	case attr.TypeFile, attr.TypeDir, attr.TypeLink, attr.TypeChar, attr.TypeBlock, attr.TypeFifo, attr.TypeSocket:
-	default:
-		return false
-	}
-	rest := bytes.Clone(v[InodeFixed:])
-	_ = n.decodeSections(rest) // Those before the damage are in place.
-	var l layout.Layout
-	if l.Decode(n.Layout) != nil {
-		n.Layout = nil
-	}
-	if l.Decode(n.DefaultLayout) != nil {
-		n.DefaultLayout = nil
-	}
-	if _, err := n.Xattrs.tally(); err != nil {
-		n.Xattrs = nil
 	}
 	unread := n.Links
 	for _, next, err := unread.next(); err == nil; _, next, err = unread.next() {
 		unread = next
 	}
 	n.Links = n.Links[:len(n.Links)-len(unread)]
-	return true
+	return n.Verify(new(layout.Layout)) == nil
 }
 
 // OrphanVersion is the one byte of an orphan's record, whose key is the FID. Every inode without a name has one, and no other inode.

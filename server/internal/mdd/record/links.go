@@ -71,6 +71,16 @@ func (n *Inode) Parent() (Link, bool) {
 	return l, err == nil
 }
 
+// HasParent reports whether l is one of the parent links.
+func (n *Inode) HasParent(l Link) bool {
+	for got, err := range n.Links.All {
+		if err == nil && got.Dir == l.Dir && bytes.Equal(got.Name, l.Name) {
+			return true
+		}
+	}
+	return false
+}
+
 // AddParent adds a parent link if the section has room for it. The new section lies in e's memory.
 func (n *Inode) AddParent(e *env.Env, l Link) {
 	if need := len(n.Links) + 12 + binary.MaxVarintLen16 + len(l.Name); need <= LinksMax {

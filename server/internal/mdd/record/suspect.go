@@ -1,0 +1,127 @@
+package record
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+)
+
+// Suspect is a file that had both bytes on the MDT and objects when the MDT was set back to an earlier state. It is spliced if one of
+// the objects has changed since that state. Its record in the table suspects has the FID as its key; big-endian:
+//
+//	 0  1  version (1)
+//	 1  1  1 if it is known to be spliced, 0 if its OSTs have yet to be asked
+//	 2  8  version of its bytes on the MDT
+//	10 12  mtime
+//	22 12  doubtful after
+//	34     for each object: OST index (4), group (4), id (8), mark (8)
+type Suspect struct {
+	Spliced bool
+	// DataVersion is that of the bytes on the MDT. The record says nothing of a file that has another one.
+	DataVersion uint64
+	// Mtime is the file's. An object without a mark counts as changed if it has another one, which is later than DoubtfulAfter.
+	Mtime, DoubtfulAfter attr.Time
+	Objects              []MarkedObject
+}
+
+// SplicedText tells people what is wrong with a spliced file.
+const SplicedText = "its first bytes are from before the MDT was set back, and its objects were changed since"
+
+// MarkedObject is an object, and the mark of its OST: see Marks. 0 is none.
+type MarkedObject struct {
+	layout.Stripe
+	Mark uint64
+}
+
+const (
+	suspectVersion = 1
+	suspectFixed   = 34
+	markedSize     = 24
+	// clockSkew is how far a writer's clock may be behind without hiding a change from a suspect that has no marks.
+	clockSkew = 5 * time.Minute
+)
+
+// NewSuspect returns the suspect that n is in a state of the time made, which may be zero; false if n cannot be spliced.
+func NewSuspect(n *Inode, marks Marks, made time.Time) (s Suspect, ok bool) {
+	var l layout.Layout
+	if !n.IsFile() || n.Nlink == 0 || n.OnMDT() == 0 || l.Decode(n.Layout) != nil {
+		return s, false
+	}
+	s = Suspect{DataVersion: n.Data().Version, Mtime: n.Mtime, DoubtfulAfter: n.Ctime}
+	if t := attr.TimeOf(made.Add(-clockSkew)); !made.IsZero() && t.Compare(n.Ctime) < 0 {
+		s.DoubtfulAfter = t
+	}
+	for i := range l.Components {
+		for _, st := range l.Components[i].Stripes {
+			s.Objects = append(s.Objects, MarkedObject{st, marks[st.OST]})
+		}
+	}
+	return s, len(s.Objects) > 0
+}
+
+// Changed reports whether object o, which has this data version and mtime on its OST now, may have changed since the MDT's state.
+func (s *Suspect) Changed(o MarkedObject, version uint64, mtime attr.Time) bool {
+	if o.Mark != 0 {
+		return version > o.Mark
+	}
+	return mtime != s.Mtime && mtime.Compare(s.DoubtfulAfter) > 0
+}
+
+// Encode returns the value of the suspect's record.
+func (s *Suspect) Encode() []byte {
+	be := binary.BigEndian
+	b := make([]byte, suspectFixed, suspectFixed+markedSize*len(s.Objects))
+	if b[0] = suspectVersion; s.Spliced {
+		b[1] = 1
+	}
+	be.PutUint64(b[2:], s.DataVersion)
+	PutTime(b[10:], s.Mtime)
+	PutTime(b[22:], s.DoubtfulAfter)
+	for _, o := range s.Objects {
+		b = be.AppendUint32(be.AppendUint32(b, uint32(o.OST)), o.Object.Group)
+		b = be.AppendUint64(be.AppendUint64(b, o.Object.ID), o.Mark)
+	}
+	return b
+}
+
+// DecodeSuspect reads what Encode wrote. The error wraps ErrFormat.
+func DecodeSuspect(v []byte) (s Suspect, err error) {
+	if len(v) < suspectFixed || v[0] != suspectVersion || v[1] > 1 || (len(v)-suspectFixed)%markedSize != 0 {
+		return s, fmt.Errorf("%w: a suspect of %d bytes", ErrFormat, len(v))
+	}
+	be := binary.BigEndian
+	s = Suspect{Spliced: v[1] == 1, DataVersion: be.Uint64(v[2:]), Mtime: GetTime(v[10:]), DoubtfulAfter: GetTime(v[22:])}
+	for v = v[suspectFixed:]; len(v) > 0; v = v[markedSize:] {
+		st := layout.Stripe{OST: layout.OSTIndex(be.Uint32(v)), Object: fid.ObjectID{Group: be.Uint32(v[4:]), ID: be.Uint64(v[8:])}}
+		s.Objects = append(s.Objects, MarkedObject{st, be.Uint64(v[16:])})
+	}
+	return s, nil
+}
+
+// MarksKey is the key of the Marks in the table suspects. The record is there only while a backup is made, so that the backup has it.
+const MarksKey = "marks"
+
+// Marks has, for each OST that was up when a backup began, the number of its newest change then. The record is a row of OST
+// index (4) and number (8), big-endian.
+type Marks map[layout.OSTIndex]uint64
+
+// Encode returns the value of the record.
+func (m Marks) Encode() (b []byte) {
+	for ost, n := range m {
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(b, uint32(ost)), n)
+	}
+	return b
+}
+
+// DecodeMarks reads what Encode wrote. A record that does not decode has no marks.
+func DecodeMarks(v []byte) Marks {
+	m := Marks{}
+	for ; len(v) > 0 && len(v)%12 == 0; v = v[12:] {
+		m[layout.OSTIndex(binary.BigEndian.Uint32(v))] = binary.BigEndian.Uint64(v[4:])
+	}
+	return m
+}

@@ -1,0 +1,290 @@
+package mdt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/target"
+	"github.com/strakefs/strake/store"
+	"golang.org/x/sync/errgroup"
+)
+
+// objectStates is a Pool that can tell when objects were changed; osp.Set is one.
+type objectStates interface {
+	ObjectState(ctx context.Context, st layout.Stripe) (version uint64, mtime attr.Time, err error)
+	Marks(ctx context.Context) map[layout.OSTIndex]uint64
+}
+
+// suspects asks the OSTs which of the files that a restore has left in doubt are spliced: see record.Suspect. The record of a
+// spliced file stays until the file's first bytes change or an administrator accepts it; that of any other file is removed.
+type suspects struct {
+	h *Handler
+	// osts is nil if the pool cannot tell.
+	osts objectStates
+	// undecided says that some suspects may still need an answer of their OSTs.
+	undecided atomic.Bool
+	done      sync.WaitGroup
+	marking   atomic.Bool // a backup has its marks in the table
+
+	mu sync.Mutex // held from reading a suspect's record to publishing its change
+}
+
+const (
+	// suspectsAtOnce bounds the files whose OSTs are asked side by side, and askTime the wait for one answer.
+	suspectsAtOnce = 16
+	askTime        = 10 * time.Second
+	// While an OST is away, the suspects are read again after a pause that doubles from pauseLeast to pauseMost.
+	pauseLeast = 50 * time.Millisecond
+	pauseMost  = 5 * time.Second
+)
+
+// start begins to decide the suspects in the background, if there are any.
+func (s *suspects) start() error {
+	found := false
+	_, err := mdd.ScanStep(s.h.dev, s.h.tables.Suspects, nil, func(_, _ []byte) bool { found = true; return false })
+	if s.osts, _ = s.h.o.Objects.(objectStates); err != nil || !found || s.osts == nil {
+		return err
+	}
+	s.undecided.Store(true)
+	s.done.Go(s.run)
+	return s.publish([]byte(record.MarksKey), nil) // A crash during a backup leaves it.
+}
+
+func (s *suspects) run() {
+	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
+		began := time.Now()
+		left, err := s.survey()
+		if err != nil && s.h.life.Err() == nil && s.h.dev.Err() == nil {
+			s.h.log.Error("looking for files that the restore has spliced", "target", s.h.o.Name, "err", err)
+		}
+		if err == nil && !left {
+			s.undecided.Store(false)
+			return
+		}
+		select {
+		case <-time.After(max(pause, min(4*time.Since(began), time.Minute))):
+		case <-s.h.life.Done():
+			return
+		}
+	}
+}
+
+// each calls fn for every suspect, outside of any scan, until it fails.
+func (s *suspects) each(ctx context.Context, fn func(fid.FID, *record.Suspect) error) (err error) {
+	for from := []byte{}; from != nil && err == nil; {
+		var files []fid.FID
+		var records []record.Suspect
+		from, err = mdd.ScanStep(s.h.dev, s.h.tables.Suspects, from, func(key, value []byte) bool {
+			f, badKey := record.ParseInodeKey(key)
+			if r, bad := record.DecodeSuspect(value); badKey == nil && bad == nil {
+				files, records = append(files, f), append(records, r)
+			}
+			return true
+		})
+		for i := 0; err == nil && i < len(files); i++ {
+			err = errors.Join(ctx.Err(), fn(files[i], &records[i]))
+		}
+	}
+	return err
+}
+
+// survey tries to decide every suspect once, and reports whether some are left.
+func (s *suspects) survey() (bool, error) {
+	var left atomic.Bool
+	var away sync.Map
+	var g errgroup.Group
+	g.SetLimit(suspectsAtOnce)
+	err := s.each(s.h.life, func(f fid.FID, r *record.Suspect) error {
+		g.Go(func() error {
+			decided, err := s.decide(s.h.life, f, r, &away)
+			if !decided {
+				left.Store(true)
+			}
+			return err
+		})
+		return nil
+	})
+	err = errors.Join(err, g.Wait())
+	return left.Load(), err
+}
+
+// decide asks a suspect's OSTs, and records the verdict if they allow one. OSTs that do not answer are entered in away, and not asked again.
+func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, away *sync.Map) (decided bool, err error) {
+	current, err := s.current(f, r)
+	if err != nil {
+		return false, err
+	}
+	spliced, answered := current && r.Spliced, true
+	for i := 0; current && !spliced && i < len(r.Objects); i++ {
+		o := r.Objects[i]
+		if _, gone := away.Load(o.OST); gone {
+			answered = false
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, askTime)
+		version, mtime, err := s.osts.ObjectState(limited, o.Stripe)
+		cancel()
+		if err != nil && status.Of(err) != status.IO { // That is of one damaged object.
+			away.Store(o.OST, true)
+		}
+		spliced, answered = err == nil && r.Changed(o, version, mtime), answered && err == nil
+	}
+	if !spliced && !answered {
+		return false, nil
+	}
+	if err := s.h.dev.Throttle(ctx, true); err != nil {
+		return false, err
+	}
+	return true, s.settle(f, spliced)
+}
+
+// current reports whether a file still has the first bytes that made it a suspect.
+func (s *suspects) current(f fid.FID, r *record.Suspect) (bool, error) {
+	var n record.Inode
+	err := s.h.ns.NewTxn().Get(f, &n)
+	if mdd.IsGone(err) || mdd.IsDamaged(err) {
+		return false, nil
+	}
+	return err == nil && n.Nlink > 0 && n.Data().Version == r.DataVersion, err
+}
+
+// get reads the record of a suspect; nil without a readable one.
+func (s *suspects) get(f fid.FID) (*record.Suspect, error) {
+	v, err := s.h.dev.Get(env.New(), s.h.tables.Suspects, f.AppendKey(nil))
+	var r record.Suspect
+	if err == nil {
+		r, err = record.DecodeSuspect(v)
+	}
+	if errors.Is(err, store.ErrNotFound) || mdd.IsDamaged(err) {
+		return nil, nil
+	}
+	return &r, err
+}
+
+// settle records a verdict, unless the file has been cleared meanwhile: it may have been written since, which is no splice.
+func (s *suspects) settle(f fid.FID, spliced bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r, err := s.get(f)
+	key := scrub.Key{Kind: scrub.KindSpliced, File: f}
+	switch {
+	case err != nil || r == nil:
+		return err
+	case !spliced:
+		s.h.ledger.Forget(key)
+		return s.publish(f.AppendKey(nil), nil)
+	}
+	s.h.ledger.Report(scrub.Entry{Key: key, Detail: record.SplicedText})
+	if r.Spliced {
+		return nil
+	}
+	r.Spliced = true
+	return s.publish(f.AppendKey(nil), r.Encode())
+}
+
+// publish puts a record of the table, or deletes it if value is nil.
+func (s *suspects) publish(key, value []byte) error {
+	tx := s.h.dev.Begin(env.New())
+	if value == nil {
+		tx.Delete(s.h.tables.Suspects, key)
+	} else {
+		tx.Put(s.h.tables.Suspects, key, value)
+	}
+	_, err := target.Publish(s.h.dev, tx)
+	return err
+}
+
+// beforeWrite decides a suspect that an operation is about to let a client write, since its OSTs cannot tell those writes from earlier
+// ones. If they are away, it is decided later, and may then be taken for spliced. Precondition: no lock is held.
+func (s *suspects) beforeWrite(o *op, f fid.FID) error {
+	if !s.undecided.Load() || o.again.on {
+		return nil
+	}
+	r, err := s.get(f)
+	if err != nil || r == nil || r.Spliced {
+		return err
+	}
+	o.e.WillWait()
+	_, err = s.decide(o.ctx(), f, r, new(sync.Map))
+	return err
+}
+
+// recheck reports whether a file is still spliced, and removes its record if it is not.
+func (s *suspects) recheck(f fid.FID) (bool, error) {
+	r, err := s.get(f)
+	if err != nil || r == nil {
+		return false, err
+	}
+	current, err := s.current(f, r)
+	if err != nil || current {
+		return current, err
+	}
+	return false, s.settle(f, false)
+}
+
+// Spliced calls fn for each file whose first bytes are those of a backup while its objects were changed since, and returns the number of
+// files whose OSTs have yet to tell. It may wait for the disk.
+func (h *Handler) Spliced(ctx context.Context, fn func(fid.FID)) (undecided int, err error) {
+	err = h.suspects.each(ctx, func(f fid.FID, r *record.Suspect) error {
+		current, err := h.suspects.current(f, r)
+		if current && r.Spliced {
+			fn(f)
+		} else if current {
+			undecided++
+		}
+		return err
+	})
+	return undecided, err
+}
+
+// AcceptSpliced stops reporting the files that are known to be spliced, and returns when that is on disk.
+func (h *Handler) AcceptSpliced(ctx context.Context) error {
+	err := h.suspects.each(ctx, func(f fid.FID, r *record.Suspect) error {
+		if !r.Spliced {
+			return nil
+		}
+		if err := h.dev.Throttle(ctx, true); err != nil {
+			return err
+		}
+		return h.suspects.settle(f, false)
+	})
+	if err != nil {
+		return err
+	}
+	return h.dev.WaitCommitted(ctx, h.dev.Last())
+}
+
+// WithMarks runs backup while the device holds the OSTs' present numbers, by which a restore tells the objects that were changed since.
+// It makes the OSTs commit, and waits askTime for them at most.
+func (h *Handler) WithMarks(ctx context.Context, backup func() error) error {
+	s := &h.suspects
+	if s.osts == nil || s.marking.Swap(true) {
+		return backup()
+	}
+	defer s.marking.Store(false)
+	limited, cancel := context.WithTimeout(ctx, askTime)
+	marks := record.Marks(s.osts.Marks(limited))
+	cancel()
+	err := s.publish([]byte(record.MarksKey), marks.Encode())
+	if err == nil {
+		err = h.dev.WaitCommitted(ctx, h.dev.Last())
+	}
+	if err != nil {
+		err = fmt.Errorf("mdt: recording the OSTs' state for a backup: %w", err)
+	} else {
+		err = backup()
+	}
+	return errors.Join(err, s.publish([]byte(record.MarksKey), nil))
+}
