@@ -67,6 +67,8 @@ type Device interface {
 type Statfs struct {
 	Total, Free, Avail uint64
 	Inodes, FreeInodes uint64
+	// Reusable is the part of Free that other devices on the same disk count as used.
+	Reusable uint64
 }
 
 // View is the tables of a device at one moment. It is valid while the function runs that it was given to.

@@ -94,6 +94,9 @@ func (d *Device) commit(l *layer) error {
 	if err := d.fault("commit"); err != nil {
 		return err
 	}
+	if err := d.awaitCommitRoom(l); err != nil {
+		return err
+	}
 	// An idle read transaction would keep the pages that the last commit freed from being used by this one.
 	d.readers.renew()
 	d.writeMu.Lock()
@@ -127,11 +130,14 @@ func (d *Device) commit(l *layer) error {
 }
 
 // measure takes the database's size and the room left as they are now. Figures that cannot be had stay as they were.
+// It tops up the held part of the reserve. Precondition: writeMu is held.
 func (d *Device) measure() {
 	_ = d.db.Load().View(func(tx *bolt.Tx) error {
 		d.dbBytes.Store(tx.Size())
 		return nil
 	})
+	d.holdLocked(0)
+	d.holdFileLocked()
 	_, _ = d.space.refresh()
 }
 

@@ -56,10 +56,11 @@
 //
 // # Room
 //
-// A commit that finds no room stops the device, so nothing is published that a commit may not find room for. Throttle
-// weighs what the layers alive may take at most (a page for each key, but no more than the whole database and three times the
-// new bytes) against the disk's free space and the database's free pages. Near the end it lets one small txg after
-// another through; then only deletes and replays, from the reserve; an eighth of it, 32 MiB at most, is for commits alone.
+// Nothing is published that a commit may not find room for. Throttle weighs what the layers alive may take at most (a page for
+// each key, but no more than the whole database, and three times the new bytes) against the disk's free space and the database's
+// free pages. Near the end it lets one small txg after another through; then only deletes and replays, from the reserve; the
+// last of it is for commits alone. Others may fill the disk all the same, so part of the reserve is allocated, and a commit
+// waits for its room (reserve.go).
 //
 // # Reading
 //

@@ -15,6 +15,7 @@ type file struct {
 	fd      int
 	dirty   atomic.Bool // in objects.dirty; changes with it, under objects.mu
 	removed atomic.Bool
+	syncMu  sync.Mutex // see objects.sync
 
 	uses int           // guarded by fileCache.mu
 	idle *list.Element // in fileCache.idle while uses is 0; guarded by fileCache.mu

@@ -76,12 +76,18 @@ func (h *handle) Advise(drop bool, off, n int64) error {
 	if err := h.use(); err != nil {
 		return err
 	}
+	if off < 0 || n < 0 || off+n < 0 { // Below, any error counts as the disk's.
+		return h.wrap("advise", unix.EINVAL)
+	}
 	advice := unix.FADV_WILLNEED
 	if drop {
 		advice = unix.FADV_DONTNEED
 		const all = unix.SYNC_FILE_RANGE_WAIT_BEFORE | unix.SYNC_FILE_RANGE_WRITE | unix.SYNC_FILE_RANGE_WAIT_AFTER
-		if err := retry(func() error { return unix.SyncFileRange(h.f.fd, off, n, all) }); err != nil {
-			return h.wrap("write back", err)
+		err := h.o.sync(&h.f.syncMu, h.f.id, func() error {
+			return retry(func() error { return unix.SyncFileRange(h.f.fd, off, n, all) })
+		})
+		if err != nil {
+			return err
 		}
 	}
 	if err := retry(func() error { return unix.Fadvise(h.f.fd, off, n, advice) }); err != nil {
@@ -109,11 +115,17 @@ func (h *handle) write(b []byte, off int64, stream bool) error {
 		return err
 	}
 	const block = 4096 // One byte may take so much.
-	if !h.o.d.space.write(max(int64(len(b)), block)) && !h.allocated(off, int64(len(b))) {
+	if !h.o.d.space.write(max(int64(len(b)), block)) && !h.o.d.isReplaying() && !h.allocated(off, int64(len(b))) {
 		return h.wrap("write", unix.ENOSPC)
 	}
 	for n := 0; n < len(b); {
 		m, err := h.pwrite(b[n:], off+int64(n), stream)
+		if isFull(err) {
+			err = h.o.d.replayAgain(err, func() (err error) {
+				m, err = h.pwrite(b[n:], off+int64(n), stream)
+				return err
+			})
+		}
 		if err == unix.EINTR {
 			continue
 		}
@@ -161,7 +173,7 @@ func (h *handle) Fallocate(mode uint32, off, n int64) error {
 	}
 	switch mode {
 	case 0, store.FallocKeepSize, store.FallocZeroRange, store.FallocZeroRange | store.FallocKeepSize:
-		if n > 0 && !h.o.d.space.write(n) {
+		if n > 0 && !h.o.d.space.write(n) && !h.o.d.isReplaying() {
 			return h.wrap("fallocate", unix.ENOSPC)
 		}
 	case store.FallocPunchHole | store.FallocKeepSize:
@@ -180,7 +192,8 @@ func (h *handle) Fallocate(mode uint32, off, n int64) error {
 }
 
 func (h *handle) fallocate(mode uint32, off, n int64) error {
-	return retry(func() error { return unix.Fallocate(h.f.fd, mode, off, n) })
+	call := func() error { return retry(func() error { return unix.Fallocate(h.f.fd, mode, off, n) }) }
+	return h.o.d.replayAgain(call(), call)
 }
 
 // punch punches a range that ends behind what the file system below can have in a file.
@@ -244,19 +257,17 @@ func (h *handle) Sync() error {
 	h.o.mu.Lock()
 	dirty := h.o.dirtyDirs[k] || h.o.flushing[k]
 	h.o.mu.Unlock()
-	err := h.o.d.fault("sync")
-	if err == nil {
-		err = unix.Fdatasync(h.f.fd)
-	}
+	err := h.o.sync(&h.f.syncMu, h.f.id, func() error {
+		if err := h.o.d.fault("sync"); err != nil {
+			return err
+		}
+		return unix.Fdatasync(h.f.fd)
+	})
 	// The folder stays marked: other objects of it may have been made meanwhile.
 	if err == nil && dirty {
 		err = h.o.syncDir(k)
 	}
-	if err != nil {
-		h.o.d.stop(fmt.Errorf("sync of object %v: %w", h.f.id, err))
-		return h.o.d.Err()
-	}
-	return nil
+	return err
 }
 
 // Close implements store.Object.

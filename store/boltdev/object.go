@@ -41,6 +41,8 @@ type objects struct {
 	// noStreams says that the host has refused RWF_DONTCACHE.
 	noStreams atomic.Bool
 
+	dirSyncMu [folders]sync.Mutex // by a directory's index; see sync
+
 	flushMu sync.Mutex // held over one flush: who comes meanwhile waits, and has then little to do
 	// inherited says that an earlier process may have left changes in the host's page cache that nobody here knows of: the
 	// first flush takes the whole file system. guarded by flushMu
@@ -342,10 +344,10 @@ func (o *objects) flushFiles(dirty map[fid.ObjectID]bool, dirs map[folder]bool) 
 		if err != nil {
 			return err
 		}
-		err = unix.Fdatasync(f.fd)
+		err = o.sync(&f.syncMu, id, func() error { return unix.Fdatasync(f.fd) })
 		o.files.put(f)
 		if err != nil {
-			return fmt.Errorf("fdatasync %v: %w", id, err)
+			return err
 		}
 	}
 	for k := range dirs {
@@ -372,13 +374,27 @@ func (o *objects) flushInherited() error {
 	})
 }
 
+// sync runs a system call that reports the write errors of a descriptor, and stops the device if it fails. The kernel reports each error
+// once, to whichever call comes first. So the calls on one descriptor take turns by mu, and none succeeds after another has failed.
+func (o *objects) sync(mu *sync.Mutex, what fmt.Stringer, call func() error) error {
+	mu.Lock()
+	defer mu.Unlock()
+	if o.d.Err() == nil {
+		if err := call(); err != nil {
+			o.d.stop(fmt.Errorf("sync of %v: %w", what, err))
+		}
+	}
+	return o.d.Err()
+}
+
+func (k folder) String() string { return fmt.Sprintf("directory %d/d%d", k.group, k.index) }
+
 func (o *objects) syncDir(k folder) error {
-	dir, err := o.dir(k, false)
-	if err == nil {
-		err = unix.Fsync(int(dir.Fd()))
-	}
-	if err != nil {
-		return fmt.Errorf("fsync of folder %d/d%d: %w", k.group, k.index, err)
-	}
-	return nil
+	return o.sync(&o.dirSyncMu[k.index], k, func() error {
+		dir, err := o.dir(k, false)
+		if err != nil {
+			return err
+		}
+		return unix.Fsync(int(dir.Fd()))
+	})
 }

@@ -392,6 +392,7 @@ func start(o Options, lock *os.File) (*Device, error) {
 		// A start that found no room may have made the file longer; what is behind the pages is nobody's.
 		return nil, errors.Join(err, shrink(path, info.Size()))
 	}
+	d.hold()
 	d.register()
 	go d.committer()
 	return d, nil
@@ -412,7 +413,7 @@ func shrink(path string, size int64) error {
 
 // begin does what can fail of a start.
 func (d *Device) begin(starts uint64) error {
-	if err := d.space.init(d.o); err != nil {
+	if err := d.space.init(d.o, d.label.Kind); err != nil {
 		return err
 	}
 	if err := d.objects.init(d); err != nil {

@@ -23,7 +23,11 @@ const (
 type space struct {
 	dir     string
 	reserve int64
+	// objects says that the device is an OST's, whose room is for objects. They cannot use free pages of the database.
+	objects bool
+	held    held
 
+	total atomic.Int64 // size of the file system below
 	avail atomic.Int64 // bytes for unprivileged writers at the last refresh
 	taken atomic.Int64 // written since
 	at    atomic.Int64 // time of the last refresh, Unix ns
@@ -32,10 +36,11 @@ type space struct {
 	mu     sync.Mutex
 	last   store.Statfs // guarded by mu
 	shares uint64       // guarded by mu; 0 is 1
+	beside bool         // Device.SetBesideObjects; guarded by mu
 }
 
-func (s *space) init(o Options) error {
-	s.dir, s.reserve = o.Dir, o.Reserve
+func (s *space) init(o Options, kind store.TargetKind) error {
+	s.dir, s.reserve, s.objects = o.Dir, o.Reserve, kind == store.KindOST
 	_, err := s.refresh()
 	return err
 }
@@ -55,14 +60,16 @@ func (s *space) refresh() (store.Statfs, error) {
 	}
 	avail := st.Bavail * size
 	s.avail.Store(int64(avail))
+	s.total.Store(int64(st.Blocks * size))
 	s.taken.Add(-before)
 	s.at.Store(time.Now().UnixNano())
 	if st.Files == 0 { // It makes inodes as it needs them, as btrfs does: a block is room for one.
 		st.Files, st.Ffree = st.Blocks, st.Bavail
 	}
-	n := max(s.shares, 1)
+	n, held := max(s.shares, 1), uint64(s.held.bytes())
+	avail += held
 	s.last = store.Statfs{
-		Total: st.Blocks * size / n, Free: st.Bfree * size / n, Avail: (avail - min(avail, uint64(s.reserve))) / n,
+		Total: st.Blocks * size / n, Free: min(st.Bfree*size/n+held, st.Blocks*size/n), Avail: (avail - min(avail, uint64(s.reserve))) / n,
 		Inodes: st.Files / n, FreeInodes: st.Ffree / n,
 	}
 	return s.last, nil
@@ -76,7 +83,9 @@ func (s *space) mayRefresh() {
 }
 
 // left is the room above the reserve after n more bytes.
-func (s *space) left(n int64) int64 { return s.avail.Load() - s.taken.Load() - s.reserve - n }
+func (s *space) left(n int64) int64 {
+	return s.avail.Load() + s.held.bytes() - s.taken.Load() - s.reserve - n
+}
 
 // room reports whether n more bytes leave the reserve alone. It asks the file system only when its figures are old.
 func (s *space) room(n int64) bool {
@@ -93,7 +102,54 @@ func (s *space) room(n int64) bool {
 }
 
 // floor is the part of the reserve that nobody may use: the commit of what was let in must find room.
-func (s *space) floor() int64 { return min(s.reserve/8, 32<<20) }
+func (s *space) floor() int64 { return s.holdBytes() / 2 }
+
+// holdBytes is the part of the reserve that is allocated (reserve.go): two full txgs, but no more than a small disk can spare.
+func (s *space) holdBytes() int64 {
+	return min(s.reserve/4, s.total.Load()/16, 64<<20) &^ (pageBytes - 1)
+}
+
+// SetShares says that n devices whose space is summed up are on one file system: each shows its part, so that the sum is
+// the file system's.
+func (d *Device) SetShares(n int) {
+	d.space.mu.Lock()
+	d.space.shares = uint64(n)
+	d.space.mu.Unlock()
+	d.space.stale.Store(true)
+}
+
+// SetBesideObjects says whether an MDT's device shares its file system with OSTs, which count the database's free pages as used.
+func (d *Device) SetBesideObjects(beside bool) {
+	d.space.mu.Lock()
+	defer d.space.mu.Unlock()
+	d.space.beside = beside
+}
+
+// Statfs implements store.Device. On an MDT the database's free pages count as free, and Avail is 0 exactly when Throttle refuses.
+func (d *Device) Statfs() (store.Statfs, error) {
+	if err := d.Err(); err != nil {
+		return store.Statfs{}, err
+	}
+	st, err := d.space.refresh()
+	if err != nil || d.space.objects {
+		return st, err
+	}
+	d.space.mu.Lock()
+	shares, beside := max(d.space.shares, 1), d.space.beside
+	d.space.mu.Unlock()
+	free := d.freeBytes.Load()
+	avail := min(d.space.left(d.backlogCost()-free), d.mapLeft())
+	st.Free, st.Avail = min(st.Free+uint64(free), st.Total), uint64(max(avail, 0))/shares
+	if beside {
+		st.Reusable = uint64(free)
+	}
+	return st, nil
+}
+
+// mapLeft is what the database may still take before it reaches the end of its map.
+func (d *Device) mapLeft() int64 {
+	return d.maxBytes - mapReserve - d.dbBytes.Load() + d.freeBytes.Load()
+}
 
 // write is room for n bytes that are written now, and counts them.
 func (s *space) write(n int64) bool {

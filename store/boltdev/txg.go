@@ -228,7 +228,7 @@ func (d *Device) room(reserve bool, n int64) bool {
 	if reserve {
 		return d.space.room(n + d.space.floor() - d.space.reserve)
 	}
-	return d.space.room(n+d.backlogCost()) && d.dbBytes.Load() < d.maxBytes-mapReserve
+	return d.space.room(n+d.backlogCost()) && d.mapLeft() > 0
 }
 
 // backlogCost is what the buckets may grow by when the backlogs are swept into them.
@@ -242,17 +242,26 @@ const pageCost = pageBytes + pageBytes/4
 // Each commit finds the database grown by those before it.
 func (d *Device) pendingCost() int64 {
 	var cost int64
-	db, owed := d.dbBytes.Load(), d.backlogCost()
+	db := d.dbBytes.Load()
 	for _, l := range slices.Backward(d.view.Load().layers) {
-		if n := l.keys.Load(); n > 0 {
-			if owed > 0 {
-				n = 2*n + sweepPages // the most that a sweep writes
-			}
-			db += 3 * l.bytes.Load()
-			cost += min(n*pageCost, db+owed+minCommitBytes)
-		}
+		var n int64
+		n, db = d.costOf(l, db)
+		cost += n
 	}
 	return cost
+}
+
+// costOf is one layer's part of pendingCost, and the largest size after it of a database that has db bytes before it.
+func (d *Device) costOf(l *layer, db int64) (cost, grown int64) {
+	n, owed := l.keys.Load(), d.backlogCost()
+	if n == 0 {
+		return 0, db
+	}
+	if owed > 0 {
+		n = 2*n + sweepPages // the most that a sweep writes
+	}
+	values := 3 * l.bytes.Load()
+	return min(n*pageCost+values, db+values+owed+minCommitBytes), db + values
 }
 
 // minCommitBytes is what any commit may take: the paths to a few pages, and the list of free ones.
