@@ -6,6 +6,8 @@ import (
 	"io"
 	"slices"
 	"text/tabwriter"
+
+	"github.com/strakefs/strake/ui/internal/jsontext"
 )
 
 // Workload names a measured loop in reports.
@@ -115,7 +117,7 @@ func (r report) missed() (list []Workload) {
 func printJSON(w io.Writer, report any) error {
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
-	return enc.Encode(report)
+	return enc.Encode(jsontext.Exact(report))
 }
 
 // print writes one line per workload: the median of every system with its spread over the rounds, its ratio to the

@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/server/check"
 	"github.com/strakefs/strake/server/config"
+	"github.com/strakefs/strake/ui/internal/jsontext"
 	"github.com/strakefs/strake/ui/nodes"
 	"github.com/strakefs/strake/ui/terminal"
 )
@@ -233,7 +234,7 @@ func mountedFrom(dir string) (mgs, fsname string, err error) {
 
 // printJSON prints one line of JSON. Writing errors come back from the last flush.
 func printJSON(w io.Writer, v any) {
-	b, err := json.Marshal(v)
+	b, err := json.Marshal(jsontext.Exact(v))
 	if err == nil {
 		_, _ = w.Write(append(b, '\n'))
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/check"
+	"github.com/strakefs/strake/ui/internal/jsontext"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -219,7 +220,7 @@ func value(v any) string {
 	case []string:
 		return visible(strings.Join(v, ", "))
 	case check.Fields, []check.Fields:
-		b, err := json.Marshal(v)
+		b, err := json.Marshal(jsontext.Exact(v))
 		if err != nil {
 			return err.Error()
 		}

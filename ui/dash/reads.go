@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/labstack/echo/v4"
+	"github.com/strakefs/strake/ui/internal/jsontext"
 )
 
 // fresh sends JSON that must not be cached.
@@ -130,7 +131,7 @@ func (s *Server) register() {
 		s.feed.poller.refresh(ctx)
 		s.feed.cluster.gather(ctx, s.opts.Interval/2, true)
 		s.feed.quotas.refresh(ctx)
-		b, err := json.Marshal(s.feed.health(time.Now()))
+		b, err := json.Marshal(jsontext.Exact(s.feed.health(time.Now())))
 		return string(b), err
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/spf13/cobra"
+	"github.com/strakefs/strake/ui/internal/jsontext"
 )
 
 const doctorLong = `doctor looks at this host's clock, kernel, limits, disks, network, configuration files and mounts, compares versions and clocks with
@@ -130,7 +131,7 @@ func NewCommand(version string) *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			e.run(c.Context())
 			if asJSON {
-				err = json.NewEncoder(c.OutOrStdout()).Encode(e.findings)
+				err = json.NewEncoder(c.OutOrStdout()).Encode(jsontext.Exact(e.findings))
 			} else {
 				_, err = io.WriteString(c.OutOrStdout(), e.text())
 			}
