@@ -26,6 +26,10 @@ func (c *Client) Statfs(ctx context.Context, f fid.FID) (Statfs, error) {
 		return Statfs{}, err
 	}
 	s := Statfs{Total: d.Total, Free: d.Free, Avail: min(d.Avail, d.Free), Inodes: m.Inodes, FreeInodes: m.FreeInodes}
+	s.Free = min(s.Free+m.ReusableBytes, s.Total)
+	if m.TotalBytes > 0 && m.AvailBytes == 0 { // No file can be created, whatever room the OSTs have.
+		s.Avail = 0
+	}
 	if used := s.Inodes - min(s.FreeInodes, s.Inodes); d.FreeInodes < s.FreeInodes {
 		s.FreeInodes = d.FreeInodes
 		s.Inodes = used + s.FreeInodes

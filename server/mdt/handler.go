@@ -432,6 +432,7 @@ func (o *op) statfs() error {
 	o.rep.statfs = wirepb.StatfsReply{
 		TotalBytes: s.Total, FreeBytes: s.Free, AvailBytes: s.Avail, Inodes: s.Inodes, FreeInodes: s.FreeInodes,
 	}
+	o.rep.statfs.ReusableBytes = s.Reusable
 	o.c.Reply = &o.rep.statfs
 	m := &o.req.statfs
 	if err := o.decode(m); err != nil || m.Seq == 0 || o.h.o.Limits == nil {

@@ -3,6 +3,7 @@ package mdt
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -242,9 +243,13 @@ func anyFID(seq uint64, oid uint32) (fid.FID, error) {
 }
 
 // throttle waits for room in the device. reserve lets the operation use the last of it: it makes room, or ends something, or is a
-// replay.
+// replay. A replay is never refused for space: its commit waits for room instead.
 func (o *op) throttle(reserve bool) error {
-	return o.h.dev.Throttle(o.ctx(), reserve || o.again.on)
+	err := o.h.dev.Throttle(o.ctx(), reserve || o.again.on)
+	if o.again.on && errors.Is(err, store.ErrNoSpace) {
+		return nil
+	}
+	return err
 }
 
 // ctx ends with the call's connection; without a call, and for a replay, with the target.

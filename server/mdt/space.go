@@ -2,9 +2,13 @@ package mdt
 
 import "github.com/strakefs/strake/store"
 
-// Statfs is the device's space. The inodes in use are this MDT's own, whatever else lies on the disk.
+// inodeBytes is what an empty file takes of the database, with its entry and its share of half-filled pages.
+const inodeBytes = 512
+
+// Statfs is the device's space. The inodes in use are this MDT's own, whatever else lies on the disk, and none is free without space for it.
 func (h *Handler) Statfs() (store.Statfs, error) {
 	s, err := h.dev.Statfs()
+	s.FreeInodes = min(s.FreeInodes, s.Avail/inodeBytes)
 	s.Inodes = s.FreeInodes + h.usage.Count()
 	return s, err
 }

@@ -166,7 +166,7 @@ func (o *OST) serveFallocate(e *env.Env, x *target.Export, c *rpc.Call) error {
 	case 0, store.FallocKeepSize, store.FallocZeroRange, store.FallocZeroRange | store.FallocKeepSize:
 		// What is allocated needs space that nobody was promised, at most.
 		granted, _ := o.space.sums()
-		if free := o.space.now().Avail; m.Length > free-min(free, uint64(granted)) {
+		if free := o.space.now().Avail; m.Length > free-min(free, uint64(granted)) && replayOf(c) == 0 {
 			return status.NoSpace
 		}
 	case store.FallocPunchHole | store.FallocKeepSize:

@@ -151,6 +151,9 @@ func (o *OST) Statfs() (store.Statfs, error) {
 	return s, err
 }
 
+// ReadBytes counts what clients have read, those of this host included.
+func (o *OST) ReadBytes() int64 { return o.stats.readBytes.Load() }
+
 func (o *OST) serveStatfs(e *env.Env, c *rpc.Call) error {
 	f, err := o.Statfs()
 	if err != nil {

@@ -233,6 +233,9 @@ func (x *Export) Serve(e *env.Env, c *rpc.Call) error {
 
 // run serves a request, from its slot if it was run before.
 func (x *Export) run(e *env.Env, c *rpc.Call) error {
+	if c.Header.Op == wire.OpDamaged && x.t.damaged != nil {
+		return x.t.damaged(c)
+	}
 	if !c.Header.Op.Modifies() {
 		return x.t.o.Handler.Serve(e, x, c)
 	}

@@ -63,3 +63,16 @@ func (t *Target) exportsText() string {
 	}
 	return b.String()
 }
+
+// ServeDamaged sets what replies to DAMAGED requests. Precondition: the target is not served yet.
+func (t *Target) ServeDamaged(serve func(*rpc.Call) error) { t.damaged = serve }
+
+// Requests counts the requests that applications have caused. It stays 0 on a target without statistics.
+func (t *Target) Requests() (n int64) {
+	for op, h := range t.stats.times {
+		if op >= wire.OpEnqueue {
+			n += h.Count()
+		}
+	}
+	return n
+}

@@ -103,6 +103,7 @@ func (r *recovery) carryOut(e *env.Env, q *replay, again bool) {
 		r.finish(q.call, err)
 		return
 	}
+	began := time.Now()
 	if err == nil {
 		r.now.reply, err = withoutLocks(m.Reply)
 	}
@@ -111,6 +112,7 @@ func (r *recovery) carryOut(e *env.Env, q *replay, again bool) {
 	}
 	decided := err == nil || !undecided(err)
 	r.mu.Lock()
+	r.w.suspend(time.Since(began))
 	drop := r.w.ran(time.Now(), decided)
 	switch {
 	case err == nil:

@@ -111,6 +111,7 @@ type Target struct {
 	recovery recovery
 	nodes    nodeExports
 	commits  commitQueue
+	damaged  func(*rpc.Call) error // see ServeDamaged
 
 	mu      sync.Mutex
 	exports exportTable // guarded by mu

@@ -134,6 +134,17 @@ func (w *window) add(now time.Time, r *replay) verdict {
 // heard notes that a client has connected, or lost its connection.
 func (w *window) heard(now time.Time, x *Export) { w.extend(now, x, 1) }
 
+// suspend takes the time of a replay off the clients' clocks if the replay has waited for the target, as for room on its disk.
+func (w *window) suspend(took time.Duration) {
+	if took < w.patience()/8 {
+		return
+	}
+	w.begun, w.deadline = w.begun.Add(took), w.deadline.Add(took)
+	for _, m := range w.members {
+		m.deadline = m.deadline.Add(took)
+	}
+}
+
 // extend gives everybody more time because a client has done something, and that client too, up to so many times hard.
 func (w *window) extend(now time.Time, x *Export, hards time.Duration) {
 	d := now.Add(w.patience())
