@@ -20,6 +20,7 @@ const (
 	EventImport   EventKind = "import"   // a connection to a target broke, or works again
 	EventChange   EventKind = "change"   // somebody changed something
 	EventLimit    EventKind = "limit"    // something is used up
+	EventDamage   EventKind = "damage"   // stored data fails its checksum or is missing
 )
 
 // Event is something that happened in a process and that people want to know of. Names in it are as others chose them.

@@ -42,6 +42,8 @@ type Options struct {
 	Revoked func() []uint64
 	// Guard is that of the process, which the MGS fills; nil makes one.
 	Guard *nodemap.Guard
+	// Damaged hears of each find that a target reports, and must not wait. It may be nil.
+	Damaged func(target string, d *wirepb.Damage)
 }
 
 // MGS implements rpc.Target.
@@ -70,12 +72,14 @@ type targetKey struct {
 
 // record is one registered target. Its pb is what is stored; the rest is how it is now.
 type record struct {
-	pb       *wirepb.Target
-	owner    *session
-	instance uint64 // the target's start, as it has reported; 0 before
-	reported time.Time
-	statfs   wirepb.StatfsReply
-	state    string
+	pb        *wirepb.Target
+	owner     *session
+	instance  uint64 // the target's start, as it has reported; 0 before
+	reported  time.Time
+	statfs    wirepb.StatfsReply
+	state     string
+	disk      uint64
+	integrity *wirepb.Integrity // without its finds; replaced, never changed
 }
 
 // Open reads the registry, or makes the file system's identity at the first start. It waits for the disk.

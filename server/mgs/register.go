@@ -168,6 +168,15 @@ func (m *MGS) report(s *session, q *wirepb.ReportRequest) error {
 			r.instance = t.Instance
 		}
 		r.state = string(t.State[:min(len(t.State), 64)])
+		news, r.disk = news || t.Disk != r.disk, t.Disk // OSTs that share a disk divide its space.
+		if i := t.Integrity; i != nil {
+			r.integrity = &wirepb.Integrity{DamagedFiles: i.DamagedFiles, DamagedRanges: i.DamagedRanges, ScrubOverdue: i.ScrubOverdue}
+			for _, d := range i.Found {
+				if m.o.Damaged != nil {
+					m.o.Damaged(string(r.pb.Name), d)
+				}
+			}
+		}
 		if f := t.Statfs; f != nil {
 			r.statfs = wirepb.StatfsReply{
 				TotalBytes: f.TotalBytes, FreeBytes: f.FreeBytes, AvailBytes: f.AvailBytes,

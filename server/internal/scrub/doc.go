@@ -11,5 +11,5 @@
 //
 // Invariant: the ledger only reports. No read depends on it for returning EIO, so a lost or missing entry gives no wrong bytes.
 //
-// Lock order: Ledger.mu and Scrubber.mu are last, except that the device's Publish runs under Ledger.mu.
+// Lock order: Scrubber.turn, the target's locks, then Ledger.mu or Scrubber.mu. The device's Publish runs under the last two.
 package scrub

@@ -2,14 +2,15 @@ package scrub
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
@@ -75,6 +76,9 @@ func (k *Key) parse(b []byte) bool {
 // MaxEntries bounds a ledger. Further damage is counted but not listed, until entries leave.
 const MaxEntries = 100_000
 
+// MaxNews bounds the finds of one report, each of which becomes an event.
+const MaxNews = 32
+
 // Ledger is a target's list of damaged files. It is safe for concurrent use, and only OpenLedger waits for the disk.
 type Ledger struct {
 	kv    store.KV
@@ -83,6 +87,8 @@ type Ledger struct {
 
 	mu       sync.Mutex
 	entries  map[Key]Entry // guarded by mu
+	sorted   []Entry       // the entries, oldest first; nil until somebody asks; guarded by mu
+	news     []Entry       // that no report has taken yet, MaxNews at most; guarded by mu
 	unlisted int64         // reports that found the ledger full; guarded by mu
 }
 
@@ -115,8 +121,17 @@ func (l *Ledger) Report(entry Entry) {
 		l.unlisted++
 		return
 	}
+	if !utf8.ValidString(entry.Detail) { // It may hold a name, which JSON would change.
+		entry.Detail = strconv.Quote(entry.Detail)
+	}
 	entry.Found, entry.Evidence = time.Now(), bytes.Clone(entry.Evidence)
 	l.entries[entry.Key] = entry
+	if l.sorted != nil {
+		l.sorted = append(l.sorted, entry)
+	}
+	if len(l.news) < MaxNews {
+		l.news = append(l.news, entry)
+	}
 	args := []any{"kind", string(entry.Kind), "fid", entry.File.String(), "offset", entry.Offset, "detail", entry.Detail}
 	if entry.Object != (fid.ObjectID{}) {
 		args = append(args, "object", entry.Object.String())
@@ -129,11 +144,31 @@ func (l *Ledger) Report(entry Entry) {
 func (l *Ledger) Forget(key Key) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.forgetLocked(key)
+}
+
+// forgetEntry is Forget, unless the entry has been replaced by a newer one.
+func (l *Ledger) forgetEntry(entry Entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.entries[entry.Key].Found.Equal(entry.Found) {
+		l.forgetLocked(entry.Key)
+	}
+}
+
+func (l *Ledger) forgetLocked(key Key) {
 	if _, known := l.entries[key]; known {
 		delete(l.entries, key)
-		l.unlisted = 0
+		l.unlisted, l.sorted = 0, nil
 		l.storeLocked(key, nil)
 	}
+}
+
+func (l *Ledger) takeNews() (news []Entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	news, l.news = l.news, nil
+	return news
 }
 
 // storeLocked writes an entry, or deletes it if entry is nil. A device that is stopped or read-only keeps the change in memory only.
@@ -149,17 +184,21 @@ func (l *Ledger) storeLocked(key Key, entry *Entry) {
 }
 
 // Entries lists the ledger, oldest first.
-func (l *Ledger) Entries() []Entry {
+func (l *Ledger) Entries() []Entry { return slices.Clone(l.oldest(MaxEntries)) }
+
+// oldest returns up to n entries, which the caller must not change.
+func (l *Ledger) oldest(n int) []Entry {
 	l.mu.Lock()
-	list := slices.Collect(maps.Values(l.entries))
-	l.mu.Unlock()
-	slices.SortFunc(list, func(a, b Entry) int {
-		if c := a.Found.Compare(b.Found); c != 0 {
-			return c
-		}
-		return cmp.Compare(string(a.stored()), string(b.stored()))
-	})
-	return list
+	defer l.mu.Unlock()
+	if l.sorted == nil {
+		l.sorted = slices.SortedFunc(maps.Values(l.entries), func(a, b Entry) int {
+			if c := a.Found.Compare(b.Found); c != 0 {
+				return c
+			}
+			return bytes.Compare(a.stored(), b.stored())
+		})
+	}
+	return l.sorted[:min(n, len(l.sorted))]
 }
 
 // Count returns the number of entries, and of the reports that found the ledger full.
