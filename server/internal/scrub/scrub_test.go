@@ -128,8 +128,7 @@ func TestPassSurvivesRestartAndStop(t *testing.T) {
 		}
 		s.Start(false)
 		time.Sleep(time.Minute)
-		// The step that a restart interrupts is made again.
-		if read := d.steps(); len(read) > steps+2 || len(slices.Compact(read)) != steps || s.Status().State != "idle" {
+		if read := d.steps(); len(read) != steps || len(slices.Compact(read)) != steps || s.Status().State != "idle" {
 			t.Errorf("steps %v, %+v", read, s.Status())
 		}
 	})

@@ -143,7 +143,7 @@ func (s *Scrubber) Run(ctx context.Context) {
 			return
 		}
 		pause := lookEvery
-		if !s.o.Recovering() {
+		if ctx.Err() == nil && !s.o.Recovering() {
 			s.recheck(ctx, false)
 			pause = s.step(ctx, &meter)
 		}
@@ -167,7 +167,7 @@ func (s *Scrubber) step(ctx context.Context, meter *loadMeter) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case ctx.Err() != nil, resets != s.resets:
+	case err != nil && ctx.Err() != nil, resets != s.resets:
 		return 0
 	case err != nil:
 		if s.err == nil {
