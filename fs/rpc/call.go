@@ -37,6 +37,8 @@ type Call struct {
 	Transno wire.Transno
 	// BulkSums are the crc32c of each whole wire.SumBlock of Bulk, from its start on; none for a Bulk that is shorter.
 	BulkSums []uint32
+	// PageSums are the same for each whole wire.SumPage.
+	PageSums []uint32
 	// RawReply, if not nil, is an already encoded body that goes out instead of Reply and the error, with RawStatus: the
 	// reply of an earlier execution, or one that was kept for a later one. It is copied at once. ReplyBulk follows it, but for an error.
 	RawReply  []byte
@@ -53,6 +55,8 @@ type Call struct {
 	bulkBuf  []byte    // memory of Bulk, of pool
 	bulkSum  uint32    // of Bulk as it came
 	replyBuf []byte    // memory of ReplyBulk, of pool
+	replySum uint32    // of ReplyBulk, if summed
+	summed   bool
 	prior    bool
 	cost     int64 // charged to its node
 	// held is 1 when Serve has said ErrHeld and 2 when Finish has run too; whoever comes second gives the call back.
@@ -85,6 +89,11 @@ func (c *Call) BulkBuffer(n int) []byte {
 	}
 	c.replyBuf = c.pool.get(n)
 	return c.replyBuf
+}
+
+// ReplySummed sets ReplyBulk to bytes whose crc32c is known already.
+func (c *Call) ReplySummed(bulk []byte, sum uint32) {
+	c.ReplyBulk, c.replySum, c.summed = bulk, sum, true
 }
 
 // Context ends when the connection dies or the server closes. It does not allocate.
@@ -143,7 +152,9 @@ func (c *Call) bulk(h *wire.Header) [][]byte {
 	}
 	c.vec[0] = c.ReplyBulk
 	h.Flags |= wire.FlagBulkSum
-	h.BulkLen, h.BulkSum = uint32(len(c.ReplyBulk)), wire.Sum(c.ReplyBulk)
+	if h.BulkLen, h.BulkSum = uint32(len(c.ReplyBulk)), c.replySum; !c.summed {
+		h.BulkSum = wire.Sum(c.ReplyBulk)
+	}
 	return c.vec[:]
 }
 
@@ -172,7 +183,7 @@ func (c *Call) reset() {
 	}
 	c.file.release()
 	c.Body, c.Bulk, c.bodyBuf, c.bulkBuf, c.replyBuf = nil, nil, nil, nil, nil
-	c.BulkSums = c.BulkSums[:0]
+	c.BulkSums, c.PageSums, c.summed = c.BulkSums[:0], c.PageSums[:0], false
 	c.Session, c.Reply, c.ReplyBulk, c.Transno = nil, nil, nil, 0
 	c.RawReply, c.RawStatus, c.vec[0] = nil, 0, nil
 	c.held.Store(0)

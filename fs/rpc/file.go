@@ -51,17 +51,20 @@ func (c *Call) ReplyFile(f File, off int64, n int, sum uint32) {
 // hotBytes is how much bulk is read before it is summed: so much is still in the processor's own cache.
 const hotBytes = 4 * wire.SumBlock
 
-// readBulk fills Bulk, and notes its crc32c and those of its blocks.
+// readBulk fills Bulk, and notes its crc32c and those of its blocks and pages.
 func (c *Call) readBulk(l *link) error {
 	c.bulkSum = 0
 	for b := range slices.Chunk(c.Bulk, hotBytes) {
 		if _, err := l.read(b); err != nil {
 			return err
 		}
-		for ; len(b) >= wire.SumBlock; b = b[wire.SumBlock:] {
-			s := wire.Sum(b[:wire.SumBlock])
-			c.BulkSums = append(c.BulkSums, s)
-			c.bulkSum = wire.JoinBlock(c.bulkSum, s)
+		for block := uint32(0); len(b) >= wire.SumPage; b = b[wire.SumPage:] {
+			s := wire.Sum(b[:wire.SumPage])
+			c.PageSums = append(c.PageSums, s)
+			c.bulkSum, block = wire.JoinPage(c.bulkSum, s), wire.JoinPage(block, s)
+			if len(c.PageSums)%(wire.SumBlock/wire.SumPage) == 0 {
+				c.BulkSums, block = append(c.BulkSums, block), 0
+			}
 		}
 		c.bulkSum = wire.SumMore(c.bulkSum, b)
 	}

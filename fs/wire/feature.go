@@ -18,6 +18,10 @@ const FeatureAwaitOST Features = 1 << 8
 // FeatureCloseFlushes: the client writes a file back in close(2), so it closes its handle at the MDT right afterwards.
 const FeatureCloseFlushes Features = 1 << 9
 
+// FeatureSums: the client verifies same-host reads against the OST's checksums, and the OST gives them (package near). A client without it
+// gets no pass.
+const FeatureSums Features = 1 << 10
+
 // FeatureDamaged: the client takes the reply to a LOOKUP that names an inode which cannot be read, so that the name can be removed.
 const FeatureDamaged Features = 1 << 12
 

@@ -33,3 +33,28 @@ func multiply(a, b uint32) (product uint32) {
 	}
 	return product
 }
+
+// SumPage is the size of the blocks that have a checksum on an OST's disk.
+const SumPage = 4 << 10
+
+// ZeroPageSum is the crc32c of SumPage zeros.
+const ZeroPageSum = 0x98f94189
+
+// pastPage multiplies each byte of a sum by x to the power of the bits of a SumPage.
+var pastPage = func() (t [4][256]uint32) {
+	power := uint32(1) << 30 // x
+	for n := 1; n < 8*SumPage; n *= 2 {
+		power = multiply(power, power)
+	}
+	for i := range t {
+		for v := range t[i] {
+			t[i][v] = multiply(power, uint32(v)<<(8*i))
+		}
+	}
+	return t
+}()
+
+// JoinPage is JoinBlock for a block of SumPage bytes.
+func JoinPage(a, b uint32) uint32 {
+	return pastPage[0][byte(a)] ^ pastPage[1][byte(a>>8)] ^ pastPage[2][byte(a>>16)] ^ pastPage[3][a>>24] ^ b
+}

@@ -57,3 +57,18 @@ func BenchmarkSum(b *testing.B) {
 		}
 	}
 }
+
+func TestJoinPage(t *testing.T) {
+	b := make([]byte, 3*SumPage+77)
+	if got := Sum(b[:SumPage]); got != ZeroPageSum {
+		t.Errorf("the sum of a page of zeros is %#x", got)
+	}
+	for i := range b {
+		b[i] = byte(i*i>>3 + i)
+	}
+	for _, before := range []int{0, 1, SumPage, 2*SumPage + 77} {
+		if got, want := JoinPage(Sum(b[:before]), Sum(b[before:][:SumPage])), Sum(b[:before+SumPage]); got != want {
+			t.Errorf("behind %d bytes: %#x, want %#x", before, got, want)
+		}
+	}
+}
