@@ -65,7 +65,7 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 	}
 	n := &ost{name: string(t.Name), fsUUID: string(fsUUID)}
 	o := m.importOptions(n.name, addresses)
-	o.Bulk = true
+	o.Bulk, o.Features = true, wire.FeatureSums
 	o.OnConnect = func(r *wirepb.ConnectReply) { n.osc.Connected(r) }
 	o.ReplayMore = func(ctx context.Context, r *rpc.Recovery, after wire.Transno) error {
 		return n.osc.Replay(ctx, r, after)

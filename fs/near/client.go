@@ -1,6 +1,7 @@
 package near
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -24,7 +25,8 @@ type Client struct {
 	raw   syscall.RawConn
 	looks sync.Pool // of *look
 
-	mu sync.Mutex // held while an object is asked for
+	mu    sync.Mutex // held from a request to its reply
+	reply []byte     // guarded by mu
 }
 
 // Dial connects with a pass. An error is what any client gets that is not near.
@@ -64,14 +66,8 @@ func (c *Client) Close() { _ = c.c.Close() }
 func (c *Client) Open(id fid.ObjectID) (*os.File, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var b [openBytes]byte
-	binary.NativeEndian.PutUint32(b[:], id.Group)
-	binary.NativeEndian.PutUint64(b[8:], id.ID)
-	if err := c.c.SetDeadline(time.Now().Add(helloTime)); err != nil {
-		return nil, fmt.Errorf("near: %w", err)
-	}
-	if _, err := c.c.Write(b[:]); err != nil {
-		return nil, fmt.Errorf("near: %w", err)
+	if err := c.askLocked(id, 0, openBytes); err != nil {
+		return nil, err
 	}
 	var answer [1]byte
 	oob := make([]byte, unix.CmsgSpace(4))
@@ -83,6 +79,43 @@ func (c *Client) Open(id fid.ObjectID) (*os.File, error) {
 		return nil, ErrRefused
 	}
 	return fileOf(oob[:k])
+}
+
+// askLocked sends a request of n bytes, and sets the time limit for its reply.
+func (c *Client) askLocked(id fid.ObjectID, piece uint64, n int) error {
+	var b [askBytes]byte
+	binary.NativeEndian.PutUint32(b[:], id.Group)
+	binary.NativeEndian.PutUint64(b[8:], id.ID)
+	binary.NativeEndian.PutUint64(b[openBytes:], piece)
+	err := c.c.SetDeadline(time.Now().Add(helloTime))
+	if err == nil {
+		_, err = c.c.Write(b[:n])
+	}
+	if err != nil {
+		return fmt.Errorf("near: %w", err)
+	}
+	return nil
+}
+
+// Sums asks for the checksums of one piece of an object. It waits and fails as Open does.
+// Precondition: the OST has wire.FeatureSums.
+func (c *Client) Sums(id fid.ObjectID, piece uint64) (Sums, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.askLocked(id, piece, askBytes); err != nil {
+		return nil, err
+	}
+	if c.reply == nil {
+		c.reply = make([]byte, 1+sumsMax)
+	}
+	n, err := c.c.Read(c.reply)
+	if err != nil {
+		return nil, fmt.Errorf("near: %w", err)
+	}
+	if n%entryBytes != 1 || c.reply[0] != 0 {
+		return nil, ErrRefused
+	}
+	return bytes.Clone(c.reply[1:n]), nil
 }
 
 // fileOf takes the file out of a control message: a regular one, whatever the peer has sent.
@@ -107,6 +140,7 @@ func fileOf(oob []byte) (*os.File, error) {
 func (c *Client) Tell(bytes int64) {
 	var b [countBytes]byte
 	binary.NativeEndian.PutUint64(b[:], uint64(bytes))
+	_ = c.c.SetWriteDeadline(time.Now().Add(helloTime))
 	_, _ = c.c.Write(b[:]) // What is lost is a figure.
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"os"
 	"sync"
@@ -21,6 +22,7 @@ const (
 	ticketBytes = 16
 	openBytes   = 16
 	countBytes  = 8
+	askBytes    = 24
 	// helloTime is how long a connection may take to say who it is.
 	helloTime = 5 * time.Second
 )
@@ -29,6 +31,8 @@ const (
 type Options struct {
 	// Open opens an object's file for reading only. It may wait for the disk.
 	Open func(fid.ObjectID) (*os.File, error)
+	// Sums appends the checksums of one piece of an object to list. It may wait for the disk. With nil, guests are refused them.
+	Sums func(list Sums, id fid.ObjectID, piece uint64) (Sums, error)
 	// Read hears of bytes that guests have read by themselves, some time later.
 	Read func(bytes int64)
 }
@@ -164,7 +168,8 @@ func (s *Server) serve(c *net.UnixConn) {
 	if !s.enter(c) {
 		return
 	}
-	var b [openBytes + 1]byte
+	var b [askBytes + 1]byte
+	var reply []byte
 	for {
 		n, err := c.Read(b[:])
 		if err != nil {
@@ -174,7 +179,10 @@ func (s *Server) serve(c *net.UnixConn) {
 		case countBytes:
 			s.o.Read(int64(binary.NativeEndian.Uint64(b[:]) & (1<<62 - 1)))
 		case openBytes:
-			err = s.handOut(c, fid.ObjectID{Group: binary.NativeEndian.Uint32(b[:]), ID: binary.NativeEndian.Uint64(b[8:])})
+			err = s.handOut(c, objectOf(b[:]))
+		case askBytes:
+			reply = s.sums(reply[:0], objectOf(b[:]), binary.NativeEndian.Uint64(b[openBytes:]))
+			_, err = c.Write(reply)
 		default:
 			return
 		}
@@ -182,6 +190,20 @@ func (s *Server) serve(c *net.UnixConn) {
 			return
 		}
 	}
+}
+
+func objectOf(b []byte) fid.ObjectID {
+	return fid.ObjectID{Group: binary.NativeEndian.Uint32(b), ID: binary.NativeEndian.Uint64(b[8:])}
+}
+
+// sums appends the reply to a request for checksums.
+func (s *Server) sums(reply []byte, id fid.ObjectID, piece uint64) []byte {
+	if s.o.Sums != nil && piece < math.MaxInt64/PieceBytes {
+		if list, err := s.o.Sums(append(reply, 0), id, piece); err == nil {
+			return list
+		}
+	}
+	return append(reply, 1)
 }
 
 // enter reads the ticket and makes c its guest's connection, in place of an earlier one.

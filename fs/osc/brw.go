@@ -119,6 +119,8 @@ func (c *OSC) sendWrite(w *write) {
 			return
 		}
 		switch {
+		case err == nil && w.lock == 0 && w.req.Transno == 0 && !w.reply.Exists && c.locks != nil:
+			err = o.fail("write", w.start, errNoObject) // With a lock, the request for that has failed.
 		case err == nil:
 			c.figs.writeBytes.Add(int64(w.len()))
 		case c.life.Err() != nil:

@@ -54,7 +54,7 @@
 // answer counts where none is known, and then only if no change of this client's has ended since it was asked for that it may not hold.
 // Invariant: an object never seems shorter than it was or is about to be: before dirty data is dropped the OST knows how far it reaches.
 // Invariant: a near read takes a lock that the OST has served a READ under since the last CONNECT, and counts only if the OST has not shut this
-// client out by its end.
+// client out by its end, and if its bytes match the OST's checksums (nearsums.go).
 // Invariant: what was read ahead before a write's answer is forgotten with the answer; until then the write hides it.
 // Invariant: a block is on the age list while it has dirty pages, in its object's map while it has dirty or frozen ones.
 //
@@ -65,7 +65,7 @@
 //
 // A Revoke waits for the kernel, for answers, and for nothing else: neither for a writer nor for a lock.
 //
-// Lock order: Object.mu; then one of OSC.mu, live.mu, covers.mu, aheads.mu; Cache.mu. No two objects' are held at once. The
+// Lock order: Object.mu; then one of OSC.mu, live.mu, covers.mu, aheads.mu, nearSums.mu; Cache.mu. No two objects' are held at once. The
 // Holder's methods run under Object.mu. Kernel.mu, loose.mu, recovering.mu and cover.mu stand alone; none is held across
 // DropPages or a request. nearby.mu and nearFile.mu stand alone
 // too, and are held while the OST is asked for its files, which waits for its disk at most.

@@ -1,10 +1,7 @@
 package osc
 
 import (
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/near"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/wire"
 )
 
 // This file reads objects of an OST on this host from the files that it hands out (package near). Such a read takes a lock that the OST has
@@ -39,8 +37,9 @@ type nearby struct {
 	// connects counts CONNECTs: what was answered before the last one says nothing of the OST that is there now. Changed with mu held.
 	connects atomic.Uint64
 
-	mu   sync.Mutex
-	pass []byte // of the last CONNECT, until it was used; guarded by mu
+	mu     sync.Mutex
+	pass   []byte // of the last CONNECT, until it was used; guarded by mu
+	summed bool   // that OST has checksums; guarded by mu
 }
 
 // nearLink is one connection, with the files that came over it.
@@ -49,6 +48,10 @@ type nearLink struct {
 	since uint64 // nearby.connects when it was made
 	files *xsync.Map[fid.ObjectID, *nearFile]
 	read  atomic.Int64 // bytes that the OST was not told of
+
+	summed bool // the OST has checksums; an older one has none
+	sums   nearSums
+	pages  sync.Pool // of *[wire.SumPage]byte
 }
 
 type nearFile struct {
@@ -60,10 +63,10 @@ type nearFile struct {
 }
 
 // connected takes the pass that came with a CONNECT, and leaves the OST of before.
-func (n *nearby) connected(pass []byte) {
+func (n *nearby) connected(pass []byte, summed bool) {
 	n.mu.Lock()
 	n.connects.Add(1)
-	n.pass = append([]byte(nil), pass...)
+	n.pass, n.summed = append([]byte(nil), pass...), summed
 	old := n.link.Load()
 	n.mu.Unlock()
 	n.leave(old)
@@ -116,7 +119,8 @@ func (n *nearby) dial(connects uint64) *nearLink {
 	if err != nil {
 		return nil
 	}
-	l := &nearLink{c: c, since: connects, files: xsync.NewMap[fid.ObjectID, *nearFile]()}
+	l := &nearLink{c: c, since: connects, files: xsync.NewMap[fid.ObjectID, *nearFile](), summed: n.summed}
+	l.pages.New = func() any { return new([wire.SumPage]byte) }
 	n.link.Store(l) // With mu held, so that connected finds this one or none.
 	return l
 }
@@ -132,7 +136,8 @@ func (o *Object) readNear(b []byte, off uint64, lock ldlm.Handle, awaited bool) 
 	if f == nil {
 		return false
 	}
-	if h, held := o.osc.remote(lock); !held || h != f.lock.Load() {
+	h, held := o.osc.remote(lock)
+	if !held || h != f.lock.Load() {
 		return false
 	}
 	begin := time.Now()
@@ -142,14 +147,14 @@ func (o *Object) readNear(b []byte, off uint64, lock ldlm.Handle, awaited bool) 
 			return false
 		}
 	}
-	k, err := file.ReadAt(b, int64(off))
-	if err != nil && err != io.EOF || !l.c.Alive() {
-		if !errors.Is(err, os.ErrClosed) { // Else this file was forgotten meanwhile, and no more.
-			n.leave(l)
-		}
+	k, err := nearRead{link: l, file: file, id: o.id, lock: h}.verified(b, off)
+	if err == errUnverified {
 		return false
 	}
-	clear(b[k:])
+	if err != nil || !l.c.Alive() {
+		n.leave(l)
+		return false
+	}
 	if awaited {
 		o.osc.aheads.waited(uint64(len(b)), time.Since(begin))
 	}
@@ -190,6 +195,7 @@ func (f *nearFile) close() {
 // forget closes an object's file: its lock goes back, and maybe the object is destroyed, whose space an open file would keep.
 func (n *nearby) forget(id fid.ObjectID) {
 	if l := n.link.Load(); l != nil {
+		l.sums.drop(id, whole)
 		if f, ok := l.files.LoadAndDelete(id); ok {
 			f.close()
 		}

@@ -2,6 +2,7 @@ package osc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -320,7 +321,18 @@ func (o *Object) name(m *wirepb.Object) *wirepb.Object {
 }
 
 func (o *Object) fail(what string, off uint64, err error) error {
-	return fmt.Errorf("osc: %s: %s object %v at %d: %w", o.osc.o.Name, what, o.id, off, err)
+	return fmt.Errorf("osc: %s: %s object %v at %d: %w", o.osc.o.Name, what, o.id, off, lostObject(err))
+}
+
+// errNoObject is what an application gets for an object that its file lists and the OST does not have. The file exists, so this is not ENOENT.
+var errNoObject = status.Errorf(status.IO, "the OST does not have the object: run 'strake check'")
+
+// lostObject turns an OST's NotExist into errNoObject.
+func lostObject(err error) error {
+	if errors.Is(err, status.NotExist) {
+		return errNoObject
+	}
+	return err
 }
 
 // closedErr is what happens to data of an OSC that was closed.

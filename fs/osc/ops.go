@@ -160,6 +160,7 @@ func (o *Object) Seek(ctx context.Context, off uint64, hole bool, lock ldlm.Hand
 func (o *Object) change(lock ldlm.Handle, field *uint64, op wire.Op, body rpc.Message) (*wirepb.ObjectReply, error) {
 	o.osc.aheads.drop(o.osc, o.id, whole)
 	defer o.osc.aheads.drop(o.osc, o.id, whole)
+	defer o.osc.near.changed(o.id, whole)
 	for {
 		h, ok := o.osc.remote(lock)
 		if !ok {
@@ -190,7 +191,7 @@ func (o *Object) call(ctx context.Context, op wire.Op, body rpc.Message) (*wirep
 
 func (o *Object) run(ctx context.Context, r *rpc.Request) error {
 	if err := o.do(ctx, r); err != nil {
-		return fmt.Errorf("osc: %s: %v object %v: %w", o.osc.o.Name, r.Op, o.id, err)
+		return fmt.Errorf("osc: %s: %v object %v: %w", o.osc.o.Name, r.Op, o.id, lostObject(err))
 	}
 	return nil
 }

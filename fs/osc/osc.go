@@ -180,7 +180,7 @@ func (c *OSC) Connected(r *wirepb.ConnectReply) {
 	c.grant.connected(r.Grant)
 	c.allowed.connected(r)
 	c.mu.Unlock()
-	c.near.connected(r.Near)
+	c.near.connected(r.Near, wire.Features(r.Features).Has(wire.FeatureSums))
 	c.reconnected(r)
 	if n := int(r.MaxRpcsInFlight); n > 0 {
 		c.loose.limit(min(n, int(c.maxInFlight.Load())))
@@ -227,7 +227,7 @@ func (c *OSC) Close(ctx context.Context) error {
 	c.freezeOldest(^uint64(0))
 	c.wg.Wait()
 	c.aheads.dropAll(c)
-	c.near.connected(nil)
+	c.near.connected(nil, false)
 	c.dropKept()
 	c.cache.announce()
 	c.cache.leave(c.share)

@@ -81,7 +81,7 @@ func (o *Object) lockSlow(ctx context.Context, a Ask, p *Pin) error {
 	g, err := o.acquire(ctx, v, &r)
 	if err != nil {
 		c.covers.remove(v)
-		return fmt.Errorf("osc: %s: lock of object %v: %w", c.o.Name, o.id, err)
+		return fmt.Errorf("osc: %s: lock of object %v: %w", c.o.Name, o.id, lostObject(err))
 	}
 	if g.Leaving && a.Mapped && g.Desc.Mode == ldlm.PR && g.Why != lockcache.WhyBlocking {
 		c.covers.remove(v)
