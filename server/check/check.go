@@ -47,6 +47,9 @@ func (s *Set) Check(ctx context.Context, o Options) (Summary, error) {
 	}
 	run := &run{s: s, o: o, found: map[string]*issue{}}
 	s.watch(o.Progress)
+	for _, side := range s.osts {
+		side.reread = nil
+	}
 	work := run.offline
 	if s.online {
 		work = run.online
@@ -284,15 +287,17 @@ func (r *repairer) unsize(f *mdt.File) error {
 	return nil
 }
 
-// remake makes a missing object, empty.
-func (r *repairer) remake(o *ostSide, id fid.ObjectID, f *mdt.File, stripe uint32) error {
-	if err := r.unsize(f); err != nil {
-		return err
+// remake makes a missing object, whose bytes stay lost. x has the size that the MDT knows of.
+func (r *repairer) remake(o *ostSide, x ost.Object, f *mdt.File) (string, error) {
+	done, err := r.ost(o).Remake(r.ctx, x)
+	if err == nil {
+		err = r.unsize(f)
 	}
-	if err := r.ost(o).Create(id); err != nil {
-		return err
+	if err != nil {
+		return "", err
 	}
-	return r.setObject(o, id, f, stripe)
+	o.reread[x.ID] = true
+	return done, r.setObject(o, x.ID, f, x.Stripe)
 }
 
 // adoptedName is the name in lost+found of an object that has lost its file: which it is, and of which file.

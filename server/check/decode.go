@@ -35,6 +35,7 @@ func decoders(isMDT bool) map[string]decoder {
 	return map[string]decoder{
 		"clients": decodeClient, "reply_slots": decodeSlot,
 		"objects": decodeObject, "hot": decodeHot, "groups": decodeGroup, "usage": decodeUsage, "ost_meta": decodeMeta,
+		"sums": decodeSums, "unsummed": decodeHot,
 	}
 }
 
@@ -308,6 +309,11 @@ func decodeHot(k, _ []byte) (Fields, error) {
 	return Fields{{"object", objectText(id)}}, err
 }
 
+func decodeSums(k, v []byte) (Fields, error) {
+	s, err := ost.DecodeSums(k, v)
+	return Fields{{"object", objectText(s.ID)}, {"offset", s.Offset}, {"unsummed", s.Unsummed}, {"damaged", s.Damaged}}, err
+}
+
 func decodeGroup(k, v []byte) (Fields, error) {
 	id, g, err := ost.DecodeGroup(k, v)
 	return Fields{{"group", id}, {"last", g.Last}, {"fresh_above", g.Fresh}}, err
@@ -354,6 +360,9 @@ func decodeUsage(k, v []byte) (Fields, error) {
 }
 
 func decodeMeta(k, v []byte) (Fields, error) {
+	if flushed, ok := ost.DecodeFlushed(k, v); ok {
+		return Fields{{"flushed", flushed.UTC().Format(time.RFC3339Nano)}}, nil
+	}
 	clean, committed, err := ost.DecodeMeta(k, v)
 	return Fields{{"clean_stop", clean}, {"last_committed", hexOf(committed)}}, err
 }

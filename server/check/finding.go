@@ -8,7 +8,7 @@ import (
 
 // Kinds of findings between an MDT and its OSTs; those of one target alone are of packages mdt and ost. The texts never change.
 const (
-	// KindMissingObject: a file lists an object that is not there. An empty one is made.
+	// KindMissingObject: a file lists an object that is not there. It is made anew; the bytes that it had give EIO.
 	KindMissingObject = "missing-object"
 	// KindOrphanObject: no file lists an object. With bytes it becomes a file in lost+found, else it is destroyed.
 	KindOrphanObject = "orphan-object"
@@ -18,7 +18,7 @@ const (
 	KindObjectOwner = "object-owner"
 	// KindObjectIDs: an object is charged to other ids than its file's. They are set.
 	KindObjectIDs = "object-ids"
-	// KindObjectSize: an object's record says another size than its file, after a clean stop. It is set.
+	// KindObjectSize: an object's file is longer than its record says, after a clean stop. The file is cut.
 	KindObjectSize = "object-size"
 	// KindSize: the size on the MDT counts as the whole truth and is not what the objects say. It no longer counts.
 	KindSize = "size-on-mdt"

@@ -33,6 +33,9 @@ func (r *round) ost(ctx context.Context, o *ostRound) error {
 		if !x.Owner.IsZero() && (x.Owner != fid.FromIno(ref.ino) || x.Stripe != uint32(ref.stripe)) {
 			ref.flags |= refOwner
 		}
+		if x.Adopted && x.Owner.IsZero() {
+			ref.flags |= refAdopted
+		}
 		if x.Owned && idsOf(x.UID, x.GID, x.Project) != ref.ids {
 			ref.flags |= refIDs
 		}
@@ -44,8 +47,16 @@ func (r *round) ost(ctx context.Context, o *ostRound) error {
 		return fmt.Errorf("%s: %w", o.side.name, err)
 	}
 	o.state = state
+	for _, p := range problems {
+		if id, err := fid.ObjectFromKey([]byte(p.RecordKey)); err == nil && p.Table == ost.TableObjects && o.find(id.ID) != nil {
+			o.find(id.ID).flags |= refUnread
+		}
+	}
 	r.ostIssues(o.side, problems)
 	r.summary.Objects += state.Objects
+	if err := r.data(ctx, o); err != nil {
+		return fmt.Errorf("%s: %w", o.side.name, err)
+	}
 	if err := r.stat(ctx, o); err != nil {
 		return fmt.Errorf("%s: %w", o.side.name, err)
 	}
@@ -53,6 +64,42 @@ func (r *round) ost(ctx context.Context, o *ostRound) error {
 		return fmt.Errorf("%s: %w", o.side.name, err)
 	}
 	return r.spares(o)
+}
+
+// data reads the objects of a stopped OST against their checksums: all in the first round, later those that were damaged or repaired.
+func (r *round) data(ctx context.Context, o *ostRound) error {
+	side := o.side
+	if side.dev == nil {
+		return nil // A running one is scrubbed.
+	}
+	var only func(fid.ObjectID) bool
+	if side.reread == nil {
+		side.reread = map[fid.ObjectID]bool{}
+	} else {
+		only = func(id fid.ObjectID) bool { return side.reread[id] }
+	}
+	found, err := ost.CheckData(ctx, side.dev, only, r.s.count)
+	for _, d := range found {
+		side.reread[d.ID] = true
+		if r.s.mdt != nil && (d.Kind == ost.ProblemMissingObject || has(o.destroy, d.ID.ID)) {
+			continue // The first is judged with its file.
+		}
+		if ref := o.find(d.ID.ID); ref != nil {
+			if d.Owner = fid.FromIno(ref.ino); d.Kind == ost.ProblemShortObject {
+				ref.flags |= refShort
+			}
+		}
+		i := &issue{key: fmt.Sprintf("%s %s %v", d.Kind, side.name, d.ID), settled: true, f: d.Owner,
+			finding: Finding{Kind: string(d.Kind), Target: side.name, Object: objectText(d.ID), Detail: d.Detail}}
+		if !d.Owner.IsZero() {
+			i.finding.FID = d.Owner.String()
+		}
+		if !d.Listed {
+			i.fix = func(p *repairer) (string, error) { return p.ost(side).List(d) }
+		}
+		r.add(i)
+	}
+	return err
 }
 
 // stat asks for the objects that files list.
@@ -69,10 +116,16 @@ func (r *round) stat(ctx context.Context, o *ostRound) error {
 				return
 			}
 			ref.flags |= refThere
-			if ref.flags&refRecorded != 0 && o.state.Clean && !r.s.online && ref.size != uint64(size) {
+			still := o.state.Clean && !r.s.online
+			switch {
+			case ref.flags&refShort != 0:
+			case still && ref.flags&refRecorded != 0 && ref.size < uint64(size):
 				ref.flags |= refSizeWrong
+			case still && ref.flags&(refRecorded|refUnread) == 0 && size > 0:
+				ref.flags, ref.size = ref.flags|refAdopted, uint64(size)
+			default:
+				ref.size = uint64(size)
 			}
-			ref.size = uint64(size)
 		})
 		if err != nil {
 			return err
@@ -179,7 +232,7 @@ func (r *round) again(f *mdt.File) {
 			} else if ref.size > 0 {
 				size = max(size, c.FileSize(layout.StripeIndex(k), ref.size))
 			}
-			r.stripe(f, o, ref, st)
+			r.stripe(f, o, ref, st, c.ObjectSize(layout.StripeIndex(k), f.Size))
 		}
 	}
 	if !whole || !f.SizeValid || size == f.Size {
@@ -221,8 +274,8 @@ func (r *round) noOST(f *mdt.File, st layout.Stripe) {
 	}})
 }
 
-// stripe judges one object of a file.
-func (r *round) stripe(f *mdt.File, o *ostRound, x *ref, st layout.Stripe) {
+// stripe judges one object of a file, which by the MDT's size has so many bytes.
+func (r *round) stripe(f *mdt.File, o *ostRound, x *ref, st layout.Stripe, size uint64) {
 	file := *f // without the layout, which is the checker's
 	file.Layout = nil
 	stripe := uint32(x.stripe)
@@ -236,22 +289,22 @@ func (r *round) stripe(f *mdt.File, o *ostRound, x *ref, st layout.Stripe) {
 		report(KindShared, "another file lists it too", nil, nil)
 		return
 	case x.flags&refThere == 0:
-		ask := r.objectOrder(KindMissingObject, o.side, ost.Object{ID: st.Object})
+		missing := ost.Object{ID: st.Object, Owner: f.FID, Stripe: stripe, Size: size}
+		ask := r.objectOrder(KindMissingObject, o.side, missing)
 		ask.ost, ask.before = o.side, fileOrder(KindSize, f.FID)
 		report(KindMissingObject, fmt.Sprintf("stripe %d is not there", stripe), ask, func(p *repairer) (string, error) {
-			return "made anew, empty", p.remake(o.side, st.Object, &file, stripe)
+			return p.remake(o.side, missing, &file)
 		})
 		return
 	case x.flags&refOwner != 0 && !has(o.setattr, st.Object.ID) && !r.waits():
 		report(KindObjectOwner, fmt.Sprintf("it says that it is not stripe %d of this file", stripe), fileOrder(KindObjectOwner, f.FID), set)
+	case x.flags&refAdopted != 0 && !has(o.setattr, st.Object.ID):
+		report(KindObjectOwner, "its record was lost, and with it its owner", fileOrder(KindObjectOwner, f.FID), set)
 	case x.flags&refIDs != 0 && !has(o.setattr, st.Object.ID) && !r.waits():
 		report(KindObjectIDs, fmt.Sprintf("it is not charged to uid %d, gid %d, project %d", f.UID, f.GID, f.Project), fileOrder(KindObjectIDs, f.FID), set)
 	case x.flags&refSizeWrong != 0:
-		report(KindObjectSize, fmt.Sprintf("its record does not say %d bytes, its file has them", x.size), nil, func(p *repairer) (string, error) {
-			if err := p.unsize(&file); err != nil {
-				return "", err
-			}
-			return set(p)
+		report(KindObjectSize, fmt.Sprintf("its file is longer than its %d bytes", x.size), nil, func(p *repairer) (string, error) {
+			return p.ost(o.side).Cut(st.Object)
 		})
 	}
 	if has(o.destroy, st.Object.ID) {

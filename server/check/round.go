@@ -36,7 +36,10 @@ const (
 	refOwner                 // the record names another file or stripe
 	refIDs                   // and other ids
 	refShared                // another file lists it
-	refSizeWrong             // the record's size is not the file's
+	refSizeWrong             // the file is longer than its record says
+	refAdopted               // its record was lost, and with it its owner
+	refUnread                // its record does not decode, which is said
+	refShort                 // the file is shorter than its record says
 )
 
 // ostRound is what a round knows of one OST.
@@ -127,6 +130,9 @@ func (r *round) ostsAlone(ctx context.Context) error {
 		}
 		r.ostIssues(o, problems)
 		r.summary.Objects += state.Objects
+		if err := r.data(ctx, &ostRound{side: o}); err != nil {
+			return fmt.Errorf("%s: %w", o.name, err)
+		}
 	}
 	return nil
 }

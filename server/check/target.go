@@ -10,6 +10,7 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/server/mdt"
@@ -79,6 +80,8 @@ type ostSide struct {
 	dev     Device
 	stat    func(ctx context.Context, group uint32, ids []uint64, fn func(i int, there bool, size, blocks int64)) error
 	remote  *rpc.Import // of a running one
+	// reread are the objects whose bytes the next round reads; nil, before the first, is all.
+	reread map[fid.ObjectID]bool
 }
 
 // Set is the targets of a file system, or some of them.

@@ -296,7 +296,21 @@ func siteDamages(t *testing.T) map[string]siteDamage {
 				must(t, err)
 				must(t, errors.Join(h.Truncate(10), h.Sync(), h.Close()))
 			})
-		}, "object-size size-on-mdt"},
+		}, "short-object"},
+		"a longer object": {func(s *site) {
+			s.onOST("one", 0, func(d *boltdev.Device, _ *store.Tx, o ost.Object) {
+				h, err := d.Objects().Open(o.ID)
+				must(t, err)
+				must(t, errors.Join(h.Truncate(int64(o.Size)+10), h.Sync(), h.Close()))
+			})
+		}, "object-size"},
+		"a changed byte": {func(s *site) {
+			s.onOST("one", 0, func(d *boltdev.Device, _ *store.Tx, o ost.Object) {
+				h, err := d.Objects().Open(o.ID)
+				must(t, err)
+				must(t, errors.Join(h.WriteAt([]byte("changed"), 1), h.Sync(), h.Close()))
+			})
+		}, "damaged-data"},
 		"a destroy record of a file's object": {func(s *site) {
 			all, _ := s.stripes("two")
 			s.device("mdt0", func(_ *boltdev.Device, tx *store.Tx) {
@@ -355,6 +369,9 @@ func siteDamages(t *testing.T) map[string]siteDamage {
 	}
 }
 
+// lostBytes are the damages that cost bytes, and the finding that stays after their repair.
+var lostBytes = map[string]string{"an object goes": "damaged-data", "a shorter object": "short-object", "a changed byte": "damaged-data"}
+
 func TestCheckFindsAndMendsEachDamage(t *testing.T) {
 	whole := newSite(t)
 	if all, sum := whole.check(false); len(all) > 0 || sum.Inodes != 5 || sum.Files != 4 || sum.Waiting > 0 {
@@ -374,15 +391,16 @@ func TestCheckFindsAndMendsEachDamage(t *testing.T) {
 					t.Errorf("without repair: %+v", f)
 				}
 			}
-			if all, sum = s.check(true); sum.Left != 0 || sum.Findings == 0 {
+			lost := lostBytes[name]
+			if all, sum = s.check(true); sum.Left != len(strings.Fields(lost)) || sum.Findings == 0 {
 				t.Fatalf("repair leaves: %+v %+v", all, sum)
 			}
 			for _, f := range all {
-				if f.Done == "" || !f.Repaired || f.Problem != "" {
+				if f.Kind != lost && (f.Done == "" || !f.Repaired) || f.Problem != "" {
 					t.Errorf("repaired: %+v", f)
 				}
 			}
-			if all, _ := s.check(false); len(all) > 0 {
+			if all, _ := s.check(false); kindsOf(all) != lost {
 				t.Errorf("the second time: %+v", all)
 			}
 		})

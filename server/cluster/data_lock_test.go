@@ -38,7 +38,7 @@ func lockedClient(t testing.TB, tr rpc.Transport, addr string, osts int, id byte
 		var o atomic.Pointer[osc.OSC]
 		imp, err := rpc.NewImport(rpc.ImportOptions{
 			Transport: tr, Addresses: []string{addr}, FSName: "strake", Target: fmt.Sprintf("strake-OST%04x", i),
-			UUID: [16]byte{3, id, byte(i)}, Peer: fmt.Sprintf("client %d", id), Kind: rpc.KindClient, Bulk: true,
+			UUID: [16]byte{3, id, byte(i)}, Peer: fmt.Sprintf("client %d", id), Kind: rpc.KindClient, Bulk: true, Features: wire.FeatureSums,
 			OnConnect:   func(r *wirepb.ConnectReply) { o.Load().Connected(r) },
 			OnCommitted: func(n wire.Transno) { o.Load().Committed(n) },
 			ReplayMore: func(ctx context.Context, r *rpc.Recovery, after wire.Transno) error {

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -17,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // objectFiles is how many files below the OSTs' folders this process has open for reading only.
@@ -107,4 +109,58 @@ func TestNearReads(t *testing.T) {
 		t.Error(err)
 	}
 	awaitFiles(t, d.oss, 0, "after the client's end")
+}
+
+// TestNearReadsAreVerified: damage gives EIO for its block alone, also where the client has cached that the block was a hole.
+func TestNearReadsAreVerified(t *testing.T) {
+	reg := stats.NewRegistry()
+	d := newData(t, rpc.NewPipe(), "oss", 1, osc.Options{})
+	f := d.newClient(t, d.oss.tr, 1, osc.Options{Stats: reg}).open(t, 1, 1, layout.MinStripeSize)
+	near := reg.Counter("osc.strake-OST0000-osc.near_read_bytes", "")
+	const page, size = 4096, 10*4096 + 7
+	want := make([]byte, size)
+	put := func(off, n int) {
+		t.Helper()
+		copy(want[off:], bytes.Repeat([]byte{9}, n))
+		_, err := f.Write(bg, [][]byte{want[off : off+n]}, uint64(off), now(), &lov.How{})
+		must(t, errors.Join(err, f.Sync(bg)))
+	}
+	read := func(off, n int) error {
+		got := make([]byte, n)
+		k, err := f.ReadAt(bg, got, uint64(off))
+		if err == nil && !bytes.Equal(got[:k], want[off:off+n]) {
+			t.Fatalf("wrong bytes at %d", off)
+		}
+		return err
+	}
+	put(0, 2*page)
+	put(size-page, page)
+	must(t, errors.Join(read(0, size), read(0, size)))
+	object, err := os.OpenFile(d.oss.dirs[0]+"/O/0/d1/1", os.O_WRONLY, 0)
+	must(t, err)
+	defer object.Close()
+	for _, c := range []struct {
+		name   string
+		off    int
+		before func()
+		with   []byte
+	}{
+		{"a lost write", 6 * page, func() { put(6*page, page) }, make([]byte, page)},
+		{"data", page + 5, func() {}, []byte{8}}, {"a hole", 4*page + 5, func() {}, []byte{1}}, {"the last block", size - 1, func() {}, []byte{8}},
+	} {
+		c.before()
+		_, err := object.WriteAt(c.with, int64(c.off))
+		must(t, err)
+		if err := read(c.off, 1); status.Of(err) != status.IO {
+			t.Errorf("%s: %v", c.name, err)
+		}
+		before := near.Load()
+		if err := read(c.off/page*page-100, 100); err != nil || near.Load() != before+100 {
+			t.Errorf("%s: the bytes before it: %v, %d of them near", c.name, err, near.Load()-before)
+		}
+	}
+	must(t, object.Truncate(8*page))
+	if err := read(9*page, page); status.Of(err) != status.IO {
+		t.Errorf("a short file: %v", err)
+	}
 }

@@ -1,6 +1,7 @@
 package ost
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -76,15 +77,22 @@ type Accounts interface {
 // loadAccounts gives the tables' usage to who follows it.
 // Precondition: the records are right, and nothing is served yet.
 func (o *OST) loadAccounts() error {
-	var bad error
-	err := o.o.Device.Scan(env.New(), tableUsage, nil, nil, func(k, v []byte) bool {
-		_, num, blocks, objects, err := DecodeUsage(k, v)
-		if bad = err; err == nil {
-			o.o.Accounts.Load(quota.ID{Kind: kinds[k[0]], Num: num}, blocks*sectorBytes, objects)
+	rows, damaged := map[[5]byte]usage{}, false
+	err := store.ScanReadable(o.o.Device, env.New(), store.Range{Table: tableUsage}, func(k, v []byte) bool {
+		_, _, blocks, objects, err := DecodeUsage(k, v)
+		if damaged = err != nil; !damaged {
+			rows[[5]byte(k)] = usage{blocks, objects}
 		}
-		return err == nil
-	})
-	return errors.Join(err, bad)
+		return !damaged
+	}, func(*store.Damage) bool { damaged = true; return false })
+	if err == nil && damaged {
+		o.o.Log.Warn("usage records are damaged: they are counted anew from the objects' records", "target", o.o.Name)
+		rows, err = o.recountUsage()
+	}
+	for k, u := range rows {
+		o.o.Accounts.Load(quota.ID{Kind: kinds[k[0]], Num: binary.BigEndian.Uint32(k[1:])}, u.blocks*sectorBytes, u.objects)
+	}
+	return err
 }
 
 // kinds are those of the keys of the usage table.
@@ -137,11 +145,15 @@ func (o *OST) giveLocked(ob *object, w quota.Owner) {
 // a crash sees whether the file has changed since; it means nothing while a change runs that is not counted yet.
 // Precondition: ob is loaded and its changes are flushed, but for those that make another record.
 func (ob *object) noteLocked() error {
-	size, host, err := ob.h.Stat()
+	_, host, err := ob.h.Stat()
+	if diskFault(err) {
+		ob.rec.blocks, ob.rec.host = ob.blocks, hostUnknown
+		return nil
+	}
 	if err != nil {
 		return fmt.Errorf("ost: stat of object %v: %w", ob.id, err)
 	}
-	ob.rec.size, ob.rec.blocks, ob.rec.host = uint64(size), ob.blocks, uint64(host)
+	ob.rec.blocks, ob.rec.host = ob.blocks, uint64(host)
 	if ob.changing.Load() != 0 {
 		ob.rec.host = hostUnknown
 	}

@@ -31,7 +31,7 @@ func boltNode(b testing.TB, transport rpc.Transport, options ost.Options) *node 
 	if err != nil {
 		b.Fatal(err)
 	}
-	n := &node{t: b, pipe: transport, ost: o}
+	n := &node{t: b, pipe: transport, ost: o, options: options}
 	n.server = rpc.NewServer(rpc.ServerOptions{Find: func(string) (rpc.Target, error) { return o, nil }})
 	l, err := n.pipe.Listen("oss")
 	if err != nil {

@@ -18,7 +18,7 @@ const (
 	minBuckets             = 8
 	bucketBytes            = 8
 	// objectBytes is what an object takes (TestBytesPerObject), but for its file, which the device keeps.
-	objectBytes = 320
+	objectBytes = 352
 )
 
 // cache holds objects by id: a hash table in shards, each with its own lock, chains and lists of what nobody uses. Its memory
@@ -221,6 +221,24 @@ func (c *cache) put(ob *object) {
 	s.mu.Unlock()
 	if old != nil {
 		old.Close() //nolint:errcheck // What was written has its errors from WriteAt and Flush.
+	}
+	c.charge(bytes)
+}
+
+// putBack is put for who has only looked at an object. Unless it was cached before, it leaves the table if nobody else needs it.
+func (c *cache) putBack(ob *object, cached bool) {
+	s := c.shard(hashOf(ob.id))
+	s.mu.Lock()
+	if cached || ob.refs > 1 || ob.pinned {
+		s.mu.Unlock()
+		c.put(ob)
+		return
+	}
+	ob.refs = 0
+	h, bytes := s.shutLocked(ob), s.removeLocked(ob)
+	s.mu.Unlock()
+	if h != nil {
+		h.Close() //nolint:errcheck // As in put.
 	}
 	c.charge(bytes)
 }

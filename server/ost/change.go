@@ -25,6 +25,8 @@ type change struct {
 	mtimeSec  int64
 	mtimeNsec uint32
 	apply     func(ob *object) error
+	// zeros is the bytes that it makes zeros or cuts off.
+	zeros extent.Extent
 	// cut: it makes the object's size, and frees what lies behind it. ahead is the end of the space that is asked for without
 	// growing the object, 0 for none.
 	cut   bool
@@ -51,7 +53,7 @@ func (o *OST) changeUnderLock(e *env.Env, x *target.Export, c *rpc.Call, w wante
 
 // change runs one with the object held whole. One of an object that was destroyed succeeds and does nothing.
 func (o *OST) change(e *env.Env, c *rpc.Call, ch change) error {
-	ob, err := o.acquire(e, ch.id, ioExclusive)
+	ob, err := o.acquireToChange(c.Context(), e, ch.id, ioExclusive)
 	if err != nil {
 		return err
 	}
@@ -66,12 +68,16 @@ func (o *OST) change(e *env.Env, c *rpc.Call, ch change) error {
 	if ob.reached(then) {
 		return nil
 	}
-	if err := o.heat(c.Context(), e, ob); err != nil {
+	cut := uint64(extent.EOF)
+	if ch.cut {
+		cut = ch.zeros.Start
+	}
+	held, err := o.beginChange(c.Context(), ob, ch.zeros.Intersect(extent.Extent{End: uint64(ob.size.Load())}), cut)
+	if err != nil {
 		return err
 	}
-	o.sums.forgetAll(ob.id)
 	ob.changing.Add(1)
-	err = ch.apply(ob)
+	err = o.zero(c.Context(), e, ob, ch.zeros, func() error { return ch.apply(ob) })
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
 	defer ob.changing.Add(-1)
@@ -79,6 +85,7 @@ func (o *OST) change(e *env.Env, c *rpc.Call, ch change) error {
 		ob.touchLocked(ch.mtimeSec, ch.mtimeNsec)
 	}
 	n := o.changedLocked(ob, then)
+	o.finishLocked(ob, held)
 	// Even one that failed may have changed something: size, blocks and the number follow the file.
 	if bad := o.recountLocked(ob, &ch); err == nil {
 		err = bad
@@ -135,7 +142,7 @@ func (o *OST) servePunch(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if err := o.cancelEarly(e, x, m.Cancels); err != nil {
 		return err
 	}
-	return o.changeUnderLock(e, x, c, w, change{id: id, mtimeSec: m.MtimeSec, mtimeNsec: m.MtimeNsec, cut: m.End == extent.EOF, apply: func(ob *object) error {
+	return o.changeUnderLock(e, x, c, w, change{id: id, mtimeSec: m.MtimeSec, mtimeNsec: m.MtimeNsec, zeros: w.ext, cut: m.End == extent.EOF, apply: func(ob *object) error {
 		if m.End == extent.EOF {
 			return ob.h.Truncate(int64(m.Start))
 		}
@@ -186,6 +193,9 @@ func (o *OST) serveFallocate(e *env.Env, x *target.Export, c *rpc.Call) error {
 	ch := change{id: id, mtimeSec: m.MtimeSec, mtimeNsec: m.MtimeNsec, apply: func(ob *object) error {
 		return ob.h.Fallocate(m.Mode, int64(m.Offset), int64(m.Length))
 	}}
+	if m.Mode&(store.FallocPunchHole|store.FallocZeroRange) != 0 {
+		ch.zeros = w.ext
+	}
 	if m.Mode&store.FallocPunchHole == 0 {
 		ch.object, ch.whose = m.Object, quota.Owner{UID: m.Uid, GID: m.Gid, Project: m.Project}
 		if m.Mode&store.FallocKeepSize != 0 {

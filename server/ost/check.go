@@ -5,9 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -47,6 +49,8 @@ type Object struct {
 	Owned             bool
 	UID, GID, Project uint32
 	Size, Blocks      uint64
+	// Adopted says that the record was made from the object's file, in the place of a lost one.
+	Adopted bool
 }
 
 // Group is what an OST keeps of the objects of one metadata target.
@@ -81,7 +85,7 @@ func DecodeObject(k, v []byte) (Object, error) {
 		return Object{ID: id}, err
 	}
 	return Object{ID: id, Owner: r.owner, Stripe: r.stripe, Owned: r.owned, UID: r.uid, GID: r.gid, Project: r.project,
-		Size: r.size, Blocks: r.blocks}, nil
+		Size: r.size, Blocks: r.blocks, Adopted: r.adopted}, nil
 }
 
 // DecodeGroup reads the record of a group.
@@ -108,10 +112,23 @@ func DecodeMeta(_, v []byte) (clean bool, committed uint64, err error) {
 	return v[1] == 1, number(v, 2), nil
 }
 
+// DecodeFlushed reads the other record of the whole, if this is it: a time before which every change of an object is in the tables.
+func DecodeFlushed(k, v []byte) (flushed time.Time, ok bool) {
+	if string(k) != string(flushedKey) || len(v) != flushedSize || v[0] != tableVersion {
+		return time.Time{}, false
+	}
+	return time.Unix(0, int64(number(v, 1))), true
+}
+
 // usage is what an id is charged.
 type usage struct{ blocks, objects int64 }
 
 func (u usage) String() string { return fmt.Sprintf("%d blocks in %d objects", u.blocks, u.objects) }
+
+// append appends the value of a usage record.
+func (u usage) append(b []byte) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(u.blocks)), uint64(u.objects))
+}
 
 // checkRun is one check of an OST's own records.
 type checkRun struct {
@@ -276,8 +293,9 @@ func Stat(dev store.Objects, group uint32, ids []uint64, fn func(i int, there bo
 
 // Repairer mends the records and objects of an OST that does not run.
 type Repairer struct {
-	dev store.Device
-	e   *env.Env
+	dev    store.Device
+	e      *env.Env
+	ledger *scrub.Ledger // nil until it is needed
 }
 
 // NewRepairer makes one for a device that was opened with Specs.
@@ -308,8 +326,7 @@ func (r *Repairer) Fix(ctx context.Context, p *Problem) (done string, err error)
 			tx.Delete(tableUsage, key)
 		case p.Kind == ProblemUsage:
 			done = fmt.Sprintf("set to %v", p.want)
-			v := binary.BigEndian.AppendUint64(nil, uint64(p.want.blocks))
-			tx.Put(tableUsage, key, binary.BigEndian.AppendUint64(v, uint64(p.want.objects)))
+			tx.Put(tableUsage, key, p.want.append(nil))
 		case p.Table == tableGroups && len(key) == 4:
 			last, err := r.highest(binary.BigEndian.Uint32(key))
 			if err != nil {
@@ -346,7 +363,8 @@ func (r *Repairer) load(id fid.ObjectID) (*object, error) {
 	return ob, err
 }
 
-// SetObject makes the record of an object say what o says, the size and blocks of its file included, and moves what is charged.
+// SetObject makes the record of an object say what o says, and moves what is charged. Size and blocks, those of its file, count only for an
+// object without a record: a file that differs from its record is damaged.
 func (r *Repairer) SetObject(ctx context.Context, o Object) error {
 	return r.publish(ctx, func(tx *store.Tx) error {
 		ob, err := r.load(o.ID)
@@ -355,7 +373,10 @@ func (r *Repairer) SetObject(ctx context.Context, o Object) error {
 		}
 		ob.rec.owner, ob.rec.stripe = o.Owner, o.Stripe
 		ob.rec.owned, ob.rec.uid, ob.rec.gid, ob.rec.project = o.Owned, o.UID, o.GID, o.Project
-		ob.rec.size, ob.rec.host, ob.rec.blocks = o.Size, o.Blocks, blocksOf(int64(o.Blocks), int64(o.Size), ob.rec.ahead)
+		if !ob.recorded {
+			ob.rec.size, ob.rec.host, ob.rec.blocks = o.Size, o.Blocks, blocksOf(int64(o.Blocks), int64(o.Size), false)
+			ob.rec.summed = o.Size == 0
+		}
 		ob.saveLocked(tx, r.e)
 		return nil
 	})
@@ -369,20 +390,23 @@ func (r *Repairer) Create(id fid.ObjectID) error {
 	return nil
 }
 
-// Destroy removes an object: its file, its record, its mark, and what it is charged.
+// Destroy removes an object: its file, its record, its mark, its checksums, and what it is charged.
 func (r *Repairer) Destroy(ctx context.Context, id fid.ObjectID) error {
 	if err := r.dev.Objects().Remove(id); err != nil && !errors.Is(err, store.ErrNotFound) {
 		return fmt.Errorf("ost: repair: object %v: %w", id, err)
 	}
 	return r.publish(ctx, func(tx *store.Tx) error {
+		if err := deleteSums(r.dev, tx, r.e, id); err != nil {
+			return err
+		}
 		ob, err := r.load(id)
 		if err != nil {
 			return err
 		}
 		if ob.recorded {
 			addUsage(tx, r.e, &ob.saved, -int64(ob.saved.blocks), -1)
-			tx.Delete(tableObjects, objectKey(r.e, id))
 		}
+		tx.Delete(tableObjects, objectKey(r.e, id))
 		tx.Delete(tableHot, objectKey(r.e, id))
 		return nil
 	})
@@ -397,7 +421,7 @@ func (r *Repairer) SetLast(ctx context.Context, group uint32, last uint64) error
 		if err == nil && len(v) == groupSize {
 			fresh = number(v, 9)
 			last = max(last, number(v, 1))
-		} else if err != nil && !errors.Is(err, store.ErrNotFound) {
+		} else if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrDamaged) {
 			return err
 		}
 		tx.Put(tableGroups, key, putGroup(make([]byte, groupSize), last, fresh))

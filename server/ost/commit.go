@@ -16,6 +16,17 @@ import (
 // that of then for a replay, where then is not 0.
 // Precondition: the change is in the host's file, ob.io is held and ob.mu is held.
 func (o *OST) changedLocked(ob *object, then wire.Transno) wire.Transno {
+	o.activateLocked(ob)
+	ob.seq = o.next()
+	ob.said = ob.seq
+	if then != 0 {
+		ob.said = uint64(then)
+	}
+	return wire.Transno(ob.said)
+}
+
+// activateLocked enters ob into the active list.
+func (o *OST) activateLocked(ob *object) {
 	if !ob.active {
 		ob.active = true
 		o.cache.pin(ob)
@@ -24,12 +35,6 @@ func (o *OST) changedLocked(ob *object, then wire.Transno) wire.Transno {
 		o.activeMu.Unlock()
 	}
 	ob.idle = 0
-	ob.seq = o.next()
-	ob.said = ob.seq
-	if then != 0 {
-		ob.said = uint64(then)
-	}
-	return wire.Transno(ob.said)
 }
 
 // next gives the next number and sees to it that a commit will cover it.
@@ -139,6 +144,7 @@ func (o *OST) commit(ctx context.Context) error {
 	start := time.Now()
 	o.dirty.Store(0)
 	covers := o.seq.Load()
+	o.flushing.Store(covers)
 	if covers <= o.committed.Load() && !o.anyActive() {
 		return nil
 	}
@@ -151,7 +157,7 @@ func (o *OST) commit(ctx context.Context) error {
 	err := o.measure(list, covers)
 	var n store.Transno
 	if err == nil {
-		n, err = o.publishRecords(list, covers)
+		n, err = o.publishRecords(list, covers, start)
 	}
 	if err == nil {
 		err = o.o.Device.WaitCommitted(ctx, n)
@@ -245,7 +251,7 @@ func (o *OST) measureOne(e *env.Env, ob *object, covers uint64) error {
 // publishRecords publishes the records of what changed up to number covers, and takes the objects of list that are cold now
 // out of the active ones.
 // Precondition: commitMu is held, everything up to covers is flushed and list is measured.
-func (o *OST) publishRecords(list []*object, covers uint64) (store.Transno, error) {
+func (o *OST) publishRecords(list []*object, covers uint64, flushed time.Time) (store.Transno, error) {
 	o.pubMu.Lock()
 	defer o.pubMu.Unlock()
 	o.pubEnv.Reset()
@@ -267,8 +273,13 @@ func (o *OST) publishRecords(list []*object, covers uint64) (store.Transno, erro
 		o.cache.put(ob)
 		kept = append(kept, ob)
 	}
-	tx.Put(tableMeta, metaKey, putMeta(o.pubEnv.Alloc(metaSize), false, covers), metaStampAt)
+	putWhole(tx, o.pubEnv, false, covers, flushed)
 	n, err := target.Publish(o.o.Device, tx)
+	for _, ob := range kept {
+		ob.mu.Lock()
+		o.dropSumsLocked(ob)
+		ob.mu.Unlock()
+	}
 	for _, ob := range cold {
 		o.cache.unpin(ob)
 		ob.io.Unlock()
@@ -289,13 +300,13 @@ func (o *OST) record(tx *store.Tx, e *env.Env, ob *object, whole bool) (keep boo
 	case ob.gone:
 		if whole {
 			ob.active = false
+			o.dropSumsLocked(ob)
+			o.freePendingLocked(ob)
 		}
 		return !whole
 	case ob.seq > ob.covered:
 		if ob.measured > ob.covered {
-			o.reachLocked(ob, ob.measured)
-			ob.saveLocked(tx, e)
-			ob.covered = ob.measured // A change above it makes another record in the next commit.
+			o.sealLocked(tx, e, ob, ob.measured) // A change above it makes another record in the next commit.
 		}
 		return true
 	}
@@ -306,9 +317,10 @@ func (o *OST) record(tx *store.Tx, e *env.Env, ob *object, whole bool) (keep boo
 	if ob.marked {
 		tx.Delete(tableHot, objectKey(e, ob.id))
 		ob.marked = false
-		ob.hot.Store(false)
+		ob.hot.Store(ob.id.ID > o.group(ob.id.Group).fresh.Load())
 	}
 	ob.active = false
+	o.freePendingLocked(ob)
 	return false
 }
 
@@ -317,13 +329,14 @@ func (o *OST) record(tx *store.Tx, e *env.Env, ob *object, whole bool) (keep boo
 func (o *OST) syncObject(ctx context.Context, e *env.Env, ob *object) error {
 	ob.mu.Lock()
 	seq, clean := ob.seq, ob.seq <= o.committed.Load()
+	if ob.pending != nil {
+		ob.pending.syncing = seq
+	}
 	ob.mu.Unlock()
 	if clean {
 		return nil
 	}
-	if err := ob.h.Sync(); err != nil {
-		err = fmt.Errorf("ost: sync of object %v: %w", ob.id, err)
-		o.fail(err)
+	if err := o.syncFile(ob); err != nil {
 		return err
 	}
 	n, err := o.publishOne(e, ob, seq)
@@ -334,6 +347,16 @@ func (o *OST) syncObject(ctx context.Context, e *env.Env, ob *object) error {
 		return fmt.Errorf("ost: record of object %v: %w", ob.id, err)
 	}
 	return nil
+}
+
+// syncFile flushes an object's file. A failure stops the OST.
+func (o *OST) syncFile(ob *object) error {
+	err := ob.h.Sync()
+	if err != nil {
+		err = fmt.Errorf("ost: sync of object %v: %w", ob.id, err)
+		o.fail(err)
+	}
+	return err
 }
 
 // publishOne publishes the record of an object whose changes up to number covers are flushed.
@@ -348,9 +371,9 @@ func (o *OST) publishOne(e *env.Env, ob *object, covers uint64) (store.Transno, 
 	if err := ob.noteLocked(); err != nil {
 		return 0, err
 	}
-	o.reachLocked(ob, covers)
 	tx := o.o.Device.Begin(e)
-	ob.saveLocked(tx, e)
-	ob.covered = covers
-	return target.Publish(o.o.Device, tx)
+	o.sealLocked(tx, e, ob, covers)
+	n, err := target.Publish(o.o.Device, tx)
+	o.dropSumsLocked(ob)
+	return n, err
 }

@@ -140,15 +140,15 @@ func (o *OST) destroyOrphans(ctx context.Context, e *env.Env, g *group, m *wirep
 		return true
 	})
 	if err == nil {
-		// A crash between the end of a file and that of its record leaves the record.
+		// A record may have lost its file.
 		from := fid.ObjectID{Group: g.id, ID: used + 1}.AppendKey(nil)
 		to := fid.ObjectID{Group: g.id, ID: last + 1}.AppendKey(nil)
-		err = o.o.Device.Scan(e, tableObjects, from, to, func(k, _ []byte) bool {
+		err = store.ScanReadable(o.o.Device, e, store.Range{Table: tableObjects, From: from, To: to}, func(k, _ []byte) bool {
 			if id, bad := fid.ObjectFromKey(k); bad == nil {
 				ids = append(ids, id.ID)
 			}
 			return true
-		})
+		}, func(*store.Damage) bool { return true })
 	}
 	if err != nil {
 		return fmt.Errorf("ost: looking for orphans: %w", err)
@@ -195,8 +195,8 @@ func (o *OST) serveDestroy(e *env.Env, c *rpc.Call) error {
 // destroyTx bounds the objects whose records go in one transaction.
 const destroyTx = 256
 
-// destroy removes objects: files, records, marks and what they charge. One that is not there leaves only what a crash
-// may have left of its record.
+// destroy removes objects: records, marks, what they charge, sums and files. A record is gone from the disk before its file, so that a record
+// without a file always means a loss.
 func (o *OST) destroy(e *env.Env, group uint32, ids []uint64) error {
 	held := make([]*object, 0, min(len(ids), destroyTx))
 	for len(ids) > 0 {
@@ -206,12 +206,12 @@ func (o *OST) destroy(e *env.Env, group uint32, ids []uint64) error {
 		for _, id := range ids[:n] {
 			ob := o.cache.get(fid.ObjectID{Group: group, ID: id})
 			held = append(held, ob)
-			if err = o.remove(e, ob); err != nil {
+			if err = o.retire(e, ob); err != nil {
 				break
 			}
 		}
 		if err == nil {
-			err = o.forget(e, held)
+			err = o.erase(e, held)
 		}
 		for _, ob := range held {
 			o.cache.put(ob)
@@ -229,17 +229,13 @@ func (o *OST) destroy(e *env.Env, group uint32, ids []uint64) error {
 	return nil
 }
 
-// remove removes an object's file; what runs on it ends first, what comes later finds it gone.
-func (o *OST) remove(e *env.Env, ob *object) error {
+// retire ends the use of an object; what runs on it ends first, what comes later finds it gone.
+func (o *OST) retire(e *env.Env, ob *object) error {
 	ob.io.Lock()
 	defer ob.io.Unlock()
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
-	o.sums.forgetAll(ob.id)
-	if err := o.o.Device.Objects().Remove(ob.id); err != nil && !errors.Is(err, store.ErrNotFound) {
-		return fmt.Errorf("object %v: %w", ob.id, err)
-	}
-	if !ob.stated {
+	if !ob.stated && !ob.gone {
 		if err := o.loadRecordLocked(e, ob); err != nil {
 			return fmt.Errorf("object %v: %w", ob.id, err)
 		}
@@ -250,14 +246,42 @@ func (o *OST) remove(e *env.Env, ob *object) error {
 	ob.gone = true
 	ob.loaded.Store(false)
 	if ob.h != nil {
-		ob.h.Close() //nolint:errcheck // The file is gone.
+		ob.h.Close() //nolint:errcheck // The file is about to go.
 		ob.h = nil
 	}
 	return nil
 }
 
-// forget removes the records and marks of objects that are gone.
-func (o *OST) forget(e *env.Env, obs []*object) error {
+// erase removes all that is stored of objects that are gone.
+func (o *OST) erase(e *env.Env, obs []*object) error {
+	dev := o.o.Device
+	n, err := o.forget(e, obs)
+	tx := dev.Begin(e)
+	for _, ob := range obs {
+		if err == nil {
+			err = deleteSums(dev, tx, e, ob.id)
+		}
+	}
+	if err == nil && !tx.Empty() {
+		_, err = target.Publish(dev, tx)
+	}
+	if err == nil && n > dev.Committed() {
+		e.WillWait()
+		err = dev.WaitCommitted(o.ctx, n)
+	}
+	if err != nil {
+		return err
+	}
+	for _, ob := range obs {
+		if err := dev.Objects().Remove(ob.id); err != nil && !errors.Is(err, store.ErrNotFound) {
+			return fmt.Errorf("object %v: %w", ob.id, err)
+		}
+	}
+	return nil
+}
+
+// forget removes the records and marks of objects that are gone. It returns the newest transno that has removed any.
+func (o *OST) forget(e *env.Env, obs []*object) (store.Transno, error) {
 	o.pubMu.Lock()
 	defer o.pubMu.Unlock()
 	tx := o.o.Device.Begin(e)
@@ -265,8 +289,10 @@ func (o *OST) forget(e *env.Env, obs []*object) error {
 		ob.mu.Lock()
 		if ob.recorded {
 			addUsage(tx, e, &ob.saved, -int64(ob.saved.blocks), -1)
+		}
+		if ob.recorded || ob.unreadable {
 			tx.Delete(tableObjects, objectKey(e, ob.id))
-			ob.recorded = false
+			ob.recorded, ob.unreadable = false, false
 		}
 		if ob.marked {
 			tx.Delete(tableHot, objectKey(e, ob.id))
@@ -275,8 +301,9 @@ func (o *OST) forget(e *env.Env, obs []*object) error {
 		ob.mu.Unlock()
 	}
 	if tx.Empty() {
-		return nil
+		return o.forgotAt, nil // Another request may have removed them a moment ago.
 	}
-	_, err := target.Publish(o.o.Device, tx)
-	return err
+	n, err := target.Publish(o.o.Device, tx)
+	o.forgotAt = n
+	return n, err
 }

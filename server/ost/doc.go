@@ -11,6 +11,10 @@
 //   - known: an object whose state is in memory; its file need not be open.
 //   - hot: an object whose record may be behind its file after a crash. Marked on disk before the first write since it
 //     was cold; fresh objects are born hot, by the range of ids (fresh, last] of their group.
+//   - block: 4 KiB of an object, with one checksum (its sum). segment: 1 MiB, whose sums are one record. segment.go has a block's states.
+//   - sealed size: below it the tables vouch for an object's blocks. doubtful: after a crash, a block that a mark names or that lies
+//     behind the recorded size.
+//   - claim: a range of an object that one request holds.
 //   - lockless: a request that names no lock of its sender; the OST takes a local one for as long as it runs.
 //   - grant: space promised to a client for data that it has not written back yet.
 //
@@ -19,17 +23,25 @@
 //
 // Invariant: when an object is written its hot mark, or its group's fresh range, is on disk.
 //
-// Invariant: an id up to the group's last one whose file is absent was destroyed. Writes to it succeed and do nothing.
+// Invariant: an id up to the group's last one that has neither file nor record was destroyed. Writes to it succeed and do nothing.
 //
 // Invariant: the sum of grants is never above half the free space when the last grant was given, less the reserve.
 //
 // Invariant: bytes of an object are read and changed for a request only under a lock: one of the sender's, checked, or a local one.
 //
-// Invariant: the sum that a reply carries is that of the bytes that a client accepts, however they leave (sums.go).
+// Invariant: a record is gone from the disk before its file. So a record without a file is a loss, and so is a file shorter than its record,
+// or than its mark's floor.
+//
+// Invariant: every block that is not doubtful has on disk the bytes that its stored sum is of, unless it is damaged.
+//
+// Invariant: no sum is made from bytes that have failed verification. A damaged block is so on disk before a part of it is changed, and
+// stays so until bytes that replace all of it are flushed.
+//
+// Invariant: only who holds a block's claim decides that it is damaged.
 //
 // Lock order: a request's lock comes before all of these, which are never held while it is waited for. OST.commitMu, group.mu,
-// object.io, a resource's lock value block, OST.pubMu, object.mu, shard.mu, OST.activeMu; sumShard.mu stands alone. Whoever holds pubMu only tries
-// object.io. Nothing waits for the disk under pubMu.
+// object.io, a claim, a resource's lock value block, OST.pubMu, object.mu, then the ledger or shard.mu and OST.activeMu; source.mu comes before
+// object.io. Whoever holds pubMu only tries object.io. Nothing waits for the disk under pubMu.
 //
 // The README beside this file says what happens at each crash point.
 package ost

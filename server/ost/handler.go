@@ -39,6 +39,14 @@ type scratch struct {
 	capability permit.Capability
 	said       quota.Owner
 
+	// What checksums are worked on in.
+	segment segment
+	reading reading
+	block   [blockBytes]byte
+	entries []entry
+	sums    []uint32
+	lookups *env.Env
+
 	readReply      wirepb.ReadReply
 	objectReply    wirepb.ObjectReply
 	precreateReply wirepb.PrecreateReply
@@ -52,6 +60,15 @@ func scratchOf(e *env.Env) *scratch {
 		e.SetState(env.LayerOST, s)
 	}
 	return s
+}
+
+// sumsEnv returns an empty Env for one lookup of checksums, so that a request with many does not pile them up.
+func (s *scratch) sumsEnv() *env.Env {
+	if s.lookups == nil {
+		s.lookups = env.New()
+	}
+	s.lookups.Reset()
+	return s.lookups
 }
 
 // fresh returns the worker's object message, empty.
@@ -136,7 +153,7 @@ func checkRange(offset, length uint64) error {
 	return nil
 }
 
-// missing is the answer to a change of an object without a file: none for one that was destroyed.
+// missing is the answer to a change of an object without file and record: none for one that was destroyed.
 func (o *OST) missing(id fid.ObjectID) error {
 	if id.ID <= o.group(id.Group).last.Load() {
 		return nil

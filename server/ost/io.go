@@ -56,12 +56,10 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 	}
 	size := uint64(ob.size.Load())
 	n := int(min(uint64(m.Length), size-min(size, m.Offset)))
-	if n > 0 && !o.sendPages(c, ob, extent.Extent{Start: m.Offset, End: m.Offset + uint64(n)}, m.Lock != 0) {
-		b := c.BulkBuffer(n)
-		if n, err = o.readObject(ob, x.Index, b[:n], int64(m.Offset)); err != nil {
-			return fmt.Errorf("ost: read of object %v: %w", id, err)
+	if ext := (extent.Extent{Start: m.Offset, End: m.Offset + uint64(n)}); n > 0 && !o.sendPages(e, c, ob, ext, m.Lock != 0) {
+		if err := o.readVerified(e, c, ob, x.Index, ext); err != nil {
+			return err
 		}
-		c.ReplyBulk = b[:n]
 	}
 	sc.readReply.Reset()
 	sc.readReply.Size = size
@@ -153,7 +151,7 @@ func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) erro
 	sc := scratchOf(e)
 	m := &sc.write
 	start := time.Now()
-	ob, err := o.acquire(e, id, ioShared)
+	ob, err := o.acquireToChange(c.Context(), e, id, ioShared)
 	if err != nil {
 		return err
 	}
@@ -169,27 +167,20 @@ func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) erro
 	if ob.reached(then) {
 		return nil
 	}
-	if err := o.heat(c.Context(), e, ob); err != nil {
+	held, err := o.beginChange(c.Context(), ob, sc.span(), extent.EOF)
+	if err != nil {
 		return err
 	}
 	ob.changing.Add(1)
-	for i, b := 0, c.Bulk; len(b) > 0; i++ {
-		run := sc.runs[i]
-		o.sums.forget(id, run)
-		if err := o.writeObject(ob, b[:run.Len()], int64(run.Start)); err != nil {
-			o.writeFailed(ob, m)
-			return fmt.Errorf("ost: write of %d bytes at %d of object %v: %w", run.Len(), run.Start, id, err)
-		}
-		b = b[run.Len():]
-	}
-	if len(m.Runs) == 0 {
-		o.sums.keep(id, m.Offset, c.BulkSums)
+	if err := o.writeRuns(c.Context(), e, c, ob); err != nil {
+		o.writeFailed(ob, m, held)
+		return err
 	}
 	ob.mu.Lock()
-	ob.size.Store(max(ob.size.Load(), int64(sc.span().End)))
 	o.ownLocked(ob, m.Object, quota.Owner{UID: m.Uid, GID: m.Gid, Project: m.Project})
 	ob.touchLocked(m.MtimeSec, m.MtimeNsec)
 	c.Transno = o.changedLocked(ob, then)
+	o.finishLocked(ob, held)
 	size, host, err := ob.h.Stat()
 	if err == nil {
 		o.countLocked(ob, size, host)
@@ -209,15 +200,18 @@ func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) erro
 
 // writeFailed takes in what a write that failed half-way has left in the file.
 // Precondition: ob.io is held.
-func (o *OST) writeFailed(ob *object, m *wirepb.WriteRequest) {
+func (o *OST) writeFailed(ob *object, m *wirepb.WriteRequest, held claim) {
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
 	o.ownLocked(ob, m.Object, quota.Owner{UID: m.Uid, GID: m.Gid, Project: m.Project})
 	if size, host, err := ob.h.Stat(); err == nil {
 		o.countLocked(ob, size, host)
-		ob.size.Store(max(ob.size.Load(), size))
+		if size > ob.size.Load() {
+			ob.tooLong.Store(true)
+		}
 	}
 	o.changedLocked(ob, 0)
+	o.finishLocked(ob, held)
 	ob.changing.Add(-1)
 }
 
@@ -321,23 +315,19 @@ func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if ob == nil {
 		return status.Errorf(status.NotExist, "%s: object %v is not there", o.o.Name, id)
 	}
-	seek := ob.h.SeekData
-	if m.Hole {
-		seek = ob.h.SeekHole
-	}
-	at, err := seek(int64(m.Offset))
+	at, err := o.seek(e, ob, m.Offset, m.Hole)
 	if errors.Is(err, store.ErrNotFound) {
 		return status.NoDevice
 	}
 	if err != nil {
-		return fmt.Errorf("ost: seek in object %v: %w", id, err)
+		return err
 	}
 	r := &sc.objectReply
 	r.Reset()
 	ob.mu.Lock()
 	o.fillLocked(ob, r)
 	ob.mu.Unlock()
-	r.Offset = uint64(at)
+	r.Offset = at
 	c.Reply = r
 	return nil
 }

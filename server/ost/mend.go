@@ -82,7 +82,7 @@ func (o *OST) mend(e *env.Env, x *target.Export, c *rpc.Call, p *wirepb.Problem)
 		if err != nil {
 			return "", err
 		}
-		return "made anew, empty", o.remake(e, x, c, id)
+		return o.remake(e, x, c, Object{ID: id, Size: p.Size})
 	case ProblemLastObject:
 		id, err := objectOf(p.Object)
 		if err != nil {
@@ -103,7 +103,7 @@ func (o *OST) mendRecord(e *env.Env, p *wirepb.Problem) (string, error) {
 	if errors.Is(err, store.ErrNotFound) {
 		return "", errPassed
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, store.ErrDamaged) {
 		return "", err
 	}
 	c := checkRun{state: State{Groups: map[uint32]Group{}}, sums: map[[5]byte]usage{}}
@@ -153,7 +153,7 @@ func (o *OST) saveAnew(e *env.Env, id fid.ObjectID) (string, error) {
 	defer o.pubMu.Unlock()
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
-	if !ob.stated || ob.gone || !ob.recorded {
+	if !ob.stated || ob.gone || !ob.recorded && !ob.unreadable {
 		return "record removed", o.drop(e, tableObjects, objectKey(e, id))
 	}
 	tx := o.o.Device.Begin(e)
@@ -197,38 +197,64 @@ func (o *OST) raiseLast(ctx context.Context, id fid.ObjectID) error {
 	return err
 }
 
-// remake makes an object that a file lists and that is not there, empty.
-func (o *OST) remake(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID) error {
+// remake makes the file of an object that a file lists.
+func (o *OST) remake(e *env.Env, x *target.Export, c *rpc.Call, missing Object) (string, error) {
+	id := missing.ID
 	if id.ID > o.group(id.Group).last.Load() {
-		return status.Errorf(status.Invalid, "%s: object %v was never made", o.o.Name, id)
+		return "", status.Errorf(status.Invalid, "%s: object %v was never made", o.o.Name, id)
 	}
-	if err := o.recreate(c.Context(), id); err != nil {
-		return err
+	done, err := o.remakeFile(c.Context(), e, missing)
+	if err != nil {
+		return "", err
 	}
 	// As after a truncate: clients ask anew, and the record follows.
 	w := wanted{id: id, ext: extent.Extent{End: extent.EOF}, write: true}
-	return o.changeUnderLock(e, x, c, w, change{id: id, cut: true, apply: func(*object) error { return nil }})
+	return done, o.changeUnderLock(e, x, c, w, change{id: id, apply: func(*object) error { return nil }})
 }
 
-func (o *OST) recreate(ctx context.Context, id fid.ObjectID) error {
-	ob := o.lockObject(id, ioExclusive)
+// remakeFile gives an object a file again, in which all that it had is lost, and says so. x gives size and owner if it has no record.
+func (o *OST) remakeFile(ctx context.Context, e *env.Env, x Object) (done string, err error) {
+	ob := o.lockObject(x.ID, ioExclusive)
 	defer o.release(ob, ioExclusive)
+	there, err := o.load(e, ob)
+	if err != nil {
+		return "", err
+	}
+	if ob.gone || there && ob.h != (noFile{}) {
+		return "", errPassed // It is there, or was destroyed a moment ago.
+	}
+	if !there && x.Size > 0 {
+		if err = o.recordMissing(e, ob, x); err == nil {
+			there, err = o.load(e, ob)
+		}
+	}
 	objects := o.o.Device.Objects()
-	h, err := objects.Open(id)
+	if err == nil && there {
+		err = o.refit(ctx, e, ob)
+	} else if err == nil {
+		err = objects.Create([]fid.ObjectID{x.ID})
+	}
 	if err == nil {
-		return errors.Join(errPassed, h.Close())
+		err = objects.Flush(ctx)
 	}
-	if !errors.Is(err, store.ErrNotFound) {
-		return err
+	if err != nil {
+		return "", fmt.Errorf("ost: repair: object %v: %w", x.ID, err)
 	}
+	if size := ob.size.Load(); size > 0 {
+		return fmt.Sprintf("made anew; its %d bytes are lost, and give EIO until they are overwritten", size), nil
+	}
+	return "made anew, empty", nil
+}
+
+// recordMissing publishes a record for an object that has neither record nor file.
+func (o *OST) recordMissing(e *env.Env, ob *object, x Object) error {
+	o.pubMu.Lock()
+	defer o.pubMu.Unlock()
 	ob.mu.Lock()
-	gone := ob.gone
-	ob.mu.Unlock()
-	if gone {
-		return errPassed // It was destroyed a moment ago.
-	}
-	if err := objects.Create([]fid.ObjectID{id}); err != nil {
-		return fmt.Errorf("ost: repair: object %v: %w", id, err)
-	}
-	return objects.Flush(ctx)
+	defer ob.mu.Unlock()
+	ob.rec = record{owner: x.Owner, stripe: x.Stripe, size: min(x.Size, MaxObjectBytes), summed: true, adopted: true}
+	tx := o.o.Device.Begin(e)
+	ob.saveLocked(tx, e)
+	_, err := target.Publish(o.o.Device, tx)
+	return err
 }

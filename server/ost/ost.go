@@ -2,7 +2,6 @@ package ost
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -79,18 +78,22 @@ type OST struct {
 	t      *target.Target
 	locks  *lockd.Server
 	cache  cache
-	sums   sums
 	near   *near.Server // nil: no files are handed out
 	space  space
 	stats  ostStats
 	jobs   *jobstats.Table
 	ledger *scrub.Ledger
+	source source
 	// inspector answers tools.
 	inspector target.Inspector
 	counting  chan struct{}   // holds one while usage is counted
 	ctx       context.Context // ends with Close; for the commit loop
 	cancel    context.CancelFunc
 	done      sync.WaitGroup
+
+	// Spare memory: of *segment, *pending, *env.Env and *[segmentBytes]byte.
+	segments, pendings, nearEnvs, scrubBuffers sync.Pool
+	dirtySegments                              atomic.Int64
 
 	limits  limits
 	permits permits
@@ -102,9 +105,12 @@ type OST struct {
 	start     uint64        // numbers of this start are above it
 	seq       atomic.Uint64 // the newest number given
 	committed atomic.Uint64 // the newest number on disk with all before it
+	flushing  atomic.Uint64 // the newest number that a commit has set out to flush
 	dirty     atomic.Int64  // bytes written since the last commit began
 	kick      chan struct{} // asks for a commit now
 	first     chan struct{} // tells of the first change since a commit
+
+	raised []uint32 // groups whose last id the start has taken from the files
 
 	groupsMu sync.RWMutex
 	groups   map[uint32]*group // guarded by groupsMu
@@ -115,8 +121,9 @@ type OST struct {
 	commitMu sync.Mutex // held over one commit
 	// pubMu is held while a transaction with records or marks is built and published, so that each follows the last. Nothing
 	// waits under it.
-	pubMu  sync.Mutex
-	pubEnv *env.Env // guarded by pubMu
+	pubMu    sync.Mutex
+	pubEnv   *env.Env      // guarded by pubMu
+	forgotAt store.Transno // of the last removal of records; guarded by pubMu
 
 	activeMu sync.Mutex
 	active   []*object // changed in the last commits; each with a reference; guarded by activeMu
@@ -137,12 +144,12 @@ type group struct {
 // New starts an OST on a device: after a crash it looks at the objects that were hot and puts their records right. It
 // waits for the disk, until ctx ends. Close it before the device.
 func New(ctx context.Context, o Options) (*OST, error) {
-	o.defaults()
-	s := &OST{
-		o: o, kick: make(chan struct{}, 1), counting: make(chan struct{}, 1), first: make(chan struct{}, 1), groups: map[uint32]*group{}, pubEnv: env.New(),
-		exports: map[*lockd.Client]*target.Export{},
+	s, err := open(o)
+	if err != nil {
+		return nil, fmt.Errorf("ost: %s: %w", o.Name, err)
 	}
-	s.stats, s.jobs = newStats(o.Stats, o.Name), jobstats.New(jobOps())
+	o = s.o
+	s.jobs = jobstats.New(jobOps())
 	if o.Stats != nil {
 		s.jobs.Register(o.Stats, "obdfilter."+o.Name, "ost", o.Name)
 	}
@@ -155,22 +162,14 @@ func New(ctx context.Context, o Options) (*OST, error) {
 	if o.Accounts == nil {
 		s.o.Accounts = s.limits.book
 	}
-	s.cache.init(o.Memory, o.MaxOpen)
 	s.space.init(o.Device)
 	s.cachedMiB.Store(defaultCachedMiB)
 	s.readCachedMiB.Store(defaultCachedMiB)
-	var err error
-	if s.ledger, err = scrub.OpenLedger(o.Device, tableScrub, o.Log.With("target", o.Name)); err != nil {
+	last, err := s.recover(ctx, false)
+	if errors.Is(err, store.ErrDamaged) || diskFault(err) {
+		return nil, fmt.Errorf("ost: %s: %w: run 'strake check --repair' on the stopped target", o.Name, err)
+	} else if err != nil {
 		return nil, fmt.Errorf("ost: %s: %w", o.Name, err)
-	}
-	clean, err := s.restore()
-	if err != nil {
-		return nil, fmt.Errorf("ost: %s: reading the tables: %w", o.Name, err)
-	}
-	if !clean {
-		if err := s.rescan(ctx); err != nil {
-			return nil, fmt.Errorf("ost: %s: looking at objects after a crash: %w", o.Name, err)
-		}
 	}
 	err = s.loadAccounts()
 	if err == nil {
@@ -179,9 +178,12 @@ func New(ctx context.Context, o Options) (*OST, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ost: %s: reading what ids use: %w", o.Name, err)
 	}
-	n, err := s.saveMeta(false, s.committed.Load())
+	n, err := s.saveStart(false)
 	if err == nil {
 		err = o.Device.WaitCommitted(ctx, n)
+	}
+	if err == nil {
+		err = s.takeNote(last)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("ost: %s: starting: %w", o.Name, err)
@@ -208,6 +210,22 @@ func New(ctx context.Context, o Options) (*OST, error) {
 	s.register()
 	s.done.Go(s.commitLoop)
 	return s, nil
+}
+
+// open makes an OST that has read its ledger and nothing else.
+func open(o Options) (*OST, error) {
+	o.defaults()
+	s := &OST{
+		o: o, kick: make(chan struct{}, 1), counting: make(chan struct{}, 1), first: make(chan struct{}, 1), groups: map[uint32]*group{}, pubEnv: env.New(),
+		exports: map[*lockd.Client]*target.Export{}, stats: newStats(o.Stats, o.Name),
+	}
+	s.source.o = s
+	s.cache.init(o.Memory, o.MaxOpen)
+	s.segments.New = func() any { return new(segment) }
+	s.pendings.New = func() any { return &pending{dirty: map[uint64]*segment{}} }
+	var err error
+	s.ledger, err = scrub.OpenLedger(o.Device, tableScrub, o.Log.With("target", o.Name))
+	return s, err
 }
 
 func (o *Options) defaults() {
@@ -313,7 +331,7 @@ func (o *OST) closeClean(ctx context.Context) error {
 		}
 	}
 	o.activeMu.Unlock()
-	tx.Put(tableMeta, metaKey, putMeta(o.pubEnv.Alloc(metaSize), true, o.committed.Load()), metaStampAt)
+	putWhole(tx, o.pubEnv, true, o.committed.Load(), time.Now())
 	n, err := target.Publish(o.o.Device, tx)
 	o.pubMu.Unlock()
 	if err == nil {
@@ -323,45 +341,6 @@ func (o *OST) closeClean(ctx context.Context) error {
 		return fmt.Errorf("ost: %s: stopping: %w", o.o.Name, err)
 	}
 	return nil
-}
-
-// saveMeta publishes the meta record.
-func (o *OST) saveMeta(clean bool, committed uint64) (store.Transno, error) {
-	o.pubMu.Lock()
-	defer o.pubMu.Unlock()
-	o.pubEnv.Reset()
-	tx := o.o.Device.Begin(o.pubEnv)
-	tx.Put(tableMeta, metaKey, putMeta(o.pubEnv.Alloc(metaSize), clean, committed), metaStampAt)
-	return target.Publish(o.o.Device, tx)
-}
-
-// restore reads the meta record and the groups; clean says that the last stop was clean, or that the device is new.
-func (o *OST) restore() (clean bool, err error) {
-	e := env.New()
-	clean = true
-	v, err := o.o.Device.Get(e, tableMeta, metaKey)
-	switch {
-	case errors.Is(err, store.ErrNotFound):
-	case err != nil:
-		return false, err
-	case len(v) != metaSize || v[0] != tableVersion:
-		return false, fmt.Errorf("a meta record of %d bytes, or of a version that is not known", len(v))
-	default:
-		clean = v[1] == 1
-		o.committed.Store(binary.BigEndian.Uint64(v[2:]))
-	}
-	var bad error
-	err = o.o.Device.Scan(e, tableGroups, nil, nil, func(k, v []byte) bool {
-		if len(k) != 4 || len(v) != groupSize || v[0] != tableVersion {
-			bad = fmt.Errorf("a group record of %d and %d bytes, or of a version that is not known", len(k), len(v))
-			return false
-		}
-		g := o.group(binary.BigEndian.Uint32(k))
-		g.last.Store(binary.BigEndian.Uint64(v[1:]))
-		g.fresh.Store(binary.BigEndian.Uint64(v[9:]))
-		return true
-	})
-	return clean, errors.Join(err, bad)
 }
 
 // group returns the group of an id; an unknown one has no objects.

@@ -41,7 +41,7 @@ func (m *mount) readUnder(lock ldlm.Handle, id, off uint64, into []byte) (int, e
 	return r.N, err
 }
 
-// TestReadsLeaveThePageCacheWithoutACopy: those of whole blocks that were written in one piece do, and all reads are right, whatever was
+// TestReadsLeaveThePageCacheWithoutACopy: those of whole blocks do, and all reads are right, whatever was
 // written, cut or destroyed before.
 func TestReadsLeaveThePageCacheWithoutACopy(t *testing.T) {
 	reg := stats.NewRegistry()
@@ -70,8 +70,9 @@ func TestReadsLeaveThePageCacheWithoutACopy(t *testing.T) {
 	}{
 		{"one write", func() { put(0, 2<<20); put(2<<20, 3<<20) }, 0, true},
 		{"parts of two writes", func() {}, 3 << 19, true},
-		{"not whole blocks", func() {}, 4096, false},
-		{"a byte changed", func() { want[70_000]++; put(70_000, 70_001) }, 0, false},
+		{"not whole blocks", func() {}, 4095, false},
+		{"from the second block", func() {}, 4096, true},
+		{"a byte changed", func() { want[70_000]++; put(70_000, 70_001) }, 0, true},
 		{"beside it", func() {}, 1 << 20, true},
 		{"a block written anew", func() { want[65_536]++; put(65_536, 131_072) }, 0, true},
 		{"cut and written again", func() {
@@ -79,7 +80,7 @@ func TestReadsLeaveThePageCacheWithoutACopy(t *testing.T) {
 				t.Fatal(err)
 			}
 			put(1<<20, 3<<20)
-		}, 0, false},
+		}, 0, true},
 		{"what was written after it", func() {}, 2 << 20, true},
 	} {
 		step.change()

@@ -43,13 +43,13 @@ func (o *OST) openLimits() {
 func (o *OST) startLimits() error {
 	var ids []quota.ID
 	var bad error
-	err := o.o.Device.Scan(env.New(), tableLimited, nil, nil, func(k, _ []byte) bool {
+	err := store.ScanReadable(o.o.Device, env.New(), store.Range{Table: tableLimited}, func(k, _ []byte) bool {
 		var id quota.ID
 		if id, bad = quota.FromKey(k); bad == nil {
 			ids = append(ids, id)
 		}
 		return bad == nil
-	})
+	}, func(*store.Damage) bool { return true }) // The quota master tells all limits when it connects.
 	if err = errors.Join(err, bad); err != nil {
 		return err
 	}

@@ -3,9 +3,11 @@ package ost
 import (
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/target"
@@ -22,6 +24,8 @@ const (
 	tableUsage
 	tableMeta
 	tableLimited
+	tableSums
+	tableUnsummed
 	tableScrub
 )
 
@@ -34,6 +38,8 @@ func Specs() []store.Spec {
 		store.Spec{Name: "usage", Merger: sumMerger{}},
 		store.Spec{Name: "ost_meta"},
 		store.Spec{Name: "limited"}, // ids with a limit of space: key quota.ID, value version
+		store.Spec{Name: "sums", Ascending: true},
+		store.Spec{Name: "unsummed"}, // objects that a scrub reads first: key as in objects, value version
 		scrub.Spec(),
 	)
 }
@@ -43,11 +49,16 @@ type record struct {
 	charge
 	owner        fid.FID
 	stripe       uint32
-	version      uint64 // of the last change of owner by the MDT
-	upTo         uint64 // changes up to this number are on disk with the record, or older ones in the file
-	size         uint64 // when blocks were read; the file's own size counts
-	host         uint64 // the host's blocks of the file then, hostUnknown while it was being changed
-	ahead        bool   // a client has asked for space behind the end
+	version      uint64        // of the last change of owner by the MDT
+	upTo         uint64        // changes up to this number are on disk with the record, or older ones in the file
+	size         uint64        // as of the sums that were published with it
+	host         uint64        // the host's blocks of the file then, hostUnknown while it was being changed
+	ahead        bool          // a client has asked for space behind the end
+	summed       bool          // a segment without a record is zeros; else it is unsummed
+	unsure       bool          // the file is gone, maybe by a destroy that the tables have missed
+	adopted      bool          // it was made from the file, in the place of a lost one
+	lostFile     bool          // lost stems from the loss of the whole file
+	lost         extent.Extent // bytes that the file once lacked; a segment without a record is lost there
 	mtime, atime attr.Time
 	ctime        attr.Time
 }
@@ -62,14 +73,15 @@ type charge struct {
 // recordSize is the length of a version 3 record, big-endian, keyed by group (4) and id (8):
 //
 //	  0  1  version
-//	  1  1  flags: 1 uid, gid and project are known; 2 there may be space behind the end that a client has asked for
+//	  1  1  flags: 1 uid, gid and project are known; 2 there may be space behind the end that a client has asked for;
+//	        4 unsure; 8 lostFile; 16 adopted
 //	  2  2  0
 //	  4  4  uid
 //	  8  4  gid
 //	 12  4  project
 //	 16 16  FID of the file
 //	 32  4  stripe index
-//	 36  4  kind of block checksums, 0 none
+//	 36  4  kind of block checksums: 0 some may be missing, 1 crc32c of each block in the table sums
 //	 40  8  version of the owner
 //	 48  8  size
 //	 56  8  blocks; before version 3 the host's
@@ -80,16 +92,20 @@ type charge struct {
 //	 92  4  atime nanoseconds
 //	 96  4  ctime nanoseconds
 //	100  4  0
-//	104  8  transno of the commit that wrote it, stamped by the store: block checksums hold as of this one
+//	104  8  transno of the commit that wrote it, stamped by the store
 //	112  8  the number up to which all changes of the object are on disk; not in version 1
 //	120  8  the host's blocks of the file, all ones if it was being changed; not before version 3
-//	128  …  block checksums, none in kind 0
+//	128 16  start and end of the lost bytes, only if there are some
 const (
-	recordSize    = 128
-	recordVersion = 3
-	recordStampAt = 104
-	recordOwned   = 1
-	recordAhead   = 2
+	recordSize     = 128
+	recordVersion  = 3
+	recordStampAt  = 104
+	recordOwned    = 1
+	recordAhead    = 2
+	recordUnsure   = 4
+	recordLostFile = 8
+	recordAdopted  = 16
+	recordLostSize = recordSize + 16
 )
 
 // recordSizes are the least lengths of the versions.
@@ -97,6 +113,14 @@ var recordSizes = [recordVersion + 1]int{1: 112, 2: 120, 3: recordSize}
 
 // tableVersion is that of all other values.
 const tableVersion = 1
+
+// encodedSize is how many bytes put writes.
+func (r *record) encodedSize() int {
+	if r.lost.Empty() {
+		return recordSize
+	}
+	return recordLostSize
+}
 
 func (r *record) put(b []byte) {
 	be := binary.BigEndian
@@ -107,6 +131,22 @@ func (r *record) put(b []byte) {
 	}
 	if r.ahead {
 		b[1] |= recordAhead
+	}
+	if r.unsure {
+		b[1] |= recordUnsure
+	}
+	if r.adopted {
+		b[1] |= recordAdopted
+	}
+	if r.summed {
+		be.PutUint32(b[36:], 1)
+	}
+	if !r.lost.Empty() {
+		if r.lostFile {
+			b[1] |= recordLostFile
+		}
+		be.PutUint64(b[recordSize:], r.lost.Start)
+		be.PutUint64(b[recordSize+8:], r.lost.End)
 	}
 	be.PutUint32(b[4:], r.uid)
 	be.PutUint32(b[8:], r.gid)
@@ -151,13 +191,17 @@ func (r *record) parse(b []byte) error {
 	r.host = r.blocks
 	if b[0] > 2 {
 		r.host, r.ahead = be.Uint64(b[120:]), b[1]&recordAhead != 0
+		r.summed, r.unsure, r.adopted = be.Uint32(b[36:]) == 1, b[1]&recordUnsure != 0, b[1]&recordAdopted != 0
+		if gap := (extent.Extent{Start: number(b, recordSize), End: number(b, recordSize+8)}); !gap.Empty() {
+			r.lost, r.lostFile = gap, b[1]&recordLostFile != 0
+		}
 	}
 	return nil
 }
 
 // addRecord puts an object's record into tx.
 func addRecord(tx *store.Tx, e *env.Env, id fid.ObjectID, r *record) {
-	v := e.Alloc(recordSize)
+	v := e.Alloc(r.encodedSize())
 	r.put(v)
 	tx.Put(tableObjects, objectKey(e, id), v, recordStampAt)
 }
@@ -176,7 +220,7 @@ func (ob *object) saveLocked(tx *store.Tx, e *env.Env) {
 		addUsage(tx, e, r, int64(r.blocks), 1)
 	}
 	addRecord(tx, e, ob.id, &ob.rec)
-	ob.saved, ob.recorded = ob.rec.charge, true
+	ob.saved, ob.recorded, ob.unreadable = ob.rec.charge, true, false
 }
 
 func objectKey(e *env.Env, id fid.ObjectID) []byte {
@@ -244,7 +288,7 @@ func putGroup(b []byte, last, fresh uint64) []byte {
 	return b[:groupSize]
 }
 
-// metaKey is the one key of the meta table; its value, version 1, big-endian: version (1), 1 for a clean stop (1), the
+// metaKey is a key of the meta table; its value, version 1, big-endian: version (1), 1 for a clean stop (1), the
 // newest number that the commit covers (8), the same commit's transno, stamped by the store (8).
 var metaKey = []byte("meta")
 
@@ -252,6 +296,18 @@ const (
 	metaSize    = 18
 	metaStampAt = 10
 )
+
+// flushedKey is the other key of the meta table. Its value: version (1), and a time in nanoseconds since 1970 (8, big-endian) before which every
+// change of an object is in the tables. An OST that keeps no checksums does not write it.
+var flushedKey = []byte("flushed")
+
+const flushedSize = 9
+
+// putWhole adds both records of the meta table to tx.
+func putWhole(tx *store.Tx, e *env.Env, clean bool, committed uint64, flushed time.Time) {
+	tx.Put(tableMeta, metaKey, putMeta(e.Alloc(metaSize), clean, committed), metaStampAt)
+	tx.Put(tableMeta, flushedKey, binary.BigEndian.AppendUint64(append(e.Alloc(flushedSize)[:0], tableVersion), uint64(flushed.UnixNano())))
+}
 
 func putMeta(b []byte, clean bool, committed uint64) []byte {
 	b[0], b[1] = tableVersion, 0

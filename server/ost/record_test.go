@@ -46,7 +46,7 @@ func FuzzRecord(f *testing.F) {
 		if r.parse(b) != nil {
 			return
 		}
-		c := make([]byte, recordSize)
+		c := make([]byte, r.encodedSize())
 		r.put(c)
 		if err := again.parse(c); err != nil || again != r {
 			t.Fatalf("%+v, again %+v: %v", r, again, err)

@@ -47,7 +47,7 @@ func (k *keeper) connect() *wirepb.ConnectReply {
 		k.p.Close()
 	}
 	k.p = must(rpctest.Dial(k.n.t.Context(), k.n.pipe, "oss", &wirepb.ConnectRequest{
-		Fsname: []byte("strake"), Target: []byte(name), Uuid: append(make([]byte, 15), k.uuid), Kind: rpc.KindClient, Peer: []byte{'k', k.uuid},
+		Fsname: []byte("strake"), Target: []byte(name), Uuid: append(make([]byte, 15), k.uuid), Kind: rpc.KindClient, Features: uint64(wire.FeatureSums), Peer: []byte{'k', k.uuid},
 	}))
 	return k.p.Connected()
 }

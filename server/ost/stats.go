@@ -7,14 +7,15 @@ import (
 
 // ostStats is the figures of an OST, under obdfilter.<name>.
 type ostStats struct {
-	readBytes, writeBytes *stats.Counter
-	pending               *stats.Gauge
-	sentPages             *stats.Counter
-	readTime, writeTime   *stats.Histogram
-	commits               *stats.Histogram
-	created, destroyed    *stats.Counter
-	syncs                 *stats.Counter
-	heated, rescanned     *stats.Counter
+	readBytes, writeBytes                *stats.Counter
+	pending                              *stats.Gauge
+	sentPages                            *stats.Counter
+	readTime, writeTime                  *stats.Histogram
+	commits                              *stats.Histogram
+	created, destroyed                   *stats.Counter
+	syncs                                *stats.Counter
+	heated, rescanned                    *stats.Counter
+	checksumErrors, unverified, resummed *stats.Counter
 }
 
 // newStats enters the counters; without a registry they count unseen.
@@ -24,18 +25,21 @@ func newStats(r *stats.Registry, name string) ostStats {
 	}
 	base := "obdfilter." + name + "."
 	return ostStats{
-		readBytes:  r.Counter(base+"read_bytes", "Bytes read."),
-		writeBytes: r.Counter(base+"write_bytes", "Bytes written."),
-		pending:    r.Gauge(base+"tot_pending", "Bytes of writes that were admitted and are not in their objects yet."),
-		sentPages:  r.Counter(base+"read_bytes_uncopied", "Bytes of read_bytes that went from the host's page cache to the client without a copy."),
-		readTime:   r.Histogram(base+"brw_stats.read", "Time of reads in the object layer."),
-		writeTime:  r.Histogram(base+"brw_stats.write", "Time of writes in the object layer."),
-		commits:    r.Histogram(base+"commit_time", "Time of commits, the host's flush included."),
-		created:    r.Counter(base+"objects_created", "Objects made ahead."),
-		destroyed:  r.Counter(base+"objects_destroyed", "Objects destroyed."),
-		syncs:      r.Counter(base+"sync_count", "Syncs that clients asked for."),
-		heated:     r.Counter(base+"hot_marks", "Objects marked hot before a write."),
-		rescanned:  r.Counter(base+"rescanned", "Records put right after a crash."),
+		readBytes:      r.Counter(base+"read_bytes", "Bytes read."),
+		writeBytes:     r.Counter(base+"write_bytes", "Bytes written."),
+		pending:        r.Gauge(base+"tot_pending", "Bytes of writes that were admitted and are not in their objects yet."),
+		sentPages:      r.Counter(base+"read_bytes_uncopied", "Bytes of read_bytes that went from the host's page cache to the client without a copy."),
+		readTime:       r.Histogram(base+"brw_stats.read", "Time of reads in the object layer."),
+		writeTime:      r.Histogram(base+"brw_stats.write", "Time of writes in the object layer."),
+		commits:        r.Histogram(base+"commit_time", "Time of commits, the host's flush included."),
+		created:        r.Counter(base+"objects_created", "Objects made ahead."),
+		destroyed:      r.Counter(base+"objects_destroyed", "Objects destroyed."),
+		syncs:          r.Counter(base+"sync_count", "Syncs that clients asked for."),
+		heated:         r.Counter(base+"hot_marks", "Objects marked hot before a write."),
+		rescanned:      r.Counter(base+"rescanned", "Records put right after a crash."),
+		checksumErrors: r.Counter(base+"checksum_errors", "Reads of requests and of the scrub that met damaged or missing bytes."),
+		unverified:     r.Counter(base+"unverified_blocks", "Blocks of 4 KiB that were read without a checksum."),
+		resummed:       r.Counter(base+"resummed_blocks", "Blocks of 4 KiB that were being written at a crash and got a new checksum at the start."),
 	}
 }
 

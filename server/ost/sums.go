@@ -1,173 +1,218 @@
 package ost
 
 import (
-	"sync"
-	"sync/atomic"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"slices"
 
+	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
-const (
-	sumShards = 16
-	// partBlocks is how many blocks stand in one part: 4 MiB.
-	partBlocks = 64
-	// maxParts bounds the parts of an OST: 20 MiB for the sums of 256 GiB.
-	maxParts = 1 << 16
-	// sendMin is the shortest read that is worth a sendfile(2).
-	sendMin = 2 * wire.SumBlock
-)
+// This file finds and stores an object's checksums. Only changed segments are kept in memory, until the next commit; all others are read
+// from the table each time.
 
-// sums keeps the crc32c of whole blocks as the writes brought them, so that a read needs neither to sum up the bytes nor to have them in
-// memory of this process: they go from the host's page cache to the client.
-//
-// Invariant: what is kept of a block was the sum of its bytes when its last write had ended, or that write's extent lock was broken by
-// its client. Whoever changes bytes forgets the sums first. A read that goes out with a sum that is none, because the bytes changed on their way,
-// comes again with FlagResent; it is then summed up, and what was kept is forgotten.
-type sums struct {
-	parts  atomic.Int64
-	shards [sumShards]sumShard
+// dirtySegmentsMax bounds the changed segments of an OST: 32 MiB. Above it, a writer publishes those of its object at once.
+const dirtySegmentsMax = 1 << 14
+
+// basis is what gives a meaning to the absence of a segment's record.
+type basis struct {
+	id     fid.ObjectID
+	size   uint64
+	summed bool
+	lost   extent.Extent
 }
 
-type sumShard struct {
-	mu      sync.Mutex
-	objects map[fid.ObjectID]map[uint64]*sumPart // by the part's number; guarded by mu
-	_       [48]byte                             // shards on cache lines of their own
+func (ob *object) basisLocked() basis {
+	return basis{id: ob.id, size: uint64(ob.size.Load()), summed: ob.rec.summed, lost: ob.rec.lost}
 }
 
-// sumPart is what is kept of partBlocks blocks.
-type sumPart struct {
-	have uint64 // a bit for each block whose sum is there
-	sum  [partBlocks]uint32
+// load reads a segment from the table. A damaged record is no error: its blocks are unsummed.
+func (b basis) load(kv store.KV, e *env.Env, index uint64, s *segment) error {
+	start := index * segmentBytes
+	if start >= b.size {
+		*s = segment{}
+		return nil
+	}
+	e = scratchOf(e).sumsEnv()
+	v, err := kv.Get(e, tableSums, segmentKey(e, b.id, index))
+	absent := errors.Is(err, store.ErrNotFound)
+	if err != nil && !absent && !errors.Is(err, store.ErrDamaged) {
+		return err
+	}
+	if err == nil && s.parse(v) == nil {
+		return nil
+	}
+	*s = segment{unreadable: !absent}
+	if b.summed && absent && b.lost.Empty() {
+		return nil
+	}
+	for i := 0; i < segmentBlocks && start < b.size; i, start = i+1, start+blockBytes {
+		if b.lost.Overlaps(extent.Extent{Start: start, End: start + blockBytes}) {
+			s.blocks[i].state = lost
+		} else if !b.summed || !absent {
+			s.blocks[i].state = unsummed
+		}
+	}
+	return nil
 }
 
-func (s *sums) shard(id fid.ObjectID) *sumShard { return &s.shards[hashOf(id)>>60] }
+// segmentOf returns a copy of a segment in e's scratch, valid until the next call.
+func (o *OST) segmentOf(e *env.Env, ob *object, index uint64) (*segment, error) {
+	s := &scratchOf(e).segment
+	ob.mu.Lock()
+	if p := ob.pending; p != nil && p.dirty[index] != nil {
+		*s = *p.dirty[index]
+		ob.mu.Unlock()
+		return s, nil
+	}
+	b := ob.basisLocked()
+	ob.mu.Unlock()
+	return s, b.load(o.o.Device, e, index, s)
+}
 
-// keep takes the sums of a write's whole blocks, the first of which begins at off. Precondition: the write has ended well, and forgot
-// before it began.
-func (s *sums) keep(id fid.ObjectID, off uint64, blocks []uint32) {
-	if len(blocks) == 0 || off%wire.SumBlock != 0 {
+// dirtyLocked returns a segment for the caller to change.
+// Precondition: the caller holds a range of ob, and publishes the change by a commit or by spill.
+func (o *OST) dirtyLocked(e *env.Env, ob *object, index uint64) (*segment, error) {
+	s := ob.pending.dirty[index]
+	if s == nil {
+		s = o.segments.Get().(*segment)
+		if err := ob.basisLocked().load(o.o.Device, e, index, s); err != nil {
+			o.segments.Put(s)
+			return nil, err
+		}
+		s.unreadable = false
+		ob.pending.dirty[index] = s
+		o.dirtySegments.Add(1)
+	}
+	s.changed = true
+	return s, nil
+}
+
+// putSegment adds a segment to tx. One of zeros needs no record, except where its absence would mean a loss.
+func putSegment(tx *store.Tx, e *env.Env, b basis, index uint64, s *segment) {
+	key := segmentKey(e, b.id, index)
+	if v, zeros := s.encode(e); zeros && !b.lost.Overlaps(segmentExtent(index)) {
+		tx.Delete(tableSums, key)
+	} else {
+		tx.Put(tableSums, key, v)
+	}
+}
+
+// putSumsLocked adds the object's changed segments to tx.
+// Precondition: pubMu is held until tx is published and dropSumsLocked has run.
+func (ob *object) putSumsLocked(tx *store.Tx, e *env.Env) {
+	b := ob.basisLocked()
+	for index, s := range ob.pending.dirty {
+		if s.changed {
+			putSegment(tx, e, b, index, s)
+			s.changed = false
+		}
+	}
+}
+
+// dropSumsLocked frees the segments that the table has.
+func (o *OST) dropSumsLocked(ob *object) {
+	if ob.pending == nil {
 		return
 	}
-	h := s.shard(id)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for i, sum := range blocks {
-		at := off/wire.SumBlock + uint64(i)
-		p := s.partLocked(h, id, at/partBlocks)
-		p.have |= 1 << (at % partBlocks)
-		p.sum[at%partBlocks] = sum
-	}
-}
-
-// partLocked finds or makes a part; when there are too many another one goes, whichever.
-func (s *sums) partLocked(h *sumShard, id fid.ObjectID, n uint64) *sumPart {
-	if p := h.objects[id][n]; p != nil {
-		return p
-	}
-	if s.parts.Load() >= maxParts {
-		s.evictLocked(h)
-	}
-	if h.objects == nil {
-		h.objects = make(map[fid.ObjectID]map[uint64]*sumPart)
-	}
-	parts := h.objects[id]
-	if parts == nil {
-		parts = make(map[uint64]*sumPart)
-		h.objects[id] = parts
-	}
-	p := new(sumPart)
-	parts[n] = p
-	s.parts.Add(1)
-	return p
-}
-
-// evictLocked drops one part, if the shard has any.
-func (s *sums) evictLocked(h *sumShard) {
-	for id, parts := range h.objects {
-		for n := range parts {
-			delete(parts, n)
-			s.parts.Add(-1)
-			break
-		}
-		if len(parts) == 0 {
-			delete(h.objects, id)
-		}
-		return
-	}
-}
-
-// forget drops what is kept of the blocks that an extent touches.
-func (s *sums) forget(id fid.ObjectID, ext extent.Extent) {
-	h := s.shard(id)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	parts := h.objects[id]
-	if parts == nil || ext.End <= ext.Start {
-		return
-	}
-	for at := ext.Start / wire.SumBlock; at <= (ext.End-1)/wire.SumBlock; at++ {
-		if p := parts[at/partBlocks]; p != nil {
-			p.have &^= 1 << (at % partBlocks)
+	for index, s := range ob.pending.dirty {
+		if !s.changed || ob.gone {
+			delete(ob.pending.dirty, index)
+			o.segments.Put(s)
+			o.dirtySegments.Add(-1)
 		}
 	}
 }
 
-// forgetAll drops what is kept of an object.
-func (s *sums) forgetAll(id fid.ObjectID) {
-	h := s.shard(id)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	s.parts.Add(-int64(len(h.objects[id])))
-	delete(h.objects, id)
+// spill publishes an object's record and changed segments between commits. That needs no flush, because every change below the sealed size is
+// marked already. It does not wait.
+// Precondition: the caller holds a range of ob.
+func (o *OST) spill(ob *object) (store.Transno, error) {
+	o.pubMu.Lock()
+	defer o.pubMu.Unlock()
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
+	e, p := o.pubEnv, ob.pending
+	e.Reset()
+	tx := o.o.Device.Begin(e)
+	if _, unflushed := p.unflushed(); unflushed {
+		m := p.mark
+		m.hasFloor, m.floor = true, p.sealed // The sum of the block at that size may be newer than the record.
+		o.putMarkLocked(tx, e, ob, m)
+	}
+	ob.putSumsLocked(tx, e)
+	ob.saveLocked(tx, e)
+	n, err := target.Publish(o.o.Device, tx)
+	if err == nil {
+		o.dropSumsLocked(ob)
+	}
+	return n, err
 }
 
-// of is the crc32c of an extent, if it is made of whole blocks that are all known.
-func (s *sums) of(id fid.ObjectID, ext extent.Extent) (sum uint32, ok bool) {
-	if ext.Start%wire.SumBlock != 0 || ext.End%wire.SumBlock != 0 {
-		return 0, false
+// segmentBatch is how many segments are listed, or published, at once.
+const segmentBatch = 256
+
+// segmentsIn lists, in order, the first segments that ext touches and that may hold something but zeros and unsummed blocks: most of them at most.
+func (o *OST) segmentsIn(e *env.Env, ob *object, ext extent.Extent, most int) (list []uint64, err error) {
+	if ext.End = min(ext.End, MaxObjectBytes); ext.Empty() {
+		return nil, nil
 	}
-	h := s.shard(id)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	parts := h.objects[id]
-	for at := ext.Start / wire.SumBlock; at < ext.End/wire.SumBlock; at++ {
-		p := parts[at/partBlocks]
-		if p == nil || p.have>>(at%partBlocks)&1 == 0 {
-			return 0, false
+	first, last := ext.Start/segmentBytes, (ext.End-1)/segmentBytes
+	ob.mu.Lock()
+	if ob.pending != nil { // Before the table, where they may go meanwhile.
+		for index := range ob.pending.dirty {
+			if first <= index && index <= last {
+				list = append(list, index)
+			}
 		}
-		sum = wire.JoinBlock(sum, p.sum[at%partBlocks])
 	}
-	return sum, true
+	if gap := ob.rec.lost.Intersect(ext); !gap.Empty() {
+		for index, n := gap.Start/segmentBytes, 0; index <= (gap.End-1)/segmentBytes && n < most; index, n = index+1, n+1 {
+			list = append(list, index)
+		}
+	}
+	ob.mu.Unlock()
+	list, err = storedSegments(o.o.Device, scratchOf(e).sumsEnv(), ob.id, [2]uint64{first, last}, len(list)+most, list)
+	slices.Sort(list)
+	list = slices.Compact(list)
+	return list[:min(len(list), most)], err
 }
 
-// sendPages lets a read's bytes go out from the host's page cache, if their sum is known and the client has them locked until they
-// arrive. Else it returns false, and they are to be read.
-// Precondition: ob.io is held, ob is loaded, and the object has all of ext.
-func (o *OST) sendPages(c *rpc.Call, ob *object, ext extent.Extent, locked bool) bool {
-	if c.Header.Flags&wire.FlagResent != 0 {
-		o.sums.forget(ob.id, ext)
-		return false
+// storedSegments appends to list, until it has most, the segments from span[0] to span[1] that have a record. A damaged record counts if it is
+// the only one of its Damage.
+func storedSegments(kv store.KV, e *env.Env, id fid.ObjectID, span [2]uint64, most int, list []uint64) ([]uint64, error) {
+	keys := store.Range{Table: tableSums, From: segmentKey(e, id, span[0]), To: segmentKey(e, id, span[1]+1)}
+	add := func(k, _ []byte) bool {
+		if len(k) == segmentKeyBytes {
+			list = append(list, uint64(binary.BigEndian.Uint32(k[fid.ObjectKeySize:])))
+		}
+		return len(list) < most
 	}
-	if !locked || ext.Len() < sendMin || !c.TakesFile() || o.o.FailPoints.Armed() {
-		return false
+	err := store.ScanReadable(kv, e, keys, add, func(d *store.Damage) bool {
+		return bytes.Compare(d.From, keys.From) < 0 || add(d.From, nil)
+	})
+	return list, err
+}
+
+// deleteSums adds to tx the removal of an object's checksums. It publishes tx whenever it has grown large, and empties it.
+func deleteSums(kv store.KV, tx *store.Tx, e *env.Env, id fid.ObjectID) error {
+	for first := uint64(0); ; {
+		list, err := storedSegments(kv, scratchOf(e).sumsEnv(), id, [2]uint64{first, MaxObjectBytes / segmentBytes}, segmentBatch, nil)
+		for _, index := range list {
+			tx.Delete(tableSums, segmentKey(e, id, index))
+			first = index + 1
+		}
+		if err != nil || len(list) < segmentBatch {
+			return err
+		}
+		if _, err := target.Publish(kv, tx); err != nil {
+			return err
+		}
+		tx.Reset()
 	}
-	if _, can := ob.h.(store.Sender); !can {
-		return false
-	}
-	sum, ok := o.sums.of(ob.id, ext)
-	if !ok {
-		return false
-	}
-	// A handle of its own: the reply goes out when nothing is held any more.
-	h, err := o.o.Device.Objects().Open(ob.id)
-	if err != nil {
-		return false // The read says why.
-	}
-	o.stats.sentPages.Add(int64(ext.Len()))
-	c.ReplyFile(h.(store.Sender), int64(ext.Start), int(ext.Len()), sum)
-	return true
 }
