@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,7 +21,29 @@ import (
 func forgetful(t testing.TB, clients int) *mounts {
 	t.Helper()
 	c := newCluster(t, layoutProcesses, clusterOptions{osts: 2, clients: clients, disks: true})
+	c.raisesNoAlarm(t)
 	return &mounts{cluster: c, at: c.dirs()}
+}
+
+// raisesNoAlarm fails the test if a target has reported a damaged file by its end. The check of the stopped cluster reads all data too.
+func (c *cluster) raisesNoAlarm(t testing.TB) {
+	t.Cleanup(func() {
+		if lines := c.logged(t, `"msg":"damaged file`); len(lines) > 0 {
+			t.Errorf("%d false alarms, the first: %s", len(lines), lines[0])
+		}
+	})
+}
+
+// checkOSTs fails the test if strake check finds anything on the OSTs, which are down. No replay has covered up a torn block yet.
+func (c *cluster) checkOSTs(t testing.TB, when string) {
+	t.Helper()
+	args := []string{c.toolBinary(t), "check"}
+	for _, dir := range slices.Concat(c.node(t, "oss0").data, c.node(t, "oss1").data) {
+		args = append(args, "--data", dir)
+	}
+	if out, err := output("", args...); err != nil {
+		t.Fatalf("%s: strake check: %v\n%s", when, err, out)
+	}
 }
 
 // fsyncPath flushes a file or folder.
@@ -131,8 +155,8 @@ func TestFlushedFilesSurviveALossOfAllPower(t *testing.T) {
 	}
 }
 
-// TestNoAnsweredWriteIsLostWhenAllOSTsLosePower: two clients write without a flush while all OSSs lose their power at once,
-// again and again. Every write that was answered is there.
+// TestNoAnsweredWriteIsLostWhenAllOSTsLosePower: two clients write, truncate and punch, seldom with a flush, while all OSSs lose their power at once,
+// again and again. Every write that was answered is there, and nothing is ever taken for damage.
 func TestNoAnsweredWriteIsLostWhenAllOSTsLosePower(t *testing.T) {
 	m := forgetful(t, 2)
 	rnd := rand.New(rand.NewPCG(seed(t), 0))
@@ -151,7 +175,7 @@ func TestNoAnsweredWriteIsLostWhenAllOSTsLosePower(t *testing.T) {
 			errs[i] = overwrite(path, shadows[i], block, uint64(i), stop, &passes)
 		})
 	}
-	rounds := size(3, 20)
+	rounds := size(3, 100)
 	for range rounds {
 		from := passes.Load()
 		must(t, poll(time.Minute, func() error {
@@ -160,7 +184,7 @@ func TestNoAnsweredWriteIsLostWhenAllOSTsLosePower(t *testing.T) {
 			}
 			return nil
 		}))
-		m.powerCut(t, rnd, "oss0", "oss1")
+		m.checkOSTs(t, m.powerCut(t, rnd, "oss0", "oss1"))
 		must(t, m.startServers("oss0", "oss1"))
 	}
 	close(stop)
@@ -178,7 +202,7 @@ func TestNoAnsweredWriteIsLostWhenAllOSTsLosePower(t *testing.T) {
 	}
 }
 
-// overwrite writes blocks at random places until stop is closed, into a file and its shadow.
+// overwrite writes blocks at random places, and now and then does something else, until stop is closed, into a file and its shadow.
 func overwrite(path string, shadow []byte, block int, number uint64, stop <-chan struct{}, passes *atomic.Int64) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -198,8 +222,38 @@ func overwrite(path string, shadow []byte, block int, number uint64, stop <-chan
 			return fmt.Errorf("write %d: %w", n, err)
 		}
 		copy(shadow[off:], data)
+		if err := disturb(f, shadow, rnd); err != nil {
+			return fmt.Errorf("after write %d: %w", n, err)
+		}
 		passes.Add(1)
 	}
+}
+
+// disturb seldom syncs, cuts, punches, allocates or reads a file, whose shadow is zeros behind its end.
+func disturb(f *os.File, shadow []byte, rnd *rand.Rand) error {
+	off := rnd.IntN(len(shadow))
+	part := shadow[off:min(off+1+rnd.IntN(100_000), len(shadow))]
+	switch rnd.IntN(40) {
+	case 0, 1:
+		return f.Sync()
+	case 2:
+		clear(shadow[off:])
+		return f.Truncate(int64(off))
+	case 3:
+		clear(part)
+		return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(off), int64(len(part)))
+	case 4:
+		return unix.Fallocate(int(f.Fd()), 0, int64(off), int64(len(part)))
+	case 5, 6:
+		got := make([]byte, len(part))
+		if _, err := f.ReadAt(got, int64(off)); err != nil && err != io.EOF {
+			return err
+		}
+		if !bytes.Equal(got, part) {
+			return differ(got, part, off)
+		}
+	}
+	return nil
 }
 
 // TestSyncOptionsNeedNoFlush: what was written with O_SYNC or O_DSYNC, through a mount with -o sync, or below chattr +S, and names made

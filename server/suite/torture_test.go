@@ -81,6 +81,7 @@ func TestTorture(t *testing.T) {
 		kinds = slices.DeleteFunc(kinds, func(k string) bool { return tortureFaults()[k].how == "cut" })
 	}
 	c := newCluster(t, layout, clusterOptions{osts: 2, clients: 4, disks: true})
+	c.raisesNoAlarm(t)
 	r := &torture{
 		cluster: c, t: t, at: c.dirs(), rnd: rand.New(rand.NewPCG(s, 1000)), kinds: kinds, faults: map[string]int{},
 		stop: make(chan struct{}),
