@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"os/exec"
 	"path/filepath"
@@ -577,6 +578,8 @@ func TestRepairKeepsWhatClientsReplay(t *testing.T) {
 			b := tx.Bucket([]byte("t/inode"))
 			v := bytes.Clone(b.Get(fid.Root.AppendKey(nil)))
 			binary.BigEndian.PutUint32(v[16:], nlink)
+			sum := crc32.Checksum(append(fid.Root.AppendKey([]byte("t/inode")), v[:len(v)-4]...), crc32.MakeTable(crc32.Castagnoli))
+			binary.BigEndian.PutUint32(v[len(v)-4:], sum)
 			return b.Put(fid.Root.AppendKey(nil), v)
 		}))
 		must(t, db.Close())

@@ -214,7 +214,7 @@ func TestCompactionThroughPowerCuts(t *testing.T) {
 	c.atMDS(t, int(syscall.ENXIO), "no process", "compact", "strake-OST0009")
 }
 
-// stampFormat makes a stopped target's folder say that it has a format. Formats 1 and 2 differ in nothing else.
+// stampFormat makes a stopped target's folder say that it has a format. Records keep their checksums, which are told by themselves.
 func stampFormat(t testing.TB, dir string, format uint64) {
 	t.Helper()
 	db, err := bolt.Open(dir+"/meta.db", 0o600, nil)
@@ -256,5 +256,5 @@ func TestOlderAndNewerDataFolders(t *testing.T) {
 	n.said(t, `mdt0","from":1,`, 1)
 	shell(t, c.mnt, "seq 50000 | cmp - f")
 	must(t, c.stop())
-	untouched(0, "mdt0: format 3: nothing to change", bin, "upgrade", "--data", data)
+	untouched(0, "mdt0: format 4: nothing to change", bin, "upgrade", "--data", data)
 }

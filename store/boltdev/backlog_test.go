@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,7 +17,6 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/store"
-	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 )
 
@@ -76,7 +76,7 @@ func (s *scattered) publish(count int) {
 }
 
 func (s *scattered) commit()      { s.must(s.d.WaitCommitted(s.Context(), s.d.Last())) }
-func (s *scattered) waiting() int { return len(s.d.backlogs.Load().after[0]) }
+func (s *scattered) waiting() int { return len(s.d.readers.current.Load().tables[0].backlog) }
 
 // fallBehind commits more than a sweep takes.
 func (s *scattered) fallBehind() {
@@ -211,29 +211,47 @@ func TestBacklogMatchesItsReadersDatabase(t *testing.T) {
 		if round == 0 {
 			readers.Go(func() {
 				for !over.Load() && !t.Failed() && s.d.Snapshot(read) == nil {
-					s.d.readers.renew()
+					runtime.Gosched()
 				}
 			})
 		} else if round%4 == 0 {
-			s.must(s.d.settle(t.Context()))
+			_, err := s.d.Compact(t.Context(), nil)
+			s.must(err)
 		}
 	}
 }
 
-func TestJournalWithoutAPieceIsRefused(t *testing.T) {
+// The keys that a missing piece may have changed are damaged, not outdated. The others stay.
+func TestJournalWithoutAPiece(t *testing.T) {
 	s := newScattered(t)
 	s.fallBehind()
-	s.must(s.d.update(func(tx *bolt.Tx) error { return tx.Bucket(journalOf("names")).Delete(pieceKey(s.d.Last(), pieceBytes)) }))
+	s.d.writeMu.Lock()
+	s.must(s.d.updateLocked(func(w *writer) error {
+		return w.putRecord(journalOf("names"), string(pieceKey(s.d.Last(), 9*pieceBytes)), nil)
+	}))
+	s.d.writeMu.Unlock()
 	s.must(s.d.Close())
-	if _, err := Open(s.d.o); !errors.Is(err, ErrCorrupt) {
-		t.Fatal(err)
+	for _, readOnly := range []bool{true, false} {
+		d, damaged := s.open(s.d.o.Dir, readOnly), 0
+		for i := range scatteredKeys {
+			want, there := s.model[string(scatteredKey(i))]
+			if got, err := d.Get(env.New(), 0, scatteredKey(i)); errors.Is(err, store.ErrDamaged) {
+				damaged++
+			} else if string(got) != want || there != (err == nil) {
+				t.Fatalf("key %d has a wrong value: %v", i, err)
+			}
+		}
+		if damaged == 0 || damaged > scatteredKeys/10 || len(d.Damaged()) == 0 {
+			t.Errorf("%d keys are damaged: %v", damaged, d.Damaged())
+		}
+		s.must(d.Close())
 	}
 }
 
 func FuzzChanges(f *testing.F) {
 	const golden = "\x00\x00\x00\x00\x00\x00\x00\x07\x00\x00\x00\x11\x00\x01\x01kv"
-	if c, err := decodeChanges([]byte(golden), 7); err != nil || string(c[0].key()) != "k" || string(c[0].value()) != "v" {
-		f.Fatal(c, err)
+	if c, rest := decodeChanges([]byte(golden), 7); len(rest) > 0 || string(c[0].key()) != "k" || string(c[0].value()) != "v" {
+		f.Fatal(c, rest)
 	}
 	f.Add([]byte(golden))
 	f.Fuzz(func(t *testing.T, b []byte) {

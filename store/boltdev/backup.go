@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"time"
 
 	"github.com/strakefs/strake/store"
@@ -52,20 +51,16 @@ const (
 // the header: who reads the file to its end has the state of that one.
 //
 // Errors: ErrBackupRuns; ctx's; what writing the file met; that the device changed faster than the file's disk takes it; the
-// device's own. None leaves a file behind.
+// device's own; store.ErrDamaged while it has damaged or lost records. None leaves a file behind.
 func (d *Device) Backup(ctx context.Context, o BackupOptions) (b Backup, err error) {
 	if liesIn(o.Path, d.o.Dir) {
 		return b, fmt.Errorf("backup to %s: it would be lost with the data folder that it is of: choose a place outside %s", o.Path, d.o.Dir)
 	}
 	t := &tail{}
-	if !d.tail.CompareAndSwap(nil, t) {
-		return b, ErrBackupRuns
-	}
-	defer d.tail.Store(nil)
-	// A commit that has begun without the tail is on disk, and seen by the first slice, after this.
-	if err := d.WaitCommitted(ctx, d.Last()); err != nil {
+	if err := d.startTail(ctx, t); err != nil {
 		return b, err
 	}
+	defer d.tail.Store(nil)
 	f, err := newBackupFile(o.Path, d.dbBytes.Load()+d.o.Reserve)
 	if err != nil {
 		return b, err
@@ -77,6 +72,9 @@ func (d *Device) Backup(ctx context.Context, o BackupOptions) (b Backup, err err
 	}()
 	w := backupWriter{d: d, f: f, t: t, o: o}
 	last, err := w.body(ctx)
+	if errors.Is(err, store.ErrDamaged) {
+		err = fmt.Errorf("%w (a backup would lack them: stop the target and run strake check --repair --data %s)", err, d.o.Dir)
+	}
 	if err != nil {
 		return b, fmt.Errorf("backup to %s: %w", o.Path, err)
 	}
@@ -128,8 +126,8 @@ func (w *backupWriter) body(ctx context.Context) (store.Transno, error) {
 				return 0, err
 			}
 			// What waits in memory goes to the file between slices; it is not known yet where it belongs, so only its size counts.
-			if w.t.lost() {
-				return 0, errors.New("the device changes faster than the backup takes it: write it to a faster disk, or at a quieter time")
+			if err := w.t.lost(); err != nil {
+				return 0, err
 			}
 		}
 	}
@@ -137,9 +135,9 @@ func (w *backupWriter) body(ctx context.Context) (store.Transno, error) {
 	if err := w.d.WaitCommitted(ctx, w.seen); err != nil {
 		return 0, err
 	}
-	changes, last, ok := w.t.take()
-	if !ok {
-		return 0, errors.New("the device changes faster than the backup takes it: write it to a faster disk, or at a quieter time")
+	changes, last, err := w.t.take()
+	if err != nil {
+		return 0, err
 	}
 	last = max(last, w.seen)
 	w.out = append(w.out[:0], recTail)
@@ -165,24 +163,22 @@ func (w *backupWriter) slice(t store.Table) (err error) {
 		return err
 	}
 	defer w.d.readers.give(r)
-	before := debug.SetPanicOnFault(true)
-	defer w.d.guarded(before, &err)
 	w.seen = max(w.seen, r.committed)
-	s := scan{cursor: r.cursor(w.d, t), backlog: r.backlogs[t]}
-	began := time.Now()
-	s.committedFrom(w.next)
-	k, v := s.committedNext()
-	for n := 0; k != nil; k, v = s.committedNext() {
+	var s stored
+	began, n := time.Now(), 0
+	for err = s.start(w.d, r, t, span{from: w.next}); err == nil && s.key != nil; err = s.step() {
 		if n++; len(w.out) >= sliceBytes || n%256 == 0 && time.Since(began) > sliceTime {
 			break
 		}
-		w.out = appendPut(w.out, t, k, v)
-		w.keys++
+		if s.value != nil {
+			w.out = appendPut(w.out, t, s.key, s.value)
+			w.keys++
+		}
 	}
-	if w.next = nil; k != nil {
-		w.next = bytes.Clone(k)
+	if w.next = bytes.Clone(s.key); len(s.damage) > 0 {
+		return clone(&s.damage[0])
 	}
-	return nil
+	return err
 }
 
 // flush writes out to the file.
@@ -283,30 +279,4 @@ func (f *backupFile) finish(b *Backup) (int64, error) {
 func (f *backupFile) remove() {
 	_ = f.f.Close()
 	_ = os.Remove(f.f.Name())
-}
-
-// RestoredFrom says that the device was restored from a backup, of which time and up to which transno, and that the target
-// on it has not taken note yet (TakenNote).
-func (d *Device) RestoredFrom() (Restored, bool) {
-	d.labelMu.Lock()
-	defer d.labelMu.Unlock()
-	if d.restored == nil {
-		return Restored{}, false
-	}
-	return *d.restored, true
-}
-
-// TakenNote forgets that the device was restored. It is durable when TakenNote returns.
-func (d *Device) TakenNote() error {
-	d.labelMu.Lock()
-	defer d.labelMu.Unlock()
-	if err := d.Err(); err != nil {
-		return err
-	}
-	if err := d.update(dropRestored); err != nil {
-		d.stop(fmt.Errorf("restored record: %w", err))
-		return d.Err()
-	}
-	d.restored = nil
-	return nil
 }

@@ -161,6 +161,14 @@ type record struct {
 	transno    store.Transno
 }
 
+// putValue is the value of a put, and nil for a delete.
+func (r *record) putValue() []byte {
+	if r.kind != recPut {
+		return nil
+	}
+	return r.value
+}
+
 // nameMax bounds a table's name.
 const nameMax = 64
 

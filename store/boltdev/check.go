@@ -4,8 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
-	"io"
-	"os"
+	"slices"
 )
 
 // A meta page of bbolt, little-endian: page header of 16 bytes, magic 4, version 4, page size 4, flags 4, root page 8,
@@ -15,6 +14,8 @@ const (
 	metaSize   = 64
 	metaMagic  = 0xED0CDAED
 	noFreelist = ^uint64(0)
+	// metaStart is the same in all: magic, version, page size and flags.
+	metaStart = "\xed\xda\x0c\xed\x02\x00\x00\x00\x00\x10\x00\x00\x00\x00\x00\x00"
 )
 
 // meta is what a valid meta page says.
@@ -35,47 +36,34 @@ func parseMeta(page []byte) (m meta, ok bool) {
 	return m, le.Uint32(b) == metaMagic && le.Uint32(b[4:]) == 2 && le.Uint64(b[56:]) == sum.Sum64()
 }
 
-// checkFile looks at the meta pages and the size of a database before bbolt maps it: a page behind the end of the file
-// would fault. It reads only. Its errors wrap ErrCorrupt.
-func checkFile(path string) error {
-	info, err := os.Stat(path)
-	if err != nil {
-		return err
-	}
-	if !info.Mode().IsRegular() {
-		return fmt.Errorf("%w: %s is not a file", ErrCorrupt, path)
-	}
-	m, err := readMeta(path)
-	if err != nil {
-		return err
-	}
-	return m.check(path, uint64(info.Size()))
+// metaPages is what a file's two meta pages say.
+type metaPages struct {
+	valid []meta // newest first
+	// Of one that is not valid: the transaction that it names, and whether it could be a mix of two valid ones.
+	txid                  uint64
+	mayBeTorn, unreadable bool
 }
 
-// readMeta returns the newer of the valid meta pages.
-func readMeta(path string) (best meta, err error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return best, err
-	}
-	defer f.Close()
-	pageSize := boltOptions().PageSize
-	page := make([]byte, pageSize)
-	found := false
-	for i := range int64(2) {
-		if _, err := f.ReadAt(page, i*int64(pageSize)); err == io.EOF {
-			return best, fmt.Errorf("%w: %s is truncated", ErrCorrupt, path)
+// readMetas fails only if the host does.
+func readMetas(pages *pager) (all metaPages, err error) {
+	for id := range uint64(2) {
+		p, err := pages.read(id, 1)
+		if isFlaw(err) {
+			all.unreadable = true
+			continue
 		} else if err != nil {
-			return best, err
+			return all, err
 		}
-		if m, ok := parseMeta(page); ok && (!found || m.txid > best.txid) {
-			best, found = m, true
+		if m, ok := parseMeta(p); ok {
+			all.valid = append(all.valid, m)
+		} else {
+			all.txid, all.mayBeTorn = m.txid, string(p[metaOffset:metaOffset+len(metaStart)]) == metaStart
 		}
 	}
-	if !found {
-		return best, fmt.Errorf("%w: %s has no valid meta page", ErrCorrupt, path)
+	if len(all.valid) == 2 && all.valid[1].txid > all.valid[0].txid {
+		slices.Reverse(all.valid)
 	}
-	return best, nil
+	return all, nil
 }
 
 // check compares a meta page with the file's size.

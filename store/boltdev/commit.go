@@ -1,13 +1,10 @@
 package boltdev
 
 import (
-	"encoding/binary"
 	"fmt"
-	"runtime/debug"
 	"time"
 
 	"github.com/strakefs/strake/store"
-	bolt "go.etcd.io/bbolt"
 )
 
 // committer is the one goroutine that writes the database. It ends when the device stops, or is closing and everything
@@ -97,19 +94,14 @@ func (d *Device) commit(l *layer) error {
 	if err := d.awaitCommitRoom(l); err != nil {
 		return err
 	}
-	// An idle read transaction would keep the pages that the last commit freed from being used by this one.
-	d.readers.renew()
 	d.writeMu.Lock()
 	backup := d.tail.Load()
 	if err := d.write(l, backup); err != nil {
 		d.writeMu.Unlock()
 		return err
 	}
-	d.showBacklogsLocked(0)
 	// What the layer took must be known before it stops counting as pending, or the next one is promised it too.
 	d.measure()
-	// Readers that see the view without the layer must read a database with it.
-	d.readers.renew()
 	d.stats.committed(l, time.Since(start))
 	last := store.Transno(l.last.Load())
 	if backup != nil {
@@ -129,65 +121,32 @@ func (d *Device) commit(l *layer) error {
 	return nil
 }
 
-// measure takes the database's size and the room left as they are now. Figures that cannot be had stay as they were.
+// measure takes the room left as it is now. Figures that cannot be had stay as they were.
 // It tops up the held part of the reserve. Precondition: writeMu is held.
 func (d *Device) measure() {
-	_ = d.db.Load().View(func(tx *bolt.Tx) error {
-		d.dbBytes.Store(tx.Size())
-		return nil
-	})
 	d.holdLocked(0)
 	d.holdFileLocked()
 	_, _ = d.space.refresh()
 }
 
-// update runs a write transaction of the database. A damaged page makes bbolt panic, a page that cannot be read makes
-// the processor fault; both become errors here.
-func (d *Device) update(fn func(*bolt.Tx) error) error {
-	d.writeMu.Lock()
-	defer d.writeMu.Unlock()
-	return d.updateLocked(fn)
-}
-
-func (d *Device) updateLocked(fn func(*bolt.Tx) error) (err error) {
-	if d.writeFailed {
-		return d.stoppedErr()
-	}
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("%w: %v", ErrCorrupt, r)
-			d.broken.Store(true)
-		}
-		d.writeFailed = d.writeFailed || err != nil
-	}()
-	err = d.db.Load().Update(fn)
-	s := d.db.Load().Stats()
-	d.freeBytes.Store(int64(s.FreePageN+s.PendingPageN) * pageBytes)
-	return err
-}
-
 // write puts the layer into the database in one transaction, and what it changes into a backup's tail, if there is one.
 // Precondition: writeMu is held.
 func (d *Device) write(l *layer, backup *tail) error {
-	return d.updateLocked(func(tx *bolt.Tx) error {
-		d.dbBytes.Store(tx.Size())
+	return d.updateLocked(func(w *writer) error {
+		w.committed = store.Transno(l.last.Load())
 		for i := range l.tables {
 			if l.tables[i].count.Load() == 0 {
 				continue
 			}
 			write := d.writeTable
-			if d.o.Specs[i].Scattered || len(d.sweepers[i].backlog) > 0 {
+			if d.o.Specs[i].Scattered || len(w.tables[i].backlog) > 0 {
 				write = d.writeScattered
 			}
-			if err := write(tx, store.Table(i), l, backup); err != nil {
+			if err := write(w, store.Table(i), l, backup); err != nil {
 				return fmt.Errorf("table %s: %w", d.o.Specs[i].Name, err)
 			}
 		}
-		d.showBacklogsLocked(store.Transno(l.last.Load()))
-		var b [8]byte
-		binary.BigEndian.PutUint64(b[:], l.last.Load())
-		return tx.Bucket(bucketDevice).Put(keyCommitted, b[:])
+		return w.putRecord(bucketDevice, keyCommitted, number(uint64(w.committed)))
 	})
 }
 
@@ -196,32 +155,38 @@ func (d *Device) write(l *layer, backup *tail) error {
 const fillAscending = 0.9
 
 // writeTable writes one table of a layer in key order.
-func (d *Device) writeTable(tx *bolt.Tx, t store.Table, l *layer, backup *tail) error {
+func (d *Device) writeTable(w *writer, t store.Table, l *layer, backup *tail) error {
 	spec := d.o.Specs[t]
-	b := tx.Bucket(bucketOf(spec.Name))
+	g, err := w.openTable(t)
+	if err != nil {
+		return err
+	}
 	if spec.Ascending {
-		b.FillPercent = fillAscending
+		g.FillPercent = fillAscending
 	}
 	var puts, deletes int64
+	var applied []byte
 	for e := l.tables[t].seek(nil); e != nil; e = e.next[0].Load() {
 		v := e.ver.Load()
-		value, kind := v.value, v.kind
-		if kind == store.Delta {
-			value = spec.Merger.Apply(nil, b.Get(e.key), v.value)
-			kind = store.Put
-			if len(value) == 0 {
-				kind = store.Delete
+		value := v.value
+		if v.kind == store.Delta {
+			base, known, err := g.get(e.key)
+			if err != nil {
+				return err
 			}
+			if !known {
+				continue // The key stays damaged.
+			}
+			applied = spec.Merger.Apply(applied[:0], base, v.value)
+			value = applied
 		}
-		var err error
-		if kind == store.Put {
+		if v.kind == store.Put || len(value) > 0 {
 			puts++
-			err = b.Put(e.key, value)
 		} else {
 			deletes++
-			value, err = nil, b.Delete(e.key)
+			value = nil
 		}
-		if err != nil {
+		if err := g.set(e.key, value); err != nil {
 			return err
 		}
 		backup.note(t, e.key, value)

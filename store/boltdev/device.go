@@ -17,14 +17,16 @@ import (
 type Device struct {
 	o       Options
 	lock    *os.File                // the folder, locked for this process
-	db      atomic.Pointer[bolt.DB] // a compaction replaces it, under writeMu
-	file    *os.File                // of db; guarded by compactMu
+	db      atomic.Pointer[bolt.DB] // a compaction or a rebuild replaces it, under writeMu
+	file    *os.File                // of db; guarded by writeMu
 	format  uint64                  // of the folder when it was opened
-	broken  atomic.Bool             // bbolt has panicked in a write: it may hold its locks for ever
+	broken  bool                    // bbolt has panicked in a write: it may hold its locks for ever; guarded by writeMu
 	seed    maphash.Seed
 	objects objects
 	space   space
 	readers readers
+	found   findings
+	pass    pass
 
 	stats      deviceStats
 	tableStats []tableStats
@@ -37,7 +39,7 @@ type Device struct {
 	crowded atomic.Bool // Throttle waits
 
 	maxBytes int64        // the database's map: its file stays below
-	dbBytes  atomic.Int64 // its pages at the last commit but one
+	dbBytes  atomic.Int64 // its pages
 	// freeBytes is its pages that are free after the last commit, or with the next one.
 	freeBytes atomic.Int64
 
@@ -48,24 +50,24 @@ type Device struct {
 	open, closed, syncing *layer
 	replayed              store.Transno         // the last Tx.Replay of this start; guarded by mu
 	wanted                store.Transno         // a caller waits for this one; guarded by mu
+	started               bool                  // Open has succeeded; guarded by mu
 	closing               bool                  // guarded by mu
 	sealed                bool                  // closing, and everything published is on disk; guarded by mu
 	moved                 chan struct{}         // closed and replaced at each commit and at the stop; guarded by mu
 	fns                   []func(store.Transno) // guarded by mu
 	merge                 []byte                // scratch of mergeLocked; guarded by mu
 
-	labelMu  sync.Mutex
-	label    store.Label // guarded by labelMu
-	restored *Restored   // nil for a device that was not, or whose target knows; guarded by labelMu
-
 	tail atomic.Pointer[tail] // of the backup or compaction that runs; nil without
 
 	compactMu   sync.Mutex // held for the whole of a compaction
 	writeMu     sync.Mutex // held by who writes the database, and while it is replaced
 	writeFailed bool       // the database may show what is not on disk; guarded by writeMu
-	sweepers    []sweeper  // by table; guarded by writeMu
+	repeated    bool       // both meta pages have the same records; guarded by writeMu
+	copy        metaCopy   // guarded by writeMu
 
-	backlogs     atomic.Pointer[backlogs]
+	converting chan struct{}  // capacity 1: full while a compaction adds checksums
+	background sync.WaitGroup // that compaction, and the closing of replaced databases
+
 	journalBytes atomic.Int64 // of all tables
 
 	wake  chan struct{} // capacity 1: the committer has something to look at
@@ -194,21 +196,48 @@ func (d *Device) Close() error {
 		}
 		d.stop(nil)
 		d.compactMu.Lock() // A compaction sees the stop at its next step.
-		defer d.compactMu.Unlock()
-		d.readers.close()
+		d.writeMu.Lock()
+		if err == nil && !d.o.ReadOnly && !d.writeFailed {
+			d.sealLocked()
+		}
+		d.readers.show(nil)
+		d.writeMu.Unlock()
+		d.compactMu.Unlock()
 		d.objects.close()
 		d.unregister()
-		d.closeErr = errors.Join(err, d.closeDB(), d.lock.Close())
+		d.closeErr = errors.Join(err, d.closeFiles(), d.lock.Close())
 	})
 	return d.closeErr
 }
 
-// closeDB closes the database. One that bbolt has panicked in is let go with its file; its map stays.
-func (d *Device) closeDB() error {
-	if d.broken.Load() {
-		return d.file.Close()
+// sealLocked makes both meta pages equal, and says so in meta.copy. If that fails, the database is as after a crash, with everything committed.
+func (d *Device) sealLocked() {
+	var err error
+	if !d.repeated {
+		err = d.repeatLocked()
 	}
-	return d.db.Load().Close()
+	if err == nil {
+		err = d.copy.save(d.readers.current.Load(), true)
+	}
+	if err != nil {
+		d.o.Log.Warn("cannot mark the database as closed", "dir", d.o.Dir, "err", err)
+	}
+}
+
+// closeFiles waits for the readers and closes the database. Precondition: nobody writes, and no reader can begin.
+func (d *Device) closeFiles() error {
+	d.background.Wait()
+	d.readers.outlive()
+	d.copy.close()
+	return closeDB(d.db.Load(), d.file, d.broken)
+}
+
+// closeDB closes a database. One that bbolt has panicked in is let go with its file; its map stays.
+func closeDB(db *bolt.DB, file *os.File, broken bool) error {
+	if broken {
+		return file.Close()
+	}
+	return db.Close()
 }
 
 // stoppedErr is Err, or ErrStopped while a close is under way.

@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/strakefs/strake/store"
-	bolt "go.etcd.io/bbolt"
 )
 
 // change is a put or a delete as a journal has it, since format 3. Big-endian:
@@ -25,7 +25,7 @@ type change []byte
 
 const (
 	changeFixed = 15
-	// pieceBytes lets two pieces fill a page. A longer value would need free pages in a row.
+	// pieceBytes lets two pieces fill a page, with their checksums. A longer value would need free pages in a row.
 	pieceBytes = 2000
 )
 
@@ -61,8 +61,8 @@ func encodeChanges(l *tableLayer, n store.Transno) ([]byte, backlog) {
 	return b, changes
 }
 
-// decodeChanges takes the segment of commit n apart. The changes share its memory. Its error wraps ErrCorrupt.
-func decodeChanges(b []byte, n store.Transno) (changes backlog, err error) {
+// decodeChanges takes the segment of commit n apart, as far as it can, and returns the rest. The changes share its memory.
+func decodeChanges(b []byte, n store.Transno) (changes backlog, rest []byte) {
 	var last []byte
 	for len(b) >= changeFixed {
 		c, size, kind := change(b), int(binary.BigEndian.Uint32(b[8:])), store.Kind(b[14])
@@ -71,10 +71,7 @@ func decodeChanges(b []byte, n store.Transno) (changes backlog, err error) {
 		}
 		changes, b, last = append(changes, c[:size:size]), b[size:], c.key()
 	}
-	if len(b) > 0 || len(changes) == 0 {
-		return nil, fmt.Errorf("%w: change %d of commit %#x", ErrCorrupt, len(changes), uint64(n))
-	}
-	return changes, nil
+	return changes, b
 }
 
 // journal knows which segments of a table are still needed.
@@ -89,7 +86,7 @@ type segment struct {
 	bytes   int
 }
 
-func journalOf(table string) []byte { return append([]byte("j/"), table...) }
+func journalOf(table string) string { return "j/" + table }
 
 // open enters the newest segment.
 func (j *journal) open(n store.Transno, changes, size int) {
@@ -110,65 +107,124 @@ func pieceKey(n store.Transno, offset int) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), uint64(n)), uint64(offset))
 }
 
-// trim removes the oldest segments, as far as nothing of them waits.
-func (j *journal) trim(tx *bolt.Tx, table string) error {
-	b := tx.Bucket(journalOf(table))
+// store removes the oldest segments, as far as nothing of them waits, and writes the segment of commit n unless that is nil.
+func (j *journal) store(w *writer, table string, n store.Transno, records []byte) error {
+	g, err := (*guard)(nil), error(nil)
+	if t := w.before.bucket(journalOf(table)); t.header != nil || records != nil {
+		if g, err = w.open(t, ""); err != nil {
+			return err
+		}
+	}
+	if records != nil {
+		g.FillPercent = 1
+	}
 	for ; len(j.segments) > 0 && j.segments[0].waiting == 0; j.segments = j.segments[1:] {
 		s := j.segments[0]
-		for offset := 0; b != nil && offset < s.bytes; offset += pieceBytes {
-			if err := b.Delete(pieceKey(s.n, offset)); err != nil {
+		for offset := 0; s.n != n && offset < s.bytes; offset += pieceBytes {
+			if err := g.set(pieceKey(s.n, offset), nil); err != nil {
 				return err
 			}
 		}
 		j.bytes -= s.bytes
 	}
-	return nil
-}
-
-// appendJournal writes a segment.
-func appendJournal(tx *bolt.Tx, table string, n store.Transno, records []byte) error {
-	b, err := tx.CreateBucketIfNotExists(journalOf(table))
 	for offset := 0; err == nil && offset < len(records); offset += pieceBytes {
-		b.FillPercent = 1
-		err = b.Put(pieceKey(n, offset), records[offset:min(offset+pieceBytes, len(records))])
+		err = g.set(pieceKey(n, offset), records[offset:min(offset+pieceBytes, len(records))])
 	}
 	return err
 }
 
-// load makes the backlog of a table's journal. Changes that were swept before wait again, which does no harm.
-func (s *sweeper) load(tx *bolt.Tx, table string) error {
-	b := tx.Bucket(journalOf(table))
-	if b == nil {
-		return nil
+// run is pieces of one segment that follow each other.
+type run struct {
+	n        store.Transno
+	offset   int
+	bytes    []byte
+	afterGap bool // damage lies between this run and the one before
+}
+
+// readRuns reads a journal. The last run has no pieces. cause is empty unless the walk has met damage.
+//
+// A piece with one flipped bit is corrected, since it then passes its checksum: its loss would put a large part of the table in doubt.
+func readRuns(t *tree) (runs []run, cause string, err error) {
+	gap := false
+	add := func(key, value []byte) bool {
+		if len(key) != 16 {
+			gap = true
+			return true
+		}
+		n, offset := store.Transno(binary.BigEndian.Uint64(key)), int(binary.BigEndian.Uint64(key[8:]))
+		if i := len(runs) - 1; i < 0 || runs[i].n != n || runs[i].offset+len(runs[i].bytes) != offset {
+			runs = append(runs, run{n: n, offset: offset, afterGap: gap})
+		}
+		last := &runs[len(runs)-1]
+		last.bytes, gap = append(last.bytes, value...), false
+		return true
+	}
+	w := walker{record: add, damaged: func(d store.Damage, g *guess) {
+		if cause = d.Cause; g != nil && g.oneBit {
+			add(g.key, g.value)
+		} else {
+			gap = true
+		}
+	}}
+	err = w.walk(t, nil)
+	return append(runs, run{n: math.MaxUint64, afterGap: gap}), cause, err
+}
+
+// decode returns the whole changes of a run, and whether it ends within one.
+func (r *run) decode() (changes backlog, cut bool) {
+	b := r.bytes
+	for r.offset != 0 && len(b) > 0 { // It may begin within a change.
+		if changes, _ = decodeChanges(b, r.n); len(changes) > 0 {
+			break
+		}
+		b = b[1:]
+	}
+	changes, b = decodeChanges(b, r.n)
+	return changes, len(b) > 0
+}
+
+// loadJournal makes the backlog of a table's journal. Changes that were swept before wait again, which does no harm.
+//
+// If pieces are lost, cause says why, and stale has the keys that their changes may have had. All that is older is void there.
+func (t *table) loadJournal(journal *tree) (cause string, err error) {
+	runs, cause, err := readRuns(journal)
+	if err != nil {
+		return "", err
 	}
 	var all backlog
-	var last store.Transno
-	c := b.Cursor()
-	for k, v := c.First(); k != nil; {
-		n := store.Transno(binary.BigEndian.Uint64(k))
-		if n <= last || n > readCommitted(tx) {
-			return fmt.Errorf("%w: piece %x is out of place", ErrCorrupt, k)
+	lose := func(from, to []byte, n store.Transno) {
+		cause = cmp.Or(cause, "a piece is missing from the journal of table "+t.table)
+		d := store.Damage{Table: t.table, From: from, To: to, Cause: cause}
+		t.stale = t.stale.merged(d)
+		all = slices.DeleteFunc(all, func(c change) bool { return c.transno() < n && d.Covers(c.key()) })
+	}
+	var from []byte // behind the segment's last change so far
+	for i, r := range runs {
+		changes, cut := r.decode()
+		if goesOn := i > 0 && runs[i-1].n == r.n; goesOn && len(changes) > 0 {
+			lose(from, changes[0].key(), r.n)
+		} else if goesOn {
+			lose(from, nil, r.n)
+		} else if from = nil; r.afterGap || r.offset != 0 { // Whole segments may be gone.
+			lose(nil, nil, r.n)
 		}
-		var records []byte
-		for last = n; bytes.Equal(k, pieceKey(n, len(records))) && len(v) <= pieceBytes; k, v = c.Next() {
-			records = append(records, v...)
+		if all = append(all, changes...); len(changes) > 0 {
+			from = after(changes[len(changes)-1].key())
+			t.open(r.n, len(changes), len(r.bytes))
 		}
-		changes, err := decodeChanges(records, n)
-		if err != nil {
-			return err
+		if cut && runs[i+1].n != r.n {
+			lose(from, nil, r.n)
 		}
-		s.open(n, len(changes), len(records))
-		all = append(all, changes...)
 	}
 	slices.SortFunc(all, func(a, b change) int {
 		return cmp.Or(bytes.Compare(a.key(), b.key()), cmp.Compare(a.transno(), b.transno()))
 	})
 	for i, c := range all {
-		if i+1 < len(all) && bytes.Equal(c.key(), all[i+1].key()) {
-			s.release(c)
-		} else {
-			s.backlog = append(s.backlog, c)
+		if i+1 == len(all) || !bytes.Equal(c.key(), all[i+1].key()) {
+			t.backlog = append(t.backlog, c)
+		} else if cause == "" { // Else a rebuild follows, which drops the journal.
+			t.release(c)
 		}
 	}
-	return nil
+	return cause, nil
 }

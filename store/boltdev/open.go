@@ -1,8 +1,6 @@
 package boltdev
 
 import (
-	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -23,13 +21,13 @@ func Open(o Options) (*Device, error) {
 	o = o.withDefaults()
 	d, err := open(o)
 	if err != nil {
-		return nil, fmt.Errorf("data folder %s: %w", o.Dir, explain(err))
+		return nil, fmt.Errorf("data folder %s: %w", o.Dir, explain(o.Dir, err))
 	}
 	return d, nil
 }
 
 // explain adds what an operator can do.
-func explain(err error) error {
+func explain(dir string, err error) error {
 	switch {
 	case errors.Is(err, unix.EROFS), errors.Is(err, unix.EACCES), errors.Is(err, unix.EPERM):
 		return fmt.Errorf("%w (make it writable for this process)", err)
@@ -38,13 +36,13 @@ func explain(err error) error {
 	case errors.Is(err, ErrForeign):
 		return fmt.Errorf("%w (give an empty folder)", err)
 	case errors.Is(err, ErrCorrupt):
-		return fmt.Errorf("%w (restore it from a backup; nothing was changed)", err)
+		return fmt.Errorf("%w (run strake check --repair --data %s, or restore it from a backup; nothing was changed)", err, dir)
 	}
 	return err
 }
 
 func open(o Options) (d *Device, err error) {
-	for _, name := range []string{dbName, objectsName} {
+	for _, name := range []string{dbName, copyName, objectsName} {
 		if err := noSymlink(filepath.Join(o.Dir, name)); err != nil {
 			return nil, err
 		}
@@ -84,12 +82,9 @@ func open(o Options) (d *Device, err error) {
 	if err := readFromDisk(filepath.Join(o.Dir, dbName)); err != nil {
 		return nil, err
 	}
-	if err := checkFile(filepath.Join(o.Dir, dbName)); err != nil {
-		return nil, err
-	}
 	d, err = start(o, lock)
 	if err != nil && fresh {
-		err = errors.Join(err, os.Remove(filepath.Join(o.Dir, dbName)))
+		err = errors.Join(err, removeFile(filepath.Join(o.Dir, copyName)), os.Remove(filepath.Join(o.Dir, dbName)))
 	}
 	return d, err
 }
@@ -100,14 +95,7 @@ func openToRead(o Options) (d *Device, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = checkFile(filepath.Join(o.Dir, dbName))
-	if errors.Is(err, os.ErrNotExist) {
-		err = fmt.Errorf("%w: there is no %s", ErrForeign, dbName)
-	}
-	if err == nil {
-		d, err = start(o, lock)
-	}
-	if err != nil {
+	if d, err = start(o, lock); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return d, nil
@@ -193,6 +181,9 @@ func isFresh(dir string) (bool, error) {
 			foreign = n.Name()
 		}
 	}
+	if IsDataDir(dir) {
+		return false, fmt.Errorf("%w: %s is missing", ErrCorrupt, dbName)
+	}
 	if foreign != "" {
 		return false, fmt.Errorf("%w: it holds %q and no %s", ErrForeign, foreign, dbName)
 	}
@@ -200,7 +191,7 @@ func isFresh(dir string) (bool, error) {
 }
 
 // format makes the database under a name of its own and then gives it its name, so that it is whole or not there.
-func format(o Options) (err error) {
+func format(o Options) error {
 	var s unix.Statfs_t
 	if err := unix.Statfs(o.Dir, &s); err != nil {
 		return err
@@ -208,33 +199,14 @@ func format(o Options) (err error) {
 	if free := int64(s.Bavail) * s.Bsize; free < o.Reserve {
 		return fmt.Errorf("%d bytes free, the reserve alone is %d: %w", free, o.Reserve, unix.ENOSPC)
 	}
-	path := filepath.Join(o.Dir, newName)
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(path)
-		}
-	}()
-	options := boltOptions()
-	options.InitialMmapSize = 0
-	db, err := bolt.Open(path, 0o600, options)
+	b, err := newBuilder(filepath.Join(o.Dir, newName), 0, true)
 	if err != nil {
 		return err
 	}
-	err = db.Update(func(tx *bolt.Tx) error {
-		b, err := tx.CreateBucket(bucketDevice)
-		if err != nil {
-			return err
-		}
-		return errors.Join(putUint(b, keyFormat, formatVersion), putUint(b, keyStarts, 0), putUint(b, keyCommitted, 0),
-			putLabel(tx, o.Label))
-	})
-	if err = errors.Join(err, db.Close()); err != nil {
-		return err
+	if err = b.finish(&records{format: formatVersion, label: o.Label}, 0); err == nil {
+		err = b.rename()
 	}
-	if err := os.Rename(path, filepath.Join(o.Dir, dbName)); err != nil {
+	if err := errors.Join(err, b.discard()); err != nil {
 		return err
 	}
 	return syncPath(o.Dir)
@@ -248,231 +220,162 @@ func syncPath(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-func putUint(b *bolt.Bucket, key []byte, v uint64) error {
-	return b.Put(key, binary.BigEndian.AppendUint64(nil, v))
-}
-
-func getUint(b *bolt.Bucket, key []byte) (uint64, error) {
-	v := b.Get(key)
-	if len(v) != 8 {
-		return 0, fmt.Errorf("%w: record %q has %d bytes", ErrCorrupt, key, len(v))
-	}
-	return binary.BigEndian.Uint64(v), nil
-}
-
-func putLabel(tx *bolt.Tx, l Label) error {
-	b, err := tx.CreateBucketIfNotExists(bucketLabel)
-	if err != nil {
-		return err
-	}
-	v, err := json.Marshal(l)
-	if err != nil {
-		return err
-	}
-	return b.Put(keyRecord, v)
-}
-
-// opened is what start found in the database.
-type opened struct {
-	label             Label
-	starts, committed uint64
-	format            uint64
-	restored          *Restored
-	bytes             int64
-	mapBytes          int // of the map that there was address space for
-	file              *os.File
-	sweepers          []sweeper
-}
-
-// openDB opens and reads a database that checkFile found good. Damage that shows makes bbolt panic: it becomes
-// ErrCorrupt. The file is not changed.
-func openDB(o Options) (db *bolt.DB, got opened, err error) {
-	var file *os.File
+// openDB gives a database that examine has read to bbolt. A fault becomes ErrCorrupt. The file is not changed.
+func openDB(o Options) (db *bolt.DB, file *os.File, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("%w: %v", ErrCorrupt, r)
-			db = nil
+			db, err = nil, fmt.Errorf("%w: %v", ErrCorrupt, r)
 			_ = file.Close() // bbolt's own, with its lock; the map stays until the process ends
 		}
 	}()
 	options := boltOptions()
 	options.ReadOnly = o.ReadOnly
-	options.OpenFile = func(name string, flag int, mode os.FileMode) (*os.File, error) {
-		f, err := os.OpenFile(name, flag&^os.O_CREATE|unix.O_NOFOLLOW, mode)
-		file = f
-		return f, err
+	options.OpenFile = func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
+		file, err = os.OpenFile(name, flag&^os.O_CREATE|unix.O_NOFOLLOW, mode)
+		return file, err
 	}
 	db, err = openMapped(filepath.Join(o.Dir, dbName), options)
 	if errors.Is(err, berrors.ErrTimeout) {
-		return nil, got, ErrInUse
+		return nil, nil, ErrInUse
 	}
-	if err != nil {
-		return nil, got, err
+	if err == nil {
+		db.AllocSize = growBytes
 	}
-	got.mapBytes, got.file = options.MaxSize, file
-	db.AllocSize = growBytes
-	if err := db.View(func(tx *bolt.Tx) error { return got.read(tx, o) }); err != nil {
-		return nil, got, errors.Join(err, db.Close())
-	}
-	return db, got, nil
+	return db, file, err
 }
 
-// read reads the records of the device and compares them with the options.
-func (g *opened) read(tx *bolt.Tx, o Options) error {
-	b, lb := tx.Bucket(bucketDevice), tx.Bucket(bucketLabel)
-	if b == nil || lb == nil {
-		return fmt.Errorf("%w: %s is no database of strake", ErrForeign, dbName)
+// examineToStart is examine, and for a device that may write the rebuild that it calls for. It logs what it finds, and returns the format
+// that it has found.
+func examineToStart(o Options) (x *examined, format uint64, err error) {
+	if x, err = examine(o); err != nil {
+		return nil, 0, err
 	}
-	version, err := getUint(b, keyFormat)
-	if err != nil {
-		return err
+	logDamage(o, x.found)
+	if format = x.format; o.ReadOnly {
+		return x, format, nil
 	}
-	if err := checkFormat(version); err != nil {
-		return err
+	if logUpgrade(format, o); !x.rebuild {
+		return x, format, nil
 	}
-	if g.format = version; version < formatVersion && !o.ReadOnly && !o.Upgrade {
-		return fmt.Errorf("%w: it has format %d, this program writes %d: see strake upgrade --help", ErrFormat, version, formatVersion)
+	result, err := x.replace()
+	if x.close(); err != nil {
+		return nil, 0, fmt.Errorf("rebuilding the damaged database: %w", err)
 	}
-	var err2, err3 error
-	g.bytes = tx.Size()
-	g.starts, err = getUint(b, keyStarts)
-	g.committed, err2 = getUint(b, keyCommitted)
-	g.restored, err3 = readRestored(b)
-	if err := errors.Join(err, err2, err3); err != nil {
-		return err
-	}
-	if err := json.Unmarshal(lb.Get(keyRecord), &g.label); err != nil {
-		return fmt.Errorf("%w: label: %w", ErrCorrupt, err)
-	}
-	if want := o.Label.FSName; want != "" && want != g.label.FSName {
-		return fmt.Errorf("%w: it belongs to file system %q, not %q", ErrMismatch, g.label.FSName, want)
-	}
-	if want := o.Label.Kind; want != "" && want != g.label.Kind {
-		return fmt.Errorf("%w: it belongs to an %s, not an %s", ErrMismatch, g.label.Kind, want)
-	}
-	if g.starts+1 >= 1<<(64-store.CountBits) {
-		return fmt.Errorf("started %d times: transnos are used up", g.starts)
-	}
-	g.sweepers = make([]sweeper, len(o.Specs))
-	for i, s := range o.Specs {
-		if err := g.sweepers[i].load(tx, s.Name); err != nil {
-			return fmt.Errorf("journal of table %s: %w", s.Name, err)
-		}
-	}
-	return nil
+	o.Log.Warn("the database is rebuilt", "dir", o.Dir, "lost_ranges", len(result.Lost), "original", result.Original)
+	x, err = examine(o)
+	return x, format, err
 }
 
 // start opens the database, counts this start on disk and begins to work.
 func start(o Options, lock *os.File) (*Device, error) {
-	path := filepath.Join(o.Dir, dbName)
-	info, err := os.Stat(path)
+	x, format, err := examineToStart(o)
 	if err != nil {
 		return nil, err
 	}
-	db, got, err := openDB(o)
+	defer x.close()
+	db, file, err := openDB(o)
 	if err != nil {
 		return nil, err
 	}
 	d := &Device{
-		o: o, lock: lock, format: got.format, file: got.file, seed: maphash.MakeSeed(), label: got.label, restored: got.restored, maxBytes: int64(got.mapBytes),
-		firstOfStart: store.Transno((got.starts+1)<<store.CountBits | 1),
-		moved:        make(chan struct{}), wake: make(chan struct{}, 1), ended: make(chan struct{}),
+		o: o, lock: lock, format: format, file: file, seed: maphash.MakeSeed(), maxBytes: int64(db.MaxSize),
+		firstOfStart: store.Transno((x.starts+1)<<store.CountBits | 1), copy: metaCopy{o: o, committed: x.committed, at: time.Now()},
+		moved: make(chan struct{}), wake: make(chan struct{}, 1), ended: make(chan struct{}), converting: make(chan struct{}, 1),
 	}
+	if x.fellBack { // Until the database has the note, meta.copy must show that it lacks something.
+		d.copy.committed++
+	}
+	if o.ReadOnly {
+		d.found.list = x.found.merged()
+	}
+	x.pages.mapped, x.pages.file = mapOf(db), file
 	d.db.Store(db)
-	d.dbBytes.Store(got.bytes)
-	d.last.Store(got.committed)
-	d.done.Store(got.committed)
-	d.readers.d, d.sweepers = d, got.sweepers
-	d.showBacklogsLocked(0)
+	d.last.Store(uint64(x.committed))
+	d.done.Store(uint64(x.committed))
+	d.readers.d = d
+	d.readers.current.Store(x.state)
+	d.takeFigures(x.state)
 	d.open = newLayer(len(o.Specs))
 	d.setViewLocked()
-	if err := d.begin(got.starts + 1); err != nil {
-		err = errors.Join(err, d.closeDB())
+	if err := d.begin(); err != nil {
+		err = errors.Join(err, d.closeFiles())
 		// A start that found no room may have made the file longer; what is behind the pages is nobody's.
-		return nil, errors.Join(err, shrink(path, info.Size()))
+		return nil, errors.Join(err, shrink(filepath.Join(o.Dir, dbName), x.size))
 	}
+	d.started = true
 	d.hold()
 	d.register()
+	if !o.ReadOnly && !d.readers.current.Load().summed {
+		d.converting <- struct{}{}
+		d.background.Go(d.convert)
+	}
 	go d.committer()
 	return d, nil
 }
 
 // shrink gives a file the size it had, unless its pages need more by now.
 func shrink(path string, size int64) error {
-	info, err := os.Stat(path)
+	f, err := openNoFollow(path, os.O_RDONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
 	if err != nil || info.Size() <= size {
 		return err
 	}
-	m, err := readMeta(path)
-	if err != nil || int64(m.pages*m.pageSize) > size {
+	metas, err := readMetas(&pager{file: f, count: 2})
+	if err != nil || len(metas.valid) == 0 || int64(metas.valid[0].pages)*pageBytes > size {
 		return err
 	}
 	return os.Truncate(path, size)
 }
 
 // begin does what can fail of a start.
-func (d *Device) begin(starts uint64) error {
-	if err := d.space.init(d.o, d.label.Kind); err != nil {
+func (d *Device) begin() error {
+	if err := d.space.init(d.o, d.Label().Kind); err != nil {
 		return err
 	}
-	if err := d.objects.init(d); err != nil {
+	if err := d.objects.init(d); err != nil || d.o.ReadOnly {
 		return err
-	}
-	if d.o.ReadOnly {
-		return nil
 	}
 	d.objects.inherited = true
-	if err := settleCompaction(d.o.Dir); err != nil {
-		d.objects.close()
-		return err
+	err := settleCompaction(d.o.Dir)
+	if err == nil {
+		err = d.countStart()
 	}
-	err := d.update(func(tx *bolt.Tx) error {
-		if err := upgrade(tx, d.format, d.o); err != nil {
-			return err
-		}
-		for _, s := range d.o.Specs {
-			if _, err := tx.CreateBucketIfNotExists(bucketOf(s.Name)); err != nil {
-				return err
-			}
-		}
-		return putUint(tx.Bucket(bucketDevice), keyStarts, starts)
-	})
 	if err != nil {
 		d.objects.close()
 	}
 	return err
 }
 
-// readCommitted reads the last transno that a snapshot holds. Open has proven that it is there.
-func readCommitted(tx *bolt.Tx) store.Transno {
-	return store.Transno(binary.BigEndian.Uint64(tx.Bucket(bucketDevice).Get(keyCommitted)))
-}
-
-// Label implements store.Labeled.
-func (d *Device) Label() Label {
-	d.labelMu.Lock()
-	defer d.labelMu.Unlock()
-	return d.label
-}
-
-// SetLabel implements store.Labeled. It waits for a commit that is under way.
-func (d *Device) SetLabel(l Label) error {
-	d.labelMu.Lock()
-	defer d.labelMu.Unlock()
-	if err := d.Err(); err != nil {
+// countStart stores the start count, the format and the tables.
+func (d *Device) countStart() error {
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
+	s := d.readers.current.Load()
+	s.starts++
+	s.format = formatVersion
+	// First, so that meta.copy no longer says that the device is closed, or names a commit that is lost.
+	if err := d.copy.save(s, false); err != nil {
 		return err
 	}
-	err := d.fault("label")
-	if err == nil {
-		err = d.update(func(tx *bolt.Tx) error { return putLabel(tx, l) })
-	}
+	err := d.updateLocked(func(w *writer) error {
+		for t := range w.before.tables {
+			if w.before.tables[t].header == nil {
+				if _, err := w.openTable(store.Table(t)); err != nil {
+					return err
+				}
+			}
+		}
+		return w.records.write(w.putRecord)
+	})
 	if err != nil {
-		d.stop(fmt.Errorf("label: %w", err))
-		return d.Err()
+		return err
 	}
-	d.label = l
-	return nil
+	return d.repeatLocked()
 }
 
 // fault asks the test's fault script.

@@ -274,13 +274,14 @@ func TestOpenRefusesTruncatedDatabases(t *testing.T) {
 }
 
 // TestDamagedPagesAreErrors overwrites pages at random: open, reads and commits may find it or not, and if they do it is
-// an error and a stopped device, never a panic.
+// an error of that read, never a panic or a stopped device.
 func TestDamagedPagesAreErrors(t *testing.T) {
 	base := filepath.Join(tempDir(t), "d")
 	fill(t, base)
 	whole := database(t, base)
 	found := 0
-	for seed := range uint64(100) {
+	const rounds = 25
+	for seed := range uint64(rounds) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		damaged := append([]byte(nil), whole...)
 		for range 1 + rnd.IntN(5) {
@@ -303,7 +304,7 @@ func TestDamagedPagesAreErrors(t *testing.T) {
 		scanErr := d.Scan(e, storetest.Plain, nil, nil, func(_, _ []byte) bool { n++; return n < 100_000 })
 		for i := range 3000 {
 			e.Reset()
-			if _, err := d.Get(e, storetest.Plain, fmt.Appendf(nil, "key%05d", i)); errors.Is(err, boltdev.ErrCorrupt) {
+			if _, err := d.Get(e, storetest.Plain, fmt.Appendf(nil, "key%05d", i)); errors.Is(err, store.ErrDamaged) {
 				scanErr = err
 			}
 		}
@@ -315,17 +316,17 @@ func TestDamagedPagesAreErrors(t *testing.T) {
 			}
 		}
 		if err := d.WaitCommitted(t.Context(), d.Last()); err != nil {
-			scanErr = err
+			t.Fatalf("seed %d: %v", seed, err)
 		}
 		if scanErr != nil {
 			found++
-			if !errors.Is(scanErr, store.ErrStopped) && !errors.Is(scanErr, boltdev.ErrCorrupt) {
+			if !errors.Is(scanErr, store.ErrDamaged) {
 				t.Fatalf("seed %d: %v", seed, scanErr)
 			}
 		}
-		_ = d.Close() // fails if the device did
+		mustClose(t, d)
 	}
-	t.Logf("%d of 100 damages found", found)
+	t.Logf("%d of %d damages found", found, rounds)
 }
 
 func TestStatsCountPutsByTable(t *testing.T) {

@@ -63,7 +63,8 @@ type Options struct {
 	// LockTimeout is how long Open waits for another process to let go of the folder; 1 s.
 	LockTimeout time.Duration
 	// Fault, if set, is called at the points "commit", "flush", "sync" and "label" before they reach the disk, and may wait; an error
-	// fails them. A compaction has "compact" after each slice, "compact-rename" and "compact-renamed". For tests and fail points.
+	// fails them. A compaction has "compact" after each slice, and like a rebuild "compact-rename" and "compact-renamed".
+	// For tests and fail points.
 	Fault func(point string) error
 	// Full, if set, reports whether Throttle is to find no room but the reserve, whatever the disk has. For fail points.
 	Full func() bool
@@ -134,21 +135,27 @@ func openMapped(path string, options *bolt.Options) (*bolt.DB, error) {
 }
 
 // Names in the database.
-var (
-	bucketDevice = []byte("device")
-	bucketLabel  = []byte("label")
-	keyFormat    = []byte("format")
-	keyStarts    = []byte("starts")
-	keyCommitted = []byte("committed")
-	keyRecord    = []byte("record")
+const (
+	bucketDevice  = "device"
+	bucketLabel   = "label"
+	bucketLost    = "lost"
+	keyFormat     = "format"
+	keyStarts     = "starts"
+	keyCommitted  = "committed"
+	keyRestored   = "restored"
+	keyRolledBack = "rolled_back"
+	keyRecord     = "record"
 )
 
 // bucketOf is the bucket of a table.
-func bucketOf(name string) []byte { return append([]byte("t/"), name...) }
+func bucketOf(name string) string { return "t/" + name }
 
 // Names in the data folder.
 const (
 	dbName      = "meta.db"
-	newName     = "meta.db.new" // while it is formatted, restored or compacted
+	newName     = "meta.db.new"     // while it is formatted, restored or compacted
+	rebuiltName = "meta.db.rebuilt" // while it is rebuilt
+	damagedName = "meta.db.damaged" // what it was before
+	copyName    = "meta.copy"
 	objectsName = "O"
 )

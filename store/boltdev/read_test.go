@@ -74,13 +74,13 @@ func TestSlowReaderAppliesDeltasOnce(t *testing.T) {
 			t.Errorf("commits %04b: get %d, want %d to %d", mask, got, low, total)
 		}
 		n := 0
-		err = d.scanIn(e, 0, span{}, func(_, v []byte) bool {
+		err = d.scanIn(e, 0, span{}, visitor{record: func(_, v []byte) bool {
 			n++
 			if got := binary.BigEndian.Uint64(v); got < low || got > total {
 				t.Errorf("commits %04b: scan %d, want %d to %d", mask, got, low, total)
 			}
 			return true
-		}, in)
+		}}, in)
 		if err != nil || n != 1 {
 			t.Fatal(n, err)
 		}

@@ -3,7 +3,6 @@ package boltdev
 import (
 	"bufio"
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -27,11 +26,6 @@ type Restored struct {
 // restoreStarts is how far the start count jumps: the device may have been started so often since the backup, and no
 // transno may be given twice. A million starts in all leave room for a thousand restores.
 const restoreStarts = 1024
-
-// restoreBatch is how many records go into one transaction of the database: its dirty pages are in memory.
-const restoreBatch = 50_000
-
-var keyRestored = []byte("restored")
 
 // Progress is told now and then how many bytes of all are done. It may be nil.
 type Progress func(done, all int64)
@@ -129,7 +123,7 @@ func Restore(path, dir string, far Progress) (b Backup, err error) {
 	}
 	defer lock.Close()
 	fresh, err := isFresh(dir)
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrCorrupt) {
 		return b, err
 	}
 	if !fresh {
@@ -139,144 +133,56 @@ func Restore(path, dir string, far Progress) (b Backup, err error) {
 }
 
 // restoreInto writes the database and gives it its name.
-func restoreInto(f *watched, h *header, dir string) (err error) {
-	path := filepath.Join(dir, newName)
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(path)
-		}
-	}()
-	options := boltOptions()
-	// The map must not have to grow while pages of it are in use, and need not: it costs address space only.
-	options.NoSync, options.NoFreelistSync = true, false
-	db, err := openMapped(path, options)
+func restoreInto(f *watched, h *header, dir string) error {
+	b, err := newBuilder(filepath.Join(dir, newName), 0, h.Format >= formatSummed)
 	if err != nil {
 		return err
 	}
-	l := loader{db: db, in: recordReader{in: bufio.NewReaderSize(f, 1<<20)}, h: h}
-	err = l.run()
-	if err == nil {
-		err = db.Sync()
+	if err = loadBackup(b, recordReader{in: bufio.NewReaderSize(f, 1<<20)}, h); err == nil {
+		err = b.rename()
 	}
-	if err = errors.Join(err, db.Close()); err != nil {
-		return err
-	}
-	if err := syncPath(path); err != nil {
-		return err
-	}
-	if err := os.Rename(path, filepath.Join(dir, dbName)); err != nil {
+	if err := errors.Join(err, b.discard()); err != nil {
 		return err
 	}
 	if err := os.Mkdir(filepath.Join(dir, objectsName), 0o700); err != nil { // Who only reads the folder cannot make it.
 		return err
 	}
-	return errors.Join(giveToOwner(dir), syncPath(dir))
+	return errors.Join(giveToOwner(dir, objectsName), syncPath(dir))
 }
 
-// giveToOwner gives what root has restored to the owner of the folder, as whom the target will run.
-func giveToOwner(dir string) error {
+// giveToOwner gives a file that root has made to the owner of the folder, as whom the target will run.
+func giveToOwner(dir, name string) error {
 	var st unix.Stat_t
 	if err := unix.Stat(dir, &st); err != nil || os.Geteuid() != 0 || st.Uid == 0 {
 		return err
 	}
-	uid, gid := int(st.Uid), int(st.Gid)
-	return errors.Join(os.Lchown(filepath.Join(dir, dbName), uid, gid), os.Lchown(filepath.Join(dir, objectsName), uid, gid))
+	return os.Lchown(filepath.Join(dir, name), int(st.Uid), int(st.Gid))
 }
 
-// loader puts a backup's records into an empty database.
-type loader struct {
-	db     *bolt.DB
-	in     recordReader
-	h      *header
-	names  [256]string // of the tables, by index
-	inTail bool
-	ended  bool
-}
-
-func (l *loader) run() error {
-	for !l.ended {
-		if err := l.db.Update(l.batch); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// batch puts up to restoreBatch records in.
-func (l *loader) batch(tx *bolt.Tx) error {
-	var buckets [256]*bolt.Bucket
-	for range restoreBatch {
-		r, err := l.in.next()
-		if err != nil {
-			return err
-		}
-		switch r.kind {
-		case recTable:
-			l.names[r.table] = string(r.key)
-			buckets[r.table], err = tx.CreateBucketIfNotExists(bucketOf(l.names[r.table]))
-		case recTail:
-			l.inTail = true
-		case recEnd:
-			l.ended = true
-			return l.finish(tx, r.transno)
+// loadBackup puts a backup's records into an empty database, and finishes it.
+func loadBackup(b *builder, in recordReader, h *header) error {
+	var buckets [256]string // by index
+	for {
+		r, err := in.next()
+		switch {
+		case err != nil:
+		case r.kind == recTable:
+			buckets[r.table] = bucketOf(string(r.key))
+			_, err = b.bucket(buckets[r.table])
+		case r.kind == recTail:
+			b.fill, err = bolt.DefaultFillPercent, b.commit()
+		case r.kind == recEnd && r.transno != h.Transno:
+			err = fmt.Errorf("%w: its body ends at transno %#x, its header says %#x", ErrBackup, uint64(r.transno), uint64(h.Transno))
+		case r.kind == recEnd:
+			return b.finish(&records{format: h.Format, starts: h.Starts + restoreStarts, committed: h.Transno, label: h.Label,
+				restored: &Restored{Transno: h.Transno, Made: h.Made, Instance: h.Instance}}, 0)
+		case buckets[r.table] == "":
+			err = fmt.Errorf("%w: a key of a table that was not named", ErrBackup)
 		default:
-			b := buckets[r.table]
-			if b == nil {
-				if l.names[r.table] == "" {
-					return fmt.Errorf("%w: a key of a table that was not named", ErrBackup)
-				}
-				b = tx.Bucket(bucketOf(l.names[r.table]))
-				if b.FillPercent = fillAscending; l.inTail {
-					b.FillPercent = bolt.DefaultFillPercent
-				}
-				buckets[r.table] = b
-			}
-			if r.kind == recPut {
-				// bbolt keeps the value until the transaction ends.
-				err = b.Put(r.key, bytes.Clone(r.value))
-			} else {
-				err = b.Delete(r.key)
-			}
+			err = b.set(buckets[r.table], r.key, r.putValue(), nil)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return nil
-}
-
-// finish writes the records of the device itself.
-func (l *loader) finish(tx *bolt.Tx, last store.Transno) error {
-	if last != l.h.Transno {
-		return fmt.Errorf("%w: its body ends at transno %#x, its header says %#x", ErrBackup, uint64(last), uint64(l.h.Transno))
-	}
-	b, err := tx.CreateBucketIfNotExists(bucketDevice)
-	if err != nil {
-		return err
-	}
-	note, err := json.Marshal(Restored{Transno: l.h.Transno, Made: l.h.Made, Instance: l.h.Instance})
-	if err != nil {
-		return err
-	}
-	return errors.Join(putUint(b, keyFormat, l.h.Format), putUint(b, keyStarts, l.h.Starts+restoreStarts),
-		putUint(b, keyCommitted, uint64(last)), b.Put(keyRestored, note), putLabel(tx, l.h.Label))
-}
-
-// dropRestored removes the note of a restore.
-func dropRestored(tx *bolt.Tx) error { return tx.Bucket(bucketDevice).Delete(keyRestored) }
-
-// readRestored reads it; nil where there is none.
-func readRestored(b *bolt.Bucket) (*Restored, error) {
-	v := b.Get(keyRestored)
-	if v == nil {
-		return nil, nil
-	}
-	r := &Restored{}
-	if err := json.Unmarshal(v, r); err != nil {
-		return nil, fmt.Errorf("%w: note of a restore: %w", ErrCorrupt, err)
-	}
-	return r, nil
 }

@@ -2,28 +2,30 @@ package boltdev
 
 import (
 	"bytes"
+	"errors"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/store"
-	bolt "go.etcd.io/bbolt"
 )
 
 // scan is the state of one Scan: where it stands in each layer and in the database.
 type scan struct {
-	layers [maxLayers]*layer // newest first, those that the database does not hold
-	at     [maxLayers]*entry
-	n      int
-	// The database's side: the pair that it stands on, copied.
-	has        bool
-	key, value []byte
-	// What that comes from: the rest of the backlog, and the cursor with its pair in the map, which passed says is used up.
-	backlog          backlog
-	cursor           *bolt.Cursor
-	rawKey, rawValue []byte
-	passed           bool
-	end              []byte // of the scan; nil for the table's
+	layers  [maxLayers]*layer // newest first, those that the database does not hold
+	at      [maxLayers]*entry
+	n       int
+	visible store.Transno
+	table   store.Table
+	stored  stored
+	// reported counts the entries of stored.damage that the scan has passed.
+	reported int
 	// out is the value given to fn, where it had to be made.
 	out []byte
+}
+
+// visitor is who a scan calls. Without damaged, damage is the scan's error.
+type visitor struct {
+	record  func(key, value []byte) bool
+	damaged func(*store.Damage) bool
 }
 
 // takeScan returns a scan of e's that is not in use.
@@ -34,31 +36,38 @@ func takeScan(e *env.Env) *scan {
 		c.scans = c.scans[:n-1]
 		return s
 	}
-	return &scan{value: []byte{}} // never nil: an empty value is a value
+	return &scan{}
 }
 
 // giveScan takes a scan back, without what it refers to.
 func giveScan(e *env.Env, s *scan) {
-	*s = scan{key: s.key, value: s.value, out: s.out}
+	buffers, out := s.stored.buffers, s.out
+	*s = scan{}
+	s.stored.buffers, s.out = buffers, out
 	c := scratchOf(e)
 	c.scans = append(c.scans, s)
 }
 
 // Scan implements store.KV.
 func (d *Device) Scan(e *env.Env, t store.Table, from, to []byte, fn func(key, value []byte) bool) error {
+	return d.ScanReadable(e, store.Range{Table: t, From: from, To: to}, fn, nil)
+}
+
+// ScanReadable implements store.Verifier.
+func (d *Device) ScanReadable(e *env.Env, keys store.Range, fn func(key, value []byte) bool, damaged func(*store.Damage) bool) error {
 	if d.err.Load() != nil {
 		return d.Err()
 	}
 	// The layers first, then the database, as in Get.
 	visible := store.Transno(d.last.Load())
-	return d.scanIn(e, t, span{from, to}, fn, snapshot{d.view.Load(), visible})
+	return d.scanIn(e, keys.Table, span{keys.From, keys.To}, visitor{fn, damaged}, snapshot{d.view.Load(), visible})
 }
 
 // span is a range of keys; a nil to is the table's end.
 type span struct{ from, to []byte }
 
 // scanIn is Scan in a snapshot that may be old by now.
-func (d *Device) scanIn(e *env.Env, t store.Table, keys span, fn func(k, v []byte) bool, in snapshot) error {
+func (d *Device) scanIn(e *env.Env, t store.Table, keys span, v visitor, in snapshot) error {
 	r, err := d.readers.take()
 	if err != nil {
 		return err
@@ -66,45 +75,66 @@ func (d *Device) scanIn(e *env.Env, t store.Table, keys span, fn func(k, v []byt
 	defer d.readers.give(r)
 	s := takeScan(e)
 	defer giveScan(e, s)
+	s.table, s.visible = t, in.visible
 	for _, l := range in.view.layers {
 		if uint64(r.committed) < l.last.Load() && l.tables[t].count.Load() > 0 {
 			s.layers[s.n], s.at[s.n] = l, l.tables[t].seek(keys.from)
 			s.n++
 		}
 	}
-	s.cursor, s.backlog, s.end = r.cursor(d, t), r.backlogs[t], keys.to
-	from := keys.from
-	if from == nil {
-		from = []byte{}
-	}
-	if err := r.step(d, s, from); err != nil {
+	if err := s.stored.start(d, r, t, keys); err != nil {
 		return err
 	}
+	return s.run(e, v)
+}
+
+// run calls v up to the range's end. e may be nil if there are no layers.
+func (s *scan) run(e *env.Env, v visitor) error {
 	for {
-		key := s.next(in.visible)
-		if key == nil || keys.to != nil && bytes.Compare(key, keys.to) >= 0 {
-			return nil
+		key := s.next()
+		if key == nil || !below(key, s.stored.end) {
+			_, err := s.report(v, nil, false)
+			return err
 		}
-		value, stored := s.take(e, d.o.Specs[t].Merger, key, in.visible)
-		if value != nil && !fn(key, value) {
-			return nil
+		f := s.take(key)
+		if ok, err := s.report(v, key, f.base != nil); !ok {
+			return err
+		}
+		stored := bytes.Equal(s.stored.key, key)
+		value, err := s.value(e, &f, key, stored)
+		if err != nil || value != nil && !v.record(key, value) {
+			return err
 		}
 		if stored {
-			if err := r.step(d, s, nil); err != nil {
+			if err := s.stored.step(); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// next returns the lowest key that any side stands on, nil at the end. Entries that are not visible are passed.
-func (s *scan) next(visible store.Transno) []byte {
-	var key []byte
-	if s.has {
-		key = s.key
+// report tells of the damage that begins at or before key, or with nil of all, and returns whether the scan goes on. replaced says that a
+// layer has a Put or Delete of key.
+func (s *scan) report(v visitor, key []byte, replaced bool) (bool, error) {
+	for ; s.reported < len(s.stored.damage); s.reported++ {
+		switch d := &s.stored.damage[s.reported]; {
+		case key != nil && bytes.Compare(d.From, key) > 0:
+			return true, nil
+		case replaced && isOneKey(d) && bytes.Equal(d.From, key):
+		case v.damaged == nil:
+			return false, clone(d)
+		case !v.damaged(clone(d)):
+			return false, nil
+		}
 	}
+	return true, nil
+}
+
+// next returns the lowest key that any side stands on, nil at the end. Entries that are not visible are passed.
+func (s *scan) next() []byte {
+	key := s.stored.key
 	for i := range s.n {
-		for s.at[i] != nil && s.at[i].at(visible) == nil {
+		for s.at[i] != nil && s.at[i].at(s.visible) == nil {
 			s.at[i] = s.at[i].next[0].Load()
 		}
 		if en := s.at[i]; en != nil && (key == nil || bytes.Compare(en.key, key) < 0) {
@@ -114,10 +144,8 @@ func (s *scan) next(visible store.Transno) []byte {
 	return key
 }
 
-// take returns the value of the key that next gave, nil if it is deleted, and moves the layers past it. stored tells
-// that the database stands on it and is to be moved once the key and value have been used.
-func (s *scan) take(e *env.Env, m store.Merger, key []byte, visible store.Transno) (value []byte, stored bool) {
-	var f found
+// take returns what the layers know of the key that next gave, and moves them past it.
+func (s *scan) take(key []byte) (f found) {
 	done := false
 	for i := range s.n {
 		en := s.at[i]
@@ -125,21 +153,36 @@ func (s *scan) take(e *env.Env, m store.Merger, key []byte, visible store.Transn
 			continue
 		}
 		s.at[i] = en.next[0].Load()
-		done = done || f.add(en.at(visible), s.layers[i])
+		done = done || f.add(en.at(s.visible), s.layers[i])
 	}
-	stored = s.has && bytes.Equal(s.key, key)
+	return f
+}
+
+// value returns the value of key, nil if it is deleted or damaged. stored says that the database stands on key.
+func (s *scan) value(e *env.Env, f *found, key []byte, stored bool) ([]byte, error) {
 	var base []byte
-	switch {
+	switch d := s.stored.d; {
 	case f.base != nil && f.base.kind == store.Put:
 		base = f.base.value
-	case f.base == nil && stored:
-		base = s.value
+	case f.base != nil:
+	case stored:
+		base = s.stored.value
+	case s.reported > 0: // The deltas may stand on a damaged record, which has been reported.
+		var err error
+		if base, err = d.get(e, s.stored.state, s.table, key); errors.Is(err, store.ErrDamaged) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
 	}
-	value = f.value(e, m, base, 0)
-	if f.n > 0 && value != nil {
+	if f.n == 0 {
+		return base, nil
+	}
+	value := f.value(e, s.stored.d.o.Specs[s.table].Merger, base, 0)
+	if value != nil {
 		// A Get inside fn uses the memory that the deltas were applied in.
 		s.out = append(s.out[:0], value...)
 		value = s.out
 	}
-	return value, stored
+	return value, nil
 }

@@ -12,25 +12,17 @@ func (d *Device) Snapshot(fn func(store.View) error) error {
 	return fn(&committedView{d, r})
 }
 
-// committedView is one read transaction as a store.View.
+// committedView is one state as a store.View.
 type committedView struct {
 	d *Device
-	r *reader
+	r *state
 }
 
 // Scan implements store.View.
 func (v *committedView) Scan(t store.Table, from []byte, fn func(key, value []byte) bool) error {
-	s := scan{value: []byte{}, cursor: v.r.cursor(v.d, t), backlog: v.r.backlogs[t]}
-	if from == nil {
-		from = []byte{}
+	s := scan{table: t}
+	if err := s.stored.start(v.d, v.r, t, span{from: from}); err != nil {
+		return err
 	}
-	for {
-		if err := v.r.step(v.d, &s, from); err != nil {
-			return err
-		}
-		if !s.has || !fn(s.key, s.value) {
-			return nil
-		}
-		from = nil
-	}
+	return s.run(nil, visitor{record: fn})
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
-	bolt "go.etcd.io/bbolt"
 )
 
 // deviceStats are the figures of a device. Without a registry they count for nobody.
@@ -67,13 +66,7 @@ func (d *Device) register() {
 	measured("txgs_alive", "Transaction groups alive: open, closed, syncing.", func() int64 {
 		return int64(len(d.view.Load().layers))
 	})
-	measured("database_bytes", "Size of the database in pages that are or were used.", func() (n int64) {
-		_ = d.db.Load().View(func(tx *bolt.Tx) error { // fails only when it is closed
-			n = tx.Size()
-			return nil
-		})
-		return n
-	})
+	measured("database_bytes", "Size of the database in pages that are or were used.", d.dbBytes.Load)
 	measured("database_max_bytes", "Size of the database at which the target is full, whatever room its disk has.", func() int64 { return d.maxBytes - mapReserve })
 	measured("free_pages", "Pages of the database that are free to use.", func() int64 {
 		return int64(d.db.Load().Stats().FreePageN)
@@ -93,6 +86,12 @@ func (d *Device) register() {
 		return int64(age)
 	})
 	measured("format", "On-disk format of the data folder.", func() int64 { return int64(d.Format()) })
+	measured("checksums", "1 once all records of the database have checksums.", func() int64 {
+		if d.readers.current.Load().summed {
+			return 1
+		}
+		return 0
+	})
 	measured("open_files", "Object files that are open.", d.objects.open)
 	d.registerTables(r, p, target)
 }

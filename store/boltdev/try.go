@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 )
 
 // Check looks at a data folder as Open would and changes nothing, so that a process with several can see that all are good
@@ -12,7 +11,7 @@ import (
 func Check(o Options) error {
 	o = o.withDefaults()
 	if err := check(o); err != nil {
-		return fmt.Errorf("data folder %s: %w", o.Dir, explain(err))
+		return fmt.Errorf("data folder %s: %w", o.Dir, explain(o.Dir, err))
 	}
 	return nil
 }
@@ -30,12 +29,9 @@ func check(o Options) error {
 	if err != nil || fresh {
 		return err
 	}
-	if err := checkFile(filepath.Join(o.Dir, dbName)); err != nil {
-		return err
+	x, err := examine(o)
+	if err == nil {
+		x.close()
 	}
-	db, _, err := openDB(o)
-	if err != nil {
-		return err
-	}
-	return db.Close()
+	return err
 }

@@ -1,11 +1,15 @@
 package boltdev
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
+	"github.com/strakefs/strake/store"
 	bolt "go.etcd.io/bbolt"
 )
 
@@ -13,13 +17,16 @@ import (
 // the records of all tables included. docs/upgrade.md says when it is raised.
 const (
 	formatOldest  = 1
-	formatVersion = 3
+	formatVersion = 4
+	// formatSummed is the first in which new databases have checksums.
+	formatSummed = 4
 )
 
 // formatChanges says, for each format after the oldest, what happens to a folder that is brought to it.
 var formatChanges = [formatVersion + 1]string{
 	2: "format 2: no record is rewritten; from now on the registry may hold the cluster's authority, nodemaps and removed OSTs, which older programs would not heed",
 	3: "format 3: no record is rewritten; from now on the newest entries of large folders may be in a journal, which older programs would not read",
+	4: "format 4: records gain checksums, which older programs would take for data; the target rewrites its database in the background once there is room for a copy",
 }
 
 func checkFormat(version uint64) error {
@@ -36,13 +43,46 @@ func checkFormat(version uint64) error {
 // changesFrom lists what an upgrade from a format does; empty for the newest.
 func changesFrom(version uint64) []string { return slices.Clone(formatChanges[version+1:]) }
 
-// upgrade brings a database from a format to the newest, and says so first.
-func upgrade(tx *bolt.Tx, from uint64, o Options) error {
-	if from == formatVersion {
-		return nil
+// logUpgrade says that a folder is about to get the newest format, unless it has that.
+func logUpgrade(from uint64, o Options) {
+	if from != formatVersion {
+		o.Log.Warn("upgrading the data folder: older programs will refuse it", "dir", o.Dir, "from", from, "to", formatVersion, "changes", changesFrom(from))
 	}
-	o.Log.Warn("upgrading the data folder: older programs will refuse it", "dir", o.Dir, "from", from, "to", formatVersion, "changes", changesFrom(from))
-	return putUint(tx.Bucket(bucketDevice), keyFormat, formatVersion)
+}
+
+// convertRetry is how long a database that could not be given checksums waits for the next try.
+const convertRetry = time.Minute
+
+// convert gives an older database its checksums, by a compaction. It tries until that has worked or the device stops.
+// Precondition: converting is full.
+func (d *Device) convert() {
+	for warned := false; ; warned = true {
+		t := &tail{}
+		err := d.claimTail(context.Background(), t)
+		if err == nil {
+			_, err = d.compact(context.Background(), t, nil)
+		}
+		if s := d.readers.current.Load(); errors.Is(err, store.ErrDamaged) && !s.summed {
+			err = d.rescue(s, err.Error())
+		}
+		<-d.converting
+		if d.readers.current.Load().summed {
+			d.o.Log.Info("all records of the database have checksums now", "dir", d.o.Dir)
+			return
+		}
+		if !warned && d.Err() == nil {
+			d.o.Log.Warn("the database has no checksums yet: adding them is tried every minute", "dir", d.o.Dir, "err", err)
+		}
+		select {
+		case <-d.ended:
+			return
+		case <-time.After(convertRetry):
+		}
+		if d.readers.current.Load().summed { // by somebody's compaction
+			return
+		}
+		d.converting <- struct{}{}
+	}
 }
 
 // Format is the format that the folder has now.
@@ -61,7 +101,7 @@ func (d *Device) Upgraded() bool { return d.Format() != d.format }
 func Upgrade(dir string, dry bool) (found uint64, changes []string, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("data folder %s: %w", dir, explain(err))
+			err = fmt.Errorf("data folder %s: %w", dir, explain(dir, err))
 		}
 	}()
 	o := Options{Dir: dir, ReadOnly: dry, Upgrade: true}.withDefaults()
@@ -70,19 +110,28 @@ func Upgrade(dir string, dry bool) (found uint64, changes []string, err error) {
 		return 0, nil, err
 	}
 	defer lock.Close()
-	path := filepath.Join(dir, dbName)
-	if err = checkFile(path); err == nil && !dry {
-		err = readFromDisk(path)
+	if _, err := os.Lstat(filepath.Join(dir, dbName)); err == nil && !dry {
+		if err := readFromDisk(filepath.Join(dir, dbName)); err != nil {
+			return 0, nil, err
+		}
 	}
+	x, err := examine(o)
 	if err != nil {
 		return 0, nil, err
 	}
-	db, got, err := openDB(o)
+	defer x.close()
+	if dry || x.format == formatVersion {
+		return x.format, changesFrom(x.format), nil
+	}
+	if x.rebuild || x.fellBack {
+		return 0, nil, fmt.Errorf("%w: %s", ErrCorrupt, x.found[0].Cause)
+	}
+	db, _, err := openDB(o)
 	if err != nil {
 		return 0, nil, err
 	}
-	if !dry && got.format != formatVersion {
-		err = db.Update(func(tx *bolt.Tx) error { return upgrade(tx, got.format, o) })
-	}
-	return got.format, changesFrom(got.format), errors.Join(err, db.Close())
+	err = db.Update(func(tx *bolt.Tx) error {
+		return tx.Bucket([]byte(bucketDevice)).Put([]byte(keyFormat), number(formatVersion))
+	})
+	return x.format, changesFrom(x.format), errors.Join(err, db.Close())
 }

@@ -127,7 +127,7 @@ func (e *exam) probe(dir, at string) {
 }
 
 // secretNames are the files of a data folder that hold keys.
-var secretNames = []string{"meta.db", "config", "node.pem", "admin.token", "admin.password"}
+var secretNames = []string{"meta.db", "meta.db.damaged", "meta.copy", "config", "node.pem", "admin.token", "admin.password"}
 
 // checkPrivate holds that they are for the folder's owner, and for nobody else.
 func (e *exam) checkPrivate(dir string, owner uint32) {

@@ -1,0 +1,128 @@
+package boltdev
+
+import (
+	"bytes"
+	"sync/atomic"
+)
+
+// cursor reads a mapped tree without allocating, and checks only what its result depends on:
+//
+//   - every page on its path is framed and not free, and begins with its parent's key;
+//   - a record that it returns passes its checksum;
+//   - a key is absent only between two records that pass their checksums and are neighbours.
+//
+// A method that returns false has met something wrong. The cursor is useless then, and a walker finds out what is lost.
+// The caller must recover from faults.
+type cursor struct {
+	tree   *tree
+	height *atomic.Int32 // remembers tree.height plus one; may be nil
+	path   [maxDepth]frame
+	depth  int // of the leaf
+}
+
+// frame is a page on a cursor's path, and the element that the path goes through.
+type frame struct {
+	page page
+	at   int
+}
+
+// descend goes to the first element not below key in the leaf where key belongs. That may be the leaf's end.
+func (c *cursor) descend(key []byte) (exact, ok bool) {
+	root, err := c.tree.root()
+	if err != nil {
+		return false, false
+	}
+	c.path[0].page = root
+	for c.depth = 0; ; c.depth++ {
+		f := &c.path[c.depth]
+		if f.at, exact = f.page.search(key); f.page.leaf() {
+			return exact, true
+		}
+		if !exact && f.at > 0 {
+			f.at--
+		}
+		if !c.enter(c.depth) {
+			return false, false
+		}
+	}
+}
+
+// enter puts the child that a branch on the path stands on below it.
+func (c *cursor) enter(level int) bool {
+	f := &c.path[level]
+	p, err := c.tree.pages.load(f.page.child(f.at))
+	if err != nil || level+1 == maxDepth || !p.beginsWith(f.page.key(f.at)) {
+		return false
+	}
+	c.path[level+1] = frame{page: p}
+	return true
+}
+
+// sidestep replaces the path's page on a level by its neighbour: by is 1 for the next one, -1 for the one before. The path below is void then.
+func (c *cursor) sidestep(level, by int) (moved, ok bool) {
+	up := level - 1
+	for up >= 0 && (c.path[up].at+by < 0 || c.path[up].at+by >= c.path[up].page.count()) {
+		up--
+	}
+	if up < 0 {
+		return false, true
+	}
+	for c.path[up].at += by; up < level; up++ {
+		if !c.enter(up) || c.path[up+1].page.leaf() != (up+1 == c.depth) {
+			return false, false
+		}
+		if f := &c.path[up+1]; by < 0 {
+			f.at = f.page.count() - 1
+		}
+	}
+	return true, true
+}
+
+// seek returns the first record not below key; a nil k is the end.
+func (c *cursor) seek(key []byte) (k, v []byte, ok bool) {
+	exact, ok := c.descend(key)
+	if !ok {
+		return nil, nil, false
+	}
+	if f := &c.path[c.depth]; !exact && f.at > 0 {
+		if _, _, ok := c.tree.record(f.page, f.at-1); !ok || !f.page.follows(f.at-1) {
+			return nil, nil, false
+		}
+	}
+	k, v, ok = c.current()
+	return k, v, ok && (k == nil || exact || bytes.Compare(k, key) > 0)
+}
+
+// next returns the record behind the one that was returned last.
+func (c *cursor) next() (k, v []byte, ok bool) {
+	f := &c.path[c.depth]
+	last := f.page.key(f.at)
+	f.at++
+	k, v, ok = c.current()
+	return k, v, ok && (k == nil || bytes.Compare(k, last) > 0)
+}
+
+// current returns the record that the cursor stands on, or from a leaf's end the first of the next leaf.
+func (c *cursor) current() (k, v []byte, ok bool) {
+	f := &c.path[c.depth]
+	if f.at == f.page.count() {
+		if moved, ok := c.sidestep(c.depth, 1); !moved {
+			return nil, nil, ok && c.deepEnough()
+		}
+	}
+	k, v, ok = c.tree.record(f.page, f.at)
+	return k, v, ok && f.page.follows(f.at)
+}
+
+// deepEnough reports whether the leaf lies as deep as the tree's first.
+func (c *cursor) deepEnough() bool {
+	switch {
+	case c.depth == 0:
+		return true
+	case c.height == nil:
+		return c.depth >= c.tree.height()
+	case c.height.Load() == 0:
+		c.height.Store(int32(c.tree.height()) + 1)
+	}
+	return c.depth+1 >= int(c.height.Load())
+}

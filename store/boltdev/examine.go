@@ -1,0 +1,321 @@
+package boltdev
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/bits"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/store"
+)
+
+// examined is a stopped target's database, read without bbolt.
+type examined struct {
+	*state
+	o     Options
+	file  *os.File // nil if it is missing
+	size  int64
+	metas metaPages
+	copy  copied
+	// vouched says that meta.copy describes this very commit.
+	vouched bool
+	// found is what is wrong, as far as a start looks. rebuild says that it takes a rebuild before anything can be written.
+	found   damages
+	rebuild bool
+	// fellBack says that the rollback was found now, and is not noted in the database yet.
+	fellBack bool
+	// partial says that buckets may be missing from the catalog, which only Salvage accepts.
+	partial bool
+}
+
+// surveyPages is the size up to which a start reads all of a database that meta.copy does not vouch for. Of a larger one it reads the branches.
+const surveyPages = 64 << 20 / pageBytes
+
+// examine reads what a start needs, and changes nothing. Its errors are Open's. The caller closes the result.
+func examine(o Options) (x *examined, err error) {
+	if x, err = openFiles(o); err != nil {
+		return nil, err
+	}
+	if err = x.examine(); err != nil {
+		x.close()
+		return nil, err
+	}
+	return x, nil
+}
+
+// openFiles reads meta.copy and the meta pages, as far as they are there.
+func openFiles(o Options) (_ *examined, err error) {
+	x := &examined{state: &state{}, o: o}
+	if x.copy, err = readCopy(o.Dir); err != nil {
+		return nil, err
+	}
+	path := filepath.Join(o.Dir, dbName)
+	info, err := os.Lstat(path)
+	switch {
+	case errors.Is(err, os.ErrNotExist) && x.copy.exists:
+		return x, nil
+	case errors.Is(err, os.ErrNotExist):
+		return nil, fmt.Errorf("%w: there is no %s", ErrForeign, dbName)
+	case err != nil:
+		return nil, err
+	case info.Mode()&os.ModeSymlink != 0:
+		return nil, noSymlink(path)
+	case !info.Mode().IsRegular():
+		return nil, fmt.Errorf("%w: %s is not a file", ErrCorrupt, path)
+	}
+	if x.file, err = openNoFollow(path, os.O_RDONLY, 0); err != nil {
+		return nil, err
+	}
+	x.size = info.Size()
+	if x.metas, err = readMetas(x.pager()); err != nil {
+		x.close()
+		return nil, err
+	}
+	return x, nil
+}
+
+func (x *examined) close() {
+	if x.file != nil {
+		_ = x.file.Close() // It was only read.
+	}
+}
+
+func (x *examined) pager() *pager { return &pager{file: x.file, count: uint64(x.size / pageBytes)} }
+
+func (x *examined) notice(rebuild bool, format string, args ...any) {
+	x.found = append(x.found, store.Damage{Cause: fmt.Sprintf(format, args...)})
+	x.rebuild = x.rebuild || rebuild
+}
+
+func (x *examined) examine() error {
+	switch {
+	case x.file == nil:
+		return fmt.Errorf("%w: %s is missing", ErrCorrupt, dbName)
+	case x.size < 2*pageBytes:
+		return fmt.Errorf("%w: %s is truncated to %d bytes", ErrCorrupt, dbName, x.size)
+	case len(x.metas.valid) == 0:
+		return fmt.Errorf("%w: %s has no valid meta page", ErrCorrupt, dbName)
+	}
+	m := x.metas.valid[0]
+	if err := m.check(dbName, uint64(x.size)); err != nil {
+		if !x.o.ReadOnly || m.check(dbName, m.pages*pageBytes) != nil {
+			return err
+		}
+		x.notice(true, "%s is truncated to %d bytes, its pages need %d", dbName, x.size, m.pages*pageBytes)
+	}
+	if err := x.useCommit(m); isFlaw(err) {
+		return fmt.Errorf("%w: the root page of %s %w", ErrCorrupt, dbName, err)
+	} else if err != nil {
+		return err
+	}
+	if !x.catalog.ours() && !x.copy.exists {
+		return fmt.Errorf("%w: %s is no database of strake", ErrForeign, dbName)
+	}
+	device, label, err := x.readRecords()
+	if err != nil {
+		return err
+	}
+	if bad := slices.Concat(device, label); len(bad) > 0 {
+		return fmt.Errorf("%w: %s", ErrCorrupt, bad[0].Cause)
+	}
+	if err := x.match(); err != nil {
+		return err
+	}
+	x.judgeMetas()
+	if err := x.readTables(); err != nil || x.vouched {
+		return err
+	}
+	return x.survey(x.meta.pages > surveyPages)
+}
+
+// useCommit reads the list of free pages and the catalog of a commit. It returns a flaw if buckets may be missing from the catalog.
+func (x *examined) useCommit(m meta) error {
+	last := x.copy.last
+	x.meta, x.pages, x.vouched = m, x.pager(), last != nil && last.meta == m
+	x.pages.count = min(x.pages.count, m.pages)
+	var err error
+	x.freePages, x.pages.free, err = x.pages.readFreelist(m)
+	if err == nil && x.vouched && checksum(x.freePages) != last.freeSum {
+		x.freePages, x.pages.free, err = nil, nil, flaw("fails its checksum")
+	}
+	if isFlaw(err) {
+		x.notice(true, "the list of free pages of %s %v", dbName, err)
+	} else if err != nil {
+		return err
+	}
+	x.catalog, _, err = readCatalog(x.pages, m.root)
+	if x.vouched && (isFlaw(err) || err == nil && !bytes.Equal(x.catalog, last.catalog)) {
+		x.notice(true, "the root page of %s is damaged; %s has a good copy", dbName, copyName)
+		x.catalog, err = last.catalog, nil
+	}
+	return err
+}
+
+// readRecords reads the buckets device and label, and returns what is damaged in them. It fails for a format that it does not know.
+func (x *examined) readRecords() (deviceDamage, labelDamage damages, err error) {
+	var device, label smallBucket
+	read := func(summed bool) (err error) {
+		x.summed = summed
+		if device, err = readBucket(x.bucket(bucketDevice)); err == nil {
+			label, err = readBucket(x.bucket(bucketLabel))
+		}
+		return err
+	}
+	// The format does not tell whether records have checksums: an upgraded database gains them later. One record that passes does.
+	err = read(true)
+	if err == nil && device.values[keyStarts] == nil && device.values[keyCommitted] == nil && len(label.values) == 0 {
+		if err = read(false); err == nil && len(device.values[keyStarts]) != 8 && x.copy.identity != nil && x.copy.identity.Summed {
+			err = read(true)
+		}
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	x.records = records{format: device.number(keyFormat), starts: device.number(keyStarts), committed: store.Transno(device.number(keyCommitted))}
+	device.decode(keyRestored, &x.restored, false)
+	device.decode(keyRolledBack, &x.rolledBack, false)
+	label.decode(keyRecord, &x.label, true)
+	if id := x.copy.identity; id != nil && len(label.damage) == 0 && id.Label.UUID != x.label.UUID {
+		x.copy = copied{} // It is another device's.
+	}
+	if err := checkFormat(x.format); err != nil && len(device.values[keyFormat]) == 8 {
+		if id := x.copy.identity; id == nil || checkFormat(id.Format) != nil || bits.OnesCount64(id.Format^x.format) != 1 {
+			return nil, nil, err
+		}
+		device.malformed(keyFormat)
+	}
+	if id := x.copy.identity; id != nil {
+		x.starts = max(x.starts, id.Starts)
+	}
+	return device.damage, label.damage, nil
+}
+
+// match compares the records with the options.
+func (x *examined) match() error {
+	o := x.o
+	if x.format < formatVersion && !o.ReadOnly && !o.Upgrade {
+		return fmt.Errorf("%w: it has format %d, this program writes %d: see strake upgrade --help", ErrFormat, x.format, formatVersion)
+	}
+	if want := o.Label.FSName; want != "" && want != x.label.FSName {
+		return fmt.Errorf("%w: it belongs to file system %q, not %q", ErrMismatch, x.label.FSName, want)
+	}
+	if want := o.Label.Kind; want != "" && want != x.label.Kind {
+		return fmt.Errorf("%w: it belongs to an %s, not an %s", ErrMismatch, x.label.Kind, want)
+	}
+	if x.starts+restoreStarts+1 >= 1<<(64-store.CountBits) {
+		return fmt.Errorf("started %d times: transnos are used up", x.starts)
+	}
+	return nil
+}
+
+// judgeMetas decides whether commits are lost that somebody may have been told of.
+func (x *examined) judgeMetas() {
+	last, txid, bad := x.copy.last, x.meta.txid, &x.metas
+	switch {
+	case last != nil && last.committed > x.committed:
+		x.rollBack("the newer meta page of %s is damaged, or the file was replaced by an older one", dbName)
+	case len(bad.valid) != 1:
+	case last != nil && (last.closed || last.meta.txid == txid+1):
+		x.notice(bad.unreadable, "a meta page of %s is damaged; the other one has the same records", dbName)
+	case x.copy.exists && bad.mayBeTorn && (bad.txid == txid+1 || bad.txid == txid-1):
+		x.o.Log.Warn("a meta page is not valid, as a loss of power during a commit can leave it: the other one is used", "dir", x.o.Dir)
+	case bad.txid == txid-1 || x.vouched && bad.txid != txid+1:
+		x.notice(bad.unreadable, "the older meta page of %s is damaged; nothing is lost", dbName)
+	default:
+		x.rollBack("a meta page of %s is damaged, and may have been the newer one", dbName)
+	}
+}
+
+// rollBack notes that commits may be lost.
+func (x *examined) rollBack(format string, args ...any) {
+	x.notice(x.metas.unreadable, "%s: the database has fallen back to transno %#x, and what was committed later is lost",
+		fmt.Sprintf(format, args...), uint64(x.committed))
+	made := time.Now()
+	if last := x.copy.last; last != nil && last.committed > x.committed && last.before.Unix() > 0 {
+		made = last.before
+	}
+	if x.fellBack = true; x.rolledBack == nil {
+		x.rolledBack = &Restored{Made: made.UTC().Truncate(time.Second)}
+	}
+	x.rolledBack.Transno = x.committed
+	if x.copy.identity == nil { // Nobody knows how many starts are lost.
+		x.starts += restoreStarts
+	}
+}
+
+// readTables reads the lost ranges and the journals.
+func (x *examined) readTables() error {
+	var names []string
+	for _, s := range x.o.Specs {
+		names = append(names, s.Name)
+	}
+	for _, name := range x.catalog.tables() {
+		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	b, err := readBucket(x.bucket(bucketLost))
+	if err != nil {
+		return err
+	}
+	b.decode(keyRecord, &x.lost, false)
+	x.tables = make([]table, len(names))
+	for i, name := range names {
+		t := &x.tables[i]
+		t.table, t.tree = name, *x.bucket(bucketOf(name))
+		if len(b.damage) > 0 {
+			x.lose(store.Damage{Table: name, Cause: "the list of lost records is damaged: " + b.damage[0].Cause})
+		}
+		cause, err := t.loadJournal(x.bucket(journalOf(name)))
+		if err != nil {
+			return err
+		}
+		if cause != "" {
+			x.notice(true, "%s", cause)
+			x.lose(t.stale...)
+		}
+	}
+	x.lost = x.lost.merged()
+	x.bind()
+	return nil
+}
+
+// lose adds ranges that are not in the stored list.
+func (x *examined) lose(ranges ...store.Damage) {
+	x.found, x.lost, x.rebuild = append(x.found, ranges...), x.lost.merged(ranges...), true
+	x.bind()
+}
+
+// survey checks what has no checksum unless meta.copy vouches for it: that no page in use is listed as free, where a commit would overwrite
+// it, and that no bucket's root points into the middle of its tree.
+func (x *examined) survey(branchesOnly bool) error {
+	if x.pages.free == nil {
+		return nil
+	}
+	_, seen, _ := readCatalog(x.pages, x.meta.root)
+	damaged := false
+	for name := range x.catalog.all() {
+		w := walker{branchesOnly: branchesOnly, damaged: func(store.Damage, *guess) { damaged = true }}
+		if err := w.walk(x.bucket(string(name)), nil); err != nil {
+			return err
+		}
+		if seen.addAll(w.seen); len(w.conflicts) > 0 {
+			x.notice(true, "page %d of %s %v", w.conflicts[0], dbName, flawFree)
+			return nil
+		}
+	}
+	if branchesOnly || damaged {
+		return nil
+	}
+	strays, err := x.strays(x.pages, seen)
+	for i, leaves := range strays {
+		if len(leaves) > 0 {
+			x.lose(store.Damage{Table: x.tables[i].table, Cause: fmt.Sprintf("page %d of %s is cut off from its table", leaves[0].id, dbName)})
+		}
+	}
+	return err
+}

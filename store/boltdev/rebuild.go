@@ -1,0 +1,316 @@
+package boltdev
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+	"unsafe"
+
+	"github.com/strakefs/strake/store"
+	bolt "go.etcd.io/bbolt"
+	"golang.org/x/sys/unix"
+)
+
+// rebuilding copies all that can be read of a state into a new database of the newest format, with empty journals.
+type rebuilding struct {
+	*builder
+	from  *state
+	pages *pager
+	// trusted says that the list of free pages is certainly right.
+	trusted bool
+	// records are the new database's, and found is the damage that the copy has met.
+	records records
+	found   damages
+
+	seen      pageSet
+	conflicts []uint64
+}
+
+// rebuild writes the new database, and leaves it finished and open. avoid is for builder.finish.
+func rebuild(dir string, from *state, trusted bool, mapSize int, avoid uint64) (*rebuilding, error) {
+	b, err := newBuilder(filepath.Join(dir, rebuiltName), mapSize, true)
+	if err != nil {
+		return nil, err
+	}
+	r := &rebuilding{builder: b, from: from, pages: from.pages.unmapped(), trusted: trusted, records: from.records, seen: pageSet{}}
+	r.records.format = formatVersion
+	if err = r.run(); err == nil {
+		err = b.finish(&r.records, avoid)
+	}
+	if err != nil {
+		return nil, errors.Join(err, b.discard())
+	}
+	return r, nil
+}
+
+func (r *rebuilding) run() error {
+	for i := range r.from.tables {
+		if err := r.copyTable(&r.from.tables[i]); err != nil {
+			return err
+		}
+	}
+	r.records.lost = r.records.lost.merged(r.found...).without(r.from.inBacklog)
+	if err := r.adopt(); err != nil {
+		return err
+	}
+	for i := range r.from.tables {
+		t := &r.from.tables[i]
+		for _, c := range t.backlog {
+			if err := r.set(t.name, c.key(), c.value(), r.records.lost.of(t.table)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *rebuilding) copyTable(t *table) error {
+	_, err := r.bucket(t.name)
+	if err != nil {
+		return err
+	}
+	w := walker{damaged: func(d store.Damage, _ *guess) { r.found = append(r.found, d) }}
+	w.record = func(key, value []byte) bool {
+		var s *sink
+		if s, err = r.bucket(t.name); err == nil && t.stale.covering(key) == nil {
+			err = s.put(key, value)
+		}
+		return err == nil
+	}
+	failed := w.walk(&t.tree, nil)
+	r.seen.addAll(w.seen)
+	r.conflicts = append(r.conflicts, w.conflicts...)
+	return errors.Join(err, failed)
+}
+
+// stray is a leaf that no tree leads to.
+type stray struct {
+	id          uint64
+	first, last []byte
+}
+
+// strays returns, by table, the leaves that are neither seen nor free. Those are in use, below a pointer that is lost. Checksums tell
+// whose they are.
+func (s *state) strays(pages *pager, seen pageSet) ([][]stray, error) {
+	all := make([][]stray, len(s.tables))
+	for id := uint64(2); s.summed && pages.free != nil && id < pages.count; id++ {
+		if seen.has(id) {
+			continue
+		}
+		p, err := pages.load(id)
+		if err != nil && !isFlaw(err) {
+			return nil, err
+		}
+		if err != nil || !p.leaf() {
+			continue
+		}
+		if t, leaf := s.owner(p); t >= 0 {
+			if all[t] = append(all[t], leaf); p.filled() {
+				id += p.span() - 1 // Overflow pages hold values, whatever they look like.
+			}
+		}
+	}
+	return all, nil
+}
+
+// owner returns the table whose records a leaf has, or -1.
+func (s *state) owner(p page) (int, stray) {
+	for t := range s.tables {
+		leaf := stray{id: p.id()}
+		for i := range p.count() {
+			if key, _, ok := s.tables[t].record(p, i); ok {
+				if leaf.last = bytes.Clone(key); leaf.first == nil {
+					leaf.first = leaf.last
+				}
+			}
+		}
+		if leaf.first != nil {
+			return t, leaf
+		}
+	}
+	return -1, stray{}
+}
+
+// adopt copies the records of stray leaves that lie in lost ranges.
+//
+// If a page is both in use and listed as free, either the pointer is damaged or the list. In the second case one stray is really an old
+// free page. Unless the list is trusted, leaves that compete for the same keys are therefore all left out.
+func (r *rebuilding) adopt() error {
+	if len(r.records.lost) == 0 {
+		return nil
+	}
+	strays, err := r.from.strays(r.pages, r.seen)
+	if err != nil {
+		return err
+	}
+	for _, id := range r.conflicts {
+		if p, err := (&pager{file: r.pages.file, count: r.pages.count}).load(id); err == nil && p.leaf() && !r.trusted {
+			if t, leaf := r.from.owner(p); t >= 0 {
+				strays[t] = append(strays[t], leaf)
+			}
+		}
+	}
+	for t, leaves := range strays {
+		slices.SortFunc(leaves, func(a, b stray) int { return bytes.Compare(a.first, b.first) })
+		var reached []byte
+		for i, leaf := range leaves {
+			alone := bytes.Compare(reached, leaf.first) < 0 && (i+1 == len(leaves) || bytes.Compare(leaf.last, leaves[i+1].first) < 0)
+			if bytes.Compare(leaf.last, reached) > 0 {
+				reached = leaf.last
+			}
+			if alone {
+				if err := r.adoptLeaf(&r.from.tables[t], leaf.id); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (r *rebuilding) adoptLeaf(t *table, id uint64) error {
+	p, err := r.pages.load(id)
+	if isFlaw(err) {
+		return nil
+	}
+	lost := r.records.lost.of(t.table)
+	for i := 0; err == nil && i < p.count(); i++ {
+		if key, value, ok := t.record(p, i); ok && lost.covering(key) != nil && t.stale.covering(key) == nil {
+			var s *sink
+			if s, err = r.bucket(t.name); err == nil && s.Get(key) == nil {
+				err = s.put(key, value)
+			}
+		}
+	}
+	return err
+}
+
+func availBytes(dir string) int64 {
+	var st unix.Statfs_t
+	if unix.Statfs(dir, &st) != nil {
+		return 0
+	}
+	return int64(st.Bavail) * st.Bsize
+}
+
+// keepOriginal gives the damaged database a second name, if the disk has room to spare, and returns its path. It replaces an earlier one.
+func keepOriginal(o Options, sizeBytes int64) string {
+	path := filepath.Join(o.Dir, damagedName)
+	if availBytes(o.Dir) < o.Reserve+sizeBytes || removeFile(path) != nil || os.Link(filepath.Join(o.Dir, dbName), path) != nil {
+		return ""
+	}
+	return path
+}
+
+// rebuildRetry is how often a rebuild that has found no room looks for it.
+const rebuildRetry = time.Second
+
+// rebuildLocked replaces the database by a rebuilt one while readers go on. It waits for room. After an error the device must stop.
+// Precondition: writeMu is held.
+func (d *Device) rebuildLocked(cause error) error {
+	if err := d.Err(); err != nil {
+		return err
+	}
+	d.o.Log.Error("rebuilding the damaged database: commits wait until that is done", "dir", d.o.Dir, "cause", cause)
+	d.tail.Load().fail(&store.Damage{Cause: cause.Error()})
+	s, need := d.readers.current.Load(), int64(0)
+	for {
+		if err := d.awaitRebuildRoom(need); err != nil {
+			return fmt.Errorf("rebuilding the database: %w", err)
+		}
+		avail := availBytes(d.o.Dir)
+		r, err := rebuild(d.o.Dir, s, true, int(d.maxBytes), s.meta.txid)
+		if isFull(err) {
+			need = max(avail+avail/4+buildBytes, d.dbBytes.Load()-d.freeBytes.Load())
+			continue
+		}
+		original := ""
+		if err == nil {
+			original = keepOriginal(d.o, d.dbBytes.Load())
+			_, err = d.installLocked(r.builder, r.records)
+		}
+		if err != nil {
+			return fmt.Errorf("rebuilding the database: %w", err)
+		}
+		d.removed(r.found, true)
+		d.o.Log.Warn("the database is rebuilt", "dir", d.o.Dir, "lost_ranges", len(r.records.lost), "original", original)
+		return nil
+	}
+}
+
+// awaitRebuildRoom waits until the disk has need bytes free, or the device closes.
+func (d *Device) awaitRebuildRoom(need int64) error {
+	if need == 0 {
+		return nil
+	}
+	d.o.Log.Error("no room to rebuild the database: commits wait until there is", "dir", d.o.Dir, "need_bytes", need)
+	d.space.held.stalled.Add(1)
+	defer d.space.held.stalled.Add(-1)
+	for ; availBytes(d.o.Dir) < need; time.Sleep(rebuildRetry) {
+		d.mu.Lock()
+		over := d.closing || !d.started || d.err.Load() != nil
+		d.mu.Unlock()
+		if over {
+			return unix.ENOSPC
+		}
+	}
+	return nil
+}
+
+// mapOf returns a database's map.
+func mapOf(db *bolt.DB) []byte {
+	return unsafe.Slice((*byte)(unsafe.Add(nil, db.Info().Data)), db.MaxSize)
+}
+
+// installLocked makes a finished database the device's, or discards it. It has the current state's tables, and no journals. A failure
+// from the rename on stops the device. The channel is closed when the old database has been. Precondition: writeMu is held.
+func (d *Device) installLocked(b *builder, r records) (<-chan struct{}, error) {
+	current := d.readers.current.Load()
+	s := current.successor()
+	s.records, s.summed = r, true
+	s.repairs++
+	for i := range s.tables {
+		s.tables[i].sweeper = sweeper{}
+	}
+	metas, err := readMetas(&pager{file: b.file, count: 2})
+	if err == nil && len(metas.valid) < 2 {
+		err = fmt.Errorf("%w: the copy has a damaged meta page", ErrCorrupt)
+	}
+	if err == nil {
+		err = s.loadCommit(pager{mapped: mapOf(b.db), file: b.file}, metas.valid[0].txid)
+	}
+	if err == nil { // From here on a crash leaves a meta.copy that names the transaction which the new database avoids.
+		err = errors.Join(d.Err(), d.copy.save(current, false), d.fault("compact-rename"))
+	}
+	if err != nil {
+		return nil, errors.Join(err, b.discard())
+	}
+	if err = b.rename(); err == nil {
+		err = errors.Join(d.fault("compact-renamed"), d.lock.Sync())
+	}
+	if err == nil {
+		err = d.copy.save(s, false)
+	}
+	if err != nil {
+		// Nobody knows which file a crash would leave under the name. They hold the same as long as neither is written.
+		d.writeFailed = true
+		d.stop(fmt.Errorf("naming the new database: %w", err))
+		return nil, errors.Join(err, b.discard())
+	}
+	old, file, broken := d.db.Swap(b.db), d.file, d.broken
+	d.file, d.broken, d.repeated = b.file, false, true
+	d.showLocked(s)
+	d.freeBytes.Store(0)
+	closed := make(chan struct{})
+	d.background.Go(func() {
+		defer close(closed)
+		d.readers.outlive()
+		_ = closeDB(old, file, broken) // Nothing in it is needed.
+		d.space.stale.Store(true)
+	})
+	return closed, nil
+}

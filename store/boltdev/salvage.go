@@ -1,0 +1,255 @@
+package boltdev
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/strakefs/strake/store"
+)
+
+// Salvaged tells what Salvage has done.
+type Salvaged struct {
+	// Lost is the ranges that may have lost records, now or earlier. Keys that are missing in them give ErrDamaged until ForgetDamage.
+	Lost []store.Damage
+	// Repaired is the damage outside the tables.
+	Repaired []store.Damage
+	// RolledBack says that Device.RolledBack will report a loss of commits.
+	RolledBack bool
+	// Original is the path of the damaged database, or empty if it was not damaged or there was no room to keep it.
+	Original string
+}
+
+// IsDataDir reports whether dir is a target's data directory, even one that has lost its database.
+func IsDataDir(dir string) bool {
+	return slices.ContainsFunc([]string{dbName, copyName}, func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil
+	})
+}
+
+// ReadLabel returns the label of a stopped target whose database may be too damaged to open. Its errors are Salvage's.
+func ReadLabel(dir string) (l Label, err error) {
+	err = salvaging(Options{Dir: dir}, func(x *examined) error {
+		l = x.label
+		return nil
+	})
+	return l, err
+}
+
+// Salvage rebuilds the database of a stopped target from all that can be read, in the newest format. specs are the target's tables. It needs
+// room for a second database. After a crash or an error the directory has the old database or the new one.
+//
+// It fails with ErrCorrupt if both copies of the label are lost, or an MDT's whole database: only a backup helps then.
+func Salvage(dir string, specs []store.Spec) (result Salvaged, err error) {
+	err = salvaging(Options{Dir: dir, Specs: specs}, func(x *examined) (err error) {
+		if err = x.salvageTables(); err == nil {
+			result, err = x.replace()
+		}
+		return err
+	})
+	return result, err
+}
+
+// salvaging locks a directory, finds the best commit and its records, and calls fn.
+func salvaging(o Options, fn func(*examined) error) (err error) {
+	o = o.withDefaults()
+	defer func() {
+		if errors.Is(err, ErrCorrupt) {
+			err = fmt.Errorf("data folder %s: %w (restore it from a backup; nothing was changed)", o.Dir, err)
+		} else if err != nil {
+			err = fmt.Errorf("data folder %s: %w", o.Dir, explain(o.Dir, err))
+		}
+	}()
+	lock, err := lockDir(o.Dir, o.LockTimeout)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	x, err := openFiles(o)
+	if err != nil {
+		return err
+	}
+	defer x.close()
+	doubt, err := x.findCommit()
+	if err == nil {
+		err = x.salvageRecords(doubt)
+	}
+	if err != nil {
+		return err
+	}
+	return fn(x)
+}
+
+// findCommit chooses the commit to read. doubt says why it may not be the last one.
+func (x *examined) findCommit() (doubt string, err error) {
+	x.pages = x.pager()
+	if x.pages.count < 2 {
+		x.partial = true
+		return dbName + " is missing or empty", nil
+	}
+	for i, m := range x.metas.valid {
+		x.found = nil
+		if err := x.useCommit(m); err != nil && !isFlaw(err) {
+			return "", err
+		} else if err == nil && x.catalog.ours() {
+			return []string{"", "the root page of the last commit is damaged"}[i], nil
+		}
+	}
+	x.found = nil
+	if last := x.copy.last; len(x.metas.valid) == 0 && last != nil && last.closed {
+		x.notice(true, "both meta pages of %s are damaged; %s has a good copy", dbName, copyName)
+		return "", x.useCommit(last.meta)
+	}
+	if len(x.metas.valid) == 0 {
+		return "both meta pages of " + dbName + " are damaged", x.searchCommit()
+	}
+	x.partial = true
+	if err := x.useCommit(x.metas.valid[0]); err != nil && !isFlaw(err) {
+		return "", err
+	}
+	if !x.copy.exists && x.catalog.header(bucketDevice) == nil && x.catalog.header(bucketLabel) == nil {
+		return "the root page of " + dbName + " is damaged", x.searchCommit()
+	}
+	x.notice(true, "the root page of %s is damaged", dbName)
+	return "", nil
+}
+
+// searchCommit reads all pages, and takes the root page with the highest transno, unless meta.copy knows a commit that is as new.
+func (x *examined) searchCommit() error {
+	pages := x.pager()
+	var best catalog
+	var bestRank []uint64
+	for id := uint64(2); id < pages.count; id++ {
+		if p, err := pages.load(id); err != nil && !isFlaw(err) {
+			return err
+		} else if err != nil || !p.beginsWith([]byte(bucketDevice)) {
+			continue
+		}
+		c, _, err := readCatalog(pages, id)
+		if err != nil || !c.ours() {
+			continue
+		}
+		trial := examined{state: &state{pages: pages, catalog: c}}
+		if bad, _, err := trial.readRecords(); err != nil || len(bad) > 0 {
+			continue
+		}
+		if rank := []uint64{uint64(trial.committed), trial.starts, uint64(len(c.tables()))}; slices.Compare(rank, bestRank) > 0 {
+			best, bestRank = c, rank
+		}
+	}
+	if last := x.copy.last; last != nil && (best == nil || uint64(last.committed) >= bestRank[0]) {
+		return x.useCommit(last.meta)
+	}
+	// The page may be one leaf of a larger catalog.
+	x.meta, x.pages, x.catalog, x.partial, x.vouched = meta{}, pages, best, true, false
+	return nil
+}
+
+// salvageRecords reads the records, and takes from meta.copy what is damaged.
+func (x *examined) salvageRecords(doubt string) error {
+	device, label, err := x.readRecords()
+	if err != nil {
+		return err
+	}
+	id := x.copy.identity
+	if len(label) > 0 {
+		if id == nil {
+			return fmt.Errorf("%w: the label is lost, in %s and in %s", ErrCorrupt, dbName, copyName)
+		}
+		x.label = id.Label
+		x.notice(true, "the label in %s is lost; %s has a good copy", dbName, copyName)
+	}
+	if x.pages.count < 2 && x.label.Kind != store.KindOST {
+		return fmt.Errorf("%w: %s", ErrCorrupt, doubt)
+	}
+	if id != nil && len(device) > 0 {
+		if err := checkFormat(id.Format); err != nil {
+			return err
+		}
+	}
+	if len(device) > 0 {
+		if x.starts == 0 && x.committed == 0 {
+			return fmt.Errorf("%w: the start count is lost, in %s and in %s", ErrCorrupt, dbName, copyName)
+		}
+		x.starts = max(x.starts, uint64(x.committed)>>store.CountBits)
+		doubt = cmp.Or(doubt, device[0].Cause)
+	}
+	if doubt != "" {
+		x.rollBack("%s", doubt)
+	} else {
+		x.judgeMetas()
+	}
+	return nil
+}
+
+// salvageTables is readTables for a catalog that may lack buckets.
+func (x *examined) salvageTables() error {
+	if err := x.readTables(); err != nil {
+		return err
+	}
+	if !x.partial {
+		if x.vouched {
+			return nil
+		}
+		return x.survey(false)
+	}
+	// Journals and the lost ranges lie between these buckets.
+	journals := x.catalog.ours()
+	lost := x.catalog.header(bucketLost) != nil || x.catalog.header(bucketLabel) != nil && len(x.catalog.tables()) > 0
+	for i := range x.tables {
+		t := &x.tables[i]
+		all := store.Damage{Table: t.table, Cause: "the root page of " + dbName + " is lost"}
+		if !journals && x.catalog.header(journalOf(t.table)) == nil && i < len(x.o.Specs) && x.o.Specs[i].Scattered {
+			t.stale = damages{all}
+		}
+		if t.header == nil || !lost || len(t.stale) > 0 {
+			x.lose(all)
+		}
+	}
+	return nil
+}
+
+// replace rebuilds the database and gives the new one its name.
+func (x *examined) replace() (Salvaged, error) {
+	var avoid uint64
+	if last := x.copy.last; last != nil {
+		avoid = last.meta.txid
+		if err := syncPath(filepath.Join(x.o.Dir, copyName)); err != nil {
+			return Salvaged{}, err
+		}
+	}
+	r, err := rebuild(x.o.Dir, x.state, x.vouched, 0, avoid)
+	if err != nil {
+		return Salvaged{}, err
+	}
+	x.found = x.found.merged(r.found...)
+	result := Salvaged{Lost: r.records.lost, Repaired: x.found.of(""), RolledBack: x.rolledBack != nil}
+	if len(x.found) > 0 && x.size > 0 {
+		result.Original = keepOriginal(x.o, x.size)
+	}
+	s := &state{records: r.records, summed: true}
+	pages := pager{file: r.file, count: 2}
+	metas, err := readMetas(&pages)
+	if err == nil && len(metas.valid) == 0 {
+		err = fmt.Errorf("the copy %w", flawHeader)
+	}
+	if err == nil {
+		err = s.load(pages, metas.valid[0])
+	}
+	if err == nil {
+		err = r.rename()
+	}
+	if err := errors.Join(err, r.discard()); err != nil {
+		return Salvaged{}, err
+	}
+	if err := syncPath(x.o.Dir); err != nil {
+		return Salvaged{}, err
+	}
+	c := metaCopy{o: x.o}
+	defer c.close()
+	return result, c.save(s, true)
+}

@@ -1,0 +1,225 @@
+package boltdev
+
+import (
+	"bytes"
+	"runtime/debug"
+	"slices"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/store"
+)
+
+// endFaults is deferred around reads of the map, with what debug.SetPanicOnFault(true) has returned. A page that the disk cannot read makes
+// the processor fault; that clears ok here. Any other panic is a bug, and goes on.
+func endFaults(before bool, ok *bool) {
+	debug.SetPanicOnFault(before)
+	if r := recover(); r != nil {
+		if _, fault := r.(interface{ Addr() uintptr }); !fault {
+			panic(r)
+		}
+		*ok = false
+	}
+}
+
+// get returns the committed value of key, in scratch memory of e or in the backlog, and nil if there is none.
+func (d *Device) get(e *env.Env, s *state, t store.Table, key []byte) ([]byte, error) {
+	tb := &s.tables[t]
+	if i, ok := tb.backlog.search(key); ok {
+		return tb.backlog[i].value(), nil
+	}
+	value, there, ok := s.getMapped(e, t, key)
+	if !ok {
+		var err error
+		if value, there, err = d.getDamaged(s, tb, key); err != nil {
+			return nil, err
+		}
+	}
+	if len(tb.lost) > 0 && (!there || tb.stale.covering(key) != nil) {
+		if lost := tb.lost.covering(key); lost != nil {
+			return nil, clone(lost)
+		}
+	}
+	return value, nil
+}
+
+// getMapped looks key up with a cursor. A tombstone is there, with a nil value.
+func (s *state) getMapped(e *env.Env, t store.Table, key []byte) (value []byte, there, ok bool) {
+	defer endFaults(debug.SetPanicOnFault(true), &ok)
+	c := cursor{tree: &s.tables[t].tree, height: &s.heights[t]}
+	k, v, ok := c.seek(key)
+	if there = ok && k != nil && bytes.Equal(k, key); there && v != nil {
+		if value = e.Copy(v); value == nil {
+			value = []byte{}
+		}
+	}
+	return value, there, ok
+}
+
+// getDamaged looks key up with a walker.
+func (d *Device) getDamaged(s *state, t *table, sought []byte) (value []byte, there bool, err error) {
+	key := bytes.Clone(sought) // The caller's must not escape to the heap.
+	var found damages
+	w := walker{
+		record: func(k, v []byte) bool {
+			if bytes.Equal(k, key) {
+				value, there = v, true
+			}
+			return bytes.Compare(k, key) < 0
+		},
+		damaged: func(d store.Damage, _ *guess) { found = append(found, d) },
+	}
+	if err := w.walk(&t.tree, key); err != nil {
+		return nil, false, err
+	}
+	d.note(s, found...)
+	if damage := found.covering(key); damage != nil && !there {
+		return nil, false, clone(damage)
+	}
+	return value, there, nil
+}
+
+// stored reads a range of a table as a commit has left it: the bucket, with the backlog over it. It uses a cursor until that fails, and
+// a walker from then on.
+type stored struct {
+	// The record that it stands on. A nil key is the end, and a nil value a tombstone or a delete in the backlog.
+	key, value []byte
+	// damage overlaps the range, and is sorted by From. All that begins at or before key is there.
+	damage damages
+	// met is the first of it that is in the file, and not just in the lost ranges.
+	met *store.Damage
+
+	d       *Device
+	state   *state
+	table   *table
+	end     []byte  // nil for the table's
+	backlog backlog // its rest
+	// The bucket's next record, which passed says is used up. The buffers are its memory.
+	next    pair
+	passed  bool
+	buffers pair
+	cursor  cursor
+	// Once the cursor has failed: what the walker has read ahead, and whether more may follow.
+	walking, more bool
+	ahead         []pair
+}
+
+type pair struct{ key, value []byte }
+
+// walkAheadBytes is about how much a walker reads ahead for a scan.
+const walkAheadBytes = 32 << 10
+
+// start goes to the first record of a range.
+func (s *stored) start(d *Device, in *state, t store.Table, keys span) error {
+	s.d, s.state, s.table, s.end = d, in, &in.tables[t], keys.to
+	s.cursor.tree, s.cursor.height = &s.table.tree, &in.heights[t]
+	i, _ := s.table.backlog.search(keys.from)
+	s.backlog = s.table.backlog[i:]
+	s.meet(s.table.lost.from(keys.from), keys.from)
+	if err := s.advance(keys.from, true); err != nil {
+		return err
+	}
+	return s.step()
+}
+
+// meet adds the damage that matters from a key on.
+func (s *stored) meet(found damages, from []byte) {
+	for i := range found {
+		if d := &found[i]; overlaps(d, span{from, s.end}) && below(from, s.end) && !s.table.replaces(d) {
+			at := len(s.damage)
+			for at > 0 && bytes.Compare(s.damage[at-1].From, d.From) > 0 {
+				at--
+			}
+			s.damage = slices.Insert(s.damage, at, *d)
+		}
+	}
+}
+
+// step goes to the next record.
+func (s *stored) step() error {
+	for s.passed || s.next.key != nil && len(s.table.stale) > 0 && s.table.stale.covering(s.next.key) != nil {
+		if err := s.advance(s.next.key, false); err != nil {
+			return err
+		}
+	}
+	if len(s.backlog) == 0 || s.next.key != nil && bytes.Compare(s.next.key, s.backlog[0].key()) < 0 {
+		s.key, s.value, s.passed = s.next.key, s.next.value, s.next.key != nil
+		return nil
+	}
+	c := s.backlog[0]
+	s.key, s.value = c.key(), c.value()
+	s.backlog, s.passed = s.backlog[1:], bytes.Equal(s.next.key, s.key)
+	return nil
+}
+
+// advance makes next the bucket's first record behind key, which at the start may be key itself.
+func (s *stored) advance(key []byte, start bool) error {
+	s.passed = false
+	if !s.walking {
+		if s.advanceMapped(key, start) {
+			return nil
+		}
+		s.walking, s.more = true, true
+	}
+	if len(s.ahead) == 0 && s.more {
+		if key = bytes.Clone(key); !start {
+			key = after(key)
+		}
+		if err := s.walkAhead(key); err != nil {
+			return err
+		}
+	}
+	if s.next = (pair{}); len(s.ahead) > 0 {
+		s.next, s.ahead = s.ahead[0], s.ahead[1:]
+	}
+	return nil
+}
+
+func (s *stored) advanceMapped(from []byte, start bool) (ok bool) {
+	defer endFaults(debug.SetPanicOnFault(true), &ok)
+	var k, v []byte
+	if start {
+		k, v, ok = s.cursor.seek(from)
+	} else {
+		k, v, ok = s.cursor.next()
+	}
+	if !ok {
+		return false
+	}
+	var next pair
+	if v != nil {
+		s.buffers.value = append(s.buffers.value[:0], v...)
+		if next.value = s.buffers.value; next.value == nil {
+			next.value = []byte{} // an empty value is a value
+		}
+	}
+	if k != nil {
+		s.buffers.key = append(s.buffers.key[:0], k...)
+		next.key = s.buffers.key
+	}
+	s.next = next
+	return true
+}
+
+func (s *stored) walkAhead(from []byte) error {
+	var found damages
+	var ahead []pair
+	end := bytes.Clone(s.end)
+	w := walker{damaged: func(d store.Damage, _ *guess) { found = append(found, d) }}
+	w.record = func(k, v []byte) bool {
+		if bytes.Compare(k, from) < 0 {
+			return true
+		}
+		ahead = append(ahead, pair{k, v})
+		return w.readBytes < walkAheadBytes && below(k, end)
+	}
+	if err := w.walk(&s.table.tree, from); err != nil {
+		return err
+	}
+	s.d.note(s.state, found...)
+	known := len(s.damage)
+	if s.meet(found, from); s.met == nil && len(s.damage) > known {
+		s.met = clone(&found[0])
+	}
+	s.ahead, s.more = ahead, w.ended
+	return nil
+}
