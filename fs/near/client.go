@@ -73,7 +73,7 @@ func (c *Client) Open(id fid.ObjectID) (*os.File, error) {
 	oob := make([]byte, unix.CmsgSpace(4))
 	n, k, _, _, err := c.c.ReadMsgUnix(answer[:], oob)
 	if err != nil {
-		return nil, fmt.Errorf("near: %w", err)
+		return nil, c.unanswered(err)
 	}
 	if n != 1 || answer[0] != 0 {
 		return nil, ErrRefused
@@ -97,6 +97,12 @@ func (c *Client) askLocked(id fid.ObjectID, piece uint64, n int) error {
 	return nil
 }
 
+// unanswered ends the connection: a reply that came late would be taken for that of the next request.
+func (c *Client) unanswered(err error) error {
+	c.Close()
+	return fmt.Errorf("near: %w", err)
+}
+
 // Sums asks for the checksums of one piece of an object. It waits and fails as Open does.
 // Precondition: the OST has wire.FeatureSums.
 func (c *Client) Sums(id fid.ObjectID, piece uint64) (Sums, error) {
@@ -110,7 +116,7 @@ func (c *Client) Sums(id fid.ObjectID, piece uint64) (Sums, error) {
 	}
 	n, err := c.c.Read(c.reply)
 	if err != nil {
-		return nil, fmt.Errorf("near: %w", err)
+		return nil, c.unanswered(err)
 	}
 	if n%entryBytes != 1 || c.reply[0] != 0 {
 		return nil, ErrRefused

@@ -354,7 +354,9 @@ func (o *OST) syncFile(ob *object) error {
 	err := ob.h.Sync()
 	if err != nil {
 		err = fmt.Errorf("ost: sync of object %v: %w", ob.id, err)
-		o.fail(err)
+		if o.t != nil { // Else a repair has opened it.
+			o.fail(err)
+		}
 	}
 	return err
 }

@@ -304,6 +304,16 @@ func TestScrubBesideWriters(t *testing.T) {
 	}
 }
 
+func TestScrubFindsARemovedFileThatIsOpen(t *testing.T) {
+	n := boltNode(t, rpc.NewPipe(), ost.Options{})
+	must(n.connect(rpc.KindMDT, 1).precreate(4))
+	c := n.connect(rpc.KindClient, 2)
+	must(c.write(1, 0, []byte("x")))
+	n.ok(errors.Join(c.sync(0), n.options.Device.Objects().Remove(id1)))
+	n.scrub()
+	n.wantLedger(scrub.KindMissing)
+}
+
 // TestOnlyVerifyingClientsReadNear: an older client would read the files unverified.
 func TestOnlyVerifyingClientsReadNear(t *testing.T) {
 	n := boltNode(t, rpc.NewPipe(), ost.Options{Near: true})

@@ -206,6 +206,11 @@ func (st *step) visit(id fid.ObjectID, fn func(ob *object, from readerAt) error)
 	if there {
 		from := pastCache(ob.h)
 		defer from.close()
+		if from.unlinked { // Its bytes will go when the OST closes it.
+			ob.mu.Lock()
+			defer ob.mu.Unlock()
+			return o.reportLocked(ob, scrub.KindMissing, 0, "the object's file was removed while the OST had it open")
+		}
 		err = fn(ob, from)
 	}
 	if diskFault(err) && o.Err() == nil {
@@ -277,7 +282,7 @@ func (st *step) finish(ob *object) error {
 	}
 	defer o.letGo(ob, o.hold(ob, claim{}))
 	ob.mu.Lock()
-	save := !ob.rec.summed || ob.unreadable
+	save := !ob.rec.summed || ob.unreadable && ob.size.Load() > 0
 	ob.rec.summed = true
 	ob.mu.Unlock()
 	if !save {
@@ -363,13 +368,16 @@ func (st *step) anyDamage(ctx context.Context, ob *object, from readerAt, off ui
 // diskReader reads an object from the disk, whatever the host's page cache has, where the host allows that.
 type diskReader struct {
 	store.Object
-	direct *os.File
+	direct   *os.File
+	unlinked bool // the file has no name any more
 }
 
 func pastCache(h store.Object) diskReader {
 	r := diskReader{Object: h}
 	if opener, ok := h.(store.Opener); ok {
 		if f, err := opener.OpenFile(); err == nil {
+			var st unix.Stat_t
+			r.unlinked = unix.Fstat(int(f.Fd()), &st) == nil && st.Nlink == 0
 			r.direct, _ = os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), os.O_RDONLY|unix.O_DIRECT, 0)
 			f.Close() //nolint:errcheck // It was not used.
 		}

@@ -177,15 +177,16 @@ func (o *OST) segmentsIn(e *env.Env, ob *object, ext extent.Extent, most int) (l
 		}
 	}
 	ob.mu.Unlock()
-	list, err = storedSegments(o.o.Device, scratchOf(e).sumsEnv(), ob.id, [2]uint64{first, last}, len(list)+most, list)
+	stored, err := storedSegments(o.o.Device, scratchOf(e).sumsEnv(), ob.id, [2]uint64{first, last}, most)
+	list = append(list, stored...)
 	slices.Sort(list)
 	list = slices.Compact(list)
 	return list[:min(len(list), most)], err
 }
 
-// storedSegments appends to list, until it has most, the segments from span[0] to span[1] that have a record. A damaged record counts if it is
+// storedSegments lists the first segments, most of them at most, from span[0] to span[1] that have a record. A damaged record counts if it is
 // the only one of its Damage.
-func storedSegments(kv store.KV, e *env.Env, id fid.ObjectID, span [2]uint64, most int, list []uint64) ([]uint64, error) {
+func storedSegments(kv store.KV, e *env.Env, id fid.ObjectID, span [2]uint64, most int) (list []uint64, err error) {
 	keys := store.Range{Table: tableSums, From: segmentKey(e, id, span[0]), To: segmentKey(e, id, span[1]+1)}
 	add := func(k, _ []byte) bool {
 		if len(k) == segmentKeyBytes {
@@ -193,7 +194,7 @@ func storedSegments(kv store.KV, e *env.Env, id fid.ObjectID, span [2]uint64, mo
 		}
 		return len(list) < most
 	}
-	err := store.ScanReadable(kv, e, keys, add, func(d *store.Damage) bool {
+	err = store.ScanReadable(kv, e, keys, add, func(d *store.Damage) bool {
 		return bytes.Compare(d.From, keys.From) < 0 || add(d.From, nil)
 	})
 	return list, err
@@ -202,7 +203,7 @@ func storedSegments(kv store.KV, e *env.Env, id fid.ObjectID, span [2]uint64, mo
 // deleteSums adds to tx the removal of an object's checksums. It publishes tx whenever it has grown large, and empties it.
 func deleteSums(kv store.KV, tx *store.Tx, e *env.Env, id fid.ObjectID) error {
 	for first := uint64(0); ; {
-		list, err := storedSegments(kv, scratchOf(e).sumsEnv(), id, [2]uint64{first, MaxObjectBytes / segmentBytes}, segmentBatch, nil)
+		list, err := storedSegments(kv, scratchOf(e).sumsEnv(), id, [2]uint64{first, MaxObjectBytes / segmentBytes}, segmentBatch)
 		for _, index := range list {
 			tx.Delete(tableSums, segmentKey(e, id, index))
 			first = index + 1
