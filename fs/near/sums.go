@@ -2,14 +2,20 @@ package near
 
 import (
 	"encoding/binary"
-
-	"github.com/strakefs/strake/fs/wire"
+	"hash/crc32"
 )
 
-// PieceBytes is the aligned part of an object whose checksums a guest fetches at once.
-const PieceBytes = 8 << 20
+const (
+	// PieceBytes is the aligned part of an object whose checksums a guest fetches at once.
+	PieceBytes = 8 << 20
+	// BlockBytes is what one checksum covers, and zerosSum that of a block of zeros.
+	BlockBytes = 4096
+	zerosSum   = 0x98f94189
+)
 
-// Check says how a guest treats one block of wire.SumPage bytes.
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Check says how a guest treats one block.
 type Check byte
 
 // The checks.
@@ -30,7 +36,7 @@ type Sums []byte
 
 const (
 	entryBytes = 5
-	sumsMax    = PieceBytes / wire.SumPage * entryBytes
+	sumsMax    = PieceBytes / BlockBytes * entryBytes
 )
 
 // Append adds the next block.
@@ -40,17 +46,17 @@ func (s Sums) Append(c Check, sum uint32) Sums {
 
 // Verify reports whether the blocks in b may be used. They begin off bytes into the piece. The file had the first n bytes, and the rest of
 // b is zeros.
-// Precondition: off and len(b) are multiples of wire.SumPage.
+// Precondition: off and len(b) are multiples of BlockBytes.
 func (s Sums) Verify(b []byte, off, n int) bool {
-	for at := 0; at < len(b); at += wire.SumPage {
-		check, sum := CheckSum, uint32(wire.ZeroPageSum)
-		if i := (off + at) / wire.SumPage * entryBytes; i+entryBytes <= len(s) {
+	for at := 0; at < len(b); at += BlockBytes {
+		check, sum := CheckSum, uint32(zerosSum)
+		if i := (off + at) / BlockBytes * entryBytes; i+entryBytes <= len(s) {
 			check, sum = Check(s[i]), binary.LittleEndian.Uint32(s[i+1:])
 		}
 		switch {
-		case check == CheckSum && at >= n && sum == wire.ZeroPageSum:
-		case check == CheckSum && wire.Sum(b[at:at+wire.SumPage]) == sum:
-		case check == CheckNone && at+wire.SumPage <= n:
+		case check == CheckSum && at >= n && sum == zerosSum:
+		case check == CheckSum && crc32.Checksum(b[at:at+BlockBytes], castagnoli) == sum:
+		case check == CheckNone && at+BlockBytes <= n:
 		default:
 			return false
 		}

@@ -10,7 +10,10 @@ import (
 )
 
 func TestVerify(t *testing.T) {
-	const page = wire.SumPage
+	const page = BlockBytes
+	if page != wire.SumPage || zerosSum != wire.ZeroPageSum {
+		t.Fatal("blocks are not those of package wire")
+	}
 	data, zeros := bytes.Repeat([]byte{7}, page), make([]byte, page)
 	sums := Sums{}.Append(CheckSum, wire.Sum(data)).Append(CheckNone, 0).Append(CheckAsk, wire.Sum(data))
 	for name, c := range map[string]struct {

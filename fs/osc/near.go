@@ -13,7 +13,6 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/near"
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/fs/wire"
 )
 
 // This file reads objects of an OST on this host from the files that it hands out (package near). Such a read takes a lock that the OST has
@@ -51,7 +50,7 @@ type nearLink struct {
 
 	summed bool // the OST has checksums; an older one has none
 	sums   nearSums
-	pages  sync.Pool // of *[wire.SumPage]byte
+	pages  sync.Pool // of *[near.BlockBytes]byte
 }
 
 type nearFile struct {
@@ -120,7 +119,7 @@ func (n *nearby) dial(connects uint64) *nearLink {
 		return nil
 	}
 	l := &nearLink{c: c, since: connects, files: xsync.NewMap[fid.ObjectID, *nearFile](), summed: n.summed}
-	l.pages.New = func() any { return new([wire.SumPage]byte) }
+	l.pages.New = func() any { return new([near.BlockBytes]byte) }
 	n.link.Store(l) // With mu held, so that connected finds this one or none.
 	return l
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/near"
-	"github.com/strakefs/strake/fs/wire"
 )
 
 // This file verifies near reads against the checksums that the OST stores. What does not match is read from the OST, which decides.
@@ -149,14 +148,14 @@ func (r nearRead) verified(b []byte, off uint64) (total int, err error) {
 	}
 	for len(b) > 0 {
 		var n, had int
-		if skip := int(off % wire.SumPage); skip != 0 || len(b) < wire.SumPage {
-			page := r.link.pages.Get().(*[wire.SumPage]byte)
+		if skip := int(off % near.BlockBytes); skip != 0 || len(b) < near.BlockBytes {
+			page := r.link.pages.Get().(*[near.BlockBytes]byte)
 			had, err = r.blocks(page[:], off-uint64(skip))
 			n = copy(b, page[skip:])
 			had = min(max(had-skip, 0), n)
 			r.link.pages.Put(page)
 		} else {
-			n = min(len(b)&^(wire.SumPage-1), int(near.PieceBytes-off%near.PieceBytes))
+			n = min(len(b)&^(near.BlockBytes-1), int(near.PieceBytes-off%near.PieceBytes))
 			had, err = r.blocks(b[:n], off)
 		}
 		if err != nil {

@@ -41,18 +41,19 @@ const SumPage = 4 << 10
 const ZeroPageSum = 0x98f94189
 
 // pastPage multiplies each byte of a sum by x to the power of the bits of a SumPage.
-var pastPage = func() (t [4][256]uint32) {
+var pastPage = [4][256]uint32{timesPage(0), timesPage(8), timesPage(16), timesPage(24)}
+
+// timesPage is that product for each value of the byte at a bit of a sum.
+func timesPage(bit int) (t [256]uint32) {
 	power := uint32(1) << 30 // x
 	for n := 1; n < 8*SumPage; n *= 2 {
 		power = multiply(power, power)
 	}
-	for i := range t {
-		for v := range t[i] {
-			t[i][v] = multiply(power, uint32(v)<<(8*i))
-		}
+	for v := range t {
+		t[v] = multiply(power, uint32(v)<<bit)
 	}
 	return t
-}()
+}
 
 // JoinPage is JoinBlock for a block of SumPage bytes.
 func JoinPage(a, b uint32) uint32 {
