@@ -39,14 +39,14 @@ const (
 
 // Check checks the set's targets, and mends them with Repair. The error is one of reading or writing; findings are none.
 func (s *Set) Check(ctx context.Context, o Options) (Summary, error) {
-	if s.mdt == nil && len(s.osts) == 0 {
+	if s.mdt == nil && len(s.osts) == 0 && len(s.databases) == 0 {
 		return Summary{}, errors.New("no target to check")
 	}
 	if o.Settle == 0 {
 		o.Settle = 1500 * time.Millisecond
 	}
-	run := &run{s: s, o: o, found: map[string]*issue{}}
-	s.watch(o.Progress)
+	run := &run{s: s, o: o, found: map[string]*issue{}, lostNames: map[fid.FID]mdt.Link{}}
+	s.progress = o.Progress
 	for _, side := range s.osts {
 		side.reread = nil
 	}
@@ -71,16 +71,25 @@ type run struct {
 	n     int
 	// moving are charges that differed in any round of a running file system.
 	moving []*issue
+	latest *round
+	// lostNames has the entries that lead to inodes without a record, for paths.
+	lostNames map[fid.FID]mdt.Link
 }
 
 func (r *run) pass(ctx context.Context) (*round, error) {
 	r.n++
 	r.s.say(fmt.Sprintf("round %d", r.n))
+	r.s.watch()
 	p, err := r.s.pass(ctx)
 	if err != nil {
 		return nil, err
 	}
-	r.last = p.summary
+	r.last, r.latest = p.summary, p
+	for _, i := range p.issues {
+		if x := i.problem; x != nil && !x.Folder.IsZero() && (x.Kind == mdt.ProblemDangling || x.Kind == mdt.ProblemNoFolder) {
+			r.lostNames[x.FID] = mdt.Link{Folder: x.Folder, Name: x.Name}
+		}
+	}
 	return p, nil
 }
 
@@ -98,11 +107,10 @@ func (r *run) note(ctx context.Context, i *issue) *issue {
 
 // path completes the path of a finding: of the inode, or of the entry in its folder.
 func (r *run) path(ctx context.Context, i *issue) {
-	m := r.s.mdt
-	if m == nil || i.f.IsZero() {
+	if r.s.mdt == nil || i.f.IsZero() {
 		return
 	}
-	path, _ := mdt.PathOf(ctx, m.records, m.tables.mdt, i.f)
+	path := r.pathOf(ctx, i.f)
 	if name := i.finding.Path; name != "" {
 		path = strings.TrimSuffix(path, "/") + "/" + name
 	}
@@ -112,6 +120,22 @@ func (r *run) path(ctx context.Context, i *issue) {
 }
 
 func (r *run) offline(ctx context.Context) error {
+	if err := r.inspect(ctx); err != nil {
+		return err
+	}
+	if !r.o.Repair {
+		return r.rounds(ctx)
+	}
+	if err := r.salvage(ctx); err != nil {
+		return err
+	}
+	if err := r.rounds(ctx); err != nil {
+		return err
+	}
+	return r.forgetDamage(ctx)
+}
+
+func (r *run) rounds(ctx context.Context) error {
 	var fixer *repairer
 	for {
 		p, err := r.pass(ctx)
@@ -119,11 +143,14 @@ func (r *run) offline(ctx context.Context) error {
 			return err
 		}
 		for _, i := range r.order {
-			i.finding.Repaired = r.o.Repair
+			if !i.once {
+				i.finding.Repaired = r.o.Repair
+			}
 		}
 		for _, i := range p.issues {
 			r.note(ctx, i)
 		}
+		r.nameFiles(ctx, p)
 		if !r.o.Repair || len(p.issues) == 0 || r.n == repairRounds {
 			return nil
 		}
@@ -158,6 +185,9 @@ func (r *run) report(_ context.Context) Summary {
 		} else if i.finding.Done == "" {
 			i.finding.Done = "went with another repair"
 		}
+		if i.finding.Lost = i.finding.Lost && !i.finding.Repaired; i.finding.Lost {
+			s.Lost++
+		}
 		if r.o.Report != nil {
 			r.o.Report(i.finding)
 		}
@@ -178,10 +208,10 @@ func newRepairer(ctx context.Context, s *Set) (*repairer, error) {
 	r := &repairer{osts: map[layout.OSTIndex]*ost.Repairer{}, m: s.mdt}
 	if s.mdt != nil {
 		var err error
-		if r.mdt, err = mdt.NewRepairer(s.mdt.dev, s.mdt.tables.mdt, s.mdt.key); err != nil {
+		if r.mdt, err = mdt.NewRepairer(readable{s.mdt.dev}, s.mdt.tables.mdt, s.mdt.key); err != nil {
 			return nil, fmt.Errorf("%s: %w", s.mdt.name, err)
 		}
-		if err := target.KeepReplayPoint(ctx, s.mdt.dev, s.mdt.tables.clients); err != nil {
+		if err := target.KeepReplayPoint(ctx, readable{s.mdt.dev}, s.mdt.tables.clients); err != nil {
 			return nil, fmt.Errorf("%s: %w", s.mdt.name, err)
 		}
 	}

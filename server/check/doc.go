@@ -9,6 +9,7 @@
 //   - waiting: what looks wrong and may be put right by clients that have still to come back after a crash: their requests are
 //     replayed. It is counted, not reported, and never repaired.
 //   - order: a repair that a running target is asked for.
+//   - lost: of a finding: a file whose contents no repair can bring back.
 //   - spare: an object that was made ahead, given to a file that then was not made, and never written.
 //
 // Order: each round reads the side that refers before the side that is referred to, and files both before and after: an object
@@ -19,6 +20,11 @@
 // mended here; those that do are sent orders, which they judge by their own records, under their locks (mdd/fsck, ost mend.go): a finding is a hint
 // to them, never a command. Nothing that holds bytes is destroyed: inodes without a name, and objects without a file, go into
 // /lost+found.
+//
+// Stopped targets are opened to be read, and their databases verified, before the first round (database.go). A repair salvages the damaged
+// ones and rebuilds what a server needs to start (rebuild.go). Rounds take damaged records for absent ones.
+//
+// Invariant: an MDT's lost ranges stay damaged until the last round is over, so an interrupted repair leaves EIO, not missing names.
 //
 // Invariant: without Repair nothing on disk changes.
 //

@@ -61,11 +61,11 @@ type Dump struct {
 func (s *Set) Dumps() []*Dump {
 	var all []*Dump
 	if m := s.mdt; m != nil && m.dev != nil {
-		all = append(all, &Dump{name: m.name, label: m.dev.Label(), mdt: true, dev: m.dev, specs: MDTSpecs(), records: m.records, tables: m.tables})
+		all = append(all, &Dump{name: m.name, label: m.dev.Label(), mdt: true, dev: m.dev, specs: MDTSpecs(), records: target.DeviceRecords{KV: m.dev}, tables: m.tables})
 	}
 	for _, o := range s.osts {
 		if o.dev != nil {
-			all = append(all, &Dump{name: o.name, label: o.dev.Label(), dev: o.dev, specs: ost.Specs(), records: o.records})
+			all = append(all, &Dump{name: o.name, label: o.dev.Label(), dev: o.dev, specs: ost.Specs(), records: target.DeviceRecords{KV: o.dev}})
 		}
 	}
 	return all

@@ -4,6 +4,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/store"
 )
 
 // Kinds of findings between an MDT and its OSTs; those of one target alone are of packages mdt and ost. The texts never change.
@@ -32,6 +33,18 @@ const (
 	KindLastUsed = "last-used-id"
 	// KindLastObject: an OST's last id is below one that a file lists. It is set.
 	KindLastObject = "last-object-id"
+	// KindSpliced: after a restore, a file's first bytes are older than its objects. It is left alone.
+	KindSpliced = "spliced-file"
+)
+
+// Kinds of findings about a data directory as a whole.
+const (
+	// KindDatabase: a database does not open, or has lost records. It is rebuilt from what can be read.
+	KindDatabase = "damaged-database"
+	// KindRollback: a database has fallen back to an earlier commit. That is treated as a restore.
+	KindRollback = "database-rollback"
+	// KindBadFile: a file beside the database cannot be read. A saved configuration is removed.
+	KindBadFile = "bad-file"
 )
 
 // Finding is one line of the report.
@@ -49,6 +62,8 @@ type Finding struct {
 	Problem string `json:"problem,omitempty"`
 	// Repaired is true when the last round no longer found it.
 	Repaired bool `json:"repaired"`
+	// Lost is true for a file whose contents no repair can bring back. It harms nothing else.
+	Lost bool `json:"lost,omitempty"`
 }
 
 // Summary is the end of a report.
@@ -60,6 +75,8 @@ type Summary struct {
 	Objects  uint64   `json:"objects"`
 	Findings int      `json:"findings"`
 	Left     int      `json:"left"`
+	// Lost counts those of the findings left that are Lost.
+	Lost int `json:"lost"`
 	// Waiting counts what recovery may put right; Spare unused objects; Kept objects of no file that wait for the administrator's word
 	// after the MDT was restored; Busy what never stood still on a running file system.
 	Waiting int `json:"waiting"`
@@ -82,6 +99,11 @@ type issue struct {
 	finding Finding
 	f       fid.FID
 	problem *mdt.Problem // of the MDT's own
+	// damage is that of a KindDatabase; named says that the finding has the paths of its files.
+	damage *store.Damage
+	named  bool
+	// once marks what is found before the rounds: that these do not find it says nothing.
+	once bool
 	// fix mends it on targets that do not run, order asks one that does; both nil for what is left alone.
 	fix   func(r *repairer) (string, error)
 	order *order

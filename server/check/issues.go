@@ -16,7 +16,7 @@ import (
 // mdtIssue takes a problem of the MDT's own records.
 func (r *round) mdtIssue(p *mdt.Problem) {
 	i := &issue{key: p.Key(), settled: p.Settled, figure: !p.Structural(), f: p.FID, problem: p, finding: Finding{
-		Kind: string(p.Kind), Target: r.s.mdt.name, Detail: p.Detail,
+		Kind: string(p.Kind), Target: r.s.mdt.name, Detail: p.Detail, Lost: p.Lost,
 	}}
 	if !p.FID.IsZero() {
 		i.finding.FID = p.FID.String()
@@ -27,6 +27,10 @@ func (r *round) mdtIssue(p *mdt.Problem) {
 	}
 	if p.RecordKey != "" && p.FID.IsZero() {
 		i.finding.Detail = fmt.Sprintf("record %x: %s", clip(p.RecordKey), p.Detail)
+	}
+	if p.Lost {
+		r.add(i)
+		return
 	}
 	i.fix = func(f *repairer) (string, error) { return f.mdt.Fix(f.ctx, p) }
 	table := ""

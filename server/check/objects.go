@@ -90,7 +90,7 @@ func (r *round) data(ctx context.Context, o *ostRound) error {
 			}
 		}
 		i := &issue{key: fmt.Sprintf("%s %s %v", d.Kind, side.name, d.ID), settled: true, f: d.Owner,
-			finding: Finding{Kind: string(d.Kind), Target: side.name, Object: objectText(d.ID), Detail: d.Detail}}
+			finding: Finding{Kind: string(d.Kind), Target: side.name, Object: objectText(d.ID), Detail: d.Detail, Lost: true}}
 		if !d.Owner.IsZero() {
 			i.finding.FID = d.Owner.String()
 		}

@@ -27,6 +27,15 @@ func (r *run) online(ctx context.Context) error {
 		for _, i := range found {
 			r.note(ctx, i)
 		}
+		r.nameFiles(ctx, r.latest)
+		if r.o.Repair && slices.ContainsFunc(r.order, func(i *issue) bool { return i.damage != nil }) {
+			for _, i := range found { // A running target cannot tell what is wrong from what it cannot read.
+				if !i.finding.Lost {
+					i.finding.Problem = "a database is damaged: stop the targets, and run strake check --repair on their data directories"
+				}
+			}
+			return nil
+		}
 		if !r.o.Repair || n == onlineRepairs {
 			return nil
 		}
@@ -127,6 +136,9 @@ func (r *run) ask(ctx context.Context, found []*issue) (progress bool, err error
 		return int(i.order.ost.index)
 	}
 	slices.SortStableFunc(open, func(a, b *issue) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(target(a), target(b))) })
+	if len(open) == 0 {
+		return false, r.recount(ctx)
+	}
 	done := uint64(0)
 	r.s.say("mending")
 	for len(open) > 0 {

@@ -7,18 +7,18 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// watch has progress told of what is read and mended from now on; nil ends that.
-func (s *Set) watch(progress func(what string, n uint64)) {
-	first := s.progress == nil
-	s.progress = progress
-	if progress == nil || !first {
-		return
+// watch has progress told of the records that are read from now on.
+func (s *Set) watch() {
+	wrap := func(records *target.Records, what string) {
+		if _, is := (*records).(watched); !is {
+			*records = watched{*records, s, what}
+		}
 	}
 	if s.mdt != nil {
-		s.mdt.records = watched{s.mdt.records, s, "names and inodes"}
+		wrap(&s.mdt.records, "names and inodes")
 	}
 	for _, o := range s.osts {
-		o.records = watched{o.records, s, o.name}
+		wrap(&o.records, o.name)
 	}
 }
 

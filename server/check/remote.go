@@ -153,9 +153,9 @@ func (s *Set) reach(ctx context.Context, o *Remote, uuid [16]byte, t *wirepb.Tar
 	case mgc.KindMDT:
 		specs, tables := mdtSpecs()
 		s.mdt = &mdtSide{name: string(t.Name), index: t.Index, specs: specs, tables: tables, remote: i,
-			records: &target.RemoteRecords{Import: i, Specs: specs, KeysOnly: []store.Table{tables.mdt.Xattr, tables.mdt.Data}}}
+			records: &target.RemoteRecords{Import: i, Specs: specs, Readable: true, KeysOnly: []store.Table{tables.mdt.Xattr, tables.mdt.Data}}}
 	case mgc.KindOST:
-		r := &target.RemoteRecords{Import: i, Specs: ost.Specs()}
+		r := &target.RemoteRecords{Import: i, Specs: ost.Specs(), Readable: true}
 		s.osts = append(s.osts, &ostSide{name: string(t.Name), index: layout.OSTIndex(t.Index), records: r, stat: r.Stat, remote: i})
 	}
 	return nil

@@ -11,9 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/mdt"
-	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/server/target"
@@ -117,6 +115,14 @@ func (s *Set) pass(ctx context.Context) (*round, error) {
 		r.mdtIssue(p)
 	}
 	r.lastIDs()
+	if err := r.spliced(ctx); err != nil {
+		return nil, fmt.Errorf("%s: spliced files: %w", m.name, err)
+	}
+	if s.online {
+		if err := r.knownDamage(ctx); err != nil {
+			return nil, err
+		}
+	}
 	r.summary.Inodes, r.summary.Files = r.checker.Count()
 	return r, nil
 }
@@ -248,22 +254,17 @@ func (r *round) logs(ctx context.Context) error {
 // registry reads which OSTs there are, where the MGS is on this MDT.
 func (r *round) registry(ctx context.Context) error {
 	m := r.s.mdt
-	if m.dev == nil {
+	if m.dev == nil || m.db.lacks("mgs") {
 		return nil
 	}
-	return m.records.Scan(ctx, m.tables.mgs, []byte("t"), func(k, v []byte) bool {
-		t := &wirepb.Target{}
-		if k[0] != 't' || t.UnmarshalVT(v) != nil {
-			return k[0] == 't'
-		}
-		if r.known == nil {
-			r.known = map[ostKey]bool{}
-		}
-		if t.Kind == mgs.KindOST {
-			r.known[layout.OSTIndex(t.Index)] = true
-		}
-		return true
-	})
+	osts, err := m.registered(ctx)
+	if len(osts) > 0 {
+		r.known = map[ostKey]bool{}
+	}
+	for _, t := range osts {
+		r.known[layout.OSTIndex(t.Index)] = true
+	}
+	return err
 }
 
 // clients counts the mounts that a target waits for after a restart.

@@ -65,7 +65,8 @@ type mdtSide struct {
 	name    string
 	index   uint32
 	records target.Records
-	dev     Device // nil on a running one
+	dev     Device    // nil on a running one
+	db      *database // likewise
 	specs   []store.Spec
 	tables  mdtTables
 	key     []byte
@@ -91,6 +92,9 @@ type Set struct {
 	mdt    *mdtSide
 	osts   []*ostSide
 	close  []func() error
+	// databases are those of stopped targets, whether they open or not. write says that a repair may open them to write.
+	databases []*database
+	write     bool
 	// progress is told what is done; step is the words for it.
 	progress func(what string, n uint64)
 	step     string
@@ -101,15 +105,31 @@ type Set struct {
 func NewSet(devices ...Device) (*Set, error) {
 	s := &Set{}
 	for _, d := range devices {
-		if err := s.add(d); err != nil {
-			return nil, err
-		}
+		s.databases = append(s.databases, &database{dev: d})
 	}
-	sort.Slice(s.osts, func(i, j int) bool { return s.osts[i].index < s.osts[j].index })
+	if err := s.enter(); err != nil {
+		return nil, err
+	}
 	return s, nil
 }
 
-func (s *Set) add(d Device) error {
+// enter makes the databases that are open the set's targets.
+func (s *Set) enter() error {
+	s.mdt, s.osts = nil, nil
+	for _, db := range s.databases {
+		if db.dev == nil {
+			continue
+		}
+		if err := s.add(db); err != nil {
+			return err
+		}
+	}
+	sort.Slice(s.osts, func(i, j int) bool { return s.osts[i].index < s.osts[j].index })
+	return nil
+}
+
+func (s *Set) add(db *database) error {
+	d := db.dev
 	l := d.Label()
 	if s.FSName == "" {
 		s.FSName = l.FSName
@@ -127,14 +147,14 @@ func (s *Set) add(d Device) error {
 		}
 		specs, tables := mdtSpecs()
 		s.mdt = &mdtSide{specs: specs, name: mgs.TargetName(l.FSName, mgs.KindMDT, uint32(l.Index)), index: uint32(l.Index),
-			records: target.DeviceRecords{KV: d}, dev: d, tables: tables, key: l.FSKey}
+			records: target.DeviceRecords{KV: readable{d}}, dev: d, db: db, tables: tables, key: l.FSKey}
 	case store.KindOST:
 		i := layout.OSTIndex(l.Index)
 		if slices.ContainsFunc(s.osts, func(o *ostSide) bool { return o.index == i }) {
 			return fmt.Errorf("two folders of OST%04x", uint32(i))
 		}
 		s.osts = append(s.osts, &ostSide{name: mgs.TargetName(l.FSName, mgs.KindOST, uint32(i)), index: i,
-			records: target.DeviceRecords{KV: d}, dev: d,
+			records: target.DeviceRecords{KV: readable{d}}, dev: d,
 			stat: func(_ context.Context, group uint32, ids []uint64, fn func(int, bool, int64, int64)) error {
 				return ost.Stat(d.Objects(), group, ids, fn)
 			}})
@@ -145,45 +165,45 @@ func (s *Set) add(d Device) error {
 }
 
 // Open opens data folders of targets that do not run, each by its own folder or all below one base folder. Without write they
-// are only read. A folder in use is refused (boltdev.ErrInUse). Close gives them back.
-func Open(dirs []string, write bool) (_ *Set, err error) {
-	var devices []Device
-	s := &Set{}
-	defer func() {
-		if err != nil {
-			for _, d := range devices {
-				err = errors.Join(err, d.Close())
-			}
-		}
-	}()
+// are only read. A folder in use is refused (boltdev.ErrInUse). A database that is too damaged to open is a finding of Check, and the error
+// of Unopened. Close gives them back.
+func Open(dirs []string, write bool) (*Set, error) {
+	s := &Set{write: write}
+	if err := s.open(dirs); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// open opens all to be read: nothing is written to a database before it is verified.
+func (s *Set) open(dirs []string) error {
 	for _, dir := range dirs {
 		all, err := expand(dir)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, dir := range all {
-			d, err := openDevice(dir, write)
-			if err != nil {
-				return nil, err
+			db := &database{dir: dir}
+			if db.err = db.open(false); db.err != nil && !isDamage(db.err) {
+				return db.err
 			}
-			devices = append(devices, d)
-			s.close = append(s.close, d.Close)
+			s.databases, s.close = append(s.databases, db), append(s.close, db.close)
 		}
 	}
-	made, err := NewSet(devices...)
-	if err != nil {
-		return nil, err
-	}
-	made.close = s.close
-	return made, nil
+	return s.enter()
 }
 
-// metaName is the database in a data folder.
-const metaName = "meta.db"
+// Unopened returns the errors of the databases that do not open.
+func (s *Set) Unopened() (err error) {
+	for _, db := range s.databases {
+		err = errors.Join(err, db.err)
+	}
+	return err
+}
 
 // expand gives the data folders that a folder stands for: itself, or those in it.
 func expand(dir string) ([]string, error) {
-	if _, err := os.Stat(filepath.Join(dir, metaName)); err == nil {
+	if isTarget(dir) {
 		return []string{dir}, nil
 	}
 	names, err := os.ReadDir(dir)
@@ -194,7 +214,7 @@ func expand(dir string) ([]string, error) {
 	for _, n := range names {
 		below := filepath.Join(dir, n.Name())
 		if strings.HasPrefix(n.Name(), "mdt") || strings.HasPrefix(n.Name(), "ost") {
-			if _, err := os.Stat(filepath.Join(below, metaName)); err == nil {
+			if isTarget(below) {
 				all = append(all, below)
 			}
 		}
@@ -203,27 +223,6 @@ func expand(dir string) ([]string, error) {
 		return nil, fmt.Errorf("data folder %s: %w: there is no %s, nor a target's folder with one", dir, boltdev.ErrForeign, metaName)
 	}
 	return all, nil
-}
-
-// openDevice opens a folder as what its label says.
-func openDevice(dir string, write bool) (Device, error) {
-	d, err := boltdev.Open(boltdev.Options{Dir: dir, ReadOnly: true})
-	if err != nil {
-		return nil, err
-	}
-	kind := d.Label().Kind
-	_, restored := d.RestoredFrom()
-	if err := d.Close(); err != nil {
-		return nil, err
-	}
-	if restored && write { // Only its start passes over the FIDs and objects that were given since the backup.
-		return nil, fmt.Errorf("data folder %s: its target was restored from a backup: start it once before it is mended", dir)
-	}
-	specs := ost.Specs()
-	if kind == store.KindMDT {
-		specs = MDTSpecs()
-	}
-	return boltdev.Open(boltdev.Options{Dir: dir, Specs: specs, ReadOnly: !write})
 }
 
 // Close gives back what Open has opened. With write it commits.

@@ -36,7 +36,7 @@ func TestRunningFileSystemIsMended(t *testing.T) {
 			for _, f := range all {
 				t.Logf("%+v", f)
 			}
-			if len(all) == 0 || sum.Left != 0 || !sum.Online || !sum.Repair {
+			if len(all) == 0 || sum.Left != sum.Lost || !sum.Online || !sum.Repair {
 				t.Errorf("repair of what runs: %+v", sum)
 			}
 			close(stop)

@@ -10,6 +10,7 @@
 //   - grant: a lock that goes to the client with the answer to another request, because nobody's lock has to come back for it.
 //   - replay: an operation that an earlier start has answered, done again with the same result.
 //     outcome: what a size report made of its file.
+//   - suspect: a file that had bytes on the MDT and objects when the MDT was set back. spliced: its objects were changed since.
 //   - hot folder: one whose entries another client has just changed; they are not worth a lock.
 //
 // Invariant: while a client is a writer of a file, its size_valid is cleared, on disk too once fsync has returned.
@@ -39,7 +40,7 @@
 // Grants wait for nothing, and none of those mutexes is held across a call of lockd.
 // Throttle, object reservation and commits are waited for before the first lock or after the last; nothing waits in
 // between, but for one commit, by an operation that has given its locks back for it twice already (cos.go). sharing.mu,
-// removalShard.mu and programs.mu are taken last, and alone.
+// removalShard.mu and programs.mu are taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
 //
 // The README beside this file tells what happens at each crash point.
 package mdt

@@ -30,7 +30,8 @@ const (
 )
 
 const checkLong = `check holds the records of a file system's targets against each other: names and inodes, link counts, folders' counts, parent links,
-files and the objects that they list, sizes, owners, usage, the logs between MDT and OSTs.
+files and the objects that they list, sizes, owners, usage, the logs between MDT and OSTs. Of stopped targets it also verifies the databases and objects against their
+checksums; of running ones it reports the damage that they know of.
 
   strake check --data /srv/mdt --data /srv/ost0 --data /srv/ost1             # stopped targets: only looks
   strake check --data /srv/strake --repair                                   # all targets below a base folder, and mends
@@ -43,15 +44,16 @@ A running file system is checked on the host of its first MDS, which lends the c
 It is looked at again until what is wrong is certain: work that goes on gives no false alarm. Its targets mend
 themselves: each looks at what was found once more, under its own locks, before it changes anything.
 
---repair destroys nothing that holds bytes: inodes without a name and objects without a file go into /lost+found of the file
-system, under their FIDs. Each repair is one transaction; run it again after an interruption.
+--repair destroys nothing that holds bytes: an inode without a name gets its old one back or goes into /lost+found of the file
+system, as do objects without a file. A damaged database is rebuilt from what can be read, which needs stopped targets. What is
+lost is listed as [lost], and gives EIO until it is overwritten or removed. Run the repair again after an interruption.
 
 After a crash start the targets first: their clients bring back what they had not lost. What they may still bring back is
 counted as waiting, and never touched.
 
 Each finding is one line: kind, target, FID or object, path, what is wrong, what was done. The kinds are explained in docs/check.md.
 
-Exit status: 0 nothing found, 1 findings are left, 2 all that was found is repaired, 4 the check could not be made.`
+Exit status: 0 nothing found, 1 findings are left (lost files count), 2 all that was found is repaired, 4 the check could not be made.`
 
 // ended is an error whose words are out: it carries the exit status.
 type ended struct {
@@ -256,6 +258,8 @@ func printFinding(w io.Writer, f *check.Finding) {
 	switch {
 	case f.Repaired:
 		line += " [repaired: " + visible(f.Done) + "]"
+	case f.Lost:
+		line += " [lost]"
 	case f.Problem != "":
 		line += " [not repaired: " + visible(f.Problem) + "]"
 	case f.Done != "":
@@ -284,6 +288,9 @@ func printSummary(w io.Writer, s *check.Summary) {
 		fmt.Fprintf(w, ": %d found", s.Findings)
 	}
 	fmt.Fprintln(w)
+	if s.Lost > 0 {
+		fmt.Fprintf(w, "%d findings are of lost contents, which no repair brings back: restore those files from a backup, or remove them\n", s.Lost)
+	}
 	if s.Waiting > 0 {
 		fmt.Fprintf(w, "%d records wait for clients that have still to come back: start the targets, let recovery end, check again\n", s.Waiting)
 	}

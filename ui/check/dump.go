@@ -73,6 +73,9 @@ func (d *dumpFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	if err := set.Unopened(); err != nil {
+		return errors.Join(err, set.Close())
+	}
 	line := terminal.NewLine(cmd.OutOrStdout(), cmd.ErrOrStderr())
 	defer line.Show(d.now.String)()
 	out := bufio.NewWriter(line.Over(cmd.OutOrStdout()))

@@ -120,13 +120,16 @@ func rest(text, key string) string {
 
 // newRestored makes the verb that settles what a restore has left open.
 func newRestored(h *host) *cobra.Command {
-	var destroy, keep bool
+	var destroy, keep, accept bool
 	c := &cobra.Command{
-		Use: "restored TARGET [--destroy-orphans|--keep-orphans]", Short: "show or settle what is kept since a metadata target was restored",
+		Use: "restored TARGET [--destroy-orphans|--keep-orphans] [--accept-spliced]", Short: "show or settle what is kept since a metadata target was restored",
 		Long: `restored shows which objects the OSTs keep since the metadata target TARGET was restored from a backup: those that were made after the
 backup, which belong to files that the target does not know any more. They are kept until one of the flags says what shall
-be: --destroy-orphans has them destroyed, --keep-orphans leaves them where they are, taking space, for a check to find. With
-nothing to settle it prints nothing.`,
+be: --destroy-orphans has them destroyed, --keep-orphans leaves them where they are, taking space, for a check to find.
+
+It also names the spliced files: their first bytes are those of the backup, and the rest was changed since. Such a file is
+listed until it is removed, truncated or its first bytes are rewritten, or until --accept-spliced takes all as they are.
+With nothing to settle it prints nothing.`,
 		Example: "  lctl restored strake-MDT0000\n  lctl restored strake-MDT0000 --destroy-orphans",
 		RunE: run(h, func(s *session, args []string) error {
 			if len(args) != 1 {
@@ -146,11 +149,15 @@ nothing to settle it prints nothing.`,
 			if err != nil {
 				return err
 			}
-			return s.restored(p, name, destroy || keep)
+			if err := s.restored(p, name, destroy || keep); err != nil {
+				return err
+			}
+			return s.spliced(p, "mdt."+args[0]+".spliced", accept)
 		}),
 	}
 	c.Flags().BoolVar(&destroy, "destroy-orphans", false, "destroy the objects that are kept")
 	c.Flags().BoolVar(&keep, "keep-orphans", false, "leave them, and forget about them")
+	c.Flags().BoolVar(&accept, "accept-spliced", false, "stop reporting the spliced files")
 	c.MarkFlagsMutuallyExclusive("destroy-orphans", "keep-orphans")
 	return c
 }
@@ -167,4 +174,21 @@ func (s *session) restored(p *param.Process, name string, wait bool) error {
 	}
 	s.printf("%s\n", printable(text))
 	return nil
+}
+
+// spliced prints the spliced files, after accepting those that are known if accept is set. A server of an earlier version knows of none.
+func (s *session) spliced(p *param.Process, name string, accept bool) error {
+	if accept {
+		if err := setOne(p, name, "accept"); err != nil {
+			return err
+		}
+	}
+	if nodes, err := p.List(name, false); err != nil || len(nodes) == 0 {
+		return err
+	}
+	text, err := value(p, name)
+	if text != "" {
+		s.printf("%s\n", printable(text))
+	}
+	return err
 }

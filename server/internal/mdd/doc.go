@@ -11,6 +11,9 @@
 //   - slot: the place where a new entry goes. It has nothing to do with a reply slot.
 //   - orphan: an inode without a name that somebody has open, or that O_TMPFILE made.
 //   - charge: a change of an owner's usage. book: the usage in memory, which limits are checked against.
+//   - loss: an inode that gives EIO, wholly or in part. stand-in: what an operation uses in place of an inode that it cannot read.
+//     placeholder: the record that a repair leaves in place of a lost inode.
+//   - search: to read all inodes for the entries of a damaged range (relink.go).
 //   - writer: a client that may hold bytes of a file which the size in its record does not count. size report: its statement of size and times.
 //
 // Invariant: every entry leads to an inode whose parent links name it (while the links fit their bound), and a file has as
@@ -24,8 +27,11 @@
 //
 // Invariant: the table usage, the changelog and the logs for the OSTs change in the transaction of their cause.
 //
+// Invariant: a damaged or lost record is never taken for an absent one, but for an entry's key whose directory a search has found complete.
+// The other invariants hold for the records that were written, not for those that can be read.
+//
 // Precondition of every change: the caller keeps others from changing what it has read until the transaction is published. Only UpdateDir
 // may run side by side on one directory. A Txn does not see its own steps, and never waits but for a page of the store.
 //
-// MtimeMarks.mu is taken alone.
+// MtimeMarks.mu and Losses.mu are taken alone.
 package mdd

@@ -73,6 +73,12 @@ func (k *Key) parse(b []byte) bool {
 	return err1 == nil && err2 == nil
 }
 
+// DecodeEntry reads a record of a table of Spec; false if it is no entry.
+func DecodeEntry(key, value []byte) (entry Entry, ok bool) {
+	ok = len(key) > 0 && key[0] == 'e' && entry.Key.parse(key) && json.Unmarshal(value, &entry) == nil
+	return entry, ok
+}
+
 // MaxEntries bounds a ledger. Further damage is counted but not listed, until entries leave.
 const MaxEntries = 100_000
 
@@ -98,8 +104,7 @@ func OpenLedger(kv store.KV, table store.Table, log *slog.Logger) (*Ledger, erro
 	l := &Ledger{kv: kv, table: table, log: log, entries: make(map[Key]Entry)}
 	keys := store.Range{Table: table, From: []byte("e"), To: []byte("f")}
 	err := store.ScanReadable(kv, env.New(), keys, func(key, value []byte) bool {
-		var entry Entry
-		if entry.Key.parse(key) && json.Unmarshal(value, &entry) == nil {
+		if entry, ok := DecodeEntry(key, value); ok {
 			l.entries[entry.Key] = entry
 		}
 		return true

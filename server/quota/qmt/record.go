@@ -83,3 +83,17 @@ func parseShare(k, v []byte) (id quota.ID, ost uint32, share int64, err error) {
 	}
 	return id, binary.BigEndian.Uint32(k[quota.IDSize:]), int64(binary.BigEndian.Uint64(v)), nil
 }
+
+// VerifyLimits returns an error for a record of the table of limits that would keep a master from starting.
+func VerifyLimits(k, v []byte) error {
+	if _, err := quota.FromKey(k); err != nil {
+		return err
+	}
+	return new(limits).parse(v)
+}
+
+// VerifyShare is VerifyLimits for the table of shares.
+func VerifyShare(k, v []byte) error {
+	_, _, _, err := parseShare(k, v)
+	return err
+}

@@ -5,10 +5,13 @@
 //
 //   - problem: one thing that a Checker has found wrong. It is settled if its records did not change during the check.
 //   - structural problem: one whose repair changes counts elsewhere, so that it is repaired before those are.
+//   - lost: of a problem: no repair can help, and the file gives EIO.
 //   - revalidate: to decide again, under locks and from the records alone, whether a problem exists.
 //   - lost+found: the directory in the root that takes what has lost its name.
 //
 // Invariant: a repair is one transaction, and on a running target it changes nothing that is right.
+//
+// Invariant: a repair never makes what is lost readable: it does not become zeros, or a missing name or attribute.
 //
 // Invariant: a record of a later version is never changed.
 //

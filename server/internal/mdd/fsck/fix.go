@@ -182,7 +182,10 @@ func (r *Repairer) fixInode(p *Problem) (string, error) {
 			return "removed, nobody has it open", r.t.Destroy(n)
 		}
 	case ProblemEntries:
-		n.Entries, done = p.Right.Count, fmt.Sprintf("set to %d", p.Right.Count)
+		if done = fmt.Sprintf("set to %d", p.Right.Count); n.Entries > p.Right.Count && r.live == nil {
+			done += fmt.Sprintf(": %d names are lost", n.Entries-p.Right.Count)
+		}
+		n.Entries = p.Right.Count
 	case ProblemLinks:
 		r.relink(n)
 		done = "made anew"

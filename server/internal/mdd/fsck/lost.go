@@ -65,7 +65,11 @@ func (r *Repairer) restoreNames(n *record.Inode, names []record.Link) (int, erro
 		if err != nil {
 			return i, err
 		}
-		r.t.UpdateDir(&r.dir, n.DirLinks(), 1)
+		if r.live != nil {
+			r.t.UpdateDir(&r.dir, n.DirLinks(), 1) // A count that is too low would let the directory be removed.
+		} else {
+			r.t.UpdateDir(&r.dir, 0, 0) // It still counts the entry that it has lost.
+		}
 	}
 	return len(names), nil
 }

@@ -1,0 +1,261 @@
+package check
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/ost"
+	"github.com/strakefs/strake/server/target"
+	"github.com/strakefs/strake/store"
+)
+
+// This file finds the files that a restore has spliced, asks running targets for the damage that they know of, and names the files of a damaged range.
+
+// suspect is a file that may be spliced.
+type suspect struct {
+	file fid.FID
+	record.Suspect
+}
+
+// suspects reads the MDT's suspects, or derives them if it has not started since it was set back.
+func (r *round) suspects(ctx context.Context, fn func(*suspect) error) (err error) {
+	m := r.s.mdt
+	t := &m.tables.mdt
+	err = eachRecord(ctx, m.records, t.Suspects, func(k, v []byte) (*suspect, bool) {
+		f, badKey := record.ParseInodeKey(k)
+		s, bad := record.DecodeSuspect(v)
+		return &suspect{f, s}, badKey == nil && bad == nil
+	}, fn)
+	if m.db == nil {
+		return unlessUnknown(err)
+	}
+	note, pending, _ := m.db.setBack()
+	if err != nil || !pending {
+		return err
+	}
+	v, _ := m.records.Get(ctx, t.Suspects, []byte(record.MarksKey)) // Without the record there are no marks.
+	marks := record.DecodeMarks(v)
+	var n record.Inode
+	return eachRecord(ctx, m.records, t.Inode, func(k, v []byte) (*suspect, bool) {
+		if n.DecodeRecord(k, v) != nil {
+			return nil, false
+		}
+		s, ok := record.NewSuspect(&n, marks, note.Made)
+		return &suspect{n.FID, s}, ok
+	}, fn)
+}
+
+// unlessUnknown drops the error of a running target that is too old to have a table.
+func unlessUnknown(err error) error {
+	if status.Of(err) == status.NotExist {
+		return nil
+	}
+	return err
+}
+
+// eachRecord calls fn, which may wait, for what decode makes of a table's records.
+func eachRecord[T any](ctx context.Context, records target.Records, t store.Table, decode func(k, v []byte) (T, bool), fn func(T) error) (err error) {
+	for from := []byte{}; from != nil && err == nil; {
+		var batch []T
+		var next []byte
+		err = records.Scan(ctx, t, from, func(k, v []byte) bool {
+			if x, ok := decode(k, v); ok {
+				batch = append(batch, x)
+			}
+			if len(batch) == statBatch {
+				next = append(bytes.Clone(k), 0)
+			}
+			return next == nil
+		})
+		for i := 0; err == nil && i < len(batch); i++ {
+			err = fn(batch[i])
+		}
+		from = next
+	}
+	return err
+}
+
+// spliced reports the suspects that are spliced. It does not wait for the MDT's own verdict.
+func (r *round) spliced(ctx context.Context) error {
+	m := r.s.mdt
+	return r.suspects(ctx, func(s *suspect) error {
+		for _, o := range s.Objects {
+			side := r.osts[o.OST]
+			if s.Spliced || side == nil || side.side == nil {
+				continue
+			}
+			v, err := side.side.records.Get(ctx, ost.TableObjects, o.Object.AppendKey(nil))
+			if err != nil && !errors.Is(err, store.ErrNotFound) {
+				return err
+			}
+			version, mtime, err := ost.DecodeLastChange(v)
+			s.Spliced = err == nil && s.Changed(o, version, mtime)
+		}
+		if !s.Spliced {
+			return nil
+		}
+		key := s.file.AppendKey(nil)
+		v, err := m.records.Get(ctx, m.tables.mdt.Inode, key)
+		if err != nil && !errors.Is(err, store.ErrNotFound) {
+			return err
+		}
+		if n, err := mdt.DecodeInode(key, v); err == nil && n.Nlink > 0 && n.DataVersion == s.DataVersion {
+			r.add(&issue{key: fmt.Sprintf("spliced %v", s.file), settled: true, f: s.file,
+				finding: Finding{Kind: KindSpliced, Target: m.name, FID: s.file.String(), Detail: record.SplicedText, Lost: true}})
+		}
+		return nil
+	})
+}
+
+// knownDamage reports what running targets know of: the damage of their databases, and the ledgers of the OSTs. A round finds all that the
+// MDT's ledger has.
+func (r *round) knownDamage(ctx context.Context) error {
+	ask := func(name string, records *target.RemoteRecords) error {
+		all, err := records.Damaged(ctx)
+		for _, d := range all {
+			r.add(damageIssue(name, d))
+		}
+		return err
+	}
+	m := r.s.mdt
+	if err := ask(m.name, &target.RemoteRecords{Import: m.remote}); err != nil {
+		return fmt.Errorf("%s: %w", m.name, err)
+	}
+	ledger := target.NamesOf(ost.Specs())[scrub.Spec().Name]
+	for _, o := range r.s.osts {
+		// The request makes the OST drop the entries of what was overwritten. One that does not know it has no ledger, as the scan finds.
+		_ = o.remote.Do(ctx, &rpc.Request{Op: wire.OpDamaged, Body: &wirepb.DamagedRequest{}, Reply: &wirepb.DamagedReply{}})
+		err := o.records.Scan(ctx, ledger, nil, func(k, v []byte) bool {
+			if entry, ok := scrub.DecodeEntry(k, v); ok && entry.Object.Group == m.index {
+				r.ledgerEntry(r.osts[o.index], &entry)
+			}
+			return true
+		})
+		if err = errors.Join(unlessUnknown(err), ask(o.name, &target.RemoteRecords{Import: o.remote})); err != nil {
+			return fmt.Errorf("%s: %w", o.name, err)
+		}
+	}
+	return nil
+}
+
+// ledgerEntry reports an entry of an OST's ledger, unless its file is removed.
+func (r *round) ledgerEntry(o *ostRound, entry *scrub.Entry) {
+	ref := o.find(entry.Object.ID)
+	if ref == nil {
+		return
+	}
+	f := fid.FromIno(ref.ino)
+	r.add(&issue{key: fmt.Sprintf("ledger %s %v", o.side.name, entry.Key), settled: true, f: f, finding: Finding{
+		Kind: string(mdt.ProblemDamagedFile), Target: o.side.name, FID: f.String(), Object: objectText(entry.Object),
+		Detail: fmt.Sprintf("%s: %s", entry.Kind, entry.Detail), Lost: true,
+	}})
+}
+
+// list enters lost files into the ledger of a stopped MDT.
+func (m *mdtSide) list(ctx context.Context, lost []*mdt.Problem) error {
+	ledger, err := scrub.OpenLedger(m.dev, m.tables.mdt.Scrub, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	for _, p := range lost {
+		if err := m.dev.Throttle(ctx, true); err != nil {
+			return err
+		}
+		ledger.Report(scrub.Entry{Key: scrub.Key{Kind: scrub.KindRecord, File: p.FID}, Detail: p.Detail})
+	}
+	return m.dev.WaitCommitted(ctx, m.dev.Last())
+}
+
+// pathsShown bounds the paths in the finding of a damaged range. Each file has a finding of its own, too.
+const pathsShown = 3
+
+// nameFiles adds to the findings of damaged ranges the paths of the files that round p has found in them.
+func (r *run) nameFiles(ctx context.Context, p *round) {
+	for _, i := range r.order {
+		if i.damage == nil || i.named || r.s.mdt == nil {
+			continue
+		}
+		i.named = true
+		var paths []string
+		files := p.filesIn(i.finding.Target, i.damage)
+		for _, f := range files[:min(len(files), pathsShown)] {
+			paths = append(paths, r.pathOf(ctx, f))
+		}
+		switch {
+		case len(files) == 1:
+			i.finding.FID, i.finding.Path = files[0].String(), paths[0]
+		case len(files) > pathsShown:
+			i.finding.Detail += fmt.Sprintf("; it concerns %s and %d more", strings.Join(paths, ", "), len(files)-pathsShown)
+		case len(files) > 0:
+			i.finding.Detail += "; it concerns " + strings.Join(paths, ", ")
+		}
+	}
+}
+
+// filesIn returns the inodes that have lost records in a damaged range of a target.
+func (r *round) filesIn(name string, d *store.Damage) (files []fid.FID) {
+	overlaps := func(prefix []byte) bool { return d.Covers(prefix) || bytes.HasPrefix(d.From, prefix) }
+	if name != r.s.mdt.name {
+		for _, o := range r.osts {
+			for i := 0; o.side != nil && o.side.name == name && (d.Table == "objects" || d.Table == "sums") && i < len(o.refs); i++ {
+				if overlaps(fid.ObjectID{Group: r.s.mdt.index, ID: o.refs[i].id}.AppendKey(nil)) {
+					files = append(files, fid.FromIno(o.refs[i].ino))
+				}
+			}
+		}
+		return slices.Compact(files)
+	}
+	kinds := map[string][]mdt.ProblemKind{
+		"inode": {mdt.ProblemDangling, mdt.ProblemNoFolder, mdt.ProblemRoot}, "dirent": {mdt.ProblemEntries},
+		"xattr": {mdt.ProblemXattr}, "data": {mdt.ProblemData},
+	}[d.Table]
+	for _, i := range r.issues {
+		if p := i.problem; p != nil && slices.Contains(kinds, p.Kind) && overlaps(p.FID.AppendKey(nil)) {
+			files = append(files, p.FID)
+		}
+	}
+	return slices.Compact(files)
+}
+
+// pathDepth bounds the directories of a path: in a circle there is no end.
+const pathDepth = 4096
+
+// pathOf returns a path of an inode, by parent links and by the entries that lead to lost inodes. If these do not reach the root, it
+// begins with the FID where they end.
+func (r *run) pathOf(ctx context.Context, f fid.FID) string {
+	m := r.s.mdt
+	var names []string
+	for range pathDepth {
+		if f == fid.Root {
+			slices.Reverse(names)
+			return "/" + strings.Join(names, "/")
+		}
+		l, known := r.lostNames[f]
+		var n record.Inode
+		if v, err := m.records.Get(ctx, m.tables.mdt.Inode, f.AppendKey(nil)); err == nil && n.Decode(f, v) == nil {
+			if own, ok := n.Parent(); ok {
+				l, known = mdt.Link{Folder: own.Dir, Name: string(own.Name)}, true
+			}
+		}
+		if !known {
+			break
+		}
+		names, f = append(names, l.Name), l.Folder
+	}
+	names = append(names, f.String())
+	slices.Reverse(names)
+	return strings.Join(names, "/")
+}
