@@ -38,6 +38,7 @@ type mds struct {
 	backup  backup
 	plan    schedule
 	leaving leaving
+	reported
 }
 
 func mdsSpecs() (specs []store.Spec, at mdsTables) {
@@ -74,7 +75,7 @@ func (n *Node) openMDT(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		n.mds = &mds{dir: t.Dir, dev: dev}
+		n.mds = &mds{dir: t.Dir, dev: dev, reported: reported{disk: n.diskOf(t.Dir)}}
 		if err := target.KeepPoint(dev, at.clients); err != nil { // Before the MGS publishes.
 			return fmt.Errorf("MDT in %s: %w", t.Dir, err)
 		}
@@ -150,7 +151,7 @@ func (n *Node) startMGS(ctx context.Context) error {
 	_, at := mdsSpecs()
 	var err error
 	n.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: n.mds.dev, Table: at.registry, Log: n.log, Guard: n.guard,
-		Revoked: n.trust.authority.Revoked})
+		Revoked: n.trust.authority.Revoked, Damaged: n.foundDamage})
 	if err != nil {
 		return err
 	}
@@ -269,6 +270,9 @@ func (n *Node) startMDS(ctx context.Context) error {
 	m.quota.RecallBy(m.mdt.RecallPromises)
 	m.registerBackup(n)
 	n.registerCompact(m.name, m.dev)
+	if m.scrub, err = n.newScrubber(m.mdt, m.dev); err != nil {
+		return err
+	}
 	n.serve(m.name, m.mdt.Target())
 	n.log.Info(m.name+": registered", "dir", m.dir)
 	return nil
@@ -277,6 +281,7 @@ func (n *Node) startMDS(ctx context.Context) error {
 // applyConfig evicts revoked nodes, and tells the MDT of OSTs that are new or have moved, and of pools.
 func (n *Node) applyConfig(c *wirepb.Config) {
 	n.evictRevoked(c)
+	n.shareSpace(c)
 	if n.mds == nil || n.mds.objects == nil {
 		return
 	}

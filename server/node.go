@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/nodemap"
@@ -59,6 +60,10 @@ type Node struct {
 	upgraded []string // data folders whose format this start has changed
 	guard    *nodemap.Guard
 
+	scrubbers []*scrub.Scrubber
+	scrubbing sync.WaitGroup // their goroutines, which end before the targets stop
+	finds     chan find      // see foundDamage
+
 	ctx    context.Context // ends with Close; for the loops
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
@@ -68,6 +73,7 @@ type Node struct {
 
 	mu      sync.Mutex
 	targets map[string]rpc.Target // guarded by mu
+	loads   []func() int64        // see load; guarded by mu
 	closed  bool                  // guarded by mu
 }
 
@@ -82,7 +88,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	}
 	n := &Node{
 		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, os.Getpid()),
-		targets: make(map[string]rpc.Target), failed: make(chan error, 1),
+		targets: make(map[string]rpc.Target), failed: make(chan error, 1), finds: make(chan find, maxFinds),
 	}
 	n.net = n.trust.network(&o.Config)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -161,6 +167,7 @@ func (n *Node) start(ctx context.Context) error {
 	n.mgc.Keep()
 	n.applyConfig(c)
 	n.mgc.Watch(n.follow)
+	n.startScrubbers()
 	n.wait.Go(n.reportLoop)
 	n.wait.Go(n.memoryLoop)
 	n.wait.Go(n.sweepJobs)
@@ -256,6 +263,7 @@ func (n *Node) Close(ctx context.Context) error {
 	}
 	n.cancel()
 	n.o.FailPoints.Close() // a commit that is paused would keep the devices open
+	n.scrubbing.Wait()
 	var errs []error
 	if n.mgc != nil {
 		n.mgc.Close()

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/config"
@@ -24,6 +22,7 @@ type oss struct {
 	index uint32
 	dev   *boltdev.Device
 	ost   *ost.OST
+	reported
 }
 
 // startOSS opens, registers and serves every OST of the node. All data folders are opened before the first is
@@ -37,18 +36,18 @@ func (n *Node) startOSS(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		n.oss = append(n.oss, &oss{dir: t.Dir, dev: dev})
+		n.oss = append(n.oss, &oss{dir: t.Dir, dev: dev, reported: reported{disk: n.diskOf(t.Dir)}})
 	}
 	if err := n.trust.keeper.Save(); err != nil { // before the MGS gives the targets to this node
 		return err
 	}
-	n.shareSpace()
+	n.shareSpace(nil)
 	for _, o := range slices.Clone(n.oss) {
 		label, err := n.register(ctx, mgc.KindOST, o.dev)
 		if status.Of(err) == status.NoDevice && (n.mds != nil || len(n.oss) > 1) {
 			n.log.Warn("data folder is left out", "dir", o.dir, "err", err)
 			n.oss = slices.DeleteFunc(n.oss, func(x *oss) bool { return x == o })
-			n.shareSpace()
+			n.shareSpace(nil)
 			if err = o.dev.Close(); err == nil {
 				continue
 			}
@@ -70,7 +69,11 @@ func (n *Node) startOSS(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		o.dev.SetReplaying(o.ost.Target().Recovering)
 		n.registerCompact(o.name, o.dev)
+		if o.scrub, err = n.newScrubber(o.ost, o.dev); err != nil {
+			return err
+		}
 		n.serve(o.name, o.ost)
 		n.log.Info(o.name+": registered", "dir", o.dir)
 	}
@@ -82,21 +85,4 @@ func (o *oss) stop(ctx context.Context) error {
 		return nil
 	}
 	return o.ost.Close(ctx)
-}
-
-// shareSpace lets OSTs of this node that are on one file system show their part of it each: a disk with two OSTs is not
-// twice as large.
-func (n *Node) shareSpace() {
-	on := make(map[uint64][]*oss)
-	for _, o := range n.oss {
-		var st unix.Stat_t
-		if err := unix.Stat(o.dir, &st); err == nil {
-			on[st.Dev] = append(on[st.Dev], o)
-		}
-	}
-	for _, together := range on {
-		for _, o := range together {
-			o.dev.SetShares(len(together))
-		}
-	}
 }

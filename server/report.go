@@ -7,7 +7,9 @@ import (
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/boltdev"
 )
 
 // reportEvery is how often the MGS hears how the node's targets are.
@@ -20,6 +22,9 @@ func (n *Node) reportLoop() {
 	for {
 		ctx, cancel := context.WithTimeout(n.ctx, 3*reportEvery)
 		err := n.mgc.Report(ctx, n.reports())
+		if err == nil {
+			n.delivered()
+		}
 		if status.Of(err) == status.Refused {
 			err = n.registerAgain(ctx)
 		}
@@ -65,6 +70,10 @@ func (n *Node) reports() []*wirepb.Target {
 		if n.HasMDT() {
 			t.Instance = n.mds.mdt.Target().Instance()
 		}
+		if state == "active" && t.Statfs != nil && t.Statfs.AvailBytes == 0 {
+			t.State = []byte("full")
+		}
+		n.mds.complete(t, n.mds.dev)
 		out = append(out, t)
 	}
 	for _, o := range n.oss {
@@ -73,9 +82,39 @@ func (n *Node) reports() []*wirepb.Target {
 		}
 		t := report(mgc.KindOST, o.index, o.ost.Statfs, o.ost.State())
 		t.Instance = o.ost.Target().Instance()
+		o.complete(t, o.dev)
 		out = append(out, t)
 	}
 	return out
+}
+
+// reported is what the reports of an MDT and an OST have in common.
+type reported struct {
+	disk  uint64 // see diskOf
+	scrub *scrub.Scrubber
+	finds []*wirepb.Damage // that the MGS has not received yet; only reportLoop uses them
+}
+
+func (r *reported) complete(t *wirepb.Target, dev *boltdev.Device) {
+	if t.Disk = r.disk; dev.Stalled() {
+		t.State = []byte("stalled")
+	}
+	if r.scrub != nil {
+		t.Integrity = r.scrub.Integrity()
+		r.finds = append(r.finds, t.Integrity.Found...)
+		r.finds = r.finds[:min(len(r.finds), 2*scrub.MaxNews)]
+		t.Integrity.Found = r.finds
+	}
+}
+
+// delivered forgets the finds of a report that the MGS has received.
+func (n *Node) delivered() {
+	if n.mds != nil {
+		n.mds.finds = nil
+	}
+	for _, o := range n.oss {
+		o.finds = nil
+	}
 }
 
 func report(kind, index uint32, statfs func() (store.Statfs, error), state string) *wirepb.Target {
