@@ -64,6 +64,9 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	if q, ok := virtual.ParseEntries(name); ok {
 		return c.entriesOf(ctx, who, f, q, dst)
 	}
+	if q, ok := virtual.ParseDamaged(name); ok {
+		return c.damaged(ctx, q, dst)
+	}
 	if q, ok := virtual.ParseAdvice(name); ok {
 		return dst, c.advise(ctx, who, f, &q)
 	}

@@ -144,6 +144,12 @@ func (m *MDC) Statfs(ctx context.Context, f fid.FID, out *wirepb.StatfsReply) er
 	return err
 }
 
+// Damaged asks the MDT for a page of the files that it knows to be damaged.
+func (m *MDC) Damaged(ctx context.Context, q *wirepb.DamagedRequest, out *wirepb.DamagedReply) error {
+	_, err := m.call(ctx, wire.OpDamaged, q, out, nil)
+	return err
+}
+
 // Paths gives the names of an inode from the file system's root, all of them or the one with number link if it is not
 // negative.
 func (m *MDC) Paths(ctx context.Context, c *Caller, f fid.FID, link int) ([]string, error) {

@@ -54,6 +54,11 @@ func (c *OSC) Statfs(ctx context.Context) (Space, error) {
 	}, nil
 }
 
+// Damaged asks the OST for a page of the files that it knows to be damaged.
+func (c *OSC) Damaged(ctx context.Context, q *wirepb.DamagedRequest, out *wirepb.DamagedReply) error {
+	return c.do(ctx, &rpc.Request{Op: wire.OpDamaged, Body: q, Reply: out})
+}
+
 // Sync writes back all dirty data of this OST and makes everything on it durable.
 func (c *OSC) Sync(ctx context.Context) error {
 	if err := c.flush(ctx); err != nil {

@@ -26,6 +26,7 @@ Tests:
   -uid -user -gid -group -projid ID   -attrs [^]FLAG,…   -xattr NAME[=VALUE]   (regular expressions)
   -stripe-count -stripe-size N   -ost -stripe-index INDEX,…   -mdt INDEX,…   -mdt-count N   -pool NAME   -layout raid0,mdt
   -component-count -component-start -component-end N   -component-flags [^]FLAG,…
+  -damaged   (a read or a scrub has found damage in it, or a restore has spliced it)
 What to do:
   -print   -print0   -ls   -printf FORMAT   (% and a letter of find(1), or L and one of a A c F h i o p P S)
   -mindepth -maxdepth N   -lazy   -skip PERCENT
@@ -40,6 +41,7 @@ func newFind() *cobra.Command {
 		Long:  findLong,
 		Example: `  lfs find /mnt/strake -type f -size +1g -mtime +30
   lfs find /mnt/strake -ost 2,5 -print0 | xargs -0 ls -l      what has objects on these OSTs
+  lfs find /mnt/strake --damaged
   lfs find /mnt/strake ! -user root -printf '%u %s %p\n'`,
 		DisableFlagParsing: true, // Its words have one dash.
 	}
@@ -73,6 +75,8 @@ type query struct {
 	now  time.Time
 	// terminal says that people read the output.
 	terminal bool
+	// damaged is nil unless a test asks for it.
+	damaged damagedFiles
 }
 
 // word is a word of the command line.
@@ -89,7 +93,7 @@ type word struct {
 
 // words are all of them but -newer and its like.
 func words() []word {
-	return slices.Concat(commonTests(), timeTests(), layoutTests(), actionWords(), refusedWords())
+	return slices.Concat(commonTests(), timeTests(), layoutTests(), actionWords(), refusedWords(), []word{damagedWord()})
 }
 
 func refusedWords() []word {

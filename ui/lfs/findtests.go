@@ -32,7 +32,9 @@ type test struct {
 	not   bool
 	// files says that it is about a layout, which files alone have: it does not hold for others, nor does its opposite.
 	files bool
-	holds func(e *found) bool
+	// damaged marks the test -damaged.
+	damaged bool
+	holds   func(e *found) bool
 }
 
 // types are the letters of file types.

@@ -85,6 +85,9 @@ func (f *search) top(name string, known []mount) {
 		f.fail(name, err)
 		return
 	}
+	if !f.learnDamaged(name) {
+		return
+	}
 	e.dir, e.top, e.from, e.Name = name, true, len(name), []byte(path.Base(name))
 	l.look()
 	if e.IsDir() && f.q.maxDepth > 0 {
