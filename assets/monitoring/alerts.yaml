@@ -16,7 +16,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.target }} has less than 5 % of its space left"
-          description: "New files avoid it; files on it cannot grow for long. Delete data or add a target."
+          description: "New files avoid a full OST, and none can be created while the MDT is full. lctl health says what to do."
       - alert: StrakeInodesGone
         expr: lustre_inodes_free / lustre_inodes_maximum < 0.05
         for: 10m
@@ -24,6 +24,25 @@ groups:
         annotations:
           summary: "{{ $labels.target }} has less than 5 % of its inodes left"
           description: "Without them no file can be created there, whatever space is left."
+      - alert: StrakeDamagedFiles
+        expr: strake_damaged_files > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.target }} has {{ $value }} damaged files"
+          description: "lfs find MOUNT --damaged lists them. Restore them from a backup or remove them, and check the disk."
+      - alert: StrakeDamagedDatabase
+        expr: strake_damaged_ranges > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.target }} has a damaged database"
+          description: "It serves what it can read. Check its disk, then stop it and run strake check --repair."
+      - alert: StrakeScrubOverdue
+        expr: strake_scrub_overdue == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has not completed a scrub for twice its interval"
+          description: "lctl scrub_status on its host says how far it is. Raise scrub_busy_percent or scrub_max_mb if it is too slow."
       - alert: StrakeClientsEvicted
         expr: increase(strake_mdt_evictions_total[10m]) > 0 or increase(strake_obdfilter_evictions_total[10m]) > 0
         labels: {severity: warning}

@@ -38,6 +38,8 @@ func remedy(state string) string {
 		return "It serves reads only. Look for the first error of its disk in the log of its process."
 	case StateFull:
 		return "New files avoid it; writes to files on it fail. Delete data or add a target."
+	case StateStalled:
+		return "Its disk has no room for the next commit. Remove something else from that disk, or enlarge it. Nothing is lost, and it goes on by itself."
 	case StateUnreachable:
 		return "Check that its process runs and that its address can be reached. Calls that need it wait and go on by themselves."
 	case StateStopped:
@@ -105,15 +107,16 @@ func judgeTarget(t *targetView, atMs int64) []finding {
 		if t.Reason != "" {
 			title += ": " + t.Reason
 		}
-		found = append(found, finding{t.Tone, t.Name, title, remedy(t.State)})
+		found = append(found, finding{t.Tone, t.Name, title, t.remedy(t.State)})
 	}
 	if t.Space != nil && t.State != StateFull {
 		used := t.Space.usedPercent()
 		if tone := fullTone(used); tone != toneOK {
-			found = append(found, finding{tone, t.Name, fmt.Sprintf("is %.0f %% full", used), remedy(StateFull)})
+			found = append(found, finding{tone, t.Name, fmt.Sprintf("is %.0f %% full", used), t.remedy(StateFull)})
 		}
 	}
-	if t.Inodes != nil {
+	found = append(found, judgeIntegrity(t)...)
+	if t.Inodes != nil && (t.Kind != "MDT" || t.State != StateFull) { // A full MDT has no inodes left either.
 		used := 100 - float64(t.Inodes.Free)/float64(t.Inodes.Total)*100
 		if tone := fullTone(used); tone != toneOK {
 			found = append(found, finding{tone, t.Name, fmt.Sprintf("has used %.0f %% of its inodes", used),
@@ -121,6 +124,14 @@ func judgeTarget(t *targetView, atMs int64) []finding {
 		}
 	}
 	return found
+}
+
+// remedy is the general one but for a full MDT, which no new file can avoid.
+func (t *targetView) remedy(state string) string {
+	if state == StateFull && t.Kind == "MDT" {
+		return "Without room on the MDT no file can be created. Delete files, remove other data from its disk, or enlarge that disk; more OSTs do not help."
+	}
+	return remedy(state)
 }
 
 func fullTone(usedPercent float64) string {

@@ -77,6 +77,10 @@ type targetView struct {
 	Stale   bool    `json:"stale"`
 	Space   *space  `json:"space,omitempty"`
 	Inodes  *inodes `json:"inodes,omitempty"`
+	// What reads and scrub have found.
+	DamagedFiles  uint64 `json:"damagedFiles,omitempty"`
+	DamagedRanges uint64 `json:"damagedRanges,omitempty"`
+	ScrubOverdue  bool   `json:"scrubOverdue,omitempty"`
 	// Bytes per second since the second before; only for targets of this process.
 	ReadPerSec  *float64 `json:"readPerSec,omitempty"`
 	WritePerSec *float64 `json:"writePerSec,omitempty"`
@@ -140,6 +144,7 @@ func targetOf(t Target, passed time.Duration) targetView {
 	tv := targetView{
 		Name: t.Name, Kind: t.Kind, Index: t.Index, State: t.State, Tone: toneOf(t.State), Reason: t.Reason,
 		Address: t.Address, SinceMs: unixMilli(t.Since), AgeMs: age.Milliseconds(), Stale: age > StaleAfter,
+		DamagedFiles: t.DamagedFiles, DamagedRanges: t.DamagedRanges, ScrubOverdue: t.ScrubOverdue,
 	}
 	if t.TotalBytes > 0 {
 		tv.Space = &space{t.TotalBytes, min(t.FreeBytes, t.TotalBytes), min(t.AvailBytes, t.TotalBytes)}

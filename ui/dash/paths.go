@@ -137,13 +137,20 @@ func (s *Server) findPaths() func(context.Context, fid.FID) ([]string, error) {
 	}
 }
 
-// getPaths tells no more than /api/v1/locks does: who is not logged in must not list the file system by counting FIDs.
+// getPaths tells no more than /api/v1/locks and /api/v1/targets do: who is not logged in must not list the file system by counting FIDs.
 func (s *Server) getPaths(c echo.Context) error {
 	s.hear(c)
 	v := pathsView{Paths: []string{}}
 	for _, r := range s.feed.allLocks(time.Now()).Resources {
 		if r.FID == c.QueryParam("fid") && len(r.Paths) > 0 {
 			v.Paths = r.Paths
+		}
+	}
+	for _, t := range s.feed.allTargets(time.Now()).Targets {
+		for i := 0; t.Scrub != nil && i < len(t.Scrub.Damaged); i++ {
+			if d := &t.Scrub.Damaged[i]; d.FID == c.QueryParam("fid") && d.Path != "" {
+				v.Paths = []string{d.Path}
+			}
 		}
 	}
 	return fresh(c, v)

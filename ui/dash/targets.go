@@ -28,6 +28,7 @@ type targetCard struct {
 	DirtyBytes   *int64       `json:"dirtyBytes,omitempty"`
 	Store        *storeView   `json:"store,omitempty"`
 	Machine      *machineView `json:"machine,omitempty"`
+	Scrub        *scrubView   `json:"scrub,omitempty"`
 }
 
 // storeView is the metadata store below a target.

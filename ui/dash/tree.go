@@ -106,6 +106,8 @@ func (t *targetFigures) addStore(e *stats.Entry, rest string) {
 	s := t.card.Store
 	n, _ := e.Value()
 	switch rest {
+	case "scrub_status":
+		t.card.Scrub = scrubOf(e.Text())
 	case "txg_commits":
 		s.Commits = n
 	case "txg_transactions":

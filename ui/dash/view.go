@@ -29,6 +29,10 @@ type Target struct {
 	TotalBytes, FreeBytes, AvailBytes uint64
 	Inodes, FreeInodes                uint64
 
+	// DamagedFiles and DamagedRanges count what reads and scrub have found: files, and records or pages of the database.
+	DamagedFiles, DamagedRanges uint64
+	ScrubOverdue                bool
+
 	Age time.Duration // since the last report of this target
 }
 
@@ -49,6 +53,7 @@ const (
 	StateRecovering  = "recovering"
 	StateReadOnly    = "read-only"
 	StateFull        = "full"
+	StateStalled     = "stalled"  // waits for room on its disk
 	StateInactive    = "inactive" // taken out by the administrator
 	StateUnreachable = "unreachable"
 	StateStopped     = "stopped"
@@ -75,7 +80,7 @@ func toneOf(state string) string {
 		return toneIdle
 	case StateReadOnly, StateFull:
 		return toneWarn
-	case StateUnreachable, StateStopped, StateFailed:
+	case StateUnreachable, StateStopped, StateFailed, StateStalled:
 		return toneBad
 	}
 	return toneWarn

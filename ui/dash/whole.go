@@ -173,7 +173,7 @@ func (f *feed) allTargets(now time.Time) targetsView {
 		t := &o.Targets[i]
 		c := cards[t.Name]
 		c.Name, c.Kind, c.Index, c.State, c.Tone, c.Reason = t.Name, t.Kind, t.Index, t.State, t.Tone, t.Reason
-		c.Space, c.Inodes = t.Space, t.Inodes
+		c.Space, c.Inodes, c.Scrub = t.Space, t.Inodes, c.Scrub.withPaths(f.paths)
 		c.Host = cmp.Or(c.Host, t.Address)
 		if t.Stale {
 			c.Stale, c.AgeMs = true, t.AgeMs

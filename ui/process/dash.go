@@ -132,6 +132,9 @@ func (v *viewer) target(t *wirepb.Target) dash.Target {
 		d.TotalBytes, d.FreeBytes, d.AvailBytes = s.TotalBytes, s.FreeBytes, s.AvailBytes
 		d.Inodes, d.FreeInodes = s.Inodes, s.FreeInodes
 	}
+	if i := t.Integrity; i != nil {
+		d.DamagedFiles, d.DamagedRanges, d.ScrubOverdue = i.DamagedFiles, i.DamagedRanges, i.ScrubOverdue
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if have := v.since[d.Name]; have.word != d.State {

@@ -419,6 +419,29 @@ export interface TargetCard extends Origin {
   dirtyBytes?: number
   store?: Store
   machine?: Machine
+  scrub?: Scrub
+}
+
+/** Where a target's scrub stands, and the oldest damage that it knows of. Times are RFC 3339. */
+export interface Scrub {
+  state: 'idle' | 'running' | 'stopped' | 'failed'
+  yielding?: boolean
+  read_bytes: number
+  total_bytes: number
+  percent: number
+  last?: { completed: string }
+  next?: string
+  damaged_files: number
+  damaged_ranges: number
+  damaged: Damaged[]
+}
+
+export interface Damaged {
+  kind: string
+  fid?: string
+  path?: string
+  object?: string
+  detail: string
 }
 
 /** The metadata store below a target. */

@@ -13,7 +13,7 @@ export const eventColumns: Column<FsEvent>[] = [
   text('Cause', 280, (e) => e.cause ?? e.by),
 ]
 
-const kinds = { '': 'All kinds', eviction: 'Evictions', recovery: 'Recoveries', target: 'Targets', node: 'Nodes', import: 'Connections', change: 'Changes', limit: 'Limits' }
+const kinds = { '': 'All kinds', eviction: 'Evictions', recovery: 'Recoveries', target: 'Targets', node: 'Nodes', import: 'Connections', change: 'Changes', limit: 'Limits', damage: 'Damage' }
 
 /** What happened, why, and who changed what. */
 export function EventsPage() {

@@ -5,10 +5,10 @@ import { figure, link, share, state, Table, text, type Column } from '../compone
 import { Cell, Verdict } from '../components/verdict'
 import { api } from '../lib/api'
 import { live } from '../lib/feed'
-import { age, bytes, fullness, milli, nanoseconds, percent, permille, perSecond, rate } from '../lib/format'
+import { age, bytes, fullness, milli, moment, nanoseconds, percent, permille, perSecond, rate } from '../lib/format'
 import { address, useChoice } from '../lib/route'
 import { useStore } from '../lib/store'
-import type { Target, TargetCard, Tone } from '../lib/types'
+import type { Damaged, Scrub, Target, TargetCard, Tone } from '../lib/types'
 
 const name = link<Target | TargetCard>('Target', 150, (t) => t.name, (t) => address('targets', { target: t.name }))
 
@@ -55,6 +55,27 @@ const stores: Column<TargetCard>[] = [
   figure('Oldest read', (t) => t.store?.oldestReadMs, age),
 ]
 
+const scrubTones: Record<Scrub['state'], Tone> = { idle: 'ok', running: 'busy', stopped: 'idle', failed: 'bad' }
+const when = (time?: string): string | undefined => time && moment(Date.parse(time))
+
+const scrubs: Column<TargetCard>[] = [
+  name,
+  state((t) => (t.scrub?.yielding ? 'yielding' : (t.scrub?.state ?? 'unknown')), (t) => (t.scrub ? scrubTones[t.scrub.state] : 'idle')),
+  figure('Progress', (t) => (t.scrub && t.scrub.state !== 'idle' ? t.scrub.percent / 100 : undefined), percent),
+  figure('To read', (t) => t.scrub?.total_bytes, bytes),
+  text('Last completed', 175, (t) => when(t.scrub?.last?.completed)),
+  text('Next', 175, (t) => when(t.scrub?.next)),
+  figure('Damaged files', (t) => t.scrub?.damaged_files),
+  figure('Damaged records', (t) => t.scrub?.damaged_ranges),
+]
+
+const damage: Column<Damaged & { target: string }>[] = [
+  text('File', 320, (d) => d.path ?? d.fid ?? d.object ?? 'the database'),
+  text('Target', 150, (d) => d.target),
+  text('Kind', 90, (d) => d.kind),
+  text('What is wrong', 480, (d) => d.detail),
+]
+
 const machines: Column<TargetCard>[] = [
   text('Server', 240, (t) => t.node ?? t.host),
   figure('CPU', (t) => t.machine?.cpuPermille, permille),
@@ -83,6 +104,7 @@ export function TargetsPage() {
   if (!view) return <Waiting />
   const rows = troubleFirst(view.targets)
   const json = api('targets')
+  const damaged = rows.flatMap((t) => (t.scrub?.damaged ?? []).map((d) => ({ ...d, target: t.name })))
   const most = (title: string, of: (t: TargetCard) => number | undefined, say: (v: number) => string) => {
     const [first] = rows.filter((t) => !t.stale && of(t) !== undefined).sort((a, b) => of(b)! - of(a)!)
     return <Cell name={title} value={first && of(first)} say={say}>{first?.name}</Cell>
@@ -96,9 +118,11 @@ export function TargetsPage() {
         {most('Slowest commits, p99', (t) => t.store?.commit?.p99Ns, nanoseconds)}
       </Verdict>
       {chosen && <Details of={chosen}><Plots id="target" title={chosen} of={chosen} rows={past} tools={<Close name="target" />} /></Details>}
+      {damaged.length > 0 && <Table id="damaged" title="Damaged files" note="the oldest finds; lfs find --damaged lists all" json={json} rows={damaged} columns={damage} />}
       <Table id="targets" title="Space and traffic" json={json} rows={rows} columns={targetColumns} />
       <Table id="requests" title="Requests and grants" note="times since the target started" json={json} rows={rows} columns={requests} />
       <Table id="stores" title="Stores" note="a txg is the transactions of one commit" json={json} rows={rows} columns={stores} />
+      <Table id="scrubs" title="Scrub" note="each target verifies its checksums once a week" json={json} rows={rows} columns={scrubs} />
       <Table id="machines" title="Hosts" json={json} rows={[...new Map(rows.map((t) => [t.node ?? t.host, t])).values()]} columns={machines} />
       <Plots id="host" title={`This host, ${host?.names.name ?? 'unnamed'}`} now rows={thisHost} />
     </>

@@ -1,0 +1,78 @@
+package dash
+
+import (
+	"encoding/json"
+
+	"github.com/strakefs/strake/fs/fid"
+)
+
+// scrubView is a target's parameter scrub_status, which lctl scrub_status --json prints too.
+type scrubView struct {
+	State         string        `json:"state"`
+	Yielding      bool          `json:"yielding,omitempty"`
+	Error         string        `json:"error,omitempty"`
+	ReadBytes     int64         `json:"read_bytes"`
+	TotalBytes    int64         `json:"total_bytes"`
+	Percent       int64         `json:"percent"`
+	Last          *scrubPass    `json:"last,omitempty"`
+	Next          string        `json:"next,omitempty"` // RFC 3339
+	DamagedFiles  int64         `json:"damaged_files"`
+	DamagedRanges int64         `json:"damaged_ranges"`
+	Damaged       []damagedView `json:"damaged"` // the oldest finds
+}
+
+type scrubPass struct {
+	Completed string `json:"completed"` // RFC 3339
+}
+
+type damagedView struct {
+	Kind   string `json:"kind"`
+	FID    string `json:"fid,omitempty"`
+	Path   string `json:"path,omitempty"` // added by the dashboard
+	Object string `json:"object,omitempty"`
+	Detail string `json:"detail"`
+}
+
+// scrubOf decodes scrub_status; nil if it cannot.
+func scrubOf(text string) (v *scrubView) {
+	if json.Unmarshal([]byte(text), &v) != nil {
+		return nil
+	}
+	return v
+}
+
+// withPaths returns a copy that has the paths which are known by now.
+func (v *scrubView) withPaths(paths *resolver) *scrubView {
+	if v == nil {
+		return nil
+	}
+	named := *v
+	named.Damaged = make([]damagedView, len(v.Damaged))
+	for i, d := range v.Damaged {
+		if file, err := fid.Parse(d.FID); err == nil {
+			if known := paths.of(file); len(known) > 0 {
+				d.Path = known[0]
+			}
+		}
+		d.Detail = printable(d.Detail)
+		named.Damaged[i] = d
+	}
+	return &named
+}
+
+// judgeIntegrity makes findings of what reads and scrub have found on a target.
+func judgeIntegrity(t *targetView) (found []finding) {
+	if t.DamagedRanges > 0 {
+		found = append(found, finding{toneBad, t.Name, "has a damaged database",
+			"It serves what it can read. Check its disk, then stop it and run strake check --repair --data with its data directory."})
+	}
+	if t.DamagedFiles > 0 {
+		found = append(found, finding{toneWarn, t.Name, "has " + count(int(t.DamagedFiles), "damaged file", "damaged files"),
+			"List them with lfs find MOUNT --damaged, and restore them from a backup or remove them. Check the disk."})
+	}
+	if t.ScrubOverdue {
+		found = append(found, finding{toneWarn, t.Name, "has not completed a scrub for twice its interval",
+			"See lctl scrub_status on its host. If the scrub is too slow, raise osd-strake.*.scrub_busy_percent or scrub_max_mb."})
+	}
+	return found
+}
