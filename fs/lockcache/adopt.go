@@ -108,7 +108,7 @@ func (c *Cache) Adopt(w *Window, g *wirepb.LockGrant, data any) (Grant, bool) {
 		want := ldlm.Wanted{Res: res, Modes: Serving(a.Desc.Mode), Bits: a.Desc.Bits, Extent: a.Desc.Extent}
 		if had, ok := c.Match(&want); ok {
 			c.adoption.settled(remote)
-			c.cancels.push(0, remote)
+			c.cancels.gather(0, remote) // A listing can bring a thousand of these.
 			c.figs.adoptedTwice.Inc()
 			had.HasLVB = decodeLVB(g.Lvb, new(wirepb.LVB), &had.LVB)
 			return had, true
