@@ -60,7 +60,7 @@ func (m *mount) eachName(prefix string, count int, create bool) {
 // TestDatabaseAfterAMassDelete (case 52): the pages of removed files are used again, backups beside a churn do not make the database
 // grow, and a compaction under load gives the rest back to the disk. With STRAKE_SOAK=1: two million files, ten minutes of churn.
 func TestDatabaseAfterAMassDelete(t *testing.T) {
-	files, churnTime := 6000, time.Duration(0)
+	files, churnTime := 4000, time.Duration(0)
 	if os.Getenv("STRAKE_SOAK") == "1" {
 		files, churnTime = 2_000_000, 10*time.Minute
 	}

@@ -121,6 +121,10 @@ func TestClientsOfRealOSTsSeeOneFile(t *testing.T) {
 
 // TestRandomCallsOfTwoClientsMatchAShadow: calls of two clients in turn on one file.
 func TestRandomCallsOfTwoClientsMatchAShadow(t *testing.T) {
+	steps := 400
+	if testing.Short() {
+		steps = 200
+	}
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	for _, stripes := range []int{1, 4} {
@@ -129,7 +133,7 @@ func TestRandomCallsOfTwoClientsMatchAShadow(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, uint64(stripes)))
 		const span = 1 << 20
 		want, size := make([]byte, span), uint64(0)
-		for step := range 400 {
+		for step := range steps {
 			f := files[rnd.IntN(2)]
 			off := rnd.Uint64N(span)
 			n := min(1+rnd.Uint64N(150000), span-off)

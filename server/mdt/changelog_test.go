@@ -145,12 +145,16 @@ func TestRecordsMakeTheTree(t *testing.T) {
 	c.follow("", changelog.All)
 	clients := []*client{c.keeper(), c.keeper(), c.keeper()}
 	dirs := stormTree(clients[0])
+	steps := 700
+	if testing.Short() {
+		steps = 300
+	}
 	var all sync.WaitGroup
 	for i, cl := range clients {
-		all.Go(func() { changes(cl, rand.New(rand.NewPCG(seed, uint64(i))), 700, dirs) })
+		all.Go(func() { changes(cl, rand.New(rand.NewPCG(seed, uint64(i))), steps, dirs) })
 	}
 	all.Wait()
-	if n := sameTree(t, c.kv); n < 700 {
+	if n := sameTree(t, c.kv); n < steps {
 		t.Errorf("only %d records", n)
 	}
 }

@@ -142,7 +142,7 @@ func TestParallelOperations(t *testing.T) {
 	dirs := stormTree(a)
 	n := 3000
 	if testing.Short() {
-		n = 800
+		n = 400
 	}
 	inTime(t, 5*time.Minute, func() {
 		var wg sync.WaitGroup

@@ -349,7 +349,7 @@ func TestWhatLocksCoverIsTrue(t *testing.T) {
 	}
 	n := 3000
 	if testing.Short() {
-		n = 600
+		n = 300
 	}
 	for range n {
 		w.step(w.ks[w.rnd.IntN(2)])

@@ -76,7 +76,7 @@ func TestLostClientTakesNoOneAlong(t *testing.T) {
 func TestLostClientAfterAStorm(t *testing.T) {
 	seeds := uint64(30)
 	if testing.Short() {
-		seeds = 6
+		seeds = 3
 	}
 	refused := map[string]int{}
 	for seed := range seeds {

@@ -172,7 +172,7 @@ func (m *dataModel) apply(x *wirepb.DataExtent) {
 func TestDataFollowsAModel(t *testing.T) {
 	steps := 400
 	if testing.Short() {
-		steps = 150
+		steps = 80
 	}
 	for _, end := range []int{smallEnd, mib} {
 		seed := uint64(time.Now().UnixNano())

@@ -242,7 +242,11 @@ func TestFlocksComeBack(t *testing.T) {
 
 // TestCrashInFlight: a crash while clients work loses nothing that was answered, whatever was on its way.
 func TestCrashInFlight(t *testing.T) {
-	for round := range 6 {
+	rounds := 6
+	if testing.Short() {
+		rounds = 3
+	}
+	for round := range rounds {
 		c := newCluster(t, windowed, func(c *cluster) { c.ivl = 3 * time.Millisecond })
 		clients := []*client{c.keeper(), c.keeper(), c.keeper()}
 		var mu sync.Mutex

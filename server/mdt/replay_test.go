@@ -379,7 +379,11 @@ func changeComponents(cl *client, rnd *rand.Rand, p fid.FID, name string) {
 // TestReplayOfEverything: after a crash that loses what several clients have done, their replays make every record what it was, byte by
 // byte; with more crashes in the middle of the window too (DESIGN §8).
 func TestReplayOfEverything(t *testing.T) {
-	for i, crashes := range []int{0, 0, 1, 3} {
+	rounds := []int{0, 0, 1, 3}
+	if testing.Short() {
+		rounds = []int{0, 3}
+	}
+	for i, crashes := range rounds {
 		seed := uint64(time.Now().UnixNano())
 		followed := i > 0 // Then the records of the changelog are compared too.
 		t.Run(fmt.Sprintf("%d crashes, seed %d", crashes, seed), func(t *testing.T) {

@@ -89,7 +89,7 @@ func TestTorture(t *testing.T) {
 	r.prepare(s)
 	began := time.Now()
 	for _, w := range r.workers {
-		w.pause = size(30*time.Millisecond, 0) // The short form lasts as long as its faults do, and shares the processors with other tests.
+		w.pause = size(50*time.Millisecond, 0) // The short form lasts as long as its faults do, and shares the processors with other tests.
 		r.wait.Go(func() {
 			if err := w.run(r.stop); err != nil {
 				r.fail(err)
