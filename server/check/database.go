@@ -83,6 +83,10 @@ func isDamage(err error) bool {
 	return !errors.Is(err, boltdev.ErrInUse) && !errors.Is(err, boltdev.ErrFormat) && !errors.Is(err, fs.ErrPermission)
 }
 
+func isBeyondSalvage(err error) bool {
+	return errors.Is(err, boltdev.ErrCorrupt) || errors.Is(err, boltdev.ErrForeign)
+}
+
 // setBack tells whether a device was set back to an earlier state that its target has yet to deal with, and whether by a fault.
 func (db *database) setBack() (note boltdev.Restored, pending, fault bool) {
 	d, ok := db.dev.(*boltdev.Device)
@@ -238,15 +242,16 @@ func (r *run) salvageOne(ctx context.Context, db *database) error {
 	}
 	r.s.say("rebuilding the database of " + db.name())
 	opened := db.dev != nil
-	isMDT := db.isMDT() || !opened && !hasObjects(db.dir) && !slices.ContainsFunc(r.s.databases, (*database).isMDT)
 	if err := db.close(); err != nil {
 		return err
 	}
-	_, err := boltdev.Salvage(db.dir, specsOf(isMDT))
-	if err != nil && !opened && !isMDT && isDamage(err) {
+	label, err := boltdev.ReadLabel(db.dir)
+	if err == nil {
+		_, err = boltdev.Salvage(db.dir, specsOf(label.Kind == store.KindMDT))
+	} else if isBeyondSalvage(err) && (hasObjects(db.dir) || slices.ContainsFunc(r.s.databases, (*database).isMDT)) {
 		err = r.s.replaceDatabase(ctx, db, err)
 	}
-	if err != nil && !opened && isDamage(err) {
+	if !opened && isBeyondSalvage(err) {
 		db.findings[0].finding.Problem = fmt.Sprintf("%v: restore the target from a backup", err)
 		return nil
 	}

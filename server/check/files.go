@@ -24,13 +24,14 @@ import (
 // Names in a data directory.
 const (
 	metaName    = "meta.db"
+	copyName    = "meta.copy"
 	objectsName = "O"
 	configName  = "config"
 )
 
 // isTarget reports whether a directory is a target's, or was before it lost its database.
 func isTarget(dir string) bool {
-	return slices.ContainsFunc([]string{metaName, objectsName}, func(name string) bool {
+	return slices.ContainsFunc([]string{metaName, copyName, objectsName}, func(name string) bool {
 		_, err := os.Lstat(filepath.Join(dir, name))
 		return err == nil
 	})
@@ -141,8 +142,10 @@ func (s *Set) replaceDatabase(ctx context.Context, db *database, cause error) er
 	if err := os.Rename(path, path+".damaged"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := os.Rename(filepath.Join(work, metaName), path); err != nil {
-		return err
+	for _, name := range []string{copyName, metaName} {
+		if err := os.Rename(filepath.Join(work, name), filepath.Join(db.dir, name)); err != nil {
+			return err
+		}
 	}
 	db.findings[0].finding.Done = "made anew from the objects, which have no checksums until a scrub has read them"
 	dir, err := os.Open(db.dir)

@@ -129,6 +129,9 @@ func salvageCases() map[string]salvageCase {
 			s.rot("ost0", "objects", "", flipBit)
 		}, refuses: true},
 		"an OST's database": {damage: func(s *site) { must(s.t, os.Remove(filepath.Join(s.base, "ost0", "meta.db"))) }},
+		"an OST's database and its label": {damage: func(s *site) {
+			must(s.t, errors.Join(os.Remove(filepath.Join(s.base, "ost0", "meta.db")), os.Remove(filepath.Join(s.base, "ost0", "meta.copy"))))
+		}},
 	}
 }
 
