@@ -3,6 +3,7 @@ package ost_test
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -186,4 +187,81 @@ func TestRepairMakesNoZeros(t *testing.T) {
 	f.c.wantEIO(2, 10, 1)
 	f.c.wantEIO(3, 3*block-1, 1)
 	f.c.wantEIO(5, 76, 1)
+}
+
+// onBolt runs fn with an OST on the data directory dir, and reports whether its database could be opened.
+func onBolt(t *testing.T, dir string, fn func(*node)) bool {
+	dev, err := boltdev.Open(boltdev.Options{Dir: dir, Specs: ost.Specs(), Label: store.Label{FSName: "strake", Kind: store.KindOST}})
+	if err != nil {
+		return false
+	}
+	n := &node{t: t, disk: memdev.NewDisk(), pipe: rpc.NewPipe(), wrap: func(store.Device) store.Device { return dev }}
+	n.start()
+	fn(n)
+	n.stop()
+	n.ok(dev.Close())
+	return true
+}
+
+// TestZeroedPagesOfTheDatabase: whichever page goes, every object reads right, before the salvage and after it, and has its sums again after a scrub.
+func TestZeroedPagesOfTheDatabase(t *testing.T) {
+	const objects = 40
+	whole, data := t.TempDir(), noise(1, 20*block+5)
+	onBolt(t, whole, func(n *node) {
+		must(n.connect(rpc.KindMDT, 1).precreate(objects))
+		c := n.connect(rpc.KindClient, 2)
+		for id := uint64(1); id <= objects; id++ {
+			must(c.write(id, 0, data))
+		}
+	})
+	readAll := func(n *node) {
+		c := n.connect(rpc.KindClient, 2)
+		for id := uint64(2); id <= objects; id++ {
+			c.wantBytes(id, 0, data)
+		}
+	}
+	db := must(os.ReadFile(filepath.Join(whole, "meta.db")))
+	var pages []int
+	for at := 0; at < len(db); at += block {
+		if slices.ContainsFunc(db[at:at+block], func(b byte) bool { return b != 0 }) {
+			pages = append(pages, at)
+		}
+	}
+	if rand.Shuffle(len(pages), func(i, j int) { pages[i], pages[j] = pages[j], pages[i] }); testing.Short() {
+		pages = pages[:2]
+	}
+	for _, at := range pages {
+		t.Run(fmt.Sprint("page ", at/block), func(t *testing.T) {
+			dir := t.TempDir()
+			if err := errors.Join(os.CopyFS(filepath.Join(dir, "O"), os.DirFS(filepath.Join(whole, "O"))),
+				os.WriteFile(filepath.Join(dir, "meta.db"), slices.Concat(db[:at], make([]byte, block), db[at+block:]), 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			onBolt(t, dir, func(n *node) {
+				readAll(n)
+				mdt := n.connect(rpc.KindMDT, 1)
+				must(mdt.precreate(objects + 1))
+				must(mdt.destroy(1))
+				must(n.connect(rpc.KindClient, 3).write(objects+1, 0, data))
+			})
+			must(boltdev.Salvage(dir, ost.Specs()))
+			dev := must(boltdev.Open(boltdev.Options{Dir: dir, Specs: ost.Specs()}))
+			if err := errors.Join(ost.NewRepairer(dev).Rebuild(t.Context()), dev.ForgetDamage(), dev.Close()); err != nil {
+				t.Fatal(err)
+			}
+			started := onBolt(t, dir, func(n *node) {
+				readAll(n)
+				n.scrub()
+				n.wantLedger()
+				c := n.connect(rpc.KindClient, 3)
+				for id := uint64(2); id <= objects; id++ {
+					onDisk(t, n.wrap(nil).Objects(), id, flipAt(block))
+					c.wantEIO(id, block, 1)
+				}
+			})
+			if !started {
+				t.Error("the salvaged database cannot be opened")
+			}
+		})
+	}
 }
