@@ -327,3 +327,45 @@ func TestOnlyVerifyingClientsReadNear(t *testing.T) {
 		}
 	}
 }
+
+// TestFailedWriteRaisesNoAlarm: each block has its old or its new bytes, and the sum that belongs to them.
+func TestFailedWriteRaisesNoAlarm(t *testing.T) {
+	f, data := written(t, 4*block, func(*faulty) {})
+	newer := noise(2, 4*block)
+	for _, off := range []int{100, 3*block + 100} {
+		f.room.Store(2*block - 100)
+		_, err := f.c.write(1, uint64(off), newer)
+		wantKind(t, err, status.NoSpace)
+		data = slices.Concat(data[:off], newer[:2*block-100], data[min(off+2*block-100, len(data)):])
+		f.c.wantBytes(1, 0, data)
+	}
+	f.restart(nil)
+	f.c.wantBytes(1, 0, data)
+}
+
+// TestScrubSettlesWhatAStartHasNoTimeFor, before it goes on with its pass.
+func TestScrubSettlesWhatAStartHasNoTimeFor(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it reads 300 MiB")
+	}
+	const last = 300 << 20
+	f := newFaulty(t, ost.Options{})
+	for off := uint64(0); off <= last; off += 1 << 20 {
+		must(f.c.write(2, off, []byte("x")))
+	}
+	f.ok(f.device.Objects().Flush(t.Context()))
+	f.device.Crash()
+	f.restart(nil)
+	f.c.wantBytes(2, last, []byte("x"))
+	cursor, steps := append(fid.ObjectID{ID: 7}.AppendKey(nil), make([]byte, 8)...), 0
+	for ; f.urgent() && cursor != nil; steps++ {
+		var err error
+		cursor, _, err = f.ost.Scrub().Verify(t.Context(), cursor)
+		f.ok(err)
+	}
+	if steps == 0 || f.urgent() || f.reported() > 0 {
+		t.Fatalf("%d steps, %d reports", steps, f.reported())
+	}
+	f.flip(2, last)
+	f.c.wantEIO(2, last, 1)
+}

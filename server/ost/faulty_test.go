@@ -22,7 +22,6 @@ import (
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/store"
-	"github.com/strakefs/strake/store/boltdev"
 	"github.com/strakefs/strake/store/memdev"
 )
 
@@ -48,7 +47,7 @@ type faulty struct {
 
 	afterFlush atomic.Pointer[func()] // runs once
 	badSector  atomic.Int64           // 1 + the offset of a block of object 1 that cannot be read until it is written whole
-	rolledBack atomic.Bool
+	room       atomic.Int64           // if not 0, the next write to object 1 fails after so many bytes
 
 	mu   sync.Mutex
 	lost []store.Range   // absent keys in them are damaged; guarded by mu
@@ -206,10 +205,6 @@ type faultyDevice struct {
 	f *faulty
 }
 
-func (d faultyDevice) RolledBack() (boltdev.Restored, bool) {
-	return boltdev.Restored{}, d.f.rolledBack.Load()
-}
-func (d faultyDevice) TakenNote() error        { d.f.rolledBack.Store(false); return nil }
 func (d faultyDevice) VerifyBytes() int64      { return 0 }
 func (d faultyDevice) Damaged() []store.Damage { return nil }
 
@@ -311,6 +306,9 @@ func (h faultyObject) ReadAt(b []byte, off int64) (int, error) {
 }
 
 func (h faultyObject) WriteAt(b []byte, off int64) error {
+	if n := h.f.room.Swap(0); n > 0 {
+		return cmp.Or(h.Object.WriteAt(b[:n], off), error(syscall.ENOSPC))
+	}
 	if at := h.f.badSector.Load() - 1; at >= 0 && off < at+block && at < off+int64(len(b)) {
 		if off > at || off+int64(len(b)) < at+block {
 			return syscall.EIO

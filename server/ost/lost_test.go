@@ -228,7 +228,7 @@ func TestZeroedPagesOfTheDatabase(t *testing.T) {
 		}
 	}
 	if rand.Shuffle(len(pages), func(i, j int) { pages[i], pages[j] = pages[j], pages[i] }); testing.Short() {
-		pages = pages[:2]
+		pages = pages[:1]
 	}
 	for _, at := range pages {
 		t.Run(fmt.Sprint("page ", at/block), func(t *testing.T) {

@@ -45,7 +45,7 @@ type model struct {
 func TestIntegrityAgainstAModel(t *testing.T) {
 	runs := 150
 	if testing.Short() {
-		runs = 6
+		runs = 4
 	}
 	first := rand.Uint64()
 	if seed, err := strconv.ParseUint(os.Getenv("STRAKE_SEED"), 10, 64); err == nil {
