@@ -145,15 +145,19 @@ func (o *OST) drop(e *env.Env, t store.Table, key []byte) error {
 	return err
 }
 
-// saveAnew writes an object's record from memory. One that is not known there loses its record: it is charged again with its next change.
+// saveAnew writes an object's record from memory, or else from its file. One without bytes loses its record.
 func (o *OST) saveAnew(e *env.Env, id fid.ObjectID) (string, error) {
 	ob := o.lockObject(id, ioExclusive)
 	defer o.release(ob, ioExclusive)
+	if _, err := o.load(e, ob); err != nil {
+		return "", err
+	}
 	o.pubMu.Lock()
 	defer o.pubMu.Unlock()
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
-	if !ob.stated || ob.gone || !ob.recorded && !ob.unreadable {
+	if !ob.stated || ob.gone || !ob.recorded && ob.size.Load() == 0 {
+		ob.unreadable = false
 		return "record removed", o.drop(e, tableObjects, objectKey(e, id))
 	}
 	tx := o.o.Device.Begin(e)
