@@ -207,11 +207,10 @@ func (r *run) nameFiles(ctx context.Context, p *round) {
 
 // filesIn returns the inodes that have lost records in a damaged range of a target.
 func (r *round) filesIn(name string, d *store.Damage) (files []fid.FID) {
-	overlaps := func(prefix []byte) bool { return d.Covers(prefix) || bytes.HasPrefix(d.From, prefix) }
 	if name != r.s.mdt.name {
 		for _, o := range r.osts {
 			for i := 0; o.side != nil && o.side.name == name && (d.Table == "objects" || d.Table == "sums") && i < len(o.refs); i++ {
-				if overlaps(fid.ObjectID{Group: r.s.mdt.index, ID: o.refs[i].id}.AppendKey(nil)) {
+				if overlaps(d, fid.ObjectID{Group: r.s.mdt.index, ID: o.refs[i].id}.AppendKey(nil)) {
 					files = append(files, fid.FromIno(o.refs[i].ino))
 				}
 			}
@@ -223,11 +222,41 @@ func (r *round) filesIn(name string, d *store.Damage) (files []fid.FID) {
 		"xattr": {mdt.ProblemXattr}, "data": {mdt.ProblemData},
 	}[d.Table]
 	for _, i := range r.issues {
-		if p := i.problem; p != nil && slices.Contains(kinds, p.Kind) && overlaps(p.FID.AppendKey(nil)) {
+		if p := i.problem; p != nil && slices.Contains(kinds, p.Kind) && overlaps(d, p.FID.AppendKey(nil)) {
 			files = append(files, p.FID)
 		}
 	}
 	return slices.Compact(files)
+}
+
+// overlaps reports whether a damaged range has keys with a prefix.
+func overlaps(d *store.Damage, prefix []byte) bool {
+	return d.Covers(prefix) || bytes.HasPrefix(d.From, prefix)
+}
+
+// noteLostNames names the directories that may have lost files without a trace, entry and inode both. Only the repair can tell: afterwards
+// the tables are consistent.
+func (r *run) noteLostNames() {
+	m := r.s.mdt
+	if m == nil || !m.db.lacks("inode") {
+		return
+	}
+	for _, i := range slices.Clone(r.order) {
+		p := i.problem
+		if p == nil || !slices.ContainsFunc(m.db.damage, func(d store.Damage) bool { return d.Table == "dirent" && overlaps(&d, p.FID.AppendKey(nil)) }) {
+			continue
+		}
+		detail := "its inode and some of its entries are lost, so files may be gone whose names are not known"
+		if p.Kind == mdt.ProblemEntries && i.finding.Done != "" { // Else the restored names have made the count right.
+			detail = "files are gone whose names are not known: " + i.finding.Detail
+		} else if p.Kind != mdt.ProblemNoFolder && p.Kind != mdt.ProblemRoot {
+			continue
+		}
+		if key := fmt.Sprintf("%s %v", KindLostNames, p.FID); r.found[key] == nil {
+			r.found[key] = &issue{key: key, finding: Finding{Kind: KindLostNames, Target: m.name, FID: p.FID.String(), Path: i.finding.Path, Detail: detail, Lost: true}}
+			r.order = append(r.order, r.found[key])
+		}
+	}
 }
 
 // pathDepth bounds the directories of a path: in a circle there is no end.

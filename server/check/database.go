@@ -271,6 +271,7 @@ func (r *run) salvageOne(ctx context.Context, db *database) error {
 // forgetDamage ends a repair: the tables are consistent without the lost records, so an absent key is no longer in doubt. A repair that is
 // interrupted before leaves the ranges damaged.
 func (r *run) forgetDamage(ctx context.Context) error {
+	r.noteLostNames()
 	if err := r.listLost(ctx); err != nil {
 		return err
 	}

@@ -33,6 +33,8 @@ const (
 	KindLastUsed = "last-used-id"
 	// KindLastObject: an OST's last id is below one that a file lists. It is set.
 	KindLastObject = "last-object-id"
+	// KindLostNames: a directory has lost files together with their names. Only the repair that finds it out reports it.
+	KindLostNames = "lost-names"
 	// KindSpliced: after a restore, a file's first bytes are older than its objects. It is left alone.
 	KindSpliced = "spliced-file"
 )

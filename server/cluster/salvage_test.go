@@ -166,6 +166,19 @@ func TestSalvage(t *testing.T) {
 	}
 }
 
+func TestRepairNamesDirectoriesThatLostFilesWithoutTrace(t *testing.T) {
+	s := newSalvageSite(t)
+	s.rot("mdt0", "inode", "<33>", flipBit)
+	s.rot("mdt0", "dirent", "f33", flipBit)
+	all, sum := s.check(true)
+	if last := all[len(all)-1]; sum.Left != 1 || sum.Lost != 1 || last.Kind != check.KindLostNames || last.Path != "/" {
+		t.Errorf("the repair says %+v: %+v", sum, all)
+	}
+	if all, _ := s.check(false); len(all) > 0 {
+		t.Errorf("after the repair: %+v", all)
+	}
+}
+
 func (s *site) wantRefusal() {
 	n, err := server.Start(s.t.Context(), server.Options{Log: slog.New(slog.DiscardHandler), Config: config.Config{
 		Insecure: config.InsecureLoopback, FSName: "strake", HostMGS: true, Listen: "127.0.0.1:0", MGSTimeout: 20 * time.Second,
