@@ -197,7 +197,6 @@ func (r *run) salvage(ctx context.Context) error {
 			return fmt.Errorf("data folder %s: its target was restored from a backup: start it once before it is mended", db.dir)
 		}
 	}
-	// The MDT comes first: it knows which OST a directory without a database is.
 	order := slices.Clone(s.databases)
 	slices.SortStableFunc(order, func(a, b *database) int { return salvageRank(a) - salvageRank(b) })
 	for _, db := range order {
@@ -223,11 +222,13 @@ func (r *run) salvage(ctx context.Context) error {
 	return nil
 }
 
+// salvageRank puts whole databases first, so that one of an older format is refused before another is rewritten in the newest. The MDT comes
+// before OSTs that do not open: it knows which OST a directory without a label is.
 func salvageRank(db *database) int {
 	switch {
-	case db.dev != nil:
+	case db.dev != nil && len(db.damage) == 0:
 		return 0
-	case !hasObjects(db.dir):
+	case db.dev != nil || !hasObjects(db.dir):
 		return 1
 	}
 	return 2
