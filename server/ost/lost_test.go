@@ -265,3 +265,31 @@ func TestZeroedPagesOfTheDatabase(t *testing.T) {
 		})
 	}
 }
+
+// TestSumsTakeLittleRoom: 0.3 % of the data at most, the database's free pages included. A MiB whose last block is written has a full record.
+func TestSumsTakeLittleRoom(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it makes a hundred commits")
+	}
+	const objects, mib = 8, 400
+	dir := t.TempDir()
+	onBolt(t, dir, func(n *node) {
+		must(n.connect(rpc.KindMDT, 1).precreate(objects))
+		c := n.connect(rpc.KindClient, 2)
+		for i := range uint64(objects * mib) {
+			if must(c.write(1+i%objects, (i/objects+1)<<20-1, []byte{1})); i%32 == 0 {
+				n.ok(c.sync(0))
+			}
+		}
+	})
+	used := 0
+	for page := range slices.Chunk(must(os.ReadFile(filepath.Join(dir, "meta.db"))), block) {
+		if slices.ContainsFunc(page, func(b byte) bool { return b != 0 }) {
+			used += block
+		}
+	}
+	share := 100 * float64(used) / (objects * mib << 20)
+	if t.Logf("%.3f %% of the data", share); share > 0.3 {
+		t.Error("too much")
+	}
+}
