@@ -18,6 +18,9 @@
 //
 // Invariant: a Tx is a plain ordered batch. Applied to another device in the same state it gives the same state.
 //
+// Invariant: on a device with checksums (Verifier), damage never looks like a missing key or an older value. A read that meets it
+// fails with a Damage, and the device goes on.
+//
 // A device that cannot commit stops: it publishes nothing more, Err tells why, and waiters get that error.
 //
 // Implementations: boltdev (bbolt and files of a local file system), memdev (memory, crashes on command), faultdev

@@ -5,10 +5,12 @@
 //   - layer: one txg in memory. overlay: the layers alive, newest on top: open, closed, syncing.
 //   - view: the overlay as a reader finds it, replaced whole when a txg opens, closes or is on disk.
 //   - version: what a layer knows of a key: a put, a delete, or a delta that stands on what lies below.
-//   - reader: a read transaction of the database with its cursors, reused until the next commit.
+//   - state: the database as one commit has left it: its pages, catalog (bbolt's root bucket), backlogs and lost ranges.
 //   - backup: a file that holds one state of all tables, written while operations go on; tail: what the commits made meanwhile
 //     write (backupformat.go draws the file).
 //   - compaction: the database is copied, as for a backup, into a new one without free pages, which then takes its place.
+//   - lost range: keys among which records have been removed as damaged. A key that is missing there gives ErrDamaged.
+//   - rebuild: all that can be read of a damaged database is copied into a new one, which then takes its place.
 //   - start count: how often the device was opened; the upper 20 bits of a transno.
 //
 // # On disk
@@ -16,14 +18,20 @@
 //	<dir>/            0700, locked with flock(2) while a process has it open
 //	  meta.db         0600, bbolt, pages of 4 KiB
 //	  meta.db.new     a format, restore or compaction that was cut short; removed at the next start
+//	  meta.db.rebuilt the same for a rebuild
+//	  meta.db.damaged the database before the last rebuild, if there was room; nothing reads it
+//	  meta.copy       a copy of the label, the start count and the last commit's root (metacopy.go)
 //	  O/<group>/d<id mod 32>/<id>     objects, 0600; group and id in decimal
 //
-// The database, formats 1 to 3 (version.go). Numbers are 8 bytes, big-endian:
+// The database, formats 1 to 4 (version.go). Numbers are 8 bytes, big-endian. Every value but the format ends with a checksum
+// (checksum.go), or in a database of an older format none does, until a compaction in the background has added them:
 //
 //	bucket "device"     "format"     format version
 //	                    "starts"     start count: written before the first transno of a start is given
 //	                    "committed"  last transno whose transaction, and every earlier one, is in the tables
 //	                    "restored"   Restored as JSON, from a restore until the target has taken note
+//	                    "rolled_back" the same, from a loss of commits
+//	bucket "lost"       "record"     the lost ranges as JSON, if there are any
 //	bucket "label"      "record"     store.Label as JSON: fields may be added, unknown ones are ignored
 //	bucket "t/<name>"   the table: keys and values as they were put, deltas applied
 //	bucket "j/<name>"   the journal of a scattered table (journal.go)
@@ -48,8 +56,8 @@
 // In a large table of hashed keys each change would rewrite a page of its own. So a commit writes only so many pages of a scattered table. It
 // sweeps: it goes on in key order where the commit before has stopped. The changes that it does not reach are the backlog, and are in the
 // table's journal, which the same transaction of bbolt appends to. The backlog grows until a page takes several changes at once; in a small
-// table, or at a low rate, there is none. A reader has the backlog that belongs to its read transaction, and lays it over the bucket. A start
-// reads it from the journal. A compaction settles it first, and none arises while it runs.
+// table, or at a low rate, there is none. A reader lays its state's backlog over the bucket. A start reads it from the journal. A
+// compaction or a rebuild writes it into the bucket.
 //
 // Invariant: the journal has every change of the table from some commit on, and the bucket has, of each key that the journal does not name,
 // the newest. So the journal, laid over the bucket, gives the table, however far sweeps have come.
@@ -64,28 +72,50 @@
 //
 // # Reading
 //
-// Readers take no lock but the short one around the pool of read transactions, and for a scan the one under which a layer's
+// Readers take no lock but the short one around the count of a state's users, and for a scan the one under which a layer's
 // new keys are sorted. A reader loads the newest published
-// transno, then the view, then takes a read transaction: what is committed in between is in both the layer and the
+// transno, then the view, then takes the current state: what is committed in between is in both the layer and the
 // database, never in neither. Puts may be found twice; deltas must not be applied twice: each snapshot holds the
 // transno it was committed with, and layers up to it do not count. A step newer than the transno loaded is passed over
 // while its transaction is being published, so a transaction appears whole.
 //
-// Read transactions are kept between reads, never across a commit: the committer drops the idle ones before it begins
-// to write, so that bbolt can reuse the pages of the commit before, and after it has written, before the layer leaves
-// the view. The map of the database is larger than the file will be and never replaced, so no writer waits for readers.
+// Readers use bbolt's map, but not its code (cursor.go). The commit that replaces a state opens a read transaction for it, which keeps
+// its pages until its last user has gone. The map is larger than the file will be and never replaced, so no writer waits for readers.
 //
 // Invariant: a reader that begins after a transaction was published sees it, in a layer or in the database.
 //
-// Invariant: a layer leaves the view only when every read transaction handed out from then on holds it.
+// Invariant: a layer leaves the view only when the current state holds it.
 //
 // Invariant: entries of a layer are never removed, and versions never change: readers need no lock.
 //
 // Invariant: a slice of a backup sees every commit that began before the backup had a tail; the tail has every one that began after.
 //
-// Lock order: objects.flushMu, Device.compactMu, Device.labelMu, Device.writeMu, Device.mu, readers.mu; objects.mu, fileCache.mu; space.mu, tail.mu and tableLayer.mu are last.
-// bbolt's own locks come after all of them. Only writeMu, which no operation takes, is held over a commit; labelMu is held over the commit of a
-// label, flushMu over a flush, objects.mu over the making of a folder, once in the life of each.
+// Lock order: objects.flushMu, Device.compactMu, Device.writeMu, Device.mu, readers.mu; findings.mu, pass.mu; objects.mu, fileCache.mu; space.mu, tail.mu and tableLayer.mu are last.
+// bbolt's own locks come after all of them. Only writeMu, which no operation takes, is held over a commit; flushMu is held over
+// a flush, objects.mu over the making of a folder, once in the life of each.
+//
+// # Damage
+//
+// A cursor proves what it returns: a record by its checksum, an absence by the checksums of both neighbours. Where it cannot, a walker
+// (walk.go) finds the damaged range. The read fails with that; the device goes on.
+//
+// Before a commit lets bbolt rewrite a page, a guard checks it (guard.go). A record that fails its checksum in a sound leaf is removed, and
+// its range is added to the lost ones in the same transaction. For anything worse the commit waits for a rebuild (rebuild.go), which also takes
+// in the leaves below a lost branch. Salvage is a rebuild of a stopped target that first looks for the best root.
+//
+// Invariant: bytes that have failed their checksum never get a new one, and bbolt never copies a page whose structure is damaged.
+//
+// Invariant: a record leaves the file as damaged only together with a lost range that covers its key.
+//
+// Invariant: a page that is listed as free is never read as a part of a table.
+//
+// bbolt has no checksum for its root page and its list of free pages; meta.copy has. Where that is not current, after a loss of power or an
+// upgrade, a start compares the list with the trees. A start rebuilds the database if one of them or a journal is damaged. It refuses a cut
+// file, and one whose root, label or device records it cannot get.
+//
+// meta.copy is never ahead of the disk, so a database that is behind it has lost commits: see RolledBack. A start, a Close and a change of the
+// label commit twice, and then either meta page can be lost without harm. A meta page that is damaged within seconds of a loss of power,
+// before meta.copy has reached the disk, may look torn; that is logged, and not taken for a loss.
 //
 // # Crash points
 //
@@ -108,6 +138,8 @@
 //	restore, after the rename          the backup's state, with the note that it was restored
 //	compaction, before the rename      the old database, and meta.db.new, which the next start removes
 //	compaction, after the rename       either database, with the same state: none is written before the name is on disk
+//	rebuild, before the rename         the damaged database, and meta.db.rebuilt, which the next start removes
+//	rebuild, after the rename          either database, as for a compaction
 //	upgrade                            the old format or the new one: it is one transaction
 //	object written                     kill: the bytes; power: any mix of old and new pages, and sizes
 //	object made or removed             kill: as done; power: done or not
@@ -120,7 +152,4 @@
 // Open flushes the database and drops the host's pages of it before it reads: after a failed flush they show what is not on
 // the disk, and no later flush would write them. Where the file system below is FUSE, syncfs reaches nobody; there each
 // object and folder is flushed by itself, after a start all that there are.
-//
-// A page that is damaged, or that the disk cannot read, makes bbolt panic or the processor fault; both become
-// ErrCorrupt here and stop the device. Nothing repairs a database in place.
 package boltdev

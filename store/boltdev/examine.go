@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"math/bits"
 	"os"
 	"path/filepath"
@@ -92,6 +93,18 @@ func (x *examined) notice(rebuild bool, format string, args ...any) {
 }
 
 func (x *examined) examine() error {
+	if err := x.examineRecords(); err != nil {
+		return err
+	}
+	x.judgeMetas()
+	if err := x.readTables(); err != nil || x.vouched {
+		return err
+	}
+	return x.survey(x.meta.pages > surveyPages)
+}
+
+// examineRecords is the part of examine that can refuse a database.
+func (x *examined) examineRecords() error {
 	switch {
 	case x.file == nil:
 		return fmt.Errorf("%w: %s is missing", ErrCorrupt, dbName)
@@ -122,14 +135,7 @@ func (x *examined) examine() error {
 	if bad := slices.Concat(device, label); len(bad) > 0 {
 		return fmt.Errorf("%w: %s", ErrCorrupt, bad[0].Cause)
 	}
-	if err := x.match(); err != nil {
-		return err
-	}
-	x.judgeMetas()
-	if err := x.readTables(); err != nil || x.vouched {
-		return err
-	}
-	return x.survey(x.meta.pages > surveyPages)
+	return x.match()
 }
 
 // useCommit reads the list of free pages and the catalog of a commit. It returns a flaw if buckets may be missing from the catalog.
@@ -138,6 +144,9 @@ func (x *examined) useCommit(m meta) error {
 	x.meta, x.pages, x.vouched = m, x.pager(), last != nil && last.meta == m
 	x.pages.count = min(x.pages.count, m.pages)
 	var err error
+	if x.catalog, _, err = readCatalog(x.pages, m.root); err == nil && x.vouched && x.contradicts(last.catalog) {
+		x.vouched = false
+	}
 	x.freePages, x.pages.free, err = x.pages.readFreelist(m)
 	if err == nil && x.vouched && checksum(x.freePages) != last.freeSum {
 		x.freePages, x.pages.free, err = nil, nil, flaw("fails its checksum")
@@ -153,6 +162,21 @@ func (x *examined) useCommit(m meta) error {
 		x.catalog, err = last.catalog, nil
 	}
 	return err
+}
+
+// contradicts reports whether the device's own records pass their checksums and are not those of a copy. The copy is then of another
+// database, which happens to have the same meta page.
+func (x *examined) contradicts(copy catalog) bool {
+	return slices.ContainsFunc([]string{bucketDevice, bucketLabel}, func(name string) bool {
+		t := x.bucket(name)
+		t.summed = true
+		own, err := readBucket(t)
+		t.header = copy.header(name)
+		other, otherErr := readBucket(t)
+		delete(own.values, keyFormat)
+		delete(other.values, keyFormat)
+		return err == nil && otherErr == nil && len(own.damage) == 0 && len(own.values) > 0 && !maps.EqualFunc(own.values, other.values, bytes.Equal)
+	})
 }
 
 // readRecords reads the buckets device and label, and returns what is damaged in them. It fails for a format that it does not know.

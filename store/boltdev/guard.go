@@ -42,14 +42,35 @@ func (g *guard) find(key []byte) (int, error) {
 	if exact {
 		return i, nil
 	}
-	if i == g.leaf.count() && !g.endChecked { // If a branch's key is damaged, key may belong in the next leaf.
-		c := g.cursor
-		c.path[c.depth].at = i
-		if _, _, g.endChecked = c.current(); !g.endChecked {
-			return -1, g.unsound()
-		}
+	if i == g.leaf.count() { // If a branch's key is damaged, key may belong in the next leaf.
+		return -1, g.checkEnd()
 	}
 	return -1, nil
+}
+
+// checkEnd checks that no damage follows the leaf's last record.
+func (g *guard) checkEnd() error {
+	if !g.endChecked {
+		c := g.cursor
+		c.path[c.depth].at = g.leaf.count()
+		if _, _, g.endChecked = c.current(); !g.endChecked {
+			return g.unsound()
+		}
+	}
+	return nil
+}
+
+// checkStart checks that no damage precedes the leaf's first record.
+func (g *guard) checkStart() error {
+	c := g.cursor
+	moved, ok := c.sidestep(c.depth, -1)
+	if f := c.path[c.depth]; moved {
+		_, _, ok = c.tree.record(f.page, f.at)
+	}
+	if !ok {
+		return g.unsound()
+	}
+	return nil
 }
 
 // enter goes to the leaf of key.
@@ -177,6 +198,27 @@ func (g *guard) get(key []byte) (value []byte, known bool, err error) {
 	return nil, g.lost().covering(key) == nil, nil
 }
 
+// checkShrinking checks what else matters when a record of the leaf gets another value, or with nil is removed.
+func (g *guard) checkShrinking(i int, value []byte) (err error) {
+	k, v, end := g.leaf.extent(i)
+	if value != nil {
+		g.leftBytes -= max(end-v-len(value), 0)
+	} else {
+		g.leftBytes, g.leftCount, g.removed = g.leftBytes-elementBytes-(end-k), g.leftCount-1, true
+	}
+	// A damaged range ends at the nearest good record. Without that record, the removed key would lie in it.
+	if value == nil && i == 0 {
+		err = g.checkStart()
+	}
+	if value == nil && i+1 == g.leaf.count() && err == nil {
+		err = g.checkEnd()
+	}
+	if g.removed && !g.aroundChecked && g.mergeable(g.leftBytes, g.leftCount) && err == nil {
+		err = g.checkAround()
+	}
+	return err
+}
+
 // set stores value, or removes the key if that is nil.
 func (g *guard) set(key, value []byte) error {
 	i, err := g.find(key)
@@ -184,16 +226,8 @@ func (g *guard) set(key, value []byte) error {
 		return err
 	}
 	if i >= 0 {
-		k, v, end := g.leaf.extent(i)
-		if value != nil {
-			g.leftBytes -= max(end-v-len(value), 0)
-		} else {
-			g.leftBytes, g.leftCount, g.removed = g.leftBytes-elementBytes-(end-k), g.leftCount-1, true
-		}
-		if g.removed && !g.aroundChecked && g.mergeable(g.leftBytes, g.leftCount) {
-			if err := g.checkAround(); err != nil {
-				return err
-			}
+		if err := g.checkShrinking(i, value); err != nil {
+			return err
 		}
 	}
 	if d := g.lost().covering(key); d != nil && isOneKey(d) {

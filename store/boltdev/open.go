@@ -289,7 +289,7 @@ func start(o Options, lock *os.File) (*Device, error) {
 	if o.ReadOnly {
 		d.found.list = x.found.merged()
 	}
-	x.pages.mapped, x.pages.file = mapOf(db), file
+	x.pages.mapped, x.pages.file = mapOf(db, x.size), file
 	d.db.Store(db)
 	d.last.Store(uint64(x.committed))
 	d.done.Store(uint64(x.committed))

@@ -261,9 +261,9 @@ func (d *Device) awaitRebuildRoom(need int64) error {
 	return nil
 }
 
-// mapOf returns a database's map.
-func mapOf(db *bolt.DB) []byte {
-	return unsafe.Slice((*byte)(unsafe.Add(nil, db.Info().Data)), db.MaxSize)
+// mapOf returns the map of a database whose file had a size when it was opened.
+func mapOf(db *bolt.DB, sizeBytes int64) []byte {
+	return unsafe.Slice((*byte)(unsafe.Add(nil, db.Info().Data)), max(int64(db.MaxSize), sizeBytes))
 }
 
 // installLocked makes a finished database the device's, or discards it. It has the current state's tables, and no journals. A failure
@@ -281,7 +281,7 @@ func (d *Device) installLocked(b *builder, r records) (<-chan struct{}, error) {
 		err = fmt.Errorf("%w: the copy has a damaged meta page", ErrCorrupt)
 	}
 	if err == nil {
-		err = s.loadCommit(pager{mapped: mapOf(b.db), file: b.file}, metas.valid[0].txid)
+		err = s.loadCommit(pager{mapped: mapOf(b.db, 0), file: b.file}, metas.valid[0].txid)
 	}
 	if err == nil { // From here on a crash leaves a meta.copy that names the transaction which the new database avoids.
 		err = errors.Join(d.Err(), d.copy.save(current, false), d.fault("compact-rename"))

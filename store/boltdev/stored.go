@@ -2,6 +2,7 @@ package boltdev
 
 import (
 	"bytes"
+	"runtime"
 	"runtime/debug"
 	"slices"
 
@@ -10,11 +11,11 @@ import (
 )
 
 // endFaults is deferred around reads of the map, with what debug.SetPanicOnFault(true) has returned. A page that the disk cannot read makes
-// the processor fault; that clears ok here. Any other panic is a bug, and goes on.
+// the processor fault; that clears ok here. So does an index out of range, in a page that changes while it is read.
 func endFaults(before bool, ok *bool) {
 	debug.SetPanicOnFault(before)
 	if r := recover(); r != nil {
-		if _, fault := r.(interface{ Addr() uintptr }); !fault {
+		if _, fault := r.(runtime.Error); !fault {
 			panic(r)
 		}
 		*ok = false

@@ -29,9 +29,10 @@ func check(o Options) error {
 	if err != nil || fresh {
 		return err
 	}
-	x, err := examine(o)
-	if err == nil {
-		x.close()
+	x, err := openFiles(o)
+	if err != nil {
+		return err
 	}
-	return err
+	defer x.close()
+	return x.examineRecords()
 }

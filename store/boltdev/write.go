@@ -114,30 +114,38 @@ func (d *Device) tryUpdateLocked(fn func(*writer) error) error {
 }
 
 // transact runs and commits the transaction of bbolt. That panics or faults, if at all, before it writes.
-func (d *Device) transact(w *writer, fn func(*writer) error) (err error) {
-	db, inBolt := d.db.Load(), false
+func (d *Device) transact(w *writer, fn func(*writer) error) error {
+	if err := unsoundOnPanic(func() error { return w.before.checkRoot(w.before.pages) }); err != nil {
+		return fmt.Errorf("%w: %w", errUnsound, err)
+	}
+	db := d.db.Load()
+	d.broken = true // unless Update returns
+	return unsoundOnPanic(func() error {
+		err := db.Update(func(tx *bolt.Tx) (err error) {
+			// Only now, or the pages that the last commit has freed could not be used by this one.
+			if w.before.pin, err = db.Begin(false); err != nil {
+				return err
+			}
+			w.tx = tx
+			if err := unsoundOnPanic(func() error { return fn(w) }); err != nil {
+				return err
+			}
+			return unsoundOnPanic(w.finish)
+		})
+		d.broken = false
+		return err
+	})
+}
+
+// unsoundOnPanic turns a panic or a fault of fn into errUnsound.
+func unsoundOnPanic(fn func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("%w: %v", errUnsound, r)
-			d.broken = d.broken || inBolt
 		}
 	}()
-	if err := w.before.checkRoot(w.before.pages); err != nil {
-		return fmt.Errorf("%w: %w", errUnsound, err)
-	}
-	inBolt = true
-	return db.Update(func(tx *bolt.Tx) (err error) {
-		// Only now, or the pages that the last commit has freed could not be used by this one.
-		if w.before.pin, err = db.Begin(false); err != nil {
-			return err
-		}
-		w.tx = tx
-		if err := fn(w); err != nil {
-			return err
-		}
-		return w.finish()
-	})
+	return fn()
 }
 
 // loadCommit completes a state from the commit that has just been written.
