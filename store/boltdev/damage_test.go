@@ -347,7 +347,7 @@ func (s *site) serve(im *image) {
 		found := s.verify(d)
 		for _, key := range s.read(d) {
 			if found.of(siteSpecs()[key.Table].Name).covering(key.From) == nil {
-				s.Fatalf("Verify has not found key %.8s of table %d: %v", key.From, key.Table, found)
+				s.Fatalf("Verify has not found key %.8s of table %d: %.60q", key.From, key.Table, found)
 			}
 		}
 		noticed = len(found) > 0

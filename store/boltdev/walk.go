@@ -145,11 +145,24 @@ func (w *walker) fits(p page, at slot) bool {
 	return true
 }
 
+// firstChild returns the child of a branch that the walk begins with. A key counts only if its child confirms it.
+func (w *walker) firstChild(p page) int {
+	i := 0
+	for i+1 < p.count() && len(w.from) > 0 && bytes.Compare(p.key(i+1), w.from) <= 0 {
+		i++
+	}
+	for ; i > 0; i-- {
+		if child, err := w.tree.pages.load(p.child(i)); err == nil && child.beginsWith(p.key(i)) {
+			break
+		}
+	}
+	return i
+}
+
 func (w *walker) branch(p page, at slot) {
 	i := 0
 	if w.depth == 0 && w.gap == nil { // still on the way down
-		for i+1 < p.count() && len(p.key(i+1)) > 0 && bytes.Compare(p.key(i+1), w.from) <= 0 {
-			i++
+		if i = w.firstChild(p); i > 0 {
 			w.floor = p.key(i)
 		}
 	}
