@@ -17,8 +17,8 @@ func TestCheckByTheMountOfOneProcess(t *testing.T) {
 	}
 }
 
-// An OST is put back from an older copy. Files that have lost a stripe cannot be read until check has named and mended them, on stopped or on running
-// targets; then du and quota agree again.
+// An OST is put back from an older copy. Files that have lost a stripe are named as lost by a repair, on stopped or on running targets. They
+// cannot be read until they are rewritten; then du and quota agree again.
 func TestRepairAfterAnOSTWentBack(t *testing.T) {
 	for _, how := range []string{"stopped", "running"} {
 		t.Run(how, func(t *testing.T) {
@@ -47,9 +47,13 @@ func TestRepairAfterAnOSTWentBack(t *testing.T) {
 				}
 				out, err = output("", bin, "check", "--mount", c.mnt, "--repair")
 			}
-			if cmdStatus(err) != 2 || !strings.Contains(out, "/new: stripe 0 is not there [repaired") {
+			if cmdStatus(err) != 1 || !strings.Contains(out, "/new: stripe 0 is not there [repaired") || strings.Count(out, "[lost]") != 1 {
 				t.Fatalf("%v\n%s", err, out)
 			}
+			if _, err := os.ReadFile(c.mnt + "/new"); err == nil {
+				t.Error("after the repair a file reads as if it had lost nothing")
+			}
+			must(t, os.WriteFile(c.mnt+"/new", make([]byte, 128<<10), 0o644))
 			c.sameUsage(t)
 		})
 	}
