@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
+	"golang.org/x/sys/unix"
 )
 
 // order sets a parameter of the MDS that begins some work, and returns what it says when that is complete.
@@ -67,15 +67,15 @@ func TestDatabaseAfterAMassDelete(t *testing.T) {
 	s := newSystem(t)
 	m, began := s.mount(false), time.Now()
 	size := func(when string) (pages, disk int64) {
-		var st syscall.Stat_t
 		err := s.stats.Walk("osd-strake.*.database_bytes", func(e stats.Entry) error {
 			pages, _ = e.Value()
-			return syscall.Stat(s.mds.Config.Targets[0].Dir+"/meta.db", &st)
+			disk = writtenBytes(t, s.mds.Config.Targets[0].Dir+"/meta.db")
+			return nil
 		})
-		if t.Logf("%v, %s: %d bytes of pages, %d on disk", time.Since(began).Round(time.Second), when, pages, st.Blocks*512); err != nil {
+		if t.Logf("%v, %s: %d bytes of pages, %d on disk", time.Since(began).Round(time.Second), when, pages, disk); err != nil {
 			t.Fatal(err)
 		}
-		return pages, st.Blocks * 512
+		return pages, disk
 	}
 	churning := func(during func()) {
 		ctx, stop := context.WithCancel(bg)
@@ -115,5 +115,21 @@ func TestDatabaseAfterAMassDelete(t *testing.T) {
 	churning(compact)
 	if pages, disk := size("compacted"); pages > emptied/2 || disk > before/2 {
 		t.Error("free pages were not given back")
+	}
+}
+
+// writtenBytes is the space of a file without what is only allocated, as the reserve behind a database is.
+func writtenBytes(t *testing.T, path string) (n int64) {
+	f, err := os.Open(path)
+	must(t, err)
+	defer f.Close()
+	for hole := int64(0); ; {
+		data, err := f.Seek(hole, unix.SEEK_DATA)
+		if err != nil {
+			return n
+		}
+		hole, err = f.Seek(data, unix.SEEK_HOLE)
+		must(t, err)
+		n += hole - data
 	}
 }
