@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"iter"
+	"slices"
 	"strings"
 )
 
@@ -89,6 +90,10 @@ func (r *catalogReader) page(id uint64, first []byte, depth int) {
 		return
 	}
 	r.seen.add(id, p.span())
+	if p.leaf() && p.count() > 0 {
+		_, _, size := p.extent(p.count() - 1)
+		r.catalog = slices.Grow(r.catalog, size)
+	}
 	for i := range p.count() {
 		if p.leaf() {
 			r.bucket(p, i)

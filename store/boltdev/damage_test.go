@@ -217,6 +217,7 @@ type image struct {
 	db, copy []byte
 	// model is what the last commit holds, and before what the one before does.
 	model, before model
+	committed     store.Transno
 	// holds has the keys that are lost with a page. A journal's page has a nil key, and costs any of its table's.
 	holds map[int][]store.Range
 	// headers is the offsets of bytes that give the trees their shape.
@@ -230,7 +231,7 @@ func (s *site) capture(before model) *image {
 	x, err := examine(Options{Dir: s.dir, Specs: siteSpecs(), ReadOnly: true}.withDefaults())
 	s.must(err)
 	defer x.close()
-	im := &image{db: make([]byte, x.meta.pages*pageBytes), model: s.model.clone(), before: before, holds: map[int][]store.Range{}}
+	im := &image{db: make([]byte, x.meta.pages*pageBytes), model: s.model.clone(), before: before, committed: x.committed, holds: map[int][]store.Range{}}
 	_, err = x.file.ReadAt(im.db, 0)
 	s.must(err)
 	im.copy, err = os.ReadFile(s.path(copyName))
@@ -330,8 +331,8 @@ func (s *site) harm(im *image) (db []byte, what string) {
 
 // follow makes the model that of the commit before if the device has fallen back to that.
 func (s *site) follow(d *Device, im *image) bool {
-	_, back := d.RolledBack()
-	if back {
+	note, back := d.RolledBack()
+	if back && note.Transno != 0 && note.Transno < im.committed { // Else only the device's own records are lost.
 		s.model = im.before.clone()
 	}
 	return back
