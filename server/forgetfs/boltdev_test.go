@@ -30,10 +30,19 @@ import (
 const storeEnv = "FORGETFS_STORE_CHILD"
 
 func openStore(dir string, interval time.Duration) (*boltdev.Device, error) {
-	return boltdev.Open(boltdev.Options{
+	d, err := boltdev.Open(boltdev.Options{
 		Dir: dir, Specs: storetest.Specs(), CommitInterval: interval, TxgMaxOps: 200, Reserve: 1 << 20,
 		Label: store.Label{FSName: "strake", Kind: store.KindOST}, LockTimeout: 10 * time.Second,
 	})
+	if err != nil {
+		return nil, err
+	}
+	// No cut, tear or failed flush may look like damage.
+	_, rebuilt := os.Stat(filepath.Join(dir, "meta.db.damaged"))
+	if _, back := d.RolledBack(); back || len(d.Damaged()) > 0 || !errors.Is(rebuilt, os.ErrNotExist) {
+		return nil, errors.Join(fmt.Errorf("a false alarm: rolled back %v, damage %v", back, d.Damaged()), d.Close())
+	}
+	return d, nil
 }
 
 // objectOf is the object that worker w writes: records of 8 bytes, the i-th holds i+1.

@@ -360,7 +360,11 @@ func (s *site) serve(im *image) {
 	s.must(err)
 	defer d.Close()
 	s.follow(d, im)
-	for _, every := range []int{60, 4} {
+	changes := []int{60, 4}
+	if testing.Short() {
+		changes = changes[s.random.IntN(2):][:1]
+	}
+	for _, every := range changes {
 		replaced := s.change(d, every)
 		s.read(d)
 		s.commit(d)
@@ -478,7 +482,7 @@ func TestPointersToPlausiblePages(t *testing.T) {
 			if p, err := all.load(id); err != nil || id == right.id() || !p.beginsWith(right.key(0)) {
 				continue
 			}
-			if tried++; testing.Short() && tried%24 != 1 {
+			if tried++; testing.Short() && tried%100 != 1 {
 				continue
 			}
 			for _, copy := range [][]byte{im.copy, im.copy[:lastCommitOffset]} {

@@ -206,10 +206,7 @@ func keepOriginal(o Options, sizeBytes int64) string {
 	return path
 }
 
-// rebuildRetry is how often a rebuild that has found no room looks for it.
-const rebuildRetry = time.Second
-
-// rebuildLocked replaces the database by a rebuilt one while readers go on. It waits for room. After an error the device must stop.
+// rebuildLocked replaces the database by a rebuilt one while readers go on. A failure before the rename leaves the device as it was.
 // Precondition: writeMu is held.
 func (d *Device) rebuildLocked(cause error) error {
 	if err := d.Err(); err != nil {
@@ -217,48 +214,49 @@ func (d *Device) rebuildLocked(cause error) error {
 	}
 	d.o.Log.Error("rebuilding the damaged database: commits wait until that is done", "dir", d.o.Dir, "cause", cause)
 	d.tail.Load().fail(&store.Damage{Cause: cause.Error()})
-	s, need := d.readers.current.Load(), int64(0)
+	s := d.readers.current.Load()
+	r, err := rebuild(d.o.Dir, s, true, int(d.maxBytes), s.meta.txid)
+	original := ""
+	if err == nil {
+		original = keepOriginal(d.o, d.dbBytes.Load())
+		_, err = d.installLocked(r.builder, r.records)
+	}
+	if err != nil {
+		return fmt.Errorf("rebuilding the database: %w", err)
+	}
+	d.removed(r.found, true)
+	d.o.Log.Warn("the database is rebuilt", "dir", d.o.Dir, "lost_ranges", len(r.records.lost), "original", original)
+	return nil
+}
+
+// mustRebuildLocked is rebuildLocked that waits for room. Precondition: writeMu is held.
+func (d *Device) mustRebuildLocked(cause error) error {
 	for {
-		if err := d.awaitRebuildRoom(need); err != nil {
-			return fmt.Errorf("rebuilding the database: %w", err)
-		}
 		avail := availBytes(d.o.Dir)
-		r, err := rebuild(d.o.Dir, s, true, int(d.maxBytes), s.meta.txid)
-		if isFull(err) {
-			need = max(avail+avail/4+buildBytes, d.dbBytes.Load()-d.freeBytes.Load())
-			continue
+		err := d.rebuildLocked(cause)
+		if !isFull(err) || d.writeFailed {
+			return err
 		}
-		original := ""
-		if err == nil {
-			original = keepOriginal(d.o, d.dbBytes.Load())
-			_, err = d.installLocked(r.builder, r.records)
+		if !d.awaitRebuildRoom(max(avail+buildBytes, d.dbBytes.Load()-d.freeBytes.Load())) {
+			return err
 		}
-		if err != nil {
-			return fmt.Errorf("rebuilding the database: %w", err)
-		}
-		d.removed(r.found, true)
-		d.o.Log.Warn("the database is rebuilt", "dir", d.o.Dir, "lost_ranges", len(r.records.lost), "original", original)
-		return nil
 	}
 }
 
-// awaitRebuildRoom waits until the disk has need bytes free, or the device closes.
-func (d *Device) awaitRebuildRoom(need int64) error {
-	if need == 0 {
-		return nil
-	}
+// awaitRebuildRoom waits until the disk has need bytes free, and returns false if the device closes first.
+func (d *Device) awaitRebuildRoom(need int64) bool {
 	d.o.Log.Error("no room to rebuild the database: commits wait until there is", "dir", d.o.Dir, "need_bytes", need)
 	d.space.held.stalled.Add(1)
 	defer d.space.held.stalled.Add(-1)
-	for ; availBytes(d.o.Dir) < need; time.Sleep(rebuildRetry) {
+	for ; availBytes(d.o.Dir) < need; time.Sleep(roomEvery) {
 		d.mu.Lock()
 		over := d.closing || !d.started || d.err.Load() != nil
 		d.mu.Unlock()
 		if over {
-			return unix.ENOSPC
+			return false
 		}
 	}
-	return nil
+	return true
 }
 
 // mapOf returns the map of a database whose file had a size when it was opened.

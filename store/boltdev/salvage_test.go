@@ -8,9 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/store"
+	"golang.org/x/sys/unix"
 )
 
 // small fills a site with few records, and returns it as a kill leaves it, and a Close.
@@ -244,6 +246,33 @@ func TestDamageWhileServing(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A commit that needs a rebuild waits while the disk has no room for one.
+func TestRebuildWaitsForRoom(t *testing.T) {
+	s := newSite(t, 1)
+	if err := unix.Mount("tmpfs", s.dir, "tmpfs", 0, "size=32m"); err != nil {
+		t.Skipf("no tmpfs: %v", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(s.dir, unix.MNT_DETACH) })
+	d := s.open(false)
+	s.change(d, 1)
+	s.commit(d)
+	s.must(zeroPage(d.file, d.readers.current.Load().tables[deepTable].rootID()))
+	d.writeMu.Lock()
+	d.holdLocked(8 << 20) // for the commit itself
+	d.writeMu.Unlock()
+	if err := os.WriteFile(s.path("filler"), make([]byte, 32<<20), 0o600); !isFull(err) {
+		t.Fatal(err)
+	}
+	s.change(d, 20)
+	for d.Hasten(d.Last()); !d.Stalled(); time.Sleep(time.Millisecond) {
+		s.must(d.Err())
+	}
+	s.read(d)
+	s.must(os.Remove(s.path("filler")))
+	s.commit(d)
+	s.read(d)
 }
 
 func zeroPage(f *os.File, id uint64) error {

@@ -62,17 +62,19 @@ func (d *Device) Verify(ctx context.Context, cursor []byte) (next []byte, readBy
 	}
 }
 
-// rescue rebuilds the database, unless that has happened since s.
+// rescue rebuilds the database, unless that has happened since s. No commit needs it yet, so without room it does nothing.
 func (d *Device) rescue(s *state, cause string) error {
 	d.writeMu.Lock()
 	defer d.writeMu.Unlock()
 	if d.Err() != nil || d.writeFailed || d.readers.current.Load().pages.file != s.pages.file {
 		return d.Err()
 	}
+	if availBytes(d.o.Dir) < d.o.Reserve+d.dbBytes.Load() {
+		d.o.Log.Error("no room to rebuild the damaged database: make room on that disk", "dir", d.o.Dir, "cause", cause)
+		return nil
+	}
 	if err := d.rebuildLocked(errors.New(cause)); err != nil {
-		d.writeFailed = true
-		d.stop(err)
-		return d.Err()
+		return err
 	}
 	d.measure()
 	return nil

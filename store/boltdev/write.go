@@ -83,7 +83,7 @@ func (d *Device) updateLocked(fn func(*writer) error) error {
 	}
 	err := d.tryUpdateLocked(fn)
 	for n := 0; n < maxRebuilds && errors.Is(err, errUnsound); n++ {
-		if err = d.rebuildLocked(err); err == nil {
+		if err = d.mustRebuildLocked(err); err == nil {
 			err = d.tryUpdateLocked(fn)
 		}
 	}
