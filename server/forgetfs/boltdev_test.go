@@ -422,39 +422,32 @@ func TestErrorOfTheDiskAtFlush(t *testing.T) {
 	must(t, dev.Close())
 }
 
-// TestDiskFullDuringCommit: the disk has no room although the device thought so. It stops, and has the commits of before
-// when there is room again.
+// TestDiskFullDuringCommit: the disk has no room although the device thought so. The commit waits, and is kept when there is room again.
 func TestDiskFullDuringCommit(t *testing.T) {
 	d := newDisk(t)
 	dir := filepath.Join(d.Dir, "store")
 	dev, err := openStore(dir, time.Hour)
 	must(t, err)
-	last := ""
-	for i := range 20 {
-		last = fmt.Sprint("mark ", i)
-		must(t, mark(dev, last))
-	}
+	must(t, mark(dev, "first"))
+	must(t, dev.Throttle(t.Context(), false))
 	must(t, d.Room(8192))
-	for i := 0; err == nil; i++ {
-		err = mark(dev, fmt.Sprint("full ", i))
-		if err == nil {
-			last = fmt.Sprint("full ", i)
+	tx := dev.Begin(env.New())
+	tx.Put(storetest.Plain, []byte("large"), make([]byte, 2<<20))
+	n, err := dev.Publish(tx)
+	must(t, err)
+	for dev.Hasten(n); !dev.Stalled(); time.Sleep(time.Millisecond) {
+		if dev.Err() != nil || dev.Committed() >= n {
+			t.Fatalf("the commit has not waited: %v", dev.Err())
 		}
 	}
-	if errors.Is(err, store.ErrNoSpace) {
-		t.Fatalf("the device saw it coming: %v", err)
-	}
-	if !errors.Is(err, store.ErrStopped) || !errors.Is(err, unix.ENOSPC) {
-		t.Fatalf("commit: %v", err)
-	}
-	stopped(t, dev)
-	_ = dev.Close() // tells the same again
 	must(t, d.Heal())
+	must(t, dev.WaitCommitted(t.Context(), n))
 	must(t, d.Tear(1, 512))
+	_ = dev.Close() // its disk is gone
 	dev, err = openStore(dir, time.Hour)
 	must(t, err)
-	if got := marked(t, dev); got != last {
-		t.Errorf("%q is there, %q was committed", got, last)
+	if got := marked(t, dev); got != "first" || dev.Committed() != n {
+		t.Errorf("%q is there, up to %#x; %#x was committed", got, dev.Committed(), n)
 	}
 	must(t, dev.Close())
 }
