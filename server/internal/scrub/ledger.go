@@ -21,6 +21,7 @@ import (
 // Spec is the table that holds a target's ledger and the state of its scrubber:
 //
 //	"e" FID (16) object (12) kind    an Entry as JSON
+//	"f"                              when the ledger was last full, in RFC 3339
 //	"s"                              a state as JSON
 func Spec() store.Spec { return store.Spec{Name: "scrub"} }
 
@@ -82,6 +83,9 @@ func DecodeEntry(key, value []byte) (entry Entry, ok bool) {
 // MaxEntries bounds a ledger. Further damage is counted but not listed, until entries leave.
 const MaxEntries = 100_000
 
+// fullKey is the key of Ledger.wasFull.
+const fullKey = "f"
+
 // MaxNews bounds the finds of one report, each of which becomes an event.
 const MaxNews = 32
 
@@ -96,16 +100,19 @@ type Ledger struct {
 	sorted   []Entry       // the entries, oldest first; nil until somebody asks; guarded by mu
 	news     []Entry       // that no report has taken yet, MaxNews at most; guarded by mu
 	unlisted int64         // reports that found the ledger full; guarded by mu
+	wasFull  time.Time     // when an entry last left a full ledger; guarded by mu
 }
 
 // OpenLedger reads the ledger from a table of Spec. It passes over damaged entries, which the next pass finds again.
 // log should name the target.
 func OpenLedger(kv store.KV, table store.Table, log *slog.Logger) (*Ledger, error) {
 	l := &Ledger{kv: kv, table: table, log: log, entries: make(map[Key]Entry)}
-	keys := store.Range{Table: table, From: []byte("e"), To: []byte("f")}
+	keys := store.Range{Table: table, From: []byte("e"), To: []byte(stateKey)}
 	err := store.ScanReadable(kv, env.New(), keys, func(key, value []byte) bool {
 		if entry, ok := DecodeEntry(key, value); ok {
 			l.entries[entry.Key] = entry
+		} else if string(key) == fullKey && l.wasFull.UnmarshalText(value) != nil {
+			l.wasFull = time.Now()
 		}
 		return true
 	}, func(*store.Damage) bool { return true })
@@ -181,6 +188,10 @@ func (l *Ledger) storeLocked(key Key, entry *Entry) {
 	tx := l.kv.Begin(env.New())
 	if entry == nil {
 		tx.Delete(l.table, key.stored())
+		if len(l.entries) == MaxEntries-1 {
+			l.wasFull = time.Now()
+			tx.Put(l.table, []byte(fullKey), l.wasFull.AppendFormat(nil, time.RFC3339Nano))
+		}
 	} else {
 		value, _ := json.Marshal(entry) // An Entry has nothing that JSON refuses.
 		tx.Put(l.table, key.stored(), value)
@@ -204,6 +215,13 @@ func (l *Ledger) oldest(n int) []Entry {
 		})
 	}
 	return l.sorted[:min(n, len(l.sorted))]
+}
+
+// fullSince reports whether the ledger has been full at any time after t. It may then lack damage that was reported since.
+func (l *Ledger) fullSince(t time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.entries) >= MaxEntries || l.wasFull.After(t)
 }
 
 // Count returns the number of entries, and of the reports that found the ledger full.

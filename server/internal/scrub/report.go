@@ -28,8 +28,10 @@ func (s *Scrubber) Serve(c *rpc.Call) error {
 
 func (s *Scrubber) page(after []byte) *wirepb.DamagedReply {
 	ledger := s.o.Target.Ledger()
-	_, unlisted := ledger.Count()
-	reply := &wirepb.DamagedReply{Unlisted: unlisted > 0 || len(s.o.Database.Damaged()) > 0}
+	s.mu.Lock()
+	lastPass := s.state.Last.Started
+	s.mu.Unlock()
+	reply := &wirepb.DamagedReply{Unlisted: ledger.fullSince(lastPass) || len(s.o.Database.Damaged()) > 0}
 	var keys [][]byte
 	for _, entry := range ledger.oldest(MaxEntries) {
 		if entry.File.IsZero() {
