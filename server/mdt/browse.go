@@ -1,6 +1,8 @@
 package mdt
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -29,6 +31,19 @@ type BrowsedEntry struct {
 // Browse looks a path up from the file system's root and returns what it finds, with up to count entries behind the place after: for who shows
 // files in this process. It is not bound by permissions, takes no lock, and may wait for the disk. Errors: kind NotExist, NotDir.
 func (h *Handler) Browse(path string, after uint64, count int) (*Browsed, error) {
+	for searches := 0; ; searches++ {
+		b, err := h.browse(path, after, count)
+		damage, ok := errors.AsType[*mdd.Unsearched](err)
+		if !ok || searches == searchesMax {
+			return b, err
+		}
+		if err := h.searchEntries(h.life, damage.Damage); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (h *Handler) browse(path string, after uint64, count int) (*Browsed, error) {
 	t := h.ns.NewTxn()
 	b := &Browsed{FID: rootFID}
 	for name := range strings.SplitSeq(path, "/") {
@@ -43,6 +58,9 @@ func (h *Handler) Browse(path string, after uint64, count int) (*Browsed, error)
 			return nil, fmt.Errorf("mdt: %q in %v: %w", name, b.FID, err)
 		}
 		b.FID = d.Child
+	}
+	if err := t.Get(b.FID, new(record.Inode)); mdd.IsDamaged(err) { // DecodeInode takes a placeholder for an empty file.
+		return nil, err
 	}
 	key := b.FID.AppendKey(nil)
 	v, err := h.dev.Get(t.Env, h.tables.Inode, key)
@@ -80,7 +98,7 @@ func browseEntries(t *mdd.Txn, b *Browsed, after uint64, count int) error {
 			b.Below, after = append(b.Below, e), d.Cookie
 		}
 		if err != nil || len(entries) < mdd.BatchSize {
-			return err
+			return cmp.Or(err, t.Complete(b.FID))
 		}
 	}
 }

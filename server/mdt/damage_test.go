@@ -328,3 +328,34 @@ func TestRepairRestoresNames(t *testing.T) {
 		}
 	}
 }
+
+func TestRepairKeepsFilesThatCanBeRead(t *testing.T) {
+	d := newDecayed(t)
+	d.edit("small", func(n *record.Inode) { n.Xattrs = []byte{0xff} })
+	d.edit("dir", func(n *record.Inode) { n.DefaultLayout = []byte{0xff} })
+	for range 2 { // Before the repair, and after it.
+		d.cl.wantData(d.fids["small"], bytes.Repeat([]byte{1}, 9000))
+		if a := got(d.cl.getattr(d.fids["dir"]))(t).Attr; a.Mode != dir|0o755 {
+			t.Errorf("the directory has mode %o", a.Mode)
+		}
+		d.mend()
+	}
+}
+
+func TestBrowseMeetsDamageAsClientsDo(t *testing.T) {
+	d := newDecayed(t)
+	d.loseKey(d.tb.Dirent, d.entryKey("dir", "sub"))
+	if b, err := d.c.h.Browse("dir/sub", 0, 10); err != nil || len(b.Below) != 1 {
+		t.Errorf("through an entry that can be rebuilt: %+v, %v", b, err)
+	}
+	inodeLosses()["repaired"](d)
+	if _, err := d.c.h.Browse("dir/file", 0, 10); !mdd.IsDamaged(err) {
+		t.Errorf("a lost file: %v", err)
+	}
+	d.loseKey(d.tb.Dirent, d.entryKey("dir", "fifo"))
+	d.loseKey(d.tb.Inode, d.key("fifo"))
+	d.scrub()
+	if _, err := d.c.h.Browse("dir", 0, 10); !mdd.IsDamaged(err) {
+		t.Errorf("a directory that has lost an entry: %v", err)
+	}
+}

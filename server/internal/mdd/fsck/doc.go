@@ -11,7 +11,7 @@
 //
 // Invariant: a repair is one transaction, and on a running target it changes nothing that is right.
 //
-// Invariant: a repair never makes what is lost readable: it does not become zeros, or a missing name or attribute.
+// Invariant: a repair never turns lost bytes into zeros, and keeps the name of a lost inode. Its result names the attributes that it drops.
 //
 // Invariant: a record of a later version is never changed.
 //

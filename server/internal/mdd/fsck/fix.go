@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
@@ -27,9 +28,13 @@ func (r *Repairer) fixRecord(p *Problem) (string, error) {
 	if record.IsNewer(v) && (p.Table == r.t.NS.Tables.Inode || p.Table == r.t.NS.Tables.Dirent) {
 		return "", fmt.Errorf("%w: %w", ErrNotRepaired, errNewer)
 	}
-	if p.Table == r.t.NS.Tables.Inode && !p.FID.IsZero() && record.Salvage(p.FID, v, &r.child) {
-		r.t.Put(&r.child)
-		return "kept what can be read", nil
+	if p.Table == r.t.NS.Tables.Inode && !p.FID.IsZero() {
+		if lost, usable := record.Salvage(p.FID, v, &r.child); usable {
+			if r.t.Put(&r.child); len(lost) > 0 {
+				return "kept without its " + strings.Join(lost, " and "), nil
+			}
+			return "kept what can be read", nil
+		}
 	}
 	r.t.Tx.Delete(p.Table, []byte(p.RecordKey))
 	return "record removed", nil

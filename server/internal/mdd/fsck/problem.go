@@ -9,7 +9,7 @@ import (
 
 // Kinds of problems of an MDT's records, each with what Repairer.Fix does. People and scripts read the texts, which never change.
 const (
-	// ProblemRecord: a record does not decode. It goes, unless it is an inode with only its parent links damaged. One of a later
+	// ProblemRecord: a record does not decode. It goes, unless it is an inode whose data, layout and ACLs are whole. One of a later
 	// version is left alone.
 	ProblemRecord = "bad-record"
 	// ProblemDangling: an entry leads to an inode that is not there. A directory is made anew, anything else gets a placeholder.

@@ -358,18 +358,26 @@ func ParseInodeKey(k []byte) (fid.FID, error) {
 	return f, nil
 }
 
-// Salvage reads an inode record that fails Verify, and reports whether it is usable: only if the damage is in the parent links, which the
-// next check rebuilds. Without any other section a file would have zeros for bytes, or more permissions than it had.
-func Salvage(f fid.FID, v []byte, n *Inode) bool {
+// Salvage reads an inode record that fails Verify, and reports whether it is usable: only if its data, layout and ACLs are whole. Without
+// those a file would have zeros for bytes, or more permissions than it had. Other sections that do not decode are dropped, and lost names them,
+// except for the parent links, which the next check rebuilds.
+func Salvage(f fid.FID, v []byte, n *Inode) (lost []string, usable bool) {
 	if n.Decode(f, bytes.Clone(v)) != nil {
-		return false
+		return nil, false
+	}
+	var l layout.Layout
+	if l.Decode(n.DefaultLayout) != nil {
+		n.DefaultLayout, lost = nil, append(lost, "default layout")
+	}
+	if _, err := n.Xattrs.tally(); err != nil {
+		n.Xattrs, lost = nil, append(lost, "extended attributes")
 	}
 	unread := n.Links
 	for _, next, err := unread.next(); err == nil; _, next, err = unread.next() {
 		unread = next
 	}
 	n.Links = n.Links[:len(n.Links)-len(unread)]
-	return n.Verify(new(layout.Layout)) == nil
+	return lost, n.Verify(&l) == nil
 }
 
 // OrphanVersion is the one byte of an orphan's record, whose key is the FID. Every inode without a name has one, and no other inode.
