@@ -436,5 +436,8 @@ func (o *op) finish(err error) {
 		o.h.ldlm.Discard(o.e, &lockd.LocalLock{Res: ldlm.InodeRes(f), Mode: ldlm.EX, Bits: ldlm.DOM, Cause: o.locks.cause, Own: true})
 	}
 	o.txn.Died = o.txn.Died[:0]
+	if err == nil {
+		o.h.suspects.afterRewrite(o.e, o.txn.Rewritten)
+	}
 	o.grants.finish(o.c, err)
 }

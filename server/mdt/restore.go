@@ -88,7 +88,7 @@ func listSuspects(ctx context.Context, dev store.Device, t Tables, made time.Tim
 		e.Reset()
 		key := n.FID.AppendKey(nil)
 		v, _ := dev.Get(e, t.Suspects, key) // One that cannot be read is replaced.
-		if earlier, err := record.DecodeSuspect(v); err != nil || earlier.DataVersion != s.DataVersion {
+		if _, err := record.DecodeSuspect(v); err != nil {
 			tx.Put(t.Suspects, key, s.Encode())
 		}
 	})

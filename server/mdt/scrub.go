@@ -103,6 +103,9 @@ func (s scrubTarget) verifyInodes(from []byte) (next []byte, readBytes int64, er
 	for _, f := range inodes {
 		t.Env.Reset()
 		loss, failed := t.Examine(f)
+		if failed == nil {
+			failed = s.h.suspects.relist(t.Env, f)
+		}
 		if loss.Err != nil {
 			s.h.ns.Losses.Note(loss)
 		} else if failed != nil && !mdd.IsGone(failed) {

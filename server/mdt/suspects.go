@@ -28,11 +28,14 @@ type objectStates interface {
 }
 
 // suspects asks the OSTs which of the files that a restore has left in doubt are spliced: see record.Suspect. The record of a
-// spliced file stays until the file's first bytes change or an administrator accepts it; that of any other file is removed.
+// spliced file stays until the file is removed, rewritten (mdd.Txn.Rewritten) or accepted by an administrator; that of any other file is
+// removed. A write to a part of the first bytes leaves the file spliced, and so does a migration.
 type suspects struct {
 	h *Handler
 	// osts is nil if the pool cannot tell.
 	osts objectStates
+	// present says that the table had records at the start. No suspect is added later.
+	present bool
 	// undecided says that some suspects may still need an answer of their OSTs.
 	undecided atomic.Bool
 	done      sync.WaitGroup
@@ -57,6 +60,7 @@ func (s *suspects) start() error {
 	if s.osts, _ = s.h.o.Objects.(objectStates); err != nil || !found || s.osts == nil {
 		return err
 	}
+	s.present = true
 	s.undecided.Store(true)
 	s.done.Go(s.run)
 	return s.publish([]byte(record.MarksKey), nil) // A crash during a backup leaves it.
@@ -122,12 +126,12 @@ func (s *suspects) survey() (bool, error) {
 
 // decide asks a suspect's OSTs, and records the verdict if they allow one. OSTs that do not answer are entered in away, and not asked again.
 func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, away *sync.Map) (decided bool, err error) {
-	current, err := s.current(f, r)
+	exists, err := s.exists(f)
 	if err != nil {
 		return false, err
 	}
-	spliced, answered := current && r.Spliced, true
-	for i := 0; current && !spliced && i < len(r.Objects); i++ {
+	spliced, answered := exists && r.Spliced, true
+	for i := 0; exists && !spliced && i < len(r.Objects); i++ {
 		o := r.Objects[i]
 		if _, gone := away.Load(o.OST); gone {
 			answered = false
@@ -150,19 +154,19 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 	return true, s.settle(f, spliced)
 }
 
-// current reports whether a file still has the first bytes that made it a suspect.
-func (s *suspects) current(f fid.FID, r *record.Suspect) (bool, error) {
+// exists reports whether a file has a name and a readable inode.
+func (s *suspects) exists(f fid.FID) (bool, error) {
 	var n record.Inode
 	err := s.h.ns.NewTxn().Get(f, &n)
 	if mdd.IsGone(err) || mdd.IsDamaged(err) {
 		return false, nil
 	}
-	return err == nil && n.Nlink > 0 && n.Data().Version == r.DataVersion, err
+	return err == nil && n.Nlink > 0, err
 }
 
 // get reads the record of a suspect; nil without a readable one.
-func (s *suspects) get(f fid.FID) (*record.Suspect, error) {
-	v, err := s.h.dev.Get(env.New(), s.h.tables.Suspects, f.AppendKey(nil))
+func (s *suspects) get(e *env.Env, f fid.FID) (*record.Suspect, error) {
+	v, err := s.h.dev.Get(e, s.h.tables.Suspects, f.AppendKey(nil))
 	var r record.Suspect
 	if err == nil {
 		r, err = record.DecodeSuspect(v)
@@ -177,7 +181,7 @@ func (s *suspects) get(f fid.FID) (*record.Suspect, error) {
 func (s *suspects) settle(f fid.FID, spliced bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r, err := s.get(f)
+	r, err := s.get(env.New(), f)
 	key := scrub.Key{Kind: scrub.KindSpliced, File: f}
 	switch {
 	case err != nil || r == nil:
@@ -212,7 +216,7 @@ func (s *suspects) beforeWrite(o *op, f fid.FID) error {
 	if !s.undecided.Load() || o.again.on {
 		return nil
 	}
-	r, err := s.get(f)
+	r, err := s.get(o.e, f)
 	if err != nil || r == nil || r.Spliced {
 		return err
 	}
@@ -221,15 +225,34 @@ func (s *suspects) beforeWrite(o *op, f fid.FID) error {
 	return err
 }
 
+// afterRewrite clears the suspects among files that a published transaction has rewritten. After an error or a crash they stay listed.
+func (s *suspects) afterRewrite(e *env.Env, files []fid.FID) {
+	for i := 0; s.present && i < len(files); i++ {
+		if r, _ := s.get(e, files[i]); r != nil {
+			_ = s.settle(files[i], false) // A device that has stopped says so itself.
+		}
+	}
+}
+
+// relist enters a file into the ledger if it is spliced. The ledger may have been full at the verdict.
+func (s *suspects) relist(e *env.Env, f fid.FID) error {
+	if !s.present {
+		return nil
+	}
+	if r, err := s.get(e, f); err != nil || r == nil || !r.Spliced {
+		return err
+	}
+	return s.settle(f, true)
+}
+
 // recheck reports whether a file is still spliced, and removes its record if it is not.
 func (s *suspects) recheck(f fid.FID) (bool, error) {
-	r, err := s.get(f)
+	r, err := s.get(env.New(), f)
 	if err != nil || r == nil {
 		return false, err
 	}
-	current, err := s.current(f, r)
-	if err != nil || current {
-		return current, err
+	if exists, err := s.exists(f); err != nil || exists {
+		return exists, err
 	}
 	return false, s.settle(f, false)
 }
@@ -238,10 +261,10 @@ func (s *suspects) recheck(f fid.FID) (bool, error) {
 // files whose OSTs have yet to tell. It may wait for the disk.
 func (h *Handler) Spliced(ctx context.Context, fn func(fid.FID)) (undecided int, err error) {
 	err = h.suspects.each(ctx, func(f fid.FID, r *record.Suspect) error {
-		current, err := h.suspects.current(f, r)
-		if current && r.Spliced {
+		exists, err := h.suspects.exists(f)
+		if exists && r.Spliced {
 			fn(f)
-		} else if current {
+		} else if exists {
 			undecided++
 		}
 		return err

@@ -139,7 +139,24 @@ func (t *Txn) WriteData(n *record.Inode, extents []Extent, mtime int64) error {
 	}
 	d.Version, d.Mtime = t.NextVersion(d.Version), max(d.Mtime, mtime)
 	n.SetData(t.Env, &d.Data)
+	if rewrites(extents, end) {
+		t.Rewritten = append(t.Rewritten, n.FID)
+	}
 	return nil
+}
+
+// rewrites reports whether extents truncate a file below end, or cover [0, end) in ascending order.
+func rewrites(extents []Extent, end uint64) bool {
+	covered := uint64(0)
+	for _, x := range extents {
+		if x.Cut && x.Offset < end {
+			return true
+		}
+		if x.Offset <= covered {
+			covered = max(covered, x.Offset+x.Zeros+uint64(len(x.Bytes)))
+		}
+	}
+	return covered == end
 }
 
 // apply makes one change, in a component that ends at end.

@@ -86,6 +86,8 @@ type Txn struct {
 	// Died are the inodes that the transaction ends, Removed the entries that it takes away.
 	Died    []fid.FID
 	Removed []EntryID
+	// Rewritten are the files whose component on the MDT it overwrites as a whole, or that it truncates inside that component.
+	Rewritten []fid.FID
 
 	charges []charge
 	// lastOwner caches the accounts looked up last, in lastBook.
@@ -109,14 +111,14 @@ func (ns *Namespace) NewTxn() *Txn {
 
 // Bind readies t, which may be the zero value, to read ns with the memory of e.
 func (t *Txn) Bind(ns *Namespace, e *env.Env) {
-	t.NS, t.Env, t.Tx, t.Died = ns, e, nil, t.Died[:0]
+	t.NS, t.Env, t.Tx, t.Died, t.Rewritten = ns, e, nil, t.Died[:0], t.Rewritten[:0]
 }
 
 // Begin starts an empty transaction, and aborts one that was not published.
 func (t *Txn) Begin(by Origin) {
 	t.Abort()
 	t.Origin, t.Tx = by, t.NS.KV.Begin(t.Env)
-	t.Died, t.Removed = t.Died[:0], t.Removed[:0]
+	t.Died, t.Removed, t.Rewritten = t.Died[:0], t.Removed[:0], t.Rewritten[:0]
 }
 
 // Publish publishes the transaction, and calls Published. For an empty one it does nothing and returns 0.

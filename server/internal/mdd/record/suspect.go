@@ -21,7 +21,7 @@ import (
 //	34     for each object: OST index (4), group (4), id (8), mark (8)
 type Suspect struct {
 	Spliced bool
-	// DataVersion is that of the bytes on the MDT. The record says nothing of a file that has another one.
+	// DataVersion is that of the bytes on the MDT in that state. A file that has another one may still be spliced.
 	DataVersion uint64
 	// Mtime is the file's. An object without a mark counts as changed if it has another one, which is later than DoubtfulAfter.
 	Mtime, DoubtfulAfter attr.Time
