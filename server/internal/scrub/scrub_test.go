@@ -134,6 +134,22 @@ func TestPassSurvivesRestartAndStop(t *testing.T) {
 	})
 }
 
+func TestStopDuringAStepKeepsTheStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk(t)
+		s, stop := d.start(t)
+		time.Sleep(stepTime / 2)
+		s.Stop()
+		stop()
+		s, _ = d.start(t)
+		s.Start(false)
+		time.Sleep(time.Minute)
+		if read := d.steps(); len(read) != steps {
+			t.Errorf("steps %v", read)
+		}
+	})
+}
+
 func TestSchedule(t *testing.T) {
 	const week = defaultInterval
 	now := time.Now()

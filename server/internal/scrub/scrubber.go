@@ -182,7 +182,7 @@ func (s *Scrubber) step(ctx context.Context, meter *loadMeter) time.Duration {
 		s.saveLocked()
 		damaged, _ := s.o.Target.Ledger().Count()
 		s.o.Log.Info("scrub is complete", "target", s.o.Name, "bytes", s.state.Last.ReadBytes, "damaged_files", damaged)
-	} else if now.Sub(s.saved) >= saveEvery {
+	} else if now.Sub(s.saved) >= saveEvery || !s.state.running() { // A Stop during the step has saved the cursor before it.
 		s.saveLocked()
 	}
 	return pace{s.maxMiB.Load() << 20, s.busyPercent.Load()}.pause(readBytes, now.Sub(began), busy)
