@@ -66,6 +66,7 @@ type Device struct {
 
 	commitMu sync.Mutex // held over one commit and its callbacks
 	syncMu   sync.Mutex // held over one sync
+	stopMu   sync.Mutex // held over a stop, so that a second Crash or Close returns only when the disk is free
 	mu       sync.RWMutex
 	tables   []*table              // guarded by mu
 	log      []entry               // published and not on disk, in transno order; guarded by mu
@@ -157,6 +158,8 @@ func (d *Device) Err() error {
 
 // stop ends the device with a cause; nil is a close. The disk is free after it: no sync is under way or follows.
 func (d *Device) stop(cause error) {
+	d.stopMu.Lock()
+	defer d.stopMu.Unlock()
 	d.mu.Lock()
 	if d.err != nil {
 		d.mu.Unlock()
