@@ -17,7 +17,7 @@ func (m *mount) put(name string, b []byte) fid.FID {
 	m.t.Helper()
 	h := m.create(name, syscall.O_RDWR)
 	m.write(h, b, 0)
-	must(m.t, h.Flush())
+	must(m.t, h.FlushFor(m.t.Context(), 0))
 	h.Release()
 	return h.FID()
 }
