@@ -78,11 +78,12 @@ func (db *database) close() error {
 	return d.Close()
 }
 
-// isDamage reports whether a data directory does not open because of what is in it.
+// isDamage reports whether a data directory does not open because something in it is damaged or missing.
 func isDamage(err error) bool {
-	return !errors.Is(err, boltdev.ErrInUse) && !errors.Is(err, boltdev.ErrFormat) && !errors.Is(err, fs.ErrPermission)
+	return errors.Is(err, boltdev.ErrCorrupt) || errors.Is(err, boltdev.ErrForeign) || errors.Is(err, fs.ErrNotExist)
 }
 
+// isBeyondSalvage reports whether a salvage has failed because of the database, and not of the host.
 func isBeyondSalvage(err error) bool {
 	return errors.Is(err, boltdev.ErrCorrupt) || errors.Is(err, boltdev.ErrForeign)
 }

@@ -120,39 +120,19 @@ func (r *run) inspectFiles(db *database) {
 }
 
 // replaceDatabase gives an OST's directory an empty database, if the MDT's registry tells which OST it is. The records are then rebuilt from
-// the objects. cause is why the old one is of no use; it stays as meta.db.damaged.
+// the objects. cause is why the old one is of no use.
 func (s *Set) replaceDatabase(ctx context.Context, db *database, cause error) error {
 	label, err := s.onlyMissingOST(ctx)
 	if err != nil {
 		return fmt.Errorf("%w; %w", cause, err)
 	}
-	work, err := os.MkdirTemp(db.dir, ".rebuild-")
-	if err != nil {
+	if err := boltdev.ReplaceDatabase(db.dir, ost.Specs(), label); errors.Is(err, boltdev.ErrMismatch) {
+		return cause
+	} else if err != nil {
 		return err
-	}
-	defer os.RemoveAll(work)
-	d, err := boltdev.Open(boltdev.Options{Dir: work, Specs: ost.Specs(), Label: label})
-	if err != nil {
-		return err
-	}
-	if err := d.Close(); err != nil {
-		return err
-	}
-	path := filepath.Join(db.dir, metaName)
-	if err := os.Rename(path, path+".damaged"); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	for _, name := range []string{copyName, metaName} {
-		if err := os.Rename(filepath.Join(work, name), filepath.Join(db.dir, name)); err != nil {
-			return err
-		}
 	}
 	db.findings[0].finding.Done = "made anew from the objects, which have no checksums until a scrub has read them"
-	dir, err := os.Open(db.dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return nil
 }
 
 // onlyMissingOST returns the label of the one registered OST whose database is not open.

@@ -19,7 +19,7 @@ const (
 	KindObjectOwner = "object-owner"
 	// KindObjectIDs: an object is charged to other ids than its file's. They are set.
 	KindObjectIDs = "object-ids"
-	// KindObjectSize: an object's file is longer than its record says, after a clean stop. The file is cut.
+	// KindObjectSize: an object's file is longer than its record says, after a clean stop. The file is cut if the MDT's size confirms the record.
 	KindObjectSize = "object-size"
 	// KindSize: the size on the MDT counts as the whole truth and is not what the objects say. It no longer counts.
 	KindSize = "size-on-mdt"

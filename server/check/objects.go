@@ -227,7 +227,7 @@ func (r *round) again(f *mdt.File) {
 				whole = false
 				continue
 			}
-			if ref.flags&refThere == 0 {
+			if ref.flags&refThere == 0 || ref.flags&refSizeWrong != 0 {
 				whole = false
 			} else if ref.size > 0 {
 				size = max(size, c.FileSize(layout.StripeIndex(k), ref.size))
@@ -303,7 +303,11 @@ func (r *round) stripe(f *mdt.File, o *ostRound, x *ref, st layout.Stripe, size 
 	case x.flags&refIDs != 0 && !has(o.setattr, st.Object.ID) && !r.waits():
 		report(KindObjectIDs, fmt.Sprintf("it is not charged to uid %d, gid %d, project %d", f.UID, f.GID, f.Project), fileOrder(KindObjectIDs, f.FID), set)
 	case x.flags&refSizeWrong != 0:
+		beyondEOF := f.SizeValid && size <= x.size && !r.waits()
 		report(KindObjectSize, fmt.Sprintf("its file is longer than its %d bytes", x.size), nil, func(p *repairer) (string, error) {
+			if !beyondEOF {
+				return "", fmt.Errorf("%w: the extra bytes may be the file's: see object-size in docs/check.md", mdt.ErrNotRepaired)
+			}
 			return p.ost(o.side).Cut(st.Object)
 		})
 	}

@@ -64,5 +64,10 @@ func (o *objects) step(dir *os.File, name string, make bool) (*os.File, error) {
 	if err != nil {
 		return nil, &os.PathError{Op: "open", Path: path, Err: err}
 	}
+	if make {
+		if err := o.giveToOwner(fd); err != nil {
+			return nil, errors.Join(o.wrap("folder "+path, err), unix.Close(fd))
+		}
+	}
 	return os.NewFile(uintptr(fd), path), nil
 }

@@ -50,8 +50,10 @@ type objects struct {
 	// noSyncfs says that syncfs does not reach what serves the file system below: FUSE, whose servers the kernel does not
 	// tell of it. Each file is flushed by itself there. Set by init.
 	noSyncfs bool
-	mu       sync.Mutex
-	fds      map[folder]*os.File // open folders; guarded by mu
+	// owner is that of the objects' directory if that is another user and this process is root, as in a repair; else nil.
+	owner *unix.Stat_t
+	mu    sync.Mutex
+	fds   map[folder]*os.File // open folders; guarded by mu
 	// dirty is the objects with changes that no flush has taken, dirtyDirs the folders; flushing is the folders of a
 	// flush that is under way. guarded by mu
 	dirty     map[fid.ObjectID]bool
@@ -83,7 +85,22 @@ func (o *objects) init(d *Device) error {
 		return fmt.Errorf("statfs %s: %w", path, err)
 	}
 	o.noSyncfs = st.Type == unix.FUSE_SUPER_MAGIC
+	if owner := new(unix.Stat_t); os.Geteuid() == 0 && unix.Fstat(int(o.root.Fd()), owner) == nil && owner.Uid != 0 {
+		o.owner = owner
+	}
 	return nil
+}
+
+// giveToOwner gives a new object or directory to the user as whom the target runs. A hard link to another file is left alone.
+func (o *objects) giveToOwner(fd int) error {
+	if o.owner == nil {
+		return nil
+	}
+	var st unix.Stat_t
+	if err := unix.Fstat(fd, &st); err != nil || st.Uid != 0 || st.Mode&unix.S_IFMT != unix.S_IFDIR && (st.Nlink != 1 || st.Size != 0) {
+		return err
+	}
+	return unix.Fchown(fd, int(o.owner.Uid), int(o.owner.Gid))
 }
 
 // close closes what is open. No call is under way or follows but the closing of handles.
@@ -149,10 +166,13 @@ func (o *objects) Create(ids []fid.ObjectID) error {
 			return err
 		}
 		fd, err := o.openIn(dir, fileName(id), unix.O_CREAT|unix.O_RDWR)
+		if err == nil {
+			err = o.giveToOwner(fd)
+			_ = unix.Close(fd) // nothing was written
+		}
 		if err != nil {
 			return o.wrap("create "+id.String(), err)
 		}
-		_ = unix.Close(fd) // nothing was written
 		o.mu.Lock()
 		o.dirty[id], o.dirtyDirs[k] = true, true
 		o.mu.Unlock()

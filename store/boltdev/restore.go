@@ -144,10 +144,18 @@ func restoreInto(f *watched, h *header, dir string) error {
 	if err := errors.Join(err, b.discard()); err != nil {
 		return err
 	}
-	if err := os.Mkdir(filepath.Join(dir, objectsName), 0o700); err != nil { // Who only reads the folder cannot make it.
-		return err
+	return makeObjectsDir(dir)
+}
+
+// makeObjectsDir creates the directory of the objects if it is missing, which a read-only Open cannot do, and flushes dir.
+func makeObjectsDir(dir string) error {
+	err := os.Mkdir(filepath.Join(dir, objectsName), 0o700)
+	if err == nil {
+		err = giveToOwner(dir, objectsName)
+	} else if errors.Is(err, os.ErrExist) {
+		err = nil
 	}
-	return errors.Join(giveToOwner(dir, objectsName), syncPath(dir))
+	return errors.Join(err, syncPath(dir))
 }
 
 // giveToOwner gives a file that root has made to the owner of the folder, as whom the target will run.

@@ -54,6 +54,31 @@ func Salvage(dir string, specs []store.Spec) (result Salvaged, err error) {
 	return result, err
 }
 
+// ReplaceDatabase is Salvage for a stopped target that has lost both copies of its label. It writes a database with the given label, which
+// counts as rolled back and in which all records are lost. It fails with ErrMismatch if meta.copy still has a label.
+func ReplaceDatabase(dir string, specs []store.Spec, label Label) error {
+	x := &examined{state: &state{records: records{label: label}, pages: &pager{}}, o: Options{Dir: dir, Specs: specs}.withDefaults(), partial: true}
+	lock, err := lockDir(dir, x.o.LockTimeout)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if x.copy, err = readCopy(dir); err != nil {
+		return err
+	}
+	if id := x.copy.identity; id != nil {
+		return fmt.Errorf("%w: it belongs to an %s", ErrMismatch, id.Label.Kind)
+	}
+	if info, err := os.Lstat(filepath.Join(dir, dbName)); err == nil {
+		x.size = info.Size()
+	}
+	x.rollBack("%s is replaced", dbName)
+	if err = x.salvageTables(); err == nil {
+		_, err = x.replace()
+	}
+	return err
+}
+
 // salvaging locks a directory, finds the best commit and its records, and calls fn.
 func salvaging(o Options, fn func(*examined) error) (err error) {
 	o = o.withDefaults()
@@ -246,7 +271,7 @@ func (x *examined) replace() (Salvaged, error) {
 	if err := errors.Join(err, r.discard()); err != nil {
 		return Salvaged{}, err
 	}
-	if err := syncPath(x.o.Dir); err != nil {
+	if err := makeObjectsDir(x.o.Dir); err != nil {
 		return Salvaged{}, err
 	}
 	c := metaCopy{o: x.o}
