@@ -51,7 +51,7 @@ func (l damages) merged(more ...store.Damage) damages {
 		}
 		return cmp.Or(cmp.Compare(a.Table, b.Table), bytes.Compare(a.From, b.From))
 	})
-	if all = all.joined(false); len(all) > maxDamages {
+	for all = all.joined(false); len(all) > maxDamages; {
 		all = all.joined(true)
 	}
 	return all

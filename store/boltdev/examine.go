@@ -206,6 +206,7 @@ func (x *examined) readRecords() (deviceDamage, labelDamage damages, err error) 
 	if id := x.copy.identity; id != nil && len(label.damage) == 0 && id.Label.UUID != x.label.UUID {
 		x.copy = copied{} // It is another device's.
 	}
+	// The format has no checksum. An unknown one that differs from meta.copy's in one bit is damage.
 	if err := checkFormat(x.format); err != nil && len(device.values[keyFormat]) == 8 {
 		if id := x.copy.identity; id == nil || checkFormat(id.Format) != nil || bits.OnesCount64(id.Format^x.format) != 1 {
 			return nil, nil, err
@@ -247,11 +248,18 @@ func (x *examined) judgeMetas() {
 		x.notice(bad.unreadable, "a meta page of %s is damaged; the other one has the same records", dbName)
 	case x.copy.exists && bad.mayBeTorn && (bad.txid == txid+1 || bad.txid == txid-1):
 		x.o.Log.Warn("a meta page is not valid, as a loss of power during a commit can leave it: the other one is used", "dir", x.o.Dir)
-	case bad.txid == txid-1 || x.vouched && bad.txid != txid+1:
+	case bad.txid == txid-1 || x.vouched && bad.txid != txid+1 && !x.mayHaveSuccessor():
 		x.notice(bad.unreadable, "the older meta page of %s is damaged; nothing is lost", dbName)
 	default:
 		x.rollBack("a meta page of %s is damaged, and may have been the newer one", dbName)
 	}
+}
+
+// mayHaveSuccessor reports whether a later commit has written its root into the pages that this one does not use. meta.copy cannot tell:
+// after a loss of power it may be one commit behind.
+func (x *examined) mayHaveSuccessor() bool {
+	_, committed, err := x.newestRoot(func(id uint64) bool { return id >= x.meta.pages || x.pages.free == nil || x.pages.free.has(id) })
+	return err != nil || committed > x.committed
 }
 
 // rollBack notes that commits may be lost.

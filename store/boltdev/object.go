@@ -100,7 +100,7 @@ func (o *objects) giveToOwner(fd int) error {
 	if err := unix.Fstat(fd, &st); err != nil || st.Uid != 0 || st.Mode&unix.S_IFMT != unix.S_IFDIR && (st.Nlink != 1 || st.Size != 0) {
 		return err
 	}
-	return unix.Fchown(fd, int(o.owner.Uid), int(o.owner.Gid))
+	return unlessConfined(unix.Fchown(fd, int(o.owner.Uid), int(o.owner.Gid)))
 }
 
 // close closes what is open. No call is under way or follows but the closing of handles.

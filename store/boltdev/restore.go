@@ -139,6 +139,9 @@ func restoreInto(f *watched, h *header, dir string) error {
 		return err
 	}
 	if err = loadBackup(b, recordReader{in: bufio.NewReaderSize(f, 1<<20)}, h); err == nil {
+		err = copyOwner(dir, b.path)
+	}
+	if err == nil {
 		err = b.rename()
 	}
 	if err := errors.Join(err, b.discard()); err != nil {
@@ -158,13 +161,31 @@ func makeObjectsDir(dir string) error {
 	return errors.Join(err, syncPath(dir))
 }
 
-// giveToOwner gives a file that root has made to the owner of the folder, as whom the target will run.
+// giveToOwner gives a file that root has made to the owner of the target's other files, as whom the target runs.
 func giveToOwner(dir, name string) error {
+	for _, other := range []string{dbName, objectsName, copyName} {
+		if err := copyOwner(filepath.Join(dir, other), filepath.Join(dir, name)); !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyOwner gives a file that root has made the owner of another.
+func copyOwner(from, to string) error {
 	var st unix.Stat_t
-	if err := unix.Stat(dir, &st); err != nil || os.Geteuid() != 0 || st.Uid == 0 {
+	if err := unix.Stat(from, &st); err != nil || os.Geteuid() != 0 || st.Uid == 0 {
 		return err
 	}
-	return os.Lchown(filepath.Join(dir, name), int(st.Uid), int(st.Gid))
+	return unlessConfined(os.Lchown(to, int(st.Uid), int(st.Gid)))
+}
+
+// unlessConfined drops the error of a chown that root may not make: it lacks CAP_CHOWN, or its user namespace lacks the owner.
+func unlessConfined(err error) error {
+	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL) {
+		return nil
+	}
+	return err
 }
 
 // loadBackup puts a backup's records into an empty database, and finishes it.

@@ -143,14 +143,16 @@ func (x *examined) findCommit() (doubt string, err error) {
 	return "", nil
 }
 
-// searchCommit reads all pages, and takes the root page with the highest transno, unless meta.copy knows a commit that is as new.
-func (x *examined) searchCommit() error {
+// newestRoot searches the pages that are candidates for the root with the highest transno. The catalog is nil if there is none.
+func (x *examined) newestRoot(candidate func(id uint64) bool) (best catalog, committed store.Transno, err error) {
 	pages := x.pager()
-	var best catalog
 	var bestRank []uint64
 	for id := uint64(2); id < pages.count; id++ {
+		if !candidate(id) {
+			continue
+		}
 		if p, err := pages.load(id); err != nil && !isFlaw(err) {
-			return err
+			return nil, 0, err
 		} else if err != nil || !p.beginsWith([]byte(bucketDevice)) {
 			continue
 		}
@@ -163,14 +165,23 @@ func (x *examined) searchCommit() error {
 			continue
 		}
 		if rank := []uint64{uint64(trial.committed), trial.starts, uint64(len(c.tables()))}; slices.Compare(rank, bestRank) > 0 {
-			best, bestRank = c, rank
+			best, committed, bestRank = c, trial.committed, rank
 		}
 	}
-	if last := x.copy.last; last != nil && (best == nil || uint64(last.committed) >= bestRank[0]) {
+	return best, committed, nil
+}
+
+// searchCommit reads all pages, and takes the root page with the highest transno, unless meta.copy knows a commit that is as new.
+func (x *examined) searchCommit() error {
+	best, committed, err := x.newestRoot(func(uint64) bool { return true })
+	if err != nil {
+		return err
+	}
+	if last := x.copy.last; last != nil && last.committed >= committed {
 		return x.useCommit(last.meta)
 	}
 	// The page may be one leaf of a larger catalog.
-	x.meta, x.pages, x.catalog, x.partial, x.vouched = meta{}, pages, best, true, false
+	x.meta, x.pages, x.catalog, x.partial, x.vouched = meta{}, x.pager(), best, true, false
 	return nil
 }
 

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/store"
 	"golang.org/x/sys/unix"
 )
@@ -90,6 +93,71 @@ func TestMetaPages(t *testing.T) {
 				s.must(d.Close())
 			}
 		})
+	}
+}
+
+// After a loss of power meta.copy may describe the commit before the last. That does not make the damaged meta page the older one.
+func TestOutdatedCopyDoesNotHideARollback(t *testing.T) {
+	s := newSite(t, 1)
+	d := s.open(false)
+	outdated := s.capture(s.model).copy
+	s.change(d, 20)
+	s.commit(d)
+	im, newer := s.capture(s.model), d.readers.current.Load().meta.txid%2
+	s.must(d.Close())
+	im.copy = outdated
+	clear(im.db[newer*pageBytes:][:pageBytes])
+	s.lay(im, im.db)
+	d, log := s.logged()
+	if _, back := d.RolledBack(); !back {
+		t.Errorf("a commit is lost unnoticed:\n%s", log)
+	}
+}
+
+// The database has the cluster's keys, which the owner of the directory need not be allowed to read.
+func TestRootKeepsTheDatabaseThatItServes(t *testing.T) {
+	s := newSite(t, 1)
+	if os.Geteuid() != 0 || os.Chown(s.dir, 1234, 1234) != nil {
+		t.Skip("needs root")
+	}
+	_, err := s.open(false).Compact(t.Context(), nil)
+	s.must(err)
+	for _, name := range []string{dbName, copyName} {
+		var st unix.Stat_t
+		if s.must(unix.Stat(s.path(name), &st)); st.Uid != 0 {
+			t.Errorf("%s belongs to user %d", name, st.Uid)
+		}
+	}
+}
+
+// The systemd unit of a process that mounts runs as root without CAP_CHOWN.
+func TestRootThatCannotChangeOwners(t *testing.T) {
+	s := newSite(t, 1)
+	s.must(s.open(false).Close())
+	for _, name := range []string{".", dbName, objectsName} {
+		if os.Geteuid() != 0 || os.Chown(s.path(name), 1234, 1234) != nil {
+			t.Skip("needs root")
+		}
+	}
+	runtime.LockOSThread() // The thread ends with the test.
+	header, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, [2]unix.CapUserData{}
+	s.must(unix.Capget(&header, &sets[0]))
+	sets[0].Effective &^= 1 << unix.CAP_CHOWN
+	s.must(unix.Capset(&header, &sets[0]))
+	d := s.open(false)
+	_, err := d.Compact(t.Context(), nil)
+	s.must(errors.Join(err, d.Objects().Create([]fid.ObjectID{{ID: 1}})))
+}
+
+func TestListOfDamageIsBounded(t *testing.T) {
+	found := make(damages, 2*maxDamages+2)
+	for i := range found {
+		key := number(uint64(i))
+		found[i] = store.Damage{Table: "t", From: key, To: after(key)}
+	}
+	all := found.merged()
+	if len(all) > maxDamages || slices.ContainsFunc(found, func(d store.Damage) bool { return all.covering(d.From) == nil }) {
+		t.Errorf("%d ranges, or a key is left out", len(all))
 	}
 }
 

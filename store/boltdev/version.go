@@ -14,7 +14,8 @@ import (
 )
 
 // The formats of a data folder that this program opens; it writes the newest. One number stands for everything in the folder,
-// the records of all tables included. docs/upgrade.md says when it is raised.
+// the records of all tables included. docs/upgrade.md says when it is raised. An upgrade from format 4 must raise the number in meta.copy
+// first, or older programs take the new one for a flipped bit.
 const (
 	formatOldest  = 1
 	formatVersion = 4
