@@ -127,9 +127,9 @@ func (s *scattered) image() string {
 }
 
 func TestBacklogSurvivesACrashAfterEachCommit(t *testing.T) {
-	rounds := 24
+	rounds, restartEvery := 24, 8
 	if testing.Short() {
-		rounds = 16
+		rounds, restartEvery = 6, 3
 	}
 	s := newScattered(t)
 	s.fallBehind()
@@ -142,7 +142,7 @@ func TestBacklogSurvivesACrashAfterEachCommit(t *testing.T) {
 			s.scans(before, func(from []byte, fn func(k, v []byte) bool) error { return v.Scan(0, from, fn) })
 			return nil
 		}))
-		goOn := round%8 == 7
+		goOn := (round+1)%restartEvery == 0
 		d := s.open(s.image(), !goOn)
 		if s.holds(d); goOn {
 			s.d, d = d, s.d
@@ -198,7 +198,11 @@ func TestBacklogMatchesItsReadersDatabase(t *testing.T) {
 			return !t.Failed()
 		})
 	}
-	for round := range 12 {
+	rounds := 12
+	if testing.Short() {
+		rounds = 6
+	}
+	for round := range rounds {
 		tx, value := s.d.Begin(env.New()), make([]byte, 600)
 		for i := range scatteredKeys {
 			tx.Put(0, scatteredKey(i), value, 0)

@@ -145,7 +145,7 @@ func TestBackupIsOneState(t *testing.T) {
 	for uint64(d.Last())&(1<<store.CountBits-1) < 6000 && !t.Failed() {
 		between(0)
 	}
-	for i := range 4 {
+	for i := range scaled(1, 4) {
 		b, err := d.Backup(t.Context(), boltdev.BackupOptions{
 			Path: filepath.Join(dir, fmt.Sprint(i)), Target: "strake-MDT0000", Instance: 7, Version: "v1", Progress: between,
 		})
@@ -248,6 +248,9 @@ func TestRestoreRefusesDamage(t *testing.T) {
 		if at > 300 && at < 4096 {
 			continue // padding
 		}
+		if at > 4096 && at%scaled(5, 1) != 0 {
+			continue
+		}
 		b := slices.Clone(whole)
 		b[at] ^= 0x40
 		try(fmt.Sprintf("byte %d", at), b)
@@ -337,7 +340,7 @@ func TestBackupRefusesBadPlaces(t *testing.T) {
 // TestBackupDoesNotHoldUpOperations: while a large database is backed up, transactions are published and committed as
 // ever, and the database does not grow by what the backup keeps from being used again.
 func TestBackupDoesNotHoldUpOperations(t *testing.T) {
-	size := 24 << 20
+	size := scaled(3<<20, 24<<20)
 	if os.Getenv("STRAKE_SOAK") != "" {
 		size = 100 << 20
 	}
@@ -375,7 +378,7 @@ func TestBackupDoesNotHoldUpOperations(t *testing.T) {
 	durations := func(during func(stop <-chan struct{})) (all []time.Duration) {
 		stop, done := make(chan struct{}), make(chan struct{})
 		go func() { during(stop); close(done) }()
-		for i, end := 0, time.Now().Add(time.Second); time.Now().Before(end); i++ {
+		for i, end := 0, time.Now().Add(time.Second/time.Duration(scaled(3, 1))); time.Now().Before(end); i++ {
 			began := time.Now()
 			if err := put(i % (size / 250)); err != nil {
 				t.Fatal(err)

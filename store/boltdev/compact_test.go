@@ -64,7 +64,7 @@ func TestCompactUnderLoad(t *testing.T) {
 			}
 		}
 	})
-	for busy := 0; busy < 4 && !t.Failed(); {
+	for busy := 0; busy < scaled(2, 4) && !t.Failed(); {
 		before := d.Last()
 		if _, err := d.Compact(t.Context(), nil); err != nil {
 			t.Error(err)

@@ -417,7 +417,7 @@ func (s *site) salvage(im *image, db []byte, exact bool) {
 func TestRandomDamage(t *testing.T) {
 	rounds, seed := 2000, rand.Uint64()
 	if testing.Short() {
-		rounds = 18
+		rounds = 9
 	}
 	if n, err := strconv.ParseUint(os.Getenv("STRAKE_SEED"), 10, 64); err == nil {
 		seed = n

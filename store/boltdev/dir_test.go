@@ -5,6 +5,14 @@ import (
 	"testing"
 )
 
+// scaled is small under -short, and else full.
+func scaled(small, full int) int {
+	if testing.Short() {
+		return small
+	}
+	return full
+}
+
 // tempDir is a data folder to be. rapid calls it many times in one test, so it is removed at the end and not named
 // after the test.
 func tempDir(t testing.TB) string {

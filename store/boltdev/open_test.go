@@ -280,7 +280,7 @@ func TestDamagedPagesAreErrors(t *testing.T) {
 	fill(t, base)
 	whole := database(t, base)
 	found := 0
-	const rounds = 25
+	rounds := scaled(5, 25)
 	for seed := range uint64(rounds) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		damaged := append([]byte(nil), whole...)

@@ -77,7 +77,7 @@ func TestReserve(t *testing.T) {
 func TestFullDiskNeverStopsTheDevice(t *testing.T) {
 	size := "size=48m"
 	if testing.Short() {
-		size = "size=24m"
+		size = "size=12m"
 	}
 	if os.Getuid() != 0 {
 		t.Skip("mounting needs root")
