@@ -21,6 +21,7 @@
 //	  meta.db.rebuilt the same for a rebuild
 //	  meta.db.damaged the database before the last rebuild, if there was room; nothing reads it
 //	  meta.copy       a copy of the label, the start count and the last commit's root (metacopy.go)
+//	  reserve         an OST's preallocated room (reserve.go)
 //	  O/<group>/d<id mod 32>/<id>     objects, 0600; group and id in decimal
 //
 // The database, formats 1 to 4 (version.go). Numbers are 8 bytes, big-endian. Every value but the format ends with a checksum
