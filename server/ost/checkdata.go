@@ -83,7 +83,7 @@ func CheckData(ctx context.Context, dev store.Device, only func(fid.ObjectID) bo
 		c.listed[entry.Object] = c.listed[entry.Object] || entry.Kind != scrub.KindRecord
 	}
 	if c.last, _, err = readLastRun(dev); err == nil && !c.last.clean {
-		c.marks, c.last.blind, err = readMarks(dev)
+		c.marks, c.last.marksLost, err = readMarks(dev)
 	}
 	for id, n := (fid.ObjectID{}), uint64(1); err == nil; id.ID, n = id.ID+1, n+1 {
 		var more bool

@@ -29,6 +29,8 @@ type lastRun struct {
 	rolledBack bool
 	// blind says that the marks and groups do not tell which objects were hot.
 	blind bool
+	// marksLost says that an object without a mark may have had one. It implies blind.
+	marksLost bool
 	// flushed is a time before which every change is in the tables; zero if that is not known.
 	flushed time.Time
 }
@@ -39,7 +41,7 @@ func (l lastRun) mayHaveDestroyed() bool { return l.unsummed || l.rolledBack }
 // markOf is the mark by which an object with a file of size bytes is settled, given the one that was found. behind says that its file may have
 // changed in any way. For an object without a record it also decides what the tables vouch for.
 func (l lastRun) markOf(ob *object, found mark, size uint64) (m mark, behind bool) {
-	untracked := l.rolledBack || !l.clean && (l.blind && found == mark{} || ob.unreadable)
+	untracked := l.rolledBack || !l.clean && (l.marksLost && found == mark{} || l.blind && !ob.recorded || ob.unreadable)
 	behind = l.unsummed && !l.clean || untracked && (!l.flushed.IsZero() || l.rolledBack) && changedSince(ob.h, l.flushed)
 	if !ob.recorded && (l.unsummed || l.blind || l.rolledBack || ob.unreadable) {
 		ob.rec.summed, ob.rec.size, ob.rec.adopted = false, size, !l.unsummed
@@ -68,7 +70,7 @@ func readLastRun(dev store.Device) (l lastRun, committed uint64, err error) {
 	case found:
 		l.clean, committed, _ = DecodeMeta(metaKey, v) // One that does not decode is taken for that of a crash.
 	case errors.Is(err, store.ErrNotFound):
-		l.blind = true // A new device, or tables that were lost.
+		l.blind, l.marksLost = true, true // A new device, or tables that were lost.
 	case !errors.Is(err, store.ErrDamaged):
 		return l, 0, err
 	}
@@ -169,7 +171,7 @@ func (o *OST) rescanAll(ctx context.Context, last lastRun) error {
 	if err != nil {
 		return err
 	}
-	last.blind = last.blind || damaged
+	last.blind, last.marksLost = last.blind || damaged, last.marksLost || damaged
 	ids := slices.Collect(maps.Keys(marked))
 	if last.blind || last.rolledBack {
 		if ids, err = o.everyObject(ids); err != nil {
