@@ -154,6 +154,9 @@ func (o *OST) stateLocked(ob *object) error {
 			o.o.Log.Warn("an object has bytes and no record: its size is taken from its file", "target", o.o.Name, "object", ob.id.String(), "size", has)
 		}
 	}
+	if !r.summed { // Format 3 takes the size from the file, so its records may be behind.
+		r.size = max(r.size, uint64(has))
+	}
 	ob.size.Store(int64(r.size))
 	switch {
 	case ob.h == (noFile{}) && r.unsure:

@@ -125,23 +125,32 @@ func (r *Repairer) Remake(ctx context.Context, x Object) (done string, err error
 	return done, err
 }
 
-// Cut cuts an object's file to the size in its record.
+// Cut cuts an object's file to the size in its record. If the object has no checksums yet, its record takes the size of the file instead.
 // Precondition: the last stop was clean, and the file is longer.
 func (r *Repairer) Cut(id fid.ObjectID) (done string, err error) {
 	ob, err := r.load(id)
 	if err != nil || !ob.recorded {
 		return "", fmt.Errorf("ost: repair: object %v: %w", id, cmp.Or(err, store.ErrNotFound))
 	}
+	done = fmt.Sprintf("cut to its %d bytes", ob.rec.size)
 	h, err := r.dev.Objects().Open(id)
 	if err == nil {
-		var has int64
-		if has, _, err = h.Stat(); err == nil && uint64(has) > ob.rec.size {
+		var has, host int64
+		switch has, host, err = h.Stat(); {
+		case err != nil || uint64(has) <= ob.rec.size:
+		case ob.rec.summed:
 			err = h.Truncate(int64(ob.rec.size))
+		default:
+			done = fmt.Sprintf("set to the %d bytes of its file", has)
+			ob.rec.size, ob.rec.host, ob.rec.blocks = uint64(has), uint64(host), blocksOf(host, has, ob.rec.ahead)
+			tx := r.dev.Begin(r.e)
+			ob.saveLocked(tx, r.e)
+			_, err = target.Publish(r.dev, tx)
 		}
 		err = errors.Join(err, h.Close())
 	}
 	if err != nil {
 		return "", fmt.Errorf("ost: repair: object %v: %w", id, err)
 	}
-	return fmt.Sprintf("cut to its %d bytes", ob.rec.size), nil
+	return done, nil
 }
