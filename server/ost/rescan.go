@@ -159,22 +159,27 @@ func (r *rescan) tail(ob *object, m mark) error {
 	if s.blocks[i].state != summed {
 		return nil
 	}
-	// The whole block first: it has its new sum already if an earlier start has come so far.
-	for _, size := range []uint64{uint64(ob.size.Load()), ob.rec.size} {
-		if err := sc.reading.read(ob.h, sc.block[:], start, size); err != nil {
-			return err
-		}
-		if sc.reading.good(s, i) {
-			if err := sc.reading.read(ob.h, sc.block[:], start, uint64(ob.size.Load())); err != nil {
-				return err
-			}
-			s.blocks[i].sum = sc.reading[i].sum
-			return r.put(ob, start/segmentBytes, s)
-		}
+	if err := sc.reading.read(ob.h, sc.block[:], start, ob.rec.size); err != nil {
+		return err
 	}
-	_ = r.o.reportBlock(ob, start, sc.reading[i].fault)
-	s.blocks[i].state = bad
-	return r.put(ob, start/segmentBytes, s)
+	size := min(uint64(ob.size.Load()), start+blockBytes)
+	good := sc.reading.good(s, i)
+	if err := sc.reading.read(ob.h, sc.block[:], start, size); err != nil {
+		return err
+	}
+	if good && sc.reading[i].fault == 0 {
+		s.blocks[i].sum = sc.reading[i].sum
+	} else if !sc.reading.good(s, i) {
+		_ = r.o.reportBlock(ob, start, sc.reading[i].fault)
+		s.blocks[i].state = bad
+	}
+	// The sum and the size that it is of go in one transaction: another crash must not part them.
+	ob.rec.size, ob.rec.host = size, hostUnknown
+	tx := r.o.o.Device.Begin(r.e)
+	putSegment(tx, r.e, ob.basisLocked(), start/segmentBytes, s)
+	ob.saveLocked(tx, r.e)
+	_, err = target.Publish(r.o.o.Device, tx)
+	return err
 }
 
 // doubts reports whether the byte at off is in one of list.
