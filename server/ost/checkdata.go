@@ -146,8 +146,12 @@ func (c *dataCheck) file(ctx context.Context, ob *object, d *Damage) error {
 	ob.size.Store(int64(size))
 	from, doubtful, r, count := pastCache(ob.h), m.doubtful(ob.rec.size), &scratchOf(c.e).reading, 0
 	defer from.close()
+	more := ""
+	if ob.rec.lost.End > segmentExtent(ob.rec.lost.Start/segmentBytes).End { // Lost segments may be skipped.
+		more = " or more"
+	}
 	for rest := (extent.Extent{End: blockEnd(size)}); ; {
-		index, ok, err := c.o.nextSegment(c.e, ob, rest, true)
+		index, ok, err := c.o.nextToVerify(c.e, ob, rest)
 		if err = cmp.Or(err, ctx.Err()); err != nil || !ok {
 			return err
 		}
@@ -164,7 +168,7 @@ func (c *dataCheck) file(ctx context.Context, ob *object, d *Damage) error {
 				if count++; count == 1 {
 					d.Offset = off
 				}
-				d.Kind, d.Detail = ProblemDamagedData, fmt.Sprintf("blocks of 4 KiB that are damaged or lost: %d, the first at byte %d", count, d.Offset)
+				d.Kind, d.Detail = ProblemDamagedData, fmt.Sprintf("blocks of 4 KiB that are damaged or lost: %d%s, the first at byte %d", count, more, d.Offset)
 			}
 		}
 		rest.Start = part.End

@@ -266,7 +266,7 @@ func (r *rescan) segment(ob *object, ext extent.Extent, total *settled) error {
 	return r.put(ob, ext.Start/segmentBytes, s)
 }
 
-// nextSegment finds the first segment that ext touches and that has sums, or with data also one that has data in the file.
+// nextSegment finds the first segment that ext touches and that has a record. If data is set, one with data in the file counts too.
 func (o *OST) nextSegment(e *env.Env, ob *object, ext extent.Extent, data bool) (index uint64, ok bool, err error) {
 	index = math.MaxUint64
 	if data {
@@ -281,7 +281,7 @@ func (o *OST) nextSegment(e *env.Env, ob *object, ext extent.Extent, data bool) 
 			return 0, false, fmt.Errorf("ost: seek in object %v: %w", ob.id, err)
 		}
 	}
-	list, err := o.segmentsIn(e, ob, ext, 1)
+	list, err := o.recordedSegments(e, ob, ext, 1)
 	if len(list) > 0 {
 		index = list[0]
 	}

@@ -242,7 +242,7 @@ func (st *step) object(ctx context.Context, at *place, whole bool) (done bool, e
 			at.off, done = 0, false
 			return nil
 		}
-		index, ok, err := st.o.nextSegment(st.e, ob, extent.Extent{Start: at.off, End: b.size}, true)
+		index, ok, err := st.o.nextToVerify(st.e, ob, extent.Extent{Start: at.off, End: b.size})
 		if ok && err == nil {
 			err = st.segment(ob, from, index)
 			at.off = (index + 1) * segmentBytes
@@ -261,6 +261,24 @@ func (st *step) object(ctx context.Context, at *place, whole bool) (done bool, e
 		err = nil
 	}
 	return done, err
+}
+
+// nextToVerify finds the first segment of ext that a scrub or a check reads. Of a run of lost segments without records that is only the first:
+// in a sparse file the run may have terabytes.
+func (o *OST) nextToVerify(e *env.Env, ob *object, ext extent.Extent) (index uint64, ok bool, err error) {
+	index, ok, err = o.nextSegment(e, ob, ext, true)
+	lost := ob.lostExtent()
+	gap := lost.Intersect(ext)
+	first := gap.Start / segmentBytes
+	if err != nil || gap.Empty() || ok && index <= first {
+		return index, ok, err
+	}
+	if first > lost.Start/segmentBytes {
+		if before, err := o.recordedSegments(e, ob, segmentExtent(first-1), 1); err != nil || len(before) == 0 {
+			return index, ok, err
+		}
+	}
+	return first, true, nil
 }
 
 // segment judges one segment by what is on the disk.

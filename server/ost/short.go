@@ -139,7 +139,7 @@ func (o *OST) condemn(ctx context.Context, e *env.Env, ob *object, gap extent.Ex
 	_ = o.reportShortLocked(ob, gap.Start)
 	ob.mu.Unlock()
 	for rest := wholeBlocks(gap); ; {
-		list, err := o.segmentsIn(e, ob, rest, segmentBatch)
+		list, err := o.recordedSegments(e, ob, rest, segmentBatch)
 		if err != nil {
 			return err
 		}
@@ -180,9 +180,7 @@ func condemnEntries(list []entry) {
 
 // trimLost shortens the object's lost extent if its end lies in ext, whole blocks that have become zeros.
 func (o *OST) trimLost(ob *object, ext extent.Extent) error {
-	ob.mu.Lock()
-	gap := ob.rec.lost
-	ob.mu.Unlock()
+	gap := ob.lostExtent()
 	if ext.Empty() || !gap.Overlaps(ext) || ext.End < gap.End {
 		return nil
 	}

@@ -157,8 +157,32 @@ func (o *OST) spill(ob *object) (store.Transno, error) {
 // segmentBatch is how many segments are listed, or published, at once.
 const segmentBatch = 256
 
-// segmentsIn lists, in order, the first segments that ext touches and that may hold something but zeros and unsummed blocks: most of them at most.
-func (o *OST) segmentsIn(e *env.Env, ob *object, ext extent.Extent, most int) (list []uint64, err error) {
+// segmentsIn is recordedSegments with the segments of the lost extent: all that may hold something but zeros and unsummed blocks.
+func (o *OST) segmentsIn(e *env.Env, ob *object, ext extent.Extent, most int) ([]uint64, error) {
+	list, err := o.recordedSegments(e, ob, ext, most)
+	if gap := ob.lostExtent().Intersect(ext); !gap.Empty() {
+		for index, n := gap.Start/segmentBytes, 0; index <= (gap.End-1)/segmentBytes && n < most; index, n = index+1, n+1 {
+			list = append(list, index)
+		}
+	}
+	return lowest(list, most), err
+}
+
+func (ob *object) lostExtent() extent.Extent {
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
+	return ob.rec.lost
+}
+
+// lowest sorts list and returns up to n distinct numbers from its start.
+func lowest(list []uint64, n int) []uint64 {
+	slices.Sort(list)
+	list = slices.Compact(list)
+	return list[:min(len(list), n)]
+}
+
+// recordedSegments lists, in order, the segments that ext touches and that have a record or have changed. The list ends after most entries.
+func (o *OST) recordedSegments(e *env.Env, ob *object, ext extent.Extent, most int) (list []uint64, err error) {
 	if ext.End = min(ext.End, MaxObjectBytes); ext.Empty() {
 		return nil, nil
 	}
@@ -171,26 +195,20 @@ func (o *OST) segmentsIn(e *env.Env, ob *object, ext extent.Extent, most int) (l
 			}
 		}
 	}
-	if gap := ob.rec.lost.Intersect(ext); !gap.Empty() {
-		for index, n := gap.Start/segmentBytes, 0; index <= (gap.End-1)/segmentBytes && n < most; index, n = index+1, n+1 {
-			list = append(list, index)
-		}
-	}
 	ob.mu.Unlock()
 	stored, err := storedSegments(o.o.Device, scratchOf(e).sumsEnv(), ob.id, [2]uint64{first, last}, most)
-	list = append(list, stored...)
-	slices.Sort(list)
-	list = slices.Compact(list)
-	return list[:min(len(list), most)], err
+	return lowest(append(list, stored...), most), err
 }
 
-// storedSegments lists the first segments, most of them at most, from span[0] to span[1] that have a record. A damaged record counts if it is
-// the only one of its Damage.
+// storedSegments lists the segments from span[0] to span[1] that have a record or at whose key a Damage begins, each once. The list ends after
+// most entries.
 func storedSegments(kv store.KV, e *env.Env, id fid.ObjectID, span [2]uint64, most int) (list []uint64, err error) {
 	keys := store.Range{Table: tableSums, From: segmentKey(e, id, span[0]), To: segmentKey(e, id, span[1]+1)}
 	add := func(k, _ []byte) bool {
 		if len(k) == segmentKeyBytes {
-			list = append(list, uint64(binary.BigEndian.Uint32(k[fid.ObjectKeySize:])))
+			if index := uint64(binary.BigEndian.Uint32(k[fid.ObjectKeySize:])); len(list) == 0 || index != list[len(list)-1] {
+				list = append(list, index)
+			}
 		}
 		return len(list) < most
 	}
