@@ -48,6 +48,8 @@ type faulty struct {
 	afterFlush atomic.Pointer[func()] // runs once
 	badSector  atomic.Int64           // 1 + the offset of a block of object 1 that cannot be read until it is written whole
 	room       atomic.Int64           // if not 0, the next write to object 1 fails after so many bytes
+	noMemory   atomic.Bool            // the next read of object 1 fails
+	full       atomic.Bool            // the tables have only the reserve left
 
 	mu   sync.Mutex
 	lost []store.Range   // absent keys in them are damaged; guarded by mu
@@ -210,6 +212,13 @@ func (d faultyDevice) Damaged() []store.Damage { return nil }
 
 func (d faultyDevice) Verify(context.Context, []byte) ([]byte, int64, error) { return nil, 0, nil }
 
+func (d faultyDevice) Throttle(ctx context.Context, reserve bool) error {
+	if d.f.full.Load() && !reserve {
+		return store.ErrNoSpace
+	}
+	return d.Device.Throttle(ctx, reserve)
+}
+
 // damage lists the lost ranges that overlap keys.
 func (d faultyDevice) damage(keys store.Range) (list []*store.Damage) {
 	d.f.mu.Lock()
@@ -299,6 +308,9 @@ type faultyObject struct {
 }
 
 func (h faultyObject) ReadAt(b []byte, off int64) (int, error) {
+	if h.f.noMemory.Swap(false) {
+		return 0, syscall.ENOMEM
+	}
 	if at := h.f.badSector.Load() - 1; at >= 0 && off < at+block && at < off+int64(len(b)) {
 		return 0, syscall.EIO
 	}

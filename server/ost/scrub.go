@@ -224,8 +224,9 @@ func (st *step) visit(id fid.ObjectID, fn func(ob *object, from readerAt) error)
 // object reads the next segment of an object, moves at behind it, and reports whether that was the last. whole says that all before at was
 // read in this run of the OST.
 func (st *step) object(ctx context.Context, at *place, whole bool) (done bool, err error) {
-	if err := ctx.Err(); err != nil {
-		return false, err
+	full := st.o.o.Device.Throttle(ctx, false)
+	if full != nil && !errors.Is(full, store.ErrNoSpace) {
+		return false, full
 	}
 	done = true
 	if at.off == 0 {
@@ -244,13 +245,17 @@ func (st *step) object(ctx context.Context, at *place, whole bool) (done bool, e
 		}
 		index, ok, err := st.o.nextToVerify(st.e, ob, extent.Extent{Start: at.off, End: b.size})
 		if ok && err == nil {
+			if !b.summed && full != nil { // New sums would use up the reserve, and a destroy needs a commit.
+				return fmt.Errorf("ost: no room for the checksums of object %v: %w", ob.id, full)
+			}
 			err = st.segment(ob, from, index)
-			at.off = (index + 1) * segmentBytes
-			done = at.off >= b.size
 		}
 		if err != nil && !isDamage(err) {
-			done = true
 			return err
+		}
+		if ok {
+			at.off = (index + 1) * segmentBytes
+			done = at.off >= b.size
 		}
 		if done {
 			return st.finish(ob)
