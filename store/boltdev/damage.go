@@ -57,6 +57,18 @@ func (l damages) merged(more ...store.Damage) damages {
 	return all
 }
 
+// widened is merged for the lost ranges of a running device. A range that takes in new damage takes its cause too: by the cause a caller
+// that has rebuilt the range's records can tell that more have been lost there since.
+func (l damages) widened(more ...store.Damage) damages {
+	all := l.merged(more...)
+	for _, d := range more {
+		if around := all.of(d.Table).covering(d.From); d.Table != "" && around != nil {
+			around.Cause = d.Cause
+		}
+	}
+	return all
+}
+
 // joined joins overlapping ranges of a sorted list in place, and with pairs every second one with its neighbour.
 func (l damages) joined(pairs bool) damages {
 	out := l[:0]

@@ -165,7 +165,7 @@ func (g *guard) dropDamaged() error {
 	if len(g.w.dropped) == known {
 		return g.unsound()
 	}
-	g.w.setLost(g.w.lost.merged(g.w.dropped[known:]...))
+	g.w.setLost(g.w.lost.widened(g.w.dropped[known:]...))
 	for i := range g.leaf.count() {
 		if _, _, ok := g.cursor.tree.record(g.leaf, i); !ok {
 			if err := g.Delete(g.leaf.key(i)); err != nil {

@@ -53,7 +53,7 @@ func (r *rebuilding) run() error {
 			return err
 		}
 	}
-	r.records.lost = r.records.lost.merged(r.found...).without(r.from.inBacklog)
+	r.records.lost = r.records.lost.widened(r.found...).without(r.from.inBacklog)
 	if err := r.adopt(); err != nil {
 		return err
 	}
