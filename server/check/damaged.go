@@ -112,7 +112,7 @@ func (r *round) spliced(ctx context.Context) error {
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
-		if n, err := mdt.DecodeInode(key, v); err == nil && n.Nlink > 0 && n.DataVersion == s.DataVersion {
+		if n, err := mdt.DecodeInode(key, v); err == nil && n.Nlink > 0 {
 			r.add(&issue{key: fmt.Sprintf("spliced %v", s.file), settled: true, f: s.file,
 				finding: Finding{Kind: KindSpliced, Target: m.name, FID: s.file.String(), Detail: record.SplicedText, Lost: true}})
 		}

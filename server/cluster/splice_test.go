@@ -87,6 +87,7 @@ func TestRestoreNamesSplicedFiles(t *testing.T) {
 	for _, name := range []string{"later", "accepted"} { // Neither makes a splice, nor ends one.
 		h := m.open(files[name], syscall.O_RDWR)
 		m.write(h, after, 100_000)
+		m.write(h, after[:10], 0)
 		m.finish(h)
 	}
 	if found := s.findings(t, false); splicedIn(found) != all {

@@ -15,14 +15,11 @@ import (
 //
 //	 0  1  version (1)
 //	 1  1  1 if it is known to be spliced, 0 if its OSTs have yet to be asked
-//	 2  8  version of its bytes on the MDT
-//	10 12  mtime
-//	22 12  doubtful after
-//	34     for each object: OST index (4), group (4), id (8), mark (8)
+//	 2 12  mtime
+//	14 12  doubtful after
+//	26     for each object: OST index (4), group (4), id (8), mark (8)
 type Suspect struct {
 	Spliced bool
-	// DataVersion is that of the bytes on the MDT in that state. A file that has another one may still be spliced.
-	DataVersion uint64
 	// Mtime is the file's. An object without a mark counts as changed if it has another one, which is later than DoubtfulAfter.
 	Mtime, DoubtfulAfter attr.Time
 	Objects              []MarkedObject
@@ -39,7 +36,7 @@ type MarkedObject struct {
 
 const (
 	suspectVersion = 1
-	suspectFixed   = 34
+	suspectFixed   = 26
 	markedSize     = 24
 	// clockSkew is how far a writer's clock may be behind without hiding a change from a suspect that has no marks.
 	clockSkew = 5 * time.Minute
@@ -51,7 +48,7 @@ func NewSuspect(n *Inode, marks Marks, made time.Time) (s Suspect, ok bool) {
 	if !n.IsFile() || n.Nlink == 0 || n.OnMDT() == 0 || l.Decode(n.Layout) != nil {
 		return s, false
 	}
-	s = Suspect{DataVersion: n.Data().Version, Mtime: n.Mtime, DoubtfulAfter: n.Ctime}
+	s = Suspect{Mtime: n.Mtime, DoubtfulAfter: n.Ctime}
 	if t := attr.TimeOf(made.Add(-clockSkew)); !made.IsZero() && t.Compare(n.Ctime) < 0 {
 		s.DoubtfulAfter = t
 	}
@@ -78,9 +75,8 @@ func (s *Suspect) Encode() []byte {
 	if b[0] = suspectVersion; s.Spliced {
 		b[1] = 1
 	}
-	be.PutUint64(b[2:], s.DataVersion)
-	PutTime(b[10:], s.Mtime)
-	PutTime(b[22:], s.DoubtfulAfter)
+	PutTime(b[2:], s.Mtime)
+	PutTime(b[14:], s.DoubtfulAfter)
 	for _, o := range s.Objects {
 		b = be.AppendUint32(be.AppendUint32(b, uint32(o.OST)), o.Object.Group)
 		b = be.AppendUint64(be.AppendUint64(b, o.Object.ID), o.Mark)
@@ -94,7 +90,7 @@ func DecodeSuspect(v []byte) (s Suspect, err error) {
 		return s, fmt.Errorf("%w: a suspect of %d bytes", ErrFormat, len(v))
 	}
 	be := binary.BigEndian
-	s = Suspect{Spliced: v[1] == 1, DataVersion: be.Uint64(v[2:]), Mtime: GetTime(v[10:]), DoubtfulAfter: GetTime(v[22:])}
+	s = Suspect{Spliced: v[1] == 1, Mtime: GetTime(v[2:]), DoubtfulAfter: GetTime(v[14:])}
 	for v = v[suspectFixed:]; len(v) > 0; v = v[markedSize:] {
 		st := layout.Stripe{OST: layout.OSTIndex(be.Uint32(v)), Object: fid.ObjectID{Group: be.Uint32(v[4:]), ID: be.Uint64(v[8:])}}
 		s.Objects = append(s.Objects, MarkedObject{st, be.Uint64(v[16:])})

@@ -28,7 +28,7 @@ func TestSuspectChanged(t *testing.T) {
 }
 
 func FuzzSuspect(f *testing.F) {
-	f.Add((&Suspect{Spliced: true, DataVersion: 3, Objects: []MarkedObject{{Mark: 9}}}).Encode())
+	f.Add((&Suspect{Spliced: true, Objects: []MarkedObject{{Mark: 9}}}).Encode())
 	f.Add(Marks{1: 2}.Encode())
 	f.Fuzz(func(t *testing.T, v []byte) {
 		if s, err := DecodeSuspect(v); err == nil && !bytes.Equal(s.Encode(), v) {
