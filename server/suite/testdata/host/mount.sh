@@ -199,6 +199,9 @@ cat >verbs <<END
 0 lctl pool_destroy two.q
 0 lctl quota check
 0 lctl recovery_status
+0 lctl scrub_start
+0 lctl scrub_status
+0 lctl scrub_stop
 0 lctl restored $mdt
 0 lctl drain OST0001
 0 lctl del_ost --dryrun OST0001
