@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/target"
@@ -156,8 +157,9 @@ func (o *OST) commit(ctx context.Context) error {
 	list := o.takeActive()
 	err := o.measure(list, covers)
 	var n store.Transno
+	var idle []fid.ObjectID
 	if err == nil {
-		n, err = o.publishRecords(list, covers, start)
+		n, idle, err = o.publishRecords(list, covers, start)
 	}
 	if err == nil {
 		err = o.o.Device.WaitCommitted(ctx, n)
@@ -167,6 +169,7 @@ func (o *OST) commit(ctx context.Context) error {
 	}
 	o.advance(covers)
 	o.stats.commits.Observe(time.Since(start))
+	o.digestIdle(idle)
 	if o.anyActive() {
 		o.arm() // Marks are cleared two commits later: see to it that these come.
 	}
@@ -249,9 +252,9 @@ func (o *OST) measureOne(e *env.Env, ob *object, covers uint64) error {
 }
 
 // publishRecords publishes the records of what changed up to number covers, and takes the objects of list that are cold now
-// out of the active ones.
+// out of the active ones. idle are those objects.
 // Precondition: commitMu is held, everything up to covers is flushed and list is measured.
-func (o *OST) publishRecords(list []*object, covers uint64, flushed time.Time) (store.Transno, error) {
+func (o *OST) publishRecords(list []*object, covers uint64, flushed time.Time) (n store.Transno, idle []fid.ObjectID, err error) {
 	o.pubMu.Lock()
 	defer o.pubMu.Unlock()
 	o.pubEnv.Reset()
@@ -274,13 +277,14 @@ func (o *OST) publishRecords(list []*object, covers uint64, flushed time.Time) (
 		kept = append(kept, ob)
 	}
 	putWhole(tx, o.pubEnv, false, covers, flushed)
-	n, err := target.Publish(o.o.Device, tx)
+	n, err = target.Publish(o.o.Device, tx)
 	for _, ob := range kept {
 		ob.mu.Lock()
 		o.dropSumsLocked(ob)
 		ob.mu.Unlock()
 	}
 	for _, ob := range cold {
+		idle = append(idle, ob.id)
 		o.cache.unpin(ob)
 		ob.io.Unlock()
 		o.cache.put(ob)
@@ -288,7 +292,7 @@ func (o *OST) publishRecords(list []*object, covers uint64, flushed time.Time) (
 	o.activeMu.Lock()
 	defer o.activeMu.Unlock()
 	o.active = append(kept, o.active...)
-	return n, err
+	return n, idle, err
 }
 
 // record adds to tx what a commit says of one active object. It returns false, with the object cold and no longer active,

@@ -15,6 +15,10 @@ import (
 // Precondition: ob is loaded and ob.io is held, shared or whole.
 func (o *OST) beginChange(ctx context.Context, ob *object, ext extent.Extent, cut uint64) (claim, error) {
 	c := o.hold(ob, claim{ext: ext, changes: true, floor: cut})
+	if err := o.beforeChange(ob); err != nil {
+		o.letGo(ob, c)
+		return c, err
+	}
 	ob.mu.Lock()
 	_, needed := ob.markForLocked(c)
 	n := ob.pending.markAt

@@ -29,23 +29,24 @@ type object struct {
 	// reader is one more than the index of the only export that has read a stream of it; 0 for none, or severalReaders.
 	reader atomic.Uint32
 
-	mu         sync.Mutex
-	stated     bool         // size, rec and hot are there; guarded by mu, and by a reference: without users it holds still
-	recorded   bool         // the tables hold a record; guarded by mu
-	unreadable bool         // its record is damaged or lost; guarded by mu
-	gone       bool         // destroyed; guarded by mu, and by a reference
-	marked     bool         // a hot mark of its own is in the tables; guarded by mu
-	active     bool         // in the active list, which pins it; guarded by mu
-	idle       int8         // commits since the last change; guarded by mu
-	saved      charge       // what the tables charge for it, if recorded; guarded by mu
-	rec        record       // what the next record will say, its size and blocks as of measured; guarded by mu
-	blocks     uint64       // of 512 bytes, as of the newest change: what clients are told and ids are charged; guarded by mu
-	h          store.Object // set with mu held; used by who has a reference and found it loaded
-	pending    *pending     // guarded by mu
-	seq        uint64       // number of the newest change; guarded by mu
-	said       uint64       // the number that its client knows it by: of a replay, the one of then; guarded by mu
-	covered    uint64       // changes up to here are in the record; guarded by mu
-	measured   uint64       // rec has the size and blocks of a commit that covers this number; guarded by mu
+	mu          sync.Mutex
+	stated      bool         // size, rec and hot are there; guarded by mu, and by a reference: without users it holds still
+	recorded    bool         // the tables hold a record; guarded by mu
+	unreadable  bool         // its record is damaged or lost; guarded by mu
+	gone        bool         // destroyed; guarded by mu, and by a reference
+	marked      bool         // a hot mark of its own is in the tables; guarded by mu
+	active      bool         // in the active list, which pins it; guarded by mu
+	digestSpent bool         // its file has no digest that is of use; guarded by mu
+	idle        int8         // commits since the last change; guarded by mu
+	saved       charge       // what the tables charge for it, if recorded; guarded by mu
+	rec         record       // what the next record will say, its size and blocks as of measured; guarded by mu
+	blocks      uint64       // of 512 bytes, as of the newest change: what clients are told and ids are charged; guarded by mu
+	h           store.Object // set with mu held; used by who has a reference and found it loaded
+	pending     *pending     // guarded by mu
+	seq         uint64       // number of the newest change; guarded by mu
+	said        uint64       // the number that its client knows it by: of a replay, the one of then; guarded by mu
+	covered     uint64       // changes up to here are in the record; guarded by mu
+	measured    uint64       // rec has the size and blocks of a commit that covers this number; guarded by mu
 
 	refs   int32              // users; guarded by the shard's mu
 	pinned bool               // stays in the table without users; guarded by the shard's mu
@@ -145,8 +146,11 @@ func (o *OST) stateLocked(ob *object) error {
 		return err
 	}
 	r := &ob.rec
-	if !ob.recorded && has > 0 {
-		r.summed, r.size, r.host, r.blocks = false, uint64(has), uint64(blocks), blocksOf(blocks, has, false)
+	if !ob.recorded {
+		r.size = max(uint64(has), storedDigest(ob.h).size)
+	}
+	if !ob.recorded && r.size > 0 {
+		r.summed, r.host, r.blocks = false, uint64(blocks), blocksOf(blocks, has, false)
 		ob.blocks, r.adopted = r.blocks, true
 		if ob.unreadable {
 			_ = o.reportLocked(ob, scrub.KindRecord, 0, "the object's record is lost: its size is taken from its file")

@@ -310,6 +310,7 @@ func (o *OST) Close(ctx context.Context) error {
 	}
 	o.locks.Close()
 	if err = o.commit(ctx); err == nil {
+		o.digestActive()
 		err = o.closeClean(ctx)
 	}
 	o.cache.close()

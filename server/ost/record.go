@@ -58,6 +58,7 @@ type record struct {
 	unsure       bool          // the file is gone, maybe by a destroy that the tables have missed
 	adopted      bool          // it was made from the file, in the place of a lost one
 	lostFile     bool          // lost stems from the loss of the whole file
+	unverifiable bool          // lost stems from a mismatch with the file's digest
 	lost         extent.Extent // bytes that the file once lacked; a segment without a record is lost there
 	mtime, atime attr.Time
 	ctime        attr.Time
@@ -74,7 +75,7 @@ type charge struct {
 //
 //	  0  1  version
 //	  1  1  flags: 1 uid, gid and project are known; 2 there may be space behind the end that a client has asked for;
-//	        4 unsure; 8 lostFile; 16 adopted
+//	        4 unsure; 8 lostFile; 16 adopted; 32 unverifiable
 //	  2  2  0
 //	  4  4  uid
 //	  8  4  gid
@@ -105,6 +106,7 @@ const (
 	recordUnsure   = 4
 	recordLostFile = 8
 	recordAdopted  = 16
+	recordMismatch = 32
 	recordLostSize = recordSize + 16
 )
 
@@ -142,6 +144,9 @@ func (r *record) put(b []byte) {
 		be.PutUint32(b[36:], 1)
 	}
 	if !r.lost.Empty() {
+		if r.unverifiable {
+			b[1] |= recordMismatch
+		}
 		if r.lostFile {
 			b[1] |= recordLostFile
 		}
@@ -193,7 +198,7 @@ func (r *record) parse(b []byte) error {
 		r.host, r.ahead = be.Uint64(b[120:]), b[1]&recordAhead != 0
 		r.summed, r.unsure, r.adopted = be.Uint32(b[36:]) == 1, b[1]&recordUnsure != 0, b[1]&recordAdopted != 0
 		if gap := (extent.Extent{Start: number(b, recordSize), End: number(b, recordSize+8)}); !gap.Empty() {
-			r.lost, r.lostFile = gap, b[1]&recordLostFile != 0
+			r.lost, r.lostFile, r.unverifiable = gap, b[1]&recordLostFile != 0, b[1]&recordMismatch != 0
 		}
 	}
 	return nil

@@ -121,6 +121,12 @@ func (r *rescan) file(ctx context.Context, ob *object, m mark) error {
 			return err
 		}
 	}
+	if behind { // The checksums of a damaged file stay, although they may be outdated.
+		if mismatch, err := r.o.checkDigestLocked(ob); mismatch || err != nil {
+			return err
+		}
+		ob.digestSpent = true
+	}
 	size := max(uint64(has), m.least(rec.size))
 	ob.size.Store(int64(size))
 	rec.loseNothingFrom(size)

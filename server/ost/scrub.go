@@ -258,7 +258,10 @@ func (st *step) object(ctx context.Context, at *place, whole bool) (done bool, e
 			done = at.off >= b.size
 		}
 		if done {
-			return st.finish(ob)
+			if err := st.finish(ob); err != nil {
+				return err
+			}
+			st.o.putDigest(st.e, ob)
 		}
 		return nil
 	})

@@ -89,6 +89,8 @@ type segment struct {
 	blocks [segmentBlocks]entry
 	// unreadable says that its record is damaged or lost; changed that the table lacks something of it.
 	unreadable, changed bool
+	// unrecorded says that it has unsummed blocks for want of a record.
+	unrecorded bool
 }
 
 const (

@@ -55,7 +55,7 @@ func (b basis) load(kv store.KV, e *env.Env, index uint64, s *segment) error {
 		if b.lost.Overlaps(extent.Extent{Start: start, End: start + blockBytes}) {
 			s.blocks[i].state = lost
 		} else if !b.summed || !absent {
-			s.blocks[i].state = unsummed
+			s.blocks[i].state, s.unrecorded = unsummed, true
 		}
 	}
 	return nil
@@ -70,8 +70,15 @@ func (o *OST) segmentOf(e *env.Env, ob *object, index uint64) (*segment, error) 
 		ob.mu.Unlock()
 		return s, nil
 	}
-	b := ob.basisLocked()
+	b, spent := ob.basisLocked(), ob.digestSpent
 	ob.mu.Unlock()
+	if err := b.load(o.o.Device, e, index, s); err != nil || !s.unrecorded || spent {
+		return s, err
+	}
+	if err := o.spendDigest(ob); err != nil {
+		return s, err
+	}
+	b.lost = ob.lostExtent()
 	return s, b.load(o.o.Device, e, index, s)
 }
 

@@ -102,6 +102,8 @@ func (o *OST) reportBlock(ob *object, off uint64, why fault) error {
 	switch {
 	case why == absent:
 		return o.reportShortLocked(ob, off)
+	case ob.rec.unverifiable:
+		return o.reportLocked(ob, scrub.KindChecksum, off, "the object is damaged, and the checksums that would tell where are lost")
 	case ob.rec.lost.Overlaps(extent.Extent{Start: off, End: off + blockBytes}):
 		return o.reportLocked(ob, lossKind(ob.rec.lostFile), off, "bytes were lost from the object's file")
 	case why == unreadable:
