@@ -232,7 +232,12 @@ func (h *harm) inflict(t *testing.T, r *rand.Rand, data string, tree *storedTree
 	must(t, err)
 	if name == "/mdt0/meta.db" { // An OST's records can all be made again, so they cost no file.
 		h.mdtGone = h.mdtGone || to-from > len(old)/2
-		h.touchRecords(tree, old[pageStart(old, from):to])
+		start := pageStart(old, from)
+		if start == from && from+16 <= len(old) && binary.LittleEndian.Uint64(old[from:]) == uint64(from/damagePage) {
+			// The first page of a run says where the records of all its pages lie.
+			to = max(to, min(len(old), from+(1+int(binary.LittleEndian.Uint32(old[from+12:])))*damagePage))
+		}
+		h.touchRecords(tree, old[start:to])
 	}
 }
 
