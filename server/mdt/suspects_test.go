@@ -26,11 +26,8 @@ func TestSplicedFileIsListedUntilTheSpliceIsGone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDecayed(t)
 			small := d.fids["small"]
-			d.publish(func(tx *store.Tx, o *mdd.Txn) {
-				if err := o.Get(small, &d.child); err != nil {
-					t.Fatal(err)
-				}
-				tx.Put(d.tb.Suspects, d.key("small"), (&record.Suspect{Spliced: true, DataVersion: d.child.Data().Version}).Encode())
+			d.publish(func(tx *store.Tx, _ *mdd.Txn) {
+				tx.Put(d.tb.Suspects, d.key("small"), (&record.Suspect{Spliced: true}).Encode())
 			})
 			d.restart()
 			got(d.cl.open(root, small, record.ORdwr))(t)
