@@ -153,6 +153,9 @@ func (x *examined) useCommit(m meta) error {
 	}
 	if isFlaw(err) {
 		x.notice(true, "the list of free pages of %s %v", dbName, err)
+		if x.vouched && last.freePages != nil {
+			x.freePages, x.pages.free, _ = parseFreelist(last.freePages, m)
+		}
 	} else if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The file meta.copy has a second copy of what the database cannot do without, and what bbolt has no checksum for. It has two parts, each
+// The file meta.copy has a second copy of what the database cannot do without, and what bbolt has no checksum for. It has up to three parts, each
 // framed by its crc32c (4) and its length (4). Numbers are big-endian.
 //
 // At 0 is the identity, as JSON. It is on disk before a start gives its first transno.
@@ -31,11 +31,14 @@ import (
 //	48  4  crc32c of the pages of the list of free pages
 //	52  1  1 if the device was closed then, and this was flushed
 //	53     the catalog
+//
+// A Close adds the pages of the list of free pages, if they fit into copyMaxBytes. Without that list, the leaves below a damaged branch page
+// cannot be told from their older versions.
 const (
 	lastCommitOffset = 4096
 	lastCommitFixed  = 53
 	frameBytes       = 8
-	copyMaxBytes     = 1 << 20
+	copyMaxBytes     = 16 << 20
 )
 
 type identity struct {
@@ -52,6 +55,7 @@ type lastCommit struct {
 	freeSum   uint32
 	closed    bool
 	catalog   catalog
+	freePages page // nil if the file does not have them
 }
 
 // copied is what was read from meta.copy. A part is nil if it is missing or damaged.
@@ -80,11 +84,15 @@ func decodeCopy(b []byte) copied {
 	if id := new(identity); json.Unmarshal(unframe(b), id) == nil {
 		c.identity = id
 	}
-	if b = unframe(b[min(len(b), lastCommitOffset):]); len(b) >= lastCommitFixed {
+	rest := b[min(len(b), lastCommitOffset):]
+	if b = unframe(rest); len(b) >= lastCommitFixed {
 		c.last = &lastCommit{
 			meta:      meta{pageSize: pageBytes, root: be.Uint64(b), freelist: be.Uint64(b[8:]), pages: be.Uint64(b[16:]), txid: be.Uint64(b[24:])},
 			committed: store.Transno(be.Uint64(b[32:])), before: time.Unix(0, int64(be.Uint64(b[40:]))),
 			freeSum: be.Uint32(b[48:]), closed: b[52] == 1, catalog: b[lastCommitFixed:],
+		}
+		if free := unframe(rest[frameBytes+len(b):]); len(free) >= pageBytes && checksum(free) == c.last.freeSum {
+			c.last.freePages = free
 		}
 	}
 	return c
@@ -145,7 +153,7 @@ func (c *metaCopy) noteCommit(s *state) {
 	}
 }
 
-// save writes and flushes both parts. If that fails it removes the file, which could else be taken for current; the device works without it.
+// save writes and flushes all parts. If that fails it removes the file, which could else be taken for current; the device works without it.
 func (c *metaCopy) save(s *state, closed bool) error {
 	err := c.write(s, closed)
 	if err == nil {
@@ -180,6 +188,9 @@ func (c *metaCopy) write(s *state, closed bool) (err error) {
 	}
 	if err := c.writeLast(s, closed); err != nil {
 		return err
+	}
+	if at := lastCommitOffset + len(c.buf); closed && at+frameBytes+len(s.freePages) <= copyMaxBytes {
+		_, _ = c.file.WriteAt(framed(append(make([]byte, frameBytes), s.freePages...)), int64(at)) // On a full disk the other parts do without.
 	}
 	return c.file.Sync()
 }

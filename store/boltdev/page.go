@@ -235,7 +235,11 @@ func (p *pager) readFreelist(m meta) (page, freelist, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	b = bytes.Clone(b)
+	return parseFreelist(bytes.Clone(b), m)
+}
+
+// parseFreelist is readFreelist for pages that are in memory.
+func parseFreelist(b page, m meta) (page, freelist, error) {
 	ids, n := freelist(b[pageHeaderBytes:]), uint64(b.count())
 	if n == 0xffff { // The count is then the first element.
 		ids, n = ids[8:], ids.at(0)

@@ -378,3 +378,35 @@ func TestOlderDatabaseGainsChecksums(t *testing.T) {
 		t.Fatal("it has no checksums")
 	}
 }
+
+// The end of a file often has both the branch pages and the list of free pages.
+func TestLeavesOutliveTheirBranchAndTheFreelist(t *testing.T) {
+	s := newSite(t, 1)
+	d := s.open(false)
+	for range 3 {
+		s.change(d, 2)
+		s.commit(d)
+	}
+	s.must(d.Close())
+	im := s.capture(s.model)
+	x, err := examine(s.options(true).withDefaults())
+	s.must(err)
+	gone := []uint64{x.meta.freelist}
+	for i := range x.tables {
+		if root, err := x.tables[i].root(); err == nil && !root.leaf() {
+			gone = append(gone, root.id())
+		}
+	}
+	if x.close(); len(gone) == 1 {
+		t.Fatal("no table has a branch page")
+	}
+	for _, id := range gone {
+		clear(im.db[id*pageBytes:][:pageBytes])
+	}
+	s.lay(im, im.db)
+	_, err = Salvage(s.dir, s.options(false).Specs)
+	s.must(err)
+	d = s.open(false)
+	s.must(d.ForgetDamage())
+	s.whole(d)
+}
