@@ -79,6 +79,7 @@ func (n *Node) openMDT(ctx context.Context) error {
 		if err := target.KeepPoint(dev, at.clients); err != nil { // Before the MGS publishes.
 			return fmt.Errorf("MDT in %s: %w", t.Dir, err)
 		}
+		n.mds.noteRollback(dev)
 		if err := takeNote(ctx, dev, n.log); err != nil {
 			return fmt.Errorf("MDT in %s: %w", t.Dir, err)
 		}

@@ -95,6 +95,14 @@ type reported struct {
 	finds []*wirepb.Damage // that the MGS has not received yet; only reportLoop uses them
 }
 
+// noteRollback makes an event of a database that has lost commits. Call it before the target takes note of that.
+func (r *reported) noteRollback(dev *boltdev.Device) {
+	if _, back := dev.RolledBack(); back {
+		r.finds = append(r.finds, &wirepb.Damage{Detail: []byte(
+			"its database has fallen back to an earlier commit, and later changes may be lost even if they were synced: check the disk")})
+	}
+}
+
 func (r *reported) complete(t *wirepb.Target, dev *boltdev.Device) {
 	if t.Disk = r.disk; dev.Stalled() {
 		t.State = []byte("stalled")

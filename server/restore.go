@@ -39,7 +39,7 @@ func takeNote(ctx context.Context, dev *boltdev.Device, log *slog.Logger) error 
 	if err := mdt.PrepareRestored(ctx, dev, mdt.TablesAt(0), at.clients, osp.TablesAt(at.logs), note.Made); err != nil {
 		return err
 	}
-	log.Warn("this MDT was restored from a backup: objects made since are kept on the OSTs until 'lctl restored' says what shall be",
+	log.Warn("this MDT was restored from a backup or has lost commits: objects made since are kept on the OSTs until 'lctl restored' says what shall be",
 		"made", note.Made, "transno", uint64(note.Transno))
 	return dev.TakenNote()
 }

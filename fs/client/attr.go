@@ -151,7 +151,11 @@ func (c *Client) dataOf(ctx context.Context, e *mdc.Entry, in *inode) (file *lov
 
 // sized completes attributes with what the OSTs know.
 func sized(a *attr.Attr, s *lov.Sizes) {
-	a.Size, a.Blocks = s.Size, s.Blocks
+	if s.Missing { // A program that reads up to the size has to meet the loss.
+		a.Size, a.Blocks = max(a.Size, s.Size), max(a.Blocks, s.Blocks)
+	} else {
+		a.Size, a.Blocks = s.Size, s.Blocks
+	}
 	if s.Ctime.Compare(a.MtimeAsOf()) > 0 {
 		a.Ctime, a.Mtime = a.Ctime.Later(s.Ctime), s.Mtime
 	}

@@ -440,6 +440,9 @@ func (h *Handle) Seek(ctx context.Context, off uint64, hole bool) (uint64, error
 		return 0, err
 	}
 	at, err := h.in.file.Seek(ctx, off, hole)
+	if status.Of(err) == status.IO && h.standing() == nil {
+		at, err = h.seekDamaged(ctx, off, hole)
+	}
 	return at, h.in.ioError(err)
 }
 

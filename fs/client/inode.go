@@ -269,6 +269,9 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 		if s, err = held.Glimpse(ctx); err != nil {
 			return fmt.Errorf("client: size of %v: %w", in.fid, err)
 		}
+		if s.Missing { // Nobody knows the size, and a writer must not report one.
+			return nil
+		}
 		size, told = s.Size, false
 	case !a.SizeValid:
 		return nil

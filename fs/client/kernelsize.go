@@ -97,7 +97,7 @@ func (c *Client) Size(ctx context.Context, f fid.FID) (uint64, error) {
 	}
 	defer c.put(in)
 	in.mu.Lock()
-	file, known := in.file, in.knowsLocked()
+	file, known, a := in.file, in.knowsLocked(), in.last
 	in.mu.Unlock()
 	switch {
 	case file == nil:
@@ -109,7 +109,8 @@ func (c *Client) Size(ctx context.Context, f fid.FID) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("client: size of %v: %w", f, err)
 	}
-	return s.Size, nil
+	sized(&a, &s)
+	return a.Size, nil
 }
 
 // Sole reports whether the mount has the file open through no other handle.

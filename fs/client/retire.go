@@ -228,7 +228,7 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 		// Others write the file too, so the OSTs say how long it is; the MDT believes the longest of the last reports.
 		ctx, cancel := context.WithTimeout(c.ctx, lateSlice)
 		var seen lov.Sizes
-		if seen, err = file.Glimpse(ctx); err == nil {
+		if seen, err = file.Glimpse(ctx); err == nil && !seen.Missing {
 			sized = &seen
 		}
 		cancel()

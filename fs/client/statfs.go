@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
@@ -27,7 +29,7 @@ func (c *Client) Statfs(ctx context.Context, f fid.FID) (Statfs, error) {
 	}
 	s := Statfs{Total: d.Total, Free: d.Free, Avail: min(d.Avail, d.Free), Inodes: m.Inodes, FreeInodes: m.FreeInodes}
 	s.Free = min(s.Free+m.ReusableBytes, s.Total)
-	if m.TotalBytes > 0 && m.AvailBytes == 0 { // No file can be created, whatever room the OSTs have.
+	if m.TotalBytes > 0 && m.AvailBytes == 0 || !slices.ContainsFunc(d.OSTs, takesFiles) { // Creates fail, whatever room is left elsewhere.
 		s.Avail = 0
 	}
 	if used := s.Inodes - min(s.FreeInodes, s.Inodes); d.FreeInodes < s.FreeInodes {
@@ -37,6 +39,9 @@ func (c *Client) Statfs(ctx context.Context, f fid.FID) (Statfs, error) {
 	s.limit(m)
 	return s, nil
 }
+
+// takesFiles reports whether an OST has the room below which the MDT gives it no new files (package osp): 0.1 % of its size, and 16 MiB.
+func takesFiles(o lov.OSTSpace) bool { return o.Avail >= max(o.Total/1000, 16<<20) }
 
 // limit narrows the figures to what a project may have. What is free stays bounded by the file system's own.
 func (s *Statfs) limit(m *wirepb.StatfsReply) {

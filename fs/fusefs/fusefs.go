@@ -36,6 +36,8 @@ type Options struct {
 
 // FS serves one mount.
 type FS struct {
+	failures lastFailure
+
 	fuse.RawFileSystem
 	c        *client.Client
 	opts     Options
@@ -105,7 +107,7 @@ func (f *FS) code(op string, n uint64, err error) fuse.Status {
 		return fuse.OK
 	}
 	e := fuse.Status(status.Errno(err))
-	if e == fuse.EIO {
+	if e == fuse.EIO && f.failures.isNews(n, time.Now()) {
 		f.log.Error("request failed", "op", op, "node", f.node(n), "err", err)
 	}
 	return e

@@ -50,7 +50,9 @@ type Sizes struct {
 	Mtime, Ctime      attr.Time
 	// Held says that locks which were held already told it, on all objects: no OST was asked.
 	Held bool
-	sum  uint64 // of what the objects' sizes make of the file's
+	// Missing says that an OST does not have one of the objects, so the file may have been longer.
+	Missing bool
+	sum     uint64 // of what the objects' sizes make of the file's
 }
 
 // Glimpse asks what is the file's size now, on all OSTs in parallel, with what any client has not written back yet. A lock
@@ -172,7 +174,7 @@ func (s *Sizes) add(one *Sizes) {
 	s.Size, s.Blocks, s.sum = max(s.Size, one.Size), s.Blocks+one.Blocks, s.sum+one.Size
 	s.Written, s.BlocksAt = s.Written+one.Written, s.BlocksAt+one.BlocksAt
 	s.Mtime, s.Ctime = s.Mtime.Later(one.Mtime), s.Ctime.Later(one.Ctime)
-	s.Held = s.Held && one.Held
+	s.Held, s.Missing = s.Held && one.Held, s.Missing || one.Missing
 }
 
 // look asks each object once.

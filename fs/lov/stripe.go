@@ -72,7 +72,7 @@ func (sl *slot) glimpseStripe(ctx context.Context) (Sizes, error) {
 	}
 	u := o.Usage() // This has the glimpse's blocks, or those of a newer reply.
 	return Sizes{Size: sl.c.FileSize(sl.s, max(g.Size, dirty, o.DirtyEnd())), Blocks: u.Blocks + g.Unsent, Written: u.Blocks - u.Unsent, BlocksAt: u.At,
-		Mtime: g.Mtime, Ctime: g.Ctime, Held: g.Held}, nil
+		Mtime: g.Mtime, Ctime: g.Ctime, Held: g.Held, Missing: !g.Exists}, nil
 }
 
 func (o stripeObject) dirty() bool { return o.Dirty() > 0 }

@@ -141,7 +141,7 @@ func (r *run) inspect(ctx context.Context) error {
 	for _, db := range r.s.databases {
 		db.findings = nil
 		if db.dev == nil {
-			r.noteWhole(db, &issue{key: "closed", finding: Finding{Kind: KindDatabase, Detail: "the database does not open: " + db.err.Error()}})
+			r.noteWhole(db, &issue{key: "closed", finding: Finding{Kind: KindDatabase, Detail: "the target does not open: " + db.err.Error()}})
 		} else if err := r.noteDamage(ctx, db); err != nil {
 			return err
 		}

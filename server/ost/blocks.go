@@ -32,6 +32,19 @@ func blocksOf(host, size int64, ahead bool) uint64 {
 	return min(uint64(host), (uint64(size)+unitBytes-1)/unitBytes*(unitBytes/sectorBytes))
 }
 
+// lostBlocks is the least that an object counts whose file has lost bytes. Programs such as tar --sparse take a file without blocks for a
+// hole, and do not read it.
+const lostBlocks = unitBytes / sectorBytes
+
+// blocksFor is blocksOf for an object of size bytes whose file has so many.
+func (r *record) blocksFor(host, has int64, size uint64) uint64 {
+	n := blocksOf(host, int64(size), r.ahead)
+	if size > 0 && (!r.lost.Empty() || uint64(has) < size) {
+		return max(n, lostBlocks)
+	}
+	return n
+}
+
 // describes reports whether a file of this size and with these blocks of the host is as it was when r was made. The host's figure alone does
 // not tell: it may grow by tables of extents at any time after. Then the file's data still fits into the figure of before.
 func (r *record) describes(h store.Object, size, host uint64) (bool, error) {
@@ -107,7 +120,7 @@ func (ob *object) bytesLocked() int64 { return int64(ob.blocks) * sectorBytes }
 // Precondition: ob.mu has been held since before the host was asked.
 func (o *OST) countLocked(ob *object, size, host int64) {
 	was := ob.bytesLocked()
-	ob.blocks = blocksOf(host, size, ob.rec.ahead)
+	ob.blocks = ob.rec.blocksFor(host, size, uint64(size))
 	if n := ob.bytesLocked() - was; n != 0 && ob.rec.owned {
 		o.o.Accounts.Charge(ob.rec.ids(), n, 0)
 	}

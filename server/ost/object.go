@@ -150,7 +150,7 @@ func (o *OST) stateLocked(ob *object) error {
 		r.size = max(uint64(has), storedDigest(ob.h).size)
 	}
 	if !ob.recorded && r.size > 0 {
-		r.summed, r.host, r.blocks = false, uint64(blocks), blocksOf(blocks, has, false)
+		r.summed, r.host, r.blocks = false, uint64(blocks), r.blocksFor(blocks, has, r.size)
 		ob.blocks, r.adopted = r.blocks, true
 		if ob.unreadable {
 			_ = o.reportLocked(ob, scrub.KindRecord, 0, "the object's record is lost: its size is taken from its file")

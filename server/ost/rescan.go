@@ -123,6 +123,7 @@ func (r *rescan) file(ctx context.Context, ob *object, m mark) error {
 	}
 	if behind { // The checksums of a damaged file stay, although they may be outdated.
 		if mismatch, err := r.o.checkDigestLocked(ob); mismatch || err != nil {
+			rec.host, rec.blocks = uint64(blocks), rec.blocksFor(blocks, has, rec.size)
 			return err
 		}
 		ob.digestSpent = true
@@ -147,7 +148,7 @@ func (r *rescan) file(ctx context.Context, ob *object, m mark) error {
 	if same, err := rec.describes(ob.h, size, uint64(blocks)); err != nil || same && ob.recorded {
 		return err
 	}
-	rec.size, rec.host, rec.blocks = size, uint64(blocks), blocksOf(blocks, int64(size), rec.ahead)
+	rec.size, rec.host, rec.blocks = size, uint64(blocks), rec.blocksFor(blocks, has, size)
 	return nil
 }
 

@@ -322,6 +322,9 @@ func (st *step) finish(ob *object) error {
 func (s *source) Recheck(ctx context.Context, entry scrub.Entry) (damaged bool, err error) {
 	st := s.o.newStep()
 	defer st.end()
+	if entry.File.IsZero() && st.relist(entry) {
+		return false, nil
+	}
 	if entry.Kind == scrub.KindMissing || entry.Kind == scrub.KindShort {
 		if err := st.findFileAgain(entry.Object); err != nil {
 			return true, err
@@ -339,6 +342,19 @@ func (s *source) Recheck(ctx context.Context, entry scrub.Entry) (damaged bool, 
 		return true, nil
 	}
 	return damaged || err != nil, err
+}
+
+// relist enters damage again under the object's file, if a repair has told meanwhile which that is.
+func (st *step) relist(entry scrub.Entry) bool {
+	_ = st.visit(entry.Object, func(ob *object, _ readerAt) error { // The recheck that follows meets the same error.
+		ob.mu.Lock()
+		defer ob.mu.Unlock()
+		if entry.File = ob.rec.owner; !entry.File.IsZero() {
+			st.o.ledger.Report(entry)
+		}
+		return nil
+	})
+	return !entry.File.IsZero()
 }
 
 // findFileAgain takes up the file of an object that had none, if somebody has put it back.

@@ -100,3 +100,19 @@ func TestDumpKeepsOddNamesApart(t *testing.T) {
 		}
 	}
 }
+
+// An OST takes no new files while it still has a few MiB for the files that it holds.
+func TestFullOSTsShowNoRoom(t *testing.T) {
+	c := newCluster(t, layoutAll, clusterOptions{osts: 1})
+	must(t, c.stop())
+	tmpfs(t, c.base+"/disk", "size=268m", 0)
+	shell(t, c.base, "mv data/ost0 disk/; ln -s ../disk/ost0 data/ost0")
+	t.Cleanup(func() { // before the disk is unmounted
+		must(t, c.stop())
+		shell(t, c.base, "rm data/ost0; mv disk/ost0 data/")
+	})
+	c.restart(t)
+	if st := statfsOf(t, c.mnt); st.Bavail != 0 {
+		t.Errorf("df shows %d blocks available", st.Bavail)
+	}
+}

@@ -289,7 +289,7 @@ func printSummary(w io.Writer, s *check.Summary) {
 	}
 	fmt.Fprintln(w)
 	if s.Lost > 0 {
-		fmt.Fprintf(w, "%d findings are of lost contents, which no repair brings back: restore those files from a backup, or remove them\n", s.Lost)
+		fmt.Fprintf(w, "findings of lost contents: %d. No repair brings those back: restore the files from a backup, or remove them\n", s.Lost)
 	}
 	if s.Waiting > 0 {
 		fmt.Fprintf(w, "%d records wait for clients that have still to come back: start the targets, let recovery end, check again\n", s.Waiting)

@@ -68,7 +68,7 @@ func judgeIntegrity(t *targetView) (found []finding) {
 	}
 	if t.DamagedFiles > 0 {
 		found = append(found, finding{toneWarn, t.Name, "has " + count(int(t.DamagedFiles), "damaged file", "damaged files"),
-			"List them with lfs find MOUNT --damaged, and restore them from a backup or remove them. Check the disk."})
+			"List them with lfs find MOUNT --damaged, and restore them from a backup or remove them. Check the disk, unless lctl restored names them as spliced."})
 	}
 	if t.ScrubOverdue {
 		found = append(found, finding{toneWarn, t.Name, "has not completed a scrub for twice its interval",
