@@ -7,7 +7,11 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/status"
 )
+
+// errMissingObject fails a read that would end at a size which nobody knows.
+var errMissingObject = status.Errorf(status.IO, "lov: an OST does not have one of the file's objects: run 'strake check'")
 
 // truth reports whether the size kept here is the file's.
 func (f *File) truth() bool { return f.exclusive.Load() || !f.locked.Load() }
@@ -37,7 +41,9 @@ func (v *view) within(ctx context.Context, off, n uint64, last *span) (uint64, e
 		if err != nil {
 			return 0, err
 		}
-		size = s.Size
+		if size = s.Size; s.Missing && off+n > size {
+			return 0, errMissingObject
+		}
 	}
 	return min(n, size-min(size, off)), nil
 }

@@ -32,17 +32,20 @@ func blocksOf(host, size int64, ahead bool) uint64 {
 	return min(uint64(host), (uint64(size)+unitBytes-1)/unitBytes*(unitBytes/sectorBytes))
 }
 
-// lostBlocks is the least that an object counts whose file has lost bytes. Programs such as tar --sparse take a file without blocks for a
-// hole, and do not read it.
-const lostBlocks = unitBytes / sectorBytes
+// denseBlocks is what an object without holes counts.
+func denseBlocks(size uint64) uint64 { return blockEnd(size) / sectorBytes }
 
-// blocksFor is blocksOf for an object of size bytes whose file has so many.
-func (r *record) blocksFor(host, has int64, size uint64) uint64 {
-	n := blocksOf(host, int64(size), r.ahead)
-	if size > 0 && (!r.lost.Empty() || uint64(has) < size) {
-		return max(n, lostBlocks)
+// blocksFor is blocksOf for an object of size bytes whose file has so many. One that has lost bytes keeps its blocks, or counts as dense if
+// they are not known: tar --sparse archives zeros for what it cannot read of a file that has fewer blocks than bytes.
+func (ob *object) blocksFor(host, has int64, size uint64) uint64 {
+	n := blocksOf(host, int64(size), ob.rec.ahead)
+	switch {
+	case ob.rec.lost.Empty() && uint64(has) >= size:
+		return n
+	case ob.recorded:
+		return max(n, min(ob.blocks, denseBlocks(size)))
 	}
-	return n
+	return denseBlocks(size)
 }
 
 // describes reports whether a file of this size and with these blocks of the host is as it was when r was made. The host's figure alone does
@@ -120,7 +123,7 @@ func (ob *object) bytesLocked() int64 { return int64(ob.blocks) * sectorBytes }
 // Precondition: ob.mu has been held since before the host was asked.
 func (o *OST) countLocked(ob *object, size, host int64) {
 	was := ob.bytesLocked()
-	ob.blocks = ob.rec.blocksFor(host, size, uint64(size))
+	ob.blocks = ob.blocksFor(host, size, uint64(size))
 	if n := ob.bytesLocked() - was; n != 0 && ob.rec.owned {
 		o.o.Accounts.Charge(ob.rec.ids(), n, 0)
 	}

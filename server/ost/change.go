@@ -72,7 +72,7 @@ func (o *OST) change(e *env.Env, c *rpc.Call, ch change) error {
 	if ch.cut {
 		cut = ch.zeros.Start
 	}
-	held, err := o.beginChange(c.Context(), ob, ch.zeros.Intersect(extent.Extent{End: uint64(ob.size.Load())}), cut)
+	held, err := o.beginChange(c.Context(), e, ob, ch.zeros.Intersect(extent.Extent{End: uint64(ob.size.Load())}), cut)
 	if err != nil {
 		return err
 	}

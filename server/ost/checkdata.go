@@ -144,6 +144,9 @@ func (c *dataCheck) file(ctx context.Context, ob *object, d *Damage) error {
 		return nil
 	}
 	ob.size.Store(int64(size))
+	if err := c.o.checkIfUnsummed(ob); err != nil {
+		return err
+	}
 	from, doubtful, r, count := pastCache(ob.h), m.doubtful(ob.rec.size), &scratchOf(c.e).reading, 0
 	defer from.close()
 	more := ""

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"syscall"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
@@ -18,7 +19,9 @@ import (
 // This file keeps a digest of an idle object's checksums with the object's file. A disk that has lost checksums from the database may have damaged
 // the data too. The digest tells an intact object, which stays readable, from a damaged one.
 //
-// Invariant: the OST has not changed a file since it gave the file its digest.
+// Invariant: the OST has not changed an object's bytes or size since it gave the file its digest.
+//
+// Lock order: a range of the object, object.digestMu, OST.pubMu.
 
 // promptDigestBytes is the largest object that gets its digest as soon as it is idle. That reads all of its checksums, and the next commit
 // waits for it. A scrub gives larger objects theirs.
@@ -84,32 +87,37 @@ func (o *OST) digestActive() {
 	o.digestIdle(ids)
 }
 
-// putDigest gives an object's file its digest, if it has none, all of its changes are on disk, and all of its checksums are known.
-// Precondition: ob is loaded, ob.io is held, and no range of ob.
+// putDigest gives an object's file its digest, if it has none, nobody holds a range of it, all of its changes are on disk, and all of its
+// checksums are known.
+// Precondition: ob is loaded and ob.io is held.
 func (o *OST) putDigest(e *env.Env, ob *object) {
 	file, ok := ob.h.(store.Annotated)
-	if !ok || storedDigest(ob.h).size > 0 {
+	if !ok || !ob.digestMu.TryLock() {
 		return
 	}
-	defer o.letGo(ob, o.hold(ob, claim{ext: extent.Extent{End: extent.EOF}}))
+	defer ob.digestMu.Unlock()
+	if !ob.digestSpent.Load() && storedDigest(ob.h).size > 0 {
+		return
+	}
 	ob.mu.Lock()
-	b, flushed := ob.basisLocked(), ob.seq <= o.committed.Load()
+	b := ob.basisLocked()
+	idle := ob.seq <= o.committed.Load() && (ob.pending == nil || len(ob.pending.held) == 0)
+	if idle {
+		ob.digestSpent.Store(false) // A change that takes its range from now on waits for digestMu.
+	}
 	ob.mu.Unlock()
-	if !flushed || !b.summed || b.size == 0 || !b.lost.Empty() {
+	if !idle || b.size == 0 {
 		return
 	}
-	if d, known := o.digestOfSums(e, ob, b); known {
-		ob.mu.Lock()
-		defer ob.mu.Unlock()
-		ob.digestSpent = false
+	if d, known := o.digestOfSums(e, b); known {
 		file.SetNote(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, d.size), d.crc))
 	}
 }
 
-// digestOfSums computes an object's digest from the tables. known is false if they lack a checksum, or have one that was damaged.
-func (o *OST) digestOfSums(e *env.Env, ob *object, b basis) (d digest, known bool) {
-	d.size, known = b.size, true
-	keys := store.Range{Table: tableSums, From: segmentKey(e, ob.id, 0), To: segmentKey(e, ob.id, (b.size-1)/segmentBytes+1)}
+// digestOfSums computes an object's digest from the tables. known is false if they lack the checksum of a block.
+func (o *OST) digestOfSums(e *env.Env, b basis) (d digest, known bool) {
+	d.size, known = b.size, b.summed && b.lost.Empty()
+	keys := store.Range{Table: tableSums, From: segmentKey(e, b.id, 0), To: segmentKey(e, b.id, (b.size-1)/segmentBytes+1)}
 	s := &scratchOf(e).segment
 	for keys.From != nil && known { // In steps, because a scan keeps a transaction of the database open.
 		var next []byte
@@ -132,17 +140,6 @@ func (o *OST) digestOfSums(e *env.Env, ob *object, b basis) (d digest, known boo
 	return d, known
 }
 
-// removeDigestLocked comes before a change of an object's file, and waits for the disk if the file has a digest.
-func (ob *object) removeDigestLocked() error {
-	if file, ok := ob.h.(store.Annotated); ok && !ob.digestSpent && ob.size.Load() > 0 {
-		if err := file.RemoveNote(); err != nil {
-			return fmt.Errorf("ost: digest of object %v: %w", ob.id, err)
-		}
-	}
-	ob.digestSpent = true
-	return nil
-}
-
 // describes reads a whole file, and reports whether it has this digest.
 func (d digest) describes(h store.Object) (bool, error) {
 	if has, _, err := h.Stat(); err != nil || uint64(has) < d.size {
@@ -160,74 +157,103 @@ func (d digest) describes(h store.Object) (bool, error) {
 		if err := r.read(h, buf, off, d.size); err != nil {
 			return false, err
 		}
+		for _, block := range r[:len(buf)/blockBytes] {
+			if block.fault == unreadable { // The disk may read it later.
+				return false, syscall.EIO
+			}
+		}
 		found.add(e, off/segmentBytes, func(i int) uint32 { return r[i].sum })
 	}
 	return found == d, nil
 }
 
-// checkDigestLocked holds an object's file against its digest, if it has one. After a mismatch the whole object is its lost extent, so that
-// all blocks without a stored checksum are lost.
-func (o *OST) checkDigestLocked(ob *object) (mismatch bool, err error) {
-	d := storedDigest(ob.h)
-	if d.size == 0 {
-		return false, nil
-	}
+// checkDigest holds an object's file against a digest. After a mismatch the whole object is its lost extent, so that all blocks without a
+// stored checksum are lost.
+func (o *OST) checkDigest(ob *object, d digest) (mismatch bool, err error) {
 	if intact, err := d.describes(ob.h); intact || err != nil {
 		return false, err
 	}
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
 	o.o.Log.Error("an object has lost checksums, and its file is damaged too: the blocks that cannot be verified give EIO",
 		"target", o.o.Name, "object", ob.id.String(), "fid", ob.rec.owner.String())
-	ob.rec.size, ob.rec.lost, ob.rec.unverifiable = d.size, extent.Extent{End: d.size}, true
-	ob.size.Store(int64(d.size))
+	ob.rec.lost, ob.rec.unverifiable = extent.Extent{End: ob.rec.size}, true
 	return true, nil
 }
 
-// spendDigest comes before blocks without checksums are used. It checks the digest once: a serving OST stores a mismatch in the object's
-// record, and removes a digest that matches. Other requests for the object wait while its file is read.
-func (o *OST) spendDigest(ob *object) error {
-	var mismatch bool
-	var err error
-	ob.mu.Lock()
-	if !ob.digestSpent && !ob.rec.lost.Contains(extent.Extent{End: uint64(ob.size.Load())}) {
-		mismatch, err = o.checkDigestLocked(ob)
-		if err == nil && o.t == nil { // A check changes nothing, and a start saves the record itself.
-			mismatch, ob.digestSpent = false, true
-		} else if err == nil && !mismatch {
-			err = ob.removeDigestLocked()
+// spendDigest removes an object's digest, and waits for the disk if there is one. With check it first reads the whole file, and stores a mismatch
+// in the object's record. An OST that does not serve, in a check or a start, leaves the disk as it is.
+// Precondition: ob is loaded, and ob.io is held.
+func (o *OST) spendDigest(ob *object, check bool) (err error) {
+	ob.digestMu.Lock()
+	defer ob.digestMu.Unlock()
+	file, ok := ob.h.(store.Annotated)
+	if ok && !ob.digestSpent.Load() && ob.size.Load() > 0 {
+		mismatch := false
+		if d := storedDigest(ob.h); check && d.size > 0 {
+			mismatch, err = o.checkDigest(ob, d)
+		}
+		if mismatch && o.t != nil {
+			err = o.commitRecord(ob)
+		}
+		if err == nil && o.t != nil {
+			err = file.RemoveNote()
 		}
 	}
-	ob.mu.Unlock()
-	if !mismatch {
-		return err
+	if err != nil {
+		return fmt.Errorf("ost: digest of object %v: %w", ob.id, err)
 	}
-	o.pubMu.Lock()
-	defer o.pubMu.Unlock()
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	o.pubEnv.Reset()
-	tx := o.o.Device.Begin(o.pubEnv)
-	ob.saveLocked(tx, o.pubEnv)
-	_, err = target.Publish(o.o.Device, tx)
-	return err
+	ob.digestSpent.Store(true)
+	return nil
 }
 
-// beforeChange removes an object's digest. If the object may have lost checksums, the digest is used first.
-func (o *OST) beforeChange(ob *object) error {
+// commitRecord waits until the record of an object without unflushed changes is on disk.
+func (o *OST) commitRecord(ob *object) error {
+	e := env.New()
+	o.pubMu.Lock()
 	ob.mu.Lock()
-	spent, summed := ob.digestSpent || ob.size.Load() == 0, ob.rec.summed
-	ob.digestSpent = spent
+	tx := o.o.Device.Begin(e)
+	ob.saveLocked(tx, e)
+	n, err := target.Publish(o.o.Device, tx)
 	ob.mu.Unlock()
-	if spent {
+	o.pubMu.Unlock()
+	if err != nil {
+		return err
+	}
+	return o.o.Device.WaitCommitted(o.ctx, n)
+}
+
+// checkIfUnsummed checks and spends the digest of an object that is known to have lost checksums. It comes before whatever passes over the
+// file's holes, and before a change.
+func (o *OST) checkIfUnsummed(ob *object) error {
+	if ob.digestSpent.Load() || ob.size.Load() == 0 {
 		return nil
 	}
-	if !summed || o.sumsDamaged(ob.id) {
-		if err := o.spendDigest(ob); err != nil {
-			return err
+	ob.mu.Lock()
+	summed := ob.rec.summed
+	ob.mu.Unlock()
+	if summed && !o.sumsDamaged(ob.id) {
+		return nil
+	}
+	return o.spendDigest(ob, true)
+}
+
+// beforeChange removes an object's digest. The change begins at off.
+// Precondition: the caller holds the range of the change.
+func (o *OST) beforeChange(e *env.Env, ob *object, off uint64) error {
+	if ob.digestSpent.Load() {
+		return nil
+	}
+	if size := uint64(ob.size.Load()); size > 0 { // The change may be the first to meet a damaged record.
+		e = scratchOf(e).sumsEnv()
+		if _, err := o.o.Device.Get(e, tableSums, segmentKey(e, ob.id, min(off, size-1)/segmentBytes)); errors.Is(err, store.ErrDamaged) {
+			return o.spendDigest(ob, true)
 		}
 	}
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	return ob.removeDigestLocked()
+	if err := o.checkIfUnsummed(ob); err != nil {
+		return err
+	}
+	return o.spendDigest(ob, false)
 }
 
 // sumsDamaged reports whether the database knows of damage among an object's checksums.

@@ -1,6 +1,7 @@
 package ost_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -31,15 +32,16 @@ func newFaultyOnHost(t *testing.T) (*faulty, store.Objects) {
 	return f, dev.Objects()
 }
 
-// TestDamageIsFoundWithoutChecksums: tables are lost, and of three objects one is intact, one has a flipped bit and one is cut.
+// TestDamageIsFoundWithoutChecksums: tables are lost, and of the objects one is intact, one has a flipped bit, one is cut, one has become a hole,
+// and one has grown.
 func TestDamageIsFoundWithoutChecksums(t *testing.T) {
 	const at = 3 << 20 // behind a hole
 	data := noise(1, 2*block+5)
 	for _, tables := range [][]string{{"sums"}, {"objects"}, {"objects", "sums", "hot", "groups", "ost_meta"}} {
-		for _, first := range []string{"read", "scrub", "repair"} {
+		for _, first := range []string{"read", "write", "scrub", "repair"} {
 			t.Run(fmt.Sprint(tables, " ", first), func(t *testing.T) {
 				f, objects := newFaultyOnHost(t)
-				for id := uint64(1); id <= 3; id++ {
+				for id := uint64(1); id <= 5; id++ {
 					must(f.c.write(id, at, data))
 				}
 				repair := func() {
@@ -49,6 +51,8 @@ func TestDamageIsFoundWithoutChecksums(t *testing.T) {
 				f.restart(func() {
 					onDisk(t, objects, 2, flipAt(at))
 					onDisk(t, objects, 3, func(h store.Object) error { return h.Truncate(at + block) })
+					onDisk(t, objects, 4, func(h store.Object) error { return errors.Join(h.Truncate(0), h.Truncate(int64(at+len(data)))) })
+					onDisk(t, objects, 5, func(h store.Object) error { return h.WriteAt(data, 2*at) })
 					for _, table := range tables {
 						f.loseKeys(table, nil, nil)
 					}
@@ -56,13 +60,19 @@ func TestDamageIsFoundWithoutChecksums(t *testing.T) {
 						repair()
 					}
 				})
-				if first == "scrub" {
+				if size := must(f.c.glimpse(5)).Size; size != uint64(at+len(data)) {
+					t.Errorf("the grown object has %d bytes", size)
+				}
+				if first == "write" {
+					must(f.c.write(2, at+block, data[:block]))
+				} else if first != "read" {
 					f.scrub()
 				}
 				for range 2 {
 					f.c.wantBytes(1, at-1, slices.Concat([]byte{0}, data))
 					f.c.wantEIO(2, at, 1)
 					f.c.wantEIO(3, at+block, 1)
+					f.c.wantEIO(4, at, 1)
 					f.restart(repair)
 					f.scrub()
 				}

@@ -13,9 +13,9 @@ import (
 // beginChange takes the range of a change, and waits until the object's mark allows it and is on disk. Objects marked at the same time share one
 // commit of the tables. cut is the size that it cuts the object to, or extent.EOF. Unless it fails, finishLocked follows.
 // Precondition: ob is loaded and ob.io is held, shared or whole.
-func (o *OST) beginChange(ctx context.Context, ob *object, ext extent.Extent, cut uint64) (claim, error) {
+func (o *OST) beginChange(ctx context.Context, e *env.Env, ob *object, ext extent.Extent, cut uint64) (claim, error) {
 	c := o.hold(ob, claim{ext: ext, changes: true, floor: cut})
-	if err := o.beforeChange(ob); err != nil {
+	if err := o.beforeChange(e, ob, ext.Start); err != nil {
 		o.letGo(ob, c)
 		return c, err
 	}

@@ -167,7 +167,7 @@ func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) erro
 	if ob.reached(then) {
 		return nil
 	}
-	held, err := o.beginChange(c.Context(), ob, sc.span(), extent.EOF)
+	held, err := o.beginChange(c.Context(), e, ob, sc.span(), extent.EOF)
 	if err != nil {
 		return err
 	}

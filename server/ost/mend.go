@@ -257,7 +257,7 @@ func (o *OST) recordMissing(e *env.Env, ob *object, x Object) error {
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
 	ob.rec = record{owner: x.Owner, stripe: x.Stripe, size: min(x.Size, MaxObjectBytes), summed: true, adopted: true}
-	ob.rec.blocks = lostBlocks
+	ob.rec.blocks = denseBlocks(ob.rec.size)
 	tx := o.o.Device.Begin(e)
 	ob.saveLocked(tx, e)
 	_, err := target.Publish(o.o.Device, tx)

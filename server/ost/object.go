@@ -1,6 +1,7 @@
 package ost
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -28,25 +29,27 @@ type object struct {
 	changing atomic.Int32
 	// reader is one more than the index of the only export that has read a stream of it; 0 for none, or severalReaders.
 	reader atomic.Uint32
+	// digestSpent says that its file has no digest. digestMu is held while the digest is made, checked or removed.
+	digestSpent atomic.Bool
+	digestMu    sync.Mutex
 
-	mu          sync.Mutex
-	stated      bool         // size, rec and hot are there; guarded by mu, and by a reference: without users it holds still
-	recorded    bool         // the tables hold a record; guarded by mu
-	unreadable  bool         // its record is damaged or lost; guarded by mu
-	gone        bool         // destroyed; guarded by mu, and by a reference
-	marked      bool         // a hot mark of its own is in the tables; guarded by mu
-	active      bool         // in the active list, which pins it; guarded by mu
-	digestSpent bool         // its file has no digest that is of use; guarded by mu
-	idle        int8         // commits since the last change; guarded by mu
-	saved       charge       // what the tables charge for it, if recorded; guarded by mu
-	rec         record       // what the next record will say, its size and blocks as of measured; guarded by mu
-	blocks      uint64       // of 512 bytes, as of the newest change: what clients are told and ids are charged; guarded by mu
-	h           store.Object // set with mu held; used by who has a reference and found it loaded
-	pending     *pending     // guarded by mu
-	seq         uint64       // number of the newest change; guarded by mu
-	said        uint64       // the number that its client knows it by: of a replay, the one of then; guarded by mu
-	covered     uint64       // changes up to here are in the record; guarded by mu
-	measured    uint64       // rec has the size and blocks of a commit that covers this number; guarded by mu
+	mu         sync.Mutex
+	stated     bool         // size, rec and hot are there; guarded by mu, and by a reference: without users it holds still
+	recorded   bool         // the tables hold a record; guarded by mu
+	unreadable bool         // its record is damaged or lost; guarded by mu
+	gone       bool         // destroyed; guarded by mu, and by a reference
+	marked     bool         // a hot mark of its own is in the tables; guarded by mu
+	active     bool         // in the active list, which pins it; guarded by mu
+	idle       int8         // commits since the last change; guarded by mu
+	saved      charge       // what the tables charge for it, if recorded; guarded by mu
+	rec        record       // what the next record will say, its size and blocks as of measured; guarded by mu
+	blocks     uint64       // of 512 bytes, as of the newest change: what clients are told and ids are charged; guarded by mu
+	h          store.Object // set with mu held; used by who has a reference and found it loaded
+	pending    *pending     // guarded by mu
+	seq        uint64       // number of the newest change; guarded by mu
+	said       uint64       // the number that its client knows it by: of a replay, the one of then; guarded by mu
+	covered    uint64       // changes up to here are in the record; guarded by mu
+	measured   uint64       // rec has the size and blocks of a commit that covers this number; guarded by mu
 
 	refs   int32              // users; guarded by the shard's mu
 	pinned bool               // stays in the table without users; guarded by the shard's mu
@@ -146,20 +149,17 @@ func (o *OST) stateLocked(ob *object) error {
 		return err
 	}
 	r := &ob.rec
-	if !ob.recorded {
-		r.size = max(uint64(has), storedDigest(ob.h).size)
+	if !ob.recorded || !r.summed { // Format 3 takes the size from the file, so its records may be behind.
+		r.size = max(r.size, cmp.Or(storedDigest(ob.h).size, uint64(has)))
 	}
 	if !ob.recorded && r.size > 0 {
-		r.summed, r.host, r.blocks = false, uint64(blocks), r.blocksFor(blocks, has, r.size)
+		r.summed, r.host, r.blocks = false, uint64(blocks), ob.blocksFor(blocks, has, r.size)
 		ob.blocks, r.adopted = r.blocks, true
 		if ob.unreadable {
 			_ = o.reportLocked(ob, scrub.KindRecord, 0, "the object's record is lost: its size is taken from its file")
 		} else {
 			o.o.Log.Warn("an object has bytes and no record: its size is taken from its file", "target", o.o.Name, "object", ob.id.String(), "size", has)
 		}
-	}
-	if !r.summed { // Format 3 takes the size from the file, so its records may be behind.
-		r.size = max(r.size, uint64(has))
 	}
 	ob.size.Store(int64(r.size))
 	switch {

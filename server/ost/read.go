@@ -147,6 +147,9 @@ func (o *OST) seek(e *env.Env, ob *object, off uint64, hole bool) (uint64, error
 	if off >= size {
 		return 0, store.ErrNotFound
 	}
+	if err := o.checkIfUnsummed(ob); err != nil {
+		return 0, err
+	}
 	find := ob.h.SeekData
 	if hole {
 		find = ob.h.SeekHole

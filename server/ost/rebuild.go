@@ -138,7 +138,7 @@ func (r *Repairer) Cut(id fid.ObjectID) (done string, err error) {
 		var has, host int64
 		switch has, host, err = h.Stat(); {
 		case err != nil || uint64(has) <= ob.rec.size:
-		case ob.rec.summed:
+		case ob.rec.summed || storedDigest(h).size == ob.rec.size && ob.rec.size > 0:
 			err = h.Truncate(int64(ob.rec.size))
 		default:
 			done = fmt.Sprintf("set to the %d bytes of its file", has)

@@ -44,7 +44,7 @@ func (l lastRun) markOf(ob *object, found mark, size uint64) (m mark, behind boo
 	untracked := l.rolledBack || !l.clean && (l.marksLost && found == mark{} || l.blind && !ob.recorded || ob.unreadable)
 	behind = l.unsummed && !l.clean || untracked && (!l.flushed.IsZero() || l.rolledBack) && changedSince(ob.h, l.flushed)
 	if !ob.recorded && (l.unsummed || l.blind || l.rolledBack || ob.unreadable) {
-		ob.rec.summed, ob.rec.size, ob.rec.adopted = false, max(size, storedDigest(ob.h).size), !l.unsummed
+		ob.rec.summed, ob.rec.size, ob.rec.adopted = false, cmp.Or(storedDigest(ob.h).size, size), !l.unsummed
 	}
 	if behind {
 		return mark{hasFloor: true}, true

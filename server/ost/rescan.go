@@ -121,12 +121,12 @@ func (r *rescan) file(ctx context.Context, ob *object, m mark) error {
 			return err
 		}
 	}
-	if behind { // The checksums of a damaged file stay, although they may be outdated.
-		if mismatch, err := r.o.checkDigestLocked(ob); mismatch || err != nil {
-			rec.host, rec.blocks = uint64(blocks), rec.blocksFor(blocks, has, rec.size)
-			return err
+	if d := storedDigest(ob.h); d.size > 0 {
+		if has = min(has, int64(d.size)); behind {
+			if settled, err := r.byDigest(ob, d, blocks); settled || err != nil {
+				return err
+			}
 		}
-		ob.digestSpent = true
 	}
 	size := max(uint64(has), m.least(rec.size))
 	ob.size.Store(int64(size))
@@ -148,8 +148,25 @@ func (r *rescan) file(ctx context.Context, ob *object, m mark) error {
 	if same, err := rec.describes(ob.h, size, uint64(blocks)); err != nil || same && ob.recorded {
 		return err
 	}
-	rec.size, rec.host, rec.blocks = size, uint64(blocks), rec.blocksFor(blocks, has, size)
+	rec.size, rec.host, rec.blocks = size, uint64(blocks), ob.blocksFor(blocks, has, size)
 	return nil
+}
+
+// byDigest settles a file that may be newer than the tables, and reports whether it could. The stored checksums stay if they have the file's
+// digest, and also if the file is damaged. host is its blocks.
+func (r *rescan) byDigest(ob *object, d digest, host int64) (settled bool, err error) {
+	rec := &ob.rec
+	if rec.size == d.size {
+		if stored, known := r.o.digestOfSums(r.e, basis{id: ob.id, size: d.size, summed: rec.summed, lost: rec.lost}); known && stored == d {
+			return true, nil
+		}
+	}
+	mismatch, err := r.o.checkDigest(ob, d)
+	if ob.digestSpent.Store(true); mismatch {
+		rec.size, rec.lost.End = d.size, d.size
+		rec.host, rec.blocks = uint64(host), ob.blocksFor(host, 0, d.size)
+	}
+	return mismatch, err
 }
 
 // tail settles the block in which the record's size ends, for a file that has grown. Its older bytes must still match its sum.

@@ -233,6 +233,9 @@ func (st *step) object(ctx context.Context, at *place, whole bool) (done bool, e
 		st.read += blockBytes
 	}
 	err = st.visit(at.id, func(ob *object, from readerAt) error {
+		if err := st.o.checkIfUnsummed(ob); err != nil {
+			return err
+		}
 		ob.mu.Lock()
 		b, unsure := ob.basisLocked(), ob.rec.unsure && ob.h == (noFile{})
 		ob.mu.Unlock()

@@ -87,7 +87,7 @@ func TestChangedSumsAreBounded(t *testing.T) {
 	}
 	defer o.release(ob, ioExclusive)
 	o.dirtySegments.Store(dirtySegmentsMax - 10) // Other objects have these.
-	held, err := o.beginChange(t.Context(), ob, extent.Extent{End: 1 << 30}, extent.EOF)
+	held, err := o.beginChange(t.Context(), env.New(), ob, extent.Extent{End: 1 << 30}, extent.EOF)
 	if err != nil {
 		t.Fatal(err)
 	}

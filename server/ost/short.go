@@ -126,6 +126,7 @@ func (o *OST) reopen(ob *object) error {
 		ob.mu.Lock()
 		defer ob.mu.Unlock()
 		ob.h, ob.rec.unsure = h, false
+		ob.digestSpent.Store(false)
 	}
 	return err
 }

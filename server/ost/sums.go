@@ -64,18 +64,19 @@ func (b basis) load(kv store.KV, e *env.Env, index uint64, s *segment) error {
 // segmentOf returns a copy of a segment in e's scratch, valid until the next call.
 func (o *OST) segmentOf(e *env.Env, ob *object, index uint64) (*segment, error) {
 	s := &scratchOf(e).segment
+	spent := ob.digestSpent.Load() // Before the record, which then has the digest's verdict.
 	ob.mu.Lock()
 	if p := ob.pending; p != nil && p.dirty[index] != nil {
 		*s = *p.dirty[index]
 		ob.mu.Unlock()
 		return s, nil
 	}
-	b, spent := ob.basisLocked(), ob.digestSpent
+	b := ob.basisLocked()
 	ob.mu.Unlock()
 	if err := b.load(o.o.Device, e, index, s); err != nil || !s.unrecorded || spent {
 		return s, err
 	}
-	if err := o.spendDigest(ob); err != nil {
+	if err := o.spendDigest(ob, true); err != nil {
 		return s, err
 	}
 	b.lost = ob.lostExtent()

@@ -31,6 +31,9 @@ func (h *handle) RemoveNote() error {
 	case unix.ENODATA, unix.EOPNOTSUPP:
 		return nil
 	default:
+		if _, unread := unix.Fgetxattr(h.f.fd, noteAttribute, nil); unread == unix.ENODATA || unread == err && err != unix.EIO {
+			return nil // The host does not allow extended attributes.
+		}
 		return h.wrap("remove the note of", err)
 	}
 }
