@@ -32,36 +32,44 @@ type nearSums struct {
 
 // nearPiece is entered before it is fetched, so that a change meanwhile removes it.
 type nearPiece struct {
-	lock    uint64
-	sums    near.Sums // guarded by nearSums.mu
-	fetched bool      // guarded by nearSums.mu
+	lock uint64
+	// fetch makes one request for all readers of the piece, and sets sums and err.
+	fetch sync.Once
+	sums  near.Sums
+	err   error
+	bytes int // of sums, once they count in nearSums.bytes; guarded by nearSums.mu
 }
 
 // get returns the sums of a piece, from the OST if they are not cached for this lock.
 func (s *nearSums) get(c *near.Client, id fid.ObjectID, index, lock uint64) (near.Sums, error) {
 	s.mu.RLock()
-	if p := s.objects[id][index]; p != nil && p.fetched && p.lock == lock {
-		defer s.mu.RUnlock()
-		return p.sums, nil
-	}
+	p := s.objects[id][index]
 	s.mu.RUnlock()
-	p := s.enter(id, index, lock)
-	sums, err := c.Sums(id, index)
-	if err != nil {
-		return nil, err
+	if p == nil || p.lock != lock {
+		p = s.enter(id, index, lock)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.objects[id][index] == p {
-		p.sums, p.fetched = sums, true
-		s.bytes += len(sums)
-	}
-	return sums, nil
+	p.fetch.Do(func() {
+		p.sums, p.err = c.Sums(id, index)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		switch {
+		case s.objects[id][index] != p:
+		case p.err != nil:
+			s.removeLocked(id, index)
+		default:
+			p.bytes = len(p.sums)
+			s.bytes += p.bytes
+		}
+	})
+	return p.sums, p.err
 }
 
 func (s *nearSums) enter(id fid.ObjectID, index, lock uint64) *nearPiece {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if p := s.objects[id][index]; p != nil && p.lock == lock {
+		return p
+	}
 	s.removeLocked(id, index)
 	for other, pieces := range s.objects {
 		for i := range pieces {
@@ -89,7 +97,7 @@ func (s *nearSums) enter(id fid.ObjectID, index, lock uint64) *nearPiece {
 func (s *nearSums) removeLocked(id fid.ObjectID, index uint64) {
 	pieces := s.objects[id]
 	if p := pieces[index]; p != nil {
-		s.bytes -= pieceOverhead + len(p.sums)
+		s.bytes -= pieceOverhead + p.bytes
 		if delete(pieces, index); len(pieces) == 0 {
 			delete(s.objects, id)
 		}
