@@ -27,6 +27,7 @@ func (n *Node) newScrubber(t scrubbed, dev *boltdev.Device) (*scrub.Scrubber, er
 	name := t.Target().Name()
 	s, err := scrub.New(scrub.Options{
 		Name: name, Target: t.Scrub(), Database: dev, Table: t.ScrubTable(), Load: n.load, Recovering: t.Target().Recovering, Log: n.log,
+		Crowded: new(scrub.HostMeter).Crowded,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: state of the scrub: %w", name, err)

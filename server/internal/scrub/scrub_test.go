@@ -39,6 +39,7 @@ type disk struct {
 	busy   atomic.Bool
 	load   atomic.Int64
 	healed atomic.Bool
+	crowd  atomic.Bool
 
 	mu   sync.Mutex
 	read []byte // the steps so far; guarded by mu
@@ -84,7 +85,7 @@ func (d *disk) start(t *testing.T) (s *Scrubber, stop func()) {
 	if d.ledger, err = OpenLedger(d.kv, 0, log); err != nil {
 		t.Fatal(err)
 	}
-	s, err = New(Options{Target: d, Database: database{d.kv}, Load: d.load.Load, Recovering: func() bool { return false }, Log: log})
+	s, err = New(Options{Target: d, Database: database{d.kv}, Load: d.load.Load, Crowded: d.crowd.Load, Recovering: func() bool { return false }, Log: log})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,6 +110,18 @@ func TestRateIsBoundedAndYields(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCrowdedHostSlowsTheScrub(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk(t)
+		d.crowd.Store(true)
+		d.start(t)
+		time.Sleep(time.Second)
+		if got, want := len(d.steps())*stepBytes, defaultMaxMiB<<20/crowdedSlowdown; got != want {
+			t.Errorf("%d bytes in a second, want %d", got, want)
+		}
+	})
 }
 
 func TestPassSurvivesRestartAndStop(t *testing.T) {

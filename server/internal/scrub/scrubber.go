@@ -43,7 +43,9 @@ type Options struct {
 	// Load is a counter that grows with the work that applications give the server. Recovering reports whether clients still replay.
 	Load       func() int64
 	Recovering func() bool
-	Log        *slog.Logger
+	// Crowded reports whether other work needs the host's processors; nil for never.
+	Crowded func() bool
+	Log     *slog.Logger
 }
 
 // Scrubber makes the passes of one target and keeps its ledger true. It is safe for concurrent use.
@@ -162,7 +164,10 @@ func (s *Scrubber) step(ctx context.Context, meter *loadMeter) time.Duration {
 	<-s.turn
 	now := time.Now()
 	s.readBytes.Add(readBytes)
-	busy := meter.busy(now, s.o.Load())
+	busy, rate := meter.busy(now, s.o.Load()), s.maxMiB.Load()<<20
+	if s.o.Crowded != nil && s.o.Crowded() {
+		rate /= crowdedSlowdown
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,7 +190,7 @@ func (s *Scrubber) step(ctx context.Context, meter *loadMeter) time.Duration {
 	} else if now.Sub(s.saved) >= saveEvery || !s.state.running() { // A Stop during the step has saved the cursor before it.
 		s.saveLocked()
 	}
-	return pace{s.maxMiB.Load() << 20, s.busyPercent.Load()}.pause(readBytes, now.Sub(began), busy)
+	return pace{rate, s.busyPercent.Load()}.pause(readBytes, now.Sub(began), busy)
 }
 
 // position starts a pass that is due, and returns where the pass stands.
