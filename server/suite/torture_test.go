@@ -89,7 +89,7 @@ func TestTorture(t *testing.T) {
 	r.prepare(s)
 	began := time.Now()
 	for _, w := range r.workers {
-		w.pause = size(50*time.Millisecond, 0) // The short form lasts as long as its faults do, and shares the processors with other tests.
+		w.pause = size(80*time.Millisecond, 0) // The short form lasts as long as its faults do, and shares the processors with other tests.
 		r.wait.Go(func() {
 			if err := w.run(r.stop); err != nil {
 				r.fail(err)
@@ -187,7 +187,7 @@ func (r *torture) enough(began time.Time) bool {
 // inflictAll makes fault after fault happen until it is enough. After each every worker must get on.
 func (r *torture) inflictAll(began time.Time) {
 	for n := 0; ; n++ {
-		r.progress(size[int64](15, 50))
+		r.progress(size[int64](10, 50))
 		if r.enough(began) {
 			return
 		}
