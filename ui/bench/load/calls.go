@@ -93,3 +93,33 @@ func statFile(path string, size int) error {
 func mkdir(path string) error  { return named("mkdir", path, unix.Mkdir(path, 0o755)) }
 func rmdir(path string) error  { return named("rmdir", path, unix.Rmdir(path)) }
 func unlink(path string) error { return named("unlink", path, unix.Unlink(path)) }
+
+// writeWhole makes a file as a program with buffered I/O does: open, fstat, write, close.
+func writeWhole(path string, content []byte) error {
+	return withFile(path, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL, func(fd int) error {
+		if err := unix.Fstat(fd, new(unix.Stat_t)); err != nil {
+			return named("stat", path, err)
+		}
+		return named("write", path, transfer(unix.Pwrite, fd, content, 0))
+	})
+}
+
+// readWhole reads a file as cat does: open, fstat, fadvise, reads into buf until one returns nothing, close. The file must hold want.
+func readWhole(path string, buf, want []byte) error {
+	return withFile(path, unix.O_RDONLY, func(fd int) error {
+		if err := unix.Fstat(fd, new(unix.Stat_t)); err != nil {
+			return named("stat", path, err)
+		}
+		_ = unix.Fadvise(fd, 0, 0, unix.FADV_SEQUENTIAL) // Only a hint.
+		for {
+			n, err := unix.Read(fd, buf)
+			if err != nil || n == 0 && len(want) == 0 {
+				return named("read", path, err)
+			}
+			if n == 0 || !bytes.HasPrefix(want, buf[:n]) {
+				return named("read", path, ErrContent)
+			}
+			want = want[n:]
+		}
+	})
+}
