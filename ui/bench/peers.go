@@ -9,9 +9,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -27,16 +29,21 @@ type peersOptions struct {
 	common
 	example
 	randomWork
-	items, dirs, files, records int
-	only, restarts              []string
-	drop, plain, near           bool
+	items, dirs, files, records  int
+	sharedFiles, treeEntries     int
+	pause                        time.Duration
+	only, restarts, secondMounts []string
+	drop, plain, near            bool
 
 	peers []peerMount
 	rows  []peerRow // those that are wanted
 }
 
 // peerMount is a file system that the user has mounted.
-type peerMount struct{ name, dir, restart string }
+type peerMount struct{ name, dir, secondDir, restart string }
+
+// isMooseFS says whether the bars apply to a peer of this name. "moose" and "MooseFS-4" are both MooseFS.
+func isMooseFS(name string) bool { return strings.HasPrefix(strings.ToLower(name), "moose") }
 
 // entrant is a system in a column of `peers`.
 type entrant struct {
@@ -45,19 +52,36 @@ type entrant struct {
 	restart func() error // nil where nobody knows how
 }
 
+// isOwnStrake says whether the entrant is a strake that the bench has started.
+func (e entrant) isOwnStrake() bool { return e.column == strakeTLS || e.column == strakePlain }
+
+// serversAndClients splits the processes of a system that has one for each mount. A given system has none.
+func (s *system) serversAndClients() (servers, clients []*process) {
+	at := max(len(s.list)-len(s.mnts), 0)
+	return s.list[:at], s.list[at:]
+}
+
 func newPeers() *cobra.Command {
 	o := &peersOptions{randomWork: usualRandomWork()}
 	cmd := &cobra.Command{
 		Use:   "peers [NAME=DIR]...",
 		Short: "Compare strake with other file systems that are mounted on this machine",
-		Long: `Starts strake with its defaults (one MDS, two OSS and a client, as processes over TLS), the same with --insecure, and go-fuse's loopback.
-Runs the same work on these and in a new folder below each DIR, in turn, and prints medians, the ratio to the best peer with its 95 %
-limits, the bar, and CPU time. For MooseFS, GlusterFS, JuiceFS and SeaweedFS, unless one is named, recorded figures stand in, scaled by
-the loopback and marked with ~. Needs root, /dev/fuse and setpriv. At the default sizes it takes half an hour or more.
+		Long: `Starts strake (one MDS, two OSS and one or two clients, as processes over TLS), the same with --insecure, and go-fuse's loopback.
+Runs the same work on these and in a new directory below each DIR, in turn. Prints median rates, the whole machine's CPU seconds, and
+strake's ratio to each peer with its 95 % limits. The bars apply to a peer whose NAME begins with "moose". strake reads over TCP, as in
+a cluster, and idle processors are kept awake for all systems. Needs root, /dev/fuse and setpriv. At the default sizes it takes half
+an hour or more.
 
-Rows: create-N, mkdir-N, stat-N, read-N and unlink-N for N = 1 and 16 tasks; stream-write, stream-read, rand-read, rand-write;
-small-create, small-read, small-unlink, ls; hard-write, easy-write.`,
-		Example: "  strake bench peers moosefs=/mnt/moose glusterfs=/mnt/gluster\n  strake bench peers --only 'small-*,create-16' --rounds 40 nfs=/mnt/nfs",
+The group one-client has the rows create-N, mkdir-N, stat-N, read-N and unlink-N for N = 1 and 16 tasks; stream-write, stream-read,
+rand-read, rand-write; small-create, small-read, small-unlink, ls; hard-write, easy-write.
+
+The group sharing has share-handover, share-create, share-read, share-unlink and share-records. The group tree has tree-untar,
+tree-read, tree-reread and tree-remove. A peer takes part in these two groups only if it has a --second-mount.
+
+The group same-host has near-stream-read and near-rand-read, in which strake's client reads the OSTs' files directly.`,
+		Example: `  strake bench peers moosefs=/mnt/moose --second-mount moosefs=/mnt/moose2
+  strake bench peers --only one-client moosefs=/mnt/moose glusterfs=/mnt/gluster
+  strake bench peers --only 'small-*,create-16' --rounds 40 nfs=/mnt/nfs`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := errors.Join(o.namePeers(args), o.chooseRows(), atLeast1(map[string]int64{"rounds": int64(o.rounds)})); err != nil {
 				return err
@@ -68,17 +92,21 @@ small-create, small-read, small-unlink, ls; hard-write, easy-write.`,
 	f := cmd.Flags()
 	o.common.flags(f)
 	o.example.flags(f)
-	f.StringSliceVar(&o.only, "only", nil, "`rows` to measure, with commas between them; * stands for anything (default: all)")
+	f.StringSliceVar(&o.only, "only", nil, "`rows` or groups to measure, with commas between them; * stands for anything (default: all)")
 	f.Var(countFlag(&o.items, 6000, manyTasks, mostItems), "items", "empty files, of all tasks together")
 	f.Var(countFlag(&o.dirs, 6000, manyTasks, mostItems), "dirs", "directories, of all tasks together")
 	f.Var(countFlag(&o.files, usualSmallFiles, 1, mostItems), "files", "small files")
 	f.Var(countFlag(&o.records, 4000, 1, 1<<30), "records", "records of each task of hard-write; easy-write has as many bytes")
+	f.Var(countFlag(&o.sharedFiles, 2000, 1, 1<<30), "shared-files", "files or records of each client in the sharing rows")
+	f.Var(countFlag(&o.treeEntries, 12802, 1, 1<<22), "tree-entries", "files and directories of the tree")
 	f.Var(sizeFlag(&o.readBytes, o.readBytes, StreamBlock, mostBytes), "size", "bytes of each of the two streamed files; those of rand-write have a quarter")
 	f.Var(&o.limit, "time", "length of rand-read and of rand-write")
+	f.DurationVar(&o.pause, "pause", time.Second, "time between two systems' turns, for the first to finish its background work")
+	f.StringArrayVar(&o.secondMounts, "second-mount", nil, "`NAME=DIR` is a peer's directory as a second client shows it")
 	f.StringArrayVar(&o.restarts, "restart", nil, "`NAME=COMMAND` restarts a peer's servers and mounts it anew, before stream-read")
-	f.BoolVar(&o.drop, "drop-caches", true, "drop the clean caches of this whole host before stream-read and rand-read")
+	f.BoolVar(&o.drop, "drop-caches", true, "drop the clean caches of this whole host before each cold read")
 	f.BoolVar(&o.plain, "plain", true, "measure strake with --insecure as well")
-	f.BoolVar(&o.near, "near-reads", true, "let strake's client read from the files of this host's OSTs, as it does by default; false: over TCP, as from other hosts")
+	f.BoolVar(&o.near, "near-reads", false, "let strake's clients read the files of this host's OSTs directly in every row; the bars against MooseFS then do not apply")
 	return cmd
 }
 
@@ -94,13 +122,20 @@ func (o *peersOptions) namePeers(args []string) error {
 		}
 		taken, o.peers = append(taken, name), append(o.peers, peerMount{name: name, dir: dir})
 	}
-	for _, arg := range o.restarts {
-		name, command, _ := strings.Cut(arg, "=")
+	return errors.Join(
+		o.setOnPeers(o.restarts, "--restart takes NAME=COMMAND", func(p *peerMount, command string) { p.restart = command }),
+		o.setOnPeers(o.secondMounts, "--second-mount takes NAME=DIR", func(p *peerMount, dir string) { p.secondDir = dir }))
+}
+
+// setOnPeers calls set for each NAME=VALUE of a flag.
+func (o *peersOptions) setOnPeers(args []string, usage string, set func(p *peerMount, value string)) error {
+	for _, arg := range args {
+		name, value, _ := strings.Cut(arg, "=")
 		at := slices.IndexFunc(o.peers, func(p peerMount) bool { return p.name == name })
-		if at < 0 || command == "" {
-			return fmt.Errorf("bench: --restart takes NAME=COMMAND with the name of a peer (got %q)", arg)
+		if at < 0 || value == "" {
+			return fmt.Errorf("bench: %s with the name of a peer (got %q)", usage, arg)
 		}
-		o.peers[at].restart = command
+		set(&o.peers[at], value)
 	}
 	return nil
 }
@@ -110,21 +145,30 @@ func (o *peersOptions) chooseRows() error {
 	for _, pattern := range o.only {
 		found := false
 		for _, r := range peerRows() {
-			if ok, _ := path.Match(pattern, r.name); ok { // A malformed pattern matches no row.
-				chosen[r.name], found = true, true
+			if ok, _ := path.Match(pattern, r.name); ok || rowGroup(pattern) == r.group { // A malformed pattern matches no row.
+				chosen[r.name], chosen[r.base], found = true, true, true
 			}
 		}
 		if !found {
 			return fmt.Errorf("bench: --only: no row is called %q; --help lists them", pattern)
 		}
 	}
-	chosen[easyWrite] = chosen[easyWrite] || chosen[hardWrite] // One is judged by the other.
 	o.rows = slices.DeleteFunc(peerRows(), func(r peerRow) bool { return len(o.only) > 0 && !chosen[r.name] })
 	return nil
 }
 
 func (o *peersOptions) wants(rows ...string) bool {
 	return slices.ContainsFunc(o.rows, func(r peerRow) bool { return slices.Contains(rows, r.name) })
+}
+
+// twoMountRows names the wanted rows that need two mounts.
+func (o *peersOptions) twoMountRows() (names []string) {
+	for _, r := range o.rows {
+		if r.group.needsTwoMounts() {
+			names = append(names, r.name)
+		}
+	}
+	return names
 }
 
 func (o *peersOptions) run(cmd *cobra.Command) error {
@@ -137,6 +181,8 @@ func (o *peersOptions) run(cmd *cobra.Command) error {
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
+	awake, release := keepAwake(wakeup.Device)
+	defer release()
 	found := peerSamples{}
 	field, err := o.start(ctx, base)
 	if err == nil {
@@ -147,6 +193,7 @@ func (o *peersOptions) run(cmd *cobra.Command) error {
 	}
 	r := o.report(found)
 	r.Machine, r.Options = describe(ctx, base), flagValues(cmd)
+	r.Conditions = append(r.Conditions, awake)
 	if o.json {
 		err = printJSON(out, r)
 	} else {
@@ -166,7 +213,7 @@ func dismiss(field []entrant, base string) (err error) {
 		}
 		err = errors.Join(err, e.close(false))
 	}
-	if slices.ContainsFunc(field, func(e entrant) bool { return mounted(e.mnts[0]) }) {
+	if slices.ContainsFunc(field, func(e entrant) bool { return slices.ContainsFunc(e.mnts, mounted) }) {
 		return err // It names the mount.
 	}
 	return errors.Join(err, os.RemoveAll(base))
@@ -189,6 +236,12 @@ func (o *peersOptions) start(ctx context.Context, base string) ([]entrant, error
 			e.restart = func() error { return shell(ctx, p.restart) }
 		}
 		field = append(field, e)
+		if p.secondDir != "" {
+			s.mnts = append(s.mnts, filepath.Join(p.secondDir, filepath.Base(s.base)))
+			if _, err := os.Stat(s.mnts[1]); err != nil {
+				return field, fmt.Errorf("bench: --second-mount: %s does not show what was made in %s: %w", p.secondDir, p.dir, rootCause(err))
+			}
+		}
 	}
 	own, err := o.startOwn(ctx, base)
 	return append(slices.DeleteFunc(own, func(e entrant) bool { return e.system == nil }), field...), err
@@ -201,33 +254,40 @@ func (o *peersOptions) startOwn(ctx context.Context, base string) (field []entra
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
-	example, err := o.example.path(ctx, base)
-	if err != nil {
-		return nil, err
+	clients := 1
+	if len(o.twoMountRows()) > 0 {
+		clients = 2
 	}
 	for i, column := range []string{strakeTLS, strakePlain} {
 		if column == strakePlain && !o.plain {
 			continue
 		}
-		s, err := startProcesses(context.WithValue(ctx, tlsKey{}, column == strakeTLS), filepath.Join(base, fmt.Sprint("strake", i)), 1)
+		s, err := startProcesses(context.WithValue(ctx, tlsKey{}, column == strakeTLS), filepath.Join(base, fmt.Sprint("strake", i)), clients)
 		if field = append(field, entrant{s, column, func() error { return s.restartAll(ctx) }}); err != nil {
 			return field, err
 		}
+	}
+	if len(o.twoMountRows()) == len(o.rows) {
+		return field, nil // The loopback has one mount.
+	}
+	example, err := o.example.path(ctx, base)
+	if err != nil {
+		return field, err
 	}
 	s, err := startLoopback(filepath.Join(base, "loopback"), example)
 	return append(field, entrant{s, loopback, s.remount}), err
 }
 
-// restartAll stops the client and the servers of startProcesses, and starts them again on the same data.
+// restartAll stops the clients and the servers of startProcesses, and starts them again on the same data.
 func (s *system) restartAll(ctx context.Context) error {
-	was := slices.Clone(s.list)
+	was, servers := slices.Clone(s.list), len(s.list)-len(s.mnts)
 	for i, p := range slices.Backward(was) {
 		s.list = s.list[:i]
 		if err := p.stop(); err != nil {
 			return err
 		}
 	}
-	for _, p := range was[:len(was)-1] {
+	for _, p := range was[:servers] {
 		if err := s.start(p.name, nil, p.cmd.Args...); err != nil {
 			return err
 		}
@@ -236,5 +296,13 @@ func (s *system) restartAll(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.attach()
+	for i, p := range was[servers:] {
+		if err := s.start(p.name, nil, p.cmd.Args...); err != nil {
+			return err
+		}
+		if err := s.awaitMount(ctx, s.mnts[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -26,6 +26,7 @@ const (
 type peerSample struct {
 	Rate
 	serverCPU, clientCPU time.Duration // 0 where the processes are not the bench's
+	machineCPU           time.Duration
 }
 
 type peerCell struct{ row, column string }
@@ -46,29 +47,43 @@ func heats() []heat {
 		{[]string{streamWrite, streamRead, randRead}, (*lane).streams},
 		{[]string{randWrite}, (*lane).randomWrites},
 		{[]string{hardWrite, easyWrite}, (*lane).io500},
+		{[]string{shareHandOver, shareCreate, shareRead, shareUnlink, shareRecords}, (*lane).sharing},
+		{[]string{treeUntar, treeRead, treeReread, treeRemove}, (*lane).tree},
 	}
+}
+
+// takesPart says whether an entrant runs a heat.
+func (o *peersOptions) takesPart(e entrant, h heat) bool {
+	if e.column == bareDisk && !slices.Contains(h.rows, streamRead) {
+		return false
+	}
+	return slices.ContainsFunc(o.rows, func(r peerRow) bool {
+		return slices.Contains(h.rows, r.name) && (len(e.mnts) > 1 || !r.group.needsTwoMounts())
+	})
 }
 
 // measure runs all rounds; who comes first changes with the round.
 func (o *peersOptions) measure(ctx context.Context, field []entrant, found peerSamples, line *terminal.Line) error {
-	var systems []*system
-	for _, e := range field {
-		systems = append(systems, e.system)
-	}
 	var text atomic.Value
 	text.Store("")
 	defer line.Show(func() string { return text.Load().(string) })()
 	for round := range o.rounds {
-		for _, h := range heats() {
+		for number, h := range heats() {
 			for i := range field {
 				e := field[(i+round)%len(field)]
-				if !o.wants(h.rows...) || e.column == bareDisk && !slices.Contains(h.rows, streamRead) {
+				if !o.takesPart(e, h) {
 					continue
 				}
-				l := lane{o: o, entrant: e, dir: e.mnts[0] + "/heat", found: found}
+				name := fmt.Sprintf("/heat%d.%d", round, number) // A second mount may still have an earlier name cached.
+				l := lane{o: o, entrant: e, dir: e.mnts[0] + name, secondDir: e.mnts[len(e.mnts)-1] + name, found: found}
 				l.show = func(row string) { text.Store(fmt.Sprintf("round %d of %d, %s: %s", round+1, o.rounds, e.column, row)) }
+				select {
+				case <-time.After(o.pause):
+				case <-ctx.Done():
+					return fmt.Errorf("bench: %w", context.Cause(ctx))
+				}
 				unix.Sync() // Nobody pays for the writes of the one before.
-				l.do(func() error { return undisturbed(ctx, systems, e.system) })
+				l.do(func() error { return l.setNear(ctx, o.near) })
 				l.do(func() error { return os.Mkdir(l.dir, 0o755) })
 				h.run(&l, ctx)
 				if l.do(func() error { return os.RemoveAll(l.dir) }); l.err != nil {
@@ -83,11 +98,12 @@ func (o *peersOptions) measure(ctx context.Context, field []entrant, found peerS
 // lane is one entrant in one heat. After an error its steps do nothing.
 type lane struct {
 	entrant
-	o     *peersOptions
-	dir   string
-	found peerSamples
-	show  func(row string)
-	err   error
+	o         *peersOptions
+	dir       string
+	secondDir string // dir through the second mount, if there is one
+	found     peerSamples
+	show      func(row string)
+	err       error
 }
 
 func (l *lane) do(step func() error) {
@@ -108,17 +124,18 @@ func (l *lane) take(row string, run func() (Rate, error)) {
 			return fmt.Errorf("%s: %w", row, err)
 		}
 		cell := peerCell{row, l.column}
-		l.found[cell] = append(l.found[cell], peerSample{rate, after.serverCPU - before.serverCPU, after.clientCPU - before.clientCPU})
+		l.found[cell] = append(l.found[cell], peerSample{rate, after.serverCPU - before.serverCPU, after.clientCPU - before.clientCPU, after.machineCPU - before.machineCPU})
 		return nil
 	})
 }
 
 func (l *lane) cpu() (s peerSample, err error) {
-	client := max(len(l.list)-1, 0)
-	if s.serverCPU, err = cpuOf(l.list[:client]); err == nil {
-		s.clientCPU, err = cpuOf(l.list[client:])
-	}
-	return s, err
+	servers, clients := l.serversAndClients()
+	var errs [3]error
+	s.serverCPU, errs[0] = cpuOf(servers)
+	s.clientCPU, errs[1] = cpuOf(clients)
+	s.machineCPU, errs[2] = machineCPU()
+	return s, errors.Join(errs[:]...)
 }
 
 // mdHeat is `md -u` without the stat and rename of directories, which are in no row.
@@ -153,28 +170,41 @@ func (l *lane) streams(ctx context.Context) {
 	s := l.o.filling([]string{l.dir}, dataTasks)
 	l.do(s.Allocate)
 	l.take(streamWrite, func() (Rate, error) { return s.Write(ctx) })
-	if l.o.wants(streamRead) {
+	l.coldReads(ctx, s, streamRead, randRead, l.o.near)
+	if l.isOwnStrake() {
+		l.coldReads(ctx, s, nearStreamRead, nearRandRead, true)
+	}
+}
+
+// coldReads gives two rows from the files of s. near allows short-circuit reads.
+func (l *lane) coldReads(ctx context.Context, s load.Stream, streamRow, randRow string, near bool) {
+	if l.o.wants(streamRow) {
 		if l.restart != nil {
 			l.do(l.restart)
 		}
 		l.do(s.CheckSizes) // It waits for the servers, which the clock is not to do.
-		l.do(func() error { return l.setNear(ctx) })
+		l.do(func() error { return l.setNear(ctx, near) })
 		l.do(l.dropCaches)
-		l.take(streamRead, func() (Rate, error) { return s.Read(ctx) })
+		l.take(streamRow, func() (Rate, error) { return s.Read(ctx) })
 	}
-	if l.o.wants(randRead) {
-		l.do(func() error { return l.setNear(ctx) })
+	if l.o.wants(randRow) {
+		l.do(func() error { return l.setNear(ctx, near) })
 		l.do(l.dropCaches)
-		l.take(randRead, func() (Rate, error) { return l.o.reads(s).Read(ctx) })
+		l.take(randRow, func() (Rate, error) { return l.o.reads(s).Read(ctx) })
 	}
 }
 
-// setNear tells strake's client of --near-reads, which it forgets when it is restarted.
-func (l *lane) setNear(ctx context.Context) error {
-	if l.o.near || l.column != strakeTLS && l.column != strakePlain {
+// setNear allows or forbids short-circuit reads on strake's clients, which forget that when they are restarted.
+func (l *lane) setNear(ctx context.Context, near bool) error {
+	if !l.isOwnStrake() {
 		return nil
 	}
-	return setOnAll(ctx, l.list[len(l.list)-1:], "osc.*.near_reads", "0")
+	value := "0"
+	if near {
+		value = "1"
+	}
+	_, clients := l.serversAndClients()
+	return setOnAll(ctx, clients, "osc.*.near_reads", value)
 }
 
 // dropCaches leaves the programs of the entrant's processes warm: one that has just started has not touched most of its code yet.
@@ -212,5 +242,35 @@ func (l *lane) io500(ctx context.Context) {
 		unix.Sync() // Not every peer's fsync reaches the disk.
 		l.take(hardWrite, func() (Rate, error) { return hard.Write(ctx) })
 		l.do(hard.CheckSizes)
+	}
+}
+
+func (l *lane) sharing(ctx context.Context) {
+	in := func(name string) load.Sharing {
+		l.do(func() error { return os.Mkdir(l.dir+name, 0o755) })
+		return load.Sharing{Dirs: [2]string{l.dir + name, l.secondDir + name}, Count: l.o.sharedFiles}
+	}
+	queue, files, records := in("/queue"), in("/files"), in("/records")
+	if l.o.wants(shareHandOver) {
+		l.take(shareHandOver, func() (Rate, error) { return queue.HandOver(ctx) })
+	}
+	if l.o.wants(shareCreate, shareRead, shareUnlink) {
+		l.take(shareCreate, func() (Rate, error) { return files.Create(ctx) })
+		l.take(shareRead, func() (Rate, error) { return files.Read(ctx) })
+		l.take(shareUnlink, func() (Rate, error) { return files.Unlink(ctx) })
+	}
+	if l.o.wants(shareRecords) {
+		l.take(shareRecords, func() (Rate, error) { return records.Records(ctx, hardRecord) })
+	}
+}
+
+func (l *lane) tree(ctx context.Context) {
+	tree := load.NewTree(l.o.treeEntries)
+	l.take(treeUntar, func() (Rate, error) { return tree.Unpack(ctx, l.dir) })
+	if l.o.wants(treeRead, treeReread, treeRemove) {
+		l.do(l.dropCaches)
+		l.take(treeRead, func() (Rate, error) { return tree.Read(ctx, l.secondDir) })
+		l.take(treeReread, func() (Rate, error) { return tree.Read(ctx, l.secondDir) })
+		l.take(treeRemove, func() (Rate, error) { return tree.Remove(ctx, l.dir) })
 	}
 }
