@@ -3,13 +3,15 @@ package fusefs
 import (
 	"iter"
 	"slices"
+	"syscall"
 	"time"
+	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/wakeup"
 )
 
-// This file lets one thread have the requests of several tasks at the MDS, on a host with few processors. Such a request runs as a coroutine of the only
+// This file lets one thread have the requests of several tasks at the servers, on a host with few processors. Such a request runs as a coroutine of the only
 // reader. Where it would wait for its reply it parks, and the reader goes on with the kernel's next request, or with one whose reply has come. A request
 // whose reply is late is dismissed: it goes on in a goroutine of its own, as if it had never parked. Parking gives 1.24 times the unlinks of 16 tasks
 // (docs/performance.md, "Scheduling").
@@ -22,11 +24,21 @@ const (
 	parkedTime = 5 * time.Millisecond
 	// readsInRow is how many requests of the kernel are read before the parked ones may send and read. 32 was no faster.
 	readsInRow = 8
+	// parkBytes is the largest READ that parks: one TLS record. The one thread decrypts and copies the data of all parked READs.
+	parkBytes = 16 << 10
+	// readsBackoff is how many READs get a goroutine each after one that could have parked has blocked: for a disk of this host, or for a request slot.
+	// Without it, short-circuit reads by 16 tasks were a fifth slower.
+	readsBackoff = 256
 )
 
 func mayPark(h *fuse.InHeader) bool {
 	const opcodes uint64 = 1<<kernelLookup | 1<<kernelGetattr | 1<<kernelCreate | 1<<kernelMknod | 1<<kernelMkdir | 1<<kernelOpen | 1<<kernelUnlink | 1<<kernelRmdir
-	return opcodes>>h.Opcode&1 != 0
+	return opcodes>>h.Opcode&1 != 0 || h.Opcode == kernelRead && isSmallDirect((*fuse.ReadIn)(unsafe.Pointer(h)))
+}
+
+// isSmallDirect reports whether a READ has O_DIRECT and parkBytes at most. A READ that fills pages names no lock owner.
+func isSmallDirect(in *fuse.ReadIn) bool {
+	return in.Size <= parkBytes && in.Flags&syscall.O_DIRECT != 0 && in.ReadFlags&fuse.READ_LOCKOWNER != 0
 }
 
 // coroutine serves the requests that may park of one buffers. It belongs to who runs the request, and to turns.mu while that is parked.
@@ -37,6 +49,8 @@ type coroutine struct {
 	park wakeup.Park
 	// parks says that the present request may. Written with turns.mu held.
 	parks bool
+	// isRead says that it is a READ. guarded by turns.mu
+	isRead bool
 	// awaited is what it is parked for, since when; nil while it is not.
 	awaited wakeup.Reply
 	since   time.Time
@@ -67,17 +81,36 @@ func (s *server) resume(b *buffers) {
 
 // parking is the requests that are parked.
 type parking struct {
-	parked []*buffers // the oldest first
-	reads  int        // in a row
+	parked  []*buffers // the oldest first
+	reads   int        // in a row
+	polled  int        // the index that pollOlderLocked has checked last
+	backoff int        // READs that are left of readsBackoff
+}
+
+// admitLocked reports whether a request that was just read is to keep its reader's turn, in order to park.
+func (t *turns) admitLocked(h *fuse.InHeader) bool {
+	if h.Opcode == kernelRead && t.backoff > 0 {
+		t.backoff--
+		return false
+	}
+	return t.most == 1 && !t.aloneLocked() && mayPark(h) && t.spinners.On()
 }
 
 // parkOf tells how the request with this channel for its interrupt can park; nil if it cannot.
 func (t *turns) parkOf(cancel <-chan struct{}) wakeup.Park {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if b := t.parkerLocked(cancel); b != nil {
+		return b.park
+	}
+	return nil
+}
+
+// parkerLocked finds the request with this channel for its interrupt, if it runs and can park.
+func (t *turns) parkerLocked(cancel <-chan struct{}) *buffers {
 	for _, r := range t.keepers {
 		if r.b.cancel == cancel && r.b.parks {
-			return r.b.park
+			return r.b
 		}
 	}
 	return nil
@@ -121,6 +154,13 @@ func (t *turns) choose(r *reader) bool {
 	return r.b.awaited != nil
 }
 
+// pollOlderLocked reports whether the next of the requests before the newest is Due. They may wait on other connections than the newest. Each check
+// is a system call, so they take turns. Precondition: two or more are parked.
+func (t *turns) pollOlderLocked() bool {
+	t.polled = (t.polled + 1) % (len(t.parked) - 1)
+	return t.parked[t.polled].awaited.Due()
+}
+
 // findLocked is one look of choose; nil says that there is nothing to do yet.
 func (t *turns) findLocked(r *reader) *buffers {
 	i := slices.IndexFunc(t.parked, func(b *buffers) bool { return b.awaited.Here() })
@@ -137,8 +177,10 @@ func (t *turns) findLocked(r *reader) *buffers {
 	case time.Since(t.parked[0].since) > parkedTime:
 		t.dismissLocked(1)
 		return t.findLocked(r)
-	case t.parked[last].awaited.Due(): // They have one connection.
+	case t.parked[last].awaited.Due():
 		i = last
+	case last > 0 && t.pollOlderLocked():
+		i = t.polled
 	case t.reads == readsInRow:
 		t.reads = 0
 		return t.findLocked(r)

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -53,9 +55,7 @@ func TestParkedRequestsAreAnsweredWhateverTheirReaderDoes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kernel, log, spinners := pair[0], slog.New(slog.DiscardHandler), wakeup.NewSpinners()
-	defer wakeup.Start(wakeup.Options{On: true, Spinners: spinners, Log: log, Stats: stats.NewRegistry(), Count: func() int64 { return 0 },
-		Hold: func() (io.Closer, error) { return nil, errors.ErrUnsupported }}).Close()
+	kernel, log, spinners := pair[0], slog.New(slog.DiscardHandler), allowedSpinners(t)
 	const opens = 2*idleMax + 1
 	fs := &gated{RawFileSystem: fuse.NewDefaultRawFileSystem(), gates: []gate{make(gate)}}
 	request(t, kernel, fuse.InitIn{InHeader: fuse.InHeader{Opcode: kernelInit}, Major: 7, Minor: 38})
@@ -83,5 +83,92 @@ func TestParkedRequestsAreAnsweredWhateverTheirReaderDoes(t *testing.T) {
 	_ = unix.Close(kernel)
 	if <-served; fs.parked.Load() == 0 || len(s.serving) != 0 {
 		t.Errorf("requests have parked %d times, and %d are left", fs.parked.Load(), len(s.serving))
+	}
+}
+
+func allowedSpinners(t *testing.T) *wakeup.Spinners {
+	s := wakeup.NewSpinners()
+	t.Cleanup(wakeup.Start(wakeup.Options{On: true, Spinners: s, Log: slog.New(slog.DiscardHandler), Stats: stats.NewRegistry(),
+		Count: func() int64 { return 0 }, Hold: func() (io.Closer, error) { return nil, errors.ErrUnsupported }}).Close)
+	return s
+}
+
+// idleTurns has readers that do nothing, and a kernel without requests.
+func idleTurns(t *testing.T, most int) *turns {
+	s := new(turns)
+	s.init(func(*reader) {}, func() bool { return false }, allowedSpinners(t))
+	s.most = most
+	return s
+}
+
+// takeRead lets the only reader take a READ.
+func takeRead(s *turns, size, flags, readFlags uint32) *buffers {
+	b := newBuffers()
+	b.in[0] = b.smallIn[:]
+	*requestOf[fuse.ReadIn](b) = fuse.ReadIn{InHeader: fuse.InHeader{Opcode: kernelRead}, Size: size, Flags: flags, ReadFlags: readFlags}
+	s.readers, s.keepers = 1, nil
+	s.took(&reader{b: b})
+	return b
+}
+
+func TestWhichReadsPark(t *testing.T) {
+	for _, c := range []struct {
+		name                   string
+		turns                  int
+		size, flags, readFlags uint32
+		parks                  bool
+	}{
+		{"small and direct", 1, parkBytes, unix.O_DIRECT, fuse.READ_LOCKOWNER, true},
+		{"large", 1, parkBytes + 1, unix.O_DIRECT, fuse.READ_LOCKOWNER, false},
+		{"without O_DIRECT", 1, pageSize, 0, fuse.READ_LOCKOWNER, false},
+		{"for a mapping of a direct handle", 1, pageSize, unix.O_DIRECT, 0, false},
+		{"on a large host", 2, pageSize, unix.O_DIRECT, fuse.READ_LOCKOWNER, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := idleTurns(t, c.turns)
+				if b := takeRead(s, c.size, c.flags, c.readFlags); b.parks != c.parks || (s.readers == 0) != c.parks {
+					t.Errorf("parks: %v, with %d other readers", b.parks, s.readers)
+				}
+			})
+		})
+	}
+}
+
+func TestReadsStopParkingForAWhileAfterOneHasBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := idleTurns(t, 1)
+		for n := range 2*readsBackoff + 3 {
+			b := takeRead(s, pageSize, unix.O_DIRECT, fuse.READ_LOCKOWNER)
+			if s.waits(b.cancel); b.parks != (n%(readsBackoff+1) == 0) || s.readers != 1 {
+				t.Fatalf("READ %d parks: %v, with %d other readers while it blocks", n, b.parks, s.readers)
+			}
+		}
+	})
+}
+
+// unread is a reply that has not been read; true says that its connection has bytes.
+type unread bool
+
+func (u unread) Due() bool  { return bool(u) }
+func (u unread) Here() bool { return false }
+
+func TestParkedRequestsOfEveryConnectionAreResumed(t *testing.T) {
+	const parked = 4
+	for due := range parked {
+		synctest.Test(t, func(t *testing.T) {
+			s := idleTurns(t, 1)
+			for i := range parked {
+				s.parked = append(s.parked, &buffers{coroutine: coroutine{awaited: unread(i == due), since: time.Now()}})
+			}
+			s.readers = 1
+			var got *buffers
+			for i := 0; i < parked && got == nil; i++ {
+				got = s.findLocked(new(reader))
+			}
+			if got == nil || !got.awaited.Due() {
+				t.Errorf("request %d is not resumed", due)
+			}
+		})
 	}
 }

@@ -121,7 +121,7 @@ func (t *turns) fillLocked() {
 	t.workers.Go(func() { t.life(r) })
 }
 
-// isQuick reports whether a request computes little, and tells when it waits: see waits. A READ may wait for a disk of this host without telling.
+// isQuick reports whether a request computes little, and tells when it waits: see waits. A READ nearly always waits.
 func isQuick(h *fuse.InHeader) bool {
 	return isFrequent(h) && h.Opcode != kernelRead && (h.Opcode != kernelWrite || sizeOfIO(h) <= aloneBytes) || isForget(h) ||
 		h.Opcode == kernelReleasedir
@@ -146,8 +146,9 @@ func (t *turns) took(r *reader) (parks bool) {
 	default: // A task may move to another thread, or make way for the next one, without being less alone.
 		t.thread, t.run = h.Pid, max(t.run-aloneAfter, 0)
 	}
-	t.serveLocked(r, !t.aloneLocked() && !isQuick(h) && (t.cache == nil || !t.cache.IsInternal(h)))
-	b.parks = t.most == 1 && t.readers == 0 && !t.aloneLocked() && mayPark(h) && t.spinners.On()
+	parks = t.admitLocked(h)
+	t.serveLocked(r, !parks && !t.aloneLocked() && !isQuick(h) && (t.cache == nil || !t.cache.IsInternal(h)))
+	b.parks, b.isRead = parks && t.readers == 0, h.Opcode == kernelRead
 	return b.parks
 }
 
@@ -166,6 +167,9 @@ func (t *turns) serveLocked(r *reader, long bool) {
 func (t *turns) waits(cancel <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if b := t.parkerLocked(cancel); b != nil && b.isRead {
+		t.backoff = readsBackoff
+	}
 	if !t.aloneLocked() && t.dropLocked(cancel) {
 		t.fillLocked()
 	}

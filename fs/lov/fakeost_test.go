@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
@@ -58,6 +59,9 @@ func newFakeOST(t testing.TB, seed uint64) *fakeOST {
 
 // Do implements osc.Import.
 func (f *fakeOST) Do(ctx context.Context, r *rpc.Request) error {
+	if park := wakeup.ParkOf(ctx); park != nil && r.Parks {
+		park(nil)
+	}
 	r.N = 0
 	done := make(chan error, 1)
 	sum := bulkSum(r.Bulk)

@@ -2,12 +2,16 @@ package lov
 
 import (
 	"cmp"
+	"context"
 
 	"golang.org/x/sync/errgroup"
 )
 
 // parallelMax bounds the goroutines that one call starts at once: a file may have 2,000 stripes.
 const parallelMax = 16
+
+// withoutParking is ctx for the goroutines of a fanOut: only the goroutine that serves a request may park it (wakeup.ParkOf).
+func withoutParking(ctx context.Context) context.Context { return struct{ context.Context }{ctx} }
 
 // fanOut runs fn for all items in parallel, started in ascending order, and waits for all. It returns the error of the first item that has one.
 // The last item runs in the caller's goroutine, so a single item needs no other.

@@ -179,6 +179,9 @@ func (v *view) readMany(ctx context.Context, b []byte, off uint64, h *How) (int,
 
 // readChunks reads the chunks in parallel. Bytes without objects are zeros.
 func (v *view) readChunks(ctx context.Context, b []byte, off uint64, p *pins, paged bool) (int, error) {
+	if len(b) == 0 {
+		return 0, nil
+	}
 	var list []part
 	for at := 0; at < len(b); {
 		more, n := v.parts(b[at:], off+uint64(at))
@@ -196,9 +199,10 @@ func (v *view) readChunks(ctx context.Context, b []byte, off uint64, p *pins, pa
 			at = int(end)
 		}
 	}
+	shared := withoutParking(ctx)
 	_ = fanOut(list, func(q *part) error { // The first error is returned below, with its place.
 		sp := p.ofChunk(&q.Chunk)
-		_, q.err = sp.object.read(ctx, sp, q.b, q.ObjectOffset, paged)
+		_, q.err = sp.object.read(shared, sp, q.b, q.ObjectOffset, paged)
 		return q.err
 	})
 	for i := range list {

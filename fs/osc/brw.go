@@ -35,7 +35,7 @@ func (o *Object) fetch(ctx context.Context, b []byte, off uint64, lock ldlm.Hand
 	defer o.osc.brws.Put(r)
 	for len(b) > 0 {
 		n := min(uint64(len(b)), o.osc.brw.Load())
-		if o.readNear(b[:n], off, lock, awaited) {
+		if o.readNear(ctx, b[:n], off, lock, awaited) {
 			o.osc.figs.readBytes.Add(int64(n))
 			b, off = b[n:], off+n
 			continue
@@ -44,7 +44,7 @@ func (o *Object) fetch(ctx context.Context, b []byte, off uint64, lock ldlm.Hand
 		r.body.Object, r.body.Offset, r.body.Length = o.name(&r.id), off, uint32(n)
 		r.body.Lock, _ = o.osc.remote(lock)
 		r.reply.Reset()
-		r.req = rpc.Request{Op: wire.OpRead, Body: &r.body, Reply: &r.reply, Into: b[:n]}
+		r.req = rpc.Request{Op: wire.OpRead, Body: &r.body, Reply: &r.reply, Into: b[:n], Parks: true}
 		begin, connects := time.Now(), o.osc.near.connects.Load()
 		err := o.sendRead(ctx, r)
 		if awaited {
@@ -164,7 +164,7 @@ func (c *OSC) sendUnder(w *write) error {
 }
 
 // ReadThrough fills b with the object's bytes from off under a lock that the OST takes for the request, and returns how
-// many there are up to the object's end. Own dirty data is not looked at.
+// many there are up to the object's end. Own dirty data is not looked at. It may park, as Read does.
 func (o *Object) ReadThrough(ctx context.Context, b []byte, off uint64) (int, error) {
 	r := o.osc.brws.Get().(*brw)
 	defer o.osc.brws.Put(r)
@@ -172,7 +172,7 @@ func (o *Object) ReadThrough(ctx context.Context, b []byte, off uint64) (int, er
 	r.id.Reset()
 	r.body.Object, r.body.Offset, r.body.Length, r.body.Lock = o.name(&r.id), off, uint32(n), 0
 	r.reply.Reset()
-	r.req = rpc.Request{Op: wire.OpRead, Body: &r.body, Reply: &r.reply, Into: b[:n]}
+	r.req = rpc.Request{Op: wire.OpRead, Body: &r.body, Reply: &r.reply, Into: b[:n], Parks: true}
 	err := o.sendRead(ctx, r)
 	got := r.req.N
 	r.req.Into = nil

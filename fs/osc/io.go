@@ -217,6 +217,7 @@ func (o *Object) submit(t *ticket, r rest) {
 // Every byte is either copied from the cache while the mutex is held, or asked of the OST when the cache had nothing
 // unanswered there: then the OST has the newest. lock is the Handle of a Pin that covers bytes of it, or 0: the OST takes
 // a lock of its own for as long as each request runs.
+// Precondition: if ctx can park (wakeup.ParkOf), the caller is the goroutine that serves its request.
 func (o *Object) Read(ctx context.Context, b []byte, off uint64, lock ldlm.Handle) error {
 	if err := o.alone(ctx, extent.Extent{Start: off, End: off + uint64(len(b))}); err != nil {
 		return err

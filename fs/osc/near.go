@@ -1,6 +1,7 @@
 package osc
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/puzpuzpuz/xsync/v4"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/near"
 	"github.com/strakefs/strake/fs/stats"
@@ -125,7 +127,7 @@ func (n *nearby) dial(connects uint64) *nearLink {
 }
 
 // readNear fills b from the object's file, with zeros behind its end; false says that the OST is to be asked.
-func (o *Object) readNear(b []byte, off uint64, lock ldlm.Handle, awaited bool) bool {
+func (o *Object) readNear(ctx context.Context, b []byte, off uint64, lock ldlm.Handle, awaited bool) bool {
 	n := &o.osc.near
 	l := n.link.Load()
 	if l == nil || lock == 0 || n.off.Load() || !n.active() {
@@ -139,6 +141,7 @@ func (o *Object) readNear(b []byte, off uint64, lock ldlm.Handle, awaited bool) 
 	if !held || h != f.lock.Load() {
 		return false
 	}
+	handover.WillWait(ctx) // for the disk
 	begin := time.Now()
 	file := f.file.Load()
 	if file == nil {
