@@ -238,6 +238,9 @@ func New(o Options) (*Handler, error) {
 		return nil, err
 	}
 	h.target = t
+	if o.SwitchAccounting {
+		h.registerSurvey("mdt." + o.Name + ".survey")
+	}
 	if o.Guard != nil {
 		o.Guard.Watch(h.nodemapsChanged)
 	}
@@ -308,7 +311,7 @@ func (h *Handler) registerStats() {
 	if h.o.SwitchAccounting {
 		h.ns.Accounting.Register(r, base+".quota_accounting")
 	}
-	h.ns.LateAttrs = r.Control(base+".control_late_attributes", "a new inode is put bare, and its attributes are set afterwards.", nil)
+	h.ns.LateAttrs = r.Control(base+".control_late_attributes", "a new inode is put bare, and its attributes are set in a second transaction.", nil)
 	h.untracked = r.Control(base+".control_no_dependencies", "operations declare no dependencies, so that recovery is unsafe.", nil)
 	h.maxOpens.init(&h.o)
 	h.registerSharing()

@@ -87,7 +87,7 @@ func TestSeeds(t *testing.T) {
 			t.Errorf("%s:\n%v", ticket, e)
 		}
 	}
-	if text := r.Experiments[2].String(); !strings.Contains(text, "4.00 -> 1.00") || strings.Count(text, "exactly 1  holds") != 3 {
+	if text := r.Experiments[2].String(); !strings.Contains(text, "2.00 -> 1.00") || strings.Count(text, "exactly 1  holds") != 3 {
 		t.Errorf("the puts of a create:\n%s", text)
 	}
 	if err := mustBeEmpty(dir); err != nil {

@@ -89,8 +89,10 @@ func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byt
 		t.UpdateDir(dir, n.DirLinks(), 1)
 		t.LogName(createType(n), n, record.Link{Dir: dir.FID, Name: a.Name})
 	}
-	if t.NS.LateAttrs.On() {
-		t.putBySteps(n)
+	if t.NS.LateAttrs.On() && !t.Replay {
+		if err := t.publishBare(n); err != nil {
+			return err
+		}
 	}
 	t.PutNew(n)
 	t.UseFID(n.FID)
@@ -127,18 +129,15 @@ func (t *Txn) inheritACL(dir, n *record.Inode) {
 	}
 }
 
-// putBySteps imitates a server that sets a new inode's attributes one after the other, as Lustre did before LU-13239 and LU-12151: it puts the
-// bare inode, then its owner, then its times. The caller's put replaces these within the transaction.
-func (t *Txn) putBySteps(n *record.Inode) {
-	s := &t.step
-	put := func() {
-		t.Tx.Put(t.NS.Tables.Inode, t.key(s.FID), t.encode(s), record.AtOwnStamp)
+// publishBare imitates a server that allocates an inode in one transaction and sets its attributes in a second one (LU-13239). It publishes n
+// without owner, times or layout, and reads that record back as a setattr would. The caller's transaction is the second one. It also has the
+// name, so that no client finds the bare inode. If it is never published, the bare inode stays behind without a name.
+func (t *Txn) publishBare(n *record.Inode) error {
+	t.step = BlankInode(n.FID, n.Mode, attr.Time{})
+	t.bare.Reset()
+	t.bare.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(&t.step), record.AtOwnStamp)
+	if _, err := t.NS.Publish(&t.bare); err != nil {
+		return err
 	}
-	*s = record.Inode{}
-	s.FID, s.Mode, s.Nlink = n.FID, n.Mode, n.Nlink
-	put()
-	s.UID, s.GID, s.ProjID = n.UID, n.GID, n.ProjID
-	put()
-	s.Atime, s.Mtime, s.Ctime, s.Btime = n.Atime, n.Mtime, n.Ctime, n.Btime
-	put()
+	return t.Get(n.FID, &t.step)
 }

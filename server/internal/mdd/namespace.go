@@ -49,7 +49,7 @@ type Namespace struct {
 	// HashRunsFull counts the names refused because their run was full, Orphans the orphan records.
 	HashRunsFull *stats.Counter
 	Orphans      *stats.Gauge
-	// LateAttrs is a control for benchmarks (see putBySteps), and may be nil.
+	// LateAttrs is a control for benchmarks (see publishBare), and may be nil.
 	LateAttrs *stats.Control
 }
 
@@ -100,6 +100,7 @@ type Txn struct {
 	layoutBuf []byte
 	run       Batch
 	draft     draft
+	bare      store.Tx // for publishBare
 }
 
 // NewTxn returns a Txn that is bound to ns and to an Env of its own.
