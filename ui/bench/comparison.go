@@ -44,8 +44,17 @@ type comparison struct {
 	Overall float64    `json:"overall_ratio"`
 	Rates   [2]float64 `json:"per_second"`
 	CPU     [2]float64 `json:"server_cpu_seconds"` // for an operation
+	// CommitShare is the part of the slices' time that was spent waiting for their closing commits, where that is measured.
+	CommitShare float64 `json:"commit_share,omitempty"`
 
-	sums [2]piece
+	sums                  [2]piece
+	commitTime, sliceTime time.Duration
+}
+
+// noteCommit records that a slice of some length has ended with a wait for its commit.
+func (c *comparison) noteCommit(wait, length time.Duration) {
+	c.commitTime, c.sliceTime = c.commitTime+wait, c.sliceTime+length
+	c.CommitShare = c.commitTime.Seconds() / c.sliceTime.Seconds()
 }
 
 // outcome is the median of the rounds' ratios, ours to the control's, with its 95 % limits.
@@ -125,8 +134,12 @@ func (c *comparison) String() string {
 			verdict += ", not known to 1 %"
 		}
 	}
-	return fmt.Sprintf("%s\t%.0f / %.0f\t%.1f / %.1f\t%d\t%.3f (%.3f to %.3f)\t%.3f\t%s", c.Name, c.Rates[armOurs], c.Rates[armControl],
-		1e6*c.CPU[armOurs], 1e6*c.CPU[armControl], len(c.Rounds), c.Ratio, c.Low, c.High, c.Overall, verdict)
+	cpu := "-"
+	if c.CPU[armOurs] > 0 {
+		cpu = fmt.Sprintf("%.1f / %.1f", 1e6*c.CPU[armOurs], 1e6*c.CPU[armControl])
+	}
+	return fmt.Sprintf("%s\t%.0f / %.0f\t%s\t%d\t%.3f (%.3f to %.3f)\t%.3f\t%s", c.Name, c.Rates[armOurs], c.Rates[armControl],
+		cpu, len(c.Rounds), c.Ratio, c.Low, c.High, c.Overall, verdict)
 }
 
 func holdsText(holds bool) string {

@@ -45,6 +45,7 @@ const (
 type seedRun struct {
 	pairing
 	files             int
+	writeSlice        time.Duration
 	only              string
 	full, json, check bool
 
@@ -65,8 +66,10 @@ on share). Each starts its own servers and clients in DIR, an empty folder. They
 
 Strake and a control, which does the same work the plain way, take turns in short slices on the same processes. Rounds go on until the 95 %
 limits of every ratio are narrow, or the time is over. A ratio holds when it meets its bar and its lower limit is at most 0.02 below that.
+A slice that changes the file system includes the commit of its changes.
 
-Prints for each experiment the ticket's figures beside ours, the ratios with their limits, and whether all of its conditions hold.`,
+Prints for each experiment the ticket's figures beside ours, the ratios with their limits, whether all of its conditions hold, and a verdict:
+"reproduced" (the control loses, beyond the limits), "no cost found" or "inconclusive".`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, given := cmd.Context(), cmd.Flags().Changed
@@ -86,6 +89,7 @@ Prints for each experiment the ticket's figures beside ours, the ratios with the
 	}
 	f := cmd.Flags()
 	r.flags(f, 14)
+	f.DurationVar(&r.writeSlice, "write-slice", writeSliceDefault, "how long an arm changes the file system before it waits for its commit; 0: for --slice, without waiting")
 	f.IntVar(&r.files, "files", 100_000, "files in a folder that is listed, and locks in the resource table")
 	f.BoolVar(&r.full, "full", false, "the tickets' sizes: 1 million files for 120 minutes, and listings of 10 million besides")
 	f.StringVar(&r.only, "only", "", "run the experiment of this `TICKET` alone")
@@ -102,6 +106,8 @@ func (r *seedRun) chosen(dir string) ([]seed, error) {
 		return nil, fmt.Errorf("bench: --only is LU-11164, LU-7689, LU-13239, LU-3966 or COS, not %q", r.only)
 	case r.files < 2:
 		return nil, errors.New("bench: --files is at least 2")
+	case r.writeSlice < 0:
+		return nil, errors.New("bench: --write-slice is at least 0")
 	case os.Geteuid() != 0:
 		return nil, errors.New("bench: seeds compares root with an ordinary user: run it as root")
 	}

@@ -36,12 +36,13 @@ func (r *seedRun) attributes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return r.switched(ctx, put, late, g)
+		return r.switchedWrites(ctx, put, late, g)
 	}, put), spellOf(func() error { return r.userAndRoot(ctx, field, user) }, user))
 	if err != nil {
 		return err
 	}
 	f.beside("creates a second, set afterwards -> same put", "39.2k -> 40.4k", "%.0f -> %.0f", put.Rates[armControl], put.Rates[armOurs])
+	f.beside("transactions per create", "-", "%.2f -> %.2f", control.transactions, ours.transactions)
 	f.beside("inode puts per create", "one fewer", "%.2f -> %.2f", control.inodePuts, ours.inodePuts)
 	f.beside("all store writes per create", "-", "%.2f -> %.2f", control.steps, ours.steps)
 	f.beside("their bytes in the txg", "-", "%.0f -> %.0f", control.bytes, ours.bytes)
@@ -67,7 +68,7 @@ func (r *seedRun) simulatedCreates(ctx context.Context) (gang, error) {
 }
 
 // storeCost is what one create asks of the MDT's store. steps are writes to any table; records are what is left of them when a txg is committed.
-type storeCost struct{ inodePuts, deltas, direntPuts, steps, bytes, records float64 }
+type storeCost struct{ inodePuts, deltas, direntPuts, steps, bytes, records, transactions float64 }
 
 // storeCosts reads the store's counters around creates in each arm, from one commit to another.
 func (r *seedRun) storeCosts(ctx context.Context, l lever) (cost [2]storeCost, err error) {
@@ -76,13 +77,13 @@ func (r *seedRun) storeCosts(ctx context.Context, l lever) (cost [2]storeCost, e
 		if err != nil {
 			return err
 		}
-		var sums [2]struct{ inodes, deltas, dirents, steps, bytes, records int64 }
+		var sums [2]struct{ inodes, deltas, dirents, steps, bytes, records, transactions int64 }
 		read := func(i int) error {
 			const at = "osd-strake.*."
 			s := &sums[i]
 			return errors.Join(r.crowd.clients[0].commit(ctx), figuresOf(ctx, r.servers[:1], map[string]*int64{
 				at + "table_inode.published": &s.inodes, at + "table_inode.deltas": &s.deltas, at + "table_dirent.published": &s.dirents,
-				at + "table_*.published": &s.steps, at + "txg_bytes": &s.bytes, at + "table_*.puts": &s.records}))
+				at + "table_*.published": &s.steps, at + "txg_bytes": &s.bytes, at + "table_*.puts": &s.records, at + "txg_transactions": &s.transactions}))
 		}
 		early := read(0)
 		count, err := g.repeat(ctx, min(r.probe, spellTime))
@@ -91,7 +92,7 @@ func (r *seedRun) storeCosts(ctx context.Context, l lever) (cost [2]storeCost, e
 		was, is := sums[0], sums[1]
 		deltas := is.deltas - was.deltas
 		cost[arm] = storeCost{each(is.inodes - was.inodes - deltas), each(deltas), each(is.dirents - was.dirents),
-			each(is.steps - was.steps), each(is.bytes - was.bytes), each(is.records - was.records)}
+			each(is.steps - was.steps), each(is.bytes - was.bytes), each(is.records - was.records), each(is.transactions - was.transactions)}
 		return err
 	})
 	return cost, err
@@ -105,8 +106,17 @@ func (r *seedRun) userAndRoot(ctx context.Context, field *quotaField, found *com
 	}
 	m := &c.members[0]
 	defer unix.Close(m.folder)
-	to := func(arm int) error { return become([...]int{armOurs: ordinary, armControl: 0}[arm]) } // One worker switches on its own thread.
-	err = r.during(ctx, found, to, gang{workers: 1, threads: true, step: func(int, int) error { return m.create() }})
+	var wanted, current int // user ids; only the worker can change that of its thread
+	to := func(arm int) error { wanted = [...]int{armOurs: ordinary, armControl: 0}[arm]; return nil }
+	err = r.duringWrites(ctx, found, to, gang{workers: 1, threads: true, step: func(int, int) error {
+		if current != wanted {
+			if err := become(wanted); err != nil {
+				return err
+			}
+			current = wanted
+		}
+		return m.create()
+	}})
 	return errors.Join(err, dropLocks(ctx, r.mounters()))
 }
 

@@ -16,22 +16,35 @@ func (r *seedRun) quota(ctx context.Context) error {
 	if err := field.limit(ctx, true); err != nil {
 		return err
 	}
+	if err := r.globalLock(ctx); err != nil {
+		return err
+	}
 	f := r.found
 	var spells []spell
 	var on, locked [2]*comparison // creates and unlinks; after the loop, of the most threads
+	ops, most := [...]string{"creates", "unlinks"}, quotaThreads[len(quotaThreads)-1]
 	for _, threads := range quotaThreads {
-		for i, op := range [...]string{"creates", "unlinks"} {
-			on[i], locked[i] = f.about(quotaBar, "%s by %d, quota on/off", op, threads), f.compare(0, "%s by %d, on/global lock", op, threads)
+		for i, op := range ops {
+			on[i] = f.about(quotaBar, "%s by %d, quota on/off", op, threads)
 		}
-		spells = append(spells, r.quotaSpell(ctx, field, threads, quotaOff, on), r.quotaSpell(ctx, field, threads, quotaControl, locked))
+		spells = append(spells, r.quotaSpell(ctx, field, threads, quotaOff, on))
 	}
-	if err := r.settle(ctx, spells...); err != nil {
+	for i, op := range ops {
+		locked[i] = f.compare(0, "%s by %d, on/global lock", op, most)
+	}
+	if err := r.settle(ctx, append(spells, r.quotaSpell(ctx, field, most, quotaControl, locked))...); err != nil {
 		return err
 	}
-	f.beside("16 threads lose with the global lock: creates, unlinks", "84 %, 92 %", "%.1f %%, %.1f %%",
-		100*(1-on[0].Ratio/locked[0].Ratio), 100*(1-on[1].Ratio/locked[1].Ratio))
-	f.beside("and without it", "0 to 11 %, 7 to 27 %", "%.1f %%, %.1f %%", 100*(1-on[0].Ratio), 100*(1-on[1].Ratio))
-	// Short slices spread a commit over both arms, so what quota adds to it is counted.
+	// The worst of ten noisy ratios is low by chance. All their rounds together have a much narrower interval.
+	all := f.compare(0, "all points, quota on/off")
+	for _, c := range f.central {
+		all.Rounds = append(all.Rounds, c.Rounds...)
+		for arm, sum := range c.sums {
+			all.sums[arm] = all.sums[arm].plus(sum)
+		}
+	}
+	all.judge()
+	f.beside("16 threads on a mount lose by quota without that lock", "0 to 11 %, 7 to 27 %", "%.1f %%, %.1f %%", 100*(1-on[0].Ratio), 100*(1-on[1].Ratio))
 	cost, err := r.storeCosts(ctx, r.quotaLever(quotaOff))
 	f.beside("records committed per create, off -> on", "-", "%.4f -> %.4f", cost[armControl].records, cost[armOurs].records)
 	return err
@@ -56,7 +69,7 @@ func (r *seedRun) quotaSpell(ctx context.Context, field *quotaField, threads int
 			if err = errors.Join(err, field.commit()); err != nil {
 				break
 			}
-			err = r.switched(ctx, found[i], r.quotaLever(control), gang{workers: threads, threads: true, step: func(worker, n int) error {
+			err = r.switchedWrites(ctx, found[i], r.quotaLever(control), gang{workers: threads, threads: true, step: func(worker, n int) error {
 				if n == 0 {
 					if err := beOrdinary(); err != nil {
 						return err

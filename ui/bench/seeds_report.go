@@ -24,11 +24,16 @@ type seedReport struct {
 	Seconds float64 `json:"seconds"`
 	RatioOf string  `json:"ratio_of"`
 	outcome
+	// Verdict is that of the comparison named by VerdictOf.
+	Verdict     seedVerdict     `json:"verdict"`
+	VerdictOf   string          `json:"verdict_of"`
 	Table       []seedRow       `json:"table"`
 	Conditions  []seedCondition `json:"conditions,omitempty"`
 	Comparisons []*comparison   `json:"comparisons"`
 
 	central []*comparison
+	// deciding are the comparisons with the ticket's control, if those are not the central ones.
+	deciding []*comparison
 }
 
 // seedRow is a figure of the ticket, "-" where none is known, beside ours.
@@ -74,6 +79,11 @@ func (r *seedReport) conclude(took time.Duration) {
 			r.RatioOf, r.outcome = c.Name, c.outcome
 		}
 	}
+	if r.deciding == nil {
+		r.deciding = r.central
+	}
+	least := weakest(r.deciding)
+	r.Verdict, r.VerdictOf = least.verdict(), least.Name
 	r.Seconds = took.Seconds()
 	for _, c := range r.Comparisons {
 		r.Holds = r.Holds && (c.Holds || c.Bar == 0)
@@ -96,7 +106,7 @@ func (r *seedReport) String() string {
 	for _, c := range r.Conditions {
 		text += fmt.Sprintf("%s\t%.4g\t%s\t%s\n", c.Name, c.Value, c.Bar, holdsText(c.Holds))
 	}
-	return inColumns(text) + r.Ticket + " " + holdsText(r.Holds) + "\n"
+	return inColumns(text) + fmt.Sprintf("%s %s\nverdict: %s (%s)\n", r.Ticket, holdsText(r.Holds), r.Verdict, r.VerdictOf)
 }
 
 // String is the summary below the experiments.
@@ -106,7 +116,11 @@ func (r seedsReport) String() string {
 		text += "both arms were alike (--same): the ratios show the method's noise\n"
 	}
 	for _, e := range r.Experiments {
-		text += fmt.Sprintf("%s\t%s\t%.3f (%.3f to %.3f)\t%s\n", e.Ticket, e.RatioOf, e.Ratio, e.Low, e.High, holdsText(e.Holds))
+		verdict := string(e.Verdict)
+		if e.VerdictOf != e.RatioOf {
+			verdict += " (" + e.VerdictOf + ")"
+		}
+		text += fmt.Sprintf("%s\t%s\t%.3f (%.3f to %.3f)\t%s\t%s\n", e.Ticket, e.RatioOf, e.Ratio, e.Low, e.High, holdsText(e.Holds), verdict)
 	}
 	return inColumns(text)
 }

@@ -26,7 +26,7 @@ func (r *seedRun) sharing(ctx context.Context) error {
 	level := lever{r.mds(), "mdt.*.commit_on_sharing", [2]string{"1", "0"}}
 	at := func(c *comparison, arm int, shared bool) spell {
 		return spellOf(func() error {
-			return errors.Join(level.set(ctx, arm), r.twoCreate(ctx, shared, func(g gang) error { return r.switched(ctx, c, base, g) }))
+			return errors.Join(level.set(ctx, arm), r.twoCreate(ctx, shared, func(g gang) error { return r.switchedWrites(ctx, c, base, g) }))
 		}, c)
 	}
 	on := f.about(cosEstimate, "creates, COS=1/base")
@@ -118,6 +118,6 @@ func (r *seedRun) resourceTable(ctx context.Context) error {
 	defer growing.judge()
 	return r.twoCreate(ctx, false, func(g gang) error {
 		g.stretch = 10
-		return r.longer(func() error { return r.switched(ctx, growing, fixed, g) })
+		return r.longer(func() error { return r.switchedWrites(ctx, growing, fixed, g) })
 	})
 }

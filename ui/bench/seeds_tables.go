@@ -231,7 +231,7 @@ func (r *seedRun) mdRounds(ctx context.Context, m tablePair, found *comparison) 
 			return err
 		}
 	}
-	slice := r.costed(func(arm int) (sum Rate, err error) {
+	slice, err := r.withCommit(ctx, found, func(arm int) (sum Rate, err error) {
 		for _, phase := range [...]load.Phase{load.DirCreation, load.DirStat, load.DirRemoval, load.FileCreation, load.FileStat, load.FileRead, load.FileRemoval} {
 			rate, err := work[arm].Run(ctx, phase)
 			if err != nil {
@@ -241,6 +241,9 @@ func (r *seedRun) mdRounds(ctx context.Context, m tablePair, found *comparison) 
 		}
 		return sum, nil
 	})
+	if err != nil {
+		return err
+	}
 	return r.longer(func() error { return r.rounds(found, slice) })
 }
 

@@ -6,8 +6,10 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -62,6 +64,55 @@ func TestSeedHoldsOnlyIfAllDoes(t *testing.T) {
 	}
 }
 
+func TestSeedVerdict(t *testing.T) {
+	for _, k := range []struct {
+		name           string
+		bar, low, high float64
+		rounds         int
+		want           seedVerdict
+	}{
+		{"control loses", 1, 1.001, 1.2, 40, "reproduced"},
+		{"too few rounds", 1, 1.1, 1.2, 39, "inconclusive"},
+		{"interval touches 1", 1, 1, 1.02, 40, "no cost found"},
+		{"control may lose much", 1, 0.998, 1.09, 40, "inconclusive"},
+		{"no gain is claimed", 0.98, 0.998, 1.09, 40, "no cost found"},
+		{"strake may lose much", 0.98, 0.95, 1.01, 40, "inconclusive"},
+		{"strake loses", 0.98, 0.985, 0.995, 40, "inconclusive"},
+	} {
+		t.Run(k.name, func(t *testing.T) {
+			var r seedReport
+			r.about(1, "clear").outcome = outcome{Ratio: 2, Low: 1.9, High: 2.1, Rounds: make([][2]float32, 40)}
+			r.about(k.bar, "weakest").outcome = outcome{Ratio: (k.low + k.high) / 2, Low: k.low, High: k.high, Rounds: make([][2]float32, k.rounds)}
+			r.compare(0, "only shown")
+			if r.conclude(0); r.Verdict != k.want || r.VerdictOf != "weakest" {
+				t.Errorf("%s by %q, want %s", r.Verdict, r.VerdictOf, k.want)
+			}
+		})
+	}
+}
+
+// TestSliceContainsItsSteps: a slice lasts until its slowest worker is idle, and counts every step that began in it.
+func TestSliceContainsItsSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		run, stop := gang{workers: 2, step: func(worker, n int) error {
+			time.Sleep([]time.Duration{2, 7}[worker] * time.Second)
+			if n == []int{10, 4}[worker] {
+				return []error{errNoTurns, os.ErrPermission}[worker]
+			}
+			return nil
+		}}.start(t.Context())
+		defer stop()
+		for range 2 {
+			if rate, err := run(10 * time.Second); err != nil || rate.Count != 7 || rate.Elapsed != 14*time.Second {
+				t.Errorf("%+v, %v; want 7 steps in 14 s", rate, err)
+			}
+		}
+		if _, err := run(10 * time.Second); err != os.ErrPermission {
+			t.Errorf("%v hides a worker's failure", err)
+		}
+	})
+}
+
 // TestSeeds runs every spell once. Of the results it looks at those that do not depend on speed.
 func TestSeeds(t *testing.T) {
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Geteuid() != 0 {
@@ -74,7 +125,7 @@ func TestSeeds(t *testing.T) {
 	var out bytes.Buffer
 	cmd, dir := NewCommand(), t.TempDir()
 	cmd.SetOut(&out)
-	cmd.SetArgs([]string{"seeds", "--json", "--files=200", "--minutes=0", "--slice=1ms", dir})
+	cmd.SetArgs([]string{"seeds", "--json", "--files=200", "--minutes=0", "--slice=1ms", "--write-slice=1ms", dir})
 	if err := cmd.ExecuteContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -83,12 +134,20 @@ func TestSeeds(t *testing.T) {
 		t.Fatal(err, &out)
 	}
 	for i, ticket := range []string{"LU-11164", "LU-7689", "LU-13239", "LU-3966", "COS"} {
-		if e := r.Experiments[i]; e.Ticket != ticket || e.Holds || len(e.Table) == 0 { // So few rounds prove nothing.
+		if e := r.Experiments[i]; e.Ticket != ticket || e.Holds || e.Verdict != "inconclusive" || len(e.Table) == 0 { // So few rounds prove nothing.
 			t.Errorf("%s:\n%v", ticket, e)
 		}
 	}
 	if text := r.Experiments[2].String(); !strings.Contains(text, "2.00 -> 1.00") || strings.Count(text, "exactly 1  holds") != 3 {
 		t.Errorf("the puts of a create:\n%s", text)
+	}
+	if e := r.Experiments[3]; !strings.HasSuffix(e.VerdictOf, "in the MDT, on/global lock") || e.Comparisons[0].Ratio <= 0 {
+		t.Errorf("the global lock:\n%v", e)
+	}
+	for _, e := range r.Experiments[1:] {
+		if !slices.ContainsFunc(e.Comparisons, func(c *comparison) bool { return c.CommitShare > 0 }) {
+			t.Errorf("%s: no slice has waited for its commit", e.Ticket)
+		}
 	}
 	if err := mustBeEmpty(dir); err != nil {
 		t.Error(err)
