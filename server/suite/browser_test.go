@@ -38,7 +38,9 @@ func (m *mounts) lctlOn(t testing.TB, name string, args ...string) string {
 
 // TestDashboardInBrowser opens every page in Chromium while two clients work; assets/test/cluster.mjs says what is checked.
 func TestDashboardInBrowser(t *testing.T) {
-	browsertest.Need(t)
+	if browsertest.Delegated(t) {
+		return
+	}
 	m := newMounts(t, 2)
 	mds, work := m.mdsNode(t), m.at[0]+"/work"
 	m.lctlOn(t, "client", "set_param", "jobid_var=nodelocal", "jobid_name="+hostileJob)
@@ -164,7 +166,9 @@ func TestDashboardCost(t *testing.T) {
 	if !soak() {
 		t.Skip("measures for minutes: set STRAKE_SOAK=1")
 	}
-	browsertest.Need(t)
+	if browsertest.Delegated(t) {
+		return
+	}
 	m := newMounts(t, 2)
 	shell(t, m.at[0], "seq 100000 | xargs touch; sync .; ls -l "+m.at[1]+" >/dev/null") // full caches take longer to measure
 	const settle, length = 10 * time.Second, 60 * time.Second

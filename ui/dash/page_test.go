@@ -15,7 +15,9 @@ import (
 
 // TestPageInBrowser shows the pages states that are hard to bring about in a real cluster; assets/test/states.mjs says what is checked.
 func TestPageInBrowser(t *testing.T) {
-	browsertest.Need(t)
+	if browsertest.Delegated(t) {
+		return
+	}
 	w := newWorld(t)
 	server := w.start(t, "127.0.0.1:0")
 	defer func() { closeServer(t, server) }()
@@ -35,7 +37,9 @@ func TestPageInBrowser(t *testing.T) {
 
 // TestThousandClientsInBrowser holds that every page of 1,000 clients and 100 targets is drawn in 200 ms.
 func TestThousandClientsInBrowser(t *testing.T) {
-	browsertest.Need(t)
+	if browsertest.Delegated(t) {
+		return
+	}
 	s := dash.ServeThousand(t)
 	defer closeServer(t, s)
 	browsertest.Run(t, "thousand.mjs", map[string]any{"url": s.URL()}, nil)
