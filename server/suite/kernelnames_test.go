@@ -138,9 +138,15 @@ func placesFollowRenames(t *testing.T, m *mounts, a, b string) {
 		}))
 		from = to
 	}
-	// rename(2) looks its names up with locks held that the kernel needs to move a directory's dentry.
-	must(t, errors.Join(os.Mkdir(b+"/d", 0o755), os.Rename(a+"/d", a+"/elsewhere/d"), os.Mkdir(a+"/third", 0o755)))
-	must(t, unix.Rename(b+"/elsewhere/d", b+"/third/d"))
+	// rename(2) looks its names up with locks held that the kernel needs to move a directory's dentry. The pauses make it meet the client's own
+	// lookup of the new path.
+	must(t, os.Mkdir(a+"/third", 0o755))
+	for i := range size(4, 1000) {
+		d := fmt.Sprint("/d", i)
+		must(t, errors.Join(os.Mkdir(b+d, 0o755), os.Rename(a+d, a+"/elsewhere"+d)))
+		_ = unix.Nanosleep(&unix.Timespec{Nsec: int64(i%40) * 60_000}, nil)
+		must(t, unix.Rename(b+"/elsewhere"+d, b+"/third"+d))
+	}
 }
 
 // fstatBesideRenames: b's creates keep its kernel's lock of the directory taken while a renames files that b has open, every second one with two names.

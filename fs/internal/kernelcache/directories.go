@@ -35,6 +35,8 @@ type directory struct {
 	at dirName
 	// lookups is the kernel's count of replies with the node, which its FORGET requests give back.
 	lookups uint64
+	// left is where the dentry still is if a follower's lookup has failed to move it, or may yet fail; else zero.
+	left dirName
 }
 
 type vacancy struct {
@@ -81,6 +83,17 @@ func (t *directoryTable) place(node uint64) (dirName, bool) {
 	defer t.mu.Unlock()
 	d, known := t.byNode[node]
 	return d.at, known
+}
+
+// swapLeft sets directory.left of a node, and returns what it was.
+func (t *directoryTable) swapLeft(node uint64, left dirName) (was dirName) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if d, known := t.byNode[node]; known {
+		was, d.left = d.left, left
+		t.byNode[node] = d
+	}
+	return was
 }
 
 // nodeAt is the directory that the kernel has under a name, 0 for none.
@@ -151,7 +164,7 @@ func (t *directoryTable) renamed(from, to dirName, exchange bool) {
 	defer t.mu.Unlock()
 	name := func(node uint64, at dirName) {
 		if node != 0 {
-			t.byName[at], t.byNode[node] = node, directory{at, t.byNode[node].lookups}
+			t.byName[at], t.byNode[node] = node, directory{at: at, lookups: t.byNode[node].lookups}
 		}
 	}
 	moved, replaced := t.unnameLocked(from), t.unnameLocked(to)

@@ -70,7 +70,13 @@ func (n *Names) LookedUp(r Request, h *fuse.InHeader, name string, a *attr.Attr)
 // new place before that second reply, so that the caller never finds it missing.
 func (n *Names) checkPlaces(ctx Request, h *fuse.InHeader, name string, node uint64) {
 	at := dirName{h.NodeId, name}
-	if name == "." || name == ".." || n.internal.of(h) != nil {
+	if name == "." || name == ".." {
+		return
+	}
+	if n.internal.of(h) != nil { // The kernel will not move the dentry to another directory while a rename(2) is under way on this mount.
+		if old, _ := n.directories.place(node); old.parent != 0 && old.parent != at.parent {
+			n.directories.swapLeft(node, old)
+		}
 		return
 	}
 	if former := n.directories.found(at, node); former != 0 {
@@ -83,9 +89,30 @@ func (n *Names) checkPlaces(ctx Request, h *fuse.InHeader, name string, node uin
 	}
 	// To move a dentry between directories the kernel needs locks that the caller may hold itself, and then it fails the call with ESTALE. The old name is
 	// not true any more, so its dentry is removed; one that is in use stays, and is moved by this lookup or by the follower.
-	if old, _ := n.directories.place(node); old.parent != 0 && old.parent != at.parent {
+	old, _ := n.directories.place(node)
+	if left := n.directories.swapLeft(node, dirName{}); left.parent != 0 && n.directories.nodeAt(left) == 0 {
+		old = left
+	}
+	if old.parent != 0 && old.parent != at.parent {
 		ctx.YieldReader()
-		_, _ = n.notified(notifyWait, nil, func() error { return n.conn.dropEntry(old, 0) })
+		n.removeUnlessBlocked(old)
+	}
+}
+
+// removeUnlessBlocked removes a dentry. It stops waiting when the notification is blocked, since the request in hand may hold the directory's lock.
+func (n *Names) removeUnlessBlocked(at dirName) {
+	remove := func() error { return n.conn.dropEntry(at, 0) }
+	if !n.seesThreads {
+		_, _ = n.notified(notifyWait, nil, remove)
+		return
+	}
+	select {
+	case n.drops <- struct{}{}:
+		n.awaitCall(n.startCall(func() error {
+			defer func() { <-n.drops }()
+			return remove()
+		}), notifyWait)
+	default:
 	}
 }
 
@@ -143,6 +170,7 @@ func (n *Names) follow(ctx context.Context, node uint64) {
 				return err
 			}
 			defer unix.Close(dir)
+			n.directories.swapLeft(step.node, dirName{})
 		}
 		return nil
 	})
