@@ -68,6 +68,11 @@ func (m *mounts) quitAfterFailure(t testing.TB) {
 		}
 		n.cmd = nil
 		_ = unix.Unmount(n.mnt, unix.MNT_FORCE|unix.MNT_DETACH)
+		for line := range strings.Lines(string(n.lastRun())) { // The dump pushes them out of the log's tail.
+			if strings.Contains(line, `"level":"ERROR"`) {
+				t.Logf("%s: %s", n.name, line)
+			}
+		}
 		t.Logf("%s stood in:\n%s", n.name, stacks(string(n.lastRun())))
 	}
 }
