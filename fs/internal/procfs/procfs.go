@@ -15,6 +15,8 @@ type FS struct {
 	dir *os.File
 	// uidMap is that of this process's user namespace.
 	uidMap []byte
+	// calls is by thread.
+	calls [16]callFile
 }
 
 // Mount opens /proc if it is of this pid namespace. In another one the callers' numbers are those of other processes, so a private instance
@@ -57,6 +59,9 @@ func ownProcfs(fd int) *FS {
 func (p *FS) Close() {
 	if p != nil {
 		_ = p.dir.Close()
+		for i := range p.calls {
+			p.calls[i].close()
+		}
 	}
 }
 

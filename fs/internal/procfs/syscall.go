@@ -26,11 +26,15 @@ type SystemCall struct {
 
 // CallOf is the call of a thread. known is false for a thread that this process may not look at.
 func (p *FS) CallOf(thread uint32) (call SystemCall, known bool) {
-	text, err := p.Read(thread, "syscall")
+	if p == nil {
+		return SystemCall{Number: -1}, false
+	}
+	var text [callTextMax]byte
+	n, err := p.calls[thread%uint32(len(p.calls))].read(p, thread, text[:])
 	if err != nil {
 		return SystemCall{Number: -1}, false
 	}
-	return parseSystemCall(text), true
+	return parseSystemCall(text[:n]), true
 }
 
 // AwaitCall is CallOf for a thread that waits for a reply, and may not have gone to sleep yet. It waits until the thread has, or ctx ends.
@@ -94,11 +98,19 @@ func (c SystemCall) Chowns() bool {
 	return !c.Compat && (c.Number == unix.SYS_FCHOWNAT || c.Number == unix.SYS_FCHOWN || runtime.GOARCH == "amd64" && (c.Number == chown || c.Number == lchown))
 }
 
-// OnlyChecks reports whether a thread waits for a directory's attributes to check permission and no more: an open returns none. The kernel asks
-// twice for each create. Knowing this gives 1.33 times the creates of two clients in one directory (docs/performance.md, "Scheduling").
+// OnlyChecks reports whether a thread waits for a directory's attributes to check permission and no more: calls that open, make, move or
+// remove a name return none. The kernel asks twice for each. Knowing this gives 1.33 times the creates of two clients in one directory
+// (docs/performance.md, "Scheduling").
 func (p *FS) OnlyChecks(thread uint32) bool {
 	call, _ := p.CallOf(thread)
-	return call.Number == unix.SYS_OPENAT && !call.Compat
+	const rename, mkdir, rmdir, unlink = 82, 83, 84, 87 // Newer architectures lack these four.
+	switch call.Number {
+	case unix.SYS_OPENAT, unix.SYS_UNLINKAT, unix.SYS_MKDIRAT, unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2:
+		return !call.Compat
+	case rename, mkdir, rmdir, unlink:
+		return !call.Compat && runtime.GOARCH == "amd64"
+	}
+	return false
 }
 
 // ShowsCalls reports whether this process may look at the calls of other users' threads.
