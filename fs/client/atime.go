@@ -159,6 +159,31 @@ func (r *atimeReport) Reported(err error) {
 	})
 }
 
+// fileAtimeReport is atimeReport for a regular file, whose inode has the time.
+type fileAtimeReport inode
+
+// Reported implements mdc.Reporter, and ends the reference that the report holds. Where the MDT is sure to have taken the time, the cached
+// attributes get it too and stay valid.
+func (r *fileAtimeReport) Reported(err error) {
+	in := (*inode)(r)
+	c, ino := in.c, in.fid.Ino()
+	defer c.put(in)
+	in.mu.Lock()
+	t, taken := in.reportedAtime, in.hasAtime && err == nil
+	in.mu.Unlock()
+	c.changes.mark(ino) // A reply that is under way may have the old time.
+	if n := c.nodes.find(ino); n != nil && taken {
+		n.mu.Lock()
+		if taken = t.Compare(n.attr.Atime) >= 0 && t.Compare(n.attr.Ctime) > 0; taken {
+			n.attr.Atime = t
+		}
+		n.mu.Unlock()
+	}
+	if !taken {
+		c.stale(ino)
+	}
+}
+
 // NoteListing moves the directory's access time for a readdir of an application, as the policy says. The MDT hears of it with Release.
 func (d *Dir) NoteListing() {
 	d.mu.Lock()

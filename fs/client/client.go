@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -88,6 +89,9 @@ type Client struct {
 
 	atimes    pendingAtimes
 	lookahead lookahead
+	opens     cachedOpens
+	openAhead openAhead
+	sharing   sharing
 	// life counts evictions: a handle of an earlier life is of no use.
 	life atomic.Uint32
 	// forgets counts the times that all locks of the MDT were lost.
@@ -109,9 +113,10 @@ type Client struct {
 	past   context.Context // whose deadline is over: for what must not wait
 	kernel atomic.Pointer[kernelRef]
 
-	entries  sync.Pool
-	listings sync.Pool // of *[]byte, each entriesBytes long
-	lost     *stats.Counter
+	entries    sync.Pool
+	listings   sync.Pool // of *[]byte, each entriesBytes long
+	dirBuffers sync.Pool // of *[dirBuffer]byte
+	lost       *stats.Counter
 	// syncedLosses is lost and life together, as syncAll has told of them.
 	syncedLosses atomic.Int64
 	// syncfsLosses is the same for SyncFS.
@@ -131,9 +136,14 @@ func New(o Options) *Client {
 	}
 	c.names.init(o.NamesMax)
 	c.pages.init()
+	reg := cmp.Or(o.Stats, stats.NewRegistry())
+	c.opens.init(c, reg, o.StatsPrefix)
+	c.openAhead.init(c, reg, o.StatsPrefix)
+	c.sharing.init(c, reg, o.StatsPrefix)
 	c.ahead.init(c)
 	c.params.begin(o.Cache, o.Data)
 	c.entries.New = func() any { return new(mdc.Entry) }
+	c.dirBuffers.New = func() any { return new([dirBuffer]byte) }
 	c.retire.init()
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	past, cancel := context.WithDeadline(c.ctx, time.Unix(1, 0))
@@ -180,7 +190,7 @@ func (c *Client) entry() *mdc.Entry { return c.entries.Get().(*mdc.Entry) }
 // putEntry ends the use of an answer: what its lock covers is cached by now.
 func (c *Client) putEntry(e *mdc.Entry) {
 	c.mdc.Settle(e)
-	e.Want, e.Room, e.Parks = 0, 0, false
+	e.Want, e.Room, e.Parks, e.Upgrade = 0, 0, false, 0
 	c.entries.Put(e)
 }
 

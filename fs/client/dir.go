@@ -62,7 +62,7 @@ func (c *Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags 
 	e := c.entry()
 	defer c.putEntry(e)
 	k := c.ask(f, e)
-	if err := c.mdc.Open(ctx, who, f, flags, e); err != nil {
+	if err := c.opens.withRoom(ctx, func() error { return c.mdc.Open(ctx, who, f, flags, e) }); err != nil {
 		return nil, err
 	}
 	if e.Attr.FID == f {
@@ -84,6 +84,13 @@ func (d *Dir) Release() {
 		r = d.c.withAtime(r)
 	}
 	d.c.mdc.QueueReport(r)
+	if d.mu.TryLock() {
+		defer d.mu.Unlock()
+		if d.buf != nil {
+			d.c.dirBuffers.Put((*[dirBuffer]byte)(d.buf))
+			d.buf, d.next = nil, nil
+		}
+	}
 }
 
 // Read delivers entries behind cookie to fn until fn refuses one (it is delivered again by the next Read) or the folder
@@ -119,6 +126,7 @@ func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(
 			d.next, d.pending = rest, true
 		}
 		n := d.c.nodes.find(d.ent.FID.Ino())
+		d.c.nodes.dirs.listed(n, &d.ent)
 		tell := plus && (given < alwaysTold || !n.fresh(since))
 		whole := tell && d.c.cachedAttr(n, &d.ent.Attr)
 		if !fn(&d.ent, whole) {
@@ -137,7 +145,7 @@ func (d *Dir) fetch(ctx context.Context, plus bool) error {
 		return nil
 	}
 	if d.buf == nil {
-		d.buf = make([]byte, dirBuffer)
+		d.buf = d.c.dirBuffers.Get().(*[dirBuffer]byte)[:]
 	}
 	if n, eof, ok := d.c.cachedPage(d.f, d.at, plus, d.buf); ok {
 		d.next, d.eof = d.buf[:n], eof
@@ -222,6 +230,7 @@ func (d *Dir) keep(p *mdc.Page, at uint64, before map[fid.FID]asked) error {
 				entry = name{parent, string(x.Name)}
 			}
 			c.keep(&k, e, false, entry)
+			c.nodes.dirs.listed(c.nodes.find(x.FID.Ino()), x)
 		}
 		c.mdc.Settle(e)
 	}

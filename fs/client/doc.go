@@ -13,7 +13,9 @@
 //     changing it.
 //   - told: given to the kernel with a timeout. Revoke: to drop what a lock covers, here and in the kernel.
 //   - change: a modification that this mount made; attributes fetched before it are not kept after it.
-//   - hot: of an inode: another client has called its lock back a moment ago; the kernel is told nothing of it.
+//   - hot: of an inode: another client has called its lock back a moment ago; the kernel is told nothing of it, but for a directory's name.
+//   - cached open: a handle for reading that stays open at the MDT under a node's locks (cachedopen.go). Open ahead: to fetch those of the files
+//     that a task is about to read (openahead.go).
 //   - life: the time between two evictions by the MDT. A handle belongs to one.
 //   - statahead: to ask the OSTs for sizes of listed files that other clients write, ahead of the stats that follow. Lookahead: to list a folder
 //     in which many names are looked up one by one.
@@ -42,7 +44,8 @@
 // behind them would wait too.
 //
 // Lock order: table shard, inode.mu, the objects' of package osc and the queue's of package mdc; node.mu, buckets of the
-// tables of nodes, lov's of a layout; Dir.mu, statahead.mu; Names.mu, Budget.mu, params.mu, stream.mu, writerThreads.mu and retirement.mu stand alone. None is held across a
+// tables of nodes, lov's of a layout; table shard, node.mu, and then one of dirIndex.mu, openAhead.mu, dom's Object.mu and those of mdc;
+// Dir.mu, statahead.mu; sharing.mu, Names.mu, Budget.mu, params.mu, stream.mu, writerThreads.mu and retirement.mu stand alone. None is held across a
 // request or a call of Kernel, except Dir.mu (one reader of one folder handle) and inode.io, which serialises appends of one
 // file and whose wait ends with its context. inode.mu is never taken with a node.mu held, nor the other way round.
 package client

@@ -74,6 +74,10 @@ type inode struct {
 	hasMtime bool
 	atime    attr.Time
 	hasAtime bool
+	// reportedAtime is the access time that was last queued in a report of its own. guarded by mu
+	reportedAtime attr.Time
+	// next is what other clients are expected to do with the file once it is closed. guarded by mu
+	next nextUse
 	// written is what the OSTs said of the last write when the size became known: a writer that is lost has not told the MDT. guarded by mu
 	written struct{ mtime, ctime attr.Time }
 	// last are the attributes that the MDT gave last, for permission bits and times. guarded by mu

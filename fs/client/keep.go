@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 )
@@ -95,6 +96,26 @@ func (h *Handle) leavePages() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.pages = (n.pages || h.caches) && n.held&ldlm.Layout != 0 && file != nil && !file.HasLoosePages()
+}
+
+// deferPageDrop spares the revocation of a closed file's DOM lock the call into the kernel: the next open drops the pages instead. A file with
+// objects keeps its other pages, so it is left alone.
+func (c *Client) deferPageDrop(f fid.FID) {
+	s := c.inodes.shard(f.Ino())
+	s.mu.Lock() // No open begins meanwhile.
+	defer s.mu.Unlock()
+	if s.m[f.Ino()] != nil || c.heads.InUse(f) { // An open that was under way may have lost its place in the table: see detach.
+		return
+	}
+	if n := c.nodes.find(f.Ino()); n != nil {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if d := c.usual.Load(); n.pages && (d == nil || d.encoded != string(n.layout)) {
+			return
+		}
+		n.pages = false
+	}
+	c.heads.Gone(f)
 }
 
 // hasPages is node.pages of an inode.

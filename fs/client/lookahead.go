@@ -40,11 +40,11 @@ type lookups struct {
 }
 
 // lookedUp notes that the MDT has found a name whose inode was not cached, and now and then fetches entries of its folder with attributes and locks. It
-// does not where other clients are changing things: they would have to call these locks back.
+// does not where other clients are removing names: they would have to call these locks back.
 func (c *Client) lookedUp(ctx context.Context, who *mdc.Caller, folder fid.FID) {
 	ino := folder.Ino()
 	l := &c.lookahead.slots[mix(ino)%uint64(len(c.lookahead.slots))]
-	if c.ahead.max.Load() == 0 || c.hot.is(ino) || !l.mu.TryLock() {
+	if c.ahead.max.Load() == 0 || c.sharing.losingNames.is(ino) || !l.mu.TryLock() {
 		return
 	}
 	defer l.mu.Unlock()

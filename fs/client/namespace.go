@@ -182,11 +182,17 @@ func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	}
 	var out mdc.Unlinked
 	e := name{parent.Ino(), entry}
-	if n := c.nodes.hide(e).n; n != nil {
+	n := c.nodes.hide(e).n
+	if n != nil {
 		c.stale(n.fid.Ino())
 	}
 	pk := c.entering(parent)
-	if err := c.mdc.Unlink(ctx, who, parent, entry, rmdir, &out); err != nil {
+	out.Close = c.opens.take(n)
+	err := c.mdc.Unlink(ctx, who, parent, entry, rmdir, &out)
+	if out.Close != 0 && out.Child.FID != n.fid {
+		c.opens.close(n.fid, out.Close)
+	}
+	if err != nil {
 		return err
 	}
 	c.entered(&pk, parent, &out.Parent, out.Transno)
@@ -213,6 +219,7 @@ func (c *Client) left(child *attr.Attr) {
 		n.mu.Lock()
 		n.gone = true
 		n.mu.Unlock()
+		c.opens.close(n.fid, c.opens.take(n))
 	}
 	defer c.locks.Shed(ldlm.InodeRes(child.FID))
 	in := c.find(ino)
@@ -264,7 +271,14 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 	c.renames.Add(1)
 	defer c.renamed()
 	var out mdc.Renamed
-	if err := c.mdc.Rename(ctx, who, r, &out); err != nil {
+	if r.Flags&RenameExchange == 0 {
+		out.Close = c.opens.take(target.n)
+	}
+	err := c.mdc.Rename(ctx, who, r, &out)
+	if out.Close != 0 && (out.Target.FID != target.n.fid || out.Moved.FID == target.n.fid) {
+		c.opens.close(target.n.fid, out.Close)
+	}
+	if err != nil {
 		return err
 	}
 	c.entered(&from, r.From, &out.FromParent, out.Transno)

@@ -67,15 +67,23 @@ type node struct {
 	// told says what the kernel was given with a timeout, and toldAt when that was last. guarded by mu
 	told   told
 	toldAt time.Time
+	// open is the file's cached open, nil for none. guarded by mu
+	open *cachedOpen
+	// createdMsec is when this mount created the inode, in Unix milliseconds; 0 if another did. guarded by mu
+	createdMsec int64
+	// cookie is the entry's place in its directory's listing, 0 if that is not known.
+	cookie atomic.Uint64
+	place  indexPlace
 }
 
 // nodes is the table of nodes. As many are there as inode locks are held, which the lock cache bounds.
 //
-// Lock order: node.mu, then a bucket of one of the maps.
+// Lock order: node.mu, then a bucket of one of the maps or dirIndex.mu.
 type nodes struct {
 	seed maphash.Seed
 	// inos finds nodes by inode number, names by the hash of folder and name.
 	inos, names *xsync.Map[uint64, *node]
+	dirs        dirIndex
 
 	epochs               atomic.Uint32
 	hits, misses, purged atomic.Int64
@@ -148,6 +156,7 @@ func (t *nodes) nameLocked(n *node, e name) {
 		return
 	}
 	t.names.Store(t.hash(e.parent, e.name), n)
+	t.dirs.add(e.parent, n)
 }
 
 // linkLocked finds a name in n.names, -1 for none.
@@ -163,6 +172,7 @@ func (n *node) leadsLocked(e name) bool {
 // unnameLocked takes names of n out of the table.
 func (t *nodes) unnameLocked(n *node, list []link) {
 	for _, l := range list {
+		t.dirs.remove(l.entry.parent, n)
 		t.names.Compute(t.hash(l.entry.parent, l.entry.name), func(old *node, _ bool) (*node, xsync.ComputeOp) {
 			if old == n {
 				return nil, xsync.DeleteOp
@@ -273,12 +283,13 @@ type asked struct {
 	epoch  uint32
 	held   ldlm.Bits
 	at     uint64
+	life   uint32
 	writer bool // the answer makes this mount a writer of the file: its size is worth something in this moment only
 }
 
 // ask prepares a request about an inode: e wants the bits that are not held. A zero f is an inode that is not known yet.
 func (c *Client) ask(f fid.FID, e *mdc.Entry) asked {
-	k := asked{at: c.changes.now()}
+	k := asked{at: c.changes.now(), life: c.life.Load()}
 	e.Want = wanted
 	if f.IsZero() {
 		return k
@@ -354,6 +365,10 @@ func (c *Client) keep(k *asked, e *mdc.Entry, own bool, entry name) {
 	if own {
 		n.xattrs, n.valid = nil, n.valid&^ldlm.Xattr // chmod changes an ACL
 		n.permits = false
+		n.open.outdateLocked()
+	}
+	if own && e.Created {
+		n.createdMsec = time.Now().UnixMilli()
 	}
 	usable &= n.held
 	if !newest || n.dead {
@@ -404,6 +419,7 @@ func (c *Client) stale(ino uint64) {
 		n.valid &^= attrBits | ldlm.Xattr
 		n.told &^= toldLately
 		n.permits = false
+		n.open.outdateLocked()
 		n.mu.Unlock()
 	}
 }
@@ -468,22 +484,4 @@ func (c *Client) cachedEntry(parent uint64, entry string, a *attr.Attr) bool {
 	ok = n.valid&ldlm.Lookup != 0 && n.leadsLocked(name{parent, entry})
 	n.mu.Unlock()
 	return ok && c.cachedAttr(n, a)
-}
-
-// hot remembers inodes that another client wanted a moment ago: the kernel keeps nothing of them, so that taking it back
-// costs nothing. Slots are shared, which costs requests only.
-type hot struct {
-	slots [1 << 12]atomic.Int64
-}
-
-// hotTime is how long an inode stays hot.
-const hotTime = 2 * time.Second
-
-func (h *hot) slot(ino uint64) *atomic.Int64 { return &h.slots[mix(ino)%uint64(len(h.slots))] }
-
-func (h *hot) mark(ino uint64) { h.slot(ino).Store(time.Now().Add(hotTime).UnixNano()) }
-
-func (h *hot) is(ino uint64) bool {
-	until := h.slot(ino).Load()
-	return until != 0 && time.Now().UnixNano() < until
 }

@@ -76,6 +76,6 @@ func (c *Client) unbelieve(f fid.FID) {
 	c.shared(ino)
 	c.capsChanged(ino)
 	if n := c.nodes.find(ino); n != nil {
-		c.revoke(n, wanted, false)
+		c.opens.close(f, c.revoke(n, wanted, false))
 	}
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 )
@@ -184,9 +186,9 @@ func (in *inode) release(handle uint64) (retire bool) {
 		in.again = true
 	}
 	r := mdc.Report{FID: in.fid, Handle: handle, SetattrGen: in.gen, Urgent: in.gone || in.unnamed}
-	if last && in.hasAtime && !in.retiring {
-		r.Valid, r.Atime = attr.ValidAtime, in.atime
-		r.Notify = in
+	if last && in.hasAtime && in.atime != in.reportedAtime && !in.retiring {
+		r.Valid, r.Atime, in.reportedAtime = attr.ValidAtime, in.atime, in.atime
+		r.Notify = (*fileAtimeReport)(in)
 		in.refs++
 	}
 	if r.Handle != 0 || r.Valid != 0 {
@@ -262,13 +264,16 @@ func (c *Client) retired(in *inode, err error, sized *lov.Sizes) (again bool) {
 		in.passOnLocked(&r, in.written.mtime)
 	}
 	r.Handle, in.closing = in.closing, 0
-	r.Urgent = in.gone || in.unnamed
+	r.Urgent = in.gone || in.unnamed || in.next != unknownUse
 	r.Notify = in
 	if in.file != nil {
 		r.Cargo = in.file.Cargo()
 	}
 	if done {
 		in.writer, in.lost = false, false
+	}
+	if done && r.Cargo != nil {
+		r.Downgrade = c.heads.Downgrade(in.fid)
 	}
 	c.mdc.QueueReport(r)
 	return false
@@ -305,10 +310,14 @@ func (in *inode) Reported(error) {
 			in.lostLocked(err)
 		}
 	}
+	taken := in.next == removedNext && in.handles == 0
 	in.mu.Unlock()
 	// What is cached of its attributes is of before.
 	in.c.changed(in.fid.Ino())
 	in.c.put(in)
+	if taken {
+		in.c.locks.GiveUp([]lockcache.Part{{Res: ldlm.InodeRes(in.fid)}})
+	}
 }
 
 // syncReport tells the MDT size and times and waits for the answer; this mount stays a writer.

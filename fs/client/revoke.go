@@ -55,13 +55,17 @@ func (o *Owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 	if c == nil || r.Res.Type != ldlm.TypeInodeBits {
 		return
 	}
-	if r.Bits == ldlm.DOM {
-		c.heads.Revoke(ctx, r)
-		return
-	}
 	f := r.Res.FID()
 	ino := f.Ino()
 	blocking := r.Why == lockcache.WhyBlocking
+	if blocking {
+		c.sharing.recalled(f, r.Bits)
+	}
+	if r.Bits == ldlm.DOM {
+		c.deferPageDrop(f)
+		c.heads.Revoke(ctx, r)
+		return
+	}
 	if blocking {
 		c.hot.mark(ino)
 	}
@@ -70,7 +74,7 @@ func (o *Owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 		c.shared(ino)
 	}
 	if n := c.nodes.find(ino); n != nil {
-		c.revoke(n, r.Bits, blocking)
+		r.Close = c.revoke(n, r.Bits, blocking)
 	}
 	if r.Bits&privBits != 0 { // behind the node, from which a write would learn them again
 		c.capsChanged(ino)
@@ -80,9 +84,15 @@ func (o *Owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 	}
 }
 
-// revoke takes bits from a node.
-func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) {
+// StillOpen implements lockcache.Closer.
+func (o *Owner) StillOpen(res ldlm.ResID, handle uint64) { o.c.Load().opens.close(res.FID(), handle) }
+
+// revoke takes bits from a node. It returns the handle of a cached open that the caller has to close, 0 for none.
+func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) (handle uint64) {
 	n.mu.Lock()
+	if bits&openBits != 0 {
+		handle = c.opens.takeLocked(n)
+	}
 	n.held &^= bits
 	n.valid &= n.held
 	if n.valid&attrBits != attrBits {
@@ -115,14 +125,16 @@ func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) {
 	if blocking {
 		for _, l := range names {
 			c.hot.mark(l.entry.parent)
+			c.sharing.losingNames.mark(l.entry.parent)
 		}
 	}
 	c.takeBack(n.fid, believed)
-	if k := c.kernel.Load(); k != nil && blocking && folder && len(names) > 0 {
+	if k := c.kernel.Load(); k != nil && blocking && folder && len(names) > 0 && bits&removalBits != removalBits {
 		if m, ok := k.Kernel.(Mover); ok {
 			m.MayMove(n.fid)
 		}
 	}
+	return handle
 }
 
 func entries(names []link) []Entry {
@@ -207,6 +219,7 @@ func (c *Client) Forget() {
 	c.mdc.ForgetSequences()
 	c.nodes.each(func(n *node) {
 		n.mu.Lock()
+		c.opens.takeLocked(n) // The MDT has lost the handle, so there is nothing to close.
 		c.nodes.unnameLocked(n, n.names)
 		if b := n.believedLocked(toldAll, n.names); b.told != 0 {
 			believed[n.fid] = b

@@ -29,13 +29,15 @@ type Told struct{ Entry, Attr bool }
 func (c *Client) Tell(a *attr.Attr, parent uint64, entry string) Told {
 	var t Told
 	n := c.nodes.find(a.FID.Ino())
-	if n == nil || c.hot.is(a.FID.Ino()) {
+	hot := c.hot.is(a.FID.Ino())
+	if n == nil || hot && !a.IsDir() {
 		return t
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	t.Attr = n.valid&attrBits == attrBits && a.Under == n.epoch && a.Under != 0 && !a.Volatile && (!a.IsFile() || a.SizeValid)
-	t.Entry = entry != "" && n.valid&ldlm.Lookup != 0 && n.leadsLocked(name{parent, entry}) && !c.hot.is(parent)
+	t.Attr = !hot && n.valid&attrBits == attrBits && a.Under == n.epoch && a.Under != 0 && !a.Volatile && (!a.IsFile() || a.SizeValid)
+	t.Entry = entry != "" && n.valid&ldlm.Lookup != 0 && n.leadsLocked(name{parent, entry}) && !c.sharing.losingNames.is(parent) &&
+		(a.IsDir() || n.createdMsec != 0 || !c.hot.is(parent)) // Other clients are likely to remove their own files.
 	if t.Attr {
 		n.told |= toldAttr | toldLately | toldSize
 	}
@@ -91,6 +93,16 @@ func (c *Client) Untold(f fid.FID) {
 	if n := c.nodes.find(f.Ino()); n != nil {
 		n.mu.Lock()
 		n.told &^= toldLately
+		n.mu.Unlock()
+	}
+}
+
+// KernelForgot notes that the kernel has dropped an inode, with its attributes and pages.
+func (c *Client) KernelForgot(f fid.FID) {
+	if n := c.nodes.find(f.Ino()); n != nil {
+		n.mu.Lock()
+		n.told &^= toldLately
+		n.pages = false
 		n.mu.Unlock()
 	}
 }

@@ -188,6 +188,12 @@ func (c *Client) SetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	e := c.entry()
 	defer c.putEntry(e)
 	c.stale(f.Ino())
+	if handle := c.opens.take(c.nodes.find(f.Ino())); handle != 0 { // The layout of an open file cannot be replaced.
+		c.opens.close(f, handle)
+		if err := c.mdc.DrainReports(ctx); err != nil {
+			return err
+		}
+	}
 	err := c.mdc.SetLayout(ctx, who, f, value, e)
 	if err == nil {
 		c.relaid(f.Ino())

@@ -43,6 +43,7 @@ func (o *Object) extendLocked(size uint64) {
 
 // freeLocked gives the buffer back.
 func (o *Object) freeLocked() {
+	o.endAheadLocked()
 	if o.buf != nil {
 		o.set.cached.Add(-int64(cap(*o.buf)))
 		o.set.buffers[classOf(uint64(cap(*o.buf)))].Put(o.buf)

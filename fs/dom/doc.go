@@ -5,6 +5,7 @@
 //
 //   - Object: what a mount knows of one file's bytes on the MDT. All who use the file share it, and it outlives them while its lock is held.
 //   - lock: the bit DOM of the inode in a lock of its own, PR or PW, on the whole component. It comes with the answer to an open where it is free.
+//     It becomes PR after the last close, and PW again with an open for writing.
 //   - known: size and blocks are the truth. Loaded: the bytes are here too, all of them.
 //   - block: 4 KiB. It is present (takes space) or a hole, and dirty or clean.
 //   - gathered: written here and not sent yet. It leaves at close(2), before a write behind the component, or when it is old, synced or called back.

@@ -51,6 +51,8 @@ type Object struct {
 	known, loaded bool  // guarded by mu
 	dead          bool  // guarded by mu: out of the table
 	users         int32 // guarded by mu
+	// ahead is for how many more sweeps bytes that were read ahead stay without a user; 0 for other bytes. guarded by mu
+	ahead uint8
 }
 
 // Close ends one use. It does not wait.
@@ -98,7 +100,7 @@ func (o *Object) unlock() {
 	if o.busy != nil || !o.dirty.Empty() {
 		return
 	}
-	if o.users == 0 || !o.loaded || o.set.cached.Load() > cachedMax {
+	if o.users == 0 && o.ahead == 0 || !o.loaded || o.set.cached.Load() > cachedMax {
 		o.loaded = false
 		o.freeLocked()
 	}

@@ -39,8 +39,20 @@ func (s *Set) Opening(f fid.FID, e *mdc.Entry, bytes bool) {
 func (o *Object) Opened(ctx context.Context, e *mdc.Entry, job []byte) {
 	o.mu.Lock()
 	o.job = job
-	o.heardLocked(&e.Data)
+	o.endAheadLocked()
+	o.takeLocked(e)
 	o.data.Gather = e.Data.Gather
+	uncovered := o.uncovered
+	o.unlock()
+	o.set.mdc.SettleData(e)
+	if uncovered {
+		o.dropPages(ctx)
+	}
+}
+
+// takeLocked takes the lock and the bytes of a reply, unless the bytes have changed since.
+func (o *Object) takeLocked(e *mdc.Entry) {
+	o.heardLocked(&e.Data)
 	if o.busy == nil && o.data.Version == e.Data.Version {
 		if !o.known && e.DataLock != 0 {
 			_, o.known = o.set.locks.Remote(e.DataLock) // It may have been lost when nobody was there to be told.
@@ -51,10 +63,30 @@ func (o *Object) Opened(ctx context.Context, e *mdc.Entry, job []byte) {
 			o.loaded = true
 		}
 	}
-	uncovered := o.uncovered
-	o.unlock()
-	o.set.mdc.SettleData(e)
-	if uncovered {
-		o.dropPages(ctx)
-	}
+}
+
+// Reopened is Opened for an open that sends no request.
+func (o *Object) Reopened(job []byte) {
+	o.mu.Lock()
+	defer o.unlock()
+	o.job = job
+	o.endAheadLocked()
+}
+
+// Covered reports whether the lock is held, and the kernel has no pages from under a lock that was lost.
+func (o *Object) Covered() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.known && !o.uncovered
+}
+
+// Downgrade makes a read lock of the write lock of a file that is closed and clean, so that other clients read it without a recall. It returns the
+// MDT's handle of the lock, for the report of the close; 0 if there is no such lock.
+func (s *Set) Downgrade(f fid.FID) (remote ldlm.Handle) {
+	s.with(f, func(o *Object) {
+		if o.busy == nil && o.dirty.Empty() {
+			remote = s.locks.DowngradeData(ldlm.InodeRes(f))
+		}
+	})
+	return remote
 }

@@ -71,12 +71,12 @@ func (s *Set) Dropped(f fid.FID) {
 	})
 }
 
-// Gone tells that a file has no name and is not open here: the kernel drops its pages by itself.
+// Gone tells that a file is not open here, and that the kernel drops its pages by itself before it could use them.
 func (s *Set) Gone(f fid.FID) {
 	s.with(f, func(o *Object) { o.paged = 0 })
 }
 
-// Silent drops the pages of open files, whose locks the MDT may be giving to others. The other files are not read before it has answered an open.
+// Silent drops the pages of open files, whose locks the MDT may be giving to others. The other files are not opened before it has been heard again.
 func (s *Set) Silent(ctx context.Context) {
 	s.objects.Range(func(_ uint64, o *Object) bool {
 		if s.InUse(o.fid) {

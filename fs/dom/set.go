@@ -37,6 +37,9 @@ type Set struct {
 	objects, dirty *xsync.Map[uint64, *Object]
 	buffers        [sizeClasses]sync.Pool
 	cached         atomic.Int64
+	// ahead has the Objects whose bytes were read ahead and not used yet; aheadBytes is their part of cached.
+	ahead      *xsync.Map[uint64, *Object]
+	aheadBytes atomic.Int64
 
 	life   context.Context // of requests that go on without their caller
 	cancel context.CancelFunc
@@ -46,7 +49,7 @@ type Set struct {
 // NewSet starts a set over an MDC and the lock cache of its import. Close stops it.
 func NewSet(m *mdc.MDC, locks *lockcache.Cache, k Kernel) *Set {
 	s := &Set{mdc: m, locks: locks, kernel: k, swept: make(chan struct{}),
-		objects: xsync.NewMap[uint64, *Object](), dirty: xsync.NewMap[uint64, *Object]()}
+		objects: xsync.NewMap[uint64, *Object](), dirty: xsync.NewMap[uint64, *Object](), ahead: xsync.NewMap[uint64, *Object]()}
 	s.life, s.cancel = context.WithCancel(context.Background())
 	go s.sweep()
 	return s
@@ -83,6 +86,7 @@ func (s *Set) sweep() {
 			return
 		case <-tick.C:
 		}
+		s.ageAhead()
 		s.dirty.Range(func(_ uint64, o *Object) bool {
 			return !o.old.Swap(true) || o.Flush(s.life) == nil
 		})

@@ -56,7 +56,7 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 func (f *FS) Forget(node, lookups uint64) {
 	f.cache.Names.Forget(node, lookups)
 	f.owners.forget(node, lookups)
-	f.c.Untold(f.node(node))
+	f.c.KernelForgot(f.node(node))
 }
 
 // making is a request that makes an inode without opening it.

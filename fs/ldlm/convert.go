@@ -16,6 +16,8 @@ type Conversion struct {
 	Bits Bits
 	// Tag is the client that caused a COS lock, or the initiating MDT's number plus 1 of a TXN lock.
 	Tag uint64
+	// NoWait denies a conversion to more with status.Again if any lock is in its way, or this one is called back.
+	NoWait bool
 }
 
 // Convert changes a granted lock. To a weaker mode or fewer bits: at once, what waited for the difference is granted, and
@@ -61,6 +63,10 @@ func (ns *Namespace) Convert(now time.Duration, c *Conversion, fx *Effects) Repl
 		s.fresh = true
 		s.reprocess(l.res)
 		return Reply{Outcome: Granted, Handle: l.handle, Desc: l.desc()}
+	}
+	if want := l.wanting(mode, bits); c.NoWait &&
+		(l.has(markBlocked) || s.conflictsGranted(l.res, &want) || s.conflictsConverting(l.res, &want) || s.conflictsWaiting(l.res, &want)) {
+		return Reply{Outcome: Denied, Status: status.Again}
 	}
 	return s.strengthen(l, mode, bits)
 }

@@ -323,3 +323,19 @@ func (ns *Namespace) Converted(now time.Duration, h Handle, d Desc, fx *Effects)
 	sh.restLocked(l, now, fx)
 	return true
 }
+
+// SetMode gives another mode to a lock that Match would find, and returns the server's handle of that lock; 0 if there is none. Unless remote is 0
+// the lock must have that handle. A pinned lock is not made weaker. The caller tells the server afterwards of a weaker mode, and has the
+// server's agreement to a stronger one.
+func (ns *Namespace) SetMode(w *Wanted, remote Handle, mode Mode) Handle {
+	sh, hash := ns.shardOf(w.Res)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	l := sh.matchLocked(w, hash)
+	if l == nil || l.has(markBlocked) || remote != 0 && l.remote != remote || l.pins > 0 && !mode.covers(l.mode) {
+		return 0
+	}
+	s := step{sh: sh, ns: ns}
+	s.become(l, mode, l.bits)
+	return l.remote
+}

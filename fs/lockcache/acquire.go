@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 )
@@ -327,6 +328,10 @@ func (c *Cache) settle(ctx context.Context, own ldlm.Handle, w *waiter, err erro
 
 // await waits until w is completed. It returns early with an error, or with a lock on its way back that serves as well.
 func (c *Cache) await(ctx context.Context, w *waiter) (Grant, error) {
+	if im, ok := c.o.Import.(*rpc.Import); ok && !w.flock { // The wait for an application's lock may last hours.
+		im.ExpectCall(1)
+		defer im.ExpectCall(-1)
+	}
 	for {
 		var changed <-chan struct{}
 		if w.leaving {

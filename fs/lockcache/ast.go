@@ -14,6 +14,8 @@ import (
 // astState is what a callback worker keeps in its Env.
 type astState struct {
 	blocking   wirepb.BlockingAST
+	batch      wirepb.BlockingBatch
+	batchReply wirepb.BlockingBatchReply
 	completion wirepb.CompletionAST
 	glimpse    wirepb.GlimpseAST
 	reply      wirepb.GlimpseReply
@@ -41,7 +43,14 @@ func (c *Cache) Callback(e *env.Env, call *rpc.Call) error {
 		if err := call.Decode(&s.blocking); err != nil {
 			return err
 		}
-		return c.blocking(s)
+		return c.blocking(&s.blocking, &s.fx)
+	case wire.OpBlockingBatch:
+		s.batch.ResetVT()
+		if err := call.Decode(&s.batch); err != nil {
+			return err
+		}
+		call.Reply = &s.batchReply
+		return c.blockingBatch(s)
 	case wire.OpCompletionAST:
 		s.completion.ResetVT()
 		if err := call.Decode(&s.completion); err != nil {
@@ -59,10 +68,23 @@ func (c *Cache) Callback(e *env.Env, call *rpc.Call) error {
 	return status.NotSystem
 }
 
+// blockingBatch enters each blocking AST of a batch.
+func (c *Cache) blockingBatch(s *astState) error {
+	s.batchReply.ResetVT()
+	for _, m := range s.batch.Asts {
+		if err := c.blocking(m, &s.fx); status.Of(err) == status.BadHandle {
+			s.batchReply.Unknown = append(s.batchReply.Unknown, m.Lock)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // blocking enters a blocking AST.
-func (c *Cache) blocking(s *astState) error {
+func (c *Cache) blocking(m *wirepb.BlockingAST, fx *ldlm.Effects) error {
 	c.figs.blocking.Inc()
-	about, recall, _, err := wire.Blocking(&s.blocking)
+	about, recall, _, err := wire.Blocking(m)
 	if err != nil {
 		return err
 	}
@@ -78,7 +100,7 @@ func (c *Cache) blocking(s *astState) error {
 	} else if !c.mayBe(own, remote) {
 		return status.BadHandle
 	}
-	return c.callBack(own, remote, &recall, &s.fx)
+	return c.callBack(own, remote, &recall, fx)
 }
 
 // mayBe reports whether the server may know a lock of the mirror by that handle: the answer that tells it may be on its way.
@@ -93,6 +115,7 @@ func (c *Cache) callBack(own, remote ldlm.Handle, r *ldlm.Recall, fx *ldlm.Effec
 	// Noted first: the effect may be carried out, and the lock forgotten, before this goroutine goes on.
 	c.called.add(own, remote, c.now())
 	fx.Reset()
+	c.cancels.hurry() // The lock's cancel or conversion may be among those that are being gathered.
 	if c.ns.CallBack(c.now(), own, r, fx) {
 		c.carryOut(fx)
 		fx.Reset()

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
@@ -56,6 +57,15 @@ type Revocation struct {
 	Why     Why
 	// Data is what the request or Adopt brought.
 	Data any
+	// Close may be set by the Revoke of a Closer, if the target Shares: it is the handle of a cached open of the inode, which the target closes
+	// before it takes the lock back.
+	Close uint64
+}
+
+// Closer is an Owner that sets Revocation.Close.
+type Closer interface {
+	// StillOpen tells that the target may not have closed such a handle. It must not wait.
+	StillOpen(res ldlm.ResID, handle uint64)
 }
 
 // Owner is who keeps things under the locks: the client's files and folders, or the objects of an OSC. No lock of this
@@ -179,6 +189,7 @@ type Cache struct {
 	silent atomic.Bool  // no lock is used
 	evict  atomic.Int64 // EvictTime, as the target says
 	usable atomic.Bool  // neither silent nor closed: what Match looks at
+	shares atomic.Bool  // the target has wire.FeatureSharing
 
 	set     settings
 	figs    figures
@@ -207,8 +218,10 @@ type Cache struct {
 	wg     sync.WaitGroup
 	trims  atomic.Int64 // calls of trim that its goroutine has not served yet
 	asking atomic.Bool  // a prolong or ping is on its way
-	flocks atomic.Uint64
-	closed sync.Once
+	// converting says that a CONVERT is on its way. Further conversions go in batches with the cancels.
+	converting atomic.Bool
+	flocks     atomic.Uint64
+	closed     sync.Once
 
 	// life is read-locked while what the target granted is entered, and locked while all is lost.
 	life      sync.RWMutex
@@ -293,6 +306,7 @@ func (c *Cache) do(ctx context.Context, r *rpc.Request) error {
 // before any request flows: Owner.Lost, then Revoke with WhyEvicted in the background. It takes over the target's times. It
 // returns whether the target was started again and its locks are to be handed back (Options.Replay): see Held.
 func (c *Cache) Connected(r *wirepb.ConnectReply) (handBack bool) {
+	c.shares.Store(wire.Features(r.Features).Has(wire.FeatureSharing))
 	if r.LockTimeoutMsec != 0 {
 		l := c.ns.Limits()
 		l.LockTimeout = time.Duration(r.LockTimeoutMsec) * time.Millisecond
@@ -317,6 +331,9 @@ func (c *Cache) Connected(r *wirepb.ConnectReply) (handBack bool) {
 	c.answered(c.now())
 	return handBack
 }
+
+// Shares reports whether the target stated wire.FeatureSharing at the last connect.
+func (c *Cache) Shares() bool { return c.shares.Load() }
 
 // Remote is the target's handle of a lock that is held or on its way back; false when it is gone or was not granted yet.
 func (c *Cache) Remote(own ldlm.Handle) (ldlm.Handle, bool) {

@@ -1,6 +1,7 @@
 package lockcache
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -17,12 +18,19 @@ const (
 	// cancelSenders is how many CANCELs are in flight at once: one alone goes without waiting for the one before, and what
 	// comes while two are away goes together.
 	cancelSenders = 2
-	// cancelGather is how long the cancel of a lock that nobody has asked for waits for others. Who asks for it meanwhile waits as long.
+	// cancelGather is how long the cancel of a lock that nobody has asked for waits for others. A blocking AST ends the wait.
 	cancelGather = 2 * time.Millisecond
 )
 
 // cancelled is a lock whose cancel is to be sent. own is 0 when the mirror does not have it.
-type cancelled struct{ own, remote ldlm.Handle }
+type cancelled struct {
+	own, remote ldlm.Handle
+	// close is the handle of a cached open of the inode res that is closed first, 0 for none.
+	res   ldlm.ResID
+	close uint64
+	// convert, if not nil, is the job whose conversion is sent instead of a cancel.
+	convert *job
+}
 
 // canceller sends cancels, many in a request.
 //
@@ -43,21 +51,32 @@ type canceller struct {
 }
 
 // push queues a cancel; it never waits.
-func (k *canceller) push(own, remote ldlm.Handle) {
-	k.mu.Lock()
-	k.locks = append(k.locks, cancelled{own, remote})
-	k.startLocked()
-	k.mu.Unlock()
-}
+func (k *canceller) push(own, remote ldlm.Handle) { k.add(cancelled{own: own, remote: remote}, true) }
 
 // gather is push for a lock that nobody waits for.
 func (k *canceller) gather(own, remote ldlm.Handle) {
+	k.add(cancelled{own: own, remote: remote}, false)
+}
+
+// add queues a cancel or a conversion, which is sent at once if it is urgent.
+func (k *canceller) add(l cancelled, urgent bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.locks = append(k.locks, cancelled{own, remote})
-	if !k.gathering {
+	k.locks = append(k.locks, l)
+	if urgent {
+		k.startLocked()
+	} else if !k.gathering {
 		k.gathering = true
 		time.AfterFunc(cancelGather, k.gathered)
+	}
+}
+
+// hurry sends what has been gathered.
+func (k *canceller) hurry() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.locks) > 0 && !k.due {
+		k.startLocked()
 	}
 }
 
@@ -109,13 +128,42 @@ func (k *canceller) send() {
 		}
 		k.c.figs.cancelRPCs.Inc()
 		k.c.figs.cancelledLocks.Add(int64(len(s.req.Locks)))
-		for _, l := range s.batch {
-			if l.own != 0 {
-				k.c.forget(l.own)
-			}
-		}
+		s.finish(k.c, err)
 	}
 	k.c.cancelMemory.Put(s)
+}
+
+// add puts one lock into the request.
+func (s *cancelling) add(l cancelled) {
+	s.batch = append(s.batch, l)
+	if j := l.convert; j != nil {
+		s.req.Converts = append(s.req.Converts, &wirepb.ConvertRequest{Lock: uint64(l.remote), Bits: uint32(j.desc.Bits &^ j.bits)})
+	} else {
+		s.req.Locks = append(s.req.Locks, uint64(l.remote))
+	}
+	if l.close != 0 {
+		f := l.res.FID()
+		s.req.Closes = append(s.req.Closes, &wirepb.CachedOpen{Seq: uint64(f.Seq), Oid: f.OID, Handle: l.close})
+	}
+}
+
+// finish enters the reply, or the request's error, for each lock of the request.
+func (s *cancelling) finish(c *Cache, err error) {
+	kept := s.reply.KeptBits
+	for _, l := range s.batch {
+		if err != nil || slices.Contains(s.reply.StillOpen, l.close) {
+			c.stillOpen(l.res, l.close)
+		}
+		if j := l.convert; j != nil {
+			d := j.desc
+			if d.Bits = 0; len(kept) > 0 {
+				d.Bits, kept = ldlm.Bits(kept[0]), kept[1:]
+			}
+			c.converted(j, d, err)
+		} else if l.own != 0 {
+			c.forget(l.own)
+		}
+	}
 }
 
 // forget drops a lock that has been given back.
@@ -130,14 +178,14 @@ func (k *canceller) take(s *cancelling) bool {
 	defer k.mu.Unlock()
 	k.inFlight -= len(s.batch)
 	s.batch, s.req.Locks, s.req.Waiting = s.batch[:0], s.req.Locks[:0], s.req.Waiting[:0]
+	s.req.Converts, s.req.Closes = nil, nil
 	n := 0
 	if k.due {
 		n = min(len(k.locks), cancelBatch)
 	}
 	k.due = k.due && n < len(k.locks)
 	for _, l := range k.locks[:n] {
-		s.batch = append(s.batch, l)
-		s.req.Locks = append(s.req.Locks, uint64(l.remote))
+		s.add(l)
 	}
 	k.locks = k.locks[:copy(k.locks, k.locks[n:])]
 	w := min(len(k.waiting), cancelBatch)

@@ -33,6 +33,7 @@ func (c *Cache) Early(ctx context.Context, e *Early, about *ldlm.Early) {
 			bits: bitsOf(l.Res, l.Desc.Bits)}
 		j.leave = c.leaving.add(&j)
 		c.revoke(c.ctx, &j)
+		c.stillOpen(j.res, j.close)
 		l.Remote = c.revoked(&j)
 		e.Handles = append(e.Handles, uint64(l.Remote))
 		c.figs.early.Inc()

@@ -32,6 +32,8 @@ type job struct {
 	res         ldlm.ResID
 	desc        ldlm.Desc
 	data        any
+	close       uint64 // as in Revocation
+	shed        []Part // of actShed; nil for what Shed has gathered
 	batch       *batch // told when all is done; may be nil
 	leave       *leave // nil when the lock is gone already
 }
@@ -79,7 +81,7 @@ func (c *Cache) jobOf(e *ldlm.Effect, why Why) job {
 // perform runs a job in a worker.
 func (c *Cache) perform(j *job) {
 	if j.act == actShed {
-		c.shed()
+		c.shed(j.shed)
 		return
 	}
 	if j.act != actConvert || j.bits != 0 {
@@ -91,15 +93,32 @@ func (c *Cache) perform(j *job) {
 	if j.batch != nil {
 		defer j.batch.done()
 	}
-	switch j.act {
-	case actCancel:
-		if remote := c.revoked(j); j.why == WhyBlocking {
-			c.cancels.push(j.own, remote)
-		} else {
-			c.cancels.gather(j.own, remote)
-		}
-	case actConvert:
+	l := cancelled{own: j.own, remote: j.remote, res: j.res, close: j.close}
+	switch {
+	case j.act == actRevoke:
+		c.stillOpen(j.res, j.close)
+		return
+	case j.act == actCancel:
+		l.remote = c.revoked(j)
+	case !c.Shares():
 		c.convert(j)
+		return
+	case j.why == WhyBlocking && j.close == 0 && c.converting.CompareAndSwap(false, true): // A lone conversion needs no other goroutine.
+		c.convert(j)
+		c.converting.Store(false)
+		return
+	default:
+		l.convert = new(*j)
+	}
+	if c.cancels.add(l, j.why == WhyBlocking); j.why != WhyBlocking && c.called.has(j.own) {
+		c.cancels.hurry()
+	}
+}
+
+// stillOpen leaves it to the owner to close a cached open, unless the handle is 0.
+func (c *Cache) stillOpen(res ldlm.ResID, handle uint64) {
+	if handle != 0 {
+		c.o.Owner.(Closer).StillOpen(res, handle)
 	}
 }
 
@@ -124,6 +143,10 @@ func (c *Cache) revoke(ctx context.Context, j *job) {
 		}
 		*r = Revocation{Lock: j.own, Res: j.res, Desc: j.desc, Bits: j.bits, Discard: j.discard, Why: j.why, Data: j.data}
 		c.o.Owner.Revoke(ctx, r)
+		if r.Close != 0 {
+			c.stillOpen(j.res, j.close)
+			j.close = r.Close
+		}
 		over = j.leave == nil || c.leaving.finish(ctx, j.leave)
 	}
 	*r = Revocation{}
@@ -140,11 +163,18 @@ func (c *Cache) convert(j *job) {
 	if err == nil {
 		err = bad
 	}
-	d.Bits &= keep // what was revoked here is not covered, whatever the server says
+	if err == nil {
+		c.observe(reply.Slv, reply.LockLimit)
+	}
+	c.converted(j, d, err)
+}
+
+// converted enters the server's reply to a job's conversion: the lock as it is now, or an error.
+func (c *Cache) converted(j *job, d ldlm.Desc, err error) {
+	d.Bits &= j.desc.Bits &^ j.bits // what was revoked here is not covered, whatever the server says
 	var fx ldlm.Effects
 	if err == nil && d.Bits != 0 && d.Mode.Valid() {
 		c.called.forget(j.own)
-		c.observe(reply.Slv, reply.LockLimit)
 		c.ns.Converted(c.now(), j.own, d, &fx)
 		c.figs.converts.Inc()
 		if l, ok := c.ns.Lock(ldlm.Local, j.own); ok && l.Blocked { // called back for more meanwhile

@@ -35,6 +35,13 @@ func (k *called) add(own, remote ldlm.Handle, now time.Duration) {
 	}
 }
 
+func (k *called) has(own ldlm.Handle) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	_, there := k.locks[own]
+	return there
+}
+
 func (k *called) forget(own ldlm.Handle) {
 	k.mu.Lock()
 	delete(k.locks, own)

@@ -13,7 +13,7 @@ const shedTime = 20 * time.Millisecond
 // shedding is those resources: what this client has removed since a worker last took them.
 type shedding struct {
 	mu   sync.Mutex
-	list []ldlm.ResID // guarded by mu
+	list []Part // guarded by mu
 }
 
 // Shed gives up all locks of a resource in a moment, with those of others. Until then they are used and called back like any. It never waits.
@@ -21,24 +21,43 @@ func (c *Cache) Shed(id ldlm.ResID) {
 	s := &c.shedding
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.list = append(s.list, id); len(s.list) == 1 {
+	if s.list = append(s.list, Part{Res: id}); len(s.list) == 1 {
 		time.AfterFunc(shedTime, func() { c.revokes.push(&job{act: actShed}) })
 	}
 }
 
-// shed gives the gathered locks back, each before it touches the next: one that takes long keeps no other from being called back.
-func (c *Cache) shed() {
-	s := &c.shedding
-	s.mu.Lock()
-	list := s.list
-	s.list = nil
-	s.mu.Unlock()
+// Part is some inode bits of a resource's locks, or with Bits 0 the whole locks.
+type Part struct {
+	Res  ldlm.ResID
+	Bits ldlm.Bits
+}
+
+// GiveUp is Shed for locks that another client is about to want: it begins at once, in the order of the list, which it keeps. It never waits.
+func (c *Cache) GiveUp(list []Part) {
+	if len(list) > 0 {
+		c.revokes.push(&job{act: actShed, shed: list})
+	}
+}
+
+// shed gives back the locks of a list, or without one those gathered, each before it touches the next: one that takes long keeps no other from
+// being called back.
+func (c *Cache) shed(list []Part) {
+	if s := &c.shedding; list == nil {
+		s.mu.Lock()
+		list, s.list = s.list, nil
+		s.mu.Unlock()
+	}
+	defer c.cancels.hurry()
 	var fx ldlm.Effects
-	for _, id := range list {
-		r, _ := c.Resource(id)
+	for _, part := range list {
+		r, _ := c.Resource(part.Res)
 		for i := 0; i < len(r.Holders) && c.ctx.Err() == nil; i++ {
+			l := &r.Holders[i]
+			if part.Bits != 0 && l.Desc.Bits&part.Bits == 0 {
+				continue
+			}
 			fx.List = fx.List[:0]
-			c.ns.CallBack(c.now(), r.Holders[i].Handle, &ldlm.Recall{}, &fx)
+			c.ns.CallBack(c.now(), l.Handle, &ldlm.Recall{Bits: part.Bits}, &fx)
 			for k := range fx.List {
 				j := c.jobOf(&fx.List[k], WhyUnused)
 				c.perform(&j)

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -47,6 +48,8 @@ type Entry struct {
 	Capabilities []byte
 	Ticket       uint64
 	Squashed     bool
+	// SingleUse, of an open, says that Handle must not serve later opens.
+	SingleUse bool
 	// Created says that this request made the file.
 	Created bool
 	// Parent holds the folder's attributes after the change if HasParent.
@@ -69,6 +72,8 @@ type Entry struct {
 	Bytes   []byte
 	// DataLock is the lock with the bit DOM that Data and Bytes were read under, 0 for none. It is pinned until SettleData or Settle.
 	DataLock ldlm.Handle
+	// Upgrade is the MDT's handle of a DOM lock that an open for writing should convert to PW, 0 for none.
+	Upgrade ldlm.Handle
 }
 
 // Options of a new MDC.
@@ -106,6 +111,8 @@ type MDC struct {
 
 	closes closer
 	opens  opens
+	// chosen counts the handles that this client has chosen: see OpenAhead.
+	chosen atomic.Uint64
 	// answered and reported are opens' methods, bound once.
 	answered, reported func(*rpc.Request)
 }
@@ -209,7 +216,8 @@ func (m *MDC) entry(ctx context.Context, op wire.Op, body rpc.Message, out *Entr
 	p := wirepb.EntryReplyFromVTPool()
 	defer p.ReturnToVTPool()
 	out.Lock, out.Bits = 0, 0
-	if out.Want != 0 && m.locks != nil {
+	locks := (out.Want != 0 || out.Upgrade != 0) && m.locks != nil
+	if locks {
 		m.locks.Expect(&out.window)
 	}
 	r := m.request(op, body, p)
@@ -229,9 +237,12 @@ func (m *MDC) entry(ctx context.Context, op wire.Op, body rpc.Message, out *Entr
 		err = out.take(op, p)
 	}
 	m.done(r)
-	if out.Want != 0 && m.locks != nil {
+	if locks {
 		for _, g := range p.Locks {
-			m.adopt(out, g, err)
+			m.adopt(&out.window, out, g, err)
+		}
+		if err == nil && p.Upgraded {
+			m.locks.UpgradedData(&out.window, ldlm.InodeRes(out.Attr.FID), out.Upgrade)
 		}
 		m.locks.Done(&out.window)
 	}
@@ -239,14 +250,14 @@ func (m *MDC) entry(ctx context.Context, op wire.Op, body rpc.Message, out *Entr
 }
 
 // adopt enters a lock that an answer has brought. One on another inode than the answer's is given back.
-func (m *MDC) adopt(out *Entry, g *wirepb.LockGrant, err error) {
+func (m *MDC) adopt(w *lockcache.Window, out *Entry, g *wirepb.LockGrant, err error) {
 	data := ldlm.Bits(g.Bits) == ldlm.DOM
 	twice := data && out.DataLock != 0 || !data && out.Lock != 0
 	if err != nil || twice || g.ResSeq != uint64(out.Attr.FID.Seq) || ldlm.InodeRes(out.Attr.FID).OID != g.ResOid {
 		m.locks.Return(g)
 		return
 	}
-	switch got, ok := m.locks.Adopt(&out.window, g, nil); {
+	switch got, ok := m.locks.Adopt(w, g, nil); {
 	case !ok:
 	case data && got.Matched:
 		m.locks.Unpin(got.Handle)
@@ -288,7 +299,7 @@ func (e *Entry) take(op wire.Op, p *wirepb.EntryReply) error {
 	}
 	e.Layout = append(e.Layout[:0], p.Layout...)
 	e.Symlink = append(e.Symlink[:0], p.Symlink...)
-	e.Handle, e.Created = p.Handle, p.Created
+	e.Handle, e.Created, e.SingleUse = p.Handle, p.Created, p.SingleUse
 	e.Capabilities, e.Ticket, e.Squashed = append(e.Capabilities[:0], p.Capabilities...), p.Ticket, p.Squashed
 	e.HasParent, e.HasData = p.Parent != nil, p.Data != nil
 	if err := e.Data.take(p.Data); err != nil {

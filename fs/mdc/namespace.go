@@ -50,6 +50,7 @@ func (m *MDC) Open(ctx context.Context, c *Caller, f fid.FID, flags uint32, out 
 	defer q.ReturnToVTPool()
 	q.Caller = caller(c)
 	q.Seq, q.Oid, q.Flags, q.DataRoom = uint64(f.Seq), f.OID, flags, uint32(out.Room)
+	q.Upgrade = uint64(out.Upgrade)
 	if err := m.closes.room(ctx); err != nil {
 		return err
 	}
@@ -114,6 +115,8 @@ func (m *MDC) Link(ctx context.Context, c *Caller, f, parent fid.FID, name strin
 type Unlinked struct {
 	Child, Parent attr.Attr
 	Transno       wire.Transno
+	// Close is set before the call: the handle of a cached open, which the MDT closes if it is the child's; 0 for none.
+	Close uint64
 }
 
 // Unlink removes a name; rmdir asks for a folder, which must be empty.
@@ -123,7 +126,7 @@ func (m *MDC) Unlink(ctx context.Context, c *Caller, parent fid.FID, name string
 	q.Caller = caller(c)
 	q.ParentSeq, q.ParentOid = uint64(parent.Seq), parent.OID
 	q.Name = append(q.Name[:0], name...)
-	q.Rmdir = rmdir
+	q.Rmdir, q.Close = rmdir, out.Close
 	p := wirepb.UnlinkReplyFromVTPool()
 	defer p.ReturnToVTPool()
 	var err error
@@ -149,6 +152,8 @@ type Renamed struct {
 	Moved, Target        attr.Attr
 	FromParent, ToParent attr.Attr
 	Transno              wire.Transno
+	// Close is set before the call: the handle of a cached open, which the MDT closes if it is that of a target that is replaced; 0 for none.
+	Close uint64
 }
 
 // Rename moves a name, exchanges two, or leaves a whiteout behind, as renameat2(2) does.
@@ -160,7 +165,7 @@ func (m *MDC) Rename(ctx context.Context, c *Caller, r *Renaming, out *Renamed) 
 	q.ToSeq, q.ToOid = uint64(r.To.Seq), r.To.OID
 	q.FromName = append(q.FromName[:0], r.FromName...)
 	q.ToName = append(q.ToName[:0], r.ToName...)
-	q.Flags = r.Flags
+	q.Flags, q.Close = r.Flags, out.Close
 	p := wirepb.RenameReplyFromVTPool()
 	defer p.ReturnToVTPool()
 	send := func(f fid.FID) (err error) {

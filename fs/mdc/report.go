@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -34,6 +35,8 @@ type Report struct {
 	Done bool
 	// Handle is closed with the report, 0 for none.
 	Handle uint64
+	// Downgrade, with Done, is the MDT's handle of a DOM lock that has become a read lock here; 0 for none.
+	Downgrade ldlm.Handle
 	// Urgent sends the report at once, with those queued before it: a file without a name ends with its last close.
 	Urgent bool
 	// Notify is told when a queued report was answered, nil for nobody.
@@ -57,6 +60,7 @@ func (r *Report) put(p *wirepb.SizeReport) {
 	}
 	p.AtimeSec, p.AtimeNsec = r.Atime.Sec, r.Atime.Nsec
 	p.SetattrGen, p.Valid, p.Done, p.Handle = r.SetattrGen, uint32(r.Valid), r.Done, r.Handle
+	p.Downgrade = uint64(r.Downgrade)
 	if r.write != nil {
 		r.write.put(p)
 	}
@@ -201,6 +205,9 @@ func (m *MDC) DrainReports(ctx context.Context) error {
 	q.mu.Unlock()
 	return q.wait(ctx, func() bool { return q.answered >= upto })
 }
+
+// AwaitRoom waits until the queue can take the report of an open that sends no request.
+func (m *MDC) AwaitRoom(ctx context.Context) error { return m.closes.room(ctx) }
 
 // room waits until the queue can take the close of another open.
 func (q *closer) room(ctx context.Context) error {

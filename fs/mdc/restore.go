@@ -136,6 +136,14 @@ func (o *opens) sent(batch []Report, before int) bool {
 	return o.recoveries != before
 }
 
+// Disown keeps an open that no application uses from being handed back to a restarted MDT. Unless the MDT has lost the open, the caller still
+// has to close it.
+func (m *MDC) Disown(handle uint64) {
+	m.opens.mu.Lock()
+	defer m.opens.mu.Unlock()
+	delete(m.opens.handles, handle)
+}
+
 // Opens tells how many opens the MDT knows of this client.
 func (m *MDC) Opens() int {
 	m.opens.mu.Lock()

@@ -97,10 +97,13 @@ func (r *Ring) Show(s *Slot, o Object, m Mode) []byte {
 	return s.of(m).Load().find(o, m)
 }
 
+// FreshFor is how long after a reply its capabilities are not worth renewing. Precondition: it has one at least.
+func FreshFor(capabilities []byte) time.Duration { return lifetimeOf(capabilities) / 3 }
+
 // Refresh renews capabilities that have had a third of their lifetime, so that no read or write has to wait for that.
 func (r *Ring) Refresh(ctx context.Context) error {
 	b := r.last()
-	if b == nil || time.Since(b.came) < lifetimeOf(b.bytes)/3 {
+	if b == nil || time.Since(b.came) < FreshFor(b.bytes) {
 		return nil
 	}
 	capabilities, err := r.Issuer.Permit(ctx, r.File, objectOf(b.bytes))

@@ -174,7 +174,7 @@ func costOf(h *wire.Header) int64 {
 	switch h.Op {
 	case wire.OpRead:
 		n += heapBytes(wire.BulkMax)
-	case wire.OpReaddir, wire.OpReadData:
+	case wire.OpReaddir, wire.OpReadData, wire.OpOpenAhead:
 		n += pageBytes
 	}
 	return int64(n)

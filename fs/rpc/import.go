@@ -117,6 +117,8 @@ func (ls *links) close(cause error) {
 
 // Import is a client's connection to one target. See the package's documentation for its states.
 type Import struct {
+	expected atomic.Int32 // see ExpectCall
+
 	o         ImportOptions
 	log       *slog.Logger
 	stats     *importStats

@@ -187,10 +187,22 @@ func (i *Import) readWhile(l *link, more func() bool) {
 		l.close(err) // The reader finds it closed, and ends it.
 	}
 	l.role.release(there && err == nil && l.buffered() == 0)
-	if i.table.asked(l) { // Who asked may have found the role taken.
+	if i.awaited(l) { // Who asked may have found the role taken.
 		l.role.summon()
 	}
 }
+
+// ExpectCall counts a caller that begins (1) or ends (-1) to wait for a call of the server. Meanwhile the connection is always read, so that the
+// call does not wait for the timer that brings the reader back.
+func (i *Import) ExpectCall(n int32) {
+	i.expected.Add(n)
+	if ls := i.full.Load(); ls != nil && n > 0 {
+		ls.control.role.summon()
+	}
+}
+
+// awaited reports whether somebody relies on the reader of a connection.
+func (i *Import) awaited(l *link) bool { return i.expected.Load() > 0 || i.table.asked(l) }
 
 // read is the reader of a connection.
 func (i *Import) read(ls *links, l *link) {
@@ -199,7 +211,7 @@ func (i *Import) read(ls *links, l *link) {
 		if err != nil {
 			l.close(err)
 		} else if idle && l.heard.Sub(l.called) > servingTime {
-			l.role.stepBack(func() bool { return i.table.asked(l) })
+			l.role.stepBack(func() bool { return i.awaited(l) })
 		}
 	}
 	ls.once.Do(func() {

@@ -25,6 +25,10 @@ const FeatureSums Features = 1 << 10
 // FeatureDamaged: the client takes the reply to a LOOKUP that names an inode which cannot be read, so that the name can be removed.
 const FeatureDamaged Features = 1 << 12
 
+// FeatureSharing: the client takes blocking ASTs in batches. The MDT serves OPEN_AHEAD, takes conversions and closes with CANCEL, closes a
+// cached open with UNLINK and RENAME, and converts DOM locks with opens and reports.
+const FeatureSharing Features = 1 << 13
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 
@@ -36,3 +40,12 @@ const DataExtentsMax = 4096
 
 // DataBlock is the unit in which bytes on the MDT take space.
 const DataBlock = 4096
+
+// Bounds of one OPEN_AHEAD: its files, and the bytes of all of them.
+const (
+	AheadFilesMax = 64
+	AheadBytesMax = 1 << 20
+)
+
+// ClientHandle is set in the handles of opens that a client has chosen, and in no others.
+const ClientHandle = 1 << 63

@@ -89,6 +89,8 @@ const (
 	OpReadData
 	// OpPermit renews the capabilities of a file (PermitRequest, PermitReply). It waits for no lock.
 	OpPermit
+	// OpOpenAhead opens several files for reading (OpenAheadRequest, OpenAheadReply and bulk).
+	OpOpenAhead
 )
 
 // Operations of an OST.
@@ -125,6 +127,8 @@ const (
 	OpQuotaRecall
 	// OpAsked is a question that came to the MGS with OpAsk (AskRequest, AskReply).
 	OpAsked
+	// OpBlockingBatch asks for several locks back (BlockingBatch, BlockingBatchReply).
+	OpBlockingBatch
 )
 
 var opNames = map[Op]string{
@@ -146,6 +150,7 @@ var opNames = map[Op]string{
 	OpFlock:         "ldlm_flock",
 	OpConfigChanged: "config_changed",
 	OpBlockingAST:   "ldlm_bl_callback", OpCompletionAST: "ldlm_cp_callback", OpGlimpseAST: "ldlm_gl_callback",
+	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead",
 }
 
 // Known reports whether the operation is one of this version.

@@ -410,6 +410,11 @@ func TestReadOnlyMountBesideAWriter(t *testing.T) {
 		t.Fatalf("read %q of a truncated file", b)
 	}
 	held.Release()
+	for _, m := range []*mount{w, r} { // Cached opens are closed with their locks.
+		if _, err := m.locks.Clear(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
 	until(t, "closes at the MDT", func() bool { return s.openFiles() == 0 })
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
 // cancels does CANCEL.
@@ -22,11 +23,15 @@ func (s *Server) cancels(k *work, cl *Client, c *rpc.Call) error {
 	if k.handles, err = wire.Handles(m.Locks, k.handles[:0]); err != nil {
 		return err
 	}
-	if len(m.Waiting) > wire.CancelsMax {
-		return status.Errorf(status.Protocol, "lockd: %d waits are withdrawn at once", len(m.Waiting))
+	if len(m.Waiting) > wire.CancelsMax || len(m.Converts) > wire.CancelsMax {
+		return status.Errorf(status.Protocol, "lockd: %d waits are withdrawn and %d locks converted at once", len(m.Waiting), len(m.Converts))
 	}
 	s.giveBack(k, cl)
 	k.cancelR.ResetVT()
+	for _, q := range m.Converts {
+		d, _ := s.weaken(k, cl, q) // No bits tell the client of a refusal, and it gives the whole lock back.
+		k.cancelR.KeptBits = append(k.cancelR.KeptBits, uint32(d.Bits))
+	}
 	for _, own := range m.Waiting {
 		cl.mu.Lock()
 		w := cl.waits[ldlm.Handle(own)]
@@ -72,9 +77,19 @@ func (s *Server) converts(k *work, cl *Client, c *rpc.Call) error {
 	if err := c.Decode(m); err != nil {
 		return err
 	}
+	d, err := s.weaken(k, cl, m)
+	if err == nil {
+		s.converted(k, c, &d)
+	}
+	return err
+}
+
+// weaken carries out one conversion of a client, and returns the lock as it is then.
+func (s *Server) weaken(k *work, cl *Client, m *wirepb.ConvertRequest) (ldlm.Desc, error) {
+	var none ldlm.Desc
 	var cv ldlm.Conversion
 	if err := wire.Conversion(m, &cv); err != nil {
-		return err
+		return none, err
 	}
 	cv.Client = cl.id
 	cl.convertMu.Lock() // what is checked here is still so when the engine does it
@@ -82,15 +97,14 @@ func (s *Server) converts(k *work, cl *Client, c *rpc.Call) error {
 	l, ok := s.ns.Lock(cl.id, cv.Handle)
 	switch {
 	case !ok:
-		return status.BadHandle
+		return none, status.BadHandle
 	case cv.Bits&^l.Desc.Bits != 0, cv.Mode != 0 && !weaker(cv.Mode, l.Desc.Mode):
-		return status.Errorf(status.Invalid, "lockd: a conversion of %v from %v %v to %v %v", l.Res, l.Desc.Mode, l.Desc.Bits, cv.Mode, cv.Bits)
+		return none, status.Errorf(status.Invalid, "lockd: a conversion of %v from %v %v to %v %v", l.Res, l.Desc.Mode, l.Desc.Bits, cv.Mode, cv.Bits)
 	case l.Res.Type == ldlm.TypeExtent && (cv.Mode == 0 || cv.Mode == l.Desc.Mode): // It would begin the time to give the lock back anew, without end.
-		return status.Errorf(status.Invalid, "lockd: a conversion of %v that gives nothing up", l.Res)
+		return none, status.Errorf(status.Invalid, "lockd: a conversion of %v that gives nothing up", l.Res)
 	case l.Granted && (cv.Mode == 0 || cv.Mode == l.Desc.Mode) && (cv.Bits == 0 || cv.Bits == l.Desc.Bits):
 		// It was sent again, or answers a late callback. A lock that is called back stays so, with its deadline.
-		s.converted(k, c, &l.Desc)
-		return nil
+		return l.Desc, nil
 	}
 	r := s.ns.Convert(s.now(), &cv, &k.fx)
 	if r.Outcome == ldlm.Waiting {
@@ -98,11 +112,27 @@ func (s *Server) converts(k *work, cl *Client, c *rpc.Call) error {
 	}
 	s.run(k)
 	if r.Outcome == ldlm.Denied {
-		return r.Status
+		return none, r.Status
 	}
 	cl.unprolong(append(k.handles[:0], cv.Handle))
-	s.converted(k, c, &r.Desc)
-	return nil
+	return r.Desc, nil
+}
+
+// SetDataMode converts a client's DOM lock of an inode to PR or PW, and reports whether the lock has that mode now. It calls no lock back.
+func (s *Server) SetDataMode(e *env.Env, cl *Client, id ldlm.ResID, h ldlm.Handle, mode ldlm.Mode) bool {
+	cl.convertMu.Lock()
+	defer cl.convertMu.Unlock()
+	l, ok := s.ns.Lock(cl.id, h)
+	if !ok || !l.Granted || l.Res != id || l.Desc.Bits != ldlm.DOM {
+		return false
+	}
+	if l.Desc.Mode == mode {
+		return true
+	}
+	k := workOf(e)
+	r := s.ns.Convert(s.now(), &ldlm.Conversion{Client: cl.id, Handle: h, Mode: mode, NoWait: true}, &k.fx)
+	s.run(k)
+	return r.Outcome == ldlm.Granted
 }
 
 // converted answers a CONVERT with what the lock is now.

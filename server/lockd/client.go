@@ -35,6 +35,7 @@ type Client struct {
 	gone     atomic.Bool // set with gate held whole
 	recalled atomic.Bool // a lock of it was called back since this was last looked at
 	evicting atomic.Bool
+	batches  atomic.Bool // it takes blocking ASTs in batches
 
 	// convertMu is held across CONVERT, so that a lock does not change under it.
 	convertMu sync.Mutex

@@ -309,6 +309,9 @@ func (s *Server) blocking(k *work, cl *Client, f *ldlm.Effect) (again bool) {
 	if l, ok := s.ns.Lock(cl.id, f.Handle); !ok || !l.Blocked {
 		return false // given back, or made smaller, meanwhile
 	}
+	if more := s.send.takeBlocking(cl); len(more) > 0 {
+		return s.blockingBatch(k, cl, f, more)
+	}
 	m := wirepb.BlockingASTFromVTPool()
 	defer m.ReturnToVTPool()
 	wire.PutBlocking(m, f)

@@ -95,6 +95,8 @@ type reportedFile struct {
 	record.Inode
 	// gone says that it is not there: only its FID is set.
 	gone bool
+	// changed says that the report has changed its record.
+	changed bool
 	// grown is how much more space its data takes after the report.
 	grown int64
 }
@@ -121,7 +123,22 @@ func (o *op) commitReport(reports []*wirepb.SizeReport, l load) error {
 		rest = rest[1:]
 	}
 	o.h.stats.writeBytes.Add(int64(l.bytes))
-	return o.commit(m)
+	if err := o.commit(m); err != nil {
+		return err
+	}
+	n := store.Transno(o.c.Transno)
+	for i, r := range reports {
+		f := &o.reported[i]
+		if f.changed {
+			o.h.reports.note(f.FID, n)
+		}
+		if len(r.Data) > 0 {
+			o.h.sharing.finished(o.client, n)
+		} else if r.Done {
+			o.h.sharing.finished(o.client, f.Own.Transno)
+		}
+	}
+	return nil
 }
 
 // reportBits is what a report locks of its file: UPDATE only if it changes the size, the times or what ends with the last
@@ -245,6 +262,9 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 	st := o.h.opens.standing(f, o.xs)
 	if r.Done {
 		st = o.h.opens.doneWriter(f, o.xs, r.SetattrGen)
+		if r.Downgrade != 0 && !o.h.opens.isWriter(f, o.xs) { // An open that has overtaken the report relies on the write lock.
+			o.grants.setDataMode(f, r.Downgrade, ldlm.PR)
+		}
 	}
 	if closes {
 		o.h.stats.opens.Add(-1)
@@ -274,8 +294,10 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 		o.h.ns.Mtimes.Forget(f)
 	}
 	if changed {
-		o.txn.Put(n)
-		o.outcomes.add(n)
+		stamped := len(r.Data) > 0 || o.h.sharing.level.Load() == shareReads
+		o.txn.PutReported(n, stamped)
+		o.outcomes.add(n, stamped)
+		file.changed = true
 	}
 	return nil
 }

@@ -38,6 +38,8 @@ type sharing struct {
 	level   atomic.Int32
 	removed removals
 	stats   shareStats
+	// producers is by a hash of the client. Clients that share an element only cause needless commits.
+	producers [256]producer
 
 	mu     sync.Mutex
 	forced store.Transno // commits have been started of all up to this; guarded by mu
@@ -45,8 +47,8 @@ type sharing struct {
 
 // shareStats are commit on share's figures.
 type shareStats struct {
-	forced, waits *stats.Counter
-	time          *stats.Histogram
+	forced, foreseen, waits *stats.Counter
+	time                    *stats.Histogram
 }
 
 // register enters the parameter and the figures, under Lustre's names where it has them.
@@ -58,6 +60,8 @@ func (h *Handler) registerSharing() {
 	base, of := "mdt."+h.o.Name, stats.Label{Name: "target", Value: h.o.Name}
 	s.stats.forced = r.Counter(base+".async_commit_count", "Commits started because an operation depended on another client's change.",
 		stats.Metric("strake_commit_on_share_forced_total"), of)
+	s.stats.foreseen = r.Counter(base+".foreseen_commit_count", "Commits started because other clients were likely to depend on a change.",
+		stats.Metric("strake_commit_on_share_foreseen_total"), of)
 	s.stats.waits = r.Counter(base+".sync_count", "Operations that waited for a commit because they depended on another client's change.",
 		stats.Metric("strake_commit_on_share_waits_total"), of)
 	s.stats.time = r.Histogram(base+".commit_on_sharing_wait", "Time that operations waited for commits of other clients' changes.",
@@ -102,14 +106,17 @@ func (d *dependencies) awaitShared(n store.Transno) error {
 	return nil
 }
 
-// force starts the commit of transno n, and counts it if it was not started before.
-func (s *sharing) force(n store.Transno) {
+// force starts the commit of transno n for an operation that depends on it.
+func (s *sharing) force(n store.Transno) { s.start(n, s.stats.forced) }
+
+// start starts the commit of transno n, and counts it if it was not started before.
+func (s *sharing) start(n store.Transno, count *stats.Counter) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n <= s.forced || n <= s.dev.Committed() {
 		return
 	}
-	s.stats.forced.Inc()
+	count.Inc()
 	s.dev.Hasten(n)
 	s.forced = max(n, s.dev.Last()) // The txg that closes now holds all that is published.
 }
@@ -127,25 +134,4 @@ func (h *Handler) retryShared(x *target.Export, c *rpc.Call, n store.Transno, tr
 		defer func() { o.deps.tries = 0 }()
 		return x.Serve(e, c)
 	})
-}
-
-// sync answers when a file's newest change is on disk, whoever made it: its own stamp, which every change of its names moves
-// too, and for a folder the content stamp. It holds no worker while it waits.
-func (o *op) sync() error {
-	m := &o.req.sync
-	if err := o.decode(m); err != nil {
-		return err
-	}
-	n := o.h.dev.Last()
-	if !m.All {
-		f, err := o.fid(m.Seq, m.Oid)
-		if err != nil {
-			return err
-		}
-		if err := o.txn.Get(f, &o.child); err != nil {
-			return err
-		}
-		n = max(o.child.Own.Transno, o.child.Content.Transno)
-	}
-	return o.h.target.ReplyAfterCommit(o.c, n)
 }

@@ -48,10 +48,12 @@ type dependencies struct {
 	// awaits has to be on disk before the operation starts over. tries is how often it has done so.
 	awaits store.Transno
 	tries  int
+	// foreseen says that foresee has met a change that was not on disk.
+	foreseen bool
 }
 
 func (d *dependencies) begin(h *Handler, c *rpc.Call, client uint64) {
-	d.h, d.c, d.client, d.beyond, d.shown, d.awaits = h, c, client, 0, 0, 0
+	d.h, d.c, d.client, d.beyond, d.shown, d.awaits, d.foreseen = h, c, client, 0, 0, 0, false
 }
 
 // add declares that the operation rests on what s stamped.
@@ -92,16 +94,43 @@ func (d *dependencies) agree() error {
 	if d.again.on {
 		return d.same()
 	}
-	if d.h.sharing.level.Load() == shareNothing || d.c == nil || d.h.untracked.On() {
+	if !d.waits() {
 		return nil
 	}
-	need, committed := d.beyond, d.h.dev.Committed()
-	for _, s := range d.list {
-		if d.shares(s, committed) {
-			need = max(need, s.Transno)
+	s := d.newestOfOthers(d.list)
+	if d.tries == 0 {
+		d.h.sharing.consumed(s, d.foreseen)
+	}
+	err := d.awaitShared(max(d.beyond, s.Transno))
+	if err == nil && d.foreseen && d.tries == 0 { // The operation's wait for its locks has included the wait for the commit.
+		d.h.sharing.stats.waits.Inc()
+		d.h.sharing.stats.time.Observe(0)
+	}
+	return err
+}
+
+// waits reports whether commit on share applies to the operation.
+func (d *dependencies) waits() bool {
+	return d.h.sharing.level.Load() != shareNothing && d.c != nil && !d.again.on && !d.h.untracked.On()
+}
+
+// newestOfOthers is the newest of the stamps that another client has made, zero if there is none.
+func (d *dependencies) newestOfOthers(stamps []record.Stamp) (newest record.Stamp) {
+	for _, s := range stamps {
+		if d.shares(s, newest.Transno) {
+			newest = s
 		}
 	}
-	return d.awaitShared(need)
+	return newest
+}
+
+// foresee starts the commit that agree is going to wait for, from stamps that were read without locks. The commit then runs while other
+// clients' locks are recalled.
+func (d *dependencies) foresee(stamps ...record.Stamp) {
+	if n := d.newestOfOthers(stamps).Transno; n > d.h.dev.Committed() && d.waits() {
+		d.foreseen = true
+		d.h.sharing.force(n)
+	}
 }
 
 // reads notes that the answer shows what s stamped. settled ends a reading operation.

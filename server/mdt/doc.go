@@ -40,7 +40,7 @@
 // Grants wait for nothing, and none of those mutexes is held across a call of lockd.
 // Throttle, object reservation and commits are waited for before the first lock or after the last; nothing waits in
 // between, but for one commit, by an operation that has given its locks back for it twice already (cos.go). sharing.mu,
-// removalShard.mu and programs.mu are taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
+// producer.mu, removalShard.mu and programs.mu are taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
 //
 // The README beside this file tells what happens at each crash point.
 package mdt

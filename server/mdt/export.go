@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/target"
@@ -108,8 +109,9 @@ func (s *export) countLocked(h handle, dir bool) {
 	}
 }
 
-// restoreHandle makes a handle of an earlier start again; had says that it is there already. The open is counted by the caller.
-func (s *export) restoreHandle(id uint64, h handle, dir bool) (had bool, err error) {
+// restoreHandle makes a handle whose number the client names, unless the client has most handles; had says that it is there already. The open is
+// counted by the caller.
+func (s *export) restoreHandle(id uint64, h handle, dir bool, most int64) (had bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if v, ok := s.handles[id]; ok {
@@ -118,7 +120,7 @@ func (s *export) restoreHandle(id uint64, h handle, dir bool) (had bool, err err
 		}
 		return true, nil
 	}
-	if len(s.handles) >= handlesMax {
+	if int64(len(s.handles)) >= most {
 		return false, status.Errorf(status.NoMemory, "mdt: the client has %d files open", len(s.handles))
 	}
 	s.handles[id] = h
@@ -178,6 +180,7 @@ func (h *Handler) connected(x *target.Export, conn *rpc.Conn) {
 	if s, ok := x.State.(*export); ok && s.locks != nil && conn != nil {
 		nid := nidOf(conn.Address())
 		s.nid.Store(&nid)
+		s.locks.SetBatching(x.Features().Has(wire.FeatureSharing))
 		s.locks.Connected(conn)
 		h.callBack(s.sent.takeSlots())
 	}

@@ -98,6 +98,9 @@ func (o *op) readlink() error {
 func (o *op) lockOne(f fid.FID, m ldlm.Mode, b ldlm.Bits) error {
 	o.locks.reset()
 	o.locks.child(f, m, b, false)
+	if m == ldlm.EX && b&ldlm.Update != 0 && !o.locks.try(o.ctx()) && o.txn.Get(f, &o.child) == nil {
+		o.deps.foresee(o.child.Own)
+	}
 	return o.lockNamed(f)
 }
 

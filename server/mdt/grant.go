@@ -342,6 +342,9 @@ func (o *op) lockRequest() error {
 	if o.xs == nil || o.xs.locks == nil {
 		return status.Errorf(status.NotSupport, "mdt: %s has no locks for %s", o.h.o.Name, o.x.Peer)
 	}
+	if o.c.Header.Op == wire.OpCancel {
+		return closeAndCancel(o)
+	}
 	if o.c.Header.Op == wire.OpEnqueue {
 		if err := o.mayEnqueue(); err != nil {
 			return err
@@ -416,4 +419,10 @@ func (g *grants) ungrantData() {
 		g.takeBack([]uint64{g.msg.dataGrant.Lock})
 		g.dataGranted = false
 	}
+}
+
+// setDataMode converts the DOM lock of f that a request names, 0 for none, and reports whether that lock has the mode now.
+// Precondition: OPEN of f is held, which orders a report's downgrade with the next open's upgrade.
+func (g *grants) setDataMode(f fid.FID, lock uint64, mode ldlm.Mode) bool {
+	return lock != 0 && g.xs.locks != nil && g.h.ldlm.SetDataMode(g.e, g.xs.locks, ldlm.InodeRes(f), ldlm.Handle(lock), mode)
 }

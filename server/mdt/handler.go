@@ -166,6 +166,7 @@ type Handler struct {
 	programs programs
 	maxOpens openBound
 	sharing  sharing
+	reports  lastReports
 	changes  *mddlog.Log
 	ledger   *scrub.Ledger
 	suspects suspects
@@ -323,6 +324,7 @@ func (h *Handler) registerStats() {
 
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
+	r.Features |= uint64(wire.FeatureSharing)
 	if x.Member().Policy().AcceptsChecks() {
 		r.Features |= uint64(wire.FeatureChecked)
 	}
@@ -424,6 +426,7 @@ var operations = [...]func(*op) error{
 	wire.OpSwapLayouts - wire.OpLookup:  (*op).swapLayouts,
 	wire.OpChangelog - wire.OpLookup:    (*op).changelog,
 	wire.OpReadData - wire.OpLookup:     (*op).readData,
+	wire.OpOpenAhead - wire.OpLookup:    openAhead,
 }
 
 // statfs tells the device's space and inodes. The space for data is the OSTs', which the client asks.

@@ -149,7 +149,7 @@ func compareWants(a, b want) int {
 	return cmp.Or(cmp.Compare(a.res.Seq, b.res.Seq), cmp.Compare(a.res.OID, b.res.OID), cmp.Compare(a.res.Hash, b.res.Hash))
 }
 
-// clearAfter is how many failed tries it takes until acquire first has everybody's locks called back, one at a time.
+// clearAfter is how many failed tries it takes until acquire first has everybody's locks called back.
 const clearAfter = 2
 
 // acquire takes the set's locks in order. The first lock and those of the levels up to names are waited for. Children are
@@ -230,8 +230,11 @@ func (s *lockSet) tryBeside(ctx context.Context, f fid.FID, m ldlm.Mode, b ldlm.
 	return true
 }
 
-// clear waits for each lock by itself, so that who holds one gives it back.
+// clear waits for each lock by itself, so that who holds one gives it back. It recalls all of them first, so that recalls and cancels travel in batches.
 func (s *lockSet) clear(ctx context.Context, wants []want) error {
+	for _, w := range wants {
+		s.srv.Recall(s.e, &lockd.LocalLock{Res: w.res, Mode: w.mode, Bits: w.bits, Cause: s.cause, Own: true})
+	}
 	for i := range wants {
 		w := &wants[i]
 		err := s.take(ctx, w, false)

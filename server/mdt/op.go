@@ -91,6 +91,8 @@ type requests struct {
 	readData wirepb.ReadDataRequest
 	permit   wirepb.PermitRequest
 	flock    wirepb.FlockRequest
+	cancel   wirepb.CancelRequest
+	ahead    wirepb.OpenAheadRequest
 	setAttrs attr.Attr
 }
 
@@ -113,6 +115,7 @@ type replies struct {
 	parent2  wirepb.Attr
 	readData wirepb.ReadDataReply
 	permit   wirepb.PermitReply
+	ahead    wirepb.OpenAheadReply
 	data     wirepb.Data
 }
 
@@ -359,7 +362,7 @@ func (o *op) entryReply(n *record.Inode) *wirepb.EntryReply {
 	r.Attr, r.Parent, r.Data = &o.rep.attr, nil, nil
 	r.Layout, r.Symlink, r.Recovery = nil, nil, nil
 	r.Handle, r.Created, r.Locks = 0, false, nil
-	r.Capabilities, r.Ticket, r.Squashed, r.Damaged = nil, 0, false, false
+	r.Capabilities, r.Ticket, r.Squashed, r.Damaged, r.Upgraded, r.SingleUse = nil, 0, false, false, false, false
 	switch n.Type() {
 	case attr.TypeFile:
 		if r.Layout = n.Layout; n.OnMDT() > 0 {

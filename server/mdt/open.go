@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
@@ -77,9 +78,13 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 		return err
 	}
 	r := o.entryReply(n)
-	r.Handle, r.Attr.SizeValid = id, known
+	r.Handle, r.Attr.SizeValid, r.SingleUse = id, known, o.guard.policy.Fenced()
 	o.guard.ticket(r, f, modeOf(flags))
 	o.grants.grantData(n, want, flags)
+	if o.c.Header.Op == wire.OpOpen && record.Writes(flags) {
+		_, others := o.h.opens.writers(f, o.xs) // Each stat by another writer would recall a write lock.
+		r.Upgraded = !others && o.grants.setDataMode(f, o.req.open.Upgrade, ldlm.PW)
+	}
 	if size := r.Data.GetSize(); size > 0 && size <= uint64(room) && record.Permission(&o.cred, n, record.Read) == nil {
 		_ = o.sendData(n, 0, int(size)) // Without bytes the client reads them, and hears of the error: a damaged file can still be written anew.
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/store"
 )
 
 // rename moves, replaces or exchanges names, as renameat2(2) does.
@@ -64,6 +65,9 @@ func (o *op) tryRename(r *mdd.Rename) (again bool, err error) {
 	}
 	source, target, had := r.Source.Child, r.Target.Child, r.HasTarget
 	moves := r.MovesDir()
+	if o.deps.foresee(r.Source.Stamp, r.Moved.Own); had {
+		o.deps.foresee(r.Target.Stamp, r.Other.Own)
+	}
 	if err := o.lockFolders(r, moves); err != nil {
 		return false, err
 	}
@@ -129,6 +133,9 @@ func (o *op) lockFolders(r *mdd.Rename, moves bool) error {
 // publishRename builds and publishes the change.
 func (o *op) publishRename(r *mdd.Rename) error {
 	o.beginTx()
+	if r.HasTarget && !r.Exchange() {
+		o.h.closeCached(o.xs, r.Other.FID, o.req.rename.Close)
+	}
 	if err := o.txn.Rename(r, r.HasTarget && o.mayBeOpen(r.Other.FID)); err != nil {
 		return err
 	}
@@ -136,6 +143,7 @@ func (o *op) publishRename(r *mdd.Rename) error {
 	if err := o.commit(m); err != nil {
 		return err
 	}
+	o.h.sharing.finished(o.client, store.Transno(o.c.Transno))
 	again := o.settle(&r.FromDir, &o.rep.parent)
 	if r.Cross() {
 		again = o.settle(r.ToDir(), &o.rep.parent2) || again

@@ -38,7 +38,7 @@ import (
 //
 //	 0  8  sequence
 //	 8  4  object id
-//	12  1  flags of the record: size_valid and mtime was set
+//	12  1  flags of the record: size_valid and mtime was set; outcomeUnstamped if the record has kept its stamp
 //	13  4  setattr generation
 //	17  8  size
 //	25  8  blocks
@@ -54,6 +54,8 @@ const (
 	notesFixed   = 14
 	outcomeSize  = 69
 	outcomeClose = 0x80
+
+	outcomeUnstamped = 0x40
 )
 
 // again is what an operation that is a replay knows of its first run. Then on is set.
@@ -198,7 +200,7 @@ func (s *outcomes) grow() []byte {
 }
 
 // add notes what a report has made of n.
-func (s *outcomes) add(n *record.Inode) {
+func (s *outcomes) add(n *record.Inode, stamped bool) {
 	be := binary.BigEndian
 	b := s.grow()
 	be.PutUint64(b, uint64(n.FID.Seq))
@@ -206,6 +208,9 @@ func (s *outcomes) add(n *record.Inode) {
 	b[12] = n.State & record.StateMtimeSet
 	if n.SizeValid {
 		b[12] |= record.StateSizeValid
+	}
+	if !stamped {
+		b[12] |= outcomeUnstamped
 	}
 	be.PutUint32(b[13:], n.SetattrGen)
 	be.PutUint64(b[17:], n.Size)
@@ -264,10 +269,11 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 		return nil
 	}
 	written := o.replayData(n, reports)
+	stamped := written || b[12]&outcomeUnstamped == 0
 	if be.Uint32(b[13:]) != n.SetattrGen {
 		if n.SizeValid || written {
 			n.SizeValid = false
-			o.txn.Put(n)
+			o.txn.PutReported(n, stamped)
 		}
 		return nil
 	}
@@ -280,7 +286,7 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 	if n.Atime.Nsec >= 1e9 || n.Mtime.Nsec >= 1e9 || n.Ctime.Nsec >= 1e9 {
 		return status.Errorf(status.Protocol, "mdt: a replay with times of no clock")
 	}
-	o.txn.Put(n)
+	o.txn.PutReported(n, stamped)
 	return nil
 }
 
@@ -377,7 +383,7 @@ func (o *op) reopenOne(p *wirepb.Reopen, due bool) error {
 	}
 	n := &o.child
 	if p.Handle != 0 {
-		again, err := o.xs.restoreHandle(p.Handle, handle{f, p.Flags, p.Uid, p.Gid}, n.IsDir())
+		again, err := o.xs.restoreHandle(p.Handle, handle{f, p.Flags, p.Uid, p.Gid}, n.IsDir(), handlesMax)
 		if err != nil || again {
 			return err
 		}

@@ -59,6 +59,7 @@ func (o *op) tryUnlink(m *wirepb.UnlinkRequest, parent fid.FID) (again bool, err
 	if err != nil {
 		return false, err
 	}
+	o.deps.foresee(o.folder.Own, before.Stamp, o.child.Own)
 	o.locks.reset()
 	o.locks.folder(parent, ldlm.CW)
 	o.locks.name(parent, o.h.ns.Key.Hash(m.Name))
@@ -109,6 +110,7 @@ func (o *op) publishUnlink(d *record.Dirent) error {
 	if err := o.beginAfter(); err != nil {
 		return err
 	}
+	o.h.closeCached(o.xs, n.FID, o.req.unlink.Close)
 	if err := o.txn.Unlink(folder, n, d, o.mayBeOpen(n.FID)); err != nil {
 		return err
 	}

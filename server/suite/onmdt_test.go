@@ -72,12 +72,7 @@ func TestSmallFilesCostTwoRequests(t *testing.T) {
 		for i := range files {
 			each(filepath.Join(dirs[client], "d", fmt.Sprint(i)))
 		}
-		must(t, poll(10*time.Second, func() error {
-			if n, found := m.gauge(t, "strake_mdt_open_files"); n != 0 || !found {
-				return retry("%v files are open (known: %v)", n, found)
-			}
-			return nil
-		}))
+		m.reportsDone(t)
 		m.set(t, m.client(t, client).name, "ldlm.namespaces.*.lru_size=clear")
 		must(t, poll(10*time.Second, func() error { // They go back in the background.
 			if n := m.number(t, "mds", "ldlm.namespaces.mdt-*.lock_count"); n > 10 {
@@ -89,7 +84,7 @@ func TestSmallFilesCostTwoRequests(t *testing.T) {
 		now, _ := m.gauge(t, "strake_mdt_op_seconds_count")
 		per := (now - all) / files
 		t.Logf("%s: %.3f requests to the MDT a file", what, per)
-		if per < 1 || per > most || toOSTs() != osts {
+		if per <= 0 || per > most || toOSTs() != osts {
 			t.Errorf("%s: %.3f requests to the MDT a file, %d to OSTs in all; since the start:\n%s", what, per, toOSTs()-osts,
 				strings.Join(regexp.MustCompile(`(?m)^strake_mdt_op_seconds_count.* [1-9].*`).FindAllString(scrape(t, m.node(t, "mds").http), -1), "\n"))
 		}

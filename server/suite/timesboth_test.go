@@ -43,12 +43,17 @@ func backdate(t testing.TB, path string) {
 // reportsDone waits until the MDT has all closes, and with them the times that they carry.
 func (m *mounts) reportsDone(t testing.TB) {
 	t.Helper()
-	must(t, poll(30*time.Second, func() error {
-		if n, _ := m.gauge(t, "strake_mdt_open_files"); n != 0 {
-			return retry("%v files are open", n)
-		}
-		return nil
-	}))
+	must(t, poll(30*time.Second, func() error { return m.allClosed(t) }))
+}
+
+// allClosed is for poll: it returns nil when the MDT has no opens but those that these nodes cache, and no file has a report on its way.
+func (c *cluster) allClosed(t testing.TB) error {
+	used, found := c.gauge(t, "strake_llite_inodes")
+	cached, _ := c.gauge(t, "strake_llite_cached_opens")
+	if open, _ := c.gauge(t, "strake_mdt_open_files"); open != cached || used != 0 || !found {
+		return retry("%v files are open, %v opens cached, %v files in use (known: %v)", open, cached, used, found)
+	}
+	return nil
 }
 
 // setNoDump is chattr +d.
@@ -225,10 +230,7 @@ func TestListingWaitsForNoOtherClient(t *testing.T) {
 	_, err = os.ReadFile(file) // Its access time needs UPDATE, in the same batch.
 	must(t, err)
 	must(t, poll(5*time.Second, func() error { // reportsDone would ask the client that hangs too.
-		if n, _ := (&cluster{nodes: []*node{m.node(t, "mds")}}).gauge(t, "strake_mdt_open_files"); n != 0 {
-			return retry("%v files are open", n)
-		}
-		return nil
+		return (&cluster{nodes: []*node{m.node(t, "mds"), m.client(t, 0)}}).allClosed(t)
 	}))
 }
 

@@ -2619,7 +2619,11 @@ type CancelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Locks []uint64               `protobuf:"fixed64,1,rep,packed,name=locks,proto3" json:"locks,omitempty"`
 	// waiting are the holder's own handles of requests whose answer has not come: they are withdrawn.
-	Waiting       []uint64 `protobuf:"fixed64,2,rep,packed,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting []uint64 `protobuf:"fixed64,2,rep,packed,name=waiting,proto3" json:"waiting,omitempty"`
+	// converts and closes need FeatureSharing. The opens in closes are closed before any lock is given back, so that an operation which waits
+	// for the lock finds the file closed.
+	Converts      []*ConvertRequest `protobuf:"bytes,3,rep,name=converts,proto3" json:"converts,omitempty"`
+	Closes        []*CachedOpen     `protobuf:"bytes,4,rep,name=closes,proto3" json:"closes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2668,19 +2672,98 @@ func (x *CancelRequest) GetWaiting() []uint64 {
 	return nil
 }
 
+func (x *CancelRequest) GetConverts() []*ConvertRequest {
+	if x != nil {
+		return x.Converts
+	}
+	return nil
+}
+
+func (x *CancelRequest) GetCloses() []*CachedOpen {
+	if x != nil {
+		return x.Closes
+	}
+	return nil
+}
+
+// CachedOpen is an open for reading that no application uses.
+type CachedOpen struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid           uint32                 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
+	Handle        uint64                 `protobuf:"varint,3,opt,name=handle,proto3" json:"handle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CachedOpen) Reset() {
+	*x = CachedOpen{}
+	mi := &file_wire_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CachedOpen) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CachedOpen) ProtoMessage() {}
+
+func (x *CachedOpen) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CachedOpen.ProtoReflect.Descriptor instead.
+func (*CachedOpen) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *CachedOpen) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *CachedOpen) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *CachedOpen) GetHandle() uint64 {
+	if x != nil {
+		return x.Handle
+	}
+	return 0
+}
+
 type CancelReply struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Slv       uint64                 `protobuf:"varint,1,opt,name=slv,proto3" json:"slv,omitempty"`
 	LockLimit uint64                 `protobuf:"varint,2,opt,name=lock_limit,json=lockLimit,proto3" json:"lock_limit,omitempty"`
 	// ended are those of waiting that did not wait any more: their reply or completion AST was sent, or is about to be.
-	Ended         []uint64 `protobuf:"fixed64,3,rep,packed,name=ended,proto3" json:"ended,omitempty"`
+	Ended []uint64 `protobuf:"fixed64,3,rep,packed,name=ended,proto3" json:"ended,omitempty"`
+	// kept_bits has, for each of converts, the bits that the lock has now; 0 where the conversion was refused.
+	KeptBits []uint32 `protobuf:"varint,4,rep,packed,name=kept_bits,json=keptBits,proto3" json:"kept_bits,omitempty"`
+	// still_open are the handles of closes that the sender has to close with a report instead.
+	StillOpen     []uint64 `protobuf:"varint,5,rep,packed,name=still_open,json=stillOpen,proto3" json:"still_open,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CancelReply) Reset() {
 	*x = CancelReply{}
-	mi := &file_wire_proto_msgTypes[26]
+	mi := &file_wire_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2692,7 +2775,7 @@ func (x *CancelReply) String() string {
 func (*CancelReply) ProtoMessage() {}
 
 func (x *CancelReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[26]
+	mi := &file_wire_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2705,7 +2788,7 @@ func (x *CancelReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelReply.ProtoReflect.Descriptor instead.
 func (*CancelReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{26}
+	return file_wire_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CancelReply) GetSlv() uint64 {
@@ -2729,6 +2812,20 @@ func (x *CancelReply) GetEnded() []uint64 {
 	return nil
 }
 
+func (x *CancelReply) GetKeptBits() []uint32 {
+	if x != nil {
+		return x.KeptBits
+	}
+	return nil
+}
+
+func (x *CancelReply) GetStillOpen() []uint64 {
+	if x != nil {
+		return x.StillOpen
+	}
+	return nil
+}
+
 // ProlongRequest says that its sender lives and still works under these called-back locks.
 type ProlongRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2739,7 +2836,7 @@ type ProlongRequest struct {
 
 func (x *ProlongRequest) Reset() {
 	*x = ProlongRequest{}
-	mi := &file_wire_proto_msgTypes[27]
+	mi := &file_wire_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2751,7 +2848,7 @@ func (x *ProlongRequest) String() string {
 func (*ProlongRequest) ProtoMessage() {}
 
 func (x *ProlongRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[27]
+	mi := &file_wire_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2764,7 +2861,7 @@ func (x *ProlongRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProlongRequest.ProtoReflect.Descriptor instead.
 func (*ProlongRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{27}
+	return file_wire_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ProlongRequest) GetLocks() []uint64 {
@@ -2786,7 +2883,7 @@ type ProlongReply struct {
 
 func (x *ProlongReply) Reset() {
 	*x = ProlongReply{}
-	mi := &file_wire_proto_msgTypes[28]
+	mi := &file_wire_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +2895,7 @@ func (x *ProlongReply) String() string {
 func (*ProlongReply) ProtoMessage() {}
 
 func (x *ProlongReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[28]
+	mi := &file_wire_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +2908,7 @@ func (x *ProlongReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProlongReply.ProtoReflect.Descriptor instead.
 func (*ProlongReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{28}
+	return file_wire_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ProlongReply) GetUnknown() []uint64 {
@@ -2854,7 +2951,7 @@ type FlockRequest struct {
 
 func (x *FlockRequest) Reset() {
 	*x = FlockRequest{}
-	mi := &file_wire_proto_msgTypes[29]
+	mi := &file_wire_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +2963,7 @@ func (x *FlockRequest) String() string {
 func (*FlockRequest) ProtoMessage() {}
 
 func (x *FlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[29]
+	mi := &file_wire_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +2976,7 @@ func (x *FlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlockRequest.ProtoReflect.Descriptor instead.
 func (*FlockRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{29}
+	return file_wire_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FlockRequest) GetResSeq() uint64 {
@@ -2961,7 +3058,7 @@ type FlockReply struct {
 
 func (x *FlockReply) Reset() {
 	*x = FlockReply{}
-	mi := &file_wire_proto_msgTypes[30]
+	mi := &file_wire_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3070,7 @@ func (x *FlockReply) String() string {
 func (*FlockReply) ProtoMessage() {}
 
 func (x *FlockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[30]
+	mi := &file_wire_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3083,7 @@ func (x *FlockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlockReply.ProtoReflect.Descriptor instead.
 func (*FlockReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{30}
+	return file_wire_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FlockReply) GetHeld() bool {
@@ -3056,7 +3153,7 @@ type BlockingAST struct {
 
 func (x *BlockingAST) Reset() {
 	*x = BlockingAST{}
-	mi := &file_wire_proto_msgTypes[31]
+	mi := &file_wire_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3068,7 +3165,7 @@ func (x *BlockingAST) String() string {
 func (*BlockingAST) ProtoMessage() {}
 
 func (x *BlockingAST) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[31]
+	mi := &file_wire_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3081,7 +3178,7 @@ func (x *BlockingAST) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockingAST.ProtoReflect.Descriptor instead.
 func (*BlockingAST) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{31}
+	return file_wire_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BlockingAST) GetOwn() uint64 {
@@ -3175,6 +3272,96 @@ func (x *BlockingAST) GetByGid() uint64 {
 	return 0
 }
 
+// BlockingBatch is several blocking ASTs in one call, to a client with FeatureSharing.
+type BlockingBatch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Asts          []*BlockingAST         `protobuf:"bytes,1,rep,name=asts,proto3" json:"asts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlockingBatch) Reset() {
+	*x = BlockingBatch{}
+	mi := &file_wire_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlockingBatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlockingBatch) ProtoMessage() {}
+
+func (x *BlockingBatch) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlockingBatch.ProtoReflect.Descriptor instead.
+func (*BlockingBatch) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *BlockingBatch) GetAsts() []*BlockingAST {
+	if x != nil {
+		return x.Asts
+	}
+	return nil
+}
+
+// BlockingBatchReply names the locks that the holder does not have, by the server's handles.
+type BlockingBatchReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unknown       []uint64               `protobuf:"fixed64,1,rep,packed,name=unknown,proto3" json:"unknown,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BlockingBatchReply) Reset() {
+	*x = BlockingBatchReply{}
+	mi := &file_wire_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BlockingBatchReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BlockingBatchReply) ProtoMessage() {}
+
+func (x *BlockingBatchReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BlockingBatchReply.ProtoReflect.Descriptor instead.
+func (*BlockingBatchReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *BlockingBatchReply) GetUnknown() []uint64 {
+	if x != nil {
+		return x.Unknown
+	}
+	return nil
+}
+
 // CompletionAST tells what became of a request that was answered with waiting.
 type CompletionAST struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -3202,7 +3389,7 @@ type CompletionAST struct {
 
 func (x *CompletionAST) Reset() {
 	*x = CompletionAST{}
-	mi := &file_wire_proto_msgTypes[32]
+	mi := &file_wire_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3401,7 @@ func (x *CompletionAST) String() string {
 func (*CompletionAST) ProtoMessage() {}
 
 func (x *CompletionAST) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[32]
+	mi := &file_wire_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3414,7 @@ func (x *CompletionAST) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompletionAST.ProtoReflect.Descriptor instead.
 func (*CompletionAST) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{32}
+	return file_wire_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CompletionAST) GetOwn() uint64 {
@@ -3362,7 +3549,7 @@ type GlimpseAST struct {
 
 func (x *GlimpseAST) Reset() {
 	*x = GlimpseAST{}
-	mi := &file_wire_proto_msgTypes[33]
+	mi := &file_wire_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3374,7 +3561,7 @@ func (x *GlimpseAST) String() string {
 func (*GlimpseAST) ProtoMessage() {}
 
 func (x *GlimpseAST) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[33]
+	mi := &file_wire_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3387,7 +3574,7 @@ func (x *GlimpseAST) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseAST.ProtoReflect.Descriptor instead.
 func (*GlimpseAST) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{33}
+	return file_wire_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GlimpseAST) GetOwn() uint64 {
@@ -3428,7 +3615,7 @@ type GlimpseReply struct {
 
 func (x *GlimpseReply) Reset() {
 	*x = GlimpseReply{}
-	mi := &file_wire_proto_msgTypes[34]
+	mi := &file_wire_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3440,7 +3627,7 @@ func (x *GlimpseReply) String() string {
 func (*GlimpseReply) ProtoMessage() {}
 
 func (x *GlimpseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[34]
+	mi := &file_wire_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3453,7 +3640,7 @@ func (x *GlimpseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseReply.ProtoReflect.Descriptor instead.
 func (*GlimpseReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{34}
+	return file_wire_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GlimpseReply) GetLvb() *LVB {
@@ -3491,7 +3678,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_wire_proto_msgTypes[35]
+	mi := &file_wire_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3503,7 +3690,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[35]
+	mi := &file_wire_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3516,7 +3703,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{35}
+	return file_wire_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Target) GetName() []byte {
@@ -3633,7 +3820,7 @@ type Integrity struct {
 
 func (x *Integrity) Reset() {
 	*x = Integrity{}
-	mi := &file_wire_proto_msgTypes[36]
+	mi := &file_wire_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3645,7 +3832,7 @@ func (x *Integrity) String() string {
 func (*Integrity) ProtoMessage() {}
 
 func (x *Integrity) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[36]
+	mi := &file_wire_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3658,7 +3845,7 @@ func (x *Integrity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
 func (*Integrity) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{36}
+	return file_wire_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Integrity) GetDamagedFiles() uint64 {
@@ -3701,7 +3888,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_wire_proto_msgTypes[37]
+	mi := &file_wire_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3900,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[37]
+	mi := &file_wire_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +3913,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{37}
+	return file_wire_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Damage) GetSeq() uint64 {
@@ -3767,7 +3954,7 @@ type RegisterRequest struct {
 
 func (x *RegisterRequest) Reset() {
 	*x = RegisterRequest{}
-	mi := &file_wire_proto_msgTypes[38]
+	mi := &file_wire_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3779,7 +3966,7 @@ func (x *RegisterRequest) String() string {
 func (*RegisterRequest) ProtoMessage() {}
 
 func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[38]
+	mi := &file_wire_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3792,7 +3979,7 @@ func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterRequest.ProtoReflect.Descriptor instead.
 func (*RegisterRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{38}
+	return file_wire_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RegisterRequest) GetFsname() []byte {
@@ -3857,7 +4044,7 @@ type RegisterReply struct {
 
 func (x *RegisterReply) Reset() {
 	*x = RegisterReply{}
-	mi := &file_wire_proto_msgTypes[39]
+	mi := &file_wire_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3869,7 +4056,7 @@ func (x *RegisterReply) String() string {
 func (*RegisterReply) ProtoMessage() {}
 
 func (x *RegisterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[39]
+	mi := &file_wire_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3882,7 +4069,7 @@ func (x *RegisterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterReply.ProtoReflect.Descriptor instead.
 func (*RegisterReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{39}
+	return file_wire_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RegisterReply) GetIndex() uint32 {
@@ -3925,7 +4112,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_wire_proto_msgTypes[40]
+	mi := &file_wire_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3937,7 +4124,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[40]
+	mi := &file_wire_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3950,7 +4137,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{40}
+	return file_wire_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ConfigRequest) GetFsname() []byte {
@@ -3984,7 +4171,7 @@ type Param struct {
 
 func (x *Param) Reset() {
 	*x = Param{}
-	mi := &file_wire_proto_msgTypes[41]
+	mi := &file_wire_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3996,7 +4183,7 @@ func (x *Param) String() string {
 func (*Param) ProtoMessage() {}
 
 func (x *Param) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[41]
+	mi := &file_wire_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,7 +4196,7 @@ func (x *Param) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Param.ProtoReflect.Descriptor instead.
 func (*Param) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{41}
+	return file_wire_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Param) GetName() []byte {
@@ -4038,7 +4225,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_wire_proto_msgTypes[42]
+	mi := &file_wire_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4050,7 +4237,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[42]
+	mi := &file_wire_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4063,7 +4250,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{42}
+	return file_wire_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Pool) GetName() []byte {
@@ -4101,7 +4288,7 @@ type Config struct {
 
 func (x *Config) Reset() {
 	*x = Config{}
-	mi := &file_wire_proto_msgTypes[43]
+	mi := &file_wire_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4113,7 +4300,7 @@ func (x *Config) String() string {
 func (*Config) ProtoMessage() {}
 
 func (x *Config) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[43]
+	mi := &file_wire_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4126,7 +4313,7 @@ func (x *Config) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Config.ProtoReflect.Descriptor instead.
 func (*Config) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{43}
+	return file_wire_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Config) GetFsname() []byte {
@@ -4210,7 +4397,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_wire_proto_msgTypes[44]
+	mi := &file_wire_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4409,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[44]
+	mi := &file_wire_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4422,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{44}
+	return file_wire_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReportRequest) GetFsname() []byte {
@@ -4268,7 +4455,7 @@ type TellRequest struct {
 
 func (x *TellRequest) Reset() {
 	*x = TellRequest{}
-	mi := &file_wire_proto_msgTypes[45]
+	mi := &file_wire_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4280,7 +4467,7 @@ func (x *TellRequest) String() string {
 func (*TellRequest) ProtoMessage() {}
 
 func (x *TellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[45]
+	mi := &file_wire_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4293,7 +4480,7 @@ func (x *TellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TellRequest.ProtoReflect.Descriptor instead.
 func (*TellRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{45}
+	return file_wire_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TellRequest) GetFsname() []byte {
@@ -4336,7 +4523,7 @@ type TellReply struct {
 
 func (x *TellReply) Reset() {
 	*x = TellReply{}
-	mi := &file_wire_proto_msgTypes[46]
+	mi := &file_wire_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4348,7 +4535,7 @@ func (x *TellReply) String() string {
 func (*TellReply) ProtoMessage() {}
 
 func (x *TellReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[46]
+	mi := &file_wire_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4361,7 +4548,7 @@ func (x *TellReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TellReply.ProtoReflect.Descriptor instead.
 func (*TellReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{46}
+	return file_wire_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TellReply) GetName() []byte {
@@ -4392,7 +4579,7 @@ type GatherRequest struct {
 
 func (x *GatherRequest) Reset() {
 	*x = GatherRequest{}
-	mi := &file_wire_proto_msgTypes[47]
+	mi := &file_wire_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4404,7 +4591,7 @@ func (x *GatherRequest) String() string {
 func (*GatherRequest) ProtoMessage() {}
 
 func (x *GatherRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[47]
+	mi := &file_wire_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4417,7 +4604,7 @@ func (x *GatherRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatherRequest.ProtoReflect.Descriptor instead.
 func (*GatherRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{47}
+	return file_wire_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GatherRequest) GetFsname() []byte {
@@ -4457,7 +4644,7 @@ type Told struct {
 
 func (x *Told) Reset() {
 	*x = Told{}
-	mi := &file_wire_proto_msgTypes[48]
+	mi := &file_wire_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4469,7 +4656,7 @@ func (x *Told) String() string {
 func (*Told) ProtoMessage() {}
 
 func (x *Told) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[48]
+	mi := &file_wire_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4482,7 +4669,7 @@ func (x *Told) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Told.ProtoReflect.Descriptor instead.
 func (*Told) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{48}
+	return file_wire_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Told) GetName() []byte {
@@ -4539,7 +4726,7 @@ type GatherReply struct {
 
 func (x *GatherReply) Reset() {
 	*x = GatherReply{}
-	mi := &file_wire_proto_msgTypes[49]
+	mi := &file_wire_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4551,7 +4738,7 @@ func (x *GatherReply) String() string {
 func (*GatherReply) ProtoMessage() {}
 
 func (x *GatherReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[49]
+	mi := &file_wire_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4564,7 +4751,7 @@ func (x *GatherReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatherReply.ProtoReflect.Descriptor instead.
 func (*GatherReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{49}
+	return file_wire_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GatherReply) GetSeen() uint64 {
@@ -4602,7 +4789,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_wire_proto_msgTypes[50]
+	mi := &file_wire_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4614,7 +4801,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[50]
+	mi := &file_wire_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4627,7 +4814,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{50}
+	return file_wire_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AskRequest) GetFsname() []byte {
@@ -4667,7 +4854,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_wire_proto_msgTypes[51]
+	mi := &file_wire_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4679,7 +4866,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[51]
+	mi := &file_wire_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4692,7 +4879,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{51}
+	return file_wire_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AskReply) GetBody() []byte {
@@ -4720,7 +4907,7 @@ type QuotaAsk struct {
 
 func (x *QuotaAsk) Reset() {
 	*x = QuotaAsk{}
-	mi := &file_wire_proto_msgTypes[52]
+	mi := &file_wire_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4732,7 +4919,7 @@ func (x *QuotaAsk) String() string {
 func (*QuotaAsk) ProtoMessage() {}
 
 func (x *QuotaAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[52]
+	mi := &file_wire_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4745,7 +4932,7 @@ func (x *QuotaAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAsk.ProtoReflect.Descriptor instead.
 func (*QuotaAsk) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{52}
+	return file_wire_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *QuotaAsk) GetKind() uint32 {
@@ -4811,7 +4998,7 @@ type QuotaAskReply struct {
 
 func (x *QuotaAskReply) Reset() {
 	*x = QuotaAskReply{}
-	mi := &file_wire_proto_msgTypes[53]
+	mi := &file_wire_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4823,7 +5010,7 @@ func (x *QuotaAskReply) String() string {
 func (*QuotaAskReply) ProtoMessage() {}
 
 func (x *QuotaAskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[53]
+	mi := &file_wire_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4836,7 +5023,7 @@ func (x *QuotaAskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAskReply.ProtoReflect.Descriptor instead.
 func (*QuotaAskReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{53}
+	return file_wire_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *QuotaAskReply) GetShare() uint64 {
@@ -4894,7 +5081,7 @@ type QuotaSlaveRequest struct {
 
 func (x *QuotaSlaveRequest) Reset() {
 	*x = QuotaSlaveRequest{}
-	mi := &file_wire_proto_msgTypes[54]
+	mi := &file_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4906,7 +5093,7 @@ func (x *QuotaSlaveRequest) String() string {
 func (*QuotaSlaveRequest) ProtoMessage() {}
 
 func (x *QuotaSlaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[54]
+	mi := &file_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4919,7 +5106,7 @@ func (x *QuotaSlaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSlaveRequest.ProtoReflect.Descriptor instead.
 func (*QuotaSlaveRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{54}
+	return file_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *QuotaSlaveRequest) GetSerial() uint64 {
@@ -5009,7 +5196,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_wire_proto_msgTypes[55]
+	mi := &file_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5021,7 +5208,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[55]
+	mi := &file_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5034,7 +5221,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{55}
+	return file_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -5068,7 +5255,7 @@ type QuotaShare struct {
 
 func (x *QuotaShare) Reset() {
 	*x = QuotaShare{}
-	mi := &file_wire_proto_msgTypes[56]
+	mi := &file_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5080,7 +5267,7 @@ func (x *QuotaShare) String() string {
 func (*QuotaShare) ProtoMessage() {}
 
 func (x *QuotaShare) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[56]
+	mi := &file_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5093,7 +5280,7 @@ func (x *QuotaShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaShare.ProtoReflect.Descriptor instead.
 func (*QuotaShare) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{56}
+	return file_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *QuotaShare) GetKind() uint32 {
@@ -5150,7 +5337,7 @@ type QuotaSlaveReply struct {
 
 func (x *QuotaSlaveReply) Reset() {
 	*x = QuotaSlaveReply{}
-	mi := &file_wire_proto_msgTypes[57]
+	mi := &file_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5349,7 @@ func (x *QuotaSlaveReply) String() string {
 func (*QuotaSlaveReply) ProtoMessage() {}
 
 func (x *QuotaSlaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[57]
+	mi := &file_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5362,7 @@ func (x *QuotaSlaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSlaveReply.ProtoReflect.Descriptor instead.
 func (*QuotaSlaveReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{57}
+	return file_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *QuotaSlaveReply) GetShares() []*QuotaShare {
@@ -5205,7 +5392,7 @@ type QuotaRecall struct {
 
 func (x *QuotaRecall) Reset() {
 	*x = QuotaRecall{}
-	mi := &file_wire_proto_msgTypes[58]
+	mi := &file_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5217,7 +5404,7 @@ func (x *QuotaRecall) String() string {
 func (*QuotaRecall) ProtoMessage() {}
 
 func (x *QuotaRecall) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[58]
+	mi := &file_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5230,7 +5417,7 @@ func (x *QuotaRecall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaRecall.ProtoReflect.Descriptor instead.
 func (*QuotaRecall) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{58}
+	return file_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *QuotaRecall) GetEpoch() uint64 {
@@ -5272,7 +5459,7 @@ type QuotaLimits struct {
 
 func (x *QuotaLimits) Reset() {
 	*x = QuotaLimits{}
-	mi := &file_wire_proto_msgTypes[59]
+	mi := &file_wire_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5284,7 +5471,7 @@ func (x *QuotaLimits) String() string {
 func (*QuotaLimits) ProtoMessage() {}
 
 func (x *QuotaLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[59]
+	mi := &file_wire_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5297,7 +5484,7 @@ func (x *QuotaLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaLimits.ProtoReflect.Descriptor instead.
 func (*QuotaLimits) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{59}
+	return file_wire_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *QuotaLimits) GetBlockSoft() uint64 {
@@ -5372,7 +5559,7 @@ type QuotactlRequest struct {
 
 func (x *QuotactlRequest) Reset() {
 	*x = QuotactlRequest{}
-	mi := &file_wire_proto_msgTypes[60]
+	mi := &file_wire_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5384,7 +5571,7 @@ func (x *QuotactlRequest) String() string {
 func (*QuotactlRequest) ProtoMessage() {}
 
 func (x *QuotactlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[60]
+	mi := &file_wire_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5397,7 +5584,7 @@ func (x *QuotactlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotactlRequest.ProtoReflect.Descriptor instead.
 func (*QuotactlRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{60}
+	return file_wire_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *QuotactlRequest) GetCaller() *Caller {
@@ -5478,7 +5665,7 @@ type QuotactlReply struct {
 
 func (x *QuotactlReply) Reset() {
 	*x = QuotactlReply{}
-	mi := &file_wire_proto_msgTypes[61]
+	mi := &file_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5490,7 +5677,7 @@ func (x *QuotactlReply) String() string {
 func (*QuotactlReply) ProtoMessage() {}
 
 func (x *QuotactlReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[61]
+	mi := &file_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5503,7 +5690,7 @@ func (x *QuotactlReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotactlReply.ProtoReflect.Descriptor instead.
 func (*QuotactlReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{61}
+	return file_wire_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *QuotactlReply) GetReports() []*QuotaReport {
@@ -5560,7 +5747,7 @@ type QuotaReport struct {
 
 func (x *QuotaReport) Reset() {
 	*x = QuotaReport{}
-	mi := &file_wire_proto_msgTypes[62]
+	mi := &file_wire_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5572,7 +5759,7 @@ func (x *QuotaReport) String() string {
 func (*QuotaReport) ProtoMessage() {}
 
 func (x *QuotaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[62]
+	mi := &file_wire_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5585,7 +5772,7 @@ func (x *QuotaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaReport.ProtoReflect.Descriptor instead.
 func (*QuotaReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{62}
+	return file_wire_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *QuotaReport) GetKind() uint32 {
@@ -5658,7 +5845,7 @@ type QuotaTarget struct {
 
 func (x *QuotaTarget) Reset() {
 	*x = QuotaTarget{}
-	mi := &file_wire_proto_msgTypes[63]
+	mi := &file_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5670,7 +5857,7 @@ func (x *QuotaTarget) String() string {
 func (*QuotaTarget) ProtoMessage() {}
 
 func (x *QuotaTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[63]
+	mi := &file_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5683,7 +5870,7 @@ func (x *QuotaTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTarget.ProtoReflect.Descriptor instead.
 func (*QuotaTarget) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{63}
+	return file_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *QuotaTarget) GetName() []byte {
@@ -5742,7 +5929,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_wire_proto_msgTypes[64]
+	mi := &file_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5754,7 +5941,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[64]
+	mi := &file_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5767,7 +5954,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{64}
+	return file_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LookupRequest) GetCaller() *Caller {
@@ -5825,7 +6012,7 @@ type Data struct {
 
 func (x *Data) Reset() {
 	*x = Data{}
-	mi := &file_wire_proto_msgTypes[65]
+	mi := &file_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5837,7 +6024,7 @@ func (x *Data) String() string {
 func (*Data) ProtoMessage() {}
 
 func (x *Data) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[65]
+	mi := &file_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5850,7 +6037,7 @@ func (x *Data) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Data.ProtoReflect.Descriptor instead.
 func (*Data) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{65}
+	return file_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Data) GetSize() uint64 {
@@ -5916,14 +6103,18 @@ type EntryReply struct {
 	// squashed comes with an open: limits of space count for this client's root too.
 	Squashed bool `protobuf:"varint,19,opt,name=squashed,proto3" json:"squashed,omitempty"`
 	// damaged answers a LOOKUP of a client with FeatureDamaged: the name exists, and its inode cannot be read. Of attr only the FID and the type are true.
-	Damaged       bool `protobuf:"varint,25,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	Damaged bool `protobuf:"varint,25,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	// upgraded says that the lock which the request names in upgrade has mode PW now.
+	Upgraded bool `protobuf:"varint,26,opt,name=upgraded,proto3" json:"upgraded,omitempty"`
+	// single_use says that the handle must not serve later opens: the file can leave the client's fileset without a recall of its locks.
+	SingleUse     bool `protobuf:"varint,27,opt,name=single_use,json=singleUse,proto3" json:"single_use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EntryReply) Reset() {
 	*x = EntryReply{}
-	mi := &file_wire_proto_msgTypes[66]
+	mi := &file_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5935,7 +6126,7 @@ func (x *EntryReply) String() string {
 func (*EntryReply) ProtoMessage() {}
 
 func (x *EntryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[66]
+	mi := &file_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5948,7 +6139,7 @@ func (x *EntryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryReply.ProtoReflect.Descriptor instead.
 func (*EntryReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{66}
+	return file_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *EntryReply) GetAttr() *Attr {
@@ -6042,6 +6233,20 @@ func (x *EntryReply) GetDamaged() bool {
 	return false
 }
 
+func (x *EntryReply) GetUpgraded() bool {
+	if x != nil {
+		return x.Upgraded
+	}
+	return false
+}
+
+func (x *EntryReply) GetSingleUse() bool {
+	if x != nil {
+		return x.SingleUse
+	}
+	return false
+}
+
 type GetattrRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Caller *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
@@ -6057,7 +6262,7 @@ type GetattrRequest struct {
 
 func (x *GetattrRequest) Reset() {
 	*x = GetattrRequest{}
-	mi := &file_wire_proto_msgTypes[67]
+	mi := &file_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6069,7 +6274,7 @@ func (x *GetattrRequest) String() string {
 func (*GetattrRequest) ProtoMessage() {}
 
 func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[67]
+	mi := &file_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,7 +6287,7 @@ func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetattrRequest.ProtoReflect.Descriptor instead.
 func (*GetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{67}
+	return file_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetattrRequest) GetCaller() *Caller {
@@ -6129,6 +6334,8 @@ type OpenRequest struct {
 	Flags uint32 `protobuf:"varint,4,opt,name=flags,proto3" json:"flags,omitempty"`
 	// data_room is how many bytes of the component on the MDT the sender has room for in the answer's bulk.
 	DataRoom uint32 `protobuf:"varint,5,opt,name=data_room,json=dataRoom,proto3" json:"data_room,omitempty"`
+	// upgrade is the sender's DOM lock of the file. An open for writing converts it to PW, if no other lock is in the way.
+	Upgrade uint64 `protobuf:"fixed64,6,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
 	// cancels are locks of the sender to take back first, by the server's handles (early lock cancel).
 	Cancels []uint64 `protobuf:"fixed64,40,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	// want is the lock that the sender would like on the inode of the answer; the reply says what was granted.
@@ -6139,7 +6346,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_wire_proto_msgTypes[68]
+	mi := &file_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6151,7 +6358,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[68]
+	mi := &file_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6164,7 +6371,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{68}
+	return file_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *OpenRequest) GetCaller() *Caller {
@@ -6202,6 +6409,13 @@ func (x *OpenRequest) GetDataRoom() uint32 {
 	return 0
 }
 
+func (x *OpenRequest) GetUpgrade() uint64 {
+	if x != nil {
+		return x.Upgrade
+	}
+	return 0
+}
+
 func (x *OpenRequest) GetCancels() []uint64 {
 	if x != nil {
 		return x.Cancels
@@ -6212,6 +6426,201 @@ func (x *OpenRequest) GetCancels() []uint64 {
 func (x *OpenRequest) GetWant() *LockWant {
 	if x != nil {
 		return x.Want
+	}
+	return nil
+}
+
+// OpenAheadRequest opens files for reading before an application asks for them. It waits for no lock, and leaves out the files that it cannot open
+// at once. The sender chooses the handles, so the request can be repeated and needs no slot.
+type OpenAheadRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Caller *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	// flags are those of open(2), for all files.
+	Flags         uint32       `protobuf:"varint,2,opt,name=flags,proto3" json:"flags,omitempty"`
+	Files         []*AheadFile `protobuf:"bytes,3,rep,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenAheadRequest) Reset() {
+	*x = OpenAheadRequest{}
+	mi := &file_wire_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenAheadRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenAheadRequest) ProtoMessage() {}
+
+func (x *OpenAheadRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenAheadRequest.ProtoReflect.Descriptor instead.
+func (*OpenAheadRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *OpenAheadRequest) GetCaller() *Caller {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
+func (x *OpenAheadRequest) GetFlags() uint32 {
+	if x != nil {
+		return x.Flags
+	}
+	return 0
+}
+
+func (x *OpenAheadRequest) GetFiles() []*AheadFile {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+type AheadFile struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Seq   uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid   uint32                 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
+	// handle has its highest bit set, unlike those that the MDT chooses. It is 0 where the sender has the file open already.
+	Handle uint64 `protobuf:"fixed64,3,opt,name=handle,proto3" json:"handle,omitempty"`
+	// want_bits are the inode bits that the sender would like in mode PR. data_room is as in OpenRequest.
+	WantBits      uint32 `protobuf:"varint,4,opt,name=want_bits,json=wantBits,proto3" json:"want_bits,omitempty"`
+	DataRoom      uint32 `protobuf:"varint,5,opt,name=data_room,json=dataRoom,proto3" json:"data_room,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AheadFile) Reset() {
+	*x = AheadFile{}
+	mi := &file_wire_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AheadFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AheadFile) ProtoMessage() {}
+
+func (x *AheadFile) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AheadFile.ProtoReflect.Descriptor instead.
+func (*AheadFile) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *AheadFile) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *AheadFile) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *AheadFile) GetHandle() uint64 {
+	if x != nil {
+		return x.Handle
+	}
+	return 0
+}
+
+func (x *AheadFile) GetWantBits() uint32 {
+	if x != nil {
+		return x.WantBits
+	}
+	return 0
+}
+
+func (x *AheadFile) GetDataRoom() uint32 {
+	if x != nil {
+		return x.DataRoom
+	}
+	return 0
+}
+
+// OpenAheadReply comes with bulk: the bytes of the files, one after the other.
+type OpenAheadReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// entries has an encoded EntryReply for each file of the request, empty for one that was left out. data_sizes is each file's part of the bulk.
+	Entries       [][]byte `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	DataSizes     []uint32 `protobuf:"varint,2,rep,packed,name=data_sizes,json=dataSizes,proto3" json:"data_sizes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenAheadReply) Reset() {
+	*x = OpenAheadReply{}
+	mi := &file_wire_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenAheadReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenAheadReply) ProtoMessage() {}
+
+func (x *OpenAheadReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenAheadReply.ProtoReflect.Descriptor instead.
+func (*OpenAheadReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *OpenAheadReply) GetEntries() [][]byte {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *OpenAheadReply) GetDataSizes() []uint32 {
+	if x != nil {
+		return x.DataSizes
 	}
 	return nil
 }
@@ -6246,7 +6655,7 @@ type CreateRequest struct {
 
 func (x *CreateRequest) Reset() {
 	*x = CreateRequest{}
-	mi := &file_wire_proto_msgTypes[69]
+	mi := &file_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6258,7 +6667,7 @@ func (x *CreateRequest) String() string {
 func (*CreateRequest) ProtoMessage() {}
 
 func (x *CreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[69]
+	mi := &file_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6271,7 +6680,7 @@ func (x *CreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{69}
+	return file_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *CreateRequest) GetCaller() *Caller {
@@ -6402,7 +6811,7 @@ type LinkRequest struct {
 
 func (x *LinkRequest) Reset() {
 	*x = LinkRequest{}
-	mi := &file_wire_proto_msgTypes[70]
+	mi := &file_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6414,7 +6823,7 @@ func (x *LinkRequest) String() string {
 func (*LinkRequest) ProtoMessage() {}
 
 func (x *LinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[70]
+	mi := &file_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6427,7 +6836,7 @@ func (x *LinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRequest.ProtoReflect.Descriptor instead.
 func (*LinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{70}
+	return file_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LinkRequest) GetCaller() *Caller {
@@ -6486,6 +6895,8 @@ type UnlinkRequest struct {
 	ParentOid uint32                 `protobuf:"varint,3,opt,name=parent_oid,json=parentOid,proto3" json:"parent_oid,omitempty"`
 	Name      []byte                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	Rmdir     bool                   `protobuf:"varint,5,opt,name=rmdir,proto3" json:"rmdir,omitempty"`
+	// close is the handle of a cached open. It is closed if the name leads to its file.
+	Close uint64 `protobuf:"varint,6,opt,name=close,proto3" json:"close,omitempty"`
 	// cancels are locks of the sender to take back first, by the server's handles (early lock cancel).
 	Cancels       []uint64 `protobuf:"fixed64,40,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6494,7 +6905,7 @@ type UnlinkRequest struct {
 
 func (x *UnlinkRequest) Reset() {
 	*x = UnlinkRequest{}
-	mi := &file_wire_proto_msgTypes[71]
+	mi := &file_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6506,7 +6917,7 @@ func (x *UnlinkRequest) String() string {
 func (*UnlinkRequest) ProtoMessage() {}
 
 func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[71]
+	mi := &file_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6519,7 +6930,7 @@ func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkRequest.ProtoReflect.Descriptor instead.
 func (*UnlinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{71}
+	return file_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *UnlinkRequest) GetCaller() *Caller {
@@ -6557,6 +6968,13 @@ func (x *UnlinkRequest) GetRmdir() bool {
 	return false
 }
 
+func (x *UnlinkRequest) GetClose() uint64 {
+	if x != nil {
+		return x.Close
+	}
+	return 0
+}
+
 func (x *UnlinkRequest) GetCancels() []uint64 {
 	if x != nil {
 		return x.Cancels
@@ -6577,7 +6995,7 @@ type UnlinkReply struct {
 
 func (x *UnlinkReply) Reset() {
 	*x = UnlinkReply{}
-	mi := &file_wire_proto_msgTypes[72]
+	mi := &file_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6589,7 +7007,7 @@ func (x *UnlinkReply) String() string {
 func (*UnlinkReply) ProtoMessage() {}
 
 func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[72]
+	mi := &file_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6602,7 +7020,7 @@ func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkReply.ProtoReflect.Descriptor instead.
 func (*UnlinkReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{72}
+	return file_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *UnlinkReply) GetAttr() *Attr {
@@ -6640,6 +7058,8 @@ type RenameRequest struct {
 	// whiteout is the FID for RENAME_WHITEOUT's node.
 	WhiteoutSeq uint64 `protobuf:"fixed64,9,opt,name=whiteout_seq,json=whiteoutSeq,proto3" json:"whiteout_seq,omitempty"`
 	WhiteoutOid uint32 `protobuf:"varint,10,opt,name=whiteout_oid,json=whiteoutOid,proto3" json:"whiteout_oid,omitempty"`
+	// close is the handle of a cached open. It is closed if the rename replaces its file.
+	Close uint64 `protobuf:"varint,11,opt,name=close,proto3" json:"close,omitempty"`
 	// cancels are locks of the sender to take back first, by the server's handles (early lock cancel).
 	Cancels       []uint64 `protobuf:"fixed64,40,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6648,7 +7068,7 @@ type RenameRequest struct {
 
 func (x *RenameRequest) Reset() {
 	*x = RenameRequest{}
-	mi := &file_wire_proto_msgTypes[73]
+	mi := &file_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6660,7 +7080,7 @@ func (x *RenameRequest) String() string {
 func (*RenameRequest) ProtoMessage() {}
 
 func (x *RenameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[73]
+	mi := &file_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6673,7 +7093,7 @@ func (x *RenameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameRequest.ProtoReflect.Descriptor instead.
 func (*RenameRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{73}
+	return file_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RenameRequest) GetCaller() *Caller {
@@ -6746,6 +7166,13 @@ func (x *RenameRequest) GetWhiteoutOid() uint32 {
 	return 0
 }
 
+func (x *RenameRequest) GetClose() uint64 {
+	if x != nil {
+		return x.Close
+	}
+	return 0
+}
+
 func (x *RenameRequest) GetCancels() []uint64 {
 	if x != nil {
 		return x.Cancels
@@ -6768,7 +7195,7 @@ type RenameReply struct {
 
 func (x *RenameReply) Reset() {
 	*x = RenameReply{}
-	mi := &file_wire_proto_msgTypes[74]
+	mi := &file_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6780,7 +7207,7 @@ func (x *RenameReply) String() string {
 func (*RenameReply) ProtoMessage() {}
 
 func (x *RenameReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[74]
+	mi := &file_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6793,7 +7220,7 @@ func (x *RenameReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameReply.ProtoReflect.Descriptor instead.
 func (*RenameReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{74}
+	return file_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RenameReply) GetMoved() *Attr {
@@ -6849,7 +7276,7 @@ type SetattrRequest struct {
 
 func (x *SetattrRequest) Reset() {
 	*x = SetattrRequest{}
-	mi := &file_wire_proto_msgTypes[75]
+	mi := &file_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6861,7 +7288,7 @@ func (x *SetattrRequest) String() string {
 func (*SetattrRequest) ProtoMessage() {}
 
 func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[75]
+	mi := &file_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6874,7 +7301,7 @@ func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetattrRequest.ProtoReflect.Descriptor instead.
 func (*SetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{75}
+	return file_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SetattrRequest) GetCaller() *Caller {
@@ -6957,7 +7384,7 @@ type ReaddirRequest struct {
 
 func (x *ReaddirRequest) Reset() {
 	*x = ReaddirRequest{}
-	mi := &file_wire_proto_msgTypes[76]
+	mi := &file_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6969,7 +7396,7 @@ func (x *ReaddirRequest) String() string {
 func (*ReaddirRequest) ProtoMessage() {}
 
 func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[76]
+	mi := &file_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6982,7 +7409,7 @@ func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirRequest.ProtoReflect.Descriptor instead.
 func (*ReaddirRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{76}
+	return file_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ReaddirRequest) GetCaller() *Caller {
@@ -7061,7 +7488,7 @@ type ReaddirReply struct {
 
 func (x *ReaddirReply) Reset() {
 	*x = ReaddirReply{}
-	mi := &file_wire_proto_msgTypes[77]
+	mi := &file_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7073,7 +7500,7 @@ func (x *ReaddirReply) String() string {
 func (*ReaddirReply) ProtoMessage() {}
 
 func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[77]
+	mi := &file_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7086,7 +7513,7 @@ func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirReply.ProtoReflect.Descriptor instead.
 func (*ReaddirReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{77}
+	return file_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ReaddirReply) GetCount() uint32 {
@@ -7128,7 +7555,7 @@ type Dirent struct {
 
 func (x *Dirent) Reset() {
 	*x = Dirent{}
-	mi := &file_wire_proto_msgTypes[78]
+	mi := &file_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7140,7 +7567,7 @@ func (x *Dirent) String() string {
 func (*Dirent) ProtoMessage() {}
 
 func (x *Dirent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[78]
+	mi := &file_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7153,7 +7580,7 @@ func (x *Dirent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dirent.ProtoReflect.Descriptor instead.
 func (*Dirent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{78}
+	return file_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Dirent) GetCookie() uint64 {
@@ -7231,7 +7658,7 @@ type XattrRequest struct {
 
 func (x *XattrRequest) Reset() {
 	*x = XattrRequest{}
-	mi := &file_wire_proto_msgTypes[79]
+	mi := &file_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7243,7 +7670,7 @@ func (x *XattrRequest) String() string {
 func (*XattrRequest) ProtoMessage() {}
 
 func (x *XattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[79]
+	mi := &file_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7256,7 +7683,7 @@ func (x *XattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrRequest.ProtoReflect.Descriptor instead.
 func (*XattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{79}
+	return file_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *XattrRequest) GetCaller() *Caller {
@@ -7330,7 +7757,7 @@ type XattrReply struct {
 
 func (x *XattrReply) Reset() {
 	*x = XattrReply{}
-	mi := &file_wire_proto_msgTypes[80]
+	mi := &file_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7342,7 +7769,7 @@ func (x *XattrReply) String() string {
 func (*XattrReply) ProtoMessage() {}
 
 func (x *XattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[80]
+	mi := &file_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7355,7 +7782,7 @@ func (x *XattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrReply.ProtoReflect.Descriptor instead.
 func (*XattrReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{80}
+	return file_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *XattrReply) GetValue() []byte {
@@ -7401,7 +7828,7 @@ type ReadDataRequest struct {
 
 func (x *ReadDataRequest) Reset() {
 	*x = ReadDataRequest{}
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7413,7 +7840,7 @@ func (x *ReadDataRequest) String() string {
 func (*ReadDataRequest) ProtoMessage() {}
 
 func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7426,7 +7853,7 @@ func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataRequest.ProtoReflect.Descriptor instead.
 func (*ReadDataRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{81}
+	return file_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReadDataRequest) GetCaller() *Caller {
@@ -7474,7 +7901,7 @@ type ReadDataReply struct {
 
 func (x *ReadDataReply) Reset() {
 	*x = ReadDataReply{}
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7486,7 +7913,7 @@ func (x *ReadDataReply) String() string {
 func (*ReadDataReply) ProtoMessage() {}
 
 func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7499,7 +7926,7 @@ func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataReply.ProtoReflect.Descriptor instead.
 func (*ReadDataReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{82}
+	return file_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReadDataReply) GetData() *Data {
@@ -7524,7 +7951,7 @@ type DataExtent struct {
 
 func (x *DataExtent) Reset() {
 	*x = DataExtent{}
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7536,7 +7963,7 @@ func (x *DataExtent) String() string {
 func (*DataExtent) ProtoMessage() {}
 
 func (x *DataExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7549,7 +7976,7 @@ func (x *DataExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataExtent.ProtoReflect.Descriptor instead.
 func (*DataExtent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{83}
+	return file_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DataExtent) GetOffset() uint64 {
@@ -7610,6 +8037,8 @@ type SizeReport struct {
 	Exempt bool `protobuf:"varint,17,opt,name=exempt,proto3" json:"exempt,omitempty"`
 	// job is the job that data is counted for; empty for none.
 	Job []byte `protobuf:"bytes,18,opt,name=job,proto3" json:"job,omitempty"`
+	// downgrade is the sender's DOM lock of the file. It is converted to PR if this report ends the sender's part as a writer.
+	Downgrade uint64 `protobuf:"fixed64,19,opt,name=downgrade,proto3" json:"downgrade,omitempty"`
 	// mtime_age_ns is how long ago mtime was by the sender's clock, 0 if it does not say.
 	MtimeAgeNs    int64 `protobuf:"varint,60,opt,name=mtime_age_ns,json=mtimeAgeNs,proto3" json:"mtime_age_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7618,7 +8047,7 @@ type SizeReport struct {
 
 func (x *SizeReport) Reset() {
 	*x = SizeReport{}
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7630,7 +8059,7 @@ func (x *SizeReport) String() string {
 func (*SizeReport) ProtoMessage() {}
 
 func (x *SizeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7643,7 +8072,7 @@ func (x *SizeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SizeReport.ProtoReflect.Descriptor instead.
 func (*SizeReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{84}
+	return file_wire_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SizeReport) GetSeq() uint64 {
@@ -7772,6 +8201,13 @@ func (x *SizeReport) GetJob() []byte {
 	return nil
 }
 
+func (x *SizeReport) GetDowngrade() uint64 {
+	if x != nil {
+		return x.Downgrade
+	}
+	return 0
+}
+
 func (x *SizeReport) GetMtimeAgeNs() int64 {
 	if x != nil {
 		return x.MtimeAgeNs
@@ -7793,7 +8229,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7805,7 +8241,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7818,7 +8254,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{85}
+	return file_wire_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *CloseRequest) GetSeq() uint64 {
@@ -7866,7 +8302,7 @@ type ReportSizesRequest struct {
 
 func (x *ReportSizesRequest) Reset() {
 	*x = ReportSizesRequest{}
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7878,7 +8314,7 @@ func (x *ReportSizesRequest) String() string {
 func (*ReportSizesRequest) ProtoMessage() {}
 
 func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7891,7 +8327,7 @@ func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportSizesRequest.ProtoReflect.Descriptor instead.
 func (*ReportSizesRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{86}
+	return file_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ReportSizesRequest) GetReports() []*SizeReport {
@@ -7914,7 +8350,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7926,7 +8362,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7939,7 +8375,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{87}
+	return file_wire_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReportReply) GetData() []*Data {
@@ -7966,7 +8402,7 @@ type ReopenRequest struct {
 
 func (x *ReopenRequest) Reset() {
 	*x = ReopenRequest{}
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7978,7 +8414,7 @@ func (x *ReopenRequest) String() string {
 func (*ReopenRequest) ProtoMessage() {}
 
 func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7991,7 +8427,7 @@ func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenRequest.ProtoReflect.Descriptor instead.
 func (*ReopenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{88}
+	return file_wire_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ReopenRequest) GetOpens() []*Reopen {
@@ -8023,7 +8459,7 @@ type Reopen struct {
 
 func (x *Reopen) Reset() {
 	*x = Reopen{}
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8035,7 +8471,7 @@ func (x *Reopen) String() string {
 func (*Reopen) ProtoMessage() {}
 
 func (x *Reopen) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8048,7 +8484,7 @@ func (x *Reopen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reopen.ProtoReflect.Descriptor instead.
 func (*Reopen) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{89}
+	return file_wire_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Reopen) GetSeq() uint64 {
@@ -8130,7 +8566,7 @@ type ChangelogRequest struct {
 
 func (x *ChangelogRequest) Reset() {
 	*x = ChangelogRequest{}
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8142,7 +8578,7 @@ func (x *ChangelogRequest) String() string {
 func (*ChangelogRequest) ProtoMessage() {}
 
 func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8155,7 +8591,7 @@ func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogRequest.ProtoReflect.Descriptor instead.
 func (*ChangelogRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{90}
+	return file_wire_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ChangelogRequest) GetCaller() *Caller {
@@ -8203,7 +8639,7 @@ type ChangelogReply struct {
 
 func (x *ChangelogReply) Reset() {
 	*x = ChangelogReply{}
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8215,7 +8651,7 @@ func (x *ChangelogReply) String() string {
 func (*ChangelogReply) ProtoMessage() {}
 
 func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8228,7 +8664,7 @@ func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogReply.ProtoReflect.Descriptor instead.
 func (*ChangelogReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{91}
+	return file_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ChangelogReply) GetPage() []byte {
@@ -8248,7 +8684,7 @@ type ReopenReply struct {
 
 func (x *ReopenReply) Reset() {
 	*x = ReopenReply{}
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8260,7 +8696,7 @@ func (x *ReopenReply) String() string {
 func (*ReopenReply) ProtoMessage() {}
 
 func (x *ReopenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8273,7 +8709,7 @@ func (x *ReopenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenReply.ProtoReflect.Descriptor instead.
 func (*ReopenReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{92}
+	return file_wire_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReopenReply) GetStatus() []uint32 {
@@ -8295,7 +8731,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8307,7 +8743,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8320,7 +8756,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{93}
+	return file_wire_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SyncRequest) GetSeq() uint64 {
@@ -8354,7 +8790,7 @@ type SeqReply struct {
 
 func (x *SeqReply) Reset() {
 	*x = SeqReply{}
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8366,7 +8802,7 @@ func (x *SeqReply) String() string {
 func (*SeqReply) ProtoMessage() {}
 
 func (x *SeqReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8379,7 +8815,7 @@ func (x *SeqReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeqReply.ProtoReflect.Descriptor instead.
 func (*SeqReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{94}
+	return file_wire_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *SeqReply) GetFirst() uint64 {
@@ -8409,7 +8845,7 @@ type PathRequest struct {
 
 func (x *PathRequest) Reset() {
 	*x = PathRequest{}
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8421,7 +8857,7 @@ func (x *PathRequest) String() string {
 func (*PathRequest) ProtoMessage() {}
 
 func (x *PathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8434,7 +8870,7 @@ func (x *PathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathRequest.ProtoReflect.Descriptor instead.
 func (*PathRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{95}
+	return file_wire_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PathRequest) GetCaller() *Caller {
@@ -8474,7 +8910,7 @@ type PathReply struct {
 
 func (x *PathReply) Reset() {
 	*x = PathReply{}
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8486,7 +8922,7 @@ func (x *PathReply) String() string {
 func (*PathReply) ProtoMessage() {}
 
 func (x *PathReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8499,7 +8935,7 @@ func (x *PathReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathReply.ProtoReflect.Descriptor instead.
 func (*PathReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{96}
+	return file_wire_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PathReply) GetPaths() [][]byte {
@@ -8526,7 +8962,7 @@ type LayoutRequest struct {
 
 func (x *LayoutRequest) Reset() {
 	*x = LayoutRequest{}
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8538,7 +8974,7 @@ func (x *LayoutRequest) String() string {
 func (*LayoutRequest) ProtoMessage() {}
 
 func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8551,7 +8987,7 @@ func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutRequest.ProtoReflect.Descriptor instead.
 func (*LayoutRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{97}
+	return file_wire_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *LayoutRequest) GetCaller() *Caller {
@@ -8615,7 +9051,7 @@ type LayoutIntentRequest struct {
 
 func (x *LayoutIntentRequest) Reset() {
 	*x = LayoutIntentRequest{}
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8627,7 +9063,7 @@ func (x *LayoutIntentRequest) String() string {
 func (*LayoutIntentRequest) ProtoMessage() {}
 
 func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8640,7 +9076,7 @@ func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutIntentRequest.ProtoReflect.Descriptor instead.
 func (*LayoutIntentRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{98}
+	return file_wire_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *LayoutIntentRequest) GetCaller() *Caller {
@@ -8718,7 +9154,7 @@ type LayoutEditRequest struct {
 
 func (x *LayoutEditRequest) Reset() {
 	*x = LayoutEditRequest{}
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8730,7 +9166,7 @@ func (x *LayoutEditRequest) String() string {
 func (*LayoutEditRequest) ProtoMessage() {}
 
 func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8743,7 +9179,7 @@ func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutEditRequest.ProtoReflect.Descriptor instead.
 func (*LayoutEditRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{99}
+	return file_wire_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *LayoutEditRequest) GetCaller() *Caller {
@@ -8844,7 +9280,7 @@ type SwapLayoutsRequest struct {
 
 func (x *SwapLayoutsRequest) Reset() {
 	*x = SwapLayoutsRequest{}
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8856,7 +9292,7 @@ func (x *SwapLayoutsRequest) String() string {
 func (*SwapLayoutsRequest) ProtoMessage() {}
 
 func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8869,7 +9305,7 @@ func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapLayoutsRequest.ProtoReflect.Descriptor instead.
 func (*SwapLayoutsRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{100}
+	return file_wire_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SwapLayoutsRequest) GetCaller() *Caller {
@@ -8944,7 +9380,7 @@ type ParentsReply struct {
 
 func (x *ParentsReply) Reset() {
 	*x = ParentsReply{}
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8956,7 +9392,7 @@ func (x *ParentsReply) String() string {
 func (*ParentsReply) ProtoMessage() {}
 
 func (x *ParentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8969,7 +9405,7 @@ func (x *ParentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply.ProtoReflect.Descriptor instead.
 func (*ParentsReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{101}
+	return file_wire_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ParentsReply) GetLinks() []*ParentsReply_Link {
@@ -8994,7 +9430,7 @@ type PermitRequest struct {
 
 func (x *PermitRequest) Reset() {
 	*x = PermitRequest{}
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9006,7 +9442,7 @@ func (x *PermitRequest) String() string {
 func (*PermitRequest) ProtoMessage() {}
 
 func (x *PermitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9019,7 +9455,7 @@ func (x *PermitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitRequest.ProtoReflect.Descriptor instead.
 func (*PermitRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{102}
+	return file_wire_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *PermitRequest) GetSeq() uint64 {
@@ -9066,7 +9502,7 @@ type PermitReply struct {
 
 func (x *PermitReply) Reset() {
 	*x = PermitReply{}
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9078,7 +9514,7 @@ func (x *PermitReply) String() string {
 func (*PermitReply) ProtoMessage() {}
 
 func (x *PermitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9091,7 +9527,7 @@ func (x *PermitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitReply.ProtoReflect.Descriptor instead.
 func (*PermitReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{103}
+	return file_wire_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PermitReply) GetCapabilities() []byte {
@@ -9119,7 +9555,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9131,7 +9567,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9144,7 +9580,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{104}
+	return file_wire_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Object) GetGroup() uint32 {
@@ -9210,7 +9646,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9222,7 +9658,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9235,7 +9671,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{105}
+	return file_wire_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ReadRequest) GetObject() *Object {
@@ -9277,7 +9713,7 @@ type ReadReply struct {
 
 func (x *ReadReply) Reset() {
 	*x = ReadReply{}
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9289,7 +9725,7 @@ func (x *ReadReply) String() string {
 func (*ReadReply) ProtoMessage() {}
 
 func (x *ReadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9302,7 +9738,7 @@ func (x *ReadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReply.ProtoReflect.Descriptor instead.
 func (*ReadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{106}
+	return file_wire_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ReadReply) GetSize() uint64 {
@@ -9349,7 +9785,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9361,7 +9797,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9374,7 +9810,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{107}
+	return file_wire_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *WriteRequest) GetObject() *Object {
@@ -9524,7 +9960,7 @@ type ObjectReply struct {
 
 func (x *ObjectReply) Reset() {
 	*x = ObjectReply{}
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9536,7 +9972,7 @@ func (x *ObjectReply) String() string {
 func (*ObjectReply) ProtoMessage() {}
 
 func (x *ObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9549,7 +9985,7 @@ func (x *ObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
 func (*ObjectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{108}
+	return file_wire_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ObjectReply) GetSize() uint64 {
@@ -9655,7 +10091,7 @@ type PunchRequest struct {
 
 func (x *PunchRequest) Reset() {
 	*x = PunchRequest{}
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9667,7 +10103,7 @@ func (x *PunchRequest) String() string {
 func (*PunchRequest) ProtoMessage() {}
 
 func (x *PunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9680,7 +10116,7 @@ func (x *PunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PunchRequest.ProtoReflect.Descriptor instead.
 func (*PunchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{109}
+	return file_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PunchRequest) GetObject() *Object {
@@ -9760,7 +10196,7 @@ type FallocateRequest struct {
 
 func (x *FallocateRequest) Reset() {
 	*x = FallocateRequest{}
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9772,7 +10208,7 @@ func (x *FallocateRequest) String() string {
 func (*FallocateRequest) ProtoMessage() {}
 
 func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9785,7 +10221,7 @@ func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FallocateRequest.ProtoReflect.Descriptor instead.
 func (*FallocateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{110}
+	return file_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *FallocateRequest) GetObject() *Object {
@@ -9894,7 +10330,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9906,7 +10342,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9919,7 +10355,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{111}
+	return file_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SeekRequest) GetObject() *Object {
@@ -9961,7 +10397,7 @@ type GlimpseRequest struct {
 
 func (x *GlimpseRequest) Reset() {
 	*x = GlimpseRequest{}
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9973,7 +10409,7 @@ func (x *GlimpseRequest) String() string {
 func (*GlimpseRequest) ProtoMessage() {}
 
 func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9986,7 +10422,7 @@ func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseRequest.ProtoReflect.Descriptor instead.
 func (*GlimpseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{112}
+	return file_wire_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *GlimpseRequest) GetObject() *Object {
@@ -10018,7 +10454,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10030,7 +10466,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10043,7 +10479,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{113}
+	return file_wire_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *AdviseRequest) GetObject() *Object {
@@ -10084,7 +10520,7 @@ type ObjectSyncRequest struct {
 
 func (x *ObjectSyncRequest) Reset() {
 	*x = ObjectSyncRequest{}
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10096,7 +10532,7 @@ func (x *ObjectSyncRequest) String() string {
 func (*ObjectSyncRequest) ProtoMessage() {}
 
 func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10109,7 +10545,7 @@ func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSyncRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{114}
+	return file_wire_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ObjectSyncRequest) GetObject() *Object {
@@ -10144,7 +10580,7 @@ type ObjectSetattrRequest struct {
 
 func (x *ObjectSetattrRequest) Reset() {
 	*x = ObjectSetattrRequest{}
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10156,7 +10592,7 @@ func (x *ObjectSetattrRequest) String() string {
 func (*ObjectSetattrRequest) ProtoMessage() {}
 
 func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10169,7 +10605,7 @@ func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSetattrRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{115}
+	return file_wire_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ObjectSetattrRequest) GetObject() *Object {
@@ -10236,7 +10672,7 @@ type PrecreateRequest struct {
 
 func (x *PrecreateRequest) Reset() {
 	*x = PrecreateRequest{}
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10248,7 +10684,7 @@ func (x *PrecreateRequest) String() string {
 func (*PrecreateRequest) ProtoMessage() {}
 
 func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10261,7 +10697,7 @@ func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateRequest.ProtoReflect.Descriptor instead.
 func (*PrecreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{116}
+	return file_wire_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *PrecreateRequest) GetGroup() uint32 {
@@ -10301,7 +10737,7 @@ type PrecreateReply struct {
 
 func (x *PrecreateReply) Reset() {
 	*x = PrecreateReply{}
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10313,7 +10749,7 @@ func (x *PrecreateReply) String() string {
 func (*PrecreateReply) ProtoMessage() {}
 
 func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10326,7 +10762,7 @@ func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateReply.ProtoReflect.Descriptor instead.
 func (*PrecreateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{117}
+	return file_wire_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *PrecreateReply) GetLast() uint64 {
@@ -10347,7 +10783,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10359,7 +10795,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10372,7 +10808,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{118}
+	return file_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -10400,7 +10836,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10412,7 +10848,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10425,7 +10861,7 @@ func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply_Link.ProtoReflect.Descriptor instead.
 func (*ParentsReply_Link) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{101, 0}
+	return file_wire_proto_rawDescGZIP(), []int{107, 0}
 }
 
 func (x *ParentsReply_Link) GetSeq() uint64 {
@@ -10723,15 +11159,25 @@ const file_wire_proto_rawDesc = "" +
 	"\x04bits\x18\x04 \x01(\rR\x04bits\x12\x10\n" +
 	"\x03slv\x18\x05 \x01(\x04R\x03slv\x12\x1d\n" +
 	"\n" +
-	"lock_limit\x18\x06 \x01(\x04R\tlockLimit\"?\n" +
+	"lock_limit\x18\x06 \x01(\x04R\tlockLimit\"\xa9\x01\n" +
 	"\rCancelRequest\x12\x14\n" +
 	"\x05locks\x18\x01 \x03(\x06R\x05locks\x12\x18\n" +
-	"\awaiting\x18\x02 \x03(\x06R\awaiting\"T\n" +
+	"\awaiting\x18\x02 \x03(\x06R\awaiting\x127\n" +
+	"\bconverts\x18\x03 \x03(\v2\x1b.strake.wire.ConvertRequestR\bconverts\x12/\n" +
+	"\x06closes\x18\x04 \x03(\v2\x17.strake.wire.CachedOpenR\x06closes\"H\n" +
+	"\n" +
+	"CachedOpen\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x16\n" +
+	"\x06handle\x18\x03 \x01(\x04R\x06handle\"\x90\x01\n" +
 	"\vCancelReply\x12\x10\n" +
 	"\x03slv\x18\x01 \x01(\x04R\x03slv\x12\x1d\n" +
 	"\n" +
 	"lock_limit\x18\x02 \x01(\x04R\tlockLimit\x12\x14\n" +
-	"\x05ended\x18\x03 \x03(\x06R\x05ended\"&\n" +
+	"\x05ended\x18\x03 \x03(\x06R\x05ended\x12\x1b\n" +
+	"\tkept_bits\x18\x04 \x03(\rR\bkeptBits\x12\x1d\n" +
+	"\n" +
+	"still_open\x18\x05 \x03(\x04R\tstillOpen\"&\n" +
 	"\x0eProlongRequest\x12\x14\n" +
 	"\x05locks\x18\x01 \x03(\x06R\x05locks\"Y\n" +
 	"\fProlongReply\x12\x18\n" +
@@ -10771,7 +11217,11 @@ const file_wire_proto_rawDesc = "" +
 	" \x01(\x04R\abyStart\x12\x15\n" +
 	"\x06by_end\x18\v \x01(\x04R\x05byEnd\x12\x17\n" +
 	"\aby_bits\x18\f \x01(\rR\x06byBits\x12\x15\n" +
-	"\x06by_gid\x18\r \x01(\x04R\x05byGid\"\x9c\x03\n" +
+	"\x06by_gid\x18\r \x01(\x04R\x05byGid\"=\n" +
+	"\rBlockingBatch\x12,\n" +
+	"\x04asts\x18\x01 \x03(\v2\x18.strake.wire.BlockingASTR\x04asts\".\n" +
+	"\x12BlockingBatchReply\x12\x18\n" +
+	"\aunknown\x18\x01 \x03(\x06R\aunknown\"\x9c\x03\n" +
 	"\rCompletionAST\x12\x10\n" +
 	"\x03own\x18\x01 \x01(\x06R\x03own\x12\x12\n" +
 	"\x04lock\x18\x02 \x01(\x06R\x04lock\x12\x17\n" +
@@ -11000,7 +11450,7 @@ const file_wire_proto_rawDesc = "" +
 	"\apresent\x18\x02 \x01(\fR\apresent\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06gather\x18\x04 \x01(\x04R\x06gather\x12\x14\n" +
-	"\x05mtime\x18\x05 \x01(\x03R\x05mtime\"\xa5\x03\n" +
+	"\x05mtime\x18\x05 \x01(\x03R\x05mtime\"\xe0\x03\n" +
 	"\n" +
 	"EntryReply\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12\x16\n" +
@@ -11015,21 +11465,39 @@ const file_wire_proto_rawDesc = "" +
 	"\fcapabilities\x18\x11 \x01(\fR\fcapabilities\x12\x16\n" +
 	"\x06ticket\x18\x12 \x01(\x06R\x06ticket\x12\x1a\n" +
 	"\bsquashed\x18\x13 \x01(\bR\bsquashed\x12\x18\n" +
-	"\adamaged\x18\x19 \x01(\bR\adamaged\"\xa6\x01\n" +
+	"\adamaged\x18\x19 \x01(\bR\adamaged\x12\x1a\n" +
+	"\bupgraded\x18\x1a \x01(\bR\bupgraded\x12\x1d\n" +
+	"\n" +
+	"single_use\x18\x1b \x01(\bR\tsingleUse\"\xa6\x01\n" +
 	"\x0eGetattrRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x03 \x01(\rR\x03oid\x12)\n" +
 	"\x04want\x18) \x01(\v2\x15.strake.wire.LockWantR\x04want\x12\x12\n" +
-	"\x04root\x18\x11 \x01(\bR\x04rootJ\x04\b\x04\x10\x05\"\xd6\x01\n" +
+	"\x04root\x18\x11 \x01(\bR\x04rootJ\x04\b\x04\x10\x05\"\xf0\x01\n" +
 	"\vOpenRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x03 \x01(\rR\x03oid\x12\x14\n" +
 	"\x05flags\x18\x04 \x01(\rR\x05flags\x12\x1b\n" +
 	"\tdata_room\x18\x05 \x01(\rR\bdataRoom\x12\x18\n" +
+	"\aupgrade\x18\x06 \x01(\x06R\aupgrade\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\x12)\n" +
-	"\x04want\x18) \x01(\v2\x15.strake.wire.LockWantR\x04want\"\xaf\x03\n" +
+	"\x04want\x18) \x01(\v2\x15.strake.wire.LockWantR\x04want\"\x83\x01\n" +
+	"\x10OpenAheadRequest\x12+\n" +
+	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x14\n" +
+	"\x05flags\x18\x02 \x01(\rR\x05flags\x12,\n" +
+	"\x05files\x18\x03 \x03(\v2\x16.strake.wire.AheadFileR\x05files\"\x81\x01\n" +
+	"\tAheadFile\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x16\n" +
+	"\x06handle\x18\x03 \x01(\x06R\x06handle\x12\x1b\n" +
+	"\twant_bits\x18\x04 \x01(\rR\bwantBits\x12\x1b\n" +
+	"\tdata_room\x18\x05 \x01(\rR\bdataRoom\"I\n" +
+	"\x0eOpenAheadReply\x12\x18\n" +
+	"\aentries\x18\x01 \x03(\fR\aentries\x12\x1d\n" +
+	"\n" +
+	"data_sizes\x18\x02 \x03(\rR\tdataSizes\"\xaf\x03\n" +
 	"\rCreateRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x1d\n" +
 	"\n" +
@@ -11059,7 +11527,7 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"parent_oid\x18\x05 \x01(\rR\tparentOid\x12\x12\n" +
 	"\x04name\x18\x06 \x01(\fR\x04name\x12\x18\n" +
-	"\acancels\x18( \x03(\x06R\acancels\"\xbe\x01\n" +
+	"\acancels\x18( \x03(\x06R\acancels\"\xd4\x01\n" +
 	"\rUnlinkRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x1d\n" +
 	"\n" +
@@ -11067,12 +11535,13 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"parent_oid\x18\x03 \x01(\rR\tparentOid\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\fR\x04name\x12\x14\n" +
-	"\x05rmdir\x18\x05 \x01(\bR\x05rmdir\x12\x18\n" +
+	"\x05rmdir\x18\x05 \x01(\bR\x05rmdir\x12\x14\n" +
+	"\x05close\x18\x06 \x01(\x04R\x05close\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\"{\n" +
 	"\vUnlinkReply\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12)\n" +
 	"\x06parent\x18\x02 \x01(\v2\x11.strake.wire.AttrR\x06parent\x12\x1a\n" +
-	"\brecovery\x18\x0f \x01(\fR\brecovery\"\xcc\x02\n" +
+	"\brecovery\x18\x0f \x01(\fR\brecovery\"\xe2\x02\n" +
 	"\rRenameRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x19\n" +
 	"\bfrom_seq\x18\x02 \x01(\x06R\afromSeq\x12\x19\n" +
@@ -11084,7 +11553,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x05flags\x18\b \x01(\rR\x05flags\x12!\n" +
 	"\fwhiteout_seq\x18\t \x01(\x06R\vwhiteoutSeq\x12!\n" +
 	"\fwhiteout_oid\x18\n" +
-	" \x01(\rR\vwhiteoutOid\x12\x18\n" +
+	" \x01(\rR\vwhiteoutOid\x12\x14\n" +
+	"\x05close\x18\v \x01(\x04R\x05close\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\"\xe1\x01\n" +
 	"\vRenameReply\x12'\n" +
 	"\x05moved\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x05moved\x12)\n" +
@@ -11154,7 +11624,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\fR\x05bytes\x12\x14\n" +
 	"\x05zeros\x18\x03 \x01(\x04R\x05zeros\x12\x10\n" +
-	"\x03cut\x18\x04 \x01(\bR\x03cut\"\x82\x04\n" +
+	"\x03cut\x18\x04 \x01(\bR\x03cut\"\xa0\x04\n" +
 	"\n" +
 	"SizeReport\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
@@ -11179,7 +11649,8 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"data_mtime\x18\x10 \x01(\x03R\tdataMtime\x12\x16\n" +
 	"\x06exempt\x18\x11 \x01(\bR\x06exempt\x12\x10\n" +
-	"\x03job\x18\x12 \x01(\fR\x03job\x12 \n" +
+	"\x03job\x18\x12 \x01(\fR\x03job\x12\x1c\n" +
+	"\tdowngrade\x18\x13 \x01(\x06R\tdowngrade\x12 \n" +
 	"\fmtime_age_ns\x18< \x01(\x03R\n" +
 	"mtimeAgeNs\"\x95\x01\n" +
 	"\fCloseRequest\x12\x10\n" +
@@ -11416,7 +11887,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 	return file_wire_proto_rawDescData
 }
 
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
 var file_wire_proto_goTypes = []any{
 	(*Empty)(nil),                // 0: strake.wire.Empty
 	(*ErrorReply)(nil),           // 1: strake.wire.ErrorReply
@@ -11444,191 +11915,202 @@ var file_wire_proto_goTypes = []any{
 	(*ConvertRequest)(nil),       // 23: strake.wire.ConvertRequest
 	(*ConvertReply)(nil),         // 24: strake.wire.ConvertReply
 	(*CancelRequest)(nil),        // 25: strake.wire.CancelRequest
-	(*CancelReply)(nil),          // 26: strake.wire.CancelReply
-	(*ProlongRequest)(nil),       // 27: strake.wire.ProlongRequest
-	(*ProlongReply)(nil),         // 28: strake.wire.ProlongReply
-	(*FlockRequest)(nil),         // 29: strake.wire.FlockRequest
-	(*FlockReply)(nil),           // 30: strake.wire.FlockReply
-	(*BlockingAST)(nil),          // 31: strake.wire.BlockingAST
-	(*CompletionAST)(nil),        // 32: strake.wire.CompletionAST
-	(*GlimpseAST)(nil),           // 33: strake.wire.GlimpseAST
-	(*GlimpseReply)(nil),         // 34: strake.wire.GlimpseReply
-	(*Target)(nil),               // 35: strake.wire.Target
-	(*Integrity)(nil),            // 36: strake.wire.Integrity
-	(*Damage)(nil),               // 37: strake.wire.Damage
-	(*RegisterRequest)(nil),      // 38: strake.wire.RegisterRequest
-	(*RegisterReply)(nil),        // 39: strake.wire.RegisterReply
-	(*ConfigRequest)(nil),        // 40: strake.wire.ConfigRequest
-	(*Param)(nil),                // 41: strake.wire.Param
-	(*Pool)(nil),                 // 42: strake.wire.Pool
-	(*Config)(nil),               // 43: strake.wire.Config
-	(*ReportRequest)(nil),        // 44: strake.wire.ReportRequest
-	(*TellRequest)(nil),          // 45: strake.wire.TellRequest
-	(*TellReply)(nil),            // 46: strake.wire.TellReply
-	(*GatherRequest)(nil),        // 47: strake.wire.GatherRequest
-	(*Told)(nil),                 // 48: strake.wire.Told
-	(*GatherReply)(nil),          // 49: strake.wire.GatherReply
-	(*AskRequest)(nil),           // 50: strake.wire.AskRequest
-	(*AskReply)(nil),             // 51: strake.wire.AskReply
-	(*QuotaAsk)(nil),             // 52: strake.wire.QuotaAsk
-	(*QuotaAskReply)(nil),        // 53: strake.wire.QuotaAskReply
-	(*QuotaSlaveRequest)(nil),    // 54: strake.wire.QuotaSlaveRequest
-	(*QuotaID)(nil),              // 55: strake.wire.QuotaID
-	(*QuotaShare)(nil),           // 56: strake.wire.QuotaShare
-	(*QuotaSlaveReply)(nil),      // 57: strake.wire.QuotaSlaveReply
-	(*QuotaRecall)(nil),          // 58: strake.wire.QuotaRecall
-	(*QuotaLimits)(nil),          // 59: strake.wire.QuotaLimits
-	(*QuotactlRequest)(nil),      // 60: strake.wire.QuotactlRequest
-	(*QuotactlReply)(nil),        // 61: strake.wire.QuotactlReply
-	(*QuotaReport)(nil),          // 62: strake.wire.QuotaReport
-	(*QuotaTarget)(nil),          // 63: strake.wire.QuotaTarget
-	(*LookupRequest)(nil),        // 64: strake.wire.LookupRequest
-	(*Data)(nil),                 // 65: strake.wire.Data
-	(*EntryReply)(nil),           // 66: strake.wire.EntryReply
-	(*GetattrRequest)(nil),       // 67: strake.wire.GetattrRequest
-	(*OpenRequest)(nil),          // 68: strake.wire.OpenRequest
-	(*CreateRequest)(nil),        // 69: strake.wire.CreateRequest
-	(*LinkRequest)(nil),          // 70: strake.wire.LinkRequest
-	(*UnlinkRequest)(nil),        // 71: strake.wire.UnlinkRequest
-	(*UnlinkReply)(nil),          // 72: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),        // 73: strake.wire.RenameRequest
-	(*RenameReply)(nil),          // 74: strake.wire.RenameReply
-	(*SetattrRequest)(nil),       // 75: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),       // 76: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),         // 77: strake.wire.ReaddirReply
-	(*Dirent)(nil),               // 78: strake.wire.Dirent
-	(*XattrRequest)(nil),         // 79: strake.wire.XattrRequest
-	(*XattrReply)(nil),           // 80: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),      // 81: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),        // 82: strake.wire.ReadDataReply
-	(*DataExtent)(nil),           // 83: strake.wire.DataExtent
-	(*SizeReport)(nil),           // 84: strake.wire.SizeReport
-	(*CloseRequest)(nil),         // 85: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),   // 86: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),          // 87: strake.wire.ReportReply
-	(*ReopenRequest)(nil),        // 88: strake.wire.ReopenRequest
-	(*Reopen)(nil),               // 89: strake.wire.Reopen
-	(*ChangelogRequest)(nil),     // 90: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),       // 91: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),          // 92: strake.wire.ReopenReply
-	(*SyncRequest)(nil),          // 93: strake.wire.SyncRequest
-	(*SeqReply)(nil),             // 94: strake.wire.SeqReply
-	(*PathRequest)(nil),          // 95: strake.wire.PathRequest
-	(*PathReply)(nil),            // 96: strake.wire.PathReply
-	(*LayoutRequest)(nil),        // 97: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),  // 98: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),    // 99: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),   // 100: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),         // 101: strake.wire.ParentsReply
-	(*PermitRequest)(nil),        // 102: strake.wire.PermitRequest
-	(*PermitReply)(nil),          // 103: strake.wire.PermitReply
-	(*Object)(nil),               // 104: strake.wire.Object
-	(*ReadRequest)(nil),          // 105: strake.wire.ReadRequest
-	(*ReadReply)(nil),            // 106: strake.wire.ReadReply
-	(*WriteRequest)(nil),         // 107: strake.wire.WriteRequest
-	(*ObjectReply)(nil),          // 108: strake.wire.ObjectReply
-	(*PunchRequest)(nil),         // 109: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),     // 110: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),          // 111: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),       // 112: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),        // 113: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),    // 114: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil), // 115: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),     // 116: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),       // 117: strake.wire.PrecreateReply
-	(*DestroyRequest)(nil),       // 118: strake.wire.DestroyRequest
-	(*ParentsReply_Link)(nil),    // 119: strake.wire.ParentsReply.Link
+	(*CachedOpen)(nil),           // 26: strake.wire.CachedOpen
+	(*CancelReply)(nil),          // 27: strake.wire.CancelReply
+	(*ProlongRequest)(nil),       // 28: strake.wire.ProlongRequest
+	(*ProlongReply)(nil),         // 29: strake.wire.ProlongReply
+	(*FlockRequest)(nil),         // 30: strake.wire.FlockRequest
+	(*FlockReply)(nil),           // 31: strake.wire.FlockReply
+	(*BlockingAST)(nil),          // 32: strake.wire.BlockingAST
+	(*BlockingBatch)(nil),        // 33: strake.wire.BlockingBatch
+	(*BlockingBatchReply)(nil),   // 34: strake.wire.BlockingBatchReply
+	(*CompletionAST)(nil),        // 35: strake.wire.CompletionAST
+	(*GlimpseAST)(nil),           // 36: strake.wire.GlimpseAST
+	(*GlimpseReply)(nil),         // 37: strake.wire.GlimpseReply
+	(*Target)(nil),               // 38: strake.wire.Target
+	(*Integrity)(nil),            // 39: strake.wire.Integrity
+	(*Damage)(nil),               // 40: strake.wire.Damage
+	(*RegisterRequest)(nil),      // 41: strake.wire.RegisterRequest
+	(*RegisterReply)(nil),        // 42: strake.wire.RegisterReply
+	(*ConfigRequest)(nil),        // 43: strake.wire.ConfigRequest
+	(*Param)(nil),                // 44: strake.wire.Param
+	(*Pool)(nil),                 // 45: strake.wire.Pool
+	(*Config)(nil),               // 46: strake.wire.Config
+	(*ReportRequest)(nil),        // 47: strake.wire.ReportRequest
+	(*TellRequest)(nil),          // 48: strake.wire.TellRequest
+	(*TellReply)(nil),            // 49: strake.wire.TellReply
+	(*GatherRequest)(nil),        // 50: strake.wire.GatherRequest
+	(*Told)(nil),                 // 51: strake.wire.Told
+	(*GatherReply)(nil),          // 52: strake.wire.GatherReply
+	(*AskRequest)(nil),           // 53: strake.wire.AskRequest
+	(*AskReply)(nil),             // 54: strake.wire.AskReply
+	(*QuotaAsk)(nil),             // 55: strake.wire.QuotaAsk
+	(*QuotaAskReply)(nil),        // 56: strake.wire.QuotaAskReply
+	(*QuotaSlaveRequest)(nil),    // 57: strake.wire.QuotaSlaveRequest
+	(*QuotaID)(nil),              // 58: strake.wire.QuotaID
+	(*QuotaShare)(nil),           // 59: strake.wire.QuotaShare
+	(*QuotaSlaveReply)(nil),      // 60: strake.wire.QuotaSlaveReply
+	(*QuotaRecall)(nil),          // 61: strake.wire.QuotaRecall
+	(*QuotaLimits)(nil),          // 62: strake.wire.QuotaLimits
+	(*QuotactlRequest)(nil),      // 63: strake.wire.QuotactlRequest
+	(*QuotactlReply)(nil),        // 64: strake.wire.QuotactlReply
+	(*QuotaReport)(nil),          // 65: strake.wire.QuotaReport
+	(*QuotaTarget)(nil),          // 66: strake.wire.QuotaTarget
+	(*LookupRequest)(nil),        // 67: strake.wire.LookupRequest
+	(*Data)(nil),                 // 68: strake.wire.Data
+	(*EntryReply)(nil),           // 69: strake.wire.EntryReply
+	(*GetattrRequest)(nil),       // 70: strake.wire.GetattrRequest
+	(*OpenRequest)(nil),          // 71: strake.wire.OpenRequest
+	(*OpenAheadRequest)(nil),     // 72: strake.wire.OpenAheadRequest
+	(*AheadFile)(nil),            // 73: strake.wire.AheadFile
+	(*OpenAheadReply)(nil),       // 74: strake.wire.OpenAheadReply
+	(*CreateRequest)(nil),        // 75: strake.wire.CreateRequest
+	(*LinkRequest)(nil),          // 76: strake.wire.LinkRequest
+	(*UnlinkRequest)(nil),        // 77: strake.wire.UnlinkRequest
+	(*UnlinkReply)(nil),          // 78: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),        // 79: strake.wire.RenameRequest
+	(*RenameReply)(nil),          // 80: strake.wire.RenameReply
+	(*SetattrRequest)(nil),       // 81: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),       // 82: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),         // 83: strake.wire.ReaddirReply
+	(*Dirent)(nil),               // 84: strake.wire.Dirent
+	(*XattrRequest)(nil),         // 85: strake.wire.XattrRequest
+	(*XattrReply)(nil),           // 86: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),      // 87: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),        // 88: strake.wire.ReadDataReply
+	(*DataExtent)(nil),           // 89: strake.wire.DataExtent
+	(*SizeReport)(nil),           // 90: strake.wire.SizeReport
+	(*CloseRequest)(nil),         // 91: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),   // 92: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),          // 93: strake.wire.ReportReply
+	(*ReopenRequest)(nil),        // 94: strake.wire.ReopenRequest
+	(*Reopen)(nil),               // 95: strake.wire.Reopen
+	(*ChangelogRequest)(nil),     // 96: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),       // 97: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),          // 98: strake.wire.ReopenReply
+	(*SyncRequest)(nil),          // 99: strake.wire.SyncRequest
+	(*SeqReply)(nil),             // 100: strake.wire.SeqReply
+	(*PathRequest)(nil),          // 101: strake.wire.PathRequest
+	(*PathReply)(nil),            // 102: strake.wire.PathReply
+	(*LayoutRequest)(nil),        // 103: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),  // 104: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),    // 105: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),   // 106: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),         // 107: strake.wire.ParentsReply
+	(*PermitRequest)(nil),        // 108: strake.wire.PermitRequest
+	(*PermitReply)(nil),          // 109: strake.wire.PermitReply
+	(*Object)(nil),               // 110: strake.wire.Object
+	(*ReadRequest)(nil),          // 111: strake.wire.ReadRequest
+	(*ReadReply)(nil),            // 112: strake.wire.ReadReply
+	(*WriteRequest)(nil),         // 113: strake.wire.WriteRequest
+	(*ObjectReply)(nil),          // 114: strake.wire.ObjectReply
+	(*PunchRequest)(nil),         // 115: strake.wire.PunchRequest
+	(*FallocateRequest)(nil),     // 116: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),          // 117: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),       // 118: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),        // 119: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),    // 120: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil), // 121: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),     // 122: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),       // 123: strake.wire.PrecreateReply
+	(*DestroyRequest)(nil),       // 124: strake.wire.DestroyRequest
+	(*ParentsReply_Link)(nil),    // 125: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
 	9,   // 0: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	104, // 1: strake.wire.Problem.object:type_name -> strake.wire.Object
+	110, // 1: strake.wire.Problem.object:type_name -> strake.wire.Object
 	11,  // 2: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
-	18,  // 3: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
-	15,  // 4: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
-	36,  // 5: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
-	37,  // 6: strake.wire.Integrity.found:type_name -> strake.wire.Damage
-	35,  // 7: strake.wire.Config.targets:type_name -> strake.wire.Target
-	41,  // 8: strake.wire.Config.params:type_name -> strake.wire.Param
-	42,  // 9: strake.wire.Config.pools:type_name -> strake.wire.Pool
-	35,  // 10: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
-	48,  // 11: strake.wire.GatherReply.told:type_name -> strake.wire.Told
-	56,  // 12: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
-	55,  // 13: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
-	55,  // 14: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
-	55,  // 15: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
-	56,  // 16: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
-	55,  // 17: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
-	2,   // 18: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
-	59,  // 19: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
-	62,  // 20: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
-	59,  // 21: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
-	63,  // 22: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
-	2,   // 23: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
-	21,  // 24: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
-	3,   // 25: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
-	3,   // 26: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
-	65,  // 27: strake.wire.EntryReply.data:type_name -> strake.wire.Data
-	22,  // 28: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	2,   // 29: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	21,  // 30: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	2,   // 31: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	21,  // 32: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	2,   // 33: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	21,  // 34: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	2,   // 35: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	2,   // 36: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	3,   // 37: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	3,   // 38: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	2,   // 39: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	3,   // 40: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	3,   // 41: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	3,   // 42: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	3,   // 43: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	2,   // 44: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	3,   // 45: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	21,  // 46: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	2,   // 47: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	21,  // 48: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	21,  // 49: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	22,  // 50: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	3,   // 51: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	22,  // 52: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	2,   // 53: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	21,  // 54: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	3,   // 55: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	22,  // 56: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	2,   // 57: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	65,  // 58: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	83,  // 59: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	84,  // 60: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	84,  // 61: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	65,  // 62: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	89,  // 63: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	2,   // 64: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	2,   // 65: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	2,   // 66: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	21,  // 67: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	2,   // 68: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	21,  // 69: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	2,   // 70: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	21,  // 71: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	2,   // 72: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	21,  // 73: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	119, // 74: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	104, // 75: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	104, // 76: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	104, // 77: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	104, // 78: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	104, // 79: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	104, // 80: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	104, // 81: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	104, // 82: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	104, // 83: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	84,  // [84:84] is the sub-list for method output_type
-	84,  // [84:84] is the sub-list for method input_type
-	84,  // [84:84] is the sub-list for extension type_name
-	84,  // [84:84] is the sub-list for extension extendee
-	0,   // [0:84] is the sub-list for field type_name
+	23,  // 3: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
+	26,  // 4: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
+	32,  // 5: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
+	18,  // 6: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
+	15,  // 7: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
+	39,  // 8: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
+	40,  // 9: strake.wire.Integrity.found:type_name -> strake.wire.Damage
+	38,  // 10: strake.wire.Config.targets:type_name -> strake.wire.Target
+	44,  // 11: strake.wire.Config.params:type_name -> strake.wire.Param
+	45,  // 12: strake.wire.Config.pools:type_name -> strake.wire.Pool
+	38,  // 13: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
+	51,  // 14: strake.wire.GatherReply.told:type_name -> strake.wire.Told
+	59,  // 15: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
+	58,  // 16: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
+	58,  // 17: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
+	58,  // 18: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
+	59,  // 19: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
+	58,  // 20: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
+	2,   // 21: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
+	62,  // 22: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
+	65,  // 23: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
+	62,  // 24: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
+	66,  // 25: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
+	2,   // 26: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
+	21,  // 27: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
+	3,   // 28: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
+	3,   // 29: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
+	68,  // 30: strake.wire.EntryReply.data:type_name -> strake.wire.Data
+	22,  // 31: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
+	2,   // 32: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	21,  // 33: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	2,   // 34: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	21,  // 35: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	2,   // 36: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
+	73,  // 37: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
+	2,   // 38: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	21,  // 39: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	2,   // 40: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	2,   // 41: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	3,   // 42: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	3,   // 43: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	2,   // 44: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	3,   // 45: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	3,   // 46: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	3,   // 47: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	3,   // 48: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	2,   // 49: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	3,   // 50: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	21,  // 51: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	2,   // 52: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	21,  // 53: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	21,  // 54: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	22,  // 55: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	3,   // 56: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	22,  // 57: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	2,   // 58: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	21,  // 59: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	3,   // 60: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	22,  // 61: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	2,   // 62: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	68,  // 63: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	89,  // 64: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	90,  // 65: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	90,  // 66: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	68,  // 67: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	95,  // 68: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	2,   // 69: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	2,   // 70: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	2,   // 71: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	21,  // 72: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	2,   // 73: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	21,  // 74: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	2,   // 75: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	21,  // 76: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	2,   // 77: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	21,  // 78: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	125, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	110, // 80: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	110, // 81: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	110, // 82: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	110, // 83: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	110, // 84: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	110, // 85: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	110, // 86: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	110, // 87: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	110, // 88: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	89,  // [89:89] is the sub-list for method output_type
+	89,  // [89:89] is the sub-list for method input_type
+	89,  // [89:89] is the sub-list for extension type_name
+	89,  // [89:89] is the sub-list for extension extendee
+	0,   // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -11642,7 +12124,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   120,
+			NumMessages:   126,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

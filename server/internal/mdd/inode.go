@@ -75,6 +75,16 @@ func (t *Txn) PutAtime(n *record.Inode) {
 	t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n))
 }
 
+// PutReported adds a file's record after a size report. Unless stamped it keeps its stamp, as with PutAtime: if a crash loses the report, the
+// file's data still tells size and mtime.
+func (t *Txn) PutReported(n *record.Inode, stamped bool) {
+	if stamped {
+		t.Put(n)
+	} else {
+		t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n))
+	}
+}
+
 // Touch sets ctime to now. It never goes back.
 func (t *Txn) Touch(n *record.Inode) {
 	t.markMtime(n)

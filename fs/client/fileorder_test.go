@@ -1,0 +1,36 @@
+package client
+
+import (
+	"strconv"
+	"testing"
+)
+
+func TestWalkStep(t *testing.T) {
+	const least = aheadWindowMin
+	keys := map[fileOrder]func(uint64) fileKey{
+		byListing: func(n uint64) fileKey { return fileKey{cookie: n} },
+		byInode:   func(n uint64) fileKey { return fileKey{ino: n} },
+		byName:    func(n uint64) fileKey { return fileKey{name: strconv.FormatUint(n, 10)} },
+	}
+	for name, x := range map[string]struct {
+		count   int
+		opens   []uint64 // The tens are the directory, and the units the position in it.
+		windows []int
+	}{
+		"the window doubles":         {10, []uint64{11, 12, 13, 15, 19}, []int{0, 0, least, 2 * least, 4 * least}},
+		"a large directory":          {1000, []uint64{11, 12, 13, 14, 15, 16}, []int{0, 0, 0, 0, 0, least}},
+		"backwards":                  {10, []uint64{14, 13, 12, 11}, []int{0, 0, 0, 0}},
+		"the same file":              {10, []uint64{11, 11, 11, 11}, []int{0, 0, 0, 0}},
+		"a step back begins anew":    {10, []uint64{12, 13, 14, 11, 15, 16}, []int{0, 0, least, 0, 0, least}},
+		"the next directory goes on": {10, []uint64{12, 13, 14, 21, 22}, []int{0, 0, least, least, 2 * least}},
+	} {
+		for want, key := range keys {
+			var w walk
+			for i, n := range x.opens {
+				if order, window := w.step(n/10, key(n%10), x.count); window != x.windows[i] || window > 0 && order != want {
+					t.Errorf("%s: open %d gives order %d and window %d, want %d and %d", name, i, order, window, want, x.windows[i])
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,161 @@
+package client
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/status"
+)
+
+// writable reports whether open(2) flags ask for writing.
+func writable(flags uint32) bool { return flags&syscall.O_ACCMODE != syscall.O_RDONLY }
+
+// Open opens a regular file. flags are those of open(2); O_TRUNC is honoured. a gets the attributes.
+func (c *Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, a *attr.Attr) (*Handle, error) {
+	if c.opts.ReadOnly && (writable(flags) || flags&syscall.O_TRUNC != 0) {
+		return nil, status.ReadOnly
+	}
+	e := c.entry()
+	defer c.putEntry(e)
+	// The inode is held before the MDT is asked: what is written and reported meanwhile through another handle would make
+	// the size in the answer an old one.
+	in := c.get(f)
+	o := opening{flags: flags, life: c.life.Load(), thread: who.PID, job: who.Job}
+	by := c.opens.opener(who, flags)
+	if by != nil {
+		head := c.heads.Open(f)
+		defer head.Close() // The file has it in use by then.
+		c.openAhead.fetchIfDue(ctx, who, by, f)
+		if o.shared = c.opens.use(ctx, by, f, e, head); o.shared != nil {
+			head.Reopened(who.Job)
+			return c.opened(ctx, e, in, &o, a)
+		}
+	}
+	k := c.ask(f, e)
+	changes := writable(flags) || flags&syscall.O_TRUNC != 0
+	k.writer = changes
+	if flags&syscall.O_ACCMODE == syscall.O_RDWR {
+		e.Want |= ldlm.Update &^ k.held // also of a hot inode: without it the handle would Join for all its life
+	}
+	if changes {
+		c.stale(f.Ino())
+	}
+	c.heads.Opening(f, e, flags&syscall.O_TRUNC == 0)
+	if writable(flags) {
+		e.Upgrade = c.locks.DataLock(ldlm.InodeRes(f))
+	}
+	err := c.opens.withRoom(ctx, func() error { return c.mdc.Open(ctx, who, f, flags, e) })
+	if err == nil && e.Attr.FID != f {
+		err = status.Errorf(status.Protocol, "client: open of %v was answered for %v", f, e.Attr.FID)
+	}
+	if err != nil {
+		c.put(in)
+		return nil, err
+	}
+	c.keep(&k, e, changes, name{})
+	if by != nil {
+		o.shared = c.opens.add(by, &k, e, 1)
+	}
+	return c.opened(ctx, e, in, &o, a)
+}
+
+// opening is what an open was asked with, and in which life of the client.
+type opening struct {
+	flags  uint32
+	life   uint32
+	thread uint32
+	job    []byte
+	// shared is the cached open of which the handle is a user, nil for none.
+	shared *cachedOpen
+	// next is what other clients are expected to do with a new file.
+	next nextUse
+}
+
+// Create makes a regular file and opens it; one that exists is opened unless flags hold O_EXCL.
+func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, entry string, what *mdc.Creation, a *attr.Attr) (*Handle, error) {
+	if c.opts.ReadOnly {
+		return nil, status.ReadOnly
+	}
+	e := c.entry()
+	defer c.putEntry(e)
+	life := c.life.Load()
+	c.names.add(parent.Ino(), entry)
+	k, pk := c.ask(fid.FID{}, e), c.entering(parent)
+	k.writer = writable(what.Flags)
+	e.Want |= ldlm.DOM
+	if err := c.opens.withRoom(ctx, func() error { return c.mdc.Create(ctx, who, parent, entry, what, e) }); err != nil {
+		return nil, err
+	}
+	if e.HasParent {
+		c.entered(&pk, parent, &e.Parent, e.Transno)
+	}
+	c.keep(&k, e, true, name{parent.Ino(), entry})
+	o := opening{flags: what.Flags, life: life, thread: who.PID, job: who.Job, next: c.sharing.nextUse(parent)}
+	h, err := c.opened(ctx, e, c.get(e.Attr.FID), &o, a)
+	if err == nil && e.Created && !what.Tmpfile {
+		if err = c.settle(ctx, &e.Parent, parent); err != nil {
+			h.Release()
+			return nil, err
+		}
+	}
+	return h, err
+}
+
+// opened makes a handle of an answered open, and takes over the reference to the inode. A failure closes the open at the
+// MDT again.
+func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening, a *attr.Attr) (*Handle, error) {
+	flags := o.flags
+	if !e.Attr.IsFile() {
+		c.mdc.QueueReport(mdc.Report{FID: e.Attr.FID, Handle: e.Handle})
+		c.put(in)
+		return nil, status.Invalid
+	}
+	trunc := flags&syscall.O_TRUNC != 0 && !e.Created
+	in.mu.Lock()
+	in.handles++
+	in.next = o.next
+	if writable(flags) || trunc {
+		in.writer, in.ticket = true, e.Ticket
+	}
+	in.mappable = in.mappable || flags&syscall.O_ACCMODE == syscall.O_RDWR
+	in.unnamed = e.Attr.Nlink == 0
+	if e.Bits&privBits == privBits && (e.Created || trunc || e.Attr.NoXattr) {
+		in.caps = capsNone
+	}
+	in.mu.Unlock()
+	h := &Handle{
+		c: c, in: in, id: e.Handle, shared: o.shared, append: flags&syscall.O_APPEND != 0, direct: flags&syscall.O_DIRECT != 0,
+		write: writable(flags), atime: c.atimePolicy(&e.Attr, flags), life: o.life, thread: o.thread, squashed: e.Squashed,
+		sync: c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
+	}
+	h.expectCachedReads(e, flags)
+	if e.HasData {
+		head := c.heads.Open(in.fid)
+		defer head.Close() // The file has it in use by then.
+		head.Opened(ctx, e, o.job)
+	}
+	err := in.attach(ctx, e)
+	if err == nil {
+		in.mu.Lock()
+		in.file.SetJob(o.job)
+		h.told.Store(in.file.LastFailure().Number)
+		h.synced.Store(h.told.Load())
+		in.mu.Unlock()
+	}
+	if err == nil && trunc {
+		err = c.truncateData(ctx, in, 0)
+		c.changes.mark(in.fid.Ino())
+	}
+	if err != nil {
+		h.Release()
+		return nil, err
+	}
+	in.hearAtOpen(e.Created || trunc)
+	*a = e.Attr
+	in.complete(a)
+	return h, nil
+}
