@@ -149,6 +149,14 @@ func placesFollowRenames(t *testing.T, m *mounts, a, b string) {
 	}
 }
 
+// TestPlacesFollowRenamesWithASlowMDS: the lookup of a directory's old name waits for the move, however slowly the new path is found.
+func TestPlacesFollowRenamesWithASlowMDS(t *testing.T) {
+	m := faulty(t, 2)
+	dirs := m.folders(t)
+	m.fail(t, "mds", "delay_request", "60", "op:parents")
+	placesFollowRenames(t, m, dirs[0], dirs[1])
+}
+
 // fstatBesideRenames: b's creates keep its kernel's lock of the directory taken while a renames files that b has open, every second one with two names.
 func fstatBesideRenames(t *testing.T, _ *mounts, a, b string) {
 	var files []*os.File

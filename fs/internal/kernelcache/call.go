@@ -33,6 +33,19 @@ func (m *mount) startCall(fn func() error) *kernelCall {
 	return c
 }
 
+// startBoundedCall is startCall if slots has room, and else returns nil.
+func (m *mount) startBoundedCall(slots chan struct{}, fn func() error) *kernelCall {
+	select {
+	case slots <- struct{}{}:
+	default:
+		return nil
+	}
+	return m.startCall(func() error {
+		defer func() { <-slots }()
+		return fn()
+	})
+}
+
 // startBounded runs fn in the background if slots has room. The channel is closed when fn has returned, and nil if it was not begun.
 func (m *mount) startBounded(slots chan struct{}, fn func(ctx context.Context)) <-chan struct{} {
 	select {

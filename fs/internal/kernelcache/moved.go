@@ -21,7 +21,8 @@ import (
 const (
 	// followersMax bounds the directories that are followed at once. A further one is followed when its old or new name is looked up.
 	followersMax = 64
-	// followWait is how long a LOOKUP waits for the move. Its own caller may hold the lock of a directory on the new path.
+	// followWait is how long a LOOKUP waits for a move that is blocked: its own caller may hold the lock of a directory on the new path. For one that is
+	// only slow it waits for followTime.
 	followWait = 20 * time.Millisecond
 	// followTime is how long after a recall the rename is expected: it waits for the other clients' locks too.
 	followTime = 2 * time.Second
@@ -81,9 +82,7 @@ func (n *Names) checkPlaces(ctx Request, h *fuse.InHeader, name string, node uin
 	}
 	if former := n.directories.found(at, node); former != 0 {
 		ctx.YieldReader()
-		select {
-		case <-n.startBounded(n.lookupFollowers, func(ctx context.Context) { n.follow(ctx, former) }):
-		case <-time.After(followWait):
+		if !n.awaitFollow(ctx, former) {
 			n.fallbacks[fallbackMoveLate].Inc()
 		}
 	}
@@ -106,14 +105,28 @@ func (n *Names) removeUnlessBlocked(at dirName) {
 		_, _ = n.notified(notifyWait, nil, remove)
 		return
 	}
-	select {
-	case n.drops <- struct{}{}:
-		n.awaitCall(n.startCall(func() error {
-			defer func() { <-n.drops }()
-			return remove()
-		}), notifyWait)
-	default:
+	if call := n.startBoundedCall(n.drops, remove); call != nil {
+		n.awaitCall(call, notifyWait)
 	}
+}
+
+// awaitFollow follows a directory for a LOOKUP, and reports whether that has ended. If not, it goes on in the background.
+func (n *Names) awaitFollow(ctx context.Context, node uint64) bool {
+	call := n.startBoundedCall(n.lookupFollowers, func() error {
+		n.follow(n.life, node)
+		return nil
+	})
+	if call == nil {
+		return false
+	}
+	began, looks := time.Now(), 0
+	_ = poll(ctx, call.done, func() bool {
+		// A wait for a dentry ends by itself: another follower is looking the same name up.
+		stuck := time.Since(began) > followWait && (!n.seesThreads || n.blocked(call) && !n.proc.WaitsForDentry(call.thread.Load()))
+		looks = pick(stuck, looks+1, 0)
+		return looks == 2 || time.Since(began) > followTime
+	})
+	return closed(call.done)
 }
 
 // LookupFailed comes after a LOOKUP that has failed with err. The kernel takes every error but EINTR and ENOMEM for the end of the name, and would
