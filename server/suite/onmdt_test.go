@@ -62,9 +62,9 @@ func TestSmallFilesCostTwoRequests(t *testing.T) {
 		return n
 	}
 	costs := func(what string, client int, before func(), each func(path string)) {
-		most := 2.0
+		least, most := 1.0/64, 2.0 // One request opens up to 64 files ahead.
 		if client == 0 { // The writer's close waits for a request of its own.
-			most++
+			least, most = 1, 3
 		}
 		all, _ := m.gauge(t, "strake_mdt_op_seconds_count")
 		osts := toOSTs()
@@ -84,7 +84,7 @@ func TestSmallFilesCostTwoRequests(t *testing.T) {
 		now, _ := m.gauge(t, "strake_mdt_op_seconds_count")
 		per := (now - all) / files
 		t.Logf("%s: %.3f requests to the MDT a file", what, per)
-		if per <= 0 || per > most || toOSTs() != osts {
+		if per < least || per > most || toOSTs() != osts {
 			t.Errorf("%s: %.3f requests to the MDT a file, %d to OSTs in all; since the start:\n%s", what, per, toOSTs()-osts,
 				strings.Join(regexp.MustCompile(`(?m)^strake_mdt_op_seconds_count.* [1-9].*`).FindAllString(scrape(t, m.node(t, "mds").http), -1), "\n"))
 		}
