@@ -63,7 +63,7 @@ func TestSmallFilesCostTwoRequests(t *testing.T) {
 	}
 	costs := func(what string, client int, before func(), each func(path string)) {
 		least, most := 1.0/64, 2.0 // One request opens up to 64 files ahead.
-		if client == 0 { // The writer's close waits for a request of its own.
+		if client == 0 {           // The writer's close waits for a request of its own.
 			least, most = 1, 3
 		}
 		all, _ := m.gauge(t, "strake_mdt_op_seconds_count")
