@@ -13,8 +13,8 @@ import (
 // objectBytes is what an inode that is known under a lock costs: the lock and its resource, the node with one name, the
 // entries of the tables, and the quarter of a lock and resource that is kept spare once others were given back. Measured with names
 // of 15 bytes: 1,120 to 1,250 while the tables grow, as their arrays are fuller or less, 1,270 to 1,340 at the limit (server/cluster,
-// TestBytesPerObject).
-const objectBytes = 1280
+// TestBytesPerObject). The budget counts the upper end, because it is a limit.
+const objectBytes = 1344
 
 // spareBytes is what a mount keeps besides the inodes in use: free locks and resources, and the arrays of its tables, which grow
 // while a listing is ahead of the trim and shrink only by halves. leastObjects is what a mount may hold however many mounts there are.
