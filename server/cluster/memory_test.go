@@ -319,7 +319,7 @@ func heap() int64 {
 func memorySoak() bool { return os.Getenv("STRAKE_SOAK") != "" }
 
 // perObject is what a budget counts for a cached inode.
-const perObject = 1280
+const perObject = 1344
 
 // TestBytesPerObject holds what a budget counts for a cached inode, with its lock, name and layout, to what the heap says: while
 // there is room, and at the limit, where what was given back has left its traces.
