@@ -1,0 +1,55 @@
+// Package membership describes a group of MDT replicas to administrators: servers fill it in, and lctl and the dashboard show it.
+package membership
+
+import "time"
+
+// Role is what a replica does in its group.
+type Role string
+
+// The roles. A learner gets the log and has no vote yet. A replica is down when the one that reports does not hear it.
+const (
+	Leader   Role = "leader"
+	Follower Role = "follower"
+	Learner  Role = "learner"
+	Down     Role = "down"
+)
+
+// Status is the group as one replica sees it. An MDS without replicas is a group of one.
+type Status struct {
+	Replicas []Replica `json:"replicas"`
+	// Self is the node that reports.
+	Self string `json:"self"`
+	// Serving says that the leader answers clients.
+	Serving bool `json:"serving"`
+	// Elections are the newest changes of leader, oldest first. ElectionCount counts all since the group began.
+	Elections     []Election `json:"elections,omitempty"`
+	ElectionCount uint64     `json:"election_count"`
+	// LastLeader is when the node that reports last had a leader, if it has none now and knows that time.
+	LastLeader time.Time `json:"last_leader,omitzero"`
+	// Removed says that the node that reports is no member any more.
+	Removed bool `json:"removed,omitempty"`
+}
+
+// Replica is one member of a group.
+type Replica struct {
+	Node    string `json:"node"`
+	Address string `json:"address"`
+	Role    Role   `json:"role"`
+	// Lag is how many committed log entries the replica has not applied.
+	Lag   uint64 `json:"lag"`
+	Voter bool   `json:"voter"`
+	// Rebuild says why the replica needs a copy of another's tables, and is empty if it needs none.
+	Rebuild string `json:"rebuild,omitempty"`
+	// CopiedBytes of about CopyBytes have arrived, while that copy is under way.
+	CopiedBytes int64 `json:"copied_bytes,omitempty"`
+	CopyBytes   int64 `json:"copy_bytes,omitempty"`
+	// Full says that only the reserve is left of the replica's disk.
+	Full bool `json:"full,omitempty"`
+}
+
+// Election is one change of leader.
+type Election struct {
+	At     time.Time `json:"at"`
+	Leader string    `json:"leader"`
+	Cause  string    `json:"cause"`
+}
