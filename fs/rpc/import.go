@@ -57,6 +57,10 @@ type ImportOptions struct {
 	// RetryLimit is how long Do waits for a target that is away, before it returns status.TimedOut; 0 is for ever, until
 	// the caller's ctx ends.
 	RetryLimit time.Duration
+	// PrepareConnect may complete each CONNECT before it is sent. CheckConnect sees the reply first; its error closes the connection and
+	// counts as if the target had returned it. Either may be nil, and neither may wait.
+	PrepareConnect func(r *wirepb.ConnectRequest)
+	CheckConnect   func(r *wirepb.ConnectReply) error
 	// OnConnect runs after each connect, before requests flow. It must not wait. r is not used afterwards.
 	OnConnect func(r *wirepb.ConnectReply)
 	// OnCommitted runs when the target's last_committed has advanced, in the goroutine of some Do or of a reader, possibly in

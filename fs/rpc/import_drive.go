@@ -318,7 +318,13 @@ func (d *driver) open(ctx context.Context, addr string, bulk bool, joins *wirepb
 	if joins != nil {
 		r.Generation, r.Instance = joins.Generation, joins.Instance
 	}
+	if o.PrepareConnect != nil {
+		o.PrepareConnect(r)
+	}
 	reply, err := d.handshake(ctx, l, r)
+	if err == nil && o.CheckConnect != nil {
+		err = o.CheckConnect(reply)
+	}
 	if err == nil && !stop() {
 		err = context.Cause(ctx)
 	}

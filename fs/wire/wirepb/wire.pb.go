@@ -505,6 +505,9 @@ type ConnectRequest struct {
 	Generation    uint64 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`
 	Instance      uint64 `protobuf:"varint,11,opt,name=instance,proto3" json:"instance,omitempty"`
 	LastCommitted uint64 `protobuf:"varint,12,opt,name=last_committed,json=lastCommitted,proto3" json:"last_committed,omitempty"`
+	// epoch orders the starts of the MDT whose objects are in group (MDT to OST). 0: the MDT does not know the fence.
+	Epoch         uint64 `protobuf:"varint,13,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Group         uint32 `protobuf:"varint,14,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -623,6 +626,20 @@ func (x *ConnectRequest) GetLastCommitted() uint64 {
 	return 0
 }
 
+func (x *ConnectRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ConnectRequest) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
 type ConnectReply struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -654,7 +671,12 @@ type ConnectReply struct {
 	Near []byte `protobuf:"bytes,19,opt,name=near,proto3" json:"near,omitempty"`
 	// life tells the export from earlier ones of this uuid; a restart of the target keeps it, and 0 says nothing. If it is not that of the
 	// client's last connect, recovered counts as false: the export was made by a try whose answer the client never took.
-	Life          uint64 `protobuf:"fixed64,20,opt,name=life,proto3" json:"life,omitempty"`
+	Life uint64 `protobuf:"fixed64,20,opt,name=life,proto3" json:"life,omitempty"`
+	// fenced_by, if not 0, refuses an MDT that has stated an epoch: another MDT has connected with this one, which is no lower. There is no
+	// export, and every request on the connection fails (OST).
+	FencedBy uint64 `protobuf:"varint,21,opt,name=fenced_by,json=fencedBy,proto3" json:"fenced_by,omitempty"`
+	// quota_serial is the highest serial that a quota master has sent since the OST started (OST to MDT).
+	QuotaSerial   uint64 `protobuf:"varint,22,opt,name=quota_serial,json=quotaSerial,proto3" json:"quota_serial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -818,6 +840,20 @@ func (x *ConnectReply) GetNear() []byte {
 func (x *ConnectReply) GetLife() uint64 {
 	if x != nil {
 		return x.Life
+	}
+	return 0
+}
+
+func (x *ConnectReply) GetFencedBy() uint64 {
+	if x != nil {
+		return x.FencedBy
+	}
+	return 0
+}
+
+func (x *ConnectReply) GetQuotaSerial() uint64 {
+	if x != nil {
+		return x.QuotaSerial
 	}
 	return 0
 }
@@ -4275,6 +4311,8 @@ type Config struct {
 	Targets []*Target              `protobuf:"bytes,4,rep,name=targets,proto3" json:"targets,omitempty"`
 	Params  []*Param               `protobuf:"bytes,5,rep,name=params,proto3" json:"params,omitempty"`
 	Pools   []*Pool                `protobuf:"bytes,6,rep,name=pools,proto3" json:"pools,omitempty"`
+	// replicas are the addresses of all replicas of the MGS and the MDT; empty if they are not replicated.
+	Replicas [][]byte `protobuf:"bytes,7,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// revoked are the numbers of nodes that nobody talks to.
 	Revoked []uint64 `protobuf:"fixed64,40,rep,packed,name=revoked,proto3" json:"revoked,omitempty"`
 	// Servers alone get the rest: the nodemaps as package nodemap encodes them, the key of capabilities, and the time by which these age,
@@ -4354,6 +4392,13 @@ func (x *Config) GetParams() []*Param {
 func (x *Config) GetPools() []*Pool {
 	if x != nil {
 		return x.Pools
+	}
+	return nil
+}
+
+func (x *Config) GetReplicas() [][]byte {
+	if x != nil {
+		return x.Replicas
 	}
 	return nil
 }
@@ -10941,7 +10986,7 @@ const file_wire_proto_rawDesc = "" +
 	"setattrGen\x12\x17\n" +
 	"\ahas_acl\x18\x16 \x01(\bR\x06hasAcl\x12\x19\n" +
 	"\bno_xattr\x18\x17 \x01(\bR\anoXattr\x12#\n" +
-	"\x0emtime_as_of_ns\x18< \x01(\x03R\vmtimeAsOfNs\"\xc6\x02\n" +
+	"\x0emtime_as_of_ns\x18< \x01(\x03R\vmtimeAsOfNs\"\xf2\x02\n" +
 	"\x0eConnectRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x16\n" +
@@ -10957,7 +11002,9 @@ const file_wire_proto_rawDesc = "" +
 	" \x01(\x04R\n" +
 	"generation\x12\x1a\n" +
 	"\binstance\x18\v \x01(\x04R\binstance\x12%\n" +
-	"\x0elast_committed\x18\f \x01(\x04R\rlastCommitted\"\xd5\x04\n" +
+	"\x0elast_committed\x18\f \x01(\x04R\rlastCommitted\x12\x14\n" +
+	"\x05epoch\x18\r \x01(\x04R\x05epoch\x12\x14\n" +
+	"\x05group\x18\x0e \x01(\rR\x05group\"\x95\x05\n" +
 	"\fConnectReply\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x1e\n" +
@@ -10984,7 +11031,9 @@ const file_wire_proto_rawDesc = "" +
 	"\vquota_epoch\x18\x12 \x01(\x04R\n" +
 	"quotaEpoch\x12\x12\n" +
 	"\x04near\x18\x13 \x01(\fR\x04near\x12\x12\n" +
-	"\x04life\x18\x14 \x01(\x06R\x04lifeJ\x04\b\t\x10\n" +
+	"\x04life\x18\x14 \x01(\x06R\x04life\x12\x1b\n" +
+	"\tfenced_by\x18\x15 \x01(\x04R\bfencedBy\x12!\n" +
+	"\fquota_serial\x18\x16 \x01(\x04R\vquotaSerialJ\x04\b\t\x10\n" +
 	"\"\x8f\x01\n" +
 	"\rReplayRequest\x12\x0e\n" +
 	"\x02op\x18\x01 \x01(\rR\x02op\x12\x10\n" +
@@ -11297,14 +11346,15 @@ const file_wire_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\fR\x05value\".\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
-	"\x04osts\x18\x02 \x01(\fR\x04osts\"\xd3\x02\n" +
+	"\x04osts\x18\x02 \x01(\fR\x04osts\"\xef\x02\n" +
 	"\x06Config\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12\x17\n" +
 	"\afs_uuid\x18\x02 \x01(\fR\x06fsUuid\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12-\n" +
 	"\atargets\x18\x04 \x03(\v2\x13.strake.wire.TargetR\atargets\x12*\n" +
 	"\x06params\x18\x05 \x03(\v2\x12.strake.wire.ParamR\x06params\x12'\n" +
-	"\x05pools\x18\x06 \x03(\v2\x11.strake.wire.PoolR\x05pools\x12\x18\n" +
+	"\x05pools\x18\x06 \x03(\v2\x11.strake.wire.PoolR\x05pools\x12\x1a\n" +
+	"\breplicas\x18\a \x03(\fR\breplicas\x12\x18\n" +
 	"\arevoked\x18( \x03(\x06R\arevoked\x12\x1a\n" +
 	"\bnodemaps\x18\x11 \x01(\fR\bnodemaps\x12%\n" +
 	"\x0ecapability_key\x18\x12 \x01(\fR\rcapabilityKey\x12\x1d\n" +

@@ -425,6 +425,16 @@ func (m *ConnectRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Group != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Group))
+		i--
+		dAtA[i] = 0x70
+	}
+	if m.Epoch != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Epoch))
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.LastCommitted != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LastCommitted))
 		i--
@@ -535,6 +545,20 @@ func (m *ConnectReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.QuotaSerial != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.QuotaSerial))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb0
+	}
+	if m.FencedBy != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FencedBy))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
 	}
 	if m.Life != 0 {
 		i -= 8
@@ -3696,6 +3720,15 @@ func (m *Config) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		dAtA[i] = 0x1
 		i--
 		dAtA[i] = 0x8a
+	}
+	if len(m.Replicas) > 0 {
+		for iNdEx := len(m.Replicas) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.Replicas[iNdEx])
+			copy(dAtA[i:], m.Replicas[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Replicas[iNdEx])))
+			i--
+			dAtA[i] = 0x3a
+		}
 	}
 	if len(m.Pools) > 0 {
 		for iNdEx := len(m.Pools) - 1; iNdEx >= 0; iNdEx-- {
@@ -10686,18 +10719,20 @@ func (m *Config) ResetVT() {
 			mm.ResetVT()
 		}
 		f4 := m.Pools[:0]
-		f5 := m.Nodemaps[:0]
-		f6 := m.CapabilityKey[:0]
-		f7 := m.Revoked[:0]
+		f5 := m.Replicas[:0]
+		f6 := m.Nodemaps[:0]
+		f7 := m.CapabilityKey[:0]
+		f8 := m.Revoked[:0]
 		m.Reset()
 		m.Fsname = f0
 		m.FsUuid = f1
 		m.Targets = f2
 		m.Params = f3
 		m.Pools = f4
-		m.Nodemaps = f5
-		m.CapabilityKey = f6
-		m.Revoked = f7
+		m.Replicas = f5
+		m.Nodemaps = f6
+		m.CapabilityKey = f7
+		m.Revoked = f8
 	}
 }
 func (m *Config) ReturnToVTPool() {
@@ -12864,6 +12899,12 @@ func (m *ConnectRequest) SizeVT() (n int) {
 	if m.LastCommitted != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LastCommitted))
 	}
+	if m.Epoch != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Epoch))
+	}
+	if m.Group != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Group))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -12932,6 +12973,12 @@ func (m *ConnectReply) SizeVT() (n int) {
 	}
 	if m.Life != 0 {
 		n += 10
+	}
+	if m.FencedBy != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.FencedBy))
+	}
+	if m.QuotaSerial != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.QuotaSerial))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -14182,6 +14229,12 @@ func (m *Config) SizeVT() (n int) {
 	if len(m.Pools) > 0 {
 		for _, e := range m.Pools {
 			l = e.SizeVT()
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
+	if len(m.Replicas) > 0 {
+		for _, b := range m.Replicas {
+			l = len(b)
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
@@ -17795,6 +17848,44 @@ func (m *ConnectRequest) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Epoch", wireType)
+			}
+			m.Epoch = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Epoch |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Group", wireType)
+			}
+			m.Group = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Group |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -18222,6 +18313,44 @@ func (m *ConnectReply) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Life = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
 			iNdEx += 8
+		case 21:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FencedBy", wireType)
+			}
+			m.FencedBy = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FencedBy |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 22:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field QuotaSerial", wireType)
+			}
+			m.QuotaSerial = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.QuotaSerial |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -26166,6 +26295,38 @@ func (m *Config) UnmarshalVT(dAtA []byte) error {
 			if err := m.Pools[len(m.Pools)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
+			iNdEx = postIndex
+		case 7:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Replicas", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Replicas = append(m.Replicas, make([]byte, postIndex-iNdEx))
+			copy(m.Replicas[len(m.Replicas)-1], dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
 		case 17:
 			if wireType != 2 {
