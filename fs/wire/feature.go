@@ -29,7 +29,8 @@ const FeatureDamaged Features = 1 << 12
 // cached open with UNLINK and RENAME, and converts DOM locks with opens and reports.
 const FeatureSharing Features = 1 << 13
 
-// FeatureFence: the OST stores the epoch that an MDT states in CONNECT, and refuses MDTs of earlier epochs.
+// FeatureFence: the OST stores the epoch that an MDT states in CONNECT, and refuses MDTs of earlier epochs. An MDT sets the bit while it is
+// replicated, and so depends on that.
 const FeatureFence Features = 1 << 14
 
 // Has reports whether all of f are known.

@@ -363,6 +363,9 @@ func decodeMeta(k, v []byte) (Fields, error) {
 	if flushed, ok := ost.DecodeFlushed(k, v); ok {
 		return Fields{{"flushed", flushed.UTC().Format(time.RFC3339Nano)}}, nil
 	}
+	if f, ok := ost.DecodeFence(k, v); ok {
+		return Fields{{"group", f.Group}, {"mdt_epoch", f.Epoch}, {"mdt_uuid", fmt.Sprintf("%x", f.UUID)}, {"replicated", f.Replicated}}, nil
+	}
 	clean, committed, err := ost.DecodeMeta(k, v)
 	return Fields{{"clean_stop", clean}, {"last_committed", hexOf(committed)}}, err
 }

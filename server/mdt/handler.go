@@ -133,6 +133,8 @@ type Options struct {
 	Recovered    func()
 	// Noticed is target.Options'.
 	Noticed func() bool
+	// Successor is target.Options'.
+	Successor bool
 	// Guard is target.Options'. It has its key.
 	Guard *nodemap.Guard
 }
@@ -161,6 +163,7 @@ type Handler struct {
 	// life is what operations without a call wait in.
 	life     context.Context
 	endLife  context.CancelFunc
+	unwatch  func()       // leaves o.Guard; nil without one
 	ctimeAge atomic.Int64 // a time.Duration
 	opens    *openTable
 	programs programs
@@ -227,7 +230,7 @@ func New(o Options) (*Handler, error) {
 	h.changes.Start()
 	t, err := target.New(target.Options{
 		Name: o.Name, FSName: o.FSName, Device: o.Device, Clients: o.Clients, Slots: o.Slots, Handler: h,
-		Log: o.Log, Stats: o.Stats, Prefix: "mdt", EvictAfter: o.EvictAfter,
+		Log: o.Log, Stats: o.Stats, Prefix: "mdt", EvictAfter: o.EvictAfter, Successor: o.Successor,
 		NewExport: h.newExport, Connected: h.connected, Disconnected: h.disconnected, ConnectReply: h.connectReply,
 		LockTimeout:  func() time.Duration { return h.ldlm.Namespace().Limits().LockTimeout },
 		ReplayWindow: o.ReplayWindow, EndReplay: h.endReplay, Recovered: o.Recovered, Noticed: o.Noticed, Guard: o.Guard, Answered: h.answered,
@@ -243,7 +246,7 @@ func New(o Options) (*Handler, error) {
 		h.registerSurvey("mdt." + o.Name + ".survey")
 	}
 	if o.Guard != nil {
-		o.Guard.Watch(h.nodemapsChanged)
+		h.unwatch = o.Guard.Subscribe(h.nodemapsChanged)
 	}
 	if err := errors.Join(h.dropSequences(), h.suspects.start()); err != nil {
 		return nil, errors.Join(err, h.Close(context.Background()))
@@ -287,6 +290,9 @@ func (h *Handler) Target() *target.Target { return h.target }
 func (h *Handler) Close(ctx context.Context) error {
 	h.target.Stop()
 	h.endLife()
+	if h.unwatch != nil {
+		h.unwatch()
+	}
 	h.ldlm.Close() // Ends what waits for locks.
 	h.changes.Wait()
 	h.suspects.done.Wait()
@@ -307,6 +313,7 @@ func (h *Handler) registerStats() {
 	s.takenBack = r.Counter(base+".locks_taken_back", "Locks granted with an answer that did not come to be, or was lost.")
 	s.vbrRefused = r.Counter(base+".vbr_refused", "Replays refused because what they rest on is not what it was.")
 	s.opens = r.Gauge(base+".open_files", "Inodes that a client has open.")
+	s.opens.Set(0) // An earlier start in this process may have left its count.
 	r.Table(base+".open_files", "Inodes that a client has open or writes.", h.opens.tableStats)
 	h.ns.Orphans = r.Gauge(base+".orphans", "Inodes without a name that live until their last close.")
 	if h.o.SwitchAccounting {

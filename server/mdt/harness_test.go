@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/quota"
@@ -146,6 +147,7 @@ type cluster struct {
 	window  time.Duration
 	shares  bool // commit on share, in an MDT with a window
 	log     *slog.Logger
+	shared  *lockd.Shared
 	guard   *nodemap.Guard
 	peer    atomic.Pointer[rpc.Identity] // who connects next
 }
@@ -195,7 +197,7 @@ func (c *cluster) start() {
 		Name: testMDT, FSName: testFS, Device: c.kv, Tables: TablesAt(2), Clients: 0, Slots: 1,
 		Key: []byte("0123456789abcdef"), Objects: c.set, Clock: clock, LockLimits: c.limits, ReconnectGrace: c.grace, Stats: c.stats,
 		ReplayWindow: c.window, Recovered: c.set.RecoveryEnded, Log: c.log, Limits: c.limited, Usage: c.book, SwitchAccounting: true,
-		Inspect: target.NamesOf(testSpecs()), Guard: c.guard,
+		Inspect: target.NamesOf(testSpecs()), Guard: c.guard, Locks: c.shared,
 	})
 	if err != nil {
 		c.t.Fatal(err)

@@ -1,6 +1,7 @@
 package nodemap
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +19,7 @@ type Guard struct {
 	startNsec atomic.Int64
 
 	mu       sync.Mutex
-	watchers []func(before *Table) // guarded by mu
+	watchers []*func(before *Table) // guarded by mu
 }
 
 // NewGuard has the table of a new file system, no key, and the time of this host.
@@ -38,15 +39,25 @@ func (g *Guard) SetTable(t *Table) {
 	defer g.mu.Unlock()
 	before := g.table.Swap(t)
 	for _, tell := range g.watchers {
-		tell(before)
+		(*tell)(before)
 	}
 }
 
 // Watch has tell called after each SetTable. It must wait for no client.
-func (g *Guard) Watch(tell func(before *Table)) {
+func (g *Guard) Watch(tell func(before *Table)) { g.Subscribe(tell) }
+
+// Subscribe is Watch for a target that ends before the process does. When cancel has returned, tell does not run and is forgotten.
+func (g *Guard) Subscribe(tell func(before *Table)) (cancel func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.watchers = append(g.watchers, tell)
+	g.watchers = append(g.watchers, &tell)
+	return func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if i := slices.Index(g.watchers, &tell); i >= 0 {
+			g.watchers = slices.Delete(g.watchers, i, i+1)
+		}
+	}
 }
 
 // Key is nil until the MGS has told it.
@@ -76,10 +87,18 @@ type found struct {
 	policy *Policy
 }
 
+// homeID is auth.HomeID, which this floor may not import.
+const homeID = 1
+
 // Member makes that of a peer of a kind (rpc.KindClient and its like). A nil Guard has no members.
 func (g *Guard) Member(id rpc.Identity, kind uint32, uuid [16]byte) *Member {
 	if g == nil || kind != rpc.KindClient && id.May(rpc.RoleServer) {
 		return nil
+	}
+	if id.Proof == rpc.Certified && id.ID == homeID && id.May(rpc.RoleMDS) {
+		// A mount in the process of an MDS reaches some targets by pipe and others with the home certificate, and the MDT moves between
+		// replicas. Policy and signatures must not depend on the way.
+		id = rpc.Identity{Proof: rpc.InProcess, Node: id.Node}
 	}
 	return &Member{Identity: id, Holder: permit.HolderOf(uuid, id.ID), guard: g}
 }

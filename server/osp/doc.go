@@ -13,11 +13,14 @@
 //   - orphan: a precreated object above the last used id when recovery has ended: nobody owns it.
 //   - kept object: one that looks like an orphan to a metadata target which was restored from a backup. It is made since, and stays
 //     until an administrator has spoken (kept.go).
+//   - epoch: orders the starts of the metadata target. An OST serves only the newest that it has seen: that is its fence (fence.go).
 //   - destroy log, setattr log: records, written in the transaction that drops an object's last reference or changes its
 //     owner, of what the OST must do. A record is sent only when its transaction is on disk, and goes only when the
 //     OST has committed what it asked.
 //
 // Invariant: an OST that is down is never a reason for NoSpace (shortage.go).
+//
+// Invariant: a replicated metadata target sends requests only to OSTs that have stored its epoch.
 //
 // Invariant: an object id is given to one file at most; one that was given back (Cancel) may be given again.
 //

@@ -200,7 +200,7 @@ func (o *OSP) sendDestroys(ctx context.Context) error {
 		}
 		before := o.remote.Instance()
 		req := rpc.Request{Op: wire.OpDestroy, Body: &wirepb.DestroyRequest{Group: rest[0].id.Group, Ids: o.log.ids}}
-		if err := o.remote.Do(ctx, &req); err != nil {
+		if err := o.do(ctx, &req); err != nil {
 			return err
 		}
 		for _, r := range rest[:n] {
@@ -222,7 +222,7 @@ func (o *OSP) sendSetattrs(ctx context.Context) error {
 			Valid:  uint32(attr.ValidUID | attr.ValidGID | attr.ValidProjID),
 			Uid:    r.owner.UID, Gid: r.owner.GID, Project: r.owner.Project, Version: uint64(r.stamp),
 		}}
-		if err := o.remote.Do(ctx, &req); err != nil {
+		if err := o.do(ctx, &req); err != nil {
 			return err
 		}
 		o.note(true, r, before, req.Transno)

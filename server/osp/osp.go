@@ -34,6 +34,7 @@ type OSP struct {
 	destroyed   atomic.Int64          // when an object was last given up, Unix ns
 	space       atomic.Pointer[Space] // nil until it was told
 	server      atomic.Pointer[server]
+	quotaSerial atomic.Uint64 // as the OST told it at the last connect
 	load        load
 	createWake  chan struct{}
 	logWake     chan struct{}
@@ -48,6 +49,7 @@ type OSP struct {
 	caught catching
 
 	mu     sync.Mutex
+	fence  fence    // guarded by mu
 	cursor uint64   // the next precreated id; guarded by mu
 	last   uint64   // the last precreated id; guarded by mu
 	freed  []uint64 // ids given back; guarded by mu
@@ -63,7 +65,7 @@ type OSP struct {
 // Precondition: s.mu is held, until the OST is in the list.
 func newOSP(s *Set, index layout.OSTIndex, addresses []string) (*OSP, error) {
 	o := &OSP{
-		set: s, index: index, name: TargetName(s.o.FSName, index), batch: s.o.CreateCount,
+		set: s, index: index, name: TargetName(s.o.FSName, index), batch: s.o.CreateCount, fence: fence{epoch: s.o.Starts},
 		createWake: make(chan struct{}, 1), logWake: make(chan struct{}, 1), spaceWake: make(chan struct{}, 1),
 	}
 	top, err := s.lastUsed(env.New(), index)
@@ -73,7 +75,9 @@ func newOSP(s *Set, index layout.OSTIndex, addresses []string) (*OSP, error) {
 	o.left.Store(time.Now().UnixNano()) // Right after a start creates wait for it, as for one that was just lost.
 	o.top = max(top, s.early[index])
 	o.cursor, o.last = o.top+1, o.top
-	o.remote, err = s.o.Connect(index, addresses, Events{Connected: o.connected, Committed: o.committed, Callback: o.asked})
+	o.remote, err = s.o.Connect(index, addresses, Events{
+		PrepareConnect: o.prepareConnect, CheckConnect: o.checkConnect, Connected: o.connected, Committed: o.committed, Callback: o.asked,
+	})
 	return o, err
 }
 
@@ -197,7 +201,7 @@ func (o *OSP) statfsLoop() {
 			o.down(fmt.Errorf("the connection is %v", s.State()))
 		}
 		ctx, cancel := context.WithTimeout(o.ctx, max(answerMin, 3*o.set.o.StatfsEvery))
-		err := o.remote.Do(ctx, &req)
+		err := o.do(ctx, &req)
 		cancel()
 		if o.ctx.Err() != nil {
 			return

@@ -19,15 +19,24 @@ func (o *OSP) Number() uint32 { return uint32(o.index) }
 // Up reports whether the OST answers.
 func (o *OSP) Up() bool { return o.up.Load() }
 
+// QuotaSerial is the highest serial that the OST had from any quota master when it was last connected.
+func (o *OSP) QuotaSerial() uint64 { return o.quotaSerial.Load() }
+
 // Quota hands a question of the quota master to the OST.
 func (o *OSP) Quota(ctx context.Context, m *wirepb.QuotaSlaveRequest, r *wirepb.QuotaSlaveReply) error {
-	return o.remote.Do(ctx, &rpc.Request{Op: wire.OpQuotaSlave, Body: m, Reply: r})
+	if err := o.set.o.Device.Err(); err != nil { // The master's memory may hold limits that the device has discarded.
+		return err
+	}
+	return o.do(ctx, &rpc.Request{Op: wire.OpQuotaSlave, Body: m, Reply: r})
 }
 
 // asked serves the OST's calls.
 func (o *OSP) asked(_ *env.Env, c *rpc.Call) error {
 	if c.Header.Op != wire.OpQuotaAsk || o.set.o.Ask == nil {
 		return status.NotSystem
+	}
+	if o.set.o.Device.Err() != nil {
+		return status.Stopping
 	}
 	var m wirepb.QuotaAsk
 	if err := c.Decode(&m); err != nil {

@@ -32,6 +32,10 @@ type Remote interface {
 
 // Events are what a Remote tells its owner. None of them waits.
 type Events struct {
+	// PrepareConnect and CheckConnect are those of rpc.ImportOptions. A Remote that does not call them is not fenced.
+	PrepareConnect func(r *wirepb.ConnectRequest)
+	CheckConnect   func(r *wirepb.ConnectReply) error
+
 	Connected func(r *wirepb.ConnectReply)
 	Committed func(wire.Transno)
 	// Callback serves what the OST asks; it may wait.
@@ -53,6 +57,14 @@ type Options struct {
 	Log        *slog.Logger
 	// Stats may be nil.
 	Stats *stats.Registry
+
+	// Starts is the device's start count, which must be durable. It is the epoch by which OSTs fence earlier starts; 0 states none.
+	Starts uint64
+	// Alone reports whether the MDT is unreplicated; nil: it is. Only then does it use OSTs without the fence, and raise its epoch above that
+	// of an OST which has not accepted it yet. It must not wait.
+	Alone func() bool
+	// Superseded is called each time that an OST refuses a replicated MDT because of its epoch. It may be nil, and must not wait.
+	Superseded func(ost string)
 
 	// CreateCount is the first batch of objects made ahead, CreateMax the largest; 0 is 32 and 20,000.
 	CreateCount, CreateMax uint64
@@ -154,7 +166,7 @@ func (s *Set) dial(index layout.OSTIndex, addresses []string, ev Events) (Remote
 	return rpc.NewImport(rpc.ImportOptions{
 		Transport: s.o.Transport, Addresses: addresses, FSName: s.o.FSName, Target: TargetName(s.o.FSName, index),
 		UUID: s.o.UUID, Peer: s.o.Peer, Kind: rpc.KindMDT, Log: s.o.Log, Stats: s.o.Stats,
-		OnConnect: ev.Connected, OnCommitted: ev.Committed, Callback: ev.Callback,
+		OnConnect: ev.Connected, OnCommitted: ev.Committed, Callback: ev.Callback, PrepareConnect: ev.PrepareConnect, CheckConnect: ev.CheckConnect,
 	})
 }
 
@@ -254,10 +266,26 @@ func (s *Set) Close(ctx context.Context) error {
 	errs := make([]error, len(all))
 	var closing sync.WaitGroup
 	for i, o := range all {
-		closing.Go(func() { errs[i] = o.remote.Close(ctx) }) // One that does not answer takes its time alone.
+		closing.Go(func() { errs[i] = o.disconnect(ctx) }) // One that does not answer takes its time alone.
 	}
 	closing.Wait()
 	return errors.Join(errs...)
+}
+
+// disconnectTime bounds the wait for the reply to DISCONNECT: a silent OST must not delay the MDT's successor.
+const disconnectTime = 200 * time.Millisecond
+
+// disconnect closes the connection. An export that stays behind is ended by the MDT's next start, or by the OST in time.
+func (o *OSP) disconnect(ctx context.Context) error {
+	bye, cancel := context.WithTimeout(ctx, disconnectTime)
+	defer cancel()
+	if o.set.o.Device.Err() != nil {
+		cancel()
+	}
+	if err := o.remote.Close(bye); bye.Err() == nil {
+		return err
+	}
+	return nil
 }
 
 // Space is the sum over the OSTs that have told theirs.

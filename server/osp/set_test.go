@@ -1,6 +1,7 @@
 package osp_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -133,7 +134,7 @@ func (c *cluster) openMDT() {
 	}
 	o := c.o
 	o.Device, o.Tables, o.FSName, o.Name, o.Transport = c.device, osp.TablesAt(0), "strake", "strake-MDT0000", c.pipe
-	o.UUID, o.Peer, o.Stats, o.StatfsEvery = [16]byte{1}, "mds", stats.NewRegistry(), 20*time.Millisecond
+	o.UUID, o.Peer, o.Stats, o.StatfsEvery = cmp.Or(o.UUID, [16]byte{1}), "mds", stats.NewRegistry(), 20*time.Millisecond
 	c.o.Stats = o.Stats
 	c.set = osp.New(o)
 	if c.early != nil {

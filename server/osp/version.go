@@ -45,7 +45,7 @@ func (s *Set) objectVersion(ctx context.Context, st layout.Stripe) (uint64, erro
 func (o *OSP) glimpse(ctx context.Context, st layout.Stripe) (*wirepb.ObjectReply, error) {
 	r := &wirepb.ObjectReply{}
 	q := &wirepb.GlimpseRequest{Object: &wirepb.Object{Group: st.Object.Group, Id: st.Object.ID}, Version: true}
-	return r, o.remote.Do(ctx, &rpc.Request{Op: wire.OpGlimpse, Body: q, Reply: r})
+	return r, o.do(ctx, &rpc.Request{Op: wire.OpGlimpse, Body: q, Reply: r})
 }
 
 // ObjectState returns an object's data version and mtime, with what clients have written to it; both are zero if it does not exist. It
@@ -70,7 +70,7 @@ func (s *Set) Marks(ctx context.Context) map[layout.OSTIndex]uint64 {
 	var asking sync.WaitGroup
 	for i, o := range all {
 		asking.Go(func() {
-			if o.up.Load() && o.remote.Do(ctx, &rpc.Request{Op: wire.OpObjectSync, Body: &wirepb.ObjectSyncRequest{All: true}}) == nil {
+			if o.up.Load() && o.do(ctx, &rpc.Request{Op: wire.OpObjectSync, Body: &wirepb.ObjectSyncRequest{All: true}}) == nil {
 				numbers[i] = max(uint64(o.remote.LastCommitted()), 1)
 			}
 		})

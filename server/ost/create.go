@@ -132,13 +132,7 @@ func (o *OST) destroyOrphans(ctx context.Context, e *env.Env, g *group, m *wirep
 	if used >= last {
 		return nil
 	}
-	var ids []uint64
-	err := o.o.Device.Objects().Walk(g.id, func(id fid.ObjectID) bool {
-		if id.ID > used && id.ID <= last {
-			ids = append(ids, id.ID)
-		}
-		return true
-	})
+	ids, err := o.filesIn(ctx, g.id, used, last)
 	if err == nil {
 		// A record may have lost its file.
 		from := fid.ObjectID{Group: g.id, ID: used + 1}.AppendKey(nil)
@@ -159,13 +153,40 @@ func (o *OST) destroyOrphans(ctx context.Context, e *env.Env, g *group, m *wirep
 		o.o.Log.Info("destroying orphans", "target", o.o.Name, "group", g.id, "above", used, "count", len(ids))
 	}
 	for len(ids) > 0 && ctx.Err() == nil {
-		n := min(len(ids), DestroyMax)
+		n := min(len(ids), destroyTx) // The MDT's successor waits for the batch that has begun.
 		if err := o.destroy(e, g.id, ids[:n]); err != nil {
 			return err
 		}
 		ids = ids[n:]
 	}
 	return ctx.Err()
+}
+
+// probeMax is the longest range of ids whose files are looked up one by one. A walk takes time for every object of the OST, while creates wait.
+const probeMax = 4096
+
+// filesIn returns the ids in (used, last] of a group that have a file.
+func (o *OST) filesIn(ctx context.Context, group uint32, used, last uint64) (ids []uint64, err error) {
+	objects := o.o.Device.Objects()
+	if last-used > probeMax {
+		err = objects.Walk(group, func(id fid.ObjectID) bool {
+			if id.ID > used && id.ID <= last {
+				ids = append(ids, id.ID)
+			}
+			return ctx.Err() == nil
+		})
+		return ids, err
+	}
+	for id := used + 1; id <= last; id++ {
+		h, err := objects.Open(fid.ObjectID{Group: group, ID: id})
+		if err == nil {
+			_ = h.Close() // Nothing was written.
+		}
+		if !errors.Is(err, store.ErrNotFound) { // A file that does not open can still be removed.
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
 }
 
 func (o *OST) serveDestroy(e *env.Env, c *rpc.Call) error {

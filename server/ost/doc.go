@@ -16,6 +16,7 @@
 //     behind the recorded size.
 //   - claim: a range of an object that one request holds.
 //   - lockless: a request that names no lock of its sender; the OST takes a local one for as long as it runs.
+//   - epoch: orders the starts of an MDT. fence: the highest epoch of a group, with the uuid that has stated it (fence.go).
 //   - grant: space promised to a client for data that it has not written back yet.
 //
 // Invariant: a number is given after the change is in the host's file and the object is in the active list; a commit
@@ -39,7 +40,10 @@
 //
 // Invariant: only who holds a block's claim decides that it is damaged.
 //
-// Lock order: a request's lock comes before all of these, which are never held while it is waited for. OST.commitMu, group.mu,
+// Invariant: when an MDT's CONNECT with an epoch is answered, the fence is on disk, and no request of another MDT of the group runs or will run.
+//
+// Lock order: OST.fencing is held while requests are waited for, and no request takes it.
+// A request's lock comes before all of these, which are never held while it is waited for. OST.commitMu, group.mu,
 // object.io, a claim, a resource's lock value block, OST.pubMu, object.mu, then the ledger or shard.mu and OST.activeMu; source.mu comes before
 // object.io. Whoever holds pubMu only tries object.io. Nothing waits for the disk under pubMu.
 //

@@ -74,7 +74,10 @@ type grants struct {
 // more when the export was made anew; a client that joins its export keeps what it has.
 func (o *OST) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.QuotaFree, r.QuotaEpoch = o.limits.slave.Free()
-	r.Features |= uint64(wire.FeatureRuns | wire.FeatureSums)
+	r.Features |= uint64(wire.FeatureRuns | wire.FeatureSums | wire.FeatureFence)
+	if x.Kind == rpc.KindMDT {
+		r.QuotaSerial = o.limits.noteSerial(0)
+	}
 	o.admit(x, r)
 	if x.ReadOnly || x.Kind != rpc.KindClient {
 		return

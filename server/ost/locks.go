@@ -27,6 +27,7 @@ type peer struct {
 	grants
 	locks *lockd.Client // nil for those who get no locks: all but client mounts
 	quota *qsd.Client   // nil as locks
+	group uint32        // of an MDT; guarded by OST.fencing
 
 	mu      sync.Mutex
 	working []fid.ObjectID // objects that its requests work on under locks of its own, one entry each; guarded by mu

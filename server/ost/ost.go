@@ -87,6 +87,7 @@ type OST struct {
 	// inspector answers tools.
 	inspector target.Inspector
 	counting  chan struct{}   // holds one while usage is counted
+	fencing   chan struct{}   // holds one while an MDT connects
 	ctx       context.Context // ends with Close; for the commit loop
 	cancel    context.CancelFunc
 	done      sync.WaitGroup
@@ -217,7 +218,7 @@ func open(o Options) (*OST, error) {
 	o.defaults()
 	s := &OST{
 		o: o, kick: make(chan struct{}, 1), counting: make(chan struct{}, 1), first: make(chan struct{}, 1), groups: map[uint32]*group{}, pubEnv: env.New(),
-		exports: map[*lockd.Client]*target.Export{}, stats: newStats(o.Stats, o.Name),
+		exports: map[*lockd.Client]*target.Export{}, stats: newStats(o.Stats, o.Name), fencing: make(chan struct{}, 1),
 	}
 	s.source.o = s
 	s.cache.init(o.Memory, o.MaxOpen)
@@ -257,6 +258,9 @@ func (o *Options) defaults() {
 
 // Connect implements rpc.Target.
 func (o *OST) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
+	if r.Kind == rpc.KindMDT && !r.Bulk { // A bulk connection only joins an export.
+		return o.connectMDT(ctx, conn, r)
+	}
 	return o.t.Connect(ctx, conn, r)
 }
 

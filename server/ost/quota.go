@@ -28,6 +28,15 @@ type limits struct {
 	mu     sync.Mutex
 	env    *env.Env  // of the table's transactions; guarded by mu
 	master *rpc.Conn // of the metadata target that is the quota master; guarded by mu
+	serial uint64    // the highest that the slave was given; guarded by mu
+}
+
+// noteSerial notes a serial of the master, and returns the highest so far. The next master continues above that, whatever its clock says.
+func (l *limits) noteSerial(serial uint64) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.serial = max(l.serial, serial)
+	return l.serial
 }
 
 // openLimits makes the slave. It knows no limits before startLimits.
@@ -81,7 +90,16 @@ func (o *OST) askMaster(ctx context.Context, m *wirepb.QuotaAsk, r *wirepb.Quota
 	if conn == nil {
 		return status.NotConnected
 	}
-	return conn.Callback(ctx, &rpc.Request{Op: wire.OpQuotaAsk, Body: m, Reply: r})
+	if err := conn.Callback(ctx, &rpc.Request{Op: wire.OpQuotaAsk, Body: m, Reply: r}); err != nil {
+		return err
+	}
+	o.limits.mu.Lock()
+	defer o.limits.mu.Unlock()
+	if o.limits.master != conn { // Its successor has not been told of this reply's serial.
+		return status.NotConnected
+	}
+	o.limits.serial = max(o.limits.serial, r.Serial)
+	return nil
 }
 
 // joinLimits enters an export's connection where quota has to call it: a client's for what it may gather, the master's for shares.
@@ -189,6 +207,7 @@ func (o *OST) serveQuota(e *env.Env, c *rpc.Call) error {
 	}
 	e.WillWait()
 	c.Reply = r
+	o.limits.noteSerial(m.Serial)
 	return o.limits.slave.Serve(c.Context(), m, r)
 }
 

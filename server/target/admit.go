@@ -1,11 +1,11 @@
 package target
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"time"
 
+	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
@@ -50,16 +50,22 @@ func (t *Target) admitLocked(conn *rpc.Conn, r *wirepb.ConnectRequest) (*Export,
 // predecessorLocked finds the dead export that a new mount takes the place of: the same mount point of the same host and node,
 // without a connection. Its process has died, and nothing is gained by waiting for it.
 // Precondition: t.mu is held.
-func (t *Target) predecessorLocked(node uint64, r *wirepb.ConnectRequest) *Export {
+func (t *Target) predecessorLocked(id rpc.Identity, r *wirepb.ConnectRequest) *Export {
 	if r.Kind != rpc.KindClient {
 		return nil
 	}
 	for x := range t.exports.all() {
-		if x.Kind == rpc.KindClient && x.Node == node && x.namedBy(r.Peer) && x.aloneFor() > 0 {
+		if x.Kind == rpc.KindClient && x.ownedBy(id) && x.namedBy(r.Peer) && x.aloneFor() > 0 {
 			return x
 		}
 	}
 	return nil
+}
+
+// ownedBy reports whether a peer is of the export's node. A replica's process reaches a target by pipe while it runs the target itself, and with
+// the home certificate otherwise.
+func (x *Export) ownedBy(id rpc.Identity) bool {
+	return x.Node == id.ID || x.Node == 0 && id.ID == auth.HomeID || x.Node == auth.HomeID && id.Proof == rpc.InProcess
 }
 
 // namedBy reports whether the export's client called itself as peer does, but for the process id.
@@ -76,9 +82,10 @@ func (x *Export) namedBy(peer []byte) bool {
 // Evict ends an export against its client's will: its connections are cut, what runs of it is waited for, and the handler
 // is told (ExportGone). The client finds out when it connects again: it gets a new export. why is for the log. It may
 // wait for requests that run, which learn by their context; it must not be called from one of this export's. On a target
-// that is stopping it does nothing: the client finds its export at the next start.
+// that is stopping it does nothing: the client finds its export at the next start. With Options.Successor, a client that has not reconnected is
+// evicted only when it does or its lease has run out; Evict does not wait for that.
 func (t *Target) Evict(x *Export, why string) {
-	if t.serving() != nil {
+	if t.serving() != nil || t.deferEviction(x, why) {
 		return
 	}
 	x.cut()
@@ -89,6 +96,13 @@ func (t *Target) Evict(x *Export, why string) {
 	x.cut() // One that came in between.
 }
 
+// Retire ends the export of a peer that has been replaced and holds no locks. When it returns, no request of the export runs or will run.
+// Unlike Evict it waits for no commit and reports no trouble. Precondition: the caller keeps the peer from connecting.
+func (t *Target) Retire(x *Export, why string) {
+	x.cut()
+	t.end(x, false, why)
+}
+
 // end ends an export: what runs is waited for, its records go, the handler is told. Only the first call does it.
 func (t *Target) end(x *Export, evicted bool, why string) bool {
 	if !x.finish() {
@@ -97,15 +111,18 @@ func (t *Target) end(x *Export, evicted bool, why string) bool {
 	n, err := t.dropExport(x)
 	if err == nil && evicted {
 		// Before its locks go to others: after a crash it would hand them back, and what it had under them.
-		err = t.o.Device.WaitCommitted(context.Background(), n)
+		err = t.o.Device.WaitCommitted(t.life, n)
 	}
-	if err != nil && !errors.Is(err, store.ErrStopped) {
+	if err != nil && !errors.Is(err, store.ErrStopped) && t.life.Err() == nil {
 		t.o.Log.Error("removing an export's records", "target", t.o.Name, "peer", x.Peer, "err", err)
 	}
 	t.mu.Lock()
 	t.exports.remove(x)
 	t.nodes.addLocked(x, -1)
 	t.mu.Unlock()
+	if err != nil && evicted && t.serving() != nil {
+		return false // The next start may know the client still, so nobody else gets its locks.
+	}
 	t.o.Handler.ExportGone(x)
 	t.o.Log.Info("export ended", "target", t.o.Name, "peer", x.Peer, "why", why)
 	t.recovery.gone(x)
@@ -116,13 +133,20 @@ func (t *Target) end(x *Export, evicted bool, why string) bool {
 func (t *Target) evictLoop() {
 	tick := time.NewTicker(max(t.o.EvictAfter/8, time.Millisecond))
 	defer tick.Stop()
-	for {
+	for left := t.leaseLeft(); ; {
+		var leaseOver <-chan time.Time
+		if left > 0 {
+			leaseOver = time.After(t.leaseLeft())
+		}
 		select {
 		case <-t.stop:
 			return
+		case <-leaseOver:
 		case <-tick.C:
 		}
+		left = t.leaseLeft()
 		for _, x := range t.Exports() {
+			t.evictDeferred(x)
 			if x.aloneFor() >= t.o.EvictAfter {
 				t.Evict(x, "no connection for "+t.o.EvictAfter.String())
 			} else if x.silentFor(time.Now()) >= t.o.EvictAfter {

@@ -22,7 +22,7 @@ type Export struct {
 	Kind     uint32
 	Peer     string
 	ReadOnly bool
-	// Node is the number in the client's certificate, 0 without one. No other node can connect to the export.
+	// Node is the number in the client's certificate, 0 without one. No other node can connect to the export: see ownedBy.
 	Node uint64
 	// Index numbers the exports of a target; a number is free again when its export has ended.
 	Index uint32
@@ -36,6 +36,9 @@ type Export struct {
 	member   atomic.Pointer[nodemap.Member]
 	features atomic.Uint64 // as the client said when it last connected
 
+	returned atomic.Bool // the client has sent a CONNECT to this start
+	deferred *string     // why it is evicted when its lease has run out; guarded by Target.mu
+
 	// account is the node that it counts against; empty within the process, and for a restored one.
 	account string
 
@@ -44,7 +47,7 @@ type Export struct {
 	gate       sync.RWMutex
 	gone       bool          // guarded by gate
 	generation atomic.Uint64 // changes only with gate held whole
-	saved      atomic.Uint64 // transno of the export's record, 0 for a restored one
+	saved      atomic.Uint64 // transno of the export's record, or of what else CONNECT waits for; may be 0
 
 	mu    sync.Mutex
 	conns []*rpc.Conn // guarded by mu

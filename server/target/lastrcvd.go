@@ -154,6 +154,13 @@ func (t *Target) restore() error {
 	}
 	n, err := Publish(t.o.Device, tx)
 	t.recovery.first = wire.Transno(n)
+	if t.instance == last+1 {
+		// The clock is behind that of an earlier start, so the next start would take the same instance unless this one is on disk. A client
+		// that had replayed to this start would then not replay again.
+		for x := range t.exports.all() {
+			x.saved.Store(uint64(n))
+		}
+	}
 	return err
 }
 

@@ -103,11 +103,11 @@ func (r *recovery) told() bool { return r.t.o.Noticed != nil && r.t.o.Noticed() 
 func (r *recovery) run() {
 	e := env.New()
 	for {
-		select {
-		case <-r.t.stop:
+		if r.t.serving() != nil { // Nobody is evicted any more, so the window must stay open for the next start.
+			r.close()
 			return
-		default:
 		}
+		lease := r.t.leaseLeft()
 		r.mu.Lock()
 		now := time.Now()
 		rp, again := r.w.next()
@@ -125,6 +125,9 @@ func (r *recovery) run() {
 		}
 		over, left := r.w.over(), time.Until(r.w.deadline)
 		r.mu.Unlock()
+		if lease > 0 && len(late) > 0 {
+			late, left = slices.DeleteFunc(late, (*Export).unaware), min(lease, time.Second) // Others may become late meanwhile.
+		}
 		switch {
 		case rp != nil:
 			r.carryOut(e, rp, again)

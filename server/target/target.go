@@ -78,6 +78,9 @@ type Options struct {
 	Answered func(e *env.Env, x *Export, c *rpc.Call) error
 	// Noticed reports whether clients are told of a restart by the MGS (imperative recovery); nil: they are not.
 	Noticed func() bool
+	// Successor says that the previous start may have run on another host, and that its clients may not have noticed its end. No client of
+	// that start is evicted before it has reconnected or its lease has run out (lease.go).
+	Successor bool
 	// Committed is the last_committed of replies; nil takes the device's.
 	Committed func() wire.Transno
 	// MaxInFlight is told to clients; 0 is 16.
@@ -103,6 +106,9 @@ type Target struct {
 	// previous is the instance before this one, and restart what it had committed.
 	previous uint64
 	restart  wire.Transno
+	started  time.Time
+	life     context.Context // ends with Stop
+	endLife  context.CancelFunc
 	stop     chan struct{}
 	stopOnce sync.Once
 	done     sync.WaitGroup
@@ -133,7 +139,8 @@ func New(o Options) (*Target, error) {
 	if o.Committed == nil {
 		o.Committed = func() wire.Transno { return wire.Transno(o.Device.Committed()) }
 	}
-	t := &Target{o: o, stop: make(chan struct{}), restart: o.Committed()}
+	t := &Target{o: o, stop: make(chan struct{}), restart: o.Committed(), started: time.Now()}
+	t.life, t.endLife = context.WithCancel(context.Background())
 	if err := t.restore(); err != nil {
 		return nil, fmt.Errorf("target: %s: reading last_rcvd: %w", o.Name, err)
 	}
@@ -173,12 +180,20 @@ func (t *Target) Exports() []*Export {
 }
 
 // Stop makes the target answer everything with status.Stopping from now on. It does not wait; Close does the rest.
-func (t *Target) Stop() { t.stopped.Store(true) }
+func (t *Target) Stop() {
+	t.stopped.Store(true)
+	t.endLife()
+}
 
 // Close stops the target, waits for the requests that run and ends its goroutines. Exports stay on disk: their clients
 // find them again after the next start. It does not close the device.
 func (t *Target) Close(ctx context.Context) error {
-	t.stopped.Store(true)
+	t.Stop()
+	if t.o.Device.Err() != nil {
+		for _, x := range t.Exports() {
+			x.cut() // No request can succeed any more, and some may be waiting for other servers.
+		}
+	}
 	t.stopOnce.Do(func() { close(t.stop) })
 	t.commits.stop()
 	t.recovery.close()
@@ -213,10 +228,7 @@ func (t *Target) serving() error {
 
 // Connect implements rpc.Target: it makes the export of a new client, or joins the one that the client has.
 func (t *Target) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
-	if err := t.serving(); err != nil {
-		return nil, nil, err
-	}
-	if err := t.check(r); err != nil {
+	if err := t.CheckConnect(r); err != nil {
 		return nil, nil, err
 	}
 	if r.Bulk {
@@ -231,6 +243,8 @@ func (t *Target) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 		if err := t.o.Device.WaitCommitted(ctx, store.Transno(x.saved.Load())); err != nil {
 			return nil, nil, Status(err)
 		}
+		x.returned.Store(true)
+		t.evictDeferred(x)
 		x.features.Store(r.Features)
 		x.member.Store(t.o.Guard.Member(conn.Identity(), x.Kind, x.UUID))
 		if !x.reconnect(conn) {
@@ -252,7 +266,11 @@ func (t *Target) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 	}
 }
 
-func (t *Target) check(r *wirepb.ConnectRequest) error {
+// CheckConnect returns the error that Connect gives a request which is malformed, or meant for another target, or comes while the target stops.
+func (t *Target) CheckConnect(r *wirepb.ConnectRequest) error {
+	if err := t.serving(); err != nil {
+		return err
+	}
 	switch {
 	case len(r.Uuid) != 16:
 		return status.Errorf(status.Protocol, "%s: a connect with a uuid of %d bytes", t.o.Name, len(r.Uuid))
@@ -297,7 +315,7 @@ func (t *Target) joinBulk(conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session
 	t.mu.Lock()
 	x := t.exports.get([16]byte(r.Uuid))
 	t.mu.Unlock()
-	if x != nil && x.Node != conn.Identity().ID {
+	if x != nil && !x.ownedBy(conn.Identity()) {
 		return nil, nil, t.foreign(conn, x)
 	}
 	if x == nil || !x.join(conn, r.Generation) {
@@ -319,7 +337,7 @@ func (t *Target) exportFor(conn *rpc.Conn, r *wirepb.ConnectRequest) (x *Export,
 		t.mu.Lock()
 		if x := t.exports.get([16]byte(r.Uuid)); x != nil {
 			t.mu.Unlock()
-			if x.Node != conn.Identity().ID {
+			if !x.ownedBy(conn.Identity()) {
 				return nil, false, t.foreign(conn, x)
 			}
 			if x.Kind != r.Kind || x.ReadOnly != r.ReadOnly {
@@ -327,7 +345,7 @@ func (t *Target) exportFor(conn *rpc.Conn, r *wirepb.ConnectRequest) (x *Export,
 			}
 			return x, true, nil
 		}
-		if dead := t.predecessorLocked(conn.Identity().ID, r); dead != nil {
+		if dead := t.predecessorLocked(conn.Identity(), r); dead != nil {
 			t.mu.Unlock()
 			if t.end(dead, true, "evicted: its successor has connected: "+string(trim(r.Peer))) {
 				t.stats.evicted.Inc()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/rpc/rpctest"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -104,6 +105,8 @@ type fixture struct {
 	options  target.Options
 	registry *stats.Registry
 	served   sync.WaitGroup
+	onSync   func(memdev.Sync) error
+	peer     atomic.Pointer[rpc.Identity] // who connects next
 }
 
 func newFixture(t *testing.T, o target.Options) *fixture {
@@ -115,7 +118,7 @@ func newFixture(t *testing.T, o target.Options) *fixture {
 
 func (f *fixture) start() {
 	f.t.Helper()
-	device, err := memdev.Open(f.disk, memdev.Options{Specs: specs(), CommitInterval: -1})
+	device, err := memdev.Open(f.disk, memdev.Options{Specs: specs(), CommitInterval: -1, OnSync: f.onSync})
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -135,7 +138,7 @@ func (f *fixture) start() {
 		f.t.Fatal(err)
 	}
 	server := f.server
-	f.served.Go(func() { _ = server.Serve(l) })
+	f.served.Go(func() { _ = server.Serve(rpctest.Known{Listener: l, Identity: &f.peer}) })
 }
 
 func (f *fixture) stop() {

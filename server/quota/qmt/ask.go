@@ -20,7 +20,7 @@ func (m *Master) Ask(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wir
 	}
 	e := m.find(id)
 	if e == nil {
-		r.Free, r.Serial = true, m.next()
+		r.Free, r.Serial = true, m.next(q.Serial)
 		return nil
 	}
 	if !e.begin(ctx) {
@@ -28,7 +28,7 @@ func (m *Master) Ask(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wir
 	}
 	defer e.end()
 	if e.get().space.None() {
-		r.Free, r.Serial = true, m.next()
+		r.Free, r.Serial = true, m.next(q.Serial)
 		return nil
 	}
 	m.figs.asked.Inc()
@@ -37,7 +37,7 @@ func (m *Master) Ask(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wir
 	if err != nil {
 		return err
 	}
-	serial := m.next()
+	serial := m.next(q.Serial)
 	if e.grant(ost, p, serial) {
 		m.watch(e)
 		if err := m.save(id, e.get()); err != nil {
@@ -145,7 +145,7 @@ func (m *Master) recall(ctx context.Context, e *entry) {
 	m.figs.recalls.Inc()
 	now := m.o.Clock()
 	m.each(func(s Slave) {
-		serial := m.next()
+		serial := m.nextFor(s)
 		var r wirepb.QuotaSlaveReply
 		err := s.Quota(ctx, &wirepb.QuotaSlaveRequest{Serial: serial, Recall: []*wirepb.QuotaID{e.message()}}, &r)
 		if err != nil || len(r.Shares) != 1 {

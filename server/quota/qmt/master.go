@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +18,7 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// Slave is an OST as the master reaches it.
+// Slave is an OST as the master reaches it. If it has a method QuotaSerial() uint64, the serials sent to it are above the result.
 type Slave interface {
 	// Number is the OST's index, Name its name.
 	Number() uint32
@@ -165,11 +166,20 @@ func (m *Master) Close() {
 
 func (m *Master) now() int64 { return m.o.Clock().Unix() }
 
-// next is a serial above all that were given, by earlier starts too.
-func (m *Master) next() uint64 {
+// nextFor is a serial above all that an OST has got, also from a master whose clock was ahead.
+func (m *Master) nextFor(s Slave) uint64 {
+	if s, ok := s.(interface{ QuotaSerial() uint64 }); ok {
+		return m.next(s.QuotaSerial())
+	}
+	return m.next(0)
+}
+
+// next is a serial above seen and above all of this start. The clock is for OSTs of versions that do not tell what they have seen.
+func (m *Master) next(seen uint64) uint64 {
+	seen = min(seen, math.MaxInt64) // No peer can make serials wrap around.
 	for {
 		was := m.serial.Load()
-		now := max(was+1, uint64(m.o.Clock().UnixNano()))
+		now := max(was+1, seen+1, uint64(m.o.Clock().UnixNano()))
 		if m.serial.CompareAndSwap(was, now) {
 			return now
 		}
@@ -233,6 +243,12 @@ func (m *Master) put(fn func(tx *store.Tx)) error {
 	}
 	_, err := target.Publish(m.o.Device, tx)
 	return err
+}
+
+// commit waits until what was published is on disk. No client replays an administrator's change of limits, so the change is committed before
+// it is announced to the OSTs or answered.
+func (m *Master) commit(ctx context.Context) error {
+	return m.o.Device.WaitCommitted(ctx, m.o.Device.Last())
 }
 
 // save publishes an id's limits. Default ones are only noted with a grace time that runs.

@@ -56,7 +56,10 @@ func (m *Master) Quotactl(ctx context.Context, who *attr.Cred, q *wirepb.Quotact
 		r.BlockGrace, r.InodeGrace = uint64(m.graceOf(k, 0)), uint64(m.graceOf(k, 1))
 		return nil
 	case cmdSetGrace:
-		return m.setGrace(k, q)
+		if err := m.setGrace(k, q); err != nil {
+			return err
+		}
+		return m.commit(ctx)
 	case cmdSet:
 		return m.set(ctx, id, q)
 	case cmdForget:
@@ -152,12 +155,24 @@ func (m *Master) set(ctx context.Context, id quota.ID, q *wirepb.QuotactlRequest
 	if err := m.save(id, l); err != nil {
 		return err
 	}
+	if err := m.commitLimits(ctx, e); err != nil {
+		return err
+	}
 	m.catchUp(ctx)
 	if err := m.apply(ctx, e); err != nil {
 		return err
 	}
 	u := m.usage(ctx, []quota.ID{id})[0]
 	return m.settle(id, &u)
+}
+
+// commitLimits is commit after a change of e. The MDT keeps to the new limits even if ctx ends first.
+func (m *Master) commitLimits(ctx context.Context, e *entry) error {
+	if a, ok := m.o.Inodes.Look(e.id); ok {
+		l := e.get()
+		l.hold(a)
+	}
+	return m.commit(ctx)
 }
 
 // forget gives an id the default limits of its kind again, or none.
@@ -177,6 +192,9 @@ func (m *Master) forget(ctx context.Context, id quota.ID) error {
 	m.adoptLocked(e)
 	m.mu.Unlock()
 	if err := m.save(id, e.get()); err != nil {
+		return err
+	}
+	if err := m.commitLimits(ctx, e); err != nil {
 		return err
 	}
 	return m.apply(ctx, e)
@@ -213,6 +231,9 @@ func (m *Master) setDefault(ctx context.Context, k quota.Kind, q *wirepb.Quotact
 		}
 		return true
 	})
+	if err := m.commit(ctx); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, recallLimit)
 	defer cancel()
 	m.tellAll(ctx)

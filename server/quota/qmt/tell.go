@@ -66,7 +66,7 @@ func (m *Master) list(ctx context.Context, s Slave) error {
 	})
 	for at := 0; ; at += listMax {
 		part := all[min(at, len(all)):min(at+listMax, len(all))]
-		q := wirepb.QuotaSlaveRequest{Serial: m.next(), First: at == 0, Last: at+listMax >= len(all), Defaults: defaults}
+		q := wirepb.QuotaSlaveRequest{Serial: m.nextFor(s), First: at == 0, Last: at+listMax >= len(all), Defaults: defaults}
 		for _, e := range part {
 			e.mu.Lock()
 			q.Limit = append(q.Limit, &wirepb.QuotaShare{Kind: uint32(e.id.Kind), Id: e.id.Num, Share: uint64(max(0, e.shares[s.Number()].share))})
@@ -114,7 +114,7 @@ func (m *Master) apply(ctx context.Context, e *entry) error {
 		return nil
 	}
 	m.each(func(s Slave) {
-		q := wirepb.QuotaSlaveRequest{Serial: m.next(), Free: []*wirepb.QuotaID{e.message()}}
+		q := wirepb.QuotaSlaveRequest{Serial: m.nextFor(s), Free: []*wirepb.QuotaID{e.message()}}
 		if err := s.Quota(ctx, &q, &wirepb.QuotaSlaveReply{}); err != nil {
 			m.o.Log.Debug("telling an OST of a limit that is gone", "ost", s.Name(), "err", err)
 		}
