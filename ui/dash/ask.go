@@ -118,6 +118,8 @@ func (s *Server) atHome(c echo.Context) (bool, error) {
 	}
 	if self, ok := s.opts.Self(); !ok || self.Home {
 		return false, nil
+	} else if self.follows() {
+		return true, s.askNode(c, Leader)
 	}
 	s.feed.cluster.gather(c.Request().Context(), s.opts.Interval, true)
 	home := s.feed.cluster.home()

@@ -370,7 +370,7 @@ func (s *Server) putGrace(c echo.Context) error {
 
 // changeQuota has the master of quota make a change.
 func (s *Server) changeQuota(c echo.Context, body any, n QuotaChange, what string) error {
-	if s.opts.SetQuota == nil {
+	if s.opts.SetQuota == nil || s.follows() {
 		if done, err := s.forward(c, body); done {
 			return err
 		}

@@ -243,6 +243,7 @@ func (c *cluster) gather(ctx context.Context, age time.Duration, watched bool) {
 		}
 	}
 	c.forgetGoneLocked()
+	c.forgetDeposedLocked()
 }
 
 // forbidden is the MGS's refusal to let this process look at others, nil without one.

@@ -25,6 +25,7 @@ func TestTypesOfThePage(t *testing.T) {
 		"Stripe": stripeView{}, "Frame": frameView{}, "Profile": profileView{}, "History": historyView{}, "HealthReport": healthReport{},
 		"Session": sessionView{}, "QuotaChange": quotaChange{}, "GraceChange": graceChange{}, "Finding": finding{}, "Health": health{}, "Busiest": busiest{},
 		"Traffic": trafficView{}, "Operation": operationView{}, "Forecast": forecastView{}, "LockWait": waitView{},
+		"Group": groupView{}, "Replica": replicaView{}, "Election": electionView{},
 	} {
 		page, ok := interfaces[name]
 		if !ok {

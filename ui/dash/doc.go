@@ -8,6 +8,7 @@
 //     report. This process's own figures are always those of now.
 //   - question: a request that one dashboard puts to another one by way of the MGS; its own routes answer it.
 //   - home: the process with the MGS and the metadata target. It keeps the history and the events of all, and has the limits of quota and the files.
+//     Of a group of replicas it is the leader. Followers keep their own copy of history and events, and send their questions through the leader.
 //   - point: one value of every series (CPU, network, bytes read, …) at one second, of this host or of the whole file system. The
 //     points of the last minutes are kept in a ring, so that a page that opens has a past.
 //   - tick: one message of the live feed (server-sent events), once a second.

@@ -275,6 +275,7 @@ func (f *feed) overview(now time.Time) overview {
 		}
 	}
 	f.addCluster(&o, now)
+	f.addGroup(&o, now)
 	return o
 }
 

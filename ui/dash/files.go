@@ -92,7 +92,7 @@ type stripeView struct {
 
 // getFiles shows a file or folder. In a path, names are escaped as in a URL: they may hold any bytes, which JSON does not.
 func (s *Server) getFiles(c echo.Context) error {
-	if s.opts.Browse == nil {
+	if s.opts.Browse == nil || s.follows() {
 		if done, err := s.atHome(c); done {
 			return err
 		}

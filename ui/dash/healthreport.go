@@ -18,6 +18,10 @@ type healthReport struct {
 func (f *feed) health(now time.Time) healthReport {
 	o := f.overview(now)
 	r := healthReport{AtMs: now.UnixMilli(), FSName: o.FSName, Health: o.Health}
+	if o.halted { // What else is known is old, or follows from this.
+		r.Exit = 2
+		return r
+	}
 	h := &r.Health
 	h.Findings = slices.Clone(h.Findings)
 	parts := []health{f.allRecovery(now).Health, f.allLocks(now).Health, clientsBeside(f.allClients(now, maxClients), o.Targets), f.allTables(now).Health}

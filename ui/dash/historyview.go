@@ -40,7 +40,8 @@ type historyView struct {
 	V    []rawColumn `json:"v"` // one column per key, null where not measured
 }
 
-// keepHistory keeps the figures and the events of all while this process is the one of the MGS, until ctx ends.
+// keepHistory keeps the figures and the events of all in a process with an MDT, until ctx ends. Followers keep them too,
+// so that they outlive a failover.
 func (s *Server) keepHistory(ctx context.Context) {
 	t := time.NewTicker(historyEvery)
 	defer t.Stop()
@@ -56,11 +57,15 @@ func (s *Server) keepHistory(ctx context.Context) {
 			s.remember()
 		case now := <-t.C:
 			self, ok := s.opts.Self()
-			if !ok || !self.Home && s.listener == nil || !s.opts.Registry.Collecting() {
+			keeps := self.Home || self.follows() && self.Group.Serving
+			if !self.Home {
+				seen = comings{} // Only the leader makes events of what comes and goes.
+			}
+			if !ok || !keeps && s.listener == nil || !s.opts.Registry.Collecting() {
 				continue
 			}
 			s.feed.poller.refresh(ctx) // also for health_check, which /metrics has
-			if !self.Home {
+			if !keeps {
 				continue
 			}
 			s.feed.cluster.gather(ctx, historyEvery/2, false)
@@ -143,8 +148,10 @@ func (s *Server) takeDownQuota(now time.Time) {
 }
 
 func (s *Server) getHistory(c echo.Context) error {
-	if done, err := s.atHome(c); done {
-		return err
+	if !s.leaderless() {
+		if done, err := s.atHome(c); done {
+			return err
+		}
 	}
 	hours := float64(historyHours)
 	if text := c.QueryParam("hours"); text != "" {

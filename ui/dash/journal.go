@@ -93,12 +93,12 @@ func (f *feed) newest(all []*neighbour, limit int) []eventView {
 	return events[:min(len(events), limit)]
 }
 
-// remember keeps the events of all processes, and writes them to their file if there is a new one. It does nothing but in the process of the MGS.
+// remember keeps the events of all processes, and writes them to their file if there is a new one. It does nothing but in a process with an MDT.
 // Only the goroutine of keepHistory calls it.
 func (s *Server) remember() {
 	f := s.feed
 	own := &neighbour{node: f.ownName()}
-	if self, ok := s.opts.Self(); !ok || !self.Home || own.node == "" {
+	if self, ok := s.opts.Self(); !ok || !self.Home && !self.follows() || own.node == "" {
 		return
 	}
 	for _, e := range f.registry.Events(0) { // more than its report has, and newer
@@ -150,8 +150,10 @@ func (s *Server) getJournal(c echo.Context) error {
 	if !passedOn && (strings.Contains(c.Request().Header.Get("Accept"), "text/event-stream") || c.QueryParams().Has("about")) {
 		return s.getEvents(c)
 	}
-	if done, err := s.atHome(c); done {
-		return err
+	if !s.leaderless() {
+		if done, err := s.atHome(c); done {
+			return err
+		}
 	}
 	before := int64(1<<63 - 1)
 	if text := c.QueryParam("before"); text != "" {

@@ -23,6 +23,10 @@ type overview struct {
 	Forecast   *forecastView   `json:"forecast,omitempty"`
 	Events     []eventView     `json:"events,omitempty"` // the newest
 
+	// Group is there if the MDT has replicas. halted says that it keeps calls waiting.
+	Group  *groupView `json:"group,omitempty"`
+	halted bool
+
 	// Problem says why the view is old or missing; empty when it is current.
 	Problem string `json:"problem,omitempty"`
 }

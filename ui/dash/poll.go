@@ -77,7 +77,7 @@ func (p *poller) overview(now time.Time) overview {
 	case problem != nil:
 		o.Problem = problem.Error()
 		o.Health.Findings = append([]finding{{toneBad, "This process", "cannot read the state of the file system: " + o.Problem,
-			"Check that the management server (MGS) runs and can be reached from here."}}, o.Health.Findings...)
+			"Check that the management server (MGS) runs and can be reached from here. If the MDT has replicas, a majority must run: see lctl replica_status on one."}}, o.Health.Findings...)
 		o.Health.Tone, o.Health.Title = toneBad, "The state of the file system is not known."
 		if !taken.IsZero() {
 			o.Health.Title = fmt.Sprintf("The state of the file system is %s old.", words(now.Sub(taken).Milliseconds()))

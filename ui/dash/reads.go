@@ -76,7 +76,7 @@ func (s *Server) getJobs(c echo.Context) error {
 }
 
 func (s *Server) getQuota(c echo.Context) error {
-	if s.opts.Quota == nil {
+	if s.opts.Quota == nil || s.follows() {
 		if done, err := s.atHome(c); done {
 			return err
 		}
@@ -119,7 +119,7 @@ func (s *Server) getHealth(c echo.Context) error {
 func (s *Server) register() {
 	r := s.opts.Registry
 	r.Text("health_check", "healthy, or NOT HEALTHY: whether this process knows of something that keeps work from being done.", func() string {
-		if s.feed.poller.critical(time.Now()) {
+		if now := time.Now(); s.feed.poller.critical(now) || s.feed.groupCritical(now) {
 			return "NOT HEALTHY"
 		}
 		return "healthy"

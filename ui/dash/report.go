@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/membership"
 )
 
 // Bounds of a report. What does not fit is counted, and to be had by asking the process.
@@ -25,12 +26,15 @@ type Self struct {
 	// Name tells it apart and stays the same over a restart: host and first target, or host and mount point.
 	Name    string
 	Host    string
+	FSName  string
 	Roles   []string
 	Version string
 	Mounts  []string
 	Started time.Time
 	// Home says that this process has the MGS and the metadata target.
 	Home bool
+	// Group is the MDT's group as this replica sees it; nil in other processes, and in an MDS alone. Only the leader is Home.
+	Group *membership.Status
 }
 
 // report is what a process says of itself to all others, every few seconds. Its JSON travels by way of the MGS.
@@ -41,6 +45,8 @@ type report struct {
 	SinceMs int64    `json:"sinceMs"`
 	AtMs    int64    `json:"atMs"`
 	Home    bool     `json:"home,omitempty"`
+
+	Group *membership.Status `json:"group,omitempty"`
 
 	Series     map[string]float64   `json:"series,omitempty"` // means since the last report, by seriesKeys, without the host's; sums over its tables
 	Targets    []targetCard         `json:"targets,omitempty"`
@@ -90,15 +96,15 @@ type meters struct {
 func (r *reporter) read(now time.Time) *report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.last != nil && now.Sub(r.at) < r.feed.interval*9/10 {
-		return r.last
-	}
 	if r.self == nil {
 		return nil
 	}
 	self, ok := r.self()
 	if !ok {
 		return nil
+	}
+	if r.last != nil && now.Sub(r.at) < r.feed.interval*9/10 && r.last.Home == self.Home {
+		return r.last
 	}
 	r.last, r.at = r.make(&self, now), now
 	return r.last
@@ -108,9 +114,12 @@ func (r *reporter) read(now time.Time) *report {
 func (r *reporter) make(self *Self, now time.Time) *report {
 	f := r.feed
 	v := &report{Host: self.Host, Roles: self.Roles, Version: self.Version, SinceMs: unixMilli(self.Started), AtMs: now.UnixMilli(), Home: self.Home,
-		Series: f.meansSince(r.before.at)}
+		Group: self.Group, Series: f.meansSince(r.before.at)}
 	m := meters{at: now, counts: map[string]float64{}, times: map[string]stats.HistogramSnapshot{}}
 	tree := readTree(f.registry)
+	if self.Group != nil && !self.Home { // A follower has the parameters of its backups, and no MDT.
+		tree.targets = slices.DeleteFunc(tree.targets, func(t *targetFigures) bool { return t.card.Kind == "MDT" })
+	}
 	machine := tree.machine()
 	for _, t := range tree.targets {
 		t.card.Machine, t.card.Host = machine, self.Host

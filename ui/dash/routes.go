@@ -20,7 +20,7 @@ type route struct {
 func (s *Server) api() []route {
 	const get = http.MethodGet
 	return []route{
-		{get, "/overview", forReaders, s.getOverview, "Health in words, targets, servers, space and what is done.", nil, nil, overview{}},
+		{get, "/overview", forReaders, s.getOverview, "Health in words, targets, servers, the MDT's replicas, space and what is done.", nil, nil, overview{}},
 		{get, "/host", forReaders, s.getHost, "Figures of this process and its machine, or of the one named.", []string{"node"}, nil, hostView{}},
 		{get, "/locks", forReaders, s.getLocks, "Lock namespaces, contended resources, who waits for whom.", []string{"node"}, nil, locksView{}},
 		{get, "/locks/resource", forReaders, s.getResource, "The queues of one resource, now.", []string{"node", "namespace", "resource"}, nil, resourceView{}},

@@ -18,10 +18,11 @@ const (
 func (s *Server) tellLoop(ctx context.Context) {
 	next := tellAgain
 	for {
+		self := s.feed.self()
 		if s.opts.Registry.Collecting() {
 			next = s.tell(ctx)
 		}
-		if pause(ctx, next) != nil {
+		if s.awaitReport(ctx, &self, next) != nil {
 			return
 		}
 	}

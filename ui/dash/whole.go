@@ -330,7 +330,7 @@ func (f *feed) allQuota(now time.Time) quotaView {
 func (o *overview) addNodes(all []*neighbour, now time.Time) {
 	var servers []nodeView
 	for _, n := range all {
-		if len(n.Targets) == 0 {
+		if len(n.Targets) == 0 && n.Group == nil {
 			continue
 		}
 		age := now.Sub(n.said)
@@ -341,6 +341,11 @@ func (o *overview) addNodes(all []*neighbour, now time.Time) {
 		for i := range o.Targets {
 			if o.Targets[i].Node == n.node {
 				v.Address = o.Targets[i].Address
+			}
+		}
+		for i := 0; n.Group != nil && i < len(n.Group.Replicas); i++ {
+			if r := &n.Group.Replicas[i]; r.Node == n.Group.Self {
+				v.Address = r.Address
 			}
 		}
 		servers = append(servers, v)

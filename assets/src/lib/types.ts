@@ -87,7 +87,39 @@ export interface Overview {
   forecast?: Forecast
   /** The newest events, ten at most. */
   events?: FsEvent[]
+  /** There if the MDT has replicas. */
+  group?: Group
   problem?: string
+}
+
+/** The MDT's group as the replica `seenBy` sees it. */
+export interface Group {
+  seenBy: string
+  leader?: string
+  serving: boolean
+  voters: number
+  votersUp: number
+  replicas: Replica[]
+  /** The last changes of leader, newest first. */
+  elections: Election[]
+  electionCount: number
+}
+
+export interface Replica extends Origin {
+  address: string
+  role: 'leader' | 'follower' | 'learner' | 'down'
+  tone: Tone
+  /** Committed log entries that it has not applied. */
+  lag?: number
+  copiedBytes?: number
+  copyBytes?: number
+  problem?: string
+}
+
+export interface Election {
+  atMs: number
+  leader: string
+  cause: string
 }
 
 /** What the file system does now. */

@@ -1,0 +1,159 @@
+package dash
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/internal/membership"
+)
+
+// Leader is the node that a follower passes to [Link].Ask to reach whichever replica leads.
+const Leader = "the leader of the MDT's group"
+
+// groupView is the MDT's group of replicas in an overview.
+type groupView struct {
+	// SeenBy is the replica whose view this is.
+	SeenBy        string         `json:"seenBy"`
+	Leader        string         `json:"leader,omitempty"`
+	Serving       bool           `json:"serving"`
+	Voters        int            `json:"voters"`
+	VotersUp      int            `json:"votersUp"`
+	Replicas      []replicaView  `json:"replicas"`
+	Elections     []electionView `json:"elections"` // newest first
+	ElectionCount uint64         `json:"electionCount"`
+}
+
+// replicaView is one member. Its node is the name that lctl replica_status shows.
+type replicaView struct {
+	origin
+	Address     string  `json:"address"`
+	Role        string  `json:"role"`
+	Tone        string  `json:"tone"`
+	Lag         *uint64 `json:"lag,omitempty"`
+	CopiedBytes int64   `json:"copiedBytes,omitempty"`
+	CopyBytes   int64   `json:"copyBytes,omitempty"`
+	Problem     string  `json:"problem,omitempty"`
+}
+
+type electionView struct {
+	AtMs   int64  `json:"atMs"`
+	Leader string `json:"leader"`
+	Cause  string `json:"cause"`
+}
+
+// follows reports whether the process is a replica that does not serve the MDT now.
+func (s *Self) follows() bool { return s.Group != nil && !s.Group.Removed && !s.Home }
+
+// self is what this process is, or the zero value if it cannot say.
+func (f *feed) self() (self Self) {
+	if f.reporter != nil && f.reporter.self != nil {
+		self, _ = f.reporter.self()
+	}
+	return self
+}
+
+func (s *Server) follows() bool { return new(s.feed.self()).follows() }
+
+// leaderless reports whether this process is a replica without a leader. It then shows its own copy of history and events.
+func (s *Server) leaderless() bool {
+	self := s.feed.self()
+	return self.follows() && !self.Group.Serving
+}
+
+// groupCritical reports whether this process is a replica whose group keeps calls waiting.
+func (f *feed) groupCritical(now time.Time) bool {
+	g := f.self().Group
+	return g != nil && slices.ContainsFunc(g.Findings(now), func(f membership.Finding) bool { return f.Severity == membership.Critical })
+}
+
+func toneOfSeverity(s membership.Severity) string {
+	return [...]string{membership.Transient: toneBusy, membership.Warning: toneWarn, membership.Critical: toneBad}[s]
+}
+
+// addGroup adds the group and its findings to an overview. A replica knows it without the MGS; other processes have the leader's report.
+func (f *feed) addGroup(o *overview, now time.Time) {
+	self := f.self()
+	o.FSName = cmp.Or(o.FSName, self.FSName)
+	g, from := self.Group, origin{}
+	if g == nil {
+		for _, n := range f.others(now) {
+			if n.Home && n.Group != nil {
+				if g, from = n.Group, n.origin(now); o.Problem != "" {
+					from.Stale, from.AgeMs = true, now.Sub(n.said).Milliseconds()
+				}
+			}
+		}
+	}
+	if g == nil {
+		return
+	}
+	o.Group = groupViewOf(g, from)
+	var found []finding
+	for _, one := range g.Findings(now) {
+		found = append(found, finding{toneOfSeverity(one.Severity), printable(one.Subject), printable(one.Title), printable(one.Remedy)})
+	}
+	if from.Stale || len(found) == 0 {
+		return
+	}
+	h := &o.Health
+	if o.halted = found[0].Tone == toneBad; o.halted {
+		h.Findings = nil // Without the MGS every target looks silent, which would bury the cause.
+	}
+	h.Findings = append(found, h.Findings...)
+	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })
+	if first := h.Findings[0]; slices.Contains(found, first) {
+		h.Tone, h.Title = first.Tone, first.Subject+" "+first.Title+"."
+	}
+}
+
+func groupViewOf(g *membership.Status, from origin) *groupView {
+	v := &groupView{SeenBy: printable(g.Self), Serving: g.Serving, ElectionCount: g.ElectionCount, Replicas: []replicaView{}, Elections: []electionView{}}
+	v.Voters, v.VotersUp = g.Voters()
+	if l := g.Leader(); l != nil {
+		v.Leader = printable(l.Node)
+	}
+	for _, r := range g.Replicas {
+		from.Node = printable(r.Node)
+		one := replicaView{origin: from, Address: printable(r.Address), Role: string(r.Role), Tone: toneOK, Lag: &r.Lag, CopiedBytes: r.CopiedBytes, CopyBytes: r.CopyBytes}
+		if r.Role == membership.Down {
+			one.Tone, one.Lag = toneBad, nil
+		} else if f, ok := r.Finding(); ok {
+			one.Tone, one.Problem = toneOfSeverity(f.Severity), printable(f.Title)
+		}
+		v.Replicas = append(v.Replicas, one)
+	}
+	for _, e := range slices.Backward(g.Elections) {
+		v.Elections = append(v.Elections, electionView{unixMilli(e.At), printable(e.Leader), printable(e.Cause)})
+	}
+	return v
+}
+
+// forgetDeposedLocked drops the last report of a former leader. The new MGS never says that such a process is gone, so it would go on
+// showing an MDT and be sent requests.
+func (c *cluster) forgetDeposedLocked() {
+	var newest *neighbour
+	for _, n := range c.all {
+		if n.Home && (newest == nil || n.said.After(newest.said)) {
+			newest = n
+		}
+	}
+	maps.DeleteFunc(c.all, func(_ string, n *neighbour) bool {
+		return n.Home && n != newest && cmp.Or(n.Group, newest.Group) != nil
+	})
+}
+
+// awaitReport waits until the next report is due. A replica reports early when the lead has moved, since a new MGS knows no process.
+func (s *Server) awaitReport(ctx context.Context, told *Self, wait time.Duration) error {
+	for ; told.Group != nil && wait > tellAgain; wait -= tellAgain {
+		if err := pause(ctx, tellAgain); err != nil {
+			return err
+		}
+		if now := s.feed.self(); now.Home != told.Home || now.Group == nil || now.Group.ElectionCount != told.Group.ElectionCount {
+			return nil
+		}
+	}
+	return pause(ctx, wait)
+}
