@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -217,13 +218,22 @@ func (m *Mount) addresses(t *wirepb.Target) []string {
 	return out
 }
 
+// mdtAddresses is addresses for the MDT. A mount in a replica's process keeps that replica's pipe first, for when it becomes the leader.
+func (m *Mount) mdtAddresses(c *wirepb.Config, t *wirepb.Target) []string {
+	out := m.addresses(t)
+	if own := m.o.MGS[0]; len(c.Replicas) > 0 && strings.HasPrefix(own, rpc.PipePrefix) && !slices.Contains(out, own) {
+		return slices.Insert(out, 0, own)
+	}
+	return out
+}
+
 func (m *Mount) connectMDT(ctx context.Context, c *wirepb.Config) error {
 	t := target(c, mgc.KindMDT, 0)
 	if t == nil {
 		return fmt.Errorf("mount %s: the file system has no MDT yet: start one (strake --role=mds)", m.o.Kernel.Dir)
 	}
 	name := string(t.Name)
-	o := m.importOptions(name, m.addresses(t))
+	o := m.importOptions(name, m.mdtAddresses(c, t))
 	o.OnLate = m.late
 	o.OnConnect, o.Features = m.connectedMDT, wire.FeatureData|wire.FeatureAwaitOST|wire.FeatureCloseFlushes|wire.FeatureDamaged|wire.FeatureSharing
 	o.Replay, o.Restore, o.OnRefused = true, m.restoreMDT, m.refused
@@ -232,6 +242,7 @@ func (m *Mount) connectMDT(ctx context.Context, c *wirepb.Config) error {
 	if m.mdtImp, err = rpc.NewImport(o); err != nil {
 		return err
 	}
+	m.mdtImp.SetReplicas(c)
 	m.locks = lockcache.New(lockcache.Options{
 		Name: m.figureName(name) + "-mdc", Import: m.mdtImp, Owner: &m.owner, Seed: newSeed(),
 		Lease: m.mdtImp.LeasedUntil, Log: m.o.Log, Stats: m.o.Stats,

@@ -40,7 +40,8 @@ func (m *Mount) apply(c *wirepb.Config) {
 		switch t.Kind {
 		case mgc.KindMDT:
 			if t.Index == 0 {
-				m.mdtImp.SetAddresses(m.addresses(t))
+				m.mdtImp.SetReplicas(c)
+				m.mdtImp.SetAddresses(m.mdtAddresses(c, t))
 				m.mdtImp.NewInstance(t.Instance)
 			}
 		case mgc.KindOST:

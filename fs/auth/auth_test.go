@@ -251,3 +251,18 @@ func FuzzDecoders(f *testing.F) {
 		await(bytes.NewReader(b))
 	})
 }
+
+// A client that was given one replica finds its certificate, and renews it at another, when a new file system answers at that address.
+func TestRenewalAtALearnedReplica(t *testing.T) {
+	d := &desk{s: newSigner(), age: 2 * time.Hour}
+	o, g := open(t, d, HomeID), new(Guard)
+	k := must(Join(t.Context(), g, o))
+	wiped := open(t, &desk{s: newSigner()}, HomeID).MGS
+	g.Learn(&wirepb.Config{Replicas: [][]byte{[]byte(wiped[0]), []byte(o.MGS[0])}})
+	must(0, k.Save())
+	o.Token, o.MGS, g = "", wiped, new(Guard)
+	must(Join(t.Context(), g, o))
+	if err := g.Credential().expired(time.Now()); err != nil {
+		t.Error(err)
+	}
+}

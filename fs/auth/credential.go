@@ -23,6 +23,9 @@ type Credential struct {
 	// token is the digest of the last token that the authority was shown, mgs where it was last found.
 	token string
 	mgs   []string
+	// replicas are the addresses of the MGS's replicas. They are stored here because an expired certificate is renewed before any
+	// configuration is read.
+	replicas []string
 }
 
 func newCredential(key ed25519.PrivateKey, leafDER, authorityDER []byte) (*Credential, error) {
@@ -52,6 +55,7 @@ func (c *Credential) Pin() Pin { return pinOf(c.authority) }
 //	CERTIFICATE   the authority's
 //	PRIVATE KEY   PKCS #8
 //	STRAKE NODE   lines: the digest of a token, then addresses of the MGS
+//	STRAKE REPLICAS   lines: addresses; only if the MGS is replicated
 func (c *Credential) PEM() []byte {
 	key, err := x509.MarshalPKCS8PrivateKey(c.tls.PrivateKey)
 	if err != nil {
@@ -63,6 +67,9 @@ func (c *Credential) PEM() []byte {
 		{Type: "STRAKE NODE", Bytes: []byte(c.token + "\n" + strings.Join(c.mgs, "\n"))},
 	} {
 		out = append(out, pem.EncodeToMemory(b)...)
+	}
+	if len(c.replicas) > 0 {
+		out = append(out, pem.EncodeToMemory(&pem.Block{Type: "STRAKE REPLICAS", Bytes: []byte(strings.Join(c.replicas, "\n"))})...)
 	}
 	return out
 }
@@ -86,6 +93,9 @@ func ParseCredential(text []byte) (*Credential, error) {
 	}
 	token, mgs, _ := strings.Cut(string(blocks[3].Bytes), "\n")
 	c.token, c.mgs = token, strings.Fields(mgs)
+	if b, _ := pem.Decode(text); b != nil {
+		c.replicas = strings.Fields(string(b.Bytes))
+	}
 	return c, nil
 }
 

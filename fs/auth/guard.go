@@ -36,7 +36,8 @@ type Guard struct {
 	// Desk is nil but at home. It is set before the first connection.
 	Desk Desk
 
-	own atomic.Pointer[Credential]
+	own    atomic.Pointer[Credential]
+	keeper atomic.Pointer[Keeper] // set by Join
 
 	mu      sync.Mutex
 	revoked map[uint64]bool     // only grows, so that a late configuration takes nothing back; guarded by mu
@@ -188,5 +189,8 @@ func (g *Guard) Learn(c *wirepb.Config) {
 	g.mu.Unlock()
 	for _, nc := range cut {
 		_ = nc.Close() // Its reader finds out, and has it forgotten.
+	}
+	if k := g.keeper.Load(); k != nil {
+		k.learn(c.Replicas)
 	}
 }

@@ -55,7 +55,7 @@ const (
 
 // Join gives g the credential that the node has kept, or gets one with the token. Data folders are not written to: see Keeper.Save.
 func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
-	k := &Keeper{o: o, guard: g}
+	k := &Keeper{o: o, guard: g, learned: make(chan struct{}, 1)}
 	k.SetMGS(o.MGS)
 	k.renew = func(ctx context.Context) (*Credential, error) { return k.petition(ctx, g.Credential(), nil, newKey()) }
 	token, err := o.token()
@@ -83,6 +83,9 @@ func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 	case kept != nil && token != nil && kept.Pin() != token.Pin:
 		return nil, Outside{fmt.Errorf("the token is of another file system than the certificate %s: leave the token out, or remove that file", path)}
 	}
+	if kept != nil {
+		k.replicas.Store(&kept.replicas)
+	}
 	c, err := k.obtain(ctx, kept, token)
 	if err != nil {
 		return nil, err
@@ -95,6 +98,7 @@ func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 		c.mgs = o.MGS
 	}
 	g.SetCredential(c)
+	g.keeper.Store(k)
 	if len(o.Data) == 0 {
 		if err := k.Save(); err != nil && c != kept { // One that was kept may lie where nothing can be written.
 			return nil, err
@@ -161,7 +165,8 @@ func (o *Options) fileName(pin string) string {
 }
 
 // choose finds a client's credential among those of all file systems of one name: that of the authority which answers at the MGS's address, or,
-// while none does, the newest that was used with this address.
+// while none does, the newest that was used with this address. The credential of a replicated file system is also taken if an unknown
+// authority answers: that replica may have lost its disk.
 func (o *Options) choose(ctx context.Context) (string, error) {
 	files, err := os.ReadDir(o.Dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -175,21 +180,29 @@ func (o *Options) choose(ctx context.Context) (string, error) {
 	if len(files) == 0 {
 		return "", o.outside("")
 	}
+	unknown := false
 	for _, addr := range o.MGS {
 		short, cancel := context.WithTimeout(ctx, silentTime/time.Duration(len(o.MGS)))
 		pin, err := Probe(short, addr)
 		cancel()
-		if err == nil {
-			return filepath.Join(o.Dir, o.fileName(pin.String())), nil
+		if name := o.fileName(pin.String()); err == nil && slices.ContainsFunc(files, func(f os.DirEntry) bool { return f.Name() == name }) {
+			return filepath.Join(o.Dir, name), nil
 		}
+		unknown = unknown || err == nil
 	}
 	found, newest := "", time.Time{}
 	for _, f := range files {
 		path := filepath.Join(o.Dir, f.Name())
 		c, _ := load(path, o.Log) // It may be another file system's.
-		if c != nil && c.Issued.After(newest) && slices.ContainsFunc(o.MGS, func(a string) bool { return slices.Contains(c.mgs, a) }) {
+		if c == nil || unknown && len(c.replicas) == 0 {
+			continue
+		}
+		if c.Issued.After(newest) && slices.ContainsFunc(o.MGS, func(a string) bool { return slices.Contains(c.mgs, a) || slices.Contains(c.replicas, a) }) {
 			found, newest = path, c.Issued
 		}
+	}
+	if found == "" && unknown {
+		return "", o.outside("")
 	}
 	if found == "" {
 		return "", o.outside(" for the MGS at " + strings.Join(o.MGS, ",") + ", which does not answer over TLS")
@@ -260,7 +273,7 @@ func (k *Keeper) obtain(ctx context.Context, kept *Credential, token *Token) (*C
 	}
 }
 
-// petition asks at each address of the MGS once, until one has a verdict. One of own and token may be nil.
+// petition asks at each address of the MGS and of its replicas once, until one has a verdict. One of own and token may be nil.
 func (k *Keeper) petition(ctx context.Context, own *Credential, token *Token, key ed25519.PrivateKey) (*Credential, error) {
 	p := Petition{FSName: k.o.FSName, Roles: k.o.Roles, Name: k.o.Name}
 	p.Host, _ = os.Hostname() // Without one the authority makes a name up.
@@ -273,11 +286,15 @@ func (k *Keeper) petition(ctx context.Context, own *Credential, token *Token, ke
 	}
 	last := errors.New("no address of the MGS")
 	mgs := *k.mgs.Load()
-	for _, addr := range mgs {
+	replicas := slices.DeleteFunc(slices.Clone(k.knownReplicas()), func(a string) bool { return slices.Contains(mgs, a) })
+	for n, addr := range slices.Concat(mgs, replicas) {
 		c, err := ask(ctx, addr, pin, own, key, p)
 		if err == nil {
 			c.token, c.mgs = digest, mgs
 			return c, nil
+		}
+		if n > 0 && errors.Is(err, errNotHome) { // It ends the tries only if no address has anything else to say.
+			continue
 		}
 		if last = fmt.Errorf("the MGS at %s: %w", addr, err); status.Of(err) == status.Refused {
 			break

@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/strakefs/strake/fs/internal/handover"
 )
 
 // Keeper renews the credential of a guard, and keeps it on disk.
@@ -18,6 +21,9 @@ type Keeper struct {
 	guard *Guard
 	renew func(context.Context) (*Credential, error)
 	mgs   atomic.Pointer[[]string]
+	// replicas are those of the last configuration, or else of the stored credential. learned holds one token, for Run to store them.
+	replicas atomic.Pointer[[]string]
+	learned  chan struct{}
 
 	mu    sync.Mutex
 	paths []string // guarded by mu
@@ -38,6 +44,25 @@ func (k *Keeper) SetMGS(addresses []string) {
 	if k != nil {
 		k.mgs.Store(&addresses)
 	}
+}
+
+// learn takes the replicas' addresses from a configuration. It does not wait.
+func (k *Keeper) learn(replicas [][]byte) {
+	var list []string
+	for _, a := range replicas {
+		list = append(list, string(a))
+	}
+	if !slices.Equal(list, k.knownReplicas()) {
+		k.replicas.Store(&list)
+		handover.Wake(k.learned)
+	}
+}
+
+func (k *Keeper) knownReplicas() []string {
+	if list := k.replicas.Load(); list != nil {
+		return *list
+	}
+	return nil
 }
 
 // Save writes the credential where it was found, or a new one into the first data folder, which must be formatted by now. A nil Keeper does nothing.
@@ -64,7 +89,8 @@ func (k *Keeper) save(replace bool) error {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	c := k.guard.Credential()
+	c := *k.guard.Credential()
+	c.replicas = k.knownReplicas()
 	var errs []error
 	for _, path := range k.paths {
 		old, _ := load(path, k.o.Log) // What cannot be read is replaced.
@@ -102,7 +128,13 @@ func (k *Keeper) Run(ctx context.Context) {
 			warned = time.Now()
 			k.o.Log.Warn("cannot renew the certificate, trying again", "node", c.Node, "expires", c.Expires, "err", err)
 		}
-		if !pause(ctx, min(max(c.life()/12, retryTime), time.Minute)) {
+		select {
+		case <-time.After(min(max(c.life()/12, retryTime), time.Minute)):
+		case <-k.learned:
+			if err := k.save(false); err != nil {
+				k.o.Log.Warn("the replicas' addresses are not stored with the certificate", "err", err)
+			}
+		case <-ctx.Done():
 			return
 		}
 	}

@@ -98,7 +98,7 @@ func (m *MGC) fetch(ctx context.Context, known uint64, wait time.Duration) (*wir
 }
 
 // applyParams makes the last configuration's permanent parameters the process's. What registers later gets its own then.
-// Before that the transport hears who is revoked.
+// Before that the transport hears who is revoked, and the import where the replicas are.
 func (m *MGC) applyParams() {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()
@@ -107,6 +107,7 @@ func (m *MGC) applyParams() {
 		return
 	}
 	m.applied = c
+	m.o.Import.SetReplicas(c)
 	rpc.Learn(m.o.Import.Transport(), c)
 	if m.o.Stats == nil {
 		return
@@ -144,12 +145,22 @@ const silentTime = 3 * time.Second
 // First gets the configuration to start from: the MGS's as soon as ready says that it is enough, else the one kept from
 // last time, after a short while if there is one. Without either it returns ctx's error, or the MGS's refusal at once.
 func (m *MGC) First(ctx context.Context, ready func(*wirepb.Config) bool) (*wirepb.Config, error) {
-	if c, err := m.Saved(); err == nil && ready(c) {
+	whole := ctx
+	saved, err := m.Saved()
+	m.o.Import.SetReplicas(saved)
+	if err == nil && ready(saved) {
 		short, cancel := context.WithTimeout(ctx, silentTime)
 		defer cancel()
 		ctx = short
 	}
-	err := m.o.Import.Connect(ctx)
+	if err = m.o.Import.Connect(ctx); errors.Is(err, rpc.ErrOtherFileSystem) {
+		// The saved file system has no leader, and seems to have been replaced by a new one: only the given addresses count.
+		m.o.Import.SetReplicas(nil)
+		short, cancel := context.WithTimeout(whole, silentTime)
+		defer cancel()
+		ctx = short
+		err = m.o.Import.Connect(ctx)
+	}
 	var known uint64 // none at first: the answer must not wait because we have kept what the MGS has
 	for err == nil {
 		var c *wirepb.Config

@@ -167,7 +167,7 @@ func (c *Call) encodeError(h *wire.Header, err error) {
 	var m Message
 	if _, bare := err.(status.Kind); !bare {
 		text := err.Error()
-		m = &wirepb.ErrorReply{Text: []byte(text[:min(len(text), wire.TextMax)])}
+		m = &wirepb.ErrorReply{Text: []byte(text[:min(len(text), wire.TextMax)]), Replicas: replicasOf(err)}
 	}
 	if err := encodeBody(&c.out, m); err != nil {
 		panic(err) // its size is bounded

@@ -71,7 +71,8 @@
 //	                  ▼   │ back-off
 //	                 DISCONN ◀──connection lost── any state with a connection
 //
-// CLOSED follows each of them. FULL is the only state in which Do sends.
+// CLOSED follows each of them. FULL is the only state in which Do sends. For a replicated target (SetReplicas), CONNECTING begins with a
+// search for the leader at all addresses at once.
 //
 //   - REPLAY: the log's entries above the last_committed that CONNECT told go out as OpReplay, in the order of their transnos, 8
 //     in flight; then what ImportOptions.ReplayMore sends. REPLAY_DONE 1 is answered when every client has done that.

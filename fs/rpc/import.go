@@ -159,6 +159,8 @@ type Import struct {
 
 	mu        sync.Mutex
 	addresses []string           // guarded by mu
+	replicas  []string           // see SetReplicas; guarded by mu
+	fsUUID    []byte             // of the replicas, nil if unknown; guarded by mu
 	state     State              // guarded by mu
 	changed   chan struct{}      // closed and replaced at each change of what await looks at; guarded by mu
 	refusal   error              // why the target will not have us; guarded by mu

@@ -28,6 +28,7 @@ type driver struct {
 	i       *Import
 	m       machine
 	started time.Time
+	lostAt  time.Time    // when the last connection ended, or started
 	ls      *links       // nil while not connected
 	first   bool         // not connected yet
 	kind    string       // of the last loss, for the log
@@ -39,7 +40,7 @@ type driver struct {
 }
 
 func newDriver(i *Import) *driver {
-	d := &driver{i: i, started: time.Now(), first: true}
+	d := &driver{i: i, started: time.Now(), lostAt: time.Now(), first: true}
 	d.m.replays = i.o.replays()
 	d.stage.ended = make(chan event, 1)
 	i.mu.Lock()
@@ -174,6 +175,7 @@ func (d *driver) wanted() (event, bool) {
 	i.want.connect, i.want.evicted, i.want.resend, i.want.addresses = false, false, false, false
 	if w.addresses {
 		d.m.setAddresses(len(i.addresses))
+		d.m.replicated = len(i.replicas) > 0
 	}
 	i.mu.Unlock()
 	switch {
@@ -189,7 +191,7 @@ func (d *driver) wanted() (event, bool) {
 	return 0, false
 }
 
-// dial tries one address.
+// dial tries one address, which for a replicated target is the leader's.
 func (d *driver) dial(ctx context.Context, out *output) input {
 	i := d.i
 	i.mu.Lock()
@@ -197,6 +199,17 @@ func (d *driver) dial(ctx context.Context, out *output) input {
 	i.want.connect, i.want.evicted = false, false
 	i.attempts++
 	i.mu.Unlock()
+	if d.m.replicated {
+		var err error
+		switch addr, err = d.findLeader(ctx); {
+		case ctx.Err() != nil:
+			return input{event: evClose}
+		case err == errNewAddresses || i.leaving.Load():
+			return input{event: evFailed}
+		case err != nil:
+			return d.dialFailed(addr, err)
+		}
+	}
 	try, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	d.patience = connectTimeout
@@ -213,6 +226,12 @@ func (d *driver) dial(ctx context.Context, out *output) input {
 	if err != nil {
 		return d.dialFailed(addr, err)
 	}
+	return d.connected(ctx, addr, ls, reply)
+}
+
+// connected takes new connections into use.
+func (d *driver) connected(ctx context.Context, addr string, ls *links, reply *wirepb.ConnectReply) input {
+	i := d.i
 	awaited := reply.Recovered && reply.Recovering
 	if d.life != 0 && reply.Life != 0 && reply.Life != d.life {
 		reply.Recovered = false // The target knows this client from a try that was cut short, after it had evicted it.
@@ -258,8 +277,9 @@ func (d *driver) dialFailed(addr string, err error) input {
 	if refused {
 		i.refusal = i.lastErr
 	}
+	electing := len(i.replicas) > 0 && !refused && time.Since(d.lostAt) < connectTimeout
 	i.mu.Unlock()
-	if k := err.Error(); k != d.kind { // the same failure again is no news
+	if k := err.Error(); k != d.kind && !electing { // the same failure again is no news
 		d.kind = k
 		i.log.Warn("cannot connect, trying again", "address", addr, "error", err)
 	}
@@ -339,7 +359,7 @@ func (d *driver) open(ctx context.Context, addr string, bulk bool, joins *wirepb
 // handshake sends CONNECT and takes its reply. Nobody else uses the link yet.
 func (d *driver) handshake(ctx context.Context, l *link, r *wirepb.ConnectRequest) (*wirepb.ConnectReply, error) {
 	if l.tls != nil {
-		if err := l.tls.greet(ctx, d.i.o.Target); err != nil {
+		if err := l.tls.greet(ctx, string(r.Target)); err != nil {
 			return nil, err
 		}
 	}
@@ -368,6 +388,9 @@ func (d *driver) handshake(ctx context.Context, l *link, r *wirepb.ConnectReques
 		return nil, err
 	}
 	l.frameDone()
+	if got.Status == status.WrongTarget {
+		d.i.redirected(body)
+	}
 	if got.Status != status.OK {
 		return nil, errorOf(got.Status, body)
 	}
@@ -387,7 +410,7 @@ func (d *driver) cut() {
 	if ls == nil {
 		return
 	}
-	d.ls = nil
+	d.ls, d.lostAt = nil, time.Now()
 	d.i.unfill(ls)
 	if d.stage.cancel != nil {
 		d.stage.cancel()
@@ -430,58 +453,5 @@ func (d *driver) resend() {
 		if !d.i.transmit(d.i.life, f, d.ls, &h, nil) {
 			return
 		}
-	}
-}
-
-// ping asks for a sign of life on silent connections, closes dead ones, and returns when to look again.
-func (d *driver) ping(now time.Time) time.Duration {
-	next, dead := pingInterval, pingInterval+d.i.silence(now)
-	for n, l := range [...]*link{d.ls.control, d.ls.bulk} {
-		if n == 1 && l == d.ls.control {
-			break
-		}
-		silent := now.Sub(time.Unix(0, l.lastHeard.Load()))
-		if err := l.stuck(now, stuckTimeout); err != nil {
-			l.close(err)
-		}
-		switch {
-		case silent >= dead:
-			d.i.stats.timeouts.Inc()
-			l.close(status.Errorf(status.TimedOut, "rpc: no sign of life for %v", silent.Round(time.Second)))
-		case silent >= pingInterval:
-			d.sendPing(l)
-			next = min(next, max(dead-silent, time.Second))
-		default:
-			next = min(next, pingInterval-silent)
-		}
-	}
-	return max(next, time.Millisecond)
-}
-
-// sendPing sends a ping whose reply the reader drops; one per connection is on its way at most.
-func (d *driver) sendPing(l *link) {
-	i := d.i
-	if l.pinging.Swap(true) {
-		return
-	}
-	index, ok := i.pings.try()
-	if !ok {
-		return
-	}
-	f := i.prepare(index, wire.OpPing, i.pings)
-	if err := encodeBody(&f.buf, nil); err != nil {
-		panic(err) // an empty body
-	}
-	f.sentAt = time.Now().UnixNano()
-	l.pinged.Store(f.sentAt)
-	if !i.table.beginOrphan(f, l) {
-		i.table.free(f)
-		return
-	}
-	h := wire.Header{Op: wire.OpPing, XID: f.xid, Generation: d.ls.generation}
-	h.Put(f.buf, f.buf[wire.HeaderSize:])
-	if sent, _ := l.trySend(f.buf, d.i.silence(time.Now())); !sent { // an error closes the link, and its reader drops the ping
-		i.table.undo(f, l)
-		l.pinging.Store(false)
 	}
 }

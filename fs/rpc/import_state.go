@@ -63,6 +63,8 @@ const (
 	backoffMin   = 50 * time.Millisecond
 	backoffQuick = time.Second
 	backoffMax   = 5 * time.Second
+	// backoffReplicated is the bound for a replicated target, where a try is a whole search for the leader, which paces itself.
+	backoffReplicated = 200 * time.Millisecond
 	// steadyTime is how long a connection must have been full for the next loss to count as the first.
 	steadyTime = time.Second
 	// patienceMin is how long the first round of tries waits for an address of several; each further round waits twice as long.
@@ -137,6 +139,8 @@ type machine struct {
 	generation uint64
 	instance   uint64
 	connected  bool // a connection stands
+	// replicated says that actDial looks for the leader at all addresses at once.
+	replicated bool
 	// replays says that there is something to replay or to hand back after a restart of the target.
 	replays bool
 	// staged is the instance to which all requests are replayed, finished the one whose recovery, if it had one, is over.
@@ -265,7 +269,7 @@ func (m *machine) stepConnected(in input) output {
 func (m *machine) dial() output {
 	m.state = StateConnecting
 	out := output{action: actDial, address: m.address}
-	if m.addresses > 1 { // of one that is dead nothing comes back, and the next one may be well
+	if m.addresses > 1 && !m.replicated { // of one that is dead nothing comes back, and the next one may be well
 		out.patience = patienceMin << min(m.failures/uint(m.addresses), 10)
 	}
 	return out
@@ -280,6 +284,9 @@ func (m *machine) disconnect(in input, a action) output {
 		most := backoffMax
 		if in.quick {
 			most = backoffQuick
+		}
+		if m.replicated {
+			most = backoffReplicated
 		}
 		d := min(backoffMin<<min(m.failures-1, 10), most)
 		out.delay = d/2 + time.Duration(in.jitter*float64(d/2))

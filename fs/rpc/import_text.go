@@ -87,7 +87,7 @@ func (i *Import) stateText() string {
 // text tells of the import in the form of Lustre's file of that name: what it has and this import does not know is left out.
 func (i *Import) text() string {
 	i.mu.Lock()
-	state, addresses, why := i.state, strings.Join(i.addresses, ", "), i.lastErr
+	state, addresses, why := i.state, strings.Join(i.candidatesLocked(), ", "), i.lastErr
 	attempts, address := i.attempts, i.address
 	i.mu.Unlock()
 	var generation uint64

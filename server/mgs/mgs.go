@@ -40,6 +40,8 @@ type Options struct {
 	Log    *slog.Logger
 	// Revoked gives the numbers of revoked nodes, and must not wait; nil: there are none. Announce tells of a change.
 	Revoked func() []uint64
+	// Replicas gives the TCP addresses of all replicas, none for an MDS alone, and must not wait. It may be nil. ReplicasChanged tells of a change.
+	Replicas func() []string
 	// Guard is that of the process, which the MGS fills; nil makes one.
 	Guard *nodemap.Guard
 	// Damaged hears of each find that a target reports, and must not wait. It may be nil.
@@ -197,7 +199,7 @@ func (m *MGS) Connect(_ context.Context, conn *rpc.Conn, r *wirepb.ConnectReques
 	s := &session{m: m, gen: m.nextGen, kind: r.Kind, peer: string(r.Peer), conn: conn}
 	s.member = m.o.Guard.Member(conn.Identity(), r.Kind, [16]byte{})
 	return s, &wirepb.ConnectReply{
-		Version: wire.Version, Generation: s.gen, Instance: 1, Fsname: []byte(m.o.FSName),
+		Version: wire.Version, Generation: s.gen, Instance: 1, Fsname: []byte(m.o.FSName), FsUuid: m.fsUUID[:],
 		// An export here holds nothing that a lost connection could lose: every request may be resent.
 		MaxRpcsInFlight: 16, BrwSize: wire.BulkMax, Recovered: true,
 	}, nil

@@ -75,8 +75,13 @@ func (m *MGS) Release(ctx context.Context, name string) error {
 	})
 }
 
-// ServerAt reports whether a target is registered at a host by a node that is not revoked.
+// ServerAt reports whether a host has a replica, or a target that is registered by a node that is not revoked.
 func (m *MGS) ServerAt(host netip.Addr) bool {
+	for _, a := range m.replicas() {
+		if at, err := netip.ParseAddrPort(a); err == nil && at.Addr().Unmap() == host {
+			return true
+		}
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, r := range m.targets {

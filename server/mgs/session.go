@@ -188,6 +188,7 @@ func (m *MGS) viewLocked() *wirepb.Config {
 		}
 		v.Targets = append(v.Targets, t)
 	}
+	m.addReplicas(v)
 	slices.SortFunc(v.Targets, func(a, b *wirepb.Target) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Index, b.Index))
 	})

@@ -182,6 +182,9 @@ func (m *MGS) gather(q *wirepb.GatherRequest) (*wirepb.GatherReply, error) {
 		b.watched = now
 	}
 	b.sweep(now)
+	if q.Seen > b.serial { // It comes from an earlier leader, whose clock is ahead.
+		q.Seen = 0
+	}
 	var news []*word
 	for _, w := range b.told {
 		if w.serial > q.Seen {
@@ -232,7 +235,7 @@ func (m *MGS) ask(s *session, c *rpc.Call) error {
 	}
 	m.board.asks++
 	// q's bytes are the call's, which stays until Finish.
-	q.Trusted = strings.HasPrefix(s.conn.Address(), rpc.PipePrefix)
+	q.Trusted = s.atHome()
 	go func(conn *rpc.Conn) {
 		ctx, cancel := context.WithTimeout(c.Context(), askTime)
 		defer cancel()

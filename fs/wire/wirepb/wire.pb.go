@@ -66,8 +66,10 @@ func (*Empty) Descriptor() ([]byte, []int) {
 
 // ErrorReply is the body of every reply whose status is not 0.
 type ErrorReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Text          []byte                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Text  []byte                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	// replicas are as in Config, when a replica that is not the leader refuses a CONNECT.
+	Replicas      [][]byte `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -105,6 +107,13 @@ func (*ErrorReply) Descriptor() ([]byte, []int) {
 func (x *ErrorReply) GetText() []byte {
 	if x != nil {
 		return x.Text
+	}
+	return nil
+}
+
+func (x *ErrorReply) GetReplicas() [][]byte {
+	if x != nil {
+		return x.Replicas
 	}
 	return nil
 }
@@ -676,7 +685,9 @@ type ConnectReply struct {
 	// export, and every request on the connection fails (OST).
 	FencedBy uint64 `protobuf:"varint,21,opt,name=fenced_by,json=fencedBy,proto3" json:"fenced_by,omitempty"`
 	// quota_serial is the highest serial that a quota master has sent since the OST started (OST to MDT).
-	QuotaSerial   uint64 `protobuf:"varint,22,opt,name=quota_serial,json=quotaSerial,proto3" json:"quota_serial,omitempty"`
+	QuotaSerial uint64 `protobuf:"varint,22,opt,name=quota_serial,json=quotaSerial,proto3" json:"quota_serial,omitempty"`
+	// fs_uuid is as in Config (MGS).
+	FsUuid        []byte `protobuf:"bytes,23,opt,name=fs_uuid,json=fsUuid,proto3" json:"fs_uuid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -856,6 +867,13 @@ func (x *ConnectReply) GetQuotaSerial() uint64 {
 		return x.QuotaSerial
 	}
 	return 0
+}
+
+func (x *ConnectReply) GetFsUuid() []byte {
+	if x != nil {
+		return x.FsUuid
+	}
+	return nil
 }
 
 // ReplayRequest is a request that an earlier start of the target had answered, and whose change it may have lost. Bulk, if
@@ -10936,10 +10954,11 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"wire.proto\x12\vstrake.wire\"\a\n" +
-	"\x05Empty\" \n" +
+	"\x05Empty\"<\n" +
 	"\n" +
 	"ErrorReply\x12\x12\n" +
-	"\x04text\x18\x01 \x01(\fR\x04text\"\xd0\x02\n" +
+	"\x04text\x18\x01 \x01(\fR\x04text\x12\x1a\n" +
+	"\breplicas\x18\x02 \x03(\fR\breplicas\"\xd0\x02\n" +
 	"\x06Caller\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x16\n" +
@@ -11004,7 +11023,7 @@ const file_wire_proto_rawDesc = "" +
 	"\binstance\x18\v \x01(\x04R\binstance\x12%\n" +
 	"\x0elast_committed\x18\f \x01(\x04R\rlastCommitted\x12\x14\n" +
 	"\x05epoch\x18\r \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05group\x18\x0e \x01(\rR\x05group\"\x95\x05\n" +
+	"\x05group\x18\x0e \x01(\rR\x05group\"\xae\x05\n" +
 	"\fConnectReply\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x1e\n" +
@@ -11033,7 +11052,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x04near\x18\x13 \x01(\fR\x04near\x12\x12\n" +
 	"\x04life\x18\x14 \x01(\x06R\x04life\x12\x1b\n" +
 	"\tfenced_by\x18\x15 \x01(\x04R\bfencedBy\x12!\n" +
-	"\fquota_serial\x18\x16 \x01(\x04R\vquotaSerialJ\x04\b\t\x10\n" +
+	"\fquota_serial\x18\x16 \x01(\x04R\vquotaSerial\x12\x17\n" +
+	"\afs_uuid\x18\x17 \x01(\fR\x06fsUuidJ\x04\b\t\x10\n" +
 	"\"\x8f\x01\n" +
 	"\rReplayRequest\x12\x0e\n" +
 	"\x02op\x18\x01 \x01(\rR\x02op\x12\x10\n" +

@@ -83,6 +83,15 @@ func (m *ErrorReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Replicas) > 0 {
+		for iNdEx := len(m.Replicas) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.Replicas[iNdEx])
+			copy(dAtA[i:], m.Replicas[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Replicas[iNdEx])))
+			i--
+			dAtA[i] = 0x12
+		}
+	}
 	if len(m.Text) > 0 {
 		i -= len(m.Text)
 		copy(dAtA[i:], m.Text)
@@ -545,6 +554,15 @@ func (m *ConnectReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.FsUuid) > 0 {
+		i -= len(m.FsUuid)
+		copy(dAtA[i:], m.FsUuid)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.FsUuid)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xba
 	}
 	if m.QuotaSerial != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.QuotaSerial))
@@ -9599,8 +9617,10 @@ var vtprotoPool_ErrorReply = sync.Pool{
 func (m *ErrorReply) ResetVT() {
 	if m != nil {
 		f0 := m.Text[:0]
+		f1 := m.Replicas[:0]
 		m.Reset()
 		m.Text = f0
+		m.Replicas = f1
 	}
 }
 func (m *ErrorReply) ReturnToVTPool() {
@@ -9698,9 +9718,11 @@ func (m *ConnectReply) ResetVT() {
 	if m != nil {
 		f0 := m.Fsname[:0]
 		f1 := m.Near[:0]
+		f2 := m.FsUuid[:0]
 		m.Reset()
 		m.Fsname = f0
 		m.Near = f1
+		m.FsUuid = f2
 	}
 }
 func (m *ConnectReply) ReturnToVTPool() {
@@ -12713,6 +12735,12 @@ func (m *ErrorReply) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if len(m.Replicas) > 0 {
+		for _, b := range m.Replicas {
+			l = len(b)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -12979,6 +13007,10 @@ func (m *ConnectReply) SizeVT() (n int) {
 	}
 	if m.QuotaSerial != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.QuotaSerial))
+	}
+	l = len(m.FsUuid)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -16628,6 +16660,38 @@ func (m *ErrorReply) UnmarshalVT(dAtA []byte) error {
 				m.Text = []byte{}
 			}
 			iNdEx = postIndex
+		case 2:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Replicas", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Replicas = append(m.Replicas, make([]byte, postIndex-iNdEx))
+			copy(m.Replicas[len(m.Replicas)-1], dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -18351,6 +18415,40 @@ func (m *ConnectReply) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 23:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FsUuid", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.FsUuid = append(m.FsUuid[:0], dAtA[iNdEx:postIndex]...)
+			if m.FsUuid == nil {
+				m.FsUuid = []byte{}
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -1,0 +1,203 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+const (
+	// replicaPingInterval replaces pingInterval for a replicated target, whose successor is ready 3 to 5 s after the leader fell silent.
+	replicaPingInterval = 2 * time.Second
+	// probeStagger is the head start of each address over the next, which spares the others a handshake if the first one leads.
+	probeStagger = 10 * time.Millisecond
+	// probePauseMin is the shortest pause between two probes of one address. The pause grows with the outage up to backoffQuick, so that
+	// a hand-over is noticed soon and many clients do not starve an election with handshakes.
+	probePauseMin = 100 * time.Millisecond
+	// replicaAddressesMax bounds the addresses that peers can make an import probe.
+	replicaAddressesMax = 64
+)
+
+// ErrOtherFileSystem is wrapped by the error of Connect if no leader was found and another file system has replied at a replica's address.
+var ErrOtherFileSystem = errors.New("another file system is served there")
+
+var errNewAddresses = errors.New("the addresses have changed")
+
+// NotLeader is what ServerOptions.Find returns for a replicated target on a replica that does not serve it. Its kind is status.WrongTarget.
+type NotLeader struct {
+	// Replicas are the addresses of all replicas. With them a peer that knows only a follower finds the leader.
+	Replicas []string
+}
+
+// Error implements error.
+func (*NotLeader) Error() string { return "this replica is not the leader" }
+
+// Unwrap returns the kind.
+func (*NotLeader) Unwrap() error { return status.WrongTarget }
+
+// replicasOf returns ErrorReply.Replicas for an error.
+func replicasOf(err error) (addresses [][]byte) {
+	if e, ok := err.(*NotLeader); ok {
+		for _, a := range e.Replicas {
+			addresses = append(addresses, []byte(a))
+		}
+	}
+	return addresses
+}
+
+// SetReplicas takes the replicas' addresses from a configuration, for an import of the MGS or the MDT. The import looks for the leader
+// there as well as at its own addresses, and passes over servers of any file system but c's. If c is nil or lists no replicas, the
+// target is not replicated. SetReplicas does not wait.
+func (i *Import) SetReplicas(c *wirepb.Config) {
+	replicas := addReplicas(nil, c.GetReplicas())
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.fsUUID = nil; len(replicas) > 0 {
+		i.fsUUID = c.FsUuid
+	}
+	i.setReplicasLocked(replicas)
+}
+
+// redirected adds the addresses from a follower's reply to CONNECT. They last until the next SetReplicas.
+func (i *Import) redirected(body []byte) {
+	var r wirepb.ErrorReply
+	if r.UnmarshalVT(body) != nil {
+		return
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.setReplicasLocked(addReplicas(slices.Clone(i.replicas), r.Replicas))
+}
+
+func (i *Import) setReplicasLocked(replicas []string) {
+	if !slices.Equal(i.replicas, replicas) {
+		i.replicas, i.want.addresses = replicas, true
+		handover.Wake(i.kick)
+	}
+}
+
+func addReplicas(list []string, more [][]byte) []string {
+	for _, b := range more {
+		if a := string(b); len(list) < replicaAddressesMax && !slices.Contains(list, a) {
+			list = append(list, a)
+		}
+	}
+	return list
+}
+
+// candidatesLocked returns the import's own addresses and then those of the replicas.
+func (i *Import) candidatesLocked() []string {
+	all := slices.Clone(i.addresses)
+	for _, a := range i.replicas {
+		if !slices.Contains(all, a) {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+// probeResult is what one address has replied; err is nil if the leader is there.
+type probeResult struct {
+	address string
+	err     error
+}
+
+// findLeader probes every address, each at its own pace so that a silent one delays no other, until the leader replies, a server of this
+// file system refuses, the addresses change, or connectTimeout is over.
+func (d *driver) findLeader(ctx context.Context) (string, error) {
+	i := d.i
+	i.mu.Lock()
+	addresses, fsUUID := i.candidatesLocked(), i.fsUUID
+	i.mu.Unlock()
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	results := make(chan probeResult)
+	for n, a := range addresses {
+		probes.Go(func() { d.keepProbing(ctx, a, fsUUID, time.Duration(n)*probeStagger, results) })
+	}
+	all := strings.Join(addresses, ",")
+	failure := errors.New("no replica is the leader: a majority of them must be running and connected")
+	for {
+		select {
+		case r := <-results:
+			// The replica in this process may have taken over between the probes of its pipe and of its port.
+			if own := addresses[0]; r.err == nil && r.address != own && strings.HasPrefix(own, PipePrefix) && d.probe(ctx, own, fsUUID) == nil {
+				return own, nil
+			}
+			if r.err == nil || status.Of(r.err) == status.Refused {
+				return r.address, r.err
+			}
+			if errors.Is(r.err, ErrOtherFileSystem) && !errors.Is(failure, ErrOtherFileSystem) {
+				failure = fmt.Errorf("%w (%s: %w)", failure, r.address, r.err)
+			}
+			i.mu.Lock()
+			i.lastErr = fmt.Errorf("rpc: %s at %s: %w (last tried %s: %s)", i.o.Target, all, failure, r.address, r.err.Error())
+			i.mu.Unlock()
+		case <-i.kick:
+			i.mu.Lock()
+			changed := i.want.addresses
+			i.mu.Unlock()
+			if changed {
+				return all, errNewAddresses
+			}
+		case <-ctx.Done():
+			return all, failure
+		}
+	}
+}
+
+// keepProbing probes one address, after pause and then repeatedly, until ctx ends.
+func (d *driver) keepProbing(ctx context.Context, address string, fsUUID []byte, pause time.Duration, results chan<- probeResult) {
+	for {
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case results <- probeResult{address, d.probe(ctx, address, fsUUID)}:
+		case <-ctx.Done():
+			return
+		}
+		pause = min(max(time.Since(d.lostAt)/2, probePauseMin), backoffQuick)
+		pause -= rand.N(pause / 2)
+	}
+}
+
+// probe returns nil if the leader is at address. It connects to the MGS, which only the leader serves and which keeps nothing of a
+// connection. CONNECTs to the MDT must not race: the later one would take the export from the earlier one.
+func (d *driver) probe(ctx context.Context, address string, fsUUID []byte) error {
+	o := &d.i.o
+	nc, err := o.Transport.Dial(ctx, address)
+	if err != nil {
+		return err
+	}
+	l := newLink(nc, nil)
+	l.role = newRole(l, leadLimit)
+	defer l.close(errClosed)
+	defer context.AfterFunc(ctx, func() { l.close(errClosed) })()
+	reply, err := d.handshake(ctx, l, &wirepb.ConnectRequest{
+		Version: wire.Stated(), Fsname: []byte(o.FSName), Target: []byte("MGS"), Uuid: o.UUID[:], Peer: []byte(o.Peer), Kind: o.Kind,
+	})
+	switch {
+	case len(fsUUID) == 0:
+	case err == nil && !bytes.Equal(reply.FsUuid, fsUUID):
+		return ErrOtherFileSystem
+	case status.Of(err) == status.Refused && l.tls == nil: // Only TLS proves that a refusal comes from this file system.
+		return fmt.Errorf("%w: %s", ErrOtherFileSystem, err.Error())
+	}
+	return err
+}
