@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/strakefs/strake/fs/internal/handover"
@@ -25,6 +24,8 @@ const (
 	// probePauseMin is the shortest pause between two probes of one address. The pause grows with the outage up to backoffQuick, so that
 	// a hand-over is noticed soon and many clients do not starve an election with handshakes.
 	probePauseMin = 100 * time.Millisecond
+	// probeGrace is how long a probe may outlast its search.
+	probeGrace = time.Second
 	// replicaAddressesMax bounds the addresses that peers can make an import probe.
 	replicaAddressesMax = 64
 )
@@ -113,6 +114,14 @@ type probeResult struct {
 	err     error
 }
 
+// search is what the goroutines of one findLeader share.
+type search struct {
+	d       *driver
+	fsUUID  []byte
+	lostAt  time.Time
+	results chan probeResult
+}
+
 // findLeader probes every address, each at its own pace so that a silent one delays no other, until the leader replies, a server of this
 // file system refuses, the addresses change, or connectTimeout is over.
 func (d *driver) findLeader(ctx context.Context) (string, error) {
@@ -120,19 +129,17 @@ func (d *driver) findLeader(ctx context.Context) (string, error) {
 	i.mu.Lock()
 	addresses, fsUUID := i.candidatesLocked(), i.fsUUID
 	i.mu.Unlock()
-	var probes sync.WaitGroup
-	defer probes.Wait()
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	results := make(chan probeResult)
+	s := search{d, fsUUID, d.lostAt, make(chan probeResult)}
 	for n, a := range addresses {
-		probes.Go(func() { d.keepProbing(ctx, a, fsUUID, time.Duration(n)*probeStagger, results) })
+		i.driver.Go(func() { s.keepProbing(ctx, a, time.Duration(n)*probeStagger) })
 	}
 	all := strings.Join(addresses, ",")
 	failure := errors.New("no replica is the leader: a majority of them must be running and connected")
 	for {
 		select {
-		case r := <-results:
+		case r := <-s.results:
 			// The replica in this process may have taken over between the probes of its pipe and of its port.
 			if own := addresses[0]; r.err == nil && r.address != own && strings.HasPrefix(own, PipePrefix) && d.probe(ctx, own, fsUUID) == nil {
 				return own, nil
@@ -159,8 +166,12 @@ func (d *driver) findLeader(ctx context.Context) (string, error) {
 	}
 }
 
-// keepProbing probes one address, after pause and then repeatedly, until ctx ends.
-func (d *driver) keepProbing(ctx context.Context, address string, fsUUID []byte, pause time.Duration, results chan<- probeResult) {
+// keepProbing probes one address, after pause and then repeatedly, until ctx ends. The last probe gets probeGrace more, because a server
+// logs a handshake that is broken off as an intruder's.
+func (s search) keepProbing(ctx context.Context, address string, pause time.Duration) {
+	lingering, cancel := context.WithCancel(s.d.i.life)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(probeGrace, cancel) })()
 	for {
 		select {
 		case <-time.After(pause):
@@ -168,11 +179,11 @@ func (d *driver) keepProbing(ctx context.Context, address string, fsUUID []byte,
 			return
 		}
 		select {
-		case results <- probeResult{address, d.probe(ctx, address, fsUUID)}:
+		case s.results <- probeResult{address, s.d.probe(lingering, address, s.fsUUID)}:
 		case <-ctx.Done():
 			return
 		}
-		pause = min(max(time.Since(d.lostAt)/2, probePauseMin), backoffQuick)
+		pause = min(max(time.Since(s.lostAt)/2, probePauseMin), backoffQuick)
 		pause -= rand.N(pause / 2)
 	}
 }
