@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -32,6 +33,8 @@ type registry struct {
 	net  *rpc.Pipe
 	mgs  *mgs.MGS
 	stop func()
+
+	replicas []string
 }
 
 func newRegistry(t *testing.T) *registry {
@@ -44,7 +47,8 @@ func (r *registry) start() {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	m, err := mgs.Open(r.t.Context(), mgs.Options{FSName: "strake", KV: dev, Log: slog.New(slog.DiscardHandler)})
+	m, err := mgs.Open(r.t.Context(), mgs.Options{FSName: "strake", KV: dev, Log: slog.New(slog.DiscardHandler),
+		Replicas: func() []string { return r.replicas }})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -281,4 +285,21 @@ func TestPermanentParametersAreApplied(t *testing.T) {
 	if _, got = process(); <-got != "32" {
 		t.Error("a start without the MGS")
 	}
+}
+
+// The saved configuration of a replicated file system does not keep a process from a new file system at the same address.
+func TestReplicatedFileSystemIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, path := newRegistry(t), filepath.Join(t.TempDir(), "config")
+		for n := range byte(2) {
+			r.disk, r.replicas = memdev.NewDisk(), []string{"mgs", "gone"}
+			r.start()
+			m, _ := r.client(n, path)
+			if c, err := m.First(limit(t), always); err != nil || [16]byte(c.FsUuid) != r.mgs.UUID() {
+				t.Fatalf("file system %d: %v, %v", n, c, err)
+			}
+			m.Keep()
+			r.stop()
+		}
+	})
 }
