@@ -20,6 +20,8 @@ type Label struct {
 	FSUUID, UUID string
 	// FSKey is the file system's secret: the key of the hash of names.
 	FSKey []byte
+	// Replica is the number of the member of a group whose tables these are, 0 for a target without replicas.
+	Replica uint64 `json:",omitempty"`
 }
 
 // Labeled is a device that keeps a Label.

@@ -79,7 +79,8 @@ func (d *Device) Backup(ctx context.Context, o BackupOptions) (b Backup, err err
 		return b, fmt.Errorf("backup to %s: %w", o.Path, err)
 	}
 	b = Backup{Format: d.Format(), Label: d.Label(), Target: o.Target, Instance: o.Instance, Transno: last, Keys: w.keys,
-		Starts: uint64(d.firstOfStart) >> store.CountBits, Version: o.Version, Made: time.Now().UTC().Truncate(time.Second)}
+		Starts: max(d.Starts(), uint64(last)>>store.CountBits), Version: o.Version, Made: time.Now().UTC().Truncate(time.Second)}
+	b.Label.Replica = 0 // A restore makes an MDT without replicas.
 	if b.Bytes, err = f.finish(&b); err != nil {
 		return b, fmt.Errorf("backup to %s: %w", o.Path, err)
 	}
@@ -132,7 +133,7 @@ func (w *backupWriter) body(ctx context.Context) (store.Transno, error) {
 		}
 	}
 	// The newest slice may have seen a commit that has not told the tail of its end.
-	if err := w.d.WaitCommitted(ctx, w.seen); err != nil {
+	if err := w.d.WaitStored(ctx, w.seen); err != nil {
 		return 0, err
 	}
 	changes, last, err := w.t.take()

@@ -57,6 +57,9 @@ func (d *Device) nextTxg() (*layer, time.Duration) {
 			return nil, 0
 		}
 		wait := d.o.CommitInterval - time.Since(l.begun)
+		if d.following {
+			wait += (followerIntervals - 1) * d.o.CommitInterval
+		}
 		if !d.closing && d.wanted < l.first && !d.fullLocked(l) && wait > 0 {
 			return nil, wait
 		}
@@ -64,6 +67,10 @@ func (d *Device) nextTxg() (*layer, time.Duration) {
 			return nil, holdTime
 		}
 		d.closeOpenLocked()
+	}
+	if ld, last := d.leader.Load(), store.Transno(d.closed.last.Load()); ld != nil && last > d.Committed() {
+		ld.wantLocked(last) // The database takes nothing that a later leader may lack.
+		return nil, 0
 	}
 	d.syncing, d.closed = d.closed, nil
 	if d.fullLocked(d.open) {
@@ -75,6 +82,10 @@ func (d *Device) nextTxg() (*layer, time.Duration) {
 	}
 	return d.syncing, 0
 }
+
+// followerIntervals is how many commit intervals a follower gathers in one txg. Nobody waits for its database, and a larger txg writes
+// fewer pages for each change.
+const followerIntervals = 4
 
 // holdTime is how long a txg that is held stays unlooked at.
 const holdTime = 20 * time.Millisecond
@@ -111,14 +122,30 @@ func (d *Device) commit(l *layer) error {
 	d.mu.Lock()
 	d.syncing = nil
 	d.setViewLocked()
-	d.done.Store(uint64(last))
+	d.stored.Store(uint64(last))
+	d.mu.Unlock()
+	d.tellCommitted(last)
+	return nil
+}
+
+// tellCommitted wakes who waits for a commit, and calls the functions of OnCommitted unless they have heard of transno n.
+func (d *Device) tellCommitted(n store.Transno) {
+	d.tellMu.Lock()
+	defer d.tellMu.Unlock()
+	var fns []func(store.Transno)
+	d.mu.Lock()
+	if n > d.Committed() {
+		d.done.Store(uint64(n))
+		fns = d.fns
+	}
+	if d.closed != nil { // It may have waited for the log.
+		d.poke()
+	}
 	d.tellMovedLocked()
-	fns := d.fns
 	d.mu.Unlock()
 	for _, fn := range fns {
-		fn(last)
+		fn(n)
 	}
-	return nil
 }
 
 // measure takes the room left as it is now. Figures that cannot be had stay as they were.

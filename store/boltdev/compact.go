@@ -63,7 +63,7 @@ func (d *Device) claimTail(ctx context.Context, t *tail) error {
 		return ErrBackupRuns
 	}
 	// A commit that has begun without the tail is on disk, and seen by the first slice, after this.
-	err := d.WaitCommitted(ctx, d.Last())
+	err := d.WaitStored(ctx, d.Last())
 	if err != nil {
 		d.tail.Store(nil)
 	}
@@ -237,5 +237,6 @@ func (c *compaction) replace() error {
 // settleCompaction clears up after a process that ended in a compaction or a rebuild: a copy without the name goes, and one that has it
 // keeps it through a loss of power, before anything is committed to it.
 func settleCompaction(dir string) error {
-	return errors.Join(removeFile(filepath.Join(dir, newName)), removeFile(filepath.Join(dir, rebuiltName)), syncPath(dir))
+	return errors.Join(removeFile(filepath.Join(dir, newName)), removeFile(filepath.Join(dir, rebuiltName)), removeFile(filepath.Join(dir, receivedName)),
+		syncPath(dir))
 }

@@ -128,7 +128,7 @@ func (d *Device) note(s *state, found ...store.Damage) bool {
 	news := d.found.unknownLocked(found)
 	d.found.list = d.found.list.merged(found...)
 	d.found.mu.Unlock()
-	logDamage(d.o, news)
+	d.tellDamage(news)
 	return true
 }
 
@@ -146,7 +146,13 @@ func (d *Device) removed(gone damages, all bool) {
 		return all || slices.ContainsFunc(gone, func(g store.Damage) bool { return same(&known, &g) })
 	})
 	d.found.mu.Unlock()
-	logDamage(d.o, news)
+	d.tellDamage(news)
+}
+
+func (d *Device) tellDamage(news damages) {
+	if logDamage(d.o, news); len(news) > 0 {
+		d.stepDownIfReplaceable()
+	}
 }
 
 func logDamage(o Options, l damages) {
@@ -176,7 +182,7 @@ func (d *Device) Damaged() []store.Damage {
 // ForgetDamage commits what is published and then drops the lost ranges: keys that are missing in them count as absent from now on.
 // It is durable when it returns. Damage that is still in the file stays; Salvage removes that.
 func (d *Device) ForgetDamage() error {
-	if err := d.WaitCommitted(context.Background(), d.Last()); err != nil {
+	if err := d.WaitStored(context.Background(), d.Last()); err != nil {
 		return err
 	}
 	return d.change("forgetting lost records", func(r *records) { r.lost = nil })

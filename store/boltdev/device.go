@@ -33,6 +33,9 @@ type Device struct {
 
 	// last is the newest transno published, which is what readers may see; done the newest one on disk.
 	last, done atomic.Uint64
+	// stored is the newest transno in the database. It is behind done only on a replica, whose log has the rest.
+	stored atomic.Uint64
+	leader atomic.Pointer[leader] // nil until Lead; set under mu
 	// err is why the device stopped, nil while it works. It is set under mu.
 	err     atomic.Pointer[error]
 	view    atomic.Pointer[view]
@@ -43,13 +46,14 @@ type Device struct {
 	// freeBytes is its pages that are free after the last commit, or with the next one.
 	freeBytes atomic.Int64
 
-	firstOfStart store.Transno // the lowest transno of this start
+	firstOfStart store.Transno // the lowest transno of this start; guarded by mu
 
 	mu sync.Mutex
 	// open takes transactions; closed waits for the committer, syncing is being written; both may be nil. guarded by mu
 	open, closed, syncing *layer
 	replayed              store.Transno         // the last Tx.Replay of this start; guarded by mu
 	wanted                store.Transno         // a caller waits for this one; guarded by mu
+	following             bool                  // entries are applied; guarded by mu
 	started               bool                  // Open has succeeded; guarded by mu
 	closing               bool                  // guarded by mu
 	sealed                bool                  // closing, and everything published is on disk; guarded by mu
@@ -59,6 +63,7 @@ type Device struct {
 
 	tail atomic.Pointer[tail] // of the backup or compaction that runs; nil without
 
+	tellMu      sync.Mutex // keeps the calls of fns in order
 	compactMu   sync.Mutex // held for the whole of a compaction
 	writeMu     sync.Mutex // held by who writes the database, and while it is replaced
 	writeFailed bool       // the database may show what is not on disk; guarded by writeMu
@@ -90,6 +95,10 @@ func (d *Device) Err() error {
 func (d *Device) stop(cause error) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return d.stopLocked(cause)
+}
+
+func (d *Device) stopLocked(cause error) bool {
 	if d.err.Load() != nil {
 		return false
 	}
@@ -145,20 +154,49 @@ func (d *Device) Hasten(n store.Transno) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	// A number that nobody has would keep the device committing for ever.
-	if n = min(n, store.Transno(d.last.Load())); n > d.wanted {
+	if ld := d.leader.Load(); ld != nil {
+		ld.wantLocked(min(n, d.Last()))
+	} else {
+		d.hastenStoreLocked(n)
+	}
+}
+
+// hastenStore starts to write the txg of transno n to the database.
+func (d *Device) hastenStore(n store.Transno) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.hastenStoreLocked(n)
+}
+
+func (d *Device) hastenStoreLocked(n store.Transno) {
+	if n = min(n, d.Last()); n > d.wanted {
 		d.wanted = n
 		d.poke()
 	}
 }
 
+// Stored is the newest transno that the database holds. On a replica it may be below Committed.
+func (d *Device) Stored() store.Transno { return store.Transno(d.stored.Load()) }
+
+// WaitStored waits until the database holds transno n, which has been published.
+func (d *Device) WaitStored(ctx context.Context, n store.Transno) error {
+	d.hastenStore(n)
+	return d.await(ctx, func() bool { return n <= d.Stored() })
+}
+
 // WaitCommitted implements store.KV.
 func (d *Device) WaitCommitted(ctx context.Context, n store.Transno) error {
 	d.Hasten(n)
+	return d.await(ctx, func() bool { return n <= d.Committed() })
+}
+
+// await waits for something that a commit brings about.
+func (d *Device) await(ctx context.Context, reached func() bool) error {
 	for {
 		d.mu.Lock()
 		moved := d.moved
 		d.mu.Unlock()
-		if uint64(n) <= d.done.Load() {
+		if reached() {
 			return nil
 		}
 		if d.err.Load() != nil {
@@ -189,6 +227,9 @@ func (d *Device) Close() error {
 	d.poke()
 	d.mu.Unlock()
 	<-d.ended
+	if ld := d.leader.Load(); ld != nil {
+		<-ld.ended
+	}
 	d.once.Do(func() {
 		err := d.Err()
 		if err == nil && !d.o.ReadOnly {

@@ -19,6 +19,7 @@
 //	  meta.db         0600, bbolt, pages of 4 KiB
 //	  meta.db.new     a format, restore or compaction that was cut short; removed at the next start
 //	  meta.db.rebuilt the same for a rebuild
+//	  meta.db.received the same for a copy of another replica's tables
 //	  meta.db.damaged the database before the last rebuild, if there was room; nothing reads it
 //	  meta.copy       a copy of the label, the start count and the last commit's root (metacopy.go)
 //	  reserve         an OST's preallocated room (reserve.go)
@@ -51,6 +52,15 @@
 // or at Close, and Publish itself closes one that is full while no other waits closed; so every transno of a txg is
 // below every one of the next. The committer writes a closed layer in key order in one transaction of bbolt, together
 // with the committed transno. While three layers are alive and the open one is full, Throttle waits.
+//
+// # Replication
+//
+// On a replica a transaction is committed when a majority has it in its log, and stored when the database has it. After Lead a second
+// goroutine turns the keys that have changed since the last Entry into the next one, with deltas resolved, whenever somebody waits for a commit
+// or a txg closes. An entry closes no txg, so an fsync costs one append, and bbolt still takes half a second's changes at once. A follower
+// merges entries into its open layer (Apply). Entries are idempotent and name their transnos, so the stored transno says where to go on.
+//
+// Invariant: nothing is stored before it is committed. A deposed leader abandons its layers, and its database is a prefix of the log.
 //
 // # Backlogs
 //
@@ -91,7 +101,7 @@
 //
 // Invariant: a slice of a backup sees every commit that began before the backup had a tail; the tail has every one that began after.
 //
-// Lock order: objects.flushMu, Device.compactMu, Device.writeMu, Device.mu, readers.mu; findings.mu, pass.mu; objects.mu, fileCache.mu; space.mu, tail.mu and tableLayer.mu are last.
+// Lock order: objects.flushMu, Device.compactMu, Device.writeMu, Device.tellMu, Device.mu, readers.mu; findings.mu, pass.mu; objects.mu, fileCache.mu; space.mu, tail.mu and tableLayer.mu are last.
 // bbolt's own locks come after all of them. Only writeMu, which no operation takes, is held over a commit; flushMu is held over
 // a flush, objects.mu over the making of a folder, once in the life of each.
 //

@@ -274,6 +274,7 @@ func start(o Options, lock *os.File) (*Device, error) {
 		return nil, err
 	}
 	defer x.close()
+	x.starts = max(x.starts, uint64(x.committed)>>store.CountBits) // A replica's transnos have the group's start count.
 	db, file, err := openDB(o)
 	if err != nil {
 		return nil, err
@@ -293,6 +294,7 @@ func start(o Options, lock *os.File) (*Device, error) {
 	d.db.Store(db)
 	d.last.Store(uint64(x.committed))
 	d.done.Store(uint64(x.committed))
+	d.stored.Store(uint64(x.committed))
 	d.readers.d = d
 	d.readers.current.Store(x.state)
 	d.takeFigures(x.state)

@@ -152,10 +152,11 @@ func bucketOf(name string) string { return "t/" + name }
 
 // Names in the data folder.
 const (
-	dbName      = "meta.db"
-	newName     = "meta.db.new"     // while it is formatted, restored or compacted
-	rebuiltName = "meta.db.rebuilt" // while it is rebuilt
-	damagedName = "meta.db.damaged" // what it was before
-	copyName    = "meta.copy"
-	objectsName = "O"
+	dbName       = "meta.db"
+	newName      = "meta.db.new"      // while it is formatted, restored or compacted
+	rebuiltName  = "meta.db.rebuilt"  // while it is rebuilt
+	damagedName  = "meta.db.damaged"  // what it was before
+	receivedName = "meta.db.received" // while it is copied from another replica
+	copyName     = "meta.copy"
+	objectsName  = "O"
 )

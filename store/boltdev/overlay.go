@@ -73,7 +73,7 @@ func (t *tableLayer) find(hash uint64, key []byte) *entry {
 const minSlots = 64
 
 // insert adds a key that find did not find. It copies the key. The entry has the version v from the start.
-func (t *tableLayer) insert(a *arena, hash uint64, key []byte, v *version) {
+func (t *tableLayer) insert(a *arena, hash uint64, key []byte, v *version) *entry {
 	e := a.entry(t.height())
 	e.key, e.hash = a.keep(key), hash
 	e.ver.Store(v)
@@ -88,6 +88,7 @@ func (t *tableLayer) insert(a *arena, hash uint64, key []byte, v *version) {
 		slots = t.resize(max(minSlots, 4*n))
 	}
 	place(*slots, e)
+	return e
 }
 
 // resize makes a hash table of at least n slots and moves the entries. Readers of the old one miss only what comes

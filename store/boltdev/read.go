@@ -100,15 +100,20 @@ func (d *Device) getIn(e *env.Env, t store.Table, key []byte, in snapshot) ([]by
 			break
 		}
 	}
+	return d.valueOf(e, t, key, &f)
+}
+
+// valueOf is the value of a key, of which the layers know f.
+func (d *Device) valueOf(e *env.Env, t store.Table, key []byte, f *found) ([]byte, error) {
 	m := d.o.Specs[t].Merger
 	if f.base != nil {
 		v := f.base.value
 		if f.base.kind == store.Delete {
 			v = nil
 		}
-		return d.result(e, &f, f.value(e, m, v, 0))
+		return d.result(e, f, f.value(e, m, v, 0))
 	}
-	return d.getBelow(e, t, key, &f)
+	return d.getBelow(e, t, key, f)
 }
 
 // result returns a value that is valid until e.Reset.

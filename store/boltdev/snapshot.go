@@ -1,9 +1,16 @@
 package boltdev
 
-import "github.com/strakefs/strake/store"
+import (
+	"context"
+
+	"github.com/strakefs/strake/store"
+)
 
 // Snapshot implements store.KV.
 func (d *Device) Snapshot(fn func(store.View) error) error {
+	if err := d.WaitStored(context.Background(), d.Committed()); err != nil {
+		return err
+	}
 	r, err := d.readers.take()
 	if err != nil {
 		return err

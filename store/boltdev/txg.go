@@ -68,6 +68,12 @@ func (d *Device) Publish(tx *store.Tx) (store.Transno, error) {
 	for i := range tx.Steps {
 		d.mergeLocked(l, n, &tx.Steps[i])
 	}
+	d.publishedLocked(l, n)
+	return n, nil
+}
+
+// publishedLocked shows readers transaction n, which has been merged into the open layer.
+func (d *Device) publishedLocked(l *layer, n store.Transno) {
 	l.ops++
 	l.bytes.Store(l.arena.used)
 	d.last.Store(uint64(n))
@@ -79,7 +85,6 @@ func (d *Device) Publish(tx *store.Tx) (store.Transno, error) {
 			d.crowded.Store(true)
 		}
 	}
-	return n, nil
 }
 
 // Largest key and value. A larger key bbolt refuses; a value takes as many free pages in a row as it is long.
@@ -142,12 +147,14 @@ func (d *Device) mergeLocked(l *layer, n store.Transno, s *store.Step) {
 	e := t.find(hash, s.Key)
 	if e == nil {
 		v.value = l.arena.keep(s.Value)
-		t.insert(&l.arena, hash, s.Key, v)
+		e = t.insert(&l.arena, hash, s.Key, v)
+		d.leader.Load().noteLocked(n, s, e, nil)
 		l.keys.Add(1)
 		return
 	}
 	d.tableStats[s.Table].merged.Inc()
 	old := e.ver.Load()
+	d.leader.Load().noteLocked(n, s, e, old)
 	v.prev = old
 	if old.n == n {
 		v.prev = old.prev
@@ -210,12 +217,15 @@ func (d *Device) admit(reserve bool) (bool, error) {
 	if d.o.Full != nil && !reserve && d.o.Full() {
 		return false, fmt.Errorf("boltdev: %s: by a fail point: %w", d.o.Dir, store.ErrNoSpace)
 	}
+	if ld := d.leader.Load(); ld != nil && !reserve && ld.log.Full() {
+		return false, fmt.Errorf("boltdev: on the other replicas: %w", store.ErrNoSpace)
+	}
 	if cost := d.pendingCost(); !d.room(reserve, cost) {
 		// What is pending may need the room. On disk it needs what it really needs.
 		if cost == 0 || !d.room(reserve, 0) {
 			return false, fmt.Errorf("boltdev: %s: %w", d.o.Dir, store.ErrNoSpace)
 		}
-		d.Hasten(d.Last())
+		d.hastenStore(d.Last())
 		return false, nil
 	}
 	return !d.crowded.Load(), nil

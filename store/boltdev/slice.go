@@ -1,0 +1,126 @@
+package boltdev
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/strakefs/strake/store"
+)
+
+// Slice is the records in [From, To) of a table, as the database held them at Transno. A nil To is the table's end.
+type Slice struct {
+	Table    string
+	From, To []byte
+	Transno  store.Transno
+	Records  Records `json:"-"`
+}
+
+// ReadSlice reads the beginning of a range, about 1 MiB at most. It fails with store.ErrDamaged where records may be missing.
+func (d *Device) ReadSlice(table string, from, to []byte) (Slice, error) {
+	t, err := d.tableOf(table)
+	if err != nil {
+		return Slice{}, err
+	}
+	r, err := d.readers.take()
+	if err != nil {
+		return Slice{}, err
+	}
+	defer d.readers.give(r)
+	out := Slice{Table: table, From: from, To: to, Transno: r.committed, Records: appendTable(nil, 0, table)}
+	var s stored
+	for err = s.start(d, r, t, span{from, to}); err == nil && s.key != nil && below(s.key, to); err = s.step() {
+		if s.value == nil {
+			continue
+		}
+		if len(out.Records) >= sliceBytes {
+			out.To = bytes.Clone(s.key)
+			break
+		}
+		out.Records = appendPut(out.Records, 0, s.key, s.value)
+	}
+	if len(s.damage) > 0 {
+		return out, clone(&s.damage[0])
+	}
+	return out, err
+}
+
+// Receiver builds a database from the slices of another device, and the log entries that were committed while those were read. Until Install
+// the directory's own database, if it has one, is untouched and may be open.
+type Receiver struct {
+	o Options
+	b *builder
+	// oldest is the transno that every key has reached, newest the highest that any has.
+	oldest, newest store.Transno
+	begun          bool
+	unflushed      int
+}
+
+// NewReceiver begins a database in o.Dir. Close it.
+func NewReceiver(o Options) (*Receiver, error) {
+	b, err := newBuilder(filepath.Join(o.Dir, receivedName), mapBytes, true)
+	if err != nil {
+		return nil, err
+	}
+	return &Receiver{o: o.withDefaults(), b: b}, nil
+}
+
+// AddSlice adds a slice. All of them come before the first Apply.
+func (r *Receiver) AddSlice(s Slice) error {
+	if !r.begun || s.Transno < r.oldest {
+		r.oldest, r.begun = s.Transno, true
+	}
+	r.newest = max(r.newest, s.Transno)
+	return r.add(s.Records)
+}
+
+// Apply adds a log entry, unless every slice had it. It fails with ErrGap if an earlier one is missing.
+func (r *Receiver) Apply(e Entry) error {
+	switch {
+	case e.Last() <= r.oldest:
+		return nil
+	case e.Previous() > r.oldest:
+		return ErrGap
+	}
+	r.oldest, r.b.fill = e.Last(), bolt.DefaultFillPercent
+	return r.add(e.Records())
+}
+
+func (r *Receiver) add(records Records) error {
+	if availBytes(r.o.Dir) < r.o.Reserve {
+		return fmt.Errorf("%w: make room on the disk of %s", store.ErrNoSpace, r.o.Dir)
+	}
+	err := records.Each(func(table string, key, value []byte) error { return r.b.set(bucketOf(table), key, value, nil) })
+	if r.unflushed += len(records); err == nil && r.unflushed >= backupSyncBytes {
+		r.unflushed, err = 0, r.b.db.Sync()
+	}
+	return err
+}
+
+// Bytes is the size of the database so far.
+func (r *Receiver) Bytes() int64 { return r.b.sizeBytes }
+
+// Consistent reports whether the entries have brought all slices to one transno.
+func (r *Receiver) Consistent() bool { return r.oldest >= r.newest }
+
+// Install replaces the directory's database. A crash leaves the old one or the new one.
+// Precondition: Consistent, and no device has the directory open.
+func (r *Receiver) Install(label Label) error {
+	err := r.b.finish(&records{format: formatVersion, starts: uint64(r.oldest) >> store.CountBits, committed: r.oldest, label: label}, 0)
+	if err == nil { // meta.copy describes the old database.
+		err = errors.Join(removeFile(filepath.Join(r.o.Dir, copyName)), makeObjectsDir(r.o.Dir))
+	}
+	if err == nil {
+		err = r.b.rename()
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(removeFile(filepath.Join(r.o.Dir, damagedName)), syncPath(r.o.Dir))
+}
+
+// Close removes the database unless it was installed.
+func (r *Receiver) Close() error { return r.b.discard() }
