@@ -1,0 +1,130 @@
+package raftlog
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
+)
+
+// Open reads and verifies the log of a directory, and cuts off a torn frame. A log that is missing counts as ErrDamaged.
+func Open(dir string) (*Log, error) {
+	l, err := open(dir, os.O_RDWR)
+	if err != nil {
+		return nil, err
+	}
+	s := l.segments[len(l.segments)-1]
+	if err := errors.Join(s.file.Truncate(s.size), s.file.Sync(), syncDir(dir)); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	s.seal(s.size)
+	return l, nil
+}
+
+// OpenToRead is Open that changes nothing.
+func OpenToRead(dir string) (*Log, error) { return open(dir, os.O_RDONLY) }
+
+func open(dir string, flag int) (*Log, error) {
+	numbers, err := segmentNumbers(dir)
+	if err != nil {
+		return nil, err
+	}
+	l := &Log{dir: dir}
+	for i, n := range numbers {
+		s := &segment{number: n}
+		if s.file, err = os.OpenFile(filepath.Join(dir, segmentName(n)), flag|unix.O_NOFOLLOW, 0); err != nil {
+			return nil, errors.Join(err, l.Close())
+		}
+		l.segments = append(l.segments, s)
+		if err = l.load(s); err == nil && n != numbers[0]+uint64(i) {
+			err = errors.New("the segment before it is missing")
+		}
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("%w: %s: %w", ErrDamaged, s.file.Name(), err), l.Close())
+		}
+	}
+	if at, commit := l.checkpoint.GetMetadata().GetIndex(), l.saved.GetCommit(); l.checkpoint == nil || l.base > at || at > commit || commit > l.lastLocked() {
+		return nil, errors.Join(fmt.Errorf("%w: segments are missing from %s", ErrDamaged, dir), l.Close())
+	}
+	l.hard = l.saved
+	return l, nil
+}
+
+func segmentNumbers(dir string) (numbers []uint64, err error) {
+	files, err := os.ReadDir(dir)
+	for _, f := range files {
+		if n, bad := strconv.ParseUint(strings.TrimSuffix(f.Name(), ".log"), 16, 64); bad == nil && f.Name() == segmentName(n) {
+			numbers = append(numbers, n)
+		}
+	}
+	return numbers, err
+}
+
+// load reads a segment from the disk: after a kill or a failed flush the page cache shows frames that a loss of power would take away.
+func (l *Log) load(s *segment) error {
+	if err := s.file.Sync(); err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) {
+		return err
+	}
+	_ = unix.Fadvise(int(s.file.Fd()), 0, 0, unix.FADV_DONTNEED) // Not every file system has a cache.
+	b, err := io.ReadAll(s.file)
+	if err != nil {
+		return err
+	}
+	return l.loadFrames(s, b)
+}
+
+func (l *Log) loadFrames(s *segment, b []byte) error {
+	copy(s.salt[:], b)
+	for {
+		records, ok := parseFrame(b[s.size:], s.salt)
+		if !ok || len(records) == 0 {
+			break
+		}
+		for s.size += frameFixed; len(records) > 0; {
+			kind, body, ok := parseRecord(records)
+			size := recordFixed + len(body)
+			if !ok || !l.loadRecord(kind, body, place{segment: s, offset: uint32(s.size), size: uint32(size)}) {
+				return fmt.Errorf("the record at offset %d does not fit those before it", s.size)
+			}
+			records, s.size = records[size:], s.size+int64(size)
+		}
+	}
+	if s.size == 0 || hasLaterFrame(b[s.size:], s.salt) {
+		return fmt.Errorf("the frame at offset %d fails its checksum", s.size)
+	}
+	return nil
+}
+
+func (l *Log) loadRecord(kind byte, body []byte, p place) bool {
+	switch kind {
+	case recordHardState:
+		l.saved = new(pb.HardState)
+		return proto.Unmarshal(body, l.saved) == nil
+	case recordCheckpoint:
+		l.checkpoint = new(pb.Snapshot)
+		return l.places != nil && proto.Unmarshal(body, l.checkpoint) == nil
+	}
+	e := new(pb.Entry)
+	if proto.Unmarshal(body, e) != nil {
+		return false
+	}
+	switch {
+	case kind == recordEntry && l.places != nil && e.GetIndex() <= l.lastLocked()+1:
+		p.term = e.GetTerm()
+		l.enterLocked(e, p)
+		return true
+	case kind == recordReset, kind == recordPrevious && l.places == nil:
+		l.resetLocked(e)
+	case kind != recordPrevious:
+		return false
+	}
+	p.segment.previous = e.GetIndex()
+	return e.GetIndex() == l.lastLocked() && e.GetTerm() == l.places[len(l.places)-1].term
+}
