@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
@@ -31,6 +32,8 @@ type Conn struct {
 
 	// Set by CONNECT, before the role is handed on for the first time.
 	session Session
+	stream  *Stream // in the place of a session
+	gate    atomic.Pointer[Gated]
 	bulk    bool
 	target  string
 	peer    string
@@ -290,6 +293,7 @@ func (cn *Conn) reply(c *Call, err error, gather bool) {
 	if s.o.FailPoints.Armed() {
 		cn.failReply(c)
 	}
+	cn.pass()
 	cn.mu.Lock()
 	cn.answeredLocked(c)
 	cn.writing++

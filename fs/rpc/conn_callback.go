@@ -39,6 +39,7 @@ func (cn *Conn) Callback(ctx context.Context, r *Request) error {
 		return status.NotConnected
 	}
 	cn.failCallback(failpoint.DropCallback, r.Op)
+	cn.pass()
 	h := wire.Header{Flags: wire.FlagCallback, Op: r.Op, XID: f.xid, BodyLen: uint32(len(f.buf) - wire.HeaderSize)}
 	h.Put(f.buf, f.buf[wire.HeaderSize:])
 	cn.l.send(f.buf, nil, 0) // an error ends the link, and the flight is lost

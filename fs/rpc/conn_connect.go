@@ -3,6 +3,7 @@ package rpc
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
@@ -50,11 +51,16 @@ func (cn *Conn) connect() error {
 	if err := cn.l.nc.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
+	cn.pass()
 	if sendErr := cn.l.send(c.out, nil, 0); sendErr != nil || err != nil {
 		if session != nil {
 			session.Disconnected(cn)
 		}
 		return fmt.Errorf("rpc: connect: %w", cmp.Or(err, sendErr))
+	}
+	if cn.stream != nil {
+		cn.stream.Serve(cn.ctx, streamConn{cn.l.nc, cn.l})
+		return io.EOF
 	}
 	cn.session = session
 	close(cn.greeted)
@@ -80,6 +86,9 @@ func (cn *Conn) join(r *wirepb.ConnectRequest) (Session, *wirepb.ConnectReply, e
 	target, err := cn.s.o.Find(string(r.Target))
 	if err != nil {
 		return nil, nil, err
+	}
+	if g, ok := target.(*Gated); ok {
+		cn.gate.Store(g)
 	}
 	if len(r.Peer) > 0 {
 		cn.peer = fmt.Sprintf("%s (%s)", r.Peer, cn.peer)
