@@ -1,0 +1,40 @@
+// Package replica keeps the tables of an MDT on a group of hosts, and runs the MDT on one of them. Consensus is go.etcd.io/raft/v3.
+//
+// Words:
+//
+//   - member: a replica as the group knows it, by a number that is never given again. A learner has no vote.
+//   - state: what the log says of the group itself: members, start count, last transno, elections. It is raft's state machine, and all that a
+//     raft snapshot holds.
+//   - tables: a replica's database. They follow the log at their own pace. Tables that are missing, damaged or older than the log are
+//     rebuilt from another replica's, while the log goes on.
+//   - leadership: the time in which raft takes a member for the leader. Term: the part of that in which one start of the MDT serves.
+//   - lease: a leader may answer clients for a second from when it asked a majority whether it still leads.
+//   - release: an entry by which a leader says that it has stopped answering, so that its successor need not wait out the lease.
+//   - report: what a replica tells each other one of itself, a few times a second.
+//   - force: an administrator makes one replica a new group of one.
+//
+// A Group is the life of one replica: one goroutine (run.go) opens, feeds and rebuilds its tables, and starts and stops the MDT. A node is its
+// part in raft under one member number.
+//
+// On disk, in the MDT's data directory:
+//
+//	replica/identity   who this replica is, where the others are, and the authority's key (identity.go)
+//	replica/*.log      package raftlog
+//
+// The last byte of an entry says what the bytes before it are: 1 a boltdev.Entry, 2 a command as JSON. A change of members has the member as
+// JSON for its context. conn.go has the protocol between replicas.
+//
+// Invariant: at most one replica answers clients. A term begins with an entry, which is proposed only after the lease of the term before has
+// been released or has run out.
+//
+// Invariant: a transno is reported committed only when a majority has flushed it, and a term's tables hold every committed one.
+//
+// Invariant: no transno is given twice. The entry that begins a term raises the start count.
+//
+// Invariant: a replica that has lost any part of its log never votes under that member number again.
+//
+// Invariant: tables count only under the member number in their label, so those of a group before a force are never taken for current.
+//
+// Lock order: node.mu, then the log's own. Group.mu and tables.mu are taken alone. None is held across a flush, or a call of the device or
+// of the Service.
+package replica

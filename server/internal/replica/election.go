@@ -1,0 +1,158 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// vacancy is the time since a member last had a leader.
+type vacancy struct {
+	since time.Time // zero after a start
+	term  uint64
+	ticks int
+	// certain says that the leader's connection has closed, or that this member has just started. There is no timeout to wait for then.
+	certain bool
+}
+
+// due reports whether the member campaigns at this tick, ahead of raft's timeout. rank is its place among the voters that it hears: they take
+// turns, so that votes do not split. Pre-votes keep a mistake from harming a leader that lives. Once an election has begun, raft is left alone.
+func (v vacancy) due(term uint64, rank int) bool {
+	first := 1 + 2*rank
+	return v.certain && term == v.term && v.ticks >= first && (v.ticks-first)%5 == 0
+}
+
+// followLocked notes whom raft takes for the leader.
+func (n *node) followLocked(lead memberID) {
+	if n.leading != nil {
+		n.leading.end()
+		n.leading = nil
+	}
+	if n.lead != 0 && lead != n.lead {
+		p := n.peers[n.lead]
+		n.vacancy = vacancy{since: time.Now(), term: n.term, certain: p != nil && p.hungUp}
+	}
+	if n.lead = lead; lead == n.id {
+		l := &leadership{o: n.o, term: n.term, elected: n.o.now()}
+		l.ctx, l.end = context.WithCancel(n.ctx)
+		n.leading = l
+		n.raft.ReadIndex(l.request())
+	}
+	n.tellLocked()
+}
+
+// causeLocked says why this member's term follows the last one.
+func (n *node) causeLocked() string {
+	last := n.state.member(n.state.Serving)
+	switch {
+	case n.state.Released != "":
+		return n.state.Released
+	case n.vacancy.since.IsZero():
+		return "the replicas were restarted"
+	case last.ID == n.id:
+		return last.Name + " had lost its majority"
+	case n.vacancy.certain:
+		return fmt.Sprintf("the connection to %s closed", last.Name)
+	}
+	return last.Name + " fell silent"
+}
+
+func (n *node) tickLoop() {
+	ticker := time.NewTicker(n.o.tick)
+	defer ticker.Stop()
+	for count := 0; ; count++ {
+		own := n.tables.report()
+		n.step(func() {
+			n.own = own
+			n.tellLocked()
+			if !n.disk.stalled(n.o.now()) {
+				n.tickLocked(count%renewTicks == 0)
+			}
+		})
+		select {
+		case <-ticker.C:
+		case <-n.ctx.Done():
+			return
+		}
+	}
+}
+
+func (n *node) tickLocked(renew bool) {
+	if renew {
+		n.broadcastLocked()
+	}
+	switch {
+	case n.leading != nil:
+		if renew {
+			n.raft.ReadIndex(n.leading.request())
+		}
+		n.full.Store(!n.state.majority(func(m member) bool { return n.hearsLocked(m) && !n.reportLocked(m.ID).Full }) && n.state.majority(n.hearsLocked))
+		n.tendMembersLocked()
+		if to := n.successorLocked(); to.ID != 0 && n.own.Rebuild != "" && n.own.Unusable {
+			n.raft.TransferLeader(to.ID) // Its log has won the election, and its tables cannot serve.
+		}
+	case n.lead == 0:
+		rank := 0
+		for _, m := range n.state.Members {
+			if m.Voter && m.ID < n.id && n.hearsLocked(m) {
+				rank++
+			}
+		}
+		if n.vacancy.ticks++; n.vacancy.due(n.term, rank) {
+			_ = n.raft.Campaign() // A learner's is ignored.
+		}
+	}
+	n.raft.Tick()
+}
+
+// lagLocked is how many committed entries a member's tables lack, as far as this member knows.
+func (n *node) lagLocked(id memberID) uint64 {
+	r := n.reportLocked(id)
+	logged := r.Committed
+	if n.leading != nil {
+		n.raft.WithProgress(func(of uint64, _ raft.ProgressType, p tracker.Progress) {
+			if of == id {
+				logged = max(logged, p.Match)
+			}
+		})
+	}
+	return n.state.Index - min(logged, n.state.Index) + r.Committed - min(r.Applied, r.Committed)
+}
+
+// soundLocked reports whether another member is there with tables that could serve.
+func (n *node) soundLocked(m member) bool {
+	r := n.reportLocked(m.ID)
+	return m.ID != n.id && n.hearsLocked(m) && !r.Unusable && r.Rebuild == "" && !r.Stopping
+}
+
+// successorLocked is the voter that could take over soonest, or one with the number 0.
+func (n *node) successorLocked() (best member) {
+	for _, m := range n.state.Members {
+		if m.Voter && n.soundLocked(m) && (best.ID == 0 || n.reportLocked(best.ID).Full || !n.reportLocked(m.ID).Full && n.lagLocked(m.ID) < n.lagLocked(best.ID)) {
+			best = m
+		}
+	}
+	return best
+}
+
+func (n *node) successor() member {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.successorLocked()
+}
+
+// transfer makes another voter the leader, and waits until some other term has begun, since that may need this member's vote and log.
+func (n *node) transfer(to member) {
+	ctx, cancel := context.WithTimeout(n.ctx, 2*electionTicks*n.o.tick)
+	defer cancel()
+	elections := n.view().ElectionCount
+	n.step(func() {
+		if n.leading != nil {
+			n.raft.TransferLeader(to.ID)
+		}
+	})
+	_ = n.await(ctx, func() bool { return n.state.ElectionCount > elections || !n.hearsLocked(to) }) // The caller looks who leads.
+}

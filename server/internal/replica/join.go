@@ -1,0 +1,206 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/raftlog"
+	"github.com/strakefs/strake/store/boltdev"
+)
+
+// admission answers an application. The new member's log begins at State.
+type admission struct {
+	Identity identity `json:"identity"`
+	State    state    `json:"state"`
+}
+
+// Join makes a replica that has no identity a learner of the group at Options.Seeds. It tries until ctx ends or the group refuses. named says
+// that the name was chosen. Call it before Start.
+func (g *Group) Join(ctx context.Context, name string, named bool) (err error) {
+	a := application{Name: name, Named: named}
+	if a.Group, err = g.formerGroup(); err != nil {
+		return err
+	}
+	if g.lock, err = lockDir(g.dir); err != nil {
+		return fmt.Errorf("data directory: %w", err)
+	}
+	for began := time.Now(); ; {
+		last := g.apply(ctx, a, g.o.Seeds)
+		if last == nil {
+			return nil
+		}
+		if err == nil || ctx.Err() == nil {
+			err = last
+		}
+		// The leader takes some time to notice that the member which this one replaces is dead.
+		final := status.Of(err) == status.Refused || status.Of(err) == status.Busy && time.Since(began) > silentTicks*g.o.tick
+		if final || !sleep(ctx, renewTicks*g.o.tick) {
+			_ = os.Remove(g.dir) // only if it is empty
+			return fmt.Errorf("joining the replicas: %w", err)
+		}
+	}
+}
+
+// formerGroup names the group whose tables are in the directory, and refuses a directory that holds anything else: a join would replace it.
+func (g *Group) formerGroup() (string, error) {
+	o := g.o.Device
+	if !boltdev.IsDataDir(o.Dir) {
+		if _, err := os.Stat(g.dir); err == nil { // An earlier join was cut short.
+			return "", nil
+		}
+		return "", boltdev.Check(o)
+	}
+	o.ReadOnly, o.Stats = true, nil
+	dev, err := boltdev.Open(o)
+	if err != nil {
+		return "", fmt.Errorf("a new replica needs an empty directory: %w", err)
+	}
+	defer dev.Close()
+	if dev.Label().Replica == 0 {
+		return "", fmt.Errorf("%s holds an MDT that is no replica: start that without --replica, and give a new replica an empty directory", o.Dir)
+	}
+	return dev.Label().UUID, nil
+}
+
+// apply sends an application to each address, until one has a verdict, and begins the log of the new member.
+func (g *Group) apply(ctx context.Context, a application, addresses []string) (err error) {
+	a.Addresses, err = g.o.Addresses, errors.New("no other replica is known: give one with --mgs")
+	for _, a.Via = range addresses {
+		if slices.Contains(g.o.Addresses, a.Via) {
+			continue
+		}
+		var c *conn
+		if c, _, err = dial(ctx, &g.o, []string{a.Via}, request{}); err != nil {
+			continue
+		}
+		var in admission
+		err = c.call(verbJoin, a, &in)
+		if c.close(); err == nil {
+			g.tables.close()
+			g.tables.distrust(reasonNew)
+			g.o.Log.Info("joined the group of replicas as a learner", "node", in.Identity.Name)
+			return g.begin(in)
+		}
+		if k := status.Of(err); k == status.Refused || k == status.Busy {
+			break
+		}
+	}
+	return err
+}
+
+// begin starts a member with a new log. The identity is written last: until then the log belongs to nobody.
+func (g *Group) begin(in admission) error {
+	log, err := raftlog.Create(g.dir, in.State.snapshot())
+	if err != nil {
+		return err
+	}
+	in.Identity.Members, in.Identity.Forced = in.State.Members, in.State.Forced
+	if err := g.setIdentity(func(id *identity) { *id = in.Identity }); err != nil {
+		return errors.Join(err, log.Close())
+	}
+	return g.startNode(log)
+}
+
+// rejoin is one attempt of a replica that has lost its log.
+func (g *Group) rejoin() error {
+	id := g.identity()
+	err := g.apply(g.ctx, application{Name: id.Name, Named: true, Group: id.Label.UUID}, slices.Concat(addressesOf(id.Members), g.o.Seeds))
+	if err == nil {
+		return nil
+	}
+	if err.Error() != g.tables.lastErr && g.ctx.Err() == nil {
+		g.tables.lastErr = err.Error()
+		g.o.Log.Warn("cannot join the group anew, trying again; if the others are lost, see lctl replica_force", "err", err)
+	}
+	return g.idle(nil)
+}
+
+// serveJoin runs on the leader, or on an MDS alone.
+func (g *Group) serveJoin(ctx context.Context, a application) (in admission, err error) {
+	switch {
+	case a.Name == "" || len(a.Addresses) == 0:
+		return in, status.Errorf(status.Refused, "a replica needs a name and an address")
+	case a.Group != "" && a.Group != g.identity().Label.UUID:
+		return in, status.Errorf(status.Refused, "this data directory is not of the group at %s: check --mgs, or give an empty directory", a.Via)
+	case !g.Replicated() && a.replaces(member{Name: g.Name(), Addresses: g.o.Addresses}):
+		return in, status.Errorf(status.Refused, "the first MDS is %s at %s: give this one another --node-name and --listen", g.Name(), a.Via)
+	case !g.Replicated():
+		if err := g.order(ctx, g.foundings, a.Via); err != nil {
+			return in, err
+		}
+	}
+	t := g.term.Load()
+	if t == nil {
+		return in, errNotLeader
+	}
+	m, err := t.n.admit(ctx, t.l, &a)
+	own := g.identity()
+	return admission{identity{ID: m.ID, Name: m.Name, Label: own.Label, Secret: own.Secret}, t.n.view().state}, err
+}
+
+// order has the Group's goroutine do something. It fails with errNotLeader if that is busy otherwise.
+func (g *Group) order(ctx context.Context, to chan<- order, via string) error {
+	o := order{ctx, via, make(chan error, 1)}
+	select {
+	case to <- o:
+		return <-o.done
+	case <-time.After(electionTicks * g.o.tick):
+		return errNotLeader
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// awaitFounding keeps an MDS alone until a replica asks to join, and then serves the first term of its group.
+func (g *Group) awaitFounding() error {
+	for !g.Replicated() {
+		select {
+		case <-g.ctx.Done():
+			return nil
+		case o := <-g.foundings:
+			f, err := g.o.Service.Found(o.ctx)
+			if err != nil {
+				o.done <- err
+				continue
+			}
+			t, err := g.found(f, o.via)
+			if o.done <- err; err == nil {
+				g.serve(t, f.Device.Starts())
+			} else if id, _ := readIdentity(g.dir); id.ID != 0 { // The MDT must not go on without the log that its next start will use.
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// found makes a running MDS a group of one.
+func (g *Group) found(f Foundation, via string) (_ *Term, err error) {
+	if g.lock == nil {
+		if g.lock, err = lockDir(g.dir); err != nil {
+			return nil, err
+		}
+	}
+	own, label := member{ID: founderID, Name: g.Name(), Addresses: withFirst(g.o.Addresses, via), Voter: true}, f.Device.Label()
+	s := state{Index: 1, Term: 1, Members: []member{own}, NextID: founderID + 1, Serving: founderID,
+		Starts: max(f.Starts, f.Device.Starts()), Transno: f.Device.Stored()}
+	if err := g.begin(admission{identity{ID: founderID, Name: own.Name, Label: label, Secret: f.Secret}, s}); err != nil {
+		return nil, err
+	}
+	label.Replica = founderID
+	if err := f.Device.SetLabel(label); err != nil {
+		return nil, err
+	}
+	t := &Term{Device: f.Device, Founding: true, n: g.node.Load()}
+	if err := t.n.await(g.ctx, func() bool { t.l = t.n.leading; return t.l != nil }); err != nil {
+		return nil, err
+	}
+	g.tables.update(func() { g.tables.dev, g.tables.following = f.Device, true })
+	g.o.Log.Info("this MDS is now the leader of a group of replicas")
+	return t, nil
+}

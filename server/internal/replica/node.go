@@ -1,0 +1,291 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	stdlog "log"
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/raftlog"
+)
+
+// Bounds of what a leader has on its way to one follower.
+const (
+	messageBytes     = 1 << 20
+	inFlightMessages = 256
+	inFlightBytes    = 32 << 20
+)
+
+// errNotLeader has the kind after which a caller tries another replica.
+var errNotLeader = status.Errorf(status.WrongTarget, "this replica does not lead")
+
+// ErrRemoved ends a replica that is no member any more.
+var ErrRemoved = errors.New("this replica was removed from its group")
+
+// node is a member's part in raft. It has no goroutine for raft: whoever brings an event steps the state machine under mu, and hands what
+// comes out to the queues of the disk and the peers.
+type node struct {
+	o      *Options
+	id     memberID
+	group  string
+	log    *raftlog.Log
+	tables *tables
+	ctx    context.Context // its cause says why the node has ended
+	end    context.CancelCauseFunc
+	wait   sync.WaitGroup
+	full   atomic.Bool // no majority has room
+
+	wakeDisk chan struct{} // capacity 1
+
+	mu      sync.Mutex
+	raft    *raft.RawNode      // guarded by mu
+	state   state              // guarded by mu
+	last    uint64             // the index of the newest entry, flushed or not; guarded by mu
+	term    uint64             // guarded by mu
+	lead    memberID           // guarded by mu
+	leading *leadership        // nil unless this member leads; guarded by mu
+	vacancy vacancy            // guarded by mu
+	own     report             // guarded by mu
+	peers   map[memberID]*peer // guarded by mu
+	disk    diskQueue          // guarded by mu
+	probing bool               // see sendLocked; guarded by mu
+	changed chan struct{}      // closed and replaced when entries are applied, the leader changes, and at each tick; guarded by mu
+}
+
+// startNode takes over the log. Close the node.
+func startNode(o *Options, id identity, log *raftlog.Log, t *tables) (*node, error) {
+	n := &node{o: o, id: id.ID, group: id.Label.UUID, log: log, tables: t, peers: map[memberID]*peer{}, term: log.HardState().GetTerm(),
+		wakeDisk: make(chan struct{}, 1), changed: make(chan struct{})}
+	var err error
+	if n.state, err = stateOf(log.Checkpoint()); err == nil {
+		n.raft, err = raft.NewRawNode(&raft.Config{
+			ID: n.id, Storage: storage{log, &n.state}, Applied: n.state.Index, ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks,
+			MaxSizePerMsg: messageBytes, MaxInflightMsgs: inFlightMessages, MaxInflightBytes: inFlightBytes,
+			AsyncStorageWrites: true, CheckQuorum: true, PreVote: true, DisableProposalForwarding: true, StepDownOnRemoval: true,
+			Logger: &raft.DefaultLogger{Logger: stdlog.New(io.Discard, "", 0)},
+		})
+	}
+	if err != nil {
+		return nil, errors.Join(err, log.Close())
+	}
+	n.ctx, n.end = context.WithCancelCause(context.Background())
+	_, n.last = log.Bounds()
+	n.disk.marks, n.vacancy = []mark{markOf(n.state)}, vacancy{term: n.term, certain: true}
+	n.step(n.meetMembersLocked)
+	n.wait.Go(n.writeLoop)
+	n.wait.Go(n.tickLoop)
+	return n, nil
+}
+
+// close ends the node's goroutines. The log stays open.
+func (n *node) close() {
+	n.mu.Lock() // No step starts a goroutine from here on.
+	n.end(context.Canceled)
+	n.mu.Unlock()
+	n.wait.Wait()
+}
+
+// storage implements raft.Storage. raft calls it under node.mu.
+type storage struct {
+	*raftlog.Log
+	state *state
+}
+
+// InitialState implements raft.Storage.
+func (s storage) InitialState() (*pb.HardState, *pb.ConfState, error) {
+	return s.HardState(), s.Checkpoint().GetMetadata().GetConfState(), nil
+}
+
+// FirstIndex implements raft.Storage.
+func (s storage) FirstIndex() (uint64, error) {
+	base, _ := s.Bounds()
+	return base + 1, nil
+}
+
+// LastIndex implements raft.Storage.
+func (s storage) LastIndex() (uint64, error) {
+	_, last := s.Bounds()
+	return last, nil
+}
+
+// Snapshot implements raft.Storage.
+func (s storage) Snapshot() (*pb.Snapshot, error) { return s.state.snapshot(), nil }
+
+// step runs fn under mu, unless the node has ended, and then does what raft asks for.
+func (n *node) step(fn func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.ctx.Err() != nil {
+		return
+	}
+	defer func() { // raft panics with an error of its storage.
+		r := recover()
+		if err, _ := r.(error); errors.Is(err, raftlog.ErrDamaged) {
+			n.end(err)
+		} else if r != nil {
+			panic(r)
+		}
+	}()
+	fn()
+	for n.ctx.Err() == nil && n.raft.HasReady() {
+		n.handleLocked(n.raft.Ready())
+	}
+	n.probing = false
+}
+
+func (n *node) handleLocked(rd raft.Ready) {
+	if k := len(rd.Entries); k > 0 {
+		n.last = rd.Entries[k-1].GetIndex()
+	}
+	if !raft.IsEmptyHardState(rd.HardState) {
+		n.term = rd.GetTerm()
+	}
+	if rd.SoftState != nil {
+		n.followLocked(rd.Lead)
+	}
+	for _, read := range rd.ReadStates {
+		if n.leading.renew(read.RequestCtx) {
+			n.tellLocked()
+		}
+	}
+	for _, m := range rd.Messages {
+		switch m.GetTo() {
+		case raft.LocalAppendThread:
+			n.disk.queue = append(n.disk.queue, m)
+			wake(n.wakeDisk)
+		case raft.LocalApplyThread:
+			n.applyLocked(m)
+		default:
+			n.sendLocked(m)
+		}
+	}
+}
+
+func wake(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// applyLocked applies committed entries to the state. The tables read them from the log later.
+func (n *node) applyLocked(m *pb.Message) {
+	for _, e := range m.Entries {
+		change, err := n.state.apply(e)
+		if err != nil {
+			n.end(err)
+			return
+		}
+		if change != nil {
+			n.raft.ApplyConfChange(change)
+			n.meetMembersLocked()
+		}
+	}
+	for _, r := range m.Responses {
+		n.sendLocked(r)
+	}
+	n.tellLocked()
+}
+
+// sendLocked never waits. It drops what a peer cannot take now, and raft sends that again.
+//
+// raft follows each commit with an empty append that tells the commit index. That would double the messages of an fsync, and heartbeats
+// tell the index too, so an empty append is sent only as a probe after a heartbeat's reply.
+func (n *node) sendLocked(m *pb.Message) {
+	switch to := m.GetTo(); {
+	case to == n.id:
+		_ = n.raft.Step(m) // It refuses a reply to itself only after its removal.
+	case m.GetType() == pb.MsgApp && len(m.Entries) == 0 && !n.probing:
+	case !n.peers[to].send(m):
+		n.raft.ReportUnreachable(to)
+	}
+	if m.GetType() == pb.MsgSnap { // If it is lost, the probe that follows finds out.
+		n.raft.ReportSnapshot(m.GetTo(), raft.SnapshotFinish)
+	}
+}
+
+// receive steps raft with a peer's message.
+func (n *node) receive(m *pb.Message) {
+	n.step(func() {
+		if n.disk.stalled(n.o.now()) {
+			return
+		}
+		if _, flushed := n.log.Bounds(); m.GetType() == pb.MsgHeartbeat && m.GetTerm() >= n.term && m.GetCommit() > flushed {
+			n.end(fmt.Errorf("%w: it ends at entry %d, and this replica has confirmed entry %d", raftlog.ErrDamaged, flushed, m.GetCommit()))
+			return
+		}
+		n.probing = m.GetType() == pb.MsgHeartbeatResp
+		_ = n.raft.Step(m) // It refuses what comes from a former member.
+	})
+}
+
+func (n *node) tellLocked() {
+	close(n.changed)
+	n.changed = make(chan struct{})
+}
+
+// await waits until reached, which runs under mu, reports true.
+func (n *node) await(ctx context.Context, reached func() bool) error {
+	for {
+		n.mu.Lock()
+		ok, changed := reached(), n.changed
+		n.mu.Unlock()
+		if ok {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-n.ctx.Done():
+			return errNotLeader
+		}
+	}
+}
+
+// view is a node at one moment.
+type view struct {
+	state
+	lead    memberID
+	leading *leadership
+	changed <-chan struct{}
+}
+
+func (n *node) view() view {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return view{n.state, n.lead, n.leading, n.changed}
+}
+
+// commit has propose add one entry, under mu, and waits until that is applied. After errNotLeader the entry may still be committed.
+func (n *node) commit(ctx context.Context, l *leadership, propose func() error) error {
+	var index uint64
+	err := errNotLeader
+	n.step(func() {
+		if n.leading == l {
+			index, err = n.last+1, propose()
+		}
+	})
+	if errors.Is(err, raft.ErrProposalDropped) {
+		return errNotLeader
+	}
+	if err != nil {
+		return err
+	}
+	deposed := false
+	if err = n.await(ctx, func() bool { deposed = n.leading != l; return deposed || n.state.Index >= index }); deposed {
+		return errNotLeader
+	}
+	return err
+}
+
+func (n *node) command(ctx context.Context, l *leadership, c command) error {
+	return n.commit(ctx, l, func() error { return n.raft.Propose(append(encode(c), entryCommand)) })
+}

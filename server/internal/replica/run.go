@@ -1,0 +1,178 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/server/internal/raftlog"
+)
+
+// order asks the Group's goroutine for something.
+type order struct {
+	ctx  context.Context
+	via  string     // of a founding: application.Via
+	done chan error // capacity 1
+}
+
+// run is the Group's goroutine.
+func (g *Group) run() {
+	err := g.awaitFounding()
+	for err == nil && g.ctx.Err() == nil {
+		switch n := g.node.Load(); {
+		case n == nil:
+			err = g.rejoin()
+		case n.ctx.Err() != nil:
+			err = g.nodeEnded(context.Cause(n.ctx))
+		default:
+			err = g.work(n)
+		}
+	}
+	if err != nil {
+		_ = g.closeNode() // err says more.
+		g.tables.close()
+		g.o.Service.Failed(fmt.Errorf("%s: %w", g.o.Device.Dir, err))
+	}
+}
+
+// work does the next thing that a member has to do, or waits for one.
+func (g *Group) work(n *node) error {
+	t, id := &g.tables, g.identity()
+	due := g.o.now() >= t.retryAt
+	if due && t.device() == nil {
+		if err := t.open(id); err != nil {
+			return err
+		}
+	}
+	v := n.view()
+	usable, distrusted := t.catchUp(g.ctx, n, v.state), t.health().Rebuild != ""
+	switch {
+	case v.leading != nil && distrusted && n.successor().ID != 0:
+		n.transfer(n.successor())
+	case due && distrusted && n.source().ID != 0:
+		err := t.rebuild(g.ctx, n, n.source(), id)
+		if err == nil {
+			return nil
+		}
+		if t.retryAt = g.o.now() + electionTicks*g.o.tick; err.Error() != t.lastErr && g.ctx.Err() == nil {
+			t.lastErr = err.Error()
+			g.o.Log.Warn("cannot catch up, trying again", "err", err)
+		}
+	case v.leading != nil && usable:
+		g.takeOver(n, v.leading)
+		if t.health().Rebuild != "" { // A disk that fails every commit must not use up the start count.
+			t.retryAt = g.o.now() + electionTicks*g.o.tick
+		}
+	case due && t.device() == nil:
+		t.retryAt = g.o.now() + heartbeatTicks*g.o.tick
+	}
+	return g.idle(v.changed)
+}
+
+// idle waits for a change, a second at most, and carries out a force meanwhile.
+func (g *Group) idle(changed <-chan struct{}) error {
+	select {
+	case o := <-g.forces:
+		return g.force(o)
+	case <-changed:
+	case <-time.After(leaseTicks * g.o.tick):
+	case <-g.ctx.Done():
+	}
+	return nil
+}
+
+func (g *Group) startNode(log *raftlog.Log) error {
+	n, err := startNode(&g.o, g.identity(), log, &g.tables)
+	if err == nil {
+		g.node.Store(n)
+		n.wait.Go(func() { g.watch(n) })
+	}
+	return err
+}
+
+func (g *Group) closeNode() error {
+	n := g.node.Swap(nil)
+	if n == nil {
+		return nil
+	}
+	n.close()
+	return n.log.Close()
+}
+
+// nodeEnded returns nil if the replica can go on by joining again.
+func (g *Group) nodeEnded(why error) error {
+	_ = g.closeNode() // The log is of no more use.
+	switch {
+	case errors.Is(why, raftlog.ErrDamaged):
+		return g.loseLog(why)
+	case errors.Is(why, ErrRemoved):
+		return errors.Join(why, g.setIdentity(func(id *identity) { id.Removed = true }))
+	}
+	return why
+}
+
+func (g *Group) loseLog(why error) error {
+	g.o.Log.Error("this replica has lost a part of its log, and joins its group anew: check the disk", "err", why)
+	g.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: 1, Subject: g.Name(), Title: "joins its group anew", Cause: why.Error()})
+	return g.setIdentity(func(id *identity) { id.LogLost = true })
+}
+
+// watch tells the identity, the log and the Service of changes of the members and the leader. It looks at every tick, since a wait for
+// changes would wake it for every commit.
+func (g *Group) watch(n *node) {
+	var seen view
+	for first := true; first || sleep(n.ctx, g.o.tick); first = false {
+		v := n.view()
+		if !first && v.lead == seen.lead && v.Changed == seen.Changed && v.ElectionCount == seen.ElectionCount {
+			continue
+		}
+		var leader []string
+		if v.lead != n.id {
+			leader = v.member(v.lead).Addresses
+		}
+		if v.lead != seen.lead && leader != nil {
+			g.o.Log.Info("this replica follows", "leader", v.member(v.lead).Name)
+		}
+		if !first {
+			g.logChanges(&seen.state, &v.state, v.leading != nil)
+		}
+		g.o.Service.Changed(leader)
+		if id := g.identity(); !reflect.DeepEqual(id.Members, v.Members) || id.Forced != v.Forced {
+			if err := g.setIdentity(func(id *identity) { id.Members, id.Forced = v.Members, v.Forced }); err != nil {
+				g.o.Log.Warn("cannot note the members beside the log", "err", err)
+			}
+		}
+		seen = v
+	}
+}
+
+func (g *Group) logChanges(old, now *state, leads bool) {
+	say := func(m member, title string) {
+		if g.o.Log.Info(m.Name+" "+title, "address", m.Addresses[0]); leads {
+			g.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: m.Name, Title: title})
+		}
+	}
+	for _, m := range old.Members {
+		if now.member(m.ID).ID == 0 {
+			say(m, "has left the group of replicas")
+		}
+	}
+	voters := 0
+	for _, m := range now.Members {
+		if m.Voter {
+			voters++
+		}
+		switch was := old.member(m.ID); {
+		case m.Voter && !was.Voter:
+			say(m, "has caught up, and is a voter")
+		case was.ID == 0:
+			say(m, "has joined the group of replicas as a learner")
+		}
+	}
+	if old.Changed != now.Changed && voters == 2 && len(now.Members) == 2 {
+		g.o.Log.Warn("a group of two survives nothing: it stops when either replica does; add a third")
+	}
+}

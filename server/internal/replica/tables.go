@@ -1,0 +1,187 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/store/boltdev"
+)
+
+// tables is a replica's database. Only the Group's goroutine opens, feeds and closes it.
+type tables struct {
+	o *Options
+	// applied is the index of the last entry that the device has, and the highest number while it leads.
+	applied atomic.Uint64
+	// retryAt is when the next attempt to open or to rebuild may begin, lastErr why the last rebuild failed.
+	retryAt bootTime
+	lastErr string
+
+	mu        sync.Mutex
+	dev       *boltdev.Device // nil while closed; guarded by mu
+	following bool            // the device has reached the log; guarded by mu
+	own       report          // guarded by mu
+}
+
+func (t *tables) device() *boltdev.Device {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.dev
+}
+
+func (t *tables) update(fn func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	fn()
+}
+
+// health is the report without what needs a system call.
+func (t *tables) health() report {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.own
+	r.Unusable = !t.following
+	return r
+}
+
+func (t *tables) report() report {
+	r := t.health()
+	if dev := t.device(); dev != nil {
+		space, err := dev.Statfs()
+		r.Full = err == nil && space.Avail == 0
+	}
+	return r
+}
+
+// reasonNew is the one reason for a rebuild that is no fault.
+const reasonNew = "it is new in the group"
+
+// distrust asks for a rebuild. Until then tables that can follow the log do, and serve if no others can.
+func (t *tables) distrust(why string) {
+	first := false
+	t.update(func() {
+		if first = t.own.Rebuild == ""; first {
+			t.own.Rebuild = why
+		}
+	})
+	if first && why != reasonNew {
+		t.o.Log.Warn("this replica's tables will be rebuilt from another's", "dir", t.o.Device.Dir, "why", why)
+		t.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: 1, Subject: "the replica in " + t.o.Device.Dir, Title: "is being rebuilt", Cause: why})
+	}
+}
+
+// open opens the database of a member, unless it is open. The error is one that no rebuild mends.
+func (t *tables) open(id identity) error {
+	if t.device() != nil {
+		return nil
+	}
+	if !boltdev.IsDataDir(t.o.Device.Dir) {
+		t.distrust("it has no database")
+		return nil
+	}
+	dev, err := boltdev.Open(t.o.Device)
+	if errors.Is(err, boltdev.ErrFormat) || errors.Is(err, boltdev.ErrInUse) || errors.Is(err, boltdev.ErrMismatch) {
+		return err
+	}
+	if errors.Is(err, boltdev.ErrCorrupt) { // Its advice is for an MDS alone.
+		err = errors.New("its database is too damaged to be opened")
+	}
+	if err == nil {
+		if err = t.accept(dev, id); err != nil {
+			_ = dev.Close() // It is about to be replaced.
+		}
+	}
+	if err != nil {
+		t.distrust(err.Error())
+		return nil
+	}
+	t.applied.Store(0)
+	t.update(func() { t.dev = dev })
+	return nil
+}
+
+func (t *tables) accept(dev *boltdev.Device, id identity) error {
+	label := dev.Label()
+	if _, back := dev.RolledBack(); back { // The log has what was lost, or catchUp finds that it has not.
+		t.distrust("its database has fallen back to an earlier commit")
+		if err := dev.TakenNote(); err != nil {
+			return err
+		}
+	}
+	switch _, restored := dev.RestoredFrom(); {
+	case label.UUID != id.Label.UUID || restored:
+	case label.Replica == id.ID:
+		return nil
+	case label.Replica == 0 && id.ID == founderID: // The founding was cut short.
+		label.Replica = id.ID
+		return dev.SetLabel(label)
+	}
+	return errors.New("its database is not the one that belongs to its log")
+}
+
+// examine notes damage that the device has found.
+func (t *tables) examine() {
+	if dev := t.device(); dev != nil {
+		if found := dev.Damaged(); len(found) > 0 {
+			t.distrust(found[0].Error())
+		}
+	}
+}
+
+// close closes the device, if it is open. What that cannot store is in the log.
+func (t *tables) close() {
+	if dev := t.device(); dev != nil {
+		t.examine()
+		t.update(func() { t.dev, t.following = nil, false })
+		_ = dev.Close()
+	}
+}
+
+// eachChange calls fn for what the entries in (after, last] change in the tables. Damage to the log ends the node.
+func (n *node) eachChange(after, last uint64, fn func(index uint64, changes boltdev.Entry) error) (err error) {
+	bad := eachEntry(n.log, after, last, func(e *pb.Entry) error {
+		if changes := changesOf(e); changes != nil {
+			err = fn(e.GetIndex(), changes)
+		}
+		return err
+	})
+	if bad != nil && err == nil {
+		n.end(bad)
+	}
+	return bad
+}
+
+// catchUp applies the log up to a state, and reports whether the tables have reached that.
+func (t *tables) catchUp(ctx context.Context, n *node, to state) bool {
+	dev := t.device()
+	if dev == nil {
+		return false
+	}
+	err := n.eachChange(max(t.applied.Load(), n.covered(dev.Last())), to.Index, func(index uint64, changes boltdev.Entry) error {
+		t.applied.Store(index - 1)
+		return errors.Join(ctx.Err(), dev.Apply(ctx, changes))
+	})
+	if err == nil && dev.Last() < to.Transno {
+		err = boltdev.ErrGap
+	}
+	switch {
+	case errors.Is(err, boltdev.ErrFormat):
+		n.end(err)
+	case errors.Is(err, boltdev.ErrGap):
+		t.distrust("it was away for longer than the log reaches back")
+	case dev.Err() != nil:
+		t.distrust(fmt.Sprintf("its database has failed: %v", dev.Err()))
+		t.close()
+		return false
+	case err == nil:
+		t.applied.Store(to.Index)
+	}
+	t.examine()
+	t.update(func() { t.following = err == nil })
+	return err == nil
+}

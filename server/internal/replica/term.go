@@ -1,0 +1,173 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/boltdev"
+)
+
+// Term is one start of the MDT on the leader.
+type Term struct {
+	// Device has every committed transaction, and commits through the group. The Group closes it.
+	Device *boltdev.Device
+	// Founding says that the MDT runs already: it was alone until now.
+	Founding bool
+	// LostSince, unless it is zero, says that commits from then on may have been lost by a force. Call TakenNote once the tables say so.
+	LostSince time.Time
+
+	n   *node
+	l   *leadership
+	ctx context.Context
+	end context.CancelFunc
+}
+
+// Context ends when the term does.
+func (t *Term) Context() context.Context { return t.ctx }
+
+// Pass implements rpc.Gate. It waits while the lease has run out and the term goes on.
+func (t *Term) Pass() bool {
+	if !t.l.leased() && t.n.await(t.ctx, t.l.leased) != nil {
+		return false
+	}
+	return t.ctx.Err() == nil && t.Device.Err() == nil
+}
+
+// Confirm commits an empty entry. Success proves that no other member had been elected when it was called.
+func (t *Term) Confirm(ctx context.Context) error { return t.n.command(ctx, t.l, command{}) }
+
+// TakenNote clears LostSince for later terms.
+func (t *Term) TakenNote(ctx context.Context) error {
+	return t.n.command(ctx, t.l, command{Noted: true})
+}
+
+// deviceLog is the group as the leader's device sees it.
+type deviceLog struct {
+	n   *node
+	l   *leadership
+	ctx context.Context
+}
+
+// Append implements boltdev.Log.
+func (d deviceLog) Append(e boltdev.Entry) error {
+	return d.n.commit(d.ctx, d.l, func() error { return d.n.raft.Propose(append(e, entryChanges)) })
+}
+
+// Full implements boltdev.Log.
+func (d deviceLog) Full() bool { return d.n.full.Load() }
+
+// Replaceable implements boltdev.Log.
+func (d deviceLog) Replaceable() bool { return d.n.successor().ID != 0 }
+
+// takeOver begins a term on an elected member, and returns when that has ended.
+func (g *Group) takeOver(n *node, l *leadership) {
+	if n.await(g.ctx, func() bool { return n.leading != l || n.state.Term == l.term }) != nil {
+		return
+	}
+	n.mu.Lock()
+	last, cause := n.state.Serving, n.causeLocked()
+	n.mu.Unlock()
+	for end := l.elected + waitOutTicks*g.o.tick; last != 0 && last != n.id && g.o.now() < end; {
+		if !sleep(g.ctx, end-g.o.now()) {
+			return
+		}
+	}
+	dev, election := g.tables.device(), membership.Election{At: time.Now().UTC(), Leader: g.identity().Name, Cause: cause}
+	if n.command(g.ctx, l, command{Begin: n.id, Starts: uint64(dev.Last()) >> store.CountBits, Election: election}) != nil {
+		return
+	}
+	v := n.view()
+	if v.Starts >= 1<<(64-store.CountBits) {
+		n.end(fmt.Errorf("the MDT was started %d times: transnos are used up", v.Starts))
+	} else if v.leading == l && g.tables.catchUp(g.ctx, n, v.state) {
+		g.o.Log.Info("this replica leads", "cause", cause, "starts", v.Starts)
+		g.o.Stats.Note(stats.Event{Kind: stats.EventNode, Subject: election.Leader, Title: "became the leader of the replicas", Cause: cause})
+		g.serve(&Term{Device: dev, LostSince: v.LostSince, n: n, l: l}, v.Starts)
+	}
+}
+
+// handOver is why a leader ends its term, and for whom. The number 0 stands for whoever can take over.
+type handOver struct {
+	to    member
+	cause string
+}
+
+// serve runs the Service for one term, and leaves the tables closed.
+func (g *Group) serve(t *Term, starts uint64) {
+	n, l := t.n, t.l
+	committing, abandon := context.WithCancel(l.ctx)
+	defer abandon()
+	context.AfterFunc(committing, t.Device.Abandon)
+	t.ctx, t.end = context.WithCancel(committing)
+	defer context.AfterFunc(g.ctx, t.end)()
+	context.AfterFunc(t.ctx, func() { // What cannot be committed by then is replayed by the clients.
+		sleep(committing, silentTicks*g.o.tick)
+		abandon()
+	})
+	g.tables.applied.Store(math.MaxUint64)
+	t.Device.Lead(deviceLog{n, l, committing}, starts)
+	if err := g.o.Service.Start(t); err == nil {
+		g.show(n, t)
+	} else if t.ctx.Err() == nil && t.Device.Err() == nil {
+		n.end(err)
+	}
+	h := g.awaitEnd(t)
+	t.end()
+	g.show(n, nil)
+	g.o.Service.Stop()
+	_ = t.Device.Drain(committing) // Clients replay what this fails to commit.
+	if n.command(committing, l, command{Release: h.cause}) != nil {
+		g.o.Log.Warn("this replica no longer leads: it has lost its majority, or another was elected")
+		abandon()
+	} else {
+		if h.to.ID == 0 {
+			h.to = n.successor()
+		}
+		if h.to.ID != 0 {
+			g.o.Log.Info("handing over", "to", h.to.Name, "cause", h.cause)
+			n.transfer(h.to)
+		}
+	}
+	g.tables.close()
+}
+
+// show tells requests and peers which term serves.
+func (g *Group) show(n *node, t *Term) {
+	g.term.Store(t)
+	n.step(func() {
+		if n.leading != nil {
+			n.leading.serving = t != nil
+		}
+		n.broadcastLocked()
+		n.tellLocked()
+	})
+}
+
+// awaitEnd waits for a reason to end a term.
+func (g *Group) awaitEnd(t *Term) handOver {
+	name := g.identity().Name
+	ticker := time.NewTicker(g.o.tick)
+	defer ticker.Stop()
+	for {
+		g.tables.examine()
+		if err := t.Device.Err(); err != nil && t.l.ctx.Err() == nil && t.ctx.Err() == nil {
+			g.tables.distrust(fmt.Sprintf("its database has failed: %v", err))
+			return handOver{cause: "the database of " + name + " was damaged"}
+		}
+		if g.tables.health().Rebuild != "" && t.n.successor().ID != 0 {
+			return handOver{cause: "the database of " + name + " was damaged"}
+		}
+		select {
+		case <-ticker.C:
+		case h := <-g.handOvers:
+			return h
+		case <-t.ctx.Done():
+			return handOver{cause: name + " was stopped"}
+		}
+	}
+}
