@@ -46,11 +46,11 @@ func (m *mds) registerBackup(n *Node) {
 	r.Param("mdt."+m.name+".backup", "The last backup. Set to a file's name it makes one, set to cancel it ends the one that runs.",
 		m.backup.text, func(text string) error { return m.startBackup(strings.TrimSpace(text)) })
 	r.Param("mdt."+m.name+".spliced", "Files whose first bytes are older than the rest since a restore. Set to accept it forgets them.",
-		func() string { return m.splicedText(n.ctx) }, func(text string) error {
+		func() string { return m.splicedText(m.ctx) }, func(text string) error {
 			if text = strings.TrimSpace(text); text != wordAccept {
 				return status.Errorf(status.Invalid, "spliced is set to %s, not to %q", wordAccept, text)
 			}
-			return m.mdt.AcceptSpliced(n.ctx)
+			return m.mdt.AcceptSpliced(m.ctx)
 		})
 	r.Param("mdt."+m.name+".restored", "What is kept since the target was restored from a backup. Set to destroy or keep it settles that.",
 		m.restoredText, func(text string) error {

@@ -8,9 +8,13 @@ import (
 // Browsed is a file or folder as the MDT has it.
 type Browsed = mdt.Browsed
 
-// Browse shows a file or folder; see mdt.Handler.Browse. Precondition: HasMDT.
+// Browse shows a file or folder; see mdt.Handler.Browse. It fails unless HasMDT.
 func (n *Node) Browse(path string, after uint64, count int) (*Browsed, error) {
-	return n.mds.mdt.Browse(path, after, count)
+	m := n.mds.Load()
+	if m == nil {
+		return nil, errNoMDT
+	}
+	return m.mdt.Browse(path, after, count)
 }
 
 // OSTName is the name of an OST.
@@ -18,8 +22,11 @@ func OSTName(fsname string, index uint32) string { return mgs.TargetName(fsname,
 
 // FirstTarget is the name of the first target that this node serves, the MDT before OSTs; empty without one.
 func (n *Node) FirstTarget() string {
-	if n.mds != nil {
-		return n.mds.name
+	if m := n.mds.Load(); m != nil {
+		return m.name
+	}
+	if n.group != nil {
+		return mgs.TargetName(n.o.Config.FSName, mgs.KindMDT, 0)
 	}
 	if len(n.oss) > 0 {
 		return n.oss[0].name

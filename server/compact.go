@@ -11,7 +11,7 @@ import (
 )
 
 // registerCompact enters the parameter that compacts a target's database.
-func (n *Node) registerCompact(target string, dev *boltdev.Device) {
+func (n *Node) registerCompact(l *life, target string, dev *boltdev.Device) {
 	compact := func(ctx context.Context, say func(string)) error {
 		began := time.Now()
 		c, err := dev.Compact(ctx, func(copied int64) { say(fmt.Sprintf("bytes: %d", copied)) })
@@ -25,7 +25,7 @@ func (n *Node) registerCompact(target string, dev *boltdev.Device) {
 		n.log.Info(target+": database compacted", "bytes_before", c.BeforeBytes, "bytes", c.AfterBytes, "pause", c.Pause.String())
 		return nil
 	}
-	n.registerTask("osd-strake."+target+".compact", "The last compaction of the database. Set to start it makes one, set to cancel it ends the one that runs.",
+	n.registerTask(l, "osd-strake."+target+".compact", "The last compaction of the database. Set to start it makes one, set to cancel it ends the one that runs.",
 		func(order string) (work, error) {
 			if order != "start" {
 				return nil, status.Errorf(status.Invalid, "compact is set to start or %s, not to %q", wordCancel, order)

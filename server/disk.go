@@ -44,7 +44,7 @@ func (n *Node) shareSpace(c *wirepb.Config) {
 	for _, o := range n.oss {
 		o.dev.SetShares(max(osts[o.disk], 1))
 	}
-	if n.mds != nil {
-		n.mds.dev.SetBesideObjects(osts[n.mds.disk] > 0)
+	if m := n.mds.Load(); m != nil {
+		m.dev.SetBesideObjects(osts[m.state.disk] > 0)
 	}
 }

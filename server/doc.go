@@ -5,8 +5,11 @@
 //
 // Order of start: ports (so that a port in use changes nothing on disk), the MDT's device and the MGS on it where the MGS
 // lives here, the MGS's configuration, then every other data folder, registration, serving. Order of stop: the MDT, its
-// links to the OSTs, the OSTs, the MGS, the connections, the devices. Nothing on disk is made before it is known that the
+// links to the OSTs, the MGS, the OSTs, the connections, the devices. Nothing on disk is made before it is known that the
 // process can serve.
 //
-// Lock order: Node.mu alone, never held across a request.
+// On a replica the group (server/internal/replica) owns the MDT's device, and starts and stops MGS and MDT for each term in which it leads
+// (leader.go). Orders and petitions go to the leader (orders.go).
+//
+// Lock order: Node.mu and Node.guardMu are taken alone, and never held across a request.
 package server

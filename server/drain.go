@@ -16,7 +16,7 @@ import (
 	"github.com/strakefs/strake/server/mgs"
 )
 
-// leaving is what the node has done about OSTs that may leave, or have; by index. guarded by Node.applyMu
+// leaving is what the node has done about OSTs that may leave, or have; by index. guarded by mds.applyMu
 type leaving struct{ offered, forgotten map[uint32]bool }
 
 const (
@@ -28,35 +28,35 @@ const (
 
 // followOSTs gives each OST of a configuration its task, and has the MDT forget those that were removed: at each start again, since a
 // crash may have come in between. Precondition: applyMu is held.
-func (n *Node) followOSTs(c *wirepb.Config) {
-	if n.mgs == nil {
+func (m *mds) followOSTs(c *wirepb.Config) {
+	if m.mgs == nil {
 		return
 	}
-	l := &n.mds.leaving
+	l := &m.leaving
 	if l.offered == nil {
 		l.offered, l.forgotten = map[uint32]bool{}, map[uint32]bool{}
 	}
 	for _, t := range c.Targets {
 		if t.Kind == mgs.KindOST && !l.offered[t.Index] {
 			l.offered[t.Index] = true
-			d := drain{n: n, name: string(t.Name), index: t.Index}
-			n.registerTask("mgs.MGS.drain."+d.name, "The last order of lctl drain, undrain or del_ost about the OST.", d.parse)
+			d := drain{m: m, name: string(t.Name), index: t.Index}
+			m.n.registerTask(&m.life, "mgs.MGS.drain."+d.name, "The last order of lctl drain, undrain or del_ost about the OST.", d.parse)
 		}
 	}
-	for _, index := range n.mgs.Removed() {
+	for _, index := range m.mgs.Removed() {
 		if l.forgotten[index] {
 			continue
 		}
-		err := errors.Join(n.mds.objects.RemoveOST(n.ctx, layout.OSTIndex(index)), n.mds.quota.Forget(index))
-		if l.forgotten[index] = err == nil; err != nil && n.ctx.Err() == nil {
-			n.log.Error("clearing up after an OST that was removed", "index", index, "err", err)
+		err := errors.Join(m.objects.RemoveOST(m.ctx, layout.OSTIndex(index)), m.quota.Forget(index))
+		if l.forgotten[index] = err == nil; err != nil && m.ctx.Err() == nil {
+			m.n.log.Error("clearing up after an OST that was removed", "index", index, "err", err)
 		}
 	}
 }
 
 // drain is the server's part in taking one OST out. The data is moved by lctl, through a mount.
 type drain struct {
-	n     *Node
+	m     *mds
 	name  string
 	index uint32
 }
@@ -84,26 +84,26 @@ func (d drain) parse(order string) (work, error) {
 }
 
 func (d drain) setOpen(ctx context.Context, open bool) error {
-	if err := d.n.mgs.SetActive(d.n.ctx, d.index, open); err != nil {
+	if err := d.m.mgs.SetActive(d.m.ctx, d.index, open); err != nil {
 		return err
 	}
-	d.n.applyConfig(nil)
+	d.m.applyConfig(nil)
 	if open {
 		d.note("takes new objects again")
 		return nil
 	}
 	d.note("takes no new objects")
-	return d.n.mds.objects.Quiet(ctx, layout.OSTIndex(d.index))
+	return d.m.objects.Quiet(ctx, layout.OSTIndex(d.index))
 }
 
 func (d drain) note(title string) {
-	d.n.log.Info(d.name + ": " + title)
-	d.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title})
+	d.m.n.log.Info(d.name + ": " + title)
+	d.m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title})
 }
 
 // users is mdt.UsersOf, when the MDT knows all its files.
 func (d drain) users(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
-	m := d.n.mds
+	m := d.m
 	if m.mdt.Target().Recovering() {
 		return status.Errorf(status.Again, "%s is in recovery, and clients may bring files that it does not know yet: try again afterwards", m.name)
 	}
@@ -144,7 +144,7 @@ func (d drain) unused(ctx context.Context, say func(string)) error {
 
 // remove takes the OST out of the file system for good.
 func (d drain) remove(ctx context.Context, say func(string)) error {
-	m := d.n.mds
+	m := d.m
 	if _, kept := m.objects.Restored(); kept {
 		return status.Errorf(status.Busy, "%s may hold files that %s has not known since it was restored: see lctl restored --help", d.name, m.name)
 	}
@@ -161,15 +161,15 @@ func (d drain) remove(ctx context.Context, say func(string)) error {
 	limited, cancel := context.WithTimeout(ctx, partingTime)
 	defer cancel()
 	if err := m.objects.CatchUp(limited); err != nil {
-		d.n.log.Warn("objects of files that were moved or removed may stay in the data folder", "ost", d.name, "err", err)
+		d.m.n.log.Warn("objects of files that were moved or removed may stay in the data folder", "ost", d.name, "err", err)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := d.n.mgs.Remove(d.n.ctx, d.index); err != nil {
+	if err := d.m.mgs.Remove(d.m.ctx, d.index); err != nil {
 		return err
 	}
-	d.n.applyConfig(nil)
+	d.m.applyConfig(nil)
 	d.note("was removed from the file system")
 	return nil
 }

@@ -15,8 +15,8 @@ type TargetJobs struct {
 // jobTables are the tables of all targets, by their names.
 func (n *Node) jobTables() map[string]*jobstats.Table {
 	all := map[string]*jobstats.Table{}
-	if n.HasMDT() {
-		all[n.mds.name] = n.mds.mdt.Jobs()
+	if m := n.mds.Load(); m != nil {
+		all[m.name] = m.mdt.Jobs()
 	}
 	for _, o := range n.oss {
 		if o.ost != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/auth"
@@ -26,9 +27,9 @@ const (
 
 // trust is how a node proves itself.
 type trust struct {
-	guard     *auth.Guard          // nil with --insecure
-	keeper    *auth.Keeper         // nil with --insecure
-	authority *authority.Authority // nil but where the MGS is
+	guard     *auth.Guard                         // nil with --insecure
+	keeper    *auth.Keeper                        // nil with --insecure
+	authority atomic.Pointer[authority.Authority] // nil but while the MGS is here
 }
 
 // network makes the process's network.
@@ -58,6 +59,12 @@ func (n *Node) join(ctx context.Context) (err error) {
 	if n.trust.guard == nil || c.HostMGS {
 		return nil
 	}
+	n.trust.keeper, err = auth.Join(ctx, n.trust.guard, n.joinOptions())
+	return err
+}
+
+func (n *Node) joinOptions() auth.Options {
+	c := &n.o.Config
 	o := auth.Options{FSName: c.FSName, MGS: c.MGS, Name: c.NodeName, Token: string(c.Token), TokenFile: c.TokenFile, Dir: c.CertDir,
 		Timeout: c.MGSTimeout, Log: n.log}
 	for role, count := range map[rpc.Roles]int{rpc.RoleMDS: c.MDTs(), rpc.RoleOSS: c.OSTs(), rpc.RoleClient: len(c.Mounts)} {
@@ -68,24 +75,31 @@ func (n *Node) join(ctx context.Context) (err error) {
 	for _, t := range c.Targets {
 		o.Data = append(o.Data, t.Dir)
 	}
-	n.trust.keeper, err = auth.Join(ctx, n.trust.guard, o)
-	return err
+	return o
 }
 
 // openAuthority opens the authority on the MDT's device. It is there with --insecure too, so that every backup holds it.
-func (n *Node) openAuthority(ctx context.Context) (err error) {
-	c, t := &n.o.Config, &n.trust
+func (m *mds) openAuthority(ctx context.Context) (err error) {
+	n := m.n
 	_, at := mdsSpecs()
-	t.authority, err = authority.Open(ctx, authority.Options{
-		FSName: c.FSName, KV: n.mds.dev, Table: at.registry, Name: c.NodeName, Lifetime: c.CertLifetime, Now: time.Now, Log: n.log,
-		ServerAt: func(host netip.Addr) bool { return n.mgs.ServerAt(host) },
+	m.authority, err = authority.Open(ctx, authority.Options{
+		FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Name: n.group.Name(), Replicas: n.group.Names, Lifetime: n.o.Config.CertLifetime,
+		Now: time.Now, Log: n.log, ServerAt: func(host netip.Addr) bool { return m.mgs.ServerAt(host) },
 	})
-	if err != nil || t.guard == nil {
-		return err
+	return err
+}
+
+// becomeHome has the node make its own credentials with the authority's key, and take petitions. Call it before the port is served.
+func (n *Node) becomeHome(secret []byte) (err error) {
+	t := &n.trust
+	if t.guard == nil {
+		return nil
 	}
-	t.guard.Desk = t.authority
-	t.guard.Learn(&wirepb.Config{Revoked: t.authority.Revoked()}) // before the port is served
-	t.keeper, err = auth.AtHome(t.guard, func() (*auth.Credential, error) { return t.authority.Home(0) }, n.log)
+	t.guard.Desk = desk{n}
+	issue := func() (*auth.Credential, error) {
+		return authority.IssueHome(secret, n.group.Name(), n.o.Config.CertLifetime)
+	}
+	t.keeper, err = auth.AtHome(t.guard, issue, n.log)
 	return err
 }
 
@@ -104,7 +118,7 @@ func (n *Node) keepCredential() {
 		r.Func("auth.certificate_seconds_left", "Time until this process's certificate expires; it is renewed when two thirds are left.",
 			func() int64 { return int64(time.Until(t.guard.Credential().Expires).Seconds()) })
 	}
-	if t.authority != nil && n.o.Config.Listen != "" {
+	if n.group != nil && n.o.Config.Listen != "" {
 		rest := fmt.Sprintf(" --mgs %s --fsname %s --token TOKEN", place(n.addresses()), n.o.Config.FSName)
 		n.log.Info("to join a node, make a token on this host and start the node with it",
 			"here", "strake token create --role oss (or --role client)",
@@ -114,38 +128,31 @@ func (n *Node) keepCredential() {
 }
 
 // evictRevoked ends the exports of revoked nodes, whose connections are cut already: their locks go to others now, and no recovery waits for them.
-func (n *Node) evictRevoked(c *wirepb.Config) {
+func evictRevoked(t *target.Target, c *wirepb.Config) {
 	if len(c.GetRevoked()) == 0 {
 		return
 	}
-	var targets []*target.Target
-	if n.HasMDT() {
-		targets = append(targets, n.mds.mdt.Target())
-	}
-	for _, o := range n.oss {
-		targets = append(targets, o.ost.Target())
-	}
-	for _, t := range targets {
-		for _, x := range t.Exports() {
-			if slices.Contains(c.Revoked, x.Node) {
-				t.Evict(x, "its node was revoked")
-			}
+	for _, x := range t.Exports() {
+		if slices.Contains(c.Revoked, x.Node) {
+			t.Evict(x, "its node was revoked")
 		}
 	}
 }
 
 // Obey carries out an administrator's order. What it changes is on disk when it returns. A node that hosts no MGS refuses with status.WrongTarget.
 func (n *Node) Obey(ctx context.Context, q *auth.Order) (out auth.Outcome, err error) {
-	a := n.trust.authority
-	if a == nil {
-		return out, status.Errorf(status.WrongTarget, "this process does not host the MGS")
-	}
+	err = n.AskLeader(ctx, verbOrder, q, &out)
+	return out, err
+}
+
+func (m *mds) obey(ctx context.Context, q auth.Order) (out auth.Outcome, err error) {
+	n, a := m.n, m.authority
 	switch q.Verb {
 	case auth.VerbToken:
-		out.Secret, err = a.NewToken(ctx, q)
+		out.Secret, err = a.NewToken(ctx, &q)
 	case auth.VerbList:
 		served := map[string][]string{}
-		for _, t := range n.mgs.Config().Targets {
+		for _, t := range m.mgs.Config().Targets {
 			served[auth.FormatID(t.Node)] = append(served[auth.FormatID(t.Node)], string(t.Name))
 		}
 		out.Nodes = a.Nodes()
@@ -157,13 +164,13 @@ func (n *Node) Obey(ctx context.Context, q *auth.Order) (out auth.Outcome, err e
 		if err != nil {
 			return out, err
 		}
-		rpc.Learn(n.net, n.mgs.Config()) // first, so that the node hears no more
+		rpc.Learn(n.net, m.mgs.Config()) // first, so that the node hears no more
 		n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: node.Name, Title: "was revoked from the file system"})
 		limited, cancel := context.WithTimeout(ctx, announceTime)
 		defer cancel()
-		out.Nodes, out.Untold = []auth.Node{node}, n.mgs.Announce(limited)
+		out.Nodes, out.Untold = []auth.Node{node}, m.mgs.Announce(limited)
 	case auth.VerbRelease:
-		err = n.mgs.Release(ctx, q.Name)
+		err = m.mgs.Release(ctx, q.Name)
 	case auth.VerbTool:
 		c, err := a.Home(toolLife)
 		if err != nil || n.trust.guard == nil {

@@ -3,6 +3,7 @@ package server
 import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/lockd"
 )
 
@@ -45,8 +46,8 @@ func (n *Node) Contended(limit int) []Contended {
 			all = append(all, d)
 		}
 	}
-	if n.HasMDT() {
-		add(n.mds.mdt)
+	if m := n.mds.Load(); m != nil {
+		add(m.mdt)
 	}
 	for _, o := range n.oss {
 		if o.ost != nil {
@@ -56,9 +57,16 @@ func (n *Node) Contended(limit int) []Contended {
 	return all
 }
 
-// HasMDT reports whether this node serves an MDT that [Node.Paths] can ask. Precondition: Start has returned.
-func (n *Node) HasMDT() bool { return n.mds != nil && n.mds.mdt != nil }
+// HasMDT reports whether this node serves an MDT that [Node.Paths] can ask. A replica does while it leads.
+func (n *Node) HasMDT() bool { return n.mds.Load() != nil }
 
 // Paths returns the paths of a file from the file system's root, without a leading slash but for the root itself, for who
-// shows a FID. It may wait for the disk. Precondition: HasMDT.
-func (n *Node) Paths(f fid.FID) ([]string, error) { return n.mds.mdt.Paths(f) }
+// shows a FID. It may wait for the disk. It fails unless HasMDT.
+func (n *Node) Paths(f fid.FID) ([]string, error) {
+	if m := n.mds.Load(); m != nil {
+		return m.mdt.Paths(f)
+	}
+	return nil, errNoMDT
+}
+
+var errNoMDT = status.Errorf(status.WrongTarget, "this process does not serve the MDT")

@@ -2,20 +2,17 @@ package server
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
-	"time"
+	"sync"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/config"
+	"github.com/strakefs/strake/server/authority"
+	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/osp"
@@ -26,19 +23,27 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// mds is the node's MDT. Its device holds the tables of the MDT, of package target, of package osp, of the MGS and of the quota master, in
-// this order.
+// mds is one start of the node's MDT, with the MGS and the authority. A replica has a new one for each term. Its device holds the tables of the
+// MDT, of package target, of package osp, of the MGS and of the quota master, in this order.
 type mds struct {
-	dir     string
-	name    string
-	dev     *boltdev.Device
-	objects *osp.Set
-	mdt     *mdt.Handler
-	quota   *qmt.Master
-	backup  backup
-	plan    schedule
-	leaving leaving
-	reported
+	life
+	n         *Node
+	term      atomic.Pointer[replica.Term] // nil for an MDS alone
+	dir       string
+	name      string
+	dev       *boltdev.Device
+	authority *authority.Authority // nil, as mgs is, where the MGS is in another process
+	mgs       *mgs.MGS
+	link      *mgsLink
+	objects   *osp.Set
+	mdt       *mdt.Handler
+	quota     *qmt.Master
+	backup    backup
+	leaving   leaving
+	finds     chan find // see foundDamage
+	state     reported
+
+	applyMu sync.Mutex // held while a configuration is applied: one after the other
 }
 
 func mdsSpecs() (specs []store.Spec, at mdsTables) {
@@ -56,190 +61,100 @@ func mdsSpecs() (specs []store.Spec, at mdsTables) {
 // mdsTables are the places of the tables that follow the MDT's own.
 type mdsTables struct{ clients, logs, registry, limits store.Table }
 
-// savePath is where this node keeps the configuration: in its first data folder, once that is there.
-func (n *Node) savePath() string {
-	return filepath.Join(n.o.Config.Targets[0].Dir, "config")
+// newMDS makes Node.running.
+func (n *Node) newMDS(dev *boltdev.Device) *mds {
+	dir := n.o.Config.Targets[0].Dir
+	n.running = &mds{n: n, dir: dir, dev: dev, finds: make(chan find, maxFinds), state: reported{disk: n.diskOf(dir)}}
+	n.running.begin()
+	return n.running
 }
 
-// openMDT opens the MDT's device.
-func (n *Node) openMDT(ctx context.Context) error {
-	if n.mds != nil {
-		return nil
-	}
-	for _, t := range n.o.Config.Targets {
-		if t.Kind != config.MDT {
-			continue
-		}
-		specs, at := mdsSpecs()
-		dev, err := n.openDevice(t.Dir, store.KindMDT, specs)
-		if err != nil {
-			return err
-		}
-		n.mds = &mds{dir: t.Dir, dev: dev, reported: reported{disk: n.diskOf(t.Dir)}}
-		if err := target.KeepPoint(dev, at.clients); err != nil { // Before the MGS publishes.
-			return fmt.Errorf("MDT in %s: %w", t.Dir, err)
-		}
-		n.mds.noteRollback(dev)
-		if err := takeNote(ctx, dev, n.log); err != nil {
-			return fmt.Errorf("MDT in %s: %w", t.Dir, err)
-		}
-	}
-	return nil
-}
-
-// checkFolders refuses a data folder that cannot be ours before anything is made or opened.
-func (n *Node) checkFolders() error {
-	if base := n.o.Config.Base; base != "" {
-		if err := checkBase(base); err != nil {
-			return err
-		}
-	}
-	for _, t := range n.o.Config.Targets {
-		kind := store.KindOST
-		if t.Kind == config.MDT {
-			kind = store.KindMDT
-		}
-		err := boltdev.Check(boltdev.Options{Dir: t.Dir, Upgrade: true, Label: store.Label{FSName: n.o.Config.FSName, Kind: kind}})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkBase refuses a base folder that holds something else than targets.
-func checkBase(dir string) error {
-	names, err := os.ReadDir(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
+// openAlone opens the device of an MDT without replicas.
+func (n *Node) openAlone(ctx context.Context) (*mds, error) {
+	specs, _ := mdsSpecs()
+	dev, err := n.openDevice(n.o.Config.Targets[0].Dir, store.KindMDT, specs)
 	if err != nil {
-		return fmt.Errorf("data folder %s: %w", dir, err)
+		return nil, err
 	}
-	for _, e := range names {
-		n := e.Name()
-		target := strings.HasPrefix(n, "mdt") || strings.HasPrefix(n, "ost")
-		if !target && n != "lost+found" {
-			return fmt.Errorf("data folder %s: %w: it holds %q (give an empty folder)", dir, boltdev.ErrForeign, n)
-		}
+	m := n.newMDS(dev)
+	if err := replica.CheckAlone(m.dir, dev.Label()); err != nil {
+		return nil, err
 	}
-	return nil
+	return m, m.prepare(ctx)
 }
 
-// openDevice opens a data folder, formatted first if it is new.
-func (n *Node) openDevice(dir string, kind store.TargetKind, specs []store.Spec) (*boltdev.Device, error) {
-	uuid := newUUID()
-	o := boltdev.Options{
-		Dir: dir, Specs: specs, Upgrade: true, Log: n.log, Stats: n.o.Stats, StatsClass: "osd-strake", StatsName: hex.EncodeToString(uuid[:]),
-		Label: store.Label{FSName: n.o.Config.FSName, Kind: kind, Index: -1, UUID: hex.EncodeToString(uuid[:])},
-	}
-	n.failDevice(&o)
-	dev, err := boltdev.Open(o)
-	if err == nil && dev.Upgraded() {
-		n.upgraded = append(n.upgraded, dir)
-	}
-	return dev, err
-}
-
-// startMGS opens the registry on the MDT's device and offers it.
-func (n *Node) startMGS(ctx context.Context) error {
-	if err := n.openMDT(ctx); err != nil {
-		return err
-	}
-	if err := n.openAuthority(ctx); err != nil {
-		return err
-	}
+// prepare readies the tables, before the MGS publishes.
+func (m *mds) prepare(ctx context.Context) error {
 	_, at := mdsSpecs()
-	var err error
-	n.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: n.mds.dev, Table: at.registry, Log: n.log, Guard: n.guard,
-		Revoked: n.trust.authority.Revoked, Damaged: n.foundDamage})
-	if err != nil {
-		return err
+	err := target.KeepPoint(m.dev, at.clients)
+	if m.state.noteRollback(m.dev); err == nil {
+		err = m.takeNote(ctx)
 	}
-	if n.o.Stats != nil {
-		n.mgs.Register(n.o.Stats)
-	}
-	n.serve(mgs.Name, n.mgs)
-	return nil
-}
-
-// busyEvery is how often a target asks for its place again that another process seems to have.
-const busyEvery = 500 * time.Millisecond
-
-// register enters a device's target at the MGS and keeps its place on the device. When the MGS is silent, a device that
-// has its place goes on with it.
-func (n *Node) register(ctx context.Context, kind uint32, dev *boltdev.Device) (store.Label, error) {
-	l := dev.Label()
-	uuid, err := hex.DecodeString(l.UUID)
-	if err != nil {
-		return l, fmt.Errorf("data folder's uuid %q: %w", l.UUID, err)
-	}
-	fsUUID, err := hex.DecodeString(l.FSUUID)
-	if err != nil {
-		return l, fmt.Errorf("data folder's file system %q: %w", l.FSUUID, err)
-	}
-	if n.mgsImp.State() != rpc.StateFull && l.Index >= 0 {
-		return l, nil
-	}
-	limited, cancel := context.WithTimeout(ctx, n.o.Config.MGSTimeout)
-	defer cancel()
-	began := time.Now()
-	q := &wirepb.RegisterRequest{
-		Fsname: []byte(l.FSName), Kind: kind, Index: l.Index, Uuid: uuid, FsUuid: fsUUID,
-		Addresses: n.addresses(), Server: []byte(n.server),
-	}
-	r, err := n.mgc.Register(limited, q)
-	for first := true; status.Of(err) == status.Busy && time.Since(began) < mgs.AliveTime+time.Second; first = false {
-		// The MGS may not have noticed yet that the process before this one has died, as after a network that was cut.
-		if first {
-			n.log.Warn("waiting until the MGS takes another process for dead", "err", err)
-		}
-		refusal := err
-		select {
-		case <-time.After(busyEvery):
-		case <-limited.Done():
-			return l, refusal
-		}
-		if r, err = n.mgc.Register(limited, q); errors.Is(err, context.DeadlineExceeded) {
-			return l, refusal
-		}
-	}
-	if err != nil {
-		return l, err
-	}
-	want := l
-	want.Index, want.FSUUID = int32(r.Index), hex.EncodeToString(r.FsUuid)
-	if len(r.FsKey) > 0 {
-		want.FSKey = r.FsKey
-	}
-	if want.Index == l.Index && want.FSUUID == l.FSUUID && string(want.FSKey) == string(l.FSKey) {
-		return l, nil
-	}
-	return want, dev.SetLabel(want)
-}
-
-func (n *Node) startMDS(ctx context.Context) error {
-	if n.o.Config.MDTs() == 0 {
-		return nil
-	}
-	if err := n.openMDT(ctx); err != nil {
-		return err
-	}
-	if err := n.trust.keeper.Save(); err != nil { // before the MGS gives the target to this node
-		return err
-	}
-	m := n.mds
-	label, err := n.register(ctx, mgc.KindMDT, m.dev)
 	if err != nil {
 		return fmt.Errorf("MDT in %s: %w", m.dir, err)
 	}
-	m.name = mgs.TargetName(label.FSName, mgs.KindMDT, uint32(label.Index))
-	m.dev.SetStatsName(m.name)
-	n.fails.name(m.dir, m.name)
+	return nil
+}
+
+// startMGS opens the registry on the MDT's device and offers it.
+func (m *mds) startMGS(ctx context.Context) (err error) {
+	if err := m.openAuthority(ctx); err != nil {
+		return err
+	}
+	n := m.n
+	_, at := mdsSpecs()
+	n.setHostsMGS(true)
+	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.guard,
+		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group.Addresses})
+	if err != nil {
+		return err
+	}
+	rpc.Learn(n.net, m.mgs.Config()) // Revoked nodes are cut off before anything is served.
+	if n.o.Stats != nil {
+		m.mgs.Register(n.o.Stats)
+	}
+	n.trust.authority.Store(m.authority)
+	n.serve(mgs.Name, &rpc.Gated{Target: m.mgs, Gate: m})
+	return nil
+}
+
+// register connects to the MGS, which applies the permanent parameters, and enters the MDT there.
+func (m *mds) register(ctx context.Context) (label store.Label, err error) {
+	n := m.n
+	i, o := rpc.ImportOptions{Transport: ownProcess{n.net, n.pipeAddress()}, Addresses: []string{n.pipeAddress()}}, mgc.Options{}
+	if m.mgs == nil {
+		i.Transport, i.Addresses, o.SavePath = n.net, n.o.Config.MGS, n.savePath()
+	}
+	if m.link, err = n.newLink(i, o); err != nil {
+		return label, err
+	}
+	if _, err := m.link.configure(ctx); err != nil {
+		return label, err
+	}
+	if err := n.trust.keeper.Save(); err != nil { // before the MGS gives the target to this node
+		return label, err
+	}
+	if label, err = m.link.register(ctx, mgc.KindMDT, m.dev); err != nil {
+		return label, fmt.Errorf("MDT in %s: %w", m.dir, err)
+	}
+	if m.name = mgs.TargetName(label.FSName, mgs.KindMDT, uint32(label.Index)); m.alone() {
+		m.dev.SetStatsName(m.name)
+		n.fails.name(m.dir, m.name)
+	}
+	return label, nil
+}
+
+func (m *mds) startMDT(ctx context.Context) error {
+	n := m.n
+	label, err := m.register(ctx)
+	if err != nil {
+		return err
+	}
 	specs, at := mdsSpecs()
 	objects := osp.New(osp.Options{
 		Device: m.dev, Tables: osp.TablesAt(at.logs), Group: uint32(label.Index), FSName: label.FSName, Name: m.name,
 		Peer: m.name + " on " + n.server, UUID: newUUID(), Transport: n.net, Log: n.log, Stats: n.o.Stats,
+		Starts: m.dev.Starts(), Alone: m.alone, Superseded: m.superseded,
 		Ask: func(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
 			return m.quota.Ask(ctx, ost, q, r)
 		},
@@ -263,33 +178,41 @@ func (n *Node) startMDS(ctx context.Context) error {
 		Inspect: target.NamesOf(specs, "reply_slots", mgs.Spec().Name),
 		Usage:   usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting,
 		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Log: n.log, Stats: n.o.Stats, Locks: n.locks,
-		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: n.noticed, Guard: n.guard,
+		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed, Guard: n.guard, Successor: !m.alone(),
 	})
 	if err != nil {
 		return err
 	}
 	m.quota.RecallBy(m.mdt.RecallPromises)
 	m.registerBackup(n)
-	n.registerCompact(m.name, m.dev)
-	if m.scrub, err = n.newScrubber(m.mdt, m.dev); err != nil {
+	n.registerCompact(&m.life, m.name, m.dev)
+	if m.state.scrub, err = n.newScrubber(m.mdt, comparedDevice{m.dev, m}); err != nil {
 		return err
 	}
-	n.serve(m.name, m.mdt.Target())
+	n.mds.Store(m)
+	n.serve(m.name, &rpc.Gated{Target: m.mdt.Target(), Gate: m})
 	n.log.Info(m.name+": registered", "dir", m.dir)
 	return nil
 }
 
+// run starts the MDT's background work.
+func (m *mds) run() {
+	m.applyConfig(m.link.mgc.Last())
+	m.link.mgc.Watch(m.applyConfig)
+	m.wait.Go(func() { m.link.reportLoop(m.ctx, m) })
+	m.scrubbing.Go(func() { m.state.scrub.Run(m.ctx) })
+	m.scrubbing.Go(m.announceDamage)
+	m.startSchedule()
+}
+
 // applyConfig evicts revoked nodes, and tells the MDT of OSTs that are new or have moved, and of pools.
-func (n *Node) applyConfig(c *wirepb.Config) {
-	n.evictRevoked(c)
-	n.shareSpace(c)
-	if n.mds == nil || n.mds.objects == nil {
-		return
-	}
-	n.applyMu.Lock()
-	defer n.applyMu.Unlock()
-	if n.mgs != nil {
-		c = n.mgs.Config() // c may have been overtaken by a change that was applied at once.
+func (m *mds) applyConfig(c *wirepb.Config) {
+	n := m.n
+	evictRevoked(m.mdt.Target(), c)
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
+	if m.mgs != nil {
+		c = m.mgs.Config() // c may have been overtaken by a change that was applied at once.
 	}
 	for _, t := range c.Targets {
 		if t.Kind != mgc.KindOST {
@@ -304,7 +227,7 @@ func (n *Node) applyConfig(c *wirepb.Config) {
 		if len(addresses) == 0 {
 			continue
 		}
-		if err := n.mds.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && n.ctx.Err() == nil {
+		if err := m.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && m.ctx.Err() == nil {
 			n.log.Error("OST cannot be used", "target", string(t.Name), "err", err)
 		}
 	}
@@ -312,12 +235,17 @@ func (n *Node) applyConfig(c *wirepb.Config) {
 	for i, p := range c.Pools {
 		pools[i] = layout.Pool{Name: string(p.Name), OSTs: layout.OSTsOf(p.Osts)}
 	}
-	n.mds.objects.SetPools(pools)
-	n.followOSTs(c)
+	m.objects.SetPools(pools)
+	m.followOSTs(c)
 }
 
-// stop ends the MDT and its links. The device stays open: the MGS may be on it.
+// stop ends the MDT, its links and the MGS, as far as they have started. The device stays open.
 func (m *mds) stop(ctx context.Context) error {
+	m.end()
+	m.scrubbing.Wait()
+	if m.link != nil {
+		m.link.mgc.Close()
+	}
 	m.backup.stop()
 	var errs []error
 	if m.mdt != nil {
@@ -329,11 +257,15 @@ func (m *mds) stop(ctx context.Context) error {
 	if m.objects != nil {
 		errs = append(errs, m.objects.Close(ctx))
 	}
+	if m.link != nil {
+		_ = m.link.imp.Close(m.ctx) // without a good-bye, which a deposed MGS would not answer
+	}
+	if m.mgs != nil {
+		m.mgs.Close()
+	}
+	m.wait.Wait()
 	return errors.Join(errs...)
 }
-
-// noticed reports whether the MGS tells clients of this node's targets now.
-func (n *Node) noticed() bool { return n.mgsImp != nil && n.mgsImp.State() == rpc.StateFull }
 
 // slaves are the OSTs as the quota master sees them.
 func slaves(objects *osp.Set) []qmt.Slave {
@@ -347,8 +279,8 @@ func slaves(objects *osp.Set) []qmt.Slave {
 
 // Quota is the quota master of this node, nil where there is none. Precondition: Start has returned.
 func (n *Node) Quota() *qmt.Master {
-	if n.mds == nil {
-		return nil
+	if m := n.mds.Load(); m != nil {
+		return m.quota
 	}
-	return n.mds.quota
+	return nil
 }

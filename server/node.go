@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/failpoint"
@@ -17,10 +18,9 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/mdd"
-	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/nodemap"
@@ -40,6 +40,7 @@ type Options struct {
 
 // Node is one process's targets.
 type Node struct {
+	life
 	o      Options
 	log    *slog.Logger
 	id     string // names this process in the network
@@ -48,11 +49,13 @@ type Node struct {
 	trust  trust
 	rpc    *rpc.Server
 	listen []net.Listener
-	mgs    *mgs.MGS
-	mgsImp *rpc.Import
-	mgc    *mgc.MGC
-	mds    *mds
-	oss    []*oss
+	link   *mgsLink       // nil without targets
+	group  *replica.Group // nil unless the node hosts the MGS
+	// running is the MDT from the beginning of its start; only who starts and stops it uses that. mds is the same while it serves.
+	running *mds
+	mds     atomic.Pointer[mds]
+	plan    schedule
+	oss     []*oss
 	// What the targets share: the bounds of the memory of locks, and of that of cached objects.
 	locks    *lockd.Shared
 	objects  *target.Budget
@@ -60,21 +63,14 @@ type Node struct {
 	upgraded []string // data folders whose format this start has changed
 	guard    *nodemap.Guard
 
-	scrubbers []*scrub.Scrubber
-	scrubbing sync.WaitGroup // their goroutines, which end before the targets stop
-	finds     chan find      // see foundDamage
-
-	ctx    context.Context // ends with Close; for the loops
-	cancel context.CancelFunc
-	wait   sync.WaitGroup
 	failed chan error // the first failure of a part, capacity 1
 
-	applyMu sync.Mutex // held while a configuration is applied: one after the other
+	guardMu  sync.Mutex
+	hostsMGS bool // an MGS of this process fills guard; guarded by guardMu
 
 	mu      sync.Mutex
 	targets map[string]rpc.Target // guarded by mu
 	loads   []func() int64        // see load; guarded by mu
-	closed  bool                  // guarded by mu
 }
 
 // Start starts what the configuration asks for and returns when every target is registered and serves. An error is one
@@ -88,10 +84,10 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	}
 	n := &Node{
 		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, os.Getpid()),
-		targets: make(map[string]rpc.Target), failed: make(chan error, 1), finds: make(chan find, maxFinds),
+		targets: make(map[string]rpc.Target), failed: make(chan error, 1), plan: schedule{changed: make(chan struct{}, 1), want: o.Config.Backups},
 	}
 	n.net = n.trust.network(&o.Config)
-	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.begin()
 	n.guard = nodemap.NewGuard()
 	total := memory(o.Log)
 	n.locks, n.objects = lockd.NewShared(total), target.NewBudget(total)
@@ -139,11 +135,45 @@ func (n *Node) start(ctx context.Context) error {
 	if err := n.join(ctx); err != nil {
 		return err
 	}
+	err := n.openLink()
+	switch c := &n.o.Config; {
+	case err != nil:
+	case !c.HostMGS:
+		n.serveListeners()
+		err = n.startTargets(ctx)
+	case !c.Replica && !n.group.Replicated():
+		err = n.startAlone(ctx)
+	default:
+		if err = n.startReplica(ctx); err == nil && c.OSTs() > 0 {
+			err = n.startTargets(ctx)
+		} else if err == nil { // A replica must be up before there can be a leader.
+			n.wait.Go(func() { _ = n.link.imp.Connect(n.ctx) })
+		}
+	}
+	if err != nil {
+		return err
+	}
+	n.link.mgc.Keep()
+	n.link.mgc.Watch(n.follow)
+	n.wait.Go(n.memoryLoop)
+	n.wait.Go(n.sweepJobs)
+	return nil
+}
+
+// openLink makes the node's link to the MGS, and before it the group that says where that may be.
+func (n *Node) openLink() (err error) {
 	if n.o.Config.HostMGS {
-		if err := n.startMGS(ctx); err != nil {
+		if err := n.openGroup(); err != nil {
 			return err
 		}
 	}
+	n.link, err = n.newLink(rpc.ImportOptions{
+		Transport: n.net, Addresses: n.MGSAddresses(), Log: n.log, Stats: n.o.Stats, Callback: mgc.Callback(n.o.Answer),
+	}, mgc.Options{SavePath: n.savePath(), Clock: n.setClock})
+	return err
+}
+
+func (n *Node) serveListeners() {
 	for _, l := range n.listen {
 		n.wait.Go(func() {
 			if err := n.rpc.Serve(l); err != nil {
@@ -151,27 +181,60 @@ func (n *Node) start(ctx context.Context) error {
 			}
 		})
 	}
-	c, err := n.configure(ctx)
+}
+
+// startAlone starts a node whose MGS and MDT have no replicas.
+func (n *Node) startAlone(ctx context.Context) error {
+	m, err := n.openAlone(ctx)
+	if err != nil {
+		return err
+	}
+	if err := m.startMGS(ctx); err != nil {
+		return err
+	}
+	if err := n.becomeHome(m.authority.Secret()); err != nil {
+		return err
+	}
+	n.serveListeners()
+	if err := m.startMDT(ctx); err != nil {
+		return err
+	}
+	if err := n.startTargets(ctx); err != nil {
+		return err
+	}
+	m.run()
+	return n.group.Start()
+}
+
+// startTargets gets the configuration, and starts the targets that are not beside the MGS.
+func (n *Node) startTargets(ctx context.Context) error {
+	c, err := n.link.configure(ctx)
 	if err != nil {
 		return err
 	}
 	if err := n.applyNodemaps(c); err != nil {
 		return err
 	}
-	if err := n.startMDS(ctx); err != nil {
-		return err
+	if n.group == nil && n.o.Config.MDTs() > 0 {
+		m, err := n.openAlone(ctx)
+		if err == nil {
+			err = m.startMDT(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		m.run()
 	}
 	if err := n.startOSS(ctx); err != nil {
 		return err
 	}
-	n.mgc.Keep()
-	n.applyConfig(c)
-	n.mgc.Watch(n.follow)
-	n.startScrubbers()
-	n.wait.Go(n.reportLoop)
-	n.wait.Go(n.memoryLoop)
-	n.wait.Go(n.sweepJobs)
-	n.startSchedule()
+	n.follow(c)
+	for _, o := range n.oss {
+		n.scrubbing.Go(func() { o.scrub.Run(n.ctx) })
+	}
+	if len(n.oss) > 0 {
+		n.wait.Go(func() { n.link.reportLoop(n.ctx, n) })
+	}
 	return nil
 }
 
@@ -183,7 +246,7 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// Failed gives the error of the first part that failed.
+// Failed gives the error of the first part that failed, or nil when the node has nothing left to serve.
 func (n *Node) Failed() <-chan error { return n.failed }
 
 // Requests is how many requests this node's targets have answered.
@@ -193,21 +256,26 @@ func (n *Node) Requests() int64 { return n.rpc.Requests() }
 func (n *Node) Network() *rpc.Network { return n.net }
 
 // MGC is the MGS as this node sees it, nil on one without targets.
-func (n *Node) MGC() *mgc.MGC { return n.mgc }
+func (n *Node) MGC() *mgc.MGC {
+	if n.link == nil {
+		return nil
+	}
+	return n.link.mgc
+}
 
 // MGSAddresses are where the MGS is, as seen from this process.
 func (n *Node) MGSAddresses() []string {
-	if n.o.Config.HostMGS {
-		return []string{n.pipeAddress()}
+	if n.group != nil {
+		return append([]string{n.pipeAddress()}, n.otherReplicas()...)
 	}
 	return n.o.Config.MGS
 }
 
-// SetMGS says where the MGS is looked for when the connection to it is lost. Precondition: this node does not host it.
+// SetMGS says where the MGS is looked for when the connection to it is lost. A replica knows that from its group.
 func (n *Node) SetMGS(addresses []string) {
 	n.trust.keeper.SetMGS(addresses)
-	if n.mgsImp != nil {
-		n.mgsImp.SetAddresses(addresses)
+	if n.link != nil && n.group == nil {
+		n.link.imp.SetAddresses(addresses)
 	}
 }
 
@@ -220,65 +288,41 @@ func (n *Node) find(name string) (rpc.Target, error) {
 	if t := n.targets[name]; t != nil {
 		return t, nil
 	}
+	if n.group != nil && n.group.Replicated() && (name == mgs.Name || name == n.FirstTarget()) {
+		return nil, status.Errorf(status.WrongTarget, "this replica of %s does not lead", name)
+	}
 	return nil, status.Errorf(status.WrongTarget, "%q does not live here", name)
 }
 
+// serve offers a target, or with nil withdraws it.
 func (n *Node) serve(name string, t rpc.Target) {
 	n.mu.Lock()
 	n.targets[name] = t
 	n.mu.Unlock()
 }
 
-// configure gets the configuration to start from. A node that holds no target with a saved configuration needs the MGS.
-func (n *Node) configure(ctx context.Context) (*wirepb.Config, error) {
-	var err error
-	n.mgsImp, err = rpc.NewImport(rpc.ImportOptions{
-		Transport: n.net, Addresses: n.MGSAddresses(), FSName: n.o.Config.FSName, Target: mgs.Name, UUID: newUUID(),
-		Peer: n.server, Kind: rpc.KindOST, Log: n.log, Stats: n.o.Stats, Callback: mgc.Callback(n.o.Answer),
-	})
-	if err != nil {
-		return nil, err
-	}
-	n.mgc = mgc.New(mgc.Options{Import: n.mgsImp, FSName: n.o.Config.FSName, SavePath: n.savePath(), Clock: n.setClock, Log: n.log, Stats: n.o.Stats})
-	limited, cancel := context.WithTimeout(ctx, n.o.Config.MGSTimeout)
-	defer cancel()
-	c, err := n.mgc.First(limited, func(*wirepb.Config) bool { return true })
-	switch {
-	case err == nil:
-		return c, nil
-	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
-		return nil, fmt.Errorf("the MGS at %v did not answer within %v and no configuration is saved yet: start it, or check --mgs", n.o.Config.MGS, n.o.Config.MGSTimeout)
-	}
-	return nil, fmt.Errorf("the MGS at %v: %w", n.o.Config.MGS, err)
-}
-
 // Close stops everything within ctx: what was answered is on disk when it returns nil.
 func (n *Node) Close(ctx context.Context) error {
-	n.mu.Lock()
-	closed := n.closed
-	n.closed = true
-	n.mu.Unlock()
-	if closed {
+	if !n.end() {
 		return nil
 	}
-	n.cancel()
 	n.o.FailPoints.Close() // a commit that is paused would keep the devices open
 	n.scrubbing.Wait()
 	var errs []error
-	if n.mgc != nil {
-		n.mgc.Close()
+	if n.link != nil {
+		n.link.mgc.Close()
 	}
-	if n.mds != nil {
-		errs = append(errs, n.mds.stop(ctx))
+	if n.group != nil {
+		errs = append(errs, n.group.Close())
+	}
+	if n.running != nil {
+		errs = append(errs, n.running.stop(ctx))
 	}
 	for _, o := range n.oss {
 		errs = append(errs, o.stop(ctx))
 	}
-	if n.mgs != nil {
-		n.mgs.Close()
-	}
-	if n.mgsImp != nil {
-		errs = append(errs, n.mgsImp.Close(ctx))
+	if n.link != nil {
+		errs = append(errs, n.link.imp.Close(ctx))
 	}
 	errs = append(errs, n.rpc.Close(ctx))
 	for _, l := range n.listen {
@@ -286,8 +330,8 @@ func (n *Node) Close(ctx context.Context) error {
 		_ = l.Close()
 	}
 	n.wait.Wait()
-	if n.mds != nil {
-		errs = append(errs, n.mds.dev.Close())
+	if n.running != nil {
+		errs = append(errs, n.running.dev.Close())
 	}
 	for _, o := range n.oss {
 		errs = append(errs, o.dev.Close())

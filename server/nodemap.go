@@ -10,7 +10,9 @@ import (
 
 // applyNodemaps follows the nodemaps of a configuration. An MGS in this process does that itself.
 func (n *Node) applyNodemaps(c *wirepb.Config) error {
-	if n.mgs != nil {
+	n.guardMu.Lock()
+	defer n.guardMu.Unlock()
+	if n.hostsMGS {
 		return nil
 	}
 	t, err := nodemap.Decode(c.Nodemaps)
@@ -29,12 +31,23 @@ func (n *Node) follow(c *wirepb.Config) {
 	if err := n.applyNodemaps(c); err != nil {
 		n.log.Error("the nodemaps of before stay in force", "err", err)
 	}
-	n.applyConfig(c)
+	for _, o := range n.oss {
+		evictRevoked(o.ost.Target(), c)
+	}
+	n.shareSpace(c)
 }
 
 // setClock takes the time of an MGS in another process: capabilities age by it, so that the clocks of hosts need not agree.
 func (n *Node) setClock(nowNsec int64) {
-	if n.mgs == nil {
+	n.guardMu.Lock()
+	defer n.guardMu.Unlock()
+	if !n.hostsMGS {
 		n.guard.SetClock(nowNsec)
 	}
+}
+
+func (n *Node) setHostsMGS(hosts bool) {
+	n.guardMu.Lock()
+	defer n.guardMu.Unlock()
+	n.hostsMGS = hosts
 }

@@ -43,8 +43,8 @@ func (n *Node) startOSS(ctx context.Context) error {
 	}
 	n.shareSpace(nil)
 	for _, o := range slices.Clone(n.oss) {
-		label, err := n.register(ctx, mgc.KindOST, o.dev)
-		if status.Of(err) == status.NoDevice && (n.mds != nil || len(n.oss) > 1) {
+		label, err := n.link.register(ctx, mgc.KindOST, o.dev)
+		if status.Of(err) == status.NoDevice && (n.o.Config.MDTs() > 0 || len(n.oss) > 1) {
 			n.log.Warn("data folder is left out", "dir", o.dir, "err", err)
 			n.oss = slices.DeleteFunc(n.oss, func(x *oss) bool { return x == o })
 			n.shareSpace(nil)
@@ -65,16 +65,17 @@ func (n *Node) startOSS(ctx context.Context) error {
 			Locks: lockd.Options{Shared: n.locks}, Memory: n.objects, FailPoints: n.o.FailPoints,
 			Near:  n.o.FailPoints == nil, // Reads that are to fail have to come here.
 			Guard: n.guard, Index: o.index,
-			Noticed: n.noticed, SwitchAccounting: n.o.Config.SwitchAccounting,
+			Noticed: n.link.noticed, SwitchAccounting: n.o.Config.SwitchAccounting,
 		})
 		if err != nil {
 			return err
 		}
 		o.dev.SetReplaying(o.ost.Target().Recovering)
-		n.registerCompact(o.name, o.dev)
+		n.registerCompact(&n.life, o.name, o.dev)
 		if o.scrub, err = n.newScrubber(o.ost, o.dev); err != nil {
 			return err
 		}
+		n.countLoad(o.ost)
 		n.serve(o.name, o.ost)
 		n.log.Info(o.name+": registered", "dir", o.dir)
 	}

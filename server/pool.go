@@ -19,24 +19,49 @@ const (
 // returns an error, or nil, for each of osts, which are indices. When it returns, the change is on disk and new files on this node's MDT follow it. A node
 // that hosts no MGS refuses with status.WrongTarget.
 func (n *Node) ChangePool(ctx context.Context, verb, name string, osts []uint32) (each []error, err error) {
-	if n.mgs == nil {
-		return nil, status.Errorf(status.WrongTarget, "this process does not host the MGS")
+	var results []poolResult
+	err = n.AskLeader(ctx, verbPool, poolChange{verb, name, osts}, &results)
+	for i, r := range results {
+		if each = append(each, nil); r.Error != "" {
+			each[i] = status.Errorf(r.Status, "%s", r.Error)
+		}
 	}
-	e := env.New()
+	return each, err
+}
+
+type poolChange struct {
+	Verb, Name string
+	OSTs       []uint32
+}
+
+// poolResult is what has become of one OST.
+type poolResult struct {
+	Status status.Kind
+	Error  string
+}
+
+func (m *mds) changePool(ctx context.Context, q poolChange) (results []poolResult, err error) {
+	var each []error
+	e, verb, name, osts := env.New(), q.Verb, q.Name, q.OSTs
 	switch verb {
 	case PoolNew:
-		err = n.mgs.NewPool(ctx, e, name)
+		err = m.mgs.NewPool(ctx, e, name)
 	case PoolDestroy:
-		err = n.mgs.DestroyPool(ctx, e, name)
+		err = m.mgs.DestroyPool(ctx, e, name)
 	case PoolAdd:
-		each, err = n.mgs.AddToPool(ctx, e, name, osts)
+		each, err = m.mgs.AddToPool(ctx, e, name, osts)
 	case PoolRemove:
-		each, err = n.mgs.RemoveFromPool(ctx, e, name, osts)
+		each, err = m.mgs.RemoveFromPool(ctx, e, name, osts)
 	default:
 		err = status.Errorf(status.Invalid, "unknown verb %q for a pool", verb)
 	}
 	if err == nil {
-		n.applyConfig(nil)
+		m.applyConfig(nil)
 	}
-	return each, err
+	for i, err := range each {
+		if results = append(results, poolResult{}); err != nil {
+			results[i] = poolResult{status.Of(err), err.Error()}
+		}
+	}
+	return results, err
 }

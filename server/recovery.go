@@ -17,9 +17,9 @@ type TargetRecovery struct {
 // Recovery tells of every target of this node. Precondition: Start has returned.
 func (n *Node) Recovery() []TargetRecovery {
 	var all []TargetRecovery
-	if n.HasMDT() {
-		all = append(all, TargetRecovery{Recovery: n.mds.mdt.Target().Recovery(), Name: n.mds.name, Kind: store.KindMDT,
-			Newest: uint64(n.mds.dev.Last()), Committed: uint64(n.mds.dev.Committed())})
+	if m := n.mds.Load(); m != nil {
+		all = append(all, TargetRecovery{Recovery: m.mdt.Target().Recovery(), Name: m.name, Kind: store.KindMDT,
+			Newest: uint64(m.dev.Last()), Committed: uint64(m.dev.Committed())})
 	}
 	for _, o := range n.oss {
 		if o.ost != nil {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"time"
 
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/status"
@@ -12,42 +11,32 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// reportEvery is how often the MGS hears how the node's targets are.
-const reportEvery = 2 * time.Second
-
-// reportLoop tells the MGS how the targets are, and registers them again when the MGS has started anew.
-func (n *Node) reportLoop() {
-	tick := time.NewTicker(reportEvery)
-	defer tick.Stop()
-	for {
-		ctx, cancel := context.WithTimeout(n.ctx, 3*reportEvery)
-		err := n.mgc.Report(ctx, n.reports())
-		if err == nil {
-			n.delivered()
-		}
-		if status.Of(err) == status.Refused {
-			err = n.registerAgain(ctx)
-		}
-		cancel()
-		if err != nil && n.ctx.Err() == nil {
-			n.log.Debug("report to the MGS", "err", err)
-		}
-		select {
-		case <-tick.C:
-		case <-n.ctx.Done():
-			return
-		}
-	}
+func (m *mds) registerAgain(ctx context.Context) error {
+	_, err := m.link.register(ctx, mgc.KindMDT, m.dev)
+	return err
 }
 
-func (n *Node) registerAgain(ctx context.Context) error {
-	if n.mds != nil {
-		if _, err := n.register(ctx, mgc.KindMDT, n.mds.dev); err != nil {
-			return err
+func (m *mds) reports() []*wirepb.Target {
+	state := "active"
+	if err := m.dev.Err(); err != nil {
+		if state = "stopped"; m.alone() { // A replica's device stops whenever it is deposed.
+			m.n.fail(err)
 		}
 	}
+	t := report(mgc.KindMDT, uint32(m.dev.Label().Index), m.mdt.Statfs, state)
+	t.Instance = m.mdt.Target().Instance()
+	if state == "active" && t.Statfs != nil && t.Statfs.AvailBytes == 0 {
+		t.State = []byte("full")
+	}
+	m.state.complete(t, m.dev)
+	return []*wirepb.Target{t}
+}
+
+func (m *mds) delivered() { m.state.finds = nil }
+
+func (n *Node) registerAgain(ctx context.Context) error {
 	for _, o := range n.oss {
-		if _, err := n.register(ctx, mgc.KindOST, o.dev); err != nil && status.Of(err) != status.NoDevice { // not one that was removed
+		if _, err := n.link.register(ctx, mgc.KindOST, o.dev); err != nil && status.Of(err) != status.NoDevice { // not one that was removed
 			return err
 		}
 	}
@@ -56,26 +45,6 @@ func (n *Node) registerAgain(ctx context.Context) error {
 
 func (n *Node) reports() []*wirepb.Target {
 	var out []*wirepb.Target
-	if n.mds != nil {
-		state := "active"
-		if err := n.mds.dev.Err(); err != nil {
-			state = "stopped"
-			n.fail(err)
-		}
-		statfs := n.mds.dev.Statfs
-		if n.HasMDT() {
-			statfs = n.mds.mdt.Statfs
-		}
-		t := report(mgc.KindMDT, uint32(n.mds.dev.Label().Index), statfs, state)
-		if n.HasMDT() {
-			t.Instance = n.mds.mdt.Target().Instance()
-		}
-		if state == "active" && t.Statfs != nil && t.Statfs.AvailBytes == 0 {
-			t.State = []byte("full")
-		}
-		n.mds.complete(t, n.mds.dev)
-		out = append(out, t)
-	}
 	for _, o := range n.oss {
 		if err := o.ost.Err(); err != nil {
 			n.fail(err)
@@ -115,11 +84,7 @@ func (r *reported) complete(t *wirepb.Target, dev *boltdev.Device) {
 	}
 }
 
-// delivered forgets the finds of a report that the MGS has received.
 func (n *Node) delivered() {
-	if n.mds != nil {
-		n.mds.finds = nil
-	}
 	for _, o := range n.oss {
 		o.finds = nil
 	}
@@ -136,7 +101,7 @@ func report(kind, index uint32, statfs func() (store.Statfs, error), state strin
 }
 
 // View is the cluster as the MGS knows it now.
-func (n *Node) View(ctx context.Context) (*wirepb.Config, error) { return n.mgc.Fetch(ctx) }
+func (n *Node) View(ctx context.Context) (*wirepb.Config, error) { return n.link.mgc.Fetch(ctx) }
 
 // Place is where a target of a view is, for people.
 func Place(t *wirepb.Target) string { return place(t.Addresses) }

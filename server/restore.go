@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"strconv"
 	"strings"
 
@@ -29,9 +28,14 @@ func Restore(path, dir string, far func(done, all int64)) (Backup, error) {
 	return boltdev.Restore(path, dir, far)
 }
 
-// takeNote prepares the device of an MDT that was restored from a backup, once, before anything reads it. A crash in between does it again.
-func takeNote(ctx context.Context, dev *boltdev.Device, log *slog.Logger) error {
+// takeNote prepares the device of an MDT that was restored from a backup or forced to lead, once, before anything reads it.
+// A crash in between does it again.
+func (m *mds) takeNote(ctx context.Context) error {
+	dev, log, t := m.dev, m.n.log, m.term.Load()
 	note, ok := dev.RestoredFrom()
+	if t != nil {
+		note, ok = boltdev.Restored{Transno: dev.Committed(), Made: t.LostSince}, !t.LostSince.IsZero()
+	}
 	if !ok {
 		return nil
 	}
@@ -41,6 +45,9 @@ func takeNote(ctx context.Context, dev *boltdev.Device, log *slog.Logger) error 
 	}
 	log.Warn("this MDT was restored from a backup or has lost commits: objects made since are kept on the OSTs until 'lctl restored' says what shall be",
 		"made", note.Made, "transno", uint64(note.Transno))
+	if t != nil {
+		return t.TakenNote(ctx)
+	}
 	return dev.TakenNote()
 }
 

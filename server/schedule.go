@@ -38,10 +38,7 @@ type schedule struct {
 
 // SetBackups changes the schedule. A backup that is being written ends as it began.
 func (n *Node) SetBackups(b config.Backups) {
-	if n.mds == nil {
-		return
-	}
-	s := &n.mds.plan
+	s := &n.plan
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.want = b
@@ -51,30 +48,25 @@ func (n *Node) SetBackups(b config.Backups) {
 	}
 }
 
-func (n *Node) startSchedule() {
-	if n.mds == nil {
-		return
-	}
-	s := &n.mds.plan
-	s.changed = make(chan struct{}, 1)
-	n.SetBackups(n.o.Config.Backups)
+func (m *mds) startSchedule() {
+	n, s := m.n, &m.n.plan
 	if r := n.o.Stats; r != nil {
-		p, target := "mdt."+n.mds.name+".backup_", stats.Label{Name: "target", Value: n.mds.name}
+		p, target := "mdt."+m.name+".backup_", stats.Label{Name: "target", Value: m.name}
 		r.Text(p+"schedule", "Where and how often backups are made, the newest one, and why the last one failed.", s.text)
 		r.Func(p+"newest", "When the newest scheduled backup was begun, in Unix seconds; 0 without one.", s.newest.Load, stats.Metric("strake_backup_newest_seconds"), target)
 		r.Func(p+"failures", "Scheduled backups that have failed since the last good one.", s.failures.Load, stats.Metric("strake_backup_failures"), target)
 	}
-	n.wait.Go(n.backupLoop)
+	m.wait.Go(m.backupLoop)
 }
 
-func (n *Node) backupLoop() {
-	s := &n.mds.plan
-	var due <-chan time.Time
+func (m *mds) backupLoop() {
+	n, s := m.n, &m.n.plan
+	due := time.After(0)
 	for {
 		select {
 		case <-due:
 		case <-s.changed:
-		case <-n.ctx.Done():
+		case <-m.ctx.Done():
 			return
 		}
 		s.mu.Lock()
@@ -83,9 +75,9 @@ func (n *Node) backupLoop() {
 		if due = nil; want.Dir == "" {
 			continue
 		}
-		wait, err := n.backUpIfDue(want)
+		wait, err := m.backUpIfDue(want)
 		due = time.After(min(wait, backupRetry))
-		if n.ctx.Err() != nil || errors.Is(err, boltdev.ErrBackupRuns) {
+		if m.ctx.Err() != nil || errors.Is(err, boltdev.ErrBackupRuns) {
 			continue
 		}
 		s.mu.Lock()
@@ -95,16 +87,16 @@ func (n *Node) backupLoop() {
 			s.failures.Store(0)
 			continue
 		}
-		n.log.Error("scheduled backup failed: it is tried again", "target", n.mds.name, "err", err)
+		n.log.Error("scheduled backup failed: it is tried again", "target", m.name, "err", err)
 		if s.failures.Add(1) == 1 {
-			n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: n.mds.name, Title: "could not be backed up", Cause: err.Error()})
+			n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: m.name, Title: "could not be backed up", Cause: err.Error()})
 		}
 	}
 }
 
 // backUpIfDue makes a backup if the newest is old enough, and only then removes those that are too many. It returns when to look again.
-func (n *Node) backUpIfDue(want config.Backups) (time.Duration, error) {
-	m, now := n.mds, time.Now()
+func (m *mds) backUpIfDue(want config.Backups) (time.Duration, error) {
+	n, now := m.n, time.Now()
 	// Not the folders above it: one that is missing there is a disk that is not mounted.
 	if err := os.Mkdir(want.Dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return want.Every, err
@@ -116,7 +108,7 @@ func (n *Node) backUpIfDue(want config.Backups) (time.Duration, error) {
 	}
 	if len(made) > 0 {
 		newest := made[len(made)-1]
-		m.plan.newest.Store(newest.Unix())
+		n.plan.newest.Store(newest.Unix())
 		if wait := want.Every - now.Sub(newest); wait > 0 {
 			return wait, nil
 		}
@@ -124,11 +116,11 @@ func (n *Node) backUpIfDue(want config.Backups) (time.Duration, error) {
 	path := func(t time.Time) string {
 		return filepath.Join(want.Dir, prefix+t.UTC().Format(backupStamp)+backupSuffix)
 	}
-	b, err := m.backUp(n.ctx, boltdev.BackupOptions{Path: path(now), Target: m.name, Instance: m.mdt.Target().Instance()})
+	b, err := m.backUp(m.ctx, boltdev.BackupOptions{Path: path(now), Target: m.name, Instance: m.mdt.Target().Instance()})
 	if err != nil {
 		return want.Every, err
 	}
-	m.plan.newest.Store(now.Unix())
+	n.plan.newest.Store(now.Unix())
 	if r, unsettled := m.objects.Restored(); unsettled {
 		made = withoutSource(made, r.Made)
 	}

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -22,8 +25,8 @@ type scrubbed interface {
 	ScrubTable() store.Table
 }
 
-// newScrubber makes the scrubber of a target that is not served yet. startScrubbers sets it to work.
-func (n *Node) newScrubber(t scrubbed, dev *boltdev.Device) (*scrub.Scrubber, error) {
+// newScrubber makes the scrubber of a target that is not served yet. Run it once permanent parameters are applied.
+func (n *Node) newScrubber(t scrubbed, dev scrubbedDevice) (*scrub.Scrubber, error) {
 	name := t.Target().Name()
 	s, err := scrub.New(scrub.Options{
 		Name: name, Target: t.Scrub(), Database: dev, Table: t.ScrubTable(), Load: n.load, Recovering: t.Target().Recovering, Log: n.log,
@@ -36,24 +39,52 @@ func (n *Node) newScrubber(t scrubbed, dev *boltdev.Device) (*scrub.Scrubber, er
 		s.Register(n.o.Stats)
 	}
 	t.Target().ServeDamaged(s.Serve)
-	n.scrubbers = append(n.scrubbers, s)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.loads = append(n.loads, t.Target().Requests)
-	if ost, ok := t.(interface{ ReadBytes() int64 }); ok { // Clients of this host read without requests.
-		n.loads = append(n.loads, func() int64 { return ost.ReadBytes() >> 16 })
-	}
 	return s, nil
 }
 
-// startScrubbers runs them until the node closes. Permanent parameters must have been applied.
-func (n *Node) startScrubbers() {
-	for _, s := range n.scrubbers {
-		n.scrubbing.Go(func() { s.Run(n.ctx) })
+type scrubbedDevice interface {
+	store.KV
+	store.Verifier
+}
+
+// comparedDevice is the MDT's device to its scrubber: in a group, a pass over the database goes on to compare it with the other replicas'.
+type comparedDevice struct {
+	*boltdev.Device
+	m *mds
+}
+
+// compareCursor begins the cursors of that comparison, and no bucket's name.
+const compareCursor = "\xff"
+
+// Verify implements store.Verifier.
+func (d comparedDevice) Verify(ctx context.Context, cursor []byte) (next []byte, readBytes int64, err error) {
+	t := d.m.term.Load()
+	switch rest, comparing := bytes.CutPrefix(cursor, []byte(compareCursor)); {
+	case !comparing:
+		if next, readBytes, err = d.Device.Verify(ctx, cursor); next == nil && t != nil {
+			next = []byte(compareCursor)
+		}
+	case t != nil:
+		if next, readBytes, err = t.Compare(ctx, rest); next != nil {
+			next = append([]byte(compareCursor), next...)
+		}
 	}
-	if n.mgs != nil {
-		n.scrubbing.Go(n.announceDamage)
+	return next, readBytes, err
+}
+
+// VerifyBytes implements store.Verifier.
+func (d comparedDevice) VerifyBytes() int64 {
+	if d.m.alone() {
+		return d.Device.VerifyBytes()
 	}
+	return 2 * d.Device.VerifyBytes()
+}
+
+// countLoad adds an OST to load. Clients of this host read it without requests.
+func (n *Node) countLoad(o *ost.OST) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.loads = append(n.loads, func() int64 { return o.Target().Requests() + o.ReadBytes()>>16 })
 }
 
 // load grows with what applications ask of any target of this node, since the targets share processors and often a disk.
@@ -63,6 +94,9 @@ func (n *Node) load() (sum int64) {
 	n.mu.Unlock()
 	for _, load := range loads {
 		sum += load()
+	}
+	if m := n.mds.Load(); m != nil {
+		sum += m.mdt.Target().Requests()
 	}
 	return sum
 }
@@ -77,25 +111,25 @@ type find struct {
 const maxFinds = 4 * scrub.MaxNews
 
 // foundDamage is mgs.Options.Damaged.
-func (n *Node) foundDamage(target string, d *wirepb.Damage) {
+func (m *mds) foundDamage(target string, d *wirepb.Damage) {
 	select {
-	case n.finds <- find{target, d}:
+	case m.finds <- find{target, d}:
 	default:
 	}
 }
 
 // announceDamage makes an event of each find. It runs beside the MDT, which alone knows the file's path.
-func (n *Node) announceDamage() {
+func (m *mds) announceDamage() {
 	for {
 		select {
-		case <-n.ctx.Done():
+		case <-m.ctx.Done():
 			return
-		case f := <-n.finds:
+		case f := <-m.finds:
 			title := "is damaged"
 			if file := (fid.FID{Seq: fid.Seq(f.damage.Seq), OID: f.damage.Oid}); !file.IsZero() {
-				title = "has a damaged file, " + n.nameOf(file)
+				title = "has a damaged file, " + m.n.nameOf(file)
 			}
-			n.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: 2, Subject: f.target, Title: title, Cause: quoteIfOdd(string(f.damage.Detail))})
+			m.n.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: 2, Subject: f.target, Title: title, Cause: quoteIfOdd(string(f.damage.Detail))})
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 // cancels the one that runs; reading it tells of the last one in lines of "key: value": state (running, complete, failed), order,
 // what the work has said, and after a failure errno and error.
 type task struct {
-	n *Node
+	life *life
 
 	mu     sync.Mutex
 	cancel context.CancelFunc // nil while none runs; guarded by mu
@@ -26,11 +26,11 @@ type task struct {
 type work func(ctx context.Context, say func(lines string)) error
 
 // registerTask enters a task. parse turns an order into its work, or refuses it.
-func (n *Node) registerTask(path, help string, parse func(order string) (work, error)) {
+func (n *Node) registerTask(l *life, path, help string, parse func(order string) (work, error)) {
 	if n.o.Stats == nil {
 		return
 	}
-	t := &task{n: n}
+	t := &task{life: l}
 	n.o.Stats.Param(path, help, t.text, func(order string) error {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -52,20 +52,18 @@ func (n *Node) registerTask(path, help string, parse func(order string) (work, e
 }
 
 func (t *task) startLocked(order string, w work) error {
-	t.n.mu.Lock()
-	defer t.n.mu.Unlock()
-	if t.n.closed {
-		return status.Stopping
-	}
-	ctx, cancel := context.WithCancel(t.n.ctx)
-	t.cancel, t.order, t.said, t.err = cancel, order, "", nil
-	t.n.wait.Go(func() {
+	ctx, cancel := context.WithCancel(t.life.ctx)
+	started := t.life.spawn(func() {
 		defer cancel()
 		err := w(ctx, t.say)
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.cancel, t.err = nil, err
 	})
+	if !started {
+		return status.Stopping
+	}
+	t.cancel, t.order, t.said, t.err = cancel, order, "", nil
 	return nil
 }
 

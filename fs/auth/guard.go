@@ -134,7 +134,7 @@ func (g *Guard) serves(c *Certificate, target string) error {
 	g.mu.Unlock()
 	role := rpc.RoleMDS
 	switch {
-	case target == "MGS":
+	case target == "MGS", target == "replica":
 		node = HomeID
 	case strings.HasPrefix(target[strings.LastIndexByte(target, '-')+1:], "OST"):
 		role = rpc.RoleOSS

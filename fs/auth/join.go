@@ -275,7 +275,7 @@ func (k *Keeper) obtain(ctx context.Context, kept *Credential, token *Token) (*C
 
 // petition asks at each address of the MGS and of its replicas once, until one has a verdict. One of own and token may be nil.
 func (k *Keeper) petition(ctx context.Context, own *Credential, token *Token, key ed25519.PrivateKey) (*Credential, error) {
-	p := Petition{FSName: k.o.FSName, Roles: k.o.Roles, Name: k.o.Name}
+	p := Petition{FSName: k.o.FSName, Roles: k.o.Roles, Name: k.o.Name, Replica: k.replica}
 	p.Host, _ = os.Hostname() // Without one the authority makes a name up.
 	var pin Pin
 	var digest string

@@ -24,6 +24,7 @@ type Keeper struct {
 	// replicas are those of the last configuration, or else of the stored credential. learned holds one token, for Run to store them.
 	replicas atomic.Pointer[[]string]
 	learned  chan struct{}
+	replica  bool // see JoinAsReplica
 
 	mu    sync.Mutex
 	paths []string // guarded by mu

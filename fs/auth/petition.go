@@ -29,6 +29,8 @@ type Petition struct {
 	// Name is what the node was told to be called, if anything; else a name is made of Host.
 	Name string `json:"name,omitempty"`
 	Host string `json:"host,omitempty"`
+	// Replica asks for a certificate of home, with a token of role mds.
+	Replica bool `json:"replica,omitempty"`
 }
 
 // verdict is a server's answer to a handshake or a petition.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -47,6 +47,8 @@ type Options struct {
 	Table  store.Table
 	// Name is that of home; empty: one is made of the host's.
 	Name string
+	// Replicas gives the names of home's replicas, and must not wait. It may be nil.
+	Replicas func() []string
 	// Lifetime is that of certificates; 0 is 90 days.
 	Lifetime time.Duration
 	// ServerAt reports whether a target is registered at an address.
@@ -95,8 +97,7 @@ type node struct {
 
 // Open reads the authority, or makes it at the first start. It waits for the disk.
 func Open(ctx context.Context, o Options) (*Authority, error) {
-	host, _ := os.Hostname() // nameOf does without
-	o.Name, o.Lifetime = cmp.Or(o.Name, nameOf(host, rpc.RoleMDS)), cmp.Or(o.Lifetime, defaultLifetime)
+	o.Name, o.Lifetime = cmp.Or(o.Name, DefaultHomeName()), cmp.Or(o.Lifetime, defaultLifetime)
 	a := &Authority{o: o, tokens: map[string]*token{}, nodes: map[uint64]*node{}}
 	var bad error
 	err := o.KV.Scan(env.New(), o.Table, []byte(Prefix), []byte{Prefix[0] + 1}, func(k, v []byte) bool {
@@ -241,11 +242,11 @@ func (a *Authority) Revoked() []uint64 {
 // Home makes a credential of home that lasts for life, or as long as all others if that is 0.
 func (a *Authority) Home(life time.Duration) (*auth.Credential, error) {
 	now := a.o.Now()
-	return a.signer.Issue(auth.Certificate{Identity: a.home().identity(), Issued: now, Expires: now.Add(cmp.Or(life, a.o.Lifetime))})
+	return a.signer.Issue(auth.Certificate{Identity: home(a.o.Name).identity(), Issued: now, Expires: now.Add(cmp.Or(life, a.o.Lifetime))})
 }
 
-func (a *Authority) home() *node {
-	return &node{ID: auth.HomeID, Name: a.o.Name, Roles: rpc.RoleAny, Root: true, ServerHost: true}
+func home(name string) *node {
+	return &node{ID: auth.HomeID, Name: name, Roles: rpc.RoleAny, Root: true, ServerHost: true}
 }
 
 func (n *node) identity() rpc.Identity {
@@ -268,7 +269,7 @@ func (a *Authority) NewToken(ctx context.Context, q *auth.Order) (string, error)
 		if valid >= recordsMax {
 			return nil, status.Errorf(status.NoSpace, "%d tokens are valid, the most there can be: wait until some expire", valid)
 		}
-		if q.Name != "" {
+		if replaces := q.Roles&rpc.RoleMDS != 0 && q.Name != a.o.Name && slices.Contains(a.homeNames(), q.Name); q.Name != "" && !replaces {
 			if err := a.checkNameLocked(q.Name); err != nil {
 				return nil, err
 			}

@@ -29,6 +29,9 @@ func (a *Authority) Grant(ctx context.Context, p *auth.Petition, shown *auth.Cer
 	if p.FSName != a.o.FSName {
 		return nil, refuse("this MGS serves file system %q, not %.20q: check --fsname", a.o.FSName, p.FSName)
 	}
+	if p.Replica {
+		return a.grantReplica(p)
+	}
 	host := hostOf(from)
 	beside := host.IsLoopback() || host == hostOf(to) || a.o.ServerAt(host)
 	var n node
@@ -70,25 +73,38 @@ func later(a, b time.Time) time.Time {
 
 // decideLocked says which node a petitioner is. One that has a certificate stays who it is, unless its token is for something else.
 func (a *Authority) decideLocked(p *auth.Petition, shown *auth.Certificate, now time.Time) (node, error) {
-	t := a.tokens[auth.Digest(p.Secret)]
-	if t != nil && now.After(t.Expires) {
-		t = nil
-	}
+	t := a.validTokenLocked(p, now)
 	if shown != nil {
 		n, err := a.renewableLocked(p, shown, now)
 		if t == nil || err == nil && (t.Root == n.Root || n.Roles&rpc.RoleServer != 0) && cmp.Or(t.Name, n.Name) == n.Name {
 			return n, err
 		}
 	}
-	switch {
-	case t == nil:
-		return node{}, refuse("the token has expired, was withdrawn or is not known: make a new one with strake token create --role %v", p.Roles)
-	case p.Roles == 0 || t.Roles&p.Roles != p.Roles:
-		return node{}, refuse("the token is for role %v: this node needs one of strake token create --role %v", t.Roles, p.Roles)
-	case t.Name != "" && p.Name != "" && t.Name != p.Name:
-		return node{}, refuse("the token is for node %s: leave --node-name out", t.Name)
+	if err := checkToken(p, t); err != nil {
+		return node{}, err
 	}
 	return a.admitLocked(p, t)
+}
+
+// validTokenLocked is the token of a petition, or nil.
+func (a *Authority) validTokenLocked(p *auth.Petition, now time.Time) *token {
+	if t := a.tokens[auth.Digest(p.Secret)]; t != nil && !now.After(t.Expires) {
+		return t
+	}
+	return nil
+}
+
+// checkToken says why a token, which may be nil, does not allow a petition.
+func checkToken(p *auth.Petition, t *token) error {
+	switch {
+	case t == nil:
+		return refuse("the token has expired, was withdrawn or is not known: make a new one with strake token create --role %v", p.Roles)
+	case p.Roles == 0 || t.Roles&p.Roles != p.Roles:
+		return refuse("the token is for role %v: this node needs one of strake token create --role %v", t.Roles, p.Roles)
+	case t.Name != "" && p.Name != "" && t.Name != p.Name:
+		return refuse("the token is for node %s: leave --node-name out", t.Name)
+	}
+	return nil
 }
 
 // renewableLocked finds the node of a certificate, or says why that gets no other.
@@ -111,7 +127,10 @@ func (a *Authority) renewableLocked(p *auth.Petition, shown *auth.Certificate, n
 
 // admitLocked makes a new node, with the roles that it has asked for.
 func (a *Authority) admitLocked(p *auth.Petition, t *token) (node, error) {
-	taken := map[string]bool{a.o.Name: true}
+	taken := map[string]bool{}
+	for _, name := range a.homeNames() {
+		taken[name] = true
+	}
 	for _, n := range a.nodes {
 		if !n.Revoked && bytes.Equal(n.Key, p.Key) && slices.Contains(n.Tokens, auth.Digest(p.Secret)) {
 			return *n, nil // Its answer was lost.
@@ -154,7 +173,7 @@ func (a *Authority) checkNameLocked(name string) error {
 	if parseID(name) != 0 { // Who revoked it by that name would hit the node of that number.
 		return refuse("the name %s looks like the ID of a node: choose another", name)
 	}
-	if name == a.o.Name || len(a.namedLocked(name)) > 0 {
+	if slices.Contains(a.homeNames(), name) || len(a.namedLocked(name)) > 0 {
 		return errTaken(name)
 	}
 	return nil

@@ -24,11 +24,15 @@ func (a *Authority) Nodes() []auth.Node {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := a.o.Now()
-	list := []auth.Node{a.home().listed(now)}
+	var list []auth.Node
+	for _, name := range a.homeNames() {
+		list = append(list, home(name).listed(now))
+	}
+	homes := len(list)
 	for _, n := range a.nodes {
 		list = append(list, n.listed(now))
 	}
-	slices.SortFunc(list[1:], func(a, b auth.Node) int {
+	slices.SortFunc(list[homes:], func(a, b auth.Node) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), a.Joined.Compare(b.Joined), cmp.Compare(a.ID, b.ID))
 	})
 	return list
@@ -66,6 +70,8 @@ func (a *Authority) findLocked(name string) (node, error) {
 		return *named[0], nil
 	case len(named) > 1:
 		return node{}, status.Errorf(status.Invalid, "%d nodes are called %s: give the ID that strake node list shows", len(named), name)
+	case len(a.homeNames()) > 1 && slices.Contains(a.homeNames(), name):
+		return node{}, status.Errorf(status.Invalid, "node %s is a replica, which holds the authority's key and cannot be revoked: see lctl replica_remove", name)
 	case id == auth.HomeID || name == a.o.Name:
 		return node{}, status.Errorf(status.Invalid, "node %s is the authority itself, and cannot be revoked", a.o.Name)
 	case id != 0:

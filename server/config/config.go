@@ -124,11 +124,14 @@ type Config struct {
 	// every target was given its own folder. Base is created with the targets.
 	Base string
 
-	// MGS are the MGS's addresses, HOST:PORT each, tried in order. Empty if HostMGS.
+	// MGS are the MGS's addresses, HOST:PORT each, tried in order. Empty if HostMGS, but for a Replica.
 	MGS []string
 
 	// HostMGS says that this process hosts the MGS, beside its MDT.
 	HostMGS bool
+
+	// Replica says that an empty data directory joins the MDT at MGS as a replica, instead of becoming a new file system.
+	Replica bool
 
 	// Listen is the protocol's address, HOST:PORT with an empty host for all interfaces and port 0 for any free
 	// one; empty: no protocol port is opened.

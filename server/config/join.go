@@ -50,3 +50,21 @@ func resolveJoin(c *Config, s Settings) error {
 	}
 	return nil
 }
+
+func resolveReplica(c *Config, s Settings) error {
+	switch mode, _ := s.one(KeyReplica); mode {
+	case "", "off", "false":
+		return nil
+	case "on", "true":
+	default:
+		return invalidf("%s: unknown mode %q; want on or off", s.origin(KeyReplica), mode)
+	}
+	switch {
+	case !c.Roles.Has(RoleMDS) || c.Roles.Has(RoleAll):
+		return invalidf("%s: role %v cannot join as a replica; say --role=mds, with oss or client if you like", s.origin(KeyReplica), c.Roles)
+	case len(c.MGS) == 0:
+		return invalidf("%s: a replica joins another mds: say --mgs HOST:PORT; the first mds needs no --replica", s.origin(KeyReplica))
+	}
+	c.Replica, c.HostMGS = true, true
+	return nil
+}

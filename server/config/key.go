@@ -25,6 +25,7 @@ const (
 	KeyRole       = "role"
 	KeyData       = "data"
 	KeyMGS        = "mgs"
+	KeyReplica    = "replica"
 	KeyListen     = "listen"
 	KeyHTTP       = "http"
 	KeyHTTPHost   = "http-host"
@@ -64,6 +65,8 @@ var keys = [...]Key{
 		Help: "data folder, one per target; mdt=DIR and ost=DIR with role mds,oss; one for role all holds mdt0, ost0, ..."},
 	{Name: KeyMGS, Arg: "HOST:PORT", Repeated: true, Commas: true,
 		Help: "where the MGS listens; an mds without it hosts the MGS itself"},
+	{Name: KeyReplica, Arg: "on|off", Bare: "on",
+		Help: "this mds keeps a copy of the metadata of the mds at --mgs, and takes over when that fails"},
 	{Name: KeyListen, Arg: "HOST:PORT",
 		Help: "protocol address (default :9880 for mds and oss, none for all and client; none opens no port)"},
 	{Name: KeyHTTP, Arg: "HOST:PORT",

@@ -28,8 +28,8 @@ const (
 func New(s Settings) (Config, error) {
 	c := Config{FSName: defaultFSName, MGSTimeout: defaultMGSTimeout}
 	steps := [...]func(*Config, Settings) error{
-		resolveRoles, resolveNames, resolveTimes, resolveInsecure, resolveJoin, resolveFaults, resolveAccounting, resolveWakeup, resolveMGS, resolveTargets,
-		resolveMounts, resolveListen, resolveHTTP, resolveHTTPS, checkFolders, resolveBackups,
+		resolveRoles, resolveNames, resolveTimes, resolveInsecure, resolveJoin, resolveFaults, resolveAccounting, resolveWakeup, resolveMGS, resolveReplica,
+		resolveTargets, resolveMounts, resolveListen, resolveHTTP, resolveHTTPS, checkFolders, resolveBackups,
 	}
 	for _, step := range steps {
 		if err := step(&c, s); err != nil {

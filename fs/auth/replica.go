@@ -1,0 +1,22 @@
+package auth
+
+import "context"
+
+// JoinAsReplica trades the token for a credential of home, with which a new replica asks to be taken in. Nothing is written: a replica gets the
+// authority's key, and makes its further credentials itself.
+func JoinAsReplica(ctx context.Context, g *Guard, o Options) error {
+	k := &Keeper{o: o, guard: g, replica: true}
+	k.SetMGS(o.MGS)
+	token, err := o.token()
+	if err != nil {
+		return err
+	}
+	if token == nil {
+		return o.outside("")
+	}
+	c, err := k.obtain(ctx, nil, token)
+	if err == nil {
+		g.SetCredential(c)
+	}
+	return err
+}

@@ -1,0 +1,85 @@
+package server
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/strakefs/strake/server/config"
+	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/boltdev"
+)
+
+// savePath is where this node keeps the configuration: in its first data folder, once that is there.
+func (n *Node) savePath() string {
+	return filepath.Join(n.o.Config.Targets[0].Dir, "config")
+}
+
+// checkFolders refuses a data folder that cannot be ours before anything is made or opened.
+func (n *Node) checkFolders() error {
+	if base := n.o.Config.Base; base != "" {
+		if err := checkBase(base); err != nil {
+			return err
+		}
+	}
+	for _, t := range n.o.Config.Targets {
+		kind := store.KindOST
+		if t.Kind == config.MDT {
+			kind = store.KindMDT
+			_, err := os.Stat(filepath.Join(t.Dir, replica.DirName))
+			if err == nil && !n.o.Config.HostMGS {
+				return fmt.Errorf("%s is a replica: add --replica", t.Dir)
+			}
+			if err == nil || n.o.Config.Replica { // Its group knows what to do with damage.
+				continue
+			}
+		}
+		err := boltdev.Check(boltdev.Options{Dir: t.Dir, Upgrade: true, Label: store.Label{FSName: n.o.Config.FSName, Kind: kind}})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkBase refuses a base folder that holds something else than targets.
+func checkBase(dir string) error {
+	names, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("data folder %s: %w", dir, err)
+	}
+	for _, e := range names {
+		n := e.Name()
+		target := strings.HasPrefix(n, "mdt") || strings.HasPrefix(n, "ost")
+		if !target && n != "lost+found" {
+			return fmt.Errorf("data folder %s: %w: it holds %q (give an empty folder)", dir, boltdev.ErrForeign, n)
+		}
+	}
+	return nil
+}
+
+func (n *Node) deviceOptions(dir string, kind store.TargetKind, specs []store.Spec) boltdev.Options {
+	uuid := newUUID()
+	o := boltdev.Options{
+		Dir: dir, Specs: specs, Upgrade: true, Log: n.log, Stats: n.o.Stats, StatsClass: "osd-strake", StatsName: hex.EncodeToString(uuid[:]),
+		Label: store.Label{FSName: n.o.Config.FSName, Kind: kind, Index: -1, UUID: hex.EncodeToString(uuid[:])},
+	}
+	n.failDevice(&o)
+	return o
+}
+
+// openDevice opens a data directory, formatted first if it is new.
+func (n *Node) openDevice(dir string, kind store.TargetKind, specs []store.Spec) (*boltdev.Device, error) {
+	dev, err := boltdev.Open(n.deviceOptions(dir, kind, specs))
+	if err == nil && dev.Upgraded() {
+		n.upgraded = append(n.upgraded, dir)
+	}
+	return dev, err
+}

@@ -1,0 +1,145 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/server/mgs"
+)
+
+// fenceTime is how long the first replica's request to join waits for the OSTs to confirm the fence.
+const fenceTime = 5 * time.Second
+
+// leaderService runs the node's MGS and MDT while its replica leads. It implements replica.Service.
+type leaderService struct {
+	n *Node
+	// What Changed was told last.
+	leader, addresses []string
+}
+
+// Found implements replica.Service.
+func (s *leaderService) Found(ctx context.Context) (replica.Foundation, error) {
+	m := s.n.running
+	if len(m.dev.Damaged()) > 0 {
+		return replica.Foundation{}, status.Errorf(status.Refused, "the database of %s is damaged: stop it and run strake check --repair first", m.name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, fenceTime)
+	defer cancel()
+	epoch, err := m.objects.Fenced(ctx)
+	if err != nil {
+		return replica.Foundation{}, status.Errorf(status.Refused, "%v", err)
+	}
+	return replica.Foundation{Device: m.dev, Starts: epoch, Secret: m.authority.Secret()}, nil
+}
+
+// Start implements replica.Service.
+func (s *leaderService) Start(t *replica.Term) error {
+	n := s.n
+	if t.Founding {
+		n.running.term.Store(t)
+		return nil
+	}
+	m, ctx := n.newMDS(t.Device), t.Context()
+	m.term.Store(t)
+	if err := m.prepare(ctx); err != nil {
+		return err
+	}
+	if err := m.startMGS(ctx); err != nil {
+		return err
+	}
+	if err := m.startMDT(ctx); err != nil {
+		return err
+	}
+	m.run()
+	n.link.imp.SetAddresses(n.MGSAddresses())
+	return nil
+}
+
+// Stop implements replica.Service.
+func (s *leaderService) Stop() {
+	n, m := s.n, s.n.running
+	n.running = nil
+	n.mds.Store(nil)
+	n.trust.authority.Store(nil)
+	n.serve(mgs.Name, nil)
+	n.serve(m.name, nil)
+	n.rpc.Cut(m)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTime)
+	defer cancel()
+	if err := m.stop(ctx); err != nil {
+		n.log.Debug("stopping the MDT", "err", err) // The next one recovers as after a crash.
+	}
+	n.setHostsMGS(false)
+	unregisterMDS(n.o.Stats, m.name)
+}
+
+// unregisterMDS removes the parameters and figures that only a leader has. The device removes its own.
+func unregisterMDS(r *stats.Registry, target string) {
+	if r == nil {
+		return
+	}
+	for _, prefix := range []string{"mdt", "mdd", "mgs", "lod", "osp", "qmt", "nodemap"} {
+		r.Unregister(prefix)
+	}
+	_ = r.Walk("", func(e stats.Entry) error { // The pattern is valid.
+		if target != "" && strings.Contains(e.Path, target) && !strings.Contains(e.Path, "mdc") {
+			r.Unregister(e.Path)
+		}
+		return nil
+	})
+}
+
+// Changed implements replica.Service.
+func (s *leaderService) Changed(leader []string) {
+	n := s.n
+	if addresses := n.group.Addresses(); !slices.Equal(addresses, s.addresses) {
+		if m := n.mds.Load(); m != nil {
+			m.mgs.ReplicasChanged()
+		}
+		s.addresses = addresses
+	}
+	n.link.imp.SetAddresses(slices.Concat(leader, slices.DeleteFunc(n.MGSAddresses(), func(a string) bool { return slices.Contains(leader, a) })))
+	if s.leader != nil && !slices.Equal(leader, s.leader) { // The connection to a silent host would take ten seconds to fail.
+		n.link.imp.Reconnect()
+	}
+	s.leader = leader
+}
+
+// Failed implements replica.Service.
+func (s *leaderService) Failed(err error) {
+	n := s.n
+	if !errors.Is(err, replica.ErrRemoved) {
+		n.fail(err)
+		return
+	}
+	n.log.Warn("this replica was removed from its group; its data directory is no longer used, and still holds the authority's key", "err", err)
+	if c := &n.o.Config; c.OSTs()+len(c.Mounts) == 0 {
+		// The reply to lctl replica_remove may be on its way through this process.
+		time.AfterFunc(time.Second, func() { n.fail(nil) })
+	}
+}
+
+// Pass implements rpc.Gate. An MDS alone needs no lease.
+func (m *mds) Pass() bool {
+	t := m.term.Load()
+	return t == nil || t.Pass()
+}
+
+func (m *mds) alone() bool { return m.term.Load() == nil }
+
+// superseded hears that an OST serves a newer MDT. For a deposed leader that is as it should be. If this one still has its majority, the
+// file system has gone on without the whole group.
+func (m *mds) superseded(ost string) {
+	m.spawn(func() {
+		if t := m.term.Load(); t != nil && t.Confirm(m.ctx) == nil {
+			m.n.fail(fmt.Errorf("%s has been taken over by a newer MDT, after lctl replica_force or a restore: empty %s, and join that one", ost, m.dir))
+		}
+	})
+}

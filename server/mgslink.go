@@ -1,0 +1,158 @@
+package server
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/strakefs/strake/fs/mgc"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/mgs"
+	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/boltdev"
+)
+
+// mgsLink is a connection to the MGS. A node has one, and each start of its MDT another, which in a group never leaves the process: a deposed
+// MDT must not register with its successor.
+type mgsLink struct {
+	n   *Node
+	imp *rpc.Import
+	mgc *mgc.MGC
+}
+
+// ownProcess is a transport on which every address leads to this process, whatever replicas an import learns of.
+type ownProcess struct {
+	*rpc.Network
+	pipe string
+}
+
+// Dial implements rpc.Transport.
+func (t ownProcess) Dial(ctx context.Context, _ string) (net.Conn, error) {
+	return t.Network.Dial(ctx, t.pipe)
+}
+
+// newLink completes the options, and makes a link that is not connected yet.
+func (n *Node) newLink(i rpc.ImportOptions, o mgc.Options) (k *mgsLink, err error) {
+	k = &mgsLink{n: n}
+	i.FSName, i.Target, i.UUID, i.Peer, i.Kind = n.o.Config.FSName, mgs.Name, newUUID(), n.server, rpc.KindOST
+	if k.imp, err = rpc.NewImport(i); err != nil {
+		return nil, err
+	}
+	o.Import, o.FSName, o.Log, o.Stats = k.imp, i.FSName, n.log, n.o.Stats
+	k.mgc = mgc.New(o)
+	return k, nil
+}
+
+// configure gets the configuration to start from. Without a saved one it needs the MGS.
+func (k *mgsLink) configure(ctx context.Context) (*wirepb.Config, error) {
+	n := k.n
+	limited, cancel := context.WithTimeout(ctx, n.o.Config.MGSTimeout)
+	defer cancel()
+	c, err := k.mgc.First(limited, func(*wirepb.Config) bool { return true })
+	switch {
+	case err == nil:
+		return c, nil
+	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
+		return nil, fmt.Errorf("the MGS at %v did not answer within %v and no configuration is saved yet: start it, or check --mgs", n.MGSAddresses(), n.o.Config.MGSTimeout)
+	}
+	return nil, fmt.Errorf("the MGS at %v: %w", n.MGSAddresses(), err)
+}
+
+// busyEvery is how often a target asks for its place again that another process seems to have.
+const busyEvery = 500 * time.Millisecond
+
+// register enters a device's target at the MGS and keeps its place on the device. When the MGS is silent, a device that
+// has its place goes on with it.
+func (k *mgsLink) register(ctx context.Context, kind uint32, dev *boltdev.Device) (store.Label, error) {
+	n, l := k.n, dev.Label()
+	uuid, err := hex.DecodeString(l.UUID)
+	if err != nil {
+		return l, fmt.Errorf("data folder's uuid %q: %w", l.UUID, err)
+	}
+	fsUUID, err := hex.DecodeString(l.FSUUID)
+	if err != nil {
+		return l, fmt.Errorf("data folder's file system %q: %w", l.FSUUID, err)
+	}
+	if k.imp.State() != rpc.StateFull && l.Index >= 0 {
+		return l, nil
+	}
+	limited, cancel := context.WithTimeout(ctx, n.o.Config.MGSTimeout)
+	defer cancel()
+	began := time.Now()
+	q := &wirepb.RegisterRequest{
+		Fsname: []byte(l.FSName), Kind: kind, Index: l.Index, Uuid: uuid, FsUuid: fsUUID,
+		Addresses: n.addresses(), Server: []byte(n.server),
+	}
+	r, err := k.mgc.Register(limited, q)
+	for first := true; status.Of(err) == status.Busy && time.Since(began) < mgs.AliveTime+time.Second; first = false {
+		// The MGS may not have noticed yet that the process before this one has died, as after a network that was cut.
+		if first {
+			n.log.Warn("waiting until the MGS takes another process for dead", "err", err)
+		}
+		refusal := err
+		select {
+		case <-time.After(busyEvery):
+		case <-limited.Done():
+			return l, refusal
+		}
+		if r, err = k.mgc.Register(limited, q); errors.Is(err, context.DeadlineExceeded) {
+			return l, refusal
+		}
+	}
+	if err != nil {
+		return l, err
+	}
+	want := l
+	want.Index, want.FSUUID = int32(r.Index), hex.EncodeToString(r.FsUuid)
+	if len(r.FsKey) > 0 {
+		want.FSKey = r.FsKey
+	}
+	if want.Index == l.Index && want.FSUUID == l.FSUUID && string(want.FSKey) == string(l.FSKey) {
+		return l, nil
+	}
+	return want, dev.SetLabel(want)
+}
+
+// noticed reports whether the MGS tells clients of the link's targets now.
+func (k *mgsLink) noticed() bool { return k.imp.State() == rpc.StateFull }
+
+// reporter is the targets that one link speaks for.
+type reporter interface {
+	reports() []*wirepb.Target
+	// delivered forgets the finds of a report that the MGS has received.
+	delivered()
+	registerAgain(ctx context.Context) error
+}
+
+// reportEvery is how often the MGS hears how the node's targets are.
+const reportEvery = 2 * time.Second
+
+// reportLoop tells the MGS how the targets are, and registers them again when the MGS has started anew.
+func (k *mgsLink) reportLoop(life context.Context, r reporter) {
+	tick := time.NewTicker(reportEvery)
+	defer tick.Stop()
+	for {
+		ctx, cancel := context.WithTimeout(life, 3*reportEvery)
+		err := k.mgc.Report(ctx, r.reports())
+		if err == nil {
+			r.delivered()
+		}
+		if status.Of(err) == status.Refused {
+			err = r.registerAgain(ctx)
+		}
+		cancel()
+		if err != nil && life.Err() == nil {
+			k.n.log.Debug("report to the MGS", "err", err)
+		}
+		select {
+		case <-tick.C:
+		case <-life.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,158 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/server/authority"
+	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/server/mgs"
+	"github.com/strakefs/strake/store"
+)
+
+var errNoMGS = status.Errorf(status.WrongTarget, "this process does not host the MGS")
+
+// openGroup finds out whether the node's MDT is a replica, and offers the port to others. Precondition: the node hosts the MGS.
+func (n *Node) openGroup() (err error) {
+	c := &n.o.Config
+	specs, _ := mdsSpecs()
+	o := replica.Options{
+		Device: n.deviceOptions(c.Targets[0].Dir, store.KindMDT, specs), Name: cmp.Or(c.NodeName, authority.DefaultHomeName()), Seeds: c.MGS,
+		Service: &leaderService{n: n}, Log: n.log, Stats: n.o.Stats,
+		Dial: func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := rpc.DialStream(ctx, n.net, address, c.FSName, replica.TargetName)
+			if status.Of(err) == status.WrongTarget {
+				err = errors.New("the server there takes no replicas: it is no MDS, or needs an upgrade")
+			}
+			return conn, err
+		},
+	}
+	o.Device.StatsName = mgs.TargetName(c.FSName, mgs.KindMDT, 0)
+	n.fails.name(o.Device.Dir, o.Device.StatsName)
+	for _, a := range n.addresses()[1:] {
+		o.Addresses = append(o.Addresses, string(a))
+	}
+	if n.group, err = replica.Open(o); err != nil {
+		return err
+	}
+	n.handleOrders()
+	n.serve(replica.TargetName, &rpc.Stream{Admit: n.admitReplica, Serve: n.group.Serve})
+	if n.o.Stats != nil {
+		n.o.Stats.Text("replica.status", "The replicas of the MDT, as JSON.", func() string {
+			b, _ := json.Marshal(n.Replicas()) // It has numbers, texts and times.
+			return string(b)
+		})
+	}
+	return nil
+}
+
+// admitReplica lets only home speak as a replica: the log has every secret of the file system.
+func (n *Node) admitReplica(conn *rpc.Conn, r *wirepb.ConnectRequest) error {
+	if id := conn.Identity(); id.Proof == rpc.Certified && id.ID != auth.HomeID {
+		return conn.Deny("node %s has not joined as a replica", id.Node)
+	}
+	if name := n.o.Config.FSName; string(r.Fsname) != name {
+		return status.Errorf(status.Refused, "this MDS serves file system %q, not %.20q: check --fsname", name, r.Fsname)
+	}
+	return nil
+}
+
+// startReplica joins the group at the first start, and sets the replica to work.
+func (n *Node) startReplica(ctx context.Context) (err error) {
+	c, t, g := &n.o.Config, &n.trust, n.group
+	if !g.Replicated() {
+		name := g.Name()
+		if t.guard != nil {
+			o := n.joinOptions()
+			o.Roles = rpc.RoleMDS
+			if err := auth.JoinAsReplica(ctx, t.guard, o); err != nil {
+				return err
+			}
+			name = t.guard.Credential().Node
+		}
+		limited, cancel := context.WithTimeout(ctx, c.MGSTimeout)
+		defer cancel()
+		if err := g.Join(limited, name, c.NodeName != "" || name != authority.DefaultHomeName()); err != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+	}
+	if err := n.becomeHome(g.Secret()); err != nil {
+		return err
+	}
+	n.serveListeners()
+	return g.Start()
+}
+
+// otherReplicas are the addresses at which the MGS may be while this node does not lead.
+func (n *Node) otherReplicas() []string {
+	own := n.addresses()
+	all := slices.Concat(n.group.Addresses(), n.o.Config.MGS)
+	var others []string
+	for _, a := range all {
+		if !slices.Contains(others, a) && !slices.ContainsFunc(own, func(b []byte) bool { return string(b) == a }) {
+			others = append(others, a)
+		}
+	}
+	return others
+}
+
+// Replicas describes the group that this node's MDT is in, from memory. It is empty on a node that does not host the MGS.
+func (n *Node) Replicas() membership.Status {
+	if n.group == nil {
+		return membership.Status{}
+	}
+	return n.group.Status()
+}
+
+// TransferLeader makes the replica of a name the leader, and returns when that serves.
+func (n *Node) TransferLeader(ctx context.Context, node string) error {
+	if n.group == nil {
+		return errNoMGS
+	}
+	return n.group.Transfer(ctx, node)
+}
+
+// RemoveReplica takes the replica of a name out of the group, unless that would leave no majority.
+func (n *Node) RemoveReplica(ctx context.Context, node string) error {
+	if n.group == nil {
+		return errNoMGS
+	}
+	return n.group.Remove(ctx, node)
+}
+
+// ForceReplica makes this node's replica lead alone, unless its group has a majority. That counts as a restore from a backup.
+func (n *Node) ForceReplica(ctx context.Context) error {
+	if n.group == nil {
+		return errNoMGS
+	}
+	if err := n.group.Force(ctx); err != nil {
+		return fmt.Errorf("%s was not made the leader: %w", n.group.Name(), err)
+	}
+	return nil
+}
+
+// AskLeader runs the function of a verb in the process that serves the MDT, which may be this one. in and out travel as JSON; out may be nil.
+// A node that does not host the MGS refuses with status.WrongTarget, one whose group has no leader with status.Again.
+func (n *Node) AskLeader(ctx context.Context, verb string, in, out any) error {
+	if n.group == nil {
+		return errNoMGS
+	}
+	return n.group.AskLeader(ctx, verb, in, out)
+}
+
+// HandleAtLeader says what AskLeader runs for a verb. If fn fails with status.WrongTarget, the request is sent again.
+func (n *Node) HandleAtLeader(verb string, fn func(ctx context.Context, in json.RawMessage) (any, error)) {
+	if n.group != nil {
+		n.group.HandleAtLeader(verb, fn)
+	}
+}
