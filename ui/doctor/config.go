@@ -45,8 +45,19 @@ func (e *exam) checkConfigs() {
 		for _, t := range cfg.Targets {
 			e.data = append(e.data, t.Dir)
 		}
+		if cfg.Replica && hasJoined(&cfg) {
+			cfg.MGS = nil // It knows its group, and the hosts that it joined through may be long gone.
+		}
 		e.mgs, e.mounts = append(e.mgs, cfg.MGS...), e.mounts || len(cfg.Mounts) > 0
 	}
+}
+
+// hasJoined reports whether the MDT's directory is that of a replica.
+func hasJoined(cfg *config.Config) bool {
+	return slices.ContainsFunc(cfg.Targets, func(t config.Target) bool {
+		_, err := os.Stat(filepath.Join(t.Dir, "replica"))
+		return t.Kind == config.MDT && err == nil
+	})
 }
 
 func allMay(path string, bits os.FileMode) bool {

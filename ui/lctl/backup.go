@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -27,7 +28,7 @@ func newBackup(h *host) *cobra.Command {
 		Long: `backup writes the metadata target TARGET, which runs on this host, to FILE: one state of it, with everything up to one transaction and
 nothing after, while operations go on. The file gets its name when it is whole and on disk; an older backup of that name is
 replaced. Ended with Ctrl-C it leaves nothing. strake restore makes a data folder of it again; read there what a backup
-that is older than the OSTs means.`,
+that is older than the OSTs means. A replica writes FILE on its own host, whichever replica leads.`,
 		Example: "  lctl backup strake-MDT0000 /backup/mdt0-$(date +%F)",
 		RunE: run(h, func(s *session, args []string) error {
 			if len(args) != 2 {
@@ -49,6 +50,9 @@ func (s *session) owner(name, target string) (*param.Process, error) {
 		nodes, err := p.List(name, false)
 		if err != nil {
 			return nil, err
+		}
+		if p.Scope == param.WithoutLeader { // Another replica of this host stands for the MDT.
+			nodes = slices.DeleteFunc(nodes, func(n param.Node) bool { return deviceOf(n.Name) == p.FSName+"-MDT0000" })
 		}
 		switch {
 		case len(nodes) == 0:

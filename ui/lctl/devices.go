@@ -50,6 +50,11 @@ func (d *device) imported() bool {
 
 // devices prints them, with more of each if asked.
 func (s *session) devices(more bool) error {
+	for _, p := range s.procs {
+		if p.Group != nil && !p.Group.Serving {
+			p.Scope = "" // The host's own devices are worth seeing without a leader, too.
+		}
+	}
 	all, err := s.listDevices()
 	if err != nil {
 		return err
@@ -74,7 +79,7 @@ func (s *session) listDevices() ([]device, error) {
 				return nil, err
 			}
 			for _, n := range folders {
-				if !n.Folder {
+				if !n.Folder || word == "mdt" && p.Scope == param.WithoutLeader {
 					continue
 				}
 				d := device{class: class, name: strings.TrimPrefix(n.Name, word+"."), proc: p.Path, state: "UP", refs: "1"}

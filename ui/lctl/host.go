@@ -79,6 +79,7 @@ func (s *session) connected(ctx context.Context, fn func() error) error {
 		s.say("note: %d more processes belong to other users; run as root to see them", refused)
 	}
 	slices.SortFunc(s.procs, func(a, b *param.Process) int { return strings.Compare(a.Path, b.Path) })
+	param.ChooseReplicas(s.procs)
 	return fn()
 }
 

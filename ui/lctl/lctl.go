@@ -26,7 +26,9 @@ const lctlLong = `lctl shows and sets parameters and statistics of the strake pr
   lctl list_param -R 'ldlm.namespaces.*'
 
 A name's elements are separated by '.' (or '/'). In patterns '*' and '?' match inside one element, as [a-z] and {a,b} do;
-a last element '**' matches all that is below. Quote patterns, or the shell may replace them by names of files.`
+a last element '**' matches all that is below. Quote patterns, or the shell may replace them by names of files.
+
+Where the MDT has replicas, the host of any of them counts as the node of the MGS and the MDT: lctl reaches the leader from there.`
 
 // NewCommand returns the lctl command with its verbs. version is what --version prints. They write to the command's
 // output and error streams; what went wrong is on the error stream when the command returns, and the error that it
@@ -56,6 +58,7 @@ func NewCommand(version string) *cobra.Command {
 		newBackup(h), newRestored(h), newQuota(h), newChangelogRegister(h), newChangelogDeregister(h))
 	c.AddCommand(newDrain(h), newUndrain(h), newDelOST(h), newCompact(h))
 	c.AddCommand(newScrubStart(h), newScrubStop(h), newScrubStatus(h))
+	c.AddCommand(newReplicaStatus(h), newReplicaTransfer(h), newReplicaRemove(h), newReplicaForce(h))
 	c.AddCommand(newPools(h)...)
 	c.AddCommand(newNodemaps(h)...)
 	c.CompletionOptions.DisableDefaultCmd = true

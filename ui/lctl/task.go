@@ -27,6 +27,7 @@ func (t task) order(order string, far func(text string)) (string, error) {
 		return "", fmt.Errorf("the server does not answer any more: run this again when it does: %w", err)
 	}
 	defer p.Close()
+	p.Scope = param.WithLeader
 	if err := setOne(p, t.name, order); err != nil {
 		return "", err
 	}
@@ -41,6 +42,8 @@ func (t task) order(order string, far func(text string)) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
+	case text == "":
+		return "", status.Errorf(status.Busy, "%s was cut short, as by a change of the MDT's leader: run this again", t.name)
 	case !mine(text):
 		return "", status.Errorf(status.Busy, "somebody else gives orders to %s: run one lctl at a time", t.name)
 	case ctx.Err() != nil:

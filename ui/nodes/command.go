@@ -13,15 +13,26 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/ui/terminal"
 )
 
-const createLong = `create prints a token, and nothing else. Run it on the host of the first MDS, while that is running.
+const createLong = `create prints a token, and nothing else. Run it on the host of the MDS, or of any of its replicas, while that is running.
 
   mds1#  strake token create --role oss
   oss1#  strake --role=oss --data /srv/ost0 --mgs mds1 --token strake1_...
 
 Any number of nodes can join with a token until it expires; with --name, one. A node needs it once: it gets a certificate, keeps it
-and renews it. Treat a token as a password.`
+and renews it. Treat a token as a password.
+
+A token with the role mds adds a replica of the MDT. It hands over all metadata and the key of the certificate authority, which
+cannot be replaced, so give it a short --ttl. Three replicas survive the loss of one; two survive nothing.
+
+  mds1#  strake token create --role mds
+  mds2#  strake --role=mds --replica --data /srv/mdt --mgs mds1 --token strake1_...`
+
+// replicaHint follows a token with the role mds, on a terminal only: scripts take all output for the token.
+const replicaHint = `This token hands over all metadata and the key of the certificate authority. To add a replica, run on its host:
+  strake --role=mds --replica --data DIR --mgs THIS_HOST --token TOKEN`
 
 const revokeLong = `revoke cuts a node off: every server closes its connections, evicts it and refuses it from now on. What it had not written back
 is lost, and targets that it served are away until their server joins again. The tokens that it has used are withdrawn.
@@ -66,11 +77,14 @@ func NewTokenCommand() *cobra.Command {
 			if err == nil {
 				_, err = fmt.Fprintln(c.OutOrStdout(), out.Secret)
 			}
+			if err == nil && q.Roles&rpc.RoleMDS != 0 && terminal.Is(c.ErrOrStderr()) {
+				fmt.Fprintln(c.ErrOrStderr(), replicaHint)
+			}
 			return err
 		},
 	}
 	f := create.Flags()
-	f.StringVar(&roles, "role", "", "the `role` that a node may have: client, oss or mds; oss,client for a process that is both")
+	f.StringVar(&roles, "role", "", "the `role` that a node may have: client, oss or mds (a replica); oss,client for a process that is both")
 	f.DurationVar(&q.TTL, "ttl", time.Hour, "how long nodes can join with it")
 	f.BoolVar(&q.Root, "root", false, "root on the client is root in the file system")
 	f.StringVar(&q.Name, "name", "", "for one node only, which gets this `name`")

@@ -23,7 +23,7 @@ const (
 	startTime  = time.Minute
 )
 
-var errNoHome = errors.New("run this on the host of the first MDS while that is running, as root or, if another user has started it by hand, as that user")
+var errNoHome = errors.New("run this on the host of an MDS while that is running, as root or, if another user has started it by hand, as that user")
 
 // home says which process is meant, where a host has several with an MGS.
 type home struct{ data, socket, fsname string }
@@ -35,7 +35,7 @@ func (h *home) flags(c *cobra.Command) {
 	f.StringVar(&h.fsname, "fsname", "", "the `name` of its file system")
 }
 
-// sockets are those of the processes that fit.
+// sockets are those of the processes that fit, one for each group of replicas.
 func (h *home) sockets(ctx context.Context) (found []string) {
 	folders := param.Folders()
 	if h.socket != "" {
@@ -44,6 +44,7 @@ func (h *home) sockets(ctx context.Context) (found []string) {
 		}
 		folders = []string{h.socket}
 	}
+	var fitting []*param.Process
 	for _, path := range param.Sockets(folders) {
 		if h.fsname != "" && param.Foreign(path, h.fsname) {
 			continue
@@ -53,9 +54,15 @@ func (h *home) sockets(ctx context.Context) (found []string) {
 			continue // If it is the one, the caller says that there is none.
 		}
 		if p.MGS && (h.fsname == "" || h.fsname == p.FSName) && (h.data == "" || slices.ContainsFunc(p.Data, h.isData)) {
-			found = append(found, path)
+			fitting = append(fitting, p)
 		}
 		_ = p.Close()
+	}
+	param.ChooseReplicas(fitting)
+	for _, p := range fitting {
+		if p.MGS {
+			found = append(found, p.Path)
+		}
 	}
 	return found
 }

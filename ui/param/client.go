@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/membership"
 )
 
 // answerMax bounds a line of an answer: the text of a parameter, escaped.
@@ -31,6 +32,10 @@ type Process struct {
 	Mounts []string
 	// Data are its data folders, and their base if they have one.
 	Data []string
+	// Group is the MDT's group as it was at Dial; nil in a process without an MDT, and in one of an earlier version.
+	Group *membership.Status
+	// Scope applies to List, Get and Set.
+	Scope Scope
 	// Patience is how long an answer may take, where that is more than the usual ten seconds.
 	Patience time.Duration
 
@@ -131,13 +136,13 @@ func (p *Process) greet() error {
 		return status.Errorf(status.Protocol, "it speaks version %d, lctl speaks %d: take both from one build", g.Strake, protocolVersion)
 	}
 	p.Role, p.PID, p.FSName, p.Version, p.MGS, p.Mounts = g.Role, g.PID, g.FSName, g.Version, g.MGS, g.Mounts
-	p.Data = g.Data
+	p.Data, p.Group = g.Data, g.Group
 	return nil
 }
 
 // ask sends a request and returns the nodes of its answer. An error of the server has its status.Kind.
 func (p *Process) ask(q request) ([]Node, error) {
-	q.V = protocolVersion
+	q.V, q.Scope = protocolVersion, p.Scope
 	err := p.c.SetDeadline(time.Now().Add(max(askTime, p.Patience)))
 	if err == nil {
 		err = p.enc.Encode(q)

@@ -1,5 +1,7 @@
 package param
 
+import "github.com/strakefs/strake/internal/membership"
+
 // protocolVersion is what both sides speak.
 const protocolVersion = 1
 
@@ -25,6 +27,8 @@ type greeting struct {
 	Mounts []string `json:"mounts,omitempty"`
 	// Data are absolute paths too.
 	Data []string `json:"data,omitempty"`
+	// Group is there in a process with an MDT.
+	Group *membership.Status `json:"group,omitempty"`
 
 	// Of an answer in the greeting's place.
 	End   bool   `json:"end,omitempty"`
@@ -37,6 +41,7 @@ type request struct {
 	Pattern   string `json:"pattern"`
 	Value     string `json:"value,omitempty"`
 	Recursive bool   `json:"recursive,omitempty"`
+	Scope     Scope  `json:"scope,omitempty"`
 	// OSTs are indices.
 	OSTs []uint32 `json:"osts,omitempty"`
 }

@@ -38,6 +38,8 @@ type Options struct {
 	Obey func(ctx context.Context, q *auth.Order) (auth.Outcome, error)
 	// Tunnel connects to the MGS and the targets inside this process, for a tool; nil in a process that hosts no MGS.
 	Tunnel func(ctx context.Context) (net.Conn, error)
+	// Group is nil in a process that hosts no MGS.
+	Group Group
 	// Folders are tried in order; nil: [Folders].
 	Folders []string
 	Log     *slog.Logger

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"strconv"
@@ -62,10 +63,14 @@ func (t *talk) run() {
 		_ = t.end(status.Access, fmt.Errorf("only root and uid %d may talk to this process", os.Geteuid()), 0)
 		return
 	}
-	err = t.send(greeting{
+	hello := greeting{
 		Strake: protocolVersion, Role: t.s.o.Role, PID: os.Getpid(), FSName: t.s.o.FSName, Version: t.s.o.Version,
 		MGS: t.s.o.Permanent != nil, Mounts: t.s.o.Mounts, Data: t.s.o.Data,
-	})
+	}
+	if t.s.o.Group != nil {
+		hello.Group = t.s.o.Group.Status()
+	}
+	err = t.send(hello)
 	for err == nil && t.inner == nil {
 		if err = t.out.Flush(); err == nil {
 			err = t.one()
@@ -96,10 +101,10 @@ func (t *talk) one() error {
 		return t.broken(fmt.Errorf("version %d of the protocol, this process speaks %d: take lctl and strake from one build", q.V, protocolVersion))
 	}
 	switch q.Op {
-	case opList, opGet:
-		return t.show(&q)
-	case opSet:
-		return t.set(&q)
+	case opList, opGet, opSet:
+		return t.parameters(&q)
+	case opGroup:
+		return t.changeGroup(&q)
 	case opPermanent:
 		return t.permanent(&q)
 	case opPool:
@@ -128,55 +133,57 @@ func (t *talk) end(kind status.Kind, err error, nodes int) error {
 	return errors.Join(t.send(a), t.out.Flush())
 }
 
-func (t *talk) show(q *request) error {
+// parameters serves a list, get or set. If the leader cannot be asked, the error follows this process's own lines.
+func (t *talk) parameters(q *request) error {
+	q.Recursive = q.Recursive && q.Op != opSet
 	nodes, err := t.s.o.Registry.List(q.Pattern, q.Recursive)
 	if err != nil {
 		return t.end(status.Invalid, err, 0)
 	}
+	nodes, relayed, failed := t.inScope(q, nodes)
+	count := len(relayed)
 	for i := range nodes {
-		n := &nodes[i]
-		a := answer{Name: n.Path, Folder: n.Folder, Writable: n.Writable}
-		if q.Op == opGet {
+		if a, ok := q.apply(&nodes[i], t.s.o.Log); ok {
+			count++
+			if err := t.send(a); err != nil {
+				return err
+			}
+		}
+	}
+	for _, a := range relayed {
+		if err := t.send(a); err != nil {
+			return err
+		}
+	}
+	return t.end(status.Of(failed), failed, count)
+}
+
+// apply carries out a list, get or set on one node. It returns false if the reply has no line for it.
+func (q *request) apply(n *stats.Node, log *slog.Logger) (answer, bool) {
+	a := answer{Name: n.Path, Writable: n.Writable}
+	if q.Op != opSet {
+		if a.Folder = n.Folder; q.Op == opGet {
 			if text, ok := n.Text(); ok {
 				a.Text = &text
 			}
 		}
-		if err := t.send(a); err != nil {
-			return err
-		}
+		return a, true
 	}
-	return t.end(0, nil, len(nodes))
-}
-
-func (t *talk) set(q *request) error {
-	nodes, err := t.s.o.Registry.List(q.Pattern, false)
-	if err != nil {
-		return t.end(status.Invalid, err, 0)
+	if !n.Shows() {
+		return a, false
 	}
-	count := 0
-	for i := range nodes {
-		n := &nodes[i]
-		if !n.Shows() {
-			continue
+	switch text, err := n.Do(q.Value); {
+	case errors.Is(err, stats.ErrReadOnly):
+		a.Code, a.Error = uint32(status.Access), reason(err)
+	case err != nil:
+		a.Code, a.Error = uint32(status.Invalid), reason(err)
+	default:
+		if text != "" {
+			a.Text = &text
 		}
-		count++
-		a := answer{Name: n.Path, Writable: n.Writable}
-		if text, err := n.Do(q.Value); err != nil {
-			a.Code, a.Error = uint32(status.Invalid), reason(err)
-			if errors.Is(err, stats.ErrReadOnly) {
-				a.Code = uint32(status.Access)
-			}
-		} else {
-			if text != "" {
-				a.Text = &text
-			}
-			t.s.o.Log.Info("parameter set", "name", n.Path, "value", q.Value)
-		}
-		if err := t.send(a); err != nil {
-			return err
-		}
+		log.Info("parameter set", "name", n.Path, "value", q.Value)
 	}
-	return t.end(0, nil, count)
+	return a, true
 }
 
 // reason is what a setter said, without the path in front: the peer knows it.

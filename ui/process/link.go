@@ -66,7 +66,11 @@ func (l *link) Gather(ctx context.Context, seen uint64, watched bool) ([]dash.Wo
 }
 
 // Ask implements dash.Link.
-func (l *link) Ask(ctx context.Context, node string, question []byte) ([]byte, error) {
+func (l *link) Ask(ctx context.Context, node string, question []byte) (reply []byte, err error) {
+	if node == dash.Leader && l.p.cfg.HostMGS && l.p.node.Load() != nil || l.p.follower() != nil {
+		err = l.p.node.Load().AskLeader(ctx, verbDashboard, dashboardRequest{node, question}, &reply)
+		return reply, err
+	}
 	m, err := l.mgc()
 	if err != nil {
 		return nil, err
@@ -89,19 +93,29 @@ func (p *Process) self() (dash.Self, bool) {
 	if err != nil {
 		host = "unknown"
 	}
-	s := dash.Self{Host: host, Version: p.version, Started: p.started, Home: p.cfg.HostMGS}
+	s := dash.Self{Host: host, FSName: p.cfg.FSName, Version: p.version, Started: p.started, Home: p.cfg.HostMGS && n.HasMDT()}
+	name := n.FirstTarget()
+	if p.cfg.HostMGS {
+		g := n.Replicas()
+		if !g.Alone() {
+			s.Group = &g
+		}
+		if name = p.mdtName(); p.cfg.Replica { // The first MDS keeps the name that it had alone.
+			name += "@" + g.Self
+		}
+	}
 	for _, m := range p.cfg.Mounts {
 		s.Mounts = append(s.Mounts, m.Dir)
 	}
 	for _, role := range []struct {
 		name string
 		has  bool
-	}{{"mgs", p.cfg.HostMGS}, {"mds", p.cfg.MDTs() > 0}, {"oss", p.cfg.OSTs() > 0}, {"client", len(s.Mounts) > 0}} {
+	}{{"mgs", s.Home}, {"mds", p.cfg.MDTs() > 0}, {"oss", p.cfg.OSTs() > 0}, {"client", len(s.Mounts) > 0}} {
 		if role.has {
 			s.Roles = append(s.Roles, role.name)
 		}
 	}
-	switch name := n.FirstTarget(); {
+	switch {
 	case name != "":
 		s.Name = host + ":" + name
 	case p.first.Load() != nil:

@@ -22,7 +22,7 @@ func (p *Process) startParam() {
 	}
 	if p.cfg.HostMGS {
 		o.Permanent, o.Pool, o.Tunnel = p.setPermanent, p.changePool, p.tunnel
-		o.Obey = p.obey
+		o.Obey, o.Group = p.obey, group{p}
 	}
 	for _, t := range p.cfg.Targets {
 		o.Data = append(o.Data, kernelPath(t.Dir))
@@ -67,11 +67,18 @@ func kernelPath(dir string) string {
 	return dir
 }
 
-// tunnel connects a tool to the MGS and the targets of this process.
+// tunnel connects a tool to the MGS and the targets of this process, or on a follower to those of the leader.
 func (p *Process) tunnel(ctx context.Context) (net.Conn, error) {
 	n := p.node.Load()
 	if n == nil {
 		return nil, errStarting
+	}
+	if g := n.Replicas(); !g.Leads() {
+		leader := g.Leader()
+		if leader == nil {
+			return nil, status.Errorf(status.NotConnected, "the MDT's group has no leader: see lctl replica_status")
+		}
+		return n.Network().Dial(ctx, leader.Address)
 	}
 	return n.Network().Dial(ctx, n.MGSAddresses()[0])
 }

@@ -85,6 +85,10 @@ func (p *Process) start(ctx context.Context) error {
 		return err
 	}
 	p.node.Store(node)
+	if p.cfg.HostMGS {
+		p.serveFollowers(node)
+		p.registerGroup(node)
+	}
 	if err := p.startSampler(); err != nil {
 		return err
 	}

@@ -18,18 +18,42 @@ func (p *Process) quota() func(context.Context, int) ([]dash.QuotaID, error) {
 	if !slices.ContainsFunc(p.cfg.Targets, func(t config.Target) bool { return t.Kind == config.MDT }) {
 		return nil
 	}
-	return func(ctx context.Context, limit int) ([]dash.QuotaID, error) {
-		n := p.node.Load()
-		if n == nil || n.Quota() == nil {
-			return nil, errors.New("the node is starting")
+	return func(ctx context.Context, limit int) (ids []dash.QuotaID, err error) {
+		if n := p.follower(); n != nil && n.Replicas().Serving {
+			err = n.AskLeader(ctx, verbQuota, limit, &ids)
+			return ids, err
 		}
-		reports, err := n.Quota().Near(ctx, limit)
-		ids := make([]dash.QuotaID, len(reports))
-		for i, r := range reports {
-			ids[i] = quotaOf(r)
-		}
-		return ids, err
+		return p.nearLimit(ctx, limit)
 	}
+}
+
+// quotaMaster is what the dashboard needs of one.
+type quotaMaster interface {
+	Near(ctx context.Context, limit int) ([]*wirepb.QuotaReport, error)
+	Quotactl(ctx context.Context, cred *attr.Cred, q *wirepb.QuotactlRequest, r *wirepb.QuotactlReply) error
+}
+
+// quotaMaster is nil unless this process serves the MDT, which can change between two calls.
+func (p *Process) quotaMaster() quotaMaster {
+	if n := p.node.Load(); n != nil {
+		if m := n.Quota(); m != nil {
+			return m
+		}
+	}
+	return nil
+}
+
+func (p *Process) nearLimit(ctx context.Context, limit int) ([]dash.QuotaID, error) {
+	master := p.quotaMaster()
+	if master == nil {
+		return nil, errors.New("the MDT is not in service yet")
+	}
+	reports, err := master.Near(ctx, limit)
+	ids := make([]dash.QuotaID, len(reports))
+	for i, r := range reports {
+		ids[i] = quotaOf(r)
+	}
+	return ids, err
 }
 
 // Commands and bits of QUOTACTL (wire.proto).
@@ -48,8 +72,8 @@ func (p *Process) setQuota() func(context.Context, dash.QuotaChange) error {
 		return nil
 	}
 	return func(ctx context.Context, c dash.QuotaChange) error {
-		n := p.node.Load()
-		if n == nil || n.Quota() == nil {
+		master := p.quotaMaster()
+		if master == nil {
 			return errStarting
 		}
 		q := &wirepb.QuotactlRequest{Cmd: quotaSet, Kind: uint32(slices.Index(quotaKinds[:], c.Kind)), Id: c.ID, Limits: &wirepb.QuotaLimits{}}
@@ -79,20 +103,20 @@ func (p *Process) setQuota() func(context.Context, dash.QuotaChange) error {
 		if q.Valid == 0 {
 			return status.Errorf(status.Invalid, "nothing is to be changed")
 		}
-		return n.Quota().Quotactl(ctx, &attr.Cred{}, q, &wirepb.QuotactlReply{})
+		return master.Quotactl(ctx, &attr.Cred{}, q, &wirepb.QuotactlReply{})
 	}
 }
 
 // grace returns the grace times of each kind of id; none on a process without the quota master.
 func (p *Process) grace(ctx context.Context) ([]dash.Grace, error) {
-	n := p.node.Load()
-	if n == nil || n.Quota() == nil {
+	master := p.quotaMaster()
+	if master == nil {
 		return nil, nil
 	}
 	var all []dash.Grace
 	for i, kind := range quotaKinds[1:] {
 		var r wirepb.QuotactlReply
-		if err := n.Quota().Quotactl(ctx, &attr.Cred{}, &wirepb.QuotactlRequest{Cmd: quotaGetGrace, Kind: uint32(i + 1)}, &r); err != nil {
+		if err := master.Quotactl(ctx, &attr.Cred{}, &wirepb.QuotactlRequest{Cmd: quotaGetGrace, Kind: uint32(i + 1)}, &r); err != nil {
 			return nil, err
 		}
 		all = append(all, dash.Grace{Kind: kind, SpaceSec: r.BlockGrace, InodesSec: r.InodeGrace})

@@ -53,6 +53,7 @@ func newInstall() *cobra.Command {
 		Use: "install --role=ROLE [flags]", Short: "make a node a service, and start it", Long: installLong,
 		Example: `  strake service install --role=mds --data /srv/mdt
   strake service install --role=oss --data /srv/ost0 --mgs mds1 --token TOKEN
+  strake service install --role=mds --replica --data /srv/mdt --mgs mds1 --token TOKEN
   strake service install --name oss        # after a change of /etc/strake/oss.yaml`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -239,8 +240,10 @@ func (in *installer) start() error {
 		return errors.Join(fmt.Errorf("%s did not start: %s", unit, why), err)
 	}
 	fmt.Fprintf(in.out, "%s runs, and starts at every boot\n  configuration  %s\n  log            journalctl -u %[1]s\n", unit, path)
-	if in.cfg.HostMGS && in.cfg.Listen != "" && in.cfg.Insecure == config.InsecureOff {
-		fmt.Fprintln(in.out, "  to let a node join: strake token create --role oss (or client)")
+	if in.cfg.Replica {
+		fmt.Fprintln(in.out, "  it becomes a voter when it has caught up: see lctl replica_status")
+	} else if in.cfg.HostMGS && in.cfg.Listen != "" && in.cfg.Insecure == config.InsecureOff {
+		fmt.Fprintln(in.out, "  to let a node join: strake token create --role oss (or client, or mds for a replica)")
 	}
 	in.settings = joined(in.settings)
 	return in.writeConfig()

@@ -199,6 +199,10 @@ cat >verbs <<END
 0 lctl pool_destroy two.q
 0 lctl quota check
 0 lctl recovery_status
+0 lctl replica_status
+[1-9]* lctl replica_transfer nobody
+[1-9]* lctl replica_remove nobody
+22 lctl replica_force --yes
 0 lctl scrub_start
 0 lctl scrub_status
 0 lctl scrub_stop

@@ -1,0 +1,204 @@
+package lctl
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/ui/param"
+	"github.com/strakefs/strake/ui/terminal"
+)
+
+// forceRisks is both the help and the confirmation of replica_force.
+const forceRisks = `  - Changes that only the other replicas had are lost, even if they were synced.
+  - It counts as a restore: all clients are evicted and lose what they have not written back, and
+    lctl restored must settle the objects that the MDT no longer knows.
+  - The other replicas must be stopped, and must never start from their directories again: they could
+    form a second file system on the same OSTs.`
+
+// replica is the process that speaks for the one group of this host.
+func (s *session) replica() (*param.Process, error) {
+	p, err := s.mgs()
+	switch {
+	case status.Of(err) == status.NoDevice:
+		return nil, status.Errorf(status.NoDevice, "no MDS runs on this host: run this on the host of any replica")
+	case err == nil && p.Group == nil:
+		return nil, status.Errorf(status.NotSupport, "the MDS is starting, or of a version without replicas")
+	}
+	return p, err
+}
+
+func newReplicaStatus(h *host) *cobra.Command {
+	asJSON := false
+	c := &cobra.Command{
+		Use: "replica_status [--json]", Short: "show the replicas of the MDT, and which one leads",
+		Long: `replica_status shows the MDT's group as a replica of this host sees it, with or without a majority. A role is leader, follower,
+learner (it has no vote until it has caught up) or down. The lag is the number of committed log entries that a replica has not
+applied. An MDS without replicas is a group of one.`,
+		RunE: run(h, func(s *session, args []string) error {
+			if len(args) > 0 {
+				return usagef("replica_status takes no argument")
+			}
+			p, err := s.replica()
+			switch {
+			case err != nil:
+				return err
+			case !asJSON:
+				return s.printGroup(p.Group)
+			case p.Group.Replicas == nil:
+				p.Group.Replicas = []membership.Replica{}
+			}
+			return json.NewEncoder(s.out).Encode(p.Group)
+		}),
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print one JSON object")
+	return c
+}
+
+func (s *session) printGroup(g *membership.Status) error {
+	w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "NODE\tADDRESS\tROLE\tLAG\tCOPIED")
+	for _, r := range g.Replicas {
+		lag, copied := "-", "-"
+		if r.Role != membership.Down {
+			lag = strconv.FormatUint(r.Lag, 10)
+		}
+		if r.CopyBytes > 0 {
+			copied = terminal.Bytes(r.CopiedBytes, r.CopyBytes)
+		}
+		fmt.Fprintln(w, printable(strings.Join([]string{r.Node, cmp.Or(r.Address, "-"), string(r.Role), lag, copied}, "\t")))
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	if n := len(g.Elections); n > 0 {
+		e := g.Elections[n-1]
+		s.printf("last election: %s at %s: %s\n", printable(e.Leader), e.At.Local().Format(time.DateTime), printable(e.Cause))
+	}
+	for _, f := range g.Findings(time.Now()) {
+		word := [...]string{membership.Transient: "note", membership.Warning: "warning", membership.Critical: "critical"}[f.Severity]
+		s.printf("%s: %s.\n  %s\n", word, printable(f.Subject+" "+f.Title), printable(f.Remedy))
+	}
+	return nil
+}
+
+func newReplicaTransfer(h *host) *cobra.Command {
+	return &cobra.Command{
+		Use: "replica_transfer NODE", Short: "hand the lead of the MDT to another replica",
+		Long: `replica_transfer makes the follower NODE the leader. Applications notice a short pause. Parameters of the MDT that were set
+without -P return to their defaults. Run it on any replica.`,
+		Example: "  lctl replica_transfer mds2-mds",
+		RunE: run(h, func(s *session, args []string) error {
+			_, err := s.changeGroup(param.GroupTransfer, args)
+			if err == nil {
+				s.printf("%s leads\n", printable(args[0]))
+			}
+			return err
+		}),
+	}
+}
+
+func newReplicaRemove(h *host) *cobra.Command {
+	return &cobra.Command{
+		Use: "replica_remove NODE", Short: "take a replica out of the MDT's group",
+		Long: `replica_remove takes NODE out of the group, whether it runs or not. Its process ends unless it has OSTs or mounts. Its data
+directory cannot be started again; erase it, because it holds the key of the certificate authority. Run it on any replica. It needs
+a majority.`,
+		Example: "  lctl replica_remove mds3-mds",
+		RunE: run(h, func(s *session, args []string) error {
+			g, err := s.changeGroup(param.GroupRemove, args)
+			if err != nil {
+				return err
+			}
+			s.printf("%s is removed; erase its data directory, which holds the authority's key\n", printable(args[0]))
+			g.Replicas = slices.DeleteFunc(g.Replicas, func(r membership.Replica) bool { return r.Node == args[0] })
+			if voters, _ := g.Voters(); voters == 2 {
+				s.say("warning: a group of two survives nothing: add a third replica")
+			}
+			return nil
+		}),
+	}
+}
+
+// changeGroup carries out a verb for the one node that args name, and returns the group as it was before.
+func (s *session) changeGroup(verb string, args []string) (*membership.Status, error) {
+	if len(args) != 1 || args[0] == "" {
+		return nil, usagef("one node is needed; lctl replica_status lists them")
+	}
+	p, err := s.replica()
+	if err != nil {
+		return nil, err
+	}
+	defer s.line.Show(func() string { return "waiting for the replicas" })()
+	return p.Group, p.ChangeGroup(verb, args[0])
+}
+
+func newReplicaForce(h *host) *cobra.Command {
+	yes := false
+	c := &cobra.Command{
+		Use: "replica_force [--yes]", Short: "make a lone survivor lead, after a majority of the replicas is lost for good",
+		Long: "replica_force makes the replica of this host the only member of its group. It is refused while a majority is up. If the\n" +
+			"other replicas can be brought back, do that instead, which loses nothing.\n\n" + forceRisks,
+	}
+	c.RunE = run(h, func(s *session, args []string) error {
+		if len(args) > 0 {
+			return usagef("replica_force takes no argument: run it on the survivor's host")
+		}
+		p, err := s.survivor()
+		if err != nil {
+			return err
+		}
+		self := printable(p.Group.Self)
+		fmt.Fprintf(s.err, "This makes %s the only replica of %s.\n%s\n", self, printable(p.FSName), forceRisks)
+		if !yes {
+			fmt.Fprint(s.err, "Type yes to continue: ")
+			if in := bufio.NewScanner(c.InOrStdin()); !in.Scan() || strings.TrimSpace(in.Text()) != "yes" {
+				return status.Errorf(status.Perm, "not confirmed, so nothing was changed; a script confirms with --yes")
+			}
+		}
+		// The process does not keep an idle connection for as long as a person may think.
+		if p, err = param.Dial(c.Context(), p.Path); err != nil {
+			return fmt.Errorf("%s does not reply any more: %w", self, err)
+		}
+		defer p.Close()
+		if err = p.ChangeGroup(param.GroupForce, ""); err == nil {
+			s.printf("%s leads alone. Run lctl restored %s-MDT0000, and add new replicas.\n", self, printable(p.FSName))
+		}
+		return err
+	})
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	return c
+}
+
+// survivor is the one replica of this host, if it lacks a majority.
+func (s *session) survivor() (*param.Process, error) {
+	p, err := s.replica()
+	switch {
+	case err != nil:
+		return nil, err
+	case s.code != 0:
+		return nil, usagef("a process that does not reply may be another replica: end it, or name the survivor with --sock")
+	case p.Group.HasMajority() && p.Group.Serving:
+		return nil, usagef("the group has a majority, so there is nothing to force; lctl replica_remove takes a lost replica out")
+	}
+	var choices []string
+	for _, q := range s.procs {
+		if q.Group != nil && !q.Group.Removed {
+			choices = append(choices, fmt.Sprintf("--sock %s for %s", q.Path, q.Group.Self))
+		}
+	}
+	if len(choices) > 1 {
+		return nil, usagef("this host runs %d replicas; choose one: %s", len(choices), strings.Join(choices, ", "))
+	}
+	return p, nil
+}

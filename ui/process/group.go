@@ -1,0 +1,146 @@
+package process
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+	"strings"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/server"
+	"github.com/strakefs/strake/ui/dash"
+	"github.com/strakefs/strake/ui/param"
+)
+
+// What a follower asks of the leader's process.
+const (
+	verbParam     = "ui.param"
+	verbDashboard = "ui.dashboard"
+	verbQuota     = "ui.quota"
+)
+
+// dashboardRequest is a request of a follower's dashboard to another process. It goes through the leader, because only requests from the
+// MGS's own process may change anything.
+type dashboardRequest struct {
+	Node     string
+	Question []byte
+}
+
+func handleAtLeader[T any](n *server.Node, verb string, fn func(context.Context, T) (any, error)) {
+	n.HandleAtLeader(verb, func(ctx context.Context, in json.RawMessage) (any, error) {
+		var q T
+		if err := json.Unmarshal(in, &q); err != nil {
+			return nil, status.Errorf(status.Protocol, "%s: %v", verb, err)
+		}
+		return fn(ctx, q)
+	})
+}
+
+// serveFollowers lets the other replicas' lctl and dashboards use this process while it leads.
+func (p *Process) serveFollowers(n *server.Node) {
+	handleAtLeader(n, verbParam, func(_ context.Context, q param.Relayed) (any, error) { return q.Serve(p.stats, p.cfg.FSName, p.log) })
+	handleAtLeader(n, verbQuota, func(ctx context.Context, limit int) (any, error) { return p.nearLimit(ctx, limit) })
+	handleAtLeader(n, verbDashboard, func(ctx context.Context, q dashboardRequest) (any, error) {
+		if q.Node == dash.Leader {
+			return p.answer(ctx, q.Question, true)
+		}
+		return n.MGC().Ask(ctx, q.Node, q.Question)
+	})
+}
+
+// follower returns the node if it is a replica that does not serve the MDT now, and nil otherwise.
+func (p *Process) follower() *server.Node {
+	if n := p.node.Load(); n != nil && p.cfg.HostMGS && !n.HasMDT() && !n.Replicas().Removed {
+		return n
+	}
+	return nil
+}
+
+// group implements param.Group.
+type group struct{ p *Process }
+
+// Status implements param.Group.
+func (g group) Status() *membership.Status {
+	if n := g.p.node.Load(); n != nil {
+		return new(n.Replicas())
+	}
+	if g.p.cfg.Replica {
+		return &membership.Status{}
+	}
+	return nil
+}
+
+// Follows implements param.Group.
+func (g group) Follows() bool { return g.p.follower() != nil }
+
+// Relay implements param.Group.
+func (g group) Relay(ctx context.Context, q param.Relayed) (reply param.RelayReply, err error) {
+	err = g.p.node.Load().AskLeader(ctx, verbParam, q, &reply)
+	return reply, err
+}
+
+// Change implements param.Group.
+func (g group) Change(ctx context.Context, verb, node string) error {
+	switch n := g.p.node.Load(); {
+	case n == nil:
+		return errStarting
+	case verb == param.GroupTransfer:
+		return n.TransferLeader(ctx, node)
+	case verb == param.GroupRemove:
+		return n.RemoveReplica(ctx, node)
+	case verb == param.GroupForce:
+		return n.ForceReplica(ctx)
+	}
+	return status.Errorf(status.Invalid, "%q is no change of a group", verb)
+}
+
+// registerGroup enters the metrics strake_replica_*.
+func (p *Process) registerGroup(n *server.Node) {
+	figures := func() []stats.Figure { return groupFigures(new(n.Replicas())) }
+	p.stats.TextFigures("replica.metrics", "The MDT's group as this replica sees it.", func() string {
+		var lines []string
+		for _, f := range figures() {
+			for _, l := range f.Labels {
+				f.Name += "." + l.Value
+			}
+			lines = append(lines, f.Name+": "+strconv.FormatFloat(f.Value, 'f', -1, 64))
+		}
+		return strings.Join(lines, "\n")
+	}, figures, stats.Metric("strake_replica"), stats.Label{Name: "target", Value: p.mdtName()})
+}
+
+func (p *Process) mdtName() string { return p.cfg.FSName + "-MDT0000" }
+
+func groupFigures(g *membership.Status) []stats.Figure {
+	if g.Removed {
+		return nil
+	}
+	flag := map[bool]float64{true: 1}
+	voters, up := g.Voters()
+	all := []stats.Figure{
+		{Name: "voters", Value: float64(voters)},
+		{Name: "voters_up", Value: float64(up)},
+		{Name: "serving", Value: flag[g.Serving]},
+		{Name: "is_leader", Value: flag[g.Leads()]},
+		{Name: "elections_total", Value: float64(g.ElectionCount), Counter: true},
+	}
+	seen := map[string]bool{}
+	for _, r := range g.Replicas {
+		if seen[r.Node] { // A member and its replacement may share a name, and a scrape fails on a duplicate.
+			continue
+		}
+		seen[r.Node] = true
+		add := func(name string, value float64) {
+			all = append(all, stats.Figure{Name: name, Labels: []stats.Label{{Name: "node", Value: r.Node}}, Value: value})
+		}
+		add("up", flag[r.Role != membership.Down])
+		add("lag_entries", float64(r.Lag))
+		add("full", flag[r.Full])
+		add("rebuilding", flag[r.Rebuild != ""])
+		add("copied_bytes", float64(r.CopiedBytes))
+		add("copy_bytes", float64(r.CopyBytes))
+	}
+	return all
+}
