@@ -17,6 +17,7 @@ FUZZTIME  ?= 10m
 .PHONY: up down build bundle test soak lint bench bench-check fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
 .PHONY: test-kernels test-kernels-short run-tests memory suite idle-check check check-source check-vet check-modules check-static check-api check-arm64
 
+# REPLICAS=3 runs the MDT as a group of three processes.
 up:
 	@.ci/install --run
 	@$(MAKE) --no-print-directory build
@@ -144,5 +145,5 @@ proto:
 		--go-vtproto_opt='pool=github.com/strakefs/strake/fs/wire/wirepb.*' wire.proto
 
 clean:
-	@if [ -s bin/up.pid ]; then echo "a file system is up; make down first" >&2; exit 1; fi
+	@if ls bin/up*.pid >/dev/null 2>&1; then echo "a file system is up; make down first" >&2; exit 1; fi
 	rm -rf bin assets/node_modules

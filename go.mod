@@ -69,5 +69,6 @@ ignore (
 	./assets/node_modules
 	./bin
 	./strake-data
+	./strake-group
 	./strake-mnt
 )

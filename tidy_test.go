@@ -239,7 +239,7 @@ func TestTopLevel(t *testing.T) {
 	names := []string{
 		"main.go", "server", "fs", "ui", "store", "assets", "go.mod", "Dockerfile", "go.sum", "Makefile", ".ci", "docs",
 		"tidy_test.go", "LICENSE", ".gitignore", ".dockerignore",
-		".git", "bin", "strake-data", "strake-mnt", // not in the repository
+		".git", "bin", "strake-data", "strake-group", "strake-mnt", // not in the repository
 	}
 	entries, err := os.ReadDir(".")
 	if err != nil {
