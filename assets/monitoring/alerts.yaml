@@ -70,3 +70,52 @@ groups:
         annotations:
           summary: "Requests wait more than five seconds for locks of {{ $labels.target }}"
           description: "The dashboard's page on locks shows who holds what."
+      - alert: StrakeNoLeader
+        expr: strake_replica_serving == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows no replica that serves {{ $labels.target }}"
+          description: "Calls wait while there is no majority. lctl replica_status there says which replicas are missing, and what to do."
+      - alert: StrakeReplicaDown
+        expr: strake_replica_up == 0 and on (instance) strake_replica_is_leader == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replica {{ $labels.node }} of {{ $labels.target }} is down"
+          description: "Start it or replace it before another one fails."
+      - alert: StrakeReplicaLagging
+        expr: strake_replica_lag_entries >= 5000 and on (instance) strake_replica_is_leader == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replica {{ $labels.node }} lags by {{ $value }} log entries"
+          description: "Its disk or network is too slow, and a failover to it takes longer."
+      - alert: StrakeReplicaFull
+        expr: strake_replica_full == 1 and on (instance) strake_replica_is_leader == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replica {{ $labels.node }} has a full disk"
+          description: "Make room there. No file can be created unless a majority has room."
+      - alert: StrakeReplicaRebuilding
+        expr: strake_replica_rebuilding == 1 and on (instance) strake_replica_is_leader == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Replica {{ $labels.node }} has been rebuilding for an hour"
+          description: "lctl replica_status shows the cause and the progress."
+      - alert: StrakeGroupOfTwo
+        expr: strake_replica_voters == 2 and on (instance) strake_replica_is_leader == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has two replicas, and survives the loss of neither"
+          description: "Add a third."
+      - alert: StrakeFrequentElections
+        expr: delta(strake_replica_elections_total[15m]) > 5 and on (instance) strake_replica_is_leader == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.target }} keeps changing"
+          description: "Each change pauses applications. The dashboard's Overview page has the causes."
