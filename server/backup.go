@@ -10,7 +10,10 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
+	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
 
@@ -37,14 +40,21 @@ type backup struct {
 	err     error              // guarded by mu
 }
 
-// registerBackup enters the parameters that start a backup and settle a restore.
-func (m *mds) registerBackup(n *Node) {
+// startBackups offers backups and starts their schedule. They belong to the node, so that they go on while another replica leads.
+func (n *Node) startBackups() {
+	if r := n.o.Stats; r != nil {
+		r.Param("mdt."+n.FirstTarget()+".backup", "The last backup. Set to a file's name it makes one, set to cancel it ends the one that runs.",
+			n.backup.text, func(text string) error { return n.startBackup(strings.TrimSpace(text)) })
+	}
+	n.startSchedule()
+}
+
+// registerRestore enters the parameters that settle a restore.
+func (m *mds) registerRestore(n *Node) {
 	r := n.o.Stats
 	if r == nil {
 		return
 	}
-	r.Param("mdt."+m.name+".backup", "The last backup. Set to a file's name it makes one, set to cancel it ends the one that runs.",
-		m.backup.text, func(text string) error { return m.startBackup(strings.TrimSpace(text)) })
 	r.Param("mdt."+m.name+".spliced", "Files whose first bytes are older than the rest since a restore. Set to accept it forgets them.",
 		func() string { return m.splicedText(m.ctx) }, func(text string) error {
 			if text = strings.TrimSpace(text); text != wordAccept {
@@ -64,8 +74,8 @@ func (m *mds) registerBackup(n *Node) {
 }
 
 // startBackup begins a backup, which goes on by itself.
-func (m *mds) startBackup(file string) error {
-	b := &m.backup
+func (n *Node) startBackup(file string) error {
+	b, name := &n.backup, n.FirstTarget()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -73,20 +83,20 @@ func (m *mds) startBackup(file string) error {
 		b.cancel()
 		return nil
 	case file == wordCancel:
-		return status.Errorf(status.Invalid, "no backup of %s runs", m.name)
+		return status.Errorf(status.Invalid, "no backup of %s runs", name)
 	case !filepath.IsAbs(file):
 		return status.Errorf(status.Invalid, "%q is no absolute path of a file", file)
 	case b.closed:
-		return status.Errorf(status.Stopping, "%s is stopping", m.name)
+		return status.Errorf(status.Stopping, "%s is stopping", name)
 	case b.cancel != nil:
-		return status.Errorf(status.Busy, "a backup of %s to %s runs", m.name, b.file)
+		return status.Errorf(status.Busy, "a backup of %s to %s runs", name, b.file)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	b.cancel, b.file, b.started, b.written, b.err, b.made = cancel, file, time.Now(), 0, nil, boltdev.Backup{}
-	o := boltdev.BackupOptions{Path: file, Target: m.name, Instance: m.mdt.Target().Instance(), Progress: b.progress}
+	o := boltdev.BackupOptions{Path: file, Progress: b.progress}
 	b.wait.Go(func() {
 		defer cancel()
-		made, err := m.backUp(ctx, o)
+		made, _, err := n.backUp(ctx, o)
 		if errors.Is(err, context.Canceled) {
 			err = errors.New("cancelled")
 		}
@@ -97,13 +107,57 @@ func (m *mds) startBackup(file string) error {
 	return nil
 }
 
-// backUp writes a backup that lets a restore tell which objects were changed since.
-func (m *mds) backUp(ctx context.Context, o boltdev.BackupOptions) (made boltdev.Backup, err error) {
-	err = m.mdt.WithMarks(ctx, func() (err error) {
-		made, err = m.dev.Backup(ctx, o)
-		return err
-	})
-	return made, err
+// backupPoint is what a backup needs from the MDT that serves. It travels as JSON.
+type backupPoint struct {
+	// Transno is committed, and covers every operation that was answered before.
+	Transno  store.Transno
+	Instance uint64
+	// Marks let a restore tell which objects were changed since.
+	Marks record.Marks
+	// RestoredFrom is when the backup of an unsettled restore was made, and zero without one.
+	RestoredFrom time.Time
+}
+
+// marksTime bounds the wait for the OSTs' commits before a backup.
+const marksTime = 10 * time.Second
+
+func (m *mds) backupPoint(ctx context.Context, _ struct{}) (backupPoint, error) {
+	limited, cancel := context.WithTimeout(ctx, marksTime)
+	defer cancel()
+	p := backupPoint{Marks: m.objects.Marks(limited), Transno: m.dev.Last(), Instance: m.mdt.Target().Instance()}
+	if r, unsettled := m.objects.Restored(); unsettled {
+		p.RestoredFrom = r.Made
+	}
+	return p, m.dev.WaitCommitted(ctx, p.Transno)
+}
+
+// backupSource returns this node's copy of the MDT once it has reached a new backupPoint.
+func (n *Node) backupSource(ctx context.Context) (dev *boltdev.Device, p backupPoint, err error) {
+	if m := n.mds.Load(); m != nil {
+		p, err = m.backupPoint(ctx, struct{}{})
+		return m.dev, p, err
+	}
+	if err = n.AskLeader(ctx, verbBackupPoint, struct{}{}, &p); err == nil {
+		dev, err = n.group.AwaitApplied(ctx, p.Transno)
+	}
+	return dev, p, err
+}
+
+// backUp writes a backup from this node's own tables, whichever replica leads.
+func (n *Node) backUp(ctx context.Context, o boltdev.BackupOptions) (boltdev.Backup, backupPoint, error) {
+	dev, p, err := n.backupSource(ctx)
+	if err != nil {
+		return boltdev.Backup{}, p, fmt.Errorf("backup to %s: %w", o.Path, err)
+	}
+	o.Target, o.Instance = n.FirstTarget(), p.Instance
+	if len(p.Marks) > 0 {
+		o.Extra = []boltdev.BackupRecord{{Table: mdt.TablesAt(0).Suspects, Key: []byte(record.MarksKey), Value: p.Marks.Encode()}}
+	}
+	made, err := dev.Backup(ctx, o)
+	if err != nil && dev.Err() != nil && n.group != nil && n.group.Replicated() {
+		err = fmt.Errorf("this replica has lost the lead or is being rebuilt, so try again: %w", err)
+	}
+	return made, p, err
 }
 
 func (b *backup) progress(written int64) {

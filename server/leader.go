@@ -85,11 +85,11 @@ func unregisterMDS(r *stats.Registry, target string) {
 	if r == nil {
 		return
 	}
-	for _, prefix := range []string{"mdt", "mdd", "mgs", "lod", "osp", "qmt", "nodemap"} {
+	for _, prefix := range []string{"mdd", "mgs", "lod", "osp", "qmt", "nodemap"} {
 		r.Unregister(prefix)
 	}
 	_ = r.Walk("", func(e stats.Entry) error { // The pattern is valid.
-		if target != "" && strings.Contains(e.Path, target) && !strings.Contains(e.Path, "mdc") {
+		if target != "" && strings.Contains(e.Path, target) && !strings.Contains(e.Path, "mdc") && !strings.HasPrefix(e.Path, "mdt."+target+".backup") {
 			r.Unregister(e.Path)
 		}
 		return nil

@@ -38,7 +38,6 @@ type mds struct {
 	objects   *osp.Set
 	mdt       *mdt.Handler
 	quota     *qmt.Master
-	backup    backup
 	leaving   leaving
 	finds     chan find // see foundDamage
 	state     reported
@@ -184,7 +183,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		return err
 	}
 	m.quota.RecallBy(m.mdt.RecallPromises)
-	m.registerBackup(n)
+	m.registerRestore(n)
 	n.registerCompact(&m.life, m.name, m.dev)
 	if m.state.scrub, err = n.newScrubber(m.mdt, comparedDevice{m.dev, m}); err != nil {
 		return err
@@ -202,7 +201,6 @@ func (m *mds) run() {
 	m.wait.Go(func() { m.link.reportLoop(m.ctx, m) })
 	m.scrubbing.Go(func() { m.state.scrub.Run(m.ctx) })
 	m.scrubbing.Go(m.announceDamage)
-	m.startSchedule()
 }
 
 // applyConfig evicts revoked nodes, and tells the MDT of OSTs that are new or have moved, and of pools.
@@ -246,7 +244,6 @@ func (m *mds) stop(ctx context.Context) error {
 	if m.link != nil {
 		m.link.mgc.Close()
 	}
-	m.backup.stop()
 	var errs []error
 	if m.mdt != nil {
 		errs = append(errs, m.mdt.Close(ctx))

@@ -54,6 +54,7 @@ type Node struct {
 	// running is the MDT from the beginning of its start; only who starts and stops it uses that. mds is the same while it serves.
 	running *mds
 	mds     atomic.Pointer[mds]
+	backup  backup
 	plan    schedule
 	oss     []*oss
 	// What the targets share: the bounds of the memory of locks, and of that of cached objects.
@@ -157,6 +158,9 @@ func (n *Node) start(ctx context.Context) error {
 	n.link.mgc.Watch(n.follow)
 	n.wait.Go(n.memoryLoop)
 	n.wait.Go(n.sweepJobs)
+	if n.o.Config.MDTs() > 0 {
+		n.startBackups()
+	}
 	return nil
 }
 
@@ -308,6 +312,7 @@ func (n *Node) Close(ctx context.Context) error {
 	}
 	n.o.FailPoints.Close() // a commit that is paused would keep the devices open
 	n.scrubbing.Wait()
+	n.backup.stop()
 	var errs []error
 	if n.link != nil {
 		n.link.mgc.Close()

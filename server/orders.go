@@ -11,16 +11,18 @@ import (
 
 // Verbs of what any replica passes to the leader.
 const (
-	verbOrder     = "order"
-	verbPermanent = "permanent"
-	verbPool      = "pool"
-	verbPetition  = "petition"
+	verbOrder       = "order"
+	verbPermanent   = "permanent"
+	verbPool        = "pool"
+	verbPetition    = "petition"
+	verbBackupPoint = "backup-point"
 )
 
 func (n *Node) handleOrders() {
 	n.HandleAtLeader(verbOrder, atMDS(n, (*mds).obey))
 	n.HandleAtLeader(verbPermanent, atMDS(n, (*mds).setPermanent))
 	n.HandleAtLeader(verbPool, atMDS(n, (*mds).changePool))
+	n.HandleAtLeader(verbBackupPoint, atMDS(n, (*mds).backupPoint))
 	n.HandleAtLeader(verbPetition, replica.Handle(desk{n}.grant))
 }
 

@@ -23,6 +23,8 @@ const (
 	backupSuffix = ".backup"
 	// backupRetry is the longest time between two looks at the folder, and so between a failure and the next try.
 	backupRetry = time.Minute
+	// backupReadyEvery is how often a replica looks whether it has tables and a leader.
+	backupReadyEvery = time.Second
 )
 
 // schedule makes an MDT's backups by the clock. The folder is its only memory, so a restart neither skips one nor adds one.
@@ -48,25 +50,25 @@ func (n *Node) SetBackups(b config.Backups) {
 	}
 }
 
-func (m *mds) startSchedule() {
-	n, s := m.n, &m.n.plan
+func (n *Node) startSchedule() {
+	s, name := &n.plan, n.FirstTarget()
 	if r := n.o.Stats; r != nil {
-		p, target := "mdt."+m.name+".backup_", stats.Label{Name: "target", Value: m.name}
+		p, target := "mdt."+name+".backup_", stats.Label{Name: "target", Value: name}
 		r.Text(p+"schedule", "Where and how often backups are made, the newest one, and why the last one failed.", s.text)
 		r.Func(p+"newest", "When the newest scheduled backup was begun, in Unix seconds; 0 without one.", s.newest.Load, stats.Metric("strake_backup_newest_seconds"), target)
 		r.Func(p+"failures", "Scheduled backups that have failed since the last good one.", s.failures.Load, stats.Metric("strake_backup_failures"), target)
 	}
-	m.wait.Go(m.backupLoop)
+	n.wait.Go(n.backupLoop)
 }
 
-func (m *mds) backupLoop() {
-	n, s := m.n, &m.n.plan
+func (n *Node) backupLoop() {
+	s, name := &n.plan, n.FirstTarget()
 	due := time.After(0)
 	for {
 		select {
 		case <-due:
 		case <-s.changed:
-		case <-m.ctx.Done():
+		case <-n.ctx.Done():
 			return
 		}
 		s.mu.Lock()
@@ -75,9 +77,14 @@ func (m *mds) backupLoop() {
 		if due = nil; want.Dir == "" {
 			continue
 		}
-		wait, err := m.backUpIfDue(want)
+		uuid, ready := n.readyForBackup()
+		if !ready {
+			due = time.After(backupReadyEvery)
+			continue
+		}
+		wait, err := n.backUpIfDue(want, uuid)
 		due = time.After(min(wait, backupRetry))
-		if m.ctx.Err() != nil || errors.Is(err, boltdev.ErrBackupRuns) {
+		if n.ctx.Err() != nil || errors.Is(err, boltdev.ErrBackupRuns) {
 			continue
 		}
 		s.mu.Lock()
@@ -87,21 +94,35 @@ func (m *mds) backupLoop() {
 			s.failures.Store(0)
 			continue
 		}
-		n.log.Error("scheduled backup failed: it is tried again", "target", m.name, "err", err)
+		n.log.Error("scheduled backup failed: it is tried again", "target", name, "err", err)
 		if s.failures.Add(1) == 1 {
-			n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: m.name, Title: "could not be backed up", Cause: err.Error()})
+			n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: name, Title: "could not be backed up", Cause: err.Error()})
 		}
 	}
 }
 
+// readyForBackup returns the file system's uuid, and false while a replica lacks tables or a leader. Health reports that; it is no failure of a backup.
+func (n *Node) readyForBackup() (uuid string, ready bool) {
+	if m := n.mds.Load(); m != nil {
+		return m.dev.Label().FSUUID, true
+	}
+	if dev := n.group.Device(); dev != nil && n.Replicas().Serving {
+		return dev.Label().FSUUID, true
+	}
+	return "", false
+}
+
 // backUpIfDue makes a backup if the newest is old enough, and only then removes those that are too many. It returns when to look again.
-func (m *mds) backUpIfDue(want config.Backups) (time.Duration, error) {
-	n, now := m.n, time.Now()
+func (n *Node) backUpIfDue(want config.Backups, uuid string) (time.Duration, error) {
+	now := time.Now()
 	// Not the folders above it: one that is missing there is a disk that is not mounted.
 	if err := os.Mkdir(want.Dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return want.Every, err
 	}
-	prefix := fmt.Sprintf("%s-%.8s-", m.name, m.dev.Label().FSUUID)
+	prefix := fmt.Sprintf("%s-%.8s-", n.FirstTarget(), uuid)
+	if len(n.Replicas().Replicas) > 1 && beingWritten(want.Dir, prefix, now) {
+		return want.Every, boltdev.ErrBackupRuns
+	}
 	made, err := sweepBackups(want.Dir, prefix, now)
 	if err != nil {
 		return want.Every, err
@@ -116,13 +137,13 @@ func (m *mds) backUpIfDue(want config.Backups) (time.Duration, error) {
 	path := func(t time.Time) string {
 		return filepath.Join(want.Dir, prefix+t.UTC().Format(backupStamp)+backupSuffix)
 	}
-	b, err := m.backUp(m.ctx, boltdev.BackupOptions{Path: path(now), Target: m.name, Instance: m.mdt.Target().Instance()})
+	b, point, err := n.backUp(n.ctx, boltdev.BackupOptions{Path: path(now)})
 	if err != nil {
 		return want.Every, err
 	}
 	n.plan.newest.Store(now.Unix())
-	if r, unsettled := m.objects.Restored(); unsettled {
-		made = withoutSource(made, r.Made)
+	if !point.RestoredFrom.IsZero() {
+		made = withoutSource(made, point.RestoredFrom)
 	}
 	old := made[:max(0, len(made)+1-want.Keep)]
 	for _, t := range old {
@@ -132,6 +153,18 @@ func (m *mds) backUpIfDue(want config.Backups) (time.Duration, error) {
 	}
 	n.log.Info("scheduled backup made", "file", path(now), "bytes", b.Bytes, "expired", len(old))
 	return want.Every - time.Since(now), nil
+}
+
+// beingWritten reports whether an unfinished backup has grown lately. Replicas may share the directory, and must not sweep each other's work away.
+func beingWritten(dir, prefix string, now time.Time) bool {
+	names, _ := os.ReadDir(dir) // sweepBackups reports the error.
+	return slices.ContainsFunc(names, func(e os.DirEntry) bool {
+		if !strings.HasPrefix(e.Name(), prefix) || !strings.Contains(e.Name(), backupSuffix+".new-") {
+			return false
+		}
+		info, err := e.Info()
+		return err == nil && now.Sub(info.ModTime()).Abs() < backupRetry
+	})
 }
 
 // withoutSource leaves out the backup that the MDT was restored from. It was named a moment before it was begun.

@@ -3,7 +3,6 @@ package mdt
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,7 +23,6 @@ import (
 // objectStates is a Pool that can tell when objects were changed; osp.Set is one.
 type objectStates interface {
 	ObjectState(ctx context.Context, st layout.Stripe) (version uint64, mtime attr.Time, err error)
-	Marks(ctx context.Context) map[layout.OSTIndex]uint64
 }
 
 // suspects asks the OSTs which of the files that a restore has left in doubt are spliced: see record.Suspect. The record of a
@@ -39,7 +37,6 @@ type suspects struct {
 	// undecided says that some suspects may still need an answer of their OSTs.
 	undecided atomic.Bool
 	done      sync.WaitGroup
-	marking   atomic.Bool // a backup has its marks in the table
 
 	mu sync.Mutex // held from reading a suspect's record to publishing its change
 }
@@ -63,7 +60,7 @@ func (s *suspects) start() error {
 	s.present = true
 	s.undecided.Store(true)
 	s.done.Go(s.run)
-	return s.publish([]byte(record.MarksKey), nil) // A crash during a backup leaves it.
+	return s.publish([]byte(record.MarksKey), nil) // Earlier versions kept it in the table during a backup, where a crash left it.
 }
 
 func (s *suspects) run() {
@@ -287,27 +284,4 @@ func (h *Handler) AcceptSpliced(ctx context.Context) error {
 		return err
 	}
 	return h.dev.WaitCommitted(ctx, h.dev.Last())
-}
-
-// WithMarks runs backup while the device holds the OSTs' present numbers, by which a restore tells the objects that were changed since.
-// It makes the OSTs commit, and waits askTime for them at most.
-func (h *Handler) WithMarks(ctx context.Context, backup func() error) error {
-	s := &h.suspects
-	if s.osts == nil || s.marking.Swap(true) {
-		return backup()
-	}
-	defer s.marking.Store(false)
-	limited, cancel := context.WithTimeout(ctx, askTime)
-	marks := record.Marks(s.osts.Marks(limited))
-	cancel()
-	err := s.publish([]byte(record.MarksKey), marks.Encode())
-	if err == nil {
-		err = h.dev.WaitCommitted(ctx, h.dev.Last())
-	}
-	if err != nil {
-		err = fmt.Errorf("mdt: recording the OSTs' state for a backup: %w", err)
-	} else {
-		err = backup()
-	}
-	return errors.Join(err, s.publish([]byte(record.MarksKey), nil))
 }

@@ -28,6 +28,14 @@ type BackupOptions struct {
 	Version  string
 	// Progress is called now and then with the bytes written; nil does nothing.
 	Progress func(written int64)
+	// Extra are records that the backup has in addition to the device's, or in their place.
+	Extra []BackupRecord
+}
+
+// BackupRecord is one key of a table with its value.
+type BackupRecord struct {
+	Table      store.Table
+	Key, Value []byte
 }
 
 // Bounds of a backup.
@@ -141,6 +149,9 @@ func (w *backupWriter) body(ctx context.Context) (store.Transno, error) {
 		return 0, err
 	}
 	last = max(last, w.seen)
+	for _, r := range w.o.Extra {
+		changes = appendPut(changes, r.Table, r.Key, r.Value)
+	}
 	w.out = append(w.out[:0], recTail)
 	if err := w.flush(ctx); err != nil {
 		return 0, err

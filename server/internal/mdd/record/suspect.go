@@ -98,7 +98,7 @@ func DecodeSuspect(v []byte) (s Suspect, err error) {
 	return s, nil
 }
 
-// MarksKey is the key of the Marks in the table suspects. The record is there only while a backup is made, so that the backup has it.
+// MarksKey is the key of the Marks in the table suspects. Only a backup has the record, and the database restored from it until its first start.
 const MarksKey = "marks"
 
 // Marks has, for each OST that was up when a backup began, the number of its newest change then. The record is a row of OST
