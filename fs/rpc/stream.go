@@ -84,3 +84,15 @@ func openStream(ctx context.Context, l *link, r *wirepb.ConnectRequest) error {
 	}
 	return err
 }
+
+// DialTunnel connects to the server of a target and makes the TLS handshake, if there is one. The caller relays the frames of another process.
+func DialTunnel(ctx context.Context, t Transport, address, target string) (net.Conn, error) {
+	nc, err := t.Dial(ctx, address)
+	if c, ok := nc.(*tlsConn); ok {
+		if err = c.greet(ctx, target); err != nil {
+			_ = c.Close() // The handshake's error says more.
+			return nil, err
+		}
+	}
+	return nc, err
+}

@@ -13,8 +13,8 @@ import (
 	"github.com/strakefs/strake/internal/membership"
 )
 
-// adminGroup is a first MDS with the OSTs, a mount, and the replicas b and c. Its file system has a name of its own, by which tools find
-// all its processes and no other test's.
+// adminGroup is a first MDS with the OSTs, a mount, and the replicas b, which has a mount too, and c.
+// Its file system has a name of its own, by which tools find all its processes and no other test's.
 type adminGroup struct {
 	*cluster
 	fsname, mdt string
@@ -43,13 +43,20 @@ func newAdminGroup(t *testing.T) *adminGroup {
 		data := filepath.Join(g.base, name)
 		g.add(name, web, clusterOptions{}, []string{g.toolBinary(t), "--role=mds", "--replica", "--fsname", g.fsname, "--node-name", name, "--data", data,
 			"--listen", listen, "--http", web, "--mgs", g.mgs, "--token", token, "--backup-dir", data + ".backups"}, data)
-		must(t, g.node(t, name).start())
+		n := g.node(t, name)
+		if name == "b" {
+			n.mnt = data + ".mnt"
+			must(t, os.Mkdir(n.mnt, 0o755))
+			n.args = append(slices.Replace(n.args, 1, 2, "--role=mds,client"), "--mount", n.mnt)
+		}
+		must(t, n.start())
+		n.said(t, "strake is up", 1)
 		g.await(t, "", `(?m)^`+name+` .* follower `, "replica_status")
 		if name == "b" {
 			g.await(t, "", "survives nothing", "replica_status")
 		}
 	}
-	g.nodes = slices.Concat(g.nodes[2:], g.nodes[:2]) // The mount stops first.
+	g.nodes = slices.Concat(g.nodes[3:], g.nodes[:3]) // The mounts stop first.
 	g.await(t, "b", `(?m)^c .* follower `, "replica_status")
 	return g
 }
@@ -99,6 +106,7 @@ func (g *adminGroup) parameters(t *testing.T) {
 		"scrub_start --wait", "restored " + g.mdt, "recovery_status", "set_param -P mdt.*.recovery_time_hard=123"} {
 		g.expect(t, "b", 0, "", strings.Fields(words)...)
 	}
+	run(t, "", g.toolBinary(t), "check", "--mount", g.node(t, "b").mnt) // through the follower's tunnel
 	g.expect(t, "b", 22, "has a majority", "replica_force", "--yes")
 }
 
@@ -115,7 +123,7 @@ func (g *adminGroup) pages(t *testing.T) {
 	// A change in a third process, which trusts only the leader.
 	must(t, poll(startTimeout, func() error {
 		var clients struct{ Clients []struct{} }
-		if b.dashboard(t, "GET", "/api/v1/clients", "", &clients); len(clients.Clients) == 0 {
+		if b.dashboard(t, "GET", "/api/v1/clients", "", &clients); len(clients.Clients) < 2 {
 			return retry("the client has not reported")
 		}
 		return nil
@@ -162,7 +170,7 @@ func (g *adminGroup) transfer(t *testing.T) {
 }
 
 func (g *adminGroup) force(t *testing.T) {
-	g.node(t, "b").kill(t)
+	g.node(t, "b").terminate(t)
 	g.await(t, "mds", "Replica b is down", "health")
 	g.node(t, "c").kill(t)
 	g.await(t, "mds", "no majority", "replica_status")

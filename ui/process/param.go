@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/ui/param"
 )
@@ -67,6 +68,9 @@ func kernelPath(dir string) string {
 	return dir
 }
 
+// tunnelTime bounds the connect to the leader.
+const tunnelTime = 8 * time.Second
+
 // tunnel connects a tool to the MGS and the targets of this process, or on a follower to those of the leader.
 func (p *Process) tunnel(ctx context.Context) (net.Conn, error) {
 	n := p.node.Load()
@@ -78,7 +82,9 @@ func (p *Process) tunnel(ctx context.Context) (net.Conn, error) {
 		if leader == nil {
 			return nil, status.Errorf(status.NotConnected, "the MDT's group has no leader: see lctl replica_status")
 		}
-		return n.Network().Dial(ctx, leader.Address)
+		ctx, cancel := context.WithTimeout(ctx, tunnelTime)
+		defer cancel()
+		return rpc.DialTunnel(ctx, n.Network(), leader.Address, "MGS")
 	}
 	return n.Network().Dial(ctx, n.MGSAddresses()[0])
 }
