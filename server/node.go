@@ -293,7 +293,7 @@ func (n *Node) find(name string) (rpc.Target, error) {
 		return t, nil
 	}
 	if n.group != nil && n.group.Replicated() && (name == mgs.Name || name == n.FirstTarget()) {
-		return nil, status.Errorf(status.WrongTarget, "this replica of %s does not lead", name)
+		return nil, &rpc.NotLeader{Replicas: n.group.Addresses()}
 	}
 	return nil, status.Errorf(status.WrongTarget, "%q does not live here", name)
 }
