@@ -41,6 +41,9 @@ type world struct {
 	roots []string
 	next  atomic.Uint64 // last value written; every one is used once
 	alone bool          // one worker per mount: what the kernel of a mount shows early to its own is not in the way
+	limit time.Duration // of one call
+	pause time.Duration // before each call
+	over  atomic.Bool   // ends the workers early
 
 	errMu sync.Mutex
 	errs  []string // guarded by errMu
@@ -64,7 +67,7 @@ type worker struct {
 
 // newWorld makes the objects of a run: a folder pair, stable files, a file of cells, a mapped file, a log.
 func newWorld(t testing.TB, m *mounts, alone bool) *world {
-	w := &world{t: t, m: m, h: newHistory(), roots: m.folders(t), alone: alone}
+	w := &world{t: t, m: m, h: newHistory(), roots: m.folders(t), alone: alone, limit: callLimit}
 	root := w.roots[0]
 	for _, dir := range []string{"A", "B"} {
 		must(t, os.Mkdir(filepath.Join(root, dir), 0o755))
@@ -127,8 +130,8 @@ func (k *worker) timed(what string, call int64) {
 		k.slowest.Store(took)
 		k.slowWas.Store(fmt.Sprintf("%s by worker %d on M%d", what, k.id, k.mount))
 	}
-	if took > int64(callLimit) {
-		k.fail("%s by worker %d on M%d took %v, limit %v", what, k.id, k.mount, time.Duration(took), callLimit)
+	if took > int64(k.limit) {
+		k.fail("%s by worker %d on M%d took %v, limit %v", what, k.id, k.mount, time.Duration(took), k.limit)
 	}
 }
 
@@ -180,7 +183,7 @@ func (k *worker) run(count int) {
 		sum += c.weight
 	}
 	for range count {
-		if k.failed() {
+		if time.Sleep(k.pause); k.failed() || k.over.Load() {
 			return
 		}
 		n := k.rng.IntN(sum)
@@ -973,6 +976,13 @@ func runWorkers(t testing.TB, m *mounts, perMount, count int, seed uint64) {
 		}
 		t.FailNow()
 	}
+	w.verify()
+}
+
+// verify checks the history when the workers have ended.
+func (w *world) verify() {
+	t := w.t
+	t.Helper()
 	if !w.failed() {
 		w.lastLook()
 	}

@@ -86,6 +86,7 @@ type clusterOptions struct {
 	// default 1 (layout networks).
 	separate bool
 	bridges  int
+	spares   int    // further namespaces, for nodes that are added later (with separate)
 	tls      bool   // TLS, whatever STRAKE_SUITE_TLS says
 	insecure bool   // plain TCP, whatever STRAKE_SUITE_TLS says: for tests that speak to a server without a certificate
 	binary   string // what the nodes run, default strakeBinary
@@ -105,6 +106,8 @@ type cluster struct {
 	nodes  []*node                   // in order of start: servers first, client last
 	disks  map[string]*forgetfs.Disk // by node name and number of the folder: mds-0, oss0-0
 	net    *network                  // of layout networks
+
+	replicated bool // the MDT has several replicas
 }
 
 // node is one strake process, which may be stopped and started again with the same arguments.
@@ -362,7 +365,7 @@ func startCluster(layout string, opts clusterOptions) (*cluster, error) {
 	case layoutNetworks:
 		spaces := 3
 		if opts.separate {
-			spaces += opts.clients
+			spaces += opts.clients + opts.spares
 		}
 		if c.net, err = newNetwork(spaces, max(opts.bridges, 1)); err == nil {
 			err = c.addProcesses(bin, opts, c.net.hosts())
@@ -653,6 +656,9 @@ func (c *cluster) check() error {
 	}
 	if !stale {
 		return fmt.Errorf("strake check: %w\n%s", err, out)
+	}
+	if c.replicated { // One stopped replica cannot be repaired.
+		return nil
 	}
 	if mended, err := c.inspect("--repair"); cmdStatus(err) != 2 {
 		return fmt.Errorf("strake check --repair: %w\n%s", err, mended)
