@@ -42,6 +42,9 @@ func (s *Set) Check(ctx context.Context, o Options) (Summary, error) {
 	if s.mdt == nil && len(s.osts) == 0 && len(s.databases) == 0 {
 		return Summary{}, errors.New("no target to check")
 	}
+	if err := s.mayRepair(); o.Repair && err != nil {
+		return Summary{}, err
+	}
 	if o.Settle == 0 {
 		o.Settle = 1500 * time.Millisecond
 	}
@@ -178,6 +181,7 @@ func (r *run) report(_ context.Context) Summary {
 		s.Targets = append(s.Targets, o.name)
 	}
 	slices.Sort(s.Missing)
+	s.Notes = r.s.Notes()
 	for _, i := range r.order {
 		s.Findings++
 		if !i.finding.Repaired {

@@ -23,6 +23,8 @@ type database struct {
 	dir string
 	dev Device
 	err error
+	// replica is nil unless the directory is that of a replica of the MDT.
+	replica *replicaInfo
 	// damage is what the device reports, undecodable the records that no server starts with.
 	damage, undecodable []store.Damage
 	// findings are those about the database as a whole. They are repaired when its tables are consistent again.
@@ -167,6 +169,9 @@ func (r *run) noteDamage(ctx context.Context, db *database) error {
 // noteWhole notes a finding about a database as a whole, which no round finds again.
 func (r *run) noteWhole(db *database, i *issue) {
 	i.key, i.once, i.finding.Target = db.dir+" "+db.name()+" "+i.key, true, db.name()
+	if db.replica != nil && db.dev != nil { // All replicas have the target's name.
+		i.finding.Detail = "in " + db.dir + ": " + i.finding.Detail
+	}
 	if r.found[i.key] == nil {
 		r.found[i.key], r.order, db.findings = i, append(r.order, i), append(db.findings, i)
 	}

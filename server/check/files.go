@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/server/target"
@@ -31,7 +32,7 @@ const (
 
 // isTarget reports whether a directory is a target's, or was before it lost its database.
 func isTarget(dir string) bool {
-	return slices.ContainsFunc([]string{metaName, copyName, objectsName}, func(name string) bool {
+	return slices.ContainsFunc([]string{metaName, copyName, objectsName, replica.DirName}, func(name string) bool {
 		_, err := os.Lstat(filepath.Join(dir, name))
 		return err == nil
 	})
@@ -93,6 +94,9 @@ func (r *run) inspectFiles(db *database) {
 		i := &issue{key: "file " + path, once: true, finding: Finding{Kind: KindBadFile, Target: db.name(), Detail: fmt.Sprintf("%s, %s: %v", path, what, err)}}
 		r.found[i.key], r.order = i, append(r.order, i)
 		return &i.finding
+	}
+	if db.replica != nil && db.replica.err != nil {
+		note(replica.DirName, "the replica's identity and log", db.replica.err)
 	}
 	c, err := readConfig(db.dir)
 	if c != nil && db.dev != nil {

@@ -90,6 +90,8 @@ type Summary struct {
 	Rounds  int      `json:"rounds"`
 	Online  bool     `json:"online"`
 	Repair  bool     `json:"repair"`
+	// Notes are those of Set.Notes.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // issue is a finding while it is being judged.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -65,7 +66,7 @@ func Connect(ctx context.Context, o Remote) (_ *Set, err error) {
 		if t.Kind == mgc.KindOST && deactivated(c, t) {
 			continue // The summary names it.
 		}
-		if err := s.reach(ctx, &o, uuid, t); err != nil {
+		if err := s.reach(ctx, &o, uuid, c, t); err != nil {
 			return nil, fmt.Errorf("%s: %w", t.Name, err)
 		}
 	}
@@ -135,10 +136,14 @@ func (s *Set) config(ctx context.Context, o *Remote, uuid [16]byte) (*wirepb.Con
 }
 
 // reach connects to a target of the configuration.
-func (s *Set) reach(ctx context.Context, o *Remote, uuid [16]byte, t *wirepb.Target) error {
+func (s *Set) reach(ctx context.Context, o *Remote, uuid [16]byte, c *wirepb.Config, t *wirepb.Target) error {
+	all := t.Addresses
+	if t.Kind == mgc.KindMDT {
+		all = slices.Concat(all, c.Replicas) // The leader may change during the check.
+	}
 	var addresses []string
-	for _, b := range t.Addresses {
-		if a := string(b); rpc.Reaches(o.Transport, a) {
+	for _, b := range all {
+		if a := string(b); rpc.Reaches(o.Transport, a) && !slices.Contains(addresses, a) {
 			addresses = append(addresses, a)
 		}
 	}

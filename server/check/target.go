@@ -117,7 +117,7 @@ func NewSet(devices ...Device) (*Set, error) {
 func (s *Set) enter() error {
 	s.mdt, s.osts = nil, nil
 	for _, db := range s.databases {
-		if db.dev == nil {
+		if db.dev == nil || s.newestReplica(db) != db {
 			continue
 		}
 		if err := s.add(db); err != nil {
@@ -187,6 +187,7 @@ func (s *Set) open(dirs []string) error {
 			if db.err = db.open(false); db.err != nil && !isDamage(db.err) {
 				return db.err
 			}
+			db.replica = inspectReplica(db)
 			s.databases, s.close = append(s.databases, db), append(s.close, db.close)
 		}
 	}

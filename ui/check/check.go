@@ -206,7 +206,7 @@ func (s *sources) open(cmd *cobra.Command, write bool) (*check.Set, error) {
 	}
 	for _, address := range addresses {
 		if remote.Transport == nil && !s.insecure && !config.IsLoopback(address) {
-			return nil, fmt.Errorf("no MGS of this host answers at %s over TLS: run this as root on the host of the first MDS, or give --insecure if the servers run with that", address)
+			return nil, fmt.Errorf("no MGS of this host answers at %s over TLS: run this as root on the host of the first MDS or of a replica, or give --insecure if the servers run with that", address)
 		}
 	}
 	return check.Connect(cmd.Context(), remote)
@@ -302,6 +302,9 @@ func printSummary(w io.Writer, s *check.Summary) {
 	}
 	if s.Busy > 0 {
 		fmt.Fprintf(w, "%d records changed too often to be judged: check again when there is less load\n", s.Busy)
+	}
+	for _, note := range s.Notes {
+		fmt.Fprintln(w, visible(note))
 	}
 	if len(s.Missing) > 0 {
 		fmt.Fprintf(w, "not looked at: %s\n", strings.Join(s.Missing, ", "))

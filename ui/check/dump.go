@@ -76,6 +76,9 @@ func (d *dumpFlags) run(cmd *cobra.Command) error {
 	if err := set.Unopened(); err != nil {
 		return errors.Join(err, set.Close())
 	}
+	for _, note := range set.Notes() {
+		fmt.Fprintln(cmd.ErrOrStderr(), visible(note))
+	}
 	line := terminal.NewLine(cmd.OutOrStdout(), cmd.ErrOrStderr())
 	defer line.Show(d.now.String)()
 	out := bufio.NewWriter(line.Over(cmd.OutOrStdout()))

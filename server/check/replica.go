@@ -1,0 +1,106 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/strakefs/strake/server/internal/replica"
+)
+
+// replicaInfo is what the directory of an MDT's replica says beside its database.
+type replicaInfo struct {
+	replica.Inspection
+	// err is why its identity or its log cannot be read.
+	err error
+}
+
+// inspectReplica returns nil if the database is no replica's.
+func inspectReplica(db *database) *replicaInfo {
+	in, err := replica.Inspect(db.dir)
+	if in.Node == "" && err == nil && db.dev != nil {
+		err = replica.CheckAlone(db.dir, db.dev.Label())
+	}
+	if in.Node == "" && err == nil {
+		return nil
+	}
+	// A replica may stop with its removal in the log, before it has noted that in its identity.
+	in.Removed = in.Removed || err == nil && !slices.Contains(in.Members, in.Node)
+	return &replicaInfo{in, err}
+}
+
+// behind reports whether a replica's log has changes that its database lacks.
+func (db *database) behind() bool { return db.dev != nil && db.dev.Committed() < db.replica.Logged }
+
+// newestReplica returns the database that stands for db in a check: of the replicas of one MDT, the first with the newest commit.
+func (s *Set) newestReplica(db *database) *database {
+	if db.replica == nil {
+		return db
+	}
+	var newest *database
+	for _, other := range s.databases {
+		if other.replica == nil || other.dev == nil || other.dev.Label().UUID != db.dev.Label().UUID {
+			continue
+		}
+		if newest == nil || other.dev.Committed() > newest.dev.Committed() {
+			newest = other
+		}
+	}
+	return newest
+}
+
+// Notes returns what a reader of the results has to know about the replicas among the set's directories, a sentence each.
+func (s *Set) Notes() (notes []string) {
+	note := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+	for _, db := range s.databases {
+		switch {
+		case db.replica == nil || db.dev == nil:
+		case s.newestReplica(db) != db:
+			note("the records of the replica in %s are left out: those in %s are at least as new", db.dir, s.newestReplica(db).dir)
+		case db.replica.Removed:
+			note("the replica in %s was removed from its group and lacks all later changes: use the directory of a member", db.dir)
+		case db.behind():
+			note("the database in %s is behind its log, so differences from the OSTs may be no faults: start the group, and check it while it runs", db.dir)
+		case len(db.replica.Members) > s.replicaCount():
+			note("%s is one of %d replicas, and lacks the latest changes if it was stopped before the others", db.dir, len(db.replica.Members))
+		}
+	}
+	return notes
+}
+
+func (s *Set) replicaCount() (n int) {
+	for _, db := range s.databases {
+		if db.replica != nil {
+			n++
+		}
+	}
+	return n
+}
+
+// mayRepair refuses a repair that would change a replica outside of its group's log, or change OSTs to fit tables that are out of date.
+func (s *Set) mayRepair() error {
+	for _, db := range s.databases {
+		var why string
+		switch r := db.replica; {
+		case r == nil:
+			continue
+		case r.Removed:
+			why = "it was removed from its group, and is out of date. Use the directory of a member"
+		case len(r.Members) > 1:
+			why = fmt.Sprintf("its group (%s) would no longer have equal tables. A damaged replica is rebuilt from the others when it is started. "+
+				"For other faults repair the running file system with --mgs, or first shrink the group to one with 'lctl replica_remove'", strings.Join(r.Members, ", "))
+		case r.err != nil:
+			return fmt.Errorf("the replica in %s cannot be repaired without its log: %w", db.dir, r.err)
+		case s.replicaCount() > 1:
+			why = "the directory of another replica was given too. Give only that of the group's last member"
+		case db.dev == nil:
+			why = "its database does not open, and there is no other replica to rebuild it from. Restore a backup into an empty directory"
+		case db.behind():
+			why = "its database is behind its log. Start it, stop it with SIGTERM, and run the repair again"
+		default:
+			continue
+		}
+		return fmt.Errorf("the replica in %s cannot be repaired: %s", db.dir, why)
+	}
+	return nil
+}
