@@ -237,7 +237,7 @@ func TestOnePublish(t *testing.T) {
 // TestTopLevel holds the set of top-level names.
 func TestTopLevel(t *testing.T) {
 	names := []string{
-		"main.go", "server", "fs", "ui", "store", "assets", "go.mod", "Dockerfile", "go.sum", "Makefile", ".ci", "docs",
+		"main.go", "server", "fs", "ui", "store", "internal", "assets", "go.mod", "Dockerfile", "go.sum", "Makefile", ".ci", "docs",
 		"tidy_test.go", "LICENSE", ".gitignore", ".dockerignore",
 		".git", "bin", "strake-data", "strake-group", "strake-mnt", // not in the repository
 	}

@@ -183,13 +183,13 @@ func (g *Group) Close() error {
 // storeCommitted brings the database up to the log before a stop, because strake check reads the database alone. A leader without a majority
 // has discarded its overlay, with what was committed in it.
 func (g *Group) storeCommitted() {
-n := g.node.Load()
-if n == nil || n.ctx.Err() != nil || g.tables.health().Rebuild != "" || g.tables.open(g.identity()) != nil {
-return
-}
-ctx, cancel := context.WithTimeout(n.ctx, silentTicks*g.o.tick)
-defer cancel()
-g.tables.catchUp(ctx, n, n.view().state)
+	n := g.node.Load()
+	if n == nil || n.ctx.Err() != nil || g.tables.health().Rebuild != "" || g.tables.open(g.identity()) != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, silentTicks*g.o.tick)
+	defer cancel()
+	g.tables.catchUp(ctx, n, n.view().state)
 }
 
 func (g *Group) identity() identity {
