@@ -1,17 +1,16 @@
 package server
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"slices"
-	"strings"
-	"time"
+"context"
+"errors"
+"slices"
+"strings"
+"time"
 
-	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/server/internal/replica"
-	"github.com/strakefs/strake/server/mgs"
+"github.com/strakefs/strake/fs/stats"
+"github.com/strakefs/strake/fs/status"
+"github.com/strakefs/strake/server/internal/replica"
+"github.com/strakefs/strake/server/mgs"
 )
 
 // fenceTime is how long the first replica's request to join waits for the OSTs to confirm the fence.
@@ -134,12 +133,11 @@ func (m *mds) Pass() bool {
 
 func (m *mds) alone() bool { return m.term.Load() == nil }
 
-// superseded hears that an OST serves a newer MDT. For a deposed leader that is as it should be. If this one still has its majority, the
-// file system has gone on without the whole group.
+// superseded hears that an OST serves a newer MDT.
 func (m *mds) superseded(ost string) {
-	m.spawn(func() {
-		if t := m.term.Load(); t != nil && t.Confirm(m.ctx) == nil {
-			m.n.fail(fmt.Errorf("%s has been taken over by a newer MDT, after lctl replica_force or a restore: empty %s, and join that one", ost, m.dir))
-		}
-	})
+	if t := m.term.Load(); t != nil {
+		m.spawn(func() {
+			t.Supersede(m.ctx, ost+" has been taken over by a newer MDT, after lctl replica_force or a restore: join that one with an empty directory")
+		})
+	}
 }

@@ -305,7 +305,8 @@ func (n *Node) serve(name string, t rpc.Target) {
 	n.mu.Unlock()
 }
 
-// Close stops everything within ctx: what was answered is on disk when it returns nil.
+// Close stops everything within ctx: what was answered is on disk when it returns nil. The exception is a leader without a
+// majority, whose clients replay to the next one what it could not commit.
 func (n *Node) Close(ctx context.Context) error {
 	if !n.end() {
 		return nil

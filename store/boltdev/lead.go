@@ -20,6 +20,8 @@ type Log interface {
 	Full() bool
 	// Replaceable reports whether a replica without damage could lead instead. It must not wait.
 	Replaceable() bool
+	// Alone reports whether there is no other replica. It must not wait.
+	Alone() bool
 }
 
 // logEntryBytes is how much may be published before an entry is made although nobody waits for it. Small entries keep an fsync from waiting
@@ -166,8 +168,8 @@ func (d *Device) encode(e *env.Env, w *entryWriter, changed []changedKey) error 
 			value, err = d.resolve(e, c, last)
 		}
 		switch {
-		case errors.Is(err, store.ErrDamaged): // The key stays damaged, as it does without a log.
-			d.stepDownIfReplaceable()
+		case errors.Is(err, store.ErrDamaged) && d.leader.Load().log.Alone():
+			// The key stays damaged, as it does without a log. Another replica would keep the old value, and take it for current.
 		case err != nil && !errors.Is(err, store.ErrNotFound):
 			return err
 		default:

@@ -58,27 +58,34 @@ func (n *node) writeLoop() {
 	trim := time.NewTicker(10 * n.o.tick)
 	defer trim.Stop()
 	for {
-		var err error
+		work := n.writeQueue
 		select {
 		case <-n.wakeDisk:
-			err = n.writeQueue()
 		case <-trim.C:
-			err = n.trim(false)
+			work = func() error { return n.trim(false) }
 		case <-n.ctx.Done():
 			return
 		}
-		if err != nil {
+		n.setBusy(true)
+		err := work()
+		if n.setBusy(false); err != nil {
 			n.end(fmt.Errorf("writing the log: %w: mend the disk and start the replica again", err))
 			return
 		}
 	}
 }
 
+func (n *node) setBusy(busy bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.disk.busy, n.disk.since = busy, n.o.now()
+}
+
 // writeQueue writes all that waits with one flush, and then sends the replies that depend on it.
 func (n *node) writeQueue() error {
 	n.mu.Lock()
 	batch := n.disk.queue
-	n.disk.queue, n.disk.busy, n.disk.since = nil, true, n.o.now()
+	n.disk.queue = nil
 	n.mu.Unlock()
 	var hard *pb.HardState
 	var entries []*pb.Entry
@@ -98,7 +105,6 @@ func (n *node) writeQueue() error {
 		return err
 	}
 	n.step(func() {
-		n.disk.busy = false
 		for _, m := range batch {
 			for _, r := range m.Responses {
 				n.sendLocked(r)

@@ -19,6 +19,7 @@
 // On disk, in the MDT's data directory:
 //
 //	replica/identity   who this replica is, where the others are, and the authority's key (identity.go)
+//	replica/superseded present once the file system has gone on without this group
 //	replica/*.log      package raftlog
 //
 // The last byte of an entry says what the bytes before it are: 1 a boltdev.Entry, 2 a command as JSON. A change of members has the member as

@@ -91,7 +91,7 @@ func (n *node) tickLocked(renew bool) {
 		}
 		n.full.Store(!n.state.majority(func(m member) bool { return n.hearsLocked(m) && !n.reportLocked(m.ID).Full }) && n.state.majority(n.hearsLocked))
 		n.tendMembersLocked()
-		if to := n.successorLocked(); to.ID != 0 && n.own.Rebuild != "" && n.own.Unusable {
+		if to := n.substituteLocked(); to.ID != 0 && n.own.Rebuild != "" && n.own.Unusable {
 			n.raft.TransferLeader(to.ID) // Its log has won the election, and its tables cannot serve.
 		}
 	case n.lead == 0:
@@ -136,6 +136,25 @@ func (n *node) successorLocked() (best member) {
 		}
 	}
 	return best
+}
+
+// substituteLocked is the successor, or else a voter whose tables work although they need a rebuild. It is for a leader that cannot go on.
+func (n *node) substituteLocked() member {
+	if m := n.successorLocked(); m.ID != 0 {
+		return m
+	}
+	return n.state.find(func(m member) bool {
+		r := n.reportLocked(m.ID)
+		return m.Voter && m.ID != n.id && n.hearsLocked(m) && !r.Unusable && !r.Stopping
+	})
+}
+
+// successorHasRoom reports whether this member's disk is full and its successor's is not.
+func (n *node) successorHasRoom() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	to := n.successorLocked()
+	return n.own.Full && to.ID != 0 && !n.reportLocked(to.ID).Full
 }
 
 func (n *node) successor() member {

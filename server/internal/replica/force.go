@@ -57,8 +57,10 @@ func (g *Group) checkForce() error {
 
 // force carries out an order. Its own error ends the replica.
 func (g *Group) force(o order) (err error) {
-	id, dev, n := g.identity(), g.tables.device(), g.node.Load()
-	refusal := g.checkForce()
+	id, n := g.identity(), g.node.Load()
+	refusal := cmp.Or(g.checkForce(), g.tables.open(id))
+	whole := n != nil && g.tables.catchUp(context.Background(), n, n.view().state) // A rebuild may have left the tables behind the log.
+	dev := g.tables.device()
 	if refusal == nil && dev == nil {
 		refusal = status.Errorf(status.Invalid, "%s has no tables (%s): force another replica, or restore a backup", id.Name, g.tables.health().Rebuild)
 	}
@@ -77,7 +79,6 @@ func (g *Group) force(o order) (err error) {
 		}
 	}
 	s = s.forced(member{ID: id.ID, Name: id.Name, Addresses: g.o.Addresses, Voter: true}, dev.Last(), since)
-	whole := n != nil && !g.tables.health().Unusable
 	g.tables.update(func() { g.tables.own.Rebuild = "" })
 	if whole { // One checkpoint commits the rest of the log and changes the members.
 		if err := n.log.Rotate(s.snapshot()); err != nil {
@@ -96,7 +97,7 @@ func (g *Group) force(o order) (err error) {
 // forced is the state of a survivor whose tables have a transno.
 func (s state) forced(survivor member, transno store.Transno, since time.Time) state {
 	s.Forced++
-	s.Members, s.Changed, s.NextID = []member{survivor}, s.Index, s.Forced<<32
+	s.Members, s.Changed, s.NextID = []member{survivor}, s.Index, s.Forced<<32|s.NextID&(1<<32-1)
 	s.Starts = max(s.Starts, uint64(transno)>>store.CountBits) + forceStarts
 	s.LostSince, s.Released = cmp.Or(s.LostSince, since.UTC()), "an administrator forced it"
 	return s

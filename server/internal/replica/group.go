@@ -109,6 +109,9 @@ func Open(o Options) (*Group, error) {
 	g := &Group{o: o, dir: filepath.Join(o.Device.Dir, DirName), handOvers: make(chan handOver), foundings: make(chan order), forces: make(chan order)}
 	g.tables.o = &g.o
 	g.handlers = map[string]Handler{verbJoin: Handle(g.serveJoin), verbTransfer: Handle(g.serveTransfer), verbRemove: Handle(g.serveRemove)}
+	if why, err := os.ReadFile(filepath.Join(g.dir, supersededName)); err == nil {
+		return nil, fmt.Errorf("%s: %s", o.Device.Dir, why)
+	}
 	var err error
 	switch g.id, err = readIdentity(g.dir); {
 	case err != nil:

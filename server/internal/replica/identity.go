@@ -25,7 +25,9 @@ var identityNames = [...]string{"identity", "identity.copy"}
 type identity struct {
 	ID   memberID `json:"id"`
 	Name string   `json:"name"`
-	// Label is the MDT's. Its UUID names the group.
+	// Group is drawn at the founding: a restored MDT has the label and the secret of the group that it was backed up from.
+	Group string `json:"group"`
+	// Label is the MDT's.
 	Label store.Label `json:"label"`
 	// Secret is the key of the file system's authority.
 	Secret []byte `json:"secret"`
@@ -57,21 +59,31 @@ func readIdentity(dir string) (id identity, err error) {
 
 const joinAdvice = "join with --replica --mgs HOST --token TOKEN, where HOST is another replica and TOKEN comes from strake token create --role mds"
 
-// save replaces the files: a crash leaves the old identity or the new one.
+// supersededName is a file that keeps the replica from starting, and says why.
+const supersededName = "superseded"
+
 func (id *identity) save(dir string) error {
 	text := encode(id)
 	for _, name := range identityNames {
-		f, err := os.OpenFile(filepath.Join(dir, "identity.new"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_NOFOLLOW, 0o600)
-		if err != nil {
+		if err := replaceFile(dir, name, fmt.Appendf(nil, "%08x\n%s", wire.Sum(text), text)); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(f, "%08x\n%s", wire.Sum(text), text)
-		if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-			return err
-		}
-		if err := os.Rename(f.Name(), filepath.Join(dir, name)); err != nil {
-			return err
-		}
+	}
+	return nil
+}
+
+// replaceFile writes a file durably: a crash leaves the old one or the new one.
+func replaceFile(dir, name string, content []byte) error {
+	f, err := os.OpenFile(filepath.Join(dir, name+".new"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_NOFOLLOW, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(f.Name(), filepath.Join(dir, name)); err != nil {
+		return err
 	}
 	return syncDir(dir)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"time"
@@ -23,14 +24,14 @@ type admission struct {
 // that the name was chosen. Call it before Start.
 func (g *Group) Join(ctx context.Context, name string, named bool) (err error) {
 	a := application{Name: name, Named: named}
-	if a.Group, err = g.formerGroup(); err != nil {
+	if a.MDT, err = g.formerMDT(); err != nil {
 		return err
 	}
 	if g.lock, err = lockDir(g.dir); err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	for began := time.Now(); ; {
-		last := g.apply(ctx, a, g.o.Seeds)
+		last := g.requestJoin(ctx, a, g.o.Seeds)
 		if last == nil {
 			return nil
 		}
@@ -46,8 +47,8 @@ func (g *Group) Join(ctx context.Context, name string, named bool) (err error) {
 	}
 }
 
-// formerGroup names the group whose tables are in the directory, and refuses a directory that holds anything else: a join would replace it.
-func (g *Group) formerGroup() (string, error) {
+// formerMDT is the UUID of the MDT whose replica was in the directory, and refuses a directory that holds anything else: a join would replace it.
+func (g *Group) formerMDT() (string, error) {
 	o := g.o.Device
 	if !boltdev.IsDataDir(o.Dir) {
 		if _, err := os.Stat(g.dir); err == nil { // An earlier join was cut short.
@@ -67,8 +68,8 @@ func (g *Group) formerGroup() (string, error) {
 	return dev.Label().UUID, nil
 }
 
-// apply sends an application to each address, until one has a verdict, and begins the log of the new member.
-func (g *Group) apply(ctx context.Context, a application, addresses []string) (err error) {
+// requestJoin sends an application to each address, until one has a verdict, and begins the log of the new member.
+func (g *Group) requestJoin(ctx context.Context, a application, addresses []string) (err error) {
 	a.Addresses, err = g.o.Addresses, errors.New("no other replica is known: give one with --mgs")
 	for _, a.Via = range addresses {
 		if slices.Contains(g.o.Addresses, a.Via) {
@@ -109,7 +110,7 @@ func (g *Group) begin(in admission) error {
 // rejoin is one attempt of a replica that has lost its log.
 func (g *Group) rejoin() error {
 	id := g.identity()
-	err := g.apply(g.ctx, application{Name: id.Name, Named: true, Group: id.Label.UUID}, slices.Concat(addressesOf(id.Members), g.o.Seeds))
+	err := g.requestJoin(g.ctx, application{Name: id.Name, Named: true, MDT: id.Label.UUID}, slices.Concat(addressesOf(id.Members), g.o.Seeds))
 	if err == nil {
 		return nil
 	}
@@ -125,7 +126,7 @@ func (g *Group) serveJoin(ctx context.Context, a application) (in admission, err
 	switch {
 	case a.Name == "" || len(a.Addresses) == 0:
 		return in, status.Errorf(status.Refused, "a replica needs a name and an address")
-	case a.Group != "" && a.Group != g.identity().Label.UUID:
+	case a.MDT != "" && a.MDT != g.identity().Label.UUID:
 		return in, status.Errorf(status.Refused, "this data directory is not of the group at %s: check --mgs, or give an empty directory", a.Via)
 	case !g.Replicated() && a.replaces(member{Name: g.Name(), Addresses: g.o.Addresses}):
 		return in, status.Errorf(status.Refused, "the first MDS is %s at %s: give this one another --node-name and --listen", g.Name(), a.Via)
@@ -140,7 +141,7 @@ func (g *Group) serveJoin(ctx context.Context, a application) (in admission, err
 	}
 	m, err := t.n.admit(ctx, t.l, &a)
 	own := g.identity()
-	return admission{identity{ID: m.ID, Name: m.Name, Label: own.Label, Secret: own.Secret}, t.n.view().state}, err
+	return admission{identity{ID: m.ID, Name: m.Name, Group: own.Group, Label: own.Label, Secret: own.Secret}, t.n.view().state}, err
 }
 
 // order has the Group's goroutine do something. It fails with errNotLeader if that is busy otherwise.
@@ -187,9 +188,10 @@ func (g *Group) found(f Foundation, via string) (_ *Term, err error) {
 		}
 	}
 	own, label := member{ID: founderID, Name: g.Name(), Addresses: withFirst(g.o.Addresses, via), Voter: true}, f.Device.Label()
-	s := state{Index: 1, Term: 1, Members: []member{own}, NextID: founderID + 1, Serving: founderID,
+	// Numbers begin at random, so that the label of tables from an earlier group of this MDT fits no member.
+	s := state{Index: 1, Term: 1, Members: []member{own}, NextID: founderID + 1 + rand.Uint64N(1<<31), Serving: founderID,
 		Starts: max(f.Starts, f.Device.Starts()), Transno: f.Device.Stored()}
-	if err := g.begin(admission{identity{ID: founderID, Name: own.Name, Label: label, Secret: f.Secret}, s}); err != nil {
+	if err := g.begin(admission{identity{ID: founderID, Name: own.Name, Group: fmt.Sprintf("%016x", rand.Uint64()), Label: label, Secret: f.Secret}, s}); err != nil {
 		return nil, err
 	}
 	label.Replica = founderID

@@ -121,8 +121,8 @@ type application struct {
 	Addresses []string `json:"addresses"`
 	// Via is the address that the applicant has reached the group at.
 	Via string `json:"via"`
-	// Group is the one that the applicant's directory is of, if any.
-	Group string `json:"group,omitempty"`
+	// MDT is the UUID of the one that the applicant's directory has been a replica of, if any.
+	MDT string `json:"mdt,omitempty"`
 }
 
 // replaces reports whether the applicant is a member's host, come back without its log.

@@ -61,7 +61,7 @@ type node struct {
 
 // startNode takes over the log. Close the node.
 func startNode(o *Options, id identity, log *raftlog.Log, t *tables) (*node, error) {
-	n := &node{o: o, id: id.ID, group: id.Label.UUID, log: log, tables: t, peers: map[memberID]*peer{}, term: log.HardState().GetTerm(),
+	n := &node{o: o, id: id.ID, group: id.Group, log: log, tables: t, peers: map[memberID]*peer{}, term: log.HardState().GetTerm(),
 		wakeDisk: make(chan struct{}, 1), changed: make(chan struct{})}
 	var err error
 	if n.state, err = stateOf(log.Checkpoint()); err == nil {

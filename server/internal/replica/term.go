@@ -1,15 +1,17 @@
 package replica
 
 import (
-	"context"
-	"fmt"
-	"math"
-	"time"
+"context"
+"fmt"
+"math"
+"time"
+"errors"
+"path/filepath"
 
-	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/membership"
-	"github.com/strakefs/strake/store"
-	"github.com/strakefs/strake/store/boltdev"
+"github.com/strakefs/strake/fs/stats"
+"github.com/strakefs/strake/internal/membership"
+"github.com/strakefs/strake/store"
+"github.com/strakefs/strake/store/boltdev"
 )
 
 // Term is one start of the MDT on the leader.
@@ -38,8 +40,13 @@ func (t *Term) Pass() bool {
 	return t.ctx.Err() == nil && t.Device.Err() == nil
 }
 
-// Confirm commits an empty entry. Success proves that no other member had been elected when it was called.
-func (t *Term) Confirm(ctx context.Context) error { return t.n.command(ctx, t.l, command{}) }
+// Supersede is for a leader that learns of a newer MDT. A deposed one has nothing to do. If it still has its majority, the file system has gone
+// on without the whole group, and the replica ends for good: each restart would raise the start count, until the OSTs took it for the newest.
+func (t *Term) Supersede(ctx context.Context, why string) {
+	if t.n.command(ctx, t.l, command{}) == nil {
+		t.n.end(errors.Join(errors.New(why), replaceFile(filepath.Join(t.n.o.Device.Dir, DirName), supersededName, []byte(why))))
+	}
+}
 
 // TakenNote clears LostSince for later terms.
 func (t *Term) TakenNote(ctx context.Context) error {
@@ -63,6 +70,9 @@ func (d deviceLog) Full() bool { return d.n.full.Load() }
 
 // Replaceable implements boltdev.Log.
 func (d deviceLog) Replaceable() bool { return d.n.successor().ID != 0 }
+
+// Alone implements boltdev.Log.
+func (d deviceLog) Alone() bool { return len(d.n.view().Members) == 1 }
 
 // takeOver begins a term on an elected member, and returns when that has ended.
 func (g *Group) takeOver(n *node, l *leadership) {
@@ -126,7 +136,7 @@ func (g *Group) serve(t *Term, starts uint64) {
 		abandon()
 	} else {
 		if h.to.ID == 0 {
-			h.to = n.successor()
+			n.step(func() { h.to = n.substituteLocked() })
 		}
 		if h.to.ID != 0 {
 			g.o.Log.Info("handing over", "to", h.to.Name, "cause", h.cause)
@@ -161,6 +171,9 @@ func (g *Group) awaitEnd(t *Term) handOver {
 		}
 		if g.tables.health().Rebuild != "" && t.n.successor().ID != 0 {
 			return handOver{cause: "the database of " + name + " was damaged"}
+		}
+		if t.n.successorHasRoom() {
+			return handOver{cause: "the disk of " + name + " was full"}
 		}
 		select {
 		case <-ticker.C:
