@@ -11,7 +11,7 @@
 // A segment is named <16 hexadecimal digits>.log, counting up. A frame, big-endian:
 //
 //	 0  8  the segment's salt, which is random, so that no file's data passes for a frame
-//	 8  4  crc32c of the rest
+//	 8  4  crc32c of the salt and the rest
 //	12  4  length of the records
 //	16  …  records: kind (1), length (4), crc32c of the body (4), body
 //

@@ -27,6 +27,11 @@ type salt [saltBytes]byte
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
+// frameSum covers the salt too: a reader learns that from the first frame, and with a wrong one would take all others for a torn tail.
+func frameSum(frame []byte) uint32 {
+	return crc32.Update(checksum(frame[:saltBytes]), crc32.MakeTable(crc32.Castagnoli), frame[12:])
+}
+
 // beginFrame starts a frame in b's memory.
 func beginFrame(b []byte, s salt) []byte {
 	return append(append(b[:0], s[:]...), make([]byte, frameFixed-saltBytes)...)
@@ -34,7 +39,7 @@ func beginFrame(b []byte, s salt) []byte {
 
 func endFrame(b []byte) []byte {
 	binary.BigEndian.PutUint32(b[12:], uint32(len(b)-frameFixed))
-	binary.BigEndian.PutUint32(b[8:], checksum(b[12:]))
+	binary.BigEndian.PutUint32(b[8:], frameSum(b))
 	return b
 }
 
@@ -44,7 +49,7 @@ func parseFrame(b []byte, s salt) (records []byte, ok bool) {
 		return nil, false
 	}
 	end := frameFixed + int(binary.BigEndian.Uint32(b[12:]))
-	if end > len(b) || checksum(b[12:end]) != binary.BigEndian.Uint32(b[8:]) {
+	if end > len(b) || frameSum(b[:end]) != binary.BigEndian.Uint32(b[8:]) {
 		return nil, false
 	}
 	return b[frameFixed:end], true
