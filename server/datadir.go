@@ -34,6 +34,9 @@ func (n *Node) checkFolders() error {
 			if err == nil && !n.o.Config.HostMGS {
 				return fmt.Errorf("%s is a replica: add --replica", t.Dir)
 			}
+			if !n.o.Config.HostMGS && !boltdev.IsDataDir(t.Dir) {
+				return fmt.Errorf("the file system at --mgs has its MDT already: add --replica to keep a copy of it in %s", t.Dir)
+			}
 			if err == nil || n.o.Config.Replica { // Its group knows what to do with damage.
 				continue
 			}

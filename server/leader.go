@@ -1,16 +1,16 @@
 package server
 
 import (
-"context"
-"errors"
-"slices"
-"strings"
-"time"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
 
-"github.com/strakefs/strake/fs/stats"
-"github.com/strakefs/strake/fs/status"
-"github.com/strakefs/strake/server/internal/replica"
-"github.com/strakefs/strake/server/mgs"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/server/mgs"
 )
 
 // fenceTime is how long the first replica's request to join waits for the OSTs to confirm the fence.
@@ -118,7 +118,7 @@ func (s *leaderService) Failed(err error) {
 		n.fail(err)
 		return
 	}
-	n.log.Warn("this replica was removed from its group; its data directory is no longer used, and still holds the authority's key", "err", err)
+	n.log.Warn("this replica was removed from its group; its MDT's directory is no longer used, and still holds the authority's key", "err", err)
 	if c := &n.o.Config; c.OSTs()+len(c.Mounts) == 0 {
 		// The reply to lctl replica_remove may be on its way through this process.
 		time.AfterFunc(time.Second, func() { n.fail(nil) })

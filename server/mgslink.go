@@ -143,7 +143,9 @@ func (k *mgsLink) reportLoop(life context.Context, r reporter) {
 			r.delivered()
 		}
 		if status.Of(err) == status.Refused {
-			err = r.registerAgain(ctx)
+			if err = r.registerAgain(ctx); err == nil && k.mgc.Report(ctx, r.reports()) == nil { // Else they would count as starting.
+				r.delivered()
+			}
 		}
 		cancel()
 		if err != nil && life.Err() == nil {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 
@@ -28,7 +29,7 @@ func (n *Node) openGroup() (err error) {
 	specs, _ := mdsSpecs()
 	o := replica.Options{
 		Device: n.deviceOptions(c.Targets[0].Dir, store.KindMDT, specs), Name: cmp.Or(c.NodeName, authority.DefaultHomeName()), Seeds: c.MGS,
-		Service: &leaderService{n: n}, Log: n.log, Stats: n.o.Stats,
+		Service: &leaderService{n: n}, OtherRoles: c.OSTs()+len(c.Mounts) > 0, Log: n.log, Stats: n.o.Stats,
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := rpc.DialStream(ctx, n.net, address, c.FSName, replica.TargetName)
 			if status.Of(err) == status.WrongTarget {
@@ -71,10 +72,13 @@ func (n *Node) admitReplica(conn *rpc.Conn, r *wirepb.ConnectRequest) error {
 func (n *Node) startReplica(ctx context.Context) (err error) {
 	c, t, g := &n.o.Config, &n.trust, n.group
 	if !g.Replicated() {
+		if err := g.CheckJoin(); err != nil {
+			return err
+		}
 		name := g.Name()
 		if t.guard != nil {
 			o := n.joinOptions()
-			o.Roles = rpc.RoleMDS
+			o.Roles, o.Log = rpc.RoleMDS, slog.New(slog.DiscardHandler) // The group decides on the name, and logs it.
 			if err := auth.JoinAsReplica(ctx, t.guard, o); err != nil {
 				return err
 			}

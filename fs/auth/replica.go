@@ -1,6 +1,9 @@
 package auth
 
-import "context"
+import (
+	"context"
+	"errors"
+)
 
 // JoinAsReplica trades the token for a credential of home, with which a new replica asks to be taken in. Nothing is written: a replica gets the
 // authority's key, and makes its further credentials itself.
@@ -12,7 +15,7 @@ func JoinAsReplica(ctx context.Context, g *Guard, o Options) error {
 		return err
 	}
 	if token == nil {
-		return o.outside("")
+		return Outside{errors.New("a new replica needs a token: run strake token create --role mds on a running MDS, and give what it prints with --token")}
 	}
 	c, err := k.obtain(ctx, nil, token)
 	if err == nil {

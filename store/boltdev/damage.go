@@ -160,7 +160,8 @@ func logDamage(o Options, l damages) {
 		if d.Table == "" {
 			o.Log.Error("the database is damaged outside its tables", "dir", o.Dir, "cause", d.Cause)
 		} else {
-			o.Log.Error("damaged records: reading them fails until they are overwritten; to repair, stop the target and run strake check --repair",
+			o.Log.Error("damaged records: reading them fails until they are overwritten; to repair, stop the target and run strake check --repair, "+
+				"unless it has replicas",
 				"dir", o.Dir, "table", d.Table, "from", fmt.Sprintf("%x", d.From), "to", fmt.Sprintf("%x", d.To), "cause", d.Cause)
 		}
 	}

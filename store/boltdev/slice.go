@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	bolt "go.etcd.io/bbolt"
@@ -124,3 +125,9 @@ func (r *Receiver) Install(label Label) error {
 
 // Close removes the database unless it was installed.
 func (r *Receiver) Close() error { return r.b.discard() }
+
+// LacksDatabase reports whether a data directory has no database file, although a device may still have that open.
+func LacksDatabase(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, dbName))
+	return errors.Is(err, os.ErrNotExist)
+}

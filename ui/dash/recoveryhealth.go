@@ -106,7 +106,7 @@ func judgeRecovering(t *recoveryTargetView, now time.Time) []finding {
 			"The log of the clients names the files. commit_on_sharing=1 keeps this from happening."})
 	}
 	if t.Restored != "" {
-		out = append(out, finding{toneWarn, t.Name, "was restored from a backup or has lost commits to a damaged disk, and the OSTs keep the objects made since",
+		out = append(out, finding{toneWarn, t.Name, "was restored from a backup or has lost commits to a damaged disk or lctl replica_force, and the OSTs keep the objects made since",
 			fmt.Sprintf("See what is kept: lctl restored %s. Then have it destroyed or left: --destroy-orphans or --keep-orphans.", t.Name)})
 	}
 	return out

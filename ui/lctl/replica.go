@@ -112,7 +112,7 @@ func newReplicaRemove(h *host) *cobra.Command {
 	return &cobra.Command{
 		Use: "replica_remove NODE", Short: "take a replica out of the MDT's group",
 		Long: `replica_remove takes NODE out of the group, whether it runs or not. Its process ends unless it has OSTs or mounts. Its data
-directory cannot be started again; erase it, because it holds the key of the certificate authority. Run it on any replica. It needs
+directory cannot be started again; it holds the key of the certificate authority, so erase it, but no OST beside it. Run it on any replica. It needs
 a majority.`,
 		Example: "  lctl replica_remove mds3-mds",
 		RunE: run(h, func(s *session, args []string) error {
@@ -120,7 +120,7 @@ a majority.`,
 			if err != nil {
 				return err
 			}
-			s.printf("%s is removed; erase its data directory, which holds the authority's key\n", printable(args[0]))
+			s.printf("%s is removed; erase its MDT's directory, which holds the authority's key, unless its process still serves OSTs or mounts\n", printable(args[0]))
 			g.Replicas = slices.DeleteFunc(g.Replicas, func(r membership.Replica) bool { return r.Node == args[0] })
 			if voters, _ := g.Voters(); voters == 2 {
 				s.say("warning: a group of two survives nothing: add a third replica")

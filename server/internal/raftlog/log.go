@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"go.etcd.io/raft/v3"
@@ -179,4 +180,14 @@ func (l *Log) Close() (err error) {
 		err = errors.Join(err, s.file.Close())
 	}
 	return err
+}
+
+// CheckPresent fails with ErrDamaged if a segment has been deleted under the open log. Only the goroutine that writes may call it.
+func (l *Log) CheckPresent() error {
+	for _, s := range l.segments {
+		if _, err := os.Lstat(filepath.Join(l.dir, segmentName(s.number))); errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("%w: %w", ErrDamaged, err)
+		}
+	}
+	return nil
 }

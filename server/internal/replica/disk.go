@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -62,14 +63,14 @@ func (n *node) writeLoop() {
 		select {
 		case <-n.wakeDisk:
 		case <-trim.C:
-			work = func() error { return n.trim(false) }
+			work = func() error { return cmp.Or(n.log.CheckPresent(), n.trim(false)) }
 		case <-n.ctx.Done():
 			return
 		}
 		n.setBusy(true)
 		err := work()
 		if n.setBusy(false); err != nil {
-			n.end(fmt.Errorf("writing the log: %w: mend the disk and start the replica again", err))
+			n.end(cmp.Or(n.log.CheckPresent(), fmt.Errorf("writing the log: %w: mend the disk and start the replica again", err)))
 			return
 		}
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// forceStarts is how far a force raises the start count: the lost replicas may have begun terms that this one never heard of.
-const forceStarts = 1024
+// forceStarts is how far a force raises the start count: the lost replicas may have begun terms that this one never heard of. It is
+// less than a restore adds, so that a forgotten replica that is forced does not displace a restored MDT.
+const forceStarts = 256
 
 // Force makes this replica a group of one, and waits until it serves. What only the others had is lost. They are turned away if they return.
 func (g *Group) Force(ctx context.Context) error {

@@ -56,7 +56,9 @@ type Options struct {
 	// Dial connects to the Serve of the Group at an address.
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
 	Service Service
-	Log     *slog.Logger
+	// OtherRoles says that the process has OSTs or mounts. It starts even if its replica has been removed, which then stays idle.
+	OtherRoles bool
+	Log        *slog.Logger
 	// Stats may be nil.
 	Stats *stats.Registry
 
@@ -117,7 +119,7 @@ func Open(o Options) (*Group, error) {
 	case err != nil:
 	case g.id.ID == 0:
 		g.id.Name = o.Name
-	case g.id.Removed:
+	case g.id.Removed && !o.OtherRoles:
 		err = fmt.Errorf("%s: %w: to use it again, remove %s and %s", o.Device.Dir, ErrRemoved, g.dir, joinAdvice)
 	case g.id.Label.FSName != o.Device.Label.FSName:
 		err = fmt.Errorf("%s is a replica of file system %q: check --fsname", o.Device.Dir, g.id.Label.FSName)
@@ -143,7 +145,10 @@ func CheckAlone(dataDir string, label store.Label) error {
 
 // Start sets the replica to work. It waits neither for a leader nor for a rebuild.
 func (g *Group) Start() error {
-	if id := g.identity(); id.ID != 0 {
+	if id := g.identity(); id.Removed {
+		g.o.Service.Failed(fmt.Errorf("%s: %w", g.o.Device.Dir, ErrRemoved))
+		return nil
+	} else if id.ID != 0 {
 		if err := g.tables.open(id); err != nil {
 			return err
 		}

@@ -57,7 +57,8 @@ func readIdentity(dir string) (id identity, err error) {
 	return identity{}, err
 }
 
-const joinAdvice = "join with --replica --mgs HOST --token TOKEN, where HOST is another replica and TOKEN comes from strake token create --role mds"
+const joinAdvice = "join with --role=mds (and any other roles) --replica --mgs HOST --token TOKEN, " +
+	"where HOST is another replica and TOKEN comes from strake token create --role mds"
 
 // supersededName is a file that keeps the replica from starting, and says why.
 const supersededName = "superseded"

@@ -47,6 +47,12 @@ func (g *Group) Join(ctx context.Context, name string, named bool) (err error) {
 	}
 }
 
+// CheckJoin refuses a data directory that Join would refuse.
+func (g *Group) CheckJoin() error {
+	_, err := g.formerMDT()
+	return err
+}
+
 // formerMDT is the UUID of the MDT whose replica was in the directory, and refuses a directory that holds anything else: a join would replace it.
 func (g *Group) formerMDT() (string, error) {
 	o := g.o.Device
@@ -63,7 +69,8 @@ func (g *Group) formerMDT() (string, error) {
 	}
 	defer dev.Close()
 	if dev.Label().Replica == 0 {
-		return "", fmt.Errorf("%s holds an MDT that is no replica: start that without --replica, and give a new replica an empty directory", o.Dir)
+		return "", fmt.Errorf("%s holds an MDT that is no replica: to serve that, as after a restore, leave out --replica and --mgs; "+
+			"to join a group, give an empty directory", o.Dir)
 	}
 	return dev.Label().UUID, nil
 }

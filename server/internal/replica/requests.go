@@ -9,15 +9,16 @@ import (
 	"github.com/strakefs/strake/fs/status"
 )
 
-// Verbs of requests. Any replica serves the first four. All others are for the leader.
+// Verbs of requests. Any replica serves the first five. All others are for the leader.
 const (
-	verbHello    = "hello"
-	verbStream   = "stream"
-	verbSlice    = "slice"
-	verbRebuild  = "rebuild"
-	verbJoin     = "join"
-	verbTransfer = "transfer"
-	verbRemove   = "remove"
+	verbHello     = "hello"
+	verbStream    = "stream"
+	verbSlice     = "slice"
+	verbRebuild   = "rebuild"
+	verbSupersede = "supersede"
+	verbJoin      = "join"
+	verbTransfer  = "transfer"
+	verbRemove    = "remove"
 )
 
 // leaderTicks is how long a request waits for a leader: an election after silence, and the lease.
@@ -67,7 +68,7 @@ func (g *Group) Serve(ctx context.Context, nc net.Conn) {
 				n.serveStream(c, &q)
 				return
 			} else if err == nil {
-				out, err = g.serveMember(ctx, c, &q)
+				out, err = g.serveMember(ctx, n, c, &q)
 			}
 		}
 		if c.answer(out, err) != nil {
@@ -76,7 +77,7 @@ func (g *Group) Serve(ctx context.Context, nc net.Conn) {
 	}
 }
 
-func (g *Group) serveMember(ctx context.Context, c *conn, q *request) (any, error) {
+func (g *Group) serveMember(ctx context.Context, n *node, c *conn, q *request) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	switch q.Verb {
@@ -84,6 +85,8 @@ func (g *Group) serveMember(ctx context.Context, c *conn, q *request) (any, erro
 		return nil, nil
 	case verbSlice:
 		return Handle(func(ctx context.Context, q sliceRequest) (sliceReply, error) { return g.serveSlice(ctx, c, q) })(ctx, q.Body)
+	case verbSupersede:
+		return Handle(func(_ context.Context, why string) (any, error) { n.supersede(why); return nil, nil })(ctx, q.Body)
 	case verbRebuild:
 		return Handle(func(_ context.Context, why string) (any, error) { g.tables.distrust(why); return nil, nil })(ctx, q.Body)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"reflect"
 	"time"
 
@@ -117,6 +118,7 @@ func (g *Group) nodeEnded(why error) error {
 func (g *Group) loseLog(why error) error {
 	g.o.Log.Error("this replica has lost a part of its log, and joins its group anew: check the disk", "err", why)
 	g.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: 1, Subject: g.Name(), Title: "joins its group anew", Cause: why.Error()})
+	_ = os.Mkdir(g.dir, 0o700) // It may have gone with the log.
 	return g.setIdentity(func(id *identity) { id.LogLost = true })
 }
 

@@ -21,6 +21,7 @@ type tables struct {
 	// retryAt is when the next attempt to open or to rebuild may begin, lastErr why the last rebuild failed.
 	retryAt bootTime
 	lastErr string
+	lookAt  bootTime // when examine looks for the file again
 
 	mu        sync.Mutex
 	dev       *boltdev.Device // nil while closed; guarded by mu
@@ -70,7 +71,7 @@ func (t *tables) distrust(why string) {
 		}
 	})
 	if first && why != reasonNew {
-		t.o.Log.Warn("this replica's tables will be rebuilt from another's", "dir", t.o.Device.Dir, "why", why)
+		t.o.Log.Warn("this replica's tables will be rebuilt from another's: check the disk", "dir", t.o.Device.Dir, "why", why)
 		t.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: 1, Subject: "the replica in " + t.o.Device.Dir, Title: "is being rebuilt", Cause: why})
 	}
 }
@@ -80,7 +81,7 @@ func (t *tables) open(id identity) error {
 	if t.device() != nil {
 		return nil
 	}
-	if !boltdev.IsDataDir(t.o.Device.Dir) {
+	if boltdev.LacksDatabase(t.o.Device.Dir) {
 		t.distrust("it has no database")
 		return nil
 	}
@@ -129,6 +130,11 @@ func (t *tables) examine() {
 	if dev := t.device(); dev != nil {
 		if found := dev.Damaged(); len(found) > 0 {
 			t.distrust(found[0].Error())
+		}
+		if now := t.o.now(); now >= t.lookAt {
+			if t.lookAt = now + leaseTicks*t.o.tick; boltdev.LacksDatabase(t.o.Device.Dir) {
+				t.distrust("its database file has been deleted")
+			}
 		}
 	}
 }

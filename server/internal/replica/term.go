@@ -1,17 +1,17 @@
 package replica
 
 import (
-"context"
-"fmt"
-"math"
-"time"
-"errors"
-"path/filepath"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"time"
 
-"github.com/strakefs/strake/fs/stats"
-"github.com/strakefs/strake/internal/membership"
-"github.com/strakefs/strake/store"
-"github.com/strakefs/strake/store/boltdev"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/boltdev"
 )
 
 // Term is one start of the MDT on the leader.
@@ -43,9 +43,19 @@ func (t *Term) Pass() bool {
 // Supersede is for a leader that learns of a newer MDT. A deposed one has nothing to do. If it still has its majority, the file system has gone
 // on without the whole group, and the replica ends for good: each restart would raise the start count, until the OSTs took it for the newest.
 func (t *Term) Supersede(ctx context.Context, why string) {
-	if t.n.command(ctx, t.l, command{}) == nil {
-		t.n.end(errors.Join(errors.New(why), replaceFile(filepath.Join(t.n.o.Device.Dir, DirName), supersededName, []byte(why))))
+	if t.n.command(ctx, t.l, command{}) != nil {
+		return
 	}
+	t.n.supersede(why)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseTicks*t.n.o.tick)
+	defer cancel()
+	for _, m := range t.n.view().Members {
+		_ = t.n.call(ctx, m.ID, verbSupersede, why, nil) // One that misses this finds out when it leads.
+	}
+}
+
+func (n *node) supersede(why string) {
+	n.end(errors.Join(errors.New(why), replaceFile(filepath.Join(n.o.Device.Dir, DirName), supersededName, []byte(why))))
 }
 
 // TakenNote clears LostSince for later terms.
