@@ -128,7 +128,9 @@ func (d *Device) note(s *state, found ...store.Damage) bool {
 	news := d.found.unknownLocked(found)
 	d.found.list = d.found.list.merged(found...)
 	d.found.mu.Unlock()
-	d.tellDamage(news)
+	if logDamage(d.o, news); len(found) > 0 { // Also for known damage: the reader that found it first may not have got here yet.
+		d.stepDownIfReplaceable()
+	}
 	return true
 }
 

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
-	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 	"github.com/strakefs/strake/store/storetest"
@@ -254,10 +253,12 @@ func (s *sim) leader() (h *host, t *Term) {
 func (s *sim) settle() {
 	s.t.Helper()
 	s.await("a sound group", func() bool {
-		h, _ := s.leader()
-		all := h.g.Status().Replicas
-		return len(all) == len(s.running()) &&
-			!slices.ContainsFunc(all, func(r membership.Replica) bool { return !r.Voter || r.Role == membership.Down || r.Rebuild != "" }) &&
+		_, t := s.leader()
+		n, sound := t.n, false
+		n.step(func() {
+			sound = len(n.state.Members) == len(s.running()) && n.state.find(func(m member) bool { return !m.Voter || m.ID != n.id && !n.soundLocked(m) }).ID == 0
+		})
+		return sound &&
 			!slices.ContainsFunc(s.running(), func(h *host) bool { r := h.g.tables.health(); return r.Unusable || r.Rebuild != "" })
 	})
 }

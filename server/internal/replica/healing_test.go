@@ -173,6 +173,18 @@ func TestDamagedLeaderStepsDown(t *testing.T) {
 			_, err := t.Device.Get(env.New(), storetest.Tails, key)
 			return err
 		},
+		"known damage": func(_ *sim, t *Term) (err error) {
+			synctest.Wait()
+			for _, stopping := range []bool{true, false} { // The first read finds no successor.
+				t.n.step(func() {
+					for _, p := range t.n.peers {
+						p.report.Stopping = stopping
+					}
+				})
+				_, err = t.Device.Get(env.New(), storetest.Tails, key)
+			}
+			return err
+		},
 		"scan": func(_ *sim, t *Term) error {
 			return t.Device.Scan(env.New(), storetest.Tails, nil, nil, func(_, _ []byte) bool { return true })
 		},
