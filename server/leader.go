@@ -23,8 +23,8 @@ type leaderService struct {
 	leader, addresses []string
 }
 
-// Found implements replica.Service.
-func (s *leaderService) Found(ctx context.Context) (replica.Foundation, error) {
+// Foundation implements replica.Service.
+func (s *leaderService) Foundation(ctx context.Context) (replica.Foundation, error) {
 	m := s.n.running
 	if len(m.dev.Damaged()) > 0 {
 		return replica.Foundation{}, status.Errorf(status.Refused, "the database of %s is damaged: stop it and run strake check --repair first", m.name)
@@ -39,14 +39,14 @@ func (s *leaderService) Found(ctx context.Context) (replica.Foundation, error) {
 }
 
 // Start implements replica.Service.
-func (s *leaderService) Start(t *replica.Term) error {
+func (s *leaderService) Start(t *replica.Tenure) error {
 	n := s.n
 	if t.Founding {
-		n.running.term.Store(t)
+		n.running.tenure.Store(t)
 		return nil
 	}
 	m, ctx := n.newMDS(t.Device), t.Context()
-	m.term.Store(t)
+	m.tenure.Store(t)
 	if err := m.prepare(ctx); err != nil {
 		return err
 	}
@@ -127,15 +127,15 @@ func (s *leaderService) Failed(err error) {
 
 // Pass implements rpc.Gate. An MDS alone needs no lease.
 func (m *mds) Pass() bool {
-	t := m.term.Load()
+	t := m.tenure.Load()
 	return t == nil || t.Pass()
 }
 
-func (m *mds) alone() bool { return m.term.Load() == nil }
+func (m *mds) alone() bool { return m.tenure.Load() == nil }
 
 // superseded hears that an OST serves a newer MDT.
 func (m *mds) superseded(ost string) {
-	if t := m.term.Load(); t != nil {
+	if t := m.tenure.Load(); t != nil {
 		m.spawn(func() {
 			t.Supersede(m.ctx, ost+" has been taken over by a newer MDT, after lctl replica_force or a restore: join that one with an empty directory")
 		})

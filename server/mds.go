@@ -23,12 +23,12 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// mds is one start of the node's MDT, with the MGS and the authority. A replica has a new one for each term. Its device holds the tables of the
+// mds is one start of the node's MDT, with the MGS and the authority. A replica has a new one for each tenure. Its device holds the tables of the
 // MDT, of package target, of package osp, of the MGS and of the quota master, in this order.
 type mds struct {
 	life
 	n         *Node
-	term      atomic.Pointer[replica.Term] // nil for an MDS alone
+	tenure    atomic.Pointer[replica.Tenure] // nil for an MDS alone
 	dir       string
 	name      string
 	dev       *boltdev.Device

@@ -58,7 +58,7 @@ const compareCursor = "\xff"
 
 // Verify implements store.Verifier.
 func (d comparedDevice) Verify(ctx context.Context, cursor []byte) (next []byte, readBytes int64, err error) {
-	t := d.m.term.Load()
+	t := d.m.tenure.Load()
 	switch rest, comparing := bytes.CutPrefix(cursor, []byte(compareCursor)); {
 	case !comparing:
 		if next, readBytes, err = d.Device.Verify(ctx, cursor); next == nil && t != nil {

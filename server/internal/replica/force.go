@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// forceStarts is how far a force raises the start count: the lost replicas may have begun terms that this one never heard of. It is
+// forceStarts is how far a force raises the start count: the lost replicas may have begun tenures that this one never heard of. It is
 // less than a restore adds, so that a forgotten replica that is forced does not displace a restored MDT.
 const forceStarts = 256
 
@@ -22,7 +22,7 @@ func (g *Group) Force(ctx context.Context) error {
 			err = g.order(ctx, g.forces, "")
 		}
 		if n := g.node.Load(); err == nil && n != nil {
-			return n.await(ctx, func() bool { return g.term.Load() != nil })
+			return n.await(ctx, func() bool { return g.tenure.Load() != nil })
 		}
 		if err != errNotLeader {
 			return err

@@ -24,12 +24,12 @@ import (
 
 // Service is what runs on the leader.
 type Service interface {
-	// Start starts it for a term. Stop follows, also after an error.
-	Start(*Term) error
-	// Stop stops it. The term has ended, and the device may have stopped.
+	// Start starts it for a tenure. Stop follows, also after an error.
+	Start(*Tenure) error
+	// Stop stops it. The tenure has ended, and the device may have stopped.
 	Stop()
-	// Found is asked by an MDS alone when the first replica wants to join.
-	Found(context.Context) (Foundation, error)
+	// Foundation is asked by an MDS alone when the first replica wants to join.
+	Foundation(context.Context) (Foundation, error)
 	// Changed tells that the members or the leader have changed. leader is the addresses of another replica that leads, if one does.
 	Changed(leader []string)
 	// Failed tells that this replica has ended: with ErrRemoved, or with something that an operator must mend.
@@ -39,7 +39,7 @@ type Service interface {
 // Foundation is what an MDS alone brings into its group.
 type Foundation struct {
 	Device *boltdev.Device
-	// Starts is a start count that later terms must exceed.
+	// Starts is a start count that later tenures must exceed.
 	Starts uint64
 	// Secret is given to every replica.
 	Secret []byte
@@ -82,9 +82,9 @@ type Group struct {
 	dir    string
 	lock   *os.File // of dir; nil while alone
 	tables tables
-	node   atomic.Pointer[node] // nil while alone, without a log, and after the end
-	term   atomic.Pointer[Term] // nil unless the Service runs
-	ctx    context.Context      // ends with Close
+	node   atomic.Pointer[node]   // nil while alone, without a log, and after the end
+	tenure atomic.Pointer[Tenure] // nil unless the Service runs
+	ctx    context.Context        // ends with Close
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
 

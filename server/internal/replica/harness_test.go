@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -49,9 +50,9 @@ type sim struct {
 	hosts []*host
 
 	mu        sync.Mutex
-	terms     []*Term
-	inherited []store.Transno // the last transno that each term began with
-	history   []transaction   // what the newest term must have
+	tenures   []*Tenure
+	inherited []store.Transno // the last transno that each tenure began with
+	history   []transaction   // what the newest tenure must have
 	given     map[store.Transno]bool
 	committed store.Transno
 }
@@ -175,11 +176,11 @@ func (h *host) isolate() {
 	}
 }
 
-func (h *host) Start(t *Term) error {
+func (h *host) Start(t *Tenure) error {
 	s, last := h.s, t.Device.Last()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, old := range s.terms {
+	for _, old := range s.tenures {
 		if old.l.leased() && old.Pass() {
 			s.t.Errorf("%s begins a term while member %d passes its gate", h.o.Name, old.n.id)
 		}
@@ -191,12 +192,12 @@ func (h *host) Start(t *Term) error {
 		s.t.Errorf("%s begins at transno %#x, and %#x was committed", h.o.Name, last, s.committed)
 	}
 	s.history = slices.DeleteFunc(s.history, func(tx transaction) bool { return tx.transno > last })
-	s.terms, s.inherited = append(s.terms, t), append(s.inherited, last)
-	next := len(s.terms)
+	s.tenures, s.inherited = append(s.tenures, t), append(s.inherited, last)
+	next := len(s.tenures)
 	t.Device.OnCommitted(func(n store.Transno) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.committed = max(s.committed, n); next < len(s.terms) && n > s.inherited[next] {
+		if s.committed = max(s.committed, n); next < len(s.tenures) && n > s.inherited[next] {
 			s.t.Errorf("%s commits transno %#x, which its successor lacks", h.o.Name, n)
 		}
 	})
@@ -207,14 +208,14 @@ func (h *host) Stop() {}
 
 func (h *host) Changed([]string) {}
 
-func (h *host) Found(context.Context) (Foundation, error) {
+func (h *host) Foundation(context.Context) (Foundation, error) {
 	return Foundation{Device: h.alone, Secret: []byte("secret")}, nil
 }
 
 func (h *host) Failed(err error) {
 	if errors.Is(err, ErrRemoved) {
 		h.removed.Store(true)
-	} else if !errors.Is(err, context.Canceled) { // That is a crash.
+	} else if !errors.Is(err, context.Canceled) && !strings.Contains(err.Error(), supersededReason) { // A crash cancels.
 		h.s.t.Errorf("%s has failed: %v", h.o.Name, err)
 	}
 }
@@ -235,12 +236,12 @@ func (s *sim) await(what string, reached func() bool) {
 	}
 }
 
-// leader waits for a term that has its lease.
-func (s *sim) leader() (h *host, t *Term) {
+// leader waits for a tenure that has its lease.
+func (s *sim) leader() (h *host, t *Tenure) {
 	s.t.Helper()
 	s.await("a leader", func() bool {
 		for _, h = range s.running() {
-			if t = h.g.term.Load(); t != nil && t.l.leased() && t.Pass() {
+			if t = h.g.tenure.Load(); t != nil && t.l.leased() && t.Pass() {
 				return true
 			}
 		}
@@ -276,7 +277,7 @@ func publish(dev *boltdev.Device, steps ...store.Step) transaction {
 }
 
 // publish also enters the transaction into the model.
-func (s *sim) publish(t *Term, steps ...store.Step) store.Transno {
+func (s *sim) publish(t *Tenure, steps ...store.Step) store.Transno {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	tx := publish(t.Device, steps...)
@@ -286,7 +287,7 @@ func (s *sim) publish(t *Term, steps ...store.Step) store.Transno {
 	if s.given[tx.transno] {
 		s.t.Errorf("transno %#x is given twice", tx.transno)
 	}
-	if s.given[tx.transno] = true; t == s.terms[len(s.terms)-1] {
+	if s.given[tx.transno] = true; t == s.tenures[len(s.tenures)-1] {
 		s.history = append(s.history, tx)
 	}
 	return tx.transno
@@ -311,17 +312,17 @@ func mixed(i int) []store.Step {
 	}
 }
 
-// load writes in every term that has not noticed its end, until stop is called.
+// load writes in every tenure that has not noticed its end, until stop is called.
 func (s *sim) load() (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var wait sync.WaitGroup
 	wait.Go(func() {
 		for i := 0; sleep(ctx, defaultTick); i++ {
 			s.mu.Lock()
-			terms := s.terms
+			tenures := s.tenures
 			s.mu.Unlock()
-			for k, t := range terms {
-				if k < len(terms)-1 && t.l.leased() && t.Pass() {
+			for k, t := range tenures {
+				if k < len(tenures)-1 && t.l.leased() && t.Pass() {
 					s.t.Errorf("member %d passes its gate after a later term has begun", t.n.id)
 				}
 				if t.ctx.Err() == nil && s.publish(t, mixed(i)...) != 0 && i%3 == 0 {

@@ -118,6 +118,14 @@ func TestFollowerHeals(t *testing.T) {
 			h.crash()
 			must(t, os.Remove(h.path("meta.db")))
 		}},
+		{"database deleted while it runs", false, func(t *testing.T, _ *sim, h *host) {
+			must(t, os.Remove(h.path("meta.db")))
+			time.Sleep(3 * time.Second)
+		}},
+		{"log deleted while it runs", true, func(t *testing.T, _ *sim, h *host) {
+			must(t, os.RemoveAll(h.path(DirName)))
+			time.Sleep(3 * time.Second)
+		}},
 		{"database flipped", false, func(_ *testing.T, s *sim, h *host) {
 			h.flip("meta.db")
 			s.compare()
@@ -158,8 +166,8 @@ func TestFollowerHeals(t *testing.T) {
 				c.harm(t, s, h)
 				h.start()
 				s.verify()
-				if now := h.g.identity().ID; (now != id) != c.newNumber || replaced() != "mds1" || len(s.terms) != 1 {
-					t.Errorf("member %d is now %d; rebuilt: %q; %d terms", id, now, replaced(), len(s.terms))
+				if now := h.g.identity().ID; (now != id) != c.newNumber || replaced() != "mds1" || len(s.tenures) != 1 {
+					t.Errorf("member %d is now %d; rebuilt: %q; %d tenures", id, now, replaced(), len(s.tenures))
 				}
 			})
 		})
@@ -168,12 +176,12 @@ func TestFollowerHeals(t *testing.T) {
 
 func TestDamagedLeaderStepsDown(t *testing.T) {
 	key := []byte("marked")
-	for name, meet := range map[string]func(*sim, *Term) error{
-		"get": func(_ *sim, t *Term) error {
+	for name, meet := range map[string]func(*sim, *Tenure) error{
+		"get": func(_ *sim, t *Tenure) error {
 			_, err := t.Device.Get(env.New(), storetest.Tails, key)
 			return err
 		},
-		"known damage": func(_ *sim, t *Term) (err error) {
+		"known damage": func(_ *sim, t *Tenure) (err error) {
 			synctest.Wait()
 			for _, stopping := range []bool{true, false} { // The first read finds no successor.
 				t.n.step(func() {
@@ -185,10 +193,10 @@ func TestDamagedLeaderStepsDown(t *testing.T) {
 			}
 			return err
 		},
-		"scan": func(_ *sim, t *Term) error {
+		"scan": func(_ *sim, t *Tenure) error {
 			return t.Device.Scan(env.New(), storetest.Tails, nil, nil, func(_, _ []byte) bool { return true })
 		},
-		"delta": func(s *sim, t *Term) error {
+		"delta": func(s *sim, t *Tenure) error {
 			return t.Device.WaitCommitted(s.net.ctx, s.publish(t, store.Step{Kind: store.Delta, Table: storetest.Tails, Key: key, Value: key}))
 		},
 	} {
@@ -227,7 +235,7 @@ func TestCompareRebuildsADifferingLeader(t *testing.T) {
 func TestCopyAndCompareUnderLoad(t *testing.T) {
 	simulate(t, 2, firstSeed(), func(t *testing.T, s *sim) {
 		for i := range 40 { // more than one slice
-			s.publish(s.terms[0], put(fmt.Sprint("k", i*2, "-large"), strings.Repeat("x", 32<<10)))
+			s.publish(s.tenures[0], put(fmt.Sprint("k", i*2, "-large"), strings.Repeat("x", 32<<10)))
 		}
 		s.verify()
 		var slices atomic.Int64

@@ -142,7 +142,7 @@ func (g *Group) serveJoin(ctx context.Context, a application) (in admission, err
 			return in, err
 		}
 	}
-	t := g.term.Load()
+	t := g.tenure.Load()
 	if t == nil {
 		return in, errNotLeader
 	}
@@ -164,14 +164,14 @@ func (g *Group) order(ctx context.Context, to chan<- order, via string) error {
 	}
 }
 
-// awaitFounding keeps an MDS alone until a replica asks to join, and then serves the first term of its group.
+// awaitFounding keeps an MDS alone until a replica asks to join, and then serves the first tenure of its group.
 func (g *Group) awaitFounding() error {
 	for !g.Replicated() {
 		select {
 		case <-g.ctx.Done():
 			return nil
 		case o := <-g.foundings:
-			f, err := g.o.Service.Found(o.ctx)
+			f, err := g.o.Service.Foundation(o.ctx)
 			if err != nil {
 				o.done <- err
 				continue
@@ -188,7 +188,7 @@ func (g *Group) awaitFounding() error {
 }
 
 // found makes a running MDS a group of one.
-func (g *Group) found(f Foundation, via string) (_ *Term, err error) {
+func (g *Group) found(f Foundation, via string) (_ *Tenure, err error) {
 	if g.lock == nil {
 		if g.lock, err = lockDir(g.dir); err != nil {
 			return nil, err
@@ -205,11 +205,11 @@ func (g *Group) found(f Foundation, via string) (_ *Term, err error) {
 	if err := f.Device.SetLabel(label); err != nil {
 		return nil, err
 	}
-	t := &Term{Device: f.Device, Founding: true, n: g.node.Load()}
+	t := &Tenure{Device: f.Device, Founding: true, n: g.node.Load()}
 	if err := t.n.await(g.ctx, func() bool { t.l = t.n.leading; return t.l != nil }); err != nil {
 		return nil, err
 	}
-	g.tables.update(func() { g.tables.dev, g.tables.following = f.Device, true })
+	g.tables.update(func() { g.tables.dev, g.tables.usable = f.Device, true })
 	g.o.Log.Info("this MDS is now the leader of a group of replicas")
 	return t, nil
 }

@@ -97,7 +97,7 @@ func (n *node) source() (best member) {
 func (t *tables) rebuild(ctx context.Context, n *node, from member, id identity) error {
 	began := time.Now()
 	t.o.Log.Info("catching up: copying the tables", "from", from.Name)
-	t.update(func() { t.following = false })
+	t.update(func() { t.usable = false })
 	defer t.update(func() { t.own.CopiedBytes, t.own.CopyBytes = 0, 0 })
 	r, err := boltdev.NewReceiver(t.o.Device)
 	if err != nil {

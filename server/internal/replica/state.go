@@ -38,7 +38,7 @@ type state struct {
 	NextID  memberID      `json:"next_id"`
 	Starts  uint64        `json:"starts"`
 	Transno store.Transno `json:"transno"`
-	// Serving is the member of the last term, or 0 if that has been released, for the reason in Released.
+	// Serving is the member of the last tenure, or 0 if that has been released, for the reason in Released.
 	Serving  memberID `json:"serving,omitempty"`
 	Released string   `json:"released,omitempty"`
 	// Forced counts the forces. After one, LostSince is from when on commits may be missing, until the MDT has taken note.
@@ -59,7 +59,7 @@ const (
 
 // command changes the state. An empty one only proves that its proposer leads.
 type command struct {
-	// Begin is the member whose term begins, with a start count above that of the state and above Starts.
+	// Begin is the member whose tenure begins, with a start count above that of the state and above Starts.
 	Begin    memberID            `json:"begin,omitempty"`
 	Starts   uint64              `json:"starts,omitempty"`
 	Election membership.Election `json:"election,omitzero"`

@@ -23,10 +23,10 @@ type tables struct {
 	lastErr string
 	lookAt  bootTime // when examine looks for the file again
 
-	mu        sync.Mutex
-	dev       *boltdev.Device // nil while closed; guarded by mu
-	following bool            // the device has reached the log; guarded by mu
-	own       report          // guarded by mu
+	mu     sync.Mutex
+	dev    *boltdev.Device // nil while closed; guarded by mu
+	usable bool            // the device has reached the log; guarded by mu
+	own    report          // guarded by mu
 }
 
 func (t *tables) device() *boltdev.Device {
@@ -46,7 +46,7 @@ func (t *tables) health() report {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.own
-	r.Unusable = !t.following
+	r.Unusable = !t.usable
 	return r
 }
 
@@ -143,7 +143,7 @@ func (t *tables) examine() {
 func (t *tables) close() {
 	if dev := t.device(); dev != nil {
 		t.examine()
-		t.update(func() { t.dev, t.following = nil, false })
+		t.update(func() { t.dev, t.usable = nil, false })
 		_ = dev.Close()
 	}
 }
@@ -188,6 +188,6 @@ func (t *tables) catchUp(ctx context.Context, n *node, to state) bool {
 		t.applied.Store(to.Index)
 	}
 	t.examine()
-	t.update(func() { t.following = err == nil })
+	t.update(func() { t.usable = err == nil })
 	return err == nil
 }

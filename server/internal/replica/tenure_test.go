@@ -62,7 +62,7 @@ func TestSuccessorWaitsOutTheLeaseUnlessReleased(t *testing.T) {
 		s.settle()
 		h.isolate()
 		s.net.reset("mds1") // The others elect at once, and mds1 notices nothing.
-		var next *Term
+		var next *Tenure
 		s.await("a successor", func() bool { _, next = s.leader(); return next != old })
 		if until := bootTime(old.l.until.Load()); next.l.elected >= until || h.o.now() < until {
 			t.Errorf("elected at %v and serving at %v: want the end of the old lease, %v, in between", next.l.elected, h.o.now(), until)

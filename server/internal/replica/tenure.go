@@ -14,8 +14,8 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// Term is one start of the MDT on the leader.
-type Term struct {
+// Tenure is one start of the MDT on the leader.
+type Tenure struct {
 	// Device has every committed transaction, and commits through the group. The Group closes it.
 	Device *boltdev.Device
 	// Founding says that the MDT runs already: it was alone until now.
@@ -29,11 +29,11 @@ type Term struct {
 	end context.CancelFunc
 }
 
-// Context ends when the term does.
-func (t *Term) Context() context.Context { return t.ctx }
+// Context ends when the tenure does.
+func (t *Tenure) Context() context.Context { return t.ctx }
 
-// Pass implements rpc.Gate. It waits while the lease has run out and the term goes on.
-func (t *Term) Pass() bool {
+// Pass implements rpc.Gate. It waits while the lease has run out and the tenure goes on.
+func (t *Tenure) Pass() bool {
 	if !t.l.leased() && t.n.await(t.ctx, t.l.leased) != nil {
 		return false
 	}
@@ -42,7 +42,7 @@ func (t *Term) Pass() bool {
 
 // Supersede is for a leader that learns of a newer MDT. A deposed one has nothing to do. If it still has its majority, the file system has gone
 // on without the whole group, and the replica ends for good: each restart would raise the start count, until the OSTs took it for the newest.
-func (t *Term) Supersede(ctx context.Context, why string) {
+func (t *Tenure) Supersede(ctx context.Context, why string) {
 	if t.n.command(ctx, t.l, command{}) != nil {
 		return
 	}
@@ -58,8 +58,8 @@ func (n *node) supersede(why string) {
 	n.end(errors.Join(errors.New(why), replaceFile(filepath.Join(n.o.Device.Dir, DirName), supersededName, []byte(why))))
 }
 
-// TakenNote clears LostSince for later terms.
-func (t *Term) TakenNote(ctx context.Context) error {
+// TakenNote clears LostSince for later tenures.
+func (t *Tenure) TakenNote(ctx context.Context) error {
 	return t.n.command(ctx, t.l, command{Noted: true})
 }
 
@@ -84,7 +84,7 @@ func (d deviceLog) Replaceable() bool { return d.n.successor().ID != 0 }
 // Alone implements boltdev.Log.
 func (d deviceLog) Alone() bool { return len(d.n.view().Members) == 1 }
 
-// takeOver begins a term on an elected member, and returns when that has ended.
+// takeOver begins a tenure on an elected member, and returns when that has ended.
 func (g *Group) takeOver(n *node, l *leadership) {
 	if n.await(g.ctx, func() bool { return n.leading != l || n.state.Term == l.term }) != nil {
 		return
@@ -107,18 +107,18 @@ func (g *Group) takeOver(n *node, l *leadership) {
 	} else if v.leading == l && g.tables.catchUp(g.ctx, n, v.state) {
 		g.o.Log.Info("this replica leads", "cause", cause, "starts", v.Starts)
 		g.o.Stats.Note(stats.Event{Kind: stats.EventNode, Subject: election.Leader, Title: "became the leader of the replicas", Cause: cause})
-		g.serve(&Term{Device: dev, LostSince: v.LostSince, n: n, l: l}, v.Starts)
+		g.serve(&Tenure{Device: dev, LostSince: v.LostSince, n: n, l: l}, v.Starts)
 	}
 }
 
-// handOver is why a leader ends its term, and for whom. The number 0 stands for whoever can take over.
+// handOver is why a leader ends its tenure, and for whom. The number 0 stands for whoever can take over.
 type handOver struct {
 	to    member
 	cause string
 }
 
-// serve runs the Service for one term, and leaves the tables closed.
-func (g *Group) serve(t *Term, starts uint64) {
+// serve runs the Service for one tenure, and leaves the tables closed.
+func (g *Group) serve(t *Tenure, starts uint64) {
 	n, l := t.n, t.l
 	committing, abandon := context.WithCancel(l.ctx)
 	defer abandon()
@@ -156,9 +156,9 @@ func (g *Group) serve(t *Term, starts uint64) {
 	g.tables.close()
 }
 
-// show tells requests and peers which term serves.
-func (g *Group) show(n *node, t *Term) {
-	g.term.Store(t)
+// show tells requests and peers which tenure serves.
+func (g *Group) show(n *node, t *Tenure) {
+	g.tenure.Store(t)
 	n.step(func() {
 		if n.leading != nil {
 			n.leading.serving = t != nil
@@ -168,8 +168,8 @@ func (g *Group) show(n *node, t *Term) {
 	})
 }
 
-// awaitEnd waits for a reason to end a term.
-func (g *Group) awaitEnd(t *Term) handOver {
+// awaitEnd waits for a reason to end a tenure.
+func (g *Group) awaitEnd(t *Tenure) handOver {
 	name := g.identity().Name
 	ticker := time.NewTicker(g.o.tick)
 	defer ticker.Stop()
