@@ -88,7 +88,7 @@ func (d *decoder) compactComponent(c *Component, place int, start uint64) {
 		}
 	}
 	*c = Component{ID: uint32(n[0]), Flags: Flags(n[1]), Extent: extent.Extent{Start: start, End: end}, Pattern: Pattern(n[2]), StripeSize: n[3],
-		StripeCount: uint32(n[4]) - PerOSTMax, StripeOffset: int32(n[5]), Wanted: c.Wanted[:0], Stripes: c.Stripes[:0]}
+		StripeCount: uint32(n[4]) - PerOSTMax, StripeOffset: int32(n[5]), Wanted: c.Wanted[:0], Stripes: c.Stripes[:0], Mirrors: c.Mirrors[:0], Copies: c.Copies[:0]}
 	if which&hasLists != 0 {
 		d.lists(c)
 	}
@@ -96,7 +96,7 @@ func (d *decoder) compactComponent(c *Component, place int, start uint64) {
 
 // OnMDTOf is OnMDT of the layout that Append has encoded as b, without decoding all of it.
 func OnMDTOf(b []byte) uint64 {
-	if len(b) == 0 || b[0] != versionCompact {
+	if b = PrimariesOf(b); len(b) == 0 || b[0] != versionCompact {
 		return 0
 	}
 	d := decoder{b: b[1:]}

@@ -11,6 +11,9 @@
 //     and read as zeros.
 //   - component on the MDT: the first one, whose bytes the MDT keeps with the inode. It has no objects, and counts as initialised.
 //   - overstriped: a component that may have several stripes on one OST.
+//   - mirror: one copy of each stripe of a component. copy: one object of a stripe. primary: the copy that is read, and wins, while copies may differ.
+//
+// Invariant: every stripe's primary is in sync, and no two of its copies are on one OST.
 //
 // Invariant: components are sorted, touch each other without gap or overlap, and start at 0. The last one may end before the file can.
 //

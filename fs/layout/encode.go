@@ -21,7 +21,16 @@ const Version = 1
 //	    v length of pool name, pool name,
 //	    v number of wanted OSTs, each v,
 //	    v number of stripes, each: v OST index, v group, v object id
+//
+// mirrorcodec.go has the form of a layout with mirrors.
 func (l *Layout) Append(b []byte) []byte {
+	if l.Mirrored() {
+		return l.appendMirrored(b)
+	}
+	return l.appendPrimaries(b)
+}
+
+func (l *Layout) appendPrimaries(b []byte) []byte {
 	version := byte(Version)
 	if l.compact() {
 		version = versionCompact
@@ -72,12 +81,12 @@ func (l *Layout) Decode(b []byte) error {
 		*l = Layout{Components: l.Components[:0]}
 		return nil
 	}
-	d := decoder{b: b}
+	d := decoder{b: PrimariesOf(b)}
 	v := d.byte()
 	if v != Version && v != versionCompact {
 		return status.Errorf(status.Invalid, "layout: version %d is not known", v)
 	}
-	l.Gen = uint32(d.uvarint(1<<32 - 1))
+	l.Gen, l.Unsettled = uint32(d.uvarint(1<<32-1)), false
 	n := int(d.uvarint(MaxComponents))
 	comps := l.Components[:cap(l.Components)]
 	if len(comps) < n {
@@ -95,6 +104,9 @@ func (l *Layout) Decode(b []byte) error {
 	}
 	if d.err == nil && v == versionCompact && l.OnMDT() == 0 {
 		d.err = fmt.Errorf("version %d is for those that begin on the MDT", v)
+	}
+	if d.err == nil && len(d.b) == 0 && IsMirrored(b) {
+		d.mirrors(l, b)
 	}
 	if d.err == nil && len(d.b) != 0 {
 		d.err = fmt.Errorf("%d bytes left over", len(d.b))
@@ -138,7 +150,8 @@ func (d *decoder) uvarint(limit uint64) uint64 {
 }
 
 func (d *decoder) component(c *Component) {
-	*c = Component{ID: uint32(d.uvarint(1<<32 - 1)), Flags: Flags(d.uvarint(1<<32 - 1)), Wanted: c.Wanted, Stripes: c.Stripes}
+	*c = Component{ID: uint32(d.uvarint(1<<32 - 1)), Flags: Flags(d.uvarint(1<<32 - 1)), Wanted: c.Wanted, Stripes: c.Stripes,
+		Mirrors: c.Mirrors[:0], Copies: c.Copies[:0]}
 	c.Extent.Start = d.uvarint(extent.EOF)
 	c.Extent.End = binary.LittleEndian.Uint64(d.take(8))
 	c.Pattern = Pattern(d.uvarint(1<<32 - 1))

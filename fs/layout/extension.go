@@ -36,7 +36,7 @@ func (l *Layout) Stretch(e extent.Extent, room func(c *Component, more uint64) b
 		case last:
 			next := *grown
 			next.ID, next.Flags, next.StripeOffset = l.Gen, grown.Flags&FlagsOfUsers, OffsetAny
-			next.Wanted, next.Stripes = nil, nil
+			next.Wanted, next.Stripes, next.Copies, next.Mirrors = nil, nil, nil, slices.Clone(grown.Mirrors)
 			next.Extent = extent.Extent{Start: grown.Extent.End, End: upto}
 			l.Components = slices.Insert(l.Components, i, next)
 			i++

@@ -83,8 +83,13 @@ type Component struct {
 	Pool         string
 	// Wanted lists the OSTs asked for in a template (lfs setstripe -o), in stripe order; empty leaves them to the MDT.
 	Wanted []OSTIndex
-	// Stripes holds the objects in stripe order; empty in a template and in a component not initialised yet.
+	// Stripes holds the objects in stripe order; empty in a template and in a component not initialised yet. Of a mirrored component these are
+	// the primaries alone: see Objects.
 	Stripes []Stripe
+	// Mirrors are in order of ID. Without any a file has one copy, and a template leaves the number to the directory or the file system.
+	Mirrors []Mirror
+	// Copies are all objects of a component with Mirrors, in order of stripe and then of OST. A degraded stripe has fewer than there are mirrors.
+	Copies []Copy
 }
 
 // Layout is a file's layout, or a folder's default one (a template). The zero Layout says nothing: the file system's
@@ -93,6 +98,8 @@ type Layout struct {
 	// Gen grows with every change of the layout.
 	Gen        uint32
 	Components []Component
+	// Unsettled says that the copies that are in sync may differ, in bytes that no fsync has covered. Only such a file's copies are written.
+	Unsettled bool
 }
 
 // IsZero reports whether the layout says nothing.
@@ -108,10 +115,12 @@ func Plain(count uint32, size uint64) Layout {
 
 // Clone returns a copy that shares no memory.
 func (l *Layout) Clone() Layout {
-	c := Layout{Gen: l.Gen, Components: slices.Clone(l.Components)}
+	c := Layout{Gen: l.Gen, Components: slices.Clone(l.Components), Unsettled: l.Unsettled}
 	for i := range c.Components {
 		c.Components[i].Stripes = slices.Clone(c.Components[i].Stripes)
 		c.Components[i].Wanted = slices.Clone(c.Components[i].Wanted)
+		c.Components[i].Mirrors = slices.Clone(c.Components[i].Mirrors)
+		c.Components[i].Copies = slices.Clone(c.Components[i].Copies)
 	}
 	return c
 }
@@ -135,6 +144,9 @@ func (l *Layout) Check() error {
 			return status.Errorf(status.Invalid, "layout: component %d is on the MDT: only the first one can be", i)
 		}
 		if err := c.check(); err != nil {
+			return err
+		}
+		if err := c.checkMirrors(); err != nil {
 			return err
 		}
 		if c.Flags&FlagExtension != 0 {

@@ -8,8 +8,13 @@ import (
 func (l *Layout) Needs(ost OSTIndex) bool {
 	for i := range l.Components {
 		c := &l.Components[i]
-		if c.asksFor(ost) || slices.ContainsFunc(c.Stripes, func(s Stripe) bool { return s.OST == ost }) {
+		if c.asksFor(ost) {
 			return true
+		}
+		for o := range c.Objects {
+			if o.OST == ost {
+				return true
+			}
 		}
 	}
 	return false

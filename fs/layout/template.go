@@ -6,13 +6,13 @@ import "github.com/strakefs/strake/fs/extent"
 // It shares no memory with l.
 func (l *Layout) Template() Layout {
 	t := l.Clone()
-	t.Gen = 0
+	t.Gen, t.Unsettled = 0, false
 	for i := range t.Components {
 		c := &t.Components[i]
 		c.ID = uint32(i + 1)
 		c.Flags &^= FlagInit
 		if len(c.Stripes) > 0 {
-			c.Stripes, c.StripeOffset = nil, OffsetAny
+			c.Stripes, c.Copies, c.StripeOffset = nil, nil, OffsetAny
 		}
 	}
 	return t

@@ -33,6 +33,10 @@ const FeatureSharing Features = 1 << 13
 // replicated, and so depends on that.
 const FeatureFence Features = 1 << 14
 
+// FeatureMirror: the client writes all copies of a mirrored file, and states layout generations to OSTs. The MDT serves FAIL_COPY and MIRROR.
+// The OST keeps layout fences and serves the mover.
+const FeatureMirror Features = 1 << 15
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 

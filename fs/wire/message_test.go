@@ -83,6 +83,8 @@ func fill(m protoreflect.Message, depth int) {
 func valueOf(f protoreflect.FieldDescriptor, k int) protoreflect.Value {
 	n := 100*uint64(f.Number()) + uint64(k)
 	switch f.Kind() {
+	case protoreflect.EnumKind:
+		return protoreflect.ValueOfEnum(1)
 	case protoreflect.BoolKind:
 		return protoreflect.ValueOfBool(true)
 	case protoreflect.BytesKind:

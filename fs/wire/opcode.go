@@ -91,6 +91,10 @@ const (
 	OpPermit
 	// OpOpenAhead opens several files for reading (OpenAheadRequest, OpenAheadReply and bulk).
 	OpOpenAhead
+	// OpFailCopy marks a copy that a client cannot write (FailCopyRequest, FailCopyReply). It waits for a commit, and for no client.
+	OpFailCopy
+	// OpMirror changes or checks the mirrors of a file (MirrorRequest, MirrorReply). It may wait for any client's LAYOUT lock.
+	OpMirror
 )
 
 // Operations of an OST.
@@ -150,7 +154,7 @@ var opNames = map[Op]string{
 	OpFlock:         "ldlm_flock",
 	OpConfigChanged: "config_changed",
 	OpBlockingAST:   "ldlm_bl_callback", OpCompletionAST: "ldlm_cp_callback", OpGlimpseAST: "ldlm_gl_callback",
-	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead",
+	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror",
 }
 
 // Known reports whether the operation is one of this version.
@@ -182,7 +186,7 @@ func (o Op) Bulk() bool { return o == OpRead || o == OpWrite }
 func (o Op) Prior() bool {
 	switch o {
 	case OpClose, OpReportSizes, OpPing, OpConnect, OpDisconnect, OpReplayDone, OpReplay, OpReopen, OpConvert, OpCancel, OpProlong, OpFlock,
-		OpPermit:
+		OpPermit, OpFailCopy:
 		return true
 	}
 	return false

@@ -28,6 +28,67 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type MirrorRequest_Verb int32
+
+const (
+	// RECALL takes LAYOUT from all clients, the sender included, and makes the failed copies stale. Without such copies it does nothing.
+	MirrorRequest_RECALL MirrorRequest_Verb = 0
+	// SET gives each component the mirrors that it has in layout, a template with the file's components. The copies of other mirrors are
+	// destroyed, unless that leaves a stripe without one in sync. New mirrors get their copies from the mover.
+	MirrorRequest_SET MirrorRequest_Verb = 1
+	// RESYNC has the mover work on the file now.
+	MirrorRequest_RESYNC MirrorRequest_Verb = 2
+	// VERIFY reads and compares the copies that are in sync.
+	MirrorRequest_VERIFY MirrorRequest_Verb = 3
+	// SPLIT is SET without the one mirror whose objects go to the empty file other, which has the same owner.
+	MirrorRequest_SPLIT MirrorRequest_Verb = 4
+)
+
+// Enum value maps for MirrorRequest_Verb.
+var (
+	MirrorRequest_Verb_name = map[int32]string{
+		0: "RECALL",
+		1: "SET",
+		2: "RESYNC",
+		3: "VERIFY",
+		4: "SPLIT",
+	}
+	MirrorRequest_Verb_value = map[string]int32{
+		"RECALL": 0,
+		"SET":    1,
+		"RESYNC": 2,
+		"VERIFY": 3,
+		"SPLIT":  4,
+	}
+)
+
+func (x MirrorRequest_Verb) Enum() *MirrorRequest_Verb {
+	p := new(MirrorRequest_Verb)
+	*p = x
+	return p
+}
+
+func (x MirrorRequest_Verb) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MirrorRequest_Verb) Descriptor() protoreflect.EnumDescriptor {
+	return file_wire_proto_enumTypes[0].Descriptor()
+}
+
+func (MirrorRequest_Verb) Type() protoreflect.EnumType {
+	return &file_wire_proto_enumTypes[0]
+}
+
+func (x MirrorRequest_Verb) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MirrorRequest_Verb.Descriptor instead.
+func (MirrorRequest_Verb) EnumDescriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{112, 0}
+}
+
 type Empty struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1965,7 +2026,9 @@ type EnqueueRequest struct {
 	Intent     uint32 `protobuf:"varint,18,opt,name=intent,proto3" json:"intent,omitempty"`
 	IntentBody []byte `protobuf:"bytes,19,opt,name=intent_body,json=intentBody,proto3" json:"intent_body,omitempty"`
 	// capability is as in Object. A lock on an object that allows writing needs it.
-	Capability    []byte `protobuf:"bytes,20,opt,name=capability,proto3" json:"capability,omitempty"`
+	Capability []byte `protobuf:"bytes,20,opt,name=capability,proto3" json:"capability,omitempty"`
+	// layout_gen is as in Object.
+	LayoutGen     uint32 `protobuf:"varint,21,opt,name=layout_gen,json=layoutGen,proto3" json:"layout_gen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2138,6 +2201,13 @@ func (x *EnqueueRequest) GetCapability() []byte {
 		return x.Capability
 	}
 	return nil
+}
+
+func (x *EnqueueRequest) GetLayoutGen() uint32 {
+	if x != nil {
+		return x.LayoutGen
+	}
+	return 0
 }
 
 type EnqueueReply struct {
@@ -3724,8 +3794,10 @@ type Target struct {
 	// node is the number of the node that may serve the target; 0: any that has the role.
 	Node uint64 `protobuf:"fixed64,40,opt,name=node,proto3" json:"node,omitempty"`
 	// disk is equal for targets on one file system of one host; 0: not known.
-	Disk          uint64     `protobuf:"fixed64,41,opt,name=disk,proto3" json:"disk,omitempty"`
-	Integrity     *Integrity `protobuf:"bytes,42,opt,name=integrity,proto3" json:"integrity,omitempty"`
+	Disk      uint64     `protobuf:"fixed64,41,opt,name=disk,proto3" json:"disk,omitempty"`
+	Integrity *Integrity `protobuf:"bytes,42,opt,name=integrity,proto3" json:"integrity,omitempty"`
+	// failure_domain names the OSTs that can fail together; empty for an OST that does not know mirrors.
+	FailureDomain []byte `protobuf:"bytes,43,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3854,6 +3926,13 @@ func (x *Target) GetDisk() uint64 {
 func (x *Target) GetIntegrity() *Integrity {
 	if x != nil {
 		return x.Integrity
+	}
+	return nil
+}
+
+func (x *Target) GetFailureDomain() []byte {
+	if x != nil {
+		return x.FailureDomain
 	}
 	return nil
 }
@@ -4001,7 +4080,9 @@ type RegisterRequest struct {
 	Addresses [][]byte `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	Server    []byte   `protobuf:"bytes,6,opt,name=server,proto3" json:"server,omitempty"`
 	// fs_uuid is the file system's, empty for a target that never joined one.
-	FsUuid        []byte `protobuf:"bytes,7,opt,name=fs_uuid,json=fsUuid,proto3" json:"fs_uuid,omitempty"`
+	FsUuid []byte `protobuf:"bytes,7,opt,name=fs_uuid,json=fsUuid,proto3" json:"fs_uuid,omitempty"`
+	// failure_domain is as in Target.
+	FailureDomain []byte `protobuf:"bytes,8,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4081,6 +4162,13 @@ func (x *RegisterRequest) GetServer() []byte {
 func (x *RegisterRequest) GetFsUuid() []byte {
 	if x != nil {
 		return x.FsUuid
+	}
+	return nil
+}
+
+func (x *RegisterRequest) GetFailureDomain() []byte {
+	if x != nil {
+		return x.FailureDomain
 	}
 	return nil
 }
@@ -9600,6 +9688,403 @@ func (x *PermitReply) GetCapabilities() []byte {
 	return nil
 }
 
+// FailCopyRequest asks for layout.Layout.Fail of an object. It can be repeated, and is never replayed.
+type FailCopyRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Seq   uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid   uint32                 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
+	Ost   uint32                 `protobuf:"varint,3,opt,name=ost,proto3" json:"ost,omitempty"`
+	Group uint32                 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`
+	// id 0 names no object, and asks for a comparison of the file's copies: a call has failed half-way, or a read has failed on one.
+	Id            uint64 `protobuf:"varint,5,opt,name=id,proto3" json:"id,omitempty"`
+	Gen           uint32 `protobuf:"varint,6,opt,name=gen,proto3" json:"gen,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailCopyRequest) Reset() {
+	*x = FailCopyRequest{}
+	mi := &file_wire_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailCopyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailCopyRequest) ProtoMessage() {}
+
+func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailCopyRequest.ProtoReflect.Descriptor instead.
+func (*FailCopyRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *FailCopyRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *FailCopyRequest) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *FailCopyRequest) GetOst() uint32 {
+	if x != nil {
+		return x.Ost
+	}
+	return 0
+}
+
+func (x *FailCopyRequest) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *FailCopyRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *FailCopyRequest) GetGen() uint32 {
+	if x != nil {
+		return x.Gen
+	}
+	return 0
+}
+
+// FailCopyReply has the file's layout, which is on disk. It shows whether the copy was marked.
+type FailCopyReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Layout        []byte                 `protobuf:"bytes,1,opt,name=layout,proto3" json:"layout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailCopyReply) Reset() {
+	*x = FailCopyReply{}
+	mi := &file_wire_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailCopyReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailCopyReply) ProtoMessage() {}
+
+func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailCopyReply.ProtoReflect.Descriptor instead.
+func (*FailCopyReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *FailCopyReply) GetLayout() []byte {
+	if x != nil {
+		return x.Layout
+	}
+	return nil
+}
+
+// MirrorRequest can be repeated, and is never replayed: what it changes is on disk before the reply.
+type MirrorRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Caller *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	Seq    uint64                 `protobuf:"fixed64,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid    uint32                 `protobuf:"varint,3,opt,name=oid,proto3" json:"oid,omitempty"`
+	Verb   MirrorRequest_Verb     `protobuf:"varint,4,opt,name=verb,proto3,enum=strake.wire.MirrorRequest_Verb" json:"verb,omitempty"`
+	Layout []byte                 `protobuf:"bytes,5,opt,name=layout,proto3" json:"layout,omitempty"`
+	// cursor is that of the previous reply, at most 64 bytes.
+	Cursor        []byte `protobuf:"bytes,6,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	OtherSeq      uint64 `protobuf:"fixed64,7,opt,name=other_seq,json=otherSeq,proto3" json:"other_seq,omitempty"`
+	OtherOid      uint32 `protobuf:"varint,8,opt,name=other_oid,json=otherOid,proto3" json:"other_oid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorRequest) Reset() {
+	*x = MirrorRequest{}
+	mi := &file_wire_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorRequest) ProtoMessage() {}
+
+func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorRequest.ProtoReflect.Descriptor instead.
+func (*MirrorRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *MirrorRequest) GetCaller() *Caller {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
+func (x *MirrorRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *MirrorRequest) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *MirrorRequest) GetVerb() MirrorRequest_Verb {
+	if x != nil {
+		return x.Verb
+	}
+	return MirrorRequest_RECALL
+}
+
+func (x *MirrorRequest) GetLayout() []byte {
+	if x != nil {
+		return x.Layout
+	}
+	return nil
+}
+
+func (x *MirrorRequest) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *MirrorRequest) GetOtherSeq() uint64 {
+	if x != nil {
+		return x.OtherSeq
+	}
+	return 0
+}
+
+func (x *MirrorRequest) GetOtherOid() uint32 {
+	if x != nil {
+		return x.OtherOid
+	}
+	return 0
+}
+
+// MirrorReply answers RESYNC and VERIFY after a second or so.
+type MirrorReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// cursor is empty when the work is done. Otherwise the sender asks again.
+	Cursor    []byte `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	BytesDone uint64 `protobuf:"varint,2,opt,name=bytes_done,json=bytesDone,proto3" json:"bytes_done,omitempty"`
+	BytesLeft uint64 `protobuf:"varint,3,opt,name=bytes_left,json=bytesLeft,proto3" json:"bytes_left,omitempty"`
+	// problem says why the work cannot be done.
+	Problem       []byte              `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	Differences   []*MirrorDifference `protobuf:"bytes,5,rep,name=differences,proto3" json:"differences,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorReply) Reset() {
+	*x = MirrorReply{}
+	mi := &file_wire_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorReply) ProtoMessage() {}
+
+func (x *MirrorReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorReply.ProtoReflect.Descriptor instead.
+func (*MirrorReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *MirrorReply) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *MirrorReply) GetBytesDone() uint64 {
+	if x != nil {
+		return x.BytesDone
+	}
+	return 0
+}
+
+func (x *MirrorReply) GetBytesLeft() uint64 {
+	if x != nil {
+		return x.BytesLeft
+	}
+	return 0
+}
+
+func (x *MirrorReply) GetProblem() []byte {
+	if x != nil {
+		return x.Problem
+	}
+	return nil
+}
+
+func (x *MirrorReply) GetDifferences() []*MirrorDifference {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
+// MirrorDifference is a range of the file in which a mirror differs from the primary, or cannot be read.
+type MirrorDifference struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mirror        uint32                 `protobuf:"varint,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	PrimaryMirror uint32                 `protobuf:"varint,2,opt,name=primary_mirror,json=primaryMirror,proto3" json:"primary_mirror,omitempty"`
+	Ost           uint32                 `protobuf:"varint,3,opt,name=ost,proto3" json:"ost,omitempty"`
+	Start         uint64                 `protobuf:"varint,4,opt,name=start,proto3" json:"start,omitempty"`
+	End           uint64                 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
+	Damaged       bool                   `protobuf:"varint,6,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorDifference) Reset() {
+	*x = MirrorDifference{}
+	mi := &file_wire_proto_msgTypes[114]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorDifference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorDifference) ProtoMessage() {}
+
+func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[114]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorDifference.ProtoReflect.Descriptor instead.
+func (*MirrorDifference) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{114}
+}
+
+func (x *MirrorDifference) GetMirror() uint32 {
+	if x != nil {
+		return x.Mirror
+	}
+	return 0
+}
+
+func (x *MirrorDifference) GetPrimaryMirror() uint32 {
+	if x != nil {
+		return x.PrimaryMirror
+	}
+	return 0
+}
+
+func (x *MirrorDifference) GetOst() uint32 {
+	if x != nil {
+		return x.Ost
+	}
+	return 0
+}
+
+func (x *MirrorDifference) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *MirrorDifference) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *MirrorDifference) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
+}
+
 // Object names an object and, on requests of clients, the file it belongs to.
 type Object struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -9611,14 +10096,17 @@ type Object struct {
 	// job is the one that works on the file, as in Caller.
 	Job []byte `protobuf:"bytes,6,opt,name=job,proto3" json:"job,omitempty"`
 	// capability is the MDT's permit for the sender to use the object (package permit).
-	Capability    []byte `protobuf:"bytes,17,opt,name=capability,proto3" json:"capability,omitempty"`
+	Capability []byte `protobuf:"bytes,17,opt,name=capability,proto3" json:"capability,omitempty"`
+	// layout_gen is the generation of the sender's layout of the file. Below the object's layout fence, a write lock and a change without a
+	// lock are refused with status.Stale.
+	LayoutGen     uint32 `protobuf:"varint,18,opt,name=layout_gen,json=layoutGen,proto3" json:"layout_gen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9630,7 +10118,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9643,7 +10131,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{110}
+	return file_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Object) GetGroup() uint32 {
@@ -9695,6 +10183,13 @@ func (x *Object) GetCapability() []byte {
 	return nil
 }
 
+func (x *Object) GetLayoutGen() uint32 {
+	if x != nil {
+		return x.LayoutGen
+	}
+	return 0
+}
+
 type ReadRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Object *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
@@ -9709,7 +10204,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9721,7 +10216,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9734,7 +10229,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{111}
+	return file_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ReadRequest) GetObject() *Object {
@@ -9776,7 +10271,7 @@ type ReadReply struct {
 
 func (x *ReadReply) Reset() {
 	*x = ReadReply{}
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9788,7 +10283,7 @@ func (x *ReadReply) String() string {
 func (*ReadReply) ProtoMessage() {}
 
 func (x *ReadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9801,7 +10296,7 @@ func (x *ReadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReply.ProtoReflect.Descriptor instead.
 func (*ReadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{112}
+	return file_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ReadReply) GetSize() uint64 {
@@ -9848,7 +10343,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9860,7 +10355,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9873,7 +10368,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{113}
+	return file_wire_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *WriteRequest) GetObject() *Object {
@@ -10023,7 +10518,7 @@ type ObjectReply struct {
 
 func (x *ObjectReply) Reset() {
 	*x = ObjectReply{}
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10035,7 +10530,7 @@ func (x *ObjectReply) String() string {
 func (*ObjectReply) ProtoMessage() {}
 
 func (x *ObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10048,7 +10543,7 @@ func (x *ObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
 func (*ObjectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{114}
+	return file_wire_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ObjectReply) GetSize() uint64 {
@@ -10154,7 +10649,7 @@ type PunchRequest struct {
 
 func (x *PunchRequest) Reset() {
 	*x = PunchRequest{}
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10166,7 +10661,7 @@ func (x *PunchRequest) String() string {
 func (*PunchRequest) ProtoMessage() {}
 
 func (x *PunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10179,7 +10674,7 @@ func (x *PunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PunchRequest.ProtoReflect.Descriptor instead.
 func (*PunchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{115}
+	return file_wire_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *PunchRequest) GetObject() *Object {
@@ -10259,7 +10754,7 @@ type FallocateRequest struct {
 
 func (x *FallocateRequest) Reset() {
 	*x = FallocateRequest{}
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10271,7 +10766,7 @@ func (x *FallocateRequest) String() string {
 func (*FallocateRequest) ProtoMessage() {}
 
 func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10284,7 +10779,7 @@ func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FallocateRequest.ProtoReflect.Descriptor instead.
 func (*FallocateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{116}
+	return file_wire_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *FallocateRequest) GetObject() *Object {
@@ -10393,7 +10888,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10405,7 +10900,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10418,7 +10913,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{117}
+	return file_wire_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SeekRequest) GetObject() *Object {
@@ -10460,7 +10955,7 @@ type GlimpseRequest struct {
 
 func (x *GlimpseRequest) Reset() {
 	*x = GlimpseRequest{}
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10472,7 +10967,7 @@ func (x *GlimpseRequest) String() string {
 func (*GlimpseRequest) ProtoMessage() {}
 
 func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10485,7 +10980,7 @@ func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseRequest.ProtoReflect.Descriptor instead.
 func (*GlimpseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{118}
+	return file_wire_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *GlimpseRequest) GetObject() *Object {
@@ -10517,7 +11012,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10529,7 +11024,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10542,7 +11037,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{119}
+	return file_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *AdviseRequest) GetObject() *Object {
@@ -10583,7 +11078,7 @@ type ObjectSyncRequest struct {
 
 func (x *ObjectSyncRequest) Reset() {
 	*x = ObjectSyncRequest{}
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10595,7 +11090,7 @@ func (x *ObjectSyncRequest) String() string {
 func (*ObjectSyncRequest) ProtoMessage() {}
 
 func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10608,7 +11103,7 @@ func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSyncRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{120}
+	return file_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ObjectSyncRequest) GetObject() *Object {
@@ -10643,7 +11138,7 @@ type ObjectSetattrRequest struct {
 
 func (x *ObjectSetattrRequest) Reset() {
 	*x = ObjectSetattrRequest{}
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10655,7 +11150,7 @@ func (x *ObjectSetattrRequest) String() string {
 func (*ObjectSetattrRequest) ProtoMessage() {}
 
 func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10668,7 +11163,7 @@ func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSetattrRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{121}
+	return file_wire_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ObjectSetattrRequest) GetObject() *Object {
@@ -10735,7 +11230,7 @@ type PrecreateRequest struct {
 
 func (x *PrecreateRequest) Reset() {
 	*x = PrecreateRequest{}
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10747,7 +11242,7 @@ func (x *PrecreateRequest) String() string {
 func (*PrecreateRequest) ProtoMessage() {}
 
 func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10760,7 +11255,7 @@ func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateRequest.ProtoReflect.Descriptor instead.
 func (*PrecreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{122}
+	return file_wire_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *PrecreateRequest) GetGroup() uint32 {
@@ -10800,7 +11295,7 @@ type PrecreateReply struct {
 
 func (x *PrecreateReply) Reset() {
 	*x = PrecreateReply{}
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10812,7 +11307,7 @@ func (x *PrecreateReply) String() string {
 func (*PrecreateReply) ProtoMessage() {}
 
 func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10825,7 +11320,7 @@ func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateReply.ProtoReflect.Descriptor instead.
 func (*PrecreateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{123}
+	return file_wire_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PrecreateReply) GetLast() uint64 {
@@ -10846,7 +11341,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10858,7 +11353,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10871,7 +11366,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{124}
+	return file_wire_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -10899,7 +11394,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10911,7 +11406,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11148,7 +11643,7 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"ctime_nsec\x18\x05 \x01(\x12R\tctimeNsec\x12\x1b\n" +
 	"\tblocks_at\x18\x06 \x01(\x04R\bblocksAt\x12\x16\n" +
-	"\x06unsent\x18\a \x01(\x04R\x06unsent\"\x87\x04\n" +
+	"\x06unsent\x18\a \x01(\x04R\x06unsent\"\xa6\x04\n" +
 	"\x0eEnqueueRequest\x12\x10\n" +
 	"\x03own\x18\x01 \x01(\x06R\x03own\x12\x17\n" +
 	"\ares_seq\x18\x02 \x01(\x06R\x06resSeq\x12\x17\n" +
@@ -11175,7 +11670,9 @@ const file_wire_proto_rawDesc = "" +
 	"intentBody\x12\x1e\n" +
 	"\n" +
 	"capability\x18\x14 \x01(\fR\n" +
-	"capability\"\x9c\x03\n" +
+	"capability\x12\x1d\n" +
+	"\n" +
+	"layout_gen\x18\x15 \x01(\rR\tlayoutGen\"\x9c\x03\n" +
 	"\fEnqueueReply\x12\x12\n" +
 	"\x04lock\x18\x01 \x01(\x06R\x04lock\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x14\n" +
@@ -11318,7 +11815,7 @@ const file_wire_proto_rawDesc = "" +
 	"\ares_seq\x18\x03 \x01(\x06R\x06resSeq\x12\x17\n" +
 	"\ares_oid\x18\x04 \x01(\x06R\x06resOid\"2\n" +
 	"\fGlimpseReply\x12\"\n" +
-	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\x85\x03\n" +
+	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\xac\x03\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -11334,7 +11831,8 @@ const file_wire_proto_rawDesc = "" +
 	"\bage_msec\x18\v \x01(\x04R\aageMsec\x12\x12\n" +
 	"\x04node\x18( \x01(\x06R\x04node\x12\x12\n" +
 	"\x04disk\x18) \x01(\x06R\x04disk\x124\n" +
-	"\tintegrity\x18* \x01(\v2\x16.strake.wire.IntegrityR\tintegrity\"\xa7\x01\n" +
+	"\tintegrity\x18* \x01(\v2\x16.strake.wire.IntegrityR\tintegrity\x12%\n" +
+	"\x0efailure_domain\x18+ \x01(\fR\rfailureDomain\"\xa7\x01\n" +
 	"\tIntegrity\x12#\n" +
 	"\rdamaged_files\x18\x01 \x01(\x04R\fdamagedFiles\x12%\n" +
 	"\x0edamaged_ranges\x18\x02 \x01(\x04R\rdamagedRanges\x12#\n" +
@@ -11343,7 +11841,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06Damage\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\fR\x06detail\"\xb6\x01\n" +
+	"\x06detail\x18\x03 \x01(\fR\x06detail\"\xdd\x01\n" +
 	"\x0fRegisterRequest\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -11351,7 +11849,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x04uuid\x18\x04 \x01(\fR\x04uuid\x12\x1c\n" +
 	"\taddresses\x18\x05 \x03(\fR\taddresses\x12\x16\n" +
 	"\x06server\x18\x06 \x01(\fR\x06server\x12\x17\n" +
-	"\afs_uuid\x18\a \x01(\fR\x06fsUuid\"|\n" +
+	"\afs_uuid\x18\a \x01(\fR\x06fsUuid\x12%\n" +
+	"\x0efailure_domain\x18\b \x01(\fR\rfailureDomain\"|\n" +
 	"\rRegisterReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x17\n" +
 	"\afs_uuid\x18\x02 \x01(\fR\x06fsUuid\x12\x15\n" +
@@ -11821,7 +12320,49 @@ const file_wire_proto_rawDesc = "" +
 	"\x05group\x18\x04 \x01(\rR\x05group\x12\x0e\n" +
 	"\x02id\x18\x05 \x01(\x04R\x02id\"1\n" +
 	"\vPermitReply\x12\"\n" +
-	"\fcapabilities\x18\x01 \x01(\fR\fcapabilities\"\xb2\x01\n" +
+	"\fcapabilities\x18\x01 \x01(\fR\fcapabilities\"\x7f\n" +
+	"\x0fFailCopyRequest\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x10\n" +
+	"\x03ost\x18\x03 \x01(\rR\x03ost\x12\x14\n" +
+	"\x05group\x18\x04 \x01(\rR\x05group\x12\x0e\n" +
+	"\x02id\x18\x05 \x01(\x04R\x02id\x12\x10\n" +
+	"\x03gen\x18\x06 \x01(\rR\x03gen\"'\n" +
+	"\rFailCopyReply\x12\x16\n" +
+	"\x06layout\x18\x01 \x01(\fR\x06layout\"\xbf\x02\n" +
+	"\rMirrorRequest\x12+\n" +
+	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x03 \x01(\rR\x03oid\x123\n" +
+	"\x04verb\x18\x04 \x01(\x0e2\x1f.strake.wire.MirrorRequest.VerbR\x04verb\x12\x16\n" +
+	"\x06layout\x18\x05 \x01(\fR\x06layout\x12\x16\n" +
+	"\x06cursor\x18\x06 \x01(\fR\x06cursor\x12\x1b\n" +
+	"\tother_seq\x18\a \x01(\x06R\botherSeq\x12\x1b\n" +
+	"\tother_oid\x18\b \x01(\rR\botherOid\">\n" +
+	"\x04Verb\x12\n" +
+	"\n" +
+	"\x06RECALL\x10\x00\x12\a\n" +
+	"\x03SET\x10\x01\x12\n" +
+	"\n" +
+	"\x06RESYNC\x10\x02\x12\n" +
+	"\n" +
+	"\x06VERIFY\x10\x03\x12\t\n" +
+	"\x05SPLIT\x10\x04\"\xbe\x01\n" +
+	"\vMirrorReply\x12\x16\n" +
+	"\x06cursor\x18\x01 \x01(\fR\x06cursor\x12\x1d\n" +
+	"\n" +
+	"bytes_done\x18\x02 \x01(\x04R\tbytesDone\x12\x1d\n" +
+	"\n" +
+	"bytes_left\x18\x03 \x01(\x04R\tbytesLeft\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\fR\aproblem\x12?\n" +
+	"\vdifferences\x18\x05 \x03(\v2\x1d.strake.wire.MirrorDifferenceR\vdifferences\"\xa5\x01\n" +
+	"\x10MirrorDifference\x12\x16\n" +
+	"\x06mirror\x18\x01 \x01(\rR\x06mirror\x12%\n" +
+	"\x0eprimary_mirror\x18\x02 \x01(\rR\rprimaryMirror\x12\x10\n" +
+	"\x03ost\x18\x03 \x01(\rR\x03ost\x12\x14\n" +
+	"\x05start\x18\x04 \x01(\x04R\x05start\x12\x10\n" +
+	"\x03end\x18\x05 \x01(\x04R\x03end\x12\x18\n" +
+	"\adamaged\x18\x06 \x01(\bR\adamaged\"\xd1\x01\n" +
 	"\x06Object\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1b\n" +
@@ -11831,7 +12372,9 @@ const file_wire_proto_rawDesc = "" +
 	"\x03job\x18\x06 \x01(\fR\x03job\x12\x1e\n" +
 	"\n" +
 	"capability\x18\x11 \x01(\fR\n" +
-	"capability\"~\n" +
+	"capability\x12\x1d\n" +
+	"\n" +
+	"layout_gen\x18\x12 \x01(\rR\tlayoutGen\"~\n" +
 	"\vReadRequest\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x16\n" +
@@ -11957,230 +12500,240 @@ func file_wire_proto_rawDescGZIP() []byte {
 	return file_wire_proto_rawDescData
 }
 
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
+var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
 var file_wire_proto_goTypes = []any{
-	(*Empty)(nil),                // 0: strake.wire.Empty
-	(*ErrorReply)(nil),           // 1: strake.wire.ErrorReply
-	(*Caller)(nil),               // 2: strake.wire.Caller
-	(*Attr)(nil),                 // 3: strake.wire.Attr
-	(*ConnectRequest)(nil),       // 4: strake.wire.ConnectRequest
-	(*ConnectReply)(nil),         // 5: strake.wire.ConnectReply
-	(*ReplayRequest)(nil),        // 6: strake.wire.ReplayRequest
-	(*ReplayDoneRequest)(nil),    // 7: strake.wire.ReplayDoneRequest
-	(*InspectRequest)(nil),       // 8: strake.wire.InspectRequest
-	(*DamagedRange)(nil),         // 9: strake.wire.DamagedRange
-	(*InspectReply)(nil),         // 10: strake.wire.InspectReply
-	(*Problem)(nil),              // 11: strake.wire.Problem
-	(*RepairRequest)(nil),        // 12: strake.wire.RepairRequest
-	(*RepairReply)(nil),          // 13: strake.wire.RepairReply
-	(*StatfsRequest)(nil),        // 14: strake.wire.StatfsRequest
-	(*StatfsReply)(nil),          // 15: strake.wire.StatfsReply
-	(*DamagedRequest)(nil),       // 16: strake.wire.DamagedRequest
-	(*DamagedReply)(nil),         // 17: strake.wire.DamagedReply
-	(*LVB)(nil),                  // 18: strake.wire.LVB
-	(*EnqueueRequest)(nil),       // 19: strake.wire.EnqueueRequest
-	(*EnqueueReply)(nil),         // 20: strake.wire.EnqueueReply
-	(*LockWant)(nil),             // 21: strake.wire.LockWant
-	(*LockGrant)(nil),            // 22: strake.wire.LockGrant
-	(*ConvertRequest)(nil),       // 23: strake.wire.ConvertRequest
-	(*ConvertReply)(nil),         // 24: strake.wire.ConvertReply
-	(*CancelRequest)(nil),        // 25: strake.wire.CancelRequest
-	(*CachedOpen)(nil),           // 26: strake.wire.CachedOpen
-	(*CancelReply)(nil),          // 27: strake.wire.CancelReply
-	(*ProlongRequest)(nil),       // 28: strake.wire.ProlongRequest
-	(*ProlongReply)(nil),         // 29: strake.wire.ProlongReply
-	(*FlockRequest)(nil),         // 30: strake.wire.FlockRequest
-	(*FlockReply)(nil),           // 31: strake.wire.FlockReply
-	(*BlockingAST)(nil),          // 32: strake.wire.BlockingAST
-	(*BlockingBatch)(nil),        // 33: strake.wire.BlockingBatch
-	(*BlockingBatchReply)(nil),   // 34: strake.wire.BlockingBatchReply
-	(*CompletionAST)(nil),        // 35: strake.wire.CompletionAST
-	(*GlimpseAST)(nil),           // 36: strake.wire.GlimpseAST
-	(*GlimpseReply)(nil),         // 37: strake.wire.GlimpseReply
-	(*Target)(nil),               // 38: strake.wire.Target
-	(*Integrity)(nil),            // 39: strake.wire.Integrity
-	(*Damage)(nil),               // 40: strake.wire.Damage
-	(*RegisterRequest)(nil),      // 41: strake.wire.RegisterRequest
-	(*RegisterReply)(nil),        // 42: strake.wire.RegisterReply
-	(*ConfigRequest)(nil),        // 43: strake.wire.ConfigRequest
-	(*Param)(nil),                // 44: strake.wire.Param
-	(*Pool)(nil),                 // 45: strake.wire.Pool
-	(*Config)(nil),               // 46: strake.wire.Config
-	(*ReportRequest)(nil),        // 47: strake.wire.ReportRequest
-	(*TellRequest)(nil),          // 48: strake.wire.TellRequest
-	(*TellReply)(nil),            // 49: strake.wire.TellReply
-	(*GatherRequest)(nil),        // 50: strake.wire.GatherRequest
-	(*Told)(nil),                 // 51: strake.wire.Told
-	(*GatherReply)(nil),          // 52: strake.wire.GatherReply
-	(*AskRequest)(nil),           // 53: strake.wire.AskRequest
-	(*AskReply)(nil),             // 54: strake.wire.AskReply
-	(*QuotaAsk)(nil),             // 55: strake.wire.QuotaAsk
-	(*QuotaAskReply)(nil),        // 56: strake.wire.QuotaAskReply
-	(*QuotaSlaveRequest)(nil),    // 57: strake.wire.QuotaSlaveRequest
-	(*QuotaID)(nil),              // 58: strake.wire.QuotaID
-	(*QuotaShare)(nil),           // 59: strake.wire.QuotaShare
-	(*QuotaSlaveReply)(nil),      // 60: strake.wire.QuotaSlaveReply
-	(*QuotaRecall)(nil),          // 61: strake.wire.QuotaRecall
-	(*QuotaLimits)(nil),          // 62: strake.wire.QuotaLimits
-	(*QuotactlRequest)(nil),      // 63: strake.wire.QuotactlRequest
-	(*QuotactlReply)(nil),        // 64: strake.wire.QuotactlReply
-	(*QuotaReport)(nil),          // 65: strake.wire.QuotaReport
-	(*QuotaTarget)(nil),          // 66: strake.wire.QuotaTarget
-	(*LookupRequest)(nil),        // 67: strake.wire.LookupRequest
-	(*Data)(nil),                 // 68: strake.wire.Data
-	(*EntryReply)(nil),           // 69: strake.wire.EntryReply
-	(*GetattrRequest)(nil),       // 70: strake.wire.GetattrRequest
-	(*OpenRequest)(nil),          // 71: strake.wire.OpenRequest
-	(*OpenAheadRequest)(nil),     // 72: strake.wire.OpenAheadRequest
-	(*AheadFile)(nil),            // 73: strake.wire.AheadFile
-	(*OpenAheadReply)(nil),       // 74: strake.wire.OpenAheadReply
-	(*CreateRequest)(nil),        // 75: strake.wire.CreateRequest
-	(*LinkRequest)(nil),          // 76: strake.wire.LinkRequest
-	(*UnlinkRequest)(nil),        // 77: strake.wire.UnlinkRequest
-	(*UnlinkReply)(nil),          // 78: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),        // 79: strake.wire.RenameRequest
-	(*RenameReply)(nil),          // 80: strake.wire.RenameReply
-	(*SetattrRequest)(nil),       // 81: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),       // 82: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),         // 83: strake.wire.ReaddirReply
-	(*Dirent)(nil),               // 84: strake.wire.Dirent
-	(*XattrRequest)(nil),         // 85: strake.wire.XattrRequest
-	(*XattrReply)(nil),           // 86: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),      // 87: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),        // 88: strake.wire.ReadDataReply
-	(*DataExtent)(nil),           // 89: strake.wire.DataExtent
-	(*SizeReport)(nil),           // 90: strake.wire.SizeReport
-	(*CloseRequest)(nil),         // 91: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),   // 92: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),          // 93: strake.wire.ReportReply
-	(*ReopenRequest)(nil),        // 94: strake.wire.ReopenRequest
-	(*Reopen)(nil),               // 95: strake.wire.Reopen
-	(*ChangelogRequest)(nil),     // 96: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),       // 97: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),          // 98: strake.wire.ReopenReply
-	(*SyncRequest)(nil),          // 99: strake.wire.SyncRequest
-	(*SeqReply)(nil),             // 100: strake.wire.SeqReply
-	(*PathRequest)(nil),          // 101: strake.wire.PathRequest
-	(*PathReply)(nil),            // 102: strake.wire.PathReply
-	(*LayoutRequest)(nil),        // 103: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),  // 104: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),    // 105: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),   // 106: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),         // 107: strake.wire.ParentsReply
-	(*PermitRequest)(nil),        // 108: strake.wire.PermitRequest
-	(*PermitReply)(nil),          // 109: strake.wire.PermitReply
-	(*Object)(nil),               // 110: strake.wire.Object
-	(*ReadRequest)(nil),          // 111: strake.wire.ReadRequest
-	(*ReadReply)(nil),            // 112: strake.wire.ReadReply
-	(*WriteRequest)(nil),         // 113: strake.wire.WriteRequest
-	(*ObjectReply)(nil),          // 114: strake.wire.ObjectReply
-	(*PunchRequest)(nil),         // 115: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),     // 116: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),          // 117: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),       // 118: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),        // 119: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),    // 120: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil), // 121: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),     // 122: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),       // 123: strake.wire.PrecreateReply
-	(*DestroyRequest)(nil),       // 124: strake.wire.DestroyRequest
-	(*ParentsReply_Link)(nil),    // 125: strake.wire.ParentsReply.Link
+	(MirrorRequest_Verb)(0),      // 0: strake.wire.MirrorRequest.Verb
+	(*Empty)(nil),                // 1: strake.wire.Empty
+	(*ErrorReply)(nil),           // 2: strake.wire.ErrorReply
+	(*Caller)(nil),               // 3: strake.wire.Caller
+	(*Attr)(nil),                 // 4: strake.wire.Attr
+	(*ConnectRequest)(nil),       // 5: strake.wire.ConnectRequest
+	(*ConnectReply)(nil),         // 6: strake.wire.ConnectReply
+	(*ReplayRequest)(nil),        // 7: strake.wire.ReplayRequest
+	(*ReplayDoneRequest)(nil),    // 8: strake.wire.ReplayDoneRequest
+	(*InspectRequest)(nil),       // 9: strake.wire.InspectRequest
+	(*DamagedRange)(nil),         // 10: strake.wire.DamagedRange
+	(*InspectReply)(nil),         // 11: strake.wire.InspectReply
+	(*Problem)(nil),              // 12: strake.wire.Problem
+	(*RepairRequest)(nil),        // 13: strake.wire.RepairRequest
+	(*RepairReply)(nil),          // 14: strake.wire.RepairReply
+	(*StatfsRequest)(nil),        // 15: strake.wire.StatfsRequest
+	(*StatfsReply)(nil),          // 16: strake.wire.StatfsReply
+	(*DamagedRequest)(nil),       // 17: strake.wire.DamagedRequest
+	(*DamagedReply)(nil),         // 18: strake.wire.DamagedReply
+	(*LVB)(nil),                  // 19: strake.wire.LVB
+	(*EnqueueRequest)(nil),       // 20: strake.wire.EnqueueRequest
+	(*EnqueueReply)(nil),         // 21: strake.wire.EnqueueReply
+	(*LockWant)(nil),             // 22: strake.wire.LockWant
+	(*LockGrant)(nil),            // 23: strake.wire.LockGrant
+	(*ConvertRequest)(nil),       // 24: strake.wire.ConvertRequest
+	(*ConvertReply)(nil),         // 25: strake.wire.ConvertReply
+	(*CancelRequest)(nil),        // 26: strake.wire.CancelRequest
+	(*CachedOpen)(nil),           // 27: strake.wire.CachedOpen
+	(*CancelReply)(nil),          // 28: strake.wire.CancelReply
+	(*ProlongRequest)(nil),       // 29: strake.wire.ProlongRequest
+	(*ProlongReply)(nil),         // 30: strake.wire.ProlongReply
+	(*FlockRequest)(nil),         // 31: strake.wire.FlockRequest
+	(*FlockReply)(nil),           // 32: strake.wire.FlockReply
+	(*BlockingAST)(nil),          // 33: strake.wire.BlockingAST
+	(*BlockingBatch)(nil),        // 34: strake.wire.BlockingBatch
+	(*BlockingBatchReply)(nil),   // 35: strake.wire.BlockingBatchReply
+	(*CompletionAST)(nil),        // 36: strake.wire.CompletionAST
+	(*GlimpseAST)(nil),           // 37: strake.wire.GlimpseAST
+	(*GlimpseReply)(nil),         // 38: strake.wire.GlimpseReply
+	(*Target)(nil),               // 39: strake.wire.Target
+	(*Integrity)(nil),            // 40: strake.wire.Integrity
+	(*Damage)(nil),               // 41: strake.wire.Damage
+	(*RegisterRequest)(nil),      // 42: strake.wire.RegisterRequest
+	(*RegisterReply)(nil),        // 43: strake.wire.RegisterReply
+	(*ConfigRequest)(nil),        // 44: strake.wire.ConfigRequest
+	(*Param)(nil),                // 45: strake.wire.Param
+	(*Pool)(nil),                 // 46: strake.wire.Pool
+	(*Config)(nil),               // 47: strake.wire.Config
+	(*ReportRequest)(nil),        // 48: strake.wire.ReportRequest
+	(*TellRequest)(nil),          // 49: strake.wire.TellRequest
+	(*TellReply)(nil),            // 50: strake.wire.TellReply
+	(*GatherRequest)(nil),        // 51: strake.wire.GatherRequest
+	(*Told)(nil),                 // 52: strake.wire.Told
+	(*GatherReply)(nil),          // 53: strake.wire.GatherReply
+	(*AskRequest)(nil),           // 54: strake.wire.AskRequest
+	(*AskReply)(nil),             // 55: strake.wire.AskReply
+	(*QuotaAsk)(nil),             // 56: strake.wire.QuotaAsk
+	(*QuotaAskReply)(nil),        // 57: strake.wire.QuotaAskReply
+	(*QuotaSlaveRequest)(nil),    // 58: strake.wire.QuotaSlaveRequest
+	(*QuotaID)(nil),              // 59: strake.wire.QuotaID
+	(*QuotaShare)(nil),           // 60: strake.wire.QuotaShare
+	(*QuotaSlaveReply)(nil),      // 61: strake.wire.QuotaSlaveReply
+	(*QuotaRecall)(nil),          // 62: strake.wire.QuotaRecall
+	(*QuotaLimits)(nil),          // 63: strake.wire.QuotaLimits
+	(*QuotactlRequest)(nil),      // 64: strake.wire.QuotactlRequest
+	(*QuotactlReply)(nil),        // 65: strake.wire.QuotactlReply
+	(*QuotaReport)(nil),          // 66: strake.wire.QuotaReport
+	(*QuotaTarget)(nil),          // 67: strake.wire.QuotaTarget
+	(*LookupRequest)(nil),        // 68: strake.wire.LookupRequest
+	(*Data)(nil),                 // 69: strake.wire.Data
+	(*EntryReply)(nil),           // 70: strake.wire.EntryReply
+	(*GetattrRequest)(nil),       // 71: strake.wire.GetattrRequest
+	(*OpenRequest)(nil),          // 72: strake.wire.OpenRequest
+	(*OpenAheadRequest)(nil),     // 73: strake.wire.OpenAheadRequest
+	(*AheadFile)(nil),            // 74: strake.wire.AheadFile
+	(*OpenAheadReply)(nil),       // 75: strake.wire.OpenAheadReply
+	(*CreateRequest)(nil),        // 76: strake.wire.CreateRequest
+	(*LinkRequest)(nil),          // 77: strake.wire.LinkRequest
+	(*UnlinkRequest)(nil),        // 78: strake.wire.UnlinkRequest
+	(*UnlinkReply)(nil),          // 79: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),        // 80: strake.wire.RenameRequest
+	(*RenameReply)(nil),          // 81: strake.wire.RenameReply
+	(*SetattrRequest)(nil),       // 82: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),       // 83: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),         // 84: strake.wire.ReaddirReply
+	(*Dirent)(nil),               // 85: strake.wire.Dirent
+	(*XattrRequest)(nil),         // 86: strake.wire.XattrRequest
+	(*XattrReply)(nil),           // 87: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),      // 88: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),        // 89: strake.wire.ReadDataReply
+	(*DataExtent)(nil),           // 90: strake.wire.DataExtent
+	(*SizeReport)(nil),           // 91: strake.wire.SizeReport
+	(*CloseRequest)(nil),         // 92: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),   // 93: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),          // 94: strake.wire.ReportReply
+	(*ReopenRequest)(nil),        // 95: strake.wire.ReopenRequest
+	(*Reopen)(nil),               // 96: strake.wire.Reopen
+	(*ChangelogRequest)(nil),     // 97: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),       // 98: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),          // 99: strake.wire.ReopenReply
+	(*SyncRequest)(nil),          // 100: strake.wire.SyncRequest
+	(*SeqReply)(nil),             // 101: strake.wire.SeqReply
+	(*PathRequest)(nil),          // 102: strake.wire.PathRequest
+	(*PathReply)(nil),            // 103: strake.wire.PathReply
+	(*LayoutRequest)(nil),        // 104: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),  // 105: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),    // 106: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),   // 107: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),         // 108: strake.wire.ParentsReply
+	(*PermitRequest)(nil),        // 109: strake.wire.PermitRequest
+	(*PermitReply)(nil),          // 110: strake.wire.PermitReply
+	(*FailCopyRequest)(nil),      // 111: strake.wire.FailCopyRequest
+	(*FailCopyReply)(nil),        // 112: strake.wire.FailCopyReply
+	(*MirrorRequest)(nil),        // 113: strake.wire.MirrorRequest
+	(*MirrorReply)(nil),          // 114: strake.wire.MirrorReply
+	(*MirrorDifference)(nil),     // 115: strake.wire.MirrorDifference
+	(*Object)(nil),               // 116: strake.wire.Object
+	(*ReadRequest)(nil),          // 117: strake.wire.ReadRequest
+	(*ReadReply)(nil),            // 118: strake.wire.ReadReply
+	(*WriteRequest)(nil),         // 119: strake.wire.WriteRequest
+	(*ObjectReply)(nil),          // 120: strake.wire.ObjectReply
+	(*PunchRequest)(nil),         // 121: strake.wire.PunchRequest
+	(*FallocateRequest)(nil),     // 122: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),          // 123: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),       // 124: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),        // 125: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),    // 126: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil), // 127: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),     // 128: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),       // 129: strake.wire.PrecreateReply
+	(*DestroyRequest)(nil),       // 130: strake.wire.DestroyRequest
+	(*ParentsReply_Link)(nil),    // 131: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
-	9,   // 0: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	110, // 1: strake.wire.Problem.object:type_name -> strake.wire.Object
-	11,  // 2: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
-	23,  // 3: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
-	26,  // 4: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
-	32,  // 5: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
-	18,  // 6: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
-	15,  // 7: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
-	39,  // 8: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
-	40,  // 9: strake.wire.Integrity.found:type_name -> strake.wire.Damage
-	38,  // 10: strake.wire.Config.targets:type_name -> strake.wire.Target
-	44,  // 11: strake.wire.Config.params:type_name -> strake.wire.Param
-	45,  // 12: strake.wire.Config.pools:type_name -> strake.wire.Pool
-	38,  // 13: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
-	51,  // 14: strake.wire.GatherReply.told:type_name -> strake.wire.Told
-	59,  // 15: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
-	58,  // 16: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
-	58,  // 17: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
-	58,  // 18: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
-	59,  // 19: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
-	58,  // 20: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
-	2,   // 21: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
-	62,  // 22: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
-	65,  // 23: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
-	62,  // 24: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
-	66,  // 25: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
-	2,   // 26: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
-	21,  // 27: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
-	3,   // 28: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
-	3,   // 29: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
-	68,  // 30: strake.wire.EntryReply.data:type_name -> strake.wire.Data
-	22,  // 31: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	2,   // 32: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	21,  // 33: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	2,   // 34: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	21,  // 35: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	2,   // 36: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
-	73,  // 37: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
-	2,   // 38: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	21,  // 39: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	2,   // 40: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	2,   // 41: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	3,   // 42: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	3,   // 43: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	2,   // 44: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	3,   // 45: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	3,   // 46: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	3,   // 47: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	3,   // 48: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	2,   // 49: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	3,   // 50: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	21,  // 51: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	2,   // 52: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	21,  // 53: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	21,  // 54: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	22,  // 55: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	3,   // 56: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	22,  // 57: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	2,   // 58: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	21,  // 59: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	3,   // 60: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	22,  // 61: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	2,   // 62: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	68,  // 63: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	89,  // 64: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	90,  // 65: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	90,  // 66: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	68,  // 67: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	95,  // 68: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	2,   // 69: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	2,   // 70: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	2,   // 71: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	21,  // 72: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	2,   // 73: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	21,  // 74: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	2,   // 75: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	21,  // 76: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	2,   // 77: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	21,  // 78: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	125, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	110, // 80: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	110, // 81: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	110, // 82: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	110, // 83: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	110, // 84: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	110, // 85: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	110, // 86: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	110, // 87: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	110, // 88: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	89,  // [89:89] is the sub-list for method output_type
-	89,  // [89:89] is the sub-list for method input_type
-	89,  // [89:89] is the sub-list for extension type_name
-	89,  // [89:89] is the sub-list for extension extendee
-	0,   // [0:89] is the sub-list for field type_name
+	10,  // 0: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
+	116, // 1: strake.wire.Problem.object:type_name -> strake.wire.Object
+	12,  // 2: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
+	24,  // 3: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
+	27,  // 4: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
+	33,  // 5: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
+	19,  // 6: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
+	16,  // 7: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
+	40,  // 8: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
+	41,  // 9: strake.wire.Integrity.found:type_name -> strake.wire.Damage
+	39,  // 10: strake.wire.Config.targets:type_name -> strake.wire.Target
+	45,  // 11: strake.wire.Config.params:type_name -> strake.wire.Param
+	46,  // 12: strake.wire.Config.pools:type_name -> strake.wire.Pool
+	39,  // 13: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
+	52,  // 14: strake.wire.GatherReply.told:type_name -> strake.wire.Told
+	60,  // 15: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
+	59,  // 16: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
+	59,  // 17: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
+	59,  // 18: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
+	60,  // 19: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
+	59,  // 20: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
+	3,   // 21: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
+	63,  // 22: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
+	66,  // 23: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
+	63,  // 24: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
+	67,  // 25: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
+	3,   // 26: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
+	22,  // 27: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
+	4,   // 28: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
+	4,   // 29: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
+	69,  // 30: strake.wire.EntryReply.data:type_name -> strake.wire.Data
+	23,  // 31: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
+	3,   // 32: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	22,  // 33: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	3,   // 34: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	22,  // 35: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	3,   // 36: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
+	74,  // 37: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
+	3,   // 38: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	22,  // 39: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	3,   // 40: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	3,   // 41: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	4,   // 42: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	4,   // 43: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	3,   // 44: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	4,   // 45: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	4,   // 46: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	4,   // 47: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	4,   // 48: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	3,   // 49: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	4,   // 50: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	22,  // 51: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	3,   // 52: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	22,  // 53: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	22,  // 54: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	23,  // 55: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	4,   // 56: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	23,  // 57: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	3,   // 58: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	22,  // 59: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	4,   // 60: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	23,  // 61: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	3,   // 62: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	69,  // 63: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	90,  // 64: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	91,  // 65: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	91,  // 66: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	69,  // 67: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	96,  // 68: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	3,   // 69: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	3,   // 70: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	3,   // 71: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	22,  // 72: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	3,   // 73: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	22,  // 74: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	3,   // 75: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	22,  // 76: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	3,   // 77: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	22,  // 78: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	131, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	3,   // 80: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	0,   // 81: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
+	115, // 82: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	116, // 83: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	116, // 84: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	116, // 85: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	116, // 86: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	116, // 87: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	116, // 88: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	116, // 89: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	116, // 90: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	116, // 91: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	92,  // [92:92] is the sub-list for method output_type
+	92,  // [92:92] is the sub-list for method input_type
+	92,  // [92:92] is the sub-list for extension type_name
+	92,  // [92:92] is the sub-list for extension extendee
+	0,   // [0:92] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -12193,13 +12746,14 @@ func file_wire_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   126,
+			NumEnums:      1,
+			NumMessages:   131,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_wire_proto_goTypes,
 		DependencyIndexes: file_wire_proto_depIdxs,
+		EnumInfos:         file_wire_proto_enumTypes,
 		MessageInfos:      file_wire_proto_msgTypes,
 	}.Build()
 	File_wire_proto = out.File

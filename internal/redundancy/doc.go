@@ -1,0 +1,2 @@
+// Package redundancy is what lctl, doctor and the dashboard are told about the copies of file data. It is plain data.
+package redundancy

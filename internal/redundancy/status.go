@@ -1,0 +1,49 @@
+package redundancy
+
+// Status is the state of all files' copies, and of the work on them. A copy is usable if it is in sync and its OST is up.
+type Status struct {
+	// Counted is false until the MDT has looked at all files since its start; the counts are too low meanwhile.
+	Counted bool `json:"counted"`
+	// DefaultCopies is what new files get whose layout does not say.
+	DefaultCopies int `json:"default_copies"`
+	// FailureDomains counts those with an OST that is up and takes new objects.
+	FailureDomains int `json:"failure_domains"`
+	// FilesByCopies counts the files with objects by the usable copies of their worst stripe; FilesByHosts by the hosts that these are on.
+	FilesByCopies [4]uint64 `json:"files_by_copies"`
+	FilesByHosts  [4]uint64 `json:"files_by_hosts"`
+	// DegradedFiles have fewer usable copies than they ask for, but at least one. LostFiles have a stripe without any.
+	DegradedFiles uint64 `json:"degraded_files"`
+	LostFiles     uint64 `json:"lost_files"`
+	// UnplacedFiles are the degraded files for whose missing copy no failure domain has room.
+	UnplacedFiles uint64 `json:"unplaced_files"`
+	// UnsettledFiles are being written, or their copies have not been found equal since.
+	UnsettledFiles uint64 `json:"unsettled_files"`
+	// Progress is that of the rebuild.
+	Progress
+	Away  []AwayOST `json:"away"`
+	Moves []Move    `json:"moves"`
+}
+
+// Progress is how far some work of the mover has come.
+type Progress struct {
+	FilesDone uint64 `json:"files_done"`
+	FilesLeft uint64 `json:"files_left"`
+	BytesDone uint64 `json:"bytes_done"`
+	BytesLeft uint64 `json:"bytes_left"`
+	// SecondsLeft is an estimate, and -1 while there is none.
+	SecondsLeft int64 `json:"seconds_left"`
+}
+
+// AwayOST is an OST that is down and still has objects of files.
+type AwayOST struct {
+	Target string `json:"target"`
+	// RebuildInSeconds is what is left of rebuild_delay.
+	RebuildInSeconds int64 `json:"rebuild_in_seconds"`
+}
+
+// Move is a drain or a rebalance that is under way.
+type Move struct {
+	// Target is the OST that is being drained; empty for a rebalance.
+	Target string `json:"target"`
+	Progress
+}
