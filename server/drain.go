@@ -107,7 +107,7 @@ func (d drain) users(ctx context.Context, after fid.FID, fn func(mdt.User) bool)
 	if m.mdt.Target().Recovering() {
 		return status.Errorf(status.Again, "%s is in recovery, and clients may bring files that it does not know yet: try again afterwards", m.name)
 	}
-	return mdt.UsersOf(ctx, m.dev, mdt.TablesAt(0), layout.OSTIndex(d.index), after, fn)
+	return m.mdt.UsersOf(ctx, layout.OSTIndex(d.index), after, fn)
 }
 
 func (d drain) count(ctx context.Context, say func(string)) (files, folders int, err error) {

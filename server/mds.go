@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -225,6 +226,8 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 		if len(addresses) == 0 {
 			continue
 		}
+		host, _, _ := strings.Cut(string(t.Server), " (pid ")
+		m.objects.SetLocation(layout.OSTIndex(t.Index), osp.Location{Domain: string(t.FailureDomain), Host: host})
 		if err := m.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && m.ctx.Err() == nil {
 			n.log.Error("OST cannot be used", "target", string(t.Name), "err", err)
 		}

@@ -95,6 +95,17 @@ func (c *Component) Objects(yield func(Copy) bool) {
 	}
 }
 
+// Objects iterates over the Objects of all components.
+func (l *Layout) Objects(yield func(Copy) bool) {
+	for i := range l.Components {
+		for o := range l.Components[i].Objects {
+			if !yield(o) {
+				return
+			}
+		}
+	}
+}
+
 // CopiesOf returns the part of c.Copies that belongs to a stripe.
 func (c *Component) CopiesOf(s StripeIndex) []Copy {
 	from, _ := slices.BinarySearchFunc(c.Copies, s, func(o Copy, s StripeIndex) int { return int(o.Index) - int(s) })

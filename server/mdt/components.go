@@ -39,7 +39,7 @@ func (o *op) layoutEdit() error {
 	if err := o.layouts.edit(n, m); err != nil {
 		return err
 	}
-	n.Layout = o.txn.EncodeLayout(&o.layouts.tmpl)
+	o.txn.SetLayout(n, o.txn.EncodeLayout(&o.layouts.tmpl))
 	o.txn.Touch(n)
 	return o.commitLayout(n)
 }

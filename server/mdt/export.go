@@ -226,7 +226,10 @@ func (h *Handler) ExportGone(x *target.Export) {
 		h.programs.count(s, v, -1)
 	}
 	for f := range writing {
-		h.opens.evictWriter(f, s)
+		doubted := h.healing.periods.doubt(f) // It may have written one copy and not the other.
+		if h.opens.evictWriter(f, s); doubted {
+			h.healing.wake(f, true)
+		}
 	}
 	if s.locks != nil {
 		s.locks.Gone()

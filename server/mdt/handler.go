@@ -39,7 +39,7 @@ var rootFID = fid.Root
 
 // Tables are the indices of the MDT's tables among the device's.
 type Tables struct {
-	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects store.Table
+	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal store.Table
 }
 
 // Specs are the tables that an MDT keeps on its device, in the order of the fields of Tables.
@@ -56,13 +56,14 @@ func Specs() []store.Spec {
 		{Name: "data", Ascending: true},
 		scrub.Spec(),
 		{Name: "suspects"},
+		{Name: "heal_queue"},
 	}
 }
 
 // TablesAt says that the device's specs hold those of Specs from index first on.
 func TablesAt(first store.Table) Tables {
 	return Tables{Inode: first, Dirent: first + 1, Xattr: first + 2, Orphan: first + 3, Sequence: first + 4, Usage: first + 5,
-		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9, Suspects: first + 10}
+		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9, Suspects: first + 10, Heal: first + 11}
 }
 
 // Pool is what an MDT wants of its OSTs; osp.Set is one.
@@ -174,6 +175,7 @@ type Handler struct {
 	ledger   *scrub.Ledger
 	suspects suspects
 	mending  mending
+	healing  Healing
 	guarding guarding
 	stats    handlerStats
 	registry *stats.Registry // o.Stats, or one that nobody reads
@@ -215,6 +217,7 @@ func New(o Options) (*Handler, error) {
 	h.inspector = target.Inspector{KV: o.Device, Tables: o.Inspect}
 	h.mending.turn, h.mending.count, h.mending.search = semaphore.NewWeighted(1), semaphore.NewWeighted(1), semaphore.NewWeighted(1)
 	h.suspects.h = h
+	h.healing.init(h)
 	h.life, h.endLife = context.WithCancel(context.Background())
 	h.registerStats()
 	if o.ReplayWindow > 0 {

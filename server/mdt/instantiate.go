@@ -98,8 +98,8 @@ func (o *op) instantiate(f fid.FID, objects *osp.Allocation) (done bool, err err
 	o.locks.reset()
 	o.locks.child(f, ldlm.EX, ldlm.Layout, false)
 	o.locks.beside(f, ldlm.CR, ldlm.Update) // Nothing changes that UPDATE covers, but nobody else may put the record.
-	if !o.again.on && n.OnMDT() > 0 {
-		o.locks.beside(f, ldlm.CW, ldlm.Open) // Nor may who brings data, and has UPDATE in the same mode.
+	if !o.again.on && (n.OnMDT() > 0 || layout.IsMirrored(was)) {
+		o.locks.beside(f, ldlm.CW, ldlm.Open) // Nor may who brings data, settles or fails a copy, and has UPDATE in the same mode.
 	}
 	if err := o.lockNamed(f); err != nil {
 		return false, err
@@ -110,9 +110,11 @@ func (o *op) instantiate(f fid.FID, objects *osp.Allocation) (done bool, err err
 	if err := o.beginAfter(n.Own); err != nil {
 		return false, err
 	}
-	if n.Layout, err = o.layouts.fill(objects, (*layout.Layout).Change); err != nil {
+	encoded, err := o.layouts.fill(objects, (*layout.Layout).Change)
+	if err != nil {
 		return false, err
 	}
+	o.txn.SetLayout(n, encoded)
 	if n.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
 		o.txn.ChownObjects(n, &o.layouts.tmpl)
 	}

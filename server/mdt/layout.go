@@ -151,10 +151,11 @@ func (o *op) restripeLocked(f fid.FID, objects *osp.Allocation) error {
 		gen = o.layouts.tmpl.Gen + 1
 		o.h.o.Objects.Destroy(o.txn.Tx, o.e, &o.layouts.tmpl)
 	}
-	var err error
-	if n.Layout, err = o.layouts.fill(objects, func(l *layout.Layout) { l.Gen = gen }); err != nil {
+	encoded, err := o.layouts.fill(objects, func(l *layout.Layout) { l.Gen = gen })
+	if err != nil {
 		return err
 	}
+	o.txn.SetLayout(n, encoded)
 	o.txn.Touch(n)
 	return o.commitLayout(n)
 }

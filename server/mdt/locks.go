@@ -230,6 +230,28 @@ func (s *lockSet) tryBeside(ctx context.Context, f fid.FID, m ldlm.Mode, b ldlm.
 	return true
 }
 
+// await waits for one more lock on a file, and keeps the others.
+func (s *lockSet) await(ctx context.Context, f fid.FID, m ldlm.Mode, b ldlm.Bits) error {
+	s.wants = s.wants[:s.held]
+	s.beside(f, m, b)
+	err := s.take(ctx, &s.wants[s.held], false)
+	if err == nil {
+		s.held++
+	}
+	return err
+}
+
+// awaitRecord takes the locks of a data report, which keep others from putting a file's record. No client's lock conflicts with them, and they
+// pass operations that wait, so they may be waited for with LAYOUT in hand.
+func (s *lockSet) awaitRecord(ctx context.Context, f fid.FID) error {
+	s.ahead = true
+	defer func() { s.ahead = false }()
+	if err := s.await(ctx, f, ldlm.EX, ldlm.Open); err != nil {
+		return err
+	}
+	return s.await(ctx, f, ldlm.CR, ldlm.Update)
+}
+
 // clear waits for each lock by itself, so that who holds one gives it back. It recalls all of them first, so that recalls and cancels travel in batches.
 func (s *lockSet) clear(ctx context.Context, wants []want) error {
 	for _, w := range wants {
@@ -284,8 +306,11 @@ func (s *lockSet) give(w *want) {
 }
 
 // release gives all locks back, last first.
-func (s *lockSet) release() {
-	for s.held > 0 {
+func (s *lockSet) release() { s.releaseTo(0) }
+
+// releaseTo gives back all but the first keep locks.
+func (s *lockSet) releaseTo(keep int) {
+	for s.held > keep {
 		s.held--
 		s.give(&s.wants[s.held])
 	}

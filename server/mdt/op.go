@@ -324,10 +324,9 @@ func (o *op) mayBeOpen(f fid.FID) bool { return o.again.on || o.h.opens.count(f)
 // commit publishes the transaction with the reply.
 func (o *op) commit(reply rpc.Message) error {
 	o.noted(reply)
-	if err := o.h.target.Commit(o.e, o.c, o.txn.Tx, reply); err != nil {
+	if err := o.txn.PublishBy(func() error { return o.h.target.Commit(o.e, o.c, o.txn.Tx, reply) }); err != nil {
 		return err
 	}
-	o.txn.Published()
 	o.h.sharing.noteRemoved(o.txn.Removed, record.Stamp{Transno: store.Transno(o.c.Transno), Client: o.client})
 	return nil
 }

@@ -1,8 +1,8 @@
 package mdt
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -17,37 +17,44 @@ type User struct {
 	Folder bool
 }
 
-// UsersOf calls fn for the users of an OST behind after, in order of FID, until it returns false. It waits until what was published is on
-// disk and reads one state of all inodes: objects that pass from one file to another meanwhile are not missed.
+// UsersOf calls fn for the users of an OST behind after, in order of FID, until it returns false. It reads the inodes in slices, and then waits
+// until what it has seen is on disk. An inode that cannot be read is an error. Objects that pass from one file to another meanwhile may be missed:
+// on a running MDT use Handler.UsersOf.
 func UsersOf(ctx context.Context, dev store.Device, t Tables, ost layout.OSTIndex, after fid.FID, fn func(User) bool) error {
-	if err := dev.WaitCommitted(ctx, dev.Last()); err != nil {
+	var l layout.Layout
+	scan := newInodeScan(dev, t, after)
+	err := scan.each(ctx, func(n *record.Inode) bool {
+		for _, b := range [...][]byte{n.Layout, n.DefaultLayout} {
+			if err := l.Decode(b); err != nil {
+				scan.damage = fmt.Errorf("%w: layout of %v: %w", record.ErrFormat, n.FID, err)
+			} else if l.Needs(ost) {
+				return fn(User{FID: n.FID, Folder: n.IsDir()})
+			}
+		}
+		return true
+	})
+	if err = cmp.Or(err, scan.damage); err != nil {
 		return err
 	}
-	var n record.Inode
-	var l layout.Layout
-	look := func(k, v []byte) (more bool, err error) {
-		if err := n.DecodeRecord(k, v); err != nil {
-			return false, err
+	return dev.WaitCommitted(ctx, dev.Last())
+}
+
+// UsersOf is the function UsersOf, but never finds an OST unused whose objects have passed to a file that the scan had read already: if the
+// scan finds no user, it reports a file that has become one meanwhile.
+func (h *Handler) UsersOf(ctx context.Context, ost layout.OSTIndex, after fid.FID, fn func(User) bool) error {
+	var late fid.FID
+	remove := h.healing.watchers.add(&layoutWatcher{fn: func(f fid.FID, was, now *layout.Layout) {
+		if now != nil && now.Needs(ost) && (was == nil || !was.Needs(ost)) && f.Compare(after) > 0 {
+			late = f
 		}
-		for _, b := range [...][]byte{n.Layout, n.DefaultLayout} {
-			if len(b) == 0 {
-				continue
-			}
-			if err := l.Decode(b); err != nil {
-				return false, fmt.Errorf("%w: layout of %v: %w", record.ErrFormat, n.FID, err)
-			}
-			if l.Needs(ost) {
-				return fn(User{FID: n.FID, Folder: n.IsDir()}), ctx.Err()
-			}
-		}
-		return true, ctx.Err()
-	}
-	return dev.Snapshot(func(view store.View) error {
-		var bad error
-		err := view.Scan(t.Inode, append(after.AppendKey(nil), 0), func(k, v []byte) (more bool) {
-			more, bad = look(k, v)
-			return more && bad == nil
-		})
-		return errors.Join(err, bad)
+	}})
+	found := false
+	err := UsersOf(ctx, h.dev, h.tables, ost, after, func(u User) bool {
+		found = true
+		return fn(u)
 	})
+	if remove(); err == nil && !found && !late.IsZero() {
+		fn(User{FID: late})
+	}
+	return err
 }

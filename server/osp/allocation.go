@@ -49,6 +49,7 @@ type Allocation struct {
 	pool   string // what the component at hand records
 	// patient says that absent OSTs are waited for; narrow, that the component at hand has waited long enough for its full stripe count.
 	patient, narrow bool
+	sites           sites
 }
 
 // part is what one component gets: the stripes from the part before up to end, and the name of the pool that they are from.
@@ -135,6 +136,13 @@ func (a *Allocation) giveBack(from int) {
 	a.stripes = a.stripes[:from]
 }
 
+func (s *Set) newAllocation() *Allocation {
+	if a, ok := s.allocations.Get().(*Allocation); ok {
+		return a
+	}
+	return &Allocation{set: s}
+}
+
 // Allocate implements Pool.
 func (s *Set) Allocate(ctx context.Context, tmpl *layout.Layout, own fid.FID) (*Allocation, error) {
 	return s.Instantiate(ctx, tmpl, 1, own)
@@ -147,10 +155,7 @@ func (s *Set) Instantiate(ctx context.Context, l *layout.Layout, places layout.P
 
 // instantiate reserves objects for components. patient says whether it waits for OSTs that are absent.
 func (s *Set) instantiate(ctx context.Context, l *layout.Layout, places layout.Places, own fid.FID, patient bool) (*Allocation, error) {
-	a, _ := s.allocations.Get().(*Allocation)
-	if a == nil {
-		a = &Allocation{set: s}
-	}
+	a := s.newAllocation()
 	a.tmpl, a.patient = l, patient
 	comps := l.Components
 	if l.IsZero() {
@@ -285,7 +290,7 @@ func (s *Set) require(a *Allocation, c *layout.Component) {
 
 // HasRoom implements Pool.
 func (s *Set) HasRoom(c *layout.Component, more uint64) bool {
-	for _, st := range c.Stripes {
+	for st := range c.Objects {
 		o := s.find(st.OST)
 		if o == nil || !o.up.Load() || o.full.Load() || o.switchedOff() {
 			return false
@@ -312,18 +317,14 @@ func (s *Set) Destroy(tx *store.Tx, e *env.Env, l *layout.Layout) {
 // Chown implements Pool.
 func (s *Set) Chown(tx *store.Tx, e *env.Env, l *layout.Layout, o Owner) {
 	s.owed.Add(1)
-	for i := range l.Components {
-		for k, st := range l.Components[i].Stripes {
-			o.Stripe = uint32(k)
-			addSetattr(tx, e, s.o.Tables.Setattr, st, o)
-		}
+	for c := range l.Objects {
+		o.Stripe = uint32(c.Index)
+		addSetattr(tx, e, s.o.Tables.Setattr, c.Stripe, o)
 	}
 }
 
 func each(l *layout.Layout, fn func(layout.Stripe)) {
-	for i := range l.Components {
-		for _, st := range l.Components[i].Stripes {
-			fn(st)
-		}
+	for c := range l.Objects {
+		fn(c.Stripe)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"golang.org/x/sync/semaphore"
 )
 
 // OSP is one OST as the metadata target sees it.
@@ -35,6 +36,11 @@ type OSP struct {
 	space       atomic.Pointer[Space] // nil until it was told
 	server      atomic.Pointer[server]
 	quotaSerial atomic.Uint64 // as the OST told it at the last connect
+	location    atomic.Pointer[Location]
+	mirrors     atomic.Bool         // it has wire.FeatureMirror
+	entered     time.Time           // when the set has heard of it
+	came        atomic.Int64        // when it came up last, Unix ns
+	moving      *semaphore.Weighted // places for requests of Do
 	load        load
 	createWake  chan struct{}
 	logWake     chan struct{}
@@ -59,6 +65,9 @@ type OSP struct {
 	handed uint64   // ids handed out since the start; guarded by mu
 	dry    bool     // an Allocate has found no object since the last refill; guarded by mu
 	least  uint64   // how many objects an Allocate wants to find at once, until they are made; guarded by mu
+
+	instance      uint64    // guarded by mu
+	instanceSince time.Time // guarded by mu
 }
 
 // newOSP reads the last used id and makes the connection.
@@ -67,7 +76,9 @@ func newOSP(s *Set, index layout.OSTIndex, addresses []string) (*OSP, error) {
 	o := &OSP{
 		set: s, index: index, name: TargetName(s.o.FSName, index), batch: s.o.CreateCount, fence: fence{epoch: s.o.Starts},
 		createWake: make(chan struct{}, 1), logWake: make(chan struct{}, 1), spaceWake: make(chan struct{}, 1),
+		entered: time.Now(), moving: semaphore.NewWeighted(MoverInFlight),
 	}
+	o.location.Store(new(s.locations[index]))
 	top, err := s.lastUsed(env.New(), index)
 	if err != nil {
 		return nil, err
@@ -110,11 +121,17 @@ func (o *OSP) Space() (Space, bool) {
 	return Space{}, false
 }
 
-func (o *OSP) connected(*wirepb.ConnectReply) {
+func (o *OSP) connected(r *wirepb.ConnectReply) {
 	o.doubt()
-	if !o.up.Swap(true) {
-		o.set.notify()
+	o.mu.Lock()
+	if o.instance != r.GetInstance() {
+		o.instance, o.instanceSince = r.GetInstance(), time.Now()
 	}
+	o.mu.Unlock()
+	o.mirrors.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureMirror))
+	o.came.Store(time.Now().UnixNano())
+	o.up.Store(true)
+	o.set.notify()
 	wake(o.createWake)
 	wake(o.logWake)
 	if o.set.o.Introduce != nil {
@@ -184,8 +201,9 @@ const answerMin = 3 * time.Second
 
 // down notes that the OST does not answer.
 func (o *OSP) down(why error) {
-	if o.up.Swap(false) {
-		o.left.Store(time.Now().UnixNano())
+	if o.up.Load() {
+		o.left.Store(time.Now().UnixNano()) // First, so that Status never shows the time of an earlier loss.
+		o.up.Store(false)
 		o.set.o.Log.Warn("OST is down: new files avoid it", "ost", o.name, "err", why)
 		o.set.notify()
 	}
@@ -246,6 +264,9 @@ func (o *OSP) tell(r *wirepb.StatfsReply) {
 	if full {
 		// Space comes back only when unlinks are on disk: hasten them.
 		o.set.o.Device.Hasten(o.set.o.Device.Last())
+	}
+	if !o.up.Load() {
+		o.came.Store(time.Now().UnixNano())
 	}
 	if !o.up.Swap(true) || full != was {
 		o.set.notify()

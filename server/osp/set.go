@@ -100,6 +100,7 @@ type Set struct {
 	allocations sync.Pool
 	// owed counts what transactions have left for OSTs to do; caught is how much of it CatchUp has seen done.
 	owed, caught atomic.Uint64
+	callback     atomic.Pointer[func(*OSP, *env.Env, *rpc.Call) error]
 
 	mu      sync.Mutex
 	changed chan struct{}      // closed when an OST got objects or changed its state; nil with nobody waiting; guarded by mu
@@ -107,7 +108,8 @@ type Set struct {
 	keep    keeper             // after a restore; guarded by mu
 	servers map[string]*server // by host; guarded by mu
 	// early are the highest ids that replays use, of OSTs that were not known then; guarded by mu
-	early map[layout.OSTIndex]uint64
+	early     map[layout.OSTIndex]uint64
+	locations map[layout.OSTIndex]Location // guarded by mu
 }
 
 // New makes a set without OSTs. Call it before the device's first publish.
@@ -124,7 +126,7 @@ func New(o Options) *Set {
 	}
 	s := &Set{
 		o: o, plain: layout.Plain(1, layout.StripeSizeDefault), recovered: make(chan struct{}), servers: make(map[string]*server),
-		early: make(map[layout.OSTIndex]uint64),
+		early: make(map[layout.OSTIndex]uint64), locations: make(map[layout.OSTIndex]Location),
 	}
 	if o.Connect == nil {
 		s.o.Connect = s.dial
@@ -166,6 +168,7 @@ func (s *Set) dial(index layout.OSTIndex, addresses []string, ev Events) (Remote
 	return rpc.NewImport(rpc.ImportOptions{
 		Transport: s.o.Transport, Addresses: addresses, FSName: s.o.FSName, Target: TargetName(s.o.FSName, index),
 		UUID: s.o.UUID, Peer: s.o.Peer, Kind: rpc.KindMDT, Log: s.o.Log, Stats: s.o.Stats,
+		Features: wire.FeatureMirror, MaxInFlight: MoverInFlight + ownInFlight,
 		OnConnect: ev.Connected, OnCommitted: ev.Committed, Callback: ev.Callback, PrepareConnect: ev.PrepareConnect, CheckConnect: ev.CheckConnect,
 	})
 }

@@ -22,13 +22,15 @@ func (s *Set) Version(ctx context.Context, l *layout.Layout) (uint64, error) {
 	var g errgroup.Group
 	g.SetLimit(versionsAtOnce)
 	var sum atomic.Uint64
-	each(l, func(st layout.Stripe) {
-		g.Go(func() error {
-			v, err := s.objectVersion(ctx, st)
-			sum.Add(v)
-			return err
-		})
-	})
+	for i := range l.Components {
+		for _, st := range l.Components[i].Stripes { // Each copy counts its own versions: those of the primaries are the file's.
+			g.Go(func() error {
+				v, err := s.objectVersion(ctx, st)
+				sum.Add(v)
+				return err
+			})
+		}
+	}
 	err := g.Wait()
 	return sum.Load(), err
 }

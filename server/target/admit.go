@@ -155,3 +155,13 @@ func (t *Target) evictLoop() {
 		}
 	}
 }
+
+// MDTInFlight is how many requests an MDT may have in flight. Most of them are its mover's.
+const MDTInFlight = 64
+
+func (t *Target) inFlightOf(x *Export) uint32 {
+	if x.Kind == rpc.KindMDT {
+		return max(t.o.MaxInFlight, MDTInFlight)
+	}
+	return t.o.MaxInFlight
+}

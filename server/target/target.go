@@ -289,7 +289,7 @@ func trim(b []byte) []byte { return b[:min(len(b), peerMax)] }
 func (t *Target) reply(x *Export) *wirepb.ConnectReply {
 	r := &wirepb.ConnectReply{
 		Version: wire.Version, Generation: x.Generation(), Instance: t.instance,
-		LastCommitted: uint64(t.o.Committed()), MaxRpcsInFlight: t.o.MaxInFlight, BrwSize: wire.BulkMax,
+		LastCommitted: uint64(t.o.Committed()), MaxRpcsInFlight: t.inFlightOf(x), BrwSize: wire.BulkMax,
 		EvictAfterMsec: msec(t.o.EvictAfter), Life: x.Life(), Recovering: t.recovery.open.Load(),
 	}
 	if t.o.LockTimeout != nil {

@@ -3,6 +3,7 @@ package mdd
 import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
@@ -65,6 +66,8 @@ func (t *Txn) NewInode(n, dir *record.Inode, a *CreateArgs) error {
 // the use of its FID; the changelog's record. encoded is a file's layout with its objects, or a directory's default layout.
 func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byte) error {
 	switch {
+	case n.IsFile() && layout.OnMDTOf(encoded) == 0: // Only the first component can have objects yet.
+		t.SetLayout(n, encoded)
 	case n.IsFile():
 		n.Layout = encoded
 	case n.IsDir() && len(encoded) > 0:

@@ -156,6 +156,9 @@ func (t *Txn) GetNames(f fid.FID, n *record.Inode) error {
 func (t *Txn) Purge(f fid.FID) error {
 	t.Died = append(t.Died, f)
 	t.Tx.Delete(t.NS.Tables.Inode, t.key(f))
+	if t.HealEntry(f) != 0 {
+		t.SetHealEntry(f, 0)
+	}
 	return errors.Join(t.purgeTable(t.NS.Tables.Xattr, f), t.purgeTable(t.NS.Tables.Data, f))
 }
 

@@ -127,7 +127,9 @@ func (t *Txn) SwapLayouts(a, b *record.Inode) error {
 	lb.Change()
 	la.Gen = max(la.Gen, lb.Gen)
 	lb.Gen = la.Gen
-	a.Layout, b.Layout = t.EncodeLayout(lb), t.EncodeLayout(la)
+	la.Unsettled, lb.Unsettled = la.HasCopies(), lb.HasCopies() // Either file may have writers.
+	t.SetLayout(a, t.EncodeLayout(lb))
+	t.SetLayout(b, t.EncodeLayout(la))
 	t.ChownObjects(a, lb)
 	t.ChownObjects(b, la)
 	a.Size, b.Size, a.Blocks, b.Blocks = b.Size, a.Size, b.Blocks, a.Blocks

@@ -122,6 +122,9 @@ func (t *Txn) Destroy(n *record.Inode) error {
 	t.deletePieces(n)
 	if n.IsFile() && len(n.Layout) > 0 && n.DecodeLayout(&t.tmpl) == nil { // A check finds the objects of a layout that does not decode.
 		t.NS.Objects.Destroy(t.Tx, t.Env, &t.tmpl)
+		if t.tmpl.HasObjects() {
+			t.SetLayout(n, nil)
+		}
 	}
 	return nil
 }

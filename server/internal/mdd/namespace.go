@@ -16,7 +16,7 @@ import (
 
 // Tables are the indices of the name space's tables among the device's.
 type Tables struct {
-	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects store.Table
+	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal store.Table
 }
 
 // Objects logs in a transaction what the OSTs have to be told once that is on disk.
@@ -37,6 +37,8 @@ type Namespace struct {
 	// Objects and Changelog may be nil for an offline repair, which uses neither.
 	Objects   Objects
 	Changelog *mddlog.Log
+	// Layouts may be nil.
+	Layouts LayoutObserver
 
 	// Usage is the book of inodes and of bytes on the MDT. OverBound decides whether an account may have count inodes, which is above
 	// its bound, and waits for nothing. Without OverBound there are no limits.
@@ -89,6 +91,7 @@ type Txn struct {
 	// Rewritten are the files whose component on the MDT it overwrites as a whole, or that it truncates inside that component.
 	Rewritten []fid.FID
 
+	layouts []LayoutChange
 	charges []charge
 	// lastOwner caches the accounts looked up last, in lastBook.
 	lastOwner *quota.Accounts
@@ -97,6 +100,7 @@ type Txn struct {
 	// Scratch memory. step is an inode on a walk towards the root, or a rename's whiteout.
 	step      record.Inode
 	tmpl      layout.Layout
+	healed    layout.Layout // for SetLayout
 	layoutBuf []byte
 	run       Batch
 	draft     draft
@@ -119,7 +123,7 @@ func (t *Txn) Bind(ns *Namespace, e *env.Env) {
 func (t *Txn) Begin(by Origin) {
 	t.Abort()
 	t.Origin, t.Tx = by, t.NS.KV.Begin(t.Env)
-	t.Died, t.Removed, t.Rewritten = t.Died[:0], t.Removed[:0], t.Rewritten[:0]
+	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
 }
 
 // Publish publishes the transaction, and calls Published. For an empty one it does nothing and returns 0.
@@ -127,9 +131,10 @@ func (t *Txn) Publish() (store.Transno, error) {
 	if t.Tx.Empty() {
 		return 0, nil
 	}
-	n, err := t.NS.Publish(t.Tx)
-	if err == nil {
-		t.Published()
-	}
+	var n store.Transno
+	err := t.PublishBy(func() (err error) {
+		n, err = t.NS.Publish(t.Tx)
+		return err
+	})
 	return n, err
 }

@@ -1,0 +1,83 @@
+package mdd
+
+import (
+	"errors"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/store"
+)
+
+// LayoutChange is a change of one file's encoded layout. Old is empty for a new file, and New for one that is destroyed.
+type LayoutChange struct {
+	FID      fid.FID
+	Old, New []byte
+	// Queued says that the file is in the heal queue afterwards, and Replay that a replay has made the change.
+	Queued, Replay bool
+}
+
+// LayoutObserver is told of every published change of a layout that has objects before or after.
+type LayoutObserver interface {
+	// BeforePublish and AfterPublish enclose the publishing of a transaction with such changes. AfterPublish gets none if that has failed.
+	BeforePublish(changes []LayoutChange)
+	AfterPublish(changes []LayoutChange)
+}
+
+// SetLayout gives file n another encoded layout, and keeps the heal queue in step. The caller puts n.
+// A new file without objects need not come here.
+func (t *Txn) SetLayout(n *record.Inode, encoded []byte) {
+	c := LayoutChange{FID: n.FID, Old: n.Layout, New: encoded, Replay: t.Replay}
+	var had byte
+	if layout.IsMirrored(c.Old) {
+		had = t.HealEntry(n.FID)
+	}
+	if l := &t.healed; layout.IsMirrored(encoded) {
+		c.Queued = layout.IsUnsettled(encoded) || l.Decode(encoded) == nil && (record.NeedsHealing(l) || had == record.HealCompare && l.HasCopies())
+	}
+	switch {
+	case c.Queued && had == 0:
+		t.SetHealEntry(n.FID, record.HealLayout)
+	case !c.Queued && had != 0:
+		t.SetHealEntry(n.FID, 0)
+	}
+	n.Layout, t.layouts = encoded, append(t.layouts, c)
+}
+
+// HealEntry returns a file's entry in the heal queue, 0 if it has none. One that cannot be read counts as record.HealCompare.
+func (t *Txn) HealEntry(f fid.FID) byte {
+	switch v, err := t.NS.KV.Get(t.Env, t.NS.Tables.Heal, t.key(f)); {
+	case errors.Is(err, store.ErrNotFound):
+		return 0
+	case len(v) == 1 && v[0] == record.HealLayout:
+		return record.HealLayout
+	}
+	return record.HealCompare
+}
+
+// SetHealEntry stores a file's entry in the heal queue, or removes it for 0.
+func (t *Txn) SetHealEntry(f fid.FID, entry byte) {
+	if entry == 0 {
+		t.Tx.Delete(t.NS.Tables.Heal, t.key(f))
+		return
+	}
+	t.Tx.Put(t.NS.Tables.Heal, t.key(f), append(t.Env.Alloc(1)[:0], entry))
+}
+
+// PublishBy has publish publish t.Tx. If that succeeds it tells the LayoutObserver, and calls Published.
+func (t *Txn) PublishBy(publish func() error) error {
+	observed := len(t.layouts) > 0 && t.NS.Layouts != nil
+	if observed {
+		t.NS.Layouts.BeforePublish(t.layouts)
+	}
+	err := publish()
+	if err == nil {
+		t.Published()
+	} else {
+		t.layouts = t.layouts[:0]
+	}
+	if observed {
+		t.NS.Layouts.AfterPublish(t.layouts)
+	}
+	return err
+}

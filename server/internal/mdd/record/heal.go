@@ -1,0 +1,31 @@
+package record
+
+import (
+	"slices"
+
+	"github.com/strakefs/strake/fs/layout"
+)
+
+// An entry of the heal queue has a FID as its key, and one of these bytes as its value.
+const (
+	// HealLayout: the file's layout satisfies NeedsHealing.
+	HealLayout = 1
+	// HealCompare: a comparison of the file's copies was requested while it was settled. The entry stays until that is done.
+	HealCompare = 2
+)
+
+// NeedsHealing reports whether a file with layout l belongs in the heal queue: it is unsettled or degraded, has a copy that is not in sync, or
+// is being moved.
+func NeedsHealing(l *layout.Layout) bool {
+	for i := range l.Components {
+		c := &l.Components[i]
+		if len(c.Copies) == 0 {
+			continue
+		}
+		if l.Unsettled || len(c.Mirrors) == 1 || len(c.Copies) != len(c.Mirrors)*len(c.Stripes) ||
+			slices.ContainsFunc(c.Copies, func(o layout.Copy) bool { return o.State != layout.InSync }) {
+			return true
+		}
+	}
+	return l.Degraded()
+}

@@ -1,0 +1,121 @@
+package osp
+
+import (
+	"context"
+	"time"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/target"
+)
+
+const (
+	// MoverInFlight is how many requests of Do one OST has in flight at most, not counting those with wire.Op.Prior.
+	MoverInFlight = target.MDTInFlight - ownInFlight
+	// ownInFlight is what remains for precreates, logs, STATFS and quota.
+	ownInFlight = 16
+)
+
+// firstContact is how long mirrored files wait for an OST that this start of the MDT has not reached yet. Without it, the first files after
+// each start would be degraded.
+const firstContact = 2 * time.Second
+
+// Location is where an OST stands.
+type Location struct {
+	// Domain is its failure domain. SetLocation takes an empty one for Host.
+	Domain, Host string
+}
+
+// Status is an OST at one moment.
+type Status struct {
+	Index layout.OSTIndex
+	Name  string
+	Location
+	// Up says that it answers. Since is when it came up or went down, at the earliest when this start of the MDT has heard of it.
+	Up    bool
+	Since time.Time
+	// Instance differs with each start of the OST, and is 0 until it has connected. InstanceSince is when that start was first seen.
+	Instance      uint64
+	InstanceSince time.Time
+	// Active is false while it is drained or switched off. Mirrors says that it had wire.FeatureMirror at the last connect.
+	Active, Full, Mirrors bool
+	// Space is zero until the OST has told it.
+	Space Space
+}
+
+// SetLocation tells where an OST stands. Call it before SetOST. OSTs without a location are all in one failure domain.
+func (s *Set) SetLocation(index layout.OSTIndex, at Location) {
+	if at.Domain == "" {
+		at.Domain = at.Host
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.locations[index] = at
+	if o := s.find(index); o != nil && *o.location.Swap(&at) != at {
+		s.changedLocked()
+	}
+}
+
+func (o *OSP) domain() string { return o.location.Load().Domain }
+
+// awaited reports whether the OST is within firstContact.
+func (o *OSP) awaited() bool {
+	return time.Since(o.entered) < firstContact && !o.cleaned.Load() && !o.switchedOff()
+}
+
+// OST returns the OST of an index, nil if there is none.
+func (s *Set) OST(index layout.OSTIndex) *OSP { return s.find(index) }
+
+// Recovered returns a channel that is closed when the MDT's recovery has ended.
+func (s *Set) Recovered() <-chan struct{} { return s.recovered }
+
+// Changed returns a channel that is closed at the next change of an OST's Status other than Space, and at other times too. A lost connection
+// shows in Status at once, and here within Options.StatfsEvery.
+func (s *Set) Changed() <-chan struct{} { return s.watch() }
+
+// Status returns the OST's state. It waits for nothing.
+func (o *OSP) Status() Status {
+	st := Status{Index: o.index, Name: o.name, Location: *o.location.Load(), Active: !o.switchedOff(), Full: o.full.Load(), Mirrors: o.mirrors.Load()}
+	st.Space, _ = o.Space()
+	switch {
+	case !o.up.Load():
+		st.Since = time.Unix(0, o.left.Load())
+	case o.reachable():
+		st.Up, st.Since = true, time.Unix(0, o.came.Load())
+	default:
+		st.Since = time.Now()
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	st.Instance, st.InstanceSince = o.instance, o.instanceSince
+	return st
+}
+
+// Do sends a request of the mover, with or without bulk, over the MDT's export, as rpc.Import.Do does: while the OST is away it waits until ctx
+// ends, and it resends after a reconnect, so compare r.Instance. It first waits for one of MoverInFlight places: requests that wait for locks
+// must leave some to the locks' holders.
+func (o *OSP) Do(ctx context.Context, r *rpc.Request) error {
+	if !r.Op.Prior() {
+		places := int64(1)
+		if i, ok := o.remote.(*rpc.Import); ok { // An OST that allows fewer requests has the same part of them kept free.
+			allowed, _ := i.InFlight()
+			places = int64(min((target.MDTInFlight-1)/max(allowed, 1)+1, MoverInFlight))
+		}
+		if err := o.moving.Acquire(ctx, places); err != nil {
+			return err
+		}
+		defer o.moving.Release(places)
+	}
+	if err := o.set.o.Device.Err(); err != nil { // A deposed MDT knows nothing about the copies any more.
+		return err
+	}
+	return o.do(ctx, r)
+}
+
+// LastCommitted is the OST's last_committed, as its replies have told it.
+func (o *OSP) LastCommitted() wire.Transno { return o.remote.LastCommitted() }
+
+// SetCallback has fn serve the OSTs' calls other than those for quota, such as the ASTs of the mover's locks. fn may wait.
+func (s *Set) SetCallback(fn func(o *OSP, e *env.Env, c *rpc.Call) error) { s.callback.Store(&fn) }
