@@ -86,6 +86,7 @@ type Client struct {
 	hot     hot
 	ahead   statahead
 	params  params
+	staged  stagedChanges
 
 	atimes    pendingAtimes
 	lookahead lookahead

@@ -50,6 +50,7 @@ func (c *Client) striping(ctx context.Context, who *mdc.Caller, f fid.FID, dst [
 	t := l.Template()
 	for i := range t.Components {
 		t.Components[i].Wanted, t.Components[i].StripeOffset = nil, layout.OffsetAny
+		t.Components[i].Mirrors = nil // The place of a copy decides on them.
 	}
 	return t.Append(dst), nil
 }
@@ -64,7 +65,10 @@ func (c *Client) setStriping(ctx context.Context, who *mdc.Caller, f fid.FID, va
 	if err := l.Decode(value); err != nil {
 		return fmt.Errorf("client: set striping of %v: %w", f, err)
 	}
-	err := c.SetVirtual(ctx, who, f, virtual.Layout, value)
+	if err := c.keepMirrors(ctx, who, f, &l); err != nil {
+		return err
+	}
+	err := c.SetVirtual(ctx, who, f, virtual.Layout, l.Append(nil))
 	if kind := status.Of(err); kind == status.Invalid || kind == status.NotExist || kind == status.NoSpace {
 		for i := range l.Components {
 			l.Components[i].Pool = ""

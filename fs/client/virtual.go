@@ -67,6 +67,9 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	if q, ok := virtual.ParseDamaged(name); ok {
 		return c.damaged(ctx, q, dst)
 	}
+	if q, ok := virtual.ParseMirror(name); ok {
+		return c.mirrorStep(ctx, who, f, q, dst)
+	}
 	if q, ok := virtual.ParseAdvice(name); ok {
 		return dst, c.advise(ctx, who, f, &q)
 	}
@@ -169,6 +172,9 @@ func (c *Client) SetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	}
 	if q, ok := virtual.ParseChangelog(name); ok {
 		return c.clearChangelog(ctx, who, &q, value)
+	}
+	if q, ok := virtual.ParseMirror(name); ok && q.Verb == virtual.MirrorSet {
+		return c.staged.put(stagedKey{f, who.UID, string(q.Cursor)}, value)
 	}
 	switch name {
 	case virtual.LayoutAdd, virtual.LayoutDelete, virtual.LayoutFlags:

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -108,6 +110,7 @@ type MDC struct {
 
 	// reporting has a token for each report outside the queue. Reports may wait for other clients, and these for bytes that need the same slots.
 	reporting chan struct{}
+	mirroring *semaphore.Weighted // of mirroringMax
 
 	closes closer
 	opens  opens
@@ -121,6 +124,7 @@ type MDC struct {
 func New(o Options) *MDC {
 	m := &MDC{imp: o.Import, locks: o.Locks, log: o.Log, reporting: make(chan struct{}, reportingMax)}
 	m.requests.New = func() any { return new(rpc.Request) }
+	m.mirroring = semaphore.NewWeighted(mirroringMax)
 	m.opens.init()
 	m.answered, m.reported = m.opens.answered, m.opens.reported
 	m.closes.start(m)

@@ -106,6 +106,12 @@ func checkOSTs(path string, l *layout.Layout) error {
 		if err := checkPool(path, c.Pool, named); err != nil {
 			return err
 		}
+		for _, m := range c.Mirrors {
+			if err := checkPool(path, m.Pool, named); err != nil {
+				return err
+			}
+			named = nil // They are for the first mirror.
+		}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package lfs
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -96,4 +97,22 @@ func attachedAt(fs *pflag.FlagSet, letters, arg string) int {
 		}
 	}
 	return 0
+}
+
+// withMirrorCounts is attached for -N. It keeps -N=2 apart from -N2, and takes the count of "-N 2" too, which would otherwise name a file 2.
+func withMirrorCounts(c *cobra.Command) *cobra.Command {
+	return respelled(c, func(args []string) []string {
+		args = slices.Clone(args)
+		for i := 0; i < len(args) && args[i] != "--"; i++ {
+			bare := args[i] == "-N" || args[i] == "--"+mirrorFlag
+			if before, count, total := strings.Cut(args[i], "N="); total && before == "-" {
+				args[i] = "--" + mirrorFlag + "==" + count
+			} else if total && strings.HasPrefix(before, "-") && attachedAt(c.Flags(), "N", before+"N1") > 0 {
+				args = slices.Replace(args, i, i+1, before, "-N="+count)
+			} else if bare && i+2 < len(args) && len(args[i+1]) == 1 && strings.Contains("0123456789", args[i+1]) {
+				args = slices.Replace(args, i, i+2, "-N"+args[i+1])
+			}
+		}
+		return spellOut(c.Flags(), "N", args)
+	})
 }

@@ -14,7 +14,9 @@ type choice struct {
 	id         uint32 // 0: any
 	flags      flagChoice
 	start, end bound
-	osts       []layout.OSTIndex // empty: any
+	// mirror and mirrorIndex are about the id of a mirror, and its place from 1.
+	mirror, mirrorIndex bound
+	osts                []layout.OSTIndex // empty: any
 }
 
 // bound is a place in a file that others are held against.
@@ -43,7 +45,7 @@ func (w *choice) has(c *layout.Component) bool {
 	switch {
 	case !w.on:
 		return true
-	case w.id != 0 && w.id != c.ID, !w.flags.has(c), !w.start.has(c.Extent.Start), !w.end.has(c.Extent.End):
+	case !w.mirror.has(uint64(mirrorID(c))), w.id != 0 && w.id != c.ID && entryID(mirrorID(c), w.id) != c.ID, !w.flags.has(c), !w.start.has(c.Extent.Start), !w.end.has(c.Extent.End):
 		return false
 	}
 	return len(w.osts) == 0 || slices.ContainsFunc(c.Stripes, func(s layout.Stripe) bool { return slices.Contains(w.osts, s.OST) })

@@ -49,6 +49,9 @@ func addComponents(path string, add []spec) error {
 	if err := checkOSTs(real, t); err != nil {
 		return err
 	}
+	if l.Mirrored() {
+		t = withMirrorsOf(t, l)
+	}
 	return editLayout(real, virtual.LayoutAdd, t.Append(nil))
 }
 
@@ -86,6 +89,9 @@ func deleteComponents(path string, means func(*layout.Component) bool) error {
 			ids = append(ids, c.ID)
 			text = append(text, strconv.FormatUint(uint64(c.ID), 10))
 		}
+	}
+	if len(ids) == 0 && l.Mirrored() {
+		return errors.New("has no such component: one is deleted from all mirrors at once, and named by its lcme_id modulo 65536")
 	}
 	if len(ids) == 0 {
 		return errors.New("has no such component (lfs getstripe shows them)")
@@ -125,6 +131,8 @@ func (f *setstripeFlags) flagging() (func(path string) error, error) {
 		switch {
 		case err != nil:
 			return err
+		case l.ByID(id) == nil && l.Mirrored():
+			return withFile(real, 0, func(f *mirroredFile) error { return f.flagMirror(id, flags) })
 		case l.ByID(id) == nil:
 			return fmt.Errorf("has no component %d (lfs getstripe -I shows them)", id)
 		}

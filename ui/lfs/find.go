@@ -26,6 +26,7 @@ Tests:
   -uid -user -gid -group -projid ID   -attrs [^]FLAG,…   -xattr NAME[=VALUE]   (regular expressions)
   -stripe-count -stripe-size N   -ost -stripe-index INDEX,…   -mdt INDEX,…   -mdt-count N   -pool NAME   -layout raid0,mdt
   -component-count -component-start -component-end N   -component-flags [^]FLAG,…
+  -mirror-count N   -mirror-state [^]ro|wp|sp   (in sync; being written or short of a copy; being copied)
   -damaged   (a read or a scrub has found damage in it, or a restore has spliced it)
 What to do:
   -print   -print0   -ls   -printf FORMAT   (% and a letter of find(1), or L and one of a A c F h i o p P S)
@@ -93,13 +94,12 @@ type word struct {
 
 // words are all of them but -newer and its like.
 func words() []word {
-	return slices.Concat(commonTests(), timeTests(), layoutTests(), actionWords(), refusedWords(), []word{damagedWord()})
+	return slices.Concat(commonTests(), timeTests(), layoutTests(), mirrorTests(), actionWords(), refusedWords(), []word{damagedWord()})
 }
 
 func refusedWords() []word {
-	const mirrors, folders = "mirrors come with a later version", "folders over several MDTs come with a later version"
+	const folders = "folders over several MDTs come with a later version"
 	return []word{
-		{names: "mirror-count", short: "N", why: mirrors}, {names: "mirror-state", why: mirrors},
 		{names: "foreign", why: "layouts of other systems come with a later version"},
 		{names: "mdt-hash", short: "H", why: folders},
 		{names: "o or", bare: true, why: "all tests must hold; run it once for each, or use find(1)"},

@@ -208,7 +208,7 @@ func TestFindErrors(t *testing.T) {
 		"MNT ! -print":           "! stands before a test, not before -print",
 		"MNT -newerxy f":         "-newerxy is none of the words that find takes; see lfs find --help",
 		"MNT -delete":            "-delete is not supported by this version: pipe the output of -print0 to xargs -0 rm",
-		"MNT -mirror-count 2":    "-mirror-count is not supported by this version: mirrors come with a later version",
+		"MNT -mirror-state x":    `-mirror-state: "x" is not a state of mirrors: ro, wp or sp`,
 		"MNT -type x":            `-type: "x" is not a type: b, c, d, f, l, p or s`,
 		"MNT -size 1x":           `-size: "1x" is not a size; write a number with one of c (bytes), k, m, g behind it, and + or - before it for more or less`,
 		"MNT -printf %q":         `"%q" is not known in a format`,

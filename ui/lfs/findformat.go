@@ -290,7 +290,7 @@ func (f *formatter) addLayout(all map[string]action) {
 		}
 		at := len(b)
 		for i := range e.layout.Components {
-			for _, s := range e.layout.Components[i].Stripes {
+			for s := range e.layout.Components[i].Objects {
 				if len(b) > at {
 					b = append(b, ',')
 				}

@@ -261,7 +261,7 @@ func layoutTests() []word {
 			return componentTest(func(c *layout.Component) bool { return c.Pool == text }), nil
 		}},
 		{names: "layout", short: "L", test: func(_ *query, text string) (test, error) { return patternTest(text) }},
-		{names: "component-count comp-count", test: number(func(l *layout.Layout) uint64 { return uint64(len(l.Components)) })},
+		{names: "component-count comp-count", test: number(func(l *layout.Layout) uint64 { return uint64(len(byMirror(l).Components)) })},
 		{names: "component-start comp-start", test: anyBytes(func(c *layout.Component) uint64 { return c.Extent.Start })},
 		{names: "component-end comp-end", short: "E", test: anyBytes(func(c *layout.Component) uint64 { return c.Extent.End })},
 		{names: "component-flags comp-flags", test: func(_ *query, text string) (test, error) {
@@ -278,6 +278,7 @@ func layoutTest(holds func(l *layout.Layout) bool) test {
 
 func componentTest(holds func(c *layout.Component) bool) test {
 	return layoutTest(func(l *layout.Layout) bool {
+		l = byMirror(l)
 		for i := range l.Components {
 			if holds(&l.Components[i]) {
 				return true

@@ -55,9 +55,14 @@ type search struct {
 
 // find runs a query.
 func (s *session) find(q *query) error {
+	defer s.count()()
+	return s.search(q)
+}
+
+// search is find without a line of progress.
+func (s *session) search(q *query) error {
 	f := &search{s: s, q: q, needs: q.needs()}
 	f.more.L = &f.mu
-	defer s.count()()
 	known, err := mounts()
 	if err != nil {
 		return err

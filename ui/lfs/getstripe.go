@@ -60,6 +60,9 @@ of the last one that has objects. -I, -E, --component-start and --component-flag
 each component. With an argument right behind them (-I2, -E+64M, --component-flags=^init) they choose
 the components that are shown instead.
 
+A mirrored file lists its components once for each mirror. One with the flag stale lacks a copy that
+is in sync. A component on the MDT belongs to no mirror.
+
 A folder among the paths then shows its own default only, unless -r is given. Names that hold line
 breaks, control characters or bytes that are no text are printed between quotes with escapes.`,
 		Example: `  lfs getstripe /mnt/big
@@ -71,9 +74,9 @@ breaks, control characters or bytes that are no text are printed between quotes 
   lfs getstripe -y /mnt/big > big.yaml       for lfs setstripe --yaml`,
 	}
 	w.define(c.Flags())
+	w.defineMirrors(c.Flags())
 	refuseFlags(c, []refusal{
-		{"mirror-index", "", false, "mirrors come with a later version"}, {"mirror-id", "", false, "mirrors come with a later version"},
-		{"ec-map", "", false, "mirrors come with a later version"}, {"hex-idx", "", false, "indexes are decimal"},
+		{"ec-map", "", false, noErasureCoding}, {"hex-idx", "", false, "indexes are decimal"},
 		{"default", "D", false, "-d shows what new files in a folder get"},
 	})
 	c.RunE = run(1, -1, func(s *session, args []string) error {
@@ -110,7 +113,7 @@ func (w *show) define(fl *pflag.FlagSet) {
 		{&w.fid, "fid", "F", "the FID"},
 		{&w.mdt, "mdt-index", "m", "the index of the MDT that holds the inode"},
 		{&w.components, "component-count", "", "the number of components, with those that have no objects yet"},
-		{&w.mirrors, "mirror-count", "N", "the number of mirrors, which is 1"},
+		{&w.mirrors, "mirror-count", "N", "the number of mirrors"},
 		{&w.folder, "directory", "d", "folders themselves, not what is in them"},
 		{&w.recursive, "recursive", "r", "everything below"},
 		{&w.raw, "raw", "R", "of folders only what is set on them"},
@@ -151,6 +154,19 @@ func (w *show) define(fl *pflag.FlagSet) {
 		w.choice.osts, err = parseOSTNames(text)
 		return err
 	})
+}
+
+// defineMirrors makes the flags that choose mirrors.
+func (w *show) defineMirrors(fl *pflag.FlagSet) {
+	choose := func(b *bound) func(string) error {
+		return func(text string) (err error) {
+			w.choice.on = true
+			*b, err = parseMirrorBound(text)
+			return err
+		}
+	}
+	fl.Func("mirror-id", "only the mirror with this `ID`; +ID: those with larger ones, -ID: smaller", choose(&w.choice.mirror))
+	fl.Func("mirror-index", "only the mirror at this `PLACE`, from 1; + and - as with --mirror-id", choose(&w.choice.mirrorIndex))
 }
 
 // getstripe is one run of the verb.

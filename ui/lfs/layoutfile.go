@@ -2,6 +2,7 @@ package lfs
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -68,48 +69,55 @@ func parseLayout(b []byte) (*layout.Layout, error) {
 	if err != nil {
 		return nil, err
 	}
-	return templateOf(all, 0)
+	return joinMirrors(all)
 }
 
-// specs says of each component what the command line would say.
-func (m fields) specs() ([]spec, error) {
+// specs says of each component what the command line would say, by the id of its mirror.
+func (m fields) specs() (map[uint16][]spec, error) {
 	if _, several := m["lcm_entry_count"]; !several {
 		s := spec{}
-		return []spec{s}, m.stripes(s)
+		return map[uint16][]spec{0: {s}}, m.stripes(s)
 	}
-	m.skip("lcm_fid", "lcm_layout_gen", "lcm_mirror_count", "lcm_magic", "lcm_size", "lcm_flags")
+	copies, _ := strconv.Atoi(m.text("lcm_mirror_count"))
+	most := layout.MaxComponents * min(max(copies, 1), layout.MaxMirrors)
+	m.skip("lcm_fid", "lcm_layout_gen", "lcm_magic", "lcm_size", "lcm_flags")
 	count, err := strconv.Atoi(m.text("lcm_entry_count"))
-	if err != nil || count < 1 || count > layout.MaxComponents {
-		return nil, fmt.Errorf("lcm_entry_count is not a number from 1 to %d", layout.MaxComponents)
+	if err != nil || count < 1 || count > most {
+		return nil, fmt.Errorf("lcm_entry_count is not a number from 1 to %d", most)
 	}
-	var all []spec
-	start := "0"
+	mirrors, ends := map[uint16][]spec{}, map[uint16]string{0: "0"}
 	for i := range count {
 		s := spec{}
 		name := "component" + strconv.Itoa(i)
 		c, err := m.below(name)
-		if err == nil {
-			start, err = c.component(s, start)
+		number, bad := strconv.ParseUint(cmp.Or(c.text("lcme_mirror_id"), "0"), 10, 16)
+		id := uint16(number)
+		if bad != nil {
+			err = errors.New("lcme_mirror_id is not the id of a mirror")
+		} else if err == nil {
+			ends[id], err = c.component(s, cmp.Or(ends[id], ends[0]))
 		}
+		all := mirrors[id]
 		step, extension := s[stepFlag]
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("%s: %w", name, err)
 		case !extension:
-			all = append(all, s)
-		case i == 0:
+			mirrors[id] = append(all, s)
+		case len(all) == 0:
 			return nil, fmt.Errorf("%s: there is none before it that it could extend", name)
 		default:
-			all[len(all)-1][endFlag], all[len(all)-1][stepFlag] = start, step
+			all[len(all)-1][endFlag], all[len(all)-1][stepFlag] = ends[id], step
 		}
 	}
-	return all, m.rest()
+	return mirrors, m.rest()
 }
 
 // component reads a component that must begin at start, and returns where it ends.
 func (m fields) component(s spec, start string) (string, error) {
-	m.skip("lcme_id", "lcme_mirror_id", "lcme_offset", "lcme_size")
-	extension := strings.Contains(m.text("lcme_flags"), "extension")
+	m.skip("lcme_id", "lcme_offset", "lcme_size")
+	s[mirrorFlagsFlag] = m.text("lcme_flags")
+	extension := strings.Contains(s[mirrorFlagsFlag], "extension")
 	if from := m.text("lcme_extent.e_start"); from != start {
 		return "", fmt.Errorf("begins at %s, not at %s, where the one before ends", strconv.Quote(from), start)
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/spf13/cobra"
@@ -48,7 +49,7 @@ index is meant.`,
 		newSetstripe(), newGetstripe(), newDf(), newPath2fid(), newFid2path(), newTargets("osts"), newTargets("mdts"),
 		newMkdir(), newCheck(), newPoolList(), newQuota(), newSetquota(), newProject(), newMigrate(), newSwapLayouts(),
 		newFind(), newGetname(), newRmfid(), newDataVersion(), newLadvise(), newGetsom(), newSomsync(), newSync(), newFlushctx(),
-		newChangelog(), newChangelogClear(),
+		newChangelog(), newChangelogClear(), newMirror(),
 	)
 	c.CompletionOptions.DisableDefaultCmd = true
 	for _, v := range c.Commands() {
@@ -65,9 +66,11 @@ func (e ended) ExitCode() int { return e.code }
 
 // session is one run of a verb.
 type session struct {
-	verb   string
-	out    *bufio.Writer
-	err    io.Writer
+	verb string
+	out  *bufio.Writer
+	err  io.Writer
+	// mu is held by fail, which several goroutines may call.
+	mu     sync.Mutex
 	failed bool
 	// line is for what takes long. looked is how many files and folders a verb has looked at.
 	line   *terminal.Line
@@ -129,6 +132,9 @@ func run(least, most int, fn func(s *session, args []string) error) func(*cobra.
 	return func(c *cobra.Command, args []string) error {
 		line := terminal.NewLine(c.OutOrStdout(), c.ErrOrStderr())
 		s := &session{verb: c.Name(), out: bufio.NewWriter(line.Over(c.OutOrStdout())), err: line.Over(c.ErrOrStderr()), line: line}
+		if c.HasParent() && c.Parent().Name() == "mirror" {
+			s.verb = "mirror " + s.verb
+		}
 		err := cmp.Or(refuse(c), noEmpty(c))
 		switch {
 		case err != nil:
@@ -159,6 +165,8 @@ func run(least, most int, fn func(s *session, args []string) error) func(*cobra.
 
 // fail reports that a path failed; the verb goes on with the next.
 func (s *session) fail(path string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.failed = true
 	s.say(safe(path)+": ", err)
 }

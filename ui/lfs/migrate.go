@@ -23,7 +23,7 @@ func newMigrate() *cobra.Command {
 		Use:   "migrate [SETSTRIPE FLAGS] [-n] [-v] [-0] [--files-from LIST] FILE...",
 		Short: "move files to another layout, or to other OSTs, while they are in use",
 		Long: `migrate gives files the layout that the flags describe as those of setstripe do, with their data. Without any they keep
-theirs and get new objects, on OSTs that the MDT chooses.
+theirs and get new objects, on OSTs that the MDT chooses. Without -N they keep their mirrors.
 
 The data is copied to new objects, which then take the place of the old ones at once, for everybody and with the file open or not.
 When somebody writes to the file meanwhile, the copy is thrown away and made again, a few times; a file that is written
@@ -42,7 +42,7 @@ without a pause stays as it is, and is reported. So does one whose move is broke
 	const folders, block = "folders over several MDTs come with a later version", "others are never kept from a file; what they write meanwhile is copied too"
 	const automatic = "say with -c how many stripes a file gets, or with -E from which size on"
 	refuseFlags(c, []refusal{
-		{"block", "b", false, block}, {"mirror-count", "N", false, "mirrors come with a later version"}, {"ec", "", true, "mirrors come with a later version"},
+		{"block", "b", false, block}, {"ec", "", true, noErasureCoding},
 		{"mdt-index", "m", true, folders}, {"mdt-count", "", true, folders}, {"mdt-hash", "H", true, folders}, {"directory", "d", false, folders},
 		{"auto-stripe", "A", false, automatic}, {"cap", "K", true, automatic}, {"min-free", "M", true, automatic}, {"max-free", "X", true, automatic},
 	})
@@ -62,7 +62,7 @@ without a pause stays as it is, and is reported. So does one whose move is broke
 		}
 		if len(f.components) > 0 || f.copies() {
 			var err error
-			if m.layout, err = f.layout(); err != nil {
+			if m.plan, err = f.planner(); err != nil {
 				return err
 			}
 		}
@@ -76,7 +76,7 @@ without a pause stays as it is, and is reported. So does one whose move is broke
 			}
 		})
 	})
-	return attached(c, "N")
+	return withMirrorCounts(c)
 }
 
 // migrateTries is how often a file is copied that others write.
@@ -87,8 +87,8 @@ var errWritten = errors.New("is written all the time: it stays as it was")
 
 // migration moves files.
 type migration struct {
-	layout *layout.Layout // nil: each keeps its own
-	tries  int
+	plan  planner // nil: each keeps its own layout
+	tries int
 	// all is how many files there are, 0 when nobody knows; begun is how many have had their turn. now is the copy that is being made.
 	all    int
 	begun  atomic.Int64
@@ -137,13 +137,26 @@ func (m *migration) file(path string) error {
 		return err
 	}
 	to := l.Template()
-	if m.layout != nil {
-		to = *m.layout
+	if m.plan != nil {
+		planned, err := m.plan(real)
+		if err != nil {
+			return err
+		}
+		to = *planned
 	}
 	if err := checkOSTs(real, &to); err != nil {
 		return err
 	}
-	return m.insist(real, &to)
+	return m.keepingMirrors(real, l, &to)
+}
+
+// keepingMirrors moves a file whose layout is from. Unless the template has mirrors it keeps its own, and so one copy where the default is two.
+func (m *migration) keepingMirrors(path string, from, to *layout.Layout) error {
+	err := m.insist(path, withMirrorsOf(to, from))
+	if errors.Is(err, unix.EINVAL) && !from.Mirrored() && !to.Mirrored() { // An older mount or MDT cannot decode the number of mirrors.
+		return m.insist(path, to)
+	}
+	return err
 }
 
 // insist moves a file, again when it was written meanwhile.

@@ -74,9 +74,14 @@ func (m *Mover) Move(path string) error {
 		if c := &to.Components[i]; c.Pool != "" && m.poolIsGone(c.Pool) {
 			c.Pool = "" // A file outlives its pool.
 		}
+		for k := range to.Components[i].Mirrors {
+			if mirror := &to.Components[i].Mirrors[k]; m.poolIsGone(mirror.Pool) {
+				mirror.Pool = ""
+			}
+		}
 	}
 	one := migration{tries: migrateTries, copied: &m.copied}
-	if err = one.insist(real, &to); errors.Is(err, unix.EPERM) {
+	if err = one.keepingMirrors(real, l, &to); errors.Is(err, unix.EPERM) {
 		err = fmt.Errorf("%w (is it immutable or append-only, or is root squashed on this mount?)", err)
 	}
 	return err

@@ -3,6 +3,7 @@ package lfs
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,6 +20,7 @@ type subject struct {
 	fid    fid.FID
 	mdt    string         // the index of its MDT
 	layout *layout.Layout // nil: there is none
+	state  string         // of its mirrors
 }
 
 // printer writes layouts as the field's tool does. Errors of w stay in w, which is a bufio.Writer.
@@ -32,6 +34,9 @@ func (p *printer) f(format string, args ...any) { fmt.Fprintf(p.w, format, args.
 
 // print shows a layout, or as much of it as was asked for. One without a component that is meant is passed over.
 func (p *printer) print(s *subject) {
+	if s.layout != nil {
+		s = s.byMirror()
+	}
 	places := p.places(s.layout)
 	if s.layout != nil && len(places) == 0 {
 		return
@@ -55,11 +60,21 @@ func (p *printer) print(s *subject) {
 		p.f("%s has no stripe info\n", safe(s.name))
 	case p.show.fields() > 0:
 		p.values(s, places)
-	case len(s.layout.Components) > 1 || s.layout.OnMDT() > 0:
+	case len(s.layout.Components) > 1 || s.layout.OnMDT() > 0 || s.layout.Mirrored():
 		p.composite(s, places)
 	default:
 		p.plain(s)
 	}
+}
+
+// byMirror returns the subject with its layout as it is shown. A file of one copy looks as always while the MDS moves it.
+func (s subject) byMirror() *subject {
+	l := s.layout.Clone()
+	for i := 0; !s.dir && mirrorCount(s.layout) == 1 && i < len(l.Components); i++ {
+		l.Components[i].Mirrors, l.Components[i].Copies = nil, nil
+	}
+	s.layout, s.state = byMirror(&l), mirrorState(&l)
+	return &s
 }
 
 // places are those of the components that are shown: all that are meant, or the one that stands for the file where values of stripes are asked for.
@@ -72,8 +87,11 @@ func (p *printer) places(l *layout.Layout) []int {
 		return []int{lastInit(l)}
 	}
 	var out []int
+	mirrors := mirrorsOf(l)
 	for i := range l.Components {
-		if w.choice.has(&l.Components[i]) {
+		c := &l.Components[i]
+		index := 1 + slices.IndexFunc(mirrors, func(m layout.Mirror) bool { return m.ID == mirrorID(c) })
+		if w.choice.has(c) && w.choice.mirrorIndex.has(uint64(index)) {
 			out = append(out, i)
 		}
 	}
@@ -94,7 +112,7 @@ func (p *printer) values(s *subject, places []int) {
 		{w.fid, lmm + "fid", s.fid.String()},
 		{w.mdt, lmm + "mdt_index", s.mdt},
 		{w.components, lmm + "component_count", strconv.Itoa(len(s.layout.Components))},
-		{w.mirrors, lmm + "mirror_count", "1"},
+		{w.mirrors, lmm + "mirror_count", strconv.Itoa(mirrorCount(s.layout))},
 		{w.gen, lmm + "layout_gen", strconv.FormatUint(uint64(s.layout.Gen), 10)},
 		{w.step, lmm + "extension_size", strconv.FormatUint(stepOf(s.layout), 10)},
 	})
@@ -249,8 +267,11 @@ func (p *printer) yamlObjects(indent string, c *layout.Component) {
 		return
 	}
 	p.f("%slmm_objects:\n", indent)
-	for _, s := range c.Stripes {
-		p.f("%s      - l_ost_idx: %d\n%s        l_fid:     %s\n", indent, s.OST, indent, objectText(s))
+	for s := range c.Objects {
+		p.f("%s      - l_ost_idx: %d\n%s        l_fid:     %s\n", indent, s.OST, indent, objectText(s.Stripe))
+		if s.State != layout.InSync {
+			p.f("%s        l_state:   %s\n", indent, s.State)
+		}
 	}
 }
 
@@ -260,7 +281,10 @@ func (p *printer) composite(s *subject, places []int) {
 		if p.show.verbose {
 			p.f("  lcm_fid:           \"%s\"\n", s.fid)
 		}
-		p.f("  lcm_layout_gen:    %d\n  lcm_mirror_count:  1\n  lcm_entry_count:   %d\n", s.layout.Gen, len(s.layout.Components))
+		if p.show.verbose && s.state != "" && !s.dir {
+			p.f("  lcm_flags:         %s\n", s.state)
+		}
+		p.f("  lcm_layout_gen:    %d\n  lcm_mirror_count:  %d\n  lcm_entry_count:   %d\n", s.layout.Gen, mirrorCount(s.layout), len(s.layout.Components))
 	}
 	for _, i := range places {
 		p.component(s, i)
@@ -274,7 +298,7 @@ func (p *printer) component(s *subject, i int) {
 		p.f("  component%d:\n", i)
 	}
 	if !p.show.quiet {
-		p.f("%[1]slcme_id:             %[2]d\n%[1]slcme_mirror_id:      0\n%[1]slcme_flags:          %[3]s\n", indent, c.ID, flagsText(c.Flags))
+		p.f("%[1]slcme_id:             %[2]d\n%[1]slcme_mirror_id:      %[4]d\n%[1]slcme_flags:          %[3]s\n", indent, c.ID, flagsText(c.Flags), mirrorID(c))
 		p.f("%[1]slcme_extent.e_start: %[2]d\n%[1]slcme_extent.e_end:   %[3]s\n", indent, c.Extent.Start, endText(c.Extent.End))
 		if p.show.yaml {
 			p.f("%ssub_layout:\n", indent)
@@ -287,8 +311,12 @@ func (p *printer) component(s *subject, i int) {
 		p.yamlObjects(inner, c)
 	default:
 		p.f("%slmm_objects:\n", inner)
-		for n, o := range c.Stripes {
-			p.f("%s- %d: { l_ost_idx: %d, l_fid: [%s] }\n", inner, n, o.OST, objectText(o))
+		for o := range c.Objects {
+			state := ""
+			if o.State != layout.InSync {
+				state = ", l_state: " + o.State.String()
+			}
+			p.f("%s- %d: { l_ost_idx: %d, l_fid: [%s]%s }\n", inner, o.Index, o.OST, objectText(o.Stripe), state)
 		}
 	}
 	if !p.show.yaml {

@@ -23,7 +23,7 @@ type setstripeFlags struct {
 func newSetstripe() *cobra.Command {
 	var f setstripeFlags
 	c := &cobra.Command{
-		Use:   "setstripe [-E END] [-c COUNT] [-S SIZE] [-i INDEX | -o LIST] [-p POOL] ... PATH... | setstripe -d FOLDER...",
+		Use:   "setstripe [-N[COUNT]] [-E END] [-c COUNT] [-S SIZE] [-i INDEX | -o LIST] [-p POOL] ... PATH... | setstripe -d FOLDER...",
 		Short: "create a file with a layout, set a folder's default layout, or change a file's components",
 		Long: `setstripe sets how a file's bytes are spread over OSTs.
 
@@ -41,6 +41,9 @@ and what is left out there is as in the component before. A component gets its o
 first byte is written to it, so a small file has those of the first one only. Without a component
 up to eof a file cannot grow past the last END.
 
+-N2 keeps two copies of the data and -N3 three; -N1 keeps one, whatever the default is. Without flags
+about stripes or components the geometry is the one that PATH would have had anyway. See lfs mirror.
+
 --component-add puts components behind the last one of a file, --component-del takes the last ones
 away with the data in them, --component-set changes their flags.`,
 		Example: `  lfs setstripe -c 4 -S 1m /mnt/big          a new file on 4 OSTs, 1 MiB on each in turn
@@ -48,6 +51,7 @@ away with the data in them, --component-set changes their flags.`,
   lfs setstripe -o 3,1 /mnt/pair             a new file on OST 3, then OST 1
   lfs setstripe -E 64M -c 1 -E 1G -c 4 -E eof -c -1 /mnt/results
                                              the larger a file grows, the more OSTs it uses
+  lfs setstripe -N2 /mnt/results             two copies of each new file in this folder
   lfs setstripe --copy=/mnt/big /mnt/new     a new file with the layout of another
   lfs setstripe -d /mnt/results              this folder follows the file system's default again`,
 	}
@@ -60,13 +64,22 @@ away with the data in them, --component-set changes their flags.`,
 		s.each(args, do)
 		return nil
 	})
-	return attached(c, "N")
+	return withMirrorCounts(c)
 }
 
 // describe makes the flags that say what layout is meant.
 func (f *setstripeFlags) describe(fl *pflag.FlagSet) {
+	f.describeMirrors(fl)
+	fl.StringVar(&f.model, "copy", "", "take the layout of this file or folder")
+	fl.StringVarP(&f.file, "yaml", "y", "", "take the layout from this file, which lfs getstripe --yaml has written")
+}
+
+// describeMirrors makes the flags that describe mirrors and their components.
+func (f *setstripeFlags) describeMirrors(fl *pflag.FlagSet) {
 	fl.SetNormalizeFunc(shortForms)
 	for _, x := range []struct{ name, short, help string }{
+		{mirrorFlag, "N", "a `COUNT` of mirrors, as in -N2; the flags behind it are for these mirrors"},
+		{mirrorFlagsFlag, "", "prefer: reads go to this mirror while it is in sync"},
 		{endFlag, "E", "where a component ends, a multiple of 64K or eof; the flags behind it are for this component"},
 		{countFlag, "c", "how many OSTs take turns; -1: every one there is, 0: as many as the file system says"},
 		{overFlag, "C", "like -c, but an OST may have several turns of a round; -2: each has two, -3 three"},
@@ -79,8 +92,7 @@ func (f *setstripeFlags) describe(fl *pflag.FlagSet) {
 	} {
 		fl.VarP(componentFlag{x.name, &f.components}, x.name, x.short, x.help)
 	}
-	fl.StringVar(&f.model, "copy", "", "take the layout of this file or folder")
-	fl.StringVarP(&f.file, "yaml", "y", "", "take the layout from this file, which lfs getstripe --yaml has written")
+	fl.Lookup(mirrorFlag).NoOptDefVal = "1"
 }
 
 // define makes the flags of setstripe.
@@ -94,12 +106,14 @@ func (f *setstripeFlags) define(c *cobra.Command) {
 	fl.StringVarP(&f.id, "component-id", "I", "", "id of the component to delete or to change")
 	fl.StringVarP(&f.flags, "component-flags", "F", "", "flags of components: of those to delete, such as ^init, or to set and (with ^) to clear")
 	fl.StringVar(&f.mode, "mode", "", "permission bits of a file that is created, in octal; else by the umask")
-	mirrors, foreign := "mirrors come with a later version", "layouts of other systems come with a later version"
+	foreign := "layouts of other systems come with a later version"
 	refuseFlags(c, []refusal{
-		{"mirror-count", "N", false, mirrors}, {"file", "f", true, mirrors}, {"no-verify", "", false, mirrors}, {"ec", "", true, mirrors},
-		{"foreign", "", false, foreign}, {"xattr", "x", true, foreign}, {"flags", "", true, foreign},
+		{"file", "f", true, noVictims}, {"no-verify", "", false, noVictims}, {"ec", "", true, noErasureCoding},
+		{"foreign", "", false, foreign}, {"xattr", "x", true, foreign},
 	})
 }
+
+const noErasureCoding = "there is no erasure coding; -N keeps whole copies"
 
 // action is what the flags ask for, to be done with each path.
 func (f *setstripeFlags) action() (func(path string) error, error) {
@@ -114,7 +128,7 @@ func (f *setstripeFlags) action() (func(path string) error, error) {
 	case f.set:
 		return f.flagging()
 	}
-	l, err := f.layout()
+	plan, err := f.planner()
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +139,13 @@ func (f *setstripeFlags) action() (func(path string) error, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(path string) error { return applyLayout(path, l, mode) }, nil
+	return func(path string) error {
+		l, err := plan(path)
+		if err != nil {
+			return err
+		}
+		return applyLayout(path, l, mode)
+	}, nil
 }
 
 // agree refuses flags that have no meaning together.
@@ -159,6 +179,8 @@ func (f *setstripeFlags) agree() error {
 		return usagef("-I and --component-flags go with --component-del and --component-set only")
 	case f.mode != "" && (f.remove || f.add || f.del || f.set):
 		return usagef("--mode is for a file that is created, and %s creates none", chosen)
+	case f.add && slices.ContainsFunc(f.components, aboutMirrors):
+		return usagef("--component-add takes no -N: new components get the file's mirrors")
 	case f.add && !slices.ContainsFunc(f.components, func(g given) bool { return g.name == endFlag }):
 		return usagef("--component-add wants -E: where the new component ends")
 	}
@@ -171,6 +193,7 @@ func (f *setstripeFlags) copies() bool { return f.model+f.file != "" }
 func shortOf(name string) string {
 	return map[string]string{
 		endFlag: "E", countFlag: "c", overFlag: "C", sizeFlag: "S", indexFlag: "i", ostFlag: "o", poolFlag: "p", patternFlag: "L", stepFlag: "z",
+		mirrorFlag: "N", mirrorFlagsFlag: "-" + mirrorFlagsFlag,
 	}[name]
 }
 

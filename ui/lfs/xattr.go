@@ -139,6 +139,12 @@ func getJSON(path, name string, v any) error {
 func setLayout(path string, l *layout.Layout) error {
 	b := l.Append(nil)
 	err := again(func() error { return unix.Lsetxattr(path, virtual.Layout, b, 0) })
+	if errors.Is(err, unix.EINVAL) && l.Mirrored() {
+		return fmt.Errorf("the file system does not take this layout (do this mount and the MDT run a version with mirrors?): %w", err)
+	}
+	if errors.Is(err, unix.EEXIST) && l.Mirrored() {
+		return fmt.Errorf("has been written or is open for it: lfs mirror extend adds mirrors to such a file: %w", err)
+	}
 	if errors.Is(err, unix.EOPNOTSUPP) && len(l.Components) > 1 {
 		return fmt.Errorf("the file system's servers know no layouts of several components yet: %w", err)
 	}

@@ -1,0 +1,31 @@
+package mdc
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+// mirroringMax bounds the users' MIRROR requests in flight. Each holds a slot of the import while the MDT waits for locks, and this client may need
+// a slot to give them back.
+const mirroringMax = 3
+
+// ManageMirrors sends a user's MIRROR request, and fills in its caller. It waits for its turn until ctx ends.
+// Precondition: the caller has no lock pinned, and does not hold the file's layout: the MDT recalls this client's locks too.
+func (m *MDC) ManageMirrors(ctx context.Context, c *Caller, q *wirepb.MirrorRequest, out *wirepb.MirrorReply) error {
+	handover.WillWait(ctx)
+	reads, _ := m.imp.InFlight()
+	weight := int64(1)
+	if reads < 2*mirroringMax { // max_rpcs_in_flight was lowered: one at a time.
+		weight = mirroringMax
+	}
+	if err := m.mirroring.Acquire(ctx, weight); err != nil {
+		return err
+	}
+	defer m.mirroring.Release(weight)
+	q.Caller = caller(c)
+	_, err := m.call(ctx, wire.OpMirror, q, out, nil)
+	return err
+}
