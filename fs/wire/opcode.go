@@ -113,6 +113,8 @@ const (
 	OpQuotaSlave
 	// OpAdvise reads bytes of an object ahead, or lets them leave the page cache (AdviseRequest, Empty).
 	OpAdvise
+	// OpHeal is an MDT's work on copies (HealRequest, HealReply).
+	OpHeal
 )
 
 // Calls of a server to a client.
@@ -154,7 +156,7 @@ var opNames = map[Op]string{
 	OpFlock:         "ldlm_flock",
 	OpConfigChanged: "config_changed",
 	OpBlockingAST:   "ldlm_bl_callback", OpCompletionAST: "ldlm_cp_callback", OpGlimpseAST: "ldlm_gl_callback",
-	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror",
+	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror", OpHeal: "heal",
 }
 
 // Known reports whether the operation is one of this version.

@@ -51,6 +51,9 @@ type Options struct {
 	// Busy reports whether a request of the client works under a lock of the resource now; such a client is spared for
 	// another timeout, up to ten in all. nil: never.
 	Busy func(c *Client, id ldlm.ResID) bool
+	// AdmitWriter may refuse an extent lock that allows writing, after its grant and before its client hears of it. Locks that are handed
+	// back in a recovery are exempt. It must not ask for locks. nil admits all.
+	AdmitWriter func(e *env.Env, c *Client, id ldlm.ResID, layoutGen uint32) status.Kind
 	// Recovering reports whether the target takes back the locks of an earlier start now. nil: never.
 	Recovering func() bool
 	// Limits are the engine's; zero fields are its defaults.

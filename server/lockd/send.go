@@ -343,6 +343,12 @@ func (s *Server) completion(k *work, cl *Client, w *waiter) (again bool) {
 	defer m.ReturnToVTPool()
 	var a ldlm.Answer
 	kind := w.outcome(k, &a)
+	if kind == status.OK {
+		w.refused = s.admit(k, w, &a)
+	}
+	if w.refused != status.OK {
+		kind = w.refused
+	}
 	if kind == status.Interrupted {
 		return false // withdrawn, or gone with its client
 	}

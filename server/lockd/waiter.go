@@ -34,6 +34,11 @@ type waiter struct {
 	intent wire.Op
 	body   []byte // the intent's
 
+	layoutGen uint32
+	// admitted and refused keep the verdict of admit for a completion AST that is sent again.
+	admitted bool
+	refused  status.Kind
+
 	reply wirepb.EnqueueReply // of a held call
 	begin time.Duration       // of the wait, for statistics
 
@@ -64,6 +69,7 @@ func (k *work) spareWaiter(s *Server, cl *Client, c *rpc.Call) *waiter {
 	m := &k.enqueue
 	w.s, w.cl, w.call, w.own, w.intent = s, cl, c, ldlm.Handle(m.Own), wire.Op(m.Intent)
 	w.ended = false
+	w.layoutGen, w.admitted = m.LayoutGen, ldlm.Flags(m.Flags)&ldlm.Replay != 0
 	return w
 }
 
@@ -152,6 +158,9 @@ func (w *waiter) finish(k *work) {
 
 // answer fills a reply with a granted lock, its LVB and its intent's answer.
 func (s *Server) answer(k *work, w *waiter, m *wirepb.EnqueueReply, a *ldlm.Answer) error {
+	if kind := s.admit(k, w, a); kind != status.OK {
+		return kind
+	}
 	wire.PutEnqueueReply(m, a)
 	m.Slv, m.LockLimit = s.pool.volume()
 	if w.res.Type == ldlm.TypeExtent && s.o.Objects != nil {

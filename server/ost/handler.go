@@ -96,6 +96,8 @@ func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return h.o.serveAdvise(e, c)
 	case wire.OpStatfs:
 		return h.o.serveStatfs(e, c)
+	case wire.OpHeal:
+		return h.o.serveHeal(e, x, c)
 	case wire.OpRepair:
 		return h.o.serveRepair(e, x, c)
 	case wire.OpInspect:
@@ -181,7 +183,7 @@ func (o *OST) serveStatfs(e *env.Env, c *rpc.Call) error {
 	r.Reset()
 	r.TotalBytes, r.FreeBytes, r.AvailBytes = f.Total, f.Free, f.Avail
 	r.Inodes, r.FreeInodes, r.GrantedBytes = f.Inodes, f.FreeInodes, uint64(granted)
-	r.Degraded = o.degraded.Load()
+	r.Degraded, r.News = o.degraded.Load(), o.healNews()
 	c.Reply = r
 	return nil
 }

@@ -65,6 +65,9 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 	sc.readReply.Size = size
 	c.Reply = &sc.readReply
 	o.stats.readBytes.Add(int64(n))
+	if x.Kind == rpc.KindMDT {
+		o.healing.moverRead.Add(uint64(n))
+	}
 	o.stats.readTime.Observe(time.Since(start))
 	o.countBytes(e, jobReadBytes, jobRead, n, start)
 	return nil

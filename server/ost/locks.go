@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/near"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/quota/qsd"
 	"github.com/strakefs/strake/server/target"
@@ -30,9 +31,10 @@ type peer struct {
 	group uint32        // of an MDT; guarded by OST.fencing
 
 	mu      sync.Mutex
-	working []fid.ObjectID // objects that its requests work on under locks of its own, one entry each; guarded by mu
-	guest   *near.Guest    // nil until it is admitted; guarded by mu
-	out     bool           // it gets no files any more; guarded by mu
+	working []fid.ObjectID        // objects that its requests work on under locks of its own, one entry each; guarded by mu
+	holds   map[uint64]*rangeHold // of an MDT; guarded by mu
+	guest   *near.Guest           // nil until it is admitted; guarded by mu
+	out     bool                  // it gets no files any more; guarded by mu
 }
 
 func peerOf(x *target.Export) *peer { return x.State.(*peer) }
@@ -41,7 +43,7 @@ func peerOf(x *target.Export) *peer { return x.State.(*peer) }
 func (o *OST) openLocks() {
 	l := o.o.Locks
 	l.Name, l.Objects, l.Evict, l.Busy = "filter-"+o.o.Name, objects{o}, o.evict, o.busy
-	l.Log, l.Stats = o.o.Log, o.o.Stats
+	l.Log, l.Stats, l.AdmitWriter = o.o.Log, o.o.Stats, o.admitLock
 	l.Recovering = func() bool { return o.t.Recovering() }
 	if l.Seed == 0 {
 		var b [8]byte
@@ -83,6 +85,9 @@ func (o *OST) exportGone(x *target.Export) {
 	p := peerOf(x)
 	p.shutOut()
 	if p.locks != nil {
+		if x.Evicted() {
+			o.noteEviction(p.locks)
+		}
 		p.locks.Gone()
 		p.quota.Gone()
 		o.exportsMu.Lock()
@@ -108,13 +113,13 @@ func (o *OST) evict(cl *lockd.Client, why string) {
 // busy reports whether a request of a client works on an object under a lock of the client.
 func (o *OST) busy(cl *lockd.Client, id ldlm.ResID) bool {
 	x := o.exportOf(cl)
-	if x == nil {
-		return false
-	}
-	p := peerOf(x)
+	return x != nil && peerOf(x).worksOn(id.Object())
+}
+
+func (p *peer) worksOn(id fid.ObjectID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.Contains(p.working, id.Object())
+	return slices.Contains(p.working, id)
 }
 
 // serveLocks does a lock request of a client mount.
@@ -141,6 +146,7 @@ func (o *OST) cancelEarly(e *env.Env, x *target.Export, cancels []uint64) error 
 // for as long as it runs. It lives in the worker's scratch.
 type access struct {
 	local  lockd.LocalLock
+	hold   *rangeHold
 	client *peer // set while working counts the request
 	id     fid.ObjectID
 	lock   ldlm.Handle
@@ -163,6 +169,10 @@ type wanted struct {
 func (o *OST) lock(ctx context.Context, e *env.Env, x *target.Export, w wanted) error {
 	a := &scratchOf(e).access
 	p := peerOf(x)
+	if w.lock != 0 && x.Kind == rpc.KindMDT {
+		return o.useHold(a, p, w)
+	}
+	o.healing.load.Add(1 + min(w.ext.Len(), wire.BulkMax)>>16)
 	if w.lock != 0 {
 		return o.useLock(e, a, p, w)
 	}
@@ -181,6 +191,12 @@ func (o *OST) lock(ctx context.Context, e *env.Env, x *target.Export, w wanted) 
 	if err == status.NotExist {
 		return nil
 	}
+	if err == nil && w.write && p.locks != nil {
+		if kind := o.admitLock(e, p.locks, l.Res, scratchOf(e).object.LayoutGen); kind != status.OK {
+			o.unlock(e)
+			return kind
+		}
+	}
 	return err
 }
 
@@ -190,21 +206,24 @@ func (o *OST) useLock(e *env.Env, a *access, p *peer, w wanted) error {
 		return status.Errorf(status.Protocol, "%s: a lock named by a peer that gets none", o.o.Name)
 	}
 	h := ldlm.Handle(w.lock)
+	a.client, a.id, a.lock, a.called = p, w.id, h, false
+	p.mu.Lock()
+	p.working = append(p.working, w.id) // Before the check, so that awaitRequests misses no request that passes it.
+	p.mu.Unlock()
 	l, ok := o.locks.Namespace().Lock(p.locks.ID(), h)
 	switch {
 	case !ok || !l.Granted || l.Res != ldlm.ObjectRes(w.id):
+		o.unlock(e)
 		return status.BadHandle
 	case !l.Desc.Extent.Overlaps(w.ext) && !w.ext.Empty(), w.write && !mayWrite(&l), l.Desc.Mode == ldlm.NL:
+		o.unlock(e)
 		return status.Errorf(status.Invalid, "%s: bytes %v of object %v under a %v lock on %v", o.o.Name, w.ext, w.id, l.Desc.Mode, l.Desc.Extent)
 	}
 	if w.write && l.Desc.Mode == ldlm.PR {
 		// Its bytes change under other readers. Whoever wants the lock has called them back too; the memory guard has not.
 		o.locks.Recall(e, &lockd.LocalLock{Res: l.Res, Mode: ldlm.PW, Extent: w.ext, Cause: p.locks.ID(), Own: true})
 	}
-	a.client, a.id, a.lock, a.called = p, w.id, h, l.Blocked
-	p.mu.Lock()
-	p.working = append(p.working, w.id)
-	p.mu.Unlock()
+	a.called = l.Blocked
 	return nil
 }
 
@@ -219,6 +238,10 @@ func mayWrite(l *ldlm.LockInfo) bool {
 func (o *OST) unlock(e *env.Env) {
 	a := &scratchOf(e).access
 	o.locks.Unlock(e, &a.local)
+	if a.hold != nil {
+		a.hold.users.Done()
+		a.hold = nil
+	}
 	p := a.client
 	if p == nil {
 		return

@@ -245,7 +245,7 @@ func TestLockOfARequestIsChecked(t *testing.T) {
 	wantKind(t, b.writeUnder(held, 1, []byte("x")), status.BadHandle)
 	wantKind(t, a.writeUnder(weak, 2, []byte("x")), status.Invalid)
 	_, err := mdt.do(wire.OpSeek, &wirepb.SeekRequest{Object: object(1), Lock: uint64(held)}, nil, nil)
-	wantKind(t, err, status.Protocol)
+	wantKind(t, err, status.BadHandle)
 	_, err = mdt.do(wire.OpEnqueue, &wirepb.EnqueueRequest{Own: 1}, nil, nil)
 	wantKind(t, err, status.Perm)
 	if got := must(a.read(1, 0, 9)); string(got) != "good" {

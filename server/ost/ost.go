@@ -51,6 +51,8 @@ type Options struct {
 	EvictAfter time.Duration
 	// ReplayWindow is how long clients have after a restart to hand their locks back; 0 is the target's default, below 0 none.
 	ReplayWindow time.Duration
+	// HoldTime is how long a hold of an MDT outlives its last request; 0 is 8 s.
+	HoldTime time.Duration
 	// Noticed is target.Options'.
 	Noticed func() bool
 	// Locks has what the namespace shares with others of the process, and what tests set; the OST fills in the rest.
@@ -98,6 +100,7 @@ type OST struct {
 
 	limits  limits
 	permits permits
+	healing healing
 	// degraded is an administrator's word, or that of a script which watches the disks: new files are to avoid the OST.
 	degraded atomic.Bool
 	// cachedMiB and readCachedMiB are the parameters write_cache_max_mb and read_cache_max_mb.
@@ -220,7 +223,7 @@ func open(o Options) (*OST, error) {
 		o: o, kick: make(chan struct{}, 1), counting: make(chan struct{}, 1), first: make(chan struct{}, 1), groups: map[uint32]*group{}, pubEnv: env.New(),
 		exports: map[*lockd.Client]*target.Export{}, stats: newStats(o.Stats, o.Name), fencing: make(chan struct{}, 1),
 	}
-	s.source.o = s
+	s.source.o, s.healing.started = s, time.Now()
 	s.cache.init(o.Memory, o.MaxOpen)
 	s.segments.New = func() any { return new(segment) }
 	s.pendings.New = func() any { return &pending{dirty: map[uint64]*segment{}} }
@@ -238,6 +241,9 @@ func (o *Options) defaults() {
 	}
 	if o.CommitBytes <= 0 {
 		o.CommitBytes = 32 << 20
+	}
+	if o.HoldTime <= 0 {
+		o.HoldTime = holdTimeDefault
 	}
 	if o.MaxOpen <= 0 {
 		o.MaxOpen = 2048

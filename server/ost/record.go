@@ -49,6 +49,7 @@ type record struct {
 	charge
 	owner        fid.FID
 	stripe       uint32
+	fence        uint32        // the layout fence
 	version      uint64        // of the last change of owner by the MDT
 	upTo         uint64        // changes up to this number are on disk with the record, or older ones in the file
 	size         uint64        // as of the sums that were published with it
@@ -92,7 +93,7 @@ type charge struct {
 //	 88  4  mtime nanoseconds
 //	 92  4  atime nanoseconds
 //	 96  4  ctime nanoseconds
-//	100  4  0
+//	100  4  layout fence, 0 for none
 //	104  8  transno of the commit that wrote it, stamped by the store
 //	112  8  the number up to which all changes of the object are on disk; not in version 1
 //	120  8  the host's blocks of the file, all ones if it was being changed; not before version 3
@@ -167,6 +168,7 @@ func (r *record) put(b []byte) {
 	be.PutUint32(b[88:], r.mtime.Nsec)
 	be.PutUint32(b[92:], r.atime.Nsec)
 	be.PutUint32(b[96:], r.ctime.Nsec)
+	be.PutUint32(b[100:], r.fence)
 	be.PutUint64(b[112:], r.upTo)
 	be.PutUint64(b[120:], r.host)
 }
@@ -185,7 +187,7 @@ func (r *record) parse(b []byte) error {
 			owned: b[1]&recordOwned != 0, uid: be.Uint32(b[4:]), gid: be.Uint32(b[8:]), project: be.Uint32(b[12:]),
 			blocks: be.Uint64(b[56:]),
 		},
-		owner: owner, stripe: be.Uint32(b[32:]), version: be.Uint64(b[40:]), size: be.Uint64(b[48:]),
+		owner: owner, stripe: be.Uint32(b[32:]), version: be.Uint64(b[40:]), size: be.Uint64(b[48:]), fence: be.Uint32(b[100:]),
 		mtime: attr.Time{Sec: int64(be.Uint64(b[64:])), Nsec: be.Uint32(b[88:])},
 		atime: attr.Time{Sec: int64(be.Uint64(b[72:])), Nsec: be.Uint32(b[92:])},
 		ctime: attr.Time{Sec: int64(be.Uint64(b[80:])), Nsec: be.Uint32(b[96:])},

@@ -123,6 +123,7 @@ func (t *Target) end(x *Export, evicted bool, why string) bool {
 	if err != nil && evicted && t.serving() != nil {
 		return false // The next start may know the client still, so nobody else gets its locks.
 	}
+	x.evicted.Store(evicted)
 	t.o.Handler.ExportGone(x)
 	t.o.Log.Info("export ended", "target", t.o.Name, "peer", x.Peer, "why", why)
 	t.recovery.gone(x)

@@ -36,6 +36,7 @@ type Export struct {
 	member   atomic.Pointer[nodemap.Member]
 	features atomic.Uint64 // as the client said when it last connected
 
+	evicted  atomic.Bool
 	returned atomic.Bool // the client has sent a CONNECT to this start
 	deferred *string     // why it is evicted when its lease has run out; guarded by Target.mu
 
@@ -59,6 +60,9 @@ type Export struct {
 
 // Features is what the client knows beside what every version does; nothing while an export of before a restart has no connection.
 func (x *Export) Features() wire.Features { return wire.Features(x.features.Load()) }
+
+// Evicted reports whether the export has ended by an eviction.
+func (x *Export) Evicted() bool { return x.evicted.Load() }
 
 // Generation implements rpc.Session.
 func (x *Export) Generation() uint64 { return x.generation.Load() }

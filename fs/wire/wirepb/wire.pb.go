@@ -89,6 +89,86 @@ func (MirrorRequest_Verb) EnumDescriptor() ([]byte, []int) {
 	return file_wire_proto_rawDescGZIP(), []int{112, 0}
 }
 
+type HealRequest_Verb int32
+
+const (
+	// STATE takes the refusals that have gathered.
+	HealRequest_STATE HealRequest_Verb = 0
+	// COMMIT waits until all changes so far are on disk.
+	HealRequest_COMMIT HealRequest_Verb = 1
+	// HOLD asks for a hold on [start, end) of the object. The sender repeats it while the reply says waiting.
+	HealRequest_HOLD HealRequest_Verb = 2
+	// RELEASE ends a hold, or the wait for it.
+	HealRequest_RELEASE HealRequest_Verb = 3
+	// MAP tells which blocks of [start, end) are holes. The range is held, whole blocks, and at most 4 MiB.
+	HealRequest_MAP HealRequest_Verb = 4
+	// DIGEST is MAP that reads and verifies the blocks, and tells their digests.
+	HealRequest_DIGEST HealRequest_Verb = 5
+	// RESIZE gives an object that is held whole the size start, and the mtime.
+	HealRequest_RESIZE HealRequest_Verb = 6
+	// STAT describes the object.
+	HealRequest_STAT HealRequest_Verb = 7
+	// FIND_DAMAGE sets next to a MiB from start on before which no damage is known.
+	HealRequest_FIND_DAMAGE HealRequest_Verb = 8
+	// RECHECK takes the object off the list of damaged files if it is sound now.
+	HealRequest_RECHECK HealRequest_Verb = 9
+)
+
+// Enum value maps for HealRequest_Verb.
+var (
+	HealRequest_Verb_name = map[int32]string{
+		0: "STATE",
+		1: "COMMIT",
+		2: "HOLD",
+		3: "RELEASE",
+		4: "MAP",
+		5: "DIGEST",
+		6: "RESIZE",
+		7: "STAT",
+		8: "FIND_DAMAGE",
+		9: "RECHECK",
+	}
+	HealRequest_Verb_value = map[string]int32{
+		"STATE":       0,
+		"COMMIT":      1,
+		"HOLD":        2,
+		"RELEASE":     3,
+		"MAP":         4,
+		"DIGEST":      5,
+		"RESIZE":      6,
+		"STAT":        7,
+		"FIND_DAMAGE": 8,
+		"RECHECK":     9,
+	}
+)
+
+func (x HealRequest_Verb) Enum() *HealRequest_Verb {
+	p := new(HealRequest_Verb)
+	*p = x
+	return p
+}
+
+func (x HealRequest_Verb) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (HealRequest_Verb) Descriptor() protoreflect.EnumDescriptor {
+	return file_wire_proto_enumTypes[1].Descriptor()
+}
+
+func (HealRequest_Verb) Type() protoreflect.EnumType {
+	return &file_wire_proto_enumTypes[1]
+}
+
+func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use HealRequest_Verb.Descriptor instead.
+func (HealRequest_Verb) EnumDescriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{130, 0}
+}
+
 type Empty struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1676,6 +1756,8 @@ type StatfsReply struct {
 	Degraded bool `protobuf:"varint,11,opt,name=degraded,proto3" json:"degraded,omitempty"`
 	// reusable_bytes is an MDT's that shares its disk with OSTs: free pages of its database, which the OSTs count as used.
 	ReusableBytes uint64 `protobuf:"varint,12,opt,name=reusable_bytes,json=reusableBytes,proto3" json:"reusable_bytes,omitempty"`
+	// news is an OST's, and changes when it starts, evicts a writer, lists a damaged file or refuses a client by a layout fence.
+	News          uint64 `protobuf:"fixed64,20,opt,name=news,proto3" json:"news,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1790,6 +1872,13 @@ func (x *StatfsReply) GetDegraded() bool {
 func (x *StatfsReply) GetReusableBytes() uint64 {
 	if x != nil {
 		return x.ReusableBytes
+	}
+	return 0
+}
+
+func (x *StatfsReply) GetNews() uint64 {
+	if x != nil {
+		return x.News
 	}
 	return 0
 }
@@ -11383,6 +11472,402 @@ func (x *DestroyRequest) GetIds() []uint64 {
 	return nil
 }
 
+// HealRequest is how an MDT works on the copies of a file. It can be repeated, and is never replayed. A hold is a range lock of the MDT's
+// connection; READ, WRITE and PUNCH name it as their lock. Whatever names a hold that has ended gets status.BadHandle. During the replay
+// window all verbs but STATE get status.Again.
+type HealRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Verb   HealRequest_Verb       `protobuf:"varint,1,opt,name=verb,proto3,enum=strake.wire.HealRequest_Verb" json:"verb,omitempty"`
+	Object *Object                `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
+	// hold is chosen by the sender, which never uses a number twice.
+	Hold  uint64 `protobuf:"fixed64,3,opt,name=hold,proto3" json:"hold,omitempty"`
+	Start uint64 `protobuf:"varint,4,opt,name=start,proto3" json:"start,omitempty"`
+	End   uint64 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
+	// write asks for a hold that allows changes.
+	Write bool `protobuf:"varint,6,opt,name=write,proto3" json:"write,omitempty"`
+	// fence, if not 0, makes HOLD raise the object's layout fence first, and hold the whole object against all locks and requests of clients.
+	// An object without an owner gets uid, gid and project.
+	Fence     uint32 `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`
+	Uid       uint32 `protobuf:"varint,8,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid       uint32 `protobuf:"varint,9,opt,name=gid,proto3" json:"gid,omitempty"`
+	Project   uint32 `protobuf:"varint,10,opt,name=project,proto3" json:"project,omitempty"`
+	MtimeSec  int64  `protobuf:"zigzag64,11,opt,name=mtime_sec,json=mtimeSec,proto3" json:"mtime_sec,omitempty"`
+	MtimeNsec uint32 `protobuf:"varint,12,opt,name=mtime_nsec,json=mtimeNsec,proto3" json:"mtime_nsec,omitempty"`
+	// uncached makes DIGEST pass the host's page cache.
+	Uncached      bool `protobuf:"varint,13,opt,name=uncached,proto3" json:"uncached,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HealRequest) Reset() {
+	*x = HealRequest{}
+	mi := &file_wire_proto_msgTypes[130]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HealRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HealRequest) ProtoMessage() {}
+
+func (x *HealRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[130]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HealRequest.ProtoReflect.Descriptor instead.
+func (*HealRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{130}
+}
+
+func (x *HealRequest) GetVerb() HealRequest_Verb {
+	if x != nil {
+		return x.Verb
+	}
+	return HealRequest_STATE
+}
+
+func (x *HealRequest) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *HealRequest) GetHold() uint64 {
+	if x != nil {
+		return x.Hold
+	}
+	return 0
+}
+
+func (x *HealRequest) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *HealRequest) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *HealRequest) GetWrite() bool {
+	if x != nil {
+		return x.Write
+	}
+	return false
+}
+
+func (x *HealRequest) GetFence() uint32 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *HealRequest) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *HealRequest) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *HealRequest) GetProject() uint32 {
+	if x != nil {
+		return x.Project
+	}
+	return 0
+}
+
+func (x *HealRequest) GetMtimeSec() int64 {
+	if x != nil {
+		return x.MtimeSec
+	}
+	return 0
+}
+
+func (x *HealRequest) GetMtimeNsec() uint32 {
+	if x != nil {
+		return x.MtimeNsec
+	}
+	return 0
+}
+
+func (x *HealRequest) GetUncached() bool {
+	if x != nil {
+		return x.Uncached
+	}
+	return false
+}
+
+type HealReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first fields are in every reply. evictions counts the clients with write locks that this start of the OST has evicted, and
+	// calm_nsec is the time since the last one, or since the start. load grows with the reads and writes of clients.
+	Recovering bool   `protobuf:"varint,1,opt,name=recovering,proto3" json:"recovering,omitempty"`
+	Evictions  uint64 `protobuf:"varint,2,opt,name=evictions,proto3" json:"evictions,omitempty"`
+	CalmNsec   uint64 `protobuf:"varint,3,opt,name=calm_nsec,json=calmNsec,proto3" json:"calm_nsec,omitempty"`
+	UptimeNsec uint64 `protobuf:"varint,4,opt,name=uptime_nsec,json=uptimeNsec,proto3" json:"uptime_nsec,omitempty"`
+	Load       uint64 `protobuf:"varint,5,opt,name=load,proto3" json:"load,omitempty"`
+	// object_bytes, the space of all objects, and refusals answer STATE.
+	ObjectBytes uint64          `protobuf:"varint,6,opt,name=object_bytes,json=objectBytes,proto3" json:"object_bytes,omitempty"`
+	Refusals    []*FenceRefusal `protobuf:"bytes,7,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	Waiting     bool            `protobuf:"varint,8,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// These describe the object, for all verbs that name one but RELEASE. missing says that it has no file.
+	Missing   bool   `protobuf:"varint,9,opt,name=missing,proto3" json:"missing,omitempty"`
+	Size      uint64 `protobuf:"varint,10,opt,name=size,proto3" json:"size,omitempty"`
+	Blocks    uint64 `protobuf:"varint,11,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	MtimeSec  int64  `protobuf:"zigzag64,12,opt,name=mtime_sec,json=mtimeSec,proto3" json:"mtime_sec,omitempty"`
+	MtimeNsec uint32 `protobuf:"varint,13,opt,name=mtime_nsec,json=mtimeNsec,proto3" json:"mtime_nsec,omitempty"`
+	Fence     uint32 `protobuf:"varint,14,opt,name=fence,proto3" json:"fence,omitempty"`
+	// next answers HOLD: the first MiB from start on that may be more than a hole. It is 2^64-1 if there is none.
+	Next uint64 `protobuf:"varint,15,opt,name=next,proto3" json:"next,omitempty"`
+	// kinds has a wire.BlockKind for each block of the range that the object has, and digests a number that is 0 for zeros.
+	Kinds   []byte   `protobuf:"bytes,16,opt,name=kinds,proto3" json:"kinds,omitempty"`
+	Digests []uint64 `protobuf:"fixed64,17,rep,packed,name=digests,proto3" json:"digests,omitempty"`
+	// damaged answers RECHECK.
+	Damaged       bool `protobuf:"varint,18,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HealReply) Reset() {
+	*x = HealReply{}
+	mi := &file_wire_proto_msgTypes[131]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HealReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HealReply) ProtoMessage() {}
+
+func (x *HealReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[131]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
+func (*HealReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{131}
+}
+
+func (x *HealReply) GetRecovering() bool {
+	if x != nil {
+		return x.Recovering
+	}
+	return false
+}
+
+func (x *HealReply) GetEvictions() uint64 {
+	if x != nil {
+		return x.Evictions
+	}
+	return 0
+}
+
+func (x *HealReply) GetCalmNsec() uint64 {
+	if x != nil {
+		return x.CalmNsec
+	}
+	return 0
+}
+
+func (x *HealReply) GetUptimeNsec() uint64 {
+	if x != nil {
+		return x.UptimeNsec
+	}
+	return 0
+}
+
+func (x *HealReply) GetLoad() uint64 {
+	if x != nil {
+		return x.Load
+	}
+	return 0
+}
+
+func (x *HealReply) GetObjectBytes() uint64 {
+	if x != nil {
+		return x.ObjectBytes
+	}
+	return 0
+}
+
+func (x *HealReply) GetRefusals() []*FenceRefusal {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+func (x *HealReply) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
+func (x *HealReply) GetMissing() bool {
+	if x != nil {
+		return x.Missing
+	}
+	return false
+}
+
+func (x *HealReply) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *HealReply) GetBlocks() uint64 {
+	if x != nil {
+		return x.Blocks
+	}
+	return 0
+}
+
+func (x *HealReply) GetMtimeSec() int64 {
+	if x != nil {
+		return x.MtimeSec
+	}
+	return 0
+}
+
+func (x *HealReply) GetMtimeNsec() uint32 {
+	if x != nil {
+		return x.MtimeNsec
+	}
+	return 0
+}
+
+func (x *HealReply) GetFence() uint32 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *HealReply) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *HealReply) GetKinds() []byte {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
+func (x *HealReply) GetDigests() []uint64 {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+func (x *HealReply) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
+}
+
+// FenceRefusal says that a client of a file was refused by a layout fence.
+type FenceRefusal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid           uint32                 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
+	Fence         uint32                 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FenceRefusal) Reset() {
+	*x = FenceRefusal{}
+	mi := &file_wire_proto_msgTypes[132]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FenceRefusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FenceRefusal) ProtoMessage() {}
+
+func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[132]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
+func (*FenceRefusal) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{132}
+}
+
+func (x *FenceRefusal) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *FenceRefusal) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *FenceRefusal) GetFence() uint32 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
 type ParentsReply_Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -11394,7 +11879,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11406,7 +11891,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11608,7 +12093,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x04left\x18\x02 \x03(\fR\x04left\"3\n" +
 	"\rStatfsRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
-	"\x03oid\x18\x02 \x01(\rR\x03oid\"\xb9\x03\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\"\xcd\x03\n" +
 	"\vStatfsReply\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +
@@ -11626,7 +12111,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x13project_inodes_used\x18\n" +
 	" \x01(\x04R\x11projectInodesUsed\x12\x1a\n" +
 	"\bdegraded\x18\v \x01(\bR\bdegraded\x12%\n" +
-	"\x0ereusable_bytes\x18\f \x01(\x04R\rreusableBytes\"&\n" +
+	"\x0ereusable_bytes\x18\f \x01(\x04R\rreusableBytes\x12\x12\n" +
+	"\x04news\x18\x14 \x01(\x06R\x04news\"&\n" +
 	"\x0eDamagedRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\fR\x05after\"R\n" +
 	"\fDamagedReply\x12\x12\n" +
@@ -12486,7 +12972,65 @@ const file_wire_proto_rawDesc = "" +
 	"\x04last\x18\x01 \x01(\x04R\x04last\"8\n" +
 	"\x0eDestroyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
-	"\x03ids\x18\x02 \x03(\x04R\x03idsB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xea\x03\n" +
+	"\vHealRequest\x121\n" +
+	"\x04verb\x18\x01 \x01(\x0e2\x1d.strake.wire.HealRequest.VerbR\x04verb\x12+\n" +
+	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
+	"\x04hold\x18\x03 \x01(\x06R\x04hold\x12\x14\n" +
+	"\x05start\x18\x04 \x01(\x04R\x05start\x12\x10\n" +
+	"\x03end\x18\x05 \x01(\x04R\x03end\x12\x14\n" +
+	"\x05write\x18\x06 \x01(\bR\x05write\x12\x14\n" +
+	"\x05fence\x18\a \x01(\rR\x05fence\x12\x10\n" +
+	"\x03uid\x18\b \x01(\rR\x03uid\x12\x10\n" +
+	"\x03gid\x18\t \x01(\rR\x03gid\x12\x18\n" +
+	"\aproject\x18\n" +
+	" \x01(\rR\aproject\x12\x1b\n" +
+	"\tmtime_sec\x18\v \x01(\x12R\bmtimeSec\x12\x1d\n" +
+	"\n" +
+	"mtime_nsec\x18\f \x01(\rR\tmtimeNsec\x12\x1a\n" +
+	"\buncached\x18\r \x01(\bR\buncached\"}\n" +
+	"\x04Verb\x12\t\n" +
+	"\x05STATE\x10\x00\x12\n" +
+	"\n" +
+	"\x06COMMIT\x10\x01\x12\b\n" +
+	"\x04HOLD\x10\x02\x12\v\n" +
+	"\aRELEASE\x10\x03\x12\a\n" +
+	"\x03MAP\x10\x04\x12\n" +
+	"\n" +
+	"\x06DIGEST\x10\x05\x12\n" +
+	"\n" +
+	"\x06RESIZE\x10\x06\x12\b\n" +
+	"\x04STAT\x10\a\x12\x0f\n" +
+	"\vFIND_DAMAGE\x10\b\x12\v\n" +
+	"\aRECHECK\x10\t\"\x85\x04\n" +
+	"\tHealReply\x12\x1e\n" +
+	"\n" +
+	"recovering\x18\x01 \x01(\bR\n" +
+	"recovering\x12\x1c\n" +
+	"\tevictions\x18\x02 \x01(\x04R\tevictions\x12\x1b\n" +
+	"\tcalm_nsec\x18\x03 \x01(\x04R\bcalmNsec\x12\x1f\n" +
+	"\vuptime_nsec\x18\x04 \x01(\x04R\n" +
+	"uptimeNsec\x12\x12\n" +
+	"\x04load\x18\x05 \x01(\x04R\x04load\x12!\n" +
+	"\fobject_bytes\x18\x06 \x01(\x04R\vobjectBytes\x125\n" +
+	"\brefusals\x18\a \x03(\v2\x19.strake.wire.FenceRefusalR\brefusals\x12\x18\n" +
+	"\awaiting\x18\b \x01(\bR\awaiting\x12\x18\n" +
+	"\amissing\x18\t \x01(\bR\amissing\x12\x12\n" +
+	"\x04size\x18\n" +
+	" \x01(\x04R\x04size\x12\x16\n" +
+	"\x06blocks\x18\v \x01(\x04R\x06blocks\x12\x1b\n" +
+	"\tmtime_sec\x18\f \x01(\x12R\bmtimeSec\x12\x1d\n" +
+	"\n" +
+	"mtime_nsec\x18\r \x01(\rR\tmtimeNsec\x12\x14\n" +
+	"\x05fence\x18\x0e \x01(\rR\x05fence\x12\x12\n" +
+	"\x04next\x18\x0f \x01(\x04R\x04next\x12\x14\n" +
+	"\x05kinds\x18\x10 \x01(\fR\x05kinds\x12\x18\n" +
+	"\adigests\x18\x11 \x03(\x06R\adigests\x12\x18\n" +
+	"\adamaged\x18\x12 \x01(\bR\adamaged\"H\n" +
+	"\fFenceRefusal\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +
+	"\x05fence\x18\x03 \x01(\rR\x05fenceB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
 
 var (
 	file_wire_proto_rawDescOnce sync.Once
@@ -12500,240 +13044,247 @@ func file_wire_proto_rawDescGZIP() []byte {
 	return file_wire_proto_rawDescData
 }
 
-var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
+var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
 var file_wire_proto_goTypes = []any{
 	(MirrorRequest_Verb)(0),      // 0: strake.wire.MirrorRequest.Verb
-	(*Empty)(nil),                // 1: strake.wire.Empty
-	(*ErrorReply)(nil),           // 2: strake.wire.ErrorReply
-	(*Caller)(nil),               // 3: strake.wire.Caller
-	(*Attr)(nil),                 // 4: strake.wire.Attr
-	(*ConnectRequest)(nil),       // 5: strake.wire.ConnectRequest
-	(*ConnectReply)(nil),         // 6: strake.wire.ConnectReply
-	(*ReplayRequest)(nil),        // 7: strake.wire.ReplayRequest
-	(*ReplayDoneRequest)(nil),    // 8: strake.wire.ReplayDoneRequest
-	(*InspectRequest)(nil),       // 9: strake.wire.InspectRequest
-	(*DamagedRange)(nil),         // 10: strake.wire.DamagedRange
-	(*InspectReply)(nil),         // 11: strake.wire.InspectReply
-	(*Problem)(nil),              // 12: strake.wire.Problem
-	(*RepairRequest)(nil),        // 13: strake.wire.RepairRequest
-	(*RepairReply)(nil),          // 14: strake.wire.RepairReply
-	(*StatfsRequest)(nil),        // 15: strake.wire.StatfsRequest
-	(*StatfsReply)(nil),          // 16: strake.wire.StatfsReply
-	(*DamagedRequest)(nil),       // 17: strake.wire.DamagedRequest
-	(*DamagedReply)(nil),         // 18: strake.wire.DamagedReply
-	(*LVB)(nil),                  // 19: strake.wire.LVB
-	(*EnqueueRequest)(nil),       // 20: strake.wire.EnqueueRequest
-	(*EnqueueReply)(nil),         // 21: strake.wire.EnqueueReply
-	(*LockWant)(nil),             // 22: strake.wire.LockWant
-	(*LockGrant)(nil),            // 23: strake.wire.LockGrant
-	(*ConvertRequest)(nil),       // 24: strake.wire.ConvertRequest
-	(*ConvertReply)(nil),         // 25: strake.wire.ConvertReply
-	(*CancelRequest)(nil),        // 26: strake.wire.CancelRequest
-	(*CachedOpen)(nil),           // 27: strake.wire.CachedOpen
-	(*CancelReply)(nil),          // 28: strake.wire.CancelReply
-	(*ProlongRequest)(nil),       // 29: strake.wire.ProlongRequest
-	(*ProlongReply)(nil),         // 30: strake.wire.ProlongReply
-	(*FlockRequest)(nil),         // 31: strake.wire.FlockRequest
-	(*FlockReply)(nil),           // 32: strake.wire.FlockReply
-	(*BlockingAST)(nil),          // 33: strake.wire.BlockingAST
-	(*BlockingBatch)(nil),        // 34: strake.wire.BlockingBatch
-	(*BlockingBatchReply)(nil),   // 35: strake.wire.BlockingBatchReply
-	(*CompletionAST)(nil),        // 36: strake.wire.CompletionAST
-	(*GlimpseAST)(nil),           // 37: strake.wire.GlimpseAST
-	(*GlimpseReply)(nil),         // 38: strake.wire.GlimpseReply
-	(*Target)(nil),               // 39: strake.wire.Target
-	(*Integrity)(nil),            // 40: strake.wire.Integrity
-	(*Damage)(nil),               // 41: strake.wire.Damage
-	(*RegisterRequest)(nil),      // 42: strake.wire.RegisterRequest
-	(*RegisterReply)(nil),        // 43: strake.wire.RegisterReply
-	(*ConfigRequest)(nil),        // 44: strake.wire.ConfigRequest
-	(*Param)(nil),                // 45: strake.wire.Param
-	(*Pool)(nil),                 // 46: strake.wire.Pool
-	(*Config)(nil),               // 47: strake.wire.Config
-	(*ReportRequest)(nil),        // 48: strake.wire.ReportRequest
-	(*TellRequest)(nil),          // 49: strake.wire.TellRequest
-	(*TellReply)(nil),            // 50: strake.wire.TellReply
-	(*GatherRequest)(nil),        // 51: strake.wire.GatherRequest
-	(*Told)(nil),                 // 52: strake.wire.Told
-	(*GatherReply)(nil),          // 53: strake.wire.GatherReply
-	(*AskRequest)(nil),           // 54: strake.wire.AskRequest
-	(*AskReply)(nil),             // 55: strake.wire.AskReply
-	(*QuotaAsk)(nil),             // 56: strake.wire.QuotaAsk
-	(*QuotaAskReply)(nil),        // 57: strake.wire.QuotaAskReply
-	(*QuotaSlaveRequest)(nil),    // 58: strake.wire.QuotaSlaveRequest
-	(*QuotaID)(nil),              // 59: strake.wire.QuotaID
-	(*QuotaShare)(nil),           // 60: strake.wire.QuotaShare
-	(*QuotaSlaveReply)(nil),      // 61: strake.wire.QuotaSlaveReply
-	(*QuotaRecall)(nil),          // 62: strake.wire.QuotaRecall
-	(*QuotaLimits)(nil),          // 63: strake.wire.QuotaLimits
-	(*QuotactlRequest)(nil),      // 64: strake.wire.QuotactlRequest
-	(*QuotactlReply)(nil),        // 65: strake.wire.QuotactlReply
-	(*QuotaReport)(nil),          // 66: strake.wire.QuotaReport
-	(*QuotaTarget)(nil),          // 67: strake.wire.QuotaTarget
-	(*LookupRequest)(nil),        // 68: strake.wire.LookupRequest
-	(*Data)(nil),                 // 69: strake.wire.Data
-	(*EntryReply)(nil),           // 70: strake.wire.EntryReply
-	(*GetattrRequest)(nil),       // 71: strake.wire.GetattrRequest
-	(*OpenRequest)(nil),          // 72: strake.wire.OpenRequest
-	(*OpenAheadRequest)(nil),     // 73: strake.wire.OpenAheadRequest
-	(*AheadFile)(nil),            // 74: strake.wire.AheadFile
-	(*OpenAheadReply)(nil),       // 75: strake.wire.OpenAheadReply
-	(*CreateRequest)(nil),        // 76: strake.wire.CreateRequest
-	(*LinkRequest)(nil),          // 77: strake.wire.LinkRequest
-	(*UnlinkRequest)(nil),        // 78: strake.wire.UnlinkRequest
-	(*UnlinkReply)(nil),          // 79: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),        // 80: strake.wire.RenameRequest
-	(*RenameReply)(nil),          // 81: strake.wire.RenameReply
-	(*SetattrRequest)(nil),       // 82: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),       // 83: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),         // 84: strake.wire.ReaddirReply
-	(*Dirent)(nil),               // 85: strake.wire.Dirent
-	(*XattrRequest)(nil),         // 86: strake.wire.XattrRequest
-	(*XattrReply)(nil),           // 87: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),      // 88: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),        // 89: strake.wire.ReadDataReply
-	(*DataExtent)(nil),           // 90: strake.wire.DataExtent
-	(*SizeReport)(nil),           // 91: strake.wire.SizeReport
-	(*CloseRequest)(nil),         // 92: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),   // 93: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),          // 94: strake.wire.ReportReply
-	(*ReopenRequest)(nil),        // 95: strake.wire.ReopenRequest
-	(*Reopen)(nil),               // 96: strake.wire.Reopen
-	(*ChangelogRequest)(nil),     // 97: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),       // 98: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),          // 99: strake.wire.ReopenReply
-	(*SyncRequest)(nil),          // 100: strake.wire.SyncRequest
-	(*SeqReply)(nil),             // 101: strake.wire.SeqReply
-	(*PathRequest)(nil),          // 102: strake.wire.PathRequest
-	(*PathReply)(nil),            // 103: strake.wire.PathReply
-	(*LayoutRequest)(nil),        // 104: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),  // 105: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),    // 106: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),   // 107: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),         // 108: strake.wire.ParentsReply
-	(*PermitRequest)(nil),        // 109: strake.wire.PermitRequest
-	(*PermitReply)(nil),          // 110: strake.wire.PermitReply
-	(*FailCopyRequest)(nil),      // 111: strake.wire.FailCopyRequest
-	(*FailCopyReply)(nil),        // 112: strake.wire.FailCopyReply
-	(*MirrorRequest)(nil),        // 113: strake.wire.MirrorRequest
-	(*MirrorReply)(nil),          // 114: strake.wire.MirrorReply
-	(*MirrorDifference)(nil),     // 115: strake.wire.MirrorDifference
-	(*Object)(nil),               // 116: strake.wire.Object
-	(*ReadRequest)(nil),          // 117: strake.wire.ReadRequest
-	(*ReadReply)(nil),            // 118: strake.wire.ReadReply
-	(*WriteRequest)(nil),         // 119: strake.wire.WriteRequest
-	(*ObjectReply)(nil),          // 120: strake.wire.ObjectReply
-	(*PunchRequest)(nil),         // 121: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),     // 122: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),          // 123: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),       // 124: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),        // 125: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),    // 126: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil), // 127: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),     // 128: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),       // 129: strake.wire.PrecreateReply
-	(*DestroyRequest)(nil),       // 130: strake.wire.DestroyRequest
-	(*ParentsReply_Link)(nil),    // 131: strake.wire.ParentsReply.Link
+	(HealRequest_Verb)(0),        // 1: strake.wire.HealRequest.Verb
+	(*Empty)(nil),                // 2: strake.wire.Empty
+	(*ErrorReply)(nil),           // 3: strake.wire.ErrorReply
+	(*Caller)(nil),               // 4: strake.wire.Caller
+	(*Attr)(nil),                 // 5: strake.wire.Attr
+	(*ConnectRequest)(nil),       // 6: strake.wire.ConnectRequest
+	(*ConnectReply)(nil),         // 7: strake.wire.ConnectReply
+	(*ReplayRequest)(nil),        // 8: strake.wire.ReplayRequest
+	(*ReplayDoneRequest)(nil),    // 9: strake.wire.ReplayDoneRequest
+	(*InspectRequest)(nil),       // 10: strake.wire.InspectRequest
+	(*DamagedRange)(nil),         // 11: strake.wire.DamagedRange
+	(*InspectReply)(nil),         // 12: strake.wire.InspectReply
+	(*Problem)(nil),              // 13: strake.wire.Problem
+	(*RepairRequest)(nil),        // 14: strake.wire.RepairRequest
+	(*RepairReply)(nil),          // 15: strake.wire.RepairReply
+	(*StatfsRequest)(nil),        // 16: strake.wire.StatfsRequest
+	(*StatfsReply)(nil),          // 17: strake.wire.StatfsReply
+	(*DamagedRequest)(nil),       // 18: strake.wire.DamagedRequest
+	(*DamagedReply)(nil),         // 19: strake.wire.DamagedReply
+	(*LVB)(nil),                  // 20: strake.wire.LVB
+	(*EnqueueRequest)(nil),       // 21: strake.wire.EnqueueRequest
+	(*EnqueueReply)(nil),         // 22: strake.wire.EnqueueReply
+	(*LockWant)(nil),             // 23: strake.wire.LockWant
+	(*LockGrant)(nil),            // 24: strake.wire.LockGrant
+	(*ConvertRequest)(nil),       // 25: strake.wire.ConvertRequest
+	(*ConvertReply)(nil),         // 26: strake.wire.ConvertReply
+	(*CancelRequest)(nil),        // 27: strake.wire.CancelRequest
+	(*CachedOpen)(nil),           // 28: strake.wire.CachedOpen
+	(*CancelReply)(nil),          // 29: strake.wire.CancelReply
+	(*ProlongRequest)(nil),       // 30: strake.wire.ProlongRequest
+	(*ProlongReply)(nil),         // 31: strake.wire.ProlongReply
+	(*FlockRequest)(nil),         // 32: strake.wire.FlockRequest
+	(*FlockReply)(nil),           // 33: strake.wire.FlockReply
+	(*BlockingAST)(nil),          // 34: strake.wire.BlockingAST
+	(*BlockingBatch)(nil),        // 35: strake.wire.BlockingBatch
+	(*BlockingBatchReply)(nil),   // 36: strake.wire.BlockingBatchReply
+	(*CompletionAST)(nil),        // 37: strake.wire.CompletionAST
+	(*GlimpseAST)(nil),           // 38: strake.wire.GlimpseAST
+	(*GlimpseReply)(nil),         // 39: strake.wire.GlimpseReply
+	(*Target)(nil),               // 40: strake.wire.Target
+	(*Integrity)(nil),            // 41: strake.wire.Integrity
+	(*Damage)(nil),               // 42: strake.wire.Damage
+	(*RegisterRequest)(nil),      // 43: strake.wire.RegisterRequest
+	(*RegisterReply)(nil),        // 44: strake.wire.RegisterReply
+	(*ConfigRequest)(nil),        // 45: strake.wire.ConfigRequest
+	(*Param)(nil),                // 46: strake.wire.Param
+	(*Pool)(nil),                 // 47: strake.wire.Pool
+	(*Config)(nil),               // 48: strake.wire.Config
+	(*ReportRequest)(nil),        // 49: strake.wire.ReportRequest
+	(*TellRequest)(nil),          // 50: strake.wire.TellRequest
+	(*TellReply)(nil),            // 51: strake.wire.TellReply
+	(*GatherRequest)(nil),        // 52: strake.wire.GatherRequest
+	(*Told)(nil),                 // 53: strake.wire.Told
+	(*GatherReply)(nil),          // 54: strake.wire.GatherReply
+	(*AskRequest)(nil),           // 55: strake.wire.AskRequest
+	(*AskReply)(nil),             // 56: strake.wire.AskReply
+	(*QuotaAsk)(nil),             // 57: strake.wire.QuotaAsk
+	(*QuotaAskReply)(nil),        // 58: strake.wire.QuotaAskReply
+	(*QuotaSlaveRequest)(nil),    // 59: strake.wire.QuotaSlaveRequest
+	(*QuotaID)(nil),              // 60: strake.wire.QuotaID
+	(*QuotaShare)(nil),           // 61: strake.wire.QuotaShare
+	(*QuotaSlaveReply)(nil),      // 62: strake.wire.QuotaSlaveReply
+	(*QuotaRecall)(nil),          // 63: strake.wire.QuotaRecall
+	(*QuotaLimits)(nil),          // 64: strake.wire.QuotaLimits
+	(*QuotactlRequest)(nil),      // 65: strake.wire.QuotactlRequest
+	(*QuotactlReply)(nil),        // 66: strake.wire.QuotactlReply
+	(*QuotaReport)(nil),          // 67: strake.wire.QuotaReport
+	(*QuotaTarget)(nil),          // 68: strake.wire.QuotaTarget
+	(*LookupRequest)(nil),        // 69: strake.wire.LookupRequest
+	(*Data)(nil),                 // 70: strake.wire.Data
+	(*EntryReply)(nil),           // 71: strake.wire.EntryReply
+	(*GetattrRequest)(nil),       // 72: strake.wire.GetattrRequest
+	(*OpenRequest)(nil),          // 73: strake.wire.OpenRequest
+	(*OpenAheadRequest)(nil),     // 74: strake.wire.OpenAheadRequest
+	(*AheadFile)(nil),            // 75: strake.wire.AheadFile
+	(*OpenAheadReply)(nil),       // 76: strake.wire.OpenAheadReply
+	(*CreateRequest)(nil),        // 77: strake.wire.CreateRequest
+	(*LinkRequest)(nil),          // 78: strake.wire.LinkRequest
+	(*UnlinkRequest)(nil),        // 79: strake.wire.UnlinkRequest
+	(*UnlinkReply)(nil),          // 80: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),        // 81: strake.wire.RenameRequest
+	(*RenameReply)(nil),          // 82: strake.wire.RenameReply
+	(*SetattrRequest)(nil),       // 83: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),       // 84: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),         // 85: strake.wire.ReaddirReply
+	(*Dirent)(nil),               // 86: strake.wire.Dirent
+	(*XattrRequest)(nil),         // 87: strake.wire.XattrRequest
+	(*XattrReply)(nil),           // 88: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),      // 89: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),        // 90: strake.wire.ReadDataReply
+	(*DataExtent)(nil),           // 91: strake.wire.DataExtent
+	(*SizeReport)(nil),           // 92: strake.wire.SizeReport
+	(*CloseRequest)(nil),         // 93: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),   // 94: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),          // 95: strake.wire.ReportReply
+	(*ReopenRequest)(nil),        // 96: strake.wire.ReopenRequest
+	(*Reopen)(nil),               // 97: strake.wire.Reopen
+	(*ChangelogRequest)(nil),     // 98: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),       // 99: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),          // 100: strake.wire.ReopenReply
+	(*SyncRequest)(nil),          // 101: strake.wire.SyncRequest
+	(*SeqReply)(nil),             // 102: strake.wire.SeqReply
+	(*PathRequest)(nil),          // 103: strake.wire.PathRequest
+	(*PathReply)(nil),            // 104: strake.wire.PathReply
+	(*LayoutRequest)(nil),        // 105: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),  // 106: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),    // 107: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),   // 108: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),         // 109: strake.wire.ParentsReply
+	(*PermitRequest)(nil),        // 110: strake.wire.PermitRequest
+	(*PermitReply)(nil),          // 111: strake.wire.PermitReply
+	(*FailCopyRequest)(nil),      // 112: strake.wire.FailCopyRequest
+	(*FailCopyReply)(nil),        // 113: strake.wire.FailCopyReply
+	(*MirrorRequest)(nil),        // 114: strake.wire.MirrorRequest
+	(*MirrorReply)(nil),          // 115: strake.wire.MirrorReply
+	(*MirrorDifference)(nil),     // 116: strake.wire.MirrorDifference
+	(*Object)(nil),               // 117: strake.wire.Object
+	(*ReadRequest)(nil),          // 118: strake.wire.ReadRequest
+	(*ReadReply)(nil),            // 119: strake.wire.ReadReply
+	(*WriteRequest)(nil),         // 120: strake.wire.WriteRequest
+	(*ObjectReply)(nil),          // 121: strake.wire.ObjectReply
+	(*PunchRequest)(nil),         // 122: strake.wire.PunchRequest
+	(*FallocateRequest)(nil),     // 123: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),          // 124: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),       // 125: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),        // 126: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),    // 127: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil), // 128: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),     // 129: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),       // 130: strake.wire.PrecreateReply
+	(*DestroyRequest)(nil),       // 131: strake.wire.DestroyRequest
+	(*HealRequest)(nil),          // 132: strake.wire.HealRequest
+	(*HealReply)(nil),            // 133: strake.wire.HealReply
+	(*FenceRefusal)(nil),         // 134: strake.wire.FenceRefusal
+	(*ParentsReply_Link)(nil),    // 135: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
-	10,  // 0: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	116, // 1: strake.wire.Problem.object:type_name -> strake.wire.Object
-	12,  // 2: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
-	24,  // 3: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
-	27,  // 4: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
-	33,  // 5: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
-	19,  // 6: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
-	16,  // 7: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
-	40,  // 8: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
-	41,  // 9: strake.wire.Integrity.found:type_name -> strake.wire.Damage
-	39,  // 10: strake.wire.Config.targets:type_name -> strake.wire.Target
-	45,  // 11: strake.wire.Config.params:type_name -> strake.wire.Param
-	46,  // 12: strake.wire.Config.pools:type_name -> strake.wire.Pool
-	39,  // 13: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
-	52,  // 14: strake.wire.GatherReply.told:type_name -> strake.wire.Told
-	60,  // 15: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
-	59,  // 16: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
-	59,  // 17: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
-	59,  // 18: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
-	60,  // 19: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
-	59,  // 20: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
-	3,   // 21: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
-	63,  // 22: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
-	66,  // 23: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
-	63,  // 24: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
-	67,  // 25: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
-	3,   // 26: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
-	22,  // 27: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
-	4,   // 28: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
-	4,   // 29: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
-	69,  // 30: strake.wire.EntryReply.data:type_name -> strake.wire.Data
-	23,  // 31: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	3,   // 32: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	22,  // 33: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	3,   // 34: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	22,  // 35: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	3,   // 36: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
-	74,  // 37: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
-	3,   // 38: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	22,  // 39: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	3,   // 40: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	3,   // 41: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	4,   // 42: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	4,   // 43: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	3,   // 44: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	4,   // 45: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	4,   // 46: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	4,   // 47: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	4,   // 48: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	3,   // 49: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	4,   // 50: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	22,  // 51: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	3,   // 52: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	22,  // 53: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	22,  // 54: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	23,  // 55: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	4,   // 56: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	23,  // 57: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	3,   // 58: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	22,  // 59: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	4,   // 60: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	23,  // 61: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	3,   // 62: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	69,  // 63: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	90,  // 64: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	91,  // 65: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	91,  // 66: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	69,  // 67: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	96,  // 68: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	3,   // 69: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	3,   // 70: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	3,   // 71: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	22,  // 72: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	3,   // 73: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	22,  // 74: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	3,   // 75: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	22,  // 76: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	3,   // 77: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	22,  // 78: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	131, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	3,   // 80: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	11,  // 0: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
+	117, // 1: strake.wire.Problem.object:type_name -> strake.wire.Object
+	13,  // 2: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
+	25,  // 3: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
+	28,  // 4: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
+	34,  // 5: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
+	20,  // 6: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
+	17,  // 7: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
+	41,  // 8: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
+	42,  // 9: strake.wire.Integrity.found:type_name -> strake.wire.Damage
+	40,  // 10: strake.wire.Config.targets:type_name -> strake.wire.Target
+	46,  // 11: strake.wire.Config.params:type_name -> strake.wire.Param
+	47,  // 12: strake.wire.Config.pools:type_name -> strake.wire.Pool
+	40,  // 13: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
+	53,  // 14: strake.wire.GatherReply.told:type_name -> strake.wire.Told
+	61,  // 15: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
+	60,  // 16: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
+	60,  // 17: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
+	60,  // 18: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
+	61,  // 19: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
+	60,  // 20: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
+	4,   // 21: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
+	64,  // 22: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
+	67,  // 23: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
+	64,  // 24: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
+	68,  // 25: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
+	4,   // 26: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
+	23,  // 27: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
+	5,   // 28: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
+	5,   // 29: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
+	70,  // 30: strake.wire.EntryReply.data:type_name -> strake.wire.Data
+	24,  // 31: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
+	4,   // 32: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	23,  // 33: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	4,   // 34: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	23,  // 35: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	4,   // 36: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
+	75,  // 37: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
+	4,   // 38: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	23,  // 39: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	4,   // 40: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	4,   // 41: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	5,   // 42: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	5,   // 43: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	4,   // 44: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	5,   // 45: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	5,   // 46: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	5,   // 47: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	5,   // 48: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	4,   // 49: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	5,   // 50: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	23,  // 51: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	4,   // 52: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	23,  // 53: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	23,  // 54: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	24,  // 55: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	5,   // 56: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	24,  // 57: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	4,   // 58: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	23,  // 59: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	5,   // 60: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	24,  // 61: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	4,   // 62: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	70,  // 63: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	91,  // 64: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	92,  // 65: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	92,  // 66: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	70,  // 67: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	97,  // 68: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	4,   // 69: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	4,   // 70: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	4,   // 71: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	23,  // 72: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	4,   // 73: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	23,  // 74: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	4,   // 75: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	23,  // 76: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	4,   // 77: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	23,  // 78: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	135, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	4,   // 80: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
 	0,   // 81: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	115, // 82: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	116, // 83: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	116, // 84: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	116, // 85: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	116, // 86: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	116, // 87: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	116, // 88: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	116, // 89: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	116, // 90: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	116, // 91: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	92,  // [92:92] is the sub-list for method output_type
-	92,  // [92:92] is the sub-list for method input_type
-	92,  // [92:92] is the sub-list for extension type_name
-	92,  // [92:92] is the sub-list for extension extendee
-	0,   // [0:92] is the sub-list for field type_name
+	116, // 82: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	117, // 83: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	117, // 84: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	117, // 85: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	117, // 86: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	117, // 87: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	117, // 88: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	117, // 89: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	117, // 90: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	117, // 91: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	1,   // 92: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	117, // 93: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	134, // 94: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	95,  // [95:95] is the sub-list for method output_type
+	95,  // [95:95] is the sub-list for method input_type
+	95,  // [95:95] is the sub-list for extension type_name
+	95,  // [95:95] is the sub-list for extension extendee
+	0,   // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -12746,8 +13297,8 @@ func file_wire_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   131,
+			NumEnums:      2,
+			NumMessages:   134,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

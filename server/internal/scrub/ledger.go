@@ -99,6 +99,7 @@ type Ledger struct {
 	entries  map[Key]Entry // guarded by mu
 	sorted   []Entry       // the entries, oldest first; nil until somebody asks; guarded by mu
 	news     []Entry       // that no report has taken yet, MaxNews at most; guarded by mu
+	entered  uint64        // guarded by mu
 	unlisted int64         // reports that found the ledger full; guarded by mu
 	wasFull  time.Time     // when an entry last left a full ledger; guarded by mu
 }
@@ -138,6 +139,7 @@ func (l *Ledger) Report(entry Entry) {
 	}
 	entry.Found, entry.Evidence = time.Now(), bytes.Clone(entry.Evidence)
 	l.entries[entry.Key] = entry
+	l.entered++
 	if l.sorted != nil {
 		l.sorted = append(l.sorted, entry)
 	}
@@ -229,4 +231,19 @@ func (l *Ledger) Count() (entries int, unlisted int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.entries), l.unlisted
+}
+
+// Entered counts the entries that Report has made.
+func (l *Ledger) Entered() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.entered
+}
+
+// Lookup returns the entry of a key, if there is one.
+func (l *Ledger) Lookup(key Key) (Entry, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	entry, ok := l.entries[key]
+	return entry, ok
 }

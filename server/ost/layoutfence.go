@@ -1,0 +1,105 @@
+package ost
+
+import (
+	"context"
+	"time"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/lockd"
+	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/server/target"
+)
+
+// This file keeps layout fences. An object's fence is the lowest layout generation under which a client may begin to write it.
+
+// refusalsMax bounds the refusals that wait for the MDT. A client that is left out is refused again, and noted then.
+const refusalsMax = 1024
+
+// admitLock is lockd.Options.AdmitWriter.
+func (o *OST) admitLock(e *env.Env, cl *lockd.Client, id ldlm.ResID, gen uint32) status.Kind {
+	ob := o.cache.get(id.Object())
+	defer o.cache.put(ob)
+	ob.mu.Lock()
+	stated := ob.stated
+	ob.mu.Unlock()
+	if !stated {
+		if there, err := o.load(e, ob); !there {
+			return status.Of(target.Status(err))
+		}
+	}
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
+	if gen >= ob.rec.fence {
+		return status.OK
+	}
+	if x := o.exportOf(cl); x != nil && !x.Features().Has(wire.FeatureMirror) {
+		ob.rec.fence = 0 // This client knows one copy only. A mover that misses its fence starts again.
+		return status.OK
+	}
+	o.healing.noteRefusal(ob.rec.owner, ob.rec.fence)
+	return status.Stale
+}
+
+// noteRefusal keeps a refusal for the MDT, which raises the file's generation if that is itself below the fence, as after a restore.
+func (h *healing) noteRefusal(file fid.FID, fence uint32) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.refusals == nil {
+		h.refusals = map[fid.FID]uint32{}
+	}
+	if len(h.refusals) < refusalsMax {
+		h.refusals[file] = max(h.refusals[file], fence)
+	}
+	h.news.Add(1)
+}
+
+func (h *healing) takeRefusals() (list []*wirepb.FenceRefusal) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for file, fence := range h.refusals {
+		list = append(list, &wirepb.FenceRefusal{Seq: uint64(file.Seq), Oid: file.OID, Fence: fence})
+	}
+	h.refusals = nil
+	return list
+}
+
+// raiseFence publishes the fence that a HOLD asks for. The next commit covers it.
+func (o *OST) raiseFence(e *env.Env, id fid.ObjectID, m *wirepb.HealRequest) error {
+	ob, err := o.acquire(e, id, ioShared)
+	if ob == nil {
+		return err
+	}
+	defer o.release(ob, ioShared)
+	o.pubMu.Lock()
+	defer o.pubMu.Unlock()
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
+	ob.rec.fence = max(ob.rec.fence, m.Fence)
+	o.ownLocked(ob, m.Object, quota.Owner{UID: m.Uid, GID: m.Gid, Project: m.Project})
+	tx := o.o.Device.Begin(e)
+	ob.saveLocked(tx, e)
+	_, err = target.Publish(o.o.Device, tx)
+	o.next()
+	return err
+}
+
+// awaitRequests waits until no request works on an object under a client's lock. A client that has given up on a copy returns its locks without
+// waiting for their requests. It polls, so that reads and writes pay nothing for this rare case.
+// Precondition: no client has a lock on the object.
+func (o *OST) awaitRequests(ctx context.Context, id fid.ObjectID) error {
+	for _, x := range o.t.Exports() {
+		for peerOf(x).worksOn(id) {
+			select {
+			case <-time.After(time.Millisecond):
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+	}
+	return nil
+}
