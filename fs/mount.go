@@ -235,7 +235,7 @@ func (m *Mount) connectMDT(ctx context.Context, c *wirepb.Config) error {
 	name := string(t.Name)
 	o := m.importOptions(name, m.mdtAddresses(c, t))
 	o.OnLate = m.late
-	o.OnConnect, o.Features = m.connectedMDT, wire.FeatureData|wire.FeatureAwaitOST|wire.FeatureCloseFlushes|wire.FeatureDamaged|wire.FeatureSharing
+	o.OnConnect, o.Features = m.connectedMDT, wire.FeatureData|wire.FeatureAwaitOST|wire.FeatureCloseFlushes|wire.FeatureDamaged|wire.FeatureSharing|wire.FeatureMirror
 	o.Replay, o.Restore, o.OnRefused = true, m.restoreMDT, m.refused
 	o.Callback = func(e *env.Env, c *rpc.Call) error { return m.locks.Callback(e, c) }
 	var err error

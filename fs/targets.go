@@ -66,7 +66,7 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 	}
 	n := &ost{name: string(t.Name), fsUUID: string(fsUUID)}
 	o := m.importOptions(n.name, addresses)
-	o.Bulk, o.Features = true, wire.FeatureSums
+	o.Bulk, o.Features = true, wire.FeatureSums|wire.FeatureMirror
 	o.OnConnect = func(r *wirepb.ConnectReply) { n.osc.Connected(r) }
 	o.ReplayMore = func(ctx context.Context, r *rpc.Recovery, after wire.Transno) error {
 		return n.osc.Replay(ctx, r, after)

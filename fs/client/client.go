@@ -129,6 +129,7 @@ func New(o Options) *Client {
 	c := &Client{mdc: o.MDC, locks: o.Locks, data: o.Data, opts: o, log: o.Log}
 	c.heads = o.Data.AddMDT(o.MDC, o.Locks)
 	o.Data.SetIssuer(o.MDC)
+	o.Data.SetCopies(newCopies(c))
 	c.atimes = newPendingAtimes()
 	c.inodes.init()
 	c.nodes.init()

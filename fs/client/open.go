@@ -146,6 +146,9 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		h.synced.Store(h.told.Load())
 		in.mu.Unlock()
 	}
+	if err == nil && flags&syscall.O_ACCMODE == syscall.O_RDWR {
+		err = in.allowMappings(ctx, e.Created)
+	}
 	if err == nil && trunc {
 		err = c.truncateData(ctx, in, 0)
 		c.changes.mark(in.fid.Ino())

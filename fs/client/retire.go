@@ -272,6 +272,9 @@ func (c *Client) retired(in *inode, err error, sized *lov.Sizes) (again bool) {
 	if done {
 		in.writer, in.lost = false, false
 	}
+	if done && in.file != nil {
+		in.file.SetMappable(false)
+	}
 	if done && r.Cargo != nil {
 		r.Downgrade = c.heads.Downgrade(in.fid)
 	}

@@ -200,7 +200,10 @@ func (o *Owner) Silent(ctx context.Context) {
 	c.heads.Silent(ctx)
 	var drops sync.WaitGroup // A page that is dirty may wait for the MDT, and must not keep those of other files.
 	for _, file := range c.inodes.files() {
-		if file.HasLoosePages() {
+		if file.Mirrored() { // The copy that its pages are from may be going stale.
+			file.Doubt()
+			drops.Go(func() { file.DropPages(ctx) })
+		} else if file.HasLoosePages() {
 			drops.Go(func() { _ = file.DropLoosePages(ctx) }) // It fails when the mount ends.
 		}
 	}

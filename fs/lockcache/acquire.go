@@ -36,6 +36,8 @@ type Request struct {
 	LeavingStart bool
 	// Capability goes to an OST with the request (package permit).
 	Capability []byte
+	// LayoutGen goes to an OST too: the generation of the layout by which the object is the file's.
+	LayoutGen uint32
 	// Fresh does not look for a held lock.
 	Fresh bool
 	// Intent is the opcode of a request that changes nothing, with its body, done under the lock granted; it makes the

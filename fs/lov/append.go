@@ -35,7 +35,7 @@ func (f *File) Append(ctx context.Context, data [][]byte, mtime attr.Time, h How
 		}
 		n, err = w.append(ctx, locked, &need)
 		f.done(w.v)
-		if short = errors.Is(err, errShort); short || err != nil && n == 0 && w.v.left() {
+		if short = errors.Is(err, errShort); short || w.v.finish(ctx, err, extent.Extent{}) && n == 0 {
 			continue
 		}
 		if need.Empty() {

@@ -2,6 +2,8 @@ package lov
 
 import (
 	"context"
+
+	"github.com/strakefs/strake/fs/extent"
 )
 
 // Unwritten reports whether the file has accepted bytes that no server has acknowledged yet. It does not wait.
@@ -11,11 +13,11 @@ func (f *File) Unwritten() bool {
 	}
 	v := f.view.Load()
 	for i := range v.objects {
-		if sl := &v.objects[i]; v.usable(sl) && sl.object.dirty() {
+		if v.objects[i].object.dirty() {
 			return true
 		}
 	}
-	return false
+	return f.failover.deciding.Load() > 0 || f.failover.recalling.Load() > 0
 }
 
 // WriteBack sends all dirty data of the file, to the OSTs and the MDT in parallel, and waits for the replies. Unlike Flush it leaves a delayed error
@@ -30,5 +32,8 @@ func (f *File) WriteBack(ctx context.Context) error {
 	if err := v.flushPrefix(ctx, flushInline); err != nil {
 		return err
 	}
-	return v.flushAll(ctx)
+	if err := v.flushAll(ctx); err != nil {
+		return err
+	}
+	return f.awaitRecall(ctx, extent.Extent{})
 }

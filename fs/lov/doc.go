@@ -8,12 +8,13 @@
 //   - delayed error: what went wrong with data after the write that brought it had returned. It is told once, to the
 //     next WriteAt, Flush, Sync or TakeError.
 //   - gate: what keeps reads and writes of this client apart from truncate, fallocate and seek.
-//   - view: a layout with its objects; band: one component of it. Whole: of a view in which every byte has its object. To rely on a view
+//   - view: a layout with its objects; member: one of them on an OST. Whole: of a view in which every byte has its object. To rely on a view
 //     that is not: to need that no component gets objects meanwhile. Hole: bytes without objects, which read as zeros.
 //   - object: what holds some of a file's bytes, behind the interface of that name: a stripe on an OST (stripe.go, over package osc), or the DoM
 //     component on the MDT (dom.go, over package dom). Slot: an object with its place in a view. File.viewLocked chooses the kind.
 //   - prefix: the object that holds a file's first bytes apart from the stripes, which is the DoM component. prefix.go has the rules of order
 //     between the two.
+//   - mirror: the object of a stripe that has copies (mirror.go). A copy is excused when the MDT has recorded that it misses writes (failover.go).
 //   - pins: the locks that a call holds on the objects it touches, each a span. Truth: the size kept here is the file's.
 //
 // # Invariants
@@ -29,9 +30,10 @@
 // Invariant: reads behind an object's end and inside the size are zeros.
 // Invariant: a view never changes, and objects that are in the next one too keep what is dirty and known of them.
 // Invariant: the lock on a layout goes back, and this client changes it, only when no call relies on the view and the kernel has no page of a
-// hole. A call begins to rely on it before it has any lock pinned, and asks the MDT for nothing afterwards.
+// hole. A call begins to rely on it before it has any lock pinned, and asks the MDT for nothing afterwards but FAIL_COPY.
+// Invariant: a change of a mirrored stripe begins with all copies locked that are not stale, and succeeds only if it reaches each that is not excused.
 //
-// Invariant: a call pins its locks in ascending order of the objects (component, then stripe), the prefix's last, and keeps all until it ends, so that
+// Invariant: a call pins its locks in ascending order of the objects (component, stripe, OST), the prefix's last, and keeps all until it ends, so that
 // it is one for every other client; only glimpses ask for anything while a lock is pinned, and they wait for no lock.
 //
 // # Locks
@@ -48,6 +50,6 @@
 // file long behind all others, and what grows a file begins with the object that has its new end, so that it is never of a size
 // between the two.
 //
-// Lock order: tail, the view (following), pins, gate, File.objMu, osc's locks, File.mu. None of the mutexes is held over a call that waits;
-// Set.mu, length.mu, stash.mu and following.mu are innermost, but that osc's Kernel is told of READs that wait with following.mu held.
+// Lock order: tail, the view (following), pins, gate, File.writes, File.objMu, osc's locks, File.mu. None of the mutexes is held over a call that waits;
+// Set.mu, length.mu, stash.mu, failover.mu and following.mu are innermost, but that osc's Kernel is told of READs that wait with following.mu held.
 package lov

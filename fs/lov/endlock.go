@@ -2,7 +2,6 @@ package lov
 
 import (
 	"context"
-	"errors"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
@@ -32,7 +31,7 @@ func (f *File) LockEnd(ctx context.Context, room uint64) (*EndLock, error) {
 		}
 		p.give()
 		f.done(v)
-		if err != nil && !errors.Is(err, errLeft) {
+		if err != nil && !v.finish(ctx, err, extent.Extent{}) {
 			f.tail.disown()
 			return nil, err
 		}

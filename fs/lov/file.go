@@ -46,6 +46,11 @@ type File struct {
 
 	stash stash
 
+	// These are for mirrored files.
+	failover failover
+	writes   rangeLock
+	mappable atomic.Bool
+
 	objMu  sync.Mutex // held while objects are made
 	owner  Owner      // guarded by objMu
 	dom    domObject  // guarded by objMu: set once, before the first view with a DoM component
@@ -65,6 +70,9 @@ func (s *Set) Open(id fid.FID, l *layout.Layout, o Owner) (*File, error) {
 	}
 	if l.OnMDT() > 0 && s.dom == nil {
 		return nil, status.Errorf(status.Invalid, "lov: %v has bytes on the MDT, and the set has none", id)
+	}
+	if l.Mirrored() && s.copies == nil {
+		return nil, status.Errorf(status.Invalid, "lov: %v is mirrored, and the set has no MDT", id)
 	}
 	f := &File{set: s, fid: id, owner: o, gate: newGate(), tail: newGate()}
 	f.permits.File, f.permits.Issuer = id, s.issuer
@@ -178,8 +186,10 @@ func (f *File) SetBlocks(size, blocks uint64) {
 			share = blocks - min(sum, blocks)
 		}
 		sum += share
-		if sl := &v.stripes[i]; v.usable(sl) {
-			sl.stripe.SetSpace(cut, share, len(v.stripes) == 1 || blocks == 0)
+		for _, m := range v.stripes[i].members {
+			if m.found.Load() {
+				m.SetSpace(cut, share, len(v.stripes) == 1 || blocks == 0)
+			}
 		}
 	})
 }
@@ -197,10 +207,8 @@ func (f *File) Chown(o Owner) {
 	f.objMu.Lock()
 	defer f.objMu.Unlock()
 	f.owner = o
-	for _, sl := range f.view.Load().stripes {
-		if sl.stripe.Ready() {
-			sl.stripe.Chown(o)
-		}
+	for object := range f.view.Load().usableStripes {
+		object.Chown(o)
 	}
 }
 
@@ -228,11 +236,12 @@ func (f *File) sumUsage() osc.Usage {
 	sum := osc.Usage{Sure: true}
 	v := f.view.Load()
 	for i := range v.stripes {
-		if !v.usable(&v.stripes[i]) {
+		o := v.stripes[i].reader(0)
+		if o == nil {
 			sum.Sure = false
 			continue
 		}
-		u := v.stripes[i].stripe.Usage()
+		u := o.Usage()
 		sum.Blocks, sum.Unsent, sum.At = sum.Blocks+u.Blocks, sum.Unsent+u.Unsent, sum.At+u.At
 		sum.Sure, sum.Changed, sum.Guessed = sum.Sure && u.Sure, sum.Changed || u.Changed, sum.Guessed || u.Guessed
 	}

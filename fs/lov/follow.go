@@ -2,7 +2,9 @@ package lov
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/extent"
@@ -10,7 +12,6 @@ import (
 	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mdc"
-	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -32,6 +33,8 @@ type following struct {
 	// left counts whole views that are not the file's any more: calls that rely on one are not among users. Of the first emptied ones no call is
 	// inside any more. guarded by File.objMu
 	left, emptied uint64
+	// lapses counts the times that the layout has lost its lock while calls may have relied on it. What these have read of a copy may be stale.
+	lapses atomic.Uint32
 
 	mu sync.Mutex
 	// sure says that the view is the layout as the MDT has it, and that Expire comes before that changes. guarded by mu
@@ -267,33 +270,21 @@ func (f *File) takeOver(n *layout.Layout, sure bool) *view {
 	f.objMu.Lock()
 	old := f.view.Load()
 	v := old
-	if all := sure && whole(n); n.Gen != old.layout.Gen || old.whole != all {
+	if all := sure && whole(n); n.Gen != old.layout.Gen || old.whole != all || slices.ContainsFunc(old.members, (*member).Excused) {
 		v = f.viewLocked(n)
 		v.whole = all
 		f.view.Store(v)
 	}
 	f.objMu.Unlock()
-	for _, b := range old.bands {
-		if v.same(b.c) == nil {
-			b.drop()
+	if v != old && len(old.members) > 0 {
+		kept := v.byObject()
+		for _, m := range old.members {
+			if kept[m.at] != m {
+				m.drop(n)
+			}
 		}
 	}
 	return v
-}
-
-// drop forgets what is dirty of objects that are no longer the file's. What was to be kept of it was written back before.
-func (b *band) drop() {
-	var list []*osc.Object
-	b.f.objMu.Lock()
-	for i := range b.objects {
-		if b.objects[i].Ready() {
-			list = append(list, &b.objects[i])
-		}
-	}
-	b.f.objMu.Unlock()
-	for _, o := range list {
-		o.Discard()
-	}
 }
 
 // Change runs change, which changes the layout at the MDT, while no call of this client relies on it and nothing is dirty; later calls ask
@@ -403,6 +394,9 @@ func (f *File) Expire(ctx context.Context, all bool) {
 	for l.users > 0 && !l.sure && l.wake.Wait(ctx, &l.mu) == nil {
 	}
 	newer := l.sure // it lies under a newer lock already, whose Expire is to come
+	if l.users > 0 {
+		l.lapses.Add(1)
+	}
 	if !newer {
 		if all {
 			l.holes = extent.Extent{End: extent.EOF}
@@ -410,7 +404,7 @@ func (f *File) Expire(ctx context.Context, all bool) {
 		_ = f.dropLocked(ctx, !all) // as above
 	}
 	l.mu.Unlock()
-	if v := f.view.Load(); !newer && v.missing.Load() == 0 {
+	if v := f.view.Load(); !newer && v.ready() == nil {
 		_ = v.flushAll(ctx) // What is lost is told to the file.
 	}
 }
@@ -456,6 +450,7 @@ func (f *File) Doubt() {
 	l.mu.Lock()
 	l.sure = false
 	l.doubts++
+	l.lapses.Add(1)
 	l.mu.Unlock()
 	f.unwhole()
 }

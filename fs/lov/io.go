@@ -1,11 +1,13 @@
 package lov
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -89,9 +91,9 @@ func (f *File) SettleBlocks(ctx context.Context) error {
 	if f.Usage().Sure {
 		return nil
 	}
-	for o := range f.view.Load().usableStripes {
-		if !o.Usage().Sure {
-			if _, err := o.Glimpse(ctx); err != nil {
+	for v, i := f.view.Load(), 0; i < len(v.stripes); i++ {
+		if o := v.stripes[i].reader(0); o != nil && !o.Usage().Sure {
+			if _, err := v.stripes[i].glimpseStripe(ctx); err != nil {
 				return err
 			}
 		}
@@ -101,12 +103,19 @@ func (f *File) SettleBlocks(ctx context.Context) error {
 
 // awaitKilled waits for the lockless writes of interrupted calls.
 func (v *view) awaitKilled(ctx context.Context) error {
-	for o := range v.usableStripes {
-		if err := o.AwaitKilled(ctx); err != nil {
+	for i := range v.stripes {
+		if err := v.stripes[i].awaitKilled(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (sl *slot) awaitKilled(ctx context.Context) error {
+	if sl.mirror != nil { // One from before the stripe had copies is ahead of the layout fence, or refused by it.
+		return nil
+	}
+	return sl.awaitWrites(ctx, func(ctx context.Context, o *osc.Object) error { return o.AwaitKilled(ctx) })
 }
 
 // startStripes starts the write-back of all stripes, so that waiting for one after the other takes as long as the slowest.
@@ -144,15 +153,16 @@ func (v *view) flush(ctx context.Context, e extent.Extent) error {
 		return sl.extentOf(e)
 	}
 	for i := range v.stripes {
-		if sl := &v.stripes[i]; v.usable(sl) {
-			sl.stripe.Start(on(sl))
+		for _, m := range v.stripes[i].members {
+			if m.found.Load() {
+				m.Start(on(&v.stripes[i]))
+			}
 		}
 	}
 	for i := range v.stripes {
-		if sl := &v.stripes[i]; v.usable(sl) {
-			if err := sl.stripe.Flush(ctx, on(sl)); err != nil {
-				return err
-			}
+		sl := &v.stripes[i]
+		if err := sl.awaitWrites(ctx, func(ctx context.Context, o *osc.Object) error { return o.Flush(ctx, on(sl)) }); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -173,7 +183,9 @@ func (f *File) Sync(ctx context.Context) error {
 		return err
 	}
 	lost := f.TakeError()
-	if err = v.sync(ctx); err != nil && v.outlived() {
+	if v.mirrored {
+		err = f.syncCopies(ctx)
+	} else if err = v.sync(ctx); err != nil && v.outlived() {
 		// The file was moved since its last read or write here. What counts is where it is now.
 		if v, err = f.use(ctx, extent.Extent{}, extent.Extent{}); err == nil {
 			f.done(v)
@@ -187,7 +199,23 @@ func (f *File) Sync(ctx context.Context) error {
 }
 
 func (v *view) sync(ctx context.Context) error {
-	return fanOut(v.stripes, func(sl *slot) error { return sl.stripe.Sync(ctx) })
+	return fanOut(v.stripes, func(sl *slot) error {
+		if sl.mirror != nil {
+			return sl.mirror.sync(ctx)
+		}
+		return sl.stripe.Sync(ctx)
+	})
+}
+
+// syncCopies syncs the copies that the file has now. A copy that the mover begins later is synced by the mover.
+func (f *File) syncCopies(ctx context.Context) error {
+	v, err := f.use(ctx, extent.Extent{}, extent.Extent{})
+	if err != nil {
+		return err
+	}
+	err = v.sync(ctx)
+	f.done(v)
+	return cmp.Or(err, f.awaitDecisions(ctx), f.awaitRecall(ctx, extent.Extent{}))
 }
 
 // outlived reports whether the view has an object on an OST that was removed.

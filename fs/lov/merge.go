@@ -10,8 +10,6 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/internal/handover"
-	"github.com/strakefs/strake/fs/ldlm"
-	"github.com/strakefs/strake/fs/osc"
 )
 
 // This file writes loose pages that a mapping has stored into.
@@ -114,8 +112,9 @@ func (f *File) unstash(first uint64) {
 			for places = places[1:]; len(places) > 0 && places[0] == off+uint64(len(run)) && places[0]%mergeBytes != 0; places = places[1:] {
 				run = append(run, pages[places[0]]...)
 			}
-			for err = f.merge(ctx, &w, run, off); err != nil && w.v != nil && w.v.left(); {
-				err = f.merge(ctx, &w, run, off)
+			var avoid avoided
+			for again := true; again; again = w.v != nil && (avoid.retries(err) || w.v.finish(ctx, err, extent.Extent{})) {
+				err = f.merge(ctx, &w, run, off, avoid)
 			}
 		}
 	}
@@ -123,7 +122,7 @@ func (f *File) unstash(first uint64) {
 
 // merge writes the bytes of b that are not zero at off, with the layout as it is: w.v, nil where that is not known.
 // Precondition: b passes no multiple of mergeBytes.
-func (f *File) merge(ctx context.Context, w *writing, b []byte, off uint64) (err error) {
+func (f *File) merge(ctx context.Context, w *writing, b []byte, off uint64, avoid avoided) (err error) {
 	if w.v, err = f.hold(ctx, extent.Extent{Start: off, End: off + uint64(len(b))}, extent.Extent{}); err != nil {
 		return err
 	}
@@ -135,12 +134,14 @@ func (f *File) merge(ctx context.Context, w *writing, b []byte, off uint64) (err
 	if !ok {
 		return w.v.stopped(off)
 	}
-	o := w.v.slot(c.Component, c.Stripe).stripe
-	var pin osc.Pin
-	if err := o.Lock(ctx, osc.Ask{Mode: ldlm.PW, Extent: extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}}, &pin); err != nil {
+	p := w.v.takePins()
+	defer p.give()
+	p.cover(extent.Extent{Start: off, End: off + c.Len})
+	p.avoid(avoid)
+	if err := p.lock(ctx, askWrite, extent.Extent{}); err != nil {
 		return err
 	}
-	defer pin.Unlock()
+	sp := &p.list[0]
 	if err := f.enter(ctx, w.v); err != nil {
 		return err
 	}
@@ -151,7 +152,7 @@ func (f *File) merge(ctx context.Context, w *writing, b []byte, off uint64) (err
 	}
 	b, c.Len = b[:n], n
 	merged := make([]byte, n)
-	if err := o.Read(ctx, merged, c.ObjectOffset, pin.Handle()); err != nil {
+	if _, err := sp.object.read(ctx, sp, merged, c.ObjectOffset, false); err != nil {
 		return err
 	}
 	for i, stored := range b {
@@ -162,6 +163,6 @@ func (f *File) merge(ctx context.Context, w *writing, b []byte, off uint64) (err
 	if err := w.stands(); err != nil {
 		return err
 	}
-	_, err = w.piece(ctx, c, merged, &pin)
+	_, err = sp.object.write(ctx, sp, *w, c, merged)
 	return err
 }

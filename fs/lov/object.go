@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/osc"
 )
 
-// object holds some of a file's bytes: one stripe on an OST (stripeObject), or the DoM component on the MDT (domObject). Offsets are the object's
+// object holds some of a file's bytes: one stripe on an OST (stripeObject) or on several (mirror), or the DoM component on the MDT (domObject). Offsets are the object's
 // own. A method that takes a span works on sp.e under the lock in sp.pin.
 //
 // Pointers that pass through an interface escape to the heap. So spans come from the pooled pins, and a writing is passed by value.
@@ -60,31 +60,73 @@ const (
 	flushVisible
 )
 
-// pin is the lock that a call holds on an object of either kind; the zero value holds none. The part of the other kind stays zero. It is a
+// pin is the lock that a call holds on an object of any kind; the zero value holds none. The parts of the other kinds stay zero. It is a
 // struct, not an interface, so that locking allocates nothing.
 type pin struct {
 	osc.Pin
-	dom dom.Pin
+	dom    dom.Pin
+	copies *copyPins
 }
 
 // held reports whether a lock is pinned.
-func (p *pin) held() bool { return p.Handle() != 0 || p.dom.Held() }
+func (p *pin) held() bool { return p.Handle() != 0 || p.dom.Held() || p.copies != nil }
 
 // Unlock releases the lock, if one is pinned.
 func (p *pin) Unlock() {
 	p.Pin.Unlock()
 	p.dom.Unlock()
+	if p.copies != nil {
+		p.copies.unlock()
+		p.copies = nil
+	}
+}
+
+// extentLocks iterates over the pins on OSTs: one, or one for each copy that is locked.
+func (p *pin) extentLocks(yield func(*osc.Pin) bool) {
+	if p.copies == nil {
+		yield(&p.Pin)
+		return
+	}
+	for i := range p.copies.pins {
+		if p.copies.locked.has(i) && !yield(&p.copies.pins[i]) {
+			return
+		}
+	}
+}
+
+// Size is osc.Pin.Size of the copy that is read.
+func (p *pin) Size() (size uint64, exact, known bool) {
+	if p.copies != nil {
+		return p.copies.pins[p.copies.lead].Size()
+	}
+	return p.Pin.Size()
+}
+
+// Wrote is osc.Pin.Wrote of every copy.
+func (p *pin) Wrote(end uint64) {
+	for one := range p.extentLocks {
+		one.Wrote(end)
+	}
+}
+
+// Touch is osc.Pin.Touch of every copy.
+func (p *pin) Touch(end uint64) {
+	for one := range p.extentLocks {
+		one.Touch(end)
+	}
 }
 
 // slot is an object with its place in a view.
 type slot struct {
 	object object
 	// stripe is the same object if it is on an OST, else nil. It serves what only OSTs have: lockless I/O, read-ahead, advice, owners
-	// and block counts. I/O within one stripe uses it too, to keep its span on the stack.
-	stripe *osc.Object
-	c      *layout.Component
-	s      layout.StripeIndex
-	tag    int // the index in view.objects
+	// and block counts. I/O within one stripe uses it too, to keep its span on the stack. Of a mirror it is the primary.
+	stripe  *osc.Object
+	members []*member
+	mirror  *mirror // nil for a stripe without copies
+	c       *layout.Component
+	s       layout.StripeIndex
+	tag     int // the index in view.objects
 }
 
 // extentOf is the range of the object that holds the file's bytes e. An object that is no stripe has the file's own offsets.

@@ -12,8 +12,9 @@ import (
 // span is what a call uses of one object, and the lock on it.
 type span struct {
 	*slot
-	e   extent.Extent // of the object
-	pin pin
+	e     extent.Extent // of the object
+	pin   pin
+	avoid copySet // the copies that are not to be read
 }
 
 // pins is what a call uses of a file, in ascending order of the objects.
@@ -124,13 +125,23 @@ const fetchFrom = 3
 // hold them in opposite orders. On an error nothing is pinned. held are the file's bytes whose pages the kernel holds for
 // this call, empty for none. Many locks of stripes that are not here yet are fetched in parallel before, with none of them pinned.
 func (p *pins) lock(ctx context.Context, a osc.Ask, held extent.Extent) error {
+	a.LayoutGen = p.v.layout.Gen
+	err := p.lockSpans(ctx, a, held)
+	if err == nil && a.Mode == ldlm.PW && p.v.replaced() {
+		p.unlock()
+		return errLeft
+	}
+	return err
+}
+
+func (p *pins) lockSpans(ctx context.Context, a osc.Ask, held extent.Extent) error {
 	if !p.v.f.locked.Load() {
 		return nil
 	}
 	stripes, _ := p.split()
 	if a.Mode == ldlm.PW && !a.Paged {
 		for i := range stripes {
-			if err := stripes[i].stripe.AwaitKilled(ctx); err != nil {
+			if err := stripes[i].awaitKilled(ctx); err != nil {
 				return err
 			}
 		}

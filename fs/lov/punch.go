@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -38,7 +39,9 @@ func (f *File) Truncate(ctx context.Context, size uint64, mtime attr.Time) error
 	p.tail(size)
 	err = v.alone(ctx, p, func(ctx context.Context) error {
 		stripes, _ := p.split()
-		return fanOut(stripes, func(sp *span) error { return sp.stripe.PrepareTruncate(ctx, sp.e.Start) })
+		return fanOut(stripes, func(sp *span) error {
+			return sp.awaitWrites(ctx, func(ctx context.Context, o *osc.Object) error { return o.PrepareTruncate(ctx, sp.e.Start) })
+		})
 	}, func() error {
 		f.changed(mtime)
 		w := f.Watch()
@@ -51,7 +54,7 @@ func (f *File) Truncate(ctx context.Context, size uint64, mtime attr.Time) error
 		}
 		return v.relearn(size)
 	})
-	if err != nil && v.left() {
+	if v.finish(ctx, err, extent.Extent{}) {
 		return f.Truncate(ctx, size, mtime)
 	}
 	return err
@@ -103,8 +106,8 @@ func (p *pins) longest(size uint64) (was uint64, tag int, alone bool) {
 		if !known {
 			n = sp.c.ObjectSize(sp.s, size)
 			if len(stripes) > 1 && p.v.f.locked.Load() {
-				if g, err := sp.stripe.Glimpse(context.Background()); err == nil {
-					n = g.Size
+				if g, err := sp.glimpseStripe(context.Background()); err == nil {
+					n = sp.sizeAt(g.Size)
 				}
 			}
 		}
@@ -258,7 +261,8 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n uint64, mtime 
 	prepare := func(ctx context.Context) error {
 		stripes, _ := p.split()
 		for i := range stripes {
-			if err := stripes[i].stripe.SettleOthers(ctx, stripes[i].e); err != nil {
+			settle := func(ctx context.Context, o *osc.Object) error { return o.SettleOthers(ctx, stripes[i].e) }
+			if err := stripes[i].awaitWrites(ctx, settle); err != nil {
 				return err
 			}
 		}
@@ -278,7 +282,7 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n uint64, mtime 
 		}
 		return err
 	})
-	if err != nil && v.left() {
+	if v.finish(ctx, err, extent.Extent{}) {
 		return f.Fallocate(ctx, mode|exempt, off, n, mtime)
 	}
 	return err

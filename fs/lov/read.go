@@ -6,6 +6,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/ldlm"
 )
 
 // ReadAt is Read with no wishes, for bytes that do not come into the kernel's pages: CopyTo, tools.
@@ -30,16 +31,24 @@ func (f *File) Read(ctx context.Context, b []byte, off uint64, h *How) (int, err
 }
 
 func (f *File) read(ctx context.Context, b []byte, off uint64, h *How) (int, error) {
-	for {
-		v, n, err := f.readOnce(ctx, b, off, h)
-		if err == nil || v == nil || !v.left() {
+	for avoid := avoided(nil); ; {
+		lapses := f.follow.lapses.Load()
+		v, n, err := f.readOnce(ctx, b, off, h, avoid)
+		switch {
+		case v == nil:
+			return n, err
+		case v.lapsed(lapses), err != nil && avoid.retries(err):
+		case err == nil, !v.finish(ctx, err, h.holds(off, len(b))):
 			return n, err
 		}
 	}
 }
 
+// lapsed reports whether a copy that a call has read may have gone stale unnoticed, since following.lapses was as given.
+func (v *view) lapsed(lapses uint32) bool { return v.mirrored && v.f.follow.lapses.Load() != lapses }
+
 // readOnce is read with the layout as it is; v is nil where that is not known.
-func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How) (v *view, n int, err error) {
+func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How, avoid avoided) (v *view, n int, err error) {
 	v, err = f.use(ctx, extent.Extent{}, h.holds(off, len(b)))
 	if err != nil {
 		return nil, 0, err
@@ -61,10 +70,10 @@ func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How) (v *v
 		}
 		b = b[:min(uint64(len(b)), size-off)]
 	}
-	if c, ok := v.chunk(off, uint64(len(b))); ok {
+	if c, ok := v.chunk(off, uint64(len(b))); ok && len(c.Component.Copies) == 0 {
 		n, err = v.readOne(ctx, b, c, h)
 	} else {
-		n, err = v.readMany(ctx, b, off, h)
+		n, err = v.readMany(ctx, b, off, h, avoid)
 	}
 	if n > 0 && !h.Direct && !h.Uncached {
 		r := h.Reader
@@ -95,7 +104,7 @@ func (v *view) readOne(ctx context.Context, b []byte, c layout.Chunk, h *How) (i
 		if n, done, err := v.readLockless(ctx, b, &c, h); done || err != nil {
 			return n, err
 		}
-		a.Extent = sp.e
+		a.Extent, a.LayoutGen = sp.e, v.layout.Gen
 		if err := f.pinOne(ctx, o, a, &sp.pin.Pin, h.holds(c.FileOffset, len(b))); err != nil {
 			return 0, err
 		}
@@ -141,12 +150,20 @@ func (v *view) readLockless(ctx context.Context, b []byte, c *layout.Chunk, h *H
 }
 
 // readMany reads bytes of several chunks, or of none.
-func (v *view) readMany(ctx context.Context, b []byte, off uint64, h *How) (int, error) {
+func (v *view) readMany(ctx context.Context, b []byte, off uint64, h *How, avoid avoided) (int, error) {
 	f, p := v.f, v.takePins()
 	defer p.give()
 	p.cover(extent.Extent{Start: off, End: off + uint64(len(b))})
-	if err := p.lock(ctx, askRead(h), h.holds(off, len(b))); err != nil {
+	p.avoid(avoid)
+	a := askRead(h)
+	if v.readsAlone(h) {
+		a.Mode = ldlm.PW
+	}
+	if err := p.lock(ctx, a, h.holds(off, len(b))); err != nil {
 		return 0, err
+	}
+	if a.Mode != ldlm.PW && v.readsAlone(h) { // The drop of the older pages has gone around those of this call.
+		return 0, errLeft
 	}
 	if err := f.enter(ctx, v); err != nil {
 		return 0, err
@@ -181,6 +198,13 @@ func (v *view) readMany(ctx context.Context, b []byte, off uint64, h *How) (int,
 func (v *view) readChunks(ctx context.Context, b []byte, off uint64, p *pins, paged bool) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
+	}
+	if c, ok := v.chunk(off, uint64(len(b))); ok {
+		sp := p.ofChunk(&c)
+		if _, err := sp.object.read(ctx, sp, b, c.ObjectOffset, paged); err != nil {
+			return 0, err
+		}
+		return len(b), nil
 	}
 	var list []part
 	for at := 0; at < len(b); {

@@ -139,7 +139,11 @@ func (v *view) readPiece(e extent.Extent, l *ReadAhead) bool {
 	more := true
 	v.layout.Chunks(e.Start, e.Len(), func(c layout.Chunk) bool {
 		st := &v.f.set.ahead
-		switch v.slot(c.Component, c.Stripe).stripe.ReadAhead(extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}, l.Max) {
+		o := v.slot(c.Component, c.Stripe).reader(c.ObjectOffset)
+		if more = o != nil; !more {
+			return false
+		}
+		switch o.ReadAhead(extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}, l.Max) {
 		case osc.AheadNear:
 			more = false
 		case osc.AheadNoLock:

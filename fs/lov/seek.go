@@ -14,14 +14,29 @@ import (
 // hole. Dirty data is written back first, so that it is never taken for a hole. NoDevice says that off is at the end or
 // behind it, or that no data follows: lseek(2).
 func (f *File) Seek(ctx context.Context, off uint64, hole bool) (uint64, error) {
-	v, err := f.use(ctx, extent.Extent{}, extent.Extent{})
-	if err != nil {
-		return 0, err
+	return f.query(ctx, func(v *view, avoid avoided) (uint64, error) { return v.seek(ctx, off, hole, avoid) })
+}
+
+// query runs a call that changes nothing, again if it meets a change of the layout or a copy that fails.
+func (f *File) query(ctx context.Context, fn func(*view, avoided) (uint64, error)) (uint64, error) {
+	for avoid := avoided(nil); ; {
+		lapses := f.follow.lapses.Load()
+		v, err := f.use(ctx, extent.Extent{}, extent.Extent{})
+		if err != nil {
+			return 0, err
+		}
+		n, err := fn(v, avoid)
+		if f.done(v); !v.lapsed(lapses) && !avoid.retries(err) && !v.finish(ctx, err, extent.Extent{}) {
+			return n, err
+		}
 	}
-	defer f.done(v)
-	p := v.takePins()
+}
+
+func (v *view) seek(ctx context.Context, off uint64, hole bool, avoid avoided) (uint64, error) {
+	f, p := v.f, v.takePins()
 	defer p.give()
 	p.tail(off)
+	p.avoid(avoid)
 	if err := p.lock(ctx, osc.Ask{Mode: ldlm.PR}, extent.Extent{}); err != nil {
 		return 0, err
 	}

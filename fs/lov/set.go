@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,14 +23,17 @@ type Set struct {
 	mu   sync.RWMutex
 	oscs map[layout.OSTIndex]*osc.OSC // guarded by mu
 
-	kernel  osc.Kernel
-	issuer  permit.Issuer // nil: no capability is renewed
-	dom     *dom.Set      // nil: no file has a DoM component
-	mdc     *mdc.MDC      // set with dom
-	pins    sync.Pool     // of *pins
-	watches sync.Pool     // of *Watch
-	limits  atomic.Pointer[ReadAhead]
-	ahead   readAheadStats
+	kernel   osc.Kernel
+	issuer   permit.Issuer // nil: no capability is renewed
+	dom      *dom.Set      // nil: no file has a DoM component
+	mdc      *mdc.MDC      // set with dom
+	pins     sync.Pool     // of *pins
+	watches  sync.Pool     // of *Watch
+	copyPins sync.Pool     // of *copyPins
+	copies   Copies        // nil: no file is mirrored
+	spread   uint16        // random, so that clients begin their reads on different copies
+	limits   atomic.Pointer[ReadAhead]
+	ahead    readAheadStats
 
 	// running counts calls that go on although their caller was interrupted.
 	running sync.WaitGroup
@@ -37,7 +41,7 @@ type Set struct {
 
 // NewSet returns a set of these OSCs.
 func NewSet(oscs ...*osc.OSC) *Set {
-	s := &Set{oscs: make(map[layout.OSTIndex]*osc.OSC, len(oscs))}
+	s := &Set{oscs: make(map[layout.OSTIndex]*osc.OSC, len(oscs)), spread: uint16(rand.Uint32())}
 	for _, o := range oscs {
 		s.Add(o)
 	}

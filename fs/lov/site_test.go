@@ -105,6 +105,8 @@ type siteOST struct {
 
 	// cut, if not nil, is called before and after each punch runs.
 	cut atomic.Pointer[func()]
+	// empty makes writes succeed and do nothing, as those to a destroyed object do.
+	empty atomic.Bool
 }
 
 type siteSession struct {
@@ -373,7 +375,7 @@ func (x *siteOST) data(e *env.Env, locks *lockd.Server, cl *lockd.Client, c *rpc
 		c.Reply = reply
 		return nil
 	case wire.OpObjectSync:
-		c.Reply = new(wirepb.ObjectReply)
+		c.Reply = &wirepb.ObjectReply{Exists: true}
 		return nil
 	default:
 		return status.NotSystem
@@ -423,6 +425,9 @@ func (x *siteOST) run(body rpc.Message, c *rpc.Call) error {
 			c.ReplyBulk = append([]byte(nil), b...)
 		}
 	case *wirepb.WriteRequest:
+		if x.empty.Load() {
+			return nil
+		}
 		o := x.object(m.Object)
 		o.write(m.Offset, c.Bulk)
 		reply.Grant = m.GrantWant

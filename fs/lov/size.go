@@ -66,13 +66,14 @@ type Sizes struct {
 // no other call changed it meanwhile.
 func (f *File) Glimpse(ctx context.Context) (Sizes, error) {
 	for {
+		lapses := f.follow.lapses.Load()
 		v, err := f.use(ctx, extent.Extent{}, extent.Extent{})
 		if err != nil {
 			return Sizes{}, err
 		}
 		s, err := v.glimpseNow(ctx)
 		f.done(v)
-		if !v.left() {
+		if !v.left() && !v.lapsed(lapses) && (err == nil || !v.finish(ctx, err, extent.Extent{})) {
 			return s, err
 		}
 	}

@@ -64,7 +64,13 @@ func (o stripeObject) glimpse(ctx context.Context, sp *span) (Sizes, error) {
 
 // glimpseStripe is object.glimpse of a stripe, which needs no lock: the OST asks the clients that hold write locks.
 func (sl *slot) glimpseStripe(ctx context.Context) (Sizes, error) {
-	o := sl.stripe
+	if sl.mirror != nil {
+		return sl.mirror.glimpseAny(ctx, sl)
+	}
+	return sl.glimpseObject(ctx, sl.stripe)
+}
+
+func (sl *slot) glimpseObject(ctx context.Context, o *osc.Object) (Sizes, error) {
 	dirty := o.DirtyEnd() // Dirty data may be acknowledged before the OST looks, or after.
 	g, err := o.Glimpse(ctx)
 	if err != nil {

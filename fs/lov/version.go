@@ -13,12 +13,11 @@ import (
 // can be compared, and no more. With mode PR what any client has not written back yet counts, because a lock on the whole file is taken
 // first; with PW no client has anything of it cached afterwards. With NL it is of what the OSTs have.
 func (f *File) Version(ctx context.Context, mode ldlm.Mode) (uint64, error) {
-	v, err := f.use(ctx, extent.Extent{}, extent.Extent{})
-	if err != nil {
-		return 0, err
-	}
-	defer f.done(v)
-	p := v.takePins()
+	return f.query(ctx, func(v *view, _ avoided) (uint64, error) { return v.version(ctx, mode) })
+}
+
+func (v *view) version(ctx context.Context, mode ldlm.Mode) (uint64, error) {
+	f, p := v.f, v.takePins()
 	defer p.give()
 	if mode != ldlm.NL {
 		p.all(v.objects)
@@ -34,7 +33,7 @@ func (f *File) Version(ctx context.Context, mode ldlm.Mode) (uint64, error) {
 		}
 	}
 	var sum atomic.Uint64
-	err = fanOut(v.objects, func(sl *slot) error {
+	err := fanOut(v.objects, func(sl *slot) error {
 		n, err := sl.object.Version(ctx)
 		sum.Add(n)
 		return err
@@ -53,5 +52,17 @@ func (f *File) Advise(ctx context.Context, drop bool, e extent.Extent) error {
 	defer p.give()
 	p.cover(e)
 	stripes, _ := p.split()
-	return fanOut(stripes, func(sp *span) error { return sp.stripe.Advise(ctx, drop, sp.e) })
+	return fanOut(stripes, func(sp *span) error {
+		if sp.mirror == nil {
+			return sp.stripe.Advise(ctx, drop, sp.e)
+		}
+		for _, m := range sp.members {
+			if m.health() < osc.Away {
+				if err := m.Advise(ctx, drop, sp.e); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
 }

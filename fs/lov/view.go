@@ -18,21 +18,16 @@ type view struct {
 	layout *layout.Layout
 	// whole says that every byte which the file can ever have has its object, so that nobody gives it more.
 	whole bool
-	bands []*band
-	// objects are in the order of locking: the stripes of all bands, then the prefix. stripes is the first part.
+	// mirrored says that a stripe has copies. Such a view is never whole: its copies come and go.
+	mirrored bool
+	// members are those of all stripes.
+	members []*member
+	// objects are in the order of locking: the stripes of all components, then the prefix. stripes is the first part.
 	objects, stripes []slot
 	// prefixEnd is behind the bytes of the prefix; 0 for a file without one.
 	prefixEnd uint64
-	// missing counts objects whose OST was not in the set yet.
+	// missing counts members whose OST was not in the set yet.
 	missing atomic.Int32
-}
-
-// band is a component with its objects, in stripe order. It is the osc.Holder of these, whose tags are the numbers of their stripes. A
-// component may grow in later views, at the cost of a reserve: then c still has the extent that it began with.
-type band struct {
-	f       *File
-	c       *layout.Component
-	objects []osc.Object
 }
 
 // left reports whether a whole view is not the file's any more: its calls are not waited for before they are inside, and begin again when
@@ -42,23 +37,15 @@ func (v *view) left() bool { return v.whole && v.f.view.Load() != v }
 // errLeft ends a call that has not begun to do anything.
 var errLeft = status.Errorf(status.Again, "lov: the layout has changed")
 
-// firstView is memory for a view with one band, and for the slots of a stripe and a prefix.
+// replaced reports whether the file has taken over another layout, as it can under a call that Expire has not waited for. The call's write locks
+// may then be those of the newer generation, which a layout fence admits, while it does not know all copies.
+func (v *view) replaced() bool { return v.f.view.Load().layout.Gen != v.layout.Gen }
+
+// firstView is memory for a view with one stripe and a prefix.
 type firstView struct {
 	view    view
-	band    band
-	bands   [1]*band
+	members [1]*member
 	objects [2]slot
-}
-
-// WriteFailed implements osc.Holder.
-func (b *band) WriteFailed(err error) { b.f.WriteFailed(err) }
-
-// Unsure implements osc.Holder.
-func (b *band) Unsure() { b.f.Unsure() }
-
-// Written grows the size to what an interrupted write reached after all. It implements osc.Holder.
-func (b *band) Written(stripe int, end uint64) {
-	b.f.grow(b.c.FileSize(layout.StripeIndex(stripe), end))
 }
 
 // viewLocked makes a view of l, which must not change any more, with the objects that the present view has too.
@@ -66,31 +53,23 @@ func (b *band) Written(stripe int, end uint64) {
 func (f *File) viewLocked(l *layout.Layout) *view {
 	old, v := f.view.Load(), &f.first.view
 	if old == nil {
-		v.bands, v.objects = f.first.bands[:0], f.first.objects[:0]
+		v.members, v.objects = f.first.members[:0], f.first.objects[:0]
 	} else {
 		v = new(view)
 	}
 	v.f, v.layout, v.whole, v.prefixEnd = f, l, whole(l), l.OnMDT()
-	n := 1 // for a prefix
+	stripes, copies := 0, 0
 	for i := range l.Components {
-		n += len(l.Components[i].Stripes)
+		stripes, copies = stripes+len(l.Components[i].Stripes), copies+len(l.Components[i].Copies)
 	}
-	v.objects = slices.Grow(v.objects, n)
+	v.objects, v.members = slices.Grow(v.objects, stripes+1), slices.Grow(v.members, stripes+copies)
+	if v.mirrored = copies > 0; v.mirrored {
+		f.locked.Store(true)
+	}
+	known := old.byObject()
 	for i := range l.Components {
-		c := &l.Components[i]
-		if len(c.Stripes) == 0 {
-			continue
-		}
-		b := old.same(c)
-		if b == nil {
-			if b = &f.first.band; old != nil || len(v.bands) > 0 {
-				b = new(band)
-			}
-			b.f, b.c, b.objects = f, keeping(l, c), make([]osc.Object, len(c.Stripes))
-		}
-		v.bands = append(v.bands, b)
-		for k := range b.objects {
-			v.objects = append(v.objects, slot{object: stripeObject{&b.objects[k]}, stripe: &b.objects[k], c: c, s: layout.StripeIndex(k), tag: len(v.objects)})
+		if c := &l.Components[i]; len(c.Stripes) > 0 {
+			v.addStripes(c, known)
 		}
 	}
 	v.stripes = v.objects
@@ -108,7 +87,7 @@ func (f *File) viewLocked(l *layout.Layout) *view {
 // whole reports whether every byte of any file with this layout has an object.
 func whole(l *layout.Layout) bool {
 	n := len(l.Components)
-	return n > 0 && l.Components[n-1].Extent.End == extent.EOF && l.Missing(extent.Extent{End: extent.EOF}) == 0
+	return n > 0 && l.Components[n-1].Extent.End == extent.EOF && l.Missing(extent.Extent{End: extent.EOF}) == 0 && !l.HasCopies()
 }
 
 // keeping is c as its objects keep it: for as long as there are reserves, any byte may come to lie on them.
@@ -123,42 +102,78 @@ func keeping(l *layout.Layout, c *layout.Component) *layout.Component {
 	return c
 }
 
-// same finds the band of a component that has the same objects; nil for none.
-func (v *view) same(c *layout.Component) *band {
-	if v == nil || len(c.Stripes) == 0 {
+// byObject returns the members that can pass to another view. v may be nil.
+func (v *view) byObject() map[layout.Stripe]*member {
+	if v == nil || len(v.members) == 0 {
 		return nil
 	}
-	for _, b := range v.bands {
-		if b.c.StripeSize == c.StripeSize && slices.Equal(b.c.Stripes, c.Stripes) {
-			return b
+	known := make(map[layout.Stripe]*member, len(v.members))
+	for _, m := range v.members {
+		if !m.Excused() {
+			known[m.at] = m
 		}
 	}
-	return nil
+	return known
 }
 
-// findLocked makes the objects whose OST is known.
-// Precondition: f.objMu is held.
-func (v *view) findLocked() {
-	n := int32(0)
-	for _, b := range v.bands {
-		for s, stripe := range b.c.Stripes {
-			o := &b.objects[s]
-			if o.Ready() {
-				continue
+// addStripes adds the slots of a component, with those members that are known already.
+func (v *view) addStripes(c *layout.Component, known map[layout.Stripe]*member) {
+	kept := keeping(v.layout, c)
+	for k, primary := range c.Stripes {
+		sl, first := slot{c: c, s: layout.StripeIndex(k), tag: len(v.objects)}, len(v.members)
+		add := func(at layout.Stripe) {
+			m := known[at]
+			if m == nil {
+				m = &member{f: v.f, c: kept, s: sl.s, at: at}
 			}
-			c := v.f.set.Get(stripe.OST)
-			if c == nil {
-				n++
-				continue
-			}
-			o.Init(c, osc.ObjectConfig{ID: stripe.Object, File: v.f.fid, Stripe: uint32(s), Component: b.c, Tag: s, Holder: b, Owner: v.f.owner, Job: &v.f.job,
-				Permits: &v.f.permits})
-			if c.Locked() {
-				v.f.locked.Store(true)
+			if v.members = append(v.members, m); at == primary {
+				sl.stripe = &m.Object
 			}
 		}
+		if len(c.Copies) == 0 {
+			add(primary)
+			sl.object = stripeObject{sl.stripe}
+		} else {
+			sl.mirror = &mirror{v: v}
+			for _, o := range c.CopiesOf(sl.s) {
+				if o.State != layout.Stale {
+					add(o.Stripe)
+					sl.mirror.add(v.members[len(v.members)-1], c, o)
+				}
+			}
+			sl.object = sl.mirror
+		}
+		sl.members = v.members[first:]
+		for _, m := range sl.members {
+			m.mirror.Store(sl.mirror)
+			m.SetCopy(sl.mirror != nil)
+		}
+		v.objects = append(v.objects, sl)
 	}
-	v.missing.Store(n)
+}
+
+// findLocked makes the objects whose OST is known, and returns how many stripes of one copy are left without.
+// Precondition: f.objMu is held.
+func (v *view) findLocked() (needed int) {
+	f, missing := v.f, int32(0)
+	for _, m := range v.members {
+		if m.found.Load() {
+			continue
+		}
+		c := f.set.Get(m.at.OST)
+		if c == nil {
+			if missing++; m.mirror.Load() == nil {
+				needed++
+			}
+			continue
+		}
+		m.Init(c, osc.ObjectConfig{ID: m.at.Object, File: f.fid, Stripe: uint32(m.s), Component: m.c, Holder: m, Owner: f.owner, Job: &f.job, Permits: &f.permits})
+		if m.found.Store(true); c.Locked() {
+			f.locked.Store(true)
+		}
+	}
+	v.missing.Store(missing)
+	return needed
 }
 
 // ready returns an error of kind IO when an OST of the file is not in the set.
@@ -168,27 +183,17 @@ func (v *view) ready() error {
 	}
 	v.f.objMu.Lock()
 	defer v.f.objMu.Unlock()
-	v.findLocked()
-	if n := v.missing.Load(); n != 0 {
+	if n := v.findLocked(); n != 0 {
 		return fmt.Errorf("lov: %v: %d of its objects are on OSTs that the configuration does not have: %w", v.f.fid, n, status.IO)
 	}
 	return nil
 }
 
-// usable reports whether an object has its server. Nothing was written to a stripe whose OST this mount does not know.
-func (v *view) usable(sl *slot) bool {
-	if v.missing.Load() == 0 || sl.stripe == nil {
-		return true
-	}
-	v.f.objMu.Lock()
-	defer v.f.objMu.Unlock()
-	return sl.stripe.Ready()
-}
-
-// usableStripes iterates over the stripes that have their OST.
+// usableStripes iterates over the objects of all stripes, but for copies that were given up. Nothing was written to one whose OST this mount does
+// not know.
 func (v *view) usableStripes(yield func(*osc.Object) bool) {
-	for i := range v.stripes {
-		if sl := &v.stripes[i]; v.usable(sl) && !yield(sl.stripe) {
+	for _, m := range v.members {
+		if m.found.Load() && !m.Excused() && !yield(&m.Object) {
 			return
 		}
 	}

@@ -57,7 +57,7 @@ func (f *File) Write(ctx context.Context, data [][]byte, off uint64, mtime attr.
 func (f *File) write(ctx context.Context, w writing, h *How) (int, error) {
 	for {
 		v, n, err := f.writeOnce(ctx, w, h)
-		if err == nil || n > 0 || v == nil || !v.left() {
+		if v == nil || !v.finish(ctx, err, extent.Extent{}) || n > 0 {
 			return n, err
 		}
 	}
@@ -101,7 +101,7 @@ func (f *File) writeOnce(ctx context.Context, w writing, h *How) (v *view, n int
 			return v, 0, err
 		}
 	}
-	if c, ok := v.chunk(w.off, w.n); ok {
+	if c, ok := v.chunk(w.off, w.n); ok && len(c.Component.Copies) == 0 {
 		n, err = w.one(ctx, c, h)
 		return v, n, err
 	}
@@ -140,11 +140,14 @@ func (w *writing) one(ctx context.Context, c layout.Chunk, h *How) (int, error) 
 	if !o.TryLock(ldlm.PW, e, &pin) {
 		if h.Direct || h.told && o.Lockless() {
 			w.through, h.Uncached = true, !h.Direct
-		} else if err := o.Lock(ctx, osc.Ask{Mode: ldlm.PW, Extent: e}, &pin); err != nil {
+		} else if err := o.Lock(ctx, osc.Ask{Mode: ldlm.PW, Extent: e, LayoutGen: w.v.layout.Gen}, &pin); err != nil {
 			return 0, err
 		}
 	}
 	defer pin.Unlock()
+	if w.v.replaced() {
+		return 0, errLeft
+	}
 	if !f.loose(pin.Handle() != 0) {
 		if err := f.enter(ctx, w.v); err != nil {
 			return 0, err
@@ -187,29 +190,35 @@ func (w *writing) piece(ctx context.Context, c layout.Chunk, b []byte, pin *osc.
 	k := int(min(uint64(len(b)), layout.MaxObjectSize-c.ObjectOffset))
 	var n int
 	var err error
-	s := osc.Source{Mtime: w.mtime, Lock: pin.Handle(), Exempt: w.exempt}
-	if w.through {
+	s := w.source()
+	if s.Lock = pin.Handle(); w.through {
 		n, err = o.WriteThrough(ctx, b[:k], c.ObjectOffset, s)
 	} else {
 		n, err = o.Write(ctx, b[:k], c.ObjectOffset, s)
 	}
-	if n > 0 {
-		end := c.ObjectOffset + uint64(n)
-		if pin.Handle() == 0 {
-			o.Grown(end)
-		}
-		if !w.hidden {
-			pin.Wrote(end)
-			w.v.f.grow(c.FileOffset + uint64(n))
-		}
-		if e := w.pages.Intersect(extent.Extent{Start: c.FileOffset, End: c.FileOffset + uint64(n)}); !e.Empty() {
-			pin.Touch(c.ObjectOffset + (e.End - c.FileOffset))
-		}
+	if n > 0 && pin.Handle() == 0 {
+		o.Grown(c.ObjectOffset + uint64(n))
 	}
+	w.accepted(c, n, pin)
 	if err == nil && n < len(b) {
 		err = w.v.f.fail(status.FileTooBig)
 	}
 	return n, err
+}
+
+func (w *writing) source() osc.Source {
+	return osc.Source{Mtime: w.mtime, Exempt: w.exempt, LayoutGen: w.v.layout.Gen}
+}
+
+// accepted tells a lock and the file of the first n bytes of a chunk.
+func (w *writing) accepted(c layout.Chunk, n int, pin *osc.Pin) {
+	if n > 0 && !w.hidden {
+		pin.Wrote(c.ObjectOffset + uint64(n))
+		w.v.f.grow(c.FileOffset + uint64(n))
+	}
+	if e := w.pages.Intersect(extent.Extent{Start: c.FileOffset, End: c.FileOffset + uint64(n)}); !e.Empty() {
+		pin.Touch(c.ObjectOffset + (e.End - c.FileOffset))
+	}
 }
 
 // under writes to several objects, whose locks are pinned. Others see the file grow once, by all that was gathered.
@@ -221,14 +230,18 @@ func (w *writing) under(ctx context.Context, p *pins) (int, error) {
 	w.hidden = true
 	p.curtain.Lower()
 	for i := range stripes {
-		stripes[i].stripe.Hide(&p.curtain)
+		for _, m := range stripes[i].members {
+			m.Hide(&p.curtain)
+		}
 	}
 	n, err := w.all(ctx, p)
 	p.curtain.Lift()
 	wrote := extent.Extent{Start: w.off, End: w.off + uint64(n)} // nothing, perhaps
 	for i := range stripes {
 		sp := &stripes[i]
-		sp.stripe.Show(&p.curtain)
+		for _, m := range sp.members {
+			m.Show(&p.curtain)
+		}
 		if e := sp.extentOf(wrote); !e.Empty() {
 			sp.pin.Wrote(e.End)
 		}
@@ -329,7 +342,7 @@ func (f *File) mapped(ctx context.Context, w *writing) (int, error) {
 			}
 			n, err := w.mappedPiece(ctx, b, at)
 			done += n
-			if err != nil && n == 0 && w.v.left() {
+			if err != nil && n == 0 && (w.v.left() || w.v.replaced()) {
 				continue
 			}
 			if err != nil {
@@ -367,8 +380,11 @@ func (w *writing) mappedChunk(ctx context.Context, c layout.Chunk, b []byte) (in
 	defer p.give()
 	p.add(w.v.slot(c.Component, c.Stripe), extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len})
 	sp := &p.list[0]
-	if err := sp.object.lock(ctx, osc.Ask{Mode: ldlm.PW, Mapped: true}, sp); err != nil {
+	if err := sp.object.lock(ctx, osc.Ask{Mode: ldlm.PW, Mapped: true, LayoutGen: w.v.layout.Gen}, sp); err != nil {
 		return 0, err
+	}
+	if w.v.replaced() {
+		return 0, errLeft
 	}
 	if !f.loose(sp.pin.held()) {
 		if err := f.enter(ctx, w.v); err != nil {
@@ -377,8 +393,11 @@ func (w *writing) mappedChunk(ctx context.Context, c layout.Chunk, b []byte) (in
 		defer f.gate.leave()
 	}
 	one := *w
-	one.through = f.locked.Load() && (sp.pin.Leaving() || !sp.pin.held())
-	c.Len = sp.pin.Reach(sp.e)
+	one.through = false
+	for pin := range sp.pin.extentLocks {
+		one.through = one.through || f.locked.Load() && (pin.Leaving() || pin.Handle() == 0 && !sp.pin.dom.Held())
+		c.Len = min(c.Len, pin.Reach(sp.e))
+	}
 	n, err := sp.object.write(ctx, sp, one, c, b[:c.Len])
 	if n > 0 {
 		f.grow(c.FileOffset + uint64(n))

@@ -80,7 +80,7 @@ func (c *OSC) sendWrite(w *write) {
 		o.finish(w, nil)
 		return
 	}
-	if w.lost {
+	if w.lost || o.abandoned.Load() && o.isCopy.Load() {
 		o.mu.Unlock()
 		o.finish(w, o.fail("write", w.start, errLost))
 		return
@@ -106,9 +106,11 @@ func (c *OSC) sendWrite(w *write) {
 	w.req.Op, w.req.Body, w.req.Reply = wire.OpWrite, &w.body, &w.reply
 	for {
 		w.req.Transno, w.req.LastCommitted, w.req.Instance = 0, 0, 0
-		err := o.permitted(&c.life, permit.Write, func(capability []byte) error {
-			w.id.Capability = capability
-			return c.sendUnder(w)
+		err := o.uninterrupted(toSend|OnDisk, func(ctx context.Context) error {
+			return o.permitted(ctx, permit.Write, func(capability []byte) error {
+				w.id.Capability = capability
+				return c.sendUnder(ctx, w)
+			})
 		})
 		if w.toComeAgain(err) {
 			o.mu.Lock()
@@ -119,7 +121,7 @@ func (c *OSC) sendWrite(w *write) {
 			return
 		}
 		switch {
-		case err == nil && w.lock == 0 && w.req.Transno == 0 && !w.reply.Exists && c.locks != nil:
+		case err == nil && (w.lock == 0 || o.isCopy.Load()) && w.req.Transno == 0 && !w.reply.Exists && c.locks != nil:
 			err = o.fail("write", w.start, errNoObject) // With a lock, the request for that has failed.
 		case err == nil:
 			c.figs.writeBytes.Add(int64(w.len()))
@@ -146,14 +148,14 @@ func (c *OSC) remote(lock ldlm.Handle) (uint64, bool) {
 
 // sendUnder sends a write under its lock. An OST that was started again knows the lock by another handle once it was
 // handed back. A write whose lock is lost is never sent: others may have changed the bytes.
-func (c *OSC) sendUnder(w *write) error {
+func (c *OSC) sendUnder(ctx context.Context, w *write) error {
 	for {
 		h, ok := c.remote(w.lock)
 		if !ok {
 			return errLost
 		}
 		w.body.Lock = h
-		err := c.doUnder(&c.life, h, &w.req)
+		err := c.doUnder(ctx, h, &w.req)
 		if h == 0 || status.Of(err) != status.BadHandle {
 			return err
 		}

@@ -39,7 +39,7 @@
 // Invariant: two requests that write a common byte are never on their way at once; they go in the order of the calls.
 // Invariant: a page that is part of a write never changes.
 // Invariant: a request that changes an object is never abandoned while it may still run. A caller that is interrupted
-// leaves it to the OSC, and later changes of the same bytes wait for it.
+// leaves it to the OSC, and later changes of the same bytes wait for it. Only a copy that the MDT has given up is an exception (copy.go).
 // Invariant: accepted bytes are sent, or dropped by Cut or Discard, or their loss is told to the Holder once.
 // Invariant: what is kept is in order of transno; it is replayed only to a start of the OST that knows this client, in its window.
 // Invariant: buffers, in use and free, never exceed the Cache's limits; half of each is split into parts that only one
@@ -66,7 +66,7 @@
 // A Revoke waits for the kernel, for answers, and for nothing else: neither for a writer nor for a lock.
 //
 // Lock order: Object.mu; then one of OSC.mu, live.mu, covers.mu, aheads.mu, nearSums.mu; Cache.mu. No two objects' are held at once. The
-// Holder's methods run under Object.mu. Kernel.mu, loose.mu, recovering.mu and cover.mu stand alone; none is held across
+// Holder's methods run under Object.mu. Kernel.mu, monitor.mu, loose.mu, recovering.mu and cover.mu stand alone; none is held across
 // DropPages or a request. nearby.mu and nearFile.mu stand alone
 // too, and are held while the OST is asked for its files, which waits for its disk at most.
 package osc

@@ -24,7 +24,9 @@ type Source struct {
 	Lock ldlm.Handle
 	// Exempt says that limits of space do not count: root writes.
 	Exempt bool
-	rest   bool // more of the write has just been refused for a limit
+	// LayoutGen is as in Ask, for a write without a lock.
+	LayoutGen uint32
+	rest      bool // more of the write has just been refused for a limit
 }
 
 // Write gathers b at off and returns when it is all in the cache. Without room it waits, without grant it goes through.
@@ -193,7 +195,7 @@ func (o *Object) submit(t *ticket, r rest) {
 	size := pageSize(len(b))
 	w.start, w.end, w.mtime, w.ticket = off, off+uint64(len(b)), r.s.Mtime, t
 	w.lock, w.exempt = r.s.Lock, r.s.Exempt
-	w.rest = r.s.rest
+	w.rest, w.id.LayoutGen = r.s.rest, r.s.LayoutGen
 	for pos := off; pos < w.end; {
 		p := o.osc.cache.page(size)
 		p.base = pos &^ uint64(size-1)

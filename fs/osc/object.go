@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
@@ -55,6 +56,9 @@ type Object struct {
 	tag    int
 	holder Holder
 	job    *Job
+
+	// See copy.go.
+	isCopy, excused, abandoned atomic.Bool
 
 	permits *permit.Ring
 	slot    permit.Slot

@@ -59,8 +59,18 @@ func (c *OSC) Damaged(ctx context.Context, q *wirepb.DamagedRequest, out *wirepb
 	return c.do(ctx, &rpc.Request{Op: wire.OpDamaged, Body: q, Reply: out})
 }
 
-// Sync writes back all dirty data of this OST and makes everything on it durable.
+// Sync writes back all dirty data of this OST and makes everything on it durable. It does without an OST that is Down if all that this
+// client has changed there is committed, or is on other copies.
 func (c *OSC) Sync(ctx context.Context) error {
+	w := c.await(ctx, nil, toSyncAll, nil)
+	err := c.syncAll(w)
+	if w.End() {
+		return nil
+	}
+	return err
+}
+
+func (c *OSC) syncAll(ctx context.Context) error {
 	if err := c.flush(ctx); err != nil {
 		return err
 	}
@@ -173,7 +183,7 @@ func (o *Object) change(lock ldlm.Handle, field *uint64, op wire.Op, body rpc.Me
 		}
 		*field = h
 		r := rpc.Request{Op: op, Body: body, Reply: new(wirepb.ObjectReply)}
-		err := o.run(&o.osc.life, &r)
+		err := o.uninterrupted(ToWrite|OnDisk, func(ctx context.Context) error { return o.run(ctx, &r) })
 		if err == nil {
 			*field = 0 // To be kept without: a replay needs none.
 			if !o.osc.keepChange(o, &r) {
@@ -195,7 +205,12 @@ func (o *Object) call(ctx context.Context, op wire.Op, body rpc.Message) (*wirep
 }
 
 func (o *Object) run(ctx context.Context, r *rpc.Request) error {
-	if err := o.do(ctx, r); err != nil {
+	err := o.do(ctx, r)
+	changes := r.Op == wire.OpPunch || r.Op == wire.OpFallocate || r.Op == wire.OpObjectSync
+	if err == nil && changes && o.isCopy.Load() && !r.Reply.(*wirepb.ObjectReply).Exists {
+		err = errNoObject
+	}
+	if err != nil {
 		return fmt.Errorf("osc: %s: %v object %v: %w", o.osc.o.Name, r.Op, o.id, lostObject(err))
 	}
 	return nil

@@ -97,6 +97,7 @@ type OSC struct {
 	loose      loose
 	aheads     aheads
 	near       nearby
+	monitor    monitor
 	// maxDirty, maxInFlight and maxRPC are parameters: bytes, requests, bytes.
 	maxDirty, maxInFlight, maxRPC atomic.Int64
 
@@ -161,6 +162,7 @@ func New(o Options) *OSC {
 	if i, ok := o.Import.(interface{ Active() bool }); ok {
 		c.near.active = i.Active
 	}
+	c.monitor.conn, _ = o.Import.(connection)
 	c.share = c.cache.join()
 	c.register(o.Stats)
 	if o.Locks != nil {
@@ -208,7 +210,7 @@ func (c *OSC) Close(ctx context.Context) error {
 	if err == nil {
 		c.settleKept(ctx)
 	}
-	if c.locks != nil && err == nil {
+	if c.locks != nil && err == nil && c.Health() < Away {
 		_, err = c.locks.Clear(ctx)
 	}
 	c.mu.Lock()
@@ -220,6 +222,7 @@ func (c *OSC) Close(ctx context.Context) error {
 	left := c.dirty + c.pending
 	c.mu.Unlock()
 	close(c.life.done)
+	c.monitor.close()
 	c.recovering.end()
 	if c.locks != nil {
 		c.locks.Close()

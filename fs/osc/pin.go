@@ -29,6 +29,8 @@ type Ask struct {
 	Paged bool
 	// Mapped: a WRITE of mapped pages. It is served under a read lock on its way back too; see Object.Lock.
 	Mapped bool
+	// LayoutGen is the generation of the caller's layout. A write lock is refused with status.Stale if the OST knows it to be outdated.
+	LayoutGen uint32
 }
 
 // Locked reports whether the OST's objects are used under locks.
@@ -74,7 +76,7 @@ func (o *Object) Lock(ctx context.Context, a Ask, p *Pin) error {
 func (o *Object) lockSlow(ctx context.Context, a Ask, p *Pin) error {
 	c := o.osc
 	v := o.newCover()
-	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: a.Mode, Extent: a.Extent, Data: v, Leaving: a.Paged || a.Mapped}
+	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: a.Mode, Extent: a.Extent, Data: v, Leaving: a.Paged || a.Mapped, LayoutGen: a.LayoutGen}
 	if a.Mapped {
 		r.LeavingModes, r.LeavingStart = ldlm.EX|ldlm.PW|ldlm.PR, true
 	}

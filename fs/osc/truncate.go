@@ -34,7 +34,7 @@ func (o *Object) Truncate(size uint64, mtime attr.Time, p *Pin) error {
 	o.Cut(size)
 	tail := extent.Extent{Start: size, End: extent.EOF}
 	// Old data may have been queued since it was prepared.
-	if err := o.Settle(&o.osc.life, tail); err != nil {
+	if err := o.uninterrupted(ToWrite, func(ctx context.Context) error { return o.Settle(ctx, tail) }); err != nil {
 		return err
 	}
 	if err := o.Punch(tail, mtime, p.Handle()); err != nil {

@@ -1,0 +1,210 @@
+package lov
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/osc"
+	"github.com/strakefs/strake/fs/status"
+)
+
+// spreadBytes is how much of an object is read from one copy before the next takes over: enough for the OST's own read-ahead.
+const spreadBytes = 16 << 20
+
+// candidates are the members that may be read, without those in avoid.
+func (m *mirror) candidates(avoid copySet) (s copySet) {
+	var lost copySet
+	for i, o := range m.members {
+		switch {
+		case !m.readable.has(i) || avoid.has(i) || !o.found.Load() || o.Excused():
+		case o.lost.Load():
+			lost |= 1 << i
+		default:
+			s |= 1 << i
+		}
+	}
+	return cmp.Or(s, lost)
+}
+
+// leaveAt is the health at which reads leave an OST. The copies of an unsettled file differ after a writer's death, so its readers keep to the
+// primary for as long as that works at all.
+func (m *mirror) leaveAt() osc.Health {
+	if m.v.layout.Unsettled {
+		return osc.Away
+	}
+	return osc.Slow
+}
+
+// choose picks the member from which the object is read at off. ok is false if there is none; the index is then the primary's.
+func (m *mirror) choose(avoid copySet, off uint64) (best int, ok bool) {
+	candidates, first, preferred := m.candidates(avoid), uint64(m.primary), copySet(0)
+	if !m.v.layout.Unsettled {
+		first, preferred = first+uint64(m.v.f.set.spread)+off/spreadBytes, m.preferred
+	}
+	best, lowest := m.primary, 0
+	for k := range uint64(len(m.members)) {
+		i := int((first + k) % uint64(len(m.members)))
+		if !candidates.has(i) {
+			continue
+		}
+		cost := 0
+		if h := m.members[i].health(); h >= m.leaveAt() {
+			cost = 2 * int(h)
+		}
+		if !preferred.has(i) {
+			cost++
+		}
+		if !ok || cost < lowest {
+			best, lowest, ok = i, cost, true
+		}
+	}
+	return best, ok
+}
+
+// awaitRead begins a wait for member i that ends when another one would serve better.
+func (m *mirror) awaitRead(ctx context.Context, p osc.Purpose, i int, avoid copySet) *osc.Wait {
+	others, candidates := osc.Alternatives{Limit: m.leaveAt()}, m.candidates(avoid|1<<i)
+	for k, o := range m.members {
+		if candidates.has(k) {
+			others.OSTs[k] = o.OSC()
+		}
+	}
+	return m.members[i].Await(ctx, p, &others)
+}
+
+// noCopy is the error of a stripe without candidates.
+func (m *mirror) noCopy() error {
+	if slices.ContainsFunc(m.members, (*member).Excused) {
+		return errLeft
+	}
+	return m.v.f.fail(status.Errorf(status.IO, "no copy of stripe %d can be read: see 'lctl rebuild_status'", m.members[0].s))
+}
+
+// onAny runs fn, which changes nothing and needs no pinned lock, on one member after the other until it succeeds.
+func (m *mirror) onAny(ctx context.Context, avoid copySet, off uint64, fn func(ctx context.Context, i int) error) (failed error) {
+	for {
+		i, ok := m.choose(avoid, off)
+		if !ok {
+			return cmp.Or(failed, m.noCopy())
+		}
+		w := m.awaitRead(ctx, osc.ToRead, i, avoid)
+		err := fn(w, i)
+		if w.End() && err != nil {
+			continue
+		}
+		if !isFaultOfCopy(ctx, err) {
+			return err
+		}
+		avoid, failed = avoid|1<<i, err
+		m.v.f.readFailed()
+	}
+}
+
+// otherCopy ends a read that has to lock another copy. It must release its locks first, which come later in the order of locking.
+type otherCopy struct {
+	// avoid is the member that has failed; nil if it was only slow.
+	avoid *member
+}
+
+func (*otherCopy) Error() string { return "lov: another copy has to be read" }
+
+// avoided is the members on which a call has failed.
+type avoided []*member
+
+// retries reports whether err asks for another attempt, and notes what that has to avoid.
+func (a *avoided) retries(err error) bool {
+	e, ok := errors.AsType[*otherCopy](err)
+	if ok && e.avoid != nil {
+		*a = append(*a, e.avoid)
+	}
+	return ok
+}
+
+// avoid keeps the reads of p's spans away from some members.
+func (p *pins) avoid(list avoided) {
+	for _, o := range list {
+		for k := range p.list {
+			if i := slices.Index(p.list[k].members, o); i >= 0 {
+				p.list[k].avoid |= 1 << i
+			}
+		}
+	}
+}
+
+// onLead runs fn, which reads, on the member that sp has locked for that.
+func (m *mirror) onLead(ctx context.Context, sp *span, fn func(context.Context, *member, ldlm.Handle) error) error {
+	p := sp.pin.copies
+	o := m.members[p.lead]
+	w := m.awaitRead(ctx, osc.ToRead|osc.OnDisk, p.lead, sp.avoid)
+	err := fn(w, o, p.pins[p.lead].Handle())
+	switch notNeeded := w.End(); {
+	case notNeeded && err != nil, !m.candidates(0).has(p.lead): // The second: it may have dropped this client's own writes meanwhile.
+		return &otherCopy{}
+	case isFaultOfCopy(ctx, err):
+		if m.v.f.readFailed(); m.candidates(sp.avoid|1<<p.lead)&m.candidates(0) != 0 {
+			return &otherCopy{o}
+		}
+	}
+	return err
+}
+
+func (m *mirror) read(ctx context.Context, sp *span, b []byte, off uint64, _ bool) (uint64, error) {
+	return 0, m.onLead(ctx, sp, func(ctx context.Context, o *member, lock ldlm.Handle) error { return o.Read(ctx, b, off, lock) })
+}
+
+func (m *mirror) seek(ctx context.Context, sp *span, off uint64, hole bool) (at uint64, found bool, err error) {
+	err = m.onLead(ctx, sp, func(ctx context.Context, o *member, lock ldlm.Handle) (err error) {
+		at, found, err = o.Seek(ctx, off, hole, lock)
+		return err
+	})
+	return at, found, err
+}
+
+func (m *mirror) fileSize(ctx context.Context, sp *span) (uint64, error) {
+	s, err := m.glimpse(ctx, sp) // The locks know, so this sends no request.
+	return s.Size, err
+}
+
+func (m *mirror) glimpse(ctx context.Context, sp *span) (Sizes, error) { return sp.glimpseStripe(ctx) }
+
+// glimpseAny is glimpseStripe of the first copy that has its object.
+func (m *mirror) glimpseAny(ctx context.Context, sl *slot) (s Sizes, err error) {
+	err = m.onAny(ctx, 0, 0, func(ctx context.Context, i int) (err error) {
+		if s, err = sl.glimpseObject(ctx, &m.members[i].Object); s.Missing {
+			return errMissingObject
+		}
+		return err
+	})
+	if s.Missing {
+		return s, nil
+	}
+	return s, err
+}
+
+// Version is the primary's, as the MDT counts it, unless that is away.
+func (m *mirror) Version(ctx context.Context) (n uint64, err error) {
+	avoid := copySet(0)
+	if m.members[m.primary].health() < osc.Away {
+		avoid = ^copySet(1 << m.primary)
+	}
+	err = m.onAny(ctx, avoid, 0, func(ctx context.Context, i int) (err error) {
+		n, err = m.members[i].Version(ctx)
+		return err
+	})
+	return n, err
+}
+
+// reader is the object that a read at off would go to; nil if there is none.
+func (sl *slot) reader(off uint64) *osc.Object {
+	i, ok := 0, sl.members[0].found.Load()
+	if sl.mirror != nil {
+		i, ok = sl.mirror.choose(0, off)
+	}
+	if !ok {
+		return nil
+	}
+	return &sl.members[i].Object
+}

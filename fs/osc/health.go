@@ -1,0 +1,80 @@
+package osc
+
+import "time"
+
+// Health is how well an OST serves this client. It decides which copy of a mirrored stripe is read, and when one is given up.
+type Health uint32
+
+// The levels of Health, from best to worst.
+const (
+	Healthy Health = iota
+	// Slow: a settled file is read from another copy.
+	Slow
+	// Away: any file is read from another copy.
+	Away
+	// Down: writers ask the MDT to go on without this OST's copies.
+	Down
+)
+
+const (
+	// probeEvery is the step of the probe. Time is counted in steps, so a client that was suspended does not blame its OSTs.
+	probeEvery = 50 * time.Millisecond
+	// pingAfter is how long something waits before the OST is pinged, and the pause between two pings.
+	pingAfter = 200 * time.Millisecond
+
+	slowAfter = 500 * time.Millisecond
+	awayAfter = 2 * time.Second
+	// These two are half of the client's lease, so that a copy is given up before its OST can pass the client's locks to a reader.
+	downAfterDisconnect = 2 * time.Second
+	downAfterSilence    = 5 * time.Second
+	// downAfterStall is for an OST that replies to pings while its disk hangs.
+	downAfterStall = 8 * time.Second
+	// verdictLasts is how long a slow or hanging disk is avoided, since nothing but another request can tell whether it still is.
+	verdictLasts = 10 * time.Second
+)
+
+// signs is what one step of the probe has seen.
+type signs struct {
+	connected bool
+	// pinging says that a ping is unanswered.
+	pinging bool
+	// diskBusy says that a request for the OST's disk is unanswered, diskDone that one has ended since the last step.
+	diskBusy, diskDone bool
+	// longestRead is the age of the oldest unanswered read.
+	longestRead time.Duration
+}
+
+// probe turns signs into Health. It is a step function.
+type probe struct {
+	disconnected, silent, stalled time.Duration // for how long
+	slowLeft, hungLeft            time.Duration // of verdictLasts
+}
+
+func (p *probe) step(s signs) Health {
+	count := func(d time.Duration, goesOn bool) time.Duration {
+		if goesOn {
+			return d + probeEvery
+		}
+		return 0
+	}
+	p.disconnected, p.silent = count(p.disconnected, !s.connected), count(p.silent, s.pinging)
+	p.stalled = count(p.stalled, s.diskBusy && !s.diskDone && s.connected && p.silent < awayAfter)
+	p.slowLeft, p.hungLeft = max(p.slowLeft-probeEvery, 0), max(p.hungLeft-probeEvery, 0)
+	if s.longestRead >= slowAfter {
+		p.slowLeft = verdictLasts
+	}
+	if p.stalled >= downAfterStall {
+		p.hungLeft = verdictLasts
+	} else if s.diskDone {
+		p.hungLeft = 0
+	}
+	switch {
+	case p.disconnected >= downAfterDisconnect, p.silent >= downAfterSilence, p.hungLeft > 0:
+		return Down
+	case !s.connected, p.silent >= awayAfter:
+		return Away
+	case p.silent >= slowAfter, p.slowLeft > 0:
+		return Slow
+	}
+	return Healthy
+}

@@ -1,0 +1,138 @@
+package osc
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
+)
+
+// This file watches the OST while something waits for it that could do without it: see Wait.
+
+// connection is what the monitor wants of an import besides requests; *rpc.Import is one.
+type connection interface {
+	State() rpc.State
+	Active() bool
+	Reconnect()
+}
+
+// monitor runs the probe, and ends Waits. Its goroutine runs from the first Wait until the OST is healthy and has nothing left to do.
+type monitor struct {
+	conn    connection // nil: always connected
+	health  atomic.Uint32
+	pinging atomic.Bool
+
+	mu              sync.Mutex
+	waits, free     []*Wait // guarded by mu
+	diskDone        bool    // guarded by mu
+	running, closed bool    // guarded by mu
+}
+
+func (m *monitor) connected() bool {
+	return m.conn == nil || m.conn.State() == rpc.StateFull && m.conn.Active()
+}
+
+// Health tells how well the OST serves. It does not wait.
+func (c *OSC) Health() Health {
+	h := Health(c.monitor.health.Load())
+	if h < Away && !c.monitor.connected() {
+		return Away
+	}
+	return h
+}
+
+// watch is the monitor's goroutine.
+func (c *OSC) watch() {
+	m, tick := &c.monitor, time.NewTicker(probeEvery)
+	defer tick.Stop()
+	var p probe
+	for sincePing := pingAfter; ; sincePing += probeEvery {
+		select {
+		case <-tick.C:
+		case <-c.life.done:
+			return
+		}
+		s, longest := m.observe()
+		h := p.step(s)
+		m.health.Store(uint32(h))
+		if p.silent == downAfterSilence && s.connected && m.conn != nil {
+			m.conn.Reconnect() // Nothing else frees the calls that are blocked in a write to the socket.
+		}
+		if longest >= pingAfter && sincePing >= pingAfter && s.connected && !m.pinging.Swap(true) {
+			sincePing = 0
+			c.wg.Go(func() {
+				_ = c.o.Import.Do(&c.life, &rpc.Request{Op: wire.OpPing}) // After an error the import's state tells.
+				m.pinging.Store(false)
+			})
+		}
+		if !c.review(h, h == Down && c.reportUnreachable()) {
+			return
+		}
+	}
+}
+
+// observe ages the Waits by one step, and returns the signs and the age of the oldest Wait.
+func (m *monitor) observe() (s signs, longest time.Duration) {
+	s.connected, s.pinging = m.connected(), m.pinging.Load()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s.diskDone, m.diskDone = m.diskDone, false
+	for _, w := range m.waits {
+		w.age += probeEvery
+		longest, s.diskBusy = max(longest, w.age), s.diskBusy || w.purpose&OnDisk != 0
+		if w.purpose == ToRead|OnDisk {
+			s.longestRead = max(s.longestRead, w.age)
+		}
+	}
+	return s, longest
+}
+
+// reportUnreachable tells the copies whose writes need the OST that it is down. It reports whether a sync of all can do without the OST.
+func (c *OSC) reportUnreachable() (dispensable bool) {
+	list, syncs := c.live.all(nil), false
+	c.monitor.mu.Lock()
+	for _, w := range c.monitor.waits {
+		if syncs = syncs || w.purpose == toSyncAll; w.purpose&ToWrite != 0 {
+			list = append(list, w.obj)
+		}
+	}
+	c.monitor.mu.Unlock()
+	c.mu.Lock()
+	for k := c.kept.oldest; syncs && k != nil; k = k.next {
+		list = append(list, k.obj)
+	}
+	c.mu.Unlock()
+	dispensable = syncs
+	for _, o := range slices.Compact(list) {
+		dispensable = dispensable && o.Excused()
+		o.unreachable()
+	}
+	return dispensable
+}
+
+// review ends the Waits that are due, and reports whether the monitor has to go on.
+func (c *OSC) review(h Health, dispensable bool) bool {
+	m := &c.monitor
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, w := range m.waits {
+		if w.reviewLocked(h); dispensable && w.purpose == toSyncAll && w.age > 0 {
+			w.cancelLocked(errNotNeeded)
+		}
+	}
+	m.running = len(m.waits) > 0 || h != Healthy || m.pinging.Load() || c.live.n.Load() > 0
+	return m.running
+}
+
+// close ends all Waits, later ones too.
+func (m *monitor) close() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.closed = true
+	for _, w := range m.waits {
+		w.cancelLocked(errClosed)
+	}
+}
