@@ -109,6 +109,9 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := m.storeCopies(ctx); err != nil {
+		return err
+	}
 	rpc.Learn(n.net, m.mgs.Config()) // Revoked nodes are cut off before anything is served.
 	if n.o.Stats != nil {
 		m.mgs.Register(n.o.Stats)
@@ -177,7 +180,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		Name: m.name, FSName: label.FSName, Device: m.dev, Tables: mdt.TablesAt(0), Clients: at.clients, Slots: at.clients + 1,
 		Inspect: target.NamesOf(specs, "reply_slots", mgs.Spec().Name),
 		Usage:   usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting,
-		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Log: n.log, Stats: n.o.Stats, Locks: n.locks,
+		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Copies: n.o.Config.Copies, Log: n.log, Stats: n.o.Stats, Locks: n.locks,
 		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed, Guard: n.guard, Successor: !m.alone(),
 	})
 	if err != nil {

@@ -88,6 +88,9 @@ func (k *mgsLink) register(ctx context.Context, kind uint32, dev *boltdev.Device
 		Fsname: []byte(l.FSName), Kind: kind, Index: l.Index, Uuid: uuid, FsUuid: fsUUID,
 		Addresses: n.addresses(), Server: []byte(n.server),
 	}
+	if kind == mgc.KindOST {
+		q.FailureDomain = []byte(n.domain)
+	}
 	r, err := k.mgc.Register(limited, q)
 	for first := true; status.Of(err) == status.Busy && time.Since(began) < mgs.AliveTime+time.Second; first = false {
 		// The MGS may not have noticed yet that the process before this one has died, as after a network that was cut.

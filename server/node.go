@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -45,6 +46,7 @@ type Node struct {
 	log    *slog.Logger
 	id     string // names this process in the network
 	server string // says who that is, for people
+	domain string // the failure domain of its OSTs
 	net    *rpc.Network
 	trust  trust
 	rpc    *rpc.Server
@@ -84,7 +86,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		host = "unknown"
 	}
 	n := &Node{
-		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, os.Getpid()),
+		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, os.Getpid()), domain: cmp.Or(o.Config.FailureDomain, host),
 		targets: make(map[string]rpc.Target), failed: make(chan error, 1), plan: schedule{changed: make(chan struct{}, 1), want: o.Config.Backups},
 	}
 	n.net = n.trust.network(&o.Config)

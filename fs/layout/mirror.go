@@ -183,7 +183,9 @@ func (c *Component) Expand() {
 func (l *Layout) Simplify() {
 	for i := range l.Components {
 		if c := &l.Components[i]; len(c.Mirrors) == 1 && len(c.Copies) == len(c.Stripes) {
-			if pool := c.Mirrors[0].Pool; pool != "" {
+			if pool := c.Mirrors[0].Pool; pool == PoolNone {
+				c.Pool = ""
+			} else if pool != "" {
 				c.Pool = pool
 			}
 			c.Mirrors, c.Copies = c.Mirrors[:0], c.Copies[:0]

@@ -133,6 +133,10 @@ type Config struct {
 	// Replica says that an empty data directory joins the MDT at MGS as a replica, instead of becoming a new file system.
 	Replica bool
 
+	// Copies is the default for a file system that has none stored, 0 if not given. FailureDomain is that of the OSTs; empty for the host's name.
+	Copies        int
+	FailureDomain string
+
 	// Listen is the protocol's address, HOST:PORT with an empty host for all interfaces and port 0 for any free
 	// one; empty: no protocol port is opened.
 	Listen string

@@ -40,6 +40,9 @@ const (
 	KeyLogLevel   = "log-level"
 	KeyConfig     = "config"
 
+	KeyCopies        = "copies"
+	KeyFailureDomain = "failure-domain"
+
 	KeyBackupDir   = "backup-dir"
 	KeyBackupEvery = "backup-every"
 	KeyBackupKeep  = "backup-keep"
@@ -85,6 +88,10 @@ var keys = [...]Key{
 		Help: "file system name, 1 to 8 letters, digits, '_' or '-' (default strake)"},
 	{Name: KeyOSTs, Arg: "N",
 		Help: "OSTs under one --data of role all or mds,oss (default 2)"},
+	{Name: KeyCopies, Arg: "N",
+		Help: "on the first mds: copies of each new file's data, 1 to 3 (default 1); stored as lod.*.default_copies unless that is set"},
+	{Name: KeyFailureDomain, Arg: "NAME",
+		Help: "on an oss: what its OSTs can fail with, such as a rack; copies never share a failure domain (default: the host's name)"},
 	{Name: KeyToken, Arg: "TOKEN",
 		Help: "what strake token create has printed; a node needs it at its first start only"},
 	{Name: KeyTokenFile, Arg: "FILE",

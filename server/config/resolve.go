@@ -29,7 +29,7 @@ func New(s Settings) (Config, error) {
 	c := Config{FSName: defaultFSName, MGSTimeout: defaultMGSTimeout}
 	steps := [...]func(*Config, Settings) error{
 		resolveRoles, resolveNames, resolveTimes, resolveInsecure, resolveJoin, resolveFaults, resolveAccounting, resolveWakeup, resolveMGS, resolveReplica,
-		resolveTargets, resolveMounts, resolveListen, resolveHTTP, resolveHTTPS, checkFolders, resolveBackups,
+		resolveTargets, resolveMounts, resolveListen, resolveHTTP, resolveHTTPS, checkFolders, resolveBackups, resolveMirrors,
 	}
 	for _, step := range steps {
 		if err := step(&c, s); err != nil {

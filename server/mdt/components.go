@@ -1,6 +1,8 @@
 package mdt
 
 import (
+	"cmp"
+
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
@@ -58,7 +60,7 @@ func (p *layoutPlan) mayEdit(who *attr.Cred, n *record.Inode, gen uint32) error 
 	if gen != 0 && gen != p.tmpl.Gen {
 		return status.Errorf(status.Busy, "mdt: the layout of %v has changed: its generation is %d, not %d", n.FID, p.tmpl.Gen, gen)
 	}
-	return nil
+	return p.beforeEdit(n)
 }
 
 // edit changes p.tmpl, the layout of n.
@@ -66,8 +68,8 @@ func (p *layoutPlan) edit(n *record.Inode, m *wirepb.LayoutEditRequest) error {
 	l := &p.tmpl
 	switch m.Verb {
 	case verbAdd:
-		p.wish.Inherit()
-		return l.Extend(&p.wish)
+		p.inherit(p.mirrorsOfFile(n.Layout))
+		return cmp.Or(p.mayGetMirrors(n.FID, p.wish.Mirrored()), l.Extend(&p.wish))
 	case verbDelete:
 		keep, err := l.Keep(m.Ids)
 		if err != nil {
@@ -87,6 +89,7 @@ func (p *layoutPlan) edit(n *record.Inode, m *wirepb.LayoutEditRequest) error {
 func (p *layoutPlan) deleteComponents(n *record.Inode, keep int) {
 	gone := layout.Layout{Components: p.tmpl.Components[keep:]}
 	p.tmpl.Components = p.tmpl.Components[:keep]
+	p.tmpl.Unsettled = p.tmpl.Unsettled && p.tmpl.HasCopies()
 	if !gone.HasObjects() {
 		return
 	}

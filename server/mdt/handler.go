@@ -111,6 +111,8 @@ type Options struct {
 	Objects Pool
 	// Layout is the encoded template of files where no folder has a default; empty is one stripe.
 	Layout []byte
+	// Copies is default_copies until that is set; 0 is 1.
+	Copies int
 	// Usage is the book of inodes and of bytes on the MDT, empty; nil makes one. Limits may be nil: there are none.
 	Usage  *quota.Book
 	Limits Limits
@@ -162,25 +164,27 @@ type Handler struct {
 	limited   quota.Enabled
 	projects  atomic.Int64 // who may change a file's project: mdd.ProjectsOfAll, or the members of this group
 	// life is what operations without a call wait in.
-	life     context.Context
-	endLife  context.CancelFunc
-	unwatch  func()       // leaves o.Guard; nil without one
-	ctimeAge atomic.Int64 // a time.Duration
-	opens    *openTable
-	programs programs
-	maxOpens openBound
-	sharing  sharing
-	reports  lastReports
-	changes  *mddlog.Log
-	ledger   *scrub.Ledger
-	suspects suspects
-	mending  mending
-	healing  Healing
-	guarding guarding
-	stats    handlerStats
-	registry *stats.Registry // o.Stats, or one that nobody reads
-	jobs     *jobstats.Table
-	log      *slog.Logger
+	life       context.Context
+	endLife    context.CancelFunc
+	unwatch    func()       // leaves o.Guard; nil without one
+	ctimeAge   atomic.Int64 // a time.Duration
+	opens      *openTable
+	programs   programs
+	maxOpens   openBound
+	sharing    sharing
+	reports    lastReports
+	changes    *mddlog.Log
+	ledger     *scrub.Ledger
+	suspects   suspects
+	mending    mending
+	healing    Healing
+	copies     atomic.Int64 // default_copies
+	oldClients *stats.Refusals
+	guarding   guarding
+	stats      handlerStats
+	registry   *stats.Registry // o.Stats, or one that nobody reads
+	jobs       *jobstats.Table
+	log        *slog.Logger
 	// inspector answers tools.
 	inspector target.Inspector
 	// contextOf is (*rpc.Call).Context; calls made without a connection, in benchmarks, have none.
@@ -330,11 +334,12 @@ func (h *Handler) registerStats() {
 	h.registerProjects()
 	h.registerGuarding()
 	h.registerUsage()
+	h.registerMirrors()
 }
 
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
-	r.Features |= uint64(wire.FeatureSharing)
+	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror)
 	if x.Member().Policy().AcceptsChecks() {
 		r.Features |= uint64(wire.FeatureChecked)
 	}
@@ -437,6 +442,8 @@ var operations = [...]func(*op) error{
 	wire.OpChangelog - wire.OpLookup:    (*op).changelog,
 	wire.OpReadData - wire.OpLookup:     (*op).readData,
 	wire.OpOpenAhead - wire.OpLookup:    openAhead,
+	wire.OpFailCopy - wire.OpLookup:     failCopy,
+	wire.OpMirror - wire.OpLookup:       mirror,
 }
 
 // statfs tells the device's space and inodes. The space for data is the OSTs', which the client asks.

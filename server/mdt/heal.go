@@ -33,7 +33,7 @@ type Healing struct {
 	envs     sync.Pool
 	periods  periods
 	watchers layoutWatchers
-	// lastOwn has the transno of each file's newest own change, which leaves no stamp.
+	// lastOwn has the transno of each file's newest own change other than settling. They leave no stamp.
 	lastOwn lastReports
 	hooks   atomic.Pointer[HealHooks]
 }

@@ -29,6 +29,15 @@ var ErrOldClient = status.Errorf(status.Busy, "mdt: a client that is too old for
 //
 // Other errors: ErrGone, ErrOldClient, the device's, and that of ctx before anything has changed.
 func (g *Healing) Change(ctx context.Context, f fid.FID, edit func(*HealFile) error, reserved ...*osp.Allocation) (*HealFile, error) {
+	return g.change(ctx, f, reserved, func(_ *op, file *HealFile) error { return edit(file) })
+}
+
+// lostGenerations is more than the generations of one layout that a crash can lose. A client that has not come back may still state one of
+// them to an OST, so the first own change after a restart skips them, and its layout fence keeps that client out.
+const lostGenerations = 1024
+
+// change is Change for an edit that looks at the inode or adds to the transaction.
+func (g *Healing) change(ctx context.Context, f fid.FID, reserved []*osp.Allocation, edit func(*op, *HealFile) error) (*HealFile, error) {
 	o, published := g.begin(), false
 	defer func() {
 		g.end(o)
@@ -46,7 +55,10 @@ func (g *Healing) Change(ctx context.Context, f fid.FID, edit func(*HealFile) er
 	}
 	was := file.Layout.Clone()
 	file.Layout.Change()
-	if err = edit(file); err == nil {
+	if p, _ := g.periods.get(f); p.inherited && was.Unsettled {
+		file.Layout.Gen += lostGenerations
+	}
+	if err = edit(o, file); err == nil {
 		err = g.put(o, file, &was, reserved)
 	}
 	if err == nil {
@@ -54,6 +66,12 @@ func (g *Healing) Change(ctx context.Context, f fid.FID, edit func(*HealFile) er
 	}
 	if published = err == nil; !published && !errors.Is(err, ErrUnchanged) {
 		return nil, err
+	}
+	if published {
+		g.periods.update(f, func(p period, _ uint64) period {
+			p.inherited = false
+			return p
+		})
 	}
 	file, err = g.read(o, f)
 	o.locks.releaseTo(1)
@@ -176,7 +194,7 @@ func (g *Healing) Settle(ctx context.Context, seen *HealFile) (bool, error) {
 	file.Layout.Unsettled = false
 	file.Layout.Change()
 	g.putLayout(o, &file.Layout)
-	err = g.publish(o, seen.FID)
+	_, err = o.txn.Publish()
 	return err == nil, err
 }
 

@@ -15,6 +15,8 @@ type period struct {
 	token   HealToken
 	since   time.Time
 	doubted bool
+	// inherited says that the period may have begun before this start, and has had no own change since.
+	inherited bool
 }
 
 // periods is in memory only. An unsettled file without a period is doubted.
@@ -34,7 +36,7 @@ func (s *periods) get(f fid.FID) (period, bool) {
 
 func (s *periods) startLocked(f fid.FID, doubted bool) {
 	s.serial++
-	s.files[f] = period{token: HealToken{s.serial, s.serial}, since: time.Now(), doubted: doubted}
+	s.files[f] = period{token: HealToken{s.serial, s.serial}, since: time.Now(), doubted: doubted, inherited: doubted}
 }
 
 // start notes that f is about to become unsettled. A doubt that it has stays.

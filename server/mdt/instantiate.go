@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
@@ -73,7 +74,7 @@ func (o *op) missing(n *record.Inode, e extent.Extent) (p layout.Places, changes
 			return 0, false, err
 		}
 	}
-	if err := n.DecodeLayout(&o.layouts.wish); err != nil {
+	if err := cmp.Or(o.layouts.refuseOld(n.FID, layout.IsMirrored(n.Layout)), n.DecodeLayout(&o.layouts.wish)); err != nil {
 		return 0, false, err
 	}
 	stretched := o.layouts.wish.Stretch(e, o.h.o.Objects.HasRoom)
@@ -118,5 +119,8 @@ func (o *op) instantiate(f fid.FID, objects *osp.Allocation) (done bool, err err
 	if n.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
 		o.txn.ChownObjects(n, &o.layouts.tmpl)
 	}
-	return true, o.commitLayout(n)
+	if err := o.commitLayout(n); err != nil || o.layouts.wish.Unsettled || !o.layouts.wish.HasCopies() {
+		return true, err
+	}
+	return true, o.layouts.commitAll() // Copies with bytes have become unsettled, and no crash may take that back once they are written.
 }

@@ -61,6 +61,9 @@ func (o *op) setLayout() error {
 	if err := o.txn.Get(f, n); err != nil {
 		return err
 	}
+	if err := o.layouts.refuseOld(f, layout.IsMirrored(n.Layout) || layout.IsMirrored(n.DefaultLayout)); err != nil {
+		return err
+	}
 	switch n.Type() {
 	case attr.TypeDir:
 		return o.setDefault(f, m.Layout)
@@ -112,7 +115,7 @@ func (o *op) restripe(m *wirepb.LayoutRequest, f fid.FID) error {
 	if o.again.on {
 		return o.restripeLocked(f, nil)
 	}
-	o.layouts.complete()
+	o.layouts.complete(o.layouts.mirrorsOfFile(o.child.Layout))
 	objects, err := o.layouts.reserveFirst(f, true)
 	if err != nil {
 		return err

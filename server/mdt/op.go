@@ -50,6 +50,8 @@ type op struct {
 	// want is the bits that the client would like of the inode that lockOne is about to lock.
 	want    ldlm.Bits
 	writing bool // the operation makes the client a writer
+	// expected is the file that must stay unsettled until the client is its writer.
+	expected fid.FID
 	// folder, to, child and other are the inodes of the operation, by their part in it.
 	folder, to, child, other record.Inode
 	move                     mdd.Rename
@@ -364,14 +366,14 @@ func (o *op) entryReply(n *record.Inode) *wirepb.EntryReply {
 	r.Capabilities, r.Ticket, r.Squashed, r.Damaged, r.Upgraded, r.SingleUse = nil, 0, false, false, false, false
 	switch n.Type() {
 	case attr.TypeFile:
-		if r.Layout = n.Layout; n.OnMDT() > 0 {
+		if r.Layout = layoutFor(o.x, n.Layout); n.OnMDT() > 0 {
 			r.Data = o.putData(&o.rep.data, n)
 		}
 		if o.guard.signs() && o.c.Header.Op != wire.OpLookup {
 			r.Capabilities = o.guard.capabilities(n, permit.Object{})
 		}
 	case attr.TypeDir:
-		r.Layout = n.DefaultLayout
+		r.Layout = layoutFor(o.x, n.DefaultLayout)
 	case attr.TypeLink:
 		r.Symlink = n.Symlink
 	}
@@ -431,6 +433,7 @@ func (o *op) retry(attempt func() (again bool, err error)) error {
 // clients that hold DOM of one that its bytes are of no use.
 func (o *op) finish(err error) {
 	o.txn.Abort()
+	o.h.healing.dismiss(o)
 	for i := 0; err == nil && i < len(o.txn.Died); i++ {
 		f := o.txn.Died[i]
 		o.h.ldlm.Deny(o.e, ldlm.InodeRes(f), status.Stale)

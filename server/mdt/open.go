@@ -132,6 +132,11 @@ func (o *op) lockOpen(f fid.FID, flags uint32) error {
 			}
 			continue
 		}
+		if again, err := o.h.healing.admit(o, o.writing); err != nil {
+			return err
+		} else if again {
+			continue
+		}
 		more := ldlm.Bits(0)
 		if flags&record.OTrunc != 0 {
 			more = contentTakes(&o.child) &^ bits

@@ -3,6 +3,7 @@ package mdt
 import (
 	"time"
 
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
@@ -83,7 +84,7 @@ func openOneAhead(o *op, file *wirepb.AheadFile) *wirepb.EntryReply {
 	if len(g.granted) > before {
 		locks = append(locks, &g.msg.grant)
 	}
-	if !n.IsFile() || n.Nlink == 0 || !n.SizeValid || len(n.Layout) > aheadLayoutMax ||
+	if !n.IsFile() || n.Nlink == 0 || !n.SizeValid || len(n.Layout) > aheadLayoutMax || layout.IsMirrored(n.Layout) && !o.x.Features().Has(wire.FeatureMirror) ||
 		record.MayOpen(&o.cred, n, flags) != nil || !addAheadHandle(o, file.Handle) {
 		if len(locks) > 0 {
 			g.ungrant()

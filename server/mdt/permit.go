@@ -66,10 +66,8 @@ func (g *guard) capabilities(n *record.Inode, of permit.Object) []byte {
 		return nil
 	}
 	g.objects = g.objects[:0]
-	for i := range l.Components {
-		for _, s := range l.Components[i].Stripes {
-			g.objects = append(g.objects, permit.Object{OST: uint32(s.OST), ID: s.Object})
-		}
+	for s := range l.Objects {
+		g.objects = append(g.objects, permit.Object{OST: uint32(s.OST), ID: s.Object})
 	}
 	first := max(slices.Index(g.objects, of), 0) / permit.BatchMax * permit.BatchMax
 	batch := g.objects[first:min(first+permit.BatchMax, len(g.objects))]

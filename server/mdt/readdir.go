@@ -288,7 +288,7 @@ func (p *page) attach(m *wirepb.Dirent) {
 	p.o.putAttr(&p.o.rep.attr, n)
 	m.Attr, m.Mode = &p.o.rep.attr, n.Mode
 	if n.IsFile() {
-		m.Layout = n.Layout
+		m.Layout = layoutFor(p.o.x, n.Layout)
 	}
 }
 

@@ -378,8 +378,14 @@ func (o *op) reopenOne(p *wirepb.Reopen, due bool) error {
 	}
 	p.Uid, _ = o.guard.policy.Caller(nodemap.UID, p.Uid)
 	p.Gid, _ = o.guard.policy.Caller(nodemap.GID, p.Gid)
-	if err := o.lockReopen(f, p); err != nil {
-		return err
+	defer o.h.healing.dismiss(o)
+	for again := true; again; {
+		if err := o.lockReopen(f, p); err != nil {
+			return err
+		}
+		if again, err = o.h.healing.admit(o, p.Writer || record.Writes(p.Flags)); err != nil {
+			return err
+		}
 	}
 	n := &o.child
 	if p.Handle != 0 {

@@ -26,6 +26,9 @@ type layoutPlan struct {
 	again *again
 	// wish is the template, tmpl the layout that is being made or changed.
 	wish, tmpl layout.Layout
+	// model and mirrors hold what a template inherits.
+	model   layout.Layout
+	mirrors []layout.Mirror
 }
 
 // allocate reserves objects by the file's own template, or its folder's default, or the file system's.
@@ -50,15 +53,25 @@ func (p *layoutPlan) wishFor(template []byte, folder *record.Inode) error {
 			return err
 		}
 	}
-	p.complete()
+	p.complete(p.defaultMirrors(folder.DefaultLayout))
 	return nil
 }
 
-// complete makes p.wish, a template, what a new file's layout begins with.
-func (p *layoutPlan) complete() {
+// complete makes p.wish, a template, what a new file's layout begins with. It gets mirrors unless it has its own.
+func (p *layoutPlan) complete(mirrors []layout.Mirror) {
+	if p.wish.IsZero() && len(mirrors) > 0 {
+		p.wish = layout.Plain(1, layout.StripeSizeDefault)
+	}
 	p.fitData()
-	p.wish.Inherit()
+	p.inherit(mirrors)
 	p.wish.Number()
+}
+
+// inherit fills in what the components of p.wish leave open.
+func (p *layoutPlan) inherit(mirrors []layout.Mirror) {
+	p.wish.InheritMirrors(mirrors)
+	p.wish.Inherit()
+	p.wish.Simplify()
 }
 
 // fitData cuts the component on the MDT of p.wish, a new file's template, down to what the MDT keeps at present. The bytes that it loses
@@ -145,6 +158,9 @@ func (p *layoutPlan) fill(objects *osp.Allocation, adjust func(*layout.Layout)) 
 // reserveFirst reserves the objects of a new layout, p.wish. explicit says that the request has brought the template, rather than inherited it.
 func (p *layoutPlan) reserveFirst(f fid.FID, explicit bool) (*osp.Allocation, error) {
 	const first layout.Places = 1
+	if err := p.refuseOld(f, p.wish.Mirrored()); err != nil {
+		return nil, err
+	}
 	objects, err := p.reserveAsWished(first, f, true)
 	if !explicit && errors.Is(err, osp.ErrDeactivated) {
 		forgetNamedOSTs(&p.wish, first)

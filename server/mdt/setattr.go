@@ -67,6 +67,13 @@ func (o *op) setattr() error {
 			}
 			continue
 		}
+		if o.writing {
+			if again, err := o.h.healing.admit(o, o.writing); err != nil {
+				return err
+			} else if again {
+				continue
+			}
+		}
 		more := setattrTakes(n, valid) &^ bits
 		if more == 0 {
 			break

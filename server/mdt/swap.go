@@ -1,11 +1,13 @@
 package mdt
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
@@ -48,8 +50,12 @@ func (o *op) swapLayouts() error {
 	if err := o.maySwap(&o.child, &o.to); err != nil {
 		return err
 	}
-	if !o.again.on {
-		if err := o.layouts.writtenBack(o.ctx(), &o.child, &o.to, m.Check, m.Version); err != nil {
+	fMirrored, gMirrored := layout.IsMirrored(o.child.Layout), layout.IsMirrored(o.to.Layout)
+	if p := &o.layouts; !o.again.on {
+		if err := cmp.Or(p.beforeEdit(&o.child), p.beforeEdit(&o.to), p.mayGetMirrors(f, gMirrored), p.mayGetMirrors(g, fMirrored)); err != nil {
+			return err
+		}
+		if err := p.writtenBack(o.ctx(), &o.child, &o.to, m.Check, m.Version); err != nil {
 			return err
 		}
 	}
@@ -68,7 +74,12 @@ func (o *op) swapLayouts() error {
 		return err
 	}
 	o.h.opens.swapped(record.Stamp{Transno: store.Transno(o.c.Transno), Client: o.client}, f, g)
-	return nil
+	if !fMirrored && !gMirrored {
+		return nil
+	}
+	o.h.healing.periods.doubt(f) // What is known of either file's unsettled period was true of other objects.
+	o.h.healing.periods.doubt(g)
+	return o.layouts.commitAll() // As after any change that makes copies with bytes unsettled.
 }
 
 // maySwap: who may write both files, which are one owner's: what their objects are charged to stays.

@@ -22,6 +22,7 @@ const (
 	addressesMax = 16
 	addressMax   = 300
 	serverMax    = 300
+	domainMax    = 64
 )
 
 // register enters a target, or lets a known one come back. It waits for the disk.
@@ -41,11 +42,13 @@ func (m *MGS) register(ctx context.Context, e *env.Env, s *session, q *wirepb.Re
 		if err != nil {
 			return nil, err
 		}
-		changed = rec.pb == nil || rec.pb.Node != node || !slices.EqualFunc(rec.pb.Addresses, q.Addresses, bytes.Equal)
+		changed = rec.pb == nil || rec.pb.Node != node || !slices.EqualFunc(rec.pb.Addresses, q.Addresses, bytes.Equal) ||
+			!bytes.Equal(rec.pb.FailureDomain, q.FailureDomain)
 		version = m.version
 		pb = &wirepb.Target{
 			Name: []byte(TargetName(m.o.FSName, key.kind, key.index)), Kind: key.kind, Index: key.index,
 			Uuid: bytes.Clone(q.Uuid), Addresses: cloneAll(q.Addresses), Active: rec.pb == nil || rec.pb.Active, Server: bytes.Clone(q.Server), Node: node,
+			FailureDomain: bytes.Clone(q.FailureDomain),
 		}
 		return func() {
 			rec.pb, rec.owner, rec.reported, rec.state = pb, s, time.Now(), "starting"
@@ -91,6 +94,8 @@ func (m *MGS) checkRegister(q *wirepb.RegisterRequest) error {
 		return status.Errorf(status.Protocol, "mgs: a target of kind %d", q.Kind)
 	case len(q.Uuid) != 16:
 		return status.Errorf(status.Protocol, "mgs: a target's uuid of %d bytes, want 16", len(q.Uuid))
+	case !isParamText(string(q.FailureDomain), domainMax):
+		return status.Errorf(status.Protocol, "mgs: a failure domain has at most %d printable bytes", domainMax)
 	case len(q.Addresses) > addressesMax || slices.ContainsFunc(q.Addresses, long) || len(q.Server) > serverMax:
 		return status.Errorf(status.Protocol, "mgs: a target with %d addresses or one of bad length", len(q.Addresses))
 	}

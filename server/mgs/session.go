@@ -176,7 +176,7 @@ func (m *MGS) viewLocked() *wirepb.Config {
 		t := &wirepb.Target{
 			Name: r.pb.Name, Kind: r.pb.Kind, Index: r.pb.Index, Uuid: r.pb.Uuid, Addresses: r.pb.Addresses,
 			Active: r.pb.Active, Server: r.pb.Server, State: []byte(r.state), Instance: r.instance, Node: r.pb.Node,
-			Disk: r.disk, Integrity: r.integrity,
+			Disk: r.disk, Integrity: r.integrity, FailureDomain: r.pb.FailureDomain,
 		}
 		if !r.reported.IsZero() {
 			t.AgeMsec = uint64(time.Since(r.reported).Milliseconds())

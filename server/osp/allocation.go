@@ -49,22 +49,30 @@ type Allocation struct {
 	pool   string // what the component at hand records
 	// patient says that absent OSTs are waited for; narrow, that the component at hand has waited long enough for its full stripe count.
 	patient, narrow bool
-	sites           sites
+
+	// copies describes the objects of mirrored parts. The component at hand has width stripes, and keeps off the failure domains in needed.
+	copies []layout.Copy
+	width  int
+	needed []string
+	sites  sites
 }
 
 // part is what one component gets: the stripes from the part before up to end, and the name of the pool that they are from.
 type part struct {
 	place, end int
 	pool       string
+	// The first width of them are the primaries. Its copies end at copiesEnd.
+	width, copiesEnd int
 }
 
-// Stripes are the objects reserved, in stripe order, of one component after the other; empty for a file whose bytes stay on the MDT.
+// Stripes are the objects reserved, in stripe order, of one component after the other; empty for a file whose bytes stay on the MDT. The other
+// copies of a mirrored component follow its primaries.
 func (a *Allocation) Stripes() []layout.Stripe { return a.stripes }
 
 // Fill makes l the file's layout: the template with the objects in place, sharing no memory with it and reusing l's
 // slices. It adds the last used ids to tx, with memory of e. After it Release keeps the objects used.
 func (a *Allocation) Fill(l *layout.Layout, tx *store.Tx, e *env.Env) {
-	l.Gen = a.tmpl.Gen
+	l.Gen, l.Unsettled = a.tmpl.Gen, a.tmpl.Unsettled || len(a.copies) > 0
 	comps := l.Components[:cap(l.Components)]
 	for len(comps) < max(len(a.tmpl.Components), 1) {
 		comps = append(comps, layout.Component{})
@@ -76,15 +84,18 @@ func (a *Allocation) Fill(l *layout.Layout, tx *store.Tx, e *env.Env) {
 	for i := range a.tmpl.Components {
 		copyComponent(&l.Components[i], &a.tmpl.Components[i])
 	}
-	from := 0
+	from, copiesFrom := 0, 0
 	for _, p := range a.parts {
 		c := &l.Components[p.place]
-		c.Stripes = append(c.Stripes[:0], a.stripes[from:p.end]...)
+		c.Stripes = append(c.Stripes[:0], a.stripes[from:][:p.width]...)
+		if c.Copies = append(c.Copies[:0], a.copies[copiesFrom:p.copiesEnd]...); len(c.Copies) > 0 {
+			c.Arrange()
+		}
 		c.StripeCount, c.StripeOffset = uint32(len(c.Stripes)), int32(c.Stripes[0].OST)
 		c.Flags |= layout.FlagInit
 		c.Pool = p.pool
 		c.Wanted = c.Wanted[:0]
-		from = p.end
+		from, copiesFrom = p.end, p.copiesEnd
 	}
 	for _, s := range a.stripes {
 		addUsed(tx, e, a.set.o.Tables.LastUsed, s)
@@ -94,8 +105,9 @@ func (a *Allocation) Fill(l *layout.Layout, tx *store.Tx, e *env.Env) {
 
 func copyComponent(dst, src *layout.Component) {
 	wanted, stripes := append(dst.Wanted[:0], src.Wanted...), append(dst.Stripes[:0], src.Stripes...)
+	mirrors, copies := append(dst.Mirrors[:0], src.Mirrors...), append(dst.Copies[:0], src.Copies...)
 	*dst = *src
-	dst.Wanted, dst.Stripes = wanted, stripes
+	dst.Wanted, dst.Stripes, dst.Mirrors, dst.Copies = wanted, stripes, mirrors, copies
 	if dst.StripeSize == 0 {
 		dst.StripeSize = layout.StripeSizeDefault
 	}
@@ -113,7 +125,7 @@ func (a *Allocation) Release() {
 	for _, s := range a.stripes {
 		a.set.find(s.OST).reserved.Add(-1) // None is removed while it has such objects.
 	}
-	a.tmpl, a.parts, a.stripes, a.filled = nil, a.parts[:0], a.stripes[:0], false
+	a.tmpl, a.parts, a.stripes, a.copies, a.filled = nil, a.parts[:0], a.stripes[:0], a.copies[:0], false
 	a.set.allocations.Put(a)
 }
 
@@ -169,7 +181,7 @@ func (s *Set) instantiate(ctx context.Context, l *layout.Layout, places layout.P
 			a.Release()
 			return nil, fmt.Errorf("osp: objects for %v: %w", own, err)
 		}
-		a.parts = append(a.parts, part{i, len(a.stripes), a.pool})
+		a.parts = append(a.parts, part{i, len(a.stripes), a.pool, a.width, len(a.copies)})
 	}
 	return a, nil
 }
@@ -241,6 +253,14 @@ func asked(c *layout.Component, fn func(layout.OSTIndex) bool) bool {
 
 // try makes one attempt without waiting. It does not allocate in steady state.
 func (s *Set) try(a *Allocation, c *layout.Component) error {
+	if len(c.Mirrors) > 0 {
+		return s.tryMirrored(a, c)
+	}
+	return s.tryStripes(a, c)
+}
+
+// tryStripes takes one object for each stripe.
+func (s *Set) tryStripes(a *Allocation, c *layout.Component) error {
 	if err := s.choose(a, c); err != nil {
 		if errors.Is(err, errNotReady) {
 			s.require(a, c)
@@ -248,6 +268,7 @@ func (s *Set) try(a *Allocation, c *layout.Component) error {
 		return err
 	}
 	from := len(a.stripes)
+	a.width = len(a.chosen)
 	for _, index := range a.chosen {
 		id, ok := uint64(0), false
 		if o := s.find(index); o != nil {

@@ -1,6 +1,7 @@
 package osp
 
 import (
+	"cmp"
 	"maps"
 	"net"
 	"slices"
@@ -124,17 +125,24 @@ const noPool = "none"
 // outlives its pool.
 func (s *Set) CheckPools(l *layout.Layout) error {
 	for i := range l.Components {
-		name := l.Components[i].Pool
-		if name == "" || name == noPool {
-			continue
+		err := s.checkPool(l.Components[i].Pool)
+		for _, m := range l.Components[i].Mirrors {
+			err = cmp.Or(err, s.checkPool(m.Pool))
 		}
-		p := (*s.pools.Load())[name]
-		switch {
-		case p == nil:
-			return status.Errorf(status.Invalid, "there is no pool %q", name)
-		case p.empty.Load():
-			return status.Errorf(status.Invalid, "pool %s has no OSTs", name)
+		if err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+func (s *Set) checkPool(name string) error {
+	switch p := (*s.pools.Load())[name]; {
+	case name == "" || name == noPool:
+	case p == nil:
+		return status.Errorf(status.Invalid, "there is no pool %q", name)
+	case p.empty.Load():
+		return status.Errorf(status.Invalid, "pool %s has no OSTs", name)
 	}
 	return nil
 }
@@ -210,6 +218,11 @@ func (s *Set) choose(a *Allocation, c *layout.Component) error {
 		Count: count, PerOST: each, Offset: c.StripeOffset, Wanted: c.Wanted, Pool: p.name, Round: r.round,
 		Turn: p.turn.Add(width) - width, Random: s.o.Rand(), Policy: s.policy.now(),
 		Narrow: a.narrow || !s.returning(a) && !s.freeing(a), // A stripe count stays for good, so it is worth a short wait.
+	}
+	if len(c.Mirrors) > 0 { // A mirrored file does not wait for an OST that was lost.
+		if w.Narrow = a.narrow || !slices.ContainsFunc(r.osts, (*OSP).awaited); len(c.Wanted) == 0 && c.StripeOffset < 0 {
+			a.spareForCopies(r.osts)
+		}
 	}
 	var err error
 	if a.chosen, err = Choose(a.chosen[:0], a.cands, w); err != nil {

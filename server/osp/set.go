@@ -101,6 +101,8 @@ type Set struct {
 	// owed counts what transactions have left for OSTs to do; caught is how much of it CatchUp has seen done.
 	owed, caught atomic.Uint64
 	callback     atomic.Pointer[func(*OSP, *env.Env, *rpc.Call) error]
+	// degradedAt is when noteDegraded has last told of it, Unix ns.
+	degradedAt atomic.Int64
 
 	mu      sync.Mutex
 	changed chan struct{}      // closed when an OST got objects or changed its state; nil with nobody waiting; guarded by mu

@@ -3,6 +3,7 @@ package mdd
 import (
 	"errors"
 
+	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -80,4 +81,24 @@ func (t *Txn) PublishBy(publish func() error) error {
 		t.NS.Layouts.AfterPublish(t.layouts)
 	}
 	return err
+}
+
+// AdoptMirror gives the empty file n the layout l, whose objects were a mirror of file from, with that file's size and a copy of its bytes on the
+// MDT. It stores n without a stamp, and leaves n's former objects to the caller.
+func (t *Txn) AdoptMirror(n, from *record.Inode, l *layout.Layout) error {
+	t.SetLayout(n, t.EncodeLayout(l))
+	t.ChownObjects(n, l)
+	n.Size, n.Blocks, n.SizeValid = from.Size, from.Blocks, from.SizeValid && n.SizeValid
+	n.State |= record.StateWritten
+	t.Touch(n)
+	if d := from.Data(); d.Version != 0 {
+		d.Version = t.NextVersion(max(d.Version, n.Data().Version))
+		if err := t.copyData(n, from.FID, &d); err != nil {
+			return err
+		}
+		t.ChargeSpace(n, n.Space())
+	}
+	t.PutReported(n, false)
+	t.Log(changelog.Layout, n.FID)
+	return nil
 }

@@ -1,0 +1,138 @@
+package mdt
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+)
+
+// cursorMax bounds the cursor of a MirrorRequest.
+const cursorMax = 64
+
+// failCopy serves FAIL_COPY. Its sender has extent locks pinned and may owe LAYOUT, so it waits for no client.
+func failCopy(o *op) error {
+	var m wirepb.FailCopyRequest
+	if err := o.c.Decode(&m); err != nil {
+		return err
+	}
+	f, err := o.fid(m.Seq, m.Oid)
+	switch {
+	case err != nil:
+		return err
+	case m.Id != 0 && o.x.ReadOnly:
+		return status.ReadOnly
+	case o.guard.policy.Confined() && o.xs.holds(f) == 0:
+		o.guard.note(o.h.guarding.proofs, "failed copy refused: the client does not have the file open", "fid", f.String())
+		return status.Errorf(status.Access, "mdt: a failed copy of %v, which this client does not have open", f)
+	}
+	g := &o.h.healing
+	file, err := g.lock(o.ctx(), o, f, false)
+	if err != nil {
+		return staleIfGone(err)
+	}
+	if m.Id == 0 {
+		err = g.doubtLocked(o, file)
+	} else if file.Layout.Fail(layout.Stripe{OST: layout.OSTIndex(m.Ost), Object: fid.ObjectID{Group: m.Group, ID: m.Id}}, m.Gen) {
+		g.putLayout(o, &file.Layout)
+		err = g.publish(o, f)
+		g.wake(f, true)
+	}
+	if err != nil {
+		return err
+	}
+	o.c.Reply = &wirepb.FailCopyReply{Layout: bytes.Clone(o.child.Layout)}
+	last := o.h.dev.Last() // Another client's mark, or the create itself, may not be on disk either.
+	o.locks.release()
+	o.e.WillWait()
+	return o.h.dev.WaitCommitted(o.ctx(), last)
+}
+
+// mirror serves MIRROR.
+func mirror(o *op) error {
+	m := &wirepb.MirrorRequest{}
+	if err := o.c.Decode(m); err != nil {
+		return err
+	}
+	f, err := o.fid(m.Seq, m.Oid)
+	if err != nil {
+		return err
+	}
+	g := &o.h.healing
+	o.c.Reply = &wirepb.MirrorReply{}
+	o.e.WillWait()
+	if m.Verb == wirepb.MirrorRequest_RECALL { // It only hastens what the healer does anyway, and so needs no permission.
+		return staleIfGone(g.recall(o, f))
+	}
+	if err := cmp.Or(o.as(m.Caller), o.txn.Get(f, &o.child)); err != nil {
+		return err
+	}
+	if err := mayManage(o, &o.child, m.Verb); err != nil {
+		return err
+	}
+	switch serve := g.hooks.Load().Mirror; {
+	case m.Verb == wirepb.MirrorRequest_SET, m.Verb == wirepb.MirrorRequest_SPLIT:
+		err = g.setMirrors(o, f, m)
+	case m.Verb != wirepb.MirrorRequest_RESYNC && m.Verb != wirepb.MirrorRequest_VERIFY, len(m.Cursor) > cursorMax:
+		err = status.Errorf(status.Invalid, "mdt: MIRROR with verb %d and a cursor of %d bytes", m.Verb, len(m.Cursor))
+	case serve == nil:
+		err = status.Errorf(status.Again, "mdt: the mover of %s has not started yet: try again", o.h.o.Name)
+	default:
+		o.c.Reply, err = serve(o.ctx(), f, m)
+	}
+	return staleIfGone(err)
+}
+
+// mayManage checks that the caller of o may apply a verb to file n.
+func mayManage(o *op, n *record.Inode, verb wirepb.MirrorRequest_Verb) error {
+	need := uint32(record.Read)
+	switch {
+	case n.IsDir():
+		return status.IsDir
+	case !n.IsFile():
+		return status.Errorf(status.Invalid, "mdt: %v is no regular file, and has no mirrors", n.FID)
+	case verb == wirepb.MirrorRequest_VERIFY:
+	case o.x.ReadOnly || o.guard.frozen():
+		return status.ReadOnly
+	case verb == wirepb.MirrorRequest_RESYNC:
+		need = record.Write
+	default: // SPLIT needs read permission too: the bytes can be read in the other file.
+		if err := record.MayChangeLayout(&o.cred, n); err != nil || verb != wirepb.MirrorRequest_SPLIT {
+			return err
+		}
+	}
+	if record.IsOwner(&o.cred, n) {
+		return nil
+	}
+	return record.Permission(&o.cred, n, need)
+}
+
+// recall makes the failed copies of f stale.
+func (g *Healing) recall(o *op, f fid.FID) error {
+	file, err := g.lock(o.ctx(), o, f, false)
+	if o.locks.release(); err != nil {
+		return err
+	}
+	if staleFailed(file) != nil {
+		return g.awaitCommit(f) // Somebody else may just have done it.
+	}
+	_, err = g.Change(o.ctx(), f, staleFailed)
+	g.wake(f, true)
+	return err
+}
+
+func staleFailed(file *HealFile) error {
+	err := ErrUnchanged
+	for _, c := range file.Layout.Components {
+		for k := range c.Copies {
+			if c.Copies[k].State == layout.Failed {
+				c.Copies[k].State, err = layout.Stale, nil
+			}
+		}
+	}
+	return err
+}

@@ -1,0 +1,146 @@
+package mdt
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/target"
+)
+
+var errNoMirrors = status.Errorf(status.NotSupport, "mdt: the file is mirrored, and this client would write only one copy: upgrade strake on the client")
+
+// layoutFor is an encoded layout as a client can decode it.
+func layoutFor(x *target.Export, encoded []byte) []byte {
+	if layout.IsMirrored(encoded) && !x.Features().Has(wire.FeatureMirror) {
+		return layout.PrimariesOf(encoded)
+	}
+	return encoded
+}
+
+// refuseOld returns an error, and logs it, if f is mirrored and the client does not know mirrors.
+func (p *layoutPlan) refuseOld(f fid.FID, mirrored bool) error {
+	if !mirrored || p.again.on || p.x.Features().Has(wire.FeatureMirror) {
+		return nil
+	}
+	p.h.oldClients.Note("mirrored file refused: the client is too old to write all copies; upgrade strake there",
+		"target", p.h.o.Name, "peer", p.x.Peer, "op", p.c.Header.Op.String(), "fid", f.String())
+	return errNoMirrors
+}
+
+// admit readies o.child, which lockOne has locked, for an open or a truncate that is permitted. If that takes an own change it gives the locks
+// back, and the caller has to lock and check again. With writes, the file is not settled before dismiss.
+func (g *Healing) admit(o *op, writes bool) (again bool, err error) {
+	n, l := &o.child, &o.layouts.tmpl
+	if !layout.IsMirrored(n.Layout) || o.again.on {
+		return false, nil
+	}
+	edit := cancelMove
+	switch {
+	case !o.x.Features().Has(wire.FeatureMirror):
+		if n.DecodeLayout(l) != nil || !hasOneMirror(l) {
+			return false, o.layouts.refuseOld(n.FID, true)
+		}
+	case !writes:
+		return false, nil
+	case layout.IsUnsettled(n.Layout):
+		g.expect(o)
+		if g.lastOwn.newest(n.FID) <= g.h.dev.Committed() {
+			return false, nil
+		}
+		o.e.WillWait()
+		return false, g.awaitCommit(n.FID) // Another writer's own change may still be on its way to the disk.
+	default:
+		if err := n.DecodeLayout(l); err != nil || !l.HasCopies() {
+			return false, err
+		}
+		g.expect(o)
+		edit = unsettle
+	}
+	o.unlockOne()
+	o.e.WillWait()
+	_, err = g.Change(o.ctx(), n.FID, edit)
+	return true, staleIfGone(err)
+}
+
+// expect makes the request count as a writer of o.child.
+func (g *Healing) expect(o *op) {
+	if o.expected.IsZero() {
+		o.expected = o.child.FID
+		g.periods.expect(o.expected, 1)
+	}
+	g.periods.wrote(o.expected)
+}
+
+// dismiss undoes expect, once the client has become a writer or the request has failed.
+func (g *Healing) dismiss(o *op) {
+	if !o.expected.IsZero() {
+		g.periods.expect(o.expected, -1)
+		o.expected = fid.FID{}
+	}
+}
+
+func staleIfGone(err error) error {
+	if errors.Is(err, ErrGone) {
+		return status.Stale
+	}
+	return err
+}
+
+func unsettle(file *HealFile) error {
+	if file.Layout.Unsettled || !file.Layout.HasCopies() {
+		return ErrUnchanged
+	}
+	file.Layout.Unsettled = true
+	return nil
+}
+
+func hasOneMirror(l *layout.Layout) bool {
+	return l.Mirrored() && !slices.ContainsFunc(l.Components, func(c layout.Component) bool { return len(c.Mirrors) > 1 })
+}
+
+// cancelMove leaves a file of one copy with its primaries alone.
+func cancelMove(file *HealFile) error {
+	if !hasOneMirror(&file.Layout) {
+		return ErrUnchanged
+	}
+	for i := range file.Layout.Components {
+		c := &file.Layout.Components[i]
+		c.Copies = slices.DeleteFunc(c.Copies, func(o layout.Copy) bool { return o.Stripe != c.Stripes[o.Index] })
+	}
+	file.Layout.Simplify()
+	return nil
+}
+
+// beforeEdit comes before a client's change of n's layout that a replay computes anew. Settling and FAIL_COPY make generations without waiting
+// for the disk, and a replay would be refused, or number components otherwise, if a crash had lost one.
+func (p *layoutPlan) beforeEdit(n *record.Inode) error {
+	if !layout.IsMirrored(n.Layout) {
+		return nil
+	}
+	if err := p.refuseOld(n.FID, true); err != nil {
+		return err
+	}
+	return p.commitAll()
+}
+
+// commitAll waits, with the operation's locks held, until all that is published is on disk. A replay does not wait.
+func (p *layoutPlan) commitAll() error {
+	if p.again.on {
+		return nil
+	}
+	p.txn.Env.WillWait()
+	return p.h.dev.WaitCommitted(p.h.life, p.h.dev.Last())
+}
+
+// mayGetMirrors refuses a mirrored layout to a file that an old client has open.
+func (p *layoutPlan) mayGetMirrors(f fid.FID, mirrored bool) error {
+	if mirrored && !p.again.on && p.h.heldByOldClient(f) {
+		return ErrOldClient
+	}
+	return p.refuseOld(f, mirrored)
+}

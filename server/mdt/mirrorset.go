@@ -1,0 +1,146 @@
+package mdt
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/strakefs/strake/fs/changelog"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+)
+
+// setMirrors serves SET and SPLIT for request o, by an own change.
+func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
+	wish := &o.layouts.wish
+	if err := wish.Decode(m.Layout); err != nil {
+		return err
+	}
+	if m.Verb == wirepb.MirrorRequest_SPLIT {
+		into, err := o.fid(m.OtherSeq, m.OtherOid)
+		if err != nil {
+			return err
+		}
+		return g.split(o, f, into)
+	}
+	file, err := g.change(o.ctx(), f, nil, func(own *op, file *HealFile) error {
+		before := file.Layout.Append(nil)
+		if err := cmp.Or(mayManage(o, &own.child, m.Verb), g.checkNewPools(&file.Layout, wish), file.Layout.SetMirrors(wish)); err != nil {
+			return err
+		}
+		if bytes.Equal(before, file.Layout.Append(nil)) {
+			return ErrUnchanged
+		}
+		own.txn.Cred = &o.cred
+		own.txn.Log(changelog.Layout, f)
+		return nil
+	})
+	if err == nil && record.NeedsHealing(&file.Layout) {
+		g.wake(f, true)
+	}
+	return err
+}
+
+// checkNewPools refuses the pools of wish's mirrors that do not exist, except for those that l names already: a file outlives its pools.
+func (g *Healing) checkNewPools(l, wish *layout.Layout) error {
+	var named layout.Layout
+	for _, c := range wish.Components {
+		for _, m := range c.Mirrors {
+			if !slices.ContainsFunc(l.Components, func(c layout.Component) bool {
+				return c.Pool == m.Pool || slices.ContainsFunc(c.Mirrors, func(had layout.Mirror) bool { return had.Pool == m.Pool })
+			}) {
+				named.Components = append(named.Components, layout.Component{Pool: m.Pool})
+			}
+		}
+	}
+	return g.h.o.Objects.CheckPools(&named)
+}
+
+// split gives the mirror of f that o.layouts.wish lacks to the file into, with a copy of the bytes on the MDT. It keeps all locks until that is on
+// disk, since the other file's size and bytes change without a stamp too.
+func (g *Healing) split(o *op, f, into fid.FID) error {
+	if err := cmp.Or(o.throttle(false), o.txn.Get(into, &o.to)); err != nil {
+		return err
+	}
+	if err := maySplit(o, &o.child, &o.to); err != nil { // Before any lock is recalled.
+		return err
+	}
+	own := g.begin()
+	defer g.end(own)
+	for _, file := range [...]fid.FID{f, into} {
+		own.locks.child(file, ldlm.EX, ldlm.Layout, false)
+		own.locks.data(file)
+		own.locks.beside(file, ldlm.EX, opened)
+	}
+	for held := false; !held; {
+		var err error
+		if held, err = own.locks.acquire(o.ctx()); err != nil {
+			return err
+		}
+	}
+	file, err := g.read(own, f)
+	if err = cmp.Or(err, own.txn.Get(into, &own.to)); err != nil {
+		return err
+	}
+	if err := maySplit(o, &own.child, &own.to); err != nil {
+		return err
+	}
+	own.beginTx()
+	own.txn.Cred = &o.cred
+	if err := g.putSplit(o, own, file); err != nil {
+		return err
+	}
+	if err := g.publish(own, f, into); err != nil {
+		return err
+	}
+	return g.awaitCommit(f)
+}
+
+func maySplit(o *op, from, into *record.Inode) error {
+	switch err := cmp.Or(mayManage(o, from, wirepb.MirrorRequest_SPLIT), mayManage(o, into, wirepb.MirrorRequest_SET)); {
+	case err != nil:
+		return err
+	case from.FID == into.FID:
+		return status.Errorf(status.Invalid, "mdt: a mirror of %v cannot be split into the same file", from.FID)
+	case mdd.OwnerOf(from) != mdd.OwnerOf(into):
+		return status.Errorf(status.Perm, "mdt: the files %v and %v do not belong to the same user, group and project", from.FID, into.FID)
+	}
+	return nil
+}
+
+// putSplit builds the transaction of own, whose child is file and whose to gets the mirror.
+func (g *Healing) putSplit(o, own *op, file *HealFile) error {
+	l, was, into := &file.Layout, file.Layout.Clone(), &own.to
+	var replaced layout.Layout
+	if err := cmp.Or(into.DecodeLayout(&replaced), g.checkNewPools(l, &o.layouts.wish)); err != nil {
+		return err
+	}
+	part, err := l.SplitMirror(&o.layouts.wish)
+	_, otherWriters := g.h.opens.writers(into.FID, o.xs)
+	switch {
+	case err != nil:
+		return err
+	case part.IsZero() && into.State&record.StateWritten != 0 && replaced.Gen > 0: // The request is being repeated.
+		return nil
+	case part.IsZero():
+		return status.Errorf(status.Invalid, "mdt: %v has no mirror to split off", file.FID)
+	case into.Size > 0 || into.Data().Size > 0 || otherWriters:
+		return status.Errorf(status.Exist, "mdt: a mirror can be split only into an empty file, and %v is written", into.FID)
+	}
+	l.Change()
+	replaced.Change()
+	part.Gen = max(l.Gen, replaced.Gen) // Not below a layout fence of the objects.
+	if err := cmp.Or(completeEdit(file, &was), own.txn.AdoptMirror(into, &own.child, &part)); err != nil {
+		return err
+	}
+	g.h.opens.taint(into.FID)
+	g.destroy(own, append(objectsNotIn(&was, l, &part), objectsNotIn(&replaced)...))
+	g.putLayout(own, l)
+	own.txn.Log(changelog.Layout, file.FID)
+	return nil
+}
