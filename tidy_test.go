@@ -44,6 +44,7 @@ var floors = map[string]place{
 
 	"fs/rpc": {floor: 3}, "fs/rpc/rpctest": {floor: 3, beside: []string{"fs/rpc"}}, "server/jobstats": {floor: 3}, "server/quota": {floor: 3},
 
+	"server/internal/rebuild":       {floor: 5, beside: []string{"server/mdt"}},
 	"server/internal/scrub":         {floor: 4, beside: []string{"server/target"}},
 	"server/internal/mdd/record":    {floor: 2},
 	"server/internal/mdd/changelog": {floor: 3},

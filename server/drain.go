@@ -54,14 +54,14 @@ func (m *mds) followOSTs(c *wirepb.Config) {
 	}
 }
 
-// drain is the server's part in taking one OST out. The data is moved by lctl, through a mount.
+// drain is the server's part in taking one OST out. What the mover leaves is moved by lctl, through a mount.
 type drain struct {
 	m     *mds
 	name  string
 	index uint32
 }
 
-// parse reads an order: close and open (for new objects), count, list [FID to go on behind], unused, remove.
+// parse reads an order: close and open (for new objects), count, list [FID to go on behind], move, unused, remove.
 func (d drain) parse(order string) (work, error) {
 	switch verb, arg, _ := strings.Cut(order, " "); {
 	case order == "close", order == "open":
@@ -71,6 +71,8 @@ func (d drain) parse(order string) (work, error) {
 			_, _, err := d.count(ctx, say)
 			return err
 		}, nil
+	case order == "move":
+		return d.move, nil
 	case order == "unused":
 		return d.unused, nil
 	case order == "remove":
@@ -94,6 +96,19 @@ func (d drain) setOpen(ctx context.Context, open bool) error {
 	}
 	d.note("takes no new objects")
 	return d.m.objects.Quiet(ctx, layout.OSTIndex(d.index))
+}
+
+// move has the mover empty the OST. The files that it cannot move are no error: count and list find them.
+func (d drain) move(ctx context.Context, say func(string)) error {
+	index := layout.OSTIndex(d.index)
+	if o := d.m.objects.OST(index); o != nil && o.Status().Active {
+		if err := d.setOpen(ctx, false); err != nil {
+			return err
+		}
+	}
+	moved, err := d.m.healer.Drain(ctx, index, d.name)
+	say(movedText(moved))
+	return err
 }
 
 func (d drain) note(title string) {

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/authority"
+	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/mgs"
@@ -39,6 +40,7 @@ type mds struct {
 	objects   *osp.Set
 	mdt       *mdt.Handler
 	quota     *qmt.Master
+	healer    *rebuild.Healer
 	leaving   leaving
 	finds     chan find // see foundDamage
 	state     reported
@@ -187,6 +189,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		return err
 	}
 	m.quota.RecallBy(m.mdt.RecallPromises)
+	m.openHealer()
 	m.registerRestore(n)
 	n.registerCompact(&m.life, m.name, m.dev)
 	if m.state.scrub, err = n.newScrubber(m.mdt, comparedDevice{m.dev, m}); err != nil {
@@ -205,6 +208,7 @@ func (m *mds) run() {
 	m.wait.Go(func() { m.link.reportLoop(m.ctx, m) })
 	m.scrubbing.Go(func() { m.state.scrub.Run(m.ctx) })
 	m.scrubbing.Go(m.announceDamage)
+	m.scrubbing.Go(m.healer.Run)
 }
 
 // applyConfig evicts revoked nodes, and tells the MDT of OSTs that are new or have moved, and of pools.
@@ -240,6 +244,7 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 		pools[i] = layout.Pool{Name: string(p.Name), OSTs: layout.OSTsOf(p.Osts)}
 	}
 	m.objects.SetPools(pools)
+	m.healer.SetPools(pools)
 	m.followOSTs(c)
 }
 

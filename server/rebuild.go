@@ -1,6 +1,49 @@
 package server
 
-import "github.com/strakefs/strake/internal/redundancy"
+import (
+	"context"
+	"fmt"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/redundancy"
+	"github.com/strakefs/strake/server/internal/rebuild"
+)
 
 // Redundancy is the state of all files' copies. It waits for nothing, and is zero unless HasMDT.
-func (n *Node) Redundancy() redundancy.Status { return redundancy.Status{} }
+func (n *Node) Redundancy() redundancy.Status {
+	if m := n.mds.Load(); m != nil {
+		return m.healer.Status()
+	}
+	return redundancy.Status{}
+}
+
+// openHealer makes the healer, which run starts, and the task of lctl rebalance.
+func (m *mds) openHealer() {
+	n := m.n
+	m.healer = rebuild.New(m.ctx, rebuild.Options{
+		Name: m.name, Files: m.mdt.Healing(), OSTs: m.objects, DefaultCopies: m.mdt.DefaultCopies, Log: n.log, Stats: n.o.Stats,
+	})
+	n.registerTask(&m.life, "mgs.MGS.rebalance", "The last order of lctl rebalance.", func(order string) (work, error) {
+		if order != "start" {
+			return nil, status.Errorf(status.Invalid, "%q is no order: use lctl rebalance", order)
+		}
+		return m.rebalance, nil
+	}, "stop")
+}
+
+func (m *mds) rebalance(ctx context.Context, say func(string)) error {
+	moved, err := m.healer.Rebalance(ctx)
+	say(movedText(moved))
+	m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: m.name, Title: "has ended a rebalance", Cause: fmt.Sprintf("files moved: %d", moved.Files)})
+	return err
+}
+
+// movedText is what a task says of the mover's work.
+func movedText(m rebuild.Moved) string {
+	text := fmt.Sprintf("files_done: %d\nbytes_done: %d\nfiles_left: %d", m.Files, m.Bytes, m.Left)
+	if m.Why != nil {
+		text += "\nwhy: " + m.Why.Error()
+	}
+	return text
+}

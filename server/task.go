@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -25,8 +26,8 @@ type task struct {
 // work carries out an order. Each text that it says replaces the one before.
 type work func(ctx context.Context, say func(lines string)) error
 
-// registerTask enters a task. parse turns an order into its work, or refuses it.
-func (n *Node) registerTask(l *life, path, help string, parse func(order string) (work, error)) {
+// registerTask enters a task. parse turns an order into its work, or refuses it. stopWords are further orders that cancel.
+func (n *Node) registerTask(l *life, path, help string, parse func(order string) (work, error), stopWords ...string) {
 	if n.o.Stats == nil {
 		return
 	}
@@ -34,7 +35,10 @@ func (n *Node) registerTask(l *life, path, help string, parse func(order string)
 	n.o.Stats.Param(path, help, t.text, func(order string) error {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		switch order = strings.Join(strings.Fields(order), " "); {
+		if order = strings.Join(strings.Fields(order), " "); slices.Contains(stopWords, order) {
+			order = wordCancel
+		}
+		switch {
 		case order == wordCancel && t.cancel != nil:
 			t.cancel()
 			return nil

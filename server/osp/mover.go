@@ -93,6 +93,9 @@ func (o *OSP) Status() Status {
 	return st
 }
 
+// News changes when the OST has something for the healer: see wirepb.StatfsReply.
+func (o *OSP) News() uint64 { return o.news.Load() }
+
 // Do sends a request of the mover, with or without bulk, over the MDT's export, as rpc.Import.Do does: while the OST is away it waits until ctx
 // ends, and it resends after a reconnect, so compare r.Instance. It first waits for one of MoverInFlight places: requests that wait for locks
 // must leave some to the locks' holders.

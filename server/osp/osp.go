@@ -41,6 +41,7 @@ type OSP struct {
 	entered     time.Time           // when the set has heard of it
 	came        atomic.Int64        // when it came up last, Unix ns
 	moving      *semaphore.Weighted // places for requests of Do
+	news        atomic.Uint64       // of the last reply to STATFS
 	load        load
 	createWake  chan struct{}
 	logWake     chan struct{}
@@ -249,6 +250,9 @@ func (o *OSP) tell(r *wirepb.StatfsReply) {
 		TotalBytes: r.TotalBytes, FreeBytes: r.FreeBytes, AvailBytes: r.AvailBytes,
 		Inodes: r.Inodes, FreeInodes: r.FreeInodes,
 	})
+	if o.news.Swap(r.News) != r.News {
+		o.set.notify()
+	}
 	if o.degraded.Swap(r.Degraded) != r.Degraded {
 		o.set.o.Log.Info("OST tells whether new files should avoid it", "ost", o.name, "degraded", r.Degraded)
 	}

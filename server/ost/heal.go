@@ -121,7 +121,13 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 	case wirepb.HealRequest_RESIZE:
 		err = o.resize(e, x, c, m, id)
 	case wirepb.HealRequest_FIND_DAMAGE:
-		look = func(ob *object) (err error) { r.Next, err = o.nextDamage(e, ob, m.Start); return err }
+		look = func(ob *object) (err error) {
+			file := pastCache(ob.h)
+			defer file.close()
+			r.Missing = file.unlinked // Its bytes will go when the OST closes it.
+			r.Next, err = o.nextDamage(e, ob, m.Start)
+			return err
+		}
 	case wirepb.HealRequest_RECHECK:
 		r.Damaged, err = o.recheckObject(c.Context(), id, fid.FID{Seq: fid.Seq(m.Object.OwnerSeq), OID: m.Object.OwnerOid})
 	default:

@@ -1,0 +1,169 @@
+package rebuild
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+)
+
+// census counts all files as they fare in one view. The MDT keeps it exact as layouts change; a view that differs needs a new one.
+type census struct {
+	view *view
+	stop context.CancelFunc
+
+	mu                                      sync.Mutex
+	byCopies, byHosts                       [layout.MaxMirrors + 1]int64 // guarded by mu
+	mirrored, degraded, unplaced, unsettled int64                        // guarded by mu
+	crowded                                 int64                        // copies that share a domain; guarded by mu
+	// objects and copies count by OST, for those that are down: all objects, and those of mirrored components. guarded by mu
+	objects, copies map[layout.OSTIndex]int64
+}
+
+func newCensus(v *view) *census {
+	return &census{view: v, objects: map[layout.OSTIndex]int64{}, copies: map[layout.OSTIndex]int64{}}
+}
+
+// change is the callback of mdt.Healing.Watch. It runs within creates, and allocates nothing.
+func (c *census) change(_ fid.FID, was, now *layout.Layout) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if was != nil {
+		c.addLocked(was, -1)
+	}
+	if now != nil {
+		c.addLocked(now, 1)
+	}
+}
+
+func (c *census) addLocked(l *layout.Layout, n int64) {
+	copies, hosts, degraded, unplaced := layout.MaxMirrors, layout.MaxMirrors, false, false
+	for i := range l.Components {
+		component := &l.Components[i]
+		for k, primary := range component.Stripes {
+			if len(component.Mirrors) > 0 {
+				s := stripe{component, layout.StripeIndex(k), component.Mirrors, component.CopiesOf(layout.StripeIndex(k))}
+				usable, apart := c.addStripeLocked(s, n)
+				if copies, hosts = min(copies, usable), min(hosts, apart); usable < len(s.mirrors) {
+					degraded, unplaced = true, unplaced || c.view.unplaced(s)
+				}
+			} else if copies, hosts = min(copies, 1), min(hosts, 1); !c.view.osts[primary.OST].up {
+				copies, hosts = 0, 0
+				c.objects[primary.OST] += n
+			}
+		}
+	}
+	c.byCopies[copies] += n
+	c.byHosts[hosts] += n
+	count := func(to *int64, holds bool) {
+		if holds {
+			*to += n
+		}
+	}
+	count(&c.mirrored, l.HasCopies())
+	count(&c.degraded, degraded && copies > 0)
+	count(&c.unplaced, unplaced && copies > 0)
+	count(&c.unsettled, l.Unsettled)
+}
+
+// addStripeLocked counts the objects of a mirrored stripe, and returns its usable copies and the number of their hosts.
+func (c *census) addStripeLocked(s stripe, n int64) (usable, hosts int) {
+	names := make([]string, 0, layout.MaxCopies)
+	for _, o := range s.copies {
+		switch ost := c.view.osts[o.OST]; {
+		case !ost.up:
+			c.objects[o.OST] += n
+			c.copies[o.OST] += n
+		case inSync(o):
+			if usable++; !slices.Contains(names, ost.Host) {
+				names = append(names, ost.Host)
+			}
+			if c.view.crowded(s, o) {
+				c.crowded += n
+			}
+		}
+	}
+	return usable, len(names)
+}
+
+// unplaced reports whether a mirror of the stripe has no copy that is or can become usable where it is, and no OST for a new one.
+func (v *view) unplaced(s stripe) bool {
+	return slices.ContainsFunc(s.mirrors, func(m layout.Mirror) bool {
+		for _, c := range s.copies {
+			if o := v.osts[c.OST]; c.Mirror == m.ID && o.up && (inSync(c) || !o.full) {
+				return false
+			}
+		}
+		for ost := range v.osts {
+			if v.takes(s, m, ost) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// fits reports whether the counts are right for v. c may be nil.
+func (c *census) fits(v *view) bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.degraded > 0 { // Only then does it matter where new copies can go.
+		return c.view.equal(v, func(o ostState) ostState {
+			o.started, o.calm, o.away = time.Time{}, time.Time{}, false
+			return o
+		})
+	}
+	return maps.EqualFunc(c.view.osts, v.osts, func(a, b ostState) bool { return a.up == b.up && (c.mirrored == 0 || a.Location == b.Location) })
+}
+
+// misplaced reports whether any copy is on an overdue OST, or shares a domain. c may be nil.
+func (c *census) misplaced(v *view) bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for ost, n := range c.copies {
+		if n > 0 && v.osts[ost].overdue {
+			return true
+		}
+	}
+	return c.crowded > 0
+}
+
+// takeCensus replaces a census that does not fit.
+func (h *Healer) takeCensus() {
+	v := h.refresh()
+	if h.census.Load().fits(v) {
+		return
+	}
+	for _, o := range v.osts {
+		if !o.up && !o.away { // It is probably about to connect.
+			return
+		}
+	}
+	ctx, stop := context.WithCancel(h.ctx)
+	c, began := newCensus(v), time.Now()
+	c.stop = stop
+	if err := h.o.Files.Watch(ctx, c.change); err != nil {
+		if stop(); h.ctx.Err() == nil {
+			h.o.Log.Error("counting the copies of files", "err", err)
+		}
+		sleep(h.ctx, backoffMax)
+		return
+	}
+	if old := h.census.Swap(c); old != nil {
+		old.stop()
+	}
+	if c.misplaced(h.view.Load()) {
+		signal(h.resweep)
+	}
+	sleep(h.ctx, time.Since(began)) // An OST that comes and goes must not keep the MDT scanning.
+}

@@ -1,0 +1,124 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// copy carries out the file's transfers. Those that succeed count even if others fail.
+func (w work) copy(ctx context.Context) error {
+	transfers, reserved, failure := w.reserve(ctx, w.x.transfers())
+	if len(transfers) == 0 {
+		return failure
+	}
+	file, err := w.change(ctx, func(x situation, l *layout.Layout) error { return x.begin(transfers) }, reserved...)
+	if err != nil {
+		return err
+	}
+	var passes []*pass
+	for _, t := range transfers {
+		c, target := file.Layout.FindCopy(t.target.Stripe)
+		sources := w.view.Load().sources(stripe{component: c, index: target.Index, copies: c.CopiesOf(target.Index)})
+		if len(sources) == 0 {
+			failure = cmp.Or(failure, errors.New("no OST with a copy in sync is up"))
+			continue
+		}
+		p := w.newPass(passCopy, file, []layout.Copy{sources[0], *target})
+		p.patience, p.advance = w.failures, w.advance
+		err := p.run(ctx)
+		if err == nil && p.lost.Load() {
+			err = errDamaged
+		}
+		if failure = cmp.Or(failure, err); err == nil {
+			passes = append(passes, p)
+		}
+	}
+	if passes, err = w.confirm(passes); len(passes) == 0 {
+		return cmp.Or(failure, err)
+	}
+	failure = cmp.Or(failure, err)
+	_, err = w.change(ctx, func(x situation, l *layout.Layout) error {
+		for _, p := range passes {
+			if p.valid(l) {
+				x.complete(p.members[0].Stripe, p.members[1].Copy)
+			} else {
+				failure = cmp.Or(failure, errChanged)
+			}
+		}
+		l.Simplify()
+		return nil
+	})
+	return cmp.Or(err, failure)
+}
+
+// reserve gives the transfers that need one an object. It returns those that can begin, and the error of another one.
+func (w work) reserve(ctx context.Context, transfers []transfer) (ready []transfer, reserved []*osp.Allocation, failure error) {
+	for _, t := range transfers {
+		if len(t.places) > 0 {
+			used := map[layout.OSTIndex]int{}
+			for c := range w.x.file.Layout.ByID(t.component).Objects {
+				used[c.OST]++
+			}
+			for _, other := range ready {
+				used[other.target.OST]++
+			}
+			least := used[slices.MinFunc(t.places, func(a, b layout.OSTIndex) int { return used[a] - used[b] })]
+			spread := slices.DeleteFunc(slices.Clone(t.places), func(ost layout.OSTIndex) bool { return used[ost] > least })
+			a, err := w.o.OSTs.Reserve(ctx, osp.CopyWish{Only: spread, Bytes: t.bytes})
+			if errors.Is(err, osp.ErrNoDomain) {
+				a, err = w.o.OSTs.Reserve(ctx, osp.CopyWish{Only: t.places, Bytes: t.bytes})
+			}
+			if err != nil {
+				failure = err
+				continue
+			}
+			t.target.Stripe, reserved = a.Stripes()[0], append(reserved, a)
+		}
+		ready = append(ready, t)
+	}
+	return ready, reserved, failure
+}
+
+// begin makes the targets of the transfers Syncing, if the file still needs them.
+func (x situation) begin(transfers []transfer) error {
+	l, needed := &x.file.Layout, x.transfers()
+	for _, t := range transfers {
+		if !slices.ContainsFunc(needed, func(n transfer) bool {
+			return n.component == t.component && n.target.Index == t.target.Index && n.target.Mirror == t.target.Mirror &&
+				(n.target == t.target || len(t.places) > 0 && slices.Contains(n.places, t.target.OST))
+		}) {
+			return errChanged
+		}
+		t.target.State = layout.Syncing
+		if _, c := l.FindCopy(t.target.Stripe); c != nil {
+			*c = t.target
+			continue
+		}
+		c := l.ByID(t.component)
+		c.Expand()
+		c.Copies = append(c.Copies, t.target)
+	}
+	return nil
+}
+
+// complete makes a target that was filled from source InSync, and drops the copy that it replaces.
+func (x situation) complete(source layout.Stripe, target layout.Copy) {
+	l := &x.file.Layout
+	if l.Unsettled && x.doubted() { // The source may have missed a write, and the target with it: see pass.raise.
+		raiseSince(l, source, false)
+	}
+	component, c := l.FindCopy(target.Stripe)
+	c.State, c.Since = layout.InSync, l.Gen
+	component.Copies = slices.DeleteFunc(component.Copies, func(c layout.Copy) bool {
+		return c.Index == target.Index && c.Mirror == target.Mirror && c.Stripe != target.Stripe
+	})
+	if _, primary := l.FindCopy(component.Stripes[target.Index]); primary == nil {
+		component.Stripes[target.Index] = target.Stripe
+	}
+	component.Arrange()
+}

@@ -1,0 +1,37 @@
+// Package rebuild keeps the copies of files equal and complete, and moves objects between OSTs. It runs beside the MDT, after recovery, and
+// reaches the OSTs over the MDT's exports, so their epoch fence stops the healer of a deposed MDT.
+//
+// # Words
+//
+// Those of package layout, and:
+//
+//   - view: the OSTs' states at one moment. An OST is overdue when it has been down for rebuild_delay.
+//   - step: one thing to do with a file. plan.go chooses steps, by pure functions of the file and a view.
+//   - tidy: the step that only edits the layout. repair rewrites damaged blocks. compare makes the copies in sync equal to the primary. copy
+//     brings copies into sync, each by a transfer. settle clears Layout.Unsettled.
+//   - doubt: a reason to think that the copies of an unsettled file differ: an eviction, or a restart of the MDT or an OST.
+//   - order: what a drain or a rebalance wants of one file.
+//   - job: a file that has steps left. lane: a queue of jobs with workers of its own, so that a rebuild does not delay a repair.
+//   - pass: one walk over the objects of a stripe, range by range. hold: a range lock at an OST.
+//   - census: the count of all files by their usable copies. sweep: a search for files with steps left.
+//
+// # Invariants
+//
+// Invariant: one step runs for a file at a time, and only the copy step makes a copy Syncing. So a copy that is Syncing at the start and at
+// the end of that step has been so throughout.
+//
+// Invariant: a block is written only with its range held on source and target, after the layout has been checked with both held.
+//
+// Invariant: a pass counts only if each of its OSTs has committed it, has neither restarted nor evicted a writer since the pass first held
+// its object, and still has the pass's layout fence.
+//
+// Invariant: before bytes of an unsettled file's in-sync copy are replaced, Since is raised. A client whose write the source has missed is then
+// refused FAIL_COPY and reports an error, instead of relying on a copy that no longer has the write.
+//
+// Invariant: a copy in sync is given up only in the change that makes its replacement so, or if its object is missing and another is not.
+//
+// Invariant: all that must survive a restart is in the layouts and the MDT's heal queue. Orders do not survive one.
+//
+// Lock order: a thread, then holds in order of OST index, as clients lock copies. Nobody waits for a change of a layout while having either.
+// Healer.mu comes before progress.mu; the other mutexes are taken alone, except that link.commitMu is held across a request.
+package rebuild

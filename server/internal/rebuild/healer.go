@@ -1,0 +1,310 @@
+package rebuild
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// Options of a Healer.
+type Options struct {
+	// Name is the MDT's.
+	Name  string
+	Files *mdt.Healing
+	OSTs  *osp.Set
+	Log   *slog.Logger
+	// DefaultCopies is for Status.
+	DefaultCopies func() int
+	// Stats may be nil.
+	Stats *stats.Registry
+}
+
+// Healer heals and moves the copies of one MDT's files. Make it with New. Its methods may be called concurrently.
+type Healer struct {
+	o        Options
+	ctx      context.Context // the healer's life
+	running  sync.WaitGroup
+	counters counters
+	delaySec atomic.Int64
+	// pace is for copying, and express for the passes that must not wait behind a rebuild.
+	pace, express *pacer
+	buffers       sync.Pool
+	holds         atomic.Uint64
+	view          atomic.Pointer[view]
+	census        atomic.Pointer[census]
+	rebuild       progress
+	// overflow says that files were left to the next sweep.
+	overflow atomic.Bool
+	// These wake Run, takeCensus, sweep and settle.
+	poke, recount, resweep, resettle chan struct{}
+
+	viewMu sync.Mutex
+	links  map[layout.OSTIndex]*link    // guarded by viewMu
+	pools  map[string][]layout.OSTIndex // guarded by viewMu
+
+	wokenMu sync.Mutex
+	woken   []fid.FID // guarded by wokenMu
+
+	mu       sync.Mutex
+	jobs     map[fid.FID]*job     // guarded by mu
+	waiting  map[*job]time.Time   // until when; guarded by mu
+	lanes    [laneCount][]*job    // guarded by mu
+	working  [laneCount]int       // by pool; guarded by mu
+	moves    map[string]*progress // by redundancy.Move.Target; guarded by mu
+	reviewed chan struct{}        // closed after each review of a requested job; guarded by mu
+	// deferredFiles and deferredBytes are the part of the rebuild that has no jobs; guarded by mu
+	deferredFiles, deferredBytes uint64
+}
+
+const (
+	// busyTick and idleTick are how often the healer looks at its OSTs' states and its waiting jobs.
+	busyTick = 200 * time.Millisecond
+	idleTick = time.Second
+)
+
+// New makes a healer that lives until ctx ends, and enters its parameters. Run must follow.
+func New(ctx context.Context, o Options) *Healer {
+	if o.Stats == nil {
+		o.Stats = stats.NewRegistry()
+	}
+	h := &Healer{
+		o: o, ctx: ctx, pace: newPacer(defaultThreads), express: newPacer(defaultThreads), links: map[layout.OSTIndex]*link{},
+		jobs: map[fid.FID]*job{}, waiting: map[*job]time.Time{}, moves: map[string]*progress{}, reviewed: make(chan struct{}),
+		poke: make(chan struct{}, 1), recount: make(chan struct{}, 1), resweep: make(chan struct{}, 1), resettle: make(chan struct{}, 1),
+	}
+	h.buffers.New = func() any { return new([rangeBytes]byte) }
+	h.view.Store(&view{})
+	h.register()
+	o.Files.SetHooks(mdt.HealHooks{Wake: h.wake, Mirror: h.serveMirror})
+	return h
+}
+
+// Run works from the end of the MDT's recovery until the healer's context ends, and returns when all work has stopped.
+func (h *Healer) Run() {
+	if h.awaitRecovery(h.ctx) != nil {
+		return
+	}
+	h.running.Go(func() { h.repeat(h.recount, 0, h.takeCensus) })
+	h.running.Go(func() { h.repeat(h.resweep, 0, h.sweep) })
+	h.running.Go(func() { h.repeat(h.resettle, settleEvery, h.settle) })
+	var seen *view
+	rebuilding := map[layout.OSTIndex]bool{}
+	for h.ctx.Err() == nil {
+		changed, v := h.o.OSTs.Changed(), h.refresh()
+		h.pollOSTs(v)
+		h.announce(v, rebuilding)
+		if !h.census.Load().fits(v) {
+			signal(h.recount)
+		}
+		if v != seen {
+			signal(h.resweep)
+		}
+		tick := h.reviewDue(v != seen)
+		seen = v
+		select {
+		case <-time.After(tick):
+		case <-changed:
+		case <-h.poke:
+		case <-h.ctx.Done():
+		}
+	}
+	h.mu.Lock() // No step starts after this.
+	h.lanes = [laneCount][]*job{}
+	h.mu.Unlock()
+	h.running.Wait()
+}
+
+func (h *Healer) awaitRecovery(ctx context.Context) error {
+	select {
+	case <-h.o.OSTs.Recovered():
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// repeat calls fn after each signal, with a pause in between.
+func (h *Healer) repeat(signals <-chan struct{}, pause time.Duration, fn func()) {
+	for {
+		select {
+		case <-signals:
+			fn()
+			sleep(h.ctx, pause)
+		case <-h.ctx.Done():
+			return
+		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// wake is mdt.HealHooks.Wake.
+func (h *Healer) wake(f fid.FID, urgent bool) {
+	h.wokenMu.Lock()
+	defer h.wokenMu.Unlock()
+	if len(h.woken) < jobsMax {
+		h.woken = append(h.woken, f)
+	} else {
+		h.overflow.Store(true)
+	}
+	if urgent {
+		signal(h.poke)
+	}
+}
+
+// reviewDue looks at the files that were woken or have waited long enough, and returns when to do so again. In a new view, whatever has
+// failed may succeed.
+func (h *Healer) reviewDue(newView bool) time.Duration {
+	h.wokenMu.Lock()
+	due := slices.Clone(h.woken)
+	h.woken = h.woken[:0]
+	h.wokenMu.Unlock()
+	now := time.Now()
+	h.mu.Lock()
+	for j, until := range h.waiting {
+		for s := 0; newView && s < len(j.retry); s++ {
+			j.retry[s].until = now
+		}
+		if newView || !until.After(now) {
+			due = append(due, j.fid)
+		}
+	}
+	h.mu.Unlock()
+	for i := 0; i < len(due) && h.ctx.Err() == nil; i++ {
+		h.consider(due[i], nil)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.lanes[laneSettle]) > 0 {
+		signal(h.resettle)
+	}
+	if len(h.jobs) < jobsMax/8 && h.overflow.Swap(false) {
+		signal(h.resweep)
+	}
+	if len(h.jobs) == 0 {
+		return idleTick
+	}
+	return busyTick
+}
+
+// SetPools tells the file system's pools.
+func (h *Healer) SetPools(pools []layout.Pool) {
+	byName := map[string][]layout.OSTIndex{}
+	for _, p := range pools {
+		byName[p.Name] = p.OSTs
+	}
+	h.viewMu.Lock()
+	defer h.viewMu.Unlock()
+	h.pools = byName
+	signal(h.poke)
+}
+
+// refresh returns the present view, which is the previous one if nothing has changed.
+func (h *Healer) refresh() *view {
+	h.viewMu.Lock()
+	defer h.viewMu.Unlock()
+	v := &view{osts: map[layout.OSTIndex]ostState{}, pools: h.pools}
+	for _, o := range h.o.OSTs.OSTs() {
+		l := h.links[o.Index()]
+		if l == nil || l.OSP != o {
+			l = &link{OSP: o, h: h}
+			h.links[o.Index()] = l
+		}
+		v.osts[o.Index()] = l.state(h.ctx, h.delay())
+	}
+	if old := h.view.Load(); v.equal(old, func(o ostState) ostState { return o }) {
+		return old
+	}
+	h.view.Store(v)
+	signal(h.poke)
+	return v
+}
+
+// link returns the link to an OST that is or was in a view.
+func (h *Healer) link(ost layout.OSTIndex) *link {
+	h.viewMu.Lock()
+	defer h.viewMu.Unlock()
+	return h.links[ost]
+}
+
+func (h *Healer) pollOSTs(v *view) {
+	for ost := range v.osts {
+		if l := h.link(ost); l.hasNews() && l.polling.CompareAndSwap(false, true) {
+			h.running.Go(func() {
+				defer l.polling.Store(false)
+				if err := l.poll(); err != nil { // The news stay, so the next tick asks again.
+					h.o.Log.Debug("asking an OST for its damaged files", "err", err)
+				}
+			})
+		}
+	}
+}
+
+// sweep finds the files with steps left. It reads all inodes only if the census knows of such files that are not in the MDT's queue.
+func (h *Healer) sweep() {
+	h.mu.Lock()
+	h.rebuild.add(-int64(h.deferredFiles), -int64(h.deferredBytes))
+	h.deferredFiles, h.deferredBytes = 0, 0
+	h.mu.Unlock()
+	err := h.sweepQueue()
+	if v := h.refresh(); err == nil && h.census.Load().misplaced(v) {
+		err = h.o.Files.Scan(h.ctx, fid.FID{}, func(file *mdt.HealFile) bool {
+			if l := &file.Layout; l.HasCopies() && !record.NeedsHealing(l) && len(situation{view: v, file: file}.transfers()) > 0 {
+				h.consider(file.FID, nil)
+			}
+			return true
+		})
+	}
+	if err != nil && h.ctx.Err() == nil {
+		h.o.Log.Error("looking for files that lack copies", "err", err)
+		sleep(h.ctx, backoffMax)
+		signal(h.resweep)
+	}
+}
+
+func (h *Healer) sweepQueue() error {
+	for after := (fid.FID{}); h.ctx.Err() == nil; {
+		files, err := h.o.Files.Queue(after, 1024)
+		if err != nil || len(files) == 0 {
+			return err
+		}
+		for _, after = range files {
+			h.noteReplacements(after)
+			h.consider(after, nil)
+		}
+	}
+	return h.ctx.Err()
+}
+
+// noteReplacements marks the OSTs whose copies of a file are being replaced, so that a rebuild does not wait for rebuild_delay again after a
+// restart of the MDT.
+func (h *Healer) noteReplacements(f fid.FID) {
+	file, err := h.o.Files.File(f)
+	if err != nil {
+		return
+	}
+	for s := range stripesOf(&file.Layout) {
+		for _, c := range s.copies {
+			if c.State != layout.Syncing && len(s.mirrors) > 1 && len(s.ofMirror(c.Mirror)) > 1 {
+				if l := h.link(c.OST); l != nil {
+					l.resumed.Store(true)
+				}
+			}
+		}
+	}
+}

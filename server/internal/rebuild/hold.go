@@ -1,0 +1,144 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+const (
+	// firstPatience is how long a range waits for its holds at first. Meanwhile it takes up a thread, and keeps clients from the copies that
+	// it has already. The time doubles with each of holdTries.
+	firstPatience = 250 * time.Millisecond
+	holdTries     = 5
+	// recallTime is how long it waits for the busy copy alone between two tries.
+	recallTime = 4 * time.Second
+)
+
+var (
+	errChanged = errors.New("its layout has changed meanwhile")
+	errBusy    = errors.New("a client does not give its lock back")
+	errUpset   = errors.New("has restarted or evicted a client meanwhile")
+)
+
+// missingError says that a copy's object does not exist.
+type missingError struct {
+	object layout.Stripe
+	ost    string
+}
+
+func (e missingError) Error() string {
+	return fmt.Sprintf("%s has lost object %v", e.ost, e.object.Object)
+}
+
+// member is a copy that takes part in a pass.
+type member struct {
+	layout.Copy
+	link   *link
+	object *wirepb.Object
+	// epoch is the OST's when the pass first held the object.
+	epoch atomic.Pointer[epoch]
+}
+
+// heal sends a request about the member's object, and fails if the reply voids the pass.
+func (m *member) heal(request *wirepb.HealRequest) (*wirepb.HealReply, error) {
+	request.Object = m.object
+	reply, now, err := m.link.heal(request)
+	switch {
+	case err != nil || reply.Waiting:
+		return reply, err
+	case reply.Missing:
+		return nil, missingError{m.Stripe, m.link.Name()}
+	case !m.epoch.CompareAndSwap(nil, &now) && *m.epoch.Load() != now:
+		return nil, fmt.Errorf("%s %w", m.link.Name(), errUpset)
+	}
+	return reply, nil
+}
+
+// hold is a range of a member that is locked. state is the object at the grant.
+type hold struct {
+	*member
+	number uint64
+	state  *wirepb.HealReply
+}
+
+// take waits for a hold until a deadline. Whatever the result, release follows.
+func (p *pass) take(ctx context.Context, m *member, r *heldRange, deadline time.Time) (h hold, err error) {
+	h = hold{member: m, number: p.h.holds.Add(1)}
+	request := &wirepb.HealRequest{Verb: wirepb.HealRequest_HOLD, Hold: h.number, Start: r.start, End: r.start + rangeBytes, Write: p.writes(m)}
+	if r.whole {
+		request.End, request.Fence = extent.EOF, p.fence
+		request.Uid, request.Gid, request.Project = p.file.UID, p.file.GID, p.file.ProjID
+	}
+	for {
+		if h.state, err = m.heal(request); err != nil || !h.state.Waiting {
+			return h, err
+		}
+		if ctx.Err() != nil || time.Now().After(deadline) {
+			return h, cmp.Or(ctx.Err(), fmt.Errorf("%s: %w", m.link.Name(), errBusy))
+		}
+	}
+}
+
+func (h hold) release() {
+	// After an error the hold has ended with its connection, or ends in time.
+	_, _, _ = h.link.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_RELEASE, Hold: h.number})
+}
+
+// withRange calls fn with a thread, and with r held on all members. It calls fn again if a hold has ended too early.
+func (p *pass) withRange(ctx context.Context, r *heldRange, fn func(*heldRange) error) (err error) {
+	for try := range holdTries {
+		var last *member
+		switch last, err = p.tryRange(ctx, r, firstPatience<<try, fn); {
+		case errors.Is(err, errBusy):
+			if r.whole && p.patience == try {
+				return err // No work is lost yet, and other files may be waiting for the worker.
+			}
+			h, err := p.take(ctx, last, r, time.Now().Add(recallTime))
+			if h.release(); err != nil && !errors.Is(err, errBusy) {
+				return err
+			}
+		case !errors.Is(err, status.BadHandle):
+			return err
+		}
+	}
+	return err
+}
+
+// tryRange is one try of withRange. It returns the member that it could not hold.
+func (p *pass) tryRange(ctx context.Context, r *heldRange, patience time.Duration, fn func(*heldRange) error) (_ *member, err error) {
+	if err := p.pace.acquire(ctx); err != nil {
+		return nil, err
+	}
+	var worked time.Duration
+	defer func() { p.pace.release(time.Now().Add(-worked), r.copied) }()
+	r.holds, r.copied = make([]hold, len(p.members)), 0
+	deadline := time.Now().Add(patience)
+	for _, m := range slices.SortedFunc(slices.Values(p.members), func(a, b *member) int { return cmp.Compare(a.OST, b.OST) }) {
+		h, err := p.take(ctx, m, r, deadline)
+		defer h.release()
+		if err != nil {
+			return m, err
+		}
+		r.holds[slices.Index(p.members, m)] = h
+	}
+	if r.file, err = p.h.o.Files.File(p.file.FID); err != nil {
+		return nil, err
+	}
+	if !p.valid(&r.file.Layout) {
+		return nil, errChanged
+	}
+	began := time.Now()
+	err = fn(r)
+	worked = time.Since(began)
+	return nil, err
+}

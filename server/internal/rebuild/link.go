@@ -1,0 +1,190 @@
+package rebuild
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// requestTime bounds a request to an OST that stays up, as one does whose disk has stalled.
+const requestTime = time.Minute
+
+// epoch differs after each restart of an OST, and after each eviction of a writer.
+type epoch struct{ instance, evictions uint64 }
+
+// link is the healer's way to one OST.
+type link struct {
+	*osp.OSP
+	h *Healer
+	// polling is set while poll runs. resumed says that the MDT's last start was replacing the OST's copies.
+	polling, resumed atomic.Bool
+
+	commitMu  sync.Mutex
+	commits   atomic.Uint64 // that were sent
+	commitErr error         // of the last one; guarded by commitMu
+
+	mu sync.Mutex
+	// online ends when the OST goes down, and with it all requests. A caller's context does not end a request, since an abandoned HOLD could
+	// be served after its RELEASE. guarded by mu
+	online        context.Context
+	cancel        context.CancelFunc // guarded by mu
+	epoch         epoch              // guarded by mu
+	serving       uint64             // the newest instance that is past its recovery; guarded by mu
+	news          uint64             // as of the last complete poll; guarded by mu
+	started, calm time.Time          // guarded by mu
+	meter         loadMeter          // guarded by mu
+}
+
+// do sends a request.
+func (l *link) do(r *rpc.Request) error {
+	l.mu.Lock()
+	online := l.online
+	l.mu.Unlock()
+	if online != nil {
+		ctx, cancel := context.WithTimeout(online, requestTime)
+		defer cancel()
+		if err := l.Do(ctx, r); err == nil {
+			return nil
+		} else if online.Err() == nil {
+			return fmt.Errorf("%v at %s: %w", r.Op, l.Name(), err)
+		}
+	}
+	return fmt.Errorf("%s is down", l.Name())
+}
+
+// heal sends a HEAL request. When it returns, the healer's view has what the reply tells of the OST.
+func (l *link) heal(m *wirepb.HealRequest) (*wirepb.HealReply, epoch, error) {
+	reply := &wirepb.HealReply{}
+	r := rpc.Request{Op: wire.OpHeal, Body: m, Reply: reply}
+	if err := l.do(&r); err != nil {
+		return nil, epoch{}, err
+	}
+	now, e := time.Now(), epoch{r.Instance, reply.Evictions}
+	l.mu.Lock()
+	if e.instance != l.epoch.instance {
+		l.started = later(l.started, now.Add(-time.Duration(reply.UptimeNsec)))
+	}
+	if e != l.epoch {
+		l.epoch, l.calm = e, later(l.calm, now.Add(-time.Duration(reply.CalmNsec)))
+	}
+	if !reply.Recovering {
+		l.serving = e.instance
+	}
+	busy, calm := l.meter.observe(now, reply.Load), l.calm
+	l.mu.Unlock()
+	if busy {
+		l.h.pace.noteLoad(now)
+	}
+	if o := l.h.view.Load().osts[l.Index()]; !o.calm.Equal(calm) || !o.ready && !reply.Recovering {
+		l.h.refresh()
+	}
+	return reply, e, nil
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+// commit waits until all that the OST has done before the call is on disk. Concurrent calls share requests.
+func (l *link) commit() error {
+	sent := l.commits.Load()
+	l.commitMu.Lock()
+	defer l.commitMu.Unlock()
+	if l.commits.CompareAndSwap(sent, sent+1) {
+		_, _, l.commitErr = l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_COMMIT})
+	}
+	return l.commitErr
+}
+
+// commitAll makes the OSTs that are the keys of results commit, in parallel, and stores their errors there.
+func (h *Healer) commitAll(results map[layout.OSTIndex]error) {
+	osts := slices.Collect(maps.Keys(results))
+	errs := make([]error, len(osts))
+	var all sync.WaitGroup
+	for i, ost := range osts {
+		all.Go(func() { errs[i] = h.link(ost).commit() })
+	}
+	all.Wait()
+	for i, ost := range osts {
+		results[ost] = errs[i]
+	}
+}
+
+// hasNews reports whether the OST's replies to STATFS call for a poll.
+func (l *link) hasNews() bool {
+	st := l.Status()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return st.Up && st.Mirrors && (l.serving != st.Instance || l.news != l.News())
+}
+
+// fetchState sends STATE, and passes the refusals to their files' jobs.
+func (l *link) fetchState() (*wirepb.HealReply, error) {
+	state, _, err := l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STATE})
+	for _, r := range state.GetRefusals() {
+		l.h.consider(fid.FID{Seq: fid.Seq(r.Seq), OID: r.Oid}, func(j *job) { j.fence = max(j.fence, r.Fence) })
+	}
+	return state, err
+}
+
+// poll fetches the OST's state and its list of damaged files.
+func (l *link) poll() error {
+	news := l.News()
+	state, err := l.fetchState()
+	if err != nil || state.Recovering {
+		return err
+	}
+	for request, more := (&wirepb.DamagedRequest{}), true; more; {
+		var page wirepb.DamagedReply
+		if err := l.do(&rpc.Request{Op: wire.OpDamaged, Body: request, Reply: &page}); err != nil {
+			return err
+		}
+		for key := range slices.Chunk(page.Fids, fid.KeySize) {
+			if f, err := fid.FromKey(key); err == nil {
+				l.h.consider(f, func(j *job) { j.damaged = true })
+			}
+			request.After = key
+		}
+		more = page.More && len(page.Fids) > 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.news = news
+	return nil
+}
+
+// connectTime is how long an OST that this start of the MDT has not reached yet counts as neither up nor away.
+const connectTime = 5 * time.Second
+
+// state returns the OST's part of a view, and starts or ends l.online.
+func (l *link) state(ctx context.Context, delay time.Duration) ostState {
+	st := l.Status()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case st.Up && l.online == nil:
+		l.online, l.cancel = context.WithCancel(ctx)
+	case !st.Up && l.online != nil:
+		l.cancel()
+		l.online = nil
+	}
+	o := ostState{Location: st.Location, up: st.Up, open: st.Active && !st.Full, full: st.Full, started: l.started, calm: l.calm}
+	o.ready = st.Up && st.Mirrors && l.serving == st.Instance
+	o.away = !st.Up && (st.Instance != 0 || time.Since(st.Since) >= connectTime)
+	o.overdue = o.away && (time.Since(st.Since) >= delay || st.Instance == 0 && l.resumed.Load())
+	return o
+}

@@ -1,0 +1,184 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/mdt"
+)
+
+// passKind says what a pass does with the differences that it finds.
+type passKind uint8
+
+const (
+	// passCopy makes its second member, which is Syncing, equal to the first.
+	passCopy passKind = iota
+	// passCompare makes all members equal to the first, which is the primary, and repairs them.
+	passCompare
+	// passRepair rewrites damaged blocks, and nothing else.
+	passRepair
+	// passVerify changes nothing.
+	passVerify
+)
+
+// errDamaged is the error for blocks that cannot be repaired or copied.
+var errDamaged = errors.New("it has blocks that no copy in sync can supply: restore it from a backup, unless an OST with a sound copy returns")
+
+// pass is one walk over copies of a stripe.
+type pass struct {
+	h    *Healer
+	kind passKind
+	pace *pacer
+	// file is as it was before the pass. fence is its generation if the pass sets fences, and 0 otherwise.
+	file    *mdt.HealFile
+	fence   uint32
+	members []*member
+	// patience is how often the first range is tried again.
+	patience int
+	// advance, if not nil, is told the size of each range with data that is done.
+	advance func(bytes uint64)
+
+	lost     atomic.Bool
+	repaired atomic.Int64
+}
+
+// newPass makes a pass over copies of one stripe.
+// Precondition: for a copy or a comparison, file is the result of an own change.
+func (h *Healer) newPass(kind passKind, file *mdt.HealFile, copies []layout.Copy) *pass {
+	p := &pass{h: h, kind: kind, pace: h.express, file: file, patience: holdTries}
+	if kind == passCopy || kind == passCompare {
+		p.fence = file.Layout.Gen
+	}
+	if kind == passCopy {
+		p.pace = h.pace
+	}
+	for _, c := range copies {
+		p.members = append(p.members, &member{Copy: c, link: h.link(c.OST), object: &wirepb.Object{
+			Group: c.Object.Group, Id: c.Object.ID, OwnerSeq: uint64(file.FID.Seq), OwnerOid: file.FID.OID, Stripe: uint32(c.Index),
+		}})
+	}
+	return p
+}
+
+func (p *pass) writes(m *member) bool {
+	return p.kind == passCompare || p.kind == passRepair || !inSync(m.Copy)
+}
+
+// valid reports whether a layout has all members in the state in which the pass has found them.
+func (p *pass) valid(l *layout.Layout) bool {
+	return !slices.ContainsFunc(p.members, func(m *member) bool {
+		_, c := l.FindCopy(m.Stripe)
+		return c == nil || c.State != m.State
+	})
+}
+
+// mend makes the members equal in one range.
+func (p *pass) mend(ctx context.Context, r *heldRange) error {
+	for {
+		err := p.withRange(ctx, r, p.equalize)
+		wish, ok := errors.AsType[raiseError](err)
+		if !ok {
+			if err == nil && p.advance != nil && r.holds[0].state.Next < r.start+rangeBytes {
+				p.advance(min(r.holds[0].state.Size-r.start, rangeBytes))
+			}
+			return err
+		}
+		if err := p.raise(ctx, wish.primary); err != nil {
+			return err
+		}
+	}
+}
+
+// raise sets Since of the stripe's copies to a new generation, that of the first member only if asked to. Copies that are not overwritten
+// are included: they would let a client give up the source, while an overwritten copy stays in sync without the client's write.
+func (p *pass) raise(ctx context.Context, first bool) error {
+	_, err := p.h.o.Files.Change(ctx, p.file.FID, func(file *mdt.HealFile) error {
+		if !p.valid(&file.Layout) {
+			return errChanged
+		}
+		raiseSince(&file.Layout, p.members[0].Stripe, first)
+		return nil
+	})
+	return err
+}
+
+func raiseSince(l *layout.Layout, source layout.Stripe, sourceToo bool) {
+	component, c := l.FindCopy(source)
+	copies := component.CopiesOf(c.Index)
+	for i := range copies {
+		if inSync(copies[i]) && (sourceToo || copies[i].Stripe != source) {
+			copies[i].Since = l.Gen
+		}
+	}
+}
+
+// run fences the members and makes them equal. What clients write after the first range reaches all members, so the pass neither chases a
+// growing file nor needs to hold the holes that it skips.
+func (p *pass) run(ctx context.Context) error {
+	first := &heldRange{whole: true}
+	if err := p.mend(ctx, first); err != nil {
+		return err
+	}
+	size, next := first.holds[0].state.Size, first.next()
+	var mu sync.Mutex
+	claim := func(from uint64) uint64 {
+		mu.Lock()
+		defer mu.Unlock()
+		start := min(max(next, from), size)
+		next = start + rangeBytes
+		return start
+	}
+	all, ctx := errgroup.WithContext(ctx)
+	for range min(uint64(p.pace.threads.Load()), size/rangeBytes) {
+		all.Go(func() error {
+			for r := (&heldRange{start: claim(0)}); r.start < size; r.start = claim(r.next()) {
+				if err := p.mend(ctx, r); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return all.Wait()
+}
+
+// confirm makes the passes' OSTs commit, and returns the passes that count. The error is that of another one.
+func (h *Healer) confirm(passes []*pass) (good []*pass, failure error) {
+	commits := map[layout.OSTIndex]error{}
+	for _, p := range passes {
+		for _, m := range p.members {
+			commits[m.OST] = nil
+		}
+	}
+	h.commitAll(commits)
+	for _, p := range passes {
+		var err error
+		for _, m := range p.members {
+			err = cmp.Or(err, commits[m.OST], p.checkFence(m))
+		}
+		if failure = cmp.Or(failure, err); err == nil {
+			good = append(good, p)
+		}
+	}
+	return good, failure
+}
+
+func (p *pass) checkFence(m *member) error {
+	state, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
+	switch {
+	case err != nil || p.fence == 0 || state.Fence == p.fence:
+		return err
+	case state.Fence < p.fence:
+		return errors.New("a client that is too old for mirrors has written it meanwhile")
+	}
+	p.h.consider(p.file.FID, func(j *job) { j.fence = max(j.fence, state.Fence) })
+	return errChanged
+}

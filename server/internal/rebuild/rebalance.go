@@ -1,0 +1,162 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/mdt"
+)
+
+const (
+	// tolerance is the part of their fill by which two OSTs may differ and count as even.
+	tolerance = 0.03
+	// rebalanceRounds bounds the scans of a rebalance. Pools and domains can make one move possible only after others.
+	rebalanceRounds = 3
+	// destroyTime bounds the wait for OSTs to destroy the objects of removed files, which would count as used.
+	destroyTime = 3 * time.Second
+)
+
+// usage is the bytes of an OST's objects, and its size. Free space would say nothing about OSTs that share a disk.
+type usage struct{ used, capacity float64 }
+
+// balance is the usage of the OSTs that take part in a rebalance, as it will be after the moves that are ordered.
+type balance map[layout.OSTIndex]usage
+
+func (b balance) fill(ost layout.OSTIndex, more float64) float64 {
+	return (b[ost].used + more) / b[ost].capacity
+}
+
+func (b balance) mean(osts []layout.OSTIndex) float64 {
+	var sum usage
+	for _, ost := range osts {
+		sum.used, sum.capacity = sum.used+b[ost].used, sum.capacity+b[ost].capacity
+	}
+	return sum.used / sum.capacity
+}
+
+// destination returns the emptiest of places, if moving so many bytes there makes the OSTs more even.
+func (b balance) destination(from layout.OSTIndex, places []layout.OSTIndex, bytes float64) (to layout.OSTIndex, ok bool) {
+	places = slices.DeleteFunc(slices.Clone(places), func(ost layout.OSTIndex) bool { return b[ost].capacity == 0 })
+	if len(places) == 0 || b[from].capacity == 0 || bytes == 0 {
+		return 0, false
+	}
+	to = slices.MinFunc(places, func(x, y layout.OSTIndex) int { return cmp.Compare(b.fill(x, bytes/2), b.fill(y, bytes/2)) })
+	mean := b.mean(append(places, from))
+	return to, b.fill(from, 0) > mean && b.fill(from, -bytes/2)-b.fill(to, bytes/2) > tolerance*mean
+}
+
+func (b balance) shift(from, to layout.OSTIndex, bytes float64) {
+	b[from], b[to] = usage{b[from].used - bytes, b[from].capacity}, usage{b[to].used + bytes, b[to].capacity}
+}
+
+// excess is the bytes that have to move if nothing restricts them.
+func (b balance) excess() (bytes float64) {
+	mean := b.mean(slices.Collect(maps.Keys(b)))
+	for _, u := range b {
+		bytes += max(u.used-mean*u.capacity, 0)
+	}
+	return bytes
+}
+
+// Rebalance moves objects until the active OSTs are equally full, as far as pools and failure domains allow.
+// Precondition: no other Rebalance runs.
+func (h *Healer) Rebalance(ctx context.Context) (_ Moved, err error) {
+	if err := h.awaitRecovery(ctx); err != nil {
+		return Moved{}, err
+	}
+	c := h.newCampaign("")
+	limited, cancel := context.WithTimeout(ctx, destroyTime)
+	defer cancel()
+	_ = h.o.OSTs.CatchUp(limited) // Without it the result is less even.
+	v, used := h.survey()
+	b := balance{}
+	for ost, bytes := range used {
+		if st := h.link(ost).Status(); v.osts[ost].ready && st.Active {
+			b[ost] = usage{float64(bytes), float64(st.Space.TotalBytes)}
+		}
+	}
+	c.progress.add(0, int64(b.excess()))
+	for range rebalanceRounds {
+		before := c.moved.Files
+		c.moved.Left, c.moved.Why = 0, nil
+		err = h.o.Files.Scan(ctx, fid.FID{}, func(file *mdt.HealFile) bool {
+			if !file.Layout.Degraded() {
+				c.balanceFile(ctx, b, file)
+			}
+			return true
+		})
+		if _ = c.orders.Wait(); err != nil || c.moved.Files == before {
+			break
+		}
+	}
+	return c.end(), cmp.Or(err, ctx.Err())
+}
+
+// balanceFile orders the moves of a file's objects that improve b, which c.mu guards. At most one copy of a stripe moves.
+func (c *campaign) balanceFile(ctx context.Context, b balance, file *mdt.HealFile) {
+	type slot struct {
+		component uint32
+		mirror    uint16
+		ost       layout.OSTIndex
+	}
+	taken := map[slot]bool{} // A second stripe of a mirror on one OST would cost the file bandwidth.
+	for s := range stripesOf(&file.Layout) {
+		for _, o := range s.copies {
+			taken[slot{s.component.ID, o.Mirror, o.OST}] = true
+		}
+	}
+	v, moves, sizes, total := c.h.view.Load(), order{}, map[layout.Stripe]uint64{}, uint64(0)
+	for s := range stripesOf(&file.Layout) {
+		sources := v.sources(s)
+		c.mu.Lock()
+		slices.SortFunc(sources, func(x, y layout.Copy) int { return cmp.Compare(b.fill(y.OST, 0), b.fill(x.OST, 0)) })
+		c.mu.Unlock()
+		for _, o := range sources {
+			m := s.mirrors[slices.IndexFunc(s.mirrors, func(m layout.Mirror) bool { return m.ID == o.Mirror })]
+			places := slices.DeleteFunc(v.places(s, m), func(ost layout.OSTIndex) bool { return taken[slot{s.component.ID, m.ID, ost}] })
+			if to, bytes := c.place(b, file, o, places); bytes > 0 {
+				moves[o.Stripe], sizes[o.Stripe], total = []layout.OSTIndex{to}, bytes, total+bytes
+				taken[slot{s.component.ID, m.ID, to}] = true
+				break
+			}
+		}
+	}
+	if total == 0 {
+		return
+	}
+	c.progress.add(1, 0)
+	c.start(ctx, file.FID, moves, total, func() {
+		for object, to := range moves {
+			b.shift(to[0], object.OST, float64(sizes[object]))
+		}
+	})
+}
+
+// place finds a better OST for an object and enters the move into b. bytes is 0 if the object stays.
+func (c *campaign) place(b balance, file *mdt.HealFile, o layout.Copy, places []layout.OSTIndex) (to layout.OSTIndex, bytes uint64) {
+	c.mu.Lock()
+	_, worthAsking := b.destination(o.OST, places, 1)
+	c.mu.Unlock()
+	if !worthAsking {
+		return 0, 0
+	}
+	state, err := c.h.newPass(passVerify, file, []layout.Copy{o}).members[0].heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
+	if err != nil {
+		return 0, 0
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	bytes = state.Blocks * 512
+	to, better := b.destination(o.OST, places, float64(bytes))
+	if !better {
+		return 0, 0
+	}
+	b.shift(o.OST, to, float64(bytes))
+	return to, bytes
+}

@@ -1,0 +1,107 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/mdt"
+)
+
+// replyTime is how long RESYNC and VERIFY work or wait before they reply with a cursor.
+const replyTime = time.Second
+
+// serveMirror is mdt.HealHooks.Mirror.
+func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (reply *wirepb.MirrorReply, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(h.ctx, cancel)()
+	if err = h.awaitRecovery(ctx); err == nil {
+		if h.refresh(); request.Verb == wirepb.MirrorRequest_VERIFY {
+			reply, err = h.verify(ctx, f, request.Cursor)
+		} else {
+			reply, err = h.resync(ctx, f, len(request.Cursor) == 0)
+		}
+	}
+	switch {
+	case h.ctx.Err() != nil:
+		return nil, status.Stopping
+	case errors.Is(err, mdt.ErrGone):
+		return nil, status.NotExist
+	}
+	return reply, err
+}
+
+// resync puts a file ahead of others, and waits a while for its copies to be in sync.
+func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.MirrorReply, error) {
+	var j *job
+	h.consider(f, func(found *job) {
+		if j = found; first {
+			j.damaged, j.retry, j.relapse = true, [stepCount]backoff{}, backoff{}
+		}
+		j.requested = true
+	})
+	for timeout := time.After(replyTime); ; {
+		h.mu.Lock()
+		x, reviewed := h.situationLocked(j), h.reviewed
+		reply, retry, failure := &wirepb.MirrorReply{BytesDone: j.bytesDone, BytesLeft: j.bytesLeft}, j.retry, j.err
+		pending := j.cancel != nil // The change of a step that runs may not be on disk yet.
+		h.mu.Unlock()
+		var err error
+		if x.file, err = h.o.Files.File(f); err != nil {
+			return nil, err
+		}
+		p, stuck := x.plan(), false
+		for s := range stepSettle {
+			pending = pending || p.needs[s] && retry[s].count < giveUpAfter
+			stuck = stuck || p.needs[s]
+		}
+		if !pending && !stuck {
+			failure = h.whyDegraded(x)
+		}
+		if !pending && (failure == nil || !h.expectsOST(x.view)) {
+			if failure != nil {
+				reply.Problem = []byte(failure.Error())
+			}
+			return reply, nil
+		}
+		select {
+		case <-reviewed:
+		case <-timeout:
+			reply.Cursor = []byte{1}
+			return reply, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// expectsOST reports whether an OST is connecting or in recovery, so that what is impossible now may be possible soon.
+func (h *Healer) expectsOST(v *view) bool {
+	for ost, o := range v.osts {
+		if !o.ready && !o.away && (!o.up || h.link(ost).Status().Mirrors) {
+			return true
+		}
+	}
+	return false
+}
+
+// whyDegraded says why a file without transfers lacks a copy in sync; nil if it lacks none.
+func (h *Healer) whyDegraded(x situation) error {
+	for s := range stripesOf(&x.file.Layout) {
+		if len(s.filter(inSync)) >= len(s.mirrors) {
+			continue
+		}
+		for _, c := range s.copies {
+			if o := x.osts[c.OST]; o.away && !o.overdue {
+				return fmt.Errorf("%s is down: start it, or run lctl drain %[1]s to make its copies elsewhere now", h.link(c.OST).Name())
+			}
+		}
+		return x.obstacle(s)
+	}
+	return nil
+}

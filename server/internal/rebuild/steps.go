@@ -1,0 +1,186 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// work is one run of a step.
+type work struct {
+	*Healer
+	x situation
+	// failures counts the runs before it that have failed.
+	failures int
+	advance  func(bytes uint64)
+}
+
+func (w work) run(ctx context.Context, s step) (err error) {
+	switch s {
+	case stepTidy:
+		err = w.tidy(ctx)
+	case stepRepair:
+		err = w.repair(ctx)
+	case stepCompare:
+		err = w.compare(ctx)
+	case stepCopy:
+		err = w.copy(ctx)
+	}
+	if missing, ok := errors.AsType[missingError](err); ok {
+		return cmp.Or(w.dropMissing(ctx, missing), err)
+	}
+	return err
+}
+
+// change makes an own change. edit gets the situation as it is once LAYOUT has been recalled, which can take seconds.
+func (w work) change(ctx context.Context, edit func(x situation, l *layout.Layout) error, reserved ...*osp.Allocation) (*mdt.HealFile, error) {
+	return w.o.Files.Change(ctx, w.x.file.FID, func(file *mdt.HealFile) error {
+		x := w.x
+		x.view, x.file = w.view.Load(), file
+		return edit(x, &file.Layout)
+	}, reserved...)
+}
+
+func (w work) tidy(ctx context.Context) error {
+	_, err := w.change(ctx, func(x situation, l *layout.Layout) error {
+		if !x.tidy(l) && l.Gen > x.fence {
+			return mdt.ErrUnchanged
+		}
+		l.Gen = max(l.Gen, x.fence)
+		return nil
+	})
+	return err
+}
+
+// dropMissing takes a copy without an object out of the layout, if another copy has one. The next step replaces it.
+func (w work) dropMissing(ctx context.Context, missing missingError) error {
+	file, err := w.o.Files.File(w.x.file.FID)
+	if err != nil {
+		return err
+	}
+	component, lost := file.Layout.FindCopy(missing.object)
+	if lost == nil {
+		return nil
+	}
+	for _, c := range w.x.sources(stripe{component: component, index: lost.Index, copies: component.CopiesOf(lost.Index)}) {
+		witness := w.newPass(passVerify, file, []layout.Copy{c})
+		if c.Stripe == missing.object || witness.checkFence(witness.members[0]) != nil {
+			continue
+		}
+		_, err := w.change(ctx, func(_ situation, l *layout.Layout) error {
+			if !witness.valid(l) {
+				return errChanged
+			}
+			component, _ := l.FindCopy(c.Stripe)
+			component.Copies = slices.DeleteFunc(component.Copies, func(c layout.Copy) bool { return c.Stripe == missing.object })
+			return nil
+		})
+		if err == nil {
+			w.o.Log.Warn("a copy is gone, and is made anew", "fid", file.FID.String(), "err", missing)
+		}
+		return err
+	}
+	return nil
+}
+
+// repair rewrites the blocks that the OSTs know to be damaged.
+func (w work) repair(ctx context.Context) (failure error) {
+	for s := range stripesOf(&w.x.file.Layout) {
+		if len(s.component.Copies) == 0 {
+			continue
+		}
+		p := w.newPass(passRepair, w.x.file, w.x.sources(s))
+		for _, m := range p.members {
+			err := p.repair(ctx, m)
+			if _, missing := errors.AsType[missingError](err); missing || failure == nil {
+				failure = err
+			}
+		}
+		w.noteRepairs(p)
+	}
+	return failure
+}
+
+// repair mends the ranges in which m is damaged, and takes it off its OST's list.
+func (p *pass) repair(ctx context.Context, m *member) error {
+	for start := uint64(0); start < layout.MaxObjectSize; start += rangeBytes {
+		found, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_FIND_DAMAGE, Start: start})
+		if err != nil {
+			return err
+		}
+		if found.Next == extent.EOF {
+			break
+		}
+		start = max(start, found.Next&^(rangeBytes-1))
+		if err := p.mend(ctx, &heldRange{start: start}); err != nil {
+			return err
+		}
+	}
+	if p.repaired.Load() > 0 {
+		if _, err := p.h.confirm([]*pass{p}); err != nil {
+			return err
+		}
+	}
+	state, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_RECHECK})
+	if err == nil && state.Damaged {
+		return fmt.Errorf("%s: %w", m.link.Name(), errDamaged)
+	}
+	return err
+}
+
+func (w work) noteRepairs(p *pass) {
+	if n := p.repaired.Load(); n > 0 {
+		w.note(stats.Event{Kind: stats.EventDamage, Subject: p.file.FID.String(), Title: "was repaired from another copy", Cause: fmt.Sprintf("damaged blocks: %d", n)})
+	}
+}
+
+// compare ends the doubt about a file.
+func (w work) compare(ctx context.Context) error {
+	file := w.x.file
+	if !file.Layout.Unsettled {
+		// A read has failed. No write can have made these copies differ, so nothing says that the primary is right if they do.
+		if err := w.repair(ctx); err != nil && !errors.Is(err, errDamaged) {
+			return err
+		}
+		_, err := w.o.Files.Compared(ctx, file)
+		return err
+	}
+	file, err := w.change(ctx, func(x situation, l *layout.Layout) error {
+		x.tidy(l)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	var passes []*pass
+	for s := range stripesOf(&file.Layout) {
+		sources := w.view.Load().sources(s)
+		if len(sources) < len(s.filter(inSync)) {
+			return errors.New("an OST with one of its copies is down")
+		}
+		if len(sources) > 1 {
+			p := w.newPass(passCompare, file, sources)
+			p.patience = w.failures + 1
+			if err := p.run(ctx); err != nil {
+				return err
+			}
+			w.noteRepairs(p)
+			passes = append(passes, p)
+		}
+	}
+	if _, err := w.confirm(passes); err != nil {
+		return err
+	}
+	w.counters.compared.Inc()
+	_, err = w.o.Files.Compared(ctx, file)
+	return err
+}
