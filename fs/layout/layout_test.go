@@ -112,6 +112,9 @@ func TestObjectExtentHoldsTheRange(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	l := striped(3, 1<<20)
 	f.Add(l.Append(nil))
+	for _, l := range mirroredSamples() {
+		f.Add(l.Append(nil))
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var m layout.Layout
 		if m.Decode(b) != nil {
@@ -120,6 +123,14 @@ func FuzzDecode(f *testing.F) {
 		var n layout.Layout
 		if err := n.Decode(m.Append(nil)); err != nil {
 			t.Fatalf("decoded, but not after encoding again: %v", err)
+		}
+		if err := n.Decode(layout.PrimariesOf(b)); err != nil || n.Mirrored() {
+			t.Fatalf("its primaries: %+v, %v", n, err)
+		}
+		for o := range m.Objects {
+			if m.Fail(o.Stripe, m.Gen); m.Check() != nil {
+				t.Fatalf("after %+v has failed: %v", o, m.Check())
+			}
 		}
 	})
 }

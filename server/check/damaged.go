@@ -158,7 +158,7 @@ func (r *round) ledgerEntry(o *ostRound, entry *scrub.Entry) {
 		return
 	}
 	f := fid.FromIno(ref.ino)
-	r.add(&issue{key: fmt.Sprintf("ledger %s %v %v", o.side.name, entry.Kind, entry.Object), settled: true, f: f, finding: Finding{
+	r.addDamage(ref, &issue{key: fmt.Sprintf("ledger %s %v %v", o.side.name, entry.Kind, entry.Object), settled: true, f: f, finding: Finding{
 		Kind: string(mdt.ProblemDamagedFile), Target: o.side.name, FID: f.String(), Object: objectText(entry.Object),
 		Detail: fmt.Sprintf("%s: %s", entry.Kind, entry.Detail), Lost: true,
 	}})

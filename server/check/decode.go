@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/authority"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
@@ -28,7 +29,7 @@ func decoders(isMDT bool) map[string]decoder {
 		return map[string]decoder{
 			"clients": decodeClient, "reply_slots": decodeSlot,
 			"inode": decodeInode, "dirent": decodeEntry, "xattr": decodeXattr, "orphan": decodeOrphan, "sequence": decodeSequence, "usage": decodeInodeUsage,
-			"changelog": decodeChange, "changelog_users": decodeChangeUser, "data": decodeData,
+			"changelog": decodeChange, "changelog_users": decodeChangeUser, "data": decodeData, "heal_queue": decodeHealEntry,
 			"destroy_log": decodeLog, "object_setattr_log": decodeLog, "ost_last_used": decodeLastUsed, "kept_objects": decodeKept, "mgs": decodeRegistry,
 		}
 	}
@@ -144,10 +145,36 @@ func layoutFields(l *layout.Layout) Fields {
 		if len(objects) > 0 {
 			x.add("objects", objects)
 		}
+		x.mirrors(c)
 		all = append(all, x)
+	}
+	if l.Unsettled {
+		f.add("unsettled", true)
 	}
 	f.add("components", all)
 	return f
+}
+
+func (f *Fields) mirrors(c *layout.Component) {
+	var all []Fields
+	for _, m := range c.Mirrors {
+		copies := []Fields{}
+		for _, o := range c.Copies {
+			if o.Mirror == m.ID {
+				copies = append(copies, Fields{{"stripe", uint32(o.Index)}, {"object", fmt.Sprintf("OST%04x:%s", uint32(o.OST), objectText(o.Object))},
+					{"state", o.State.String()}, {"since", o.Since}})
+			}
+		}
+		all = append(all, Fields{{"id", m.ID}, {"flags", uint32(m.Flags)}, {"pool", m.Pool}, {"copies", copies}})
+	}
+	if len(all) > 0 {
+		f.add("mirrors", all)
+	}
+}
+
+func decodeHealEntry(k, v []byte) (Fields, error) {
+	f, entry, err := record.DecodeHealEntry(k, v)
+	return Fields{{"fid", f.String()}, {"compare", entry == record.HealCompare}}, err
 }
 
 // typeName names a d_type.

@@ -11,6 +11,8 @@ import (
 const (
 	// KindMissingObject: a file lists an object that is not there. It is made anew; the bytes that it had give EIO.
 	KindMissingObject = "missing-object"
+	// KindBadCopy: a copy that counts as in sync is missing or damaged, and another one is sound. The file is queued for the healer.
+	KindBadCopy = "bad-copy"
 	// KindOrphanObject: no file lists an object. With bytes it becomes a file in lost+found, else it is destroyed.
 	KindOrphanObject = "orphan-object"
 	// KindObjectRecord: a record of an object that is not there, and that no file lists. It goes.
@@ -79,7 +81,7 @@ type Summary struct {
 	Left     int      `json:"left"`
 	// Lost counts those of the findings left that are Lost.
 	Lost int `json:"lost"`
-	// Waiting counts what recovery may put right; Spare unused objects; Kept objects of no file that wait for the administrator's word
+	// Waiting counts what recovery or the healer may put right; Spare unused objects; Kept objects of no file that wait for the administrator's word
 	// after the MDT was restored; Busy what never stood still on a running file system.
 	Waiting int `json:"waiting"`
 	Spare   int `json:"spare"`

@@ -97,7 +97,7 @@ func (r *round) data(ctx context.Context, o *ostRound) error {
 		if !d.Listed {
 			i.fix = func(p *repairer) (string, error) { return p.ost(side).List(d) }
 		}
-		r.add(i)
+		r.addDamage(o.find(d.ID.ID), i)
 	}
 	return err
 }
@@ -215,7 +215,8 @@ func (r *round) again(f *mdt.File) {
 	size, whole := f.DataSize, len(f.Layout.Components) > 0
 	for i := range f.Layout.Components {
 		c := &f.Layout.Components[i]
-		for k, st := range c.Stripes {
+		for object := range c.Objects {
+			st, k := object.Stripe, object.Index
 			o := r.osts[st.OST]
 			if o == nil || o.side == nil {
 				whole = false
@@ -227,12 +228,16 @@ func (r *round) again(f *mdt.File) {
 				whole = false
 				continue
 			}
-			if ref.flags&refThere == 0 || ref.flags&refSizeWrong != 0 {
+			switch {
+			case st != c.Stripes[k]: // The primaries tell the size.
+			case ref.flags&refThere == 0 || ref.flags&refSizeWrong != 0:
 				whole = false
-			} else if ref.size > 0 {
-				size = max(size, c.FileSize(layout.StripeIndex(k), ref.size))
+			case ref.size > 0:
+				size = max(size, c.FileSize(k, ref.size))
 			}
-			r.stripe(f, o, ref, st, c.ObjectSize(layout.StripeIndex(k), f.Size))
+			if len(c.Mirrors) == 0 || r.copyOf(f, object, c.CopiesOf(k)) {
+				r.stripe(f, o, ref, st, c.ObjectSize(k, f.Size))
+			}
 		}
 	}
 	if !whole || !f.SizeValid || size == f.Size {

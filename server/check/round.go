@@ -38,6 +38,7 @@ const (
 	refAdopted               // its record was lost, and with it its owner
 	refUnread                // its record does not decode, which is said
 	refShort                 // the file is shorter than its record says
+	refCopy                  // it belongs to a component with mirrors
 )
 
 // ostRound is what a round knows of one OST.
@@ -80,11 +81,13 @@ type round struct {
 	mdtClients int
 	issues     []*issue
 	summary    Summary
+	// damagedCopies are the findings that wait until their files are judged.
+	damagedCopies map[*ref][]*issue
 }
 
 // pass makes a round.
 func (s *Set) pass(ctx context.Context) (*round, error) {
-	r := &round{s: s, osts: map[ostKey]*ostRound{}}
+	r := &round{s: s, osts: map[ostKey]*ostRound{}, damagedCopies: map[*ref][]*issue{}}
 	for _, o := range s.osts {
 		r.osts[o.index] = &ostRound{side: o}
 	}
@@ -107,6 +110,11 @@ func (s *Set) pass(ctx context.Context) (*round, error) {
 			return nil, err
 		}
 	}
+	if s.online {
+		if err := r.knownDamage(ctx); err != nil {
+			return nil, err
+		}
+	}
 	problems, err := r.checker.Finish(ctx)
 	if err != nil {
 		return nil, err
@@ -117,11 +125,6 @@ func (s *Set) pass(ctx context.Context) (*round, error) {
 	r.lastIDs()
 	if err := r.spliced(ctx); err != nil {
 		return nil, fmt.Errorf("%s: spliced files: %w", m.name, err)
-	}
-	if s.online {
-		if err := r.knownDamage(ctx); err != nil {
-			return nil, err
-		}
 	}
 	r.summary.Inodes, r.summary.Files = r.checker.Count()
 	return r, nil
@@ -160,19 +163,23 @@ func idsOf(uid, gid, project uint32) uint32 {
 func (r *round) file(f *mdt.File) {
 	ids := idsOf(f.UID, f.GID, f.Project)
 	for i := range f.Layout.Components {
-		for k, st := range f.Layout.Components[i].Stripes {
+		c, flags := &f.Layout.Components[i], uint16(0)
+		if len(c.Mirrors) > 0 {
+			flags = refCopy
+		}
+		for st := range c.Objects {
 			o := r.osts[st.OST]
 			if o == nil {
 				o = &ostRound{}
 				r.osts[st.OST] = o
 			}
 			if st.Object.Group != r.s.mdt.index {
-				r.add(&issue{key: fmt.Sprintf("group %v %v", f.FID, st), settled: true, f: f.FID, finding: Finding{
+				r.add(&issue{key: fmt.Sprintf("group %v %v", f.FID, st.Stripe), settled: true, f: f.FID, finding: Finding{
 					Kind: KindMissingObject, Target: r.s.mdt.name, FID: f.FID.String(), Object: objectText(st.Object),
-					Detail: fmt.Sprintf("stripe %d is in a group of objects that is not this MDT's", k)}})
+					Detail: fmt.Sprintf("stripe %d is in a group of objects that is not this MDT's", st.Index)}})
 				continue
 			}
-			o.refs = append(o.refs, ref{id: st.Object.ID, ino: f.FID.Ino(), ids: ids, stripe: uint16(k)})
+			o.refs = append(o.refs, ref{id: st.Object.ID, ino: f.FID.Ino(), ids: ids, stripe: uint16(st.Index), flags: flags})
 		}
 	}
 }

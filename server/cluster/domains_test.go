@@ -35,7 +35,7 @@ func newDomainSystem(t testing.TB, count int) (*system, []*domain) {
 func (s *system) addDomain() *domain {
 	d, known := &domain{Options: s.oss, s: s}, len(s.config.Targets)
 	d.Stats, d.Config.Listen, d.Config.FailureDomain = stats.NewRegistry(), "127.0.0.1:0", fmt.Sprint("domain", known-1)
-	d.Config.Targets = []config.Target{{Kind: config.OST, Dir: filepath.Join(s.t.TempDir(), "ost")}}
+	d.Config.Targets = []config.Target{{Kind: config.OST, Dir: filepath.Join(s.base(), fmt.Sprint("ost", known-1))}}
 	var n *server.Node
 	for n, d.stop = s.start(d.Options); len(s.config.Targets) <= known; {
 		var err error

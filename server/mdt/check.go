@@ -116,6 +116,7 @@ const (
 	ProblemSequence     ProblemKind = fsck.ProblemSequence
 	ProblemRoot         ProblemKind = fsck.ProblemRoot
 	ProblemUsage        ProblemKind = fsck.ProblemUsage
+	ProblemHealQueue    ProblemKind = fsck.ProblemHealQueue
 	ProblemDamagedFile  ProblemKind = fsck.ProblemDamagedFile
 	ProblemOrphanObject ProblemKind = fsck.ProblemOrphanObject
 	ProblemObjectRecord ProblemKind = fsck.ProblemObjectRecord

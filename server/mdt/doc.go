@@ -11,9 +11,12 @@
 //   - replay: an operation that an earlier start has answered, done again with the same result.
 //     outcome: what a size report made of its file.
 //   - suspect: a file that had bytes on the MDT and objects when the MDT was set back. spliced: its objects were changed since.
+//   - own change: a change of a layout that the MDT makes by itself, and that nobody replays. period: the time for which a file is unsettled.
 //   - hot folder: one whose entries another client has just changed; they are not worth a lock.
 //
 // Invariant: while a client is a writer of a file, its size_valid is cleared, on disk too once fsync has returned.
+//
+// Invariant: a file with copies and a writer is unsettled, on disk too unless the copies are younger than the last commit.
 //
 // Invariant: a replay makes the change of its first run, with its stamps and times, or is refused and makes none.
 //
@@ -27,7 +30,7 @@
 //
 // Invariant: with commit on share, what an operation changes rests on its own client's changes and on what is on disk.
 //
-// Invariant: an operation of a client neither calls that client's own locks back nor waits for them, but for DOM.
+// Invariant: an operation of a client neither calls that client's own locks back nor waits for them, but for DOM and own changes.
 //
 // Invariant: pieces of data change with their inode's record, under EX of its OPEN.
 //
@@ -41,6 +44,8 @@
 // Throttle, object reservation and commits are waited for before the first lock or after the last; nothing waits in
 // between, but for one commit, by an operation that has given its locks back for it twice already (cos.go). sharing.mu,
 // producer.mu, removalShard.mu and programs.mu are taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
+// Changes of mirrored layouts also wait for commits with locks held (README, "Mirrors"). layoutWatchers.mu is held across a publish, and before
+// layoutWatcher.mu and periods.mu.
 //
 // The README beside this file tells what happens at each crash point.
 package mdt

@@ -183,7 +183,7 @@ func (c *cluster) start() {
 	c.set = osp.New(osp.Options{
 		Device: c.kv, Tables: osp.TablesAt(store.Table(len(target.Specs()) + len(Specs()))), FSName: testFS, Name: testMDT, StatfsEvery: time.Hour,
 		Connect: func(i layout.OSTIndex, _ []string, ev osp.Events) (osp.Remote, error) {
-			go ev.Connected(&wirepb.ConnectReply{})
+			go ev.Connected(&wirepb.ConnectReply{Features: uint64(wire.FeatureMirror)})
 			return c.osts[i], nil
 		},
 	})
@@ -203,6 +203,7 @@ func (c *cluster) start() {
 		c.t.Fatal(err)
 	}
 	for i := range c.osts {
+		c.set.SetLocation(layout.OSTIndex(i), osp.Location{Host: fmt.Sprint("oss", i)})
 		if err := c.set.SetOST(layout.OSTIndex(i), nil, true); err != nil {
 			c.t.Fatal(err)
 		}
@@ -285,7 +286,7 @@ func (c *cluster) client(opts ...func(*rpc.ImportOptions)) *client {
 	cl := &client{t: c.t, c: c, uuid: [16]byte{byte(n >> 8), byte(n), 7}}
 	o := rpc.ImportOptions{
 		Transport: c.net, Addresses: []string{"mdt"}, FSName: testFS, Target: testMDT, UUID: cl.uuid,
-		Peer: "test", Kind: rpc.KindClient, RetryLimit: 5 * time.Second, Features: wire.FeatureData,
+		Peer: "test", Kind: rpc.KindClient, RetryLimit: 5 * time.Second, Features: wire.FeatureData | wire.FeatureMirror,
 	}
 	for _, f := range opts {
 		f(&o)

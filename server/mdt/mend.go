@@ -27,6 +27,8 @@ type mending struct {
 	// search is held while the inodes are searched for lost entries.
 	search *semaphore.Weighted
 	r      *fsck.Repairer // of whose turn it is
+	// doubted is the file that the repair at work has queued for the healer.
+	doubted fid.FID
 }
 
 // repair answers REPAIR: problems that a tool has found are judged again and mended, one after the other.
@@ -126,6 +128,8 @@ func (l liveTarget) UseObject(s layout.Stripe) error {
 	return l.o.h.o.Objects.Use(l.o.txn.Tx, l.o.e, s)
 }
 
+func (l liveTarget) Doubt(f fid.FID) { l.o.h.mending.doubted = f }
+
 func (l liveTarget) Acquire() error {
 	err := l.o.lockAll()
 	if err != nil {
@@ -137,6 +141,11 @@ func (l liveTarget) Acquire() error {
 func (l liveTarget) Release(n store.Transno, err error) {
 	if n != 0 {
 		l.o.h.sharing.noteRemoved(l.o.txn.Removed, record.Stamp{Transno: n})
+	}
+	if h := l.o.h; !h.mending.doubted.IsZero() { // Only now does the healer find the entry.
+		h.healing.periods.doubt(h.mending.doubted)
+		h.healing.wake(h.mending.doubted, true)
+		h.mending.doubted = fid.FID{}
 	}
 	l.o.finish(err)
 	l.o.locks.release()

@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -126,6 +127,14 @@ func (p *layoutPlan) beforeEdit(n *record.Inode) error {
 		return err
 	}
 	return p.commitAll()
+}
+
+// beforeSwap is beforeEdit for two files that exchange their layouts.
+func (p *layoutPlan) beforeSwap(a, b *record.Inode) error {
+	if err := cmp.Or(p.beforeEdit(a), p.beforeEdit(b)); err != nil {
+		return err
+	}
+	return cmp.Or(p.mayGetMirrors(a.FID, layout.IsMirrored(b.Layout)), p.mayGetMirrors(b.FID, layout.IsMirrored(a.Layout)))
 }
 
 // commitAll waits, with the operation's locks held, until all that is published is on disk. A replay does not wait.

@@ -77,7 +77,7 @@ func (k *keeper) dial() (*wirepb.ConnectReply, error) {
 	}
 	p, err := rpctest.Dial(k.t.Context(), k.c.net, "mdt", &wirepb.ConnectRequest{
 		Fsname: []byte(testFS), Target: []byte(testMDT), Uuid: k.uuid[:], Kind: rpc.KindClient, Peer: fmt.Appendf(nil, "keeper %x", k.uuid[:2]),
-		Features: uint64(wire.FeatureData),
+		Features: uint64(wire.FeatureData | wire.FeatureMirror),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", status.NotConnected, err)

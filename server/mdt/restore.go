@@ -18,7 +18,7 @@ import (
 )
 
 // PrepareRestored prepares a device that was set back to an earlier state, of the time made, for its first start: FIDs that may have been
-// given since are passed over, clients and users of the changelog are forgotten, sizes are doubted, files that may be spliced are
+// given since are passed over, clients and users of the changelog are forgotten, sizes and copies are doubted, files that may be spliced are
 // listed, and objects that no file knows are kept until an administrator has decided. clients is the first table of package target.
 // Call it before New. It returns when all is on disk, and may be repeated after a crash.
 func PrepareRestored(ctx context.Context, dev store.Device, t Tables, clients store.Table, logs osp.Tables, made time.Time) error {
@@ -27,6 +27,9 @@ func PrepareRestored(ctx context.Context, dev store.Device, t Tables, clients st
 	}
 	if _, err := DoubtSizes(ctx, dev, t); err != nil {
 		return err
+	}
+	if err := doubtCopies(ctx, dev, t); err != nil {
+		return fmt.Errorf("copies of before the restore: %w", err)
 	}
 	tx := dev.Begin(env.New())
 	if err := target.ForgetClients(dev, clients, clients+1, tx); err != nil {
@@ -110,6 +113,21 @@ func DoubtSizes(ctx context.Context, dev store.Device, t Tables) (files int, err
 		return files, fmt.Errorf("mdt: sizes of before the restore: %w", err)
 	}
 	return files, nil
+}
+
+// doubtCopies makes every file with copies unsettled, so that they are compared: one may have failed or been replaced since.
+func doubtCopies(ctx context.Context, dev store.Device, t Tables) error {
+	var l layout.Layout
+	return rewriteInodes(ctx, dev, t, func(tx *store.Tx, n *record.Inode, _ []byte) {
+		if !layout.IsMirrored(n.Layout) || n.DecodeLayout(&l) != nil || !l.HasCopies() || l.Unsettled {
+			return
+		}
+		l.Change()
+		l.Unsettled = true
+		n.Layout = l.Append(nil)
+		tx.Put(t.Inode, n.FID.AppendKey(nil), n.AppendTo(nil))
+		tx.Put(t.Heal, n.FID.AppendKey(nil), []byte{record.HealLayout})
+	})
 }
 
 // ForgetChangelogUsers puts into tx that nobody is registered any more: what was done between a backup and now is in no record, so whoever

@@ -1,7 +1,6 @@
 package mdt
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -50,9 +49,8 @@ func (o *op) swapLayouts() error {
 	if err := o.maySwap(&o.child, &o.to); err != nil {
 		return err
 	}
-	fMirrored, gMirrored := layout.IsMirrored(o.child.Layout), layout.IsMirrored(o.to.Layout)
 	if p := &o.layouts; !o.again.on {
-		if err := cmp.Or(p.beforeEdit(&o.child), p.beforeEdit(&o.to), p.mayGetMirrors(f, gMirrored), p.mayGetMirrors(g, fMirrored)); err != nil {
+		if err := p.beforeSwap(&o.child, &o.to); err != nil {
 			return err
 		}
 		if err := p.writtenBack(o.ctx(), &o.child, &o.to, m.Check, m.Version); err != nil {
@@ -74,7 +72,7 @@ func (o *op) swapLayouts() error {
 		return err
 	}
 	o.h.opens.swapped(record.Stamp{Transno: store.Transno(o.c.Transno), Client: o.client}, f, g)
-	if !fMirrored && !gMirrored {
+	if !layout.IsUnsettled(o.child.Layout) && !layout.IsUnsettled(o.to.Layout) {
 		return nil
 	}
 	o.h.healing.periods.doubt(f) // What is known of either file's unsettled period was true of other objects.

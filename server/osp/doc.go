@@ -7,6 +7,7 @@
 //     here, [next, last].
 //   - pool: a named subset of the OSTs that a layout's component can be kept to. Round: the order in which OSTs take turns; those of
 //     one server are far apart in it.
+//   - failure domain: OSTs that can fail together. site: an OST as a place for a copy (copies.go).
 //   - load: what an OST or its server was used lately, which weighs against it where objects follow free space.
 //   - last used id: the highest object id of an OST that a committed file uses. It is merged into the transaction of
 //     each create, as a maximum.
@@ -19,6 +20,8 @@
 //     OST has committed what it asked.
 //
 // Invariant: an OST that is down is never a reason for NoSpace (shortage.go).
+//
+// Invariant: new copies of a stripe never share a failure domain; rather the stripe gets fewer (mirrored.go).
 //
 // Invariant: a replicated metadata target sends requests only to OSTs that have stored its epoch.
 //

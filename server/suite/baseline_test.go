@@ -18,6 +18,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -207,6 +208,31 @@ func TestClientOfTheBaselineWorksOnNewServers(t *testing.T) {
 		if log, err := os.ReadFile(n.log); err != nil || strings.Contains(string(log), "evicted: ") || strings.Contains(string(log), "bad request") {
 			t.Errorf("%s has evicted or refused somebody (%v):\n%s", n.name, err, log)
 		}
+	}
+}
+
+// TestClientOfTheBaselineIsRefusedMirroredFiles: it would write one copy only. Names, sizes and files of one copy work as before.
+func TestClientOfTheBaselineIsRefusedMirroredFiles(t *testing.T) {
+	t.Parallel()
+	old, _ := baseline(t)
+	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2, extra: map[string]string{"oss1": "--failure-domain=other"}})
+	c.node(t, "client1").terminate(t)
+	c.switchBinary(old, "client1")
+	c.node(t, "client1").again(t)
+	must(t, c.waitMounted())
+	must(t, os.Mkdir(c.mnt+"/mirrored", 0o755))
+	c.lfs(t, "setstripe", "-N2", "-c", "1", c.mnt+"/mirrored")
+	shell(t, c.mnt, "head -c 300000 /dev/urandom >mirrored/f; sync mirrored/f")
+
+	dir := c.dirs()[1]
+	_, err := os.ReadFile(dir + "/mirrored/f")
+	is(t, "open", err, syscall.EOPNOTSUPP)
+	is(t, "truncate", os.Truncate(dir+"/mirrored/f", 1), syscall.EOPNOTSUPP)
+	is(t, "create", os.WriteFile(dir+"/mirrored/new", nil, 0o644), syscall.EOPNOTSUPP)
+	shell(t, dir, `ls -l mirrored; test "$(stat -c %s mirrored/f)" = 300000; test "$(stat -c %b mirrored/f)" -lt 1000; mv mirrored/f g; rm g
+		seq 100000 >plain; test "$(tail -n1 plain)" = 100000`)
+	if log := string(c.node(t, "mds").lastRun()); !strings.Contains(log, "the client is too old to write all copies") {
+		t.Errorf("the MDS does not say why:\n%s", log)
 	}
 }
 

@@ -23,6 +23,8 @@
 //
 // Invariant: an inode without a name has an orphan record, and no other inode has one.
 //
+// Invariant: a file whose layout satisfies record.NeedsHealing is in the heal queue. Layouts with objects change by SetLayout alone.
+//
 // Invariant: the table data has exactly the pieces that inodes list.
 //
 // Invariant: the table usage, the changelog and the logs for the OSTs change in the transaction of their cause.

@@ -46,6 +46,8 @@ type File struct {
 	Layout            *layout.Layout
 	// DataSize is where its bytes on the MDT end.
 	DataSize uint64
+	// Compare says that the heal queue asks for a comparison of its copies. Only Finish knows it.
+	Compare bool
 }
 
 // Checker checks an MDT's records against the invariants of package mdd. It scans the inodes, then everything that refers to them, then the
@@ -74,6 +76,9 @@ type Checker struct {
 	files   uint64
 	// charged is the table of usage before the first scan, owned the usage that the scan has counted.
 	charged, owned map[quota.Owner]quota.Usage
+	// queued is the heal queue. mirrored says that the first scan has met a file with mirrors.
+	queued   map[fid.FID]byte
+	mirrored bool
 }
 
 // NewChecker makes a checker.
@@ -84,7 +89,7 @@ func NewChecker(o Options) *Checker {
 		k := record.HashKeyOf(o.Key)
 		c.key = &k
 	}
-	c.walk.c = c
+	c.walk.c, c.queued = c, map[fid.FID]byte{}
 	return c
 }
 
@@ -244,6 +249,7 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 	c.xattrs(i, n.Xattrs)
 	if n.IsFile() && len(n.Layout) > 0 {
 		c.files++
+		c.mirrored = c.mirrored || layout.IsMirrored(n.Layout)
 		if c.o.File != nil {
 			c.o.File(c.file(n))
 		}
@@ -253,7 +259,7 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 // file is what Inodes and Finish tell of a regular file. Precondition: its layout is in c.tmpl.
 func (c *Checker) file(n *record.Inode) *File {
 	return &File{FID: n.FID, UID: n.UID, GID: n.GID, Project: n.ProjID, Size: n.Size, SizeValid: n.SizeValid, Layout: &c.tmpl,
-		DataSize: uint64(n.Data().Size)}
+		DataSize: uint64(n.Data().Size), Compare: c.queued[n.FID] == record.HealCompare}
 }
 
 // nameSum is the hash of one name of an inode.
@@ -315,6 +321,7 @@ func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 			return true
 		}
 		x.flags |= nodeStable
+		c.checkQueued(f, v)
 		if x.pieces != 0 && c.n.Decode(f, v) == nil {
 			listed[f] = c.n.Data()
 		}

@@ -27,7 +27,7 @@ type entryWalk struct {
 	names [][]byte
 }
 
-// Names scans all that refers to inodes: entries, orphans, xattrs, sequences, data.
+// Names scans all that refers to inodes: entries, orphans, xattrs, sequences, data, the heal queue.
 // Precondition: Inodes has run.
 func (c *Checker) Names(ctx context.Context) error {
 	t := &c.o.Tables
@@ -46,7 +46,7 @@ func (c *Checker) Names(ctx context.Context) error {
 			c.walk.endDir()
 		}
 	}
-	return nil
+	return c.readQueue(ctx)
 }
 
 // entry takes one record of the entries' table.

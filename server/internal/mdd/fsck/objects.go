@@ -39,12 +39,10 @@ func (r *Repairer) listObjects(problems []*Problem) error {
 			if n.DecodeRecord(k, value) != nil || !n.IsFile() || lay.Decode(n.Layout) != nil {
 				return true
 			}
-			for i := range lay.Components {
-				for _, s := range lay.Components[i].Stripes {
-					l.highest[s.OST] = max(l.highest[s.OST], s.Object.ID)
-					if _, ok := l.asked[s]; ok {
-						l.asked[s] = true
-					}
+			for s := range lay.Objects {
+				l.highest[s.OST] = max(l.highest[s.OST], s.Object.ID)
+				if _, ok := l.asked[s.Stripe]; ok {
+					l.asked[s.Stripe] = true
 				}
 			}
 			return true

@@ -51,6 +51,8 @@ const (
 	ProblemRoot = "missing-root"
 	// ProblemDamagedFile: an inode is the placeholder of one that is lost.
 	ProblemDamagedFile = "damaged-file"
+	// ProblemHealQueue: a file whose copies need healing is not in the heal queue, or another one is. The entry is put, or goes.
+	ProblemHealQueue = "heal-queue"
 	// ProblemUsage: what an owner is charged is not the number of its inodes, and their space on the MDT. It is set.
 	ProblemUsage = "usage"
 )
@@ -62,6 +64,7 @@ const (
 	ProblemObjectOwner  = "object-owner"
 	ProblemObjectIDs    = "object-ids"
 	ProblemSize         = "size-on-mdt"
+	ProblemBadCopy      = "bad-copy"
 	ProblemLog          = "log-record"
 	ProblemLastUsed     = "last-used-id"
 )

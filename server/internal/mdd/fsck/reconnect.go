@@ -238,7 +238,7 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 		c.Stripes, c.StripeCount, c.StripeOffset = []layout.Stripe{s}, 1, int32(s.OST)
 		c.Flags |= layout.FlagInit
 		l.Gen = 1
-		n.Layout = l.Append(nil)
+		r.t.SetLayout(&n, l.Append(nil))
 		r.t.ChargeUnchecked(&n)
 		if r.live != nil {
 			r.t.ChownObjects(&n, &l)

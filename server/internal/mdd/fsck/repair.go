@@ -38,6 +38,8 @@ type Target interface {
 	RecordSequences(f fid.FID) error
 	// RecountUsage sets the usage of all owners from their inodes, and reports whether any was wrong.
 	RecountUsage() (changed bool, err error)
+	// Doubt has the healer compare the copies of f, whose locks are held.
+	Doubt(f fid.FID)
 	// UseObject adds to the repair's transaction that an object is in use.
 	UseObject(s layout.Stripe) error
 	// ParseLog reads a record of the logs for the OSTs: its object, and whether it destroys that.
@@ -224,6 +226,8 @@ func (r *Repairer) fix(p *Problem) (string, error) {
 		return r.fixData(p.FID)
 	case ProblemOrphan:
 		return r.fixOrphan(p)
+	case ProblemHealQueue, ProblemBadCopy:
+		return r.fixQueued(p)
 	case ProblemSequence:
 		return "counted as used", r.fixSequence(p)
 	case ProblemUsage:

@@ -95,7 +95,7 @@ func (r *Repairer) revalidate(p *Problem) error {
 		}
 	}
 	switch p.Kind {
-	case ProblemUsage, ProblemSequence, ProblemData:
+	case ProblemUsage, ProblemSequence, ProblemData, ProblemHealQueue, ProblemBadCopy:
 		return nil
 	case ProblemRecord:
 		return r.revalidateRecord(p)
@@ -332,6 +332,8 @@ func (r *Repairer) revalidateRecord(p *Problem) error {
 		return stillWrong(err != nil || new(record.Dirent).Decode(k, v) != nil)
 	case t.Orphan:
 		c.orphan(k, v)
+	case t.Heal:
+		c.healEntry(k, v)
 	case t.Xattr:
 		c.xattr(k, v)
 	case t.Data:

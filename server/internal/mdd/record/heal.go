@@ -1,8 +1,10 @@
 package record
 
 import (
+	"fmt"
 	"slices"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 )
 
@@ -10,7 +12,7 @@ import (
 const (
 	// HealLayout: the file's layout satisfies NeedsHealing.
 	HealLayout = 1
-	// HealCompare: a comparison of the file's copies was requested while it was settled. The entry stays until that is done.
+	// HealCompare: a comparison of the file's copies was requested. The entry stays until that is done.
 	HealCompare = 2
 )
 
@@ -28,4 +30,15 @@ func NeedsHealing(l *layout.Layout) bool {
 		}
 	}
 	return l.Degraded()
+}
+
+// DecodeHealEntry reads a record of the heal queue.
+func DecodeHealEntry(k, v []byte) (f fid.FID, entry byte, err error) {
+	if f, err = ParseInodeKey(k); err != nil {
+		return f, 0, err
+	}
+	if len(v) != 1 || v[0] != HealLayout && v[0] != HealCompare {
+		return f, 0, fmt.Errorf("%w: the heal queue's entry of %v", ErrFormat, f)
+	}
+	return f, v[0], nil
 }

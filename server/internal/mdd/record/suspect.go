@@ -52,9 +52,9 @@ func NewSuspect(n *Inode, marks Marks, made time.Time) (s Suspect, ok bool) {
 	if t := attr.TimeOf(made.Add(-clockSkew)); !made.IsZero() && t.Compare(n.Ctime) < 0 {
 		s.DoubtfulAfter = t
 	}
-	for i := range l.Components {
-		for _, st := range l.Components[i].Stripes {
-			s.Objects = append(s.Objects, MarkedObject{st, marks[st.OST]})
+	for c := range l.Objects {
+		if c.State == layout.InSync { // Any of them may have missed a write since. The mover has changed the others.
+			s.Objects = append(s.Objects, MarkedObject{c.Stripe, marks[c.OST]})
 		}
 	}
 	return s, len(s.Objects) > 0
