@@ -119,3 +119,24 @@ groups:
         annotations:
           summary: "The leader of {{ $labels.target }} keeps changing"
           description: "Each change pauses applications. The dashboard's Overview page has the causes."
+      - alert: StrakeFilesLost
+        expr: strake_redundancy_lost_files > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} files have no usable copy"
+          description: "Start the OSTs that lctl rebuild_status names."
+      - alert: StrakeFilesDegraded
+        expr: strake_redundancy_degraded_files > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} files have fewer copies than they ask for"
+          description: "lctl rebuild_status shows the progress. Take no other server down until the rebuild has ended."
+      - alert: StrakeCopiesUnplaced
+        expr: strake_redundancy_unplaced_files > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No failure domain can take the missing copies of {{ $value }} files"
+          description: "Start or add an OSS in another failure domain, or make room."

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/strakefs/strake/internal/redundancy"
 )
 
 // TestTypesOfThePage holds the JSON of the views against what the pages are written for: each interface of types.ts has the
@@ -25,7 +27,8 @@ func TestTypesOfThePage(t *testing.T) {
 		"Stripe": stripeView{}, "Frame": frameView{}, "Profile": profileView{}, "History": historyView{}, "HealthReport": healthReport{},
 		"Session": sessionView{}, "QuotaChange": quotaChange{}, "GraceChange": graceChange{}, "Finding": finding{}, "Health": health{}, "Busiest": busiest{},
 		"Traffic": trafficView{}, "Operation": operationView{}, "Forecast": forecastView{}, "LockWait": waitView{},
-		"Group": groupView{}, "Replica": replicaView{}, "Election": electionView{},
+		"Group": groupView{}, "Replica": replicaView{}, "Election": electionView{}, "Redundancy": redundancyView{}, "Copy": copyView{},
+		"RebuildStatus": redundancy.Status{}, "Tolerance": redundancy.Tolerance{}, "Move": redundancy.Move{},
 	} {
 		page, ok := interfaces[name]
 		if !ok {

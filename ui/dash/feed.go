@@ -274,6 +274,7 @@ func (f *feed) overview(now time.Time) overview {
 			t.ReadPerSec, t.WritePerSec = &r[0], &r[1]
 		}
 	}
+	f.addRedundancy(&o, now)
 	f.addCluster(&o, now)
 	f.addGroup(&o, now)
 	return o

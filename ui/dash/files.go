@@ -36,6 +36,16 @@ type FilePart struct {
 	OnMDT                  bool // the bytes are on the metadata target
 	Pool                   string
 	Objects                []FileObject
+	// Mirrors is how many copies it asks for, 0 if it does not say. Copies are then all its objects, and Objects the primary ones.
+	Mirrors int
+	Copies  []FileCopy
+}
+
+// FileCopy is one copy of a stripe.
+type FileCopy struct {
+	FileObject
+	Stripe, Mirror int
+	State          string // "sync", "failed", "stale" or "syncing"
 }
 
 // FileObject is a stripe: an object of a target.
@@ -82,6 +92,14 @@ type componentView struct {
 	StripeCount int          `json:"stripeCount"`
 	Pool        string       `json:"pool,omitempty"`
 	Stripes     []stripeView `json:"stripes"` // empty until something is written there
+	Mirrors     int          `json:"mirrors,omitempty"`
+	Copies      []copyView   `json:"copies,omitempty"`
+}
+
+type copyView struct {
+	stripeView
+	Mirror int    `json:"mirror"`
+	State  string `json:"state"`
 }
 
 type stripeView struct {
@@ -128,6 +146,10 @@ func (f *File) view(at string) filesView {
 		}
 		for i, o := range p.Objects {
 			cv.Stripes = append(cv.Stripes, stripeView{i, o.Target, o.Object})
+		}
+		cv.Mirrors = p.Mirrors
+		for _, o := range p.Copies {
+			cv.Copies = append(cv.Copies, copyView{stripeView{o.Stripe, o.Target, o.Object}, o.Mirror, o.State})
 		}
 		v.Components = append(v.Components, cv)
 	}

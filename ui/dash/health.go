@@ -61,11 +61,12 @@ func judge(o *overview) health {
 		h.Findings = append(h.Findings, judgeTarget(&o.Targets[i], o.AtMs)...)
 	}
 	for _, n := range o.Nodes {
-		if n.Stale {
+		if n.Stale && !o.excuses(func(t *targetView) bool { return t.Address == n.Address }) {
 			h.Findings = append(h.Findings, finding{toneWarn, n.Host,
 				fmt.Sprintf("has not reported for %s", words(n.AgeMs)), remedy(StateUnreachable)})
 		}
 	}
+	h.Findings = append(h.Findings, o.Redundancy.findings()...)
 	bad, trouble := countTones(h.Findings)
 	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })
 	switch {
@@ -97,6 +98,10 @@ func severity(tone string) int {
 func judgeTarget(t *targetView, atMs int64) []finding {
 	var found []finding
 	switch {
+	case t.unneeded:
+		return nil
+	case t.covered != nil:
+		return append(found, judgeCovered(t))
 	case t.State == StateUnreachable && t.SinceMs != 0:
 		return append(found, finding{toneBad, t.Name, "has been unreachable for " + words(max(atMs-t.SinceMs, 0)), remedy(t.State)})
 	case t.Stale:

@@ -12,6 +12,8 @@ type healthReport struct {
 	FSName string `json:"fsname"`
 	Exit   int    `json:"exit"` // of lctl: 0 healthy, 1 warning, 2 critical
 	Health health `json:"health"`
+
+	Redundancy *redundancyView `json:"redundancy,omitempty"`
 }
 
 // health puts the findings of all pages together.
@@ -22,6 +24,7 @@ func (f *feed) health(now time.Time) healthReport {
 		r.Exit = 2
 		return r
 	}
+	r.Redundancy = o.Redundancy
 	h := &r.Health
 	h.Findings = slices.Clone(h.Findings)
 	parts := []health{f.allRecovery(now).Health, f.allLocks(now).Health, clientsBeside(f.allClients(now, maxClients), o.Targets), f.allTables(now).Health}
@@ -34,6 +37,9 @@ func (f *feed) health(now time.Time) healthReport {
 	}
 	for _, part := range parts {
 		for _, found := range part.Findings {
+			if o.excuses(func(t *targetView) bool { return t.Name == found.Subject || t.Node != "" && t.Node == found.Subject }) {
+				continue
+			}
 			if !slices.ContainsFunc(h.Findings, func(have finding) bool { return have.Subject == found.Subject && have.Title == found.Title }) {
 				h.Findings = append(h.Findings, found)
 			}
@@ -60,7 +66,7 @@ func (f *feed) health(now time.Time) healthReport {
 func clientsBeside(v clientsView, targets []targetView) health {
 	down := map[string]bool{}
 	for i := range targets {
-		down[targets[i].Name] = targets[i].State == StateUnreachable || targets[i].Stale
+		down[targets[i].Name] = targets[i].State == StateUnreachable || targets[i].Stale || targets[i].excused()
 	}
 	for i := range v.Clients {
 		c := &v.Clients[i]

@@ -66,6 +66,10 @@ func (s *Server) keepHistory(ctx context.Context) {
 			}
 			s.feed.poller.refresh(ctx) // also for health_check, which /metrics has
 			if !keeps {
+				// health_check needs the MDT's report on copies then. Clients are too many to gather all reports.
+				if self := s.feed.self(); (self.Group != nil || slices.Contains(self.Roles, "oss")) && s.feed.poller.critical(now) {
+					s.feed.cluster.gather(ctx, historyEvery/2, false)
+				}
 				continue
 			}
 			s.feed.cluster.gather(ctx, historyEvery/2, false)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/strakefs/strake/internal/redundancy"
 )
 
 // overview is the JSON of /api/v1/overview and of each tick.
@@ -26,6 +28,9 @@ type overview struct {
 	// Group is there if the MDT has replicas. halted says that it keeps calls waiting.
 	Group  *groupView `json:"group,omitempty"`
 	halted bool
+
+	// Redundancy is there while the MDT reports on the copies of files.
+	Redundancy *redundancyView `json:"redundancy,omitempty"`
 
 	// Problem says why the view is old or missing; empty when it is current.
 	Problem string `json:"problem,omitempty"`
@@ -88,6 +93,11 @@ type targetView struct {
 	// Bytes per second since the second before; only for targets of this process.
 	ReadPerSec  *float64 `json:"readPerSec,omitempty"`
 	WritePerSec *float64 `json:"writePerSec,omitempty"`
+
+	FailureDomain string `json:"failureDomain,omitempty"`
+	// Of an OST that is down: covered is set if other copies serve its files, unneeded if it has none.
+	covered  *redundancy.AwayOST
+	unneeded bool
 }
 
 type nodeView struct {
@@ -148,7 +158,7 @@ func targetOf(t Target, passed time.Duration) targetView {
 	tv := targetView{
 		Name: t.Name, Kind: t.Kind, Index: t.Index, State: t.State, Tone: toneOf(t.State), Reason: t.Reason,
 		Address: t.Address, SinceMs: unixMilli(t.Since), AgeMs: age.Milliseconds(), Stale: age > StaleAfter,
-		DamagedFiles: t.DamagedFiles, DamagedRanges: t.DamagedRanges, ScrubOverdue: t.ScrubOverdue,
+		DamagedFiles: t.DamagedFiles, DamagedRanges: t.DamagedRanges, ScrubOverdue: t.ScrubOverdue, FailureDomain: printable(t.FailureDomain),
 	}
 	if t.TotalBytes > 0 {
 		tv.Space = &space{t.TotalBytes, min(t.FreeBytes, t.TotalBytes), min(t.AvailBytes, t.TotalBytes)}

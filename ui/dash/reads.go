@@ -119,7 +119,7 @@ func (s *Server) getHealth(c echo.Context) error {
 func (s *Server) register() {
 	r := s.opts.Registry
 	r.Text("health_check", "healthy, or NOT HEALTHY: whether this process knows of something that keeps work from being done.", func() string {
-		if now := time.Now(); s.feed.poller.critical(now) || s.feed.groupCritical(now) {
+		if now := time.Now(); s.feed.critical(now) || s.feed.groupCritical(now) {
 			return "NOT HEALTHY"
 		}
 		return "healthy"

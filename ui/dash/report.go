@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/internal/redundancy"
 )
 
 // Bounds of a report. What does not fit is counted, and to be had by asking the process.
@@ -35,6 +36,8 @@ type Self struct {
 	Home bool
 	// Group is the MDT's group as this replica sees it; nil in other processes, and in an MDS alone. Only the leader is Home.
 	Group *membership.Status
+	// Redundancy is the state of the files' copies; nil unless Home.
+	Redundancy *redundancy.Status
 }
 
 // report is what a process says of itself to all others, every few seconds. Its JSON travels by way of the MGS.
@@ -46,7 +49,8 @@ type report struct {
 	AtMs    int64    `json:"atMs"`
 	Home    bool     `json:"home,omitempty"`
 
-	Group *membership.Status `json:"group,omitempty"`
+	Group  *membership.Status `json:"group,omitempty"`
+	Copies *copiesReport      `json:"copies,omitempty"`
 
 	Series     map[string]float64   `json:"series,omitempty"` // means since the last report, by seriesKeys, without the host's; sums over its tables
 	Targets    []targetCard         `json:"targets,omitempty"`
@@ -128,7 +132,7 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 	}
 	v.Operations = operationsOf(tree, &m, &r.before)
 	recovery := f.recoveries.view(f.registry, now)
-	v.Recovery = recovery.Targets
+	v.Recovery, v.Copies = recovery.Targets, copiesOf(self.Redundancy, recovery.Imports, now)
 	if len(self.Mounts) > 0 {
 		v.Client = tree.client(self, &m, &r.before)
 		v.Client.Imports = len(recovery.Imports)

@@ -29,6 +29,8 @@ type targetCard struct {
 	Store        *storeView   `json:"store,omitempty"`
 	Machine      *machineView `json:"machine,omitempty"`
 	Scrub        *scrubView   `json:"scrub,omitempty"`
+
+	FailureDomain string `json:"failureDomain,omitempty"`
 }
 
 // storeView is the metadata store below a target.

@@ -25,6 +25,9 @@ type Target struct {
 	Address string    // "10.0.0.2:9880", or "in-process"
 	Since   time.Time // when it entered State; zero when not known
 
+	// FailureDomain is empty for an MDT, and for an OST that does not know mirrors.
+	FailureDomain string
+
 	// Space as statfs gives it. TotalBytes 0 means not measured, and the same for Inodes.
 	TotalBytes, FreeBytes, AvailBytes uint64
 	Inodes, FreeInodes                uint64

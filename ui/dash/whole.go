@@ -174,7 +174,7 @@ func (f *feed) allTargets(now time.Time) targetsView {
 		c := cards[t.Name]
 		c.Name, c.Kind, c.Index, c.State, c.Tone, c.Reason = t.Name, t.Kind, t.Index, t.State, t.Tone, t.Reason
 		c.Space, c.Inodes, c.Scrub = t.Space, t.Inodes, c.Scrub.withPaths(f.paths)
-		c.Host = cmp.Or(c.Host, t.Address)
+		c.Host, c.FailureDomain = cmp.Or(c.Host, t.Address), t.FailureDomain
 		if t.Stale {
 			c.Stale, c.AgeMs = true, t.AgeMs
 		}
@@ -285,7 +285,7 @@ func (o *overview) addCutOff(all []*neighbour, now time.Time) {
 		}
 	}
 	for i := range o.Health.Findings {
-		if f := &o.Health.Findings[i]; waiting[f.Subject] > 0 {
+		if f := &o.Health.Findings[i]; waiting[f.Subject] > 0 && !o.excuses(func(t *targetView) bool { return t.Name == f.Subject }) {
 			f.Title += "; " + count(waiting[f.Subject], "client waits", "clients wait")
 			delete(waiting, f.Subject) // once for each target
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -52,7 +53,7 @@ func (e *exam) checkProcesses(ctx context.Context) {
 
 func (e *exam) checkProcess(p *param.Process) {
 	who := fmt.Sprintf("%s (pid %d)", p.Role, p.PID)
-	e.checkHealth(who, p)
+	unneeded := e.checkHealth(who, p)
 	e.checkPrivileges(who, p)
 	var data []string
 	if nodes, _ := p.Get("process.data", false); len(nodes) == 1 && nodes[0].Text != "" {
@@ -70,7 +71,9 @@ func (e *exam) checkProcess(p *param.Process) {
 	}
 	imports, _ := p.Get("*.*.import", false)
 	for _, n := range imports {
-		e.judgeImport(who, n.Text)
+		if !slices.ContainsFunc(unneeded, func(ost string) bool { return strings.Contains(n.Name, "."+ost+"-") }) {
+			e.judgeImport(who, n.Text)
+		}
 	}
 }
 
@@ -83,17 +86,22 @@ func command(p *param.Process, name string, answer any) error {
 	return errors.Join(nodes[0].Err, json.Unmarshal([]byte(nodes[0].Text), answer))
 }
 
-func (e *exam) checkHealth(who string, p *param.Process) {
+// checkHealth returns the OSTs that are down and that no file needs.
+func (e *exam) checkHealth(who string, p *param.Process) []string {
 	var report struct {
 		Exit   int
 		Health struct {
 			Title    string
 			Findings []struct{ Tone, Subject, Title, Remedy string }
 		}
+		Redundancy struct {
+			Unneeded  []string
+			Tolerance struct{ Summary, Advice string }
+		}
 	}
 	if err := command(p, "health", &report); err != nil {
 		e.say(warn, "See its log.", "%s: %v", who, err)
-		return
+		return nil
 	}
 	switch {
 	case report.Exit == 0:
@@ -102,10 +110,14 @@ func (e *exam) checkHealth(who string, p *param.Process) {
 		e.say(warn, "See lctl health.", "%s: %s", p.FSName, report.Health.Title)
 	}
 	for _, f := range report.Health.Findings {
-		if l, found := map[string]level{"warn": warn, "bad": fail}[f.Tone]; found {
+		if l, found := map[string]level{"idle": note, "warn": warn, "bad": fail}[f.Tone]; found {
 			e.say(l, f.Remedy, "%s %s", f.Subject, f.Title)
 		}
 	}
+	if t := report.Redundancy.Tolerance; t.Summary != "" {
+		e.say(note, t.Advice, "%s: %s", p.FSName, t.Summary)
+	}
+	return report.Redundancy.Unneeded
 }
 
 // other is another process of a file system, on any host.

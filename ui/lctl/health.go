@@ -22,6 +22,9 @@ type healthWords struct {
 			Tone, Subject, Title, Remedy string
 		} `json:"findings"`
 	} `json:"health"`
+	Redundancy struct {
+		Tolerance struct{ Summary, Advice string }
+	}
 }
 
 func newHealth(h *host) *cobra.Command {
@@ -29,7 +32,7 @@ func newHealth(h *host) *cobra.Command {
 	c := &cobra.Command{
 		Use: "health [--json]", Short: "say what is wrong with the file system, why, and what to do",
 		Long: `health prints the findings that the dashboard shows, of the whole file system, worst first. The exit status is 0 when it is healthy, 1 when
-somebody should look, 2 when something keeps work from being done.`,
+somebody should look, 2 when something keeps work from being done. A note at the end says how many disks and servers can fail without loss.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return usagef("health takes no argument")
@@ -70,6 +73,9 @@ func (s *session) health(asJSON bool) error {
 		s.printf("%s: %s\n", printable(p.FSName), printable(w.Health.Title))
 		for _, f := range w.Health.Findings {
 			s.printf("%-5s %s %s\n      %s\n", f.Tone, printable(f.Subject), printable(f.Title), printable(f.Remedy))
+		}
+		if t := w.Redundancy.Tolerance; t.Summary != "" {
+			s.printf("note  %s\n", strings.TrimSpace(printable(t.Summary+"\n      "+t.Advice)))
 		}
 	}
 	if len(asked) == 0 {

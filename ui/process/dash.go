@@ -115,7 +115,7 @@ func (v *viewer) view(ctx context.Context) (dash.ClusterView, error) {
 func (v *viewer) target(t *wirepb.Target) dash.Target {
 	d := dash.Target{
 		Name: string(t.Name), Kind: "OST", Index: int(t.Index), State: string(t.State), Address: server.Place(t),
-		Age: time.Duration(t.AgeMsec) * time.Millisecond,
+		Age: time.Duration(t.AgeMsec) * time.Millisecond, FailureDomain: string(t.FailureDomain),
 	}
 	if t.Kind == mgc.KindMDT {
 		d.Kind = "MDT"

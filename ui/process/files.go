@@ -55,12 +55,18 @@ func (p *Process) fileOf(b *server.Browsed) *dash.File {
 
 func (p *Process) partOf(c *layout.Component) dash.FilePart {
 	part := dash.FilePart{Start: c.Extent.Start, StripeSize: c.StripeSize, StripeCount: int(int32(c.StripeCount)), Pool: c.Pool,
-		OnMDT: c.Pattern == layout.OnMDT}
+		OnMDT: c.Pattern == layout.OnMDT, Mirrors: len(c.Mirrors)}
 	if c.Extent.End != extent.EOF {
 		part.End = c.Extent.End
 	}
+	object := func(s layout.Stripe) dash.FileObject {
+		return dash.FileObject{Target: server.OSTName(p.cfg.FSName, uint32(s.OST)), Object: fmt.Sprint(s.Object)}
+	}
 	for _, s := range c.Stripes {
-		part.Objects = append(part.Objects, dash.FileObject{Target: server.OSTName(p.cfg.FSName, uint32(s.OST)), Object: fmt.Sprint(s.Object)})
+		part.Objects = append(part.Objects, object(s))
+	}
+	for _, o := range c.Copies {
+		part.Copies = append(part.Copies, dash.FileCopy{FileObject: object(o.Stripe), Stripe: int(o.Index), Mirror: int(o.Mirror), State: o.State.String()})
 	}
 	return part
 }

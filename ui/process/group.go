@@ -98,8 +98,12 @@ func (g group) Change(ctx context.Context, verb, node string) error {
 
 // registerGroup enters the metrics strake_replica_*.
 func (p *Process) registerGroup(n *server.Node) {
-	figures := func() []stats.Figure { return groupFigures(new(n.Replicas())) }
-	p.stats.TextFigures("replica.metrics", "The MDT's group as this replica sees it.", func() string {
+	p.registerFigures("replica", "The MDT's group as this replica sees it.", func() []stats.Figure { return groupFigures(new(n.Replicas())) })
+}
+
+// registerFigures enters the metrics strake_NAME_* about the MDT, and the parameter NAME.metrics.
+func (p *Process) registerFigures(name, help string, figures func() []stats.Figure) {
+	p.stats.TextFigures(name+".metrics", help, func() string {
 		var lines []string
 		for _, f := range figures() {
 			for _, l := range f.Labels {
@@ -108,7 +112,7 @@ func (p *Process) registerGroup(n *server.Node) {
 			lines = append(lines, f.Name+": "+strconv.FormatFloat(f.Value, 'f', -1, 64))
 		}
 		return strings.Join(lines, "\n")
-	}, figures, stats.Metric("strake_replica"), stats.Label{Name: "target", Value: p.mdtName()})
+	}, figures, stats.Metric("strake_"+name), stats.Label{Name: "target", Value: p.mdtName()})
 }
 
 func (p *Process) mdtName() string { return p.cfg.FSName + "-MDT0000" }

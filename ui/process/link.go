@@ -98,6 +98,9 @@ func (p *Process) self() (dash.Self, bool) {
 		host = "unknown"
 	}
 	s := dash.Self{Host: host, FSName: p.cfg.FSName, Version: p.version, Started: p.started, Home: p.cfg.HostMGS && n.HasMDT()}
+	if s.Home {
+		s.Redundancy = new(n.Redundancy())
+	}
 	name := n.FirstTarget()
 	if p.cfg.HostMGS {
 		g := n.Replicas()

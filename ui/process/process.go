@@ -88,6 +88,7 @@ func (p *Process) start(ctx context.Context) error {
 	if p.cfg.HostMGS {
 		p.serveFollowers(node)
 		p.registerGroup(node)
+		p.registerRedundancy(node)
 	}
 	if err := p.startSampler(); err != nil {
 		return err

@@ -89,6 +89,7 @@ export interface Overview {
   events?: FsEvent[]
   /** There if the MDT has replicas. */
   group?: Group
+  redundancy?: Redundancy
   problem?: string
 }
 
@@ -433,6 +434,7 @@ export interface Quota {
 /** A target with what its process says of it. Times are since the process started, in nanoseconds. */
 export interface TargetCard extends Origin {
   name: string
+  failureDomain?: string
   kind: 'MDT' | 'OST'
   index: number
   state: string
@@ -649,6 +651,11 @@ export interface Stripe {
   object: string
 }
 
+export interface Copy extends Stripe {
+  mirror: number
+  state: 'sync' | 'failed' | 'stale' | 'syncing'
+}
+
 export interface Component {
   start: number
   /** Missing: to the end. */
@@ -660,6 +667,9 @@ export interface Component {
   pool?: string
   /** Empty until something is written there. */
   stripes: Stripe[]
+  mirrors?: number
+  /** All objects of a mirrored component; stripes has the primary ones. */
+  copies?: Copy[]
 }
 
 export interface Files {
@@ -711,6 +721,7 @@ export interface HealthReport {
   fsname: string
   /** 0 healthy, 1 warning, 2 critical: the exit status of lctl. */
   exit: 0 | 1 | 2
+  redundancy?: Redundancy
   health: Health
 }
 
@@ -740,4 +751,52 @@ export interface GraceChange {
   kind: 'usr' | 'grp' | 'prj'
   spaceSec?: number
   inodesSec?: number
+}
+
+export interface Margin {
+  disks: number
+  servers: number
+}
+
+export interface Tolerance extends Margin {
+  metadata: Margin
+  data: Margin
+  summary: string
+  advice?: string
+}
+
+export interface Progress {
+  files_done: number
+  files_left: number
+  bytes_done: number
+  bytes_left: number
+  /** -1 while there is no estimate. */
+  seconds_left: number
+}
+
+export interface Move extends Progress {
+  /** The OST that is being drained; empty for a rebalance. */
+  target: string
+}
+
+/** What lctl rebuild_status --json prints. */
+export interface RebuildStatus extends Progress {
+  counted: boolean
+  default_copies: number
+  failure_domains: number
+  files_by_copies: number[]
+  files_by_hosts: number[]
+  degraded_files: number
+  lost_files: number
+  unplaced_files: number
+  unsettled_files: number
+  away: { target: string; rebuild_in_seconds: number }[]
+  moves: Move[]
+}
+
+export interface Redundancy {
+  status: RebuildStatus
+  tolerance: Tolerance
+  /** OSTs that are down and that no file needs. */
+  unneeded?: string[]
 }

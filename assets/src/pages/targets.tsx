@@ -30,6 +30,8 @@ export function troubleFirst<T extends { tone: Tone; stale?: boolean }>(all: T[]
   return all.toSorted((a, b) => well(a) - well(b))
 }
 
+const spaces: Column<TargetCard>[] = [...targetColumns.slice(0, 2), text('Failure domain', 130, (t: TargetCard) => t.failureDomain), ...targetColumns.slice(2)]
+
 const requests: Column<TargetCard>[] = [
   name,
   figure('Requests', (t) => t.opsPerSec, perSecond),
@@ -119,7 +121,7 @@ export function TargetsPage() {
       </Verdict>
       {chosen && <Details of={chosen}><Plots id="target" title={chosen} of={chosen} rows={past} tools={<Close name="target" />} /></Details>}
       {damaged.length > 0 && <Table id="damaged" title="Damaged files" note="the oldest finds; lfs find --damaged lists all" json={json} rows={damaged} columns={damage} />}
-      <Table id="targets" title="Space and traffic" json={json} rows={rows} columns={targetColumns} />
+      <Table id="targets" title="Space and traffic" json={json} rows={rows} columns={spaces} />
       <Table id="requests" title="Requests and grants" note="times since the target started" json={json} rows={rows} columns={requests} />
       <Table id="stores" title="Stores" note="a txg is the transactions of one commit" json={json} rows={rows} columns={stores} />
       <Table id="scrubs" title="Scrub" note="each target verifies its checksums once a week" json={json} rows={rows} columns={scrubs} />

@@ -1,0 +1,47 @@
+import { Panel } from '../components/panel'
+import { Glyph } from '../components/status'
+import { figure, share, Table, text, type Column } from '../components/table'
+import { Cell } from '../components/verdict'
+import { age, bytes, count, plural } from '../lib/format'
+import type { Progress, Redundancy } from '../lib/types'
+
+type Work = Progress & { name: string }
+
+const done = (w: Work): number => (w.bytes_left > 0 ? w.bytes_done / (w.bytes_done + w.bytes_left) : w.files_done / Math.max(w.files_done + w.files_left, 1))
+
+const columns: Column<Work>[] = [
+  text('Work', 190, (w) => w.name),
+  share('Done', done, Infinity, Infinity),
+  figure('Time left', (w) => (w.seconds_left < 0 ? undefined : 1000 * w.seconds_left), age),
+  figure('Files left', (w) => w.files_left),
+  figure('Left', (w) => w.bytes_left, bytes),
+  figure('Copied', (w) => w.bytes_done, bytes),
+]
+
+/** What can fail without loss, and how far rebuilds, drains and a rebalance are. */
+export function RedundancyPanels({ of: { status: s, tolerance: t }, json }: { of: Redundancy; json: string }) {
+  const work: Work[] = s.moves.map((m) => ({ ...m, name: m.target ? `Drain ${m.target}` : 'Rebalance' }))
+  if (s.files_left > 0) work.unshift({ ...s, name: 'Rebuild' })
+  const look = !s.counted ? 'busy' : s.lost_files > 0 ? 'bad' : s.degraded_files > 0 ? 'warn' : t.servers > 0 ? 'ok' : 'idle'
+  const known = (n: number): number | undefined => (s.counted ? n : undefined)
+  const [, one = 0, two = 0, three = 0] = s.files_by_copies
+  return (
+    <>
+      <Panel id="redundancy" title="Redundancy" note={`${plural(s.default_copies, 'copy', 'copies')} by default, ${plural(s.failure_domains, 'failure domain')}`} json={json}>
+        <div class="redundancy">
+          <div class="redundancy-summary">
+            <Glyph look={look} />
+            <p>{t.summary} <span class="finding-remedy">{t.advice}</span></p>
+          </div>
+          <dl class="headline">
+            <Cell name="Disks that can fail" value={known(t.disks)}>{s.counted && `MDT ${t.metadata.disks}, OSTs ${t.data.disks}`}</Cell>
+            <Cell name="Servers that can fail" value={known(t.servers)}>{s.counted && `MDS ${t.metadata.servers}, OSS ${t.data.servers}`}</Cell>
+            <Cell name="Files with a spare copy" value={known(two + three)}>{s.counted && `${count(one)} with one copy`}</Cell>
+            <Cell name="Degraded files" value={s.degraded_files}>{count(s.lost_files)} without a copy</Cell>
+          </dl>
+        </div>
+      </Panel>
+      {work.length > 0 && <Table id="copying" title="Copying" json={json} rows={work} columns={columns} />}
+    </>
+  )
+}

@@ -1,0 +1,148 @@
+package dash
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strakefs/strake/internal/redundancy"
+)
+
+// countLag is how long the MDT's counts may take to follow the loss of its connection to an OST.
+const countLag = 3 * time.Second
+
+// copiesReport is what the MDT's process reports about the copies of files.
+type copiesReport struct {
+	Status redundancy.Status `json:"status"`
+	// Unneeded are the OSTs that the MDT knows to be down and to have no object of any file.
+	Unneeded []string `json:"unneeded,omitempty"`
+}
+
+// redundancyView answers what may fail. Its status is what lctl rebuild_status --json prints.
+type redundancyView struct {
+	copiesReport
+	Tolerance redundancy.Tolerance `json:"tolerance"`
+}
+
+// copiesOf makes the report of a process that has the MDT. That an OST is not among Status.Away says nothing until the MDT has lost it too,
+// which can be later than the MGS does.
+func copiesOf(s *redundancy.Status, imports []importView, now time.Time) *copiesReport {
+	if s == nil {
+		return nil
+	}
+	r := &copiesReport{Status: *s}
+	r.Status.Away, r.Status.Moves = append([]redundancy.AwayOST{}, s.Away...), append([]redundancy.Move{}, s.Moves...) // Pages count on lists.
+	for _, i := range imports {
+		down := strings.HasPrefix(i.Name, "osp.") && i.Tone != toneOK && now.Sub(time.UnixMilli(i.SinceMs)) > countLag
+		if down && s.Counted && s.Mirrored() && r.away(i.Target) == nil {
+			r.Unneeded = append(r.Unneeded, i.Target)
+		}
+	}
+	return r
+}
+
+func (r *copiesReport) away(target string) *redundancy.AwayOST {
+	if i := slices.IndexFunc(r.Status.Away, func(a redundancy.AwayOST) bool { return a.Target == target }); i >= 0 {
+		return &r.Status.Away[i]
+	}
+	return nil
+}
+
+func (t *targetView) down() bool {
+	return t.Stale || t.State == StateUnreachable || t.State == StateStopped || t.State == StateFailed
+}
+
+// addRedundancy judges an overview anew with what the MDT knows of copies, if that is current.
+func (f *feed) addRedundancy(o *overview, now time.Time) {
+	self := f.self()
+	var copies *copiesReport
+	if self.Redundancy != nil {
+		copies = copiesOf(self.Redundancy, f.recoveries.view(f.registry, now).Imports, now)
+	} else {
+		for _, n := range f.others(now) {
+			if n.Home && !n.origin(now).Stale {
+				copies, self.Group = n.Copies, cmp.Or(self.Group, n.Group)
+			}
+		}
+	}
+	if copies == nil || o.Problem != "" || len(o.Targets) == 0 {
+		return
+	}
+	hosts := map[string]bool{}
+	for i := range o.Targets {
+		if t := &o.Targets[i]; t.Kind == "OST" && !t.down() {
+			hosts[redundancy.HostOf(t.Address)] = true
+		}
+	}
+	o.Redundancy = &redundancyView{copiesReport{Status: copies.Status}, redundancy.Tolerate(&copies.Status, self.Group, len(hosts))}
+	o.judgeWithCopies(copies)
+}
+
+// judgeWithCopies makes a warning of an OST that is down while other copies serve its files, and a hint of one that no file needs.
+func (o *overview) judgeWithCopies(r *copiesReport) {
+	var hints []finding
+	for i := range o.Targets {
+		t := &o.Targets[i]
+		if away := r.away(t.Name); t.down() && away != nil && r.Status.Counted && r.Status.LostFiles == 0 && r.Status.Mirrored() {
+			t.covered = away
+		} else if t.down() && slices.Contains(r.Unneeded, t.Name) {
+			t.Tone, t.unneeded, o.Redundancy.Unneeded = toneIdle, true, append(o.Redundancy.Unneeded, t.Name)
+			hints = append(hints, finding{toneIdle, t.Name, "is down, and no file needs it", "Start it again, or if it is gone for good: lctl del_ost " + t.Name})
+			if s := t.Space; s != nil && o.Space != nil {
+				o.Space = &space{o.Space.TotalBytes - s.TotalBytes, o.Space.FreeBytes - s.FreeBytes, o.Space.AvailBytes - s.AvailBytes}
+			}
+		}
+	}
+	o.Health = judge(o)
+	o.Health.Findings = append(o.Health.Findings, hints...)
+}
+
+// findings is empty for a nil view.
+func (v *redundancyView) findings() (found []finding) {
+	if v == nil {
+		return nil
+	}
+	for _, f := range v.Status.Findings() {
+		found = append(found, finding{toneOfSeverity(f.Severity), f.Subject, f.Title, f.Remedy})
+	}
+	return found
+}
+
+// judgeCovered is the finding about an OST that is down while all files have a usable copy.
+func judgeCovered(t *targetView) finding {
+	remedy := "Its copies are being made anew on other OSTs. If it returns first, it gets only what has changed."
+	if wait := t.covered.RebuildInSeconds; wait > 0 {
+		remedy = "Start it, and it gets what has changed. Otherwise its copies are made anew on other OSTs in " + words(1000*wait) +
+			", or at once by lctl drain " + t.Name
+	}
+	return finding{toneWarn, t.Name, "is down, and other copies serve its files", remedy}
+}
+
+// excused reports whether a target is down without keeping anybody waiting.
+func (t *targetView) excused() bool { return t.unneeded || t.covered != nil }
+
+// excuses reports whether there are targets that match, and all of them are excused. Their findings then say all about their server.
+func (o *overview) excuses(match func(t *targetView) bool) (all bool) {
+	for i := range o.Targets {
+		if t := &o.Targets[i]; match(t) {
+			if all = t.excused(); !all {
+				break
+			}
+		}
+	}
+	return all
+}
+
+// critical is poller.critical without the OSTs that copies stand in for.
+func (f *feed) critical(now time.Time) bool {
+	if !f.poller.critical(now) {
+		return false
+	}
+	f.poller.mu.Lock()
+	asked := f.poller.asked
+	f.poller.mu.Unlock()
+	o := f.poller.overview(asked)
+	f.addRedundancy(&o, now)
+	return o.Health.Tone == toneBad
+}
