@@ -161,6 +161,8 @@ cat >verbs <<END
 0 lfs mdts b
 0 lfs swap_layouts b/f b/g
 0 lfs migrate b/f -i 0
+0 lfs mirror create -N2 b/m
+0 lfs mirror verify b/m
 0 lfs osts b
 0 lfs path2fid b/f
 0 lfs pool_list two
@@ -198,6 +200,8 @@ cat >verbs <<END
 0 lctl pool_remove two.q OST0001
 0 lctl pool_destroy two.q
 0 lctl quota check
+0 lctl rebalance
+0 lctl rebuild_status
 0 lctl recovery_status
 0 lctl replica_status
 [1-9]* lctl replica_transfer nobody
@@ -226,7 +230,7 @@ install -d -o 4711 two.backups
 stopped="$one $(client "$A")" turn=0
 while read -r _ words; do
 	says "[1-9]*" "choose one|say which" strake $words
-done < <(grep -E 'nodemap_|drain|del_ost| node | token ' verbs)
+done < <(grep -E 'nodemap_|drain|del_ost|rebalance|rebuild_| node | token ' verbs)
 says 22 "mount of all of two" lctl drain two-OST0001 --mount a
 kill -STOP $stopped
 while read -r want tool words; do
