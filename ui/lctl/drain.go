@@ -16,13 +16,15 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-const drainLong = `drain closes an OST for new objects, until lctl undrain, and moves every file that has one there to other OSTs, as lfs migrate
-does: while the files are in use. Run it as root on the node of the MGS, with the file system mounted there. It may be
-interrupted, and goes on where it was when it is run again.
+const drainLong = `drain closes an OST for new objects, until lctl undrain, and moves every file that has one there to other OSTs, while the files
+are in use. Run it as root on the node of the MGS. It may be interrupted, and goes on where it was when it is run again.
 
-What cannot be moved is named with the reason, and the exit status is 39: a file that is written without a pause, is immutable,
-or was removed and is still open; a folder whose default layout names the OST. With status 0 nothing needs the OST any more, and
-lctl del_ost removes it. Backups of the MDT from before do not know where the files are now: make a new one.`
+The servers copy the objects; those of an OST that is down come from the files' other copies. What they cannot move goes through a
+mount on this host, as with lfs migrate.
+
+What cannot be moved that way either is named with the reason, and the exit status is 39: a file that is written without a pause,
+is immutable, or was removed and is still open; a folder whose default layout names the OST. With status 0 nothing needs the OST any
+more, and lctl del_ost removes it. Backups of the MDT from before do not know where the files are now: make a new one.`
 
 const (
 	// drainPasses is how often the files are gone through: those that were renamed or written at their turn get another.
@@ -91,10 +93,12 @@ func (o leavingOST) each(fn func(id string)) error {
 
 // draining is one run of drain.
 type draining struct {
-	ost        leavingOST
-	mover      *lfs.Mover
-	large      chan struct{} // has a place for each job
-	all, moved atomic.Int64
+	ost         leavingOST
+	mover       *lfs.Mover // nil if there is no mount
+	noMount     error
+	serverBytes int64         // what the MDS has copied
+	large       chan struct{} // has a place for each job
+	all, moved  atomic.Int64
 
 	mu sync.Mutex
 	s  *session // guarded by mu during a pass
@@ -115,8 +119,8 @@ func newDrain(h *host) *cobra.Command {
 			if d.ost, err = s.leavingOST(args); err != nil {
 				return err
 			}
-			if d.mover, err = lfs.NewMover(d.ost.fsname, mount, d.ost.index); err != nil {
-				return usagef("%v", err)
+			if d.mover, d.noMount = lfs.NewMover(d.ost.fsname, mount, d.ost.index); d.noMount != nil && (list || mount != "") {
+				return usagef("%v", d.noMount)
 			}
 			if list {
 				return d.ost.each(d.print)
@@ -125,7 +129,7 @@ func newDrain(h *host) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&mount, "mount", "", "the mount `DIR` to work through (default: the only one of this host)")
-	c.Flags().IntVarP(&jobs, "jobs", "j", 4, "move `N` large files at a time, and eight times as many small ones (64 at most)")
+	c.Flags().IntVarP(&jobs, "jobs", "j", 4, "through the mount, move `N` large files at a time, and eight times as many small ones (64 at most)")
 	c.Flags().BoolVar(&list, "list", false, "print what needs the OST, which may be dead, and change nothing")
 	return c
 }
@@ -141,7 +145,11 @@ func (d *draining) print(id string) {
 }
 
 func (d *draining) far() string {
-	return fmt.Sprintf("%s: %d of %d files moved, %s copied", d.ost.target, d.moved.Load(), d.all.Load(), terminal.Bytes(d.mover.CopiedBytes(), 0))
+	copied := d.serverBytes
+	if d.mover != nil {
+		copied += d.mover.CopiedBytes()
+	}
+	return fmt.Sprintf("%s: %d of %d files moved, %s copied", d.ost.target, d.moved.Load(), d.all.Load(), terminal.Bytes(copied, 0))
 }
 
 // tell prints a line at once.
@@ -157,7 +165,15 @@ func (d *draining) run() error {
 		return err
 	}
 	d.tell(d.ost.target + " takes no new objects from now on")
-	defer d.s.line.Show(d.far)()
+	text, err := d.s.move(d.ost.task, "move", d.ost.target)
+	if err != nil && status.Of(err) != status.Invalid { // An older MDS does not know the order.
+		return err
+	}
+	d.moved.Store(numberIn(text, "files_done"))
+	d.serverBytes = numberIn(text, "bytes_done")
+	defer d.s.line.Show(func() string {
+		return bar(min(float64(d.moved.Load())/float64(max(d.all.Load(), 1)), 1)) + " " + d.far()
+	})()
 	for pass := 0; ; pass++ {
 		left, err := d.ost.count()
 		switch {
@@ -168,6 +184,8 @@ func (d *draining) run() error {
 			d.tell(d.far())
 			d.tell(d.ost.target + " is drained: lctl del_ost removes it. Make a new backup of the MDT: older ones do not know where the files are now.")
 			return nil
+		case d.mover == nil:
+			return status.Errorf(status.NotEmpty, "the servers cannot move %d files and folders that need %s; %v", left, d.ost.target, d.noMount)
 		case pass == drainPasses:
 			d.tell(d.far())
 			return status.Errorf(status.NotEmpty, "%d files and folders still need %s: see to them and run this again", left, d.ost.target)

@@ -184,11 +184,23 @@ func (x *extension) report(path string, err error) {
 
 func (x *extension) directory(path string) error {
 	l, err := presentLayout(path)
-	if err != nil || !x.lacks(l) {
+	if err != nil || !x.lacks(l) || !l.Mirrored() && x.mirroredByDefault(path) {
 		return err
 	}
 	if l, err = x.groups.extend(l, x.total(1)); err != nil {
 		return err
 	}
 	return setLayout(path, l)
+}
+
+// mirroredByDefault reports whether new files in a directory are known to get enough mirrors anyway. Only the MDT knows default_copies, so
+// this looks at a new file without a name.
+func (x *extension) mirroredByDefault(dir string) bool {
+	fd, err := againInt(func() (int, error) { return unix.Open(dir, unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600) })
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	f := mirroredFile{fd: fd}
+	return f.reload() == nil && !x.lacks(f.layout)
 }

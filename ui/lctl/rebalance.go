@@ -1,0 +1,75 @@
+package lctl
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strakefs/strake/internal/redundancy"
+	"github.com/strakefs/strake/ui/terminal"
+)
+
+// move gives the MDS's mover an order, and shows its progress: as a bar on a terminal, and else in a line now and then. target is as in
+// redundancy.Move. It returns what the task says at the end.
+func (s *session) move(t task, order, target string) (string, error) {
+	var now atomic.Pointer[redundancy.Progress]
+	far := func() string {
+		if p := now.Load(); p != nil {
+			return progressText(*p)
+		}
+		return ""
+	}
+	defer s.line.Show(far)()
+	looked, said := time.Now(), time.Now()
+	return t.order(order, func(string) {
+		if time.Since(looked) < terminal.Pace {
+			return
+		}
+		looked = time.Now()
+		status, _, _ := rebuildStatus(t.socket) // The task's next look reports a server that has gone.
+		for _, m := range status.Moves {
+			if m.Target == target {
+				now.Store(&m.Progress)
+			}
+		}
+		if s.line == nil && far() != "" && time.Since(said) >= drainSayEvery {
+			said = time.Now()
+			s.printf("%s\n", far())
+			_ = s.out.Flush() // An error comes back from the last flush.
+		}
+	})
+}
+
+func newRebalance(h *host) *cobra.Command {
+	stop := false
+	c := &cobra.Command{
+		Use: "rebalance [--stop]", Short: "move objects from fuller OSTs to emptier ones",
+		Long: `rebalance evens out how full the OSTs are, as after some were added. The servers move objects while the files are in use, within
+their pools, and at the rate of lod.*.rebuild_rate_mb. Run it on the node of the MGS. Ctrl-C stops it, and what has moved stays.
+
+Backups of the MDT from before do not know where the files are now: make a new one.`,
+		Args: cobra.NoArgs,
+		RunE: run(h, func(s *session, _ []string) error {
+			p, err := s.mgs()
+			if err != nil {
+				return err
+			}
+			if _, _, err := rebuildStatus(p.Path); err != nil {
+				return err
+			}
+			t := task{p.Path, "mgs.MGS.rebalance"}
+			if stop {
+				return setOne(p, t.name, "cancel")
+			}
+			text, err := s.move(t, "start", "")
+			if err != nil {
+				return err
+			}
+			s.printf("%d files moved, %s copied\n", numberIn(text, "files_done"), terminal.Bytes(numberIn(text, "bytes_done"), 0))
+			return nil
+		}),
+	}
+	c.Flags().BoolVar(&stop, "stop", false, "stop a rebalance that was started elsewhere")
+	return c
+}
