@@ -1,7 +1,7 @@
 // States that TestPageInBrowser (ui/dash) stages: a recovery that waits, grace times, a silent target, a lost server, a remote login.
 
 import { strict as assert } from 'node:assert'
-import { ask, logIn, open, page, press, row, rows, run, see, settings, shot, withRefusals } from './browser.mjs'
+import { ask, logIn, open, page, pictures, press, row, rows, run, see, settings, shot, withRefusals } from './browser.mjs'
 
 const hostile = `<img src=x onerror="document.title='taken'">`
 
@@ -36,6 +36,12 @@ await run({
     await open('')
     const silent = await row('targets', (r) => /^stale, 9\d s$/.test(r.State))
     assert.deepEqual([silent.Left, silent.Reading], ['–', '–'])
+  },
+  async 'a rebuild shows its progress, and that nothing else may fail'() {
+    await see('#redundancy', '1200 files have one usable copy')
+    await see('.findings', 'other copies serve its files')
+    await row('copying', (r) => r.Work === 'Rebuild' && r.Done.startsWith('25'))
+    await pictures('rebuild')
   },
   'a server goes and comes back': () =>
     withRefusals(async () => {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/redundancy"
 	"github.com/strakefs/strake/ui/browsertest"
 	"github.com/strakefs/strake/ui/dash"
 	"github.com/strakefs/strake/ui/metrics"
@@ -138,10 +139,22 @@ func (w *world) view(context.Context) (dash.ClusterView, error) {
 	return v, nil
 }
 
+// self has a rebuild under way once there is trouble.
+func (w *world) self() (dash.Self, bool) {
+	if !w.trouble.Load() {
+		return dash.Self{}, false
+	}
+	return dash.Self{Host: "node-a", Home: true, Redundancy: &redundancy.Status{
+		Counted: true, DefaultCopies: 2, FailureDomains: 2, FilesByCopies: [4]uint64{1: 1200, 2: 90_000}, DegradedFiles: 1200,
+		Progress: redundancy.Progress{FilesLeft: 1200, BytesDone: 3 << 30, BytesLeft: 9 << 30, SecondsLeft: 95},
+		Away:     []redundancy.AwayOST{{Target: "strake-OST0001"}},
+	}}, true
+}
+
 func (w *world) start(t *testing.T, listen string) *dash.Server {
 	t.Helper()
 	s, err := dash.New(dash.Options{Registry: w.registry, Log: testLog(t), Listen: listen, Cluster: w.view,
-		Locks: w.locks.resources, Paths: w.locks.paths, Recovery: w.recovery, Quota: w.quota,
+		Locks: w.locks.resources, Paths: w.locks.paths, Recovery: w.recovery, Quota: w.quota, Self: w.self,
 		Metrics: metrics.Handler(w.registry, testLog(t))})
 	if err != nil {
 		t.Fatal(err)

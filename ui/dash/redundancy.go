@@ -9,9 +9,6 @@ import (
 	"github.com/strakefs/strake/internal/redundancy"
 )
 
-// countLag is how long the MDT's counts may take to follow the loss of its connection to an OST.
-const countLag = 3 * time.Second
-
 // copiesReport is what the MDT's process reports about the copies of files.
 type copiesReport struct {
 	Status redundancy.Status `json:"status"`
@@ -26,15 +23,15 @@ type redundancyView struct {
 }
 
 // copiesOf makes the report of a process that has the MDT. That an OST is not among Status.Away says nothing until the MDT has lost it too,
-// which can be later than the MGS does.
-func copiesOf(s *redundancy.Status, imports []importView, now time.Time) *copiesReport {
+// which can be later than the MGS does. Precondition: s was read after imports.
+func copiesOf(s *redundancy.Status, imports []importView) *copiesReport {
 	if s == nil {
 		return nil
 	}
 	r := &copiesReport{Status: *s}
 	r.Status.Away, r.Status.Moves = append([]redundancy.AwayOST{}, s.Away...), append([]redundancy.Move{}, s.Moves...) // Pages count on lists.
 	for _, i := range imports {
-		down := strings.HasPrefix(i.Name, "osp.") && i.Tone != toneOK && now.Sub(time.UnixMilli(i.SinceMs)) > countLag
+		down := strings.HasPrefix(i.Name, "osp.") && i.State != stateFull
 		if down && s.Counted && s.Mirrored() && r.away(i.Target) == nil {
 			r.Unneeded = append(r.Unneeded, i.Target)
 		}
@@ -53,13 +50,20 @@ func (t *targetView) down() bool {
 	return t.Stale || t.State == StateUnreachable || t.State == StateStopped || t.State == StateFailed
 }
 
+// ownCopies is the report of this process. Its connections are read only where they matter, since there is one for each OST.
+func (f *feed) ownCopies(self *Self, now time.Time) *copiesReport {
+	if self.Redundancy == nil || !self.Redundancy.Mirrored() {
+		return copiesOf(self.Redundancy, nil)
+	}
+	imports := f.recoveries.imports(f.registry, now)
+	return copiesOf(f.self().Redundancy, imports)
+}
+
 // addRedundancy judges an overview anew with what the MDT knows of copies, if that is current.
 func (f *feed) addRedundancy(o *overview, now time.Time) {
 	self := f.self()
-	var copies *copiesReport
-	if self.Redundancy != nil {
-		copies = copiesOf(self.Redundancy, f.recoveries.view(f.registry, now).Imports, now)
-	} else {
+	copies := f.ownCopies(&self, now)
+	if copies == nil {
 		for _, n := range f.others(now) {
 			if n.Home && !n.origin(now).Stale {
 				copies, self.Group = n.Copies, cmp.Or(self.Group, n.Group)

@@ -16,19 +16,19 @@ func TestHealthWithoutAHost(t *testing.T) {
 	const ost = "strake-OST0001"
 	away := []redundancy.AwayOST{{Target: ost, RebuildInSeconds: 300}}
 	for name, c := range map[string]struct {
-		status  redundancy.Status
-		noticed time.Duration
-		exit    int
-		says    string
+		status redundancy.Status
+		link   string // of the MDT to the OST
+		exit   int
+		says   string
 	}{
-		"never mirrored":      {redundancy.Status{Counted: true, DefaultCopies: 1}, time.Minute, 2, "1 client waits"},
-		"not counted":         {redundancy.Status{DefaultCopies: 2}, time.Minute, 2, "has not reported"},
-		"the MDT is not sure": {redundancy.Status{Counted: true, DefaultCopies: 2}, 0, 2, "has not reported"},
-		"degraded":            {redundancy.Status{Counted: true, DegradedFiles: 7, Away: away}, time.Minute, 1, "anew on other OSTs in 5 min"},
-		"unplaced":            {redundancy.Status{Counted: true, DegradedFiles: 7, UnplacedFiles: 7, Away: away}, time.Minute, 1, "--failure-domain"},
-		"lost":                {redundancy.Status{Counted: true, DegradedFiles: 7, LostFiles: 1, Away: away}, time.Minute, 2, "1 file without a usable copy"},
-		"too few domains":     {redundancy.Status{Counted: true, DefaultCopies: 3}, time.Minute, 1, "2 failure domains for 3 copies"},
-		"rebuilt":             {redundancy.Status{Counted: true, DefaultCopies: 2}, time.Minute, 0, "lctl del_ost " + ost},
+		"never mirrored":      {redundancy.Status{Counted: true, DefaultCopies: 1}, "DISCONN", 2, "1 client waits"},
+		"not counted":         {redundancy.Status{DefaultCopies: 2}, "DISCONN", 2, "has not reported"},
+		"the MDT is not sure": {redundancy.Status{Counted: true, DefaultCopies: 2}, stateFull, 2, "has not reported"},
+		"degraded":            {redundancy.Status{Counted: true, DegradedFiles: 7, Away: away}, "DISCONN", 1, "anew on other OSTs in 5 min"},
+		"unplaced":            {redundancy.Status{Counted: true, DegradedFiles: 7, UnplacedFiles: 7, Away: away}, "DISCONN", 1, "--failure-domain"},
+		"lost":                {redundancy.Status{Counted: true, DegradedFiles: 7, LostFiles: 1, Away: away}, "DISCONN", 2, "1 file without a usable copy"},
+		"too few domains":     {redundancy.Status{Counted: true, DefaultCopies: 3}, "DISCONN", 1, "2 failure domains for 3 copies"},
+		"rebuilt":             {redundancy.Status{Counted: true, DefaultCopies: 2}, "DISCONN", 0, "lctl del_ost " + ost},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &feed{cluster: newCluster(nil), reporter: &reporter{}, registry: stats.NewRegistry(), paths: newResolver(nil), wanted: &wanted{},
@@ -42,9 +42,9 @@ func TestHealthWithoutAHost(t *testing.T) {
 			f.poller.refresh(t.Context())
 			now := f.poller.asked
 			c.status.FailureDomains = 2
-			broken := []importView{{Name: "osp." + ost, Target: ost, Tone: toneWarn, Active: true, SinceMs: now.Add(-c.noticed).UnixMilli()}}
+			broken := []importView{{Name: "osp." + ost, Target: ost, Tone: toneWarn, Active: true, State: c.link}}
 			f.cluster.all["a"] = &neighbour{node: "a", said: now, report: report{AtMs: now.UnixMilli(), Home: true, Imports: broken,
-				Client: &clientCard{Broken: broken}, Copies: copiesOf(&c.status, broken, now)}}
+				Client: &clientCard{Broken: broken}, Copies: copiesOf(&c.status, broken)}}
 			f.cluster.all["b"] = &neighbour{node: "b", said: now, gone: true, report: report{Client: &clientCard{}, Targets: []targetCard{{Name: ost}}}}
 			got := f.health(now)
 			if got.Exit != c.exit || (got.Health.Tone == toneOK) != (c.exit == 0) || !strings.Contains(fmt.Sprint(got.Health), c.says) {

@@ -132,7 +132,7 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 	}
 	v.Operations = operationsOf(tree, &m, &r.before)
 	recovery := f.recoveries.view(f.registry, now)
-	v.Recovery, v.Copies = recovery.Targets, copiesOf(self.Redundancy, recovery.Imports, now)
+	v.Recovery, v.Copies = recovery.Targets, f.ownCopies(self, now)
 	if len(self.Mounts) > 0 {
 		v.Client = tree.client(self, &m, &r.before)
 		v.Client.Imports = len(recovery.Imports)

@@ -169,6 +169,9 @@ func (d *draining) run() error {
 	if err != nil && status.Of(err) != status.Invalid { // An older MDS does not know the order.
 		return err
 	}
+	if why := rest(text, "why"); why != "" {
+		d.s.say("note: the servers have left %d files: %s", numberIn(text, "files_left"), why)
+	}
 	d.moved.Store(numberIn(text, "files_done"))
 	d.serverBytes = numberIn(text, "bytes_done")
 	defer d.s.line.Show(func() string {

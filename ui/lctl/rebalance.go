@@ -60,13 +60,16 @@ Backups of the MDT from before do not know where the files are now: make a new o
 			}
 			t := task{p.Path, "mgs.MGS.rebalance"}
 			if stop {
-				return setOne(p, t.name, "cancel")
+				return setOne(p, t.name, "stop")
 			}
 			text, err := s.move(t, "start", "")
 			if err != nil {
 				return err
 			}
 			s.printf("%d files moved, %s copied\n", numberIn(text, "files_done"), terminal.Bytes(numberIn(text, "bytes_done"), 0))
+			if left := numberIn(text, "files_left"); left > 0 {
+				s.say("note: %d files were not moved: %s", left, rest(text, "why"))
+			}
 			return nil
 		}),
 	}
