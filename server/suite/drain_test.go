@@ -67,17 +67,17 @@ func TestDrainAndRemoveAnOST(t *testing.T) {
 	verify := flushing(t, c.mnt+"/busy")
 
 	c.atMDS(t, inUse, "run lctl drain", "del_ost", "OST0001")
-	c.onOST(t, c.mnt+"/refused", 1) // The refusal has changed nothing.
-	out := c.atMDS(t, inUse, "2 files and folders still need", drain...)
-	if t.Log(out); !strings.Contains(out, "still open") || !strings.Contains(out, "pinned: its default layout") {
+	c.onOST(t, c.mnt+"/refused", 1)                                      // The refusal has changed nothing.
+	out := c.atMDS(t, inUse, "1 files and folders still need", drain...) // The servers move the file without a name too.
+	if t.Log(out); !strings.Contains(out, "pinned: its default layout") {
 		t.Error("what stays is not named")
 	}
-	do("lfs setstripe -d pinned")
 	for _, n := range []*node{mds, oss} {
 		n.kill(t)
 		n.again(t)
 	}
-	c.atMDS(t, inUse, "used by 1 files", "del_ost", "--target", "strake-OST0001")
+	c.atMDS(t, inUse, "of 1 folders", "del_ost", "--target", "strake-OST0001")
+	do("lfs setstripe -d pinned")
 	do("! lfs setstripe -i 1 closed")
 	c.atMDS(t, 0, "", "undrain", "OST0001")
 	do("lfs setstripe -i 1 open")

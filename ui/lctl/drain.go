@@ -169,8 +169,8 @@ func (d *draining) run() error {
 	if err != nil && status.Of(err) != status.Invalid { // An older MDS does not know the order.
 		return err
 	}
-	if why := rest(text, "why"); why != "" {
-		d.s.say("note: the servers have left %d files: %s", numberIn(text, "files_left"), why)
+	if left := numberIn(text, "files_left"); left > 0 {
+		d.s.say("note: the servers have left %d files: %s", left, rest(text, "why"))
 	}
 	d.moved.Store(numberIn(text, "files_done"))
 	d.serverBytes = numberIn(text, "bytes_done")
