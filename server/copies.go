@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/server/osp"
 )
 
 // storeCopies makes --copies a permanent parameter, which replicas and later starts find. One that exists stays, so that a flag left in a unit
@@ -25,4 +27,22 @@ func (m *mds) storeCopies(ctx context.Context) error {
 		return nil
 	}
 	return m.mgs.SetParam(ctx, env.New(), "lod.*.default_copies", copies)
+}
+
+// hasOtherCopy reports whether each object that a file has on a target has a twin that is in sync.
+func (m *mds) hasOtherCopy(f fid.FID, target string) (covered bool) {
+	file, err := m.mdt.Healing().File(f)
+	if err != nil {
+		return false
+	}
+	for _, c := range file.Layout.Components {
+		for o := range c.Objects {
+			if osp.TargetName(m.n.o.Config.FSName, o.OST) == target {
+				if covered = c.Covers(o.Index, o.Stripe, file.Layout.Gen); !covered {
+					return false
+				}
+			}
+		}
+	}
+	return covered
 }

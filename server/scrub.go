@@ -125,11 +125,14 @@ func (m *mds) announceDamage() {
 		case <-m.ctx.Done():
 			return
 		case f := <-m.finds:
-			title := "is damaged"
+			title, trouble := "is damaged", 2
 			if file := (fid.FID{Seq: fid.Seq(f.damage.Seq), OID: f.damage.Oid}); !file.IsZero() {
 				title = "has a damaged file, " + m.n.nameOf(file)
+				if m.hasOtherCopy(file, f.target) {
+					title, trouble = "has a damaged copy of "+m.n.nameOf(file), 1
+				}
 			}
-			m.n.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: 2, Subject: f.target, Title: title, Cause: quoteIfOdd(string(f.damage.Detail))})
+			m.n.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: trouble, Subject: f.target, Title: title, Cause: quoteIfOdd(string(f.damage.Detail))})
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package layout
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/strakefs/strake/fs/status"
@@ -27,7 +28,7 @@ func (l *Layout) InheritMirrors(defaults []Mirror) {
 }
 
 // SetMirrors gives each component the mirrors that it has in wish, and drops the copies of other mirrors. A component that has none in wish
-// stays as it is. Repeating the call changes nothing. Errors are of kind Invalid or Busy; l may be changed then.
+// stays as it is. Repeating the call changes nothing. Errors are of kind Invalid, TooBig or Busy; l may be changed then.
 func (l *Layout) SetMirrors(wish *Layout) error {
 	if len(wish.Components) != len(l.Components) || wish.OnMDT() != l.OnMDT() {
 		return status.Errorf(status.Busy, "layout: the file's %d components are not the %d of the request: try again", len(l.Components), len(wish.Components))
@@ -50,7 +51,24 @@ func (l *Layout) SetMirrors(wish *Layout) error {
 		}
 	}
 	l.Simplify()
-	return l.Check()
+	return cmp.Or(l.CheckWidth(), l.Check())
+}
+
+// maxListed bounds the copies of one file, so that its layout fits into a reply. That is enough for one component of any width.
+const maxListed = MaxStripes * MaxCopies
+
+// CheckWidth refuses a file whose mirrored components have so many stripes that their copies could not be listed; kind TooBig.
+func (l *Layout) CheckWidth() error {
+	listed := 0
+	for i := range l.Components {
+		if c := &l.Components[i]; len(c.Mirrors) > 1 {
+			listed += len(c.Stripes) * (len(c.Mirrors) + 1)
+		}
+	}
+	if listed > maxListed {
+		return status.Errorf(status.TooBig, "layout: the file could have %d objects during a rebuild, at most %d: use fewer stripes or mirrors", listed, maxListed)
+	}
+	return nil
 }
 
 // SplitMirror is SetMirrors for a wish that lacks one mirror, which must be in sync. It returns that mirror as a layout of one copy, or the zero

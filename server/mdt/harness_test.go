@@ -180,10 +180,12 @@ func (c *cluster) start() {
 	if c.wrap != nil {
 		c.kv = c.wrap(c.dev)
 	}
+	var connecting sync.WaitGroup
+	defer connecting.Wait()
 	c.set = osp.New(osp.Options{
 		Device: c.kv, Tables: osp.TablesAt(store.Table(len(target.Specs()) + len(Specs()))), FSName: testFS, Name: testMDT, StatfsEvery: time.Hour,
 		Connect: func(i layout.OSTIndex, _ []string, ev osp.Events) (osp.Remote, error) {
-			go ev.Connected(&wirepb.ConnectReply{Features: uint64(wire.FeatureMirror)})
+			connecting.Go(func() { ev.Connected(&wirepb.ConnectReply{Features: uint64(wire.FeatureMirror)}) })
 			return c.osts[i], nil
 		},
 	})

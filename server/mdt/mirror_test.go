@@ -466,3 +466,18 @@ func TestHealQueueIsRepaired(t *testing.T) {
 	}
 	checkDevice(t, c.kv)
 }
+
+// TestWidestMirroredFile: a layout that no reply can carry would make the file impossible to look up, and so to remove.
+func TestWidestMirroredFile(t *testing.T) {
+	c := newCluster(t)
+	cl := c.client()
+	var l layout.Layout
+	succeeds(t, l.Decode(withMirrors(threeParts(), 1, 2)))
+	for i := range l.Components {
+		l.Components[i].Pattern, l.Components[i].StripeCount = layout.RAID0|layout.Overstriped, layout.MaxStripes
+	}
+	f := cl.laidOut("f", l.Append(nil))
+	if wantKind(t, "a second component", errorOf(cl.intent(root, f, mib, 2*mib)), status.TooBig); len(c.copies(f)) != 2*layout.MaxStripes {
+		t.Errorf("%d objects", len(c.copies(f)))
+	}
+}

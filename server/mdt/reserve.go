@@ -152,7 +152,7 @@ func (p *layoutPlan) fill(objects *osp.Allocation, adjust func(*layout.Layout)) 
 	} else if err := p.h.o.Objects.Replay(p.txn.Tx, p.txn.Env, &p.tmpl); err != nil {
 		return nil, err
 	}
-	return p.txn.EncodeLayout(&p.tmpl), nil
+	return p.txn.EncodeLayout(&p.tmpl), p.tmpl.CheckWidth()
 }
 
 // reserveFirst reserves the objects of a new layout, p.wish. explicit says that the request has brought the template, rather than inherited it.
