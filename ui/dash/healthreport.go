@@ -35,9 +35,10 @@ func (f *feed) health(now time.Time) healthReport {
 		}
 		parts = append(parts, quota)
 	}
+	excused := o.excusedSubjects(f.others(now), now)
 	for _, part := range parts {
 		for _, found := range part.Findings {
-			if o.excuses(func(t *targetView) bool { return t.Name == found.Subject || t.Node != "" && t.Node == found.Subject }) {
+			if excused[found.Subject] {
 				continue
 			}
 			if !slices.ContainsFunc(h.Findings, func(have finding) bool { return have.Subject == found.Subject && have.Title == found.Title }) {

@@ -115,10 +115,10 @@ func (v *redundancyView) findings() (found []finding) {
 
 // judgeCovered is the finding about an OST that is down while all files have a usable copy.
 func judgeCovered(t *targetView) finding {
-	remedy := "Its copies are being made anew on other OSTs. If it returns first, it gets only what has changed."
+	remedy := "Its copies are made anew wherever another failure domain has room. If it returns first, it gets only what has changed."
 	if wait := t.covered.RebuildInSeconds; wait > 0 {
 		remedy = "Start it, and it gets what has changed. Otherwise its copies are made anew on other OSTs in " + words(1000*wait) +
-			", or at once by lctl drain " + t.Name
+			" (lod.*.rebuild_delay)."
 	}
 	return finding{toneWarn, t.Name, "is down, and other copies serve its files", remedy}
 }
@@ -136,6 +136,19 @@ func (o *overview) excuses(match func(t *targetView) bool) (all bool) {
 		}
 	}
 	return all
+}
+
+// excusedSubjects are the excused targets, and the servers that are gone and whose targets are all excused or removed.
+func (o *overview) excusedSubjects(all []*neighbour, now time.Time) map[string]bool {
+	excused := map[string]bool{}
+	for _, n := range all {
+		excused[n.node] = o.Redundancy != nil && len(n.Targets) > 0 && n.origin(now).Stale
+	}
+	for i := range o.Targets {
+		t := &o.Targets[i]
+		excused[t.Name], excused[t.Node] = t.excused(), excused[t.Node] && t.excused()
+	}
+	return excused
 }
 
 // critical is poller.critical without the OSTs that copies stand in for.

@@ -53,6 +53,11 @@ func TestHealthWithoutAHost(t *testing.T) {
 			if f.critical(now) != (c.exit == 2) {
 				t.Error("health_check does not agree")
 			}
+			f.poller.view = ClusterView{Targets: f.poller.view.Targets[:1]}
+			f.cluster.all["a"].Imports, f.cluster.all["a"].Client = nil, nil
+			if got := f.health(now); c.exit == 0 && got.Exit != 0 {
+				t.Errorf("after del_ost: %+v", got.Health)
+			}
 		})
 	}
 }

@@ -36,7 +36,7 @@ export function RedundancyPanels({ of: { status: s, tolerance: t }, json }: { of
           <dl class="headline">
             <Cell name="Disks that can fail" value={known(t.disks)}>{s.counted && `MDT ${t.metadata.disks}, OSTs ${t.data.disks}`}</Cell>
             <Cell name="Servers that can fail" value={known(t.servers)}>{s.counted && `MDS ${t.metadata.servers}, OSS ${t.data.servers}`}</Cell>
-            <Cell name="Files with a spare copy" value={known(two + three)}>{s.counted && `${count(one)} with one copy`}</Cell>
+            <Cell name="Redundant files" value={known(two + three)}>{s.counted && `${count(one)} with one copy`}</Cell>
             <Cell name="Degraded files" value={s.degraded_files}>{count(s.lost_files)} without a copy</Cell>
           </dl>
         </div>
