@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/redundancy"
@@ -33,7 +35,17 @@ func (m *mds) openHealer() {
 }
 
 func (m *mds) rebalance(ctx context.Context, say func(string)) error {
-	moved, err := m.healer.Rebalance(ctx)
+	c, err := m.link.mgc.Fetch(ctx)
+	if err != nil {
+		return err
+	}
+	disks := map[layout.OSTIndex]uint64{}
+	for _, t := range c.Targets {
+		if t.Kind == mgc.KindOST {
+			disks[layout.OSTIndex(t.Index)] = t.Disk
+		}
+	}
+	moved, err := m.healer.Rebalance(ctx, disks)
 	say(movedText(moved))
 	m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: m.name, Title: "has ended a rebalance", Cause: fmt.Sprintf("files moved: %d", moved.Files)})
 	return err

@@ -41,6 +41,8 @@ type system struct {
 	uuid     byte // part of what the next mount is known by: others with the same are one client
 	// lease is until when the MDT's locks are used by mounts made from now on; nil is as long as it answers.
 	lease func() time.Time
+	// features are further ones of mounts made from now on.
+	features wire.Features
 }
 
 func newSystem(t testing.TB) *system { return newWideSystem(t, 1) }
@@ -158,7 +160,7 @@ func (s *system) mount(readOnly bool) *mount {
 	type restore = func(context.Context, *rpc.Recovery) error
 	dial := func(v *wirepb.Target, bulk bool, on func(*wirepb.ConnectReply), cb callback, back restore) *rpc.Import {
 		i, err := rpc.NewImport(rpc.ImportOptions{
-			Callback: cb, Restore: back, Features: wire.FeatureData,
+			Callback: cb, Restore: back, Features: wire.FeatureData | s.features,
 			Transport: tr, Addresses: []string{string(v.Addresses[len(v.Addresses)-1])}, FSName: "strake",
 			Target: string(v.Name), UUID: id, Peer: "test", Kind: rpc.KindClient, ReadOnly: readOnly, Bulk: bulk, OnConnect: on,
 		})

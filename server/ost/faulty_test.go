@@ -45,11 +45,12 @@ type faulty struct {
 	c, master *peer
 	reports   atomic.Int64 // lines of the ledger
 
-	afterFlush atomic.Pointer[func()] // runs once
-	badSector  atomic.Int64           // 1 + the offset of a block of object 1 that cannot be read until it is written whole
-	room       atomic.Int64           // if not 0, the next write to object 1 fails after so many bytes
-	noMemory   atomic.Bool            // the next read of object 1 fails
-	full       atomic.Bool            // the tables have only the reserve left
+	afterFlush  atomic.Pointer[func()] // runs once
+	beforeWrite atomic.Pointer[func()] // runs once, for object 1
+	badSector   atomic.Int64           // 1 + the offset of a block of object 1 that cannot be read until it is written whole
+	room        atomic.Int64           // if not 0, the next write to object 1 fails after so many bytes
+	noMemory    atomic.Bool            // the next read of object 1 fails
+	full        atomic.Bool            // the tables have only the reserve left
 
 	mu   sync.Mutex
 	lost []store.Range   // absent keys in them are damaged; guarded by mu
@@ -318,6 +319,9 @@ func (h faultyObject) ReadAt(b []byte, off int64) (int, error) {
 }
 
 func (h faultyObject) WriteAt(b []byte, off int64) error {
+	if fn := h.f.beforeWrite.Swap(nil); fn != nil {
+		(*fn)()
+	}
 	if n := h.f.room.Swap(0); n > 0 {
 		return cmp.Or(h.Object.WriteAt(b[:n], off), error(syscall.ENOSPC))
 	}

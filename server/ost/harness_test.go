@@ -32,18 +32,19 @@ const (
 
 // node is one OST over a disk in memory, served without a network.
 type node struct {
-	t       testing.TB
-	disk    *memdev.Disk
-	device  *memdev.Device
-	ost     *ost.OST
-	options ost.Options
-	onSync  func(memdev.Sync) error
-	wrap    func(store.Device) store.Device // what the OST sees of the device; nil: itself
-	pipe    rpc.Transport
-	server  *rpc.Server
-	served  sync.WaitGroup
-	peers   []*peer
-	peer    atomic.Pointer[rpc.Identity] // who connects next
+	t        testing.TB
+	disk     *memdev.Disk
+	device   *memdev.Device
+	ost      *ost.OST
+	options  ost.Options
+	onSync   func(memdev.Sync) error
+	wrap     func(store.Device) store.Device // what the OST sees of the device; nil: itself
+	pipe     rpc.Transport
+	server   *rpc.Server
+	served   sync.WaitGroup
+	peers    []*peer
+	peer     atomic.Pointer[rpc.Identity] // who connects next
+	features wire.Features                // of who connects next
 }
 
 func newNode(t testing.TB, o ost.Options) *node {
@@ -136,7 +137,7 @@ func (n *node) tryConnect(ctx context.Context, kind uint32, uuid byte) (*peer, e
 	p := &peer{n: n}
 	i, err := rpc.NewImport(rpc.ImportOptions{
 		Transport: n.pipe, Addresses: []string{"oss"}, FSName: "strake", Target: name,
-		UUID: [16]byte{15: uuid}, Peer: "test", Kind: kind, Bulk: kind == rpc.KindClient,
+		UUID: [16]byte{15: uuid}, Peer: "test", Kind: kind, Features: n.features, Bulk: kind == rpc.KindClient,
 		RetryLimit: 20 * time.Millisecond, OnConnect: func(r *wirepb.ConnectReply) { p.granted = r.Grant },
 	})
 	if err != nil {

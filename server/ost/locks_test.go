@@ -44,7 +44,7 @@ func (n *node) mount(uuid byte) *mount {
 	m := &mount{peer: &peer{n: n}, t: n.t, dirty: map[uint64][]byte{}}
 	i, err := rpc.NewImport(rpc.ImportOptions{
 		Transport: n.pipe, Addresses: []string{"oss"}, FSName: "strake", Target: name, UUID: [16]byte{15: uuid},
-		Peer: "mount", Kind: rpc.KindClient, Bulk: true,
+		Peer: "mount", Kind: rpc.KindClient, Features: n.features, Bulk: true,
 		Callback: func(e *env.Env, c *rpc.Call) error {
 			if m.deaf.Load() && c.Header.Op == wire.OpBlockingAST {
 				return nil

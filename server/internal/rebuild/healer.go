@@ -64,6 +64,7 @@ type Healer struct {
 	reviewed chan struct{}        // closed after each review of a requested job; guarded by mu
 	// deferredFiles and deferredBytes are the part of the rebuild that has no jobs; guarded by mu
 	deferredFiles, deferredBytes uint64
+	swept                        time.Time // when the last sweep began; guarded by mu
 }
 
 const (
@@ -193,7 +194,7 @@ func (h *Healer) reviewDue(newView bool) time.Duration {
 	if len(h.lanes[laneSettle]) > 0 {
 		signal(h.resettle)
 	}
-	if len(h.jobs) < jobsMax/8 && h.overflow.Swap(false) {
+	if len(h.lanes[laneLastCopy])+len(h.lanes[laneRebuild]) < jobsMax/16 && now.Sub(h.swept) > backoffMax && h.overflow.Swap(false) {
 		signal(h.resweep)
 	}
 	if len(h.jobs) == 0 {
@@ -259,7 +260,7 @@ func (h *Healer) pollOSTs(v *view) {
 func (h *Healer) sweep() {
 	h.mu.Lock()
 	h.rebuild.add(-int64(h.deferredFiles), -int64(h.deferredBytes))
-	h.deferredFiles, h.deferredBytes = 0, 0
+	h.deferredFiles, h.deferredBytes, h.swept = 0, 0, time.Now()
 	h.mu.Unlock()
 	err := h.sweepQueue()
 	if v := h.refresh(); err == nil && h.census.Load().misplaced(v) {

@@ -126,13 +126,14 @@ func (h *Healer) reviewLocked(j *job) {
 		}
 		h.mu.Lock()
 		j.dirty = j.dirty || x.view != h.view.Load()
+		if !j.dirty && j.move != nil && !p.needs[stepTidy] && !p.needs[stepCopy] && !x.expectsOST() {
+			j.endMove(nil)
+			j.dirty = true // What the order has begun may have to be undone.
+		}
 	}
 	j.busy = false
 	delete(h.waiting, j)
 	if !p.needs[stepTidy] {
-		if !p.needs[stepCopy] {
-			j.endMove(nil)
-		}
 		h.countLocked(j, p)
 	}
 	j.damaged = p.needs[stepRepair]
@@ -154,6 +155,9 @@ func (h *Healer) reviewLocked(j *job) {
 
 // choose sets j.step and returns its lane, or else the time of the next look. Both are zero if there is nothing to wait for.
 func (j *job) choose(x situation, p plan, now time.Time) (_ lane, due time.Time) {
+	if j.move != nil {
+		due = now.Add(idleTick)
+	}
 	for s := range stepCount {
 		if !p.needs[s] {
 			continue

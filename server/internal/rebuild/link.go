@@ -180,11 +180,12 @@ func (l *link) state(ctx context.Context, delay time.Duration) ostState {
 		l.online, l.cancel = context.WithCancel(ctx)
 	case !st.Up && l.online != nil:
 		l.cancel()
-		l.online = nil
+		l.online, l.news = nil, 0 // Its damaged files are listed again when it returns.
 	}
 	o := ostState{Location: st.Location, up: st.Up, open: st.Active && !st.Full, full: st.Full, started: l.started, calm: l.calm}
 	o.ready = st.Up && st.Mirrors && l.serving == st.Instance
 	o.away = !st.Up && (st.Instance != 0 || time.Since(st.Since) >= connectTime)
 	o.overdue = o.away && (time.Since(st.Since) >= delay || st.Instance == 0 && l.resumed.Load())
+	o.expected = !o.ready && !o.away && (!st.Up || st.Mirrors)
 	return o
 }

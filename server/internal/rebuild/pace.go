@@ -13,8 +13,6 @@ const (
 	// loadWindow is the shortest time over which that is measured, and loadMemory how long it is remembered.
 	loadWindow = 50 * time.Millisecond
 	loadMemory = time.Second
-	// restFactor is how many times longer the mover rests than it has worked while applications use the OSTs (BenchmarkRebuild).
-	restFactor = 3
 	// restMax bounds the rest that one range earns.
 	restMax = time.Second
 )
@@ -85,7 +83,8 @@ func (p *pacer) acquire(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// release ends work that began at a time and has copied so many bytes.
+// release ends work that began at a time and has copied so many bytes. While applications use the OSTs, all threads rest for as long
+// as each has worked, so that less than one request of the mover competes with theirs on average (BenchmarkRebuild).
 func (p *pacer) release(began time.Time, bytes uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -93,7 +92,7 @@ func (p *pacer) release(began time.Time, bytes uint64) {
 	if now, rate := time.Now(), p.rateMB.Load(); rate > 0 {
 		p.next = later(p.next, began).Add(time.Duration(bytes) * time.Second / time.Duration(rate<<20))
 	} else if began.Before(p.busyUntil) {
-		p.next = later(p.next, now).Add(min(restFactor*now.Sub(began), restMax))
+		p.next = later(p.next, now).Add(min(now.Sub(began), restMax))
 		p.busyUntil = later(p.busyUntil, p.next)
 	}
 	signal(p.poke)

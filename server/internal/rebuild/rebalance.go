@@ -9,6 +9,8 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/mdt"
 )
@@ -64,23 +66,37 @@ func (b balance) excess() (bytes float64) {
 	return bytes
 }
 
-// Rebalance moves objects until the active OSTs are equally full, as far as pools and failure domains allow.
+// measure returns the usage of the OSTs that are up and active.
+func (h *Healer) measure(ctx context.Context, disks map[layout.OSTIndex]uint64) balance {
+	ctx, cancel := context.WithTimeout(ctx, destroyTime)
+	defer cancel()
+	_ = h.o.OSTs.CatchUp(ctx) // Without it the result is less even.
+	v, used := h.survey()
+	b, shares := balance{}, map[uint64]uint64{}
+	for ost, bytes := range used {
+		var space wirepb.StatfsReply
+		if l := h.link(ost); v.osts[ost].ready && l.Status().Active && l.do(&rpc.Request{Op: wire.OpStatfs, Reply: &space}) == nil {
+			b[ost] = usage{float64(bytes), float64(space.TotalBytes)}
+			shares[disks[ost]] = min(cmp.Or(shares[disks[ost]], space.TotalBytes), space.TotalBytes)
+		}
+	}
+	for ost, u := range b { // OSTs on one disk have equal shares of it, but take a while to hear of a new one.
+		if disks[ost] != 0 {
+			b[ost] = usage{u.used, float64(shares[disks[ost]])}
+		}
+	}
+	return b
+}
+
+// Rebalance moves objects until the active OSTs are equally full, as far as pools and failure domains allow. disks has
+// wirepb.Target.Disk of each OST.
 // Precondition: no other Rebalance runs.
-func (h *Healer) Rebalance(ctx context.Context) (_ Moved, err error) {
+func (h *Healer) Rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64) (_ Moved, err error) {
 	if err := h.awaitRecovery(ctx); err != nil {
 		return Moved{}, err
 	}
 	c := h.newCampaign("")
-	limited, cancel := context.WithTimeout(ctx, destroyTime)
-	defer cancel()
-	_ = h.o.OSTs.CatchUp(limited) // Without it the result is less even.
-	v, used := h.survey()
-	b := balance{}
-	for ost, bytes := range used {
-		if st := h.link(ost).Status(); v.osts[ost].ready && st.Active {
-			b[ost] = usage{float64(bytes), float64(st.Space.TotalBytes)}
-		}
-	}
+	b := h.measure(ctx, disks)
 	c.progress.add(0, int64(b.excess()))
 	for range rebalanceRounds {
 		before := c.moved.Files

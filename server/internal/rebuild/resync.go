@@ -63,7 +63,7 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 		if !pending && !stuck {
 			failure = h.whyDegraded(x)
 		}
-		if !pending && (failure == nil || !h.expectsOST(x.view)) {
+		if !pending && (failure == nil || !x.expectsOST()) {
 			if failure != nil {
 				reply.Problem = []byte(failure.Error())
 			}
@@ -78,16 +78,6 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 			return nil, ctx.Err()
 		}
 	}
-}
-
-// expectsOST reports whether an OST is connecting or in recovery, so that what is impossible now may be possible soon.
-func (h *Healer) expectsOST(v *view) bool {
-	for ost, o := range v.osts {
-		if !o.ready && !o.away && (!o.up || h.link(ost).Status().Mirrors) {
-			return true
-		}
-	}
-	return false
 }
 
 // whyDegraded says why a file without transfers lacks a copy in sync; nil if it lacks none.

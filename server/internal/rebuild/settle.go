@@ -28,7 +28,7 @@ func (h *Healer) settle() {
 		if file, err := h.o.Files.File(j.fid); err == nil && !file.Writers && h.maySettle(file) {
 			files = append(files, file)
 			for c := range file.Layout.Objects {
-				if inSync(c) {
+				if inSync(c) || c.State == layout.Syncing && h.view.Load().osts[c.OST].ready { // It may be in sync by the end.
 					commits[c.OST] = nil
 				}
 			}
@@ -38,7 +38,7 @@ func (h *Healer) settle() {
 	for _, file := range files {
 		var err error
 		for c := range file.Layout.Objects {
-			if inSync(c) {
+			if c.State != layout.Stale {
 				err = cmp.Or(err, commits[c.OST])
 			}
 		}

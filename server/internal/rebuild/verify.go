@@ -86,7 +86,7 @@ func (at position) progress(file *mdt.HealFile, stripes []stripe) (done, left ui
 func (h *Healer) verifyRange(ctx context.Context, file *mdt.HealFile, s stripe, start uint64) (found []*wirepb.MirrorDifference, next uint64, err error) {
 	v := h.view.Load()
 	for _, c := range s.filter(inSync) {
-		if o := v.osts[c.OST]; !o.ready && !o.away && h.expectsOST(v) {
+		if o := v.osts[c.OST]; o.expected {
 			return nil, 0, errUpset
 		} else if !o.ready {
 			return nil, 0, fmt.Errorf("mirror %d cannot be read, because OST %d is down", c.Mirror, c.OST)

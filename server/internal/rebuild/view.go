@@ -18,6 +18,8 @@ type ostState struct {
 	osp.Location
 	// up says that it answers. ready says that it serves the mover too. away says that it is down, and had the time to connect.
 	up, ready, away, overdue bool
+	// expected says that it is connecting or in recovery.
+	expected bool
 	// open says that it is active and not full.
 	open, full bool
 	// started is when its process started, and calm the later of that and its last eviction of a writer; both on the MDT's clock.
@@ -123,4 +125,14 @@ func (v *view) places(s stripe, m layout.Mirror) (list []layout.OSTIndex) {
 	}
 	slices.Sort(list)
 	return list
+}
+
+// expectsOST reports whether what is impossible now may be possible soon.
+func (v *view) expectsOST() bool {
+	for _, o := range v.osts {
+		if o.expected {
+			return true
+		}
+	}
+	return false
 }
