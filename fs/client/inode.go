@@ -191,25 +191,6 @@ func (c *Client) put(in *inode) {
 	}
 }
 
-// detach takes an inode that is not open out of the table: its file may have got other objects, and who opens it from now on
-// uses those. An open file keeps its objects; its layout's lock goes when another client removes it. That the MDT has closed
-// the last handle may not have been heard here yet.
-func (c *Client) detach(ino uint64) {
-	s := c.inodes.shard(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	in := s.m[ino]
-	if in == nil {
-		return
-	}
-	in.mu.Lock()
-	open := in.handles > 0
-	in.mu.Unlock()
-	if !open {
-		delete(s.m, ino)
-	}
-}
-
 // lockAnswered takes in.io for who has an answer of the MDT. It does not wait with the answer's locks pinned: the holder may be asking for the
 // layout, behind another client that waits for these locks.
 func (in *inode) lockAnswered(ctx context.Context, e *mdc.Entry) error {

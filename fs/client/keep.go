@@ -104,7 +104,7 @@ func (c *Client) deferPageDrop(f fid.FID) {
 	s := c.inodes.shard(f.Ino())
 	s.mu.Lock() // No open begins meanwhile.
 	defer s.mu.Unlock()
-	if s.m[f.Ino()] != nil || c.heads.InUse(f) { // An open that was under way may have lost its place in the table: see detach.
+	if s.m[f.Ino()] != nil || c.heads.InUse(f) {
 		return
 	}
 	if n := c.nodes.find(f.Ino()); n != nil {

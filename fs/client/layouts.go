@@ -158,10 +158,7 @@ func (c *Client) relayout(ctx context.Context, ino uint64, why lockcache.Why) {
 	file, open, gone := in.file, in.handles > 0, in.gone
 	in.mu.Unlock()
 	blocking := why == lockcache.WhyBlocking
-	if file == nil {
-		if blocking {
-			c.detach(ino)
-		}
+	if file == nil { // An open is under way, and checks the layout of its reply: see pinLayout.
 		return
 	}
 	if why == lockcache.WhyUnused && !gone {

@@ -203,7 +203,10 @@ func (c *Client) SetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	err := c.mdc.SetLayout(ctx, who, f, value, e)
 	if err == nil {
 		c.relaid(f.Ino())
-		c.detach(f.Ino())
+		if in := c.find(f.Ino()); in != nil {
+			in.doubtLayout()
+			c.put(in)
+		}
 	}
 	return err
 }

@@ -19,8 +19,8 @@ const (
 const (
 	// probeEvery is the step of the probe. Time is counted in steps, so a client that was suspended does not blame its OSTs.
 	probeEvery = 50 * time.Millisecond
-	// pingAfter is how long something waits before the OST is pinged, and the pause between two pings.
-	pingAfter = 200 * time.Millisecond
+	// pingEvery is how often the OST is pinged while something waits for it.
+	pingEvery = 200 * time.Millisecond
 
 	slowAfter = 500 * time.Millisecond
 	awayAfter = 2 * time.Second

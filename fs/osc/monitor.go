@@ -49,19 +49,19 @@ func (c *OSC) watch() {
 	m, tick := &c.monitor, time.NewTicker(probeEvery)
 	defer tick.Stop()
 	var p probe
-	for sincePing := pingAfter; ; sincePing += probeEvery {
+	for sincePing := pingEvery; ; sincePing += probeEvery {
 		select {
 		case <-tick.C:
 		case <-c.life.done:
 			return
 		}
-		s, longest := m.observe()
+		s, waiting := m.observe()
 		h := p.step(s)
 		m.health.Store(uint32(h))
 		if p.silent == downAfterSilence && s.connected && m.conn != nil {
 			m.conn.Reconnect() // Nothing else frees the calls that are blocked in a write to the socket.
 		}
-		if longest >= pingAfter && sincePing >= pingAfter && s.connected && !m.pinging.Swap(true) {
+		if waiting && sincePing >= pingEvery && s.connected && !m.pinging.Swap(true) {
 			sincePing = 0
 			c.wg.Go(func() {
 				_ = c.o.Import.Do(&c.life, &rpc.Request{Op: wire.OpPing}) // After an error the import's state tells.
@@ -74,20 +74,20 @@ func (c *OSC) watch() {
 	}
 }
 
-// observe ages the Waits by one step, and returns the signs and the age of the oldest Wait.
-func (m *monitor) observe() (s signs, longest time.Duration) {
+// observe ages the Waits by one step, and returns the signs and whether anything waits.
+func (m *monitor) observe() (s signs, waiting bool) {
 	s.connected, s.pinging = m.connected(), m.pinging.Load()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.diskDone, m.diskDone = m.diskDone, false
 	for _, w := range m.waits {
 		w.age += probeEvery
-		longest, s.diskBusy = max(longest, w.age), s.diskBusy || w.purpose&OnDisk != 0
+		s.diskBusy = s.diskBusy || w.purpose&OnDisk != 0
 		if w.purpose == ToRead|OnDisk {
 			s.longestRead = max(s.longestRead, w.age)
 		}
 	}
-	return s, longest
+	return s, len(m.waits) > 0
 }
 
 // reportUnreachable tells the copies whose writes need the OST that it is down. It reports whether a sync of all can do without the OST.

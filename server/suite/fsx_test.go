@@ -375,7 +375,7 @@ func holes(fd int, want []byte) error {
 		}
 		for i, b := range want[off:data] {
 			if b != 0 {
-				return fmt.Errorf("SEEK_DATA skips byte %#x, which holds data", off+int64(i))
+				return fmt.Errorf("SEEK_DATA from %#x to %#x skips byte %#x, which holds data", off, data, off+int64(i))
 			}
 		}
 		if data == int64(len(want)) {

@@ -15,6 +15,7 @@
 //	STRAKE_SUITE_KEEP     a folder for the histories of calls that cannot be explained, and for the logs of nodes that hang
 //	STRAKE_SUITE_SEED     seed of the random tests (default: the clock's; each prints the one it used)
 //	STRAKE_SUITE_TLS      0: nodes run with --insecure; 1: all speak TLS (default: TLS, but for layout addresses)
+//	STRAKE_SUITE_COPIES   2: files are mirrored by default, in layouts of several processes. Tests that count space or requests then fail
 //	STRAKE_TEST_FUSE_CPUS the processors that every mount sizes its readers by (default: see manyReaders)
 //	STRAKE_SUITE_DEBIAN   a folder made by debootstrap, which the tests of packages copy in place of making one
 //	STRAKE_TORTURE        kinds of faults of the torture test: see torture_test.go
@@ -504,6 +505,11 @@ func (c *cluster) addCombined(bin string, opts clusterOptions) error {
 func (c *cluster) add(name, web string, opts clusterOptions, args []string, data ...string) {
 	if opts.mount != "" && (name == "all" || strings.HasPrefix(name, "client")) {
 		args = append(args, "-o", opts.mount)
+	}
+	if copies := os.Getenv("STRAKE_SUITE_COPIES"); copies != "" && name == "mds" {
+		args = append(args, "--copies", copies)
+	} else if copies != "" && strings.HasPrefix(name, "oss") {
+		args = append(args, "--failure-domain", name)
 	}
 	args = append(args, strings.Fields(opts.extra[name])...)
 	if i := slices.Index(args, "--insecure"); i >= 0 && c.wantsTLS(opts) {

@@ -67,10 +67,7 @@ func TestReplicaTorture(t *testing.T) {
 		return
 	}
 	load.verifyEverywhere("at the end")
-	for _, w := range load.workers {
-		must(t, w.release())
-	}
-	r.loseEverything()
+	r.loseEverything("oss0", "oss1")
 }
 
 func (r *replicaTorture) startLoad(pause time.Duration) (stop func()) {
@@ -245,14 +242,17 @@ func (r *replicaTorture) killWithClient(h *replicaHost) {
 }
 
 // loseEverything kills the clients and cuts the power of all servers. What was fsynced must be there.
-func (r *replicaTorture) loseEverything() {
+func (r *replicaTorture) loseEverything(servers ...string) {
+	for _, w := range r.load.workers {
+		must(r.t, w.release())
+	}
 	stop := r.startLoad(0)
 	r.load.progress(50)
 	stop()
 	for i := range r.at {
 		r.killClient(r.t, i)
 	}
-	r.cycleAll("oss0", "oss1")
+	r.cycleAll(servers...)
 	r.whole()
 	r.startClient(r.t, 0)
 	checked := 0
