@@ -48,7 +48,7 @@ func (p *peer) writeAs(lock uint64, gen uint32) error {
 func (m *mount) lockAs(mode ldlm.Mode, gen uint32) error {
 	g, err := m.cache.Acquire(m.t.Context(), &lockcache.Request{Res: res(1), Mode: mode, Extent: extent.Extent{End: 1}, LayoutGen: gen})
 	if err == nil {
-		m.cache.Release(g.Handle, 0)
+		m.cache.Unpin(g.Handle)
 	}
 	return err
 }
@@ -69,7 +69,7 @@ func TestLayoutFenceRecallsAndRefuses(t *testing.T) {
 			t.Fatal("the fence has passed a client's lock")
 		}
 	}
-	holder.cache.Release(g.Handle, 0)
+	holder.cache.Unpin(g.Handle)
 	wantKind(t, <-waited, status.Stale)
 	f.mdt().hold(1, 7)
 	f.mdt().release(1)
@@ -97,7 +97,7 @@ func TestLayoutFenceWaitsForAbandonedWrite(t *testing.T) {
 	f.beforeWrite.Store(new(func() { stalled <- struct{}{}; <-stalled }))
 	go func() { done <- m.writeUnder(remote, 1, []byte("late")) }()
 	<-stalled
-	m.cache.Release(g.Handle, 0)
+	m.cache.Unpin(g.Handle)
 	for range 4 {
 		if f.mdt().tryHold(1, 7) {
 			t.Error("the fence has passed a write that runs")
