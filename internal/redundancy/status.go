@@ -2,7 +2,7 @@ package redundancy
 
 // Status is the state of all files' copies, and of the work on them. A copy is usable if it is in sync and its OST is up.
 type Status struct {
-	// Counted is false until the MDT has looked at all files since its start; the counts are too low meanwhile.
+	// Counted is false until the MDT has looked at all files since its start, or since an OST came or went. The counts are outdated meanwhile.
 	Counted bool `json:"counted"`
 	// DefaultCopies is what new files get whose layout does not say.
 	DefaultCopies int `json:"default_copies"`

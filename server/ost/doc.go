@@ -17,6 +17,7 @@
 //   - claim: a range of an object that one request holds.
 //   - lockless: a request that names no lock of its sender; the OST takes a local one for as long as it runs.
 //   - epoch: orders the starts of an MDT. fence: the highest epoch of a group, with the uuid that has stated it (fence.go).
+//   - hold: a local lock that an MDT keeps across requests (hold.go). layout fence: see layoutfence.go.
 //   - grant: space promised to a client for data that it has not written back yet.
 //
 // Invariant: a number is given after the change is in the host's file and the object is in the active list; a commit

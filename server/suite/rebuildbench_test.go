@@ -67,7 +67,7 @@ func (r rebuildBench) rebuild(fill, during func()) float64 {
 //
 //	go test ./server/suite -run '^$' -bench Rebuild -benchtime 1x -v
 func BenchmarkRebuild(b *testing.B) {
-	const largeMiB, smallFiles = 768, 3000
+	const largeMiB, smallFiles = 1024, 3000
 	r := rebuildBench{newCluster(b, layoutProcesses, clusterOptions{extra: map[string]string{"oss0": "--failure-domain a", "oss1": "--failure-domain b"}}), b}
 	shell(b, r.mnt, "mkdir one two")
 	r.lfs(b, "setstripe", "-c1", "-i0", filepath.Join(r.mnt, "one"))

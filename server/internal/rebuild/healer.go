@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/huge"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -39,6 +40,7 @@ type Healer struct {
 	// pace is for copying, and express for the passes that must not wait behind a rebuild.
 	pace, express *pacer
 	buffers       sync.Pool
+	steps         atomic.Int64 // that are running
 	holds         atomic.Uint64
 	view          atomic.Pointer[view]
 	census        atomic.Pointer[census]
@@ -83,7 +85,8 @@ func New(ctx context.Context, o Options) *Healer {
 		jobs: map[fid.FID]*job{}, waiting: map[*job]time.Time{}, moves: map[string]*progress{}, reviewed: make(chan struct{}),
 		poke: make(chan struct{}, 1), recount: make(chan struct{}, 1), resweep: make(chan struct{}, 1), resettle: make(chan struct{}, 1),
 	}
-	h.buffers.New = func() any { return new([rangeBytes]byte) }
+	memory := new(huge.Source)
+	h.buffers.New = func() any { return (*[rangeBytes]byte)(memory.Make(rangeBytes)) }
 	h.view.Store(&view{})
 	h.register()
 	o.Files.SetHooks(mdt.HealHooks{Wake: h.wake, Mirror: h.serveMirror})

@@ -252,7 +252,9 @@ func (h *Healer) runStep(j *job, pool lane) {
 	h.mu.Unlock()
 	file, err := h.o.Files.File(j.fid)
 	if w.x.file = file; err == nil && w.x.plan().needs[s] {
+		h.steps.Add(1)
 		err = w.run(ctx, s)
+		h.steps.Add(-1)
 	}
 	h.mu.Lock()
 	now := time.Now()

@@ -99,12 +99,17 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
+// gatherTime is how long a commit waits for each other step that runs. Without it a rebuild of small files makes a commit for every second file.
+const gatherTime = 200 * time.Microsecond
+
 // commit waits until all that the OST has done before the call is on disk. Concurrent calls share requests.
 func (l *link) commit() error {
 	sent := l.commits.Load()
 	l.commitMu.Lock()
 	defer l.commitMu.Unlock()
-	if l.commits.CompareAndSwap(sent, sent+1) {
+	if l.commits.Load() == sent {
+		sleep(l.h.ctx, time.Duration(l.h.steps.Load()-1)*gatherTime)
+		l.commits.Add(1)
 		_, _, l.commitErr = l.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_COMMIT})
 	}
 	return l.commitErr

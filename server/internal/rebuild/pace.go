@@ -11,8 +11,10 @@ const (
 	// busyLoad is the growth of HealReply.load per second from which applications count as using an OST: 200 small requests, or 13 MB.
 	busyLoad = 200
 	// loadWindow is the shortest time over which that is measured, and loadMemory how long it is remembered.
-	loadWindow = 50 * time.Millisecond
+	loadWindow = 100 * time.Millisecond
 	loadMemory = time.Second
+	// While applications use the OSTs and no rate is set, one thread works, and rests restFactor times as long (BenchmarkRebuild).
+	restFactor = 2
 	// restMax bounds the rest that one range earns.
 	restMax = time.Second
 )
@@ -26,7 +28,7 @@ type loadMeter struct {
 // observe takes in a reading, and reports whether it ends a window in which the OST was busy.
 func (m *loadMeter) observe(now time.Time, load uint64) (busy bool) {
 	if window := now.Sub(m.at); window >= loadWindow {
-		busy = window < 8*restMax && load > m.load && float64(load-m.load) >= busyLoad*window.Seconds()
+		busy = window < 2*restMax && load > m.load && float64(load-m.load) >= busyLoad*window.Seconds()
 		m.at, m.load = now, load
 	}
 	return busy
@@ -53,7 +55,7 @@ func newPacer(threads int64) *pacer {
 func (p *pacer) noteLoad(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.busyUntil = later(now, p.next).Add(loadMemory)
+	p.busyUntil = now.Add(loadMemory)
 }
 
 // acquire waits for a thread, which release gives back.
@@ -68,7 +70,7 @@ func (p *pacer) acquire(ctx context.Context) error {
 		p.mu.Lock()
 		if rest := time.Until(p.next); rest > 0 {
 			rested = time.After(rest)
-		} else if p.running < p.threads.Load() {
+		} else if p.running == 0 || p.running < p.threads.Load() && (p.rateMB.Load() > 0 || time.Now().After(p.busyUntil)) {
 			p.running++
 			p.mu.Unlock()
 			return nil
@@ -83,8 +85,7 @@ func (p *pacer) acquire(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// release ends work that began at a time and has copied so many bytes. While applications use the OSTs, all threads rest for as long
-// as each has worked, so that less than one request of the mover competes with theirs on average (BenchmarkRebuild).
+// release ends work that began at a time and has copied so many bytes.
 func (p *pacer) release(began time.Time, bytes uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,8 +93,7 @@ func (p *pacer) release(began time.Time, bytes uint64) {
 	if now, rate := time.Now(), p.rateMB.Load(); rate > 0 {
 		p.next = later(p.next, began).Add(time.Duration(bytes) * time.Second / time.Duration(rate<<20))
 	} else if began.Before(p.busyUntil) {
-		p.next = later(p.next, now).Add(min(now.Sub(began), restMax))
-		p.busyUntil = later(p.busyUntil, p.next)
+		p.next = later(p.next, now.Add(min(restFactor*now.Sub(began), restMax)))
 	}
 	signal(p.poke)
 }

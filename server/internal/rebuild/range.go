@@ -3,6 +3,7 @@ package rebuild
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -71,7 +72,9 @@ func (p *pass) equalize(r *heldRange) error {
 
 func (p *pass) equalizeBy(r *heldRange, verb wirepb.HealRequest_Verb, count int) error {
 	copies, err := r.describe(verb, count, p.kind == passRepair)
-	if err == nil && r.whole {
+	// An object grows last, because a write below a size that is on disk waits for a commit.
+	shrinks := slices.ContainsFunc(r.holds, func(h hold) bool { return h.state.Size > r.holds[0].state.Size })
+	if err == nil && r.whole && shrinks {
 		err = p.resize(r)
 	}
 	if err != nil {
@@ -89,6 +92,9 @@ func (p *pass) equalizeBy(r *heldRange, verb wirepb.HealRequest_Verb, count int)
 				return err
 			}
 		}
+	}
+	if r.whole && !shrinks {
+		return p.resize(r)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	defaultDelaySec = 600
-	defaultThreads  = 4
+	defaultThreads  = 8
 )
 
 type counters struct{ copied, repaired, compared, settled, failed *stats.Counter }
