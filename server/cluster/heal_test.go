@@ -230,8 +230,11 @@ func TestHealMoveNotices(t *testing.T) {
 	for name, upset := range map[string]func(s *healSite, source, target layout.Copy, data []byte){
 		"a restart that loses writes": func(s *healSite, _, target layout.Copy, _ []byte) {
 			s.diverge(target, 0, make([]byte, 4096))
+			s.unmount() // Without a recovery, no request of the mover fails.
 			s.stopOST(target.OST)
 			s.startOST(target.OST)
+			s.remount()
+			s.await("both OSTs", func(st redundancy.Status) bool { return st.FailureDomains == 1 })
 		},
 		"a write of an old client": func(s *healSite, source, _ layout.Copy, data []byte) {
 			must(s.t, s.send(source.OST, 0, writeToCopy(source, 0, 0, data[:copy(data, "old client")])))
@@ -277,9 +280,9 @@ func TestHealRaisesGenerationBelowFence(t *testing.T) {
 }
 
 func TestHealMovesFilesInUse(t *testing.T) {
-	for copies := 1; copies <= 2; copies++ {
+	for _, copies := range []int{1, 3} {
 		t.Run(fmt.Sprint(copies, " copies"), func(t *testing.T) {
-			s := newHealSite(t, "a", "b", "c")
+			s := newHealSite(t, []string{"a", "b", "c", "d"}[:copies+1]...)
 			data, rounds, seed := healBytes(9<<20), 2, rand.Uint64()
 			if t.Logf("seed %d", seed); os.Getenv("STRAKE_SOAK") != "" {
 				rounds = 60
@@ -311,7 +314,7 @@ func TestHealMovesFilesInUse(t *testing.T) {
 			writer.Wait()
 			must(t, h.Fsync(bg))
 			c := s.copies(h.FID())
-			s.wantCopies(h.FID(), data, slices.Compact([]layout.OSTIndex{c[0].OST, c[copies-1].OST})...)
+			s.wantCopies(h.FID(), data, slices.Compact([]layout.OSTIndex{c[0].OST, c[copies/2].OST, c[copies-1].OST})...)
 		})
 	}
 }
@@ -325,6 +328,10 @@ func TestHealRebalances(t *testing.T) {
 	}
 	s.addOST("a")
 	s.remount()
+	until(t, "a report of each OST", func() bool {
+		c, err := s.node.View(bg)
+		return err == nil && !slices.ContainsFunc(c.Targets, func(v *wirepb.Target) bool { return v.Disk == 0 })
+	})
 	for _, want := range []string{"files_done: 4,", "files_done: 0,"} {
 		if text := s.order("mgs.MGS.rebalance", "start"); !strings.Contains(text, want) {
 			t.Errorf("%s; want %s", text, want)
