@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -54,12 +55,12 @@ func (p *copies) RecallLayout(f fid.FID) error {
 }
 
 // allowMappings prepares the file's pages for an open with O_RDWR: see lov.File.SetMappable.
-func (in *inode) allowMappings(ctx context.Context, created bool) error {
-	if err := in.io.lock(ctx); err != nil {
+func (in *inode) allowMappings(ctx context.Context, e *mdc.Entry) error {
+	if err := in.lockAnswered(ctx, e); err != nil {
 		return err
 	}
 	defer in.io.unlock()
-	if in.file.SetMappable(true) && !created {
+	if in.file.SetMappable(true) && !e.Created {
 		handover.WillWait(ctx)
 		in.file.DropPages(in.c.ctx)
 	}

@@ -147,7 +147,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		in.mu.Unlock()
 	}
 	if err == nil && flags&syscall.O_ACCMODE == syscall.O_RDWR {
-		err = in.allowMappings(ctx, e.Created)
+		err = in.allowMappings(ctx, e)
 	}
 	if err == nil && trunc {
 		err = c.truncateData(ctx, in, 0)

@@ -27,6 +27,11 @@ func (c *Client) syncTargets(ctx context.Context, reported *atomic.Int64) error 
 	if err := errors.Join(c.heads.Flush(ctx), c.data.SyncAll(ctx), c.mdc.DrainReports(ctx), c.mdc.Sync(ctx, fid.Root, true)); err != nil {
 		return err
 	}
+	for _, file := range c.inodes.files() {
+		if err := file.AwaitFailover(ctx); err != nil {
+			return err
+		}
+	}
 	if losses := int64(c.lost.Load()) + int64(c.life.Load()); reported.Swap(losses) < losses {
 		return status.Errorf(status.IO, "client: this mount has lost data since it was synced last; its log says which")
 	}

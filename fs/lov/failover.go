@@ -1,6 +1,7 @@
 package lov
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -178,6 +179,15 @@ func (f *File) awaitRecall(ctx context.Context, held extent.Extent) error {
 	return o.await(ctx, &o.recalling)
 }
 
+// AwaitFailover waits for both steps of the copies that are being given up, or until ctx ends.
+func (f *File) AwaitFailover(ctx context.Context) error {
+	return cmp.Or(f.awaitDecisions(ctx), f.awaitRecall(ctx, extent.Extent{}))
+}
+
+// fenceWait bounds the wait for a layout that an OST's fence admits. After a restore the MDT's generation is behind the fence, and the MDT raises it
+// when it has heard of the refusal from the OST.
+const fenceWait = 30 * time.Second
+
 // finish ends an attempt of a call that is done with v, and reports whether the call has to start over because v is outdated.
 func (v *view) finish(ctx context.Context, err error, held extent.Extent) (again bool) {
 	f := v.f
@@ -187,11 +197,22 @@ func (v *view) finish(ctx context.Context, err error, held extent.Extent) (again
 	if status.Of(err) != status.Stale || v.left() {
 		return v.left() || errors.Is(err, errLeft)
 	}
-	f.Doubt() // An OST's layout fence has refused the generation.
-	now, err := f.hold(ctx, extent.Extent{}, held)
-	if err != nil {
-		return false
+	if !held.Empty() {
+		f.set.kernel.Hold(f.fid, held)
+		defer f.set.kernel.Free(f.fid, held)
 	}
-	f.done(now)
-	return now.layout.Gen != v.layout.Gen
+	for began := time.Now(); time.Since(began) < fenceWait; { // An OST's layout fence has refused the generation.
+		f.Doubt()
+		now, err := f.hold(ctx, extent.Extent{}, extent.Extent{})
+		if err != nil {
+			return false
+		}
+		if f.done(now); now.layout.Gen != v.layout.Gen {
+			return true
+		}
+		if f.follow.from == nil || handover.Await(ctx, time.After(fenceWait/100)) != nil {
+			return false
+		}
+	}
+	return false
 }

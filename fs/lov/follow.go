@@ -33,8 +33,10 @@ type following struct {
 	// left counts whole views that are not the file's any more: calls that rely on one are not among users. Of the first emptied ones no call is
 	// inside any more. guarded by File.objMu
 	left, emptied uint64
-	// lapses counts the times that the layout has lost its lock while calls may have relied on it. What these have read of a copy may be stale.
+	// lapses counts the times that the layout's lock was recalled or lost. What a call has read of a copy meanwhile may be stale.
 	lapses atomic.Uint32
+	// expiring counts the calls of Expire that wait for users.
+	expiring atomic.Int32
 
 	mu sync.Mutex
 	// sure says that the view is the layout as the MDT has it, and that Expire comes before that changes. guarded by mu
@@ -94,6 +96,9 @@ func (h Held) End() { h.f.done(h.v) }
 func (h Held) Glimpse(ctx context.Context) (Sizes, error) {
 	if err := h.v.ready(); err != nil {
 		return Sizes{}, err
+	}
+	if h.v.mirrored {
+		ctx = unyielding{ctx}
 	}
 	return h.v.glimpseNow(ctx)
 }
@@ -391,12 +396,12 @@ func (f *File) Expire(ctx context.Context, all bool) {
 	_ = f.open(ctx) // It has given up.
 	l.mu.Lock()
 	l.sure = false
+	l.lapses.Add(1)
+	l.expiring.Add(1)
 	for l.users > 0 && !l.sure && l.wake.Wait(ctx, &l.mu) == nil {
 	}
+	l.expiring.Add(-1)
 	newer := l.sure // it lies under a newer lock already, whose Expire is to come
-	if l.users > 0 {
-		l.lapses.Add(1)
-	}
 	if !newer {
 		if all {
 			l.holes = extent.Extent{End: extent.EOF}

@@ -93,7 +93,7 @@ func (f *File) SettleBlocks(ctx context.Context) error {
 	}
 	for v, i := f.view.Load(), 0; i < len(v.stripes); i++ {
 		if o := v.stripes[i].reader(0); o != nil && !o.Usage().Sure {
-			if _, err := v.stripes[i].glimpseStripe(ctx); err != nil {
+			if _, err := v.stripes[i].glimpseStripe(unyielding{ctx}); err != nil {
 				return err
 			}
 		}
@@ -215,7 +215,7 @@ func (f *File) syncCopies(ctx context.Context) error {
 	}
 	err = v.sync(ctx)
 	f.done(v)
-	return cmp.Or(err, f.awaitDecisions(ctx), f.awaitRecall(ctx, extent.Extent{}))
+	return cmp.Or(err, f.AwaitFailover(ctx))
 }
 
 // outlived reports whether the view has an object on an OST that was removed.

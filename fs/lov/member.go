@@ -1,6 +1,7 @@
 package lov
 
 import (
+	"context"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -64,6 +65,12 @@ func (m *member) Unreachable() {
 		m.fail(nil)
 	}
 }
+
+// Outdated implements osc.CopyHolder.
+func (m *member) Outdated() bool { return m.f.follow.expiring.Load() > 0 }
+
+// AwaitFailover implements osc.CopyHolder.
+func (m *member) AwaitFailover(ctx context.Context) error { return m.f.AwaitFailover(ctx) }
 
 // hasStandIn reports whether another copy of the stripe could take writes. While all are away, none is given up: nobody knows which will return.
 func (m *member) hasStandIn() bool {

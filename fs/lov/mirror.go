@@ -109,15 +109,20 @@ var errUnknownOST = status.Errorf(status.IO, "lov: a copy is on an OST that the 
 // lockAll locks every copy. When one is given up the call starts over, because other clients may read that copy until the layout is recalled.
 // Mapped pages go on without it: the recall waits for them, and they have been under its lock since they were read.
 func (m *mirror) lockAll(ctx context.Context, a osc.Ask, p *copyPins) error {
+	purpose := osc.ToWrite
+	if !a.Mapped {
+		purpose |= osc.Yielding
+	}
 	for i, o := range m.members {
 		err := errUnknownOST
 		if o.health() == osc.Down && o.hasStandIn() {
 			o.failNow(ctx) // So the pause is paid once for an OST, not once for each file.
 		}
 		if o.found.Load() && !o.Excused() {
-			w := o.Await(ctx, osc.ToWrite, nil)
-			err = o.Lock(w, a, &p.pins[i])
-			w.End()
+			w := o.Await(ctx, purpose, nil)
+			if err = o.Lock(w, a, &p.pins[i]); w.End() && err != nil && !a.Mapped {
+				return errLeft
+			}
 		}
 		switch {
 		case err == nil:
@@ -146,5 +151,7 @@ func (f *File) Mirrored() bool { return f.view.Load().mirrored }
 // caller has to drop the pages that were read before.
 func (f *File) SetMappable(on bool) (drop bool) { return !f.mappable.Swap(on) && on && f.Mirrored() }
 
-// readsAlone reports whether a read has to take write locks for that reason.
-func (v *view) readsAlone(h *How) bool { return h.Paged && v.layout.Unsettled && v.f.mappable.Load() }
+// readsUnderWriteLocks reports whether a read has to take write locks for that reason.
+func (v *view) readsUnderWriteLocks(h *How) bool {
+	return h.Paged && v.layout.Unsettled && v.f.mappable.Load()
+}

@@ -1,6 +1,7 @@
 package lov_test
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,8 @@ type mirrored struct {
 	*metadata
 	*site
 	comparisons atomic.Int32
+	// lent has the turn during a recall, which keeps out new layouts but not FailCopy.
+	lent chan struct{}
 }
 
 func copyOn(ost int) layout.Stripe {
@@ -29,7 +32,7 @@ func copyOn(ost int) layout.Stripe {
 }
 
 func newMirrored(t *testing.T) *mirrored {
-	m := &mirrored{metadata: components(t, 3), site: newSite(t, siteOptions{osts: 3})}
+	m := &mirrored{metadata: components(t, 3), site: newSite(t, siteOptions{osts: 3}), lent: make(chan struct{}, 1)}
 	m.l = layout.Plain(1, stripe)
 	c := &m.l.Components[0]
 	c.Stripes, c.Mirrors, m.l.Unsettled = []layout.Stripe{copyOn(0)}, layout.NewMirrors(2), true
@@ -39,8 +42,13 @@ func newMirrored(t *testing.T) *mirrored {
 
 // edit changes the layout without recalling it, and returns it.
 func (m *mirrored) edit(fn func(*layout.Component)) *layout.Layout {
-	<-m.turn
-	defer func() { m.turn <- struct{}{} }()
+	turn := m.turn
+	select {
+	case <-m.turn:
+	case <-m.lent:
+		turn = m.lent
+	}
+	defer func() { turn <- struct{}{} }()
 	fn(&m.l.Components[0])
 	l := m.l.Clone()
 	return &l
@@ -54,8 +62,11 @@ func (m *mirrored) FailCopy(_ fid.FID, object layout.Stripe, gen uint32) (*layou
 }
 
 func (m *mirrored) RecallLayout(fid.FID) error {
+	<-m.turn
+	m.lent <- struct{}{}
+	defer func() { m.turn <- <-m.lent }()
+	m.callBack(nil)
 	m.edit(func(c *layout.Component) {
-		m.callBack(nil)
 		for i := range c.Copies {
 			if c.Copies[i].State == layout.Failed {
 				c.Copies[i].State = layout.Stale
@@ -228,5 +239,26 @@ func TestMirroredCallsDoNotAllocate(t *testing.T) {
 		}
 	}); n != 0 {
 		t.Errorf("%v allocations for a write and a read", n)
+	}
+}
+
+// The second client waits for the first one's lock on the primary, which never gets the first one's record.
+func TestAppendBehindARecordThatThePrimaryHasMissed(t *testing.T) {
+	for name, fault := range map[string]func(*mirrored, *node){
+		"disconnected": func(_ *mirrored, n *node) { n.disconnect(0) },
+		"write fails":  func(m *mirrored, _ *node) { m.site.osts[0].empty.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := newMirrored(t)
+			n, first := m.client()
+			_, second := m.client()
+			writeText(t, first, "one")
+			fault(m, n)
+			_, _, err := second.Append(bg, [][]byte{[]byte("two")}, attr.Time{}, lov.How{})
+			if err = errors.Join(err, first.Sync(bg), second.Sync(bg)); err != nil || m.stored(1) != "onetwo" {
+				t.Errorf("the file has %q: %v", m.stored(1), err)
+			}
+		})
 	}
 }

@@ -83,16 +83,27 @@ func (m *mirror) noCopy() error {
 	return m.v.f.fail(status.Errorf(status.IO, "no copy of stripe %d can be read: see 'lctl rebuild_status'", m.members[0].s))
 }
 
+// unyielding is the context of a glimpse whose call cannot start over. Other calls stop waiting at an OST when the layout is recalled: they may be
+// waiting for the very client whose write that copy has missed.
+type unyielding struct{ context.Context }
+
 // onAny runs fn, which changes nothing and needs no pinned lock, on one member after the other until it succeeds.
 func (m *mirror) onAny(ctx context.Context, avoid copySet, off uint64, fn func(ctx context.Context, i int) error) (failed error) {
+	purpose := osc.ToRead | osc.Yielding
+	if _, ok := ctx.(unyielding); ok {
+		purpose = osc.ToRead
+	}
 	for {
 		i, ok := m.choose(avoid, off)
 		if !ok {
 			return cmp.Or(failed, m.noCopy())
 		}
-		w := m.awaitRead(ctx, osc.ToRead, i, avoid)
+		w := m.awaitRead(ctx, purpose, i, avoid)
 		err := fn(w, i)
 		if w.End() && err != nil {
+			if purpose&osc.Yielding != 0 && m.members[i].Outdated() {
+				return errLeft
+			}
 			continue
 		}
 		if !isFaultOfCopy(ctx, err) {
@@ -164,7 +175,7 @@ func (m *mirror) seek(ctx context.Context, sp *span, off uint64, hole bool) (at 
 }
 
 func (m *mirror) fileSize(ctx context.Context, sp *span) (uint64, error) {
-	s, err := m.glimpse(ctx, sp) // The locks know, so this sends no request.
+	s, err := m.glimpse(unyielding{ctx}, sp) // The locks know, so this sends no request.
 	return s.Size, err
 }
 

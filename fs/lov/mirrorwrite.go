@@ -80,7 +80,7 @@ func (m *mirror) reconcile(ctx context.Context, out *outcomes) (err error) {
 	return err
 }
 
-// isRefusal reports whether err says that there is no room. The first copy's refusal is the call's, and no copy is given up for it.
+// isRefusal reports whether err says that there is no room. Where the copies are changed in turn, the first one's refusal is the call's.
 func isRefusal(err error) bool {
 	kind := status.Of(err)
 	return kind == status.Quota || kind == status.NoSpace
@@ -176,7 +176,7 @@ func (q copyWrite) inTurn(ctx context.Context) (int, error) {
 	return len(q.b), refusal
 }
 
-// atOnce writes through to all copies in parallel.
+// atOnce writes through to all copies in parallel. One that has no room is given up, since the others have the bytes by then.
 func (q copyWrite) atOnce(ctx context.Context) (int, error) {
 	handover.WillWait(ctx)
 	out := q.m.onAll(func(i int, _ *member) error { return q.follow(ctx, i) })

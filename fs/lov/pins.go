@@ -127,7 +127,7 @@ const fetchFrom = 3
 func (p *pins) lock(ctx context.Context, a osc.Ask, held extent.Extent) error {
 	a.LayoutGen = p.v.layout.Gen
 	err := p.lockSpans(ctx, a, held)
-	if err == nil && a.Mode == ldlm.PW && p.v.replaced() {
+	if err == nil && (a.Mode == ldlm.PW && p.v.replaced() || p.v.mirrored && p.v.f.follow.expiring.Load() > 0) {
 		p.unlock()
 		return errLeft
 	}

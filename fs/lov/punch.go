@@ -67,7 +67,7 @@ func lastByte(size uint64) extent.Extent { return extent.Extent{Start: size - mi
 func (v *view) relearn(least uint64) error {
 	w := v.f.Watch()
 	defer w.End()
-	s, err := v.glimpse(context.Background())
+	s, err := v.glimpse(unyielding{context.Background()})
 	if err == nil {
 		w.learn(max(s.Size, least))
 	}

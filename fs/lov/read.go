@@ -156,13 +156,13 @@ func (v *view) readMany(ctx context.Context, b []byte, off uint64, h *How, avoid
 	p.cover(extent.Extent{Start: off, End: off + uint64(len(b))})
 	p.avoid(avoid)
 	a := askRead(h)
-	if v.readsAlone(h) {
+	if v.readsUnderWriteLocks(h) {
 		a.Mode = ldlm.PW
 	}
 	if err := p.lock(ctx, a, h.holds(off, len(b))); err != nil {
 		return 0, err
 	}
-	if a.Mode != ldlm.PW && v.readsAlone(h) { // The drop of the older pages has gone around those of this call.
+	if a.Mode != ldlm.PW && v.readsUnderWriteLocks(h) { // The drop of the older pages has gone around those of this call.
 		return 0, errLeft
 	}
 	if err := f.enter(ctx, v); err != nil {

@@ -2,6 +2,10 @@ package osc
 
 import (
 	"context"
+	"slices"
+	"sync"
+
+	"github.com/strakefs/strake/fs/fid"
 )
 
 // This file has what an Object needs to be one copy of a mirrored stripe.
@@ -11,6 +15,10 @@ type CopyHolder interface {
 	Holder
 	// Unreachable tells, again and again, that changes of the object wait for an OST that is Down. It must not wait, and may call the object.
 	Unreachable()
+	// Outdated reports whether the file's layout is being recalled. It must not wait.
+	Outdated() bool
+	// AwaitFailover waits until no client can read a copy without knowing that it has missed a write, or until ctx ends.
+	AwaitFailover(ctx context.Context) error
 }
 
 // SetCopy says whether the object is a copy. Precondition: its Holder is a CopyHolder.
@@ -48,4 +56,38 @@ func (o *Object) uninterrupted(p Purpose, fn func(context.Context) error) error 
 	w := o.Await(&o.osc.life, p, nil)
 	defer w.End()
 	return fn(w)
+}
+
+// missedWrites is the copies on which a write has failed, until their holders have told the other clients. Their write locks stay until then:
+// whoever got one next would read the copy, or append to it, as if it were whole.
+type missedWrites struct {
+	mu   sync.Mutex
+	list []*Object // guarded by mu
+}
+
+// noteMissed follows Holder.WriteFailed. Precondition: the caller is one of the OSC's goroutines.
+func (o *Object) noteMissed() {
+	c, m := o.osc, &o.osc.missed
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.list = append(m.list, o)
+	c.wg.Go(func() {
+		_ = o.holder.(CopyHolder).AwaitFailover(&c.life) // It fails when the OSC ends.
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		i := slices.Index(m.list, o)
+		m.list = slices.Delete(m.list, i, i+1)
+	})
+}
+
+// await waits until the write locks of an object may go, or ctx ends.
+func (m *missedWrites) await(ctx context.Context, id fid.ObjectID) {
+	m.mu.Lock()
+	list := slices.Clone(m.list)
+	m.mu.Unlock()
+	for _, o := range list {
+		if o.id == id {
+			_ = o.holder.(CopyHolder).AwaitFailover(ctx) // The lock goes with the OSC then.
+		}
+	}
 }

@@ -97,6 +97,7 @@ type OSC struct {
 	loose      loose
 	aheads     aheads
 	near       nearby
+	missed     missedWrites
 	monitor    monitor
 	// maxDirty, maxInFlight and maxRPC are parameters: bytes, requests, bytes.
 	maxDirty, maxInFlight, maxRPC atomic.Int64

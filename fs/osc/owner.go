@@ -92,6 +92,7 @@ func (w owner) Revoke(ctx context.Context, r *lockcache.Revocation) {
 			return
 		}
 	}
+	c.missed.await(ctx, v.id)
 }
 
 func (c *OSC) dropPages(ctx context.Context, v *cover, e extent.Extent) {

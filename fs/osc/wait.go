@@ -21,6 +21,8 @@ const (
 	OnDisk
 	// Insistent ignores the end of the caller's context unless the OST is Down: a change that one copy has must reach the others.
 	Insistent
+	// Yielding also ends while the CopyHolder is Outdated.
+	Yielding
 
 	toSend    // a queued write; ends when the object is abandoned
 	toSyncAll // ends when the OST is Down, and all that it has not committed is excused
@@ -108,6 +110,9 @@ func (w *Wait) reviewLocked(h Health) {
 		w.cancelLocked(err)
 	}
 	if w.purpose&ToWrite != 0 && w.obj.Excused() || w.purpose&toSend != 0 && w.obj.abandoned.Load() {
+		w.cancelLocked(errNotNeeded)
+	}
+	if w.purpose&Yielding != 0 && w.obj.holder.(CopyHolder).Outdated() {
 		w.cancelLocked(errNotNeeded)
 	}
 	for _, other := range w.others.OSTs {

@@ -189,7 +189,9 @@ func (o *Object) finish(w *write, err error) (again bool) {
 	if err != nil && !w.dropped {
 		o.osc.covers.lost(w)
 		if t == nil || t.abandoned {
-			o.holder.WriteFailed(err)
+			if o.holder.WriteFailed(err); o.isCopy.Load() {
+				o.noteMissed()
+			}
 		} else if sent && status.Of(err) != status.Quota {
 			o.holder.Unsure()
 		}
