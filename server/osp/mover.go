@@ -4,10 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/target"
 )
 
@@ -116,9 +114,3 @@ func (o *OSP) Do(ctx context.Context, r *rpc.Request) error {
 	}
 	return o.do(ctx, r)
 }
-
-// LastCommitted is the OST's last_committed, as its replies have told it.
-func (o *OSP) LastCommitted() wire.Transno { return o.remote.LastCommitted() }
-
-// SetCallback has fn serve the OSTs' calls other than those for quota, such as the ASTs of the mover's locks. fn may wait.
-func (s *Set) SetCallback(fn func(o *OSP, e *env.Env, c *rpc.Call) error) { s.callback.Store(&fn) }

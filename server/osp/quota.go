@@ -32,9 +32,6 @@ func (o *OSP) Quota(ctx context.Context, m *wirepb.QuotaSlaveRequest, r *wirepb.
 
 // asked serves the OST's calls.
 func (o *OSP) asked(e *env.Env, c *rpc.Call) error {
-	if fn := o.set.callback.Load(); fn != nil && c.Header.Op != wire.OpQuotaAsk {
-		return (*fn)(o, e, c)
-	}
 	if c.Header.Op != wire.OpQuotaAsk || o.set.o.Ask == nil {
 		return status.NotSystem
 	}

@@ -100,7 +100,6 @@ type Set struct {
 	allocations sync.Pool
 	// owed counts what transactions have left for OSTs to do; caught is how much of it CatchUp has seen done.
 	owed, caught atomic.Uint64
-	callback     atomic.Pointer[func(*OSP, *env.Env, *rpc.Call) error]
 	// degradedAt is when noteDegraded has last told of it, Unix ns.
 	degradedAt atomic.Int64
 

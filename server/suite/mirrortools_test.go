@@ -54,6 +54,9 @@ func TestMirrorCommands(t *testing.T) {
 	c.atMDS(t, 0, `"degraded_files":0`, "rebuild_status", "--wait", "--json")
 	health(0, "lctl del_ost strake-OST0002")
 	c.atMDS(t, 0, "is removed", "del_ost", "OST0002")
+	c.atMDS(t, 39, "would have too few copies", "drain", "OST0001", "--mount", c.mnt)
+	c.atMDS(t, 0, `"degraded_files":0`, "rebuild_status", "--wait", "--json")
+	c.atMDS(t, 0, "again", "undrain", "OST0001")
 	c.atMDS(t, 0, "files moved", "rebalance")
 	do(`lfs mirror resync on2 d/f; seq 50000 | cmp - on2; lfs mirror verify -v on2 d/f`, "are equal")
 }

@@ -196,6 +196,11 @@ func (m *migration) move(path string, l *layout.Layout) error {
 	if err := to.Sync(); err != nil {
 		return fmt.Errorf("write the copy back: %w", err)
 	}
+	if l.Mirrored() {
+		if err := refuseDegraded(to); err != nil {
+			return err
+		}
+	}
 	err = again(func() error {
 		return unix.Fsetxattr(int(from.Fd()), virtual.LayoutSwap, []byte(id.String()+" "+version), 0)
 	})
@@ -247,4 +252,21 @@ func (c *copying) copy(to, from *os.File) error {
 		return err
 	}
 	return to.Truncate(size)
+}
+
+// refuseDegraded keeps a move from costing a file one of its copies.
+func refuseDegraded(moved *os.File) error {
+	var l layout.Layout
+	b := make([]byte, 64<<10) // the largest extended attribute
+	err := again(func() error {
+		n, err := unix.Fgetxattr(int(moved.Fd()), virtual.Layout, b)
+		if err != nil {
+			return err
+		}
+		return l.Decode(b[:n])
+	})
+	if err == nil && l.Degraded() {
+		return errors.New("it would have too few copies: add an OST in another failure domain, or take a mirror away with lfs mirror delete")
+	}
+	return err
 }
