@@ -50,6 +50,9 @@ func (m *MGS) register(ctx context.Context, e *env.Env, s *session, q *wirepb.Re
 			Uuid: bytes.Clone(q.Uuid), Addresses: cloneAll(q.Addresses), Active: rec.pb == nil || rec.pb.Active, Server: bytes.Clone(q.Server), Node: node,
 			FailureDomain: bytes.Clone(q.FailureDomain),
 		}
+		if err := m.checkRoomLocked(rec, pb); err != nil {
+			return nil, err
+		}
 		return func() {
 			rec.pb, rec.owner, rec.reported, rec.state = pb, s, time.Now(), "starting"
 			m.targets[key] = rec
@@ -70,6 +73,33 @@ func (m *MGS) register(ctx context.Context, e *env.Env, s *session, q *wirepb.Re
 		r.FsKey = m.fsKey[:]
 	}
 	return r, nil
+}
+
+const (
+	// reportedBytes is what its reports add to a target in a configuration: state, instance, disk, space and damage.
+	reportedBytes = 96
+	// spareBytes is for the small fields of a configuration, and for the MDT's replicas.
+	spareBytes = 4 << 10
+)
+
+// checkRoomLocked refuses to replace rec's target by pb if that has a longer failure domain, and the configuration would exceed a frame:
+// nobody could mount any more.
+func (m *MGS) checkRoomLocked(rec *record, pb *wirepb.Target) error {
+	if len(pb.FailureDomain) <= len(rec.pb.GetFailureDomain()) {
+		return nil
+	}
+	rest := wirepb.Config{Params: m.params, Pools: m.pools, Revoked: m.revoked(), Nodemaps: m.nodemaps.encoded}
+	size := rest.SizeVT() + spareBytes + pb.SizeVT() + reportedBytes
+	for _, r := range m.targets {
+		if r != rec {
+			size += r.pb.SizeVT() + reportedBytes
+		}
+	}
+	if size > wire.BodyMax {
+		return status.Errorf(status.Refused, "with %s in failure domain %q the configuration would exceed %d KiB: give the OSSs shorter names with --failure-domain, or fewer addresses",
+			pb.Name, pb.FailureDomain, wire.BodyMax>>10)
+	}
+	return nil
 }
 
 func cloneAll(in [][]byte) [][]byte {

@@ -150,7 +150,7 @@ func (l *Ledger) Report(entry Entry) {
 	if entry.Object != (fid.ObjectID{}) {
 		args = append(args, "object", entry.Object.String())
 	}
-	l.log.Error("damaged file: list such files with 'lfs find --damaged', and restore them from a backup", args...)
+	l.log.Error("damaged file: it is repaired if a mirror has a sound copy; restore from a backup the files that 'lfs find --damaged' keeps listing", args...)
 	l.storeLocked(entry.Key, &entry)
 }
 
