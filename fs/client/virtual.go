@@ -23,7 +23,8 @@ type (
 
 // Virtual reports whether the client answers an extended attribute itself.
 func Virtual(name string) bool {
-	return strings.HasPrefix(name, attr.XattrStrake) || strings.HasPrefix(name, attr.XattrLustre) || name == virtual.Striping
+	return strings.HasPrefix(name, attr.XattrStrake) || strings.HasPrefix(name, attr.XattrLustre) || name == virtual.Striping ||
+		strings.HasPrefix(name, virtual.Mirror)
 }
 
 // GetVirtual appends the value of a virtual attribute to dst.

@@ -9,10 +9,12 @@ import (
 // Mirror is the prefix of the names that change or check the mirrors of a file; MirrorQuery makes them. Reading one does the work, and its value
 // is a MirrorResult as JSON.
 //
-// A change takes two calls with one name. setxattr(2) hands over a MirrorChange as JSON, so that the kernel checks that the caller and the mount
+// A change takes two calls with one name. setxattr(2) hands over a MirrorChange as JSON, so that the kernel checks that the mount
 // may write. getxattr(2) carries it out, because the MDT then recalls this mount's own LAYOUT lock: writing mapped pages back can need the
 // inode's lock, which the kernel holds during setxattr.
-const Mirror = "strake.mirror."
+//
+// In the namespace "system" the kernel leaves permissions to the file system. In others it would refuse the owner of a file of mode 0444.
+const Mirror = "system.strake.mirror."
 
 // Verbs of a MirrorQuery.
 const (

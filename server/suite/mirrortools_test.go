@@ -12,6 +12,7 @@ import (
 // lfs adds, shows, checks and splits mirrors of files in use, and health follows the loss of an OST until its copies are elsewhere.
 func TestMirrorCommands(t *testing.T) {
 	t.Parallel()
+	need(t, "setpriv")
 	c := newCluster(t, layoutProcesses, clusterOptions{extra: map[string]string{"oss0": "--failure-domain a", "oss1": "--failure-domain b"}})
 	c.addOSS(t, 2)
 	do := func(script, want string) {
@@ -43,6 +44,8 @@ func TestMirrorCommands(t *testing.T) {
 	do(`lfs getstripe -y d/f >yaml; lfs mirror extend -N d/f; lfs migrate d/f; lfs setstripe --copy d/f c; lfs setstripe --yaml yaml y
 		lfs getstripe -N d/f c y; lfs mirror delete --mirror-id 1 d/f; lfs getstripe -N d/f; cmp on2 d/f`, "3 3 2 2")
 	do(`lfs setstripe --comp-set -I 0x20001 --comp-flags prefer on2; lfs getstripe --comp-flags on2; sync on2 d/f`, "init init,prefer")
+	do(`echo >ro; chown 1001 ro; chmod 444 ro
+		for u in 1002 1001; do setpriv --reuid $u --regid $u --clear-groups lfs mirror extend -N ro 2>&1 || true; lfs getstripe -N ro; done`, "denied 2 3")
 	health(0, "first bytes) has no replicas")
 
 	dead := c.node(t, "oss-new2")
