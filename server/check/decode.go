@@ -174,7 +174,7 @@ func (f *Fields) mirrors(c *layout.Component) {
 
 func decodeHealEntry(k, v []byte) (Fields, error) {
 	f, entry, err := record.DecodeHealEntry(k, v)
-	return Fields{{"fid", f.String()}, {"compare", entry == record.HealCompare}}, err
+	return Fields{{"fid", f.String()}, {"compare", entry >= record.HealCompare}}, err
 }
 
 // typeName names a d_type.

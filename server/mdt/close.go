@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -261,6 +262,9 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 	}
 	st := o.h.opens.standing(f, o.xs)
 	if r.Done {
+		if st.Writer && layout.IsUnsettled(n.Layout) {
+			o.h.healing.periods.leaves(f, o.x.UUID)
+		}
 		st = o.h.opens.doneWriter(f, o.xs, r.SetattrGen)
 		if r.Downgrade != 0 && !o.h.opens.isWriter(f, o.xs) { // An open that has overtaken the report relies on the write lock.
 			o.grants.setDataMode(f, r.Downgrade, ldlm.PR)

@@ -60,6 +60,8 @@ type export struct {
 	programs *programs
 	// peer is the target's side of this export.
 	peer *target.Export
+	// repairedAt is when a report of this client last led to a repair, in nanoseconds of the MDT's clock.
+	repairedAt atomic.Int64
 	// nid is where the client is, as records of changes have it.
 	nid atomic.Pointer[[]byte]
 }
@@ -80,6 +82,7 @@ func (h *Handler) newExport(x *target.Export) {
 	delete(h.restored, x.UUID)
 	h.seqMu.Unlock()
 	x.State = s
+	h.healing.old.join(s)
 }
 
 // addHandle makes a handle; the open is counted in the open table by the caller.
@@ -218,6 +221,7 @@ func (h *Handler) ExportGone(x *target.Export) {
 	if !ok {
 		return
 	}
+	h.healing.old.leave(s)
 	s.mu.Lock()
 	handles, writing := s.handles, s.writing
 	s.handles, s.folders, s.writing = map[uint64]handle{}, map[fid.FID]int{}, map[fid.FID]struct{}{}

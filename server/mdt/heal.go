@@ -11,7 +11,6 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -32,6 +31,7 @@ type Healing struct {
 	h        *Handler
 	envs     sync.Pool
 	periods  periods
+	old      oldHolders
 	watchers layoutWatchers
 	// lastOwn has the transno of each file's newest own change other than settling. They leave no stamp.
 	lastOwn lastReports
@@ -44,6 +44,8 @@ type HealHooks struct {
 	// with copies calls it. urgent says that a copy has failed or become stale, mirrors were added, or a doubt has arisen. The last writer's leaving
 	// is not announced. Wake is called with the file's locks held: it must neither wait nor call Healing.
 	Wake func(f fid.FID, urgent bool)
+	// Repair says that a client could not read one of a file's copies. No lock is held.
+	Repair func(f fid.FID)
 	// Mirror serves MIRROR's RESYNC and VERIFY for a regular file, once the caller's permission is checked. It may wait, and no lock is held.
 	// request is valid until it returns, and ctx ends with the client's connection.
 	Mirror func(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error)
@@ -54,11 +56,15 @@ type HealFile struct {
 	// Attr has the FID, the owner and the times. Size and Blocks are those of the last report unless SizeValid.
 	attr.Attr
 	Layout layout.Layout
-	// Writers says that a client may write the file, or is about to. OldClients says that one without wire.FeatureMirror has it open.
+	// Writers says that a client may write the file, or is about to. OldClients says that one without wire.FeatureMirror may have it open.
 	Writers, OldClients bool
 	// Compare says that the copies must be compared: this start of the MDT has not seen the whole unsettled period, a writer was evicted, or
 	// somebody has asked for it, which also happens to settled files. What has happened to OSTs is not included: see Since.
 	Compare bool
+	// Adopted says that the file was found unsettled, as after a restart, and has not been compared since: it was written before Since.
+	Adopted bool
+	// Restored says that the layout is that of a backup, so any of its copies may be the newest. The edit of a Change clears it.
+	Restored bool
 	// Since is when the file became unsettled, or when the HealFile was read that Compared has accepted last. An OST that has restarted or
 	// evicted a client since then is a reason to compare.
 	Since time.Time
@@ -77,6 +83,7 @@ func (h *Handler) Healing() *Healing { return &h.healing }
 func (g *Healing) init(h *Handler) {
 	g.h, g.envs.New = h, func() any { return env.New() }
 	g.periods.files, g.periods.coming = map[fid.FID]period{}, map[fid.FID]int{}
+	g.old.init(&h.o)
 	g.hooks.Store(&HealHooks{})
 	h.ns.Layouts = layoutObserver{g}
 }
@@ -131,7 +138,7 @@ func (g *Healing) read(o *op, f fid.FID) (*HealFile, error) {
 	p, known := g.periods.get(f)
 	watched, err := g.readInode(o, f)
 	if watched && !known {
-		p = g.periods.adopt(f)
+		p = g.periods.adopt(f, layout.IsUnsettled(n.Layout))
 		if watched, err = g.readInode(o, f); !watched {
 			g.periods.end(f, p.token)
 		}
@@ -140,7 +147,9 @@ func (g *Healing) read(o *op, f fid.FID) (*HealFile, error) {
 		return nil, err
 	}
 	file := &HealFile{Attr: n.Attr, Writers: g.hasWriters(f), OldClients: g.h.heldByOldClient(f), readAt: now}
+	file.OldClients = file.OldClients || !layout.IsMirrored(n.Layout) && g.old.lingers(f)
 	if watched {
+		file.Adopted, file.Restored = p.adopted, p.adopted && o.txn.HealEntry(f) == record.HealRestored
 		file.Compare, file.Since, file.Token = p.doubted, p.since, p.token
 	}
 	return file, n.DecodeLayout(&file.Layout)
@@ -161,18 +170,4 @@ func (g *Healing) hasWriters(f fid.FID) bool {
 	}
 	_, some := g.h.opens.writers(f, nil)
 	return some
-}
-
-// heldByOldClient reports whether a client that does not know mirrors has f open, or is a writer of it.
-func (h *Handler) heldByOldClient(f fid.FID) bool {
-	inUse := false
-	if h.opens.peek(f, func(*openFile) { inUse = true }); !inUse {
-		return false
-	}
-	for _, x := range h.target.Exports() {
-		if s, ok := x.State.(*export); ok && !x.Features().Has(wire.FeatureMirror) && s.holds(f) != 0 {
-			return true
-		}
-	}
-	return false
 }

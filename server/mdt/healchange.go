@@ -14,14 +14,15 @@ import (
 	"github.com/strakefs/strake/server/osp"
 )
 
-// ErrOldClient refuses mirrors to a file that a client without wire.FeatureMirror has open. Its kind is Busy.
-var ErrOldClient = status.Errorf(status.Busy, "mdt: a client that is too old for mirrors has the file open: close it there, or upgrade that client")
+// ErrOldClient refuses mirrors to a file that a client without wire.FeatureMirror may have open. Its kind is Busy.
+var ErrOldClient = status.Errorf(status.Busy,
+	"mdt: a client that is too old for mirrors may have the file open: close it there, or upgrade that client; after an eviction, try again in a minute")
 
 // Change makes an own change of a file's layout: it recalls LAYOUT from all clients, calls edit, and keeps LAYOUT until the result is on disk.
 // Concurrent calls share commits. It returns the file as the change has left it. Never call it with an OST lock held.
 //
 // edit is called at most once, with the file's present state, and must not wait. Layout.Gen is the new generation already. It changes Layout
-// alone, or nothing, which still makes a new generation. Its error leaves the file as it was, and is returned; for ErrUnchanged the result is
+// and Restored, or nothing, which still makes a new generation. Its error leaves the file as it was, and is returned; for ErrUnchanged the result is
 // the file and no error. Afterwards Change arranges the copies (Component.Arrange), makes a file with copies and writers unsettled, checks the
 // layout, and logs the destruction of the objects that it has lost. edit cannot settle a file.
 //
@@ -53,12 +54,15 @@ func (g *Healing) change(ctx context.Context, f fid.FID, reserved []*osp.Allocat
 	if err != nil {
 		return nil, err
 	}
-	was := file.Layout.Clone()
+	was, restored := file.Layout.Clone(), file.Restored
 	file.Layout.Change()
 	if p, _ := g.periods.get(f); p.inherited && was.Unsettled {
 		file.Layout.Gen += lostGenerations
 	}
 	if err = edit(o, file); err == nil {
+		if restored && !file.Restored {
+			o.txn.SetHealEntry(f, record.HealLayout)
+		}
 		err = g.put(o, file, &was, reserved)
 	}
 	if err == nil {

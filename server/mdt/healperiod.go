@@ -1,6 +1,7 @@
 package mdt
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +18,15 @@ type period struct {
 	doubted bool
 	// inherited says that the period may have begun before this start, and has had no own change since.
 	inherited bool
+	// adopted is HealFile.Adopted.
+	adopted bool
+	// The UUIDs of the clients that were writers in the period and have reported. The first one needs no allocation.
+	firstWriter  [16]byte
+	laterWriters [][16]byte
+}
+
+func (p period) hadWriter(client [16]byte) bool {
+	return client != [16]byte{} && p.firstWriter == client || slices.Contains(p.laterWriters, client)
 }
 
 // periods is in memory only. An unsettled file without a period is doubted.
@@ -34,9 +44,9 @@ func (s *periods) get(f fid.FID) (period, bool) {
 	return p, ok
 }
 
-func (s *periods) startLocked(f fid.FID, doubted bool) {
+func (s *periods) startLocked(f fid.FID, doubted, adopted bool) {
 	s.serial++
-	s.files[f] = period{token: HealToken{s.serial, s.serial}, since: time.Now(), doubted: doubted, inherited: doubted}
+	s.files[f] = period{token: HealToken{s.serial, s.serial}, since: time.Now(), doubted: doubted, inherited: doubted, adopted: adopted}
 }
 
 // start notes that f is about to become unsettled. A doubt that it has stays.
@@ -44,16 +54,16 @@ func (s *periods) start(f fid.FID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, known := s.files[f]; !known && len(s.files) < periodsMax {
-		s.startLocked(f, false)
+		s.startLocked(f, false, false)
 	}
 }
 
 // adopt returns the period of a file, which is a new and doubted one if its beginning was not seen.
-func (s *periods) adopt(f fid.FID) period {
+func (s *periods) adopt(f fid.FID, unsettled bool) period {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, known := s.files[f]; !known {
-		s.startLocked(f, true)
+		s.startLocked(f, true, unsettled)
 	}
 	return s.files[f]
 }
@@ -78,6 +88,22 @@ func (s *periods) wrote(f fid.FID) {
 	})
 }
 
+// laterWritersMax bounds period.laterWriters. Beyond it the oldest is forgotten.
+const laterWritersMax = 4096
+
+// leaves notes a writer that is about to go. The OSTs may not have committed its writes yet.
+func (s *periods) leaves(f fid.FID, client [16]byte) {
+	s.update(f, func(p period, _ uint64) period {
+		if p.firstWriter == [16]byte{} {
+			p.firstWriter = client
+		}
+		if !p.hadWriter(client) {
+			p.laterWriters = append(p.laterWriters[len(p.laterWriters)/laterWritersMax:], client)
+		}
+		return p
+	})
+}
+
 // doubt notes a reason to compare, and reports whether f has a period.
 func (s *periods) doubt(f fid.FID) bool {
 	return s.update(f, func(p period, serial uint64) period {
@@ -90,7 +116,7 @@ func (s *periods) doubt(f fid.FID) bool {
 func (s *periods) compared(file *HealFile) (lifted bool) {
 	s.update(file.FID, func(p period, _ uint64) period {
 		if lifted = p.token.Doubt == file.Token.Doubt; lifted {
-			p.doubted, p.since = false, file.readAt
+			p.doubted, p.adopted, p.since = false, false, file.readAt
 		}
 		return p
 	})

@@ -3,12 +3,14 @@ package mdt
 import (
 	"bytes"
 	"cmp"
+	"time"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/osp"
 )
 
 // cursorMax bounds the cursor of a MirrorRequest.
@@ -20,24 +22,30 @@ func failCopy(o *op) error {
 	if err := o.c.Decode(&m); err != nil {
 		return err
 	}
-	f, err := o.fid(m.Seq, m.Oid)
-	switch {
-	case err != nil:
+	f, err := anyFID(m.Seq, m.Oid)
+	if err != nil {
 		return err
-	case m.Id != 0 && o.x.ReadOnly:
-		return status.ReadOnly
-	case o.guard.policy.Confined() && o.xs.holds(f) == 0:
-		o.guard.note(o.h.guarding.proofs, "failed copy refused: the client does not have the file open", "fid", f.String())
-		return status.Errorf(status.Access, "mdt: a failed copy of %v, which this client does not have open", f)
 	}
 	g := &o.h.healing
+	writer := g.hasWritten(o, f)
+	if !writer {
+		if err := o.guard.reach(f); err != nil {
+			return err
+		}
+		if m.Id == 0 {
+			g.requestRepair(o.xs, f)
+		}
+	}
 	file, err := g.lock(o.ctx(), o, f, false)
 	if err != nil {
 		return staleIfGone(err)
 	}
-	if m.Id == 0 {
+	object := layout.Stripe{OST: layout.OSTIndex(m.Ost), Object: fid.ObjectID{Group: m.Group, ID: m.Id}}
+	// A client that could open any file for writing is believed too. The fsync of any other reader only has to get past an OST that is down.
+	believed := writer || !o.x.ReadOnly && !o.guard.policy.Confined() || file.Layout.Unsettled && isAway(o.h.o.Objects, object.OST)
+	if m.Id == 0 && writer {
 		err = g.doubtLocked(o, file)
-	} else if file.Layout.Fail(layout.Stripe{OST: layout.OSTIndex(m.Ost), Object: fid.ObjectID{Group: m.Group, ID: m.Id}}, m.Gen) {
+	} else if m.Id != 0 && believed && file.Layout.Fail(object, m.Gen) {
 		g.putLayout(o, &file.Layout)
 		err = g.publish(o, f)
 		g.wake(f, true)
@@ -50,6 +58,37 @@ func failCopy(o *op) error {
 	o.locks.release()
 	o.e.WillWait()
 	return o.h.dev.WaitCommitted(o.ctx(), last)
+}
+
+// ostWatcher is a Pool that knows which OSTs are down.
+type ostWatcher interface {
+	Away(ost layout.OSTIndex) bool
+}
+
+var _ ostWatcher = (*osp.Set)(nil)
+
+func isAway(p Pool, ost layout.OSTIndex) bool {
+	w, ok := p.(ostWatcher)
+	return ok && w.Away(ost)
+}
+
+// hasWritten reports whether the sender of o is a writer of f, or was one since f became unsettled.
+func (g *Healing) hasWritten(o *op, f fid.FID) bool {
+	if g.h.opens.isWriter(f, o.xs) { // First, since the period hears of a writer before it goes.
+		return true
+	}
+	p, _ := g.periods.get(f)
+	return p.hadWriter(o.x.UUID)
+}
+
+// repairEvery limits the repairs that one client causes. OSTs report damaged blocks themselves, and a client reports again when it reads again.
+const repairEvery = 100 * time.Millisecond
+
+func (g *Healing) requestRepair(s *export, f fid.FID) {
+	now, last := g.h.o.Clock().UnixNano(), s.repairedAt.Load()
+	if repair := g.hooks.Load().Repair; repair != nil && time.Duration(now-last).Abs() >= repairEvery && s.repairedAt.CompareAndSwap(last, now) {
+		repair(f)
+	}
 }
 
 // mirror serves MIRROR.

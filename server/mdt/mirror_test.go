@@ -219,7 +219,8 @@ func TestSettleSeesWhatHappenedMeanwhile(t *testing.T) {
 	if succeeds(t, cl.closeFile(f, handle, &wirepb.SizeReport{Done: true})); c.settles(before) || c.settles(during) {
 		t.Fatal("settled although a writer has come and gone")
 	}
-	succeeds(t, cl.failCopy(c.settled(f), layout.Copy{}))
+	succeeds(t, c.h.healing.Doubt(t.Context(), c.settled(f)))
+	c.commit()
 	c.restart(true)
 	cl = c.client()
 	if seen := c.file(f); !seen.Compare || !c.queued(f) || !compared(seen) || c.queued(f) || c.file(f).Compare {
@@ -388,9 +389,6 @@ func TestWhoMayManageMirrors(t *testing.T) {
 	}
 	f := cl.laidOut("f", twoCopies())
 	wantKind(t, "SET, read-only", readOnly.setMirrors(f, 1), status.ReadOnly)
-	wantKind(t, "FAIL_COPY, read-only", readOnly.failCopy(f, c.copies(f)[0]), status.ReadOnly)
-	wantKind(t, "a comparison, read-only", readOnly.failCopy(f, layout.Copy{}), yes)
-	wantKind(t, "FAIL_COPY, confined", c.certified(7).client().failCopy(f, c.copies(f)[0]), no)
 }
 
 // TestWatchCountsExactly: files come, change and go on both sides of the scan.
@@ -442,9 +440,10 @@ func TestRestoreDoubtsCopies(t *testing.T) {
 		succeeds(t, PrepareRestored(t.Context(), dev, TablesAt(2), 0, osp.TablesAt(store.Table(2+len(Specs()))), time.Now()))
 		return dev
 	}
-	if c.restart(false); !c.file(f).Layout.Unsettled || !c.file(f).Compare || !c.queued(f) {
+	if c.restart(false); !c.file(f).Layout.Unsettled || !c.file(f).Compare || !c.file(f).Restored || !c.queued(f) {
 		t.Errorf("restored: %+v", c.file(f))
 	}
+	checkDevice(t, c.kv)
 }
 
 func TestHealQueueIsRepaired(t *testing.T) {

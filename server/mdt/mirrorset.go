@@ -21,6 +21,7 @@ func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
 	if err := wish.Decode(m.Layout); err != nil {
 		return err
 	}
+	defer o.reserved.moved()
 	if m.Verb == wirepb.MirrorRequest_SPLIT {
 		into, err := o.fid(m.OtherSeq, m.OtherOid)
 		if err != nil {
@@ -28,9 +29,12 @@ func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
 		}
 		return g.split(o, f, into)
 	}
+	if err := reserveMirrors(o, 0); err != nil {
+		return err
+	}
 	file, err := g.change(o.ctx(), f, nil, func(own *op, file *HealFile) error {
 		before := file.Layout.Append(nil)
-		if err := cmp.Or(mayManage(o, &own.child, m.Verb), g.checkNewPools(&file.Layout, wish), file.Layout.SetMirrors(wish)); err != nil {
+		if err := cmp.Or(mayManage(o, &own.child, m.Verb), checkReserved(o, &own.child), g.checkNewPools(&file.Layout, wish), file.Layout.SetMirrors(wish)); err != nil {
 			return err
 		}
 		if bytes.Equal(before, file.Layout.Append(nil)) {
@@ -70,6 +74,9 @@ func (g *Healing) split(o *op, f, into fid.FID) error {
 	if err := maySplit(o, &o.child, &o.to); err != nil { // Before any lock is recalled.
 		return err
 	}
+	if err := reserveMirrors(o, max(o.child.Space()-o.to.Space(), 0)); err != nil {
+		return err
+	}
 	own := g.begin()
 	defer g.end(own)
 	for _, file := range [...]fid.FID{f, into} {
@@ -87,7 +94,7 @@ func (g *Healing) split(o *op, f, into fid.FID) error {
 	if err = cmp.Or(err, own.txn.Get(into, &own.to)); err != nil {
 		return err
 	}
-	if err := maySplit(o, &own.child, &own.to); err != nil {
+	if err := cmp.Or(maySplit(o, &own.child, &own.to), checkReserved(o, &own.child)); err != nil {
 		return err
 	}
 	own.beginTx()

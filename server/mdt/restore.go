@@ -115,18 +115,18 @@ func DoubtSizes(ctx context.Context, dev store.Device, t Tables) (files int, err
 	return files, nil
 }
 
-// doubtCopies makes every file with copies unsettled, so that they are compared: one may have failed or been replaced since.
+// doubtCopies makes every file with copies unsettled, so that the newest is found: one may have failed or been replaced since.
 func doubtCopies(ctx context.Context, dev store.Device, t Tables) error {
 	var l layout.Layout
 	return rewriteInodes(ctx, dev, t, func(tx *store.Tx, n *record.Inode, _ []byte) {
-		if !layout.IsMirrored(n.Layout) || n.DecodeLayout(&l) != nil || !l.HasCopies() || l.Unsettled {
+		if !layout.IsMirrored(n.Layout) || n.DecodeLayout(&l) != nil || !l.HasCopies() {
 			return
 		}
 		l.Change()
 		l.Unsettled = true
 		n.Layout = l.Append(nil)
 		tx.Put(t.Inode, n.FID.AppendKey(nil), n.AppendTo(nil))
-		tx.Put(t.Heal, n.FID.AppendKey(nil), []byte{record.HealLayout})
+		tx.Put(t.Heal, n.FID.AppendKey(nil), []byte{record.HealRestored})
 	})
 }
 

@@ -91,6 +91,24 @@ func (o *OSP) Status() Status {
 	return st
 }
 
+// connectTime is how long an OST that this start of the MDT has not reached yet counts as neither up nor away.
+const connectTime = 5 * time.Second
+
+// Away reports whether the OST is down, and has had the time to connect.
+func (st Status) Away() bool {
+	return !st.Up && (st.Instance != 0 || time.Since(st.Since) >= connectTime)
+}
+
+// Away is Status.Away of an OST, and false for one that is unknown.
+func (s *Set) Away(ost layout.OSTIndex) bool {
+	for _, o := range s.list() {
+		if o.index == ost {
+			return o.Status().Away()
+		}
+	}
+	return false
+}
+
 // News changes when the OST has something for the healer: see wirepb.StatfsReply.
 func (o *OSP) News() uint64 { return o.news.Load() }
 

@@ -50,8 +50,8 @@ func (t *Txn) HealEntry(f fid.FID) byte {
 	switch v, err := t.NS.KV.Get(t.Env, t.NS.Tables.Heal, t.key(f)); {
 	case errors.Is(err, store.ErrNotFound):
 		return 0
-	case len(v) == 1 && v[0] == record.HealLayout:
-		return record.HealLayout
+	case len(v) == 1 && (v[0] == record.HealLayout || v[0] == record.HealRestored):
+		return v[0]
 	}
 	return record.HealCompare
 }

@@ -89,7 +89,7 @@ func New(ctx context.Context, o Options) *Healer {
 	h.buffers.New = func() any { return (*[rangeBytes]byte)(memory.Make(rangeBytes)) }
 	h.view.Store(&view{})
 	h.register()
-	o.Files.SetHooks(mdt.HealHooks{Wake: h.wake, Mirror: h.serveMirror})
+	o.Files.SetHooks(mdt.HealHooks{Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror})
 	return h
 }
 
@@ -156,6 +156,8 @@ func sleep(ctx context.Context, d time.Duration) {
 	case <-ctx.Done():
 	}
 }
+
+func (h *Healer) noteDamage(f fid.FID) { h.consider(f, func(j *job) { j.damaged = true }) }
 
 // wake is mdt.HealHooks.Wake.
 func (h *Healer) wake(f fid.FID, urgent bool) {

@@ -160,7 +160,7 @@ func (l *link) poll() error {
 		}
 		for key := range slices.Chunk(page.Fids, fid.KeySize) {
 			if f, err := fid.FromKey(key); err == nil {
-				l.h.consider(f, func(j *job) { j.damaged = true })
+				l.h.noteDamage(f)
 			}
 			request.After = key
 		}
@@ -171,9 +171,6 @@ func (l *link) poll() error {
 	l.news = news
 	return nil
 }
-
-// connectTime is how long an OST that this start of the MDT has not reached yet counts as neither up nor away.
-const connectTime = 5 * time.Second
 
 // state returns the OST's part of a view, and starts or ends l.online.
 func (l *link) state(ctx context.Context, delay time.Duration) ostState {
@@ -189,7 +186,7 @@ func (l *link) state(ctx context.Context, delay time.Duration) ostState {
 	}
 	o := ostState{Location: st.Location, up: st.Up, open: st.Active && !st.Full, full: st.Full, started: l.started, calm: l.calm}
 	o.ready = st.Up && st.Mirrors && l.serving == st.Instance
-	o.away = !st.Up && (st.Instance != 0 || time.Since(st.Since) >= connectTime)
+	o.away = st.Away()
 	o.overdue = o.away && (time.Since(st.Since) >= delay || st.Instance == 0 && l.resumed.Load())
 	o.expected = !o.ready && !o.away && (!st.Up || st.Mirrors)
 	return o

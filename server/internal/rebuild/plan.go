@@ -55,6 +55,10 @@ type plan struct {
 
 func (x situation) plan() (p plan) {
 	l := &x.file.Layout
+	if x.file.Restored { // Any other step could overwrite or drop the newest copy.
+		p.needs[stepTidy] = x.mayElect() || l.Gen < x.fence
+		return p
+	}
 	tidied := l.Clone()
 	p.needs[stepTidy] = x.tidy(&tidied) || l.Gen < x.fence
 	p.needs[stepRepair] = l.HasCopies() && x.damaged
@@ -115,7 +119,7 @@ func (x situation) tidy(l *layout.Layout) (changed bool) {
 }
 
 const (
-	// recentStart is how long before its first look at a doubted file the MDT assumes it to have been written.
+	// recentStart is how long before its first look at an adopted file the MDT assumes it to have been written.
 	recentStart = 2 * time.Minute
 	// sameStart is how far apart OSTs may have started and count as having restarted together.
 	sameStart = 10 * time.Second
@@ -128,7 +132,7 @@ func (x situation) bestPrimary(s stripe) layout.Stripe {
 		switch started := x.osts[c.OST].started; {
 		case was.away, was.started.After(since) && !started.After(since):
 			return c.Stripe
-		case x.file.Compare && was.started.After(since.Add(-recentStart)) && was.started.Sub(started) > sameStart:
+		case x.file.Adopted && was.started.After(since.Add(-recentStart)) && was.started.Sub(started) > sameStart:
 			return c.Stripe
 		}
 	}

@@ -26,6 +26,9 @@ func situationOf(osts string, mirrors int, copies, flags string) situation {
 		if is("evicted") || is("restarted") {
 			o.calm = now.Add(time.Second)
 		}
+		if is("young") {
+			o.started = now.Add(-time.Minute)
+		}
 		if is("restarted") {
 			o.started = o.calm
 		}
@@ -46,6 +49,7 @@ func situationOf(osts string, mirrors int, copies, flags string) situation {
 		c.Copies = nil
 	}
 	x.file.Layout.Unsettled, x.file.Compare, x.damaged = strings.Contains(flags, "unsettled"), strings.Contains(flags, "doubt"), strings.Contains(flags, "damaged")
+	x.file.Adopted, x.file.Restored = strings.Contains(flags, "adopted"), strings.Contains(flags, "restored")
 	return x
 }
 
@@ -87,6 +91,11 @@ func TestPlan(t *testing.T) {
 		{"evicted at an OST", "a b:evicted", 2, "01i 12i", "unsettled", "compare"},
 		{"evicted elsewhere", "a b c:evicted", 2, "01i 12i", "unsettled", "settle"},
 		{"primary restarted", "a:restarted b", 2, "01i 12i", "unsettled", "tidy 01i 12i primary 1"},
+		{"a writer's death leaves the primary", "a:young b", 2, "01i 12i", "unsettled doubt", "compare"},
+		{"primary restarted with the MDT", "a:young b", 2, "01i 12i", "unsettled doubt adopted", "tidy 01i 12i primary 1"},
+		{"restored", "a b", 2, "01i 12s", "unsettled doubt restored", "tidy"},
+		{"restored, and a copy is down", "a b:down", 2, "01i 12s", "unsettled doubt restored", ""},
+		{"restored, and a copy is lost", "a b:dead", 2, "01i 12s", "unsettled doubt restored", "tidy"},
 		{"both restarted", "a:restarted b:restarted", 2, "01i 12i", "unsettled", "compare"},
 		{"primary down", "a:down b", 2, "01i 12i", "unsettled", "tidy 01i 12i primary 1"},
 		{"no settling while a copy is down", "a b:down c", 2, "01i 12i", "unsettled", ""},

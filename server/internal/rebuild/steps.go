@@ -51,8 +51,11 @@ func (w work) change(ctx context.Context, edit func(x situation, l *layout.Layou
 }
 
 func (w work) tidy(ctx context.Context) error {
+	if w.x.file.Restored && w.x.mayElect() {
+		return w.elect(ctx)
+	}
 	_, err := w.change(ctx, func(x situation, l *layout.Layout) error {
-		if !x.tidy(l) && l.Gen > x.fence {
+		if (x.file.Restored || !x.tidy(l)) && l.Gen > x.fence {
 			return mdt.ErrUnchanged
 		}
 		l.Gen = max(l.Gen, x.fence)

@@ -259,7 +259,7 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 // file is what Inodes and Finish tell of a regular file. Precondition: its layout is in c.tmpl.
 func (c *Checker) file(n *record.Inode) *File {
 	return &File{FID: n.FID, UID: n.UID, GID: n.GID, Project: n.ProjID, Size: n.Size, SizeValid: n.SizeValid, Layout: &c.tmpl,
-		DataSize: uint64(n.Data().Size), Compare: c.queued[n.FID] == record.HealCompare}
+		DataSize: uint64(n.Data().Size), Compare: c.queued[n.FID] >= record.HealCompare}
 }
 
 // nameSum is the hash of one name of an inode.

@@ -51,7 +51,7 @@ func (c *Checker) checkQueued(f fid.FID, v []byte) {
 // rightEntry is the entry of the heal queue that a file with layout l should have in place of has.
 func rightEntry(l *layout.Layout, has byte) byte {
 	switch {
-	case has == record.HealCompare && l.HasCopies():
+	case has == record.HealCompare && l.HasCopies(), has == record.HealRestored && l.Unsettled:
 		return has
 	case record.NeedsHealing(l):
 		return record.HealLayout
@@ -73,7 +73,7 @@ func (r *Repairer) fixQueued(p *Problem) (string, error) {
 	has := r.t.HealEntry(p.FID)
 	right, done := rightEntry(&r.tmpl, has), "heal queue corrected"
 	if p.Kind == ProblemBadCopy {
-		right, done = rightEntry(&r.tmpl, record.HealCompare), "queued: the MDS rebuilds it from another copy"
+		right, done = rightEntry(&r.tmpl, max(has, record.HealCompare)), "queued: the MDS rebuilds it from another copy"
 	}
 	r.t.SetHealEntry(p.FID, right)
 	if r.live != nil && right != 0 {

@@ -14,6 +14,8 @@ const (
 	HealLayout = 1
 	// HealCompare: a comparison of the file's copies was requested. The entry stays until that is done.
 	HealCompare = 2
+	// HealRestored: the file is unsettled, and its layout is that of a backup. The entry stays until its newest copies are found.
+	HealRestored = 3
 )
 
 // NeedsHealing reports whether a file with layout l belongs in the heal queue: it is unsettled or degraded, has a copy that is not in sync, or
@@ -37,7 +39,7 @@ func DecodeHealEntry(k, v []byte) (f fid.FID, entry byte, err error) {
 	if f, err = ParseInodeKey(k); err != nil {
 		return f, 0, err
 	}
-	if len(v) != 1 || v[0] != HealLayout && v[0] != HealCompare {
+	if len(v) != 1 || v[0] < HealLayout || v[0] > HealRestored {
 		return f, 0, fmt.Errorf("%w: the heal queue's entry of %v", ErrFormat, f)
 	}
 	return f, v[0], nil

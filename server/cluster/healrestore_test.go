@@ -1,0 +1,57 @@
+package cluster_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/redundancy"
+	"github.com/strakefs/strake/server"
+)
+
+// The backup's primaries miss a later write. Of one file, the backup calls the copy that has it stale.
+func TestHealPrefersNewestCopyAfterRestore(t *testing.T) {
+	s := newHealSite(t, "a", "b")
+	data := healBytes(9000)
+	synced, stale := s.begin("synced", 2, data), s.begin("stale", 2, data)
+	f, g := synced.FID(), stale.FID()
+	write := func(h *client.Handle, text string) {
+		copy(data, text)
+		s.m.write(h, []byte(text), 0)
+		must(t, h.Fsync(bg))
+	}
+	s.stopOST(1)
+	write(stale, "old")
+	backup := filepath.Join(t.TempDir(), "backup")
+	s.order("mdt.strake-MDT0000.backup", backup)
+	s.startOST(1)
+	s.awaitDegraded(0)
+	s.stopOST(0)
+	for _, h := range []*client.Handle{synced, stale} {
+		write(h, "new")
+		h.Release()
+	}
+	s.unmount()
+	s.stopMDS()
+	s.stopOST(1)
+	dir := s.mds.Config.Targets[0].Dir
+	must(t, os.RemoveAll(dir))
+	_, err := server.Restore(backup, dir, nil)
+	must(t, err)
+	s.stats = stats.NewRegistry()
+	s.mds.Stats = s.stats
+	s.startMDS()
+	s.stopMDS() // The choice is still to be made at the second start.
+	s.stats = stats.NewRegistry()
+	s.mds.Stats = s.stats
+	s.node = s.startMDS()
+	s.startOST(0)
+	s.startOST(1)
+	must(t, statsEntry(t, s.servers[0].Stats, "obdfilter.*.abort_recovery").Set("1")) // Its client has gone meanwhile.
+	s.await("the resync", func(st redundancy.Status) bool { return st.UnsettledFiles == 0 && st.FilesByCopies[2] == 2 })
+	s.remount()
+	s.wantCopies(f, data, 0, 1)
+	s.wantCopies(g, data, 0, 1)
+}

@@ -1,0 +1,82 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+// This file finds the newest copies of a file whose layout is that of a backup. An object's mtime only moves forward, and utimes(2) does not set it.
+
+// mayElect reports whether each stripe has a source, and every copy can be asked or has been given up.
+func (x situation) mayElect() bool {
+	for s := range stripesOf(&x.file.Layout) {
+		if len(s.copies) > 1 && (len(x.sources(s)) == 0 || slices.ContainsFunc(s.copies, func(c layout.Copy) bool {
+			o := x.osts[c.OST]
+			return !o.ready && !o.overdue && !(o.away && x.leaving(c))
+		})) {
+			return false
+		}
+	}
+	return true
+}
+
+// elect makes the newest copy of each stripe its primary, and clears Restored.
+func (w work) elect(ctx context.Context) error {
+	seen := w.x.file
+	p := w.newPass(passVerify, seen, slices.DeleteFunc(slices.Collect(seen.Layout.Objects), func(c layout.Copy) bool { return !w.x.osts[c.OST].ready }))
+	mtimes := map[layout.Stripe]time.Time{}
+	for _, m := range p.members {
+		state, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
+		if err == nil {
+			mtimes[m.Stripe] = time.Unix(state.MtimeSec, int64(state.MtimeNsec))
+		} else if _, missing := errors.AsType[missingError](err); !missing {
+			return err
+		}
+	}
+	_, err := w.change(ctx, func(x situation, l *layout.Layout) error {
+		if !slices.Equal(slices.Collect(l.Objects), slices.Collect(seen.Layout.Objects)) || x.file.Token.Writer != seen.Token.Writer {
+			return errChanged
+		}
+		for s := range stripesOf(l) {
+			x.preferNewest(s, mtimes, seen.Writers || x.file.Writers)
+		}
+		x.file.Restored = false
+		return nil
+	})
+	return err
+}
+
+// preferNewest makes a stripe's newest copy its primary, and older ones stale. mtimes lacks the objects that are missing or out of reach.
+func (x situation) preferNewest(s stripe, mtimes map[layout.Stripe]time.Time, written bool) {
+	best, promoted := s.primary(), false
+	for _, c := range s.filter(inSync) {
+		if mtimes[c.Stripe].After(mtimes[best]) {
+			best = c.Stripe
+		}
+	}
+	// A copy out of sync must be strictly newer, since a resync sets the mtime first. It would lack what present writers have written.
+	newest, known := mtimes[best]
+	if !known {
+		newest = time.Unix(x.file.Mtime.Sec, int64(x.file.Mtime.Nsec))
+	}
+	for _, c := range s.copies {
+		if !written && mtimes[c.Stripe].After(newest) {
+			best, newest, promoted = c.Stripe, mtimes[c.Stripe], true
+		}
+	}
+	for i := range s.copies {
+		c := &s.copies[i]
+		switch mtime, known := mtimes[c.Stripe]; {
+		case promoted && c.Stripe == best:
+			c.State, c.Since = layout.InSync, x.file.Layout.Gen
+		case promoted, known && mtime.Before(newest):
+			c.State = layout.Stale
+		}
+	}
+	s.component.Stripes[s.index] = best
+}
