@@ -116,8 +116,37 @@ func (d drain) note(title string) {
 	d.m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title})
 }
 
-// users is mdt.UsersOf, when the MDT knows all its files.
+// users is allUsers without the trash. The mover moves that too; what it leaves cannot be reached through a mount, and goes with the OST.
 func (d drain) users(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
+	return d.allUsers(ctx, after, func(u mdt.User) bool { return u.Trashed || fn(u) })
+}
+
+// purgeTrash purges what the trash has on the OST, and refuses an OST that something needs afterwards.
+func (d drain) purgeTrash(ctx context.Context) error {
+	for {
+		var trashed []fid.FID
+		var other fid.FID
+		err := d.allUsers(ctx, fid.FID{}, func(u mdt.User) bool {
+			if trashed = append(trashed, u.FID); !u.Trashed {
+				other = u.FID
+			}
+			return u.Trashed
+		})
+		if err != nil || len(trashed) == 0 {
+			return err
+		}
+		if !other.IsZero() {
+			return status.Errorf(status.NotEmpty, "%s is used by %v, which may be removed and still open: run lctl drain %[1]s first", d.name, other)
+		}
+		if err := d.m.mdt.Trash().Purge(ctx, trashed); err != nil {
+			return err
+		}
+		d.note(fmt.Sprintf("was needed by %d entries of the trash, which are purged", len(trashed)))
+	}
+}
+
+// allUsers is mdt.UsersOf, when the MDT knows all its files.
+func (d drain) allUsers(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
 	m := d.m
 	if m.mdt.Target().Recovering() {
 		return status.Errorf(status.Again, "%s is in recovery, and clients may bring files that it does not know yet: try again afterwards", m.name)
@@ -170,7 +199,7 @@ func (d drain) remove(ctx context.Context, say func(string)) error {
 	if err := d.setOpen(ctx, false); err != nil {
 		return err
 	}
-	if err := d.unused(ctx, say); err != nil {
+	if err := d.purgeTrash(ctx); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, partingTime)

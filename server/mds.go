@@ -23,6 +23,7 @@ import (
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
+	"golang.org/x/sync/semaphore"
 )
 
 // mds is one start of the node's MDT, with the MGS and the authority. A replica has a new one for each tenure. Its device holds the tables of the
@@ -156,10 +157,11 @@ func (m *mds) startMDT(ctx context.Context) error {
 		return err
 	}
 	specs, at := mdsSpecs()
+	room := &trashSpace{m: m, turn: semaphore.NewWeighted(1)}
 	objects := osp.New(osp.Options{
 		Device: m.dev, Tables: osp.TablesAt(at.logs), Group: uint32(label.Index), FSName: label.FSName, Name: m.name,
 		Peer: m.name + " on " + n.server, UUID: newUUID(), Transport: n.net, Log: n.log, Stats: n.o.Stats,
-		Starts: m.dev.Starts(), Alone: m.alone, Superseded: m.superseded,
+		Starts: m.dev.Starts(), Alone: m.alone, Superseded: m.superseded, Reclaim: room.forOST,
 		Ask: func(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
 			return m.quota.Ask(ctx, ost, q, r)
 		},
@@ -171,7 +173,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 	usage := quota.NewBook(func(a *quota.Account) { m.quota.Opened(a) })
 	m.quota, err = qmt.New(qmt.Options{
 		Device: m.dev, Tables: qmt.TablesAt(at.limits), FSName: label.FSName, Target: m.name, Inodes: usage,
-		Slaves: func() []qmt.Slave { return slaves(objects) }, CatchUp: objects.CatchUp, Log: n.log, Stats: n.o.Stats,
+		Slaves: func() []qmt.Slave { return slaves(objects) }, CatchUp: objects.CatchUp, Reclaim: room.forQuota, Log: n.log, Stats: n.o.Stats,
 	})
 	if err != nil {
 		return errors.Join(err, objects.Close(ctx))
@@ -189,6 +191,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		return err
 	}
 	m.quota.RecallBy(m.mdt.RecallPromises)
+	m.mdt.Trash().SetSpace(room)
 	m.openHealer()
 	m.registerRestore(n)
 	n.registerCompact(&m.life, m.name, m.dev)
@@ -209,6 +212,7 @@ func (m *mds) run() {
 	m.scrubbing.Go(func() { m.state.scrub.Run(m.ctx) })
 	m.scrubbing.Go(m.announceDamage)
 	m.scrubbing.Go(m.healer.Run)
+	m.scrubbing.Go(func() { m.mdt.Trash().Run(m.ctx) })
 }
 
 // applyConfig evicts revoked nodes, and tells the MDT of OSTs that are new or have moved, and of pools.

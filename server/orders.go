@@ -23,6 +23,7 @@ func (n *Node) handleOrders() {
 	n.HandleAtLeader(verbPermanent, atMDS(n, (*mds).setPermanent))
 	n.HandleAtLeader(verbPool, atMDS(n, (*mds).changePool))
 	n.HandleAtLeader(verbBackupPoint, atMDS(n, (*mds).backupPoint))
+	n.handleTrash()
 	n.HandleAtLeader(verbPetition, replica.Handle(desk{n}.grant))
 }
 

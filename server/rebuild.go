@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/redundancy"
 	"github.com/strakefs/strake/server/internal/rebuild"
 )
@@ -39,16 +40,21 @@ func (m *mds) rebalance(ctx context.Context, say func(string)) error {
 	if err != nil {
 		return err
 	}
+	moved, err := m.healer.Rebalance(ctx, disksOf(c))
+	say(movedText(moved))
+	m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: m.name, Title: "has ended a rebalance", Cause: fmt.Sprintf("files moved: %d", moved.Files)})
+	return err
+}
+
+// disksOf tells which OSTs share a disk: those with one number that is not 0.
+func disksOf(c *wirepb.Config) map[layout.OSTIndex]uint64 {
 	disks := map[layout.OSTIndex]uint64{}
 	for _, t := range c.Targets {
 		if t.Kind == mgc.KindOST {
 			disks[layout.OSTIndex(t.Index)] = t.Disk
 		}
 	}
-	moved, err := m.healer.Rebalance(ctx, disks)
-	say(movedText(moved))
-	m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: m.name, Title: "has ended a rebalance", Cause: fmt.Sprintf("files moved: %d", moved.Files)})
-	return err
+	return disks
 }
 
 // movedText is what a task says of the mover's work.

@@ -95,6 +95,8 @@ const (
 	OpFailCopy
 	// OpMirror changes or checks the mirrors of a file (MirrorRequest, MirrorReply). It may wait for any client's LAYOUT lock.
 	OpMirror
+	// OpTrash lists, restores or purges removed files (TrashRequest, TrashReply). It may wait for any client's locks, and for a commit.
+	OpTrash
 )
 
 // Operations of an OST.
@@ -135,6 +137,8 @@ const (
 	OpAsked
 	// OpBlockingBatch asks for several locks back (BlockingBatch, BlockingBatchReply).
 	OpBlockingBatch
+	// OpReclaim is a full OST's request that the MDT purge its trash (ReclaimRequest, Empty).
+	OpReclaim
 )
 
 var opNames = map[Op]string{
@@ -157,6 +161,7 @@ var opNames = map[Op]string{
 	OpConfigChanged: "config_changed",
 	OpBlockingAST:   "ldlm_bl_callback", OpCompletionAST: "ldlm_cp_callback", OpGlimpseAST: "ldlm_gl_callback",
 	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror", OpHeal: "heal",
+	OpTrash: "trash", OpReclaim: "reclaim",
 }
 
 // Known reports whether the operation is one of this version.

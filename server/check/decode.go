@@ -29,7 +29,7 @@ func decoders(isMDT bool) map[string]decoder {
 		return map[string]decoder{
 			"clients": decodeClient, "reply_slots": decodeSlot,
 			"inode": decodeInode, "dirent": decodeEntry, "xattr": decodeXattr, "orphan": decodeOrphan, "sequence": decodeSequence, "usage": decodeInodeUsage,
-			"changelog": decodeChange, "changelog_users": decodeChangeUser, "data": decodeData, "heal_queue": decodeHealEntry,
+			"changelog": decodeChange, "changelog_users": decodeChangeUser, "data": decodeData, "heal_queue": decodeHealEntry, "trash": decodeTrashed,
 			"destroy_log": decodeLog, "object_setattr_log": decodeLog, "ost_last_used": decodeLastUsed, "kept_objects": decodeKept, "mgs": decodeRegistry,
 		}
 	}
@@ -212,6 +212,12 @@ func decodeXattr(k, v []byte) (Fields, error) {
 func decodeData(k, v []byte) (Fields, error) {
 	f, offset, err := mdt.DecodeData(k)
 	return Fields{{"fid", f.String()}, {"offset", offset}, {"bytes", len(v)}, {"value", hex.EncodeToString(v[:min(len(v), 128)])}}, err
+}
+
+func decodeTrashed(k, v []byte) (Fields, error) {
+	e, err := record.DecodeTrashed(k, v)
+	return Fields{{"fid", e.FID.String()}, {"removed", timeText(attr.Time{Sec: e.RemovedNs / 1e9, Nsec: uint32(e.RemovedNs % 1e9)})}, {"parent", e.At.Dir.String()},
+		{"name", string(e.At.Name)}, {"link", e.Link}, {"uid", e.UID}, {"gid", e.GID}, {"project", e.Project}, {"bytes", e.Bytes}}, err
 }
 
 func decodeOrphan(k, _ []byte) (Fields, error) {

@@ -12,7 +12,7 @@ import (
 // the request that gives the lock back, or in its own unlink or rename, so that the handle does not make an orphan of a removed file.
 
 // closeCached closes a client's handle of f, unless it is 0, unknown, or open for writing.
-// Precondition: OPEN of f is held, and f has a name.
+// Precondition: OPEN of f is held, and f is no orphan.
 func (h *Handler) closeCached(xs *export, f fid.FID, id uint64) {
 	if id != 0 && !xs.canWrite(f, id) {
 		h.dropOpen(xs, f, id)
@@ -35,7 +35,7 @@ func closeAndCancel(o *op) error {
 		if err != nil {
 			return err
 		}
-		if o.lockOne(f, ldlm.CW, ldlm.Open) == nil && o.child.Nlink > 0 {
+		if o.lockOne(f, ldlm.CW, ldlm.Open) == nil && !o.child.IsOrphan() {
 			o.h.closeCached(o.xs, f, c.Handle)
 		} else {
 			stillOpen = append(stillOpen, c.Handle) // The last close of an orphan needs a transaction.

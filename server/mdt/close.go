@@ -272,7 +272,7 @@ func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 	}
 	if closes {
 		o.h.stats.opens.Add(-1)
-		if o.h.opens.close(f) == 0 && n.Nlink == 0 && !file.gone {
+		if o.h.opens.close(f) == 0 && n.IsOrphan() && !file.gone {
 			o.txn.DeleteOrphan(f)
 			return o.txn.Destroy(n)
 		}

@@ -39,7 +39,7 @@ var rootFID = fid.Root
 
 // Tables are the indices of the MDT's tables among the device's.
 type Tables struct {
-	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal store.Table
+	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal, Trash store.Table
 }
 
 // Specs are the tables that an MDT keeps on its device, in the order of the fields of Tables.
@@ -57,13 +57,14 @@ func Specs() []store.Spec {
 		scrub.Spec(),
 		{Name: "suspects"},
 		{Name: "heal_queue"},
+		{Name: "trash", Ascending: true},
 	}
 }
 
 // TablesAt says that the device's specs hold those of Specs from index first on.
 func TablesAt(first store.Table) Tables {
 	return Tables{Inode: first, Dirent: first + 1, Xattr: first + 2, Orphan: first + 3, Sequence: first + 4, Usage: first + 5,
-		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9, Suspects: first + 10, Heal: first + 11}
+		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9, Suspects: first + 10, Heal: first + 11, Trash: first + 12}
 }
 
 // Pool is what an MDT wants of its OSTs; osp.Set is one.
@@ -178,6 +179,7 @@ type Handler struct {
 	suspects   suspects
 	mending    mending
 	healing    Healing
+	trash      Trash
 	copies     atomic.Int64 // default_copies
 	oldClients *stats.Refusals
 	guarding   guarding
@@ -269,6 +271,9 @@ func (h *Handler) start() (err error) {
 	if err := h.ns.LoadUsage(); err != nil {
 		return err
 	}
+	if _, err := h.ns.CountTrash(env.New()); err != nil { // The first slice tells whether the trash is empty.
+		return err
+	}
 	if err := h.startDataPolicy(); err != nil {
 		return err
 	}
@@ -335,6 +340,7 @@ func (h *Handler) registerStats() {
 	h.registerGuarding()
 	h.registerUsage()
 	h.registerMirrors()
+	h.trash.init(h)
 }
 
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
@@ -348,7 +354,7 @@ func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 // Serve implements target.Handler.
 func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if err := h.serveOnce(e, x, c); err != nil {
-		return h.serveAfterSearch(e, x, c, err)
+		return h.trash.serveAfterPurge(e, x, c, h.serveAfterSearch(e, x, c, err))
 	}
 	return nil
 }
@@ -356,6 +362,7 @@ func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 func (h *Handler) serveOnce(e *env.Env, x *target.Export, c *rpc.Call) error {
 	o := h.begin(e, x, c)
 	defer o.locks.release()
+	o.txn.Viewer = &o.guard
 	err := o.remember()
 	if err == nil {
 		err = o.serve()
@@ -444,6 +451,7 @@ var operations = [...]func(*op) error{
 	wire.OpOpenAhead - wire.OpLookup:    openAhead,
 	wire.OpFailCopy - wire.OpLookup:     failCopy,
 	wire.OpMirror - wire.OpLookup:       mirror,
+	wire.OpTrash - wire.OpLookup:        serveTrash,
 }
 
 // statfs tells the device's space and inodes. The space for data is the OSTs', which the client asks.

@@ -254,6 +254,9 @@ func (o *op) throttle(reserve bool) error {
 	if o.again.on && errors.Is(err, store.ErrNoSpace) {
 		return nil
 	}
+	if err != nil && !reserve {
+		return o.h.trash.throttleAfterPurge(o, err)
+	}
 	return err
 }
 

@@ -27,7 +27,7 @@ func (o *op) release(f fid.FID) error {
 	if errors.Is(err, status.Stale) || mdd.IsDamaged(err) { // The next start removes a damaged orphan.
 		return nil
 	}
-	if err != nil || o.other.Nlink > 0 {
+	if err != nil || !o.other.IsOrphan() {
 		return err
 	}
 	o.txn.DeleteOrphan(f)
@@ -106,7 +106,7 @@ func (h *Handler) removeBatch(e *env.Env, batch []fid.FID) error {
 			continue // A client that is being evicted had it; its eviction removes it.
 		}
 		o.txn.Tx.Delete(h.tables.Orphan, f.AppendKey(e.Alloc(fid.KeySize)[:0]))
-		if err == nil && o.child.Nlink == 0 {
+		if err == nil && o.child.IsOrphan() {
 			if err := o.txn.Destroy(&o.child); err != nil {
 				return err
 			}

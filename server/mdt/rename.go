@@ -35,6 +35,9 @@ func (o *op) rename() error {
 	if err := o.prepare(m.Cancels, false); err != nil {
 		return err
 	}
+	if !o.again.on { // A replay has that of its first run.
+		o.rep.rename.Trash = o.h.trash.enabled.Load()
+	}
 	attempt := func() (bool, error) { return o.tryRename(r) }
 	if m.Flags&mdd.RenameWhiteout == 0 {
 		return o.retry(attempt)
@@ -136,6 +139,7 @@ func (o *op) publishRename(r *mdd.Rename) error {
 	if r.HasTarget && !r.Exchange() {
 		o.h.closeCached(o.xs, r.Other.FID, o.req.rename.Close)
 	}
+	o.txn.ToTrash = o.rep.rename.Trash
 	if err := o.txn.Rename(r, r.HasTarget && o.mayBeOpen(r.Other.FID)); err != nil {
 		return err
 	}
@@ -166,6 +170,7 @@ func (o *op) renameReply(r *mdd.Rename) *wirepb.RenameReply {
 	m.FromParent, m.ToParent = &o.rep.parent, &o.rep.parent2
 	if r.HasTarget {
 		o.putAttr(&o.rep.attr2, &r.Other)
+		o.h.trash.keepWriting(&o.rep.attr2, &r.Other)
 		m.Target = &o.rep.attr2
 	}
 	return m

@@ -93,7 +93,7 @@ func (s scrubTarget) verifyInodes(from []byte) (next []byte, readBytes int64, er
 	var n record.Inode
 	next, err = mdd.ScanStep(s.h.dev, s.h.tables.Inode, from, func(key, value []byte) bool {
 		readBytes += int64(len(value))
-		if n.DecodeRecord(key, value) == nil && n.Nlink > 0 && n.State&record.StateLost == 0 { // The others were met by their names.
+		if n.DecodeRecord(key, value) == nil && !n.IsOrphan() && n.State&record.StateLost == 0 { // The others were met by their names.
 			inodes = append(inodes, n.FID)
 			readBytes += n.Space()
 		}

@@ -151,14 +151,14 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 	return true, s.settle(f, spliced)
 }
 
-// exists reports whether a file has a name and a readable inode.
+// exists reports whether a file has a readable inode and is no orphan.
 func (s *suspects) exists(f fid.FID) (bool, error) {
 	var n record.Inode
 	err := s.h.ns.NewTxn().Get(f, &n)
 	if mdd.IsGone(err) || mdd.IsDamaged(err) {
 		return false, nil
 	}
-	return err == nil && n.Nlink > 0, err
+	return err == nil && !n.IsOrphan(), err
 }
 
 // get reads the record of a suspect; nil without a readable one.

@@ -1,6 +1,8 @@
 package mdt
 
 import (
+	"errors"
+
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
@@ -8,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/store"
 )
 
 // unlink removes a name, of a folder if rmdir asks for it.
@@ -20,7 +23,14 @@ func (o *op) unlink() error {
 	if err != nil {
 		return err
 	}
-	if err := o.prepare(m.Cancels, true); err != nil {
+	keep := &o.rep.unlink.Trash // A replay has that of its first run.
+	if !o.again.on {
+		*keep = o.h.trash.enabled.Load()
+	}
+	if err = o.prepare(m.Cancels, !*keep); *keep && errors.Is(err, store.ErrNoSpace) { // On a full MDT an unlink has to make room.
+		*keep, err = false, o.throttle(true)
+	}
+	if err != nil {
 		return err
 	}
 	return o.retry(func() (bool, error) { return o.tryUnlink(m, parent) })
@@ -111,11 +121,13 @@ func (o *op) publishUnlink(d *record.Dirent) error {
 		return err
 	}
 	o.h.closeCached(o.xs, n.FID, o.req.unlink.Close)
+	o.txn.ToTrash = o.rep.unlink.Trash
 	if err := o.txn.Unlink(folder, n, d, o.mayBeOpen(n.FID)); err != nil {
 		return err
 	}
 	r := &o.rep.unlink
 	o.putAttr(&o.rep.attr, n)
+	o.h.trash.keepWriting(&o.rep.attr, n)
 	o.putAttr(&o.rep.parent, folder)
 	r.Attr, r.Parent = &o.rep.attr, &o.rep.parent
 	if err := o.commit(r); err != nil {

@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -39,7 +40,11 @@ func (h *Handler) passed(a *quota.Account, count int64) error {
 	if !h.limited.Has(a.ID.Kind) {
 		return nil
 	}
-	return h.o.Limits.Inode(a, count)
+	err := h.o.Limits.Inode(a, count)
+	if errors.Is(err, status.Quota) {
+		return &mdd.InodeLimitError{ID: a.ID, Err: err}
+	}
+	return err
 }
 
 // move is space that a change of owner, or a write, brings to an id: bytes on OSTs, and here.

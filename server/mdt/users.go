@@ -15,6 +15,8 @@ import (
 type User struct {
 	FID    fid.FID
 	Folder bool
+	// Trashed says that it is in the trash.
+	Trashed bool
 }
 
 // UsersOf calls fn for the users of an OST behind after, in order of FID, until it returns false. It reads the inodes in slices, and then waits
@@ -28,7 +30,7 @@ func UsersOf(ctx context.Context, dev store.Device, t Tables, ost layout.OSTInde
 			if err := l.Decode(b); err != nil {
 				scan.damage = fmt.Errorf("%w: layout of %v: %w", record.ErrFormat, n.FID, err)
 			} else if l.Needs(ost) {
-				return fn(User{FID: n.FID, Folder: n.IsDir()})
+				return fn(User{FID: n.FID, Folder: n.IsDir(), Trashed: n.InTrash()})
 			}
 		}
 		return true

@@ -122,6 +122,14 @@ func (o *OSP) Space() (Space, bool) {
 	return Space{}, false
 }
 
+// AskSpace asks the OST for its space now. It waits until ctx ends.
+func (o *OSP) AskSpace(ctx context.Context) (Space, error) {
+	var r wirepb.StatfsReply
+	err := o.do(ctx, &rpc.Request{Op: wire.OpStatfs, Reply: &r})
+	wake(o.spaceWake) // So that an OST which has room again takes new files at once.
+	return Space{TotalBytes: r.TotalBytes, FreeBytes: r.FreeBytes, AvailBytes: r.AvailBytes, Inodes: r.Inodes, FreeInodes: r.FreeInodes}, err
+}
+
 func (o *OSP) connected(r *wirepb.ConnectReply) {
 	o.doubt()
 	o.mu.Lock()

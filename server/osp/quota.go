@@ -32,6 +32,14 @@ func (o *OSP) Quota(ctx context.Context, m *wirepb.QuotaSlaveRequest, r *wirepb.
 
 // asked serves the OST's calls.
 func (o *OSP) asked(e *env.Env, c *rpc.Call) error {
+	if c.Header.Op == wire.OpReclaim && o.set.o.Reclaim != nil {
+		var m wirepb.ReclaimRequest
+		if err := c.Decode(&m); err != nil {
+			return err
+		}
+		e.WillWait()
+		return o.set.o.Reclaim(c.Context(), o, m.AvailBytes)
+	}
 	if c.Header.Op != wire.OpQuotaAsk || o.set.o.Ask == nil {
 		return status.NotSystem
 	}

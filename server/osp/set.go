@@ -78,6 +78,8 @@ type Options struct {
 	// Ask answers an OST that needs more of an id's limit, Introduce is called when an OST was connected anew; nil: there are no limits.
 	Ask       func(ctx context.Context, ost uint32, m *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error
 	Introduce func(*OSP)
+	// Reclaim, which may be nil, answers a full OST that needs availBytes.
+	Reclaim func(ctx context.Context, o *OSP, availBytes uint64) error
 	// Rand draws the random numbers of the choice; nil is math/rand/v2.
 	Rand func() uint64
 }

@@ -16,6 +16,15 @@ import (
 // ErrDeactivated marks the error of a component that names a deactivated OST. Its kind is NoSpace.
 var ErrDeactivated = errors.New("the layout names an OST that is deactivated")
 
+// ErrFull marks the error of a component whose OSTs are full. Its kind is NoSpace.
+var ErrFull = errors.New("the OSTs are full")
+
+// fullError is ErrFull with the text of another error.
+type fullError struct{ error }
+
+func (e fullError) Is(other error) bool { return other == ErrFull }
+func (e fullError) Unwrap() error       { return e.error }
+
 // Trier is a Pool that can leave the wait for absent OSTs to the client. Set implements it.
 type Trier interface {
 	// TryInstantiate is Instantiate, but fails at once with kind NoOST where that would wait for an OST that is down or deactivated. A request that
@@ -128,7 +137,7 @@ func (s *Set) verdict(err error, a *Allocation, c *layout.Component, waited time
 		s.o.Device.Hasten(s.o.Device.Last())
 		return nil
 	case why == shortOfSpace:
-		return err
+		return fullError{err}
 	case why == shortOfWidth && (!s.returning(a) || waited >= min(returnTime, s.o.WaitLimit)):
 		a.narrow = true
 		return nil

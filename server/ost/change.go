@@ -171,10 +171,8 @@ func (o *OST) serveFallocate(e *env.Env, x *target.Export, c *rpc.Call) error {
 	m.QuotaCheck = m.QuotaCheck || replayOf(c) == 0 && policy.Squashes()
 	switch m.Mode {
 	case 0, store.FallocKeepSize, store.FallocZeroRange, store.FallocZeroRange | store.FallocKeepSize:
-		// What is allocated needs space that nobody was promised, at most.
-		granted, _ := o.space.sums()
-		if free := o.space.now().Avail; m.Length > free-min(free, uint64(granted)) && replayOf(c) == 0 {
-			return status.NoSpace
+		if err := o.admitAllocation(e, c, m.Length); err != nil {
+			return err
 		}
 	case store.FallocPunchHole | store.FallocKeepSize:
 	default:

@@ -137,7 +137,7 @@ func (o *OST) write(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID) 
 		defer sc.admission.Done()
 	}
 	g := &p.grants
-	if err := o.space.take(g, m, len(c.Bulk)); err != nil {
+	if err := o.admitWrite(e, c, g, m); err != nil {
 		return err
 	}
 	o.stats.pending.Add(int64(len(c.Bulk)))

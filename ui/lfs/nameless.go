@@ -63,7 +63,7 @@ func neverNamed(dir string, l *layout.Layout) (*os.File, error) {
 func brieflyNamed(dir string, l *layout.Layout) (*os.File, error) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
-	f, err := createAndUnlink(filepath.Join(dir, ".lfs-migrate-"+rand.Text()), l)
+	f, err := createAndUnlink(filepath.Join(dir, virtual.MigratePrefix+rand.Text()), l)
 	signal.Stop(signals)
 	select {
 	case sig := <-signals:

@@ -7224,9 +7224,11 @@ func (x *UnlinkRequest) GetCancels() []uint64 {
 
 type UnlinkReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// attr is the child's after the change; nlink 0 when its last name is gone.
+	// attr is the child's after the change; nlink 0 when its last name is gone, unless it is open and in the trash: its data is still wanted.
 	Attr   *Attr `protobuf:"bytes,1,opt,name=attr,proto3" json:"attr,omitempty"`
 	Parent *Attr `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"`
+	// trash says that the trash was on. A replay follows it.
+	Trash bool `protobuf:"varint,3,opt,name=trash,proto3" json:"trash,omitempty"`
 	// recovery is what a replay of this request needs to know of its first run; the server's own format.
 	Recovery      []byte `protobuf:"bytes,15,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7275,6 +7277,13 @@ func (x *UnlinkReply) GetParent() *Attr {
 		return x.Parent
 	}
 	return nil
+}
+
+func (x *UnlinkReply) GetTrash() bool {
+	if x != nil {
+		return x.Trash
+	}
+	return false
 }
 
 func (x *UnlinkReply) GetRecovery() []byte {
@@ -7427,6 +7436,8 @@ type RenameReply struct {
 	Target     *Attr `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
 	FromParent *Attr `protobuf:"bytes,3,opt,name=from_parent,json=fromParent,proto3" json:"from_parent,omitempty"`
 	ToParent   *Attr `protobuf:"bytes,4,opt,name=to_parent,json=toParent,proto3" json:"to_parent,omitempty"`
+	// trash, and the nlink of a target that is unlinked, are as in UnlinkReply.
+	Trash bool `protobuf:"varint,5,opt,name=trash,proto3" json:"trash,omitempty"`
 	// recovery is what a replay of this request needs to know of its first run; the server's own format.
 	Recovery      []byte `protobuf:"bytes,15,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7489,6 +7500,13 @@ func (x *RenameReply) GetToParent() *Attr {
 		return x.ToParent
 	}
 	return nil
+}
+
+func (x *RenameReply) GetTrash() bool {
+	if x != nil {
+		return x.Trash
+	}
+	return false
 }
 
 func (x *RenameReply) GetRecovery() []byte {
@@ -11868,6 +11886,221 @@ func (x *FenceRefusal) GetFence() uint32 {
 	return 0
 }
 
+// TrashRequest is a virtual.TrashRequest, whose paths are relative to the directory seq, oid.
+type TrashRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Caller        *Caller                `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	Seq           uint64                 `protobuf:"fixed64,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid           uint32                 `protobuf:"varint,3,opt,name=oid,proto3" json:"oid,omitempty"`
+	Verb          uint32                 `protobuf:"varint,4,opt,name=verb,proto3" json:"verb,omitempty"`
+	Path          []byte                 `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
+	To            []byte                 `protobuf:"bytes,6,opt,name=to,proto3" json:"to,omitempty"`
+	RemovedNs     int64                  `protobuf:"varint,7,opt,name=removed_ns,json=removedNs,proto3" json:"removed_ns,omitempty"`
+	SinceNs       int64                  `protobuf:"varint,8,opt,name=since_ns,json=sinceNs,proto3" json:"since_ns,omitempty"`
+	UntilNs       int64                  `protobuf:"varint,9,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
+	Cursor        []byte                 `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Tops          bool                   `protobuf:"varint,11,opt,name=tops,proto3" json:"tops,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashRequest) Reset() {
+	*x = TrashRequest{}
+	mi := &file_wire_proto_msgTypes[133]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashRequest) ProtoMessage() {}
+
+func (x *TrashRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[133]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
+func (*TrashRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{133}
+}
+
+func (x *TrashRequest) GetCaller() *Caller {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
+}
+
+func (x *TrashRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *TrashRequest) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *TrashRequest) GetVerb() uint32 {
+	if x != nil {
+		return x.Verb
+	}
+	return 0
+}
+
+func (x *TrashRequest) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *TrashRequest) GetTo() []byte {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *TrashRequest) GetRemovedNs() int64 {
+	if x != nil {
+		return x.RemovedNs
+	}
+	return 0
+}
+
+func (x *TrashRequest) GetSinceNs() int64 {
+	if x != nil {
+		return x.SinceNs
+	}
+	return 0
+}
+
+func (x *TrashRequest) GetUntilNs() int64 {
+	if x != nil {
+		return x.UntilNs
+	}
+	return 0
+}
+
+func (x *TrashRequest) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *TrashRequest) GetTops() bool {
+	if x != nil {
+		return x.Tops
+	}
+	return false
+}
+
+type TrashReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// result is a virtual.TrashResult as JSON, which the client hands to lfs unread.
+	Result        []byte `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashReply) Reset() {
+	*x = TrashReply{}
+	mi := &file_wire_proto_msgTypes[134]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashReply) ProtoMessage() {}
+
+func (x *TrashReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[134]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
+func (*TrashReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{134}
+}
+
+func (x *TrashReply) GetResult() []byte {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+// ReclaimRequest asks an MDT to purge its trash until the calling OST has avail_bytes. It fails with ENOSPC if the trash cannot help.
+type ReclaimRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AvailBytes    uint64                 `protobuf:"varint,1,opt,name=avail_bytes,json=availBytes,proto3" json:"avail_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReclaimRequest) Reset() {
+	*x = ReclaimRequest{}
+	mi := &file_wire_proto_msgTypes[135]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReclaimRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReclaimRequest) ProtoMessage() {}
+
+func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[135]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
+func (*ReclaimRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{135}
+}
+
+func (x *ReclaimRequest) GetAvailBytes() uint64 {
+	if x != nil {
+		return x.AvailBytes
+	}
+	return 0
+}
+
 type ParentsReply_Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -11879,7 +12112,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11891,7 +12124,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12592,10 +12825,11 @@ const file_wire_proto_rawDesc = "" +
 	"\x04name\x18\x04 \x01(\fR\x04name\x12\x14\n" +
 	"\x05rmdir\x18\x05 \x01(\bR\x05rmdir\x12\x14\n" +
 	"\x05close\x18\x06 \x01(\x04R\x05close\x12\x18\n" +
-	"\acancels\x18( \x03(\x06R\acancels\"{\n" +
+	"\acancels\x18( \x03(\x06R\acancels\"\x91\x01\n" +
 	"\vUnlinkReply\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12)\n" +
-	"\x06parent\x18\x02 \x01(\v2\x11.strake.wire.AttrR\x06parent\x12\x1a\n" +
+	"\x06parent\x18\x02 \x01(\v2\x11.strake.wire.AttrR\x06parent\x12\x14\n" +
+	"\x05trash\x18\x03 \x01(\bR\x05trash\x12\x1a\n" +
 	"\brecovery\x18\x0f \x01(\fR\brecovery\"\xe2\x02\n" +
 	"\rRenameRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x19\n" +
@@ -12610,13 +12844,14 @@ const file_wire_proto_rawDesc = "" +
 	"\fwhiteout_oid\x18\n" +
 	" \x01(\rR\vwhiteoutOid\x12\x14\n" +
 	"\x05close\x18\v \x01(\x04R\x05close\x12\x18\n" +
-	"\acancels\x18( \x03(\x06R\acancels\"\xe1\x01\n" +
+	"\acancels\x18( \x03(\x06R\acancels\"\xf7\x01\n" +
 	"\vRenameReply\x12'\n" +
 	"\x05moved\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x05moved\x12)\n" +
 	"\x06target\x18\x02 \x01(\v2\x11.strake.wire.AttrR\x06target\x122\n" +
 	"\vfrom_parent\x18\x03 \x01(\v2\x11.strake.wire.AttrR\n" +
 	"fromParent\x12.\n" +
-	"\tto_parent\x18\x04 \x01(\v2\x11.strake.wire.AttrR\btoParent\x12\x1a\n" +
+	"\tto_parent\x18\x04 \x01(\v2\x11.strake.wire.AttrR\btoParent\x12\x14\n" +
+	"\x05trash\x18\x05 \x01(\bR\x05trash\x12\x1a\n" +
 	"\brecovery\x18\x0f \x01(\fR\brecovery\"\xfb\x01\n" +
 	"\x0eSetattrRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
@@ -13030,7 +13265,27 @@ const file_wire_proto_rawDesc = "" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +
-	"\x05fence\x18\x03 \x01(\rR\x05fenceB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
+	"\x05fence\x18\x03 \x01(\rR\x05fence\"\x98\x02\n" +
+	"\fTrashRequest\x12+\n" +
+	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x03 \x01(\rR\x03oid\x12\x12\n" +
+	"\x04verb\x18\x04 \x01(\rR\x04verb\x12\x12\n" +
+	"\x04path\x18\x05 \x01(\fR\x04path\x12\x0e\n" +
+	"\x02to\x18\x06 \x01(\fR\x02to\x12\x1d\n" +
+	"\n" +
+	"removed_ns\x18\a \x01(\x03R\tremovedNs\x12\x19\n" +
+	"\bsince_ns\x18\b \x01(\x03R\asinceNs\x12\x19\n" +
+	"\buntil_ns\x18\t \x01(\x03R\auntilNs\x12\x16\n" +
+	"\x06cursor\x18\n" +
+	" \x01(\fR\x06cursor\x12\x12\n" +
+	"\x04tops\x18\v \x01(\bR\x04tops\"$\n" +
+	"\n" +
+	"TrashReply\x12\x16\n" +
+	"\x06result\x18\x01 \x01(\fR\x06result\"1\n" +
+	"\x0eReclaimRequest\x12\x1f\n" +
+	"\vavail_bytes\x18\x01 \x01(\x04R\n" +
+	"availBytesB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
 
 var (
 	file_wire_proto_rawDescOnce sync.Once
@@ -13045,7 +13300,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
 var file_wire_proto_goTypes = []any{
 	(MirrorRequest_Verb)(0),      // 0: strake.wire.MirrorRequest.Verb
 	(HealRequest_Verb)(0),        // 1: strake.wire.HealRequest.Verb
@@ -13182,7 +13437,10 @@ var file_wire_proto_goTypes = []any{
 	(*HealRequest)(nil),          // 132: strake.wire.HealRequest
 	(*HealReply)(nil),            // 133: strake.wire.HealReply
 	(*FenceRefusal)(nil),         // 134: strake.wire.FenceRefusal
-	(*ParentsReply_Link)(nil),    // 135: strake.wire.ParentsReply.Link
+	(*TrashRequest)(nil),         // 135: strake.wire.TrashRequest
+	(*TrashReply)(nil),           // 136: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),       // 137: strake.wire.ReclaimRequest
+	(*ParentsReply_Link)(nil),    // 138: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
 	11,  // 0: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
@@ -13264,7 +13522,7 @@ var file_wire_proto_depIdxs = []int32{
 	23,  // 76: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
 	4,   // 77: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
 	23,  // 78: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	135, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	138, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
 	4,   // 80: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
 	0,   // 81: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
 	116, // 82: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
@@ -13280,11 +13538,12 @@ var file_wire_proto_depIdxs = []int32{
 	1,   // 92: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
 	117, // 93: strake.wire.HealRequest.object:type_name -> strake.wire.Object
 	134, // 94: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	95,  // [95:95] is the sub-list for method output_type
-	95,  // [95:95] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	4,   // 95: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	96,  // [96:96] is the sub-list for method output_type
+	96,  // [96:96] is the sub-list for method input_type
+	96,  // [96:96] is the sub-list for extension type_name
+	96,  // [96:96] is the sub-list for extension extendee
+	0,   // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -13298,7 +13557,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   134,
+			NumMessages:   137,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -21,7 +21,7 @@
 //
 // Invariant: a directory's entry count, nlink and content stamp are those of its entries, in every committed state.
 //
-// Invariant: an inode without a name has an orphan record, and no other inode has one.
+// Invariant: an inode has a name, or an orphan record, or is in the trash. In the trash it stays charged, and the table trash has its entry.
 //
 // Invariant: a file whose layout satisfies record.NeedsHealing is in the heal queue. Layouts with objects change by SetLayout alone.
 //
@@ -35,5 +35,5 @@
 // Precondition of every change: the caller keeps others from changing what it has read until the transaction is published. Only UpdateDir
 // may run side by side on one directory. A Txn does not see its own steps, and never waits but for a page of the store.
 //
-// MtimeMarks.mu and Losses.mu are taken alone.
+// MtimeMarks.mu and Losses.mu are taken alone. TrashBook.scanMu is held across a publish, and before TrashBook.mu.
 package mdd

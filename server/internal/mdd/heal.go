@@ -71,7 +71,7 @@ func (t *Txn) PublishBy(publish func() error) error {
 	if observed {
 		t.NS.Layouts.BeforePublish(t.layouts)
 	}
-	err := publish()
+	err := t.NS.Trash.publish(t.trashed, publish)
 	if err == nil {
 		t.Published()
 	} else {

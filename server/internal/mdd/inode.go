@@ -15,7 +15,13 @@ import (
 
 func (t *Txn) key(f fid.FID) []byte { return f.AppendKey(t.Env.Alloc(fid.KeySize)[:0]) }
 
-func (t *Txn) encode(n *record.Inode) []byte { return n.AppendTo(t.Env.Alloc(n.EncodedSize())[:0]) }
+// encode returns the record of n, which is about to be put, and keeps its entry of the trash in step.
+func (t *Txn) encode(n *record.Inode) []byte {
+	if n.InTrash() {
+		t.updateTrashed(n)
+	}
+	return n.AppendTo(t.Env.Alloc(n.EncodedSize())[:0])
+}
 
 // Get reads an inode into n. One that does not exist is status.Stale, which makes a client's kernel look its name up again once.
 // One that is damaged or lost satisfies IsDamaged. n has StateLost then if, and only if, it holds the placeholder of a repair.
@@ -24,6 +30,9 @@ func (t *Txn) Get(f fid.FID, n *record.Inode) error {
 	switch {
 	case err == nil:
 		if err = n.Decode(f, v); err == nil && (n.State&record.StateLost == 0 || t.Repairing) {
+			if n.InTrash() && t.Viewer != nil && !t.Viewer.SeesTrashed(f) {
+				return status.Stale
+			}
 			return nil
 		}
 		if err == nil {

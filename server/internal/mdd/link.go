@@ -55,7 +55,7 @@ func (t *Txn) Unlink(dir, n *record.Inode, d *record.Dirent, open bool) error {
 		kind = changelog.Rmdir
 	}
 	t.RemoveEntry(dir.FID, d)
-	if err := t.DropLink(n, l, open); err != nil {
+	if err := t.dropName(dir, n, d.Name, open); err != nil {
 		return err
 	}
 	t.LogName(kind, n, l)
@@ -103,6 +103,7 @@ func (t *Txn) DeleteOrphan(f fid.FID) {
 
 // Destroy removes an inode: its record, xattrs, data and charge. It logs the end of its objects for the OSTs.
 func (t *Txn) Destroy(n *record.Inode) error {
+	t.Untrash(n)
 	t.Died = append(t.Died, n.FID)
 	t.NS.Mtimes.Forget(n.FID)
 	if !t.NS.Accounting.Off() {

@@ -16,7 +16,7 @@ import (
 
 // Tables are the indices of the name space's tables among the device's.
 type Tables struct {
-	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal store.Table
+	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal, Trash store.Table
 }
 
 // Objects logs in a transaction what the OSTs have to be told once that is on disk.
@@ -47,6 +47,7 @@ type Namespace struct {
 	Accounting Accounting
 	Mtimes     MtimeMarks
 	Losses     Losses
+	Trash      TrashBook
 
 	// HashRunsFull counts the names refused because their run was full, Orphans the orphan records.
 	HashRunsFull *stats.Counter
@@ -74,6 +75,8 @@ type Origin struct {
 	Job, NID []byte
 	// Replay exempts from quota limits, which the first run has passed.
 	Replay bool
+	// ToTrash has Unlink and Rename put the name that they remove into the trash.
+	ToTrash bool
 }
 
 // Txn reads a name space and builds one transaction after the other. It belongs to one goroutine and reuses its memory. What it reads lies
@@ -85,6 +88,8 @@ type Txn struct {
 	Origin
 	// Repairing makes Get return the placeholder of a lost inode without an error, and disregard Losses.
 	Repairing bool
+	// Viewer, unless it is nil, decides which inodes of the trash Get finds. Bind clears it.
+	Viewer TrashViewer
 	// Died are the inodes that the transaction ends, Removed the entries that it takes away.
 	Died    []fid.FID
 	Removed []EntryID
@@ -93,6 +98,7 @@ type Txn struct {
 
 	layouts []LayoutChange
 	charges []charge
+	trashed []trashChange
 	// lastOwner caches the accounts looked up last, in lastBook.
 	lastOwner *quota.Accounts
 	lastBook  *quota.Book
@@ -116,13 +122,14 @@ func (ns *Namespace) NewTxn() *Txn {
 
 // Bind readies t, which may be the zero value, to read ns with the memory of e.
 func (t *Txn) Bind(ns *Namespace, e *env.Env) {
+	t.Viewer = nil
 	t.NS, t.Env, t.Tx, t.Died, t.Rewritten = ns, e, nil, t.Died[:0], t.Rewritten[:0]
 }
 
 // Begin starts an empty transaction, and aborts one that was not published.
 func (t *Txn) Begin(by Origin) {
 	t.Abort()
-	t.Origin, t.Tx = by, t.NS.KV.Begin(t.Env)
+	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
 	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
 }
 

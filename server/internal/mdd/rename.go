@@ -193,7 +193,7 @@ func (t *Txn) moveName(r *Rename, open bool) error {
 	if r.HasTarget {
 		entry.Cookie, entry.Run = r.Target.Cookie, r.Target.Run
 		links, entries = links-target.DirLinks(), 0
-		if err := t.DropLink(target, record.Link{Dir: r.To, Name: r.ToName}, open); err != nil {
+		if err := t.dropName(to, target, r.ToName, open); err != nil {
 			return err
 		}
 		t.PutEntry(r.To, &entry)

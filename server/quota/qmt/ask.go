@@ -56,7 +56,7 @@ func (m *Master) Ask(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wir
 
 func clamp(n uint64) int64 { return int64(min(n, quota.Unlimited/4)) }
 
-// divide decides on a need: with what is known first, then with what OSTs do not use, then with what is being deleted.
+// divide decides on a need: with what is known first, then with what OSTs do not use, then with what is being deleted, then with the trash.
 // Precondition: the caller has the entry's turn.
 func (m *Master) divide(ctx context.Context, e *entry, ost uint32, need int64, pre bool) (portion, error) {
 	e.mu.Lock()
@@ -69,7 +69,7 @@ func (m *Master) divide(ctx context.Context, e *entry, ost uint32, need int64, p
 	case m.o.Clock().Sub(looked) >= lookEvery:
 		m.lookAt(ctx, e)
 	}
-	for step := 0; ; step++ {
+	for step, caught := 0, false; ; step++ {
 		s := e.sharing(ost, need)
 		if a, ok := m.o.Inodes.Look(e.id); ok {
 			s.total += taken(a)
@@ -77,11 +77,11 @@ func (m *Master) divide(ctx context.Context, e *entry, ost uint32, need int64, p
 		s.slaves, s.sure, s.now = len(m.o.Slaves()), step > 0, m.now()
 		s.grace, s.softUnit = m.graceOf(e.id.Kind, 0), m.softUnit.Load()
 		p := s.divide()
-		if p.ok || pre || step == 2 {
+		if p.ok || pre || step >= 2 && (!caught || !m.reclaim(ctx, e.id, &s)) {
 			return p, nil
 		}
-		if step == 1 {
-			m.arrive(ctx, e)
+		if step >= 1 {
+			caught = m.arrive(ctx, e)
 		}
 		m.recallPromises(ctx, e.id)
 		m.recall(ctx, e)
@@ -89,6 +89,14 @@ func (m *Master) divide(ctx context.Context, e *entry, ost uint32, need int64, p
 			return portion{}, err
 		}
 	}
+}
+
+// reclaim purges what a need lacks from the id's trash, and a little more so that the next write does not come here again. A need that no purge could
+// meet leaves the trash alone.
+func (m *Master) reclaim(ctx context.Context, id quota.ID, s *sharing) bool {
+	total := s.total + s.used + s.need - s.have
+	most := s.limit.Settle(total, s.now, s.grace).Most(s.now)
+	return m.o.Reclaim != nil && s.need <= most && m.o.Reclaim(ctx, id, total-most+min(most/64, unitMax))
 }
 
 // lookEvery is how old may be what is known of what OSTs charge an id without having asked: what root writes, and what a change of owner
@@ -112,15 +120,16 @@ func (m *Master) lookAt(ctx context.Context, e *entry) {
 
 // arrive waits until files that were given to the id have reached the OSTs, where a recall or a look finds them; one follows.
 // Precondition: the caller has the entry's turn.
-func (m *Master) arrive(ctx context.Context, e *entry) {
+func (m *Master) arrive(ctx context.Context, e *entry) (caught bool) {
 	e.mu.Lock()
 	moved := e.moved
 	e.mu.Unlock()
-	if m.catchUp(ctx) {
+	if caught = m.catchUp(ctx); caught {
 		e.mu.Lock()
 		e.moved -= moved
 		e.mu.Unlock()
 	}
+	return caught
 }
 
 // catchUp waits until deletions and changes of owner have reached the OSTs; false if that takes too long.

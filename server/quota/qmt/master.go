@@ -41,6 +41,8 @@ type Options struct {
 	Slaves func() []Slave
 	// CatchUp waits until the OSTs have done what follows from all changes answered so far: deletions, changes of owner.
 	CatchUp func(ctx context.Context) error
+	// Reclaim, which may be nil, deletes about so many bytes that an id can spare, and reports whether it had any.
+	Reclaim func(ctx context.Context, id quota.ID, bytes int64) bool
 	// Clock is nil for time.Now.
 	Clock func() time.Time
 	Log   *slog.Logger

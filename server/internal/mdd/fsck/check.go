@@ -144,7 +144,7 @@ type node struct {
 	pieces          uint32 // the sum of the hashes of those that it lists, less those found
 	parent          uint32 // of a directory: where its name is
 	kind            uint8  // d_type
-	flags           uint8
+	flags           uint16
 }
 
 // Flags of a node.
@@ -157,6 +157,8 @@ const (
 	nodeSafe                // leads to the root, or to what is reported
 	nodeWalked              // on the way that is being walked
 	nodeLost                // the placeholder of a lost inode
+	nodeTrashed             // is in the trash
+	nodeListed              // the table trash has the entry of its last name
 )
 
 func (n *node) fid() fid.FID { return fid.FromIno(n.ino) }
@@ -233,6 +235,9 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 	if n.State&record.StateLost != 0 {
 		x.flags = nodeLost
 		c.add(&Problem{Kind: ProblemDamagedFile, FID: f, Detail: mdd.ErrLost.Error(), Settled: true, Lost: true})
+	}
+	if n.InTrash() {
+		x.flags |= nodeTrashed
 	}
 	c.owned[mdd.OwnerOf(n)] = c.owned[mdd.OwnerOf(n)].Plus(mdd.UsageOf(n))
 	d := n.Data()

@@ -90,6 +90,10 @@ func (c *Checker) reportNameless(x *node, report reportFunc) {
 		report(ProblemNlink, 0, "it has no name and %d links", x.nlink)
 	case !orphan && x.nlink > 0:
 		report(ProblemLost, 0, "no entry leads to it, its record says %d links", x.nlink)
+	case x.flags&nodeTrashed != 0:
+		if x.flags&nodeListed == 0 {
+			report(ProblemOrphan, 1, "it is in the trash, and the table of the trash does not list it")
+		}
 	case !orphan:
 		report(ProblemOrphan, 1, "it is unlinked and no orphan record says so")
 	}

@@ -146,6 +146,10 @@ func (r *Repairer) fixOrphan(p *Problem) (string, error) {
 		r.t.DeleteOrphan(p.FID)
 		return "orphan record removed", nil
 	}
+	if r.t.Get(p.FID, &r.child) == nil && r.child.InTrash() {
+		r.t.PutTrashed(new(r.child.Trashed()))
+		return "listed again", nil
+	}
 	if r.live != nil && !r.live.IsOpen(p.FID) {
 		return "removed, nobody has it open", r.t.Destroy(&r.child)
 	}

@@ -27,7 +27,7 @@ type entryWalk struct {
 	names [][]byte
 }
 
-// Names scans all that refers to inodes: entries, orphans, xattrs, sequences, data, the heal queue.
+// Names scans all that refers to inodes: entries, orphans, xattrs, sequences, data, the trash, the heal queue.
 // Precondition: Inodes has run.
 func (c *Checker) Names(ctx context.Context) error {
 	t := &c.o.Tables
@@ -45,6 +45,9 @@ func (c *Checker) Names(ctx context.Context) error {
 		if s.table == t.Dirent {
 			c.walk.endDir()
 		}
+	}
+	if err := c.readTrash(ctx); err != nil {
+		return err
 	}
 	return c.readQueue(ctx)
 }

@@ -204,6 +204,10 @@ func (r *Repairer) revalidateOrphan(p *Problem, err error) error {
 		return errNothingToRepair // This is a ProblemNlink or a ProblemLost.
 	}
 	p.Right.Count = 1
+	if r.child.InTrash() {
+		_, err := r.t.GetTrashed(new(r.child.Trashed()))
+		has = err == nil
+	}
 	return stillWrong(!has)
 }
 
@@ -332,6 +336,8 @@ func (r *Repairer) revalidateRecord(p *Problem) error {
 		return stillWrong(err != nil || new(record.Dirent).Decode(k, v) != nil)
 	case t.Orphan:
 		c.orphan(k, v)
+	case t.Trash:
+		c.trashEntry(k, v)
 	case t.Heal:
 		c.healEntry(k, v)
 	case t.Xattr:

@@ -95,7 +95,7 @@ const (
 //	120  8  content stamp: client
 //	128     sections, each: 1 number, v length, bytes; ascending numbers:
 //	        0 layout, 1 default layout of a directory, 2 symlink target, 3 access ACL, 4 default ACL (both as xattrs),
-//	        5 parent links (links.go), 6 xattrs (xattr.go), 7 data on the MDT (data.go)
+//	        5 parent links (links.go), 6 xattrs (xattr.go), 7 data on the MDT (data.go), 8 its entry of the trash (trash.go)
 type Inode struct {
 	attr.Attr
 	// State holds the State bits, but for StateSizeValid, which is Attr.SizeValid.
@@ -112,12 +112,12 @@ type Inode struct {
 	ACL, DefaultACL                ACL
 	Links                          Links
 	Xattrs                         Xattrs
-	data                           []byte
+	data, Trash                    []byte
 }
 
 // sections lists the sections by their numbers.
-func (n *Inode) sections() [8]*[]byte {
-	return [...]*[]byte{&n.Layout, &n.DefaultLayout, &n.Symlink, (*[]byte)(&n.ACL), (*[]byte)(&n.DefaultACL), (*[]byte)(&n.Links), (*[]byte)(&n.Xattrs), &n.data}
+func (n *Inode) sections() [9]*[]byte {
+	return [...]*[]byte{&n.Layout, &n.DefaultLayout, &n.Symlink, (*[]byte)(&n.ACL), (*[]byte)(&n.DefaultACL), (*[]byte)(&n.Links), (*[]byte)(&n.Xattrs), &n.data, &n.Trash}
 }
 
 // Kind is the d_type of entries that lead to n.
@@ -254,6 +254,11 @@ func (n *Inode) decodeSections(v []byte) error {
 		if sections[i] == &n.data && !validData(v[1+k:end]) {
 			return fmt.Errorf("what %d bytes say of its data cannot be", size)
 		}
+		if sections[i] == &n.Trash {
+			if t, ok := decodeTrashed(n.FID, v[1+k:end]); !ok || t.Link {
+				return fmt.Errorf("an entry of the trash of %d bytes", size)
+			}
+		}
 		*sections[i] = v[1+k : end : end]
 		v, last = v[end:], i
 	}
@@ -380,7 +385,7 @@ func Salvage(f fid.FID, v []byte, n *Inode) (lost []string, usable bool) {
 	return lost, n.Verify(&l) == nil
 }
 
-// OrphanVersion is the one byte of an orphan's record, whose key is the FID. Every inode without a name has one, and no other inode.
+// OrphanVersion is the one byte of an orphan's record, whose key is the FID. Every inode without a name that is not in the trash has one, and no other inode.
 const OrphanVersion = 1
 
 // DecodeRecord is Decode for a record with its key, as a scan gives them.

@@ -59,6 +59,9 @@ func genInode(t *rapid.T) Inode {
 			*section = b
 		}
 	}
+	if n.InTrash() {
+		_, n.Trash = (&Trashed{FID: n.FID, At: Link{Dir: fid.Root, Name: n.Trash}}).Encode(env.New())
+	}
 	n.HasACL = len(n.ACL) > 0
 	return n
 }

@@ -1,0 +1,99 @@
+package record
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+)
+
+// Trashed is an entry of the trash: a name that was removed. An inode that has lost its last name carries its entry as a section, and the table
+// trash has a copy of that, as an index by time. Other names of a file are in the table alone.
+//
+// The value, big-endian:
+//
+//	 0  1  version (1)
+//	 1  1  flags: 1 Link, 2 OwnProject
+//	 2  8  time of the removal, in nanoseconds since the epoch
+//	10 12  uid, gid, project
+//	22  8  bytes
+//	30  …  one parent link (links.go)
+//
+// The key:
+//
+//	 0  8  time of the removal
+//	 8  8  inode number
+//	16  4  CRC-32 of the parent link, for names of one file that are removed at the same time
+type Trashed struct {
+	FID       fid.FID
+	RemovedNs int64
+	At        Link
+	// Link says that the inode had other names. OwnProject says that its project was not that of its directory.
+	Link, OwnProject bool
+	// UID, GID, Project and Bytes follow the inode. With Link the owner is that at the time of the removal, and Bytes is 0.
+	UID, GID, Project uint32
+	Bytes             uint64
+}
+
+const (
+	trashVersion = 1
+	trashFixed   = 30
+	// TrashKeySize is the length of a key of the table trash.
+	TrashKeySize = 20
+)
+
+// Encode returns the entry's key and value, in e's memory.
+func (t *Trashed) Encode(e *env.Env) (key, value []byte) {
+	be := binary.BigEndian
+	value = append(e.Alloc(trashFixed + LinkSizeMax - attr.NameMax + len(t.At.Name))[:0], trashVersion, 0)
+	if t.Link {
+		value[1] |= 1
+	}
+	if t.OwnProject {
+		value[1] |= 2
+	}
+	value = be.AppendUint64(value, uint64(t.RemovedNs))
+	value = be.AppendUint32(be.AppendUint32(be.AppendUint32(value, t.UID), t.GID), t.Project)
+	value = AppendLink(be.AppendUint64(value, t.Bytes), t.At)
+	key = be.AppendUint64(AppendTrashTime(e.Alloc(TrashKeySize)[:0], t.RemovedNs), t.FID.Ino())
+	return be.AppendUint32(key, crc32.ChecksumIEEE(value[trashFixed:])), value
+}
+
+// AppendTrashTime appends what the keys of the entries of one time begin with.
+func AppendTrashTime(b []byte, ns int64) []byte { return binary.BigEndian.AppendUint64(b, uint64(ns)) }
+
+// DecodeTrashed reads a record of the table. The name shares the value's memory. The error wraps ErrFormat.
+func DecodeTrashed(key, value []byte) (Trashed, error) {
+	if be := binary.BigEndian; len(key) == TrashKeySize {
+		t, ok := decodeTrashed(fid.FromIno(be.Uint64(key[8:])), value)
+		if ok && t.FID.IsFile() && t.RemovedNs == int64(be.Uint64(key)) && be.Uint32(key[16:]) == crc32.ChecksumIEEE(value[trashFixed:]) {
+			return t, nil
+		}
+	}
+	return Trashed{}, fmt.Errorf("%w: entry %x of the trash, of %d bytes", ErrFormat, key, len(value))
+}
+
+func decodeTrashed(f fid.FID, v []byte) (Trashed, bool) {
+	if len(v) <= trashFixed || v[0] != trashVersion || v[1] > 3 {
+		return Trashed{}, false
+	}
+	be := binary.BigEndian
+	at, rest, err := Links(v[trashFixed:]).next()
+	return Trashed{FID: f, RemovedNs: int64(be.Uint64(v[2:])), At: at, Link: v[1]&1 != 0, OwnProject: v[1]&2 != 0,
+		UID: be.Uint32(v[10:]), GID: be.Uint32(v[14:]), Project: be.Uint32(v[18:]), Bytes: be.Uint64(v[22:])}, err == nil && len(rest) == 0
+}
+
+// InTrash reports whether the trash keeps n, which has no name then.
+func (n *Inode) InTrash() bool { return len(n.Trash) > 0 }
+
+// IsOrphan reports whether n ends with its last close.
+func (n *Inode) IsOrphan() bool { return n.Nlink == 0 && !n.InTrash() }
+
+// Trashed returns the entry of an inode that is InTrash.
+func (n *Inode) Trashed() Trashed {
+	t, _ := decodeTrashed(n.FID, n.Trash) // Decode has checked it.
+	return t
+}

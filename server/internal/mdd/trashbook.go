@@ -1,0 +1,113 @@
+package mdd
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/quota"
+)
+
+// TrashBook counts the entries of the trash and their bytes by owner, in memory. CountTrash fills it while the target serves, so that a large trash
+// does not delay a failover.
+type TrashBook struct {
+	// scanMu keeps the scan of a slice apart from publishing, so that each change is counted by exactly one of the two.
+	scanMu  sync.RWMutex
+	scanned []byte // the keys below it are counted; guarded by scanMu
+	whole   atomic.Bool
+
+	mu     sync.Mutex
+	owners map[quota.Owner]quota.Usage // Inodes counts entries; guarded by mu
+}
+
+// trashChange is what a transaction does to the book.
+type trashChange struct {
+	key   []byte
+	owner quota.Owner
+	usage quota.Usage
+}
+
+// TrashOwner is whom an entry of the trash is charged to.
+func TrashOwner(e *record.Trashed) quota.Owner {
+	return quota.Owner{UID: e.UID, GID: e.GID, Project: e.Project}
+}
+
+func trashUsage(e *record.Trashed) quota.Usage { return quota.Usage{Inodes: 1, Bytes: int64(e.Bytes)} }
+
+func (b *TrashBook) add(owner quota.Owner, u quota.Usage) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.owners == nil {
+		b.owners = map[quota.Owner]quota.Usage{}
+	}
+	if u = b.owners[owner].Plus(u); u == (quota.Usage{}) {
+		delete(b.owners, owner)
+	} else {
+		b.owners[owner] = u
+	}
+}
+
+// publish calls publish, and enters the changes if that succeeds.
+func (b *TrashBook) publish(changes []trashChange, publish func() error) error {
+	if len(changes) == 0 {
+		return publish()
+	}
+	b.scanMu.RLock()
+	defer b.scanMu.RUnlock()
+	err := publish()
+	for _, c := range changes {
+		if err == nil && (b.whole.Load() || bytes.Compare(c.key, b.scanned) < 0) {
+			b.add(c.owner, c.usage)
+		}
+	}
+	return err
+}
+
+// Sum returns the entries, as Inodes, and the bytes that are charged to an id, or all for the zero ID. Until whole, there may be more.
+func (b *TrashBook) Sum(id quota.ID) (sum quota.Usage, whole bool) {
+	whole = b.whole.Load()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for owner, u := range b.owners {
+		if ids := owner.IDs(); id == (quota.ID{}) || slices.Contains(ids[:], id) {
+			sum = sum.Plus(u)
+		}
+	}
+	return sum, whole
+}
+
+// CountTrash enters the next slice of the table in the book, and reports whether the book is whole.
+func (ns *Namespace) CountTrash(e *env.Env) (whole bool, err error) {
+	b := &ns.Trash
+	b.scanMu.Lock()
+	defer b.scanMu.Unlock()
+	if b.whole.Load() {
+		return true, nil
+	}
+	entries, next, err := ns.ReadTrash(e, b.scanned)
+	if err != nil {
+		return false, fmt.Errorf("counting the trash: %w", err)
+	}
+	for i := range entries {
+		b.add(TrashOwner(&entries[i]), trashUsage(&entries[i]))
+	}
+	b.scanned = next
+	b.whole.Store(next == nil)
+	return next == nil, nil
+}
+
+// InodeLimitError is the refusal of a new inode by the limit of an id.
+type InodeLimitError struct {
+	ID  quota.ID
+	Err error
+}
+
+// Error is the text of the refusal.
+func (e *InodeLimitError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the refusal.
+func (e *InodeLimitError) Unwrap() error { return e.Err }

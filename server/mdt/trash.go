@@ -1,0 +1,156 @@
+package mdt
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/nodemap"
+	"github.com/strakefs/strake/server/quota"
+)
+
+// Trash keeps removed files until they are restored or purged. Unlinks and renames fill it. Restores and purges are the MDT's own changes: they recall
+// the locks of the client that asks like any other's, and nobody replays them.
+type Trash struct {
+	h        *Handler
+	enabled  atomic.Bool
+	maxAge   atomic.Int64 // a time.Duration
+	purgedNs atomic.Int64 // when something was last purged for room
+	space    TrashSpace
+
+	restored, expired, reclaimed *stats.Counter
+}
+
+// trashAgeDefault outlasts a weekend and a holiday.
+const trashAgeDefault = 7 * 24 * time.Hour
+
+// Trash returns the MDT's trash.
+func (h *Handler) Trash() *Trash { return &h.trash }
+
+func (t *Trash) init(h *Handler) {
+	t.h = h
+	t.maxAge.Store(int64(trashAgeDefault))
+	r, base := h.registry, "mdt."+h.o.Name+".trash_"
+	r.Param(base+"enabled", "1: removed files go to the trash. 0: they are destroyed, and what the trash has stays until it is purged.", func() string {
+		if t.enabled.Load() {
+			return "1"
+		}
+		return "0"
+	}, func(text string) error {
+		on, err := rpc.ParseSwitch(text)
+		if err == nil {
+			t.enabled.Store(on)
+		}
+		return err
+	})
+	r.Param(base+"max_age", "Seconds after which an entry of the trash is purged; 0: only when its room is needed.",
+		func() string { return strconv.FormatInt(t.maxAge.Load()/1e9, 10) }, t.setMaxAge)
+	r.Func(base+"entries", "Names in the trash.", func() int64 { return t.Totals().Entries })
+	r.Func(base+"bytes", "Space of the files in the trash, counting one copy of each.", func() int64 { return t.Totals().Bytes })
+	t.restored = r.Counter(base+"restored", "Entries restored from the trash.")
+	t.expired = r.Counter(base+"expired", "Entries of the trash purged for their age.")
+	t.reclaimed = r.Counter(base+"reclaimed", "Entries of the trash purged early, because a disk was full or a quota limit reached.")
+}
+
+func (t *Trash) setMaxAge(text string) error {
+	seconds, err := strconv.ParseUint(strings.TrimSpace(text), 10, 32)
+	if err != nil {
+		return fmt.Errorf("mdt: trash_max_age is a number of seconds, not %q", text)
+	}
+	t.maxAge.Store(int64(seconds) * 1e9)
+	return nil
+}
+
+// TrashTotals is the state of the trash.
+type TrashTotals struct {
+	Enabled bool
+	// MaxAge is 0 if nothing is purged for its age.
+	MaxAge time.Duration
+	// Entries and Bytes are too low while Counting, for a moment after a start.
+	Entries, Bytes int64
+	Counting       bool
+}
+
+// Totals waits for nothing.
+func (t *Trash) Totals() TrashTotals {
+	sum, whole := t.h.ns.Trash.Sum(quota.ID{})
+	return TrashTotals{Enabled: t.enabled.Load(), MaxAge: time.Duration(t.maxAge.Load()), Entries: sum.Inodes, Bytes: sum.Bytes, Counting: !whole}
+}
+
+// inUse reports whether a client has f open, or has yet to write it back.
+func (t *Trash) inUse(f fid.FID) bool {
+	_, written := t.h.opens.writers(f, nil)
+	return written || t.h.opens.count(f) > 0
+}
+
+// keepWriting shows a link in the reply that has put an open file into the trash. Clients of all versions discard what they have buffered for a file
+// whose last link they have removed, and would go on doing so after its restore.
+func (t *Trash) keepWriting(m *wirepb.Attr, n *record.Inode) {
+	if n.InTrash() && n.IsFile() && t.inUse(n.FID) {
+		m.Nlink = 1
+	}
+}
+
+// SeesTrashed implements mdd.TrashViewer: to a client, an inode in the trash is gone unless that client has it open. During recovery nobody knows yet.
+func (g *guard) SeesTrashed(f fid.FID) bool {
+	switch g.c.Header.Op {
+	case wire.OpRepair, wire.OpFailCopy, wire.OpClose, wire.OpReportSizes:
+		return true
+	}
+	return g.again.on || g.h.target.Recovering() || g.xs != nil && (g.xs.holds(f) != 0 || g.xs.hasFolder(f))
+}
+
+// serveTrash answers TRASH.
+func serveTrash(o *op) error {
+	m := &wirepb.TrashRequest{}
+	top, err := o.decodeFor(m)
+	if err != nil {
+		return err
+	}
+	q := virtual.TrashRequest{Verb: virtual.TrashVerb(m.Verb), Path: m.Path, To: m.To, Cursor: m.Cursor, Tops: m.Tops,
+		TrashSelection: virtual.TrashSelection{RemovedNs: m.RemovedNs, SinceNs: m.SinceNs, UntilNs: m.UntilNs}}
+	if q.Verb != virtual.TrashList && (o.x.ReadOnly || o.guard.frozen()) {
+		return status.ReadOnly
+	}
+	o.cred.Uncheck() // The kernel has checked nothing about these inodes.
+	o.beginTx()
+	o.e.WillWait()
+	r, err := o.h.trash.viewOf(o.txn.Origin, top).do(o.ctx(), &q)
+	if err != nil {
+		return err
+	}
+	for i := range r.Entries {
+		e := &r.Entries[i]
+		e.UID, _ = o.guard.policy.ToClient(nodemap.UID, e.UID)
+		e.GID, _ = o.guard.policy.ToClient(nodemap.GID, e.GID)
+	}
+	result, err := json.Marshal(r)
+	o.c.Reply = &wirepb.TrashReply{Result: result}
+	return err
+}
+
+func (t *Trash) rootView() *trashView { return t.viewOf(mdd.Origin{Cred: &attr.Cred{}}, rootFID) }
+
+// Do carries a request out as root, with paths from the file system's root. A change is on disk when it returns.
+func (t *Trash) Do(ctx context.Context, q *virtual.TrashRequest) (virtual.TrashResult, error) {
+	return t.rootView().do(ctx, q)
+}
+
+// Newest is Do of a list, but newest first and with pages of count entries, 1000 at most.
+func (t *Trash) Newest(ctx context.Context, q *virtual.TrashRequest, count int) (virtual.TrashResult, error) {
+	return t.rootView().newest(ctx, q, min(max(count, 1), 1000))
+}

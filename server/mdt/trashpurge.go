@@ -1,0 +1,245 @@
+package mdt
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/osp"
+	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/server/target"
+	"github.com/strakefs/strake/store"
+)
+
+// TrashSpace is what the trash needs to know of the OSTs.
+type TrashSpace interface {
+	// Relieve purges for the OSTs that are nearly full.
+	Relieve(ctx context.Context) error
+	// CatchUp waits until the OSTs have destroyed what was purged.
+	CatchUp(ctx context.Context) error
+}
+
+// SetSpace must be called before the MDT serves. Without it nothing is purged for the OSTs.
+func (t *Trash) SetSpace(s TrashSpace) { t.space = s }
+
+// purge removes an entry for good, and reports whether it was still there. It waits for no client, whose write may be waiting for the room. It resets
+// the Env of o.
+func (t *Trash) purge(ctx context.Context, o *op, e *record.Trashed) (bool, error) {
+	o.e.Reset()
+	t.h.begin(o.e, nil, nil)
+	if err := t.h.dev.Throttle(ctx, true); err != nil {
+		return false, err
+	}
+	defer o.locks.release()
+	var now record.Trashed
+	err := o.locks.awaitRecord(ctx, e.FID)
+	if err == nil {
+		now, err = o.txn.GetTrashed(e)
+	}
+	if errors.Is(err, store.ErrNotFound) || mdd.IsGone(err) || err == nil && (now.UID != e.UID || now.Link != e.Link) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	o.beginTx()
+	if err := o.txn.PurgeTrashed(&now, t.h.opens.count(e.FID) > 0); err != nil {
+		return false, err
+	}
+	err = o.publish()
+	return err == nil, err
+}
+
+// Purge removes inodes for good, as far as they are in the trash.
+// Precondition: the MDT is not in recovery.
+func (t *Trash) Purge(ctx context.Context, inodes []fid.FID) error {
+	o := t.h.begin(env.New(), nil, nil)
+	for _, f := range inodes {
+		if o.txn.Get(f, &o.child) != nil || !o.child.InTrash() {
+			continue
+		}
+		e := o.child.Trashed()
+		e.At.Name = bytes.Clone(e.At.Name)
+		if _, err := t.purge(ctx, o, &e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Shortage says what has to be freed.
+type Shortage struct {
+	// ID, unless it is zero, is who must be charged for it.
+	ID quota.ID
+	// Bytes and Inodes are how much.
+	Bytes, Inodes int64
+	// OnMDT says that room on the MDT counts, and OnOST, which may be nil, on which OSTs it does.
+	OnMDT bool
+	OnOST func(layout.OSTIndex) bool
+}
+
+// gain estimates what purging inode n would free.
+func (s *Shortage) gain(n *record.Inode, l *layout.Layout) (u quota.Usage) {
+	if s.OnMDT {
+		u = mdd.UsageOf(n)
+	}
+	if s.OnOST == nil || l.Decode(n.Layout) != nil {
+		return u
+	}
+	var all, there int64
+	for o := range l.Objects {
+		if all++; s.OnOST(o.OST) {
+			there++
+		}
+	}
+	switch u.Inodes += there; {
+	case there > 0 && !n.SizeValid: // Its writer has died, so it may have any size.
+		u.Bytes += max(s.Bytes, 0)
+	case there > 0:
+		u.Bytes += int64(n.Blocks) * 512 / all * there
+	}
+	return u
+}
+
+// holds reports whether the trash may have something of an id, or of anybody for the zero ID.
+func (t *Trash) holds(id quota.ID) bool {
+	sum, whole := t.h.ns.Trash.Sum(id)
+	return sum.Inodes != 0 || !whole
+}
+
+// purgeEcho is how long a purge may take to show as free room.
+const purgeEcho = 30 * time.Second
+
+// MayHelp reports whether the trash holds room, or has just given some up that may not show yet.
+func (t *Trash) MayHelp() bool {
+	return t.holds(quota.ID{}) || time.Since(time.Unix(0, t.purgedNs.Load())) < purgeEcho
+}
+
+// Reclaim purges the oldest entries that ease a shortage, until that is enough, and reports whether there were any. Files that are open would free
+// nothing, and stay. The OSTs follow after the next commit.
+func (t *Trash) Reclaim(ctx context.Context, s Shortage) (some bool, err error) {
+	if !t.holds(s.ID) || t.h.target.Recovering() {
+		return false, nil
+	}
+	o, anybody := t.h.begin(env.New(), nil, nil), s.ID == quota.ID{}
+	var l layout.Layout
+	err = t.h.ns.EachTrashed(ctx, nil, func(e *record.Trashed) (bool, error) {
+		if ids := mdd.TrashOwner(e).IDs(); !anybody && !slices.Contains(ids[:], s.ID) {
+			return true, nil
+		}
+		o.e.Reset()
+		var gain quota.Usage
+		if e.Link && anybody && s.OnMDT {
+			gain.Inodes = 1
+		} else if !e.Link && !t.inUse(e.FID) && o.txn.Get(e.FID, &o.child) == nil {
+			gain = s.gain(&o.child, &l)
+		}
+		if min(gain.Bytes, s.Bytes) <= 0 && min(gain.Inodes, s.Inodes) <= 0 {
+			return true, nil
+		}
+		t.purgedNs.Store(time.Now().UnixNano())
+		done, err := t.purge(ctx, o, e)
+		if done {
+			t.reclaimed.Inc()
+		}
+		// What another request has purged meanwhile counts too, or each of many would take its own share.
+		some, s.Bytes, s.Inodes = true, s.Bytes-gain.Bytes, s.Inodes-gain.Inodes
+		return s.Bytes > 0 || s.Inodes > 0, err
+	})
+	return some, err
+}
+
+// serveAfterPurge repeats a request that has failed with err for a limit of inodes or for full OSTs, as long as the trash can give way.
+func (t *Trash) serveAfterPurge(e *env.Env, x *target.Export, c *rpc.Call, err error) error {
+	for more, round := true, 0; more; round++ {
+		limit, limited := errors.AsType[*mdd.InodeLimitError](err)
+		if !limited && (t.space == nil || !errors.Is(err, osp.ErrFull)) || !t.MayHelp() {
+			break
+		}
+		e.WillWait()
+		var failed error
+		if ctx := opOf(e).ctx(); limited { // A share of the id's entries, so that not every create has to scan for one.
+			sum, _ := t.h.ns.Trash.Sum(limit.ID)
+			more, failed = t.Reclaim(ctx, Shortage{ID: limit.ID, Inodes: min(sum.Inodes/64, 1024) + int64(round) + 1, OnMDT: true})
+		} else {
+			more, failed = false, t.space.Relieve(ctx)
+		}
+		if failed != nil {
+			return errors.Join(err, failed)
+		}
+		c.Reply, c.ReplyBulk = nil, nil
+		err = t.h.serveOnce(e, x, c) // Even if nothing was left: another request may just have purged it.
+	}
+	return err
+}
+
+// throttleAfterPurge purges until the MDT's device, which has refused an operation with err, admits it.
+func (t *Trash) throttleAfterPurge(o *op, err error) error {
+	ctx, dev := o.ctx(), t.h.dev
+	for more, count := true, int64(16); more && errors.Is(err, store.ErrNoSpace) && t.MayHelp(); count = min(2*count, 1<<14) {
+		o.e.WillWait()
+		if more, err = t.Reclaim(ctx, Shortage{Inodes: count, OnMDT: true}); err != nil {
+			return err
+		}
+		if err := dev.WaitCommitted(ctx, dev.Last()); err != nil {
+			return err
+		}
+		if t.space != nil {
+			_ = t.space.CatchUp(ctx) // OSTs may share the MDT's disk. If they are slow, more is purged.
+		}
+		_, _ = dev.Statfs() // It renews the figures that Throttle goes by.
+		err = dev.Throttle(ctx, false)
+	}
+	return err
+}
+
+// Expire purges the entries that are older than trash_max_age.
+func (t *Trash) Expire(ctx context.Context) error {
+	if t.h.target.Recovering() { // Nobody knows yet what is open.
+		return nil
+	}
+	o := t.h.begin(env.New(), nil, nil)
+	return t.h.ns.EachTrashed(ctx, nil, func(e *record.Trashed) (bool, error) {
+		if age := t.maxAge.Load(); age == 0 || t.h.o.Clock().UnixNano()-e.RemovedNs < age {
+			return false, nil
+		}
+		done, err := t.purge(ctx, o, e)
+		if done {
+			t.expired.Inc()
+		}
+		return true, err
+	})
+}
+
+// Run counts the trash, and then purges it by age and for the OSTs every second, until ctx ends.
+func (t *Trash) Run(ctx context.Context) {
+	e, failing := env.New(), false
+	for tick := time.Tick(time.Second); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+		if !t.holds(quota.ID{}) {
+			continue
+		}
+		var err error
+		for whole := false; !whole && err == nil && ctx.Err() == nil; e.Reset() {
+			whole, err = t.h.ns.CountTrash(e)
+		}
+		if err = errors.Join(err, t.Expire(ctx)); t.space != nil {
+			err = errors.Join(err, t.space.Relieve(ctx))
+		}
+		if err != nil && !failing && ctx.Err() == nil {
+			t.h.log.Warn("the trash cannot be purged at present", "target", t.h.o.Name, "err", err)
+		}
+		failing = err != nil
+	}
+}

@@ -1,0 +1,128 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/osp"
+	"github.com/strakefs/strake/server/quota"
+	"golang.org/x/sync/semaphore"
+)
+
+// trashSpace purges the MDT's trash when OSTs or quota limits run out of room. It implements mdt.TrashSpace.
+type trashSpace struct {
+	m *mds
+	// turn lets one request measure and purge at a time, so that many writers do not purge for the same shortage.
+	turn *semaphore.Weighted
+	// vainUntil spares an OST's writers the scan of a trash that had nothing for it, while that has vainAt; guarded by turn
+	vainUntil map[layout.OSTIndex]time.Time
+	vainAt    mdt.TrashTotals
+}
+
+const (
+	// reclaimTime bounds the wait for OSTs in one round of purging.
+	reclaimTime = 10 * time.Second
+	// vainShare is how many times as long as a scan that found nothing the next one is put off.
+	vainShare = 20
+)
+
+var errNoTrash = status.Errorf(status.NoSpace, "the trash does not hold that much")
+
+// headroom is what the trash leaves free on an OST. It is above what makes new files avoid the OST, and it is all that protects the writers of an
+// OSS which is too old to ask for room.
+func headroom(s osp.Space) (availBytes, inodes int64) {
+	return int64(max(s.TotalBytes/100, 40<<20)), int64(min(s.Inodes/16+64, 4096))
+}
+
+// CatchUp implements mdt.TrashSpace.
+func (t *trashSpace) CatchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, reclaimTime)
+	defer cancel()
+	return t.m.objects.CatchUp(ctx)
+}
+
+// Relieve implements mdt.TrashSpace.
+func (t *trashSpace) Relieve(ctx context.Context) error {
+	for _, o := range t.m.objects.OSTs() {
+		s, known := o.Space()
+		if avail, inodes := headroom(s); known && o.Up() && (int64(s.AvailBytes) < avail || int64(s.FreeInodes) < inodes || o.State() == "full") {
+			if err := t.forOST(ctx, o, 0); err != nil && err != errNoTrash {
+				return fmt.Errorf("making room on %s: %w", o.Name(), err)
+			}
+		}
+	}
+	return nil
+}
+
+// forOST purges until an OST has need bytes and its headroom. It fails if the OST does not get the first.
+func (t *trashSpace) forOST(ctx context.Context, o *osp.OSP, need uint64) error {
+	trash := t.m.mdt.Trash()
+	if !trash.MayHelp() {
+		return errNoTrash
+	}
+	if err := t.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer t.turn.Release(1)
+	for {
+		s, shares, err := t.measure(ctx, o)
+		if err != nil {
+			return err
+		}
+		avail, inodes := headroom(s)
+		lack := mdt.Shortage{Bytes: int64(need) + avail - int64(s.AvailBytes), Inodes: inodes - int64(s.FreeInodes), OnOST: shares}
+		totals := trash.Totals()
+		switch {
+		case need > 0 && s.AvailBytes >= need, need == 0 && lack.Bytes <= 0 && lack.Inodes <= 0:
+			return nil
+		case need > s.TotalBytes, !totals.Counting && int64(need)-int64(s.AvailBytes) > totals.Bytes+avail:
+			return errNoTrash // One fallocate that cannot succeed must not cost everybody's trash.
+		case totals != t.vainAt || t.vainUntil == nil:
+			t.vainAt, t.vainUntil = totals, map[layout.OSTIndex]time.Time{}
+		case time.Now().Before(t.vainUntil[o.Index()]):
+			return errNoTrash
+		}
+		began := time.Now()
+		if some, err := trash.Reclaim(ctx, lack); err != nil || !some {
+			t.vainUntil[o.Index()] = time.Now().Add(vainShare * time.Since(began))
+			return cmp.Or(err, errNoTrash)
+		}
+	}
+}
+
+// measure returns the space of an OST once all that was purged is destroyed, and which OSTs that answer are on its disk.
+func (t *trashSpace) measure(ctx context.Context, o *osp.OSP) (s osp.Space, shares func(layout.OSTIndex) bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, reclaimTime)
+	defer cancel()
+	if err := t.m.objects.CatchUp(ctx); err != nil {
+		return s, nil, err
+	}
+	c, err := t.m.link.mgc.Fetch(ctx)
+	if err != nil {
+		return s, nil, err
+	}
+	disks := disksOf(c)
+	s, err = o.AskSpace(ctx)
+	return s, func(i layout.OSTIndex) bool {
+		return t.isUp(i) && (i == o.Index() || disks[i] != 0 && disks[i] == disks[o.Index()])
+	}, err
+}
+
+func (t *trashSpace) isUp(i layout.OSTIndex) bool {
+	o := t.m.objects.OST(i)
+	return o != nil && o.Up()
+}
+
+// forQuota is the quota master's Reclaim. What is on an OST that is down would stay charged.
+func (t *trashSpace) forQuota(ctx context.Context, id quota.ID, bytes int64) bool {
+	some, err := t.m.mdt.Trash().Reclaim(ctx, mdt.Shortage{ID: id, Bytes: bytes, OnMDT: true, OnOST: t.isUp})
+	if err != nil && ctx.Err() == nil {
+		t.m.n.log.Warn("the trash cannot be purged for a quota limit", "id", id, "err", err)
+	}
+	return some && err == nil
+}
