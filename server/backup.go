@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
@@ -28,6 +29,7 @@ const (
 // backup is the backup of an MDT that runs, or the last one.
 type backup struct {
 	wait sync.WaitGroup
+	last atomic.Pointer[lastBackup] // the newest that was completed, also by the schedule
 
 	mu      sync.Mutex
 	cancel  context.CancelFunc // nil while none runs; guarded by mu
@@ -42,6 +44,7 @@ type backup struct {
 
 // startBackups offers backups and starts their schedule. They belong to the node, so that they go on while another replica leads.
 func (n *Node) startBackups() {
+	n.loadLastBackup()
 	if r := n.o.Stats; r != nil {
 		r.Param("mdt."+n.FirstTarget()+".backup", "The last backup. Set to a file's name it makes one, set to cancel it ends the one that runs.",
 			n.backup.text, func(text string) error { return n.startBackup(strings.TrimSpace(text)) })
@@ -154,6 +157,9 @@ func (n *Node) backUp(ctx context.Context, o boltdev.BackupOptions) (boltdev.Bac
 		o.Extra = []boltdev.BackupRecord{{Table: mdt.TablesAt(0).Suspects, Key: []byte(record.MarksKey), Value: p.Marks.Encode()}}
 	}
 	made, err := dev.Backup(ctx, o)
+	if err == nil {
+		n.saveLastBackup(lastBackup{made.Made, o.Path})
+	}
 	if err != nil && dev.Err() != nil && n.group != nil && n.group.Replicated() {
 		err = fmt.Errorf("this replica has lost the lead or is being rebuilt, so try again: %w", err)
 	}

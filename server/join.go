@@ -10,7 +10,6 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/authority"
@@ -84,7 +83,7 @@ func (m *mds) openAuthority(ctx context.Context) (err error) {
 	_, at := mdsSpecs()
 	m.authority, err = authority.Open(ctx, authority.Options{
 		FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Name: n.group.Name(), Replicas: n.group.Names, Lifetime: n.o.Config.CertLifetime,
-		Now: time.Now, Log: n.log, ServerAt: func(host netip.Addr) bool { return m.mgs.ServerAt(host) },
+		Now: time.Now, Log: n.log, Stats: n.o.Stats, ServerAt: func(host netip.Addr) bool { return m.mgs.ServerAt(host) },
 	})
 	return err
 }
@@ -165,7 +164,6 @@ func (m *mds) obey(ctx context.Context, q auth.Order) (out auth.Outcome, err err
 			return out, err
 		}
 		rpc.Learn(n.net, m.mgs.Config()) // first, so that the node hears no more
-		n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: node.Name, Title: "was revoked from the file system"})
 		limited, cancel := context.WithTimeout(ctx, announceTime)
 		defer cancel()
 		out.Nodes, out.Untold = []auth.Node{node}, m.mgs.Announce(limited)

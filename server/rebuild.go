@@ -42,7 +42,7 @@ func (m *mds) rebalance(ctx context.Context, say func(string)) error {
 	}
 	moved, err := m.healer.Rebalance(ctx, disksOf(c))
 	say(movedText(moved))
-	m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: m.name, Title: "has ended a rebalance", Cause: fmt.Sprintf("files moved: %d", moved.Files)})
+	m.n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Subject: m.name, Title: "has ended a rebalance", Cause: fmt.Sprintf("files moved: %d", moved.Files)})
 	return err
 }
 

@@ -2,7 +2,7 @@
 
 import { strict as assert } from 'node:assert'
 import { readFile } from 'node:fs/promises'
-import { ask, headline, logIn, open, page, pictures, press, row, rows, run, see, settings, shot, until } from './browser.mjs'
+import { ask, headline, logIn, open, page, pictures, press, row, rows, run, see, settings, shot, until, withRefusals } from './browser.mjs'
 
 const { file, job, mounts } = settings
 const lctl = async (node, path) => (await ask('lctl', node, 'get_param', '-n', path)).trim()
@@ -67,13 +67,15 @@ await run({
     await logIn()
     await page.getByLabel('Number').fill(String(settings.user))
     await page.getByLabel('Space, hard').fill('8')
-    await press('Review')
-    await see('[role=alert]', 'one of the units')
+    await withRefusals(async () => {
+      await press('Review')
+      await see('[role=alert]', 'one of the units')
+    })
     await page.getByLabel('Space, hard').fill('8M')
     assert.equal(await page.locator('.reach').count(), 0)
     await shot('change')
     await press('Review')
-    await see('.plan', 'hard 8.00 MiB')
+    await see('.differs', '8.0 MiB')
     assert.equal(await ask('write'), '')
     await confirm()
     assert.match(await ask('write'), /quota exceeded/i)
@@ -100,6 +102,8 @@ await run({
   async 'a parameter of another node is read and set'() {
     const path = 'obdfilter.strake-OST0000.job_cleanup_interval'
     await open('params?only=settings')
+    await row('params', (r) => r.Change === 'Set')
+    assert.ok((await rows('params')).every((r) => !r.Parameter.startsWith('fail')))
     await page.getByLabel('Node', { exact: true }).selectOption(`${settings.host}:strake-OST0000`)
     await see('#params tbody', 'OST0000')
     await looksRight('params')
@@ -167,7 +171,7 @@ await run({
     await page.reload()
     await see('#targets [aria-sort=descending]')
     assert.deepEqual((await rows('targets')).map((r) => r.Target), ['strake-OST0001', 'strake-OST0000'])
-    assert.match(await csv('targets'), /^Target,State,.*\r\nstrake-OST0001,active,.*\r\nstrake-OST0000,.*\r\n$/)
+    assert.match(await csv('targets'), /^Target,State,.*,Size \(bytes\),.*\r\nstrake-OST0001,active,.*\r\nstrake-OST0000,.*\r\n$/)
   },
   async 'clients, reached by the keyboard'() {
     await page.keyboard.press(']')
@@ -205,7 +209,7 @@ await run({
   },
   async 'every change is an event'() {
     await open('events')
-    for (const what of [`quota of usr ${settings.user}`, 'was set to "777"']) await row('events', (r) => r['What happened'].includes(what) && r.Cause === 'admin at 127.0.0.1')
+    for (const what of [`quota of usr ${settings.user}`, 'was set to "777"']) await row('events', (r) => r['What happened'].includes(what) && r.By === 'admin at 127.0.0.1')
     await looksRight('events')
   },
   async 'the dashboards of a client and of an OSS show the whole file system'() {
@@ -227,7 +231,7 @@ await run({
     await moving('Writing')
     await row('operations', (r) => r.At === 'OST' && parseFloat(r.p99) > 0)
     assert.equal(await headline('Clients'), '2')
-    await see('.finding.tone-warn', `User ${settings.user}`)
+    await see('.finding.tone-idle', `User ${settings.user}`)
     await looksRight('overview')
     await page.locator('.plots').press('ArrowLeft')
     await see('#activity .panel-note', /^at \d/)
@@ -237,11 +241,11 @@ await run({
   async 'a killed OST turns the overview within 5 s'() {
     await open('')
     await page.evaluate(() => {
-      const says = () => document.querySelector('.finding.tone-bad')?.textContent.includes('strake-OST0001 has been unreachable')
+      const says = () => document.querySelector('.finding.tone-bad')?.textContent.includes('strake-OST0001 is down')
       window.turned = new Promise((done) => new MutationObserver(() => says() && done(Date.now())).observe(document.body, { subtree: true, childList: true, characterData: true }))
     })
     const killedMs = Number(await ask('kill'))
-    await see('.finding', /OST0001 has been unreachable for \d+ s; 2 clients wait/)
+    await see('.finding', /OSS .* has been down for \d+ s; 2 clients wait/)
     const tookMs = (await page.evaluate(() => window.turned)) - killedMs
     console.error(`the overview turned after ${tookMs} ms`)
     assert.ok(tookMs > 0 && tookMs < 5000)

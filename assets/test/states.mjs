@@ -34,7 +34,7 @@ await run({
   async 'a silent target shows its age in place of its figures'() {
     await ask('trouble')
     await open('')
-    const silent = await row('targets', (r) => /^stale, 9\d s$/.test(r.State))
+    const silent = await row('targets', (r) => /^down, 9\d s$/.test(r.State))
     assert.deepEqual([silent.Left, silent.Reading], ['–', '–'])
   },
   async 'a rebuild shows its progress, and that nothing else may fail'() {

@@ -27,6 +27,8 @@ type Order struct {
 	Roles rpc.Roles     `json:"roles,omitempty"`
 	TTL   time.Duration `json:"ttl,omitempty"`
 	Root  bool          `json:"root,omitempty"`
+	// By names who gives the order. The process that receives it fills this in.
+	By string `json:"by,omitempty"`
 }
 
 // Outcome answers an Order.

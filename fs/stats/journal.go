@@ -41,9 +41,10 @@ const eventsMax = 256
 
 // journal is the newest events, oldest first.
 type journal struct {
-	mu     sync.Mutex
-	events []Event // guarded by mu
-	last   uint64  // ID of the newest; guarded by mu
+	mu      sync.Mutex
+	events  []Event         // guarded by mu
+	last    uint64          // ID of the newest; guarded by mu
+	changed chan<- struct{} // see NotifyChanges; guarded by mu
 }
 
 // Note remembers an event; its ID and, if zero, its time are filled in. The oldest one goes when there are too many. On a nil registry it
@@ -64,6 +65,19 @@ func (r *Registry) Note(e Event) {
 		j.events = slices.Delete(j.events, 0, 1)
 	}
 	j.events = append(j.events, e)
+	if e.Kind == EventChange {
+		select {
+		case j.changed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// NotifyChanges has Note send to c after each event of kind EventChange, unless c is full. It replaces an earlier channel.
+func (r *Registry) NotifyChanges(c chan<- struct{}) {
+	r.journal.mu.Lock()
+	defer r.journal.mu.Unlock()
+	r.journal.changed = c
 }
 
 // Events returns what is remembered and newer than the event whose ID is after, oldest first.

@@ -1,7 +1,9 @@
 package redundancy
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/strakefs/strake/internal/membership"
@@ -19,28 +21,49 @@ func (s *Status) Findings() (found []membership.Finding) {
 	}
 	if s.LostFiles > 0 && (s.Mirrored() || len(s.Away) == 0) {
 		add(membership.Critical, "has "+plural(s.LostFiles, "file", "files")+" without a usable copy",
-			"Start the OSTs that are down, and the files are back. If their disks are gone, wait for the rebuild of the other files: "+
-				"lctl drain OST --list then names those to remove or to restore from a backup.")
+			"Start the OSTs that are down, and the files are back. If their disks are gone, remove the files or restore them from a backup. "+
+				"To list them: lfs find MOUNT --lost")
 	}
-	const addDomain = "Start or add an OSS on another host, or with another --failure-domain, in the files' pool if they have one; or make room on a full one. " +
-		"Missing copies are then made automatically."
-	if s.UnplacedFiles > 0 {
-		add(membership.Warning, "has "+plural(s.UnplacedFiles, "degraded file", "degraded files")+" with no failure domain for another copy", addDomain)
-	} else if s.Counted && s.DefaultCopies > max(s.FailureDomains, 1) {
-		add(membership.Warning, fmt.Sprintf("has %s for %d copies, so new files are degraded",
-			plural(s.FailureDomains, "failure domain", "failure domains"), s.DefaultCopies), addDomain)
+	if s.UnplacedFiles == 0 && s.Counted && s.DefaultCopies > max(s.FailureDomains, 1) {
+		domains, remedy := plural(s.FailureDomains, "failure domain", "failure domains"), addDomain
+		if len(s.FullOSTs) > 0 {
+			domains, remedy = "room in only "+domains, s.makeRoom()
+		}
+		add(membership.Warning, fmt.Sprintf("has %s for %d copies, so new files are degraded", domains, s.DefaultCopies), remedy)
 	}
-	if s.DegradedFiles > s.UnplacedFiles {
-		title := "has " + plural(s.DegradedFiles-s.UnplacedFiles, "degraded file", "degraded files")
-		if s.BytesLeft > 0 && s.BytesDone > 0 {
-			title += fmt.Sprintf(", %.0f %% rebuilt", 100*s.Share())
-		}
-		if s.SecondsLeft > 0 {
-			title += fmt.Sprintf(", %v left", time.Duration(s.SecondsLeft)*time.Second)
-		}
-		add(membership.Warning, title, "They are usable, and the MDS restores their copies by itself: see lctl rebuild_status. Take no other server down until then.")
+	if s.DegradedFiles > 0 {
+		title, remedy := s.degraded()
+		add(membership.Warning, title, remedy)
 	}
 	return found
+}
+
+const addDomain = "Start or add an OSS on another host, or with another --failure-domain, in the files' pool if they have one."
+
+func (s *Status) makeRoom() string {
+	const named = 4
+	return "Make room on " + cmp.Or(strings.Join(s.FullOSTs[:min(len(s.FullOSTs), named)], ", "), "the full OSTs") + ", or add an OST."
+}
+
+// degraded gives the number of degraded files, split by what they wait for.
+func (s *Status) degraded() (title, remedy string) {
+	var parts []string
+	remedy = "They are usable, and the MDS restores their copies by itself wherever it can: see lctl rebuild_status. "
+	if s.DegradedFiles > s.UnplacedFiles {
+		part := fmt.Sprintf("%d to be rebuilt", s.DegradedFiles-s.UnplacedFiles)
+		if s.SecondsLeft > 0 {
+			part += fmt.Sprintf(" (%.0f %% done, %v left)", 100*s.Share(), time.Duration(s.SecondsLeft)*time.Second)
+		}
+		parts = append(parts, part)
+	}
+	if s.NoSpaceFiles > 0 {
+		parts, remedy = append(parts, fmt.Sprintf("%d waiting for room on a full OST", s.NoSpaceFiles)), remedy+s.makeRoom()+" "
+	}
+	if s.UnplacedFiles > s.NoSpaceFiles {
+		parts, remedy = append(parts, fmt.Sprintf("%d with no failure domain for another copy", s.UnplacedFiles-s.NoSpaceFiles)), remedy+addDomain+" "
+	}
+	return "has " + plural(s.DegradedFiles, "degraded file", "degraded files") + ": " + strings.Join(parts, ", "),
+		remedy + "Take no other server down until then. To list them: lfs find MOUNT --degraded"
 }
 
 // Share is how much of the work is done, from 0 to 1.

@@ -16,6 +16,14 @@ type Status struct {
 	LostFiles     uint64 `json:"lost_files"`
 	// UnplacedFiles are the degraded files for whose missing copy no failure domain has room.
 	UnplacedFiles uint64 `json:"unplaced_files"`
+	// NoSpaceFiles are the unplaced files whose missing copy could go to an OST that is full.
+	NoSpaceFiles uint64 `json:"no_space_files"`
+	// UnrepairableFiles are mirrored files with blocks that are damaged in every usable copy.
+	UnrepairableFiles uint64 `json:"unrepairable_files"`
+	// FullOSTs names the OSTs that are up and have no room.
+	FullOSTs []string `json:"full_osts,omitempty"`
+	// RepairedBlocks counts by OST the damaged blocks of 4 KiB that were rewritten from other copies since the MDT started.
+	RepairedBlocks map[string]uint64 `json:"repaired_blocks,omitempty"`
 	// UnsettledFiles are being written, or their copies have not been found equal since.
 	UnsettledFiles uint64 `json:"unsettled_files"`
 	// Progress is that of the rebuild.

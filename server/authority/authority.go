@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -55,6 +56,8 @@ type Options struct {
 	ServerAt func(netip.Addr) bool
 	Now      func() time.Time
 	Log      *slog.Logger
+	// Stats gets an event for each node that joins. It may be nil.
+	Stats *stats.Registry
 }
 
 // Authority implements auth.Desk.
@@ -74,6 +77,7 @@ type token struct {
 	Root    bool      `json:"root,omitempty"`
 	Name    string    `json:"name,omitempty"`
 	Expires time.Time `json:"expires"`
+	By      string    `json:"by,omitempty"` // who made it
 }
 
 // node is one that has joined.
@@ -274,7 +278,7 @@ func (a *Authority) NewToken(ctx context.Context, q *auth.Order) (string, error)
 				return nil, err
 			}
 		}
-		return edits{prefixToken + auth.Digest(made.Secret[:]): encode(token{Roles: q.Roles, Root: q.Root, Name: q.Name, Expires: now.Add(q.TTL)})}, nil
+		return edits{prefixToken + auth.Digest(made.Secret[:]): encode(token{Roles: q.Roles, Root: q.Root, Name: q.Name, Expires: now.Add(q.TTL), By: q.By})}, nil
 	})
 	if err != nil {
 		return "", err

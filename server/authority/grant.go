@@ -13,6 +13,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -35,12 +36,13 @@ func (a *Authority) Grant(ctx context.Context, p *auth.Petition, shown *auth.Cer
 	host := hostOf(from)
 	beside := host.IsLoopback() || host == hostOf(to) || a.o.ServerAt(host)
 	var n node
+	var used *token
 	joined := false
 	err = a.change(ctx, func(now time.Time) (edits, error) {
 		if n, err = a.decideLocked(p, shown, now); err != nil {
 			return nil, err
 		}
-		now = now.Truncate(time.Second)
+		used, now = a.validTokenLocked(p, now), now.Truncate(time.Second)
 		if joined = n.Joined.IsZero(); joined {
 			n.Joined, n.ServerHost = now, beside || n.Roles&rpc.RoleServer != 0
 		}
@@ -58,10 +60,20 @@ func (a *Authority) Grant(ctx context.Context, p *auth.Petition, shown *auth.Cer
 		return nil, err
 	}
 	if joined {
+		a.noteJoin(used, n.Name, fmt.Sprintf("has joined with role %v from %v", n.Roles, host))
 		a.o.Log.Info("node joined", "node", n.Name, "id", auth.FormatID(n.ID), "roles", n.Roles.String(), "root", n.Root, "server_host", n.ServerHost,
 			"peer", from.String())
 	}
 	return der, nil
+}
+
+// noteJoin makes an event of a join, in the name of who made its token.
+func (a *Authority) noteJoin(t *token, name, title string) {
+	e := stats.Event{Kind: stats.EventChange, Subject: name, Title: title, By: "a token"}
+	if t != nil && t.By != "" {
+		e.By += " of " + t.By
+	}
+	a.o.Stats.Note(e)
 }
 
 func later(a, b time.Time) time.Time {

@@ -56,5 +56,6 @@ func (a *Authority) grantReplica(p *auth.Petition) ([]byte, error) {
 	if err := a.checkNameLocked(name); err != nil && !slices.Contains(a.homeNames(), name) {
 		return nil, err
 	}
+	a.noteJoin(t, name, "was admitted as a replica")
 	return a.signer.Sign(auth.Certificate{Identity: home(name).identity(), Issued: now, Expires: now.Add(applicantLifetime)}, p.Key)
 }

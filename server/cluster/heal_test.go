@@ -109,8 +109,8 @@ func TestHealRepairsEachCopyFromTheOther(t *testing.T) {
 			t.Fatalf("a read of a damaged block: %v", err)
 		}
 	}
-	s.await("repair", func(redundancy.Status) bool {
-		return s.counter("blocks_repaired") == 3 && !s.listsDamage(0) && !s.listsDamage(1)
+	s.await("repair", func(st redundancy.Status) bool {
+		return len(st.RepairedBlocks) == 2 && st.UnrepairableFiles == 0 && s.counter("blocks_repaired") == 3 && !s.listsDamage(0) && !s.listsDamage(1)
 	})
 	s.wantCopies(f, data, 0, 1)
 }
@@ -163,6 +163,7 @@ func TestHealFillsNewDomain(t *testing.T) {
 	if _, problem := s.mirror(bad, wirepb.MirrorRequest_RESYNC); !strings.Contains(problem, "backup") || s.copies(bad)[1].State == layout.InSync {
 		t.Errorf("RESYNC says %q of %+v", problem, s.copies(bad))
 	}
+	s.await("count of the damaged file", func(st redundancy.Status) bool { return st.UnrepairableFiles == 1 })
 	var st syscall.Stat_t
 	must(t, syscall.Stat(s.path(s.copies(f)[1]), &st))
 	if found, problem := s.mirror(f, wirepb.MirrorRequest_VERIFY); len(found)+len(problem) > 0 || st.Blocks > 1000 {

@@ -226,6 +226,7 @@ const (
 	quotaSetGrace
 	quotaForget
 	quotaGetDefault
+	quotaSetDefault
 )
 
 // askMaster runs a QUOTACTL within the client's policy. Root of a client that has a part of the file system manages the ids of its idmaps, and no more.

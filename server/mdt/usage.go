@@ -149,6 +149,7 @@ func (o *op) quotactl() error {
 	if err := o.guard.askMaster(o.ctx(), &o.cred, m, r); err != nil {
 		return err
 	}
+	o.guard.noteQuota(o.cred.UID, m)
 	o.c.Reply = r
 	return nil
 }

@@ -74,7 +74,7 @@ func (s *session) mayLook(op wire.Op) error {
 }
 
 // runNodemap carries a command out. When it returns, a change is on disk and in force in this process; other servers are being told.
-func (m *MGS) runNodemap(r *stats.Registry, c nodemap.Command) (string, error) {
+func (m *MGS) runNodemap(c nodemap.Command) (string, error) {
 	m.nodemaps.turn <- struct{}{}
 	defer func() { <-m.nodemaps.turn }()
 	next, answer, err := m.o.Guard.Table().Run(c)
@@ -90,17 +90,16 @@ func (m *MGS) runNodemap(r *stats.Registry, c nodemap.Command) (string, error) {
 	m.nodemaps.encoded = b
 	m.announceLocked()
 	m.mu.Unlock()
-	r.Note(stats.Event{Kind: stats.EventChange, Subject: "nodemaps", Title: "were changed", Cause: c.String()})
 	// What the MDT has done meanwhile under the old idmaps must not be left to a replay under the new ones.
 	return "", m.o.KV.WaitCommitted(context.Background(), m.o.KV.Last())
 }
 
 // setter is what setting a parameter does: c with the value.
-func (m *MGS) setter(r *stats.Registry, c nodemap.Command) func(string) error {
+func (m *MGS) setter(c nodemap.Command) func(string) error {
 	return func(value string) error {
 		c := c
 		c.Value = strings.TrimSpace(value)
-		_, err := m.runNodemap(r, c)
+		_, err := m.runNodemap(c)
 		return err
 	}
 }
@@ -113,9 +112,9 @@ func (m *MGS) registerNodemaps(r *stats.Registry) {
 			return "0"
 		}
 		return "1"
-	}, m.setter(r, nodemap.Command{Verb: "activate"}))
+	}, m.setter(nodemap.Command{Verb: "activate"}))
 	r.Param("nodemap.capability_lifetime", "Seconds for which a capability is good.",
-		func() string { return fmt.Sprint(g.Table().LifetimeSec) }, m.setter(r, nodemap.Command{Verb: "lifetime"}))
+		func() string { return fmt.Sprint(g.Table().LifetimeSec) }, m.setter(nodemap.Command{Verb: "lifetime"}))
 	for _, n := range g.Table().Nodemaps {
 		m.showNodemap(r, n.Name)
 	}
@@ -126,7 +125,7 @@ func (m *MGS) registerNodemaps(r *stats.Registry) {
 		}
 		m.nodemaps.showMu.Lock()
 		defer m.nodemaps.showMu.Unlock()
-		answer, err := m.runNodemap(r, c)
+		answer, err := m.runNodemap(c)
 		if err == nil && c.Verb == "add" {
 			m.showNodemap(r, c.Name)
 		} else if err == nil && c.Verb == "del" {
@@ -142,7 +141,7 @@ func (m *MGS) showNodemap(r *stats.Registry, name string) {
 		if p.List {
 			r.Text(at, p.Help, get)
 		} else {
-			r.Param(at, p.Help, get, m.setter(r, nodemap.Command{Verb: "modify", Name: name, Property: p.Name}))
+			r.Param(at, p.Help, get, m.setter(nodemap.Command{Verb: "modify", Name: name, Property: p.Name}))
 		}
 	}
 }

@@ -114,7 +114,10 @@ func (g *adminGroup) pages(t *testing.T) {
 	b := g.node(t, "b")
 	shell(t, g.mnt, "mkdir shown")
 	b.dashboard(t, "PUT", "/api/v1/quota", `{"kind":"usr","id":4711,"inodes":{"hard":5}}`, nil)
-	for path, want := range map[string]string{"quota": `"id":4711`, "files?path=/": "shown", "overview": `"leader":"mds"`} {
+	b.dashboard(t, "PUT", "/api/v1/cluster/pool", `{"name":"fromb"}`, nil)
+	b.dashboard(t, "PUT", "/api/v1/cluster/settings?preview", `{"copies":3}`, nil)
+	for path, want := range map[string]string{"quota": `"id":4711`, "cluster": `"fromb":[]`, "cluster?": `"copies":1`, "trash": `"entries":[]`,
+		"files?path=/": "shown", "overview": `"leader":"mds"`} {
 		var got json.RawMessage
 		if b.dashboard(t, "GET", "/api/v1/"+path, "", &got); !strings.Contains(string(got), want) {
 			t.Errorf("%s lacks %s: %s", path, want, got)

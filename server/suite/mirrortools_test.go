@@ -52,7 +52,14 @@ func TestMirrorCommands(t *testing.T) {
 	dead.kill(t)
 	dead.data = nil
 	health(1, "OST0002 is down, and other copies serve its files")
-	c.atMDS(t, 0, "OST0002, rebuild in", "rebuild_status")
+	do(`for i in $(seq 600); do lfs check osts . >/dev/null 2>&1 || break; sleep 0.1; done
+		echo "[$(lfs find on2 d/small --degraded)] [$(lfs find on2 d/small --lost)]"`, "[on2] []")
+	other := c.node(t, "client") // A process that hangs beside the MDS does not spoil the status.
+	other.signal(t, syscall.SIGSTOP)
+	out, err := c.lctlOf(t, []string{"mds", "client"}, "rebuild_status")
+	if other.signal(t, syscall.SIGCONT); err != nil || !strings.Contains(out, "OST0002, rebuild in") {
+		t.Errorf("rebuild_status: %v: %s", err, out)
+	}
 	c.atMDS(t, 0, "is drained", "drain", "OST0002")
 	c.atMDS(t, 0, `"degraded_files":0`, "rebuild_status", "--wait", "--json")
 	health(0, "lctl del_ost strake-OST0002")

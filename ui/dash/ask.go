@@ -138,7 +138,7 @@ func (s *Server) askNode(c echo.Context, node string) error {
 		return echo.NewHTTPError(http.StatusNotFound, "no other process is known here")
 	}
 	r := c.Request()
-	q := question{Method: r.Method, URL: (&url.URL{Path: r.URL.Path, RawQuery: r.URL.RawQuery}).String(), By: whoIs(c)}
+	q := question{Method: r.Method, URL: (&url.URL{Path: r.URL.Path, RawQuery: r.URL.RawQuery}).String(), By: whoIs(c) + " by way of " + s.feed.ownName()}
 	if r.Body != nil && r.Method != http.MethodGet && r.Method != http.MethodHead {
 		body, err := io.ReadAll(io.LimitReader(r.Body, maxBody))
 		if err != nil || len(body) > 0 && !json.Valid(body) {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/ui/internal/audit"
 )
 
 // paramChange is the body of PUT /api/v1/params.
@@ -59,15 +60,24 @@ type lockCancel struct {
 	Resource  string `json:"resource"`
 }
 
+// trail records a change as an event in the name of who sent the request, and logs the request.
+func (s *Server) trail(c echo.Context, what string) audit.Trail {
+	s.opts.Log.Info("changed on the dashboard", "by", whoIs(c), "what", what)
+	return audit.Trail{Registry: s.opts.Registry, By: whoIs(c)}
+}
+
 // note writes down who changed what.
 func (s *Server) note(c echo.Context, subject, title string) {
-	by := whoIs(c)
-	s.opts.Log.Info("changed on the dashboard", "by", by, "what", subject, "how", title)
-	s.opts.Registry.Note(stats.Event{Kind: stats.EventChange, Subject: subject, Title: title, By: by})
-	select {
-	case s.changed <- struct{}{}:
-	default:
+	s.trail(c, subject+" "+title).Note(subject, title)
+}
+
+// setPermanent is lctl set_param -P.
+func (s *Server) setPermanent(c echo.Context, name, value string) error {
+	if err := s.opts.Permanent(c.Request().Context(), name, value); err != nil {
+		return refusal(err)
 	}
+	s.trail(c, "permanent "+name+"="+value).Permanent(name, value)
+	return nil
 }
 
 func (s *Server) putParams(c echo.Context) error {
@@ -86,14 +96,9 @@ func (s *Server) putParams(c echo.Context) error {
 			return echo.NewHTTPError(http.StatusConflict, "there is no MGS here")
 		}
 		name := strings.ReplaceAll(q.Path, "/", ".")
-		if err := s.opts.Permanent(c.Request().Context(), name, q.Value); err != nil {
-			return refusal(err)
+		if err := s.setPermanent(c, name, q.Value); err != nil {
+			return err
 		}
-		title := fmt.Sprintf("was set to %q permanently", q.Value)
-		if q.Value == "" {
-			title = "is no longer set permanently"
-		}
-		s.note(c, name, title)
 		return fresh(c, changedView{[]changedParam{{Path: name, Value: q.Value}}})
 	}
 	changed, err := s.set(c, q, func(n *neighbour) bool { return q.Node == "" || q.Node == n.node })
@@ -181,7 +186,7 @@ func (s *Server) setHere(c echo.Context, q paramChange) []changedParam {
 			}
 			p.Error = printable(err.Error())
 		} else {
-			s.note(c, n.Path, fmt.Sprintf("was set to %q", q.Value))
+			s.trail(c, n.Path+"="+q.Value).Set(n.Path, []string{n.Path}, q.Value)
 			if p.Value = text; text == "" {
 				p.Value, _ = n.Text()
 			}
@@ -221,6 +226,14 @@ func (s *Server) setAt(ctx context.Context, q paramChange, by string) ([]changed
 
 // command sets a parameter that does something, and tells how that went. It has worked if all concerned have answered and one has done it.
 func (s *Server) command(c echo.Context, q paramChange, concerned func(*neighbour) bool) error {
+	if err := s.carryOut(c, q, concerned); err != nil {
+		return err
+	}
+	return c.NoContent(http.StatusNoContent)
+}
+
+// carryOut is command without the reply.
+func (s *Server) carryOut(c echo.Context, q paramChange, concerned func(*neighbour) bool) error {
 	changed, err := s.set(c, q, concerned)
 	if err != nil {
 		return err
@@ -234,7 +247,7 @@ func (s *Server) command(c echo.Context, q paramChange, concerned func(*neighbou
 	}
 	switch {
 	case done:
-		return c.NoContent(http.StatusNoContent)
+		return nil
 	case len(changed) == 0:
 		return echo.NewHTTPError(http.StatusNotFound, "no process has "+printable(q.Path))
 	}
@@ -293,95 +306,6 @@ func (s *Server) cancelLocks(c echo.Context) error {
 	return s.command(c, paramChange{Node: q.Node, Path: "ldlm.namespaces." + stats.Element(q.Namespace) + ".recall", Value: q.Resource}, func(n *neighbour) bool {
 		return (q.Node == "" || q.Node == n.node) && slices.ContainsFunc(n.Namespaces, func(ns map[string]any) bool { return ns["namespace"] == q.Namespace })
 	})
-}
-
-// QuotaChange is what becomes of an id's limits. What is nil stays; a limit of 0 is none.
-type QuotaChange struct {
-	// Kind is usr, grp or prj.
-	Kind string
-	ID   uint32
-	// Default means the limits of ids without their own, not those of ID.
-	Default       bool
-	Space, Inodes *QuotaLimits
-	// SpaceGrace and InodesGrace are the kind's times in seconds.
-	SpaceGrace, InodesGrace *uint64
-}
-
-// words says what a change sets.
-func (c *QuotaChange) words() string {
-	var parts []string
-	add := func(unit string, l *QuotaLimits, graceSec *uint64) {
-		if l != nil {
-			parts = append(parts, fmt.Sprintf("%s: soft %d, hard %d", unit, l.Soft, l.Hard))
-		}
-		if graceSec != nil {
-			parts = append(parts, fmt.Sprintf("%s: grace %d s", unit, *graceSec))
-		}
-	}
-	add("bytes", c.Space, c.SpaceGrace)
-	add("inodes", c.Inodes, c.InodesGrace)
-	return strings.Join(parts, "; ")
-}
-
-// QuotaLimits are a soft and a hard limit, in bytes or inodes.
-type QuotaLimits struct{ Soft, Hard uint64 }
-
-// quotaChange is the body of PUT /api/v1/quota. A limit of 0 is none; what is left out stays.
-type quotaChange struct {
-	Kind   string          `json:"kind"`
-	ID     json.RawMessage `json:"id"` // a number, or "default"
-	Space  *limitChange    `json:"space,omitempty"`
-	Inodes *limitChange    `json:"inodes,omitempty"`
-}
-
-type limitChange struct {
-	Soft uint64 `json:"soft"`
-	Hard uint64 `json:"hard"`
-}
-
-// graceChange is the body of PUT /api/v1/quota/grace.
-type graceChange struct {
-	Kind      string  `json:"kind"`
-	SpaceSec  *uint64 `json:"spaceSec,omitempty"`
-	InodesSec *uint64 `json:"inodesSec,omitempty"`
-}
-
-func (s *Server) putQuota(c echo.Context) error {
-	var q quotaChange
-	if err := bodyOf(c, &q); err != nil {
-		return err
-	}
-	n := QuotaChange{Kind: q.Kind, Space: (*QuotaLimits)(q.Space), Inodes: (*QuotaLimits)(q.Inodes)}
-	if string(q.ID) == `"default"` {
-		n.Default = true
-	} else if err := json.Unmarshal(q.ID, &n.ID); err != nil || string(q.ID) == "null" {
-		return echo.NewHTTPError(http.StatusBadRequest, `id is a number, or "default"`)
-	}
-	return s.changeQuota(c, &q, n, fmt.Sprintf("%s %s", q.Kind, q.ID))
-}
-
-func (s *Server) putGrace(c echo.Context) error {
-	var q graceChange
-	if err := bodyOf(c, &q); err != nil {
-		return err
-	}
-	return s.changeQuota(c, &q, QuotaChange{Kind: q.Kind, SpaceGrace: q.SpaceSec, InodesGrace: q.InodesSec}, q.Kind+" ids")
-}
-
-// changeQuota has the master of quota make a change.
-func (s *Server) changeQuota(c echo.Context, body any, n QuotaChange, what string) error {
-	if s.opts.SetQuota == nil || s.follows() {
-		if done, err := s.forward(c, body); done {
-			return err
-		}
-		return echo.NewHTTPError(http.StatusConflict, "there is no master of quota here")
-	}
-	if err := s.opts.SetQuota(c.Request().Context(), n); err != nil {
-		return refusal(err)
-	}
-	s.note(c, "quota of "+printable(what), "was set to "+n.words())
-	s.feed.quotas.forget()
-	return c.NoContent(http.StatusNoContent)
 }
 
 // put puts a question to a process and returns its answer as it is.

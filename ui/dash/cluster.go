@@ -52,6 +52,8 @@ const (
 	forgetAfter = time.Hour
 	// maxGone is how many such clients are shown: as many as the MGS remembers.
 	maxGone = 256
+	// maxDirs is more than a file system has targets.
+	maxDirs = 1 << 13
 	// wakeAfter is how long a process may have looked away until it hears of all others anew.
 	wakeAfter = 30 * time.Second
 )
@@ -187,13 +189,14 @@ type cluster struct {
 
 	mu      sync.Mutex
 	all     map[string]*neighbour // replaced one by one, never changed; guarded by mu
+	dirs    map[string]string     // the last known data directory of each target; guarded by mu
 	seen    uint64                // guarded by mu
 	asked   time.Time             // when gather last succeeded; guarded by mu
 	problem error                 // of the last gather; guarded by mu
 }
 
 func newCluster(link Link) *cluster {
-	return &cluster{link: link, all: map[string]*neighbour{}, turn: semaphore.NewWeighted(1)}
+	return &cluster{link: link, all: map[string]*neighbour{}, dirs: map[string]string{}, turn: semaphore.NewWeighted(1)}
 }
 
 // gather hears what is new, unless that was done less than age ago. It blocks for viewTimeout at most, or until ctx ends.
@@ -277,8 +280,8 @@ func (c *cluster) hear(words []Word, seen uint64, now time.Time) {
 		n := &neighbour{node: printable(w.Node), said: now.Add(-w.Age), gone: w.Gone}
 		if !w.Left {
 			if err := n.report.take(w, now); err != nil {
-				n.report = report{Host: n.node, Findings: []saidFinding{{topicNone, finding{toneWarn, n.node, "reports what this process does not understand: " + printable(err.Error()),
-					"Run the same version everywhere."}}}}
+				n.report = report{Host: n.node, Findings: []saidFinding{{topicNone, newFinding(toneWarn, n.node, "reports what this process does not understand: "+printable(err.Error()),
+					"Run the same version everywhere.")}}}
 			}
 		}
 		c.mu.Lock()
@@ -286,6 +289,9 @@ func (c *cluster) hear(words []Word, seen uint64, now time.Time) {
 			delete(c.all, w.Node)
 		} else {
 			c.all[w.Node] = n
+		}
+		for i := 0; i < len(n.Targets) && len(c.dirs) < maxDirs; i++ {
+			c.dirs[n.Targets[i].Name] = n.Targets[i].Dir
 		}
 		c.seen = seen
 		c.mu.Unlock()

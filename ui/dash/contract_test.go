@@ -29,6 +29,8 @@ func TestTypesOfThePage(t *testing.T) {
 		"Traffic": trafficView{}, "Operation": operationView{}, "Forecast": forecastView{}, "LockWait": waitView{},
 		"Group": groupView{}, "Replica": replicaView{}, "Election": electionView{}, "Redundancy": redundancyView{}, "Copy": copyView{},
 		"RebuildStatus": redundancy.Status{}, "Tolerance": redundancy.Tolerance{}, "Move": redundancy.Move{},
+		"Site": siteView{}, "Process": processView{}, "SiteTarget": siteTarget{}, "Backups": Backups{}, "Preview": planView{}, "FirstStep": firstStep{},
+		"Trash": trashView{}, "TrashEntry": trashEntry{},
 	} {
 		page, ok := interfaces[name]
 		if !ok {
@@ -59,6 +61,9 @@ func fieldsOf(typ reflect.Type, into map[string]bool) {
 		f := typ.Field(i)
 		if f.Anonymous {
 			fieldsOf(f.Type, into)
+			continue
+		}
+		if !f.IsExported() {
 			continue
 		}
 		parts := strings.Split(f.Tag.Get("json"), ",")

@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/ui/history"
+	"github.com/strakefs/strake/ui/internal/owners"
 )
 
 // closeTimeout is how long Close lets answers finish before it cuts their connections.
@@ -59,8 +60,12 @@ type Options struct {
 	Grace func(ctx context.Context) ([]Grace, error)
 	// SetQuota changes limits; nil as Quota is.
 	SetQuota func(ctx context.Context, c QuotaChange) error
+	// QuotaOf returns the usage and limits that a change is about, as they are now. It may be nil.
+	QuotaOf func(ctx context.Context, c QuotaChange) (QuotaID, error)
 	// Permanent keeps a parameter for good, or removes it when value is empty; nil on a process without the MGS.
 	Permanent func(ctx context.Context, name, value string) error
+	// Admin changes the cluster; nil as Permanent is.
+	Admin Admin
 	// Browse finds a file or folder, with at most limit entries behind the place after; nil on a process without the metadata target.
 	Browse func(ctx context.Context, path string, after uint64, limit int) (*File, error)
 	// Paths returns the paths of a file from the file system's root, or an error; it may ask a target, and must return
@@ -86,6 +91,7 @@ type Server struct {
 	opts     Options
 	feed     *feed
 	secrets  *secrets
+	owners   owners.Cache
 	history  *history.History
 	listener net.Listener // nil with NoListener
 	loopback bool
@@ -129,6 +135,7 @@ func New(opts Options) (*Server, error) {
 	}
 	s.feed.reporter = &reporter{feed: s.feed, self: opts.Self, jobs: opts.Jobs}
 	s.register()
+	opts.Registry.NotifyChanges(s.changed)
 	return s, nil
 }
 

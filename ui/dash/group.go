@@ -93,7 +93,7 @@ func (f *feed) addGroup(o *overview, now time.Time) {
 	o.Group = groupViewOf(g, from)
 	var found []finding
 	for _, one := range g.Findings(now) {
-		found = append(found, finding{toneOfSeverity(one.Severity), printable(one.Subject), printable(one.Title), printable(one.Remedy)})
+		found = append(found, newFinding(toneOfSeverity(one.Severity), printable(one.Subject), printable(one.Title), printable(one.Remedy)))
 	}
 	if from.Stale || len(found) == 0 {
 		return
@@ -104,7 +104,7 @@ func (f *feed) addGroup(o *overview, now time.Time) {
 	}
 	h.Findings = append(found, h.Findings...)
 	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })
-	if first := h.Findings[0]; slices.Contains(found, first) {
+	if first := h.Findings[0]; slices.ContainsFunc(found, first.same) {
 		h.Tone, h.Title = first.Tone, first.Subject+" "+first.Title+"."
 	}
 }

@@ -25,7 +25,23 @@ type finding struct {
 	Subject string `json:"subject"` // target or host
 	Title   string `json:"title"`
 	Remedy  string `json:"remedy"`
+	// Targets are those that this one cause affects.
+	Targets []affected `json:"targets,omitempty"`
+	// Effects are what follows from it for the files.
+	Effects []finding `json:"effects,omitempty"`
 }
+
+// affected is a target under a finding. Name and Title make a sentence.
+type affected struct {
+	Name  string `json:"name"`
+	Title string `json:"title"`
+}
+
+func newFinding(tone, subject, title, remedy string) finding {
+	return finding{Tone: tone, Subject: subject, Title: title, Remedy: remedy}
+}
+
+func (f finding) same(g finding) bool { return f.Subject == g.Subject && f.Title == g.Title }
 
 // remedy says what to do about a state.
 func remedy(state string) string {
@@ -58,28 +74,31 @@ func judge(o *overview) health {
 		if o.Targets[i].Tone == toneIdle {
 			idle++
 		}
-		h.Findings = append(h.Findings, judgeTarget(&o.Targets[i], o.AtMs)...)
+		h.Findings = append(h.Findings, judgeTarget(&o.Targets[i])...)
 	}
-	for _, n := range o.Nodes {
-		if n.Stale && !o.excuses(func(t *targetView) bool { return t.Address == n.Address }) {
-			h.Findings = append(h.Findings, finding{toneWarn, n.Host,
-				fmt.Sprintf("has not reported for %s", words(n.AgeMs)), remedy(StateUnreachable)})
+	h.Findings = slices.Concat(o.outages(), h.Findings, o.damage())
+	if h.Findings == nil {
+		h.Findings = []finding{}
+	}
+	bad, trouble := countTones(h.Findings)
+	hints := 0
+	for _, f := range h.Findings {
+		if f.Tone == toneIdle {
+			hints++
 		}
 	}
-	h.Findings = append(h.Findings, o.Redundancy.findings()...)
-	bad, trouble := countTones(h.Findings)
 	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })
 	switch {
 	case len(o.Targets) == 0:
 		h.Tone, h.Title = toneIdle, "No target has registered yet."
-	case len(h.Findings) == 1:
+	case len(h.Findings)-hints == 1:
 		h.Tone, h.Title = h.Findings[0].Tone, h.Findings[0].Subject+" "+h.Findings[0].Title+"."
 	case bad > 0:
 		h.Tone, h.Title = toneBad, count(bad+trouble, "thing needs", "things need")+" attention."
 	case trouble > 0:
 		h.Tone, h.Title = toneWarn, count(trouble, "thing needs", "things need")+" attention."
-	case len(h.Findings) > 0:
-		h.Tone, h.Title = toneBusy, "Working, with "+count(len(h.Findings), "target", "targets")+" not ready yet."
+	case len(h.Findings) > hints:
+		h.Tone, h.Title = toneBusy, "Working, with "+count(len(h.Findings)-hints, "target", "targets")+" not ready yet."
 	case idle > 0:
 		h.Title = fmt.Sprintf("%d of %s active, the others are taken out.", len(o.Targets)-idle, count(len(o.Targets), "target is", "targets are"))
 	case len(o.Targets) == 1:
@@ -95,37 +114,30 @@ func severity(tone string) int {
 	return slices.Index([]string{toneOK, toneIdle, toneBusy, toneWarn, toneBad}, tone)
 }
 
-func judgeTarget(t *targetView, atMs int64) []finding {
+func judgeTarget(t *targetView) []finding {
 	var found []finding
 	switch {
-	case t.unneeded:
+	case t.inOutage():
 		return nil
-	case t.covered != nil:
-		return append(found, judgeCovered(t))
-	case t.State == StateUnreachable && t.SinceMs != 0:
-		return append(found, finding{toneBad, t.Name, "has been unreachable for " + words(max(atMs-t.SinceMs, 0)), remedy(t.State)})
-	case t.Stale:
-		f := finding{toneBad, t.Name, fmt.Sprintf("has not reported for %s; last seen %s", words(t.AgeMs), t.State), remedy(StateUnreachable)}
-		return append(found, f)
 	case t.Tone != toneOK && t.Tone != toneIdle:
 		title := "is " + t.State
 		if t.Reason != "" {
 			title += ": " + t.Reason
 		}
-		found = append(found, finding{t.Tone, t.Name, title, t.remedy(t.State)})
+		found = append(found, newFinding(t.Tone, t.Name, title, t.remedy(t.State)))
 	}
 	if t.Space != nil && t.State != StateFull {
 		used := t.Space.usedPercent()
 		if tone := fullTone(used); tone != toneOK {
-			found = append(found, finding{tone, t.Name, fmt.Sprintf("is %.0f %% full", used), t.remedy(StateFull)})
+			found = append(found, newFinding(tone, t.Name, fmt.Sprintf("is %.0f %% full", used), t.remedy(StateFull)))
 		}
 	}
 	found = append(found, judgeIntegrity(t)...)
 	if t.Inodes != nil && (t.Kind != "MDT" || t.State != StateFull) { // A full MDT has no inodes left either.
 		used := 100 - float64(t.Inodes.Free)/float64(t.Inodes.Total)*100
 		if tone := fullTone(used); tone != toneOK {
-			found = append(found, finding{tone, t.Name, fmt.Sprintf("has used %.0f %% of its inodes", used),
-				"When they are gone no file can be created on it, whatever space is left. Delete files or add a target."})
+			found = append(found, newFinding(tone, t.Name, fmt.Sprintf("has used %.0f %% of its inodes", used),
+				"When they are gone no file can be created on it, whatever space is left. Delete files or add a target."))
 		}
 	}
 	return found

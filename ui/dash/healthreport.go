@@ -2,6 +2,7 @@ package dash
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -20,30 +21,26 @@ type healthReport struct {
 func (f *feed) health(now time.Time) healthReport {
 	o := f.overview(now)
 	r := healthReport{AtMs: now.UnixMilli(), FSName: o.FSName, Health: o.Health}
-	if o.halted { // What else is known is old, or follows from this.
+	if o.halted || o.Problem != "" { // What else is known is old, or follows from this.
 		r.Exit = 2
 		return r
 	}
 	r.Redundancy = o.Redundancy
 	h := &r.Health
 	h.Findings = slices.Clone(h.Findings)
-	parts := []health{f.allRecovery(now).Health, f.allLocks(now).Health, clientsBeside(f.allClients(now, maxClients), o.Targets), f.allTables(now).Health}
-	if f.quotas.ask != nil {
-		quota := f.quotas.view(f.registry, now).Health
-		for i := range quota.Findings {
-			quota.Findings[i].Tone = toneWarn // one user at a limit is not critical for the file system
+	explained := o.explained(f.others(now), now)
+	for i := range o.Targets {
+		if name := o.Targets[i].Name; !explained[name] && deactivated(f.registry, name) {
+			explained[name] = true
+			h.Findings = append(h.Findings, newFinding(toneWarn, name, "is deactivated on all nodes", "Requests to it fail at once. To use it again: lctl activate -P "+name))
 		}
-		parts = append(parts, quota)
 	}
-	excused := o.excusedSubjects(f.others(now), now)
-	for _, part := range parts {
-		for _, found := range part.Findings {
-			if excused[found.Subject] {
-				continue
-			}
-			if !slices.ContainsFunc(h.Findings, func(have finding) bool { return have.Subject == found.Subject && have.Title == found.Title }) {
-				h.Findings = append(h.Findings, found)
-			}
+	clients := byClient(clientsBeside(f.allClients(now, maxClients), o.Targets).Findings, f.allLocks(now).Health.Findings, &o,
+		func() []eventView { return f.newest(f.everybody(now), math.MaxInt) })
+	for _, found := range slices.Concat(f.allRecovery(now).Health.Findings, clients, f.allTables(now).Health.Findings,
+		f.backups(now).findings(&o, now), f.quotaHints(now)) {
+		if !explained[found.Subject] && !slices.ContainsFunc(h.Findings, found.same) {
+			h.Findings = append(h.Findings, found)
 		}
 	}
 	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })

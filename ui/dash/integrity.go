@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/redundancy"
 )
 
 // scrubView is a target's parameter scrub_status, which lctl scrub_status --json prints too.
@@ -63,16 +64,44 @@ func (v *scrubView) withPaths(paths *resolver) *scrubView {
 // judgeIntegrity makes findings of what reads and scrub have found on a target.
 func judgeIntegrity(t *targetView) (found []finding) {
 	if t.DamagedRanges > 0 {
-		found = append(found, finding{toneBad, t.Name, "has a damaged database",
-			"It serves what it can read. Check its disk, then stop it and run strake check --repair --data with its data directory."})
-	}
-	if t.DamagedFiles > 0 {
-		found = append(found, finding{toneWarn, t.Name, "has " + count(int(t.DamagedFiles), "damaged file", "damaged files"),
-			"List them with lfs find MOUNT --damaged, and restore them from a backup or remove them. Check the disk, unless lctl restored names them as spliced."})
+		found = append(found, newFinding(toneBad, t.Name, "has a damaged database",
+			"It serves what it can read. Check its disk, then stop it and run strake check --repair --data with its data directory."))
 	}
 	if t.ScrubOverdue {
-		found = append(found, finding{toneWarn, t.Name, "has not completed a scrub for twice its interval",
-			"See lctl scrub_status on its host. If the scrub is too slow, raise osd-strake.*.scrub_busy_percent or scrub_max_mb."})
+		found = append(found, newFinding(toneWarn, t.Name, "has not completed a scrub for twice its interval",
+			"See lctl scrub_status on its host. If the scrub is too slow, raise osd-strake.*.scrub_busy_percent or scrub_max_mb."))
+	}
+	return found
+}
+
+// damage makes findings of damaged files and of disks that had to be repaired. Damage in all copies is one finding, whichever OSTs list the file.
+func (o *overview) damage() (found []finding) {
+	const restore = "List them with lfs find MOUNT --damaged, and restore them from a backup or remove them. "
+	var copies redundancy.Status
+	if o.Redundancy != nil {
+		copies = o.Redundancy.Status
+	}
+	lost := newFinding(toneBad, "The file system", "has "+count(int(copies.UnrepairableFiles), "file that is", "files that are")+" damaged in every usable copy",
+		restore+"If an OST with another copy is down, start it first. Check the disks.")
+	for i := range o.Targets {
+		t := &o.Targets[i]
+		if t.inOutage() {
+			continue
+		}
+		switch title := "has " + count(int(t.DamagedFiles), "damaged file", "damaged files"); {
+		case t.DamagedFiles == 0:
+		case copies.UnrepairableFiles > 0 && t.Kind == "OST":
+			lost.Targets = append(lost.Targets, affected{t.Name, title})
+		default:
+			found = append(found, newFinding(toneWarn, t.Name, title, restore+"Check the disk, unless lctl restored names them as spliced."))
+		}
+		if n := copies.RepairedBlocks[t.Name]; n > 0 {
+			found = append(found, newFinding(toneIdle, t.Name, "had "+count(int(n), "bad block", "bad blocks")+" repaired from other copies",
+				"Its disk may be failing: look at the kernel's log and at SMART, and run lctl scrub_start on its host. To empty it: lctl drain "+t.Name))
+		}
+	}
+	if len(lost.Targets) > 0 {
+		found = append(found, lost)
 	}
 	return found
 }

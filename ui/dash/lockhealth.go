@@ -19,7 +19,7 @@ func judgeLocks(v *locksView, now time.Time) health {
 	var waiting, servers int64
 	for _, ns := range v.Namespaces {
 		name, _ := ns["namespace"].(string)
-		if at := intOf(ns["last_eviction_ms"]); at > 0 && now.Sub(time.UnixMilli(at)) < evictionNews {
+		if at := intOf(ns["last_eviction_ms"]); at > 0 && ns["stale"] != true && now.Sub(time.UnixMilli(at)) < evictionNews {
 			h.Findings = append(h.Findings, evicted(ns, name, now.UnixMilli()-at))
 		}
 		if ns["side"] == sideServer {
@@ -31,8 +31,8 @@ func judgeLocks(v *locksView, now time.Time) health {
 	}
 	for i := range v.Resources {
 		if r := &v.Resources[i]; r.Waiting >= manyWaiters {
-			h.Findings = append(h.Findings, finding{toneBusy, r.subject(), fmt.Sprintf("has %d requests waiting for its locks", r.Waiting),
-				"Clients change the same thing at the same time. Give each its own folder or file, or larger parts of the file."})
+			h.Findings = append(h.Findings, newFinding(toneBusy, r.subject(), fmt.Sprintf("has %d requests waiting for its locks", r.Waiting),
+				"Clients change the same thing at the same time. Give each its own folder or file, or larger parts of the file."))
 		}
 	}
 	switch {
@@ -54,15 +54,20 @@ func judgeLocks(v *locksView, now time.Time) health {
 	return h
 }
 
+const evictionRemedy = "What the client had not written back is lost. If it was killed or its host went down, there is nothing more to do. " +
+	"Otherwise look at its log, network and load; Events has the details."
+
 // evicted is the finding of an eviction.
 func evicted(ns map[string]any, name string, ageMs int64) finding {
 	if ns["side"] == sideClient {
-		return finding{toneWarn, name, fmt.Sprintf("lost all its locks %s ago: the server had evicted this client", words(ageMs)),
-			"Files that were open then answer EIO once; open them again. Look for what kept this client from answering: its log, network, load."}
+		return newFinding(toneWarn, name, fmt.Sprintf("lost all its locks %s ago: the server had evicted this client", words(ageMs)),
+			"Files that were open then answer EIO once; open them again. Look for what kept this client from answering: its log, network, load.")
+
 	}
 	n := intOf(ns["evictions"])
-	return finding{toneWarn, name, fmt.Sprintf("evicted a client %s ago, %d since it started", words(ageMs), n),
-		"The client did not give a lock back in time. The log names it; look at its network and load. A slow disk asks for a longer lock_timeout."}
+	return newFinding(toneWarn, name, fmt.Sprintf("evicted a client %s ago, %d since it started", words(ageMs), n),
+		evictionRemedy)
+
 }
 
 // subject names a resource for a reader.

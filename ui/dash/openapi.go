@@ -42,8 +42,11 @@ func operationOf(r *route, all schemas) map[string]any {
 		code = "200"
 		answer["content"] = content("application/json", all.of(reflect.TypeOf(r.answer)))
 	}
-	op["responses"] = map[string]any{code: answer,
+	responses := map[string]any{code: answer,
 		"default": map[string]any{"description": "why not", "content": content(problemType, all.of(reflect.TypeFor[problem]()))}}
+	if op["responses"] = responses; r.body != nil && strings.HasPrefix(r.path, "/quota") {
+		answer["description"], responses["204"] = "the preview", map[string]any{"description": "done"}
+	}
 	if r.body != nil {
 		op["requestBody"] = map[string]any{"required": true, "content": content("application/json", all.of(reflect.TypeOf(r.body)))}
 	}

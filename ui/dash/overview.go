@@ -32,6 +32,8 @@ type overview struct {
 	// Redundancy is there while the MDT reports on the copies of files.
 	Redundancy *redundancyView `json:"redundancy,omitempty"`
 
+	// FirstSteps are there while a new file system lacks one of them.
+	FirstSteps []firstStep `json:"firstSteps,omitempty"`
 	// Problem says why the view is old or missing; empty when it is current.
 	Problem string `json:"problem,omitempty"`
 }
@@ -95,6 +97,9 @@ type targetView struct {
 	WritePerSec *float64 `json:"writePerSec,omitempty"`
 
 	FailureDomain string `json:"failureDomain,omitempty"`
+	// Down says that the MGS does not hear the target. Stale alone can also mean that this process does not hear the MGS.
+	Down bool `json:"down,omitempty"`
+	host string
 	// Of an OST that is down: covered is set if other copies serve its files, unneeded if it has none.
 	covered  *redundancy.AwayOST
 	unneeded bool
@@ -109,6 +114,7 @@ type nodeView struct {
 	SinceMs int64    `json:"sinceMs,omitempty"`
 	AgeMs   int64    `json:"ageMs"`
 	Stale   bool     `json:"stale"`
+	Down    bool     `json:"down,omitempty"`
 }
 
 // makeOverview prepares a view that was taken at taken for the page at now: ages grow by
@@ -159,6 +165,7 @@ func targetOf(t Target, passed time.Duration) targetView {
 		Name: t.Name, Kind: t.Kind, Index: t.Index, State: t.State, Tone: toneOf(t.State), Reason: t.Reason,
 		Address: t.Address, SinceMs: unixMilli(t.Since), AgeMs: age.Milliseconds(), Stale: age > StaleAfter,
 		DamagedFiles: t.DamagedFiles, DamagedRanges: t.DamagedRanges, ScrubOverdue: t.ScrubOverdue, FailureDomain: printable(t.FailureDomain),
+		Down: t.Age > StaleAfter || t.State == StateUnreachable, host: printable(hostOfServer(t.Server)),
 	}
 	if t.TotalBytes > 0 {
 		tv.Space = &space{t.TotalBytes, min(t.FreeBytes, t.TotalBytes), min(t.AvailBytes, t.TotalBytes)}

@@ -76,8 +76,8 @@ func (p *poller) overview(now time.Time) overview {
 		o.Health = health{Tone: toneIdle, Title: "This process serves no target; its host is shown.", Findings: []finding{}}
 	case problem != nil:
 		o.Problem = problem.Error()
-		o.Health.Findings = append([]finding{{toneBad, "This process", "cannot read the state of the file system: " + o.Problem,
-			"Check that the management server (MGS) runs and can be reached from here. If the MDT has replicas, a majority must run: see lctl replica_status on one."}}, o.Health.Findings...)
+		o.Health.Findings = append([]finding{newFinding(toneBad, "This process", "cannot read the state of the file system: "+o.Problem,
+			"Check that the management server (MGS) runs and can be reached from here. If the MDT has replicas, a majority must run: see lctl replica_status on one.")}, o.Health.Findings...)
 		o.Health.Tone, o.Health.Title = toneBad, "The state of the file system is not known."
 		if !taken.IsZero() {
 			o.Health.Title = fmt.Sprintf("The state of the file system is %s old.", words(now.Sub(taken).Milliseconds()))

@@ -57,8 +57,8 @@ func (s *Server) refuse(err error, c echo.Context) {
 
 // refusal makes an answer of what a part of the file system said.
 func refusal(err error) error {
-	if err == nil {
-		return nil
+	if _, ready := errors.AsType[*echo.HTTPError](err); ready || err == nil {
+		return err
 	}
 	code := http.StatusConflict
 	switch status.Of(err) {

@@ -17,6 +17,8 @@ type QuotaID struct {
 	// Kind is usr, grp or prj.
 	Kind string
 	ID   uint32
+	// Name is what the host of the MDS calls the id; it may be empty.
+	Name string
 	// Space and Inodes are what the limits are on.
 	Space, Inodes QuotaUse
 	// QunitBytes is how much a target gets at once.
@@ -67,6 +69,10 @@ func (q *QuotaID) Fullness(now time.Time) float64 {
 	return max(q.Space.fullness(now), q.Inodes.fullness(now))
 }
 
+func (q *QuotaID) above(now time.Time) bool {
+	return q.Fullness(now) >= 1 || q.Space.over() || q.Inodes.over()
+}
+
 // nearLimit is the share of a limit from which an id is near it.
 const nearLimit = 0.8
 
@@ -98,6 +104,8 @@ type quotaView struct {
 type quotaIDView struct {
 	Kind    string           `json:"kind"`
 	ID      uint32           `json:"id"`
+	Name    string           `json:"name,omitempty"`
+	Above   bool             `json:"above"` // a soft limit is exceeded, or a hard one reached
 	Tone    string           `json:"tone"`
 	Near    bool             `json:"near"`
 	Space   quotaUseView     `json:"space"`
@@ -201,6 +209,9 @@ func (q *quotas) view(r *stats.Registry, now time.Time) quotaView {
 	}
 	ids = slices.Clone(ids)
 	slices.SortStableFunc(ids, func(a, b QuotaID) int {
+		if a.above(now) != b.above(now) {
+			return map[bool]int{true: -1, false: 1}[a.above(now)]
+		}
 		return cmp.Or(cmp.Compare(b.Fullness(now), a.Fullness(now)), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.ID, b.ID))
 	})
 	for i := range ids {
@@ -211,7 +222,7 @@ func (q *quotas) view(r *stats.Registry, now time.Time) quotaView {
 }
 
 func viewQuota(q *QuotaID, now time.Time) quotaIDView {
-	v := quotaIDView{Kind: q.Kind, ID: q.ID, Tone: toneOK, Near: q.Near(now), Space: q.Space.view(now), Inodes: q.Inodes.view(now),
+	v := quotaIDView{Kind: q.Kind, ID: q.ID, Name: printable(q.Name), Above: q.above(now), Tone: toneOK, Near: q.Near(now), Space: q.Space.view(now), Inodes: q.Inodes.view(now),
 		Qunit: q.QunitBytes, Default: q.Default, Missing: q.Missing, Targets: []quotaShareView{}}
 	switch full := q.Fullness(now); {
 	case full >= 1:

@@ -60,7 +60,7 @@ func TestNoQuota(t *testing.T) {
 	}
 }
 
-// Who is nearest to a limit comes first, split by target; who is at one is a finding with its remedy.
+// Who is above a limit comes first, split by target; who is at one is a finding with its remedy.
 func TestQuota(t *testing.T) {
 	r := stats.NewRegistry()
 	r.Counter("osd-strake.strake-OST0000.quota_slave.edquot", "").Add(3)
@@ -90,13 +90,13 @@ func TestQuota(t *testing.T) {
 		order = append(order, q.ID)
 		tones += q.Tone + " "
 	}
-	if len(order) != 5 || order[0] != 5 || order[1] != 4 || order[2] != 2 || order[3] != 3 || order[4] != 1 || tones != "bad bad warn warn ok " {
+	if len(order) != 5 || order[0] != 5 || order[1] != 4 || order[2] != 3 || order[3] != 2 || order[4] != 1 || tones != "bad bad warn warn ok " {
 		t.Fatalf("%v %s", order, tones)
 	}
 	if q := a.IDs[0]; q.Granted != 100 || q.Qunit != 4096 || len(q.Targets) != 2 || q.Targets[0].Name != "strake-OST0001" || !q.Targets[0].Missing || q.Space.Share != 2 || !q.Near {
 		t.Errorf("%+v", q)
 	}
-	if q := a.IDs[3]; q.Space.GraceEndsMs == nil || *q.Space.GraceEndsMs != soon.UnixMilli() || q.Space.Share != 0.6 || q.Inodes.Share != 0.7 {
+	if q := a.IDs[2]; q.Space.GraceEndsMs == nil || *q.Space.GraceEndsMs != soon.UnixMilli() || q.Space.Share != 0.6 || q.Inodes.Share != 0.7 {
 		t.Errorf("%+v", q)
 	}
 	if *a.RefusedWrites != 7 || *a.RefusedCreates != 1 || *a.Acquiring != 2 {
@@ -110,8 +110,8 @@ func TestQuota(t *testing.T) {
 		said.WriteString(f.Tone + " " + f.Subject + " " + f.Title + " | " + f.Remedy + "\n")
 	}
 	for _, want := range []string{
-		"bad User 5 has used up its space | Delete files, or raise the limit: lfs setquota -u 5 -B LIMIT MOUNT\n",
-		"bad Project 4 has been above its soft limit of inodes for too long | Delete files, or raise the limit: lfs setquota -p 4 -I LIMIT MOUNT\n",
+		"bad User 5 has used up its space | Delete files, or raise the limit: lfs setquota -u 5 -B 1M MOUNT\n",
+		"bad Project 4 has been above its soft limit of inodes for too long | Delete files, or raise the limit: lfs setquota -p 4 -i 91 MOUNT\n",
 		"warn User 2 has used 85 % of its space | ", "warn Group 3 is above its soft limit of space; in 3 h it cannot write more | ",
 		"warn Usage may be more than is shown: a target did not answer | ",
 	} {

@@ -2,6 +2,7 @@ package dash
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -30,13 +31,13 @@ func judgeQuota(v *quotaView, master bool, now time.Time) health {
 		}
 	}
 	if at+near > quotaFindings {
-		h.Findings = append(h.Findings, finding{toneWarn, count(at+near-quotaFindings, "more", "more"), "near a limit", "The table has all of them."})
+		h.Findings = append(h.Findings, newFinding(toneWarn, count(at+near-quotaFindings, "more", "more"), "near a limit", "The table has all of them."))
 	}
 	if missing {
-		h.Findings = append(h.Findings, finding{toneWarn, "Usage", "may be more than is shown: a target did not answer", remedy(StateUnreachable)})
+		h.Findings = append(h.Findings, newFinding(toneWarn, "Usage", "may be more than is shown: a target did not answer", remedy(StateUnreachable)))
 	}
 	if v.Problem != "" {
-		h.Findings = append(h.Findings, finding{toneWarn, "This process", "cannot read quota: " + v.Problem, "Look at the state of its targets."})
+		h.Findings = append(h.Findings, newFinding(toneWarn, "This process", "cannot read quota: "+v.Problem, "Look at the state of its targets."))
 	}
 	switch {
 	case !master:
@@ -65,12 +66,12 @@ func judgeQuota(v *quotaView, master bool, now time.Time) health {
 
 // judgeQuotaID is the finding about an id at or near a limit.
 func judgeQuotaID(q *quotaIDView, now time.Time) finding {
-	what, u, flag := "space", &q.Space, "-B"
+	what, u := "space", &q.Space
 	if q.Inodes.urgency() > q.Space.urgency() {
-		what, u, flag = "inodes", &q.Inodes, "-I"
+		what, u = "inodes", &q.Inodes
 	}
-	f := finding{Tone: q.Tone, Subject: fmt.Sprintf("%s %d", kindWords[q.Kind], q.ID)}
-	raise := fmt.Sprintf("Delete files, or raise the limit: lfs setquota -%c %d %s LIMIT MOUNT", q.Kind[0], q.ID, flag)
+	f := finding{Tone: q.Tone, Subject: kindWords[q.Kind] + " " + ownerText(q.ID, q.Name)}
+	raise := fmt.Sprintf("Delete files, or raise the limit: lfs setquota -%c %d%s%s MOUNT", q.Kind[0], q.ID, q.Space.raise("b", 1<<20, "M"), q.Inodes.raise("i", 1, ""))
 	switch left := graceLeft(u, now); {
 	case u.GraceEndsMs != nil && left <= 0:
 		f.Title, f.Remedy = "has been above its soft limit of "+what+" for too long", raise
@@ -83,6 +84,39 @@ func judgeQuotaID(q *quotaIDView, now time.Time) finding {
 		f.Title, f.Remedy = fmt.Sprintf("has used %.0f %% of its %s", u.Share*100, what), raise
 	}
 	return f
+}
+
+// raise gives the options of lfs setquota that make room, if room is short. letter is that of the soft limit; the hard one has its capital.
+func (u *quotaUseView) raise(letter string, unit uint64, suffix string) (options string) {
+	aboveSoft := u.Soft != 0 && u.Used > u.Soft
+	if !aboveSoft && u.Share < nearLimit {
+		return ""
+	}
+	want := (u.Used+u.Used/2)/unit + 1
+	if aboveSoft && u.Hard/unit*unit > u.Used { // The hard limit is not in the way.
+		want = min(want, u.Hard/unit)
+	}
+	if u.Soft != 0 {
+		options = fmt.Sprintf(" -%s %d%s", letter, want, suffix)
+	}
+	if u.Hard != 0 && u.Hard < want*unit {
+		options += fmt.Sprintf(" -%s %d%s", strings.ToUpper(letter), want, suffix)
+	}
+	return options
+}
+
+// quotaHints names who is above a limit. Quota then works as it should, so none of them counts against the file system's health.
+func (f *feed) quotaHints(now time.Time) (hints []finding) {
+	if f.quotas.ask == nil {
+		return nil
+	}
+	for _, q := range f.quotas.view(f.registry, now).IDs {
+		if q.Above && len(hints) < quotaFindings {
+			q.Tone = toneIdle
+			hints = append(hints, judgeQuotaID(&q, now))
+		}
+	}
+	return hints
 }
 
 // urgency orders what an id is near: a limit that is reached, then a soft one that is passed, then how full the rest is.

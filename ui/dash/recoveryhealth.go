@@ -93,21 +93,21 @@ func judgeRecovering(t *recoveryTargetView, now time.Time) []finding {
 		if n > namedMissing {
 			names += fmt.Sprintf(" and %d more", n-namedMissing)
 		}
-		out = append(out, finding{toneBusy, t.Name, "waits for " + count(n, "client", "clients") + ": " + names,
+		out = append(out, newFinding(toneBusy, t.Name, "waits for "+count(n, "client", "clients")+": "+names,
 			fmt.Sprintf("They come back by themselves when their hosts are up. In %.0f s they are evicted. If they will not come, end the wait: lctl abort_recovery %s",
-				*t.TimeRemainingSec, t.Name)})
+				*t.TimeRemainingSec, t.Name)))
 	}
 	if t.Clients.Evicted > 0 && recent {
-		out = append(out, finding{toneWarn, t.Name, "evicted " + count(t.Clients.Evicted, "client that was", "clients that were") + " not back in time",
-			"What these had not written back is lost, and their applications are told. The log names them; look at their hosts and network."})
+		out = append(out, newFinding(toneWarn, t.Name, "evicted "+count(t.Clients.Evicted, "client that was", "clients that were")+" not back in time",
+			"What these had not written back is lost, and their applications are told. The log names them; look at their hosts and network."))
 	}
 	if t.RefusedRequests > 0 && (recent || t.TimeRemainingSec != nil) {
-		out = append(out, finding{toneWarn, t.Name, "refused to replay " + count(t.RefusedRequests, "request", "requests") + ": what they stand on was lost with a client",
-			"The log of the clients names the files. commit_on_sharing=1 keeps this from happening."})
+		out = append(out, newFinding(toneWarn, t.Name, "refused to replay "+count(t.RefusedRequests, "request", "requests")+": what they stand on was lost with a client",
+			"The log of the clients names the files. commit_on_sharing=1 keeps this from happening."))
 	}
 	if t.Restored != "" {
-		out = append(out, finding{toneWarn, t.Name, "was restored from a backup or has lost commits to a damaged disk or lctl replica_force, and the OSTs keep the objects made since",
-			fmt.Sprintf("See what is kept: lctl restored %s. Then have it destroyed or left: --destroy-orphans or --keep-orphans.", t.Name)})
+		out = append(out, newFinding(toneWarn, t.Name, "was restored from a backup or has lost commits to a damaged disk or lctl replica_force, and the OSTs keep the objects made since",
+			fmt.Sprintf("See what is kept: lctl restored %s. Then have it destroyed or left: --destroy-orphans or --keep-orphans.", t.Name)))
 	}
 	return out
 }
@@ -124,14 +124,15 @@ func judgeImport(i *importView, now time.Time) (finding, bool) {
 		if strings.HasPrefix(i.Name, "osp.") {
 			what = "gets no new files"
 		}
-		return finding{toneWarn, i.Target, "is deactivated " + on + " and " + what, "When it is to be used again: lctl activate " + device}, true
+		return newFinding(toneWarn, i.Target, "is deactivated "+on+" and "+what, "When it is to be used again: lctl activate "+device), true
 	case i.Tone == toneWarn && since >= goneLong.Milliseconds():
 		title := fmt.Sprintf("cannot be reached from %s for %s", cmp.Or(i.Node, "here"), words(since))
 		if i.Error != "" {
 			title += " (" + i.Error + ")"
 		}
-		return finding{toneWarn, i.Target, title,
-			"Calls that need it wait and go on by themselves. Start its process, or look at the network; if it will not come back: lctl deactivate " + i.Target}, true
+		return newFinding(toneWarn, i.Target, title,
+				"Calls that need it wait and go on by themselves. Start its process, or look at the network; if it will not come back: lctl deactivate "+i.Target),
+			true
 	}
 	return finding{}, false
 }

@@ -85,21 +85,18 @@ func (f *feed) addRedundancy(o *overview, now time.Time) {
 
 // judgeWithCopies makes a warning of an OST that is down while other copies serve its files, and a hint of one that no file needs.
 func (o *overview) judgeWithCopies(r *copiesReport) {
-	var hints []finding
 	for i := range o.Targets {
 		t := &o.Targets[i]
 		if away := r.away(t.Name); t.down() && away != nil && r.Status.Counted && r.Status.LostFiles == 0 && r.Status.Mirrored() {
 			t.covered = away
 		} else if t.down() && slices.Contains(r.Unneeded, t.Name) {
 			t.Tone, t.unneeded, o.Redundancy.Unneeded = toneIdle, true, append(o.Redundancy.Unneeded, t.Name)
-			hints = append(hints, finding{toneIdle, t.Name, "is down, and no file needs it", "Start it again, or if it is gone for good: lctl del_ost " + t.Name})
 			if s := t.Space; s != nil && o.Space != nil {
 				o.Space = &space{o.Space.TotalBytes - s.TotalBytes, o.Space.FreeBytes - s.FreeBytes, o.Space.AvailBytes - s.AvailBytes}
 			}
 		}
 	}
 	o.Health = judge(o)
-	o.Health.Findings = append(o.Health.Findings, hints...)
 }
 
 // findings is empty for a nil view.
@@ -108,48 +105,13 @@ func (v *redundancyView) findings() (found []finding) {
 		return nil
 	}
 	for _, f := range v.Status.Findings() {
-		found = append(found, finding{toneOfSeverity(f.Severity), f.Subject, f.Title, f.Remedy})
+		found = append(found, newFinding(toneOfSeverity(f.Severity), f.Subject, f.Title, f.Remedy))
 	}
 	return found
 }
 
-// judgeCovered is the finding about an OST that is down while all files have a usable copy.
-func judgeCovered(t *targetView) finding {
-	remedy := "Its copies are made anew wherever another failure domain has room. If it returns first, it gets only what has changed."
-	if wait := t.covered.RebuildInSeconds; wait > 0 {
-		remedy = "Start it, and it gets what has changed. Otherwise its copies are made anew on other OSTs in " + words(1000*wait) +
-			" (lod.*.rebuild_delay)."
-	}
-	return finding{toneWarn, t.Name, "is down, and other copies serve its files", remedy}
-}
-
 // excused reports whether a target is down without keeping anybody waiting.
 func (t *targetView) excused() bool { return t.unneeded || t.covered != nil }
-
-// excuses reports whether there are targets that match, and all of them are excused. Their findings then say all about their server.
-func (o *overview) excuses(match func(t *targetView) bool) (all bool) {
-	for i := range o.Targets {
-		if t := &o.Targets[i]; match(t) {
-			if all = t.excused(); !all {
-				break
-			}
-		}
-	}
-	return all
-}
-
-// excusedSubjects are the excused targets, and the servers that are gone and whose targets are all excused or removed.
-func (o *overview) excusedSubjects(all []*neighbour, now time.Time) map[string]bool {
-	excused := map[string]bool{}
-	for _, n := range all {
-		excused[n.node] = o.Redundancy != nil && len(n.Targets) > 0 && n.origin(now).Stale
-	}
-	for i := range o.Targets {
-		t := &o.Targets[i]
-		excused[t.Name], excused[t.Node] = t.excused(), excused[t.Node] && t.excused()
-	}
-	return excused
-}
 
 // critical is poller.critical without the OSTs that copies stand in for.
 func (f *feed) critical(now time.Time) bool {

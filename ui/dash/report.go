@@ -38,6 +38,10 @@ type Self struct {
 	Group *membership.Status
 	// Redundancy is the state of the files' copies; nil unless Home.
 	Redundancy *redundancy.Status
+	// Backups is nil unless Home.
+	Backups *Backups
+	// Dirs are the data directories, by target.
+	Dirs map[string]string
 }
 
 // report is what a process says of itself to all others, every few seconds. Its JSON travels by way of the MGS.
@@ -49,8 +53,11 @@ type report struct {
 	AtMs    int64    `json:"atMs"`
 	Home    bool     `json:"home,omitempty"`
 
-	Group  *membership.Status `json:"group,omitempty"`
-	Copies *copiesReport      `json:"copies,omitempty"`
+	Group   *membership.Status `json:"group,omitempty"`
+	Copies  *copiesReport      `json:"copies,omitempty"`
+	Backups *backupReport      `json:"backups,omitempty"`
+	// ReplicaDir is the data directory of a follower, which has no target to report it with.
+	ReplicaDir string `json:"replicaDir,omitempty"`
 
 	Series     map[string]float64   `json:"series,omitempty"` // means since the last report, by seriesKeys, without the host's; sums over its tables
 	Targets    []targetCard         `json:"targets,omitempty"`
@@ -118,15 +125,16 @@ func (r *reporter) read(now time.Time) *report {
 func (r *reporter) make(self *Self, now time.Time) *report {
 	f := r.feed
 	v := &report{Host: self.Host, Roles: self.Roles, Version: self.Version, SinceMs: unixMilli(self.Started), AtMs: now.UnixMilli(), Home: self.Home,
-		Group: self.Group, Series: f.meansSince(r.before.at)}
+		Group: self.Group, Backups: f.ownBackups(self), Series: f.meansSince(r.before.at)}
 	m := meters{at: now, counts: map[string]float64{}, times: map[string]stats.HistogramSnapshot{}}
 	tree := readTree(f.registry)
 	if self.Group != nil && !self.Home { // A follower has the parameters of its backups, and no MDT.
+		v.ReplicaDir = printable(self.Dirs[self.FSName+"-MDT0000"])
 		tree.targets = slices.DeleteFunc(tree.targets, func(t *targetFigures) bool { return t.card.Kind == "MDT" })
 	}
 	machine := tree.machine()
 	for _, t := range tree.targets {
-		t.card.Machine, t.card.Host = machine, self.Host
+		t.card.Machine, t.card.Host, t.card.Dir = machine, self.Host, printable(self.Dirs[t.card.Name])
 		t.rates(&m, &r.before)
 		v.Targets = append(v.Targets, t.card)
 	}

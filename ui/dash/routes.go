@@ -18,7 +18,7 @@ type route struct {
 
 // api are the routes below /api/v1.
 func (s *Server) api() []route {
-	const get = http.MethodGet
+	const get, post, put = http.MethodGet, http.MethodPost, http.MethodPut
 	return []route{
 		{get, "/overview", forReaders, s.getOverview, "Health in words, targets, servers, the MDT's replicas, space and what is done.", nil, nil, overview{}},
 		{get, "/host", forReaders, s.getHost, "Figures of this process and its machine, or of the one named.", []string{"node"}, nil, hostView{}},
@@ -27,8 +27,22 @@ func (s *Server) api() []route {
 		{get, "/locks/paths", forReaders, s.getPaths, "The paths of a file whose locks are contended.", []string{"fid"}, nil, pathsView{}},
 		{http.MethodPost, "/locks/cancel", forAdmins, s.cancelLocks, "Calls back all locks of a resource.", nil, lockCancel{}, nil},
 		{get, "/quota", forReaders, s.getQuota, "Who is near a limit.", nil, nil, quotaView{}},
-		{http.MethodPut, "/quota", forAdmins, s.putQuota, "Sets the limits of an id, or the default ones.", nil, quotaChange{}, nil},
-		{http.MethodPut, "/quota/grace", forAdmins, s.putGrace, "Sets the grace times of a kind.", nil, graceChange{}, nil},
+		changeRoute(s.atMaster, put, "/quota", "Sets the limits of an id, or the default ones.", s.planQuota),
+		changeRoute(s.atMaster, put, "/quota/grace", "Sets the grace times of a kind.", s.planGrace),
+		{get, "/cluster", forAdmins, s.atLeader(s.getCluster), "Hosts with their roles and targets, nodes, pools, nodemaps and backups.", nil, nil, siteView{}},
+		changeRoute(s.atLeader, post, "/cluster/join", "Makes a token, and the command with which a server or client joins.", s.planJoin),
+		changeRoute(s.atLeader, post, "/cluster/revoke", "Cuts a node off for good.", s.planRevoke),
+		changeRoute(s.atLeader, post, "/cluster/ost", "Drains, reopens, deactivates, activates or removes an OST.", s.planOST),
+		changeRoute(s.atLeader, put, "/cluster/pool", "Creates a pool, sets its OSTs, or destroys it.", s.planPool),
+		changeRoute(s.atLeader, post, "/cluster/nodemap", "Carries out a nodemap verb of lctl.", s.planNodemap),
+		changeRoute(s.atLeader, put, "/cluster/settings", "Sets the default copies and the pace of rebuilds, permanently.", s.planSettings),
+		changeRoute(s.atLeader, post, "/cluster/backup", "Backs the MDT up into a directory on the host that serves it.", s.planBackup),
+		changeRoute(s.atLeader, post, "/cluster/scrub", "Starts or stops the scrub of a target, or of all.", s.planScrub),
+		changeRoute(s.atLeader, post, "/cluster/rebalance", "Starts or stops a rebalance.", s.planRebalance),
+		{get, "/trash", forAdmins, s.atLeader(s.getTrash), "What was removed, newest first.", []string{"path", "contents", "after"}, nil, trashView{}},
+		changeRoute(s.atLeader, post, "/trash/restore", "Restores an entry of the trash with its contents.", s.planRestore),
+		changeRoute(s.atLeader, post, "/trash/empty", "Purges an entry of the trash with its contents, or all.", s.planPurge),
+		changeRoute(s.atLeader, put, "/trash/settings", "Turns the trash on or off and sets how long it keeps, permanently.", s.planTrashSettings),
 		{get, "/hashtables", forReaders, s.getTables, "Hash tables and caches.", []string{"node"}, nil, tablesView{}},
 		{get, "/targets", forReaders, s.getTargets, "Each target with its store and its machine.", nil, nil, targetsView{}},
 		{get, "/clients", forReaders, s.getClients, "Each mount.", nil, nil, clientsView{}},

@@ -140,17 +140,21 @@ func judgeTable(t *tableView, s *stats.TableStats) (finding, bool) {
 	theta, known := s.Theta()
 	switch {
 	case known && s.GrowTheta > 0 && theta > loadTimes*s.GrowTheta && (s.MaxBuckets < 0 || s.Buckets < s.MaxBuckets):
-		return finding{toneWarn, t.Table, fmt.Sprintf("has %.2f entries per bucket and should have grown at %.2f", theta, s.GrowTheta),
-			"Searches walk long chains. Report it: a table that grows by rule does not get there."}, true
+		return newFinding(toneWarn, t.Table, fmt.Sprintf("has %.2f entries per bucket and should have grown at %.2f", theta, s.GrowTheta),
+				"Searches walk long chains. Report it: a table that grows by rule does not get there."),
+			true
 	case s.Longest >= deepChain:
-		return finding{toneWarn, t.Table, fmt.Sprintf("has a chain of %d entries", s.Longest),
-			"Searches in that chain are slow. When the load is low the names are chosen to meet in one bucket; look who makes them."}, true
+		return newFinding(toneWarn, t.Table, fmt.Sprintf("has a chain of %d entries", s.Longest),
+				"Searches in that chain are slow. When the load is low the names are chosen to meet in one bucket; look who makes them."),
+			true
 	case s.LimitBytes > 0 && s.Bytes > s.LimitBytes/100*overPercent:
-		return finding{toneWarn, t.Table, fmt.Sprintf("holds %d bytes, its limit is %d", s.Bytes, s.LimitBytes),
-			"Its entries are in use and cannot be put out. Close files, or raise the limit: " + t.Rule}, true
+		return newFinding(toneWarn, t.Table, fmt.Sprintf("holds %d bytes, its limit is %d", s.Bytes, s.LimitBytes),
+				"Its entries are in use and cannot be put out. Close files, or raise the limit: "+t.Rule),
+			true
 	case s.LimitEntries >= 100 && s.Entries-max(s.Busy, 0) > s.LimitEntries/100*overPercent:
-		return finding{toneWarn, t.Table, fmt.Sprintf("holds %d entries that nobody uses, its limit is %d", s.Entries-max(s.Busy, 0), s.LimitEntries),
-			"They should have been put out. Report it, with the rule of the limit: " + t.Rule}, true
+		return newFinding(toneWarn, t.Table, fmt.Sprintf("holds %d entries that nobody uses, its limit is %d", s.Entries-max(s.Busy, 0), s.LimitEntries),
+				"They should have been put out. Report it, with the rule of the limit: "+t.Rule),
+			true
 	}
 	return finding{}, false
 }

@@ -31,6 +31,8 @@ type targetCard struct {
 	Scrub        *scrubView   `json:"scrub,omitempty"`
 
 	FailureDomain string `json:"failureDomain,omitempty"`
+	Down          bool   `json:"down,omitempty"`
+	Dir           string `json:"dir,omitempty"` // its data directory
 }
 
 // storeView is the metadata store below a target.

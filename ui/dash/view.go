@@ -25,6 +25,8 @@ type Target struct {
 	Address string    // "10.0.0.2:9880", or "in-process"
 	Since   time.Time // when it entered State; zero when not known
 
+	// Server is the process that registered it last, as in "oss1 (pid 7)".
+	Server string
 	// FailureDomain is empty for an MDT, and for an OST that does not know mirrors.
 	FailureDomain string
 

@@ -175,7 +175,7 @@ func (f *feed) allTargets(now time.Time) targetsView {
 		c.Name, c.Kind, c.Index, c.State, c.Tone, c.Reason = t.Name, t.Kind, t.Index, t.State, t.Tone, t.Reason
 		c.Space, c.Inodes, c.Scrub = t.Space, t.Inodes, c.Scrub.withPaths(f.paths)
 		c.Host, c.FailureDomain = cmp.Or(c.Host, t.Address), t.FailureDomain
-		if t.Stale {
+		if c.Down = t.Down; t.Stale {
 			c.Stale, c.AgeMs = true, t.AgeMs
 		}
 		if c.Stale { // rates of a process that is silent say nothing
@@ -238,7 +238,9 @@ func (f *feed) addCluster(o *overview, now time.Time) {
 	for _, n := range all {
 		from := n.origin(now)
 		for _, c := range n.Targets {
-			where[c.Name] = n.node
+			if !from.Stale || where[c.Name] == "" {
+				where[c.Name] = n.node
+			}
 			if !from.Stale {
 				rates[c.Name] = c
 			}
@@ -272,24 +274,6 @@ func (f *feed) addCluster(o *overview, now time.Time) {
 	o.Forecast = f.forecast(o.Space, now)
 	o.addNodes(all, now)
 	o.addCutOff(all, now)
-}
-
-// addCutOff adds to the findings about a target how many clients wait for it.
-func (o *overview) addCutOff(all []*neighbour, now time.Time) {
-	waiting := map[string]int{}
-	for _, n := range all {
-		if n.Client != nil && !n.origin(now).Stale {
-			for _, i := range n.Client.Broken {
-				waiting[i.Target]++
-			}
-		}
-	}
-	for i := range o.Health.Findings {
-		if f := &o.Health.Findings[i]; waiting[f.Subject] > 0 && !o.excuses(func(t *targetView) bool { return t.Name == f.Subject }) {
-			f.Title += "; " + count(waiting[f.Subject], "client waits", "clients wait")
-			delete(waiting, f.Subject) // once for each target
-		}
-	}
 }
 
 // addOthers adds the newest values of all other processes to a point of this one. Where they were not heard of lately, the series of the file
@@ -330,7 +314,7 @@ func (f *feed) allQuota(now time.Time) quotaView {
 func (o *overview) addNodes(all []*neighbour, now time.Time) {
 	var servers []nodeView
 	for _, n := range all {
-		if len(n.Targets) == 0 && n.Group == nil {
+		if len(n.Targets) == 0 && n.Group == nil || o.retired(n, now) {
 			continue
 		}
 		age := now.Sub(n.said)
@@ -340,7 +324,7 @@ func (o *overview) addNodes(all []*neighbour, now time.Time) {
 		}
 		for i := range o.Targets {
 			if o.Targets[i].Node == n.node {
-				v.Address = o.Targets[i].Address
+				v.Address, v.Down = o.Targets[i].Address, v.Stale && o.Targets[i].Down
 			}
 		}
 		for i := 0; n.Group != nil && i < len(n.Group.Replicas); i++ {

@@ -92,7 +92,11 @@ func (e *exam) checkHealth(who string, p *param.Process) []string {
 		Exit   int
 		Health struct {
 			Title    string
-			Findings []struct{ Tone, Subject, Title, Remedy string }
+			Findings []struct {
+				Tone, Subject, Title, Remedy string
+				Targets                      []struct{ Name, Title string }
+				Effects                      []struct{ Subject, Title string }
+			}
 		}
 		Redundancy struct {
 			Unneeded  []string
@@ -110,6 +114,12 @@ func (e *exam) checkHealth(who string, p *param.Process) []string {
 		e.say(warn, "See lctl health.", "%s: %s", p.FSName, report.Health.Title)
 	}
 	for _, f := range report.Health.Findings {
+		for _, t := range f.Targets {
+			f.Title += "; " + t.Name + " " + t.Title
+		}
+		for _, effect := range f.Effects {
+			f.Title += ". " + effect.Subject + " " + effect.Title
+		}
 		if l, found := map[string]level{"idle": note, "warn": warn, "bad": fail}[f.Tone]; found {
 			e.say(l, f.Remedy, "%s %s", f.Subject, f.Title)
 		}

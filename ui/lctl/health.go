@@ -20,11 +20,23 @@ type healthWords struct {
 		Title    string `json:"title"`
 		Findings []struct {
 			Tone, Subject, Title, Remedy string
+			Targets                      []struct{ Name, Title string }
+			Effects                      []struct{ Subject, Title, Remedy string }
 		} `json:"findings"`
 	} `json:"health"`
 	Redundancy struct {
 		Tolerance struct{ Summary, Advice string }
 	}
+}
+
+// NewStatusCommand returns strake status, which is lctl health under the name that people try first.
+func NewStatusCommand() *cobra.Command {
+	h := &host{}
+	c := newHealth(h)
+	c.Use, c.Long = "status", "status"+strings.TrimPrefix(c.Long, "health")+"\nRun it on any host with a server or a mount."
+	c.Flags().StringVar(&h.fsname, "fsname", "", "report only on the file system of this `name`")
+	c.Flags().StringSliceVar(&h.sockets, "sock", nil, "ask only the process of this `socket`, or those of a directory")
+	return c
 }
 
 func newHealth(h *host) *cobra.Command {
@@ -33,9 +45,9 @@ func newHealth(h *host) *cobra.Command {
 		Use: "health [--json]", Short: "say what is wrong with the file system, why, and what to do",
 		Long: `health prints the findings that the dashboard shows, of the whole file system, worst first. The exit status is 0 when it is healthy, 1 when
 somebody should look, 2 when something keeps work from being done. A note at the end says how many disks and servers can fail without loss.`,
-		Args: func(_ *cobra.Command, args []string) error {
+		Args: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usagef("health takes no argument")
+				return usagef("%s takes no argument", c.Name())
 			}
 			return nil
 		},
@@ -72,7 +84,14 @@ func (s *session) health(asJSON bool) error {
 		}
 		s.printf("%s: %s\n", printable(p.FSName), printable(w.Health.Title))
 		for _, f := range w.Health.Findings {
-			s.printf("%-5s %s %s\n      %s\n", f.Tone, printable(f.Subject), printable(f.Title), printable(f.Remedy))
+			s.printf("%-5s %s %s\n", f.Tone, printable(f.Subject), printable(f.Title))
+			for _, t := range f.Targets {
+				s.printf("      - %s %s\n", printable(t.Name), printable(t.Title))
+			}
+			s.printf("      %s\n", printable(f.Remedy))
+			for _, e := range f.Effects {
+				s.printf("      %s %s\n        %s\n", printable(e.Subject), printable(e.Title), printable(e.Remedy))
+			}
 		}
 		if t := w.Redundancy.Tolerance; t.Summary != "" {
 			s.printf("note  %s\n", strings.TrimSpace(printable(t.Summary+"\n      "+t.Advice)))

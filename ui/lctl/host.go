@@ -68,6 +68,8 @@ func (s *session) connected(ctx context.Context, fn func() error) error {
 			}
 		case errors.Is(r.err, fs.ErrPermission) || errors.Is(r.err, status.Access):
 			refused++
+		case s.verb == "rebuild_status" && status.Of(r.err) == status.TimedOut && slices.ContainsFunc(results, s.isMGS):
+			s.say("note: %s: %v", paths[i], r.err) // The MGS has the whole answer.
 		case i < len(named) || !param.Gone(r.err):
 			s.fail(codeOf(r.err), "%s: %v", paths[i], r.err)
 		}
@@ -81,6 +83,10 @@ func (s *session) connected(ctx context.Context, fn func() error) error {
 	slices.SortFunc(s.procs, func(a, b *param.Process) int { return strings.Compare(a.Path, b.Path) })
 	param.ChooseReplicas(s.procs)
 	return fn()
+}
+
+func (s *session) isMGS(r dialed) bool {
+	return r.err == nil && r.p.MGS && (s.host.fsname == "" || r.p.FSName == s.host.fsname)
 }
 
 func (s *session) nobody(refused, found int) error {

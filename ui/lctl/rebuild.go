@@ -100,14 +100,16 @@ func (s *session) awaitRebuild(socket string, wait bool) (redundancy.Status, str
 func (s *session) printRebuild(r *redundancy.Status) {
 	row := func(key string, value any) { s.printf("%-17s%v\n", key+":", value) }
 	if !r.Counted {
-		row("counted", "not yet: the numbers of files are too low")
+		row("counted", "not yet: the MDT is counting the copies of all files, so the figures below may be out of date")
 	}
 	row("default_copies", r.DefaultCopies)
 	row("failure_domains", r.FailureDomains)
 	row("files_by_copies", fmt.Sprintf("%d with one, %d with two, %d with three", r.FilesByCopies[1], r.FilesByCopies[2], r.FilesByCopies[3]))
 	row("degraded_files", r.DegradedFiles)
 	row("unplaced_files", r.UnplacedFiles)
+	row("no_space_files", r.NoSpaceFiles)
 	row("lost_files", r.LostFiles)
+	row("unrepairable", r.UnrepairableFiles)
 	row("unsettled_files", r.UnsettledFiles)
 	row("bytes_left", r.BytesLeft)
 	if r.FilesLeft > 0 {

@@ -28,6 +28,7 @@ Tests:
   -component-count -component-start -component-end N   -component-flags [^]FLAG,…
   -mirror-count N   -mirror-state [^]ro|wp|sp   (in sync; being written or short of a copy; being copied)
   -damaged   (a read or a scrub has found damage in it, or a restore has spliced it)
+  -degraded   -lost   (it has too few copies, or none, that are in sync on OSTs which this mount reaches)
 What to do:
   -print   -print0   -ls   -printf FORMAT   (% and a letter of find(1), or L and one of a A c F h i o p P S)
   -mindepth -maxdepth N   -lazy   -skip PERCENT
@@ -78,6 +79,8 @@ type query struct {
 	terminal bool
 	// damaged is nil unless a test asks for it.
 	damaged damagedFiles
+	// reachable is nil unless a test asks for it.
+	reachable reachableOSTs
 }
 
 // word is a word of the command line.
@@ -94,7 +97,7 @@ type word struct {
 
 // words are all of them but -newer and its like.
 func words() []word {
-	return slices.Concat(commonTests(), timeTests(), layoutTests(), mirrorTests(), actionWords(), refusedWords(), []word{damagedWord()})
+	return slices.Concat(commonTests(), timeTests(), layoutTests(), mirrorTests(), copyWords(), actionWords(), refusedWords(), []word{damagedWord()})
 }
 
 func refusedWords() []word {

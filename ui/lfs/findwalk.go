@@ -90,7 +90,7 @@ func (f *search) top(name string, known []mount) {
 		f.fail(name, err)
 		return
 	}
-	if !f.learnDamaged(name) {
+	if !f.learnDamaged(name) || !f.learnReachable(name) {
 		return
 	}
 	e.dir, e.top, e.from, e.Name = name, true, len(name), []byte(path.Base(name))

@@ -2,6 +2,7 @@ package lfs
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/ui/internal/owners"
 )
 
 // kindFlags are the flags that choose whose quota is meant.
@@ -305,7 +307,7 @@ func (t *quotaTable) list(dir string, q virtual.QuotaQuery) error {
 			for i := range a.Reports {
 				ids[i] = a.Reports[i].ID
 			}
-			names = namesOf(q.Kind, ids)
+			names = owners.Names(context.Background(), q.Kind, ids)
 		}
 		for i := range a.Reports {
 			r := &a.Reports[i]

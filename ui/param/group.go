@@ -61,6 +61,7 @@ func (t *talk) changeGroup(q *request) error {
 	if err := t.s.o.Group.Change(t.s.ctx, q.Value, q.Pattern); err != nil {
 		return t.end(status.Of(err), err, 0)
 	}
+	t.trail.Note("the MDT's group", strings.TrimSpace("was changed: replica_"+q.Value+" "+q.Pattern))
 	return t.end(0, nil, 0)
 }
 

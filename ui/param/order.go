@@ -38,10 +38,12 @@ func (t *talk) order(q *request) error {
 	if err := json.Unmarshal([]byte(q.Value), &order); err != nil {
 		return t.broken(fmt.Errorf("no order: %w", err))
 	}
+	order.By = t.trail.By
 	out, err := t.s.o.Obey(t.s.ctx, &order)
 	if err != nil {
 		return t.end(status.Of(err), err, 0)
 	}
+	t.trail.Order(&order, out.Nodes)
 	b, err := json.Marshal(out)
 	if err != nil {
 		return err

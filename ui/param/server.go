@@ -175,23 +175,23 @@ func (s *Server) leave(c *net.UnixConn) {
 	_ = c.Close()
 }
 
-// peerUID asks the kernel who is at the other end: the user that connected.
-func peerUID(c *net.UnixConn) (uint32, error) {
+// peerOf asks the kernel who is at the other end: the user that connected.
+func peerOf(c *net.UnixConn) (unix.Ucred, error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
-		return 0, err
+		return unix.Ucred{}, err
 	}
 	var cred *unix.Ucred
 	var credErr error
 	if err := raw.Control(func(fd uintptr) {
 		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	}); err != nil {
-		return 0, err
+		return unix.Ucred{}, err
 	}
 	if credErr != nil {
-		return 0, credErr
+		return unix.Ucred{}, credErr
 	}
-	return cred.Uid, nil
+	return *cred, nil
 }
 
 // mayTalk is who is served: root and the user that the process runs as.

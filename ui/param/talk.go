@@ -2,6 +2,7 @@ package param
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/ui/internal/audit"
 )
 
 // Bounds of a conversation.
@@ -28,11 +30,12 @@ const (
 
 // talk is one peer's conversation.
 type talk struct {
-	s   *Server
-	c   *net.UnixConn
-	in  *bufio.Reader
-	out *bufio.Writer
-	enc *json.Encoder
+	s     *Server
+	c     *net.UnixConn
+	in    *bufio.Reader
+	out   *bufio.Writer
+	enc   *json.Encoder
+	trail audit.Trail
 	// inner is the other end of the tunnel that the conversation has become.
 	inner net.Conn
 }
@@ -57,12 +60,13 @@ func (w timedWriter) Write(b []byte) (int, error) {
 
 // run talks until the peer leaves, breaks the protocol, is idle for too long or has got a tunnel.
 func (t *talk) run() {
-	uid, err := peerUID(t.c)
-	if err != nil || !mayTalk(uid, os.Geteuid()) {
-		t.s.o.Log.Warn("parameter socket: peer refused", "uid", uid, "err", err)
+	peer, err := peerOf(t.c)
+	if err != nil || !mayTalk(peer.Uid, os.Geteuid()) {
+		t.s.o.Log.Warn("parameter socket: peer refused", "uid", peer.Uid, "err", err)
 		_ = t.end(status.Access, fmt.Errorf("only root and uid %d may talk to this process", os.Geteuid()), 0)
 		return
 	}
+	t.trail = audit.Trail{Registry: t.s.o.Registry, By: audit.LocalUser(peer.Uid, peer.Pid)}
 	hello := greeting{
 		Strake: protocolVersion, Role: t.s.o.Role, PID: os.Getpid(), FSName: t.s.o.FSName, Version: t.s.o.Version,
 		MGS: t.s.o.Permanent != nil, Mounts: t.s.o.Mounts, Data: t.s.o.Data,
@@ -141,19 +145,25 @@ func (t *talk) parameters(q *request) error {
 		return t.end(status.Invalid, err, 0)
 	}
 	nodes, relayed, failed := t.inScope(q, nodes)
-	count := len(relayed)
-	for i := range nodes {
+	count := 0
+	var set []string
+	reply := func(a answer) {
+		if count++; q.Op == opSet && a.Error == "" {
+			set = append(set, a.Name)
+		}
+		err = cmp.Or(err, t.send(a))
+	}
+	for i := 0; i < len(nodes) && err == nil; i++ {
 		if a, ok := q.apply(&nodes[i], t.s.o.Log); ok {
-			count++
-			if err := t.send(a); err != nil {
-				return err
-			}
+			reply(a)
 		}
 	}
 	for _, a := range relayed {
-		if err := t.send(a); err != nil {
-			return err
-		}
+		reply(a)
+	}
+	t.trail.Set(q.Pattern, set, q.Value) // Also if the peer has gone.
+	if err != nil {
+		return err
 	}
 	return t.end(status.Of(failed), failed, count)
 }
@@ -209,6 +219,7 @@ func (t *talk) pool(q *request) error {
 		return t.end(status.Of(err), err, 0)
 	}
 	t.s.o.Log.Info("pool changed", "pool", q.Pattern, "verb", q.Value, "osts", q.OSTs)
+	t.trail.Pool(q.Value, q.Pattern, q.OSTs, each)
 	for i, err := range each {
 		a := answer{Name: strconv.FormatUint(uint64(q.OSTs[i]), 10)}
 		if err != nil {
@@ -232,5 +243,6 @@ func (t *talk) permanent(q *request) error {
 		return t.end(status.Of(err), err, 0)
 	}
 	t.s.o.Log.Info("permanent parameter set", "name", name, "value", q.Value)
+	t.trail.Permanent(name, q.Value)
 	return t.end(0, nil, 1)
 }

@@ -22,10 +22,10 @@ func (p *Process) startDash() error {
 		Registry: p.stats, Log: p.log, Listen: cmp.Or(p.cfg.HTTP, dash.NoListener), Hosts: p.cfg.HTTPHosts, CertFile: p.cfg.HTTPCert, KeyFile: p.cfg.HTTPKey,
 		Dir: p.secretDir(), HistoryPath: p.homePath("history"), EventsPath: p.homePath("events"), Self: p.self, Link: l,
 		Cluster: v.view, Metrics: metrics.Handler(p.stats, p.log), Locks: p.contended, Paths: p.paths,
-		Recovery: p.recovery, Jobs: p.jobs, Quota: p.quota(), Grace: p.grace, SetQuota: p.setQuota(), Browse: p.browse(),
+		Recovery: p.recovery, Jobs: p.jobs, Quota: p.quota(), Grace: p.grace, SetQuota: p.setQuota(), QuotaOf: p.limitsOf, Browse: p.browse(),
 	}
 	if p.cfg.HostMGS {
-		o.Permanent = p.setPermanent
+		o.Permanent, o.Admin = p.setPermanent, admin{p}
 	}
 	if p.cfg.HTTP == "" {
 		o.Interval = 2 * time.Second // as often as anybody may want to hear
@@ -115,7 +115,7 @@ func (v *viewer) view(ctx context.Context) (dash.ClusterView, error) {
 func (v *viewer) target(t *wirepb.Target) dash.Target {
 	d := dash.Target{
 		Name: string(t.Name), Kind: "OST", Index: int(t.Index), State: string(t.State), Address: server.Place(t),
-		Age: time.Duration(t.AgeMsec) * time.Millisecond, FailureDomain: string(t.FailureDomain),
+		Age: time.Duration(t.AgeMsec) * time.Millisecond, FailureDomain: string(t.FailureDomain), Server: string(t.Server),
 	}
 	if t.Kind == mgc.KindMDT {
 		d.Kind = "MDT"

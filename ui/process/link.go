@@ -98,8 +98,8 @@ func (p *Process) self() (dash.Self, bool) {
 		host = "unknown"
 	}
 	s := dash.Self{Host: host, FSName: p.cfg.FSName, Version: p.version, Started: p.started, Home: p.cfg.HostMGS && n.HasMDT()}
-	if s.Home {
-		s.Redundancy = new(n.Redundancy())
+	if s.Dirs = n.DataDirs(); s.Home {
+		s.Redundancy, s.Backups = new(n.Redundancy()), backupsOf(n.BackupStatus())
 	}
 	name := n.FirstTarget()
 	if p.cfg.HostMGS {

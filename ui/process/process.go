@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shirou/gopsutil/v4/mem"
+
 	"github.com/strakefs/strake/fs"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/failpoint"
@@ -22,6 +23,7 @@ import (
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
+	"github.com/strakefs/strake/ui/internal/owners"
 	"github.com/strakefs/strake/ui/metrics"
 	"github.com/strakefs/strake/ui/param"
 )
@@ -40,6 +42,7 @@ type Process struct {
 	node    atomic.Pointer[server.Node]
 	mounts  []*fs.Mount
 	mgs     mgsPlaces
+	names   owners.Cache
 	first   atomic.Pointer[fs.Mount] // of mounts, for who asks while they start
 	gone    chan struct{}            // closed when every mount is gone
 }

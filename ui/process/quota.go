@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
@@ -53,16 +54,49 @@ func (p *Process) nearLimit(ctx context.Context, limit int) ([]dash.QuotaID, err
 	for i, r := range reports {
 		ids[i] = quotaOf(r)
 	}
-	return ids, err
+	return p.named(ctx, ids), err
+}
+
+// named fills in the names of ids.
+func (p *Process) named(ctx context.Context, ids []dash.QuotaID) []dash.QuotaID {
+	numbers, names := map[string][]uint32{}, map[string]map[uint32]string{}
+	for i := range ids {
+		numbers[ids[i].Kind] = append(numbers[ids[i].Kind], ids[i].ID)
+	}
+	for word, kind := range map[string]virtual.QuotaKind{"usr": virtual.QuotaUser, "grp": virtual.QuotaGroup, "prj": virtual.QuotaProject} {
+		names[word] = p.names.Names(ctx, kind, numbers[word])
+	}
+	for i := range ids {
+		ids[i].Name = names[ids[i].Kind][ids[i].ID]
+	}
+	return ids
+}
+
+// limitsOf is dash.Options.QuotaOf.
+func (p *Process) limitsOf(ctx context.Context, c dash.QuotaChange) (dash.QuotaID, error) {
+	master := p.quotaMaster()
+	if master == nil {
+		return dash.QuotaID{}, errStarting
+	}
+	q, r := &wirepb.QuotactlRequest{Cmd: quotaGet, Kind: uint32(slices.Index(quotaKinds[:], c.Kind)), Id: c.ID}, &wirepb.QuotactlReply{}
+	if c.Default {
+		q.Cmd = quotaGetDefault
+	}
+	if err := master.Quotactl(ctx, &attr.Cred{}, q, r); err != nil {
+		return dash.QuotaID{}, err
+	}
+	return p.named(ctx, []dash.QuotaID{quotaOf(r.Reports[0])})[0], nil
 }
 
 // Commands and bits of QUOTACTL (wire.proto).
 const (
-	quotaSet = iota + 3
+	quotaGet = iota + 1
+	_
+	quotaSet
 	quotaGetGrace
 	quotaSetGrace
 	_
-	_
+	quotaGetDefault
 	quotaSetDefault
 )
 
@@ -91,6 +125,11 @@ func (p *Process) setQuota() func(context.Context, dash.QuotaChange) error {
 		}
 		if l := c.Inodes; l != nil {
 			q.Limits.InodeSoft, q.Limits.InodeHard, q.Valid = l.Soft, l.Hard, q.Valid|4|8
+		}
+		for bit, keep := range c.Keep {
+			if keep {
+				q.Valid &^= 1 << bit
+			}
 		}
 		for bit, to := range map[uint32]struct {
 			sec *uint64

@@ -5,7 +5,7 @@ import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { api, changes, readSession, send, session } from '../lib/api'
 import { live } from '../lib/feed'
 import { Store, useStore } from '../lib/store'
-import type { Session } from '../lib/types'
+import type { Preview, Session } from '../lib/types'
 
 export interface Field {
   name: string
@@ -13,20 +13,36 @@ export interface Field {
   value: string
   /** Makes it a choice: words by value. */
   options?: Record<string, string>
+  /** Any number of the options can be chosen. The value has commas between them. */
+  many?: boolean
+  placeholder?: string
+  wide?: boolean
 }
 
 /** What will happen, in words, and how it is done. What run returns is shown afterwards. */
 export interface Plan {
   words: string
-  run: () => Promise<string | void>
+  changes?: Preview['changes']
+  command?: string
+  run: () => Promise<ComponentChildren | void>
 }
+
+/** Has the server say what a request would change. The plan's run sends the same request in earnest. */
+export async function preview(method: string, path: string, body: unknown, show = (done?: Preview): ComponentChildren => done?.result): Promise<Plan> {
+  const seen = await send<Preview>(method, api(path, { preview: '1' }), body)
+  return { ...seen, words: seen.note ?? '', run: async () => show(await send<Preview | undefined>(method, api(path), body)) }
+}
+
+/** Like value, but empty for a field that was left as it was, so that the server keeps what it has. */
+export const edited = (fields: Field[], value: (name: string) => string) => (name: string): string =>
+  value(name) === fields.find((f) => f.name === name)?.value ? '' : value(name)
 
 export interface Change {
   title: string
   help?: string | undefined
   fields?: Field[]
   /** Throws an Error for values that make no sense. */
-  plan: (value: (name: string) => string) => Plan
+  plan: (value: (name: string) => string) => Plan | Promise<Plan>
 }
 
 const open = new Store<Change | 'login' | null>(null)
@@ -48,7 +64,7 @@ function Reach() {
   if (!useStore(session)?.ownNodeOnly) return null
   return (
     <p class="reach" role="note">
-      This dashboard shows all nodes but can change only its own. For quota, files, evictions, permanent settings and anything on another node, open the dashboard of the MDS{mds && ` on ${mds}`}.
+      This dashboard shows all nodes but can change only its own. For the cluster, quota, files, the trash, evictions, permanent settings and anything on another node, open the dashboard of the MDS{mds && ` on ${mds}`}.
     </p>
   )
 }
@@ -84,7 +100,7 @@ function Form({ title, action, submit, cancel, children }: FormProps) {
     const data = new FormData(form.current!)
     setBusy(true)
     try {
-      await submit((name) => String(data.get(name) ?? ''))
+      await submit((name) => data.getAll(name).join(','))
     } catch (error) {
       setProblem((error as Error).message)
     }
@@ -123,9 +139,11 @@ export function Login({ cancel }: { cancel?: () => void }) {
 }
 
 function Steps({ change: { title, help, fields, plan: planOf } }: { change: Change }) {
-  const [plan, setPlan] = useState(() => (fields ? null : planOf(() => '')))
-  const [result, setResult] = useState('')
-  if (result) return <Form key="result" title={title} action="Close" submit={close}><pre>{result}</pre></Form>
+  const [plan, setPlan] = useState<Plan | null>(null)
+  const [result, setResult] = useState<ComponentChildren>(null)
+  const review = async (value: (name: string) => string): Promise<void> => setPlan(await planOf(value))
+  useLayoutEffect(() => void (fields || review(() => '').catch((e: Error) => setResult(<p class="problem" role="alert">{e.message}</p>))), [])
+  if (result) return <Form key="result" title={title} action="Close" submit={close}>{typeof result === 'string' ? <pre>{result}</pre> : result}</Form>
   if (plan) {
     const run = async (): Promise<void> => {
       const said = await plan.run()
@@ -133,13 +151,29 @@ function Steps({ change: { title, help, fields, plan: planOf } }: { change: Chan
       if (said) setResult(said)
       else close()
     }
-    return <Form key="confirm" title={title} action="Confirm" submit={run} cancel={close}><p class="plan">{plan.words}</p></Form>
+    return <Form key="confirm" title={title} action="Confirm" submit={run} cancel={close}><Confirmation plan={plan} /></Form>
   }
+  if (!fields) return <Form key="waiting" title={title} action="Cancel" submit={close}><p class="muted" aria-busy="true">Reading…</p></Form>
   return (
-    <Form key="fields" title={title} action="Review" submit={(value) => setPlan(planOf(value))} cancel={close}>
+    <Form key="fields" title={title} action="Review" submit={review} cancel={close}>
       {help && <p class="muted">{help}</p>}
-      <div class="fields">{fields?.map((f) => <Input field={f} />)}</div>
+      <div class="fields">{fields.map((f) => (f.many ? <Checkboxes field={f} /> : <Input field={f} />))}</div>
     </Form>
+  )
+}
+
+function Confirmation({ plan: { words, changes = [], command } }: { plan: Plan }) {
+  return (
+    <>
+      {changes.length > 0 && (
+        <table class="differences" id="differences">
+          <thead><tr><th><span class="unseen">What</span></th><th>Now</th><th>Afterwards</th></tr></thead>
+          <tbody>{changes.map((d) => <tr><th scope="row">{d.what}</th><td>{d.old}</td><td class={d.old === d.new ? '' : 'differs'}>{d.new}</td></tr>)}</tbody>
+        </table>
+      )}
+      {words && <p class="plan">{words}</p>}
+      {command && <p class="muted">As a command: <code>{command}</code></p>}
+    </>
   )
 }
 
@@ -147,9 +181,18 @@ function Input({ field: f }: { field: Field }) {
   const [value, setValue] = useState(f.value)
   const bound = { name: f.name, value, onInput: (e: Event) => setValue((e.target as HTMLInputElement).value) }
   return (
-    <label>
+    <label class={f.wide ? 'wide' : undefined}>
       {f.label}
-      {f.options ? <select {...bound}>{Object.entries(f.options).map(([v, word]) => <option value={v}>{word}</option>)}</select> : <input {...bound} autocomplete="off" spellcheck={false} />}
+      {f.options ? <select {...bound}>{Object.entries(f.options).map(([v, word]) => <option value={v}>{word}</option>)}</select> : <input {...bound} placeholder={f.placeholder} autocomplete="off" spellcheck={false} />}
     </label>
+  )
+}
+
+function Checkboxes({ field: f }: { field: Field }) {
+  return (
+    <fieldset class="wide">
+      <legend>{f.label}</legend>
+      {Object.entries(f.options ?? {}).map(([v, word]) => <label><input type="checkbox" name={f.name} value={v} defaultChecked={f.value.split(',').includes(v)} />{word}</label>)}
+    </fieldset>
   )
 }

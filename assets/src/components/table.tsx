@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from 'preact'
 import { saveCSV, type Value } from '../lib/csv'
-import { age, count, percent } from '../lib/format'
+import { age, count, percent, units } from '../lib/format'
 import { choose, useChoice } from '../lib/route'
 import type { Origin, Tone } from '../lib/types'
 import { Bar } from './bar'
@@ -43,8 +43,9 @@ export const share = <T,>(name: string, value: (row: T) => number | undefined, w
 
 /** The state by shape and word; of a process that has stopped reporting, the age instead. */
 export function state<T extends object>(word: (row: T) => string, tone: (row: T) => Tone, width = 130): Column<T> {
-  const value = (row: T): string => (isStale(row) ? `stale, ${age((row as Origin).ageMs ?? 0)}` : word(row))
-  return text('State', width, value, (row) => <Status look={isStale(row) ? 'stale' : tone(row)} word={value(row)} />)
+  const down = (row: T): boolean => 'down' in row && row.down === true
+  const value = (row: T): string => (down(row) || isStale(row) ? `${down(row) ? 'down' : 'stale'}, ${age((row as Origin).ageMs ?? 0)}` : word(row))
+  return text('State', width, value, (row) => <Status look={down(row) && tone(row) !== 'idle' ? 'bad' : isStale(row) ? 'stale' : tone(row)} word={value(row)} />)
 }
 
 const isStale = (row: unknown): boolean => (row as Origin).stale === true
@@ -92,7 +93,7 @@ export function Table<T>({ rows, columns, empty = 'None.', size = 12, steady, ch
   const shown = all.slice((page - 1) * size, page * size)
   const width = columns.reduce((n, c) => n + c.width, 0)
   const exported = columns.filter((c) => c.value)
-  const save = (): void => saveCSV(id, [exported.map((c) => c.name), ...all.map((row) => exported.map((c) => valueOf(c, row)))])
+  const save = (): void => saveCSV(id, [exported.map((c) => (c.say && units.has(c.say) ? `${c.name} (${units.get(c.say)})` : c.name)), ...all.map((row) => exported.map((c) => valueOf(c, row)))])
   const tools = (
     <>
       {panel.tools}

@@ -52,7 +52,9 @@ function FindingRow({ finding: f }: { finding: Finding }) {
         <p>
           <b>{f.subject}</b> {f.title}.
         </p>
+        {f.targets && <ul class="affected">{f.targets.map((t) => <li>{t.name} {t.title}.</li>)}</ul>}
         <p class="finding-remedy">{f.remedy}</p>
+        {f.effects?.map((e) => <p class="effect">{e.subject} {e.title}. <span class="finding-remedy">{e.remedy}</span></p>)}
       </div>
     </li>
   )

@@ -98,3 +98,21 @@ export function sum<T>(all: T[], figure: (of: T) => number | undefined): number 
 /** The share of hits; undefined before the first search. */
 export const hitShare = (hits?: number, misses?: number): number | undefined =>
   hits !== undefined && misses !== undefined && hits + misses > 0 ? hits / (hits + misses) : undefined
+
+export const duration = (sec: number): string => age(sec * 1000)
+export const seconds = (v: number): string => `${v.toFixed(v < 10 ? 1 : 0)} s`
+export const milliseconds = (ms: number): string => (ms < 1000 ? `${ms} ms` : age(ms))
+
+/** The unit of the number that each function takes. CSV has those numbers, so its headings name the unit. */
+export const units = new Map<(v: number) => string, string>([
+  [bytes, 'bytes'], [rate, 'bytes/s'], [perSecond, '1/s'], [percent, 'fraction'], [permille, 'per mille'], [milli, 'thousandths'],
+  [age, 'ms'], [milliseconds, 'ms'], [nanoseconds, 'ns'], [duration, 's'], [seconds, 's'],
+])
+
+/** Writes a number for a field, without rounding. The factors are by suffix, the largest first. */
+const exact = (factors: Record<string, number>) => (n: number): string => {
+  const [suffix, factor] = Object.entries(factors).find(([, factor]) => n % factor === 0)!
+  return n === 0 ? '0' : `${n / factor}${suffix}`
+}
+export const exactBytes = exact({ P: 2 ** 50, T: 2 ** 40, G: 2 ** 30, M: 2 ** 20, K: 2 ** 10, B: 1 })
+export const exactSeconds = exact({ w: 604_800, d: 86_400, h: 3600, m: 60, s: 1 })

@@ -36,9 +36,14 @@ export interface Finding {
   subject: string
   title: string
   remedy: string
+  /** The targets that this one cause affects. */
+  targets?: { name: string; title: string }[]
+  /** What follows from it for the files. */
+  effects?: Finding[]
 }
 
 export interface Target {
+  down?: boolean
   node?: string
   name: string
   kind: string
@@ -57,6 +62,7 @@ export interface Target {
 }
 
 export interface Node {
+  down?: boolean
   node?: string
   host: string
   address?: string
@@ -74,6 +80,7 @@ export interface Health {
 }
 
 export interface Overview {
+  firstSteps?: FirstStep[]
   atMs: number
   fsname: string
   health: Health
@@ -403,6 +410,8 @@ export interface QuotaShare {
 export interface QuotaID {
   kind: 'usr' | 'grp' | 'prj'
   id: number
+  name?: string
+  above: boolean
   tone: Tone
   near: boolean
   space: QuotaUse
@@ -433,6 +442,8 @@ export interface Quota {
 
 /** A target with what its process says of it. Times are since the process started, in nanoseconds. */
 export interface TargetCard extends Origin {
+  down?: boolean
+  dir?: string
   name: string
   failureDomain?: string
   kind: 'MDT' | 'OST'
@@ -741,9 +752,10 @@ export interface Session {
 /** Body of PUT /api/v1/quota: 0 is no limit, what is left out stays. */
 export interface QuotaChange {
   kind: 'usr' | 'grp' | 'prj'
-  id: number | 'default'
-  space?: { soft: number; hard: number }
-  inodes?: { soft: number; hard: number }
+  /** A number, a name, or "default". */
+  id: number | string
+  space?: { soft?: Amount; hard?: Amount }
+  inodes?: { soft?: Amount; hard?: Amount }
 }
 
 /** Body of PUT /api/v1/quota/grace. */
@@ -789,6 +801,10 @@ export interface RebuildStatus extends Progress {
   degraded_files: number
   lost_files: number
   unplaced_files: number
+  no_space_files: number
+  unrepairable_files: number
+  full_osts?: string[]
+  repaired_blocks?: Record<string, number>
   unsettled_files: number
   away: { target: string; rebuild_in_seconds: number }[]
   moves: Move[]
@@ -799,4 +815,101 @@ export interface Redundancy {
   tolerance: Tolerance
   /** OSTs that are down and that no file needs. */
   unneeded?: string[]
+}
+
+/** A number in the field's unit, or text as typed, which the server parses. Empty text changes nothing. */
+export type Amount = number | string
+
+/** The reply to a change, and to its preview. */
+export interface Preview {
+  changes: { what: string; old: string; new: string }[]
+  note?: string
+  command?: string
+  result?: string
+  /** A command for another host. It may hold a token. */
+  paste?: string
+}
+
+export interface FirstStep {
+  key: 'oss' | 'client' | 'backup'
+  title: string
+  done: boolean
+}
+
+export type OSTAction = 'drain' | 'stop' | 'undrain' | 'deactivate' | 'activate' | 'remove'
+
+export interface SiteTarget {
+  name: string
+  kind: string
+  dir?: string
+  state: string
+  tone: Tone
+  detail?: string
+  space?: Space
+  actions: OSTAction[]
+}
+
+export interface Process {
+  node: string
+  host: string
+  address?: string
+  roles: string[]
+  mount?: string
+  sinceMs?: number
+  down: boolean
+  targets: SiteTarget[]
+}
+
+/** As in strake node list --json. */
+export interface JoinedNode {
+  name: string
+  id: string
+  roles: string
+  root: boolean
+  server_host: boolean
+  state: 'valid' | 'expired' | 'revoked'
+  address?: string
+  joined?: string
+  targets?: string[]
+}
+
+export interface Backups {
+  newestMs?: number
+  file?: string
+  dir?: string
+  everySec?: number
+  keep?: number
+  problem?: string
+}
+
+/** GET /api/v1/cluster. */
+export interface Site {
+  atMs: number
+  processes: Process[]
+  nodes: JoinedNode[]
+  pools: Record<string, string[]>
+  nodemaps: Record<string, Record<string, string>>
+  nodemapsActive: boolean
+  settings: Record<'copies' | 'rebuildDelaySec' | 'rebuildRateMiB' | 'rebuildThreads', number>
+  backups: Backups
+  backup: Record<string, string>
+  rebalance: Record<string, string>
+}
+
+export interface TrashEntry {
+  id: string
+  path: string
+  kind: string
+  removedMs: number
+  owner: string
+  size: number
+}
+
+export interface Trash {
+  enabled: boolean
+  maxAgeSec: number
+  count: number
+  bytes: number
+  entries: TrashEntry[]
+  next?: string
 }

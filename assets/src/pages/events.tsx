@@ -7,10 +7,11 @@ import { choose, here, useChoice } from '../lib/route'
 import type { Events, FsEvent } from '../lib/types'
 
 export const eventColumns: Column<FsEvent>[] = [
-  text('Time', 175, (e) => moment(e.atMs)),
+  text('Time', 165, (e) => moment(e.atMs)),
   text('Kind', 110, (e) => e.kind, (e) => <Status look={e.tone} word={e.kind} />),
-  text('What happened', 500, (e) => `${e.subject} ${e.title}`),
-  text('Cause', 280, (e) => e.cause ?? e.by),
+  text('What happened', 375, (e) => `${e.subject} ${e.title}`),
+  text('Cause', 200, (e) => e.cause),
+  text('By', 190, (e) => e.by),
 ]
 
 const kinds = { '': 'All kinds', eviction: 'Evictions', recovery: 'Recoveries', target: 'Targets', node: 'Nodes', import: 'Connections', change: 'Changes', limit: 'Limits', damage: 'Damage' }
@@ -32,10 +33,10 @@ export function EventsPage() {
   )
   return (
     <>
-      <Title sub={trouble ? `${trouble.subject} ${trouble.title}.` : 'Evictions, recoveries, nodes that come and go, and every change made here.'}>
+      <Title sub={trouble ? `${trouble.subject} ${trouble.title}.` : 'Evictions, recoveries, nodes that come and go, and every change by a command or on these pages.'}>
         {!answer ? 'Events' : trouble ? `The last trouble listed was ${age(answer.atMs - trouble.atMs)} ago.` : 'No trouble among these events.'}
       </Title>
-      <Table id="events" title="Events" note="newest first" json={json} tools={tools} size={25} rows={answer?.events ?? []} columns={[...eventColumns, text<FsEvent>('Noted by', 140, (e) => e.node)]} empty={problem ?? (answer ? 'Nothing has happened yet.' : 'Reading…')} />
+      <Table id="events" title="Events" note="newest first" json={json} tools={tools} size={25} rows={answer?.events ?? []} columns={[...eventColumns, text<FsEvent>('Noted by', 170, (e) => e.node)]} empty={problem ?? (answer ? 'Nothing has happened yet.' : 'Reading…')} />
     </>
   )
 }

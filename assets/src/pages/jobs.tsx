@@ -31,6 +31,7 @@ const naming = (now: string): Change => ({
   fields: [{ name: 'value', label: 'jobid_var', value: now === 'disable' ? 'procname_uid' : now }],
   plan: (value) => ({
     words: `jobid_var becomes "${value('value')}" on all clients, permanently.`,
+    changes: [{ what: 'jobid_var', old: now, new: value('value') }],
     run: async () => void (await send('PUT', api('params'), { path: 'jobid_var', value: value('value'), permanent: true })),
   }),
 })

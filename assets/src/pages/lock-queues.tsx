@@ -3,7 +3,7 @@ import { Close } from '../components/choice'
 import { ChangeButton, type Change } from '../components/dialog'
 import { buttons, figure, state, Table, text, type Column } from '../components/table'
 import { api, send } from '../lib/api'
-import { age, count } from '../lib/format'
+import { milliseconds, count } from '../lib/format'
 import type { LockResource, LockWait, Party } from '../lib/types'
 import { eviction } from './clients'
 
@@ -50,7 +50,7 @@ export function Queues({ chosen, now }: { chosen: string; now: LockResource | un
     state((p) => (p.waits ? 'waiting' : p.called_back ? 'called back' : 'granted'), (p) => (p.waits ? 'warn' : p.called_back ? 'busy' : 'ok')),
     text('Mode', 70, (p) => p.mode),
     text('Covers', 340, (p) => p.extent ?? p.bits, span),
-    figure('For', (p) => p.held_ms, (ms) => (ms < 1000 ? `${ms} ms` : age(ms))),
+    figure('For', (p) => p.held_ms, milliseconds),
     figure('Process', (p) => p.pid, String),
     buttons(90, (p) => p.client !== 'server' && <ChangeButton change={eviction(p.client)}>Evict</ChangeButton>),
   ]

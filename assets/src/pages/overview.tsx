@@ -9,6 +9,7 @@ import { address } from '../lib/route'
 import { useStore } from '../lib/store'
 import type { Node, Operation, Overview } from '../lib/types'
 import { eventColumns } from './events'
+import { FirstSteps } from './first-steps'
 import { RedundancyPanels } from './redundancy'
 import { Replicas } from './replicas'
 import { targetColumns, troubleFirst } from './targets'
@@ -63,6 +64,7 @@ export function OverviewPage() {
         <Cell name="Clients" value={o.traffic?.clients}><a href="#/clients">Who is busiest</a></Cell>
         <Cell name="Waiting for locks" value={o.traffic?.waiting}><a href="#/locks">Who waits for whom</a></Cell>
       </Verdict>
+      <FirstSteps />
       {o.redundancy && <RedundancyPanels of={o.redundancy} json={json} />}
       <Plots id="activity" title="Activity" of="cluster" now rows={activity} />
       <Table id="operations" title="Operations" note="at the targets, in the last seconds" json={json} steady size={6} rows={o.operations ?? []} columns={operationColumns} empty="The targets are idle." />

@@ -29,14 +29,15 @@ const setting = (p: Param): Change => ({
     const node = scope === 'node' ? (p.node ?? '') : ''
     return {
       words: `It is set to "${value('value')}" ${node ? 'on ' + node : scopes[scope]}.`,
+      changes: [{ what: 'Value', old: p.value.trim().split('\n')[0]!, new: value('value') }],
       run: () => put({ path: p.path, value: value('value'), node, permanent: scope === 'permanent' }),
     }
   },
 })
 
-const removal = (path: string): Change => ({
+const removal = (path: string, old: string): Change => ({
   title: path,
-  plan: () => ({ words: 'The permanent setting is removed.', run: () => put({ path, value: '', permanent: true }) }),
+  plan: () => ({ words: 'The permanent setting is removed.', changes: [{ what: 'Permanent value', old, new: 'none' }], run: () => put({ path, value: '', permanent: true }) }),
 })
 
 const columns: Column<Param>[] = [
@@ -49,8 +50,11 @@ const columns: Column<Param>[] = [
 const permanent: Column<Params['permanent'][number]>[] = [
   text('Pattern', 300, (p) => p.pattern),
   text('Value', 200, (p) => p.value),
-  buttons(100, (p) => <ChangeButton change={removal(p.pattern)}>Remove</ChangeButton>),
+  buttons(100, (p) => <ChangeButton change={removal(p.pattern, p.value)}>Remove</ChangeButton>),
 ]
+
+/** Settings come first, those of targets and mounts before the rest. Fail points are for tests, and come last. */
+const rank = (p: Param): number => (p.path.startsWith('fail') ? 3 : !p.writable ? 2 : /^(lod|mdt|obdfilter|osc|llite)\./.test(p.path) ? 0 : 1)
 
 /** The tree of any node, as lctl get_param prints it. */
 export function ParamsPage() {
@@ -73,7 +77,7 @@ export function ParamsPage() {
         <input key={pattern} name="pattern" aria-label="Pattern" defaultValue={pattern} placeholder="A pattern to follow, such as osc.*.max_dirty_mb" spellcheck={false} />
         <button type="submit">Read</button>
       </form>
-      <Table id="params" title="Tree" note={note} json={json} steady size={14} tools={<Switch name="only" label="Which" options={[['all', 'All'], ['settings', 'Settings']]} />} rows={answer?.params.filter((p) => !only || p.writable) ?? []} columns={columns} empty={problem ?? (answer ? 'Nothing matches the pattern on this node.' : 'Reading…')} />
+      <Table id="params" title="Tree" note={note} json={json} steady size={14} tools={<Switch name="only" label="Which" options={[['all', 'All'], ['settings', 'Settings']]} />} rows={answer?.params.filter((p) => !only || p.writable).sort((a, b) => rank(a) - rank(b)) ?? []} columns={columns} empty={problem ?? (answer ? 'Nothing matches the pattern on this node.' : 'Reading…')} />
       {one && (
         <Details of={chosen}>
           <Panel id="param" title={one.path} tools={<Close name="param" />}>

@@ -5,14 +5,13 @@ import { Plots, type Row } from '../components/plots'
 import { buttons, figure, link, share, state, Table, text, type Column } from '../components/table'
 import { Cell, Verdict } from '../components/verdict'
 import { api, useAnswer } from '../lib/api'
-import { age, bytes, count, nanoseconds, plural } from '../lib/format'
+import { age, bytes, count, duration, nanoseconds, plural } from '../lib/format'
 import { here, useChoice } from '../lib/route'
 import type { GraceChange, Quota, QuotaID, QuotaShare } from '../lib/types'
 import { graceChange, limitsChange, quotaKinds } from './quota-changes'
 
 const keyOf = (q: QuotaID): string => `${q.kind}:${q.id}`
-const nameOf = (q: QuotaID): string => `${quotaKinds[q.kind]} ${q.id}`
-const duration = (sec: number): string => age(sec * 1000)
+const nameOf = (q: QuotaID): string => `${quotaKinds[q.kind]} ${q.id}${q.name ? ` (${q.name})` : ''}`
 
 function graceLeft(q: QuotaID, atMs: number): number | undefined {
   const ends = Math.min(q.space.grace_ends_ms ?? Infinity, q.inodes.grace_ends_ms ?? Infinity)
@@ -20,8 +19,8 @@ function graceLeft(q: QuotaID, atMs: number): number | undefined {
 }
 
 const idColumns = (atMs: number): Column<QuotaID>[] => [
-  link('Who', 130, (q) => nameOf(q) + (q.default ? ' (default)' : ''), (q) => here({ id: keyOf(q) })),
-  state((q) => (q.tone === 'bad' ? 'at the limit' : q.near ? 'near a limit' : 'has room'), (q) => q.tone),
+  link('Who', 195, (q) => nameOf(q) + (q.default ? ' (default)' : ''), (q) => here({ id: keyOf(q) })),
+  state((q) => (q.tone === 'bad' ? 'at the limit' : q.above ? 'above soft' : q.near ? 'near a limit' : 'has room'), (q) => q.tone),
   share('Of nearest limit', (q) => Math.max(q.space.share, q.inodes.share), 0.8, 1),
   figure('Space', (q) => q.space.used, bytes),
   figure('Soft', (q) => q.space.soft || undefined, bytes),
@@ -71,7 +70,7 @@ export function QuotaPage() {
         <Cell name="Shares asked for" value={view.acquired}>{view.recalls !== undefined && `${count(view.recalls)} taken back`}</Cell>
         <Cell name="Accounting cost" value={view.acquire_ns} say={nanoseconds}>spent asking for shares</Cell>
       </Verdict>
-      <Table id="ids" title="Users, groups and projects" note="nearest to a limit first" json={json} rows={ids} columns={idColumns(view.atMs)} empty="Nobody has a limit." tools={<ChangeButton change={limitsChange()}>Set limits</ChangeButton>} />
+      <Table id="ids" title="Users, groups and projects" note="above a limit first, then nearest to one" json={json} rows={ids} columns={idColumns(view.atMs)} empty="Nobody has a limit." tools={<ChangeButton change={limitsChange()}>Set limits</ChangeButton>} />
       {one && (
         <Details of={chosen}>
           <Plots id="usage" title={nameOf(one)} of={chosen} sparse rows={usage} tools={<Close name="id" />} />

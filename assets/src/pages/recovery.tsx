@@ -4,13 +4,13 @@ import { buttons, figure, state, Table, text, type Column } from '../components/
 import { Cell, Verdict } from '../components/verdict'
 import { api, send } from '../lib/api'
 import { live } from '../lib/feed'
-import { age, perSecond, plural, sum } from '../lib/format'
+import { age, perSecond, plural, sum, seconds } from '../lib/format'
 import { useStore } from '../lib/store'
 import type { Import, RecoveryTarget } from '../lib/types'
 import { troubleFirst } from './targets'
 
 const states: Record<string, string> = { INACTIVE: 'in service', COMPLETE: 'in service', WAITING_FOR_CLIENTS: 'waiting' }
-const seconds = (v: number): string => `${v.toFixed(v < 10 ? 1 : 0)} s`
+
 const recovers = (t: RecoveryTarget): boolean => t.time_remaining_sec !== undefined && !t.stale
 
 const abort = (target: string): Change => ({

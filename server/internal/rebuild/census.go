@@ -19,6 +19,7 @@ type census struct {
 	mu                                      sync.Mutex
 	byCopies, byHosts                       [layout.MaxMirrors + 1]int64 // guarded by mu
 	mirrored, degraded, unplaced, unsettled int64                        // guarded by mu
+	noSpace                                 int64                        // unplaced files that only lack room; guarded by mu
 	crowded                                 int64                        // copies that share a domain; guarded by mu
 	// objects and copies count by OST, for those that are down: all objects, and those of mirrored components. guarded by mu
 	objects, copies map[layout.OSTIndex]int64
@@ -42,6 +43,7 @@ func (c *census) change(_ fid.FID, was, now *layout.Layout) {
 
 func (c *census) addLocked(l *layout.Layout, n int64) {
 	copies, hosts, degraded, unplaced := layout.MaxMirrors, layout.MaxMirrors, false, false
+	noDomain := false
 	for i := range l.Components {
 		component := &l.Components[i]
 		for k, primary := range component.Stripes {
@@ -49,7 +51,8 @@ func (c *census) addLocked(l *layout.Layout, n int64) {
 				s := stripe{component, layout.StripeIndex(k), component.Mirrors, component.CopiesOf(layout.StripeIndex(k))}
 				usable, apart := c.addStripeLocked(s, n)
 				if copies, hosts = min(copies, usable), min(hosts, apart); usable < len(s.mirrors) {
-					degraded, unplaced = true, unplaced || c.view.unplaced(s)
+					degraded, unplaced = true, unplaced || c.view.unplaced(s, false)
+					noDomain = noDomain || unplaced && c.view.unplaced(s, true)
 				}
 			} else if copies, hosts = min(copies, 1), min(hosts, 1); !c.view.osts[primary.OST].up {
 				copies, hosts = 0, 0
@@ -67,6 +70,7 @@ func (c *census) addLocked(l *layout.Layout, n int64) {
 	count(&c.mirrored, l.HasCopies())
 	count(&c.degraded, degraded && copies > 0)
 	count(&c.unplaced, unplaced && copies > 0)
+	count(&c.noSpace, unplaced && !noDomain && copies > 0)
 	count(&c.unsettled, l.Unsettled)
 }
 
@@ -91,15 +95,16 @@ func (c *census) addStripeLocked(s stripe, n int64) (usable, hosts int) {
 }
 
 // unplaced reports whether a mirror of the stripe has no copy that is or can become usable where it is, and no OST for a new one.
-func (v *view) unplaced(s stripe) bool {
+// With ifRoom it takes full OSTs to have room.
+func (v *view) unplaced(s stripe, ifRoom bool) bool {
 	return slices.ContainsFunc(s.mirrors, func(m layout.Mirror) bool {
 		for _, c := range s.copies {
-			if o := v.osts[c.OST]; c.Mirror == m.ID && o.up && (inSync(c) || !o.full) {
+			if o := v.osts[c.OST]; c.Mirror == m.ID && o.up && (inSync(c) || !o.full || ifRoom) {
 				return false
 			}
 		}
-		for ost := range v.osts {
-			if v.takes(s, m, ost) {
+		for ost, o := range v.osts {
+			if v.takes(s, m, ost) || ifRoom && o.full && v.suits(s, m, ost) {
 				return false
 			}
 		}

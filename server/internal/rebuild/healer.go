@@ -64,6 +64,9 @@ type Healer struct {
 	working  [laneCount]int       // by pool; guarded by mu
 	moves    map[string]*progress // by redundancy.Move.Target; guarded by mu
 	reviewed chan struct{}        // closed after each review of a requested job; guarded by mu
+
+	unrepairable map[*job]step     // the step that has ended with errDamaged; guarded by mu
+	repaired     map[string]uint64 // blocks by OST; guarded by mu
 	// deferredFiles and deferredBytes are the part of the rebuild that has no jobs; guarded by mu
 	deferredFiles, deferredBytes uint64
 	swept                        time.Time // when the last sweep began; guarded by mu
@@ -82,6 +85,7 @@ func New(ctx context.Context, o Options) *Healer {
 	}
 	h := &Healer{
 		o: o, ctx: ctx, pace: newPacer(defaultThreads), express: newPacer(defaultThreads), links: map[layout.OSTIndex]*link{},
+		unrepairable: map[*job]step{}, repaired: map[string]uint64{},
 		jobs: map[fid.FID]*job{}, waiting: map[*job]time.Time{}, moves: map[string]*progress{}, reviewed: make(chan struct{}),
 		poke: make(chan struct{}, 1), recount: make(chan struct{}, 1), resweep: make(chan struct{}, 1), resettle: make(chan struct{}, 1),
 	}

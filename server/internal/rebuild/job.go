@@ -258,6 +258,11 @@ func (h *Healer) runStep(j *job, pool lane) {
 	}
 	h.mu.Lock()
 	now := time.Now()
+	if errors.Is(err, errDamaged) {
+		h.unrepairable[j] = s
+	} else if err == nil && h.unrepairable[j] == s {
+		delete(h.unrepairable, j)
+	}
 	if j.cancel = nil; err != nil {
 		h.failedLocked(j, s, err)
 	} else if j.retry[s] = (backoff{}); s == stepCopy {

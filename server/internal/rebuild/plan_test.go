@@ -213,3 +213,13 @@ func TestCensusDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations; %+v", n, c)
 	}
 }
+
+func TestCensusTellsAFullOSTFromAMissingDomain(t *testing.T) {
+	for osts, want := range map[string]int64{"a b:down c:full": 1, "a b:down a:full": 0} {
+		x := situationOf(osts, 2, "01i 12i", "")
+		c := newCensus(x.view)
+		if c.change(fid.FID{}, nil, &x.file.Layout); c.unplaced != 1 || c.noSpace != want {
+			t.Errorf("%s: %d unplaced, %d for lack of room", osts, c.unplaced, c.noSpace)
+		}
+	}
+}

@@ -67,7 +67,7 @@ func (h *Healer) Status() redundancy.Status {
 			s.FilesByCopies[i], s.FilesByHosts[i] = unsigned(c.byCopies[i]), unsigned(c.byHosts[i])
 		}
 		s.DegradedFiles, s.LostFiles, s.UnplacedFiles, s.UnsettledFiles = unsigned(c.degraded), s.FilesByCopies[0], unsigned(c.unplaced), unsigned(c.unsettled)
-		objects = maps.Clone(c.objects)
+		s.NoSpaceFiles, objects = unsigned(c.noSpace), maps.Clone(c.objects)
 		c.mu.Unlock()
 	}
 	domains := map[string]bool{}
@@ -75,6 +75,8 @@ func (h *Healer) Status() redundancy.Status {
 		switch o := v.osts[ost]; {
 		case o.up && o.open:
 			domains[o.Domain] = true
+		case o.up && o.full:
+			s.FullOSTs = append(s.FullOSTs, h.link(ost).Name())
 		case !o.up && objects[ost] > 0:
 			st := h.link(ost).Status()
 			away := redundancy.AwayOST{Target: st.Name}
@@ -87,10 +89,20 @@ func (h *Healer) Status() redundancy.Status {
 	s.FailureDomains = len(domains)
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	maps.DeleteFunc(h.unrepairable, func(j *job, _ step) bool { return h.jobs[j.fid] != j })
+	s.UnrepairableFiles, s.RepairedBlocks = uint64(len(h.unrepairable)), maps.Clone(h.repaired)
 	for _, name := range slices.Sorted(maps.Keys(h.moves)) {
 		s.Moves = append(s.Moves, redundancy.Move{Target: name, Progress: h.moves[name].read()})
 	}
 	return s
+}
+
+// countRepair counts blocks that were rewritten on an OST.
+func (h *Healer) countRepair(target string, blocks int64) {
+	h.counters.repaired.Add(blocks)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.repaired[target] += uint64(blocks)
 }
 
 func unsigned(n int64) uint64 { return uint64(max(n, 0)) }

@@ -110,8 +110,13 @@ func (v *view) crowded(s stripe, c layout.Copy) bool {
 
 // takes reports whether an OST can have a new copy for a mirror of the stripe.
 func (v *view) takes(s stripe, m layout.Mirror, ost layout.OSTIndex) bool {
+	return v.osts[ost].open && v.suits(s, m, ost)
+}
+
+// suits is takes for an OST that may be closed or full.
+func (v *view) suits(s stripe, m layout.Mirror, ost layout.OSTIndex) bool {
 	pool := v.pools[cmp.Or(m.Pool, s.component.Pool)]
-	return v.osts[ost].ready && v.osts[ost].open && (len(pool) == 0 || slices.Contains(pool, ost)) &&
+	return v.osts[ost].ready && (len(pool) == 0 || slices.Contains(pool, ost)) &&
 		!slices.ContainsFunc(s.copies, func(c layout.Copy) bool { return c.OST == ost }) &&
 		!v.sharesDomain(s, ost, func(c layout.Copy) bool { return c.Mirror != m.ID })
 }

@@ -52,6 +52,9 @@ func (m *Master) Near(ctx context.Context, count int) ([]*wirepb.QuotaReport, er
 	m.mu.RUnlock()
 	all := make([]full, 0, len(ids))
 	part := func(used int64, l quota.Limit) float64 {
+		if l.Soft > 0 && used > l.Soft { // It comes before all that are within their limits, however far its hard limit is.
+			return float64(used) / float64(l.Soft)
+		}
 		if most := l.Most(m.now()); most != quota.Unlimited {
 			return float64(used) / float64(max(most, 1))
 		}

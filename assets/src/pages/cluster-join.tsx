@@ -1,0 +1,56 @@
+import { useRef, useState } from 'preact/hooks'
+import { preview, type Change, type Field } from '../components/dialog'
+import { Status } from '../components/status'
+import { api, send, useAnswer } from '../lib/api'
+import type { Process, Site } from '../lib/types'
+
+const roles = {
+  oss: { title: 'Add an OSS', dir: '/srv/strake/ost', help: 'An OSS stores the data of files. Its directory must be empty or absent, on the disk that it is to use.' },
+  client: { title: 'Add a client', dir: '/mnt/strake', help: 'A client mounts the file system.' },
+  mds: { title: 'Add a replica', dir: '/srv/strake/mdt', help: 'A replica keeps a copy of the metadata. Have three in all, on three hosts.' },
+}
+type Role = keyof typeof roles
+
+export function join(role: Role): Change {
+  const { title, dir, help } = roles[role]
+  const own: Field = role === 'client'
+    ? { name: 'root', label: 'Root on the client', value: '', options: { '': 'is squashed', yes: 'is root here too' } }
+    : { name: 'listen', label: 'Address, if :9880 is taken', value: '', placeholder: 'such as :9882' }
+  return {
+    title,
+    help,
+    fields: [
+      { name: 'dir', label: role === 'client' ? 'Mount point' : 'Data directory', value: dir, wide: true },
+      { name: 'name', label: 'Name, for one node only', value: '', placeholder: 'any number of nodes' },
+      { name: 'ttl', label: 'The token lasts', value: role === 'mds' ? '15m' : '1h' },
+      own,
+      { name: 'service', label: 'It runs', value: '', options: { '': 'in the terminal', yes: 'as a systemd service' } },
+    ],
+    async plan(value) {
+      const before = await send<Site>('GET', api('cluster'))
+      const typed = (name: string): string => value(name).trim()
+      const body = { role, dir: typed('dir'), name: typed('name'), ttlSec: typed('ttl'), listen: typed('listen'), root: !!value('root'), service: !!value('service') }
+      return preview('POST', 'cluster/join', body, (done) => <Arrival command={done!.paste!} role={role} before={before.processes} />)
+    },
+  }
+}
+
+/** The command to paste, and the processes of its role that have come since. */
+function Arrival({ command, role, before }: { command: string; role: Role; before: Process[] }) {
+  const now = useAnswer<Site>(api('cluster'), 1000).answer?.processes ?? []
+  const arrived = now.filter((p) => p.sinceMs && !p.down && p.roles.includes(role) && !before.some((b) => !b.down && (b.node === p.node || (b.address && b.address === p.address))))
+  const [copied, setCopied] = useState(false)
+  const text = useRef<HTMLPreElement>(null)
+  const copy = (): Promise<void> => navigator.clipboard.writeText(command).then(() => setCopied(true), () => getSelection()!.selectAllChildren(text.current!))
+  return (
+    <>
+      <p>Run this as root on the new host, with strake installed:</p>
+      <pre class="paste" ref={text}>{command}</pre>
+      <button type="button" onClick={copy}>{copied ? 'Copied' : 'Copy'}</button>
+      <div class="arrival" role="status">
+        {arrived.length === 0 && <Status look="busy" word="Waiting for it to join…" />}
+        {arrived.map((p) => <Status look="ok" word={`${p.node} has arrived.`} />)}
+      </div>
+    </>
+  )
+}

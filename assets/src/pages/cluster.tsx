@@ -1,0 +1,132 @@
+import type { ComponentChildren } from 'preact'
+import { Bar } from '../components/bar'
+import { ChangeButton, type Change } from '../components/dialog'
+import { Panel, Waiting } from '../components/panel'
+import { Status } from '../components/status'
+import { buttons, state, Table, text, type Column } from '../components/table'
+import { Verdict } from '../components/verdict'
+import { api, useAnswer } from '../lib/api'
+import { live } from '../lib/feed'
+import { age, bytes, duration, fullness, moment, plural } from '../lib/format'
+import { address } from '../lib/route'
+import { useStore } from '../lib/store'
+import type { JoinedNode, Process, Site, SiteTarget } from '../lib/types'
+import * as change from './cluster-changes'
+import { join } from './cluster-join'
+import { FirstSteps } from './first-steps'
+
+/** Hosts that only mount are drawn up to this number; the Clients page has all. */
+const clientHosts = 12
+
+const actions = (changes: Record<string, Change>) => <span class="actions">{Object.entries(changes).map(([word, c]) => <ChangeButton key={word} change={c}>{word}</ChangeButton>)}</span>
+
+function TargetBox({ target: t }: { target: SiteTarget }) {
+  return (
+    <li class={`target target-${t.tone}`} aria-label={t.name}>
+      <div class="spread">
+        <a href={address('targets', { target: t.name })}>{t.name}</a>
+        <Status look={t.tone} word={t.state} />
+      </div>
+      <p class="target-dir">{t.dir ?? 'directory not known'}</p>
+      {t.space && <><Bar share={fullness(t.space)} /><p class="muted num">{bytes(t.space.availBytes)} left of {bytes(t.space.totalBytes)}</p></>}
+      {t.detail && <p>{t.detail}</p>}
+      {t.actions.length > 0 && actions(Object.fromEntries(t.actions.map((a) => [change.ostWords[a], change.ostOrder(t.name, a)])))}
+    </li>
+  )
+}
+
+function Host({ name, processes }: { name: string; processes: Process[] }) {
+  const boxes = processes.reduce((n, p) => n + Math.max(p.targets.length, 1), 0)
+  return (
+    <section class={boxes > 2 ? 'host wide' : 'host'} aria-label={`Host ${name}`}>
+      <h3 class="wide">{name}</h3>
+      {processes.map((p) => (
+        <div key={p.node} class={p.targets.length > 1 ? 'process wide' : 'process'}>
+          <div class="process-head">
+            {p.roles.map((role) => <span class="role">{role}</span>)}
+            <span class="muted">{[p.address, p.mount].filter(Boolean).join(' · ')}</span>
+            {p.down && <Status look="bad" word="down" />}
+          </div>
+          {p.targets.length > 0 && <ul class="boxes">{p.targets.map((t) => <TargetBox key={t.name} target={t} />)}</ul>}
+          {p.targets.length === 0 && !p.mount && <p class="muted">It serves no target.</p>}
+        </div>
+      ))}
+    </section>
+  )
+}
+
+function Protection({ site }: { site: Site }) {
+  const { backups: b, settings: s } = site
+  const copies = useStore(live).overview?.redundancy?.status
+  const balancing = site.rebalance.state === 'running'
+  const line = (name: string, changes: Record<string, Change>, words: ComponentChildren, problem?: string) => (
+    <li aria-label={name}><b>{name}</b><p>{words} {problem && <span class="problem">{problem}</span>}</p>{actions(changes)}</li>
+  )
+  const newest = site.backup.state === 'running' ? `Being written: ${bytes(Number(site.backup.bytes))} so far.` : b.newestMs ? `The newest is ${age(site.atMs - b.newestMs)} old${b.file ? `: ${b.file}` : ''}.` : 'None yet.'
+  const schedule = b.dir ? `Every ${duration(b.everySec!)} to ${b.dir}, keeping ${b.keep}.` : 'For a schedule, start the MDS with --backup-dir.'
+  return (
+    <Panel id="protection" title="Protection and upkeep">
+      <ul class="lines">
+        {line('Backups', { 'Back up now': change.backup(b) }, `${newest} ${schedule}`, site.backup.error ?? b.problem)}
+        {line('Copies', { Change: change.copies(site) }, `A new file gets ${plural(s.copies, 'copy', 'copies')}.${copies ? ` The OSTs are in ${plural(copies.failure_domains, 'failure domain')}.` : ''}`)}
+        {line('Rebuild', { Change: change.rebuild(site) }, `${copies?.files_left ? `${plural(copies.files_left, 'file')} and ${bytes(copies.bytes_left)} left.` : 'Idle.'} It begins when an OST has been down for ${duration(s.rebuildDelaySec)}.`)}
+        {line('Scrub', { 'Start or stop': change.scrub(site) }, <>Each target verifies its checksums regularly. <a href="#/targets">Targets</a> has the results.</>)}
+        {line('Rebalance', balancing ? { Stop: change.rebalance('stop') } : { Start: change.rebalance('start') }, balancing ? 'Running.' : site.rebalance.files_done ? `The last one moved ${plural(Number(site.rebalance.files_done), 'file')}.` : 'Evens out how full the OSTs are.', site.rebalance.error)}
+      </ul>
+    </Panel>
+  )
+}
+
+const nodeColumns: Column<JoinedNode>[] = [
+  text('Node', 170, (n) => n.name),
+  state((n) => n.state, (n) => (({ valid: 'ok', expired: 'warn', revoked: 'idle' }) as const)[n.state], 100),
+  text('May be', 130, (n) => n.roles),
+  text('Root', 60, (n) => (n.root || n.server_host ? 'yes' : 'no')),
+  text('Address', 130, (n) => n.address),
+  text('Joined', 165, (n) => n.joined && moment(Date.parse(n.joined))),
+  text('Targets', 220, (n) => n.targets?.join(', ')),
+  // An MDS has the authority's key, and never joins.
+  buttons(95, (n) => n.joined && n.state !== 'revoked' && actions({ Revoke: change.revoke(n) })),
+]
+
+const nodemapColumns: Column<[string, Record<string, string>]>[] = [
+  text('Nodemap', 120, ([name]) => name),
+  text('Clients', 160, ([name, p]) => (name === 'default' ? 'all others' : p.ranges || undefined)),
+  text('Switched on', 230, ([, p]) => ['admin_nodemap', 'trusted_nodemap', 'deny_unknown', 'readonly_mount'].filter((k) => p[k] === '1').join(', ') || undefined),
+  text('Fileset', 110, ([, p]) => p.fileset || '/'),
+  text('Idmaps', 250, ([, p]) => p.idmap?.slice(1, -1).replace(/\{ idtype: (\w+), client_id: (\S+), fs_id: (\S+) \}/g, '$1 $2:$3') || undefined),
+  buttons(270, ([name, p]) => actions(change.nodemapChanges(name, p))),
+]
+
+/** What runs where, and all that changes it. */
+export function ClusterPage() {
+  const { answer: site, problem } = useAnswer<Site>(api('cluster'), 2000)
+  const { overview, health } = useStore(live)
+  if (!site || !overview) return <Waiting problem={problem} />
+  const hosts = new Map<string, Process[]>()
+  for (const p of site.processes) hosts.set(p.host, [...(hosts.get(p.host) ?? []), p])
+  const servers = site.processes.filter((p) => p.roles.some((role) => role !== 'client'))
+  const drawn = [...hosts].slice(0, new Set(servers.map((p) => p.host)).size + clientHosts)
+  const poolColumns: Column<[string, string[]]>[] = [
+    text('Pool', 110, ([name]) => name),
+    text('OSTs', 400, ([, osts]) => osts.join(', ')),
+    buttons(150, ([name]) => actions({ Edit: change.pool(site, name), Destroy: change.destroyPool(name) })),
+  ]
+  return (
+    <>
+      <Verdict health={health ?? overview.health} sub={`${plural(servers.length, 'server')} and ${plural(overview.traffic?.clients ?? 0, 'client')} on ${plural(hosts.size, 'host')}`} />
+      <FirstSteps />
+      <Panel id="hosts" title="Hosts" json={site} tools={actions({ 'Add an OSS': join('oss'), 'Add a client': join('client'), 'Add a replica': join('mds') })}>
+        <div class="hosts">
+          {drawn.map(([name, processes]) => <Host key={name} name={name} processes={processes} />)}
+          {drawn.length < hosts.size && <a href="#/clients">All clients</a>}
+        </div>
+      </Panel>
+      <Protection site={site} />
+      <Table id="nodes" title="Nodes" note="who holds a certificate" rows={site.nodes} columns={nodeColumns} />
+      <Table id="pools" title="Pools" rows={Object.entries(site.pools)} columns={poolColumns} empty="No pools: any file may use any OST." tools={actions({ 'New pool': change.pool(site) })} />
+      <Table id="nodemaps" title="Nodemaps" note={site.nodemapsActive ? 'in force' : 'not in force'} rows={Object.entries(site.nodemaps)} columns={nodemapColumns}
+        tools={actions({ 'New nodemap': change.newNodemap, [site.nodemapsActive ? 'Turn off' : 'Turn on']: change.switchNodemaps(!site.nodemapsActive) })} />
+    </>
+  )
+}

@@ -1,0 +1,148 @@
+// An administrator builds and runs a file system with nothing but the page. Run by TestAdministrationInBrowser (server/suite).
+
+import { strict as assert } from 'node:assert'
+import { ask, logIn, open, page, pictures, press, row, rows, run, see, settings, withRefusals } from './browser.mjs'
+
+const { base, hostile, fsname } = settings
+const ost = (index) => `.target[aria-label="${fsname}-OST000${index}"]`
+const shell = (script) => ask('shell', script)
+
+/** Opens a change, fills its fields in, and returns the lines of its confirmation as "what: old > new". */
+async function review(button, within, fields) {
+  await press(button, within)
+  if (fields) {
+    await page.locator('dialog .fields').evaluate((box, fields) => {
+      for (const input of box.querySelectorAll('input, select')) {
+        if (input.type === 'checkbox') input.checked = fields[input.name].includes(input.value)
+        else if (input.name in fields) input.value = fields[input.name]
+      }
+      box.closest('form').requestSubmit()
+    }, fields)
+  }
+  await see('#differences, dialog .problem')
+  assert.equal(await page.locator('dialog img').count(), 0)
+  return (await rows('differences')).map((r) => `${r.What}: ${r.Now} > ${r.Afterwards}`).join('\n') || page.innerText('dialog .problem')
+}
+
+async function change(button, within, fields, differences, result) {
+  assert.match(await review(button, within, fields), differences)
+  await press('Confirm')
+  if (result) {
+    await see('dialog :is(pre, .problem)', result)
+    await page.keyboard.press('Escape')
+  }
+  await page.locator('dialog').waitFor({ state: 'hidden' })
+}
+
+async function add(button, within, fields) {
+  await review(button, within, fields)
+  await press('Confirm')
+  await see('.arrival', 'Waiting')
+  await ask('paste', fields.name, await page.innerText('.paste'))
+  await see('.arrival', 'has arrived')
+  if (fields.root) await pictures('join')
+  await press('Close')
+}
+
+await run({
+  async 'each route needs the login and the CSRF token'() {
+    const { paths } = await (await page.request.get(settings.url + 'api/v1/openapi.json')).json()
+    const routes = Object.entries(paths).flatMap(([path, methods]) => Object.keys(methods).map((method) => [method, path]))
+      .filter(([method, path]) => /cluster|trash/.test(path) || (method !== 'get' && !path.endsWith('session')))
+    assert.ok(routes.length >= 20)
+    const allAnswer = async (status) => {
+      for (const [method, path] of routes) {
+        for (const query of ['', '?preview=1']) assert.equal((await page.request.fetch(settings.url + path.slice(1) + query, { method, data: {} })).status(), status, path)
+      }
+    }
+    await allAnswer(401)
+    await open('')
+    await see('.finding', 'has no backup and no replica')
+    await open('cluster')
+    await logIn()
+    await see('#steps', '0 of 3 done')
+    await allAnswer(403)
+    await pictures('cluster-new')
+  },
+
+  async "two OSS and a client join with the page's commands"() {
+    await add('Add an OSS', '#steps', { name: 'first', dir: `${base}/${hostile} it's`, listen: settings.ports[0] })
+    await add('Add a client', '#steps', { name: 'client', dir: `${base}/mnt`, root: 'yes' })
+    await shell(`mkdir -p '${hostile}/sub'; head -c 2M /dev/urandom | tee ../sample | dd of='${hostile}/sub/data' conv=fsync bs=1M`)
+    await add('Add an OSS', '#hosts', { name: 'second', dir: `${base}/ost1`, listen: settings.ports[1] })
+    await see(ost(0), `${base}/${hostile} it's`)
+    await see(ost(1), 'active')
+  },
+
+  async 'pools, nodemaps, rebuild and scrub'() {
+    await change('New pool', '#pools', { name: 'flash', osts: [`${fsname}-OST0001`] }, /Its OSTs: none > .*OST0001/)
+    await row('pools', (r) => r.Pool === 'flash' && r.OSTs === `${fsname}-OST0001`)
+    await change('New nodemap', '#nodemaps', { name: 'lab' }, /lab: none > exists/)
+    await change('Set', '#nodemaps tr:has-text("lab")', { property: 'fileset', value: '/' + hostile }, /fileset: none > \/<img/)
+    await change('Change', '[aria-label=Rebuild]', { rebuildDelaySec: '1d' }, /^Rebuild after: 10 min > 1 day$/)
+    await change('Start or stop', '#protection', {}, /OST0001: \w+ > running/)
+    await see('#protection', 'down for 24 h')
+    await pictures('cluster')
+  },
+
+  async 'an OST is drained and removed, and its node revoked'() {
+    await withRefusals(() => change('Remove', ost(0), null, /active > removed/, /is used by 1 files|background/))
+    await change('Drain', ost(0), null, /active > drained/)
+    await see(`${ost(0)} .status`, 'drained')
+    await change('Deactivate', ost(0), null, /drained > deactivated/)
+    await change('Remove', ost(0), null, /> removed/, /is removed|background/)
+    await page.locator(ost(0)).waitFor({ state: 'detached' })
+    await ask('stop', 'first')
+    await change('Revoke', '#nodes tr:has-text("first")', null, /first: valid > revoked/, /is revoked/)
+    await row('nodes', (r) => r.Node === 'first' && r.State === 'revoked')
+  },
+
+  async 'a backup ends the first steps'() {
+    await withRefusals(async () => assert.match(await review('Back up now', '#protection', { dir: `${base}/mnt/b` }), /would be lost/))
+    await press('Cancel')
+    await change('Make a backup', '#steps', { dir: `${base}/backups` }, /none > now/, /Written to|background/)
+    await page.locator('#steps').waitFor({ state: 'detached' })
+    await shell('test -s ../backups/*.backup')
+  },
+
+  async 'a quota is set by name, and a limit that is not touched stays'() {
+    await open('quota')
+    await change('Set limits', '#ids', { id: 'daemon', 'inodes-hard': '500' }, /Inodes, hard: none > 500/)
+    assert.match(await review('Set limits', '#ids', { id: 'daemon', 'space-hard': '1.5T' }), /Space, hard: none > 1.5 TiB\n.*\nInodes, hard: 500 > 500/)
+    await pictures('confirmation')
+    await press('Confirm')
+    await row('ids', (r) => r.Who.endsWith('(daemon)') && r.Hard === '1.50 TiB' && r['Hard inodes'] === '500')
+  },
+
+  async 'a removed tree is restored'() {
+    await open('trash')
+    await change('Settings', 'main', { enabled: '1' }, /off > on/)
+    await see('h1', 'The trash is empty.')
+    await shell(`echo >junk; rm -rf junk '${hostile}'`)
+    await press('List')
+    await row('trash', (r) => r.Path === '/' + hostile && r.Kind === 'directory' && r.Owner === '0 (root)')
+    await pictures('trash')
+    await change('Purge', '#trash tr:has-text("junk")', null, /junk: in the trash > destroyed/, '1 entry')
+    await change('Restore', '#trash tr:has-text("img")', {}, /in the trash > \/<img/, '3 entries')
+    await shell(`cmp ../sample '${hostile}/sub/data'`)
+    await see('h1', 'The trash is empty.')
+  },
+
+  async 'each change is an event with its user'() {
+    await open('events?kind=change')
+    await row('events', (r) => r['What happened'].includes('restored'))
+    const events = await rows('events')
+    for (const what of ['second has joined', 'pool flash', 'nodemaps', 'rebuild_delay', 'to be drained', 'first was revoked', 'backup', '(daemon)', 'restored']) {
+      assert.match(events.find((r) => r['What happened'].includes(what))?.By ?? '', /admin at 127.0.0.1/, what)
+    }
+    await pictures('changes')
+  },
+
+  async 'a dead OSS is one finding, and its OST is down'() {
+    await ask('kill', 'second')
+    await open('cluster')
+    await see(`${ost(1)} .status`, 'down')
+    await see('.finding.tone-bad .affected', `${fsname}-OST0001 is down`)
+    await pictures('cluster-down')
+  },
+})

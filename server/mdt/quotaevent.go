@@ -1,0 +1,42 @@
+package mdt
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+// noteQuota makes an event of a QUOTACTL that has succeeded, if it was a change.
+func (g *guard) noteQuota(uid uint32, m *wirepb.QuotactlRequest) {
+	var whose string
+	switch m.Cmd {
+	case quotaSet, quotaForget:
+		whose = fmt.Sprint(m.Id)
+	case quotaSetGrace:
+		whose = "ids"
+	case quotaSetDefault:
+		whose = "default"
+	default:
+		return
+	}
+	l := cmp.Or(m.Limits, &wirepb.QuotaLimits{})
+	values := [...]any{l.BlockSoft, l.BlockHard, l.InodeSoft, l.InodeHard, l.BlockGrace, l.InodeGrace}
+	var parts []string
+	for bit, format := range [...]string{"soft %d bytes", "hard %d bytes", "soft %d inodes", "hard %d inodes", "space grace %d s", "inode grace %d s"} {
+		if m.Valid&(1<<bit) != 0 {
+			parts = append(parts, fmt.Sprintf(format, values[bit]))
+		}
+	}
+	title, who := "was set to "+strings.Join(parts, ", "), "root"
+	if m.Cmd == quotaForget {
+		title = "was reset to the default"
+	}
+	if uid != 0 {
+		who = fmt.Sprint("uid ", uid)
+	}
+	kind := [...]string{"", "usr", "grp", "prj"}[m.Kind&3]
+	g.h.registry.Note(stats.Event{Kind: stats.EventChange, Subject: "quota of " + kind + " " + whose, Title: title, By: who + " on " + g.x.Peer})
+}

@@ -1,0 +1,99 @@
+package dash
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/redundancy"
+)
+
+// feedOf is a feed that has heard of some targets and processes.
+func feedOf(t *testing.T, targets []Target, processes ...*neighbour) (*feed, time.Time) {
+	f := &feed{cluster: newCluster(nil), reporter: &reporter{}, registry: stats.NewRegistry(), paths: newResolver(nil), wanted: &wanted{},
+		recoveries: newRecoveries(nil), quotas: newQuotas(nil), forecast: func(*space, time.Time) *forecastView { return nil }}
+	f.poller = newPoller(func(context.Context) (ClusterView, error) { return ClusterView{Targets: targets}, nil }, time.Second)
+	f.poller.refresh(t.Context())
+	for _, n := range processes {
+		n.said, n.AtMs, f.cluster.all[n.node] = f.poller.asked, f.poller.asked.UnixMilli(), n
+	}
+	return f, f.poller.asked
+}
+
+func TestOneCauseIsOneFinding(t *testing.T) {
+	up := func(name string, damaged uint64) Target {
+		return Target{Name: name, Kind: "OST", State: StateActive, Address: "b:1", DamagedFiles: damaged}
+	}
+	down := func(name string) Target {
+		return Target{Name: name, Kind: "OST", State: StateUnreachable, Address: "b:1", Server: "b (pid 7)", Age: time.Minute}
+	}
+	mds := func(r report) []*neighbour {
+		r.Home = true
+		return []*neighbour{{node: "a", report: r}}
+	}
+	copies := func(s redundancy.Status) []*neighbour { return mds(report{Copies: copiesOf(&s, nil)}) }
+	nowMs, both := time.Now().UnixMilli(), []Target{up("OST0", 0), up("OST1", 0)}
+	var evictor report
+	var broken []importView
+	for i, name := range []string{"OST0", "OST1", "OST9"} { // The last has been removed.
+		evictor.Namespaces = append(evictor.Namespaces, map[string]any{"namespace": "filter-" + name, "side": sideServer, "last_eviction_ms": nowMs})
+		evictor.Events = append(evictor.Events, eventView{ID: uint64(i), AtMs: nowMs, Kind: "eviction", Subject: "c:/mnt (pid 9)", Title: "was evicted by " + name, Cause: "late"})
+		broken = append(broken, importView{Name: "osp." + name, Target: name, Tone: toneWarn, Active: true})
+	}
+	for name, c := range map[string]struct {
+		targets   []Target
+		processes []*neighbour
+		exit      int
+		says      string
+	}{
+		"dead OSS": {[]Target{down("OST0"), down("OST1")}, mds(report{Imports: broken[:2], Client: &clientCard{Broken: broken[:2]}}), 2,
+			`OSS b .b:1. is down.*1 client waits.*OST0 is down.*OST1 is down`},
+		"dead mirror": {[]Target{down("OST0")}, copies(redundancy.Status{Counted: true, DegradedFiles: 7, Away: []redundancy.AwayOST{{Target: "OST0"}}}), 1,
+			`OSS b .*other copies serve.*7 degraded files`},
+		"wiped OSS": {[]Target{down("OST0"), up("OST1", 0)}, nil, 2, `runs without 1 target.*wiped.*lctl drain OST0; lctl del_ost OST0`},
+		"killed client": {both, append(mds(evictor), &neighbour{node: "c:/mnt", gone: true, report: report{Client: &clientCard{}}}), 1,
+			`c:/mnt is a client that has not reported.*OST0 has evicted it: late} {OST1 has evicted it: late}]`},
+		"evicted client": {both, mds(evictor), 1, `c:/mnt is a client that was evicted`},
+		"degraded": {both, copies(redundancy.Status{DegradedFiles: 29, UnplacedFiles: 5}), 1,
+			`29 degraded files: 24 to be rebuilt, 5 with no failure domain.*lfs find MOUNT --degraded`},
+		"full OST": {both, copies(redundancy.Status{DegradedFiles: 5, UnplacedFiles: 5, NoSpaceFiles: 5, FullOSTs: []string{"OST1"}}), 1,
+			`5 waiting for room on a full OST They.*Make room on OST1`},
+		"repaired":       {both, copies(redundancy.Status{RepairedBlocks: map[string]uint64{"OST1": 3}}), 0, `OST1 had 3 bad blocks repaired`},
+		"all copies bad": {[]Target{up("OST0", 1), up("OST1", 1)}, copies(redundancy.Status{UnrepairableFiles: 1}), 2, `1 file that is damaged in every.*--damaged`},
+		"new, no backup": {both, mds(report{Backups: &backupReport{SinceMs: nowMs}}), 0, `no backup and no replica`},
+		"old, no backup": {both, mds(report{Backups: &backupReport{}}), 1, `no backup and no replica`},
+		"old backup":     {both, mds(report{Backups: &backupReport{Backups: Backups{NewestMs: 1}}}), 1, `newest backup is \d+ days old`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, now := feedOf(t, c.targets, c.processes...)
+			got := f.health(now)
+			if all := got.Health.Findings; got.Exit != c.exit || len(all) != 1 || !regexp.MustCompile(c.says).MatchString(fmt.Sprint(all)) {
+				t.Errorf("status %d, want %d and one finding with %s: %v", got.Exit, c.exit, c.says, all)
+			}
+		})
+	}
+}
+
+func TestQuotaAdviceLiftsTheLimitThatBinds(t *testing.T) {
+	const mib = 1 << 20
+	for want, q := range map[string]QuotaID{
+		"-b 16M":             {Space: QuotaUse{Used: 10 * mib, Soft: 8 * mib}},
+		"-b 12M":             {Space: QuotaUse{Used: 10 * mib, Soft: 8 * mib, Hard: 12 * mib}},
+		"-B 16M":             {Space: QuotaUse{Used: 10 * mib, Hard: 10 * mib}},
+		"-b 16M -B 16M -i 7": {Space: QuotaUse{Used: 10 * mib, Soft: 8 * mib, Hard: 10 * mib}, Inodes: QuotaUse{Used: 4, Soft: 3, Hard: 99}},
+	} {
+		f, now := feedOf(t, nil)
+		q.Kind, q.ID = "usr", 5
+		f.quotas = newQuotas(func(context.Context, int) ([]QuotaID, error) {
+			return []QuotaID{q, {Kind: "usr", ID: 6, Inodes: QuotaUse{Used: 99, Hard: 100}}}, nil
+		})
+		f.quotas.refresh(t.Context())
+		if got := f.health(now); got.Exit != 0 || len(got.Health.Findings) != 1 || !strings.HasSuffix(got.Health.Findings[0].Remedy, "-u 5 "+want+" MOUNT") {
+			t.Errorf("want a hint with %s: %+v", want, got)
+		}
+	}
+}

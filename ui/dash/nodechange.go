@@ -1,0 +1,195 @@
+package dash
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/labstack/echo/v4"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+)
+
+// joinRequest is the body of POST /api/v1/cluster/join.
+type joinRequest struct {
+	// Role is oss, client, or mds for a replica.
+	Role string `json:"role"`
+	// Dir is the data directory or the mount point on the new host.
+	Dir string `json:"dir"`
+	// Name makes the token good for one node only.
+	Name   string `json:"name,omitempty"`
+	Root   bool   `json:"root,omitempty"`
+	TTLSec amount `json:"ttlSec,omitempty"`
+	// Listen is for a server on a host whose usual ports are taken. It then has no dashboard.
+	Listen string `json:"listen,omitempty"`
+	// Service asks for a command that installs a systemd unit.
+	Service bool `json:"service,omitempty"`
+}
+
+// maxTokenSec bounds the life of a token that passes through a browser and a clipboard.
+const maxTokenSec = 24 * 3600
+
+// check returns the order for the token.
+func (q *joinRequest) check() (*auth.Order, error) {
+	roles := map[string]rpc.Roles{"oss": rpc.RoleOSS, "client": rpc.RoleClient, "mds": rpc.RoleMDS}[q.Role]
+	ttl, err := readAmount("The token's life", q.TTLSec, parseSeconds)
+	ttl = cmp.Or(ttl, new(uint64(3600)))
+	switch _, _, noPort := net.SplitHostPort(q.Listen); {
+	case err != nil:
+		return nil, err
+	case roles == 0:
+		return nil, invalid("role is oss, client or mds")
+	case *ttl == 0 || *ttl > maxTokenSec:
+		return nil, invalid("a token from the dashboard lasts from a second to a day; strake token create makes others")
+	case !filepath.IsAbs(q.Dir) || printable(q.Dir) != q.Dir:
+		return nil, invalid("%q is not the absolute path of a directory", q.Dir)
+	case q.Listen != "" && (noPort != nil || printable(q.Listen) != q.Listen || q.Role == "client"):
+		return nil, invalid("%q is not an address for a server: write HOST:PORT or :PORT", q.Listen)
+	case q.Name != "" && auth.CheckName(q.Name) != nil:
+		return nil, invalid("%v", auth.CheckName(q.Name))
+	}
+	return &auth.Order{Verb: auth.VerbToken, Roles: roles, Name: q.Name, Root: q.Root, TTL: time.Duration(*ttl) * time.Second}, nil
+}
+
+// command is what the new host runs, less its token.
+func (q *joinRequest) command(fsname string, site *Site) string {
+	before, words := "", []string{"strake"}
+	if q.Service {
+		words = append(words, "service", "install")
+	}
+	switch words = append(words, "--role="+q.Role); q.Role {
+	case "client":
+		before, words = shellLine("mkdir", "-p", q.Dir)+" && ", append(words, "--mount", q.Dir)
+	case "mds":
+		words = append(words, "--replica", "--data", q.Dir)
+	default:
+		words = append(words, "--data", q.Dir)
+	}
+	if q.Listen != "" {
+		words = append(words, "--listen", q.Listen, "--http", NoListener)
+	}
+	return before + shellLine(append(words, "--mgs", strings.Join(site.MGS, ","), "--fsname", fsname)...)
+}
+
+func (s *Server) planJoin(c echo.Context, q *joinRequest, p *plan) error {
+	order, err := q.check()
+	if err != nil {
+		return err
+	}
+	site, err := s.opts.Admin.Site(c.Request().Context())
+	if err != nil || len(site.MGS) == 0 {
+		return cmp.Or(err, errors.New("this file system listens on no address, so nothing can join: restart its process with --listen :9880"))
+	}
+	command := q.command(s.feed.self().FSName, &site)
+	if site.Insecure != "" {
+		p.Note = "This file system runs with --insecure, so a node needs no token."
+		p.run = func(context.Context) error {
+			p.Paste = command + " --insecure=" + site.Insecure
+			return nil
+		}
+		return nil
+	}
+	p.add("Token for role "+q.Role, "", "valid for "+secondsText(uint64(order.TTL.Seconds())))
+	p.add("Who can join with it", "nobody", cmp.Or(q.Name, "any number of nodes"))
+	if q.Root {
+		p.add("Root on that node", "no access", "root in the file system")
+	}
+	if p.Note = "Treat the token as a password. It is shown once."; q.Role == "mds" {
+		p.Note += " It hands over all metadata and the key of the certificate authority. Three replicas survive the loss of one; two survive nothing."
+	}
+	p.run = func(context.Context) error {
+		out, err := s.obey(c, order)
+		p.Paste = command + " --token " + out.Secret
+		return err
+	}
+	return nil
+}
+
+func (s *Server) obey(c echo.Context, order *auth.Order) (auth.Outcome, error) {
+	order.By = whoIs(c)
+	out, err := s.opts.Admin.Obey(c.Request().Context(), order)
+	if err == nil {
+		s.trail(c, order.Verb+" "+order.Name).Order(order, out.Nodes)
+	}
+	return out, err
+}
+
+// revocation is the body of POST /api/v1/cluster/revoke.
+type revocation struct {
+	// ID is that of strake node list. Unlike a name it cannot pass to another node between the preview and the change.
+	ID string `json:"id"`
+}
+
+func (s *Server) planRevoke(c echo.Context, q *revocation, p *plan) error {
+	list, err := s.opts.Admin.Obey(c.Request().Context(), &auth.Order{Verb: auth.VerbList})
+	i := slices.IndexFunc(list.Nodes, func(n auth.Node) bool { return n.ID == q.ID })
+	if i < 0 {
+		return cmp.Or(err, status.Errorf(status.NotExist, "no node has the id %q", q.ID))
+	}
+	node := list.Nodes[i]
+	p.add("Node "+node.Name, node.State, "revoked")
+	for _, target := range node.Targets {
+		p.add(target, "served by it", "down")
+	}
+	p.Note, p.Command = "It is cut off at once and for good. What it has not written back is lost.", shellLine("strake", "node", "revoke", node.ID)
+	if slices.ContainsFunc(list.Nodes, func(n auth.Node) bool { return n.ID != node.ID && n.Address == node.Address && n.State != "revoked" }) {
+		p.Note += " Other nodes have joined from " + node.Address + " too: revoke each to cut that machine off."
+	}
+	p.run = func(context.Context) error {
+		out, err := s.obey(c, &auth.Order{Verb: auth.VerbRevoke, Name: node.ID})
+		if p.Result = node.Name + " is revoked."; len(out.Untold) > 0 {
+			p.Result += " Not confirmed by " + strings.Join(out.Untold, ", ") + ": their servers follow when they reach the MGS."
+		}
+		return err
+	}
+	return nil
+}
+
+// nodemapChange is the body of POST /api/v1/cluster/nodemap: a verb of lctl without "nodemap_", and its flags.
+type nodemapChange struct {
+	Verb     string `json:"verb"`
+	Name     string `json:"name,omitempty"`
+	Range    string `json:"range,omitempty"`
+	IDType   string `json:"idtype,omitempty"`
+	Idmap    string `json:"idmap,omitempty"`
+	Property string `json:"property,omitempty"`
+	Value    string `json:"value,omitempty"`
+}
+
+func (s *Server) planNodemap(c echo.Context, q *nodemapChange, p *plan) error {
+	verbs := []string{"add", "del", "add_range", "del_range", "add_idmap", "del_idmap", "modify", "activate"}
+	command, err := json.Marshal(q)
+	if err != nil || !slices.Contains(verbs, q.Verb) {
+		return invalid("verb is one of %s", strings.Join(verbs, ", "))
+	}
+	before, err := s.opts.Admin.Nodemaps(nil)
+	after, refused := s.opts.Admin.Nodemaps(command)
+	p.Note = "It holds at once, for mounted clients too."
+	switch q.Verb {
+	case "activate":
+		p.add("nodemap.active", textAt(s.opts.Registry, "nodemap.active"), q.Value)
+	case "add":
+		p.add("Nodemap "+q.Name, "", "exists")
+		p.Note = "A new nodemap squashes everybody: give it idmaps, or set trusted_nodemap to 1, before it gets clients."
+	case "del":
+		p.add("Nodemap "+q.Name, "exists", "")
+		p.add("Its clients", before[q.Name]["ranges"], "fall to another nodemap")
+	default:
+		for _, property := range slices.Sorted(maps.Keys(after[q.Name])) {
+			if was, now := before[q.Name][property], after[q.Name][property]; was != now || property == q.Property {
+				p.add(q.Name+": "+property, was, now)
+			}
+		}
+	}
+	p.run = func(context.Context) error { return s.order(c, "mgs.MGS.nodemap", string(command)) }
+	return cmp.Or(err, refused)
+}

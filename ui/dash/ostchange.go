@@ -1,0 +1,219 @@
+package dash
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/labstack/echo/v4"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+)
+
+// The parameters through which lctl gives its orders. drainTask is followed by the OST's name.
+const (
+	drainTask     = "mgs.MGS.drain."
+	rebalanceTask = "mgs.MGS.rebalance"
+	backupTask    = "mdt.*.backup"
+)
+
+// targetOrder is the body of POST /api/v1/cluster/ost and /cluster/scrub.
+type targetOrder struct {
+	Target string `json:"target"`
+	Action string `json:"action"`
+}
+
+// activeSwitch is the permanent parameter of lctl activate -P and deactivate -P.
+func activeSwitch(ost string) string { return "{osc,osp}." + ost + "-osc*.active" }
+
+func deactivated(r *stats.Registry, ost string) bool {
+	return slices.Contains(r.Permanent(), stats.Setting{Pattern: activeSwitch(ost), Value: "0"})
+}
+
+// addOrders adds to an OST what administrators have made of it, and what they can do next.
+func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
+	also := func(word, tone string) {
+		if v.State == StateActive {
+			v.State, v.Tone = word, tone
+		} else {
+			v.State += ", " + word
+		}
+	}
+	task := s.task(drainTask + v.Name)
+	v.Actions = []string{"drain"}
+	switch complete := task["state"] == "complete"; {
+	case task["state"] == "running":
+		also(map[bool]string{false: "draining", true: "being removed"}[task["order"] == "remove"], toneBusy)
+		v.Actions = []string{"stop"}
+		for _, m := range cmp.Or(o.Redundancy, &redundancyView{}).Status.Moves {
+			if m.Target == v.Name {
+				v.Detail = fmt.Sprintf("%.0f %% moved; left: %d files, %s", 100*m.Share(), m.FilesLeft, bytesText(m.BytesLeft))
+			}
+		}
+		return
+	case closed && complete && (task["files_left"] == "0" || task["files"] == "0" && task["folders"] == "0"):
+		also("drained", toneIdle)
+		v.Actions = []string{"undrain"}
+	case closed:
+		also("takes no new files", toneIdle)
+		if v.Actions = append(v.Actions, "undrain"); complete && task["files_left"] != "" {
+			v.Detail = fmt.Sprintf("Files that the servers could not move: %s (%s). lctl drain %s also tries through a mount.", task["files_left"], task["why"], v.Name)
+		}
+	}
+	if task["error"] != "" {
+		v.Detail = "The last order did not finish: " + task["error"]
+	}
+	if deactivated(s.opts.Registry, v.Name) {
+		also("deactivated", toneWarn)
+		v.Actions = append(v.Actions, "activate", "remove")
+	} else {
+		v.Actions = append(v.Actions, "deactivate", "remove")
+	}
+}
+
+// ostActions have the verb of lctl, the order of the drain task or the value of activeSwitch, and what comes of it.
+var ostActions = map[string]struct{ verb, order, state, note string }{
+	"drain": {"drain", "move", "drained", "It takes no new files, and the servers move its data to other OSTs while the files are in use. " +
+		"If it is down, its copies are rebuilt now. Make a new backup afterwards."},
+	"stop":       {"", "cancel", "takes no new files", "What has been moved stays where it is."},
+	"undrain":    {"undrain", "open", "takes new files", "What has been moved stays where it is."},
+	"remove":     {"del_ost", "remove", "removed", "This cannot be undone. It is refused while a file needs the OST. Its data directory is not erased."},
+	"deactivate": {"deactivate -P", "0", "deactivated", "On all nodes, reads and writes that need it fail at once with EIO, until it is activated."},
+	"activate":   {"activate -P", "1", "activated", "All nodes use it again."},
+}
+
+func (s *Server) planOST(c echo.Context, q *targetOrder, p *plan) error {
+	site, err := s.opts.Admin.Site(c.Request().Context())
+	o := s.overviewNow(c)
+	t := o.target(q.Target)
+	if _, listed := site.OSTs[q.Target]; !listed || t == nil {
+		return cmp.Or(err, noTarget(q.Target))
+	}
+	a, known := ostActions[q.Action]
+	if !known {
+		return invalid("action is one of %s", strings.Join(slices.Sorted(maps.Keys(ostActions)), ", "))
+	}
+	p.add(t.Name, s.siteTarget(o, t, nil, &site).State, a.state)
+	if p.Note = a.note; a.verb != "" {
+		p.Command = "lctl " + a.verb + " " + t.Name
+	}
+	p.run = func(ctx context.Context) error {
+		if strings.HasSuffix(q.Action, "activate") {
+			return s.setPermanent(c, activeSwitch(t.Name), a.order)
+		}
+		if err := s.order(c, drainTask+t.Name, a.order); err != nil || q.Action == "drain" || q.Action == "stop" {
+			return err
+		}
+		if q.Action == "remove" {
+			p.Result = t.Name + " is removed. Take its directory out of its server's --data, or stop that server."
+		}
+		return s.await(ctx, drainTask+t.Name, p)
+	}
+	return nil
+}
+
+func noTarget(name string) error {
+	return status.Errorf(status.NotExist, "the file system has no such target: %q", name)
+}
+
+// afterAction is the state of some work after the action start or stop.
+func afterAction(action string) (string, error) {
+	if state := map[string]string{"start": "running", "stop": "stopped"}[action]; state != "" {
+		return state, nil
+	}
+	return "", invalid("action is start or stop")
+}
+
+func (s *Server) planScrub(c echo.Context, q *targetOrder, p *plan) error {
+	after, err := afterAction(q.Action)
+	s.overviewNow(c)
+	nodes := map[string]bool{}
+	for _, t := range s.feed.allTargets(time.Now()).Targets {
+		if (q.Target == "*" || q.Target == t.Name) && t.Scrub != nil && !t.Down {
+			nodes[t.Node] = true
+			p.add("Scrub of "+t.Name, t.Scrub.State, after)
+		}
+	}
+	if len(nodes) == 0 {
+		return status.Errorf(status.NotExist, "no target that is up and can scrub is called %q", q.Target)
+	}
+	p.Note, p.Command = "A scrub verifies all that a target stores, and yields to applications.", shellLine("lctl", "scrub_"+q.Action, q.Target)
+	p.run = func(context.Context) error {
+		return s.carryOut(c, paramChange{Path: "osd-strake." + targetPattern(q.Target) + ".scrub", Value: q.Action}, func(n *neighbour) bool { return nodes[n.node] })
+	}
+	return err
+}
+
+// rebalanceOrder is the body of POST /api/v1/cluster/rebalance.
+type rebalanceOrder struct {
+	Action string `json:"action"`
+}
+
+func (s *Server) planRebalance(c echo.Context, q *rebalanceOrder, p *plan) error {
+	after, err := afterAction(q.Action)
+	p.add("Rebalance", cmp.Or(s.task(rebalanceTask)["state"], "idle"), after)
+	p.Note = "A rebalance moves data from fuller OSTs to emptier ones while the files are in use. Make a new backup afterwards."
+	if p.Command = "lctl rebalance"; q.Action == "stop" {
+		p.Command += " --stop"
+	}
+	p.run = func(context.Context) error { return s.order(c, rebalanceTask, q.Action) }
+	return err
+}
+
+// poolChange is the body of PUT /api/v1/cluster/pool.
+type poolChange struct {
+	Name string `json:"name"`
+	// OSTs are the names of all that it is to have.
+	OSTs    []string `json:"osts,omitempty"`
+	Destroy bool     `json:"destroy,omitempty"`
+}
+
+func (s *Server) planPool(c echo.Context, q *poolChange, p *plan) error {
+	site, err := s.opts.Admin.Site(c.Request().Context())
+	if err != nil {
+		return err
+	}
+	old, exists := site.Pools[q.Name]
+	if err := layout.CheckPoolName(q.Name); err != nil || q.Destroy && (!exists || len(q.OSTs) > 0) {
+		return invalid("%v", cmp.Or(err, errors.New("destroy takes the name of a pool that exists, and no OSTs")))
+	}
+	osts := map[string][]uint32{} // by verb
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(old, q.OSTs)))) {
+		switch ost, listed := site.OSTs[name]; {
+		case !listed:
+			return noTarget(name)
+		case !slices.Contains(old, name):
+			osts["add"] = append(osts["add"], ost.Index)
+		case !slices.Contains(q.OSTs, name):
+			osts["remove"] = append(osts["remove"], ost.Index)
+		}
+	}
+	state := map[bool]string{true: "exists"}
+	p.add("Pool "+q.Name, state[exists], state[!q.Destroy])
+	p.add("Its OSTs", strings.Join(old, ", "), strings.Join(q.OSTs, ", "))
+	p.Note = "New files follow the pool. Existing ones stay where they are."
+	p.run = func(ctx context.Context) error {
+		for _, verb := range []string{"new", "add", "remove", "destroy"} {
+			if needed := len(osts[verb]) > 0 || verb == "new" && !exists || verb == "destroy" && q.Destroy; !needed {
+				continue
+			}
+			each, err := s.opts.Admin.ChangePool(ctx, verb, q.Name, osts[verb])
+			if err != nil {
+				return err
+			}
+			s.trail(c, "pool_"+verb+" "+q.Name).Pool(verb, q.Name, osts[verb], each)
+			if err := cmp.Or(each...); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package dash
+
+import (
+	"context"
+	"math"
+	"path"
+	"strings"
+
+	"github.com/labstack/echo/v4"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/stats"
+)
+
+// settingsChange is the body of PUT /api/v1/cluster/settings. What is left out stays.
+type settingsChange struct {
+	Copies          amount `json:"copies,omitempty"`
+	RebuildDelaySec amount `json:"rebuildDelaySec,omitempty"`
+	RebuildRateMiB  amount `json:"rebuildRateMiB,omitempty"`
+	RebuildThreads  amount `json:"rebuildThreads,omitempty"`
+}
+
+// setting is a numeric parameter of the MDT. The MGS would keep any value, so its bounds are checked here.
+type setting struct {
+	key, what, pattern string
+	given              amount
+	least, most        uint64
+}
+
+func (q *settingsChange) settings() []setting {
+	return []setting{
+		{"copies", "Copies of a new file", "lod.*.default_copies", q.Copies, 1, layout.MaxMirrors},
+		{"rebuildDelaySec", "Rebuild after", "lod.*.rebuild_delay", q.RebuildDelaySec, 0, math.MaxInt32},
+		{"rebuildRateMiB", "Rebuild rate in MiB/s", "lod.*.rebuild_rate_mb", q.RebuildRateMiB, 0, 1 << 20},
+		{"rebuildThreads", "Rebuild threads", "lod.*.rebuild_threads", q.RebuildThreads, 1, 32},
+	}
+}
+
+// number reads a parameter of this process; 0 if there is none.
+func (s *Server) number(pattern string) uint64 {
+	n, _ := parseCount(strings.TrimSpace(textAt(s.opts.Registry, pattern)))
+	return n
+}
+
+func (s *Server) planSettings(c echo.Context, q *settingsChange, p *plan) error {
+	return s.planNumbers(c, q.settings(), p)
+}
+
+// planNumbers sets parameters of the MDT permanently.
+func (s *Server) planNumbers(c echo.Context, settings []setting, p *plan) error {
+	var changes []stats.Setting
+	words := []string{"lctl", "set_param", "-P"}
+	for _, one := range settings {
+		parse, say := parseCount, countText
+		if strings.HasSuffix(one.key, "Sec") {
+			parse, say = parseSeconds, secondsText
+		} else if one.most == 1 {
+			say = func(n uint64) string { return [...]string{"off", "on"}[min(n, 1)] }
+		}
+		n, err := readAmount(one.what, one.given, parse)
+		switch {
+		case err != nil:
+			return err
+		case n == nil:
+			continue
+		case *n < one.least || *n > one.most:
+			return invalid("%s: want %s to %s", one.what, say(one.least), say(one.most))
+		case one.key == "copies":
+			p.Note = "Existing files keep their copies; lfs mirror extend -r adds more."
+			if r := s.feed.self().Redundancy; r != nil && *n > uint64(max(r.FailureDomains, 1)) {
+				p.Note += " With only " + count(r.FailureDomains, "failure domain", "failure domains") + ", new files will be degraded."
+			}
+		}
+		p.add(one.what, say(s.number(one.pattern)), say(*n))
+		for _, have := range s.opts.Registry.Permanent() { // An entry in another spelling could override a new one.
+			if path.Ext(have.Pattern) == path.Ext(one.pattern) && textAt(s.opts.Registry, have.Pattern) != "" {
+				one.pattern = have.Pattern
+			}
+		}
+		changes, words = append(changes, stats.Setting{Pattern: one.pattern, Value: countText(*n)}), append(words, one.pattern+"="+countText(*n))
+	}
+	if len(changes) == 0 {
+		return invalid("no setting is changed")
+	}
+	p.Command = shellLine(words...)
+	p.run = func(context.Context) error {
+		for _, one := range changes {
+			if err := s.setPermanent(c, one.Pattern, one.Value); err != nil {
+				return err
+			}
+			// The MDT hears of it a moment later, and not at all if the permanent value was the same and a temporary one overrides it.
+			nodes, err := s.opts.Registry.List(one.Pattern, false)
+			for i := 0; i < len(nodes) && err == nil; i++ {
+				_, err = nodes[i].Do(one.Value)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return nil
+}

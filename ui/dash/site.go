@@ -1,0 +1,189 @@
+package dash
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/labstack/echo/v4"
+
+	"github.com/strakefs/strake/fs/auth"
+)
+
+// Admin is what the Cluster page needs of the process that serves the MDT. Obey and ChangePool are also behind the parameter socket.
+type Admin interface {
+	// Site reads the configuration.
+	Site(ctx context.Context) (Site, error)
+	// Obey gives an order to the certificate authority.
+	Obey(ctx context.Context, q *auth.Order) (auth.Outcome, error)
+	// ChangePool carries out new, destroy, add or remove, and returns an error or nil for each OST.
+	ChangePool(ctx context.Context, verb, name string, osts []uint32) ([]error, error)
+	// Nodemaps returns the properties of each nodemap as they would be after a command, or are if that is nil.
+	Nodemaps(command []byte) (map[string]map[string]string, error)
+	// Trash returns the trash.
+	Trash() Trash
+}
+
+// Site is the part of the configuration that a [ClusterView] lacks.
+type Site struct {
+	// MGS are the addresses at which other processes reach the MGS; none if it does not listen.
+	MGS []string
+	// Insecure is the value of --insecure, and empty with TLS.
+	Insecure string
+	// OSTs are by name. Pools have the names of their OSTs in order.
+	OSTs  map[string]SiteOST
+	Pools map[string][]string
+}
+
+// SiteOST is an OST of a [Site].
+type SiteOST struct {
+	Index uint32
+	// Closed says that it takes no new objects, since a drain.
+	Closed bool
+}
+
+// siteView is the JSON of /api/v1/cluster.
+type siteView struct {
+	AtMs int64 `json:"atMs"`
+	// Processes has the servers first, and then up to maxSiteClients clients, the newest first.
+	Processes      []processView                `json:"processes"`
+	Nodes          []auth.Node                  `json:"nodes"`
+	Pools          map[string][]string          `json:"pools"`
+	Nodemaps       map[string]map[string]string `json:"nodemaps"`
+	NodemapsActive bool                         `json:"nodemapsActive"`
+	// Settings has the keys of settingsChange.
+	Settings map[string]uint64 `json:"settings"`
+	Backups  Backups           `json:"backups"`
+	// Backup and Rebalance are the last orders, with "state" and, after a failure, "error".
+	Backup    map[string]string `json:"backup"`
+	Rebalance map[string]string `json:"rebalance"`
+}
+
+const maxSiteClients = 1000
+
+type processView struct {
+	Node    string       `json:"node"`
+	Host    string       `json:"host"`
+	Address string       `json:"address,omitempty"`
+	Roles   []string     `json:"roles"`
+	Mount   string       `json:"mount,omitempty"`
+	SinceMs int64        `json:"sinceMs,omitempty"`
+	Down    bool         `json:"down"`
+	Targets []siteTarget `json:"targets"`
+
+	replicaDir string
+}
+
+type siteTarget struct {
+	Name  string `json:"name"`
+	Kind  string `json:"kind"`
+	Dir   string `json:"dir,omitempty"`
+	State string `json:"state"`
+	Tone  string `json:"tone"`
+	// Detail is the progress of a drain or scrub, or why an order has failed.
+	Detail string `json:"detail,omitempty"`
+	Space  *space `json:"space,omitempty"`
+	// Actions are those of /api/v1/cluster/ost that make sense now.
+	Actions []string `json:"actions"`
+}
+
+func (s *Server) getCluster(c echo.Context) error {
+	ctx := c.Request().Context()
+	site, err := s.opts.Admin.Site(ctx)
+	if err != nil {
+		return err
+	}
+	nodes, err := s.opts.Admin.Obey(ctx, &auth.Order{Verb: auth.VerbList})
+	if err != nil {
+		return err
+	}
+	v := siteView{AtMs: time.Now().UnixMilli(), Processes: s.siteProcesses(s.overviewNow(c), &site), Nodes: nodes.Nodes, Pools: site.Pools,
+		NodemapsActive: textAt(s.opts.Registry, "nodemap.active") == "1", Settings: map[string]uint64{},
+		Backups: *cmp.Or(s.feed.self().Backups, &Backups{}), Backup: s.task(backupTask), Rebalance: s.task(rebalanceTask)}
+	for _, one := range new(settingsChange).settings() {
+		v.Settings[one.key] = s.number(one.pattern)
+	}
+	if v.Nodemaps, err = s.opts.Admin.Nodemaps(nil); err != nil {
+		return err
+	}
+	return fresh(c, v)
+}
+
+func (s *Server) overviewNow(c echo.Context) *overview {
+	s.feed.poller.refresh(c.Request().Context())
+	s.hear(c)
+	return new(s.feed.overview(time.Now()))
+}
+
+// siteProcesses lists those that report, and those that only the MGS or the MDT's group remember.
+func (s *Server) siteProcesses(o *overview, site *Site) []processView {
+	now, cards := time.Now(), map[string]*targetCard{}
+	servers, clients := []processView{}, []processView{}
+	for _, n := range s.feed.everybody(now) {
+		p := processView{Node: n.node, Host: n.Host, Roles: append([]string{}, n.Roles...), SinceMs: n.SinceMs, Down: n.origin(now).Stale, Targets: []siteTarget{}}
+		for i := range n.Targets {
+			cards[n.Targets[i].Name] = &n.Targets[i]
+		}
+		if n.Client != nil {
+			p.Mount = n.Client.Mount
+		}
+		if i := slices.IndexFunc(o.Nodes, func(v nodeView) bool { return v.Node == n.node }); i >= 0 {
+			p.Address, p.replicaDir = o.Nodes[i].Address, n.ReplicaDir
+			servers = append(servers, p)
+		} else if len(n.Targets) == 0 {
+			clients = append(clients, p)
+		}
+	}
+	for i := range o.Targets {
+		t := &o.Targets[i]
+		if _, listed := site.OSTs[t.Name]; !listed && t.Kind == "OST" {
+			continue // It has just been removed.
+		}
+		at := slices.IndexFunc(servers, func(p processView) bool { return p.Node == cmp.Or(t.Node, t.Address) })
+		if at < 0 {
+			role := map[string]string{"MDT": "mds", "OST": "oss"}[t.Kind]
+			at, servers = len(servers), append(servers, processView{Node: cmp.Or(t.Node, t.Address), Host: t.host, Address: t.Address, Roles: []string{role}, Down: t.Down})
+		}
+		servers[at].Targets = append(servers[at].Targets, s.siteTarget(o, t, cards[t.Name], site))
+	}
+	slices.SortStableFunc(clients, func(a, b processView) int { return cmp.Compare(b.SinceMs, a.SinceMs) })
+	return append(withFollowers(servers, o), firstOf(clients, maxSiteClients)...)
+}
+
+// withFollowers gives each replica that does not lead its copy of the MDT, in the state that the group sees it in.
+func withFollowers(servers []processView, o *overview) []processView {
+	for _, r := range cmp.Or(o.Group, &groupView{}).Replicas {
+		if r.Node == o.Group.Leader {
+			continue
+		}
+		at := slices.IndexFunc(servers, func(p processView) bool { return p.Address == r.Address })
+		if at < 0 {
+			at, servers = len(servers), append(servers, processView{Node: r.Node, Host: r.Node, Address: r.Address, Roles: []string{"mds"}, Down: r.Tone == toneBad})
+		}
+		p := &servers[at]
+		p.Targets = slices.Insert(p.Targets, 0, siteTarget{Name: o.FSName + "-MDT0000", Kind: "MDT", Dir: p.replicaDir, State: r.Role, Tone: r.Tone, Detail: r.Problem, Actions: []string{}})
+	}
+	return servers
+}
+
+// siteTarget describes a target. card is nil if its process does not report.
+func (s *Server) siteTarget(o *overview, t *targetView, card *targetCard, site *Site) siteTarget {
+	v := siteTarget{Name: t.Name, Kind: t.Kind, State: t.State, Tone: t.Tone, Space: t.Space, Actions: []string{}}
+	if card == nil {
+		s.feed.cluster.mu.Lock()
+		v.Dir = s.feed.cluster.dirs[t.Name]
+		s.feed.cluster.mu.Unlock()
+	} else if v.Dir = card.Dir; card.Scrub != nil && card.Scrub.State == "running" && !t.Down {
+		v.Detail = fmt.Sprintf("Scrub: %d %%", card.Scrub.Percent)
+	}
+	if t.Down {
+		v.State, v.Space = "down", nil
+		v.Tone, _, _ = t.outlook()
+	}
+	if t.Kind == "OST" {
+		s.addOrders(&v, o, site.OSTs[t.Name].Closed)
+	}
+	return v
+}

@@ -1,0 +1,121 @@
+package audit
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/user"
+	"strconv"
+	"strings"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/stats"
+)
+
+// Trail records one user's changes as events. Call its methods after a change has been accepted.
+type Trail struct {
+	Registry *stats.Registry
+	// By names the user and where the user is.
+	By string
+}
+
+// Note records a change. title is the rest of a sentence that begins with subject.
+func (t Trail) Note(subject, title string) {
+	t.Registry.Note(stats.Event{Kind: stats.EventChange, Subject: subject, Title: title, By: t.By})
+}
+
+// drainOrders are the orders of an OST's drain task that change something.
+var drainOrders = map[string]string{
+	"close": "is to take no new objects", "open": "is to take new objects again", "move": "is to be drained", "remove": "is to be removed",
+	"cancel": "had its drain stopped",
+}
+
+// Set records that the parameters at paths, which pattern has matched, were set. Some parameters are set only to query them, which is no change.
+func (t Trail) Set(pattern string, paths []string, value string) {
+	if len(paths) == 0 {
+		return
+	}
+	if len(paths) == 1 {
+		pattern = paths[0]
+	}
+	value = strings.TrimSpace(value)
+	switch ost, drain := strings.CutPrefix(pattern, "mgs.MGS.drain."); {
+	case pattern == "health", pattern == "processes", pattern == "process.stacks", pattern == "process.collect", pattern == "process.profile":
+	case strings.HasSuffix(pattern, ".scrub") && value == "status":
+	case drain:
+		if title := drainOrders[value]; title != "" {
+			t.Note(ost, title)
+		}
+	case pattern == "mgs.MGS.nodemap":
+		t.nodemap(value)
+	default:
+		t.Note(pattern, fmt.Sprintf("was set to %q", value))
+	}
+}
+
+func (t Trail) nodemap(command string) {
+	var c struct{ Verb, Name, Range, IDType, Idmap, Property, Value string }
+	if json.Unmarshal([]byte(command), &c) != nil || c.Verb == "info" || strings.HasPrefix(c.Verb, "test_") {
+		return
+	}
+	t.Note("nodemaps", "were changed: "+strings.Join(strings.Fields(fmt.Sprintln(c.Verb, c.Name, c.Range, c.IDType, c.Idmap, c.Property, c.Value)), " "))
+}
+
+// Permanent records a permanent parameter, or its removal if value is empty.
+func (t Trail) Permanent(name, value string) {
+	if value == "" {
+		t.Note(name, "is no longer set permanently")
+	} else {
+		t.Note(name, fmt.Sprintf("was set to %q permanently", value))
+	}
+}
+
+// Pool records a change of a pool. each has an error or nil for every index in osts.
+func (t Trail) Pool(verb, name string, osts []uint32, each []error) {
+	words := []string{map[string]string{"new": "was created", "destroy": "was destroyed", "add": "has gained", "remove": "has lost"}[verb]}
+	for i, err := range each {
+		if err == nil {
+			words = append(words, fmt.Sprintf("OST%04x", osts[i]))
+		}
+	}
+	if len(osts) == 0 || len(words) > 1 {
+		t.Note("pool "+name, strings.Join(words, " "))
+	}
+}
+
+// Order records an order to the certificate authority. nodes are those of its outcome.
+func (t Trail) Order(q *auth.Order, nodes []auth.Node) {
+	switch q.Verb {
+	case auth.VerbToken:
+		title := fmt.Sprintf("was made for %s with role %v, valid for %v", cmp.Or(q.Name, "any node"), q.Roles, q.TTL)
+		if q.Root {
+			title += ", with root's rights"
+		}
+		t.Note("a token", title)
+	case auth.VerbRevoke:
+		for _, n := range nodes {
+			t.Note(n.Name, "was revoked from the file system")
+		}
+	case auth.VerbRelease:
+		t.Note(q.Name, "was released to another node")
+	}
+}
+
+// LocalUser names the user of a process on this host, as in "root on mds1". After sudo or su it is "alice as root on mds1", if /proc shows that.
+func LocalUser(uid uint32, pid int32) string {
+	name := func(id string) string {
+		if u, err := user.LookupId(id); err == nil {
+			return u.Username
+		}
+		return "uid " + id
+	}
+	const noLogin = "4294967295"
+	id := strconv.FormatUint(uint64(uid), 10)
+	who := name(id)
+	if login, err := os.ReadFile(fmt.Sprintf("/proc/%d/loginuid", pid)); err == nil && string(login) != id && string(login) != noLogin {
+		who = name(string(login)) + " as " + who
+	}
+	host, _ := os.Hostname()
+	return who + " on " + cmp.Or(host, "this host")
+}
