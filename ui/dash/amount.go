@@ -12,13 +12,13 @@ import (
 )
 
 // amount is a JSON number in the field's unit, or a string as a person has typed it. One that is absent or blank changes nothing.
-type amount = json.RawMessage
+type amount struct{ json.RawMessage }
 
 // readAmount returns nil for an amount that is not given.
 func readAmount(what string, a amount, parse func(string) (uint64, error)) (*uint64, error) {
 	var text string
-	if len(a) > 0 && json.Unmarshal(a, &text) != nil {
-		text, parse = string(a), parseCount
+	if len(a.RawMessage) > 0 && json.Unmarshal(a.RawMessage, &text) != nil {
+		text, parse = string(a.RawMessage), parseCount
 	}
 	if text = strings.TrimSpace(text); text == "" {
 		return nil, nil

@@ -88,6 +88,9 @@ func (all schemas) of(t reflect.Type) map[string]any {
 	case reflect.Pointer:
 		return all.of(t.Elem())
 	case reflect.Struct:
+		if t == reflect.TypeFor[amount]() {
+			return map[string]any{"type": []string{"integer", "string"}}
+		}
 		name := strings.TrimSuffix(t.Name(), "View")
 		if name == "" {
 			return all.object(t)
