@@ -27,8 +27,8 @@ type trashSpace struct {
 const (
 	// reclaimTime bounds the wait for OSTs in one round of purging.
 	reclaimTime = 10 * time.Second
-	// vainShare is how many times as long as a scan that found nothing the next one is put off.
-	vainShare = 20
+	// vainEach is how long, for each entry of the trash, a scan that found nothing puts the next one off: some ten times what it takes.
+	vainEach = 20 * time.Microsecond
 )
 
 var errNoTrash = status.Errorf(status.NoSpace, "the trash does not hold that much")
@@ -77,6 +77,12 @@ func (t *trashSpace) forOST(ctx context.Context, o *osp.OSP, need uint64) error 
 		avail, inodes := headroom(s)
 		lack := mdt.Shortage{Bytes: int64(need) + avail - int64(s.AvailBytes), Inodes: inodes - int64(s.FreeInodes), OnOST: shares}
 		totals := trash.Totals()
+		if int64(need)-int64(s.AvailBytes) > totals.Bytes+avail {
+			if err := trash.AwaitCloses(ctx, quota.ID{}); err != nil {
+				return err
+			}
+			totals = trash.Totals()
+		}
 		switch {
 		case need > 0 && s.AvailBytes >= need, need == 0 && lack.Bytes <= 0 && lack.Inodes <= 0:
 			return nil
@@ -87,9 +93,8 @@ func (t *trashSpace) forOST(ctx context.Context, o *osp.OSP, need uint64) error 
 		case time.Now().Before(t.vainUntil[o.Index()]):
 			return errNoTrash
 		}
-		began := time.Now()
 		if some, err := trash.Reclaim(ctx, lack); err != nil || !some {
-			t.vainUntil[o.Index()] = time.Now().Add(vainShare * time.Since(began))
+			t.vainUntil[o.Index()] = time.Now().Add(time.Duration(totals.Entries) * vainEach)
 			return cmp.Or(err, errNoTrash)
 		}
 	}

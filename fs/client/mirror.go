@@ -28,6 +28,8 @@ type stagedChange struct {
 	key    stagedKey
 	layout []byte
 	into   fid.FID
+	// trash is set, in place of the two, for a change of the trash.
+	trash *virtual.TrashRequest
 }
 
 // stagedChanges holds changes of mirrors between their two calls. The zero value is ready.
@@ -47,13 +49,17 @@ func (s *stagedChanges) put(key stagedKey, value []byte) error {
 	if err != nil {
 		return status.Errorf(status.Invalid, "client: change of the mirrors of %v: %v", key.file, err)
 	}
+	s.add(stagedChange{key: key, layout: change.Layout, into: into})
+	return nil
+}
+
+func (s *stagedChanges) add(change stagedChange) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.list) == stagedMax {
 		s.list = slices.Delete(s.list, 0, 1)
 	}
-	s.list = append(s.list, stagedChange{key, change.Layout, into})
-	return nil
+	s.list = append(s.list, change)
 }
 
 func (s *stagedChanges) take(key stagedKey) (change stagedChange, ok bool) {
@@ -80,7 +86,7 @@ func (c *Client) mirrorStep(ctx context.Context, who *mdc.Caller, f fid.FID, q v
 		request.Verb, request.Cursor = wirepb.MirrorRequest_VERIFY, q.Cursor
 	default:
 		change, ok := c.staged.take(stagedKey{f, who.UID, string(q.Cursor)})
-		if !ok {
+		if !ok || change.trash != nil {
 			return dst, status.Again
 		}
 		request.Verb, request.Layout = wirepb.MirrorRequest_SET, change.layout

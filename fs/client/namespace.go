@@ -199,6 +199,9 @@ func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	c.nodes.removed(e)
 	c.names.remove(parent.Ino(), entry)
 	c.left(&out.Child)
+	if out.Trash && out.Child.Nlink > 0 {
+		c.hastenClose(out.Child.FID)
+	}
 	return c.settle(ctx, &out.Parent, parent)
 }
 

@@ -24,7 +24,7 @@ type (
 // Virtual reports whether the client answers an extended attribute itself.
 func Virtual(name string) bool {
 	return strings.HasPrefix(name, attr.XattrStrake) || strings.HasPrefix(name, attr.XattrLustre) || name == virtual.Striping ||
-		strings.HasPrefix(name, virtual.Mirror)
+		strings.HasPrefix(name, virtual.Mirror) || strings.HasPrefix(name, virtual.Trash)
 }
 
 // GetVirtual appends the value of a virtual attribute to dst.
@@ -70,6 +70,9 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	}
 	if q, ok := virtual.ParseMirror(name); ok {
 		return c.mirrorStep(ctx, who, f, q, dst)
+	}
+	if strings.HasPrefix(name, virtual.Trash) {
+		return c.trash(ctx, who, f, name, dst)
 	}
 	if q, ok := virtual.ParseAdvice(name); ok {
 		return dst, c.advise(ctx, who, f, &q)
@@ -176,6 +179,9 @@ func (c *Client) SetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	}
 	if q, ok := virtual.ParseMirror(name); ok && q.Verb == virtual.MirrorSet {
 		return c.staged.put(stagedKey{f, who.UID, string(q.Cursor)}, value)
+	}
+	if strings.HasPrefix(name, virtual.TrashChange) {
+		return c.stageTrash(stagedKey{f, who.UID, name}, value)
 	}
 	switch name {
 	case virtual.LayoutAdd, virtual.LayoutDelete, virtual.LayoutFlags:

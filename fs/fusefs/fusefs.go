@@ -140,7 +140,7 @@ func (f *FS) putEntry(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.Ent
 
 // fillEntry fills a reply with an inode, and lets the kernel cache those cacheable parts that locks cover.
 func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may kernelcache.Cacheable, out *fuse.EntryOut) {
-	*out = fuse.EntryOut{NodeId: f.number(a.FID), Generation: kernelcache.Generation}
+	*out = fuse.EntryOut{NodeId: f.number(a.FID), Generation: f.cache.Names.GenerationOf(a)}
 	f.putAttr(a, &out.Attr)
 	f.owners.tell(out.NodeId, a, h.Pid, 1)
 	f.owners.slot(dirName{h.NodeId, name}).Store(out.NodeId)

@@ -117,6 +117,8 @@ type Unlinked struct {
 	Transno       wire.Transno
 	// Close is set before the call: the handle of a cached open, which the MDT closes if it is the child's; 0 for none.
 	Close uint64
+	// Trash says that the trash is on. A child that is open keeps a link then.
+	Trash bool
 }
 
 // Unlink removes a name; rmdir asks for a folder, which must be empty.
@@ -133,6 +135,7 @@ func (m *MDC) Unlink(ctx context.Context, c *Caller, parent fid.FID, name string
 	if out.Transno, err = m.change(ctx, wire.OpUnlink, q, p); err != nil {
 		return err
 	}
+	out.Trash = p.Trash
 	if err := wire.Attr(p.Attr, &out.Child); err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ type TrashResult struct {
 	Cursor    []byte         `json:"cursor,omitempty"`
 	Selection TrashSelection `json:"selection"`
 	// Done counts the entries that were restored or purged. Earlier counts those of a tree that were removed before the selection, and Taken those
-	// whose name is in use. Failed counts the others that stay, and Problem has the first reason.
+	// whose name is in use. Failed counts the others that stay, and Problem has the first reason. Without Failed, a Problem is the refusal of the request.
 	Done    uint64 `json:"done,omitempty"`
 	Earlier uint64 `json:"earlier,omitempty"`
 	Taken   uint64 `json:"taken,omitempty"`

@@ -122,16 +122,58 @@ func (t *Trash) MayHelp() bool {
 	return t.holds(quota.ID{}) || time.Since(time.Unix(0, t.purgedNs.Load())) < purgeEcho
 }
 
+// closeLag is how long after its removal a file may be open only because clients report closes late, in batches.
+const closeLag = 2 * time.Second
+
+// chargedTo reports whether an entry counts for an id. All do for the zero ID.
+func chargedTo(e *record.Trashed, id quota.ID) bool {
+	ids := mdd.TrashOwner(e).IDs()
+	return id == quota.ID{} || slices.Contains(ids[:], id)
+}
+
+// AwaitCloses waits, closeLag at most, for the closes of the files that an id has just removed. Until then their sizes are not known, and
+// purging them frees nothing.
+func (t *Trash) AwaitCloses(ctx context.Context, id quota.ID) error {
+	began, now, scratch := time.Now(), t.h.o.Clock().UnixNano(), env.New()
+	return t.h.ns.EachTrashed(ctx, record.AppendTrashTime(nil, now-int64(closeLag)), func(e *record.Trashed) (bool, error) {
+		if e.RemovedNs > now || e.Link || !chargedTo(e, id) {
+			return e.RemovedNs <= now, nil
+		}
+		for t.inUse(e.FID) && time.Since(began) < closeLag-time.Duration(now-e.RemovedNs) {
+			select {
+			case <-time.After(closePoll):
+			case <-ctx.Done():
+				return false, ctx.Err()
+			}
+		}
+		o := t.h.begin(scratch, nil, nil)
+		defer o.locks.release()
+		_ = o.locks.awaitRecord(ctx, e.FID) // A close is counted before its size is published. The scan notices the end of ctx.
+		return true, nil
+	})
+}
+
 // Reclaim purges the oldest entries that ease a shortage, until that is enough, and reports whether there were any. Files that are open would free
 // nothing, and stay. The OSTs follow after the next commit.
 func (t *Trash) Reclaim(ctx context.Context, s Shortage) (some bool, err error) {
 	if !t.holds(s.ID) || t.h.target.Recovering() {
 		return false, nil
 	}
+	recent := record.AppendTrashTime(nil, t.h.o.Clock().Add(-closeLag).UnixNano())
+	if some, err = t.reclaimFrom(ctx, nil, s); some || err != nil {
+		return some, err
+	}
+	if err := t.AwaitCloses(ctx, s.ID); err != nil {
+		return false, err
+	}
+	return t.reclaimFrom(ctx, recent, s)
+}
+
+func (t *Trash) reclaimFrom(ctx context.Context, from []byte, s Shortage) (some bool, err error) {
 	o, anybody := t.h.begin(env.New(), nil, nil), s.ID == quota.ID{}
 	var l layout.Layout
-	err = t.h.ns.EachTrashed(ctx, nil, func(e *record.Trashed) (bool, error) {
-		if ids := mdd.TrashOwner(e).IDs(); !anybody && !slices.Contains(ids[:], s.ID) {
+	err = t.h.ns.EachTrashed(ctx, from, func(e *record.Trashed) (bool, error) {
+		if !chargedTo(e, s.ID) {
 			return true, nil
 		}
 		o.e.Reset()

@@ -49,7 +49,7 @@ index is meant.`,
 		newSetstripe(), newGetstripe(), newDf(), newPath2fid(), newFid2path(), newTargets("osts"), newTargets("mdts"),
 		newMkdir(), newCheck(), newPoolList(), newQuota(), newSetquota(), newProject(), newMigrate(), newSwapLayouts(),
 		newFind(), newGetname(), newRmfid(), newDataVersion(), newLadvise(), newGetsom(), newSomsync(), newSync(), newFlushctx(),
-		newChangelog(), newChangelogClear(), newMirror(),
+		newChangelog(), newChangelogClear(), newMirror(), newTrash(),
 	)
 	c.CompletionOptions.DisableDefaultCmd = true
 	for _, v := range c.Commands() {
@@ -132,8 +132,8 @@ func run(least, most int, fn func(s *session, args []string) error) func(*cobra.
 	return func(c *cobra.Command, args []string) error {
 		line := terminal.NewLine(c.OutOrStdout(), c.ErrOrStderr())
 		s := &session{verb: c.Name(), out: bufio.NewWriter(line.Over(c.OutOrStdout())), err: line.Over(c.ErrOrStderr()), line: line}
-		if c.HasParent() && c.Parent().Name() == "mirror" {
-			s.verb = "mirror " + s.verb
+		if c.HasParent() && (c.Parent().Name() == "mirror" || c.Parent().Name() == "trash") {
+			s.verb = c.Parent().Name() + " " + s.verb
 		}
 		err := cmp.Or(refuse(c), noEmpty(c))
 		switch {

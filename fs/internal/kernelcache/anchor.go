@@ -137,12 +137,21 @@ const fileidIno64Gen = 0x81
 // openByHandle opens a node that the kernel has, else it fails with ESTALE. It takes no directory's lock, and as a side effect expires the node's newest
 // cached name. Precondition: it runs under internalThreads.run.
 func openByHandle(root int, node uint64, flags int) (int, error) {
+	return openGeneration(root, node, Generation, flags)
+}
+
+// openPath is openByHandle with O_PATH, for a node that may be a directory.
+func (n *Names) openPath(root int, node uint64) (int, error) {
+	return openGeneration(root, node, n.directories.generation(node), unix.O_PATH)
+}
+
+func openGeneration(root int, node uint64, generation uint32, flags int) (int, error) {
 	if node == fuse.FUSE_ROOT_ID {
 		return unix.FcntlInt(uintptr(root), unix.F_DUPFD_CLOEXEC, 0)
 	}
 	b := binary.NativeEndian.AppendUint32(nil, uint32(node>>32))
 	b = binary.NativeEndian.AppendUint32(b, uint32(node))
-	b = binary.NativeEndian.AppendUint32(b, Generation)
+	b = binary.NativeEndian.AppendUint32(b, generation)
 	return unix.OpenByHandleAt(root, unix.NewFileHandle(fileidIno64Gen, b), flags|unix.O_CLOEXEC)
 }
 

@@ -18,7 +18,7 @@ const (
 	// Timeout is how long the kernel may cache a name or attributes under a lock. It equals the eviction time, since a stopped client process can
 	// invalidate nothing.
 	Timeout = 60 * time.Second
-	// Generation is that of every node: node numbers are never reused.
+	// Generation is that of every node but a revived directory (Names.GenerationOf): node numbers are never reused.
 	Generation = 1
 	// BlockSize is st_blksize. Requests of 1 MiB reach the client whole, but programs that buffer st_blksize bytes for each open file should not take that much.
 	BlockSize = 64 << 10

@@ -37,6 +37,10 @@ type directory struct {
 	lookups uint64
 	// left is where the dentry still is if a follower's lookup has failed to move it, or may yet fail; else zero.
 	left dirName
+	// dead says that this mount has removed it. The kernel refuses to use such an inode again, so a directory that comes back from the trash
+	// while a process still holds the old inode needs another generation. revivals counts those.
+	dead     bool
+	revivals uint32
 }
 
 type vacancy struct {
@@ -58,6 +62,9 @@ func (t *directoryTable) add(node uint64, at dirName) {
 		t.vacateLocked(d.at)
 		t.vacateLocked(at)
 		d.at, t.byName[at] = at, node
+		if d.dead {
+			d.dead, d.revivals = false, d.revivals+1
+		}
 	}
 	t.byNode[node] = d
 }
@@ -146,7 +153,7 @@ func (t *directoryTable) unnameLocked(at dirName) uint64 {
 	node, ok := t.byName[at]
 	if ok {
 		delete(t.byName, at)
-		t.byNode[node] = directory{lookups: t.byNode[node].lookups}
+		t.byNode[node] = directory{lookups: t.byNode[node].lookups, revivals: t.byNode[node].revivals}
 	}
 	return node
 }
@@ -155,7 +162,21 @@ func (t *directoryTable) unnameLocked(at dirName) uint64 {
 func (t *directoryTable) removed(at dirName) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.unnameLocked(at)
+	t.markDeadLocked(t.unnameLocked(at))
+}
+
+func (t *directoryTable) markDeadLocked(node uint64) {
+	if d, known := t.byNode[node]; known {
+		d.dead = true
+		t.byNode[node] = d
+	}
+}
+
+// generation is the one that the kernel knows a node by.
+func (t *directoryTable) generation(node uint64) uint32 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return Generation + t.byNode[node].revivals
 }
 
 // renamed notes a rename by this mount.
@@ -164,12 +185,14 @@ func (t *directoryTable) renamed(from, to dirName, exchange bool) {
 	defer t.mu.Unlock()
 	name := func(node uint64, at dirName) {
 		if node != 0 {
-			t.byName[at], t.byNode[node] = node, directory{at: at, lookups: t.byNode[node].lookups}
+			t.byName[at], t.byNode[node] = node, directory{at: at, lookups: t.byNode[node].lookups, revivals: t.byNode[node].revivals}
 		}
 	}
 	moved, replaced := t.unnameLocked(from), t.unnameLocked(to)
 	if name(moved, to); exchange {
 		name(replaced, from)
+	} else {
+		t.markDeadLocked(replaced)
 	}
 }
 

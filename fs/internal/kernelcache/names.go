@@ -73,6 +73,14 @@ func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheab
 	return Cacheable{Attr: true, Name: n.features.has(featureFileHandles)}
 }
 
+// GenerationOf is the generation for a reply with inode a, once Reply or ReplyListed has recorded that.
+func (n *Names) GenerationOf(a *attr.Attr) uint64 {
+	if !a.IsDir() {
+		return Generation
+	}
+	return uint64(n.directories.generation(n.Node(a.FID)))
+}
+
 // Removed records a successful RMDIR.
 func (n *Names) Removed(h *fuse.InHeader, name string) {
 	n.directories.removed(dirName{h.NodeId, name})
@@ -146,7 +154,7 @@ func (n *Names) expireByHandle(at dirName, node uint64) error {
 	var fileType uint32
 	expired := false
 	err = n.internal.run(new(internalReplies), func() error {
-		fd, err := openByHandle(root, node, unix.O_PATH)
+		fd, err := n.openPath(root, node)
 		if err != nil {
 			return err
 		}
@@ -173,7 +181,7 @@ func (n *Names) opensName(fd int, at dirName) bool {
 func (n *Names) revalidate(root int, at dirName, node uint64, fileType uint32) error {
 	var parent int
 	err := n.internal.run(new(internalReplies), func() (err error) {
-		parent, err = openByHandle(root, at.parent, unix.O_PATH)
+		parent, err = n.openPath(root, at.parent)
 		return err
 	})
 	if err != nil {

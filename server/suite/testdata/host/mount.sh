@@ -163,6 +163,9 @@ cat >verbs <<END
 0 lfs migrate b/f -i 0
 0 lfs mirror create -N2 b/m
 0 lfs mirror verify b/m
+0 lfs trash list b
+1 lfs trash restore b/never
+0 lfs trash empty b
 0 lfs osts b
 0 lfs path2fid b/f
 0 lfs pool_list two

@@ -1,0 +1,22 @@
+package record
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+)
+
+func FuzzTrashed(f *testing.F) {
+	f.Add((&Trashed{FID: fid.FID{Seq: fid.SeqFirst, OID: 1}, RemovedNs: 5, At: Link{Dir: fid.Root, Name: []byte("a")}, Link: true, UID: 1, Bytes: 2}).Encode(env.New()))
+	f.Fuzz(func(t *testing.T, key, value []byte) {
+		e, err := DecodeTrashed(key, value)
+		if err != nil {
+			return
+		}
+		if again, err := DecodeTrashed(e.Encode(env.New())); err != nil || fmt.Sprint(again) != fmt.Sprint(e) {
+			t.Errorf("%+v has become %+v: %v", e, again, err)
+		}
+	})
+}
