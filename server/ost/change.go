@@ -210,6 +210,9 @@ func (o *OST) serveFallocate(e *env.Env, x *target.Export, c *rpc.Call) error {
 		}
 		defer sc.admission.Done()
 	}
+	if err := o.changeUnderLock(e, x, c, w, ch); !o.reclaimAfter(e, c, m.Length, err) {
+		return err
+	}
 	return o.changeUnderLock(e, x, c, w, ch)
 }
 

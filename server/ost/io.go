@@ -136,13 +136,18 @@ func (o *OST) write(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID) 
 		}
 		defer sc.admission.Done()
 	}
-	g := &p.grants
-	if err := o.admitWrite(e, c, g, m); err != nil {
+	g, size := &p.grants, uint64(len(c.Bulk))
+	if err := o.admitWithTrash(e, c, size, func() error { return o.space.take(g, m, len(c.Bulk)) }); err != nil {
 		return err
 	}
 	o.stats.pending.Add(int64(len(c.Bulk)))
 	defer o.stats.pending.Add(-int64(len(c.Bulk)))
-	if err := o.store(e, c, id, o.space.topUp(g, m.GrantWant, o.o.GrantMax)); err != nil {
+	grant := o.space.topUp(g, m.GrantWant, o.o.GrantMax)
+	err := o.store(e, c, id, grant)
+	if o.reclaimAfter(e, c, size, err) {
+		err = o.store(e, c, id, grant)
+	}
+	if err != nil {
 		return err
 	}
 	o.allow(p, sc.said, m, &sc.objectReply)
