@@ -141,6 +141,7 @@ func TestTrashGivesWayOnFullDisks(t *testing.T) {
 	c.restart(t)
 	c.enableTrash(t, c.nodes[0].name)
 	d := c.open777(t, "d")
+	c.setstripe(t, d+"/hopeless", 1, "1M") // One object, so that the OST sees the whole request.
 	shell(t, d, "echo x >small; fallocate -l 90M first; rm small first; ! fallocate -l 390M hopeless")
 	c.lfs(t, "trash", "restore", d+"/first")
 	shell(t, d, "rm first; fallocate -l 90M second && rm second")
@@ -158,19 +159,21 @@ func TestTrashGivesWayOnFullDisks(t *testing.T) {
 }
 
 func TestTrashLetsOSTsLeave(t *testing.T) {
-	c := newCluster(t, layoutAll, clusterOptions{osts: 3})
+	c := newCluster(t, layoutAll, clusterOptions{osts: 4})
 	at := []string{c.nodes[0].name}
 	c.enableTrash(t, at[0])
-	for _, ost := range []string{"1", "2"} {
-		c.lfs(t, "setstripe", "-c", "1", "-i", ost, c.mnt+"/on"+ost)
-	}
-	shell(t, c.mnt, "seq 9999 | tee on1 >on2; rm on1 on2")
+	c.lfs(t, "setstripe", "-c", "1", "-i", "2", c.mnt+"/on2")
+	shell(t, c.mnt, "seq 9999 >on2; rm on2")
 	c.lfs(t, "sync", c.mnt)
 	c.mustLctl(t, at, "del_ost", "OST0002")
+	c.lfs(t, "setstripe", "-c", "1", "-i", "1", c.mnt+"/on1")
+	c.lfs(t, "mirror", "create", "-N2", "-c", "1", "-i", "1", c.mnt+"/mirrored")
+	shell(t, c.mnt, "seq 9999 | tee on1 >mirrored; rm on1 mirrored")
+	c.lfs(t, "sync", c.mnt)
 	c.mustLctl(t, at, "drain", "OST0001")
 	c.mustLctl(t, at, "del_ost", "OST0001")
 	c.lfs(t, "trash", "restore", c.mnt)
-	shell(t, c.mnt, "seq 9999 | cmp - on1 && ! test -e on2 && rm on1")
+	shell(t, c.mnt, "seq 9999 | cmp - on1 && cmp on1 mirrored && ! test -e on2 && rm on1 mirrored")
 }
 
 // BenchmarkTrashUnlink removes files with the trash off and on, five rounds in turn, and reports the medians. The time includes the commit.
