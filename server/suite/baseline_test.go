@@ -259,7 +259,11 @@ func TestCommandLineOfTheBaselineExists(t *testing.T) {
 		}
 		return names
 	}
-	stillExist(t, "command line", 900, surface(src), surface(moduleRoot()))
+	released := surface(src)
+	for _, flag := range []string{"mirror-id", "mirror-index"} { // The baseline knew these flags only to refuse them, with or without a value.
+		delete(released, "strake lfs getstripe --"+flag+", needs a value: false")
+	}
+	stillExist(t, "command line", 900, released, surface(moduleRoot()))
 
 	current, err := strakeBinary()
 	must(t, err)

@@ -63,6 +63,9 @@ func TestDrill(t *testing.T) {
 	for name, want := range cold {
 		must(t, differ(readPastCache(t, filepath.Join(d.at[1], name)), want, 0))
 	}
+	for i := range d.at { // The cleanup stops the youngest host first, which would leave the clients without a majority to unmount from.
+		d.client(t, i).terminate(t)
+	}
 }
 
 func newDrill(t *testing.T) *drill {
