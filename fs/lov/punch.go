@@ -124,14 +124,19 @@ func (p *pins) longest(size uint64) (was uint64, tag int, alone bool) {
 
 // inOrder runs fn for the span of the stripe first, if it is there, then for all other stripes in parallel, then for the stripe last, and in the
 // end for the prefix.
-func (p *pins) inOrder(first, last int, fn func(*span) error) error {
+func (p *pins) inOrder(first, last int, fn func(*span) error) (err error) {
+	defer func() {
+		if err != nil {
+			p.v.f.Unsure() // Some objects may have changed their size, the one that failed among them.
+		}
+	}()
 	if sp := p.of(first); sp != nil {
 		if err := fn(sp); err != nil {
 			return err
 		}
 	}
 	stripes, prefix := p.split()
-	err := fanOut(stripes, func(sp *span) error {
+	err = fanOut(stripes, func(sp *span) error {
 		if sp.tag == first || sp.tag == last {
 			return nil
 		}
@@ -141,9 +146,7 @@ func (p *pins) inOrder(first, last int, fn func(*span) error) error {
 		err = fn(sp)
 	}
 	if err == nil {
-		if err = fanOut(prefix, fn); err != nil {
-			p.v.f.Unsure() // The stripes have changed, and the prefix may have.
-		}
+		err = fanOut(prefix, fn)
 	}
 	return err
 }
