@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/strakefs/strake/internal/units"
 )
 
 // Backups is a schedule of backups. The zero value makes none.
@@ -48,7 +50,7 @@ func resolveBackups(c *Config, s Settings) (err error) {
 	}
 	if text, ok := s.one(KeyBackupEvery); ok {
 		// The names of backups tell seconds.
-		if b.Every, err = time.ParseDuration(text); err != nil || b.Every < time.Second || b.Every > maxDuration {
+		if b.Every, err = units.Duration(text, 0); err != nil || b.Every < time.Second || b.Every > maxDuration {
 			return invalidf("%s: %q is no duration between 1s and 24h; write 30m or 6h", s.origin(KeyBackupEvery), text)
 		}
 	}

@@ -3,6 +3,8 @@ package config
 import (
 	"cmp"
 	"time"
+
+	"github.com/strakefs/strake/internal/units"
 )
 
 // DefaultCertDir is where a client keeps its certificates.
@@ -32,7 +34,7 @@ func resolveJoin(c *Config, s Settings) error {
 	c.NodeName, _ = s.one(KeyNodeName)
 	if text, ok := s.one(KeyCertLifetime); ok {
 		var err error
-		if c.CertLifetime, err = time.ParseDuration(text); err != nil || c.CertLifetime < minCertLifetime || c.CertLifetime > maxCertLifetime {
+		if c.CertLifetime, err = units.Duration(text, 0); err != nil || c.CertLifetime < minCertLifetime || c.CertLifetime > maxCertLifetime {
 			return invalidf("%s: %q is no duration between %v and ten years; write 720h", s.origin(KeyCertLifetime), text, minCertLifetime)
 		}
 	}
@@ -52,7 +54,7 @@ func resolveJoin(c *Config, s Settings) error {
 }
 
 func resolveReplica(c *Config, s Settings) error {
-	switch mode, _ := s.one(KeyReplica); mode {
+	switch mode := s.mode(KeyReplica); mode {
 	case "", "off", "false":
 		return nil
 	case "on", "true":

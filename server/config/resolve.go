@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/strakefs/strake/internal/units"
 )
 
 // Defaults and limits of single keys.
@@ -29,7 +31,7 @@ func New(s Settings) (Config, error) {
 	c := Config{FSName: defaultFSName, MGSTimeout: defaultMGSTimeout}
 	steps := [...]func(*Config, Settings) error{
 		resolveRoles, resolveNames, resolveTimes, resolveInsecure, resolveJoin, resolveFaults, resolveAccounting, resolveWakeup, resolveMGS, resolveReplica,
-		resolveTargets, resolveMounts, resolveListen, resolveHTTP, resolveHTTPS, checkFolders, resolveBackups, resolveMirrors,
+		checkSpelling, resolveTargets, resolveMounts, resolveListen, resolveHTTP, resolveHTTPS, checkFolders, resolveBackups, resolveMirrors,
 	}
 	for _, step := range steps {
 		if err := step(&c, s); err != nil {
@@ -116,17 +118,17 @@ func resolveTimes(c *Config, s Settings) error {
 	return err
 }
 
-// parseDuration reads a Go duration between 0 and maxDuration; what names the thing in the message.
+// parseDuration reads a duration between 0 and maxDuration; what names the thing in the message.
 func parseDuration(what, text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
-	if err != nil || d < 0 || d > maxDuration {
+	d, err := units.Duration(text, 0)
+	if err != nil || d > maxDuration {
 		return 0, invalidf("%s: %q is no duration between 0 and %v; write 30s or 5m", what, text, maxDuration)
 	}
 	return d, nil
 }
 
 func resolveInsecure(c *Config, s Settings) error {
-	mode, _ := s.one(KeyInsecure)
+	mode := s.mode(KeyInsecure)
 	switch mode {
 	case "", "off", "false":
 		c.Insecure = InsecureOff
@@ -141,7 +143,7 @@ func resolveInsecure(c *Config, s Settings) error {
 }
 
 func resolveFaults(c *Config, s Settings) error {
-	mode, _ := s.one(KeyFaultInjection)
+	mode := s.mode(KeyFaultInjection)
 	switch mode {
 	case "", "off", "false":
 	case "on", "true":
@@ -168,7 +170,7 @@ func resolveAccounting(c *Config, s Settings) error {
 }
 
 func resolveWakeup(c *Config, s Settings) error {
-	mode, _ := s.one(KeyWakeupLatency)
+	mode := s.mode(KeyWakeupLatency)
 	switch mode {
 	case "", "on", "true":
 		c.WakeupLatency, c.SpinOnly = true, mode == "" && !c.Roles.Servers()

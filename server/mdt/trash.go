@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
@@ -67,9 +68,9 @@ func (t *Trash) init(h *Handler) {
 }
 
 func (t *Trash) setMaxAge(text string) error {
-	seconds, err := strconv.ParseUint(strings.TrimSpace(text), 10, 32)
-	if err != nil {
-		return fmt.Errorf("mdt: trash_max_age is a number of seconds, not %q", text)
+	seconds, err := units.Seconds(text)
+	if err != nil || seconds > math.MaxUint32 {
+		return fmt.Errorf("mdt: trash_max_age is a number of seconds or a duration such as 7d, not %q", text)
 	}
 	t.maxAge.Store(int64(seconds) * 1e9)
 	return nil

@@ -4,10 +4,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -38,30 +38,13 @@ func parseCount(text string) (uint64, error) {
 	return n, nil
 }
 
-var longUnit = regexp.MustCompile(`([KMGTP])I?B$`)
-
 // parseBytes wants a unit, since lfs setquota takes a bare number for KiB and the API for bytes.
 func parseBytes(text string) (uint64, error) {
-	if n, err := strconv.ParseFloat(text, 64); err == nil && n != 0 {
-		return 0, fmt.Errorf("%q needs one of the units B, K, M, G, T, P", text)
+	n, err := units.Size(text, 0)
+	if n > math.MaxInt64 {
+		return 0, fmt.Errorf("size %s is %w", text, units.ErrTooLarge)
 	}
-	return scaled(longUnit.ReplaceAllString(strings.ToUpper(text), "$1"), "BKMGTP", 1, 1<<10, 1<<20, 1<<30, 1<<40, 1<<50)
-}
-
-func parseSeconds(text string) (uint64, error) {
-	return scaled(text, "smhdw", 1, 60, 3600, 86400, 604800)
-}
-
-// scaled reads a number with at most one of the letters behind it. Precondition: text is not empty.
-func scaled(text, letters string, factors ...float64) (uint64, error) {
-	digits, factor := text, 1.0
-	if i := strings.IndexByte(letters, text[len(text)-1]); i >= 0 {
-		digits, factor = text[:len(text)-1], factors[i]
-	}
-	if n, err := strconv.ParseFloat(strings.TrimSpace(digits), 64); err == nil && n >= 0 && n*factor < 1<<63 {
-		return uint64(n * factor), nil
-	}
-	return 0, fmt.Errorf("%q is not a number with one of the units %s", text, letters)
+	return n, err
 }
 
 func bytesText(n uint64) string {

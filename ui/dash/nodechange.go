@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/units"
 )
 
 // joinRequest is the body of POST /api/v1/cluster/join.
@@ -41,7 +42,7 @@ const maxTokenSec = 24 * 3600
 // check returns the order for the token.
 func (q *joinRequest) check() (*auth.Order, error) {
 	roles := map[string]rpc.Roles{"oss": rpc.RoleOSS, "client": rpc.RoleClient, "mds": rpc.RoleMDS}[q.Role]
-	ttl, err := readAmount("The token's life", q.TTLSec, parseSeconds)
+	ttl, err := readAmount("The token's life", q.TTLSec, units.Seconds)
 	ttl = cmp.Or(ttl, new(uint64(3600)))
 	switch _, _, noPort := net.SplitHostPort(q.Listen); {
 	case err != nil:

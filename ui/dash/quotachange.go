@@ -13,6 +13,7 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/internal/owners"
 )
 
@@ -167,7 +168,7 @@ func (s *Server) planGrace(c echo.Context, q *graceChange, p *plan) (err error) 
 		return cmp.Or(err, invalid("kind is usr, grp or prj"))
 	}
 	read := func(what string, given amount, old uint64) *uint64 {
-		sec, bad := readAmount(what, given, parseSeconds)
+		sec, bad := readAmount(what, given, units.Seconds)
 		err = cmp.Or(err, bad)
 		p.add(what, secondsText(old), secondsText(*cmp.Or(sec, &old)))
 		return sec

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/units"
 )
 
 // settingsChange is the body of PUT /api/v1/cluster/settings. What is left out stays.
@@ -53,7 +54,7 @@ func (s *Server) planNumbers(c echo.Context, settings []setting, p *plan) error 
 	for _, one := range settings {
 		parse, say := parseCount, countText
 		if strings.HasSuffix(one.key, "Sec") {
-			parse, say = parseSeconds, secondsText
+			parse, say = units.Seconds, secondsText
 		} else if one.most == 1 {
 			say = func(n uint64) string { return [...]string{"off", "on"}[min(n, 1)] }
 		}

@@ -13,13 +13,13 @@ import (
 
 func TestParseSize(t *testing.T) {
 	for text, want := range map[string]uint64{
-		"0": 0, "65536": 65536, "64k": 65536, "1M": 1 << 20, "4g": 4 << 30, "2T": 2 << 40, "15E": 15 << 60, "0E": 0,
+		"0": 0, "65536": 65536, "64k": 65536, "1M": 1 << 20, "4g": 4 << 30, "2T": 2 << 40, "15E": 15 << 60, "0E": 0, "1.5m": 3 << 19, "1 kB": 1024,
 	} {
 		if got, err := parseSize(text); err != nil || got != want {
 			t.Errorf("%s: %d %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "k", "-1", "+1", "1kk", "1.5m", "16E", "99999999999999999999", "1 k", "0x10", "1b"} {
+	for _, text := range []string{"", "k", "-1", "+1", "1kk", "16E", "99999999999999999999", "0x10", "1b"} {
 		if got, err := parseSize(text); err == nil {
 			t.Errorf("%q: %d", text, got)
 		}

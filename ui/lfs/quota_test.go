@@ -151,7 +151,7 @@ func TestQuotaCommandLine(t *testing.T) {
 		{"setquota -u 5 -B 8E x", "setquota: -B 8E is too large"},
 		{"setquota -u 5 -B 9007199254740992 x", "setquota: -B 9007199254740992 is too large"},
 		{"setquota -u 5 -I 99999999999999999999 x", "setquota: -I 99999999999999999999 is too large"},
-		{"setquota -u 5 -I 1.5K x", `setquota: -I "1.5K" is not a limit; write a number with one of K, M, G, T, P behind it, or 0 for none`},
+		{"setquota -u 5 -I 1.5 x", `setquota: -I "1.5" is not a limit; write a number with one of K, M, G, T, P behind it, or 0 for none`},
 		{"setquota -u 0 -b 1 x", "setquota: uid 0 is never limited"},
 		{"setquota -u root -b 1 x", "setquota: uid 0 is never limited"},
 		{"setquota -u 5 x", "setquota: nothing to set: give one of -b, -B, -i and -I"},

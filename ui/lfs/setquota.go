@@ -1,13 +1,14 @@
 package lfs
 
 import (
+	"errors"
 	"math"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/units"
 )
 
 // setquotaFlags are setquota's flags; empty texts were not given.
@@ -181,16 +182,16 @@ func (f *setquotaFlags) graces() (*virtual.QuotaSetting, error) {
 
 // parseLimit reads a limit: space in KiB, inodes as they are, or either with a suffix.
 func parseLimit(flag, text string, space bool) (uint64, error) {
-	digits, shift := cutSuffix(text)
-	if space && shift == 0 {
-		shift = 10
+	unit := uint64(1)
+	if space {
+		unit = 1024
 	}
-	if digits == "" || strings.Trim(digits, "0123456789") != "" {
+	n, err := units.Size(text, unit)
+	switch {
+	case errors.Is(err, units.ErrTooLarge) || n > math.MaxInt64-(unit-1):
+		return 0, usagef("%s %s is too large", flag, text)
+	case err != nil:
 		return 0, usagef("%s %s is not a limit; write a number with one of K, M, G, T, P behind it, or 0 for none", flag, strconv.Quote(text))
 	}
-	n, err := strconv.ParseUint(digits, 10, 63)
-	if err != nil || n > math.MaxInt64>>shift {
-		return 0, usagef("%s %s is too large", flag, text)
-	}
-	return n << shift, nil
+	return (n + unit - 1) / unit * unit, nil // Limits on space are shown in whole KiB.
 }

@@ -1,28 +1,28 @@
 package lfs
 
 import (
+	"errors"
 	"fmt"
-	"math/bits"
 	"strconv"
 	"strings"
 
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/units"
 )
 
 // suffixes of sizes, each 1024 times the one before; the first is 1024.
 const suffixes = "KMGTPE"
 
-// parseSize reads a size in bytes: decimal digits and at most one suffix of k, m, g, t, p, e, in either case.
+// parseSize reads a size in bytes.
 func parseSize(s string) (uint64, error) {
-	digits, shift := cutSuffix(s)
-	v, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil || digits[0] == '+' {
+	v, err := units.Size(s, 1)
+	switch {
+	case errors.Is(err, units.ErrTooLarge):
+		return 0, usagef("%v", err)
+	case err != nil:
 		return 0, usagef("%s is not a size; write a number with one of k, m, g behind it", strconv.Quote(s))
 	}
-	if v != 0 && bits.Len64(v)+shift > 64 {
-		return 0, usagef("size %s is too large", s)
-	}
-	return v << shift, nil
+	return v, nil
 }
 
 // cutSuffix cuts the suffix off a number and gives the power of two that it stands for, 0 for none.
