@@ -77,7 +77,9 @@ func (c *Client) fillStat(ctx context.Context, e *mdc.Entry, in *inode, a *attr.
 			if err := in.file.SettleBlocks(ctx); err != nil {
 				return fmt.Errorf("client: blocks of %v: %w", a.FID, err)
 			}
-			in.complete(a)
+			if in.complete(a); len(e.Layout) > 0 && in.file.Mirrored() && !in.file.Usage().Sure {
+				a.SizeValid = false // The glimpse below asks the copies that the file has now.
+			}
 		}
 	}
 	if !a.IsFile() || len(e.Layout) == 0 {

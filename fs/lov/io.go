@@ -86,9 +86,9 @@ func (v *view) publish(ctx context.Context) error {
 }
 
 // SettleBlocks asks the OSTs for the blocks of objects that this client does not know, if the file's are not known without. An error
-// leaves Usage not Sure.
+// leaves Usage not Sure. So does a mirrored layout that was recalled, whose readable copies may be gone: Glimpse fetches the new one.
 func (f *File) SettleBlocks(ctx context.Context) error {
-	if f.Usage().Sure {
+	if f.Usage().Sure || f.Mirrored() && f.follow.recalled() {
 		return nil
 	}
 	for v, i := f.view.Load(), 0; i < len(v.stripes); i++ {

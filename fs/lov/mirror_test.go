@@ -1,6 +1,7 @@
 package lov_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -260,5 +261,35 @@ func TestAppendBehindARecordThatThePrimaryHasMissed(t *testing.T) {
 				t.Errorf("the file has %q: %v", m.stored(1), err)
 			}
 		})
+	}
+}
+
+// The only copy that an outdated layout can read may be gone for good, while the file has been healed elsewhere.
+func TestBlocksAreNotAskedOfAnOutdatedLayout(t *testing.T) {
+	m := newMirrored(t)
+	n, f := m.client()
+	states := func(first, second layout.CopyState) {
+		m.callBack(nil)
+		m.edit(func(c *layout.Component) { c.Copies[0].State, c.Copies[1].State = first, second; m.l.Change() })
+	}
+	states(layout.Stale, layout.InSync)
+	if _, err := f.Glimpse(bg); err != nil {
+		t.Fatal(err)
+	}
+	states(layout.InSync, layout.Stale)
+	held, err := f.Hold(bg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	held.End()
+	states(layout.InSync, layout.InSync)
+	n.disconnect(0)
+	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+	defer cancel()
+	if err := f.SettleBlocks(ctx); err != nil || f.Usage().Sure {
+		t.Fatalf("with the old layout: %v, %+v", err, f.Usage())
+	}
+	if _, err := f.Glimpse(ctx); err != nil {
+		t.Fatal(err)
 	}
 }

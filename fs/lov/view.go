@@ -232,3 +232,10 @@ func (v *view) eachCut(size uint64, fn func(i int, cut, data uint64)) {
 		fn(i, cut, cut-min(cut, sl.extentOf(sl.c.Extent).Start))
 	}
 }
+
+// recalled reports whether the layout may have changed since the view was made.
+func (l *following) recalled() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.from != nil && !l.sure
+}
