@@ -90,13 +90,13 @@ func (r *run) settle(ctx context.Context) (certain []*issue, err error) {
 			if i.finding.Kind == string(mdt.ProblemUsage) && !slices.ContainsFunc(r.moving, func(m *issue) bool { return m.key == i.key }) {
 				r.moving = append(r.moving, i)
 			}
-			if before[i.key] == nil || !i.settled {
+			if !i.confirms(before[i.key]) {
 				open++
 			}
 		}
 		if open == 0 || n == onlineRounds {
 			for _, i := range p.issues {
-				if before[i.key] != nil && i.settled {
+				if i.confirms(before[i.key]) {
 					certain = append(certain, i)
 					continue
 				}
@@ -111,6 +111,15 @@ func (r *run) settle(ctx context.Context) (certain []*issue, err error) {
 			return nil, ctx.Err()
 		}
 	}
+}
+
+// confirms reports whether an issue is certain, given the one with its key in the previous round, which may be nil. The usage of a busy owner
+// can return to its old value during one round, so it must show the same figures in both.
+func (i *issue) confirms(previous *issue) bool {
+	if previous == nil || !i.settled {
+		return false
+	}
+	return i.finding.Kind != string(mdt.ProblemUsage) || previous.settled && previous.finding.Detail == i.finding.Detail
 }
 
 // order is a repair that a running target is asked for: an OST, or the MDT when ost is nil.
