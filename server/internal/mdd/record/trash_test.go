@@ -9,7 +9,8 @@ import (
 )
 
 func FuzzTrashed(f *testing.F) {
-	f.Add((&Trashed{FID: fid.FID{Seq: fid.SeqFirst, OID: 1}, RemovedNs: 5, At: Link{Dir: fid.Root, Name: []byte("a")}, Link: true, UID: 1, Bytes: 2}).Encode(env.New()))
+	key, value := (&Trashed{FID: fid.FID{Seq: fid.SeqFirst, OID: 1}, RemovedNs: 5, At: Link{Dir: fid.Root, Name: []byte("a")}, Link: true, UID: 1, Bytes: 2}).Encode(env.New())
+	f.Add(key, value)
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		e, err := DecodeTrashed(key, value)
 		if err != nil {
