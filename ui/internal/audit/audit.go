@@ -49,6 +49,8 @@ func (t Trail) Set(pattern string, paths []string, value string) {
 		}
 	case pattern == "mgs.MGS.nodemap":
 		t.nodemap(value)
+	case strings.HasPrefix(pattern, "nodemap.") && strings.Count(pattern, ".") == 2: // The same event as for lctl nodemap_modify.
+		t.Note("nodemaps", "were changed: modify "+strings.Join(strings.Split(pattern, ".")[1:], " ")+" "+value)
 	default:
 		t.Note(pattern, fmt.Sprintf("was set to %q", value))
 	}
