@@ -113,7 +113,7 @@ func (d drain) move(ctx context.Context, say func(string)) error {
 
 func (d drain) note(title string) {
 	d.m.n.log.Info(d.name + ": " + title)
-	d.m.n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Subject: d.name, Title: title})
+	d.m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title})
 }
 
 // users is allUsers without the trash. The mover moves that too; what it leaves cannot be reached through a mount, and goes with the OST.
