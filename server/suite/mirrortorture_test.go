@@ -198,13 +198,10 @@ func (r *mirrorTorture) readCold() {
 
 func (r *mirrorTorture) status() redundancy.Status { return rebuildStatus(r.t, r.leader().node) }
 
-// rebuildStatus is that of the MDT in a process, zero if it has none or does not reply. Callers poll under their own deadline.
+// rebuildStatus is that of the MDT in a process, zero if it has none.
 func rebuildStatus(t testing.TB, n *node) (s redundancy.Status) {
 	p, err := param.Dial(context.Background(), n.sock(t))
-	if err != nil {
-		t.Logf("rebuild status of %s: %v", n.name, err)
-		return s
-	}
+	must(t, err)
 	defer p.Close()
 	if nodes, _ := p.Get("lod.*.rebuild_status", false); len(nodes) > 0 {
 		must(t, json.Unmarshal([]byte(nodes[0].Text), &s))
