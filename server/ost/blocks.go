@@ -119,6 +119,15 @@ func (r *charge) ids() quota.Owner { return quota.Owner{UID: r.uid, GID: r.gid, 
 // bytesLocked is the space that the object is charged for.
 func (ob *object) bytesLocked() int64 { return int64(ob.blocks) * sectorBytes }
 
+// blocksAtLocked orders what is told of an object's blocks. It does not follow changes of other objects, because the MDT compares sums over
+// a file's objects, where a late look at one object must not outweigh a missed change of another.
+func (o *OST) blocksAtLocked(ob *object) uint64 {
+	if ob.firstTold == 0 {
+		ob.firstTold = o.seq.Load()
+	}
+	return max(ob.firstTold, ob.seq)
+}
+
 // countLocked takes in the host's size and blocks of the object's file, as they are right after a change, and charges the difference.
 // Precondition: ob.mu has been held since before the host was asked.
 func (o *OST) countLocked(ob *object, size, host int64) {

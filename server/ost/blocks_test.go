@@ -397,3 +397,17 @@ func TestBlocksOfParallelWrites(t *testing.T) {
 		t.Errorf("the owner is charged %+v", u)
 	}
 }
+
+// TestBlocksAtIgnoresOtherObjects: the MDT compares sums over a file's objects. If an object's number grew without a change of it, a late look
+// at that object would outweigh a missed change of another.
+func TestBlocksAtIgnoresOtherObjects(t *testing.T) {
+	n, _, _ := pair(t, ost.Options{})
+	c := n.connect(rpc.KindClient, 10)
+	var replies [2]wirepb.ObjectReply
+	for i := range replies {
+		must(c.do(wire.OpWrite, &wirepb.WriteRequest{Object: object(uint64(1 + i))}, &replies[i], make([]byte, 4096)))
+	}
+	if got, want := must(c.glimpse(1)).BlocksAt, replies[0].BlocksAt; got != want {
+		t.Errorf("blocks as of %d, the last change was %d", got, want)
+	}
+}

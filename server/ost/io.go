@@ -232,7 +232,7 @@ func (ob *object) touchLocked(sec int64, nsec uint32) {
 
 // fillLocked fills a reply with the object's state.
 func (o *OST) fillLocked(ob *object, r *wirepb.ObjectReply) {
-	r.Exists, r.Size, r.Blocks, r.BlocksAt = true, uint64(ob.size.Load()), ob.blocks, o.seq.Load()
+	r.Exists, r.Size, r.Blocks, r.BlocksAt = true, uint64(ob.size.Load()), ob.blocks, o.blocksAtLocked(ob)
 	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
 }
 

@@ -297,9 +297,9 @@ func (o *OST) lvbFromMemory(ob *object, v *ldlm.LVB) bool {
 	return true
 }
 
-// lvbLocked fills v. Every later change of the object gets a number above the newest one of now, so that orders what is told of blocks.
+// lvbLocked fills v.
 func (o *OST) lvbLocked(ob *object, v *ldlm.LVB) {
-	*v = ldlm.LVB{Size: uint64(ob.size.Load()), Blocks: ob.blocks, BlocksAt: o.seq.Load(), Mtime: nanoseconds(ob.rec.mtime), Atime: nanoseconds(ob.rec.atime),
+	*v = ldlm.LVB{Size: uint64(ob.size.Load()), Blocks: ob.blocks, BlocksAt: o.blocksAtLocked(ob), Mtime: nanoseconds(ob.rec.mtime), Atime: nanoseconds(ob.rec.atime),
 		Ctime: nanoseconds(ob.rec.ctime)}
 }
 
