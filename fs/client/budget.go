@@ -16,10 +16,10 @@ import (
 // TestBytesPerObject). The budget counts the upper end, because it is a limit.
 const objectBytes = 1344
 
-// spareBytes is what a mount keeps besides the inodes in use: free locks and resources, and the arrays of its tables, which grow
-// while a listing is ahead of the trim and shrink only by halves. leastObjects is what a mount may hold however many mounts there are.
+// spareBytes is what a mount keeps besides the inodes in use: free locks and resources, its queue of cancels, and the arrays of its tables.
+// All grow while a listing is ahead of the trim: to 500 KiB on an overloaded host. leastObjects is what a mount may hold however many mounts there are.
 const (
-	spareBytes   = 320 << 10
+	spareBytes   = 576 << 10
 	leastObjects = 64
 )
 

@@ -362,9 +362,9 @@ const budgetPart = 40
 const walkSlack = 4 * 1500
 
 // objectsOf is how many inodes each of so many mounts may cache: what a budget counts for one is in TestBytesPerObject, and for each
-// mount it leaves 320 KiB of spare locks and table space, and an eighth for pages of folders.
+// mount it leaves 576 KiB of spare locks and table space, and an eighth for pages of folders.
 func objectsOf(b *client.Budget, mounts int64) int64 {
-	return (b.Limit()/mounts*7/8 - 320<<10) / perObject
+	return (b.Limit()/mounts*7/8 - 576<<10) / perObject
 }
 
 // settled waits until the trim has caught up: locks within the mount's part of the budget.
