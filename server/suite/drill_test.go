@@ -129,7 +129,7 @@ func (d *drill) destroy(h *replicaHost) *replicaHost {
 }
 
 func (d *drill) awaitGreen() {
-	awaitHealed(d.t, d.at[0], func() redundancy.Status { return rebuildStatus(d.t, d.leader().node) }, false)
+	awaitHealed(d.t, d.at[0], func() redundancy.Status { return d.rebuildStatus(d.t, d.leader().node) }, false)
 	must(d.t, poll(tortureStall, func() error {
 		out, err := d.lctlOf(d.t, []string{d.leader().name}, "health")
 		if err != nil {

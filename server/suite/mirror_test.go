@@ -20,7 +20,7 @@ func TestOpenThatRecallsItsOwnLayout(t *testing.T) {
 	m := newMirroredMounts(t)
 	path := filepath.Join(m.at[0], "f")
 	m.setstripe(t, filepath.Join(m.at[1], "f"), 1, "64K")
-	awaitHealed(t, m.mnt, func() redundancy.Status { return rebuildStatus(t, m.node(t, "mds")) }, true)
+	awaitHealed(t, m.mnt, func() redundancy.Status { return m.rebuildStatus(t, m.node(t, "mds")) }, true)
 	_, err := os.Stat(path)
 	must(t, err)
 	fd, err := syscall.Open(path, syscall.O_RDWR|syscall.O_CLOEXEC, 0)

@@ -1,30 +1,28 @@
 package suite
 
 import (
-	"bufio"
-	"cmp"
-	"context"
-	"encoding/json"
-	"fmt"
-	"io"
-	"maps"
-	"math/rand/v2"
-	"os"
-	"path/filepath"
-	"regexp"
-	"slices"
-	"strconv"
-	"strings"
-	"sync"
-	"sync/atomic"
-	"syscall"
-	"testing"
-	"time"
+"bufio"
+"cmp"
+"encoding/json"
+"fmt"
+"io"
+"maps"
+"math/rand/v2"
+"os"
+"path/filepath"
+"regexp"
+"slices"
+"strconv"
+"strings"
+"sync"
+"sync/atomic"
+"syscall"
+"testing"
+"time"
 
-	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/virtual"
-	"github.com/strakefs/strake/internal/redundancy"
-	"github.com/strakefs/strake/ui/param"
+"github.com/strakefs/strake/fs/layout"
+"github.com/strakefs/strake/fs/virtual"
+"github.com/strakefs/strake/internal/redundancy"
 )
 
 // mirrorTorture is three replicas and three OSSs in network namespaces, with two copies of every file. Two clients carry the torture load
@@ -196,15 +194,16 @@ func (r *mirrorTorture) readCold() {
 	}
 }
 
-func (r *mirrorTorture) status() redundancy.Status { return rebuildStatus(r.t, r.leader().node) }
+func (r *mirrorTorture) status() redundancy.Status { return r.rebuildStatus(r.t, r.leader().node) }
 
-// rebuildStatus is that of the MDT in a process, zero if it has none.
-func rebuildStatus(t testing.TB, n *node) (s redundancy.Status) {
-	p, err := param.Dial(context.Background(), n.sock(t))
-	must(t, err)
-	defer p.Close()
-	if nodes, _ := p.Get("lod.*.rebuild_status", false); len(nodes) > 0 {
-		must(t, json.Unmarshal([]byte(nodes[0].Text), &s))
+// rebuildStatus is that of the MDT in a process, zero if it has none. It asks through lctl: a page fault of the load that waits for an OST
+// stops the whole test process at its next garbage collection, and a deadline in this process would then blame the MDS.
+func (c *cluster) rebuildStatus(t testing.TB, n *node) (s redundancy.Status) {
+	out, err := c.lctlOf(t, []string{n.name}, "get_param", "-n", "lod.*.rebuild_status")
+	if err == nil {
+		must(t, json.Unmarshal([]byte(out), &s))
+	} else if !strings.Contains(out, "param_path") {
+		t.Fatalf("the rebuild's status on %s: %v: %s", n.name, err, out)
 	}
 	return s
 }
