@@ -7,12 +7,11 @@
 #
 #   docker run --device /dev/fuse --cap-add SYS_ADMIN -v strake:/data strake --role=all --data=/data --mount=/mnt
 
-FROM node:22-bookworm-slim AS bundle
+# For the licences of the page's parts.
+FROM node:22-bookworm-slim AS npm
 WORKDIR /src/assets
 COPY assets/package.json assets/package-lock.json ./
 RUN npm ci --no-audit --no-fund
-COPY assets/ ./
-RUN npm run build
 
 FROM golang:1.26-bookworm AS build
 ARG VERSION=devel
@@ -20,8 +19,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-COPY --from=bundle /src/assets/dist/ assets/dist/
-COPY --from=bundle /src/assets/node_modules/ assets/node_modules/
+COPY --from=npm /src/assets/node_modules/ assets/node_modules/
 RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=${VERSION}" -o /strake . \
 	&& .ci/tree /strake /out --image \
 	&& mkdir -p /out/usr/share/doc/strake && .ci/licences --texts >/out/usr/share/doc/strake/copyright

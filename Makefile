@@ -26,15 +26,15 @@ up:
 down:
 	@.ci/down
 
-# Without a bundle (no network, no node) the binary is whole but for the dashboard's page.
+# Node.js is needed only after a change of the dashboard's source.
 build:
-	@.ci/bundle || echo "make: the dashboard's bundle is not built, see above; the binary gets the placeholder page" >&2
+	@.ci/bundle --current 2>/dev/null || .ci/bundle
 	$(GOBUILD) -o bin/strake .
 
 bundle:
 	@.ci/bundle
 
-# What is handed to others has the dashboard's page, or is not made.
+# Packages take the licences of the page's parts from the npm packages.
 deb tar: bundle build
 	@.ci/package $@ bin/strake $(VERSION) bin/dist
 
@@ -62,7 +62,7 @@ test-packages:
 # The static checks take the processor time that the tests leave idle.
 test:
 	@.ci/install
-	@.ci/bundle
+	@.ci/bundle --check
 	@$(MAKE) --no-print-directory build
 	@$(MAKE) --no-print-directory -k -j3 run-tests test-kernels-short idle-check
 

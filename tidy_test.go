@@ -423,3 +423,10 @@ func constantTable(e ast.Expr) bool {
 	}
 	return false
 }
+
+// go build embeds the committed bundle, whatever its source says by now.
+func TestBundleIsCurrent(t *testing.T) {
+	if out, err := exec.Command(".ci/bundle", "--current").CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+}

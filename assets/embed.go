@@ -2,8 +2,7 @@
 // uPlot) and, in dist, the bundle that `npm run build` makes of them and that goes into the
 // binary.
 //
-// Only dist/placeholder.html is kept under version control, so that the binary builds
-// without Node; a binary built so serves that page, which says what to do.
+// The bundle is committed, so that the binary builds without Node.js. `make bundle` renews it.
 //
 // The folder package has what the .deb and the tar hold beside the binary.
 package assets
@@ -16,8 +15,7 @@ import (
 //go:embed all:dist
 var dist embed.FS
 
-// FS returns the built bundle: index.html and assets/*, or placeholder.html alone when the
-// bundle was not built.
+// FS returns the built bundle: index.html and assets/*.
 func FS() fs.FS {
 	sub, err := fs.Sub(dist, "dist")
 	if err != nil {

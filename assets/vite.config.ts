@@ -1,15 +1,11 @@
-import { readdirSync, readFileSync, rmSync } from 'node:fs'
-import { fileURLToPath } from 'node:url'
+import { readFileSync } from 'node:fs'
 import { defineConfig } from 'vite'
-
-const dist = fileURLToPath(new URL('./dist/', import.meta.url))
 
 export default defineConfig({
   base: '/',
   build: {
     outDir: 'dist',
-    // dist/placeholder.html is under version control, so it is emptied below instead.
-    emptyOutDir: false,
+    emptyOutDir: true,
     target: 'es2022',
     // The first that know light-dark(); without it the stylesheet doubles every colour.
     cssTarget: ['chrome123', 'firefox120', 'safari17.5'],
@@ -29,15 +25,6 @@ export default defineConfig({
           return `${name}\n\n${text.trim()}\n`
         })
         this.emitFile({ type: 'asset', fileName: 'assets/licences.txt', source: texts.join('\n\n') })
-      },
-    },
-    {
-      name: 'empty-dist-but-placeholder',
-      apply: 'build',
-      buildStart() {
-        for (const name of readdirSync(dist)) {
-          if (name !== 'placeholder.html') rmSync(dist + name, { recursive: true })
-        }
       },
     },
   ],

@@ -17,16 +17,14 @@ const assets = "../../assets"
 // scriptTimeout ends a script that hangs.
 const scriptTimeout = 8 * time.Minute
 
-// Need skips a test where Chromium is not installed or the page is not built; make test sees to both.
+// Need skips a test where Chromium or Playwright is not installed; make test sees to both.
 func Need(t testing.TB) {
 	t.Helper()
 	if _, err := exec.LookPath("chromium"); err != nil {
 		t.Skip("chromium is not installed: run .ci/install")
 	}
-	for _, name := range []string{"dist/index.html", "node_modules/playwright-core"} {
-		if _, err := os.Stat(filepath.Join(assets, name)); err != nil {
-			t.Skip("the page is not built: run make bundle")
-		}
+	if _, err := os.Stat(filepath.Join(assets, "node_modules/playwright-core")); err != nil {
+		t.Skip("Playwright is not installed: run make bundle")
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -31,13 +32,25 @@ func BuildVersion(linked string) string {
 	if !ok {
 		return "devel"
 	}
+	return recordedVersion(info)
+}
+
+// recordedVersion is the tag of the build, or else its commit. As with make build, "-dirty" marks changes that are not committed.
+func recordedVersion(info *debug.BuildInfo) string {
+	version, dirty := strings.TrimSuffix(info.Main.Version, "+dirty"), ""
+	if version == "" || version == "(devel)" {
+		version = "devel"
+	}
 	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" && len(s.Value) >= 12 {
-			return s.Value[:12]
+		switch {
+		case s.Key == "vcs.modified" && s.Value == "true":
+			dirty = "-dirty"
+		case s.Key == "vcs.revision" && len(s.Value) >= 12:
+			// For a commit without a tag, go makes up a version that ends in the commit.
+			if commit := s.Value[:12]; version == "devel" || strings.HasSuffix(version, commit) {
+				version = commit
+			}
 		}
 	}
-	if v := info.Main.Version; v != "" && v != "(devel)" {
-		return v
-	}
-	return "devel"
+	return version + dirty
 }

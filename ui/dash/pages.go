@@ -9,12 +9,9 @@ import (
 	"github.com/labstack/echo/v4"
 )
 
-// page serves index.html, or the placeholder of a binary built without the bundle.
+// page serves index.html.
 func (s *Server) page(c echo.Context) error {
 	body, err := fs.ReadFile(s.opts.Assets, "index.html")
-	if errors.Is(err, fs.ErrNotExist) {
-		body, err = fs.ReadFile(s.opts.Assets, "placeholder.html")
-	}
 	if err != nil {
 		return err
 	}

@@ -111,13 +111,6 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-func TestPlaceholderWithoutBundle(t *testing.T) {
-	_, base := startServer(t, dash.Options{Assets: fstest.MapFS{"placeholder.html": {Data: []byte("make build")}}})
-	if resp, body := get(t, request(t, "GET", base)); resp.StatusCode != 200 || body != "make build" {
-		t.Errorf("%d %q", resp.StatusCode, body)
-	}
-}
-
 // A foreign name that resolves to loopback (DNS rebinding) reaches nothing.
 func TestForeignHostRefused(t *testing.T) {
 	s, base := startServer(t, dash.Options{})
