@@ -31,7 +31,7 @@ var floors = map[string]place{
 	"fs/stats": {floor: 0}, "fs/failpoint": {floor: 0, beside: []string{"fs/stats", "fs/status"}}, "fs/env": {floor: 0}, "fs/wakeup": {floor: 0, beside: []string{"fs/stats"}}, "fs/virtual": {floor: 0, beside: []string{"fs/attr", "fs/fid"}}, "assets": {floor: 0},
 	"fs/internal/procfs": {floor: 0, beside: []string{"fs/internal/handover"}}, "fs/internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
 	// Configuration may import floor 0 only, and is read by the floors that start things.
-	"server/config": {floor: 0, beside: []string{"internal/units"}}, "internal/units": {floor: 0},
+	"server/config": {floor: 0, beside: []string{"internal/units", "internal/yamlerror"}}, "internal/units": {floor: 0}, "internal/yamlerror": {floor: 0},
 
 	"fs/changelog": {floor: 1}, "fs/layout": {floor: 1}, "fs/near": {floor: 1}, "fs/ldlm": {floor: 1}, "store": {floor: 1},
 	"fs/permit": {floor: 1}, "fs/internal/kernelcache": {floor: 1},

@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/strakefs/strake/internal/yamlerror"
 )
 
 // maxFileBytes bounds a configuration file. The longest sensible one is a few KiB; past a MiB somebody named
@@ -46,6 +48,9 @@ func ParseFile(path string, text []byte) (Settings, error) {
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 		return Settings{}, nil
 	} else if err != nil {
+		if line, cause := yamlerror.Explain(text, err); line > 0 {
+			return nil, invalidf("%s: not YAML: line %d: %s", path, line, cause)
+		}
 		return nil, invalidf("%s: not YAML: %s", path, oneLine(err.Error()))
 	}
 	var more yaml.Node

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 )
@@ -57,14 +58,8 @@ func (h *Handler) startDataPolicy() error {
 }
 
 func (p *dataPolicy) setStripe(text string) error {
-	number, shift := strings.ToUpper(strings.TrimSpace(text)), 0
-	if cut, ok := strings.CutSuffix(number, "K"); ok {
-		number, shift = cut, 10
-	} else if cut, ok := strings.CutSuffix(number, "M"); ok {
-		number, shift = cut, 20
-	}
-	n, err := strconv.ParseUint(number, 10, 32)
-	if n <<= shift; err != nil || n > layout.MaxOnMDT || n%layout.MinStripeSize != 0 {
+	n, err := units.Size(text, 1)
+	if err != nil || n > layout.MaxOnMDT || n%layout.MinStripeSize != 0 {
 		return fmt.Errorf("mdt: dom_stripesize is a multiple of 64K from 0 to 1M, not %q", text)
 	}
 	p.stripeBytes.Store(n)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -56,7 +57,7 @@ lower limit at least 0.97, from 40 slices on.`,
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", "", "folder on the disk to measure (default: a new one in the temporary folder)")
 	f.IntVar(&o.slices, "slices", cosSlices, "slices of each arm")
-	f.DurationVar(&o.slice, "slice", 1200*time.Millisecond, "length of a slice")
+	f.Var(units.NewDurationFlag(&o.slice, 1200*time.Millisecond), "slice", "length of a slice")
 	f.Uint64Var(&o.seed, "seed", 1, "seed of the bootstrap and of the order of the pieces")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when on does not hold")
 	return cmd

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -83,7 +84,7 @@ lower limit at least 0.97, from 40 slices of each arm on.`,
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", "", "folder on the disk to measure (default: a new one in the temporary folder)")
 	f.IntVar(&o.slices, "slices", cosSlices, "slices of each arm")
-	f.DurationVar(&o.slice, "slice", 3*time.Second, "length of a slice")
+	f.Var(units.NewDurationFlag(&o.slice, 3*time.Second), "slice", "length of a slice")
 	f.Uint64Var(&o.seed, "seed", 1, "seed of the bootstrap and of the order of the slices")
 	f.BoolVar(&o.shared, "shared", true, "measure also what it costs where the threads share")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when COS=1 does not hold")

@@ -3,11 +3,12 @@ package bench
 import (
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/strakefs/strake/internal/units"
 )
 
 // Limits of flags.
@@ -58,20 +59,48 @@ func (b boundedFlag[T]) text(v T) string {
 	return fmt.Sprintf("%d%s", v, suffix)
 }
 
-// Set takes 4096, and for a size 4k or 4KiB as well.
+// Set takes 4096, and for a size 4k or 1.5GiB as well.
 func (b boundedFlag[T]) Set(text string) error {
-	shift, short := 0, strings.TrimSuffix(strings.ToLower(text), "ib")
-	for i, suffix := range sizeSuffixes {
-		if digits, ok := strings.CutSuffix(short, string(suffix)); ok && b.size {
-			text, shift = digits, 10*(i+1)
-		}
-	}
 	v, err := strconv.ParseUint(text, 10, 63)
-	if err != nil || T(v) > b.most>>shift || T(v)<<shift < b.least {
+	if b.size {
+		v, err = units.Size(text, 1)
+	}
+	if err != nil || v > uint64(b.most) || T(v) < b.least {
 		return fmt.Errorf("not a %s from %s to %s", b.Type(), b.text(b.least), b.text(b.most))
 	}
-	*b.value = T(v) << shift
+	*b.value = T(v)
 	return nil
+}
+
+// scaledSize is a size that is kept and reported as a plain number of some unit.
+type scaledSize[T int | int64] struct {
+	value     *T
+	unitBytes uint64
+}
+
+func scaledFlag[T int | int64](p *T, value T, unitBytes uint64) pflag.Value {
+	*p = value
+	return scaledSize[T]{p, unitBytes}
+}
+
+// Type is what help calls the value.
+func (scaledSize[T]) Type() string { return "size" }
+
+// String is what Set takes.
+func (s scaledSize[T]) String() string { return fmt.Sprint(*s.value) }
+
+// Set takes what an integer flag takes, or a size, which it rounds up.
+func (s scaledSize[T]) Set(text string) error {
+	if n, err := strconv.ParseInt(text, 0, 64); err == nil {
+		*s.value = T(n)
+		return nil
+	}
+	n, err := units.Size(text, s.unitBytes)
+	if n > mostBytes {
+		return fmt.Errorf("size %s is %w", text, units.ErrTooLarge)
+	}
+	*s.value = T((n + s.unitBytes - 1) / s.unitBytes)
+	return err
 }
 
 // secondsFlag is a duration above 0, where a bare number is seconds, as createmany and fio have it.
@@ -90,9 +119,9 @@ func (s *secondsFlag) String() string {
 
 // Set takes 90, 90s or 1m30s.
 func (s *secondsFlag) Set(text string) error {
-	d, err := time.ParseDuration(text)
+	d, err := units.Duration(text, 0)
 	if err != nil {
-		d, err = time.ParseDuration(text + "s")
+		d, err = units.Duration(text+"s", 0)
 	}
 	if err != nil || d <= 0 {
 		return fmt.Errorf("%q is not a time above 0, such as 10s or 2m", text)

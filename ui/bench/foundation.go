@@ -93,7 +93,7 @@ setpriv.`,
 	o.common.flags(f)
 	o.example.flags(f)
 	f.IntVar(&o.creates, "files", 10_000, "files created in a round")
-	f.Int64Var(&o.sizeMiB, "size", 512, "streamed file in MiB")
+	f.Var(scaledFlag(&o.sizeMiB, 512, 1<<20), "size", "streamed file, in MiB or with a unit")
 	f.IntVar(&o.reads, "reads", 20_000, "random reads in a round")
 	return cmd
 }

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/bench/load"
 	"github.com/strakefs/strake/ui/terminal"
 )
@@ -62,7 +63,7 @@ Prints rates, ratios with 95 % limits, the servers' CPU time, and the MDS's memo
 	f.IntVar(&o.folder, "folder", 1_000_000, "files of the large folder")
 	f.IntVar(&o.walk, "walk", 1_000_000, "files that du and find go through")
 	f.IntVar(&o.slices, "slices", 40, "slices of creates and of find on each side; of stats there are four times as many")
-	f.DurationVar(&o.slice, "slice", 3*time.Second, "time of a slice of creates")
+	f.Var(units.NewDurationFlag(&o.slice, 3*time.Second), "slice", "time of a slice of creates")
 	f.BoolVar(&o.own, "own", false, "the mount itself makes and fills the folders that it creates in, and so knows which names are free (slower)")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when a bar is missed")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of a table")

@@ -41,7 +41,7 @@ then, cold as there, it opens, reads and closes them, and compares what it reads
 	o.common.flags(f)
 	o.example.flags(f)
 	f.IntVar(&o.files, "files", 10_000, "files of a round")
-	f.IntVar(&o.bytes, "bytes", SmallBlock, "size of a file")
+	f.Var(scaledFlag(&o.bytes, SmallBlock, 1), "bytes", "size of a file")
 	f.StringVar(&o.cold, "cold", coldDrop, "how reading is made cold: remount, or drop (a remount and drop_caches)")
 	return cmd
 }

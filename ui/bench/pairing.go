@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -30,7 +31,7 @@ type pairing struct {
 
 func (p *pairing) flags(f *pflag.FlagSet, minutes float64) {
 	f.Float64Var(&p.minutes, "minutes", minutes, "time for all rounds; they end earlier once the limits are narrow")
-	f.DurationVar(&p.slice, "slice", time.Millisecond, "how long an arm runs at a time; a multiple of it where many operations are under way")
+	f.Var(units.NewDurationFlag(&p.slice, time.Millisecond), "slice", "how long an arm runs at a time; a multiple of it where many operations are under way")
 	f.BoolVar(&p.same, "same", false, "check the method: both arms are alike, so every ratio should be 1")
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/wakeup"
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -101,7 +102,7 @@ The group same-host has near-stream-read and near-rand-read, in which strake's c
 	f.Var(countFlag(&o.treeEntries, 12802, 1, 1<<22), "tree-entries", "files and directories of the tree")
 	f.Var(sizeFlag(&o.readBytes, o.readBytes, StreamBlock, mostBytes), "size", "bytes of each of the two streamed files; those of rand-write have a quarter")
 	f.Var(&o.limit, "time", "length of rand-read and of rand-write")
-	f.DurationVar(&o.pause, "pause", time.Second, "time between two systems' turns, for the first to finish its background work")
+	f.Var(units.NewDurationFlag(&o.pause, time.Second), "pause", "time between two systems' turns, for the first to finish its background work")
 	f.StringArrayVar(&o.secondMounts, "second-mount", nil, "`NAME=DIR` is a peer's directory as a second client shows it")
 	f.StringArrayVar(&o.restarts, "restart", nil, "`NAME=COMMAND` restarts a peer's servers and mounts it anew, before stream-read")
 	f.BoolVar(&o.drop, "drop-caches", true, "drop the clean caches of this whole host before each cold read")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -81,7 +82,7 @@ Prints for each point the median of the rounds' ratios on/off, and the same of t
 	}
 	f := cmd.Flags()
 	f.Float64Var(&o.minutes, "minutes", 15, "end after the round in which so much time has passed")
-	f.DurationVar(&o.slice, "slice", 750*time.Millisecond, "length of a slice")
+	f.Var(units.NewDurationFlag(&o.slice, 750*time.Millisecond), "slice", "length of a slice")
 	f.IntVar(&o.dbench, "dbench", 0, "pairs of runs of dbench")
 	f.Uint64Var(&o.seed, "seed", 1, "seed of the bootstrap and of the order of the slices")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when a ratio is below the bar")

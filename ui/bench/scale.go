@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/osc"
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -67,7 +68,7 @@ Prints operations per second, latency percentiles and the servers' CPU time; the
 	f.IntSliceVar(&o.clients, "clients", []int{1, 10, 100, 1000, 2500, 5000}, "numbers of clients")
 	f.IntVar(&o.oss, "oss", 16, "OSS processes, each with one OST")
 	f.IntVar(&o.files, "files", 100_000, "files by which inodes and locks are weighed")
-	f.DurationVar(&o.length, "time", 3*time.Second, "time for each operation at each number of clients")
+	f.Var(units.NewDurationFlag(&o.length, 3*time.Second), "time", "time for each operation at each number of clients")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of a table")
 	return cmd
 }

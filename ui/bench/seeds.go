@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -89,7 +90,7 @@ Prints for each experiment the ticket's figures beside ours, the ratios with the
 	}
 	f := cmd.Flags()
 	r.flags(f, 14)
-	f.DurationVar(&r.writeSlice, "write-slice", writeSliceDefault, "how long an arm changes the file system before it waits for its commit; 0: for --slice, without waiting")
+	f.Var(units.NewDurationFlag(&r.writeSlice, writeSliceDefault), "write-slice", "how long an arm changes the file system before it waits for its commit; 0: for --slice, without waiting")
 	f.IntVar(&r.files, "files", 100_000, "files in a folder that is listed, and locks in the resource table")
 	f.BoolVar(&r.full, "full", false, "the tickets' sizes: 1 million files for 120 minutes, and listings of 10 million besides")
 	f.StringVar(&r.only, "only", "", "run the experiment of this `TICKET` alone")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -55,12 +56,27 @@ func (l *fileList) each(args []string, stdin io.Reader, fn func(name string)) er
 		return 0, nil, nil
 	})
 	for s.Scan() {
-		if len(s.Bytes()) > 0 {
-			fn(s.Text())
+		name := s.Text()
+		if !l.nul {
+			name = nameOnLine(name)
+		}
+		if name != "" {
+			fn(name)
 		}
 	}
 	if errors.Is(s.Err(), bufio.ErrTooLong) {
 		return fmt.Errorf("a name in the list is longer than a path can be: do its names end with NUL (-0)?")
 	}
 	return s.Err()
+}
+
+// nameOnLine removes the carriage return and the byte order mark that Windows editors write, unless a file has them in its name.
+func nameOnLine(line string) string {
+	name := strings.TrimPrefix(strings.TrimSuffix(line, "\r"), "\ufeff")
+	if name != line {
+		if _, err := os.Lstat(line); err == nil {
+			return line
+		}
+	}
+	return name
 }

@@ -1,12 +1,13 @@
 package lfs
 
 import (
-	"math/bits"
+	"errors"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/internal/units"
 )
 
 // cutSign cuts + or - off a value: more than it, or less; 0 for neither.
@@ -48,32 +49,26 @@ func parseNumber(text string) (amount, error) {
 	return amount{sign: sign, n: n, unit: 1}, nil
 }
 
-// parseBytes reads [+-]N with a suffix: c bytes, b 512 of them, and k, m, g, t, p, e in either case. plain is what a number without one counts.
+// parseBytes reads [+-]SIZE, also with find(1)'s suffixes c for bytes and b for 512 of them. plain is what a number without a unit counts.
 func parseBytes(text string, plain uint64) (amount, error) {
-	sign, digits := cutSign(text)
-	unit := plain
-	if n := len(digits); n > 0 {
-		switch digits[n-1] {
-		case 'c':
-			unit, digits = 1, digits[:n-1]
-		case 'b':
-			unit, digits = 512, digits[:n-1]
-		default:
-			var shift int
-			if digits, shift = cutSuffix(digits); shift > 0 {
-				unit = 1 << shift
-			}
-		}
+	sign, size := cutSign(text)
+	switch strings.TrimLeft(size, "0123456789") {
+	case "c":
+		plain, size = 1, size[:len(size)-1]
+	case "b":
+		plain, size = 512, size[:len(size)-1]
 	}
-	n, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil || digits[0] == '+' {
+	n, unit, err := units.SizeAndUnit(size, plain)
+	switch {
+	case errors.Is(err, units.ErrTooLarge):
+		return amount{}, usagef("size %s is too large", strconv.Quote(text))
+	case err != nil:
 		return amount{}, usagef("%s is not a size; write a number with one of c (bytes), k, m, g behind it, and + or - before it for more or less", strconv.Quote(text))
 	}
-	high, low := bits.Mul64(n, unit)
-	if high != 0 {
-		return amount{}, usagef("size %s is too large", strconv.Quote(text))
+	for n%unit != 0 { // 1.5G is compared as 1536M is.
+		unit = max(unit>>10, 1)
 	}
-	return amount{sign: sign, n: low, unit: unit}, nil
+	return amount{sign: sign, n: n, unit: unit}, nil
 }
 
 // exactly makes an amount mean just as much, whatever unit it was given in.
@@ -91,36 +86,20 @@ type age struct {
 	minutes bool
 }
 
-// ageUnits are the suffixes of times.
-var ageUnits = map[byte]int64{'s': 1, 'm': 60, 'h': 3600, 'd': 86400, 'w': 7 * 86400, 'y': 365 * 86400}
-
 // parseAge reads [+-]N, in days, or with suffixes such as 8h20m, which are counted in the smallest of their units.
 func parseAge(text string) (age, error) {
 	sign, rest := cutSign(text)
-	a := age{sign: sign, unit: 86400}
-	bad := usagef("%s is not a time; write days, or numbers with s, m, h, d, w, y behind them, and + or - before it for longer or less long ago", strconv.Quote(text))
-	seconds := int64(0)
-	for first := true; first || rest != ""; first = false {
-		i := strings.IndexFunc(rest, func(r rune) bool { return r < '0' || r > '9' })
-		if i < 0 && first {
-			i, rest = len(rest), rest+"d"
-		}
-		if i <= 0 {
-			return a, bad
-		}
-		unit, known := ageUnits[rest[i]]
-		n, err := strconv.ParseInt(rest[:i], 10, 64)
-		if !known || err != nil || n > 1<<40 {
-			return a, bad
-		}
-		seconds += n * unit
-		if first || unit < a.unit {
-			a.unit = unit
-		}
-		rest = rest[i+1:]
+	seconds, smallest, err := units.LongSeconds(rest, 24*time.Hour)
+	if err != nil {
+		return age{}, usagef("%s is not a time; write days, or numbers with s, m, h, d, w, y behind them, and + or - before it for longer or less long ago", strconv.Quote(text))
 	}
-	a.n = seconds / a.unit
-	return a, nil
+	unit := max(int64(smallest/time.Second), 1)
+	for _, smaller := range [...]int64{86400, 3600, 60, 1} {
+		if strings.Contains(rest, ".") && seconds%unit != 0 { // 1.5d is compared as 36h is.
+			unit = min(unit, smaller)
+		}
+	}
+	return age{sign: sign, n: seconds / unit, unit: unit}, nil
 }
 
 // parseMinutes reads [+-]N as find(1) does for -mmin.

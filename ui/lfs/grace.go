@@ -1,8 +1,12 @@
 package lfs
 
 import (
+	"errors"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/strakefs/strake/internal/units"
 )
 
 // graceMaxSec is the longest grace time, 2^48-1 seconds.
@@ -29,40 +33,17 @@ func graceText(sec uint64) string {
 	return b.String()
 }
 
-// parseGrace reads a time in seconds: 604800, or 1w2d with each unit at most once, the largest first.
+// parseGrace reads a time in seconds: 604800, or 1w2d.
 func parseGrace(text string) (uint64, error) {
 	if strings.EqualFold(text, "notify") {
 		return 0, usagef("a grace time of notify is not supported by this version: a soft limit that is exceeded for longer than a grace time blocks")
 	}
-	bad := usagef("%s is not a grace time; write seconds, or weeks, days, hours, minutes and seconds as in 1w4d12h", strconv.Quote(text))
-	rest, sum, unit := text, uint64(0), 0
-	for rest != "" {
-		digits := len(rest) - len(strings.TrimLeft(rest, "0123456789"))
-		n, err := strconv.ParseUint(rest[:digits], 10, 48)
-		if err != nil {
-			return 0, bad
-		}
-		if rest = rest[digits:]; rest == "" && digits != len(text) {
-			return 0, bad // 1w5: five of what?
-		}
-		factor := uint64(1)
-		if rest != "" {
-			for unit < len(graceUnits) && graceUnits[unit].letter != rest[0] {
-				unit++
-			}
-			if unit == len(graceUnits) {
-				return 0, bad
-			}
-			factor = graceUnits[unit].sec
-			unit, rest = unit+1, rest[1:]
-		}
-		if n > (graceMaxSec-sum)/factor {
-			return 0, usagef("grace time %s is too long: at most %d seconds", text, uint64(graceMaxSec))
-		}
-		sum += n * factor
+	sec, _, err := units.LongSeconds(text, time.Second)
+	switch {
+	case errors.Is(err, units.ErrTooLarge) || sec > graceMaxSec:
+		return 0, usagef("grace time %s is too long: at most %d seconds", text, uint64(graceMaxSec))
+	case err != nil:
+		return 0, usagef("%s is not a grace time; write seconds, or weeks, days, hours, minutes and seconds as in 1w4d12h", strconv.Quote(text))
 	}
-	if text == "" {
-		return 0, bad
-	}
-	return sum, nil
+	return uint64(sec), nil
 }

@@ -13,6 +13,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/yamlerror"
 )
 
 // layoutFileMax bounds the file that --yaml names, in bytes: a layout of layout.MaxComponents components with all their objects takes less.
@@ -21,6 +22,9 @@ const layoutFileMax = 16 << 20
 // readLayout reads a layout from a file that getstripe --yaml has written.
 func readLayout(path string) (*layout.Layout, error) {
 	l, err := loadLayout(path)
+	if at, ok := errors.AsType[lineError](err); ok {
+		return nil, fmt.Errorf("--yaml %s:%d: %s", safe(path), at.line, reason(err))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("--yaml %s: %s", safe(path), reason(err))
 	}
@@ -53,14 +57,23 @@ var errNoLayout = errors.New("holds no layout")
 // their OSTs, is left open again.
 func parseLayout(b []byte) (*layout.Layout, error) {
 	d := yaml.NewDecoder(bytes.NewReader(b))
-	var doc fields
-	if err := d.Decode(&doc); errors.Is(err, io.EOF) {
+	var root yaml.Node
+	if err := d.Decode(&root); errors.Is(err, io.EOF) {
 		return nil, errNoLayout
 	} else if err != nil {
-		return nil, errors.New("is not what getstripe --yaml prints")
+		line, cause := yamlerror.Explain(b, err)
+		return nil, atLine(line, errors.New(cause))
 	}
-	if err := d.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, errors.New("holds more than one layout: getstripe --yaml -d prints that of one path")
+	var next yaml.Node
+	if err := d.Decode(&next); err == nil {
+		return nil, atLine(next.Line, errors.New("holds more than one layout: getstripe --yaml -d prints that of one path"))
+	} else if !errors.Is(err, io.EOF) {
+		line, cause := yamlerror.Explain(b, err)
+		return nil, atLine(line, errors.New(cause))
+	}
+	doc, err := fieldsOf(root.Content[0])
+	if err != nil {
+		return nil, err
 	}
 	if len(doc) == 0 {
 		return nil, errNoLayout
@@ -81,14 +94,16 @@ func (m fields) specs() (map[uint16][]spec, error) {
 	copies, _ := strconv.Atoi(m.text("lcm_mirror_count"))
 	most := layout.MaxComponents * min(max(copies, 1), layout.MaxMirrors)
 	m.skip("lcm_fid", "lcm_layout_gen", "lcm_magic", "lcm_size", "lcm_flags")
+	countLine := m["lcm_entry_count"].Line
 	count, err := strconv.Atoi(m.text("lcm_entry_count"))
 	if err != nil || count < 1 || count > most {
-		return nil, fmt.Errorf("lcm_entry_count is not a number from 1 to %d", most)
+		return nil, atLine(countLine, fmt.Errorf("lcm_entry_count is not a number from 1 to %d", most))
 	}
 	mirrors, ends := map[uint16][]spec{}, map[uint16]string{0: "0"}
 	for i := range count {
 		s := spec{}
 		name := "component" + strconv.Itoa(i)
+		line := cmp.Or(m[name].Line, countLine)
 		c, err := m.below(name)
 		number, bad := strconv.ParseUint(cmp.Or(c.text("lcme_mirror_id"), "0"), 10, 16)
 		id := uint16(number)
@@ -101,11 +116,11 @@ func (m fields) specs() (map[uint16][]spec, error) {
 		step, extension := s[stepFlag]
 		switch {
 		case err != nil:
-			return nil, fmt.Errorf("%s: %w", name, err)
+			return nil, atLine(line, fmt.Errorf("%s: %w", name, err))
 		case !extension:
 			mirrors[id] = append(all, s)
 		case len(all) == 0:
-			return nil, fmt.Errorf("%s: there is none before it that it could extend", name)
+			return nil, atLine(line, fmt.Errorf("%s: there is none before it that it could extend", name))
 		default:
 			all[len(all)-1][endFlag], all[len(all)-1][stepFlag] = ends[id], step
 		}
@@ -118,11 +133,11 @@ func (m fields) component(s spec, start string) (string, error) {
 	m.skip("lcme_id", "lcme_offset", "lcme_size")
 	s[mirrorFlagsFlag] = m.text("lcme_flags")
 	extension := strings.Contains(s[mirrorFlagsFlag], "extension")
+	startLine := m["lcme_extent.e_start"].Line
 	if from := m.text("lcme_extent.e_start"); from != start {
-		return "", fmt.Errorf("begins at %s, not at %s, where the one before ends", strconv.Quote(from), start)
+		return "", atLine(startLine, fmt.Errorf("begins at %s, not at %s, where the one before ends", strconv.Quote(from), start))
 	}
-	end := m.text("lcme_extent.e_end")
-	s[endFlag] = end
+	end := s.take(endFlag, m, "lcme_extent.e_end")
 	sub, err := m.below("sub_layout")
 	if err != nil {
 		return "", err
@@ -148,24 +163,21 @@ func (m fields) stripes(s spec) error {
 	objects := m["objects"]
 	m.skip("seq", "object_id", "fid", "magic", "layout_gen", "objects")
 	for name, flag := range map[string]string{"stripe_count": countFlag, "stripe_size": sizeFlag, "pattern": patternFlag} {
-		if s[flag] = m.text(name); s[flag] == "" {
-			return fmt.Errorf("%s is missing", name)
+		if s.take(flag, m, name) == "" {
+			return s.blame(flag, fmt.Errorf("%s is missing", name))
 		}
 	}
-	if offset := m.text("stripe_offset"); offset != "" && len(objects.Content) == 0 {
-		s[indexFlag] = offset
+	if s.take(indexFlag, m, "stripe_offset") == "" || len(objects.Content) > 0 {
+		delete(s, indexFlag)
 	}
-	s[poolFlag] = m.text("pool")
-	if n, has := m["ost_list"]; has {
-		list := make([]string, len(n.Content))
-		for i := range list {
-			list[i] = n.Content[i].Value
-		}
-		s[ostFlag] = strings.Join(list, ",")
-		delete(m, "ost_list")
+	if pool := s.take(poolFlag, m, "pool"); pool != "" && poolOf(pool) == "" {
+		return s.blame(poolFlag, fmt.Errorf("%q names no pool: write POOL or FSNAME.POOL", pool))
+	}
+	if _, has := m["ost_list"]; has {
+		s[ostFlag] = strings.ReplaceAll(s.take(ostFlag, m, "ost_list"), ", ", ",")
 	}
 	if strings.Contains(s[patternFlag], "overstriped") {
-		s[overFlag] = s[countFlag]
+		s[overFlag], s[lineOf+overFlag] = s[countFlag], s[lineOf+countFlag]
 		delete(s, countFlag)
 	}
 	return m.rest()
@@ -185,9 +197,7 @@ func (m fields) below(key string) (fields, error) {
 		return nil, fmt.Errorf("%s is missing", key)
 	}
 	delete(m, key)
-	var in fields
-	err := n.Decode(&in)
-	return in, err
+	return fieldsOf(&n)
 }
 
 // skip drops what says nothing about another file.
@@ -200,7 +210,7 @@ func (m fields) skip(keys ...string) {
 // rest refuses what is left: a name that is misspelt would be a layout that was not meant.
 func (m fields) rest() error {
 	for key := range m {
-		return fmt.Errorf("%s is not known", strconv.Quote(key))
+		return atLine(m[key].Line, fmt.Errorf("%s is not known", strconv.Quote(key)))
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/strakefs/strake/ui/internal/lacking"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -51,6 +52,7 @@ index is meant.`,
 		newFind(), newGetname(), newRmfid(), newDataVersion(), newLadvise(), newGetsom(), newSomsync(), newSync(), newFlushctx(),
 		newChangelog(), newChangelogClear(), newMirror(), newTrash(),
 	)
+	lacking.Add(c, lackingVerbs)
 	c.CompletionOptions.DisableDefaultCmd = true
 	for _, v := range c.Commands() {
 		v.DisableFlagsInUseLine = true // Use has them

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/ui/internal/lacking"
 )
 
 var (
@@ -34,6 +35,7 @@ repairs a copy that has missed writes or was lost. Mirrors may differ in pool an
 		return c.Help()
 	})
 	c.AddCommand(newMirrorCreate(), newMirrorExtend(), newMirrorSplit(), newMirrorDelete(), newMirrorResync(), newMirrorVerify())
+	lacking.Add(c, lackingMirrorVerbs)
 	for _, v := range c.Commands() {
 		v.DisableFlagsInUseLine = true
 	}

@@ -171,12 +171,12 @@ func TestQuotaCommandLine(t *testing.T) {
 }
 
 func TestGrace(t *testing.T) {
-	for text, sec := range map[string]uint64{"0": 0, "36000": 36000, "1w2d": 777600, "1w2d3h4m5s": 788645, "5s": 5, "281474976710655": graceMaxSec} {
+	for text, sec := range map[string]uint64{"0": 0, "36000": 36000, "1w2d": 777600, "1w2d3h4m5s": 788645, "5s": 5, "1.5 days": 129600, "281474976710655": graceMaxSec} {
 		if got, err := parseGrace(text); err != nil || got != sec {
 			t.Errorf("%s: %d %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "w", "1x", "1d1w", "1d1d", "1w5", "-1", "281474976710656", "999999999w", "1 d", "notify"} {
+	for _, text := range []string{"", "w", "1x", "1w5", "-1", "281474976710656", "999999999w", "notify"} {
 		if got, err := parseGrace(text); err == nil {
 			t.Errorf("%q: %d", text, got)
 		}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/internal/units"
@@ -23,16 +22,6 @@ func parseSize(s string) (uint64, error) {
 		return 0, usagef("%s is not a size; write a number with one of k, m, g behind it", strconv.Quote(s))
 	}
 	return v, nil
-}
-
-// cutSuffix cuts the suffix off a number and gives the power of two that it stands for, 0 for none.
-func cutSuffix(s string) (digits string, shift int) {
-	if n := len(s); n > 0 {
-		if i := strings.Index(suffixes, strings.ToUpper(s[n-1:])); i >= 0 {
-			return s[:n-1], 10 * (i + 1)
-		}
-	}
-	return s, 0
 }
 
 // parseStripeSize reads a stripe size; 0 leaves it to the file system's default.

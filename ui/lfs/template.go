@@ -70,10 +70,10 @@ func templateOf(all []spec, start uint64) (*layout.Layout, error) {
 	for i, s := range all {
 		c, err := s.component(i)
 		if err != nil {
-			return nil, err
+			return nil, s.blame(patternFlag, err)
 		}
 		if c.Extent.End <= start {
-			return nil, usagef("-E %s does not lie behind %s, where the component before ends", s[endFlag], endText(start))
+			return nil, s.blame(endFlag, usagef("-E %s does not lie behind %s, where the component before ends", s[endFlag], endText(start)))
 		}
 		c.Extent.Start, start = start, c.Extent.End
 		l.Components = append(l.Components, c)
@@ -136,7 +136,7 @@ func (s spec) component(place int) (layout.Component, error) {
 	} {
 		if text, said := s[step.flag]; said {
 			if err := step.read(text); err != nil {
-				return c, err
+				return c, s.blame(step.flag, err)
 			}
 		}
 	}

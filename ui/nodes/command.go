@@ -13,6 +13,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -85,7 +86,7 @@ func NewTokenCommand() *cobra.Command {
 	}
 	f := create.Flags()
 	f.StringVar(&roles, "role", "", "the `role` that a node may have: client, oss or mds (a replica); oss,client for a process that is both")
-	f.DurationVar(&q.TTL, "ttl", time.Hour, "how long nodes can join with it")
+	f.Var(units.NewDurationFlag(&q.TTL, time.Hour), "ttl", "how long nodes can join with it")
 	f.BoolVar(&q.Root, "root", false, "root on the client is root in the file system")
 	f.StringVar(&q.Name, "name", "", "for one node only, which gets this `name`")
 	return group("token", "make tokens with which nodes join", h, create)

@@ -36,7 +36,7 @@ func getent(ctx context.Context, database string, keys ...string) ([][]string, b
 func fieldsOf(text string) [][]string {
 	var all [][]string
 	for line := range strings.Lines(text) {
-		all = append(all, strings.Split(strings.TrimSuffix(line, "\n"), ":"))
+		all = append(all, strings.Split(strings.TrimRight(line, "\r\n"), ":"))
 	}
 	return all
 }

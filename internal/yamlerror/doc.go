@@ -1,0 +1,2 @@
+// Package yamlerror says where and why a file is not YAML.
+package yamlerror
