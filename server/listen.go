@@ -51,6 +51,19 @@ func (n *Node) addresses() [][]byte {
 	return out
 }
 
+// Addresses returns each HOST:PORT at which other processes reach this node. For a client it returns the IP address that faces the MGS,
+// and for a node that uses no network nothing.
+func (n *Node) Addresses() (out []string) {
+	if len(n.listen) > 1 {
+		for _, a := range n.addresses()[1:] {
+			out = append(out, string(a))
+		}
+	} else if len(n.o.Config.MGS) > 0 {
+		out = n.hosts()[:1]
+	}
+	return out
+}
+
 // hosts are the addresses of this machine that others can use: the one that faces the MGS first, then every other global
 // one; loopback only if there is nothing else.
 func (n *Node) hosts() []string {

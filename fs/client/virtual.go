@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -191,6 +192,9 @@ func (c *Client) SetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 		}
 		return c.editLayout(ctx, who, f, m)
 	case virtual.Layout, virtual.Lov:
+		if name == virtual.Lov && isLustreLayout(value) {
+			return nil // It is made for the OSTs and pools of another file system, and must not fail the copy of a tree.
+		}
 	default:
 		return status.NotSupport
 	}
@@ -216,4 +220,9 @@ func (c *Client) SetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 		}
 	}
 	return err
+}
+
+// isLustreLayout recognizes the magic numbers of Lustre's layouts, 0x0BD10BD0 and its siblings, which differ in a kind and in flags.
+func isLustreLayout(value []byte) bool {
+	return len(value) >= 4 && binary.LittleEndian.Uint32(value)&0x0FF0FFFF == 0x0BD00BD0
 }

@@ -157,3 +157,13 @@ func BenchmarkAdd(b *testing.B) {
 		}
 	})
 }
+
+func TestNumericIDs(t *testing.T) {
+	for job, want := range map[string]string{"4711": "4711", "4711.pbs01": "4711.pbs01", "007": `"007"`, "1.10": `"1.10"`, "1.e5": `"1.e5"`} {
+		table := jobstats.New(ops)
+		table.Add([]byte(job), 0, 5, time.Now())
+		if text := table.Text(); !strings.Contains(text, "job_id:          "+want+"\n") {
+			t.Errorf("want %s:\n%s", want, text)
+		}
+	}
+}

@@ -18,6 +18,10 @@ const OtherName = "(other)"
 // plainRE is a job that YAML takes without quotes, as text.
 var plainRE = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.@/-]*$`)
 
+// numericRE is a scheduler's job id, such as 4711 or 4711.pbs01, which Lustre prints without quotes. It leaves out those that YAML would
+// change, such as 007 and 1.10.
+var numericRE = regexp.MustCompile(`^(0|[1-9]\d{0,17}|\d+\.[A-Za-z]{2}[\w.-]*)$`)
+
 // words are those that YAML takes for something else than text.
 var words = map[string]bool{"true": true, "false": true, "null": true, "yes": true, "no": true, "on": true, "off": true, "y": true, "n": true}
 
@@ -38,6 +42,8 @@ func (t *Table) Text() string {
 		name := Quote(j.Name)
 		if j.Other {
 			name = Quote(OtherName)
+		} else if numericRE.MatchString(j.Name) {
+			name = j.Name
 		}
 		fmt.Fprintf(&b, "\n- job_id:          %s\n  snapshot_time:   %d.%09d secs.nsecs\n  start_time:      %d.%09d secs.nsecs\n  elapsed_time:    %.9f secs.nsecs",
 			name, j.Last.Unix(), j.Last.Nanosecond(), j.First.Unix(), j.First.Nanosecond(), max(now.Sub(j.First), 0).Seconds())

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/ui/internal/lacking"
 	"github.com/strakefs/strake/ui/param"
 	"github.com/strakefs/strake/ui/terminal"
 )
@@ -53,7 +54,7 @@ func NewCommand(version string) *cobra.Command {
 	flags.StringVar(&h.fsname, "fsname", "", "ask only the processes of this file system")
 	flags.StringSliceVar(&h.sockets, "sock", nil, "ask only the process of this `socket`, or those of a folder; again and again for several")
 	flags.StringVar(&h.device, "device", "", "the `device` that abort_recovery, activate, deactivate, recover and the changelog verbs are about")
-	c.AddCommand(newGet(h), newSet(h), newList(h), newDevices(h), newHealth(h), newBuildVersion(version))
+	c.AddCommand(newGet(h), newSet(h), newList(h), newDevices(h), newHealth(h), newBuildVersion(version), newListNIDs(h), newPing(h))
 	c.AddCommand(newRecoveryStatus(h), newAbortRecovery(h), newEvictClient(h), newRecover(h), newActivate(h, true), newActivate(h, false),
 		newBackup(h), newRestored(h), newQuota(h), newChangelogRegister(h), newChangelogDeregister(h))
 	c.AddCommand(newDrain(h), newUndrain(h), newDelOST(h), newCompact(h), newRebuildStatus(h), newRebalance(h))
@@ -61,6 +62,7 @@ func NewCommand(version string) *cobra.Command {
 	c.AddCommand(newReplicaStatus(h), newReplicaTransfer(h), newReplicaRemove(h), newReplicaForce(h))
 	c.AddCommand(newPools(h)...)
 	c.AddCommand(newNodemaps(h)...)
+	lacking.Add(c, lackingVerbs)
 	c.CompletionOptions.DisableDefaultCmd = true
 	for _, v := range c.Commands() {
 		v.DisableFlagsInUseLine = true // Use has them

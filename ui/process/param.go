@@ -34,6 +34,7 @@ func (p *Process) startParam() {
 	for _, m := range p.cfg.Mounts {
 		o.Mounts = append(o.Mounts, kernelPath(m.Dir))
 	}
+	p.stats.Text("version", "The version of strake that this process runs.", func() string { return p.version })
 	p.stats.Text("process.data", "The data folders of this process, one a line.", p.dataFolders)
 	p.stats.Command("process.stacks", "Set to anything it answers with where the goroutines are.", stacks)
 	var err error

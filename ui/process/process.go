@@ -88,6 +88,8 @@ func (p *Process) start(ctx context.Context) error {
 		return err
 	}
 	p.node.Store(node)
+	addresses := strings.Join(node.Addresses(), "\n")
+	p.stats.Text("process.addresses", "The network addresses of this process at its start, one a line.", func() string { return addresses })
 	if p.cfg.HostMGS {
 		p.serveFollowers(node)
 		p.registerGroup(node)
