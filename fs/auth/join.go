@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -178,7 +179,7 @@ func (o *Options) choose(ctx context.Context) (string, error) {
 		return !ok
 	})
 	if len(files) == 0 {
-		return "", o.outside("")
+		return "", o.noCredential(ctx)
 	}
 	unknown := false
 	for _, addr := range o.MGS {
@@ -202,12 +203,34 @@ func (o *Options) choose(ctx context.Context) (string, error) {
 		}
 	}
 	if found == "" && unknown {
-		return "", o.outside("")
+		return "", o.noCredential(ctx)
 	}
 	if found == "" {
 		return "", o.outside(" for the MGS at " + strings.Join(o.MGS, ",") + ", which does not answer over TLS")
 	}
 	return found, nil
+}
+
+// noCredential is the error of a client that has no credential for FSName. If that name is mistyped, a token would not help.
+// Nothing proves the name that a server gives here, so it only chooses the message.
+func (o *Options) noCredential(ctx context.Context) error {
+	for _, addr := range o.MGS {
+		var served string
+		short, cancel := context.WithTimeout(ctx, silentTime/time.Duration(len(o.MGS)))
+		err := visit(short, addr, nil, func(s tls.ConnectionState) error {
+			served = strings.Join(s.PeerCertificates[1].Subject.Organization, "")
+			return nil
+		}, func(*tls.Conn) error { return nil })
+		cancel()
+		if err != nil {
+			continue
+		}
+		if served == o.FSName {
+			break
+		}
+		return Outside{fmt.Errorf("wrong file system name: %s serves file system %.20q, not %q: check --fsname, or NAME in HOST:/NAME", addr, served, o.FSName)}
+	}
+	return o.outside("")
 }
 
 // lock waits until no other process is getting the credential of path: two mounts that start together make one node.

@@ -28,7 +28,7 @@ func hostOf(addr net.Addr) netip.Addr {
 // Grant implements auth.Desk.
 func (a *Authority) Grant(ctx context.Context, p *auth.Petition, shown *auth.Certificate, from, to net.Addr) (der []byte, err error) {
 	if p.FSName != a.o.FSName {
-		return nil, refuse("this MGS serves file system %q, not %.20q: check --fsname", a.o.FSName, p.FSName)
+		return nil, refuse("wrong file system name: this MGS serves file system %q, not %.20q: check --fsname, or NAME in HOST:/NAME", a.o.FSName, p.FSName)
 	}
 	if p.Replica {
 		return a.grantReplica(p)

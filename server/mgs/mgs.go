@@ -207,7 +207,7 @@ func (m *MGS) Connect(_ context.Context, conn *rpc.Conn, r *wirepb.ConnectReques
 
 func (m *MGS) checkName(name []byte) error {
 	if string(name) != m.o.FSName {
-		return status.Errorf(status.Refused, "this MGS serves file system %q, not %q: check --fsname", m.o.FSName, name)
+		return status.Errorf(status.Refused, "wrong file system name: this MGS serves file system %q, not %q: check --fsname, or NAME in HOST:/NAME", m.o.FSName, name)
 	}
 	return nil
 }

@@ -26,6 +26,7 @@ token=$(strake token create --role client --data one)
 
 echo "case 55: fstab, several hosts, no environment, the statuses of mount(8)"
 says 32 "no certificate and no token" mount -t strake localhost:/one a
+says 32 "wrong file system name" mount -t strake localhost:/eno a
 says 1 '"bogus" is unknown' mount -t strake -o bogus localhost:/one a
 says 32 "did not answer" mount -t strake -o insecure,mgs-timeout=100ms localhost:1:/one a
 cat >fstab <<END
@@ -185,6 +186,8 @@ cat >verbs <<END
 0 lctl set_param osc.*.max_dirty_mb=64
 [012] lctl health
 0 lctl lustre_build_version
+0 lctl list_nids
+0 lctl ping 0@lo
 0 lctl nodemap_activate 1
 0 lctl nodemap_add n
 0 lctl nodemap_add_idmap $idmap
