@@ -30,13 +30,18 @@ func (g *guard) noteQuota(uid uint32, m *wirepb.QuotactlRequest) {
 			parts = append(parts, fmt.Sprintf(format, values[bit]))
 		}
 	}
-	title, who := "was set to "+strings.Join(parts, ", "), "root"
+	title := "was set to " + strings.Join(parts, ", ")
 	if m.Cmd == quotaForget {
 		title = "was reset to the default"
 	}
-	if uid != 0 {
-		who = fmt.Sprint("uid ", uid)
-	}
 	kind := [...]string{"", "usr", "grp", "prj"}[m.Kind&3]
-	g.h.registry.Note(stats.Event{Kind: stats.EventChange, Subject: "quota of " + kind + " " + whose, Title: title, By: who + " on " + g.x.Peer})
+	g.h.registry.Note(stats.Event{Kind: stats.EventChange, Subject: "quota of " + kind + " " + whose, Title: title, By: g.author(uid)})
+}
+
+// author names the user and the node of a request, for an event.
+func (g *guard) author(uid uint32) string {
+	if uid == 0 {
+		return "root on " + g.x.Peer
+	}
+	return fmt.Sprintf("uid %d on %s", uid, g.x.Peer)
 }

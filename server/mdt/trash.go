@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -131,6 +132,9 @@ func serveTrash(o *op) error {
 	o.beginTx()
 	o.e.WillWait()
 	r, err := o.h.trash.viewOf(o.txn.Origin, top).do(o.ctx(), &q)
+	if r.Done > 0 {
+		o.h.trash.note(q.Verb, o.guard.author(o.cred.UID))
+	}
 	if err != nil {
 		return err
 	}
@@ -142,6 +146,16 @@ func serveTrash(o *op) error {
 	result, err := json.Marshal(r)
 	o.c.Reply = &wirepb.TrashReply{Result: result}
 	return err
+}
+
+// note makes an event of a client's restore or purge. It has no path, since events can be read without a login. Repeats within a minute
+// are left out, or one command with many paths would push all other changes out of the journal.
+func (t *Trash) note(verb virtual.TrashVerb, by string) {
+	title := map[virtual.TrashVerb]string{virtual.TrashRestore: "had entries restored", virtual.TrashEmpty: "had entries purged"}[verb]
+	repeats := func(e stats.Event) bool { return e.Title == title && e.By == by && time.Since(e.At) < time.Minute }
+	if title != "" && !slices.ContainsFunc(t.h.registry.Events(0), repeats) {
+		t.h.registry.Note(stats.Event{Kind: stats.EventChange, Subject: "the trash", Title: title, By: by})
+	}
 }
 
 func (t *Trash) rootView() *trashView { return t.viewOf(mdd.Origin{Cred: &attr.Cred{}}, rootFID) }

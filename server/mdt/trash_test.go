@@ -253,3 +253,24 @@ func TestRepairListsTheTrashAgain(t *testing.T) {
 		t.Errorf("the entry is %x, want %x", is, value)
 	}
 }
+
+func TestTrashChangesAreEvents(t *testing.T) {
+	c := trashCluster(t)
+	cl, ann := c.client(), who{uid: 1, gid: 1}
+	c.touch(cl, root, "d/")
+	c.touch(cl, ann, "d/a d/b d/c")
+	c.rm(cl, "d/a d/b d/c")
+	succeeds(t, cl.restore(ann, "d/a", ""), cl.restore(ann, "d/b", ""))
+	for _, w := range []who{{uid: 2, gid: 2}, root} { // The first has nothing to purge.
+		got(cl.trash(w, rootFID, virtual.TrashRequest{Verb: virtual.TrashEmpty}))(t)
+	}
+	var events []string
+	for _, e := range c.h.registry.Events(0) {
+		if user, node, _ := strings.Cut(e.By, " on "); e.Subject == "the trash" && node != "" {
+			events = append(events, user+" "+e.Title)
+		}
+	}
+	if want := []string{"uid 1 had entries restored", "root had entries purged"}; !slices.Equal(events, want) {
+		t.Errorf("%q, want %q", events, want)
+	}
+}

@@ -80,6 +80,25 @@ func TestTrashSurvivesAFailover(t *testing.T) {
 	g.wantTree(t, want)
 }
 
+func TestTrashSurvivesScrubCheckAndRestore(t *testing.T) {
+	c := newCluster(t, layoutAll, clusterOptions{osts: 1})
+	at, bin, data := []string{c.nodes[0].name}, c.toolBinary(t), c.base+"/data"
+	c.enableTrash(t, at[0])
+	want := c.plantTree(t)
+	shell(t, c.mnt, "rm -rf tree")
+	c.lfs(t, "sync", c.mnt)
+	c.mustLctl(t, at, "scrub_start", "--wait")
+	c.mustLctl(t, at, "quota", "check")
+	c.mustLctl(t, at, "backup", "strake-MDT0000", c.base+"/backup")
+	must(t, c.stop())
+	run(t, "", bin, "check", "--repair", "--data", data+"/mdt0", "--data", data+"/ost0") // It must not take the objects for orphans.
+	must(t, os.RemoveAll(data+"/mdt0"))
+	run(t, "", bin, "restore", c.base+"/backup", "--data", data+"/mdt0")
+	c.restart(t)
+	c.lfs(t, "trash", "restore", c.mnt+"/tree")
+	c.wantTree(t, want)
+}
+
 // The released client writes back after close, and discards that for a file which it has removed.
 func TestTrashKeepsTheBytesOfOldClients(t *testing.T) {
 	old, _ := baseline(t)
