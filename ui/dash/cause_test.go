@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/internal/redundancy"
 )
 
@@ -36,6 +37,16 @@ func TestOneCauseIsOneFinding(t *testing.T) {
 		return []*neighbour{{node: "a", report: r}}
 	}
 	copies := func(s redundancy.Status) []*neighbour { return mds(report{Copies: copiesOf(&s, nil)}) }
+	replicaDownAt := func(address string) []*neighbour {
+		return mds(report{Group: &membership.Status{Self: "a", Serving: true, Replicas: []membership.Replica{
+			{Node: "a", Address: "a:1", Voter: true, Role: membership.Leader},
+			{Node: "b", Address: address, Voter: true, Role: membership.Down},
+			{Node: "c", Address: "c:1", Voter: true, Role: membership.Follower},
+		}}})
+	}
+	if f, now := feedOf(t, []Target{down("OST0")}, replicaDownAt("d:1")...); len(f.health(now).Health.Findings) != 2 {
+		t.Errorf("two dead hosts: %v", f.health(now).Health.Findings)
+	}
 	nowMs, both := time.Now().UnixMilli(), []Target{up("OST0", 0), up("OST1", 0)}
 	var evictor report
 	var broken []importView
@@ -54,6 +65,9 @@ func TestOneCauseIsOneFinding(t *testing.T) {
 			`OSS b .b:1. is down.*1 client waits.*OST0 is down.*OST1 is down`},
 		"dead mirror": {[]Target{down("OST0")}, copies(redundancy.Status{Counted: true, DegradedFiles: 7, Away: []redundancy.AwayOST{{Target: "OST0"}}}), 1,
 			`OSS b .*other copies serve.*7 degraded files`},
+		"dead process with a replica": {[]Target{down("OST0")}, replicaDownAt("b:1"), 2, `OST0 is down.*Replica b is down.*replica_remove b`},
+		"dead host with a replica":    {[]Target{down("OST0")}, replicaDownAt("b:2"), 2, `OST0 is down.*Replica b is down`},
+
 		"wiped OSS": {[]Target{down("OST0"), up("OST1", 0)}, nil, 2, `runs without 1 target.*wiped.*lctl drain OST0; lctl del_ost OST0`},
 		"killed client": {both, append(mds(evictor), &neighbour{node: "c:/mnt", gone: true, report: report{Client: &clientCard{}}}), 1,
 			`c:/mnt is a client that has not reported.*OST0 has evicted it: late} {OST1 has evicted it: late}]`},
@@ -65,8 +79,8 @@ func TestOneCauseIsOneFinding(t *testing.T) {
 		"repaired":       {both, copies(redundancy.Status{RepairedBlocks: map[string]uint64{"OST1": 3}}), 0, `OST1 had 3 bad blocks repaired`},
 		"all copies bad": {[]Target{up("OST0", 1), up("OST1", 1)}, copies(redundancy.Status{UnrepairableFiles: 1}), 2, `1 file that is damaged in every.*--damaged`},
 		"new, no backup": {both, mds(report{Backups: &backupReport{SinceMs: nowMs}}), 0, `no backup and no replica`},
-		"old, no backup": {both, mds(report{Backups: &backupReport{}}), 1, `no backup and no replica`},
-		"old backup":     {both, mds(report{Backups: &backupReport{Backups: Backups{NewestMs: 1}}}), 1, `newest backup is \d+ days old`},
+		"old, no backup": {both, mds(report{Backups: &backupReport{}}), 0, `no backup and no replica`},
+		"old backup":     {both, mds(report{Backups: &backupReport{Backups: Backups{NewestMs: 1}}}), 0, `newest backup is \d+ days old`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, now := feedOf(t, c.targets, c.processes...)

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/strakefs/strake/internal/membership"
@@ -102,11 +104,41 @@ func (f *feed) addGroup(o *overview, now time.Time) {
 	if o.halted = found[0].Tone == toneBad; o.halted {
 		h.Findings = nil // Without the MGS every target looks silent, which would bury the cause.
 	}
+	for _, r := range o.Group.Replicas {
+		i := slices.IndexFunc(found, func(f finding) bool { return f.Subject == "Replica "+r.Node })
+		if k := o.outageOf(&r); i >= 0 && k >= 0 {
+			both := h.Findings[k]
+			both.Effects = append([]finding{found[i]}, both.Effects...)
+			if severity(found[i].Tone) > severity(both.Tone) {
+				both.Tone = found[i].Tone
+			}
+			found[i], h.Findings = both, slices.Concat(h.Findings[:k], h.Findings[k+1:])
+		}
+	}
 	h.Findings = append(found, h.Findings...)
 	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })
 	if first := h.Findings[0]; slices.ContainsFunc(found, first.same) {
 		h.Tone, h.Title = first.Tone, first.Subject+" "+first.Title+"."
 	}
+}
+
+// outageOf returns the index of the finding about the OSS that went down with a replica, or -1. That is the same process, or one on the same
+// host if nothing there is alive.
+func (o *overview) outageOf(r *replicaView) int {
+	const down = string(membership.Down)
+	host, _, err := net.SplitHostPort(r.Address)
+	if err != nil || r.Role != down {
+		return -1
+	}
+	onHost := func(address string) bool { return strings.HasPrefix(address, net.JoinHostPort(host, "")) }
+	alive := slices.ContainsFunc(o.Targets, func(t targetView) bool { return onHost(t.Address) && !t.inOutage() }) ||
+		slices.ContainsFunc(o.Group.Replicas, func(other replicaView) bool { return onHost(other.Address) && other.Role != down })
+	return slices.IndexFunc(o.Health.Findings, func(f finding) bool {
+		return slices.ContainsFunc(f.Targets, func(a affected) bool {
+			t := o.target(a.Name)
+			return t != nil && t.inOutage() && (t.Address == r.Address || !alive && onHost(t.Address))
+		})
+	})
 }
 
 func groupViewOf(g *membership.Status, from origin) *groupView {

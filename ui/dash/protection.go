@@ -6,8 +6,6 @@ import (
 )
 
 const (
-	// setupTime is how long a new file system may lack both a backup and a replica before that turns from a hint into a warning.
-	setupTime = 24 * time.Hour
 	// backupOld is the age from which a backup is no protection to speak of. newTime is how long first steps are offered.
 	backupOld = 7 * 24 * time.Hour
 	newTime   = 7 * 24 * time.Hour
@@ -65,21 +63,21 @@ func (f *feed) backups(now time.Time) *backupReport {
 func (o *overview) replicated() bool { return o.Group != nil && o.Group.Voters > 1 }
 
 // findings says whether the metadata would survive the MDT's disk. r may be nil.
+// To run without protection is the operator's choice, so it is a hint: monitoring scripts take a warning for a fault.
 func (r *backupReport) findings(o *overview, now time.Time) []finding {
-	f := newFinding(toneWarn, "The metadata", "has no backup and no replica",
+	f := newFinding(toneIdle, "The metadata", "has no backup and no replica",
 		"Without the MDT's disk no file can be found. Add two MDS with --replica, or start the MDS with --backup-dir DIR on another disk. "+
 			"For one backup now: lctl backup "+o.FSName+"-MDT0000 FILE")
 	switch {
 	case r == nil:
 		return nil
 	case r.Problem != "":
+		f.Tone = toneWarn
 		f.Title, f.Remedy = "could not be backed up: "+printable(r.Problem), "See that the MDS can write to "+printable(r.Dir)+". It tries again within a minute."
 	case o.replicated(), now.Sub(time.UnixMilli(r.NewestMs)) < backupOld+time.Duration(r.EverySec)*time.Second:
 		return nil
 	case r.NewestMs != 0:
 		f.Title = "has no replica, and its newest backup is " + words(now.UnixMilli()-r.NewestMs) + " old"
-	case now.Sub(time.UnixMilli(r.SinceMs)) < setupTime:
-		f.Tone = toneIdle
 	}
 	return []finding{f}
 }

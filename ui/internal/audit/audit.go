@@ -33,7 +33,15 @@ var drainOrders = map[string]string{
 
 // Set records that the parameters at paths, which pattern has matched, were set. Some parameters are set only to query them, which is no change.
 func (t Trail) Set(pattern string, paths []string, value string) {
-	if len(paths) == 0 {
+	var others []string
+	for _, path := range paths {
+		if command := nodemapCommand(path); command != "" {
+			t.nodemapChanged(command + " " + value)
+		} else {
+			others = append(others, path)
+		}
+	}
+	if paths = others; len(paths) == 0 {
 		return
 	}
 	if len(paths) == 1 {
@@ -49,8 +57,6 @@ func (t Trail) Set(pattern string, paths []string, value string) {
 		}
 	case pattern == "mgs.MGS.nodemap":
 		t.nodemap(value)
-	case strings.HasPrefix(pattern, "nodemap.") && strings.Count(pattern, ".") == 2: // The same event as for lctl nodemap_modify.
-		t.Note("nodemaps", "were changed: modify "+strings.Join(strings.Split(pattern, ".")[1:], " ")+" "+value)
 	default:
 		t.Note(pattern, fmt.Sprintf("was set to %q", value))
 	}
@@ -61,7 +67,26 @@ func (t Trail) nodemap(command string) {
 	if json.Unmarshal([]byte(command), &c) != nil || c.Verb == "info" || strings.HasPrefix(c.Verb, "test_") {
 		return
 	}
-	t.Note("nodemaps", "were changed: "+strings.Join(strings.Fields(fmt.Sprintln(c.Verb, c.Name, c.Range, c.IDType, c.Idmap, c.Property, c.Value)), " "))
+	t.nodemapChanged(fmt.Sprintln(c.Verb, c.Name, c.Range, c.IDType, c.Idmap, c.Property, c.Value))
+}
+
+// nodemapChanged has the command in Cause, where scripts expect it.
+func (t Trail) nodemapChanged(command string) {
+	t.Registry.Note(stats.Event{Kind: stats.EventChange, Subject: "nodemaps", Title: "were changed", Cause: strings.Join(strings.Fields(command), " "), By: t.By})
+}
+
+// nodemapCommand returns the nodemap command that setting a parameter amounts to, or "".
+func nodemapCommand(path string) string {
+	switch rest, ok := strings.CutPrefix(path, "nodemap."); {
+	case !ok:
+		return ""
+	case rest == "active":
+		return "activate"
+	case rest == "capability_lifetime":
+		return "lifetime"
+	default:
+		return "modify " + strings.ReplaceAll(rest, ".", " ")
+	}
 }
 
 // Permanent records a permanent parameter, or its removal if value is empty.
