@@ -180,10 +180,11 @@ func (m *mds) startMDT(ctx context.Context) error {
 	}
 	m.objects = objects // From here on the configuration's OSTs are entered.
 	template := layout.Default()
+	uid, gid := n.rootOwner()
 	m.mdt, err = mdt.New(mdt.Options{
 		Name: m.name, FSName: label.FSName, Device: m.dev, Tables: mdt.TablesAt(0), Clients: at.clients, Slots: at.clients + 1,
 		Inspect: target.NamesOf(specs, "reply_slots", mgs.Spec().Name),
-		Usage:   usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting,
+		Usage:   usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting, RootUID: uid, RootGID: gid,
 		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Copies: n.o.Config.Copies, Log: n.log, Stats: n.o.Stats, Locks: n.locks,
 		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed, Guard: n.guard, Successor: !m.alone(),
 	})

@@ -37,6 +37,8 @@ type Options struct {
 	FailPoints *failpoint.Set
 	// Answer answers what others ask this process by way of the MGS; may be nil.
 	Answer mgc.Answer
+	// StateDir is where the host remembers which disks the targets are on. If it is empty, only the targets remember each other.
+	StateDir string
 }
 
 // Node is one process's targets.
@@ -132,13 +134,17 @@ func (n *Node) start(ctx context.Context) error {
 	if err := n.checkFolders(); err != nil {
 		return err
 	}
+	warnings, err := n.checkDisks()
+	if err := cmp.Or(err, n.checkFilesets()); err != nil {
+		return err
+	}
 	if err := n.openPorts(); err != nil {
 		return err
 	}
 	if err := n.join(ctx); err != nil {
 		return err
 	}
-	err := n.openLink()
+	err = n.openLink()
 	switch c := &n.o.Config; {
 	case err != nil:
 	case !c.HostMGS:
@@ -156,6 +162,7 @@ func (n *Node) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	n.recordDisks(warnings)
 	n.link.mgc.Keep()
 	n.link.mgc.Watch(n.follow)
 	n.wait.Go(n.memoryLoop)

@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/fs/wakeup"
+	"github.com/strakefs/strake/internal/fusermount"
 	"golang.org/x/sys/unix"
 )
 
@@ -131,25 +132,20 @@ func Start(o MountOptions) (*Mount, error) {
 	if err := Check(o.Dir); err != nil {
 		return nil, err
 	}
-	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	dir, err := place(o.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrNoFuse, err)
+		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
+	}
+	fd, err := attach(&o)
+	if err != nil {
+		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
 	k, err := kernelcache.NewConn(fd)
 	if err != nil {
-		_ = unix.Close(fd)
+		_, _ = unix.Close(fd), fusermount.Detach(dir)
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
-	if k.Dir, err = place(o.Dir); err != nil {
-		k.Close()
-		_ = unix.Close(fd)
-		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
-	}
-	if err := mountKernel(fd, &o); err != nil {
-		k.Close()
-		_ = unix.Close(fd)
-		return nil, err
-	}
+	k.Dir = dir
 	if e, ok := mounttab.At(k.Dir); ok {
 		k.Device = e.Device
 	}
@@ -158,7 +154,7 @@ func Start(o MountOptions) (*Mount, error) {
 	// The server owns fd from here on, whether it starts or not.
 	s, _, err := newServer(fd, m.fs, &o)
 	if err != nil {
-		_ = unix.Unmount(o.Dir, unix.MNT_DETACH)
+		_ = fusermount.Detach(dir)
 		m.fs.close()
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
@@ -209,10 +205,7 @@ func mountKernel(fd int, o *MountOptions) error {
 			flags |= b.flag
 		}
 	}
-	if err := unix.Mount(o.Source, o.Dir, mounttab.Strake, flags, data); err != nil {
-		return fmt.Errorf("mount %s: %w (mounting needs root)", o.Dir, err)
-	}
-	return nil
+	return unix.Mount(o.Source, o.Dir, mounttab.Strake, flags, data)
 }
 
 // raiseReadAhead lets the kernel read further ahead. It is a matter of speed only: where /sys does not allow it, nothing
@@ -258,6 +251,9 @@ func (m *Mount) Unmount(ctx context.Context) error {
 			return m.settle(ctx)
 		}
 		err := unix.Unmount(m.dir, 0)
+		if errors.Is(err, os.ErrPermission) { // Lazily, because the exit status of fusermount3 does not tell a busy mount.
+			err = fusermount.Detach(m.kernel.Dir)
+		}
 		switch {
 		case err == nil, errors.Is(err, unix.EINVAL):
 			return m.settle(ctx)
@@ -298,9 +294,11 @@ func (m *Mount) settle(ctx context.Context) error {
 // Abort ends the connection to the kernel: every request in the mount fails. Then it detaches the mount point.
 func (m *Mount) Abort() error {
 	// MNT_FORCE aborts the connection, and answers EBUSY while files are open.
-	_ = unix.Unmount(m.dir, unix.MNT_FORCE)
+	if errors.Is(unix.Unmount(m.dir, unix.MNT_FORCE), os.ErrPermission) {
+		_ = m.kernel.Abort()
+	}
 	if m.inPlace() { // else it is gone, and what lay below it must stay
-		_ = unix.Unmount(m.dir, unix.MNT_DETACH)
+		_ = fusermount.Detach(m.kernel.Dir)
 	}
 	return m.aborted()
 }

@@ -124,6 +124,9 @@ type Config struct {
 	// every target was given its own folder. Base is created with the targets.
 	Base string
 
+	// Replace allows formatting an empty data directory whose target was on another file system.
+	Replace bool
+
 	// MGS are the MGS's addresses, HOST:PORT each, tried in order. Empty if HostMGS, but for a Replica.
 	MGS []string
 

@@ -26,6 +26,7 @@ const (
 	KeyData       = "data"
 	KeyMGS        = "mgs"
 	KeyReplica    = "replica"
+	KeyReplace    = "replace"
 	KeyListen     = "listen"
 	KeyHTTP       = "http"
 	KeyHTTPHost   = "http-host"
@@ -66,6 +67,8 @@ var keys = [...]Key{
 		Help: "what this process is: all, or one or more of mds, oss, client"},
 	{Name: KeyData, Arg: "DIR", Repeated: true,
 		Help: "data folder, one per target; mdt=DIR and ost=DIR with role mds,oss; one for role all holds mdt0, ost0, ..."},
+	{Name: KeyReplace, Arg: "on|off", Bare: "on",
+		Help: "for one start with a new disk: format an empty data directory although its target was on another file system"},
 	{Name: KeyMGS, Arg: "HOST:PORT", Repeated: true, Commas: true,
 		Help: "where the MGS listens; an mds without it hosts the MGS itself"},
 	{Name: KeyReplica, Arg: "on|off", Bare: "on",

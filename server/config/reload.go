@@ -27,7 +27,7 @@ func Reload(running, next Settings) (r Reloaded, err error) {
 			k.Name == KeyMGS && len(was) > 0 && len(want) > 0 // Who hosts the MGS does not change.
 		switch {
 		case slices.Equal(was, want):
-		case len(want) == 0 && (k.Name == KeyToken || k.Name == KeyTokenFile): // It has done its work.
+		case len(want) == 0 && (k.Name == KeyToken || k.Name == KeyTokenFile || k.Name == KeyReplace): // It has done its work.
 		case !live:
 			r.Restart = append(r.Restart, k.Name)
 		default:

@@ -31,7 +31,7 @@ func New(s Settings) (Config, error) {
 	c := Config{FSName: defaultFSName, MGSTimeout: defaultMGSTimeout}
 	steps := [...]func(*Config, Settings) error{
 		resolveRoles, resolveNames, resolveTimes, resolveInsecure, resolveJoin, resolveFaults, resolveAccounting, resolveWakeup, resolveMGS, resolveReplica,
-		checkSpelling, resolveTargets, resolveMounts, resolveListen, resolveHTTP, resolveHTTPS, checkFolders, resolveBackups, resolveMirrors,
+		checkSpelling, resolveTargets, resolveReplace, resolveMounts, resolveListen, resolveHTTP, resolveHTTPS, checkFolders, resolveBackups, resolveMirrors,
 	}
 	for _, step := range steps {
 		if err := step(&c, s); err != nil {

@@ -44,6 +44,20 @@ func resolveTargets(c *Config, s Settings) error {
 	return checkCounts(c, origin)
 }
 
+func resolveReplace(c *Config, s Settings) error {
+	switch mode := s.mode(KeyReplace); mode {
+	case "", "off", "false":
+	case "on", "true":
+		c.Replace = true
+	default:
+		return invalidf("%s: unknown mode %q; want on or off", s.origin(KeyReplace), mode)
+	}
+	if c.Replace && !c.Roles.Servers() {
+		return invalidf("%s: role %v has no disk to replace; remove it", s.origin(KeyReplace), c.Roles)
+	}
+	return nil
+}
+
 // baseTargets lays the targets out under one folder.
 func baseTargets(c *Config, s Settings, base string) error {
 	osts := defaultOSTs

@@ -107,6 +107,8 @@ type Options struct {
 	Clients, Slots store.Table
 	// Inspect are the tables that tools may read, by name; nil: none.
 	Inspect map[string]store.Table
+	// RootUID and RootGID own the root directory of a new file system.
+	RootUID, RootGID uint32
 	// Key is the file system's secret of 16 bytes: it keys the hash of names.
 	Key     []byte
 	Objects Pool

@@ -35,6 +35,11 @@ func onOwnHost(t *testing.T, name string, env ...string) {
 // TestHost (cases 55, 58, 59): mount(8), fstab, mounting again, two file systems on a host, servers that are not root, doctor and diag.
 func TestHost(t *testing.T) { onOwnHost(t, "mount.sh") }
 
+func TestOrdinaryUserMounts(t *testing.T) {
+	need(t, "fusermount3", "setpriv")
+	onOwnHost(t, "user.sh")
+}
+
 // packaged makes a package of the binary.
 func packaged(t *testing.T, kind, version string) string {
 	t.Helper()

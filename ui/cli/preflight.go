@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/fusermount"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -57,7 +58,7 @@ func checkBase(cfg config.Config) error {
 // a dead mount answers stat with an error, and a hanging one not at all. What a killed client has left there is taken away.
 func checkMountPoint(dir string) error {
 	if e, _ := mounttab.At(dir); e.Dead() {
-		if err := syscall.Unmount(e.Dir, syscall.MNT_DETACH); err != nil {
+		if err := fusermount.Detach(e.Dir); err != nil {
 			return fmt.Errorf("mount point %s: holds a dead mount: %w; remove it as root (umount -l %s)", dir, err, dir)
 		}
 	}

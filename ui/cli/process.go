@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/fusermount"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -42,7 +43,9 @@ func prepareProcess(cfg config.Config, environ []string, log *slog.Logger) {
 // It needs CAP_SYS_RESOURCE; without it the process works, and the risk under memory pressure stays.
 func setIOFlusher(log *slog.Logger) {
 	_, _, errno := syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0, 0)
-	if errno != 0 {
+	if errno == syscall.ENOTSUP { // Go cannot reach all threads of a binary that uses cgo.
+		log.Info("this binary cannot set PR_SET_IO_FLUSHER, which guards against stalls when memory is short; build it with CGO_ENABLED=0")
+	} else if errno != 0 {
 		log.Debug("PR_SET_IO_FLUSHER is not set", "error", errno)
 	}
 }
@@ -77,7 +80,7 @@ func detachMounts(own []mounttab.Entry, log *slog.Logger) {
 		if now, _ := mounttab.At(m.Dir); now.Device != m.Device {
 			continue
 		}
-		if err := unix.Unmount(m.Dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil {
+		if err := fusermount.Detach(m.Dir); err != nil {
 			log.Error("cannot unmount; run umount -l", "mount", m.Dir, "error", err)
 		}
 	}

@@ -78,12 +78,17 @@ func (p *Process) start(ctx context.Context) error {
 	}
 	failpoint.Register(p.stats, fails)
 	p.stats.Text("events", "What happened lately, oldest first.", p.stats.EventsText)
+	for _, m := range p.cfg.Mounts { // A start that cannot mount must neither format a target nor spend a token.
+		if err := fusefs.CheckPermission(m.Dir); err != nil {
+			return err
+		}
+	}
 	// The dashboard first: a port in use must change nothing on disk.
 	if err := p.startDash(); err != nil {
 		return err
 	}
 	p.startParam()
-	node, err := server.Start(ctx, server.Options{Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer})
+	node, err := server.Start(ctx, server.Options{Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer, StateDir: stateDir()})
 	if err != nil {
 		return err
 	}

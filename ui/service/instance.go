@@ -134,10 +134,11 @@ func configText(s config.Settings) string {
 	return text
 }
 
-// joined is settings without the token, which is needed once.
+// joined is settings without the token and --replace, which are needed once.
 func joined(s config.Settings) config.Settings {
 	s = maps.Clone(s)
 	delete(s, config.KeyToken)
+	delete(s, config.KeyReplace)
 	return s
 }
 
