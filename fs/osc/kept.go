@@ -19,8 +19,10 @@ type kept struct {
 	transno uint64
 	// instance is the start of the OST that answered.
 	instance uint64
-	obj      *Object
-	op       wire.Op
+	// serial counts changes in the order of their replies.
+	serial uint64
+	obj    *Object
+	op     wire.Op
 	// A write has mtime, owner and pages, whose bytes never change; any other change the body of its request.
 	mtime attr.Time
 	owner Owner
@@ -41,6 +43,7 @@ type keptLog struct {
 	instance       uint64 // guarded by OSC.mu: the start of the OST that the client is connected to
 	committed      uint64 // guarded by OSC.mu: last_committed
 	asking, asks   bool   // guarded by OSC.mu: a commit, or news of one, is being asked for
+	serial         uint64 // guarded by OSC.mu: of the latest change
 	free           []*kept
 	kick           chan struct{} // the log has become not empty; capacity 1
 }
@@ -136,7 +139,23 @@ func (c *OSC) newKeptLocked(o *Object, r *rpc.Request) *kept {
 		k, c.kept.free = c.kept.free[n-1], c.kept.free[:n-1]
 	}
 	k.obj, k.op, k.transno, k.instance = o, r.Op, uint64(r.Transno), r.Instance
+	c.kept.serial++
+	k.serial = c.kept.serial
 	return k
+}
+
+// syncMark is the state of the log when a sync of one object was sent. Such a sync makes the object's changes durable without advancing
+// last_committed. A replay does them again, so the mark holds for one start of the OST.
+type syncMark struct{ instance, serial uint64 }
+
+// durableLocked reports whether syncs of their objects cover all changes that are kept.
+func (c *OSC) durableLocked() bool {
+	for k := c.kept.newest; k != nil; k = k.prev {
+		if mark := k.obj.synced; k.lost || mark.instance != c.kept.instance || mark.serial < k.serial {
+			return false
+		}
+	}
+	return true
 }
 
 // linkLocked enters k in order. Answers come nearly in order, so the place is found from the end.
@@ -355,7 +374,7 @@ func (c *OSC) settleKept(ctx context.Context) {
 	c.mu.Lock()
 	n, bytes := c.kept.count, c.kept.bytes
 	c.mu.Unlock()
-	if n == 0 {
+	if n == 0 || c.Health() != Healthy && c.idle() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, keptFarewell)

@@ -68,7 +68,8 @@ func (c *OSC) watch() {
 				m.pinging.Store(false)
 			})
 		}
-		if !c.review(h, h == Down && c.reportUnreachable()) {
+		absent := !s.connected || p.silent >= slowAfter
+		if !c.review(h, h == Down && c.reportUnreachable() || absent && c.idle()) {
 			return
 		}
 	}
@@ -111,6 +112,13 @@ func (c *OSC) reportUnreachable() (dispensable bool) {
 		o.unreachable()
 	}
 	return dispensable
+}
+
+// idle reports whether all that this client has changed on the OST is durable.
+func (c *OSC) idle() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.live.n.Load() == 0 && c.dirty+c.pending == 0 && c.oldest == nil && c.durableLocked()
 }
 
 // review ends the Waits that are due, and reports whether the monitor has to go on.

@@ -75,7 +75,8 @@ type Object struct {
 	curtain *Curtain
 	shown   uint64
 
-	nextLive *Object // guarded by live.mu
+	nextLive *Object  // guarded by live.mu
+	synced   syncMark // guarded by OSC.mu
 }
 
 // Init makes o an object of c.

@@ -59,8 +59,8 @@ func (c *OSC) Damaged(ctx context.Context, q *wirepb.DamagedRequest, out *wirepb
 	return c.do(ctx, &rpc.Request{Op: wire.OpDamaged, Body: q, Reply: out})
 }
 
-// Sync writes back all dirty data of this OST and makes everything on it durable. It does without an OST that is Down if all that this
-// client has changed there is committed, or is on other copies.
+// Sync writes back all dirty data of this OST and makes everything on it durable. It does without an OST that does not reply if all that
+// this client has changed there is durable, and without one that is Down if the rest is on other copies.
 func (c *OSC) Sync(ctx context.Context) error {
 	w := c.await(ctx, nil, toSyncAll, nil)
 	err := c.syncAll(w)
@@ -84,10 +84,19 @@ func (c *OSC) syncAll(ctx context.Context) error {
 // Sync makes durable what was written to the object. Dirty data is not: Flush first.
 func (o *Object) Sync(ctx context.Context) error {
 	var id wirepb.Object
+	c := o.osc
+	c.mu.Lock()
+	mark := syncMark{c.kept.instance, c.kept.serial}
+	c.mu.Unlock()
 	r, err := o.call(ctx, wire.OpObjectSync, &wirepb.ObjectSyncRequest{Object: o.name(&id)})
 	if err != nil {
 		return err
 	}
+	c.mu.Lock()
+	if mark.serial >= o.synced.serial {
+		o.synced = mark
+	}
+	c.mu.Unlock()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.toldLocked(r.Blocks, r.Size, r.BlocksAt)

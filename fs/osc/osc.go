@@ -211,7 +211,7 @@ func (c *OSC) Close(ctx context.Context) error {
 	if err == nil {
 		c.settleKept(ctx)
 	}
-	if c.locks != nil && err == nil && c.Health() < Away {
+	if c.locks != nil && err == nil && c.Health() == Healthy {
 		_, err = c.locks.Clear(ctx)
 	}
 	c.mu.Lock()

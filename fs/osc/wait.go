@@ -25,7 +25,7 @@ const (
 	Yielding
 
 	toSend    // a queued write; ends when the object is abandoned
-	toSyncAll // ends when the OST is Down, and all that it has not committed is excused
+	toSyncAll // ends when the OST is Down, and all that it has not committed is excused; sooner if the OSC is idle
 )
 
 var (
