@@ -108,7 +108,9 @@ func New(ctx context.Context, o Options) (*Mount, error) {
 	rand.Read(m.uuid[:]) //nolint:errcheck // It never fails.
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	if err := m.start(ctx); err != nil {
-		m.stop(ctx)
+		bye, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewellTime) // A start that was cancelled has exports too.
+		defer cancel()
+		m.stop(bye)
 		return nil, err
 	}
 	return m, nil
@@ -395,8 +397,12 @@ func (m *Mount) stop(ctx context.Context) error {
 	if m.data != nil {
 		errs = append(errs, m.data.Close(ctx))
 	}
-	for _, o := range osts {
-		errs = append(errs, o.imp.Close(ctx))
+	closed := make(chan error)
+	for _, o := range osts { // In parallel, or silent OSTs would use up the time of the other targets.
+		go func() { closed <- o.imp.Close(ctx) }()
+	}
+	for range osts {
+		errs = append(errs, <-closed)
 	}
 	for _, i := range []*rpc.Import{m.mdtImp, m.mgs} {
 		if i != nil {

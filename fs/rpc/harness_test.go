@@ -61,6 +61,7 @@ type target struct {
 	committed   atomic.Uint64
 	sessions    sync.Map // *session -> struct{}
 	gone        atomic.Int64
+	disconnects atomic.Int64
 }
 
 type session struct {
@@ -108,6 +109,7 @@ func (t *target) evict() {
 
 func (s *session) Serve(e *env.Env, c *rpc.Call) error {
 	if c.Header.Op == wire.OpDisconnect {
+		s.t.disconnects.Add(1)
 		return nil
 	}
 	if s.t.serve != nil {

@@ -166,6 +166,7 @@ type Import struct {
 	refusal   error              // why the target will not have us; guarded by mu
 	lastErr   error              // of the last connect that failed; guarded by mu
 	history   history            // of states; guarded by mu
+	arrival   arrival            // guarded by mu
 	attempts  int                // connects tried; guarded by mu
 	address   string             // of the connection, or of the last one; guarded by mu
 	cancel    context.CancelFunc // ends the driver; nil before it runs; guarded by mu
@@ -370,16 +371,12 @@ const disconnectTimeout = 2 * time.Second
 // the import's goroutines. ctx bounds the good-bye only; one that nobody answers in disconnectTimeout is no error, for the
 // target may have gone first. A second Close returns nil at once.
 func (i *Import) Close(ctx context.Context) error {
-	var err error
 	i.leaving.Store(true)
-	if i.full.Load() != nil {
-		bye, cancel := context.WithTimeout(ctx, disconnectTimeout)
-		err = i.Do(bye, &Request{Op: wire.OpDisconnect})
-		cancel()
-		k := status.Of(err)
-		if k == status.NotSystem || k == status.NotConnected || k == status.TimedOut && ctx.Err() == nil {
-			err = nil
-		}
+	bye, cancel := context.WithTimeout(ctx, disconnectTimeout)
+	err := i.disconnect(bye)
+	cancel()
+	if k := status.Of(err); k == status.NotSystem || k == status.NotConnected || k == status.TimedOut && ctx.Err() == nil {
+		err = nil
 	}
 	i.mu.Lock()
 	if i.state == StateClosed {

@@ -109,6 +109,7 @@ func (d *driver) publish(a action) {
 	if i.state == StateClosed {
 		return
 	}
+	d.arrivedLocked(a)
 	if a == actFlow {
 		i.refusal, i.lastErr = nil, nil
 		i.heard.Store(d.ls.control.lastHeard.Load())
@@ -222,6 +223,9 @@ func (d *driver) dial(ctx context.Context, out *output) input {
 			ls.close(errClosed)
 		}
 		return input{event: evClose}
+	}
+	if err != nil && i.leaving.Load() {
+		return input{event: evFailed}
 	}
 	if err != nil {
 		return d.dialFailed(addr, err)
@@ -340,6 +344,10 @@ func (d *driver) open(ctx context.Context, addr string, bulk bool, joins *wirepb
 	}
 	if o.PrepareConnect != nil {
 		o.PrepareConnect(r)
+	}
+	if err := d.arriving(); err != nil {
+		l.close(err)
+		return nil, nil, err
 	}
 	reply, err := d.handshake(ctx, l, r)
 	if err == nil && o.CheckConnect != nil {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 )
 
@@ -56,4 +57,32 @@ func TestNoReconnectAfterDisconnect(t *testing.T) {
 		}
 		c.stop()
 	})
+}
+
+// A client that is closed before requests flow still ends the export that its CONNECT has made.
+func TestCloseDuringFirstConnectDisconnects(t *testing.T) {
+	for name, recovering := range map[string]bool{"slow reply": false, "recovery window": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, "pipe")
+				c.start()
+				over := make(chan struct{})
+				c.target.connecting = func(*rpc.Conn) { <-time.After(100 * time.Millisecond) }
+				c.target.recovering = func(uint64) bool { return recovering }
+				c.target.serve = func(*env.Env, *rpc.Call) error { <-over; return nil }
+				i, err := rpc.NewImport(c.options4(func(o *rpc.ImportOptions) { o.Bulk, o.Replay = true, true }))
+				if err != nil {
+					t.Fatal(err)
+				}
+				go i.Connect(t.Context())
+				synctest.Wait()
+				closeImport(t, i)
+				if n := c.target.disconnects.Load(); n != 1 {
+					t.Errorf("%d DISCONNECTs, want 1", n)
+				}
+				close(over)
+				c.stop()
+			})
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -208,4 +209,36 @@ func TestWritesTakePrivileges(t *testing.T) {
 			}
 		}
 	}
+}
+
+// onLog calls a function for each line that is logged.
+type onLog func(line []byte)
+
+func (f onLog) Write(line []byte) (int, error) {
+	f(line)
+	return len(line), nil
+}
+
+// TestCancelledMountLeavesNoExport: the start is cancelled when the MDT has accepted the client.
+func TestCancelledMountLeavesNoExport(t *testing.T) {
+	dir := t.TempDir()
+	if err := fusefs.Check(dir); err != nil {
+		t.Skip(err)
+	}
+	s := newSystem(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	log := slog.NewTextHandler(onLog(func(line []byte) {
+		if bytes.Contains(line, []byte("msg=connected target=strake-MDT0000")) {
+			cancel()
+		}
+	}), &slog.HandlerOptions{Level: slog.LevelDebug})
+	_, err := fs.New(ctx, fs.Options{
+		Network: rpc.NewNetwork(), MGS: []string{s.mds.Config.Listen}, FSName: "strake", Fileset: "/absent", Timeout: 20 * time.Second,
+		Cache: osc.NewCache(32 << 20), Log: slog.New(log), Kernel: fusefs.MountOptions{Dir: dir},
+	})
+	if err == nil || ctx.Err() == nil {
+		t.Fatalf("the start was not cancelled: %v", err)
+	}
+	until(t, "the export has ended", func() bool { return statsValue(t, s.stats, "mdt.*.num_exports") == 0 })
 }
