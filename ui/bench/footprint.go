@@ -48,18 +48,27 @@ type footprint struct {
 	locks         int64
 }
 
+// residentBytes is the memory of a process without its mapped files.
+func (p *process) residentBytes() (int64, error) {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+	_, line, _ := strings.Cut(string(text), "RssAnon:")
+	var kib int64
+	if _, bad := fmt.Sscan(line, &kib); bad != nil {
+		return 0, fmt.Errorf("bench: memory of %s: %w", p.name, errors.Join(err, bad))
+	}
+	return kib << 10, nil
+}
+
 func footprintOf(ctx context.Context, list []*process) (f footprint, err error) {
 	if err := setOnAll(ctx, list, "process.collect", "1"); err != nil {
 		return f, err
 	}
 	for _, p := range list {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
-		_, line, _ := strings.Cut(string(text), "RssAnon:")
-		var kib int64
-		if _, bad := fmt.Sscan(line, &kib); bad != nil {
-			return f, fmt.Errorf("bench: memory of %s: %w", p.name, errors.Join(err, bad))
+		resident, err := p.residentBytes()
+		if err != nil {
+			return f, err
 		}
-		f.residentBytes += kib << 10
+		f.residentBytes += resident
 	}
 	const pageBytes = 4096
 	var unused int64

@@ -26,7 +26,7 @@ import (
 type growthOptions struct {
 	dir                      string
 	files, few, folder, walk int
-	slices                   int
+	slices, list             int
 	slice                    time.Duration
 	own, check, json         bool
 }
@@ -43,9 +43,17 @@ func newGrowth() *cobra.Command {
   du, find   over 1 million files: at least 0.8 of the files per second over a tenth of them, both more than the client may cache
   create     in the large folder: at least 0.9 of the rate in an empty one
 
-Prints rates, ratios with 95 % limits, the servers' CPU time, and the MDS's memory per inode and lock. It takes about a quarter of an hour, and 3 GiB of disk and of memory.`,
+Prints rates, ratios with 95 % limits, the servers' CPU time, and the MDS's memory per inode and lock. It takes about a quarter of an hour, and 3 GiB of disk and of memory.
+
+With --list N it does something else: it makes N empty files in one directory, restarts all processes, and times a cold "ls -l". The rate
+must be at least 0.7 of that for a tenth of the files. Ten million files take 4 GiB of disk, and ls takes 3 GiB of memory to sort them.`,
+		Example: `  strake bench growth --tls --check
+  strake bench growth --tls --list 10000000`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.list > 0 {
+				return o.runListings(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+			}
 			err := atLeast1(map[string]int64{"few": int64(o.few), "folder": int64(o.folder), "slices": int64(o.slices), "slice": o.slice.Milliseconds()})
 			if err != nil {
 				return err
@@ -64,9 +72,13 @@ Prints rates, ratios with 95 % limits, the servers' CPU time, and the MDS's memo
 	f.IntVar(&o.walk, "walk", 1_000_000, "files that du and find go through")
 	f.IntVar(&o.slices, "slices", 40, "slices of creates and of find on each side; of stats there are four times as many")
 	f.Var(units.NewDurationFlag(&o.slice, 3*time.Second), "slice", "time of a slice of creates")
+	f.Var(countFlag(&o.list, 0, 10, mostItems), "list", "only time a cold ls -l of so many files in one directory, and of a tenth of them")
 	f.BoolVar(&o.own, "own", false, "the mount itself makes and fills the folders that it creates in, and so knows which names are free (slower)")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when a bar is missed")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of a table")
+	for _, other := range []string{"files", "few", "folder", "walk", "slices", "slice", "own"} {
+		cmd.MarkFlagsMutuallyExclusive("list", other)
+	}
 	return cmd
 }
 
