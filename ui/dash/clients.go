@@ -29,6 +29,33 @@ type clientCard struct {
 	WritePerSec   *float64     `json:"writePerSec,omitempty"`
 	OpsPerSec     *float64     `json:"opsPerSec,omitempty"`
 	Busiest       *busiest     `json:"busiest,omitempty"` // what its applications wait for most
+
+	Writeback *writebackView `json:"writeback,omitempty"` // nil unless a mount has -o writeback
+}
+
+// writebackView is what the mounts of a client have deferred.
+type writebackView struct {
+	Changes int64 `json:"changes"` // that the MDT has not acknowledged
+	Bytes   int64 `json:"bytes"`
+	Inodes  int64 `json:"inodes"`
+	Batches int64 `json:"batches"` // since the mount
+	Recalls int64 `json:"recalls"` // since the mount
+}
+
+// add counts a mount's parameter writeback_<name>.
+func (w *writebackView) add(name string, n int64) {
+	switch name {
+	case "changes":
+		w.Changes += n
+	case "bytes":
+		w.Bytes += n
+	case "inodes":
+		w.Inodes += n
+	case "batches":
+		w.Batches += n
+	case "recalls":
+		w.Recalls += n
+	}
 }
 
 // busiest is an operation of the kernel over the last interval.

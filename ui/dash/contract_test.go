@@ -30,7 +30,7 @@ func TestTypesOfThePage(t *testing.T) {
 		"Group": groupView{}, "Replica": replicaView{}, "Election": electionView{}, "Redundancy": redundancyView{}, "Copy": copyView{},
 		"RebuildStatus": redundancy.Status{}, "Tolerance": redundancy.Tolerance{}, "Move": redundancy.Move{},
 		"Site": siteView{}, "Process": processView{}, "SiteTarget": siteTarget{}, "Backups": Backups{}, "Preview": planView{}, "FirstStep": firstStep{},
-		"Trash": trashView{}, "TrashEntry": trashEntry{},
+		"Trash": trashView{}, "TrashEntry": trashEntry{}, "Writeback": writebackView{},
 	} {
 		page, ok := interfaces[name]
 		if !ok {

@@ -27,6 +27,7 @@ type clientFigures struct {
 
 	read, written float64
 	ops           map[string]opSum // requests of the kernel
+	writeback     *writebackView
 }
 
 // opSum is how many requests there were and how long they took.
@@ -159,6 +160,13 @@ func (t *targetFigures) rates(m, before *meters) {
 }
 
 func (c *clientFigures) addMount(e *stats.Entry, rest string) {
+	if name, ok := strings.CutPrefix(rest, "writeback_"); ok {
+		if c.writeback == nil {
+			c.writeback = new(writebackView)
+		}
+		n, _ := e.Value()
+		c.writeback.add(name, n)
+	}
 	switch rest {
 	case "inodes":
 		n, _ := e.Value()
@@ -206,7 +214,7 @@ func (t *tree) client(self *Self, m, before *meters) *clientCard {
 	f := &t.mounts
 	c := &clientCard{Host: self.Host, Mount: printable(strings.Join(self.Mounts, ", ")), Version: self.Version, SinceMs: unixMilli(self.Started),
 		Tone: toneOK, Broken: []importView{}, InFlight: f.inFlight, Locks: f.locks, Inodes: f.inodes, CacheBytes: f.cache, DirtyBytes: f.dirty,
-		UnstableBytes: f.unstable}
+		UnstableBytes: f.unstable, Writeback: f.writeback}
 	c.ReadPerSec, c.WritePerSec = m.rate(before, "client.read", f.read), m.rate(before, "client.write", f.written)
 	ops, most := 0.0, 0.0
 	for op, s := range f.ops {

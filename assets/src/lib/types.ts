@@ -544,6 +544,17 @@ export interface Client extends Origin {
   opsPerSec?: number
   /** What its applications wait for most, over the last interval. */
   busiest?: Busiest
+  /** Missing unless one of its mounts has -o writeback. */
+  writeback?: Writeback
+}
+
+/** What a client has deferred. Batches and recalls count from its start. */
+export interface Writeback {
+  changes: number
+  bytes: number
+  inodes: number
+  batches: number
+  recalls: number
 }
 
 export interface Busiest {

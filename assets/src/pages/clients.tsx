@@ -44,6 +44,15 @@ const caches: Column<Client>[] = [
   text('Mounted', 170, (c) => c.sinceMs && moment(c.sinceMs)),
 ]
 
+const deferred: Column<Client>[] = [
+  name,
+  figure('Deferred changes', (c) => c.writeback?.changes),
+  figure('Deferred bytes', (c) => c.writeback?.bytes, bytes),
+  figure('Inodes held', (c) => c.writeback?.inodes),
+  figure('Batches sent', (c) => c.writeback?.batches),
+  figure('Recalls', (c) => c.writeback?.recalls),
+]
+
 /** Who is busiest, what it waits for, and who is cut off. */
 export function ClientsPage() {
   const { clients: view } = useStore(live)
@@ -54,6 +63,7 @@ export function ClientsPage() {
   if (!view) return <Waiting />
   const { clients, more } = all ?? view
   const current = clients.filter((c) => !c.stale)
+  const deferring = clients.filter((c) => c.writeback)
   return (
     <>
       <Verdict health={view.health} sub={more ? `${count(more)} quieter clients are not listed.` : 'Pick a client to see its imports.'}>
@@ -64,6 +74,7 @@ export function ClientsPage() {
       </Verdict>
       <Table id="clients" title="Activity" note="those in trouble first, then the busiest" json={json} rows={clients} columns={work} />
       {chosen && <Details of={chosen}><Imports node={chosen} /></Details>}
+      {deferring.length > 0 && <Table id="writeback" title="Metadata write-back" note="mounts with -o writeback; a killed client loses what is deferred" json={json} rows={deferring} columns={deferred} />}
       <Table id="caches" title="Caches and versions" json={json} rows={clients} columns={caches} />
     </>
   )
