@@ -21,7 +21,7 @@ func NewCommand() *cobra.Command {
 	}
 	cmd.AddCommand(newScale(), newGrowth(), newSeeds())
 	addTLSFlag(cmd)
-	cmd.AddCommand(newFoundation(), newLocks(), newLayouts(), newHard(), newCOS(), newCollecting(), newCapabilities(), newQuota(), newRank())
+	cmd.AddCommand(newFoundation(), newLocks(), newLayouts(), newHard(), newCOS(), newCollecting(), newCapabilities(), newQuota(), newRank(), newMemFS())
 	cmd.AddCommand(append(newTools(), newPeers())...)
 	for _, sub := range cmd.Commands() {
 		if !sub.Hidden {

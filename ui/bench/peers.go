@@ -20,9 +20,11 @@ import (
 
 // The columns of `peers` beside the loopback and the peers.
 const (
-	strakeTLS   = "strake"
-	strakePlain = "strake --insecure"
-	bareDisk    = "disk"
+	strakeTLS       = "strake"
+	strakePlain     = "strake --insecure"
+	strakeWriteback = "strake -o writeback"
+	inMemory        = "in-memory"
+	bareDisk        = "disk"
 )
 
 // peersOptions are the flags and arguments of `strake bench peers`.
@@ -34,7 +36,7 @@ type peersOptions struct {
 	sharedFiles, treeEntries     int
 	pause                        time.Duration
 	only, restarts, secondMounts []string
-	drop, plain, near            bool
+	drop, plain, near, writeback bool
 
 	peers []peerMount
 	rows  []peerRow // those that are wanted
@@ -54,7 +56,7 @@ type entrant struct {
 }
 
 // isOwnStrake says whether the entrant is a strake that the bench has started.
-func (e entrant) isOwnStrake() bool { return e.column == strakeTLS || e.column == strakePlain }
+func (e entrant) isOwnStrake() bool { return e.name == processes }
 
 // serversAndClients splits the processes of a system that has one for each mount. A given system has none.
 func (s *system) serversAndClients() (servers, clients []*process) {
@@ -79,10 +81,14 @@ rand-read, rand-write; small-create, small-read, small-unlink, ls; hard-write, e
 The group sharing has share-handover, share-create, share-read, share-unlink and share-records. The group tree has tree-untar,
 tree-read, tree-reread and tree-remove. A peer takes part in these two groups only if it has a --second-mount.
 
-The group same-host has near-stream-read and near-rand-read, in which strake's client reads the OSTs' files directly.`,
+The group same-host has near-stream-read and near-rand-read, in which strake's client reads the OSTs' files directly.
+
+--writeback adds two systems: strake over TLS, mounted with -o writeback, and an in-memory go-fuse file system, which runs the rows of
+empty and small files.`,
 		Example: `  strake bench peers moosefs=/mnt/moose --second-mount moosefs=/mnt/moose2
   strake bench peers --only one-client moosefs=/mnt/moose glusterfs=/mnt/gluster
-  strake bench peers --only 'small-*,create-16' --rounds 40 nfs=/mnt/nfs`,
+  strake bench peers --only 'small-*,create-16' --rounds 40 nfs=/mnt/nfs
+  strake bench peers --writeback --only 'create-*,mkdir-*,small-create'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := errors.Join(o.namePeers(args), o.chooseRows(), atLeast1(map[string]int64{"rounds": int64(o.rounds)})); err != nil {
 				return err
@@ -107,12 +113,16 @@ The group same-host has near-stream-read and near-rand-read, in which strake's c
 	f.StringArrayVar(&o.restarts, "restart", nil, "`NAME=COMMAND` restarts a peer's servers and mounts it anew, before stream-read")
 	f.BoolVar(&o.drop, "drop-caches", true, "drop the clean caches of this whole host before each cold read")
 	f.BoolVar(&o.plain, "plain", true, "measure strake with --insecure as well")
+	f.BoolVar(&o.writeback, "writeback", false, "measure strake with -o writeback and an in-memory file system as well")
 	f.BoolVar(&o.near, "near-reads", false, "let strake's clients read the files of this host's OSTs directly in every row; the bars against MooseFS then do not apply")
 	return cmd
 }
 
 func (o *peersOptions) namePeers(args []string) error {
 	taken := []string{strakeTLS, strakePlain, loopback, bareDisk}
+	if o.writeback {
+		taken = append(taken, strakeWriteback, inMemory)
+	}
 	for _, arg := range args {
 		name, dir, _ := strings.Cut(arg, "=")
 		if name == "" || dir == "" {
@@ -259,17 +269,27 @@ func (o *peersOptions) startOwn(ctx context.Context, base string) (field []entra
 	if len(o.twoMountRows()) > 0 {
 		clients = 2
 	}
-	for i, column := range []string{strakeTLS, strakePlain} {
-		if column == strakePlain && !o.plain {
+	for i, column := range []string{strakeTLS, strakePlain, strakeWriteback} {
+		if column == strakePlain && !o.plain || column == strakeWriteback && !o.writeback {
 			continue
 		}
-		s, err := startProcesses(context.WithValue(ctx, tlsKey{}, column == strakeTLS), filepath.Join(base, fmt.Sprint("strake", i)), clients)
+		var clientFlags []string
+		if column == strakeWriteback {
+			clientFlags = []string{"-o", "writeback"}
+		}
+		s, err := startProcessesWith(context.WithValue(ctx, tlsKey{}, column != strakePlain), filepath.Join(base, fmt.Sprint("strake", i)), clients, nil, clientFlags)
 		if field = append(field, entrant{s, column, func() error { return s.restartAll(ctx) }}); err != nil {
 			return field, err
 		}
 	}
 	if len(o.twoMountRows()) == len(o.rows) {
 		return field, nil // The loopback has one mount.
+	}
+	if o.writeback {
+		s, err := startInMemory(ctx, filepath.Join(base, "memfs"))
+		if field = append(field, entrant{system: s, column: inMemory}); err != nil {
+			return field, err
+		}
 	}
 	example, err := o.example.path(ctx, base)
 	if err != nil {

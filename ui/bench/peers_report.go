@@ -32,6 +32,8 @@ type peerLine struct {
 
 	// CPUVerdicts divide the machine's CPU time for a peer by that for strake, in the rows that have a bar for it.
 	CPUVerdicts []peerVerdict `json:"cpu_verdicts,omitempty"`
+	// WritebackVerdicts divide the rate with -o writeback by those of the default mount, the in-memory file system and the peers.
+	WritebackVerdicts []peerVerdict `json:"writeback_verdicts,omitempty"`
 }
 
 type peerFigure struct {
@@ -39,6 +41,7 @@ type peerFigure struct {
 	Recorded  bool    `json:"recorded"`                     // always false; kept for programs that read it
 	ServerCPU float64 `json:"server_cpu_seconds,omitempty"` // for an operation or a MiB, while the phases ran
 	ClientCPU float64 `json:"client_cpu_seconds,omitempty"`
+	Requests  float64 `json:"mdt_requests,omitempty"` // for an operation or a MiB; only with -o writeback
 
 	Seconds          float64   `json:"seconds"`             // the median length of the phase
 	MachineCPU       float64   `json:"machine_cpu_seconds"` // the median, for the whole phase
@@ -60,16 +63,17 @@ func peerFigureOf(system string, rounds []float64) peerFigure {
 
 func (s peerSamples) figure(row, unit, column string) peerFigure {
 	var rounds, seconds, cpu []float64
-	var count, server, client float64
+	var count, server, client, requests float64
 	for _, v := range s[peerCell{row, column}] {
 		rounds = append(rounds, rateIn(unit, v.Rate))
+		requests += float64(v.requests)
 		seconds, cpu = append(seconds, v.Elapsed.Seconds()), append(cpu, v.machineCPU.Seconds())
 		count, server, client = count+countIn(unit, v.Rate), server+v.serverCPU.Seconds(), client+v.clientCPU.Seconds()
 	}
 	f := peerFigureOf(column, rounds)
 	f.Seconds, f.MachineCPU, f.MachineCPURounds = median(seconds), median(cpu), cpu
 	if count > 0 {
-		f.ServerCPU, f.ClientCPU = server/count, client/count
+		f.ServerCPU, f.ClientCPU, f.Requests = server/count, client/count, requests/count
 	}
 	return f
 }
@@ -101,7 +105,10 @@ func (o *peersOptions) line(row peerRow, found peerSamples) peerLine {
 		rivals = append(rivals, measured(p.name)...)
 	}
 	l := peerLine{Row: row.name, Group: row.group, Unit: row.unit, Verdicts: []peerVerdict{}}
-	l.Figures = slices.Concat(measured(strakeTLS, strakePlain, loopback), rivals, measured(bareDisk))
+	l.Figures = slices.Concat(measured(strakeTLS, strakePlain), measured(o.writebackColumns()...), measured(loopback), rivals, measured(bareDisk))
+	if o.writeback {
+		l.judgeWriteback()
+	}
 	ours := l.Figures[0]
 	if len(rivals) == 0 {
 		rivals = measured(loopback)
@@ -159,7 +166,7 @@ func (o *peersOptions) report(found peerSamples) peersReport {
 	for _, row := range o.rows {
 		l := o.line(row, found)
 		r.Rows = append(r.Rows, l)
-		if slices.ContainsFunc(slices.Concat(l.Verdicts, l.CPUVerdicts), func(v peerVerdict) bool { return v.Holds != nil && !*v.Holds }) {
+		if slices.ContainsFunc(slices.Concat(l.Verdicts, l.CPUVerdicts, l.WritebackVerdicts), func(v peerVerdict) bool { return v.Holds != nil && !*v.Holds }) {
 			r.Missed = append(r.Missed, row.name)
 		}
 	}
@@ -189,6 +196,7 @@ func (r peersReport) print(w io.Writer) error {
 			heading = ""
 		}
 	}
+	r.printWriteback(t)
 	return t.Flush()
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -27,6 +28,7 @@ type peerSample struct {
 	Rate
 	serverCPU, clientCPU time.Duration // 0 where the processes are not the bench's
 	machineCPU           time.Duration
+	requests             int64 // to the MDT; counted only with -o writeback
 }
 
 type peerCell struct{ row, column string }
@@ -57,6 +59,9 @@ func (o *peersOptions) takesPart(e entrant, h heat) bool {
 	if e.column == bareDisk && !slices.Contains(h.rows, streamRead) {
 		return false
 	}
+	if e.name == inMemory && !slices.ContainsFunc(h.rows, func(row string) bool { return strings.Contains(row, "create") }) {
+		return false // It is not made for large files.
+	}
 	return slices.ContainsFunc(o.rows, func(r peerRow) bool {
 		return slices.Contains(h.rows, r.name) && (len(e.mnts) > 1 || !r.group.needsTwoMounts())
 	})
@@ -77,6 +82,7 @@ func (o *peersOptions) measure(ctx context.Context, field []entrant, found peerS
 				name := fmt.Sprintf("/heat%d.%d", round, number) // A second mount may still have an earlier name cached.
 				l := lane{o: o, entrant: e, dir: e.mnts[0] + name, secondDir: e.mnts[len(e.mnts)-1] + name, found: found}
 				l.show = func(row string) { text.Store(fmt.Sprintf("round %d of %d, %s: %s", round+1, o.rounds, e.column, row)) }
+				l.requests = func() (int64, error) { return e.flushedRequests(ctx) }
 				select {
 				case <-time.After(o.pause):
 				case <-ctx.Done():
@@ -103,6 +109,7 @@ type lane struct {
 	secondDir string // dir through the second mount, if there is one
 	found     peerSamples
 	show      func(row string)
+	requests  func() (int64, error)
 	err       error
 }
 
@@ -117,14 +124,16 @@ func (l *lane) take(row string, run func() (Rate, error)) {
 	l.do(func() error {
 		l.show(row)
 		runtime.GC() // Now, and not within a phase of a few milliseconds.
+		sent, unsent := l.requests()
 		before, early := l.cpu()
 		rate, err := run()
 		after, late := l.cpu()
-		if err := errors.Join(early, err, late); err != nil {
+		total, uncounted := l.requests()
+		if err := errors.Join(unsent, early, err, late, uncounted); err != nil {
 			return fmt.Errorf("%s: %w", row, err)
 		}
 		cell := peerCell{row, l.column}
-		l.found[cell] = append(l.found[cell], peerSample{rate, after.serverCPU - before.serverCPU, after.clientCPU - before.clientCPU, after.machineCPU - before.machineCPU})
+		l.found[cell] = append(l.found[cell], peerSample{rate, after.serverCPU - before.serverCPU, after.clientCPU - before.clientCPU, after.machineCPU - before.machineCPU, total - sent})
 		return nil
 	})
 }

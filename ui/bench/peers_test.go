@@ -19,18 +19,21 @@ func TestPeersVerdicts(t *testing.T) {
 		want   string // in the text
 		missed bool
 	}{
-		"no bar":                   {"create-1", rounds{strakeTLS: {10}, "moose": {20}}, "create-1 moose 0.50", false},
-		"no peer":                  {randRead, rounds{strakeTLS: {10}, loopback: {20}}, "rand-read loopback 0.50", false},
-		"only MooseFS has bars":    {randRead, rounds{strakeTLS: {13}, "moose": {10}, "nfs": {26}}, "bar rand-read nfs 0.50", false},
-		"wide limits":              {shareCreate, rounds{strakeTLS: {10, 30, 30}, "moose": {10, 10, 10}}, "3.00 1.00 to 3.00", true},
-		"a slow disk is no excuse": {streamRead, rounds{strakeTLS: {100}, "moose": {100}, bareDisk: {100}}, "1.5 does not hold", true},
-		"fast but costly":          {treeRead, rounds{strakeTLS: {40}, "moose": {10}}, "tree-read moose 0.25 0.25 to 0.25 1.0 does not hold", true},
-		"as fast for the same CPU": {treeRemove, rounds{strakeTLS: {200}, "moose": {200}}, "200 ±0% (2.00)", false},
-		"no second mount":          {shareRead, rounds{strakeTLS: {1}}, "(--second-mount nfs=DIR) and is left out of share-read", false},
-		"hard beside easy":         {hardWrite, rounds{strakeTLS: {100}, "moose": {10}, loopback: {1}}, "hard-write easy-write 0.25", true},
+		"no bar":                    {"create-1", rounds{strakeTLS: {10}, "moose": {20}}, "create-1 moose 0.50", false},
+		"no peer":                   {randRead, rounds{strakeTLS: {10}, loopback: {20}}, "rand-read loopback 0.50", false},
+		"only MooseFS has bars":     {randRead, rounds{strakeTLS: {13}, "moose": {10}, "nfs": {26}}, "bar rand-read nfs 0.50", false},
+		"wide limits":               {shareCreate, rounds{strakeTLS: {10, 30, 30}, "moose": {10, 10, 10}}, "3.00 1.00 to 3.00", true},
+		"a slow disk is no excuse":  {streamRead, rounds{strakeTLS: {100}, "moose": {100}, bareDisk: {100}}, "1.5 does not hold", true},
+		"fast but costly":           {treeRead, rounds{strakeTLS: {40}, "moose": {10}}, "tree-read moose 0.25 0.25 to 0.25 1.0 does not hold", true},
+		"as fast for the same CPU":  {treeRemove, rounds{strakeTLS: {200}, "moose": {200}}, "200 ±0% (2.00)", false},
+		"no second mount":           {shareRead, rounds{strakeTLS: {1}}, "(--second-mount nfs=DIR) and is left out of share-read", false},
+		"write-back beside memory":  {"mkdir-16", rounds{strakeTLS: {1}, strakeWriteback: {7}, inMemory: {10}}, "mkdir-16 in-memory 0.70", true},
+		"write-back beside default": {"small-create", rounds{strakeTLS: {1}, strakeWriteback: {2}, inMemory: {10}}, "1.8 holds", false},
+		"hard beside easy":          {hardWrite, rounds{strakeTLS: {100}, "moose": {10}, loopback: {1}}, "hard-write easy-write 0.25", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o, found := &peersOptions{only: []string{c.row}, peers: []peerMount{{name: "moose", secondDir: "second"}, {name: "nfs"}}}, peerSamples{}
+			_, o.writeback = c.rates[strakeWriteback]
 			if err := o.chooseRows(); err != nil {
 				t.Fatal(err)
 			}

@@ -67,3 +67,20 @@ func TestGrowthInSmall(t *testing.T) {
 		}
 	}
 }
+
+func TestGrowthListsCold(t *testing.T) {
+	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
+		t.Skip("needs root and /dev/fuse")
+	}
+	promptExits(t)
+	r := reportOf[listReport](t, "growth --list 100")
+	few, many := r.Listings[0], r.Listings[1]
+	if few.Files != 10 || many.Files != 100 || r.Ratio != many.rate()/few.rate() || r.Holds != (r.Ratio >= 0.7) {
+		t.Error(r)
+	}
+	for _, c := range []listingCost{many.Client, many.MDS} {
+		if c.CPU <= 0 || c.PeakBytes <= 0 || c.HeapBytes <= 0 || c.LimitMiB <= 0 {
+			t.Errorf("%+v", c)
+		}
+	}
+}

@@ -206,6 +206,15 @@ func startAll(ctx context.Context, base string) (*system, error) {
 // startProcesses mounts strake as one MDS, two OSS and so many clients, all processes that speak TCP, or TLS, over loopback. flags are further ones
 // of the servers; clients get faultInjection too.
 func startProcesses(ctx context.Context, base string, clients int, flags ...string) (*system, error) {
+	var clientFlags []string
+	if slices.Contains(flags, faultInjection) {
+		clientFlags = []string{faultInjection}
+	}
+	return startProcessesWith(ctx, base, clients, flags, clientFlags)
+}
+
+// startProcessesWith is startProcesses with further flags of the servers and of the clients.
+func startProcessesWith(ctx context.Context, base string, clients int, flags, clientFlags []string) (*system, error) {
 	binary, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
@@ -250,10 +259,7 @@ func startProcesses(ctx context.Context, base string, clients int, flags ...stri
 		}
 	}
 	client := func(i int) error {
-		args := append([]string{binary, "--role=client", "--mgs", ports[0], "--mount", s.mnts[i]}, trust...)
-		if slices.Contains(flags, faultInjection) {
-			args = append(args, faultInjection)
-		}
+		args := slices.Concat([]string{binary, "--role=client", "--mgs", ports[0], "--mount", s.mnts[i]}, trust, clientFlags)
 		err := s.start(fmt.Sprintf("client%d", i), nil, args...)
 		if err != nil {
 			return err
