@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fusefs"
+	"github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
@@ -41,6 +41,8 @@ type Options struct {
 	Atime  client.Atime
 	// NoDirAtime leaves the access times of directories alone, whatever Atime says.
 	NoDirAtime bool
+	// WriteBack defers changes in directories that this mount has made.
+	WriteBack bool
 	// Fileset is the folder that becomes the mount's root, "" or "/" for the file system's.
 	Fileset string
 	// Timeout bounds the wait for the MGS and the MDT at the start.
@@ -95,6 +97,10 @@ type Mount struct {
 	met bool
 	// evictAfter is how long the MDT lets this mount be silent, in nanoseconds.
 	evictAfter atomic.Int64
+	// writeBack is nil without that option. delegates says that the MDT stated wire.FeatureWriteBack at the last connect, which was to mdtInstance.
+	writeBack   atomic.Pointer[writeback.Cache]
+	delegates   atomic.Bool
+	mdtInstance atomic.Uint64
 	// checksAccepted says that the MDT stated wire.FeatureChecked at the last connect.
 	checksAccepted atomic.Bool
 }
@@ -137,6 +143,7 @@ func (m *Mount) start(ctx context.Context) error {
 		Sync: m.o.Kernel.Sync, DirSync: m.o.Kernel.Sync || m.o.Kernel.DirSync,
 		NamesMax: namesMax, Info: m.info, Pools: m.pools, Log: m.o.Log, Stats: m.o.Stats, StatsPrefix: prefix,
 	})
+	m.startWriteBack(prefix)
 	m.mu.Lock()
 	m.told = m.client
 	m.mu.Unlock()
@@ -146,7 +153,7 @@ func (m *Mount) start(ctx context.Context) error {
 	}
 	k := m.o.Kernel
 	k.Client, k.Root, k.Log, k.Stats, k.StatsPrefix, k.Jobs = m.client, root, m.o.Log, m.o.Stats, prefix, m.o.Jobs
-	k.ChecksAccepted = m.checksAccepted.Load()
+	k.ChecksAccepted, k.WriteBack = m.checksAccepted.Load(), m.writeBack.Load()
 	k.Source, k.Spinners = m.source(), rpc.SpinnersOf(m.o.Network)
 	m.kernel, err = fusefs.Start(k)
 	return err
@@ -239,7 +246,7 @@ func (m *Mount) connectMDT(ctx context.Context, c *wirepb.Config) error {
 	o.OnLate = m.late
 	o.OnConnect, o.Features = m.connectedMDT, wire.FeatureData|wire.FeatureAwaitOST|wire.FeatureCloseFlushes|wire.FeatureDamaged|wire.FeatureSharing|wire.FeatureMirror
 	o.Replay, o.Restore, o.OnRefused = true, m.restoreMDT, m.refused
-	o.Callback = func(e *env.Env, c *rpc.Call) error { return m.locks.Callback(e, c) }
+	o.Callback = m.callbackMDT
 	var err error
 	if m.mdtImp, err = rpc.NewImport(o); err != nil {
 		return err
@@ -269,6 +276,7 @@ func (m *Mount) connectedMDT(r *wirepb.ConnectReply) {
 	m.met = true
 	told := m.told
 	m.mu.Unlock()
+	m.followDelegations(r)
 	if evicted && told != nil {
 		told.Evicted()
 	}
@@ -288,6 +296,11 @@ func (m *Mount) restoreMDT(ctx context.Context, v *rpc.Recovery) error {
 	if told == nil {
 		return nil
 	}
+	if cache := m.writeBack.Load(); cache != nil {
+		if err := cache.Restore(ctx, v); err != nil {
+			return err
+		}
+	}
 	if err := m.mdc.Restore(ctx, v, told.Writers(), told.Vanished); err != nil {
 		return err
 	}
@@ -303,6 +316,9 @@ func (m *Mount) refused(op wire.Op, body []byte, err error) {
 	told := m.toTell()
 	if told != nil {
 		told.Refused(op, body, err)
+	}
+	if cache := m.writeBack.Load(); cache != nil && op == wire.OpBatch {
+		cache.Refused(err)
 	}
 }
 
@@ -373,6 +389,9 @@ func (m *Mount) stop(ctx context.Context) error {
 	var errs []error
 	data, cancel := reserve(ctx)
 	defer cancel()
+	if cache := m.writeBack.Load(); cache != nil {
+		errs = append(errs, cache.Close(data))
+	}
 	if m.client != nil {
 		errs = append(errs, m.client.Close(data))
 	}

@@ -192,6 +192,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		return err
 	}
 	m.quota.RecallBy(m.mdt.RecallPromises)
+	m.quota.FlushBy(m.mdt.FlushClients)
 	m.mdt.Trash().SetSpace(room)
 	m.openHealer()
 	m.registerRestore(n)

@@ -128,3 +128,6 @@ func (a *Attr) IsFile() bool { return a.Type() == TypeFile }
 
 // DirentType is the d_type of readdir(3) for a mode.
 func DirentType(mode uint32) uint32 { return (mode & TypeMask) >> 12 }
+
+// DirSize is the size that a directory with so many entries shows.
+func DirSize(entries uint64) uint64 { return (entries/128 + 1) * 4096 }

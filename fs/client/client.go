@@ -113,6 +113,7 @@ type Client struct {
 	cancel context.CancelFunc
 	past   context.Context // whose deadline is over: for what must not wait
 	kernel atomic.Pointer[kernelRef]
+	front  atomic.Pointer[Deferrer]
 
 	entries    sync.Pool
 	listings   sync.Pool // of *[]byte, each entriesBytes long

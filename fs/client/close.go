@@ -31,6 +31,9 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 		return nil
 	}
 	if unwritten {
+		if err := h.c.deferrer().Flush(ctx); err != nil { // These bytes may tell of files that were made before.
+			return err
+		}
 		if err := file.WriteBack(ctx); err != nil {
 			return h.in.ioError(err)
 		}

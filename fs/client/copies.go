@@ -55,12 +55,12 @@ func (p *copies) RecallLayout(f fid.FID) error {
 }
 
 // allowMappings prepares the file's pages for an open with O_RDWR: see lov.File.SetMappable.
-func (in *inode) allowMappings(ctx context.Context, e *mdc.Entry) error {
+func (in *inode) allowMappings(ctx context.Context, e *mdc.Entry, isNew bool) error {
 	if err := in.lockAnswered(ctx, e); err != nil {
 		return err
 	}
 	defer in.io.unlock()
-	if in.file.SetMappable(true) && !e.Created {
+	if in.file.SetMappable(true) && !isNew {
 		handover.WillWait(ctx)
 		in.file.DropPages(in.c.ctx)
 	}

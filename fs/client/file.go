@@ -266,6 +266,9 @@ func (h *Handle) fsync(ctx context.Context) error {
 	if err := h.alive(ctx); err != nil {
 		return err
 	}
+	if err := h.c.deferrer().Flush(ctx); err != nil {
+		return err
+	}
 	if err := h.in.file.Sync(ctx); err != nil {
 		return h.reportSync(err)
 	}

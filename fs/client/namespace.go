@@ -104,6 +104,7 @@ func (c *Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, entr
 		return err
 	}
 	c.entered(&pk, parent, &e.Parent, e.Transno)
+	c.deferrer().Entered(e.Parent, entry, 1)
 	c.keep(&k, e, true, name{parent.Ino(), entry})
 	*a = e.Attr
 	switch {
@@ -157,6 +158,7 @@ func (c *Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, e
 		return err
 	}
 	c.entered(&pk, parent, &e.Parent, e.Transno)
+	c.deferrer().Entered(e.Parent, entry, 1)
 	c.keep(&k, e, true, name{parent.Ino(), entry})
 	if err := c.fill(ctx, e, in, a); err != nil {
 		return err
@@ -196,6 +198,7 @@ func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 		return err
 	}
 	c.entered(&pk, parent, &out.Parent, out.Transno)
+	c.deferrer().Entered(out.Parent, entry, -1)
 	c.nodes.removed(e)
 	c.names.remove(parent.Ino(), entry)
 	c.left(&out.Child)
@@ -288,6 +291,7 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 	if r.To != r.From {
 		c.entered(&to, r.To, &out.ToParent, out.Transno)
 	}
+	c.tellRenamed(r, &out)
 	c.nodes.removed(source)
 	c.nodes.removed(dest)
 	if r.Flags&RenameExchange != 0 {

@@ -347,7 +347,7 @@ func (c *Client) keep(k *asked, e *mdc.Entry, own bool, entry name) {
 	if e.Lock == 0 && k.n == nil {
 		return
 	}
-	n := k.n
+	n, held := k.n, c.deferrer().Holds(f)
 	if e.Lock != 0 {
 		n = c.nodes.lock(f)
 	} else {
@@ -371,7 +371,7 @@ func (c *Client) keep(k *asked, e *mdc.Entry, own bool, entry name) {
 		n.createdMsec = time.Now().UnixMilli()
 	}
 	usable &= n.held
-	if !newest || n.dead {
+	if !newest || n.dead || held {
 		if own {
 			n.valid &^= attrBits | ldlm.Xattr
 		}

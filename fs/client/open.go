@@ -16,6 +16,11 @@ func writable(flags uint32) bool { return flags&syscall.O_ACCMODE != syscall.O_R
 
 // Open opens a regular file. flags are those of open(2); O_TRUNC is honoured. a gets the attributes.
 func (c *Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, a *attr.Attr) (*Handle, error) {
+	return c.open(ctx, who, f, opening{flags: flags, thread: who.PID, job: who.Job}, a)
+}
+
+func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening, a *attr.Attr) (*Handle, error) {
+	flags := o.flags
 	if c.opts.ReadOnly && (writable(flags) || flags&syscall.O_TRUNC != 0) {
 		return nil, status.ReadOnly
 	}
@@ -24,9 +29,9 @@ func (c *Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uin
 	// The inode is held before the MDT is asked: what is written and reported meanwhile through another handle would make
 	// the size in the answer an old one.
 	in := c.get(f)
-	o := opening{flags: flags, life: c.life.Load(), thread: who.PID, job: who.Job}
+	o.life = c.life.Load()
 	by := c.opens.opener(who, flags)
-	if by != nil {
+	if by != nil && !o.adopted {
 		head := c.heads.Open(f)
 		defer head.Close() // The file has it in use by then.
 		c.openAhead.fetchIfDue(ctx, who, by, f)
@@ -73,6 +78,8 @@ type opening struct {
 	shared *cachedOpen
 	// next is what other clients are expected to do with a new file.
 	next nextUse
+	// adopted says that the kernel has the file open already: see Adopt.
+	adopted bool
 }
 
 // Create makes a regular file and opens it; one that exists is opened unless flags hold O_EXCL.
@@ -92,6 +99,7 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	}
 	if e.HasParent {
 		c.entered(&pk, parent, &e.Parent, e.Transno)
+		c.deferrer().Entered(e.Parent, entry, 1)
 	}
 	c.keep(&k, e, true, name{parent.Ino(), entry})
 	o := opening{flags: what.Flags, life: life, thread: who.PID, job: who.Job, next: c.sharing.nextUse(parent)}
@@ -147,7 +155,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		in.mu.Unlock()
 	}
 	if err == nil && flags&syscall.O_ACCMODE == syscall.O_RDWR {
-		err = in.allowMappings(ctx, e)
+		err = in.allowMappings(ctx, e, e.Created || o.adopted)
 	}
 	if err == nil && trunc {
 		err = c.truncateData(ctx, in, 0)
@@ -157,7 +165,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		h.Release()
 		return nil, err
 	}
-	in.hearAtOpen(e.Created || trunc)
+	in.hearAtOpen(e.Created || trunc || o.adopted)
 	*a = e.Attr
 	in.complete(a)
 	return h, nil

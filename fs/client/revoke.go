@@ -194,6 +194,7 @@ func (o *Owner) Silent(ctx context.Context) {
 		c.takeBack(n.fid, believed)
 	})
 	c.takingAll.Unlock()
+	c.deferrer().Silent()
 	if k := c.kernel.Load(); k != nil {
 		k.DropAll()
 	}

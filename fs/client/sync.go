@@ -19,6 +19,9 @@ func (c *Client) SyncFS(ctx context.Context) error { return c.syncTargets(ctx, &
 
 // syncTargets writes back and commits on every target. It fails if the mount has had more losses than reported, and brings that up to date.
 func (c *Client) syncTargets(ctx context.Context, reported *atomic.Int64) error {
+	if err := c.deferrer().Flush(ctx); err != nil {
+		return err
+	}
 	for _, file := range c.inodes.files() {
 		if err := file.AwaitMerged(ctx); err != nil {
 			return err

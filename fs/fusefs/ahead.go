@@ -141,7 +141,9 @@ func (f *FS) lookup(ctx context.Context, who *mdc.Caller, parent uint64, name st
 		var target []byte
 		switch a.Type() {
 		case attr.TypeFile:
-			h, err = f.c.Open(ctx, who, a.FID, syscall.O_RDONLY, &opened)
+			if f.c.Cache == nil || !f.c.Cache.Holds(a.FID) { // No other client removes a held file.
+				h, err = f.c.Client.Open(ctx, who, a.FID, syscall.O_RDONLY, &opened)
+			}
 		case attr.TypeLink:
 			target, err = f.c.Readlink(ctx, who, a.FID)
 		}

@@ -125,7 +125,12 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		Atime: attr.Time{Sec: int64(in.Atime), Nsec: in.Atimensec},
 		Mtime: attr.Time{Sec: int64(in.Mtime), Nsec: in.Mtimensec},
 	}}
-	if fh, ok := in.GetFh(); ok {
+	if fh, ok := in.GetFh(); ok && valid.Has(attr.ValidSize) {
+		var code fuse.Status
+		if set.Handle, code = f.file(cancel, &in.InHeader, fh); code != fuse.OK && code != fuse.EBADF {
+			return code
+		}
+	} else if ok {
 		set.Handle, _ = f.files.Load(fh)
 	}
 	var a attr.Attr

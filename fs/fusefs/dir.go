@@ -58,7 +58,9 @@ func (f *FS) readDir(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, fn func
 	}
 	ctx := f.begin(cancel, in.Pid, opReaddir)
 	defer f.requests.free(ctx)
-	d.NoteListing()
+	if err := f.c.BeforeListing(ctx, d); err != nil {
+		return f.code("readdir", in.NodeId, err)
+	}
 	if d.Wide(func() bool { return f.callers.proc.TakesWideOffsets(in.Pid) }) {
 		return f.code("readdir", in.NodeId, d.Read(ctx, in.Offset, plus, fn))
 	}

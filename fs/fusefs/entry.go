@@ -234,12 +234,14 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 	var a attr.Attr
 	f.cache.Names.Enter(in.NodeId)
 	defer f.cache.Names.Leave(in.NodeId)
-	h, err := f.c.Create(ctx, &who, f.node(in.NodeId), name, what, &a)
+	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
+	file, h, err := f.c.Create(ctx, &who, f.node(in.NodeId), name, what, &a)
 	if err != nil {
 		return f.pathCode("create", &in.InHeader, err)
 	}
-	out.OpenOut = f.opened(ctx, &in.InHeader, h, in.Flags)
-	if !h.Sole() {
+	if file != nil {
+		out.OpenOut = f.openedDeferred(file)
+	} else if out.OpenOut = f.opened(ctx, &in.InHeader, h, in.Flags); !h.Sole() {
 		f.cache.Attrs.SyncSize(ctx, &a)
 	}
 	f.putEntry(&a, &in.InHeader, name, &out.EntryOut)
@@ -254,7 +256,8 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 	f.caller(&in.InHeader, 0, &who)
 	killsOnTruncate(&who, in.Flags, in.Mode)
 	var a attr.Attr
-	h, err := f.c.Open(ctx, &who, f.node(in.NodeId), in.Flags, &a)
+	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
+	file, h, err := f.c.Open(ctx, &who, f.node(in.NodeId), in.Flags, &a)
 	f.ahead.done(in.Pid)
 	if err != nil {
 		if k := status.Of(err); k == status.NotExist || k == status.Stale {
@@ -264,7 +267,11 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 		}
 		return f.code("open", in.NodeId, err)
 	}
-	*out = f.opened(ctx, &in.InHeader, h, in.Flags)
+	if file != nil {
+		*out = f.openedDeferred(file)
+	} else {
+		*out = f.opened(ctx, &in.InHeader, h, in.Flags)
+	}
 	return fuse.OK
 }
 
@@ -274,5 +281,8 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 		f.counts[opClose].Inc()
 		f.cache.Pages.Release(in.Fh)
 		h.Release() // Locks of flock(2) go with it.
+	} else if file, ok := f.deferred.LoadAndDelete(in.Fh); ok {
+		f.counts[opClose].Inc()
+		file.Release()
 	}
 }

@@ -35,18 +35,18 @@ func flockOf(in *fuse.LkIn) (client.Flock, bool) {
 }
 
 // lockRequest decodes a request about a lock.
-func (f *FS) lockRequest(in *fuse.LkIn) (h *client.Handle, l client.Flock, code fuse.Status) {
+func (f *FS) lockRequest(cancel <-chan struct{}, in *fuse.LkIn) (h *client.Handle, l client.Flock, code fuse.Status) {
 	if f.opts.Flock == NoFlock {
 		return nil, l, fuse.ENOSYS
 	}
-	h, code = f.file(in.Fh)
+	h, code = f.file(cancel, &in.InHeader, in.Fh)
 	l, ok := flockOf(in)
 	return h, l, pick(code == fuse.OK && !ok, fuse.EINVAL, code)
 }
 
 // GetLk answers fcntl(F_GETLK): the first lock in the way. The holder's process is named only if it is on this mount.
 func (f *FS) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Status {
-	h, l, code := f.lockRequest(in)
+	h, l, code := f.lockRequest(cancel, in)
 	if code != fuse.OK {
 		return code
 	}
@@ -85,7 +85,7 @@ func (f *FS) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 }
 
 func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status {
-	h, l, code := f.lockRequest(in)
+	h, l, code := f.lockRequest(cancel, in)
 	if code != fuse.OK {
 		return code
 	}

@@ -7,10 +7,12 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/puzpuzpuz/xsync/v4"
+
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -26,6 +28,8 @@ type Options struct {
 	ACL, UserXattr bool
 	// Flock says who sees locks of flock(2) and fcntl(2).
 	Flock Flock
+	// WriteBack stands in front of Client; nil for none.
+	WriteBack *writeback.Cache
 	// Jobs tells to which job a caller belongs; nil: to none.
 	Jobs *Jobs
 	Log  *slog.Logger
@@ -39,7 +43,7 @@ type FS struct {
 	failures lastFailure
 
 	fuse.RawFileSystem
-	c        *client.Client
+	c        writeback.Client
 	opts     Options
 	log      *slog.Logger
 	callers  callers
@@ -49,6 +53,7 @@ type FS struct {
 	nodes    kernelcache.Nodes
 	nextFh   atomic.Uint64
 	files    *xsync.Map[uint64, *client.Handle]
+	deferred *xsync.Map[uint64, *writeback.File]
 	dirs     *xsync.Map[uint64, *client.Dir]
 	owners   ownerTable
 	retries  retries
@@ -58,8 +63,8 @@ type FS struct {
 
 func newFS(o Options, k *kernelcache.Conn) *FS {
 	f := &FS{
-		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: o.Client, opts: o, log: o.Log, nodes: kernelcache.Nodes{Root: o.Root},
-		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](),
+		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: writeback.Client{Client: o.Client, Cache: o.WriteBack}, opts: o, log: o.Log, nodes: kernelcache.Nodes{Root: o.Root},
+		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](), deferred: xsync.NewMap[uint64, *writeback.File](),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone, f.requests.dropping = k.Gone, k.Dropping
@@ -78,6 +83,10 @@ func (f *FS) close() {
 	f.ahead.close()
 	f.cache.Close()
 	f.callers.close()
+	f.deferred.Range(func(fh uint64, _ *writeback.File) bool {
+		f.Release(nil, &fuse.ReleaseIn{Fh: fh})
+		return true
+	})
 	f.files.Range(func(fh uint64, h *client.Handle) bool {
 		if _, ok := f.files.LoadAndDelete(fh); ok {
 			h.Release()

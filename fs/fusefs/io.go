@@ -1,23 +1,17 @@
 package fusefs
 
 import (
+	"context"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 )
-
-// file finds an open file by its handle.
-func (f *FS) file(fh uint64) (*client.Handle, fuse.Status) {
-	h, ok := f.files.Load(fh)
-	if !ok {
-		return nil, fuse.EBADF
-	}
-	return h, fuse.OK
-}
 
 // cachedFile is a handle as a kernelcache.File.
 type cachedFile struct{ *client.Handle }
@@ -27,7 +21,10 @@ func (c cachedFile) LastPage() *kernelcache.LastPage { return &c.Handle.LastPage
 
 // Read reads into the kernel's own buffer.
 func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
-	h, code := f.file(in.Fh)
+	if n, err := f.readDeferred(cancel, in, buf); err != writeback.ErrNotDeferred {
+		return fuse.ReadResultData(buf[:n]), f.code("read", in.NodeId, err)
+	}
+	h, code := f.file(cancel, &in.InHeader, in.Fh)
 	if code != fuse.OK {
 		return nil, code
 	}
@@ -60,7 +57,10 @@ const writeKillSuidgid = 1 << 2
 
 // Writev writes the pieces of one request.
 func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (uint32, fuse.Status) {
-	h, code := f.file(in.Fh)
+	if err := f.writeDeferred(cancel, in, data); err != writeback.ErrNotDeferred {
+		return in.Size, f.code("write", in.NodeId, err)
+	}
+	h, code := f.file(cancel, &in.InHeader, in.Fh)
 	if code != fuse.OK {
 		return 0, code
 	}
@@ -90,7 +90,11 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 
 // Flush is sent for each close(2).
 func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
-	h, code := f.file(in.Fh)
+	deferred := func(_ context.Context, file *writeback.File) error { return file.Flush() }
+	if err := f.onDeferred(cancel, &in.InHeader, in.Fh, opFlush, deferred); err != writeback.ErrNotDeferred {
+		return f.code("close", in.NodeId, err)
+	}
+	h, code := f.file(cancel, &in.InHeader, in.Fh)
 	if code != fuse.OK {
 		return code
 	}
@@ -107,7 +111,11 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 
 // Fsync makes a file durable.
 func (f *FS) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
-	h, code := f.file(in.Fh)
+	deferred := func(ctx context.Context, file *writeback.File) error { return file.Fsync(ctx) }
+	if err := f.onDeferred(cancel, &in.InHeader, in.Fh, opFsync, deferred); err != writeback.ErrNotDeferred {
+		return f.code("fsync", in.NodeId, err)
+	}
+	h, code := f.file(cancel, &in.InHeader, in.Fh)
 	if code != fuse.OK {
 		return code
 	}
@@ -118,7 +126,7 @@ func (f *FS) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 
 // Fallocate reserves, punches or zeroes a range.
 func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
-	h, code := f.file(in.Fh)
+	h, code := f.file(cancel, &in.InHeader, in.Fh)
 	if code != fuse.OK {
 		return code
 	}
@@ -141,7 +149,7 @@ func (f *FS) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut)
 	if in.Whence != seekData && in.Whence != seekHole {
 		return fuse.EINVAL
 	}
-	h, code := f.file(in.Fh)
+	h, code := f.file(cancel, &in.InHeader, in.Fh)
 	if code != fuse.OK {
 		return code
 	}
@@ -163,11 +171,14 @@ func (f *FS) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (ui
 	if in.Flags != 0 {
 		return 0, fuse.EINVAL
 	}
-	src, code := f.file(in.FhIn)
+	if _, deferred := f.deferred.Load(in.FhOut); deferred {
+		return 0, fuse.Status(syscall.EOPNOTSUPP) // The kernel then copies by reads and writes.
+	}
+	src, code := f.file(cancel, &in.InHeader, in.FhIn)
 	if code != fuse.OK {
 		return 0, code
 	}
-	dst, code := f.file(in.FhOut)
+	dst, code := f.file(cancel, &in.InHeader, in.FhOut)
 	if code != fuse.OK {
 		return 0, code
 	}

@@ -438,3 +438,6 @@ func (c *Cache) contended(res ldlm.ResID, is bool) {
 		c.hints.set(res, c.now(), c.ns.Limits().ContentionHold)
 	}
 }
+
+// Usable reports whether the target has been heard recently enough to rely on what it has granted.
+func (c *Cache) Usable() bool { return c.usable.Load() }

@@ -29,6 +29,8 @@ type Caller struct {
 	Job []byte
 	// Identify completes Cred when a request is sent; nil if Cred is complete. A call that the cache serves is spared that work.
 	Identify Identifier
+	// Paged, of an open, says that the caller may write through the kernel's page cache.
+	Paged bool
 }
 
 // Identifier finds out who a calling thread is.

@@ -72,6 +72,9 @@ type Creation struct {
 	Flags uint32
 	// Tmpfile makes a file without a name in the folder's file system (O_TMPFILE).
 	Tmpfile bool
+	// FID is the new inode's, if the caller has chosen it. Create then sets Inherited to the default layout that a directory has got.
+	FID       fid.FID
+	Inherited string
 }
 
 // Create makes an inode in a folder under a fresh FID, and opens it if asked.
@@ -91,6 +94,12 @@ func (m *MDC) Create(ctx context.Context, c *Caller, parent fid.FID, name string
 	q.Layout = append(q.Layout[:0], what.Layout...)
 	q.Open, q.Flags, q.Tmpfile = what.Open, what.Flags, what.Tmpfile
 	q.Want = m.want(out.Want)
+	if !what.FID.IsZero() {
+		q.Seq, q.Oid = uint64(what.FID.Seq), what.FID.OID
+		err := m.entry(ctx, wire.OpCreate, q, out)
+		what.Inherited = string(out.Layout)
+		return err
+	}
 	return m.withOST(ctx, func() error {
 		return m.withFID(ctx, func(f fid.FID) error {
 			q.Seq, q.Oid = uint64(f.Seq), f.OID

@@ -281,7 +281,7 @@ func (f *flight) freeLocked() *slots {
 		close(f.ended)
 		f.ended = nil
 	}
-	if f.op != wire.OpReportSizes { // These come large again and again, with the bytes of small files, and in few slots.
+	if f.op != wire.OpReportSizes && f.op != wire.OpBatch { // These come large again and again, with the bytes of small files, and in few slots.
 		shrink(&f.buf)
 	}
 	shrink(&f.reply)

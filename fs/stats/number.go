@@ -13,6 +13,11 @@ type Range struct{ Min, Max, Unit int64 }
 
 // Number registers v as a parameter, as Param does. On a nil registry it does nothing.
 func (r *Registry) Number(path, help string, v *atomic.Int64, in Range) {
+	r.WatchedNumber(path, help, v, in, func() {})
+}
+
+// WatchedNumber is Number, and calls changed each time that v was set.
+func (r *Registry) WatchedNumber(path, help string, v *atomic.Int64, in Range, changed func()) {
 	if r == nil {
 		return
 	}
@@ -23,6 +28,7 @@ func (r *Registry) Number(path, help string, v *atomic.Int64, in Range) {
 			return fmt.Errorf("%s is a number from %d to %d, not %q", path[strings.LastIndexByte(path, '.')+1:], in.Min, in.Max, text)
 		}
 		v.Store(n * unit)
+		changed()
 		return nil
 	})
 }

@@ -97,6 +97,10 @@ const (
 	OpMirror
 	// OpTrash lists, restores or purges removed files (TrashRequest, TrashReply). It may wait for any client's locks, and for a commit.
 	OpTrash
+	// OpDelegate asks for the right to defer changes (DelegateRequest, DelegateReply).
+	OpDelegate
+	// OpBatch brings deferred changes (BatchRequest, BatchReply). It waits for no client.
+	OpBatch
 )
 
 // Operations of an OST.
@@ -139,6 +143,8 @@ const (
 	OpBlockingBatch
 	// OpReclaim is a full OST's request that the MDT purge its trash (ReclaimRequest, Empty).
 	OpReclaim
+	// OpRecall asks a client for its deferred changes (RecallRequest, RecallReply).
+	OpRecall
 )
 
 var opNames = map[Op]string{
@@ -161,7 +167,7 @@ var opNames = map[Op]string{
 	OpConfigChanged: "config_changed",
 	OpBlockingAST:   "ldlm_bl_callback", OpCompletionAST: "ldlm_cp_callback", OpGlimpseAST: "ldlm_gl_callback",
 	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror", OpHeal: "heal",
-	OpTrash: "trash", OpReclaim: "reclaim",
+	OpTrash: "trash", OpReclaim: "reclaim", OpDelegate: "delegate", OpBatch: "batch", OpRecall: "writeback_recall",
 }
 
 // Known reports whether the operation is one of this version.
@@ -179,7 +185,7 @@ func (o Op) String() string {
 func (o Op) Modifies() bool {
 	switch o {
 	case OpCreate, OpLink, OpUnlink, OpRename, OpSetattr, OpSetxattr, OpRemovexattr, OpOpen, OpClose, OpReportSizes,
-		OpSeq, OpSetLayout, OpLayoutIntent, OpLayoutEdit, OpSwapLayouts:
+		OpSeq, OpSetLayout, OpLayoutIntent, OpLayoutEdit, OpSwapLayouts, OpBatch:
 		return true
 	}
 	return false
@@ -193,7 +199,7 @@ func (o Op) Bulk() bool { return o == OpRead || o == OpWrite }
 func (o Op) Prior() bool {
 	switch o {
 	case OpClose, OpReportSizes, OpPing, OpConnect, OpDisconnect, OpReplayDone, OpReplay, OpReopen, OpConvert, OpCancel, OpProlong, OpFlock,
-		OpPermit, OpFailCopy:
+		OpPermit, OpFailCopy, OpDelegate, OpBatch:
 		return true
 	}
 	return false

@@ -67,6 +67,8 @@ type MountOptions struct {
 	// NoSuid, NoDev, NoExec and Sync, DirSync are the kernel's flags of these names.
 	NoSuid, NoDev, NoExec bool
 	Sync, DirSync         bool
+	// WriteBack defers changes in directories that the mount has made.
+	WriteBack bool
 	// IOTimeout bounds how long a read or write waits for an OST that is away; 0: as long as it takes.
 	IOTimeout time.Duration
 }
@@ -151,6 +153,8 @@ func (o *MountOptions) applyFlag(name string) bool {
 		o.NoExec = name == "noexec"
 	case "sync", "async":
 		o.Sync = name == "sync"
+	case "writeback", "nowriteback":
+		o.WriteBack = name == "writeback"
 	case "dirsync":
 		o.DirSync = true
 	default:
@@ -248,6 +252,7 @@ func (o MountOptions) String() string {
 	flag(o.NoExec, "noexec")
 	flag(o.Sync, "sync")
 	flag(o.DirSync, "dirsync")
+	flag(o.WriteBack, "writeback")
 	flag(o.Fileset != "", "fileset="+o.Fileset)
 	flag(o.UID.Set, fmt.Sprintf("uid=%d", o.UID.ID))
 	flag(o.GID.Set, fmt.Sprintf("gid=%d", o.GID.ID))

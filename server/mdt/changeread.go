@@ -24,6 +24,10 @@ func (o *op) changelog() error {
 	}
 	switch m.Cmd {
 	case changesRead:
+		o.e.WillWait()
+		if err := o.h.FlushClients(o.ctx()); err != nil {
+			return err
+		}
 		page, err := o.h.changes.Read(string(m.User), m.First, m.Last)
 		o.c.Reply = &wirepb.ChangelogReply{Page: page}
 		return err

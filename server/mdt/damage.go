@@ -73,7 +73,7 @@ func (h *Handler) serveAfterSearch(e *env.Env, x *target.Export, c *rpc.Call, er
 		if err := h.searchEntries(opOf(e).ctx(), damage.Damage); err != nil {
 			return err
 		}
-		err = h.serveOnce(e, x, c)
+		err = h.serveRecalling(e, x, c)
 	}
 	return err
 }

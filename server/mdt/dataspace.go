@@ -44,7 +44,10 @@ func (h *Handler) startDataPolicy() error {
 	p.availBytes.Store(s.Avail)
 	r, base := h.registry, "lod."+stats.Element(h.o.Name)+"-mdtlov."
 	r.Param(base+"dom_stripesize", "The most bytes of a new file that stay on the MDT: a multiple of 64K up to 1M; 0: none.",
-		func() string { return strconv.FormatUint(p.stripeBytes.Load(), 10) }, p.setStripe)
+		func() string { return strconv.FormatUint(p.stripeBytes.Load(), 10) }, func(text string) error {
+			defer h.delegations.termsChanged()
+			return p.setStripe(text)
+		})
 	r.Param(base+"dom_threshold_free_mb", "Free space of the MDT, in MiB, below which new files keep no bytes on it.",
 		func() string { return strconv.FormatUint(p.thresholdBytes.Load()>>20, 10) }, func(text string) error {
 			n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 40)

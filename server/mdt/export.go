@@ -56,6 +56,9 @@ type export struct {
 	// locks is the client in the namespace; nil for exports that are no mounts. sent are the locks that went with answers.
 	locks *lockd.Client
 	sent  sentGrants
+	// holder is nil until the client asks for a delegation. keptSeq is the delegated sequence in use, and guarded by mu.
+	holder  atomic.Pointer[holder]
+	keptSeq *seqUse
 	// programs is the MDT's, and hears of every handle.
 	programs *programs
 	// peer is the target's side of this export.
@@ -222,6 +225,7 @@ func (h *Handler) ExportGone(x *target.Export) {
 		return
 	}
 	h.healing.old.leave(s)
+	h.delegations.leave(s)
 	s.mu.Lock()
 	handles, writing := s.handles, s.writing
 	s.handles, s.folders, s.writing = map[uint64]handle{}, map[fid.FID]int{}, map[fid.FID]struct{}{}

@@ -167,28 +167,29 @@ type Handler struct {
 	limited   quota.Enabled
 	projects  atomic.Int64 // who may change a file's project: mdd.ProjectsOfAll, or the members of this group
 	// life is what operations without a call wait in.
-	life       context.Context
-	endLife    context.CancelFunc
-	unwatch    func()       // leaves o.Guard; nil without one
-	ctimeAge   atomic.Int64 // a time.Duration
-	opens      *openTable
-	programs   programs
-	maxOpens   openBound
-	sharing    sharing
-	reports    lastReports
-	changes    *mddlog.Log
-	ledger     *scrub.Ledger
-	suspects   suspects
-	mending    mending
-	healing    Healing
-	trash      Trash
-	copies     atomic.Int64 // default_copies
-	oldClients *stats.Refusals
-	guarding   guarding
-	stats      handlerStats
-	registry   *stats.Registry // o.Stats, or one that nobody reads
-	jobs       *jobstats.Table
-	log        *slog.Logger
+	life        context.Context
+	endLife     context.CancelFunc
+	unwatch     func()       // leaves o.Guard; nil without one
+	ctimeAge    atomic.Int64 // a time.Duration
+	opens       *openTable
+	programs    programs
+	maxOpens    openBound
+	sharing     sharing
+	reports     lastReports
+	changes     *mddlog.Log
+	ledger      *scrub.Ledger
+	suspects    suspects
+	mending     mending
+	healing     Healing
+	trash       Trash
+	delegations delegations
+	copies      atomic.Int64 // default_copies
+	oldClients  *stats.Refusals
+	guarding    guarding
+	stats       handlerStats
+	registry    *stats.Registry // o.Stats, or one that nobody reads
+	jobs        *jobstats.Table
+	log         *slog.Logger
 	// inspector answers tools.
 	inspector target.Inspector
 	// contextOf is (*rpc.Call).Context; calls made without a connection, in benchmarks, have none.
@@ -226,6 +227,7 @@ func New(o Options) (*Handler, error) {
 	h.mending.turn, h.mending.count, h.mending.search = semaphore.NewWeighted(1), semaphore.NewWeighted(1), semaphore.NewWeighted(1)
 	h.suspects.h = h
 	h.healing.init(h)
+	h.delegations.init(h)
 	h.life, h.endLife = context.WithCancel(context.Background())
 	h.registerStats()
 	if o.ReplayWindow > 0 {
@@ -280,7 +282,7 @@ func (h *Handler) start() (err error) {
 		return err
 	}
 	h.changes, err = mddlog.Open(h.life, mddlog.Options{Name: h.o.Name, Device: h.dev, Records: h.tables.Changelog, Users: h.tables.ChangelogUsers,
-		Publish: h.ns.Publish, Clock: h.o.Clock, Log: h.log})
+		Publish: h.ns.Publish, Clock: h.o.Clock, Log: h.log, Flush: h.delegations.termsChanged})
 	if err != nil {
 		return err
 	}
@@ -347,7 +349,7 @@ func (h *Handler) registerStats() {
 
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
-	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror)
+	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror | wire.FeatureWriteBack)
 	if x.Member().Policy().AcceptsChecks() {
 		r.Features |= uint64(wire.FeatureChecked)
 	}
@@ -355,7 +357,7 @@ func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 
 // Serve implements target.Handler.
 func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
-	if err := h.serveOnce(e, x, c); err != nil {
+	if err := h.serveRecalling(e, x, c); err != nil {
 		return h.trash.serveAfterPurge(e, x, c, h.serveAfterSearch(e, x, c, err))
 	}
 	return nil
@@ -366,6 +368,9 @@ func (h *Handler) serveOnce(e *env.Env, x *target.Export, c *rpc.Call) error {
 	defer o.locks.release()
 	o.txn.Viewer = &o.guard
 	err := o.remember()
+	if !o.again.on && gated(c.Header.Op) {
+		o.txn.Gate = (*heldGate)(o)
+	}
 	if err == nil {
 		err = o.serve()
 	}
@@ -373,6 +378,9 @@ func (h *Handler) serveOnce(e *env.Env, x *target.Export, c *rpc.Call) error {
 		err = h.refused(err)
 	}
 	o.finish(err)
+	if needsRecall(err) {
+		return err
+	}
 	if !errors.Is(err, errShared) {
 		o.countJob()
 		return err
@@ -396,6 +404,10 @@ func (o *op) serve() error {
 		return o.sync()
 	case wire.OpPermit:
 		return o.renew()
+	case wire.OpDelegate:
+		return delegate(o)
+	case wire.OpBatch:
+		return serveBatch(o)
 	case wire.OpRepair:
 		return o.repair()
 	case wire.OpInspect:

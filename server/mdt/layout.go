@@ -95,6 +95,9 @@ func (o *op) setDefault(f fid.FID, template []byte) error {
 	}
 	if f == rootFID {
 		o.h.setRootDefault(template)
+		o.locks.release()
+		o.e.WillWait()
+		o.h.delegations.termsChanged()
 	}
 	return nil
 }

@@ -49,6 +49,9 @@ func (o *op) repair() error {
 		return err
 	}
 	defer h.mending.turn.Release(1)
+	if err := h.delegations.recallEach(ctx, true); err != nil {
+		return err
+	}
 	if h.mending.r == nil {
 		own := h.begin(env.New(), nil, nil)
 		h.mending.r = fsck.NewRepairer(&own.txn, target.DeviceRecords{KV: h.dev}, h.o.Clock, liveTarget{own})

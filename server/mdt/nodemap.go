@@ -91,6 +91,7 @@ func (g *guard) note(r *stats.Refusals, msg string, args ...any) {
 
 // nodemapsChanged calls back the locks of clients that see the file system otherwise than before.
 func (h *Handler) nodemapsChanged(before *nodemap.Table) {
+	go h.delegations.recallEach(h.life, true) // It ends with the MDT.
 	for _, x := range h.target.Exports() {
 		s, _ := x.State.(*export)
 		m := x.Member()

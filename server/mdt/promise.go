@@ -76,6 +76,9 @@ const (
 // RecallPromises takes back the space that is set aside for what the writers of an account's files may gather; what they have gathered arrives
 // instead. It waits while promises keep coming back, and until ctx ends; the rest follows without it.
 func (h *Handler) RecallPromises(ctx context.Context, a *quota.Account) {
+	if a.PromisedCount.Load() > 0 {
+		_ = h.FlushClients(ctx) // After an error the allowances count as used.
+	}
 	files := h.opens.recalling(a)
 	back := make(chan struct{}, len(files))
 	go func() { // The recalls wait for locks only, which ends with the handler.

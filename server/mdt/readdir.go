@@ -260,7 +260,7 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 			}
 		case mdd.IsGone(err):
 			return true, nil
-		case !mdd.IsDamaged(err):
+		case !mdd.IsDamaged(err) && !isHeld(err): // Both are listed without attributes.
 			return false, err
 		}
 	}

@@ -97,6 +97,8 @@ func (o *op) noted(reply rpc.Message) {
 		m.Recovery = b
 	case *wirepb.XattrReply:
 		m.Recovery = b
+	case *wirepb.BatchReply:
+		m.Recovery = b
 	case *wirepb.ReportReply:
 		m.Recovery = b
 	}
@@ -126,6 +128,8 @@ func (o *op) remember() error {
 		first = &o.rep.xattr
 	case wire.OpClose, wire.OpReportSizes:
 		first = &a.report
+	case wire.OpBatch:
+		first = &wirepb.BatchReply{}
 	default:
 		return status.Errorf(status.Protocol, "mdt: a replay of %v", o.c.Header.Op)
 	}

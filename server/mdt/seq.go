@@ -58,8 +58,9 @@ func (o *op) newSequence() (fid.Seq, store.Transno, error) {
 	o.txn.PutSequence(&record.Sequence{Seq: seq, Holder: o.x.UUID})
 	o.xs.mu.Lock()
 	for len(o.xs.seqs) >= seqsPerExport {
-		o.txn.DeleteSequence(o.xs.seqs[0].seq)
-		o.xs.seqs = slices.Delete(o.xs.seqs, 0, 1)
+		i := slices.IndexFunc(o.xs.seqs, func(u *seqUse) bool { return u != o.xs.keptSeq })
+		o.txn.DeleteSequence(o.xs.seqs[i].seq)
+		o.xs.seqs = slices.Delete(o.xs.seqs, i, i+1)
 	}
 	o.xs.mu.Unlock()
 	n, err := o.txn.Publish()

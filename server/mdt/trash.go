@@ -56,6 +56,7 @@ func (t *Trash) init(h *Handler) {
 		on, err := rpc.ParseSwitch(text)
 		if err == nil {
 			t.enabled.Store(on)
+			h.delegations.termsChanged()
 		}
 		return err
 	})

@@ -217,7 +217,7 @@ func (t *Trash) serveAfterPurge(e *env.Env, x *target.Export, c *rpc.Call, err e
 			return errors.Join(err, failed)
 		}
 		c.Reply, c.ReplyBulk = nil, nil
-		err = t.h.serveOnce(e, x, c) // Even if nothing was left: another request may just have purged it.
+		err = t.h.serveRecalling(e, x, c) // Even if nothing was left: another request may just have purged it.
 	}
 	return err
 }

@@ -59,6 +59,9 @@ func (t *Trash) viewOf(by mdd.Origin, top fid.FID) *trashView {
 }
 
 func (v *trashView) do(ctx context.Context, q *virtual.TrashRequest) (r virtual.TrashResult, err error) {
+	if err := v.h.FlushClients(ctx); err != nil { // Paths may lead through directories that a client has deferred.
+		return r, err
+	}
 	r.Enabled = v.enabled.Load()
 	switch {
 	case q.Verb == virtual.TrashList:

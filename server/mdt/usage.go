@@ -40,6 +40,9 @@ func (h *Handler) passed(a *quota.Account, count int64) error {
 	if !h.limited.Has(a.ID.Kind) {
 		return nil
 	}
+	if a.PromisedCount.Load() > 0 {
+		return errPromised
+	}
 	err := h.o.Limits.Inode(a, count)
 	if errors.Is(err, status.Quota) {
 		return &mdd.InodeLimitError{ID: a.ID, Err: err}

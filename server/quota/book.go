@@ -15,6 +15,8 @@ type Account struct {
 	Bound atomic.Int64
 	// Promised is space that an MDT has set aside for bytes that clients gather.
 	Promised atomic.Int64
+	// PromisedCount is inodes that it has set aside for creates that clients defer.
+	PromisedCount atomic.Int64
 	// Held says that the target's slave, or at an MDT the master, watches the account's bytes.
 	Held atomic.Bool
 	// Room is how far Bytes and Promised together may grow by promises without asking; 0 at first.
@@ -43,6 +45,13 @@ func (a *Accounts) Add(bytes, count int64) {
 func (a *Accounts) Promise(bytes int64) {
 	for _, acc := range a.Of {
 		acc.Promised.Add(bytes)
+	}
+}
+
+// PromiseInodes is Promise for inodes.
+func (a *Accounts) PromiseInodes(count int64) {
+	for _, acc := range a.Of {
+		acc.PromisedCount.Add(count)
 	}
 }
 
@@ -105,7 +114,7 @@ func (b *Book) Each(fn func(*Account) bool) {
 func (a *Accounts) Admit(n int64, over func(acc *Account, count int64) error) error {
 	for i, acc := range a.Of {
 		count := acc.Count.Add(n)
-		if count <= acc.Bound.Load() {
+		if count+acc.PromisedCount.Load() <= acc.Bound.Load() {
 			continue
 		}
 		if err := over(acc, count); err != nil {

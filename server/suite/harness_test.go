@@ -16,6 +16,7 @@
 //	STRAKE_SUITE_SEED     seed of the random tests (default: the clock's; each prints the one it used)
 //	STRAKE_SUITE_TLS      0: nodes run with --insecure; 1: all speak TLS (default: TLS, but for layout addresses)
 //	STRAKE_SUITE_COPIES   2: files are mirrored by default, in layouts of several processes. Tests that count space or requests then fail
+//	STRAKE_SUITE_MOUNT    options for every mount, such as writeback. Tests that count requests or locks may then fail
 //	STRAKE_TEST_FUSE_CPUS the processors that every mount sizes its readers by (default: see manyReaders)
 //	STRAKE_SUITE_DEBIAN   a folder made by debootstrap, which the tests of packages copy in place of making one
 //	STRAKE_TORTURE        kinds of faults of the torture test: see torture_test.go
@@ -503,6 +504,7 @@ func (c *cluster) addCombined(bin string, opts clusterOptions) error {
 }
 
 func (c *cluster) add(name, web string, opts clusterOptions, args []string, data ...string) {
+	opts.mount = strings.Trim(opts.mount+","+os.Getenv("STRAKE_SUITE_MOUNT"), ",")
 	if opts.mount != "" && (name == "all" || strings.HasPrefix(name, "client")) {
 		args = append(args, "-o", opts.mount)
 	}

@@ -188,7 +188,7 @@ func (p *Process) mountOptions(node *server.Node, cache *osc.Cache, i int) fs.Op
 			Sync: m.Options.Sync, DirSync: m.Options.DirSync,
 		},
 	}
-	o.NoDirAtime = m.Options.NoDirAtime
+	o.NoDirAtime, o.WriteBack = m.Options.NoDirAtime, m.Options.WriteBack
 	switch m.Options.Atime {
 	case config.AtimeNever:
 		o.Atime = client.NoAtime

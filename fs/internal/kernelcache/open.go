@@ -70,7 +70,13 @@ func (p *Pages) chooseCaching(ctx context.Context, caller *fuse.InHeader, h Open
 		if !h.Paged() && !(h.Append() && h.Direct()) {
 			h.ForcePages(ctx)
 		}
-	case access != syscall.O_RDONLY && !(p.canObserve(caller) && p.features.has(featureCallerSyscall)):
-		h.AvoidPages() // A write through the pages makes it necessary to know who holds the inode's lock: see awaitInodeLock.
+	case access != syscall.O_RDONLY && !p.MayWritePaged(caller):
+		h.AvoidPages()
 	}
+}
+
+// MayWritePaged reports whether a caller's writes may go through the page cache. That makes it necessary to know who holds the inode's lock: see
+// awaitInodeLock.
+func (p *Pages) MayWritePaged(caller *fuse.InHeader) bool {
+	return p.canObserve(caller) && p.features.has(featureCallerSyscall)
 }

@@ -12101,6 +12101,610 @@ func (x *ReclaimRequest) GetAvailBytes() uint64 {
 	return 0
 }
 
+// DelegateRequest has sequences delegated to the client, and asks for an allowance for each owner.
+type DelegateRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Seqs   []uint64               `protobuf:"fixed64,1,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	Owners []*QuotaOwner          `protobuf:"bytes,2,rep,name=owners,proto3" json:"owners,omitempty"`
+	// template is the default layout of the directory in which the client wants to create, empty for none.
+	Template []byte `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
+	// restore hands back, during a recovery, what an earlier start has granted. floor is that of the last RecallReply.
+	Restore       bool   `protobuf:"varint,4,opt,name=restore,proto3" json:"restore,omitempty"`
+	Floor         uint64 `protobuf:"varint,5,opt,name=floor,proto3" json:"floor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DelegateRequest) Reset() {
+	*x = DelegateRequest{}
+	mi := &file_wire_proto_msgTypes[136]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DelegateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DelegateRequest) ProtoMessage() {}
+
+func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[136]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
+func (*DelegateRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{136}
+}
+
+func (x *DelegateRequest) GetSeqs() []uint64 {
+	if x != nil {
+		return x.Seqs
+	}
+	return nil
+}
+
+func (x *DelegateRequest) GetOwners() []*QuotaOwner {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
+func (x *DelegateRequest) GetTemplate() []byte {
+	if x != nil {
+		return x.Template
+	}
+	return nil
+}
+
+func (x *DelegateRequest) GetRestore() bool {
+	if x != nil {
+		return x.Restore
+	}
+	return false
+}
+
+func (x *DelegateRequest) GetFloor() uint64 {
+	if x != nil {
+		return x.Floor
+	}
+	return 0
+}
+
+type QuotaOwner struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uid           uint32                 `protobuf:"varint,1,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid           uint32                 `protobuf:"varint,2,opt,name=gid,proto3" json:"gid,omitempty"`
+	Project       uint32                 `protobuf:"varint,3,opt,name=project,proto3" json:"project,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaOwner) Reset() {
+	*x = QuotaOwner{}
+	mi := &file_wire_proto_msgTypes[137]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaOwner) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaOwner) ProtoMessage() {}
+
+func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[137]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
+func (*QuotaOwner) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{137}
+}
+
+func (x *QuotaOwner) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *QuotaOwner) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+func (x *QuotaOwner) GetProject() uint32 {
+	if x != nil {
+		return x.Project
+	}
+	return 0
+}
+
+// DelegateReply has the terms under which the client may defer changes until the next recall.
+type DelegateReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// layout is that of new files. It has no objects.
+	Layout []byte `protobuf:"bytes,1,opt,name=layout,proto3" json:"layout,omitempty"`
+	// trusted says that the client's root and its kernel's permission checks count.
+	Trusted bool `protobuf:"varint,2,opt,name=trusted,proto3" json:"trusted,omitempty"`
+	// logged says that the changelog is on, trash that the trash is.
+	Logged        bool `protobuf:"varint,3,opt,name=logged,proto3" json:"logged,omitempty"`
+	Trash         bool `protobuf:"varint,4,opt,name=trash,proto3" json:"trash,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DelegateReply) Reset() {
+	*x = DelegateReply{}
+	mi := &file_wire_proto_msgTypes[138]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DelegateReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DelegateReply) ProtoMessage() {}
+
+func (x *DelegateReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[138]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
+func (*DelegateReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{138}
+}
+
+func (x *DelegateReply) GetLayout() []byte {
+	if x != nil {
+		return x.Layout
+	}
+	return nil
+}
+
+func (x *DelegateReply) GetTrusted() bool {
+	if x != nil {
+		return x.Trusted
+	}
+	return false
+}
+
+func (x *DelegateReply) GetLogged() bool {
+	if x != nil {
+		return x.Logged
+	}
+	return false
+}
+
+func (x *DelegateReply) GetTrash() bool {
+	if x != nil {
+		return x.Trash
+	}
+	return false
+}
+
+// BatchRequest has deferred changes in their order. They become one transaction.
+type BatchRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Callers       []*Caller              `protobuf:"bytes,1,rep,name=callers,proto3" json:"callers,omitempty"`
+	Layouts       [][]byte               `protobuf:"bytes,2,rep,name=layouts,proto3" json:"layouts,omitempty"`
+	Changes       []*Change              `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchRequest) Reset() {
+	*x = BatchRequest{}
+	mi := &file_wire_proto_msgTypes[139]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchRequest) ProtoMessage() {}
+
+func (x *BatchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[139]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
+func (*BatchRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{139}
+}
+
+func (x *BatchRequest) GetCallers() []*Caller {
+	if x != nil {
+		return x.Callers
+	}
+	return nil
+}
+
+func (x *BatchRequest) GetLayouts() [][]byte {
+	if x != nil {
+		return x.Layouts
+	}
+	return nil
+}
+
+func (x *BatchRequest) GetChanges() []*Change {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+// Change is one deferred operation on the inode ino.
+type Change struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// kind is a wire.ChangeKind. caller and layout are indices into the batch's lists.
+	Kind   uint32 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Caller uint32 `protobuf:"varint,2,opt,name=caller,proto3" json:"caller,omitempty"`
+	Layout uint32 `protobuf:"varint,3,opt,name=layout,proto3" json:"layout,omitempty"`
+	TimeNs int64  `protobuf:"varint,4,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	Ino    uint64 `protobuf:"varint,5,opt,name=ino,proto3" json:"ino,omitempty"`
+	// dir and name are the entry that is made, removed or renamed. Without dir, name is that of an extended attribute.
+	Dir  uint64 `protobuf:"varint,6,opt,name=dir,proto3" json:"dir,omitempty"`
+	Name []byte `protobuf:"bytes,7,opt,name=name,proto3" json:"name,omitempty"`
+	// to_dir and to_name are the new entry of a rename, and replaced is the inode that had it, 0 for none.
+	ToDir    uint64 `protobuf:"varint,8,opt,name=to_dir,json=toDir,proto3" json:"to_dir,omitempty"`
+	ToName   []byte `protobuf:"bytes,9,opt,name=to_name,json=toName,proto3" json:"to_name,omitempty"`
+	Replaced uint64 `protobuf:"varint,10,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	Mode     uint32 `protobuf:"varint,11,opt,name=mode,proto3" json:"mode,omitempty"`
+	// value is a symlink's target, an extended attribute's value, or bytes that were appended to the file, last at written_ns.
+	Value     []byte `protobuf:"bytes,12,opt,name=value,proto3" json:"value,omitempty"`
+	WrittenNs int64  `protobuf:"varint,13,opt,name=written_ns,json=writtenNs,proto3" json:"written_ns,omitempty"`
+	// flags are those of open(2) for a create, and an attr.Valid for a setattr, whose values are in attr.
+	Flags uint32 `protobuf:"varint,14,opt,name=flags,proto3" json:"flags,omitempty"`
+	Attr  *Attr  `protobuf:"bytes,15,opt,name=attr,proto3" json:"attr,omitempty"`
+	// void says that the inode was created and removed within the batch. The change only counts for its job, with void_bytes as written, and
+	// moves the times of its directories.
+	Void          bool   `protobuf:"varint,16,opt,name=void,proto3" json:"void,omitempty"`
+	VoidBytes     uint32 `protobuf:"varint,17,opt,name=void_bytes,json=voidBytes,proto3" json:"void_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Change) Reset() {
+	*x = Change{}
+	mi := &file_wire_proto_msgTypes[140]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Change) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Change) ProtoMessage() {}
+
+func (x *Change) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[140]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Change.ProtoReflect.Descriptor instead.
+func (*Change) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{140}
+}
+
+func (x *Change) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *Change) GetCaller() uint32 {
+	if x != nil {
+		return x.Caller
+	}
+	return 0
+}
+
+func (x *Change) GetLayout() uint32 {
+	if x != nil {
+		return x.Layout
+	}
+	return 0
+}
+
+func (x *Change) GetTimeNs() int64 {
+	if x != nil {
+		return x.TimeNs
+	}
+	return 0
+}
+
+func (x *Change) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Change) GetDir() uint64 {
+	if x != nil {
+		return x.Dir
+	}
+	return 0
+}
+
+func (x *Change) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *Change) GetToDir() uint64 {
+	if x != nil {
+		return x.ToDir
+	}
+	return 0
+}
+
+func (x *Change) GetToName() []byte {
+	if x != nil {
+		return x.ToName
+	}
+	return nil
+}
+
+func (x *Change) GetReplaced() uint64 {
+	if x != nil {
+		return x.Replaced
+	}
+	return 0
+}
+
+func (x *Change) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *Change) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *Change) GetWrittenNs() int64 {
+	if x != nil {
+		return x.WrittenNs
+	}
+	return 0
+}
+
+func (x *Change) GetFlags() uint32 {
+	if x != nil {
+		return x.Flags
+	}
+	return 0
+}
+
+func (x *Change) GetAttr() *Attr {
+	if x != nil {
+		return x.Attr
+	}
+	return nil
+}
+
+func (x *Change) GetVoid() bool {
+	if x != nil {
+		return x.Void
+	}
+	return false
+}
+
+func (x *Change) GetVoidBytes() uint32 {
+	if x != nil {
+		return x.VoidBytes
+	}
+	return 0
+}
+
+type BatchReply struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Recovery []byte                 `protobuf:"bytes,1,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	// expired ends the client's terms: a limit is near.
+	Expired       bool `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchReply) Reset() {
+	*x = BatchReply{}
+	mi := &file_wire_proto_msgTypes[141]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchReply) ProtoMessage() {}
+
+func (x *BatchReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[141]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
+func (*BatchReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{141}
+}
+
+func (x *BatchReply) GetRecovery() []byte {
+	if x != nil {
+		return x.Recovery
+	}
+	return nil
+}
+
+func (x *BatchReply) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
+// RecallRequest ends the client's terms and has it send its deferred changes. It also releases the inodes inos, each with the files in it,
+// or all inodes. A client that needs more time replies EAGAIN.
+type RecallRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Inos          []uint64               `protobuf:"varint,1,rep,packed,name=inos,proto3" json:"inos,omitempty"`
+	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecallRequest) Reset() {
+	*x = RecallRequest{}
+	mi := &file_wire_proto_msgTypes[142]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecallRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecallRequest) ProtoMessage() {}
+
+func (x *RecallRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[142]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
+func (*RecallRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{142}
+}
+
+func (x *RecallRequest) GetInos() []uint64 {
+	if x != nil {
+		return x.Inos
+	}
+	return nil
+}
+
+func (x *RecallRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+type RecallReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// floor says that the client holds no inode with a lower number, and never will.
+	Floor         uint64 `protobuf:"varint,1,opt,name=floor,proto3" json:"floor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecallReply) Reset() {
+	*x = RecallReply{}
+	mi := &file_wire_proto_msgTypes[143]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecallReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecallReply) ProtoMessage() {}
+
+func (x *RecallReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[143]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
+func (*RecallReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{143}
+}
+
+func (x *RecallReply) GetFloor() uint64 {
+	if x != nil {
+		return x.Floor
+	}
+	return 0
+}
+
 type ParentsReply_Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -12112,7 +12716,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12124,7 +12728,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13285,7 +13889,57 @@ const file_wire_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\fR\x06result\"1\n" +
 	"\x0eReclaimRequest\x12\x1f\n" +
 	"\vavail_bytes\x18\x01 \x01(\x04R\n" +
-	"availBytesB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
+	"availBytes\"\xa2\x01\n" +
+	"\x0fDelegateRequest\x12\x12\n" +
+	"\x04seqs\x18\x01 \x03(\x06R\x04seqs\x12/\n" +
+	"\x06owners\x18\x02 \x03(\v2\x17.strake.wire.QuotaOwnerR\x06owners\x12\x1a\n" +
+	"\btemplate\x18\x03 \x01(\fR\btemplate\x12\x18\n" +
+	"\arestore\x18\x04 \x01(\bR\arestore\x12\x14\n" +
+	"\x05floor\x18\x05 \x01(\x04R\x05floor\"J\n" +
+	"\n" +
+	"QuotaOwner\x12\x10\n" +
+	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
+	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x18\n" +
+	"\aproject\x18\x03 \x01(\rR\aproject\"o\n" +
+	"\rDelegateReply\x12\x16\n" +
+	"\x06layout\x18\x01 \x01(\fR\x06layout\x12\x18\n" +
+	"\atrusted\x18\x02 \x01(\bR\atrusted\x12\x16\n" +
+	"\x06logged\x18\x03 \x01(\bR\x06logged\x12\x14\n" +
+	"\x05trash\x18\x04 \x01(\bR\x05trash\"\x86\x01\n" +
+	"\fBatchRequest\x12-\n" +
+	"\acallers\x18\x01 \x03(\v2\x13.strake.wire.CallerR\acallers\x12\x18\n" +
+	"\alayouts\x18\x02 \x03(\fR\alayouts\x12-\n" +
+	"\achanges\x18\x03 \x03(\v2\x13.strake.wire.ChangeR\achanges\"\xa2\x03\n" +
+	"\x06Change\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
+	"\x06caller\x18\x02 \x01(\rR\x06caller\x12\x16\n" +
+	"\x06layout\x18\x03 \x01(\rR\x06layout\x12\x17\n" +
+	"\atime_ns\x18\x04 \x01(\x03R\x06timeNs\x12\x10\n" +
+	"\x03ino\x18\x05 \x01(\x04R\x03ino\x12\x10\n" +
+	"\x03dir\x18\x06 \x01(\x04R\x03dir\x12\x12\n" +
+	"\x04name\x18\a \x01(\fR\x04name\x12\x15\n" +
+	"\x06to_dir\x18\b \x01(\x04R\x05toDir\x12\x17\n" +
+	"\ato_name\x18\t \x01(\fR\x06toName\x12\x1a\n" +
+	"\breplaced\x18\n" +
+	" \x01(\x04R\breplaced\x12\x12\n" +
+	"\x04mode\x18\v \x01(\rR\x04mode\x12\x14\n" +
+	"\x05value\x18\f \x01(\fR\x05value\x12\x1d\n" +
+	"\n" +
+	"written_ns\x18\r \x01(\x03R\twrittenNs\x12\x14\n" +
+	"\x05flags\x18\x0e \x01(\rR\x05flags\x12%\n" +
+	"\x04attr\x18\x0f \x01(\v2\x11.strake.wire.AttrR\x04attr\x12\x12\n" +
+	"\x04void\x18\x10 \x01(\bR\x04void\x12\x1d\n" +
+	"\n" +
+	"void_bytes\x18\x11 \x01(\rR\tvoidBytes\"B\n" +
+	"\n" +
+	"BatchReply\x12\x1a\n" +
+	"\brecovery\x18\x01 \x01(\fR\brecovery\x12\x18\n" +
+	"\aexpired\x18\x02 \x01(\bR\aexpired\"5\n" +
+	"\rRecallRequest\x12\x12\n" +
+	"\x04inos\x18\x01 \x03(\x04R\x04inos\x12\x10\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"#\n" +
+	"\vRecallReply\x12\x14\n" +
+	"\x05floor\x18\x01 \x01(\x04R\x05floorB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
 
 var (
 	file_wire_proto_rawDescOnce sync.Once
@@ -13300,7 +13954,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 137)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 145)
 var file_wire_proto_goTypes = []any{
 	(MirrorRequest_Verb)(0),      // 0: strake.wire.MirrorRequest.Verb
 	(HealRequest_Verb)(0),        // 1: strake.wire.HealRequest.Verb
@@ -13440,7 +14094,15 @@ var file_wire_proto_goTypes = []any{
 	(*TrashRequest)(nil),         // 135: strake.wire.TrashRequest
 	(*TrashReply)(nil),           // 136: strake.wire.TrashReply
 	(*ReclaimRequest)(nil),       // 137: strake.wire.ReclaimRequest
-	(*ParentsReply_Link)(nil),    // 138: strake.wire.ParentsReply.Link
+	(*DelegateRequest)(nil),      // 138: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),           // 139: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),        // 140: strake.wire.DelegateReply
+	(*BatchRequest)(nil),         // 141: strake.wire.BatchRequest
+	(*Change)(nil),               // 142: strake.wire.Change
+	(*BatchReply)(nil),           // 143: strake.wire.BatchReply
+	(*RecallRequest)(nil),        // 144: strake.wire.RecallRequest
+	(*RecallReply)(nil),          // 145: strake.wire.RecallReply
+	(*ParentsReply_Link)(nil),    // 146: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
 	11,  // 0: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
@@ -13522,7 +14184,7 @@ var file_wire_proto_depIdxs = []int32{
 	23,  // 76: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
 	4,   // 77: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
 	23,  // 78: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	138, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	146, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
 	4,   // 80: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
 	0,   // 81: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
 	116, // 82: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
@@ -13539,11 +14201,15 @@ var file_wire_proto_depIdxs = []int32{
 	117, // 93: strake.wire.HealRequest.object:type_name -> strake.wire.Object
 	134, // 94: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
 	4,   // 95: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	96,  // [96:96] is the sub-list for method output_type
-	96,  // [96:96] is the sub-list for method input_type
-	96,  // [96:96] is the sub-list for extension type_name
-	96,  // [96:96] is the sub-list for extension extendee
-	0,   // [0:96] is the sub-list for field type_name
+	139, // 96: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	4,   // 97: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	142, // 98: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	5,   // 99: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	100, // [100:100] is the sub-list for method output_type
+	100, // [100:100] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -13557,7 +14223,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   137,
+			NumMessages:   145,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -33,7 +33,7 @@
 // The other invariants hold for the records that were written, not for those that can be read.
 //
 // Precondition of every change: the caller keeps others from changing what it has read until the transaction is published. Only UpdateDir
-// may run side by side on one directory. A Txn does not see its own steps, and never waits but for a page of the store.
+// may run side by side on one directory. Only a compound Txn sees its own steps. A Txn never waits but for a page of the store.
 //
 // MtimeMarks.mu and Losses.mu are taken alone. TrashBook.scanMu is held across a publish, and before TrashBook.mu.
 package mdd

@@ -26,7 +26,22 @@ func (t *Txn) encode(n *record.Inode) []byte {
 // Get reads an inode into n. One that does not exist is status.Stale, which makes a client's kernel look its name up again once.
 // One that is damaged or lost satisfies IsDamaged. n has StateLost then if, and only if, it holds the placeholder of a repair.
 func (t *Txn) Get(f fid.FID, n *record.Inode) error {
-	v, err := t.NS.KV.Get(t.Env, t.NS.Tables.Inode, t.key(f))
+	if t.Gate != nil {
+		if err := t.Gate.Admit(t, f); err != nil {
+			return err
+		}
+	}
+	return t.GetUngated(f, n)
+}
+
+// Gate decides whether an inode may be read now.
+type Gate interface {
+	Admit(t *Txn, f fid.FID) error
+}
+
+// GetUngated is Get without asking the Gate.
+func (t *Txn) GetUngated(f fid.FID, n *record.Inode) error {
+	v, err := t.reader().Get(t.Env, t.NS.Tables.Inode, t.key(f))
 	switch {
 	case err == nil:
 		if err = n.Decode(f, v); err == nil && (n.State&record.StateLost == 0 || t.Repairing) {
@@ -63,6 +78,10 @@ func (t *Txn) GetDir(c *attr.Cred, f fid.FID, dir *record.Inode) error {
 
 // Put adds an inode's record to the transaction, stamped with it.
 func (t *Txn) Put(n *record.Inode) {
+	if t.compound.KV != nil && n.IsDir() { // The record replaces earlier steps that have stamped the content.
+		t.PutNew(n)
+		return
+	}
 	n.Own = record.Stamp{Client: n.Own.Followed(t.Client, t.NS.KV.Committed())}
 	t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n), record.AtOwnStamp)
 }

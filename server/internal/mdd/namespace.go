@@ -75,6 +75,8 @@ type Origin struct {
 	Job, NID []byte
 	// Replay exempts from quota limits, which the first run has passed.
 	Replay bool
+	// Promised exempts from them too: the caller has set the room aside.
+	Promised bool
 	// ToTrash has Unlink and Rename put the name that they remove into the trash.
 	ToTrash bool
 }
@@ -90,15 +92,18 @@ type Txn struct {
 	Repairing bool
 	// Viewer, unless it is nil, decides which inodes of the trash Get finds. Bind clears it.
 	Viewer TrashViewer
+	// Gate, unless it is nil, is asked before each Get. Bind clears it.
+	Gate Gate
 	// Died are the inodes that the transaction ends, Removed the entries that it takes away.
 	Died    []fid.FID
 	Removed []EntryID
 	// Rewritten are the files whose component on the MDT it overwrites as a whole, or that it truncates inside that component.
 	Rewritten []fid.FID
 
-	layouts []LayoutChange
-	charges []charge
-	trashed []trashChange
+	layouts  []LayoutChange
+	charges  []charge
+	trashed  []trashChange
+	compound compound
 	// lastOwner caches the accounts looked up last, in lastBook.
 	lastOwner *quota.Accounts
 	lastBook  *quota.Book
@@ -122,13 +127,14 @@ func (ns *Namespace) NewTxn() *Txn {
 
 // Bind readies t, which may be the zero value, to read ns with the memory of e.
 func (t *Txn) Bind(ns *Namespace, e *env.Env) {
-	t.Viewer = nil
+	t.Viewer, t.Gate, t.compound.KV = nil, nil, nil
 	t.NS, t.Env, t.Tx, t.Died, t.Rewritten = ns, e, nil, t.Died[:0], t.Rewritten[:0]
 }
 
 // Begin starts an empty transaction, and aborts one that was not published.
 func (t *Txn) Begin(by Origin) {
 	t.Abort()
+	t.compound.KV = nil
 	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
 	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
 }

@@ -96,6 +96,11 @@ func (t *Txn) admit(n *record.Inode) error {
 		return nil
 	}
 	a := t.Accounts(n)
+	if t.Promised { // The promise ends before the transaction is published.
+		t.NS.Accounting.add(a, quota.Usage{Inodes: 1})
+		t.charge(a, quota.Usage{Inodes: 1}, true)
+		return nil
+	}
 	if t.NS.OverBound == nil || t.Cred.Can(attr.CapsQuota) || t.Replay {
 		t.charge(a, quota.Usage{Inodes: 1}, false)
 		return nil

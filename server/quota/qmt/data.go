@@ -59,6 +59,16 @@ func (mu *roomMutex) Unlock() {
 // RecallBy says how the metadata target's promises to an account are recalled. recall must not wait for good for a write that waits for the master.
 func (m *Master) RecallBy(recall func(context.Context, *quota.Account)) { m.promises.Store(&recall) }
 
+// FlushBy says how clients are made to send the changes that they have deferred, and to ask for new allowances.
+func (m *Master) FlushBy(flush func(context.Context) error) { m.flush.Store(&flush) }
+
+func (m *Master) flushClients(ctx context.Context) error {
+	if flush := m.flush.Load(); flush != nil {
+		return (*flush)(ctx)
+	}
+	return nil
+}
+
 // recallPromises has the metadata target give back what it has promised to an id and is not used.
 func (m *Master) recallPromises(ctx context.Context, id quota.ID) {
 	recall := m.promises.Load()

@@ -72,6 +72,7 @@ type Master struct {
 	serial   atomic.Uint64
 	softUnit atomic.Int64
 	promises atomic.Pointer[func(context.Context, *quota.Account)] // see RecallBy
+	flush    atomic.Pointer[func(context.Context) error]           // see FlushBy
 	figs     figures
 
 	mu       sync.RWMutex

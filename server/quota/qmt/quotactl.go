@@ -46,6 +46,12 @@ func (m *Master) Quotactl(ctx context.Context, who *attr.Cred, q *wirepb.Quotact
 	if !who.Root() && !mayLook(who, q.Cmd, id) {
 		return status.Errorf(status.Perm, "quota: only root may do that")
 	}
+	if err := m.flushClients(ctx); err != nil {
+		return err
+	}
+	if q.Cmd == cmdSet || q.Cmd == cmdSetDefault || q.Cmd == cmdForget {
+		defer m.flushClients(context.WithoutCancel(ctx)) // Allowances may have been granted meanwhile. It fails only when the MDT stops.
+	}
 	switch q.Cmd {
 	case cmdGet:
 		m.catchUp(ctx) // What was deleted or given away counts no more.

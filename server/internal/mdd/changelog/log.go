@@ -18,6 +18,8 @@ import (
 
 // Options of a Log.
 type Options struct {
+	// Flush, which may be nil, has clients send what they have deferred. It runs before and after a user is registered.
+	Flush func()
 	// Name is the target's, for parameters and messages.
 	Name   string
 	Device store.Device

@@ -267,7 +267,7 @@ func (n *Inode) decodeSections(v []byte) error {
 
 // DirSize is the st_size of a directory with so many entries: whole blocks of 4 KiB, 32 bytes an entry. A directory has no st_blocks, so that
 // du counts what files take, as quota does.
-func DirSize(entries uint64) uint64 { return (entries/128 + 1) * 4096 }
+func DirSize(entries uint64) uint64 { return attr.DirSize(entries) }
 
 // Parent deltas. A delta changes what parallel operations in one directory share; big-endian:
 //

@@ -1,0 +1,162 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/dom"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/mdc"
+)
+
+// This file is what the metadata write-back cache (fs/internal/writeback), which stands in front of a Client, needs of it.
+
+// Deferrer answers calls about the inodes that it holds, and sends their changes later.
+type Deferrer interface {
+	// Holds reports whether the MDT's replies about an inode may be out of date.
+	Holds(f fid.FID) bool
+	// Entered tells of a directory's attributes after a request that has added a name (1), removed it (-1) or replaced it (0).
+	Entered(dir attr.Attr, name string, delta int)
+	// Flush waits until the MDT has all that is deferred.
+	Flush(ctx context.Context) error
+	// Silent is Owner.Silent.
+	Silent()
+}
+
+// noDeferrer is the Deferrer of a mount without write-back.
+type noDeferrer struct{}
+
+func (noDeferrer) Holds(fid.FID) bool             { return false }
+func (noDeferrer) Entered(attr.Attr, string, int) {}
+func (noDeferrer) Flush(context.Context) error    { return nil }
+func (noDeferrer) Silent()                        {}
+
+// SetDeferrer is called before the client is used.
+func (c *Client) SetDeferrer(d Deferrer) { c.front.Store(&d) }
+
+func (c *Client) deferrer() Deferrer {
+	if d := c.front.Load(); d != nil {
+		return *d
+	}
+	return noDeferrer{}
+}
+
+// tellRenamed is Deferrer.Entered for both names of a rename.
+func (c *Client) tellRenamed(r *mdc.Renaming, out *mdc.Renamed) {
+	removed, added := 0, 0
+	if r.Flags&(RenameExchange|RenameWhiteout) == 0 && out.Moved.FID != out.Target.FID {
+		removed = -1
+	}
+	if out.Target.FID.IsZero() {
+		added = 1
+	}
+	c.deferrer().Entered(out.FromParent, r.FromName, removed)
+	c.deferrer().Entered(out.ToParent, r.ToName, added)
+}
+
+// Outdate keeps what was fetched of an inode until now from being used.
+func (c *Client) Outdate(f fid.FID) {
+	c.changed(f.Ino())
+	c.names.forget(f.Ino())
+}
+
+// TakeBack makes the kernel forget what it was told of an inode with one name. It waits for no request.
+func (c *Client) TakeBack(f fid.FID, at Entry, told Told) {
+	k := c.kernel.Load()
+	if k != nil && told.Entry {
+		k.DropEntries(f, []Entry{at}, true)
+	}
+	if k != nil && told.Attr {
+		k.DropAttr(f, false) // No listing has its attributes.
+	}
+}
+
+// Follow has the kernel's entry of a directory follow renames by other clients, for which it fetches the name's lock. It does not wait.
+func (c *Client) Follow(dir fid.FID, at Entry) {
+	c.retire.aside(func() {
+		var a attr.Attr
+		err := c.Lookup(c.ctx, &mdc.Caller{}, at.Parent, at.Name, &a)
+		if got, cached := c.CachedName(at.Parent, at.Name); err == nil && cached && got == dir {
+			return
+		}
+		if m, ok := c.kernel.Load().Kernel.(Mover); ok {
+			m.MayMove(dir)
+		}
+	})
+}
+
+// NoteRename tells of a rename that the Deferrer has answered: see Renaming.
+func (c *Client) NoteRename() { c.renamedAt.Store(time.Now().UnixNano()) }
+
+// NoteLoss makes the next sync of the mount fail.
+func (c *Client) NoteLoss() { c.lost.Inc() }
+
+// AtimeDue reports whether a read now, through an open with these flags of open(2), moves an inode's access time.
+func (c *Client) AtimeDue(a *attr.Attr, flags uint32) bool {
+	return c.atimePolicy(a, flags).due(a.Atime, a.Mtime, a.Ctime, now())
+}
+
+// AtimeDue is Client.AtimeDue for a listing of the directory, whose attributes are a.
+func (d *Dir) AtimeDue(a *attr.Attr) bool { return d.atime.due(a.Atime, a.Mtime, a.Ctime, now()) }
+
+// Adopt is Open for a file that the kernel has open already, through its page cache if paged. The kernel's size and pages are right. It drops
+// none of them: the request that waits for Adopt may have one locked.
+// Precondition: no other client has seen the file.
+func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, paged bool) (*Handle, error) {
+	var a attr.Attr
+	uncounted := *who
+	uncounted.Job = nil
+	h, err := c.open(ctx, &uncounted, f, opening{flags: flags, thread: who.PID, job: who.Job, adopted: true}, &a)
+	if err != nil {
+		return nil, err
+	}
+	if !paged {
+		h.AvoidPages()
+		h.SparePages()
+		return h, nil
+	}
+	h.in.followed.Store(true)
+	h.in.filled.Store(true)
+	h.UsePages(ctx, flags)
+	head := c.heads.Open(f)
+	defer head.Close()
+	var pin dom.Pin
+	if !head.TryLock(ldlm.PR, &pin) {
+		if err := head.Lock(ctx, ldlm.PR, 0, &pin); err != nil {
+			h.Release()
+			return nil, err
+		}
+	}
+	defer pin.Unlock()
+	pin.Touch(a.Size)
+	return h, nil
+}
+
+// NameSet knows which names directories certainly lack, in bounded memory.
+type NameSet struct{ names Names }
+
+// NewNameSet returns a set that has up to limit names exactly, and several times as many with a few wrong "perhaps".
+func NewNameSet(limit int) *NameSet {
+	s := &NameSet{}
+	s.names.init(limit)
+	return s
+}
+
+// Add enters a name. A directory is known from its first name on.
+func (s *NameSet) Add(dir uint64, name string, first bool) {
+	if first {
+		s.names.begin(dir)
+	}
+	s.names.add(dir, name)
+}
+
+// Remove takes a name out.
+func (s *NameSet) Remove(dir uint64, name string) { s.names.remove(dir, name) }
+
+// Forget takes a directory out.
+func (s *NameSet) Forget(dir uint64) { s.names.forget(dir) }
+
+// Absent reports whether a directory is known and lacks a name.
+func (s *NameSet) Absent(dir uint64, name string) bool { return s.names.absent(dir, name) }

@@ -1,0 +1,138 @@
+package writeback
+
+import (
+	"cmp"
+	"context"
+	"syscall"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+)
+
+// symlinkMax bounds the targets that are kept in memory.
+const symlinkMax = 256
+
+// Make makes an inode without opening it. A directory that the MDT has to make begins a new tree of held inodes.
+func (c Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) error {
+	_, err := c.Cache.create(ctx, who, parent, name, what, a)
+	if err == ErrNotDeferred && c.Cache != nil && what.Mode&attr.TypeMask == attr.TypeDir {
+		err = c.Cache.releaseIfUnsure(ctx, c.Cache.makeTop(ctx, who, parent, name, *what, a), parent)
+	}
+	if ordinary, err := c.fallBack(ctx, err, true, fid.Root); !ordinary {
+		return err
+	}
+	return c.Cache.releaseIfUnsure(ctx, c.Client.Make(ctx, who, parent, name, what, a), parent)
+}
+
+// Create makes a regular file and opens it, as a File if that is deferred and else as a Handle.
+func (c Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (*File, *client.Handle, error) {
+	file, err := c.Cache.create(ctx, who, parent, name, what, a)
+	if ordinary, err := c.fallBack(ctx, err, true, fid.Root, entry{parent.Ino(), name}); !ordinary {
+		return file, nil, err
+	}
+	h, err := c.Client.Create(ctx, who, parent, name, what, a)
+	return nil, h, c.Cache.releaseIfUnsure(ctx, err, parent)
+}
+
+// deferrable reports whether the cache makes such inodes.
+func deferrable(what *mdc.Creation) bool {
+	switch what.Mode & attr.TypeMask {
+	case attr.TypeFile, attr.TypeDir:
+		return !what.Tmpfile && len(what.Layout) == 0 && what.Mode&(attr.SetUID|attr.SetGID) == 0
+	case attr.TypeLink:
+		return what.Symlink != "" && len(what.Symlink) <= symlinkMax
+	}
+	return false
+}
+
+// newAttr is what the MDT makes of a create in a held directory, which has no ACL, but for FID and times.
+func newAttr(who *mdc.Caller, dir *attr.Attr, what *mdc.Creation) attr.Attr {
+	a := attr.Attr{Mode: what.Mode &^ who.Umask, UID: who.UID, GID: who.GID, Nlink: 1, SizeValid: true, NoXattr: true}
+	if dir.Mode&attr.SetGID != 0 {
+		a.GID = dir.GID
+	}
+	if dir.Flags&attr.FlagProjInh != 0 {
+		a.ProjID = dir.ProjID
+	}
+	switch a.Type() {
+	case attr.TypeDir:
+		a.Mode, a.Nlink, a.Size, a.Flags = a.Mode|dir.Mode&attr.SetGID, 2, attr.DirSize(0), dir.Flags
+	case attr.TypeLink:
+		a.Mode, a.Size = attr.TypeLink|0o777, uint64(len(what.Symlink))
+	}
+	return a
+}
+
+// create defers a create. It returns a File if what asks for an open.
+func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (file *File, err error) {
+	err = c.change(ctx, parent, func(dir *inode, t *terms) (err error) {
+		*a = newAttr(who, &dir.attr, what)
+		if !deferrable(what) || !c.tree.absent(dir, name) || !t.permits(who, &dir.attr, mayCreate) || what.Open && !c.mayOpenLocked(t, who, a, what.Flags) {
+			return ErrNotDeferred
+		}
+		if t, err = c.rights.termsFor(dir.template, a); err != nil {
+			return err
+		}
+		if err := c.makeRoomLocked(); err != nil || dir.state != held {
+			return cmp.Or(err, ErrNotDeferred)
+		}
+		if a.FID, err = c.rights.newFID(); err != nil {
+			return err
+		}
+		n := &inode{template: dir.template, data: []byte(what.Symlink)}
+		ch := change{kind: wire.ChangeCreate, by: originOf(who), job: who.Job, n: n, dir: dir, name: name, mode: what.Mode, value: n.data}
+		if a.IsFile() {
+			n.layout, ch.layout = t.Layout, t.Layout
+		}
+		if what.Open {
+			file = c.openLocked(n, who, what.Flags)
+			ch.flags, ch.unfinished, file.created = what.Flags|syscall.O_CREAT, file.writes(), c.log.last+1
+		}
+		now := c.logLocked(t, &ch)
+		a.Atime, a.Mtime, a.Ctime, a.Btime = now, now, now, now
+		n.attr, n.appendTo = *a, n.changed
+		c.tree.inodes[n.ino()] = n
+		c.tree.link(dir, n, name, now)
+		return nil
+	})
+	return file, err
+}
+
+// makeTop has the MDT make a directory with a delegated FID, and holds it unless its inodes would inherit an ACL or flags.
+func (c *Cache) makeTop(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what mdc.Creation, a *attr.Attr) error {
+	r := &c.rights
+	err := c.do(ctx, func() (err error) {
+		if err = c.makeRoomLocked(); err == nil {
+			what.FID, err = r.newFID()
+		}
+		if err == nil {
+			r.making[what.FID.Ino()] = true
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err = c.Flush(ctx); err == nil { // The MDT accepts the FIDs of a sequence only roughly in their order.
+		err = c.o.Client.Make(ctx, who, parent, name, &what, a)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ino := what.FID.Ino()
+	if c.o.Client.Outdate(what.FID); err == nil && r.making[ino] && a.NoXattr && a.Flags&^attr.FlagProjInh == 0 {
+		n := &inode{attr: *a, at: entry{parent.Ino(), name}, template: what.Inherited, changed: c.log.acked}
+		c.tree.inodes[ino], c.tree.names[n.at] = n, n
+		if dir := c.tree.inodes[n.at.dir]; dir != nil {
+			c.tree.countOther(dir, name, -1)
+		}
+	}
+	delete(r.making, ino)
+	if kind := status.Of(err); kind == status.Overtaken || kind == status.Protocol { // After an eviction the sequence is nobody's.
+		return ErrNotDeferred
+	}
+	return err
+}

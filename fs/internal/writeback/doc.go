@@ -1,0 +1,25 @@
+// Package writeback is the metadata write-back cache of a mount with the option writeback. It stands between packages fusefs and client: it
+// answers calls about the inodes that it holds from memory, and sends their changes to the MDT in batches. docs/design.md has the reasons.
+//
+// Words:
+//
+//   - delegated sequence: a sequence of FIDs whose inodes no other client may see before this mount has released them.
+//   - held inode: one of such a sequence that is in the Cache. A tree of them begins with a directory that an ordinary request has made.
+//   - change: a deferred operation. The log has those that the MDT has not acknowledged. An inode without any is clean.
+//   - terms: the MDT's permission to defer changes of one owner's inodes, with the layout of new files. Every recall ends all terms.
+//   - release: to hand a held inode to package client for good. That happens on a recall, before an operation that cannot be deferred, and for room.
+//   - void: of the changes of an inode that is created and removed within one batch. The MDT stores nothing of them.
+//
+// Invariant: an operation is deferred only if the MDT is certain to permit it, with the same result. Every other one, and so every error, is the
+// MDT's to decide.
+//
+// Invariant: changes reach the MDT in their order, and before any later change that is not deferred. Only a file's bytes may travel ahead, with
+// its create. So the loss of the log is the loss of a suffix.
+//
+// Invariant: package client caches nothing of a held inode. When a release ends the inode is clean, the kernel has forgotten what it was
+// told of it, and the MDT knows its opens.
+//
+// Invariant: a release waits for no request of an application.
+//
+// Lock order: Cache.mu, then the mutexes of package client. It is not held across a request or a call of the kernel.
+package writeback

@@ -1,0 +1,206 @@
+package writeback
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+)
+
+// File is an open of a held file, which the MDT does not know. It reads, and appends as far as the file's bytes stay on the MDT. A method that
+// returns ErrNotDeferred has done nothing: the call is then for the result of Handle.
+type File struct {
+	c     *Cache
+	n     *inode
+	who   mdc.Caller
+	flags uint32
+	// direct says that its calls go past the kernel's page cache.
+	direct bool
+
+	// created numbers the change that has made the file with this open, 0 for none. guarded by c.mu
+	created uint64
+	// flushed says that close(2) was called, closed that the kernel has released the open. guarded by c.mu
+	flushed, closed bool
+	// handle or err is what the release of the inode has made of it. guarded by c.mu
+	handle *client.Handle
+	err    error
+}
+
+// openForExec is the flag with which the kernel opens a program.
+const openForExec = 0x20
+
+// accessBits are the permissions that an open with these flags of open(2) needs.
+func accessBits(flags uint32) uint32 {
+	return [...]uint32{mayRead, mayWrite, mayRead | mayWrite, mayRead | mayWrite}[flags&syscall.O_ACCMODE]
+}
+
+func (f *File) writes() bool { return accessBits(f.flags)&mayWrite != 0 }
+
+// mayOpenLocked reports whether an open can be deferred. The MDT has to permit it later, as the open of a file that exists.
+func (c *Cache) mayOpenLocked(t *terms, who *mdc.Caller, a *attr.Attr, flags uint32) bool {
+	return c.files < filesMax && flags&(syscall.O_DIRECT|syscall.O_SYNC|syscall.O_DSYNC|openForExec) == 0 && t.permits(who, a, accessBits(flags)) &&
+		(flags&syscall.O_APPEND == 0 || accessBits(flags) == mayWrite) && (who.Paged || accessBits(flags) != mayRead|mayWrite)
+}
+
+func (c *Cache) openLocked(n *inode, who *mdc.Caller, flags uint32) *File {
+	// Nobody can map a write-only handle, and its writes are faster past the page cache.
+	f := &File{c: c, n: n, who: *who, flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: accessBits(flags) == mayWrite}
+	n.files = append(n.files, f)
+	c.files++
+	return f
+}
+
+// Open opens a regular file, as a File while the cache has its bytes and else as a Handle.
+func (c Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, a *attr.Attr) (file *File, _ *client.Handle, err error) {
+	err = c.Cache.change(ctx, f, func(n *inode, t *terms) error {
+		if !n.attr.IsFile() || uint64(len(n.data)) != n.attr.Size || flags&syscall.O_TRUNC != 0 || !c.Cache.mayOpenLocked(t, who, &n.attr, flags) ||
+			slices.ContainsFunc(n.files, func(other *File) bool { return other.writes() && !other.flushed }) {
+			return ErrNotDeferred
+		}
+		if file, *a = c.Cache.openLocked(n, who, flags), n.attr; file.writes() {
+			n.appendTo = 0
+		}
+		if len(who.Job) > 0 { // For the job's statistics.
+			c.Cache.logLocked(t, &change{kind: wire.ChangeCreate, by: originOf(who), job: who.Job, flags: syscall.O_CREAT, void: true})
+		}
+		return nil
+	})
+	if ordinary, err := c.fallBack(ctx, err, flags&(syscall.O_ACCMODE|syscall.O_TRUNC) != 0, f); !ordinary {
+		return file, nil, err
+	}
+	h, err := c.Client.Open(ctx, who, f, flags, a)
+	return nil, h, err
+}
+
+// Direct reports whether the kernel has to send its calls past the page cache.
+func (f *File) Direct() bool { return f.direct }
+
+// Read fills b from an offset on; fewer bytes only at the end of the file.
+func (f *File) Read(ctx context.Context, b []byte, offset uint64) (count int, err error) {
+	err = f.c.read(ctx, f.n.attr.FID, func(n *inode) error {
+		count = copy(b, n.data[min(offset, uint64(len(n.data))):])
+		if n.state != held {
+			return ErrNotDeferred
+		}
+		return f.c.accessLocked(n, f.c.o.Client.AtimeDue(&n.attr, f.flags))
+	})
+	return count, err
+}
+
+// Write writes all of data at an offset.
+func (f *File) Write(ctx context.Context, data []byte, offset uint64) error {
+	c := f.c
+	return c.change(ctx, f.n.attr.FID, func(n *inode, t *terms) error {
+		end := offset + uint64(len(data))
+		if offset != n.attr.Size || len(data) == 0 || end > min(uint64(layout.OnMDTOf(n.layout)), weightMax) || len(n.files) > 1 {
+			return ErrNotDeferred
+		}
+		if n.appendTo <= c.log.sent {
+			c.logLocked(t, &change{kind: wire.ChangeAppend, by: n.owner(), job: f.who.Job, n: n})
+			n.appendTo = n.changed
+		}
+		blocks := (end + mdc.BlockSize - 1) / mdc.BlockSize * (mdc.BlockSize / 512)
+		ch, grown := c.log.at(n.appendTo), int(blocks-n.attr.Blocks)*512
+		n.data = append(n.data, data...)
+		ch.value, ch.written, ch.weight = n.data[int(offset)-len(ch.value):], time.Now(), ch.weight+grown
+		c.log.weight, c.log.unsent = c.log.weight+grown, c.log.unsent+len(data)
+		n.attr.Size, n.attr.Blocks, n.attr.Mtime = end, blocks, attr.TimeOf(ch.written)
+		n.touch(n.attr.Mtime)
+		return nil
+	})
+}
+
+// Flush serves close(2). It waits for nothing.
+func (f *File) Flush() error {
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	if f.flushed = true; f.n.state == released {
+		return ErrNotDeferred
+	}
+	return f.n.lost
+}
+
+// Fsync makes the file durable, with all that was deferred before it. The file stays held.
+func (f *File) Fsync(ctx context.Context) error {
+	c, id := f.c, f.n.attr.FID
+	if err := c.read(ctx, id, func(*inode) error { return c.flushLocked(ctx, c.log.last) }); err != nil {
+		return err
+	}
+	err := c.o.Client.SyncDir(ctx, id)
+	return cmp.Or(c.do(ctx, func() error { return f.n.lost }), err)
+}
+
+// Release ends the open, or the Handle that it has become. It waits for nothing.
+func (f *File) Release() {
+	c, n := f.c, f.n
+	c.mu.Lock()
+	f.closed = true
+	if f.created > c.log.sent {
+		c.log.at(f.created).unfinished = false
+	}
+	if n.state == held {
+		f.closeLocked()
+	}
+	h := f.handle
+	c.mu.Unlock()
+	if h != nil {
+		h.Release()
+	}
+}
+
+func (f *File) closeLocked() {
+	c, n := f.c, f.n
+	if f.writes() {
+		switch t, err := c.rights.termsFor(n.template, &n.attr); {
+		case err != nil || t.Logged && c.log.full(): // The changelog gets its record from an ordinary close.
+			c.startReleaseLocked(n)
+			return
+		case t.Logged:
+			c.logLocked(t, &change{kind: wire.ChangeClose, by: originOf(&f.who), n: n})
+		}
+	}
+	f.leaveLocked()
+	c.shrinkLocked(n)
+}
+
+func (f *File) leaveLocked() {
+	f.n.files = slices.DeleteFunc(f.n.files, func(other *File) bool { return other == f })
+	f.c.files--
+}
+
+// Handle releases the inode, and returns the ordinary open that the File has become. Either that or the File is released in the end, not both.
+func (f *File) Handle(ctx context.Context) (*client.Handle, error) {
+	if err := f.c.release(ctx, true, f.n.attr.FID); err != nil {
+		return nil, err
+	}
+	return f.handle, f.err
+}
+
+// handOverLocked opens the file at the MDT. It gives the mutex up meanwhile.
+func (f *File) handOverLocked() {
+	c := f.c
+	defer f.leaveLocked()
+	if f.err = f.n.lost; f.err != nil {
+		return
+	}
+	c.mu.Unlock()
+	h, err := c.o.Client.Adopt(c.life, &f.who, f.n.attr.FID, f.flags, !f.direct)
+	c.mu.Lock()
+	if err = cmp.Or(f.n.lost, err); err != nil {
+		f.err = status.Errorf(status.IO, "writeback: the MDT has not taken the open of %v: %s", f.n.attr.FID, err.Error())
+	}
+	if h != nil && (f.closed || err != nil) {
+		h.Release()
+		return
+	}
+	f.handle = h
+}

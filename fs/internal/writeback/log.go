@@ -1,0 +1,122 @@
+package writeback
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/wire"
+)
+
+const (
+	// delay is the age at which a change is sent, and openDelay that of the create of a file which is still being written. Both leave time to
+	// arrive within a second.
+	delay     = 500 * time.Millisecond
+	openDelay = 750 * time.Millisecond
+	// batchBytes leaves room in a request's body for what a replay adds.
+	batchBytes = wire.BodyMax - 8<<10
+	// changeBytes is the most that a change and its caller take of a request besides their strings.
+	changeBytes = 176
+	// weightMax is the most that one change weighs, and so the size of the largest held file.
+	weightMax = 128 << 10
+)
+
+// origin is who has made a change. Supplementary groups are left out: no change that depends on them is deferred.
+type origin struct {
+	uid, gid, umask uint32
+	caps            attr.Caps
+	claims          attr.Claims
+}
+
+func originOf(who *mdc.Caller) origin {
+	return origin{who.UID, who.GID, who.Umask, who.Caps, who.Claims &^ attr.ClaimGroupsUnknown}
+}
+
+// owner is the origin of changes that the kernel has permitted at an open.
+func (n *inode) owner() origin { return origin{uid: n.attr.UID, gid: n.attr.GID} }
+
+// change is one deferred operation. Its fields are those of wirepb.Change.
+type change struct {
+	kind                    wire.ChangeKind
+	by                      origin
+	job                     []byte
+	time, written           time.Time
+	n, dir, toDir, replaced *inode
+	name, toName            string
+	mode, flags, uid, gid   uint32
+	atime, mtime            attr.Time
+	value, layout           []byte
+	// weight is the bytes that it may charge, or that it keeps in memory.
+	weight int
+	// unfinished says that it creates a file which has not been closed. logged keeps it from becoming void.
+	unfinished, logged, void bool
+}
+
+func (c *change) size() int {
+	return changeBytes + len(c.job) + len(c.name) + len(c.toName) + len(c.value)
+}
+
+// log is a ring of changes, numbered from 1. Those up to acked are done with, and those up to sent are on their way.
+type log struct {
+	ring              [wire.AllowanceInodes]change
+	acked, sent, last uint64
+	// demanded is the newest change that somebody waits for, discarded the newest that must not be sent.
+	demanded, discarded uint64
+	// weight is that of all changes, and unsent the size of those behind sent.
+	weight, unsent int
+}
+
+func (l *log) at(number uint64) *change { return &l.ring[number%uint64(len(l.ring))] }
+
+func (l *log) len() int { return int(l.last - l.acked) }
+
+func (l *log) full() bool { return l.len() == len(l.ring) || l.weight+weightMax > wire.AllowanceBytes }
+
+// fillsBatch reports whether more is unsent than a batch takes.
+func (l *log) fillsBatch() bool { return l.last-l.sent > wire.BatchChangesMax || l.unsent > batchBytes }
+
+func (l *log) add(c *change) {
+	l.last++
+	*l.at(l.last) = *c
+	l.weight, l.unsent = l.weight+c.weight, l.unsent+c.size()
+	for _, n := range [...]*inode{c.n, c.dir, c.toDir, c.replaced} {
+		if n != nil {
+			n.changed = l.last
+		}
+	}
+	for _, dir := range [...]*inode{c.dir, c.toDir} {
+		if dir != nil {
+			dir.listed = l.last
+		}
+	}
+}
+
+// cut returns the number of the last change that is to be sent now, sent for none. A batch ends before a file that is still being written, so
+// that a name arrives with its bytes.
+func (l *log) cut(now time.Time) uint64 {
+	end := l.sent
+	if end == l.last || l.demanded <= end && !l.fillsBatch() && now.Sub(l.at(end+1).time) < delay {
+		return end
+	}
+	var layout []byte
+	for size := 0; end < min(l.last, l.sent+wire.BatchChangesMax); end++ {
+		c := l.at(end + 1)
+		if size += c.size(); c.layout != nil && !bytes.Equal(c.layout, layout) {
+			size, layout = size+len(c.layout), c.layout
+		}
+		if size > batchBytes && end > l.sent || c.unfinished && l.demanded <= end && now.Sub(c.time) < openDelay {
+			break
+		}
+	}
+	return end
+}
+
+// take marks the changes up to end as sent, and appends them to batch.
+func (l *log) take(end uint64, batch []*change) []*change {
+	for ; l.sent < end; l.sent++ {
+		batch = append(batch, l.at(l.sent+1))
+		l.unsent -= l.at(l.sent + 1).size()
+	}
+	return batch
+}

@@ -1,0 +1,197 @@
+package writeback
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+// recallSlice is after how long a recall is told that it needs more time. It is well below any lock timeout.
+const recallSlice = 400 * time.Millisecond
+
+// startReleaseLocked begins the release of those inodes that are still held. It runs apart from the call that needs it, whose caller may be killed.
+func (c *Cache) startReleaseLocked(inodes ...*inode) {
+	var leaving []*inode
+	var newest uint64
+	for _, n := range inodes {
+		if n != nil && n.state == held && c.life.Err() == nil {
+			n.state, leaving, newest = flushing, append(leaving, n), max(newest, n.changed)
+		}
+	}
+	if len(leaving) == 0 {
+		return
+	}
+	c.leaving += len(leaving)
+	c.demandLocked(newest)
+	c.workers.Go(func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.waitLocked(c.life, func() bool { return c.log.acked >= newest }) != nil {
+			return
+		}
+		for _, n := range leaving {
+			c.handOverLocked(n)
+			c.leaving--
+			c.progress.Broadcast()
+		}
+	})
+}
+
+// handOverLocked ends the release of a clean inode. It gives the mutex up meanwhile.
+func (c *Cache) handOverLocked(n *inode) {
+	c.takeBackLocked(n)
+	c.o.Client.Outdate(n.attr.FID)
+	n.state = opening
+	for len(n.files) > 0 {
+		n.files[0].handOverLocked()
+	}
+	c.tree.drop(n)
+}
+
+// takeBackLocked makes the kernel forget what it was told of n. It gives the mutex up meanwhile, and leaves the marks: a second caller must not
+// find the work done before it is.
+func (c *Cache) takeBackLocked(n *inode) {
+	at, name, attrs := client.Entry{Parent: fid.FromIno(n.at.dir), Name: n.at.name}, n.toldName, n.toldAttr
+	if name || attrs {
+		c.mu.Unlock()
+		defer c.mu.Lock()
+		c.o.Client.TakeBack(n.attr.FID, at, client.Told{Entry: name, Attr: attrs})
+	}
+}
+
+// Silent implements client.Deferrer.
+func (c *Cache) Silent() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range slices.Collect(maps.Values(c.tree.inodes)) {
+		c.takeBackLocked(n)
+	}
+}
+
+// allReleased returns a condition for waitLocked. Inodes may be nil.
+func allReleased(inodes []*inode) func() bool {
+	return func() bool {
+		for len(inodes) > 0 && (inodes[0] == nil || inodes[0].state == released) {
+			inodes = inodes[1:]
+		}
+		return len(inodes) == 0
+	}
+}
+
+// release releases f, and the inodes that these names lead to, if they are held. With flush it also sends all that is deferred, as a change that is
+// not deferred needs. On a nil Cache it does nothing.
+func (c *Cache) release(ctx context.Context, flush bool, f fid.FID, names ...entry) error {
+	if c == nil {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	inodes := append(make([]*inode, 0, 3), c.tree.inodes[f.Ino()])
+	for _, at := range names {
+		inodes = append(inodes, c.tree.names[at])
+	}
+	if c.startReleaseLocked(inodes...); flush {
+		if err := c.flushLocked(ctx, c.log.last); err != nil {
+			return err
+		}
+	}
+	if err := c.callWaitsLocked(ctx, allReleased(inodes)); err != nil {
+		return err
+	}
+	return c.losses.ofFile(f)
+}
+
+// releaseIfUnsure begins the release of the directories of an ordinary request whose error leaves open whether it is carried out.
+// It returns that error.
+func (c *Cache) releaseIfUnsure(ctx context.Context, err error, dirs ...fid.FID) error {
+	if c != nil && err != nil && (ctx.Err() != nil || status.Of(err) == status.TimedOut || status.Of(err) == status.IO) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for _, dir := range dirs {
+			c.startReleaseLocked(c.tree.inodes[dir.Ino()])
+		}
+	}
+	return err
+}
+
+// makeRoomLocked comes before an inode is added. At the bound it releases a quarter of them, those that were changed longest ago. Directories
+// count as younger, since all that is made in them depends on them.
+func (c *Cache) makeRoomLocked() error {
+	most, count := int(c.most.Load()), len(c.tree.inodes)
+	if count-c.leaving >= most {
+		age := func(n *inode) uint64 {
+			if n.attr.IsDir() {
+				return n.changed + 8*uint64(most)
+			}
+			return n.changed
+		}
+		all := slices.SortedFunc(maps.Values(c.tree.inodes), func(a, b *inode) int { return cmp.Compare(age(a), age(b)) })
+		c.startReleaseLocked(all[:count-most*3/4]...)
+	}
+	if count >= most*5/4 {
+		return errFull
+	}
+	return nil
+}
+
+// Recall serves the MDT's callback wire.OpRecall.
+func (c *Cache) Recall(call *rpc.Call) error {
+	var q wirepb.RecallRequest
+	if err := call.Decode(&q); err != nil {
+		return err
+	}
+	c.recalls.Inc()
+	ctx, cancel := context.WithTimeout(c.life, recallSlice)
+	defer cancel()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r, last, inodes := &c.rights, c.log.last, c.recalledLocked(&q)
+	r.epoch++
+	floor, gone := r.next, allReleased(inodes)
+	c.demandLocked(last)
+	c.startReleaseLocked(inodes...)
+	if c.waitLocked(ctx, func() bool { return c.log.acked >= last && gone() }) != nil {
+		r.behind = time.Now()
+		return status.Again
+	}
+	r.behind = time.Time{}
+	if q.All {
+		r.floor = max(r.floor, floor)
+		r.seqs = slices.DeleteFunc(r.seqs, func(seq uint64) bool { return fid.Seq(seq) < fid.FromIno(floor).Seq })
+	}
+	for _, n := range inodes {
+		if n.attr.IsDir() && n.lookedUp && slices.Contains(q.Inos, n.ino()) {
+			c.o.Client.Follow(n.attr.FID, client.Entry{Parent: fid.FromIno(n.at.dir), Name: n.at.name})
+		}
+	}
+	call.Reply = &wirepb.RecallReply{Floor: r.floor}
+	return nil
+}
+
+// recalledLocked returns the inodes that a recall is about, and keeps those that do not exist yet from ever being held.
+func (c *Cache) recalledLocked(q *wirepb.RecallRequest) (inodes []*inode) {
+	r := &c.rights
+	if q.All {
+		clear(r.making)
+	} else if len(q.Inos) == 0 {
+		return nil
+	}
+	for _, ino := range q.Inos {
+		delete(r.making, ino)
+		r.next = max(r.next, ino+1)
+	}
+	for ino, n := range c.tree.inodes {
+		if q.All || slices.Contains(q.Inos, ino) || !n.attr.IsDir() && slices.Contains(q.Inos, n.at.dir) {
+			inodes = append(inodes, n)
+		}
+	}
+	return inodes
+}

@@ -1,0 +1,88 @@
+package writeback
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/wire"
+)
+
+// Setattr changes attributes. Sizes, flags, projects and the set-id bits of files are left to the MDT.
+func (c Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *client.Setting, a *attr.Attr) error {
+	err := c.Cache.change(ctx, f, func(n *inode, t *terms) error {
+		err := c.Cache.setattrLocked(who, n, t, s.Valid, &s.Attr)
+		*a = n.attr
+		return err
+	})
+	if ordinary, err := c.fallBack(ctx, err, true, f); !ordinary {
+		return err
+	}
+	return c.Client.Setattr(ctx, who, f, s, a)
+}
+
+// deferredAttrs are those whose change can be deferred. A held file has nothing that ValidKillSuid would clear.
+const deferredAttrs = attr.ValidMode | attr.ValidUID | attr.ValidGID | attr.ValidAtime | attr.ValidAtimeNow | attr.ValidMtime | attr.ValidMtimeNow
+
+func (c *Cache) setattrLocked(who *mdc.Caller, n *inode, t *terms, valid attr.Valid, want *attr.Attr) error {
+	next := n.attr
+	if valid.Any(attr.ValidUID | attr.ValidGID) {
+		valid &^= attr.ValidKillSuid
+	}
+	if valid.Has(attr.ValidMode) {
+		next.Mode = next.Type() | want.Mode&attr.PermMask
+	}
+	if valid.Has(attr.ValidUID) {
+		next.UID = want.UID
+	}
+	if valid.Has(attr.ValidGID) {
+		next.GID = want.GID
+	}
+	if valid&^deferredAttrs != 0 || !t.maySet(who, n, &next, valid.Has(attr.ValidMode)) {
+		return ErrNotDeferred
+	}
+	ch := change{kind: wire.ChangeSetattr, by: originOf(who), job: who.Job, n: n, flags: uint32(valid),
+		mode: want.Mode, uid: want.UID, gid: want.GID, atime: want.Atime, mtime: want.Mtime}
+	if next.UID != n.attr.UID || next.GID != n.attr.GID {
+		if _, err := c.rights.termsFor(n.template, &next); err != nil {
+			return err
+		}
+		ch.weight, n.appendTo = int(next.Blocks)*512, 0
+	}
+	now := c.logLocked(t, &ch)
+	n.attr.Mode, n.attr.UID, n.attr.GID, n.hidden = next.Mode, next.UID, next.GID, n.changed
+	n.touch(now)
+	switch {
+	case valid.Has(attr.ValidAtime):
+		n.attr.Atime = want.Atime
+	case valid.Has(attr.ValidAtimeNow):
+		n.attr.Atime = now
+	}
+	switch {
+	case valid.Has(attr.ValidMtime):
+		n.attr.Mtime, n.appendTo = want.Mtime, 0
+	case valid.Has(attr.ValidMtimeNow):
+		n.attr.Mtime, n.appendTo = now, 0
+	}
+	return nil
+}
+
+// maySet reports whether the MDT is certain to give n the owner and the mode of next, and to permit its opens afterwards.
+func (t *terms) maySet(who *mdc.Caller, n *inode, next *attr.Attr, chmod bool) bool {
+	for _, f := range n.files {
+		if !t.permits(&f.who, next, accessBits(f.flags)) {
+			return false
+		}
+	}
+	switch {
+	case chmod && !next.IsDir() && (!next.IsFile() || next.Mode&(attr.SetUID|attr.SetGID) != 0):
+		return false
+	case t.privileged(who):
+		return true
+	case chmod && next.Mode&attr.SetGID != 0 && who.GID != next.GID: // The caller's other groups decide whether the bit stays.
+		return false
+	}
+	return t.owns(who, &n.attr) && next.UID == n.attr.UID && next.GID == n.attr.GID
+}

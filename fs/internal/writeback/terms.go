@@ -1,0 +1,199 @@
+package writeback
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+const (
+	// refusalAge is for how long the MDT's refusal is believed.
+	refusalAge = time.Second
+	// termsMax bounds the terms that are remembered.
+	termsMax = wire.AllowancesMax / 2
+)
+
+// termsKey is what terms are asked for. As an error it says that they are missing.
+type termsKey struct {
+	template          string
+	uid, gid, project uint32
+}
+
+func (termsKey) Error() string { return "writeback: no terms" }
+
+func (k termsKey) owner() *wirepb.QuotaOwner {
+	return &wirepb.QuotaOwner{Uid: k.uid, Gid: k.gid, Project: k.project}
+}
+
+// terms is the MDT's reply for one key, if epoch is the present one.
+type terms struct {
+	*wirepb.DelegateReply
+	epoch   uint64
+	refused time.Time
+}
+
+// Permission bits of an inode's owner.
+const (
+	mayRead   = 0o400
+	mayWrite  = 0o200
+	mayCreate = 0o300
+)
+
+// checked reports whether the MDT takes the kernel's word for a caller's permission.
+func (t *terms) checked(who *mdc.Caller) bool { return t.Trusted && who.Checked() }
+
+// privileged reports whether the MDT lets a caller change every owner and mode.
+func (t *terms) privileged(who *mdc.Caller) bool {
+	return t.Trusted && who.Can(attr.CapChown) && who.Can(attr.CapFowner) && who.Can(attr.CapFsetid)
+}
+
+// owns reports whether the MDT takes a caller for an inode's owner. Unless it trusts the mount, it gives root's ids to somebody else.
+func (t *terms) owns(who *mdc.Caller, a *attr.Attr) bool {
+	return who.UID == a.UID && (t.Trusted || who.UID != 0 && who.GID != 0 && a.GID != 0)
+}
+
+// permits reports whether the MDT is certain to permit what these bits of the owner would.
+func (t *terms) permits(who *mdc.Caller, a *attr.Attr, bits uint32) bool {
+	return t.checked(who) || t.owns(who, a) && a.Mode&bits == bits
+}
+
+// rights is what the MDT has delegated to the mount.
+type rights struct {
+	// seqs are the delegated sequences. next is the number of the next new inode, if that lies in the sequence inUse.
+	seqs  []uint64
+	inUse fid.Seq
+	next  uint64
+	// spare is a sequence that the MDT has refused to delegate, at the time refused; 0 for none.
+	spare   fid.Seq
+	refused time.Time
+	// floor is the highest that a recall was told.
+	floor uint64
+	// making has the directories that ordinary requests are making, and that no recall has named.
+	making map[uint64]bool
+	// terms keeps those of earlier epochs while the log may rely on their allowances.
+	terms map[termsKey]*terms
+	// epoch grows when all terms end, evictions when the sequences do.
+	epoch, evictions uint64
+	// behind is when the last recall needed more time, zero if it did not. Nothing new is deferred then, or it might never catch up.
+	behind time.Time
+	// asking says that a request for a sequence or for terms is on its way.
+	asking bool
+	// reason is the last refusal that was logged.
+	reason string
+}
+
+// termsFor returns the terms for the owner in a.
+func (r *rights) termsFor(template string, a *attr.Attr) (*terms, error) {
+	key := termsKey{template, a.UID, a.GID, a.ProjID}
+	switch t := r.terms[key]; {
+	case t != nil && t.DelegateReply != nil && t.epoch == r.epoch:
+		return t, nil
+	case t != nil && time.Since(t.refused) < refusalAge, time.Since(r.behind) < refusalAge:
+		return nil, ErrNotDeferred
+	}
+	return nil, key
+}
+
+// newFID takes the next FID.
+func (r *rights) newFID() (fid.FID, error) {
+	f := fid.FromIno(r.next)
+	switch {
+	case f.Seq == r.inUse:
+		r.next++
+		return f, nil
+	case time.Since(r.refused) < refusalAge:
+		return f, ErrNotDeferred
+	}
+	return f, errNoFID
+}
+
+// askLocked sends a request for rights. A refusal is logged, and is no error.
+func (c *Cache) askLocked(ctx context.Context, op wire.Op, body, reply rpc.Message) (granted bool, err error) {
+	r := &c.rights
+	r.asking = true
+	err = c.requestLocked(ctx, &rpc.Request{Op: op, Body: body, Reply: reply})
+	r.asking = false
+	c.progress.Broadcast()
+	switch kind := status.Of(err); {
+	case err == nil || ctx.Err() != nil || kind == status.TimedOut:
+		return err == nil, err
+	case kind == status.Stale:
+		r.spare = 0
+	case r.reason != err.Error():
+		r.reason = err.Error()
+		c.o.Log.Warn("write-back is refused, so changes are sent one by one", "reason", err)
+	}
+	return false, nil
+}
+
+// askSequenceLocked takes the next step towards a new delegated sequence.
+func (c *Cache) askSequenceLocked(ctx context.Context) (err error) {
+	r := &c.rights
+	if c.log.len() > 0 { // The MDT may forget the sequence before.
+		return c.flushLocked(ctx, c.log.last)
+	}
+	seq, evictions, granted := r.spare, r.evictions, false
+	if seq == 0 {
+		var reply wirepb.SeqReply
+		if granted, err = c.askLocked(ctx, wire.OpSeq, nil, &reply); granted && evictions == r.evictions {
+			r.spare, r.seqs = fid.Seq(reply.First), append(r.seqs, reply.First)
+		}
+	} else if granted, err = c.askLocked(ctx, wire.OpDelegate, &wirepb.DelegateRequest{Seqs: []uint64{uint64(seq)}}, nil); granted && evictions == r.evictions {
+		r.spare, r.inUse, r.next = 0, seq, max(r.next, fid.FID{Seq: seq, OID: 1}.Ino())
+	}
+	if !granted && err == nil {
+		r.refused = time.Now()
+	}
+	return err
+}
+
+// askTermsLocked asks for terms. A recall that comes meanwhile ends them.
+func (c *Cache) askTermsLocked(ctx context.Context, key termsKey) error {
+	r := &c.rights
+	if len(r.terms) >= termsMax {
+		if c.log.len() > 0 {
+			return c.flushLocked(ctx, c.log.last)
+		}
+		clear(r.terms)
+	}
+	t, reply := &terms{epoch: r.epoch}, &wirepb.DelegateReply{}
+	r.terms[key] = t
+	granted, err := c.askLocked(ctx, wire.OpDelegate, &wirepb.DelegateRequest{Owners: []*wirepb.QuotaOwner{key.owner()}, Template: []byte(key.template)}, reply)
+	if granted {
+		t.DelegateReply = reply
+	} else if err == nil {
+		t.refused = time.Now()
+	}
+	return err
+}
+
+// Restore hands the delegations back to an MDT that was started again, before that serves any other client. It is for rpc.ImportOptions.Restore.
+func (c *Cache) Restore(ctx context.Context, v *rpc.Recovery) error {
+	c.mu.Lock()
+	r := &c.rights
+	r.epoch++
+	q := &wirepb.DelegateRequest{Restore: true, Seqs: slices.Clone(r.seqs[:min(len(r.seqs), wire.DelegatedSeqsMax)]), Floor: r.floor}
+	for key := range r.terms {
+		if c.log.len() > 0 {
+			q.Owners = append(q.Owners, key.owner())
+		}
+	}
+	c.mu.Unlock()
+	if len(q.Seqs) == 0 {
+		return nil
+	}
+	err := v.Do(ctx, &rpc.Request{Op: wire.OpDelegate, Body: q})
+	if kind := status.Of(err); kind == status.Again || kind == status.NotSupport {
+		c.Evicted()
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,188 @@
+package writeback
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/fs/wire"
+)
+
+// Bounds of the extended attributes of a held inode: how many, and the bytes of all names and values.
+const (
+	xattrsMax     = 8
+	xattrBytesMax = attr.XattrInlineMax
+)
+
+// xattr is an extended attribute. A held inode has only those of users.
+type xattr struct {
+	name  string
+	value []byte
+}
+
+func (n *inode) findXattr(name string) int {
+	return slices.IndexFunc(n.xattrs, func(x xattr) bool { return x.name == name })
+}
+
+func isUserXattr(name string) bool {
+	return strings.HasPrefix(name, attr.XattrUser) && name != attr.XattrUser && !client.Virtual(name)
+}
+
+// TellXattr appends an extended attribute's value to dst, and says whether the kernel may keep the answer.
+func (c Client) TellXattr(ctx context.Context, who *mdc.Caller, f fid.FID, name string, dst []byte) (b []byte, keep bool, err error) {
+	if c.Cache != nil && client.Virtual(name) {
+		err = c.beforeVirtual(ctx, f)
+	} else {
+		err = c.Cache.read(ctx, f, func(n *inode) error {
+			if keep = n.state == held && c.Cache.o.Locks.Usable(); keep {
+				n.toldAttr = true
+			}
+			i := n.findXattr(name)
+			if i < 0 {
+				return status.NoData
+			}
+			dst = append(dst, n.xattrs[i].value...)
+			return nil
+		})
+	}
+	if err != ErrNotDeferred {
+		return dst, keep, err
+	}
+	return c.Client.TellXattr(ctx, who, f, name, dst)
+}
+
+// beforeVirtual prepares a question of lfs, and returns ErrNotDeferred. Some of those change a file, but none changes a directory.
+func (c Client) beforeVirtual(ctx context.Context, f fid.FID) error {
+	err := c.Cache.read(ctx, f, func(n *inode) error {
+		if n.attr.IsDir() {
+			f = fid.Root
+		}
+		return ErrNotDeferred
+	})
+	_, err = c.fallBack(ctx, err, true, f)
+	return cmp.Or(err, ErrNotDeferred)
+}
+
+// Listxattr appends the names of the stored attributes to dst, each ended by NUL.
+func (c Client) Listxattr(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
+	err := c.Cache.read(ctx, f, func(n *inode) error {
+		for _, x := range n.xattrs {
+			dst = append(append(dst, x.name...), 0)
+		}
+		return nil
+	})
+	if err != ErrNotDeferred {
+		return dst, err
+	}
+	return c.Client.Listxattr(ctx, who, f, dst)
+}
+
+// ListStriping appends the name of the attribute with an inode's striping, unless that is the usual one.
+func (c Client) ListStriping(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
+	err := c.Cache.read(ctx, f, func(n *inode) error {
+		var l layout.Layout
+		if n.template == "" && l.Decode(n.layout) == nil && l.IsUsual() {
+			return nil
+		}
+		return cmp.Or(c.Cache.flushLocked(ctx, n.changed), ErrNotDeferred)
+	})
+	if err != ErrNotDeferred {
+		return dst, err
+	}
+	return c.Client.ListStriping(ctx, who, f, dst)
+}
+
+// Setxattr sets an extended attribute.
+func (c Client) Setxattr(ctx context.Context, who *mdc.Caller, f fid.FID, x mdc.Xattr) error {
+	if ordinary, err := c.fallBack(ctx, c.Cache.changeXattr(ctx, who, f, wire.ChangeSetxattr, x), true, f); !ordinary {
+		return err
+	}
+	if x.Name == virtual.LayoutSwap {
+		text, _, _ := strings.Cut(string(x.Value), " ")
+		other, _ := fid.Parse(text) // The client refuses what is no FID.
+		if err := c.Cache.release(ctx, true, other); err != nil {
+			return err
+		}
+	}
+	return c.Client.Setxattr(ctx, who, f, x)
+}
+
+// Removexattr removes an extended attribute.
+func (c Client) Removexattr(ctx context.Context, who *mdc.Caller, f fid.FID, name string) error {
+	if ordinary, err := c.fallBack(ctx, c.Cache.changeXattr(ctx, who, f, wire.ChangeRemovexattr, mdc.Xattr{Name: name}), true, f); !ordinary {
+		return err
+	}
+	return c.Client.Removexattr(ctx, who, f, name)
+}
+
+func (c *Cache) changeXattr(ctx context.Context, who *mdc.Caller, f fid.FID, kind wire.ChangeKind, x mdc.Xattr) error {
+	return c.change(ctx, f, func(n *inode, t *terms) error {
+		x.Value = bytes.Clone(x.Value)
+		if !n.setUserXattr(who, t, kind, x) && !n.setTrivialACL(who, t, kind, x) {
+			return ErrNotDeferred
+		}
+		n.touch(c.logLocked(t, &change{kind: kind, by: originOf(who), job: who.Job, n: n, name: x.Name, value: x.Value, weight: len(x.Value)}))
+		n.attr.NoXattr, n.hidden = len(n.xattrs) == 0, n.changed
+		return nil
+	})
+}
+
+// setUserXattr makes a change in n, if it can be deferred. As at the MDT, an attribute that is set comes last.
+func (n *inode) setUserXattr(who *mdc.Caller, t *terms, kind wire.ChangeKind, x mdc.Xattr) bool {
+	i, size := n.findXattr(x.Name), len(x.Name)+len(x.Value)
+	for _, had := range n.xattrs {
+		size += len(had.name) + len(had.value)
+	}
+	switch {
+	case !isUserXattr(x.Name), n.attr.Type() == attr.TypeLink, !t.permits(who, &n.attr, mayWrite), size > xattrBytesMax, len(n.xattrs) == xattrsMax,
+		i < 0 && (kind == wire.ChangeRemovexattr || x.Flags&^attr.XattrFlagCreate != 0), i >= 0 && x.Flags&^attr.XattrFlagReplace != 0:
+		return false
+	case i >= 0:
+		n.xattrs = slices.Delete(n.xattrs, i, i+1)
+	}
+	if kind == wire.ChangeSetxattr {
+		n.xattrs = append(n.xattrs, xattr{x.Name, x.Value})
+	}
+	return true
+}
+
+// setTrivialACL is setUserXattr for the changes of ACLs that leave none. With those `cp -a` sets the mode of every file.
+func (n *inode) setTrivialACL(who *mdc.Caller, t *terms, kind wire.ChangeKind, x mdc.Xattr) bool {
+	next, trivial := n.attr, kind == wire.ChangeRemovexattr && (x.Name == attr.XattrACLAccess || x.Name == attr.XattrACLDefault)
+	if kind == wire.ChangeSetxattr && x.Name == attr.XattrACLAccess {
+		next.Mode, trivial = modeOfACL(x.Value)
+		next.Mode |= n.attr.Mode &^ 0o777
+	}
+	if !trivial || !t.maySet(who, n, &next, true) {
+		return false
+	}
+	n.attr.Mode = next.Mode
+	return true
+}
+
+// modeOfACL decodes an ACL that has only the entries of owner, group and others. Its form is the kernel's, little-endian: version (4 bytes), then
+// for each entry tag (2), permissions (2) and id (4).
+func modeOfACL(acl []byte) (mode uint32, ok bool) {
+	const version, tagOwner, tagGroup, tagOther = 2, 0x01, 0x04, 0x20
+	if len(acl) != 4+3*8 || binary.LittleEndian.Uint32(acl) != version {
+		return 0, false
+	}
+	for i, tag := range [...]uint32{tagOwner, tagGroup, tagOther} {
+		e := binary.LittleEndian.Uint32(acl[4+8*i:])
+		if e&^(7<<16) != tag {
+			return 0, false
+		}
+		mode = mode<<3 | e>>16
+	}
+	return mode, true
+}

@@ -1,0 +1,34 @@
+package wire
+
+// FeatureWriteBack says that the MDT serves DELEGATE and BATCH.
+const FeatureWriteBack Features = 1 << 16
+
+// ChangeKind is the operation of a wirepb.Change.
+type ChangeKind uint32
+
+// Kinds of deferred changes.
+const (
+	ChangeCreate ChangeKind = iota + 1
+	ChangeAppend
+	ChangeSetattr
+	ChangeSetxattr
+	ChangeRemovexattr
+	ChangeRename
+	ChangeUnlink
+	// ChangeAccess moves the access time alone.
+	ChangeAccess
+	// ChangeClose is the close of a file that was open for writing. It is only sent for the changelog.
+	ChangeClose
+)
+
+// Bounds of metadata write-back.
+const (
+	// BatchChangesMax is the most changes of one BATCH.
+	BatchChangesMax = 1024
+	// AllowanceInodes and AllowanceBytes are what a client's unacknowledged changes may charge to one owner.
+	AllowanceInodes = 4 * BatchChangesMax
+	AllowanceBytes  = 8 << 20
+	// AllowancesMax bounds the owners, and DelegatedSeqsMax the sequences, of one client.
+	AllowancesMax    = 256
+	DelegatedSeqsMax = 1024
+)

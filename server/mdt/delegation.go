@@ -1,0 +1,253 @@
+package mdt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/nodemap"
+	"github.com/strakefs/strake/server/quota"
+	"github.com/strakefs/strake/server/target"
+)
+
+// This file keeps other clients from seeing an inode of which its holder may have deferred changes (docs/design.md, "Metadata write-back").
+//
+// A client holds every inode of its delegated sequences until it releases it, which is for good. The FID alone tells the holder, so the MDT keeps
+// nothing for each inode, and also finds the holder of one that it has not heard of yet.
+
+// releasedMax bounds the inodes that are recalled from a holder one by one. After that all are recalled at once.
+const releasedMax = 64
+
+// holder is a client with delegated sequences.
+type holder struct {
+	xs *export
+	// recalling lets one recall run at a time. Those that wait for it mostly find their inode released.
+	recalling *semaphore.Weighted
+
+	mu sync.Mutex
+	// Inodes below floor are released, as are those in released with the files in them. guarded by mu
+	floor    uint64
+	released map[uint64]bool
+	// allowances is empty while the client has no deferred changes. grants counts the requests for them. guarded by mu
+	allowances map[quota.Owner]*allowance
+	grants     uint64
+	// policy is the nodemap under which the allowances were granted. guarded by mu
+	policy *nodemap.Policy
+}
+
+// delegations finds holders.
+type delegations struct {
+	h *Handler
+	// bySeq is replaced and never changed, since every read of an inode looks at it. It is nil while nothing is delegated.
+	bySeq                     atomic.Pointer[map[fid.Seq]*holder]
+	mu                        sync.Mutex // held to replace bySeq
+	batches, changes, recalls *stats.Counter
+}
+
+func (d *delegations) init(h *Handler) {
+	r, base := h.registry, "mdt."+h.o.Name+".writeback_"
+	d.h = h
+	d.batches = r.Counter(base+"batches", "Batches of deferred changes from mounts with the option writeback.")
+	d.changes = r.Counter(base+"changes", "Changes in those batches, without those of files that were removed before they were sent.")
+	d.recalls = r.Counter(base+"recalls", "Times that a client had to send its deferred changes for somebody else.")
+}
+
+func (d *delegations) all() map[fid.Seq]*holder {
+	if m := d.bySeq.Load(); m != nil {
+		return *m
+	}
+	return nil
+}
+
+func (d *delegations) update(change func(map[fid.Seq]*holder)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	next := map[fid.Seq]*holder{}
+	maps.Copy(next, d.all())
+	if change(next); len(next) == 0 {
+		d.bySeq.Store(nil)
+	} else {
+		d.bySeq.Store(&next)
+	}
+}
+
+// holderOf is the client that may hold f, nil for none. It does not know that a file is released with its directory.
+func (d *delegations) holderOf(f fid.FID) *holder {
+	k := d.all()[f.Seq]
+	if k == nil {
+		return nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if f.Ino() < k.floor || k.released[f.Ino()] {
+		return nil
+	}
+	return k
+}
+
+// leave ends the delegations of a client that is gone.
+func (d *delegations) leave(xs *export) {
+	if k := xs.holder.Load(); k != nil {
+		d.dropSeqs(k, fid.SeqLast+1)
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.endAllowancesLocked()
+	}
+}
+
+func (d *delegations) dropSeqs(k *holder, below fid.Seq) {
+	d.update(func(m map[fid.Seq]*holder) {
+		maps.DeleteFunc(m, func(seq fid.Seq, of *holder) bool { return of == k && seq < below })
+	})
+}
+
+// heldError says that an operation has met an inode that another client holds. It has changed nothing, and starts over after a recall.
+type heldError struct {
+	by *holder
+	// inos is that inode and, of a file, its directory.
+	inos []uint64
+}
+
+func (e *heldError) Error() string {
+	return fmt.Sprintf("mdt: %v is held by %s", fid.FromIno(e.inos[0]), e.by.xs.peer.Peer)
+}
+
+func isHeld(err error) bool {
+	_, held := errors.AsType[*heldError](err)
+	return held
+}
+
+// heldGate is an op as the mdd.Gate of its transaction.
+type heldGate op
+
+// gated reports whether a request may meet held inodes. The others follow an open or a lookup, which has recalled their inode, and some of
+// them must not wait for a client.
+func gated(op wire.Op) bool {
+	return !op.Prior() && op != wire.OpReadData && op != wire.OpLayoutIntent && op != wire.OpEnqueue
+}
+
+// Admit implements mdd.Gate.
+func (g *heldGate) Admit(t *mdd.Txn, f fid.FID) error {
+	d := &g.h.delegations
+	k := d.holderOf(f)
+	if k == nil || k.xs == g.xs {
+		return nil
+	}
+	var n record.Inode
+	if t.GetUngated(f, &n) != nil || n.IsDir() {
+		return &heldError{k, []uint64{f.Ino()}}
+	}
+	if at, named := n.Parent(); named && d.holderOf(at.Dir) == k {
+		return &heldError{k, []uint64{f.Ino(), at.Dir.Ino()}}
+	}
+	// A batch may have moved the file into a held directory before the one that was read has been released.
+	if before := n.Own; t.GetUngated(f, &n) == nil && n.Own != before {
+		return &heldError{k, []uint64{f.Ino()}}
+	}
+	return nil
+}
+
+func needsRecall(err error) bool { return err != nil && (isHeld(err) || errors.Is(err, errPromised)) }
+
+// serveRecalling serves a request, and again for as long as it fails for what a client holds or has been promised.
+func (h *Handler) serveRecalling(e *env.Env, x *target.Export, c *rpc.Call) error {
+	d, err := &h.delegations, h.serveOnce(e, x, c)
+	for needsRecall(err) {
+		e.WillWait()
+		if held, ok := errors.AsType[*heldError](err); ok {
+			err = d.recall(opOf(e).ctx(), held.by, &wirepb.RecallRequest{Inos: held.inos})
+		} else {
+			err = d.recallEach(opOf(e).ctx(), false)
+		}
+		if err != nil {
+			return err
+		}
+		c.Reply, c.ReplyBulk = nil, nil
+		err = h.serveOnce(e, x, c)
+	}
+	return err
+}
+
+// recall returns when the holder has obeyed, or has been evicted.
+// Precondition: no lock is held, since the holder's batches may need it.
+func (d *delegations) recall(ctx context.Context, k *holder, q *wirepb.RecallRequest) error {
+	if err := k.recalling.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer k.recalling.Release(1)
+	wanted := len(q.Inos) > 0 && !slices.ContainsFunc(q.Inos, func(ino uint64) bool { return d.holderOf(fid.FromIno(ino)) == nil })
+	k.mu.Lock()
+	grants, flushes := k.grants, len(q.Inos) == 0 && len(k.allowances) > 0
+	q.All = q.All || wanted && len(k.released) >= releasedMax
+	k.mu.Unlock()
+	if !wanted && !flushes && !q.All {
+		return nil
+	}
+	d.recalls.Inc()
+	var r wirepb.RecallReply
+	obeyed, err := d.h.ldlm.Demand(ctx, k.xs.locks, &rpc.Request{Op: wire.OpRecall, Body: q, Reply: &r})
+	if !obeyed {
+		return err
+	}
+	k.mu.Lock()
+	if k.grants == grants {
+		k.endAllowancesLocked()
+	}
+	for _, ino := range q.Inos {
+		k.released[ino] = true
+	}
+	k.floor = max(k.floor, r.Floor)
+	maps.DeleteFunc(k.released, func(ino uint64, _ bool) bool { return ino < k.floor })
+	k.mu.Unlock()
+	if q.All {
+		d.dropSeqs(k, fid.FromIno(r.Floor).Seq)
+	}
+	return nil
+}
+
+// recallEach has every holder send its deferred changes and ask for new terms, and with all also release its inodes. During a recovery, when no
+// batch is served, it does nothing: the restart has ended all terms.
+func (d *delegations) recallEach(ctx context.Context, all bool) error {
+	var recalls errgroup.Group
+	asked := map[*holder]bool{}
+	for _, k := range d.all() {
+		if !asked[k] && !d.h.target.Recovering() {
+			asked[k] = true
+			recalls.Go(func() error { return d.recall(ctx, k, &wirepb.RecallRequest{All: all}) })
+		}
+	}
+	return recalls.Wait()
+}
+
+// release recalls a directory that the MDT is about to change by itself.
+func (d *delegations) release(ctx context.Context, dir fid.FID) error {
+	if k := d.holderOf(dir); k != nil {
+		return d.recall(ctx, k, &wirepb.RecallRequest{Inos: []uint64{dir.Ino()}})
+	}
+	return nil
+}
+
+// termsChanged follows the change of a setting on which terms depend.
+func (d *delegations) termsChanged() {
+	_ = d.recallEach(d.h.life, false) // It fails only when the MDT stops.
+}
+
+// FlushClients has all clients send the changes that they have deferred, and ask before they defer more. It waits for them until ctx ends.
+func (h *Handler) FlushClients(ctx context.Context) error {
+	return h.delegations.recallEach(ctx, false)
+}

@@ -1,0 +1,196 @@
+package mdt
+
+import (
+	"errors"
+	"slices"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/quota"
+)
+
+// This file serves DELEGATE, by which a client gets the right to defer changes.
+
+// errPromised says that a new inode fits a limit only once the clients have given their allowances back.
+var errPromised = errors.New("mdt: the last inodes under a limit are promised to a client")
+
+// wholeAllowance is what a client relies on while its terms last.
+var wholeAllowance = quota.Usage{Inodes: wire.AllowanceInodes, Bytes: wire.AllowanceBytes}
+
+// allowance is what is set aside under an owner's limits for the deferred changes of one client.
+type allowance struct {
+	accounts *quota.Accounts
+	left     quota.Usage
+}
+
+func (a *allowance) set(left quota.Usage) {
+	a.accounts.Promise(left.Bytes - a.left.Bytes)
+	a.accounts.PromiseInodes(left.Inodes - a.left.Inodes)
+	a.left = left
+}
+
+// refill makes the allowance whole, and reports whether the limits are far enough for that. It promises before it looks, so that a create at
+// the same time cannot take the same room.
+func (a *allowance) refill(h *Handler) bool {
+	was := a.left
+	a.set(wholeAllowance)
+	for _, account := range a.accounts.Of {
+		inodes := account.PromisedCount.Load() + account.Count.Load() + wire.AllowanceInodes
+		if h.limited.Has(account.ID.Kind) && inodes > account.Bound.Load() || h.hasLimit(account) && !h.o.Limits.Far(account, 0) {
+			a.set(was)
+			return false
+		}
+	}
+	return true
+}
+
+func (k *holder) endAllowancesLocked() {
+	for _, a := range k.allowances {
+		a.set(quota.Usage{})
+	}
+	clear(k.allowances)
+}
+
+// notDeferred is the refusal of terms. The client logs why, and sends its changes one by one.
+func notDeferred(why string) error { return status.Errorf(status.Again, "%s", why) }
+
+// delegate serves DELEGATE. It waits for nothing.
+func delegate(o *op) error {
+	m, r, policy := &wirepb.DelegateRequest{}, &wirepb.DelegateReply{}, o.guard.policy
+	switch err := o.decode(m); {
+	case err != nil:
+		return err
+	case o.xs == nil || o.xs.locks == nil || o.x.ReadOnly:
+		return status.ReadOnly
+	case m.Restore != o.h.target.Recovering() || m.Restore && !o.x.Restored:
+		return notDeferred("only a recovery takes delegations back, and it grants no new ones")
+	case !m.Restore && (policy.Frozen() || policy.Fenced() || policy.MapsAny()):
+		return notDeferred("the client's nodemap maps ids, has a fileset or is read-only")
+	}
+	o.xs.holder.CompareAndSwap(nil, &holder{xs: o.xs, recalling: semaphore.NewWeighted(1), released: map[uint64]bool{},
+		allowances: map[quota.Owner]*allowance{}})
+	k := o.xs.holder.Load()
+	if err := o.h.delegations.addSeqs(k, m); err != nil {
+		return err
+	}
+	// Settings are read after the allowance is there: whoever changes one later then finds something to recall.
+	if err := k.allow(o, m); err != nil || m.Restore || len(m.Owners) == 0 {
+		return err
+	}
+	if err := o.layouts.wishFor(nil, &record.Inode{DefaultLayout: m.Template}); err != nil {
+		return err
+	}
+	switch {
+	case o.h.short(o.now):
+		return notDeferred("the MDT is nearly full")
+	case o.layouts.wish.OnMDT() == 0:
+		return notDeferred("the directory's layout keeps no bytes on the MDT")
+	case o.x.Member().Policy() != policy:
+		return notDeferred("the client's nodemap is being changed")
+	}
+	r.Layout, r.Trusted = o.layouts.wish.Append(nil), policy.AcceptsChecks()
+	r.Logged, r.Trash = o.h.changes.Mask() != 0, o.h.trash.enabled.Load()
+	o.c.Reply = r
+	return nil
+}
+
+// addSeqs delegates the sequences of a request. New inodes come from the last one.
+func (d *delegations) addSeqs(k *holder, m *wirepb.DelegateRequest) (err error) {
+	if len(m.Seqs) == 0 {
+		return nil
+	}
+	if !k.xs.keepSequence(fid.Seq(m.Seqs[len(m.Seqs)-1])) && !m.Restore || len(m.Seqs) > 1 && !m.Restore {
+		return status.Errorf(status.Stale, "mdt: the sequence to delegate is not one of %s", k.xs.peer.Peer)
+	}
+	d.update(func(bySeq map[fid.Seq]*holder) {
+		count := len(m.Seqs)
+		for seq, of := range bySeq {
+			if of == k && !slices.Contains(m.Seqs, uint64(seq)) {
+				count++
+			}
+		}
+		if count > wire.DelegatedSeqsMax {
+			go d.recall(d.h.life, k, &wirepb.RecallRequest{All: true}) // It ends with the MDT.
+			err = notDeferred("the client holds too many sequences")
+			return
+		}
+		for _, seq := range m.Seqs {
+			if bySeq[fid.Seq(seq)] == nil {
+				bySeq[fid.Seq(seq)] = k
+			}
+		}
+	})
+	return err
+}
+
+// keepSequence exempts a sequence from being dropped for newer ones, and reports whether the client has it. The one that was exempt before is
+// used up, and goes first.
+func (s *export) keepSequence(seq fid.Seq) bool {
+	u := s.sequence(seq)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.Index(s.seqs, s.keptSeq); i > 0 && u != s.keptSeq {
+		s.seqs = slices.Insert(slices.Delete(s.seqs, i, i+1), 0, s.keptSeq)
+	}
+	s.keptSeq = u
+	return u != nil
+}
+
+// allow grants the allowances of a request. Those that are handed back have been used, whatever the limits are now.
+func (k *holder) allow(o *op, m *wirepb.DelegateRequest) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.floor = max(k.floor, m.Floor)
+	for _, w := range m.Owners {
+		owner := quota.Owner{UID: w.Uid, GID: w.Gid, Project: w.Project}
+		a := k.allowances[owner]
+		if a == nil {
+			a = &allowance{accounts: o.h.usage.Of(owner)}
+		}
+		switch {
+		case len(k.allowances) >= wire.AllowancesMax && k.allowances[owner] == nil:
+			go o.h.delegations.recall(o.h.life, k, &wirepb.RecallRequest{}) // It ends with the MDT.
+			return notDeferred("the client has allowances of too many owners")
+		case m.Restore:
+			a.set(wholeAllowance)
+		case len(k.allowances) > 0 && k.policy.AcceptsChecks() != o.guard.policy.AcceptsChecks():
+			return notDeferred("the client's nodemap is being changed")
+		case !a.refill(o.h):
+			return notDeferred("a quota limit is near")
+		}
+		k.allowances[owner], k.policy = a, o.guard.policy
+		k.grants++
+	}
+	return nil
+}
+
+// covers refuses charges that exceed the allowances.
+func (k *holder) covers(charges map[quota.Owner]quota.Usage) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for owner, u := range charges {
+		if a := k.allowances[owner]; a == nil || u.Inodes > a.left.Inodes || u.Bytes > a.left.Bytes {
+			return status.Errorf(status.Quota, "mdt: a batch exceeds the allowance of uid %d, gid %d, project %d", owner.UID, owner.GID, owner.Project)
+		}
+	}
+	return nil
+}
+
+// spend takes charges that are in the book from the allowances, and reports whether all of these could be refilled.
+func (k *holder) spend(h *Handler, charges map[quota.Owner]quota.Usage) (whole bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	whole = true
+	for owner, u := range charges {
+		if a := k.allowances[owner]; a != nil && !a.refill(h) {
+			a.set(a.left.Plus(u.Negated()))
+			whole = false
+		}
+	}
+	return whole
+}
