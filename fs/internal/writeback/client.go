@@ -102,7 +102,9 @@ func (c Client) fallBack(ctx context.Context, err error, flush bool, f fid.FID, 
 	if err != ErrNotDeferred {
 		return false, err
 	}
-	err = c.Cache.release(ctx, flush, f, names...)
+	if err = c.Cache.release(ctx, flush, f, names...); err == nil && c.Cache != nil {
+		err = c.Cache.do(ctx, func() error { return c.Cache.losses.ofFile(f) })
+	}
 	return err == nil, err
 }
 

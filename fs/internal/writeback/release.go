@@ -103,10 +103,7 @@ func (c *Cache) release(ctx context.Context, flush bool, f fid.FID, names ...ent
 			return err
 		}
 	}
-	if err := c.callWaitsLocked(ctx, allReleased(inodes)); err != nil {
-		return err
-	}
-	return c.losses.ofFile(f)
+	return c.callWaitsLocked(ctx, allReleased(inodes))
 }
 
 // releaseIfUnsure begins the release of the directories of an ordinary request whose error leaves open whether it is carried out.
