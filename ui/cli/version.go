@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"crypto/sha256"
+	"debug/elf"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -23,7 +25,7 @@ func newVersion(deps Deps) *cobra.Command {
 	}
 }
 
-// BuildVersion gives the version that was linked in, or else what go recorded, or else "devel".
+// BuildVersion gives the version that was linked in, or else what go recorded, or else "devel" and a fingerprint.
 func BuildVersion(linked string) string {
 	if linked != "" {
 		return linked
@@ -32,7 +34,25 @@ func BuildVersion(linked string) string {
 	if !ok {
 		return "devel"
 	}
-	return recordedVersion(info)
+	if version := recordedVersion(info); version != "devel" {
+		return version
+	}
+	return "devel" + fingerprint()
+}
+
+// fingerprint tells apart builds that know no commit, as with -buildvcs=false. It is "+" and a hash of Go's build ID, or empty.
+func fingerprint() string {
+	f, err := elf.Open("/proc/self/exe")
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	if note := f.Section(".note.go.buildid"); note != nil {
+		if id, err := note.Data(); err == nil {
+			return fmt.Sprintf("+%.6x", sha256.Sum256(id))
+		}
+	}
+	return ""
 }
 
 // recordedVersion is the tag of the build, or else its commit. As with make build, "-dirty" marks changes that are not committed.

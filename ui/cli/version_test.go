@@ -22,3 +22,9 @@ func TestRecordedVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestBuildWithoutACommitHasAFingerprint(t *testing.T) {
+	if got := fingerprint(); len(got) != len("+0123456789ab") || BuildVersion("") == "devel" {
+		t.Errorf("fingerprint %q, version %q", got, BuildVersion(""))
+	}
+}
