@@ -12,6 +12,7 @@
 //     outcome: what a size report made of its file.
 //   - suspect: a file that had bytes on the MDT and objects when the MDT was set back. spliced: its objects were changed since.
 //   - own change: a change of a layout that the MDT makes by itself, and that nobody replays. period: the time for which a file is unsettled.
+//   - holder: a client that may have deferred changes of an inode. allowance: the quota that is set aside for them (delegation.go, terms.go).
 //   - hot folder: one whose entries another client has just changed; they are not worth a lock.
 //
 // Invariant: while a client is a writer of a file, its size_valid is cleared, on disk too once fsync has returned.
@@ -38,6 +39,8 @@
 //
 // Invariant: a request that brings data waits for no lock of a client, nor behind an operation that does.
 //
+// Invariant: no request reads an inode that another client holds. Its recall is waited for without locks.
+//
 // Lock order. Locks are server/lockd's, taken by lockSet alone, in the order of DESIGN §4: (1) the rename lock; (2) folders, ancestor
 // before descendant, unrelated ones by FID; (3) names by folder and hash; (4) children, folders before others, by FID;
 // then mutexes: Handler.seqMu, export.mu, sentGrants.mu, seqUse.mu, openShard.mu, of which none is held when
@@ -47,7 +50,7 @@
 // between, but for one commit, by an operation that has given its locks back for it twice already (cos.go). sharing.mu,
 // producer.mu, removalShard.mu and programs.mu are taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
 // Changes of mirrored layouts also wait for commits with locks held (README, "Mirrors"). layoutWatchers.mu is held across a publish, and before
-// layoutWatcher.mu and periods.mu.
+// layoutWatcher.mu and periods.mu. holder.mu comes before the quota master's mutexes, and delegations.mu is taken alone.
 //
 // The README beside this file tells what happens at each crash point.
 package mdt

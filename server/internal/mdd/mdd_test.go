@@ -24,7 +24,10 @@ func must(t *testing.T, err error) {
 }
 
 // build makes a root with count names, all in one run, on a new device. Every third name is removed again, which leaves gaps for later ones.
-func build(t *testing.T, by mdd.Origin, count int) *mdd.Txn {
+func build(t *testing.T, by mdd.Origin, count int) *mdd.Txn { return buildBy(t, by, count, false) }
+
+// buildBy is build, with compound in one transaction.
+func buildBy(t *testing.T, by mdd.Origin, count int, compound bool) *mdd.Txn {
 	dev, err := memdev.Open(memdev.NewDisk(), memdev.Options{Specs: []store.Spec{
 		{Name: "inode", Merger: record.InodeMerger{}}, {Name: "dirent"}, {Name: "sequence", Merger: record.UseMerger{}},
 		{Name: "usage", Merger: quota.UsageMerger{}}, {Name: "changelog"}, {Name: "changelog_users"},
@@ -38,13 +41,18 @@ func build(t *testing.T, by mdd.Origin, count int) *mdd.Txn {
 	must(t, err)
 	txn := ns.NewTxn()
 	publish := func() {
+		if compound {
+			return
+		}
 		_, err := txn.Publish()
 		must(t, err)
 		txn.Begin(by)
 	}
 	var n record.Inode
 	root := mdd.BlankInode(fid.Root, attr.TypeDir|0o777, by.Now)
-	txn.Begin(by)
+	if txn.Begin(by); compound {
+		txn.BeginCompound(by)
+	}
 	txn.PutNew(&root)
 	publish()
 	for i := range count {
@@ -62,6 +70,8 @@ func build(t *testing.T, by mdd.Origin, count int) *mdd.Txn {
 			publish()
 		}
 	}
+	compound = false
+	publish()
 	return txn
 }
 
@@ -96,5 +106,21 @@ func TestRunReusesOrdinals(t *testing.T) {
 		if d.Cookie%record.Ordinals != uint64(i) || !txn.LeadsTo(fid.Root, d.Name, d.Child) {
 			t.Errorf("entry %d, %s, has cookie %#x or is not found", i, d.Name, d.Cookie)
 		}
+	}
+}
+
+// TestCompoundSeesItsSteps: names of one hash get the places that they get one transaction at a time.
+func TestCompoundSeesItsSteps(t *testing.T) {
+	var listings [2]string
+	for i, compound := range []bool{false, true} {
+		txn := buildBy(t, mdd.Origin{Cred: &attr.Cred{}}, 30, compound)
+		entries, err := txn.ReadDir(new(mdd.Batch), fid.Root, 0, 1<<63)
+		must(t, err)
+		for _, d := range entries {
+			listings[i] += fmt.Sprintln(string(d.Name), d.Cookie, d.Child, d.Run)
+		}
+	}
+	if listings[0] != listings[1] || listings[0] == "" {
+		t.Errorf("compound:\n%s\nwant:\n%s", listings[1], listings[0])
 	}
 }
