@@ -156,9 +156,12 @@ func (r *mirrorTorture) kinds() map[string]func(*node) {
 		"failover": func(n *node) { r.wipe(n, true) },
 		"flip":     r.flipBits,
 		"opposite": func(*node) {
-			defer r.separate(r.client(t, 0), r.servers[0])()
-			defer r.separate(r.client(t, 1), r.servers[1])()
-			time.Sleep(7 * time.Second) // Both ask to give up a copy. One has to wait, and after lock_timeout would be evicted.
+			both := func(verb string) string {
+				return r.blackhole(verb, r.client(t, 0), r.servers[0]) + r.blackhole(verb, r.client(t, 1), r.servers[1])
+			}
+			// Both ask to give up a copy. One has to wait, and after lock_timeout would be evicted. A shell ends the cut, because this
+			// process stands still while a page fault waits for it.
+			shell(t, "", both("add")+"sleep 7\n"+both("del"))
 		},
 		"client": r.killWriter,
 	}
@@ -299,16 +302,18 @@ func (r *mirrorTorture) flipBit(path string) {
 	}
 }
 
+// blackhole is the shell commands that add, or with "del" remove, the rules which drop all packets between two nodes.
+func (r *mirrorTorture) blackhole(verb string, a, b *node) (script string) {
+	for _, way := range [][2]*node{{a, b}, {b, a}} {
+		script += fmt.Sprintf("ip -n %s rule %s to %s.%d blackhole\n", r.net.space(slices.Index(r.nodes, way[0])), verb, r.net.nets[0], slices.Index(r.nodes, way[1])+1)
+	}
+	return script
+}
+
 // separate drops all packets between two nodes until undo.
 func (r *mirrorTorture) separate(a, b *node) (undo func()) {
-	rules := func(verb string) {
-		for _, way := range [][2]*node{{a, b}, {b, a}} {
-			to := fmt.Sprintf("%s.%d", r.net.nets[0], slices.Index(r.nodes, way[1])+1)
-			must(r.t, ip("-n", r.net.space(slices.Index(r.nodes, way[0])), "rule", verb, "to", to, "blackhole"))
-		}
-	}
-	rules("add")
-	return func() { rules("del") }
+	shell(r.t, "", r.blackhole("add", a, b))
+	return func() { shell(r.t, "", r.blackhole("del", a, b)) }
 }
 
 // killWriter kills a client whose write has reached some copies and not others. The file must read the same ever after.
