@@ -283,6 +283,6 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 		h.Release() // Locks of flock(2) go with it.
 	} else if file, ok := f.deferred.LoadAndDelete(in.Fh); ok {
 		f.counts[opClose].Inc()
-		file.Release()
+		file.Close()
 	}
 }

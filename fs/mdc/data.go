@@ -128,6 +128,9 @@ func answerWrites(reports []Report, answers []*wirepb.Data) error {
 
 // FilesWritten is those of Files whose bytes a request has brought.
 func FilesWritten(op wire.Op, body []byte) (list []fid.FID) {
+	if op == wire.OpBatch {
+		return batchFiles(body, true)
+	}
 	var q wirepb.ReportSizesRequest
 	if op != wire.OpReportSizes || q.UnmarshalVT(body) != nil {
 		return nil

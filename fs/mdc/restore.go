@@ -221,6 +221,8 @@ func Files(op wire.Op, body []byte) (list []fid.FID) {
 		}
 	}
 	switch op {
+	case wire.OpBatch:
+		return batchFiles(body, false)
 	case wire.OpOpen:
 		var q wirepb.OpenRequest
 		if q.UnmarshalVT(body) == nil {
@@ -317,6 +319,22 @@ func attrFiles(op wire.Op, body []byte) (list []fid.FID) {
 		var q wirepb.XattrRequest
 		err := q.UnmarshalVT(body)
 		one(err, q.Seq, q.Oid)
+	}
+	return list
+}
+
+// batchFiles is Files of a BATCH, or with written FilesWritten.
+func batchFiles(body []byte, written bool) (list []fid.FID) {
+	var q wirepb.BatchRequest
+	if q.UnmarshalVT(body) != nil {
+		return nil
+	}
+	for _, c := range q.Changes {
+		for _, ino := range [...]uint64{c.Ino, c.Dir, c.ToDir} {
+			if f := fid.FromIno(ino); ino != 0 && (!written || ino == c.Ino && c.WrittenNs != 0) && !slices.Contains(list, f) {
+				list = append(list, f)
+			}
+		}
 	}
 	return list
 }

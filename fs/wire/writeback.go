@@ -19,6 +19,8 @@ const (
 	ChangeAccess
 	// ChangeClose is the close of a file that was open for writing. It is only sent for the changelog.
 	ChangeClose
+	// ChangeOpen is the open of a file that exists. It is always void, and only sent for the statistics of its job.
+	ChangeOpen
 )
 
 // Bounds of metadata write-back.

@@ -17,10 +17,15 @@ const (
 )
 
 // Demand sends a callback that the client has to obey as it does the recall of a lock, and evicts the client by the same rules. The callback is
-// repeated after a reply of kind Again and after a reconnect. It reports false if the client is gone. Errors are ctx's, and Stopping.
-func (s *Server) Demand(ctx context.Context, cl *Client, r *rpc.Request) (obeyed bool, err error) {
+// repeated after a reply of kind Again and after a reconnect. Time does not count against the client while excused reports true.
+// Demand reports false if the client is gone. Errors are ctx's, and Stopping.
+func (s *Server) Demand(ctx context.Context, cl *Client, r *rpc.Request, excused func() bool) (obeyed bool, err error) {
 	for began := time.Now(); ; {
+		called := time.Now()
 		err := s.call(cl, r)
+		if excused() {
+			began = began.Add(time.Since(called) + demandPause)
+		}
 		silent, alone := cl.silence()
 		switch kind := status.Of(err); {
 		case err == nil:

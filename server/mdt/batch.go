@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -12,12 +13,13 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/quota"
 )
 
 // batch is a BATCH that is being served: a holder's deferred changes become one transaction. It declares no dependencies, because only its
-// own client has ever changed these inodes, and a replay fails by itself if an earlier one is missing.
+// own client has ever changed these inodes, and no batch is replayed after one that was refused.
 type batch struct {
 	*op
 	request *wirepb.BatchRequest
@@ -31,16 +33,24 @@ type batch struct {
 func serveBatch(o *op) error {
 	b := batch{op: o, request: wirepb.BatchRequestFromVTPool(), charges: map[quota.Owner]quota.Usage{}}
 	defer b.request.ReturnToVTPool()
-	defer func() { o.caller = nil }()
+	err := b.serve()
+	o.caller = nil
+	if _, retried := errors.AsType[*mdd.Unsearched](err); err != nil && !retried && o.again.on && o.xs != nil {
+		o.xs.batchRefused.Store(true)
+	}
+	return err
+}
+
+func (b *batch) serve() error {
 	if err := b.admit(); err != nil {
 		return err
 	}
 	if err := b.lock(); err != nil {
 		return err
 	}
-	o.beginTx()
-	o.txn.Promised, o.txn.Cred = true, &o.cred
-	o.txn.BeginCompound(o.txn.Origin)
+	b.beginTx()
+	b.txn.Promised, b.txn.Cred = true, &b.cred
+	b.txn.BeginCompound(b.txn.Origin)
 	for _, c := range b.request.Changes {
 		if err := b.apply(c); err != nil {
 			return fmt.Errorf("mdt: deferred change of %v %q: %w", fid.FromIno(c.Ino), c.Name, err)
@@ -74,7 +84,7 @@ func (b *batch) admit() error {
 		}
 		k.mu.Unlock()
 	}
-	if b.holder == nil && !b.again.on {
+	if b.holder == nil && (!b.again.on || b.xs.batchRefused.Load()) {
 		return status.Errorf(status.IO, "mdt: a batch of a client that has no right to defer changes")
 	}
 	return b.throttle(true)
@@ -149,7 +159,7 @@ func (b *batch) count() {
 // jobOpOf is requests.jobOp for a deferred change.
 func jobOpOf(c *wirepb.Change) (jobstats.Op, bool) {
 	switch kind, dir := wire.ChangeKind(c.Kind), c.Mode&attr.TypeMask == attr.TypeDir; {
-	case kind == wire.ChangeCreate && c.Flags != 0:
+	case kind == wire.ChangeCreate && c.Flags != 0, kind == wire.ChangeOpen:
 		return jobOpen, true
 	case kind == wire.ChangeCreate && dir:
 		return jobMkdir, true

@@ -16,6 +16,8 @@ import (
 )
 
 // This file carries out one change of a batch, with the checks and the name space calls of the request that it stands for.
+//
+// Package writeback predicts these checks and their results. A rule that becomes stricter here has to be added there, or clients lose batches.
 
 var errNotDeferrable = status.Errorf(status.Protocol, "no client may defer that")
 
@@ -28,10 +30,10 @@ func (b *batch) apply(c *wirepb.Change) error {
 	}
 	b.txn.Now, b.txn.Job = attr.TimeOf(time.Unix(0, c.TimeNs)), b.caller.Job
 	switch kind := wire.ChangeKind(c.Kind); {
+	case c.Void != (c.Ino == 0):
+		return errNotDeferrable
 	case c.Void:
 		return cmp.Or(b.touch(c.Dir), b.touch(c.ToDir))
-	case c.Ino == 0:
-		return errNotDeferrable
 	case kind == wire.ChangeCreate:
 		return b.create(c)
 	case kind == wire.ChangeUnlink:
@@ -53,7 +55,7 @@ func (b *batch) changeInode(n *record.Inode, c *wirepb.Change) error {
 	case wire.ChangeSetxattr, wire.ChangeRemovexattr:
 		return b.changeXattr(n, c)
 	case wire.ChangeAppend:
-		if !n.IsFile() || !n.SizeValid || !n.AllOnMDT(&b.layouts.tmpl) || n.Flags&attr.FlagsProtecting != 0 ||
+		if !n.IsFile() || n.Size != uint64(c.Offset) || !n.SizeValid || !n.AllOnMDT(&b.layouts.tmpl) || n.Flags&attr.FlagsProtecting != 0 ||
 			n.Mode&(attr.SetUID|attr.SetGID) != 0 || n.HasCapability() || !record.IsOwner(&b.cred, n) {
 			return errNotDeferrable
 		}

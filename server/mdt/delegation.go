@@ -38,6 +38,8 @@ type holder struct {
 	xs *export
 	// recalling lets one recall run at a time. Those that wait for it mostly find their inode released.
 	recalling *semaphore.Weighted
+	// overBound says that recallSoon is at work.
+	overBound atomic.Bool
 
 	mu sync.Mutex
 	// Inodes below floor are released, as are those in released with the files in them. guarded by mu
@@ -56,6 +58,7 @@ type delegations struct {
 	// bySeq is replaced and never changed, since every read of an inode looks at it. It is nil while nothing is delegated.
 	bySeq                     atomic.Pointer[map[fid.Seq]*holder]
 	mu                        sync.Mutex // held to replace bySeq
+	holders                   []*holder  // guarded by mu
 	batches, changes, recalls *stats.Counter
 }
 
@@ -100,13 +103,27 @@ func (d *delegations) holderOf(f fid.FID) *holder {
 	return k
 }
 
+// join returns the client as a holder.
+func (d *delegations) join(xs *export) *holder {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if xs.holder.Load() == nil {
+		xs.holder.Store(&holder{xs: xs, recalling: semaphore.NewWeighted(1), released: map[uint64]bool{}, allowances: map[quota.Owner]*allowance{}})
+		d.holders = append(d.holders, xs.holder.Load())
+	}
+	return xs.holder.Load()
+}
+
 // leave ends the delegations of a client that is gone.
 func (d *delegations) leave(xs *export) {
 	if k := xs.holder.Load(); k != nil {
 		d.dropSeqs(k, fid.SeqLast+1)
 		k.mu.Lock()
-		defer k.mu.Unlock()
 		k.endAllowancesLocked()
+		k.mu.Unlock()
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.holders = slices.DeleteFunc(d.holders, func(other *holder) bool { return other == k })
 	}
 }
 
@@ -200,7 +217,7 @@ func (d *delegations) recall(ctx context.Context, k *holder, q *wirepb.RecallReq
 	}
 	d.recalls.Inc()
 	var r wirepb.RecallReply
-	obeyed, err := d.h.ldlm.Demand(ctx, k.xs.locks, &rpc.Request{Op: wire.OpRecall, Body: q, Reply: &r})
+	obeyed, err := d.h.ldlm.Demand(ctx, k.xs.locks, &rpc.Request{Op: wire.OpRecall, Body: q, Reply: &r}, d.stalled())
 	if !obeyed {
 		return err
 	}
@@ -224,14 +241,37 @@ func (d *delegations) recall(ctx context.Context, k *holder, q *wirepb.RecallReq
 // batch is served, it does nothing: the restart has ended all terms.
 func (d *delegations) recallEach(ctx context.Context, all bool) error {
 	var recalls errgroup.Group
-	asked := map[*holder]bool{}
-	for _, k := range d.all() {
-		if !asked[k] && !d.h.target.Recovering() {
-			asked[k] = true
+	d.mu.Lock()
+	holders := slices.Clone(d.holders)
+	d.mu.Unlock()
+	for _, k := range holders {
+		if !d.h.target.Recovering() {
 			recalls.Go(func() error { return d.recall(ctx, k, &wirepb.RecallRequest{All: all}) })
 		}
 	}
 	return recalls.Wait()
+}
+
+// recallSoon begins the recall of a holder that has reached a bound, and does not wait.
+func (d *delegations) recallSoon(k *holder, all bool) {
+	if !k.overBound.Swap(true) {
+		go func() {
+			defer k.overBound.Store(false)
+			_ = d.recall(d.h.life, k, &wirepb.RecallRequest{All: all}) // It fails only when the MDT stops.
+		}()
+	}
+}
+
+// stalled returns a function that reports whether the device has owed a commit since its last call. Batches may be waiting for that.
+func (d *delegations) stalled() func() bool {
+	owed := d.h.dev.Last()
+	return func() bool {
+		if d.h.dev.Committed() < owed {
+			return true
+		}
+		owed = d.h.dev.Last()
+		return false
+	}
 }
 
 // release recalls a directory that the MDT is about to change by itself.

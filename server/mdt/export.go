@@ -59,6 +59,8 @@ type export struct {
 	// holder is nil until the client asks for a delegation. keptSeq is the delegated sequence in use, and guarded by mu.
 	holder  atomic.Pointer[holder]
 	keptSeq *seqUse
+	// batchRefused says that the replay of a batch has failed.
+	batchRefused atomic.Bool
 	// programs is the MDT's, and hears of every handle.
 	programs *programs
 	// peer is the target's side of this export.

@@ -4,9 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -69,14 +68,18 @@ func delegate(o *op) error {
 		return status.ReadOnly
 	case m.Restore != o.h.target.Recovering() || m.Restore && !o.x.Restored:
 		return notDeferred("only a recovery takes delegations back, and it grants no new ones")
-	case !m.Restore && (policy.Frozen() || policy.Fenced() || policy.MapsAny()):
+	case (!m.Restore || len(m.Owners) > 0) && (policy.Frozen() || policy.Fenced() || policy.MapsAny()):
 		return notDeferred("the client's nodemap maps ids, has a fileset or is read-only")
 	}
-	o.xs.holder.CompareAndSwap(nil, &holder{xs: o.xs, recalling: semaphore.NewWeighted(1), released: map[uint64]bool{},
-		allowances: map[quota.Owner]*allowance{}})
-	k := o.xs.holder.Load()
+	k := o.h.delegations.join(o.xs)
+	if err := k.checkSeqs(o, m, r); err != nil {
+		return err
+	}
 	if err := o.h.delegations.addSeqs(k, m); err != nil {
 		return err
+	}
+	if o.c.Reply = r; m.Restore && o.xs.batchRefused.Load() { // Without allowances the batches behind that one are refused too.
+		m.Owners = nil
 	}
 	// Settings are read after the allowance is there: whoever changes one later then finds something to recall.
 	if err := k.allow(o, m); err != nil || m.Restore || len(m.Owners) == 0 {
@@ -95,8 +98,33 @@ func delegate(o *op) error {
 	}
 	r.Layout, r.Trusted = o.layouts.wish.Append(nil), policy.AcceptsChecks()
 	r.Logged, r.Trash = o.h.changes.Mask() != 0, o.h.trash.enabled.Load()
-	o.c.Reply = r
 	return nil
+}
+
+// checkSeqs admits an unused sequence of the client, and puts its ticket into r. In a recovery it admits those that come with their tickets.
+func (k *holder) checkSeqs(o *op, m *wirepb.DelegateRequest, r *wirepb.DelegateReply) error {
+	for i, seq := range m.Seqs {
+		if member := o.guard.member; member.Certified() && o.h.o.Guard.Key() != nil {
+			r.Ticket = o.h.o.Guard.Key().Ticket(&member.Holder, o.x.Life(), fid.FID{Seq: fid.Seq(seq)}, permit.Write)
+		}
+		switch {
+		case m.Restore && (i >= len(m.Tickets) || m.Tickets[i] != r.Ticket):
+			return notDeferred("a sequence is handed back without its ticket")
+		case !m.Restore && !k.xs.sequence(fid.Seq(seq)).unused():
+			return status.Errorf(status.Stale, "mdt: the sequence to delegate is not an unused one of %s", k.xs.peer.Peer)
+		}
+	}
+	return nil
+}
+
+// unused reports whether s is not nil and has no inodes.
+func (s *seqUse) unused() bool {
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.use.High == 0
 }
 
 // addSeqs delegates the sequences of a request. New inodes come from the last one.
@@ -104,9 +132,7 @@ func (d *delegations) addSeqs(k *holder, m *wirepb.DelegateRequest) (err error) 
 	if len(m.Seqs) == 0 {
 		return nil
 	}
-	if !k.xs.keepSequence(fid.Seq(m.Seqs[len(m.Seqs)-1])) && !m.Restore || len(m.Seqs) > 1 && !m.Restore {
-		return status.Errorf(status.Stale, "mdt: the sequence to delegate is not one of %s", k.xs.peer.Peer)
-	}
+	k.xs.keepSequence(fid.Seq(m.Seqs[len(m.Seqs)-1]))
 	d.update(func(bySeq map[fid.Seq]*holder) {
 		count := len(m.Seqs)
 		for seq, of := range bySeq {
@@ -115,7 +141,7 @@ func (d *delegations) addSeqs(k *holder, m *wirepb.DelegateRequest) (err error) 
 			}
 		}
 		if count > wire.DelegatedSeqsMax {
-			go d.recall(d.h.life, k, &wirepb.RecallRequest{All: true}) // It ends with the MDT.
+			d.recallSoon(k, true)
 			err = notDeferred("the client holds too many sequences")
 			return
 		}
@@ -128,9 +154,8 @@ func (d *delegations) addSeqs(k *holder, m *wirepb.DelegateRequest) (err error) 
 	return err
 }
 
-// keepSequence exempts a sequence from being dropped for newer ones, and reports whether the client has it. The one that was exempt before is
-// used up, and goes first.
-func (s *export) keepSequence(seq fid.Seq) bool {
+// keepSequence exempts a sequence from being dropped for newer ones. The one that was exempt before is used up, and goes first.
+func (s *export) keepSequence(seq fid.Seq) {
 	u := s.sequence(seq)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +163,6 @@ func (s *export) keepSequence(seq fid.Seq) bool {
 		s.seqs = slices.Insert(slices.Delete(s.seqs, i, i+1), 0, s.keptSeq)
 	}
 	s.keptSeq = u
-	return u != nil
 }
 
 // allow grants the allowances of a request. Those that are handed back have been used, whatever the limits are now.
@@ -154,7 +178,7 @@ func (k *holder) allow(o *op, m *wirepb.DelegateRequest) error {
 		}
 		switch {
 		case len(k.allowances) >= wire.AllowancesMax && k.allowances[owner] == nil:
-			go o.h.delegations.recall(o.h.life, k, &wirepb.RecallRequest{}) // It ends with the MDT.
+			o.h.delegations.recallSoon(k, false)
 			return notDeferred("the client has allowances of too many owners")
 		case m.Restore:
 			a.set(wholeAllowance)

@@ -49,7 +49,8 @@ func TestWriteBack(t *testing.T) {
 		{"no request", m.deferredCallsSendNothing}, {"open files", m.recallKeepsOpenFiles}, {"by FID", m.unsentFIDIsRecalled},
 		{"other directories", m.recallSparesOtherDirectories}, {"each other", m.mountsRecallEachOther}, {"quota", m.deferredQuotaIsExact},
 		{"changelog and jobs", m.deferredChangesAreLogged}, {"settings", m.settingsEndTerms}, {"late error", m.lateErrorIsReported},
-		{"restart", m.deferredChangesOutliveTheMDS}, {"nodemap", m.confinedMountIsSynchronous}, {"eviction", m.evictionIsReported},
+		{"change after a loss", m.changeAfterALossFails}, {"refused replay", m.refusedReplayEndsTheLog},
+		{"restart", m.deferredChangesOutliveTheMDS}, {"eviction", m.evictionIsReported}, {"nodemap", m.confinedMountIsSynchronous},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			name := "/" + strings.ReplaceAll(c.name, " ", "_")
@@ -110,7 +111,7 @@ func (m *mounts) recallSparesOtherDirectories(t *testing.T, here, there string) 
 	shell(t, here, "mkdir mine yours; echo 1 >yours/f; stat yours/f")
 	shell(t, there, "mv yours/f yours/g; chmod 700 yours")
 	before := m.requests(t, "create")
-	wantOutput(t, here, "ls mine; touch mine/f; ! test -e yours/f; cat yours/g; stat -c %a yours", "1\n700")
+	wantOutput(t, here, "ls mine; touch mine/f; test ! -e yours/f; cat yours/g; stat -c %a yours", "1\n700")
 	if n := m.requests(t, "create") - before; n != 0 {
 		t.Errorf("%d creates were sent", n)
 	}
@@ -218,6 +219,37 @@ func (m *mounts) lateErrorIsReported(t *testing.T, here, there string) {
 	wantOutput(t, there, "ls; cat d/f", "d\n1")
 }
 
+func (m *mounts) changeAfterALossFails(t *testing.T, here, there string) {
+	shell(t, here, "echo old >result; ln result released; ls")
+	f, err := os.Create(here + "/new")
+	must(t, errors.Join(err, f.Sync()))
+	m.fail(t, "mds", "error_reply", "ENOSPC", "op:batch")
+	defer m.fail(t, "mds", "0", "0", "")
+	_, err = f.WriteString("new")
+	if err = errors.Join(err, f.Close(), unix.Rename(here+"/new", here+"/result")); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("rename of a file whose bytes are lost: %v", err)
+	}
+	wantOutput(t, there, "cat result", "old")
+	shell(t, here, "! sync . && ! "+m.toolBinary(t)+" lfs sync .")
+}
+
+// refusedReplayEndsTheLog: the first batch needs a directory that is lost with its client, and the second must not be stored without the first.
+func (m *mounts) refusedReplayEndsTheLog(t *testing.T, here, there string) {
+	shell(t, m.at[1], "mkdir early") // The first mkdir waits for a commit.
+	uuid := m.uuid(t, "mds", 1)
+	m.set(t, "mds", "mdt.*.commit_on_sharing=0")
+	m.pauseCommits(t)
+	shell(t, m.at[1], "mkdir lost")
+	shell(t, here, "mkdir ../lost/top; touch ../lost/top/f first; ls; touch second; ls")
+	m.node(t, "mds").kill(t)
+	m.killClient(t, 1)
+	m.node(t, "mds").again(t)
+	m.mustLctl(t, []string{"mds"}, "evict_client", "strake-MDT0000", uuid)
+	m.startClient(t, 1)
+	wantOutput(t, there, "ls", "")
+	shell(t, here, "! sync . && ! "+m.toolBinary(t)+" lfs sync .")
+}
+
 func (m *mounts) evictionIsReported(t *testing.T, here, there string) {
 	m.holdBatches(t)
 	f, err := os.Create(here + "/f")
@@ -231,6 +263,7 @@ func (m *mounts) evictionIsReported(t *testing.T, here, there string) {
 
 // deferredChangesOutliveTheMDS: full batches are replayed, an unanswered one is sent again, and the delegation is handed back.
 func (m *mounts) deferredChangesOutliveTheMDS(t *testing.T, here, there string) {
+	before := m.logged("cannot repeat")
 	m.pauseCommits(t)
 	writeFiles(t, here, 200, make([]byte, 4000))
 	shell(t, here, "mkdir d; touch d/f; chmod 700 d; ls d; rm d/f; mv d ../moved; rmdir ../moved")
@@ -241,7 +274,7 @@ func (m *mounts) deferredChangesOutliveTheMDS(t *testing.T, here, there string) 
 	m.crash(t, "mds")
 	shell(t, here, "echo 3 >third")
 	wantOutput(t, there, "cat third second first; cat f[0-9]* | wc -c; ! test -e ../moved", "3\n2\n1\n800000")
-	if n := m.logged("cannot repeat"); n != 0 {
+	if n := m.logged("cannot repeat") - before; n != 0 {
 		t.Errorf("%d replays were refused", n)
 	}
 }

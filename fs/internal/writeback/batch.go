@@ -19,7 +19,7 @@ func vanished(batch []*change) map[*inode]bool {
 		switch {
 		case c.logged || c.replaced != nil:
 			delete(created, c.n)
-		case c.kind == wire.ChangeCreate && !c.void:
+		case c.kind == wire.ChangeCreate:
 			created[c.n] = true
 		case c.kind == wire.ChangeUnlink && created[c.n]:
 			gone[c.n] = true
@@ -51,9 +51,9 @@ func (e *encoder) encode(batch []*change) *wirepb.BatchRequest {
 	for i, c := range batch {
 		m := &e.changes[i]
 		*m = wirepb.Change{Kind: uint32(c.kind), Caller: e.caller(c), TimeNs: c.time.UnixNano(), Dir: e.number(c.dir), ToDir: e.number(c.toDir),
-			Mode: c.mode, Flags: c.flags, Name: m.Name[:0]}
+			Mode: c.mode, Flags: c.flags, Offset: c.offset, Name: m.Name[:0]}
 		q.Changes = append(q.Changes, m)
-		if c.void || e.gone[c.n] {
+		if c.n == nil || e.gone[c.n] {
 			m.Void, m.VoidBytes = true, uint32(len(c.value))
 			continue
 		}

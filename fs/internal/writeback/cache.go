@@ -69,7 +69,7 @@ type Cache struct {
 func New(o Options) *Cache {
 	c := &Cache{o: o, wake: make(chan struct{}, 1), tree: newTree()}
 	c.life, c.cancel = context.WithCancel(context.Background())
-	c.rights.terms, c.rights.making = map[termsKey]*terms{}, map[uint64]bool{}
+	c.rights = rights{tickets: map[fid.Seq]uint64{}, terms: map[termsKey]*terms{}, making: map[uint64]bool{}}
 	c.register(cmp.Or(o.Stats, stats.NewRegistry()), o.StatsPrefix+"writeback_")
 	o.Client.SetDeferrer(c)
 	c.workers.Go(c.sendLoop)

@@ -98,11 +98,11 @@ func (c Client) Readlink(ctx context.Context, who *mdc.Caller, f fid.FID) (targe
 }
 
 // fallBack follows the cache's attempt at a call. If that has returned ErrNotDeferred, it prepares the ordinary call as Cache.release does.
-func (c Client) fallBack(ctx context.Context, err error, flush bool, f fid.FID, names ...entry) (ordinary bool, _ error) {
+func (c Client) fallBack(ctx context.Context, err error, beforeChange bool, f fid.FID, names ...entry) (ordinary bool, _ error) {
 	if err != ErrNotDeferred {
 		return false, err
 	}
-	if err = c.Cache.release(ctx, flush, f, names...); err == nil && c.Cache != nil {
+	if err = c.Cache.release(ctx, beforeChange, f, names...); err == nil && c.Cache != nil {
 		err = c.Cache.do(ctx, func() error { return c.Cache.losses.ofFile(f) })
 	}
 	return err == nil, err

@@ -13,11 +13,14 @@
 // Invariant: an operation is deferred only if the MDT is certain to permit it, with the same result. Every other one, and so every error, is the
 // MDT's to decide.
 //
-// Invariant: changes reach the MDT in their order, and before any later change that is not deferred. Only a file's bytes may travel ahead, with
-// its create. So the loss of the log is the loss of a suffix.
+// Invariant: changes reach the MDT in their order, and before any later change of names or attributes that is not deferred. Only the bytes of open
+// files may travel ahead. So the loss of the log is the loss of a suffix.
 //
 // Invariant: package client caches nothing of a held inode. When a release ends the inode is clean, the kernel has forgotten what it was
 // told of it, and the MDT knows its opens.
+//
+// Invariant: the MDT has an allowance for every change in the log. A recall ends the terms here, those on their way included, before it sends the
+// log. The MDT ends the allowances at its reply, unless it has granted another since it sent the recall.
 //
 // Invariant: a release waits for no request of an application.
 //

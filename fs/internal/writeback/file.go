@@ -69,8 +69,8 @@ func (c Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint
 		if file, *a = c.Cache.openLocked(n, who, flags), n.attr; file.writes() {
 			n.appendTo = 0
 		}
-		if len(who.Job) > 0 { // For the job's statistics.
-			c.Cache.logLocked(t, &change{kind: wire.ChangeCreate, by: originOf(who), job: who.Job, flags: syscall.O_CREAT, void: true})
+		if len(who.Job) > 0 {
+			c.Cache.logLocked(t, &change{kind: wire.ChangeOpen, by: originOf(who), job: who.Job})
 		}
 		return nil
 	})
@@ -105,7 +105,7 @@ func (f *File) Write(ctx context.Context, data []byte, offset uint64) error {
 			return ErrNotDeferred
 		}
 		if n.appendTo <= c.log.sent {
-			c.logLocked(t, &change{kind: wire.ChangeAppend, by: n.owner(), job: f.who.Job, n: n})
+			c.logLocked(t, &change{kind: wire.ChangeAppend, by: n.owner(), job: f.who.Job, n: n, offset: uint32(offset)})
 			n.appendTo = n.changed
 		}
 		blocks := (end + mdc.BlockSize - 1) / mdc.BlockSize * (mdc.BlockSize / 512)
@@ -129,7 +129,7 @@ func (f *File) Flush() error {
 	return f.n.lost
 }
 
-// Fsync makes the file durable, with all that was deferred before it. The file stays held.
+// Fsync makes the file durable, and sends all that was deferred before. The file stays held.
 func (f *File) Fsync(ctx context.Context) error {
 	c, id := f.c, f.n.attr.FID
 	if err := c.read(ctx, id, func(*inode) error { return c.flushLocked(ctx, c.log.last) }); err != nil {
@@ -139,8 +139,8 @@ func (f *File) Fsync(ctx context.Context) error {
 	return cmp.Or(c.do(ctx, func() error { return f.n.lost }), err)
 }
 
-// Release ends the open, or the Handle that it has become. It waits for nothing.
-func (f *File) Release() {
+// Close ends the open, or the Handle that it has become. It waits for nothing.
+func (f *File) Close() {
 	c, n := f.c, f.n
 	c.mu.Lock()
 	f.closed = true
@@ -177,9 +177,9 @@ func (f *File) leaveLocked() {
 	f.c.files--
 }
 
-// Handle releases the inode, and returns the ordinary open that the File has become. Either that or the File is released in the end, not both.
+// Handle releases the inode, and returns the ordinary open that the File has become. The caller ends either that or the File, not both.
 func (f *File) Handle(ctx context.Context) (*client.Handle, error) {
-	if err := f.c.release(ctx, true, f.n.attr.FID); err != nil {
+	if err := f.c.release(ctx, false, f.n.attr.FID); err != nil {
 		return nil, err
 	}
 	return f.handle, f.err
@@ -193,7 +193,10 @@ func (f *File) handOverLocked() {
 		return
 	}
 	c.mu.Unlock()
-	h, err := c.o.Client.Adopt(c.life, &f.who, f.n.attr.FID, f.flags, !f.direct)
+	h, err := (*client.Handle)(nil), error(status.TimedOut)
+	for status.Of(err) == status.TimedOut && c.life.Err() == nil { // The mount's timeout ends calls, not opens.
+		h, err = c.o.Client.Adopt(c.life, &f.who, f.n.attr.FID, f.flags, !f.direct)
+	}
 	c.mu.Lock()
 	if err = cmp.Or(f.n.lost, err); err != nil {
 		f.err = status.Errorf(status.IO, "writeback: the MDT has not taken the open of %v: %s", f.n.attr.FID, err.Error())

@@ -38,26 +38,26 @@ func (n *inode) owner() origin { return origin{uid: n.attr.UID, gid: n.attr.GID}
 
 // change is one deferred operation. Its fields are those of wirepb.Change.
 type change struct {
-	kind                    wire.ChangeKind
-	by                      origin
-	job                     []byte
-	time, written           time.Time
-	n, dir, toDir, replaced *inode
-	name, toName            string
-	mode, flags, uid, gid   uint32
-	atime, mtime            attr.Time
-	value, layout           []byte
+	kind                          wire.ChangeKind
+	by                            origin
+	job                           []byte
+	time, written                 time.Time
+	n, dir, toDir, replaced       *inode
+	name, toName                  string
+	mode, flags, offset, uid, gid uint32
+	atime, mtime                  attr.Time
+	value, layout                 []byte
 	// weight is the bytes that it may charge, or that it keeps in memory.
 	weight int
 	// unfinished says that it creates a file which has not been closed. logged keeps it from becoming void.
-	unfinished, logged, void bool
+	unfinished, logged bool
 }
 
 func (c *change) size() int {
 	return changeBytes + len(c.job) + len(c.name) + len(c.toName) + len(c.value)
 }
 
-// log is a ring of changes, numbered from 1. Those up to acked are done with, and those up to sent are on their way.
+// log is a ring of changes, numbered from 1. Those up to acked are stored or lost, and those up to sent are on their way.
 type log struct {
 	ring              [wire.AllowanceInodes]change
 	acked, sent, last uint64

@@ -29,9 +29,12 @@ type losses struct {
 	epoch atomic.Uint64
 	// count is how often changes were lost with it.
 	count int
-	files map[uint64]*lostFile
-	names map[entry]*lostFile
-	dirs  map[uint64]error
+	// last is the newest error. untold says that no change and no fsync of a directory has failed with it.
+	last   error
+	untold bool
+	files  map[uint64]*lostFile
+	names  map[entry]*lostFile
+	dirs   map[uint64]error
 }
 
 // note records a loss for the inode's next call, and for the fsync of each directory above it, up to the first that is not held.
@@ -75,6 +78,7 @@ func (l *losses) ofName(at entry) error {
 func (l *losses) ofDir(f fid.FID) error {
 	err := l.dirs[f.Ino()]
 	delete(l.dirs, f.Ino())
+	l.untold = l.untold && err == nil
 	return err
 }
 
@@ -87,6 +91,7 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 	err := status.Errorf(kind, "writeback: deferred changes are lost: %s", cause.Error())
 	if c.log.last > max(stored, c.log.discarded) {
 		c.losses.count++
+		c.losses.last, c.losses.untold = err, true
 		c.o.Client.NoteLoss()
 		c.o.Log.Error("deferred changes are lost", "changes", c.log.len(), "err", cause)
 	}
@@ -113,7 +118,8 @@ func (c *Cache) Evicted() {
 		n.lost = cmp.Or(n.lost, err)
 	}
 	r := &c.rights
-	r.seqs, r.inUse, r.spare, r.next, r.floor = nil, 0, 0, 0, 0
+	clear(r.tickets)
+	r.inUse, r.spare, r.next, r.floor = 0, 0, 0, 0
 	r.evictions++
 	clear(r.making)
 }

@@ -86,24 +86,38 @@ func allReleased(inodes []*inode) func() bool {
 	}
 }
 
-// release releases f, and the inodes that these names lead to, if they are held. With flush it also sends all that is deferred, as a change that is
-// not deferred needs. On a nil Cache it does nothing.
-func (c *Cache) release(ctx context.Context, flush bool, f fid.FID, names ...entry) error {
+// noInode stands for the inode of a call that has only names.
+var noInode fid.FID
+
+// release releases f, and the inodes that these names lead to, if they are held. On a nil Cache it does nothing.
+//
+// Before a change that is not deferred it also sends all that is, and fails if some of that is lost: the change may rely on it, as the rename of
+// a new file over an old one does.
+func (c *Cache) release(ctx context.Context, beforeChange bool, f fid.FID, names ...entry) error {
 	if c == nil {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	l, lost, last := &c.losses, c.losses.count, uint64(0)
 	inodes := append(make([]*inode, 0, 3), c.tree.inodes[f.Ino()])
 	for _, at := range names {
 		inodes = append(inodes, c.tree.names[at])
 	}
-	if c.startReleaseLocked(inodes...); flush {
-		if err := c.flushLocked(ctx, c.log.last); err != nil {
-			return err
-		}
+	if beforeChange {
+		last = c.log.last
 	}
-	return c.callWaitsLocked(ctx, allReleased(inodes))
+	c.startReleaseLocked(inodes...)
+	c.demandLocked(last)
+	gone := allReleased(inodes)
+	if err := c.callWaitsLocked(ctx, func() bool { return c.log.acked >= last && gone() }); err != nil {
+		return err
+	}
+	if beforeChange && (l.untold || l.count != lost || slices.ContainsFunc(names, func(at entry) bool { return l.names[at] != nil })) {
+		l.untold = false
+		return l.last
+	}
+	return nil
 }
 
 // releaseIfUnsure begins the release of the directories of an ordinary request whose error leaves open whether it is carried out.
@@ -162,7 +176,7 @@ func (c *Cache) Recall(call *rpc.Call) error {
 	r.behind = time.Time{}
 	if q.All {
 		r.floor = max(r.floor, floor)
-		r.seqs = slices.DeleteFunc(r.seqs, func(seq uint64) bool { return fid.Seq(seq) < fid.FromIno(floor).Seq })
+		maps.DeleteFunc(r.tickets, func(seq fid.Seq, _ uint64) bool { return seq < fid.FromIno(floor).Seq })
 	}
 	for _, n := range inodes {
 		if n.attr.IsDir() && n.lookedUp && slices.Contains(q.Inos, n.ino()) {

@@ -2,6 +2,7 @@ package writeback
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -67,11 +68,11 @@ func (t *terms) permits(who *mdc.Caller, a *attr.Attr, bits uint32) bool {
 
 // rights is what the MDT has delegated to the mount.
 type rights struct {
-	// seqs are the delegated sequences. next is the number of the next new inode, if that lies in the sequence inUse.
-	seqs  []uint64
-	inUse fid.Seq
-	next  uint64
-	// spare is a sequence that the MDT has refused to delegate, at the time refused; 0 for none.
+	// tickets has the delegated sequences. next is the number of the next new inode, if that lies in the sequence inUse.
+	tickets map[fid.Seq]uint64
+	inUse   fid.Seq
+	next    uint64
+	// spare is a sequence that is not delegated yet, 0 for none. refused is when the MDT has last refused either step.
 	spare   fid.Seq
 	refused time.Time
 	// floor is the highest that a recall was told.
@@ -96,7 +97,7 @@ func (r *rights) termsFor(template string, a *attr.Attr) (*terms, error) {
 	switch t := r.terms[key]; {
 	case t != nil && t.DelegateReply != nil && t.epoch == r.epoch:
 		return t, nil
-	case t != nil && time.Since(t.refused) < refusalAge, time.Since(r.behind) < refusalAge:
+	case t != nil && t.epoch == r.epoch && time.Since(t.refused) < refusalAge, time.Since(r.behind) < refusalAge:
 		return nil, ErrNotDeferred
 	}
 	return nil, key
@@ -116,12 +117,9 @@ func (r *rights) newFID() (fid.FID, error) {
 }
 
 // askLocked sends a request for rights. A refusal is logged, and is no error.
-func (c *Cache) askLocked(ctx context.Context, op wire.Op, body, reply rpc.Message) (granted bool, err error) {
+func (c *Cache) askLocked(ctx context.Context, q *rpc.Request) (granted bool, err error) {
 	r := &c.rights
-	r.asking = true
-	err = c.requestLocked(ctx, &rpc.Request{Op: op, Body: body, Reply: reply})
-	r.asking = false
-	c.progress.Broadcast()
+	err = c.askingLocked(func() error { return c.requestLocked(ctx, q) })
 	switch kind := status.Of(err); {
 	case err == nil || ctx.Err() != nil || kind == status.TimedOut:
 		return err == nil, err
@@ -134,21 +132,44 @@ func (c *Cache) askLocked(ctx context.Context, op wire.Op, body, reply rpc.Messa
 	return false, nil
 }
 
+// drainLocked empties the log. No change is added meanwhile, for want of terms.
+func (c *Cache) drainLocked(ctx context.Context) error {
+	c.rights.epoch++
+	return c.askingLocked(func() error { return c.flushLocked(ctx, c.log.last) })
+}
+
+// askingLocked runs wait, while others who lack rights wait too.
+func (c *Cache) askingLocked(wait func() error) error {
+	c.rights.asking = true
+	err := wait()
+	c.rights.asking = false
+	c.progress.Broadcast()
+	return err
+}
+
 // askSequenceLocked takes the next step towards a new delegated sequence.
-func (c *Cache) askSequenceLocked(ctx context.Context) (err error) {
-	r := &c.rights
-	if c.log.len() > 0 { // The MDT may forget the sequence before.
-		return c.flushLocked(ctx, c.log.last)
+func (c *Cache) askSequenceLocked(ctx context.Context) error {
+	if err := c.drainLocked(ctx); err != nil { // The MDT may forget the sequence before.
+		return err
 	}
-	seq, evictions, granted := r.spare, r.evictions, false
-	if seq == 0 {
-		var reply wirepb.SeqReply
-		if granted, err = c.askLocked(ctx, wire.OpSeq, nil, &reply); granted && evictions == r.evictions {
-			r.spare, r.seqs = fid.Seq(reply.First), append(r.seqs, reply.First)
+	var fresh wirepb.SeqReply
+	var delegated wirepb.DelegateReply
+	r, seq, evictions := &c.rights, c.rights.spare, c.rights.evictions
+	q := &rpc.Request{Op: wire.OpSeq, Reply: &fresh}
+	if seq != 0 {
+		q = &rpc.Request{Op: wire.OpDelegate, Body: &wirepb.DelegateRequest{Seqs: []uint64{uint64(seq)}}, Reply: &delegated}
+	}
+	q.Answered = func(*rpc.Request) { // before a recovery could miss the delegation
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if evictions != r.evictions {
+			return
 		}
-	} else if granted, err = c.askLocked(ctx, wire.OpDelegate, &wirepb.DelegateRequest{Seqs: []uint64{uint64(seq)}}, nil); granted && evictions == r.evictions {
-		r.spare, r.inUse, r.next = 0, seq, max(r.next, fid.FID{Seq: seq, OID: 1}.Ino())
+		if r.spare = fid.Seq(fresh.First); seq != 0 {
+			r.tickets[seq], r.inUse, r.next = delegated.Ticket, seq, max(r.next, fid.FID{Seq: seq, OID: 1}.Ino())
+		}
 	}
+	granted, err := c.askLocked(ctx, q)
 	if !granted && err == nil {
 		r.refused = time.Now()
 	}
@@ -159,14 +180,15 @@ func (c *Cache) askSequenceLocked(ctx context.Context) (err error) {
 func (c *Cache) askTermsLocked(ctx context.Context, key termsKey) error {
 	r := &c.rights
 	if len(r.terms) >= termsMax {
-		if c.log.len() > 0 {
-			return c.flushLocked(ctx, c.log.last)
+		if err := c.drainLocked(ctx); err != nil {
+			return err
 		}
 		clear(r.terms)
 	}
 	t, reply := &terms{epoch: r.epoch}, &wirepb.DelegateReply{}
 	r.terms[key] = t
-	granted, err := c.askLocked(ctx, wire.OpDelegate, &wirepb.DelegateRequest{Owners: []*wirepb.QuotaOwner{key.owner()}, Template: []byte(key.template)}, reply)
+	q := &wirepb.DelegateRequest{Owners: []*wirepb.QuotaOwner{key.owner()}, Template: []byte(key.template)}
+	granted, err := c.askLocked(ctx, &rpc.Request{Op: wire.OpDelegate, Body: q, Reply: reply})
 	if granted {
 		t.DelegateReply = reply
 	} else if err == nil {
@@ -180,7 +202,10 @@ func (c *Cache) Restore(ctx context.Context, v *rpc.Recovery) error {
 	c.mu.Lock()
 	r := &c.rights
 	r.epoch++
-	q := &wirepb.DelegateRequest{Restore: true, Seqs: slices.Clone(r.seqs[:min(len(r.seqs), wire.DelegatedSeqsMax)]), Floor: r.floor}
+	q := &wirepb.DelegateRequest{Restore: true, Floor: r.floor}
+	for _, seq := range slices.Sorted(maps.Keys(r.tickets)) {
+		q.Seqs, q.Tickets = append(q.Seqs, uint64(seq)), append(q.Tickets, r.tickets[seq])
+	}
 	for key := range r.terms {
 		if c.log.len() > 0 {
 			q.Owners = append(q.Owners, key.owner())

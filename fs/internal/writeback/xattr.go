@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -65,12 +66,14 @@ func (c Client) TellXattr(ctx context.Context, who *mdc.Caller, f fid.FID, name 
 func (c Client) beforeVirtual(ctx context.Context, f fid.FID) error {
 	err := c.Cache.read(ctx, f, func(n *inode) error {
 		if n.attr.IsDir() {
-			f = fid.Root
+			f = noInode
 		}
 		return ErrNotDeferred
 	})
-	_, err = c.fallBack(ctx, err, true, f)
-	return cmp.Or(err, ErrNotDeferred)
+	if ordinary, err := c.fallBack(ctx, err, false, f); !ordinary {
+		return err
+	}
+	return cmp.Or(c.Cache.Flush(ctx), ErrNotDeferred)
 }
 
 // Listxattr appends the names of the stored attributes to dst, each ended by NUL.
@@ -107,14 +110,22 @@ func (c Client) Setxattr(ctx context.Context, who *mdc.Caller, f fid.FID, x mdc.
 	if ordinary, err := c.fallBack(ctx, c.Cache.changeXattr(ctx, who, f, wire.ChangeSetxattr, x), true, f); !ordinary {
 		return err
 	}
-	if x.Name == virtual.LayoutSwap {
-		text, _, _ := strings.Cut(string(x.Value), " ")
-		other, _ := fid.Parse(text) // The client refuses what is no FID.
-		if err := c.Cache.release(ctx, true, other); err != nil {
-			return err
-		}
+	if err := c.Cache.release(ctx, false, secondFile(x)); err != nil {
+		return err
 	}
 	return c.Client.Setxattr(ctx, who, f, x)
+}
+
+// secondFile is the other file that a virtual attribute is going to change, if any. Package client refuses a value that does not parse.
+func secondFile(x mdc.Xattr) fid.FID {
+	var change virtual.MirrorChange
+	if x.Name == virtual.LayoutSwap {
+		change.Into, _, _ = strings.Cut(string(x.Value), " ")
+	} else if _, mirrors := virtual.ParseMirror(x.Name); !mirrors || json.Unmarshal(x.Value, &change) != nil {
+		return noInode
+	}
+	f, _ := fid.Parse(change.Into)
+	return f
 }
 
 // Removexattr removes an extended attribute.

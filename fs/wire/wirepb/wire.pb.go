@@ -12109,8 +12109,10 @@ type DelegateRequest struct {
 	// template is the default layout of the directory in which the client wants to create, empty for none.
 	Template []byte `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`
 	// restore hands back, during a recovery, what an earlier start has granted. floor is that of the last RecallReply.
-	Restore       bool   `protobuf:"varint,4,opt,name=restore,proto3" json:"restore,omitempty"`
-	Floor         uint64 `protobuf:"varint,5,opt,name=floor,proto3" json:"floor,omitempty"`
+	Restore bool   `protobuf:"varint,4,opt,name=restore,proto3" json:"restore,omitempty"`
+	Floor   uint64 `protobuf:"varint,5,opt,name=floor,proto3" json:"floor,omitempty"`
+	// tickets, with restore, has that of each sequence.
+	Tickets       []uint64 `protobuf:"fixed64,6,rep,packed,name=tickets,proto3" json:"tickets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12178,6 +12180,13 @@ func (x *DelegateRequest) GetFloor() uint64 {
 		return x.Floor
 	}
 	return 0
+}
+
+func (x *DelegateRequest) GetTickets() []uint64 {
+	if x != nil {
+		return x.Tickets
+	}
+	return nil
 }
 
 type QuotaOwner struct {
@@ -12248,8 +12257,10 @@ type DelegateReply struct {
 	// trusted says that the client's root and its kernel's permission checks count.
 	Trusted bool `protobuf:"varint,2,opt,name=trusted,proto3" json:"trusted,omitempty"`
 	// logged says that the changelog is on, trash that the trash is.
-	Logged        bool `protobuf:"varint,3,opt,name=logged,proto3" json:"logged,omitempty"`
-	Trash         bool `protobuf:"varint,4,opt,name=trash,proto3" json:"trash,omitempty"`
+	Logged bool `protobuf:"varint,3,opt,name=logged,proto3" json:"logged,omitempty"`
+	Trash  bool `protobuf:"varint,4,opt,name=trash,proto3" json:"trash,omitempty"`
+	// ticket proves the delegation of the sequence to the next start.
+	Ticket        uint64 `protobuf:"fixed64,5,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12310,6 +12321,13 @@ func (x *DelegateReply) GetTrash() bool {
 		return x.Trash
 	}
 	return false
+}
+
+func (x *DelegateReply) GetTicket() uint64 {
+	if x != nil {
+		return x.Ticket
+	}
+	return 0
 }
 
 // BatchRequest has deferred changes in their order. They become one transaction.
@@ -12398,8 +12416,10 @@ type Change struct {
 	Attr  *Attr  `protobuf:"bytes,15,opt,name=attr,proto3" json:"attr,omitempty"`
 	// void says that the inode was created and removed within the batch. The change only counts for its job, with void_bytes as written, and
 	// moves the times of its directories.
-	Void          bool   `protobuf:"varint,16,opt,name=void,proto3" json:"void,omitempty"`
-	VoidBytes     uint32 `protobuf:"varint,17,opt,name=void_bytes,json=voidBytes,proto3" json:"void_bytes,omitempty"`
+	Void      bool   `protobuf:"varint,16,opt,name=void,proto3" json:"void,omitempty"`
+	VoidBytes uint32 `protobuf:"varint,17,opt,name=void_bytes,json=voidBytes,proto3" json:"void_bytes,omitempty"`
+	// offset is the size of the file before an append.
+	Offset        uint32 `protobuf:"varint,18,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12549,6 +12569,13 @@ func (x *Change) GetVoid() bool {
 func (x *Change) GetVoidBytes() uint32 {
 	if x != nil {
 		return x.VoidBytes
+	}
+	return 0
+}
+
+func (x *Change) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
 	}
 	return 0
 }
@@ -13889,27 +13916,29 @@ const file_wire_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\fR\x06result\"1\n" +
 	"\x0eReclaimRequest\x12\x1f\n" +
 	"\vavail_bytes\x18\x01 \x01(\x04R\n" +
-	"availBytes\"\xa2\x01\n" +
+	"availBytes\"\xbc\x01\n" +
 	"\x0fDelegateRequest\x12\x12\n" +
 	"\x04seqs\x18\x01 \x03(\x06R\x04seqs\x12/\n" +
 	"\x06owners\x18\x02 \x03(\v2\x17.strake.wire.QuotaOwnerR\x06owners\x12\x1a\n" +
 	"\btemplate\x18\x03 \x01(\fR\btemplate\x12\x18\n" +
 	"\arestore\x18\x04 \x01(\bR\arestore\x12\x14\n" +
-	"\x05floor\x18\x05 \x01(\x04R\x05floor\"J\n" +
+	"\x05floor\x18\x05 \x01(\x04R\x05floor\x12\x18\n" +
+	"\atickets\x18\x06 \x03(\x06R\atickets\"J\n" +
 	"\n" +
 	"QuotaOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x18\n" +
-	"\aproject\x18\x03 \x01(\rR\aproject\"o\n" +
+	"\aproject\x18\x03 \x01(\rR\aproject\"\x87\x01\n" +
 	"\rDelegateReply\x12\x16\n" +
 	"\x06layout\x18\x01 \x01(\fR\x06layout\x12\x18\n" +
 	"\atrusted\x18\x02 \x01(\bR\atrusted\x12\x16\n" +
 	"\x06logged\x18\x03 \x01(\bR\x06logged\x12\x14\n" +
-	"\x05trash\x18\x04 \x01(\bR\x05trash\"\x86\x01\n" +
+	"\x05trash\x18\x04 \x01(\bR\x05trash\x12\x16\n" +
+	"\x06ticket\x18\x05 \x01(\x06R\x06ticket\"\x86\x01\n" +
 	"\fBatchRequest\x12-\n" +
 	"\acallers\x18\x01 \x03(\v2\x13.strake.wire.CallerR\acallers\x12\x18\n" +
 	"\alayouts\x18\x02 \x03(\fR\alayouts\x12-\n" +
-	"\achanges\x18\x03 \x03(\v2\x13.strake.wire.ChangeR\achanges\"\xa2\x03\n" +
+	"\achanges\x18\x03 \x03(\v2\x13.strake.wire.ChangeR\achanges\"\xba\x03\n" +
 	"\x06Change\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
 	"\x06caller\x18\x02 \x01(\rR\x06caller\x12\x16\n" +
@@ -13930,7 +13959,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x04attr\x18\x0f \x01(\v2\x11.strake.wire.AttrR\x04attr\x12\x12\n" +
 	"\x04void\x18\x10 \x01(\bR\x04void\x12\x1d\n" +
 	"\n" +
-	"void_bytes\x18\x11 \x01(\rR\tvoidBytes\"B\n" +
+	"void_bytes\x18\x11 \x01(\rR\tvoidBytes\x12\x16\n" +
+	"\x06offset\x18\x12 \x01(\rR\x06offset\"B\n" +
 	"\n" +
 	"BatchReply\x12\x1a\n" +
 	"\brecovery\x18\x01 \x01(\fR\brecovery\x12\x18\n" +

@@ -10508,6 +10508,15 @@ func (m *DelegateRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Tickets) > 0 {
+		for iNdEx := len(m.Tickets) - 1; iNdEx >= 0; iNdEx-- {
+			i -= 8
+			binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Tickets[iNdEx]))
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Tickets)*8))
+		i--
+		dAtA[i] = 0x32
+	}
 	if m.Floor != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Floor))
 		i--
@@ -10631,6 +10640,12 @@ func (m *DelegateReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Ticket != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Ticket))
+		i--
+		dAtA[i] = 0x29
 	}
 	if m.Trash {
 		i--
@@ -10767,6 +10782,13 @@ func (m *Change) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Offset != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Offset))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x90
 	}
 	if m.VoidBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.VoidBytes))
@@ -14440,10 +14462,12 @@ func (m *DelegateRequest) ResetVT() {
 		}
 		f1 := m.Owners[:0]
 		f2 := m.Template[:0]
+		f3 := m.Tickets[:0]
 		m.Reset()
 		m.Seqs = f0
 		m.Owners = f1
 		m.Template = f2
+		m.Tickets = f3
 	}
 }
 func (m *DelegateRequest) ReturnToVTPool() {
@@ -18854,6 +18878,9 @@ func (m *DelegateRequest) SizeVT() (n int) {
 	if m.Floor != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Floor))
 	}
+	if len(m.Tickets) > 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(len(m.Tickets)*8)) + len(m.Tickets)*8
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -18895,6 +18922,9 @@ func (m *DelegateReply) SizeVT() (n int) {
 	}
 	if m.Trash {
 		n += 2
+	}
+	if m.Ticket != 0 {
+		n += 9
 	}
 	n += len(m.unknownFields)
 	return n
@@ -18988,6 +19018,9 @@ func (m *Change) SizeVT() (n int) {
 	}
 	if m.VoidBytes != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.VoidBytes))
+	}
+	if m.Offset != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Offset))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -46316,6 +46349,58 @@ func (m *DelegateRequest) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 6:
+			if wireType == 1 {
+				var v uint64
+				if (iNdEx + 8) > l {
+					return io.ErrUnexpectedEOF
+				}
+				v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+				iNdEx += 8
+				m.Tickets = append(m.Tickets, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				elementCount = packedLen / 8
+				if elementCount != 0 && len(m.Tickets) == 0 && cap(m.Tickets) < elementCount {
+					m.Tickets = make([]uint64, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint64
+					if (iNdEx + 8) > l {
+						return io.ErrUnexpectedEOF
+					}
+					v = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+					iNdEx += 8
+					m.Tickets = append(m.Tickets, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Tickets", wireType)
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -46569,6 +46654,16 @@ func (m *DelegateReply) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Trash = bool(v != 0)
+		case 5:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Ticket", wireType)
+			}
+			m.Ticket = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Ticket = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -47167,6 +47262,25 @@ func (m *Change) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.VoidBytes |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 18:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Offset", wireType)
+			}
+			m.Offset = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Offset |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
