@@ -244,7 +244,12 @@ func (m *mounts) refusedReplayEndsTheLog(t *testing.T, here, there string) {
 	m.node(t, "mds").kill(t)
 	m.killClient(t, 1)
 	m.node(t, "mds").again(t)
-	m.mustLctl(t, []string{"mds"}, "evict_client", "strake-MDT0000", uuid)
+	must(t, poll(startTimeout, func() error { // The process listens before its MDT has started.
+		if out, err := m.lctlOf(t, []string{"mds"}, "evict_client", "strake-MDT0000", uuid); err != nil {
+			return retry("%v: %s", err, out)
+		}
+		return nil
+	}))
 	m.startClient(t, 1)
 	wantOutput(t, there, "ls", "")
 	shell(t, here, "! sync . && ! "+m.toolBinary(t)+" lfs sync .")
