@@ -15,7 +15,7 @@ type opTimes struct {
 	prefix   string
 	help     string
 	// of has a row for each kind of target and a place for each operation, as package wire numbers them.
-	of [5][32]atomic.Pointer[stats.Histogram]
+	of [5][48]atomic.Pointer[stats.Histogram]
 }
 
 func (o *opTimes) observe(op wire.Op, d time.Duration) {
