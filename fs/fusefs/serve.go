@@ -99,6 +99,9 @@ func answersMuch(h *fuse.InHeader) bool {
 func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capabilities uint64, err error) {
 	s = &server{fd: fd, fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}
 	s.turns.init(s.work, s.pending, o.Spinners)
+	if o.WriteBack != nil { // Its requests seldom wait for a server, so one reader is the limit for several tasks.
+		s.turns.most = max(s.turns.most, 2)
+	}
 	s.large.New = func() any { return new([largeBytes]byte) }
 	s.streams.New = func() any { return (*[largeBytes]byte)(s.pages.Make(largeBytes)) }
 	b := newBuffers()
