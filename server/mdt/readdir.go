@@ -260,7 +260,8 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 			}
 		case mdd.IsGone(err):
 			return true, nil
-		case !mdd.IsDamaged(err) && !isHeld(err): // Both are listed without attributes.
+		case isHeld(err) && !o.req.readdir.Search && o.x.Features().Has(wire.FeatureDamaged): // Whoever needs its attributes looks it up.
+		case !mdd.IsDamaged(err):
 			return false, err
 		}
 	}

@@ -46,7 +46,7 @@ func TestWriteBack(t *testing.T) {
 		name string
 		test func(t *testing.T, here, there string)
 	}{
-		{"no request", m.deferredCallsSendNothing}, {"open files", m.recallKeepsOpenFiles}, {"by FID", m.unsentFIDIsRecalled},
+		{"no request", m.deferredCallsSendNothing}, {"open files", m.recallKeepsOpenFiles}, {"by FID", m.unsentFIDIsRecalled}, {"find", m.searchRecalls},
 		{"other directories", m.recallSparesOtherDirectories}, {"each other", m.mountsRecallEachOther}, {"quota", m.deferredQuotaIsExact},
 		{"changelog and jobs", m.deferredChangesAreLogged}, {"settings", m.settingsEndTerms}, {"late error", m.lateErrorIsReported},
 		{"change after a loss", m.changeAfterALossFails}, {"refused replay", m.refusedReplayEndsTheLog},
@@ -105,6 +105,11 @@ func (m *mounts) unsentFIDIsRecalled(t *testing.T, here, there string) {
 	if got := m.lfs(t, "fid2path", m.at[1], fid.FromIno(st.Ino).String()); strings.TrimSpace(got) != there+"/f0" {
 		t.Errorf("fid2path: %q", got)
 	}
+}
+
+func (m *mounts) searchRecalls(t *testing.T, here, there string) {
+	shell(t, here, "mkdir a b; chown 7 b")
+	wantOutput(t, there, m.toolBinary(t)+" lfs find . --maxdepth 1 --uid 7", "./b")
 }
 
 func (m *mounts) recallSparesOtherDirectories(t *testing.T, here, there string) {
