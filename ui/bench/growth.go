@@ -72,7 +72,7 @@ must be at least 0.7 of that for a tenth of the files. Ten million files take 4 
 	f.IntVar(&o.walk, "walk", 1_000_000, "files that du and find go through")
 	f.IntVar(&o.slices, "slices", 40, "slices of creates and of find on each side; of stats there are four times as many")
 	f.Var(units.NewDurationFlag(&o.slice, 3*time.Second), "slice", "time of a slice of creates")
-	f.Var(countFlag(&o.list, 0, 10, mostItems), "list", "only time a cold ls -l of so many files in one directory, and of a tenth of them")
+	f.Var(countFlag(&o.list, 0, 10, batchedMax), "list", "only time a cold ls -l of so many files in one directory, and of a tenth of them")
 	f.BoolVar(&o.own, "own", false, "the mount itself makes and fills the folders that it creates in, and so knows which names are free (slower)")
 	f.BoolVar(&o.check, "check", false, "exit status 1 when a bar is missed")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of a table")

@@ -95,7 +95,7 @@ func (l *coldListing) fill(ctx context.Context, s *system, now *doing) error {
 		return err
 	}
 	began := time.Now()
-	if _, err = c.clients[0].fill(ctx, largeFolder, l.Files, &now.count); err == nil {
+	if err = c.clients[0].fillInBatches(ctx, largeFolder, l.Files, &now.count); err == nil {
 		err = c.clients[0].commit(ctx)
 	}
 	l.FillSeconds = time.Since(began).Seconds()

@@ -134,6 +134,7 @@ type simClient struct {
 	index   int
 	uuid    [16]byte
 	imports []*rpc.Import
+	mdt     *rpc.Import
 	mgc     *mgc.MGC
 	locks   *lockcache.Cache
 	mdc     *mdc.MDC
@@ -204,6 +205,7 @@ func (c *simClient) connect(ctx context.Context) error {
 	if imp, err = c.newImport(o); err != nil {
 		return err
 	}
+	c.mdt = imp
 	c.locks = lockcache.New(lockcache.Options{Name: o.Target, Import: imp, Owner: uncached{}, Seed: binary.BigEndian.Uint64(c.uuid[:]),
 		Lease: imp.LeasedUntil, Log: c.crowd.log})
 	c.mdc = mdc.New(mdc.Options{Import: imp, Locks: c.locks, Log: c.crowd.log})
