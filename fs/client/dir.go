@@ -20,7 +20,7 @@ const namesBuffer = 64 << 10
 // alwaysTold is how many entries of a Read have their attributes even if the kernel has these. By their use it decides whether to ask for more.
 const alwaysTold = 4
 
-// Dir is an open folder. Entries are streamed: a Dir holds one buffer, whatever the folder's size.
+// Dir is an open folder. Entries are streamed: a Dir holds two buffers at most, whatever the folder's size.
 type Dir struct {
 	c   *Client
 	f   fid.FID
@@ -52,6 +52,10 @@ type Dir struct {
 	held bool
 	// first says that no entry of the page has been delivered. guarded by mu
 	first bool
+	// nextPage is nil unless it has been asked for. guarded by mu
+	nextPage *pageAhead
+	// told counts the entries that were delivered with attributes since the last seek. guarded by mu
+	told int64
 	// positions and ahead, the entry behind ent, are ReadNarrow's. guarded by mu
 	positions positions
 	ahead     mdc.Dirent
@@ -88,7 +92,7 @@ func (d *Dir) Release() {
 		defer d.mu.Unlock()
 		if d.buf != nil {
 			d.c.dirBuffers.Put((*[dirBuffer]byte)(d.buf))
-			d.buf, d.next = nil, nil
+			d.buf, d.next, d.nextPage = nil, nil, nil
 		}
 	}
 }
@@ -105,6 +109,7 @@ func (d *Dir) Read(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc
 func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(e *mdc.Dirent, whole bool) bool) error {
 	if cookie != d.at {
 		d.at, d.next, d.eof, d.pending = cookie, nil, false, false
+		d.nextPage, d.told = nil, 0
 	}
 	since, given := d.c.freshSince(), 0
 	for {
@@ -114,7 +119,7 @@ func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(
 					// What was delivered goes out before the next request is waited for.
 					return nil
 				}
-				if err := d.fetch(ctx, plus); err != nil || len(d.next) == 0 {
+				if err := d.turnPage(ctx, plus); err != nil || len(d.next) == 0 {
 					return err
 				}
 				d.first = true
@@ -133,7 +138,9 @@ func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(
 			return nil
 		}
 		given++
-		if tell && !whole {
+		if whole {
+			d.pruneBehind(n)
+		} else if tell {
 			d.c.ahead.note(d.sizes, d.f.Ino(), &d.ent)
 		}
 		d.at, d.pending, d.first = d.ent.Cookie, false, false

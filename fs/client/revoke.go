@@ -93,6 +93,7 @@ func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) (handle uint64) 
 	if bits&openBits != 0 {
 		handle = c.opens.takeLocked(n)
 	}
+	prunable := !blocking && c.prunableLocked(n)
 	n.held &^= bits
 	n.valid &= n.held
 	if n.valid&attrBits != attrBits {
@@ -128,7 +129,11 @@ func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) (handle uint64) 
 			c.sharing.losingNames.mark(l.entry.parent)
 		}
 	}
-	c.takeBack(n.fid, believed)
+	if empty && prunable {
+		c.takeBackAndPrune(n.fid, believed)
+	} else {
+		c.takeBack(n.fid, believed)
+	}
 	if k := c.kernel.Load(); k != nil && blocking && folder && len(names) > 0 && bits&removalBits != removalBits {
 		if m, ok := k.Kernel.(Mover); ok {
 			m.MayMove(n.fid)

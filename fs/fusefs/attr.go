@@ -189,6 +189,9 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, des
 		// The kernel would cache it: not if its ACLs are dropped while it waits for the answer.
 		f.cache.Attrs.Invalidate(h.NodeId)
 	}
+	if f.noSELinux && name == xattrSELinux && status.Of(err) == status.NoData {
+		return 0, fuse.ENOTSUP
+	}
 	return f.fit(b, dest, f.xattrCode("getxattr", h.NodeId, err))
 }
 

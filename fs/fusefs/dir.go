@@ -39,6 +39,7 @@ func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 // ReadDirPlus lists names with attributes, which the kernel keeps as if it had looked each name up. An entry whose
 // attributes no lock covers goes out without them.
 func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
+	f.cache.Names.Prune()
 	return f.readDir(cancel, in, true, func(e *mdc.Dirent, whole bool) bool {
 		name := string(e.Name)
 		o := out.AddDirLookupEntry(fuse.DirEntry{Mode: e.Mode, Name: name, Ino: f.number(e.FID), Off: e.Cookie})

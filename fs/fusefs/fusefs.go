@@ -59,18 +59,23 @@ type FS struct {
 	retries  retries
 	ahead    aheadOpens
 	next     nextLayouts
+
+	noSELinux bool
 }
 
 func newFS(o Options, k *kernelcache.Conn) *FS {
 	f := &FS{
 		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: writeback.Client{Client: o.Client, Cache: o.WriteBack}, opts: o, log: o.Log, nodes: kernelcache.Nodes{Root: o.Root},
-		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](), deferred: xsync.NewMap[uint64, *writeback.File](),
+		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](), noSELinux: lacksSELinux(), deferred: xsync.NewMap[uint64, *writeback.File](),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone, f.requests.dropping = k.Gone, k.Dropping
 	f.requests.fresh = o.Stats.Control(o.StatsPrefix+"control_fresh_context", "each request makes the context that it waits with.", nil)
 	f.callers.init(&o)
 	f.owners.init()
+	if o.Stats != nil {
+		o.Stats.Func(o.StatsPrefix+"kernel_inodes", "Inodes that the kernel has cached.", f.owners.len)
+	}
 	f.cache = kernelcache.New(kernelcache.Options{Nodes: f.nodes, Client: o.Client, Conn: k, Proc: f.callers.proc, Log: o.Log, Stats: o.Stats, StatsPrefix: o.StatsPrefix})
 	f.requests.proc, f.requests.refused = f.callers.proc, f.cache.EndedReadAhead
 	f.requests.start()

@@ -64,6 +64,15 @@ func (t *ownerTable) lock(node uint64) *ownerShard {
 	return s
 }
 
+func (t *ownerTable) len() (n int64) {
+	for i := range t.shards {
+		s := t.lock(uint64(i))
+		n += int64(len(s.nodes))
+		s.mu.Unlock()
+	}
+	return n
+}
+
 func (t *ownerTable) slot(at dirName) *atomic.Uint64 {
 	return &t.named[maphash.Comparable(t.seed, at)%uint64(len(t.named))]
 }

@@ -19,6 +19,14 @@ func (f *FS) DropEntries(child fid.FID, names []client.Entry, believed bool) {
 	}
 }
 
+// Unused notes a file that the kernel may free.
+func (f *FS) Unused(file fid.FID) { f.cache.Names.Unused(file) }
+
+// Lacks reports whether the kernel has no inode of a file.
+func (f *FS) Lacks(parent, file fid.FID, recent bool) bool {
+	return f.cache.Names.Lacks(parent, file, recent)
+}
+
 // MayMove implements client.Mover.
 func (f *FS) MayMove(dir fid.FID) { f.cache.Names.MayMove(dir) }
 

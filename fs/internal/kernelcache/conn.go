@@ -23,6 +23,8 @@ type Conn struct {
 
 	mu sync.Mutex
 	fd int // guarded by mu; -1 once closed
+	// users counts the calls that use fd. After Close the last one closes it. guarded by mu
+	users int
 }
 
 // NewConn duplicates fd, a descriptor of /dev/fuse, which stays the caller's.
@@ -41,10 +43,10 @@ func (k *Conn) Dropping() bool { return k.dropping.Load() > 0 }
 func (k *Conn) Close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.fd >= 0 {
+	if k.fd >= 0 && k.users == 0 {
 		_ = unix.Close(k.fd)
-		k.fd = -1
 	}
+	k.fd = -1
 }
 
 // Gone reports whether the kernel has ended the connection: nobody waits for a reply any more.
@@ -81,24 +83,43 @@ func notification(code uint32, fields ...uint64) []byte {
 	return b
 }
 
-// dup returns a descriptor of the connection for a call that may wait, which it must not do under the mutex.
-func (k *Conn) dup() (int, error) {
+// use returns the descriptor for a call that may wait, which it must not do under the mutex. It stays open until release.
+func (k *Conn) use() (int, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.fd < 0 {
 		return -1, unix.ENOTCONN
 	}
-	return unix.FcntlInt(uintptr(k.fd), unix.F_DUPFD_CLOEXEC, 0)
+	k.users++
+	return k.fd, nil
+}
+
+func (k *Conn) release(fd int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.users--; k.users == 0 && k.fd < 0 {
+		_ = unix.Close(fd)
+	}
+}
+
+// dup returns a descriptor of the connection that the caller has to close.
+func (k *Conn) dup() (int, error) {
+	fd, err := k.use()
+	if err != nil {
+		return -1, err
+	}
+	defer k.release(fd)
+	return unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
 }
 
 // send sends a message whose length is filled in here.
 func (k *Conn) send(b []byte) error {
 	binary.NativeEndian.PutUint32(b, uint32(len(b)))
-	fd, err := k.dup()
+	fd, err := k.use()
 	if err != nil {
 		return err
 	}
-	defer unix.Close(fd)
+	defer k.release(fd)
 	_, err = unix.Write(fd, b)
 	return err
 }
@@ -108,11 +129,11 @@ func (k *Conn) send(b []byte) error {
 func (k *Conn) raiseSize(node, size uint64) error {
 	b := append(binary.NativeEndian.AppendUint32(notification(notifyStore, node, size-1), 1), 0, 0, 0, 0)
 	binary.NativeEndian.PutUint32(b, uint32(len(b)+1))
-	fd, err := k.dup()
+	fd, err := k.use()
 	if err != nil {
 		return err
 	}
-	defer unix.Close(fd)
+	defer k.release(fd)
 	parts := [2]unix.Iovec{{Base: &b[0], Len: uint64(len(b))}, {Len: 1}}
 	if _, _, errno := unix.Syscall(unix.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(&parts)), uintptr(len(parts))); errno != 0 && errno != unix.EFAULT {
 		return fmt.Errorf("notification of a larger size: %w", errno)

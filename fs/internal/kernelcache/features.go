@@ -29,6 +29,7 @@ const (
 	featureDirectMmap
 	featureIdmap
 	featureWritebackWait
+	featurePrune
 	featureSyncfs
 	featureFileHandles
 	featureCallerSyscall
@@ -44,6 +45,7 @@ func Features() []Feature {
 		featureIdmap: {"idmap", "Linux 6.12", "An id-mapped mount is refused with EINVAL."},
 		featureWritebackWait: {"writeback_wait", "Linux 6.18",
 			"Before a lock on a file that is open with O_RDWR goes to another client, the mount checks for page write-back itself, which is slower."},
+		featurePrune:  {"prune", "Linux 6.18", "After a listing of a large directory the kernel keeps 1 KiB for each file, until memory is short."},
 		featureSyncfs: {"syncfs", "FUSE protocol 7.47", "sync(1) and syncfs(2) do not reach the servers. Use fsync(2) or `lfs sync`."},
 		featureFileHandles: {"file_handles", "CAP_DAC_READ_SEARCH",
 			"The kernel caches no names: each component of a path costs a FUSE request, which the client answers from its own cache."},
@@ -84,6 +86,7 @@ func (s *featureSet) readInit(init *fuse.InitIn) {
 	s.set(featureIdmap, flags&initIdmap != 0)
 	s.set(featureSyncfs, flags&initSyncfs != 0)
 	s.set(featureWritebackWait, init.Minor >= writebackWaitMinor)
+	s.set(featurePrune, init.Minor >= pruneMinor)
 }
 
 // String is the text of llite.*.kernel_features: a line "name: yes" or "name: no" for each feature.

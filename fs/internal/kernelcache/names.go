@@ -35,6 +35,7 @@ type Names struct {
 	*mount
 	sizes       *sizes
 	directories directoryTable
+	unused      unusedNodes
 	busyDirectories
 	// drops bounds the notifications that wait in the kernel.
 	drops chan struct{}

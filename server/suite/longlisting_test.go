@@ -1,0 +1,62 @@
+package suite
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestMissingSELinuxLabelIsUnsupported(t *testing.T) {
+	if types, _ := os.ReadFile("/proc/filesystems"); bytes.Contains(types, []byte("selinuxfs")) {
+		t.Skip("the host has SELinux")
+	}
+	dir := sharedCluster(t, layoutProcesses).folder(t)
+	_, err := unix.Getxattr(dir, "security.selinux", nil)
+	is(t, "a missing label", err, unix.EOPNOTSUPP)
+	_, err = unix.Getxattr(dir, "security.other", nil)
+	is(t, "another missing attribute", err, unix.ENODATA)
+	must(t, unix.Setxattr(dir, "security.selinux", []byte("label"), 0))
+	if n, err := unix.Getxattr(dir, "security.selinux", nil); n != len("label") {
+		t.Errorf("a stored label: %d bytes, %v", n, err)
+	}
+}
+
+// TestLongListing lists a directory that is large enough for pages to be fetched ahead, and in a soak run for the kernel's inodes to be pruned.
+func TestLongListing(t *testing.T) {
+	m, count := newWriteBackMounts(t), size(7500, 60_000)
+	here, there := m.at[1]+"/large", m.at[0]+"/large"
+	must(t, os.Mkdir(here, 0o755))
+	for i := range count {
+		must(t, unix.Mknod(fmt.Sprintf("%s/f%d", here, i), unix.S_IFREG|0o644, 0))
+	}
+	m.set(t, "client", "llite.*.max_cached_objects_mb=9")
+	dir, err := os.Open(there)
+	must(t, err)
+	defer dir.Close()
+	for _, want := range []int{5500, count} { // The first pass leaves a page unused.
+		_, err := dir.Seek(0, io.SeekStart)
+		must(t, err)
+		entries, err := dir.Readdir(want)
+		must(t, err)
+		names := map[string]bool{}
+		for _, e := range entries {
+			names[e.Name()] = true
+		}
+		if len(names) != want {
+			t.Fatalf("%d different names, want %d", len(names), want)
+		}
+	}
+	_, err = dir.Readdir(1)
+	is(t, "the end", err, io.EOF)
+	if soak() && strings.Contains(m.param(t, "client", "llite.*.kernel_features"), "prune: yes") {
+		if n, err := strconv.Atoi(strings.TrimSpace(m.param(t, "client", "llite.*.kernel_inodes"))); err != nil || n > count*2/3 {
+			t.Errorf("the kernel keeps %d of %d inodes (%v)", n, count, err)
+		}
+	}
+}
