@@ -1,13 +1,17 @@
 package client
 
-import "github.com/strakefs/strake/fs/fid"
+import (
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+)
 
 // pruner is a Kernel that can free inodes.
 type pruner interface {
 	// Unused tells that a listed file is unlikely to be used after its stat. It does not wait.
 	Unused(file fid.FID)
-	// Lacks reports whether the kernel is without a file of a directory, and so without its names and attributes. recent is as for DropAttr.
-	Lacks(parent, file fid.FID, recent bool) bool
+	// Lacks reports whether the kernel is without a file, and so without its names and attributes. told is when it was last allowed to cache them.
+	Lacks(file fid.FID, told time.Time) bool
 }
 
 // largeDirectory is how many cached entries make a directory large: about three pages of a listing.
@@ -34,11 +38,12 @@ func (c *Client) pruner() (p pruner) {
 // takeBackAndPrune is takeBack for a prunable file that leaves the cache.
 func (c *Client) takeBackAndPrune(f fid.FID, b belief) {
 	p := c.pruner()
-	if p == nil || len(b.names) == 1 && p.Lacks(fid.FromIno(b.names[0].entry.parent), f, b.recent) {
+	if p != nil && p.Lacks(f, b.at) {
 		return
 	}
-	c.takeBack(f, b)
-	p.Unused(f)
+	if c.takeBack(f, b); p != nil {
+		p.Unused(f)
+	}
 }
 
 // pruneBehind is called for each node that a listing gives to the kernel. Once the listing has outgrown the cache, its files leave the kernel before

@@ -57,13 +57,14 @@ const toldFor = 2 * time.Minute
 type belief struct {
 	names []link
 	told  told
+	at    time.Time
 	// recent says that an answer may still be on its way to the kernel.
 	recent bool
 }
 
 // believedLocked is what of bits the kernel may still believe, which has to be taken back: the node forgets that it was told.
 func (n *node) believedLocked(bits told, names []link) belief {
-	b, age := belief{names: names, told: n.told & bits}, time.Since(n.toldAt)
+	b, age := belief{names: names, told: n.told & bits, at: n.toldAt}, time.Since(n.toldAt)
 	if n.told &^= bits; age > toldFor {
 		b.told = 0
 	}

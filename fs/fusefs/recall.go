@@ -1,6 +1,8 @@
 package fusefs
 
 import (
+	"time"
+
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
@@ -23,8 +25,8 @@ func (f *FS) DropEntries(child fid.FID, names []client.Entry, believed bool) {
 func (f *FS) Unused(file fid.FID) { f.cache.Names.Unused(file) }
 
 // Lacks reports whether the kernel has no inode of a file.
-func (f *FS) Lacks(parent, file fid.FID, recent bool) bool {
-	return f.cache.Names.Lacks(parent, file, recent)
+func (f *FS) Lacks(file fid.FID, told time.Time) bool {
+	return f.cache.Names.Lacks(file, told)
 }
 
 // MayMove implements client.Mover.

@@ -29,7 +29,7 @@ func TestMissingSELinuxLabelIsUnsupported(t *testing.T) {
 
 // TestLongListing lists a directory that is large enough for pages to be fetched ahead, and in a soak run for the kernel's inodes to be pruned.
 func TestLongListing(t *testing.T) {
-	m, count := newWriteBackMounts(t), size(7500, 60_000)
+	m, count := newWriteBackMounts(t), size(7500, 120_000)
 	here, there := m.at[1]+"/large", m.at[0]+"/large"
 	must(t, os.Mkdir(here, 0o755))
 	for i := range count {
@@ -55,8 +55,11 @@ func TestLongListing(t *testing.T) {
 	_, err = dir.Readdir(1)
 	is(t, "the end", err, io.EOF)
 	if soak() && strings.Contains(m.param(t, "client", "llite.*.kernel_features"), "prune: yes") {
-		if n, err := strconv.Atoi(strings.TrimSpace(m.param(t, "client", "llite.*.kernel_inodes"))); err != nil || n > count*2/3 {
-			t.Errorf("the kernel keeps %d of %d inodes (%v)", n, count, err)
+		for _, name := range []string{"ldlm.namespaces.*-mdc.lock_count", "llite.*.kernel_inodes"} {
+			n, err := strconv.Atoi(strings.TrimSpace(m.param(t, "client", name)))
+			if t.Log(name, n); err != nil || n > count/2 {
+				t.Errorf("%s is %d after %d files (%v)", name, n, count, err)
+			}
 		}
 	}
 }

@@ -34,6 +34,8 @@ type replyShard struct {
 type pendingReply struct {
 	unique, node uint64
 	listing      bool
+	// began is when the first entry of a listing was noted.
+	began time.Time
 	// sent says that the kernel has the reply.
 	sent bool
 	// runnable says that the thread was seen runnable since, with ran as its processor time.
@@ -54,7 +56,14 @@ func (t *replyTable) expect(h *fuse.InHeader, node uint64, listing bool) {
 	if s.byThread == nil {
 		s.byThread = make(map[uint32]pendingReply)
 	}
-	s.byThread[h.Pid] = pendingReply{unique: h.Unique, node: node, listing: listing}
+	r := pendingReply{unique: h.Unique, node: node, listing: listing}
+	if listing {
+		if was := s.byThread[h.Pid]; was.unique == h.Unique && was.listing {
+			return
+		}
+		r.began = time.Now()
+	}
+	s.byThread[h.Pid] = r
 	s.count.Store(int32(len(s.byThread)))
 }
 
