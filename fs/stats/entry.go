@@ -3,6 +3,8 @@ package stats
 import (
 	"errors"
 	"fmt"
+
+	"github.com/strakefs/strake/internal/units"
 )
 
 // ErrReadOnly is returned by [Entry.Set] for what has no setter.
@@ -152,4 +154,18 @@ func (e *Entry) Do(value string) (answer string, err error) {
 		return "", fmt.Errorf("stats: %s: %w", e.Path, err)
 	}
 	return answer, nil
+}
+
+// inMiB lets a setter of MiB take sizes with units, as Lustre's do. Any other text reaches it unchanged.
+func inMiB(set func(string) error) func(string) error {
+	return func(text string) error {
+		switch size, err := units.Size(text, 0); {
+		case err != nil:
+			return set(text)
+		case size%(1<<20) != 0:
+			return fmt.Errorf("%q is not a whole number of MiB", text)
+		default:
+			return set(fmt.Sprint(size >> 20))
+		}
+	}
 }

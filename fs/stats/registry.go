@@ -87,7 +87,11 @@ func (r *Registry) Text(path, help string, f func() string) {
 // says which values are allowed; nil makes the parameter read-only. A second call replaces
 // both. When there is a permanent value for path, set gets it before Param returns.
 // Precondition: what get and set touch is ready, and no lock that they take is held.
+// If path ends in _mb, a size with a unit reaches set as a number of MiB.
 func (r *Registry) Param(path, help string, get func() string, set func(string) error) {
+	if set != nil && strings.HasSuffix(path, "_mb") {
+		set = inMiB(set)
+	}
 	r.register(&Entry{Path: path, Help: help, Kind: KindParam, text: get, set: set}, nil)
 }
 

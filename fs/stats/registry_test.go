@@ -249,3 +249,13 @@ func TestRenameMovesPathsAndLabels(t *testing.T) {
 		t.Fatal("the counter that moved does not count")
 	}
 }
+
+func TestParameterInMiBTakesUnits(t *testing.T) {
+	for text, want := range map[string]string{"1GB": "1024", "1.5g": "1536", "64": "64", "-1": "-1", "4k": ""} {
+		r, got := stats.NewRegistry(), ""
+		r.Param("max_mb", "", func() string { return got }, func(v string) error { got = v; return nil })
+		if err := r.Walk("max_mb", func(e stats.Entry) error { return e.Set(text) }); got != want || (err != nil) != (want == "") {
+			t.Errorf("%s: %q, %v", text, got, err)
+		}
+	}
+}

@@ -200,7 +200,7 @@ func resolveMGS(c *Config, s Settings) error {
 		return nil
 	}
 	for _, h := range hosts {
-		addr, err := parseAddress(h, DefaultPort)
+		addr, err := ParseAddress(h)
 		if err != nil {
 			return invalidf("%s: %w", s.origin(KeyMGS), err)
 		}

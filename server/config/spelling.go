@@ -1,7 +1,10 @@
 package config
 
 import (
+	"errors"
+	"fmt"
 	"os"
+	"regexp"
 	"strings"
 )
 
@@ -26,30 +29,43 @@ func checkSpelling(_ *Config, s Settings) error {
 			if key == KeyData {
 				dir = strings.TrimPrefix(strings.TrimPrefix(dir, "mdt="), "ost=")
 			}
-			var advice string
-			switch {
-			case strings.HasPrefix(strings.TrimPrefix(dir, "/"), "./"):
-				continue
-			case strings.HasPrefix(dir, "~"):
-				advice = "only a shell expands '~'; write the whole path"
-			case key == KeyData && looksLikeList(dir):
-				advice = "this would be one directory with a comma in its name; repeat --data, or write data: [" + value + "]"
-			default:
-				continue
-			}
-			if _, err := os.Lstat(dir); err != nil {
-				return invalidf("%s: %q: %s", s.origin(key), value, advice)
+			if err := CheckNewDir(key, dir, existingPart(dir)); err != nil {
+				if errors.Is(err, errComma) {
+					err = fmt.Errorf("%w; repeat --data, or write data: [%s]", err, value)
+				}
+				return invalidf("%s: %q: %w", s.origin(key), value, err)
 			}
 		}
 	}
 	return nil
 }
 
-func looksLikeList(dir string) bool {
-	for _, separator := range [...]string{", ", ",/", ",mdt=", ",ost="} {
-		if strings.Contains(dir, separator) {
-			return true
+var (
+	errComma      = errors.New("this would be one directory with a comma in its name")
+	shellVariable = regexp.MustCompile(`\$[A-Za-z_{(]`)
+)
+
+// CheckNewDir refuses a directory, given for a key such as KeyData, whose name was probably meant otherwise. existing is the start of dir that
+// is known to exist, and may have any name.
+func CheckNewDir(key, dir, existing string) error {
+	switch rest := strings.TrimPrefix(dir, existing); {
+	case rest == "", strings.HasPrefix(strings.TrimPrefix(dir, "/"), "./"):
+	case strings.HasPrefix(dir, "~"):
+		return errors.New("only a shell expands '~'; write the whole path")
+	case shellVariable.MatchString(rest):
+		return errors.New("only a shell expands '$'; write the whole path")
+	case key == KeyData && strings.Contains(rest, ","):
+		return errComma
+	}
+	return nil
+}
+
+// existingPart returns the longest start of a path that exists and has a doubtful character. Others are not examined, since a mount could hang.
+func existingPart(path string) string {
+	for ; strings.ContainsAny(path, "~$,"); path = path[:max(strings.LastIndexByte(path, '/'), 0)] {
+		if _, err := os.Lstat(path); err == nil {
+			return path
 		}
 	}
-	return false
+	return ""
 }

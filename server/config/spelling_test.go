@@ -42,7 +42,7 @@ func TestEveryMixOfSpellingsGivesTheSameConfiguration(t *testing.T) {
 
 func TestMisspelledDirectoryIsRefusedUnlessItExists(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for dir, cause := range map[string]string{"~/x": "'~'", "a, b": "data: [a, b]"} {
+	for dir, cause := range map[string]string{"~/x": "'~'", "a, b": "data: [a, b]", "a,b": "data: [a,b]", "$HOME/y": "'$'", "x/${USER}": "'$'"} {
 		if _, err := configOfText("data: " + dir); err == nil || !strings.HasPrefix(err.Error(), "f:2: ") || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%s: %v", dir, err)
 		}
@@ -54,6 +54,17 @@ func TestMisspelledDirectoryIsRefusedUnlessItExists(t *testing.T) {
 		}
 		if _, err := configOfText("data: " + dir); err != nil {
 			t.Error(err)
+		}
+	}
+	if _, err := configOfText("data: a,b/new"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAddressAsLustreWritesIt(t *testing.T) {
+	for text, want := range map[string]string{"10.0.0.1@tcp": "10.0.0.1:9880", "mds:7@tcp0": "mds:7", "mds@o2ib": "", "a@tcp:b@tcp": "", "@tcp": ""} {
+		if got, err := ParseAddress(text); got != want || err != nil && !strings.Contains(err.Error(), "TCP only") {
+			t.Errorf("%s: %q, %v", text, got, err)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package lctl
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -23,8 +22,6 @@ const (
 	loopbackNID = "0@lo"
 	pingTimeout = 5 * time.Second
 )
-
-var lnetSuffix = regexp.MustCompile(`@tcp\d*$`)
 
 func newListNIDs(h *host) *cobra.Command {
 	return &cobra.Command{
@@ -65,7 +62,7 @@ Clients have no port, and cannot be pinged. 0@lo stands for the processes of thi
 			if args[0] == loopbackNID {
 				return local(c, args)
 			}
-			address, err := config.ParseAddress(lnetSuffix.ReplaceAllString(args[0], ""))
+			address, err := config.ParseAddress(args[0])
 			if err != nil {
 				return err
 			}
