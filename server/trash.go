@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/strakefs/strake/fs/virtual"
@@ -57,13 +58,17 @@ func (n *Node) RestoreTrash(ctx context.Context, q virtual.TrashRequest) (r virt
 	}
 	q.Verb, q.TrashSelection = virtual.TrashRestore, plan.Selection
 	err = n.AskLeader(ctx, verbTrash, q, &r)
-	r.Earlier = plan.Earlier
+	r.Earlier, r.Incomplete = plan.Earlier, r.Incomplete || plan.Incomplete
 	return r, err
 }
 
 // EmptyTrash purges all at or below q.Path, or with q.RemovedNs that one entry and its contents. Done counts them.
 func (n *Node) EmptyTrash(ctx context.Context, q virtual.TrashRequest) (r virtual.TrashResult, err error) {
-	q.Verb = virtual.TrashEmpty
+	var now virtual.TrashResult // What users remove while a large trash is being emptied has to stay.
+	if err := n.AskLeader(ctx, verbTrash, virtual.TrashRequest{Verb: virtual.TrashNow}, &now); err != nil {
+		return r, err
+	}
+	q.Verb, q.UntilNs = virtual.TrashEmpty, cmp.Or(q.UntilNs, now.Selection.UntilNs)
 	err = n.AskLeader(ctx, verbTrash, q, &r)
 	return r, err
 }

@@ -86,6 +86,8 @@ type TrashResult struct {
 	Taken   uint64 `json:"taken,omitempty"`
 	Failed  uint64 `json:"failed,omitempty"`
 	Problem string `json:"problem,omitempty"`
+	// Incomplete, of a plan or a restore, says that some of what was removed with the tree has been purged.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // TrashListName is the name that holds a page of a list. A path that does not fit a name is cut to a directory above it, so the caller has to filter.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +34,10 @@ type Trash struct {
 	maxAge   atomic.Int64 // a time.Duration
 	purgedNs atomic.Int64 // when something was last purged for room
 	space    TrashSpace
+
+	notedQuotaNs, notedRoomNs atomic.Int64 // when an early purge was last an event
+	// marksMu is held from reading a record.PurgeMark to publishing its change. It is taken after the locks of inodes.
+	marksMu sync.Mutex
 
 	restored, expired, reclaimed *stats.Counter
 }

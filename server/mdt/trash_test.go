@@ -21,6 +21,7 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
+	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
 )
 
@@ -272,5 +273,37 @@ func TestTrashChangesAreEvents(t *testing.T) {
 	}
 	if want := []string{"uid 1 had entries restored", "root had entries purged"}; !slices.Equal(events, want) {
 		t.Errorf("%q, want %q", events, want)
+	}
+}
+
+func TestRestoreReportsWhatWasPurged(t *testing.T) {
+	c := trashCluster(t)
+	cl := c.client()
+	c.touch(cl, root, "aged/ aged/a tree/ tree/s/ tree/s/a live/ live/a live/b linked/ whole/ whole/old whole/a")
+	got(cl.link(root, c.at("live/a"), c.at("linked"), "a"))(t)
+	c.rm(cl, "whole/old")
+	c.later(2 * seriesGap)
+	c.rm(cl, "aged/a")
+	c.later(2*seriesGap + 20*time.Second)
+	succeeds(t, c.h.trash.setMaxAge("10"), c.h.trash.Expire(t.Context()))
+	c.rm(cl, "tree/s/a tree/s/ linked/a live/a live/b aged/ tree/ linked/ whole/a whole/")
+	got(c.h.trash.Reclaim(t.Context(), Shortage{ID: quota.Owner{}.IDs()[0], Inodes: 3, OnMDT: true}))(t)
+	if events := c.h.registry.EventsText(); strings.Count(events, "purged early") != 1 {
+		t.Errorf("want one event of the purges:\n%s", events)
+	}
+	succeeds(t, c.h.trash.sweepMarks(t.Context()))
+	checkDevice(t, c.dev)
+	c.restart(false)
+	for path, want := range map[string]bool{"aged": true, "tree": true, "live": true, "linked": true, "whole": false} {
+		plan := got(c.h.trash.Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashPlan, Path: []byte(path)}))(t)
+		r := got(c.h.trash.Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashRestore, Path: []byte(path), TrashSelection: plan.Selection}))(t)
+		if r.Done == 0 || plan.Incomplete != want || r.Incomplete != want && path != "linked" { // The dead link is older than the selection.
+			t.Errorf("%s: plan %+v, restore %+v", path, plan, r)
+		}
+	}
+	c.later(2 * trashAgeDefault)
+	succeeds(t, c.h.trash.Expire(t.Context()), c.h.trash.sweepMarks(t.Context()))
+	if marks, _, err := c.h.ns.ReadPurgeMarks(env.New(), nil); err != nil || len(marks) > 0 {
+		t.Errorf("marks of an empty trash: %v, %v", marks, err)
 	}
 }

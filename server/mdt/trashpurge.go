@@ -31,8 +31,8 @@ type TrashSpace interface {
 func (t *Trash) SetSpace(s TrashSpace) { t.space = s }
 
 // purge removes an entry for good, and reports whether it was still there. It waits for no client, whose write may be waiting for the room. It resets
-// the Env of o.
-func (t *Trash) purge(ctx context.Context, o *op, e *record.Trashed) (bool, error) {
+// the Env of o. Unless a user has asked for the purge, it leaves a record.PurgeMark.
+func (t *Trash) purge(ctx context.Context, o *op, e *record.Trashed, asked bool) (bool, error) {
 	o.e.Reset()
 	t.h.begin(o.e, nil, nil)
 	if err := t.h.dev.Throttle(ctx, true); err != nil {
@@ -53,6 +53,11 @@ func (t *Trash) purge(ctx context.Context, o *op, e *record.Trashed) (bool, erro
 	if err := o.txn.PurgeTrashed(&now, t.h.opens.count(e.FID) > 0); err != nil {
 		return false, err
 	}
+	if !asked {
+		t.marksMu.Lock()
+		defer t.marksMu.Unlock()
+		o.txn.PutPurgeMark(now.Mark())
+	}
 	err = o.publish()
 	return err == nil, err
 }
@@ -67,7 +72,7 @@ func (t *Trash) Purge(ctx context.Context, inodes []fid.FID) error {
 		}
 		e := o.child.Trashed()
 		e.At.Name = bytes.Clone(e.At.Name)
-		if _, err := t.purge(ctx, o, &e); err != nil {
+		if _, err := t.purge(ctx, o, &e, false); err != nil {
 			return err
 		}
 	}
@@ -187,9 +192,10 @@ func (t *Trash) reclaimFrom(ctx context.Context, from []byte, s Shortage) (some 
 			return true, nil
 		}
 		t.purgedNs.Store(time.Now().UnixNano())
-		done, err := t.purge(ctx, o, e)
+		done, err := t.purge(ctx, o, e, false)
 		if done {
 			t.reclaimed.Inc()
+			t.noteReclaim(&s)
 		}
 		// What another request has purged meanwhile counts too, or each of many would take its own share.
 		some, s.Bytes, s.Inodes = true, s.Bytes-gain.Bytes, s.Inodes-gain.Inodes
@@ -252,7 +258,7 @@ func (t *Trash) Expire(ctx context.Context) error {
 		if age := t.maxAge.Load(); age == 0 || t.h.o.Clock().UnixNano()-e.RemovedNs < age {
 			return false, nil
 		}
-		done, err := t.purge(ctx, o, e)
+		done, err := t.purge(ctx, o, e, false)
 		if done {
 			t.expired.Inc()
 		}
@@ -263,9 +269,11 @@ func (t *Trash) Expire(ctx context.Context) error {
 // Run counts the trash, and then purges it by age and for the OSTs every second, until ctx ends.
 func (t *Trash) Run(ctx context.Context) {
 	e, failing := env.New(), false
-	for tick := time.Tick(time.Second); ; {
+	for tick, sweep := time.Tick(time.Second), time.Tick(10*seriesGap); ; {
 		select {
 		case <-tick:
+		case <-sweep:
+			_ = t.sweepMarks(ctx) // Marks only take room, and the next sweep finds them again.
 		case <-ctx.Done():
 			return
 		}

@@ -25,11 +25,14 @@ const seriesGap = time.Minute
 
 // trashTree is the entries at or below one path.
 type trashTree struct {
+	path string
 	// root is the chosen entry of the path itself. Without one, loose are the entries whose directories are not in the trash.
 	root  *trashItem
 	loose []*trashItem
 	// below is the other entries by directory. All lists have the newest first.
 	below map[fid.FID][]*trashItem
+	// deadLinks stand for the hard links whose file is no longer there to restore.
+	deadLinks []record.PurgeMark
 }
 
 // members lists the chosen entries, each directory before its contents. Other generations of the path are not among them.
@@ -46,10 +49,12 @@ func (t *trashTree) members() []*trashItem {
 
 // collect reads the entries that a request may mean. The root is the one that it names by its time, or else the newest.
 func (v *trashView) collect(ctx context.Context, q *virtual.TrashRequest) (*trashTree, error) {
-	t, want := &trashTree{below: map[fid.FID][]*trashItem{}}, trashPath(q.Path)
+	want := trashPath(q.Path)
+	t := &trashTree{path: want, below: map[fid.FID][]*trashItem{}}
 	err := v.each(ctx, q, nil, func(it *trashItem) (bool, error) {
 		if it.Link {
 			if _, ok := v.describe(it); !ok {
+				t.deadLinks = append(t.deadLinks, it.Mark())
 				return true, nil
 			}
 		}
@@ -97,7 +102,8 @@ func (v *trashView) plan(ctx context.Context, q *virtual.TrashRequest, r *virtua
 			r.Earlier++
 		}
 	}
-	return nil
+	r.Incomplete, err = v.incomplete(ctx, t, s.SinceNs)
+	return err
 }
 
 // restore carries a plan out. If the plan's root has left the trash, an earlier attempt has restored it, and its contents follow.
@@ -109,8 +115,14 @@ func (v *trashView) restore(ctx context.Context, q *virtual.TrashRequest, r *vir
 	if err != nil {
 		return err
 	}
+	if q.RemovedNs == 0 {
+		t.root = nil
+	}
+	if r.Incomplete, err = v.incomplete(ctx, t, q.SinceNs); err != nil { // What is purged from now on counts as Failed.
+		return err
+	}
 	queue := t.loose
-	if q.RemovedNs != 0 && t.root != nil {
+	if t.root != nil {
 		to, err := v.destination(ctx, t.root, trashPath(q.To), r)
 		if err == nil {
 			err = v.restoreOne(ctx, &t.root.Trashed, to, r)

@@ -203,7 +203,7 @@ func (v *trashView) newest(ctx context.Context, q *virtual.TrashRequest, count i
 
 func (v *trashView) empty(ctx context.Context, q *virtual.TrashRequest, r *virtual.TrashResult) error {
 	purge := func(it *trashItem) (bool, error) {
-		done, err := v.purge(ctx, v.o, &it.Trashed)
+		done, err := v.purge(ctx, v.o, &it.Trashed, true)
 		if done {
 			r.Done++
 		}

@@ -142,6 +142,10 @@ func TestTrashGivesWayToQuota(t *testing.T) {
 	shell(t, d, "rm over big?")
 	c.lfs(t, "setquota", "-u", fmt.Sprint(limited), "-B", "256K", "-I", "20", c.mnt)
 	cycle(t, d+"/small", 15, 32<<10)
+	if out, err := output("", c.toolBinary(t), "lfs", "trash", "restore", d); err == nil || !strings.Contains(out, "incomplete") {
+		t.Errorf("restore of a directory that has lost files: %v: %s", err, out)
+	}
+	shell(t, d, "rm *")
 	c.lfs(t, "trash", "empty", d)
 	c.usesSoon(t, limited, 0, 0)
 }

@@ -271,12 +271,18 @@ func (p trashPlace) restore(s *session, arg string, q virtual.TrashRequest) erro
 	if plan.Earlier > 0 {
 		s.printf("; %d removed earlier, which restore --all brings back", plan.Earlier)
 	}
+	incomplete := plan.Incomplete || r.Incomplete
+	if incomplete {
+		s.printf("; incomplete")
+	}
 	s.printf("\n")
 	switch {
 	case r.Failed > 0:
 		return fmt.Errorf("%d not restored, the first being %s", r.Failed, r.Problem)
 	case r.Done == 0 && r.Taken > 0:
 		return errors.New("all names are in use: restore single entries with --to")
+	case incomplete:
+		return errors.New("files are missing: the trash had already purged some, for their age, a quota limit or room")
 	}
 	return nil
 }

@@ -161,7 +161,7 @@ const trashSlice = 512
 // ReadTrash returns the first entries from a key on, oldest first and in memory of their own. next is where to go on, nil at the end. What cannot
 // be read is left out: a repair makes it anew from the inodes.
 func (ns *Namespace) ReadTrash(e *env.Env, from []byte) (entries []record.Trashed, next []byte, err error) {
-	err = store.ScanReadable(ns.KV, e, store.Range{Table: ns.Tables.Trash, From: from}, func(key, value []byte) bool {
+	err = store.ScanReadable(ns.KV, e, store.Range{Table: ns.Tables.Trash, From: from, To: []byte(record.PurgeMarkPrefix)}, func(key, value []byte) bool {
 		if len(entries) == trashSlice {
 			next = bytes.Clone(key)
 		} else if t, err := record.DecodeTrashed(key, value); err == nil {
@@ -187,4 +187,32 @@ func (ns *Namespace) EachTrashed(ctx context.Context, from []byte, fn func(*reco
 		}
 	}
 	return ctx.Err()
+}
+
+// PutPurgeMark stores m, unless its directory and user have a later mark.
+// Precondition: no other transaction changes marks until this one is published.
+func (t *Txn) PutPurgeMark(m record.PurgeMark) {
+	key, value := m.Encode(t.Env)
+	if old, err := t.NS.KV.Get(t.Env, t.NS.Tables.Trash, key); err != nil || bytes.Compare(old, value) < 0 {
+		t.Tx.Put(t.NS.Tables.Trash, key, value)
+	}
+}
+
+// DeletePurgeMark removes a mark. It has the precondition of PutPurgeMark.
+func (t *Txn) DeletePurgeMark(m record.PurgeMark) {
+	key, _ := m.Encode(t.Env)
+	t.Tx.Delete(t.NS.Tables.Trash, key)
+}
+
+// ReadPurgeMarks is ReadTrash for the marks, which begin at record.PurgeMarkPrefix.
+func (ns *Namespace) ReadPurgeMarks(e *env.Env, from []byte) (marks []record.PurgeMark, next []byte, err error) {
+	err = store.ScanReadable(ns.KV, e, store.Range{Table: ns.Tables.Trash, From: from}, func(key, value []byte) bool {
+		if len(marks) == trashSlice {
+			next = bytes.Clone(key)
+		} else if m, ok := record.DecodePurgeMark(key, value); ok {
+			marks = append(marks, m)
+		}
+		return next == nil
+	}, func(*store.Damage) bool { return true })
+	return marks, next, err
 }

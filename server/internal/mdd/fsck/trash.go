@@ -19,6 +19,9 @@ func (c *Checker) readTrash(ctx context.Context) error {
 }
 
 func (c *Checker) trashEntry(k, v []byte) bool {
+	if _, ok := record.DecodePurgeMark(k, v); ok {
+		return true
+	}
 	if e, err := record.DecodeTrashed(k, v); err != nil {
 		c.bad(c.o.Tables.Trash, k, fid.FID{}, err)
 	} else if i := c.find(e.FID); i >= 0 && !e.Link {

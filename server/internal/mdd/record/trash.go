@@ -97,3 +97,39 @@ func (n *Inode) Trashed() Trashed {
 	t, _ := decodeTrashed(n.FID, n.Trash) // Decode has checked it.
 	return t
 }
+
+// PurgeMark records that the trash has purged, unasked, something that a user had in a directory. Marks follow the entries in the table trash.
+//
+//	key    0  1  PurgeMarkPrefix
+//	       1  8  inode number of the directory
+//	       9  4  uid
+//	value  0  8  the latest time of removal among the purged entries
+type PurgeMark struct {
+	Dir       fid.FID
+	UID       uint32
+	RemovedNs int64
+}
+
+// PurgeMarkPrefix begins the key of a PurgeMark, and that of no entry.
+const PurgeMarkPrefix = "\xff"
+
+const purgeMarkKeySize = 13
+
+// Mark returns the mark that the purge of t leaves.
+func (t *Trashed) Mark() PurgeMark { return PurgeMark{t.At.Dir, t.UID, t.RemovedNs} }
+
+// Encode returns the mark's key and value, in e's memory.
+func (m PurgeMark) Encode(e *env.Env) (key, value []byte) {
+	be := binary.BigEndian
+	key = append(e.Alloc(purgeMarkKeySize)[:0], PurgeMarkPrefix...)
+	return be.AppendUint32(be.AppendUint64(key, m.Dir.Ino()), m.UID), AppendTrashTime(e.Alloc(8)[:0], m.RemovedNs)
+}
+
+// DecodePurgeMark returns false for a record of the table that is no mark.
+func DecodePurgeMark(key, value []byte) (PurgeMark, bool) {
+	if len(key) != purgeMarkKeySize || key[0] != PurgeMarkPrefix[0] || len(value) != 8 {
+		return PurgeMark{}, false
+	}
+	be := binary.BigEndian
+	return PurgeMark{fid.FromIno(be.Uint64(key[1:])), be.Uint32(key[9:]), int64(be.Uint64(value))}, true
+}

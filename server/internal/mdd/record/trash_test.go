@@ -11,7 +11,14 @@ import (
 func FuzzTrashed(f *testing.F) {
 	key, value := (&Trashed{FID: fid.FID{Seq: fid.SeqFirst, OID: 1}, RemovedNs: 5, At: Link{Dir: fid.Root, Name: []byte("a")}, Link: true, UID: 1, Bytes: 2}).Encode(env.New())
 	f.Add(key, value)
+	key, value = PurgeMark{Dir: fid.Root, UID: 1, RemovedNs: 5}.Encode(env.New())
+	f.Add(key, value)
 	f.Fuzz(func(t *testing.T, key, value []byte) {
+		if m, ok := DecodePurgeMark(key, value); ok {
+			if again, _ := DecodePurgeMark(m.Encode(env.New())); again != m {
+				t.Errorf("%+v has become %+v", m, again)
+			}
+		}
 		e, err := DecodeTrashed(key, value)
 		if err != nil {
 			return
