@@ -158,7 +158,7 @@ func (n *Node) backUp(ctx context.Context, o boltdev.BackupOptions) (boltdev.Bac
 	}
 	made, err := dev.Backup(ctx, o)
 	if err == nil {
-		n.saveLastBackup(lastBackup{made.Made, o.Path})
+		n.saveLastBackup(lastBackup{Made: made.Made, File: o.Path})
 	}
 	if err != nil && dev.Err() != nil && n.group != nil && n.group.Replicated() {
 		err = fmt.Errorf("this replica has lost the lead or is being rebuilt, so try again: %w", err)

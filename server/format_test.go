@@ -8,9 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 )
@@ -44,7 +46,7 @@ func (h *diskHost) mount(dir string) {
 
 func (h *diskHost) unmount(dir string) { h.must(unix.Unmount(dir, unix.MNT_DETACH)) }
 
-// starts runs the server once. It must warn of formatting with these words, or not at all if there are none.
+// starts runs the server once. It must warn of a disk with these words, or not at all if there are none.
 func (h *diskHost) starts(warning string) {
 	h.Helper()
 	var log bytes.Buffer
@@ -53,7 +55,7 @@ func (h *diskHost) starts(warning string) {
 	_, stop := start(h.T, o)
 	stop()
 	for _, text := range []string{log.String(), o.Stats.EventsText()} {
-		if strings.Contains(text, "was formatted") != (warning != "") || !strings.Contains(text, warning) {
+		if strings.Contains(text, "on the file system mounted at") != (warning != "") || !strings.Contains(text, warning) {
 			h.Errorf("want the warning %q, got:\n%s", warning, text)
 		}
 	}
@@ -63,6 +65,7 @@ func (h *diskHost) refuses(dir, target string) {
 	h.Helper()
 	o := options(h.cfg)
 	o.StateDir = h.state
+	before, _ := os.ReadDir(dir)
 	n, err := server.Start(h.Context(), o)
 	if err == nil {
 		h.must(errors.Join(errors.New("the server has started"), n.Close(h.Context())))
@@ -72,7 +75,7 @@ func (h *diskHost) refuses(dir, target string) {
 			h.Errorf("no %q in: %v", word, err)
 		}
 	}
-	if names, _ := os.ReadDir(dir); len(names) > 0 {
+	if names, _ := os.ReadDir(dir); len(names) > len(before) {
 		h.Errorf("%s holds %v", dir, names)
 	}
 }
@@ -134,4 +137,52 @@ func TestDiskOfADeletedInstallationIsForgotten(t *testing.T) {
 	h.must(os.RemoveAll(h.base))
 	h.mount(dir)
 	h.starts("")
+}
+
+func TestDiskIsKnownThroughSymbolicLinks(t *testing.T) {
+	h := newDiskHost(t, config.MDT)
+	dir, links := h.cfg.Targets[0].Dir, t.TempDir()
+	h.mount(h.base)
+	h.must(errors.Join(os.Symlink(h.base, links+"/a"), os.Symlink("a", links+"/b"), os.Symlink(dir, links+"/dangling")))
+	h.cfg.Targets = targets(links+"/a", config.MDT)
+	h.starts("")
+	h.unmount(h.base)
+	for _, path := range []string{dir, links + "/b/" + filepath.Base(dir), links + "/dangling"} {
+		h.cfg.Targets[0].Dir = path
+		h.refuses(path, "MDT0000")
+	}
+}
+
+func TestStrayTargetUnderADiskIsRefused(t *testing.T) {
+	h := newDiskHost(t, config.MDT)
+	dir, saved := h.cfg.Targets[0].Dir, t.TempDir()
+	h.starts("")
+	h.must(os.RemoveAll(h.state))
+	h.mount(h.base)
+	h.starts("")
+	h.must(os.CopyFS(saved, os.DirFS(dir)))
+	h.unmount(h.base)
+	h.refuses(dir, "MDT0000")
+	h.must(errors.Join(os.RemoveAll(dir), os.Rename(saved, dir)))
+	h.starts("unless you have moved it")
+}
+
+func TestBackupOnTheDiskOfTheMDTIsNotElsewhere(t *testing.T) {
+	h := newDiskHost(t, config.MDT)
+	h.mount(h.base + "/other")
+	o := options(h.cfg)
+	n, stop := start(t, o)
+	defer stop()
+	for i, name := range []string{"/first", "/other/second", "/third"} {
+		h.must(o.Stats.Walk("mdt.*.backup", func(e stats.Entry) error {
+			err := e.Set(h.base + name)
+			for strings.HasPrefix(e.Text(), "state: running") {
+				time.Sleep(time.Millisecond)
+			}
+			return err
+		}))
+		if s := n.BackupStatus(); s.File != h.base+name || s.Elsewhere.IsZero() != (i == 0) {
+			t.Errorf("after %s: %+v", name, s)
+		}
+	}
 }

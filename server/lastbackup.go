@@ -16,6 +16,8 @@ const lastBackupFile = "last-backup"
 type lastBackup struct {
 	Made time.Time `json:"made"`
 	File string    `json:"file"`
+	// Elsewhere is as in BackupStatus.
+	Elsewhere time.Time `json:"elsewhere,omitzero"`
 }
 
 // BackupStatus is what a node knows of its backups of the MDT.
@@ -24,6 +26,8 @@ type BackupStatus struct {
 	Newest   time.Time
 	File     string
 	Schedule config.Backups
+	// Elsewhere is the time of the newest that is not on the MDT's own file system, and zero if there is none.
+	Elsewhere time.Time
 	// Err says why the last scheduled backup has failed.
 	Err error
 }
@@ -31,10 +35,13 @@ type BackupStatus struct {
 // BackupStatus answers from memory.
 func (n *Node) BackupStatus() (s BackupStatus) {
 	if last := n.backup.last.Load(); last != nil {
-		s.Newest, s.File = last.Made, last.File
+		s.Newest, s.File, s.Elsewhere = last.Made, last.File, last.Elsewhere
 	}
 	if at := n.plan.newest.Load(); at > max(s.Newest.Unix(), 0) {
 		s.Newest, s.File = time.Unix(at, 0), ""
+	}
+	if at := n.plan.elsewhere.Load(); at > max(s.Elsewhere.Unix(), 0) {
+		s.Elsewhere = time.Unix(at, 0)
 	}
 	n.plan.mu.Lock()
 	defer n.plan.mu.Unlock()
@@ -57,7 +64,15 @@ func (n *Node) loadLastBackup() {
 	}
 }
 
+// besideMDT reports whether a path is on the MDT's own file system.
+func (n *Node) besideMDT(path string) bool {
+	return n.diskOf(path) == n.diskOf(filepath.Dir(n.lastBackupPath()))
+}
+
 func (n *Node) saveLastBackup(last lastBackup) {
+	if last.Elsewhere = last.Made; n.besideMDT(last.File) {
+		last.Elsewhere = n.BackupStatus().Elsewhere
+	}
 	n.backup.last.Store(&last)
 	text, err := json.Marshal(last)
 	if err == nil {

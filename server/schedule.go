@@ -29,9 +29,10 @@ const (
 
 // schedule makes an MDT's backups by the clock. The folder is its only memory, so a restart neither skips one nor adds one.
 type schedule struct {
-	changed  chan struct{} // capacity 1
-	newest   atomic.Int64  // Unix seconds
-	failures atomic.Int64
+	changed   chan struct{} // capacity 1
+	newest    atomic.Int64  // Unix seconds
+	elsewhere atomic.Int64  // newest, as last found in a directory that is not on the MDT's file system
+	failures  atomic.Int64
 
 	mu   sync.Mutex
 	want config.Backups // guarded by mu
@@ -130,6 +131,9 @@ func (n *Node) backUpIfDue(want config.Backups, uuid string) (time.Duration, err
 	if len(made) > 0 {
 		newest := made[len(made)-1]
 		n.plan.newest.Store(newest.Unix())
+		if !n.besideMDT(want.Dir) {
+			n.plan.elsewhere.Store(newest.Unix())
+		}
 		if wait := want.Every - now.Sub(newest); wait > 0 {
 			return wait, nil
 		}

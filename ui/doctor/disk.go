@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/disks"
 )
 
 const (
@@ -32,8 +33,10 @@ func (e *exam) checkDisks() {
 		// A disk that hangs is a finding, and must not be the end of the exam.
 		done := make(chan []finding, 1)
 		go func() {
-			own := exam{area: "disk"}
-			own.checkDisk(dir)
+			own := exam{area: "disk", root: e.root}
+			if own.checkMounted(dir) {
+				own.checkDisk(dir)
+			}
 			done <- own.findings
 		}()
 		select {
@@ -43,6 +46,23 @@ func (e *exam) checkDisks() {
 			e.say(fail, "See dmesg and iostat -x: the disk fails, or is overloaded.", "%s: no answer in %v", dir, probeTime)
 		}
 	}
+}
+
+// checkMounted reports whether a data directory, or the targets of a base directory, are on the disks that their server last saw.
+func (e *exam) checkMounted(dir string) bool {
+	below, _ := filepath.Glob(filepath.Join(dir, "ost[0-9]*"))
+	for _, state := range []string{disks.StateDir(), disks.UnitStateDir} {
+		for _, path := range append([]string{dir, filepath.Join(dir, "mdt0")}, below...) {
+			was, known := disks.Memory{StateDir: e.root + state}.Find(path)
+			_, empty := os.Stat(filepath.Join(path, "meta.db"))
+			if now := disks.Of(path); known && !was.On.Same(now) && (empty != nil || was.On.Uncovered(now)) {
+				e.say(fail, "Mount that disk. If you have replaced it, start the server once with --replace.",
+					"%s held %s on another file system, mounted at %s", path, was.Target, was.On.Mount)
+				return false
+			}
+		}
+	}
+	return true
 }
 
 func (e *exam) checkDisk(dir string) {
@@ -80,7 +100,7 @@ func (e *exam) judgeSpace(dir string, s *unix.Statfs_t, options []string) {
 	if slices.Contains(options, "nobarrier") || slices.Contains(options, "barrier=0") {
 		e.say(warn, "Mount it without nobarrier.", "%s: flushes do not reach the disk, so a power cut can damage the target", dir)
 	}
-	const room = "Delete files, grow the disk, or move data to other OSTs (lfs migrate)."
+	const room = "Delete files (with the trash on, also lfs trash empty MOUNT), grow the disk, or move data to other OSTs (lfs migrate)."
 	switch free := s.Bavail * uint64(s.Bsize); {
 	case free < reserveBytes:
 		e.say(fail, room, "%s: %d MiB free, less than the reserve of 256", dir, free>>20)

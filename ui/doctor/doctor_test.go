@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/internal/disks"
 )
 
 // host makes a folder that stands for a host's root.
@@ -97,6 +99,24 @@ func TestBundleHasNoSecret(t *testing.T) {
 	for word, want := range map[string]bool{"HUSH": false, hex: false, "kept1": true, "kept2": true, "kept3": true, `role="oss"`: true, "],ro": true} {
 		if bytes.Contains(all, []byte(word)) != want {
 			t.Errorf("%q in the bundle: %v", word, !want)
+		}
+	}
+}
+
+func TestDiskThatIsNotMounted(t *testing.T) {
+	root, disk := t.TempDir(), t.TempDir()
+	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, ""); err != nil {
+		t.Skipf("no tmpfs: %v", err)
+	}
+	err := disks.Memory{StateDir: root + disks.UnitStateDir}.Save(disks.Record{Target: "fs-MDT0000", Dir: disk + "/s/mdt0"})
+	mounted := (&exam{root: root}).checkMounted(disk + "/s")
+	if err := errors.Join(err, unix.Unmount(disk, unix.MNT_DETACH)); err != nil || !mounted {
+		t.Fatal(mounted, err)
+	}
+	for _, dir := range []string{"/s", "/s/mdt0"} {
+		e := &exam{root: root, data: []string{disk + dir}}
+		if e.checkDisks(); e.count(fail) != 1 || e.count(ok) != 0 || !strings.Contains(e.text(), "held fs-MDT0000") {
+			t.Error(e.text())
 		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
@@ -88,7 +89,7 @@ func (p *Process) start(ctx context.Context) error {
 		return err
 	}
 	p.startParam()
-	node, err := server.Start(ctx, server.Options{Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer, StateDir: stateDir()})
+	node, err := server.Start(ctx, server.Options{Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer, StateDir: disks.StateDir()})
 	if err != nil {
 		return err
 	}

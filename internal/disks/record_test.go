@@ -11,7 +11,7 @@ func TestRecordsOfTemporaryDirectoriesArePruned(t *testing.T) {
 		t.Skip(err)
 	}
 	m := Memory{StateDir: t.TempDir()}
-	saved := m.Save(map[string]string{dir: "trial", "/nonexistent/ost0": "kept"})
+	saved := m.Save(Record{Dir: dir, Target: "trial"}, Record{Dir: "/nonexistent/ost0", Target: "kept"})
 	if _, found := m.Find(dir); os.Remove(dir) != nil || saved != nil || !found {
 		t.Fatalf("found: %v, %v", found, saved)
 	}

@@ -1,4 +1,4 @@
-package process
+package disks
 
 import (
 	"os"
@@ -6,8 +6,11 @@ import (
 	"strings"
 )
 
-// stateDir is where a server keeps what must outlast its disks: the StateDirectory= of its systemd unit, or else its user's usual place.
-func stateDir() string {
+// UnitStateDir is the state directory of the servers' systemd unit.
+const UnitStateDir = "/var/lib/strake-server"
+
+// StateDir is where a server keeps what must outlast its disks: the StateDirectory= of its systemd unit, or else its user's usual place.
+func StateDir() string {
 	if dir, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":"); dir != "" {
 		return dir
 	}
@@ -18,5 +21,5 @@ func stateDir() string {
 	case filepath.IsAbs(home):
 		return filepath.Join(home, ".local", "state", "strake")
 	}
-	return saveDir
+	return "/var/lib/strake"
 }

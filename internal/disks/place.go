@@ -1,9 +1,12 @@
 package disks
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -26,9 +29,14 @@ func (f FileSystem) Same(other FileSystem) bool {
 	return f.ID == other.ID
 }
 
+// Uncovered reports whether now is what shows in the place of f while f is not mounted.
+func (f FileSystem) Uncovered(now FileSystem) bool {
+	return !f.Same(now) && f.Mount != now.Mount && strings.HasPrefix(f.Mount, strings.TrimSuffix(now.Mount, "/")+"/")
+}
+
 // Of returns the file system that a directory is on, or would be created on.
 func Of(dir string) FileSystem {
-	dir = absolute(dir)
+	dir = resolve(absolute(dir), maxLinks)
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 			dir = resolved
@@ -61,6 +69,34 @@ func absolute(dir string) string {
 		return abs
 	}
 	return dir
+}
+
+// maxLinks ends a loop of symbolic links, as in Linux.
+const maxLinks = 40
+
+// resolve follows the symbolic links of an absolute path, also those that lead to something missing, such as a directory of an unmounted disk.
+func resolve(path string, links int) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil || path == filepath.Dir(path) {
+		return cmp.Or(resolved, path)
+	} else if !os.IsNotExist(err) {
+		return path
+	}
+	parent := resolve(filepath.Dir(path), links)
+	path = filepath.Join(parent, filepath.Base(path))
+	to, err := os.Readlink(path)
+	if err != nil || links == 0 {
+		return path
+	}
+	if filepath.IsAbs(to) {
+		parent = "/"
+	}
+	return resolve(filepath.Join(parent, to), links-1)
+}
+
+// paths returns a directory's path as given and, if that differs, without symbolic links. Both count, since a link may be on the missing disk.
+func paths(dir string) []string {
+	dir = absolute(dir)
+	return slices.Compact([]string{dir, resolve(dir, maxLinks)})
 }
 
 type anchor struct {

@@ -20,6 +20,8 @@ type Record struct {
 	Dir    string     `json:"dir"`
 	On     FileSystem `json:"on"`
 	Anchor anchor     `json:"anchor"`
+	// Identity tells the target from others of its name. It may be empty.
+	Identity string `json:"identity,omitempty"`
 }
 
 // Memory is where one server's records are.
@@ -38,7 +40,15 @@ func (m Memory) hostFile(dir string) string {
 
 // Find returns the record of a data directory, unless there is none or it is void.
 func (m Memory) Find(dir string) (Record, bool) {
-	dir = absolute(dir)
+	for _, path := range slices.Backward(paths(dir)) { // Every start renews the record of the resolved path.
+		if r, ok := m.findPath(path); ok {
+			return r, true
+		}
+	}
+	return Record{}, false
+}
+
+func (m Memory) findPath(dir string) (Record, bool) {
 	var all []Record
 	if m.StateDir != "" {
 		all = read(m.hostFile(dir))
@@ -54,21 +64,23 @@ func (m Memory) Find(dir string) (Record, bool) {
 	return Record{}, false
 }
 
-// Save records where the targets are now, durably. targets maps data directories to names. It writes all that it can.
-func (m Memory) Save(targets map[string]string) error {
+// Save records where the targets are now, durably. Each of targets has Target, Dir and Identity. It writes all that it can.
+func (m Memory) Save(targets ...Record) error {
 	var all []Record
 	var errs []error
-	for dir, name := range targets {
-		r := Record{Target: name, Dir: absolute(dir), On: Of(dir)}
-		below := r.On.Mount
-		if below == "/" {
-			below = r.Dir
+	for _, r := range targets {
+		r.On = Of(r.Dir)
+		for _, r.Dir = range paths(r.Dir) {
+			below := r.On.Mount
+			if below == "/" {
+				below = r.Dir
+			}
+			var err error
+			if r.Anchor, err = anchorAt(filepath.Dir(below)); err == nil && m.StateDir != "" {
+				err = write(m.hostFile(r.Dir), r)
+			}
+			all, errs = append(all, r), append(errs, err)
 		}
-		var err error
-		if r.Anchor, err = anchorAt(filepath.Dir(below)); err == nil && m.StateDir != "" {
-			err = write(m.hostFile(r.Dir), r)
-		}
-		all, errs = append(all, r), append(errs, err)
 	}
 	slices.SortFunc(all, func(a, b Record) int { return strings.Compare(a.Dir, b.Dir) })
 	several := slices.ContainsFunc(all, func(r Record) bool { return !r.On.Same(all[0].On) })
