@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -14,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/mgs"
+	"github.com/strakefs/strake/server/osp"
 )
 
 // leaving is what the node has done about OSTs that may leave, or have; by index. guarded by mds.applyMu
@@ -39,7 +41,7 @@ func (m *mds) followOSTs(c *wirepb.Config) {
 	for _, t := range c.Targets {
 		if t.Kind == mgs.KindOST && !l.offered[t.Index] {
 			l.offered[t.Index] = true
-			d := drain{m: m, name: string(t.Name), index: t.Index}
+			d := drain{m: m, name: string(t.Name), index: t.Index, unfinished: new(atomic.Bool)}
 			m.n.registerTask(&m.life, "mgs.MGS.drain."+d.name, "The last order of lctl drain, undrain or del_ost about the OST.", d.parse)
 		}
 	}
@@ -59,24 +61,55 @@ type drain struct {
 	m     *mds
 	name  string
 	index uint32
+	// unfinished says that the mover has left files, so that a later count finds the end of the drain.
+	unfinished *atomic.Bool
+}
+
+// CheckDrain returns the refusal that the drain of an OST, or its removal, would meet now. It changes nothing, and needs HasMDT.
+// For a removal it reads all inodes.
+func (n *Node) CheckDrain(ctx context.Context, ost uint32, remove bool) error {
+	m := n.mds.Load()
+	if m == nil || m.mgs == nil {
+		return errNoMGS
+	}
+	if err := m.mgs.CheckClose(ost); err != nil || !remove {
+		return err
+	}
+	return drain{m: m, name: osp.TargetName(n.o.Config.FSName, layout.OSTIndex(ost)), index: ost}.removable(ctx, func(string) {})
+}
+
+// noteFailure makes an event of an order that is refused or fails, since its request has been one.
+func (d drain) noteFailure(title string, w work) work {
+	return func(ctx context.Context, say func(string)) error {
+		err := w(ctx, say)
+		if err != nil && ctx.Err() == nil {
+			d.m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title, Cause: err.Error()})
+		}
+		return err
+	}
 }
 
 // parse reads an order: close and open (for new objects), count, list [FID to go on behind], move, unused, remove.
 func (d drain) parse(order string) (work, error) {
 	switch verb, arg, _ := strings.Cut(order, " "); {
-	case order == "close", order == "open":
-		return func(ctx context.Context, _ func(string)) error { return d.setOpen(ctx, order == "open") }, nil
+	case order == "close":
+		return d.noteFailure("was not drained", func(ctx context.Context, _ func(string)) error { return d.setOpen(ctx, false) }), nil
+	case order == "open":
+		return func(ctx context.Context, _ func(string)) error { return d.setOpen(ctx, true) }, nil
 	case order == "count":
 		return func(ctx context.Context, say func(string)) error {
-			_, _, err := d.count(ctx, say)
+			files, dirs, err := d.count(ctx, say)
+			if err == nil && files+dirs == 0 && d.unfinished.Swap(false) {
+				d.note("was drained")
+			}
 			return err
 		}, nil
 	case order == "move":
-		return d.move, nil
+		return d.noteFailure("was not drained", d.move), nil
 	case order == "unused":
 		return d.unused, nil
 	case order == "remove":
-		return d.remove, nil
+		return d.noteFailure("was not removed", d.remove), nil
 	case verb == "list":
 		if after, err := fid.Parse(arg); err == nil || arg == "" {
 			return func(ctx context.Context, say func(string)) error { return d.list(ctx, after, say) }, nil
@@ -108,6 +141,11 @@ func (d drain) move(ctx context.Context, say func(string)) error {
 	}
 	moved, err := d.m.healer.Drain(ctx, index, d.name)
 	say(movedText(moved))
+	if d.unfinished.Store(moved.Left > 0); err == nil && moved.Left > 0 {
+		d.note(fmt.Sprintf("still has %d files that the servers could not move", moved.Left))
+	} else if err == nil {
+		d.note("was drained")
+	}
 	return err
 }
 
@@ -186,14 +224,20 @@ func (d drain) unused(ctx context.Context, say func(string)) error {
 	return err
 }
 
-// remove takes the OST out of the file system for good.
-func (d drain) remove(ctx context.Context, say func(string)) error {
+// removable is unused, and also refuses while a restore is not settled.
+func (d drain) removable(ctx context.Context, say func(string)) error {
 	m := d.m
 	if _, kept := m.objects.Restored(); kept {
 		return status.Errorf(status.Busy, "%s may hold files that %s has not known since it was restored: see lctl restored --help", d.name, m.name)
 	}
+	return d.unused(ctx, say)
+}
+
+// remove takes the OST out of the file system for good.
+func (d drain) remove(ctx context.Context, say func(string)) error {
+	m := d.m
 	// Once so that a refusal changes nothing, and once more when no file can come any more.
-	if err := d.unused(ctx, say); err != nil {
+	if err := d.removable(ctx, say); err != nil {
 		return err
 	}
 	if err := d.setOpen(ctx, false); err != nil {

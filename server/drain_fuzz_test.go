@@ -10,7 +10,7 @@ import (
 
 // FuzzDrainOrder: an order is work or is invalid, and only list takes an argument. Reading one touches no node.
 func FuzzDrainOrder(f *testing.F) {
-	verbs := []string{"close", "open", "count", "unused", "remove", "list"}
+	verbs := []string{"close", "open", "count", "move", "unused", "remove", "list"}
 	for _, seed := range slices.Concat(verbs, []string{"", "remove not", "list [0x200000401:0x1:0x0]", "list [", "list ::"}) {
 		f.Add(seed)
 	}

@@ -19,6 +19,12 @@ function onKey(e: KeyboardEvent): void {
   e.preventDefault()
 }
 
+function centreTab(): void {
+  const middle = (e: Element): number => e.getBoundingClientRect().left + e.clientWidth / 2
+  const tab = document.querySelector('.nav [aria-current]')
+  tab?.parentElement!.scrollBy(middle(tab) - middle(tab.parentElement!), 0)
+}
+
 export function App() {
   const current = useStore(route).page
   const { overview, link } = useStore(live)
@@ -28,8 +34,11 @@ export function App() {
   useLayoutEffect(() => addEventListener('keydown', onKey), [])
   useLayoutEffect(() => listen(page?.topic ?? ''), [page, readable])
   useEffect(() => {
-    document.querySelector('.nav [aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' })
     scrollTo(0, 0)
+    // The tabs move when the font arrives and when the window changes its width.
+    const sizes = new ResizeObserver(centreTab)
+    document.querySelectorAll('.nav, .nav a').forEach((e) => sizes.observe(e))
+    return () => sizes.disconnect()
   }, [page])
   useEffect(() => {
     document.title = [...new Set([page?.title, overview?.fsname, 'strake'])].filter(Boolean).join(' · ')

@@ -86,7 +86,10 @@ await run({
   },
 
   async 'an OST is drained and removed, and its node revoked'() {
-    await withRefusals(() => change('Remove', ost(0), null, /active > removed/, /is used by 1 files|background/))
+    await withRefusals(async () => assert.match(await review('Drain', ost(1)), /last OST of pool/))
+    await press('Close')
+    await withRefusals(async () => assert.match(await review('Remove', ost(0)), /is used by 1 files/))
+    await press('Close')
     await change('Drain', ost(0), null, /active > drained/)
     await see(`${ost(0)} .status`, 'drained')
     await change('Deactivate', ost(0), null, /drained > deactivated/)
@@ -97,16 +100,21 @@ await run({
     await row('nodes', (r) => r.Node === 'first' && r.State === 'revoked')
   },
 
-  async 'a backup ends the first steps'() {
+  async "a backup on the MDT's disk does not end the first steps"() {
     await withRefusals(async () => assert.match(await review('Back up now', '#protection', { dir: `${base}/mnt/b` }), /would be lost/))
     await press('Cancel')
     await change('Make a backup', '#steps', { dir: `${base}/backups` }, /none > now/, /Written to|background/)
-    await page.locator('#steps').waitFor({ state: 'detached' })
+    await open('')
+    await see('.finding', "on the MDT's own disk")
+    await open('cluster')
+    await see('#steps', '2 of 3 done')
     await shell('test -s ../backups/*.backup')
   },
 
   async 'a quota is set by name, and a limit that is not touched stays'() {
     await open('quota')
+    await withRefusals(async () => assert.match(await review('Set limits', '#ids', { id: 'root', 'inodes-hard': '5' }), /has no limits/))
+    await press('Cancel')
     await change('Set limits', '#ids', { id: 'daemon', 'inodes-hard': '500' }, /Inodes, hard: none > 500/)
     assert.match(await review('Set limits', '#ids', { id: 'daemon', 'space-hard': '1.5T' }), /Space, hard: none > 1.5 TiB\n.*\nInodes, hard: 500 > 500/)
     await pictures('confirmation')
@@ -132,7 +140,7 @@ await run({
     await open('events?kind=change')
     await row('events', (r) => r['What happened'].includes('restored'))
     const events = await rows('events')
-    for (const what of ['second has joined', 'pool flash', 'nodemaps', 'rebuild_delay', 'to be drained', 'first was revoked', 'backup', '(daemon)', 'restored']) {
+    for (const what of ['second has joined', 'pool flash', 'nodemaps', 'rebuild_delay', 'drain requested', 'first was revoked', 'backup', '(daemon)', 'restored']) {
       assert.match(events.find((r) => r['What happened'].includes(what))?.By ?? '', /admin at 127.0.0.1/, what)
     }
     await pictures('changes')

@@ -86,6 +86,7 @@ export async function pictures(name) {
   await page.emulateMedia({ colorScheme: 'light' })
   await page.setViewportSize(phone)
   await until(`${name} fits a phone`, () => page.evaluate(() => document.documentElement.scrollWidth <= innerWidth))
+  await until(`the tab of ${name} is in view`, () => page.$$eval('.nav [aria-current]', (tabs) => tabs.map((e) => e.getBoundingClientRect()).every((r) => r.left >= 0 && r.right <= innerWidth)))
   await shot(`${name}-phone`)
   await page.setViewportSize(desktop)
 }

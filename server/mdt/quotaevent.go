@@ -3,6 +3,7 @@ package mdt
 import (
 	"cmp"
 	"fmt"
+	"math/bits"
 	"strings"
 
 	"github.com/strakefs/strake/fs/stats"
@@ -23,9 +24,9 @@ func (g *guard) noteQuota(uid uint32, m *wirepb.QuotactlRequest) {
 		return
 	}
 	l := cmp.Or(m.Limits, &wirepb.QuotaLimits{})
-	values := [...]any{l.BlockSoft, l.BlockHard, l.InodeSoft, l.InodeHard, l.BlockGrace, l.InodeGrace}
+	values := [...]any{sizeText(l.BlockSoft), sizeText(l.BlockHard), l.InodeSoft, l.InodeHard, l.BlockGrace, l.InodeGrace}
 	var parts []string
-	for bit, format := range [...]string{"soft %d bytes", "hard %d bytes", "soft %d inodes", "hard %d inodes", "space grace %d s", "inode grace %d s"} {
+	for bit, format := range [...]string{"soft %s", "hard %s", "soft %d inodes", "hard %d inodes", "space grace %d s", "inode grace %d s"} {
 		if m.Valid&(1<<bit) != 0 {
 			parts = append(parts, fmt.Sprintf(format, values[bit]))
 		}
@@ -36,6 +37,15 @@ func (g *guard) noteQuota(uid uint32, m *wirepb.QuotactlRequest) {
 	}
 	kind := [...]string{"", "usr", "grp", "prj"}[m.Kind&3]
 	g.h.registry.Note(stats.Event{Kind: stats.EventChange, Subject: "quota of " + kind + " " + whose, Title: title, By: g.author(uid)})
+}
+
+// sizeText has up to five digits and a unit: "1.5 TiB".
+func sizeText(bytes uint64) string {
+	power := (bits.Len64(bytes) - 1) / 10
+	if power == 0 {
+		return fmt.Sprint(bytes, " bytes")
+	}
+	return fmt.Sprintf("%.5g %ciB", float64(bytes)/float64(uint64(1)<<(10*power)), "KMGTPE"[power-1])
 }
 
 // author names the user and the node of a request, for an event.

@@ -64,6 +64,16 @@ func (m *MGS) SetActive(ctx context.Context, index uint32, active bool) error {
 	})
 }
 
+// CheckClose returns the refusal that SetActive(index, false) would give for the last OST of the file system or of a pool.
+func (m *MGS) CheckClose(index uint32) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if r := m.targets[targetKey{KindOST, index}]; r != nil && r.pb.Active {
+		return m.dispensableLocked(r.pb)
+	}
+	return nil
+}
+
 // dispensableLocked refuses an OST without which new files would have nowhere to go.
 func (m *MGS) dispensableLocked(t *wirepb.Target) error {
 	others := map[layout.OSTIndex]bool{}

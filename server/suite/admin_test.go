@@ -70,13 +70,13 @@ func TestAdministrationInBrowser(t *testing.T) {
 
 // commandsAreEvents checks that changes by commands are recorded with user and node, and that neither queries nor tokens are.
 func commandsAreEvents(t *testing.T, c *cluster, mds *node) {
-	c.lfs(t, "setquota", "-u", "77", "-I", "9", c.mnt)
+	c.lfs(t, "setquota", "-u", "77", "-B", "1.5T", "-I", "9", c.mnt)
 	for _, command := range []string{"set_param -P jobid_name=x", "pool_new paged.p", "undrain OST0001", "nodemap_info", "scrub_status"} {
 		c.atMDS(t, 0, "", strings.Fields(command)...)
 	}
 	events, err := c.lctlOf(t, []string{"mds"}, "get_param", "events")
 	must(t, err)
-	for _, what := range []string{"usr 77 was set to hard 9 inodes", `"x" permanently`, "pool p was created", "is to take new objects again"} {
+	for _, what := range []string{"usr 77 was set to hard 1.5 TiB, hard 9 inodes", `"x" permanently`, "pool p was created", "is to take new objects again"} {
 		if !regexp.MustCompile(what + ` \(.*root on ` + regexp.QuoteMeta(hostOf(t))).MatchString(events) {
 			t.Errorf("no event %q with its user in:\n%s", what, events)
 		}

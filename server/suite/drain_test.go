@@ -86,7 +86,9 @@ func TestDrainAndRemoveAnOST(t *testing.T) {
 	must(t, held[0].Sync())
 	c.atMDS(t, 0, "nothing needs", "del_ost", "--dryrun", "OST0001")
 	c.atMDS(t, 0, "is removed", "del_ost", "OST0001")
-	c.atMDS(t, 0, "was removed from the file system", "get_param", "events")
+	for _, event := range []string{"was not drained", "was not removed", "was drained", "was removed from the file system"} {
+		c.atMDS(t, 0, event, "get_param", "events")
+	}
 	c.node(t, "client").said(t, "OST was removed", 1)
 	if out := do("lfs df .; lfs osts .; lfs check servers .; lfs pool_list .") + c.mustLctl(t, []string{"mds", "client"}, "dl") +
 		c.atMDS(t, 0, "OST0002", "pool_list", "strake.q"); strings.Contains(out, "OST0001") {

@@ -80,7 +80,9 @@ func TestOneCauseIsOneFinding(t *testing.T) {
 		"all copies bad": {[]Target{up("OST0", 1), up("OST1", 1)}, copies(redundancy.Status{UnrepairableFiles: 1}), 2, `1 file that is damaged in every.*--damaged`},
 		"new, no backup": {both, mds(report{Backups: &backupReport{SinceMs: nowMs}}), 0, `no backup and no replica`},
 		"old, no backup": {both, mds(report{Backups: &backupReport{}}), 0, `no backup and no replica`},
-		"old backup":     {both, mds(report{Backups: &backupReport{Backups: Backups{NewestMs: 1}}}), 0, `newest backup is \d+ days old`},
+		"old backup":     {both, mds(report{Backups: &backupReport{Backups: Backups{NewestMs: 1, ElsewhereMs: 1}}}), 0, `newest backup is \d+ days old`},
+		"local backup":   {both, mds(report{Backups: &backupReport{Backups: Backups{NewestMs: nowMs}}}), 0, `on the MDT's own disk`},
+		"trash on":       {[]Target{{Name: "OST0", State: StateActive, TotalBytes: 100, FreeBytes: 10, AvailBytes: 10}}, mds(report{Trash: true}), 1, `90 % full.*lfs trash empty`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, now := feedOf(t, c.targets, c.processes...)
@@ -108,6 +110,32 @@ func TestQuotaAdviceLiftsTheLimitThatBinds(t *testing.T) {
 		f.quotas.refresh(t.Context())
 		if got := f.health(now); got.Exit != 0 || len(got.Health.Findings) != 1 || !strings.HasSuffix(got.Health.Findings[0].Remedy, "-u 5 "+want+" MOUNT") {
 			t.Errorf("want a hint with %s: %+v", want, got)
+		}
+	}
+}
+
+func TestSoftLimitBlocksOnlyAfterItsGrace(t *testing.T) {
+	for left, want := range map[time.Duration]string{time.Hour: "warn User 5 is above its soft limit of inodes; in ", -time.Hour: "bad User 5 has been above"} {
+		f, now := feedOf(t, nil)
+		f.registry.Text("mdt.fs-MDT0000.trash_enabled", "", func() string { return "1" })
+		f.quotas = newQuotas(func(context.Context, int) ([]QuotaID, error) {
+			return []QuotaID{{Kind: "usr", ID: 5, Inodes: QuotaUse{Used: 8, Soft: 5, GraceEnds: now.Add(left)}}}, nil
+		})
+		f.quotas.refresh(t.Context())
+		if got := fmt.Sprint(f.allQuota(now).Health, f.health(now).Health); !strings.Contains(got, want) || strings.Count(got, "lfs trash empty") != 2 {
+			t.Errorf("want %q, and the trash in both remedies: %s", want, got)
+		}
+	}
+}
+
+func TestOnlyABackupElsewhereEndsTheFirstSteps(t *testing.T) {
+	nowMs := time.Now().UnixMilli()
+	for _, elsewhereMs := range []int64{0, nowMs} {
+		r := &backupReport{Backups{NewestMs: nowMs, ElsewhereMs: elsewhereMs}, nowMs}
+		f, now := feedOf(t, nil, &neighbour{node: "a", report: report{Home: true, Backups: r}})
+		o := overview{Traffic: &trafficView{Clients: 1}, Targets: []targetView{{Kind: "OST"}}}
+		if f.addFirstSteps(&o, now); (o.FirstSteps == nil) != (elsewhereMs != 0) || (r.findings(&o, now) == nil) != (elsewhereMs != 0) {
+			t.Errorf("%+v: %v, %v", r, o.FirstSteps, r.findings(&o, now))
 		}
 	}
 }

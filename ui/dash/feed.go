@@ -278,6 +278,7 @@ func (f *feed) overview(now time.Time) overview {
 	f.addCluster(&o, now)
 	f.addGroup(&o, now)
 	f.addFirstSteps(&o, now)
+	f.adviseTrash(o.Health.Findings, now)
 	return o
 }
 

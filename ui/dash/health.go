@@ -53,7 +53,7 @@ func remedy(state string) string {
 	case StateReadOnly:
 		return "It serves reads only. Look for the first error of its disk in the log of its process."
 	case StateFull:
-		return "New files avoid it; writes to files on it fail. Delete data or add a target."
+		return "New files avoid it; writes to files on it fail. " + deleteFiles + " or add a target."
 	case StateStalled:
 		return "Its disk has no room for the next commit. Remove something else from that disk, or enlarge it. Nothing is lost, and it goes on by itself."
 	case StateUnreachable:
@@ -137,7 +137,7 @@ func judgeTarget(t *targetView) []finding {
 		used := 100 - float64(t.Inodes.Free)/float64(t.Inodes.Total)*100
 		if tone := fullTone(used); tone != toneOK {
 			found = append(found, newFinding(tone, t.Name, fmt.Sprintf("has used %.0f %% of its inodes", used),
-				"When they are gone no file can be created on it, whatever space is left. Delete files or add a target."))
+				"When they are gone no file can be created on it, whatever space is left. "+deleteFiles+" or add a target."))
 		}
 	}
 	return found
@@ -146,7 +146,7 @@ func judgeTarget(t *targetView) []finding {
 // remedy is the general one but for a full MDT, which no new file can avoid.
 func (t *targetView) remedy(state string) string {
 	if state == StateFull && t.Kind == "MDT" {
-		return "Without room on the MDT no file can be created. Delete files, remove other data from its disk, or enlarge that disk; more OSTs do not help."
+		return "Without room on the MDT no file can be created. " + deleteFiles + ", remove other data from its disk, or enlarge that disk; more OSTs do not help."
 	}
 	return remedy(state)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/units"
+	"github.com/strakefs/strake/server/config"
 )
 
 // joinRequest is the body of POST /api/v1/cluster/join.
@@ -44,6 +45,11 @@ func (q *joinRequest) check() (*auth.Order, error) {
 	roles := map[string]rpc.Roles{"oss": rpc.RoleOSS, "client": rpc.RoleClient, "mds": rpc.RoleMDS}[q.Role]
 	ttl, err := readAmount("The token's life", q.TTLSec, units.Seconds)
 	ttl = cmp.Or(ttl, new(uint64(3600)))
+	key := config.KeyData
+	if q.Role == "client" {
+		key = config.KeyMount
+	}
+	misspelled := config.CheckNewDir(key, q.Dir, "")
 	switch _, _, noPort := net.SplitHostPort(q.Listen); {
 	case err != nil:
 		return nil, err
@@ -53,6 +59,8 @@ func (q *joinRequest) check() (*auth.Order, error) {
 		return nil, invalid("a token from the dashboard lasts from a second to a day; strake token create makes others")
 	case !filepath.IsAbs(q.Dir) || printable(q.Dir) != q.Dir:
 		return nil, invalid("%q is not the absolute path of a directory", q.Dir)
+	case misspelled != nil:
+		return nil, invalid("give the path of one directory, not %q: %v", q.Dir, misspelled)
 	case q.Listen != "" && (noPort != nil || printable(q.Listen) != q.Listen || q.Role == "client"):
 		return nil, invalid("%q is not an address for a server: write HOST:PORT or :PORT", q.Listen)
 	case q.Name != "" && auth.CheckName(q.Name) != nil:
@@ -106,6 +114,8 @@ func (s *Server) planJoin(c echo.Context, q *joinRequest, p *plan) error {
 	}
 	if p.Note = "Treat the token as a password. It is shown once."; q.Role == "mds" {
 		p.Note += " It hands over all metadata and the key of the certificate authority. Three replicas survive the loss of one; two survive nothing."
+	} else if q.Role == "client" && !q.Root {
+		p.Note += " Root is squashed, except on a client that joins from a server's IP address: there it keeps root's rights."
 	}
 	p.run = func(context.Context) error {
 		out, err := s.obey(c, order)

@@ -84,10 +84,13 @@ var ostActions = map[string]struct{ verb, order, state, note string }{
 		"If it is down, its copies are rebuilt now. Make a new backup afterwards."},
 	"stop":       {"", "cancel", "takes no new files", "What has been moved stays where it is."},
 	"undrain":    {"undrain", "open", "takes new files", "What has been moved stays where it is."},
-	"remove":     {"del_ost", "remove", "removed", "This cannot be undone. It is refused while a file needs the OST. Its data directory is not erased."},
+	"remove":     {"del_ost", "remove", "removed", "This cannot be undone. Files in the trash that still need the OST are purged; a drain moves them. Its data directory is not erased."},
 	"deactivate": {"deactivate -P", "0", "deactivated", "On all nodes, reads and writes that need it fail at once with EIO, until it is activated."},
 	"activate":   {"activate -P", "1", "activated", "All nodes use it again."},
 }
+
+// checkPatience bounds the search for files that need an OST. In a file system too large for that, the order itself refuses.
+const checkPatience = 2 * time.Second
 
 func (s *Server) planOST(c echo.Context, q *targetOrder, p *plan) error {
 	site, err := s.opts.Admin.Site(c.Request().Context())
@@ -99,6 +102,13 @@ func (s *Server) planOST(c echo.Context, q *targetOrder, p *plan) error {
 	a, known := ostActions[q.Action]
 	if !known {
 		return invalid("action is one of %s", strings.Join(slices.Sorted(maps.Keys(ostActions)), ", "))
+	}
+	if q.Action == "drain" || q.Action == "remove" {
+		ctx, cancel := context.WithTimeout(c.Request().Context(), checkPatience)
+		defer cancel()
+		if err := s.opts.Admin.CheckDrain(ctx, site.OSTs[q.Target].Index, q.Action == "remove"); err != nil && ctx.Err() == nil {
+			return err
+		}
 	}
 	p.add(t.Name, s.siteTarget(o, t, nil, &site).State, a.state)
 	if p.Note = a.note; a.verb != "" {

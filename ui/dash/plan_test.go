@@ -52,3 +52,11 @@ func TestTrashIDMeansOneEntry(t *testing.T) {
 		}
 	}
 }
+
+func TestJoinRefusesWhatItsCommandWould(t *testing.T) {
+	for dir, ok := range map[string]bool{"/a/ost": true, "/./a,b": true, "/a/ost, /b/ost": false, "/srv/$HOST": false} {
+		if _, err := (&joinRequest{Role: "oss", Dir: dir}).check(); (err == nil) != ok {
+			t.Errorf("%q: %v", dir, err)
+		}
+	}
+}

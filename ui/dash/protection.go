@@ -16,6 +16,8 @@ type Backups struct {
 	// NewestMs is the Unix time of the newest one, and 0 if there is none. File may be empty even so.
 	NewestMs int64  `json:"newestMs,omitempty"`
 	File     string `json:"file,omitempty"`
+	// ElsewhereMs is NewestMs of those that are not on the MDT's own file system.
+	ElsewhereMs int64 `json:"elsewhereMs,omitempty"`
 	// Dir, EverySec and Keep are the schedule, if there is one. Problem says why its last backup has failed.
 	Dir      string `json:"dir,omitempty"`
 	EverySec int64  `json:"everySec,omitempty"`
@@ -74,8 +76,10 @@ func (r *backupReport) findings(o *overview, now time.Time) []finding {
 	case r.Problem != "":
 		f.Tone = toneWarn
 		f.Title, f.Remedy = "could not be backed up: "+printable(r.Problem), "See that the MDS can write to "+printable(r.Dir)+". It tries again within a minute."
-	case o.replicated(), now.Sub(time.UnixMilli(r.NewestMs)) < backupOld+time.Duration(r.EverySec)*time.Second:
+	case o.replicated(), now.Sub(time.UnixMilli(r.ElsewhereMs)) < backupOld+time.Duration(r.EverySec)*time.Second:
 		return nil
+	case r.NewestMs > r.ElsewhereMs:
+		f.Title = "has no replica, and its newest backup is on the MDT's own disk"
 	case r.NewestMs != 0:
 		f.Title = "has no replica, and its newest backup is " + words(now.UnixMilli()-r.NewestMs) + " old"
 	}
@@ -97,7 +101,7 @@ func (f *feed) addFirstSteps(o *overview, now time.Time) {
 	steps := []firstStep{
 		{"oss", "Add a storage server, which holds the data of files.", slices.ContainsFunc(o.Targets, func(t targetView) bool { return t.Kind == "OST" })},
 		{"client", "Mount the file system on a client.", o.Traffic.Clients > 0 || o.Files != nil && o.Files.Total-o.Files.Free > 1},
-		{"backup", "Protect the metadata with a backup on another disk, or with replicas.", o.replicated() || r.NewestMs != 0},
+		{"backup", "Protect the metadata with a backup on another disk, or with replicas.", o.replicated() || r.ElsewhereMs != 0},
 	}
 	if slices.ContainsFunc(steps, func(s firstStep) bool { return !s.Done }) {
 		o.FirstSteps = steps

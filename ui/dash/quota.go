@@ -64,13 +64,18 @@ func (u *QuotaUse) fullness(now time.Time) float64 {
 // over reports whether the soft limit is passed.
 func (u *QuotaUse) over() bool { return u.Soft != 0 && u.Used > u.Soft }
 
+// blocked reports whether more is refused. A soft limit refuses nothing before its grace time has ended.
+func (u *QuotaUse) blocked(now time.Time) bool {
+	return u.fullness(now) >= 1 && (u.Hard != 0 || !u.GraceEnds.IsZero() && !u.GraceEnds.After(now))
+}
+
 // Fullness is how much of its nearest limit an id has used: 1 is all.
 func (q *QuotaID) Fullness(now time.Time) float64 {
 	return max(q.Space.fullness(now), q.Inodes.fullness(now))
 }
 
 func (q *QuotaID) above(now time.Time) bool {
-	return q.Fullness(now) >= 1 || q.Space.over() || q.Inodes.over()
+	return q.Space.blocked(now) || q.Inodes.blocked(now) || q.Space.over() || q.Inodes.over()
 }
 
 // nearLimit is the share of a limit from which an id is near it.
@@ -123,6 +128,8 @@ type quotaUseView struct {
 	Hard        uint64  `json:"hard"`
 	Share       float64 `json:"share"`
 	GraceEndsMs *int64  `json:"grace_ends_ms,omitempty"` // while the soft limit is passed
+
+	blocked, over bool
 }
 
 type quotaShareView struct {
@@ -224,8 +231,8 @@ func (q *quotas) view(r *stats.Registry, now time.Time) quotaView {
 func viewQuota(q *QuotaID, now time.Time) quotaIDView {
 	v := quotaIDView{Kind: q.Kind, ID: q.ID, Name: printable(q.Name), Above: q.above(now), Tone: toneOK, Near: q.Near(now), Space: q.Space.view(now), Inodes: q.Inodes.view(now),
 		Qunit: q.QunitBytes, Default: q.Default, Missing: q.Missing, Targets: []quotaShareView{}}
-	switch full := q.Fullness(now); {
-	case full >= 1:
+	switch {
+	case v.Space.blocked || v.Inodes.blocked:
 		v.Tone = toneBad
 	case v.Near:
 		v.Tone = toneWarn
@@ -239,7 +246,7 @@ func viewQuota(q *QuotaID, now time.Time) quotaIDView {
 }
 
 func (u *QuotaUse) view(now time.Time) quotaUseView {
-	v := quotaUseView{Used: u.Used, Soft: u.Soft, Hard: u.Hard, Share: u.fullness(now)}
+	v := quotaUseView{Used: u.Used, Soft: u.Soft, Hard: u.Hard, Share: u.fullness(now), blocked: u.blocked(now), over: u.over()}
 	if !u.GraceEnds.IsZero() {
 		v.GraceEndsMs = new(u.GraceEnds.UnixMilli())
 	}

@@ -91,6 +91,9 @@ func (s *Server) atMaster(next echo.HandlerFunc) echo.HandlerFunc {
 
 func (s *Server) planQuota(c echo.Context, q *quotaChange, p *plan) error {
 	n, err := q.owner(c.Request().Context())
+	if err == nil && n.ID == 0 && !n.Default {
+		err = invalid(`id 0 has no limits: give another, or "default"`)
+	}
 	var old QuotaID
 	if err == nil && s.opts.QuotaOf != nil {
 		old, err = s.opts.QuotaOf(c.Request().Context(), n)

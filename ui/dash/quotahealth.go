@@ -71,15 +71,17 @@ func judgeQuotaID(q *quotaIDView, now time.Time) finding {
 		what, u = "inodes", &q.Inodes
 	}
 	f := finding{Tone: q.Tone, Subject: kindWords[q.Kind] + " " + ownerText(q.ID, q.Name)}
-	raise := fmt.Sprintf("Delete files, or raise the limit: lfs setquota -%c %d%s%s MOUNT", q.Kind[0], q.ID, q.Space.raise("b", 1<<20, "M"), q.Inodes.raise("i", 1, ""))
+	raise := fmt.Sprintf(deleteFiles+", or raise the limit: lfs setquota -%c %d%s%s MOUNT", q.Kind[0], q.ID, q.Space.raise("b", 1<<20, "M"), q.Inodes.raise("i", 1, ""))
 	switch left := graceLeft(u, now); {
 	case u.GraceEndsMs != nil && left <= 0:
 		f.Title, f.Remedy = "has been above its soft limit of "+what+" for too long", raise
-	case u.Share >= 1:
+	case u.blocked:
 		f.Title, f.Remedy = "has used up its "+what, raise
 	case u.GraceEndsMs != nil:
 		f.Title = fmt.Sprintf("is above its soft limit of %s; in %s it cannot write more", what, words(left.Milliseconds()))
 		f.Remedy = raise
+	case u.over:
+		f.Title, f.Remedy = "is above its soft limit of "+what, raise
 	default:
 		f.Title, f.Remedy = fmt.Sprintf("has used %.0f %% of its %s", u.Share*100, what), raise
 	}
@@ -116,15 +118,16 @@ func (f *feed) quotaHints(now time.Time) (hints []finding) {
 			hints = append(hints, judgeQuotaID(&q, now))
 		}
 	}
+	f.adviseTrash(hints, now)
 	return hints
 }
 
 // urgency orders what an id is near: a limit that is reached, then a soft one that is passed, then how full the rest is.
 func (u *quotaUseView) urgency() float64 {
-	if u.GraceEndsMs != nil && u.Share < 1 {
-		return 1
+	if (u.GraceEndsMs != nil || u.over) && !u.blocked {
+		return 1.5
 	}
-	if u.Share >= 1 {
+	if u.blocked {
 		return 1 + u.Share
 	}
 	return u.Share

@@ -56,6 +56,7 @@ type report struct {
 	Group   *membership.Status `json:"group,omitempty"`
 	Copies  *copiesReport      `json:"copies,omitempty"`
 	Backups *backupReport      `json:"backups,omitempty"`
+	Trash   bool               `json:"trash,omitempty"` // see keepsTrash
 	// ReplicaDir is the data directory of a follower, which has no target to report it with.
 	ReplicaDir string `json:"replicaDir,omitempty"`
 
@@ -125,7 +126,7 @@ func (r *reporter) read(now time.Time) *report {
 func (r *reporter) make(self *Self, now time.Time) *report {
 	f := r.feed
 	v := &report{Host: self.Host, Roles: self.Roles, Version: self.Version, SinceMs: unixMilli(self.Started), AtMs: now.UnixMilli(), Home: self.Home,
-		Group: self.Group, Backups: f.ownBackups(self), Series: f.meansSince(r.before.at)}
+		Group: self.Group, Backups: f.ownBackups(self), Trash: self.Home && f.keepsTrash(), Series: f.meansSince(r.before.at)}
 	m := meters{at: now, counts: map[string]float64{}, times: map[string]stats.HistogramSnapshot{}}
 	tree := readTree(f.registry)
 	if self.Group != nil && !self.Home { // A follower has the parameters of its backups, and no MDT.

@@ -22,6 +22,8 @@ type Admin interface {
 	ChangePool(ctx context.Context, verb, name string, osts []uint32) ([]error, error)
 	// Nodemaps returns the properties of each nodemap as they would be after a command, or are if that is nil.
 	Nodemaps(command []byte) (map[string]map[string]string, error)
+	// CheckDrain returns the refusal that the drain of an OST, or its removal, would meet now.
+	CheckDrain(ctx context.Context, ost uint32, remove bool) error
 	// Trash returns the trash.
 	Trash() Trash
 }

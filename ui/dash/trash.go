@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"math"
 	"path"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/labstack/echo/v4"
 	"golang.org/x/sys/unix"
@@ -146,6 +149,9 @@ func trashOutcome(r *virtual.TrashResult, done string) string {
 			text += fmt.Sprintf(" %d left in the trash: %s.", n, []string{"removed earlier", "the name is in use", printable(r.Problem)}[i])
 		}
 	}
+	if r.Incomplete {
+		text += " Files are missing: the trash had already purged some, for their age, a quota limit or room."
+	}
 	return text
 }
 
@@ -161,4 +167,22 @@ func (s *Server) planTrashSettings(c echo.Context, q *trashSettings, p *plan) er
 		{"enabled", "Trash", "mdt.*.trash_enabled", q.Enabled, 0, 1},
 		{"maxAgeSec", "Kept for", "mdt.*.trash_max_age", q.MaxAgeSec, 0, math.MaxInt32},
 	}, p)
+}
+
+// deleteFiles is the part of a remedy that frees nothing while the trash is on.
+const deleteFiles = "Delete files"
+
+// keepsTrash reports whether this process serves an MDT whose trash is on, or still holds something.
+func (f *feed) keepsTrash() bool {
+	return cmp.Or(textAt(f.registry, "mdt.*.trash_enabled"), "0") != "0" || cmp.Or(textAt(f.registry, "mdt.*.trash_entries"), "0") != "0"
+}
+
+// adviseTrash completes the remedies that have deleteFiles.
+func (f *feed) adviseTrash(findings []finding, now time.Time) {
+	for i := range findings {
+		before, after, found := strings.Cut(findings[i].Remedy, deleteFiles)
+		if found && (f.keepsTrash() || slices.ContainsFunc(f.others(now), func(n *neighbour) bool { return n.Home && n.Trash })) {
+			findings[i].Remedy = before + deleteFiles + " and purge them from the trash (lfs trash empty DIR)" + after
+		}
+	}
 }

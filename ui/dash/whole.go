@@ -302,6 +302,7 @@ func (f *feed) addOthers(p *point) {
 // allQuota is the ids that this process knows, with the counters of all targets.
 func (f *feed) allQuota(now time.Time) quotaView {
 	v := f.quotas.view(f.registry, now)
+	f.adviseTrash(v.Health.Findings, now)
 	for _, n := range f.others(now) {
 		if q := n.Quota; q != nil && !n.origin(now).Stale {
 			v.RefusedWrites, v.Acquiring, v.AcquireNs = plus(v.RefusedWrites, q.RefusedWrites), plus(v.Acquiring, q.Acquiring), plus(v.AcquireNs, q.AcquireNs)

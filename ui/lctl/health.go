@@ -84,6 +84,9 @@ func (s *session) health(asJSON bool) error {
 		}
 		s.printf("%s: %s\n", printable(p.FSName), printable(w.Health.Title))
 		for _, f := range w.Health.Findings {
+			if f.Tone == "idle" {
+				f.Tone = "hint"
+			}
 			s.printf("%-5s %s %s\n", f.Tone, printable(f.Subject), printable(f.Title))
 			for _, t := range f.Targets {
 				s.printf("      - %s %s\n", printable(t.Name), printable(t.Title))

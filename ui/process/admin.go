@@ -29,6 +29,11 @@ func (a admin) Nodemaps(command []byte) (map[string]map[string]string, error) {
 	return a.p.node.Load().Nodemaps(command)
 }
 
+// CheckDrain implements dash.Admin.
+func (a admin) CheckDrain(ctx context.Context, ost uint32, remove bool) error {
+	return a.p.node.Load().CheckDrain(ctx, ost, remove)
+}
+
 // Trash implements dash.Admin.
 func (a admin) Trash() dash.Trash { return a.p.node.Load() }
 
@@ -67,6 +72,7 @@ func (a admin) Site(ctx context.Context) (dash.Site, error) {
 
 func backupsOf(s server.BackupStatus) *dash.Backups {
 	b := &dash.Backups{NewestMs: max(s.Newest.UnixMilli(), 0), File: s.File, Dir: s.Schedule.Dir, EverySec: int64(s.Schedule.Every.Seconds()), Keep: s.Schedule.Keep}
+	b.ElsewhereMs = max(s.Elsewhere.UnixMilli(), 0)
 	if s.Err != nil {
 		b.Problem = s.Err.Error()
 	}

@@ -3,6 +3,9 @@ package process
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -87,6 +90,9 @@ func (v *viewer) view(ctx context.Context) (dash.ClusterView, error) {
 	ctx, cancel := context.WithTimeout(ctx, viewTime)
 	defer cancel()
 	c, err := m.Fetch(ctx)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("no reply within %v from the MGS at %s", viewTime, cmp.Or(strings.Join(v.p.cfg.MGS, ", "), "this host or another replica"))
+	}
 	if err != nil {
 		return dash.ClusterView{FSName: v.p.cfg.FSName}, err
 	}

@@ -886,6 +886,7 @@ export interface JoinedNode {
 
 export interface Backups {
   newestMs?: number
+  elsewhereMs?: number
   file?: string
   dir?: string
   everySec?: number

@@ -5,8 +5,8 @@ import { api, send, useAnswer } from '../lib/api'
 import type { Process, Site } from '../lib/types'
 
 const roles = {
-  oss: { title: 'Add an OSS', dir: '/srv/strake/ost', help: 'An OSS stores the data of files. Its directory must be empty or absent, on the disk that it is to use.' },
-  client: { title: 'Add a client', dir: '/mnt/strake', help: 'A client mounts the file system.' },
+  oss: { title: 'Add an OSS', dir: '/srv/strake/ost', help: 'An OSS stores the data of files. Its directory must be empty or absent, on the disk that it is to use. For more disks, add a --data for each to the command.' },
+  client: { title: 'Add a client', dir: '/mnt/strake', help: "A client mounts the file system. If it joins from a server's IP address, it has root's rights whatever you choose here." },
   mds: { title: 'Add a replica', dir: '/srv/strake/mdt', help: 'A replica keeps a copy of the metadata. Have three in all, on three hosts.' },
 }
 type Role = keyof typeof roles

@@ -25,9 +25,9 @@ func (t Trail) Note(subject, title string) {
 	t.Registry.Note(stats.Event{Kind: stats.EventChange, Subject: subject, Title: title, By: t.By})
 }
 
-// drainOrders are the orders of an OST's drain task that change something.
+// drainOrders are the orders of an OST's drain task that change something. The task may yet refuse them, and records how they end.
 var drainOrders = map[string]string{
-	"close": "is to take no new objects", "open": "is to take new objects again", "move": "is to be drained", "remove": "is to be removed",
+	"close": "was asked to take no new objects", "open": "is to take new objects again", "move": "had its drain requested", "remove": "had its removal requested",
 	"cancel": "had its drain stopped",
 }
 
