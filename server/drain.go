@@ -100,7 +100,7 @@ func (d drain) parse(order string) (work, error) {
 		return func(ctx context.Context, say func(string)) error {
 			files, dirs, err := d.count(ctx, say)
 			if err == nil && files+dirs == 0 && d.unfinished.Swap(false) {
-				d.note("was drained")
+				d.note("was drained of its files")
 			}
 			return err
 		}, nil
@@ -144,7 +144,7 @@ func (d drain) move(ctx context.Context, say func(string)) error {
 	if d.unfinished.Store(moved.Left > 0); err == nil && moved.Left > 0 {
 		d.note(fmt.Sprintf("still has %d files that the servers could not move", moved.Left))
 	} else if err == nil {
-		d.note("was drained")
+		d.note("was drained of its files")
 	}
 	return err
 }

@@ -42,6 +42,7 @@ func TestDrainAndRemoveAnOST(t *testing.T) {
 	c.atMDS(t, 0, "", "pool_new", "strake.p")
 	c.atMDS(t, 0, "", "pool_add", "strake.p", "OST0001")
 	c.atMDS(t, int(syscall.ENOSPC), "last OST of pool", drain...)
+	c.atMDS(t, 0, "was not drained", "get_param", "events")
 	do(`mkdir d busy pinned; lfs setstripe -i 1 pinned; lfs setstripe -c 3 busy; lfs setstripe -i 1 nameless; cd d
 		lfs setstripe -c 3 -S 64K wide; lfs setstripe -o 1,2 named; lfs setstripe -E 1M -i 0 -E eof -i 1 later; lfs setstripe -i 1 sparse
 		for try in $(seq 1000); do lfs setstripe -p p pooled && break; done
@@ -86,7 +87,7 @@ func TestDrainAndRemoveAnOST(t *testing.T) {
 	must(t, held[0].Sync())
 	c.atMDS(t, 0, "nothing needs", "del_ost", "--dryrun", "OST0001")
 	c.atMDS(t, 0, "is removed", "del_ost", "OST0001")
-	for _, event := range []string{"was not drained", "was not removed", "was drained", "was removed from the file system"} {
+	for _, event := range []string{"was not removed", "was drained", "was removed from the file system"} {
 		c.atMDS(t, 0, event, "get_param", "events")
 	}
 	c.node(t, "client").said(t, "OST was removed", 1)
