@@ -195,7 +195,9 @@ func TestTrashLetsOSTsLeave(t *testing.T) {
 	c.lfs(t, "sync", c.mnt)
 	c.mustLctl(t, at, "drain", "OST0001")
 	c.mustLctl(t, at, "del_ost", "OST0001")
-	c.lfs(t, "trash", "restore", c.mnt)
+	if out, err := output("", c.toolBinary(t), "lfs", "trash", "restore", c.mnt); err == nil || !strings.Contains(out, "2 restored; incomplete") {
+		t.Errorf("restore without the file of the removed OST: %v: %s", err, out)
+	}
 	shell(t, c.mnt, "seq 9999 | cmp - on1 && cmp on1 mirrored && ! test -e on2 && rm on1 mirrored")
 }
 

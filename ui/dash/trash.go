@@ -150,7 +150,7 @@ func trashOutcome(r *virtual.TrashResult, done string) string {
 		}
 	}
 	if r.Incomplete {
-		text += " Files are missing: the trash had already purged some, for their age, a quota limit or room."
+		text += " Files are missing: the trash had already purged some, for age, quota, room or the removal of an OST."
 	}
 	return text
 }

@@ -282,7 +282,7 @@ func (p trashPlace) restore(s *session, arg string, q virtual.TrashRequest) erro
 	case r.Done == 0 && r.Taken > 0:
 		return errors.New("all names are in use: restore single entries with --to")
 	case incomplete:
-		return errors.New("files are missing: the trash had already purged some, for their age, a quota limit or room")
+		return errors.New("files are missing: the trash had already purged some, for age, quota, room or the removal of an OST")
 	}
 	return nil
 }
