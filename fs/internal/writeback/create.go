@@ -22,7 +22,7 @@ func (c Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, name 
 	if err == ErrNotDeferred && c.Cache != nil && what.Mode&attr.TypeMask == attr.TypeDir {
 		err = c.Cache.releaseIfUnsure(ctx, c.Cache.makeTop(ctx, who, parent, name, *what, a), parent)
 	}
-	if ordinary, err := c.fallBack(ctx, err, true, noInode); !ordinary {
+	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}); !ordinary {
 		return err
 	}
 	return c.Cache.releaseIfUnsure(ctx, c.Client.Make(ctx, who, parent, name, what, a), parent)
@@ -31,7 +31,7 @@ func (c Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, name 
 // Create makes a regular file and opens it, as a File if that is deferred and else as a Handle.
 func (c Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (*File, *client.Handle, error) {
 	file, err := c.Cache.create(ctx, who, parent, name, what, a)
-	if ordinary, err := c.fallBack(ctx, err, true, noInode, entry{parent.Ino(), name}); !ordinary {
+	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{parent.Ino(), name}); !ordinary {
 		return file, nil, err
 	}
 	h, err := c.Client.Create(ctx, who, parent, name, what, a)
@@ -117,7 +117,7 @@ func (c *Cache) makeTop(ctx context.Context, who *mdc.Caller, parent fid.FID, na
 	if err != nil {
 		return err
 	}
-	if err = c.release(ctx, true, noInode); err == nil { // The MDT also accepts the FIDs of a sequence only roughly in their order.
+	if err = c.release(ctx, true, fid.FID{}); err == nil { // The MDT also accepts the FIDs of a sequence only roughly in their order.
 		err = c.o.Client.Make(ctx, who, parent, name, &what, a)
 	}
 	c.mu.Lock()

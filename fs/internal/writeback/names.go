@@ -41,7 +41,7 @@ func (c Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 		n.attr.Nlink, dir.hidden = 0, dir.changed
 		return nil
 	})
-	if ordinary, err := c.fallBack(ctx, err, true, noInode, at); !ordinary {
+	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, at); !ordinary {
 		return err
 	}
 	return c.Cache.releaseIfUnsure(ctx, c.Client.Unlink(ctx, who, parent, name, rmdir), parent)
@@ -50,7 +50,7 @@ func (c Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 // Rename moves a name as renameat2(2) does.
 func (c Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) error {
 	err := c.Cache.change(ctx, r.From, func(from *inode, t *terms) error { return c.Cache.renameLocked(who, r, from, t) })
-	if ordinary, err := c.fallBack(ctx, err, true, noInode, entry{r.From.Ino(), r.FromName}, entry{r.To.Ino(), r.ToName}); !ordinary {
+	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{r.From.Ino(), r.FromName}, entry{r.To.Ino(), r.ToName}); !ordinary {
 		return err
 	}
 	return c.Cache.releaseIfUnsure(ctx, c.Client.Rename(ctx, who, r), r.From, r.To)

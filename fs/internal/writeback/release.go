@@ -86,10 +86,7 @@ func allReleased(inodes []*inode) func() bool {
 	}
 }
 
-// noInode stands for the inode of a call that has only names.
-var noInode fid.FID
-
-// release releases f, and the inodes that these names lead to, if they are held. On a nil Cache it does nothing.
+// release releases f, which may be zero, and the inodes that these names lead to, if they are held. On a nil Cache it does nothing.
 //
 // Before a change that is not deferred it also sends all that is, and fails if some of that is lost: the change may rely on it, as the rename of
 // a new file over an old one does.

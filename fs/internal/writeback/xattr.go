@@ -66,7 +66,7 @@ func (c Client) TellXattr(ctx context.Context, who *mdc.Caller, f fid.FID, name 
 func (c Client) beforeVirtual(ctx context.Context, f fid.FID) error {
 	err := c.Cache.read(ctx, f, func(n *inode) error {
 		if n.attr.IsDir() {
-			f = noInode
+			f = fid.FID{}
 		}
 		return ErrNotDeferred
 	})
@@ -122,7 +122,7 @@ func secondFile(x mdc.Xattr) fid.FID {
 	if x.Name == virtual.LayoutSwap {
 		change.Into, _, _ = strings.Cut(string(x.Value), " ")
 	} else if _, mirrors := virtual.ParseMirror(x.Name); !mirrors || json.Unmarshal(x.Value, &change) != nil {
-		return noInode
+		return fid.FID{}
 	}
 	f, _ := fid.Parse(change.Into)
 	return f
