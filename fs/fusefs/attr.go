@@ -189,9 +189,6 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, des
 		// The kernel would cache it: not if its ACLs are dropped while it waits for the answer.
 		f.cache.Attrs.Invalidate(h.NodeId)
 	}
-	if f.noSELinux && name == xattrSELinux && status.Of(err) == status.NoData {
-		return 0, fuse.ENOTSUP
-	}
 	return f.fit(b, dest, f.xattrCode("getxattr", h.NodeId, err))
 }
 
@@ -231,7 +228,7 @@ func (f *FS) xattrCode(op string, n uint64, err error) fuse.Status {
 func (f *FS) xattrName(name string) fuse.Status {
 	acl := name == attr.XattrACLAccess || name == attr.XattrACLDefault
 	user := len(name) >= len(attr.XattrUser) && name[:len(attr.XattrUser)] == attr.XattrUser
-	if acl && !f.opts.ACL || user && !f.opts.UserXattr {
+	if acl && !f.opts.ACL || user && !f.opts.UserXattr || f.opts.NoSELinux && name == "security.selinux" {
 		return fuse.Status(syscall.EOPNOTSUPP)
 	}
 	return fuse.OK

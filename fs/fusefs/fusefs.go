@@ -26,6 +26,8 @@ type Options struct {
 	UID, GID, Umask *uint32
 	// ACL and UserXattr allow POSIX ACLs and user.* attributes.
 	ACL, UserXattr bool
+	// NoSELinux refuses SELinux labels. ls -l asks for the label of each file until it gets EOPNOTSUPP, and the kernel caches no reply.
+	NoSELinux bool
 	// Flock says who sees locks of flock(2) and fcntl(2).
 	Flock Flock
 	// WriteBack stands in front of Client; nil for none.
@@ -59,14 +61,12 @@ type FS struct {
 	retries  retries
 	ahead    aheadOpens
 	next     nextLayouts
-
-	noSELinux bool
 }
 
 func newFS(o Options, k *kernelcache.Conn) *FS {
 	f := &FS{
 		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: writeback.Client{Client: o.Client, Cache: o.WriteBack}, opts: o, log: o.Log, nodes: kernelcache.Nodes{Root: o.Root},
-		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](), noSELinux: lacksSELinux(), deferred: xsync.NewMap[uint64, *writeback.File](),
+		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](), deferred: xsync.NewMap[uint64, *writeback.File](),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone, f.requests.dropping = k.Gone, k.Dropping

@@ -69,6 +69,8 @@ type MountOptions struct {
 	Sync, DirSync         bool
 	// WriteBack defers changes in directories that the mount has made.
 	WriteBack bool
+	// NoSELinux refuses SELinux labels.
+	NoSELinux bool
 	// IOTimeout bounds how long a read or write waits for an OST that is away; 0: as long as it takes.
 	IOTimeout time.Duration
 }
@@ -155,6 +157,8 @@ func (o *MountOptions) applyFlag(name string) bool {
 		o.Sync = name == "sync"
 	case "writeback", "nowriteback":
 		o.WriteBack = name == "writeback"
+	case "noselinux":
+		o.NoSELinux = true
 	case "dirsync":
 		o.DirSync = true
 	default:
@@ -252,6 +256,7 @@ func (o MountOptions) String() string {
 	flag(o.NoExec, "noexec")
 	flag(o.Sync, "sync")
 	flag(o.DirSync, "dirsync")
+	flag(o.NoSELinux, "noselinux")
 	flag(o.WriteBack, "writeback")
 	flag(o.Fileset != "", "fileset="+o.Fileset)
 	flag(o.UID.Set, fmt.Sprintf("uid=%d", o.UID.ID))

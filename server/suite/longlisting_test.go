@@ -1,30 +1,24 @@
 package suite
 
 import (
-	"bytes"
-	"fmt"
-	"io"
-	"os"
-	"strconv"
-	"strings"
-	"testing"
+"fmt"
+"io"
+"os"
+"strconv"
+"strings"
+"testing"
 
-	"golang.org/x/sys/unix"
+"golang.org/x/sys/unix"
 )
 
-func TestMissingSELinuxLabelIsUnsupported(t *testing.T) {
-	if types, _ := os.ReadFile("/proc/filesystems"); bytes.Contains(types, []byte("selinuxfs")) {
-		t.Skip("the host has SELinux")
-	}
-	dir := sharedCluster(t, layoutProcesses).folder(t)
-	_, err := unix.Getxattr(dir, "security.selinux", nil)
-	is(t, "a missing label", err, unix.EOPNOTSUPP)
+func TestSELinuxLabelsAreRefusedOnlyByOption(t *testing.T) {
+	_, err := unix.Getxattr(sharedCluster(t, layoutProcesses).folder(t), "security.selinux", nil)
+	is(t, "a missing label", err, unix.ENODATA)
+	dir := newCluster(t, layoutAll, clusterOptions{mount: "noselinux"}).mnt
+	_, err = unix.Getxattr(dir, "security.selinux", nil)
+	is(t, "a label with noselinux", err, unix.EOPNOTSUPP)
 	_, err = unix.Getxattr(dir, "security.other", nil)
 	is(t, "another missing attribute", err, unix.ENODATA)
-	must(t, unix.Setxattr(dir, "security.selinux", []byte("label"), 0))
-	if n, err := unix.Getxattr(dir, "security.selinux", nil); n != len("label") {
-		t.Errorf("a stored label: %d bytes, %v", n, err)
-	}
 }
 
 // TestLongListing lists a directory that is large enough for pages to be fetched ahead, and in a soak run for the kernel's inodes to be pruned.

@@ -54,7 +54,7 @@ func (o growthOptions) runListings(ctx context.Context, out, errs io.Writer) (er
 	end := terminal.NewLine(out, errs).Show(now.text)
 	// Both are filled before either is listed, so that the listings are close in time.
 	filled := func(l *coldListing, work func(*system) error) (machine, error) {
-		return trial{dir: o.dir, clients: 1}.run(ctx, func(s *system) error {
+		return trial{dir: o.dir, clients: 1, clientFlags: []string{"-o", "noselinux"}}.run(ctx, func(s *system) error {
 			if err := l.fill(ctx, s, &now); err != nil {
 				return fmt.Errorf("fill: %w", err)
 			}

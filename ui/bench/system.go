@@ -206,15 +206,14 @@ func startAll(ctx context.Context, base string) (*system, error) {
 // startProcesses mounts strake as one MDS, two OSS and so many clients, all processes that speak TCP, or TLS, over loopback. flags are further ones
 // of the servers; clients get faultInjection too.
 func startProcesses(ctx context.Context, base string, clients int, flags ...string) (*system, error) {
-	var clientFlags []string
-	if slices.Contains(flags, faultInjection) {
-		clientFlags = []string{faultInjection}
-	}
-	return startProcessesWith(ctx, base, clients, flags, clientFlags)
+	return startProcessesWith(ctx, base, clients, flags, nil)
 }
 
 // startProcessesWith is startProcesses with further flags of the servers and of the clients.
 func startProcessesWith(ctx context.Context, base string, clients int, flags, clientFlags []string) (*system, error) {
+	if slices.Contains(flags, faultInjection) {
+		clientFlags = append(clientFlags, faultInjection)
+	}
 	binary, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)

@@ -10,9 +10,10 @@ import (
 
 // trial is strake started for one measurement: one MDS, two OSS and so many clients.
 type trial struct {
-	dir     string // folder on the disk to measure; empty: the temporary folder
-	clients int
-	flags   []string // of the servers
+	dir         string // folder on the disk to measure; empty: the temporary folder
+	clients     int
+	flags       []string // of the servers
+	clientFlags []string
 }
 
 // run starts strake in a fresh folder below dir, lets measure work on it, stops it and removes the folder. After an error of measure data and
@@ -25,7 +26,7 @@ func (t trial) run(ctx context.Context, measure func(s *system) error) (machine,
 	if err != nil {
 		return machine{}, fmt.Errorf("bench: %w", err)
 	}
-	s, err := startProcesses(ctx, filepath.Join(base, "processes"), t.clients, t.flags...)
+	s, err := startProcessesWith(ctx, filepath.Join(base, "processes"), t.clients, t.flags, t.clientFlags)
 	if err == nil {
 		err = measure(s)
 	}

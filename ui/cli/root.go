@@ -31,7 +31,7 @@ An absent or empty data directory is formatted at the first start. Every flag ca
 file. SIGHUP makes a process read the file again; its log says what has changed, and what needs a restart.
 
 Mount options (-o): ro, rw, flock (default), localflock, noflock, relatime (default), noatime, strictatime,
-nodiratime, user_xattr (default), nouser_xattr, acl (default), noacl, fileset=/DIR, uid=N, gid=N, umask=OCTAL,
+nodiratime, user_xattr (default), nouser_xattr, acl (default), noacl, noselinux, fileset=/DIR, uid=N, gid=N, umask=OCTAL,
 allow_other (default), noallow_other, suid, nosuid, dev, nodev, exec, noexec, sync, async, dirsync, idmap, noidmap,
 writeback (creates in new directories are sent in batches; a killed client loses its last second),
 io_timeout=DURATION (how long a read or write waits for an OST that is away; 0, the default, waits until it is back).

@@ -182,7 +182,7 @@ func (p *Process) mountOptions(node *server.Node, cache *osc.Cache, i int) fs.Op
 		Timeout: p.cfg.MGSTimeout, RetryLimit: m.Options.IOTimeout, Cache: cache, Version: p.version, Log: p.log,
 		Stats: p.stats, Hosts: m.Hosts, Number: i, LargeTables: m.Dir == p.cfg.LargeTables, Answer: p.answer,
 		Kernel: fusefs.MountOptions{
-			Options: fusefs.Options{ACL: m.Options.ACL, UserXattr: m.Options.UserXattr, Flock: flockOf(m.Options.Flock)},
+			Options: fusefs.Options{ACL: m.Options.ACL, UserXattr: m.Options.UserXattr, NoSELinux: m.Options.NoSELinux, Flock: flockOf(m.Options.Flock)},
 			Dir:     m.Dir, ReadOnly: m.Options.ReadOnly, AllowOther: m.Options.AllowOther,
 			NoSuid: m.Options.NoSuid, NoDev: m.Options.NoDev, NoExec: m.Options.NoExec,
 			NoAtime: m.Options.Atime == config.AtimeNever, StrictAtime: m.Options.Atime == config.AtimeStrict,
