@@ -42,7 +42,7 @@ func identityOf(l store.Label) string {
 	if l.FSUUID == "" {
 		return ""
 	}
-	return fmt.Sprintf("%s/%d/%d", l.FSUUID, l.Kind, l.Index)
+	return fmt.Sprintf("%s/%s/%d", l.FSUUID, l.Kind, l.Index)
 }
 
 // isStray reports whether a formatted directory holds another target than the recorded one.
