@@ -24,7 +24,7 @@ type batch struct {
 	*op
 	request *wirepb.BatchRequest
 	// holder is nil in a replay, which comes before delegations are handed back.
-	holder *holder
+	holder *inodeHolder
 	// charges is what the changes have added to each owner's usage.
 	charges map[quota.Owner]quota.Usage
 }

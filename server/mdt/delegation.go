@@ -33,8 +33,8 @@ import (
 // releasedMax bounds the inodes that are recalled from a holder one by one. After that all are recalled at once.
 const releasedMax = 64
 
-// holder is a client with delegated sequences.
-type holder struct {
+// inodeHolder is a client with delegated sequences.
+type inodeHolder struct {
 	xs *export
 	// recalling lets one recall run at a time. Those that wait for it mostly find their inode released.
 	recalling *semaphore.Weighted
@@ -56,9 +56,9 @@ type holder struct {
 type delegations struct {
 	h *Handler
 	// bySeq is replaced and never changed, since every read of an inode looks at it. It is nil while nothing is delegated.
-	bySeq                     atomic.Pointer[map[fid.Seq]*holder]
-	mu                        sync.Mutex // held to replace bySeq
-	holders                   []*holder  // guarded by mu
+	bySeq                     atomic.Pointer[map[fid.Seq]*inodeHolder]
+	mu                        sync.Mutex     // held to replace bySeq
+	holders                   []*inodeHolder // guarded by mu
 	batches, changes, recalls *stats.Counter
 }
 
@@ -70,17 +70,17 @@ func (d *delegations) init(h *Handler) {
 	d.recalls = r.Counter(base+"recalls", "Times that a client had to send its deferred changes for somebody else.")
 }
 
-func (d *delegations) all() map[fid.Seq]*holder {
+func (d *delegations) all() map[fid.Seq]*inodeHolder {
 	if m := d.bySeq.Load(); m != nil {
 		return *m
 	}
 	return nil
 }
 
-func (d *delegations) update(change func(map[fid.Seq]*holder)) {
+func (d *delegations) update(change func(map[fid.Seq]*inodeHolder)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next := map[fid.Seq]*holder{}
+	next := map[fid.Seq]*inodeHolder{}
 	maps.Copy(next, d.all())
 	if change(next); len(next) == 0 {
 		d.bySeq.Store(nil)
@@ -90,7 +90,7 @@ func (d *delegations) update(change func(map[fid.Seq]*holder)) {
 }
 
 // holderOf is the client that may hold f, nil for none. It does not know that a file is released with its directory.
-func (d *delegations) holderOf(f fid.FID) *holder {
+func (d *delegations) holderOf(f fid.FID) *inodeHolder {
 	k := d.all()[f.Seq]
 	if k == nil {
 		return nil
@@ -104,11 +104,11 @@ func (d *delegations) holderOf(f fid.FID) *holder {
 }
 
 // join returns the client as a holder.
-func (d *delegations) join(xs *export) *holder {
+func (d *delegations) join(xs *export) *inodeHolder {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if xs.holder.Load() == nil {
-		xs.holder.Store(&holder{xs: xs, recalling: semaphore.NewWeighted(1), released: map[uint64]bool{}, allowances: map[quota.Owner]*allowance{}})
+		xs.holder.Store(&inodeHolder{xs: xs, recalling: semaphore.NewWeighted(1), released: map[uint64]bool{}, allowances: map[quota.Owner]*allowance{}})
 		d.holders = append(d.holders, xs.holder.Load())
 	}
 	return xs.holder.Load()
@@ -123,19 +123,19 @@ func (d *delegations) leave(xs *export) {
 		k.mu.Unlock()
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.holders = slices.DeleteFunc(d.holders, func(other *holder) bool { return other == k })
+		d.holders = slices.DeleteFunc(d.holders, func(other *inodeHolder) bool { return other == k })
 	}
 }
 
-func (d *delegations) dropSeqs(k *holder, below fid.Seq) {
-	d.update(func(m map[fid.Seq]*holder) {
-		maps.DeleteFunc(m, func(seq fid.Seq, of *holder) bool { return of == k && seq < below })
+func (d *delegations) dropSeqs(k *inodeHolder, below fid.Seq) {
+	d.update(func(m map[fid.Seq]*inodeHolder) {
+		maps.DeleteFunc(m, func(seq fid.Seq, of *inodeHolder) bool { return of == k && seq < below })
 	})
 }
 
 // heldError says that an operation has met an inode that another client holds. It has changed nothing, and starts over after a recall.
 type heldError struct {
-	by *holder
+	by *inodeHolder
 	// inos is that inode and, of a file, its directory.
 	inos []uint64
 }
@@ -202,7 +202,7 @@ func (h *Handler) serveRecalling(e *env.Env, x *target.Export, c *rpc.Call) erro
 
 // recall returns when the holder has obeyed, or has been evicted.
 // Precondition: no lock is held, since the holder's batches may need it.
-func (d *delegations) recall(ctx context.Context, k *holder, q *wirepb.RecallRequest) error {
+func (d *delegations) recall(ctx context.Context, k *inodeHolder, q *wirepb.RecallRequest) error {
 	if err := k.recalling.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -253,7 +253,7 @@ func (d *delegations) recallEach(ctx context.Context, all bool) error {
 }
 
 // recallSoon begins the recall of a holder that has reached a bound, and does not wait.
-func (d *delegations) recallSoon(k *holder, all bool) {
+func (d *delegations) recallSoon(k *inodeHolder, all bool) {
 	if !k.overBound.Swap(true) {
 		go func() {
 			defer k.overBound.Store(false)

@@ -50,7 +50,7 @@
 // between, but for one commit, by an operation that has given its locks back for it twice already (cos.go). sharing.mu,
 // producer.mu, removalShard.mu and programs.mu are taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
 // Changes of mirrored layouts also wait for commits with locks held (README, "Mirrors"). layoutWatchers.mu is held across a publish, and before
-// layoutWatcher.mu and periods.mu. holder.mu comes before the quota master's mutexes, and delegations.mu is taken alone.
+// layoutWatcher.mu and periods.mu. inodeHolder.mu comes before the quota master's mutexes, and delegations.mu is taken alone.
 //
 // The README beside this file tells what happens at each crash point.
 package mdt

@@ -57,7 +57,7 @@ type export struct {
 	locks *lockd.Client
 	sent  sentGrants
 	// holder is nil until the client asks for a delegation. keptSeq is the delegated sequence in use, and guarded by mu.
-	holder  atomic.Pointer[holder]
+	holder  atomic.Pointer[inodeHolder]
 	keptSeq *seqUse
 	// batchRefused says that the replay of a batch has failed.
 	batchRefused atomic.Bool

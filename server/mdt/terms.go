@@ -48,7 +48,7 @@ func (a *allowance) refill(h *Handler) bool {
 	return true
 }
 
-func (k *holder) endAllowancesLocked() {
+func (k *inodeHolder) endAllowancesLocked() {
 	for _, a := range k.allowances {
 		a.set(quota.Usage{})
 	}
@@ -102,7 +102,7 @@ func delegate(o *op) error {
 }
 
 // checkSeqs admits an unused sequence of the client, and puts its ticket into r. In a recovery it admits those that come with their tickets.
-func (k *holder) checkSeqs(o *op, m *wirepb.DelegateRequest, r *wirepb.DelegateReply) error {
+func (k *inodeHolder) checkSeqs(o *op, m *wirepb.DelegateRequest, r *wirepb.DelegateReply) error {
 	for i, seq := range m.Seqs {
 		if member := o.guard.member; member.Certified() && o.h.o.Guard.Key() != nil {
 			r.Ticket = o.h.o.Guard.Key().Ticket(&member.Holder, o.x.Life(), fid.FID{Seq: fid.Seq(seq)}, permit.Write)
@@ -128,12 +128,12 @@ func (s *seqUse) unused() bool {
 }
 
 // addSeqs delegates the sequences of a request. New inodes come from the last one.
-func (d *delegations) addSeqs(k *holder, m *wirepb.DelegateRequest) (err error) {
+func (d *delegations) addSeqs(k *inodeHolder, m *wirepb.DelegateRequest) (err error) {
 	if len(m.Seqs) == 0 {
 		return nil
 	}
 	k.xs.keepSequence(fid.Seq(m.Seqs[len(m.Seqs)-1]))
-	d.update(func(bySeq map[fid.Seq]*holder) {
+	d.update(func(bySeq map[fid.Seq]*inodeHolder) {
 		count := len(m.Seqs)
 		for seq, of := range bySeq {
 			if of == k && !slices.Contains(m.Seqs, uint64(seq)) {
@@ -166,7 +166,7 @@ func (s *export) keepSequence(seq fid.Seq) {
 }
 
 // allow grants the allowances of a request. Those that are handed back have been used, whatever the limits are now.
-func (k *holder) allow(o *op, m *wirepb.DelegateRequest) error {
+func (k *inodeHolder) allow(o *op, m *wirepb.DelegateRequest) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.floor = max(k.floor, m.Floor)
@@ -194,7 +194,7 @@ func (k *holder) allow(o *op, m *wirepb.DelegateRequest) error {
 }
 
 // covers refuses charges that exceed the allowances.
-func (k *holder) covers(charges map[quota.Owner]quota.Usage) error {
+func (k *inodeHolder) covers(charges map[quota.Owner]quota.Usage) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for owner, u := range charges {
@@ -206,7 +206,7 @@ func (k *holder) covers(charges map[quota.Owner]quota.Usage) error {
 }
 
 // spend takes charges that are in the book from the allowances, and reports whether all of these could be refilled.
-func (k *holder) spend(h *Handler, charges map[quota.Owner]quota.Usage) (whole bool) {
+func (k *inodeHolder) spend(h *Handler, charges map[quota.Owner]quota.Usage) (whole bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	whole = true
