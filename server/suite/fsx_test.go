@@ -40,6 +40,9 @@ func TestRandomFileOperationsMatchAShadowCopy(t *testing.T) {
 
 // exerciser holds a file and what it must contain.
 type exerciser struct {
+	// failovers says that the file has copies, which fail and are rebuilt.
+	failovers bool
+
 	t     testing.TB
 	path  string
 	fd    int
@@ -357,11 +360,15 @@ func (x *exerciser) copyRange() error {
 // seek walks the segments: what is called a hole must be zeros. A hole told as data is allowed.
 func (x *exerciser) seek() error {
 	x.note("walk the holes")
-	return holes(x.fd, x.want)
+	return walkHoles(x.fd, x.want, x.failovers)
 }
 
 // holes checks that everything that SEEK_DATA and SEEK_HOLE call a hole is zeros in want, whose length is the size.
-func holes(fd int, want []byte) error {
+func holes(fd int, want []byte) error { return walkHoles(fd, want, false) }
+
+// walkHoles is holes. With failovers another copy may serve the next call, so a block of zeros that was data may be a hole then, once.
+func walkHoles(fd int, want []byte, failovers bool) error {
+	changed := int64(-1)
 	for off := int64(0); off < int64(len(want)); {
 		data, err := unix.Seek(fd, off, unix.SEEK_DATA)
 		if errors.Is(err, unix.ENXIO) {
@@ -385,7 +392,9 @@ func holes(fd int, want []byte) error {
 		if err != nil {
 			return fmt.Errorf("seek for a hole from %#x: %w", data, err)
 		}
-		if hole <= data || hole > int64(len(want)) {
+		if block := want[data:min((data|4095)+1, int64(len(want)))]; failovers && hole == data && data != changed && len(bytes.Trim(block, "\x00")) == 0 {
+			changed = data
+		} else if hole <= data || hole > int64(len(want)) {
 			return fmt.Errorf("seek for a hole from %#x gives %#x, size %#x", data, hole, len(want))
 		}
 		off = hole

@@ -1,14 +1,14 @@
 package suite
 
 import (
-"fmt"
-"io"
-"os"
-"strconv"
-"strings"
-"testing"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
 
-"golang.org/x/sys/unix"
+	"golang.org/x/sys/unix"
 )
 
 func TestSELinuxLabelsAreRefusedOnlyByOption(t *testing.T) {

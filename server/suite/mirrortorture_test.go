@@ -82,7 +82,7 @@ func (r *mirrorTorture) startFsx(seed uint64) (stop func()) {
 	must(r.t, os.WriteFile(filepath.Join(r.at[0], "cold"), r.cold, 0o644))
 	for i, name := range r.lasting[:2] {
 		x := newExerciser(r.t, filepath.Join(r.at[0], name), seed+uint64(i))
-		x.sync = true
+		x.sync, x.failovers = true, true
 		running.Go(func() {
 			defer x.close()
 			var err error
