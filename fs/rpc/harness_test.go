@@ -130,6 +130,8 @@ func (d *disk) modify(client [16]byte, c *rpc.Call) error {
 	if last := d.slots[k]; last.xid == c.Header.XID {
 		c.Transno = last.transno
 		return nil
+	} else if c.Header.XID < last.xid { // A late copy from a broken connection, which a real target refuses too.
+		return status.Protocol
 	}
 	d.transno++
 	d.executed[c.Header.XID]++
