@@ -2,6 +2,7 @@ package mdt
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -185,7 +186,7 @@ func (k *inodeHolder) allow(o *op, m *wirepb.DelegateRequest) error {
 		case len(k.allowances) > 0 && k.policy.AcceptsChecks() != o.guard.policy.AcceptsChecks():
 			return notDeferred("the client's nodemap is being changed")
 		case !a.refill(o.h):
-			return notDeferred("a quota limit is near")
+			return notDeferred(fmt.Sprintf("a quota limit of user %d, group %d or project %d is near", w.Uid, w.Gid, w.Project))
 		}
 		k.allowances[owner], k.policy = a, o.guard.policy
 		k.grants++

@@ -93,7 +93,8 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 		c.losses.count++
 		c.losses.last, c.losses.untold = err, true
 		c.o.Client.NoteLoss()
-		c.o.Log.Error("deferred changes are lost", "changes", c.log.len(), "err", cause)
+		c.o.Log.Error("deferred changes are lost", "changes", c.log.len(), "first", c.tree.path(c.log.at(c.log.acked+1).n),
+			"last", c.tree.path(c.log.at(c.log.last).n), "err", cause)
 	}
 	c.losses.epoch.Add(1)
 	c.rights.epoch++

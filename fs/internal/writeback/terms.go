@@ -18,6 +18,8 @@ import (
 const (
 	// refusalAge is for how long the MDT's refusal is believed.
 	refusalAge = time.Second
+	// warnEvery bounds how often refusals are logged.
+	warnEvery = 10 * time.Second
 	// termsMax bounds the terms that are remembered.
 	termsMax = wire.AllowancesMax / 2
 )
@@ -87,8 +89,9 @@ type rights struct {
 	behind time.Time
 	// asking says that a request for a sequence or for terms is on its way.
 	asking bool
-	// reason is the last refusal that was logged.
+	// reason is the last refusal that was logged, at the time warned.
 	reason string
+	warned time.Time
 }
 
 // termsFor returns the terms for the owner in a.
@@ -125,9 +128,9 @@ func (c *Cache) askLocked(ctx context.Context, q *rpc.Request) (granted bool, er
 		return err == nil, err
 	case kind == status.Stale:
 		r.spare = 0
-	case r.reason != err.Error():
-		r.reason = err.Error()
-		c.o.Log.Warn("write-back is refused, so changes are sent one by one", "reason", err)
+	case r.reason != err.Error() && time.Since(r.warned) > warnEvery:
+		r.reason, r.warned = err.Error(), time.Now()
+		c.o.Log.Warn("write-back is refused, so these changes are sent one by one", "reason", err)
 	}
 	return false, nil
 }

@@ -1,6 +1,8 @@
 package writeback
 
 import (
+	"cmp"
+
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
@@ -101,6 +103,14 @@ func (t *tree) countOther(dir *inode, name string, delta int) {
 	case delta < 0:
 		t.others.Remove(dir.ino(), name)
 	}
+}
+
+// path is that of n, which may be nil, behind the FID of the first directory that is not held.
+func (t *tree) path(n *inode) string {
+	if n == nil {
+		return ""
+	}
+	return cmp.Or(t.path(t.inodes[n.at.dir]), fid.FromIno(n.at.dir).String()) + "/" + n.at.name
 }
 
 // drop takes n out of the tree.
