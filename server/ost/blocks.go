@@ -122,10 +122,10 @@ func (ob *object) bytesLocked() int64 { return int64(ob.blocks) * sectorBytes }
 // blocksAtLocked orders what is told of an object's blocks. It does not follow changes of other objects, because the MDT compares sums over
 // a file's objects, where a late look at one object must not outweigh a missed change of another.
 func (o *OST) blocksAtLocked(ob *object) uint64 {
-	if ob.firstTold == 0 {
-		ob.firstTold = o.seq.Load()
+	if ob.seq != 0 {
+		return ob.seq
 	}
-	return max(ob.firstTold, ob.seq)
+	return max(ob.rec.upTo, o.start)
 }
 
 // countLocked takes in the host's size and blocks of the object's file, as they are right after a change, and charges the difference.

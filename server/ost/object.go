@@ -47,7 +47,6 @@ type object struct {
 	h          store.Object // set with mu held; used by who has a reference and found it loaded
 	pending    *pending     // guarded by mu
 	seq        uint64       // number of the newest change; guarded by mu
-	firstTold  uint64       // the OST's newest number when its blocks were first told; guarded by mu
 	said       uint64       // the number that its client knows it by: of a replay, the one of then; guarded by mu
 	covered    uint64       // changes up to here are in the record; guarded by mu
 	measured   uint64       // rec has the size and blocks of a commit that covers this number; guarded by mu
