@@ -35,7 +35,8 @@ func (d *Dir) turnPage(ctx context.Context, plus bool) error {
 	d.nextPage = nil
 	if p != nil && p.dir.at == d.at && handover.Await(ctx, p.done) == nil && p.err == nil {
 		d.c.dirBuffers.Put((*[dirBuffer]byte)(d.buf))
-		d.buf, d.next, d.eof, d.held, d.ent = p.dir.buf, p.dir.next, p.dir.eof, p.dir.held, p.dir.ent
+		d.buf, d.next, d.eof, d.held = p.dir.buf, p.dir.next, p.dir.eof, p.dir.held
+		d.ent.FID, d.ent.Cookie = p.dir.ent.FID, p.dir.ent.Cookie
 	} else if err := d.fetch(ctx, plus); err != nil {
 		return err
 	}
