@@ -77,10 +77,10 @@ func dropLocks(ctx context.Context, clients []*process) error {
 }
 
 func dropLocksOf(ctx context.Context, p *param.Process) error {
-	if _, err := p.Set(unusedLocks, "clear"); err != nil {
-		return err
-	}
-	for {
+	for { // A clear leaves the locks that are in use at that moment, such as those of files that are being closed.
+		if _, err := p.Set(unusedLocks, "clear"); err != nil {
+			return err
+		}
 		left, err := sumOf(p, unusedLocks)
 		if err != nil || left == 0 {
 			return err
