@@ -295,9 +295,13 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 	c.nodes.removed(source)
 	c.nodes.removed(dest)
 	if r.Flags&RenameExchange != 0 {
-		c.nodes.moved(target, out.Target.FID, source)
+		if !c.nodes.moved(target, out.Target.FID, source) {
+			c.moves.note(out.Target.FID, source)
+		}
 	}
-	c.nodes.moved(moved, out.Moved.FID, dest)
+	if !c.nodes.moved(moved, out.Moved.FID, dest) {
+		c.moves.note(out.Moved.FID, dest)
+	}
 	if r.Flags&(RenameExchange|RenameWhiteout) == 0 && out.Moved.FID != out.Target.FID {
 		c.names.remove(r.From.Ino(), r.FromName)
 	}

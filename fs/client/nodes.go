@@ -253,20 +253,23 @@ func (t *nodes) removed(e name) {
 
 // moved gives a node the entry to which a rename has moved it: the kernel moves its own along with what it may believe of it.
 // Where f is another inode, or a lock was lost meanwhile, the entry may lead elsewhere: then it stays hidden.
-func (t *nodes) moved(h hidden, f fid.FID, to name) {
+// It reports whether the lock was held throughout, so that no recall can have missed the new entry.
+func (t *nodes) moved(h hidden, f fid.FID, to name) bool {
 	n := h.n
 	if n == nil {
-		return
+		return false
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.valid&ldlm.Lookup == 0 {
-		return
+		return false
 	}
 	t.nameLocked(n, to)
 	if n.fid != f || n.epoch != h.epoch {
 		n.hideLocked(to)
+		return false
 	}
+	return true
 }
 
 // each calls fn for every node there is.

@@ -79,7 +79,7 @@ func (c *Client) takeBack(f fid.FID, b belief) {
 		return
 	}
 	if b.told&toldEntry != 0 {
-		k.DropEntries(f, entries(b.names), true)
+		c.dropNames(k.Kernel, f, b)
 	}
 	if b.told&toldAttr != 0 {
 		k.DropAttr(f, b.recent)
