@@ -145,10 +145,12 @@ func TestLossOnAllCopiesIsAnError(t *testing.T) {
 	m := newMirrored(t)
 	n, f := m.client()
 	writeText(t, f, "lost")
-	m.site.osts[0].evictClient(n)
-	m.site.osts[1].evictClient(n)
+	m.edit(func(*layout.Component) { // This holds back the first copy's failover, whose recall would flush the data to the second.
+		m.site.osts[0].evictClient(n)
+		m.site.osts[1].evictClient(n)
+	})
 	if err := f.Sync(bg); status.Of(err) != status.IO || m.state(0) != layout.InSync && m.state(1) != layout.InSync {
-		t.Fatalf("sync: %v; the copies are %v and %v", err, m.state(0), m.state(1))
+		t.Fatalf("sync: %v; the copies are %v and %v, and have %q and %q", err, m.state(0), m.state(1), m.stored(0), m.stored(1))
 	}
 }
 
