@@ -164,7 +164,7 @@ func (c *Client) retireNow(in *inode) bool {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return false
 	}
-	return !c.retired(in, err, nil)
+	return !c.retired(in, err, true, nil)
 }
 
 // release queues the report of a close, unless retire says that the file's retirement has to begin and takes it along.
@@ -215,22 +215,28 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 	in.again = false
 	file, gone := in.file, in.gone && in.handles == 0
 	in.mu.Unlock()
-	var err error
+	var err, unasked error // An OST that cannot be asked costs the report its size, but no data.
+	knew := false
 	if file != nil && gone {
 		file.Discard()
 	} else if file != nil {
 		ctx, cancel := context.WithTimeout(c.ctx, slice)
-		if err = file.FlushButCargo(ctx); err == nil && in.knows() && file.SettleBlocks(ctx) != nil {
-			err = ctx.Err() // Without an end of the time the OSTs will be asked again by who wants to know.
+		err = file.FlushButCargo(ctx)
+		if knew = err == nil && in.knows(); knew {
+			if unasked = file.SettleBlocks(ctx); unasked != nil {
+				err = ctx.Err()
+			}
 		}
 		cancel()
 	}
 	var sized *lov.Sizes
-	if err == nil && file != nil && !gone && !in.knows() {
+	if err == nil && file != nil && !gone && !knew {
 		// Others write the file too, so the OSTs say how long it is; the MDT believes the longest of the last reports.
 		ctx, cancel := context.WithTimeout(c.ctx, lateSlice)
 		var seen lov.Sizes
-		if seen, err = file.Glimpse(ctx); err == nil && !seen.Missing {
+		if seen, unasked = file.Glimpse(ctx); unasked != nil {
+			err = ctx.Err()
+		} else if !seen.Missing {
 			sized = &seen
 		}
 		cancel()
@@ -238,12 +244,12 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 	if c.ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
 		return true
 	}
-	return c.retired(in, err, sized)
+	return c.retired(in, err, knew && unasked == nil, sized)
 }
 
 // retired ends a file's retirement with the report. err says that data was lost, sized what the OSTs told of the size, nil when they were not
-// asked. again is retireOne's.
-func (c *Client) retired(in *inode, err error, sized *lov.Sizes) (again bool) {
+// asked. knew says that they were not asked because this mount knew size and blocks. again is retireOne's.
+func (c *Client) retired(in *inode, err error, knew bool, sized *lov.Sizes) (again bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if err != nil {
@@ -252,10 +258,15 @@ func (c *Client) retired(in *inode, err error, sized *lov.Sizes) (again bool) {
 	if in.again && in.handles == 0 && c.ctx.Err() == nil {
 		return true // What was written through the handle closed meanwhile may be dirty.
 	}
-	in.retiring = false
 	// Opened again meanwhile: only the handle goes, and a later last close retires the file.
 	done := in.handles == 0 && c.ctx.Err() == nil
 	r := in.reportLocked(done)
+	if done && knew && !in.lost && !r.Valid.Has(attr.ValidSize) {
+		// A recall or an OST's restart has come between. Without a size at the MDT, every stat would ask the OSTs until the next write.
+		in.loseSizeLocked()
+		return true
+	}
+	in.retiring = false
 	if sized != nil && !in.lost && in.writer && !r.Valid.Has(attr.ValidSize) {
 		r.Valid |= attr.ValidSize
 		r.Size, r.Blocks, r.BlocksAt = sized.Size, sized.Written, sized.BlocksAt

@@ -65,5 +65,8 @@ func TestACloseWithNothingToWriteBackWakesNobody(t *testing.T) {
 		if in.retiring != dirty || in.writer != dirty || c.retire.busy != i {
 			t.Errorf("dirty %v: retiring %v, writer %v, %d files at the workers", dirty, in.retiring, in.writer, c.retire.busy)
 		}
+		if c.shared(in.fid.Ino()); dirty && !c.retired(in, nil, true, nil) {
+			t.Error("a file whose size became unknown just before its report was retired without a size")
+		}
 	}
 }
