@@ -292,16 +292,13 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 		c.entered(&to, r.To, &out.ToParent, out.Transno)
 	}
 	c.tellRenamed(r, &out)
-	c.nodes.removed(source)
-	c.nodes.removed(dest)
+	moved = c.prepareMove(moved, source, &out.Moved)
 	if r.Flags&RenameExchange != 0 {
-		if !c.nodes.moved(target, out.Target.FID, source) {
-			c.moves.note(out.Target.FID, source)
-		}
+		c.move(c.prepareMove(target, dest, &out.Target), out.Target.FID, dest, source)
+	} else {
+		c.nodes.removed(dest)
 	}
-	if !c.nodes.moved(moved, out.Moved.FID, dest) {
-		c.moves.note(out.Moved.FID, dest)
-	}
+	c.move(moved, out.Moved.FID, source, dest)
 	if r.Flags&(RenameExchange|RenameWhiteout) == 0 && out.Moved.FID != out.Target.FID {
 		c.names.remove(r.From.Ino(), r.FromName)
 	}

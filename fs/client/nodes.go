@@ -245,6 +245,10 @@ func (t *nodes) removed(e name) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	t.removeLocked(n, e)
+}
+
+func (t *nodes) removeLocked(n *node, e name) {
 	if i := n.linkLocked(e); i >= 0 {
 		t.unnameLocked(n, n.names[i:i+1])
 		n.names = slices.Delete(n.names, i, i+1)
@@ -254,7 +258,7 @@ func (t *nodes) removed(e name) {
 // moved gives a node the entry to which a rename has moved it: the kernel moves its own along with what it may believe of it.
 // Where f is another inode, or a lock was lost meanwhile, the entry may lead elsewhere: then it stays hidden.
 // It reports whether the lock was held throughout, so that no recall can have missed the new entry.
-func (t *nodes) moved(h hidden, f fid.FID, to name) bool {
+func (t *nodes) moved(h hidden, f fid.FID, from, to name) bool {
 	n := h.n
 	if n == nil {
 		return false
@@ -264,6 +268,7 @@ func (t *nodes) moved(h hidden, f fid.FID, to name) bool {
 	if n.valid&ldlm.Lookup == 0 {
 		return false
 	}
+	t.removeLocked(n, from) // Under one hold of the mutex, so that a recall finds one of the two names.
 	t.nameLocked(n, to)
 	if n.fid != f || n.epoch != h.epoch {
 		n.hideLocked(to)

@@ -77,9 +77,9 @@ func TestARenameMovesOnlyWhatTheServerMoved(t *testing.T) {
 		meanwhile()
 		pk := c.entering(folder)
 		c.entered(&pk, folder, &attr.Attr{FID: folder}, 1)
-		c.nodes.removed(here)
+		h = c.prepareMove(h, here, &attr.Attr{FID: moved})
 		c.nodes.removed(there)
-		c.nodes.moved(h, moved, there)
+		c.move(h, moved, here, there)
 	}
 	tests := []struct {
 		name      string

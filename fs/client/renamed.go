@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 )
 
@@ -40,6 +41,29 @@ func (m *recentMoves) take(f fid.FID, after time.Time) (to name, moved bool) {
 		}
 	}
 	return to, moved
+}
+
+// prepareMove finds the node whose entry the kernel will move after a rename of inode a. was is that node before the request; a lookup may have
+// replaced it since. Precondition: the change of the directory is marked, so that no such lookup comes after.
+//
+// The name of a file with hard links is expired here. Of an inode's several dentries a recall can tell one only by its name, and until the kernel
+// has acted on the reply, the new name does not lead to it.
+func (c *Client) prepareMove(was hidden, from name, a *attr.Attr) hidden {
+	n := c.nodes.hide(from).n
+	if k := c.kernel.Load(); k != nil && n != nil && a.Nlink > 1 && !a.IsDir() {
+		n.mu.Lock()
+		cached := n.told&toldEntry != 0
+		n.mu.Unlock()
+		k.DropEntries(n.fid, entries([]link{{entry: from}}), cached)
+	}
+	return hidden{n, was.epoch}
+}
+
+// move gives a node its new entry, and leaves a note for a recall that has begun under the old one.
+func (c *Client) move(h hidden, f fid.FID, from, to name) {
+	if !c.nodes.moved(h, f, from, to) {
+		c.moves.note(f, to)
+	}
 }
 
 // dropNames makes the kernel look the names of f up again, also those to which this mount moves them meanwhile.
