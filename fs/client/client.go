@@ -102,7 +102,7 @@ type Client struct {
 	// renames counts those under way; renamedAt is when the last one ended, in nanoseconds.
 	renames   atomic.Int64
 	renamedAt atomic.Int64
-	moves     recentMoves
+	recalled  recalledNames
 
 	// takingAll is held while the kernel is made to forget all that it was told, so that nobody finds that done before it is.
 	takingAll sync.Mutex

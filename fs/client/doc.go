@@ -44,8 +44,8 @@
 // behind them would wait too.
 //
 // Lock order: table shard, inode.mu, the objects' of package osc and the queue's of package mdc; node.mu, buckets of the
-// tables of nodes, lov's of a layout; table shard, node.mu, and then one of dirIndex.mu, openAhead.mu, dom's Object.mu and those of mdc;
-// Dir.mu, statahead.mu; sharing.mu, recentMoves.mu, Names.mu, Budget.mu, params.mu, stream.mu, writerThreads.mu and retirement.mu stand alone. None is held across a
+// tables of nodes, lov's of a layout; table shard, node.mu, and then one of dirIndex.mu, recalledNames.mu, openAhead.mu, dom's Object.mu and those of mdc;
+// Dir.mu, statahead.mu; sharing.mu, Names.mu, Budget.mu, params.mu, stream.mu, writerThreads.mu and retirement.mu stand alone. None is held across a
 // request or a call of Kernel, except Dir.mu (one reader of one folder handle) and inode.io, which serialises appends of one
 // file and whose wait ends with its context. inode.mu is never taken with a node.mu held, nor the other way round.
 package client

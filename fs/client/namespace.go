@@ -266,9 +266,8 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 		return status.Invalid
 	}
 	c.names.add(r.To.Ino(), r.ToName)
-	source, dest := name{r.From.Ino(), r.FromName}, name{r.To.Ino(), r.ToName}
-	moved, target := c.nodes.hide(source), c.nodes.hide(dest)
-	for _, h := range []hidden{moved, target} {
+	moved, target := c.hideEnd(r.From, r.FromName), c.hideEnd(r.To, r.ToName)
+	for _, h := range []renameEnd{moved, target} {
 		if h.n != nil {
 			c.stale(h.n.fid.Ino())
 		}
@@ -292,13 +291,7 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 		c.entered(&to, r.To, &out.ToParent, out.Transno)
 	}
 	c.tellRenamed(r, &out)
-	moved = c.prepareMove(moved, source, &out.Moved)
-	if r.Flags&RenameExchange != 0 {
-		c.move(c.prepareMove(target, dest, &out.Target), out.Target.FID, dest, source)
-	} else {
-		c.nodes.removed(dest)
-	}
-	c.move(moved, out.Moved.FID, source, dest)
+	c.moveNames(moved, target, &out, r.Flags&RenameExchange != 0)
 	if r.Flags&(RenameExchange|RenameWhiteout) == 0 && out.Moved.FID != out.Target.FID {
 		c.names.remove(r.From.Ino(), r.FromName)
 	}

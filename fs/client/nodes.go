@@ -257,24 +257,21 @@ func (t *nodes) removeLocked(n *node, e name) {
 
 // moved gives a node the entry to which a rename has moved it: the kernel moves its own along with what it may believe of it.
 // Where f is another inode, or a lock was lost meanwhile, the entry may lead elsewhere: then it stays hidden.
-// It reports whether the lock was held throughout, so that no recall can have missed the new entry.
-func (t *nodes) moved(h hidden, f fid.FID, from, to name) bool {
+func (t *nodes) moved(h hidden, f fid.FID, from, to name) {
 	n := h.n
 	if n == nil {
-		return false
+		return
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.valid&ldlm.Lookup == 0 {
-		return false
+		return
 	}
 	t.removeLocked(n, from) // Under one hold of the mutex, so that a recall finds one of the two names.
 	t.nameLocked(n, to)
 	if n.fid != f || n.epoch != h.epoch {
 		n.hideLocked(to)
-		return false
 	}
-	return true
 }
 
 // each calls fn for every node there is.

@@ -73,13 +73,11 @@ func TestALookupBesideAnOwnChangeIsNotBelieved(t *testing.T) {
 // TestARenameMovesOnlyWhatTheServerMoved: another client may have exchanged the names before the server came to a rename.
 func TestARenameMovesOnlyWhatTheServerMoved(t *testing.T) {
 	rename := func(c *Client, moved fid.FID, meanwhile func()) {
-		h := c.nodes.hide(here)
+		from, to := c.hideEnd(folder, here.name), c.hideEnd(folder, there.name)
 		meanwhile()
 		pk := c.entering(folder)
 		c.entered(&pk, folder, &attr.Attr{FID: folder}, 1)
-		h = c.prepareMove(h, here, &attr.Attr{FID: moved})
-		c.nodes.removed(there)
-		c.move(h, moved, here, there)
+		c.moveNames(from, to, &mdc.Renamed{Moved: attr.Attr{FID: moved}}, false)
 	}
 	tests := []struct {
 		name      string

@@ -39,6 +39,7 @@ func (c *Client) pruner() (p pruner) {
 func (c *Client) takeBackAndPrune(f fid.FID, b belief) {
 	p := c.pruner()
 	if p != nil && p.Lacks(f, b.at) {
+		c.recalled.remove(f, b)
 		return
 	}
 	if c.takeBack(f, b); p != nil {

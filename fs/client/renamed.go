@@ -3,80 +3,112 @@ package client
 import (
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/mdc"
 )
 
-// recentMoves is where this mount's last renames have put their inodes. The kernel moves a cached name along with its timeout, so a recall that
-// has begun under the old name must follow it. The zero value is empty.
-type recentMoves struct {
-	mu   sync.Mutex
-	ring [256]move // guarded by mu
-	next uint8     // guarded by mu
-}
-
-type move struct {
-	ino uint64
-	to  name
-	at  time.Time
-}
-
-// note is called before the kernel gets the rename's reply.
-func (m *recentMoves) note(f fid.FID, to name) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.ring[m.next] = move{f.Ino(), to, time.Now()}
-	m.next++
-}
-
-// take returns the name that f has got last, if that was after a time, and forgets those moves.
-func (m *recentMoves) take(f fid.FID, after time.Time) (to name, moved bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for i := range len(m.ring) {
-		if v := &m.ring[m.next+uint8(i)]; v.ino == f.Ino() && v.at.After(after) {
-			to, moved, *v = v.to, true, move{}
-		}
-	}
-	return to, moved
-}
-
-// prepareMove finds the node whose entry the kernel will move after a rename of inode a. was is that node before the request; a lookup may have
-// replaced it since. Precondition: the change of the directory is marked, so that no such lookup comes after.
+// This file keeps a rename by this mount from carrying a cached name away from its recall. After the reply the kernel moves the dentry to
+// the new name, with its timeout.
 //
-// The name of a file with hard links is expired here. Of an inode's several dentries a recall can tell one only by its name, and until the kernel
-// has acted on the reply, the new name does not lead to it.
-func (c *Client) prepareMove(was hidden, from name, a *attr.Attr) hidden {
-	n := c.nodes.hide(from).n
-	if k := c.kernel.Load(); k != nil && n != nil && a.Nlink > 1 && !a.IsDir() {
-		n.mu.Lock()
-		cached := n.told&toldEntry != 0
-		n.mu.Unlock()
-		k.DropEntries(n.fid, entries([]link{{entry: from}}), cached)
-	}
-	return hidden{n, was.epoch}
+// Invariant: at the reply, either the dentry has expired, or its node has the new name and a recall can reach the dentry by file handle.
+
+// recalledNames has the names that a recall has taken from their nodes, until the kernel has expired them. The zero value is empty.
+type recalledNames struct {
+	mu     sync.Mutex
+	inodes map[name][]fid.FID // guarded by mu
 }
 
-// move gives a node its new entry, and leaves a note for a recall that has begun under the old one.
-func (c *Client) move(h hidden, f fid.FID, from, to name) {
-	if !c.nodes.moved(h, f, from, to) {
-		c.moves.note(f, to)
+// add enters the names of b. Precondition: the mutex of their node is held.
+func (r *recalledNames) add(f fid.FID, b belief) {
+	if b.told&toldEntry == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.inodes == nil {
+		r.inodes = map[name][]fid.FID{}
+	}
+	for _, l := range b.names {
+		r.inodes[l.entry] = append(r.inodes[l.entry], f)
 	}
 }
 
-// dropNames makes the kernel look the names of f up again, also those to which this mount moves them meanwhile.
-func (c *Client) dropNames(k Kernel, f fid.FID, b belief) {
-	for names := b.names; ; {
-		k.DropEntries(f, entries(names), true)
-		if !c.Renaming() {
-			return
+// remove undoes add.
+func (r *recalledNames) remove(f fid.FID, b belief) {
+	if b.told&toldEntry == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, l := range b.names {
+		if list := r.inodes[l.entry]; len(list) > 1 {
+			i := slices.Index(list, f)
+			r.inodes[l.entry] = slices.Delete(list, i, i+1)
+		} else {
+			delete(r.inodes, l.entry)
 		}
-		to, moved := c.moves.take(f, b.at)
-		if !moved || slices.ContainsFunc(names, func(l link) bool { return l.entry == to }) {
-			return
+	}
+}
+
+// at returns the inodes for which a name is being recalled.
+func (r *recalledNames) at(e name) []fid.FID {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.inodes[e])
+}
+
+// renameEnd is one of the two names of a rename, with the node that it led to before the request.
+type renameEnd struct {
+	entry name
+	hidden
+}
+
+// hideEnd hides a name before the request.
+func (c *Client) hideEnd(dir fid.FID, entry string) renameEnd {
+	e := name{dir.Ino(), entry}
+	return renameEnd{e, c.nodes.hide(e)}
+}
+
+// moveNames follows a rename that the MDT has made. It may wait for the kernel.
+// Precondition: Client.entered was called for both directories, so that no older lookup brings a name back.
+func (c *Client) moveNames(source, dest renameEnd, out *mdc.Renamed, exchange bool) {
+	// A lookup during the request may have given a name to another node. That node's epoch differs, so its new name stays hidden.
+	source.n, dest.n = c.nodes.hide(source.entry).n, c.nodes.hide(dest.entry).n
+	c.expireIfLinked(source, &out.Moved)
+	if exchange {
+		c.expireIfLinked(dest, &out.Target)
+		c.nodes.moved(dest.hidden, out.Target.FID, dest.entry, source.entry)
+	} else {
+		c.nodes.removed(dest.entry)
+	}
+	c.nodes.moved(source.hidden, out.Moved.FID, source.entry, dest.entry)
+	// Recalls that begin from now on have the new names. Those that are under way might come too late for the old ones.
+	c.expire(source.entry, c.recalled.at(source.entry)...)
+	if exchange {
+		c.expire(dest.entry, c.recalled.at(dest.entry)...)
+	}
+}
+
+// expireIfLinked expires the name of a file with hard links, because a file handle does not choose among its dentries.
+func (c *Client) expireIfLinked(e renameEnd, a *attr.Attr) {
+	if e.n == nil || a.Nlink < 2 || a.IsDir() {
+		return
+	}
+	e.n.mu.Lock()
+	cached := e.n.told&toldEntry != 0
+	e.n.mu.Unlock()
+	if cached {
+		c.expire(e.entry, e.n.fid)
+	}
+}
+
+// expire makes the kernel look a name up again that leads to one of these inodes.
+func (c *Client) expire(e name, inodes ...fid.FID) {
+	if k := c.kernel.Load(); k != nil {
+		for _, f := range inodes {
+			k.DropEntries(f, entries([]link{{entry: e}}), true)
 		}
-		names = []link{{entry: to}}
 	}
 }

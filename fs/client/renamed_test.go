@@ -6,45 +6,54 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/mdc"
 )
 
-// renamingKernel finishes a rename while the old name is being dropped.
+// renamingKernel records what is dropped. overtake, if not nil, runs before the first drop has its effect.
 type renamingKernel struct {
 	Kernel
-	c       *Client
-	dropped []string
+	overtake func()
+	events   []string
 }
 
-func (k *renamingKernel) DropEntries(child fid.FID, names []Entry, _ bool) {
-	if k.dropped = append(k.dropped, names[0].Name); names[0].Name == "old" {
-		k.c.moves.note(child, name{1, "new"})
+func (k *renamingKernel) DropEntries(_ fid.FID, names []Entry, _ bool) {
+	if fn := k.overtake; fn != nil {
+		k.overtake = nil
+		fn()
 	}
+	k.events = append(k.events, names[0].Name)
 }
 
-func TestRecallFollowsARename(t *testing.T) {
-	k := &renamingKernel{c: &Client{}}
-	k.c.kernel.Store(&kernelRef{k})
-	k.c.renames.Add(1)
-	k.c.takeBack(fid.FID{Seq: fid.SeqFirst, OID: 1}, belief{told: toldEntry, names: []link{{entry: name{1, "old"}}}})
-	if want := []string{"old", "new"}; !slices.Equal(k.dropped, want) {
-		t.Errorf("dropped %q, want %q", k.dropped, want)
-	}
-}
-
-// The name is looked up while the rename is at the MDT, so the rename has found no node before its request.
-func TestRenameLosesTrackOfNoCachedName(t *testing.T) {
-	for nlink, want := range map[uint32][]string{1: {there.name}, 2: {here.name, there.name}} {
-		c := believer()
-		k, a := &renamingKernel{c: c}, &attr.Attr{FID: one, Mode: attr.TypeFile, Nlink: nlink}
+// The old name must be dropped before the rename's reply, or the new one after it.
+func TestRenameCarriesNoNameAwayFromItsRecall(t *testing.T) {
+	for title, tt := range map[string]struct {
+		nlink     uint32
+		overtakes bool
+		want      []string
+	}{
+		"a later recall":     {1, false, []string{"reply", there.name}},
+		"hard links":         {2, false, []string{here.name, "reply", there.name}},
+		"a recall under way": {1, true, []string{here.name, "reply", here.name}},
+	} {
+		c, k := believer(), &renamingKernel{}
 		c.kernel.Store(&kernelRef{k})
-		h := c.nodes.hide(here)
-		c.keep(&asked{at: c.changes.now()}, lookedUp(one), false, here)
-		if !c.Tell(a, here.parent, here.name).Entry {
+		out := mdc.Renamed{Moved: attr.Attr{FID: one, Mode: attr.TypeFile, Nlink: tt.nlink}}
+		from, to := c.hideEnd(folder, here.name), c.hideEnd(folder, there.name)
+		c.keep(&asked{at: c.changes.now()}, lookedUp(one), false, here) // while the rename is at the MDT
+		if !c.Tell(&out.Moved, here.parent, here.name).Entry {
 			t.Fatal("the kernel may not cache the name")
 		}
-		c.move(c.prepareMove(h, here, a), one, here, there)
-		if c.revoke(c.nodes.find(one.Ino()), wanted, true); !slices.Equal(k.dropped, want) {
-			t.Errorf("%d links: dropped %q, want %q", nlink, k.dropped, want)
+		finish := func() {
+			c.moveNames(from, to, &out, false)
+			k.events = append(k.events, "reply")
+		}
+		if tt.overtakes {
+			k.overtake = finish
+		} else {
+			finish()
+		}
+		if c.revoke(c.nodes.find(one.Ino()), wanted, true); !slices.Equal(k.events, tt.want) || len(c.recalled.inodes) > 0 {
+			t.Errorf("%s: %q, want %q; still being recalled: %v", title, k.events, tt.want, c.recalled.inodes)
 		}
 	}
 }

@@ -208,14 +208,14 @@ func (c *Client) retireLoop(lateFirst bool) {
 }
 
 // retireOne writes a file back after its last close and reports that this mount is no writer of it any more, unless it
-// was opened again meanwhile. It waits for slice at most. again says that it is not through: its OST is slow or away, or
-// it was closed once more.
+// was opened again meanwhile. It waits for slice at most. again says that it is not through: its OST is slow or away,
+// it was closed once more, or its size has become unknown.
 func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 	in.mu.Lock()
 	in.again = false
 	file, gone := in.file, in.gone && in.handles == 0
 	in.mu.Unlock()
-	var err, unasked error // An OST that cannot be asked costs the report its size, but no data.
+	var err, sizeErr error // An OST that cannot be asked costs the report its size, but no data.
 	knew := false
 	if file != nil && gone {
 		file.Discard()
@@ -223,7 +223,7 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 		ctx, cancel := context.WithTimeout(c.ctx, slice)
 		err = file.FlushButCargo(ctx)
 		if knew = err == nil && in.knows(); knew {
-			if unasked = file.SettleBlocks(ctx); unasked != nil {
+			if sizeErr = file.SettleBlocks(ctx); sizeErr != nil {
 				err = ctx.Err()
 			}
 		}
@@ -234,7 +234,7 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 		// Others write the file too, so the OSTs say how long it is; the MDT believes the longest of the last reports.
 		ctx, cancel := context.WithTimeout(c.ctx, lateSlice)
 		var seen lov.Sizes
-		if seen, unasked = file.Glimpse(ctx); unasked != nil {
+		if seen, sizeErr = file.Glimpse(ctx); sizeErr != nil {
 			err = ctx.Err()
 		} else if !seen.Missing {
 			sized = &seen
@@ -244,11 +244,14 @@ func (c *Client) retireOne(in *inode, slice time.Duration) (again bool) {
 	if c.ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
 		return true
 	}
-	return c.retired(in, err, knew && unasked == nil, sized)
+	if sizeErr != nil && c.ctx.Err() == nil {
+		c.log.Warn("the last close of a file is reported without its size", "fid", in.fid, "err", sizeErr)
+	}
+	return c.retired(in, err, knew && sizeErr == nil, sized)
 }
 
 // retired ends a file's retirement with the report. err says that data was lost, sized what the OSTs told of the size, nil when they were not
-// asked. knew says that they were not asked because this mount knew size and blocks. again is retireOne's.
+// asked. knew says that the caller has relied on this mount's own size instead. again is retireOne's.
 func (c *Client) retired(in *inode, err error, knew bool, sized *lov.Sizes) (again bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -262,7 +265,8 @@ func (c *Client) retired(in *inode, err error, knew bool, sized *lov.Sizes) (aga
 	done := in.handles == 0 && c.ctx.Err() == nil
 	r := in.reportLocked(done)
 	if done && knew && !in.lost && !r.Valid.Has(attr.ValidSize) {
-		// A recall or an OST's restart has come between. Without a size at the MDT, every stat would ask the OSTs until the next write.
+		// Since the caller looked, a lock was recalled or an OST has restarted. The next round asks the OSTs: after a report without a size,
+		// every stat would have to, until the next write.
 		in.loseSizeLocked()
 		return true
 	}

@@ -117,7 +117,7 @@ func (c *Client) revoke(n *node, bits ldlm.Bits, blocking bool) (handle uint64) 
 	if bits&(attrBits|ldlm.Xattr) != 0 {
 		lost |= toldAttr | toldSize
 	}
-	believed := n.believedLocked(lost, names)
+	believed := c.believedLocked(n, lost, names)
 	empty := n.held == 0
 	n.mu.Unlock()
 	if empty {
@@ -194,7 +194,7 @@ func (o *Owner) Silent(ctx context.Context) {
 	c.takingAll.Lock()
 	c.nodes.each(func(n *node) {
 		n.mu.Lock()
-		believed := n.believedLocked(toldAll, slices.Clone(n.names))
+		believed := c.believedLocked(n, toldAll, slices.Clone(n.names))
 		n.mu.Unlock()
 		c.takeBack(n.fid, believed)
 	})
@@ -230,7 +230,7 @@ func (c *Client) Forget() {
 		n.mu.Lock()
 		c.opens.takeLocked(n) // The MDT has lost the handle, so there is nothing to close.
 		c.nodes.unnameLocked(n, n.names)
-		if b := n.believedLocked(toldAll, n.names); b.told != 0 {
+		if b := c.believedLocked(n, toldAll, n.names); b.told != 0 {
 			believed[n.fid] = b
 		}
 		n.held, n.valid, n.names, n.pages, n.permits = 0, 0, nil, false, false

@@ -63,23 +63,26 @@ type belief struct {
 }
 
 // believedLocked is what of bits the kernel may still believe, which has to be taken back: the node forgets that it was told.
-func (n *node) believedLocked(bits told, names []link) belief {
+// The caller must pass the result to takeBack.
+func (c *Client) believedLocked(n *node, bits told, names []link) belief {
 	b, age := belief{names: names, told: n.told & bits, at: n.toldAt}, time.Since(n.toldAt)
 	if n.told &^= bits; age > toldFor {
 		b.told = 0
 	}
 	b.recent = !n.gone && age < recently
+	c.recalled.add(n.fid, b)
 	return b
 }
 
 // takeBack makes the kernel forget a belief.
 func (c *Client) takeBack(f fid.FID, b belief) {
+	defer c.recalled.remove(f, b)
 	k := c.kernel.Load()
 	if k == nil {
 		return
 	}
 	if b.told&toldEntry != 0 {
-		c.dropNames(k.Kernel, f, b)
+		k.DropEntries(f, entries(b.names), true)
 	}
 	if b.told&toldAttr != 0 {
 		k.DropAttr(f, b.recent)
