@@ -46,6 +46,7 @@ func TestWriteBack(t *testing.T) {
 		name string
 		test func(t *testing.T, here, there string)
 	}{
+		{"removed files", m.removedFilesAreNotStored}, // This comes before "settings" turns the trash on.
 		{"no request", m.deferredCallsSendNothing}, {"open files", m.recallKeepsOpenFiles}, {"by FID", m.unsentFIDIsRecalled}, {"find", m.searchRecalls},
 		{"other directories", m.recallSparesOtherDirectories}, {"each other", m.mountsRecallEachOther}, {"quota", m.deferredQuotaIsExact},
 		{"changelog and jobs", m.deferredChangesAreLogged}, {"settings", m.settingsEndTerms}, {"late error", m.lateErrorIsReported},
@@ -75,6 +76,22 @@ func (m *mounts) deferredCallsSendNothing(t *testing.T, here, there string) {
 		}
 	}
 	wantOutput(t, there, "ls | wc -l; stat -Lc '%u %g %a %Y %s' l; ls d", "299\n7 8 600 2 4096\ng")
+}
+
+// removedFilesAreNotStored allows each batch to end within the life of one file.
+func (m *mounts) removedFilesAreNotStored(t *testing.T, here, there string) {
+	const files, changesOfAFile = 200, 4
+	count := func(what string) int { return m.number(t, "mds", "mdt.*.writeback_"+what) }
+	changes, batches, creates := count("changes"), count("batches"), m.requests(t, "create")
+	for range files {
+		writeFiles(t, here, 1, []byte("brief"))
+		must(t, unix.Unlink(here+"/f0"))
+	}
+	wantOutput(t, there, "ls", "")
+	changes, batches, creates = count("changes")-changes, count("batches")-batches, m.requests(t, "create")-creates
+	if creates != 0 || changes > batches*changesOfAFile || changes >= files {
+		t.Errorf("the MDT got %d creates, and stored %d changes of %d batches", creates, changes, batches)
+	}
 }
 
 func (m *mounts) recallKeepsOpenFiles(t *testing.T, here, there string) {
