@@ -519,6 +519,7 @@ func TestIdleChangelogUsersAreDropped(t *testing.T) {
 // TestChangelogParameters: as lctl sets and reads them.
 func TestChangelogParameters(t *testing.T) {
 	c := newCluster(t, func(c *cluster) { c.stats = stats.NewRegistry() })
+	began := time.Now().Unix()
 	do := func(name, value string) (string, error) {
 		t.Helper()
 		nodes, err := c.stats.List("mdd."+testMDT+".changelog_"+name, false)
@@ -527,6 +528,9 @@ func TestChangelogParameters(t *testing.T) {
 		}
 		if value == "" {
 			text, _ := nodes[0].Text()
+			for idle := time.Now().Unix() - began; idle > 0; idle-- { // The clock's second may have changed.
+				text = strings.Replace(text, fmt.Sprintf("(%d)", idle), "(0)", 1)
+			}
 			return text, nil
 		}
 		return nodes[0].Do(value)
