@@ -159,9 +159,9 @@ func (d drain) users(ctx context.Context, after fid.FID, fn func(mdt.User) bool)
 	return d.allUsers(ctx, after, func(u mdt.User) bool { return u.Trashed || fn(u) })
 }
 
-// purgeTrash purges what the trash has on the OST, and refuses an OST that something needs afterwards.
-func (d drain) purgeTrash(ctx context.Context) error {
-	for {
+// purgeTrash moves what the trash has on the OST, purges what cannot be moved, and refuses an OST that something needs afterwards.
+func (d drain) purgeTrash(ctx context.Context, say func(string)) error {
+	for moved, purged := false, 0; ; moved = true {
 		var trashed []fid.FID
 		var other fid.FID
 		err := d.allUsers(ctx, fid.FID{}, func(u mdt.User) bool {
@@ -176,9 +176,17 @@ func (d drain) purgeTrash(ctx context.Context) error {
 		if !other.IsZero() {
 			return status.Errorf(status.NotEmpty, "%s is used by %v, which may be removed and still open: run lctl drain %[1]s first", d.name, other)
 		}
+		if !moved {
+			if _, err := d.m.healer.Drain(ctx, layout.OSTIndex(d.index), d.name); err != nil {
+				return err
+			}
+			continue
+		}
 		if err := d.m.mdt.Trash().Purge(ctx, trashed); err != nil {
 			return err
 		}
+		purged += len(trashed)
+		say(fmt.Sprintf("files: 0\nfolders: 0\npurged: %d", purged))
 		d.note(fmt.Sprintf("was needed by %d entries of the trash, which are purged", len(trashed)))
 	}
 }
@@ -243,7 +251,7 @@ func (d drain) remove(ctx context.Context, say func(string)) error {
 	if err := d.setOpen(ctx, false); err != nil {
 		return err
 	}
-	if err := d.purgeTrash(ctx); err != nil {
+	if err := d.purgeTrash(ctx, say); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, partingTime)

@@ -182,23 +182,27 @@ func TestTrashGivesWayOnFullDisks(t *testing.T) {
 }
 
 func TestTrashLetsOSTsLeave(t *testing.T) {
-	c := newCluster(t, layoutAll, clusterOptions{osts: 4})
-	at := []string{c.nodes[0].name}
-	c.enableTrash(t, at[0])
-	c.lfs(t, "setstripe", "-c", "1", "-i", "2", c.mnt+"/on2")
-	shell(t, c.mnt, "seq 9999 >on2; rm on2")
-	c.lfs(t, "sync", c.mnt)
-	c.mustLctl(t, at, "del_ost", "OST0002")
+	c := newCluster(t, layoutProcesses, clusterOptions{extra: map[string]string{"oss0": "--failure-domain a", "oss1": "--failure-domain b"}})
+	c.addOSS(t, 2)
+	c.enableTrash(t, "mds")
+	c.lfs(t, "setstripe", "-c", "1", "-i", "2", c.mnt+"/lost")
 	c.lfs(t, "setstripe", "-c", "1", "-i", "1", c.mnt+"/on1")
-	c.lfs(t, "mirror", "create", "-N2", "-c", "1", "-i", "1", c.mnt+"/mirrored")
-	shell(t, c.mnt, "seq 9999 | tee on1 >mirrored; rm on1 mirrored")
+	c.lfs(t, "mirror", "create", "-N2", "-c", "1", "-i", "2", c.mnt+"/mirrored")
+	shell(t, c.mnt, "seq 9999 | tee lost on1 >mirrored; sync lost on1 mirrored on2; rm lost on1 mirrored on2")
 	c.lfs(t, "sync", c.mnt)
-	c.mustLctl(t, at, "drain", "OST0001")
-	c.mustLctl(t, at, "del_ost", "OST0001")
-	if out, err := output("", c.toolBinary(t), "lfs", "trash", "restore", c.mnt); err == nil || !strings.Contains(out, "2 restored; incomplete") {
-		t.Errorf("restore without the file of the removed OST: %v: %s", err, out)
+	dead := c.node(t, "oss-new2")
+	dead.kill(t)
+	dead.data = nil
+	c.atMDS(t, 0, "2 files of the trash could not be moved", "del_ost", "OST0002")
+	c.lfs(t, "trash", "restore", c.mnt+"/mirrored")
+	shell(t, c.mnt, "seq 9999 | cmp - mirrored")
+	c.lfs(t, "mirror", "delete", "--mirror-id", "2", c.mnt+"/mirrored")
+	c.atMDS(t, 0, "is drained", "drain", "OST0001", "--mount", c.mnt)
+	c.atMDS(t, 0, "is removed", "del_ost", "OST0001")
+	if out, err := output("", c.toolBinary(t), "lfs", "trash", "restore", c.mnt); err == nil || !strings.Contains(out, "1 restored; incomplete") {
+		t.Errorf("restore without the files of the lost OST: %v: %s", err, out)
 	}
-	shell(t, c.mnt, "seq 9999 | cmp - on1 && cmp on1 mirrored && ! test -e on2 && rm on1 mirrored")
+	shell(t, c.mnt, "seq 9999 | cmp - on1 && cmp on1 mirrored && ! test -e lost && rm on1 mirrored")
 }
 
 // BenchmarkTrashUnlink removes files with the trash off and on, five rounds in turn, and reports the medians. The time includes the commit.

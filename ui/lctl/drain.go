@@ -270,7 +270,7 @@ func newDelOST(h *host) *cobra.Command {
 		Use: "del_ost [--dryrun] [--target] OST", Short: "remove an OST that no file needs from the file system",
 		Long: `del_ost takes an OST out of the file system and its pools for good, whether it runs or not. It is refused, with status 39, while
 a file has an object there or a layout names it: see lctl drain. Clients let go of it at once, its index is never given again,
-and its data folder is not served any more. Run it on the node of the MGS.`,
+and its data folder is not served any more. Files in the trash are moved first, and purged if that fails. Run it on the node of the MGS.`,
 		Example: "  lctl del_ost strake-OST0002",
 		RunE: run(h, func(s *session, args []string) error {
 			o, err := s.leavingOST(append(args, targets...))
@@ -282,7 +282,11 @@ and its data folder is not served any more. Run it on the node of the MGS.`,
 			if dry {
 				order, done = "unused", "nothing needs %s\n"
 			}
-			if _, err = o.order(order, nil); err == nil {
+			text, err := o.order(order, nil)
+			if n := numberIn(text, "purged"); n > 0 {
+				s.say("note: %d files of the trash could not be moved off %s, and were purged", n, o.target)
+			}
+			if err == nil {
 				s.printf(done, o.target)
 			}
 			return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os/signal"
 	"strconv"
 	"strings"
@@ -40,6 +41,8 @@ func (t task) order(order string, far func(text string)) (string, error) {
 		return runs
 	})
 	switch {
+	case errors.Is(err, syscall.EPIPE), errors.Is(err, syscall.ECONNRESET), errors.Is(err, io.EOF):
+		return "", fmt.Errorf("the server has stopped, and the work with it: run this again when it is back: %w", err)
 	case err != nil:
 		return "", err
 	case text == "":
@@ -49,7 +52,7 @@ func (t task) order(order string, far func(text string)) (string, error) {
 	case ctx.Err() != nil:
 		return "", errInterrupted
 	case valueIn(text, "state") != "complete":
-		return "", status.Errorf(status.Kind(max(numberIn(text, "errno"), 1)), "%s", rest(text, "error"))
+		return text, status.Errorf(status.Kind(max(numberIn(text, "errno"), 1)), "%s", rest(text, "error"))
 	}
 	return text, nil
 }
