@@ -22,7 +22,7 @@ func (s *Status) Findings() (found []membership.Finding) {
 	if s.LostFiles > 0 && (s.Mirrored() || len(s.Away) == 0) {
 		add(membership.Critical, "has "+plural(s.LostFiles, "file", "files")+" without a usable copy",
 			"Start the OSTs that are down, and the files are back. If their disks are gone, remove the files or restore them from a backup. "+
-				"To list them: lfs find MOUNT --lost")
+				"Removed files count for as long as they are in the trash. To list the others: lfs find MOUNT --lost")
 	}
 	if s.UnplacedFiles == 0 && s.Counted && s.DefaultCopies > max(s.FailureDomains, 1) {
 		domains, remedy := plural(s.FailureDomains, "failure domain", "failure domains"), addDomain

@@ -69,4 +69,12 @@ func TestMirrorCommands(t *testing.T) {
 	c.atMDS(t, 0, "again", "undrain", "OST0001")
 	c.atMDS(t, 0, "files moved", "rebalance")
 	do(`lfs mirror resync on2 d/f; seq 50000 | cmp - on2; lfs mirror verify -v on2 d/f`, "are equal")
+	c.atMDS(t, 0, "no rebalance is running", "rebalance", "--stop")
+
+	c.lfs(t, "sync", c.mnt)
+	c.node(t, "oss0").kill(t)
+	c.node(t, "oss1").kill(t)
+	health(2, "2 files have no usable copy")
+	do(`! lfs mirror resync on2 2>&1`, "every copy in sync is on an OST that is down")
+	must(t, c.startServers("oss0", "oss1"))
 }

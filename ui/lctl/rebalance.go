@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/redundancy"
 	"github.com/strakefs/strake/ui/terminal"
 )
@@ -27,8 +28,8 @@ func (s *session) move(t task, order, target string) (string, error) {
 			return
 		}
 		looked = time.Now()
-		status, _, _ := rebuildStatus(t.socket) // The task's next look reports a server that has gone.
-		for _, m := range status.Moves {
+		rebuild, _, _ := rebuildStatus(t.socket) // The task's next look reports a server that has gone.
+		for _, m := range rebuild.Moves {
 			if m.Target == target {
 				now.Store(&m.Progress)
 			}
@@ -59,11 +60,21 @@ Backups of the MDT from before do not know where the files are now: make a new o
 				return err
 			}
 			t := task{p.Path, "mgs.MGS.rebalance"}
-			if stop {
+			text, err := value(p, t.name)
+			switch runs := valueIn(text, "state") == "running"; {
+			case err != nil:
+				return err
+			case stop && runs:
 				return setOne(p, t.name, "stop")
+			case stop:
+				s.say("note: no rebalance is running")
+				return nil
+			case runs:
+				return status.Errorf(status.Busy, "a rebalance is running: see lctl rebuild_status, or end it with lctl rebalance --stop")
 			}
-			text, err := s.move(t, "start", "")
-			if err != nil {
+			if text, err = s.move(t, "start", ""); text != "" && status.Of(err) == status.Interrupted {
+				return status.Errorf(status.Interrupted, "stopped after %d files, which stay where they are now", numberIn(text, "files_done"))
+			} else if err != nil {
 				return err
 			}
 			s.printf("%d files moved, %s copied\n", numberIn(text, "files_done"), terminal.Bytes(numberIn(text, "bytes_done"), 0))

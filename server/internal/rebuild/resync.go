@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/mdt"
@@ -83,7 +85,11 @@ func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.Mir
 // whyDegraded says why a file without transfers lacks a copy in sync; nil if it lacks none.
 func (h *Healer) whyDegraded(x situation) error {
 	for s := range stripesOf(&x.file.Layout) {
-		if len(s.filter(inSync)) >= len(s.mirrors) {
+		good := s.filter(inSync)
+		if len(good) > 0 && !slices.ContainsFunc(good, func(c layout.Copy) bool { return !x.osts[c.OST].away }) {
+			return fmt.Errorf("every copy in sync is on an OST that is down: start %s", h.link(good[0].OST).Name())
+		}
+		if len(good) >= len(s.mirrors) {
 			continue
 		}
 		for _, c := range s.copies {
