@@ -2,6 +2,8 @@ package fusefs
 
 import (
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -13,6 +15,8 @@ const pidfdThread = unix.O_EXCL
 // The zero value is empty.
 type pidfds struct {
 	slots [32]pidfdSlot
+	// trimDue says that a timer will call trim.
+	trimDue atomic.Bool
 }
 
 type pidfdSlot struct {
@@ -41,6 +45,9 @@ func (p *pidfds) ids(thread uint32) (uid, gid uint32, err error) {
 		return 0, 0, err
 	}
 	s.thread = thread
+	if !p.trimDue.Swap(true) {
+		time.AfterFunc(time.Second, p.trim)
+	}
 	err = unix.IoctlPidfdInfo(s.fd, &info)
 	return info.Fsuid, info.Fsgid, err
 }
@@ -49,6 +56,17 @@ func (s *pidfdSlot) emptyLocked() {
 	if s.thread != 0 {
 		_ = unix.Close(s.fd)
 		s.thread = 0
+	}
+}
+
+// trim closes all pidfds, so that an idle mount has none.
+func (p *pidfds) trim() {
+	p.trimDue.Store(false)
+	for i := range p.slots {
+		s := &p.slots[i]
+		s.mu.Lock()
+		s.emptyLocked()
+		s.mu.Unlock()
 	}
 }
 

@@ -127,6 +127,26 @@ func (c *cluster) footprint(t *testing.T, name string) (f footprint) {
 	return f
 }
 
+// awaitCallersForgotten waits until no idle mount keeps a descriptor for a thread that has called it.
+func (c *cluster) awaitCallersForgotten(t *testing.T) {
+	t.Helper()
+	for _, n := range c.nodes {
+		must(t, poll(time.Minute, func() error {
+			open, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", n.cmd.Process.Pid))
+			var kept []string
+			for _, fd := range open {
+				if to, _ := os.Readlink(fd); strings.HasSuffix(to, "/syscall") || strings.Contains(to, "pidfd") {
+					kept = append(kept, to)
+				}
+			}
+			if len(kept) > 1 { // One pidfd is of the mount's own child, fuse-watch.
+				return retry("%s keeps %q open", n.name, kept)
+			}
+			return err
+		}))
+	}
+}
+
 // TestSoakOfRoleAll: under the torture load and restarts, memory, descriptors, goroutines and databases end where they began. A restart
 // would hide a leak, so the second half has none; and a second client lives and works through it all. 30 minutes in a soak run, or
 // STRAKE_TORTURE_TIME.
@@ -143,12 +163,13 @@ func TestSoakOfRoleAll(t *testing.T) {
 	measure := func() map[string]footprint {
 		s.empty()
 		<-time.After(size(0, 11*time.Second)) // Idle workers end.
+		c.awaitCallersForgotten(t)
 		all := map[string]footprint{"all": c.footprint(t, "all"), "client1": c.footprint(t, "client1")}
 		ops, _ := s.operations()
 		t.Logf("after %v and %d operations: %+v", time.Since(began).Round(time.Second), ops, all)
 		return all
 	}
-	s.workFor(total / 10)
+	s.workFor(max(total/10, 3*time.Second)) // The bounded pools of goroutines fill.
 	first := measure()
 	for i := range restarts {
 		s.workFor(total * 4 / 10 / time.Duration(restarts))

@@ -40,6 +40,19 @@ func (f *callFile) read(p *FS, thread uint32, b []byte) (int, error) {
 	return unix.Pread(fd, b, 0)
 }
 
+// Trim closes the files that are kept for threads, so that an idle mount has none. It waits for no read.
+func (p *FS) Trim() {
+	if p == nil {
+		return
+	}
+	for i := range p.calls {
+		if f := &p.calls[i]; f.mu.TryLock() {
+			f.closeLocked()
+			f.mu.Unlock()
+		}
+	}
+}
+
 func (f *callFile) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
