@@ -104,7 +104,10 @@ type mount struct {
 	anchor   anchor
 	// replies are those with names and attributes that the kernel may not have applied; shortReads are those to a READ of a file's last page.
 	replies, shortReads replyTable
-	writes              writeTable
+	// pageReads has the replies to READs of one page, which the reading thread unlocks.
+	pageReads replyTable
+	fills     fillTable
+	writes    writeTable
 }
 
 // New makes the Cache of a mount. Init, Start and Close follow in that order.
@@ -147,12 +150,15 @@ func (c *Cache) Close() {
 func (c *Cache) Received(h *fuse.InHeader) {
 	c.replies.received(h)
 	c.shortReads.received(h)
+	c.pageReads.received(h)
 }
 
 // Replied is called for every request, after its reply was written.
 func (c *Cache) Replied(h *fuse.InHeader) {
 	c.replies.replied(h)
 	c.shortReads.replied(h)
+	c.pageReads.replied(h)
+	c.fills.replied(h)
 }
 
 // EndedReadAhead counts a READ that the server has failed because read-ahead kept mapped pages from being written back and dropped.

@@ -126,6 +126,12 @@ func (p *Pages) dropForWrite(ctx Request, node uint64, e extent.Extent) {
 	ctx.YieldReader()
 	locked := p.writes.pages(node)
 	over := p.dropAround(node, int64(e.Start), int64(e.End), locked)
+	for _, page := range locked { // A drop that is blocked by a READ of older bytes must not be taken for one that this WRITE blocks.
+		if e.Overlaps(extent.Extent{Start: uint64(page), End: uint64(page) + pageSize}) {
+			p.fills.await(ctx, node, uint64(page))
+			p.pageReads.await(p.proc, func(r pendingReply) bool { return r.node == node })
+		}
+	}
 	p.dropWriting(node, int64(e.Start), int64(e.End), locked, 0)
 	select {
 	case <-over:

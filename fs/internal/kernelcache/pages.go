@@ -35,6 +35,10 @@ type File interface {
 
 // Read serves a READ into the page cache, and returns the count of bytes.
 func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, error) {
+	p.fills.begin(in)
+	if in.Size == pageSize && p.canObserve(&in.InHeader) {
+		defer p.pageReads.expect(&in.InHeader, in.NodeId, false)
+	}
 	h.Refills().Read(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)})
 	if !h.Alone() {
 		p.writes.overtake(in)

@@ -182,6 +182,7 @@ func (m *mount) sweepReplies() {
 		case <-tick:
 			m.replies.sweep(m.proc)
 			m.shortReads.sweep(m.proc)
+			m.pageReads.sweep(m.proc)
 			m.proc.Trim()
 		}
 	}
