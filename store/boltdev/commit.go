@@ -98,6 +98,8 @@ func (d *Device) tellMovedLocked() {
 
 // commit writes a closed layer to the database and takes it out of the view.
 func (d *Device) commit(l *layer) error {
+	d.commits.begin()
+	defer d.commits.end()
 	start := time.Now()
 	if err := d.fault("commit"); err != nil {
 		return err

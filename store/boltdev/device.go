@@ -28,6 +28,8 @@ type Device struct {
 	found   findings
 	pass    pass
 
+	commits, flushes activity
+
 	stats      deviceStats
 	tableStats []tableStats
 

@@ -330,6 +330,8 @@ func (o *objects) Flush(ctx context.Context) error {
 	if len(dirty)+len(dirs) == 0 && !o.inherited {
 		return nil
 	}
+	o.d.flushes.begin()
+	defer o.d.flushes.end()
 	err := o.d.fault("flush")
 	if err == nil && o.noSyncfs && o.inherited {
 		err = o.flushInherited()
