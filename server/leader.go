@@ -133,6 +133,15 @@ func (m *mds) Pass() bool {
 
 func (m *mds) alone() bool { return m.tenure.Load() == nil }
 
+// groupFormat is the highest format that every replica can apply. The MDT's device must get no record or field of a
+// higher one. It can rise while the MDT runs, and never falls.
+func (m *mds) groupFormat() uint64 {
+	if t := m.tenure.Load(); t != nil {
+		return t.Format()
+	}
+	return replica.Format
+}
+
 // superseded hears that an OST serves a newer MDT.
 func (m *mds) superseded(ost string) {
 	if t := m.tenure.Load(); t != nil {

@@ -48,6 +48,18 @@ type identity struct {
 	Label  Label  `json:"label"`
 }
 
+func (id *identity) write(f *os.File) error {
+	text, err := json.Marshal(id)
+	if err != nil {
+		return err
+	}
+	if frameBytes+len(text) > lastCommitOffset {
+		return fmt.Errorf("a label of %d bytes", len(text))
+	}
+	_, err = f.WriteAt(framed(append(make([]byte, frameBytes), text...)), 0)
+	return err
+}
+
 type lastCommit struct {
 	meta      meta
 	committed store.Transno
@@ -176,14 +188,8 @@ func (c *metaCopy) write(s *state, closed bool) (err error) {
 			return err
 		}
 	}
-	id, err := json.Marshal(identity{Format: s.format, Summed: s.summed, Starts: s.starts, Label: s.label})
-	if err != nil {
-		return err
-	}
-	if frameBytes+len(id) > lastCommitOffset {
-		return fmt.Errorf("a label of %d bytes", len(id))
-	}
-	if _, err := c.file.WriteAt(framed(append(make([]byte, frameBytes), id...)), 0); err != nil {
+	id := identity{Format: s.format, Summed: s.summed, Starts: s.starts, Label: s.label}
+	if err := id.write(c.file); err != nil {
 		return err
 	}
 	if err := c.writeLast(s, closed); err != nil {

@@ -277,6 +277,9 @@ func (x *examined) replace() (Salvaged, error) {
 		err = s.load(pages, metas.valid[0])
 	}
 	if err == nil {
+		err = x.raiseCopyFormat()
+	}
+	if err == nil {
 		err = r.rename()
 	}
 	if err := errors.Join(err, r.discard()); err != nil {

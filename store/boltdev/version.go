@@ -14,11 +14,11 @@ import (
 )
 
 // The formats of a data folder that this program opens; it writes the newest. One number stands for everything in the folder,
-// the records of all tables included. docs/upgrade.md says when it is raised. An upgrade from format 4 must raise the number in meta.copy
+// the records of all tables included. docs/upgrade.md says when it is raised. An upgrade raises the number in meta.copy
 // first, or older programs take the new one for a flipped bit.
 const (
 	formatOldest  = 1
-	formatVersion = 4
+	formatVersion = 5
 	// formatSummed is the first in which new databases have checksums.
 	formatSummed = 4
 )
@@ -28,6 +28,7 @@ var formatChanges = [formatVersion + 1]string{
 	2: "format 2: no record is rewritten; from now on the registry may hold the cluster's authority, nodemaps and removed OSTs, which older programs would not heed",
 	3: "format 3: no record is rewritten; from now on the newest entries of large folders may be in a journal, which older programs would not read",
 	4: "format 4: records gain checksums, which older programs would take for data; the target rewrites its database in the background once there is room for a copy",
+	5: "format 5: no record is rewritten; older programs would not heed replicas, mirrors, the trash, or the records that tell a current directory from an outdated one",
 }
 
 func checkFormat(version uint64) error {
@@ -127,6 +128,9 @@ func Upgrade(dir string, dry bool) (found uint64, changes []string, err error) {
 	if x.rebuild || x.fellBack {
 		return 0, nil, fmt.Errorf("%w: %s", ErrCorrupt, x.found[0].Cause)
 	}
+	if err := x.raiseCopyFormat(); err != nil {
+		return 0, nil, err
+	}
 	db, _, err := openDB(o)
 	if err != nil {
 		return 0, nil, err
@@ -135,4 +139,18 @@ func Upgrade(dir string, dry bool) (found uint64, changes []string, err error) {
 		return tx.Bucket([]byte(bucketDevice)).Put([]byte(keyFormat), number(formatVersion))
 	})
 	return x.format, changesFrom(x.format), errors.Join(err, db.Close())
+}
+
+// raiseCopyFormat writes the newest format into meta.copy, if that names an older one.
+func (x *examined) raiseCopyFormat() error {
+	if x.copy.identity == nil || x.copy.identity.Format >= formatVersion {
+		return nil
+	}
+	f, err := openNoFollow(filepath.Join(x.o.Dir, copyName), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	id := *x.copy.identity
+	id.Format = formatVersion
+	return errors.Join(id.write(f), f.Sync(), f.Close())
 }

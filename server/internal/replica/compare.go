@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 
@@ -30,6 +31,9 @@ func (t *Tenure) Compare(ctx context.Context, cursor []byte) (next []byte, readB
 	if err != nil {
 		return nil, 0, err
 	}
+	if v.format() < t.n.o.format && len(from) == 0 && isEmpty(own.Records) {
+		others = nil // An older replica may not know the table.
+	}
 	differs := map[memberID]string{}
 	for _, m := range others {
 		difference, err := t.compareWith(ctx, m, own)
@@ -50,6 +54,10 @@ func (t *Tenure) Compare(ctx context.Context, cursor []byte) (next []byte, readB
 		next = slices.Concat([]byte(names[table]), []byte{0}, own.To)
 	}
 	return next, int64(len(own.Records)), nil
+}
+
+func isEmpty(r boltdev.Records) bool {
+	return r.Each(func(string, []byte, []byte) error { return io.EOF }) == nil
 }
 
 // settle orders the rebuilds that differences call for.

@@ -53,6 +53,7 @@ type request struct {
 	Forced uint64          `json:"forced,omitempty"`
 	From   memberID        `json:"from,omitempty"`
 	To     memberID        `json:"to,omitempty"`
+	Format uint64          `json:"format,omitempty"`
 	Verb   string          `json:"verb"`
 	Body   json.RawMessage `json:"body,omitempty"`
 }

@@ -90,6 +90,7 @@ func (n *node) tickLocked(renew bool) {
 			n.raft.ReadIndex(n.leading.request())
 		}
 		n.full.Store(!n.state.majority(func(m member) bool { return n.hearsLocked(m) && !n.reportLocked(m.ID).Full }) && n.state.majority(n.hearsLocked))
+		n.raiseFormatLocked()
 		n.tendMembersLocked()
 		if to := n.substituteLocked(); to.ID != 0 && n.own.Rebuild != "" && n.own.Unusable {
 			n.raft.TransferLeader(to.ID) // Its log has won the election, and its tables cannot serve.

@@ -80,6 +80,7 @@ func (g *Group) force(o order) (err error) {
 		}
 	}
 	s = s.forced(member{ID: id.ID, Name: id.Name, Addresses: g.o.Addresses, Voter: true}, dev.Last(), since)
+	s.Format = g.o.format
 	g.tables.update(func() { g.tables.own.Rebuild = "" })
 	if whole { // One checkpoint commits the rest of the log and changes the members.
 		if err := n.log.Rotate(s.snapshot()); err != nil {
@@ -91,6 +92,7 @@ func (g *Group) force(o order) (err error) {
 		return err
 	}
 	s.Transno, id.LogLost = dev.Last(), false
+	id.Forked, g.tables.forked = false, false
 	g.tables.applied.Store(0)
 	return g.begin(admission{id, s})
 }

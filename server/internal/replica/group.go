@@ -65,6 +65,7 @@ type Options struct {
 	// A simulation replaces these.
 	tick         time.Duration
 	segmentBytes int64
+	format       uint64
 	now          func() bootTime
 	deliver      func(m *pb.Message, receive func(*pb.Message))
 }
@@ -102,6 +103,7 @@ type Group struct {
 // Open reads who the replica in a data directory is, if it has one. It starts nothing. Close the Group.
 func Open(o Options) (*Group, error) {
 	o.tick, o.segmentBytes = cmp.Or(o.tick, defaultTick), cmp.Or(o.segmentBytes, defaultSegmentBytes)
+	o.format = cmp.Or(o.format, Format)
 	if o.now == nil {
 		o.now = bootClock
 	}
@@ -170,6 +172,9 @@ func (g *Group) openLog(id identity) error {
 	}
 	if err != nil {
 		return err
+	}
+	if err := g.checkFork(log); err != nil {
+		return errors.Join(err, log.Close())
 	}
 	return g.startNode(log)
 }

@@ -37,6 +37,8 @@ type identity struct {
 	// LogLost says that the replica must join again, under a new number.
 	LogLost bool `json:"log_lost,omitempty"`
 	Removed bool `json:"removed,omitempty"`
+	// Forked says that the tables have commits that the log did not make.
+	Forked bool `json:"forked,omitempty"`
 }
 
 // readIdentity returns one with the number 0 if the directory has none.

@@ -78,6 +78,7 @@ func (g *Group) formerMDT() (string, error) {
 // requestJoin sends an application to each address, until one has a verdict, and begins the log of the new member.
 func (g *Group) requestJoin(ctx context.Context, a application, addresses []string) (err error) {
 	a.Addresses, err = g.o.Addresses, errors.New("no other replica is known: give one with --mgs")
+	a.Format = g.o.format
 	for _, a.Via = range addresses {
 		if slices.Contains(g.o.Addresses, a.Via) {
 			continue
@@ -138,6 +139,10 @@ func (g *Group) serveJoin(ctx context.Context, a application) (in admission, err
 	case !g.Replicated() && a.replaces(member{Name: g.Name(), Addresses: g.o.Addresses}):
 		return in, status.Errorf(status.Refused, "the first MDS is %s at %s: give this one another --node-name and --listen", g.Name(), a.Via)
 	case !g.Replicated():
+		alone := state{Format: g.o.format}
+		if err := alone.checkFormat(a.Format); err != nil {
+			return in, err
+		}
 		if err := g.order(ctx, g.foundings, a.Via); err != nil {
 			return in, err
 		}
@@ -197,7 +202,7 @@ func (g *Group) found(f Foundation, via string) (_ *Tenure, err error) {
 	own, label := member{ID: founderID, Name: g.Name(), Addresses: withFirst(g.o.Addresses, via), Voter: true}, f.Device.Label()
 	// Numbers begin at random, so that the label of tables from an earlier group of this MDT fits no member.
 	s := state{Index: 1, Term: 1, Members: []member{own}, NextID: founderID + 1 + rand.Uint64N(1<<31), Serving: founderID,
-		Starts: max(f.Starts, f.Device.Starts()), Transno: f.Device.Stored()}
+		Starts: max(f.Starts, f.Device.Starts()), Transno: f.Device.Stored(), Format: g.o.format}
 	if err := g.begin(admission{identity{ID: founderID, Name: own.Name, Group: fmt.Sprintf("%016x", rand.Uint64()), Label: label, Secret: f.Secret}, s}); err != nil {
 		return nil, err
 	}

@@ -123,6 +123,8 @@ type application struct {
 	Via string `json:"via"`
 	// MDT is the UUID of the one that the applicant's directory has been a replica of, if any.
 	MDT string `json:"mdt,omitempty"`
+	// Format is the highest that the applicant can apply.
+	Format uint64 `json:"format,omitempty"`
 }
 
 // replaces reports whether the applicant is a member's host, come back without its log.
@@ -136,7 +138,11 @@ func (n *node) admit(ctx context.Context, l *leadership, a *application) (m memb
 		n.mu.Lock()
 		old := n.state.find(a.replaces)
 		running := n.hearsLocked(old)
+		tooOld := n.state.checkFormat(a.Format)
 		n.mu.Unlock()
+		if tooOld != nil { // before any member is removed for it
+			return m, tooOld
+		}
 		if old.ID == 0 {
 			break
 		}
@@ -155,6 +161,7 @@ func (n *node) admit(ctx context.Context, l *leadership, a *application) (m memb
 		for i := 2; n.state.named(m.Name).ID != 0; i++ {
 			m.Name = fmt.Sprintf("%s-%d", a.Name, i)
 		}
+		err = n.state.checkFormat(a.Format)
 		if len(n.state.Members) >= maxMembers {
 			err = status.Errorf(status.Refused, "the group has %d replicas, the most it can have: take one out with lctl replica_remove", maxMembers)
 		}

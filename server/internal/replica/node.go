@@ -287,5 +287,5 @@ func (n *node) commit(ctx context.Context, l *leadership, propose func() error) 
 }
 
 func (n *node) command(ctx context.Context, l *leadership, c command) error {
-	return n.commit(ctx, l, func() error { return n.raft.Propose(append(encode(c), entryCommand)) })
+	return n.commit(ctx, l, func() error { return n.raft.Propose(c.entry()) })
 }

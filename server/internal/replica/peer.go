@@ -99,7 +99,7 @@ func (n *node) meetLocked(id memberID, addresses []string) *peer {
 func (n *node) dial(ctx context.Context, id memberID) (*conn, error) {
 	var addresses []string
 	n.mu.Lock()
-	p, envelope := n.peers[id], request{Group: n.group, Forced: n.state.Forced, From: n.id, To: id}
+	p, envelope := n.peers[id], request{Group: n.group, Forced: n.state.Forced, From: n.id, To: id, Format: n.o.format}
 	if p != nil {
 		addresses = p.addresses
 	}
@@ -196,7 +196,7 @@ func (n *node) checkSender(q *request) error {
 	case q.Forced > v.Forced || q.To != n.id || q.From == n.id || q.From < v.NextID && v.member(q.From).ID == 0:
 		return status.Errorf(status.WrongTarget, "another replica answers there")
 	}
-	return nil
+	return v.checkFormat(q.Format)
 }
 
 // serveStream takes a peer's messages and reports until the connection fails, or either end is no member any more.

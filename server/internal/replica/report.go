@@ -19,6 +19,8 @@ type report struct {
 	CopyBytes   int64  `json:"copy_bytes,omitempty"`
 	Full        bool   `json:"full,omitempty"`
 	Stopping    bool   `json:"stopping,omitempty"`
+	// Format is the highest that its program can apply.
+	Format uint64 `json:"format,omitempty"`
 	// Of a leader:
 	Serving  bool                 `json:"serving,omitempty"`
 	Replicas []membership.Replica `json:"replicas,omitempty"`
@@ -33,6 +35,7 @@ func (n *node) reportLocked(id memberID) report {
 		return report{}
 	}
 	r := n.own
+	r.Format = n.o.format
 	r.Committed, r.Applied, r.Logged = n.state.Index, min(n.tables.applied.Load(), n.state.Index), n.last
 	r.Serving = n.leading != nil && n.leading.serving && n.leading.leased()
 	return r

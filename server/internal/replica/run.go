@@ -56,7 +56,7 @@ func (g *Group) work(n *node) error {
 	case due && distrusted && n.source().ID != 0:
 		err := t.rebuild(g.ctx, n, n.source(), id)
 		if err == nil {
-			return nil
+			return g.setForked(false)
 		}
 		if t.retryAt = g.o.now() + electionTicks*g.o.tick; err.Error() != t.lastErr && g.ctx.Err() == nil {
 			t.lastErr = err.Error()

@@ -38,6 +38,7 @@ type state struct {
 	NextID  memberID      `json:"next_id"`
 	Starts  uint64        `json:"starts"`
 	Transno store.Transno `json:"transno"`
+	Format  uint64        `json:"format,omitempty"`
 	// Serving is the member of the last tenure, or 0 if that has been released, for the reason in Released.
 	Serving  memberID `json:"serving,omitempty"`
 	Released string   `json:"released,omitempty"`
@@ -65,7 +66,10 @@ type command struct {
 	Election membership.Election `json:"election,omitzero"`
 	Release  string              `json:"release,omitempty"`
 	Noted    bool                `json:"noted,omitempty"`
+	Format   uint64              `json:"format,omitempty"`
 }
+
+func (c command) entry() []byte { return append(encode(c), entryCommand) }
 
 func encode(v any) []byte {
 	b, err := json.Marshal(v)
@@ -100,6 +104,7 @@ func (s *state) apply(e *pb.Entry) (change *pb.ConfChange, err error) {
 		var c command
 		if err = json.Unmarshal(e.Data[:n], &c); err == nil {
 			s.obey(c)
+			err = s.checkFormat(Format)
 		}
 	default:
 		err = fmt.Errorf("it is of kind %d", e.Data[n])
@@ -133,6 +138,8 @@ func (s *state) obey(c command) {
 		s.Serving, s.Released = 0, c.Release
 	case c.Noted:
 		s.LostSince = time.Time{}
+	case c.Format != 0:
+		s.Format = max(s.Format, c.Format)
 	}
 }
 
@@ -198,5 +205,5 @@ func stateOf(snapshot *pb.Snapshot) (s state, err error) {
 	if err := json.Unmarshal(snapshot.GetData(), &s); err != nil {
 		return s, fmt.Errorf("the state of the group: %w", err)
 	}
-	return s, nil
+	return s, s.checkFormat(Format)
 }

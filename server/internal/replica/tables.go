@@ -10,6 +10,8 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/server/internal/raftlog"
+	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
 
@@ -22,6 +24,7 @@ type tables struct {
 	retryAt bootTime
 	lastErr string
 	lookAt  bootTime // when examine looks for the file again
+	forked  bool     // identity.Forked: the tables neither follow the log nor serve
 
 	mu     sync.Mutex
 	dev    *boltdev.Device // nil while closed; guarded by mu
@@ -125,6 +128,42 @@ func (t *tables) accept(dev *boltdev.Device, id identity) error {
 	return errors.New("its database is not the one that belongs to its log")
 }
 
+// forkedBy reports whether tables with a transno have commits that did not come from the log which ends in this state.
+// A program that knows no replicas makes such commits.
+func (s *state) forkedBy(transno store.Transno) bool {
+	switch {
+	case transno <= s.Transno:
+		return false
+	case len(s.Members) == 1: // Nobody has other tables, so strake check may repair them.
+		return false
+	case s.ElectionCount == 0: // The founder has committed alone until its first entry.
+		return uint64(transno)>>store.CountBits > s.Starts
+	}
+	return true
+}
+
+// checkFork compares the tables with the log at a start. The result is stored, because it no longer shows once the
+// log has grown.
+func (g *Group) checkFork(log *raftlog.Log) error {
+	s, err := finalState(log)
+	if err != nil {
+		return err
+	}
+	if dev := g.tables.device(); g.identity().Forked || (dev != nil && s.forkedBy(dev.Last())) {
+		g.tables.distrust("its database has commits that its log did not make")
+		return g.setForked(true)
+	}
+	return nil
+}
+
+func (g *Group) setForked(forked bool) error {
+	g.tables.forked = forked
+	if g.identity().Forked == forked {
+		return nil
+	}
+	return g.setIdentity(func(id *identity) { id.Forked = forked })
+}
+
 // examine notes damage that the device has found.
 func (t *tables) examine() {
 	if dev := t.device(); dev != nil {
@@ -165,7 +204,7 @@ func (n *node) eachChange(after, last uint64, fn func(index uint64, changes bolt
 // catchUp applies the log up to a state, and reports whether the tables have reached that.
 func (t *tables) catchUp(ctx context.Context, n *node, to state) bool {
 	dev := t.device()
-	if dev == nil {
+	if dev == nil || t.forked {
 		return false
 	}
 	err := n.eachChange(max(t.applied.Load(), n.covered(dev.Last())), to.Index, func(index uint64, changes boltdev.Entry) error {

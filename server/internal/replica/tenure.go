@@ -22,6 +22,8 @@ type Tenure struct {
 	Founding bool
 	// LostSince, unless it is zero, says that commits from then on may have been lost by a force. Call TakenNote once the tables say so.
 	LostSince time.Time
+	// Forced counts the forces that the group has gone through.
+	Forced uint64
 
 	n   *node
 	l   *leadership
@@ -107,7 +109,7 @@ func (g *Group) takeOver(n *node, l *leadership) {
 	} else if v.leading == l && g.tables.catchUp(g.ctx, n, v.state) {
 		g.o.Log.Info("this replica leads", "cause", cause, "starts", v.Starts)
 		g.o.Stats.Note(stats.Event{Kind: stats.EventNode, Subject: election.Leader, Title: "became the leader of the replicas", Cause: cause})
-		g.serve(&Tenure{Device: dev, LostSince: v.LostSince, n: n, l: l}, v.Starts)
+		g.serve(&Tenure{Device: dev, LostSince: v.LostSince, Forced: v.Forced, n: n, l: l}, v.Starts)
 	}
 }
 
