@@ -121,6 +121,8 @@ const (
 	OpAdvise
 	// OpHeal is an MDT's work on copies (HealRequest, HealReply).
 	OpHeal
+	// OpProve exchanges the positions of MDT and OST (ProveRequest, ProveReply).
+	OpProve
 )
 
 // Calls of a server to a client.
@@ -168,6 +170,7 @@ var opNames = map[Op]string{
 	OpBlockingAST:   "ldlm_bl_callback", OpCompletionAST: "ldlm_cp_callback", OpGlimpseAST: "ldlm_gl_callback",
 	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror", OpHeal: "heal",
 	OpTrash: "trash", OpReclaim: "reclaim", OpDelegate: "delegate", OpBatch: "batch", OpRecall: "writeback_recall",
+	OpProve: "prove",
 }
 
 // Known reports whether the operation is one of this version.

@@ -28,6 +28,67 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type ConnectReply_Verdict int32
+
+const (
+	// NONE comes from an OST that does not know incarnations.
+	ConnectReply_NONE         ConnectReply_Verdict = 0
+	ConnectReply_CURRENT      ConnectReply_Verdict = 1
+	ConnectReply_OST_OUTDATED ConnectReply_Verdict = 2
+	// The others refuse the MDT as fenced_by does. CHALLENGE asks it to connect again, with challenge in Proof.reached or Proof.missed.
+	ConnectReply_CHALLENGE    ConnectReply_Verdict = 3
+	ConnectReply_MDT_OUTDATED ConnectReply_Verdict = 4
+	// MDT_DUPLICATE says that another copy of the MDT is running.
+	ConnectReply_MDT_DUPLICATE ConnectReply_Verdict = 5
+)
+
+// Enum value maps for ConnectReply_Verdict.
+var (
+	ConnectReply_Verdict_name = map[int32]string{
+		0: "NONE",
+		1: "CURRENT",
+		2: "OST_OUTDATED",
+		3: "CHALLENGE",
+		4: "MDT_OUTDATED",
+		5: "MDT_DUPLICATE",
+	}
+	ConnectReply_Verdict_value = map[string]int32{
+		"NONE":          0,
+		"CURRENT":       1,
+		"OST_OUTDATED":  2,
+		"CHALLENGE":     3,
+		"MDT_OUTDATED":  4,
+		"MDT_DUPLICATE": 5,
+	}
+)
+
+func (x ConnectReply_Verdict) Enum() *ConnectReply_Verdict {
+	p := new(ConnectReply_Verdict)
+	*p = x
+	return p
+}
+
+func (x ConnectReply_Verdict) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ConnectReply_Verdict) Descriptor() protoreflect.EnumDescriptor {
+	return file_wire_proto_enumTypes[0].Descriptor()
+}
+
+func (ConnectReply_Verdict) Type() protoreflect.EnumType {
+	return &file_wire_proto_enumTypes[0]
+}
+
+func (x ConnectReply_Verdict) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ConnectReply_Verdict.Descriptor instead.
+func (ConnectReply_Verdict) EnumDescriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{10, 0}
+}
+
 type MirrorRequest_Verb int32
 
 const (
@@ -73,11 +134,11 @@ func (x MirrorRequest_Verb) String() string {
 }
 
 func (MirrorRequest_Verb) Descriptor() protoreflect.EnumDescriptor {
-	return file_wire_proto_enumTypes[0].Descriptor()
+	return file_wire_proto_enumTypes[1].Descriptor()
 }
 
 func (MirrorRequest_Verb) Type() protoreflect.EnumType {
-	return &file_wire_proto_enumTypes[0]
+	return &file_wire_proto_enumTypes[1]
 }
 
 func (x MirrorRequest_Verb) Number() protoreflect.EnumNumber {
@@ -86,7 +147,7 @@ func (x MirrorRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MirrorRequest_Verb.Descriptor instead.
 func (MirrorRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{112, 0}
+	return file_wire_proto_rawDescGZIP(), []int{117, 0}
 }
 
 type HealRequest_Verb int32
@@ -153,11 +214,11 @@ func (x HealRequest_Verb) String() string {
 }
 
 func (HealRequest_Verb) Descriptor() protoreflect.EnumDescriptor {
-	return file_wire_proto_enumTypes[1].Descriptor()
+	return file_wire_proto_enumTypes[2].Descriptor()
 }
 
 func (HealRequest_Verb) Type() protoreflect.EnumType {
-	return &file_wire_proto_enumTypes[1]
+	return &file_wire_proto_enumTypes[2]
 }
 
 func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
@@ -166,7 +227,7 @@ func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealRequest_Verb.Descriptor instead.
 func (HealRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{130, 0}
+	return file_wire_proto_rawDescGZIP(), []int{135, 0}
 }
 
 type Empty struct {
@@ -656,8 +717,10 @@ type ConnectRequest struct {
 	Instance      uint64 `protobuf:"varint,11,opt,name=instance,proto3" json:"instance,omitempty"`
 	LastCommitted uint64 `protobuf:"varint,12,opt,name=last_committed,json=lastCommitted,proto3" json:"last_committed,omitempty"`
 	// epoch orders the starts of the MDT whose objects are in group (MDT to OST). 0: the MDT does not know the fence.
-	Epoch         uint64 `protobuf:"varint,13,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Group         uint32 `protobuf:"varint,14,opt,name=group,proto3" json:"group,omitempty"`
+	Epoch uint64 `protobuf:"varint,13,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Group uint32 `protobuf:"varint,14,opt,name=group,proto3" json:"group,omitempty"`
+	// proof is absent for an MDT that does not know incarnations (MDT to OST).
+	Proof         *Proof `protobuf:"bytes,15,opt,name=proof,proto3" json:"proof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -790,6 +853,349 @@ func (x *ConnectRequest) GetGroup() uint32 {
 	return 0
 }
 
+func (x *ConnectRequest) GetProof() *Proof {
+	if x != nil {
+		return x.Proof
+	}
+	return nil
+}
+
+// Position is a point in the history of a target's data directory: one start of the target, and a transno that this start has committed.
+type Position struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation   uint64                 `protobuf:"fixed64,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Committed     uint64                 `protobuf:"varint,2,opt,name=committed,proto3" json:"committed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Position) Reset() {
+	*x = Position{}
+	mi := &file_wire_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Position) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Position) ProtoMessage() {}
+
+func (x *Position) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Position.ProtoReflect.Descriptor instead.
+func (*Position) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Position) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *Position) GetCommitted() uint64 {
+	if x != nil {
+		return x.Committed
+	}
+	return 0
+}
+
+// Proof is what an MDT tells an OST so that each can be checked against what the other has seen.
+type Proof struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// mdt is where the MDT is now. It is absent while replicas of an older format keep it from storing positions.
+	Mdt *Position `protobuf:"bytes,1,opt,name=mdt,proto3" json:"mdt,omitempty"`
+	// ost is the OST's position as the MDT has stored it.
+	Ost *Position `protobuf:"bytes,2,opt,name=ost,proto3" json:"ost,omitempty"`
+	// reached are the ends of some of the MDT's earlier incarnations. missed is a challenge that the MDT's history does not contain.
+	Reached []*Position `protobuf:"bytes,3,rep,name=reached,proto3" json:"reached,omitempty"`
+	Missed  *Position   `protobuf:"bytes,4,opt,name=missed,proto3" json:"missed,omitempty"`
+	// restore names the MDT's last restore or force, 0 for none. takes_over says that the MDT has not met this OST since.
+	Restore       uint64 `protobuf:"fixed64,5,opt,name=restore,proto3" json:"restore,omitempty"`
+	TakesOver     bool   `protobuf:"varint,6,opt,name=takes_over,json=takesOver,proto3" json:"takes_over,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Proof) Reset() {
+	*x = Proof{}
+	mi := &file_wire_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Proof) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Proof) ProtoMessage() {}
+
+func (x *Proof) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Proof.ProtoReflect.Descriptor instead.
+func (*Proof) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Proof) GetMdt() *Position {
+	if x != nil {
+		return x.Mdt
+	}
+	return nil
+}
+
+func (x *Proof) GetOst() *Position {
+	if x != nil {
+		return x.Ost
+	}
+	return nil
+}
+
+func (x *Proof) GetReached() []*Position {
+	if x != nil {
+		return x.Reached
+	}
+	return nil
+}
+
+func (x *Proof) GetMissed() *Position {
+	if x != nil {
+		return x.Missed
+	}
+	return nil
+}
+
+func (x *Proof) GetRestore() uint64 {
+	if x != nil {
+		return x.Restore
+	}
+	return 0
+}
+
+func (x *Proof) GetTakesOver() bool {
+	if x != nil {
+		return x.TakesOver
+	}
+	return false
+}
+
+type ProveRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// mdt and ost are as in Proof. The OST begins to serve clients when ost names its present incarnation.
+	Mdt *Position `protobuf:"bytes,1,opt,name=mdt,proto3" json:"mdt,omitempty"`
+	Ost *Position `protobuf:"bytes,2,opt,name=ost,proto3" json:"ost,omitempty"`
+	// rollback, if not 0, repeats that of a reply, and the OST refuses the request if it has changed. outdated are objects that must not
+	// be served. cleared says that all others may.
+	Rollback      uint64            `protobuf:"fixed64,3,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	Outdated      []*OutdatedObject `protobuf:"bytes,4,rep,name=outdated,proto3" json:"outdated,omitempty"`
+	Cleared       bool              `protobuf:"varint,5,opt,name=cleared,proto3" json:"cleared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProveRequest) Reset() {
+	*x = ProveRequest{}
+	mi := &file_wire_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProveRequest) ProtoMessage() {}
+
+func (x *ProveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProveRequest.ProtoReflect.Descriptor instead.
+func (*ProveRequest) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ProveRequest) GetMdt() *Position {
+	if x != nil {
+		return x.Mdt
+	}
+	return nil
+}
+
+func (x *ProveRequest) GetOst() *Position {
+	if x != nil {
+		return x.Ost
+	}
+	return nil
+}
+
+func (x *ProveRequest) GetRollback() uint64 {
+	if x != nil {
+		return x.Rollback
+	}
+	return 0
+}
+
+func (x *ProveRequest) GetOutdated() []*OutdatedObject {
+	if x != nil {
+		return x.Outdated
+	}
+	return nil
+}
+
+func (x *ProveRequest) GetCleared() bool {
+	if x != nil {
+		return x.Cleared
+	}
+	return false
+}
+
+type OutdatedObject struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Object *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// size is what the file's size implies for the object.
+	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutdatedObject) Reset() {
+	*x = OutdatedObject{}
+	mi := &file_wire_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutdatedObject) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutdatedObject) ProtoMessage() {}
+
+func (x *OutdatedObject) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutdatedObject.ProtoReflect.Descriptor instead.
+func (*OutdatedObject) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *OutdatedObject) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *OutdatedObject) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+type ProveReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ost   *Position              `protobuf:"bytes,1,opt,name=ost,proto3" json:"ost,omitempty"`
+	// rollback is not 0 while the OST's directory is outdated. The directory has the data of all files that have not changed since the MDT's
+	// transno baseline; 0 vouches for none.
+	Rollback      uint64 `protobuf:"fixed64,2,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	Baseline      uint64 `protobuf:"varint,3,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProveReply) Reset() {
+	*x = ProveReply{}
+	mi := &file_wire_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProveReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProveReply) ProtoMessage() {}
+
+func (x *ProveReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProveReply.ProtoReflect.Descriptor instead.
+func (*ProveReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ProveReply) GetOst() *Position {
+	if x != nil {
+		return x.Ost
+	}
+	return nil
+}
+
+func (x *ProveReply) GetRollback() uint64 {
+	if x != nil {
+		return x.Rollback
+	}
+	return 0
+}
+
+func (x *ProveReply) GetBaseline() uint64 {
+	if x != nil {
+		return x.Baseline
+	}
+	return 0
+}
+
 type ConnectReply struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -828,14 +1234,17 @@ type ConnectReply struct {
 	// quota_serial is the highest serial that a quota master has sent since the OST started (OST to MDT).
 	QuotaSerial uint64 `protobuf:"varint,22,opt,name=quota_serial,json=quotaSerial,proto3" json:"quota_serial,omitempty"`
 	// fs_uuid is as in Config (MGS).
-	FsUuid        []byte `protobuf:"bytes,23,opt,name=fs_uuid,json=fsUuid,proto3" json:"fs_uuid,omitempty"`
+	FsUuid []byte `protobuf:"bytes,23,opt,name=fs_uuid,json=fsUuid,proto3" json:"fs_uuid,omitempty"`
+	// verdict replies to a Proof (OST to MDT).
+	Verdict       ConnectReply_Verdict `protobuf:"varint,24,opt,name=verdict,proto3,enum=strake.wire.ConnectReply_Verdict" json:"verdict,omitempty"`
+	Challenge     *Position            `protobuf:"bytes,25,opt,name=challenge,proto3" json:"challenge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConnectReply) Reset() {
 	*x = ConnectReply{}
-	mi := &file_wire_proto_msgTypes[5]
+	mi := &file_wire_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +1256,7 @@ func (x *ConnectReply) String() string {
 func (*ConnectReply) ProtoMessage() {}
 
 func (x *ConnectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[5]
+	mi := &file_wire_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +1269,7 @@ func (x *ConnectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectReply.ProtoReflect.Descriptor instead.
 func (*ConnectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{5}
+	return file_wire_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ConnectReply) GetVersion() uint32 {
@@ -1017,6 +1426,20 @@ func (x *ConnectReply) GetFsUuid() []byte {
 	return nil
 }
 
+func (x *ConnectReply) GetVerdict() ConnectReply_Verdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return ConnectReply_NONE
+}
+
+func (x *ConnectReply) GetChallenge() *Position {
+	if x != nil {
+		return x.Challenge
+	}
+	return nil
+}
+
 // ReplayRequest is a request that an earlier start of the target had answered, and whose change it may have lost. Bulk, if
 // the first request had any, goes with it. It is answered as that one.
 type ReplayRequest struct {
@@ -1035,7 +1458,7 @@ type ReplayRequest struct {
 
 func (x *ReplayRequest) Reset() {
 	*x = ReplayRequest{}
-	mi := &file_wire_proto_msgTypes[6]
+	mi := &file_wire_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1470,7 @@ func (x *ReplayRequest) String() string {
 func (*ReplayRequest) ProtoMessage() {}
 
 func (x *ReplayRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[6]
+	mi := &file_wire_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1483,7 @@ func (x *ReplayRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayRequest.ProtoReflect.Descriptor instead.
 func (*ReplayRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{6}
+	return file_wire_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplayRequest) GetOp() uint32 {
@@ -1116,7 +1539,7 @@ type ReplayDoneRequest struct {
 
 func (x *ReplayDoneRequest) Reset() {
 	*x = ReplayDoneRequest{}
-	mi := &file_wire_proto_msgTypes[7]
+	mi := &file_wire_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1551,7 @@ func (x *ReplayDoneRequest) String() string {
 func (*ReplayDoneRequest) ProtoMessage() {}
 
 func (x *ReplayDoneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[7]
+	mi := &file_wire_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1564,7 @@ func (x *ReplayDoneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayDoneRequest.ProtoReflect.Descriptor instead.
 func (*ReplayDoneRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{7}
+	return file_wire_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplayDoneRequest) GetStage() uint32 {
@@ -1175,7 +1598,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_wire_proto_msgTypes[8]
+	mi := &file_wire_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1610,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[8]
+	mi := &file_wire_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1623,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{8}
+	return file_wire_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *InspectRequest) GetTable() []byte {
@@ -1279,7 +1702,7 @@ type DamagedRange struct {
 
 func (x *DamagedRange) Reset() {
 	*x = DamagedRange{}
-	mi := &file_wire_proto_msgTypes[9]
+	mi := &file_wire_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1291,7 +1714,7 @@ func (x *DamagedRange) String() string {
 func (*DamagedRange) ProtoMessage() {}
 
 func (x *DamagedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[9]
+	mi := &file_wire_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1304,7 +1727,7 @@ func (x *DamagedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedRange.ProtoReflect.Descriptor instead.
 func (*DamagedRange) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{9}
+	return file_wire_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DamagedRange) GetTable() []byte {
@@ -1352,7 +1775,7 @@ type InspectReply struct {
 
 func (x *InspectReply) Reset() {
 	*x = InspectReply{}
-	mi := &file_wire_proto_msgTypes[10]
+	mi := &file_wire_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1787,7 @@ func (x *InspectReply) String() string {
 func (*InspectReply) ProtoMessage() {}
 
 func (x *InspectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[10]
+	mi := &file_wire_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1800,7 @@ func (x *InspectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectReply.ProtoReflect.Descriptor instead.
 func (*InspectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{10}
+	return file_wire_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *InspectReply) GetKeys() [][]byte {
@@ -1455,7 +1878,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_wire_proto_msgTypes[11]
+	mi := &file_wire_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +1890,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[11]
+	mi := &file_wire_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1480,7 +1903,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{11}
+	return file_wire_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Problem) GetKind() []byte {
@@ -1598,7 +2021,7 @@ type RepairRequest struct {
 
 func (x *RepairRequest) Reset() {
 	*x = RepairRequest{}
-	mi := &file_wire_proto_msgTypes[12]
+	mi := &file_wire_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +2033,7 @@ func (x *RepairRequest) String() string {
 func (*RepairRequest) ProtoMessage() {}
 
 func (x *RepairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[12]
+	mi := &file_wire_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +2046,7 @@ func (x *RepairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRequest.ProtoReflect.Descriptor instead.
 func (*RepairRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{12}
+	return file_wire_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RepairRequest) GetProblems() []*Problem {
@@ -1644,7 +2067,7 @@ type RepairReply struct {
 
 func (x *RepairReply) Reset() {
 	*x = RepairReply{}
-	mi := &file_wire_proto_msgTypes[13]
+	mi := &file_wire_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +2079,7 @@ func (x *RepairReply) String() string {
 func (*RepairReply) ProtoMessage() {}
 
 func (x *RepairReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[13]
+	mi := &file_wire_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +2092,7 @@ func (x *RepairReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairReply.ProtoReflect.Descriptor instead.
 func (*RepairReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{13}
+	return file_wire_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RepairReply) GetDone() [][]byte {
@@ -1697,7 +2120,7 @@ type StatfsRequest struct {
 
 func (x *StatfsRequest) Reset() {
 	*x = StatfsRequest{}
-	mi := &file_wire_proto_msgTypes[14]
+	mi := &file_wire_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +2132,7 @@ func (x *StatfsRequest) String() string {
 func (*StatfsRequest) ProtoMessage() {}
 
 func (x *StatfsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[14]
+	mi := &file_wire_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +2145,7 @@ func (x *StatfsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatfsRequest.ProtoReflect.Descriptor instead.
 func (*StatfsRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{14}
+	return file_wire_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StatfsRequest) GetSeq() uint64 {
@@ -1764,7 +2187,7 @@ type StatfsReply struct {
 
 func (x *StatfsReply) Reset() {
 	*x = StatfsReply{}
-	mi := &file_wire_proto_msgTypes[15]
+	mi := &file_wire_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +2199,7 @@ func (x *StatfsReply) String() string {
 func (*StatfsReply) ProtoMessage() {}
 
 func (x *StatfsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[15]
+	mi := &file_wire_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +2212,7 @@ func (x *StatfsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatfsReply.ProtoReflect.Descriptor instead.
 func (*StatfsReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{15}
+	return file_wire_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StatfsReply) GetTotalBytes() uint64 {
@@ -1894,7 +2317,7 @@ type DamagedRequest struct {
 
 func (x *DamagedRequest) Reset() {
 	*x = DamagedRequest{}
-	mi := &file_wire_proto_msgTypes[16]
+	mi := &file_wire_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1906,7 +2329,7 @@ func (x *DamagedRequest) String() string {
 func (*DamagedRequest) ProtoMessage() {}
 
 func (x *DamagedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[16]
+	mi := &file_wire_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1919,7 +2342,7 @@ func (x *DamagedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedRequest.ProtoReflect.Descriptor instead.
 func (*DamagedRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{16}
+	return file_wire_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DamagedRequest) GetAfter() []byte {
@@ -1942,7 +2365,7 @@ type DamagedReply struct {
 
 func (x *DamagedReply) Reset() {
 	*x = DamagedReply{}
-	mi := &file_wire_proto_msgTypes[17]
+	mi := &file_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2377,7 @@ func (x *DamagedReply) String() string {
 func (*DamagedReply) ProtoMessage() {}
 
 func (x *DamagedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[17]
+	mi := &file_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2390,7 @@ func (x *DamagedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReply.ProtoReflect.Descriptor instead.
 func (*DamagedReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{17}
+	return file_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DamagedReply) GetFids() []byte {
@@ -2009,7 +2432,7 @@ type LVB struct {
 
 func (x *LVB) Reset() {
 	*x = LVB{}
-	mi := &file_wire_proto_msgTypes[18]
+	mi := &file_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2021,7 +2444,7 @@ func (x *LVB) String() string {
 func (*LVB) ProtoMessage() {}
 
 func (x *LVB) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[18]
+	mi := &file_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2034,7 +2457,7 @@ func (x *LVB) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LVB.ProtoReflect.Descriptor instead.
 func (*LVB) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{18}
+	return file_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LVB) GetSize() uint64 {
@@ -2124,7 +2547,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_wire_proto_msgTypes[19]
+	mi := &file_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2136,7 +2559,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[19]
+	mi := &file_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2149,7 +2572,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{19}
+	return file_wire_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EnqueueRequest) GetOwn() uint64 {
@@ -2329,7 +2752,7 @@ type EnqueueReply struct {
 
 func (x *EnqueueReply) Reset() {
 	*x = EnqueueReply{}
-	mi := &file_wire_proto_msgTypes[20]
+	mi := &file_wire_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2764,7 @@ func (x *EnqueueReply) String() string {
 func (*EnqueueReply) ProtoMessage() {}
 
 func (x *EnqueueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[20]
+	mi := &file_wire_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2777,7 @@ func (x *EnqueueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueReply.ProtoReflect.Descriptor instead.
 func (*EnqueueReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{20}
+	return file_wire_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EnqueueReply) GetLock() uint64 {
@@ -2482,7 +2905,7 @@ type LockWant struct {
 
 func (x *LockWant) Reset() {
 	*x = LockWant{}
-	mi := &file_wire_proto_msgTypes[21]
+	mi := &file_wire_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2917,7 @@ func (x *LockWant) String() string {
 func (*LockWant) ProtoMessage() {}
 
 func (x *LockWant) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[21]
+	mi := &file_wire_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2930,7 @@ func (x *LockWant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockWant.ProtoReflect.Descriptor instead.
 func (*LockWant) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{21}
+	return file_wire_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LockWant) GetOwn() uint64 {
@@ -2561,7 +2984,7 @@ type LockGrant struct {
 
 func (x *LockGrant) Reset() {
 	*x = LockGrant{}
-	mi := &file_wire_proto_msgTypes[22]
+	mi := &file_wire_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2996,7 @@ func (x *LockGrant) String() string {
 func (*LockGrant) ProtoMessage() {}
 
 func (x *LockGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[22]
+	mi := &file_wire_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +3009,7 @@ func (x *LockGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockGrant.ProtoReflect.Descriptor instead.
 func (*LockGrant) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{22}
+	return file_wire_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LockGrant) GetOwn() uint64 {
@@ -2693,7 +3116,7 @@ type ConvertRequest struct {
 
 func (x *ConvertRequest) Reset() {
 	*x = ConvertRequest{}
-	mi := &file_wire_proto_msgTypes[23]
+	mi := &file_wire_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +3128,7 @@ func (x *ConvertRequest) String() string {
 func (*ConvertRequest) ProtoMessage() {}
 
 func (x *ConvertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[23]
+	mi := &file_wire_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +3141,7 @@ func (x *ConvertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertRequest.ProtoReflect.Descriptor instead.
 func (*ConvertRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{23}
+	return file_wire_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ConvertRequest) GetLock() uint64 {
@@ -2757,7 +3180,7 @@ type ConvertReply struct {
 
 func (x *ConvertReply) Reset() {
 	*x = ConvertReply{}
-	mi := &file_wire_proto_msgTypes[24]
+	mi := &file_wire_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2769,7 +3192,7 @@ func (x *ConvertReply) String() string {
 func (*ConvertReply) ProtoMessage() {}
 
 func (x *ConvertReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[24]
+	mi := &file_wire_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2782,7 +3205,7 @@ func (x *ConvertReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertReply.ProtoReflect.Descriptor instead.
 func (*ConvertReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{24}
+	return file_wire_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ConvertReply) GetMode() uint32 {
@@ -2843,7 +3266,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_wire_proto_msgTypes[25]
+	mi := &file_wire_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +3278,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[25]
+	mi := &file_wire_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +3291,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{25}
+	return file_wire_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CancelRequest) GetLocks() []uint64 {
@@ -2911,7 +3334,7 @@ type CachedOpen struct {
 
 func (x *CachedOpen) Reset() {
 	*x = CachedOpen{}
-	mi := &file_wire_proto_msgTypes[26]
+	mi := &file_wire_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2923,7 +3346,7 @@ func (x *CachedOpen) String() string {
 func (*CachedOpen) ProtoMessage() {}
 
 func (x *CachedOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[26]
+	mi := &file_wire_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2936,7 +3359,7 @@ func (x *CachedOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CachedOpen.ProtoReflect.Descriptor instead.
 func (*CachedOpen) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{26}
+	return file_wire_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CachedOpen) GetSeq() uint64 {
@@ -2976,7 +3399,7 @@ type CancelReply struct {
 
 func (x *CancelReply) Reset() {
 	*x = CancelReply{}
-	mi := &file_wire_proto_msgTypes[27]
+	mi := &file_wire_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2988,7 +3411,7 @@ func (x *CancelReply) String() string {
 func (*CancelReply) ProtoMessage() {}
 
 func (x *CancelReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[27]
+	mi := &file_wire_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3001,7 +3424,7 @@ func (x *CancelReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelReply.ProtoReflect.Descriptor instead.
 func (*CancelReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{27}
+	return file_wire_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CancelReply) GetSlv() uint64 {
@@ -3049,7 +3472,7 @@ type ProlongRequest struct {
 
 func (x *ProlongRequest) Reset() {
 	*x = ProlongRequest{}
-	mi := &file_wire_proto_msgTypes[28]
+	mi := &file_wire_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3061,7 +3484,7 @@ func (x *ProlongRequest) String() string {
 func (*ProlongRequest) ProtoMessage() {}
 
 func (x *ProlongRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[28]
+	mi := &file_wire_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3074,7 +3497,7 @@ func (x *ProlongRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProlongRequest.ProtoReflect.Descriptor instead.
 func (*ProlongRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{28}
+	return file_wire_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ProlongRequest) GetLocks() []uint64 {
@@ -3096,7 +3519,7 @@ type ProlongReply struct {
 
 func (x *ProlongReply) Reset() {
 	*x = ProlongReply{}
-	mi := &file_wire_proto_msgTypes[29]
+	mi := &file_wire_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3108,7 +3531,7 @@ func (x *ProlongReply) String() string {
 func (*ProlongReply) ProtoMessage() {}
 
 func (x *ProlongReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[29]
+	mi := &file_wire_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3121,7 +3544,7 @@ func (x *ProlongReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProlongReply.ProtoReflect.Descriptor instead.
 func (*ProlongReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{29}
+	return file_wire_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ProlongReply) GetUnknown() []uint64 {
@@ -3164,7 +3587,7 @@ type FlockRequest struct {
 
 func (x *FlockRequest) Reset() {
 	*x = FlockRequest{}
-	mi := &file_wire_proto_msgTypes[30]
+	mi := &file_wire_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3176,7 +3599,7 @@ func (x *FlockRequest) String() string {
 func (*FlockRequest) ProtoMessage() {}
 
 func (x *FlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[30]
+	mi := &file_wire_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3189,7 +3612,7 @@ func (x *FlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlockRequest.ProtoReflect.Descriptor instead.
 func (*FlockRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{30}
+	return file_wire_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FlockRequest) GetResSeq() uint64 {
@@ -3271,7 +3694,7 @@ type FlockReply struct {
 
 func (x *FlockReply) Reset() {
 	*x = FlockReply{}
-	mi := &file_wire_proto_msgTypes[31]
+	mi := &file_wire_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3283,7 +3706,7 @@ func (x *FlockReply) String() string {
 func (*FlockReply) ProtoMessage() {}
 
 func (x *FlockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[31]
+	mi := &file_wire_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3296,7 +3719,7 @@ func (x *FlockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlockReply.ProtoReflect.Descriptor instead.
 func (*FlockReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{31}
+	return file_wire_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FlockReply) GetHeld() bool {
@@ -3366,7 +3789,7 @@ type BlockingAST struct {
 
 func (x *BlockingAST) Reset() {
 	*x = BlockingAST{}
-	mi := &file_wire_proto_msgTypes[32]
+	mi := &file_wire_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3801,7 @@ func (x *BlockingAST) String() string {
 func (*BlockingAST) ProtoMessage() {}
 
 func (x *BlockingAST) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[32]
+	mi := &file_wire_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3814,7 @@ func (x *BlockingAST) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockingAST.ProtoReflect.Descriptor instead.
 func (*BlockingAST) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{32}
+	return file_wire_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BlockingAST) GetOwn() uint64 {
@@ -3495,7 +3918,7 @@ type BlockingBatch struct {
 
 func (x *BlockingBatch) Reset() {
 	*x = BlockingBatch{}
-	mi := &file_wire_proto_msgTypes[33]
+	mi := &file_wire_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3930,7 @@ func (x *BlockingBatch) String() string {
 func (*BlockingBatch) ProtoMessage() {}
 
 func (x *BlockingBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[33]
+	mi := &file_wire_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3943,7 @@ func (x *BlockingBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockingBatch.ProtoReflect.Descriptor instead.
 func (*BlockingBatch) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{33}
+	return file_wire_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BlockingBatch) GetAsts() []*BlockingAST {
@@ -3540,7 +3963,7 @@ type BlockingBatchReply struct {
 
 func (x *BlockingBatchReply) Reset() {
 	*x = BlockingBatchReply{}
-	mi := &file_wire_proto_msgTypes[34]
+	mi := &file_wire_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3552,7 +3975,7 @@ func (x *BlockingBatchReply) String() string {
 func (*BlockingBatchReply) ProtoMessage() {}
 
 func (x *BlockingBatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[34]
+	mi := &file_wire_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3565,7 +3988,7 @@ func (x *BlockingBatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockingBatchReply.ProtoReflect.Descriptor instead.
 func (*BlockingBatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{34}
+	return file_wire_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BlockingBatchReply) GetUnknown() []uint64 {
@@ -3602,7 +4025,7 @@ type CompletionAST struct {
 
 func (x *CompletionAST) Reset() {
 	*x = CompletionAST{}
-	mi := &file_wire_proto_msgTypes[35]
+	mi := &file_wire_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3614,7 +4037,7 @@ func (x *CompletionAST) String() string {
 func (*CompletionAST) ProtoMessage() {}
 
 func (x *CompletionAST) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[35]
+	mi := &file_wire_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3627,7 +4050,7 @@ func (x *CompletionAST) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompletionAST.ProtoReflect.Descriptor instead.
 func (*CompletionAST) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{35}
+	return file_wire_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CompletionAST) GetOwn() uint64 {
@@ -3762,7 +4185,7 @@ type GlimpseAST struct {
 
 func (x *GlimpseAST) Reset() {
 	*x = GlimpseAST{}
-	mi := &file_wire_proto_msgTypes[36]
+	mi := &file_wire_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3774,7 +4197,7 @@ func (x *GlimpseAST) String() string {
 func (*GlimpseAST) ProtoMessage() {}
 
 func (x *GlimpseAST) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[36]
+	mi := &file_wire_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3787,7 +4210,7 @@ func (x *GlimpseAST) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseAST.ProtoReflect.Descriptor instead.
 func (*GlimpseAST) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{36}
+	return file_wire_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GlimpseAST) GetOwn() uint64 {
@@ -3828,7 +4251,7 @@ type GlimpseReply struct {
 
 func (x *GlimpseReply) Reset() {
 	*x = GlimpseReply{}
-	mi := &file_wire_proto_msgTypes[37]
+	mi := &file_wire_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3840,7 +4263,7 @@ func (x *GlimpseReply) String() string {
 func (*GlimpseReply) ProtoMessage() {}
 
 func (x *GlimpseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[37]
+	mi := &file_wire_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3853,7 +4276,7 @@ func (x *GlimpseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseReply.ProtoReflect.Descriptor instead.
 func (*GlimpseReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{37}
+	return file_wire_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GlimpseReply) GetLvb() *LVB {
@@ -3887,13 +4310,17 @@ type Target struct {
 	Integrity *Integrity `protobuf:"bytes,42,opt,name=integrity,proto3" json:"integrity,omitempty"`
 	// failure_domain names the OSTs that can fail together; empty for an OST that does not know mirrors.
 	FailureDomain []byte `protobuf:"bytes,43,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
+	// rolled_back says that the running OST has found its directory outdated.
+	RolledBack bool `protobuf:"varint,50,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	// duplicate names a process that has lately tried to serve the target beside its server.
+	Duplicate     []byte `protobuf:"bytes,51,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_wire_proto_msgTypes[38]
+	mi := &file_wire_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3905,7 +4332,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[38]
+	mi := &file_wire_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3918,7 +4345,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{38}
+	return file_wire_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Target) GetName() []byte {
@@ -4026,6 +4453,20 @@ func (x *Target) GetFailureDomain() []byte {
 	return nil
 }
 
+func (x *Target) GetRolledBack() bool {
+	if x != nil {
+		return x.RolledBack
+	}
+	return false
+}
+
+func (x *Target) GetDuplicate() []byte {
+	if x != nil {
+		return x.Duplicate
+	}
+	return nil
+}
+
 // Integrity is what reads and scrub have found on a target.
 type Integrity struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -4042,7 +4483,7 @@ type Integrity struct {
 
 func (x *Integrity) Reset() {
 	*x = Integrity{}
-	mi := &file_wire_proto_msgTypes[39]
+	mi := &file_wire_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4054,7 +4495,7 @@ func (x *Integrity) String() string {
 func (*Integrity) ProtoMessage() {}
 
 func (x *Integrity) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[39]
+	mi := &file_wire_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4067,7 +4508,7 @@ func (x *Integrity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Integrity.ProtoReflect.Descriptor instead.
 func (*Integrity) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{39}
+	return file_wire_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Integrity) GetDamagedFiles() uint64 {
@@ -4110,7 +4551,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_wire_proto_msgTypes[40]
+	mi := &file_wire_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4122,7 +4563,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[40]
+	mi := &file_wire_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4135,7 +4576,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{40}
+	return file_wire_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Damage) GetSeq() uint64 {
@@ -4178,7 +4619,7 @@ type RegisterRequest struct {
 
 func (x *RegisterRequest) Reset() {
 	*x = RegisterRequest{}
-	mi := &file_wire_proto_msgTypes[41]
+	mi := &file_wire_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4190,7 +4631,7 @@ func (x *RegisterRequest) String() string {
 func (*RegisterRequest) ProtoMessage() {}
 
 func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[41]
+	mi := &file_wire_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4203,7 +4644,7 @@ func (x *RegisterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterRequest.ProtoReflect.Descriptor instead.
 func (*RegisterRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{41}
+	return file_wire_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RegisterRequest) GetFsname() []byte {
@@ -4275,7 +4716,7 @@ type RegisterReply struct {
 
 func (x *RegisterReply) Reset() {
 	*x = RegisterReply{}
-	mi := &file_wire_proto_msgTypes[42]
+	mi := &file_wire_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4287,7 +4728,7 @@ func (x *RegisterReply) String() string {
 func (*RegisterReply) ProtoMessage() {}
 
 func (x *RegisterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[42]
+	mi := &file_wire_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4300,7 +4741,7 @@ func (x *RegisterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterReply.ProtoReflect.Descriptor instead.
 func (*RegisterReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{42}
+	return file_wire_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RegisterReply) GetIndex() uint32 {
@@ -4343,7 +4784,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_wire_proto_msgTypes[43]
+	mi := &file_wire_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4355,7 +4796,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[43]
+	mi := &file_wire_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4368,7 +4809,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{43}
+	return file_wire_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ConfigRequest) GetFsname() []byte {
@@ -4402,7 +4843,7 @@ type Param struct {
 
 func (x *Param) Reset() {
 	*x = Param{}
-	mi := &file_wire_proto_msgTypes[44]
+	mi := &file_wire_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4414,7 +4855,7 @@ func (x *Param) String() string {
 func (*Param) ProtoMessage() {}
 
 func (x *Param) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[44]
+	mi := &file_wire_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4427,7 +4868,7 @@ func (x *Param) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Param.ProtoReflect.Descriptor instead.
 func (*Param) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{44}
+	return file_wire_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Param) GetName() []byte {
@@ -4456,7 +4897,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_wire_proto_msgTypes[45]
+	mi := &file_wire_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4909,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[45]
+	mi := &file_wire_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4922,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{45}
+	return file_wire_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Pool) GetName() []byte {
@@ -4521,7 +4962,7 @@ type Config struct {
 
 func (x *Config) Reset() {
 	*x = Config{}
-	mi := &file_wire_proto_msgTypes[46]
+	mi := &file_wire_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4533,7 +4974,7 @@ func (x *Config) String() string {
 func (*Config) ProtoMessage() {}
 
 func (x *Config) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[46]
+	mi := &file_wire_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4546,7 +4987,7 @@ func (x *Config) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Config.ProtoReflect.Descriptor instead.
 func (*Config) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{46}
+	return file_wire_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Config) GetFsname() []byte {
@@ -4637,7 +5078,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_wire_proto_msgTypes[47]
+	mi := &file_wire_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4649,7 +5090,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[47]
+	mi := &file_wire_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4662,7 +5103,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{47}
+	return file_wire_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReportRequest) GetFsname() []byte {
@@ -4695,7 +5136,7 @@ type TellRequest struct {
 
 func (x *TellRequest) Reset() {
 	*x = TellRequest{}
-	mi := &file_wire_proto_msgTypes[48]
+	mi := &file_wire_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4707,7 +5148,7 @@ func (x *TellRequest) String() string {
 func (*TellRequest) ProtoMessage() {}
 
 func (x *TellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[48]
+	mi := &file_wire_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4720,7 +5161,7 @@ func (x *TellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TellRequest.ProtoReflect.Descriptor instead.
 func (*TellRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{48}
+	return file_wire_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TellRequest) GetFsname() []byte {
@@ -4763,7 +5204,7 @@ type TellReply struct {
 
 func (x *TellReply) Reset() {
 	*x = TellReply{}
-	mi := &file_wire_proto_msgTypes[49]
+	mi := &file_wire_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4775,7 +5216,7 @@ func (x *TellReply) String() string {
 func (*TellReply) ProtoMessage() {}
 
 func (x *TellReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[49]
+	mi := &file_wire_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4788,7 +5229,7 @@ func (x *TellReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TellReply.ProtoReflect.Descriptor instead.
 func (*TellReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{49}
+	return file_wire_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TellReply) GetName() []byte {
@@ -4819,7 +5260,7 @@ type GatherRequest struct {
 
 func (x *GatherRequest) Reset() {
 	*x = GatherRequest{}
-	mi := &file_wire_proto_msgTypes[50]
+	mi := &file_wire_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +5272,7 @@ func (x *GatherRequest) String() string {
 func (*GatherRequest) ProtoMessage() {}
 
 func (x *GatherRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[50]
+	mi := &file_wire_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +5285,7 @@ func (x *GatherRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatherRequest.ProtoReflect.Descriptor instead.
 func (*GatherRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{50}
+	return file_wire_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GatherRequest) GetFsname() []byte {
@@ -4884,7 +5325,7 @@ type Told struct {
 
 func (x *Told) Reset() {
 	*x = Told{}
-	mi := &file_wire_proto_msgTypes[51]
+	mi := &file_wire_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +5337,7 @@ func (x *Told) String() string {
 func (*Told) ProtoMessage() {}
 
 func (x *Told) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[51]
+	mi := &file_wire_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +5350,7 @@ func (x *Told) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Told.ProtoReflect.Descriptor instead.
 func (*Told) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{51}
+	return file_wire_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Told) GetName() []byte {
@@ -4966,7 +5407,7 @@ type GatherReply struct {
 
 func (x *GatherReply) Reset() {
 	*x = GatherReply{}
-	mi := &file_wire_proto_msgTypes[52]
+	mi := &file_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4978,7 +5419,7 @@ func (x *GatherReply) String() string {
 func (*GatherReply) ProtoMessage() {}
 
 func (x *GatherReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[52]
+	mi := &file_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4991,7 +5432,7 @@ func (x *GatherReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatherReply.ProtoReflect.Descriptor instead.
 func (*GatherReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{52}
+	return file_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GatherReply) GetSeen() uint64 {
@@ -5029,7 +5470,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_wire_proto_msgTypes[53]
+	mi := &file_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5482,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[53]
+	mi := &file_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5495,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{53}
+	return file_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AskRequest) GetFsname() []byte {
@@ -5094,7 +5535,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_wire_proto_msgTypes[54]
+	mi := &file_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5106,7 +5547,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[54]
+	mi := &file_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5119,7 +5560,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{54}
+	return file_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AskReply) GetBody() []byte {
@@ -5147,7 +5588,7 @@ type QuotaAsk struct {
 
 func (x *QuotaAsk) Reset() {
 	*x = QuotaAsk{}
-	mi := &file_wire_proto_msgTypes[55]
+	mi := &file_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5600,7 @@ func (x *QuotaAsk) String() string {
 func (*QuotaAsk) ProtoMessage() {}
 
 func (x *QuotaAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[55]
+	mi := &file_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5613,7 @@ func (x *QuotaAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAsk.ProtoReflect.Descriptor instead.
 func (*QuotaAsk) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{55}
+	return file_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *QuotaAsk) GetKind() uint32 {
@@ -5238,7 +5679,7 @@ type QuotaAskReply struct {
 
 func (x *QuotaAskReply) Reset() {
 	*x = QuotaAskReply{}
-	mi := &file_wire_proto_msgTypes[56]
+	mi := &file_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5691,7 @@ func (x *QuotaAskReply) String() string {
 func (*QuotaAskReply) ProtoMessage() {}
 
 func (x *QuotaAskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[56]
+	mi := &file_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5704,7 @@ func (x *QuotaAskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaAskReply.ProtoReflect.Descriptor instead.
 func (*QuotaAskReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{56}
+	return file_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *QuotaAskReply) GetShare() uint64 {
@@ -5321,7 +5762,7 @@ type QuotaSlaveRequest struct {
 
 func (x *QuotaSlaveRequest) Reset() {
 	*x = QuotaSlaveRequest{}
-	mi := &file_wire_proto_msgTypes[57]
+	mi := &file_wire_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5333,7 +5774,7 @@ func (x *QuotaSlaveRequest) String() string {
 func (*QuotaSlaveRequest) ProtoMessage() {}
 
 func (x *QuotaSlaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[57]
+	mi := &file_wire_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5346,7 +5787,7 @@ func (x *QuotaSlaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSlaveRequest.ProtoReflect.Descriptor instead.
 func (*QuotaSlaveRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{57}
+	return file_wire_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *QuotaSlaveRequest) GetSerial() uint64 {
@@ -5436,7 +5877,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_wire_proto_msgTypes[58]
+	mi := &file_wire_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5448,7 +5889,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[58]
+	mi := &file_wire_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5461,7 +5902,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{58}
+	return file_wire_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -5495,7 +5936,7 @@ type QuotaShare struct {
 
 func (x *QuotaShare) Reset() {
 	*x = QuotaShare{}
-	mi := &file_wire_proto_msgTypes[59]
+	mi := &file_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5507,7 +5948,7 @@ func (x *QuotaShare) String() string {
 func (*QuotaShare) ProtoMessage() {}
 
 func (x *QuotaShare) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[59]
+	mi := &file_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5520,7 +5961,7 @@ func (x *QuotaShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaShare.ProtoReflect.Descriptor instead.
 func (*QuotaShare) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{59}
+	return file_wire_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *QuotaShare) GetKind() uint32 {
@@ -5577,7 +6018,7 @@ type QuotaSlaveReply struct {
 
 func (x *QuotaSlaveReply) Reset() {
 	*x = QuotaSlaveReply{}
-	mi := &file_wire_proto_msgTypes[60]
+	mi := &file_wire_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5589,7 +6030,7 @@ func (x *QuotaSlaveReply) String() string {
 func (*QuotaSlaveReply) ProtoMessage() {}
 
 func (x *QuotaSlaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[60]
+	mi := &file_wire_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5602,7 +6043,7 @@ func (x *QuotaSlaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSlaveReply.ProtoReflect.Descriptor instead.
 func (*QuotaSlaveReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{60}
+	return file_wire_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *QuotaSlaveReply) GetShares() []*QuotaShare {
@@ -5632,7 +6073,7 @@ type QuotaRecall struct {
 
 func (x *QuotaRecall) Reset() {
 	*x = QuotaRecall{}
-	mi := &file_wire_proto_msgTypes[61]
+	mi := &file_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5644,7 +6085,7 @@ func (x *QuotaRecall) String() string {
 func (*QuotaRecall) ProtoMessage() {}
 
 func (x *QuotaRecall) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[61]
+	mi := &file_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5657,7 +6098,7 @@ func (x *QuotaRecall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaRecall.ProtoReflect.Descriptor instead.
 func (*QuotaRecall) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{61}
+	return file_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *QuotaRecall) GetEpoch() uint64 {
@@ -5699,7 +6140,7 @@ type QuotaLimits struct {
 
 func (x *QuotaLimits) Reset() {
 	*x = QuotaLimits{}
-	mi := &file_wire_proto_msgTypes[62]
+	mi := &file_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5711,7 +6152,7 @@ func (x *QuotaLimits) String() string {
 func (*QuotaLimits) ProtoMessage() {}
 
 func (x *QuotaLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[62]
+	mi := &file_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5724,7 +6165,7 @@ func (x *QuotaLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaLimits.ProtoReflect.Descriptor instead.
 func (*QuotaLimits) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{62}
+	return file_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *QuotaLimits) GetBlockSoft() uint64 {
@@ -5799,7 +6240,7 @@ type QuotactlRequest struct {
 
 func (x *QuotactlRequest) Reset() {
 	*x = QuotactlRequest{}
-	mi := &file_wire_proto_msgTypes[63]
+	mi := &file_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5811,7 +6252,7 @@ func (x *QuotactlRequest) String() string {
 func (*QuotactlRequest) ProtoMessage() {}
 
 func (x *QuotactlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[63]
+	mi := &file_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5824,7 +6265,7 @@ func (x *QuotactlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotactlRequest.ProtoReflect.Descriptor instead.
 func (*QuotactlRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{63}
+	return file_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *QuotactlRequest) GetCaller() *Caller {
@@ -5905,7 +6346,7 @@ type QuotactlReply struct {
 
 func (x *QuotactlReply) Reset() {
 	*x = QuotactlReply{}
-	mi := &file_wire_proto_msgTypes[64]
+	mi := &file_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5917,7 +6358,7 @@ func (x *QuotactlReply) String() string {
 func (*QuotactlReply) ProtoMessage() {}
 
 func (x *QuotactlReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[64]
+	mi := &file_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5930,7 +6371,7 @@ func (x *QuotactlReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotactlReply.ProtoReflect.Descriptor instead.
 func (*QuotactlReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{64}
+	return file_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *QuotactlReply) GetReports() []*QuotaReport {
@@ -5987,7 +6428,7 @@ type QuotaReport struct {
 
 func (x *QuotaReport) Reset() {
 	*x = QuotaReport{}
-	mi := &file_wire_proto_msgTypes[65]
+	mi := &file_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5999,7 +6440,7 @@ func (x *QuotaReport) String() string {
 func (*QuotaReport) ProtoMessage() {}
 
 func (x *QuotaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[65]
+	mi := &file_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6012,7 +6453,7 @@ func (x *QuotaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaReport.ProtoReflect.Descriptor instead.
 func (*QuotaReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{65}
+	return file_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *QuotaReport) GetKind() uint32 {
@@ -6085,7 +6526,7 @@ type QuotaTarget struct {
 
 func (x *QuotaTarget) Reset() {
 	*x = QuotaTarget{}
-	mi := &file_wire_proto_msgTypes[66]
+	mi := &file_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6097,7 +6538,7 @@ func (x *QuotaTarget) String() string {
 func (*QuotaTarget) ProtoMessage() {}
 
 func (x *QuotaTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[66]
+	mi := &file_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6110,7 +6551,7 @@ func (x *QuotaTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTarget.ProtoReflect.Descriptor instead.
 func (*QuotaTarget) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{66}
+	return file_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *QuotaTarget) GetName() []byte {
@@ -6169,7 +6610,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_wire_proto_msgTypes[67]
+	mi := &file_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6181,7 +6622,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[67]
+	mi := &file_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6194,7 +6635,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{67}
+	return file_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LookupRequest) GetCaller() *Caller {
@@ -6252,7 +6693,7 @@ type Data struct {
 
 func (x *Data) Reset() {
 	*x = Data{}
-	mi := &file_wire_proto_msgTypes[68]
+	mi := &file_wire_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6264,7 +6705,7 @@ func (x *Data) String() string {
 func (*Data) ProtoMessage() {}
 
 func (x *Data) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[68]
+	mi := &file_wire_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6277,7 +6718,7 @@ func (x *Data) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Data.ProtoReflect.Descriptor instead.
 func (*Data) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{68}
+	return file_wire_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Data) GetSize() uint64 {
@@ -6354,7 +6795,7 @@ type EntryReply struct {
 
 func (x *EntryReply) Reset() {
 	*x = EntryReply{}
-	mi := &file_wire_proto_msgTypes[69]
+	mi := &file_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6366,7 +6807,7 @@ func (x *EntryReply) String() string {
 func (*EntryReply) ProtoMessage() {}
 
 func (x *EntryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[69]
+	mi := &file_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6379,7 +6820,7 @@ func (x *EntryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryReply.ProtoReflect.Descriptor instead.
 func (*EntryReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{69}
+	return file_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *EntryReply) GetAttr() *Attr {
@@ -6502,7 +6943,7 @@ type GetattrRequest struct {
 
 func (x *GetattrRequest) Reset() {
 	*x = GetattrRequest{}
-	mi := &file_wire_proto_msgTypes[70]
+	mi := &file_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6514,7 +6955,7 @@ func (x *GetattrRequest) String() string {
 func (*GetattrRequest) ProtoMessage() {}
 
 func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[70]
+	mi := &file_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6527,7 +6968,7 @@ func (x *GetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetattrRequest.ProtoReflect.Descriptor instead.
 func (*GetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{70}
+	return file_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetattrRequest) GetCaller() *Caller {
@@ -6586,7 +7027,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_wire_proto_msgTypes[71]
+	mi := &file_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +7039,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[71]
+	mi := &file_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6611,7 +7052,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{71}
+	return file_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *OpenRequest) GetCaller() *Caller {
@@ -6684,7 +7125,7 @@ type OpenAheadRequest struct {
 
 func (x *OpenAheadRequest) Reset() {
 	*x = OpenAheadRequest{}
-	mi := &file_wire_proto_msgTypes[72]
+	mi := &file_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6696,7 +7137,7 @@ func (x *OpenAheadRequest) String() string {
 func (*OpenAheadRequest) ProtoMessage() {}
 
 func (x *OpenAheadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[72]
+	mi := &file_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6709,7 +7150,7 @@ func (x *OpenAheadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenAheadRequest.ProtoReflect.Descriptor instead.
 func (*OpenAheadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{72}
+	return file_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *OpenAheadRequest) GetCaller() *Caller {
@@ -6748,7 +7189,7 @@ type AheadFile struct {
 
 func (x *AheadFile) Reset() {
 	*x = AheadFile{}
-	mi := &file_wire_proto_msgTypes[73]
+	mi := &file_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6760,7 +7201,7 @@ func (x *AheadFile) String() string {
 func (*AheadFile) ProtoMessage() {}
 
 func (x *AheadFile) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[73]
+	mi := &file_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6773,7 +7214,7 @@ func (x *AheadFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AheadFile.ProtoReflect.Descriptor instead.
 func (*AheadFile) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{73}
+	return file_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *AheadFile) GetSeq() uint64 {
@@ -6823,7 +7264,7 @@ type OpenAheadReply struct {
 
 func (x *OpenAheadReply) Reset() {
 	*x = OpenAheadReply{}
-	mi := &file_wire_proto_msgTypes[74]
+	mi := &file_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6835,7 +7276,7 @@ func (x *OpenAheadReply) String() string {
 func (*OpenAheadReply) ProtoMessage() {}
 
 func (x *OpenAheadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[74]
+	mi := &file_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6848,7 +7289,7 @@ func (x *OpenAheadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenAheadReply.ProtoReflect.Descriptor instead.
 func (*OpenAheadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{74}
+	return file_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *OpenAheadReply) GetEntries() [][]byte {
@@ -6895,7 +7336,7 @@ type CreateRequest struct {
 
 func (x *CreateRequest) Reset() {
 	*x = CreateRequest{}
-	mi := &file_wire_proto_msgTypes[75]
+	mi := &file_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6907,7 +7348,7 @@ func (x *CreateRequest) String() string {
 func (*CreateRequest) ProtoMessage() {}
 
 func (x *CreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[75]
+	mi := &file_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6920,7 +7361,7 @@ func (x *CreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRequest.ProtoReflect.Descriptor instead.
 func (*CreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{75}
+	return file_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CreateRequest) GetCaller() *Caller {
@@ -7051,7 +7492,7 @@ type LinkRequest struct {
 
 func (x *LinkRequest) Reset() {
 	*x = LinkRequest{}
-	mi := &file_wire_proto_msgTypes[76]
+	mi := &file_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7063,7 +7504,7 @@ func (x *LinkRequest) String() string {
 func (*LinkRequest) ProtoMessage() {}
 
 func (x *LinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[76]
+	mi := &file_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7076,7 +7517,7 @@ func (x *LinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRequest.ProtoReflect.Descriptor instead.
 func (*LinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{76}
+	return file_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LinkRequest) GetCaller() *Caller {
@@ -7145,7 +7586,7 @@ type UnlinkRequest struct {
 
 func (x *UnlinkRequest) Reset() {
 	*x = UnlinkRequest{}
-	mi := &file_wire_proto_msgTypes[77]
+	mi := &file_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7157,7 +7598,7 @@ func (x *UnlinkRequest) String() string {
 func (*UnlinkRequest) ProtoMessage() {}
 
 func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[77]
+	mi := &file_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7170,7 +7611,7 @@ func (x *UnlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkRequest.ProtoReflect.Descriptor instead.
 func (*UnlinkRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{77}
+	return file_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *UnlinkRequest) GetCaller() *Caller {
@@ -7237,7 +7678,7 @@ type UnlinkReply struct {
 
 func (x *UnlinkReply) Reset() {
 	*x = UnlinkReply{}
-	mi := &file_wire_proto_msgTypes[78]
+	mi := &file_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7249,7 +7690,7 @@ func (x *UnlinkReply) String() string {
 func (*UnlinkReply) ProtoMessage() {}
 
 func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[78]
+	mi := &file_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7262,7 +7703,7 @@ func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkReply.ProtoReflect.Descriptor instead.
 func (*UnlinkReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{78}
+	return file_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *UnlinkReply) GetAttr() *Attr {
@@ -7317,7 +7758,7 @@ type RenameRequest struct {
 
 func (x *RenameRequest) Reset() {
 	*x = RenameRequest{}
-	mi := &file_wire_proto_msgTypes[79]
+	mi := &file_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7329,7 +7770,7 @@ func (x *RenameRequest) String() string {
 func (*RenameRequest) ProtoMessage() {}
 
 func (x *RenameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[79]
+	mi := &file_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7342,7 +7783,7 @@ func (x *RenameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameRequest.ProtoReflect.Descriptor instead.
 func (*RenameRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{79}
+	return file_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RenameRequest) GetCaller() *Caller {
@@ -7446,7 +7887,7 @@ type RenameReply struct {
 
 func (x *RenameReply) Reset() {
 	*x = RenameReply{}
-	mi := &file_wire_proto_msgTypes[80]
+	mi := &file_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7458,7 +7899,7 @@ func (x *RenameReply) String() string {
 func (*RenameReply) ProtoMessage() {}
 
 func (x *RenameReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[80]
+	mi := &file_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7471,7 +7912,7 @@ func (x *RenameReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameReply.ProtoReflect.Descriptor instead.
 func (*RenameReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{80}
+	return file_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RenameReply) GetMoved() *Attr {
@@ -7534,7 +7975,7 @@ type SetattrRequest struct {
 
 func (x *SetattrRequest) Reset() {
 	*x = SetattrRequest{}
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7546,7 +7987,7 @@ func (x *SetattrRequest) String() string {
 func (*SetattrRequest) ProtoMessage() {}
 
 func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[81]
+	mi := &file_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7559,7 +8000,7 @@ func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetattrRequest.ProtoReflect.Descriptor instead.
 func (*SetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{81}
+	return file_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SetattrRequest) GetCaller() *Caller {
@@ -7642,7 +8083,7 @@ type ReaddirRequest struct {
 
 func (x *ReaddirRequest) Reset() {
 	*x = ReaddirRequest{}
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7654,7 +8095,7 @@ func (x *ReaddirRequest) String() string {
 func (*ReaddirRequest) ProtoMessage() {}
 
 func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[82]
+	mi := &file_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7667,7 +8108,7 @@ func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirRequest.ProtoReflect.Descriptor instead.
 func (*ReaddirRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{82}
+	return file_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReaddirRequest) GetCaller() *Caller {
@@ -7746,7 +8187,7 @@ type ReaddirReply struct {
 
 func (x *ReaddirReply) Reset() {
 	*x = ReaddirReply{}
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7758,7 +8199,7 @@ func (x *ReaddirReply) String() string {
 func (*ReaddirReply) ProtoMessage() {}
 
 func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7771,7 +8212,7 @@ func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirReply.ProtoReflect.Descriptor instead.
 func (*ReaddirReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{83}
+	return file_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReaddirReply) GetCount() uint32 {
@@ -7813,7 +8254,7 @@ type Dirent struct {
 
 func (x *Dirent) Reset() {
 	*x = Dirent{}
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7825,7 +8266,7 @@ func (x *Dirent) String() string {
 func (*Dirent) ProtoMessage() {}
 
 func (x *Dirent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7838,7 +8279,7 @@ func (x *Dirent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dirent.ProtoReflect.Descriptor instead.
 func (*Dirent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{84}
+	return file_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Dirent) GetCookie() uint64 {
@@ -7916,7 +8357,7 @@ type XattrRequest struct {
 
 func (x *XattrRequest) Reset() {
 	*x = XattrRequest{}
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7928,7 +8369,7 @@ func (x *XattrRequest) String() string {
 func (*XattrRequest) ProtoMessage() {}
 
 func (x *XattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7941,7 +8382,7 @@ func (x *XattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrRequest.ProtoReflect.Descriptor instead.
 func (*XattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{85}
+	return file_wire_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *XattrRequest) GetCaller() *Caller {
@@ -8015,7 +8456,7 @@ type XattrReply struct {
 
 func (x *XattrReply) Reset() {
 	*x = XattrReply{}
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8027,7 +8468,7 @@ func (x *XattrReply) String() string {
 func (*XattrReply) ProtoMessage() {}
 
 func (x *XattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8040,7 +8481,7 @@ func (x *XattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrReply.ProtoReflect.Descriptor instead.
 func (*XattrReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{86}
+	return file_wire_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *XattrReply) GetValue() []byte {
@@ -8086,7 +8527,7 @@ type ReadDataRequest struct {
 
 func (x *ReadDataRequest) Reset() {
 	*x = ReadDataRequest{}
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8098,7 +8539,7 @@ func (x *ReadDataRequest) String() string {
 func (*ReadDataRequest) ProtoMessage() {}
 
 func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8111,7 +8552,7 @@ func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataRequest.ProtoReflect.Descriptor instead.
 func (*ReadDataRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{87}
+	return file_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ReadDataRequest) GetCaller() *Caller {
@@ -8159,7 +8600,7 @@ type ReadDataReply struct {
 
 func (x *ReadDataReply) Reset() {
 	*x = ReadDataReply{}
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8171,7 +8612,7 @@ func (x *ReadDataReply) String() string {
 func (*ReadDataReply) ProtoMessage() {}
 
 func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8184,7 +8625,7 @@ func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataReply.ProtoReflect.Descriptor instead.
 func (*ReadDataReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{88}
+	return file_wire_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReadDataReply) GetData() *Data {
@@ -8209,7 +8650,7 @@ type DataExtent struct {
 
 func (x *DataExtent) Reset() {
 	*x = DataExtent{}
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8221,7 +8662,7 @@ func (x *DataExtent) String() string {
 func (*DataExtent) ProtoMessage() {}
 
 func (x *DataExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8234,7 +8675,7 @@ func (x *DataExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataExtent.ProtoReflect.Descriptor instead.
 func (*DataExtent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{89}
+	return file_wire_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DataExtent) GetOffset() uint64 {
@@ -8305,7 +8746,7 @@ type SizeReport struct {
 
 func (x *SizeReport) Reset() {
 	*x = SizeReport{}
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8317,7 +8758,7 @@ func (x *SizeReport) String() string {
 func (*SizeReport) ProtoMessage() {}
 
 func (x *SizeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8330,7 +8771,7 @@ func (x *SizeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SizeReport.ProtoReflect.Descriptor instead.
 func (*SizeReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{90}
+	return file_wire_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SizeReport) GetSeq() uint64 {
@@ -8487,7 +8928,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8499,7 +8940,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8512,7 +8953,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{91}
+	return file_wire_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CloseRequest) GetSeq() uint64 {
@@ -8560,7 +9001,7 @@ type ReportSizesRequest struct {
 
 func (x *ReportSizesRequest) Reset() {
 	*x = ReportSizesRequest{}
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8572,7 +9013,7 @@ func (x *ReportSizesRequest) String() string {
 func (*ReportSizesRequest) ProtoMessage() {}
 
 func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8585,7 +9026,7 @@ func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportSizesRequest.ProtoReflect.Descriptor instead.
 func (*ReportSizesRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{92}
+	return file_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReportSizesRequest) GetReports() []*SizeReport {
@@ -8608,7 +9049,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8620,7 +9061,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8633,7 +9074,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{93}
+	return file_wire_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReportReply) GetData() []*Data {
@@ -8660,7 +9101,7 @@ type ReopenRequest struct {
 
 func (x *ReopenRequest) Reset() {
 	*x = ReopenRequest{}
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8672,7 +9113,7 @@ func (x *ReopenRequest) String() string {
 func (*ReopenRequest) ProtoMessage() {}
 
 func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8685,7 +9126,7 @@ func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenRequest.ProtoReflect.Descriptor instead.
 func (*ReopenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{94}
+	return file_wire_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ReopenRequest) GetOpens() []*Reopen {
@@ -8717,7 +9158,7 @@ type Reopen struct {
 
 func (x *Reopen) Reset() {
 	*x = Reopen{}
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8729,7 +9170,7 @@ func (x *Reopen) String() string {
 func (*Reopen) ProtoMessage() {}
 
 func (x *Reopen) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8742,7 +9183,7 @@ func (x *Reopen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reopen.ProtoReflect.Descriptor instead.
 func (*Reopen) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{95}
+	return file_wire_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Reopen) GetSeq() uint64 {
@@ -8824,7 +9265,7 @@ type ChangelogRequest struct {
 
 func (x *ChangelogRequest) Reset() {
 	*x = ChangelogRequest{}
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8836,7 +9277,7 @@ func (x *ChangelogRequest) String() string {
 func (*ChangelogRequest) ProtoMessage() {}
 
 func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8849,7 +9290,7 @@ func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogRequest.ProtoReflect.Descriptor instead.
 func (*ChangelogRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{96}
+	return file_wire_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ChangelogRequest) GetCaller() *Caller {
@@ -8897,7 +9338,7 @@ type ChangelogReply struct {
 
 func (x *ChangelogReply) Reset() {
 	*x = ChangelogReply{}
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8909,7 +9350,7 @@ func (x *ChangelogReply) String() string {
 func (*ChangelogReply) ProtoMessage() {}
 
 func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8922,7 +9363,7 @@ func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogReply.ProtoReflect.Descriptor instead.
 func (*ChangelogReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{97}
+	return file_wire_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ChangelogReply) GetPage() []byte {
@@ -8942,7 +9383,7 @@ type ReopenReply struct {
 
 func (x *ReopenReply) Reset() {
 	*x = ReopenReply{}
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8954,7 +9395,7 @@ func (x *ReopenReply) String() string {
 func (*ReopenReply) ProtoMessage() {}
 
 func (x *ReopenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8967,7 +9408,7 @@ func (x *ReopenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenReply.ProtoReflect.Descriptor instead.
 func (*ReopenReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{98}
+	return file_wire_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReopenReply) GetStatus() []uint32 {
@@ -8989,7 +9430,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9001,7 +9442,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9014,7 +9455,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{99}
+	return file_wire_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SyncRequest) GetSeq() uint64 {
@@ -9048,7 +9489,7 @@ type SeqReply struct {
 
 func (x *SeqReply) Reset() {
 	*x = SeqReply{}
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9060,7 +9501,7 @@ func (x *SeqReply) String() string {
 func (*SeqReply) ProtoMessage() {}
 
 func (x *SeqReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9073,7 +9514,7 @@ func (x *SeqReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeqReply.ProtoReflect.Descriptor instead.
 func (*SeqReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{100}
+	return file_wire_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SeqReply) GetFirst() uint64 {
@@ -9103,7 +9544,7 @@ type PathRequest struct {
 
 func (x *PathRequest) Reset() {
 	*x = PathRequest{}
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9115,7 +9556,7 @@ func (x *PathRequest) String() string {
 func (*PathRequest) ProtoMessage() {}
 
 func (x *PathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9128,7 +9569,7 @@ func (x *PathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathRequest.ProtoReflect.Descriptor instead.
 func (*PathRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{101}
+	return file_wire_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PathRequest) GetCaller() *Caller {
@@ -9168,7 +9609,7 @@ type PathReply struct {
 
 func (x *PathReply) Reset() {
 	*x = PathReply{}
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9180,7 +9621,7 @@ func (x *PathReply) String() string {
 func (*PathReply) ProtoMessage() {}
 
 func (x *PathReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9193,7 +9634,7 @@ func (x *PathReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathReply.ProtoReflect.Descriptor instead.
 func (*PathReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{102}
+	return file_wire_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PathReply) GetPaths() [][]byte {
@@ -9220,7 +9661,7 @@ type LayoutRequest struct {
 
 func (x *LayoutRequest) Reset() {
 	*x = LayoutRequest{}
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9232,7 +9673,7 @@ func (x *LayoutRequest) String() string {
 func (*LayoutRequest) ProtoMessage() {}
 
 func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9245,7 +9686,7 @@ func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutRequest.ProtoReflect.Descriptor instead.
 func (*LayoutRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{103}
+	return file_wire_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *LayoutRequest) GetCaller() *Caller {
@@ -9309,7 +9750,7 @@ type LayoutIntentRequest struct {
 
 func (x *LayoutIntentRequest) Reset() {
 	*x = LayoutIntentRequest{}
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9321,7 +9762,7 @@ func (x *LayoutIntentRequest) String() string {
 func (*LayoutIntentRequest) ProtoMessage() {}
 
 func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9334,7 +9775,7 @@ func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutIntentRequest.ProtoReflect.Descriptor instead.
 func (*LayoutIntentRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{104}
+	return file_wire_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LayoutIntentRequest) GetCaller() *Caller {
@@ -9412,7 +9853,7 @@ type LayoutEditRequest struct {
 
 func (x *LayoutEditRequest) Reset() {
 	*x = LayoutEditRequest{}
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9424,7 +9865,7 @@ func (x *LayoutEditRequest) String() string {
 func (*LayoutEditRequest) ProtoMessage() {}
 
 func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9437,7 +9878,7 @@ func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutEditRequest.ProtoReflect.Descriptor instead.
 func (*LayoutEditRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{105}
+	return file_wire_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *LayoutEditRequest) GetCaller() *Caller {
@@ -9538,7 +9979,7 @@ type SwapLayoutsRequest struct {
 
 func (x *SwapLayoutsRequest) Reset() {
 	*x = SwapLayoutsRequest{}
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9550,7 +9991,7 @@ func (x *SwapLayoutsRequest) String() string {
 func (*SwapLayoutsRequest) ProtoMessage() {}
 
 func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9563,7 +10004,7 @@ func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapLayoutsRequest.ProtoReflect.Descriptor instead.
 func (*SwapLayoutsRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{106}
+	return file_wire_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SwapLayoutsRequest) GetCaller() *Caller {
@@ -9638,7 +10079,7 @@ type ParentsReply struct {
 
 func (x *ParentsReply) Reset() {
 	*x = ParentsReply{}
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9650,7 +10091,7 @@ func (x *ParentsReply) String() string {
 func (*ParentsReply) ProtoMessage() {}
 
 func (x *ParentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9663,7 +10104,7 @@ func (x *ParentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply.ProtoReflect.Descriptor instead.
 func (*ParentsReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{107}
+	return file_wire_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ParentsReply) GetLinks() []*ParentsReply_Link {
@@ -9688,7 +10129,7 @@ type PermitRequest struct {
 
 func (x *PermitRequest) Reset() {
 	*x = PermitRequest{}
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9700,7 +10141,7 @@ func (x *PermitRequest) String() string {
 func (*PermitRequest) ProtoMessage() {}
 
 func (x *PermitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9713,7 +10154,7 @@ func (x *PermitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitRequest.ProtoReflect.Descriptor instead.
 func (*PermitRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{108}
+	return file_wire_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *PermitRequest) GetSeq() uint64 {
@@ -9760,7 +10201,7 @@ type PermitReply struct {
 
 func (x *PermitReply) Reset() {
 	*x = PermitReply{}
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9772,7 +10213,7 @@ func (x *PermitReply) String() string {
 func (*PermitReply) ProtoMessage() {}
 
 func (x *PermitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9785,7 +10226,7 @@ func (x *PermitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitReply.ProtoReflect.Descriptor instead.
 func (*PermitReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{109}
+	return file_wire_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PermitReply) GetCapabilities() []byte {
@@ -9811,7 +10252,7 @@ type FailCopyRequest struct {
 
 func (x *FailCopyRequest) Reset() {
 	*x = FailCopyRequest{}
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9823,7 +10264,7 @@ func (x *FailCopyRequest) String() string {
 func (*FailCopyRequest) ProtoMessage() {}
 
 func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9836,7 +10277,7 @@ func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyRequest.ProtoReflect.Descriptor instead.
 func (*FailCopyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{110}
+	return file_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *FailCopyRequest) GetSeq() uint64 {
@@ -9891,7 +10332,7 @@ type FailCopyReply struct {
 
 func (x *FailCopyReply) Reset() {
 	*x = FailCopyReply{}
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9903,7 +10344,7 @@ func (x *FailCopyReply) String() string {
 func (*FailCopyReply) ProtoMessage() {}
 
 func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9916,7 +10357,7 @@ func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyReply.ProtoReflect.Descriptor instead.
 func (*FailCopyReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{111}
+	return file_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *FailCopyReply) GetLayout() []byte {
@@ -9944,7 +10385,7 @@ type MirrorRequest struct {
 
 func (x *MirrorRequest) Reset() {
 	*x = MirrorRequest{}
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9956,7 +10397,7 @@ func (x *MirrorRequest) String() string {
 func (*MirrorRequest) ProtoMessage() {}
 
 func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9969,7 +10410,7 @@ func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorRequest.ProtoReflect.Descriptor instead.
 func (*MirrorRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{112}
+	return file_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *MirrorRequest) GetCaller() *Caller {
@@ -10044,7 +10485,7 @@ type MirrorReply struct {
 
 func (x *MirrorReply) Reset() {
 	*x = MirrorReply{}
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10056,7 +10497,7 @@ func (x *MirrorReply) String() string {
 func (*MirrorReply) ProtoMessage() {}
 
 func (x *MirrorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10069,7 +10510,7 @@ func (x *MirrorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorReply.ProtoReflect.Descriptor instead.
 func (*MirrorReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{113}
+	return file_wire_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *MirrorReply) GetCursor() []byte {
@@ -10122,7 +10563,7 @@ type MirrorDifference struct {
 
 func (x *MirrorDifference) Reset() {
 	*x = MirrorDifference{}
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10134,7 +10575,7 @@ func (x *MirrorDifference) String() string {
 func (*MirrorDifference) ProtoMessage() {}
 
 func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10147,7 +10588,7 @@ func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorDifference.ProtoReflect.Descriptor instead.
 func (*MirrorDifference) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{114}
+	return file_wire_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *MirrorDifference) GetMirror() uint32 {
@@ -10213,7 +10654,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10225,7 +10666,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10238,7 +10679,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{115}
+	return file_wire_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Object) GetGroup() uint32 {
@@ -10311,7 +10752,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10323,7 +10764,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10336,7 +10777,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{116}
+	return file_wire_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ReadRequest) GetObject() *Object {
@@ -10378,7 +10819,7 @@ type ReadReply struct {
 
 func (x *ReadReply) Reset() {
 	*x = ReadReply{}
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10390,7 +10831,7 @@ func (x *ReadReply) String() string {
 func (*ReadReply) ProtoMessage() {}
 
 func (x *ReadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10403,7 +10844,7 @@ func (x *ReadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReply.ProtoReflect.Descriptor instead.
 func (*ReadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{117}
+	return file_wire_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ReadReply) GetSize() uint64 {
@@ -10450,7 +10891,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10462,7 +10903,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10475,7 +10916,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{118}
+	return file_wire_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *WriteRequest) GetObject() *Object {
@@ -10625,7 +11066,7 @@ type ObjectReply struct {
 
 func (x *ObjectReply) Reset() {
 	*x = ObjectReply{}
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10637,7 +11078,7 @@ func (x *ObjectReply) String() string {
 func (*ObjectReply) ProtoMessage() {}
 
 func (x *ObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10650,7 +11091,7 @@ func (x *ObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
 func (*ObjectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{119}
+	return file_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ObjectReply) GetSize() uint64 {
@@ -10756,7 +11197,7 @@ type PunchRequest struct {
 
 func (x *PunchRequest) Reset() {
 	*x = PunchRequest{}
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10768,7 +11209,7 @@ func (x *PunchRequest) String() string {
 func (*PunchRequest) ProtoMessage() {}
 
 func (x *PunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10781,7 +11222,7 @@ func (x *PunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PunchRequest.ProtoReflect.Descriptor instead.
 func (*PunchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{120}
+	return file_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *PunchRequest) GetObject() *Object {
@@ -10861,7 +11302,7 @@ type FallocateRequest struct {
 
 func (x *FallocateRequest) Reset() {
 	*x = FallocateRequest{}
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10873,7 +11314,7 @@ func (x *FallocateRequest) String() string {
 func (*FallocateRequest) ProtoMessage() {}
 
 func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10886,7 +11327,7 @@ func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FallocateRequest.ProtoReflect.Descriptor instead.
 func (*FallocateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{121}
+	return file_wire_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *FallocateRequest) GetObject() *Object {
@@ -10995,7 +11436,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11007,7 +11448,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11020,7 +11461,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{122}
+	return file_wire_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SeekRequest) GetObject() *Object {
@@ -11062,7 +11503,7 @@ type GlimpseRequest struct {
 
 func (x *GlimpseRequest) Reset() {
 	*x = GlimpseRequest{}
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11074,7 +11515,7 @@ func (x *GlimpseRequest) String() string {
 func (*GlimpseRequest) ProtoMessage() {}
 
 func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11087,7 +11528,7 @@ func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseRequest.ProtoReflect.Descriptor instead.
 func (*GlimpseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{123}
+	return file_wire_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *GlimpseRequest) GetObject() *Object {
@@ -11119,7 +11560,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11131,7 +11572,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11144,7 +11585,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{124}
+	return file_wire_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *AdviseRequest) GetObject() *Object {
@@ -11185,7 +11626,7 @@ type ObjectSyncRequest struct {
 
 func (x *ObjectSyncRequest) Reset() {
 	*x = ObjectSyncRequest{}
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11197,7 +11638,7 @@ func (x *ObjectSyncRequest) String() string {
 func (*ObjectSyncRequest) ProtoMessage() {}
 
 func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11210,7 +11651,7 @@ func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSyncRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{125}
+	return file_wire_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ObjectSyncRequest) GetObject() *Object {
@@ -11245,7 +11686,7 @@ type ObjectSetattrRequest struct {
 
 func (x *ObjectSetattrRequest) Reset() {
 	*x = ObjectSetattrRequest{}
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11257,7 +11698,7 @@ func (x *ObjectSetattrRequest) String() string {
 func (*ObjectSetattrRequest) ProtoMessage() {}
 
 func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11270,7 +11711,7 @@ func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSetattrRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{126}
+	return file_wire_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ObjectSetattrRequest) GetObject() *Object {
@@ -11337,7 +11778,7 @@ type PrecreateRequest struct {
 
 func (x *PrecreateRequest) Reset() {
 	*x = PrecreateRequest{}
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11349,7 +11790,7 @@ func (x *PrecreateRequest) String() string {
 func (*PrecreateRequest) ProtoMessage() {}
 
 func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11362,7 +11803,7 @@ func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateRequest.ProtoReflect.Descriptor instead.
 func (*PrecreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{127}
+	return file_wire_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *PrecreateRequest) GetGroup() uint32 {
@@ -11402,7 +11843,7 @@ type PrecreateReply struct {
 
 func (x *PrecreateReply) Reset() {
 	*x = PrecreateReply{}
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11414,7 +11855,7 @@ func (x *PrecreateReply) String() string {
 func (*PrecreateReply) ProtoMessage() {}
 
 func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11427,7 +11868,7 @@ func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateReply.ProtoReflect.Descriptor instead.
 func (*PrecreateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{128}
+	return file_wire_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *PrecreateReply) GetLast() uint64 {
@@ -11448,7 +11889,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11460,7 +11901,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11473,7 +11914,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{129}
+	return file_wire_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -11519,7 +11960,7 @@ type HealRequest struct {
 
 func (x *HealRequest) Reset() {
 	*x = HealRequest{}
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11531,7 +11972,7 @@ func (x *HealRequest) String() string {
 func (*HealRequest) ProtoMessage() {}
 
 func (x *HealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11544,7 +11985,7 @@ func (x *HealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealRequest.ProtoReflect.Descriptor instead.
 func (*HealRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{130}
+	return file_wire_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *HealRequest) GetVerb() HealRequest_Verb {
@@ -11671,7 +12112,7 @@ type HealReply struct {
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11683,7 +12124,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11696,7 +12137,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{131}
+	return file_wire_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -11837,7 +12278,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11849,7 +12290,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11862,7 +12303,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{132}
+	return file_wire_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -11906,7 +12347,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11918,7 +12359,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11931,7 +12372,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{133}
+	return file_wire_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -12021,7 +12462,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12033,7 +12474,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12046,7 +12487,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{134}
+	return file_wire_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -12066,7 +12507,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12078,7 +12519,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12091,7 +12532,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{135}
+	return file_wire_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -12119,7 +12560,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12131,7 +12572,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12144,7 +12585,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{136}
+	return file_wire_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -12200,7 +12641,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12212,7 +12653,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12225,7 +12666,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{137}
+	return file_wire_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -12267,7 +12708,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12279,7 +12720,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12292,7 +12733,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{138}
+	return file_wire_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -12342,7 +12783,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12354,7 +12795,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12367,7 +12808,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{139}
+	return file_wire_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -12426,7 +12867,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12438,7 +12879,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12451,7 +12892,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{140}
+	return file_wire_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -12591,7 +13032,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12603,7 +13044,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12616,7 +13057,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{141}
+	return file_wire_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -12645,7 +13086,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12657,7 +13098,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12670,7 +13111,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{142}
+	return file_wire_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -12697,7 +13138,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12709,7 +13150,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12722,7 +13163,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{143}
+	return file_wire_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -12743,7 +13184,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12755,7 +13196,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12768,7 +13209,7 @@ func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply_Link.ProtoReflect.Descriptor instead.
 func (*ParentsReply_Link) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{107, 0}
+	return file_wire_proto_rawDescGZIP(), []int{112, 0}
 }
 
 func (x *ParentsReply_Link) GetSeq() uint64 {
@@ -12849,7 +13290,7 @@ const file_wire_proto_rawDesc = "" +
 	"setattrGen\x12\x17\n" +
 	"\ahas_acl\x18\x16 \x01(\bR\x06hasAcl\x12\x19\n" +
 	"\bno_xattr\x18\x17 \x01(\bR\anoXattr\x12#\n" +
-	"\x0emtime_as_of_ns\x18< \x01(\x03R\vmtimeAsOfNs\"\xf2\x02\n" +
+	"\x0emtime_as_of_ns\x18< \x01(\x03R\vmtimeAsOfNs\"\x9c\x03\n" +
 	"\x0eConnectRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x16\n" +
@@ -12867,7 +13308,33 @@ const file_wire_proto_rawDesc = "" +
 	"\binstance\x18\v \x01(\x04R\binstance\x12%\n" +
 	"\x0elast_committed\x18\f \x01(\x04R\rlastCommitted\x12\x14\n" +
 	"\x05epoch\x18\r \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05group\x18\x0e \x01(\rR\x05group\"\xae\x05\n" +
+	"\x05group\x18\x0e \x01(\rR\x05group\x12(\n" +
+	"\x05proof\x18\x0f \x01(\v2\x12.strake.wire.ProofR\x05proof\"J\n" +
+	"\bPosition\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x1c\n" +
+	"\tcommitted\x18\x02 \x01(\x04R\tcommitted\"\xf2\x01\n" +
+	"\x05Proof\x12'\n" +
+	"\x03mdt\x18\x01 \x01(\v2\x15.strake.wire.PositionR\x03mdt\x12'\n" +
+	"\x03ost\x18\x02 \x01(\v2\x15.strake.wire.PositionR\x03ost\x12/\n" +
+	"\areached\x18\x03 \x03(\v2\x15.strake.wire.PositionR\areached\x12-\n" +
+	"\x06missed\x18\x04 \x01(\v2\x15.strake.wire.PositionR\x06missed\x12\x18\n" +
+	"\arestore\x18\x05 \x01(\x06R\arestore\x12\x1d\n" +
+	"\n" +
+	"takes_over\x18\x06 \x01(\bR\ttakesOver\"\xcf\x01\n" +
+	"\fProveRequest\x12'\n" +
+	"\x03mdt\x18\x01 \x01(\v2\x15.strake.wire.PositionR\x03mdt\x12'\n" +
+	"\x03ost\x18\x02 \x01(\v2\x15.strake.wire.PositionR\x03ost\x12\x1a\n" +
+	"\brollback\x18\x03 \x01(\x06R\brollback\x127\n" +
+	"\boutdated\x18\x04 \x03(\v2\x1b.strake.wire.OutdatedObjectR\boutdated\x12\x18\n" +
+	"\acleared\x18\x05 \x01(\bR\acleared\"Q\n" +
+	"\x0eOutdatedObject\x12+\n" +
+	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"m\n" +
+	"\n" +
+	"ProveReply\x12'\n" +
+	"\x03ost\x18\x01 \x01(\v2\x15.strake.wire.PositionR\x03ost\x12\x1a\n" +
+	"\brollback\x18\x02 \x01(\x06R\brollback\x12\x1a\n" +
+	"\bbaseline\x18\x03 \x01(\x04R\bbaseline\"\x88\a\n" +
 	"\fConnectReply\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x1e\n" +
@@ -12897,7 +13364,16 @@ const file_wire_proto_rawDesc = "" +
 	"\x04life\x18\x14 \x01(\x06R\x04life\x12\x1b\n" +
 	"\tfenced_by\x18\x15 \x01(\x04R\bfencedBy\x12!\n" +
 	"\fquota_serial\x18\x16 \x01(\x04R\vquotaSerial\x12\x17\n" +
-	"\afs_uuid\x18\x17 \x01(\fR\x06fsUuidJ\x04\b\t\x10\n" +
+	"\afs_uuid\x18\x17 \x01(\fR\x06fsUuid\x12;\n" +
+	"\averdict\x18\x18 \x01(\x0e2!.strake.wire.ConnectReply.VerdictR\averdict\x123\n" +
+	"\tchallenge\x18\x19 \x01(\v2\x15.strake.wire.PositionR\tchallenge\"f\n" +
+	"\aVerdict\x12\b\n" +
+	"\x04NONE\x10\x00\x12\v\n" +
+	"\aCURRENT\x10\x01\x12\x10\n" +
+	"\fOST_OUTDATED\x10\x02\x12\r\n" +
+	"\tCHALLENGE\x10\x03\x12\x10\n" +
+	"\fMDT_OUTDATED\x10\x04\x12\x11\n" +
+	"\rMDT_DUPLICATE\x10\x05J\x04\b\t\x10\n" +
 	"\"\x8f\x01\n" +
 	"\rReplayRequest\x12\x0e\n" +
 	"\x02op\x18\x01 \x01(\rR\x02op\x12\x10\n" +
@@ -13165,7 +13641,7 @@ const file_wire_proto_rawDesc = "" +
 	"\ares_seq\x18\x03 \x01(\x06R\x06resSeq\x12\x17\n" +
 	"\ares_oid\x18\x04 \x01(\x06R\x06resOid\"2\n" +
 	"\fGlimpseReply\x12\"\n" +
-	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\xac\x03\n" +
+	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\xeb\x03\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -13182,7 +13658,10 @@ const file_wire_proto_rawDesc = "" +
 	"\x04node\x18( \x01(\x06R\x04node\x12\x12\n" +
 	"\x04disk\x18) \x01(\x06R\x04disk\x124\n" +
 	"\tintegrity\x18* \x01(\v2\x16.strake.wire.IntegrityR\tintegrity\x12%\n" +
-	"\x0efailure_domain\x18+ \x01(\fR\rfailureDomain\"\xa7\x01\n" +
+	"\x0efailure_domain\x18+ \x01(\fR\rfailureDomain\x12\x1f\n" +
+	"\vrolled_back\x182 \x01(\bR\n" +
+	"rolledBack\x12\x1c\n" +
+	"\tduplicate\x183 \x01(\fR\tduplicate\"\xa7\x01\n" +
 	"\tIntegrity\x12#\n" +
 	"\rdamaged_files\x18\x01 \x01(\x04R\fdamagedFiles\x12%\n" +
 	"\x0edamaged_ranges\x18\x02 \x01(\x04R\rdamagedRanges\x12#\n" +
@@ -13983,263 +14462,281 @@ func file_wire_proto_rawDescGZIP() []byte {
 	return file_wire_proto_rawDescData
 }
 
-var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 145)
+var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 150)
 var file_wire_proto_goTypes = []any{
-	(MirrorRequest_Verb)(0),      // 0: strake.wire.MirrorRequest.Verb
-	(HealRequest_Verb)(0),        // 1: strake.wire.HealRequest.Verb
-	(*Empty)(nil),                // 2: strake.wire.Empty
-	(*ErrorReply)(nil),           // 3: strake.wire.ErrorReply
-	(*Caller)(nil),               // 4: strake.wire.Caller
-	(*Attr)(nil),                 // 5: strake.wire.Attr
-	(*ConnectRequest)(nil),       // 6: strake.wire.ConnectRequest
-	(*ConnectReply)(nil),         // 7: strake.wire.ConnectReply
-	(*ReplayRequest)(nil),        // 8: strake.wire.ReplayRequest
-	(*ReplayDoneRequest)(nil),    // 9: strake.wire.ReplayDoneRequest
-	(*InspectRequest)(nil),       // 10: strake.wire.InspectRequest
-	(*DamagedRange)(nil),         // 11: strake.wire.DamagedRange
-	(*InspectReply)(nil),         // 12: strake.wire.InspectReply
-	(*Problem)(nil),              // 13: strake.wire.Problem
-	(*RepairRequest)(nil),        // 14: strake.wire.RepairRequest
-	(*RepairReply)(nil),          // 15: strake.wire.RepairReply
-	(*StatfsRequest)(nil),        // 16: strake.wire.StatfsRequest
-	(*StatfsReply)(nil),          // 17: strake.wire.StatfsReply
-	(*DamagedRequest)(nil),       // 18: strake.wire.DamagedRequest
-	(*DamagedReply)(nil),         // 19: strake.wire.DamagedReply
-	(*LVB)(nil),                  // 20: strake.wire.LVB
-	(*EnqueueRequest)(nil),       // 21: strake.wire.EnqueueRequest
-	(*EnqueueReply)(nil),         // 22: strake.wire.EnqueueReply
-	(*LockWant)(nil),             // 23: strake.wire.LockWant
-	(*LockGrant)(nil),            // 24: strake.wire.LockGrant
-	(*ConvertRequest)(nil),       // 25: strake.wire.ConvertRequest
-	(*ConvertReply)(nil),         // 26: strake.wire.ConvertReply
-	(*CancelRequest)(nil),        // 27: strake.wire.CancelRequest
-	(*CachedOpen)(nil),           // 28: strake.wire.CachedOpen
-	(*CancelReply)(nil),          // 29: strake.wire.CancelReply
-	(*ProlongRequest)(nil),       // 30: strake.wire.ProlongRequest
-	(*ProlongReply)(nil),         // 31: strake.wire.ProlongReply
-	(*FlockRequest)(nil),         // 32: strake.wire.FlockRequest
-	(*FlockReply)(nil),           // 33: strake.wire.FlockReply
-	(*BlockingAST)(nil),          // 34: strake.wire.BlockingAST
-	(*BlockingBatch)(nil),        // 35: strake.wire.BlockingBatch
-	(*BlockingBatchReply)(nil),   // 36: strake.wire.BlockingBatchReply
-	(*CompletionAST)(nil),        // 37: strake.wire.CompletionAST
-	(*GlimpseAST)(nil),           // 38: strake.wire.GlimpseAST
-	(*GlimpseReply)(nil),         // 39: strake.wire.GlimpseReply
-	(*Target)(nil),               // 40: strake.wire.Target
-	(*Integrity)(nil),            // 41: strake.wire.Integrity
-	(*Damage)(nil),               // 42: strake.wire.Damage
-	(*RegisterRequest)(nil),      // 43: strake.wire.RegisterRequest
-	(*RegisterReply)(nil),        // 44: strake.wire.RegisterReply
-	(*ConfigRequest)(nil),        // 45: strake.wire.ConfigRequest
-	(*Param)(nil),                // 46: strake.wire.Param
-	(*Pool)(nil),                 // 47: strake.wire.Pool
-	(*Config)(nil),               // 48: strake.wire.Config
-	(*ReportRequest)(nil),        // 49: strake.wire.ReportRequest
-	(*TellRequest)(nil),          // 50: strake.wire.TellRequest
-	(*TellReply)(nil),            // 51: strake.wire.TellReply
-	(*GatherRequest)(nil),        // 52: strake.wire.GatherRequest
-	(*Told)(nil),                 // 53: strake.wire.Told
-	(*GatherReply)(nil),          // 54: strake.wire.GatherReply
-	(*AskRequest)(nil),           // 55: strake.wire.AskRequest
-	(*AskReply)(nil),             // 56: strake.wire.AskReply
-	(*QuotaAsk)(nil),             // 57: strake.wire.QuotaAsk
-	(*QuotaAskReply)(nil),        // 58: strake.wire.QuotaAskReply
-	(*QuotaSlaveRequest)(nil),    // 59: strake.wire.QuotaSlaveRequest
-	(*QuotaID)(nil),              // 60: strake.wire.QuotaID
-	(*QuotaShare)(nil),           // 61: strake.wire.QuotaShare
-	(*QuotaSlaveReply)(nil),      // 62: strake.wire.QuotaSlaveReply
-	(*QuotaRecall)(nil),          // 63: strake.wire.QuotaRecall
-	(*QuotaLimits)(nil),          // 64: strake.wire.QuotaLimits
-	(*QuotactlRequest)(nil),      // 65: strake.wire.QuotactlRequest
-	(*QuotactlReply)(nil),        // 66: strake.wire.QuotactlReply
-	(*QuotaReport)(nil),          // 67: strake.wire.QuotaReport
-	(*QuotaTarget)(nil),          // 68: strake.wire.QuotaTarget
-	(*LookupRequest)(nil),        // 69: strake.wire.LookupRequest
-	(*Data)(nil),                 // 70: strake.wire.Data
-	(*EntryReply)(nil),           // 71: strake.wire.EntryReply
-	(*GetattrRequest)(nil),       // 72: strake.wire.GetattrRequest
-	(*OpenRequest)(nil),          // 73: strake.wire.OpenRequest
-	(*OpenAheadRequest)(nil),     // 74: strake.wire.OpenAheadRequest
-	(*AheadFile)(nil),            // 75: strake.wire.AheadFile
-	(*OpenAheadReply)(nil),       // 76: strake.wire.OpenAheadReply
-	(*CreateRequest)(nil),        // 77: strake.wire.CreateRequest
-	(*LinkRequest)(nil),          // 78: strake.wire.LinkRequest
-	(*UnlinkRequest)(nil),        // 79: strake.wire.UnlinkRequest
-	(*UnlinkReply)(nil),          // 80: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),        // 81: strake.wire.RenameRequest
-	(*RenameReply)(nil),          // 82: strake.wire.RenameReply
-	(*SetattrRequest)(nil),       // 83: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),       // 84: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),         // 85: strake.wire.ReaddirReply
-	(*Dirent)(nil),               // 86: strake.wire.Dirent
-	(*XattrRequest)(nil),         // 87: strake.wire.XattrRequest
-	(*XattrReply)(nil),           // 88: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),      // 89: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),        // 90: strake.wire.ReadDataReply
-	(*DataExtent)(nil),           // 91: strake.wire.DataExtent
-	(*SizeReport)(nil),           // 92: strake.wire.SizeReport
-	(*CloseRequest)(nil),         // 93: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),   // 94: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),          // 95: strake.wire.ReportReply
-	(*ReopenRequest)(nil),        // 96: strake.wire.ReopenRequest
-	(*Reopen)(nil),               // 97: strake.wire.Reopen
-	(*ChangelogRequest)(nil),     // 98: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),       // 99: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),          // 100: strake.wire.ReopenReply
-	(*SyncRequest)(nil),          // 101: strake.wire.SyncRequest
-	(*SeqReply)(nil),             // 102: strake.wire.SeqReply
-	(*PathRequest)(nil),          // 103: strake.wire.PathRequest
-	(*PathReply)(nil),            // 104: strake.wire.PathReply
-	(*LayoutRequest)(nil),        // 105: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),  // 106: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),    // 107: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),   // 108: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),         // 109: strake.wire.ParentsReply
-	(*PermitRequest)(nil),        // 110: strake.wire.PermitRequest
-	(*PermitReply)(nil),          // 111: strake.wire.PermitReply
-	(*FailCopyRequest)(nil),      // 112: strake.wire.FailCopyRequest
-	(*FailCopyReply)(nil),        // 113: strake.wire.FailCopyReply
-	(*MirrorRequest)(nil),        // 114: strake.wire.MirrorRequest
-	(*MirrorReply)(nil),          // 115: strake.wire.MirrorReply
-	(*MirrorDifference)(nil),     // 116: strake.wire.MirrorDifference
-	(*Object)(nil),               // 117: strake.wire.Object
-	(*ReadRequest)(nil),          // 118: strake.wire.ReadRequest
-	(*ReadReply)(nil),            // 119: strake.wire.ReadReply
-	(*WriteRequest)(nil),         // 120: strake.wire.WriteRequest
-	(*ObjectReply)(nil),          // 121: strake.wire.ObjectReply
-	(*PunchRequest)(nil),         // 122: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),     // 123: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),          // 124: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),       // 125: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),        // 126: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),    // 127: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil), // 128: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),     // 129: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),       // 130: strake.wire.PrecreateReply
-	(*DestroyRequest)(nil),       // 131: strake.wire.DestroyRequest
-	(*HealRequest)(nil),          // 132: strake.wire.HealRequest
-	(*HealReply)(nil),            // 133: strake.wire.HealReply
-	(*FenceRefusal)(nil),         // 134: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),         // 135: strake.wire.TrashRequest
-	(*TrashReply)(nil),           // 136: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),       // 137: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),      // 138: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),           // 139: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),        // 140: strake.wire.DelegateReply
-	(*BatchRequest)(nil),         // 141: strake.wire.BatchRequest
-	(*Change)(nil),               // 142: strake.wire.Change
-	(*BatchReply)(nil),           // 143: strake.wire.BatchReply
-	(*RecallRequest)(nil),        // 144: strake.wire.RecallRequest
-	(*RecallReply)(nil),          // 145: strake.wire.RecallReply
-	(*ParentsReply_Link)(nil),    // 146: strake.wire.ParentsReply.Link
+	(ConnectReply_Verdict)(0),    // 0: strake.wire.ConnectReply.Verdict
+	(MirrorRequest_Verb)(0),      // 1: strake.wire.MirrorRequest.Verb
+	(HealRequest_Verb)(0),        // 2: strake.wire.HealRequest.Verb
+	(*Empty)(nil),                // 3: strake.wire.Empty
+	(*ErrorReply)(nil),           // 4: strake.wire.ErrorReply
+	(*Caller)(nil),               // 5: strake.wire.Caller
+	(*Attr)(nil),                 // 6: strake.wire.Attr
+	(*ConnectRequest)(nil),       // 7: strake.wire.ConnectRequest
+	(*Position)(nil),             // 8: strake.wire.Position
+	(*Proof)(nil),                // 9: strake.wire.Proof
+	(*ProveRequest)(nil),         // 10: strake.wire.ProveRequest
+	(*OutdatedObject)(nil),       // 11: strake.wire.OutdatedObject
+	(*ProveReply)(nil),           // 12: strake.wire.ProveReply
+	(*ConnectReply)(nil),         // 13: strake.wire.ConnectReply
+	(*ReplayRequest)(nil),        // 14: strake.wire.ReplayRequest
+	(*ReplayDoneRequest)(nil),    // 15: strake.wire.ReplayDoneRequest
+	(*InspectRequest)(nil),       // 16: strake.wire.InspectRequest
+	(*DamagedRange)(nil),         // 17: strake.wire.DamagedRange
+	(*InspectReply)(nil),         // 18: strake.wire.InspectReply
+	(*Problem)(nil),              // 19: strake.wire.Problem
+	(*RepairRequest)(nil),        // 20: strake.wire.RepairRequest
+	(*RepairReply)(nil),          // 21: strake.wire.RepairReply
+	(*StatfsRequest)(nil),        // 22: strake.wire.StatfsRequest
+	(*StatfsReply)(nil),          // 23: strake.wire.StatfsReply
+	(*DamagedRequest)(nil),       // 24: strake.wire.DamagedRequest
+	(*DamagedReply)(nil),         // 25: strake.wire.DamagedReply
+	(*LVB)(nil),                  // 26: strake.wire.LVB
+	(*EnqueueRequest)(nil),       // 27: strake.wire.EnqueueRequest
+	(*EnqueueReply)(nil),         // 28: strake.wire.EnqueueReply
+	(*LockWant)(nil),             // 29: strake.wire.LockWant
+	(*LockGrant)(nil),            // 30: strake.wire.LockGrant
+	(*ConvertRequest)(nil),       // 31: strake.wire.ConvertRequest
+	(*ConvertReply)(nil),         // 32: strake.wire.ConvertReply
+	(*CancelRequest)(nil),        // 33: strake.wire.CancelRequest
+	(*CachedOpen)(nil),           // 34: strake.wire.CachedOpen
+	(*CancelReply)(nil),          // 35: strake.wire.CancelReply
+	(*ProlongRequest)(nil),       // 36: strake.wire.ProlongRequest
+	(*ProlongReply)(nil),         // 37: strake.wire.ProlongReply
+	(*FlockRequest)(nil),         // 38: strake.wire.FlockRequest
+	(*FlockReply)(nil),           // 39: strake.wire.FlockReply
+	(*BlockingAST)(nil),          // 40: strake.wire.BlockingAST
+	(*BlockingBatch)(nil),        // 41: strake.wire.BlockingBatch
+	(*BlockingBatchReply)(nil),   // 42: strake.wire.BlockingBatchReply
+	(*CompletionAST)(nil),        // 43: strake.wire.CompletionAST
+	(*GlimpseAST)(nil),           // 44: strake.wire.GlimpseAST
+	(*GlimpseReply)(nil),         // 45: strake.wire.GlimpseReply
+	(*Target)(nil),               // 46: strake.wire.Target
+	(*Integrity)(nil),            // 47: strake.wire.Integrity
+	(*Damage)(nil),               // 48: strake.wire.Damage
+	(*RegisterRequest)(nil),      // 49: strake.wire.RegisterRequest
+	(*RegisterReply)(nil),        // 50: strake.wire.RegisterReply
+	(*ConfigRequest)(nil),        // 51: strake.wire.ConfigRequest
+	(*Param)(nil),                // 52: strake.wire.Param
+	(*Pool)(nil),                 // 53: strake.wire.Pool
+	(*Config)(nil),               // 54: strake.wire.Config
+	(*ReportRequest)(nil),        // 55: strake.wire.ReportRequest
+	(*TellRequest)(nil),          // 56: strake.wire.TellRequest
+	(*TellReply)(nil),            // 57: strake.wire.TellReply
+	(*GatherRequest)(nil),        // 58: strake.wire.GatherRequest
+	(*Told)(nil),                 // 59: strake.wire.Told
+	(*GatherReply)(nil),          // 60: strake.wire.GatherReply
+	(*AskRequest)(nil),           // 61: strake.wire.AskRequest
+	(*AskReply)(nil),             // 62: strake.wire.AskReply
+	(*QuotaAsk)(nil),             // 63: strake.wire.QuotaAsk
+	(*QuotaAskReply)(nil),        // 64: strake.wire.QuotaAskReply
+	(*QuotaSlaveRequest)(nil),    // 65: strake.wire.QuotaSlaveRequest
+	(*QuotaID)(nil),              // 66: strake.wire.QuotaID
+	(*QuotaShare)(nil),           // 67: strake.wire.QuotaShare
+	(*QuotaSlaveReply)(nil),      // 68: strake.wire.QuotaSlaveReply
+	(*QuotaRecall)(nil),          // 69: strake.wire.QuotaRecall
+	(*QuotaLimits)(nil),          // 70: strake.wire.QuotaLimits
+	(*QuotactlRequest)(nil),      // 71: strake.wire.QuotactlRequest
+	(*QuotactlReply)(nil),        // 72: strake.wire.QuotactlReply
+	(*QuotaReport)(nil),          // 73: strake.wire.QuotaReport
+	(*QuotaTarget)(nil),          // 74: strake.wire.QuotaTarget
+	(*LookupRequest)(nil),        // 75: strake.wire.LookupRequest
+	(*Data)(nil),                 // 76: strake.wire.Data
+	(*EntryReply)(nil),           // 77: strake.wire.EntryReply
+	(*GetattrRequest)(nil),       // 78: strake.wire.GetattrRequest
+	(*OpenRequest)(nil),          // 79: strake.wire.OpenRequest
+	(*OpenAheadRequest)(nil),     // 80: strake.wire.OpenAheadRequest
+	(*AheadFile)(nil),            // 81: strake.wire.AheadFile
+	(*OpenAheadReply)(nil),       // 82: strake.wire.OpenAheadReply
+	(*CreateRequest)(nil),        // 83: strake.wire.CreateRequest
+	(*LinkRequest)(nil),          // 84: strake.wire.LinkRequest
+	(*UnlinkRequest)(nil),        // 85: strake.wire.UnlinkRequest
+	(*UnlinkReply)(nil),          // 86: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),        // 87: strake.wire.RenameRequest
+	(*RenameReply)(nil),          // 88: strake.wire.RenameReply
+	(*SetattrRequest)(nil),       // 89: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),       // 90: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),         // 91: strake.wire.ReaddirReply
+	(*Dirent)(nil),               // 92: strake.wire.Dirent
+	(*XattrRequest)(nil),         // 93: strake.wire.XattrRequest
+	(*XattrReply)(nil),           // 94: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),      // 95: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),        // 96: strake.wire.ReadDataReply
+	(*DataExtent)(nil),           // 97: strake.wire.DataExtent
+	(*SizeReport)(nil),           // 98: strake.wire.SizeReport
+	(*CloseRequest)(nil),         // 99: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),   // 100: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),          // 101: strake.wire.ReportReply
+	(*ReopenRequest)(nil),        // 102: strake.wire.ReopenRequest
+	(*Reopen)(nil),               // 103: strake.wire.Reopen
+	(*ChangelogRequest)(nil),     // 104: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),       // 105: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),          // 106: strake.wire.ReopenReply
+	(*SyncRequest)(nil),          // 107: strake.wire.SyncRequest
+	(*SeqReply)(nil),             // 108: strake.wire.SeqReply
+	(*PathRequest)(nil),          // 109: strake.wire.PathRequest
+	(*PathReply)(nil),            // 110: strake.wire.PathReply
+	(*LayoutRequest)(nil),        // 111: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),  // 112: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),    // 113: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),   // 114: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),         // 115: strake.wire.ParentsReply
+	(*PermitRequest)(nil),        // 116: strake.wire.PermitRequest
+	(*PermitReply)(nil),          // 117: strake.wire.PermitReply
+	(*FailCopyRequest)(nil),      // 118: strake.wire.FailCopyRequest
+	(*FailCopyReply)(nil),        // 119: strake.wire.FailCopyReply
+	(*MirrorRequest)(nil),        // 120: strake.wire.MirrorRequest
+	(*MirrorReply)(nil),          // 121: strake.wire.MirrorReply
+	(*MirrorDifference)(nil),     // 122: strake.wire.MirrorDifference
+	(*Object)(nil),               // 123: strake.wire.Object
+	(*ReadRequest)(nil),          // 124: strake.wire.ReadRequest
+	(*ReadReply)(nil),            // 125: strake.wire.ReadReply
+	(*WriteRequest)(nil),         // 126: strake.wire.WriteRequest
+	(*ObjectReply)(nil),          // 127: strake.wire.ObjectReply
+	(*PunchRequest)(nil),         // 128: strake.wire.PunchRequest
+	(*FallocateRequest)(nil),     // 129: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),          // 130: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),       // 131: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),        // 132: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),    // 133: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil), // 134: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),     // 135: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),       // 136: strake.wire.PrecreateReply
+	(*DestroyRequest)(nil),       // 137: strake.wire.DestroyRequest
+	(*HealRequest)(nil),          // 138: strake.wire.HealRequest
+	(*HealReply)(nil),            // 139: strake.wire.HealReply
+	(*FenceRefusal)(nil),         // 140: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),         // 141: strake.wire.TrashRequest
+	(*TrashReply)(nil),           // 142: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),       // 143: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),      // 144: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),           // 145: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),        // 146: strake.wire.DelegateReply
+	(*BatchRequest)(nil),         // 147: strake.wire.BatchRequest
+	(*Change)(nil),               // 148: strake.wire.Change
+	(*BatchReply)(nil),           // 149: strake.wire.BatchReply
+	(*RecallRequest)(nil),        // 150: strake.wire.RecallRequest
+	(*RecallReply)(nil),          // 151: strake.wire.RecallReply
+	(*ParentsReply_Link)(nil),    // 152: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
-	11,  // 0: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	117, // 1: strake.wire.Problem.object:type_name -> strake.wire.Object
-	13,  // 2: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
-	25,  // 3: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
-	28,  // 4: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
-	34,  // 5: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
-	20,  // 6: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
-	17,  // 7: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
-	41,  // 8: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
-	42,  // 9: strake.wire.Integrity.found:type_name -> strake.wire.Damage
-	40,  // 10: strake.wire.Config.targets:type_name -> strake.wire.Target
-	46,  // 11: strake.wire.Config.params:type_name -> strake.wire.Param
-	47,  // 12: strake.wire.Config.pools:type_name -> strake.wire.Pool
-	40,  // 13: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
-	53,  // 14: strake.wire.GatherReply.told:type_name -> strake.wire.Told
-	61,  // 15: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
-	60,  // 16: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
-	60,  // 17: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
-	60,  // 18: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
-	61,  // 19: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
-	60,  // 20: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
-	4,   // 21: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
-	64,  // 22: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
-	67,  // 23: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
-	64,  // 24: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
-	68,  // 25: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
-	4,   // 26: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
-	23,  // 27: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
-	5,   // 28: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
-	5,   // 29: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
-	70,  // 30: strake.wire.EntryReply.data:type_name -> strake.wire.Data
-	24,  // 31: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
-	4,   // 32: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
-	23,  // 33: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
-	4,   // 34: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
-	23,  // 35: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
-	4,   // 36: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
-	75,  // 37: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
-	4,   // 38: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
-	23,  // 39: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
-	4,   // 40: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
-	4,   // 41: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	5,   // 42: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	5,   // 43: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	4,   // 44: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	5,   // 45: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	5,   // 46: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	5,   // 47: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	5,   // 48: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	4,   // 49: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	5,   // 50: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	23,  // 51: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	4,   // 52: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	23,  // 53: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	23,  // 54: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	24,  // 55: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	5,   // 56: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	24,  // 57: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	4,   // 58: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	23,  // 59: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	5,   // 60: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	24,  // 61: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	4,   // 62: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	70,  // 63: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	91,  // 64: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	92,  // 65: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	92,  // 66: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	70,  // 67: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	97,  // 68: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	4,   // 69: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	4,   // 70: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	4,   // 71: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	23,  // 72: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	4,   // 73: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	23,  // 74: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	4,   // 75: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	23,  // 76: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	4,   // 77: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	23,  // 78: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	146, // 79: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	4,   // 80: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
-	0,   // 81: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	116, // 82: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	117, // 83: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	117, // 84: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	117, // 85: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	117, // 86: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	117, // 87: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	117, // 88: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	117, // 89: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	117, // 90: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	117, // 91: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	1,   // 92: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	117, // 93: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	134, // 94: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	4,   // 95: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	139, // 96: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	4,   // 97: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	142, // 98: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	5,   // 99: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	100, // [100:100] is the sub-list for method output_type
-	100, // [100:100] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	9,   // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
+	8,   // 1: strake.wire.Proof.mdt:type_name -> strake.wire.Position
+	8,   // 2: strake.wire.Proof.ost:type_name -> strake.wire.Position
+	8,   // 3: strake.wire.Proof.reached:type_name -> strake.wire.Position
+	8,   // 4: strake.wire.Proof.missed:type_name -> strake.wire.Position
+	8,   // 5: strake.wire.ProveRequest.mdt:type_name -> strake.wire.Position
+	8,   // 6: strake.wire.ProveRequest.ost:type_name -> strake.wire.Position
+	11,  // 7: strake.wire.ProveRequest.outdated:type_name -> strake.wire.OutdatedObject
+	123, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
+	8,   // 9: strake.wire.ProveReply.ost:type_name -> strake.wire.Position
+	0,   // 10: strake.wire.ConnectReply.verdict:type_name -> strake.wire.ConnectReply.Verdict
+	8,   // 11: strake.wire.ConnectReply.challenge:type_name -> strake.wire.Position
+	17,  // 12: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
+	123, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
+	19,  // 14: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
+	31,  // 15: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
+	34,  // 16: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
+	40,  // 17: strake.wire.BlockingBatch.asts:type_name -> strake.wire.BlockingAST
+	26,  // 18: strake.wire.GlimpseReply.lvb:type_name -> strake.wire.LVB
+	23,  // 19: strake.wire.Target.statfs:type_name -> strake.wire.StatfsReply
+	47,  // 20: strake.wire.Target.integrity:type_name -> strake.wire.Integrity
+	48,  // 21: strake.wire.Integrity.found:type_name -> strake.wire.Damage
+	46,  // 22: strake.wire.Config.targets:type_name -> strake.wire.Target
+	52,  // 23: strake.wire.Config.params:type_name -> strake.wire.Param
+	53,  // 24: strake.wire.Config.pools:type_name -> strake.wire.Pool
+	46,  // 25: strake.wire.ReportRequest.targets:type_name -> strake.wire.Target
+	59,  // 26: strake.wire.GatherReply.told:type_name -> strake.wire.Told
+	67,  // 27: strake.wire.QuotaSlaveRequest.limit:type_name -> strake.wire.QuotaShare
+	66,  // 28: strake.wire.QuotaSlaveRequest.free:type_name -> strake.wire.QuotaID
+	66,  // 29: strake.wire.QuotaSlaveRequest.recall:type_name -> strake.wire.QuotaID
+	66,  // 30: strake.wire.QuotaSlaveRequest.usage:type_name -> strake.wire.QuotaID
+	67,  // 31: strake.wire.QuotaSlaveReply.shares:type_name -> strake.wire.QuotaShare
+	66,  // 32: strake.wire.QuotaRecall.ids:type_name -> strake.wire.QuotaID
+	5,   // 33: strake.wire.QuotactlRequest.caller:type_name -> strake.wire.Caller
+	70,  // 34: strake.wire.QuotactlRequest.limits:type_name -> strake.wire.QuotaLimits
+	73,  // 35: strake.wire.QuotactlReply.reports:type_name -> strake.wire.QuotaReport
+	70,  // 36: strake.wire.QuotaReport.limits:type_name -> strake.wire.QuotaLimits
+	74,  // 37: strake.wire.QuotaReport.targets:type_name -> strake.wire.QuotaTarget
+	5,   // 38: strake.wire.LookupRequest.caller:type_name -> strake.wire.Caller
+	29,  // 39: strake.wire.LookupRequest.want:type_name -> strake.wire.LockWant
+	6,   // 40: strake.wire.EntryReply.attr:type_name -> strake.wire.Attr
+	6,   // 41: strake.wire.EntryReply.parent:type_name -> strake.wire.Attr
+	76,  // 42: strake.wire.EntryReply.data:type_name -> strake.wire.Data
+	30,  // 43: strake.wire.EntryReply.locks:type_name -> strake.wire.LockGrant
+	5,   // 44: strake.wire.GetattrRequest.caller:type_name -> strake.wire.Caller
+	29,  // 45: strake.wire.GetattrRequest.want:type_name -> strake.wire.LockWant
+	5,   // 46: strake.wire.OpenRequest.caller:type_name -> strake.wire.Caller
+	29,  // 47: strake.wire.OpenRequest.want:type_name -> strake.wire.LockWant
+	5,   // 48: strake.wire.OpenAheadRequest.caller:type_name -> strake.wire.Caller
+	81,  // 49: strake.wire.OpenAheadRequest.files:type_name -> strake.wire.AheadFile
+	5,   // 50: strake.wire.CreateRequest.caller:type_name -> strake.wire.Caller
+	29,  // 51: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
+	5,   // 52: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
+	5,   // 53: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
+	6,   // 54: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	6,   // 55: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	5,   // 56: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	6,   // 57: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	6,   // 58: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	6,   // 59: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	6,   // 60: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	5,   // 61: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	6,   // 62: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	29,  // 63: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	5,   // 64: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	29,  // 65: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	29,  // 66: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	30,  // 67: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	6,   // 68: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	30,  // 69: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	5,   // 70: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	29,  // 71: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	6,   // 72: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	30,  // 73: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	5,   // 74: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	76,  // 75: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	97,  // 76: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	98,  // 77: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	98,  // 78: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	76,  // 79: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	103, // 80: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	5,   // 81: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	5,   // 82: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	5,   // 83: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	29,  // 84: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	5,   // 85: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	29,  // 86: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	5,   // 87: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	29,  // 88: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	5,   // 89: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	29,  // 90: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	152, // 91: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	5,   // 92: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	1,   // 93: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
+	122, // 94: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	123, // 95: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	123, // 96: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	123, // 97: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	123, // 98: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	123, // 99: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	123, // 100: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	123, // 101: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	123, // 102: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	123, // 103: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	2,   // 104: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	123, // 105: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	140, // 106: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	5,   // 107: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	145, // 108: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	5,   // 109: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	148, // 110: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	6,   // 111: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	112, // [112:112] is the sub-list for method output_type
+	112, // [112:112] is the sub-list for method input_type
+	112, // [112:112] is the sub-list for extension type_name
+	112, // [112:112] is the sub-list for extension extendee
+	0,   // [0:112] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -14252,8 +14749,8 @@ func file_wire_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   145,
+			NumEnums:      3,
+			NumMessages:   150,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
