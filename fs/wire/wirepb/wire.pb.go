@@ -4310,6 +4310,11 @@ type Target struct {
 	Integrity *Integrity `protobuf:"bytes,42,opt,name=integrity,proto3" json:"integrity,omitempty"`
 	// failure_domain names the OSTs that can fail together; empty for an OST that does not know mirrors.
 	FailureDomain []byte `protobuf:"bytes,43,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
+	// reason explains the states "slow", "hung", "failed" and "stopped", for people. A report with a reason and without an instance is of a
+	// target that is offline.
+	Reason []byte `protobuf:"bytes,60,opt,name=reason,proto3" json:"reason,omitempty"`
+	// away is the MGS's verdict on an OST whose disk is sick: treat it as down wherever another OST can stand in.
+	Away bool `protobuf:"varint,61,opt,name=away,proto3" json:"away,omitempty"`
 	// rolled_back says that the running OST has found its directory outdated.
 	RolledBack bool `protobuf:"varint,50,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
 	// duplicate names a process that has lately tried to serve the target beside its server.
@@ -4451,6 +4456,20 @@ func (x *Target) GetFailureDomain() []byte {
 		return x.FailureDomain
 	}
 	return nil
+}
+
+func (x *Target) GetReason() []byte {
+	if x != nil {
+		return x.Reason
+	}
+	return nil
+}
+
+func (x *Target) GetAway() bool {
+	if x != nil {
+		return x.Away
+	}
+	return false
 }
 
 func (x *Target) GetRolledBack() bool {
@@ -13641,7 +13660,7 @@ const file_wire_proto_rawDesc = "" +
 	"\ares_seq\x18\x03 \x01(\x06R\x06resSeq\x12\x17\n" +
 	"\ares_oid\x18\x04 \x01(\x06R\x06resOid\"2\n" +
 	"\fGlimpseReply\x12\"\n" +
-	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\xeb\x03\n" +
+	"\x03lvb\x18\x01 \x01(\v2\x10.strake.wire.LVBR\x03lvb\"\x97\x04\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -13658,7 +13677,9 @@ const file_wire_proto_rawDesc = "" +
 	"\x04node\x18( \x01(\x06R\x04node\x12\x12\n" +
 	"\x04disk\x18) \x01(\x06R\x04disk\x124\n" +
 	"\tintegrity\x18* \x01(\v2\x16.strake.wire.IntegrityR\tintegrity\x12%\n" +
-	"\x0efailure_domain\x18+ \x01(\fR\rfailureDomain\x12\x1f\n" +
+	"\x0efailure_domain\x18+ \x01(\fR\rfailureDomain\x12\x16\n" +
+	"\x06reason\x18< \x01(\fR\x06reason\x12\x12\n" +
+	"\x04away\x18= \x01(\bR\x04away\x12\x1f\n" +
 	"\vrolled_back\x182 \x01(\bR\n" +
 	"rolledBack\x12\x1c\n" +
 	"\tduplicate\x183 \x01(\fR\tduplicate\"\xa7\x01\n" +

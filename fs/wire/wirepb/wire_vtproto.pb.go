@@ -3531,6 +3531,27 @@ func (m *Target) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Away {
+		i--
+		if m.Away {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe8
+	}
+	if len(m.Reason) > 0 {
+		i -= len(m.Reason)
+		copy(dAtA[i:], m.Reason)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Reason)))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe2
+	}
 	if len(m.Duplicate) > 0 {
 		i -= len(m.Duplicate)
 		copy(dAtA[i:], m.Duplicate)
@@ -12479,6 +12500,7 @@ func (m *Target) ResetVT() {
 		m.Integrity.ReturnToVTPool()
 		f5 := m.FailureDomain[:0]
 		f6 := m.Duplicate[:0]
+		f7 := m.Reason[:0]
 		m.Reset()
 		m.Name = f0
 		m.Uuid = f1
@@ -12487,6 +12509,7 @@ func (m *Target) ResetVT() {
 		m.State = f4
 		m.FailureDomain = f5
 		m.Duplicate = f6
+		m.Reason = f7
 	}
 }
 func (m *Target) ReturnToVTPool() {
@@ -16636,6 +16659,13 @@ func (m *Target) SizeVT() (n int) {
 	l = len(m.Duplicate)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.Reason)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Away {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -29176,6 +29206,60 @@ func (m *Target) UnmarshalVT(dAtA []byte) error {
 				m.Duplicate = []byte{}
 			}
 			iNdEx = postIndex
+		case 60:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Reason", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Reason = append(m.Reason[:0], dAtA[iNdEx:postIndex]...)
+			if m.Reason == nil {
+				m.Reason = []byte{}
+			}
+			iNdEx = postIndex
+		case 61:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Away", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Away = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
