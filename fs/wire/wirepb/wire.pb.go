@@ -4632,6 +4632,8 @@ type RegisterRequest struct {
 	FsUuid []byte `protobuf:"bytes,7,opt,name=fs_uuid,json=fsUuid,proto3" json:"fs_uuid,omitempty"`
 	// failure_domain is as in Target.
 	FailureDomain []byte `protobuf:"bytes,8,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
+	// proves says that the target knows incarnations: see Proof.
+	Proves        bool `protobuf:"varint,20,opt,name=proves,proto3" json:"proves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4720,6 +4722,13 @@ func (x *RegisterRequest) GetFailureDomain() []byte {
 		return x.FailureDomain
 	}
 	return nil
+}
+
+func (x *RegisterRequest) GetProves() bool {
+	if x != nil {
+		return x.Proves
+	}
+	return false
 }
 
 type RegisterReply struct {
@@ -13691,7 +13700,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06Damage\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\fR\x06detail\"\xdd\x01\n" +
+	"\x06detail\x18\x03 \x01(\fR\x06detail\"\xf5\x01\n" +
 	"\x0fRegisterRequest\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x14\n" +
@@ -13700,7 +13709,8 @@ const file_wire_proto_rawDesc = "" +
 	"\taddresses\x18\x05 \x03(\fR\taddresses\x12\x16\n" +
 	"\x06server\x18\x06 \x01(\fR\x06server\x12\x17\n" +
 	"\afs_uuid\x18\a \x01(\fR\x06fsUuid\x12%\n" +
-	"\x0efailure_domain\x18\b \x01(\fR\rfailureDomain\"|\n" +
+	"\x0efailure_domain\x18\b \x01(\fR\rfailureDomain\x12\x16\n" +
+	"\x06proves\x18\x14 \x01(\bR\x06proves\"|\n" +
 	"\rRegisterReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x17\n" +
 	"\afs_uuid\x18\x02 \x01(\fR\x06fsUuid\x12\x15\n" +
