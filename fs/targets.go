@@ -62,6 +62,7 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 	if have := m.osts[t.Index]; have != nil {
 		have.imp.SetAddresses(addresses)
 		have.imp.NewInstance(t.Instance)
+		have.osc.SetAway(t.Away)
 		return nil
 	}
 	n := &ost{name: string(t.Name), fsUUID: string(fsUUID)}
@@ -83,6 +84,7 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 		Import: imp, Index: layout.OSTIndex(t.Index), Name: m.figureName(n.name), Cache: m.o.Cache, Log: m.o.Log, Stats: m.o.Stats,
 		Locks: &osc.LockOptions{Seed: newSeed(), Lease: imp.LeasedUntil}, Replayed: m.replayed,
 	})
+	n.osc.SetAway(t.Away)
 	m.osts[t.Index] = n
 	m.data.Add(n.osc)
 	ctx, cancel := context.WithCancel(m.ctx)

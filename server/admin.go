@@ -12,7 +12,7 @@ import (
 // DataDirs are the absolute data directories of this node, by target.
 func (n *Node) DataDirs() map[string]string {
 	dirs := map[string]string{}
-	for _, o := range n.oss {
+	for _, o := range n.osts() {
 		dirs[o.name], _ = filepath.Abs(o.dir)
 	}
 	for _, t := range n.o.Config.Targets {

@@ -28,8 +28,5 @@ func (n *Node) FirstTarget() string {
 	if n.group != nil {
 		return mgs.TargetName(n.o.Config.FSName, mgs.KindMDT, 0)
 	}
-	if len(n.oss) > 0 {
-		return n.oss[0].name
-	}
-	return ""
+	return n.firstOST
 }

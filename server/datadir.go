@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -8,45 +9,50 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// savePath is where this node keeps the configuration: in its first data folder, once that is there.
-func (n *Node) savePath() string {
-	return filepath.Join(n.o.Config.Targets[0].Dir, "config")
+// savePaths are where this node may keep the configuration.
+func (n *Node) savePaths() (paths []string) {
+	for _, dir := range n.SoundDirs() {
+		paths = append(paths, filepath.Join(dir, "config"))
+	}
+	return paths
 }
 
 // checkFolders refuses a data folder that cannot be ours before anything is made or opened.
-func (n *Node) checkFolders() error {
+func (n *Node) checkFolders(ctx context.Context) error {
 	if base := n.o.Config.Base; base != "" {
 		if err := checkBase(base); err != nil {
 			return err
 		}
 	}
-	for _, t := range n.o.Config.Targets {
-		kind := store.KindOST
-		if t.Kind == config.MDT {
-			kind = store.KindMDT
-			_, err := os.Stat(filepath.Join(t.Dir, replica.DirName))
-			if err == nil && !n.o.Config.HostMGS {
-				return fmt.Errorf("%s is a replica: add --replica", t.Dir)
-			}
-			if !n.o.Config.HostMGS && !boltdev.IsDataDir(t.Dir) {
-				return fmt.Errorf("the file system at --mgs has its MDT already: add --replica to keep a copy of it in %s", t.Dir)
-			}
-			if err == nil || n.o.Config.Replica { // Its group knows what to do with damage.
-				continue
-			}
-		}
-		err := boltdev.Check(boltdev.Options{Dir: t.Dir, Upgrade: true, Label: store.Label{FSName: n.o.Config.FSName, Kind: kind}})
-		if err != nil {
+	if n.o.Config.MDTs() > 0 {
+		if err := n.checkMDTFolder(n.o.Config.Targets[0].Dir); err != nil {
 			return err
 		}
 	}
-	return nil
+	return n.examineOSTs(ctx)
+}
+
+func (n *Node) checkMDTFolder(dir string) error {
+	_, err := os.Stat(filepath.Join(dir, replica.DirName))
+	if err == nil && !n.o.Config.HostMGS {
+		return fmt.Errorf("%s is a replica: add --replica", dir)
+	}
+	if !n.o.Config.HostMGS && !boltdev.IsDataDir(dir) {
+		return fmt.Errorf("the file system at --mgs has its MDT already: add --replica to keep a copy of it in %s", dir)
+	}
+	if err == nil || n.o.Config.Replica { // Its group knows what to do with damage.
+		return nil
+	}
+	return boltdev.Check(n.checkOptions(dir, store.KindMDT))
+}
+
+func (n *Node) checkOptions(dir string, kind store.TargetKind) boltdev.Options {
+	return boltdev.Options{Dir: dir, Upgrade: true, Label: store.Label{FSName: n.o.Config.FSName, Kind: kind}}
 }
 
 // checkBase refuses a base folder that holds something else than targets.
@@ -82,6 +88,8 @@ func (n *Node) deviceOptions(dir string, kind store.TargetKind, specs []store.Sp
 func (n *Node) openDevice(dir string, kind store.TargetKind, specs []store.Spec) (*boltdev.Device, error) {
 	dev, err := boltdev.Open(n.deviceOptions(dir, kind, specs))
 	if err == nil && dev.Upgraded() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
 		n.upgraded = append(n.upgraded, dir)
 	}
 	return dev, err

@@ -31,7 +31,8 @@ func (n *Node) diskOf(dir string) uint64 {
 // processes, and may be nil.
 func (n *Node) shareSpace(c *wirepb.Config) {
 	osts, own := make(map[uint64]int), make(map[string]bool)
-	for _, o := range n.oss {
+	online := n.osts()
+	for _, o := range online {
 		osts[o.disk]++
 		own[o.name] = true
 	}
@@ -41,7 +42,7 @@ func (n *Node) shareSpace(c *wirepb.Config) {
 		}
 	}
 	delete(osts, 0)
-	for _, o := range n.oss {
+	for _, o := range online {
 		o.dev.SetShares(max(osts[o.disk], 1))
 	}
 	if m := n.mds.Load(); m != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
@@ -27,8 +28,11 @@ func isFormatted(dir string) bool {
 func (n *Node) diskMemory() disks.Memory {
 	m := disks.Memory{StateDir: n.o.StateDir}
 	for _, t := range n.o.Config.Targets {
-		if isFormatted(t.Dir) {
-			m.DataDirs = append(m.DataDirs, t.Dir)
+		m.AllDirs = append(m.AllDirs, t.Dir)
+	}
+	for _, dir := range n.SoundDirs() {
+		if isFormatted(dir) {
+			m.DataDirs = append(m.DataDirs, dir)
 		}
 	}
 	return m
@@ -51,43 +55,84 @@ func isStray(dir string, was disks.Record) bool {
 	return err == nil && was.Identity != "" && identityOf(l) != was.Identity
 }
 
-// checkDisks refuses directories that lack the targets which they held on other file systems. It returns warnings about others, by directory.
+// missingDisk is the error for a directory that lacks the target which it held.
+type missingDisk string
+
+func (e missingDisk) Error() string { return string(e) }
+func (missingDisk) Unwrap() error   { return watchdog.ErrMissing }
+
+// checkDisks refuses an MDT's directory that lacks the target which it held on another file system, and leaves out such an OST. It returns
+// warnings about others, by directory.
 func (n *Node) checkDisks() (warnings map[string]diskWarning, err error) {
 	c, memory := &n.o.Config, n.diskMemory()
 	warnings = make(map[string]diskWarning)
-	advice := "if it is a new disk, start once with --replace"
-	var missing []string
+	replaced := false
 	for _, t := range c.Targets {
-		was, known := memory.Find(t.Dir)
-		now := disks.Of(t.Dir)
-		switch moved := known && !was.On.Same(now); {
-		case slices.Contains(memory.DataDirs, t.Dir):
-			if moved && was.On.Mount != now.Mount {
-				warnings[t.Dir] = diskWarning{"found", "at the last start that directory was on the one mounted at " + was.On.Mount + "; unless you have moved it, stop and check the mounts"}
-			}
-			if moved && was.On.Uncovered(now) && isStray(t.Dir, was) {
-				missing = append(missing, fmt.Sprintf("data directory %s holds a different target than the %s that it held on another file system, mounted at %s", t.Dir, was.Target, was.On.Mount))
-				advice = "to use what is there now, start once with --replace"
-			}
-		case moved:
-			missing = append(missing, fmt.Sprintf("data directory %s is empty, but held %s on another file system, mounted at %s", t.Dir, was.Target, was.On.Mount))
-			warnings[t.Dir] = diskWarning{"formatted", "--replace gave up the disk of " + was.Target}
-			if t.Kind == config.MDT && !c.Replica {
-				advice = "if it is lost, run strake restore, or join its replicas with --replica --replace; --replace alone starts an empty file system"
-			}
-		case known:
-			warnings[t.Dir] = diskWarning{"formatted", "the directory held " + was.Target + " before, and was found empty"}
-		case len(memory.DataDirs) > 0:
-			warnings[t.Dir] = diskWarning{"formatted", "the directory was found empty beside existing targets; check that the right disk is mounted there"}
+		if n.isOffline(t.Dir) {
+			continue
+		}
+		warning, missing := n.checkDisk(t, memory)
+		if warning.what != "" {
+			warnings[t.Dir] = warning
+		}
+		switch {
+		case missing == nil:
+		case c.Replace:
+			replaced = true
+		case t.Kind == config.MDT:
+			return nil, missing
+		default:
+			d := n.ostDirs[slices.IndexFunc(n.ostDirs, func(d *ostDir) bool { return d.dir == t.Dir })]
+			_ = n.leaveOut(d.get().last, missing) // It takes this error.
 		}
 	}
-	switch {
-	case len(missing) > 0 && !c.Replace:
-		return nil, fmt.Errorf("%s: if the disk is not mounted, mount it; %s", strings.Join(missing, "; "), advice)
-	case len(missing) == 0 && c.Replace:
+	if c.Replace && !replaced {
 		n.log.Warn("--replace has nothing to replace: remove it, or a disk that is not mounted will be taken for a new one")
 	}
 	return warnings, nil
+}
+
+// checkDisk returns a missingDisk for a directory that may be used only with --replace.
+func (n *Node) checkDisk(t config.Target, memory disks.Memory) (w diskWarning, missing error) {
+	was, known := memory.Find(t.Dir)
+	now := disks.Of(t.Dir)
+	refuse := func(what, advice string) error {
+		return missingDisk(fmt.Sprintf("data directory %s %s on another file system, mounted at %s: if the disk is not mounted, mount it; %s",
+			t.Dir, what, was.On.Mount, advice))
+	}
+	switch moved := known && !was.On.Same(now); {
+	case isFormatted(t.Dir):
+		if moved && was.On.Mount != now.Mount {
+			w = diskWarning{"found", "at the last start that directory was on the one mounted at " + was.On.Mount + "; unless you have moved it, stop and check the mounts"}
+		}
+		if moved && was.On.Uncovered(now) && isStray(t.Dir, was) {
+			missing = refuse("holds a different target than the "+was.Target+" that it held", "to use what is there now, start once with --replace")
+		}
+	case moved:
+		advice := "if it is a new disk, start once with --replace"
+		if t.Kind == config.MDT && !n.o.Config.Replica {
+			advice = "if it is lost, run strake restore, or join its replicas with --replica --replace; --replace alone starts an empty file system"
+		}
+		w = diskWarning{"formatted", "--replace gave up the disk of " + was.Target}
+		missing = refuse("is empty, but held "+was.Target, advice)
+	case known:
+		w = diskWarning{"formatted", "the directory held " + was.Target + " before, and was found empty"}
+	case len(memory.DataDirs) > 0:
+		w = diskWarning{"formatted", "the directory was found empty beside existing targets; check that the right disk is mounted there"}
+	}
+	return w, missing
+}
+
+// checkSwappedDisk is checkDisk for an OST that starts in a running node, where nothing is formatted unasked.
+func (n *Node) checkSwappedDisk(o *oss, replace bool) error {
+	switch {
+	case replace:
+		return nil
+	case o.found.UUID == "":
+		return missingDisk("data directory " + o.dir + " is empty: if the disk is not mounted, mount it; if it is a new disk, add --replace")
+	}
+	_, missing := n.checkDisk(config.Target{Kind: config.OST, Dir: o.dir}, n.diskMemory())
+	return missing
 }
 
 // checkFilesets refuses to format a file system for a mount that needs a directory in it.
@@ -116,17 +161,26 @@ func (n *Node) recordDisks(warnings map[string]diskWarning) {
 		}
 		records[r.Dir] = r
 	}
-	for _, o := range n.oss {
-		records[o.dir] = disks.Record{Target: o.name, Dir: o.dir, Identity: identityOf(o.dev.Label())}
+	for _, o := range n.osts() {
+		records[o.dir] = o.diskRecord()
 	}
 	for _, t := range n.o.Config.Targets {
-		if w, ok := warnings[t.Dir]; ok {
+		if w, ok := warnings[t.Dir]; ok && !n.isOffline(t.Dir) {
 			title := fmt.Sprintf("was %s in %s, on the file system mounted at %s", w.what, t.Dir, disks.Of(t.Dir).Mount)
 			n.log.Warn(records[t.Dir].Target+" "+title, "cause", w.why)
 			n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: records[t.Dir].Target, Title: title, Cause: w.why})
 		}
 	}
-	if err := n.diskMemory().Save(slices.Collect(maps.Values(records))...); err != nil {
+	n.saveDiskRecords(slices.Collect(maps.Values(records))...)
+}
+
+func (o *oss) diskRecord() disks.Record {
+	return disks.Record{Target: o.name, Dir: o.dir, Identity: identityOf(o.dev.Label())}
+}
+
+// saveDiskRecords leaves the records of other directories as they are.
+func (n *Node) saveDiskRecords(records ...disks.Record) {
+	if err := n.files.Write("the record of disks", func() error { return n.diskMemory().Save(records...) }); err != nil {
 		n.log.Warn("cannot record which disks the targets are on, so one that is not mounted may be taken for a new one; "+
 			"set STATE_DIRECTORY to a writable directory on the system disk", "err", err)
 	}

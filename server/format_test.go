@@ -80,22 +80,42 @@ func (h *diskHost) refuses(dir, target string) {
 	}
 }
 
-func TestDiskThatIsNotMountedIsRefused(t *testing.T) {
+// startsWithout runs the server once. It must leave the OST in dir offline, and dir as it is.
+func (h *diskHost) startsWithout(dir, target string) {
+	h.Helper()
+	o := options(h.cfg)
+	o.StateDir = h.state
+	n, stop := start(h.T, o)
+	if dirs := n.DataDirs(); len(dirs) != len(h.cfg.Targets)-1 {
+		h.Errorf("the server has %v", dirs)
+	}
+	stop()
+	for _, word := range []string{dir, target, "not mounted", "--replace"} {
+		if events := o.Stats.EventsText(); !strings.Contains(events, word) {
+			h.Errorf("no %q in: %s", word, events)
+		}
+	}
+	if names, _ := os.ReadDir(dir); len(names) > 0 {
+		h.Errorf("%s holds %v", dir, names)
+	}
+}
+
+func TestOSTWhoseDiskIsNotMountedIsLeftOut(t *testing.T) {
 	h := newDiskHost(t, config.MDT, config.OST)
 	dir := h.cfg.Targets[1].Dir
 	h.mount(dir)
 	h.starts("")
 	h.unmount(dir)
-	h.refuses(dir, "OST0000")
+	h.startsWithout(dir, "OST0000")
 	h.must(os.RemoveAll(h.state)) // The MDT's directory remembers it too.
-	h.refuses(dir, "OST0000")
+	h.startsWithout(dir, "OST0000")
 	h.mount(dir)
-	h.refuses(dir, "OST0000")
+	h.startsWithout(dir, "OST0000")
 	h.cfg.Replace = true
 	h.starts("--replace gave up the disk of strake-OST0000")
 	h.cfg.Replace = false
 	h.unmount(dir)
-	h.refuses(dir, "OST0001")
+	h.startsWithout(dir, "OST0001")
 }
 
 func TestOnlyDiskThatIsNotMountedIsRefused(t *testing.T) {

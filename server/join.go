@@ -2,8 +2,10 @@ package server
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/authority"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/target"
@@ -71,8 +74,13 @@ func (n *Node) joinOptions() auth.Options {
 			o.Roles |= role
 		}
 	}
-	for _, t := range c.Targets {
-		o.Data = append(o.Data, t.Dir)
+	if len(c.Targets) == 0 {
+		return o
+	}
+	o.Data, o.Sound = n.SoundDirs(), n.SoundDirs
+	if n.o.StateDir != "" {
+		server := sha256.Sum256([]byte(c.FSName + " " + disks.Absolute(c.Targets[0].Dir)))
+		o.NextKeyFile = filepath.Join(n.o.StateDir, fmt.Sprintf("next-%.12x.key", server))
 	}
 	return o
 }
@@ -102,15 +110,19 @@ func (n *Node) becomeHome(secret []byte) (err error) {
 	return err
 }
 
+func (n *Node) spreadCredential() {
+	if err := n.trust.keeper.Spread(); err != nil {
+		n.log.Warn("not every data folder holds this node's certificate", "err", err)
+	}
+}
+
 // keepCredential begins to renew, when the node has started.
 func (n *Node) keepCredential() {
 	t := &n.trust
 	if t.keeper == nil {
 		return
 	}
-	if err := t.keeper.Spread(); err != nil {
-		n.log.Warn("not every data folder holds this node's certificate", "err", err)
-	}
+	n.spreadCredential()
 	n.wait.Go(func() { t.keeper.Run(n.ctx) })
 	if r := n.o.Stats; r != nil {
 		r.Text("auth.node", "The name in this process's certificate.", func() string { return t.guard.Credential().Node })

@@ -129,7 +129,7 @@ func (m *mds) register(ctx context.Context) (label store.Label, err error) {
 	n := m.n
 	i, o := rpc.ImportOptions{Transport: ownProcess{n.net, n.pipeAddress()}, Addresses: []string{n.pipeAddress()}}, mgc.Options{}
 	if m.mgs == nil {
-		i.Transport, i.Addresses, o.SavePath = n.net, n.o.Config.MGS, n.savePath()
+		i.Transport, i.Addresses, o.SavePaths = n.net, n.o.Config.MGS, n.savePaths
 	}
 	if m.link, err = n.newLink(i, o); err != nil {
 		return label, err
@@ -244,6 +244,7 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 		if err := m.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && m.ctx.Err() == nil {
 			n.log.Error("OST cannot be used", "target", string(t.Name), "err", err)
 		}
+		m.objects.SetAway(layout.OSTIndex(t.Index), t.Away)
 	}
 	pools := make([]layout.Pool, len(c.Pools))
 	for i, p := range c.Pools {

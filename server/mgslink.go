@@ -20,9 +20,10 @@ import (
 // mgsLink is a connection to the MGS. A node has one, and each start of its MDT another, which in a group never leaves the process: a deposed
 // MDT must not register with its successor.
 type mgsLink struct {
-	n   *Node
-	imp *rpc.Import
-	mgc *mgc.MGC
+	n    *Node
+	imp  *rpc.Import
+	mgc  *mgc.MGC
+	news chan struct{} // see reportSoon; capacity 1
 }
 
 // ownProcess is a transport on which every address leads to this process, whatever replicas an import learns of.
@@ -38,7 +39,7 @@ func (t ownProcess) Dial(ctx context.Context, _ string) (net.Conn, error) {
 
 // newLink completes the options, and makes a link that is not connected yet.
 func (n *Node) newLink(i rpc.ImportOptions, o mgc.Options) (k *mgsLink, err error) {
-	k = &mgsLink{n: n}
+	k = &mgsLink{n: n, news: make(chan struct{}, 1)}
 	i.FSName, i.Target, i.UUID, i.Peer, i.Kind = n.o.Config.FSName, mgs.Name, newUUID(), n.server, rpc.KindOST
 	if k.imp, err = rpc.NewImport(i); err != nil {
 		return nil, err
@@ -69,6 +70,14 @@ const busyEvery = 500 * time.Millisecond
 // register enters a device's target at the MGS and keeps its place on the device. When the MGS is silent, a device that
 // has its place goes on with it.
 func (k *mgsLink) register(ctx context.Context, kind uint32, dev *boltdev.Device) (store.Label, error) {
+	return k.registerWithin(ctx, kind, dev, busyTime)
+}
+
+// busyTime is how long the MGS may take to see that the process before this one has died.
+const busyTime = mgs.AliveTime + time.Second
+
+// registerWithin is register with the time for which a refusal as Busy is tried again.
+func (k *mgsLink) registerWithin(ctx context.Context, kind uint32, dev *boltdev.Device, patience time.Duration) (store.Label, error) {
 	n, l := k.n, dev.Label()
 	uuid, err := hex.DecodeString(l.UUID)
 	if err != nil {
@@ -92,7 +101,7 @@ func (k *mgsLink) register(ctx context.Context, kind uint32, dev *boltdev.Device
 		q.FailureDomain = []byte(n.domain)
 	}
 	r, err := k.mgc.Register(limited, q)
-	for first := true; status.Of(err) == status.Busy && time.Since(began) < mgs.AliveTime+time.Second; first = false {
+	for first := true; status.Of(err) == status.Busy && time.Since(began) < patience; first = false {
 		// The MGS may not have noticed yet that the process before this one has died, as after a network that was cut.
 		if first {
 			n.log.Warn("waiting until the MGS takes another process for dead", "err", err)
@@ -127,6 +136,8 @@ func (k *mgsLink) noticed() bool { return k.imp.State() == rpc.StateFull }
 // reporter is the targets that one link speaks for.
 type reporter interface {
 	reports() []*wirepb.Target
+	// offlineReports are of the targets that are not served.
+	offlineReports() []*wirepb.Target
 	// delivered forgets the finds of a report that the MGS has received.
 	delivered()
 	registerAgain(ctx context.Context) error
@@ -134,6 +145,14 @@ type reporter interface {
 
 // reportEvery is how often the MGS hears how the node's targets are.
 const reportEvery = 2 * time.Second
+
+// reportSoon has the next report sent now. It does not wait.
+func (k *mgsLink) reportSoon() {
+	select {
+	case k.news <- struct{}{}:
+	default:
+	}
+}
 
 // reportLoop tells the MGS how the targets are, and registers them again when the MGS has started anew.
 func (k *mgsLink) reportLoop(life context.Context, r reporter) {
@@ -150,12 +169,16 @@ func (k *mgsLink) reportLoop(life context.Context, r reporter) {
 				r.delivered()
 			}
 		}
+		if offline := r.offlineReports(); len(offline) > 0 {
+			_ = k.mgc.Report(ctx, offline) // An older MGS refuses those that are not registered.
+		}
 		cancel()
 		if err != nil && life.Err() == nil {
 			k.n.log.Debug("report to the MGS", "err", err)
 		}
 		select {
 		case <-tick.C:
+		case <-k.news:
 		case <-life.Done():
 			return
 		}

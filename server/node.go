@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/replica"
@@ -60,25 +61,29 @@ type Node struct {
 	mds     atomic.Pointer[mds]
 	backup  backup
 	plan    schedule
-	oss     []*oss
+	ostDirs []*ostDir
+	// firstOST names a node without an MDT for as long as it runs.
+	firstOST string
+	started  chan struct{} // closed when Start succeeds
+	files    disks.Writer
 	// What the targets share: the bounds of the memory of locks, and of that of cached objects.
-	locks    *lockd.Shared
-	objects  *target.Budget
-	fails    fails
-	upgraded []string // data folders whose format this start has changed
-	guard    *nodemap.Guard
+	locks   *lockd.Shared
+	objects *target.Budget
+	fails   fails
+	guard   *nodemap.Guard
 
 	failed chan error // the first failure of a part, capacity 1
 
 	guardMu  sync.Mutex
 	hostsMGS bool // an MGS of this process fills guard; guarded by guardMu
 
-	mu      sync.Mutex
-	targets map[string]rpc.Target // guarded by mu
-	loads   []func() int64        // see load; guarded by mu
+	mu       sync.Mutex
+	targets  map[string]rpc.Target // guarded by mu
+	opened   map[string]*oss       // the newest start of each OST, by UUID; guarded by mu
+	upgraded []string              // data folders whose format this start has changed; guarded by mu
 }
 
-// Start starts what the configuration asks for and returns when every target is registered and serves. An error is one
+// Start starts what the configuration asks for and returns when every target serves or is offline. An error is one
 // sentence that says what, where and what to do; nothing is left running then.
 func Start(ctx context.Context, o Options) (*Node, error) {
 	var id [8]byte
@@ -90,6 +95,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	n := &Node{
 		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, os.Getpid()), domain: cmp.Or(o.Config.FailureDomain, host),
 		targets: make(map[string]rpc.Target), failed: make(chan error, 1), plan: schedule{changed: make(chan struct{}, 1), want: o.Config.Backups},
+		ostDirs: ostDirsOf(&o.Config), opened: make(map[string]*oss), started: make(chan struct{}),
 	}
 	n.net = n.trust.network(&o.Config)
 	n.begin()
@@ -115,12 +121,15 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		if mdd.IsDamaged(err) {
 			err = fmt.Errorf("%w: run strake check --repair on the data directories of the stopped targets", err)
 		}
+		n.mu.Lock()
+		defer n.mu.Unlock()
 		if len(n.upgraded) > 0 { // The log of a start that fails is not shown.
 			err = fmt.Errorf("%w (upgraded by now, and refused by older programs: %v)", err, n.upgraded)
 		}
 		return nil, err
 	}
 	n.keepCredential()
+	close(n.started)
 	return n, nil
 }
 
@@ -131,11 +140,14 @@ func (n *Node) start(ctx context.Context) error {
 	if n.o.Config.MDTs()+n.o.Config.OSTs() == 0 {
 		return n.join(ctx)
 	}
-	if err := n.checkFolders(); err != nil {
+	if err := n.checkFolders(ctx); err != nil {
 		return err
 	}
 	warnings, err := n.checkDisks()
 	if err := cmp.Or(err, n.checkFilesets()); err != nil {
+		return err
+	}
+	if err := n.checkOSTs(); err != nil {
 		return err
 	}
 	if err := n.openPorts(); err != nil {
@@ -163,6 +175,7 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	n.recordDisks(warnings)
+	n.registerSwap()
 	n.link.mgc.Keep()
 	n.link.mgc.Watch(n.follow)
 	n.wait.Go(n.memoryLoop)
@@ -182,7 +195,7 @@ func (n *Node) openLink() (err error) {
 	}
 	n.link, err = n.newLink(rpc.ImportOptions{
 		Transport: n.net, Addresses: n.MGSAddresses(), Log: n.log, Stats: n.o.Stats, Callback: mgc.Callback(n.o.Answer),
-	}, mgc.Options{SavePath: n.savePath(), Clock: n.setClock})
+	}, mgc.Options{SavePaths: n.savePaths, Clock: n.setClock})
 	return err
 }
 
@@ -242,10 +255,7 @@ func (n *Node) startTargets(ctx context.Context) error {
 		return err
 	}
 	n.follow(c)
-	for _, o := range n.oss {
-		n.scrubbing.Go(func() { o.scrub.Run(n.ctx) })
-	}
-	if len(n.oss) > 0 {
+	if len(n.ostDirs) > 0 {
 		n.wait.Go(func() { n.link.reportLoop(n.ctx, n) })
 	}
 	return nil
@@ -333,13 +343,16 @@ func (n *Node) Close(ctx context.Context) error {
 	if n.running != nil {
 		errs = append(errs, n.running.stop(ctx))
 	}
-	for _, o := range n.oss {
-		errs = append(errs, o.stop(ctx))
-	}
+	abandoned, err := n.closeOSTs(ctx)
+	errs = append(errs, err)
 	if n.link != nil {
 		errs = append(errs, n.link.imp.Close(ctx))
 	}
-	errs = append(errs, n.rpc.Close(ctx))
+	if abandoned { // Its requests never end.
+		go n.rpc.Close(n.ctx)
+	} else {
+		errs = append(errs, n.rpc.Close(ctx))
+	}
 	for _, l := range n.listen {
 		// The rpc server has closed those that it served; one of a start that failed is still open.
 		_ = l.Close()
@@ -347,9 +360,6 @@ func (n *Node) Close(ctx context.Context) error {
 	n.wait.Wait()
 	if n.running != nil {
 		errs = append(errs, n.running.dev.Close())
-	}
-	for _, o := range n.oss {
-		errs = append(errs, o.dev.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -31,7 +31,7 @@ func (n *Node) follow(c *wirepb.Config) {
 	if err := n.applyNodemaps(c); err != nil {
 		n.log.Error("the nodemaps of before stay in force", "err", err)
 	}
-	for _, o := range n.oss {
+	for _, o := range n.osts() {
 		evictRevoked(o.ost.Target(), c)
 	}
 	n.shareSpace(c)

@@ -2,12 +2,16 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/strakefs/strake/fs/mgc"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/server/config"
+	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/ost"
@@ -15,76 +19,203 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// oss is one of the node's OSTs.
+// oss is one start of an OST of the node. Its steps are examineOST, openOST, registerOST and serveOST.
 type oss struct {
-	dir   string
+	life
+	home     *ostDir
+	dir      string
+	began    time.Time
+	watchdog *watchdog.Watchdog
+
+	// The steps set these. Others read them only after the step has succeeded, since one that hangs is left running.
+	found store.Label // zero for a directory that was not formatted
 	name  string
 	index uint32
 	dev   *boltdev.Device
 	ost   *ost.OST
 	reported
+
+	// contested says that the MGS has refused the last registration as Busy. Only reportLoop uses it.
+	contested bool
+	withdrawn atomic.Bool
+	closed    chan struct{} // closed when all its files are, and closeErr is set
+	closeErr  error
+	served    atomic.Bool // serveOST has run
 }
 
-// startOSS opens, registers and serves every OST of the node. All data folders are opened before the first is
-// registered, so that a bad one keeps the node from half starting.
-func (n *Node) startOSS(ctx context.Context) error {
-	for _, t := range n.o.Config.Targets {
-		if t.Kind != config.OST {
-			continue
-		}
-		dev, err := n.openDevice(t.Dir, store.KindOST, ost.Specs())
-		if err != nil {
-			return err
-		}
-		n.oss = append(n.oss, &oss{dir: t.Dir, dev: dev, reported: reported{disk: n.diskOf(t.Dir)}})
+// newOSS begins a start. Precondition: the one before has ended.
+func newOSS(d *ostDir) *oss {
+	o := &oss{home: d, dir: d.dir, began: time.Now(), closed: make(chan struct{})}
+	o.begin()
+	o.watchdog = watchdog.New(watchdog.Options{Dir: d.dir, Working: o.working, Written: o.written})
+	d.update(func(s *ostDirState) { s.last = o })
+	return o
+}
+
+func (o *oss) working() uint64 {
+	if !o.served.Load() {
+		return 0
 	}
-	if err := n.trust.keeper.Save(); err != nil { // before the MGS gives the targets to this node
-		return err
+	return o.dev.Working()
+}
+
+func (o *oss) written() int64 {
+	if !o.served.Load() {
+		return 0
 	}
-	n.shareSpace(nil)
-	for _, o := range slices.Clone(n.oss) {
-		label, err := n.link.register(ctx, mgc.KindOST, o.dev)
-		if status.Of(err) == status.NoDevice && (n.o.Config.MDTs() > 0 || len(n.oss) > 1) {
-			n.log.Warn("data folder is left out", "dir", o.dir, "err", err)
-			n.oss = slices.DeleteFunc(n.oss, func(x *oss) bool { return x == o })
-			n.shareSpace(nil)
-			if err = o.dev.Close(); err == nil {
-				continue
+	return o.ost.WrittenBytes()
+}
+
+// Pass implements rpc.Gate. A disk's failure is no reply: clients resend to the next start.
+func (o *oss) Pass() bool { return !o.withdrawn.Load() && o.dev.Err() == nil }
+
+// await waits for done, unless ctx ends or the disk hangs.
+func (o *oss) await(ctx context.Context, done <-chan struct{}) error {
+	tick := time.NewTicker(superviseEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-done:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+			if o.watchdog.Status().State == watchdog.Hung {
+				return errDiskHangs
 			}
 		}
-		if err != nil {
-			return fmt.Errorf("OST in %s: %w", o.dir, err)
-		}
-		o.index = uint32(label.Index)
-		o.name = mgs.TargetName(label.FSName, mgs.KindOST, o.index)
-		o.dev.SetStatsName(o.name)
-		n.fails.name(o.dir, o.name)
-		o.noteRollback(o.dev)
-		o.ost, err = ost.New(ctx, ost.Options{
-			Name: o.name, FSName: label.FSName, Device: o.dev, Log: n.log, Stats: n.o.Stats,
-			Locks: lockd.Options{Shared: n.locks}, Memory: n.objects, FailPoints: n.o.FailPoints,
-			Near:  n.o.FailPoints == nil, // Reads that are to fail have to come here.
-			Guard: n.guard, Index: o.index,
-			Noticed: n.link.noticed, SwitchAccounting: n.o.Config.SwitchAccounting,
-		})
-		if err != nil {
-			return err
-		}
-		o.dev.SetReplaying(o.ost.Target().Recovering)
-		n.registerCompact(&n.life, o.name, o.dev)
-		if o.scrub, err = n.newScrubber(o.ost, o.dev); err != nil {
-			return err
-		}
-		n.countLoad(o.ost)
-		n.serve(o.name, o.ost)
-		n.log.Info(o.name+": registered", "dir", o.dir)
+	}
+}
+
+// run runs one step of the start, for as long as await waits.
+func (o *oss) run(ctx context.Context, step func(*oss) error) error {
+	var result error
+	done := make(chan struct{})
+	o.wait.Go(func() {
+		defer close(done)
+		result = step(o)
+	})
+	if err := o.await(ctx, done); err != nil {
+		return err
+	}
+	return result
+}
+
+// examineOST looks at the directory and its disk, and changes nothing.
+func (n *Node) examineOST(o *oss) (err error) {
+	o.found, err = boltdev.Examine(n.checkOptions(o.dir, store.KindOST))
+	if err != nil {
+		return err
+	}
+	if err := watchdog.Probe(o.dir); err != nil {
+		return fmt.Errorf("data folder %s: %w (repair its disk, or make it writable for this process)", o.dir, err)
 	}
 	return nil
 }
 
-func (o *oss) stop(ctx context.Context) error {
-	if o.ost == nil {
-		return nil
+// openOST formats the directory if it is new.
+func (n *Node) openOST(o *oss) (err error) {
+	o.dev, err = n.openDevice(o.dir, store.KindOST, ost.Specs())
+	if err != nil {
+		return err
 	}
-	return o.ost.Close(ctx)
+	o.disk = n.diskOf(o.dir)
+	return n.trust.keeper.SaveFirst(o.dir) // before the MGS gives a target to this node
+}
+
+// registerOST enters the OST at the MGS, and recovers it.
+func (n *Node) registerOST(o *oss) error {
+	if err := n.checkNotOpen(o); err != nil {
+		return err
+	}
+	label, err := n.link.register(o.ctx, mgc.KindOST, o.dev)
+	if err != nil {
+		return fmt.Errorf("OST in %s: %w", o.dir, err)
+	}
+	o.index = uint32(label.Index)
+	o.name = mgs.TargetName(label.FSName, mgs.KindOST, o.index)
+	o.home.update(func(s *ostDirState) { s.name = o.name })
+	o.dev.SetStatsName(o.name)
+	n.fails.name(o.dir, o.name)
+	o.noteRollback(o.dev)
+	o.ost, err = ost.New(o.ctx, ost.Options{
+		Name: o.name, FSName: label.FSName, Device: o.dev, Log: n.log, Stats: n.o.Stats,
+		Locks: lockd.Options{Shared: n.locks}, Memory: n.objects, FailPoints: n.o.FailPoints,
+		Near:  n.o.FailPoints == nil, // Reads that are to fail have to come here.
+		Guard: n.guard, Index: o.index,
+		Noticed: n.link.noticed, SwitchAccounting: n.o.Config.SwitchAccounting,
+	})
+	if err != nil {
+		return err
+	}
+	o.dev.SetReplaying(o.ost.Target().Recovering)
+	n.registerCompact(&o.life, o.name, o.dev)
+	o.scrub, err = n.newScrubber(o.ost, o.dev)
+	return err
+}
+
+// checkNotOpen refuses a copy of an OST that this process has open, which the MGS would take for the same one.
+func (n *Node) checkNotOpen(o *oss) error {
+	uuid := o.dev.Label().UUID
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if other := n.opened[uuid]; other != nil && !other.isClosed() {
+		return status.Errorf(status.Busy, "%s is a copy of the OST that this server has open in %s: stop that one first, "+
+			"or restart the server if its disk hangs", o.dir, other.dir)
+	}
+	n.opened[uuid] = o
+	return nil
+}
+
+func (o *oss) isClosed() bool {
+	select {
+	case <-o.closed:
+		return true
+	default:
+		return false
+	}
+}
+
+// serveOST does not wait.
+func (n *Node) serveOST(o *oss) {
+	o.served.Store(true)
+	o.scrubbing.Go(func() { o.scrub.Run(o.ctx) })
+	o.home.update(func(s *ostDirState) { s.offline = nil })
+	o.home.online.Store(o)
+	c := n.link.mgc.Last() // Later configurations find the OST online.
+	evictRevoked(o.ost.Target(), c)
+	n.shareSpace(c)
+	n.serve(o.name, &rpc.Gated{Target: o.ost, Gate: o})
+	n.spawn(func() { n.supervise(o) })
+	n.log.Info(o.name+": registered", "dir", o.dir)
+}
+
+// close closes what has started, for as long as the disk takes. Precondition: the life has ended.
+func (o *oss) close(r *stats.Registry) {
+	defer close(o.closed)
+	defer o.watchdog.Close()
+	if o.served.Load() {
+		o.ost.Target().Stop() // First, or it would evict the clients that it has lost while a scrub hangs.
+	}
+	o.wait.Wait()
+	o.scrubbing.Wait()
+	if o.ost != nil {
+		o.closeErr = o.ost.Close(context.Background())
+	}
+	unregisterOST(r, o.name)
+	if o.ost != nil {
+		o.closeErr = errors.Join(o.closeErr, o.dev.Close())
+	} else if o.dev != nil {
+		o.closeErr = o.dev.CloseUnused()
+	}
+}
+
+// unregisterOST removes an OST's parameters and metrics, but not those of this process's connections to it.
+func unregisterOST(r *stats.Registry, name string) {
+	if r == nil || name == "" {
+		return
+	}
+	for _, prefix := range []string{"obdfilter.", "osd-strake.", "ldlm.namespaces.filter-"} {
+		r.Unregister(prefix + name)
+	}
 }

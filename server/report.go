@@ -2,11 +2,17 @@ package server
 
 import (
 	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
@@ -34,9 +40,17 @@ func (m *mds) reports() []*wirepb.Target {
 
 func (m *mds) delivered() { m.state.finds = nil }
 
+func (m *mds) offlineReports() []*wirepb.Target { return nil }
+
 func (n *Node) registerAgain(ctx context.Context) error {
-	for _, o := range n.oss {
-		if _, err := n.link.register(ctx, mgc.KindOST, o.dev); err != nil && status.Of(err) != status.NoDevice { // not one that was removed
+	for _, o := range n.osts() {
+		_, err := n.link.registerWithin(ctx, mgc.KindOST, o.dev, 0)
+		o.contested = status.Of(err) == status.Busy
+		switch {
+		case o.contested && time.Since(o.began) > busyTime:
+			n.takeOffline(o, err)
+		case o.contested: // The other process may be this one's dead predecessor.
+		case err != nil && status.Of(err) != status.NoDevice: // not one that was removed
 			return err
 		}
 	}
@@ -44,15 +58,52 @@ func (n *Node) registerAgain(ctx context.Context) error {
 }
 
 func (n *Node) reports() []*wirepb.Target {
-	var out []*wirepb.Target
-	for _, o := range n.oss {
-		if err := o.ost.Err(); err != nil {
-			n.fail(err)
+	var out, contested []*wirepb.Target
+	for _, o := range n.osts() {
+		if n.takeOfflineIfFailed(o) {
+			continue
 		}
 		t := report(mgc.KindOST, o.index, o.ost.Statfs, o.ost.State())
 		t.Instance = o.ost.Target().Instance()
 		o.complete(t, o.dev)
-		out = append(out, t)
+		reportDisk(t, o.watchdog.Status(), o.dir)
+		if o.contested {
+			contested = append(contested, t)
+		} else {
+			out = append(out, t)
+		}
+	}
+	return append(out, contested...) // The MGS stops at the first that it refuses.
+}
+
+// reportDisk lets a disk that is not sound decide the state.
+func reportDisk(t *wirepb.Target, disk watchdog.Status, dir string) {
+	if disk.State != watchdog.Sound {
+		t.State = []byte(disk.State.String())
+		t.Reason = reasonIn(dir, disk.Reason())
+	}
+}
+
+// reasonIn makes sure that a reason names the data directory.
+func reasonIn(dir, reason string) []byte {
+	if dir = disks.Absolute(dir); !strings.Contains(reason, dir) {
+		reason += " (" + dir + ")"
+	}
+	return []byte(reason)
+}
+
+func (n *Node) offlineReports() (out []*wirepb.Target) {
+	for _, d := range n.ostDirs {
+		s := d.get()
+		index, err := strconv.ParseUint(strings.TrimPrefix(s.name, n.o.Config.FSName+"-OST"), 16, 32)
+		moved := slices.ContainsFunc(n.osts(), func(o *oss) bool { return o.name == s.name })
+		if s.offline == nil || s.last.ctx.Err() == nil || err != nil || moved || isNotOurs(s.offline) {
+			continue
+		}
+		out = append(out, &wirepb.Target{
+			Kind: mgc.KindOST, Index: uint32(index), FailureDomain: []byte(n.domain),
+			State: []byte(offlineState(s.offline)), Reason: reasonIn(d.dir, s.offline.Error()),
+		})
 	}
 	return out
 }
@@ -85,7 +136,7 @@ func (r *reported) complete(t *wirepb.Target, dev *boltdev.Device) {
 }
 
 func (n *Node) delivered() {
-	for _, o := range n.oss {
+	for _, o := range n.osts() {
 		o.finds = nil
 	}
 }

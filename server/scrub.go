@@ -12,7 +12,6 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/scrub"
-	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -80,20 +79,10 @@ func (d comparedDevice) VerifyBytes() int64 {
 	return 2 * d.Device.VerifyBytes()
 }
 
-// countLoad adds an OST to load. Clients of this host read it without requests.
-func (n *Node) countLoad(o *ost.OST) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.loads = append(n.loads, func() int64 { return o.Target().Requests() + o.ReadBytes()>>16 })
-}
-
 // load grows with what applications ask of any target of this node, since the targets share processors and often a disk.
 func (n *Node) load() (sum int64) {
-	n.mu.Lock()
-	loads := n.loads
-	n.mu.Unlock()
-	for _, load := range loads {
-		sum += load()
+	for _, o := range n.osts() {
+		sum += o.ost.Target().Requests() + o.ost.ReadBytes()>>16 // Clients of this host read without requests.
 	}
 	if m := n.mds.Load(); m != nil {
 		sum += m.mdt.Target().Requests()

@@ -34,6 +34,10 @@ type Options struct {
 	// Data are a server's data folders. A node without any keeps its credentials in Dir, one for each authority and Name.
 	Data []string
 	Dir  string
+	// Sound, if set, takes the place of Data once the server runs: it returns the data folders that can be written now.
+	Sound func() []string
+	// NextKeyFile keeps the key of a certificate that was asked for until that is stored. It may be empty.
+	NextKeyFile string
 	// Timeout is how long a node that has no credential waits for the MGS.
 	Timeout time.Duration
 	Log     *slog.Logger
@@ -54,11 +58,13 @@ const (
 	retryTime  = 200 * time.Millisecond
 )
 
-// Join gives g the credential that the node has kept, or gets one with the token. Data folders are not written to: see Keeper.Save.
+// Join gives g the credential that the node has kept, or gets one with the token. Only a renewal is written to a data folder: see Keeper.Save.
 func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 	k := &Keeper{o: o, guard: g, learned: make(chan struct{}, 1)}
 	k.SetMGS(o.MGS)
-	k.renew = func(ctx context.Context) (*Credential, error) { return k.petition(ctx, g.Credential(), nil, newKey()) }
+	k.renew = func(ctx context.Context) (*Credential, error) {
+		return k.petition(ctx, g.Credential(), nil, k.nextKey())
+	}
 	token, err := o.token()
 	if err != nil {
 		return nil, err
@@ -85,6 +91,7 @@ func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 		return nil, Outside{fmt.Errorf("the token is of another file system than the certificate %s: leave the token out, or remove that file", path)}
 	}
 	if kept != nil {
+		kept = o.newestOf(kept)
 		k.replicas.Store(&kept.replicas)
 	}
 	c, err := k.obtain(ctx, kept, token)
@@ -94,7 +101,7 @@ func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 	if c.Roles&o.Roles != o.Roles {
 		return nil, Outside{fmt.Errorf("the certificate %s is for role %v: give a token of strake token create --role %v", path, c.Roles, o.Roles)}
 	}
-	k.paths = []string{path}
+	k.path = path
 	if len(o.Data) == 0 {
 		c.mgs = o.MGS
 	}
@@ -104,6 +111,8 @@ func Join(ctx context.Context, g *Guard, o Options) (*Keeper, error) {
 		if err := k.Save(); err != nil && c != kept { // One that was kept may lie where nothing can be written.
 			return nil, err
 		}
+	} else if kept != nil && kept.ID == c.ID {
+		_ = k.Save() // The authority now refuses the expired one. SaveFirst tries again.
 	}
 	return k, nil
 }
@@ -273,7 +282,7 @@ func (k *Keeper) obtain(ctx context.Context, kept *Credential, token *Token) (*C
 	}
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	key := newKey() // the same for each try: a lost answer makes no second node
+	key := k.nextKey()
 	for {
 		c, err := k.petition(limited, kept, token, key)
 		switch {

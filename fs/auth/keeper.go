@@ -3,9 +3,11 @@ package auth
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/internal/disks"
 )
 
 // Keeper renews the credential of a guard, and keeps it on disk.
@@ -26,8 +29,14 @@ type Keeper struct {
 	learned  chan struct{}
 	replica  bool // see JoinAsReplica
 
-	mu    sync.Mutex
-	paths []string // guarded by mu
+	// path is where the credential was found, or a new one goes. It is empty if none is stored.
+	path   string
+	spread atomic.Bool // Spread was called
+	files  disks.Writer
+
+	mu     sync.Mutex
+	next   ed25519.PrivateKey // see nextKey; guarded by mu
+	stored bool               // a file has the credential that Join got; guarded by mu
 }
 
 // AtHome gives g a credential that issue makes, and has it renewed so. Nothing is written.
@@ -69,40 +78,65 @@ func (k *Keeper) knownReplicas() []string {
 // Save writes the credential where it was found, or a new one into the first data folder, which must be formatted by now. A nil Keeper does nothing.
 func (k *Keeper) Save() error { return k.save(true) }
 
+// SaveFirst writes the credential into a formatted data folder, unless it is stored already. One that has replaced another node's takes the
+// place of that. It waits for the disk. A nil Keeper does nothing.
+func (k *Keeper) SaveFirst(dir string) error {
+	if k == nil || len(k.o.Data) == 0 {
+		return nil
+	}
+	k.mu.Lock()
+	stored := k.stored
+	k.mu.Unlock()
+	if stored {
+		return nil
+	}
+	if _, err := os.Lstat(k.path); err == nil && k.Save() == nil {
+		return nil
+	}
+	return k.saveAt(filepath.Join(dir, FileName), true)
+}
+
 // Spread is Save for all data folders, so that any of them may be taken away. It is for when the MGS has agreed that they are this node's.
 func (k *Keeper) Spread() error {
 	if k == nil || len(k.o.Data) == 0 {
 		return nil
 	}
-	k.mu.Lock()
-	k.paths = nil
-	for _, dir := range k.o.Data {
-		k.paths = append(k.paths, filepath.Join(dir, FileName))
-	}
-	k.mu.Unlock()
+	k.spread.Store(true)
 	return k.Save()
 }
 
 // save writes the files that differ. Without replace it leaves those alone that another process of this host has made newer, or another node's.
 func (k *Keeper) save(replace bool) error {
-	if k == nil {
+	switch {
+	case k == nil || k.path == "":
 		return nil
+	case !k.spread.Load():
+		return k.saveAt(k.path, replace)
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	c := *k.guard.Credential()
-	c.replicas = k.knownReplicas()
+	dirs := k.o.Data
+	if k.o.Sound != nil {
+		dirs = k.o.Sound()
+	}
 	var errs []error
-	for _, path := range k.paths {
-		old, _ := load(path, k.o.Log) // What cannot be read is replaced.
-		if old != nil && (bytes.Equal(old.PEM(), c.PEM()) || !replace && (old.ID != c.ID || old.Issued.After(c.Issued))) {
-			continue
-		}
-		if err := c.save(path); err != nil {
-			errs = append(errs, fmt.Errorf("keeping the certificate in %s: %w", path, err))
-		}
+	for _, dir := range dirs {
+		path := filepath.Join(dir, FileName)
+		errs = append(errs, k.files.Write(path, func() error { return k.saveAt(path, replace) }))
 	}
 	return errors.Join(errs...)
+}
+
+func (k *Keeper) saveAt(path string, replace bool) error {
+	c := *k.guard.Credential()
+	c.replicas = k.knownReplicas()
+	old, _ := load(path, k.o.Log) // What cannot be read is replaced.
+	stays := old != nil && (bytes.Equal(old.PEM(), c.PEM()) || !replace && (old.ID != c.ID || old.Issued.After(c.Issued)))
+	if !stays {
+		if err := c.save(path); err != nil {
+			return fmt.Errorf("keeping the certificate in %s: %w", path, err)
+		}
+	}
+	k.noteStored(&c)
+	return nil
 }
 
 // Run renews the credential, with a new key, whenever a third of its life is over, until ctx ends. It looks at the clock each minute at least,

@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/disks"
 )
 
 // Kinds of targets on the wire.
@@ -30,7 +31,9 @@ type Options struct {
 	FSName string
 	// SavePath is where the last configuration is kept; empty keeps none.
 	SavePath string
-	Log      *slog.Logger
+	// SavePaths, if set, takes its place on a server with several disks. The first two get the configuration, and the newest of all is read.
+	SavePaths func() []string
+	Log       *slog.Logger
 	// Stats is the process's tree, which gets the permanent parameters of every configuration; nil: they are ignored.
 	Stats *stats.Registry
 	// Clock hears the time of the MGS with every configuration that has it; it may be nil.
@@ -43,6 +46,7 @@ type MGC struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
+	files  disks.Writer
 
 	// applyMu keeps configurations in order while their parameters are applied.
 	applyMu sync.Mutex
@@ -133,9 +137,22 @@ func (m *MGC) Keep() {
 	}
 }
 
+func (m *MGC) savePaths() []string {
+	switch {
+	case m.o.SavePaths != nil:
+		return m.o.SavePaths()
+	case m.o.SavePath != "":
+		return []string{m.o.SavePath}
+	}
+	return nil
+}
+
 func (m *MGC) saveOrWarn(c *wirepb.Config) {
-	if err := m.save(c); err != nil {
-		m.o.Log.Warn("configuration not kept", "file", m.o.SavePath, "err", err)
+	paths := m.savePaths()
+	for _, path := range paths[:min(len(paths), 2)] {
+		if err := m.files.Write(path, func() error { return m.save(c, path) }); err != nil && !errors.Is(err, disks.ErrQueued) {
+			m.o.Log.Warn("configuration not kept", "file", path, "err", err)
+		}
 	}
 }
 
@@ -186,18 +203,17 @@ func (m *MGC) First(ctx context.Context, ready func(*wirepb.Config) bool) (*wire
 }
 
 // save replaces the file whole: a crash leaves the old one or the new one.
-func (m *MGC) save(c *wirepb.Config) error {
-	if m.o.SavePath == "" {
-		return nil
-	}
+func (m *MGC) save(c *wirepb.Config, path string) error {
 	b, err := c.MarshalVT()
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(m.o.SavePath), 0o700); err != nil {
-		return err
+	if m.o.SavePaths == nil { // A data directory that is gone must not be made anew where its disk was mounted.
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			return err
+		}
 	}
-	f, err := os.CreateTemp(filepath.Dir(m.o.SavePath), ".config-*")
+	f, err := os.CreateTemp(filepath.Dir(path), ".config-*")
 	if err != nil {
 		return err
 	}
@@ -206,7 +222,7 @@ func (m *MGC) save(c *wirepb.Config) error {
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), m.o.SavePath)
+	return os.Rename(f.Name(), path)
 }
 
 // configMax bounds a kept configuration that is believed.
@@ -214,30 +230,43 @@ const configMax = wire.BodyMax
 
 // Saved reads the configuration kept at path; os.ErrNotExist if there is none. It is also Last then.
 func (m *MGC) Saved() (*wirepb.Config, error) {
-	if m.o.SavePath == "" {
-		return nil, os.ErrNotExist
+	var newest *wirepb.Config
+	failure := os.ErrNotExist
+	for _, path := range m.savePaths() {
+		if c, err := m.load(path); err != nil {
+			failure = err
+		} else if c.Version >= newest.GetVersion() {
+			newest = c
+		}
 	}
-	fi, err := os.Stat(m.o.SavePath)
+	if newest == nil {
+		return nil, failure
+	}
+	m.mu.Lock()
+	m.last = newest
+	m.mu.Unlock()
+	return newest, nil
+}
+
+func (m *MGC) load(path string) (*wirepb.Config, error) {
+	fi, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
 	if fi.Size() > configMax {
-		return nil, fmt.Errorf("mgc: %s has %d bytes, more than a configuration can have", m.o.SavePath, fi.Size())
+		return nil, fmt.Errorf("mgc: %s has %d bytes, more than a configuration can have", path, fi.Size())
 	}
-	b, err := os.ReadFile(m.o.SavePath)
+	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
 	c := new(wirepb.Config)
 	if err := c.UnmarshalVT(b); err != nil {
-		return nil, fmt.Errorf("mgc: %s is no configuration: %w", m.o.SavePath, err)
+		return nil, fmt.Errorf("mgc: %s is no configuration: %w", path, err)
 	}
 	if string(c.Fsname) != m.o.FSName {
-		return nil, fmt.Errorf("mgc: %s is the configuration of file system %q, not %q", m.o.SavePath, c.Fsname, m.o.FSName)
+		return nil, fmt.Errorf("mgc: %s is the configuration of file system %q, not %q", path, c.Fsname, m.o.FSName)
 	}
-	m.mu.Lock()
-	m.last = c
-	m.mu.Unlock()
 	return c, nil
 }
 

@@ -36,6 +36,8 @@ const (
 // signs is what one step of the probe has seen.
 type signs struct {
 	connected bool
+	// away is the MGS's verdict.
+	away bool
 	// pinging says that a ping is unanswered.
 	pinging bool
 	// diskBusy says that a request for the OST's disk is unanswered, diskDone that one has ended since the last step.
@@ -69,7 +71,7 @@ func (p *probe) step(s signs) Health {
 		p.hungLeft = 0
 	}
 	switch {
-	case p.disconnected >= downAfterDisconnect, p.silent >= downAfterSilence, p.hungLeft > 0:
+	case s.away, p.disconnected >= downAfterDisconnect, p.silent >= downAfterSilence, p.hungLeft > 0:
 		return Down
 	case !s.connected, p.silent >= awayAfter:
 		return Away

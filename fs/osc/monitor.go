@@ -24,6 +24,7 @@ type monitor struct {
 	conn    connection // nil: always connected
 	health  atomic.Uint32
 	pinging atomic.Bool
+	away    atomic.Bool // see SetAway
 
 	mu              sync.Mutex
 	waits, free     []*Wait // guarded by mu
@@ -37,12 +38,18 @@ func (m *monitor) connected() bool {
 
 // Health tells how well the OST serves. It does not wait.
 func (c *OSC) Health() Health {
+	if c.monitor.away.Load() {
+		return Down
+	}
 	h := Health(c.monitor.health.Load())
 	if h < Away && !c.monitor.connected() {
 		return Away
 	}
 	return h
 }
+
+// SetAway passes on the MGS's verdict that the OST's disk is sick. The OST is Down meanwhile, and still gets the requests that need it.
+func (c *OSC) SetAway(away bool) { c.monitor.away.Store(away) }
 
 // watch is the monitor's goroutine.
 func (c *OSC) watch() {
@@ -68,7 +75,7 @@ func (c *OSC) watch() {
 				m.pinging.Store(false)
 			})
 		}
-		absent := !s.connected || p.silent >= slowAfter
+		absent := !s.connected || s.away || p.silent >= slowAfter
 		if !c.review(h, h == Down && c.reportUnreachable() || absent && c.idle()) {
 			return
 		}
@@ -78,6 +85,7 @@ func (c *OSC) watch() {
 // observe ages the Waits by one step, and returns the signs and whether anything waits.
 func (m *monitor) observe() (s signs, waiting bool) {
 	s.connected, s.pinging = m.connected(), m.pinging.Load()
+	s.away = m.away.Load()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.diskDone, m.diskDone = m.diskDone, false

@@ -8,5 +8,5 @@
 // The anchor of a record is the directory that holds the disk's mount point; on the root file system, the one that holds the data
 // directory. If the anchor was deleted, the whole installation was, and the record is void.
 //
-// There are no locks: files are replaced by rename.
+// Files are replaced by rename, without locks. Writer keeps a disk that hangs from holding up whoever saves a small file there.
 package disks

@@ -36,7 +36,7 @@ func (f FileSystem) Uncovered(now FileSystem) bool {
 
 // Of returns the file system that a directory is on, or would be created on.
 func Of(dir string) FileSystem {
-	dir = resolve(absolute(dir), maxLinks)
+	dir = resolve(Absolute(dir), maxLinks)
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 			dir = resolved
@@ -64,7 +64,13 @@ func uuidOf(device uint64) string {
 	return ""
 }
 
-func absolute(dir string) string {
+// SamePath reports whether two paths lead to one place, which need not exist.
+func SamePath(a, b string) bool {
+	return Absolute(a) == Absolute(b) || resolve(Absolute(a), maxLinks) == resolve(Absolute(b), maxLinks)
+}
+
+// Absolute is filepath.Abs, or dir if the working directory is gone.
+func Absolute(dir string) string {
 	if abs, err := filepath.Abs(dir); err == nil {
 		return abs
 	}
@@ -95,7 +101,7 @@ func resolve(path string, links int) string {
 
 // paths returns a directory's path as given and, if that differs, without symbolic links. Both count, since a link may be on the missing disk.
 func paths(dir string) []string {
-	dir = absolute(dir)
+	dir = Absolute(dir)
 	return slices.Compact([]string{dir, resolve(dir, maxLinks)})
 }
 

@@ -30,6 +30,8 @@ type Memory struct {
 	StateDir string
 	// DataDirs are the server's data directories that are formatted.
 	DataDirs []string
+	// AllDirs also has those that are offline. Save keeps their records.
+	AllDirs []string
 }
 
 func (m Memory) hostDir() string { return filepath.Join(m.StateDir, "targets") }
@@ -80,6 +82,13 @@ func (m Memory) Save(targets ...Record) error {
 				err = write(m.hostFile(r.Dir), r)
 			}
 			all, errs = append(all, r), append(errs, err)
+		}
+	}
+	for _, dir := range m.AllDirs {
+		if r, ok := m.Find(dir); ok && !slices.ContainsFunc(targets, func(t Record) bool { return t.Dir == dir }) {
+			for _, r.Dir = range paths(dir) {
+				all = append(all, r)
+			}
 		}
 	}
 	slices.SortFunc(all, func(a, b Record) int { return strings.Compare(a.Dir, b.Dir) })

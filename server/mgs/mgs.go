@@ -80,6 +80,7 @@ type record struct {
 	reported  time.Time
 	statfs    wirepb.StatfsReply
 	state     string
+	sickness  sickness
 	disk      uint64
 	integrity *wirepb.Integrity // without its finds; replaced, never changed
 }

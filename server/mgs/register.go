@@ -190,6 +190,10 @@ func (m *MGS) report(s *session, q *wirepb.ReportRequest) error {
 		if t.Kind == KindOST && m.removed[t.Index] != nil {
 			continue // Its process may go on for the sake of others.
 		}
+		if isOffline(t) {
+			m.noteOfflineLocked(s, t)
+			continue
+		}
 		if !slices.Contains(s.mine, k) {
 			return status.Errorf(status.Refused, "mgs: a report of %s from a peer that has not registered it", TargetName(m.o.FSName, t.Kind, t.Index))
 		}
@@ -203,6 +207,7 @@ func (m *MGS) report(s *session, q *wirepb.ReportRequest) error {
 			r.instance = t.Instance
 		}
 		r.state = string(t.State[:min(len(t.State), 64)])
+		news = m.reviewDiskLocked(r, t.Reason) || news
 		news, r.disk = news || t.Disk != r.disk, t.Disk // OSTs that share a disk divide its space.
 		if i := t.Integrity; i != nil {
 			r.integrity = &wirepb.Integrity{DamagedFiles: i.DamagedFiles, DamagedRanges: i.DamagedRanges, ScrubOverdue: i.ScrubOverdue}

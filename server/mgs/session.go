@@ -178,6 +178,10 @@ func (m *MGS) viewLocked() *wirepb.Config {
 			Active: r.pb.Active, Server: r.pb.Server, State: []byte(r.state), Instance: r.instance, Node: r.pb.Node,
 			Disk: r.disk, Integrity: r.integrity, FailureDomain: r.pb.FailureDomain,
 		}
+		t.Away = r.sickness.away
+		if r.state != "starting" {
+			t.Reason = r.sickness.reason
+		}
 		if !r.reported.IsZero() {
 			t.AgeMsec = uint64(time.Since(r.reported).Milliseconds())
 			f := &r.statfs
@@ -192,5 +196,6 @@ func (m *MGS) viewLocked() *wirepb.Config {
 	slices.SortFunc(v.Targets, func(a, b *wirepb.Target) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Index, b.Index))
 	})
+	trimReasons(v.Targets)
 	return v
 }

@@ -217,7 +217,9 @@ const roomTime = 4 * time.Second
 // returnTime is how long an OST that was lost counts as about to come back: a restart, or the way to its other address.
 const returnTime = 20 * time.Second
 
-func (o *OSP) returning() bool { return time.Since(time.Unix(0, o.left.Load())) < returnTime }
+func (o *OSP) returning() bool {
+	return time.Since(time.Unix(0, o.left.Load())) < returnTime && !o.sick.Load() && !o.givenUp.Load()
+}
 
 // returning reports whether an OST that was lost a moment ago was missing at a's last attempt.
 func (s *Set) returning(a *Allocation) bool {

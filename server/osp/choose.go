@@ -33,6 +33,8 @@ type Candidate struct {
 	// last.
 	Load float64
 
+	givenUp bool // see OSP.SetGivenUp
+
 	rank  uint8 // scratch of the choice, as the next
 	round int   // how often it was drawn
 }

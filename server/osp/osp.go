@@ -25,6 +25,8 @@ type OSP struct {
 	remote      Remote
 	up          atomic.Bool
 	left        atomic.Int64 // when it was lost last, Unix ns
+	sick        atomic.Bool  // see Set.SetAway
+	givenUp     atomic.Bool  // see SetGivenUp
 	full        atomic.Bool
 	deactivated atomic.Bool           // by the configuration: it is being drained
 	off         atomic.Bool           // by an administrator, here: the parameter active
@@ -139,7 +141,7 @@ func (o *OSP) connected(r *wirepb.ConnectReply) {
 	o.mu.Unlock()
 	o.mirrors.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureMirror))
 	o.came.Store(time.Now().UnixNano())
-	o.up.Store(true)
+	o.up.Store(!o.sick.Load())
 	o.set.notify()
 	wake(o.createWake)
 	wake(o.logWake)
@@ -232,6 +234,9 @@ func (o *OSP) statfsLoop() {
 		cancel()
 		if o.ctx.Err() != nil {
 			return
+		}
+		if o.sick.Load() {
+			err = errSick
 		}
 		if err == nil {
 			o.tell(reply)

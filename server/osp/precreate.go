@@ -19,7 +19,7 @@ import (
 func (o *OSP) candidate() Candidate {
 	c := Candidate{
 		Index: o.index, Up: o.up.Load() && o.reachable(), Full: o.full.Load(), Deactivated: o.switchedOff(), Poor: o.degraded.Load() || o.barren.Load(),
-		Leaving: o.deactivated.Load(),
+		Leaving: o.deactivated.Load(), givenUp: o.givenUp.Load(),
 	}
 	if s := o.space.Load(); s != nil {
 		c.AvailBytes = s.AvailBytes

@@ -67,6 +67,7 @@ func shortageOf(cands []Candidate, c *layout.Component) shortage {
 		})
 	}
 	down := func(o Candidate) bool { return !o.Up && !o.Deactivated }
+	expected := func(o Candidate) bool { return down(o) && !o.givenUp }
 	full := func(o Candidate) bool { return o.Up && o.Full && !o.Deactivated }
 	switch {
 	case names(func(o Candidate) bool { return o.Deactivated }):
@@ -77,7 +78,7 @@ func shortageOf(cands []Candidate, c *layout.Component) shortage {
 		return shortOfOSTs
 	case slices.ContainsFunc(cands, func(o Candidate) bool { return o.usable() }):
 		return shortOfWidth
-	case slices.ContainsFunc(cands, full) && !slices.ContainsFunc(cands, down):
+	case slices.ContainsFunc(cands, full) && !slices.ContainsFunc(cands, expected):
 		return shortOfSpace
 	}
 	return shortOfOSTs

@@ -173,6 +173,9 @@ func (o *OST) Statfs() (store.Statfs, error) {
 // ReadBytes counts what clients have read, those of this host included.
 func (o *OST) ReadBytes() int64 { return o.stats.readBytes.Load() }
 
+// WrittenBytes counts what clients have written.
+func (o *OST) WrittenBytes() int64 { return o.stats.writeBytes.Load() }
+
 func (o *OST) serveStatfs(e *env.Env, c *rpc.Call) error {
 	f, err := o.Statfs()
 	if err != nil {

@@ -114,6 +114,11 @@ func (r *rescan) file(ctx context.Context, ob *object, m mark) error {
 	if err != nil || !ob.recorded && has == 0 && blocks == 0 || ob.recorded && r.last.clean {
 		return err
 	}
+	if cached, ok := ob.h.(interface{ DropCache() error }); ok { // The last run may have ended with a failed flush.
+		if err := cached.DropCache(); err != nil {
+			return err
+		}
+	}
 	rec := &ob.rec
 	m, behind := r.last.markOf(ob, m, uint64(has))
 	if !ob.recorded && !rec.summed {

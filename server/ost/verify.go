@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/store"
 )
 
 // This file holds bytes against their checksums, and records and reports what it finds.
@@ -20,6 +21,9 @@ type readerAt interface {
 
 // diskFault reports whether an error says that stored bytes cannot be read.
 func diskFault(err error) bool {
+	if errors.Is(err, store.ErrStopped) { // The whole disk has failed, which says nothing about these bytes.
+		return false
+	}
 	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG) || errors.Is(err, syscall.EUCLEAN) || errors.Is(err, syscall.ENODATA)
 }
 

@@ -145,6 +145,9 @@ func (o *objects) wrap(what string, err error) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		return fmt.Errorf("boltdev: %s: %w: %w", what, store.ErrNoSpace, err)
 	}
+	if o.failsDisk(what, err) {
+		return o.d.Err()
+	}
 	return fmt.Errorf("boltdev: %s: %w", what, err)
 }
 
@@ -340,7 +343,12 @@ func (o *objects) Flush(ctx context.Context) error {
 		err = o.flushFiles(dirty, dirs)
 	} else if err == nil {
 		o.d.stats.syncfs.Inc()
-		err = unix.Syncfs(int(o.root.Fd()))
+		syncfs := func() error { return unix.Syncfs(int(o.root.Fd())) }
+		if len(dirty)+len(dirs) == 0 {
+			err = pastOldError(syncfs)
+		} else {
+			err = syncfs()
+		}
 	}
 	if err != nil {
 		o.d.stop(fmt.Errorf("flush of objects: %w", err))

@@ -108,7 +108,7 @@ func readFromDisk(path string) error {
 	if err != nil {
 		return err
 	}
-	err = f.Sync() // only pages that are on the disk are dropped
+	err = pastOldError(f.Sync) // only pages that are on the disk are dropped
 	if err == nil {
 		err = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
 	}
@@ -192,12 +192,8 @@ func isFresh(dir string) (bool, error) {
 
 // format makes the database under a name of its own and then gives it its name, so that it is whole or not there.
 func format(o Options) error {
-	var s unix.Statfs_t
-	if err := unix.Statfs(o.Dir, &s); err != nil {
+	if err := checkRoom(o.Dir, o.Reserve); err != nil {
 		return err
-	}
-	if free := int64(s.Bavail) * s.Bsize; free < o.Reserve {
-		return fmt.Errorf("%d bytes free, the reserve alone is %d: %w", free, o.Reserve, unix.ENOSPC)
 	}
 	b, err := newBuilder(filepath.Join(o.Dir, newName), 0, true)
 	if err != nil {

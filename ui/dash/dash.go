@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/assets"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/ui/history"
 	"github.com/strakefs/strake/ui/internal/owners"
 )
@@ -108,6 +109,7 @@ type Server struct {
 	profiling   sync.Mutex // held while a profile is taken
 
 	changed     chan struct{} // holds a token when a change waits to be written down
+	files       disks.Writer  // of history and events
 	eventsSaved []eventView   // what the file has; used by keepHistory only
 }
 
@@ -121,7 +123,7 @@ func New(opts Options) (*Server, error) {
 	if opts.Assets == nil {
 		opts.Assets = assets.FS()
 	}
-	s := &Server{opts: opts, secrets: &secrets{opts.Dir}, history: history.New(), changed: make(chan struct{}, 1)}
+	s := &Server{opts: opts, secrets: newSecrets(opts.Dir), history: history.New(), changed: make(chan struct{}, 1)}
 	s.feed = &feed{
 		registry: opts.Registry, poller: newPoller(opts.Cluster, opts.Interval), interval: opts.Interval,
 		host:   func() hostView { return readHost(opts.Registry, time.Now()) },
@@ -223,13 +225,16 @@ func (s *Server) serve(ctx context.Context) error {
 	return nil
 }
 
+// SetDir replaces Options.Dir, whose disk has failed. Call it before Ready.
+func (s *Server) SetDir(dir string) { s.secrets.path.Store(&dir) }
+
 // Ready is called once the data folder is there: it makes the token with which people log in, if there is none, says where it is, and reads the
 // events and the figures of the last days.
 func (s *Server) Ready() {
 	if s.listener != nil {
 		s.makeToken()
 	}
-	if err := s.cert.keep(s.opts.Dir); err != nil {
+	if err := s.cert.keep(s.secrets.dir()); err != nil {
 		s.opts.Log.Warn("the dashboard's certificate is not kept: the next start makes another one", "err", err)
 	}
 	s.loadEvents()

@@ -59,9 +59,11 @@ func remedy(state string) string {
 	case StateUnreachable:
 		return "Check that its process runs and that its address can be reached. Calls that need it wait and go on by themselves."
 	case StateStopped:
-		return "Start its process again with the same data folder."
+		return "Start it again with lctl target_start DIR on its host; on a new disk add --replace."
+	case StateSlow, StateHung:
+		return "Check the disk and the kernel's log on its host. It serves again by itself when the disk does. To swap the disk, begin with lctl target_stop."
 	case StateFailed:
-		return "It stopped to keep what it had answered. Read the last lines of its log, mend the disk, start it again."
+		return "Repair or mount its disk, and run lctl target_start DIR on its host; on a new disk add --replace."
 	}
 	return "Read the log of its process."
 }

@@ -64,7 +64,7 @@ func (f *feed) health(now time.Time) healthReport {
 func clientsBeside(v clientsView, targets []targetView) health {
 	down := map[string]bool{}
 	for i := range targets {
-		down[targets[i].Name] = targets[i].State == StateUnreachable || targets[i].Stale || targets[i].excused()
+		down[targets[i].Name] = targets[i].down() || targets[i].excused()
 	}
 	for i := range v.Clients {
 		c := &v.Clients[i]

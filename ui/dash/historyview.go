@@ -91,7 +91,7 @@ func (s *Server) saveHistory() {
 	if s.opts.HistoryPath == "" || len(s.history.Of()) == 0 {
 		return
 	}
-	if err := s.history.Save(s.opts.HistoryPath); err != nil {
+	if err := s.files.Write(s.opts.HistoryPath, func() error { return s.history.Save(s.opts.HistoryPath) }); err != nil {
 		s.opts.Log.Warn("figures of the last days not kept", "err", err)
 	}
 }

@@ -10,7 +10,10 @@ import (
 )
 
 // inOutage reports whether the finding about its server says all about a target.
-func (t *targetView) inOutage() bool { return t.Down || t.excused() }
+func (t *targetView) inOutage() bool { return t.Down || t.excused() || t.downAlone() }
+
+// downAlone reports whether an OST is out of use while its server runs and says why.
+func (t *targetView) downAlone() bool { return t.Kind == "OST" && t.down() && !t.Down && !t.Stale }
 
 // hostOfServer cuts the process off a peer's name, "host (pid 7)".
 func hostOfServer(name string) string {
@@ -24,7 +27,10 @@ func (o *overview) outages() (found []finding) {
 	down, alive := map[string][]*targetView{}, map[string]bool{}
 	for i := range o.Targets {
 		t := &o.Targets[i]
-		if server := cmp.Or(t.Address, t.Name); t.inOutage() {
+		if server := cmp.Or(t.Address, t.Name); t.downAlone() {
+			alive[server] = true
+			found = append(found, diskOutage(t))
+		} else if t.inOutage() {
 			down[server] = append(down[server], t)
 		} else {
 			alive[server] = true
@@ -40,6 +46,25 @@ func (o *overview) outages() (found []finding) {
 	}
 	found[i].Effects = effects // With a lost file no OST counts as covered, so its tone is no milder than theirs.
 	return found
+}
+
+// diskOutage is the finding about an OST that is downAlone.
+func diskOutage(t *targetView) finding {
+	tone, _, meanwhile := t.outlook()
+	if tone == toneIdle && t.State != StateStopped { // No file needs the disk, but somebody has to see to it.
+		tone = toneWarn
+	}
+	title := "is " + t.State
+	if t.State == StateFailed {
+		title = "is offline"
+	}
+	if t.host != "" {
+		title += " on " + t.host
+	}
+	if t.Reason != "" {
+		title += ": " + t.Reason
+	}
+	return newFinding(tone, t.Name, title, strings.TrimSpace(remedy(t.State)+" "+meanwhile))
 }
 
 // outage is the finding about one server's targets that are down. runs says that other targets are served at its address.

@@ -100,6 +100,7 @@ type targetView struct {
 	// Down says that the MGS does not hear the target. Stale alone can also mean that this process does not hear the MGS.
 	Down bool `json:"down,omitempty"`
 	host string
+	away bool // Target.Away
 	// Of an OST that is down: covered is set if other copies serve its files, unneeded if it has none.
 	covered  *redundancy.AwayOST
 	unneeded bool
@@ -162,7 +163,7 @@ func makeOverview(v ClusterView, taken, now time.Time) overview {
 func targetOf(t Target, passed time.Duration) targetView {
 	age := t.Age + passed
 	tv := targetView{
-		Name: t.Name, Kind: t.Kind, Index: t.Index, State: t.State, Tone: toneOf(t.State), Reason: t.Reason,
+		Name: t.Name, Kind: t.Kind, Index: t.Index, State: t.State, Tone: toneOf(t.State), Reason: printable(t.Reason), away: t.Away,
 		Address: t.Address, SinceMs: unixMilli(t.Since), AgeMs: age.Milliseconds(), Stale: age > StaleAfter,
 		DamagedFiles: t.DamagedFiles, DamagedRanges: t.DamagedRanges, ScrubOverdue: t.ScrubOverdue, FailureDomain: printable(t.FailureDomain),
 		Down: t.Age > StaleAfter || t.State == StateUnreachable, host: printable(hostOfServer(t.Server)),

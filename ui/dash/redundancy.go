@@ -47,7 +47,7 @@ func (r *copiesReport) away(target string) *redundancy.AwayOST {
 }
 
 func (t *targetView) down() bool {
-	return t.Stale || t.State == StateUnreachable || t.State == StateStopped || t.State == StateFailed
+	return t.Stale || t.State == StateUnreachable || t.State == StateStopped || t.State == StateFailed || t.State == StateHung || t.away
 }
 
 // ownCopies is the report of this process. Its connections are read only where they matter, since there is one for each OST.

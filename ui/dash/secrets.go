@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -32,22 +33,30 @@ const (
 )
 
 // secrets are in a folder. They are read at each use, so that a new password counts at once.
-type secrets struct{ dir string }
+type secrets struct{ path atomic.Pointer[string] }
+
+func newSecrets(dir string) *secrets {
+	s := new(secrets)
+	s.path.Store(&dir)
+	return s
+}
+
+func (s *secrets) dir() string { return *s.path.Load() }
 
 // hint says where the token is.
 func (s *secrets) hint() string {
-	if s.dir == "" {
+	if s.dir() == "" {
 		return "no file: this process has no data folder, so nobody can log in here"
 	}
-	return filepath.Join(s.dir, TokenFile)
+	return filepath.Join(s.dir(), TokenFile)
 }
 
 // create makes the token if there is none, and reports whether it did.
 func (s *secrets) create() (bool, error) {
-	if s.dir == "" {
+	if s.dir() == "" {
 		return false, nil
 	}
-	f, err := os.OpenFile(filepath.Join(s.dir, TokenFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(filepath.Join(s.dir(), TokenFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, os.ErrExist) {
 		return false, nil
 	}
@@ -65,10 +74,10 @@ func (s *secrets) create() (bool, error) {
 
 // read returns a file's text; empty when others than its owner may read it, or when there is none.
 func (s *secrets) read(name string) string {
-	if s.dir == "" {
+	if s.dir() == "" {
 		return ""
 	}
-	path := filepath.Join(s.dir, name)
+	path := filepath.Join(s.dir(), name)
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Mode().Perm()&0o077 != 0 || info.Size() > 4096 {
 		return ""
 	}

@@ -21,7 +21,7 @@ func TestLinksInTheDataFolder(t *testing.T) {
 	if got, _ := os.ReadFile(victim); string(got) != text {
 		t.Errorf("the file outside holds %q", got)
 	}
-	if (&secrets{dir: dir}).isToken(text) {
+	if newSecrets(dir).isToken(text) {
 		t.Error("the file outside is taken for the token")
 	}
 }

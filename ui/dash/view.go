@@ -25,6 +25,9 @@ type Target struct {
 	Address string    // "10.0.0.2:9880", or "in-process"
 	Since   time.Time // when it entered State; zero when not known
 
+	// Away says that the MGS has taken an OST with a sick disk out of use.
+	Away bool
+
 	// Server is the process that registered it last, as in "oss1 (pid 7)".
 	Server string
 	// FailureDomain is empty for an MDT, and for an OST that does not know mirrors.
@@ -59,6 +62,8 @@ const (
 	StateReadOnly    = "read-only"
 	StateFull        = "full"
 	StateStalled     = "stalled"  // waits for room on its disk
+	StateSlow        = "slow"     // its disk is very slow
+	StateHung        = "hung"     // its disk does not complete writes
 	StateInactive    = "inactive" // taken out by the administrator
 	StateUnreachable = "unreachable"
 	StateStopped     = "stopped"
@@ -85,7 +90,7 @@ func toneOf(state string) string {
 		return toneIdle
 	case StateReadOnly, StateFull:
 		return toneWarn
-	case StateUnreachable, StateStopped, StateFailed, StateStalled:
+	case StateUnreachable, StateStopped, StateFailed, StateStalled, StateHung:
 		return toneBad
 	}
 	return toneWarn

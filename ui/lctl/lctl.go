@@ -58,6 +58,7 @@ func NewCommand(version string) *cobra.Command {
 	c.AddCommand(newRecoveryStatus(h), newAbortRecovery(h), newEvictClient(h), newRecover(h), newActivate(h, true), newActivate(h, false),
 		newBackup(h), newRestored(h), newQuota(h), newChangelogRegister(h), newChangelogDeregister(h))
 	c.AddCommand(newDrain(h), newUndrain(h), newDelOST(h), newCompact(h), newRebuildStatus(h), newRebalance(h))
+	c.AddCommand(newTargetStop(h), newTargetStart(h))
 	c.AddCommand(newScrubStart(h), newScrubStop(h), newScrubStatus(h))
 	c.AddCommand(newReplicaStatus(h), newReplicaTransfer(h), newReplicaRemove(h), newReplicaForce(h))
 	c.AddCommand(newPools(h)...)

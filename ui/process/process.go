@@ -108,6 +108,9 @@ func (p *Process) start(ctx context.Context) error {
 		return err
 	}
 	p.registerMGS()
+	if dirs := node.SoundDirs(); len(dirs) > 0 {
+		p.dash.SetDir(dirs[0])
+	}
 	p.dash.Ready()
 	p.wakeup = wakeup.Start(wakeup.Options{On: p.cfg.WakeupLatency, SpinOnly: p.cfg.SpinOnly, Count: p.requests,
 		Spinners: rpc.SpinnersOf(node.Network()), Log: p.log, Stats: p.stats})

@@ -24,6 +24,16 @@ func IsDiskError(err error) bool {
 	return false
 }
 
+// Probe runs one probe, for as long as the disk takes, and returns an error if the disk has failed.
+func Probe(dir string) error {
+	p := &prober{dir: dir, load: new(load)}
+	defer p.close()
+	if err := p.probe(); IsDiskError(err) {
+		return err
+	}
+	return nil
+}
+
 // prober writes to the disk under a directory.
 type prober struct {
 	dir   string

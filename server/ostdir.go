@@ -1,0 +1,266 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/watchdog"
+	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/boltdev"
+)
+
+// This file has the life cycle of an OST's data directory: starting, online, offline.
+
+// ostDir is a data directory that the configuration gives to an OST.
+type ostDir struct {
+	dir    string
+	online atomic.Pointer[oss] // nil unless it serves
+	// turn is held by whoever starts or stops the OST.
+	turn sync.Mutex
+
+	mu    sync.Mutex
+	state ostDirState // guarded by mu
+}
+
+type ostDirState struct {
+	// name is the OST that the directory holds or has held. It is empty if that is not known.
+	name string
+	// offline is why it does not serve. It is nil while it serves, and during the node's start.
+	offline error
+	// last is the newest start, which may have ended.
+	last *oss
+}
+
+var (
+	errStoppedByHand = errors.New("lctl target_stop has stopped it")
+	errDiskHangs     = errors.New("its disk hangs")
+)
+
+func (d *ostDir) get() ostDirState {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.state
+}
+
+func (d *ostDir) update(change func(*ostDirState)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	change(&d.state)
+}
+
+// osts are the OSTs that serve now, in the order of the configuration.
+func (n *Node) osts() (list []*oss) {
+	for _, d := range n.ostDirs {
+		if o := d.online.Load(); o != nil {
+			list = append(list, o)
+		}
+	}
+	return list
+}
+
+// isOffline reports whether a data directory must be left alone.
+func (n *Node) isOffline(dir string) bool {
+	return slices.ContainsFunc(n.ostDirs, func(d *ostDir) bool { return d.dir == dir && d.get().offline != nil })
+}
+
+// SoundDirs are the data directories in which the process can keep files of its own, in the order of the configuration.
+func (n *Node) SoundDirs() (dirs []string) {
+	sick := make(map[string]bool)
+	for _, o := range n.osts() {
+		sick[o.dir] = o.watchdog.Status().State != watchdog.Sound
+	}
+	for _, t := range n.o.Config.Targets {
+		if !sick[t.Dir] && !n.isOffline(t.Dir) {
+			dirs = append(dirs, t.Dir)
+		}
+	}
+	return dirs
+}
+
+// passes reports whether an OST that could not start for this reason starts by itself later.
+func passes(err error) bool {
+	return errors.Is(err, errDiskHangs) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, store.ErrNoSpace)
+}
+
+// failsAlone tells an OST's own trouble from a wrong configuration, which the node refuses. existed says that the directory has held an OST.
+func failsAlone(err error, existed bool) bool {
+	switch {
+	case errors.Is(err, errDiskHangs), errors.Is(err, boltdev.ErrCorrupt), errors.Is(err, store.ErrDamaged):
+		return true
+	case passes(err), errors.Is(err, syscall.EROFS):
+		return existed
+	}
+	return watchdog.IsDiskError(err) || isNotOurs(err)
+}
+
+// isNotOurs reports whether the MGS has said that another process serves the OST, or that it was removed.
+func isNotOurs(err error) bool {
+	return errors.Is(err, status.Busy) || errors.Is(err, status.NoDevice)
+}
+
+// offlineState is the state that an offline OST is reported in.
+func offlineState(why error) string {
+	switch {
+	case errors.Is(why, errStoppedByHand):
+		return "stopped"
+	case errors.Is(why, errDiskHangs):
+		return "hung"
+	}
+	return "failed"
+}
+
+// takeOffline withdraws a start of an OST, unless that has ended. It does not wait: the files are closed in the background.
+func (n *Node) takeOffline(o *oss, why error) {
+	if !o.end() {
+		return
+	}
+	d := o.home
+	before := d.get()
+	d.update(func(s *ostDirState) { s.offline = why })
+	if d.online.CompareAndSwap(o, nil) {
+		n.serve(o.name, nil)
+		o.withdrawn.Store(true)
+		n.rpc.Cut(o)
+		n.shareSpace(n.link.mgc.Last())
+		n.link.reportSoon()
+	}
+	go o.close(n.o.Stats)
+	if passes(why) {
+		n.spawn(func() { n.startLater(o) })
+	}
+	if !passes(why) || !passes(before.offline) {
+		n.noteOffline(before.name, d.dir, why)
+	}
+}
+
+func (n *Node) noteOffline(name, dir string, why error) {
+	if name == "" {
+		name = "the OST in " + dir
+	}
+	switch {
+	case errors.Is(why, status.NoDevice):
+		n.log.Warn("data folder is left out", "dir", dir, "err", why)
+		return
+	case errors.Is(why, errStoppedByHand):
+		n.log.Info(name+": stopped", "dir", dir)
+	default:
+		n.log.Error(name+" is offline, and the rest of this server goes on", "dir", dir, "err", why, "when_repaired", "lctl target_start "+dir)
+	}
+	n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 2, Subject: name, Title: "is offline in " + dir, Cause: why.Error()})
+}
+
+// startLater starts an OST whose disk hung or was full, once that has ended.
+func (n *Node) startLater(failed *oss) {
+	for _, event := range []<-chan struct{}{n.started, failed.closed} {
+		select {
+		case <-event:
+		case <-n.ctx.Done():
+			return
+		}
+	}
+	d := failed.home
+	for ready := false; !ready; ready = !errors.Is(boltdev.CheckRoom(d.dir), syscall.ENOSPC) {
+		select {
+		case <-time.After(reportEvery):
+		case <-n.ctx.Done():
+			return
+		}
+	}
+	d.turn.Lock()
+	defer d.turn.Unlock()
+	if s := d.get(); s.last == failed && passes(s.offline) {
+		_ = n.restartOST(n.ctx, d, false) // It has noted the reason.
+	}
+}
+
+// supervise takes an OST offline when it or its disk has failed, and tells of a disk that is sick.
+func (n *Node) supervise(o *oss) {
+	tick := time.NewTicker(superviseEvery)
+	defer tick.Stop()
+	for was := watchdog.Sound; ; {
+		select {
+		case <-tick.C:
+		case <-o.ctx.Done():
+			return
+		}
+		if n.takeOfflineIfFailed(o) {
+			return
+		}
+		if disk := o.watchdog.Status(); disk.State != was {
+			was = disk.State
+			n.noteDisk(o.name, o.dir, disk)
+			n.link.reportSoon()
+		}
+	}
+}
+
+func (n *Node) takeOfflineIfFailed(o *oss) bool {
+	err := cmp.Or(o.ost.Err(), o.watchdog.Status().Err)
+	if err != nil && o.ctx.Err() == nil {
+		o.dev.Fail(err)
+		n.takeOffline(o, fmt.Errorf("its disk has failed: %v", rootCause(err))) // Only the text: this never passes by itself.
+	}
+	return err != nil
+}
+
+const superviseEvery = 250 * time.Millisecond
+
+// rootCause is the system's error in err, if there is one. The log has the whole.
+func rootCause(err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno
+	}
+	return err
+}
+
+func (n *Node) noteDisk(name, dir string, disk watchdog.Status) {
+	if disk.State == watchdog.Sound {
+		n.log.Info(name+": its disk is sound again", "dir", dir)
+	} else {
+		n.log.Warn(name+": "+disk.Reason(), "dir", dir)
+	}
+}
+
+// closeOSTs stops all OSTs at once, and reports whether one was left behind because its disk hangs.
+func (n *Node) closeOSTs(ctx context.Context) (abandoned bool, err error) {
+	var all []*oss
+	serving := n.osts()
+	for _, d := range n.ostDirs {
+		d.turn.Lock() // A start under way ends with the node's life.
+		if o := d.get().last; o != nil {
+			all = append(all, o)
+			if o.end() {
+				go o.close(n.o.Stats)
+			}
+		}
+		d.turn.Unlock()
+	}
+	for _, o := range all {
+		late := o.await(ctx, o.closed)
+		if late != nil && ctx.Err() != nil {
+			n.rpc.Cut(o) // That ends the requests which wait for others.
+			grace, cancel := context.WithTimeout(context.Background(), closeTime)
+			late = o.await(grace, o.closed)
+			cancel()
+		}
+		if late != nil {
+			abandoned = true
+			late = fmt.Errorf("OST in %s was not closed, and recovers as after a crash: %w", o.dir, late)
+		} else {
+			late = o.closeErr
+		}
+		if slices.Contains(serving, o) {
+			err = errors.Join(err, late)
+		}
+	}
+	return abandoned, err
+}
