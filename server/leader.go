@@ -33,7 +33,7 @@ func (s *leaderService) Foundation(ctx context.Context) (replica.Foundation, err
 	defer cancel()
 	epoch, err := m.objects.Fenced(ctx)
 	if err != nil {
-		return replica.Foundation{}, status.Errorf(status.Refused, "%v", err)
+		return replica.Foundation{Secret: m.authority.Secret()}, status.Errorf(status.Refused, "%v", err)
 	}
 	return replica.Foundation{Device: m.dev, Starts: epoch, Secret: m.authority.Secret()}, nil
 }

@@ -172,7 +172,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 	}
 	usage := quota.NewBook(func(a *quota.Account) { m.quota.Opened(a) })
 	m.quota, err = qmt.New(qmt.Options{
-		Device: m.dev, Tables: qmt.TablesAt(at.limits), FSName: label.FSName, Target: m.name, Inodes: usage,
+		Device: m.dev, Tables: qmt.TablesAt(at.limits), FSName: label.FSName, Target: m.name, Inodes: usage, Clock: n.now,
 		Slaves: func() []qmt.Slave { return slaves(objects) }, CatchUp: objects.CatchUp, Reclaim: room.forQuota, Log: n.log, Stats: n.o.Stats,
 	})
 	if err != nil {
@@ -183,8 +183,8 @@ func (m *mds) startMDT(ctx context.Context) error {
 	uid, gid := n.rootOwner()
 	m.mdt, err = mdt.New(mdt.Options{
 		Name: m.name, FSName: label.FSName, Device: m.dev, Tables: mdt.TablesAt(0), Clients: at.clients, Slots: at.clients + 1,
-		Inspect: target.NamesOf(specs, "reply_slots", mgs.Spec().Name),
-		Usage:   usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting, RootUID: uid, RootGID: gid,
+		Inspect: target.NamesOf(specs, "reply_slots", mgs.Spec().Name), Clock: n.now,
+		Usage: usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting, RootUID: uid, RootGID: gid,
 		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Copies: n.o.Config.Copies, Log: n.log, Stats: n.o.Stats, Locks: n.locks,
 		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed, Guard: n.guard, Successor: !m.alone(),
 	})

@@ -3,12 +3,15 @@ package server
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
@@ -16,9 +19,11 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/server/authority"
+	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/boltdev"
 )
 
 var errNoMGS = status.Errorf(status.WrongTarget, "this process does not host the MGS")
@@ -30,6 +35,7 @@ func (n *Node) openGroup() (err error) {
 	o := replica.Options{
 		Device: n.deviceOptions(c.Targets[0].Dir, store.KindMDT, specs), Name: cmp.Or(c.NodeName, authority.DefaultHomeName()), Seeds: c.MGS,
 		Service: &leaderService{n: n}, OtherRoles: c.OSTs()+len(c.Mounts) > 0, Log: n.log, Stats: n.o.Stats,
+		HasOSTs: n.hasFormattedOST(), SpareDir: n.spareDir(),
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := rpc.DialStream(ctx, n.net, address, c.FSName, replica.TargetName)
 			if status.Of(err) == status.WrongTarget {
@@ -55,6 +61,35 @@ func (n *Node) openGroup() (err error) {
 		})
 	}
 	return nil
+}
+
+func (n *Node) hasFormattedOST() bool {
+	return slices.ContainsFunc(n.o.Config.Targets, func(t config.Target) bool { return t.Kind == config.OST && boltdev.IsDataDir(t.Dir) })
+}
+
+// spareDir is where the host keeps a copy of the replica's identity, or empty.
+func (n *Node) spareDir() string {
+	dir, err := filepath.Abs(n.o.Config.Targets[0].Dir)
+	if err != nil || n.o.StateDir == "" {
+		return ""
+	}
+	return filepath.Join(n.o.StateDir, fmt.Sprintf("replica-%s-%.8x", n.o.Config.FSName, sha256.Sum256([]byte(dir))))
+}
+
+// stopReplica takes the node's replica offline, and closes its directory.
+func (n *Node) stopReplica(ctx context.Context) error { return n.group.Stop(ctx) }
+
+// restartReplica starts the node's replica again. With replace its directory may be empty.
+func (n *Node) restartReplica(ctx context.Context, replace bool) error {
+	return n.group.Restart(ctx, replace)
+}
+
+// now is the time that the replicas agree on, which is this host's unless that is wrong. What expires goes by it.
+func (n *Node) now() time.Time {
+	if n.group == nil {
+		return time.Now()
+	}
+	return n.group.Now()
 }
 
 // admitReplica lets only home speak as a replica: the log has every secret of the file system.

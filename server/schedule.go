@@ -115,13 +115,13 @@ func (n *Node) readyForBackup() (uuid string, ready bool) {
 
 // backUpIfDue makes a backup if the newest is old enough, and only then removes those that are too many. It returns when to look again.
 func (n *Node) backUpIfDue(want config.Backups, uuid string) (time.Duration, error) {
-	now := time.Now()
+	now := n.now()
 	// Not the folders above it: one that is missing there is a disk that is not mounted.
 	if err := os.Mkdir(want.Dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return want.Every, err
 	}
 	prefix := fmt.Sprintf("%s-%.8s-", n.FirstTarget(), uuid)
-	if len(n.Replicas().Replicas) > 1 && beingWritten(want.Dir, prefix, now) {
+	if len(n.Replicas().Replicas) > 1 && beingWritten(want.Dir, prefix, time.Now()) {
 		return want.Every, boltdev.ErrBackupRuns
 	}
 	made, err := sweepBackups(want.Dir, prefix, now)
@@ -156,7 +156,7 @@ func (n *Node) backUpIfDue(want config.Backups, uuid string) (time.Duration, err
 		}
 	}
 	n.log.Info("scheduled backup made", "file", path(now), "bytes", b.Bytes, "expired", len(old))
-	return want.Every - time.Since(now), nil
+	return want.Every - n.now().Sub(now), nil
 }
 
 // beingWritten reports whether an unfinished backup has grown lately. Replicas may share the directory, and must not sweep each other's work away.

@@ -28,11 +28,14 @@ const (
 	// electionTime is how long a majority may take to find a leader before that is a fault.
 	electionTime = 15 * time.Second
 	groupSubject = "The MDT's group"
+
+	sickDiskRemedy = "Examine that disk and the kernel's log. A replica with a sound disk leads, if there is one. " +
+		"This one catches up by itself when its disk recovers."
 )
 
 // Alone reports whether the MDS has no replicas and is not waiting to become one.
 func (s *Status) Alone() bool {
-	return len(s.Replicas) == 1 && s.Replicas[0].Node == s.Self && s.Replicas[0].Voter && !s.Removed
+	return len(s.Replicas) == 1 && s.Replicas[0].Node == s.Self && s.Replicas[0].Voter && !s.Removed && s.Absence.Kind == ""
 }
 
 // Leader returns the member that leads, or nil.
@@ -48,7 +51,17 @@ func (s *Status) Leader() *Replica {
 // Leads reports whether the node that reports is the leader.
 func (s *Status) Leads() bool {
 	l := s.Leader()
-	return l != nil && l.Node == s.Self
+	return l != nil && l.Node == s.Self && s.Absence.Kind == ""
+}
+
+// Unready says why the node that reports cannot keep up with its group, and is empty if it can.
+func (s *Status) Unready() string {
+	for _, r := range s.Replicas {
+		if r.Node == s.Self && r.Disk == DiskHung && s.Absence.Kind == "" {
+			return "its disk takes no writes"
+		}
+	}
+	return s.Absence.Reason
 }
 
 // Voters counts the members that have a vote, and those of them that are not down.
@@ -78,8 +91,19 @@ func (s *Status) Findings(now time.Time) (found []Finding) {
 		return []Finding{{Warning, "Replica " + s.Self, "was removed from its group", "Restart this process without the role mds and without the MDT's directory."}}
 	case len(s.Replicas) == 0:
 		return []Finding{{Warning, "Replica " + s.Self, "has not heard from its group yet", "If this lasts, check that the other replicas run and can reach its port."}}
+	case s.Outdated:
+		own := s.Absence.finding(s.Self)
+		own.Severity = Critical
+		own.Remedy = "It reaches no member, so it does not know how the group is: ask another replica. " + own.Remedy
+		return []Finding{own}
 	case !s.HasMajority():
-		return []Finding{s.noMajority()}
+		found = []Finding{s.noMajority()}
+		for _, r := range s.Replicas {
+			if r.Absence.Kind != "" {
+				found = append(found, r.Absence.finding(r.Node))
+			}
+		}
+		return found
 	case s.Leader() == nil && !s.LastLeader.IsZero() && now.Sub(s.LastLeader) > electionTime:
 		found = append(found, Finding{Critical, groupSubject, "has had no leader for " + now.Sub(s.LastLeader).Round(time.Second).String(),
 			"Calls wait. Check that the replicas reach each other in both directions, and read their logs."})
@@ -92,10 +116,40 @@ func (s *Status) Findings(now time.Time) (found []Finding) {
 	}
 	for i := range s.Replicas {
 		if f, ok := s.Replicas[i].Finding(); ok {
+			if s.Replicas[i].Disk == DiskHung && !s.canCommit() {
+				f.Severity = Critical
+			}
 			found = append(found, f)
 		}
 	}
 	return found
+}
+
+// canCommit reports whether a majority is up with disks that take writes.
+func (s *Status) canCommit() bool {
+	all, writing := s.Voters()
+	for _, r := range s.Replicas {
+		if r.Voter && r.Role != Down && r.Disk == DiskHung {
+			writing--
+		}
+	}
+	return writing > all/2
+}
+
+func (a Absence) finding(node string) Finding {
+	f := Finding{Severity: Warning, Subject: "Replica " + node}
+	switch a.Kind {
+	case Duplicate:
+		f.Title = fmt.Sprintf("exists twice: the copy in %s at %s is refused", a.Dir, a.Address)
+		f.Remedy = "Stop that process and erase the copy. To move a replica, stop it before you copy its directory."
+	case Joining:
+		f.Title = "waits to join its group: " + a.Reason
+		f.Remedy = "It joins by itself, which takes a majority of the other replicas."
+	default:
+		f.Title = "is offline: " + a.Reason
+		f.Remedy = fmt.Sprintf("Remove the cause, and run lctl target_start %s on its host. Add --replace for a new, empty disk.", a.Dir)
+	}
+	return f
 }
 
 func (s *Status) noMajority() Finding {
@@ -116,12 +170,29 @@ func (s *Status) noMajority() Finding {
 func (r *Replica) Finding() (Finding, bool) {
 	f := Finding{Severity: Warning, Subject: "Replica " + r.Node}
 	switch {
+	case r.Absence.Kind != "":
+		return r.Absence.finding(r.Node), true
 	case r.Role == Down:
 		f.Title = "is down"
 		f.Remedy = fmt.Sprintf("Start it, or repair the network to %s. If its disk is lost, join it again with an empty directory, --replica and a new token. "+
 			"If it is gone for good: lctl replica_remove %s", r.Address, r.Node)
 	case r.Full:
 		f.Title, f.Remedy = "has a full disk", "Make room on that disk, or enlarge it. No file can be created unless a majority has room."
+	case r.Disk == DiskHung:
+		f.Title, f.Remedy = "has a disk that hangs, under "+r.Dir, sickDiskRemedy
+	case r.Disk == DiskSlow:
+		f.Title = fmt.Sprintf("has a very slow disk under %s: its last flush took %d ms", r.Dir, r.FlushMs)
+		f.Remedy = sickDiskRemedy
+	case r.SkewSeconds != 0:
+		direction := "ahead of"
+		if r.SkewSeconds < 0 {
+			direction = "behind"
+		}
+		f.Title = fmt.Sprintf("has a clock that is %v %s the group's", (time.Duration(r.SkewSeconds) * time.Second).Abs(), direction)
+		f.Remedy = "Let chrony or systemd-timesyncd keep the clocks of all replicas. Meanwhile the MDT goes by the group's time."
+	case r.Rejoined != "":
+		f.Title = "has joined its group anew" + r.progress() + ": " + r.Rejoined
+		f.Remedy = "It copies the tables of another replica by itself. Find out what has happened to " + r.Dir + "."
 	case r.Rebuild != "" && r.Voter:
 		f.Title = "is being rebuilt" + r.progress() + ": " + r.Rebuild
 		f.Remedy = "It copies the tables of another replica by itself, and cannot lead until then. If it was damaged, examine its disk."

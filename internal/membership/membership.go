@@ -27,7 +27,39 @@ type Status struct {
 	LastLeader time.Time `json:"last_leader,omitzero"`
 	// Removed says that the node that reports is no member any more.
 	Removed bool `json:"removed,omitempty"`
+	// Absence is why the node that reports takes no part in the group. The rest is then what a member has told it.
+	Absence Absence `json:"absence,omitzero"`
+	// Outdated says that no member has, so that the roles are unknown.
+	Outdated bool `json:"outdated,omitempty"`
 }
+
+// AbsenceKind says what ends an Absence.
+type AbsenceKind string
+
+// The kinds. Only Joining ends by itself.
+const (
+	Offline   AbsenceKind = "offline"
+	Joining   AbsenceKind = "joining"
+	Duplicate AbsenceKind = "duplicate"
+)
+
+// Absence is why a replica takes no part in its group although its process runs. The zero value is none.
+type Absence struct {
+	Kind   AbsenceKind `json:"kind"`
+	Reason string      `json:"reason"`
+	// Address is that of the process, and Dir its MDT's directory.
+	Address string `json:"address"`
+	Dir     string `json:"dir"`
+}
+
+// DiskState is what is wrong with a disk that gives no errors. It is empty for a sound one.
+type DiskState string
+
+// The states.
+const (
+	DiskSlow DiskState = "slow"
+	DiskHung DiskState = "hung"
+)
 
 // Replica is one member of a group.
 type Replica struct {
@@ -44,6 +76,18 @@ type Replica struct {
 	CopyBytes   int64 `json:"copy_bytes,omitempty"`
 	// Full says that only the reserve is left of the replica's disk.
 	Full bool `json:"full,omitempty"`
+	// Disk is the state of the disk under Dir, and FlushMs how long its last flush has taken.
+	Disk    DiskState `json:"disk,omitempty"`
+	Dir     string    `json:"dir,omitempty"`
+	FlushMs int64     `json:"flush_ms,omitempty"`
+	// SkewSeconds is how far its clock is ahead of the group's, or 0 if they agree.
+	SkewSeconds int64 `json:"skew_seconds,omitempty"`
+	// Format is the highest that its program knows.
+	Format uint64 `json:"format,omitempty"`
+	// Rejoined is why it has just joined as a new member.
+	Rejoined string `json:"rejoined,omitempty"`
+	// Absence is what its process says while it is down, or what a second process with a copy of its directory says.
+	Absence Absence `json:"absence,omitzero"`
 }
 
 // Election is one change of leader.

@@ -74,7 +74,7 @@ func metadataMargin(group *membership.Status) (m Margin) {
 	voters, _ := group.Voters()
 	extra, perHost := -(voters/2 + 1), map[string]int{}
 	for _, r := range group.Replicas {
-		if r.Voter && r.Role != membership.Down && r.Rebuild == "" {
+		if r.Voter && r.Role != membership.Down && r.Rebuild == "" && r.Disk != membership.DiskHung {
 			perHost[HostOf(r.Address)]++
 			extra++
 		}

@@ -104,7 +104,10 @@ func (f *feed) addGroup(o *overview, now time.Time) {
 	if o.halted = found[0].Tone == toneBad; o.halted {
 		h.Findings = nil // Without the MGS every target looks silent, which would bury the cause.
 	}
-	for _, r := range o.Group.Replicas {
+	for at, r := range o.Group.Replicas {
+		if g.Replicas[at].Absence.Kind != "" { // Its process runs.
+			continue
+		}
 		i := slices.IndexFunc(found, func(f finding) bool { return f.Subject == "Replica "+r.Node })
 		if k := o.outageOf(&r); i >= 0 && k >= 0 {
 			both := h.Findings[k]
@@ -152,6 +155,7 @@ func groupViewOf(g *membership.Status, from origin) *groupView {
 		one := replicaView{origin: from, Address: printable(r.Address), Role: string(r.Role), Tone: toneOK, Lag: &r.Lag, CopiedBytes: r.CopiedBytes, CopyBytes: r.CopyBytes}
 		if r.Role == membership.Down {
 			one.Tone, one.Lag = toneBad, nil
+			one.Problem = printable(r.Absence.Reason)
 		} else if f, ok := r.Finding(); ok {
 			one.Tone, one.Problem = toneOfSeverity(f.Severity), printable(f.Title)
 		}

@@ -104,8 +104,12 @@ func (s *Server) admitted(who access, next echo.HandlerFunc) echo.HandlerFunc {
 // ready says whether this process does what it was started for.
 func (s *Server) ready(c echo.Context) error {
 	if s.opts.Self != nil {
-		if _, ok := s.opts.Self(); !ok {
+		self, ok := s.opts.Self()
+		if !ok {
 			return c.String(http.StatusServiceUnavailable, "starting\n")
+		}
+		if self.Group != nil && self.Group.Unready() != "" { // The reason has paths, and this route needs no login.
+			return c.String(http.StatusServiceUnavailable, "this replica is out of date: see lctl replica_status\n")
 		}
 	}
 	return c.String(http.StatusOK, "ok\n")

@@ -23,8 +23,8 @@ import (
 const forceRisks = `  - Changes that only the other replicas had are lost, even if they were synced.
   - It counts as a restore: all clients are evicted and lose what they have not written back, and
     lctl restored must settle the objects that the MDT no longer knows.
-  - The other replicas must be stopped, and must never start from their directories again: they could
-    form a second file system on the same OSTs.`
+  - Replicas that are down cannot be compared with this one, and must never start from their directories
+    again: they could form a second file system on the same OSTs.`
 
 // replica is the process that speaks for the one group of this host.
 func (s *session) replica() (*param.Process, error) {
@@ -148,7 +148,8 @@ func newReplicaForce(h *host) *cobra.Command {
 	c := &cobra.Command{
 		Use: "replica_force [--yes]", Short: "make a lone survivor lead, after a majority of the replicas is lost for good",
 		Long: "replica_force makes the replica of this host the only member of its group. It is refused while a majority is up. If the\n" +
-			"other replicas can be brought back, do that instead, which loses nothing.\n\n" + forceRisks,
+			"other replicas can be brought back, do that instead, which loses nothing. Otherwise first start every replica that\n" +
+			"still has its directory, even a damaged one: the command asks them all, and names a better survivor if there is one.\n\n" + forceRisks,
 	}
 	c.RunE = run(h, func(s *session, args []string) error {
 		if len(args) > 0 {
@@ -160,6 +161,11 @@ func newReplicaForce(h *host) *cobra.Command {
 		}
 		self := printable(p.Group.Self)
 		fmt.Fprintf(s.err, "This makes %s the only replica of %s.\n%s\n", self, printable(p.FSName), forceRisks)
+		for _, r := range p.Group.Replicas {
+			if r.Role == membership.Down && r.Absence.Kind != membership.Joining && r.Node != p.Group.Self {
+				fmt.Fprintf(s.err, "%s (%s) is down, and may have newer changes.\n", printable(r.Node), printable(r.Address))
+			}
+		}
 		if !yes {
 			fmt.Fprint(s.err, "Type yes to continue: ")
 			if in := bufio.NewScanner(c.InOrStdin()); !in.Scan() || strings.TrimSpace(in.Text()) != "yes" {

@@ -82,7 +82,7 @@ func (p *Process) rank() int {
 	switch g := p.Group; {
 	case g.Removed || len(g.Replicas) == 0:
 		return 0
-	case g.Leader() == nil:
+	case g.Leader() == nil || g.Absence.Kind != "":
 		return 1
 	case !g.Leads():
 		return 2

@@ -21,6 +21,7 @@ const (
 	recordCheckpoint
 	recordPrevious
 	recordReset
+	recordNote
 )
 
 type salt [saltBytes]byte

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -15,16 +16,43 @@ import (
 // ErrDamaged means that something which was flushed cannot be read. The replica has then forgotten what it promised, and must not vote again.
 var ErrDamaged = errors.New("the log is damaged")
 
+// ErrUnreadable means that the disk has failed a read. That may pass, so it says nothing about what the log holds.
+var ErrUnreadable = errors.New("the log cannot be read")
+
+// Position is a segment's number above an offset of 32 bits.
+type Position uint64
+
+func (s *segment) position() Position { return Position(s.number<<32 | uint64(s.size)) }
+
+// Position is that of what has been flushed.
+func (l *Log) Position() Position {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.position
+}
+
+// Note is the last one that was saved. Only the goroutine that writes may call it.
+func (l *Log) Note() []byte { return l.note }
+
+// InMemory reports whether Entries needs no disk from an index on.
+func (l *Log) InMemory(index uint64) bool {
+	e, _, err := l.find(index)
+	return e != nil || err != nil
+}
+
 // Log is an open log. Its methods that read are those of raft.Storage.
 type Log struct {
 	dir string
 
 	// Of the goroutine that writes:
-	hard *pb.HardState // the newest, whose commit may not be on disk
-	buf  []byte
+	hard    *pb.HardState // the newest, whose commit may not be on disk
+	buf     []byte
+	note    []byte
+	reserve reserve
 
 	mu          sync.Mutex
 	saved       *pb.HardState // guarded by mu
+	position    Position      // guarded by mu
 	checkpoint  *pb.Snapshot  // guarded by mu
 	segments    []*segment    // oldest first; guarded by mu
 	base        uint64        // guarded by mu
@@ -47,6 +75,7 @@ type segment struct {
 	previous uint64 // the last index when it was begun
 	size     int64  // of its frames; changes under Log.mu
 	zeroed   int64  // the file has been written up to here
+	held     int64  // the file is known to be allocated up to here
 }
 
 // place is where an entry's record is.
@@ -103,7 +132,7 @@ func (l *Log) Term(index uint64) (uint64, error) {
 }
 
 // Entries returns the entries in [lo, hi), as far as they fit into maxBytes, and at least one. They must not be changed.
-// Errors: those of Term, and ErrDamaged.
+// Errors: those of Term, ErrDamaged and ErrUnreadable.
 func (l *Log) Entries(lo, hi, maxBytes uint64) (entries []*pb.Entry, err error) {
 	for size := uint64(0); lo < hi; lo++ {
 		e, p, err := l.find(lo)
@@ -142,8 +171,10 @@ func (p place) read(index uint64) (*pb.Entry, error) {
 	switch _, err := p.segment.file.ReadAt(b, int64(p.offset)); {
 	case errors.Is(err, os.ErrClosed):
 		return nil, raft.ErrCompacted
+	case err == io.EOF:
+		return nil, fmt.Errorf("%w: %s is truncated", ErrDamaged, segmentName(p.segment.number))
 	case err != nil:
-		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return nil, fmt.Errorf("%w: %w", ErrUnreadable, err)
 	}
 	if _, body, ok := parseRecord(b); !ok || proto.Unmarshal(body, e) != nil || e.GetIndex() != index {
 		return nil, fmt.Errorf("%w: entry %d in %s fails its checksum", ErrDamaged, index, segmentName(p.segment.number))

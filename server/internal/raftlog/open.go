@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -14,17 +15,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Open reads and verifies the log of a directory, and cuts off a torn frame. A log that is missing counts as ErrDamaged.
+// Open reads and verifies the log of a directory, and overwrites a torn frame with a seal. A log that is missing counts as ErrDamaged.
 func Open(dir string) (*Log, error) {
 	l, err := open(dir, os.O_RDWR)
 	if err != nil {
 		return nil, err
 	}
 	s := l.segments[len(l.segments)-1]
-	if err := errors.Join(s.file.Truncate(s.size), s.file.Sync(), syncDir(dir)); err != nil {
+	s.seal(s.size) // Truncating would give up the reserve.
+	if err := errors.Join(s.file.Sync(), syncDir(dir)); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	s.seal(s.size)
 	return l, nil
 }
 
@@ -43,7 +44,11 @@ func open(dir string, flag int) (*Log, error) {
 			return nil, errors.Join(err, l.Close())
 		}
 		l.segments = append(l.segments, s)
-		if err = l.load(s); err == nil && n != numbers[0]+uint64(i) {
+		b, err := readFromDisk(s.file)
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("%w: %w", ErrUnreadable, err), l.Close())
+		}
+		if err = l.loadFrames(s, b); err == nil && n != numbers[0]+uint64(i) {
 			err = errors.New("the segment before it is missing")
 		}
 		if err != nil {
@@ -67,17 +72,15 @@ func segmentNumbers(dir string) (numbers []uint64, err error) {
 	return numbers, err
 }
 
-// load reads a segment from the disk: after a kill or a failed flush the page cache shows frames that a loss of power would take away.
-func (l *Log) load(s *segment) error {
-	if err := s.file.Sync(); err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) {
-		return err
+// readFromDisk reads a segment past the page cache, which after a kill or a failed flush shows frames that a loss of
+// power would take away.
+func readFromDisk(f *os.File) ([]byte, error) {
+	_ = f.Sync() // This one may report a failed write of an earlier run, which nobody was told was durable.
+	if err := f.Sync(); err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) {
+		return nil, err
 	}
-	_ = unix.Fadvise(int(s.file.Fd()), 0, 0, unix.FADV_DONTNEED) // Not every file system has a cache.
-	b, err := io.ReadAll(s.file)
-	if err != nil {
-		return err
-	}
-	return l.loadFrames(s, b)
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // Not every file system has a cache.
+	return io.ReadAll(f)
 }
 
 func (l *Log) loadFrames(s *segment, b []byte) error {
@@ -94,6 +97,9 @@ func (l *Log) loadFrames(s *segment, b []byte) error {
 				return fmt.Errorf("the record at offset %d does not fit those before it", s.size)
 			}
 			records, s.size = records[size:], s.size+int64(size)
+			if kind == recordHardState { // It is the last record of its frame.
+				l.position = s.position()
+			}
 		}
 	}
 	if s.size == 0 || hasLaterFrame(b[s.size:], s.salt) {
@@ -116,6 +122,9 @@ func (l *Log) loadRecord(kind byte, body []byte, p place) bool {
 		return false
 	}
 	switch {
+	case kind == recordNote:
+		l.note = e.Data
+		return true
 	case kind == recordEntry && l.places != nil && e.GetIndex() <= l.lastLocked()+1:
 		p.term = e.GetTerm()
 		l.enterLocked(e, p)
@@ -127,4 +136,32 @@ func (l *Log) loadRecord(kind byte, body []byte, p place) bool {
 	}
 	p.segment.previous = e.GetIndex()
 	return e.GetIndex() == l.lastLocked() && e.GetTerm() == l.places[len(l.places)-1].term
+}
+
+// Salvage calls fn for the entries of all intact frames, in the order in which they were written. Some may have been
+// replaced by later ones, and any may be missing.
+func Salvage(dir string, fn func(*pb.Entry)) error {
+	numbers, err := segmentNumbers(dir)
+	if err != nil {
+		return err
+	}
+	for _, n := range numbers {
+		b, err := os.ReadFile(filepath.Join(dir, segmentName(n)))
+		if err != nil && !errors.Is(err, os.ErrNotExist) { // An open log may just have dropped it.
+			return fmt.Errorf("%w: %w", ErrUnreadable, err)
+		}
+		var s salt
+		copy(s[:], b)
+		for at := bytes.Index(b, s[:]); at >= 0; at = bytes.Index(b, s[:]) {
+			records, _ := parseFrame(b[at:], s)
+			b = b[at+saltBytes+len(records):]
+			for kind, body, ok := parseRecord(records); ok; kind, body, ok = parseRecord(records) {
+				records = records[recordFixed+len(body):]
+				if e := new(pb.Entry); kind == recordEntry && proto.Unmarshal(body, e) == nil {
+					fn(e)
+				}
+			}
+		}
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -86,9 +87,27 @@ func (l *Log) Save(hard *pb.HardState, entries []*pb.Entry) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.saved, s.size = l.hard, s.size+int64(len(b))
+	l.position = s.position()
 	for i, e := range entries {
 		l.enterLocked(e, places[i])
 	}
+	return nil
+}
+
+// SaveNote replaces the note, and flushes if it has changed.
+func (l *Log) SaveNote(note []byte) error {
+	if bytes.Equal(note, l.note) {
+		return nil
+	}
+	s := l.segments[len(l.segments)-1]
+	b := endFrame(appendRecord(beginFrame(nil, s.salt), recordNote, &pb.Entry{Data: note}))
+	if err := s.write(b); err != nil {
+		return err
+	}
+	l.note = note
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s.size += int64(len(b))
 	return nil
 }
 
@@ -139,21 +158,30 @@ func (l *Log) begin(checkpoint *pb.Snapshot, kind byte, previous *pb.Entry) erro
 		hard.Term, hard.Vote = at.Term, nil
 	}
 	b := appendRecord(beginFrame(nil, s.salt), kind, previous)
-	if err := s.create(l.dir, endFrame(appendRecord(appendRecord(b, recordCheckpoint, checkpoint), recordHardState, hard))); err != nil {
+	if len(l.note) > 0 {
+		b = appendRecord(b, recordNote, &pb.Entry{Data: l.note})
+	}
+	b = appendRecord(appendRecord(b, recordCheckpoint, checkpoint), recordHardState, hard)
+	if err := s.create(l.dir, l.reserve.takeSpare(), endFrame(b)); err != nil {
 		return err
+	}
+	if n := len(l.segments); n > 0 {
+		l.reserve.release(l.segments[n-1])
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hard, l.saved, l.checkpoint, l.segments = hard, hard, checkpoint, append(l.segments, s)
+	l.position = s.position()
 	if kind == recordReset {
 		l.resetLocked(previous)
 	}
 	return nil
 }
 
-func (s *segment) create(dir string, frame []byte) (err error) {
-	path := filepath.Join(dir, "segment.new")
-	if s.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC|unix.O_NOFOLLOW, 0o600); err != nil {
+// create makes the segment of the file with a name. What that holds has another salt, and does no harm.
+func (s *segment) create(dir, name string, frame []byte) (err error) {
+	path := filepath.Join(dir, name)
+	if s.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600); err != nil {
 		return noRoom(err)
 	}
 	if err = s.write(frame); err == nil {
@@ -187,5 +215,5 @@ func (l *Log) removeOldest() error {
 	s := l.segments[0]
 	l.segments = l.segments[1:]
 	l.mu.Unlock()
-	return errors.Join(s.file.Close(), removeSegment(l.dir, s.number))
+	return errors.Join(s.file.Close(), l.reserve.recycle(l.dir, s))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/membership"
 )
 
 // Transfer makes the member of a name the leader, and returns when it serves.
@@ -64,11 +65,14 @@ func (g *Group) handOver(ctx context.Context, t *Tenure, pick func() member, cau
 	limited, cancel := context.WithTimeout(ctx, electionTicks*g.o.tick)
 	defer cancel()
 	var to member
+	var disk membership.DiskState
 	heard := false
 	err := t.n.await(limited, func() bool {
 		to = pick()
 		heard = t.n.hearsLocked(to)
-		return to.Voter && t.n.soundLocked(to) && t.n.lagLocked(to.ID) <= promoteLag
+		disk = t.n.reportLocked(to.ID).Disk
+		wouldYield := t.n.reportLocked(to.ID).yieldsTo(t.n.reportLocked(t.n.id))
+		return to.Voter && !wouldYield && t.n.soundLocked(to) && t.n.lagLocked(to.ID) <= promoteLag
 	})
 	switch {
 	case err == nil:
@@ -76,6 +80,8 @@ func (g *Group) handOver(ctx context.Context, t *Tenure, pick func() member, cau
 		return status.Errorf(status.Busy, "no other replica is ready to lead: see lctl replica_status")
 	case !heard:
 		return status.Errorf(status.Busy, "the replica %s is down: start it first", to.Name)
+	case disk != "":
+		return status.Errorf(status.Busy, "the disk of the replica %s is %s: see lctl replica_status", to.Name, disk)
 	default:
 		return status.Errorf(status.Busy, "the replica %s has not caught up: wait until lctl replica_status shows it as a follower without lag", to.Name)
 	}

@@ -56,13 +56,19 @@ type request struct {
 	Format uint64          `json:"format,omitempty"`
 	Verb   string          `json:"verb"`
 	Body   json.RawMessage `json:"body,omitempty"`
+	// Incarnation and Addresses are the sender's. Witnessed is what it has seen of the receiver.
+	Incarnation uint64   `json:"incarnation,omitempty"`
+	Addresses   []string `json:"addresses,omitempty"`
+	Witnessed   progress `json:"witnessed,omitzero"`
 }
 
 type reply struct {
-	Status  status.Kind     `json:"status,omitempty"`
-	Error   string          `json:"error,omitempty"`
-	Removed bool            `json:"removed,omitempty"`
-	Body    json.RawMessage `json:"body,omitempty"`
+	Status    status.Kind     `json:"status,omitempty"`
+	Error     string          `json:"error,omitempty"`
+	Removed   bool            `json:"removed,omitempty"`
+	Outdated  bool            `json:"outdated,omitempty"`
+	Duplicate bool            `json:"duplicate,omitempty"`
+	Body      json.RawMessage `json:"body,omitempty"`
 }
 
 // conn is a connection between two replicas. One goroutine reads and one writes.
@@ -86,7 +92,7 @@ func (c *conn) close() {
 	_ = c.Close() // Nothing is waiting to be sent.
 }
 
-// dial tries addresses in turn, until the replica that the envelope names answers. Errors have kind status.WrongTarget, but for ErrRemoved.
+// dial tries addresses in turn, until the replica that the envelope names answers. Errors have kind status.WrongTarget, unless endsSender.
 func dial(ctx context.Context, o *Options, addresses []string, envelope request) (c *conn, address string, err error) {
 	err = errors.New("it has no address")
 	for _, address = range addresses {
@@ -102,11 +108,17 @@ func dial(ctx context.Context, o *Options, addresses []string, envelope request)
 			c.patience = callTime
 			return c, address, nil
 		}
-		if c.close(); err == ErrRemoved {
+		c.close()
+		if endsSender(err) {
 			return nil, "", err
 		}
 	}
 	return nil, "", status.Errorf(status.WrongTarget, "%s: %v", address, err)
+}
+
+// endsSender reports whether a peer's reply says that this member must not go on.
+func endsSender(err error) bool {
+	return err == ErrRemoved || err == errOutdated || err == errDuplicate
 }
 
 func newFrame(b []byte, kind byte) []byte { return append(b[:0], kind, 0, 0, 0, 0, 0, 0, 0, 0) }
@@ -175,6 +187,10 @@ func (c *conn) call(verb string, in, out any) (err error) {
 		return fmt.Errorf("no reply from the replica at %v: %w", c.RemoteAddr(), err)
 	case r.Removed:
 		return ErrRemoved
+	case r.Outdated:
+		return errOutdated
+	case r.Duplicate:
+		return errDuplicate
 	case r.Error != "":
 		return status.Errorf(r.Status, "%s", r.Error)
 	case out != nil:
@@ -201,7 +217,8 @@ func (c *conn) answer(out any, err error) error {
 		r.Body, err = json.Marshal(out)
 	}
 	if err != nil {
-		r = reply{Status: status.Of(err), Error: err.Error(), Removed: err == ErrRemoved}
+		r = reply{Status: status.Of(err), Error: err.Error(),
+			Removed: err == ErrRemoved, Outdated: err == errOutdated, Duplicate: err == errDuplicate}
 	}
 	return c.send(frameReply, encode(r))
 }

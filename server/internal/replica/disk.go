@@ -21,16 +21,17 @@ const (
 	keepMostBytes     = 4 << 30
 	// keepMostEntries bounds the log's index in memory, at 24 bytes an entry.
 	keepMostEntries = 2 << 20
-	// stallTime is how long a write may take before the member falls silent, so that the others go on without it. That bounds the queue too.
-	stallTime = 10 * time.Second
+	// stallTicks is how long a write may take before the disk counts as hung. That bounds the queue too.
+	stallTicks = 50
 )
 
 // diskQueue is what raft wants written. A goroutine of its own writes it, so that a slow disk delays no heartbeat.
 type diskQueue struct {
-	queue []*pb.Message
-	busy  bool
-	since bootTime // of the write that runs
-	marks []mark   // of the checkpoints, oldest first
+	queue  []*pb.Message
+	busy   bool
+	failed bool   // nothing more may be written; belongs to the goroutine that writes
+	ticks  int    // that the running write has taken: a process that was stopped does not blame its disk
+	marks  []mark // of the checkpoints, oldest first
 }
 
 // mark ties an index to the transno that the tables have after it.
@@ -41,7 +42,7 @@ type mark struct {
 
 func markOf(s state) mark { return mark{s.Index, s.Transno} }
 
-func (q *diskQueue) stalled(now bootTime) bool { return q.busy && now-q.since > stallTime }
+func (q *diskQueue) stalled() bool { return q.ticks > stallTicks }
 
 // covered returns an index up to which tables with a transno need no entry.
 func (n *node) covered(transno store.Transno) (index uint64) {
@@ -63,23 +64,39 @@ func (n *node) writeLoop() {
 		select {
 		case <-n.wakeDisk:
 		case <-trim.C:
-			work = func() error { return cmp.Or(n.log.CheckPresent(), n.trim(false)) }
+			work = n.maintain
 		case <-n.ctx.Done():
 			return
 		}
 		n.setBusy(true)
 		err := work()
-		if n.setBusy(false); err != nil {
-			n.end(cmp.Or(n.log.CheckPresent(), fmt.Errorf("writing the log: %w: mend the disk and start the replica again", err)))
+		n.setBusy(false)
+		if err != nil {
+			n.disk.failed = true
+			n.end(cmp.Or(n.log.CheckPresent(), fmt.Errorf("writing the log: %w", err)))
 			return
 		}
 	}
 }
 
+// maintain is what the log needs each second.
+func (n *node) maintain() error {
+	if err := n.log.CheckPresent(); err != nil {
+		return err
+	}
+	if err := n.trim(false); err != nil {
+		return err
+	}
+	n.log.Reserve(n.o.reserveBytes())
+	return n.saveWitnessed()
+}
+
+func (o *Options) reserveBytes() int64 { return o.segmentBytes / 2 }
+
 func (n *node) setBusy(busy bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.disk.busy, n.disk.since = busy, n.o.now()
+	n.disk.busy, n.disk.ticks = busy, 0
 }
 
 // writeQueue writes all that waits with one flush, and then sends the replies that depend on it.
@@ -117,6 +134,11 @@ func (n *node) writeQueue() error {
 
 // withRoom repeats a write while the disk is full.
 func (n *node) withRoom(write func() error) error {
+	if n.o.beforeWrite != nil {
+		if err := n.o.beforeWrite(); err != nil {
+			return err
+		}
+	}
 	for first := true; ; first = false {
 		err := write()
 		if !errors.Is(err, raftlog.ErrNoRoom) {
@@ -147,7 +169,8 @@ func (n *node) restore(snapshot *pb.Snapshot) error {
 }
 
 func (n *node) rotate() error {
-	if _, newest := n.log.Bytes(); newest < n.o.segmentBytes {
+	cramped := n.log.Reserve(n.o.reserveBytes())
+	if _, newest := n.log.Bytes(); newest < n.o.segmentBytes && !cramped {
 		return nil
 	}
 	s := n.view().state

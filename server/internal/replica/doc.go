@@ -12,8 +12,13 @@
 //   - release: an entry by which a leader says that it has stopped answering, so that its successor need not wait out the lease.
 //   - report: what a replica tells each other one of itself, a few times a second.
 //   - force: an administrator makes one replica a new group of one.
+//   - format: the highest on-disk format that every member can apply (format.go).
+//   - incarnation: one start of a member's node, named by a random number. Witness: another member, which remembers how far that
+//     incarnation's log has come (witness.go).
+//   - standing by: what a replica does while it is offline or has no log (standby.go).
 //
-// A Group is the life of one replica: one goroutine (run.go) opens, feeds and rebuilds its tables, and starts and stops the MDT. A node is its
+// A Group is the life of one replica: from each start to its stop (life.go), one goroutine (run.go)
+// opens, feeds and rebuilds its tables, and starts and stops the MDT. A node is its
 // part in raft under one member number.
 //
 // On disk, in the MDT's data directory:
@@ -32,10 +37,14 @@
 //
 // Invariant: no transno is given twice. The entry that begins a tenure raises the start count.
 //
-// Invariant: a replica that has lost any part of its log never votes under that member number again.
+// Invariant: a replica that has lost any part of its log never votes under that member number again, if it or a
+// member that it reaches knows of the loss. Only a failed checksum or a witness proves a loss: an I/O error does not.
+//
+// Invariant: ticks, reports and a change of leader never wait for a write.
 //
 // Invariant: tables count only under the member number in their label, so those of a group before a force are never taken for current.
 //
-// Lock order: node.mu, then the log's own. Group.mu and tables.mu are taken alone. None is held across a flush, or a call of the device or
+// Lock order: Group.lifeMu, Group.saveMu, node.mu, then the log's own. Group.mu and tables.mu are taken last. Only the first two are
+// held across a flush, or a call of the device or
 // of the Service.
 package replica

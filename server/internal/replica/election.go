@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -54,6 +55,8 @@ func (n *node) causeLocked() string {
 		return "the replicas were restarted"
 	case last.ID == n.id:
 		return last.Name + " had lost its majority"
+	case n.hearsLocked(last) && n.reportLocked(last.ID).Disk != "":
+		return fmt.Sprintf("the disk of %s was %s", last.Name, n.reportLocked(last.ID).Disk)
 	case n.vacancy.certain:
 		return fmt.Sprintf("the connection to %s closed", last.Name)
 	}
@@ -64,11 +67,17 @@ func (n *node) tickLoop() {
 	ticker := time.NewTicker(n.o.tick)
 	defer ticker.Stop()
 	for count := 0; ; count++ {
-		own := n.tables.report()
+		own := n.tables.health()
 		n.step(func() {
 			n.own = own
 			n.tellLocked()
-			if !n.disk.stalled(n.o.now()) {
+			if n.disk.busy {
+				n.disk.ticks++
+			}
+			n.clock.set(n.agreedTimeLocked())
+			n.storage.forget(n.o.now() - silentTicks*n.o.tick)
+			n.vetLocked()
+			if n.vetted {
 				n.tickLocked(count%renewTicks == 0)
 			}
 		})
@@ -95,7 +104,10 @@ func (n *node) tickLocked(renew bool) {
 		if to := n.substituteLocked(); to.ID != 0 && n.own.Rebuild != "" && n.own.Unusable {
 			n.raft.TransferLeader(to.ID) // Its log has won the election, and its tables cannot serve.
 		}
-	case n.lead == 0:
+		n.yieldLocked()
+	case n.disk.ticks > renewTicks:
+		return // A vote takes a flush. If that time counted, slow disks would never finish an election.
+	case n.lead == 0 && n.reportLocked(n.id).Disk == "":
 		rank := 0
 		for _, m := range n.state.Members {
 			if m.Voter && m.ID < n.id && n.hearsLocked(m) {
@@ -126,13 +138,19 @@ func (n *node) lagLocked(id memberID) uint64 {
 // soundLocked reports whether another member is there with tables that could serve.
 func (n *node) soundLocked(m member) bool {
 	r := n.reportLocked(m.ID)
-	return m.ID != n.id && n.hearsLocked(m) && !r.Unusable && r.Rebuild == "" && !r.Stopping
+	return m.ID != n.id && n.hearsLocked(m) && !r.Unusable && r.Rebuild == "" && !r.Stopping && r.handicap() < handicapHung
 }
 
 // successorLocked is the voter that could take over soonest, or one with the number 0.
 func (n *node) successorLocked() (best member) {
+	better := func(a, b memberID) bool {
+		return cmp.Or(
+			cmp.Compare(n.reportLocked(a).handicap(), n.reportLocked(b).handicap()),
+			cmp.Compare(n.skewLocked(a).Abs(), n.skewLocked(b).Abs()),
+			cmp.Compare(n.lagLocked(a), n.lagLocked(b))) < 0
+	}
 	for _, m := range n.state.Members {
-		if m.Voter && n.soundLocked(m) && (best.ID == 0 || n.reportLocked(best.ID).Full || !n.reportLocked(m.ID).Full && n.lagLocked(m.ID) < n.lagLocked(best.ID)) {
+		if m.Voter && n.soundLocked(m) && (best.ID == 0 || better(m.ID, best.ID)) {
 			best = m
 		}
 	}
@@ -146,7 +164,7 @@ func (n *node) substituteLocked() member {
 	}
 	return n.state.find(func(m member) bool {
 		r := n.reportLocked(m.ID)
-		return m.Voter && m.ID != n.id && n.hearsLocked(m) && !r.Unusable && !r.Stopping
+		return m.Voter && m.ID != n.id && n.hearsLocked(m) && !r.Unusable && !r.Stopping && r.handicap() < handicapHung
 	})
 }
 

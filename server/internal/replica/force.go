@@ -6,8 +6,12 @@ import (
 	"errors"
 	"time"
 
+	pb "go.etcd.io/raft/v3/raftpb"
+
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/raftlog"
 	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/store/boltdev"
 )
 
 // forceStarts is how far a force raises the start count: the lost replicas may have begun tenures that this one never heard of. It is
@@ -19,7 +23,10 @@ func (g *Group) Force(ctx context.Context) error {
 	for {
 		err := g.checkForce()
 		if err == nil {
-			err = g.order(ctx, g.forces, "")
+			err = g.checkSurvivors(ctx)
+		}
+		if err == nil {
+			err = g.order(g.forces, order{ctx: ctx})
 		}
 		if n := g.node.Load(); err == nil && n != nil {
 			return n.await(ctx, func() bool { return g.tenure.Load() != nil })
@@ -30,7 +37,92 @@ func (g *Group) Force(ctx context.Context) error {
 	}
 }
 
-// checkForce refuses a force that is not needed, or that would lose more than one on another replica.
+// checkSurvivors asks all replicas that run, with or without a log, and refuses a force that would lose more than one
+// on another of them.
+func (g *Group) checkSurvivors(ctx context.Context) error {
+	holds, err := g.holds()
+	if err != nil {
+		return err
+	}
+	for _, other := range g.survey(ctx, g.knownAddresses(), true) {
+		if err := other.objection(holds, g.node.Load() != nil); err != nil {
+			return err
+		}
+	}
+	return ctx.Err() // A survey that was cut short has missed some.
+}
+
+// objection is why another replica, which would keep transnos up to holds, must not be forced.
+func (r *surveyReply) objection(holds store.Transno, hasLog bool) error {
+	switch name := r.Status.Self; {
+	case r.unknown:
+		return status.Errorf(status.Busy, "the replica at %s does not say how much it has: upgrade it, or stop it to give that up", r.address)
+	case r.takesPart() && r.Status.Serving:
+		return status.Errorf(status.Busy, "the group has a leader, as %s sees it, and needs no force", name)
+	case r.Holds > holds:
+		return status.Errorf(status.Busy, "the replica %s has newer changes than this one: run lctl replica_force there", name)
+	case r.Holds == holds && holds != 0 && r.takesPart() && !hasLog:
+		return status.Errorf(status.Busy, "the replica %s has as much as this one, and a sound log: run lctl replica_force there", name)
+	}
+	return nil
+}
+
+// holds is the last of the group's transnos that a force of this replica would keep.
+func (g *Group) holds() (store.Transno, error) {
+	dev := g.Device()
+	switch {
+	case dev == nil && g.node.Load() != nil && g.tables.health().Rebuild == "":
+		return 0, status.Errorf(status.Again, "%s is opening its tables: try again", g.Name())
+	case dev == nil || g.tables.forked.Load():
+		return 0, nil
+	}
+	last := dev.Last()
+	entries, err := salvage(g.dir, last)
+	if len(entries) > 0 {
+		last = entries[len(entries)-1].Last()
+	}
+	return last, err
+}
+
+// salvage returns the entries of a log, damaged or not, that follow a transno without a gap.
+func salvage(dir string, after store.Transno) (chain []boltdev.Entry, err error) {
+	err = raftlog.Salvage(dir, func(e *pb.Entry) {
+		changes := changesOf(e)
+		if changes == nil {
+			return
+		}
+		for len(chain) > 0 && chain[len(chain)-1].Last() > changes.Previous() { // A later leader did not have it.
+			chain = chain[:len(chain)-1]
+		}
+		reached := after
+		if len(chain) > 0 {
+			reached = chain[len(chain)-1].Last()
+		}
+		if changes.Previous() <= reached && reached < changes.Last() {
+			chain = append(chain, changes)
+		}
+	})
+	return chain, err
+}
+
+// storeSalvaged adds to the tables what can be read of a log that is about to be replaced.
+func (g *Group) storeSalvaged(dev *boltdev.Device) error {
+	if g.tables.forked.Swap(false) {
+		return nil
+	}
+	entries, err := salvage(g.dir, dev.Last())
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if err := dev.Apply(g.ctx, e); err != nil {
+			return err
+		}
+	}
+	return dev.WaitStored(g.ctx, dev.Last())
+}
+
+// checkForce refuses a force that is not needed, or not possible.
 func (g *Group) checkForce() error {
 	n := g.node.Load()
 	switch id := g.identity(); {
@@ -38,6 +130,8 @@ func (g *Group) checkForce() error {
 		return status.Errorf(status.Invalid, "%s has no replicas, and leads already", id.Name)
 	case id.Removed:
 		return status.Errorf(status.Invalid, "%v", ErrRemoved)
+	case g.Offline() != nil:
+		return status.Errorf(status.Invalid, "it is offline (%v): run lctl target_start %s first", g.Offline(), g.o.Device.Dir)
 	case n == nil:
 		return nil
 	}
@@ -50,9 +144,6 @@ func (g *Group) checkForce() error {
 		(n.state.find(usable).ID != 0 || !n.own.Unusable) {
 		return status.Errorf(status.Busy, "the group has a majority, and needs no force: take lost replicas out with lctl replica_remove")
 	}
-	if m := n.state.find(func(m member) bool { return usable(m) && n.reportLocked(m.ID).Logged > n.last }); m.ID != 0 {
-		return status.Errorf(status.Busy, "the replica %s has more of the log than this one: run lctl replica_force there", m.Name)
-	}
 	return nil
 }
 
@@ -63,7 +154,8 @@ func (g *Group) force(o order) (err error) {
 	whole := n != nil && g.tables.catchUp(context.Background(), n, n.view().state) // A rebuild may have left the tables behind the log.
 	dev := g.tables.device()
 	if refusal == nil && dev == nil {
-		refusal = status.Errorf(status.Invalid, "%s has no tables (%s): force another replica, or restore a backup", id.Name, g.tables.health().Rebuild)
+		refusal = status.Errorf(status.Invalid, "%s has no tables (%s): force another replica, or restore a backup", id.Name,
+			cmp.Or(g.tables.health().Rebuild, "it has no database"))
 	}
 	if refusal != nil {
 		o.done <- refusal
@@ -79,6 +171,11 @@ func (g *Group) force(o order) (err error) {
 			return err
 		}
 	}
+	if !whole {
+		if err := errors.Join(g.closeNode(), g.storeSalvaged(dev)); err != nil {
+			return err
+		}
+	}
 	s = s.forced(member{ID: id.ID, Name: id.Name, Addresses: g.o.Addresses, Voter: true}, dev.Last(), since)
 	s.Format = g.o.format
 	g.tables.update(func() { g.tables.own.Rebuild = "" })
@@ -86,13 +183,10 @@ func (g *Group) force(o order) (err error) {
 		if err := n.log.Rotate(s.snapshot()); err != nil {
 			return err
 		}
-		return g.startNode(n.log)
-	}
-	if err := errors.Join(g.closeNode(), dev.WaitStored(g.ctx, dev.Last())); err != nil {
-		return err
+		return g.startNode(n.log, true)
 	}
 	s.Transno, id.LogLost = dev.Last(), false
-	id.Forked, g.tables.forked = false, false
+	id.Forked, id.Cause = false, ""
 	g.tables.applied.Store(0)
 	return g.begin(admission{id, s})
 }

@@ -16,14 +16,7 @@ import (
 func TestFormatRisesWhenAllReplicasKnowIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSim(t, firstSeed())
-		for i := range 3 {
-			h := s.newHost()
-			h.o.format = formatUnstated
-			if i == 0 {
-				h.alone = h.openDevice()
-			}
-			h.start()
-		}
+		s.grow(3, func(h *host) { h.o.format = formatUnstated })
 		s.storeMarker()
 		for _, h := range s.hosts {
 			h.stop()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/raftlog"
+	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
@@ -28,11 +30,12 @@ type Service interface {
 	Start(*Tenure) error
 	// Stop stops it. The tenure has ended, and the device may have stopped.
 	Stop()
-	// Foundation is asked by an MDS alone when the first replica wants to join.
+	// Foundation is asked by an MDS alone when the first replica wants to join. If only OSTs are missing for that,
+	// the Secret comes with the error.
 	Foundation(context.Context) (Foundation, error)
 	// Changed tells that the members or the leader have changed. leader is the addresses of another replica that leads, if one does.
 	Changed(leader []string)
-	// Failed tells that this replica has ended: with ErrRemoved, or with something that an operator must mend.
+	// Failed tells that this replica was removed (ErrRemoved), or that its process has no reason to go on.
 	Failed(error)
 }
 
@@ -58,7 +61,14 @@ type Options struct {
 	Service Service
 	// OtherRoles says that the process has OSTs or mounts. It starts even if its replica has been removed, which then stays idle.
 	OtherRoles bool
-	Log        *slog.Logger
+	// HasOSTs says that the process has OSTs of the file system already, which must run before a group can be founded.
+	HasOSTs bool
+	// SpareDir, if set, is on another disk. With OtherRoles it gets a copy of the identity, with which the process can
+	// start when the replica's disk has failed.
+	SpareDir string
+	// Unavailable, if set, is why the replica's disk must not be used.
+	Unavailable error
+	Log         *slog.Logger
 	// Stats may be nil.
 	Stats *stats.Registry
 
@@ -67,6 +77,9 @@ type Options struct {
 	segmentBytes int64
 	format       uint64
 	now          func() bootTime
+	skew         func() time.Duration // is added to the wall clock
+	probe        func() error
+	beforeWrite  func() error // of the log
 	deliver      func(m *pb.Message, receive func(*pb.Message))
 }
 
@@ -85,18 +98,29 @@ type Group struct {
 	tables tables
 	node   atomic.Pointer[node]   // nil while alone, without a log, and after the end
 	tenure atomic.Pointer[Tenure] // nil unless the Service runs
-	ctx    context.Context        // ends with Close
-	cancel context.CancelFunc
-	wait   sync.WaitGroup
+	clock  groupClock
+	// process tells this Group's replies from those of a copy of its directory.
+	process     uint64
+	watchdog    atomic.Pointer[watchdog.Watchdog] // nil while alone
+	informant   atomic.Pointer[surveyReply]       // what a member has last said while this replica stands by, or nil
+	serviceRuns atomic.Bool
+
+	life       context.Context // ends with Close
+	endLife    context.CancelFunc
+	wait       sync.WaitGroup
+	lifeMu     sync.Mutex // held while the replica is started or stopped
+	activation            // replaced under lifeMu, when the last one is done
 
 	// The Group's goroutine takes these when it can act on them.
 	handOvers chan handOver
 	foundings chan order
 	forces    chan order
 
+	tellMu   sync.Mutex // held during Service.Changed
 	saveMu   sync.Mutex // held while the identity is written
 	mu       sync.Mutex
 	id       identity           // guarded by mu
+	offline  error              // guarded by mu
 	handlers map[string]Handler // guarded by mu
 }
 
@@ -107,17 +131,39 @@ func Open(o Options) (*Group, error) {
 	if o.now == nil {
 		o.now = bootClock
 	}
+	if o.skew == nil {
+		o.skew = func() time.Duration { return 0 }
+	}
 	if o.deliver == nil {
 		o.deliver = func(m *pb.Message, receive func(*pb.Message)) { receive(m) }
 	}
 	g := &Group{o: o, dir: filepath.Join(o.Device.Dir, DirName), handOvers: make(chan handOver), foundings: make(chan order), forces: make(chan order)}
 	g.tables.o = &g.o
 	g.handlers = map[string]Handler{verbJoin: Handle(g.serveJoin), verbTransfer: Handle(g.serveTransfer), verbRemove: Handle(g.serveRemove)}
-	if why, err := os.ReadFile(filepath.Join(g.dir, supersededName)); err == nil {
-		return nil, fmt.Errorf("%s: %s", o.Device.Dir, why)
+	g.clock.began, g.process = time.Now(), rand.Uint64()
+	switch err := g.load(); {
+	case err == nil:
+	case o.OtherRoles && g.id.ID != 0 && len(o.Addresses) > 0 && (isDiskError(err) || errors.Is(err, errSuperseded)):
+		g.offline = err
+	default:
+		return nil, err
 	}
-	var err error
-	switch g.id, err = readIdentity(g.dir); {
+	g.life, g.endLife = context.WithCancel(context.Background())
+	return g, nil
+}
+
+// load reads the identity, or its spare if the disk has failed, and locks the directory.
+func (g *Group) load() error {
+	o, err := &g.o, g.o.Unavailable
+	if err == nil {
+		g.id, err = readIdentity(g.dir)
+	}
+	if err == nil {
+		err = checkSuperseded(g.dir)
+	}
+	switch {
+	case isDiskError(err) && o.SpareDir != "":
+		g.id, _ = readIdentity(o.SpareDir) // Without one, err ends the start.
 	case err != nil:
 	case g.id.ID == 0:
 		g.id.Name = o.Name
@@ -130,11 +176,7 @@ func Open(o Options) (*Group, error) {
 	default:
 		g.lock, err = lockDir(g.dir)
 	}
-	if err != nil {
-		return nil, err
-	}
-	g.ctx, g.cancel = context.WithCancel(context.Background())
-	return g, nil
+	return err
 }
 
 // CheckAlone refuses to serve a replica's tables without their group: the OSTs would lose the objects of all files that those lack.
@@ -145,24 +187,8 @@ func CheckAlone(dataDir string, label store.Label) error {
 	return fmt.Errorf("%s belongs to a group of replicas, and has lost its directory %q: %s", dataDir, DirName, joinAdvice)
 }
 
-// Start sets the replica to work. It waits neither for a leader nor for a rebuild.
-func (g *Group) Start() error {
-	if id := g.identity(); id.Removed {
-		g.o.Service.Failed(fmt.Errorf("%s: %w", g.o.Device.Dir, ErrRemoved))
-		return nil
-	} else if id.ID != 0 {
-		if err := g.tables.open(id); err != nil {
-			return err
-		}
-		if err := g.openLog(id); err != nil {
-			return err
-		}
-	}
-	g.wait.Go(g.run)
-	return nil
-}
-
 func (g *Group) openLog(id identity) error {
+	g.tables.forked.Store(id.Forked)
 	if id.LogLost || g.node.Load() != nil {
 		return nil
 	}
@@ -176,21 +202,7 @@ func (g *Group) openLog(id identity) error {
 	if err := g.checkFork(log); err != nil {
 		return errors.Join(err, log.Close())
 	}
-	return g.startNode(log)
-}
-
-// Close hands over if this replica leads, and stops it.
-func (g *Group) Close() error {
-	g.tables.update(func() { g.tables.own.Stopping = true })
-	g.cancel()
-	g.wait.Wait()
-	g.storeCommitted()
-	err := g.closeNode()
-	g.tables.close()
-	if g.lock != nil {
-		err = errors.Join(err, g.lock.Close())
-	}
-	return err
+	return g.startNode(log, false)
 }
 
 // storeCommitted brings the database up to the log before a stop, because strake check reads the database alone. A leader without a majority
@@ -220,10 +232,30 @@ func (g *Group) setIdentity(change func(*identity)) error {
 	if err := id.save(g.dir); err != nil {
 		return err
 	}
+	g.saveSpare(id)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.id = id
 	return nil
+}
+
+// saveSpare keeps the identity in Options.SpareDir, or removes it from there if it is of no use.
+func (g *Group) saveSpare(id identity) {
+	dir := g.o.SpareDir
+	if dir == "" {
+		return
+	}
+	if id.ID == 0 || id.Removed || !g.o.OtherRoles {
+		_ = os.RemoveAll(dir) // There is none, as a rule.
+		return
+	}
+	err := makeDir(dir)
+	if err == nil {
+		err = id.save(dir)
+	}
+	if err != nil {
+		g.o.Log.Warn("cannot copy the replica's identity: this process will not start without the MDT's disk", "err", err)
+	}
 }
 
 // Replicated is false for an MDS alone.

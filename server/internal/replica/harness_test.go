@@ -69,6 +69,8 @@ type host struct {
 	g       *Group // nil while it is down
 	alone   *boltdev.Device
 	removed atomic.Bool
+	disk    simDisk
+	skew    atomic.Int64
 }
 
 func newSim(t testing.TB, seed uint64) *sim {
@@ -78,6 +80,7 @@ func newSim(t testing.TB, seed uint64) *sim {
 		listeners: map[string]*Group{}, cuts: map[[2]string]bool{}, ends: map[net.Conn][2]string{}}}
 	t.Cleanup(func() {
 		for _, h := range s.hosts {
+			h.disk.repair()
 			h.crash()
 		}
 		cancel()
@@ -90,16 +93,23 @@ func newSim(t testing.TB, seed uint64) *sim {
 func simulate(t *testing.T, size int, seed uint64, test func(*testing.T, *sim)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSim(t, seed)
-		first := s.newHost()
-		first.alone = first.openDevice()
-		s.history = []transaction{publish(first.alone, put("founder", "published and not committed"))}
-		first.start()
-		for range size - 1 {
-			s.newHost().start()
-		}
-		s.settle()
+		s.grow(size, func(*host) {})
 		test(t, s)
 	})
+}
+
+// grow makes a group of hosts that configure has changed.
+func (s *sim) grow(size int, configure func(*host)) {
+	for i := range size {
+		h := s.newHost()
+		configure(h)
+		if i == 0 {
+			h.alone = h.openDevice()
+			s.history = []transaction{publish(h.alone, put("founder", "published and not committed"))}
+		}
+		h.start()
+	}
+	s.settle()
 }
 
 func withThree(t *testing.T, test func(*testing.T, *sim)) { simulate(t, 3, firstSeed(), test) }
@@ -112,7 +122,9 @@ func (s *sim) newHost() *host {
 		Name: name, Addresses: []string{name}, Service: h, Log: slog.New(slog.NewTextHandler(s.t.Output(), nil)).With("at", name),
 		Dial:         func(_ context.Context, to string) (net.Conn, error) { return s.net.dial(name, to) },
 		segmentBytes: 8 << 10, now: func() bootTime { return time.Hour + time.Since(s.began) }, deliver: s.net.deliver,
+		probe: h.disk.write, beforeWrite: h.disk.write, skew: func() time.Duration { return time.Duration(h.skew.Load()) },
 	}
+	h.o.Device.Fault = h.disk.commit
 	s.hosts = append(s.hosts, h)
 	return h
 }
@@ -127,7 +139,7 @@ func (h *host) listen() {
 	g, err := Open(h.o)
 	must(h.s.t, err)
 	h.g = g
-	h.s.net.with(func() { h.s.net.listeners[h.o.Name] = g })
+	h.s.net.with(func() { h.s.net.listeners[h.o.Addresses[0]] = g })
 }
 
 // start starts a host that is down. With an empty directory it joins.
@@ -137,7 +149,7 @@ func (h *host) start() {
 	}
 	h.o.Seeds = nil
 	for _, other := range h.s.running() {
-		h.o.Seeds = append(h.o.Seeds, other.o.Name)
+		h.o.Seeds = append(h.o.Seeds, other.o.Addresses[0])
 	}
 	if h.listen(); !h.g.Replicated() && len(h.s.hosts) > 1 {
 		ctx, cancel := context.WithTimeout(h.s.net.ctx, 5*time.Minute)
@@ -150,7 +162,7 @@ func (h *host) start() {
 func (h *host) stop() {
 	if h.g != nil {
 		must(h.s.t, h.g.Close())
-		h.s.net.with(func() { delete(h.s.net.listeners, h.o.Name) })
+		h.s.net.with(func() { delete(h.s.net.listeners, h.o.Addresses[0]) })
 		h.g = nil
 	}
 }

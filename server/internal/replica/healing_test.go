@@ -268,7 +268,7 @@ func TestForce(t *testing.T) {
 				if err := h.g.Force(t.Context()); status.Of(err) != status.Busy {
 					t.Fatalf("a force beside a majority: %v", err)
 				}
-				stored, logged := h.g.Device().Stored(), s.commit(mixed(1)...)
+				logged := s.commit(mixed(1)...)
 				synctest.Wait()
 				h.crash()
 				must(t, lost[0].g.Transfer(t.Context(), "mds1")) // a start that the survivor never hears of
@@ -277,7 +277,6 @@ func TestForce(t *testing.T) {
 				lost[1].crash()
 				if damaged {
 					h.flip("replica/*.log")
-					logged = stored
 				}
 				h.start()
 				time.Sleep(time.Second)

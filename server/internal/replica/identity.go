@@ -37,6 +37,9 @@ type identity struct {
 	// LogLost says that the replica must join again, under a new number.
 	LogLost bool `json:"log_lost,omitempty"`
 	Removed bool `json:"removed,omitempty"`
+	// Cause is why the log is lost. Unnamed says that the group may still change the name.
+	Cause   string `json:"cause,omitempty"`
+	Unnamed bool   `json:"unnamed,omitempty"`
 	// Forked says that the tables have commits that the log did not make.
 	Forked bool `json:"forked,omitempty"`
 }
@@ -64,6 +67,15 @@ const joinAdvice = "join with --role=mds (and any other roles) --replica --mgs H
 
 // supersededName is a file that keeps the replica from starting, and says why.
 const supersededName = "superseded"
+
+var errSuperseded = errors.New("its group is superseded")
+
+func checkSuperseded(dir string) error {
+	if why, err := os.ReadFile(filepath.Join(dir, supersededName)); err == nil {
+		return fmt.Errorf("%s: %w: %s", filepath.Dir(dir), errSuperseded, why)
+	}
+	return nil
+}
 
 func (id *identity) save(dir string) error {
 	text := encode(id)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/raftlog"
+	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
 
@@ -23,7 +24,7 @@ type admission struct {
 // Join makes a replica that has no identity a learner of the group at Options.Seeds. It tries until ctx ends or the group refuses. named says
 // that the name was chosen. Call it before Start.
 func (g *Group) Join(ctx context.Context, name string, named bool) (err error) {
-	a := application{Name: name, Named: named}
+	a := application{Name: name, Named: named, HasOSTs: g.o.HasOSTs}
 	if a.MDT, err = g.formerMDT(); err != nil {
 		return err
 	}
@@ -89,7 +90,11 @@ func (g *Group) requestJoin(ctx context.Context, a application, addresses []stri
 		}
 		var in admission
 		err = c.call(verbJoin, a, &in)
-		if c.close(); err == nil {
+		c.close()
+		if err == nil && in.Identity.ID == applicantID {
+			return g.setIdentity(func(id *identity) { *id = in.Identity })
+		}
+		if err == nil {
 			g.tables.close()
 			g.tables.distrust(reasonNew)
 			g.o.Log.Info("joined the group of replicas as a learner", "node", in.Identity.Name)
@@ -112,21 +117,36 @@ func (g *Group) begin(in admission) error {
 	if err := g.setIdentity(func(id *identity) { *id = in.Identity }); err != nil {
 		return errors.Join(err, log.Close())
 	}
-	return g.startNode(log)
+	return g.startNode(log, true)
 }
 
-// rejoin is one attempt of a replica that has lost its log.
+// rejoin tries to make a replica without a log a member, until it is one or is forced.
 func (g *Group) rejoin() error {
-	id := g.identity()
-	err := g.requestJoin(g.ctx, application{Name: id.Name, Named: true, MDT: id.Label.UUID}, slices.Concat(addressesOf(id.Members), g.o.Seeds))
-	if err == nil {
-		return nil
+	id, lastErr := g.identity(), ""
+	a := application{Name: id.Name, Named: !id.Unnamed, MDT: id.Label.UUID}
+	for unrivalled := g.o.now(); g.node.Load() == nil && g.ctx.Err() == nil; {
+		err := g.requestJoin(g.ctx, a, g.knownAddresses())
+		if n := g.node.Load(); err == nil && id.ID != applicantID && id.Cause != reasonNew {
+			n.step(func() { n.rejoined = id.Cause })
+		}
+		if err == nil || isDiskError(err) {
+			return err
+		}
+		// A copy that kept trying would take the original's place at its next restart.
+		if status.Of(err) != status.Busy || !g.runsElsewhere() {
+			unrivalled = g.o.now()
+		} else if g.o.now()-unrivalled > absenceTicks*g.o.tick {
+			return errDuplicate
+		}
+		if err.Error() != lastErr && g.ctx.Err() == nil {
+			lastErr = err.Error()
+			g.o.Log.Warn("cannot join the group yet, trying again", "err", err)
+		}
+		if err := g.idle(nil); err != nil {
+			return err
+		}
 	}
-	if err.Error() != g.tables.lastErr && g.ctx.Err() == nil {
-		g.tables.lastErr = err.Error()
-		g.o.Log.Warn("cannot join the group anew, trying again; if the others are lost, see lctl replica_force", "err", err)
-	}
-	return g.idle(nil)
+	return nil
 }
 
 // serveJoin runs on the leader, or on an MDS alone.
@@ -143,7 +163,12 @@ func (g *Group) serveJoin(ctx context.Context, a application) (in admission, err
 		if err := alone.checkFormat(a.Format); err != nil {
 			return in, err
 		}
-		if err := g.order(ctx, g.foundings, a.Via); err != nil {
+		var secret []byte
+		err := g.order(g.foundings, order{ctx: ctx, via: a.Via, secret: &secret})
+		if err != nil && secret != nil && a.HasOSTs {
+			return g.admitLater(a, secret), nil
+		}
+		if err != nil {
 			return in, err
 		}
 	}
@@ -156,16 +181,26 @@ func (g *Group) serveJoin(ctx context.Context, a application) (in admission, err
 	return admission{identity{ID: m.ID, Name: m.Name, Group: own.Group, Label: own.Label, Secret: own.Secret}, t.n.view().state}, err
 }
 
+// admitLater lets an applicant's process start without being a member: the founding waits for all OSTs, and some are
+// in that process. The replica then applies again until it is admitted.
+func (g *Group) admitLater(a application, secret []byte) admission {
+	return admission{Identity: identity{
+		ID: applicantID, Name: a.Name, Unnamed: !a.Named, Secret: secret, Label: store.Label{FSName: g.o.Device.Label.FSName},
+		Members: []member{{ID: founderID, Name: g.Name(), Addresses: withFirst(g.o.Addresses, a.Via), Voter: true}},
+		LogLost: true, Cause: "the first MDS takes replicas once all OSTs are up, or deactivated",
+	}}
+}
+
 // order has the Group's goroutine do something. It fails with errNotLeader if that is busy otherwise.
-func (g *Group) order(ctx context.Context, to chan<- order, via string) error {
-	o := order{ctx, via, make(chan error, 1)}
+func (g *Group) order(to chan<- order, o order) error {
+	o.done = make(chan error, 1)
 	select {
 	case to <- o:
 		return <-o.done
 	case <-time.After(electionTicks * g.o.tick):
 		return errNotLeader
-	case <-ctx.Done():
-		return ctx.Err()
+	case <-o.ctx.Done():
+		return o.ctx.Err()
 	}
 }
 
@@ -178,6 +213,7 @@ func (g *Group) awaitFounding() error {
 		case o := <-g.foundings:
 			f, err := g.o.Service.Foundation(o.ctx)
 			if err != nil {
+				*o.secret = f.Secret
 				o.done <- err
 				continue
 			}
@@ -185,6 +221,7 @@ func (g *Group) awaitFounding() error {
 			if o.done <- err; err == nil {
 				g.serve(t, f.Device.Starts())
 			} else if id, _ := readIdentity(g.dir); id.ID != 0 { // The MDT must not go on without the log that its next start will use.
+				g.o.Service.Failed(err)
 				return err
 			}
 		}
@@ -204,6 +241,9 @@ func (g *Group) found(f Foundation, via string) (_ *Tenure, err error) {
 	s := state{Index: 1, Term: 1, Members: []member{own}, NextID: founderID + 1 + rand.Uint64N(1<<31), Serving: founderID,
 		Starts: max(f.Starts, f.Device.Starts()), Transno: f.Device.Stored(), Format: g.o.format}
 	if err := g.begin(admission{identity{ID: founderID, Name: own.Name, Group: fmt.Sprintf("%016x", rand.Uint64()), Label: label, Secret: f.Secret}, s}); err != nil {
+		return nil, err
+	}
+	if err := g.watchDisk(); err != nil {
 		return nil, err
 	}
 	label.Replica = founderID

@@ -123,6 +123,8 @@ type application struct {
 	Via string `json:"via"`
 	// MDT is the UUID of the one that the applicant's directory has been a replica of, if any.
 	MDT string `json:"mdt,omitempty"`
+	// HasOSTs is Options.HasOSTs, in a first application.
+	HasOSTs bool `json:"has_osts,omitempty"`
 	// Format is the highest that the applicant can apply.
 	Format uint64 `json:"format,omitempty"`
 }

@@ -3,9 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	stdlog "log"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 
@@ -14,6 +12,7 @@ import (
 
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/raftlog"
+	"github.com/strakefs/strake/server/internal/watchdog"
 )
 
 // Bounds of what a leader has on its way to one follower.
@@ -29,18 +28,27 @@ var errNotLeader = status.Errorf(status.WrongTarget, "this replica does not lead
 // ErrRemoved ends a replica that is no member any more.
 var ErrRemoved = errors.New("this replica was removed from its group")
 
+// nodeHost is what a node uses of its replica.
+type nodeHost struct {
+	o        *Options
+	tables   *tables
+	clock    *groupClock
+	watchdog *atomic.Pointer[watchdog.Watchdog] // holds nil until the replica has started
+}
+
 // node is a member's part in raft. It has no goroutine for raft: whoever brings an event steps the state machine under mu, and hands what
 // comes out to the queues of the disk and the peers.
 type node struct {
-	o      *Options
-	id     memberID
-	group  string
-	log    *raftlog.Log
-	tables *tables
-	ctx    context.Context // its cause says why the node has ended
-	end    context.CancelCauseFunc
-	wait   sync.WaitGroup
-	full   atomic.Bool // no majority has room
+	nodeHost
+	id      memberID
+	group   string
+	log     *raftlog.Log
+	start   progress
+	started bootTime
+	ctx     context.Context // its cause says why the node has ended
+	end     context.CancelCauseFunc
+	wait    sync.WaitGroup
+	full    atomic.Bool // no majority has room
 
 	wakeDisk chan struct{} // capacity 1
 
@@ -57,19 +65,28 @@ type node struct {
 	disk    diskQueue          // guarded by mu
 	probing bool               // see sendLocked; guarded by mu
 	changed chan struct{}      // closed and replaced when entries are applied, the leader changes, and at each tick; guarded by mu
+
+	storage   storage                   // guarded by mu
+	vetted    bool                      // see vetLocked; guarded by mu
+	witnessed map[memberID]progress     // guarded by mu
+	absences  map[memberID]heardAbsence // guarded by mu
+	rejoined  string                    // why the replica has given up its last number; guarded by mu
 }
 
-// startNode takes over the log. Close the node.
-func startNode(o *Options, id identity, log *raftlog.Log, t *tables) (*node, error) {
-	n := &node{o: o, id: id.ID, group: id.Group, log: log, tables: t, peers: map[memberID]*peer{}, term: log.HardState().GetTerm(),
+// newNode takes over the log. vetted says that the log is new, so that no witness can know more of it. Close the node.
+func newNode(host nodeHost, id identity, log *raftlog.Log, vetted bool) (*node, error) {
+	n := &node{nodeHost: host, id: id.ID, group: id.Group, log: log, term: log.HardState().GetTerm(),
+		start: progress{Incarnation: rand.Uint64(), Position: log.Position()}, started: host.o.now(), vetted: vetted,
+		peers: map[memberID]*peer{}, witnessed: loadWitnessed(log), absences: map[memberID]heardAbsence{},
 		wakeDisk: make(chan struct{}, 1), changed: make(chan struct{})}
+	n.storage = storage{Log: log, state: &n.state, wanted: make(chan uint64, 1)}
 	var err error
 	if n.state, err = stateOf(log.Checkpoint()); err == nil {
 		n.raft, err = raft.NewRawNode(&raft.Config{
-			ID: n.id, Storage: storage{log, &n.state}, Applied: n.state.Index, ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks,
+			ID: n.id, Storage: &n.storage, Applied: n.state.Index, ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks,
 			MaxSizePerMsg: messageBytes, MaxInflightMsgs: inFlightMessages, MaxInflightBytes: inFlightBytes,
 			AsyncStorageWrites: true, CheckQuorum: true, PreVote: true, DisableProposalForwarding: true, StepDownOnRemoval: true,
-			Logger: &raft.DefaultLogger{Logger: stdlog.New(io.Discard, "", 0)},
+			Logger: newRaftLogger(n.o.Log),
 		})
 	}
 	if err != nil {
@@ -78,8 +95,10 @@ func startNode(o *Options, id identity, log *raftlog.Log, t *tables) (*node, err
 	n.ctx, n.end = context.WithCancelCause(context.Background())
 	_, n.last = log.Bounds()
 	n.disk.marks, n.vacancy = []mark{markOf(n.state)}, vacancy{term: n.term, certain: true}
+	n.own = n.tables.health()
 	n.step(n.meetMembersLocked)
 	n.wait.Go(n.writeLoop)
+	n.wait.Go(n.readLoop)
 	n.wait.Go(n.tickLoop)
 	return n, nil
 }
@@ -92,32 +111,6 @@ func (n *node) close() {
 	n.wait.Wait()
 }
 
-// storage implements raft.Storage. raft calls it under node.mu.
-type storage struct {
-	*raftlog.Log
-	state *state
-}
-
-// InitialState implements raft.Storage.
-func (s storage) InitialState() (*pb.HardState, *pb.ConfState, error) {
-	return s.HardState(), s.Checkpoint().GetMetadata().GetConfState(), nil
-}
-
-// FirstIndex implements raft.Storage.
-func (s storage) FirstIndex() (uint64, error) {
-	base, _ := s.Bounds()
-	return base + 1, nil
-}
-
-// LastIndex implements raft.Storage.
-func (s storage) LastIndex() (uint64, error) {
-	_, last := s.Bounds()
-	return last, nil
-}
-
-// Snapshot implements raft.Storage.
-func (s storage) Snapshot() (*pb.Snapshot, error) { return s.state.snapshot(), nil }
-
 // step runs fn under mu, unless the node has ended, and then does what raft asks for.
 func (n *node) step(fn func()) {
 	n.mu.Lock()
@@ -125,9 +118,10 @@ func (n *node) step(fn func()) {
 	if n.ctx.Err() != nil {
 		return
 	}
-	defer func() { // raft panics with an error of its storage.
+	defer func() { // raft panics with an error of its storage or its logger.
 		r := recover()
-		if err, _ := r.(error); errors.Is(err, raftlog.ErrDamaged) {
+		err, _ := r.(error)
+		if errors.Is(err, raftlog.ErrDamaged) || errors.Is(err, raftlog.ErrUnreadable) || errors.Is(err, errDiverged) {
 			n.end(err)
 		} else if r != nil {
 			panic(r)
@@ -141,6 +135,9 @@ func (n *node) step(fn func()) {
 }
 
 func (n *node) handleLocked(rd raft.Ready) {
+	if !raft.IsEmptySnap(rd.Snapshot) {
+		n.last = rd.Snapshot.GetMetadata().GetIndex()
+	}
 	if k := len(rd.Entries); k > 0 {
 		n.last = rd.Entries[k-1].GetIndex()
 	}
@@ -211,14 +208,26 @@ func (n *node) sendLocked(m *pb.Message) {
 	}
 }
 
+// takesLocked reports whether raft gets a message. A member whose log is stalled takes only those that add nothing to
+// the disk's queue. They are enough to learn who leads, and to hand over.
+func (n *node) takesLocked(m *pb.Message) bool {
+	switch m.GetType() {
+	case pb.MsgHeartbeat, pb.MsgHeartbeatResp:
+		return n.vetted
+	case pb.MsgAppResp: // raft would believe a follower that confirms entries of another history.
+		return n.vetted && (m.GetIndex() <= n.last || m.GetTerm() != n.term)
+	}
+	return n.vetted && !n.disk.stalled()
+}
+
 // receive steps raft with a peer's message.
 func (n *node) receive(m *pb.Message) {
 	n.step(func() {
-		if n.disk.stalled(n.o.now()) {
+		if !n.takesLocked(m) {
 			return
 		}
-		if _, flushed := n.log.Bounds(); m.GetType() == pb.MsgHeartbeat && m.GetTerm() >= n.term && m.GetCommit() > flushed {
-			n.end(fmt.Errorf("%w: it ends at entry %d, and this replica has confirmed entry %d", raftlog.ErrDamaged, flushed, m.GetCommit()))
+		if err := n.checkMessageLocked(m); err != nil {
+			n.end(err)
 			return
 		}
 		n.probing = m.GetType() == pb.MsgHeartbeatResp
@@ -267,14 +276,21 @@ func (n *node) view() view {
 // commit has propose add one entry, under mu, and waits until that is applied. After errNotLeader the entry may still be committed.
 func (n *node) commit(ctx context.Context, l *leadership, propose func() error) error {
 	var index uint64
-	err := errNotLeader
-	n.step(func() {
-		if n.leading == l {
-			index, err = n.last+1, propose()
+	var err error
+	for {
+		err = errNotLeader
+		n.step(func() {
+			if n.leading == l {
+				index, err = n.last+1, propose()
+			}
+		})
+		if !errors.Is(err, raft.ErrProposalDropped) {
+			break
 		}
-	})
-	if errors.Is(err, raft.ErrProposalDropped) {
-		return errNotLeader
+		// raft takes nothing during a transfer of the lead. If that fails, the tenure goes on.
+		if !sleep(ctx, n.o.tick/10) {
+			return errNotLeader
+		}
 	}
 	if err != nil {
 		return err

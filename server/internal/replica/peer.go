@@ -28,6 +28,9 @@ type peer struct {
 	heard     bootTime // guarded by node.mu
 	from      *conn    // on which its reports come, nil without; guarded by node.mu
 	hungUp    bool     // that connection was closed by the peer's host; guarded by node.mu
+
+	incarnation uint64 // whose streams count; guarded by node.mu
+	tried       bool   // the first attempt to connect has ended; guarded by node.mu
 }
 
 // stream is the way to a peer.
@@ -69,6 +72,8 @@ func (n *node) meetMembersLocked() {
 		if id < n.state.NextID && n.state.member(id).ID == 0 {
 			p.end()
 			delete(n.peers, id)
+			delete(n.witnessed, id)
+			delete(n.absences, id)
 		}
 	}
 	for _, m := range n.state.Members {
@@ -99,13 +104,14 @@ func (n *node) meetLocked(id memberID, addresses []string) *peer {
 func (n *node) dial(ctx context.Context, id memberID) (*conn, error) {
 	var addresses []string
 	n.mu.Lock()
-	p, envelope := n.peers[id], request{Group: n.group, Forced: n.state.Forced, From: n.id, To: id, Format: n.o.format}
+	p, envelope := n.peers[id], request{Group: n.group, Forced: n.state.Forced, From: n.id, To: id, Format: n.o.format,
+		Incarnation: n.start.Incarnation, Addresses: n.o.Addresses, Witnessed: n.witnessed[id]}
 	if p != nil {
-		addresses = p.addresses
+		addresses = slices.Concat(p.addresses, n.unclaimedLocked(p))
 	}
 	n.mu.Unlock()
 	c, address, err := dial(ctx, n.o, addresses, envelope)
-	if err == ErrRemoved {
+	if endsSender(err) {
 		n.end(err)
 		return nil, errNotLeader
 	}
@@ -115,6 +121,39 @@ func (n *node) dial(ctx context.Context, id memberID) (*conn, error) {
 		n.mu.Unlock()
 	}
 	return c, err
+}
+
+// unclaimedLocked are the seeds at which a silent peer may be. If all replicas have moved, nobody else can tell.
+func (n *node) unclaimedLocked(silent *peer) []string {
+	return slices.DeleteFunc(slices.Clone(n.o.Seeds), func(seed string) bool {
+		for _, p := range n.peers {
+			if (p == silent || n.reportsLocked(p)) && slices.Contains(p.addresses, seed) {
+				return true
+			}
+		}
+		return slices.Contains(n.o.Addresses, seed)
+	})
+}
+
+// openStream connects to a peer, and hears it as a witness.
+func (n *node) openStream(ctx context.Context, p *peer) (*conn, error) {
+	c, err := n.dial(ctx, p.id)
+	if err != nil {
+		return nil, err
+	}
+	c.patience = silentTicks * n.o.tick
+	var seen progress
+	if err = c.call(verbStream, n.o.Addresses, &seen); err == nil {
+		err = n.checkCurrent(seen)
+	}
+	if endsSender(err) {
+		n.end(err)
+	}
+	if err != nil {
+		c.close()
+		return nil, err
+	}
+	return c, nil
 }
 
 // withFirst moves an address to the front, if it is among them.
@@ -128,12 +167,17 @@ func withFirst(addresses []string, first string) []string {
 // keepStream keeps a stream connected until ctx ends.
 func (n *node) keepStream(ctx context.Context, p *peer, s *stream) {
 	for failures := 0; ; failures++ {
-		c, err := n.dial(ctx, p.id)
-		if err == nil {
-			if c.patience = silentTicks * n.o.tick; c.call(verbStream, n.o.Addresses, nil) == nil {
-				n.pump(c, s)
+		c, err := n.openStream(ctx, p)
+		n.step(func() {
+			p.tried = true
+			n.vetLocked()
+			if err == nil {
+				s.up.Store(true)
+				n.broadcastLocked() // before any vote, so that a new leader knows the clocks of its majority
 			}
-			c.close()
+		})
+		if err == nil {
+			n.pump(c, s)
 			failures = 0
 		} else if failures == 2 && s == &p.control && ctx.Err() == nil {
 			v := n.view()
@@ -160,7 +204,6 @@ func (n *node) pump(c *conn, s *stream) {
 	}()
 	alive := time.NewTicker(heartbeatTicks * n.o.tick)
 	defer alive.Stop()
-	s.up.Store(true)
 	var frame []byte
 	for err := error(nil); err == nil; {
 		select {
@@ -192,24 +235,40 @@ func (n *node) checkSender(q *request) error {
 	case q.Forced < v.Forced:
 		return ErrRemoved
 	case q.Forced == v.Forced && q.From < v.NextID && v.member(q.From).ID == 0 && n.log.HardState().GetCommit() >= v.Changed:
+		if v.find(func(m member) bool { return sameAddresses(m.Addresses, q.Addresses) }).ID != 0 {
+			return errOutdated // Its host is a member under a later number.
+		}
 		return ErrRemoved
 	case q.Forced > v.Forced || q.To != n.id || q.From == n.id || q.From < v.NextID && v.member(q.From).ID == 0:
 		return status.Errorf(status.WrongTarget, "another replica answers there")
 	}
-	return v.checkFormat(q.Format)
+	if err := v.checkFormat(q.Format); err != nil {
+		return err
+	}
+	return n.checkCurrent(q.Witnessed)
 }
 
 // serveStream takes a peer's messages and reports until the connection fails, or either end is no member any more.
 func (n *node) serveStream(c *conn, q *request) {
+	if err := n.checkUnique(q); err != nil {
+		_ = c.answer(nil, err) // The connection ends either way.
+		return
+	}
 	var p *peer
+	var seen progress
 	var addresses []string
 	if json.Unmarshal(q.Body, &addresses) == nil && len(addresses) > 0 {
 		n.step(func() {
 			p = n.meetLocked(q.From, addresses)
-			p.claimed = addresses
+			if p.incarnation != q.Incarnation {
+				n.loseLocked(p, true)
+			}
+			p.claimed, p.incarnation = addresses, q.Incarnation
+			seen = n.witnessed[p.id]
 		})
 	}
-	if c.patience = silentTicks * n.o.tick; p == nil || c.answer(nil, nil) != nil {
+	c.patience = silentTicks * n.o.tick
+	if p == nil || c.answer(seen, nil) != nil {
 		return
 	}
 	wake(p.control.kick)
@@ -221,13 +280,10 @@ func (n *node) serveStream(c *conn, q *request) {
 		for sleep(ctx, heartbeatTicks*n.o.tick) && n.checkSender(q) == nil && c.send(frameAlive, nil) == nil {
 		}
 	})
-	err := n.readStream(c, p)
+	err := n.readStream(c, p, q.Incarnation)
 	n.step(func() {
-		if p.from != c {
-			return
-		}
-		if p.from, p.hungUp = nil, !errors.Is(err, os.ErrDeadlineExceeded); n.lead == p.id {
-			_ = n.raft.ForgetLeader() // It cannot fail on a follower.
+		if p.from == c {
+			n.loseLocked(p, !errors.Is(err, os.ErrDeadlineExceeded))
 		}
 	})
 	cancel()
@@ -235,14 +291,29 @@ func (n *node) serveStream(c *conn, q *request) {
 	alive.Wait()
 }
 
-func (n *node) readStream(c *conn, p *peer) error {
+// loseLocked notes that a peer's reports have ended.
+func (n *node) loseLocked(p *peer, hungUp bool) {
+	p.from, p.hungUp = nil, hungUp
+	if n.lead == p.id {
+		_ = n.raft.ForgetLeader() // It cannot fail on a follower.
+	}
+}
+
+func (n *node) readStream(c *conn, p *peer, incarnation uint64) error {
 	var buf []byte
 	for {
 		kind, body, err := c.read(buf)
 		if err != nil {
 			return err
 		}
-		switch buf = body; kind {
+		n.mu.Lock()
+		replaced := p.incarnation != incarnation
+		n.mu.Unlock()
+		if replaced {
+			return errDuplicate
+		}
+		buf = body
+		switch kind {
 		case frameMessage:
 			m := new(pb.Message)
 			if err := proto.Unmarshal(body, m); err != nil || m.GetFrom() != p.id || m.GetTo() != n.id {
@@ -254,7 +325,14 @@ func (n *node) readStream(c *conn, p *peer) error {
 			if err := json.Unmarshal(body, &r); err != nil {
 				return err
 			}
-			n.step(func() { p.report, p.heard, p.from, p.hungUp = r, n.o.now(), c, false })
+			n.step(func() {
+				p.report, p.heard = r, n.o.now()
+				p.from, p.hungUp = c, false
+				if r.Position > n.witnessed[p.id].Position {
+					n.witnessed[p.id] = progress{incarnation, r.Position}
+				}
+				n.clock.set(n.agreedTimeLocked())
+			})
 		default:
 			buf = nil
 		}

@@ -1,12 +1,18 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/server/internal/raftlog"
 )
 
-// report is what a replica says of itself. Nothing that safety rests on depends on one.
+// rejoinedTicks is how long health shows that a replica has joined anew. The event stays.
+const rejoinedTicks = 300
+
+// report is what a replica says of itself.
 type report struct {
 	// Committed is the index of its state, Applied that of its tables, Logged that of its last entry.
 	Committed uint64 `json:"committed"`
@@ -21,6 +27,18 @@ type report struct {
 	Stopping    bool   `json:"stopping,omitempty"`
 	// Format is the highest that its program can apply.
 	Format uint64 `json:"format,omitempty"`
+	// Position is that of its log, and ClockNs its host's time.
+	Position raftlog.Position `json:"position,omitempty"`
+	ClockNs  int64            `json:"clock_ns,omitempty"`
+	// These are as in membership.Replica.
+	Disk     membership.DiskState `json:"disk,omitempty"`
+	Dir      string               `json:"dir,omitempty"`
+	Flush    time.Duration        `json:"flush_ns,omitempty"`
+	Rejoined string               `json:"rejoined,omitempty"`
+	// Absences are those that it has been told of. A copy with the leader's address cannot tell the leader.
+	Absences map[memberID]membership.Absence `json:"absences,omitempty"`
+	// stalled says that the database waits for room. Others see a full disk that hangs.
+	stalled bool
 	// Of a leader:
 	Serving  bool                 `json:"serving,omitempty"`
 	Replicas []membership.Replica `json:"replicas,omitempty"`
@@ -35,7 +53,12 @@ func (n *node) reportLocked(id memberID) report {
 		return report{}
 	}
 	r := n.own
-	r.Format = n.o.format
+	r.Format, r.Dir = n.o.format, n.o.Device.Dir
+	r.Position, r.ClockNs = n.log.Position(), n.clockLocked(id)
+	r.Disk, r.Flush = n.diskLocked()
+	if n.o.now()-n.started < rejoinedTicks*n.o.tick {
+		r.Rejoined = n.rejoined
+	}
 	r.Committed, r.Applied, r.Logged = n.state.Index, min(n.tables.applied.Load(), n.state.Index), n.last
 	r.Serving = n.leading != nil && n.leading.serving && n.leading.leased()
 	return r
@@ -44,13 +67,34 @@ func (n *node) reportLocked(id memberID) report {
 // hearsLocked reports whether messages pass both ways between a member and this one.
 func (n *node) hearsLocked(m member) bool {
 	p := n.peers[m.ID]
-	return m.ID == n.id || p != nil && p.from != nil && p.control.up.Load() && n.o.now()-p.heard < electionTicks*n.o.tick
+	return m.ID == n.id || (p != nil && p.control.up.Load() && n.reportsLocked(p))
+}
+
+// reportsLocked reports whether a peer's reports arrive.
+func (n *node) reportsLocked(p *peer) bool {
+	return p.from != nil && n.o.now()-p.heard < electionTicks*n.o.tick
+}
+
+// describe is a member of which nothing is heard.
+func (m member) describe() membership.Replica {
+	return membership.Replica{Node: m.Name, Address: m.Addresses[0], Role: membership.Down, Voter: m.Voter}
 }
 
 func (n *node) broadcastLocked() {
+	if !n.vetted {
+		return
+	}
 	r := n.reportLocked(n.id)
 	if n.leading != nil {
 		r.Replicas = n.replicasLocked()
+	}
+	for _, m := range n.state.Members {
+		if a := n.ownAbsenceLocked(m); a.Kind != "" {
+			if r.Absences == nil {
+				r.Absences = map[memberID]membership.Absence{}
+			}
+			r.Absences[m.ID] = a
+		}
 	}
 	out := outgoing{report: encode(r)}
 	for _, p := range n.peers {
@@ -60,9 +104,14 @@ func (n *node) broadcastLocked() {
 
 func (n *node) replicasLocked() (all []membership.Replica) {
 	for _, m := range n.state.Members {
-		out := membership.Replica{Node: m.Name, Address: m.Addresses[0], Role: membership.Down, Voter: m.Voter, Lag: n.lagLocked(m.ID)}
+		out := m.describe()
+		out.Lag, out.Absence = n.lagLocked(m.ID), n.absenceLocked(m)
 		if r := n.reportLocked(m.ID); n.hearsLocked(m) {
 			out.Rebuild, out.CopiedBytes, out.CopyBytes, out.Full = r.Rebuild, r.CopiedBytes, r.CopyBytes, r.Full
+			out.Disk, out.FlushMs = r.Disk, r.Flush.Milliseconds()
+			out.Dir, out.Rejoined = r.Dir, r.Rejoined
+			out.Format = cmp.Or(r.Format, formatUnstated)
+			out.SkewSeconds = int64(n.skewLocked(m.ID).Seconds())
 			switch {
 			case m.ID == n.lead:
 				out.Role = membership.Leader
@@ -96,7 +145,9 @@ func (n *node) status() membership.Status {
 // Status describes the group from memory.
 func (g *Group) Status() (s membership.Status) {
 	id := g.identity()
-	switch n := g.node.Load(); {
+	switch n, absence := g.node.Load(), g.absence(); {
+	case absence.Kind != "":
+		s = g.standbyStatus(id, absence)
 	case n != nil:
 		s = n.status()
 	case id.ID == 0:
@@ -107,14 +158,6 @@ func (g *Group) Status() (s membership.Status) {
 		s.Replicas, s.Serving = []membership.Replica{own}, true
 	case id.Removed:
 		s.Replicas, s.Removed = []membership.Replica{}, true
-	default:
-		for _, m := range id.Members {
-			r := membership.Replica{Node: m.Name, Address: m.Addresses[0], Role: membership.Down, Voter: m.Voter}
-			if m.ID == id.ID {
-				r.Rebuild = "its log is damaged, and it waits for a majority of the others to take it in again"
-			}
-			s.Replicas = append(s.Replicas, r)
-		}
 	}
 	s.Self = id.Name
 	return s

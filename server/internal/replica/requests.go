@@ -9,9 +9,10 @@ import (
 	"github.com/strakefs/strake/fs/status"
 )
 
-// Verbs of requests. Any replica serves the first five. All others are for the leader.
+// Verbs of requests. Any replica serves the first six. All others are for the leader.
 const (
 	verbHello     = "hello"
+	verbSurvey    = "survey"
 	verbStream    = "stream"
 	verbSlice     = "slice"
 	verbRebuild   = "rebuild"
@@ -61,6 +62,8 @@ func (g *Group) Serve(ctx context.Context, nc net.Conn) {
 		case q.From == 0 && q.Verb == verbJoin:
 			out = new(admission)
 			err = g.AskLeader(ctx, verbJoin, q.Body, out)
+		case q.From == 0:
+			out, err = g.serveOutsider(ctx, &q)
 		case n == nil:
 			err = status.Errorf(status.WrongTarget, "no member of a group answers there")
 		default:
@@ -75,6 +78,19 @@ func (g *Group) Serve(ctx context.Context, nc net.Conn) {
 			return
 		}
 	}
+}
+
+// serveOutsider serves a replica that stands by. One that waits for the founding knows no group yet.
+func (g *Group) serveOutsider(ctx context.Context, q *request) (any, error) {
+	if q.Group != "" && q.Group != g.identity().Group {
+		return nil, status.Errorf(status.WrongTarget, "a replica of another file system answers there")
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	if q.Verb == verbSurvey {
+		return Handle(g.serveSurvey)(ctx, q.Body)
+	}
+	return g.serveAsLeader(ctx, q.Verb, q.Body)
 }
 
 func (g *Group) serveMember(ctx context.Context, n *node, c *conn, q *request) (any, error) {
@@ -137,6 +153,14 @@ func (g *Group) AskLeader(ctx context.Context, verb string, in, out any) error {
 }
 
 func (g *Group) askOnce(ctx context.Context, verb string, in json.RawMessage, out any) error {
+	if r := g.informant.Load(); r != nil && r.Status.Leads() && g.absence().Kind != "" {
+		c, err := g.dialAsOutsider(ctx, r.address)
+		if err != nil {
+			return err
+		}
+		defer c.close()
+		return c.call(verb, in, out)
+	}
 	if n := g.node.Load(); n != nil {
 		if lead := n.view().lead; lead != 0 && lead != n.id {
 			return n.call(ctx, lead, verb, in, out)

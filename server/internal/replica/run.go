@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"reflect"
 	"time"
@@ -14,13 +13,14 @@ import (
 
 // order asks the Group's goroutine for something.
 type order struct {
-	ctx  context.Context
-	via  string     // of a founding: application.Via
-	done chan error // capacity 1
+	ctx    context.Context
+	via    string     // of a founding: application.Via
+	secret *[]byte    // of a founding: receives Foundation.Secret
+	done   chan error // capacity 1
 }
 
-// run is the Group's goroutine.
-func (g *Group) run() {
+// takePart does a replica's work until the activation ends, or the replica cannot go on.
+func (g *Group) takePart() error {
 	err := g.awaitFounding()
 	for err == nil && g.ctx.Err() == nil {
 		switch n := g.node.Load(); {
@@ -32,11 +32,7 @@ func (g *Group) run() {
 			err = g.work(n)
 		}
 	}
-	if err != nil {
-		_ = g.closeNode() // err says more.
-		g.tables.close()
-		g.o.Service.Failed(fmt.Errorf("%s: %w", g.o.Device.Dir, err))
-	}
+	return err
 }
 
 // work does the next thing that a member has to do, or waits for one.
@@ -54,6 +50,9 @@ func (g *Group) work(n *node) error {
 	case v.leading != nil && distrusted && n.successor().ID != 0:
 		n.transfer(n.successor())
 	case due && distrusted && n.source().ID != 0:
+		if err := g.checkMounted(); err != nil {
+			return err
+		}
 		err := t.rebuild(g.ctx, n, n.source(), id)
 		if err == nil {
 			return g.setForked(false)
@@ -85,11 +84,12 @@ func (g *Group) idle(changed <-chan struct{}) error {
 	return nil
 }
 
-func (g *Group) startNode(log *raftlog.Log) error {
-	n, err := startNode(&g.o, g.identity(), log, &g.tables)
+func (g *Group) startNode(log *raftlog.Log, vetted bool) error {
+	n, err := newNode(nodeHost{&g.o, &g.tables, &g.clock, &g.watchdog}, g.identity(), log, vetted)
 	if err == nil {
 		g.node.Store(n)
 		n.wait.Go(func() { g.watch(n) })
+		n.wait.Go(func() { g.tendDirectory(n) })
 	}
 	return err
 }
@@ -100,6 +100,9 @@ func (g *Group) closeNode() error {
 		return nil
 	}
 	n.close()
+	if context.Cause(n.ctx) == context.Canceled && !n.disk.failed {
+		_ = n.saveWitnessed() // The note of a second ago is nearly as good.
+	}
 	return n.log.Close()
 }
 
@@ -107,7 +110,7 @@ func (g *Group) closeNode() error {
 func (g *Group) nodeEnded(why error) error {
 	_ = g.closeNode() // The log is of no more use.
 	switch {
-	case errors.Is(why, raftlog.ErrDamaged):
+	case errors.Is(why, raftlog.ErrDamaged), errors.Is(why, errOutdated):
 		return g.loseLog(why)
 	case errors.Is(why, ErrRemoved):
 		return errors.Join(why, g.setIdentity(func(id *identity) { id.Removed = true }))
@@ -116,13 +119,38 @@ func (g *Group) nodeEnded(why error) error {
 }
 
 func (g *Group) loseLog(why error) error {
+	if err := g.checkMounted(); err != nil {
+		return err
+	}
 	g.o.Log.Error("this replica has lost a part of its log, and joins its group anew: check the disk", "err", why)
 	g.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: 1, Subject: g.Name(), Title: "joins its group anew", Cause: why.Error()})
 	_ = os.Mkdir(g.dir, 0o700) // It may have gone with the log.
-	return g.setIdentity(func(id *identity) { id.LogLost = true })
+	return g.setIdentity(func(id *identity) { id.LogLost, id.Cause = true, why.Error() })
 }
 
-// watch tells the identity, the log and the Service of changes of the members and the leader. It looks at every tick, since a wait for
+// tendDirectory does the periodic work that may wait for the disk, and so must hold up neither raft nor watch.
+func (g *Group) tendDirectory(n *node) {
+	var failed uint64 // state.Changed at the last failure
+	for first := true; first || sleep(n.ctx, g.o.tick); first = false {
+		g.tables.measure()
+		v, id := n.view(), g.identity()
+		if (failed != 0 && failed == v.Changed) || (reflect.DeepEqual(id.Members, v.Members) && id.Forced == v.Forced) {
+			continue
+		}
+		if err := g.setIdentity(func(id *identity) { id.Members, id.Forced = v.Members, v.Forced }); err != nil {
+			failed = v.Changed
+			g.o.Log.Warn("cannot note the members beside the log", "err", err)
+		}
+	}
+}
+
+func (g *Group) tellChanged(leader []string) {
+	g.tellMu.Lock()
+	defer g.tellMu.Unlock()
+	g.o.Service.Changed(leader)
+}
+
+// watch tells the log and the Service of changes of the members and the leader. It looks at every tick, since a wait for
 // changes would wake it for every commit.
 func (g *Group) watch(n *node) {
 	var seen view
@@ -141,12 +169,7 @@ func (g *Group) watch(n *node) {
 		if !first {
 			g.logChanges(&seen.state, &v.state, v.leading != nil)
 		}
-		g.o.Service.Changed(leader)
-		if id := g.identity(); !reflect.DeepEqual(id.Members, v.Members) || id.Forced != v.Forced {
-			if err := g.setIdentity(func(id *identity) { id.Members, id.Forced = v.Members, v.Forced }); err != nil {
-				g.o.Log.Warn("cannot note the members beside the log", "err", err)
-			}
-		}
+		g.tellChanged(leader)
 		seen = v
 	}
 }

@@ -21,6 +21,9 @@ type memberID = uint64
 // founderID is the number of the MDS that was alone before it had a group.
 const founderID memberID = 1
 
+// applicantID is the number of a replica that waits for its group to be founded.
+const applicantID memberID = 1<<64 - 1
+
 type member struct {
 	ID        memberID `json:"id"`
 	Name      string   `json:"name"`

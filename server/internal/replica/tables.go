@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,13 +24,14 @@ type tables struct {
 	// retryAt is when the next attempt to open or to rebuild may begin, lastErr why the last rebuild failed.
 	retryAt bootTime
 	lastErr string
-	lookAt  bootTime // when examine looks for the file again
-	forked  bool     // identity.Forked: the tables neither follow the log nor serve
+	lookAt  bootTime    // when examine looks for the file again
+	forked  atomic.Bool // identity.Forked: the tables neither follow the log nor serve
 
-	mu     sync.Mutex
-	dev    *boltdev.Device // nil while closed; guarded by mu
-	usable bool            // the device has reached the log; guarded by mu
-	own    report          // guarded by mu
+	mu      sync.Mutex
+	dev     *boltdev.Device // nil while closed; guarded by mu
+	closing *boltdev.Device // guarded by mu
+	usable  bool            // the device has reached the log; guarded by mu
+	own     report          // guarded by mu
 }
 
 func (t *tables) device() *boltdev.Device {
@@ -44,7 +46,7 @@ func (t *tables) update(fn func()) {
 	fn()
 }
 
-// health is the report without what needs a system call.
+// health is the tables' part of the report. It does not wait.
 func (t *tables) health() report {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -53,13 +55,41 @@ func (t *tables) health() report {
 	return r
 }
 
-func (t *tables) report() report {
-	r := t.health()
+// measure looks how much room the disk has. It may wait for the disk.
+func (t *tables) measure() {
+	full, stalled := false, false
 	if dev := t.device(); dev != nil {
 		space, err := dev.Statfs()
-		r.Full = err == nil && space.Avail == 0
+		stalled = dev.Stalled()
+		full = stalled || (err == nil && space.Avail == 0)
 	}
-	return r
+	t.update(func() { t.own.Full, t.own.stalled = full, stalled })
+}
+
+// working names the database's running commit, for the watchdog.
+func (t *tables) working() uint64 {
+	t.mu.Lock()
+	dev := cmp.Or(t.dev, t.closing)
+	t.mu.Unlock()
+	if dev == nil {
+		return 0
+	}
+	return dev.Working()
+}
+
+// reset forgets what was known of closed tables.
+func (t *tables) reset() {
+	t.retryAt, t.lastErr = 0, ""
+	t.update(func() { t.own = report{} })
+}
+
+// failed deals with a device that has stopped. A rebuild repairs a database, but not its disk.
+func (t *tables) failed(n *node, err error) {
+	if isDiskError(err) && !errors.Is(err, store.ErrDamaged) {
+		n.end(err)
+	} else {
+		t.distrust(fmt.Sprintf("its database has failed: %v", err))
+	}
 }
 
 // reasonNew is the one reason for a rebuild that is no fault.
@@ -85,7 +115,9 @@ func (t *tables) open(id identity) error {
 		return nil
 	}
 	if boltdev.LacksDatabase(t.o.Device.Dir) {
-		t.distrust("it has no database")
+		if !id.LogLost { // Joining asks for the copy.
+			t.distrust("it has no database")
+		}
 		return nil
 	}
 	dev, err := boltdev.Open(t.o.Device)
@@ -99,6 +131,9 @@ func (t *tables) open(id identity) error {
 		if err = t.accept(dev, id); err != nil {
 			_ = dev.Close() // It is about to be replaced.
 		}
+	}
+	if isDiskError(err) {
+		return err
 	}
 	if err != nil {
 		t.distrust(err.Error())
@@ -157,7 +192,7 @@ func (g *Group) checkFork(log *raftlog.Log) error {
 }
 
 func (g *Group) setForked(forked bool) error {
-	g.tables.forked = forked
+	g.tables.forked.Store(forked)
 	if g.identity().Forked == forked {
 		return nil
 	}
@@ -182,8 +217,12 @@ func (t *tables) examine() {
 func (t *tables) close() {
 	if dev := t.device(); dev != nil {
 		t.examine()
-		t.update(func() { t.dev, t.usable = nil, false })
+		t.update(func() {
+			t.dev, t.closing = nil, dev
+			t.usable = false
+		})
 		_ = dev.Close()
+		t.update(func() { t.closing = nil })
 	}
 }
 
@@ -204,7 +243,7 @@ func (n *node) eachChange(after, last uint64, fn func(index uint64, changes bolt
 // catchUp applies the log up to a state, and reports whether the tables have reached that.
 func (t *tables) catchUp(ctx context.Context, n *node, to state) bool {
 	dev := t.device()
-	if dev == nil || t.forked {
+	if dev == nil || t.forked.Load() {
 		return false
 	}
 	err := n.eachChange(max(t.applied.Load(), n.covered(dev.Last())), to.Index, func(index uint64, changes boltdev.Entry) error {
@@ -220,7 +259,7 @@ func (t *tables) catchUp(ctx context.Context, n *node, to state) bool {
 	case errors.Is(err, boltdev.ErrGap):
 		t.distrust("it was away for longer than the log reaches back")
 	case dev.Err() != nil:
-		t.distrust(fmt.Sprintf("its database has failed: %v", dev.Err()))
+		t.failed(n, dev.Err())
 		t.close()
 		return false
 	case err == nil:

@@ -99,7 +99,7 @@ func (g *Group) takeOver(n *node, l *leadership) {
 			return
 		}
 	}
-	dev, election := g.tables.device(), membership.Election{At: time.Now().UTC(), Leader: g.identity().Name, Cause: cause}
+	dev, election := g.tables.device(), membership.Election{At: g.Now().UTC(), Leader: g.identity().Name, Cause: cause}
 	if n.command(g.ctx, l, command{Begin: n.id, Starts: uint64(dev.Last()) >> store.CountBits, Election: election}) != nil {
 		return
 	}
@@ -133,6 +133,7 @@ func (g *Group) serve(t *Tenure, starts uint64) {
 	})
 	g.tables.applied.Store(math.MaxUint64)
 	t.Device.Lead(deviceLog{n, l, committing}, starts)
+	g.serviceRuns.Store(true)
 	if err := g.o.Service.Start(t); err == nil {
 		g.show(n, t)
 	} else if t.ctx.Err() == nil && t.Device.Err() == nil {
@@ -142,6 +143,7 @@ func (g *Group) serve(t *Tenure, starts uint64) {
 	t.end()
 	g.show(n, nil)
 	g.o.Service.Stop()
+	g.serviceRuns.Store(false)
 	_ = t.Device.Drain(committing) // Clients replay what this fails to commit.
 	if n.command(committing, l, command{Release: h.cause}) != nil {
 		g.o.Log.Warn("this replica no longer leads: it has lost its majority, or another was elected")
@@ -178,7 +180,7 @@ func (g *Group) awaitEnd(t *Tenure) handOver {
 	for {
 		g.tables.examine()
 		if err := t.Device.Err(); err != nil && t.l.ctx.Err() == nil && t.ctx.Err() == nil {
-			g.tables.distrust(fmt.Sprintf("its database has failed: %v", err))
+			g.tables.failed(t.n, err)
 			return handOver{cause: "the database of " + name + " was damaged"}
 		}
 		if g.tables.health().Rebuild != "" && t.n.successor().ID != 0 {

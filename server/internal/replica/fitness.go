@@ -1,0 +1,71 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/server/internal/watchdog"
+)
+
+// quickFlush is the longest flush of a disk that is worth a change of leader.
+const quickFlush = 500 * time.Millisecond
+
+// handicap is the worst that speaks against a member as the leader. The lead moves only to a lower one, so it never
+// moves back and forth.
+type handicap int
+
+const (
+	handicapNone handicap = iota
+	handicapSlow
+	handicapFull
+	handicapHung
+)
+
+func (r report) handicap() handicap {
+	switch {
+	case r.Disk == membership.DiskHung:
+		return handicapHung
+	case r.Full:
+		return handicapFull
+	case r.Disk == membership.DiskSlow:
+		return handicapSlow
+	}
+	return handicapNone
+}
+
+// yieldsTo reports whether a leader's disk is sick, and another's is not. Disks that stall together get their verdicts
+// at slightly different times, so the flushes must differ too.
+func (r report) yieldsTo(other report) bool {
+	sick := r.Disk == membership.DiskHung || (r.Disk == membership.DiskSlow && r.Flush >= quickFlush)
+	return sick && other.Disk == "" && other.Flush < quickFlush && other.handicap() < r.handicap()
+}
+
+// diskLocked is the watchdog's verdict, and what the log's own writes add to it.
+func (n *node) diskLocked() (state membership.DiskState, flush time.Duration) {
+	var disk watchdog.Status
+	if w := n.watchdog.Load(); w != nil {
+		disk = w.Status()
+	}
+	switch {
+	case disk.State >= watchdog.Hung || n.disk.stalled() || n.own.stalled:
+		state = membership.DiskHung
+	case disk.State == watchdog.Slow:
+		state = membership.DiskSlow
+	}
+	return state, max(disk.Flush, time.Duration(n.disk.ticks)*n.o.tick)
+}
+
+// yieldLocked passes on the lead of a member with a sick disk. That needs neither the disk nor the Group's goroutine,
+// which may be waiting for it. The tenure ends as if the leader had crashed.
+func (n *node) yieldLocked() {
+	own, to := n.reportLocked(n.id), n.successorLocked()
+	canVote := func(m member) bool { return n.hearsLocked(m) && n.reportLocked(m.ID).Flush < electionTicks*n.o.tick }
+	if to.ID == 0 || !own.yieldsTo(n.reportLocked(to.ID)) || !n.state.majority(canVote) {
+		return
+	}
+	if n.raft.BasicStatus().LeadTransferee == 0 {
+		n.o.Log.Warn("handing over: this replica's disk is "+string(own.Disk), "to", to.Name, "dir", n.o.Device.Dir)
+		n.broadcastLocked() // The successor records the cause.
+		n.raft.TransferLeader(to.ID)
+	}
+}

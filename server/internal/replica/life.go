@@ -1,0 +1,315 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/raftlog"
+	"github.com/strakefs/strake/server/internal/watchdog"
+	"github.com/strakefs/strake/store/boltdev"
+)
+
+var errStopped = errors.New("it was stopped with lctl target_stop")
+
+// activation is the time from a start of the replica until it has let go of its directory.
+type activation struct {
+	ctx    context.Context // its cause is context.Canceled, unless the disk has failed
+	cancel context.CancelCauseFunc
+	opened chan error    // the result of opening tables and log; capacity 1
+	done   chan struct{} // closed at the end
+	// These belong to the Group's goroutine.
+	dataDir  os.FileInfo
+	closeErr error
+}
+
+// Start sets the replica to work. It waits neither for a leader nor for a rebuild. In a process with other roles, a
+// replica whose disk has failed starts offline.
+func (g *Group) Start() error {
+	g.lifeMu.Lock()
+	defer g.lifeMu.Unlock()
+	g.wait.Go(func() { g.standBy(g.life) })
+	if g.identity().Removed {
+		g.o.Service.Failed(fmt.Errorf("%s: %w", g.o.Device.Dir, ErrRemoved))
+		return nil
+	}
+	if why := g.Offline(); why != nil {
+		g.goOffline(why)
+		return nil
+	}
+	err := g.activate()
+	if err == errDuplicate || (g.o.OtherRoles && isDiskError(err)) {
+		return nil
+	}
+	return err
+}
+
+func isDiskError(err error) bool {
+	return watchdog.IsDiskError(err) || errors.Is(err, raftlog.ErrUnreadable)
+}
+
+// activate starts the Group's goroutine, and waits until that has opened the directory or the disk hangs.
+// Precondition: lifeMu is held, and the last activation is done.
+func (g *Group) activate() error {
+	g.activation = activation{opened: make(chan error, 1), done: make(chan struct{})}
+	g.ctx, g.cancel = context.WithCancelCause(g.life)
+	g.watchdog.Store(nil)
+	g.setOffline(nil)
+	go g.run()
+	for !g.diskHangs() {
+		select {
+		case err := <-g.opened:
+			return err
+		case <-time.After(g.o.tick):
+		}
+	}
+	return nil
+}
+
+func (g *Group) diskHangs() bool {
+	w := g.watchdog.Load()
+	return w != nil && w.Status().State == watchdog.Hung
+}
+
+// run is the Group's goroutine.
+func (g *Group) run() {
+	defer close(g.done)
+	if err := g.openDirectory(); err != nil {
+		g.goOffline(err)
+		g.release()
+		g.opened <- err
+		return
+	}
+	g.opened <- nil
+	err := g.takePart()
+	if cause := context.Cause(g.ctx); isDiskError(cause) {
+		err = cause
+	}
+	if err == nil {
+		g.storeCommitted()
+		g.release()
+		return
+	}
+	removed := errors.Is(err, ErrRemoved)
+	if !removed {
+		g.goOffline(err)
+	}
+	g.release()
+	g.closeErr = nil // err says more.
+	staysUp := g.Replicated() && (g.o.OtherRoles || isDiskError(err) || err == errDuplicate || errors.Is(err, errDiverged))
+	if removed || !staysUp {
+		g.o.Service.Failed(fmt.Errorf("%s: %w", g.o.Device.Dir, err))
+	}
+}
+
+func (g *Group) openDirectory() error {
+	g.saveMu.Lock()
+	id := g.identity()
+	g.saveSpare(id)
+	g.saveMu.Unlock()
+	if id.ID == 0 {
+		return nil
+	}
+	if err := g.watchDisk(); err != nil {
+		return err
+	}
+	if err := g.checkOriginal(id); err != nil {
+		return err
+	}
+	if err := g.tables.open(id); err != nil {
+		return err
+	}
+	return g.openLog(id)
+}
+
+// watchDisk starts the activation's watchdog, unless that runs.
+func (g *Group) watchDisk() (err error) {
+	if g.dataDir != nil {
+		return nil
+	}
+	if g.dataDir, err = os.Stat(g.o.Device.Dir); err != nil {
+		return err
+	}
+	g.watchdog.Store(watchdog.New(watchdog.Options{Dir: g.o.Device.Dir, Probe: g.o.probe, Working: g.tables.working, Changed: g.diskChanged}))
+	return nil
+}
+
+func (g *Group) diskChanged(s watchdog.Status) {
+	switch s.State {
+	case watchdog.Sound:
+		g.o.Log.Info("this replica's disk is sound again", "dir", g.o.Device.Dir)
+	case watchdog.Failed:
+		g.cancel(s.Err)
+		if n := g.node.Load(); n != nil {
+			n.end(s.Err)
+		}
+	default:
+		g.o.Log.Warn("this replica cannot keep up: "+s.Reason(), "dir", g.o.Device.Dir)
+	}
+}
+
+// checkMounted comes before missing files are made anew. If the whole disk is gone, they would fill the one below it.
+func (g *Group) checkMounted() error {
+	now, err := os.Stat(g.o.Device.Dir)
+	if errors.Is(err, os.ErrNotExist) || (err == nil && !os.SameFile(now, g.dataDir)) {
+		return watchdog.ErrMissing
+	}
+	return err
+}
+
+// release closes all files, so that the disk can be unmounted.
+func (g *Group) release() {
+	g.closeErr = g.closeNode()
+	g.tables.close()
+	if w := g.watchdog.Load(); w != nil {
+		w.Close()
+	}
+	g.unlock()
+}
+
+func (g *Group) unlock() {
+	if g.lock != nil {
+		_ = g.lock.Close() // It was only locked.
+		g.lock = nil
+	}
+}
+
+// Offline is why the replica has stopped while its process goes on, or nil.
+func (g *Group) Offline() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.offline
+}
+
+func (g *Group) setOffline(why error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.offline = why
+}
+
+func (g *Group) goOffline(why error) {
+	if isDiskError(why) {
+		why = fmt.Errorf("its disk has failed: %w", why)
+	}
+	g.setOffline(why)
+	g.o.Log.Error("this replica is offline: see lctl replica_status", "dir", g.o.Device.Dir, "err", why)
+	g.o.Stats.Note(stats.Event{Kind: stats.EventNode, Trouble: 1, Subject: g.Name(), Title: "has taken its replica offline", Cause: why.Error()})
+}
+
+// deactivate hands over if this replica leads, and waits for the end of the activation unless the disk hangs.
+// Precondition: lifeMu is held.
+func (g *Group) deactivate(ctx context.Context) error {
+	if g.done == nil {
+		g.release() // what Open or Join has opened
+		return nil
+	}
+	g.tables.update(func() { g.tables.own.Stopping = true })
+	g.cancel(nil)
+	for {
+		select {
+		case <-g.done:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(g.o.tick):
+		}
+		if g.diskHangs() && !g.serviceRuns.Load() {
+			if n := g.node.Load(); n != nil {
+				n.end(context.Canceled)
+			}
+			return status.Errorf(status.Busy, "the replica has stopped, but its files in %s stay open for as long as that disk hangs", g.o.Device.Dir)
+		}
+	}
+}
+
+// Close hands over if this replica leads, and stops it for good.
+func (g *Group) Close() error {
+	g.tables.update(func() { g.tables.own.Stopping = true })
+	g.endLife()
+	g.lifeMu.Lock()
+	defer g.lifeMu.Unlock()
+	g.wait.Wait()
+	if err := g.deactivate(context.Background()); err != nil {
+		return err
+	}
+	return g.closeErr
+}
+
+// Stop takes the replica offline until Restart. It refuses if the group works, and would not without this replica.
+func (g *Group) Stop(ctx context.Context) error {
+	g.lifeMu.Lock()
+	defer g.lifeMu.Unlock()
+	if !g.Replicated() {
+		return status.Errorf(status.Invalid, "the MDT has no replicas, and stops only with its process")
+	}
+	needed := false
+	if n := g.node.Load(); n != nil && !g.diskHangs() {
+		n.step(func() {
+			other := func(m member) bool { return m.ID != n.id && n.hearsLocked(m) }
+			needed = n.state.majority(n.hearsLocked) && !n.state.majority(other)
+		})
+	}
+	if needed {
+		return status.Errorf(status.Busy, "without %s the group would have no majority: first start or add other replicas", g.Name())
+	}
+	err := g.deactivate(ctx)
+	if g.Offline() == nil {
+		g.setOffline(errStopped)
+	}
+	return err
+}
+
+// Restart starts a replica that is offline. With replace its directory may be empty, and it then joins as a new member.
+func (g *Group) Restart(ctx context.Context, replace bool) error {
+	g.lifeMu.Lock()
+	defer g.lifeMu.Unlock()
+	switch {
+	case g.life.Err() != nil:
+		return status.Stopping
+	case g.identity().Removed:
+		return status.Errorf(status.Invalid, "%v", ErrRemoved)
+	case g.Offline() == nil:
+		return status.Errorf(status.Exist, "the replica in %s runs already", g.o.Device.Dir)
+	}
+	if err := g.deactivate(ctx); err != nil {
+		return err
+	}
+	id, err := g.identityAtRestart(replace)
+	if err != nil {
+		return err
+	}
+	if g.lock, err = lockDir(g.dir); err != nil {
+		return err
+	}
+	if err := g.setIdentity(func(old *identity) { *old = id }); err != nil {
+		g.unlock()
+		return err
+	}
+	g.tables.reset()
+	return g.activate()
+}
+
+func (g *Group) identityAtRestart(replace bool) (identity, error) {
+	dir, was := g.o.Device.Dir, g.identity()
+	if err := checkSuperseded(g.dir); err != nil {
+		return was, err
+	}
+	switch id, err := readIdentity(g.dir); {
+	case err != nil:
+		return id, err
+	case id.ID != 0 && (id.Group != was.Group || id.Name != was.Name || id.Removed):
+		return id, status.Errorf(status.Invalid, "%s holds another replica than %s: mount the right disk", dir, was.Name)
+	case id.ID != 0:
+		return id, nil
+	case !replace:
+		return id, status.Errorf(status.NotExist, "%s holds no replica: mount its disk, or add --replace if this is a new one", dir)
+	case boltdev.IsDataDir(dir):
+		return id, status.Errorf(status.NotEmpty, "%s holds another target: give an empty directory", dir)
+	}
+	was.LogLost, was.Forked, was.Cause = true, false, reasonNew
+	return was, nil
+}

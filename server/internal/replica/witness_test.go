@@ -1,0 +1,182 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strakefs/strake/fs/status"
+)
+
+// snapshot copies the directory of a host, which may be running.
+func (h *host) snapshot() string {
+	synctest.Wait()
+	dir := h.s.t.TempDir() + "/snapshot"
+	must(h.s.t, exec.Command("cp", "-a", h.o.Device.Dir, dir).Run())
+	return dir
+}
+
+func (h *host) putBack(snapshot string) {
+	h.crash()
+	must(h.s.t, os.RemoveAll(h.o.Device.Dir))
+	must(h.s.t, exec.Command("cp", "-a", snapshot, h.o.Device.Dir).Run())
+}
+
+func TestRolledBackReplicaJoinsAnew(t *testing.T) {
+	for i, role := range []string{"leader", "follower"} {
+		t.Run(role, func(t *testing.T) {
+			withThree(t, func(t *testing.T, s *sim) {
+				h := s.hosts[i]
+				old := h.snapshot()
+				for round := range 2 { // The second time, the snapshot has the number of a former member.
+					s.commit(mixed(round)...)
+					time.Sleep(time.Second)
+					h.putBack(old)
+					must(t, s.hosts[2].g.Transfer(t.Context(), "mds2"))
+					_, tenure := s.leader()
+					h.start()
+					s.awaitFinding(h, "put back")
+					s.verify()
+					if !tenure.Pass() {
+						t.Error("it has deposed the leader")
+					}
+				}
+			})
+		})
+	}
+}
+
+// Only the leader and the replica that is put back had the last commit.
+func TestRolledBackReplicaElectsNobody(t *testing.T) {
+	withThree(t, func(t *testing.T, s *sim) {
+		leader, h, witness := s.hosts[0], s.hosts[1], s.hosts[2]
+		old := h.snapshot()
+		s.commit(mixed(1)...)
+		time.Sleep(2 * time.Second)
+		witness.crash()
+		s.commit(mixed(2)...)
+		leader.crash()
+		h.putBack(old)
+		h.start()
+		witness.start()
+		time.Sleep(10 * time.Second)
+		if len(s.tenures) != 1 {
+			t.Fatal("a leader without the last commit was elected")
+		}
+		leader.start()
+		s.verify()
+	})
+}
+
+func TestClonedReplicaIsRefused(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		original        int
+		behind, unaware bool // unaware: it does not reach the original, as if it had the same address
+	}{
+		{name: "leader", original: 0},
+		{name: "leader, unaware", original: 0, unaware: true},
+		{name: "follower, behind and unaware", original: 1, behind: true, unaware: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withThree(t, func(t *testing.T, s *sim) {
+				time.Sleep(time.Second)
+				h, clone := s.hosts[c.original], s.newHost()
+				id := h.g.identity().ID
+				clone.putBack(h.snapshot())
+				if c.behind {
+					s.storeMarker()
+				}
+				if c.unaware {
+					s.net.cut(clone.o.Name, h.o.Name)
+				}
+				clone.start()
+				s.awaitFinding(h, "exists twice")
+				if len(s.tenures) != 1 || new(clone.g.Status()).Leads() {
+					t.Errorf("%d tenures; the clone reports %+v", len(s.tenures), clone.g.Status())
+				}
+				h.crash()
+				time.Sleep(5 * time.Second)
+				h.start()
+				clone.stop()
+				s.awaitHealthy()
+				if h.g.identity().ID != id {
+					t.Error("the original has lost its place")
+				}
+			})
+		})
+	}
+}
+
+func TestAllReplicasGetNewAddresses(t *testing.T) {
+	withThree(t, func(t *testing.T, s *sim) {
+		s.storeMarker()
+		for _, h := range s.hosts {
+			h.stop()
+		}
+		for i, address := range []string{"new0", "new1", "mds0"} {
+			s.hosts[i].o.Addresses = []string{address}
+			s.hosts[i].start()
+		}
+		s.awaitHealthy()
+		s.await("the new addresses", func() bool { return fmt.Sprint(s.hosts[0].g.Addresses()) == "[new0 new1 mds0]" })
+	})
+}
+
+func TestForceIsRefusedBesideABetterSurvivor(t *testing.T) {
+	for name, damagedHasMore := range map[string]bool{"as much and a sound log": false, "more in a damaged log": true} {
+		t.Run(name, func(t *testing.T) {
+			withThree(t, func(t *testing.T, s *sim) {
+				s.storeMarker()
+				damaged, sound := s.hosts[1], s.hosts[2]
+				worse, better := damaged, sound
+				if damagedHasMore {
+					sound.crash()
+					worse, better = sound, damaged
+				}
+				last := s.commit(mixed(1)...)
+				synctest.Wait()
+				damaged.crash()
+				s.hosts[0].crash()
+				damaged.flip("replica/*.log")
+				damaged.start()
+				sound.start()
+				time.Sleep(3 * time.Second)
+				if _, up := new(damaged.g.Status()).Voters(); up != 1 {
+					t.Errorf("the damaged replica sees %d voters up", up)
+				}
+				if err := worse.g.Force(t.Context()); !errors.Is(err, status.Busy) || !strings.Contains(err.Error(), better.o.Name) {
+					t.Fatalf("forcing the worse survivor: %v", err)
+				}
+				must(t, better.g.Force(t.Context()))
+				if _, tenure := s.leader(); tenure.Device.Last() != last {
+					t.Errorf("it has transno %#x, want %#x", tenure.Device.Last(), last)
+				}
+			})
+		})
+	}
+}
+
+func TestFollowerCatchesUpFromTheLeadersDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, firstSeed())
+		s.grow(3, func(h *host) { h.o.segmentBytes = 2 << 20 })
+		s.storeMarker()
+		replaced := s.watchDatabases()
+		s.hosts[1].stop()
+		_, tenure := s.leader()
+		for missed := tenure.n.view().Index + 1; tenure.n.log.InMemory(missed); {
+			s.commit(put("large", strings.Repeat("x", 1<<20)))
+		}
+		s.hosts[1].start()
+		s.verify()
+		if replaced() != "" {
+			t.Error("it has copied the tables")
+		}
+	})
+}
