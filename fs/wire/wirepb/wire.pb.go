@@ -103,6 +103,10 @@ const (
 	MirrorRequest_VERIFY MirrorRequest_Verb = 3
 	// SPLIT is SET without the one mirror whose objects go to the empty file other, which has the same owner.
 	MirrorRequest_SPLIT MirrorRequest_Verb = 4
+	// REPAIR is VERIFY that makes the older of two differing copies stale, and of equally old ones those of mirrors.
+	MirrorRequest_REPAIR MirrorRequest_Verb = 5
+	// READ returns the next bytes of the one mirror in mirrors, in whatever state it is.
+	MirrorRequest_READ MirrorRequest_Verb = 6
 )
 
 // Enum value maps for MirrorRequest_Verb.
@@ -113,6 +117,8 @@ var (
 		2: "RESYNC",
 		3: "VERIFY",
 		4: "SPLIT",
+		5: "REPAIR",
+		6: "READ",
 	}
 	MirrorRequest_Verb_value = map[string]int32{
 		"RECALL": 0,
@@ -120,6 +126,8 @@ var (
 		"RESYNC": 2,
 		"VERIFY": 3,
 		"SPLIT":  4,
+		"REPAIR": 5,
+		"READ":   6,
 	}
 )
 
@@ -227,7 +235,7 @@ func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealRequest_Verb.Descriptor instead.
 func (HealRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{135, 0}
+	return file_wire_proto_rawDescGZIP(), []int{137, 0}
 }
 
 type Empty struct {
@@ -10505,8 +10513,10 @@ type MirrorReply struct {
 	BytesDone uint64 `protobuf:"varint,2,opt,name=bytes_done,json=bytesDone,proto3" json:"bytes_done,omitempty"`
 	BytesLeft uint64 `protobuf:"varint,3,opt,name=bytes_left,json=bytesLeft,proto3" json:"bytes_left,omitempty"`
 	// problem says why the work cannot be done.
-	Problem       []byte              `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
-	Differences   []*MirrorDifference `protobuf:"bytes,5,rep,name=differences,proto3" json:"differences,omitempty"`
+	Problem     []byte              `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	Differences []*MirrorDifference `protobuf:"bytes,5,rep,name=differences,proto3" json:"differences,omitempty"`
+	// data replies to READ, and ends at the file offset bytes_done. What was skipped before it is a hole, or is named in differences.
+	Data          []byte `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10572,6 +10582,13 @@ func (x *MirrorReply) GetProblem() []byte {
 func (x *MirrorReply) GetDifferences() []*MirrorDifference {
 	if x != nil {
 		return x.Differences
+	}
+	return nil
+}
+
+func (x *MirrorReply) GetData() []byte {
+	if x != nil {
+		return x.Data
 	}
 	return nil
 }
@@ -11795,11 +11812,16 @@ func (x *ObjectSetattrRequest) GetCancels() []uint64 {
 // disk. With orphans set, objects above used are destroyed instead: recovery has ended and nobody owns them; with upto, only
 // those up to it. Without orphans, objects up to used are not made: an OST that lacks them has lost them.
 type PrecreateRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
-	Upto          uint64                 `protobuf:"varint,2,opt,name=upto,proto3" json:"upto,omitempty"`
-	Orphans       bool                   `protobuf:"varint,3,opt,name=orphans,proto3" json:"orphans,omitempty"`
-	Used          uint64                 `protobuf:"varint,4,opt,name=used,proto3" json:"used,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Group   uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	Upto    uint64                 `protobuf:"varint,2,opt,name=upto,proto3" json:"upto,omitempty"`
+	Orphans bool                   `protobuf:"varint,3,opt,name=orphans,proto3" json:"orphans,omitempty"`
+	Used    uint64                 `protobuf:"varint,4,opt,name=used,proto3" json:"used,omitempty"`
+	// list_upto asks only for a list of the objects in (used, list_upto] that have data or a placement. destroy_empty destroys the others.
+	ListUpto     uint64 `protobuf:"varint,5,opt,name=list_upto,json=listUpto,proto3" json:"list_upto,omitempty"`
+	DestroyEmpty bool   `protobuf:"varint,6,opt,name=destroy_empty,json=destroyEmpty,proto3" json:"destroy_empty,omitempty"`
+	// spared are ids that orphans leaves alone, in order.
+	Spared        []uint64 `protobuf:"varint,7,rep,packed,name=spared,proto3" json:"spared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11862,9 +11884,33 @@ func (x *PrecreateRequest) GetUsed() uint64 {
 	return 0
 }
 
+func (x *PrecreateRequest) GetListUpto() uint64 {
+	if x != nil {
+		return x.ListUpto
+	}
+	return 0
+}
+
+func (x *PrecreateRequest) GetDestroyEmpty() bool {
+	if x != nil {
+		return x.DestroyEmpty
+	}
+	return false
+}
+
+func (x *PrecreateRequest) GetSpared() []uint64 {
+	if x != nil {
+		return x.Spared
+	}
+	return nil
+}
+
 type PrecreateReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Last          uint64                 `protobuf:"varint,1,opt,name=last,proto3" json:"last,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Last  uint64                 `protobuf:"varint,1,opt,name=last,proto3" json:"last,omitempty"`
+	// listed_upto is the id at which the list ends. It is 0 from an OST that cannot list.
+	ListedUpto    uint64          `protobuf:"varint,2,opt,name=listed_upto,json=listedUpto,proto3" json:"listed_upto,omitempty"`
+	Listed        []*ListedObject `protobuf:"bytes,3,rep,name=listed,proto3" json:"listed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11906,6 +11952,219 @@ func (x *PrecreateReply) GetLast() uint64 {
 	return 0
 }
 
+func (x *PrecreateReply) GetListedUpto() uint64 {
+	if x != nil {
+		return x.ListedUpto
+	}
+	return 0
+}
+
+func (x *PrecreateReply) GetListed() []*ListedObject {
+	if x != nil {
+		return x.Listed
+	}
+	return nil
+}
+
+type ListedObject struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Object *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	Size   uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	// blocks are of 512 bytes.
+	Blocks        uint64     `protobuf:"varint,3,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	Placement     *Placement `protobuf:"bytes,4,opt,name=placement,proto3" json:"placement,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListedObject) Reset() {
+	*x = ListedObject{}
+	mi := &file_wire_proto_msgTypes[134]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListedObject) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListedObject) ProtoMessage() {}
+
+func (x *ListedObject) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[134]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListedObject.ProtoReflect.Descriptor instead.
+func (*ListedObject) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{134}
+}
+
+func (x *ListedObject) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *ListedObject) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *ListedObject) GetBlocks() uint64 {
+	if x != nil {
+		return x.Blocks
+	}
+	return 0
+}
+
+func (x *ListedObject) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+// Placement says which bytes of its file an object holds. An object that takes over from another one stores it, so that an MDT which is
+// restored from an older backup can give the object back to the file.
+type Placement struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// complete is false while the mover fills the object.
+	Complete bool   `protobuf:"varint,1,opt,name=complete,proto3" json:"complete,omitempty"`
+	Mirror   uint32 `protobuf:"varint,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	// These describe the object's component.
+	Start       uint64 `protobuf:"varint,3,opt,name=start,proto3" json:"start,omitempty"`
+	End         uint64 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
+	StripeSize  uint64 `protobuf:"varint,5,opt,name=stripe_size,json=stripeSize,proto3" json:"stripe_size,omitempty"`
+	StripeCount uint32 `protobuf:"varint,6,opt,name=stripe_count,json=stripeCount,proto3" json:"stripe_count,omitempty"`
+	MirrorCount uint32 `protobuf:"varint,7,opt,name=mirror_count,json=mirrorCount,proto3" json:"mirror_count,omitempty"`
+	// on_mdt is the length of the file's DoM component, and file_stripes counts the stripes of all its components.
+	OnMdt       uint64 `protobuf:"varint,8,opt,name=on_mdt,json=onMdt,proto3" json:"on_mdt,omitempty"`
+	FileStripes uint32 `protobuf:"varint,9,opt,name=file_stripes,json=fileStripes,proto3" json:"file_stripes,omitempty"`
+	// The file's times at that moment, in nanoseconds since 1970.
+	Mtime         int64 `protobuf:"zigzag64,10,opt,name=mtime,proto3" json:"mtime,omitempty"`
+	Ctime         int64 `protobuf:"zigzag64,11,opt,name=ctime,proto3" json:"ctime,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Placement) Reset() {
+	*x = Placement{}
+	mi := &file_wire_proto_msgTypes[135]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Placement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Placement) ProtoMessage() {}
+
+func (x *Placement) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[135]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Placement.ProtoReflect.Descriptor instead.
+func (*Placement) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{135}
+}
+
+func (x *Placement) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+func (x *Placement) GetMirror() uint32 {
+	if x != nil {
+		return x.Mirror
+	}
+	return 0
+}
+
+func (x *Placement) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *Placement) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *Placement) GetStripeSize() uint64 {
+	if x != nil {
+		return x.StripeSize
+	}
+	return 0
+}
+
+func (x *Placement) GetStripeCount() uint32 {
+	if x != nil {
+		return x.StripeCount
+	}
+	return 0
+}
+
+func (x *Placement) GetMirrorCount() uint32 {
+	if x != nil {
+		return x.MirrorCount
+	}
+	return 0
+}
+
+func (x *Placement) GetOnMdt() uint64 {
+	if x != nil {
+		return x.OnMdt
+	}
+	return 0
+}
+
+func (x *Placement) GetFileStripes() uint32 {
+	if x != nil {
+		return x.FileStripes
+	}
+	return 0
+}
+
+func (x *Placement) GetMtime() int64 {
+	if x != nil {
+		return x.Mtime
+	}
+	return 0
+}
+
+func (x *Placement) GetCtime() int64 {
+	if x != nil {
+		return x.Ctime
+	}
+	return 0
+}
+
 // DestroyRequest names objects whose last reference is gone on the MDT's disk. Destroying one that is not there succeeds.
 type DestroyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -11917,7 +12176,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11929,7 +12188,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11942,7 +12201,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{134}
+	return file_wire_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -11981,14 +12240,16 @@ type HealRequest struct {
 	MtimeSec  int64  `protobuf:"zigzag64,11,opt,name=mtime_sec,json=mtimeSec,proto3" json:"mtime_sec,omitempty"`
 	MtimeNsec uint32 `protobuf:"varint,12,opt,name=mtime_nsec,json=mtimeNsec,proto3" json:"mtime_nsec,omitempty"`
 	// uncached makes DIGEST pass the host's page cache.
-	Uncached      bool `protobuf:"varint,13,opt,name=uncached,proto3" json:"uncached,omitempty"`
+	Uncached bool `protobuf:"varint,13,opt,name=uncached,proto3" json:"uncached,omitempty"`
+	// placement is stored with the object by STAT, and by a HOLD with a fence.
+	Placement     *Placement `protobuf:"bytes,14,opt,name=placement,proto3" json:"placement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HealRequest) Reset() {
 	*x = HealRequest{}
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12000,7 +12261,7 @@ func (x *HealRequest) String() string {
 func (*HealRequest) ProtoMessage() {}
 
 func (x *HealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12013,7 +12274,7 @@ func (x *HealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealRequest.ProtoReflect.Descriptor instead.
 func (*HealRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{135}
+	return file_wire_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *HealRequest) GetVerb() HealRequest_Verb {
@@ -12107,6 +12368,13 @@ func (x *HealRequest) GetUncached() bool {
 	return false
 }
 
+func (x *HealRequest) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
 type HealReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first fields are in every reply. evictions counts the clients with write locks that this start of the OST has evicted, and
@@ -12140,7 +12408,7 @@ type HealReply struct {
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12152,7 +12420,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12165,7 +12433,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{136}
+	return file_wire_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -12306,7 +12574,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12318,7 +12586,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12331,7 +12599,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{137}
+	return file_wire_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -12375,7 +12643,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12387,7 +12655,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12400,7 +12668,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{138}
+	return file_wire_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -12490,7 +12758,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12502,7 +12770,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12515,7 +12783,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{139}
+	return file_wire_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -12535,7 +12803,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12547,7 +12815,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12560,7 +12828,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{140}
+	return file_wire_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -12588,7 +12856,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12600,7 +12868,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12613,7 +12881,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{141}
+	return file_wire_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -12669,7 +12937,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12681,7 +12949,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12694,7 +12962,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{142}
+	return file_wire_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -12736,7 +13004,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12748,7 +13016,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12761,7 +13029,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{143}
+	return file_wire_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -12811,7 +13079,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12823,7 +13091,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12836,7 +13104,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{144}
+	return file_wire_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -12895,7 +13163,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12907,7 +13175,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12920,7 +13188,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{145}
+	return file_wire_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -13060,7 +13328,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13072,7 +13340,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13085,7 +13353,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{146}
+	return file_wire_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -13114,7 +13382,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13126,7 +13394,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13139,7 +13407,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{147}
+	return file_wire_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -13166,7 +13434,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13178,7 +13446,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13191,7 +13459,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148}
+	return file_wire_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -13212,7 +13480,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13224,7 +13492,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14191,7 +14459,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x02id\x18\x05 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03gen\x18\x06 \x01(\rR\x03gen\"'\n" +
 	"\rFailCopyReply\x12\x16\n" +
-	"\x06layout\x18\x01 \x01(\fR\x06layout\"\xbf\x02\n" +
+	"\x06layout\x18\x01 \x01(\fR\x06layout\"\xd5\x02\n" +
 	"\rMirrorRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
@@ -14200,7 +14468,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06layout\x18\x05 \x01(\fR\x06layout\x12\x16\n" +
 	"\x06cursor\x18\x06 \x01(\fR\x06cursor\x12\x1b\n" +
 	"\tother_seq\x18\a \x01(\x06R\botherSeq\x12\x1b\n" +
-	"\tother_oid\x18\b \x01(\rR\botherOid\">\n" +
+	"\tother_oid\x18\b \x01(\rR\botherOid\"T\n" +
 	"\x04Verb\x12\n" +
 	"\n" +
 	"\x06RECALL\x10\x00\x12\a\n" +
@@ -14209,7 +14477,10 @@ const file_wire_proto_rawDesc = "" +
 	"\x06RESYNC\x10\x02\x12\n" +
 	"\n" +
 	"\x06VERIFY\x10\x03\x12\t\n" +
-	"\x05SPLIT\x10\x04\"\xbe\x01\n" +
+	"\x05SPLIT\x10\x04\x12\n" +
+	"\n" +
+	"\x06REPAIR\x10\x05\x12\b\n" +
+	"\x04READ\x10\x06\"\xd2\x01\n" +
 	"\vMirrorReply\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\fR\x06cursor\x12\x1d\n" +
 	"\n" +
@@ -14217,7 +14488,8 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"bytes_left\x18\x03 \x01(\x04R\tbytesLeft\x12\x18\n" +
 	"\aproblem\x18\x04 \x01(\fR\aproblem\x12?\n" +
-	"\vdifferences\x18\x05 \x03(\v2\x1d.strake.wire.MirrorDifferenceR\vdifferences\"\xa5\x01\n" +
+	"\vdifferences\x18\x05 \x03(\v2\x1d.strake.wire.MirrorDifferenceR\vdifferences\x12\x12\n" +
+	"\x04data\x18\x06 \x01(\fR\x04data\"\xa5\x01\n" +
 	"\x10MirrorDifference\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\rR\x06mirror\x12%\n" +
 	"\x0eprimary_mirror\x18\x02 \x01(\rR\rprimaryMirror\x12\x10\n" +
@@ -14338,17 +14610,42 @@ const file_wire_proto_rawDesc = "" +
 	"\x03gid\x18\x04 \x01(\rR\x03gid\x12\x18\n" +
 	"\aproject\x18\x05 \x01(\rR\aproject\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\x04R\aversion\x12\x18\n" +
-	"\acancels\x18( \x03(\x06R\acancels\"j\n" +
+	"\acancels\x18( \x03(\x06R\acancels\"\xc4\x01\n" +
 	"\x10PrecreateRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
 	"\x04upto\x18\x02 \x01(\x04R\x04upto\x12\x18\n" +
 	"\aorphans\x18\x03 \x01(\bR\aorphans\x12\x12\n" +
-	"\x04used\x18\x04 \x01(\x04R\x04used\"$\n" +
+	"\x04used\x18\x04 \x01(\x04R\x04used\x12\x1b\n" +
+	"\tlist_upto\x18\x05 \x01(\x04R\blistUpto\x12#\n" +
+	"\rdestroy_empty\x18\x06 \x01(\bR\fdestroyEmpty\x12\x16\n" +
+	"\x06spared\x18\a \x03(\x04R\x06spared\"x\n" +
 	"\x0ePrecreateReply\x12\x12\n" +
-	"\x04last\x18\x01 \x01(\x04R\x04last\"8\n" +
+	"\x04last\x18\x01 \x01(\x04R\x04last\x12\x1f\n" +
+	"\vlisted_upto\x18\x02 \x01(\x04R\n" +
+	"listedUpto\x121\n" +
+	"\x06listed\x18\x03 \x03(\v2\x19.strake.wire.ListedObjectR\x06listed\"\x9d\x01\n" +
+	"\fListedObject\x12+\n" +
+	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
+	"\x06blocks\x18\x03 \x01(\x04R\x06blocks\x124\n" +
+	"\tplacement\x18\x04 \x01(\v2\x16.strake.wire.PlacementR\tplacement\"\xb4\x02\n" +
+	"\tPlacement\x12\x1a\n" +
+	"\bcomplete\x18\x01 \x01(\bR\bcomplete\x12\x16\n" +
+	"\x06mirror\x18\x02 \x01(\rR\x06mirror\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\x04R\x05start\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\x04R\x03end\x12\x1f\n" +
+	"\vstripe_size\x18\x05 \x01(\x04R\n" +
+	"stripeSize\x12!\n" +
+	"\fstripe_count\x18\x06 \x01(\rR\vstripeCount\x12!\n" +
+	"\fmirror_count\x18\a \x01(\rR\vmirrorCount\x12\x15\n" +
+	"\x06on_mdt\x18\b \x01(\x04R\x05onMdt\x12!\n" +
+	"\ffile_stripes\x18\t \x01(\rR\vfileStripes\x12\x14\n" +
+	"\x05mtime\x18\n" +
+	" \x01(\x12R\x05mtime\x12\x14\n" +
+	"\x05ctime\x18\v \x01(\x12R\x05ctime\"8\n" +
 	"\x0eDestroyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
-	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xea\x03\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xa0\x04\n" +
 	"\vHealRequest\x121\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x1d.strake.wire.HealRequest.VerbR\x04verb\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
@@ -14364,7 +14661,8 @@ const file_wire_proto_rawDesc = "" +
 	"\tmtime_sec\x18\v \x01(\x12R\bmtimeSec\x12\x1d\n" +
 	"\n" +
 	"mtime_nsec\x18\f \x01(\rR\tmtimeNsec\x12\x1a\n" +
-	"\buncached\x18\r \x01(\bR\buncached\"}\n" +
+	"\buncached\x18\r \x01(\bR\buncached\x124\n" +
+	"\tplacement\x18\x0e \x01(\v2\x16.strake.wire.PlacementR\tplacement\"}\n" +
 	"\x04Verb\x12\t\n" +
 	"\x05STATE\x10\x00\x12\n" +
 	"\n" +
@@ -14494,7 +14792,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 150)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),    // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),      // 1: strake.wire.MirrorRequest.Verb
@@ -14633,22 +14931,24 @@ var file_wire_proto_goTypes = []any{
 	(*ObjectSetattrRequest)(nil), // 134: strake.wire.ObjectSetattrRequest
 	(*PrecreateRequest)(nil),     // 135: strake.wire.PrecreateRequest
 	(*PrecreateReply)(nil),       // 136: strake.wire.PrecreateReply
-	(*DestroyRequest)(nil),       // 137: strake.wire.DestroyRequest
-	(*HealRequest)(nil),          // 138: strake.wire.HealRequest
-	(*HealReply)(nil),            // 139: strake.wire.HealReply
-	(*FenceRefusal)(nil),         // 140: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),         // 141: strake.wire.TrashRequest
-	(*TrashReply)(nil),           // 142: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),       // 143: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),      // 144: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),           // 145: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),        // 146: strake.wire.DelegateReply
-	(*BatchRequest)(nil),         // 147: strake.wire.BatchRequest
-	(*Change)(nil),               // 148: strake.wire.Change
-	(*BatchReply)(nil),           // 149: strake.wire.BatchReply
-	(*RecallRequest)(nil),        // 150: strake.wire.RecallRequest
-	(*RecallReply)(nil),          // 151: strake.wire.RecallReply
-	(*ParentsReply_Link)(nil),    // 152: strake.wire.ParentsReply.Link
+	(*ListedObject)(nil),         // 137: strake.wire.ListedObject
+	(*Placement)(nil),            // 138: strake.wire.Placement
+	(*DestroyRequest)(nil),       // 139: strake.wire.DestroyRequest
+	(*HealRequest)(nil),          // 140: strake.wire.HealRequest
+	(*HealReply)(nil),            // 141: strake.wire.HealReply
+	(*FenceRefusal)(nil),         // 142: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),         // 143: strake.wire.TrashRequest
+	(*TrashReply)(nil),           // 144: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),       // 145: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),      // 146: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),           // 147: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),        // 148: strake.wire.DelegateReply
+	(*BatchRequest)(nil),         // 149: strake.wire.BatchRequest
+	(*Change)(nil),               // 150: strake.wire.Change
+	(*BatchReply)(nil),           // 151: strake.wire.BatchReply
+	(*RecallRequest)(nil),        // 152: strake.wire.RecallRequest
+	(*RecallReply)(nil),          // 153: strake.wire.RecallReply
+	(*ParentsReply_Link)(nil),    // 154: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
 	9,   // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
@@ -14742,7 +15042,7 @@ var file_wire_proto_depIdxs = []int32{
 	29,  // 88: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
 	5,   // 89: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
 	29,  // 90: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	152, // 91: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	154, // 91: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
 	5,   // 92: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
 	1,   // 93: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
 	122, // 94: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
@@ -14755,19 +15055,23 @@ var file_wire_proto_depIdxs = []int32{
 	123, // 101: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
 	123, // 102: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
 	123, // 103: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	2,   // 104: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	123, // 105: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	140, // 106: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	5,   // 107: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	145, // 108: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	5,   // 109: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	148, // 110: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	6,   // 111: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	112, // [112:112] is the sub-list for method output_type
-	112, // [112:112] is the sub-list for method input_type
-	112, // [112:112] is the sub-list for extension type_name
-	112, // [112:112] is the sub-list for extension extendee
-	0,   // [0:112] is the sub-list for field type_name
+	137, // 104: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	123, // 105: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	138, // 106: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	2,   // 107: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	123, // 108: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	138, // 109: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	142, // 110: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	5,   // 111: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	147, // 112: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	5,   // 113: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	150, // 114: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	6,   // 115: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	116, // [116:116] is the sub-list for method output_type
+	116, // [116:116] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -14781,7 +15085,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   150,
+			NumMessages:   152,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
