@@ -29,7 +29,8 @@ func (n *Node) checkFolders(ctx context.Context) error {
 			return err
 		}
 	}
-	if n.o.Config.MDTs() > 0 {
+	n.replicaUnavailable = n.checkReplicaDisk()
+	if n.o.Config.MDTs() > 0 && n.replicaUnavailable == nil {
 		if err := n.checkMDTFolder(n.o.Config.Targets[0].Dir); err != nil {
 			return err
 		}

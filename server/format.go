@@ -138,7 +138,7 @@ func (n *Node) checkSwappedDisk(o *oss, replace bool) error {
 // checkFilesets refuses to format a file system for a mount that needs a directory in it.
 func (n *Node) checkFilesets() error {
 	c := &n.o.Config
-	if !c.HostMGS || c.Replica || isFormatted(c.Targets[0].Dir) {
+	if !c.HostMGS || c.Replica || n.replicaUnavailable != nil || isFormatted(c.Targets[0].Dir) {
 		return nil
 	}
 	for _, m := range c.Mounts {
@@ -152,7 +152,7 @@ func (n *Node) checkFilesets() error {
 // recordDisks remembers where the started targets are, and gives the warnings of checkDisks.
 func (n *Node) recordDisks(warnings map[string]diskWarning) {
 	records := make(map[string]disks.Record)
-	if n.o.Config.MDTs() > 0 {
+	if n.o.Config.MDTs() > 0 && !n.isOffline(n.o.Config.Targets[0].Dir) {
 		r := disks.Record{Target: n.FirstTarget(), Dir: n.o.Config.Targets[0].Dir}
 		if m := n.mds.Load(); m != nil {
 			r.Identity = identityOf(m.dev.Label())

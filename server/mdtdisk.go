@@ -2,15 +2,77 @@ package server
 
 import (
 	"context"
+	"errors"
+	"os"
+	"path/filepath"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/server/mgs"
 )
 
 func (n *Node) mdtName() string { return mgs.TargetName(n.o.Config.FSName, mgs.KindMDT, 0) }
 
-var errMDTNotStoppable = status.Errorf(status.NotSupport, "this MDT stops and starts only with its server")
+var errMDTNotStoppable = status.Errorf(status.NotSupport, "an MDT without replicas stops and starts only with its server")
 
-func (n *Node) stopMDT(context.Context) error { return errMDTNotStoppable }
+func (n *Node) stopMDT(ctx context.Context) (string, error) {
+	if n.group == nil || !n.group.Replicated() {
+		return "", errMDTNotStoppable
+	}
+	stopped := "the replica " + n.group.Name() + " of " + n.mdtName() + " is stopped"
+	err := n.group.Stop(ctx)
+	if errors.Is(err, replica.ErrDiskHangs) {
+		return stopped + ", but its disk hangs and some files stay open: unmount it with umount -l", nil
+	}
+	return stopped, err
+}
 
-func (n *Node) restartMDT(context.Context, bool) error { return errMDTNotStoppable }
+func (n *Node) restartMDT(ctx context.Context, replace bool) error {
+	if n.group == nil || !n.group.Replicated() {
+		return errMDTNotStoppable
+	}
+	if err := n.group.Restart(ctx, replace); err != nil {
+		return err
+	}
+	n.recordDisks(nil)
+	n.link.mgc.Keep()
+	return nil
+}
+
+// checkReplicaDisk returns why the node is to start without its replica, if it can.
+func (n *Node) checkReplicaDisk() error {
+	c := &n.o.Config
+	if !c.HostMGS || c.OSTs()+len(c.Mounts) == 0 {
+		return nil
+	}
+	if _, err := os.Stat(n.spareDir()); err != nil {
+		return nil
+	}
+	t := c.Targets[0]
+	if _, err := os.ReadDir(filepath.Join(t.Dir, replica.DirName)); watchdog.IsDiskError(err) {
+		return err
+	}
+	if c.Replace {
+		return nil
+	}
+	if _, missing := n.checkDisk(t, n.diskMemory()); missing != nil {
+		return missing
+	}
+	canJoin := c.Replica && (n.trust.guard == nil || c.Token != "" || c.TokenFile != "")
+	if !isFormatted(t.Dir) && n.hasFormattedOST() && !canJoin {
+		return missingDisk("data directory " + t.Dir + " is empty")
+	}
+	return nil
+}
+
+// replicaIsOffline reports whether a directory is that of the node's replica, and must be left alone.
+func (n *Node) replicaIsOffline(dir string) bool {
+	switch c := &n.o.Config; {
+	case !c.HostMGS || dir != c.Targets[0].Dir:
+		return false
+	case n.group == nil:
+		return n.replicaUnavailable != nil
+	}
+	return n.group.Offline() != nil
+}

@@ -56,6 +56,8 @@ type Node struct {
 	listen []net.Listener
 	link   *mgsLink       // nil without targets
 	group  *replica.Group // nil unless the node hosts the MGS
+	// replicaUnavailable is why the node has started without the disk of its replica, or nil.
+	replicaUnavailable error
 	// running is the MDT from the beginning of its start; only who starts and stops it uses that. mds is the same while it serves.
 	running *mds
 	mds     atomic.Pointer[mds]

@@ -69,12 +69,16 @@ func (n *Node) osts() (list []*oss) {
 
 // isOffline reports whether a data directory must be left alone.
 func (n *Node) isOffline(dir string) bool {
-	return slices.ContainsFunc(n.ostDirs, func(d *ostDir) bool { return d.dir == dir && d.get().offline != nil })
+	return n.replicaIsOffline(dir) ||
+		slices.ContainsFunc(n.ostDirs, func(d *ostDir) bool { return d.dir == dir && d.get().offline != nil })
 }
 
 // SoundDirs are the data directories in which the process can keep files of its own, in the order of the configuration.
 func (n *Node) SoundDirs() (dirs []string) {
 	sick := make(map[string]bool)
+	if n.group != nil {
+		sick[n.o.Config.Targets[0].Dir] = n.group.DiskHangs()
+	}
 	for _, o := range n.osts() {
 		sick[o.dir] = o.watchdog.Status().State != watchdog.Sound
 	}

@@ -35,7 +35,7 @@ func (n *Node) openGroup() (err error) {
 	o := replica.Options{
 		Device: n.deviceOptions(c.Targets[0].Dir, store.KindMDT, specs), Name: cmp.Or(c.NodeName, authority.DefaultHomeName()), Seeds: c.MGS,
 		Service: &leaderService{n: n}, OtherRoles: c.OSTs()+len(c.Mounts) > 0, Log: n.log, Stats: n.o.Stats,
-		HasOSTs: n.hasFormattedOST(), SpareDir: n.spareDir(),
+		HasOSTs: n.hasFormattedOST(), SpareDir: n.spareDir(), Unavailable: n.replicaUnavailable,
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := rpc.DialStream(ctx, n.net, address, c.FSName, replica.TargetName)
 			if status.Of(err) == status.WrongTarget {
@@ -74,14 +74,6 @@ func (n *Node) spareDir() string {
 		return ""
 	}
 	return filepath.Join(n.o.StateDir, fmt.Sprintf("replica-%s-%.8x", n.o.Config.FSName, sha256.Sum256([]byte(dir))))
-}
-
-// stopReplica takes the node's replica offline, and closes its directory.
-func (n *Node) stopReplica(ctx context.Context) error { return n.group.Stop(ctx) }
-
-// restartReplica starts the node's replica again. With replace its directory may be empty.
-func (n *Node) restartReplica(ctx context.Context, replace bool) error {
-	return n.group.Restart(ctx, replace)
 }
 
 // now is the time that the replicas agree on, which is this host's unless that is wrong. What expires goes by it.

@@ -55,7 +55,7 @@ func (n *Node) targetsText() string {
 // stopTarget returns when the target has closed its files, with a sentence for the administrator.
 func (n *Node) stopTarget(ctx context.Context, name string) (string, error) {
 	if n.o.Config.MDTs() > 0 && name == n.mdtName() {
-		return name + " is stopped", n.stopMDT(ctx)
+		return n.stopMDT(ctx)
 	}
 	var found *ostDir
 	for _, d := range n.ostDirs {

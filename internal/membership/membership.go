@@ -27,6 +27,8 @@ type Status struct {
 	LastLeader time.Time `json:"last_leader,omitzero"`
 	// Removed says that the node that reports is no member any more.
 	Removed bool `json:"removed,omitempty"`
+	// Format is the highest that the group uses.
+	Format uint64 `json:"format,omitempty"`
 	// Absence is why the node that reports takes no part in the group. The rest is then what a member has told it.
 	Absence Absence `json:"absence,omitzero"`
 	// Outdated says that no member has, so that the roles are unknown.

@@ -30,3 +30,21 @@ func TestRestoreKeepsTheFormat(t *testing.T) {
 		}
 	}
 }
+
+// An older program takes a format that differs from meta.copy's in one bit for damage, which it would repair.
+func TestUpgradeRaisesTheFormatOfTheCopy(t *testing.T) {
+	dir := t.TempDir()
+	b, err := newBuilder(dir+"/"+newName, 0, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.Create(dir + "/" + copyName)
+	old := identity{Format: formatSummed, Summed: true}
+	if err := errors.Join(err, old.write(f), f.Close(), b.finish(&records{format: formatSummed}, 0), b.rename(), b.discard()); err != nil {
+		t.Fatal(err)
+	}
+	_, _, err = Upgrade(dir, false)
+	if c, _ := readCopy(dir); err != nil || c.identity.Format != formatVersion {
+		t.Errorf("%+v: %v", c.identity, err)
+	}
+}

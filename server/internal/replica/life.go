@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
@@ -16,15 +17,17 @@ import (
 
 var errStopped = errors.New("it was stopped with lctl target_stop")
 
+// ErrDiskHangs says that the replica has stopped, and cannot close its files.
+var ErrDiskHangs = errors.New("the replica's files stay open until the disk that hangs ends its writes, or the server is restarted")
+
 // activation is the time from a start of the replica until it has let go of its directory.
 type activation struct {
-	ctx    context.Context // its cause is context.Canceled, unless the disk has failed
-	cancel context.CancelCauseFunc
-	opened chan error    // the result of opening tables and log; capacity 1
-	done   chan struct{} // closed at the end
-	// These belong to the Group's goroutine.
-	dataDir  os.FileInfo
-	closeErr error
+	ctx      context.Context // its cause is context.Canceled, unless the disk has failed
+	cancel   context.CancelCauseFunc
+	opened   chan error                  // the result of opening tables and log; capacity 1
+	done     chan struct{}               // closed at the end
+	dataDir  atomic.Pointer[os.FileInfo] // as it was at the start
+	closeErr error                       // valid after done
 }
 
 // Start sets the replica to work. It waits neither for a leader nor for a rebuild. In a process with other roles, a
@@ -60,7 +63,7 @@ func (g *Group) activate() error {
 	g.watchdog.Store(nil)
 	g.setOffline(nil)
 	go g.run()
-	for !g.diskHangs() {
+	for !g.DiskHangs() {
 		select {
 		case err := <-g.opened:
 			return err
@@ -70,7 +73,8 @@ func (g *Group) activate() error {
 	return nil
 }
 
-func (g *Group) diskHangs() bool {
+// DiskHangs reports the watchdog's verdict. It is false for an MDS alone.
+func (g *Group) DiskHangs() bool {
 	w := g.watchdog.Load()
 	return w != nil && w.Status().State == watchdog.Hung
 }
@@ -126,14 +130,13 @@ func (g *Group) openDirectory() error {
 	return g.openLog(id)
 }
 
-// watchDisk starts the activation's watchdog, unless that runs.
-func (g *Group) watchDisk() (err error) {
-	if g.dataDir != nil {
-		return nil
-	}
-	if g.dataDir, err = os.Stat(g.o.Device.Dir); err != nil {
+// watchDisk starts the activation's watchdog.
+func (g *Group) watchDisk() error {
+	dir, err := os.Stat(g.o.Device.Dir)
+	if err != nil {
 		return err
 	}
+	g.dataDir.Store(&dir)
 	g.watchdog.Store(watchdog.New(watchdog.Options{Dir: g.o.Device.Dir, Probe: g.o.probe, Working: g.tables.working, Changed: g.diskChanged}))
 	return nil
 }
@@ -155,7 +158,8 @@ func (g *Group) diskChanged(s watchdog.Status) {
 // checkMounted comes before missing files are made anew. If the whole disk is gone, they would fill the one below it.
 func (g *Group) checkMounted() error {
 	now, err := os.Stat(g.o.Device.Dir)
-	if errors.Is(err, os.ErrNotExist) || (err == nil && !os.SameFile(now, g.dataDir)) {
+	was := g.dataDir.Load()
+	if errors.Is(err, os.ErrNotExist) || (err == nil && was != nil && !os.SameFile(now, *was)) {
 		return watchdog.ErrMissing
 	}
 	return err
@@ -217,11 +221,11 @@ func (g *Group) deactivate(ctx context.Context) error {
 			return ctx.Err()
 		case <-time.After(g.o.tick):
 		}
-		if g.diskHangs() && !g.serviceRuns.Load() {
+		if g.DiskHangs() && !g.serviceRuns.Load() {
 			if n := g.node.Load(); n != nil {
 				n.end(context.Canceled)
 			}
-			return status.Errorf(status.Busy, "the replica has stopped, but its files in %s stay open for as long as that disk hangs", g.o.Device.Dir)
+			return ErrDiskHangs
 		}
 	}
 }
@@ -240,14 +244,12 @@ func (g *Group) Close() error {
 }
 
 // Stop takes the replica offline until Restart. It refuses if the group works, and would not without this replica.
+// Precondition of both: Replicated.
 func (g *Group) Stop(ctx context.Context) error {
 	g.lifeMu.Lock()
 	defer g.lifeMu.Unlock()
-	if !g.Replicated() {
-		return status.Errorf(status.Invalid, "the MDT has no replicas, and stops only with its process")
-	}
 	needed := false
-	if n := g.node.Load(); n != nil && !g.diskHangs() {
+	if n := g.node.Load(); n != nil && !g.DiskHangs() {
 		n.step(func() {
 			other := func(m member) bool { return m.ID != n.id && n.hearsLocked(m) }
 			needed = n.state.majority(n.hearsLocked) && !n.state.majority(other)
@@ -272,8 +274,17 @@ func (g *Group) Restart(ctx context.Context, replace bool) error {
 		return status.Stopping
 	case g.identity().Removed:
 		return status.Errorf(status.Invalid, "%v", ErrRemoved)
-	case g.Offline() == nil:
-		return status.Errorf(status.Exist, "the replica in %s runs already", g.o.Device.Dir)
+	}
+	if g.Offline() == nil && g.ctx.Err() == nil {
+		// The disk may have been swapped before the watchdog has noticed.
+		switch err := g.checkMounted(); {
+		case err != nil:
+			g.diskChanged(watchdog.Status{State: watchdog.Failed, Err: err})
+		case replace:
+			return status.Errorf(status.Busy, "the replica in %s is running: stop it with lctl target_stop first", g.o.Device.Dir)
+		default:
+			return nil
+		}
 	}
 	if err := g.deactivate(ctx); err != nil {
 		return err
@@ -285,10 +296,15 @@ func (g *Group) Restart(ctx context.Context, replace bool) error {
 	if g.lock, err = lockDir(g.dir); err != nil {
 		return err
 	}
-	if err := g.setIdentity(func(old *identity) { *old = id }); err != nil {
-		g.unlock()
-		return err
+	if id.LogLost { // Otherwise it is as on the disk, which may be full.
+		if err := id.save(g.dir); err != nil {
+			g.unlock()
+			return err
+		}
 	}
+	g.mu.Lock()
+	g.id = id
+	g.mu.Unlock()
 	g.tables.reset()
 	return g.activate()
 }

@@ -131,6 +131,7 @@ func (n *node) status() membership.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := membership.Status{Replicas: n.replicasLocked(), Elections: n.state.Elections, ElectionCount: n.state.ElectionCount}
+	s.Format = n.state.format()
 	if n.lead == 0 || !n.hearsLocked(member{ID: n.lead}) {
 		s.LastLeader = n.vacancy.since
 		return s
