@@ -2,7 +2,6 @@ package suite
 
 import (
 	"encoding/json"
-	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -17,35 +16,46 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 )
 
-// The baseline is the commit that .ci/baseline names and builds from history. Two promises hold towards it: a program written against
+// The baselines are the commits that .ci/baseline names and builds from history. Two promises hold towards each: a program written against
 // it keeps working, and what it stored opens whole. .ci/apidiff holds the exported Go names; the tests here hold the rest.
+const (
+	oldestBaseline = "32aa1c4"
+	// groupBaseline has replicas, mirrors and the trash.
+	groupBaseline = "70912a45"
+)
 
-var buildBaseline = sync.OnceValues(func() (string, error) {
-	cmd := exec.Command(filepath.Join(moduleRoot(), ".ci", "baseline"))
+// baseline returns the binary and the source tree of the oldest baseline.
+func baseline(t testing.TB) (bin, src string) { return baselineAt(t, oldestBaseline) }
+
+func baselineAt(t testing.TB, commit string) (bin, src string) {
+	t.Helper()
+	const noHistory = 3 // exit status of .ci/baseline
+	cmd := exec.Command(filepath.Join(moduleRoot(), ".ci", "baseline"), commit)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
-	if err != nil {
-		err = fmt.Errorf(".ci/baseline: %w: %s", err, &stderr)
-	}
-	return strings.TrimSpace(string(out)), err
-})
-
-// baseline returns the binary and the source tree of the baseline.
-func baseline(t testing.TB) (bin, src string) {
-	t.Helper()
-	const noHistory = 3 // exit status of .ci/baseline
-	dir, err := buildBaseline()
 	if cmdStatus(err) == noHistory && os.Getenv("CI") != "true" {
-		t.Skip(err)
+		t.Skip(&stderr)
 	}
-	must(t, err)
+	if err != nil {
+		t.Fatalf(".ci/baseline: %v: %s", err, &stderr)
+	}
+	dir := strings.TrimSpace(string(out))
 	return filepath.Join(dir, "strake"), filepath.Join(dir, "src")
+}
+
+// eachBaseline runs a subtest for each baseline.
+func eachBaseline(t *testing.T, test func(t *testing.T, bin, src string)) {
+	for commit := range strings.FieldsSeq(run(t, "", filepath.Join(moduleRoot(), ".ci", "baseline"), "--list")) {
+		t.Run(commit, func(t *testing.T) {
+			bin, src := baselineAt(t, commit)
+			test(t, bin, src)
+		})
+	}
 }
 
 // nameSet holds names that programs rely on.
@@ -146,7 +156,10 @@ func TestDataOfTheBaselineOpensWhole(t *testing.T) {
 // TestBackupOfTheBaselineIsRestored: this build restores an MDT from a backup that the baseline wrote.
 func TestBackupOfTheBaselineIsRestored(t *testing.T) {
 	t.Parallel()
-	old, _ := baseline(t)
+	eachBaseline(t, restoreBackupOf)
+}
+
+func restoreBackupOf(t *testing.T, old, _ string) {
 	current, err := strakeBinary()
 	must(t, err)
 	c := newCluster(t, layoutProcesses, clusterOptions{binary: old})
@@ -239,14 +252,14 @@ func TestClientOfTheBaselineIsRefusedMirroredFiles(t *testing.T) {
 // TestCommandLineOfTheBaselineExists holds commands, aliases, flags, environment variables and mount options.
 func TestCommandLineOfTheBaselineExists(t *testing.T) {
 	t.Parallel()
-	_, src := baseline(t)
+	_, src := baselineAt(t, groupBaseline) // It has all mount options of the older one.
 	text, err := os.ReadFile(filepath.Join(src, "server/config/mountopt.go"))
 	must(t, err)
 	var candidates []string
 	for _, m := range regexp.MustCompile(`"(\w[\w-]*)"`).FindAllStringSubmatch(string(text), -1) {
 		candidates = append(candidates, m[1])
 	}
-	surface := func(root string) nameSet {
+	surface := func(t *testing.T, root string) nameSet {
 		overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{
 			filepath.Join(root, "surface.go"): filepath.Join(moduleRoot(), "server/suite/testdata/surface/surface.go")}})
 		must(t, err)
@@ -259,11 +272,14 @@ func TestCommandLineOfTheBaselineExists(t *testing.T) {
 		}
 		return names
 	}
-	released := surface(src)
-	for _, flag := range []string{"mirror-id", "mirror-index"} { // The baseline knew these flags only to refuse them, with or without a value.
-		delete(released, "strake lfs getstripe --"+flag+", needs a value: false")
-	}
-	stillExist(t, "command line", 900, released, surface(moduleRoot()))
+	offered := surface(t, moduleRoot())
+	eachBaseline(t, func(t *testing.T, _, src string) {
+		released := surface(t, src)
+		for _, flag := range []string{"mirror-id", "mirror-index"} { // The oldest baseline knew these flags only to refuse them, with or without a value.
+			delete(released, "strake lfs getstripe --"+flag+", needs a value: false")
+		}
+		stillExist(t, "command line", 900, released, offered)
+	})
 
 	current, err := strakeBinary()
 	must(t, err)
@@ -276,7 +292,10 @@ func TestCommandLineOfTheBaselineExists(t *testing.T) {
 // be renamed and moved.
 func TestJSONKeysOfTheBaselineExist(t *testing.T) {
 	t.Parallel()
-	_, src := baseline(t)
+	eachBaseline(t, compareJSONKeys)
+}
+
+func compareJSONKeys(t *testing.T, _, src string) {
 	old, current := taggedStructs(t, src), slices.Collect(maps.Values(taggedStructs(t, moduleRoot())))
 	if len(old) < 100 {
 		t.Errorf("found only %d structs with keys in the baseline", len(old))
@@ -314,7 +333,10 @@ func taggedStructs(t testing.TB, root string) map[string][]string {
 		}
 		return true
 	}
-	for _, top := range []string{"fs", "server", "store", "ui"} {
+	for _, top := range []string{"fs", "internal", "server", "store", "ui"} {
+		if _, err := os.Stat(filepath.Join(root, top)); top == "internal" && err != nil {
+			continue // The oldest baseline has none.
+		}
 		must(t, filepath.WalkDir(filepath.Join(root, top), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
@@ -332,13 +354,15 @@ func taggedStructs(t testing.TB, root string) map[string][]string {
 // TestParametersRoutesAndMetricsOfTheBaselineExist compares what a process with every role offers after the same work.
 func TestParametersRoutesAndMetricsOfTheBaselineExist(t *testing.T) {
 	t.Parallel()
-	old, _ := baseline(t)
 	current, err := strakeBinary()
 	must(t, err)
-	was, is := offeredBy(t, old), offeredBy(t, current)
-	stillExist(t, "parameters", 300, was.parameters, is.parameters)
-	stillExist(t, "routes", 500, was.routes, is.routes)
-	stillExist(t, "metrics", 300, was.metrics, is.metrics)
+	is := offeredBy(t, current)
+	eachBaseline(t, func(t *testing.T, old, _ string) {
+		was := offeredBy(t, old)
+		stillExist(t, "parameters", 300, was.parameters, is.parameters)
+		stillExist(t, "routes", 500, was.routes, is.routes)
+		stillExist(t, "metrics", 300, was.metrics, is.metrics)
+	})
 }
 
 // offer is what a running node offers to programs.
