@@ -10412,9 +10412,10 @@ type MirrorRequest struct {
 	Verb   MirrorRequest_Verb     `protobuf:"varint,4,opt,name=verb,proto3,enum=strake.wire.MirrorRequest_Verb" json:"verb,omitempty"`
 	Layout []byte                 `protobuf:"bytes,5,opt,name=layout,proto3" json:"layout,omitempty"`
 	// cursor is that of the previous reply, at most 64 bytes.
-	Cursor        []byte `protobuf:"bytes,6,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	OtherSeq      uint64 `protobuf:"fixed64,7,opt,name=other_seq,json=otherSeq,proto3" json:"other_seq,omitempty"`
-	OtherOid      uint32 `protobuf:"varint,8,opt,name=other_oid,json=otherOid,proto3" json:"other_oid,omitempty"`
+	Cursor        []byte   `protobuf:"bytes,6,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	OtherSeq      uint64   `protobuf:"fixed64,7,opt,name=other_seq,json=otherSeq,proto3" json:"other_seq,omitempty"`
+	OtherOid      uint32   `protobuf:"varint,8,opt,name=other_oid,json=otherOid,proto3" json:"other_oid,omitempty"`
+	Mirrors       []uint32 `protobuf:"varint,9,rep,packed,name=mirrors,proto3" json:"mirrors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10503,6 +10504,13 @@ func (x *MirrorRequest) GetOtherOid() uint32 {
 		return x.OtherOid
 	}
 	return 0
+}
+
+func (x *MirrorRequest) GetMirrors() []uint32 {
+	if x != nil {
+		return x.Mirrors
+	}
+	return nil
 }
 
 // MirrorReply answers RESYNC and VERIFY after a second or so.
@@ -14459,7 +14467,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x02id\x18\x05 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03gen\x18\x06 \x01(\rR\x03gen\"'\n" +
 	"\rFailCopyReply\x12\x16\n" +
-	"\x06layout\x18\x01 \x01(\fR\x06layout\"\xd5\x02\n" +
+	"\x06layout\x18\x01 \x01(\fR\x06layout\"\xef\x02\n" +
 	"\rMirrorRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
@@ -14468,7 +14476,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x06layout\x18\x05 \x01(\fR\x06layout\x12\x16\n" +
 	"\x06cursor\x18\x06 \x01(\fR\x06cursor\x12\x1b\n" +
 	"\tother_seq\x18\a \x01(\x06R\botherSeq\x12\x1b\n" +
-	"\tother_oid\x18\b \x01(\rR\botherOid\"T\n" +
+	"\tother_oid\x18\b \x01(\rR\botherOid\x12\x18\n" +
+	"\amirrors\x18\t \x03(\rR\amirrors\"T\n" +
 	"\x04Verb\x12\n" +
 	"\n" +
 	"\x06RECALL\x10\x00\x12\a\n" +

@@ -9079,6 +9079,26 @@ func (m *MirrorRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Mirrors) > 0 {
+		var pksize2 int
+		for _, num := range m.Mirrors {
+			pksize2 += protohelpers.SizeOfVarint(uint64(num))
+		}
+		i -= pksize2
+		j1 := i
+		for _, num := range m.Mirrors {
+			for num >= 1<<7 {
+				dAtA[j1] = uint8(uint64(num)&0x7f | 0x80)
+				num >>= 7
+				j1++
+			}
+			dAtA[j1] = uint8(num)
+			j1++
+		}
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(pksize2))
+		i--
+		dAtA[i] = 0x4a
+	}
 	if m.OtherOid != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OtherOid))
 		i--
@@ -14653,9 +14673,11 @@ func (m *MirrorRequest) ResetVT() {
 		m.Caller.ReturnToVTPool()
 		f0 := m.Layout[:0]
 		f1 := m.Cursor[:0]
+		f2 := m.Mirrors[:0]
 		m.Reset()
 		m.Layout = f0
 		m.Cursor = f1
+		m.Mirrors = f2
 	}
 }
 func (m *MirrorRequest) ReturnToVTPool() {
@@ -19102,6 +19124,13 @@ func (m *MirrorRequest) SizeVT() (n int) {
 	}
 	if m.OtherOid != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.OtherOid))
+	}
+	if len(m.Mirrors) > 0 {
+		l = 0
+		for _, e := range m.Mirrors {
+			l += protohelpers.SizeOfVarint(uint64(e))
+		}
+		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
 	n += len(m.unknownFields)
 	return n
@@ -43658,6 +43687,82 @@ func (m *MirrorRequest) UnmarshalVT(dAtA []byte) error {
 				if b < 0x80 {
 					break
 				}
+			}
+		case 9:
+			if wireType == 0 {
+				var v uint32
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					v |= uint32(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				m.Mirrors = append(m.Mirrors, v)
+			} else if wireType == 2 {
+				var packedLen int
+				for shift := uint(0); ; shift += 7 {
+					if shift >= 64 {
+						return protohelpers.ErrIntOverflow
+					}
+					if iNdEx >= l {
+						return io.ErrUnexpectedEOF
+					}
+					b := dAtA[iNdEx]
+					iNdEx++
+					packedLen |= int(b&0x7F) << shift
+					if b < 0x80 {
+						break
+					}
+				}
+				if packedLen < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				postIndex := iNdEx + packedLen
+				if postIndex < 0 {
+					return protohelpers.ErrInvalidLength
+				}
+				if postIndex > l {
+					return io.ErrUnexpectedEOF
+				}
+				var elementCount int
+				var count int
+				for _, integer := range dAtA[iNdEx:postIndex] {
+					if integer < 128 {
+						count++
+					}
+				}
+				elementCount = count
+				if elementCount != 0 && len(m.Mirrors) == 0 && cap(m.Mirrors) < elementCount {
+					m.Mirrors = make([]uint32, 0, elementCount)
+				}
+				for iNdEx < postIndex {
+					var v uint32
+					for shift := uint(0); ; shift += 7 {
+						if shift >= 64 {
+							return protohelpers.ErrIntOverflow
+						}
+						if iNdEx >= l {
+							return io.ErrUnexpectedEOF
+						}
+						b := dAtA[iNdEx]
+						iNdEx++
+						v |= uint32(b&0x7F) << shift
+						if b < 0x80 {
+							break
+						}
+					}
+					m.Mirrors = append(m.Mirrors, v)
+				}
+			} else {
+				return fmt.Errorf("proto: wrong wireType = %d for field Mirrors", wireType)
 			}
 		default:
 			iNdEx = preIndex
