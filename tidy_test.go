@@ -74,7 +74,7 @@ var floors = map[string]place{
 
 	"internal/membership": {floor: 0}, "internal/redundancy": {floor: 0, beside: []string{"internal/membership"}}, "server/internal/raftlog": {floor: 0}, "server/internal/watchdog": {floor: 0}, "server/internal/replica": {floor: 3},
 
-	"server/forgetfs": {floor: 0}, "fs/mounttab": {floor: 0}, "fs/huge": {floor: 0},
+	"server/forgetfs": {floor: 0}, "fs/mounttab": {floor: 0}, "fs/huge": {floor: 0}, "internal/memlimit": {floor: 0},
 
 	"server/cluster": {floor: 7}, "server/suite": {floor: 7, beside: []string{"server/cluster"}},
 	"server/suite/internal/runner": {floor: 7},

@@ -4,12 +4,12 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/shirou/gopsutil/v4/mem"
+	"github.com/strakefs/strake/internal/memlimit"
 )
 
-// memory is the machine's in bytes, which bounds the memory of locks and of cached objects; 0 when it cannot be known.
+// memory is the machine's or the cgroup's in bytes, which bounds the memory of locks and of cached objects; 0 when it cannot be known.
 func memory(log *slog.Logger) uint64 {
-	m, err := mem.VirtualMemory()
+	m, err := memlimit.Read()
 	if err != nil {
 		log.Warn("the machine's memory is not known: the memory of locks has no bound until ldlm.lock_limit_mb is set", "err", err)
 		return 0
@@ -30,7 +30,7 @@ func (n *Node) memoryLoop() {
 		case <-n.ctx.Done():
 			return
 		}
-		if m, err := mem.VirtualMemory(); err == nil {
+		if m, err := memlimit.Read(); err == nil {
 			n.objects.Look(m.Available)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shirou/gopsutil/v4/mem"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/memlimit"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -19,7 +19,7 @@ func TestTablesOfANode(t *testing.T) {
 	n, stop := start(t, o)
 	defer stop()
 	view(t, n, 3)
-	m, err := mem.VirtualMemory()
+	m, err := memlimit.Read()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package boltdev
 
 import (
+	"github.com/strakefs/strake/internal/memlimit"
 	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 )
@@ -20,9 +21,8 @@ type readAround struct {
 // follow tells the kernel what is right for the database's present size. It is a matter of speed only, so errors change nothing.
 func (a *readAround) follow(d *Device) {
 	if a.limit == 0 {
-		var host unix.Sysinfo_t
-		_ = unix.Sysinfo(&host)
-		a.limit = min(int64(host.Totalram)*int64(host.Unit)/aroundPart, d.maxBytes)
+		memory, _ := memlimit.Read()
+		a.limit = min(int64(memory.Total)/aroundPart, d.maxBytes)
 	}
 	d.writeMu.Lock()
 	defer d.writeMu.Unlock()

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shirou/gopsutil/v4/mem"
-
 	"github.com/strakefs/strake/fs"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/failpoint"
@@ -21,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/memlimit"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
@@ -126,9 +125,9 @@ func (p *Process) requests() int64 {
 	return n
 }
 
-// memoryBytes is the machine's memory, 0 where it is not known.
+// memoryBytes is the machine's memory or the cgroup's, 0 where it is not known.
 func memoryBytes() uint64 {
-	m, err := mem.VirtualMemory()
+	m, err := memlimit.Read()
 	if err != nil {
 		return 0
 	}
