@@ -5,6 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // SetPermanent keeps a permanent parameter at the MGS, or removes it when value is empty; see mgs.MGS.SetParam. A node
@@ -13,6 +14,19 @@ func (n *Node) SetPermanent(ctx context.Context, name, value string) error {
 	return n.AskLeader(ctx, verbPermanent, stats.Setting{Pattern: name, Value: value}, nil)
 }
 
+// setPermanent refuses what a parameter would refuse: a stored value that nobody takes would replace a good one by the default.
 func (m *mds) setPermanent(ctx context.Context, s stats.Setting) (any, error) {
+	if err := m.mgs.CheckParam(s.Pattern, s.Value); err != nil {
+		return nil, err
+	}
+	if s.Value != "" {
+		err := checkParamRules(&m.n.o.Config, s)
+		if r := m.n.o.Stats; err == nil && r != nil {
+			err = r.TryPermanent(s)
+		}
+		if err != nil {
+			return nil, status.Errorf(status.Invalid, "%v; nothing was stored", err)
+		}
+	}
 	return nil, m.mgs.SetParam(ctx, env.New(), s.Pattern, s.Value)
 }

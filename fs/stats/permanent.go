@@ -57,15 +57,7 @@ func (r *Registry) SetPermanent(settings []Setting, refused func(path string, er
 		}
 		next.settings = append(next.settings, compiledSetting{Setting: s, pattern: p, glob: isGlob(s.Pattern)})
 	}
-	slices.SortStableFunc(next.settings, func(a, b compiledSetting) int {
-		if a.glob != b.glob {
-			if a.glob {
-				return -1
-			}
-			return 1
-		}
-		return cmp.Compare(a.Pattern, b.Pattern)
-	})
+	next.sort()
 	r.mu.Lock()
 	last := r.permanent
 	next.epoch = last.epoch + 1
@@ -77,6 +69,18 @@ func (r *Registry) SetPermanent(settings []Setting, refused func(path string, er
 			r.settle(e, was, had)
 		}
 	}
+}
+
+func (p *permanent) sort() {
+	slices.SortStableFunc(p.settings, func(a, b compiledSetting) int {
+		if a.glob != b.glob {
+			if a.glob {
+				return -1
+			}
+			return 1
+		}
+		return cmp.Compare(a.Pattern, b.Pattern)
+	})
 }
 
 // isGlob reports whether a pattern can match more than the path it spells.

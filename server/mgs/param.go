@@ -26,12 +26,8 @@ const (
 // returns when the parameter is on disk. Errors: status.Invalid for a name or value that is empty, too long or no text, and
 // for a name that is no pattern; status.NoSpace for one parameter too many.
 func (m *MGS) SetParam(ctx context.Context, e *env.Env, name, value string) error {
-	if !isParamText(name, paramNameMax) || name == "" || !isParamText(value, paramValueMax) {
-		return status.Errorf(status.Invalid, "mgs: a permanent parameter has a name of 1 to %d and a value of at most %d printable bytes",
-			paramNameMax, paramValueMax)
-	}
-	if err := stats.CheckPattern(name); err != nil {
-		return status.Errorf(status.Invalid, "%v", err)
+	if err := m.CheckParam(name, value); err != nil {
+		return err
 	}
 	return m.update(ctx, e, func(tx *store.Tx) (func(), error) {
 		params, changed := withParam(m.params, name, value)
@@ -39,7 +35,7 @@ func (m *MGS) SetParam(ctx context.Context, e *env.Env, name, value string) erro
 			return nil, nil
 		}
 		if len(params) > paramsMax {
-			return nil, status.Errorf(status.NoSpace, "mgs: %d permanent parameters are the most there can be", paramsMax)
+			return nil, errTooManyParams
 		}
 		if key := append([]byte{'p'}, name...); value == "" {
 			tx.Delete(m.o.Table, key)
@@ -48,6 +44,25 @@ func (m *MGS) SetParam(ctx context.Context, e *env.Env, name, value string) erro
 		}
 		return func() { m.params = params }, nil
 	})
+}
+
+var errTooManyParams = status.Errorf(status.NoSpace, "mgs: %d permanent parameters are the most there can be", paramsMax)
+
+// CheckParam returns the error with which SetParam would refuse now.
+func (m *MGS) CheckParam(name, value string) error {
+	if !isParamText(name, paramNameMax) || name == "" || !isParamText(value, paramValueMax) {
+		return status.Errorf(status.Invalid, "mgs: a permanent parameter has a name of 1 to %d and a value of at most %d printable bytes",
+			paramNameMax, paramValueMax)
+	}
+	if err := stats.CheckPattern(name); err != nil {
+		return status.Errorf(status.Invalid, "%v", err)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if params, _ := withParam(m.params, name, value); len(params) > paramsMax {
+		return errTooManyParams
+	}
+	return nil
 }
 
 func isParamText(s string, limit int) bool {

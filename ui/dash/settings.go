@@ -21,7 +21,7 @@ type settingsChange struct {
 	RebuildThreads  amount `json:"rebuildThreads,omitempty"`
 }
 
-// setting is a numeric parameter of the MDT. The MGS would keep any value, so its bounds are checked here.
+// setting is a numeric parameter of the MDT. Its bounds are checked here for the preview.
 type setting struct {
 	key, what, pattern string
 	given              amount
