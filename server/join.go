@@ -93,7 +93,28 @@ func (m *mds) openAuthority(ctx context.Context) (err error) {
 		FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Name: n.group.Name(), Replicas: n.group.Names, Lifetime: n.o.Config.CertLifetime,
 		Now: n.now, Log: n.log, Stats: n.o.Stats, ServerAt: func(host netip.Addr) bool { return m.mgs.ServerAt(host) },
 	})
-	return err
+	switch {
+	case err != nil:
+		return err
+	case m.alone():
+		return m.authority.StoreLifetime(ctx)
+	case n.o.Config.CertLifetime != 0:
+		m.wait.Go(m.storeCertLifetime)
+	}
+	return nil
+}
+
+// storeCertLifetime passes --cert-lifetime on to later leaders, as soon as all replicas know that record.
+func (m *mds) storeCertLifetime() {
+	const knownFrom = 5
+	for m.groupFormat() < knownFrom {
+		select {
+		case <-time.After(time.Second):
+		case <-m.ctx.Done():
+			return
+		}
+	}
+	_ = m.authority.StoreLifetime(m.ctx) // It fails when this replica no longer leads.
 }
 
 // becomeHome has the node make its own credentials with the authority's key, and take petitions. Call it before the port is served.

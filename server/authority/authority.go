@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/auth"
@@ -50,7 +51,7 @@ type Options struct {
 	Name string
 	// Replicas gives the names of home's replicas, and must not wait. It may be nil.
 	Replicas func() []string
-	// Lifetime is that of certificates; 0 is 90 days.
+	// Lifetime is that of certificates; 0 is the stored one, or 90 days.
 	Lifetime time.Duration
 	// ServerAt reports whether a target is registered at an address.
 	ServerAt func(netip.Addr) bool
@@ -64,6 +65,8 @@ type Options struct {
 type Authority struct {
 	o      Options
 	signer *auth.Signer
+
+	storedLifetime atomic.Int64 // a time.Duration; 0 for none
 
 	mu      sync.Mutex
 	tokens  map[string]*token // by digest; guarded by mu
@@ -101,7 +104,7 @@ type node struct {
 
 // Open reads the authority, or makes it at the first start. It waits for the disk.
 func Open(ctx context.Context, o Options) (*Authority, error) {
-	o.Name, o.Lifetime = cmp.Or(o.Name, DefaultHomeName()), cmp.Or(o.Lifetime, defaultLifetime)
+	o.Name = cmp.Or(o.Name, DefaultHomeName())
 	a := &Authority{o: o, tokens: map[string]*token{}, nodes: map[uint64]*node{}}
 	var bad error
 	err := o.KV.Scan(env.New(), o.Table, []byte(Prefix), []byte{Prefix[0] + 1}, func(k, v []byte) bool {
@@ -128,6 +131,10 @@ func (a *Authority) load(key string, v []byte) (err error) {
 	switch {
 	case key == keySigner:
 		a.signer, err = auth.ParseSigner(v)
+	case key == keyLifetime:
+		d, err := parseLifetime(v)
+		a.storedLifetime.Store(int64(d))
+		return err
 	case isToken && v == nil:
 		delete(a.tokens, digest)
 	case isToken:
@@ -146,6 +153,8 @@ func (a *Authority) load(key string, v []byte) (err error) {
 // Describe says what a record whose key has Prefix holds, without secrets, also when it is damaged.
 func Describe(k, v []byte) (what, text string) {
 	switch key := string(k); {
+	case key == keyLifetime && Verify(k, v) == nil:
+		return "certificate lifetime", string(v)
 	case strings.HasPrefix(key, prefixToken) && json.Valid(v):
 		return "token", string(v)
 	case strings.HasPrefix(key, prefixNode) && json.Valid(v):
@@ -246,7 +255,7 @@ func (a *Authority) Revoked() []uint64 {
 // Home makes a credential of home that lasts for life, or as long as all others if that is 0.
 func (a *Authority) Home(life time.Duration) (*auth.Credential, error) {
 	now := a.o.Now()
-	return a.signer.Issue(auth.Certificate{Identity: home(a.o.Name).identity(), Issued: now, Expires: now.Add(cmp.Or(life, a.o.Lifetime))})
+	return a.signer.Issue(auth.Certificate{Identity: home(a.o.Name).identity(), Issued: now, Expires: now.Add(cmp.Or(life, a.lifetime()))})
 }
 
 func home(name string) *node {

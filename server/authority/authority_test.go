@@ -193,3 +193,17 @@ func FuzzRecord(f *testing.F) {
 		}
 	})
 }
+
+func TestLifetimeReachesTheNextLeader(t *testing.T) {
+	o := newOffice(t)
+	for given, want := range map[time.Duration]time.Duration{480 * time.Hour: 480 * time.Hour, 0: defaultLifetime} {
+		o.o.Lifetime = given
+		if err := o.StoreLifetime(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		o.crash()
+		if c := must(o.grant(petition(o.token(auth.Order{}), ""), nil)); c.Expires.Sub(o.now) != want {
+			t.Errorf("after a leader with %v a certificate lasts %v", given, c.Expires.Sub(o.now))
+		}
+	}
+}

@@ -46,7 +46,7 @@ func (a *Authority) Grant(ctx context.Context, p *auth.Petition, shown *auth.Cer
 		if joined = n.Joined.IsZero(); joined {
 			n.Joined, n.ServerHost = now, beside || n.Roles&rpc.RoleServer != 0
 		}
-		c := auth.Certificate{Identity: n.identity(), Issued: now, Expires: now.Add(a.o.Lifetime)}
+		c := auth.Certificate{Identity: n.identity(), Issued: now, Expires: now.Add(a.lifetime())}
 		if der, err = a.signer.Sign(c, p.Key); err != nil {
 			return nil, err
 		}

@@ -102,7 +102,7 @@ func (a *Authority) Revoke(ctx context.Context, name string) (auth.Node, error) 
 			list[prefixToken+digest] = nil
 		}
 		// After a restore it may have a newer certificate than the record knows.
-		n.Revoked, n.Tokens, n.Expires = true, nil, later(n.Expires, now.Add(a.o.Lifetime))
+		n.Revoked, n.Tokens, n.Expires = true, nil, later(n.Expires, now.Add(a.lifetime()))
 		list[n.key()] = encode(n)
 		return list, nil
 	})
