@@ -14,6 +14,18 @@ import (
 
 // Ask answers an OST that needs more of an id's limit. It waits for other OSTs where they have to give something back, until ctx ends.
 func (m *Master) Ask(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
+	if err := m.decide(ctx, ost, q, r); err != nil {
+		return err
+	}
+	// The next master would give away again what it does not find stored. Asks of other OSTs share this commit, as the turn is free.
+	if r.Free || r.Share > q.Share {
+		return m.commit(ctx)
+	}
+	return nil
+}
+
+// decide is Ask without the commit.
+func (m *Master) decide(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
 	id := quota.ID{Kind: quota.Kind(q.Kind), Num: q.Id}
 	if q.Kind > 255 || !id.Kind.Valid() || !id.Limited() {
 		return status.Errorf(status.Protocol, "quota: a question about %v", id)
@@ -37,15 +49,15 @@ func (m *Master) Ask(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wir
 	if err != nil {
 		return err
 	}
+	if err := m.saveShare(id, ost, p.share); err != nil { // First, so that whoever sees the share can wait for its commit.
+		return err
+	}
 	serial := m.next(q.Serial)
 	if e.grant(ost, p, serial) {
 		m.watch(e)
 		if err := m.save(id, e.get()); err != nil {
 			return err
 		}
-	}
-	if err := m.saveShare(id, ost, p.share); err != nil {
-		return err
 	}
 	r.Share, r.Denied, r.Serial = uint64(max(0, p.share)), p.denied, serial
 	if p.denied && !q.Pre {

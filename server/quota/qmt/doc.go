@@ -10,6 +10,8 @@
 // Invariant: "no more" is said only when every OST that answers has been asked for what it does not use, and has heard of all deletions that
 // were answered before.
 //
+// Invariant: an OST hears of a larger share only after its commit.
+//
 // Invariant: the grace time of a soft limit begins only when the limit is passed for sure.
 //
 // Lock order: entry.turn; Master.mu; entry.mu. Neither mutex is held across a call, a commit or another entry's.

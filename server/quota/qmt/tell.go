@@ -72,6 +72,11 @@ func (m *Master) list(ctx context.Context, s Slave) error {
 			q.Limit = append(q.Limit, &wirepb.QuotaShare{Kind: uint32(e.id.Kind), Id: e.id.Num, Share: uint64(max(0, e.shares[s.Number()].share))})
 			e.mu.Unlock()
 		}
+		if len(part) > 0 { // It may hold a share that Ask has not committed yet.
+			if err := m.commit(ctx); err != nil {
+				return err
+			}
+		}
 		var r wirepb.QuotaSlaveReply
 		if err := s.Quota(ctx, &q, &r); err != nil {
 			return err
