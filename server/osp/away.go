@@ -1,7 +1,9 @@
 package osp
 
 import (
+	"context"
 	"errors"
+	"sync"
 
 	"github.com/strakefs/strake/fs/layout"
 )
@@ -24,5 +26,46 @@ func (s *Set) SetAway(index layout.OSTIndex, away bool) {
 func (o *OSP) SetGivenUp(givenUp bool) {
 	if o.givenUp.Swap(givenUp) != givenUp {
 		o.set.notify()
+	}
+}
+
+// presence lets calls end when their OST goes down. The zero value is of one that has not.
+type presence struct {
+	mu     sync.Mutex
+	ctx    context.Context    // guarded by mu
+	cancel context.CancelFunc // guarded by mu
+}
+
+// current returns a context that has ended, or ends, when the OST is down.
+func (p *presence) current() context.Context {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ctx == nil {
+		p.ctx, p.cancel = context.WithCancel(context.Background())
+	}
+	return p.ctx
+}
+
+// setUp returns whether the OST was up before.
+func (o *OSP) setUp(up bool) (was bool) {
+	p := &o.presence
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ctx == nil || (up && p.ctx.Err() != nil) {
+		p.ctx, p.cancel = context.WithCancel(context.Background())
+	}
+	if !up {
+		p.cancel()
+	}
+	return o.up.Swap(up)
+}
+
+// whileUp returns a context that also ends when the OST is down.
+func (o *OSP) whileUp(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(o.presence.current(), cancel)
+	return ctx, func() {
+		stop()
+		cancel()
 	}
 }

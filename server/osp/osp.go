@@ -54,8 +54,9 @@ type OSP struct {
 	loops    sync.WaitGroup
 	reserved atomic.Int64 // objects in Allocations that have not ended
 
-	log    logState // of the log's goroutine
-	caught catching
+	log      logState // of the log's goroutine
+	caught   catching
+	presence presence
 
 	mu     sync.Mutex
 	fence  fence    // guarded by mu
@@ -141,7 +142,7 @@ func (o *OSP) connected(r *wirepb.ConnectReply) {
 	o.mu.Unlock()
 	o.mirrors.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureMirror))
 	o.came.Store(time.Now().UnixNano())
-	o.up.Store(!o.sick.Load())
+	o.setUp(!o.sick.Load())
 	o.set.notify()
 	wake(o.createWake)
 	wake(o.logWake)
@@ -214,7 +215,7 @@ const answerMin = 3 * time.Second
 func (o *OSP) down(why error) {
 	if o.up.Load() {
 		o.left.Store(time.Now().UnixNano()) // First, so that Status never shows the time of an earlier loss.
-		o.up.Store(false)
+		o.setUp(false)
 		o.set.o.Log.Warn("OST is down: new files avoid it", "ost", o.name, "err", why)
 		o.set.notify()
 	}
@@ -285,7 +286,11 @@ func (o *OSP) tell(r *wirepb.StatfsReply) {
 	if !o.up.Load() {
 		o.came.Store(time.Now().UnixNano())
 	}
-	if !o.up.Swap(true) || full != was {
+	wasUp := o.setUp(true)
+	if !wasUp && o.set.o.Introduce != nil { // It has missed changes of limits, even if its connection has lasted.
+		o.set.o.Introduce(o)
+	}
+	if !wasUp || full != was {
 		o.set.notify()
 		wake(o.createWake)
 		wake(o.logWake) // What came while it was down has been passed over.

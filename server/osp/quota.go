@@ -27,6 +27,8 @@ func (o *OSP) Quota(ctx context.Context, m *wirepb.QuotaSlaveRequest, r *wirepb.
 	if err := o.set.o.Device.Err(); err != nil { // The master's memory may hold limits that the device has discarded.
 		return err
 	}
+	ctx, cancel := o.whileUp(ctx)
+	defer cancel()
 	return o.do(ctx, &rpc.Request{Op: wire.OpQuotaSlave, Body: m, Reply: r})
 }
 
@@ -97,16 +99,17 @@ func (s *Set) CatchUp(ctx context.Context) error {
 		return err
 	}
 	var errs []error
-	var waits []chan struct{}
+	waits := make(map[*OSP]chan struct{})
 	for _, o := range s.list() {
 		if o.up.Load() {
-			waits = append(waits, o.caught.wait())
+			waits[o] = o.caught.wait()
 			wake(o.logWake)
 		}
 	}
-	for _, ch := range waits {
+	for o, ch := range waits {
 		select {
 		case <-ch:
+		case <-o.presence.current().Done():
 		case <-ctx.Done():
 			errs = append(errs, fmt.Errorf("osp: waiting for what an OST has to destroy: %w", ctx.Err()))
 		}

@@ -104,7 +104,7 @@ func (v *view) unplaced(s stripe, ifRoom bool) bool {
 			}
 		}
 		for ost, o := range v.osts {
-			if v.takes(s, m, ost) || ifRoom && o.full && v.suits(s, m, ost) {
+			if v.takes(s, m, ost) || ifRoom && (o.full || o.tight) && v.suits(s, m, ost) {
 				return false
 			}
 		}

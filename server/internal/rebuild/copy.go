@@ -16,6 +16,7 @@ func (w work) copy(ctx context.Context) error {
 	if len(transfers) == 0 {
 		return failure
 	}
+	defer w.incoming.release(transfers)
 	file, err := w.change(ctx, func(x situation, l *layout.Layout) error { return x.begin(transfers) }, reserved...)
 	if err != nil {
 		return err
@@ -69,9 +70,9 @@ func (w work) reserve(ctx context.Context, transfers []transfer) (ready []transf
 			}
 			least := used[slices.MinFunc(t.places, func(a, b layout.OSTIndex) int { return used[a] - used[b] })]
 			spread := slices.DeleteFunc(slices.Clone(t.places), func(ost layout.OSTIndex) bool { return used[ost] > least })
-			a, err := w.o.OSTs.Reserve(ctx, osp.CopyWish{Only: spread, Bytes: t.bytes})
+			a, err := w.reserveWithRoom(ctx, spread, t.bytes)
 			if errors.Is(err, osp.ErrNoDomain) {
-				a, err = w.o.OSTs.Reserve(ctx, osp.CopyWish{Only: t.places, Bytes: t.bytes})
+				a, err = w.reserveWithRoom(ctx, t.places, t.bytes)
 			}
 			if err != nil {
 				failure = err

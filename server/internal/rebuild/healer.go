@@ -50,6 +50,8 @@ type Healer struct {
 	// These wake Run, takeCensus, sweep and settle.
 	poke, recount, resweep, resettle chan struct{}
 
+	incoming incoming
+
 	viewMu sync.Mutex
 	links  map[layout.OSTIndex]*link    // guarded by viewMu
 	pools  map[string][]layout.OSTIndex // guarded by viewMu

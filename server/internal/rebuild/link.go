@@ -188,6 +188,8 @@ func (l *link) state(ctx context.Context, delay time.Duration) ostState {
 	o.ready = st.Up && st.Mirrors && l.serving == st.Instance
 	o.away = st.Away()
 	o.overdue = o.away && (time.Since(st.Since) >= delay || st.Instance == 0 && l.resumed.Load())
+	o.tight = isTight(st.Space)
+	l.SetGivenUp(o.overdue)
 	o.expected = !o.ready && !o.away && (!st.Up || st.Mirrors)
 	return o
 }

@@ -22,6 +22,8 @@ type ostState struct {
 	expected bool
 	// open says that it is active and not full.
 	open, full bool
+	// tight says that it has no room for new copies beside its headroom.
+	tight bool
 	// started is when its process started, and calm the later of that and its last eviction of a writer; both on the MDT's clock.
 	started, calm time.Time
 }
@@ -110,7 +112,7 @@ func (v *view) crowded(s stripe, c layout.Copy) bool {
 
 // takes reports whether an OST can have a new copy for a mirror of the stripe.
 func (v *view) takes(s stripe, m layout.Mirror, ost layout.OSTIndex) bool {
-	return v.osts[ost].open && v.suits(s, m, ost)
+	return v.osts[ost].open && !v.osts[ost].tight && v.suits(s, m, ost)
 }
 
 // suits is takes for an OST that may be closed or full.

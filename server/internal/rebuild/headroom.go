@@ -1,0 +1,74 @@
+package rebuild
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// New copies leave headroom on each OST. Without it the loss of one disk would fill the others, and stop all applications.
+
+// headroom is a twentieth of an OST's usable space, up to 64 GiB, beyond the 16 MiB at which it counts as full.
+func headroom(s osp.Space) uint64 {
+	used := s.TotalBytes - min(s.FreeBytes, s.TotalBytes)
+	return 16<<20 + min((used+s.AvailBytes)/20, 64<<30)
+}
+
+// isTight reports whether an OST is so near its headroom that it takes no new copy.
+func isTight(s osp.Space) bool { return s.TotalBytes > 0 && s.AvailBytes < headroom(s)/4*5 }
+
+// spaceLag is how long a finished copy may be missing from the space that its OST has reported.
+const spaceLag = 2 * time.Second
+
+// incoming counts the bytes of the copies that are on their way to each OST.
+type incoming struct {
+	mu    sync.Mutex
+	bytes map[layout.OSTIndex]uint64 // guarded by mu
+}
+
+// admit counts a new copy, unless it would take of the OST's headroom.
+func (in *incoming) admit(ost layout.OSTIndex, s osp.Space, bytes uint64) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if s.TotalBytes > 0 && s.AvailBytes < headroom(s)+in.bytes[ost]+bytes {
+		return false
+	}
+	if in.bytes == nil {
+		in.bytes = make(map[layout.OSTIndex]uint64)
+	}
+	in.bytes[ost] += bytes
+	return true
+}
+
+// release follows admit when the transfers have ended.
+func (in *incoming) release(transfers []transfer) {
+	time.AfterFunc(spaceLag, func() {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		for _, t := range transfers {
+			if len(t.places) > 0 {
+				in.bytes[t.target.OST] -= t.bytes
+			}
+		}
+	})
+}
+
+// reserveWithRoom reserves an object on one of places that admits a copy of so many bytes.
+func (h *Healer) reserveWithRoom(ctx context.Context, places []layout.OSTIndex, bytes uint64) (*osp.Allocation, error) {
+	wish := osp.CopyWish{Only: places, Bytes: bytes}
+	for {
+		a, err := h.o.OSTs.Reserve(ctx, wish)
+		if err != nil {
+			return nil, err
+		}
+		ost := a.Stripes()[0].OST
+		if space, _ := h.link(ost).Space(); h.incoming.admit(ost, space, bytes) {
+			return a, nil
+		}
+		a.Cancel()
+		wish.Avoid = append(wish.Avoid, ost)
+	}
+}
