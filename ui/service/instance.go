@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/assets"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -161,13 +162,20 @@ func (in *instance) unit() file {
 func (in *instance) dropIn() file {
 	unit, service := "# Written by strake service install, again each time. For changes of your own: systemctl edit.\n[Unit]\n", "[Service]\n"
 	for _, dir := range in.folders() {
-		optional := "-" // a file system does not wait for the place of its backups
-		if !slices.Contains(in.settings[config.KeyBackupDir].Values, dir) {
-			// Without its disk the folder would be empty, and be formatted.
-			unit, optional = unit+`RequiresMountsFor="`+dir+"\"\n", ""
+		writable := dir
+		switch {
+		case slices.Contains(in.settings[config.KeyBackupDir].Values, dir):
+			writable = "-" + dir // a file system does not wait for the place of its backups
+		case len(in.cfg.Targets) > 1 && dir != in.cfg.Base:
+			// The server knows a disk that is not mounted from a new one, and goes on without it.
+			mounts := strings.Join(mountUnitsFor(dir), " ")
+			unit += "Wants=" + mounts + "\nAfter=" + mounts + "\n"
+			writable = "-" + swappablePath(dir, disks.Of(dir).Mount)
+		default:
+			unit += `RequiresMountsFor="` + dir + "\"\n"
 		}
 		if !in.mounting() {
-			service += `ReadWritePaths="` + optional + dir + "\"\n"
+			service += `ReadWritePaths="` + writable + "\"\n"
 		}
 	}
 	// Units stop in the opposite order: clients, then OSSs, then the MDS.

@@ -15,7 +15,9 @@ func TestInstance(t *testing.T) {
 		has, lacks                     []string
 	}{
 		{name: "server", settings: "{role: 'mds,oss', data: [mdt=m, 'ost=/srv/a: #b'], backup-dir: /b}",
-			has: []string{"strake@mds-oss.service", "User=strake", `ReadWritePaths="/usr/m"`, `ReadWritePaths="-/b"`, `RequiresMountsFor="/srv/a: #b"`, `ExecStart="/opt/strake" `}},
+			has:   []string{"strake@mds-oss.service", "User=strake", `ReadWritePaths="-/usr`, `ReadWritePaths="-/b"`, `Wants=srv-a:\x20\x23b.mount srv.mount`, `ExecStart="/opt/strake" `},
+			lacks: []string{"Requires"}},
+		{name: "one disk", settings: "{role: mds, data: m}", has: []string{`RequiresMountsFor="/usr/m"`, `ReadWritePaths="/usr/m"`, " time-sync.target"}},
 		{name: "mounting", settings: "{role: all, data: /home/d, mount: /mnt}", has: []string{"/dev/fuse"},
 			lacks: []string{"User=", "ReadWritePaths", "\nProtect", "\nPrivate"}},
 		{name: "home", settings: "{role: mds, data: /home/d}", refused: "hides home folders"},
