@@ -80,7 +80,17 @@ func (m *mirror) reconcile(ctx context.Context, out *outcomes) (err error) {
 	return err
 }
 
-// isRefusal reports whether err says that there is no room. Where the copies are changed in turn, the first one's refusal is the call's.
+// failBefore gives err to the members whose turn came before that of member last.
+func (m *mirror) failBefore(last int, out *outcomes, err error) {
+	for i := range m.written {
+		if i == last {
+			return
+		}
+		out[i] = cmp.Or(out[i], err)
+	}
+}
+
+// isRefusal reports whether err says that there is no room.
 func isRefusal(err error) bool {
 	kind := status.Of(err)
 	return kind == status.Quota || kind == status.NoSpace
@@ -150,19 +160,30 @@ func (q copyWrite) follow(ctx context.Context, i int) error {
 	return err
 }
 
-// inTurn lets the first copy decide how much there is room for.
+// inTurn lets the first copy decide how much the owner's limit allows. If its disk is full, another copy in sync that takes more
+// stands in for it.
 func (q copyWrite) inTurn(ctx context.Context) (int, error) {
 	var out outcomes
 	var refusal error
+	whole := q
 	decided := false
 	for i := range q.m.written {
-		if !decided {
+		switch {
+		case !decided:
 			var n int
 			if n, out[i] = q.to(ctx, i); isRefusal(out[i]) {
 				q.b, refusal, out[i] = q.b[:n], out[i], nil
 			}
 			decided = out[i] == nil
-		} else if len(q.b) > 0 {
+		case status.Of(refusal) == status.NoSpace && q.m.readable.has(i):
+			n, err := whole.to(ctx, i)
+			if n > len(q.b) && (err == nil || isRefusal(err)) {
+				q.m.failBefore(i, &out, refusal)
+				q.b, refusal = whole.b[:n], err
+			} else if n < len(q.b) || !isRefusal(err) {
+				out[i] = err
+			}
+		case len(q.b) > 0:
 			out[i] = q.follow(ctx, i)
 		}
 	}
@@ -205,7 +226,7 @@ func (m *mirror) fallocate(sp *span, mode uint32, mtime attr.Time) error {
 	for i, o := range m.written {
 		lock := sp.pin.copies.pins[i].Handle()
 		out[i] = o.Fallocate(mode, sp.e, mtime, lock)
-		if !decided && (isRefusal(out[i]) || status.Of(out[i]) == status.NotSupport) {
+		if !decided && (status.Of(out[i]) == status.Quota || status.Of(out[i]) == status.NotSupport) {
 			m.v.f.askComparison()
 			return out[i]
 		}

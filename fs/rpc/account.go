@@ -210,6 +210,8 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 func (cn *Conn) limitFor(op wire.Op) int64 {
 	all, over := cn.s.bounds.nodeBytes.Load(), cn.account.over.Load()
 	switch {
+	case op.Bulk() && cn.holdsNothing(): // Requests that wait for another target's disk must not stop this one.
+		return all / 16 * 13
 	case op.Bulk():
 		return all / 8 * 6
 	case !op.Prior():
@@ -218,6 +220,12 @@ func (cn *Conn) limitFor(op wire.Op) int64 {
 		return all / 32 * 31
 	}
 	return all + over
+}
+
+func (cn *Conn) holdsNothing() bool {
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	return cn.charged == 0
 }
 
 // overdraw charges a connection's only replay beyond the limit, and reports whether op is one: those of the node's other mounts may be held until it

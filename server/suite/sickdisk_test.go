@@ -1,0 +1,227 @@
+package suite
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/strakefs/strake/internal/redundancy"
+)
+
+const sickOST = "strake-OST0000"
+
+// sickDiskCluster has two copies on two OSSs with two OSTs each. The first data directory of oss0 is on a loop disk.
+type sickDiskCluster struct {
+	*cluster
+	t     *testing.T
+	disk  *loopDisk
+	dir   string
+	files map[string][]byte
+}
+
+func newSickDiskCluster(t *testing.T) *sickDiskCluster {
+	disk := newLoopDisk(t, t.TempDir(), 512<<20)
+	dir := filepath.Join(disk.dir, "ost")
+	c := newCluster(t, layoutProcesses, clusterOptions{osts: 4, ostData: map[int]string{0: dir},
+		extra: map[string]string{"mds": "--copies 2", "oss0": "--failure-domain a", "oss1": "--failure-domain b"}})
+	return &sickDiskCluster{cluster: c, t: t, disk: disk, dir: dir, files: map[string][]byte{}}
+}
+
+// create makes a file with its primary copy on an OST.
+func (c *sickDiskCluster) create(name string, ost, copies int) {
+	c.t.Helper()
+	c.lfs(c.t, "mirror", "create", fmt.Sprint("-N", copies), "-c", "1", "-i", fmt.Sprint(ost), filepath.Join(c.mnt, name))
+	c.write(name)
+}
+
+// write gives a file new, longer contents, and syncs them.
+func (c *sickDiskCluster) write(name string) {
+	c.t.Helper()
+	length := len(c.files[name]) + 256<<10
+	c.files[name] = pattern(fmt.Sprint(name, length), length)
+	within(c.t, 15*time.Second, "writing "+name, func() error {
+		f, err := os.OpenFile(filepath.Join(c.mnt, name), os.O_WRONLY|os.O_CREATE, 0o644)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		_, err = f.Write(c.files[name])
+		return errors.Join(err, f.Sync())
+	})
+}
+
+func (c *sickDiskCluster) isOnSickOST(name string) bool {
+	return strings.Contains(c.lfs(c.t, "getstripe", filepath.Join(c.mnt, name)), "l_ost_idx: 0,")
+}
+
+func (c *sickDiskCluster) verify() {
+	c.t.Helper()
+	awaitHealed(c.t, c.mnt, func() redundancy.Status { return c.rebuildStatus(c.t, c.node(c.t, "mds")) }, false)
+	for name, want := range c.files {
+		must(c.t, differ(readPastCache(c.t, filepath.Join(c.mnt, name)), want, 0))
+	}
+}
+
+// awaitFinding waits until health on each server has a finding about the sick OST with these words, or none if they are empty.
+func (c *sickDiskCluster) awaitFinding(words string) {
+	c.t.Helper()
+	for _, name := range []string{"mds", "oss0", "oss1"} {
+		must(c.t, poll(30*time.Second, func() error {
+			out, _ := c.lctlOf(c.t, []string{name}, "health", "--json") // Its status is that of the findings.
+			var report struct {
+				Health struct {
+					Findings []struct{ Subject, Title string }
+				}
+			}
+			if err := json.NewDecoder(strings.NewReader(out)).Decode(&report); err != nil {
+				return fmt.Errorf("health on %s: %w: %s", name, err, out)
+			}
+			titles := ""
+			for _, f := range report.Health.Findings {
+				if f.Subject == sickOST {
+					titles += f.Title
+				}
+			}
+			if (titles == "") != (words == "") || !strings.Contains(titles, words) {
+				time.Sleep(500 * time.Millisecond)
+				return retry("health on %s does not say %q: %s", name, words, out)
+			}
+			return nil
+		}))
+	}
+}
+
+func (c *sickDiskCluster) onServer(args ...string) string {
+	c.t.Helper()
+	return c.mustLctl(c.t, []string{"oss0"}, args...)
+}
+
+func (c *sickDiskCluster) startServer() {
+	c.t.Helper()
+	n := c.node(c.t, "oss0")
+	must(c.t, n.start())
+	must(c.t, poll(startTimeout, func() error {
+		if !strings.Contains(string(n.lastRun()), "strake is up") {
+			return retry("the server is not up: %s", n.lastRun())
+		}
+		return nil
+	}))
+}
+
+func TestFailedDiskTakesOnlyItsOST(t *testing.T) {
+	c := newSickDiskCluster(t)
+	c.create("mirrored", 0, 2)
+	c.create("neighbour", 1, 1)
+	c.create("single", 0, 1)
+	for _, fail := range []func(){c.disk.die, c.disk.turnReadOnly, c.disk.failFlushes} {
+		fail()
+		c.write("mirrored")
+		c.write("neighbour")
+		c.awaitFinding("its disk has failed")
+		c.disk.remount()
+		c.onServer("target_start", c.dir)
+		c.write("single")
+		c.verify()
+	}
+	c.disk.die()
+	c.awaitFinding("its disk has failed") // although nothing uses it
+	c.node(t, "oss0").terminate(t)
+	c.startServer()
+	c.write("neighbour")
+	c.awaitFinding("input/output error")
+	c.disk.remount()
+	c.onServer("target_start", c.dir)
+	c.awaitFinding("")
+	c.verify()
+}
+
+// These are the steps of "Replace a disk" in docs/operations.md.
+func TestDiskIsSwappedWithoutARestart(t *testing.T) {
+	c := newSickDiskCluster(t)
+	c.create("mirrored", 0, 2)
+	c.verify()
+	c.onServer("target_stop", sickOST)
+	must(t, poll(10*time.Second, func() error { // Clients of the same host close its files by themselves.
+		if err := unix.Unmount(c.disk.dir, 0); err != nil {
+			return retry("umount: %v", err)
+		}
+		return nil
+	}))
+	c.disk.device = ""
+	c.awaitFinding("is stopped")
+	if out, err := c.lctlOf(t, []string{"oss0"}, "target_start", c.dir); err == nil || !strings.Contains(out, "--replace") {
+		t.Fatalf("without a disk: %v: %s", err, out)
+	}
+	run(t, "", "mkfs.ext4", "-qF", "-b", "4096", c.disk.imagePath())
+	c.disk.mount()
+	if out := c.onServer("target_start", c.dir, "--replace"); !strings.Contains(out, "strake-OST0004 is started") {
+		t.Fatal(out)
+	}
+	c.mustLctl(t, []string{"mds"}, "drain", sickOST)
+	c.mustLctl(t, []string{"mds"}, "del_ost", sickOST)
+	c.create("new", 4, 1)
+	c.node(t, "oss0").terminate(t)
+	c.node(t, "oss0").again(t)
+	c.verify()
+}
+
+func TestHungDiskIsAvoidedAndRebuilt(t *testing.T) {
+	c := newSickDiskCluster(t)
+	c.mustLctl(t, []string{"mds"}, "set_param", "lod.*.rebuild_delay=1")
+	c.create("busy", 0, 2)
+	c.create("idle", 0, 2)
+	c.create("neighbour", 1, 1)
+	c.disk.freeze()
+	c.write("busy")
+	c.write("neighbour")
+	c.awaitFinding("its disk hangs")
+	c.onServer("get_param", "-R", "*")
+	for i := range 4 {
+		c.write(fmt.Sprint("new", i))
+	}
+	c.verify()
+	for name := range c.files {
+		if c.isOnSickOST(name) {
+			t.Errorf("%s has a copy on the disk that hangs", name)
+		}
+	}
+	c.disk.thaw()
+	c.awaitFinding("")
+	c.create("back", 0, 1)
+
+	c.node(t, "oss0").terminate(t)
+	c.disk.freeze()
+	c.startServer()
+	c.write("neighbour")
+	c.awaitFinding("its disk hangs")
+	c.disk.thaw()
+	c.awaitFinding("")
+	c.verify()
+}
+
+func TestDiskThatAnotherProgramFillsCostsOneCopy(t *testing.T) {
+	c := newSickDiskCluster(t)
+	c.create("grows", 0, 2)
+	c.create("allocates", 0, 2)
+	c.disk.fill()
+	for i := range 4 {
+		c.write(fmt.Sprint("new", i))
+	}
+	c.awaitFinding("is full")
+	c.files["grows"] = make([]byte, 12<<20) // more than a client's grant
+	c.write("grows")
+	run(t, "", "fallocate", "--keep-size", "--length", "4M", filepath.Join(c.mnt, "allocates"))
+	c.verify()
+	if c.isOnSickOST("grows") {
+		t.Error("the copy on the full disk was not replaced")
+	}
+	c.disk.free()
+	c.awaitFinding("")
+}
