@@ -54,7 +54,7 @@ func open(o Options) (d *Device, err error) {
 	defer func() {
 		if err != nil {
 			for _, dir := range made {
-				_ = os.Remove(dir) // only if it is empty still
+				_ = unix.Rmdir(dir) // only if it is empty still, and never a link to a disk that is missing
 			}
 		}
 	}()

@@ -1,0 +1,115 @@
+package server_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/server"
+	"github.com/strakefs/strake/server/config"
+	"github.com/strakefs/strake/store/boltdev"
+)
+
+func failsToStart(t *testing.T, o server.Options, says string) {
+	t.Helper()
+	n, err := server.Start(t.Context(), o)
+	if err == nil {
+		t.Fatal(errors.Join(errors.New("the server has started"), n.Close(t.Context())))
+	}
+	if !strings.Contains(err.Error(), says) {
+		t.Fatalf("no %q in: %v", says, err)
+	}
+}
+
+// usedTargets returns the MDT and the OST of a file system that has run once.
+func usedTargets(t *testing.T) []config.Target {
+	list := targets(t.TempDir(), config.MDT, config.OST)
+	_, stop := start(t, options(config.Config{HostMGS: true, Targets: list}))
+	stop()
+	return list
+}
+
+func startCount(t *testing.T, dir string) uint64 {
+	t.Helper()
+	dev, err := boltdev.Open(boltdev.Options{Dir: dir, ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dev.Close()
+	return dev.Starts()
+}
+
+func TestFailedStartUsesNoStartCountAndNoIndex(t *testing.T) {
+	t.Parallel()
+	own, foreign := usedTargets(t), usedTargets(t)[1]
+	counts := func() []uint64 {
+		return []uint64{startCount(t, own[0].Dir), startCount(t, own[1].Dir), startCount(t, foreign.Dir)}
+	}
+	before := counts()
+	failsToStart(t, options(config.Config{HostMGS: true, Targets: append(own, foreign)}), "another file system")
+	address := freePort(t)
+	mds, _ := start(t, options(config.Config{HostMGS: true, Listen: address, Targets: targets(t.TempDir(), config.MDT)}))
+	oss := config.Config{MGS: []string{address}, Listen: freePort(t), Targets: append(targets(t.TempDir(), config.OST), foreign)}
+	failsToStart(t, options(oss), "another file system")
+	if after := counts(); !slices.Equal(before, after) {
+		t.Errorf("the start counts have gone from %v to %v", before, after)
+	}
+	if c, err := mds.View(t.Context()); err != nil || len(c.Targets) != 1 {
+		t.Errorf("the MGS has %v, %v", c.GetTargets(), err)
+	}
+}
+
+func TestFailedStartKeepsItsNameAndCertificate(t *testing.T) {
+	t.Parallel()
+	const lifetime = 3 * time.Second
+	s := &secured{t: t}
+	s.mdsO.Config = config.Config{HostMGS: true, Listen: freePort(t), Targets: targets(t.TempDir(), config.MDT), CertLifetime: lifetime}
+	s.mds, _ = start(t, overTLS(&s.mdsO))
+	dirs, state := targets(t.TempDir(), config.OST, config.OST), t.TempDir()
+	c := config.Config{MGS: []string{s.mdsO.Config.Listen}, Listen: freePort(t), Targets: dirs, NodeName: "oss", Token: s.token(rpc.RoleOSS)}
+	next := func() server.Options {
+		o := overTLS(&server.Options{Config: c})
+		o.StateDir = state
+		return o
+	}
+	// A link to nowhere passes for a directory that is yet to be made, so the start fails after it has got a certificate.
+	s.allowed("a link", os.Symlink("nowhere", dirs[0].Dir))
+	failsToStart(t, next(), "no such file")
+	s.allowed("its removal", os.Remove(dirs[0].Dir))
+	_, stop := start(t, next())
+	stop()
+	first := filepath.Join(dirs[0].Dir, auth.FileName)
+	outdated, err := os.ReadFile(first)
+	s.allowed("reading the certificate", err)
+
+	c.Token = ""
+	time.Sleep(lifetime)
+	c.Targets = append(targets(t.TempDir(), config.OST), dirs...)
+	s.allowed("a link", os.Symlink("nowhere", c.Targets[0].Dir))
+	failsToStart(t, next(), "no such file")
+	c.Targets = dirs
+	_, stop = start(t, next())
+	stop()
+
+	s.allowed("a disk that has missed a renewal", os.WriteFile(first, outdated, 0o600))
+	start(t, next())
+}
+
+func TestCopyOfAnOSTInItsOwnServerStaysOffline(t *testing.T) {
+	t.Parallel()
+	own, clone := usedTargets(t), targets(t.TempDir(), config.OST)[0]
+	if err := os.CopyFS(clone.Dir, os.DirFS(own[1].Dir)); err != nil {
+		t.Fatal(err)
+	}
+	o := options(config.Config{HostMGS: true, Targets: append(own, clone)})
+	n, _ := start(t, o)
+	if dirs, events := n.DataDirs(), o.Stats.EventsText(); dirs[firstOST] != own[1].Dir || !strings.Contains(events, "is a copy") {
+		t.Errorf("the server has %v, and says %s", dirs, events)
+	}
+}
