@@ -47,6 +47,7 @@ var floors = map[string]place{
 
 	"server/internal/rebuild":       {floor: 5, beside: []string{"server/mdt"}},
 	"server/internal/scrub":         {floor: 4, beside: []string{"server/target"}},
+	"server/internal/incarnation":   {floor: 3},
 	"server/internal/mdd/record":    {floor: 2},
 	"server/internal/mdd/changelog": {floor: 3},
 	"server/internal/mdd":           {floor: 4},

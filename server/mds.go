@@ -108,7 +108,8 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	_, at := mdsSpecs()
 	n.setHostsMGS(true)
 	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.guard,
-		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group.Addresses})
+		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group.Addresses,
+		Reachable: m.reachable, CheckUnproven: m.checkUnproven})
 	if err != nil {
 		return err
 	}
@@ -161,7 +162,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 	objects := osp.New(osp.Options{
 		Device: m.dev, Tables: osp.TablesAt(at.logs), Group: uint32(label.Index), FSName: label.FSName, Name: m.name,
 		Peer: m.name + " on " + n.server, UUID: newUUID(), Transport: n.net, Log: n.log, Stats: n.o.Stats,
-		Starts: m.dev.Starts(), Alone: m.alone, Superseded: m.superseded, Reclaim: room.forOST,
+		Starts: m.dev.Starts(), Alone: m.alone, Superseded: m.superseded, Reclaim: room.forOST, Proving: m.proving(),
 		Ask: func(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
 			return m.quota.Ask(ctx, ost, q, r)
 		},
@@ -201,7 +202,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		return err
 	}
 	n.mds.Store(m)
-	n.serve(m.name, &rpc.Gated{Target: m.mdt.Target(), Gate: m})
+	n.serve(m.name, &rpc.Gated{Target: confirmedMDT{m.mdt.Target(), m.objects}, Gate: m})
 	n.log.Info(m.name+": registered", "dir", m.dir)
 	return nil
 }
@@ -209,6 +210,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 // run starts the MDT's background work.
 func (m *mds) run() {
 	m.applyConfig(m.link.mgc.Last())
+	m.objects.Configured()
 	m.link.mgc.Watch(m.applyConfig)
 	m.wait.Go(func() { m.link.reportLoop(m.ctx, m) })
 	m.scrubbing.Go(func() { m.state.scrub.Run(m.ctx) })

@@ -95,7 +95,7 @@ func (k *mgsLink) registerWithin(ctx context.Context, kind uint32, dev *boltdev.
 	began := time.Now()
 	q := &wirepb.RegisterRequest{
 		Fsname: []byte(l.FSName), Kind: kind, Index: l.Index, Uuid: uuid, FsUuid: fsUUID,
-		Addresses: n.addresses(), Server: []byte(n.server),
+		Addresses: n.addresses(), Server: []byte(n.server), Proves: true,
 	}
 	if kind == mgc.KindOST {
 		q.FailureDomain = []byte(n.domain)

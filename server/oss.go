@@ -141,8 +141,8 @@ func (n *Node) registerOST(o *oss) error {
 	o.ost, err = ost.New(o.ctx, ost.Options{
 		Name: o.name, FSName: label.FSName, Device: o.dev, Log: n.log, Stats: n.o.Stats,
 		Locks: lockd.Options{Shared: n.locks}, Memory: n.objects, FailPoints: n.o.FailPoints,
-		Near:  n.o.FailPoints == nil, // Reads that are to fail have to come here.
-		Guard: n.guard, Index: o.index,
+		Near:     n.o.FailPoints == nil, // Reads that are to fail have to come here.
+		AwaitMDT: true, Guard: n.guard, Index: o.index,
 		Noticed: n.link.noticed, SwitchAccounting: n.o.Config.SwitchAccounting,
 	})
 	if err != nil {

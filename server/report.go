@@ -65,6 +65,7 @@ func (n *Node) reports() []*wirepb.Target {
 		}
 		t := report(mgc.KindOST, o.index, o.ost.Statfs, o.ost.State())
 		t.Instance = o.ost.Target().Instance()
+		t.RolledBack = o.ost.RolledBack()
 		o.complete(t, o.dev)
 		reportDisk(t, o.watchdog.Status(), o.dir)
 		if o.contested {

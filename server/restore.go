@@ -21,10 +21,13 @@ func CheckBackup(path string, far func(done, all int64)) (Backup, error) {
 	return boltdev.CheckBackup(path, far)
 }
 
-// Restore makes the data folder of a metadata target from a backup file. dir has to be absent or empty. The target's first
+// Restore makes the data folder of a metadata target from a backup file, or from a stopped copy of that folder. dir has to be absent or empty. The target's first
 // start then goes on with numbers that were never given, without its clients of then, and keeps objects that it does not know.
 // far is told how much is done, and may be nil.
 func Restore(path, dir string, far func(done, all int64)) (Backup, error) {
+	if boltdev.IsDataDir(path) {
+		return restoreDirectory(path, dir, far)
+	}
 	return boltdev.Restore(path, dir, far)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/authority"
+	"github.com/strakefs/strake/server/internal/incarnation"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/nodemap"
@@ -31,6 +32,7 @@ func decoders(isMDT bool) map[string]decoder {
 			"inode": decodeInode, "dirent": decodeEntry, "xattr": decodeXattr, "orphan": decodeOrphan, "sequence": decodeSequence, "usage": decodeInodeUsage,
 			"changelog": decodeChange, "changelog_users": decodeChangeUser, "data": decodeData, "heal_queue": decodeHealEntry, "trash": decodeTrashed,
 			"destroy_log": decodeLog, "object_setattr_log": decodeLog, "ost_last_used": decodeLastUsed, "kept_objects": decodeKept, "mgs": decodeRegistry,
+			"incarnations": decodeIncarnation,
 		}
 	}
 	return map[string]decoder{
@@ -402,6 +404,17 @@ func decodeMeta(k, v []byte) (Fields, error) {
 	if f, ok := ost.DecodeFence(k, v); ok {
 		return Fields{{"group", f.Group}, {"mdt_epoch", f.Epoch}, {"mdt_uuid", fmt.Sprintf("%x", f.UUID)}, {"replicated", f.Replicated}}, nil
 	}
+	if s, ok := ost.DecodeStanding(k, v); ok {
+		return Fields{{"outdated", s.Rollback != 0}, {"baseline", hexOf(s.Baseline)}}, nil
+	}
+	if p, ok := incarnation.Decode(k, v); ok {
+		return Fields{{"incarnation", hexOf(p.Incarnation)}, {"up_to", hexOf(p.Committed)}}, nil
+	}
 	clean, committed, err := ost.DecodeMeta(k, v)
 	return Fields{{"clean_stop", clean}, {"last_committed", hexOf(committed)}}, err
+}
+
+func decodeIncarnation(k, v []byte) (Fields, error) {
+	name, text, err := osp.DescribeIncarnation(k, v)
+	return Fields{{name, text}}, err
 }

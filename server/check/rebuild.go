@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/authority"
+	"github.com/strakefs/strake/server/internal/incarnation"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/mdt"
@@ -140,6 +141,9 @@ func (s *Set) rebuildMDT(ctx context.Context) error {
 	tx, err := db.begin(ctx, t.clients)
 	if err == nil && db.lacks("sequence") {
 		err = m.skipSequences(ctx, tx)
+	}
+	if err == nil && db.lacks("incarnations") {
+		incarnation.PutFloor(tx, t.osp.Incarnations, uint64(m.dev.Last())+1)
 	}
 	if err == nil && db.lacks("mgs") {
 		err = s.rebuildRegistry(tx)

@@ -146,7 +146,7 @@ func (o *op) restripeLocked(f fid.FID, objects *osp.Allocation) error {
 		// Who has it open reads the old objects.
 		return status.Errorf(status.Busy, "mdt: the layout of an open file cannot change")
 	}
-	if err := o.beginAfter(n.Own, n.Content); err != nil {
+	if err := o.beginAfter(n.Own, record.Stamp{}); err != nil {
 		return err
 	}
 	gen := uint32(1)

@@ -281,6 +281,7 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 		}
 		return nil
 	}
+	was := n.Attr
 	n.Size, n.Blocks, n.SizeValid = size, be.Uint64(b[25:]), b[12]&record.StateSizeValid != 0
 	if n.SizeValid && n.AllOnMDT(&o.layouts.tmpl) {
 		n.Size = uint64(n.Data().Size) // Less than then, if a client stays away that had written its end.
@@ -290,6 +291,7 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 	if n.Atime.Nsec >= 1e9 || n.Mtime.Nsec >= 1e9 || n.Ctime.Nsec >= 1e9 {
 		return status.Errorf(status.Protocol, "mdt: a replay with times of no clock")
 	}
+	n.NoteReport(&was)
 	o.txn.PutReported(n, stamped)
 	return nil
 }

@@ -101,7 +101,7 @@ func (o *op) changeXattr() error {
 		return err
 	}
 	o.deps.add(n.Own)
-	if k == record.ClassDefaultACL {
+	if k == record.ClassDefaultACL && n.IsDir() {
 		o.deps.add(n.Content)
 	}
 	if err := o.deps.agree(); err != nil {

@@ -46,6 +46,10 @@ type Options struct {
 	Guard *nodemap.Guard
 	// Damaged hears of each find that a target reports, and must not wait. It may be nil.
 	Damaged func(target string, d *wirepb.Damage)
+	// Reachable reports whether a process may still serve an OST at its stored addresses. CheckUnproven may refuse a known OST whose
+	// version cannot prove that it is current. Both may be nil, and must not wait.
+	Reachable     func(ost uint32) bool
+	CheckUnproven func(ost uint32) error
 }
 
 // MGS implements rpc.Target.
@@ -53,6 +57,7 @@ type MGS struct {
 	o      Options
 	fsUUID [16]byte
 	fsKey  [16]byte
+	opened time.Time
 
 	nodemaps nodemaps
 
@@ -74,15 +79,17 @@ type targetKey struct {
 
 // record is one registered target. Its pb is what is stored; the rest is how it is now.
 type record struct {
-	pb        *wirepb.Target
-	owner     *session
-	instance  uint64 // the target's start, as it has reported; 0 before
-	reported  time.Time
-	statfs    wirepb.StatfsReply
-	state     string
-	sickness  sickness
-	disk      uint64
-	integrity *wirepb.Integrity // without its finds; replaced, never changed
+	pb         *wirepb.Target
+	owner      *session
+	instance   uint64 // the target's start, as it has reported; 0 before
+	reported   time.Time
+	statfs     wirepb.StatfsReply
+	state      string
+	sickness   sickness
+	disk       uint64
+	integrity  *wirepb.Integrity // without its finds; replaced, never changed
+	rolledBack bool
+	rival      rival
 }
 
 // Open reads the registry, or makes the file system's identity at the first start. It waits for the disk.
@@ -91,6 +98,7 @@ func Open(ctx context.Context, o Options) (*MGS, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.opened = time.Now()
 	return m, m.openNodemaps(env.New())
 }
 

@@ -152,10 +152,7 @@ func (m *MGS) placeLocked(s *session, q *wirepb.RegisterRequest) (targetKey, *re
 		if q.Index >= 0 && uint32(q.Index) != k.index {
 			return k, nil, status.Errorf(status.Refused, "this data folder is %s, not index %d", r.pb.Name, q.Index)
 		}
-		if r.owner != nil && r.owner != s && !bytes.Equal(r.pb.Server, q.Server) && time.Since(r.reported) < AliveTime {
-			return k, nil, status.Errorf(status.Busy, "%s is served already by %s: stop that one first, and never run a copy of its data folder", r.pb.Name, r.pb.Server)
-		}
-		return k, r, nil
+		return k, r, m.checkOnlyLocked(s, q, r)
 	}
 	switch {
 	case q.Index >= 0 && m.targets[targetKey{q.Kind, uint32(q.Index)}] != nil:
@@ -209,6 +206,7 @@ func (m *MGS) report(s *session, q *wirepb.ReportRequest) error {
 		r.state = string(t.State[:min(len(t.State), 64)])
 		news = m.reviewDiskLocked(r, t.Reason) || news
 		news, r.disk = news || t.Disk != r.disk, t.Disk // OSTs that share a disk divide its space.
+		r.rolledBack = t.RolledBack
 		if i := t.Integrity; i != nil {
 			r.integrity = &wirepb.Integrity{DamagedFiles: i.DamagedFiles, DamagedRanges: i.DamagedRanges, ScrubOverdue: i.ScrubOverdue}
 			for _, d := range i.Found {

@@ -177,6 +177,7 @@ func (m *MGS) viewLocked() *wirepb.Config {
 			Name: r.pb.Name, Kind: r.pb.Kind, Index: r.pb.Index, Uuid: r.pb.Uuid, Addresses: r.pb.Addresses,
 			Active: r.pb.Active, Server: r.pb.Server, State: []byte(r.state), Instance: r.instance, Node: r.pb.Node,
 			Disk: r.disk, Integrity: r.integrity, FailureDomain: r.pb.FailureDomain,
+			RolledBack: r.rolledBack, Duplicate: r.duplicate(),
 		}
 		t.Away = r.sickness.away
 		if r.state != "starting" {

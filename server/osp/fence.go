@@ -57,6 +57,7 @@ func (o *OSP) currentFence() fence {
 
 func (o *OSP) prepareConnect(r *wirepb.ConnectRequest) {
 	r.Epoch, r.Group = o.currentFence().epoch, o.set.o.Group
+	r.Proof = o.proof()
 	if !o.set.alone() {
 		r.Features |= uint64(wire.FeatureFence)
 	}
@@ -64,6 +65,9 @@ func (o *OSP) prepareConnect(r *wirepb.ConnectRequest) {
 
 // checkConnect refuses a connection that must not be used. The import logs the error once and keeps trying, while requests wait.
 func (o *OSP) checkConnect(r *wirepb.ConnectReply) error {
+	if err := o.checkVerdict(r); err != nil {
+		return err
+	}
 	s, alone := o.set, o.set.alone()
 	o.mu.Lock()
 	o.fence.step(r, alone)

@@ -57,6 +57,7 @@ type OSP struct {
 	log      logState // of the log's goroutine
 	caught   catching
 	presence presence
+	proofs   proofState
 
 	mu     sync.Mutex
 	fence  fence    // guarded by mu
@@ -82,6 +83,7 @@ func newOSP(s *Set, index layout.OSTIndex, addresses []string) (*OSP, error) {
 		createWake: make(chan struct{}, 1), logWake: make(chan struct{}, 1), spaceWake: make(chan struct{}, 1),
 		entered: time.Now(), moving: semaphore.NewWeighted(MoverInFlight),
 	}
+	o.proofs.wake = make(chan struct{}, 1)
 	o.location.Store(new(s.locations[index]))
 	top, err := s.lastUsed(env.New(), index)
 	if err != nil {
@@ -146,6 +148,7 @@ func (o *OSP) connected(r *wirepb.ConnectReply) {
 	o.set.notify()
 	wake(o.createWake)
 	wake(o.logWake)
+	wake(o.proofs.wake)
 	if o.set.o.Introduce != nil {
 		o.set.o.Introduce(o)
 	}
@@ -166,8 +169,14 @@ func (o *OSP) start() {
 		o.loops.Go(func() { o.connectLoop(c) })
 	}
 	o.loops.Go(o.statfsLoop)
-	o.loops.Go(o.createLoop)
-	o.loops.Go(o.logLoop)
+	for _, loop := range []func(){o.createLoop, o.logLoop} {
+		o.loops.Go(func() {
+			if o.set.AwaitConfirmed(o.ctx) { // Both destroy objects.
+				loop()
+			}
+		})
+	}
+	o.loops.Go(o.proveLoop)
 	o.set.done.Go(o.loops.Wait)
 }
 
@@ -191,6 +200,9 @@ func (o *OSP) pauseOr(d time.Duration, early <-chan struct{}) bool {
 
 // connectLoop connects for the first time; afterwards the import reconnects by itself.
 func (o *OSP) connectLoop(c connecter) {
+	if o.set.savePositions(o.ctx) != nil { // An OST must not hear of an incarnation that a crash could undo.
+		return
+	}
 	for {
 		err := c.Connect(o.ctx)
 		if err == nil || o.ctx.Err() != nil {

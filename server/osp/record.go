@@ -12,7 +12,7 @@ import (
 
 // Tables are the indices of the tables that Specs names.
 type Tables struct {
-	Destroy, Setattr, LastUsed, Kept store.Table
+	Destroy, Setattr, LastUsed, Kept, Incarnations store.Table
 }
 
 // Specs are the tables on the metadata target's device, in the order of the fields of Tables.
@@ -22,6 +22,7 @@ func Specs() []store.Spec {
 		{Name: "object_setattr_log", Merger: forgetMerger{}},
 		{Name: "ost_last_used", Merger: maxMerger{}},
 		{Name: "kept_objects"},
+		{Name: "incarnations"},
 	}
 }
 
@@ -30,7 +31,7 @@ func IsLog(table string) bool { return table == "destroy_log" || table == "objec
 
 // TablesAt are the Tables when Specs was put into the device's list at index first.
 func TablesAt(first store.Table) Tables {
-	return Tables{Destroy: first, Setattr: first + 1, LastUsed: first + 2, Kept: first + 3}
+	return Tables{Destroy: first, Setattr: first + 1, LastUsed: first + 2, Kept: first + 3, Incarnations: first + 4}
 }
 
 // Owner is whom an object's space is charged to, and the file that lists it; a zero File leaves that as it was.

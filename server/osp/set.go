@@ -65,6 +65,8 @@ type Options struct {
 	Alone func() bool
 	// Superseded is called each time that an OST refuses a replicated MDT because of its epoch. It may be nil, and must not wait.
 	Superseded func(ost string)
+	// Proving may be nil: outdated data directories then go unnoticed.
+	Proving *Proving
 
 	// CreateCount is the first batch of objects made ahead, CreateMax the largest; 0 is 32 and 20,000.
 	CreateCount, CreateMax uint64
@@ -104,6 +106,10 @@ type Set struct {
 	owed, caught atomic.Uint64
 	// degradedAt is when noteDegraded has last told of it, Unix ns.
 	degradedAt atomic.Int64
+	// positions is nil without Options.Proving. confirmed and refused are what the OSTs have made of this MDT.
+	positions          *positions
+	confirmed, refused atomic.Bool
+	complete           atomic.Bool // see Configured
 
 	mu      sync.Mutex
 	changed chan struct{}      // closed when an OST got objects or changed its state; nil with nobody waiting; guarded by mu
@@ -140,7 +146,7 @@ func New(o Options) *Set {
 	s.whole.ring.Store(&ring{})
 	s.policy.init()
 	s.registerPolicy()
-	s.keep.bad = s.loadKept()
+	s.keep.bad = errors.Join(s.loadKept(), s.startProving())
 	o.Device.OnCommitted(func(store.Transno) {
 		for _, p := range s.list() {
 			wake(p.logWake)

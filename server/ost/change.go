@@ -229,7 +229,7 @@ func (o *OST) serveSetattr(e *env.Env, c *rpc.Call) error {
 	if err != nil {
 		return err
 	}
-	ob, err := o.acquire(e, id, ioShared)
+	ob, err := o.acquireAny(e, id, ioShared)
 	if err != nil {
 		return err
 	}

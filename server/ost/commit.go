@@ -144,6 +144,7 @@ func (o *OST) commit(ctx context.Context) error {
 	defer o.commitMu.Unlock()
 	start := time.Now()
 	o.dirty.Store(0)
+	baseline := o.standing.nextBaseline() // Read first: the writes that it vouches for are then covered.
 	covers := o.seq.Load()
 	o.flushing.Store(covers)
 	if covers <= o.committed.Load() && !o.anyActive() {
@@ -159,7 +160,7 @@ func (o *OST) commit(ctx context.Context) error {
 	var n store.Transno
 	var idle []fid.ObjectID
 	if err == nil {
-		n, idle, err = o.publishRecords(list, covers, start)
+		n, idle, err = o.publishRecords(list, covers, baseline, start)
 	}
 	if err == nil {
 		err = o.o.Device.WaitCommitted(ctx, n)
@@ -254,7 +255,7 @@ func (o *OST) measureOne(e *env.Env, ob *object, covers uint64) error {
 // publishRecords publishes the records of what changed up to number covers, and takes the objects of list that are cold now
 // out of the active ones. idle are those objects.
 // Precondition: commitMu is held, everything up to covers is flushed and list is measured.
-func (o *OST) publishRecords(list []*object, covers uint64, flushed time.Time) (n store.Transno, idle []fid.ObjectID, err error) {
+func (o *OST) publishRecords(list []*object, covers, baseline uint64, flushed time.Time) (n store.Transno, idle []fid.ObjectID, err error) {
 	o.pubMu.Lock()
 	defer o.pubMu.Unlock()
 	o.pubEnv.Reset()
@@ -277,6 +278,7 @@ func (o *OST) publishRecords(list []*object, covers uint64, flushed time.Time) (
 		kept = append(kept, ob)
 	}
 	putWhole(tx, o.pubEnv, false, covers, flushed)
+	o.standing.put(tx, covers, baseline)
 	n, err = target.Publish(o.o.Device, tx)
 	for _, ob := range kept {
 		ob.mu.Lock()

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/incarnation"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -82,53 +83,73 @@ func (o *OST) connectMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 	if err := o.t.CheckConnect(r); err != nil {
 		return nil, nil, err
 	}
-	old, err := o.loadFence(r.Group)
+	others := slices.DeleteFunc(o.t.Exports(), func(x *target.Export) bool {
+		return x.Kind != rpc.KindMDT || peerOf(x).group != r.Group || x.UUID == [16]byte(r.Uuid)
+	})
+	decision, err := o.judgeMDT(ctx, r, others)
+	if err != nil {
+		return nil, nil, err
+	}
+	if decision.Refuses() {
+		return fencedSession{}, &wirepb.ConnectReply{Verdict: decision.Verdict, Challenge: o.standing.current().mdt.Wire()}, nil
+	}
+	old, err := o.loadFence(r, decision)
 	if err != nil {
 		return nil, nil, target.Status(err)
 	}
 	if old.Epoch == 0 && r.Epoch == 0 {
-		return o.t.Connect(ctx, conn, r)
+		return o.acceptMDT(ctx, conn, r, decision)
 	}
-	others := slices.DeleteFunc(o.t.Exports(), func(x *target.Export) bool {
-		return x.Kind != rpc.KindMDT || peerOf(x).group != r.Group || x.UUID == [16]byte(r.Uuid)
-	})
 	next, ok := old.admit(r, slices.ContainsFunc(others, (*target.Export).Connected))
 	if !ok {
 		return o.refuseMDT(old, r)
 	}
-	dev := o.o.Device
-	stored := dev.Last() // An earlier attempt may have published the fence.
 	if next != old {
-		tx := dev.Begin(env.New())
+		tx := o.o.Device.Begin(env.New())
 		tx.Put(tableMeta, fenceKey(r.Group), next.encode())
-		if stored, err = target.Publish(dev, tx); err != nil {
+		if _, err := target.Publish(o.o.Device, tx); err != nil {
 			return nil, nil, target.Status(err)
 		}
 	}
 	for _, x := range others {
 		o.t.Retire(x, fmt.Sprintf("the MDT has started again, with epoch %d", next.Epoch))
 	}
-	session, reply, err := o.t.Connect(ctx, conn, r) // The new export and the fence share one commit.
-	if err != nil {
-		return nil, nil, err
-	}
-	peerOf(session.(*target.Export)).group = r.Group
-	if err := dev.WaitCommitted(ctx, stored); err != nil {
-		session.Disconnected(conn)
-		return nil, nil, target.Status(err)
-	}
-	return session, reply, nil
+	return o.acceptMDT(ctx, conn, r, decision)
 }
 
-// loadFence reads a group's fence. A damaged one counts as absent, since the OST could otherwise serve no MDT; the next epoch replaces it.
-func (o *OST) loadFence(group uint32) (Fence, error) {
-	key := fenceKey(group)
+// loadFence returns the fence that an MDT has to pass. A damaged one is replaced only by an MDT that has proved to be the latest.
+func (o *OST) loadFence(r *wirepb.ConnectRequest, d incarnation.Decision) (Fence, error) {
+	key := fenceKey(r.Group)
 	v, err := o.o.Device.Get(env.New(), tableMeta, key)
-	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrDamaged) {
+	if d.Forked || errors.Is(err, store.ErrNotFound) {
+		return Fence{}, nil
+	}
+	if err != nil && !errors.Is(err, store.ErrDamaged) {
 		return Fence{}, fmt.Errorf("ost: %s: reading the epoch of its MDT: %w", o.o.Name, err)
 	}
-	f, _ := DecodeFence(key, v)
+	f, sound := DecodeFence(key, v)
+	if sound && !f.Replicated && isReplicated(r) && d.Descends && !o.standing.current().mdt.IsZero() {
+		return Fence{}, nil // A snapshot of the first MDS may have raised the epoch before another OST refused it.
+	}
+	if !sound && !o.isLatest(r, d) {
+		return Fence{}, status.Errorf(status.Refused, "%s cannot tell which MDT it serves, since that record is damaged: "+
+			"see that only one MDT runs, then stop the OST and run strake check --repair on it", o.o.Name)
+	}
 	return f, nil
+}
+
+// isLatest reports whether records other than the fence show that an MDT is the one to serve.
+func (o *OST) isLatest(r *wirepb.ConnectRequest, d incarnation.Decision) bool {
+	if r.Proof.GetTakesOver() {
+		return true
+	}
+	if !o.standing.current().mdt.IsZero() {
+		return d.Descends
+	}
+	hasExport := slices.ContainsFunc(o.t.Exports(), func(x *target.Export) bool { return x.Kind == rpc.KindMDT && x.UUID == [16]byte(r.Uuid) })
+	seen := r.Proof.GetOst()
+	knowsLastStart := seen != nil && seen.Incarnation == o.t.Previous()
+	return hasExport || knowsLastStart
 }
 
 // refuseMDT replies to an MDT that f keeps out. An error carries only text, so an MDT that knows epochs gets a reply with the OST's.

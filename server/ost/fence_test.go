@@ -21,6 +21,7 @@ type mdtStart struct {
 	uuid       byte
 	group      uint32
 	replicated bool
+	proof      *wirepb.Proof
 }
 
 // connectAs connects an MDT that ignores a refusal in the reply, and sends its requests all the same.
@@ -28,6 +29,7 @@ func (n *node) connectAs(s mdtStart) (*peer, error) {
 	p := &peer{n: n, i: must(rpc.NewImport(rpc.ImportOptions{
 		Transport: n.pipe, Addresses: []string{"oss"}, FSName: "strake", Target: name, UUID: [16]byte{s.uuid}, Kind: rpc.KindMDT,
 		PrepareConnect: func(r *wirepb.ConnectRequest) {
+			r.Proof = s.proof
 			if r.Epoch, r.Group = s.epoch, s.group; s.replicated {
 				r.Features = uint64(wire.FeatureFence)
 			}

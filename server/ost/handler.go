@@ -81,6 +81,9 @@ func (s *scratch) fresh() *wirepb.Object {
 
 // Serve implements target.Handler.
 func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
+	if h.o.standing.outdated.Load() && !servedWhileOutdated(c.Header.Op) {
+		return h.o.errNotAdmitted()
+	}
 	switch c.Header.Op {
 	case wire.OpRead:
 		return h.o.serveRead(e, x, c)
@@ -95,6 +98,9 @@ func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 	case wire.OpAdvise:
 		return h.o.serveAdvise(e, c)
 	case wire.OpStatfs:
+		if x.Kind == rpc.KindMDT {
+			h.o.mdtPolls.Add(1)
+		}
 		return h.o.serveStatfs(e, c)
 	case wire.OpHeal:
 		return h.o.serveHeal(e, x, c)
@@ -112,7 +118,7 @@ func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return h.o.serveFallocate(e, x, c)
 	case wire.OpEnqueue, wire.OpConvert, wire.OpCancel, wire.OpProlong:
 		return h.o.serveLocks(e, x, c)
-	case wire.OpObjectSetattr, wire.OpPrecreate, wire.OpDestroy, wire.OpQuotaSlave:
+	case wire.OpObjectSetattr, wire.OpPrecreate, wire.OpDestroy, wire.OpQuotaSlave, wire.OpProve:
 		if x.Kind != rpc.KindMDT {
 			return status.Errorf(status.Perm, "%s: %v is for metadata targets", h.o.o.Name, c.Header.Op)
 		}
@@ -127,6 +133,8 @@ func (h handler) serveMDT(e *env.Env, c *rpc.Call) error {
 		return h.o.serveSetattr(e, c)
 	case wire.OpPrecreate:
 		return h.o.servePrecreate(e, c)
+	case wire.OpProve:
+		return h.o.serveProve(e, c)
 	case wire.OpQuotaSlave:
 		return h.o.serveQuota(e, c)
 	}

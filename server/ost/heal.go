@@ -75,6 +75,10 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	default:
 		err = o.healObject(e, x, c, m, r)
 	}
+	if isOutdated(err) { // The healer replaces a missing object if another copy has the data, and never reads it.
+		r.Missing, r.Waiting = true, false
+		err = nil
+	}
 	moved := h.moverRead.Load()
 	r.Load = h.load.Load() + (uint64(o.ReadBytes())-moved)>>16
 	h.mu.Lock()

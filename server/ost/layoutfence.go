@@ -70,7 +70,7 @@ func (h *healing) takeRefusals() (list []*wirepb.FenceRefusal) {
 
 // raiseFence publishes the fence that a HOLD asks for. The next commit covers it.
 func (o *OST) raiseFence(e *env.Env, id fid.ObjectID, m *wirepb.HealRequest) error {
-	ob, err := o.acquire(e, id, ioShared)
+	ob, err := o.acquireAny(e, id, ioShared)
 	if ob == nil {
 		return err
 	}

@@ -268,7 +268,7 @@ func (s objects) LVB(e *env.Env, id fid.ObjectID, v *ldlm.LVB) error {
 	ob := o.cache.get(id)
 	defer o.cache.put(ob)
 	if o.lvbFromMemory(ob, v) {
-		return nil
+		return o.refuseOutdated(ob)
 	}
 	there, err := o.load(e, ob)
 	if err != nil {
@@ -276,6 +276,9 @@ func (s objects) LVB(e *env.Env, id fid.ObjectID, v *ldlm.LVB) error {
 	}
 	if !there {
 		return status.NotExist
+	}
+	if err := o.refuseOutdated(ob); err != nil {
+		return err
 	}
 	ob.mu.Lock()
 	defer ob.mu.Unlock()

@@ -12,6 +12,8 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/store"
@@ -42,6 +44,7 @@ func loseTables(t *testing.T, tables []string, crash bool) {
 	if f.ok(f.c.sync(0)); crash {
 		f.device.Crash()
 	}
+	seen := &wirepb.Position{Incarnation: f.ost.Instance(), Committed: uint64(f.ost.Committed())}
 	f.restart(func() {
 		for _, table := range tables {
 			f.loseKeys(table, nil, nil)
@@ -51,7 +54,11 @@ func loseTables(t *testing.T, tables []string, crash bool) {
 	if slices.Equal(tables, []string{"sums"}) {
 		f.wantLedger(scrub.KindRecord)
 	}
-	mdt := f.mdt()
+	if slices.Contains(tables, "ost_meta") { // A damaged fence is not an absent one.
+		_, err := f.connectAs(mdtStart{epoch: 1, uuid: 9, proof: &wirepb.Proof{}})
+		wantKind(t, err, status.Refused)
+	}
+	mdt := must(f.connectAs(mdtStart{uuid: 1, proof: &wirepb.Proof{Ost: seen}}))
 	if last := must(mdt.precreate(0)); last != 8 {
 		t.Fatalf("the last object is %d", last)
 	}

@@ -69,6 +69,19 @@ const (
 // acquire returns an object that is referenced, locked in mode and loaded; the caller gives it to release with the same mode.
 // The object is nil, and nothing is held, if it has neither file nor record, or if there is an error.
 func (o *OST) acquire(e *env.Env, id fid.ObjectID, mode ioMode) (*object, error) {
+	ob, err := o.acquireAny(e, id, mode)
+	if ob == nil {
+		return nil, err
+	}
+	if err := o.refuseOutdated(ob); err != nil {
+		o.release(ob, mode)
+		return nil, err
+	}
+	return ob, nil
+}
+
+// acquireAny is acquire that takes an outdated object too.
+func (o *OST) acquireAny(e *env.Env, id fid.ObjectID, mode ioMode) (*object, error) {
 	ob := o.lockObject(id, mode)
 	if exists, err := o.load(e, ob); !exists {
 		o.release(ob, mode)

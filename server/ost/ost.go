@@ -68,6 +68,8 @@ type Options struct {
 	Accounts Accounts
 	// SwitchAccounting enters the parameter quota_accounting, for benchmarks.
 	SwitchAccounting bool
+	// AwaitMDT keeps clients out until the MDT has confirmed that the data directory is current.
+	AwaitMDT bool
 }
 
 // CommitEveryDefault is how long a client has to keep its copy of what it wrote. A flush each two seconds keeps the host's
@@ -98,9 +100,13 @@ type OST struct {
 	segments, pendings, nearEnvs, scrubBuffers sync.Pool
 	dirtySegments                              atomic.Int64
 
-	limits  limits
-	permits permits
-	healing healing
+	limits   limits
+	permits  permits
+	healing  healing
+	standing standing
+	// mdtPolls counts the MDT's STATFS requests. baselineDue is the uptime from which an idle OST stores a baseline again.
+	mdtPolls    atomic.Uint64
+	baselineDue atomic.Int64
 	// degraded is an administrator's word, or that of a script which watches the disks: new files are to avoid the OST.
 	degraded atomic.Bool
 	// cachedMiB and readCachedMiB are the parameters write_cache_max_mb and read_cache_max_mb.
@@ -193,8 +199,21 @@ func New(ctx context.Context, o Options) (*OST, error) {
 		return nil, fmt.Errorf("ost: %s: starting: %w", o.Name, err)
 	}
 	// The device's start count, in the upper bits, is new with each start and now on disk: no number is given twice.
-	s.seq.Store(uint64(n) >> store.CountBits << store.CountBits)
+	// A directory that was put back to an earlier state has gone on above that count.
+	s.seq.Store(max(uint64(n)>>store.CountBits<<store.CountBits, s.standing.unusedTransnos()))
 	s.start = s.seq.Load()
+	if err := s.serve(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// serve starts the target and the commit loop of an OST that has recovered.
+func (s *OST) serve() (err error) {
+	o := s.o
+	if !o.AwaitMDT {
+		s.standing.admit()
+	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.openLocks()
 	s.t, err = target.New(target.Options{
@@ -203,17 +222,19 @@ func New(ctx context.Context, o Options) (*OST, error) {
 		NewExport: s.newExport, ConnectReply: s.connectReply, Connected: s.connected, Disconnected: s.disconnected,
 		LockTimeout: func() time.Duration { return s.locks.Namespace().Limits().LockTimeout }, ReplayWindow: o.ReplayWindow, Noticed: o.Noticed,
 		Committed: func() wire.Transno { return wire.Transno(s.committed.Load()) }, Flush: s.flushReplayed, Guard: o.Guard,
+		Admitted: s.standing.admission(), First: wire.Transno(s.start),
 	})
 	if err != nil {
 		s.cancel()
 		s.locks.Close()
-		return nil, err
+		return err
 	}
+	s.standing.begin(s.t.Instance(), s.start)
 	s.openNear()
 	s.o.Memory.Join(&s.cache)
 	s.register()
 	s.done.Go(s.commitLoop)
-	return s, nil
+	return nil
 }
 
 // open makes an OST that has read its ledger and nothing else.
@@ -267,6 +288,11 @@ func (o *OST) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequ
 	if r.Kind == rpc.KindMDT && !r.Bulk { // A bulk connection only joins an export.
 		return o.connectMDT(ctx, conn, r)
 	}
+	if r.Kind != rpc.KindMDT && o.o.AwaitMDT {
+		if err := o.admitClient(ctx, conn, r); err != nil {
+			return nil, nil, err
+		}
+	}
 	return o.t.Connect(ctx, conn, r)
 }
 
@@ -285,10 +311,16 @@ func (o *OST) Newest() uint64 { return o.seq.Load() }
 // Committed is the newest number that is on disk with all before it.
 func (o *OST) Committed() wire.Transno { return wire.Transno(o.committed.Load()) }
 
-// State is what the target reports of itself: "serving", "full" when new files should avoid it, "stopped".
+// State is what the target reports of itself: "serving", "full" when new files should avoid it, "outdated", "unconfirmed", "stopped".
 func (o *OST) State() string {
 	if o.failure() != nil {
 		return "stopped"
+	}
+	if o.standing.outdated.Load() {
+		return "outdated"
+	}
+	if o.unconfirmed() {
+		return "unconfirmed"
 	}
 	if f := o.space.now(); f.Avail < max(f.Total/1000, fullBytes) {
 		return "full"
@@ -343,6 +375,7 @@ func (o *OST) closeClean(ctx context.Context) error {
 	}
 	o.activeMu.Unlock()
 	putWhole(tx, o.pubEnv, true, o.committed.Load(), time.Now())
+	o.standing.put(tx, 0, o.standing.nextBaseline())
 	n, err := target.Publish(o.o.Device, tx)
 	o.pubMu.Unlock()
 	if err == nil {

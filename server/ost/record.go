@@ -60,6 +60,7 @@ type record struct {
 	adopted      bool          // it was made from the file, in the place of a lost one
 	lostFile     bool          // lost stems from the loss of the whole file
 	unverifiable bool          // lost stems from a mismatch with the file's digest
+	outdated     bool          // see outdated.go
 	lost         extent.Extent // bytes that the file once lacked; a segment without a record is lost there
 	mtime, atime attr.Time
 	ctime        attr.Time
@@ -76,7 +77,7 @@ type charge struct {
 //
 //	  0  1  version
 //	  1  1  flags: 1 uid, gid and project are known; 2 there may be space behind the end that a client has asked for;
-//	        4 unsure; 8 lostFile; 16 adopted; 32 unverifiable
+//	        4 unsure; 8 lostFile; 16 adopted; 32 unverifiable; 64 outdated
 //	  2  2  0
 //	  4  4  uid
 //	  8  4  gid
@@ -108,6 +109,7 @@ const (
 	recordLostFile = 8
 	recordAdopted  = 16
 	recordMismatch = 32
+	recordOutdated = 64
 	recordLostSize = recordSize + 16
 )
 
@@ -140,6 +142,9 @@ func (r *record) put(b []byte) {
 	}
 	if r.adopted {
 		b[1] |= recordAdopted
+	}
+	if r.outdated {
+		b[1] |= recordOutdated
 	}
 	if r.summed {
 		be.PutUint32(b[36:], 1)
@@ -199,6 +204,7 @@ func (r *record) parse(b []byte) error {
 	if b[0] > 2 {
 		r.host, r.ahead = be.Uint64(b[120:]), b[1]&recordAhead != 0
 		r.summed, r.unsure, r.adopted = be.Uint32(b[36:]) == 1, b[1]&recordUnsure != 0, b[1]&recordAdopted != 0
+		r.outdated = b[1]&recordOutdated != 0
 		if gap := (extent.Extent{Start: number(b, recordSize), End: number(b, recordSize+8)}); !gap.Empty() {
 			r.lost, r.lostFile, r.unverifiable = gap, b[1]&recordLostFile != 0, b[1]&recordMismatch != 0
 		}

@@ -103,6 +103,10 @@ func (o *OST) recover(ctx context.Context, all bool) (lastRun, error) {
 			return last, fmt.Errorf("looking at objects after a crash: %w", err)
 		}
 	}
+	tablesLost := last.marksLost && o.group(0).last.Load() > 0 // A new device has no objects.
+	if err := o.standing.load(o.o.Device, committed, last.rolledBack || tablesLost); err != nil {
+		return last, fmt.Errorf("reading the tables: %w", err)
+	}
 	if last.unsummed {
 		err = o.listUnsummed(env.New(), fid.ObjectID{})
 	}
@@ -242,6 +246,7 @@ func (o *OST) saveStart(clean bool) (store.Transno, error) {
 		tx.Put(tableGroups, binary.BigEndian.AppendUint32(nil, id), putGroup(e.Alloc(groupSize), g.last.Load(), g.fresh.Load()))
 	}
 	putWhole(tx, e, clean, o.committed.Load(), time.Now())
+	o.standing.put(tx, 0, 0)
 	return target.Publish(o.o.Device, tx)
 }
 

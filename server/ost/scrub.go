@@ -204,6 +204,9 @@ func (st *step) visit(id fid.ObjectID, fn func(ob *object, from readerAt) error)
 	}()
 	there, err := o.load(st.e, ob)
 	if there {
+		if err := o.refuseOutdated(ob); err != nil {
+			return err
+		}
 		from := pastCache(ob.h)
 		defer from.close()
 		if from.unlinked { // Its bytes will go when the OST closes it.
@@ -366,7 +369,7 @@ func (st *step) findFileAgain(id fid.ObjectID) error {
 	if o.cache.look(id) == nil {
 		return nil
 	}
-	ob, err := o.acquire(st.e, id, ioExclusive)
+	ob, err := o.acquireAny(st.e, id, ioExclusive)
 	if ob == nil {
 		return err
 	}

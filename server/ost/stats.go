@@ -62,8 +62,9 @@ func (o *OST) register() {
 	r.Table("obdfilter."+o.o.Name, "The object cache.", o.cache.tableStats)
 	r.Func(base+"idle_handles", "Objects that nobody uses with a file kept open.", o.cache.handles)
 	o.registerLimits()
+	o.registerOutdated(base)
 	o.registerStream(base)
-	r.Text(base+"state", "serving, full or stopped.", o.State)
+	r.Text(base+"state", "serving, full, outdated, unconfirmed or stopped.", o.State)
 	r.Param(base+"degraded", "1: new files avoid the OST while others have room, as during the rebuild of a RAID.", func() string {
 		if o.degraded.Load() {
 			return "1"

@@ -132,6 +132,10 @@ func (t *Target) end(x *Export, evicted bool, why string) bool {
 
 // evictLoop ends the exports whose clients stay away, or are silent.
 func (t *Target) evictLoop() {
+	if !t.awaitAdmitted() {
+		return
+	}
+	admitted := time.Now()
 	tick := time.NewTicker(max(t.o.EvictAfter/8, time.Millisecond))
 	defer tick.Stop()
 	for left := t.leaseLeft(); ; {
@@ -148,7 +152,7 @@ func (t *Target) evictLoop() {
 		left = t.leaseLeft()
 		for _, x := range t.Exports() {
 			t.evictDeferred(x)
-			if x.aloneFor() >= t.o.EvictAfter {
+			if min(x.aloneFor(), time.Since(admitted)) >= t.o.EvictAfter {
 				t.Evict(x, "no connection for "+t.o.EvictAfter.String())
 			} else if x.silentFor(time.Now()) >= t.o.EvictAfter {
 				t.Evict(x, "nothing heard of it for "+t.o.EvictAfter.String())

@@ -153,7 +153,7 @@ func (t *Target) restore() error {
 		tx.Delete(t.o.Clients, pointKey)
 	}
 	n, err := Publish(t.o.Device, tx)
-	t.recovery.first = wire.Transno(n)
+	t.recovery.first = max(wire.Transno(n), t.o.First)
 	if t.instance == last+1 {
 		// The clock is behind that of an earlier start, so the next start would take the same instance unless this one is on disk. A client
 		// that had replayed to this start would then not replay again.

@@ -101,6 +101,11 @@ func (r *recovery) told() bool { return r.t.o.Noticed != nil && r.t.o.Noticed() 
 
 // run does what the window decides, until it is over.
 func (r *recovery) run() {
+	if r.t.o.Admitted != nil && r.t.awaitAdmitted() {
+		r.mu.Lock()
+		r.w.enter(time.Now(), r.w.at)
+		r.mu.Unlock()
+	}
 	e := env.New()
 	for {
 		if r.t.serving() != nil { // Nobody is evicted any more, so the window must stay open for the next start.

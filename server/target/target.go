@@ -81,6 +81,10 @@ type Options struct {
 	// Successor says that the previous start may have run on another host, and that its clients may not have noticed its end. No client of
 	// that start is evicted before it has reconnected or its lease has run out (lease.go).
 	Successor bool
+	// Admitted is closed when clients can connect; nil: at once. Their time to come back begins then.
+	Admitted <-chan struct{}
+	// First is where this start's transnos begin, if that may be above the device's.
+	First wire.Transno
 	// Committed is the last_committed of replies; nil takes the device's.
 	Committed func() wire.Transno
 	// MaxInFlight is told to clients; 0 is 16.
@@ -156,11 +160,27 @@ func New(o Options) (*Target, error) {
 	return t, nil
 }
 
+// awaitAdmitted waits for Options.Admitted, and returns false if the target closes first.
+func (t *Target) awaitAdmitted() bool {
+	if t.o.Admitted == nil {
+		return true
+	}
+	select {
+	case <-t.o.Admitted:
+		return true
+	case <-t.stop:
+		return false
+	}
+}
+
 // Name is the target's name.
 func (t *Target) Name() string { return t.o.Name }
 
 // Instance changes with each start of the target.
 func (t *Target) Instance() uint64 { return t.instance }
+
+// Previous is the Instance of the start before this one, or 0.
+func (t *Target) Previous() uint64 { return t.previous }
 
 // First is the first transno that this start of the target has published.
 func (t *Target) First() wire.Transno { return t.recovery.first }

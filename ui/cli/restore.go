@@ -39,6 +39,8 @@ evicted and connect anew. So that nothing else is lost, the restored target give
 given since, and the OSTs keep the objects that it does not know until it is told with 'lctl restored': destroy them, or have
 'strake check' find whose they were first.
 
+FILE may also be the data directory of a stopped MDT that is older than its OSTs, such as a snapshot. It is left as it is.
+
 --check reads the file and says what it is, and restores nothing.`
 
 // NewRestore returns the restore command.

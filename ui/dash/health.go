@@ -58,6 +58,10 @@ func remedy(state string) string {
 		return "Its disk has no room for the next commit. Remove something else from that disk, or enlarge it. Nothing is lost, and it goes on by itself."
 	case StateUnreachable:
 		return "Check that its process runs and that its address can be reached. Calls that need it wait and go on by themselves."
+	case stateUnconfirmed:
+		return unconfirmedRemedy
+	case stateOutdated:
+		return outdatedRemedy
 	case StateStopped:
 		return "Start it again with lctl target_start DIR on its host; on a new disk add --replace."
 	case StateSlow, StateHung:
@@ -135,6 +139,7 @@ func judgeTarget(t *targetView) []finding {
 		}
 	}
 	found = append(found, judgeIntegrity(t)...)
+	found = append(found, judgeDirectory(t)...)
 	if t.Inodes != nil && (t.Kind != "MDT" || t.State != StateFull) { // A full MDT has no inodes left either.
 		used := 100 - float64(t.Inodes.Free)/float64(t.Inodes.Total)*100
 		if tone := fullTone(used); tone != toneOK {

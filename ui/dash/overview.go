@@ -92,6 +92,8 @@ type targetView struct {
 	DamagedFiles  uint64 `json:"damagedFiles,omitempty"`
 	DamagedRanges uint64 `json:"damagedRanges,omitempty"`
 	ScrubOverdue  bool   `json:"scrubOverdue,omitempty"`
+	RolledBack    bool   `json:"rolledBack,omitempty"`
+	Duplicate     string `json:"duplicate,omitempty"`
 	// Bytes per second since the second before; only for targets of this process.
 	ReadPerSec  *float64 `json:"readPerSec,omitempty"`
 	WritePerSec *float64 `json:"writePerSec,omitempty"`
@@ -166,6 +168,7 @@ func targetOf(t Target, passed time.Duration) targetView {
 		Name: t.Name, Kind: t.Kind, Index: t.Index, State: t.State, Tone: toneOf(t.State), Reason: printable(t.Reason), away: t.Away,
 		Address: t.Address, SinceMs: unixMilli(t.Since), AgeMs: age.Milliseconds(), Stale: age > StaleAfter,
 		DamagedFiles: t.DamagedFiles, DamagedRanges: t.DamagedRanges, ScrubOverdue: t.ScrubOverdue, FailureDomain: printable(t.FailureDomain),
+		RolledBack: t.RolledBack, Duplicate: printable(t.Duplicate),
 		Down: t.Age > StaleAfter || t.State == StateUnreachable, host: printable(hostOfServer(t.Server)),
 	}
 	if t.TotalBytes > 0 {

@@ -41,6 +41,10 @@ type Target struct {
 	DamagedFiles, DamagedRanges uint64
 	ScrubOverdue                bool
 
+	// RolledBack and Duplicate are those of wirepb.Target.
+	RolledBack bool
+	Duplicate  string
+
 	Age time.Duration // since the last report of this target
 }
 

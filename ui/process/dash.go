@@ -122,6 +122,7 @@ func (v *viewer) target(t *wirepb.Target) dash.Target {
 	d := dash.Target{
 		Name: string(t.Name), Kind: "OST", Index: int(t.Index), State: string(t.State), Address: server.Place(t),
 		Age: time.Duration(t.AgeMsec) * time.Millisecond, FailureDomain: string(t.FailureDomain), Server: string(t.Server),
+		RolledBack: t.RolledBack, Duplicate: string(t.Duplicate),
 		Reason: string(t.Reason), Away: t.Away,
 	}
 	if t.Kind == mgc.KindMDT {

@@ -43,6 +43,7 @@ func (t *Txn) SetLayout(n *record.Inode, encoded []byte) {
 		t.SetHealEntry(n.FID, 0)
 	}
 	n.Layout, t.layouts = encoded, append(t.layouts, c)
+	n.ObjectsChanged = true
 }
 
 // HealEntry returns a file's entry in the heal queue, 0 if it has none. One that cannot be read counts as record.HealCompare.

@@ -83,6 +83,10 @@ func (t *Txn) Put(n *record.Inode) {
 		return
 	}
 	n.Own = record.Stamp{Client: n.Own.Followed(t.Client, t.NS.KV.Committed())}
+	if n.ObjectsChanged {
+		t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n), record.AtOwnStamp, record.AtContentStamp)
+		return
+	}
 	t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n), record.AtOwnStamp)
 }
 
@@ -108,6 +112,8 @@ func (t *Txn) PutAtime(n *record.Inode) {
 func (t *Txn) PutReported(n *record.Inode, stamped bool) {
 	if stamped {
 		t.Put(n)
+	} else if n.ObjectsChanged {
+		t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n), record.AtContentStamp)
 	} else {
 		t.Tx.Put(t.NS.Tables.Inode, t.key(n.FID), t.encode(n))
 	}

@@ -116,6 +116,7 @@ func (t *Txn) ApplyReport(n *record.Inode, r *SizeReport, st WriterState) (chang
 	if r.Mtime.Nsec < 1e9 && r.Atime.Nsec < 1e9 {
 		t.reportTimes(n, r)
 	}
+	n.NoteReport(&was)
 	return n.Attr != was
 }
 

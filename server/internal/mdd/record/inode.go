@@ -91,7 +91,7 @@ const (
 //	 84 12  btime
 //	 96  8  own stamp: transno of the last change of the inode itself
 //	104  8  own stamp: client
-//	112  8  content stamp of a directory: transno of the last change of its entries
+//	112  8  content stamp: transno of the last change of a directory's entries; since format 5 also of a file's layout or data
 //	120  8  content stamp: client
 //	128     sections, each: 1 number, v length, bytes; ascending numbers:
 //	        0 layout, 1 default layout of a directory, 2 symlink target, 3 access ACL, 4 default ACL (both as xattrs),
@@ -102,9 +102,11 @@ type Inode struct {
 	State uint8
 	// Unread marks a stand-in for an inode whose record cannot be read. It is never stored.
 	Unread bool
+	// ObjectsChanged asks the next put of a file to stamp Content. It is never stored.
+	ObjectsChanged bool
 	// Entries counts a directory's entries.
 	Entries uint64
-	// Own stamps the last change of the inode itself, Content that of a directory's entries.
+	// Own stamps the last change of the inode itself, Content that of a directory's entries, or of a file's layout or data.
 	Own, Content Stamp
 
 	// The sections, of which an absent one is empty. Layouts are encoded as package layout does it.
@@ -402,3 +404,10 @@ func ClearSizeValid(v []byte) { v[1] &^= StateSizeValid }
 
 // IsNewer reports whether an inode or entry record was written by a later version.
 func IsNewer(v []byte) bool { return len(v) > 0 && v[0] > max(InodeVersion, direntVersion) }
+
+// NoteReport sets ObjectsChanged if a size report, which found the attributes was, has told of writes.
+func (n *Inode) NoteReport(was *attr.Attr) {
+	if n.SizeValid && (!was.SizeValid || was.Mtime != n.Mtime) {
+		n.ObjectsChanged = true
+	}
+}

@@ -1,0 +1,23 @@
+// Package incarnation tells a target's current data directory from an older copy of it, such as a snapshot or a clone.
+//
+// A directory cannot know by itself that it is old, so the MDT and each OST store each other's position.
+//
+// Words:
+//
+//   - incarnation: one start of a target, named by a number that no other start has.
+//   - position: an incarnation, and a transno that it has committed.
+//   - history: the last position of every incarnation that has run on a directory. It is committed together with the data.
+//   - outdated: a directory whose history lacks a position that somebody else has seen.
+//   - admitted: an OST's incarnation whose position the MDT has committed.
+//   - baseline: a transno of the MDT, stored by an OST. The OST's directory has the data of every file that has not changed since.
+//
+// Invariant: a target states a position only when its history on disk contains it. A crash therefore never makes a directory outdated.
+//
+// Invariant: an OST serves clients only when it is admitted. Every copy from before that start is therefore outdated.
+//
+// Invariant: an outdated OST is admitted only when each object that may have changed since its baseline is a stale copy, or is refused.
+//
+// Invariant: an OST serves no request of an outdated MDT. Only a restore or a force lets an MDT take over OSTs that have seen a later one.
+//
+// Judge makes the decision. server/ost/standing.go and server/osp/prove.go are the two ends of the protocol.
+package incarnation

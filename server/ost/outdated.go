@@ -1,0 +1,143 @@
+package ost
+
+import (
+	"errors"
+	"strconv"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/target"
+	"github.com/strakefs/strake/store"
+)
+
+// This file is about objects that may have missed writes because the OST was put back to an earlier state, and that have no current copy.
+// They keep their bytes, and give EIO until they are destroyed or an administrator accepts them.
+
+// refuseOutdated lists an outdated object as damaged and returns the error for it. It returns nil for any other object.
+func (o *OST) refuseOutdated(ob *object) error {
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
+	if !ob.rec.outdated {
+		return nil
+	}
+	return o.reportLocked(ob, scrub.KindOutdated, 0, "the OST was put back to an earlier state, and the file may have changed since")
+}
+
+func isOutdated(err error) bool {
+	damage, ok := errors.AsType[*damageError](err)
+	return ok && damage.entry.Kind == scrub.KindOutdated
+}
+
+// markOutdated publishes that an object is outdated. One that the directory lacks gets a record, as if its file were lost.
+func (o *OST) markOutdated(e *env.Env, m *wirepb.OutdatedObject) error {
+	id, err := objectOf(m.GetObject())
+	if err != nil {
+		return err
+	}
+	owner := fid.FID{Seq: fid.Seq(m.Object.OwnerSeq), OID: m.Object.OwnerOid}
+	ob := o.lockObject(id, ioExclusive)
+	defer o.release(ob, ioExclusive)
+	there, err := o.load(e, ob)
+	if err != nil || ob.gone {
+		return err
+	}
+	if !there {
+		if err := o.recordMissing(e, ob, Object{Owner: owner, Stripe: m.Object.Stripe, Size: m.Size}); err != nil {
+			return err
+		}
+	}
+	err = o.editRecord(e, ob, func(r *record) {
+		r.outdated = true
+		r.owner = owner
+		r.stripe = m.Object.Stripe
+	})
+	_ = o.refuseOutdated(ob) // for the list of damaged files
+	o.locks.Namespace().DropLVB(ldlm.ObjectRes(id))
+	return err
+}
+
+// editRecord changes an object's record and publishes it. Precondition: ob.io is held.
+func (o *OST) editRecord(e *env.Env, ob *object, edit func(*record)) error {
+	o.pubMu.Lock()
+	defer o.pubMu.Unlock()
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
+	edit(&ob.rec)
+	tx := o.o.Device.Begin(e)
+	ob.saveLocked(tx, e)
+	_, err := target.Publish(o.o.Device, tx)
+	return err
+}
+
+// acceptOutdated serves all outdated objects as they are from now on, and returns when that is on disk.
+func (o *OST) acceptOutdated() error {
+	if o.standing.outdated.Load() {
+		return o.errNotAdmitted()
+	}
+	var ids []fid.ObjectID
+	collect := func(k, v []byte) bool {
+		var r record
+		if id, err := fid.ObjectFromKey(k); err == nil && r.parse(v) == nil && r.outdated {
+			ids = append(ids, id)
+		}
+		return true
+	}
+	e := env.New()
+	if err := store.ScanReadable(o.o.Device, e, store.Range{Table: tableObjects}, collect, func(*store.Damage) bool { return true }); err != nil {
+		return err
+	}
+	for _, id := range ids {
+		e.Reset()
+		if err := o.acceptObject(e, id); err != nil {
+			return err
+		}
+	}
+	o.standing.rolledBack.Store(false)
+	o.o.Log.Warn("outdated objects are served as they are from now on", "target", o.o.Name, "objects", len(ids))
+	return o.o.Device.WaitCommitted(o.ctx, o.o.Device.Last())
+}
+
+func (o *OST) acceptObject(e *env.Env, id fid.ObjectID) error {
+	if err := o.o.Device.Throttle(o.ctx, true); err != nil {
+		return err
+	}
+	ob, err := o.acquireAny(e, id, ioExclusive)
+	if ob == nil {
+		return err
+	}
+	defer o.release(ob, ioExclusive)
+	entry := scrub.Key{Kind: scrub.KindOutdated, Object: id}
+	err = o.editRecord(e, ob, func(r *record) {
+		r.outdated = false
+		entry.File = r.owner
+	})
+	o.ledger.Forget(entry)
+	return err
+}
+
+// registerOutdated enters the parameters outdated and baseline.
+func (o *OST) registerOutdated(base string) {
+	listed := func() string {
+		count := 0
+		for _, entry := range o.ledger.Entries() {
+			if entry.Kind == scrub.KindOutdated {
+				count++
+			}
+		}
+		return strconv.Itoa(count)
+	}
+	accept := func(text string) error {
+		if text != "accept" {
+			return status.Errorf(status.Invalid, "%q: the only value is accept", text)
+		}
+		return o.acceptOutdated()
+	}
+	const help = "Objects that are listed as outdated after a rollback of the OST. Set to accept, it serves their old contents."
+	o.o.Stats.Param(base+"outdated", help, listed, accept)
+	baseline := func() int64 { return int64(o.standing.current().Baseline) }
+	o.o.Stats.Func(base+"baseline", "The MDT's transno up to which the data directory has the data of all closed files.", baseline)
+}

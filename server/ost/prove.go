@@ -1,0 +1,263 @@
+package ost
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/incarnation"
+	"github.com/strakefs/strake/server/target"
+	"github.com/strakefs/strake/store"
+)
+
+// This file serves the requests by which the OST proves that it is current: see package incarnation.
+
+const (
+	// admissionWait is how long a client's CONNECT waits for the OST's admission before the client is told to try again.
+	admissionWait = 2 * time.Second
+	// unconfirmedAfter is when a missing admission becomes the OST's state.
+	unconfirmedAfter = 10 * time.Second
+	// duplicateWait is how long a connected MDT has to show that it runs when another one connects. It polls every second.
+	duplicateWait = 3 * time.Second
+	// idleBaselineEvery is how often an OST without writes commits only to store a new baseline.
+	idleBaselineEvery = 5 * time.Second
+)
+
+// RolledBack reports whether this start of the OST has found its directory outdated.
+func (o *OST) RolledBack() bool { return o.standing.rolledBack.Load() }
+
+// unconfirmed reports whether the OST has waited for its admission longer than a start takes.
+func (o *OST) unconfirmed() bool {
+	select {
+	case <-o.standing.admission():
+		return false
+	default:
+		return time.Since(o.healing.started) > unconfirmedAfter
+	}
+}
+
+// saveStanding publishes the standing. baseline is as for standing.put.
+func (o *OST) saveStanding(baseline uint64) (store.Transno, error) {
+	o.pubMu.Lock()
+	defer o.pubMu.Unlock()
+	tx := o.o.Device.Begin(env.New())
+	o.standing.put(tx, 0, baseline)
+	n, err := target.Publish(o.o.Device, tx)
+	return n, target.Status(err)
+}
+
+func isReplicated(r *wirepb.ConnectRequest) bool {
+	return wire.Features(r.Features).Has(wire.FeatureFence)
+}
+
+// judgeMDT decides on the proof in an MDT's CONNECT. others are the exports of other starts of that MDT.
+func (o *OST) judgeMDT(ctx context.Context, r *wirepb.ConnectRequest, others []*target.Export) (d incarnation.Decision, err error) {
+	if r.Proof == nil {
+		if !o.standing.current().mdt.IsZero() {
+			err = status.Errorf(status.Refused, "%s has served a newer version of this MDT, so this one is from before the upgrade: stop it", o.o.Name)
+		}
+		return d, err
+	}
+	d = o.standing.judge(r.Proof, isReplicated(r))
+	// A group's leader needs no such test: only one replica can commit a new start.
+	if !d.Refuses() && !isReplicated(r) && !r.Proof.TakesOver && o.isPolled(ctx, others) {
+		d.Verdict = wirepb.ConnectReply_MDT_DUPLICATE
+	}
+	return d, ctx.Err()
+}
+
+// isPolled waits to see whether one of the exports belongs to an MDT that still runs. A connection alone may be that of a host without power.
+func (o *OST) isPolled(ctx context.Context, exports []*target.Export) bool {
+	ctx, cancel := context.WithTimeout(ctx, duplicateWait)
+	defer cancel()
+	enough := o.mdtPolls.Load() + 2 // One may have been on its way.
+	for o.mdtPolls.Load() < enough {
+		if ctx.Err() != nil || !slices.ContainsFunc(exports, (*target.Export).Connected) {
+			return false
+		}
+		time.Sleep(duplicateWait / 100)
+	}
+	return true
+}
+
+// acceptMDT connects an MDT that has passed the fence, and returns when the fence and the standing are on disk.
+func (o *OST) acceptMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest, d incarnation.Decision) (rpc.Session, *wirepb.ConnectReply, error) {
+	was := o.standing.current()
+	if r.Proof != nil {
+		o.standing.accept(r.Proof, isReplicated(r), d)
+	}
+	if was.Rollback == 0 && o.standing.outdated.Load() {
+		o.announceOutdated("the MDT")
+	}
+	if was.historyLost && o.o.AwaitMDT {
+		if err := o.skipLostHistory(ctx, 0); err != nil {
+			return nil, nil, err
+		}
+	}
+	stored, err := o.saveStanding(0)
+	if err != nil {
+		return nil, nil, err
+	}
+	session, reply, err := o.t.Connect(ctx, conn, r) // The new export, the fence and the standing share one commit.
+	if err != nil {
+		return nil, nil, err
+	}
+	peerOf(session.(*target.Export)).group = r.Group
+	if err := o.o.Device.WaitCommitted(ctx, stored); err != nil {
+		session.Disconnected(conn)
+		return nil, nil, target.Status(err)
+	}
+	reply.Verdict = d.Verdict
+	if o.standing.outdated.Load() {
+		reply.Verdict = wirepb.ConnectReply_OST_OUTDATED
+	}
+	if r.Proof.GetMdt() == nil { // This MDT stores no positions.
+		o.standing.admit()
+	}
+	return session, reply, nil
+}
+
+// admitClient returns nil when a client or a tool may connect.
+func (o *OST) admitClient(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) error {
+	if err := o.t.CheckConnect(r); err != nil {
+		return err
+	}
+	select {
+	case <-o.standing.admission():
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(admissionWait):
+		return o.errNotAdmitted()
+	}
+	if r.Bulk || r.Kind != rpc.KindClient {
+		return nil
+	}
+	seen := incarnation.Position{Incarnation: r.Instance, Committed: r.LastCommitted}
+	confined := o.o.Guard.Member(conn.Identity(), r.Kind, [16]byte(r.Uuid)).Policy().Confined()
+	if o.standing.checkClient(seen, !confined) {
+		return nil
+	}
+	if !o.standing.outdated.Load() {
+		return status.Errorf(status.Refused, "%s is older than this client has seen it: if the servers were put back on purpose, mount again", o.o.Name)
+	}
+	o.announceOutdated("a client")
+	n, err := o.saveStanding(0)
+	if err != nil {
+		return err
+	}
+	o.o.Device.Hasten(n)
+	return o.errNotAdmitted()
+}
+
+func (o *OST) errNotAdmitted() error {
+	if o.standing.outdated.Load() {
+		return status.Errorf(status.Again, "%s runs on an outdated data directory, and waits until the MDT has found what it lacks", o.o.Name)
+	}
+	return status.Errorf(status.Again, "%s waits for the MDT to confirm that its data directory is current", o.o.Name)
+}
+
+// servedWhileOutdated reports whether an operation neither shows nor changes file data.
+func servedWhileOutdated(op wire.Op) bool {
+	return op == wire.OpProve || op == wire.OpStatfs || op == wire.OpQuotaSlave || op == wire.OpPrecreate || op == wire.OpCancel
+}
+
+// announceOutdated reports that the directory lacks what a witness has seen, and ends the clients' exports.
+func (o *OST) announceOutdated(witness string) {
+	const title = "was put back to an earlier state"
+	cause := witness + " has seen commits that its data directory lacks"
+	o.o.Log.Error(o.o.Name+" "+title+": it serves nothing that has changed since", "cause", cause)
+	o.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: o.o.Name, Title: title, Cause: cause})
+	o.retireClients()
+}
+
+// retireClients ends all exports of clients: what they would replay or reclaim has nothing to stand on.
+func (o *OST) retireClients() {
+	for _, x := range o.t.Exports() {
+		if x.Kind == rpc.KindClient {
+			o.t.Retire(x, "the OST was put back to an earlier state")
+		}
+	}
+}
+
+func (o *OST) serveProve(e *env.Env, c *rpc.Call) error {
+	var m wirepb.ProveRequest
+	if err := c.Decode(&m); err != nil {
+		return err
+	}
+	if m.Rollback != 0 {
+		e.WillWait()
+		if err := o.serveRollback(c.Context(), e, &m); err != nil {
+			return err
+		}
+	}
+	if m.Ost.GetIncarnation() == o.t.Instance() {
+		o.standing.admit()
+	}
+	if m.Mdt != nil {
+		if err := o.followMDT(incarnation.FromWire(m.Mdt)); err != nil {
+			return err
+		}
+	}
+	state := o.standing.current()
+	at := incarnation.Position{Incarnation: o.t.Instance(), Committed: max(o.committed.Load(), o.start)}
+	c.Reply = &wirepb.ProveReply{Ost: at.Wire(), Rollback: state.Rollback, Baseline: state.Baseline}
+	return nil
+}
+
+// followMDT takes the MDT's position. It stores a new incarnation at once, and a new baseline if no commit is coming that would.
+func (o *OST) followMDT(at incarnation.Position) error {
+	was := o.standing.current()
+	o.standing.follow(at, !o.t.Recovering())
+	if at.Incarnation != was.mdt.Incarnation {
+		_, err := o.saveStanding(0)
+		return err
+	}
+	baseline := o.standing.nextBaseline() // Read first: the writes that it vouches for then have their transnos.
+	idle := o.seq.Load() <= max(o.committed.Load(), o.start)
+	uptime := time.Since(o.healing.started)
+	if !idle || baseline <= was.Baseline || uptime < time.Duration(o.baselineDue.Load()) {
+		return nil
+	}
+	o.baselineDue.Store(int64(uptime + idleBaselineEvery))
+	_, err := o.saveStanding(baseline)
+	return err
+}
+
+// serveRollback takes the MDT's findings about an outdated directory, and returns when they are on disk.
+func (o *OST) serveRollback(ctx context.Context, e *env.Env, m *wirepb.ProveRequest) error {
+	if m.Rollback != o.standing.current().Rollback {
+		return status.Errorf(status.Stale, "%s is not in the state that the MDT has examined", o.o.Name)
+	}
+	for _, object := range m.Outdated {
+		if err := o.markOutdated(e, object); err != nil {
+			return target.Status(err)
+		}
+	}
+	if !m.Cleared {
+		return target.Status(o.o.Device.WaitCommitted(ctx, o.o.Device.Last()))
+	}
+	o.retireClients() // One may have passed the gate just before it closed.
+	return o.skipLostHistory(ctx, m.Rollback)
+}
+
+// skipLostHistory goes on with transnos above those that the directory has lost, since clients would take lower ones for committed.
+// It ends a rollback, and returns when that is on disk. Precondition: no client is admitted.
+func (o *OST) skipLostHistory(ctx context.Context, rollback uint64) error {
+	floor := o.standing.unusedTransnos()
+	o.seq.Store(floor)
+	if err := o.waitCommitted(ctx, floor); err != nil { // First, so that no position below the floor is stated once it counts.
+		return err
+	}
+	o.standing.forgive(floor, rollback)
+	n, err := o.saveStanding(0)
+	if err != nil {
+		return err
+	}
+	return target.Status(o.o.Device.WaitCommitted(ctx, n))
+}

@@ -1,0 +1,72 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// This file connects the parts of an MDS that keep outdated and duplicate data directories out: see package incarnation.
+
+// formatPositions is the first format in which the MDT stores positions.
+const formatPositions = 5
+
+func (m *mds) proving() *osp.Proving {
+	return &osp.Proving{
+		Enabled:  func() bool { return m.groupFormat() >= formatPositions },
+		Withdraw: m.withdraw,
+		Refused:  func(err error) { m.n.fail(fmt.Errorf("MDT in %s: %w", m.dir, err)) },
+	}
+}
+
+// withdraw is osp.Proving.Withdraw.
+func (m *mds) withdraw(ctx context.Context, r osp.Rollback) error {
+	stale, refused, err := m.mdt.Healing().Withdraw(ctx, r)
+	if err != nil {
+		return err
+	}
+	name := osp.TargetName(m.n.o.Config.FSName, r.OST)
+	cause := fmt.Sprintf("files that are resynchronised from other copies: %d; files without another copy: %d", stale, refused)
+	m.n.log.Warn(name+" was outdated, and serves again", "resynchronised_files", stale, "files_without_a_copy", refused)
+	m.n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: name, Title: "was outdated, and serves again", Cause: cause})
+	return nil
+}
+
+// checkUnproven is mgs.Options.CheckUnproven.
+func (m *mds) checkUnproven(ost uint32) error {
+	if m.n.mds.Load() != m {
+		return status.Errorf(status.Busy, "the MDT is starting")
+	}
+	return m.objects.CheckUnproven(layout.OSTIndex(ost))
+}
+
+// reachable is mgs.Options.Reachable.
+func (m *mds) reachable(ost uint32) bool {
+	return m.n.mds.Load() != m || m.objects.MayBeServed(layout.OSTIndex(ost))
+}
+
+// confirmedMDT is an MDT that takes clients only after its OSTs have had the chance to find it outdated.
+type confirmedMDT struct {
+	rpc.Target
+	osts *osp.Set
+}
+
+// confirmTime bounds the wait of one CONNECT.
+const confirmTime = 5 * time.Second
+
+// Connect implements rpc.Target.
+func (t confirmedMDT) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
+	limited, cancel := context.WithTimeout(ctx, confirmTime)
+	defer cancel()
+	if t.osts.AwaitConfirmed(limited) {
+		return t.Target.Connect(ctx, conn, r)
+	}
+	return nil, nil, status.Errorf(status.Again, "the MDT waits for its OSTs to confirm that its data directory is current")
+}
