@@ -25,6 +25,11 @@ type leaderService struct {
 
 // Foundation implements replica.Service.
 func (s *leaderService) Foundation(ctx context.Context) (replica.Foundation, error) {
+	s.n.lone.turn.Lock()
+	defer s.n.lone.turn.Unlock()
+	if s.n.lone.offline() {
+		return replica.Foundation{}, status.Errorf(status.Refused, "%s is offline: run lctl target_start on its host first", s.n.mdtName())
+	}
 	m := s.n.running
 	if len(m.dev.Damaged()) > 0 {
 		return replica.Foundation{}, status.Errorf(status.Refused, "the database of %s is damaged: stop it and run strake check --repair first", m.name)
@@ -35,6 +40,7 @@ func (s *leaderService) Foundation(ctx context.Context) (replica.Foundation, err
 	if err != nil {
 		return replica.Foundation{Secret: m.authority.Secret()}, status.Errorf(status.Refused, "%v", err)
 	}
+	s.n.lone.founding = true
 	return replica.Foundation{Device: m.dev, Starts: epoch, Secret: m.authority.Secret()}, nil
 }
 

@@ -214,6 +214,9 @@ func (m *mds) run() {
 	m.link.mgc.Watch(m.applyConfig)
 	m.wait.Go(func() { m.link.reportLoop(m.ctx, m) })
 	m.scrubbing.Go(func() { m.state.scrub.Run(m.ctx) })
+	if m.alone() {
+		m.wait.Go(m.watchLoneDisk)
+	}
 	m.scrubbing.Go(m.announceDamage)
 	m.scrubbing.Go(m.healer.Run)
 	m.scrubbing.Go(func() { m.mdt.Trash().Run(m.ctx) })

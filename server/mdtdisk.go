@@ -14,11 +14,14 @@ import (
 
 func (n *Node) mdtName() string { return mgs.TargetName(n.o.Config.FSName, mgs.KindMDT, 0) }
 
-var errMDTNotStoppable = status.Errorf(status.NotSupport, "an MDT without replicas stops and starts only with its server")
+var errMDTNotStoppable = status.Errorf(status.NotSupport, "an MDT apart from its MGS stops and starts only with its server")
 
 func (n *Node) stopMDT(ctx context.Context) (string, error) {
-	if n.group == nil || !n.group.Replicated() {
+	if n.group == nil {
 		return "", errMDTNotStoppable
+	}
+	if !n.group.Replicated() {
+		return n.mdtName() + " is stopped, and the whole file system waits for it", n.stopLoneMDT()
 	}
 	stopped := "the replica " + n.group.Name() + " of " + n.mdtName() + " is stopped"
 	err := n.group.Stop(ctx)
@@ -29,10 +32,16 @@ func (n *Node) stopMDT(ctx context.Context) (string, error) {
 }
 
 func (n *Node) restartMDT(ctx context.Context, replace bool) error {
-	if n.group == nil || !n.group.Replicated() {
-		return errMDTNotStoppable
+	var err error
+	switch {
+	case n.group == nil:
+		err = errMDTNotStoppable
+	case n.group.Replicated():
+		err = n.group.Restart(ctx, replace)
+	default:
+		err = n.restartLoneMDT(ctx)
 	}
-	if err := n.group.Restart(ctx, replace); err != nil {
+	if err != nil {
 		return err
 	}
 	n.recordDisks(nil)
@@ -66,7 +75,7 @@ func (n *Node) checkReplicaDisk() error {
 	return nil
 }
 
-// replicaIsOffline reports whether a directory is that of the node's replica, and must be left alone.
+// replicaIsOffline reports whether a directory is that of the node's MDT, and must be left alone.
 func (n *Node) replicaIsOffline(dir string) bool {
 	switch c := &n.o.Config; {
 	case !c.HostMGS || dir != c.Targets[0].Dir:
@@ -74,5 +83,5 @@ func (n *Node) replicaIsOffline(dir string) bool {
 	case n.group == nil:
 		return n.replicaUnavailable != nil
 	}
-	return n.group.Offline() != nil
+	return n.group.Offline() != nil || n.lone.offline()
 }

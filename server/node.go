@@ -23,6 +23,7 @@ import (
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/nodemap"
@@ -61,6 +62,7 @@ type Node struct {
 	// running is the MDT from the beginning of its start; only who starts and stops it uses that. mds is the same while it serves.
 	running *mds
 	mds     atomic.Pointer[mds]
+	lone    loneMDT
 	backup  backup
 	plan    schedule
 	ostDirs []*ostDir
@@ -342,7 +344,12 @@ func (n *Node) Close(ctx context.Context) error {
 	if n.group != nil {
 		errs = append(errs, n.group.Close())
 	}
-	if n.running != nil {
+	n.lone.turn.Lock()
+	defer n.lone.turn.Unlock()
+	mdtHangs := n.lone.status().State == watchdog.Hung
+	if mdtHangs {
+		errs = append(errs, fmt.Errorf("%s was not closed, and recovers as after a crash: %w", n.mdtName(), errDiskHangs))
+	} else if n.running != nil {
 		errs = append(errs, n.running.stop(ctx))
 	}
 	abandoned, err := n.closeOSTs(ctx)
@@ -350,7 +357,7 @@ func (n *Node) Close(ctx context.Context) error {
 	if n.link != nil {
 		errs = append(errs, n.link.imp.Close(ctx))
 	}
-	if abandoned { // Its requests never end.
+	if abandoned || mdtHangs { // Its requests never end.
 		go n.rpc.Close(n.ctx)
 	} else {
 		errs = append(errs, n.rpc.Close(ctx))
@@ -360,7 +367,7 @@ func (n *Node) Close(ctx context.Context) error {
 		_ = l.Close()
 	}
 	n.wait.Wait()
-	if n.running != nil {
+	if n.running != nil && !mdtHangs {
 		errs = append(errs, n.running.dev.Close())
 	}
 	return errors.Join(errs...)

@@ -77,7 +77,7 @@ func (n *Node) isOffline(dir string) bool {
 func (n *Node) SoundDirs() (dirs []string) {
 	sick := make(map[string]bool)
 	if n.group != nil {
-		sick[n.o.Config.Targets[0].Dir] = n.group.DiskHangs()
+		sick[n.o.Config.Targets[0].Dir] = n.group.DiskHangs() || n.lone.status().State == watchdog.Hung
 	}
 	for _, o := range n.osts() {
 		sick[o.dir] = o.watchdog.Status().State != watchdog.Sound

@@ -24,10 +24,8 @@ func (m *mds) registerAgain(ctx context.Context) error {
 
 func (m *mds) reports() []*wirepb.Target {
 	state := "active"
-	if err := m.dev.Err(); err != nil {
-		if state = "stopped"; m.alone() { // A replica's device stops whenever it is deposed.
-			m.n.fail(err)
-		}
+	if m.dev.Err() != nil {
+		state = "stopped"
 	}
 	t := report(mgc.KindMDT, uint32(m.dev.Label().Index), m.mdt.Statfs, state)
 	t.Instance = m.mdt.Target().Instance()
@@ -35,6 +33,7 @@ func (m *mds) reports() []*wirepb.Target {
 		t.State = []byte("full")
 	}
 	m.state.complete(t, m.dev)
+	reportDisk(t, m.n.lone.status(), m.dir)
 	return []*wirepb.Target{t}
 }
 

@@ -1,6 +1,7 @@
 package suite
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -224,4 +225,97 @@ func TestDiskThatAnotherProgramFillsCostsOneCopy(t *testing.T) {
 	}
 	c.disk.free()
 	c.awaitFinding("")
+}
+
+func TestLoneMDTComesBackUnderItsMount(t *testing.T) {
+	disk := newLoopDisk(t, t.TempDir(), 512<<20)
+	c := newCluster(t, layoutAll, clusterOptions{})
+	dir, all := filepath.Join(c.base, "data/mdt0"), []string{"all"}
+	healthSays := func(words string) {
+		t.Helper()
+		must(t, poll(30*time.Second, func() error {
+			if out, _ := c.lctlOf(t, all, "health"); !strings.Contains(out, words) {
+				time.Sleep(500 * time.Millisecond)
+				return retry("health: %s", out)
+			}
+			return nil
+		}))
+	}
+	c.mustLctl(t, all, "target_stop", "strake-MDT0000")
+	run(t, "", "mv", dir, disk.dir)
+	if out, err := c.lctlOf(t, all, "target_start", dir, "--replace"); err == nil || !strings.Contains(out, "strake restore") {
+		t.Fatalf("without its directory: %v: %s", err, out)
+	}
+	run(t, "", "sync", "--file-system", disk.dir)
+	must(t, os.Symlink(filepath.Join(disk.dir, "mdt0"), dir))
+	c.mustLctl(t, all, "target_start", dir)
+	must(t, os.Mkdir(filepath.Join(c.mnt, "a"), 0o755))
+	disk.freeze()
+	healthSays("strake-MDT0000 is hung")
+	disk.thaw()
+	must(t, os.Mkdir(filepath.Join(c.mnt, "a/b"), 0o755))
+	disk.die()
+	healthSays("its disk has failed")
+	disk.remount()
+	c.mustLctl(t, all, "target_start", dir)
+	within(t, time.Minute, "a create", func() error { return os.WriteFile(filepath.Join(c.mnt, "a/b/c"), pattern("c", 2<<20), 0o644) })
+	healthSays("targets are active")
+}
+
+func TestVerySlowDiskIsAvoided(t *testing.T) {
+	c := newSickDiskCluster(t)
+	c.create("old", 0, 2)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for t.Context().Err() == nil && c.disk.ioctl(ioctlFreeze, 0) == nil {
+			time.Sleep(2 * time.Second)
+			c.disk.thaw()
+			time.Sleep(20 * time.Millisecond)
+		}
+	}()
+	t.Cleanup(func() { <-done })
+	c.awaitFinding("its disk ") // It hangs if a busy host makes it miss its moments.
+	c.mustLctl(t, []string{"mds"}, "set_param", "lod.*.rebuild_delay=1")
+	must(t, poll(time.Minute, func() error {
+		if c.isOnSickOST("old") {
+			time.Sleep(500 * time.Millisecond)
+			return retry("the copy on the slow disk is not rebuilt")
+		}
+		return nil
+	}))
+	c.create("new", 0, 2)
+	if c.isOnSickOST("new") {
+		t.Error("a new file has a copy on the slow disk")
+	}
+	c.verify()
+}
+
+// A failed write-back leaves clean pages in the cache that are not on the disk. Here the disk is changed under the cache to the same effect.
+func TestRecoveryTrustsNoCachedPage(t *testing.T) {
+	c := newSickDiskCluster(t)
+	c.create("f", 0, 1)
+	c.node(t, "oss0").kill(t)
+	image, err := unix.Mmap(int(c.disk.image.Fd()), 0, 512<<20, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, err)
+	defer unix.Munmap(image)
+	block := c.files["f"][:4096]
+	at := bytes.Index(image, block)
+	if at < 0 {
+		t.Fatal("the file is not on the disk")
+	}
+	clear(image[at : at+len(block)])
+	c.node(t, "client").kill(t) // It would replay.
+	_ = unix.Unmount(c.mnt, unix.MNT_DETACH)
+	c.node(t, "oss0").again(t)
+	objects, err := filepath.Glob(filepath.Join(c.dir, "O/0/*/*"))
+	must(t, err)
+	for _, path := range objects {
+		if got, _ := os.ReadFile(path); bytes.HasPrefix(got, block) {
+			t.Errorf("%s still shows bytes that are not on the disk", path)
+		}
+	}
+	c.node(t, "client").again(t)
+	must(t, c.waitMounted())
+	c.write("f")
 }

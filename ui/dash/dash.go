@@ -76,6 +76,8 @@ type Options struct {
 	HistoryPath string
 	// EventsPath does the same for the events.
 	EventsPath string
+	// Offline reports whether the disk of those two files must be left alone, since another may be mounted in its place. It may be nil.
+	Offline func() bool
 	// Metrics serves /metrics (ui/metrics.Handler); nil leaves the route out.
 	Metrics http.Handler
 	// Assets is the page's bundle; nil for the one in the binary.
@@ -140,6 +142,8 @@ func New(opts Options) (*Server, error) {
 	opts.Registry.NotifyChanges(s.changed)
 	return s, nil
 }
+
+func (s *Server) diskOffline() bool { return s.opts.Offline != nil && s.opts.Offline() }
 
 // now is the time for sessions.
 func (s *Server) now() time.Time { return time.Now() }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -29,6 +30,7 @@ func (p *Process) startDash() error {
 	}
 	if p.cfg.HostMGS {
 		o.Permanent, o.Admin = p.setPermanent, admin{p}
+		o.Offline = p.mdtOffline
 	}
 	if p.cfg.HTTP == "" {
 		o.Interval = 2 * time.Second // as often as anybody may want to hear
@@ -45,6 +47,11 @@ func (p *Process) startDash() error {
 		p.log.Info("dashboard", "address", url)
 	}
 	return nil
+}
+
+func (p *Process) mdtOffline() bool {
+	n := p.node.Load()
+	return n == nil || !slices.Contains(n.SoundDirs(), p.cfg.Targets[0].Dir)
 }
 
 // quietEvery is how often a process without a page measures its machine.
