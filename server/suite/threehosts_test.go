@@ -24,6 +24,7 @@ func newThreeHosts(t *testing.T, opts clusterOptions, firstDir string) threeHost
 	needCluster(t)
 	base, err := os.MkdirTemp("", "strake-suite-")
 	must(t, err)
+	must(t, os.Chmod(base, 0o755))
 	c := &cluster{layout: layoutProcesses, base: base, mnt: filepath.Join(base, "mnt"), osts: 3, tools: opts.binary, replicated: true}
 	opts.tls = true
 	opts.clients = max(opts.clients, 1)

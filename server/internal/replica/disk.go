@@ -25,6 +25,8 @@ const (
 	stallTicks = 50
 )
 
+var errLogWrite = errors.New("writing the log")
+
 // diskQueue is what raft wants written. A goroutine of its own writes it, so that a slow disk delays no heartbeat.
 type diskQueue struct {
 	queue  []*pb.Message
@@ -73,7 +75,7 @@ func (n *node) writeLoop() {
 		n.setBusy(false)
 		if err != nil {
 			n.disk.failed = true
-			n.end(cmp.Or(n.log.CheckPresent(), fmt.Errorf("writing the log: %w", err)))
+			n.end(cmp.Or(n.log.CheckPresent(), fmt.Errorf("%w: %w", errLogWrite, err)))
 			return
 		}
 	}

@@ -52,7 +52,7 @@ func (g *Group) Start() error {
 }
 
 func isDiskError(err error) bool {
-	return watchdog.IsDiskError(err) || errors.Is(err, raftlog.ErrUnreadable)
+	return watchdog.IsDiskError(err) || errors.Is(err, raftlog.ErrUnreadable) || errors.Is(err, errLogWrite)
 }
 
 // activate starts the Group's goroutine, and waits until that has opened the directory or the disk hangs.

@@ -40,7 +40,8 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-var faultKinds = [...]string{"crash", "crash all", "stop", "isolate", "reset", "mute", "deafen", "cut links", "transfer", "wipe", "replace"}
+var faultKinds = [...]string{"crash", "crash all", "stop", "isolate", "reset", "mute", "deafen", "cut links", "transfer", "wipe", "replace",
+	"hang", "slow down", "roll back"}
 
 type nemesis struct {
 	*sim
@@ -51,6 +52,7 @@ type nemesis struct {
 func (n *nemesis) repair() {
 	n.net.heal()
 	for _, h := range n.members {
+		h.disk.repair()
 		h.start()
 	}
 }
@@ -90,6 +92,20 @@ func (n *nemesis) strike(kind string) {
 		victim.crash()
 		must(n.t, os.RemoveAll(victim.o.Device.Dir))
 		victim.start()
+	case "hang", "slow down":
+		delay := time.Hour
+		if kind == "slow down" {
+			delay = 2 * time.Second
+		}
+		victim.disk.delay.Store(int64(delay))
+		time.Sleep(time.Duration(n.random.Int64N(int64(15 * time.Second))))
+		victim.disk.repair()
+	case "roll back":
+		n.calm()
+		old := victim.snapshot()
+		time.Sleep(2 * time.Second)
+		victim.putBack(old)
+		n.calm()
 	case "replace":
 		n.replace(victim)
 	}
