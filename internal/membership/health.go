@@ -142,6 +142,9 @@ func (a Absence) finding(node string) Finding {
 	case Duplicate:
 		f.Title = fmt.Sprintf("exists twice: the copy in %s at %s is refused", a.Dir, a.Address)
 		f.Remedy = "Stop that process and erase the copy. To move a replica, stop it before you copy its directory."
+	case Starting:
+		f.Title = "is starting: " + a.Reason
+		f.Remedy = "If this lasts, examine the disk under " + a.Dir + " and the kernel's log."
 	case Joining:
 		f.Title = "waits to join its group: " + a.Reason
 		f.Remedy = "It joins by itself, which takes a majority of the other replicas."

@@ -38,9 +38,10 @@ type Status struct {
 // AbsenceKind says what ends an Absence.
 type AbsenceKind string
 
-// The kinds. Only Joining ends by itself.
+// The kinds. Starting and Joining end by themselves.
 const (
 	Offline   AbsenceKind = "offline"
+	Starting  AbsenceKind = "starting"
 	Joining   AbsenceKind = "joining"
 	Duplicate AbsenceKind = "duplicate"
 )

@@ -98,7 +98,8 @@ func (d *Device) tableOf(name string) (store.Table, error) {
 	return store.Table(t), nil
 }
 
-// Apply publishes an entry that a majority has flushed, unless the device has it. It waits while the device is crowded. ErrGap and ctx's
+// Apply publishes an entry that a majority has flushed, unless the device has it. It waits while the device is crowded or short of room.
+// ErrGap and ctx's
 // error leave the device as it was; others stop it. Precondition: nothing else is published on the device.
 func (d *Device) Apply(ctx context.Context, e Entry) error {
 	switch {
@@ -106,6 +107,12 @@ func (d *Device) Apply(ctx context.Context, e Entry) error {
 		return nil
 	case e.Previous() > d.Last():
 		return ErrGap
+	}
+	// As in Throttle: on a full disk, a txg that outgrew the reserve could never be stored.
+	if !d.room(true, d.pendingCost()+3*int64(len(e))) {
+		if err := d.WaitStored(ctx, d.Last()); err != nil {
+			return err
+		}
 	}
 	if err := d.await(ctx, func() bool { return !d.crowded.Load() }); err != nil {
 		return err

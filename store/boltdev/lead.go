@@ -92,6 +92,25 @@ func (d *Device) stepDownIfReplaceable() {
 	}
 }
 
+// roomFinder is a Log that knows how full the other replicas are.
+type roomFinder interface {
+	// HandOverForRoom begins to pass the lead to a replica with room, and reports whether there is one. It must not wait.
+	HandOverForRoom() bool
+}
+
+// stepDownForRoom stops a leader whose disk is full, before anybody is refused, if another replica has room.
+func (d *Device) stepDownForRoom() bool {
+	ld := d.leader.Load()
+	if ld == nil {
+		return false
+	}
+	if log, ok := ld.log.(roomFinder); !ok || !log.HandOverForRoom() {
+		return false
+	}
+	d.Abandon()
+	return true
+}
+
 // noteLocked enters a key that transaction n changes. old is what the open layer had of it before, or nil. A nil leader does nothing.
 func (ld *leader) noteLocked(n store.Transno, s *store.Step, e *entry, old *version) {
 	if ld == nil || old != nil && old.n > ld.cut {

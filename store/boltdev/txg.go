@@ -223,6 +223,9 @@ func (d *Device) admit(reserve bool) (bool, error) {
 	if cost := d.pendingCost(); !d.room(reserve, cost) {
 		// What is pending may need the room. On disk it needs what it really needs.
 		if cost == 0 || !d.room(reserve, 0) {
+			if d.stepDownForRoom() {
+				return false, d.Err()
+			}
 			return false, fmt.Errorf("boltdev: %s: %w", d.o.Dir, store.ErrNoSpace)
 		}
 		d.hastenStore(d.Last())

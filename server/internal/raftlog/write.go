@@ -64,6 +64,7 @@ func syncDir(dir string) error {
 // Save appends entries and a hard state, which may be nil, and flushes. A new commit index alone waits for the next frame, since raft learns it
 // again, unless it commits a change of members: the others that could tell it may be gone afterwards.
 func (l *Log) Save(hard *pb.HardState, entries []*pb.Entry) error {
+	before := l.hard
 	if hard != nil {
 		l.hard = hard
 	}
@@ -82,6 +83,7 @@ func (l *Log) Save(hard *pb.HardState, entries []*pb.Entry) error {
 		l.buf = b
 	}
 	if err := s.write(b); err != nil {
+		l.hard = before // A Rotate must not store a commit index beyond the entries.
 		return err
 	}
 	l.mu.Lock()
@@ -117,7 +119,12 @@ func (s *segment) write(frame []byte) error {
 	if end+frameFixed > s.zeroed && len(frame) < zeroBytes/8 {
 		frame = slices.Concat(frame, make([]byte, zeroBytes))
 	}
-	if _, err := s.file.WriteAt(frame, s.size); err != nil {
+	_, err := s.file.WriteAt(frame, s.size)
+	if errors.Is(noRoom(err), ErrNoRoom) { // Without the zeros: a frame that is refused must not be whole.
+		frame = frame[:end-s.size]
+		_, err = s.file.WriteAt(frame, s.size)
+	}
+	if err != nil {
 		return noRoom(err)
 	}
 	s.zeroed = max(s.zeroed, s.size+int64(len(frame)))

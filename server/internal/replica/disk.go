@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -107,21 +108,42 @@ func (n *node) writeQueue() error {
 	batch := n.disk.queue
 	n.disk.queue = nil
 	n.mu.Unlock()
+	return n.writeBatch(batch)
+}
+
+func (n *node) writeBatch(batch []*pb.Message) error {
 	var hard *pb.HardState
 	var entries []*pb.Entry
 	for _, m := range batch {
+		if m.Snapshot != nil && len(batch) > 1 {
+			return n.writeEach(batch)
+		}
 		if m.Snapshot != nil {
 			if err := n.restore(m.Snapshot); err != nil {
 				return err
 			}
-			entries = nil
 		}
 		if m.Term != nil {
 			hard = &pb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 		}
 		entries = append(entries, m.Entries...)
 	}
-	if err := n.withRoom(func() error { return n.log.Save(hard, entries) }); err != nil {
+	err := n.o.beforeWrite()
+	if err == nil {
+		err = n.log.Save(hard, entries)
+	}
+	if errors.Is(err, raftlog.ErrNoRoom) {
+		if len(batch) > 1 { // All at once may be more than the reserve.
+			return n.writeEach(batch)
+		}
+		err = n.withRoom(func() error {
+			if err := n.rotate(); err != nil { // A segment may have become a spare by now.
+				return err
+			}
+			return n.log.Save(hard, entries)
+		})
+	}
+	if err != nil {
 		return err
 	}
 	n.step(func() {
@@ -134,13 +156,17 @@ func (n *node) writeQueue() error {
 	return n.rotate()
 }
 
-// withRoom repeats a write while the disk is full.
-func (n *node) withRoom(write func() error) error {
-	if n.o.beforeWrite != nil {
-		if err := n.o.beforeWrite(); err != nil {
+func (n *node) writeEach(batch []*pb.Message) error {
+	for i := range batch {
+		if err := n.writeBatch(batch[i : i+1]); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// withRoom repeats a write while the disk is full.
+func (n *node) withRoom(write func() error) error {
 	for first := true; ; first = false {
 		err := write()
 		if !errors.Is(err, raftlog.ErrNoRoom) {
@@ -191,6 +217,11 @@ func (n *node) trim(full bool) error {
 	dev := n.tables.device()
 	if dev == nil {
 		return nil
+	}
+	if full { // Only what the database holds can be dropped.
+		ctx, cancel := context.WithTimeout(n.ctx, n.o.tick)
+		_ = dev.WaitStored(ctx, dev.Committed()) // The caller tries again.
+		cancel()
 	}
 	own := n.covered(dev.Stored())
 	everybody := own

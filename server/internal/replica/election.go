@@ -168,12 +168,12 @@ func (n *node) substituteLocked() member {
 	})
 }
 
-// successorHasRoom reports whether this member's disk is full and its successor's is not.
+// successorHasRoom reports whether there is a successor whose disk is not full.
 func (n *node) successorHasRoom() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	to := n.successorLocked()
-	return n.own.Full && to.ID != 0 && !n.reportLocked(to.ID).Full
+	return to.ID != 0 && !n.reportLocked(to.ID).Full
 }
 
 func (n *node) successor() member {

@@ -1,16 +1,20 @@
 package replica
 
 import (
+	"context"
+	"errors"
 	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/store"
 )
 
 // simDisk delays or fails the writes of a host's watchdog, log and database.
@@ -171,6 +175,49 @@ func TestReplicaWithAFailedDiskGoesOfflineAndComesBack(t *testing.T) {
 		}
 		must(t, h.g.Restart(t.Context(), true))
 		s.awaitHealthy()
+	})
+}
+
+func TestFullDisksCostNoErrorAndNoMajority(t *testing.T) {
+	disk := t.TempDir()
+	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=32m"); err != nil {
+		t.Skipf("no tmpfs: %v", err)
+	}
+	defer unix.Unmount(disk, unix.MNT_DETACH)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, firstSeed())
+		s.grow(3, func(h *host) {
+			h.o.segmentBytes, h.o.Device.Reserve = 1<<20, 8<<20
+			if h == s.hosts[0] {
+				h.o.Device.Dir = disk + "/mdt"
+			}
+		})
+		s.storeMarker()
+		_, tenure := s.leader()
+		synctest.Wait()
+		if err := os.WriteFile(disk+"/filler", make([]byte, 32<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+			t.Fatalf("filling the disk: %v", err)
+		}
+		_, _ = tenure.Device.Statfs() // The device notices before the group does.
+		if err := tenure.Device.Throttle(t.Context(), false); errors.Is(err, store.ErrNoSpace) || tenure.Pass() {
+			t.Errorf("a client can get %v", err)
+		}
+		s.awaitFinding(s.hosts[0], "full disk")
+		must(t, s.hosts[1].g.Transfer(t.Context(), "mds1"))
+		s.hosts[2].stop() // Each commit needs the full disk now.
+		_, tenure = s.leader()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		for range 200 {
+			must(t, tenure.Device.WaitCommitted(ctx, s.publish(tenure, put("large", strings.Repeat("x", 20<<10)))))
+		}
+		s.hosts[0].crash()
+		s.hosts[0].start()
+		s.hosts[2].start()
+		s.verify()
+		if s.hosts[0].g.identity().ID != founderID {
+			t.Error("its log has not survived")
+		}
 	})
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/internal/raftlog"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
@@ -71,6 +72,8 @@ type Options struct {
 	Log         *slog.Logger
 	// Stats may be nil.
 	Stats *stats.Registry
+
+	absoluteDir string // Device.Dir, for other hosts to show
 
 	// A simulation replaces these.
 	tick         time.Duration
@@ -128,8 +131,12 @@ type Group struct {
 func Open(o Options) (*Group, error) {
 	o.tick, o.segmentBytes = cmp.Or(o.tick, defaultTick), cmp.Or(o.segmentBytes, defaultSegmentBytes)
 	o.format = cmp.Or(o.format, Format)
+	o.absoluteDir = disks.Absolute(o.Device.Dir)
 	if o.now == nil {
 		o.now = bootClock
+	}
+	if o.beforeWrite == nil {
+		o.beforeWrite = func() error { return nil }
 	}
 	if o.skew == nil {
 		o.skew = func() time.Duration { return 0 }

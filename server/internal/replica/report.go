@@ -53,7 +53,7 @@ func (n *node) reportLocked(id memberID) report {
 		return report{}
 	}
 	r := n.own
-	r.Format, r.Dir = n.o.format, n.o.Device.Dir
+	r.Format, r.Dir = n.o.format, n.o.absoluteDir
 	r.Position, r.ClockNs = n.log.Position(), n.clockLocked(id)
 	r.Disk, r.Flush = n.diskLocked()
 	if n.o.now()-n.started < rejoinedTicks*n.o.tick {

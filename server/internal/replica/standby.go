@@ -147,10 +147,12 @@ func (g *Group) absence() (a membership.Absence) {
 		return a
 	case g.id.LogLost:
 		a.Kind, a.Reason = membership.Joining, cmp.Or(g.id.Cause, "its log is damaged")
+	case g.DiskHangs():
+		a.Kind, a.Reason = membership.Starting, "its disk hangs"
 	default:
-		a.Kind, a.Reason = membership.Joining, "it waits for its disk"
+		a.Kind, a.Reason = membership.Starting, "it opens its directory"
 	}
-	a.Address, a.Dir = g.o.Addresses[0], g.o.Device.Dir
+	a.Address, a.Dir = g.o.Addresses[0], g.o.absoluteDir
 	return a
 }
 

@@ -57,11 +57,12 @@ func (t *tables) health() report {
 
 // measure looks how much room the disk has. It may wait for the disk.
 func (t *tables) measure() {
-	full, stalled := false, false
+	full, stalled := t.health().Full, false // Closing the tables for a hand-over makes no room.
 	if dev := t.device(); dev != nil {
-		space, err := dev.Statfs()
 		stalled = dev.Stalled()
-		full = stalled || (err == nil && space.Avail == 0)
+		if space, err := dev.Statfs(); err == nil {
+			full = stalled || space.Avail == 0
+		}
 	}
 	t.update(func() { t.own.Full, t.own.stalled = full, stalled })
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
@@ -25,10 +26,11 @@ type Tenure struct {
 	// Forced counts the forces that the group has gone through.
 	Forced uint64
 
-	n   *node
-	l   *leadership
-	ctx context.Context
-	end context.CancelFunc
+	n    *node
+	l    *leadership
+	ctx  context.Context
+	end  context.CancelFunc
+	full atomic.Bool // it has ended for want of room
 }
 
 // Context ends when the tenure does.
@@ -67,9 +69,21 @@ func (t *Tenure) TakenNote(ctx context.Context) error {
 
 // deviceLog is the group as the leader's device sees it.
 type deviceLog struct {
-	n   *node
-	l   *leadership
-	ctx context.Context
+	n      *node
+	l      *leadership
+	ctx    context.Context
+	tenure *Tenure
+}
+
+// HandOverForRoom is asked by a device that has found its disk full.
+func (d deviceLog) HandOverForRoom() bool {
+	if !d.n.successorHasRoom() {
+		return false
+	}
+	d.n.tables.update(func() { d.n.tables.own.Full = true })
+	d.tenure.full.Store(true)
+	d.tenure.end()
+	return true
 }
 
 // Append implements boltdev.Log.
@@ -132,7 +146,7 @@ func (g *Group) serve(t *Tenure, starts uint64) {
 		abandon()
 	})
 	g.tables.applied.Store(math.MaxUint64)
-	t.Device.Lead(deviceLog{n, l, committing}, starts)
+	t.Device.Lead(deviceLog{n, l, committing, t}, starts)
 	g.serviceRuns.Store(true)
 	if err := g.o.Service.Start(t); err == nil {
 		g.show(n, t)
@@ -175,6 +189,7 @@ func (g *Group) show(n *node, t *Tenure) {
 // awaitEnd waits for a reason to end a tenure.
 func (g *Group) awaitEnd(t *Tenure) handOver {
 	name := g.identity().Name
+	full := handOver{cause: "the disk of " + name + " was full"}
 	ticker := time.NewTicker(g.o.tick)
 	defer ticker.Stop()
 	for {
@@ -186,14 +201,17 @@ func (g *Group) awaitEnd(t *Tenure) handOver {
 		if g.tables.health().Rebuild != "" && t.n.successor().ID != 0 {
 			return handOver{cause: "the database of " + name + " was damaged"}
 		}
-		if t.n.successorHasRoom() {
-			return handOver{cause: "the disk of " + name + " was full"}
+		if g.tables.health().Full && t.n.successorHasRoom() {
+			return full
 		}
 		select {
 		case <-ticker.C:
 		case h := <-g.handOvers:
 			return h
 		case <-t.ctx.Done():
+			if t.full.Load() {
+				return full
+			}
 			return handOver{cause: name + " was stopped"}
 		}
 	}
