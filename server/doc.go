@@ -11,5 +11,10 @@
 // On a replica the group (server/internal/replica) owns the MDT's device, and starts and stops MGS and MDT for each tenure in which it leads
 // (leader.go). Orders and petitions go to the leader (orders.go).
 //
-// Lock order: Node.mu and Node.guardMu are taken alone, and never held across a request.
+// Each OST's directory has a life cycle of its own (ostdir.go), and each start of it a watchdog (oss.go). An OST is offline while the node
+// does not serve it. One whose disk is sick, which is slow or hung, stays online, and the MGS decides whether it counts as away.
+//
+// Invariant: nothing that the node's targets share waits for one data directory's disk without a bound.
+//
+// Lock order: ostDir.turn and loneMDT.turn are held across a start or stop, and come first. ostDir.mu, Node.mu and Node.guardMu are taken alone, and never held across a request.
 package server

@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -112,4 +113,36 @@ func TestCopyOfAnOSTInItsOwnServerStaysOffline(t *testing.T) {
 	if dirs, events := n.DataDirs(), o.Stats.EventsText(); dirs[firstOST] != own[1].Dir || !strings.Contains(events, "is a copy") {
 		t.Errorf("the server has %v, and says %s", dirs, events)
 	}
+}
+
+func TestServerStartsWithoutADamagedOST(t *testing.T) {
+	t.Parallel()
+	own := usedTargets(t)
+	if err := os.Truncate(filepath.Join(own[1].Dir, "meta.db"), 100); err != nil {
+		t.Fatal(err)
+	}
+	o := options(config.Config{HostMGS: true, Targets: own})
+	n, _ := start(t, o)
+	if dirs, events := n.DataDirs(), o.Stats.EventsText(); len(dirs) != 1 || !strings.Contains(events, "check --repair") {
+		t.Errorf("the server has %v, and says %s", dirs, events)
+	}
+}
+
+func TestReplicaReturnsAfterItsCertificateHasExpired(t *testing.T) {
+	t.Parallel()
+	const lifetime = 3 * time.Second
+	s := &secured{t: t}
+	s.mdsO.Config = config.Config{HostMGS: true, Listen: freePort(t), Targets: targets(t.TempDir(), config.MDT), CertLifetime: lifetime}
+	s.mds, _ = start(t, overTLS(&s.mdsO))
+	second := server.Options{Config: config.Config{HostMGS: true, Replica: true, MGS: []string{s.mdsO.Config.Listen}, Listen: freePort(t),
+		Targets: targets(t.TempDir(), config.MDT), NodeName: "second", Token: s.token(rpc.RoleMDS), CertLifetime: lifetime}}
+	_, stop := start(t, overTLS(&second))
+	stop()
+	time.Sleep(lifetime)
+	second.Config.Token = ""
+	n, _ := start(t, overTLS(&second))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err := n.View(ctx)
+	s.allowed("reaching the group", err)
 }

@@ -96,10 +96,12 @@ func passes(err error) bool {
 }
 
 // failsAlone tells an OST's own trouble from a wrong configuration, which the node refuses. existed says that the directory has held an OST.
-func failsAlone(err error, existed bool) bool {
+func (n *Node) failsAlone(err error, existed bool) bool {
 	switch {
-	case errors.Is(err, errDiskHangs), errors.Is(err, boltdev.ErrCorrupt), errors.Is(err, store.ErrDamaged):
+	case errors.Is(err, errDiskHangs):
 		return true
+	case errors.Is(err, boltdev.ErrCorrupt), errors.Is(err, store.ErrDamaged):
+		return n.o.Config.Base == "" // The targets under one base directory are checked and repaired together.
 	case passes(err), errors.Is(err, syscall.EROFS):
 		return existed
 	}

@@ -52,7 +52,7 @@ func (n *Node) leaveOut(o *oss, err error) error {
 		return nil
 	}
 	was, known := n.diskMemory().Find(o.dir)
-	if !failsAlone(err, known || isFormatted(o.dir)) {
+	if !n.failsAlone(err, known || isFormatted(o.dir)) {
 		return err
 	}
 	if o.home.get().name == "" {
