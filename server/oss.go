@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -22,8 +23,10 @@ import (
 // oss is one start of an OST of the node. Its steps are examineOST, openOST, registerOST and serveOST.
 type oss struct {
 	life
-	home     *ostDir
-	dir      string
+	home *ostDir
+	dir  string
+	// patient says that the steps wait for a disk that hangs.
+	patient  bool
 	began    time.Time
 	watchdog *watchdog.Watchdog
 
@@ -48,7 +51,12 @@ func newOSS(d *ostDir) *oss {
 	o := &oss{home: d, dir: d.dir, began: time.Now(), closed: make(chan struct{})}
 	o.begin()
 	o.watchdog = watchdog.New(watchdog.Options{Dir: d.dir, Working: o.working, Written: o.written})
-	d.update(func(s *ostDirState) { s.last = o })
+	d.update(func(s *ostDirState) {
+		if s.last != nil {
+			s.earlier = slices.DeleteFunc(append(slices.Clone(s.earlier), s.last), (*oss).isClosed)
+		}
+		s.last = o
+	})
 	return o
 }
 
@@ -95,7 +103,11 @@ func (o *oss) run(ctx context.Context, step func(*oss) error) error {
 		defer close(done)
 		result = step(o)
 	})
-	if err := o.await(ctx, done); err != nil {
+	err := o.await(ctx, done)
+	for o.patient && errors.Is(err, errDiskHangs) {
+		err = o.await(ctx, done)
+	}
+	if err != nil {
 		return err
 	}
 	return result

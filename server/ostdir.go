@@ -38,6 +38,8 @@ type ostDirState struct {
 	offline error
 	// last is the newest start, which may have ended.
 	last *oss
+	// earlier are the starts that had files open when last began, because the disk hung.
+	earlier []*oss
 }
 
 var (
@@ -49,6 +51,11 @@ func (d *ostDir) get() ostDirState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.state
+}
+
+// lingers reports whether an earlier start still has files open.
+func (d *ostDir) lingers() bool {
+	return slices.ContainsFunc(d.get().earlier, func(o *oss) bool { return !o.isClosed() })
 }
 
 func (d *ostDir) update(change func(*ostDirState)) {
@@ -248,6 +255,7 @@ func (n *Node) closeOSTs(ctx context.Context) (abandoned bool, err error) {
 				go o.close(n.o.Stats)
 			}
 		}
+		abandoned = abandoned || d.lingers()
 		d.turn.Unlock()
 	}
 	for _, o := range all {

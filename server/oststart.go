@@ -41,6 +41,7 @@ func (n *Node) examineOSTs(ctx context.Context) error {
 	var g errgroup.Group
 	for _, d := range n.ostDirs {
 		o := newOSS(d)
+		o.patient = len(n.o.Config.Targets) == 1 // There is nothing else to serve.
 		g.Go(func() error { return n.leaveOut(o, o.run(ctx, n.examineOST)) })
 	}
 	return g.Wait()

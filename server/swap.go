@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/store/boltdev"
 )
 
 // This file stops and starts single targets of a running node: lctl target_stop and lctl target_start.
@@ -127,6 +128,9 @@ func (n *Node) restartOST(ctx context.Context, d *ostDir, replace bool) error {
 	checkDisk := func(o *oss) error { return n.checkSwappedDisk(o, replace) }
 	for _, step := range []func(*oss) error{n.examineOST, checkDisk, n.openOST, n.registerOST} {
 		if err := o.run(ctx, step); err != nil {
+			if errors.Is(err, boltdev.ErrInUse) && len(d.get().earlier) > 0 {
+				err = fmt.Errorf("%w: the OST starts by itself when that ends", errDiskHangs)
+			}
 			n.takeOffline(o, err)
 			_ = o.await(ctx, o.closed) // So that the disk can be unmounted.
 			return err

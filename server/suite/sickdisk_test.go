@@ -202,6 +202,9 @@ func TestHungDiskIsAvoidedAndRebuilt(t *testing.T) {
 	c.startServer()
 	c.write("neighbour")
 	c.awaitFinding("its disk hangs")
+	if out, err := c.lctlOf(t, []string{"oss0"}, "target_start", c.dir); err == nil || !strings.Contains(out, "hangs") {
+		t.Errorf("target_start: %v: %s", err, out)
+	}
 	c.disk.thaw()
 	c.awaitFinding("")
 	c.verify()

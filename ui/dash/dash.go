@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -76,8 +77,8 @@ type Options struct {
 	HistoryPath string
 	// EventsPath does the same for the events.
 	EventsPath string
-	// Offline reports whether the disk of those two files must be left alone, since another may be mounted in its place. It may be nil.
-	Offline func() bool
+	// Offline reports whether a data folder must be left alone: its disk may hang, or be about to be swapped. It may be nil.
+	Offline func(dir string) bool
 	// Metrics serves /metrics (ui/metrics.Handler); nil leaves the route out.
 	Metrics http.Handler
 	// Assets is the page's bundle; nil for the one in the binary.
@@ -126,6 +127,7 @@ func New(opts Options) (*Server, error) {
 		opts.Assets = assets.FS()
 	}
 	s := &Server{opts: opts, secrets: newSecrets(opts.Dir), history: history.New(), changed: make(chan struct{}, 1)}
+	s.secrets.offline = s.offline
 	s.feed = &feed{
 		registry: opts.Registry, poller: newPoller(opts.Cluster, opts.Interval), interval: opts.Interval,
 		host:   func() hostView { return readHost(opts.Registry, time.Now()) },
@@ -143,7 +145,9 @@ func New(opts Options) (*Server, error) {
 	return s, nil
 }
 
-func (s *Server) diskOffline() bool { return s.opts.Offline != nil && s.opts.Offline() }
+func (s *Server) offline(file string) bool {
+	return s.opts.Offline != nil && s.opts.Offline(filepath.Dir(file))
+}
 
 // now is the time for sessions.
 func (s *Server) now() time.Time { return time.Now() }
@@ -237,6 +241,7 @@ func (s *Server) SetDir(dir string) { s.secrets.path.Store(&dir) }
 func (s *Server) Ready() {
 	if s.listener != nil {
 		s.makeToken()
+		s.secrets.stamp() // That reads them, while the disk works.
 	}
 	if err := s.cert.keep(s.secrets.dir()); err != nil {
 		s.opts.Log.Warn("the dashboard's certificate is not kept: the next start makes another one", "err", err)

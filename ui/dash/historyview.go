@@ -88,7 +88,7 @@ func (s *Server) keepHistory(ctx context.Context) {
 }
 
 func (s *Server) saveHistory() {
-	if s.opts.HistoryPath == "" || s.diskOffline() || len(s.history.Of()) == 0 {
+	if s.opts.HistoryPath == "" || s.offline(s.opts.HistoryPath) || len(s.history.Of()) == 0 {
 		return
 	}
 	if err := s.files.Write(s.opts.HistoryPath, func() error { return s.history.Save(s.opts.HistoryPath) }); err != nil {

@@ -114,7 +114,7 @@ func (s *Server) remember() {
 	f.mu.Lock()
 	f.events = grown
 	f.mu.Unlock()
-	if s.opts.EventsPath == "" || s.diskOffline() || slices.Equal(grown, s.eventsSaved) {
+	if s.opts.EventsPath == "" || s.offline(s.opts.EventsPath) || slices.Equal(grown, s.eventsSaved) {
 		return
 	}
 	text, err := json.Marshal(grown)

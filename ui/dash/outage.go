@@ -89,7 +89,11 @@ func outage(targets []*targetView, runs bool, atMs int64) finding {
 	f.Title, f.Remedy = "is down: it has not reported for "+words(first.AgeMs), "Start its process, or check its host and network. "
 	if runs {
 		f.Title = "runs without " + count(len(targets), "target", "targets") + " that it had"
-		f.Remedy = "A data directory was wiped, is not mounted, or is missing from --data. If the data still exists, restart the server with it. "
+		if len(targets) == 1 { // The server is sound.
+			f.Title = "is missing: " + f.Subject + " " + f.Title
+			f.Subject = first.Name
+		}
+		f.Remedy = "A data directory was wiped or replaced, is not mounted, or is missing from --data. If the data still exists, restart the server with it. "
 	} else if first.State == StateUnreachable && first.SinceMs != 0 {
 		f.Title = "has been down for " + words(max(atMs-first.SinceMs, 0))
 	}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 )
@@ -33,7 +34,12 @@ const (
 )
 
 // secrets are in a folder. They are read at each use, so that a new password counts at once.
-type secrets struct{ path atomic.Pointer[string] }
+// While the folder's disk is offline, those that were read last count.
+type secrets struct {
+	path    atomic.Pointer[string]
+	offline func(file string) bool // may be nil
+	last    sync.Map               // name to text
+}
 
 func newSecrets(dir string) *secrets {
 	s := new(secrets)
@@ -78,14 +84,25 @@ func (s *secrets) read(name string) string {
 		return ""
 	}
 	path := filepath.Join(s.dir(), name)
+	if s.offline == nil || !s.offline(path) {
+		if text, err := readSecret(path); !errors.Is(err, syscall.EIO) {
+			s.last.Store(name, text)
+			return text
+		}
+	}
+	text, _ := s.last.LoadOrStore(name, "")
+	return text.(string)
+}
+
+func readSecret(path string) (string, error) {
 	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() || info.Mode().Perm()&0o077 != 0 || info.Size() > 4096 {
-		return ""
+		return "", err
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return ""
+		return "", err
 	}
-	return strings.TrimSpace(string(b))
+	return strings.TrimSpace(string(b)), nil
 }
 
 // stamp changes when the token or the password does.

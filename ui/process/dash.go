@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -30,7 +31,9 @@ func (p *Process) startDash() error {
 	}
 	if p.cfg.HostMGS {
 		o.Permanent, o.Admin = p.setPermanent, admin{p}
-		o.Offline = p.mdtOffline
+	}
+	if len(p.cfg.Targets) > 0 {
+		o.Offline = p.isOffline
 	}
 	if p.cfg.HTTP == "" {
 		o.Interval = 2 * time.Second // as often as anybody may want to hear
@@ -49,9 +52,9 @@ func (p *Process) startDash() error {
 	return nil
 }
 
-func (p *Process) mdtOffline() bool {
+func (p *Process) isOffline(dir string) bool {
 	n := p.node.Load()
-	return n == nil || !slices.Contains(n.SoundDirs(), p.cfg.Targets[0].Dir)
+	return n != nil && !slices.ContainsFunc(n.SoundDirs(), func(sound string) bool { return filepath.Clean(sound) == dir })
 }
 
 // quietEvery is how often a process without a page measures its machine.
