@@ -140,7 +140,7 @@ func (n *Node) registerOST(o *oss) error {
 	if err := n.checkNotOpen(o); err != nil {
 		return err
 	}
-	label, err := n.link.register(o.ctx, mgc.KindOST, o.dev)
+	label, err := n.link.registerWithin(o.ctx, mgc.KindOST, o.dev, busyTime-time.Since(o.began)) // Several share one wait.
 	if err != nil {
 		return fmt.Errorf("OST in %s: %w", o.dir, err)
 	}
