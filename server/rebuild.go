@@ -26,6 +26,7 @@ func (m *mds) openHealer() {
 	n := m.n
 	m.healer = rebuild.New(m.ctx, rebuild.Options{
 		Name: m.name, Files: m.mdt.Healing(), OSTs: m.objects, DefaultCopies: m.mdt.DefaultCopies, Log: n.log, Stats: n.o.Stats,
+		NameOf: n.nameOf,
 	})
 	n.registerTask(&m.life, "mgs.MGS.rebalance", "The last order of lctl rebalance.", func(order string) (work, error) {
 		if order != "start" {

@@ -75,11 +75,18 @@ func (s *stagedChanges) take(key stagedKey) (change stagedChange, ok bool) {
 
 // mirrorStep appends a virtual.MirrorResult. A refusal is part of the result, because an errno would lose the MDT's reason.
 func (c *Client) mirrorStep(ctx context.Context, who *mdc.Caller, f fid.FID, q virtual.MirrorQuery, dst []byte) ([]byte, error) {
-	if c.opts.ReadOnly && q.Verb != virtual.MirrorVerify {
+	if c.opts.ReadOnly && q.Verb != virtual.MirrorVerify && q.Verb != virtual.MirrorRead {
 		return dst, status.ReadOnly
 	}
 	request := &wirepb.MirrorRequest{Seq: uint64(f.Seq), Oid: f.OID}
+	for _, id := range q.Mirrors {
+		request.Mirrors = append(request.Mirrors, uint32(id))
+	}
 	switch q.Verb {
+	case virtual.MirrorRepair:
+		request.Verb, request.Cursor = wirepb.MirrorRequest_REPAIR, q.Cursor
+	case virtual.MirrorRead:
+		request.Verb, request.Cursor = wirepb.MirrorRequest_READ, q.Cursor
 	case virtual.MirrorResync:
 		request.Verb, request.Cursor = wirepb.MirrorRequest_RESYNC, q.Cursor
 	case virtual.MirrorVerify:
@@ -102,6 +109,8 @@ func (c *Client) mirrorStep(ctx context.Context, who *mdc.Caller, f fid.FID, q v
 		return appendJSON(dst, mirrorResult(&reply))
 	case kind == status.NotSystem: // From an older MDT. After ENOSYS the kernel would never ask for an attribute again.
 		return dst, status.NotSupport
+	case kind == status.Invalid && request.Verb > wirepb.MirrorRequest_SPLIT: // An older MDT does not know the verb.
+		return dst, status.NotSupport
 	case ctx.Err() != nil, kind == status.NotExist, kind == status.Stale:
 		return dst, err
 	}
@@ -110,6 +119,7 @@ func (c *Client) mirrorStep(ctx context.Context, who *mdc.Caller, f fid.FID, q v
 
 func mirrorResult(reply *wirepb.MirrorReply) virtual.MirrorResult {
 	r := virtual.MirrorResult{Cursor: reply.Cursor, BytesDone: reply.BytesDone, BytesLeft: reply.BytesLeft, Problem: string(reply.Problem)}
+	r.Data = reply.Data
 	for _, d := range reply.Differences[:min(len(reply.Differences), virtual.MirrorDifferencesMax)] {
 		r.Differences = append(r.Differences,
 			virtual.MirrorDifference{Mirror: d.Mirror, Primary: d.PrimaryMirror, OST: d.Ost, Start: d.Start, End: d.End, Damaged: d.Damaged})

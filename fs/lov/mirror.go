@@ -45,7 +45,9 @@ type copyPins struct {
 	locked copySet
 	// lead is the member that is read.
 	lead int
-	pool *sync.Pool
+	// piecewise says that the read has failed on every copy, and takes each block from any that has it.
+	piecewise bool
+	pool      *sync.Pool
 }
 
 func (m *mirror) newPins(sp *span) *copyPins {
@@ -72,6 +74,9 @@ func (p *copyPins) unlock() {
 func (m *mirror) locksAll(mode ldlm.Mode) bool { return mode == ldlm.PW && m.v.layout.Unsettled }
 
 func (m *mirror) tryLock(mode ldlm.Mode, sp *span) bool {
+	if sp.avoid != 0 {
+		return false // lock decides how to go on after a failure.
+	}
 	p, ok := m.newPins(sp), false
 	p.lead, ok = m.choose(sp.avoid, sp.e.Start)
 	for i, o := range m.members {
@@ -88,7 +93,10 @@ func (m *mirror) tryLock(mode ldlm.Mode, sp *span) bool {
 
 func (m *mirror) lock(ctx context.Context, a osc.Ask, sp *span) (err error) {
 	p := m.newPins(sp)
-	if a.Extent = sp.e; m.locksAll(a.Mode) {
+	a.Extent = sp.e
+	if sp.avoid != 0 && m.candidates(0)&^sp.avoid == 0 {
+		err = m.lockPiecewise(ctx, a, p)
+	} else if m.locksAll(a.Mode) {
 		err = m.lockAll(ctx, a, p)
 		p.lead, _ = m.choose(sp.avoid, sp.e.Start)
 	} else {

@@ -163,7 +163,15 @@ func (m *mirror) onLead(ctx context.Context, sp *span, fn func(context.Context, 
 }
 
 func (m *mirror) read(ctx context.Context, sp *span, b []byte, off uint64, _ bool) (uint64, error) {
-	return 0, m.onLead(ctx, sp, func(ctx context.Context, o *member, lock ldlm.Handle) error { return o.Read(ctx, b, off, lock) })
+	p := sp.pin.copies
+	if p.piecewise {
+		return 0, m.readPiecewise(ctx, p, b, off)
+	}
+	err := m.onLead(ctx, sp, func(ctx context.Context, o *member, lock ldlm.Handle) error { return o.Read(ctx, b, off, lock) })
+	if sp.avoid != 0 && !sp.avoid.has(p.lead) && errors.Is(err, status.IO) {
+		return 0, &otherCopy{m.members[p.lead]} // With all copies avoided, the next attempt is piecewise.
+	}
+	return 0, err
 }
 
 func (m *mirror) seek(ctx context.Context, sp *span, off uint64, hole bool) (at uint64, found bool, err error) {

@@ -3,6 +3,8 @@ package virtual
 import (
 	"encoding/hex"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -21,6 +23,8 @@ const (
 	MirrorSet    = "set"
 	MirrorResync = "resync"
 	MirrorVerify = "verify"
+	MirrorRepair = "repair"
+	MirrorRead   = "read"
 )
 
 // MirrorQuery is one step of work on a file's mirrors.
@@ -28,20 +32,40 @@ type MirrorQuery struct {
 	Verb string
 	// Cursor is that of the previous result, empty at first. For MirrorSet it is a random token that joins the two calls.
 	Cursor []byte
+	// Mirrors has the ID of the mirror that MirrorRead reads, or those that MirrorRepair may overwrite.
+	Mirrors []uint16
 }
 
 // Name is the attribute for the step.
-func (q MirrorQuery) Name() string { return fmt.Sprintf("%s%s.%x", Mirror, q.Verb, q.Cursor) }
+func (q MirrorQuery) Name() string {
+	name := fmt.Sprintf("%s%s.%x", Mirror, q.Verb, q.Cursor)
+	for _, id := range q.Mirrors {
+		name += fmt.Sprintf(".%04x", id)
+	}
+	return name
+}
 
 // ParseMirror is the reverse of Name. It returns false for any other name.
 func ParseMirror(name string) (MirrorQuery, bool) {
 	rest, ok := strings.CutPrefix(name, Mirror)
-	verb, text, dot := strings.Cut(rest, ".")
-	if !ok || !dot || verb != MirrorSet && verb != MirrorResync && verb != MirrorVerify {
+	if !ok {
 		return MirrorQuery{}, false
 	}
-	cursor, err := hex.DecodeString(text)
-	return MirrorQuery{Verb: verb, Cursor: cursor}, err == nil
+	parts := strings.Split(rest, ".")
+	verbs := []string{MirrorSet, MirrorResync, MirrorVerify, MirrorRepair, MirrorRead}
+	if len(parts) < 2 || !slices.Contains(verbs, parts[0]) {
+		return MirrorQuery{}, false
+	}
+	cursor, err := hex.DecodeString(parts[1])
+	q := MirrorQuery{Verb: parts[0], Cursor: cursor}
+	for _, text := range parts[2:] {
+		id, err := strconv.ParseUint(text, 16, 16)
+		if err != nil || len(text) != 4 {
+			return MirrorQuery{}, false
+		}
+		q.Mirrors = append(q.Mirrors, uint16(id))
+	}
+	return q, err == nil
 }
 
 // MirrorChange says which mirrors a file is to have.
@@ -62,6 +86,8 @@ type MirrorResult struct {
 	Problem string `json:"problem,omitempty"`
 	// Differences has the first MirrorDifferencesMax of the step.
 	Differences []MirrorDifference `json:"differences,omitempty"`
+	// Data is what MirrorRead has read, and ends at the file offset BytesDone.
+	Data []byte `json:"data,omitempty"`
 }
 
 // MirrorDifferencesMax keeps a MirrorResult below ValueMax.

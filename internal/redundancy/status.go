@@ -20,6 +20,10 @@ type Status struct {
 	NoSpaceFiles uint64 `json:"no_space_files"`
 	// UnrepairableFiles are mirrored files with blocks that are damaged in every usable copy.
 	UnrepairableFiles uint64 `json:"unrepairable_files"`
+	// Unrepairable names the first few of them, by path or else by FID.
+	Unrepairable []string `json:"unrepairable,omitempty"`
+	// StuckFiles are the unrepairable files that also lack a copy, which their damage keeps from being made.
+	StuckFiles uint64 `json:"stuck_files,omitempty"`
 	// FullOSTs names the OSTs that are up and have no room.
 	FullOSTs []string `json:"full_osts,omitempty"`
 	// RepairedBlocks counts by OST the damaged blocks of 4 KiB that were rewritten from other copies since the MDT started.

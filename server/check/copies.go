@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/mdt"
 )
@@ -26,7 +27,7 @@ func (r *round) look(c layout.Copy) (there, sound bool) {
 	}
 	x := o.find(c.Object.ID)
 	there = x != nil && x.flags&refThere != 0
-	return there, there && len(r.damagedCopies[x]) == 0
+	return there, there && len(r.damagedCopies[x]) == 0 && x.flags&refOutdated == 0
 }
 
 // copyOf judges the loss or damage of one among the copies of a stripe. It reports whether the rules for any object apply too: they make a missing
@@ -37,10 +38,7 @@ func (r *round) copyOf(f *mdt.File, c layout.Copy, copies []layout.Copy) bool {
 	if sound {
 		return true
 	}
-	covered := c.State != layout.InSync || slices.ContainsFunc(copies, func(other layout.Copy) bool {
-		_, sound := r.look(other)
-		return sound && other.State == layout.InSync
-	})
+	covered := c.State != layout.InSync || r.whole(copies)
 	for _, i := range r.damagedCopies[o.find(c.Object.ID)] {
 		if i.finding.Lost = !covered; !covered || i.fix != nil { // The fix tells the OST which blocks the mover has to rewrite.
 			r.add(i)
@@ -54,7 +52,7 @@ func (r *round) copyOf(f *mdt.File, c layout.Copy, copies []layout.Copy) bool {
 		r.summary.Waiting++
 	case covered:
 		problem := &mdt.Problem{Kind: KindBadCopy, FID: f.FID}
-		i.finding.Detail = fmt.Sprintf("stripe %d of mirror %d is missing or damaged; another copy has its bytes", c.Index, c.Mirror)
+		i.finding.Detail = fmt.Sprintf("stripe %d of mirror %d is missing, damaged or of the wrong size; another copy has its bytes", c.Index, c.Mirror)
 		i.order, i.fix = fileOrder(KindBadCopy, f.FID), func(p *repairer) (string, error) { return p.mdt.Fix(p.ctx, problem) }
 		r.add(i)
 	case there || !slices.ContainsFunc(copies, func(other layout.Copy) bool { there, _ := r.look(other); return there }):
@@ -65,4 +63,71 @@ func (r *round) copyOf(f *mdt.File, c layout.Copy, copies []layout.Copy) bool {
 		r.add(i)
 	}
 	return there
+}
+
+// whole reports whether every block of a stripe is sound in one of its copies in sync.
+func (r *round) whole(copies []layout.Copy) bool {
+	everything := []extent.Extent{{End: extent.EOF}}
+	lacking := everything
+	for _, c := range copies {
+		there, sound := r.look(c)
+		if c.State != layout.InSync || !there {
+			continue
+		}
+		if sound {
+			return true
+		}
+		x := r.osts[c.OST].find(c.Object.ID)
+		if x.flags&refOutdated != 0 && len(r.damagedCopies[x]) == 0 {
+			continue
+		}
+		var damaged []extent.Extent
+		for _, i := range r.damagedCopies[x] {
+			if i.blocks == nil {
+				damaged = everything
+				break
+			}
+			damaged = append(damaged, i.blocks...)
+		}
+		lacking = intersect(lacking, damaged)
+	}
+	return len(lacking) == 0
+}
+
+func intersect(a, b []extent.Extent) (both []extent.Extent) {
+	for _, x := range a {
+		for _, y := range b {
+			if e := x.Intersect(y); !e.Empty() {
+				both = append(both, e)
+			}
+		}
+	}
+	return both
+}
+
+// sizingCopy returns the copy that tells the size of stripe k: the longest one in sync that the MDT's size allows,
+// or else the primary. In a settled file it flags the copies of other sizes.
+func (r *round) sizingCopy(f *mdt.File, c *layout.Component, k layout.StripeIndex) layout.Stripe {
+	chosen := c.Stripes[k]
+	var best *ref
+	var all []*ref
+	for _, object := range c.CopiesOf(k) {
+		o := r.osts[object.OST]
+		if there, _ := r.look(object); !there || object.State != layout.InSync || o == nil || o.side == nil {
+			continue
+		}
+		x := o.find(object.Object.ID)
+		all = append(all, x)
+		// A writer that has died may have left the primary longer, and the others will follow it.
+		allowed := !f.SizeValid || x.size <= c.ObjectSize(k, f.Size) || (f.Layout.Unsettled && object.Stripe == c.Stripes[k])
+		if allowed && (best == nil || x.size > best.size) {
+			best, chosen = x, object.Stripe
+		}
+	}
+	for _, x := range all {
+		if best != nil && x.size != best.size && !f.Layout.Unsettled {
+			x.flags |= refOutdated
+		}
+	}
+	return chosen
 }

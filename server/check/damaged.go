@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
@@ -138,11 +139,8 @@ func (r *round) knownDamage(ctx context.Context) error {
 	for _, o := range r.s.osts {
 		// The request makes the OST drop the entries of what was overwritten. One that does not know it has no ledger, as the scan finds.
 		_ = o.remote.Do(ctx, &rpc.Request{Op: wire.OpDamaged, Body: &wirepb.DamagedRequest{}, Reply: &wirepb.DamagedReply{}})
-		err := o.records.Scan(ctx, ledger, nil, func(k, v []byte) bool {
-			if entry, ok := scrub.DecodeEntry(k, v); ok && entry.Object.Group == m.index {
-				r.ledgerEntry(r.osts[o.index], &entry)
-			}
-			return true
+		err := eachRecord(ctx, o.records, ledger, scrub.DecodeEntry, func(entry scrub.Entry) error {
+			return r.ledgerEntry(ctx, r.osts[o.index], &entry)
 		})
 		if err = errors.Join(unlessUnknown(err), ask(o.name, &target.RemoteRecords{Import: o.remote})); err != nil {
 			return fmt.Errorf("%s: %w", o.name, err)
@@ -152,16 +150,25 @@ func (r *round) knownDamage(ctx context.Context) error {
 }
 
 // ledgerEntry reports an entry of an OST's ledger, unless its file is removed.
-func (r *round) ledgerEntry(o *ostRound, entry *scrub.Entry) {
+func (r *round) ledgerEntry(ctx context.Context, o *ostRound, entry *scrub.Entry) error {
 	ref := o.find(entry.Object.ID)
-	if ref == nil {
-		return
+	if ref == nil || entry.Object.Group != r.s.mdt.index {
+		return nil
+	}
+	var blocks []extent.Extent
+	if ref.flags&refCopy != 0 && entry.Kind == scrub.KindChecksum {
+		known, err := ost.KnownDamage(ctx, o.side.records, entry.Object)
+		if err != nil {
+			return err
+		}
+		blocks = append(known, extent.Extent{Start: entry.Offset, End: entry.Offset + 1})
 	}
 	f := fid.FromIno(ref.ino)
 	r.addDamage(ref, &issue{key: fmt.Sprintf("ledger %s %v %v", o.side.name, entry.Kind, entry.Object), settled: true, f: f, finding: Finding{
 		Kind: string(mdt.ProblemDamagedFile), Target: o.side.name, FID: f.String(), Object: objectText(entry.Object),
 		Detail: fmt.Sprintf("%s: %s", entry.Kind, entry.Detail), Lost: true,
-	}})
+	}, blocks: blocks})
+	return nil
 }
 
 // list enters lost files into the ledger of a stopped MDT.

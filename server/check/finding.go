@@ -1,6 +1,7 @@
 package check
 
 import (
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/mdt"
@@ -108,6 +109,8 @@ type issue struct {
 	// damage is that of a KindDatabase; named says that the finding has the paths of its files.
 	damage *store.Damage
 	named  bool
+	// blocks contain the damage of an object; nil if it may be anywhere.
+	blocks []extent.Extent
 	// once marks what is found before the rounds: that these do not find it says nothing.
 	once bool
 	// fix mends it on targets that do not run, order asks one that does; both nil for what is left alone.

@@ -89,7 +89,7 @@ func (r *round) data(ctx context.Context, o *ostRound) error {
 				ref.flags |= refShort
 			}
 		}
-		i := &issue{key: fmt.Sprintf("%s %s %v", d.Kind, side.name, d.ID), settled: true, f: d.Owner,
+		i := &issue{key: fmt.Sprintf("%s %s %v", d.Kind, side.name, d.ID), settled: true, f: d.Owner, blocks: d.Ranges(),
 			finding: Finding{Kind: string(d.Kind), Target: side.name, Object: objectText(d.ID), Detail: d.Detail, Lost: true}}
 		if !d.Owner.IsZero() {
 			i.finding.FID = d.Owner.String()
@@ -229,7 +229,7 @@ func (r *round) again(f *mdt.File) {
 				continue
 			}
 			switch {
-			case st != c.Stripes[k]: // The primaries tell the size.
+			case st != r.sizingCopy(f, c, k):
 			case ref.flags&refThere == 0 || ref.flags&refSizeWrong != 0:
 				whole = false
 			case ref.size > 0:

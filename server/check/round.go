@@ -39,6 +39,7 @@ const (
 	refUnread                // its record does not decode, which is said
 	refShort                 // the file is shorter than its record says
 	refCopy                  // it belongs to a component with mirrors
+	refOutdated              // its size is wrong, and that of another copy is right
 )
 
 // ostRound is what a round knows of one OST.

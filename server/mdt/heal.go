@@ -46,9 +46,12 @@ type HealHooks struct {
 	Wake func(f fid.FID, urgent bool)
 	// Repair says that a client could not read one of a file's copies. No lock is held.
 	Repair func(f fid.FID)
-	// Mirror serves MIRROR's RESYNC and VERIFY for a regular file, once the caller's permission is checked. It may wait, and no lock is held.
+	// Mirror serves MIRROR's RESYNC, VERIFY, REPAIR and READ, once the caller's permission is checked. It may wait, and no lock is held.
 	// request is valid until it returns, and ctx ends with the client's connection.
 	Mirror func(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error)
+	// CheckRemoval refuses to leave a file with only the objects of rest, unless these really have all of its bytes.
+	// It returns the copies that it has relied on. It may wait, and no lock is held.
+	CheckRemoval func(ctx context.Context, file *HealFile, rest *layout.Layout) ([]layout.Stripe, error)
 }
 
 // HealFile is a regular file at one moment. It shares no memory with the MDT.
@@ -170,4 +173,21 @@ func (g *Healing) hasWriters(f fid.FID) bool {
 	}
 	_, some := g.h.opens.writers(f, nil)
 	return some
+}
+
+// ReadDoM reads from a file's DoM component without a lock. It returns the part of b that it has filled, and where
+// the component's data ends.
+func (g *Healing) ReadDoM(f fid.FID, b []byte, offset uint64) (read []byte, size uint64, err error) {
+	o := g.begin()
+	defer g.end(o)
+	if _, err := g.readInode(o, f); err != nil {
+		return nil, 0, err
+	}
+	data := o.child.Data()
+	size = uint64(data.Size)
+	if offset >= size || len(b) == 0 {
+		return nil, size, nil
+	}
+	read = b[:min(uint64(len(b)), size-offset)]
+	return read, size, o.txn.ReadAt(f, &data, read, int(offset))
 }

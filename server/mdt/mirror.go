@@ -116,7 +116,7 @@ func mirror(o *op) error {
 	switch serve := g.hooks.Load().Mirror; {
 	case m.Verb == wirepb.MirrorRequest_SET, m.Verb == wirepb.MirrorRequest_SPLIT:
 		err = g.setMirrors(o, f, m)
-	case m.Verb != wirepb.MirrorRequest_RESYNC && m.Verb != wirepb.MirrorRequest_VERIFY, len(m.Cursor) > cursorMax:
+	case m.Verb < 0, m.Verb > wirepb.MirrorRequest_READ, len(m.Cursor) > cursorMax:
 		err = status.Errorf(status.Invalid, "mdt: MIRROR with verb %d and a cursor of %d bytes", m.Verb, len(m.Cursor))
 	case serve == nil:
 		err = status.Errorf(status.Again, "mdt: the mover of %s has not started yet: try again", o.h.o.Name)
@@ -134,10 +134,10 @@ func mayManage(o *op, n *record.Inode, verb wirepb.MirrorRequest_Verb) error {
 		return status.IsDir
 	case !n.IsFile():
 		return status.Errorf(status.Invalid, "mdt: %v is no regular file, and has no mirrors", n.FID)
-	case verb == wirepb.MirrorRequest_VERIFY:
+	case verb == wirepb.MirrorRequest_VERIFY, verb == wirepb.MirrorRequest_READ:
 	case o.x.ReadOnly || o.guard.frozen():
 		return status.ReadOnly
-	case verb == wirepb.MirrorRequest_RESYNC:
+	case verb == wirepb.MirrorRequest_RESYNC, verb == wirepb.MirrorRequest_REPAIR:
 		need = record.Write
 	default: // SPLIT needs read permission too: the bytes can be read in the other file.
 		if err := record.MayChangeLayout(&o.cred, n); err != nil || verb != wirepb.MirrorRequest_SPLIT {

@@ -3,6 +3,7 @@ package mdt
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/strakefs/strake/fs/changelog"
@@ -21,13 +22,17 @@ func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
 	if err := wish.Decode(m.Layout); err != nil {
 		return err
 	}
+	verified, err := g.checkRemoval(o.ctx(), f, wish)
+	if err != nil {
+		return err
+	}
 	defer o.reserved.moved()
 	if m.Verb == wirepb.MirrorRequest_SPLIT {
 		into, err := o.fid(m.OtherSeq, m.OtherOid)
 		if err != nil {
 			return err
 		}
-		return g.split(o, f, into)
+		return g.split(o, f, into, verified)
 	}
 	if err := reserveMirrors(o, 0); err != nil {
 		return err
@@ -40,6 +45,9 @@ func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
 		if bytes.Equal(before, file.Layout.Append(nil)) {
 			return ErrUnchanged
 		}
+		if err := stillInSync(&file.Layout, verified); err != nil {
+			return err
+		}
 		own.txn.Cred = &o.cred
 		own.txn.Log(changelog.Layout, f)
 		return nil
@@ -48,6 +56,37 @@ func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
 		g.wake(f, true)
 	}
 	return err
+}
+
+// checkRemoval has the healer read the copies that f would be left with, and returns them.
+func (g *Healing) checkRemoval(ctx context.Context, f fid.FID, template *layout.Layout) ([]layout.Stripe, error) {
+	check := g.hooks.Load().CheckRemoval
+	if check == nil {
+		return nil, nil
+	}
+	file, err := g.File(f)
+	if err != nil {
+		return nil, err
+	}
+	rest := file.Layout.Clone()
+	if err := rest.SetMirrors(template); err != nil {
+		return nil, err
+	}
+	return check(ctx, file, &rest)
+}
+
+// stillInSync refuses a layout that lacks a verified copy, which may have failed or been removed since it was read.
+func stillInSync(l *layout.Layout, verified []layout.Stripe) error {
+	inSync := map[layout.Stripe]bool{}
+	for c := range l.Objects {
+		inSync[c.Stripe] = c.State == layout.InSync
+	}
+	for _, object := range verified {
+		if !inSync[object] {
+			return status.Errorf(status.Busy, "mdt: the copy on OST %d has failed or moved meanwhile: try again", object.OST)
+		}
+	}
+	return nil
 }
 
 // checkNewPools refuses the pools of wish's mirrors that do not exist, except for those that l names already: a file outlives its pools.
@@ -67,7 +106,7 @@ func (g *Healing) checkNewPools(l, wish *layout.Layout) error {
 
 // split gives the mirror of f that o.layouts.wish lacks to the file into, with a copy of the bytes on the MDT. It keeps all locks until that is on
 // disk, since the other file's size and bytes change without a stamp too.
-func (g *Healing) split(o *op, f, into fid.FID) error {
+func (g *Healing) split(o *op, f, into fid.FID, verified []layout.Stripe) error {
 	if err := cmp.Or(o.throttle(false), o.txn.Get(into, &o.to)); err != nil {
 		return err
 	}
@@ -99,7 +138,7 @@ func (g *Healing) split(o *op, f, into fid.FID) error {
 	}
 	own.beginTx()
 	own.txn.Cred = &o.cred
-	if err := g.putSplit(o, own, file); err != nil {
+	if err := g.putSplit(o, own, file, verified); err != nil {
 		return err
 	}
 	if err := g.publish(own, f, into); err != nil {
@@ -121,7 +160,7 @@ func maySplit(o *op, from, into *record.Inode) error {
 }
 
 // putSplit builds the transaction of own, whose child is file and whose to gets the mirror.
-func (g *Healing) putSplit(o, own *op, file *HealFile) error {
+func (g *Healing) putSplit(o, own *op, file *HealFile, verified []layout.Stripe) error {
 	l, was, into := &file.Layout, file.Layout.Clone(), &own.to
 	var replaced layout.Layout
 	if err := cmp.Or(into.DecodeLayout(&replaced), g.checkNewPools(l, &o.layouts.wish)); err != nil {
@@ -138,6 +177,9 @@ func (g *Healing) putSplit(o, own *op, file *HealFile) error {
 		return status.Errorf(status.Invalid, "mdt: %v has no mirror to split off", file.FID)
 	case into.Size > 0 || into.Data().Size > 0 || otherWriters:
 		return status.Errorf(status.Exist, "mdt: a mirror can be split only into an empty file, and %v is written", into.FID)
+	}
+	if err := stillInSync(l, verified); err != nil {
+		return err
 	}
 	l.Change()
 	replaced.Change()

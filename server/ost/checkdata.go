@@ -1,6 +1,7 @@
 package ost
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -11,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -35,6 +37,52 @@ type Damage struct {
 	Detail string
 	// Listed says that the OST's list of damaged files has the object.
 	Listed bool
+	// blocks is nil if all from Offset on may be damaged. The pointer keeps the type comparable.
+	blocks *[]extent.Extent
+}
+
+// Ranges returns ranges that contain all damaged blocks.
+func (d Damage) Ranges() []extent.Extent {
+	if d.blocks == nil {
+		return []extent.Extent{{Start: blockStart(d.Offset), End: extent.EOF}}
+	}
+	return *d.blocks
+}
+
+// damagedRangesMax bounds the ranges of one object. The last one takes in all further damage.
+const damagedRangesMax = 1024
+
+// appendBlock adds the block at off, which is behind all of list.
+func appendBlock(list []extent.Extent, off uint64) []extent.Extent {
+	if n := len(list); n == damagedRangesMax || (n > 0 && list[n-1].End == off) {
+		list[n-1].End = off + blockBytes
+		return list
+	}
+	return append(list, extent.Extent{Start: off, End: off + blockBytes})
+}
+
+// KnownDamage returns the ranges of an object that its OST has recorded as damaged or lost.
+func KnownDamage(ctx context.Context, records target.Records, id fid.ObjectID) (list []extent.Extent, err error) {
+	key := id.AppendKey(nil)
+	err = records.Scan(ctx, tableSums, key, func(k, v []byte) bool {
+		if len(k) != segmentKeyBytes || !bytes.HasPrefix(k, key) {
+			return false
+		}
+		var s segment
+		unreadable := s.parse(v) != nil
+		start := uint64(binary.BigEndian.Uint32(k[fid.ObjectKeySize:])) * segmentBytes
+		for i, block := range s.blocks {
+			if unreadable || block.damaged() {
+				list = appendBlock(list, start+uint64(i)*blockBytes)
+			}
+		}
+		return true
+	})
+	var r record
+	if v, err := records.Get(ctx, tableObjects, key); err == nil && r.parse(v) == nil {
+		list = append(list, r.lost)
+	}
+	return list, err
 }
 
 // Sums is a record of checksums as a checker sees it: of one MiB of an object, with how many of its blocks have none or are known to be damaged.
@@ -149,14 +197,19 @@ func (c *dataCheck) file(ctx context.Context, ob *object, d *Damage) error {
 	}
 	from, doubtful, r, count := pastCache(ob.h), m.doubtful(ob.rec.size), &scratchOf(c.e).reading, 0
 	defer from.close()
+	var blocks []extent.Extent
 	more := ""
 	if ob.rec.lost.End > segmentExtent(ob.rec.lost.Start/segmentBytes).End { // Lost segments may be skipped.
 		more = " or more"
 	}
 	for rest := (extent.Extent{End: blockEnd(size)}); ; {
 		index, ok, err := c.o.nextToVerify(c.e, ob, rest)
-		if err = cmp.Or(err, ctx.Err()); err != nil || !ok {
+		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
+		}
+		if !ok {
+			d.blocks = new(append(blocks, ob.rec.lost))
+			return nil
 		}
 		part := rest.Intersect(segmentExtent(index))
 		if err := r.read(from, c.buf[:part.Len()], part.Start, size); err != nil {
@@ -168,6 +221,7 @@ func (c *dataCheck) file(ctx context.Context, ob *object, d *Damage) error {
 		}
 		for off := part.Start; off < part.End; off += blockBytes {
 			if i := blockAt(off); !r.good(s, i) && (s.blocks[i].damaged() || !doubts(doubtful, off)) {
+				blocks = appendBlock(blocks, off)
 				if count++; count == 1 {
 					d.Offset = off
 				}

@@ -2,6 +2,7 @@ package dash
 
 import (
 	"encoding/json"
+	"strings"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/internal/redundancy"
@@ -83,6 +84,12 @@ func (o *overview) damage() (found []finding) {
 	}
 	lost := newFinding(toneBad, "The file system", "has "+count(int(copies.UnrepairableFiles), "file that is", "files that are")+" damaged in every usable copy",
 		restore+"If an OST with another copy is down, start it first. Check the disks.")
+	if len(copies.Unrepairable) > 0 {
+		lost.Title += ": " + printable(strings.Join(copies.Unrepairable, ", "))
+	}
+	if n := uint64(len(copies.Unrepairable)); n > 0 && n < copies.UnrepairableFiles {
+		lost.Title += " and others"
+	}
 	for i := range o.Targets {
 		t := &o.Targets[i]
 		if t.inOutage() {
@@ -100,7 +107,7 @@ func (o *overview) damage() (found []finding) {
 				"Its disk may be failing: look at the kernel's log and at SMART, and run lctl scrub_start on its host. To empty it: lctl drain "+t.Name))
 		}
 	}
-	if len(lost.Targets) > 0 {
+	if copies.UnrepairableFiles > 0 {
 		found = append(found, lost)
 	}
 	return found

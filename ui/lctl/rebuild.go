@@ -57,7 +57,8 @@ func newRebuildStatus(h *host) *cobra.Command {
 		Long: `rebuild_status counts the files that have fewer usable copies than they ask for (degraded) or none (lost), and shows the progress
 of the rebuild, of drains and of a rebalance. Run it on the node of the MGS.
 
-With --wait it returns when no file is left that the MDS can rebuild. The exit status is then 1 if files are still degraded or lost.`,
+With --wait it returns when no file is left that the MDS can rebuild. The exit status is then 1 if files are still degraded, lost or
+unrepairable (damaged in every usable copy).`,
 		Args: cobra.NoArgs,
 		RunE: run(h, func(s *session, _ []string) error {
 			p, err := s.mgs()
@@ -73,7 +74,7 @@ With --wait it returns when no file is left that the MDS can rebuild. The exit s
 			default:
 				s.printRebuild(&now)
 			}
-			if wait && now.DegradedFiles+now.LostFiles > 0 {
+			if wait && now.DegradedFiles+now.LostFiles+now.UnrepairableFiles > 0 {
 				s.code = 1
 			}
 			return nil
@@ -90,7 +91,7 @@ func (s *session) awaitRebuild(socket string, wait bool) (redundancy.Status, str
 	defer s.line.Show(func() string { return line.Load().(string) })()
 	for ; ; time.Sleep(lookEvery) {
 		now, text, err := rebuildStatus(socket)
-		if err != nil || !wait || now.Counted && now.DegradedFiles <= now.UnplacedFiles {
+		if err != nil || !wait || now.Counted && now.DegradedFiles <= now.UnplacedFiles+now.StuckFiles {
 			return now, text, err
 		}
 		line.Store(progressText(now.Progress))
@@ -110,6 +111,9 @@ func (s *session) printRebuild(r *redundancy.Status) {
 	row("no_space_files", r.NoSpaceFiles)
 	row("lost_files", r.LostFiles)
 	row("unrepairable", r.UnrepairableFiles)
+	for _, name := range r.Unrepairable {
+		row("damaged", printable(name))
+	}
 	row("unsettled_files", r.UnsettledFiles)
 	row("bytes_left", r.BytesLeft)
 	if r.FilesLeft > 0 {

@@ -17,7 +17,5 @@ var lackingVerbs = map[string]string{
 
 // lackingMirrorVerbs is the same for lfs mirror.
 var lackingMirrorVerbs = map[string]string{
-	"read": "use lfs mirror verify to compare mirrors, or lfs mirror split -f to make a file of one",
-
 	"write copy": "all mirrors are written at once; use lfs mirror resync to repair one",
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -30,11 +29,11 @@ repairs a copy that has missed writes or was lost. Mirrors may differ in pool an
 	}
 	c.RunE = run(0, -1, func(_ *session, args []string) error {
 		if len(args) > 0 {
-			return usagef("unknown command %s: there are create, extend, split, delete, resync and verify", safe(args[0]))
+			return usagef("unknown command %s: there are create, extend, split, delete, resync, verify and read", safe(args[0]))
 		}
 		return c.Help()
 	})
-	c.AddCommand(newMirrorCreate(), newMirrorExtend(), newMirrorSplit(), newMirrorDelete(), newMirrorResync(), newMirrorVerify())
+	c.AddCommand(newMirrorCreate(), newMirrorExtend(), newMirrorSplit(), newMirrorDelete(), newMirrorResync(), newMirrorVerify(), newMirrorRead())
 	lacking.Add(c, lackingMirrorVerbs)
 	for _, v := range c.Commands() {
 		v.DisableFlagsInUseLine = true
@@ -86,9 +85,13 @@ func withFile(path string, flags int, do func(f *mirroredFile) error) error {
 	}
 	defer unix.Close(fd)
 	f := &mirroredFile{fd: fd}
-	if fi, err := os.Stat(f.path()); err != nil {
+	var st unix.Statx_t // Without the size, which may need an OST that is down.
+	if err := again(func() error {
+		return unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &st)
+	}); err != nil {
 		return err
-	} else if !fi.Mode().IsRegular() {
+	}
+	if st.Mode&unix.S_IFMT != unix.S_IFREG {
 		return errors.New("is not a regular file")
 	}
 	if err := f.reload(); err != nil {
@@ -152,8 +155,8 @@ func (f *mirroredFile) setMirrors(template *layout.Layout, into string) error {
 }
 
 // work repeats a verb until it is done, and reports each step.
-func (f *mirroredFile) work(verb string, each func(r *virtual.MirrorResult)) error {
-	for q := (virtual.MirrorQuery{Verb: verb}); ; {
+func (f *mirroredFile) work(verb string, each func(r *virtual.MirrorResult), mirrors ...uint16) error {
+	for q := (virtual.MirrorQuery{Verb: verb, Mirrors: mirrors}); ; {
 		r, err := f.step(q, nil)
 		each(&r)
 		if q.Cursor = r.Cursor; err != nil || len(r.Cursor) == 0 {

@@ -29,7 +29,7 @@ func newMirrorSplit() *cobra.Command {
 		Use:   "split {--mirror-id ID | -I ID | -p POOL} [-d | -f NEWFILE] FILE...",
 		Short: "take a mirror away from a file, and make it a file of its own",
 		Long: `split makes one mirror a new file, FILE.mirror~ID or NEWFILE, with the same owner and mode 0600. With -d the mirror is destroyed
-instead. The last copy that is in sync cannot be taken away.`,
+instead. The servers first read the mirrors, and refuse unless those that stay are up, whole and in sync.`,
 		Example: "  lfs mirror split --mirror-id 2 -f /mnt/big.before /mnt/big",
 	})
 	c.Flags().BoolVarP(&x.destroy, "destroy", "d", false, "destroy the mirror")
@@ -41,7 +41,7 @@ func newMirrorDelete() *cobra.Command {
 	return (&splitting{destroy: true}).command(&cobra.Command{
 		Use:     "delete {--mirror-id ID | -I ID | -p POOL} FILE...",
 		Short:   "destroy a mirror of a file",
-		Long:    "delete is lfs mirror split -d. The last copy that is in sync cannot be destroyed.",
+		Long:    "delete is lfs mirror split -d. It is refused unless the mirrors that stay are up, whole and in sync.",
 		Example: "  lfs mirror delete --mirror-id 2 /mnt/big",
 	})
 }

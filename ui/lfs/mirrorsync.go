@@ -1,6 +1,7 @@
 package lfs
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -29,6 +30,24 @@ func (p *mirrorProgress) resync(path string, f *mirroredFile) error {
 	return f.work(virtual.MirrorResync, func(r *virtual.MirrorResult) { p.note(path, r) })
 }
 
+// repair is resync that also finds and repairs what the servers do not know of.
+func (p *mirrorProgress) repair(path string, f *mirroredFile, only []uint16) error {
+	needed := only == nil || len(staleMirrors(f.layout, only)) > 0
+	failure := f.work(virtual.MirrorRepair, func(r *virtual.MirrorResult) {
+		p.note(path, r)
+		needed = needed || len(r.Differences) > 0
+	}, only...)
+	if errors.Is(failure, errNoMirrors) { // An older mount or MDT repairs only what it knows of.
+		failure = nil
+	}
+	if needed {
+		if err := p.resync(path, f); err != nil {
+			return err
+		}
+	}
+	return failure
+}
+
 func onlyFlag(c *cobra.Command, ids *[]uint16, help string) {
 	c.Flags().FuncP("only", "o", help, func(text string) (err error) {
 		*ids, err = parseMirrorIDs(text)
@@ -41,20 +60,21 @@ func newMirrorResync() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "resync [--only ID,...] FILE...",
 		Short: "bring the copies of files up to date now, and wait for it",
-		Long: `The MDS brings stale copies up to date by itself. resync has it work on these files first, and returns when all their copies are in
-sync, or says why they cannot be. The files may be in use.`,
+		Long: `The MDS brings stale copies up to date by itself. resync has it work on these files first. It also reads all copies, and repairs
+what lfs mirror verify would find: damaged blocks come from another copy, and of copies that differ the newest wins. It returns
+when all copies are in sync, or says why they cannot be. The files may be in use.`,
 		Example: "  lfs find /mnt --mirror-state ^ro -print0 | xargs -0r lfs mirror resync",
 	}
-	onlyFlag(c, &only, "pass over files in which the mirrors with these `IDS` are not stale")
+	onlyFlag(c, &only, "where copies differ, overwrite only the mirrors with these `IDS`")
 	c.RunE = run(1, -1, func(s *session, args []string) error {
 		var progress mirrorProgress
 		defer s.line.Show(progress.text)()
 		s.each(args, func(path string) error {
 			return withFile(path, 0, func(f *mirroredFile) error {
-				if err := f.has(only); err != nil || only != nil && len(staleMirrors(f.layout, only)) == 0 {
+				if err := f.has(only); err != nil {
 					return err
 				}
-				return progress.resync(path, f)
+				return progress.repair(path, f, only)
 			})
 		})
 		return nil

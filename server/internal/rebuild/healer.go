@@ -26,6 +26,8 @@ type Options struct {
 	Log   *slog.Logger
 	// DefaultCopies is for Status.
 	DefaultCopies func() int
+	// NameOf names a file for people. It may wait for the disk.
+	NameOf func(fid.FID) string
 	// Stats may be nil.
 	Stats *stats.Registry
 }
@@ -95,7 +97,7 @@ func New(ctx context.Context, o Options) *Healer {
 	h.buffers.New = func() any { return (*[rangeBytes]byte)(memory.Make(rangeBytes)) }
 	h.view.Store(&view{})
 	h.register()
-	o.Files.SetHooks(mdt.HealHooks{Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror})
+	o.Files.SetHooks(mdt.HealHooks{Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, CheckRemoval: h.checkRemoval})
 	return h
 }
 

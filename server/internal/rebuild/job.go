@@ -79,6 +79,8 @@ type job struct {
 	// relapse delays the resync of a copy that a client keeps failing.
 	relapse backoff
 	err     error
+	// name is set for an unrepairable file. Status cannot look it up, since it must not wait for the disk.
+	name string
 	// The file has had no writer since quiet, and writer is its HealToken.Writer of then.
 	writer uint64
 	quiet  time.Time
@@ -182,6 +184,9 @@ func (j *job) choose(x situation, p plan, now time.Time) (_ lane, due time.Time)
 		case stepSettle:
 			if x.file.Writers || x.file.Token.Writer != j.writer {
 				j.writer, j.quiet = x.file.Token.Writer, now
+				if repair := &j.retry[stepRepair]; repair.count > 0 { // The writer may overwrite the damage.
+					repair.until = earlier(repair.until, now.Add(2*settleAfter))
+				}
 			}
 			at = later(at, j.quiet.Add(settleAfter))
 		}
@@ -256,9 +261,14 @@ func (h *Healer) runStep(j *job, pool lane) {
 		err = w.run(ctx, s)
 		h.steps.Add(-1)
 	}
+	name := ""
+	if errors.Is(err, errDamaged) {
+		name = h.o.NameOf(j.fid)
+	}
 	h.mu.Lock()
 	now := time.Now()
 	if errors.Is(err, errDamaged) {
+		j.name = name
 		h.unrepairable[j] = s
 	} else if err == nil && h.unrepairable[j] == s {
 		delete(h.unrepairable, j)

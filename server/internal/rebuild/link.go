@@ -99,6 +99,13 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
 // gatherTime is how long a commit waits for each other step that runs. Without it a rebuild of small files makes a commit for every second file.
 const gatherTime = 200 * time.Microsecond
 

@@ -76,6 +76,9 @@ func (p *pass) writes(m *member) bool {
 func (p *pass) valid(l *layout.Layout) bool {
 	return !slices.ContainsFunc(p.members, func(m *member) bool {
 		_, c := l.FindCopy(m.Stripe)
+		if c == nil && p.kind == passVerify { // It may read a component without mirrors.
+			return !slices.Contains(slices.Collect(l.Objects), m.Copy)
+		}
 		return c == nil || c.State != m.State
 	})
 }

@@ -23,9 +23,13 @@ func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.Mir
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
 	if err = h.awaitRecovery(ctx); err == nil {
-		if h.refresh(); request.Verb == wirepb.MirrorRequest_VERIFY {
-			reply, err = h.verify(ctx, f, request.Cursor)
-		} else {
+		h.refresh()
+		switch request.Verb {
+		case wirepb.MirrorRequest_VERIFY, wirepb.MirrorRequest_REPAIR:
+			reply, err = h.verify(ctx, f, request)
+		case wirepb.MirrorRequest_READ:
+			reply, err = h.readMirror(ctx, f, request)
+		default:
 			reply, err = h.resync(ctx, f, len(request.Cursor) == 0)
 		}
 	}

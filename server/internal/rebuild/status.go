@@ -19,6 +19,8 @@ import (
 const (
 	defaultDelaySec = 600
 	defaultThreads  = 8
+	// namedMax bounds the files that a status or a refusal names.
+	namedMax = 5
 )
 
 type counters struct{ copied, repaired, compared, settled, failed *stats.Counter }
@@ -91,6 +93,14 @@ func (h *Healer) Status() redundancy.Status {
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.unrepairable, func(j *job, _ step) bool { return h.jobs[j.fid] != j })
 	s.UnrepairableFiles, s.RepairedBlocks = uint64(len(h.unrepairable)), maps.Clone(h.repaired)
+	for j := range h.unrepairable {
+		if j.counted {
+			s.StuckFiles++
+		}
+		s.Unrepairable = append(s.Unrepairable, j.name)
+		slices.Sort(s.Unrepairable)
+		s.Unrepairable = s.Unrepairable[:min(len(s.Unrepairable), namedMax)]
+	}
 	for _, name := range slices.Sorted(maps.Keys(h.moves)) {
 		s.Moves = append(s.Moves, redundancy.Move{Target: name, Progress: h.moves[name].read()})
 	}

@@ -54,6 +54,13 @@ func (w work) tidy(ctx context.Context) error {
 	if w.x.file.Restored && w.x.mayElect() {
 		return w.elect(ctx)
 	}
+	if len(w.x.order) > 0 { // A drain drops a stale copy, which may be all that is left.
+		rest := w.x.file.Layout.Clone()
+		w.x.tidy(&rest)
+		if _, err := w.checkRemoval(ctx, w.x.file, &rest); err != nil {
+			return err
+		}
+	}
 	_, err := w.change(ctx, func(x situation, l *layout.Layout) error {
 		if (x.file.Restored || !x.tidy(l)) && l.Gen > x.fence {
 			return mdt.ErrUnchanged
@@ -76,10 +83,14 @@ func (w work) dropMissing(ctx context.Context, missing missingError) error {
 	}
 	for _, c := range w.x.sources(stripe{component: component, index: lost.Index, copies: component.CopiesOf(lost.Index)}) {
 		witness := w.newPass(passVerify, file, []layout.Copy{c})
-		if c.Stripe == missing.object || witness.checkFence(witness.members[0]) != nil {
+		// Unlike STAT, this verb notices an open object whose file was deleted.
+		_, err := witness.members[0].heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_FIND_DAMAGE})
+		if _, gone := errors.AsType[missingError](err); gone || c.Stripe == missing.object {
 			continue
+		} else if err != nil {
+			return err
 		}
-		_, err := w.change(ctx, func(_ situation, l *layout.Layout) error {
+		_, err = w.change(ctx, func(_ situation, l *layout.Layout) error {
 			if !witness.valid(l) {
 				return errChanged
 			}
@@ -92,7 +103,7 @@ func (w work) dropMissing(ctx context.Context, missing missingError) error {
 		}
 		return err
 	}
-	return nil
+	return fmt.Errorf("%w, and %w", missing, errDamaged)
 }
 
 // repair rewrites the blocks that the OSTs know to be damaged.
@@ -151,6 +162,9 @@ func (w work) compare(ctx context.Context) error {
 	file := w.x.file
 	if !file.Layout.Unsettled {
 		// A read has failed. No write can have made these copies differ, so nothing says that the primary is right if they do.
+		if err := w.reconcileSizes(ctx); err != nil {
+			return err
+		}
 		if err := w.repair(ctx); err != nil && !errors.Is(err, errDamaged) {
 			return err
 		}

@@ -27,8 +27,9 @@ type position struct {
 	Offset uint64
 }
 
-// verify reads and compares a file's copies for replyTime, from a cursor on.
-func (h *Healer) verify(ctx context.Context, f fid.FID, cursor []byte) (*wirepb.MirrorReply, error) {
+// verify reads and compares a file's copies for replyTime, from a cursor on. It serves VERIFY and REPAIR.
+func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
+	cursor, repairs := request.Cursor, request.Verb == wirepb.MirrorRequest_REPAIR
 	var at position
 	if n, err := binary.Decode(cursor, binary.BigEndian, &at); len(cursor) > 0 &&
 		(err != nil || n != len(cursor) || at.Offset%rangeBytes != 0 || at.Offset > layout.MaxObjectSize) {
@@ -50,7 +51,15 @@ func (h *Healer) verify(ctx context.Context, f fid.FID, cursor []byte) (*wirepb.
 			return reply, err
 		}
 		var next uint64
-		switch reply.Differences, next, err = h.verifyRange(ctx, file, stripes[at.Stripe], at.Offset); {
+		s := stripes[at.Stripe]
+		if v := h.view.Load(); repairs && len(v.sources(s)) > 0 { // A copy that is away is no reason to leave the others.
+			s.copies = s.filter(func(c layout.Copy) bool { return !v.osts[c.OST].away })
+		}
+		reply.Differences, next, err = h.verifyRange(ctx, file, s, at.Offset)
+		if repairs && slices.ContainsFunc(reply.Differences, func(d *wirepb.MirrorDifference) bool { return !d.Damaged }) {
+			err = h.reconcile(ctx, file, s, request.Mirrors)
+		}
+		switch {
 		case errors.Is(err, errChanged), errors.Is(err, errUpset):
 			sleep(ctx, busyTick/4)
 		case err != nil:
