@@ -65,6 +65,7 @@ func (m *mds) registerRestore(n *Node) {
 			}
 			return m.mdt.AcceptSpliced(m.ctx)
 		})
+	r.Text("mdt."+m.name+".orphan_objects", "The objects with data that no file lists, and that are kept.", m.orphansText)
 	r.Param("mdt."+m.name+".restored", "What is kept since the target was restored from a backup. Set to destroy or keep it settles that.",
 		m.restoredText, func(text string) error {
 			switch text := strings.TrimSpace(text); text {

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/osp"
@@ -42,14 +43,17 @@ func (m *mds) followOSTs(c *wirepb.Config) {
 		if t.Kind == mgs.KindOST && !l.offered[t.Index] {
 			l.offered[t.Index] = true
 			d := drain{m: m, name: string(t.Name), index: t.Index, unfinished: new(atomic.Bool)}
-			m.n.registerTask(&m.life, "mgs.MGS.drain."+d.name, "The last order of lctl drain, undrain or del_ost about the OST.", d.parse)
+			orders := m.n.registerTask(&m.life, "mgs.MGS.drain."+d.name, "The last order of lctl drain, undrain or del_ost about the OST.", d.parse)
+			if m.journal.Running(rebuild.DrainKey(layout.OSTIndex(t.Index))) {
+				orders.resume("move", "close", "open")
+			}
 		}
 	}
 	for _, index := range m.mgs.Removed() {
 		if l.forgotten[index] {
 			continue
 		}
-		err := errors.Join(m.objects.RemoveOST(m.ctx, layout.OSTIndex(index)), m.quota.Forget(index))
+		err := errors.Join(m.objects.RemoveOST(m.ctx, layout.OSTIndex(index)), m.journal.Forget(layout.OSTIndex(index)), m.quota.Forget(index))
 		if l.forgotten[index] = err == nil; err != nil && m.ctx.Err() == nil {
 			m.n.log.Error("clearing up after an OST that was removed", "index", index, "err", err)
 		}
@@ -105,9 +109,9 @@ func (d drain) parse(order string) (work, error) {
 			return err
 		}, nil
 	case order == "move":
-		return d.noteFailure("was not drained", d.move), nil
+		return d.noteFailure("was not drained", d.m.journaled(rebuild.DrainKey(layout.OSTIndex(d.index)), d.move)), nil
 	case order == "unused":
-		return d.unused, nil
+		return d.removable, nil
 	case order == "remove":
 		return d.noteFailure("was not removed", d.remove), nil
 	case verb == "list":
@@ -232,13 +236,26 @@ func (d drain) unused(ctx context.Context, say func(string)) error {
 	return err
 }
 
-// removable is unused, and also refuses while a restore is not settled.
+// removable is unused, and also refuses while the OST has kept objects or a restore is not settled.
 func (d drain) removable(ctx context.Context, say func(string)) error {
 	m := d.m
 	if _, kept := m.objects.Restored(); kept {
 		return status.Errorf(status.Busy, "%s may hold files that %s has not known since it was restored: see lctl restored --help", d.name, m.name)
 	}
-	return d.unused(ctx, say)
+	if err := d.unused(ctx, say); err != nil {
+		return err
+	}
+	index := layout.OSTIndex(d.index)
+	if o := m.objects.OST(index); o != nil && o.Status().Up && !o.Surveyed() {
+		return status.Errorf(status.Again, "%s has not yet told which objects it has: try again", d.name)
+	}
+	if err := m.healer.Reattach(ctx); err != nil {
+		return err
+	}
+	if n := m.healer.Orphans().Objects[index]; n > 0 {
+		return status.Errorf(status.NotEmpty, "%s has %d objects with data that no file lists: decide with lctl restored %s", d.name, n, m.name)
+	}
+	return nil
 }
 
 // remove takes the OST out of the file system for good.

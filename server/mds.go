@@ -30,21 +30,23 @@ import (
 // MDT, of package target, of package osp, of the MGS and of the quota master, in this order.
 type mds struct {
 	life
-	n         *Node
-	tenure    atomic.Pointer[replica.Tenure] // nil for an MDS alone
-	dir       string
-	name      string
-	dev       *boltdev.Device
-	authority *authority.Authority // nil, as mgs is, where the MGS is in another process
-	mgs       *mgs.MGS
-	link      *mgsLink
-	objects   *osp.Set
-	mdt       *mdt.Handler
-	quota     *qmt.Master
-	healer    *rebuild.Healer
-	leaving   leaving
-	finds     chan find // see foundDamage
-	state     reported
+	n           *Node
+	tenure      atomic.Pointer[replica.Tenure] // nil for an MDS alone
+	dir         string
+	name        string
+	dev         *boltdev.Device
+	authority   *authority.Authority // nil, as mgs is, where the MGS is in another process
+	mgs         *mgs.MGS
+	link        *mgsLink
+	objects     *osp.Set
+	mdt         *mdt.Handler
+	quota       *qmt.Master
+	healer      *rebuild.Healer
+	journal     *rebuild.Journal
+	rebalancing *task
+	leaving     leaving
+	finds       chan find // see foundDamage
+	state       reported
 
 	applyMu sync.Mutex // held while a configuration is applied: one after the other
 }
@@ -57,12 +59,14 @@ func mdsSpecs() (specs []store.Spec, at mdsTables) {
 	specs = append(specs, osp.Specs()...)
 	at.registry = store.Table(len(specs))
 	specs = append(specs, mgs.Spec())
+	at.mover = store.Table(len(specs))
+	specs = append(specs, rebuild.Spec())
 	at.limits = store.Table(len(specs))
 	return append(specs, qmt.Specs()...), at
 }
 
 // mdsTables are the places of the tables that follow the MDT's own.
-type mdsTables struct{ clients, logs, registry, limits store.Table }
+type mdsTables struct{ clients, logs, registry, mover, limits store.Table }
 
 // newMDS makes Node.running.
 func (n *Node) newMDS(dev *boltdev.Device) *mds {
@@ -166,6 +170,9 @@ func (m *mds) startMDT(ctx context.Context) error {
 		Ask: func(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
 			return m.quota.Ask(ctx, ost, q, r)
 		},
+		Claim: func(ctx context.Context, destroy bool, settle func(osp.Kept, []uint64) error) error {
+			return m.healer.Claim(ctx, destroy, settle)
+		},
 		Introduce: func(o *osp.OSP) { m.quota.Connected(o) },
 	})
 	if err := objects.Verify(); err != nil {
@@ -219,6 +226,9 @@ func (m *mds) run() {
 	}
 	m.scrubbing.Go(m.announceDamage)
 	m.scrubbing.Go(m.healer.Run)
+	if m.journal.Running(rebuild.RebalanceKey) {
+		m.rebalancing.resume("start")
+	}
 	m.scrubbing.Go(func() { m.mdt.Trash().Run(m.ctx) })
 }
 

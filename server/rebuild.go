@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/strakefs/strake/fs/layout"
@@ -24,15 +25,17 @@ func (n *Node) Redundancy() redundancy.Status {
 // openHealer makes the healer, which run starts, and the task of lctl rebalance.
 func (m *mds) openHealer() {
 	n := m.n
+	_, at := mdsSpecs()
+	m.journal = &rebuild.Journal{Device: m.dev, Table: at.mover, Writable: func() bool { return m.groupFormat() >= 5 }}
 	m.healer = rebuild.New(m.ctx, rebuild.Options{
 		Name: m.name, Files: m.mdt.Healing(), OSTs: m.objects, DefaultCopies: m.mdt.DefaultCopies, Log: n.log, Stats: n.o.Stats,
-		NameOf: n.nameOf,
+		NameOf: n.nameOf, Journal: m.journal,
 	})
-	n.registerTask(&m.life, "mgs.MGS.rebalance", "The last order of lctl rebalance.", func(order string) (work, error) {
+	m.rebalancing = n.registerTask(&m.life, "mgs.MGS.rebalance", "The last order of lctl rebalance.", func(order string) (work, error) {
 		if order != "start" {
 			return nil, status.Errorf(status.Invalid, "%q is no order: use lctl rebalance", order)
 		}
-		return m.rebalance, nil
+		return m.journaled(rebuild.RebalanceKey, m.rebalance), nil
 	}, "stop")
 }
 
@@ -65,4 +68,18 @@ func movedText(m rebuild.Moved) string {
 		text += "\nwhy: " + m.Why.Error()
 	}
 	return text
+}
+
+// journaled notes work in the journal while it runs, so that the next MDT resumes it if this one ends first.
+func (m *mds) journaled(key string, w work) work {
+	return func(ctx context.Context, say func(string)) error {
+		if err := m.journal.SetRunning(m.ctx, key, true); err != nil {
+			return err
+		}
+		err := w(ctx, say)
+		if m.ctx.Err() != nil || !m.Pass() {
+			return status.Errorf(status.Stopping, "the MDT has stopped, and continues the work when it is back: see lctl rebuild_status")
+		}
+		return errors.Join(err, m.journal.SetRunning(m.ctx, key, false))
+	}
 }

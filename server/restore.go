@@ -3,6 +3,8 @@ package server
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -82,6 +84,27 @@ func (m *mds) splicedText(ctx context.Context) string {
 	}
 	if err != nil {
 		lines = append(lines, fmt.Sprintf("error: %v", err))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// orphansText counts the kept objects. Without a restore, it also tells how the decision about them goes.
+func (m *mds) orphansText() string {
+	var lines []string
+	r, restored := m.objects.Restored()
+	if r.Settling && !restored {
+		lines = append(lines, "state: settling")
+	}
+	orphans := m.healer.Orphans()
+	if restored && orphans.Reattached > 0 {
+		lines = append(lines, fmt.Sprintf("reattached: %d objects, which their files have taken back", orphans.Reattached))
+	}
+	for _, ost := range slices.Sorted(maps.Keys(orphans.Objects)) {
+		name := osp.TargetName(m.n.o.Config.FSName, ost)
+		lines = append(lines, fmt.Sprintf("orphans: %s has %d objects with %d bytes", name, orphans.Objects[ost], orphans.Bytes[ost]))
+	}
+	if r.Err != nil && !restored {
+		lines = append(lines, fmt.Sprintf("error: %v", r.Err))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -35,6 +35,12 @@ func (s *Status) Findings() (found []membership.Finding) {
 		title, remedy := s.degraded()
 		add(membership.Warning, title, remedy)
 	}
+	for _, name := range s.HalfDrained {
+		found = append(found, membership.Finding{
+			Severity: membership.Warning, Subject: name, Title: "is half drained: it takes no new objects, and still has some",
+			Remedy: fmt.Sprintf("Finish with lctl drain %s, or reopen it with lctl undrain %[1]s.", name),
+		})
+	}
 	return found
 }
 

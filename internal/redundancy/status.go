@@ -24,6 +24,11 @@ type Status struct {
 	Unrepairable []string `json:"unrepairable,omitempty"`
 	// StuckFiles are the unrepairable files that also lack a copy, which their damage keeps from being made.
 	StuckFiles uint64 `json:"stuck_files,omitempty"`
+	// OrphanObjects have data, are listed by no file, and are kept until an administrator decides.
+	OrphanObjects uint64 `json:"orphan_objects,omitempty"`
+	OrphanBytes   uint64 `json:"orphan_bytes,omitempty"`
+	// HalfDrained names the OSTs that a drain has closed and left with objects.
+	HalfDrained []string `json:"half_drained,omitempty"`
 	// FullOSTs names the OSTs that are up and have no room.
 	FullOSTs []string `json:"full_osts,omitempty"`
 	// RepairedBlocks counts by OST the damaged blocks of 4 KiB that were rewritten from other copies since the MDT started.

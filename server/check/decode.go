@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/server/authority"
 	"github.com/strakefs/strake/server/internal/incarnation"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
@@ -33,6 +34,7 @@ func decoders(isMDT bool) map[string]decoder {
 			"changelog": decodeChange, "changelog_users": decodeChangeUser, "data": decodeData, "heal_queue": decodeHealEntry, "trash": decodeTrashed,
 			"destroy_log": decodeLog, "object_setattr_log": decodeLog, "ost_last_used": decodeLastUsed, "kept_objects": decodeKept, "mgs": decodeRegistry,
 			"incarnations": decodeIncarnation,
+			"mover":        decodeMover,
 		}
 	}
 	return map[string]decoder{
@@ -417,4 +419,9 @@ func decodeMeta(k, v []byte) (Fields, error) {
 func decodeIncarnation(k, v []byte) (Fields, error) {
 	name, text, err := osp.DescribeIncarnation(k, v)
 	return Fields{{name, text}}, err
+}
+
+func decodeMover(k, v []byte) (Fields, error) {
+	n, err := rebuild.DecodeJournal(v)
+	return Fields{{"name", string(k)}, {"value", n}}, err
 }

@@ -141,6 +141,9 @@ func (r *round) stat(ctx context.Context, o *ostRound) error {
 func (r *round) orphans(ctx context.Context, o *ostRound) error {
 	for _, x := range o.unlisted {
 		there, good := r.checker.Known(x.Owner)
+		if there && o.keeps(x.ID.ID) {
+			r.hasKept[x.Owner] = true
+		}
 		switch {
 		case o.keeps(x.ID.ID):
 			r.summary.Kept++
@@ -292,6 +295,9 @@ func (r *round) stripe(f *mdt.File, o *ostRound, x *ref, st layout.Stripe, size 
 	switch {
 	case x.flags&refShared != 0:
 		report(KindShared, "another file lists it too", nil, nil)
+		return
+	case x.flags&refThere == 0 && r.hasKept[f.FID]:
+		report(KindMissingObject, fmt.Sprintf("stripe %d is not there, but the file has kept objects: see lctl restored", stripe), nil, nil)
 		return
 	case x.flags&refThere == 0:
 		missing := ost.Object{ID: st.Object, Owner: f.FID, Stripe: stripe, Size: size}

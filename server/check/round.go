@@ -84,11 +84,13 @@ type round struct {
 	summary    Summary
 	// damagedCopies are the findings that wait until their files are judged.
 	damagedCopies map[*ref][]*issue
+	// hasKept are the files that a kept object names.
+	hasKept map[fid.FID]bool
 }
 
 // pass makes a round.
 func (s *Set) pass(ctx context.Context) (*round, error) {
-	r := &round{s: s, osts: map[ostKey]*ostRound{}, damagedCopies: map[*ref][]*issue{}}
+	r := &round{s: s, osts: map[ostKey]*ostRound{}, damagedCopies: map[*ref][]*issue{}, hasKept: map[fid.FID]bool{}}
 	for _, o := range s.osts {
 		r.osts[o.index] = &ostRound{side: o}
 	}

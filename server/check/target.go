@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/osp"
@@ -44,7 +45,7 @@ func mdtSpecs() ([]store.Spec, mdtTables) {
 	t.osp = osp.TablesAt(store.Table(len(specs)))
 	specs = append(specs, osp.Specs()...)
 	t.mgs = store.Table(len(specs))
-	specs = append(specs, mgs.Spec())
+	specs = append(specs, mgs.Spec(), rebuild.Spec())
 	return append(specs, qmt.Specs()...), t
 }
 

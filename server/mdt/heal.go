@@ -75,6 +75,8 @@ type HealFile struct {
 	Token HealToken
 
 	readAt time.Time
+	// reattaching lets an edit add objects that were not reserved.
+	reattaching bool
 }
 
 // HealToken tells what has happened between two looks at a file: Writer differs if a writer has come, and Doubt if a new reason to compare has.

@@ -118,10 +118,10 @@ func (g *Healing) put(o *op, file *HealFile, was *layout.Layout, reserved []*osp
 	for _, a := range reserved {
 		unreserved -= a.Use(added, o.txn.Tx, o.e)
 	}
-	if unreserved != 0 {
+	if unreserved != 0 && !file.reattaching {
 		return fmt.Errorf("mdt: the new layout of %v has %d objects that were not reserved", file.FID, unreserved)
 	}
-	if len(added) > 0 && o.child.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
+	if file.reattaching || len(added) > 0 && o.child.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
 		o.txn.ChownObjects(&o.child, l)
 	}
 	g.destroy(o, objectsNotIn(was, l))

@@ -32,8 +32,8 @@ type suspects struct {
 	h *Handler
 	// osts is nil if the pool cannot tell.
 	osts objectStates
-	// present says that the table had records at the start. No suspect is added later.
-	present bool
+	// present says that the table has had records since the start.
+	present atomic.Bool
 	// undecided says that some suspects may still need an answer of their OSTs.
 	undecided atomic.Bool
 	done      sync.WaitGroup
@@ -57,7 +57,7 @@ func (s *suspects) start() error {
 	if s.osts, _ = s.h.o.Objects.(objectStates); err != nil || !found || s.osts == nil {
 		return err
 	}
-	s.present = true
+	s.present.Store(true)
 	s.undecided.Store(true)
 	s.done.Go(s.run)
 	return s.publish([]byte(record.MarksKey), nil) // Earlier versions kept it in the table during a backup, where a crash left it.
@@ -148,7 +148,12 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 	if err := s.h.dev.Throttle(ctx, true); err != nil {
 		return false, err
 	}
-	return true, s.settle(f, spliced)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now, _ := s.get(env.New(), f); now != nil && now.Spliced { // Reattach may have found that out meanwhile.
+		spliced = exists
+	}
+	return true, s.settleLocked(f, spliced)
 }
 
 // exists reports whether a file has a readable inode and is no orphan.
@@ -178,6 +183,10 @@ func (s *suspects) get(e *env.Env, f fid.FID) (*record.Suspect, error) {
 func (s *suspects) settle(f fid.FID, spliced bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.settleLocked(f, spliced)
+}
+
+func (s *suspects) settleLocked(f fid.FID, spliced bool) error {
 	r, err := s.get(env.New(), f)
 	key := scrub.Key{Kind: scrub.KindSpliced, File: f}
 	switch {
@@ -224,7 +233,7 @@ func (s *suspects) beforeWrite(o *op, f fid.FID) error {
 
 // afterRewrite clears the suspects among files that a published transaction has rewritten. After an error or a crash they stay listed.
 func (s *suspects) afterRewrite(e *env.Env, files []fid.FID) {
-	for i := 0; s.present && i < len(files); i++ {
+	for i := 0; s.present.Load() && i < len(files); i++ {
 		if r, _ := s.get(e, files[i]); r != nil {
 			_ = s.settle(files[i], false) // A device that has stopped says so itself.
 		}
@@ -233,7 +242,7 @@ func (s *suspects) afterRewrite(e *env.Env, files []fid.FID) {
 
 // relist enters a file into the ledger if it is spliced. The ledger may have been full at the verdict.
 func (s *suspects) relist(e *env.Env, f fid.FID) error {
-	if !s.present {
+	if !s.present.Load() {
 		return nil
 	}
 	if r, err := s.get(e, f); err != nil || r == nil || !r.Spliced {

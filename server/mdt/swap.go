@@ -56,6 +56,8 @@ func (o *op) swapLayouts() error {
 		if err := p.writtenBack(o.ctx(), &o.child, &o.to, m.Check, m.Version); err != nil {
 			return err
 		}
+		o.h.healing.place(o.ctx(), &o.to, &o.child)
+		o.h.healing.place(o.ctx(), &o.child, &o.to)
 	}
 	if err := o.beginAfter(o.child.Own, o.to.Own); err != nil {
 		return err

@@ -12,8 +12,9 @@
 //   - last used id: the highest object id of an OST that a committed file uses. It is merged into the transaction of
 //     each create, as a maximum.
 //   - orphan: a precreated object above the last used id when recovery has ended: nobody owns it.
-//   - kept object: one that looks like an orphan to a metadata target which was restored from a backup. It is made since, and stays
-//     until an administrator has spoken (kept.go).
+//   - kept object: one that is an orphan and has data, or any orphan after a restore. It stays until its file takes it
+//     back or an administrator has spoken (kept.go, orphans.go).
+//   - placement: what an object stores of its place in its file (placement.go).
 //   - epoch: orders the starts of the metadata target. An OST serves only the newest that it has seen: that is its fence (fence.go).
 //   - destroy log, setattr log: records, written in the transaction that drops an object's last reference or changes its
 //     owner, of what the OST must do. A record is sent only when its transaction is on disk, and goes only when the

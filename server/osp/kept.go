@@ -19,7 +19,8 @@ import (
 )
 
 // A metadata target that was restored from a backup does not know the files made since, and their objects look like
-// orphans. It keeps them until somebody who knows says what shall be (Settle). The table of what is kept:
+// orphans. It keeps them until somebody who knows says what shall be (Settle). Any other start keeps the orphans
+// that have data (orphans.go). The table of what is kept:
 //
 //	key ff ff ff ff             the mode: version (1), 7 zero bytes, when the backup was made, Unix seconds (8)
 //	key OST index 4, first id 8   objects first to last, of which no file is known: version (1), 7 zero bytes, last id (8)
@@ -115,45 +116,6 @@ func (s *Set) unseen(kept []Kept, off bool) (names []string) {
 	return names
 }
 
-// survey takes the place of cleanOrphans: the OST destroys nothing, what it has above the last used id is kept, on disk,
-// and new files take objects behind it.
-func (o *OSP) survey(ctx context.Context) error {
-	o.mu.Lock()
-	used := o.top
-	o.mu.Unlock()
-	s := o.set
-	last, err := o.precreate(ctx, &wirepb.PrecreateRequest{Group: s.o.Group})
-	if err != nil {
-		return fmt.Errorf("which objects there are above %d: %w", used, err)
-	}
-	if last > used {
-		r := Kept{o.index, used + 1, last}
-		tx := s.o.Device.Begin(env.New())
-		v := make([]byte, keptSize)
-		v[0] = recordVersion
-		binary.BigEndian.PutUint64(v[8:], last)
-		tx.Put(s.o.Tables.Kept, keptKey(r), v)
-		n, err := target.Publish(s.o.Device, tx)
-		if err == nil {
-			err = s.o.Device.WaitCommitted(ctx, n)
-		}
-		if err != nil {
-			return fmt.Errorf("objects that are kept: %w", err)
-		}
-		s.mu.Lock()
-		s.keep.kept = slices.DeleteFunc(s.keep.kept, func(k Kept) bool { return k.OST == r.OST && k.First == r.First })
-		s.keep.kept = append(s.keep.kept, r)
-		s.mu.Unlock()
-		s.o.Log.Warn("objects that no file is known for are kept: the metadata target was restored from a backup",
-			"ost", o.name, "first", r.First, "last", r.Last)
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.last = max(last, used)
-	o.cursor, o.given = o.last+1, o.last
-	return nil
-}
-
 func keptKey(r Kept) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(nil, uint32(r.OST)), r.First)
 }
@@ -166,18 +128,19 @@ func (s *Set) Settle(destroy bool) error {
 	s.mu.Lock()
 	kept := slices.Clone(s.keep.kept)
 	s.mu.Unlock()
-	unseen := s.unseen(kept, destroy)
+	unseen := s.unseen(kept, true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.closed:
 		return store.ErrStopped
-	case s.keep.made.IsZero():
-		return status.Errorf(status.Invalid, "%s was not restored, or that is settled", s.o.Name)
+	case s.keep.made.IsZero() && len(kept) == 0:
+		return status.Errorf(status.Invalid, "%s keeps no objects: it was not restored, or that is settled", s.o.Name)
 	case s.keep.settling:
 		return status.Errorf(status.Busy, "%s is being settled", s.o.Name)
-	case len(unseen) > 0:
-		return status.Errorf(status.Again, "%s: nobody knows yet what %s: start it", s.o.Name, strings.Join(unseen, ", "))
+	case len(unseen) > 0 && !s.keep.made.IsZero():
+		return status.Errorf(status.Again, "%s has not yet reached %s, which may have objects of its files: "+
+			"start each, or run lctl deactivate -P for one that is gone for good", s.o.Name, strings.Join(unseen, ", "))
 	}
 	s.keep.settling, s.keep.err = true, nil
 	s.done.Go(func() {
@@ -196,23 +159,16 @@ func (s *Set) Settle(destroy bool) error {
 }
 
 func (s *Set) settle(destroy bool) error {
-	for {
-		s.mu.Lock()
-		var r Kept
-		left := len(s.keep.kept)
-		if left > 0 {
-			r = s.keep.kept[0]
+	var err error
+	if s.o.Claim != nil {
+		err = s.o.Claim(s.ctx, destroy, func(r Kept, used []uint64) error { return s.settleOne(r, used, destroy) })
+	} else {
+		for _, r := range s.KeptRanges() {
+			err = errors.Join(err, s.settleOne(r, nil, destroy))
 		}
-		s.mu.Unlock()
-		if left == 0 {
-			break
-		}
-		if err := s.settleOne(r, destroy); err != nil {
-			return err
-		}
-		s.mu.Lock()
-		s.keep.kept = slices.DeleteFunc(s.keep.kept, func(k Kept) bool { return k == r })
-		s.mu.Unlock()
+	}
+	if err != nil {
+		return err
 	}
 	tx := s.o.Device.Begin(env.New())
 	tx.Delete(s.o.Tables.Kept, keptMode)
@@ -223,28 +179,74 @@ func (s *Set) settle(destroy bool) error {
 	return s.o.Device.WaitCommitted(s.ctx, n)
 }
 
+// sparedMax bounds the ids that one request exempts from destruction.
+const sparedMax = 8192
+
 // settleLimit bounds how long one OST may take for one range.
 const settleLimit = 10 * time.Minute
 
-// settleOne settles one range and forgets it.
-func (s *Set) settleOne(r Kept, destroy bool) error {
-	if destroy {
+// settleOne settles one range and forgets it. used are the ids in it that files list, in order.
+func (s *Set) settleOne(r Kept, used []uint64, destroy bool) error {
+	for after := r.First - 1; destroy && after < r.Last; {
 		o := s.find(r.OST)
 		if o == nil || !o.up.Load() {
 			return status.Errorf(status.NotConnected, "%s is not connected: objects %d to %d are still kept", TargetName(s.o.FSName, r.OST), r.First, r.Last)
 		}
+		request := &wirepb.PrecreateRequest{Group: s.o.Group, Orphans: true, Used: after, Upto: r.Last, Spared: used}
+		if len(used) > sparedMax {
+			request.Spared, request.Upto = used[:sparedMax], used[sparedMax-1]
+		}
 		ctx, cancel := context.WithTimeout(s.ctx, settleLimit)
-		defer cancel()
-		if _, err := o.precreate(ctx, &wirepb.PrecreateRequest{Group: s.o.Group, Orphans: true, Used: r.First - 1, Upto: r.Last}); err != nil {
+		_, err := o.precreate(ctx, request)
+		cancel()
+		if err != nil {
 			return fmt.Errorf("%s: destroying objects %d to %d: %w", o.name, r.First, r.Last, err)
 		}
-		s.o.Log.Info("objects that no file is known for are destroyed", "ost", o.name, "first", r.First, "last", r.Last)
+		s.o.Log.Info("objects that no file is known for are destroyed", "ost", o.name, "first", after+1, "last", request.Upto)
+		after = request.Upto
+		used = used[len(request.Spared):]
 	}
+	return s.Forget(r)
+}
+
+// KeptRanges returns the ranges that are kept, after a restore or otherwise.
+func (s *Set) KeptRanges() []Kept {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.keep.kept)
+}
+
+// remember stores a range, in place of one with the same beginning. It is on disk before any later create is.
+func (s *Set) remember(r Kept) error {
+	v := make([]byte, keptSize)
+	v[0] = recordVersion
+	binary.BigEndian.PutUint64(v[8:], r.Last)
+	return s.putKept(r, v)
+}
+
+// Forget stops keeping a range, and leaves its objects as they are.
+func (s *Set) Forget(r Kept) error { return s.putKept(r, nil) }
+
+// putKept publishes the record of a range, or removes it if value is nil.
+func (s *Set) putKept(r Kept, value []byte) error {
 	e := env.New()
 	tx := s.o.Device.Begin(e)
-	// What lies above the last used id is destroyed by the next start, and passed over by a check.
+	// The next start and a check take all above the last used id for orphans.
 	addUsed(tx, e, s.o.Tables.LastUsed, layout.Stripe{OST: r.OST, Object: fid.ObjectID{Group: s.o.Group, ID: r.Last}})
-	tx.Delete(s.o.Tables.Kept, keptKey(r))
-	_, err := target.Publish(s.o.Device, tx)
-	return err
+	if value == nil {
+		tx.Delete(s.o.Tables.Kept, keptKey(r))
+	} else {
+		tx.Put(s.o.Tables.Kept, keptKey(r), value)
+	}
+	if _, err := target.Publish(s.o.Device, tx); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keep.kept = slices.DeleteFunc(s.keep.kept, func(k Kept) bool { return k.OST == r.OST && k.First == r.First })
+	if value != nil {
+		s.keep.kept = append(s.keep.kept, r)
+	}
+	s.changedLocked()
+	return nil
 }

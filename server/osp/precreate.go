@@ -5,14 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strakefs/strake/fs/env"
-	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/target"
 )
 
 // candidate is the OST as Choose sees it now.
@@ -88,12 +84,10 @@ func (o *OSP) createLoop() {
 	for {
 		var err error
 		if !o.cleaned.Load() {
-			clean := o.cleanOrphans
-			if o.set.keeps() {
-				clean = o.survey
-			}
-			if err = clean(o.ctx); err == nil {
+			if err = o.survey(o.ctx); err == nil {
 				o.cleaned.Store(true)
+				o.set.notify()
+				o.loops.Go(o.sweepLoop)
 			}
 		}
 		if err == nil {
@@ -161,46 +155,6 @@ func (o *OSP) low() bool {
 	defer o.mu.Unlock()
 	ready := uint64(o.readyLocked())
 	return ready <= o.batch/2 || ready < o.least
-}
-
-// cleanOrphans makes the OST destroy what nobody owns, and begins the pool behind the last id that it ever made.
-func (o *OSP) cleanOrphans(ctx context.Context) error {
-	o.mu.Lock()
-	used := o.top
-	o.mu.Unlock()
-	last, err := o.precreate(ctx, &wirepb.PrecreateRequest{Group: o.set.o.Group})
-	switch {
-	case err != nil || last <= used:
-	case last-used > orphansAwaited && last-used <= passedMax:
-		err = o.logOrphans(used, last)
-	default:
-		last, err = o.precreate(ctx, &wirepb.PrecreateRequest{Group: o.set.o.Group, Orphans: true, Used: used})
-	}
-	if err != nil {
-		return fmt.Errorf("orphans above %d: %w", used, err)
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.last = max(last, used)
-	o.cursor, o.given = o.last+1, o.last
-	return nil
-}
-
-// orphansAwaited is how many orphans an OST destroys while the first create of a start waits. A busy MDT leaves up to 30,000, each a file to unlink.
-const orphansAwaited = 512
-
-// logOrphans leaves the objects in (used, last] to the destroy log. They count as used from then on, so that the next start does not repeat them.
-func (o *OSP) logOrphans(used, last uint64) error {
-	s, e := o.set, env.New()
-	tx := s.o.Device.Begin(e)
-	st := layout.Stripe{OST: o.index, Object: fid.ObjectID{Group: s.o.Group, ID: used}}
-	for st.Object.ID < last {
-		st.Object.ID++
-		addDestroy(tx, e, s.o.Tables.Destroy, st)
-	}
-	addUsed(tx, e, s.o.Tables.LastUsed, st)
-	_, err := target.Publish(s.o.Device, tx)
-	return err
 }
 
 // refill makes one batch more. The batch doubles when it was nearly used up before the OST, though it did what it was

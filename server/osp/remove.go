@@ -68,6 +68,14 @@ func (s *Set) RemoveOST(ctx context.Context, index layout.OSTIndex) error {
 			s.o.Stats.Unregister(o.figures())
 		}
 	}
+	for _, r := range s.KeptRanges() {
+		if r.OST != index {
+			continue
+		}
+		if err := s.Forget(r); err != nil {
+			return err
+		}
+	}
 	return errors.Join(s.dropLog(ctx, s.o.Tables.Destroy, index), s.dropLog(ctx, s.o.Tables.Setattr, index))
 }
 

@@ -82,6 +82,9 @@ type Options struct {
 	Introduce func(*OSP)
 	// Reclaim, which may be nil, answers a full OST that needs availBytes.
 	Reclaim func(ctx context.Context, o *OSP, availBytes uint64) error
+	// Claim lets files take their objects from the kept ranges before Settle ends these. Unless it refuses, it calls
+	// settle for each range that can be settled, with the sorted ids in it that files list. nil: files list none.
+	Claim func(ctx context.Context, destroy bool, settle func(r Kept, used []uint64) error) error
 	// Rand draws the random numbers of the choice; nil is math/rand/v2.
 	Rand func() uint64
 }
@@ -241,7 +244,7 @@ func (s *Set) SetOST(index layout.OSTIndex, addresses []string, active bool) err
 }
 
 // RecoveryEnded lets the set clean up orphans and make objects. Call it once every replayed create has come; the objects
-// above the highest id used then are destroyed.
+// above the highest id used then are destroyed if they are empty, and kept otherwise.
 func (s *Set) RecoveryEnded() { s.recoverOnce.Do(func() { close(s.recovered) }) }
 
 // watch returns a channel that is closed at the next change.

@@ -35,6 +35,9 @@ func (o *OST) servePrecreate(e *env.Env, c *rpc.Call) error {
 	if err := c.Decode(m); err != nil {
 		return err
 	}
+	if m.ListUpto != 0 {
+		return o.listOrphans(e, c, m)
+	}
 	g := o.group(m.Group)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -148,7 +151,10 @@ func (o *OST) destroyOrphans(ctx context.Context, e *env.Env, g *group, m *wirep
 		return fmt.Errorf("ost: looking for orphans: %w", err)
 	}
 	slices.Sort(ids)
-	ids = slices.Compact(ids)
+	ids = slices.DeleteFunc(slices.Compact(ids), func(id uint64) bool {
+		_, spared := slices.BinarySearch(m.Spared, id)
+		return spared
+	})
 	if len(ids) > 0 {
 		o.o.Log.Info("destroying orphans", "target", o.o.Name, "group", g.id, "above", used, "count", len(ids))
 	}

@@ -109,6 +109,9 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 	look := func(*object) error { return nil }
 	switch ext := (extent.Extent{Start: m.Start, End: m.End}); m.Verb {
 	case wirepb.HealRequest_STAT:
+		if m.Placement != nil {
+			err = o.raiseFence(e, id, m)
+		}
 	case wirepb.HealRequest_HOLD:
 		granted, err := o.serveHold(e, peerOf(x), c, m, id)
 		if r.Waiting = !granted; !granted {

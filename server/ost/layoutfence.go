@@ -68,7 +68,7 @@ func (h *healing) takeRefusals() (list []*wirepb.FenceRefusal) {
 	return list
 }
 
-// raiseFence publishes the fence that a HOLD asks for. The next commit covers it.
+// raiseFence publishes the fence and the placement that a request asks for. The next commit covers them.
 func (o *OST) raiseFence(e *env.Env, id fid.ObjectID, m *wirepb.HealRequest) error {
 	ob, err := o.acquireAny(e, id, ioShared)
 	if ob == nil {
@@ -80,6 +80,13 @@ func (o *OST) raiseFence(e *env.Env, id fid.ObjectID, m *wirepb.HealRequest) err
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
 	ob.rec.fence = max(ob.rec.fence, m.Fence)
+	if m.Placement != nil {
+		encoded, err := m.Placement.MarshalVT()
+		if err != nil || len(encoded) > placementMax {
+			return status.Errorf(status.Invalid, "%s: a placement of %d bytes", o.o.Name, len(encoded))
+		}
+		ob.rec.placement = string(encoded)
+	}
 	o.ownLocked(ob, m.Object, quota.Owner{UID: m.Uid, GID: m.Gid, Project: m.Project})
 	tx := o.o.Device.Begin(e)
 	ob.saveLocked(tx, e)

@@ -64,6 +64,7 @@ type record struct {
 	lost         extent.Extent // bytes that the file once lacked; a segment without a record is lost there
 	mtime, atime attr.Time
 	ctime        attr.Time
+	placement    string // an encoded wirepb.Placement, or empty
 }
 
 // charge is whom an object's space is charged to.
@@ -98,7 +99,8 @@ type charge struct {
 //	104  8  transno of the commit that wrote it, stamped by the store
 //	112  8  the number up to which all changes of the object are on disk; not in version 1
 //	120  8  the host's blocks of the file, all ones if it was being changed; not before version 3
-//	128 16  start and end of the lost bytes, only if there are some
+//	128 16  start and end of the lost bytes, only if there are some or a placement follows
+//	144     the placement, if there is one
 const (
 	recordSize     = 128
 	recordVersion  = 3
@@ -121,15 +123,18 @@ const tableVersion = 1
 
 // encodedSize is how many bytes put writes.
 func (r *record) encodedSize() int {
-	if r.lost.Empty() {
+	if r.lost.Empty() && r.placement == "" {
 		return recordSize
 	}
-	return recordLostSize
+	return recordLostSize + len(r.placement)
 }
 
 func (r *record) put(b []byte) {
 	be := binary.BigEndian
-	clear(b[:recordSize])
+	clear(b[:r.encodedSize()])
+	if r.placement != "" {
+		copy(b[recordLostSize:], r.placement)
+	}
 	b[0] = recordVersion
 	if r.owned {
 		b[1] = recordOwned
@@ -202,6 +207,7 @@ func (r *record) parse(b []byte) error {
 	}
 	r.host = r.blocks
 	if b[0] > 2 {
+		r.placement = string(b[min(len(b), recordLostSize):])
 		r.host, r.ahead = be.Uint64(b[120:]), b[1]&recordAhead != 0
 		r.summed, r.unsure, r.adopted = be.Uint32(b[36:]) == 1, b[1]&recordUnsure != 0, b[1]&recordAdopted != 0
 		r.outdated = b[1]&recordOutdated != 0

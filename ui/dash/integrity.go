@@ -107,6 +107,10 @@ func (o *overview) damage() (found []finding) {
 				"Its disk may be failing: look at the kernel's log and at SMART, and run lctl scrub_start on its host. To empty it: lctl drain "+t.Name))
 		}
 	}
+	if n := copies.OrphanObjects; n > 0 { // Only a hint: a client that dies together with the MDS leaves some.
+		found = append(found, newFinding(toneIdle, "The file system", "has set aside "+count(int(n), "object", "objects")+" with data that no file lists",
+			"Their files were lost in a crash or a restore. See lctl restored "+o.FSName+"-MDT0000, and decide with --destroy-orphans or --keep-orphans."))
+	}
 	if copies.UnrepairableFiles > 0 {
 		found = append(found, lost)
 	}

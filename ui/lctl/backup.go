@@ -131,6 +131,8 @@ func newRestored(h *host) *cobra.Command {
 backup, which belong to files that the target does not know any more. They are kept until one of the flags says what shall
 be: --destroy-orphans has them destroyed, --keep-orphans leaves them where they are, taking space, for a check to find.
 
+Objects that were rebuilt, moved or migrated since the backup go back to their files by themselves. --destroy-orphans is refused
+while an object may be the last copy of a file that exists. Objects with data that a crash has left without a file are kept too.
 It also names the spliced files: their first bytes are those of the backup, and the rest was changed since. Such a file is
 listed until it is removed, truncated or its first bytes are rewritten, or until --accept-spliced takes all as they are.
 With nothing to settle it prints nothing.`,
@@ -155,6 +157,12 @@ With nothing to settle it prints nothing.`,
 			}
 			if err := s.restored(p, name, destroy || keep); err != nil {
 				return err
+			}
+			name = "mdt." + args[0] + ".orphan_objects"
+			if nodes, _ := p.List(name, false); len(nodes) > 0 { // An older server does not count them.
+				if err := s.restored(p, name, destroy || keep); err != nil {
+					return err
+				}
 			}
 			return s.spliced(p, "mdt."+args[0]+".spliced", accept)
 		}),

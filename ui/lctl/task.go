@@ -46,7 +46,8 @@ func (t task) order(order string, far func(text string)) (string, error) {
 	case err != nil:
 		return "", err
 	case text == "":
-		return "", status.Errorf(status.Busy, "%s was cut short, as by a change of the MDT's leader: run this again", t.name)
+		return "", status.Errorf(status.Busy, "%s was cut short, as by a change of the MDT's leader: run this again. "+
+			"A drain or a rebalance also continues by itself: see lctl rebuild_status", t.name)
 	case !mine(text):
 		return "", status.Errorf(status.Busy, "somebody else gives orders to %s: run one lctl at a time", t.name)
 	case ctx.Err() != nil:

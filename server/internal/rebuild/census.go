@@ -21,7 +21,7 @@ type census struct {
 	mirrored, degraded, unplaced, unsettled int64                        // guarded by mu
 	noSpace                                 int64                        // unplaced files that only lack room; guarded by mu
 	crowded                                 int64                        // copies that share a domain; guarded by mu
-	// objects and copies count by OST, for those that are down: all objects, and those of mirrored components. guarded by mu
+	// objects and copies count by OST: all objects, and those of mirrored components on OSTs that are down. guarded by mu
 	objects, copies map[layout.OSTIndex]int64
 }
 
@@ -44,6 +44,9 @@ func (c *census) change(_ fid.FID, was, now *layout.Layout) {
 func (c *census) addLocked(l *layout.Layout, n int64) {
 	copies, hosts, degraded, unplaced := layout.MaxMirrors, layout.MaxMirrors, false, false
 	noDomain := false
+	for o := range l.Objects {
+		c.objects[o.OST] += n
+	}
 	for i := range l.Components {
 		component := &l.Components[i]
 		for k, primary := range component.Stripes {
@@ -56,7 +59,6 @@ func (c *census) addLocked(l *layout.Layout, n int64) {
 				}
 			} else if copies, hosts = min(copies, 1), min(hosts, 1); !c.view.osts[primary.OST].up {
 				copies, hosts = 0, 0
-				c.objects[primary.OST] += n
 			}
 		}
 	}
@@ -80,7 +82,6 @@ func (c *census) addStripeLocked(s stripe, n int64) (usable, hosts int) {
 	for _, o := range s.copies {
 		switch ost := c.view.osts[o.OST]; {
 		case !ost.up:
-			c.objects[o.OST] += n
 			c.copies[o.OST] += n
 		case inSync(o):
 			if usable++; !slices.Contains(names, ost.Host) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -34,6 +35,9 @@ func (w work) copy(ctx context.Context) error {
 		err := p.run(ctx)
 		if err == nil && p.lost.Load() {
 			err = errDamaged
+		}
+		if err == nil {
+			err = p.markComplete()
 		}
 		if failure = cmp.Or(failure, err); err == nil {
 			passes = append(passes, p)
@@ -122,4 +126,21 @@ func (x situation) complete(source layout.Stripe, target layout.Copy) {
 		component.Stripes[target.Index] = target.Stripe
 	}
 	component.Arrange()
+}
+
+// placement describes the target of a copy pass.
+func (p *pass) placement() *wirepb.Placement {
+	component, target := p.file.Layout.FindCopy(p.members[1].Stripe)
+	return osp.PlacementOf(&p.file.Attr, &p.file.Layout, component, *target)
+}
+
+// markComplete stores in the target of a copy pass that it has all data. That has to be on disk before the copy that
+// it replaces is destroyed, so it precedes confirm.
+func (p *pass) markComplete() error {
+	placement := p.placement()
+	placement.Complete = true
+	_, err := p.members[1].heal(&wirepb.HealRequest{
+		Verb: wirepb.HealRequest_STAT, Placement: placement, Uid: p.file.UID, Gid: p.file.GID, Project: p.file.ProjID,
+	})
+	return err
 }

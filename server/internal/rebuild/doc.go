@@ -13,6 +13,7 @@
 //   - order: what a drain or a rebalance wants of one file.
 //   - job: a file that has steps left. lane: a queue of jobs with workers of its own, so that a rebuild does not delay a repair.
 //   - pass: one walk over the objects of a stripe, range by range. hold: a range lock at an OST.
+//   - orphan: a kept object of package osp. To reattach one is to put it into the layout of the file that it names.
 //   - census: the count of all files by their usable copies. sweep: a search for files with steps left.
 //
 // # Invariants
@@ -30,8 +31,11 @@
 //
 // Invariant: a copy in sync is given up only in the change that makes its replacement so, or if its object is missing and another is not.
 //
-// Invariant: all that must survive a restart is in the layouts and the MDT's heal queue. Orders do not survive one.
+// Invariant: all that must survive a restart is in the layouts, the MDT's heal queue and the journal. A drain or a rebalance
+// makes its orders anew.
 //
-// Lock order: a thread, then holds in order of OST index, as clients lock copies. Nobody waits for a change of a layout while having either.
+// Invariant: a kept object joins a layout only by a complete placement, and none is destroyed while a scan could reattach it.
+//
+// Lock order: orphanState.turn, a thread, then holds in order of OST index, as clients lock copies. Nobody waits for a change of a layout with the last two.
 // Healer.mu comes before progress.mu; the other mutexes are taken alone, except that link.commitMu is held across a request.
 package rebuild

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/huge"
 	"github.com/strakefs/strake/fs/layout"
@@ -26,6 +28,7 @@ type Options struct {
 	Log   *slog.Logger
 	// DefaultCopies is for Status.
 	DefaultCopies func() int
+	Journal       *Journal
 	// NameOf names a file for people. It may wait for the disk.
 	NameOf func(fid.FID) string
 	// Stats may be nil.
@@ -47,10 +50,11 @@ type Healer struct {
 	view          atomic.Pointer[view]
 	census        atomic.Pointer[census]
 	rebuild       progress
+	orphans       orphanState
 	// overflow says that files were left to the next sweep.
 	overflow atomic.Bool
-	// These wake Run, takeCensus, sweep and settle.
-	poke, recount, resweep, resettle chan struct{}
+	// These wake Run, takeCensus, sweep, settle and reattachInBackground.
+	poke, recount, resweep, resettle, rescan chan struct{}
 
 	incoming incoming
 
@@ -96,6 +100,9 @@ func New(ctx context.Context, o Options) *Healer {
 	memory := new(huge.Source)
 	h.buffers.New = func() any { return (*[rangeBytes]byte)(memory.Make(rangeBytes)) }
 	h.view.Store(&view{})
+	h.rescan = make(chan struct{}, 1)
+	h.orphans.turn = semaphore.NewWeighted(1)
+	h.orphans.result.Store(&Orphans{})
 	h.register()
 	o.Files.SetHooks(mdt.HealHooks{Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, CheckRemoval: h.checkRemoval})
 	return h
@@ -109,11 +116,14 @@ func (h *Healer) Run() {
 	h.running.Go(func() { h.repeat(h.recount, 0, h.takeCensus) })
 	h.running.Go(func() { h.repeat(h.resweep, 0, h.sweep) })
 	h.running.Go(func() { h.repeat(h.resettle, settleEvery, h.settle) })
+	h.running.Go(func() { h.repeat(h.rescan, 0, h.reattachInBackground) })
 	var seen *view
 	rebuilding := map[layout.OSTIndex]bool{}
 	for h.ctx.Err() == nil {
 		changed, v := h.o.OSTs.Changed(), h.refresh()
 		h.pollOSTs(v)
+		h.noteDowntimes(v)
+		signal(h.rescan)
 		h.announce(v, rebuilding)
 		if !h.census.Load().fits(v) {
 			signal(h.recount)
@@ -237,6 +247,7 @@ func (h *Healer) refresh() *view {
 		l := h.links[o.Index()]
 		if l == nil || l.OSP != o {
 			l = &link{OSP: o, h: h}
+			l.downBefore.Store(int64(h.storedDowntime(o.Index())))
 			h.links[o.Index()] = l
 		}
 		v.osts[o.Index()] = l.state(h.ctx, h.delay())

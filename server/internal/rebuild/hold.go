@@ -78,6 +78,9 @@ func (p *pass) take(ctx context.Context, m *member, r *heldRange, deadline time.
 	if r.whole {
 		request.End, request.Fence = extent.EOF, p.fence
 		request.Uid, request.Gid, request.Project = p.file.UID, p.file.GID, p.file.ProjID
+		if p.kind == passCopy && !inSync(m.Copy) {
+			request.Placement = p.placement()
+		}
 	}
 	for {
 		if h.state, err = m.heal(request); err != nil || !h.state.Waiting {

@@ -29,6 +29,9 @@ type link struct {
 	h *Healer
 	// polling is set while poll runs. resumed says that the MDT's last start was replacing the OST's copies.
 	polling, resumed atomic.Bool
+	// downBefore is the downtime that earlier MDTs have seen. downStored, of Run alone, is nil until it has stored one.
+	downBefore atomic.Int64
+	downStored *time.Duration
 
 	commitMu  sync.Mutex
 	commits   atomic.Uint64 // that were sent
@@ -194,7 +197,7 @@ func (l *link) state(ctx context.Context, delay time.Duration) ostState {
 	o := ostState{Location: st.Location, up: st.Up, open: st.Active && !st.Full, full: st.Full, started: l.started, calm: l.calm}
 	o.ready = st.Up && st.Mirrors && l.serving == st.Instance
 	o.away = st.Away()
-	o.overdue = o.away && (time.Since(st.Since) >= delay || st.Instance == 0 && l.resumed.Load())
+	o.overdue = o.away && (l.downtime(st) >= delay || st.Instance == 0 && l.resumed.Load())
 	o.tight = isTight(st.Space)
 	l.SetGivenUp(o.overdue)
 	o.expected = !o.ready && !o.away && (!st.Up || st.Mirrors)

@@ -96,6 +96,9 @@ func (h *Healer) Rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64
 		return Moved{}, err
 	}
 	c := h.newCampaign("")
+	if _, err := h.awaitOSTs(ctx, func(layout.OSTIndex) bool { return true }); err != nil { // as after a failover
+		return c.end(), err
+	}
 	b := h.measure(ctx, disks)
 	c.progress.add(0, int64(b.excess()))
 	for range rebalanceRounds {

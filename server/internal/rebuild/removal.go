@@ -28,6 +28,9 @@ func (h *Healer) checkRemoval(ctx context.Context, file *mdt.HealFile, rest *lay
 		if !slices.ContainsFunc(s.copies, func(c layout.Copy) bool { return !stays[c.Stripe] }) {
 			continue
 		}
+		if file.Restored {
+			return nil, status.Errorf(status.Busy, "since the restore it is not known which copy is the newest: start the OSTs of all")
+		}
 		staying, err := h.checkStripe(ctx, file, s, stays)
 		if h.ctx.Err() != nil {
 			return nil, status.Stopping
@@ -65,9 +68,6 @@ func (h *Healer) checkStripe(ctx context.Context, file *mdt.HealFile, s stripe, 
 	v, err := h.awaitOSTs(ctx, s.uses)
 	if err != nil {
 		return nil, err
-	}
-	if file.Restored {
-		return nil, errors.New("since the restore it is not known which copy is the newest: start the OSTs of all")
 	}
 	present, err := h.statAll(file, v.sources(s))
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/osp"
 )
 
 // This file finds the newest copies of a file whose layout is that of a backup. An object's mtime only moves forward, and utimes(2) does not set it.
@@ -15,7 +16,8 @@ import (
 // mayElect reports whether each stripe has a source, and every copy can be asked or has been given up.
 func (x situation) mayElect() bool {
 	for s := range stripesOf(&x.file.Layout) {
-		if len(s.copies) > 1 && (len(x.sources(s)) == 0 || slices.ContainsFunc(s.copies, func(c layout.Copy) bool {
+		moving := slices.ContainsFunc(s.copies, func(c layout.Copy) bool { return c.State == layout.Syncing && x.osts[c.OST].ready })
+		if len(s.copies) > 1 && ((len(x.sources(s)) == 0 && !moving) || slices.ContainsFunc(s.copies, func(c layout.Copy) bool {
 			o := x.osts[c.OST]
 			return !o.ready && !o.overdue && !(o.away && x.leaving(c))
 		})) {
@@ -27,7 +29,13 @@ func (x situation) mayElect() bool {
 
 // elect makes the newest copy of each stripe its primary, and clears Restored.
 func (w work) elect(ctx context.Context) error {
+	// Otherwise copies would be rebuilt that exist among the kept objects. The background scan logs the error.
+	_ = w.Reattach(ctx)
 	seen := w.x.file
+	finished, err := w.finishedCopies()
+	if err != nil {
+		return err
+	}
 	p := w.newPass(passVerify, seen, slices.DeleteFunc(slices.Collect(seen.Layout.Objects), func(c layout.Copy) bool { return !w.x.osts[c.OST].ready }))
 	mtimes := map[layout.Stripe]time.Time{}
 	for _, m := range p.members {
@@ -38,11 +46,12 @@ func (w work) elect(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err := w.change(ctx, func(x situation, l *layout.Layout) error {
+	_, err = w.change(ctx, func(x situation, l *layout.Layout) error {
 		if !slices.Equal(slices.Collect(l.Objects), slices.Collect(seen.Layout.Objects)) || x.file.Token.Writer != seen.Token.Writer {
 			return errChanged
 		}
 		for s := range stripesOf(l) {
+			x.completeMove(s, finished, mtimes)
 			x.preferNewest(s, mtimes, seen.Writers || x.file.Writers)
 		}
 		x.file.Restored = false
@@ -79,4 +88,36 @@ func (x situation) preferNewest(s stripe, mtimes map[layout.Stripe]time.Time, wr
 		}
 	}
 	s.component.Stripes[s.index] = best
+}
+
+// finishedCopies returns the copies that the backup calls Syncing, and that the mover has completed since.
+func (w work) finishedCopies() (finished []layout.Stripe, err error) {
+	for c := range w.x.file.Layout.Objects {
+		if c.State != layout.Syncing || !w.x.osts[c.OST].ready {
+			continue
+		}
+		one := osp.Kept{OST: c.OST, First: c.Object.ID, Last: c.Object.ID}
+		err := w.o.OSTs.ListObjects(one, false, w.link(c.OST).do, func(listed *wirepb.ListedObject) {
+			if listed.Placement.GetComplete() {
+				finished = append(finished, c.Stripe)
+			}
+		})
+		if err != nil && !errors.Is(err, osp.ErrCannotList) {
+			return nil, err
+		}
+	}
+	return finished, nil
+}
+
+// completeMove lets a finished copy take over a stripe whose copies in sync are all gone.
+func (x situation) completeMove(s stripe, finished []layout.Stripe, mtimes map[layout.Stripe]time.Time) {
+	at := slices.IndexFunc(s.copies, func(c layout.Copy) bool { return slices.Contains(finished, c.Stripe) })
+	if at < 0 || slices.ContainsFunc(s.filter(inSync), func(c layout.Copy) bool { return !mtimes[c.Stripe].IsZero() }) {
+		return
+	}
+	for i := range s.copies {
+		s.copies[i].State = layout.Stale
+	}
+	s.copies[at].State, s.copies[at].Since = layout.InSync, x.file.Layout.Gen
+	s.component.Stripes[s.index] = s.copies[at].Stripe
 }

@@ -83,14 +83,25 @@ func (h *Healer) Status() redundancy.Status {
 			st := h.link(ost).Status()
 			away := redundancy.AwayOST{Target: st.Name}
 			if !o.overdue {
-				away.RebuildInSeconds = max(int64(math.Ceil((h.delay() - time.Since(st.Since)).Seconds())), 0)
+				away.RebuildInSeconds = max(int64(math.Ceil((h.delay() - h.link(ost).downtime(st)).Seconds())), 0)
 			}
 			s.Away = append(s.Away, away)
 		}
 	}
 	s.FailureDomains = len(domains)
+	orphans := h.Orphans()
+	for ost, n := range orphans.Objects {
+		s.OrphanObjects += n
+		s.OrphanBytes += orphans.Bytes[ost]
+	}
+	for _, o := range h.o.OSTs.OSTs() {
+		if o.Draining() && v.osts[o.Index()].up && objects[o.Index()] > 0 {
+			s.HalfDrained = append(s.HalfDrained, o.Name())
+		}
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	s.HalfDrained = slices.DeleteFunc(s.HalfDrained, func(name string) bool { return h.moves[name] != nil })
 	maps.DeleteFunc(h.unrepairable, func(j *job, _ step) bool { return h.jobs[j.fid] != j })
 	s.UnrepairableFiles, s.RepairedBlocks = uint64(len(h.unrepairable)), maps.Clone(h.repaired)
 	for j := range h.unrepairable {

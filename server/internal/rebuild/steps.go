@@ -54,7 +54,7 @@ func (w work) tidy(ctx context.Context) error {
 	if w.x.file.Restored && w.x.mayElect() {
 		return w.elect(ctx)
 	}
-	if len(w.x.order) > 0 { // A drain drops a stale copy, which may be all that is left.
+	if len(w.x.order) > 0 && !w.x.file.Restored { // A drain drops a stale copy, which may be all that is left.
 		rest := w.x.file.Layout.Clone()
 		w.x.tidy(&rest)
 		if _, err := w.checkRemoval(ctx, w.x.file, &rest); err != nil {

@@ -1,7 +1,9 @@
 package scrub
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -165,6 +167,13 @@ func (s *Scrubber) command(order string) (string, error) {
 		s.refresh()
 	default:
 		return "", status.Errorf(status.Invalid, "scrub is set to start, reset, stop or status, not to %q", order)
+	}
+	if db := s.o.Database; order != "status" { // So that the order survives a failover.
+		ctx, cancel := context.WithTimeout(context.Background(), saveEvery)
+		defer cancel()
+		if err := db.WaitCommitted(ctx, db.Last()); err != nil {
+			return "", fmt.Errorf("%s has taken the order, but could not store it: %w", s.o.Name, err)
+		}
 	}
 	return s.statusText(), nil
 }

@@ -1,0 +1,350 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/osp"
+)
+
+// This file goes through the kept ranges of package osp: files take their objects back, and the rest is counted.
+
+// reattachAtOnce is how many files are worked on side by side, so that they share commits.
+const reattachAtOnce = 64
+
+// Orphans is the result of the last scan of the kept ranges.
+type Orphans struct {
+	// Objects and Bytes count by OST the objects with data that no file lists.
+	Objects, Bytes map[layout.OSTIndex]uint64
+	// Reattached counts the objects that files have taken back.
+	Reattached uint64
+}
+
+// Orphans waits for nothing.
+func (h *Healer) Orphans() Orphans { return *h.orphans.result.Load() }
+
+// orphanState is what the healer keeps between scans.
+type orphanState struct {
+	turn   *semaphore.Weighted // held for a scan, and while its result is acted on
+	last   *orphanScope        // of the last complete scan; guarded by turn
+	result atomic.Pointer[Orphans]
+}
+
+// orphanScope is what a scan depends on.
+type orphanScope struct {
+	view *view
+	// ranges are the kept ones on OSTs that are ready.
+	ranges []osp.Kept
+}
+
+func (h *Healer) orphanScope() orphanScope {
+	v := h.refresh()
+	return orphanScope{v, slices.DeleteFunc(h.o.OSTs.KeptRanges(), func(r osp.Kept) bool { return !v.osts[r.OST].ready })}
+}
+
+// covers reports whether another scan would find the same. s may be nil.
+func (s *orphanScope) covers(t orphanScope) bool {
+	return s != nil && slices.Equal(s.ranges, t.ranges) &&
+		s.view.equal(t.view, func(o ostState) ostState { return ostState{ready: o.ready, expected: o.expected} })
+}
+
+// orphanScan is one scan.
+type orphanScan struct {
+	h *Healer
+	orphanScope
+	byFile map[fid.FID][]orphan
+
+	mu sync.Mutex
+	// used has the objects of the ranges that a file has listed at any time during the scan. guarded by mu
+	used map[layout.Stripe]bool
+}
+
+func contains(r osp.Kept, object layout.Stripe) bool {
+	return r.OST == object.OST && r.First <= object.Object.ID && object.Object.ID <= r.Last
+}
+
+// Reattach gives files their kept objects back and brings Orphans up to date, unless nothing has changed since it has.
+func (h *Healer) Reattach(ctx context.Context) error {
+	if err := h.orphans.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer h.orphans.turn.Release(1)
+	if h.orphans.last.covers(h.orphanScope()) {
+		return nil
+	}
+	_, err := h.scanOrphans(ctx, false)
+	return err
+}
+
+func (h *Healer) reattachInBackground() {
+	if err := h.Reattach(h.ctx); err != nil && h.ctx.Err() == nil {
+		h.o.Log.Warn("looking for the files of kept objects", "err", err)
+		sleep(h.ctx, 5*idleTick)
+	}
+}
+
+// scanOrphans is Reattach in any case. With exact it reads all inodes even if no object can have been reattached.
+// Precondition: the turn is held.
+func (h *Healer) scanOrphans(ctx context.Context, exact bool) (*orphanScan, error) {
+	ctx, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
+	s := &orphanScan{
+		h: h, orphanScope: h.orphanScope(),
+		byFile: map[fid.FID][]orphan{}, used: map[layout.Stripe]bool{},
+	}
+	h.orphans.last = nil
+	placed, err := s.list()
+	if err == nil && (placed || exact) {
+		err = h.o.Files.Watch(ctx, s.noteUse)
+	}
+	if err == nil && placed {
+		err = s.eachFile(func(f fid.FID) error { return s.reattach(ctx, f) })
+	}
+	if err != nil {
+		return nil, err
+	}
+	h.orphans.last = new(s.orphanScope)
+	s.count()
+	return s, nil
+}
+
+// list fetches the objects of the ranges, and reports whether any has a placement.
+func (s *orphanScan) list() (placed bool, err error) {
+	for _, r := range s.ranges {
+		err := s.h.o.OSTs.ListObjects(r, false, s.h.link(r.OST).do, func(listed *wirepb.ListedObject) {
+			object := listed.Object
+			f := fid.FID{Seq: fid.Seq(object.OwnerSeq), OID: object.OwnerOid}
+			s.byFile[f] = append(s.byFile[f], orphan{
+				Stripe: layout.Stripe{OST: r.OST, Object: fid.ObjectID{Group: object.Group, ID: object.Id}},
+				index:  layout.StripeIndex(object.Stripe), blocks: listed.Blocks, placement: listed.Placement,
+			})
+			placed = placed || listed.Placement != nil
+		})
+		if err != nil && !errors.Is(err, osp.ErrCannotList) {
+			return false, err
+		}
+	}
+	return placed, nil
+}
+
+func (s *orphanScan) noteUse(_ fid.FID, _, now *layout.Layout) {
+	if now == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range now.Objects {
+		if slices.ContainsFunc(s.ranges, func(r osp.Kept) bool { return contains(r, c.Stripe) }) {
+			s.used[c.Stripe] = true
+		}
+	}
+}
+
+// unused returns the objects that name a file, and that no file lists or has given up.
+func (s *orphanScan) unused(f fid.FID) []orphan {
+	s.mu.Lock()
+	list := slices.DeleteFunc(slices.Clone(s.byFile[f]), func(o orphan) bool { return s.used[o.Stripe] })
+	s.mu.Unlock()
+	return slices.DeleteFunc(list, func(o orphan) bool { return s.h.o.OSTs.AwaitsDestroy(o.Stripe) })
+}
+
+// eachFile calls fn concurrently for the files that objects name. One failure does not hold up the other files.
+func (s *orphanScan) eachFile(fn func(fid.FID) error) error {
+	var all errgroup.Group
+	all.SetLimit(reattachAtOnce)
+	for f := range s.byFile {
+		all.Go(func() error {
+			err := errChanged
+			for try := 0; try < giveUpAfter && errors.Is(err, errChanged); try++ {
+				err = fn(f)
+			}
+			if err == nil || errors.Is(err, mdt.ErrGone) {
+				return nil
+			}
+			return fmt.Errorf("%v: %w", f, err)
+		})
+	}
+	return all.Wait()
+}
+
+func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
+	orphans := slices.DeleteFunc(s.unused(f), func(o orphan) bool { return !o.placement.GetComplete() })
+	file, err := s.h.o.Files.File(f)
+	if err != nil || len(orphans) == 0 {
+		return nil // The scrub reports an inode that cannot be read.
+	}
+	r := reattachment{file: file, states: map[layout.Stripe]objectState{}}
+	for c := range file.Layout.Objects {
+		if o := s.view.osts[c.OST]; o.expected {
+			return nil // Another scan follows when it is ready or away.
+		} else if !o.ready {
+			continue
+		}
+		state, err := s.h.stat(file, c)
+		if err != nil {
+			return err
+		}
+		// What strake check has made in place of a missing object has a size, but was never written.
+		state.missing = state.missing || (state.size > 0 && state.mtime == attr.Time{})
+		r.states[c.Stripe] = state
+	}
+	for _, o := range orphans { // After the look at the destroy log, which an object leaves only when it is gone.
+		if o.objectState, err = s.h.stat(file, layout.Copy{Stripe: o.Stripe}); err != nil {
+			return err
+		}
+		if !o.missing {
+			r.states[o.Stripe] = o.objectState
+			r.orphans = append(r.orphans, o)
+		}
+	}
+	l, taken := r.plan()
+	if len(taken) == 0 {
+		return nil
+	}
+	written := slices.ContainsFunc(taken, func(o orphan) bool { return o.writtenSince(file) })
+	return s.h.o.Files.Reattach(ctx, f, written, func(now *mdt.HealFile) error {
+		if !sameData(file, now) || now.Ctime != file.Ctime {
+			return errChanged
+		}
+		l.Gen = max(l.Gen+1, now.Layout.Gen)
+		for _, o := range taken {
+			if _, c := l.FindCopy(o.Stripe); c != nil {
+				c.Since = l.Gen
+			}
+		}
+		now.Layout = l
+		return nil
+	})
+}
+
+func (s *orphanScan) count() {
+	result := &Orphans{Objects: map[layout.OSTIndex]uint64{}, Bytes: map[layout.OSTIndex]uint64{}}
+	for f := range s.byFile {
+		for _, o := range s.unused(f) {
+			result.Objects[o.OST]++
+			result.Bytes[o.OST] += o.blocks * 512
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	result.Reattached = uint64(len(s.used))
+	s.h.orphans.result.Store(result)
+}
+
+// usedIn returns the sorted ids of a range that files list.
+func (s *orphanScan) usedIn(r osp.Kept) (ids []uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for object := range s.used {
+		if contains(r, object) {
+			ids = append(ids, object.Object.ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Claim is osp.Options.Claim. Ranges on OSTs that are down stay kept.
+func (h *Healer) Claim(_ context.Context, destroy bool, settle func(r osp.Kept, used []uint64) error) error {
+	ctx := h.ctx
+	if err := h.awaitRecovery(ctx); err != nil {
+		return err
+	}
+	if _, err := h.awaitOSTs(ctx, func(layout.OSTIndex) bool { return true }); err != nil {
+		return err
+	}
+	if err := h.orphans.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer h.orphans.turn.Release(1)
+	s, err := h.scanOrphans(ctx, destroy)
+	if err == nil && destroy {
+		err = s.checkUnneeded(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if s.view.expectsOST() { // The scan has passed over its files.
+		return errors.New("an OST has restarted meanwhile: try again")
+	}
+	var down error
+	for _, r := range h.o.OSTs.KeptRanges() {
+		o := h.o.OSTs.OST(r.OST)
+		if o == nil {
+			continue
+		}
+		switch st := o.Status(); {
+		case slices.Contains(s.ranges, r), st.Up && !st.Mirrors: // The second is too old to have reattached objects.
+			if err := settle(r, s.usedIn(r)); err != nil {
+				return err
+			}
+		case st.Active:
+			down = fmt.Errorf("%s is down, and its objects are still kept: start it, or run lctl deactivate -P %[1]s", st.Name)
+		}
+	}
+	h.orphans.result.Store(&Orphans{})
+	return down
+}
+
+// checkUnneeded refuses the destruction of objects whose files exist, and are not whole without them.
+func (s *orphanScan) checkUnneeded(ctx context.Context) error {
+	var mu sync.Mutex
+	var needy []fid.FID
+	err := s.eachFile(func(f fid.FID) error {
+		if f.IsZero() || len(s.unused(f)) == 0 {
+			return nil
+		}
+		err := s.h.checkWhole(ctx, f)
+		if err == nil || errors.Is(err, errChanged) || errors.Is(err, mdt.ErrGone) {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		needy = append(needy, f)
+		return ctx.Err()
+	})
+	if err != nil || len(needy) == 0 {
+		return err
+	}
+	slices.SortFunc(needy, fid.FID.Compare)
+	var names []string
+	for _, f := range needy[:min(len(needy), namedMax)] {
+		names = append(names, s.h.o.NameOf(f))
+	}
+	return fmt.Errorf("nothing was destroyed: kept objects may be the last copies of %d files, such as %s. Start all OSTs, "+
+		"or remove these files, or run --keep-orphans and then strake check --repair, which puts the objects into lost+found",
+		len(needy), strings.Join(names, ", "))
+}
+
+// checkWhole returns an error unless each stripe of a file has a copy in sync that reads without one.
+func (h *Healer) checkWhole(ctx context.Context, f fid.FID) error {
+	file, err := h.o.Files.File(f)
+	if err != nil {
+		return err
+	}
+	for s := range stripesOf(&file.Layout) {
+		for _, c := range s.filter(inSync) {
+			s.copies = []layout.Copy{c}
+			if _, err = h.checkStripe(ctx, file, s, map[layout.Stripe]bool{c.Stripe: true}); err == nil {
+				break
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
