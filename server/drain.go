@@ -111,7 +111,7 @@ func (d drain) parse(order string) (work, error) {
 	case order == "move":
 		return d.noteFailure("was not drained", d.m.journaled(rebuild.DrainKey(layout.OSTIndex(d.index)), d.move)), nil
 	case order == "unused":
-		return d.removable, nil
+		return d.preview, nil
 	case order == "remove":
 		return d.noteFailure("was not removed", d.remove), nil
 	case verb == "list":
@@ -163,7 +163,8 @@ func (d drain) users(ctx context.Context, after fid.FID, fn func(mdt.User) bool)
 	return d.allUsers(ctx, after, func(u mdt.User) bool { return u.Trashed || fn(u) })
 }
 
-// purgeTrash moves what the trash has on the OST, purges what cannot be moved, and refuses an OST that something needs afterwards.
+// purgeTrash moves what the trash has on the OST, and refuses an OST that something needs afterwards. Only from an
+// OST that is down or deactivated does it purge what cannot be moved, and names that.
 func (d drain) purgeTrash(ctx context.Context, say func(string)) error {
 	for moved, purged := false, 0; ; moved = true {
 		var trashed []fid.FID
@@ -186,13 +187,47 @@ func (d drain) purgeTrash(ctx context.Context, say func(string)) error {
 			}
 			continue
 		}
+		if o := d.m.objects.OST(layout.OSTIndex(d.index)); o != nil && o.Status().Up && !o.GivenUp() {
+			return status.Errorf(status.NotEmpty, "%s is needed by %s, which cannot be moved: make room elsewhere, "+
+				"or run lctl deactivate -P %[1]s to have them purged", d.name, d.trashText(trashed))
+		}
+		names := d.trashText(trashed)
 		if err := d.m.mdt.Trash().Purge(ctx, trashed); err != nil {
 			return err
 		}
 		purged += len(trashed)
-		say(fmt.Sprintf("files: 0\nfolders: 0\npurged: %d", purged))
+		say(fmt.Sprintf("files: 0\nfolders: 0\npurged: %d\ntrash: %s", purged, names))
 		d.note(fmt.Sprintf("was needed by %d entries of the trash, which are purged", len(trashed)))
 	}
+}
+
+// trashText counts entries of the trash, and names the first hundred.
+func (d drain) trashText(trashed []fid.FID) string {
+	const named = 100
+	var names []string
+	for _, f := range trashed[:min(len(trashed), named)] {
+		names = append(names, d.m.n.nameOf(f))
+	}
+	if len(trashed) > named {
+		names = append(names, "and others")
+	}
+	return fmt.Sprintf("%d entries of the trash (%s)", len(trashed), strings.Join(names, ", "))
+}
+
+// preview is removable, and also tells what the trash has on the OST.
+func (d drain) preview(ctx context.Context, say func(string)) error {
+	if err := d.removable(ctx, say); err != nil {
+		return err
+	}
+	var trashed []fid.FID
+	err := d.allUsers(ctx, fid.FID{}, func(u mdt.User) bool {
+		trashed = append(trashed, u.FID)
+		return true
+	})
+	if len(trashed) > 0 {
+		say("files: 0\nfolders: 0\ntrash: " + d.trashText(trashed))
+	}
+	return err
 }
 
 // allUsers is mdt.UsersOf, when the MDT knows all its files.

@@ -20,6 +20,8 @@ import (
 type Options struct {
 	// Repair mends what is found. Folders must have been opened to write; targets that run mend themselves.
 	Repair bool
+	// ForceReplica first makes the newest of the stopped replicas a group of one, as lctl replica_force does.
+	ForceReplica bool
 	// Settle is the time between two rounds on a running file system; 0 is 1.5 s: three txgs.
 	Settle time.Duration
 	// Report is called for each finding when it is all over, in the order in which they were found.
@@ -41,6 +43,11 @@ const (
 func (s *Set) Check(ctx context.Context, o Options) (Summary, error) {
 	if s.mdt == nil && len(s.osts) == 0 && len(s.databases) == 0 {
 		return Summary{}, errors.New("no target to check")
+	}
+	if o.ForceReplica {
+		if err := s.forceReplica(ctx); err != nil {
+			return Summary{}, err
+		}
 	}
 	if err := s.mayRepair(); o.Repair && err != nil {
 		return Summary{}, err

@@ -1,11 +1,14 @@
 package check
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/store/boltdev"
 )
 
 // replicaInfo is what the directory of an MDT's replica says beside its database.
@@ -13,6 +16,8 @@ type replicaInfo struct {
 	replica.Inspection
 	// err is why its identity or its log cannot be read.
 	err error
+	// forced says that this check has made it a group of one.
+	forced bool
 }
 
 // inspectReplica returns nil if the database is no replica's.
@@ -26,7 +31,7 @@ func inspectReplica(db *database) *replicaInfo {
 	}
 	// A replica may stop with its removal in the log, before it has noted that in its identity.
 	in.Removed = in.Removed || err == nil && !slices.Contains(in.Members, in.Node)
-	return &replicaInfo{in, err}
+	return &replicaInfo{Inspection: in, err: err}
 }
 
 // behind reports whether a replica's log has changes that its database lacks.
@@ -55,6 +60,8 @@ func (s *Set) Notes() (notes []string) {
 	for _, db := range s.databases {
 		switch {
 		case db.replica == nil || db.dev == nil:
+		case db.replica.forced:
+			note("the replica in %s is now a group of one: start it, and join the others again with empty directories", db.dir)
 		case s.newestReplica(db) != db:
 			note("the records of the replica in %s are left out: those in %s are at least as new", db.dir, s.newestReplica(db).dir)
 		case db.replica.Removed:
@@ -88,7 +95,8 @@ func (s *Set) mayRepair() error {
 			why = "it was removed from its group, and is out of date. Use the directory of a member"
 		case len(r.Members) > 1:
 			why = fmt.Sprintf("its group (%s) would no longer have equal tables. A damaged replica is rebuilt from the others when it is started. "+
-				"For other faults repair the running file system with --mgs, or first shrink the group to one with 'lctl replica_remove'", strings.Join(r.Members, ", "))
+				"For other faults repair the running file system with --mgs, or first shrink the group to one with 'lctl replica_remove'. "+
+				"If the MDT does not start, or all replicas are damaged, stop them all and add --force-replica", strings.Join(r.Members, ", "))
 		case r.err != nil:
 			return fmt.Errorf("the replica in %s cannot be repaired without its log: %w", db.dir, r.err)
 		case s.replicaCount() > 1:
@@ -103,4 +111,33 @@ func (s *Set) mayRepair() error {
 		return fmt.Errorf("the replica in %s cannot be repaired: %s", db.dir, why)
 	}
 	return nil
+}
+
+// forceReplica makes the newest of the given replicas a group of one, and leaves the others out of the set.
+func (s *Set) forceReplica(ctx context.Context) error {
+	if s.mdt == nil || s.mdt.db == nil || s.mdt.db.replica == nil || !s.write {
+		return errors.New("--force-replica needs --repair, and the data directory of a stopped replica whose database opens")
+	}
+	if len(s.osts) > 0 { // They may be ahead of the replica, and must not be made to fit it.
+		return errors.New("--force-replica takes only the directories of replicas: check the OSTs with --mgs once the MDT runs")
+	}
+	db := s.mdt.db
+	for _, other := range s.databases {
+		if r := other.replica; r != nil && other.dev != nil && r.err == nil && !r.Removed && r.Logged > db.replica.Logged {
+			db = other
+		}
+	}
+	if err := db.open(true); err != nil {
+		return err
+	}
+	if err := replica.ForceStopped(ctx, db.dir, db.dev.(*boltdev.Device)); err != nil {
+		return err
+	}
+	if err := db.open(false); err != nil {
+		return err
+	}
+	db.replica = inspectReplica(db)
+	db.replica.forced = true
+	s.databases = []*database{db}
+	return s.enter()
 }

@@ -62,13 +62,16 @@ func TestCheckOfCopies(t *testing.T) {
 		}
 	}
 	remove := onObject(store.Objects.Remove)
-	rot := onObject(func(objects store.Objects, id fid.ObjectID) error {
-		o, err := objects.Open(id)
-		if err != nil {
-			return err
-		}
-		return errors.Join(o.WriteAt([]byte("rot"), 100_000), o.Close())
-	})
+	rotAt := func(offset int64) damage {
+		return onObject(func(objects store.Objects, id fid.ObjectID) error {
+			o, err := objects.Open(id)
+			if err != nil {
+				return err
+			}
+			return errors.Join(o.WriteAt([]byte("rot"), offset), o.Close())
+		})
+	}
+	rot := rotAt(100_000)
 	fail := func(s *site, c layout.Copy) {
 		s.device("mdt0", func(d *boltdev.Device, tx *store.Tx) {
 			file, k, v := s.inode(d, "f")
@@ -90,6 +93,7 @@ func TestCheckOfCopies(t *testing.T) {
 		"one is missing":         {[2][]damage{{remove}}, "bad-copy", 0, 1},
 		"one is damaged":         {[2][]damage{1: {rot}}, "bad-copy damaged-data", 0, 1},
 		"both are damaged":       {[2][]damage{{rot}, {rot}}, "damaged-data damaged-data", 2, 0},
+		"in different blocks":    {[2][]damage{{rot}, {rotAt(110_000)}}, "bad-copy bad-copy damaged-data damaged-data", 0, 2},
 		"the failed one is gone": {[2][]damage{{fail, remove}}, "", 0, 0},
 		"the failed one is left": {[2][]damage{{fail}, {remove}}, check.KindMissingObject, 1, 0},
 	} {

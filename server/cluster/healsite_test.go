@@ -237,8 +237,8 @@ func (s *healSite) listsDamage(ost layout.OSTIndex) bool {
 }
 
 // mirror runs RESYNC or VERIFY to its end.
-func (s *healSite) mirror(f fid.FID, verb wirepb.MirrorRequest_Verb) (found []*wirepb.MirrorDifference, problem string) {
-	for request := (&wirepb.MirrorRequest{Seq: uint64(f.Seq), Oid: f.OID, Verb: verb}); ; {
+func (s *healSite) mirror(f fid.FID, verb wirepb.MirrorRequest_Verb, mirrors ...uint32) (found []*wirepb.MirrorDifference, problem string) {
+	for request := (&wirepb.MirrorRequest{Seq: uint64(f.Seq), Oid: f.OID, Verb: verb, Mirrors: mirrors}); ; {
 		var reply wirepb.MirrorReply
 		must(s.t, s.m.mdc.ManageMirrors(bg, &root, request, &reply))
 		if found, request.Cursor = append(found, reply.Differences...), reply.Cursor; len(reply.Cursor) == 0 {

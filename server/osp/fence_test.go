@@ -127,7 +127,7 @@ func TestManyOrphansDoNotDelayTheFirstCreate(t *testing.T) {
 		t.Fatal("the create has waited for the orphans")
 	}
 	c.commit()
-	eventually(t, "the log is worked off", func() bool { return c.rows(osp.TablesAt(0).Destroy) == 0 })
+	eventually(t, "the orphans are swept", func() bool { return c.rows(osp.TablesAt(0).Kept) == 0 })
 	if got := [...]bool{c.there(kept), c.there(first), c.there(last), c.there(made)}; got != [...]bool{true, false, false, true} {
 		t.Fatalf("a file's object, the first and the last orphan, and a new object are there: %v", got)
 	}

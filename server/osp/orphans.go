@@ -62,6 +62,9 @@ func (o *OSP) Surveyed() bool { return o.cleaned.Load() }
 // Draining reports whether the configuration closes the OST for new objects.
 func (o *OSP) Draining() bool { return o.deactivated.Load() }
 
+// GivenUp reports whether an administrator has deactivated the OST.
+func (o *OSP) GivenUp() bool { return o.off.Load() }
+
 // sweep destroys the empty objects of a range, and reports whether there are no others.
 func (o *OSP) sweep(ctx context.Context, r Kept) (empty bool, err error) {
 	empty = true
@@ -72,6 +75,12 @@ func (o *OSP) sweep(ctx context.Context, r Kept) (empty bool, err error) {
 
 // sweepLoop sweeps each kept range of the OST once, and forgets those without data. After a restore it leaves all.
 func (o *OSP) sweepLoop() {
+	// The first creates and their commit go first: they would compete with the unlinks for the disks.
+	for dev, last := o.set.o.Device, o.set.o.Device.Last(); dev.Committed() < last; {
+		if !o.pause(retryEvery / 20) {
+			return
+		}
+	}
 	for _, r := range o.set.KeptRanges() {
 		for r.OST == o.index && !o.set.keeps() {
 			empty, err := o.sweep(o.ctx, r)

@@ -193,6 +193,7 @@ func TestTrashLetsOSTsLeave(t *testing.T) {
 	dead := c.node(t, "oss-new2")
 	dead.kill(t)
 	dead.data = nil
+	c.atMDS(t, 0, "lost", "del_ost", "--dryrun", "OST0002")
 	c.atMDS(t, 0, "2 files of the trash could not be moved", "del_ost", "OST0002")
 	c.lfs(t, "trash", "restore", c.mnt+"/mirrored")
 	shell(t, c.mnt, "seq 9999 | cmp - mirrored")

@@ -73,10 +73,11 @@ func (e ended) ExitCode() int { return e.code }
 
 // sources are the flags that say what is looked at.
 type sources struct {
-	data        []string
-	mgs, fsname string
-	mount       string
-	insecure    bool
+	data         []string
+	mgs, fsname  string
+	mount        string
+	insecure     bool
+	forceReplica bool
 }
 
 // NewCommand returns the check command.
@@ -102,6 +103,7 @@ func NewCommand() *cobra.Command {
 	f.StringVar(&from.mount, "mount", "", "mount `point` of a running file system on this host")
 	f.BoolVar(&from.insecure, "insecure", false, "ask over plain TCP, where the servers run with --insecure")
 	f.BoolVar(&repair, "repair", false, "mend what is found")
+	f.BoolVar(&from.forceReplica, "force-replica", false, "with --repair: make the newest of the given stopped replicas a group of one, and repair it")
 	f.BoolVar(&asJSON, "json", false, "print one JSON object a line, the summary last")
 	return c
 }
@@ -119,7 +121,7 @@ func runCheck(cmd *cobra.Command, from *sources, repair, asJSON bool) error {
 	if asJSON {
 		report = func(f check.Finding) { printJSON(out, f) }
 	}
-	sum, err := set.Check(cmd.Context(), check.Options{Repair: repair, Report: report, Progress: now.tell})
+	sum, err := set.Check(cmd.Context(), check.Options{Repair: repair, ForceReplica: from.forceReplica, Report: report, Progress: now.tell})
 	if bad := set.Close(); err == nil {
 		err = bad
 	}
@@ -298,7 +300,7 @@ func printSummary(w io.Writer, s *check.Summary) {
 		fmt.Fprintf(w, "%d objects were made and never used: no harm\n", s.Spare)
 	}
 	if s.Kept > 0 {
-		fmt.Fprintf(w, "%d objects of no file are kept since the MDT was restored: lctl restored says what shall be\n", s.Kept)
+		fmt.Fprintf(w, "%d objects of no file are kept since a restore or a crash: decide with lctl restored\n", s.Kept)
 	}
 	if s.Busy > 0 {
 		fmt.Fprintf(w, "%d records changed too often to be judged: check again when there is less load\n", s.Busy)

@@ -84,7 +84,7 @@ var ostActions = map[string]struct{ verb, order, state, note string }{
 		"If it is down, its copies are rebuilt now. Make a new backup afterwards."},
 	"stop":       {"", "cancel", "takes no new files", "What has been moved stays where it is."},
 	"undrain":    {"undrain", "open", "takes new files", "What has been moved stays where it is."},
-	"remove":     {"del_ost", "remove", "removed", "This cannot be undone. Files in the trash that cannot be moved off the OST are purged. Its data directory is not erased."},
+	"remove":     {"del_ost", "remove", "removed", "This cannot be undone. Files in the trash that cannot be moved off the OST prevent its removal, or are purged if it is down or deactivated. Its data directory is not erased."},
 	"deactivate": {"deactivate -P", "0", "deactivated", "On all nodes, reads and writes that need it fail at once with EIO, until it is activated."},
 	"activate":   {"activate -P", "1", "activated", "All nodes use it again."},
 }

@@ -24,7 +24,7 @@ mount on this host, as with lfs migrate.
 
 What cannot be moved that way either is named with the reason, and the exit status is 39: a file that is written without a pause,
 is immutable, or was removed and is still open; a folder whose default layout names the OST. With status 0 nothing needs the OST any
-more, and lctl del_ost removes it. Backups of the MDT from before do not know where the files are now: make a new one.`
+more, and lctl del_ost removes it. The servers continue a drain after a restart or a failover.`
 
 const (
 	// drainPasses is how often the files are gone through: those that were renamed or written at their turn get another.
@@ -185,7 +185,7 @@ func (d *draining) run() error {
 		case left == 0:
 			d.all.Store(d.moved.Load())
 			d.tell(d.far())
-			d.tell(d.ost.target + " is drained: lctl del_ost removes it. Make a new backup of the MDT: older ones do not know where the files are now.")
+			d.tell(d.ost.target + " is drained: lctl del_ost removes it. Make a new backup of the MDT afterwards: older ones still need the OST to be up or deactivated.")
 			return nil
 		case d.mover == nil:
 			return status.Errorf(status.NotEmpty, "the servers cannot move %d files and folders that need %s; %v", left, d.ost.target, d.noMount)
@@ -270,7 +270,8 @@ func newDelOST(h *host) *cobra.Command {
 		Use: "del_ost [--dryrun] [--target] OST", Short: "remove an OST that no file needs from the file system",
 		Long: `del_ost takes an OST out of the file system and its pools for good, whether it runs or not. It is refused, with status 39, while
 a file has an object there or a layout names it: see lctl drain. Clients let go of it at once, its index is never given again,
-and its data folder is not served any more. Files in the trash are moved first, and purged if that fails. Run it on the node of the MGS.`,
+and its data folder is not served any more. Files in the trash are moved first, and if that fails it is refused too. Only from
+an OST that is down or deactivated are they purged: --dryrun names them first. Run it on the node of the MGS.`,
 		Example: "  lctl del_ost strake-OST0002",
 		RunE: run(h, func(s *session, args []string) error {
 			o, err := s.leavingOST(append(args, targets...))
@@ -283,6 +284,11 @@ and its data folder is not served any more. Files in the trash are moved first, 
 				order, done = "unused", "nothing needs %s\n"
 			}
 			text, err := o.order(order, nil)
+			if listed := valueIn(text, "trash") != ""; listed && !dry {
+				s.say("purged: %s", rest(text, "trash"))
+			} else if listed {
+				s.say("note: %s still has %s. They would be moved; if that fails and the OST is down, purged", o.target, rest(text, "trash"))
+			}
 			if n := numberIn(text, "purged"); n > 0 {
 				s.say("note: %d files of the trash could not be moved off %s, and were purged", n, o.target)
 			}

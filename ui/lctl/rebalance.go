@@ -49,7 +49,7 @@ func newRebalance(h *host) *cobra.Command {
 		Long: `rebalance evens out how full the OSTs are, as after some were added. The servers move objects while the files are in use, within
 their pools, and at the rate of lod.*.rebuild_rate_mb. Run it on the node of the MGS. Ctrl-C stops it, and what has moved stays.
 
-Backups of the MDT from before do not know where the files are now: make a new one.`,
+The servers continue it after a restart or a failover.`,
 		Args: cobra.NoArgs,
 		RunE: run(h, func(s *session, _ []string) error {
 			p, err := s.mgs()
