@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -206,7 +207,8 @@ func (d drain) trashText(trashed []fid.FID) string {
 	const named = 100
 	var names []string
 	for _, f := range trashed[:min(len(trashed), named)] {
-		names = append(names, d.m.n.nameOf(f))
+		path, _ := d.m.mdt.Trash().PathOf(f)
+		names = append(names, cmp.Or(quoteIfOdd(path), f.String()))
 	}
 	if len(trashed) > named {
 		names = append(names, "and others")

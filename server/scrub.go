@@ -133,6 +133,11 @@ func (n *Node) nameOf(file fid.FID) string {
 			return quoteIfOdd("/"+strings.TrimPrefix(paths[0], "/")) + " " + file.String()
 		}
 	}
+	if m := n.mds.Load(); m != nil {
+		if path, ok := m.mdt.Trash().PathOf(file); ok {
+			return quoteIfOdd(path) + " " + file.String() + " in the trash"
+		}
+	}
 	return file.String()
 }
 

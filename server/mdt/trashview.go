@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
@@ -222,4 +223,16 @@ func (v *trashView) empty(ctx context.Context, q *virtual.TrashRequest, r *virtu
 		}
 	}
 	return nil
+}
+
+// PathOf returns the path that an inode in the trash was removed from; false for any other inode.
+func (t *Trash) PathOf(f fid.FID) (string, bool) {
+	v := t.viewOf(mdd.Origin{Cred: &attr.Cred{}}, rootFID)
+	var n record.Inode
+	if v.o.txn.Get(f, &n) != nil || !n.InTrash() {
+		return "", false
+	}
+	at := n.Trashed().At
+	d, err := v.dir(at.Dir, 0)
+	return "/" + d.prefix + string(at.Name), err == nil
 }

@@ -1,6 +1,7 @@
 package suite
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"strings"
@@ -50,9 +51,13 @@ func TestRestoreAfterMoves(t *testing.T) {
 		}
 		return nil
 	}))
-	if out := c.atMDS(t, 0, "", "restored", "strake-MDT0000", "--destroy-orphans"); strings.TrimSpace(out) != "spliced: /changed" {
-		t.Errorf("after the decision: %s", out)
-	}
+	c.atMDS(t, 0, "", "restored", "strake-MDT0000", "--destroy-orphans")
+	must(t, poll(startTimeout, func() error {
+		if out := c.atMDS(t, 0, "", "restored", "strake-MDT0000"); strings.TrimSpace(out) != "spliced: /changed" {
+			return retry("after the decision: %s", out)
+		}
+		return nil
+	}))
 	c.atMDS(t, 0, "", "restored", "strake-MDT0000", "--accept-spliced")
 	c.atMDS(t, 0, "is removed", "del_ost", "OST0001")
 	must(t, c.node(t, "client").start())
@@ -111,4 +116,39 @@ func TestDrainSurvivesFailover(t *testing.T) {
 	g.script(t, "test $(lfs getstripe -i f) = 1; cmp f $W/want")
 	first.again(t)
 	g.whole()
+}
+
+// The steps of "A replicated MDT" in docs/check.md, for a record that is damaged on all replicas.
+func TestGroupDamagedEverywhereIsRepaired(t *testing.T) {
+	t.Parallel()
+	g := newReplicaGroup(t, layoutProcesses, 3, clusterOptions{})
+	g.script(t, "for i in $(seq 100); do echo $i >$i; done; seq 50000 >big; echo the-doomed-record >doomed; head -c 9000 big >>doomed; lfs sync .")
+	g.node(t, "client").terminate(t)
+	last := g.leader()
+	g.await(last, "that no replica lags", noLag)
+	others := g.others(last)
+	for _, h := range append(g.others(last), last) {
+		h.terminate(t)
+		data, err := os.ReadFile(h.dir + "/meta.db")
+		must(t, err)
+		must(t, os.WriteFile(h.dir+"/meta.db", bytes.ReplaceAll(data, []byte("the-doomed"), []byte("the-rotten")), 0o600))
+	}
+	out, _ := output("", g.toolBinary(t), "check", "--repair", "--force-replica", "--data", last.dir)
+	if !strings.Contains(out, "damaged-database") || !strings.Contains(out, "is now a group of one") {
+		t.Fatal(out)
+	}
+	last.again(t)
+	g.members = []*replicaHost{last}
+	g.whole()
+	for _, h := range others {
+		g.join(h)
+	}
+	must(t, poll(startTimeout, func() error {
+		if out, err := g.lctlOf(t, []string{last.name}, "restored", "strake-MDT0000", "--destroy-orphans"); err != nil {
+			return retry("%v: %s", err, out)
+		}
+		return nil
+	}))
+	g.startClient(t, 0)
+	g.script(t, `test "$(cat $(seq 100))" = "$(seq 100)"; seq 50000 | cmp - big; if cat doomed; then exit 1; fi; rm doomed`)
 }

@@ -1,7 +1,6 @@
 package check_test
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"os"
@@ -76,6 +75,7 @@ func TestCheckOfAGroup(t *testing.T) {
 	wantCheck(t, 0, p.a, "--data", p.a)
 	wantCheck(t, 0, "are left out", "--data", p.a, "--data", p.b)
 	wantCheck(t, 4, "shrink the group to one", "--repair", "--data", p.a)
+	wantCheck(t, 4, "needs --repair", "--force-replica", "--data", p.a)
 	must(t, os.Remove(filepath.Join(p.a, "meta.db")))
 	wantCheck(t, 1, "damaged-database "+p.a, "--data", p.a, "--data", p.b)
 	wantCheck(t, 4, "rebuilt from the others", "--repair", "--data", p.a)
@@ -116,34 +116,4 @@ func loseRoot(t *testing.T, dir string) {
 	_, err = d.Publish(tx)
 	must(t, err)
 	must(t, d.Close())
-}
-
-// The steps of "A replicated MDT" in docs/check.md, for a record that is damaged on all replicas.
-func TestRepairOfAWholeGroup(t *testing.T) {
-	t.Parallel()
-	p := newPair(t)
-	p.stop()
-	for _, dir := range []string{p.a, p.b} {
-		damageRoot(t, dir)
-	}
-	wantCheck(t, 4, "--force-replica", "--repair", "--data", p.a, "--data", p.b)
-	wantCheck(t, 4, "needs --repair", "--force-replica", "--data", p.a)
-	wantCheck(t, 2, p.a+" is now a group of one", "--repair", "--force-replica", "--data", p.a)
-	a, _ := startMDS(t, p.a)
-	await(t, "the repaired replica serves", a.HasMDT)
-	must(t, os.RemoveAll(p.b))
-	b, _ := startMDS(t, p.b, a.Replicas().Replicas[0].Address)
-	await(t, "the other replica votes", func() bool { r := b.Replicas().Replicas; return len(r) == 2 && r[1].Voter })
-	wantCheck(t, 0, "nothing found", "--insecure", "--repair", "--mgs", b.Replicas().Replicas[1].Address)
-}
-
-// damageRoot flips a bit behind each key of the root directory in the database of a stopped MDT.
-func damageRoot(t *testing.T, dir string) {
-	path, key := filepath.Join(dir, "meta.db"), fid.Root.AppendKey(nil)
-	data, err := os.ReadFile(path)
-	must(t, err)
-	for _, behind := range bytes.SplitAfter(data, key)[1:] {
-		behind[8] ^= 1
-	}
-	must(t, os.WriteFile(path, data, 0o600))
 }

@@ -58,7 +58,9 @@ func (h *Healer) orphanScope() orphanScope {
 // covers reports whether another scan would find the same. s may be nil.
 func (s *orphanScope) covers(t orphanScope) bool {
 	return s != nil && slices.Equal(s.ranges, t.ranges) &&
-		s.view.equal(t.view, func(o ostState) ostState { return ostState{ready: o.ready, expected: o.expected} })
+		s.view.equal(t.view, func(o ostState) ostState {
+			return ostState{ready: o.ready, expected: o.expected, open: o.open && !o.up}
+		})
 }
 
 // orphanScan is one scan.
@@ -66,6 +68,8 @@ type orphanScan struct {
 	h *Healer
 	orphanScope
 	byFile map[fid.FID][]orphan
+	// awaited is an OST without which a file could not be decided.
+	awaited atomic.Pointer[layout.OSTIndex]
 
 	mu sync.Mutex
 	// used has the objects of the ranges that a file has listed at any time during the scan. guarded by mu
@@ -85,7 +89,15 @@ func (h *Healer) Reattach(ctx context.Context) error {
 	if h.orphans.last.covers(h.orphanScope()) {
 		return nil
 	}
-	_, err := h.scanOrphans(ctx, false)
+	s, err := h.scanOrphans(ctx, false)
+	if _, restored := h.o.OSTs.Restored(); err != nil || restored {
+		return err
+	}
+	for _, r := range s.ranges { // Where files have taken everything, there is nothing to decide.
+		if len(s.usedIn(r)) > 0 && h.Orphans().Objects[r.OST] == 0 {
+			err = errors.Join(err, h.o.OSTs.Forget(r))
+		}
+	}
 	return err
 }
 
@@ -188,9 +200,11 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 	}
 	r := reattachment{file: file, states: map[layout.Stripe]objectState{}}
 	for c := range file.Layout.Objects {
-		if o := s.view.osts[c.OST]; o.expected {
-			return nil // Another scan follows when it is ready or away.
-		} else if !o.ready {
+		if o := s.view.osts[c.OST]; !o.ready {
+			if o.expected || file.Writers || !s.h.mayDoWithout(c.OST) {
+				s.awaited.Store(&c.OST)
+				return nil // Another scan follows when the OST's state changes.
+			}
 			continue
 		}
 		state, err := s.h.stat(file, c)
@@ -228,6 +242,18 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 		now.Layout = l
 		return nil
 	})
+}
+
+// mayDoWithout reports whether orphans may replace the copies on an OST that is down: it was given up, or has not
+// been up since the restore. Any other may have newer objects than the orphans are.
+func (h *Healer) mayDoWithout(ost layout.OSTIndex) bool {
+	o := h.o.OSTs.OST(ost)
+	if o == nil {
+		return false
+	}
+	r, restored := h.o.OSTs.Restored()
+	seen := o.Surveyed() || slices.ContainsFunc(r.Kept, func(k osp.Kept) bool { return k.OST == ost })
+	return o.GivenUp() || (restored && !seen)
 }
 
 func (s *orphanScan) count() {
@@ -277,8 +303,8 @@ func (h *Healer) Claim(_ context.Context, destroy bool, settle func(r osp.Kept, 
 	if err != nil {
 		return err
 	}
-	if s.view.expectsOST() { // The scan has passed over its files.
-		return errors.New("an OST has restarted meanwhile: try again")
+	if ost := s.awaited.Load(); ost != nil {
+		return fmt.Errorf("files with kept objects also have copies on OST%04x: start it, or close them and deactivate it", uint32(*ost))
 	}
 	var down error
 	for _, r := range h.o.OSTs.KeptRanges() {

@@ -36,6 +36,12 @@ func (o orphan) writtenSince(file *mdt.HealFile) bool {
 	return p.Mtime != file.Mtime.Go().UnixNano() || o.mtime.Go().UnixNano() > max(p.Mtime, p.Ctime)
 }
 
+// overtaken reports whether the file may have been written without the orphan, as after a restore.
+func (o orphan) overtaken(file *mdt.HealFile) bool {
+	p := o.placement
+	return file.Mtime.Go().UnixNano() != p.Mtime && file.Mtime != o.mtime && file.Ctime.Go().UnixNano() > p.Ctime
+}
+
 // reattachment is all that decides about one file.
 type reattachment struct {
 	file *mdt.HealFile
@@ -64,6 +70,7 @@ func (r reattachment) whole(l *layout.Layout) bool {
 
 // plan returns the file's new layout, and the orphans in it.
 func (r reattachment) plan() (layout.Layout, []orphan) {
+	r.orphans = slices.DeleteFunc(slices.Clone(r.orphans), func(o orphan) bool { return o.overtaken(r.file) })
 	l := r.file.Layout.Clone()
 	taken := r.fill(&l)
 	if r.whole(&l) {
