@@ -1,12 +1,9 @@
 package suite
 
 import (
-	"bytes"
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -31,7 +28,7 @@ func TestDrill(t *testing.T) {
 		cold[name] = pattern(name, 1000<<i)
 		must(t, os.WriteFile(filepath.Join(d.at[0], name), cold[name], 0o644))
 	}
-	stop := (&replicaTorture{load: load}).startLoad(size(100*time.Millisecond, 2*time.Millisecond))
+	stop := load.start(size(100*time.Millisecond, 2*time.Millisecond))
 	defer stop()
 	load.progress(20)
 	d.awaitGreen()
@@ -69,54 +66,23 @@ func TestDrill(t *testing.T) {
 }
 
 func newDrill(t *testing.T) *drill {
-	base, err := os.MkdirTemp("", "strake-suite-")
-	must(t, err)
-	c := &cluster{layout: layoutNetworks, base: base, mnt: filepath.Join(base, "mnt")}
-	c.net, err = newNetwork(6, 1)
-	must(t, err)
-	c.mgs = c.net.mgs()
-	opts := clusterOptions{tls: true, clients: 2, env: []string{"STRAKE_WAKEUP_LATENCY=off"}}
-	d := &drill{&replicaGroup{mounts: &mounts{cluster: c}, t: t, opts: opts, limit: startTimeout}, map[*replicaHost]string{}}
-	t.Cleanup(func() {
-		if err := c.stop(); err != nil || t.Failed() {
-			t.Errorf("stop: %v\n%s", err, c.tails())
-		}
-		c.remove()
-		os.Remove(d.savedConfig())
-	})
+	d := &drill{newEmptyGroup(t, 6, 2), map[*replicaHost]string{}}
 	for range 3 {
 		d.addHost()
 		d.whole()
 	}
-	must(t, os.Mkdir(c.mnt, 0o755))
-	must(t, c.addClients(c.toolBinary(t), opts))
-	d.at = c.dirs()
-	for i := range d.at {
-		d.startClient(t, i)
-	}
+	d.startClients()
 	return d
 }
 
-// addHost starts an empty host. It has a host name of its own, which is its failure domain.
+// addHost starts an empty host.
 func (d *drill) addHost() {
-	t, h := d.t, d.newHost()
-	role := slices.Index(h.args, "--role=mds")
-	h.args[role], h.data, h.dir = "--role=mds,oss", []string{h.dir}, filepath.Join(h.dir, "mdt0")
-	h.args = slices.Insert(append(h.args, "--osts", "1"), role-1, "unshare", "--uts", "sh", "-c", `echo "$0" >/proc/sys/kernel/hostname && exec "$@"`, h.name)
-	if len(d.members) > 0 {
-		d.startJoining(h)
-	} else {
-		h.args, d.members = append(h.args, "--copies", "2"), []*replicaHost{h}
-		must(t, h.start())
-	}
-	must(t, poll(startTimeout, func() error {
-		found := registeredOST.FindSubmatch(h.lastRun())
-		if found == nil || !bytes.Contains(h.lastRun(), []byte("strake is up")) {
-			return cmp.Or(d.alive(), retry("%s has registered no OST", h.name))
-		}
-		d.osts[h] = string(found[1])
-		return d.makeToken(h.node)
-	}))
+	h := d.newHost()
+	h.data = []string{h.dir}
+	h.dir = filepath.Join(h.dir, "mdt0")
+	h.args = append(h.args, "--osts", "1")
+	d.startCombined(h)
+	d.osts[h] = string(registeredOST.FindSubmatch(h.lastRun())[1])
 }
 
 // destroy takes a host off the network without a word, and deletes its disks.

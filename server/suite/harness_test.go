@@ -19,7 +19,9 @@
 //	STRAKE_SUITE_MOUNT    options for every mount, such as writeback. Tests that count requests or locks may then fail
 //	STRAKE_TEST_FUSE_CPUS the processors that every mount sizes its readers by (default: see manyReaders)
 //	STRAKE_SUITE_DEBIAN   a folder made by debootstrap, which the tests of packages copy in place of making one
-//	STRAKE_TORTURE        kinds of faults of the torture test: see torture_test.go
+//	STRAKE_SUITE_FAULTS   how many faults the torture makes (default 10, in a soak run 200)
+//	STRAKE_SUITE_KINDS    their kinds, such as kill,hang-ost (default: all of machineRoom.kinds)
+//	STRAKE_SUITE_FILES    how many files BenchmarkReplicaJoin copies (default 5,000,000)
 //	STRAKE_SOAK           1: sizes as the field reports them, not the small ones that take seconds
 //	CI                    true: a test fails, and is not skipped, where no mount can be made
 package suite

@@ -3,10 +3,13 @@ package suite
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -78,6 +81,50 @@ func (d *loopDisk) remount() {
 	d.t.Helper()
 	d.unmount()
 	d.mount()
+}
+
+// cutPower is remount after some pages of the files that are being written have reached the disk, and others have not.
+func (d *loopDisk) cutPower(rnd *rand.Rand) {
+	d.t.Helper()
+	const tornPages = 64
+	_ = filepath.Walk(d.dir, func(path string, info os.FileInfo, err error) error {
+		if err != nil || !info.Mode().IsRegular() || time.Since(info.ModTime()) > 5*time.Second {
+			return nil
+		}
+		f, err := os.Open(path)
+		must(d.t, err)
+		defer f.Close()
+		pages := info.Size()/4096 + 1
+		for range min(tornPages, (pages+1)/2) {
+			must(d.t, unix.SyncFileRange(int(f.Fd()), rnd.Int64N(pages)*4096, 4096, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT))
+		}
+		return nil
+	})
+	d.remount()
+}
+
+// slow makes each write wait for up to delay, until end.
+func (d *loopDisk) slow(delay time.Duration) (end func()) {
+	over := make(chan struct{})
+	var freezing sync.WaitGroup
+	freezing.Go(func() {
+		defer d.thaw()
+		for d.ioctl(ioctlFreeze, 0) == nil {
+			select {
+			case <-over:
+				return
+			case <-time.After(delay):
+			}
+			d.thaw()
+			time.Sleep(delay / 100)
+		}
+	})
+	end = sync.OnceFunc(func() {
+		close(over)
+		freezing.Wait()
+	})
+	d.t.Cleanup(end)
+	return end
 }
 
 func (d *loopDisk) ioctl(request uint, value int) error {

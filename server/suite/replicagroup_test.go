@@ -53,6 +53,64 @@ func newReplicaGroup(t testing.TB, layout string, count int, opts clusterOptions
 	return g
 }
 
+// newEmptyGroup makes the network namespaces of a cluster of combined hosts, and starts no node.
+func newEmptyGroup(t testing.TB, namespaces, clients int) *replicaGroup {
+	base, err := os.MkdirTemp("", "strake-suite-")
+	must(t, err)
+	c := &cluster{layout: layoutNetworks, base: base, mnt: filepath.Join(base, "mnt")}
+	c.net, err = newNetwork(namespaces, 1)
+	must(t, err)
+	c.mgs = c.net.mgs()
+	opts := clusterOptions{tls: true, clients: clients, env: []string{"STRAKE_WAKEUP_LATENCY=off"}}
+	g := &replicaGroup{mounts: &mounts{cluster: c}, t: t, opts: opts, limit: startTimeout}
+	t.Cleanup(func() {
+		if err := c.stop(); err != nil || t.Failed() {
+			t.Errorf("stop: %v\n%s", err, c.tails())
+		}
+		g.keepLogs()
+		c.remove()
+		os.Remove(g.savedConfig())
+	})
+	return g
+}
+
+// startCombined starts a new host as MDS and OSS. It has a host name of its own, which is its failure domain.
+func (g *replicaGroup) startCombined(h *replicaHost) {
+	role := slices.Index(h.args, "--role=mds")
+	h.args[role] = "--role=mds,oss"
+	h.args = slices.Insert(h.args, role-1, "unshare", "--uts", "sh", "-c", `echo "$0" >/proc/sys/kernel/hostname && exec "$@"`, h.name)
+	if len(g.members) > 0 {
+		g.startJoining(h)
+	} else {
+		h.args = append(h.args, "--copies", "2")
+		g.members = []*replicaHost{h}
+		must(g.t, h.start())
+	}
+	h.said(g.t, "strake is up", 1)
+	must(g.t, g.makeToken(h.node))
+}
+
+// startClients mounts the clients of a group that newEmptyGroup has made.
+func (g *replicaGroup) startClients() {
+	must(g.t, os.Mkdir(g.mnt, 0o755))
+	must(g.t, g.addClients(g.toolBinary(g.t), g.opts))
+	g.at = g.dirs()
+	for i := range g.at {
+		g.startClient(g.t, i)
+	}
+}
+
+// keepLogs saves the nodes' logs if the test has failed.
+func (g *replicaGroup) keepLogs() {
+	if !g.t.Failed() {
+		return
+	}
+	for _, n := range g.nodes {
+		log, _ := os.ReadFile(n.log) // A node that was never started has none.
+		keepFailure(g.t, n.name, log)
+	}
+}
+
 func (g *replicaGroup) grow(count int) {
 	g.t.Helper()
 	for len(g.members) < count {
@@ -208,14 +266,7 @@ func (g *replicaGroup) finish() {
 	t := g.t
 	// A later cluster may get the same port, and its clients should not look for these replicas.
 	defer os.Remove(g.savedConfig())
-	defer func() {
-		if t.Failed() {
-			for _, n := range g.nodes {
-				log, _ := os.ReadFile(n.log) // A node that was never started has none.
-				keepFailure(t, n.name, log)
-			}
-		}
-	}()
+	defer g.keepLogs()
 	g.hosts[0].data, g.replicated = []string{g.members[0].dir}, len(g.members) > 1
 	for _, n := range slices.Backward(g.nodes) {
 		if !strings.HasPrefix(n.name, "mds") {

@@ -22,6 +22,11 @@ func snapshot(t testing.TB, n *node, dir string) string {
 		defer n.signal(t, syscall.SIGCONT)
 		must(t, poll(startTimeout, func() error { return allThreadsStopped(n.cmd.Process.Pid) }))
 	}
+	return copyDirectory(t, dir)
+}
+
+func copyDirectory(t testing.TB, dir string) string {
+	t.Helper()
 	copied := filepath.Join(t.TempDir(), "snapshot")
 	run(t, "", "cp", "-a", "--sparse=always", dir, copied)
 	return copied
@@ -42,6 +47,7 @@ func putBack(t testing.TB, snapshot, dir string) {
 	t.Helper()
 	must(t, os.RemoveAll(dir))
 	run(t, "", "cp", "-a", "--sparse=always", snapshot, dir)
+	run(t, "", "sync", "--file-system", dir) // A snapshot is on disk.
 }
 
 // versions remembers the last fsynced contents of some files.
@@ -98,15 +104,15 @@ func awaitRefusal(t testing.TB, n *node, why string) {
 	}
 }
 
-// cloneOf describes a node like n that listens elsewhere, and runs on snapshots of the given directories of n.
-func cloneOf(t testing.TB, n *node, listen string, dirs ...string) *node {
+// cloneOf describes a node like n that listens elsewhere, and runs on copies of the data directories that are the keys of copies.
+func cloneOf(t testing.TB, n *node, listen string, copies map[string]string) *node {
 	t.Helper()
 	clone := &node{name: n.name + "-clone", args: slices.Clone(n.args), env: n.env, log: n.log + "-clone"}
 	clone.args[slices.Index(n.args, "--listen")+1] = listen
 	clone.args[slices.Index(n.args, "--http")+1] = "none"
-	for _, dir := range dirs {
+	for dir, copied := range copies {
 		at := slices.IndexFunc(n.args, func(arg string) bool { return strings.HasSuffix(arg, dir) })
-		clone.args[at] = strings.TrimSuffix(n.args[at], dir) + snapshot(t, n, dir)
+		clone.args[at] = strings.TrimSuffix(n.args[at], dir) + copied
 	}
 	t.Cleanup(func() { _ = clone.stop(syscall.SIGKILL, stopTimeout) }) // It may have ended by itself.
 	return clone
@@ -217,7 +223,7 @@ func TestCloneOfAnOST(t *testing.T) {
 	files.write("f")
 	listen, err := freePort("127.0.0.1")
 	must(t, err)
-	clone := cloneOf(t, oss, listen, oss.data[0])
+	clone := cloneOf(t, oss, listen, map[string]string{oss.data[0]: snapshot(t, oss, oss.data[0])})
 	files.write("f")
 	must(t, clone.start())
 	c.awaitHealthText(t, "mds", "strake-OST0000 exists twice")
@@ -237,7 +243,7 @@ func TestMDTFromASnapshot(t *testing.T) {
 	c.awaitBaseline(t)
 	listen, err := freePort("127.0.0.1")
 	must(t, err)
-	clone := cloneOf(t, mds, listen, mds.data[0])
+	clone := cloneOf(t, mds, listen, map[string]string{mds.data[0]: snapshot(t, mds, mds.data[0])})
 	must(t, clone.start())
 	awaitRefusal(t, clone, "is not the current one")
 

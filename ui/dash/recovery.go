@@ -252,7 +252,7 @@ func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Tim
 	i := importView{Name: base, Active: true, State: lineOf(text, "state"), Target: lineOf(text, "target"),
 		Address: cmp.Or(lineOf(text, "current_connection"), lineOf(text, "failover_nids")), Error: printable(lineOf(text, "last_error"))}
 	since := int64(0)
-	_ = r.Walk(base+".{active,state,reconnects,evictions,rpcs_in_flight,replay_requests}", func(e stats.Entry) error {
+	_ = r.Walk(base+".{active,state,reconnects,evictions,rpcs_in_flight,replay_requests,lost_ms}", func(e stats.Entry) error {
 		n, _ := e.Value()
 		switch e.Path[len(base)+1:] {
 		case "active":

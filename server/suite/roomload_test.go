@@ -1,0 +1,127 @@
+package suite
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// roomLoad is the applications of the torture: workers with a model, fsx from both mounts in turn, and a reader of a file that is never written.
+type roomLoad struct {
+	*torture
+	seed uint64
+	// lasting are the files whose names stay: those of fsx, and the last one, which holds cold.
+	lasting []string
+	cold    []byte
+
+	pauseMu sync.Mutex
+	pause   time.Duration // the longest step of fsx or read of the cold file; guarded by pauseMu
+}
+
+func newRoomLoad(t *testing.T, c *cluster, at []string, seed uint64) *roomLoad {
+	l := &roomLoad{
+		torture: &torture{cluster: c, t: t, at: at}, seed: seed,
+		lasting: []string{"fsx-striped", "fsx-default", "cold"}, cold: make([]byte, 2<<20),
+	}
+	l.prepare(seed)
+	rand.NewChaCha8([32]byte{}).Read(l.cold)
+	c.setstripe(t, filepath.Join(at[0], "fsx-striped"), 2, "64K")
+	c.setstripe(t, filepath.Join(at[0], "cold"), 6, "64K")
+	must(t, os.WriteFile(filepath.Join(at[0], "cold"), l.cold, 0o644))
+	return l
+}
+
+// startAll runs the workers and fsx until stop.
+func (l *roomLoad) startAll() (stop func()) {
+	stopWorkers := l.start(size(150*time.Millisecond, 20*time.Millisecond))
+	var over atomic.Bool
+	for i, name := range l.lasting[:2] {
+		x := newExerciser(l.t, filepath.Join(l.at[0], name), l.seed+uint64(i))
+		x.sync = true
+		x.failovers = true
+		l.wait.Go(func() {
+			defer x.close()
+			if err := l.exercise(x, name, &over); err != nil {
+				l.fail(fmt.Errorf("%s: %w\n%s", name, err, strings.Join(x.trace, "\n")))
+			}
+		})
+	}
+	return func() {
+		over.Store(true)
+		stopWorkers()
+	}
+}
+
+func (l *roomLoad) exercise(x *exerciser, name string, over *atomic.Bool) error {
+	for !over.Load() {
+		x.path = filepath.Join(l.at[x.rng.IntN(2)], name) // for appends, and from the next open on
+		began := time.Now()
+		if err := x.step(); err != nil {
+			return err
+		}
+		l.notePause(began)
+		time.Sleep(size(150*time.Millisecond, 30*time.Millisecond))
+	}
+	return x.verify()
+}
+
+func (l *roomLoad) notePause(began time.Time) {
+	l.pauseMu.Lock()
+	defer l.pauseMu.Unlock()
+	l.pause = max(l.pause, time.Since(began))
+}
+
+// takePause returns the longest call that has ended since the last time.
+func (l *roomLoad) takePause() time.Duration {
+	l.pauseMu.Lock()
+	defer l.pauseMu.Unlock()
+	longest := l.pause
+	l.pause = 0
+	for _, w := range l.workers {
+		longest = max(longest, time.Duration(w.slowest.Swap(0)))
+	}
+	return longest.Round(time.Millisecond)
+}
+
+// goesOn waits until reads and writes have made progress on both mounts.
+func (l *roomLoad) goesOn() {
+	for _, at := range l.at {
+		began := time.Now()
+		must(l.t, differ(readPastCache(l.t, filepath.Join(at, "cold")), l.cold, 0))
+		l.notePause(began)
+	}
+	l.progress(size[int64](8, 30))
+}
+
+// verifyCopies compares the copies of the lasting files. Its error asks poll for a retry.
+func (l *roomLoad) verifyCopies() error {
+	out, err := output(l.at[1], append([]string{l.toolBinary(l.t), "lfs", "mirror", "verify", "-v"}, l.lasting...)...)
+	if err != nil {
+		return retry("lfs mirror verify: %v: %s", err, out)
+	}
+	return nil
+}
+
+// recordHistory runs fault while both mounts work on the same files, and checks that what they saw is linearizable.
+func (l *roomLoad) recordHistory(rnd *rand.Rand, fault func()) {
+	w := newWorld(l.t, &mounts{cluster: l.cluster, at: l.at}, true)
+	w.limit = tortureStall
+	w.pause = size(150*time.Millisecond, 30*time.Millisecond)
+	defer w.over.Store(true)
+	var workers sync.WaitGroup
+	for i, root := range w.roots {
+		k := &worker{world: w, id: i, mount: i, root: root, rng: rand.New(rand.NewPCG(rnd.Uint64(), 0)), held: -1}
+		workers.Go(func() { k.run(math.MaxInt) })
+	}
+	fault()
+	w.over.Store(true)
+	within(l.t, tortureStall, "the end of the history", func() error { workers.Wait(); return nil })
+	w.verify()
+}
