@@ -17,6 +17,9 @@ import (
 // Targets report every two seconds.
 const AliveTime = 15 * time.Second
 
+// returnTime is how long after its start the MGS takes a target that has not registered again for starting, and not for down.
+const returnTime = 10 * time.Second
+
 // Bounds of what a peer may register.
 const (
 	addressesMax = 16

@@ -179,6 +179,9 @@ func (m *MGS) viewLocked() *wirepb.Config {
 			Disk: r.disk, Integrity: r.integrity, FailureDomain: r.pb.FailureDomain,
 			RolledBack: r.rolledBack, Duplicate: r.duplicate(),
 		}
+		if r.state == "" && time.Since(m.opened) < returnTime {
+			t.State = []byte("starting")
+		}
 		t.Away = r.sickness.away
 		if r.state != "starting" {
 			t.Reason = r.sickness.reason

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -59,16 +60,27 @@ func (f *feed) health(now time.Time) healthReport {
 	return r
 }
 
+// reconnectTime is how long a client has to find a target again and to report so, before the client counts as the cause.
+const reconnectTime = 12 * time.Second
+
 // clientsBeside judges the clients without their connections to targets that are down. The finding about such a target counts who waits for
 // it; one more for each client would bury everything else.
 func clientsBeside(v clientsView, targets []targetView) health {
 	down := map[string]bool{}
+	recent := func(sinceMs int64) bool { return v.AtMs-sinceMs < reconnectTime.Milliseconds() }
 	for i := range targets {
-		down[targets[i].Name] = targets[i].down() || targets[i].excused()
+		t := &targets[i]
+		serves := t.State == StateActive || t.State == StateFull
+		down[t.Name] = t.down() || t.excused() || !serves || recent(t.SinceMs)
+	}
+	explained := func(b importView) bool {
+		isDown, exists := down[b.Target]
+		removed := !exists && b.Target != "MGS"
+		return isDown || removed || recent(b.SinceMs) || strings.HasPrefix(b.State, "REPLAY")
 	}
 	for i := range v.Clients {
 		c := &v.Clients[i]
-		c.Broken = slices.DeleteFunc(slices.Clone(c.Broken), func(b importView) bool { return down[b.Target] })
+		c.Broken = slices.DeleteFunc(slices.Clone(c.Broken), explained)
 	}
 	return judgeClients(&v)
 }
