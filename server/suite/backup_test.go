@@ -29,7 +29,7 @@ func (c *cluster) lctlOf(t testing.TB, nodes []string, args ...string) (string, 
 			return nil
 		}))
 	}
-	return output("", append(all, args...)...)
+	return launchedOutput(append(all, args...)...)
 }
 
 func (c *cluster) mustLctl(t testing.TB, nodes []string, args ...string) string {

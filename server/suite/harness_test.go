@@ -39,7 +39,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -138,18 +137,6 @@ var (
 	sharedMu sync.Mutex
 	shared   = map[string]*cluster{} // guarded by sharedMu
 	errShare = map[string]error{}    // guarded by sharedMu
-
-	// spawner starts every node from one thread that never ends, so that PDEATHSIG means the end of this process.
-	spawner = sync.OnceValue(func() chan<- func() {
-		ch := make(chan func())
-		go func() {
-			runtime.LockOSThread()
-			for f := range ch {
-				f()
-			}
-		}()
-		return ch
-	})
 )
 
 func TestMain(m *testing.M) {
@@ -160,6 +147,7 @@ func TestMain(m *testing.M) {
 		os.Exit(helperMain(mode))
 	}
 	syscall.Umask(0o022)
+	launcher()
 	code := m.Run()
 	sharedMu.Lock()
 	for name, c := range shared {
@@ -868,12 +856,8 @@ func (n *node) start() error {
 	}
 	defer f.Close()
 	fmt.Fprintln(f, runMark)
-	cmd := exec.Command(n.args[0], n.args[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = n.env, f, f
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
-	started := make(chan error)
-	spawner() <- func() { started <- cmd.Start() }
-	if err := <-started; err != nil {
+	cmd, err := launch(n.args, n.env, n.log)
+	if err != nil {
 		return fmt.Errorf("start %s: %w", n.name, err)
 	}
 	done := make(chan struct{})

@@ -57,11 +57,20 @@ func (d *loopDisk) imagePath() string {
 // mount takes a new loop device, so that nothing of an earlier mount is cached.
 func (d *loopDisk) mount() {
 	d.t.Helper()
-	device := strings.TrimSpace(run(d.t, "", "losetup", "--find", "--show", d.imagePath()))
+	device := d.losetup("--find", "--show", d.imagePath())
 	err := unix.Mount(device, d.dir, "ext4", unix.MS_NOATIME, "errors=remount-ro,noinit_itable")
-	run(d.t, "", "losetup", "--detach", device) // The kernel defers that until the unmount.
+	d.losetup("--detach", device) // The kernel defers that until the unmount.
 	must(d.t, err)
 	d.device = device
+}
+
+func (d *loopDisk) losetup(args ...string) string {
+	d.t.Helper()
+	out, err := launchedOutput(append([]string{"losetup"}, args...)...)
+	if err != nil {
+		d.t.Fatalf("losetup %q: %v: %s", args, err, out)
+	}
+	return strings.TrimSpace(out)
 }
 
 // unmount takes the disk away as a pulled cable does: what was not flushed is lost, and open files give EIO.

@@ -49,9 +49,8 @@ func (d *roomDisk) part() string {
 	return d.ost
 }
 
-// parts are the names of the host and of its targets.
-func (h *roomHost) parts() []string {
-	names := []string{h.address}
+// parts are the names of the host's targets.
+func (h *roomHost) parts() (names []string) {
 	for _, d := range h.disks {
 		names = append(names, d.part())
 	}

@@ -60,7 +60,7 @@ func (n *network) make() error {
 }
 
 func ip(args ...string) error {
-	if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
+	if out, err := launchedOutput(append([]string{"ip"}, args...)...); err != nil {
 		return fmt.Errorf("ip %v: %w: %s", args, err, out)
 	}
 	return nil

@@ -230,16 +230,16 @@ func (r *machineRoom) killWriter(h *roomHost) roomFault {
 	return roomFault{parts: r.at[2:], recovery: recovery}
 }
 
-// blackhole is the shell commands that add, or with "del" remove, the rules which drop all packets between two nodes.
-func (r *machineRoom) blackhole(verb string, a, b *node) (script string) {
-	for _, way := range [][2]*node{{a, b}, {b, a}} {
-		script += fmt.Sprintf("ip -n %s rule %s to %s.%d blackhole\n", r.net.space(slices.Index(r.nodes, way[0])), verb, r.net.nets[0], slices.Index(r.nodes, way[1])+1)
-	}
-	return script
-}
-
 // separate drops all packets between two nodes until undo.
 func (r *machineRoom) separate(a, b *node) (undo func()) {
-	shell(r.t, "", r.blackhole("add", a, b))
-	return func() { shell(r.t, "", r.blackhole("del", a, b)) }
+	rule := func(verb string, from, to *node) {
+		address := fmt.Sprintf("%s.%d", r.net.nets[0], slices.Index(r.nodes, to)+1)
+		must(r.t, ip("-n", r.net.space(slices.Index(r.nodes, from)), "rule", verb, "to", address, "blackhole"))
+	}
+	rule("add", a, b)
+	rule("add", b, a)
+	return func() {
+		rule("del", a, b)
+		rule("del", b, a)
+	}
 }

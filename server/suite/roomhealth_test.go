@@ -15,17 +15,15 @@ const namingLimit = 30 * time.Second
 // roomFinding is a finding of lctl health --json.
 type roomFinding struct {
 	Tone, Subject, Title string
-	Targets              []struct{ Name, Title string }
+	Targets              []struct{ Name string }
 }
 
 // names reports whether the finding is about one of the parts.
 func (f roomFinding) names(parts []string) bool {
-	return slices.ContainsFunc(parts, func(part string) bool {
-		listed := slices.ContainsFunc(f.Targets, func(t struct{ Name, Title string }) bool {
-			return t.Name == part && !strings.HasPrefix(t.Title, "has evicted it")
-		})
-		return listed || strings.Contains(f.Subject+" ", part+" ") || strings.Contains(f.Subject, "("+part+")")
-	})
+	if strings.HasPrefix(f.Subject, "OSS ") || strings.HasPrefix(f.Subject, "MDS ") { // It lists the server's targets that are down.
+		return slices.ContainsFunc(f.Targets, func(t struct{ Name string }) bool { return slices.Contains(parts, t.Name) })
+	}
+	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(f.Subject+" ", part+" ") })
 }
 
 func (f roomFinding) warns() bool { return f.Tone == "warn" || f.Tone == "bad" }
@@ -35,7 +33,7 @@ var pastEvent = regexp.MustCompile(`evicted|was put back|earlier state|repaired 
 
 // readHealth returns the findings of the process with a parameter socket. ok is false if it has not replied.
 func readHealth(binary, sock string) (found []roomFinding, ok bool) {
-	out, _ := output("", binary, "lctl", "--sock", sock, "health", "--json") // Findings make its status 1 or 2.
+	out, _ := launchedOutput(binary, "lctl", "--sock", sock, "health", "--json") // Findings make its status 1 or 2.
 	var report struct {
 		Health struct{ Findings []roomFinding }
 	}
@@ -99,7 +97,7 @@ func (r *machineRoom) awaitNamed(w *healthWatch, f roomFault, began time.Time) (
 	r.t.Helper()
 	names := func(s sighting) bool {
 		current := f.passes || (s.warns() && !pastEvent.MatchString(s.Title))
-		return current && s.at.After(began) && s.names(f.parts)
+		return current && s.at.After(began) && s.at.Sub(began) <= namingLimit && s.names(f.parts)
 	}
 	err := poll(time.Until(began.Add(namingLimit)), func() error {
 		s, found := w.first(names)
@@ -116,7 +114,7 @@ func (r *machineRoom) awaitNamed(w *healthWatch, f roomFault, began time.Time) (
 	return took
 }
 
-// parts are all that health could blame: hosts, targets and mounts.
+// parts are all that health could blame: replicas, OSTs and mounts.
 func (r *machineRoom) parts() []string {
 	parts := slices.Clone(r.at)
 	for _, h := range r.racks {

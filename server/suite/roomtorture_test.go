@@ -108,7 +108,7 @@ func (r *machineRoom) torture(rounds int, inflict func(before []roomFinding)) {
 	defer stop()
 	r.awaitRedundant()
 	findings := r.awaitHealthy()
-	for n := 1; n <= rounds && !t.Failed() && !r.load.failed.Load(); n++ {
+	for n := 1; n <= rounds && !r.load.failed.Load(); n++ {
 		runtime.GC()
 		t.Logf("round %d, in which %s leads", n, r.leader().name)
 		r.load.recordHistory(r.rnd, func() {
@@ -123,7 +123,7 @@ func (r *machineRoom) torture(rounds int, inflict func(before []roomFinding)) {
 	stop()
 	ops, syncs := r.load.operations()
 	t.Logf("%d operations, of them %d fsyncs", ops, syncs)
-	if !t.Failed() {
+	if !r.load.failed.Load() {
 		r.verifyStored()
 	}
 }
