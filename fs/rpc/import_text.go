@@ -19,17 +19,29 @@ type history struct {
 		state State
 	}
 	n int
+	// lost is when the import last left StateFull or began to connect, in Unix ms; 0 while it is full.
+	lost int64
 }
 
 func (h *history) add(at time.Time, s State) {
 	e := &h.list[h.n%historyMax]
 	e.at, e.state = at, s
 	h.n++
+	if s == StateFull {
+		h.lost = 0
+	} else if h.lost == 0 {
+		h.lost = at.UnixMilli()
+	}
 }
 
 // register enters the import's texts and parameters below path.
 func (i *Import) register(r *stats.Registry, path string) {
 	r.Text(path+".state", "State of the import and its last states with the time, in seconds since 1970.", i.stateText)
+	r.Text(path+".lost_ms", "Since when requests have been waiting for a connection, in milliseconds since 1970; 0 if they flow.", func() string {
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		return strconv.FormatInt(i.history.lost, 10)
+	})
 	r.Text(path+".import", "The import: target, state, connection, requests, as YAML.", i.text)
 	r.Text(path+".timeouts", "Slowest answers of the target in seconds: now, ever, and in the parts of the time remembered.", i.timeoutsText)
 	seconds := func(name, help string, v interface {

@@ -99,6 +99,7 @@ func (t *Target) Evict(x *Export, why string) {
 // Retire ends the export of a peer that has been replaced and holds no locks. When it returns, no request of the export runs or will run.
 // Unlike Evict it waits for no commit and reports no trouble. Precondition: the caller keeps the peer from connecting.
 func (t *Target) Retire(x *Export, why string) {
+	x.retired.Store(true)
 	x.cut()
 	t.end(x, false, why)
 }

@@ -38,6 +38,7 @@ type Export struct {
 
 	evicted  atomic.Bool
 	returned atomic.Bool // the client has sent a CONNECT to this start
+	retired  atomic.Bool // Target.Retire has ended it, through no fault of its client
 	deferred *string     // why it is evicted when its lease has run out; guarded by Target.mu
 
 	// account is the node that it counts against; empty within the process, and for a restored one.

@@ -370,7 +370,7 @@ func (r *recovery) gone(x *Export) {
 	r.drop(x, func(h heldCall) bool { return h.x == x })
 	if r.open.Load() {
 		r.mu.Lock()
-		if m := r.w.members[x]; m != nil && m.at != stageDone {
+		if m := r.w.members[x]; m != nil && m.at != stageDone && !x.retired.Load() {
 			r.evicted++
 			r.missed = r.missed || m.at == stageReplay
 		}

@@ -76,7 +76,7 @@ func clientsBeside(v clientsView, targets []targetView) health {
 	explained := func(b importView) bool {
 		isDown, exists := down[b.Target]
 		removed := !exists && b.Target != "MGS"
-		return isDown || removed || recent(b.SinceMs) || strings.HasPrefix(b.State, "REPLAY")
+		return isDown || removed || recent(b.LostMs) || strings.HasPrefix(b.State, "REPLAY")
 	}
 	for i := range v.Clients {
 		c := &v.Clients[i]

@@ -97,6 +97,7 @@ type importView struct {
 	Tone       string `json:"tone"`
 	Active     bool   `json:"active"`
 	SinceMs    int64  `json:"since"`
+	LostMs     int64  `json:"lost,omitempty"` // when the connection was lost; SinceMs moves with each retry
 	Address    string `json:"address,omitempty"`
 	Error      string `json:"error,omitempty"`
 	Reconnects int64  `json:"reconnects"`
@@ -265,6 +266,8 @@ func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Tim
 			i.Evictions = n
 		case "rpcs_in_flight":
 			i.InFlight = n
+		case "lost_ms":
+			i.LostMs, _ = strconv.ParseInt(e.Text(), 10, 64)
 		case "replay_requests":
 			i.Replay = &n
 		}
