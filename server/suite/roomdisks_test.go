@@ -124,7 +124,7 @@ func (r *machineRoom) rollBackDisk(d *roomDisk) roomFault {
 	r.stopTarget(d)
 	restore()
 	r.ctl(d.host.replicaHost, "target_start", d.data)
-	return roomFault{parts: []string{d.part()}, passes: true}
+	return roomFault{parts: []string{d.part()}, title: "was put back"}
 }
 
 // flipBits damages the lasting files' objects on one OST, and waits until they are repaired.

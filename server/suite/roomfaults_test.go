@@ -23,8 +23,8 @@ type roomFault struct {
 	// parts are what health may blame. It must name one of them, unless the fault is unnamed.
 	parts   []string
 	unnamed bool
-	// passes says that the cluster repairs the fault by itself, so a hint is enough to name it.
-	passes bool
+	// title, if not empty, is part of what health must say. A hint is enough then.
+	title string
 	// pauseLimit replaces a lower general one.
 	pauseLimit time.Duration
 	// end removes the cause, and recovery is the administrator's steps afterwards. Either may be nil.
@@ -142,7 +142,7 @@ func (r *machineRoom) rollBackHost(h *roomHost) roomFault {
 	h.kill(r.t)
 	restore()
 	h.again(r.t)
-	return roomFault{parts: h.parts(), passes: true}
+	return roomFault{parts: h.parts(), title: "was put back"}
 }
 
 // cloneHost starts a copy of a running host at another address. In one case of two the lead changes meanwhile.
@@ -165,7 +165,7 @@ func (r *machineRoom) cloneHost(h *roomHost) roomFault {
 			must(r.t, os.RemoveAll(dir))
 		}
 	}
-	return roomFault{parts: h.parts(), end: end}
+	return roomFault{parts: h.parts(), title: "exists twice", end: end}
 }
 
 // killWithClient kills a host that leads, and a client whose last changes nobody can replay. What that client has fsynced stays.

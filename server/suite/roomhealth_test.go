@@ -29,7 +29,7 @@ func (f roomFinding) names(parts []string) bool {
 func (f roomFinding) warns() bool { return f.Tone == "warn" || f.Tone == "bad" }
 
 // pastEvent matches the titles of findings that tell what has happened, and stay for a while when all is well again.
-var pastEvent = regexp.MustCompile(`evicted|was put back|earlier state|repaired from other copies`)
+var pastEvent = regexp.MustCompile(`evicted|was put back|joined its group anew|repaired from other copies`)
 
 // readHealth returns the findings of the process with a parameter socket. ok is false if it has not replied.
 func readHealth(binary, sock string) (found []roomFinding, ok bool) {
@@ -96,7 +96,10 @@ func (w *healthWatch) first(wanted func(sighting) bool) (sighting, bool) {
 func (r *machineRoom) awaitNamed(w *healthWatch, f roomFault, began time.Time) (took time.Duration) {
 	r.t.Helper()
 	names := func(s sighting) bool {
-		current := f.passes || (s.warns() && !pastEvent.MatchString(s.Title))
+		current := s.warns() && !pastEvent.MatchString(s.Title)
+		if f.title != "" {
+			current = strings.Contains(s.Title, f.title)
+		}
 		return current && s.at.After(began) && s.at.Sub(began) <= namingLimit && s.names(f.parts)
 	}
 	err := poll(time.Until(began.Add(namingLimit)), func() error {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -140,10 +141,25 @@ func (r *torture) start(pause time.Duration) (stop func()) {
 	for _, w := range r.workers {
 		w.pause = pause
 		r.wait.Go(func() {
+			if err := obeyQuota(); err != nil {
+				r.fail(err)
+			}
 			if err := w.run(over); err != nil {
 				r.fail(err)
 			}
 		})
 	}
 	return sync.OnceFunc(func() { close(over); r.join() })
+}
+
+// obeyQuota takes from this goroutine the capabilities that exempt root from limits. Its thread ends with it.
+func obeyQuota() error {
+	runtime.LockOSThread()
+	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+	var sets [2]unix.CapUserData
+	if err := unix.Capget(&header, &sets[0]); err != nil {
+		return err
+	}
+	sets[0].Effective &^= 1<<unix.CAP_SYS_ADMIN | 1<<unix.CAP_SYS_RESOURCE
+	return unix.Capset(&header, &sets[0])
 }
