@@ -107,6 +107,10 @@ type siteOST struct {
 	cut atomic.Pointer[func()]
 	// empty makes writes succeed and do nothing, as those to a destroyed object do.
 	empty atomic.Bool
+	// refusal is the reply to all writes, unless it is nil. guarded by mu
+	refusal error
+	// quotaEpoch, unless it is 0, tells clients that owners may have limits.
+	quotaEpoch atomic.Uint64
 }
 
 type siteSession struct {
@@ -217,7 +221,7 @@ func (x *siteOST) Connect(_ context.Context, conn *rpc.Conn, r *wirepb.ConnectRe
 		s.client.Load().Connected(conn)
 	}
 	return s, &wirepb.ConnectReply{Version: wire.Version, Generation: s.gen, Instance: x.instance, MaxRpcsInFlight: 8,
-		Recovered: again, Grant: 1 << 30, BrwSize: 4 << 20, Recovering: x.recovering > 0,
+		Recovered: again, Grant: 1 << 30, BrwSize: 4 << 20, Recovering: x.recovering > 0, QuotaEpoch: x.quotaEpoch.Load(),
 		LockTimeoutMsec: uint32(x.limits.LockTimeout / time.Millisecond)}, nil
 }
 
@@ -425,8 +429,8 @@ func (x *siteOST) run(body rpc.Message, c *rpc.Call) error {
 			c.ReplyBulk = append([]byte(nil), b...)
 		}
 	case *wirepb.WriteRequest:
-		if x.empty.Load() {
-			return nil
+		if x.empty.Load() || x.refusal != nil {
+			return x.refusal
 		}
 		o := x.object(m.Object)
 		o.write(m.Offset, c.Bulk)
