@@ -172,6 +172,7 @@ func (m *MGS) endLocked(w *waiter, err error) {
 // viewLocked is the configuration now, targets in order of kind and index.
 func (m *MGS) viewLocked() *wirepb.Config {
 	v := &wirepb.Config{Fsname: []byte(m.o.FSName), FsUuid: m.fsUUID[:], Version: m.version, Params: m.params, Pools: m.pools, Revoked: m.revoked()}
+	afterFailover := time.Since(m.opened) < returnTime && len(m.replicas()) > 0
 	for _, r := range m.targets {
 		t := &wirepb.Target{
 			Name: r.pb.Name, Kind: r.pb.Kind, Index: r.pb.Index, Uuid: r.pb.Uuid, Addresses: r.pb.Addresses,
@@ -179,7 +180,7 @@ func (m *MGS) viewLocked() *wirepb.Config {
 			Disk: r.disk, Integrity: r.integrity, FailureDomain: r.pb.FailureDomain,
 			RolledBack: r.rolledBack, Duplicate: r.duplicate(),
 		}
-		if r.state == "" && time.Since(m.opened) < returnTime {
+		if (r.state == "" || r.state == "disconnected") && afterFailover {
 			t.State = []byte("starting")
 		}
 		t.Away = r.sickness.away

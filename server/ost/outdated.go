@@ -2,7 +2,6 @@ package ost
 
 import (
 	"errors"
-	"strconv"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
@@ -121,23 +120,13 @@ func (o *OST) acceptObject(e *env.Env, id fid.ObjectID) error {
 
 // registerOutdated enters the parameters outdated and baseline.
 func (o *OST) registerOutdated(base string) {
-	listed := func() string {
-		count := 0
-		for _, entry := range o.ledger.Entries() {
-			if entry.Kind == scrub.KindOutdated {
-				count++
-			}
-		}
-		return strconv.Itoa(count)
-	}
-	accept := func(text string) error {
+	accept := func(text string) (string, error) {
 		if text != "accept" {
-			return status.Errorf(status.Invalid, "%q: the only value is accept", text)
+			return "", status.Errorf(status.Invalid, "%q: the only value is accept", text)
 		}
-		return o.acceptOutdated()
+		return text, o.acceptOutdated()
 	}
-	const help = "Objects that are listed as outdated after a rollback of the OST. Set to accept, it serves their old contents."
-	o.o.Stats.Param(base+"outdated", help, listed, accept)
+	o.o.Stats.Command(base+"outdated", "Set to accept, it serves the old contents of objects that a rollback of the OST has left outdated.", accept)
 	baseline := func() int64 { return int64(o.standing.current().Baseline) }
 	o.o.Stats.Func(base+"baseline", "The MDT's transno up to which the data directory has the data of all closed files.", baseline)
 }

@@ -19,6 +19,8 @@ import (
 // This file serves the requests by which the OST proves that it is current: see package incarnation.
 
 const (
+	// provingGroup is that of the MDT which stores the OSTs' positions.
+	provingGroup = 0
 	// admissionWait is how long a client's CONNECT waits for the OST's admission before the client is told to try again.
 	admissionWait = 2 * time.Second
 	// unconfirmedAfter is when a missing admission becomes the OST's state.
@@ -58,6 +60,9 @@ func isReplicated(r *wirepb.ConnectRequest) bool {
 
 // judgeMDT decides on the proof in an MDT's CONNECT. others are the exports of other starts of that MDT.
 func (o *OST) judgeMDT(ctx context.Context, r *wirepb.ConnectRequest, others []*target.Export) (d incarnation.Decision, err error) {
+	if r.Group != provingGroup {
+		return d, nil
+	}
 	if r.Proof == nil {
 		if !o.standing.current().mdt.IsZero() {
 			err = status.Errorf(status.Refused, "%s has served a newer version of this MDT, so this one is from before the upgrade: stop it", o.o.Name)
@@ -89,7 +94,7 @@ func (o *OST) isPolled(ctx context.Context, exports []*target.Export) bool {
 // acceptMDT connects an MDT that has passed the fence, and returns when the fence and the standing are on disk.
 func (o *OST) acceptMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest, d incarnation.Decision) (rpc.Session, *wirepb.ConnectReply, error) {
 	was := o.standing.current()
-	if r.Proof != nil {
+	if d.Verdict != wirepb.ConnectReply_NONE {
 		o.standing.accept(r.Proof, isReplicated(r), d)
 	}
 	if was.Rollback == 0 && o.standing.outdated.Load() {
@@ -117,7 +122,7 @@ func (o *OST) acceptMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRe
 	if o.standing.outdated.Load() {
 		reply.Verdict = wirepb.ConnectReply_OST_OUTDATED
 	}
-	if r.Proof.GetMdt() == nil { // This MDT stores no positions.
+	if r.Group == provingGroup && r.Proof.GetMdt() == nil { // This MDT stores no positions.
 		o.standing.admit()
 	}
 	return session, reply, nil

@@ -73,14 +73,14 @@ func clientsBeside(v clientsView, targets []targetView) health {
 		serves := t.State == StateActive || t.State == StateFull
 		down[t.Name] = t.down() || t.excused() || !serves || recent(t.SinceMs)
 	}
-	explained := func(b importView) bool {
+	explained := func(b importView, reportAgeMs int64) bool {
 		isDown, exists := down[b.Target]
 		removed := !exists && b.Target != "MGS"
-		return isDown || removed || recent(b.LostMs) || strings.HasPrefix(b.State, "REPLAY")
+		return isDown || removed || recent(b.LostMs+reportAgeMs) || strings.HasPrefix(b.State, "REPLAY")
 	}
 	for i := range v.Clients {
 		c := &v.Clients[i]
-		c.Broken = slices.DeleteFunc(slices.Clone(c.Broken), explained)
+		c.Broken = slices.DeleteFunc(slices.Clone(c.Broken), func(b importView) bool { return explained(b, c.AgeMs) })
 	}
 	return judgeClients(&v)
 }

@@ -273,6 +273,9 @@ func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Tim
 		}
 		return nil
 	})
+	if i.State != stateFull && i.LostMs == 0 { // It has connected since its state was read.
+		i.LostMs = now.UnixMilli()
+	}
 	v.mu.Lock()
 	seen := v.entered[base]
 	if seen.state != i.State {

@@ -204,6 +204,9 @@ func (h *Healer) reviewDue(newView bool) time.Duration {
 		for s := 0; newView && s < len(j.retry); s++ {
 			j.retry[s].until = now
 		}
+		if newView { // An OST that has returned explains why its copies have failed again.
+			j.relapse.until = now
+		}
 		if newView || !until.After(now) {
 			due = append(due, j.fid)
 		}
