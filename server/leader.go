@@ -111,6 +111,9 @@ func (s *leaderService) Changed(leader []string) {
 		s.addresses = addresses
 	}
 	n.link.imp.SetAddresses(slices.Concat(leader, slices.DeleteFunc(n.MGSAddresses(), func(a string) bool { return slices.Contains(leader, a) })))
+	if len(leader) == 0 { // The replica may be offline or restarting, while the OSTs beside it still report to the leader.
+		return
+	}
 	if s.leader != nil && !slices.Equal(leader, s.leader) { // The connection to a silent host would take ten seconds to fail.
 		n.link.imp.Reconnect()
 	}

@@ -195,7 +195,8 @@ func (f *feed) allClients(now time.Time, limit int) clientsView {
 		}
 		c := *n.Client
 		c.origin = n.origin(now)
-		if skew := n.AtMs - n.said.UnixMilli(); skew > skewFrom || skew < -skewFrom {
+		// A report that has waited for a new leader looks like that of a slow clock.
+		if skew := n.AtMs - n.said.UnixMilli(); skew > skewFrom || skew < -skewFrom-tellTimeout.Milliseconds() {
 			c.SkewMs = &skew
 		}
 		if c.Broken == nil {
