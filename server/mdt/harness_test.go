@@ -75,6 +75,7 @@ func (f *fakeOST) Do(ctx context.Context, r *rpc.Request) error {
 		m := r.Body.(*wirepb.PrecreateRequest)
 		f.last = max(f.last, m.Upto)
 		r.Reply.(*wirepb.PrecreateReply).Last = f.last
+		r.Reply.(*wirepb.PrecreateReply).ListedUpto = m.ListUpto // Its orphans are all empty.
 	case wire.OpDestroy:
 		for _, id := range r.Body.(*wirepb.DestroyRequest).Ids {
 			f.destroyed[id] = true

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -69,7 +70,8 @@ func DescribeIncarnation(k, v []byte) (name, text string, err error) {
 
 // putRestore adds to tx that the MDT may take over its OSTs, whatever later MDT they have seen.
 func putRestore(tx *store.Tx, table store.Table) {
-	tx.Put(table, []byte(restoreKey), binary.BigEndian.AppendUint64(nil, rand.Uint64()|1))
+	// The time names it, so that an OST which the backup does not know can tell the later of two restores.
+	tx.Put(table, []byte(restoreKey), binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
 	tx.Delete(table, []byte(outdatedKey))
 }
 

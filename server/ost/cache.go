@@ -18,7 +18,7 @@ const (
 	minBuckets             = 8
 	bucketBytes            = 8
 	// objectBytes is what an object takes (TestBytesPerObject), but for its file, which the device keeps.
-	objectBytes = 352
+	objectBytes = 416
 )
 
 // cache holds objects by id: a hash table in shards, each with its own lock, chains and lists of what nobody uses. Its memory

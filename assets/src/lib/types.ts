@@ -814,6 +814,11 @@ export interface RebuildStatus extends Progress {
   unplaced_files: number
   no_space_files: number
   unrepairable_files: number
+  unrepairable?: string[]
+  stuck_files?: number
+  orphan_objects?: number
+  orphan_bytes?: number
+  half_drained?: string[]
   full_osts?: string[]
   repaired_blocks?: Record<string, number>
   unsettled_files: number

@@ -44,7 +44,7 @@ func Judge(m Meeting) Decision {
 		d.Verdict = wirepb.ConnectReply_OST_OUTDATED
 	}
 	switch {
-	case d.Descends, m.Proof.TakesOver:
+	case d.Descends, m.Proof.TakesOver, m.missedRestore():
 	case !misses(m.Proof, m.Last.Position):
 		d.Verdict = wirepb.ConnectReply_CHALLENGE
 	case m.forked():
@@ -74,4 +74,10 @@ func (m Meeting) forked() bool {
 // misses reports whether a proof says that its MDT has never been at p. An MDT that still runs has moved p on since the challenge.
 func misses(proof *wirepb.Proof, p Position) bool {
 	return proof.Missed.GetIncarnation() == p.Incarnation && proof.Missed.GetCommitted() <= p.Committed
+}
+
+// missedRestore reports whether the OST was added after the MDT's backup, and has been off since the restore. The MDT
+// could not wait for it, since it did not know of it.
+func (m Meeting) missedRestore() bool {
+	return FromWire(m.Proof.Ost).IsZero() && m.Proof.Restore > m.Last.Restore
 }
