@@ -113,7 +113,9 @@ func TestReplicatedMDTUsesNoOSTWithoutTheFence(t *testing.T) {
 	})
 }
 
-func TestManyOrphansDoNotDelayTheFirstCreate(t *testing.T) {
+func TestManyOrphansDoNotDelayTheFirstCreate(t *testing.T) { synctest.Test(t, manyOrphans) }
+
+func manyOrphans(t *testing.T) {
 	c := newCluster(t, 1, osp.Options{CreateCount: 600})
 	kept := c.create(layout.Plain(1, 0)).Components[0].Stripes[0]
 	c.stopMDT()

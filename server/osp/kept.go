@@ -216,7 +216,7 @@ func (s *Set) KeptRanges() []Kept {
 	return slices.Clone(s.keep.kept)
 }
 
-// remember stores a range, in place of one with the same beginning. It is on disk before any later create is.
+// remember stores a range, in place of one with the same beginning.
 func (s *Set) remember(r Kept) error {
 	v := make([]byte, keptSize)
 	v[0] = recordVersion

@@ -41,11 +41,12 @@ func (o *OSP) survey(ctx context.Context) error {
 		if err := s.remember(r); err != nil {
 			return fmt.Errorf("objects that are kept: %w", err)
 		}
-	}
-	if keep && s.keeps() {
+		// If a crash lost the record, the replay of a later create would have the whole range destroyed.
 		if err := s.o.Device.WaitCommitted(ctx, s.o.Device.Last()); err != nil {
 			return err
 		}
+	}
+	if keep && s.keeps() {
 		s.o.Log.Warn("objects that no file is known for are kept: the metadata target was restored from a backup",
 			"ost", o.name, "first", r.First, "last", r.Last)
 	}
@@ -75,11 +76,8 @@ func (o *OSP) sweep(ctx context.Context, r Kept) (empty bool, err error) {
 
 // sweepLoop sweeps each kept range of the OST once, and forgets those without data. After a restore it leaves all.
 func (o *OSP) sweepLoop() {
-	// The first creates and their commit go first: they would compete with the unlinks for the disks.
-	for dev, last := o.set.o.Device, o.set.o.Device.Last(); dev.Committed() < last; {
-		if !o.pause(retryEvery / 20) {
-			return
-		}
+	if !o.pause(retryEvery / 2) { // The first creates would compete with the unlinks for the disk.
+		return
 	}
 	for _, r := range o.set.KeptRanges() {
 		for r.OST == o.index && !o.set.keeps() {
