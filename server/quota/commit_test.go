@@ -9,11 +9,17 @@ import (
 )
 
 func TestShareIsNotGrantedTwiceAfterACrash(t *testing.T) {
+	const setOwn, setDefault = 3, 8 // commands of QUOTACTL
+	t.Run("own limit", func(t *testing.T) { grantAcrossACrash(t, setOwn) })
+	t.Run("default limit", func(t *testing.T) { grantAcrossACrash(t, setDefault) })
+}
+
+func grantAcrossACrash(t *testing.T, setLimit uint32) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 100 << 20
 		s := newSystem(t, 2)
 		defer s.close()
-		s.limit(quota.ID{Kind: quota.User, Num: 7}, 0, limit)
+		s.ctl(&wirepb.QuotactlRequest{Cmd: setLimit, Kind: uint32(quota.User), Id: 7, Valid: 3, Limits: &wirepb.QuotaLimits{BlockHard: limit}})
 		ask := func(ost uint32) uint64 {
 			var r wirepb.QuotaAskReply
 			if err := s.master.Ask(t.Context(), ost, &wirepb.QuotaAsk{Kind: uint32(quota.User), Id: 7, Need: 80 << 20}, &r); err != nil {

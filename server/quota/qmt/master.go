@@ -144,7 +144,7 @@ func (m *Master) load() error {
 		if id, ost, share, bad = parseShare(k, v); bad != nil {
 			return false
 		}
-		if e := m.entries[id]; e != nil {
+		if e := m.find(id); e != nil { // An id with default limits has no record of its own.
 			e.shares[ost] = held{share: share, used: share}
 		}
 		return true
