@@ -225,7 +225,13 @@ func TestEveryObjectIsGivenOnce(t *testing.T) {
 	c := newCluster(t, 3, osp.Options{})
 	seen := map[layout.Stripe]bool{}
 	perOST := map[layout.OSTIndex]int{}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
 	for range 3000 {
+		// A create passes over an OST whose next batch is late, so the shares are even only if all have objects.
+		if err := c.set.Ready(ctx); err != nil {
+			t.Fatal(err)
+		}
 		l := c.create(layout.Layout{})
 		s := l.Components[0].Stripes[0]
 		if seen[s] {
@@ -238,7 +244,7 @@ func TestEveryObjectIsGivenOnce(t *testing.T) {
 		}
 	}
 	for i, n := range perOST {
-		if n < 500 {
+		if n < 900 {
 			t.Errorf("OST %d got %d of 3,000 objects", i, n)
 		}
 	}

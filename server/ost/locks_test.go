@@ -375,7 +375,14 @@ func TestEvictedClientIsFenced(t *testing.T) {
 			}
 		})
 	}
+	// The OST's own lock evicts a. If b's waited, b would be evicted too unless it answered the grant within LockTimeout.
+	if err := b.writeUnder(0, 1, []byte("first")); err != nil {
+		t.Fatal(err)
+	}
 	g, _ := b.acquire(1, ldlm.PW, extent.EOF)
+	if got := must(b.read(1, 0, 5)); string(got) != "first" {
+		t.Fatalf("%q right after the eviction", got)
+	}
 	for range 50 {
 		if err := b.writeUnder(must2(b.cache.Remote(g.Handle)), 1, []byte("fresh")); err != nil {
 			t.Fatal(err)
