@@ -152,3 +152,6 @@ func (d *Disk) Close() error {
 	}
 	return errors.Join(err, os.RemoveAll(d.temp))
 }
+
+// Process serves the disk. While it is stopped with SIGSTOP, every call that the kernel cannot answer from a cache hangs.
+func (d *Disk) Process() *os.Process { return d.cmd.Process }

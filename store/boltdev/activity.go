@@ -8,13 +8,16 @@ type activity struct{ count atomic.Uint64 }
 func (a *activity) begin() { a.count.Add(1) }
 func (a *activity) end()   { a.count.Add(1) }
 
+// advance gives a write that makes progress a new number.
+func (a *activity) advance() { a.count.Add(2) }
+
 // running is 0 between writes.
 func (a *activity) running() uint64 {
 	n := a.count.Load()
 	return n * (n % 2)
 }
 
-// Working returns a number that names the running flush of objects, or else the running commit. It is 0 if there is neither, or if the
+// Working returns a number that names the running flush of objects, or else the running step of a commit. It is 0 if there is neither, or if the
 // device waits for room. It does not wait.
 func (d *Device) Working() uint64 {
 	if d.Stalled() {
@@ -28,3 +31,10 @@ func (d *Device) Working() uint64 {
 
 // Fail stops the device as a failed write would: nothing more is committed, and who waits for a commit gets an error. It does not wait.
 func (d *Device) Fail(cause error) { d.stop(cause) }
+
+// Disown is Fail for a device that cannot be closed because its disk hangs. Another device may then take its path, and its
+// name in the registry.
+func (d *Device) Disown(cause error) {
+	d.stop(cause)
+	d.unregister()
+}

@@ -32,6 +32,7 @@ type Device struct {
 
 	stats      deviceStats
 	tableStats []tableStats
+	disowned   atomic.Bool // its path and its name in the registry may be another device's
 
 	// last is the newest transno published, which is what readers may see; done the newest one on disk.
 	last, done atomic.Uint64

@@ -92,6 +92,7 @@
 //
 // Readers use bbolt's map, but not its code (cursor.go). The commit that replaces a state opens a read transaction for it, which keeps
 // its pages until its last user has gone. The map is larger than the file will be and never replaced, so no writer waits for readers.
+// A page that was not used lately is populated before it is read, so that a wait for the disk is in a system call (resident.go).
 //
 // Invariant: a reader that begins after a transaction was published sees it, in a layer or in the database.
 //
@@ -101,7 +102,8 @@
 //
 // Invariant: a slice of a backup sees every commit that began before the backup had a tail; the tail has every one that began after.
 //
-// Lock order: objects.flushMu, Device.compactMu, Device.writeMu, Device.tellMu, Device.mu, readers.mu; findings.mu, pass.mu; objects.mu, fileCache.mu; space.mu, tail.mu and tableLayer.mu are last.
+// Lock order: objects.flushMu, Device.compactMu, Device.writeMu, Device.tellMu, Device.mu, readers.mu; findings.mu, pass.mu; objects.mu, fileCache.mu; space.refreshMu, space.mu;
+// space.mu, tail.mu and tableLayer.mu are last.
 // bbolt's own locks come after all of them. Only writeMu, which no operation takes, is held over a commit; flushMu is held over
 // a flush, objects.mu over the making of a folder, once in the life of each.
 //

@@ -24,6 +24,7 @@ type file struct {
 // fileCache keeps object files open: those in use, and the last max used ones.
 type fileCache struct {
 	max   int
+	size  atomic.Int64 // of files, for who must not wait for a close
 	mu    sync.Mutex
 	files map[fid.ObjectID]*file // guarded by mu
 	idle  list.List              // of *file, the last used one in front; guarded by mu
@@ -56,6 +57,7 @@ func (c *fileCache) get(id fid.ObjectID, open func() (int, error)) (*file, error
 		if c.removals == removals {
 			f := &file{id: id, fd: fd, uses: 1}
 			c.files[id] = f
+			c.size.Add(1)
 			c.mu.Unlock()
 			return f, nil
 		}
@@ -109,6 +111,7 @@ func (c *fileCache) closeLocked(f *file) {
 	}
 	if c.files[f.id] == f {
 		delete(c.files, f.id)
+		c.size.Add(-1)
 	}
 	_ = unix.Close(f.fd)
 }
@@ -124,6 +127,7 @@ func (c *fileCache) remove(id fid.ObjectID) {
 	}
 	f.removed.Store(true)
 	delete(c.files, id)
+	c.size.Add(-1)
 	if f.uses == 0 {
 		c.closeLocked(f)
 	}
@@ -139,9 +143,7 @@ func (c *fileCache) clean(id fid.ObjectID) {
 }
 
 func (c *fileCache) count() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return int64(len(c.files))
+	return c.size.Load()
 }
 
 // close closes the files that are not in use, and the others when they are given back.

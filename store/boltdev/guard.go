@@ -33,6 +33,7 @@ func (g *guard) unsound() error { return fmt.Errorf("%w in bucket %s", errUnsoun
 
 // find checks the way to key, and returns its index in the leaf, or -1.
 func (g *guard) find(key []byte) (int, error) {
+	g.w.progress.advance()
 	if g.leaf == nil || !below(key, g.keys.to) || bytes.Compare(key, g.keys.from) < 0 {
 		if err := g.enter(key); err != nil {
 			return -1, err

@@ -287,6 +287,7 @@ func start(o Options, lock *os.File) (*Device, error) {
 		d.found.list = x.found.merged()
 	}
 	x.pages.mapped, x.pages.file = mapOf(db, x.size), file
+	x.pages.resident = x.pages.resident.covering(x.pages.count)
 	d.db.Store(db)
 	d.last.Store(uint64(x.committed))
 	d.done.Store(uint64(x.committed))

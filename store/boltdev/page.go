@@ -166,6 +166,8 @@ type pager struct {
 	file   io.ReaderAt
 	count  uint64 // of pages
 	free   freelist
+	// resident covers count pages of the map. It is nil if mapped is no map of a file.
+	resident *residency
 }
 
 // unmapped returns a pager that reads the file.
@@ -177,7 +179,7 @@ func (p *pager) read(id, n uint64) (page, error) {
 		return nil, flawOutside
 	}
 	if p.mapped != nil {
-		return p.mapped[id*pageBytes : (id+n)*pageBytes], nil
+		return p.readMapped(id, n)
 	}
 	b := make([]byte, n*pageBytes)
 	switch _, err := p.file.ReadAt(b, int64(id*pageBytes)); {

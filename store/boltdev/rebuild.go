@@ -282,7 +282,7 @@ func (d *Device) installLocked(b *builder, r records) (<-chan struct{}, error) {
 		err = s.loadCommit(pager{mapped: mapOf(b.db, 0), file: b.file}, metas.valid[0].txid)
 	}
 	if err == nil { // From here on a crash leaves a meta.copy that names the transaction which the new database avoids.
-		err = errors.Join(d.Err(), d.copy.save(current, false), d.fault("compact-rename"))
+		err = errors.Join(d.copy.save(current, false), d.Err(), d.fault("compact-rename"))
 	}
 	if err != nil {
 		return nil, errors.Join(err, b.discard())

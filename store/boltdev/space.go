@@ -33,6 +33,9 @@ type space struct {
 	at    atomic.Int64 // time of the last refresh, Unix ns
 	stale atomic.Bool  // a commit has changed the figures
 
+	refreshMu sync.Mutex   // held over the statfs, which mu never is
+	overdue   atomic.Int32 // refreshes that have outlasted statfsPatience, and still run
+
 	mu     sync.Mutex
 	last   store.Statfs // guarded by mu
 	shares uint64       // guarded by mu; 0 is 1
@@ -47,8 +50,8 @@ func (s *space) init(o Options, kind store.TargetKind) error {
 
 // refresh asks the file system below.
 func (s *space) refresh() (store.Statfs, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.refreshMu.Lock()
+	defer s.refreshMu.Unlock()
 	before := s.taken.Load()
 	var st unix.Statfs_t
 	if err := unix.Statfs(s.dir, &st); err != nil {
@@ -66,12 +69,44 @@ func (s *space) refresh() (store.Statfs, error) {
 	if st.Files == 0 { // It makes inodes as it needs them, as btrfs does: a block is room for one.
 		st.Files, st.Ffree = st.Blocks, st.Bavail
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	n, held := max(s.shares, 1), uint64(s.held.bytes())
 	avail += held
 	s.last = store.Statfs{
 		Total: st.Blocks * size / n, Free: min(st.Bfree*size/n+held, st.Blocks*size/n), Avail: (avail - min(avail, uint64(s.reserve))) / n,
 		Inodes: st.Files / n, FreeInodes: st.Ffree / n,
 	}
+	return s.last, nil
+}
+
+// statfsPatience is how long Statfs waits for the disk.
+const statfsPatience = time.Second
+
+// current is refresh, or the last figures while the disk does not answer. Reports and parameters must outlive that.
+func (s *space) current() (store.Statfs, error) {
+	var err error
+	if s.overdue.Load() == 0 {
+		done := make(chan error, 1)
+		go func() {
+			_, err := s.refresh()
+			done <- err
+		}()
+		select {
+		case err = <-done:
+		case <-time.After(statfsPatience):
+			s.overdue.Add(1)
+			go func() {
+				<-done
+				s.overdue.Add(-1)
+			}()
+		}
+	}
+	if err != nil {
+		return store.Statfs{}, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	return s.last, nil
 }
 
@@ -130,7 +165,7 @@ func (d *Device) Statfs() (store.Statfs, error) {
 	if err := d.Err(); err != nil {
 		return store.Statfs{}, err
 	}
-	st, err := d.space.refresh()
+	st, err := d.space.current()
 	if err != nil || d.space.objects {
 		return st, err
 	}

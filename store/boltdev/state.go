@@ -57,6 +57,7 @@ func (s *state) bind() {
 // load reads the list of free pages and the catalog of a commit that this process has made.
 func (s *state) load(pages pager, m meta) (err error) {
 	pages.count, pages.free = m.pages, nil
+	pages.resident = pages.resident.covering(pages.count)
 	if s.freePages, pages.free, err = pages.readFreelist(m); err == nil {
 		s.catalog, _, err = readCatalog(&pages, m.root)
 	}

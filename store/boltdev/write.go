@@ -12,10 +12,11 @@ import (
 
 // writer is one write transaction of the database. It changes nothing but the next state, so it can be given up and repeated.
 type writer struct {
-	*state // the next one
-	tx     *bolt.Tx
-	before *state
-	values arena
+	*state   // the next one
+	tx       *bolt.Tx
+	before   *state
+	values   arena
+	progress *activity
 	// checked is the pages that guards have found sound, and dropped the damage that they have removed.
 	checked     pageSet
 	dropped     damages
@@ -82,7 +83,7 @@ func (d *Device) updateLocked(fn func(*writer) error) error {
 		return d.stoppedErr()
 	}
 	err := d.tryUpdateLocked(fn)
-	for n := 0; n < maxRebuilds && errors.Is(err, errUnsound); n++ {
+	for n := 0; n < maxRebuilds && errors.Is(err, errUnsound) && !d.disowned.Load(); n++ {
 		if err = d.mustRebuildLocked(err); err == nil {
 			err = d.tryUpdateLocked(fn)
 		}
@@ -93,7 +94,7 @@ func (d *Device) updateLocked(fn func(*writer) error) error {
 
 func (d *Device) tryUpdateLocked(fn func(*writer) error) error {
 	before, db := d.readers.current.Load(), d.db.Load()
-	w := &writer{state: before.successor(), before: before, checked: pageSet{}}
+	w := &writer{state: before.successor(), before: before, checked: pageSet{}, progress: &d.commits}
 	if err := d.transact(w, fn); err != nil {
 		before.unpin()
 		return err
@@ -118,6 +119,7 @@ func (d *Device) transact(w *writer, fn func(*writer) error) error {
 	if err := unsoundOnPanic(func() error { return w.before.checkRoot(w.before.pages) }); err != nil {
 		return fmt.Errorf("%w: %w", errUnsound, err)
 	}
+	_, _ = w.before.pages.read(0, 2) // bbolt looks at the older meta page too.
 	db := d.db.Load()
 	d.broken = true // unless Update returns
 	return unsoundOnPanic(func() error {
