@@ -1,6 +1,7 @@
 package near
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -34,6 +35,25 @@ func (f *File) ReadAt(b []byte, off int64) (int, error) {
 		}
 	}
 	return f.cached.ReadAt(b, off)
+}
+
+// ReadCachedAt is ReadAt that fails instead of waiting for the disk. It always fails on a file system that cannot tell.
+func (f *File) ReadCachedAt(b []byte, off int64) (n int, err error) {
+	raw, err := f.cached.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	closed := raw.Control(func(fd uintptr) {
+		for n < len(b) && err == nil {
+			var got int
+			got, err = unix.Preadv2(int(fd), [][]byte{b[n:]}, off+int64(n), unix.RWF_NOWAIT)
+			if err == nil && got == 0 {
+				err = io.EOF
+			}
+			n += max(got, 0)
+		}
+	})
+	return n, cmp.Or(closed, err)
 }
 
 // cold reports whether n bytes from off are to be read from direct.

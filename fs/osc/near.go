@@ -149,7 +149,8 @@ func (o *Object) readNear(ctx context.Context, b []byte, off uint64, lock ldlm.H
 			return false
 		}
 	}
-	k, err := nearRead{link: l, file: file, id: o.id, lock: h}.verified(b, off)
+	_, mirrored := ctx.(*Wait)
+	k, err := nearRead{link: l, file: file, id: o.id, lock: h, cachedOnly: mirrored && l.summed}.verified(b, off)
 	if err == errUnverified {
 		return false
 	}
@@ -190,7 +191,7 @@ func (f *nearFile) close() {
 	defer f.mu.Unlock()
 	f.gone = true
 	if file := f.file.Swap(nil); file != nil {
-		file.Close() //nolint:errcheck // It was only read. Who reads it ends first.
+		go file.Close() //nolint:errcheck // It was only read, and its disk may hang. Who reads it ends first.
 	}
 }
 

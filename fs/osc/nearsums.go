@@ -154,6 +154,9 @@ func (n *nearby) changed(id fid.ObjectID, e extent.Extent) {
 
 // nearRead is a read of one object's file under one lock.
 type nearRead struct {
+	// cachedOnly leaves waits for the disk to the OST: a request can be given up for another copy, and a system call cannot.
+	cachedOnly bool
+
 	link *nearLink
 	file *near.File
 	id   fid.ObjectID
@@ -162,9 +165,13 @@ type nearRead struct {
 
 // fill reads b from off, with zeros behind the file's end, and returns how many bytes the file had.
 func (r nearRead) fill(b []byte, off uint64) (int, error) {
-	n, err := r.file.ReadAt(b, int64(off))
+	read := (*near.File).ReadAt
+	if r.cachedOnly {
+		read = (*near.File).ReadCachedAt
+	}
+	n, err := read(r.file, b, int64(off))
 	if err != nil && err != io.EOF {
-		return 0, errUnverified // The file was closed meanwhile, or the disk fails here.
+		return 0, errUnverified // The file was closed meanwhile, or the disk fails here or must not be waited for.
 	}
 	clear(b[n:])
 	return n, nil
