@@ -142,7 +142,7 @@ func (n *Node) backupSource(ctx context.Context) (dev *boltdev.Device, p backupP
 		return m.dev, p, err
 	}
 	if err = n.AskLeader(ctx, verbBackupPoint, struct{}{}, &p); err == nil {
-		dev, err = n.group.AwaitApplied(ctx, p.Transno)
+		dev, err = n.group().AwaitApplied(ctx, p.Transno)
 	}
 	return dev, p, err
 }
@@ -161,7 +161,7 @@ func (n *Node) backUp(ctx context.Context, o boltdev.BackupOptions) (boltdev.Bac
 	if err == nil {
 		n.saveLastBackup(lastBackup{Made: made.Made, File: o.Path})
 	}
-	if err != nil && dev.Err() != nil && n.group != nil && n.group.Replicated() {
+	if err != nil && dev.Err() != nil && n.group() != nil && n.group().Replicated() {
 		err = fmt.Errorf("this replica has lost the lead or is being rebuilt, so try again: %w", err)
 	}
 	return made, p, err

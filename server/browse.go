@@ -25,7 +25,7 @@ func (n *Node) FirstTarget() string {
 	if m := n.mds.Load(); m != nil {
 		return m.name
 	}
-	if n.group != nil {
+	if n.group() != nil {
 		return mgs.TargetName(n.o.Config.FSName, mgs.KindMDT, 0)
 	}
 	return n.firstOST

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/store/boltdev"
@@ -121,7 +122,7 @@ func TestServerStartsWithoutADamagedOST(t *testing.T) {
 	if err := os.Truncate(filepath.Join(own[1].Dir, "meta.db"), 100); err != nil {
 		t.Fatal(err)
 	}
-	o := options(config.Config{HostMGS: true, Targets: own})
+	o := options(config.Config{HostMGS: true, Targets: own, Base: t.TempDir()})
 	n, _ := start(t, o)
 	if dirs, events := n.DataDirs(), o.Stats.EventsText(); len(dirs) != 1 || !strings.Contains(events, "check --repair") {
 		t.Errorf("the server has %v, and says %s", dirs, events)
@@ -145,4 +146,80 @@ func TestReplicaReturnsAfterItsCertificateHasExpired(t *testing.T) {
 	defer cancel()
 	_, err := n.View(ctx)
 	s.allowed("reaching the group", err)
+}
+
+func TestContestedOSTDoesNotDelayItsSiblings(t *testing.T) {
+	address := freePort(t)
+	start(t, options(config.Config{HostMGS: true, Listen: address, Targets: targets(t.TempDir(), config.MDT)}))
+	startOSS := func(dirs ...config.Target) (*server.Node, func()) {
+		return start(t, options(config.Config{MGS: []string{address}, Listen: freePort(t), Targets: dirs}))
+	}
+	dirs := targets(t.TempDir(), config.OST, config.OST, config.OST)
+	original, sibling, clone := dirs[0], dirs[1], dirs[2]
+	_, stop := startOSS(original, sibling)
+	stop()
+	if err := os.CopyFS(clone.Dir, os.DirFS(original.Dir)); err != nil {
+		t.Fatal(err)
+	}
+	_, stop = startOSS(original)
+	defer server.PoseAsAnotherProcess()()
+	n, _ := startOSS(clone, sibling)
+	if served := n.DataDirs(); len(served) != 1 || served[firstOST] != "" {
+		t.Fatalf("the server has %v", served)
+	}
+	stop() // A start that had waited for the clone would have given it up by now.
+	for end := time.Now().Add(20 * time.Second); n.DataDirs()[firstOST] != clone.Dir; time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the OST has not taken the place that became free")
+		}
+	}
+}
+
+func TestCertLifetimeSurvivesAFailover(t *testing.T) {
+	t.Parallel()
+	const lifetime = 3 * time.Hour
+	s := &secured{t: t}
+	s.mdsO.Config = config.Config{HostMGS: true, Listen: freePort(t), Targets: targets(t.TempDir(), config.MDT), CertLifetime: lifetime}
+	s.mds, s.stopMDS = start(t, overTLS(&s.mdsO))
+	var others []string
+	for _, name := range []string{"second", "third"} {
+		c := config.Config{HostMGS: true, Replica: true, MGS: []string{s.mdsO.Config.Listen}, Listen: freePort(t),
+			Targets: targets(t.TempDir(), config.MDT), NodeName: name, Token: s.token(rpc.RoleMDS)}
+		start(t, overTLS(&server.Options{Config: c}))
+		others = append(others, c.Listen)
+	}
+	learns := func(r membership.Replica) bool { return !r.Voter }
+	for end := time.Now().Add(time.Minute); slices.ContainsFunc(s.mds.Replicas().Replicas, learns); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("the group is %+v", s.mds.Replicas())
+		}
+	}
+	token := s.token(rpc.RoleClient)
+	s.stopMDS()
+	guard := new(auth.Guard)
+	_, err := auth.Join(t.Context(), guard, auth.Options{FSName: "strake", MGS: others, Roles: rpc.RoleClient, Name: "client",
+		Token: string(token), Dir: t.TempDir(), Timeout: time.Minute, Log: s.mdsO.Log})
+	s.allowed("joining", err)
+	if left := time.Until(guard.Credential().Expires); (left - lifetime).Abs() > 10*time.Minute {
+		t.Errorf("a leader without the option has issued a certificate for %v", left)
+	}
+}
+
+func TestMDTThatIsRefusedAfterItsOpenUsesNoStartCount(t *testing.T) {
+	t.Parallel()
+	own := usedTargets(t)
+	dev, err := boltdev.Open(boltdev.Options{Dir: own[0].Dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	label := dev.Label()
+	label.Replica = 1
+	if err := errors.Join(dev.SetLabel(label), dev.Close()); err != nil {
+		t.Fatal(err)
+	}
+	before := startCount(t, own[0].Dir)
+	failsToStart(t, options(config.Config{HostMGS: true, Targets: own}), "belongs to a group")
+	if after := startCount(t, own[0].Dir); after != before {
+		t.Errorf("the start count has gone from %d to %d", before, after)
+	}
 }

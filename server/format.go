@@ -31,7 +31,7 @@ func (n *Node) diskMemory() disks.Memory {
 		m.AllDirs = append(m.AllDirs, t.Dir)
 	}
 	for _, dir := range n.SoundDirs() {
-		if isFormatted(dir) {
+		if disks.Responds(dir) && isFormatted(dir) {
 			m.DataDirs = append(m.DataDirs, dir)
 		}
 	}
@@ -156,7 +156,7 @@ func (n *Node) recordDisks(warnings map[string]diskWarning) {
 		r := disks.Record{Target: n.FirstTarget(), Dir: n.o.Config.Targets[0].Dir}
 		if m := n.mds.Load(); m != nil {
 			r.Identity = identityOf(m.dev.Label())
-		} else if dev := n.group.Device(); dev != nil {
+		} else if dev := n.group().Device(); dev != nil {
 			r.Identity = identityOf(dev.Label())
 		}
 		records[r.Dir] = r

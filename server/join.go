@@ -90,7 +90,7 @@ func (m *mds) openAuthority(ctx context.Context) (err error) {
 	n := m.n
 	_, at := mdsSpecs()
 	m.authority, err = authority.Open(ctx, authority.Options{
-		FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Name: n.group.Name(), Replicas: n.group.Names, Lifetime: n.o.Config.CertLifetime,
+		FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Name: n.group().Name(), Replicas: n.group().Names, Lifetime: n.o.Config.CertLifetime,
 		Now: n.now, Log: n.log, Stats: n.o.Stats, ServerAt: func(host netip.Addr) bool { return m.mgs.ServerAt(host) },
 	})
 	switch {
@@ -125,7 +125,7 @@ func (n *Node) becomeHome(secret []byte) (err error) {
 	}
 	t.guard.Desk = desk{n}
 	issue := func() (*auth.Credential, error) {
-		return authority.IssueHome(secret, n.group.Name(), n.o.Config.CertLifetime)
+		return authority.IssueHome(secret, n.group().Name(), n.o.Config.CertLifetime)
 	}
 	t.keeper, err = auth.AtHome(t.guard, issue, n.log)
 	return err
@@ -150,7 +150,7 @@ func (n *Node) keepCredential() {
 		r.Func("auth.certificate_seconds_left", "Time until this process's certificate expires; it is renewed when two thirds are left.",
 			func() int64 { return int64(time.Until(t.guard.Credential().Expires).Seconds()) })
 	}
-	if n.group != nil && n.o.Config.Listen != "" {
+	if n.group() != nil && n.o.Config.Listen != "" {
 		rest := fmt.Sprintf(" --mgs %s --fsname %s --token TOKEN", place(n.addresses()), n.o.Config.FSName)
 		n.log.Info("to join a node, make a token on this host and start the node with it",
 			"here", "strake token create --role oss (or --role client)",

@@ -58,6 +58,9 @@ func (n *Node) lastBackupPath() string {
 }
 
 func (n *Node) loadLastBackup() {
+	if n.replicaUnavailable != nil {
+		return
+	}
 	var last lastBackup
 	if text, err := os.ReadFile(n.lastBackupPath()); err == nil && json.Unmarshal(text, &last) == nil {
 		n.backup.last.Store(&last)

@@ -76,10 +76,17 @@ func (s *leaderService) Stop() {
 	n.serve(mgs.Name, nil)
 	n.serve(m.name, nil)
 	n.rpc.Cut(m)
-	ctx, cancel := context.WithTimeout(context.Background(), closeTime)
-	defer cancel()
-	if err := m.stop(ctx); err != nil {
-		n.log.Debug("stopping the MDT", "err", err) // The next one recovers as after a crash.
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		ctx, cancel := context.WithTimeout(context.Background(), closeTime)
+		defer cancel()
+		if err := m.stop(ctx); err != nil {
+			n.log.Debug("stopping the MDT", "err", err) // The next one recovers as after a crash.
+		}
+	}()
+	if !n.group().AwaitUnlessHung(stopped) { // Its tenure has ended, so it can neither reply nor commit for long.
+		n.replicaHasHung.Store(true)
 	}
 	n.setHostsMGS(false)
 	unregisterMDS(n.o.Stats, m.name)
@@ -104,7 +111,7 @@ func unregisterMDS(r *stats.Registry, target string) {
 // Changed implements replica.Service.
 func (s *leaderService) Changed(leader []string) {
 	n := s.n
-	if addresses := n.group.Addresses(); !slices.Equal(addresses, s.addresses) {
+	if addresses := n.group().Addresses(); !slices.Equal(addresses, s.addresses) {
 		if m := n.mds.Load(); m != nil {
 			m.mgs.ReplicasChanged()
 		}

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/server/mgs"
@@ -17,14 +19,14 @@ func (n *Node) mdtName() string { return mgs.TargetName(n.o.Config.FSName, mgs.K
 var errMDTNotStoppable = status.Errorf(status.NotSupport, "an MDT apart from its MGS stops and starts only with its server")
 
 func (n *Node) stopMDT(ctx context.Context) (string, error) {
-	if n.group == nil {
+	if n.group() == nil {
 		return "", errMDTNotStoppable
 	}
-	if !n.group.Replicated() {
+	if !n.group().Replicated() {
 		return n.mdtName() + " is stopped, and the whole file system waits for it", n.stopLoneMDT()
 	}
-	stopped := "the replica " + n.group.Name() + " of " + n.mdtName() + " is stopped"
-	err := n.group.Stop(ctx)
+	stopped := "the replica " + n.group().Name() + " of " + n.mdtName() + " is stopped"
+	err := n.group().Stop(ctx)
 	if errors.Is(err, replica.ErrDiskHangs) {
 		return stopped + ", but its disk hangs and some files stay open: unmount it with umount -l", nil
 	}
@@ -34,10 +36,10 @@ func (n *Node) stopMDT(ctx context.Context) (string, error) {
 func (n *Node) restartMDT(ctx context.Context, replace bool) error {
 	var err error
 	switch {
-	case n.group == nil:
+	case n.group() == nil:
 		err = errMDTNotStoppable
-	case n.group.Replicated():
-		err = n.group.Restart(ctx, replace)
+	case n.group().Replicated():
+		err = n.restartReplica(ctx, replace)
 	default:
 		err = n.restartLoneMDT(ctx)
 	}
@@ -47,6 +49,53 @@ func (n *Node) restartMDT(ctx context.Context, replace bool) error {
 	n.recordDisks(nil)
 	n.link.mgc.Keep()
 	return nil
+}
+
+func (n *Node) restartReplica(ctx context.Context, replace bool) error {
+	if !disks.Responds(n.o.Config.Targets[0].Dir) {
+		return replica.ErrDiskHangs
+	}
+	old := n.group()
+	if err := old.Restart(ctx, replace); !errors.Is(err, replica.ErrDiskHangs) {
+		return err
+	}
+	if err := n.abandonReplica(old); err != nil {
+		return err
+	}
+	return n.group().Restart(ctx, replace)
+}
+
+// abandonReplica leaves a replica to its disk, which hangs and is no longer mounted.
+func (n *Node) abandonReplica(old *replica.Group) error {
+	n.replicaTurn.Lock()
+	defer n.replicaTurn.Unlock()
+	if n.ctx.Err() != nil {
+		return status.Stopping
+	}
+	next, err := old.Abandon()
+	if err != nil {
+		return err
+	}
+	n.setGroup(next)
+	return next.Start()
+}
+
+// startReplicaLater starts a replica whose disk hung at the node's start, once that has ended.
+func (n *Node) startReplicaLater() {
+	for n.group().Offline() == replica.ErrHungAtStart {
+		select {
+		case <-time.After(reportEvery):
+		case <-n.ctx.Done():
+			return
+		}
+		if !disks.Responds(n.o.Config.Targets[0].Dir) || n.group().Offline() != replica.ErrHungAtStart {
+			continue
+		}
+		if err := n.restartMDT(n.ctx, false); err != nil && !errors.Is(err, replica.ErrDiskHangs) {
+			n.noteOffline(n.mdtName(), n.o.Config.Targets[0].Dir, err)
+			return
+		}
+	}
 }
 
 // checkReplicaDisk returns why the node is to start without its replica, if it can.
@@ -59,6 +108,9 @@ func (n *Node) checkReplicaDisk() error {
 		return nil
 	}
 	t := c.Targets[0]
+	if !disks.Responds(t.Dir) {
+		return replica.ErrHungAtStart
+	}
 	if _, err := os.ReadDir(filepath.Join(t.Dir, replica.DirName)); watchdog.IsDiskError(err) {
 		return err
 	}
@@ -80,8 +132,8 @@ func (n *Node) replicaIsOffline(dir string) bool {
 	switch c := &n.o.Config; {
 	case !c.HostMGS || dir != c.Targets[0].Dir:
 		return false
-	case n.group == nil:
+	case n.group() == nil:
 		return n.replicaUnavailable != nil
 	}
-	return n.group.Offline() != nil || n.lone.offline()
+	return n.group().Offline() != nil || n.lone.offline()
 }

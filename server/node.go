@@ -55,10 +55,13 @@ type Node struct {
 	trust  trust
 	rpc    *rpc.Server
 	listen []net.Listener
-	link   *mgsLink       // nil without targets
-	group  *replica.Group // nil unless the node hosts the MGS
+	link   *mgsLink // nil without targets
+	// replica is what group returns. It is replaced, under replicaTurn, with a disk that hangs.
+	replica     atomic.Pointer[replica.Group]
+	replicaTurn sync.Mutex
 	// replicaUnavailable is why the node has started without the disk of its replica, or nil.
 	replicaUnavailable error
+	replicaHasHung     atomic.Bool // an MDT was left behind with requests that wait for its disk
 	// running is the MDT from the beginning of its start; only who starts and stops it uses that. mds is the same while it serves.
 	running *mds
 	mds     atomic.Pointer[mds]
@@ -97,7 +100,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		host = "unknown"
 	}
 	n := &Node{
-		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, os.Getpid()), domain: cmp.Or(o.Config.FailureDomain, host),
+		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, processID()), domain: cmp.Or(o.Config.FailureDomain, host),
 		targets: make(map[string]rpc.Target), failed: make(chan error, 1), plan: schedule{changed: make(chan struct{}, 1), want: o.Config.Backups},
 		ostDirs: ostDirsOf(&o.Config), opened: make(map[string]*oss), started: make(chan struct{}),
 	}
@@ -137,6 +140,9 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	return n, nil
 }
 
+// processID tells the MGS one server of a host from another. Tests replace it.
+var processID = os.Getpid
+
 // closeTime bounds the stop of a node that did not start.
 const closeTime = 5 * time.Second
 
@@ -166,7 +172,7 @@ func (n *Node) start(ctx context.Context) error {
 	case !c.HostMGS:
 		n.serveListeners()
 		err = n.startTargets(ctx)
-	case !c.Replica && !n.group.Replicated():
+	case !c.Replica && !n.group().Replicated():
 		err = n.startAlone(ctx)
 	default:
 		if err = n.startReplica(ctx); err == nil && c.OSTs() > 0 {
@@ -182,6 +188,9 @@ func (n *Node) start(ctx context.Context) error {
 	n.registerSwap()
 	n.link.mgc.Keep()
 	n.link.mgc.Watch(n.follow)
+	if n.replicaUnavailable == replica.ErrHungAtStart {
+		n.wait.Go(n.startReplicaLater)
+	}
 	n.wait.Go(n.memoryLoop)
 	n.wait.Go(n.sweepJobs)
 	if n.o.Config.MDTs() > 0 {
@@ -233,7 +242,7 @@ func (n *Node) startAlone(ctx context.Context) error {
 		return err
 	}
 	m.run()
-	return n.group.Start()
+	return n.group().Start()
 }
 
 // startTargets gets the configuration, and starts the targets that are not beside the MGS.
@@ -245,7 +254,7 @@ func (n *Node) startTargets(ctx context.Context) error {
 	if err := n.applyNodemaps(c); err != nil {
 		return err
 	}
-	if n.group == nil && n.o.Config.MDTs() > 0 {
+	if n.group() == nil && n.o.Config.MDTs() > 0 {
 		m, err := n.openAlone(ctx)
 		if err == nil {
 			err = m.startMDT(ctx)
@@ -292,7 +301,7 @@ func (n *Node) MGC() *mgc.MGC {
 
 // MGSAddresses are where the MGS is, as seen from this process.
 func (n *Node) MGSAddresses() []string {
-	if n.group != nil {
+	if n.group() != nil {
 		return append([]string{n.pipeAddress()}, n.otherReplicas()...)
 	}
 	return n.o.Config.MGS
@@ -301,7 +310,7 @@ func (n *Node) MGSAddresses() []string {
 // SetMGS says where the MGS is looked for when the connection to it is lost. A replica knows that from its group.
 func (n *Node) SetMGS(addresses []string) {
 	n.trust.keeper.SetMGS(addresses)
-	if n.link != nil && n.group == nil {
+	if n.link != nil && n.group() == nil {
 		n.link.imp.SetAddresses(addresses)
 	}
 }
@@ -315,8 +324,8 @@ func (n *Node) find(name string) (rpc.Target, error) {
 	if t := n.targets[name]; t != nil {
 		return t, nil
 	}
-	if n.group != nil && n.group.Replicated() && (name == mgs.Name || name == n.FirstTarget()) {
-		return nil, &rpc.NotLeader{Replicas: n.group.Addresses()}
+	if n.group() != nil && n.group().Replicated() && (name == mgs.Name || name == n.FirstTarget()) {
+		return nil, &rpc.NotLeader{Replicas: n.group().Addresses()}
 	}
 	return nil, status.Errorf(status.WrongTarget, "%q does not live here", name)
 }
@@ -341,8 +350,10 @@ func (n *Node) Close(ctx context.Context) error {
 	if n.link != nil {
 		n.link.mgc.Close()
 	}
-	if n.group != nil {
-		errs = append(errs, n.group.Close())
+	if n.group() != nil {
+		n.replicaTurn.Lock()
+		errs = append(errs, n.group().Close())
+		n.replicaTurn.Unlock()
 	}
 	n.lone.turn.Lock()
 	defer n.lone.turn.Unlock()
@@ -357,7 +368,7 @@ func (n *Node) Close(ctx context.Context) error {
 	if n.link != nil {
 		errs = append(errs, n.link.imp.Close(ctx))
 	}
-	if abandoned || mdtHangs { // Its requests never end.
+	if abandoned || mdtHangs || n.replicaHasHung.Load() { // Its requests never end.
 		go n.rpc.Close(n.ctx)
 	} else {
 		errs = append(errs, n.rpc.Close(ctx))
@@ -367,8 +378,12 @@ func (n *Node) Close(ctx context.Context) error {
 		_ = l.Close()
 	}
 	n.wait.Wait()
-	if n.running != nil && !mdtHangs {
-		errs = append(errs, n.running.dev.Close())
+	switch m := n.running; {
+	case m == nil || mdtHangs:
+	case m.objects == nil: // No OST has been told its start count.
+		errs = append(errs, m.dev.CloseUnused())
+	default:
+		errs = append(errs, m.dev.Close())
 	}
 	return errors.Join(errs...)
 }

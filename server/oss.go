@@ -20,7 +20,7 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// oss is one start of an OST of the node. Its steps are examineOST, openOST, registerOST and serveOST.
+// oss is one start of an OST of the node. Its steps are examineOST, openOST, checkNotOpen, registerOST and serveOST.
 type oss struct {
 	life
 	home *ostDir
@@ -137,10 +137,12 @@ func (n *Node) openOST(o *oss) (err error) {
 
 // registerOST enters the OST at the MGS, and recovers it.
 func (n *Node) registerOST(o *oss) error {
-	if err := n.checkNotOpen(o); err != nil {
-		return err
-	}
-	label, err := n.link.registerWithin(o.ctx, mgc.KindOST, o.dev, busyTime-time.Since(o.began)) // Several share one wait.
+	return n.registerOSTWithin(o, busyTime-time.Since(o.began)) // Several share one wait.
+}
+
+// registerOSTWithin is registerOST with the time for which a refusal as Busy is tried again. It may be repeated after one.
+func (n *Node) registerOSTWithin(o *oss, patience time.Duration) error {
+	label, err := n.link.registerWithin(o.ctx, mgc.KindOST, o.dev, patience)
 	if err != nil {
 		return fmt.Errorf("OST in %s: %w", o.dir, err)
 	}

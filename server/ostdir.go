@@ -13,6 +13,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -83,8 +84,8 @@ func (n *Node) isOffline(dir string) bool {
 // SoundDirs are the data directories in which the process can keep files of its own, in the order of the configuration.
 func (n *Node) SoundDirs() (dirs []string) {
 	sick := make(map[string]bool)
-	if n.group != nil {
-		sick[n.o.Config.Targets[0].Dir] = n.group.DiskHangs() || n.lone.status().State == watchdog.Hung
+	if n.group() != nil {
+		sick[n.o.Config.Targets[0].Dir] = n.group().DiskHangs() || n.lone.status().State == watchdog.Hung
 	}
 	for _, o := range n.osts() {
 		sick[o.dir] = o.watchdog.Status().State != watchdog.Sound
@@ -103,12 +104,10 @@ func passes(err error) bool {
 }
 
 // failsAlone tells an OST's own trouble from a wrong configuration, which the node refuses. existed says that the directory has held an OST.
-func (n *Node) failsAlone(err error, existed bool) bool {
+func failsAlone(err error, existed bool) bool {
 	switch {
-	case errors.Is(err, errDiskHangs):
+	case errors.Is(err, errDiskHangs), errors.Is(err, boltdev.ErrCorrupt), errors.Is(err, store.ErrDamaged):
 		return true
-	case errors.Is(err, boltdev.ErrCorrupt), errors.Is(err, store.ErrDamaged):
-		return n.o.Config.Base == "" // The targets under one base directory are checked and repaired together.
 	case passes(err), errors.Is(err, syscall.EROFS):
 		return existed
 	}
@@ -181,7 +180,7 @@ func (n *Node) startLater(failed *oss) {
 		}
 	}
 	d := failed.home
-	for ready := false; !ready; ready = !errors.Is(boltdev.CheckRoom(d.dir), syscall.ENOSPC) {
+	for ready := false; !ready; ready = disks.Responds(d.dir) && !errors.Is(boltdev.CheckRoom(d.dir), syscall.ENOSPC) {
 		select {
 		case <-time.After(reportEvery):
 		case <-n.ctx.Done():

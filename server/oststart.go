@@ -53,7 +53,7 @@ func (n *Node) leaveOut(o *oss, err error) error {
 		return nil
 	}
 	was, known := n.diskMemory().Find(o.dir)
-	if !n.failsAlone(err, known || isFormatted(o.dir)) {
+	if !failsAlone(err, known) && !failsAlone(err, isFormatted(o.dir)) { // The second needs a disk that answers.
 		return err
 	}
 	if o.home.get().name == "" {
@@ -119,11 +119,24 @@ func (n *Node) startOSS(ctx context.Context) error {
 			old = append(old, o)
 		}
 	}
+	var contested []*oss
 	for _, o := range slices.Concat(old, fresh) {
-		err := o.run(ctx, n.registerOST)
+		err := n.checkNotOpen(o)
 		if err == nil {
-			n.serveOST(o)
-		} else if err := n.leaveOut(o, err); err != nil {
+			err = o.run(ctx, func(o *oss) error { return n.registerOSTWithin(o, 0) })
+			if errors.Is(err, status.Busy) {
+				contested = append(contested, o)
+				continue
+			}
+		}
+		if err := n.serveOrLeaveOut(o, err); err != nil {
+			return err
+		}
+	}
+	for _, o := range contested {
+		if n.o.Config.MDTs()+len(n.osts()) > 0 {
+			n.registerInBackground(o)
+		} else if err := n.serveOrLeaveOut(o, o.run(ctx, n.registerOST)); err != nil {
 			return err
 		}
 	}
@@ -131,4 +144,27 @@ func (n *Node) startOSS(ctx context.Context) error {
 		n.firstOST = o.name
 	}
 	return n.checkAnyLeft()
+}
+
+// serveOrLeaveOut ends a start with the result of its registration.
+func (n *Node) serveOrLeaveOut(o *oss, err error) error {
+	if err == nil {
+		n.serveOST(o)
+	}
+	return n.leaveOut(o, err)
+}
+
+// registerInBackground waits for the place of an OST that another process seems to serve, while the rest of the node runs.
+func (n *Node) registerInBackground(o *oss) {
+	o.home.turn.Lock()
+	n.wait.Go(func() {
+		defer o.home.turn.Unlock()
+		if err := o.run(n.ctx, n.registerOST); err == nil {
+			n.serveOST(o)
+			n.link.reportSoon()
+			n.saveDiskRecords(o.diskRecord())
+		} else if n.ctx.Err() == nil {
+			n.takeOffline(o, err)
+		}
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/server/authority"
 	"github.com/strakefs/strake/server/config"
@@ -49,11 +50,12 @@ func (n *Node) openGroup() (err error) {
 	for _, a := range n.addresses()[1:] {
 		o.Addresses = append(o.Addresses, string(a))
 	}
-	if n.group, err = replica.Open(o); err != nil {
+	g, err := replica.Open(o)
+	if err != nil {
 		return err
 	}
+	n.setGroup(g)
 	n.handleOrders()
-	n.serve(replica.TargetName, &rpc.Stream{Admit: n.admitReplica, Serve: n.group.Serve})
 	if n.o.Stats != nil {
 		n.o.Stats.Text("replica.status", "The replicas of the MDT, as JSON.", func() string {
 			b, _ := json.Marshal(n.Replicas()) // It has numbers, texts and times.
@@ -63,8 +65,18 @@ func (n *Node) openGroup() (err error) {
 	return nil
 }
 
+// group is nil unless the node hosts the MGS.
+func (n *Node) group() *replica.Group { return n.replica.Load() }
+
+func (n *Node) setGroup(g *replica.Group) {
+	n.replica.Store(g)
+	n.serve(replica.TargetName, &rpc.Stream{Admit: n.admitReplica, Serve: g.Serve})
+}
+
 func (n *Node) hasFormattedOST() bool {
-	return slices.ContainsFunc(n.o.Config.Targets, func(t config.Target) bool { return t.Kind == config.OST && boltdev.IsDataDir(t.Dir) })
+	return slices.ContainsFunc(n.o.Config.Targets, func(t config.Target) bool {
+		return t.Kind == config.OST && disks.Responds(t.Dir) && boltdev.IsDataDir(t.Dir)
+	})
 }
 
 // spareDir is where the host keeps a copy of the replica's identity, or empty.
@@ -78,10 +90,10 @@ func (n *Node) spareDir() string {
 
 // now is the time that the replicas agree on, which is this host's unless that is wrong. What expires goes by it.
 func (n *Node) now() time.Time {
-	if n.group == nil {
+	if n.group() == nil {
 		return time.Now()
 	}
-	return n.group.Now()
+	return n.group().Now()
 }
 
 // admitReplica lets only home speak as a replica: the log has every secret of the file system.
@@ -97,7 +109,7 @@ func (n *Node) admitReplica(conn *rpc.Conn, r *wirepb.ConnectRequest) error {
 
 // startReplica joins the group at the first start, and sets the replica to work.
 func (n *Node) startReplica(ctx context.Context) (err error) {
-	c, t, g := &n.o.Config, &n.trust, n.group
+	c, t, g := &n.o.Config, &n.trust, n.group()
 	if !g.Replicated() {
 		if err := g.CheckJoin(); err != nil {
 			return err
@@ -127,7 +139,7 @@ func (n *Node) startReplica(ctx context.Context) (err error) {
 // otherReplicas are the addresses at which the MGS may be while this node does not lead.
 func (n *Node) otherReplicas() []string {
 	own := n.addresses()
-	all := slices.Concat(n.group.Addresses(), n.o.Config.MGS)
+	all := slices.Concat(n.group().Addresses(), n.o.Config.MGS)
 	var others []string
 	for _, a := range all {
 		if !slices.Contains(others, a) && !slices.ContainsFunc(own, func(b []byte) bool { return string(b) == a }) {
@@ -139,35 +151,35 @@ func (n *Node) otherReplicas() []string {
 
 // Replicas describes the group that this node's MDT is in, from memory. It is empty on a node that does not host the MGS.
 func (n *Node) Replicas() membership.Status {
-	if n.group == nil {
+	if n.group() == nil {
 		return membership.Status{}
 	}
-	return n.group.Status()
+	return n.group().Status()
 }
 
 // TransferLeader makes the replica of a name the leader, and returns when that serves.
 func (n *Node) TransferLeader(ctx context.Context, node string) error {
-	if n.group == nil {
+	if n.group() == nil {
 		return errNoMGS
 	}
-	return n.group.Transfer(ctx, node)
+	return n.group().Transfer(ctx, node)
 }
 
 // RemoveReplica takes the replica of a name out of the group, unless that would leave no majority.
 func (n *Node) RemoveReplica(ctx context.Context, node string) error {
-	if n.group == nil {
+	if n.group() == nil {
 		return errNoMGS
 	}
-	return n.group.Remove(ctx, node)
+	return n.group().Remove(ctx, node)
 }
 
 // ForceReplica makes this node's replica lead alone, unless its group has a majority. That counts as a restore from a backup.
 func (n *Node) ForceReplica(ctx context.Context) error {
-	if n.group == nil {
+	if n.group() == nil {
 		return errNoMGS
 	}
-	if err := n.group.Force(ctx); err != nil {
-		return fmt.Errorf("%s was not made the leader: %w", n.group.Name(), err)
+	if err := n.group().Force(ctx); err != nil {
+		return fmt.Errorf("%s was not made the leader: %w", n.group().Name(), err)
 	}
 	return nil
 }
@@ -175,15 +187,15 @@ func (n *Node) ForceReplica(ctx context.Context) error {
 // AskLeader runs the function of a verb in the process that serves the MDT, which may be this one. in and out travel as JSON; out may be nil.
 // A node that does not host the MGS refuses with status.WrongTarget, one whose group has no leader with status.Again.
 func (n *Node) AskLeader(ctx context.Context, verb string, in, out any) error {
-	if n.group == nil {
+	if n.group() == nil {
 		return errNoMGS
 	}
-	return n.group.AskLeader(ctx, verb, in, out)
+	return n.group().AskLeader(ctx, verb, in, out)
 }
 
 // HandleAtLeader says what AskLeader runs for a verb. If fn fails with status.WrongTarget, the request is sent again.
 func (n *Node) HandleAtLeader(verb string, fn func(ctx context.Context, in json.RawMessage) (any, error)) {
-	if n.group != nil {
-		n.group.HandleAtLeader(verb, fn)
+	if n.group() != nil {
+		n.group().HandleAtLeader(verb, fn)
 	}
 }

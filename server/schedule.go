@@ -107,7 +107,7 @@ func (n *Node) readyForBackup() (uuid string, ready bool) {
 	if m := n.mds.Load(); m != nil {
 		return m.dev.Label().FSUUID, true
 	}
-	if dev := n.group.Device(); dev != nil && n.Replicas().Serving {
+	if dev := n.group().Device(); dev != nil && n.Replicas().Serving {
 		return dev.Label().FSUUID, true
 	}
 	return "", false

@@ -126,7 +126,7 @@ func (n *Node) restartOST(ctx context.Context, d *ostDir, replace bool) error {
 	}
 	o := newOSS(d)
 	checkDisk := func(o *oss) error { return n.checkSwappedDisk(o, replace) }
-	for _, step := range []func(*oss) error{n.examineOST, checkDisk, n.openOST, n.registerOST} {
+	for _, step := range []func(*oss) error{n.examineOST, checkDisk, n.openOST, n.checkNotOpen, n.registerOST} {
 		if err := o.run(ctx, step); err != nil {
 			if errors.Is(err, boltdev.ErrInUse) && len(d.get().earlier) > 0 {
 				err = fmt.Errorf("%w: the OST starts by itself when that ends", errDiskHangs)

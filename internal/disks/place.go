@@ -66,7 +66,16 @@ func uuidOf(device uint64) string {
 
 // SamePath reports whether two paths lead to one place, which need not exist.
 func SamePath(a, b string) bool {
-	return Absolute(a) == Absolute(b) || resolve(Absolute(a), maxLinks) == resolve(Absolute(b), maxLinks)
+	return Absolute(a) == Absolute(b) || Resolved(a) == Resolved(b)
+}
+
+// Resolved is Absolute without symbolic links, unless the disk hangs. The directory need not exist.
+func Resolved(dir string) string {
+	dir = Absolute(dir)
+	if !Responds(dir) {
+		return dir
+	}
+	return resolve(dir, maxLinks)
 }
 
 // Absolute is filepath.Abs, or dir if the working directory is gone.
@@ -102,7 +111,7 @@ func resolve(path string, links int) string {
 // paths returns a directory's path as given and, if that differs, without symbolic links. Both count, since a link may be on the missing disk.
 func paths(dir string) []string {
 	dir = Absolute(dir)
-	return slices.Compact([]string{dir, resolve(dir, maxLinks)})
+	return slices.Compact([]string{dir, Resolved(dir)})
 }
 
 type anchor struct {

@@ -86,13 +86,20 @@ func (d *damageTest) round(t *testing.T, r *rand.Rand) {
 	}
 }
 
-// startOrRefuse starts the file system, and reports whether it serves. If not, it must have said what to do.
+// startOrRefuse starts the file system, and reports whether all targets serve. If not, it must have said what to do.
 func (d *damageTest) startOrRefuse(t *testing.T) bool {
 	n := d.nodes[0]
 	must(t, n.start())
 	err := d.waitMounted()
 	if err == nil {
-		return true
+		if !strings.Contains(d.mustLctl(t, []string{"all"}, "get_param", "process.targets"), " offline ") {
+			return true
+		}
+		if !strings.Contains(string(n.lastRun()), "strake check") {
+			t.Error("an OST is left out without naming strake check")
+		}
+		must(t, d.stop())
+		return false
 	}
 	if said := string(n.lastRun()); d.alive() == nil || strings.Contains(said, "goroutine ") || !strings.Contains(said, "strake check") {
 		t.Fatalf("neither a start nor a refusal that names strake check: %v", err)

@@ -29,10 +29,15 @@ type sickDiskCluster struct {
 
 func newSickDiskCluster(t *testing.T) *sickDiskCluster {
 	disk := newLoopDisk(t, t.TempDir(), 512<<20)
-	dir := filepath.Join(disk.dir, "ost")
+	c := newSickDiskClusterIn(t, filepath.Join(disk.dir, "ost"))
+	c.disk = disk
+	return c
+}
+
+func newSickDiskClusterIn(t *testing.T, dir string) *sickDiskCluster {
 	c := newCluster(t, layoutProcesses, clusterOptions{osts: 4, ostData: map[int]string{0: dir},
 		extra: map[string]string{"mds": "--copies 2", "oss0": "--failure-domain a", "oss1": "--failure-domain b"}})
-	return &sickDiskCluster{cluster: c, t: t, disk: disk, dir: dir, files: map[string][]byte{}}
+	return &sickDiskCluster{cluster: c, t: t, dir: dir, files: map[string][]byte{}}
 }
 
 // create makes a file with its primary copy on an OST.

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/strakefs/strake/fs/mgc"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
 )
@@ -133,10 +135,11 @@ func (p *Process) self() (dash.Self, bool) {
 	return s, true
 }
 
-// secretDir is where the dashboard's secrets are: the first data folder, or where a client keeps its configuration.
+// secretDir is where the dashboard's secrets are: the first data folder that does not hang, or where a client keeps its configuration.
 func (p *Process) secretDir() string {
 	if len(p.cfg.Targets) > 0 {
-		return p.cfg.Targets[0].Dir
+		first := slices.IndexFunc(p.cfg.Targets, func(t config.Target) bool { return disks.Responds(t.Dir) })
+		return p.cfg.Targets[max(first, 0)].Dir
 	}
 	if err := os.MkdirAll(saveDir, 0o700); err != nil {
 		return ""
@@ -144,10 +147,10 @@ func (p *Process) secretDir() string {
 	return saveDir
 }
 
-// homePath is where the process of the MGS keeps a file of the dashboard; empty in any other.
+// homePath is where the process of the MGS keeps a file of the dashboard; empty in any other, and if its disk hangs.
 func (p *Process) homePath(name string) string {
 	for _, t := range p.cfg.Targets {
-		if t.Kind == config.MDT && p.cfg.HostMGS {
+		if t.Kind == config.MDT && p.cfg.HostMGS && disks.Responds(t.Dir) {
 			return filepath.Join(t.Dir, name)
 		}
 	}

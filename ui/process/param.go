@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -26,7 +27,7 @@ func (p *Process) startParam() {
 		o.Obey, o.Group = p.obey, group{p}
 	}
 	for _, t := range p.cfg.Targets {
-		o.Data = append(o.Data, kernelPath(t.Dir))
+		o.Data = append(o.Data, disks.Resolved(t.Dir))
 	}
 	if p.cfg.Base != "" {
 		o.Data = append(o.Data, kernelPath(p.cfg.Base))
@@ -35,7 +36,8 @@ func (p *Process) startParam() {
 		o.Mounts = append(o.Mounts, kernelPath(m.Dir))
 	}
 	p.stats.Text("version", "The version of strake that this process runs.", func() string { return p.version })
-	p.stats.Text("process.data", "The data folders of this process, one a line.", p.dataFolders)
+	data := p.dataFolders() // Now, since a disk may hang later.
+	p.stats.Text("process.data", "The data folders of this process, one a line.", func() string { return data })
 	p.stats.Command("process.stacks", "Set to anything it answers with where the goroutines are.", stacks)
 	var err error
 	if p.param, err = param.Listen(o); err != nil {
@@ -53,7 +55,7 @@ func stacks(string) (string, error) {
 func (p *Process) dataFolders() string {
 	var dirs []string
 	for _, t := range p.cfg.Targets {
-		dirs = append(dirs, kernelPath(t.Dir))
+		dirs = append(dirs, disks.Resolved(t.Dir))
 	}
 	return strings.Join(dirs, "\n")
 }

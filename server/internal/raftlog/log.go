@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -42,7 +43,8 @@ func (l *Log) InMemory(index uint64) bool {
 
 // Log is an open log. Its methods that read are those of raft.Storage.
 type Log struct {
-	dir string
+	dir       string
+	abandoned atomic.Bool
 
 	// Of the goroutine that writes:
 	hard    *pb.HardState // the newest, whose commit may not be on disk
@@ -203,6 +205,18 @@ func (l *Log) enterLocked(e *pb.Entry, p place) {
 // resetLocked empties the log, with base as its base.
 func (l *Log) resetLocked(base *pb.Entry) {
 	l.base, l.places, l.recent, l.recentBytes = base.GetIndex(), []place{{term: base.GetTerm()}}, nil, 0
+}
+
+// Abandon makes every later use of a file's name fail, because another log may have the directory's path. Any goroutine
+// may call it.
+func (l *Log) Abandon() { l.abandoned.Store(true) }
+
+// path is that of a file of the log. After Abandon it is empty, which names no file.
+func (l *Log) path(name string) string {
+	if l.abandoned.Load() {
+		return ""
+	}
+	return filepath.Join(l.dir, name)
 }
 
 // Close closes the files. It writes nothing.

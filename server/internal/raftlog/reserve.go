@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -33,7 +32,7 @@ func (l *Log) Reserve(size int64) (rotate bool) {
 		if ready {
 			continue
 		}
-		f, err := os.OpenFile(filepath.Join(l.dir, spareName(i)), os.O_WRONLY|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
+		f, err := os.OpenFile(l.path(spareName(i)), os.O_WRONLY|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
 		if err == nil { // If the disk has failed, the next write finds out.
 			r.ready[i] = allocate(f, size) >= size
 			_ = f.Close() // Nothing was written.
@@ -73,14 +72,14 @@ func (r *reserve) release(s *segment) {
 }
 
 // recycle makes a dropped segment a spare if one is missing, and else removes it.
-func (r *reserve) recycle(dir string, s *segment) error {
+func (r *reserve) recycle(l *Log, s *segment) error {
 	i := slices.Index(r.ready[:], false)
 	if i < 0 || r.bytes == 0 {
-		return removeSegment(dir, s.number)
+		return removeFile(l.path(segmentName(s.number)))
 	}
-	if os.Rename(filepath.Join(dir, segmentName(s.number)), filepath.Join(dir, spareName(i))) != nil {
-		return removeSegment(dir, s.number)
+	if os.Rename(l.path(segmentName(s.number)), l.path(spareName(i))) != nil {
+		return removeFile(l.path(segmentName(s.number)))
 	}
 	r.ready[i] = max(s.held, s.size) >= r.bytes // If not, Reserve measures it.
-	return syncDir(dir)
+	return syncDir(l.dir)
 }

@@ -43,14 +43,14 @@ func Remove(dir string) error {
 	numbers, err := segmentNumbers(dir)
 	for _, n := range numbers {
 		if err == nil {
-			err = removeSegment(dir, n)
+			err = removeFile(filepath.Join(dir, segmentName(n)))
 		}
 	}
 	return err
 }
 
-func removeSegment(dir string, number uint64) error {
-	return errors.Join(os.Remove(filepath.Join(dir, segmentName(number))), syncDir(dir))
+func removeFile(path string) error {
+	return errors.Join(os.Remove(path), syncDir(filepath.Dir(path)))
 }
 
 func syncDir(dir string) error {
@@ -169,7 +169,7 @@ func (l *Log) begin(checkpoint *pb.Snapshot, kind byte, previous *pb.Entry) erro
 		b = appendRecord(b, recordNote, &pb.Entry{Data: l.note})
 	}
 	b = appendRecord(appendRecord(b, recordCheckpoint, checkpoint), recordHardState, hard)
-	if err := s.create(l.dir, l.reserve.takeSpare(), endFrame(b)); err != nil {
+	if err := s.create(l, l.reserve.takeSpare(), endFrame(b)); err != nil {
 		return err
 	}
 	if n := len(l.segments); n > 0 {
@@ -186,16 +186,16 @@ func (l *Log) begin(checkpoint *pb.Snapshot, kind byte, previous *pb.Entry) erro
 }
 
 // create makes the segment of the file with a name. What that holds has another salt, and does no harm.
-func (s *segment) create(dir, name string, frame []byte) (err error) {
-	path := filepath.Join(dir, name)
+func (s *segment) create(l *Log, name string, frame []byte) (err error) {
+	path := l.path(name)
 	if s.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600); err != nil {
 		return noRoom(err)
 	}
 	if err = s.write(frame); err == nil {
-		err = noRoom(os.Rename(path, filepath.Join(dir, segmentName(s.number))))
+		err = noRoom(os.Rename(path, l.path(segmentName(s.number))))
 	}
 	if err == nil {
-		err = syncDir(dir)
+		err = syncDir(l.dir)
 	}
 	if err != nil {
 		return errors.Join(err, s.file.Close())
@@ -222,5 +222,5 @@ func (l *Log) removeOldest() error {
 	s := l.segments[0]
 	l.segments = l.segments[1:]
 	l.mu.Unlock()
-	return errors.Join(s.file.Close(), l.reserve.recycle(l.dir, s))
+	return errors.Join(s.file.Close(), l.reserve.recycle(l, s))
 }

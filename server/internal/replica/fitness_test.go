@@ -116,13 +116,47 @@ func TestLeaderWithAHungDatabaseHandsOver(t *testing.T) {
 		s.commit(mixed(1)...)
 		h, _ := s.leader()
 		h.disk.databaseDelay.Store(int64(time.Hour))
-		s.awaitFinding(h, "hangs")
-		time.Sleep(2 * time.Second)
+		time.Sleep(8 * time.Second)
 		if next, _ := s.leader(); next == h {
 			t.Error("it still leads")
 		}
+		s.awaitFinding(h, "hangs")
 		h.disk.repair()
 		s.awaitHealthy()
+	})
+}
+
+func TestHungDiskIsReplacedAndWakesUpLater(t *testing.T) {
+	withThree(t, func(t *testing.T, s *sim) {
+		s.storeMarker()
+		h := s.hosts[1]
+		h.stop()
+		first := new(simDisk)
+		h.o.probe, h.o.beforeWrite = first.write, first.write
+		h.start()
+		s.awaitHealthy()
+		first.delay.Store(int64(time.Hour))
+		defer first.repair()
+		s.commit(mixed(1)...)
+		s.awaitFinding(h, "hangs")
+		old := h.g
+		if err := old.Stop(t.Context()); err != ErrDiskHangs {
+			t.Fatalf("stop: %v", err)
+		}
+		if _, err := old.Abandon(); err != ErrDiskHangs {
+			t.Fatalf("giving up a disk that is still mounted: %v", err)
+		}
+		must(t, os.Rename(h.o.Device.Dir, h.o.Device.Dir+".unmounted"))
+		must(t, os.MkdirAll(old.dir, 0o700))
+		next, err := old.Abandon()
+		must(t, err)
+		h.g = next
+		first.repair()
+		<-old.done
+		logErr, identityErr := old.lastLog.Load().Rotate(new(state).snapshot()), old.setIdentity(func(*identity) {})
+		if made, _ := os.ReadDir(old.dir); len(made) > 0 || logErr == nil || identityErr == nil {
+			t.Errorf("the abandoned replica has made %v on the new disk: %v, %v", made, logErr, identityErr)
+		}
 	})
 }
 

@@ -107,6 +107,8 @@ type Group struct {
 	watchdog    atomic.Pointer[watchdog.Watchdog] // nil while alone
 	informant   atomic.Pointer[surveyReply]       // what a member has last said while this replica stands by, or nil
 	serviceRuns atomic.Bool
+	lastLog     atomic.Pointer[raftlog.Log] // of the newest node, which may be closing
+	abandoned   atomic.Bool                 // see Abandon
 
 	life       context.Context // ends with Close
 	endLife    context.CancelFunc
@@ -144,10 +146,7 @@ func Open(o Options) (*Group, error) {
 	if o.deliver == nil {
 		o.deliver = func(m *pb.Message, receive func(*pb.Message)) { receive(m) }
 	}
-	g := &Group{o: o, dir: filepath.Join(o.Device.Dir, DirName), handOvers: make(chan handOver), foundings: make(chan order), forces: make(chan order)}
-	g.tables.o = &g.o
-	g.handlers = map[string]Handler{verbJoin: Handle(g.serveJoin), verbTransfer: Handle(g.serveTransfer), verbRemove: Handle(g.serveRemove)}
-	g.clock.began, g.process = time.Now(), rand.Uint64()
+	g := newGroup(o)
 	switch err := g.load(); {
 	case err == nil:
 	case o.OtherRoles && g.id.ID != 0 && len(o.Addresses) > 0 && (isDiskError(err) || errors.Is(err, errSuperseded)):
@@ -155,8 +154,16 @@ func Open(o Options) (*Group, error) {
 	default:
 		return nil, err
 	}
-	g.life, g.endLife = context.WithCancel(context.Background())
 	return g, nil
+}
+
+func newGroup(o Options) *Group {
+	g := &Group{o: o, dir: filepath.Join(o.Device.Dir, DirName), handOvers: make(chan handOver), foundings: make(chan order), forces: make(chan order)}
+	g.tables.o = &g.o
+	g.handlers = map[string]Handler{verbJoin: Handle(g.serveJoin), verbTransfer: Handle(g.serveTransfer), verbRemove: Handle(g.serveRemove)}
+	g.clock.began, g.process = time.Now(), rand.Uint64()
+	g.life, g.endLife = context.WithCancel(context.Background())
+	return g
 }
 
 // load reads the identity, or its spare if the disk has failed, and locks the directory.
@@ -234,6 +241,9 @@ func (g *Group) identity() identity {
 func (g *Group) setIdentity(change func(*identity)) error {
 	g.saveMu.Lock()
 	defer g.saveMu.Unlock()
+	if g.abandoned.Load() {
+		return errAbandoned
+	}
 	id := g.identity()
 	change(&id)
 	if err := id.save(g.dir); err != nil {
@@ -249,7 +259,7 @@ func (g *Group) setIdentity(change func(*identity)) error {
 // saveSpare keeps the identity in Options.SpareDir, or removes it from there if it is of no use.
 func (g *Group) saveSpare(id identity) {
 	dir := g.o.SpareDir
-	if dir == "" {
+	if dir == "" || g.abandoned.Load() {
 		return
 	}
 	if id.ID == 0 || id.Removed || !g.o.OtherRoles {

@@ -79,28 +79,40 @@ func checkSuperseded(dir string) error {
 
 func (id *identity) save(dir string) error {
 	text := encode(id)
-	for _, name := range identityNames {
-		if err := replaceFile(dir, name, fmt.Appendf(nil, "%08x\n%s", wire.Sum(text), text)); err != nil {
-			return err
+	return replaceFiles(dir, fmt.Appendf(nil, "%08x\n%s", wire.Sum(text), text), identityNames[:]...)
+}
+
+// replaceFiles writes files durably, one after the other: a crash leaves the old or the new version of each. It looks the
+// directory up once, since the path may lead to another disk by the time one that hangs goes on.
+func replaceFiles(path string, content []byte, names ...string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	for _, name := range names {
+		if err := replaceFile(dir, name, content); err != nil {
+			return fmt.Errorf("replacing %s: %w", filepath.Join(path, name), err)
 		}
 	}
 	return nil
 }
 
-// replaceFile writes a file durably: a crash leaves the old one or the new one.
-func replaceFile(dir, name string, content []byte) error {
-	f, err := os.OpenFile(filepath.Join(dir, name+".new"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_NOFOLLOW, 0o600)
+func replaceFile(dir *os.File, name string, content []byte) error {
+	at, draft := int(dir.Fd()), name+".new"
+	fd, err := unix.Openat(at, draft, unix.O_WRONLY|unix.O_CREAT|unix.O_TRUNC|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
 	if err != nil {
 		return err
 	}
+	f := os.NewFile(uintptr(fd), draft)
 	_, err = f.Write(content)
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(f.Name(), filepath.Join(dir, name)); err != nil {
+	if err := unix.Renameat(at, draft, at, name); err != nil {
 		return err
 	}
-	return syncDir(dir)
+	return dir.Sync()
 }
 
 func syncDir(dir string) error {

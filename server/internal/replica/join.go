@@ -109,6 +109,10 @@ func (g *Group) requestJoin(ctx context.Context, a application, addresses []stri
 
 // begin starts a member with a new log. The identity is written last: until then the log belongs to nobody.
 func (g *Group) begin(in admission) error {
+	if !g.tables.paths.TryRLock() {
+		return errAbandoned
+	}
+	defer g.tables.paths.RUnlock()
 	log, err := raftlog.Create(g.dir, in.State.snapshot())
 	if err != nil {
 		return err

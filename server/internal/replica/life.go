@@ -18,7 +18,10 @@ import (
 var errStopped = errors.New("it was stopped with lctl target_stop")
 
 // ErrDiskHangs says that the replica has stopped, and cannot close its files.
-var ErrDiskHangs = errors.New("the replica's files stay open until the disk that hangs ends its writes, or the server is restarted")
+var ErrDiskHangs = errors.New("the replica's disk hangs: wait for it, or replace it after umount -l; if you have, restart the server")
+
+// ErrHungAtStart is a value of Options.Unavailable.
+var ErrHungAtStart = errors.New("its disk hangs")
 
 // activation is the time from a start of the replica until it has let go of its directory.
 type activation struct {
@@ -52,7 +55,8 @@ func (g *Group) Start() error {
 }
 
 func isDiskError(err error) bool {
-	return watchdog.IsDiskError(err) || errors.Is(err, raftlog.ErrUnreadable) || errors.Is(err, errLogWrite)
+	return watchdog.IsDiskError(err) || err == ErrHungAtStart ||
+		errors.Is(err, raftlog.ErrUnreadable) || errors.Is(err, errLogWrite)
 }
 
 // activate starts the Group's goroutine, and waits until that has opened the directory or the disk hangs.
@@ -76,7 +80,7 @@ func (g *Group) activate() error {
 // DiskHangs reports the watchdog's verdict. It is false for an MDS alone.
 func (g *Group) DiskHangs() bool {
 	w := g.watchdog.Load()
-	return w != nil && w.Status().State == watchdog.Hung
+	return w != nil && w.Status().Hangs
 }
 
 // run is the Group's goroutine.
@@ -105,12 +109,16 @@ func (g *Group) run() {
 	g.release()
 	g.closeErr = nil // err says more.
 	staysUp := g.Replicated() && (g.o.OtherRoles || isDiskError(err) || err == errDuplicate || errors.Is(err, errDiverged))
-	if removed || !staysUp {
+	if (removed || !staysUp) && !g.abandoned.Load() {
 		g.o.Service.Failed(fmt.Errorf("%s: %w", g.o.Device.Dir, err))
 	}
 }
 
 func (g *Group) openDirectory() error {
+	if !g.tables.paths.TryRLock() {
+		return errAbandoned
+	}
+	defer g.tables.paths.RUnlock()
 	g.saveMu.Lock()
 	id := g.identity()
 	g.saveSpare(id)
@@ -137,7 +145,9 @@ func (g *Group) watchDisk() error {
 		return err
 	}
 	g.dataDir.Store(&dir)
-	g.watchdog.Store(watchdog.New(watchdog.Options{Dir: g.o.Device.Dir, Probe: g.o.probe, Working: g.tables.working, Changed: g.diskChanged}))
+	g.watchdog.Store(watchdog.New(watchdog.Options{
+		Dir: g.o.Device.Dir, Probe: g.o.probe, Working: g.tables.working, Stepwise: true, Changed: g.diskChanged,
+	}))
 	return nil
 }
 
@@ -196,7 +206,7 @@ func (g *Group) setOffline(why error) {
 }
 
 func (g *Group) goOffline(why error) {
-	if isDiskError(why) {
+	if isDiskError(why) && why != ErrHungAtStart {
 		why = fmt.Errorf("its disk has failed: %w", why)
 	}
 	g.setOffline(why)
@@ -259,7 +269,7 @@ func (g *Group) Stop(ctx context.Context) error {
 		return status.Errorf(status.Busy, "without %s the group would have no majority: first start or add other replicas", g.Name())
 	}
 	err := g.deactivate(ctx)
-	if g.Offline() == nil {
+	if why := g.Offline(); why == nil || why == ErrHungAtStart {
 		g.setOffline(errStopped)
 	}
 	return err

@@ -95,6 +95,10 @@ func (n *node) source() (best member) {
 
 // rebuild replaces the tables by a copy of another member's.
 func (t *tables) rebuild(ctx context.Context, n *node, from member, id identity) error {
+	if !t.paths.TryRLock() {
+		return errAbandoned
+	}
+	defer t.paths.RUnlock()
 	began := time.Now()
 	t.o.Log.Info("catching up: copying the tables", "from", from.Name)
 	t.update(func() { t.usable = false })

@@ -24,8 +24,10 @@ type tables struct {
 	// retryAt is when the next attempt to open or to rebuild may begin, lastErr why the last rebuild failed.
 	retryAt bootTime
 	lastErr string
-	lookAt  bootTime    // when examine looks for the file again
+	lookAt  bootTime    // when measure looks for the file again
 	forked  atomic.Bool // identity.Forked: the tables neither follow the log nor serve
+	// paths is shared while tables or log are opened or made, which takes many steps by path. Abandon takes it for good.
+	paths sync.RWMutex
 
 	mu      sync.Mutex
 	dev     *boltdev.Device // nil while closed; guarded by mu
@@ -55,7 +57,7 @@ func (t *tables) health() report {
 	return r
 }
 
-// measure looks how much room the disk has. It may wait for the disk.
+// measure looks how much room the disk has, and whether the database is still there. It may wait for the disk.
 func (t *tables) measure() {
 	full, stalled := t.health().Full, false // Closing the tables for a hand-over makes no room.
 	if dev := t.device(); dev != nil {
@@ -63,15 +65,26 @@ func (t *tables) measure() {
 		if space, err := dev.Statfs(); err == nil {
 			full = stalled || space.Avail == 0
 		}
+		if now := t.o.now(); now >= t.lookAt {
+			t.lookAt = now + leaseTicks*t.o.tick
+			if boltdev.LacksDatabase(t.o.Device.Dir) && t.device() == dev {
+				t.distrust("its database file has been deleted")
+			}
+		}
 	}
 	t.update(func() { t.own.Full, t.own.stalled = full, stalled })
 }
 
+// unclosed is the device that is open or closing, or nil.
+func (t *tables) unclosed() *boltdev.Device {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return cmp.Or(t.dev, t.closing)
+}
+
 // working names the database's running commit, for the watchdog.
 func (t *tables) working() uint64 {
-	t.mu.Lock()
-	dev := cmp.Or(t.dev, t.closing)
-	t.mu.Unlock()
+	dev := t.unclosed()
 	if dev == nil {
 		return 0
 	}
@@ -112,6 +125,10 @@ func (t *tables) distrust(why string) {
 
 // open opens the database of a member, unless it is open. The error is one that no rebuild mends.
 func (t *tables) open(id identity) error {
+	if !t.paths.TryRLock() {
+		return errAbandoned
+	}
+	defer t.paths.RUnlock()
 	if t.device() != nil {
 		return nil
 	}
@@ -200,16 +217,11 @@ func (g *Group) setForked(forked bool) error {
 	return g.setIdentity(func(id *identity) { id.Forked = forked })
 }
 
-// examine notes damage that the device has found.
+// examine notes damage that the device has found. It does not wait for the disk.
 func (t *tables) examine() {
 	if dev := t.device(); dev != nil {
 		if found := dev.Damaged(); len(found) > 0 {
 			t.distrust(found[0].Error())
-		}
-		if now := t.o.now(); now >= t.lookAt {
-			if t.lookAt = now + leaseTicks*t.o.tick; boltdev.LacksDatabase(t.o.Device.Dir) {
-				t.distrust("its database file has been deleted")
-			}
 		}
 	}
 }

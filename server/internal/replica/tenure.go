@@ -59,7 +59,7 @@ func (t *Tenure) Supersede(ctx context.Context, why string) {
 }
 
 func (n *node) supersede(why string) {
-	n.end(errors.Join(errors.New(why), replaceFile(filepath.Join(n.o.Device.Dir, DirName), supersededName, []byte(why))))
+	n.end(errors.Join(errors.New(why), replaceFiles(filepath.Join(n.o.Device.Dir, DirName), []byte(why), supersededName)))
 }
 
 // TakenNote clears LostSince for later tenures.

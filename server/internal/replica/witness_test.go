@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	pb "go.etcd.io/raft/v3/raftpb"
+
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -71,6 +73,34 @@ func TestRolledBackReplicaElectsNobody(t *testing.T) {
 		leader.start()
 		s.verify()
 	})
+}
+
+// Witnesses stop a majority that was put back before it gets this far, so the test makes up its leader's message.
+func TestReplicaThatIsContradictedKeepsItsLog(t *testing.T) {
+	for _, conflict := range []string{"an entry", "the entry before"} {
+		t.Run(conflict, func(t *testing.T) {
+			withThree(t, func(t *testing.T, s *sim) {
+				s.commit(mixed(1)...)
+				time.Sleep(time.Second)
+				h := s.hosts[2]
+				n := h.g.node.Load()
+				v := n.view()
+				later := new(v.Term + 1)
+				m := &pb.Message{Type: new(pb.MsgApp), From: &v.lead, To: &n.id, Term: later, Index: &v.Index, LogTerm: later}
+				if conflict == "an entry" {
+					m.Index, m.LogTerm = new(v.Index-1), &v.Term
+					m.Entries = []*pb.Entry{{Index: &v.Index, Term: later}}
+				}
+				n.receive(m)
+				s.awaitFinding(h, "contradicts")
+				s.commit(mixed(2)...)
+				kept, err := Inspect(h.o.Device.Dir)
+				if err != nil || kept.Logged != v.Transno || !errors.Is(h.g.Offline(), errDiverged) {
+					t.Errorf("it had transno %v, has %+v (%v), and is offline for: %v", v.Transno, kept, err, h.g.Offline())
+				}
+			})
+		})
+	}
 }
 
 func TestClonedReplicaIsRefused(t *testing.T) {

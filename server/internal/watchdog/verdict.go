@@ -45,13 +45,14 @@ type signs struct {
 
 // verdict turns signs into a State other than Failed.
 type verdict struct {
-	state State
+	stepwise bool // Options.Stepwise
+	state    State
 	// waited and stalled count steps of the probe that runs.
 	waited, stalled int
 	// debt is stalled steps less other steps.
-	debt        int
-	work        uint64
-	workStalled int
+	debt                    int
+	work                    uint64
+	workWaited, workStalled int
 }
 
 func (v *verdict) step(s signs) State {
@@ -68,12 +69,17 @@ func (v *verdict) step(s signs) State {
 	}
 	if s.work == 0 || s.work != v.work {
 		v.work = s.work
-		v.workStalled = 0
-	} else if !s.busy {
-		v.workStalled++
+		v.workWaited, v.workStalled = 0, 0
+	} else {
+		v.workWaited++
+		if !s.busy {
+			v.workStalled++
+		}
 	}
 	switch {
 	case v.stalled >= hungSteps, v.waited >= starvedSteps, v.workStalled >= workSteps:
+		v.state = Hung
+	case v.stepwise && (v.workStalled >= hungSteps || v.workWaited >= starvedSteps):
 		v.state = Hung
 	case v.debt >= slowDebt, v.debt > 0 && v.state != Sound:
 		v.state = Slow

@@ -16,6 +16,8 @@ type Options struct {
 	Changed func(Status)
 	// Working returns a number that names the owner's running write, or 0. It finds a write that hangs while probes pass.
 	Working func() uint64
+	// Stepwise says that this number changes as a write makes progress, so that one which hangs is found sooner.
+	Stepwise bool
 	// Written counts the owner's bytes. It stands in for the block device's counters where there are none, as on btrfs and ZFS.
 	Written func() int64
 	// Probe replaces the write to the disk, and Step the length of a step. They are for tests.
@@ -26,6 +28,8 @@ type Options struct {
 // Status is a disk at one moment.
 type Status struct {
 	State State
+	// Hangs says that the disk is Hung, or was when it Failed, as by being unmounted.
+	Hangs bool
 	// Since is when the State began.
 	Since time.Time
 	// Flush is how long the last probe took, or the running one has taken if that is longer.
@@ -109,7 +113,7 @@ func (w *Watchdog) probeLoop() {
 func (w *Watchdog) stepLoop(ctx context.Context) {
 	defer close(w.stepsEnded)
 	defer close(w.start)
-	var v verdict
+	v := verdict{stepwise: w.o.Stepwise}
 	var last result
 	running := false
 	pause := time.NewTimer(w.o.Step) // A ticker would catch up after a stop, before the probe has had its turn.
@@ -131,7 +135,7 @@ func (w *Watchdog) stepLoop(ctx context.Context) {
 		default:
 		}
 		if IsDiskError(last.err) {
-			w.publish(Status{State: Failed, Err: last.err})
+			w.publish(Status{State: Failed, Hangs: v.state == Hung, Err: last.err})
 			return
 		}
 		s := signs{waiting: running, busy: w.load.busy()}
@@ -139,7 +143,7 @@ func (w *Watchdog) stepLoop(ctx context.Context) {
 			s.work = w.o.Working()
 		}
 		state := v.step(s)
-		w.publish(Status{State: state, Flush: max(last.took, time.Duration(v.waited)*w.o.Step)})
+		w.publish(Status{State: state, Hangs: state == Hung, Flush: max(last.took, time.Duration(v.waited)*w.o.Step)})
 	}
 }
 
