@@ -85,7 +85,7 @@ func (s *leaderService) Stop() {
 			n.log.Debug("stopping the MDT", "err", err) // The next one recovers as after a crash.
 		}
 	}()
-	if !n.group().AwaitUnlessHung(stopped) { // Its tenure has ended, so it can neither reply nor commit for long.
+	if !n.group().AwaitUnlessHung(stopped) { // Its tenure has ended, so it cannot reply.
 		n.replicaHasHung.Store(true)
 	}
 	n.setHostsMGS(false)

@@ -19,6 +19,7 @@ import (
 	"github.com/shirou/gopsutil/v4/net"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/disks"
 )
 
 // registerNames registers what names the host; what the host does not tell is left out.
@@ -162,6 +163,10 @@ func wholeDisks() ([]string, error) {
 func (s *Sampler) sampleDataDirs(ctx context.Context) error {
 	var errs []error
 	for _, dir := range s.opts.DataDirs {
+		if !disks.Responds(dir) {
+			errs = append(errs, fmt.Errorf("metrics: data folder %s: its disk hangs", dir))
+			continue
+		}
 		u, err := disk.UsageWithContext(ctx, dir)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("metrics: data folder %s: %w", dir, err))

@@ -86,7 +86,7 @@ func (s *Sampler) run(ctx context.Context) {
 }
 
 // Sample measures everything now. It reads /proc and asks the data folders' file systems,
-// so it blocks where they do.
+// and leaves out one that hangs.
 func (s *Sampler) Sample(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

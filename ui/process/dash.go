@@ -13,7 +13,6 @@ import (
 
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/ui/dash"
 	"github.com/strakefs/strake/ui/metrics"
@@ -69,9 +68,7 @@ func (p *Process) startSampler() error {
 	}
 	var dirs []string
 	for _, t := range p.cfg.Targets {
-		if disks.Responds(t.Dir) {
-			dirs = append(dirs, t.Dir)
-		}
+		dirs = append(dirs, t.Dir)
 	}
 	var err error
 	p.sampler, err = metrics.StartSampler(metrics.SamplerOptions{Registry: p.stats, Log: p.log, DataDirs: dirs, Interval: interval})

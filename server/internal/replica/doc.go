@@ -19,7 +19,7 @@
 //
 // A Group is the life of one replica: from each start to its stop (life.go), one goroutine (run.go)
 // opens, feeds and rebuilds its tables, and starts and stops the MDT. A node is its
-// part in raft under one member number.
+// part in raft under one member number. A Group whose disk hangs for good is replaced by a new one (abandon.go).
 //
 // On disk, in the MDT's data directory:
 //
