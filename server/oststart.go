@@ -129,16 +129,14 @@ func (n *Node) startOSS(ctx context.Context) error {
 				continue
 			}
 		}
-		if err := n.serveOrLeaveOut(o, err); err != nil {
+		if err == nil {
+			n.serveOST(o)
+		} else if err := n.leaveOut(o, err); err != nil {
 			return err
 		}
 	}
-	for _, o := range contested {
-		if n.o.Config.MDTs()+len(n.osts()) > 0 {
-			n.registerInBackground(o)
-		} else if err := n.serveOrLeaveOut(o, o.run(ctx, n.registerOST)); err != nil {
-			return err
-		}
+	if err := n.registerContested(ctx, contested); err != nil {
+		return err
 	}
 	for _, o := range slices.Backward(n.osts()) {
 		n.firstOST = o.name
@@ -146,25 +144,30 @@ func (n *Node) startOSS(ctx context.Context) error {
 	return n.checkAnyLeft()
 }
 
-// serveOrLeaveOut ends a start with the result of its registration.
-func (n *Node) serveOrLeaveOut(o *oss, err error) error {
-	if err == nil {
-		n.serveOST(o)
+// registerContested lets OSTs that another process seems to serve wait for their places, all at once. It waits with them
+// only while the node has nothing to serve.
+func (n *Node) registerContested(ctx context.Context, contested []*oss) error {
+	ended := make(chan struct{}, len(contested))
+	for _, o := range contested {
+		o.home.turn.Lock()
+		n.wait.Go(func() {
+			defer o.home.turn.Unlock()
+			if err := o.run(n.ctx, n.registerOST); err == nil {
+				n.serveOST(o)
+				n.link.reportSoon()
+				n.saveDiskRecords(o.diskRecord())
+			} else if n.ctx.Err() == nil {
+				n.takeOffline(o, err)
+			}
+			ended <- struct{}{}
+		})
 	}
-	return n.leaveOut(o, err)
-}
-
-// registerInBackground waits for the place of an OST that another process seems to serve, while the rest of the node runs.
-func (n *Node) registerInBackground(o *oss) {
-	o.home.turn.Lock()
-	n.wait.Go(func() {
-		defer o.home.turn.Unlock()
-		if err := o.run(n.ctx, n.registerOST); err == nil {
-			n.serveOST(o)
-			n.link.reportSoon()
-			n.saveDiskRecords(o.diskRecord())
-		} else if n.ctx.Err() == nil {
-			n.takeOffline(o, err)
+	for left := len(contested); left > 0 && n.o.Config.MDTs()+len(n.osts()) == 0; left-- {
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return ctx.Err()
 		}
-	})
+	}
+	return nil
 }
