@@ -2,8 +2,8 @@ package server
 
 import "os"
 
-// PoseAsAnotherProcess holds for the nodes that start before end. The test must not be parallel.
-func PoseAsAnotherProcess() (end func()) {
-	processID = os.Getppid
-	return func() { processID = os.Getpid }
+// AsAnotherProcess makes the MGS take a node for one of another process.
+func AsAnotherProcess(o Options) Options {
+	o.pid = os.Getppid()
+	return o
 }

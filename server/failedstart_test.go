@@ -149,21 +149,21 @@ func TestReplicaReturnsAfterItsCertificateHasExpired(t *testing.T) {
 }
 
 func TestContestedOSTDoesNotDelayItsSiblings(t *testing.T) {
+	t.Parallel()
 	address := freePort(t)
 	start(t, options(config.Config{HostMGS: true, Listen: address, Targets: targets(t.TempDir(), config.MDT)}))
-	startOSS := func(dirs ...config.Target) (*server.Node, func()) {
-		return start(t, options(config.Config{MGS: []string{address}, Listen: freePort(t), Targets: dirs}))
+	oss := func(dirs ...config.Target) server.Options {
+		return options(config.Config{MGS: []string{address}, Listen: freePort(t), Targets: dirs})
 	}
 	dirs := targets(t.TempDir(), config.OST, config.OST, config.OST)
 	original, sibling, clone := dirs[0], dirs[1], dirs[2]
-	_, stop := startOSS(original, sibling)
+	_, stop := start(t, oss(original, sibling))
 	stop()
 	if err := os.CopyFS(clone.Dir, os.DirFS(original.Dir)); err != nil {
 		t.Fatal(err)
 	}
-	_, stop = startOSS(original)
-	defer server.PoseAsAnotherProcess()()
-	n, _ := startOSS(clone, sibling)
+	_, stop = start(t, oss(original))
+	n, _ := start(t, server.AsAnotherProcess(oss(clone, sibling)))
 	if served := n.DataDirs(); len(served) != 1 || served[firstOST] != "" {
 		t.Fatalf("the server has %v", served)
 	}

@@ -26,12 +26,12 @@ func isFormatted(dir string) bool {
 }
 
 func (n *Node) diskMemory() disks.Memory {
-	m := disks.Memory{StateDir: n.o.StateDir}
+	m := disks.Memory{StateDir: n.o.StateDir, Prober: &n.prober}
 	for _, t := range n.o.Config.Targets {
 		m.AllDirs = append(m.AllDirs, t.Dir)
 	}
 	for _, dir := range n.SoundDirs() {
-		if disks.Responds(dir) && isFormatted(dir) {
+		if n.prober.Responds(dir) && isFormatted(dir) {
 			m.DataDirs = append(m.DataDirs, dir)
 		}
 	}

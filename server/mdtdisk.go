@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/server/mgs"
@@ -52,7 +51,7 @@ func (n *Node) restartMDT(ctx context.Context, replace bool) error {
 }
 
 func (n *Node) restartReplica(ctx context.Context, replace bool) error {
-	if !disks.Responds(n.o.Config.Targets[0].Dir) {
+	if !n.prober.Responds(n.o.Config.Targets[0].Dir) {
 		return replica.ErrDiskHangs
 	}
 	old := n.group()
@@ -88,7 +87,7 @@ func (n *Node) startReplicaLater() {
 		case <-n.ctx.Done():
 			return
 		}
-		if !disks.Responds(n.o.Config.Targets[0].Dir) || n.group().Offline() != replica.ErrHungAtStart {
+		if !n.prober.Responds(n.o.Config.Targets[0].Dir) || n.group().Offline() != replica.ErrHungAtStart {
 			continue
 		}
 		if err := n.restartMDT(n.ctx, false); err != nil && !errors.Is(err, replica.ErrDiskHangs) {
@@ -108,7 +107,7 @@ func (n *Node) checkReplicaDisk() error {
 		return nil
 	}
 	t := c.Targets[0]
-	if !disks.Responds(t.Dir) {
+	if !n.prober.Responds(t.Dir) {
 		return replica.ErrHungAtStart
 	}
 	if _, err := os.ReadDir(filepath.Join(t.Dir, replica.DirName)); watchdog.IsDiskError(err) {

@@ -41,6 +41,8 @@ type Options struct {
 	Answer mgc.Answer
 	// StateDir is where the host remembers which disks the targets are on. If it is empty, only the targets remember each other.
 	StateDir string
+
+	pid int // lets a test pose as another process
 }
 
 // Node is one process's targets.
@@ -73,6 +75,7 @@ type Node struct {
 	firstOST string
 	started  chan struct{} // closed when Start succeeds
 	files    disks.Writer
+	prober   disks.Prober
 	// What the targets share: the bounds of the memory of locks, and of that of cached objects.
 	locks   *lockd.Shared
 	objects *target.Budget
@@ -100,7 +103,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		host = "unknown"
 	}
 	n := &Node{
-		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, processID()), domain: cmp.Or(o.Config.FailureDomain, host),
+		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, cmp.Or(o.pid, os.Getpid())), domain: cmp.Or(o.Config.FailureDomain, host),
 		targets: make(map[string]rpc.Target), failed: make(chan error, 1), plan: schedule{changed: make(chan struct{}, 1), want: o.Config.Backups},
 		ostDirs: ostDirsOf(&o.Config), opened: make(map[string]*oss), started: make(chan struct{}),
 	}
@@ -139,9 +142,6 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	close(n.started)
 	return n, nil
 }
-
-// processID tells the MGS one server of a host from another. Tests replace it.
-var processID = os.Getpid
 
 // closeTime bounds the stop of a node that did not start.
 const closeTime = 5 * time.Second

@@ -13,7 +13,6 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -180,7 +179,7 @@ func (n *Node) startLater(failed *oss) {
 		}
 	}
 	d := failed.home
-	for ready := false; !ready; ready = disks.Responds(d.dir) && !errors.Is(boltdev.CheckRoom(d.dir), syscall.ENOSPC) {
+	for ready := false; !ready; ready = n.prober.Responds(d.dir) && !errors.Is(boltdev.CheckRoom(d.dir), syscall.ENOSPC) {
 		select {
 		case <-time.After(reportEvery):
 		case <-n.ctx.Done():

@@ -17,7 +17,6 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/server/authority"
 	"github.com/strakefs/strake/server/config"
@@ -75,7 +74,7 @@ func (n *Node) setGroup(g *replica.Group) {
 
 func (n *Node) hasFormattedOST() bool {
 	return slices.ContainsFunc(n.o.Config.Targets, func(t config.Target) bool {
-		return t.Kind == config.OST && disks.Responds(t.Dir) && boltdev.IsDataDir(t.Dir)
+		return t.Kind == config.OST && n.prober.Responds(t.Dir) && boltdev.IsDataDir(t.Dir)
 	})
 }
 

@@ -86,6 +86,7 @@ func (n *Node) stopTarget(ctx context.Context, name string) (string, error) {
 
 // startTarget returns when the target in a data directory of the configuration serves, with a sentence for the administrator.
 func (n *Node) startTarget(ctx context.Context, dir string, replace bool) (string, error) {
+	n.prober.Forget(dir)
 	if n.o.Config.MDTs() > 0 && dir == disks.Absolute(n.o.Config.Targets[0].Dir) {
 		return n.mdtName() + " is started", n.restartMDT(ctx, replace)
 	}

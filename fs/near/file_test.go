@@ -51,3 +51,26 @@ func TestColdReadsGoPastTheCache(t *testing.T) {
 		t.Errorf("after Close: %v", err)
 	}
 }
+
+func TestCachedReadEndsWithTheFile(t *testing.T) {
+	host, err := os.CreateTemp(t.TempDir(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := NewFile(host)
+	defer f.Close()
+	if _, err := host.WriteString("cached"); err != nil {
+		t.Fatal(err)
+	}
+	b := make([]byte, 10)
+	n, err := f.ReadCachedAt(b, 1)
+	if errors.Is(err, unix.EOPNOTSUPP) {
+		t.Skip("needs RWF_NOWAIT")
+	}
+	if err != io.EOF || string(b[:n]) != "ached" {
+		t.Errorf("read %q, %v", b[:n], err)
+	}
+	if n := testing.AllocsPerRun(10, func() { _, _ = f.ReadCachedAt(b, 0) }); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}

@@ -66,13 +66,14 @@ func uuidOf(device uint64) string {
 
 // SamePath reports whether two paths lead to one place, which need not exist.
 func SamePath(a, b string) bool {
-	return Absolute(a) == Absolute(b) || Resolved(a) == Resolved(b)
+	var p Prober
+	return Absolute(a) == Absolute(b) || p.Resolved(a) == p.Resolved(b)
 }
 
 // Resolved is Absolute without symbolic links, unless the disk hangs. The directory need not exist.
-func Resolved(dir string) string {
+func (p *Prober) Resolved(dir string) string {
 	dir = Absolute(dir)
-	if !Responds(dir) {
+	if !p.Responds(dir) {
 		return dir
 	}
 	return resolve(dir, maxLinks)
@@ -109,9 +110,9 @@ func resolve(path string, links int) string {
 }
 
 // paths returns a directory's path as given and, if that differs, without symbolic links. Both count, since a link may be on the missing disk.
-func paths(dir string) []string {
+func (p *Prober) paths(dir string) []string {
 	dir = Absolute(dir)
-	return slices.Compact([]string{dir, Resolved(dir)})
+	return slices.Compact([]string{dir, p.Resolved(dir)})
 }
 
 type anchor struct {

@@ -32,6 +32,8 @@ type Memory struct {
 	DataDirs []string
 	// AllDirs also has those that are offline. Save keeps their records.
 	AllDirs []string
+	// Prober may be nil.
+	Prober *Prober
 }
 
 func (m Memory) hostDir() string { return filepath.Join(m.StateDir, "targets") }
@@ -42,7 +44,7 @@ func (m Memory) hostFile(dir string) string {
 
 // Find returns the record of a data directory, unless there is none or it is void.
 func (m Memory) Find(dir string) (Record, bool) {
-	for _, path := range slices.Backward(paths(dir)) { // Every start renews the record of the resolved path.
+	for _, path := range slices.Backward(m.Prober.paths(dir)) { // Every start renews the record of the resolved path.
 		if r, ok := m.findPath(path); ok {
 			return r, true
 		}
@@ -72,7 +74,7 @@ func (m Memory) Save(targets ...Record) error {
 	var errs []error
 	for _, r := range targets {
 		r.On = Of(r.Dir)
-		for _, r.Dir = range paths(r.Dir) {
+		for _, r.Dir = range m.Prober.paths(r.Dir) {
 			below := r.On.Mount
 			if below == "/" {
 				below = r.Dir
@@ -86,7 +88,7 @@ func (m Memory) Save(targets ...Record) error {
 	}
 	for _, dir := range m.AllDirs {
 		if r, ok := m.Find(dir); ok && !slices.ContainsFunc(targets, func(t Record) bool { return t.Dir == dir }) {
-			for _, r.Dir = range paths(dir) {
+			for _, r.Dir = range m.Prober.paths(dir) {
 				all = append(all, r)
 			}
 		}

@@ -11,14 +11,22 @@ import (
 // respondPatience is how long a disk may take to list a directory.
 const respondPatience = 3 * time.Second
 
-// unanswered has the directories whose listing has outlasted respondPatience and still runs.
-var unanswered sync.Map
+// Prober finds disks that hang. Each costs it one wait and one thread, however often it is asked. The zero value is ready,
+// and nil remembers nothing.
+type Prober struct {
+	unanswered sync.Map // the directories whose listing has outlasted respondPatience and still runs
+}
 
-// Responds reports whether a directory's disk answers reads, be it with an error. One that hangs costs the process one
-// wait and one thread, however often it is asked about afterwards.
-func Responds(dir string) bool {
+// Forget makes the next question about a directory reach the disk, which may be another one by now.
+func (p *Prober) Forget(dir string) { p.unanswered.Delete(Absolute(dir)) }
+
+// Responds reports whether a directory's disk answers reads, be it with an error.
+func (p *Prober) Responds(dir string) bool {
+	if p == nil {
+		p = new(Prober)
+	}
 	dir = Absolute(dir)
-	if _, hangs := unanswered.Load(dir); hangs {
+	if _, hangs := p.unanswered.Load(dir); hangs {
 		return false
 	}
 	done := make(chan struct{})
@@ -35,10 +43,10 @@ func Responds(dir string) bool {
 		case <-time.After(respondPatience / steps):
 		}
 	}
-	unanswered.Store(dir, nil)
+	p.unanswered.Store(dir, nil)
 	go func() {
 		<-done
-		unanswered.Delete(dir)
+		p.unanswered.Delete(dir)
 	}()
 	return false
 }

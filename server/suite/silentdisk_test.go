@@ -121,6 +121,9 @@ func TestReplicaDiskHangsOnEveryCall(t *testing.T) {
 	disk.hang()
 	survives("before the swap")
 	g.ctl(h, "target_stop", "strake-MDT0000")
+	if out, err := g.lctlOf(t, []string{h.name}, "target_start", h.dir); err == nil || !strings.Contains(out, "umount -l") {
+		t.Errorf("target_start on the disk that hangs: %v: %s", err, out)
+	}
 	must(t, unix.Unmount(disk.Dir, unix.MNT_DETACH))
 	g.ctl(h, "target_start", h.dir, "--replace")
 	g.whole()

@@ -19,7 +19,6 @@ import (
 	"github.com/shirou/gopsutil/v4/net"
 
 	"github.com/strakefs/strake/fs/stats"
-	"github.com/strakefs/strake/internal/disks"
 )
 
 // registerNames registers what names the host; what the host does not tell is left out.
@@ -163,7 +162,7 @@ func wholeDisks() ([]string, error) {
 func (s *Sampler) sampleDataDirs(ctx context.Context) error {
 	var errs []error
 	for _, dir := range s.opts.DataDirs {
-		if !disks.Responds(dir) {
+		if !s.prober.Responds(dir) {
 			errs = append(errs, fmt.Errorf("metrics: data folder %s: its disk hangs", dir))
 			continue
 		}

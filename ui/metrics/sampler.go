@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/disks"
 )
 
 // maxDevices bounds the disks and the network interfaces that are shown each: a machine
@@ -30,6 +31,7 @@ type SamplerOptions struct {
 
 // Sampler measures the host in one goroutine. Make it with [StartSampler].
 type Sampler struct {
+	prober disks.Prober
 	opts   SamplerOptions
 	cancel context.CancelFunc
 	done   chan struct{}

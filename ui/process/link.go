@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/mgc"
-	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
 )
@@ -138,7 +137,7 @@ func (p *Process) self() (dash.Self, bool) {
 // secretDir is where the dashboard's secrets are: the first data folder that does not hang, or where a client keeps its configuration.
 func (p *Process) secretDir() string {
 	if len(p.cfg.Targets) > 0 {
-		first := slices.IndexFunc(p.cfg.Targets, func(t config.Target) bool { return disks.Responds(t.Dir) })
+		first := slices.IndexFunc(p.cfg.Targets, func(t config.Target) bool { return p.prober.Responds(t.Dir) })
 		return p.cfg.Targets[max(first, 0)].Dir
 	}
 	if err := os.MkdirAll(saveDir, 0o700); err != nil {
@@ -150,7 +149,7 @@ func (p *Process) secretDir() string {
 // homePath is where the process of the MGS keeps a file of the dashboard; empty in any other, and if its disk hangs.
 func (p *Process) homePath(name string) string {
 	for _, t := range p.cfg.Targets {
-		if t.Kind == config.MDT && p.cfg.HostMGS && disks.Responds(t.Dir) {
+		if t.Kind == config.MDT && p.cfg.HostMGS && p.prober.Responds(t.Dir) {
 			return filepath.Join(t.Dir, name)
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -27,7 +26,7 @@ func (p *Process) startParam() {
 		o.Obey, o.Group = p.obey, group{p}
 	}
 	for _, t := range p.cfg.Targets {
-		o.Data = append(o.Data, disks.Resolved(t.Dir))
+		o.Data = append(o.Data, p.prober.Resolved(t.Dir))
 	}
 	if p.cfg.Base != "" {
 		o.Data = append(o.Data, kernelPath(p.cfg.Base))
@@ -55,7 +54,7 @@ func stacks(string) (string, error) {
 func (p *Process) dataFolders() string {
 	var dirs []string
 	for _, t := range p.cfg.Targets {
-		dirs = append(dirs, disks.Resolved(t.Dir))
+		dirs = append(dirs, p.prober.Resolved(t.Dir))
 	}
 	return strings.Join(dirs, "\n")
 }

@@ -45,6 +45,7 @@ type Process struct {
 	names   owners.Cache
 	first   atomic.Pointer[fs.Mount] // of mounts, for who asks while they start
 	gone    chan struct{}            // closed when every mount is gone
+	prober  disks.Prober
 }
 
 // closeLimit bounds the stop of what had started when a later part could not.
