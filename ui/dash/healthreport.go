@@ -67,20 +67,21 @@ const reconnectTime = 12 * time.Second
 // it; one more for each client would bury everything else.
 func clientsBeside(v clientsView, targets []targetView) health {
 	down := map[string]bool{}
-	recent := func(sinceMs int64) bool { return v.AtMs-sinceMs < reconnectTime.Milliseconds() }
 	for i := range targets {
 		t := &targets[i]
 		serves := t.State == StateActive || t.State == StateFull
-		down[t.Name] = t.down() || t.excused() || !serves || recent(t.SinceMs)
+		justBack := v.AtMs-t.SinceMs < reconnectTime.Milliseconds()
+		down[t.Name] = t.down() || t.excused() || !serves || justBack
 	}
-	explained := func(b importView, reportAgeMs int64) bool {
+	explained := func(b importView) bool {
 		isDown, exists := down[b.Target]
 		removed := !exists && b.Target != "MGS"
-		return isDown || removed || recent(b.LostMs+reportAgeMs) || strings.HasPrefix(b.State, "REPLAY")
+		brief := b.LostMs > 0 && b.LostMs < reconnectTime.Milliseconds()
+		return isDown || removed || brief || strings.HasPrefix(b.State, "REPLAY")
 	}
 	for i := range v.Clients {
 		c := &v.Clients[i]
-		c.Broken = slices.DeleteFunc(slices.Clone(c.Broken), func(b importView) bool { return explained(b, c.AgeMs) })
+		c.Broken = slices.DeleteFunc(slices.Clone(c.Broken), explained)
 	}
 	return judgeClients(&v)
 }

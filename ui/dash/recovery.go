@@ -97,7 +97,7 @@ type importView struct {
 	Tone       string `json:"tone"`
 	Active     bool   `json:"active"`
 	SinceMs    int64  `json:"since"`
-	LostMs     int64  `json:"lost,omitempty"` // when the connection was lost; SinceMs moves with each retry
+	LostMs     int64  `json:"lost,omitempty"` // for how long it has had no connection; SinceMs moves with each retry
 	Address    string `json:"address,omitempty"`
 	Error      string `json:"error,omitempty"`
 	Reconnects int64  `json:"reconnects"`
@@ -267,14 +267,16 @@ func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Tim
 		case "rpcs_in_flight":
 			i.InFlight = n
 		case "lost_ms":
-			i.LostMs, _ = strconv.ParseInt(e.Text(), 10, 64)
+			if at, _ := strconv.ParseInt(e.Text(), 10, 64); at != 0 {
+				i.LostMs = now.UnixMilli() - at
+			}
 		case "replay_requests":
 			i.Replay = &n
 		}
 		return nil
 	})
-	if i.State != stateFull && i.LostMs == 0 { // It has connected since its state was read.
-		i.LostMs = now.UnixMilli()
+	if i.State != stateFull {
+		i.LostMs = max(i.LostMs, 1) // 0 is from a client that is too old to tell.
 	}
 	v.mu.Lock()
 	seen := v.entered[base]
