@@ -171,7 +171,10 @@ func (w *withdrawal) readable(file *HealFile) (objects []*wirepb.OutdatedObject)
 			name := &wirepb.Object{
 				Group: c.Object.Group, Id: c.Object.ID, OwnerSeq: uint64(file.FID.Seq), OwnerOid: file.FID.OID, Stripe: uint32(c.Index),
 			}
-			size := component.ObjectExtent(c.Index, extent.Extent{End: file.Size}).End
+			size := uint64(extent.EOF) // for a size that is not known
+			if file.SizeValid && !file.Writers {
+				size = component.ObjectSize(c.Index, file.Size)
+			}
 			objects = append(objects, &wirepb.OutdatedObject{Object: name, Size: size})
 		}
 	}

@@ -68,6 +68,7 @@ type keeper struct {
 // loadKept reads the mode.
 func (s *Set) loadKept() error {
 	var bad error
+	s.keep.kept = nil
 	err := s.o.Device.Scan(env.New(), s.o.Tables.Kept, nil, nil, func(k, v []byte) bool {
 		switch {
 		case len(v) != keptSize || v[0] != recordVersion || len(k) != 4 && len(k) != 12:
@@ -217,11 +218,13 @@ func (s *Set) KeptRanges() []Kept {
 }
 
 // remember stores a range, in place of one with the same beginning.
-func (s *Set) remember(r Kept) error {
+func (s *Set) remember(r Kept) error { return s.putKept(r, keptValue(r)) }
+
+func keptValue(r Kept) []byte {
 	v := make([]byte, keptSize)
 	v[0] = recordVersion
 	binary.BigEndian.PutUint64(v[8:], r.Last)
-	return s.putKept(r, v)
+	return v
 }
 
 // Forget stops keeping a range, and leaves its objects as they are.

@@ -41,7 +41,7 @@ func (o *OSP) survey(ctx context.Context) error {
 		if err := s.remember(r); err != nil {
 			return fmt.Errorf("objects that are kept: %w", err)
 		}
-		// If a crash lost the record, the replay of a later create would have the whole range destroyed.
+		// If a crash lost the record, the replay of a later create would pass over a range that may be too long to keep.
 		if err := s.o.Device.WaitCommitted(ctx, s.o.Device.Last()); err != nil {
 			return err
 		}

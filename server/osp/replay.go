@@ -94,21 +94,23 @@ func (s *Set) lastUsed(e *env.Env, index layout.OSTIndex) (uint64, error) {
 	return binary.BigEndian.Uint64(v), nil
 }
 
-// passedMax bounds the ids that one replay may pass over and have destroyed: more than an OST makes ahead.
+// passedMax bounds the ids that one replay may pass over and keep: more than an OST makes ahead.
 const passedMax = 32768
 
 // passOver puts into tx what follows from a replay's use of the object of st, when ids up to top were used before. Ids that are passed over belong to creates
-// that may not come any more, of clients that are lost: each gets a record in the destroy log, which a replay that comes all the same takes out again.
-// Records are not sent before recovery has ended. After a restore nothing is destroyed.
+// that may not come any more, of clients that are lost: each is kept as an orphan, until a replay comes for it all the same.
+// RecoveryEnded reads what is left, and those without data are then destroyed.
 func (s *Set) passOver(tx *store.Tx, e *env.Env, st layout.Stripe, top uint64) {
-	id, table := st.Object.ID, s.o.Tables.Destroy
+	id, table := st.Object.ID, s.o.Tables.Kept
 	switch {
 	case s.keeps():
 	case id <= top:
-		tx.Delete(table, putLogKey(e.Alloc(logKeySize), st.OST, st.Object))
+		tx.Delete(table, keptKey(Kept{OST: st.OST, First: id}))
+		tx.Delete(s.o.Tables.Destroy, putLogKey(e.Alloc(logKeySize), st.OST, st.Object)) // An older MDT may have begun this recovery.
 	case id-top-1 <= passedMax:
-		for st.Object.ID = top + 1; st.Object.ID < id; st.Object.ID++ {
-			addDestroy(tx, e, table, st)
+		for passed := top + 1; passed < id; passed++ {
+			r := Kept{OST: st.OST, First: passed, Last: passed}
+			tx.Put(table, keptKey(r), keptValue(r))
 		}
 	}
 }

@@ -245,7 +245,14 @@ func (s *Set) SetOST(index layout.OSTIndex, addresses []string, active bool) err
 
 // RecoveryEnded lets the set clean up orphans and make objects. Call it once every replayed create has come; the objects
 // above the highest id used then are destroyed if they are empty, and kept otherwise.
-func (s *Set) RecoveryEnded() { s.recoverOnce.Do(func() { close(s.recovered) }) }
+func (s *Set) RecoveryEnded() {
+	s.recoverOnce.Do(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.keep.bad = errors.Join(s.keep.bad, s.loadKept()) // Replays have changed the table.
+		close(s.recovered)
+	})
+}
 
 // watch returns a channel that is closed at the next change.
 func (s *Set) watch() <-chan struct{} {

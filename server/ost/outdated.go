@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
@@ -45,9 +46,19 @@ func (o *OST) markOutdated(e *env.Env, m *wirepb.OutdatedObject) error {
 		return err
 	}
 	if !there {
-		if err := o.recordMissing(e, ob, Object{Owner: owner, Stripe: m.Object.Stripe, Size: m.Size}); err != nil {
+		missing := Object{Owner: owner, Stripe: m.Object.Stripe}
+		if m.Size != extent.EOF {
+			missing.Size = m.Size
+		}
+		if err := o.recordMissing(e, ob, missing); err != nil {
 			return err
 		}
+		if _, err := o.load(e, ob); err != nil { // That lists it as missing.
+			return err
+		}
+	}
+	if ob.showsNothingOld(m.Size) {
+		return nil
 	}
 	err = o.editRecord(e, ob, func(r *record) {
 		r.outdated = true
@@ -57,6 +68,15 @@ func (o *OST) markOutdated(e *env.Env, m *wirepb.OutdatedObject) error {
 	_ = o.refuseOutdated(ob) // for the list of damaged files
 	o.locks.Namespace().DropLVB(ldlm.ObjectRes(id))
 	return err
+}
+
+// showsNothingOld reports whether the object has the right size and no byte that could be read. It can then be overwritten like any other.
+func (ob *object) showsNothingOld(size uint64) bool {
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
+	remade := ob.rec.adopted && ob.rec.lostFile && ob.rec.upTo == 0 // by a repair, and not written since
+	empty := size == 0 || ob.h == (noFile{})
+	return remade || (empty && uint64(ob.size.Load()) == size)
 }
 
 // editRecord changes an object's record and publishes it. Precondition: ob.io is held.

@@ -22,7 +22,7 @@ import (
 // same, and answers them.
 func (p *Process) startDash() error {
 	l := newLink(p)
-	v := &viewer{p: p, link: l, since: make(map[string]state)}
+	v := &viewer{p: p, link: l, started: time.Now(), since: make(map[string]state)}
 	o := dash.Options{
 		Registry: p.stats, Log: p.log, Listen: cmp.Or(p.cfg.HTTP, dash.NoListener), Hosts: p.cfg.HTTPHosts, CertFile: p.cfg.HTTPCert, KeyFile: p.cfg.HTTPKey,
 		Dir: p.secretDir(), HistoryPath: p.homePath("history"), EventsPath: p.homePath("events"), Self: p.self, Link: l,
@@ -77,9 +77,10 @@ func (p *Process) startSampler() error {
 
 // viewer turns the MGS's view into the dashboard's.
 type viewer struct {
-	p    *Process
-	link *link
-	mu   sync.Mutex
+	p       *Process
+	link    *link
+	started time.Time
+	mu      sync.Mutex
 	// since remembers when each target entered its state, as seen from here. guarded by mu
 	since map[string]state
 }
@@ -159,6 +160,8 @@ func (v *viewer) target(t *wirepb.Target) dash.Target {
 		from := time.Now()
 		if d.State == dash.StateUnreachable {
 			from = from.Add(-d.Age) // nobody may have looked when it went
+		} else if d.State == dash.StateActive && have.word == "" {
+			from = v.started // The first look is no sign that it has just returned.
 		}
 		v.since[d.Name] = state{word: d.State, from: from}
 	}
