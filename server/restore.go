@@ -45,6 +45,15 @@ func (m *mds) takeNote(ctx context.Context) error {
 		return nil
 	}
 	_, at := mdsSpecs()
+	var err error
+	if damage, damaged := dev.RolledBack(); damaged && t == nil && damage == note {
+		err = osp.AllowLostCommits(dev, osp.TablesAt(at.logs), note.Transno)
+	} else {
+		err = osp.AllowTakeover(dev, osp.TablesAt(at.logs))
+	}
+	if err != nil {
+		return err
+	}
 	if err := mdt.PrepareRestored(ctx, dev, mdt.TablesAt(0), at.clients, osp.TablesAt(at.logs), note.Made); err != nil {
 		return err
 	}

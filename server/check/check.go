@@ -52,6 +52,9 @@ func (s *Set) Check(ctx context.Context, o Options) (Summary, error) {
 	if err := s.mayRepair(); o.Repair && err != nil {
 		return Summary{}, err
 	}
+	if err := s.refuseOutdatedMDT(); o.Repair && err != nil {
+		return Summary{}, err
+	}
 	if o.Settle == 0 {
 		o.Settle = 1500 * time.Millisecond
 	}

@@ -154,7 +154,7 @@ func (s *Set) rebuildMDT(ctx context.Context) error {
 	if err == nil {
 		err = db.commit(ctx, tx)
 	}
-	note, pending, _ := db.setBack()
+	note, pending, damaged := db.setBack()
 	if err != nil || !pending {
 		return err
 	}
@@ -162,6 +162,14 @@ func (s *Set) rebuildMDT(ctx context.Context) error {
 		if i.finding.Kind == KindRollback {
 			i.finding.Done = "treated as a restore: see lctl restored"
 		}
+	}
+	if damaged {
+		err = osp.AllowLostCommits(dev, t.osp, note.Transno)
+	} else {
+		err = osp.AllowTakeover(dev, t.osp)
+	}
+	if err != nil {
+		return err
 	}
 	if err := mdt.PrepareRestored(ctx, dev, t.mdt, t.clients, t.osp, note.Made); err != nil {
 		return err

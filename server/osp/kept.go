@@ -35,7 +35,6 @@ func MarkRestored(tx *store.Tx, t Tables, made time.Time) {
 	v[0] = recordVersion
 	binary.BigEndian.PutUint64(v[8:], uint64(made.Unix()))
 	tx.Put(t.Kept, keptMode, v)
-	putRestore(tx, t.Incarnations)
 }
 
 // Kept is a range of objects of one OST that no file is known for.

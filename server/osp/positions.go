@@ -22,7 +22,7 @@ import (
 // The table of incarnations has the MDT's own incarnation.History, and these records, with big-endian numbers:
 //
 //	OST index (4)   the OST's incarnation (8) and transno (8), and the MDT's restore when it stored them (8)
-//	"restore"       a random number for the MDT's last restore or force (8)
+//	"restore"       the time of the MDT's last restore or force, in Unix nanoseconds (8)
 //	"outdated"      the name of an OST that has seen a later MDT
 const (
 	restoreKey      = "restore"
@@ -68,11 +68,28 @@ func DescribeIncarnation(k, v []byte) (name, text string, err error) {
 	return "", "", fmt.Errorf("osp: a record of incarnations of %d and %d bytes", len(k), len(v))
 }
 
-// putRestore adds to tx that the MDT may take over its OSTs, whatever later MDT they have seen.
-func putRestore(tx *store.Tx, table store.Table) {
+// AllowTakeover publishes that the MDT may take over its OSTs, whatever later MDT they have seen. Only a restore or a force may call it.
+func AllowTakeover(dev store.Device, t Tables) error {
+	tx := dev.Begin(env.New())
 	// The time names it, so that an OST which the backup does not know can tell the later of two restores.
-	tx.Put(table, []byte(restoreKey), binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
-	tx.Delete(table, []byte(outdatedKey))
+	tx.Put(t.Incarnations, []byte(restoreKey), binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano())))
+	tx.Delete(t.Incarnations, []byte(outdatedKey))
+	_, err := target.Publish(dev, tx)
+	return err
+}
+
+// AllowLostCommits publishes that damage has cost the MDT its commits after last. OSTs may have seen those, which are of that start or the next.
+func AllowLostCommits(dev store.Device, t Tables, last store.Transno) error {
+	tx := dev.Begin(env.New())
+	incarnation.PutFloor(tx, t.Incarnations, (uint64(last)>>store.CountBits+2)<<store.CountBits)
+	_, err := target.Publish(dev, tx)
+	return err
+}
+
+// Misses reports whether a stopped MDT is surely older than what an OST has seen of it, and was not restored since.
+func Misses(dev store.Device, t Tables, seen incarnation.MDT) bool {
+	p, err := loadPositions(dev, t.Incarnations)
+	return err == nil && !p.history.Damaged && p.restore <= seen.Restore && !p.history.Contains(seen.Position)
 }
 
 // positions keeps the MDT's history and the OSTs' positions on the MDT's device: see package incarnation.
@@ -121,7 +138,7 @@ func (p *positions) proof(ost layout.OSTIndex, challenge incarnation.Position, r
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at, known := p.seen[ost]
-	proof := &wirepb.Proof{Mdt: p.own.Wire(), Ost: at.Wire(), Restore: p.restore, TakesOver: restoring}
+	proof := &wirepb.Proof{Mdt: p.own.Wire(), Ost: at.Wire(), Restore: p.restore, TakesOver: restoring && p.restore != 0}
 	if known {
 		proof.TakesOver = p.restore != 0 && at.restore != p.restore
 	}

@@ -109,7 +109,7 @@ func (o *OSP) proof() *wirepb.Proof {
 // checkVerdict returns an error if the OST's verdict on the proof forbids the connection.
 func (o *OSP) checkVerdict(r *wirepb.ConnectReply) error {
 	s := o.set
-	if s.positions == nil || r.FencedBy != 0 {
+	if s.positions == nil {
 		return nil
 	}
 	switch r.Verdict {
@@ -118,7 +118,7 @@ func (o *OSP) checkVerdict(r *wirepb.ConnectReply) error {
 		return status.Errorf(status.Again, "%s asks whether %s is current", o.name, s.o.Name)
 	case wirepb.ConnectReply_MDT_OUTDATED, wirepb.ConnectReply_MDT_DUPLICATE:
 		return status.Errorf(status.Stale, "%v", o.giveWay(r.Verdict))
-	case wirepb.ConnectReply_NONE:
+	case wirepb.ConnectReply_NONE: // Before its epoch is believed.
 		if err := s.CheckUnproven(o.index); err != nil {
 			return err
 		}

@@ -86,7 +86,7 @@ func (o *OST) connectMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 	others := slices.DeleteFunc(o.t.Exports(), func(x *target.Export) bool {
 		return x.Kind != rpc.KindMDT || peerOf(x).group != r.Group || x.UUID == [16]byte(r.Uuid)
 	})
-	decision, err := o.judgeMDT(ctx, r, others)
+	decision, err := o.checkMDT(ctx, r, others)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -102,7 +102,7 @@ func (o *OST) connectMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 	}
 	next, ok := old.admit(r, slices.ContainsFunc(others, (*target.Export).Connected))
 	if !ok {
-		return o.refuseMDT(old, r)
+		return o.refuseMDT(old, r, decision)
 	}
 	if next != old {
 		tx := o.o.Device.Begin(env.New())
@@ -121,7 +121,7 @@ func (o *OST) connectMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 func (o *OST) loadFence(r *wirepb.ConnectRequest, d incarnation.Decision) (Fence, error) {
 	key := fenceKey(r.Group)
 	v, err := o.o.Device.Get(env.New(), tableMeta, key)
-	if d.Forked || errors.Is(err, store.ErrNotFound) {
+	if d.IgnoreEpoch || errors.Is(err, store.ErrNotFound) {
 		return Fence{}, nil
 	}
 	if err != nil && !errors.Is(err, store.ErrDamaged) {
@@ -153,12 +153,12 @@ func (o *OST) isLatest(r *wirepb.ConnectRequest, d incarnation.Decision) bool {
 }
 
 // refuseMDT replies to an MDT that f keeps out. An error carries only text, so an MDT that knows epochs gets a reply with the OST's.
-func (o *OST) refuseMDT(f Fence, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
+func (o *OST) refuseMDT(f Fence, r *wirepb.ConnectRequest, d incarnation.Decision) (rpc.Session, *wirepb.ConnectReply, error) {
 	if r.Epoch == 0 {
 		return nil, nil, status.Errorf(status.Refused,
 			"%s serves an MDT of a newer version: upgrade this MDS, or shrink the other to one replica, restart and stop it, and restart this one", o.o.Name)
 	}
-	return fencedSession{}, &wirepb.ConnectReply{Features: uint64(wire.FeatureFence), FencedBy: f.Epoch}, nil
+	return fencedSession{}, &wirepb.ConnectReply{Features: uint64(wire.FeatureFence), FencedBy: f.Epoch, Verdict: d.Verdict}, nil
 }
 
 // fencedSession is the rpc.Session of an MDT that was refused, until that closes the connection.

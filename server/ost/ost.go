@@ -229,7 +229,7 @@ func (s *OST) serve() (err error) {
 		s.locks.Close()
 		return err
 	}
-	s.standing.begin(s.t.Instance(), s.start)
+	s.standing.begin(s.t.Instance(), s.t.Previous(), s.start)
 	s.openNear()
 	s.o.Memory.Join(&s.cache)
 	s.register()

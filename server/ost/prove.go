@@ -58,8 +58,8 @@ func isReplicated(r *wirepb.ConnectRequest) bool {
 	return wire.Features(r.Features).Has(wire.FeatureFence)
 }
 
-// judgeMDT decides on the proof in an MDT's CONNECT. others are the exports of other starts of that MDT.
-func (o *OST) judgeMDT(ctx context.Context, r *wirepb.ConnectRequest, others []*target.Export) (d incarnation.Decision, err error) {
+// checkMDT decides on the proof in an MDT's CONNECT. others are the exports of other starts of that MDT.
+func (o *OST) checkMDT(ctx context.Context, r *wirepb.ConnectRequest, others []*target.Export) (d incarnation.Decision, err error) {
 	if r.Group != provingGroup {
 		return d, nil
 	}
@@ -69,7 +69,7 @@ func (o *OST) judgeMDT(ctx context.Context, r *wirepb.ConnectRequest, others []*
 		}
 		return d, err
 	}
-	d = o.standing.judge(r.Proof, isReplicated(r))
+	d = o.standing.checkProof(r.Proof, isReplicated(r))
 	// A group's leader needs no such test: only one replica can commit a new start.
 	if !d.Refuses() && !isReplicated(r) && !r.Proof.TakesOver && o.isPolled(ctx, others) {
 		d.Verdict = wirepb.ConnectReply_MDT_DUPLICATE
@@ -100,7 +100,7 @@ func (o *OST) acceptMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRe
 	if was.Rollback == 0 && o.standing.outdated.Load() {
 		o.announceOutdated("the MDT")
 	}
-	if was.historyLost && o.o.AwaitMDT {
+	if was.historyLost && o.o.AwaitMDT && !o.standing.outdated.Load() {
 		if err := o.skipLostHistory(ctx, 0); err != nil {
 			return nil, nil, err
 		}

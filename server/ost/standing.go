@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/incarnation"
 	"github.com/strakefs/strake/store"
@@ -27,7 +28,7 @@ type Standing struct {
 	Baseline uint64
 
 	mdt incarnation.MDT
-	// historyLost says that the database has lost records while the object files stayed. The OST then counts as current once.
+	// historyLost says that the database has lost records while the object files stayed. See standing.containsLocked.
 	historyLost bool
 }
 
@@ -65,6 +66,13 @@ func DecodeStanding(k, v []byte) (Standing, bool) {
 	return Standing{Rollback: number(v, 2), Baseline: number(v, 10), mdt: mdt, historyLost: v[1]&standingHistoryLost != 0}, true
 }
 
+// LastMDT returns the MDT that a stopped OST has served last, or the zero value if that cannot be read.
+func LastMDT(kv store.KV) incarnation.MDT {
+	v, _ := kv.Get(env.New(), tableMeta, []byte(standingKey))
+	s, _ := DecodeStanding([]byte(standingKey), v)
+	return s.mdt
+}
+
 // standing decides whether the OST may serve clients. It does no I/O after load; its mutex is taken last.
 type standing struct {
 	// outdated repeats whether state.Rollback is set, for requests. rolledBack stays set afterwards.
@@ -75,6 +83,7 @@ type standing struct {
 	history   incarnation.History // guarded by mu
 	self      uint64              // this incarnation; guarded by mu
 	connected incarnation.MDT     // the one that was accepted last; guarded by mu
+	previous  uint64              // the incarnation before it by the table of clients, or 0; guarded by mu
 	// offered is the next baseline, which counts once all writes that came before it are flushed; guarded by mu
 	offered uint64
 	// atStart is the baseline that this incarnation has found; guarded by mu
@@ -113,10 +122,11 @@ func (s *standing) unusedTransnos() uint64 {
 }
 
 // begin enters this incarnation, whose transnos lie above start.
-func (s *standing) begin(self, start uint64) {
+func (s *standing) begin(self, previous, start uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.self = self
+	s.previous = previous
 	s.history.Ends[self] = start
 	s.highest = max(s.highest, start)
 }
@@ -177,15 +187,22 @@ func (s *standing) outdateLocked() {
 	}
 }
 
-// judge decides on an MDT's proof, and changes nothing.
-func (s *standing) judge(proof *wirepb.Proof, replicated bool) incarnation.Decision {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	behind := !s.state.historyLost && !s.history.Contains(incarnation.FromWire(proof.Ost))
-	return incarnation.Judge(incarnation.Meeting{Proof: proof, Replicated: replicated, OSTBehind: behind, Last: s.state.mdt})
+// containsLocked reports whether the directory has been at p. If the history is lost, it is enough that p is of the directory's last start.
+func (s *standing) containsLocked(p incarnation.Position) bool {
+	_, known := s.history.Ends[p.Incarnation]
+	ranHere := known || p.Incarnation == s.previous || s.previous == 0
+	return s.history.Contains(p) || (s.state.historyLost && ranHere)
 }
 
-// accept takes note of an MDT that judge has not refused.
+// checkProof decides on an MDT's proof, and changes nothing.
+func (s *standing) checkProof(proof *wirepb.Proof, replicated bool) incarnation.Decision {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	behind := !s.containsLocked(incarnation.FromWire(proof.Ost))
+	return incarnation.Decide(incarnation.Meeting{Proof: proof, Replicated: replicated, OSTBehind: behind, Last: s.state.mdt})
+}
+
+// accept takes note of an MDT that checkProof has not refused.
 func (s *standing) accept(proof *wirepb.Proof, replicated bool, d incarnation.Decision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -217,15 +234,16 @@ func (s *standing) follow(mdt incarnation.Position, complete bool) {
 }
 
 // checkClient reports whether the history contains what a client has seen. A trusted client that has seen more of one of the history's
-// incarnations makes the directory outdated: the MDT learns of an OST's last commits only a second later.
+// incarnations makes the directory outdated: the MDT learns of an OST's last commits only a second later. That can be
+// this very incarnation, if a virtual machine was put back with its memory.
 func (s *standing) checkClient(seen incarnation.Position, trusted bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state.historyLost || s.history.Contains(seen) {
+	if s.containsLocked(seen) {
 		return true
 	}
 	_, known := s.history.Ends[seen.Incarnation]
-	plausible := known && seen.Incarnation != s.self && seen.Committed <= s.highest
+	plausible := known && seen.Committed>>store.CountBits <= s.highest>>store.CountBits
 	if trusted && plausible && !s.state.mdt.IsZero() && s.state.Rollback == 0 {
 		s.outdateLocked()
 	}

@@ -264,6 +264,12 @@ func TestMDTFromASnapshot(t *testing.T) {
 
 	m.client(t, 0).terminate(t)
 	mds.terminate(t)
+	oss := c.node(t, "oss0")
+	oss.terminate(t)
+	if out, _ := output("", c.toolBinary(t), "check", "--repair", "--data", refused, "--data", oss.data[0]); !strings.Contains(out, "nothing is repaired") {
+		t.Errorf("a repair with the outdated MDT: %s", out)
+	}
+	oss.again(t)
 	must(t, os.RemoveAll(mds.data[0]))
 	run(t, "", c.toolBinary(t), "restore", refused, "--data", mds.data[0])
 	must(t, c.startServers("mds"))
@@ -295,4 +301,38 @@ func TestFirstMDSFromBeforeItsReplicas(t *testing.T) {
 	awaitRefusal(t, first.node, "has seen a later state")
 	files.verify("old", "new", "newer")
 	g.join(first)
+}
+
+// TestCombinedHostFromBeforeItsReplicas: the old MDT raises the epoch of its own OST with each start, and the group still goes on.
+func TestCombinedHostFromBeforeItsReplicas(t *testing.T) {
+	needNamespaces(t)
+	d := &drill{newEmptyGroup(t, 4, 1), map[*replicaHost]string{}}
+	d.addHost()
+	first := d.members[0]
+	alone := snapshot(t, first.node, first.data[0])
+	for range 2 {
+		d.addHost()
+		d.whole()
+	}
+	d.startClients()
+	d.lfs(t, "setstripe", "-c", "-1", "-S", "64K", d.mnt)
+	files := versions{t: t, dir: d.mnt, last: map[string][]byte{}}
+	d.awaitGreen()
+	files.write("a", "b", "c")
+	d.awaitGreen()
+	connect := d.cutOff(t, first.name)
+	first.kill(t)
+	putBack(t, alone, first.data[0])
+	for range 5 {
+		first.terminate(t)
+		first.again(t)
+		first.said(t, "client connected", 1)
+	}
+	must(t, connect())
+	awaitRefusal(t, first.node, "is not the current one")
+	files.verify("a", "b", "c")
+	d.join(first)
+	d.awaitGreen()
+	files.verify("a", "b", "c")
+	verifyTree(t, d.cluster, d.mnt)
 }

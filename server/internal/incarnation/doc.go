@@ -19,5 +19,5 @@
 //
 // Invariant: an OST serves no request of an outdated MDT. Only a restore or a force lets an MDT take over OSTs that have seen a later one.
 //
-// Judge makes the decision. server/ost/standing.go and server/osp/prove.go are the two ends of the protocol.
+// Decide is the rule. server/ost/standing.go and server/osp/prove.go are the two ends of the protocol.
 package incarnation

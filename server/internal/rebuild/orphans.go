@@ -33,7 +33,7 @@ type Orphans struct {
 	Reattached uint64
 }
 
-// Orphans waits for nothing.
+// Orphans returns the result of the last scan, without waiting.
 func (h *Healer) Orphans() Orphans { return *h.orphans.result.Load() }
 
 // orphanState is what the healer keeps between scans.
@@ -68,6 +68,8 @@ type orphanScan struct {
 	h *Healer
 	orphanScope
 	byFile map[fid.FID][]orphan
+	// unlisted are the OSTs that are too old to list their objects.
+	unlisted []layout.OSTIndex
 	// awaited is an OST without which a file could not be decided.
 	awaited atomic.Pointer[layout.OSTIndex]
 
@@ -108,7 +110,7 @@ func (h *Healer) reattachInBackground() {
 	}
 }
 
-// scanOrphans is Reattach in any case. With exact it reads all inodes even if no object can have been reattached.
+// scanOrphans lists the kept objects and gives them back to their files. With exact it reads all inodes even if no object can have been reattached.
 // Precondition: the turn is held.
 func (h *Healer) scanOrphans(ctx context.Context, exact bool) (*orphanScan, error) {
 	ctx, stopWatching := context.WithCancel(ctx)
@@ -145,7 +147,9 @@ func (s *orphanScan) list() (placed bool, err error) {
 			})
 			placed = placed || listed.Placement != nil
 		})
-		if err != nil && !errors.Is(err, osp.ErrCannotList) {
+		if errors.Is(err, osp.ErrCannotList) {
+			s.unlisted = append(s.unlisted, r.OST)
+		} else if err != nil {
 			return false, err
 		}
 	}
@@ -313,6 +317,9 @@ func (h *Healer) Claim(_ context.Context, destroy bool, settle func(r osp.Kept, 
 			continue
 		}
 		switch st := o.Status(); {
+		case destroy && st.Up && (!st.Mirrors || slices.Contains(s.unlisted, r.OST)):
+			down = fmt.Errorf("%s is too old to tell whose objects it keeps, which may be the only copies of files: "+
+				"upgrade strake on its OSS, or use --keep-orphans", st.Name)
 		case slices.Contains(s.ranges, r), st.Up && !st.Mirrors: // The second is too old to have reattached objects.
 			if err := settle(r, s.usedIn(r)); err != nil {
 				return err

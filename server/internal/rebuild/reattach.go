@@ -70,7 +70,11 @@ func (r reattachment) whole(l *layout.Layout) bool {
 
 // plan returns the file's new layout, and the orphans in it.
 func (r reattachment) plan() (layout.Layout, []orphan) {
-	r.orphans = slices.DeleteFunc(slices.Clone(r.orphans), func(o orphan) bool { return o.overtaken(r.file) })
+	readable := r.whole(&r.file.Layout)
+	r.orphans = slices.DeleteFunc(slices.Clone(r.orphans), func(o orphan) bool {
+		// A rename or a chmod moves the ctime too, and must not cost a file its only copy.
+		return o.overtaken(r.file) && (readable || r.file.Mtime.Compare(o.mtime) > 0)
+	})
 	l := r.file.Layout.Clone()
 	taken := r.fill(&l)
 	if r.whole(&l) {

@@ -25,7 +25,7 @@ func TestContains(t *testing.T) {
 	}
 }
 
-func TestJudge(t *testing.T) {
+func TestDecide(t *testing.T) {
 	at := Position{Incarnation: 5, Committed: 50}
 	group := MDT{Position: at, Replicated: true}
 	reached := &wirepb.Proof{Reached: []*wirepb.Position{at.Wire()}}
@@ -58,12 +58,15 @@ func TestJudge(t *testing.T) {
 			Decision{Verdict: wirepb.ConnectReply_MDT_OUTDATED}},
 		{"the group after a snapshot of its first host has reached the OST",
 			Meeting{Proof: missed, Replicated: true, Last: MDT{Position: at}},
-			Decision{Verdict: wirepb.ConnectReply_OST_OUTDATED, Forked: true}},
+			Decision{Verdict: wirepb.ConnectReply_OST_OUTDATED, IgnoreEpoch: true}},
+		{"the group meets the OST of a combined host from before the upgrade",
+			Meeting{Proof: reached, Replicated: true, OSTBehind: true},
+			Decision{Verdict: wirepb.ConnectReply_OST_OUTDATED, Descends: true, IgnoreEpoch: true}},
 		{"an OST from a snapshot between a backup and its restore",
 			Meeting{Proof: missed, OSTBehind: true, Last: group},
 			Decision{Verdict: wirepb.ConnectReply_OST_OUTDATED}},
 	} {
-		if got := Judge(c.meeting); got != c.want {
+		if got := Decide(c.meeting); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
 		}
 	}

@@ -30,15 +30,15 @@ type Decision struct {
 	Verdict wirepb.ConnectReply_Verdict
 	// Descends says that the MDT's history contains Meeting.Last. Otherwise the OST's baseline means nothing to this MDT.
 	Descends bool
-	// Forked says that the OST has served an unreplicated copy of this group's MDT, whose epoch must not keep the group out.
-	Forked bool
+	// IgnoreEpoch says that the OST may have its epoch from an old copy of this group's MDT, which must not keep the group out.
+	IgnoreEpoch bool
 }
 
 // Refuses reports whether the OST keeps the MDT out.
 func (d Decision) Refuses() bool { return d.Verdict >= wirepb.ConnectReply_CHALLENGE }
 
-// Judge decides which side of a meeting is outdated, if any.
-func Judge(m Meeting) Decision {
+// Decide finds which side of a meeting is outdated, if any.
+func Decide(m Meeting) Decision {
 	d := Decision{Verdict: wirepb.ConnectReply_CURRENT, Descends: reaches(m.Proof, m.Last.Position)}
 	if m.OSTBehind {
 		d.Verdict = wirepb.ConnectReply_OST_OUTDATED
@@ -49,10 +49,10 @@ func Judge(m Meeting) Decision {
 		d.Verdict = wirepb.ConnectReply_CHALLENGE
 	case m.forked():
 		d.Verdict = wirepb.ConnectReply_OST_OUTDATED
-		d.Forked = true
 	case !m.OSTBehind: // An outdated OST is no evidence against an MDT: it may remember one that a restore has replaced.
 		d.Verdict = wirepb.ConnectReply_MDT_OUTDATED
 	}
+	d.IgnoreEpoch = d.Verdict == wirepb.ConnectReply_OST_OUTDATED && m.Replicated && m.Proof.Restore >= m.Last.Restore
 	return d
 }
 
