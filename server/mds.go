@@ -113,7 +113,7 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	n.setHostsMGS(true)
 	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.guard,
 		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group().Addresses,
-		Reachable: m.reachable, CheckUnproven: m.checkUnproven})
+		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven})
 	if err != nil {
 		return err
 	}

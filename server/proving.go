@@ -26,6 +26,18 @@ func (m *mds) proving() *osp.Proving {
 	}
 }
 
+// lineage returns mgs.Options.Lineage.
+func (m *mds) lineage() func() uint64 {
+	_, at := mdsSpecs()
+	restore := osp.LastRestore(m.dev, osp.TablesAt(at.logs))
+	return func() uint64 {
+		if m.groupFormat() < formatPositions { // A replica that states none may still lead.
+			return 0
+		}
+		return restore + 1
+	}
+}
+
 // withdraw is osp.Proving.Withdraw.
 func (m *mds) withdraw(ctx context.Context, r osp.Rollback) error {
 	stale, refused, err := m.mdt.Healing().Withdraw(ctx, r)

@@ -161,6 +161,7 @@ type Import struct {
 	addresses []string           // guarded by mu
 	replicas  []string           // see SetReplicas; guarded by mu
 	fsUUID    []byte             // of the replicas, nil if unknown; guarded by mu
+	lineage   uint64             // of the configuration that has named replicas; guarded by mu
 	state     State              // guarded by mu
 	changed   chan struct{}      // closed and replaced at each change of what await looks at; guarded by mu
 	refusal   error              // why the target will not have us; guarded by mu

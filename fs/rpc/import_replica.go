@@ -33,6 +33,8 @@ const (
 // ErrOtherFileSystem is wrapped by the error of Connect if no leader was found and another file system has replied at a replica's address.
 var ErrOtherFileSystem = errors.New("another file system is served there")
 
+var errPredatesGroup = errors.New("this MDS was put back to a state from before it had replicas: if that is meant, run strake restore on its directory")
+
 var errNewAddresses = errors.New("the addresses have changed")
 
 // NotLeader is what ServerOptions.Find returns for a replicated target on a replica that does not serve it. Its kind is status.WrongTarget.
@@ -66,6 +68,10 @@ func (i *Import) SetReplicas(c *wirepb.Config) {
 	defer i.mu.Unlock()
 	if i.fsUUID = nil; len(replicas) > 0 {
 		i.fsUUID = c.FsUuid
+	}
+	i.lineage = 0
+	if len(replicas) > 0 {
+		i.lineage = c.Lineage
 	}
 	i.setReplicasLocked(replicas)
 }
@@ -207,8 +213,18 @@ func (d *driver) probe(ctx context.Context, address string, fsUUID []byte) error
 	case len(fsUUID) == 0:
 	case err == nil && !bytes.Equal(reply.FsUuid, fsUUID):
 		return ErrOtherFileSystem
+	case err == nil && d.i.predatesGroup(reply):
+		return errPredatesGroup
 	case status.Of(err) == status.Refused && l.tls == nil: // Only TLS proves that a refusal comes from this file system.
 		return fmt.Errorf("%w: %s", ErrOtherFileSystem, err.Error())
 	}
 	return err
+}
+
+// predatesGroup reports whether an MGS runs on a snapshot from before the group that the import knows. Only a restore makes a group an MDS
+// alone again. Such an MGS would tell of no replica, and its MDT would evict the client.
+func (i *Import) predatesGroup(reply *wirepb.ConnectReply) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.lineage != 0 && !reply.Replicated && (reply.Lineage == i.lineage || reply.Lineage == 0)
 }

@@ -46,6 +46,8 @@ type Options struct {
 	Guard *nodemap.Guard
 	// Damaged hears of each find that a target reports, and must not wait. It may be nil.
 	Damaged func(target string, d *wirepb.Damage)
+	// Lineage gives that of wirepb.Config, and must not wait. It may be nil.
+	Lineage func() uint64
 	// Reachable reports whether a process may still serve an OST at its stored addresses. CheckUnproven may refuse a known OST whose
 	// version cannot prove that it is current. Both may be nil, and must not wait.
 	Reachable     func(ost uint32) bool
@@ -211,6 +213,7 @@ func (m *MGS) Connect(_ context.Context, conn *rpc.Conn, r *wirepb.ConnectReques
 		Version: wire.Version, Generation: s.gen, Instance: 1, Fsname: []byte(m.o.FSName), FsUuid: m.fsUUID[:],
 		// An export here holds nothing that a lost connection could lose: every request may be resent.
 		MaxRpcsInFlight: 16, BrwSize: wire.BulkMax, Recovered: true,
+		Lineage: m.lineage(), Replicated: len(m.replicas()) > 0,
 	}, nil
 }
 

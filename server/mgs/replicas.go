@@ -20,8 +20,16 @@ func (m *MGS) replicas() []string {
 	return m.o.Replicas()
 }
 
+func (m *MGS) lineage() uint64 {
+	if m.o.Lineage == nil {
+		return 0
+	}
+	return m.o.Lineage()
+}
+
 // addReplicas lists the replicas in c. They also become addresses of the MDT, so that clients that predate Config.Replicas fail over.
 func (m *MGS) addReplicas(c *wirepb.Config) {
+	c.Lineage = m.lineage()
 	for _, a := range m.replicas() {
 		c.Replicas = append(c.Replicas, []byte(a))
 		for _, t := range c.Targets {

@@ -78,6 +78,12 @@ func AllowTakeover(dev store.Device, t Tables) error {
 	return err
 }
 
+// LastRestore names the last call of AllowTakeover. It is 0 if there was none, or if its record cannot be read.
+func LastRestore(dev store.Device, t Tables) uint64 {
+	v, _ := dev.Get(env.New(), t.Incarnations, []byte(restoreKey))
+	return number(v)
+}
+
 // AllowLostCommits publishes that damage has cost the MDT its commits after last. OSTs may have seen those, which are of that start or the next.
 func AllowLostCommits(dev store.Device, t Tables, last store.Transno) error {
 	tx := dev.Begin(env.New())

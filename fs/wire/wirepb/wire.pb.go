@@ -1092,7 +1092,7 @@ func (x *ProveRequest) GetCleared() bool {
 type OutdatedObject struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Object *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
-	// size is what the file's size implies for the object.
+	// size is what the file's size implies for the object, or 2^64-1 if that is not known.
 	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1244,8 +1244,11 @@ type ConnectReply struct {
 	// fs_uuid is as in Config (MGS).
 	FsUuid []byte `protobuf:"bytes,23,opt,name=fs_uuid,json=fsUuid,proto3" json:"fs_uuid,omitempty"`
 	// verdict replies to a Proof (OST to MDT).
-	Verdict       ConnectReply_Verdict `protobuf:"varint,24,opt,name=verdict,proto3,enum=strake.wire.ConnectReply_Verdict" json:"verdict,omitempty"`
-	Challenge     *Position            `protobuf:"bytes,25,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	Verdict   ConnectReply_Verdict `protobuf:"varint,24,opt,name=verdict,proto3,enum=strake.wire.ConnectReply_Verdict" json:"verdict,omitempty"`
+	Challenge *Position            `protobuf:"bytes,25,opt,name=challenge,proto3" json:"challenge,omitempty"`
+	// lineage is as in Config, and replicated says that the Config has replicas (MGS).
+	Lineage       uint64 `protobuf:"fixed64,26,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	Replicated    bool   `protobuf:"varint,27,opt,name=replicated,proto3" json:"replicated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1446,6 +1449,20 @@ func (x *ConnectReply) GetChallenge() *Position {
 		return x.Challenge
 	}
 	return nil
+}
+
+func (x *ConnectReply) GetLineage() uint64 {
+	if x != nil {
+		return x.Lineage
+	}
+	return 0
+}
+
+func (x *ConnectReply) GetReplicated() bool {
+	if x != nil {
+		return x.Replicated
+	}
+	return false
 }
 
 // ReplayRequest is a request that an earlier start of the target had answered, and whose change it may have lost. Bulk, if
@@ -4992,6 +5009,8 @@ type Config struct {
 	Nodemaps      []byte `protobuf:"bytes,17,opt,name=nodemaps,proto3" json:"nodemaps,omitempty"`
 	CapabilityKey []byte `protobuf:"bytes,18,opt,name=capability_key,json=capabilityKey,proto3" json:"capability_key,omitempty"`
 	ClockNsec     int64  `protobuf:"zigzag64,19,opt,name=clock_nsec,json=clockNsec,proto3" json:"clock_nsec,omitempty"`
+	// lineage changes with each restore or force of the MDT. It is 0 before format 5.
+	Lineage       uint64 `protobuf:"fixed64,50,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5099,6 +5118,13 @@ func (x *Config) GetCapabilityKey() []byte {
 func (x *Config) GetClockNsec() int64 {
 	if x != nil {
 		return x.ClockNsec
+	}
+	return 0
+}
+
+func (x *Config) GetLineage() uint64 {
+	if x != nil {
+		return x.Lineage
 	}
 	return 0
 }
@@ -13638,7 +13664,7 @@ const file_wire_proto_rawDesc = "" +
 	"ProveReply\x12'\n" +
 	"\x03ost\x18\x01 \x01(\v2\x15.strake.wire.PositionR\x03ost\x12\x1a\n" +
 	"\brollback\x18\x02 \x01(\x06R\brollback\x12\x1a\n" +
-	"\bbaseline\x18\x03 \x01(\x04R\bbaseline\"\x88\a\n" +
+	"\bbaseline\x18\x03 \x01(\x04R\bbaseline\"\xc2\a\n" +
 	"\fConnectReply\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x1e\n" +
@@ -13670,7 +13696,11 @@ const file_wire_proto_rawDesc = "" +
 	"\fquota_serial\x18\x16 \x01(\x04R\vquotaSerial\x12\x17\n" +
 	"\afs_uuid\x18\x17 \x01(\fR\x06fsUuid\x12;\n" +
 	"\averdict\x18\x18 \x01(\x0e2!.strake.wire.ConnectReply.VerdictR\averdict\x123\n" +
-	"\tchallenge\x18\x19 \x01(\v2\x15.strake.wire.PositionR\tchallenge\"f\n" +
+	"\tchallenge\x18\x19 \x01(\v2\x15.strake.wire.PositionR\tchallenge\x12\x18\n" +
+	"\alineage\x18\x1a \x01(\x06R\alineage\x12\x1e\n" +
+	"\n" +
+	"replicated\x18\x1b \x01(\bR\n" +
+	"replicated\"f\n" +
 	"\aVerdict\x12\b\n" +
 	"\x04NONE\x10\x00\x12\v\n" +
 	"\aCURRENT\x10\x01\x12\x10\n" +
@@ -14001,7 +14031,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\fR\x05value\".\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
-	"\x04osts\x18\x02 \x01(\fR\x04osts\"\xef\x02\n" +
+	"\x04osts\x18\x02 \x01(\fR\x04osts\"\x89\x03\n" +
 	"\x06Config\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12\x17\n" +
 	"\afs_uuid\x18\x02 \x01(\fR\x06fsUuid\x12\x18\n" +
@@ -14014,7 +14044,8 @@ const file_wire_proto_rawDesc = "" +
 	"\bnodemaps\x18\x11 \x01(\fR\bnodemaps\x12%\n" +
 	"\x0ecapability_key\x18\x12 \x01(\fR\rcapabilityKey\x12\x1d\n" +
 	"\n" +
-	"clock_nsec\x18\x13 \x01(\x12R\tclockNsec\"V\n" +
+	"clock_nsec\x18\x13 \x01(\x12R\tclockNsec\x12\x18\n" +
+	"\alineage\x182 \x01(\x06R\alineage\"V\n" +
 	"\rReportRequest\x12\x16\n" +
 	"\x06fsname\x18\x01 \x01(\fR\x06fsname\x12-\n" +
 	"\atargets\x18\x02 \x03(\v2\x13.strake.wire.TargetR\atargets\"]\n" +

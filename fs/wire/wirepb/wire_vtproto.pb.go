@@ -883,6 +883,26 @@ func (m *ConnectReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Replicated {
+		i--
+		if m.Replicated {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xd8
+	}
+	if m.Lineage != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Lineage))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xd1
+	}
 	if m.Challenge != nil {
 		size, err := m.Challenge.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -4134,6 +4154,14 @@ func (m *Config) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Lineage != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.Lineage))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0x91
 	}
 	if len(m.Revoked) > 0 {
 		for iNdEx := len(m.Revoked) - 1; iNdEx >= 0; iNdEx-- {
@@ -15906,6 +15934,12 @@ func (m *ConnectReply) SizeVT() (n int) {
 		l = m.Challenge.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.Lineage != 0 {
+		n += 10
+	}
+	if m.Replicated {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -17208,6 +17242,9 @@ func (m *Config) SizeVT() (n int) {
 	}
 	if len(m.Revoked) > 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(len(m.Revoked)*8)) + len(m.Revoked)*8
+	}
+	if m.Lineage != 0 {
+		n += 10
 	}
 	n += len(m.unknownFields)
 	return n
@@ -22875,6 +22912,36 @@ func (m *ConnectReply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 26:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Lineage", wireType)
+			}
+			m.Lineage = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Lineage = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
+		case 27:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Replicated", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Replicated = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -31218,6 +31285,16 @@ func (m *Config) UnmarshalVT(dAtA []byte) error {
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Revoked", wireType)
 			}
+		case 50:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Lineage", wireType)
+			}
+			m.Lineage = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Lineage = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
