@@ -218,6 +218,9 @@ func (x *Export) Serve(e *env.Env, c *rpc.Call) error {
 	}
 	x.gate.RLock()
 	defer x.gate.RUnlock()
+	if x.t.stopped.Load() { // Close may have found the gate free since the first check, and closed what this request would use.
+		return x.t.serving()
+	}
 	if x.gone || c.Header.Generation != x.generation.Load() {
 		return status.NotConnected
 	}
