@@ -158,11 +158,13 @@ func (m *mds) groupFormat() uint64 {
 	return replica.Format
 }
 
-// superseded hears that an OST serves a newer MDT.
+// superseded hears that an OST has served a newer MDT, which may be this group before it was put back.
 func (m *mds) superseded(ost string) {
 	if t := m.tenure.Load(); t != nil {
 		m.spawn(func() {
-			t.Supersede(m.ctx, ost+" has been taken over by a newer MDT, after lctl replica_force or a restore: join that one with an empty directory")
+			t.Supersede(m.ctx, ost+" has seen a later state. If a newer MDT runs, as after lctl replica_force or a restore, "+
+				"join it with an empty directory. If none does, keep this directory, which may have the last metadata, "+
+				"and run strake restore DIR --data NEWDIR")
 		})
 	}
 }
