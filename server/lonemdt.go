@@ -39,7 +39,7 @@ func (l *loneMDT) offline() bool { return l.stopped.Load() || l.status().State =
 // watchLoneDisk runs until the MDT stops, fails or becomes a replica, which has a watchdog of its own.
 func (m *mds) watchLoneDisk() {
 	n := m.n
-	w := watchdog.New(watchdog.Options{Dir: m.dir, Working: m.dev.Working})
+	w := watchdog.New(watchdog.Options{Dir: m.dir, Working: m.dev.Working, Present: m.dev.CheckPresent})
 	defer w.Close()
 	tick := time.NewTicker(superviseEvery)
 	defer tick.Stop()

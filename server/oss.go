@@ -50,7 +50,7 @@ type oss struct {
 func newOSS(d *ostDir) *oss {
 	o := &oss{home: d, dir: d.dir, began: time.Now(), closed: make(chan struct{})}
 	o.begin()
-	o.watchdog = watchdog.New(watchdog.Options{Dir: d.dir, Working: o.working, Written: o.written})
+	o.watchdog = watchdog.New(watchdog.Options{Dir: d.dir, Working: o.working, Written: o.written, Present: o.present})
 	d.update(func(s *ostDirState) {
 		if s.last != nil {
 			s.earlier = slices.DeleteFunc(append(slices.Clone(s.earlier), s.last), (*oss).isClosed)
@@ -65,6 +65,13 @@ func (o *oss) working() uint64 {
 		return 0
 	}
 	return o.dev.Working()
+}
+
+func (o *oss) present() error {
+	if !o.served.Load() {
+		return nil
+	}
+	return o.dev.CheckPresent()
 }
 
 func (o *oss) written() int64 {

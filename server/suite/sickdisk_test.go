@@ -148,6 +148,26 @@ func TestFailedDiskTakesOnlyItsOST(t *testing.T) {
 	c.verify()
 }
 
+func TestEmptiedDirectoryTakesItsTargetOffline(t *testing.T) {
+	c := newSickDiskClusterIn(t, filepath.Join(t.TempDir(), "ost"))
+	c.create("mirrored", 0, 2)
+	away := t.TempDir()
+	run(t, "", "sh", "-c", `mv "$0"/* "$1"`, c.dir, away)
+	c.awaitFinding("has been deleted")
+	c.write("mirrored")
+	run(t, "", "cp", "-a", away+"/.", c.dir)
+	c.onServer("target_start", c.dir)
+	c.verify()
+
+	mds := c.node(t, "mds")
+	db := filepath.Join(mds.data[0], "meta.db")
+	must(t, os.Rename(db, db+".away"))
+	awaitRefusal(t, mds, "meta.db has been deleted")
+	must(t, os.Rename(db+".away", db))
+	mds.again(t)
+	c.write("mirrored")
+}
+
 // These are the steps of "Replace a disk" in docs/operations.md.
 func TestDiskIsSwappedWithoutARestart(t *testing.T) {
 	c := newSickDiskCluster(t)

@@ -69,6 +69,7 @@ type Device struct {
 	tellMu      sync.Mutex // keeps the calls of fns in order
 	compactMu   sync.Mutex // held for the whole of a compaction
 	writeMu     sync.Mutex // held by who writes the database, and while it is replaced
+	nameMu      sync.Mutex // held, after writeMu, while file changes and takes the database's name
 	writeFailed bool       // the database may show what is not on disk; guarded by writeMu
 	repeated    bool       // both meta pages have the same records; guarded by writeMu
 	copy        metaCopy   // guarded by writeMu

@@ -287,6 +287,8 @@ func (d *Device) installLocked(b *builder, r records) (<-chan struct{}, error) {
 	if err != nil {
 		return nil, errors.Join(err, b.discard())
 	}
+	d.nameMu.Lock()
+	defer d.nameMu.Unlock()
 	if err = b.rename(); err == nil {
 		err = errors.Join(d.fault("compact-renamed"), d.lock.Sync())
 	}

@@ -227,11 +227,17 @@ func (l *Log) Close() (err error) {
 	return err
 }
 
-// CheckPresent fails with ErrDamaged if a segment has been deleted under the open log. Only the goroutine that writes may call it.
+// CheckPresent fails with ErrDamaged if a segment has been deleted or replaced under the open log.
+// Only the goroutine that writes may call it.
 func (l *Log) CheckPresent() error {
 	for _, s := range l.segments {
-		if _, err := os.Lstat(filepath.Join(l.dir, segmentName(s.number))); errors.Is(err, os.ErrNotExist) {
+		named, err := os.Lstat(filepath.Join(l.dir, segmentName(s.number)))
+		if errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
+		}
+		open, openErr := s.file.Stat()
+		if err == nil && openErr == nil && !os.SameFile(named, open) {
+			return fmt.Errorf("%w: %s has been replaced", ErrDamaged, segmentName(s.number))
 		}
 	}
 	return nil

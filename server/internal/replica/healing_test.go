@@ -108,6 +108,15 @@ func (s *sim) watchDatabases() func() string {
 	}
 }
 
+func TestOnlyMemberWithoutItsDatabaseGoesOffline(t *testing.T) {
+	simulate(t, 2, firstSeed(), func(t *testing.T, s *sim) {
+		h := s.hosts[0]
+		must(t, h.g.Remove(t.Context(), s.hosts[1].o.Name))
+		must(t, os.Remove(h.path("meta.db")))
+		s.await("the replica to go offline", func() bool { return isDiskError(h.g.Offline()) })
+	})
+}
+
 func TestFollowerHeals(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -124,6 +133,25 @@ func TestFollowerHeals(t *testing.T) {
 		}},
 		{"log deleted while it runs", true, func(t *testing.T, _ *sim, h *host) {
 			must(t, os.RemoveAll(h.path(DirName)))
+			time.Sleep(3 * time.Second)
+		}},
+		{"database replaced while it runs", false, func(t *testing.T, s *sim, h *host) {
+			must(t, os.Rename(filepath.Join(h.snapshot(), "meta.db"), h.path("meta.db")))
+			dev := h.g.Device()
+			s.await("other tables", func() bool { return h.g.Device() != dev })
+		}},
+		{"log replaced while it runs", true, func(t *testing.T, _ *sim, h *host) {
+			old := h.snapshot()
+			must(t, os.RemoveAll(h.path(DirName)))
+			must(t, os.Rename(filepath.Join(old, DirName), h.path(DirName)))
+			time.Sleep(3 * time.Second)
+		}},
+		{"directory emptied while it runs", true, func(t *testing.T, _ *sim, h *host) {
+			paths, err := filepath.Glob(h.path("*"))
+			must(t, err)
+			for _, path := range paths {
+				must(t, os.RemoveAll(path))
+			}
 			time.Sleep(3 * time.Second)
 		}},
 		{"database flipped", false, func(_ *testing.T, s *sim, h *host) {

@@ -133,7 +133,7 @@ func (g *Group) loseLog(why error) error {
 func (g *Group) tendDirectory(n *node) {
 	var failed uint64 // state.Changed at the last failure
 	for first := true; first || sleep(n.ctx, g.o.tick); first = false {
-		g.tables.measure()
+		g.tables.measure(n)
 		v, id := n.view(), g.identity()
 		if (failed != 0 && failed == v.Changed) || (reflect.DeepEqual(id.Members, v.Members) && id.Forced == v.Forced) {
 			continue

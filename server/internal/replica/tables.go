@@ -12,6 +12,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/server/internal/raftlog"
+	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
@@ -58,7 +59,7 @@ func (t *tables) health() report {
 }
 
 // measure looks how much room the disk has, and whether the database is still there. It may wait for the disk.
-func (t *tables) measure() {
+func (t *tables) measure(n *node) {
 	full, stalled := t.health().Full, false // Closing the tables for a hand-over makes no room.
 	if dev := t.device(); dev != nil {
 		stalled = dev.Stalled()
@@ -67,8 +68,12 @@ func (t *tables) measure() {
 		}
 		if now := t.o.now(); now >= t.lookAt {
 			t.lookAt = now + leaseTicks*t.o.tick
-			if boltdev.LacksDatabase(t.o.Device.Dir) && t.device() == dev {
-				t.distrust("its database file has been deleted")
+			switch err := dev.CheckPresent(); {
+			case err == nil || t.device() != dev:
+			case len(n.view().Members) == 1: // Nobody has tables to rebuild from.
+				n.end(watchdog.Missing{Why: err})
+			default:
+				t.distrust(err.Error())
 			}
 		}
 	}

@@ -11,6 +11,14 @@ import (
 // ErrMissing says that a directory was removed or replaced, or its disk unmounted.
 var ErrMissing = errors.New("the directory is gone, or its disk is no longer mounted")
 
+// Missing is an ErrMissing that says which of the directory's files is gone.
+type Missing struct{ Why error }
+
+func (m Missing) Error() string { return m.Why.Error() }
+
+// Unwrap returns ErrMissing.
+func (Missing) Unwrap() error { return ErrMissing }
+
 // IsDiskError reports whether err says that a disk is broken, read-only or gone, as opposed to full or wrongly configured.
 func IsDiskError(err error) bool {
 	for _, kind := range []error{

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Options of a watchdog. Only Dir is needed. Except for Probe, the functions must not wait.
+// Options of a watchdog. Only Dir is needed. Except for Probe and Present, the functions must not wait.
 type Options struct {
 	// Dir is a directory on the disk. It need not exist yet.
 	Dir string
@@ -20,6 +20,8 @@ type Options struct {
 	Stepwise bool
 	// Written counts the owner's bytes. It stands in for the block device's counters where there are none, as on btrfs and ZFS.
 	Written func() int64
+	// Present fails if the owner's files are no longer in Dir. It runs with each probe, and its error means Failed.
+	Present func() error
 	// Probe replaces the write to the disk, and Step the length of a step. They are for tests.
 	Probe func() error
 	Step  time.Duration
@@ -106,6 +108,11 @@ func (w *Watchdog) probeLoop() {
 	for range w.start {
 		began := time.Now()
 		err := probe()
+		if w.o.Present != nil && !IsDiskError(err) {
+			if gone := w.o.Present(); gone != nil {
+				err = Missing{gone}
+			}
+		}
 		w.results <- result{took: time.Since(began), err: err}
 	}
 }
