@@ -142,6 +142,11 @@ func (a Absence) finding(node string) Finding {
 	case Duplicate:
 		f.Title = fmt.Sprintf("exists twice: the copy in %s at %s is refused", a.Dir, a.Address)
 		f.Remedy = "Stop that process and erase the copy. To move a replica, stop it before you copy its directory."
+	case Contradicted:
+		f.Severity = Critical
+		f.Title = "is offline: " + a.Reason
+		f.Remedy = "Keep " + a.Dir + ", which may have the only copy of synced changes. Run lctl replica_force on its host: " +
+			"that gives up what the others have changed without it."
 	case Starting:
 		f.Title = "is starting: " + a.Reason
 		f.Remedy = "If this lasts, examine the disk under " + a.Dir + " and the kernel's log."

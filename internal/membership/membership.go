@@ -44,6 +44,8 @@ const (
 	Starting  AbsenceKind = "starting"
 	Joining   AbsenceKind = "joining"
 	Duplicate AbsenceKind = "duplicate"
+	// Contradicted is offline with commits that the rest of the group lacks. An administrator chooses between the two.
+	Contradicted AbsenceKind = "contradicted"
 )
 
 // Absence is why a replica takes no part in its group although its process runs. The zero value is none.

@@ -162,7 +162,8 @@ func newReplicaForce(h *host) *cobra.Command {
 		self := printable(p.Group.Self)
 		fmt.Fprintf(s.err, "This makes %s the only replica of %s.\n%s\n", self, printable(p.FSName), forceRisks)
 		for _, r := range p.Group.Replicas {
-			if r.Role == membership.Down && r.Absence.Kind != membership.Joining && r.Node != p.Group.Self {
+			compared := r.Absence.Kind == membership.Joining || r.Absence.Kind == membership.Contradicted
+			if r.Role == membership.Down && !compared && r.Node != p.Group.Self {
 				fmt.Fprintf(s.err, "%s (%s) is down, and may have newer changes.\n", printable(r.Node), printable(r.Address))
 			}
 		}
@@ -194,7 +195,7 @@ func (s *session) survivor() (*param.Process, error) {
 		return nil, err
 	case s.code != 0:
 		return nil, usagef("a process that does not reply may be another replica: end it, or name the survivor with --sock")
-	case p.Group.HasMajority() && p.Group.Serving:
+	case p.Group.HasMajority() && p.Group.Serving && p.Group.Absence.Kind != membership.Contradicted:
 		return nil, usagef("the group has a majority, so there is nothing to force; lctl replica_remove takes a lost replica out")
 	}
 	var choices []string

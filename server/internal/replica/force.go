@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/server/internal/raftlog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -37,6 +38,18 @@ func (g *Group) Force(ctx context.Context) error {
 	}
 }
 
+// awaitForce keeps a replica that its group contradicts offline, with its log untouched, until it is forced or stopped.
+func (g *Group) awaitForce(why error) error {
+	err := g.tables.open(g.identity()) // A survey asks what they hold.
+	g.goOffline(why)
+	for err == nil && g.ctx.Err() == nil && g.node.Load() == nil {
+		err = g.idle(nil)
+	}
+	return err
+}
+
+func (g *Group) contradicted() bool { return errors.Is(g.Offline(), errDiverged) }
+
 // checkSurvivors asks all replicas that run, with or without a log, and refuses a force that would lose more than one
 // on another of them.
 func (g *Group) checkSurvivors(ctx context.Context) error {
@@ -45,7 +58,7 @@ func (g *Group) checkSurvivors(ctx context.Context) error {
 		return err
 	}
 	for _, other := range g.survey(ctx, g.knownAddresses(), true) {
-		if err := other.objection(holds, g.node.Load() != nil); err != nil {
+		if err := other.objection(holds, g.node.Load() != nil, g.contradicted()); err != nil {
 			return err
 		}
 	}
@@ -53,10 +66,16 @@ func (g *Group) checkSurvivors(ctx context.Context) error {
 }
 
 // objection is why another replica, which would keep transnos up to holds, must not be forced.
-func (r *surveyReply) objection(holds store.Transno, hasLog bool) error {
+func (r *surveyReply) objection(holds store.Transno, hasLog, contradicted bool) error {
+	sameHistory := contradicted == (r.Status.Absence.Kind == membership.Contradicted)
 	switch name := r.Status.Self; {
 	case r.unknown:
 		return status.Errorf(status.Busy, "the replica at %s does not say how much it has: upgrade it, or stop it to give that up", r.address)
+	case !sameHistory && contradicted: // Transnos of two histories cannot be compared.
+		return nil
+	case !sameHistory && r.Holds != 0:
+		return status.Errorf(status.Busy, "the replica %s runs, and has committed changes that this one lacks: "+
+			"run lctl replica_force there, or stop it to give them up", name)
 	case r.takesPart() && r.Status.Serving:
 		return status.Errorf(status.Busy, "the group has a leader, as %s sees it, and needs no force", name)
 	case r.Holds > holds:
@@ -130,7 +149,7 @@ func (g *Group) checkForce() error {
 		return status.Errorf(status.Invalid, "%s has no replicas, and leads already", id.Name)
 	case id.Removed:
 		return status.Errorf(status.Invalid, "%v", ErrRemoved)
-	case g.Offline() != nil:
+	case g.Offline() != nil && !g.contradicted():
 		return status.Errorf(status.Invalid, "it is offline (%v): run lctl target_start %s first", g.Offline(), g.o.Device.Dir)
 	case n == nil:
 		return nil
@@ -188,6 +207,9 @@ func (g *Group) force(o order) (err error) {
 	s.Transno, id.LogLost = dev.Last(), false
 	id.Forked, id.Cause = false, ""
 	g.tables.applied.Store(0)
+	if g.contradicted() {
+		g.setOffline(nil)
+	}
 	return g.begin(admission{id, s})
 }
 

@@ -269,7 +269,7 @@ func (g *Group) Stop(ctx context.Context) error {
 		return status.Errorf(status.Busy, "without %s the group would have no majority: first start or add other replicas", g.Name())
 	}
 	err := g.deactivate(ctx)
-	if why := g.Offline(); why == nil || why == ErrHungAtStart {
+	if why := g.Offline(); why == nil || why == ErrHungAtStart || g.contradicted() {
 		g.setOffline(errStopped)
 	}
 	return err

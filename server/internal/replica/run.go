@@ -107,12 +107,14 @@ func (g *Group) closeNode() error {
 	return n.log.Close()
 }
 
-// nodeEnded returns nil if the replica can go on by joining again.
+// nodeEnded returns nil if the replica can go on by joining again, or has been forced.
 func (g *Group) nodeEnded(why error) error {
 	_ = g.closeNode() // The log is of no more use.
 	switch {
 	case errors.Is(why, raftlog.ErrDamaged), errors.Is(why, errOutdated):
 		return g.loseLog(why)
+	case errors.Is(why, errDiverged):
+		return g.awaitForce(why)
 	case errors.Is(why, ErrRemoved):
 		return errors.Join(why, g.setIdentity(func(id *identity) { id.Removed = true }))
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -141,6 +142,8 @@ func (g *Group) absence() (a membership.Absence) {
 		return a
 	case g.offline == errDuplicate:
 		a.Kind, a.Reason = membership.Duplicate, g.offline.Error()
+	case errors.Is(g.offline, errDiverged):
+		a.Kind, a.Reason = membership.Contradicted, g.offline.Error()
 	case g.offline != nil:
 		a.Kind, a.Reason = membership.Offline, g.offline.Error()
 	case g.node.Load() != nil:

@@ -103,6 +103,43 @@ func TestReplicaThatIsContradictedKeepsItsLog(t *testing.T) {
 	}
 }
 
+// One replica was away and another is put back, so no witness keeps them from electing a leader.
+func TestContradictedReplicaIsForced(t *testing.T) {
+	withThree(t, func(t *testing.T, s *sim) {
+		current, back, away := s.hosts[0], s.hosts[1], s.hosts[2]
+		s.verify()
+		away.crash()
+		old := back.snapshot()
+		s.commit(mixed(1)...)
+		s.commit(mixed(3)...) // Its frame records that the one before is committed.
+		time.Sleep(2 * time.Second)
+		current.crash()
+		back.putBack(old)
+		history := s.history
+		s.history, s.committed = nil, 0 // The outdated majority breaks the model's promises.
+		back.start()
+		away.start()
+		s.commit(mixed(2)...)
+		current.start()
+		s.await("the contradiction", current.g.contradicted)
+		time.Sleep(5 * time.Second)
+		found := new(away.g.Status()).Findings(time.Now())
+		if !strings.Contains(fmt.Sprint(found), "Run lctl replica_force on its host") {
+			t.Errorf("health says %v", found)
+		}
+		for _, h := range []*host{away, back} {
+			if err := h.g.Force(t.Context()); err == nil || !strings.Contains(err.Error(), current.o.Name+" runs") {
+				t.Fatalf("a force of %s: %v", h.o.Name, err)
+			}
+		}
+		s.history = history
+		must(t, current.g.Force(t.Context()))
+		s.await("the end of the outdated member", away.removed.Load)
+		away.stop()
+		s.verify()
+	})
+}
+
 func TestClonedReplicaIsRefused(t *testing.T) {
 	for _, c := range []struct {
 		name            string
