@@ -116,6 +116,9 @@ func (k *mgsLink) registerWithin(ctx context.Context, kind uint32, dev *boltdev.
 			return l, refusal
 		}
 	}
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && k.imp.State() != rpc.StateFull && l.Index >= 0 {
+		return l, nil // The MGS has gone meanwhile, and may need this process's replica to come back.
+	}
 	if err != nil {
 		return l, err
 	}
