@@ -47,6 +47,8 @@ type mds struct {
 	leaving     leaving
 	finds       chan find // see foundDamage
 	state       reported
+	// inherited is the last transno of earlier starts, or 0 if this start knows that commits are lost.
+	inherited store.Transno
 
 	applyMu sync.Mutex // held while a configuration is applied: one after the other
 }
@@ -72,6 +74,7 @@ type mdsTables struct{ clients, logs, registry, mover, limits store.Table }
 func (n *Node) newMDS(dev *boltdev.Device) *mds {
 	dir := n.o.Config.Targets[0].Dir
 	n.running = &mds{n: n, dir: dir, dev: dev, finds: make(chan find, maxFinds), state: reported{disk: n.diskOf(dir)}}
+	n.running.inherited = dev.Committed()
 	n.running.begin()
 	return n.running
 }
@@ -209,7 +212,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		return err
 	}
 	n.mds.Store(m)
-	n.serve(m.name, &rpc.Gated{Target: confirmedMDT{m.mdt.Target(), m.objects}, Gate: m})
+	n.serve(m.name, &rpc.Gated{Target: m.confirmed(), Gate: m})
 	n.log.Info(m.name+": registered", "dir", m.dir)
 	return nil
 }

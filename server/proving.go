@@ -68,6 +68,24 @@ func (m *mds) reachable(ost uint32) bool {
 type confirmedMDT struct {
 	rpc.Target
 	osts *osp.Set
+	// inherited is mds.inherited, instance is the MDT's, and restore is osp.LastRestore.
+	inherited, instance, restore uint64
+}
+
+func (m *mds) confirmed() confirmedMDT {
+	_, at := mdsSpecs()
+	t := m.mdt.Target()
+	return confirmedMDT{
+		Target: t, osts: m.objects,
+		inherited: uint64(m.inherited), instance: t.Instance(), restore: osp.LastRestore(m.dev, osp.TablesAt(at.logs)),
+	}
+}
+
+// knowsBetter reports whether a client has seen commits that the MDT lacks, and that no restore has given up since.
+// Instances and restores are named by their times.
+func (t confirmedMDT) knowsBetter(r *wirepb.ConnectRequest) bool {
+	ofEarlierStart := r.Instance != t.instance && r.Instance > t.restore
+	return ofEarlierStart && t.inherited != 0 && r.LastCommitted > t.inherited
 }
 
 // confirmTime bounds the wait of one CONNECT.
@@ -75,6 +93,10 @@ const confirmTime = 5 * time.Second
 
 // Connect implements rpc.Target.
 func (t confirmedMDT) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
+	if t.knowsBetter(r) { // The client waits for the current MDT, instead of reading old data.
+		return nil, nil, status.Errorf(status.Again, "the MDT is older than this client has seen it: start the servers that are down, "+
+			"or mount again if they were put back on purpose")
+	}
 	limited, cancel := context.WithTimeout(ctx, confirmTime)
 	defer cancel()
 	if t.osts.AwaitConfirmed(limited) {

@@ -45,6 +45,7 @@ func (m *mds) takeNote(ctx context.Context) error {
 		return nil
 	}
 	_, at := mdsSpecs()
+	m.inherited = 0
 	var err error
 	if damage, damaged := dev.RolledBack(); damaged && t == nil && damage == note {
 		err = osp.AllowLostCommits(dev, osp.TablesAt(at.logs), note.Transno)

@@ -25,7 +25,10 @@ func restoreDirectory(source, dir string, far boltdev.Progress) (Backup, error) 
 		return Backup{}, err
 	}
 	defer dev.Close()
-	parent := filepath.Dir(filepath.Clean(dir))
+	parent, err := filepath.Abs(filepath.Join(dir, ".."))
+	if err != nil {
+		return Backup{}, err
+	}
 	if err := os.MkdirAll(parent, 0o755); err != nil {
 		return Backup{}, err
 	}

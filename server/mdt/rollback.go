@@ -36,8 +36,9 @@ type withdrawal struct {
 	moved []fid.FID // files that have gained an object on the OST during the scan; guarded by mu
 }
 
-// Withdraw takes out of use each object of an outdated OST whose file may have changed since the OST's baseline. A copy becomes stale if
-// another one is in sync, and the OST refuses the others. It returns the number of files of each kind, when all is on disk.
+// Withdraw takes out of use each object of an outdated OST whose file may have changed since the OST's baseline. A file's copies become
+// stale if current OSTs have others in sync. Otherwise the OST refuses them.
+// It returns the number of files of each kind, when all is on disk.
 // It reads all inodes, and may be repeated.
 func (g *Healing) Withdraw(ctx context.Context, r osp.Rollback) (stale, refused int64, err error) {
 	w := &withdrawal{Rollback: r, files: g}
@@ -109,20 +110,23 @@ func (w *withdrawal) uses(l *layout.Layout) bool {
 
 // withdraw takes one file's objects on the OST out of use.
 func (w *withdrawal) withdraw(ctx context.Context, f fid.FID) error {
-	file, needed, err := w.failCopies(ctx, f)
-	// A client that needs the OST for this file waits for it with the layout in use, so a recall would never end.
-	if err == nil && !needed {
-		w.stale.Add(1)
-		_, err = w.files.Change(ctx, f, staleFailed)
+	file, err := w.files.File(f)
+	if err == nil {
+		file, err = w.markStale(ctx, file)
 	}
 	if errors.Is(err, ErrGone) || mdd.IsDamaged(err) {
 		return nil
 	}
-	if err != nil || !needed {
+	if err != nil {
 		return err
 	}
+	left := w.readable(file)
+	if len(left) == 0 {
+		w.stale.Add(1)
+		return nil
+	}
 	w.refused.Add(1)
-	for objects := range slices.Chunk(w.readable(file), refuseBatch) {
+	for objects := range slices.Chunk(left, refuseBatch) {
 		if err := w.Refuse(ctx, objects); err != nil {
 			return err
 		}
@@ -130,34 +134,44 @@ func (w *withdrawal) withdraw(ctx context.Context, f fid.FID) error {
 	return nil
 }
 
-// failCopies marks the file's copies on the OST as failed, without a recall. needed says that some stripe has no other copy in sync.
-func (w *withdrawal) failCopies(ctx context.Context, f fid.FID) (file *HealFile, needed bool, err error) {
-	g := w.files
-	o := g.begin()
-	defer g.end(o)
-	if file, err = g.lock(ctx, o, f, false); err != nil {
-		return nil, false, err
-	}
-	l, changed := &file.Layout, false
-	for _, object := range slices.Collect(l.Objects) {
-		if object.OST != w.OST || object.State == layout.Failed || object.State == layout.Stale {
-			continue
+// dispensable reports whether each stripe that the OST has in sync is in sync on a current OST too. One that is down may be outdated as
+// well, and its copy would then overwrite this OST's if the current directory returns.
+func (w *withdrawal) dispensable(l *layout.Layout, isCurrent func(layout.Stripe) bool) bool {
+	current := func(c layout.Copy) bool { return c.OST != w.OST && c.State == layout.InSync && isCurrent(c.Stripe) }
+	for i := range l.Components {
+		component := &l.Components[i]
+		for c := range component.Objects {
+			if c.OST == w.OST && c.State == layout.InSync && !slices.ContainsFunc(component.CopiesOf(c.Index), current) {
+				return false
+			}
 		}
-		component, c := l.FindCopy(object.Stripe)
-		if c == nil || !component.Covers(c.Index, c.Stripe, l.Gen) {
-			needed = true
-			continue
+	}
+	return true
+}
+
+// markStale makes the file's copies on the OST stale if it can do without all of them, and returns the file as it is then.
+func (w *withdrawal) markStale(ctx context.Context, file *HealFile) (*HealFile, error) {
+	current := map[layout.Stripe]bool{}
+	ask := func(object layout.Stripe) bool {
+		current[object] = w.Current(ctx, object)
+		return current[object]
+	}
+	if !w.dispensable(&file.Layout, ask) { // A client may wait for the OST with the layout in use, and a recall would never end.
+		return file, nil
+	}
+	return w.files.Change(ctx, file.FID, func(file *HealFile) error {
+		if !w.dispensable(&file.Layout, func(object layout.Stripe) bool { return current[object] }) {
+			return ErrUnchanged // Another copy has failed during the recall.
 		}
-		c.State = layout.Failed
-		component.Arrange()
-		changed = true
-	}
-	if !changed {
-		return file, needed, nil
-	}
-	l.Change()
-	g.putLayout(o, l)
-	return file, needed, g.publish(o, f)
+		for _, component := range file.Layout.Components {
+			for i := range component.Copies {
+				if c := &component.Copies[i]; c.OST == w.OST {
+					c.State = layout.Stale
+				}
+			}
+		}
+		return nil
+	})
 }
 
 // readable lists the file's objects on the OST that a client may still read.

@@ -40,6 +40,8 @@ type Rollback struct {
 	OST layout.OSTIndex
 	// Baseline is the MDT's transno up to which the directory has all file data, or 0.
 	Baseline store.Transno
+	// Current asks another OST whether it has an object, and would serve it. It is false for an OST that is down or outdated.
+	Current func(ctx context.Context, object layout.Stripe) bool
 	// Refuse makes the OST refuse objects that no layout can do without.
 	Refuse func(ctx context.Context, objects []*wirepb.OutdatedObject) error
 }
@@ -278,7 +280,8 @@ func (o *OSP) clearRollback(ctx context.Context, found *wirepb.ProveReply) error
 		_, err := o.sendProve(ctx, &wirepb.ProveRequest{Rollback: found.Rollback, Outdated: objects})
 		return err
 	}
-	if err := o.set.o.Proving.Withdraw(ctx, Rollback{OST: o.index, Baseline: store.Transno(found.Baseline), Refuse: refuse}); err != nil {
+	rollback := Rollback{OST: o.index, Baseline: store.Transno(found.Baseline), Current: o.set.hasCurrent, Refuse: refuse}
+	if err := o.set.o.Proving.Withdraw(ctx, rollback); err != nil {
 		return err
 	}
 	o.doubt()
@@ -287,4 +290,22 @@ func (o *OSP) clearRollback(ctx context.Context, found *wirepb.ProveReply) error
 	}
 	_, err := o.sendProve(ctx, &wirepb.ProveRequest{Rollback: found.Rollback, Cleared: true})
 	return err
+}
+
+// currentWait bounds the wait of hasCurrent for an OST that is in recovery, or has just fallen silent.
+const currentWait = time.Minute
+
+// hasCurrent is Rollback.Current.
+func (s *Set) hasCurrent(ctx context.Context, object layout.Stripe) bool {
+	ctx, cancel := context.WithTimeout(ctx, currentWait)
+	defer cancel()
+	request := &wirepb.HealRequest{Verb: wirepb.HealRequest_STAT, Object: &wirepb.Object{Group: object.Object.Group, Id: object.Object.ID}}
+	for o := s.find(object.OST); o != nil && o.Status().Up && ctx.Err() == nil; o.pause(retryEvery) {
+		var reply wirepb.HealReply
+		err := o.Do(ctx, &rpc.Request{Op: wire.OpHeal, Body: request, Reply: &reply})
+		if status.Of(err) != status.Again {
+			return err == nil && !reply.Missing
+		}
+	}
+	return false
 }

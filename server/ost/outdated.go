@@ -60,10 +60,15 @@ func (o *OST) markOutdated(e *env.Env, m *wirepb.OutdatedObject) error {
 	if ob.showsNothingOld(m.Size) {
 		return nil
 	}
+	unwritten := ob.size.Load() == 0 && m.Size <= MaxObjectBytes
 	err = o.editRecord(e, ob, func(r *record) {
 		r.outdated = true
 		r.owner = owner
 		r.stripe = m.Object.Stripe
+		if unwritten { // It has no old contents to accept, so its bytes stay lost.
+			r.size = m.Size
+			ob.size.Store(int64(m.Size))
+		}
 	})
 	_ = o.refuseOutdated(ob) // for the list of damaged files
 	o.locks.Namespace().DropLVB(ldlm.ObjectRes(id))
@@ -135,6 +140,7 @@ func (o *OST) acceptObject(e *env.Env, id fid.ObjectID) error {
 		entry.File = r.owner
 	})
 	o.ledger.Forget(entry)
+	_ = o.checkLength(ob, uint64(ob.size.Load())) // That lists it again if bytes are lost.
 	return err
 }
 

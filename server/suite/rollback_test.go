@@ -204,14 +204,77 @@ func testOSTFromASnapshot(t *testing.T, stopped bool) {
 	awaitHealed(t, c.mnt, func() redundancy.Status { return c.rebuildStatus(t, mds) }, true)
 	verifyTree(t, c, filepath.Join(c.mnt, "two"))
 
-	must(t, os.Remove(outdated[1]))
 	c.mustLctl(t, []string{"oss0"}, "set_param", "obdfilter.strake-OST0000.outdated=accept")
 	must(t, differ(readPastCache(t, outdated[0])[:len(old)], old, 0))
-	must(t, os.Remove(outdated[0]))
+	_, err := os.ReadFile(outdated[1])
+	is(t, "reading an accepted file that is younger than the snapshot", err, syscall.EIO)
+	run(t, "", "rm", outdated[0], outdated[1])
+	c.repairStopped(t)
+}
+
+// TestCurrentDirectoryReturns: both copies of a file are outdated, and then one OST gets its current directory back.
+func TestCurrentDirectoryReturns(t *testing.T) {
+	flags := map[string]string{"mds": "--copies 2", "oss0": "--failure-domain a", "oss1": "--failure-domain b"}
+	c := newCluster(t, layoutProcesses, clusterOptions{extra: flags})
+	servers := []*node{c.node(t, "oss0"), c.node(t, "oss1")}
+	status := func() redundancy.Status { return c.rebuildStatus(t, c.node(t, "mds")) }
+	c.lfs(t, "setstripe", "-c", "1", c.mnt)
+	files := versions{t: t, dir: c.mnt, last: map[string][]byte{}}
+	files.write("f")
+	old := []string{snapshot(t, servers[0], servers[0].data[0]), snapshot(t, servers[1], servers[1].data[0])}
+	files.write("f")
+	awaitHealed(t, c.mnt, status, true)
+	c.awaitBaseline(t)
+	for _, n := range servers {
+		n.terminate(t)
+	}
+	current := snapshot(t, servers[0], servers[0].data[0])
+	for i, n := range servers {
+		putBack(t, old[i], n.data[0])
+		n.again(t)
+		c.node(t, "mds").said(t, "was outdated, and serves again", i+1)
+	}
+	servers[0].terminate(t)
+	putBack(t, current, servers[0].data[0])
+	servers[0].again(t)
+	must(t, poll(startTimeout, func() error {
+		if out, err := output(c.mnt, c.toolBinary(t), "lfs", "mirror", "verify", "f"); err != nil {
+			time.Sleep(500 * time.Millisecond)
+			return retry("lfs mirror verify: %v: %s", err, out)
+		}
+		return nil
+	}))
+	files.verify("f")
+	c.repairStopped(t)
+}
+
+// repairStopped stops the cluster, and deals with the objects of removed files that a snapshot has brought back.
+func (c *cluster) repairStopped(t *testing.T) {
+	t.Helper()
 	must(t, c.stop())
 	if out, err := c.inspect("--repair"); err != nil && cmdStatus(err) != 2 {
 		t.Errorf("strake check --repair: %v\n%s", err, out)
 	}
+}
+
+// TestMountWaitsForTheServersThatItKnows: with all servers put back, the mount is the only witness.
+func TestMountWaitsForTheServersThatItKnows(t *testing.T) {
+	c := newCluster(t, layoutCombined, clusterOptions{})
+	server := c.node(t, "mds")
+	files := versions{t: t, dir: c.mnt, last: map[string][]byte{}}
+	files.write("f")
+	old := snapshot(t, server, server.data[0])
+	files.write("f")
+	c.lfs(t, "sync", c.mnt)
+	server.terminate(t)
+	current := snapshot(t, server, server.data[0])
+	putBack(t, old, server.data[0])
+	server.again(t)
+	c.node(t, "client").said(t, "the MDT is older than this client has seen it", 1)
+	server.terminate(t)
+	putBack(t, current, server.data[0])
+	server.again(t)
+	files.verify("f")
 }
 
 // TestCloneOfAnOST: a clone serves nothing, also if it is the first to reach a new MGS.

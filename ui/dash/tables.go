@@ -12,8 +12,10 @@ import (
 
 // What of a table is a finding. The load is off when it is far past the one at which the table should have grown.
 const (
-	loadTimes   = 2
-	deepChain   = 16
+	loadTimes = 2
+	deepChain = 16
+	// bucketSlots is how many entries a bucket of the client's tables is made for. At such a load, chance alone makes longer chains.
+	bucketSlots = 5
 	overPercent = 110
 )
 
@@ -143,7 +145,7 @@ func judgeTable(t *tableView, s *stats.TableStats) (finding, bool) {
 		return newFinding(toneWarn, t.Table, fmt.Sprintf("has %.2f entries per bucket and should have grown at %.2f", theta, s.GrowTheta),
 				"Searches walk long chains. Report it: a table that grows by rule does not get there."),
 			true
-	case s.Longest >= deepChain:
+	case float64(s.Longest) >= deepChain*max(1, min(theta, bucketSlots)/2):
 		return newFinding(toneWarn, t.Table, fmt.Sprintf("has a chain of %d entries", s.Longest),
 				"Searches in that chain are slow. When the load is low the names are chosen to meet in one bucket; look who makes them."),
 			true

@@ -217,6 +217,8 @@ cat >verbs <<END
 0 lctl scrub_status
 0 lctl scrub_stop
 0 lctl restored $mdt
+[1-9]* lctl target_stop two-OST0009
+[1-9]* lctl target_start $W/nowhere
 0 lctl drain OST0001
 0 lctl del_ost --dryrun OST0001
 0 lctl undrain OST0001
