@@ -110,6 +110,9 @@ func (n *node) replicasLocked() (all []membership.Replica) {
 			out.Rebuild, out.CopiedBytes, out.CopyBytes, out.Full = r.Rebuild, r.CopiedBytes, r.CopyBytes, r.Full
 			out.Disk, out.FlushMs = r.Disk, r.Flush.Milliseconds()
 			out.Dir, out.Rejoined = r.Dir, r.Rejoined
+			if r.Applied == 0 && r.Rebuild == "" { // Tables that were just opened, as after the lead, have yet to find their place in the log.
+				out.Lag -= min(out.Lag, r.Committed)
+			}
 			out.Format = cmp.Or(r.Format, formatUnstated)
 			out.SkewSeconds = int64(n.skewLocked(m.ID).Seconds())
 			switch {
