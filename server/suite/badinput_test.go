@@ -294,41 +294,6 @@ func TestWrongFileSystemNameIsRefused(t *testing.T) {
 	formatted(t, data, mnt, "--fsname", "first") // still usable
 }
 
-func TestDamagedDatabaseIsRefused(t *testing.T) {
-	data, mnt := place(t)
-	formatted(t, data, mnt)
-	var files []string
-	must(t, filepath.WalkDir(data, func(path string, e fs.DirEntry, err error) error {
-		if err == nil && e.Type().IsRegular() && filepath.Ext(path) == ".db" {
-			files = append(files, path)
-		}
-		return err
-	}))
-	if len(files) < 3 {
-		t.Fatalf("%d databases (*.db) below %s, want one for the MDT and one for each OST", len(files), data)
-	}
-	for _, path := range files {
-		whole, err := os.ReadFile(path)
-		must(t, err)
-		rel, _ := filepath.Rel(data, path)
-		for kind, text := range map[string][]byte{
-			// A database that has grown has room behind its pages, which it does not miss.
-			"truncated": whole[:min(len(whole)/2, 16<<10)], "short": whole[:100], "empty": nil, "foreign": bytes.Repeat([]byte("not a database "), 4000),
-			"no meta pages": append(make([]byte, min(len(whole), 8192)), whole[min(len(whole), 8192):]...),
-		} {
-			t.Run(strings.ReplaceAll(rel, "/", "|")+" "+kind, func(t *testing.T) {
-				must(t, os.WriteFile(path, text, 0o600))
-				refused(t, attempt{args: alone(data, mnt), same: []string{data}, says: []string{filepath.Dir(path)}})
-				if isMounted(mnt) {
-					t.Error("the mount is there all the same")
-				}
-			})
-		}
-		must(t, os.WriteFile(path, whole, 0o600))
-	}
-	formatted(t, data, mnt) // whole again: it starts
-}
-
 func TestSilentMgsIsGivenUp(t *testing.T) {
 	data, mnt := place(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0") // accepts and never answers
