@@ -208,6 +208,12 @@ func (x *Export) Serve(e *env.Env, c *rpc.Call) error {
 		}
 		x.cutBut(c.Conn) // Requests on others may wait for locks; nobody waits for them.
 		x.t.end(x, false, "disconnected")
+		if x.Kind != rpc.KindClient {
+			return nil
+		}
+		// A start that still found the export would wait for the client, and then report it as lost.
+		e.WillWait()
+		_ = x.t.o.Device.WaitCommitted(x.t.life, x.t.o.Device.Last()) // The client leaves either way.
 		return nil
 	}
 	c.Header.Flags &^= wire.FlagReplay // Only the window's own goroutine says that.
