@@ -25,8 +25,8 @@ const (
 
 	// hungSteps is how many stalled steps one probe may have.
 	hungSteps = 5 * stepsPerSecond
-	// starvedSteps is how long a probe may wait on a busy disk.
-	starvedSteps = 60 * stepsPerSecond
+	// starvedSteps is how long a probe or the owner's write may wait on a busy disk. Health has to tell within 30 s.
+	starvedSteps = 24 * stepsPerSecond
 	// workSteps is hungSteps for the owner's writes, which also need the processor.
 	workSteps = 15 * stepsPerSecond
 	// A disk is slow from slowDebt until its debt is paid. maxDebt bounds how long that takes.
@@ -77,9 +77,9 @@ func (v *verdict) step(s signs) State {
 		}
 	}
 	switch {
-	case v.stalled >= hungSteps, v.waited >= starvedSteps, v.workStalled >= workSteps:
+	case v.stalled >= hungSteps, v.waited >= starvedSteps, v.workStalled >= workSteps, v.workWaited >= starvedSteps:
 		v.state = Hung
-	case v.stepwise && (v.workStalled >= hungSteps || v.workWaited >= starvedSteps):
+	case v.stepwise && v.workStalled >= hungSteps:
 		v.state = Hung
 	case v.debt >= slowDebt, v.debt > 0 && v.state != Sound:
 		v.state = Slow

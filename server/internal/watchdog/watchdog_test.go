@@ -28,7 +28,7 @@ func TestStates(t *testing.T) {
 		{name: "busy", flush: 20 * time.Second, busy: true, after: 55 * time.Second, want: Sound},
 		{name: "a short stall", flush: never, after: 4 * time.Second, want: Sound},
 		{name: "hung", flush: never, after: 6 * time.Second, want: Hung},
-		{name: "hung beside another writer", flush: never, busy: true, after: 61 * time.Second, want: Hung},
+		{name: "hung beside another writer", flush: never, busy: true, after: 26 * time.Second, want: Hung},
 		{name: "only the owner's write hangs", work: 7, after: 16 * time.Second, want: Hung},
 		{name: "full", err: unix.ENOSPC, after: time.Minute, want: Sound},
 		{name: "out of descriptors", err: unix.EMFILE, after: time.Minute, want: Sound},
@@ -111,5 +111,15 @@ func TestProbeFollowsItsDirectory(t *testing.T) {
 	}
 	if err := p.probe(); !errors.Is(err, ErrMissing) {
 		t.Fatalf("after its removal: %v", err)
+	}
+}
+
+func TestWriteThatHangsOnABusyDiskIsFound(t *testing.T) {
+	var v verdict
+	for range 25 * stepsPerSecond {
+		v.step(signs{busy: true, work: 1})
+	}
+	if v.state != Hung {
+		t.Errorf("the disk is %v", v.state)
 	}
 }
