@@ -91,7 +91,7 @@ func (m *mds) openAuthority(ctx context.Context) (err error) {
 	_, at := mdsSpecs()
 	m.authority, err = authority.Open(ctx, authority.Options{
 		FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Name: n.group().Name(), Replicas: n.group().Names, Lifetime: n.o.Config.CertLifetime,
-		Now: n.now, Log: n.log, Stats: n.o.Stats, ServerAt: func(host netip.Addr) bool { return m.mgs.ServerAt(host) },
+		Now: n.now, Log: n.log, Stats: m.stats, ServerAt: func(host netip.Addr) bool { return m.mgs.ServerAt(host) },
 	})
 	switch {
 	case err != nil:

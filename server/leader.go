@@ -25,7 +25,9 @@ type leaderService struct {
 
 // Foundation implements replica.Service.
 func (s *leaderService) Foundation(ctx context.Context) (replica.Foundation, error) {
-	s.n.lone.turn.Lock()
+	if err := s.n.lone.takeTurn(); err != nil {
+		return replica.Foundation{}, err
+	}
 	defer s.n.lone.turn.Unlock()
 	if s.n.lone.offline() {
 		return replica.Foundation{}, status.Errorf(status.Refused, "%s is offline: run lctl target_start on its host first", s.n.mdtName())
@@ -51,8 +53,26 @@ func (s *leaderService) Start(t *replica.Tenure) error {
 		n.running.tenure.Store(t)
 		return nil
 	}
-	m, ctx := n.newMDS(t.Device), t.Context()
+	m := n.newMDS(t.Device)
 	m.tenure.Store(t)
+	var err error
+	started := make(chan struct{})
+	m.starting.Go(func() {
+		defer close(started)
+		err = m.startAsLeader(t.Context())
+	})
+	for !n.group().AwaitUnlessHung(started) {
+		if ended := t.Context().Err(); ended != nil {
+			return ended
+		}
+	}
+	if err == nil {
+		n.link.imp.SetAddresses(n.MGSAddresses())
+	}
+	return err
+}
+
+func (m *mds) startAsLeader(ctx context.Context) error {
 	if err := m.prepare(ctx); err != nil {
 		return err
 	}
@@ -63,18 +83,18 @@ func (s *leaderService) Start(t *replica.Tenure) error {
 		return err
 	}
 	m.run()
-	n.link.imp.SetAddresses(n.MGSAddresses())
 	return nil
 }
 
 // Stop implements replica.Service.
 func (s *leaderService) Stop() {
 	n, m := s.n, s.n.running
+	m.end() // First, so that a start which still waits for the disk offers nothing later.
 	n.running = nil
 	n.mds.Store(nil)
 	n.trust.authority.Store(nil)
 	n.serve(mgs.Name, nil)
-	n.serve(m.name, nil)
+	n.serve(n.mdtName(), nil)
 	n.rpc.Cut(m)
 	stopped := make(chan struct{})
 	go func() {
@@ -89,7 +109,8 @@ func (s *leaderService) Stop() {
 		n.replicaHasHung.Store(true)
 	}
 	n.setHostsMGS(false)
-	unregisterMDS(n.o.Stats, m.name)
+	m.stats.Revoke()
+	unregisterMDS(n.o.Stats, n.mdtName())
 }
 
 // unregisterMDS removes the parameters and figures that only a leader has. The device removes its own.
@@ -101,7 +122,7 @@ func unregisterMDS(r *stats.Registry, target string) {
 		r.Unregister(prefix)
 	}
 	_ = r.Walk("", func(e stats.Entry) error { // The pattern is valid.
-		if target != "" && strings.Contains(e.Path, target) && !strings.Contains(e.Path, "mdc") && !strings.HasPrefix(e.Path, "mdt."+target+".backup") {
+		if strings.Contains(e.Path, target) && !strings.Contains(e.Path, "mdc") && !strings.HasPrefix(e.Path, "mdt."+target+".backup") {
 			r.Unregister(e.Path)
 		}
 		return nil

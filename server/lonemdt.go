@@ -20,6 +20,8 @@ type loneMDT struct {
 	// disk is nil while nothing watches it.
 	disk    atomic.Pointer[watchdog.Status]
 	stopped atomic.Bool
+	// startHangs says that the holder of turn waits for a disk that hangs.
+	startHangs atomic.Bool
 
 	// turn is held by whoever stops or starts it.
 	turn     sync.Mutex
@@ -35,6 +37,17 @@ func (l *loneMDT) status() watchdog.Status {
 }
 
 func (l *loneMDT) offline() bool { return l.stopped.Load() || l.status().State == watchdog.Failed }
+
+// takeTurn locks turn, unless its holder waits for a disk that hangs.
+func (l *loneMDT) takeTurn() error {
+	for !l.turn.TryLock() {
+		if l.startHangs.Load() {
+			return status.Errorf(status.Busy, "the MDT is starting, and its disk hangs: wait for the disk, or restart the server")
+		}
+		time.Sleep(superviseEvery)
+	}
+	return nil
+}
 
 // watchLoneDisk runs until the MDT stops, fails or becomes a replica, which has a watchdog of its own.
 func (m *mds) watchLoneDisk() {
@@ -79,7 +92,9 @@ func (m *mds) failAlone(err error) {
 
 // stopLoneMDT stops the MDT and the MGS, and closes their files.
 func (n *Node) stopLoneMDT() error {
-	n.lone.turn.Lock()
+	if err := n.lone.takeTurn(); err != nil {
+		return err
+	}
 	defer n.lone.turn.Unlock()
 	return n.stopLoneMDTLocked()
 }
@@ -109,7 +124,9 @@ func (n *Node) stopLoneMDTLocked() error {
 
 // restartLoneMDT starts the MDT from its directory, which may have been repaired, moved to a new disk or restored meanwhile.
 func (n *Node) restartLoneMDT(ctx context.Context) error {
-	n.lone.turn.Lock()
+	if err := n.lone.takeTurn(); err != nil {
+		return err
+	}
 	defer n.lone.turn.Unlock()
 	if m := n.mds.Load(); m != nil && m.dev.Err() == nil {
 		return nil
@@ -118,6 +135,9 @@ func (n *Node) restartLoneMDT(ctx context.Context) error {
 		return err
 	}
 	dir := n.o.Config.Targets[0].Dir
+	w := watchdog.New(watchdog.Options{Dir: dir, Changed: func(s watchdog.Status) { n.lone.startHangs.Store(s.Hangs) }})
+	defer n.lone.startHangs.Store(false)
+	defer w.Close()
 	label, err := boltdev.Examine(n.checkOptions(dir, store.KindMDT))
 	if err != nil {
 		return err

@@ -49,6 +49,8 @@ type mds struct {
 	state       reported
 	// inherited is the last transno of earlier starts, or 0 if this start knows that commits are lost.
 	inherited store.Transno
+	// starting is the goroutine that starts a leader's MDT, which is left running if the disk hangs.
+	starting sync.WaitGroup
 
 	applyMu sync.Mutex // held while a configuration is applied: one after the other
 }
@@ -75,7 +77,7 @@ func (n *Node) newMDS(dev *boltdev.Device) *mds {
 	dir := n.o.Config.Targets[0].Dir
 	n.running = &mds{n: n, dir: dir, dev: dev, finds: make(chan find, maxFinds), state: reported{disk: n.diskOf(dir)}}
 	n.running.inherited = dev.Committed()
-	n.running.begin()
+	n.running.begin(n.o.Stats.Scope())
 	return n.running
 }
 
@@ -113,7 +115,9 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	}
 	n := m.n
 	_, at := mdsSpecs()
-	n.setHostsMGS(true)
+	if err := m.unlessEnded(func() { n.setHostsMGS(true) }); err != nil {
+		return err
+	}
 	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.guard,
 		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group().Addresses,
 		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven})
@@ -123,13 +127,15 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	if err := m.storeCopies(ctx); err != nil {
 		return err
 	}
-	rpc.Learn(n.net, m.mgs.Config()) // Revoked nodes are cut off before anything is served.
-	if n.o.Stats != nil {
-		m.mgs.Register(n.o.Stats)
+	if m.stats != nil {
+		m.mgs.Register(m.stats)
 	}
-	n.trust.authority.Store(m.authority)
-	n.serve(mgs.Name, &rpc.Gated{Target: m.mgs, Gate: m})
-	return nil
+	config := m.mgs.Config()
+	return m.unlessEnded(func() {
+		rpc.Learn(n.net, config) // Revoked nodes are cut off before anything is served.
+		n.trust.authority.Store(m.authority)
+		n.serve(mgs.Name, &rpc.Gated{Target: m.mgs, Gate: m})
+	})
 }
 
 // register connects to the MGS, which applies the permanent parameters, and enters the MDT there.
@@ -168,7 +174,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 	room := &trashSpace{m: m, turn: semaphore.NewWeighted(1)}
 	objects := osp.New(osp.Options{
 		Device: m.dev, Tables: osp.TablesAt(at.logs), Group: uint32(label.Index), FSName: label.FSName, Name: m.name,
-		Peer: m.name + " on " + n.server, UUID: newUUID(), Transport: n.net, Log: n.log, Stats: n.o.Stats,
+		Peer: m.name + " on " + n.server, UUID: newUUID(), Transport: n.net, Log: n.log, Stats: m.stats,
 		Starts: m.dev.Starts(), Alone: m.alone, Superseded: m.superseded, Reclaim: room.forOST, Proving: m.proving(),
 		Ask: func(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
 			return m.quota.Ask(ctx, ost, q, r)
@@ -184,7 +190,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 	usage := quota.NewBook(func(a *quota.Account) { m.quota.Opened(a) })
 	m.quota, err = qmt.New(qmt.Options{
 		Device: m.dev, Tables: qmt.TablesAt(at.limits), FSName: label.FSName, Target: m.name, Inodes: usage, Clock: n.now,
-		Slaves: func() []qmt.Slave { return slaves(objects) }, CatchUp: objects.CatchUp, Reclaim: room.forQuota, Log: n.log, Stats: n.o.Stats,
+		Slaves: func() []qmt.Slave { return slaves(objects) }, CatchUp: objects.CatchUp, Reclaim: room.forQuota, Log: n.log, Stats: m.stats,
 	})
 	if err != nil {
 		return errors.Join(err, objects.Close(ctx))
@@ -196,7 +202,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		Name: m.name, FSName: label.FSName, Device: m.dev, Tables: mdt.TablesAt(0), Clients: at.clients, Slots: at.clients + 1,
 		Inspect: target.NamesOf(specs, "reply_slots", mgs.Spec().Name), Clock: n.now,
 		Usage: usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting, RootUID: uid, RootGID: gid,
-		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Copies: n.o.Config.Copies, Log: n.log, Stats: n.o.Stats, Locks: n.locks,
+		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Copies: n.o.Config.Copies, Log: n.log, Stats: m.stats, Locks: n.locks,
 		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed, Guard: n.guard, Successor: !m.alone(),
 	})
 	if err != nil {
@@ -208,13 +214,15 @@ func (m *mds) startMDT(ctx context.Context) error {
 	m.openHealer()
 	m.registerRestore(n)
 	n.registerCompact(&m.life, m.name, m.dev)
-	if m.state.scrub, err = n.newScrubber(m.mdt, comparedDevice{m.dev, m}); err != nil {
+	if m.state.scrub, err = n.newScrubber(&m.life, m.mdt, comparedDevice{m.dev, m}); err != nil {
 		return err
 	}
-	n.mds.Store(m)
-	n.serve(m.name, &rpc.Gated{Target: m.confirmed(), Gate: m})
-	n.log.Info(m.name+": registered", "dir", m.dir)
-	return nil
+	gated := &rpc.Gated{Target: m.confirmed(), Gate: m}
+	return m.unlessEnded(func() {
+		n.mds.Store(m)
+		n.serve(m.name, gated)
+		n.log.Info(m.name+": registered", "dir", m.dir)
+	})
 }
 
 // run starts the MDT's background work.
@@ -257,8 +265,7 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 		if len(addresses) == 0 {
 			continue
 		}
-		host, _, _ := strings.Cut(string(t.Server), " (pid ")
-		m.objects.SetLocation(layout.OSTIndex(t.Index), osp.Location{Domain: string(t.FailureDomain), Host: host})
+		m.objects.SetLocation(layout.OSTIndex(t.Index), osp.Location{Domain: string(t.FailureDomain), Host: hostOf(string(t.Server))})
 		if err := m.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && m.ctx.Err() == nil {
 			n.log.Error("OST cannot be used", "target", string(t.Name), "err", err)
 		}
@@ -273,9 +280,16 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 	m.followOSTs(c)
 }
 
+// hostOf returns the host in a server's name, such as "oss1 (pid 17)".
+func hostOf(server string) string {
+	host, _, _ := strings.Cut(server, " (pid ")
+	return host
+}
+
 // stop ends the MDT, its links and the MGS, as far as they have started. The device stays open.
 func (m *mds) stop(ctx context.Context) error {
 	m.end()
+	m.starting.Wait()
 	m.scrubbing.Wait()
 	if m.link != nil {
 		m.link.mgc.Close()

@@ -55,7 +55,7 @@ func (n *Node) restartReplica(ctx context.Context, replace bool) error {
 		return replica.ErrDiskHangs
 	}
 	old := n.group()
-	if err := old.Restart(ctx, replace); !errors.Is(err, replica.ErrDiskHangs) {
+	if err := old.Restart(ctx, replace); !errors.Is(err, replica.ErrDiskReplaced) {
 		return err
 	}
 	if err := n.abandonReplica(old); err != nil {
@@ -71,10 +71,10 @@ func (n *Node) abandonReplica(old *replica.Group) error {
 	if n.ctx.Err() != nil {
 		return status.Stopping
 	}
-	next, err := old.Abandon()
-	if err != nil {
-		return err
+	if n.group() != old { // Another command has done it.
+		return nil
 	}
+	next := old.Abandon()
 	n.setGroup(next)
 	return next.Start()
 }

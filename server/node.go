@@ -108,7 +108,7 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		ostDirs: ostDirsOf(&o.Config), opened: make(map[string]*oss), started: make(chan struct{}),
 	}
 	n.net = n.trust.network(&o.Config)
-	n.begin()
+	n.begin(o.Stats)
 	n.guard = nodemap.NewGuard()
 	total := memory(o.Log)
 	n.locks, n.objects = lockd.NewShared(total), target.NewBudget(total)
@@ -355,9 +355,11 @@ func (n *Node) Close(ctx context.Context) error {
 		errs = append(errs, n.group().Close())
 		n.replicaTurn.Unlock()
 	}
-	n.lone.turn.Lock()
-	defer n.lone.turn.Unlock()
-	mdtHangs := n.lone.status().State == watchdog.Hung
+	mdtHangs := true
+	if n.lone.takeTurn() == nil {
+		defer n.lone.turn.Unlock()
+		mdtHangs = n.lone.status().State == watchdog.Hung
+	}
 	if mdtHangs {
 		errs = append(errs, fmt.Errorf("%s was not closed, and recovers as after a crash: %w", n.mdtName(), errDiskHangs))
 	} else if n.running != nil {
@@ -378,8 +380,11 @@ func (n *Node) Close(ctx context.Context) error {
 		_ = l.Close()
 	}
 	n.wait.Wait()
+	if mdtHangs {
+		return errors.Join(errs...)
+	}
 	switch m := n.running; {
-	case m == nil || mdtHangs:
+	case m == nil:
 	case m.objects == nil: // No OST has been told its start count.
 		errs = append(errs, m.dev.CloseUnused())
 	default:

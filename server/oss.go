@@ -47,9 +47,9 @@ type oss struct {
 }
 
 // newOSS begins a start. Precondition: the one before has ended.
-func newOSS(d *ostDir) *oss {
+func newOSS(d *ostDir, r *stats.Registry) *oss {
 	o := &oss{home: d, dir: d.dir, began: time.Now(), closed: make(chan struct{})}
-	o.begin()
+	o.begin(r)
 	o.watchdog = watchdog.New(watchdog.Options{Dir: d.dir, Working: o.working, Written: o.written, Present: o.present})
 	d.update(func(s *ostDirState) {
 		if s.last != nil {
@@ -171,7 +171,7 @@ func (n *Node) registerOSTWithin(o *oss, patience time.Duration) error {
 	}
 	o.dev.SetReplaying(o.ost.Target().Recovering)
 	n.registerCompact(&o.life, o.name, o.dev)
-	o.scrub, err = n.newScrubber(o.ost, o.dev)
+	o.scrub, err = n.newScrubber(&o.life, o.ost, o.dev)
 	return err
 }
 
@@ -212,7 +212,7 @@ func (n *Node) serveOST(o *oss) {
 }
 
 // close closes what has started, for as long as the disk takes. Precondition: the life has ended.
-func (o *oss) close(r *stats.Registry) {
+func (o *oss) close() {
 	defer close(o.closed)
 	defer o.watchdog.Close()
 	if o.served.Load() {
@@ -223,7 +223,7 @@ func (o *oss) close(r *stats.Registry) {
 	if o.ost != nil {
 		o.closeErr = o.ost.Close(context.Background())
 	}
-	unregisterOST(r, o.name)
+	unregisterOST(o.stats, o.name)
 	if o.ost != nil {
 		o.closeErr = errors.Join(o.closeErr, o.dev.Close())
 	} else if o.dev != nil {

@@ -144,7 +144,7 @@ func (n *Node) takeOffline(o *oss, why error) {
 		n.shareSpace(n.link.mgc.Last())
 		n.link.reportSoon()
 	}
-	go o.close(n.o.Stats)
+	go o.close()
 	if passes(why) {
 		n.spawn(func() { n.startLater(o) })
 	}
@@ -250,7 +250,7 @@ func (n *Node) closeOSTs(ctx context.Context) (abandoned bool, err error) {
 		if o := d.get().last; o != nil {
 			all = append(all, o)
 			if o.end() {
-				go o.close(n.o.Stats)
+				go o.close()
 			}
 		}
 		abandoned = abandoned || d.lingers()

@@ -40,7 +40,7 @@ func (n *Node) startingOSTs() (list []*oss) {
 func (n *Node) examineOSTs(ctx context.Context) error {
 	var g errgroup.Group
 	for _, d := range n.ostDirs {
-		o := newOSS(d)
+		o := newOSS(d, n.o.Stats)
 		o.patient = len(n.o.Config.Targets) == 1 // There is nothing else to serve.
 		g.Go(func() error { return n.leaveOut(o, o.run(ctx, n.examineOST)) })
 	}

@@ -22,8 +22,18 @@ func (m *mds) proving() *osp.Proving {
 	return &osp.Proving{
 		Enabled:  func() bool { return m.groupFormat() >= formatPositions },
 		Withdraw: m.withdraw,
+		Host:     hostOf(m.n.server),
+		Confirm:  m.confirm,
 		Refused:  func(err error) { m.n.fail(fmt.Errorf("MDT in %s: %w", m.dir, err)) },
 	}
+}
+
+// confirm is osp.Proving.Confirm.
+func (m *mds) confirm(ctx context.Context) error {
+	if t := m.tenure.Load(); t != nil && !t.Alone() {
+		return t.Confirm(ctx)
+	}
+	return m.objects.Confirm(ctx)
 }
 
 // lineage returns mgs.Options.Lineage.
@@ -67,25 +77,24 @@ func (m *mds) reachable(ost uint32) bool {
 // confirmedMDT is an MDT that takes clients only after its OSTs have had the chance to find it outdated.
 type confirmedMDT struct {
 	rpc.Target
-	osts *osp.Set
-	// inherited is mds.inherited, instance is the MDT's, and restore is osp.LastRestore.
-	inherited, instance, restore uint64
+	m *mds
+	// instance is the MDT's, and restore is osp.LastRestore.
+	instance, restore uint64
 }
 
 func (m *mds) confirmed() confirmedMDT {
 	_, at := mdsSpecs()
 	t := m.mdt.Target()
-	return confirmedMDT{
-		Target: t, osts: m.objects,
-		inherited: uint64(m.inherited), instance: t.Instance(), restore: osp.LastRestore(m.dev, osp.TablesAt(at.logs)),
-	}
+	return confirmedMDT{Target: t, m: m, instance: t.Instance(), restore: osp.LastRestore(m.dev, osp.TablesAt(at.logs))}
 }
 
 // knowsBetter reports whether a client has seen commits that the MDT lacks, and that no restore has given up since.
 // Instances and restores are named by their times.
 func (t confirmedMDT) knowsBetter(r *wirepb.ConnectRequest) bool {
-	ofEarlierStart := r.Instance != t.instance && r.Instance > t.restore
-	return ofEarlierStart && t.inherited != 0 && r.LastCommitted > t.inherited
+	if r.Instance == t.instance { // A virtual machine may have been put back with its memory.
+		return r.LastCommitted > uint64(t.m.dev.Last())
+	}
+	return r.Instance > t.restore && t.m.inherited != 0 && r.LastCommitted > uint64(t.m.inherited)
 }
 
 // confirmTime bounds the wait of one CONNECT.
@@ -99,8 +108,8 @@ func (t confirmedMDT) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.Con
 	}
 	limited, cancel := context.WithTimeout(ctx, confirmTime)
 	defer cancel()
-	if t.osts.AwaitConfirmed(limited) {
+	if t.m.objects.AwaitConfirmed(limited) && (r.Bulk || t.m.confirm(limited) == nil) {
 		return t.Target.Connect(ctx, conn, r)
 	}
-	return nil, nil, status.Errorf(status.Again, "the MDT waits for its OSTs to confirm that its data directory is current")
+	return nil, nil, status.Errorf(status.Again, "the MDT waits for its OSTs or replicas to confirm that its data directory is current")
 }

@@ -25,7 +25,7 @@ type scrubbed interface {
 }
 
 // newScrubber makes the scrubber of a target that is not served yet. Run it once permanent parameters are applied.
-func (n *Node) newScrubber(t scrubbed, dev scrubbedDevice) (*scrub.Scrubber, error) {
+func (n *Node) newScrubber(l *life, t scrubbed, dev scrubbedDevice) (*scrub.Scrubber, error) {
 	name := t.Target().Name()
 	s, err := scrub.New(scrub.Options{
 		Name: name, Target: t.Scrub(), Database: dev, Table: t.ScrubTable(), Load: n.load, Recovering: t.Target().Recovering, Log: n.log,
@@ -34,8 +34,8 @@ func (n *Node) newScrubber(t scrubbed, dev scrubbedDevice) (*scrub.Scrubber, err
 	if err != nil {
 		return nil, fmt.Errorf("%s: state of the scrub: %w", name, err)
 	}
-	if n.o.Stats != nil {
-		s.Register(n.o.Stats)
+	if l.stats != nil {
+		s.Register(l.stats)
 	}
 	t.Target().ServeDamaged(s.Serve)
 	return s, nil

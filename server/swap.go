@@ -125,7 +125,7 @@ func (n *Node) restartOST(ctx context.Context, d *ostDir, replace bool) error {
 	if n.ctx.Err() != nil {
 		return status.Stopping
 	}
-	o := newOSS(d)
+	o := newOSS(d, n.o.Stats)
 	checkDisk := func(o *oss) error { return n.checkSwappedDisk(o, replace) }
 	for _, step := range []func(*oss) error{n.examineOST, checkDisk, n.openOST, n.checkNotOpen, n.registerOST} {
 		if err := o.run(ctx, step); err != nil {

@@ -34,10 +34,10 @@ type work func(ctx context.Context, say func(lines string)) error
 // registerTask enters a task. parse turns an order into its work, or refuses it. stopWords are further orders that cancel.
 func (n *Node) registerTask(l *life, path, help string, parse func(order string) (work, error), stopWords ...string) *task {
 	t := &task{life: l, parse: parse}
-	if n.o.Stats == nil {
+	if l.stats == nil {
 		return t
 	}
-	n.o.Stats.Param(path, help, t.text, func(order string) error {
+	l.stats.Param(path, help, t.text, func(order string) error {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if order = strings.Join(strings.Fields(order), " "); slices.Contains(stopWords, order) {

@@ -18,6 +18,12 @@ var (
 // Registry is the tree of one process or one node. Make it with [NewRegistry]; all methods
 // are safe for concurrent use.
 type Registry struct {
+	*tree
+	revoked bool // see Revoke; guarded by mu
+}
+
+// tree is what a Registry shares with its scopes.
+type tree struct {
 	mu       sync.RWMutex
 	entries  map[string]*Entry   // by path; guarded by mu
 	families map[string]*family  // by metric name; guarded by mu
@@ -42,7 +48,7 @@ type family struct {
 
 // NewRegistry returns an empty registry.
 func NewRegistry() *Registry {
-	return &Registry{entries: map[string]*Entry{}, families: map[string]*family{}, began: time.Now()}
+	return &Registry{tree: &tree{entries: map[string]*Entry{}, families: map[string]*family{}, began: time.Now()}}
 }
 
 // Counter returns the counter at path, made at the first call. help is one sentence with
@@ -119,6 +125,9 @@ func (r *Registry) enter(e *Entry, labels []Label) *Entry {
 	e.Metric, e.PerUnit = conventional(e.Metric)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.revoked {
+		return e
+	}
 	if old := r.entries[e.Path]; old != nil {
 		if old.Kind != e.Kind {
 			panic(fmt.Sprintf("stats: %s is a %v, registered again as a %v", e.Path, old.Kind, e.Kind))
@@ -237,6 +246,9 @@ func (r *Registry) Unregister(prefix string) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.revoked {
+		return
+	}
 	for path, e := range r.entries {
 		if path == prefix || strings.HasPrefix(path, prefix+".") {
 			r.leaveFamilyLocked(e)
@@ -263,6 +275,9 @@ func (r *Registry) Rename(prefix, to string) {
 	was, is := prefix[strings.LastIndexByte(prefix, '.')+1:], to[strings.LastIndexByte(to, '.')+1:]
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.revoked {
+		return
+	}
 	for path, e := range r.entries {
 		rest, ok := strings.CutPrefix(path, prefix+".")
 		if !ok {

@@ -33,6 +33,10 @@ type Proving struct {
 	Withdraw func(ctx context.Context, r Rollback) error
 	// Refused is called when an OST has shown that this unreplicated MDT must stop. The error wraps ErrOutdated.
 	Refused func(error)
+	// Host is the MDT's, as in Location.
+	Host string
+	// Confirm makes a round trip to another host that knows how far the MDT has come.
+	Confirm func(context.Context) error
 }
 
 // Rollback is an OST that runs on an outdated directory.
@@ -145,6 +149,7 @@ func (s *Set) CheckUnproven(ost layout.OSTIndex) error {
 // giveWay stops this MDT, which the OST has refused, and returns why.
 func (o *OSP) giveWay(verdict wirepb.ConnectReply_Verdict) error {
 	s := o.set
+	s.contradicted.Store(true)
 	why := errLaterMDT(o.name)
 	if verdict == wirepb.ConnectReply_MDT_DUPLICATE {
 		why = fmt.Errorf("%w: %s serves another copy of it that is running. Never run two copies of one directory", ErrOutdated, o.name)

@@ -34,6 +34,9 @@ func (o *OSP) Quota(ctx context.Context, m *wirepb.QuotaSlaveRequest, r *wirepb.
 
 // asked serves the OST's calls.
 func (o *OSP) asked(e *env.Env, c *rpc.Call) error {
+	if c.Header.Op == wire.OpProve {
+		return o.serveConfirm(e, c)
+	}
 	if c.Header.Op == wire.OpReclaim && o.set.o.Reclaim != nil {
 		var m wirepb.ReclaimRequest
 		if err := c.Decode(&m); err != nil {

@@ -112,7 +112,9 @@ type Set struct {
 	// positions is nil without Options.Proving. confirmed and refused are what the OSTs have made of this MDT.
 	positions          *positions
 	confirmed, refused atomic.Bool
-	complete           atomic.Bool // see Configured
+	// contradicted says that an OST has seen a later MDT, or serves another.
+	contradicted atomic.Bool
+	complete     atomic.Bool // see Configured
 
 	mu      sync.Mutex
 	changed chan struct{}      // closed when an OST got objects or changed its state; nil with nobody waiting; guarded by mu

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
@@ -29,6 +30,8 @@ type peer struct {
 	locks *lockd.Client // nil for those who get no locks: all but client mounts
 	quota *qsd.Client   // nil as locks
 	group uint32        // of an MDT; guarded by OST.fencing
+	// ticket is that of a client's connection: see confirmations.
+	ticket atomic.Uint64
 
 	mu      sync.Mutex
 	working []fid.ObjectID        // objects that its requests work on under locks of its own, one entry each; guarded by mu

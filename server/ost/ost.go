@@ -100,10 +100,11 @@ type OST struct {
 	segments, pendings, nearEnvs, scrubBuffers sync.Pool
 	dirtySegments                              atomic.Int64
 
-	limits   limits
-	permits  permits
-	healing  healing
-	standing standing
+	limits        limits
+	permits       permits
+	healing       healing
+	standing      standing
+	confirmations *confirmations
 	// mdtPolls counts the MDT's STATFS requests. baselineDue is the uptime from which an idle OST stores a baseline again.
 	mdtPolls    atomic.Uint64
 	baselineDue atomic.Int64
@@ -215,6 +216,7 @@ func (s *OST) serve() (err error) {
 		s.standing.admit()
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.confirmations = newConfirmations(s.ctx)
 	s.openLocks()
 	s.t, err = target.New(target.Options{
 		Name: o.Name, FSName: o.FSName, Device: o.Device, Clients: tableClients, Slots: tableSlots, Handler: handler{s},
@@ -234,6 +236,7 @@ func (s *OST) serve() (err error) {
 	s.o.Memory.Join(&s.cache)
 	s.register()
 	s.done.Go(s.commitLoop)
+	s.done.Go(func() { s.confirmations.run(s.callMDT) })
 	return nil
 }
 
@@ -289,9 +292,7 @@ func (o *OST) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequ
 		return o.connectMDT(ctx, conn, r)
 	}
 	if r.Kind != rpc.KindMDT && o.o.AwaitMDT {
-		if err := o.admitClient(ctx, conn, r); err != nil {
-			return nil, nil, err
-		}
+		return o.connectClient(ctx, conn, r)
 	}
 	return o.t.Connect(ctx, conn, r)
 }
@@ -339,6 +340,7 @@ func (o *OST) Err() error {
 // Close stops serving, waits for what runs until ctx ends, commits, and notes on disk that it stopped cleanly.
 func (o *OST) Close(ctx context.Context) error {
 	o.t.Stop()
+	o.confirmations.stop()
 	if o.near != nil {
 		o.near.Close()
 	}

@@ -128,6 +128,29 @@ func (o *OST) acceptMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRe
 	return session, reply, nil
 }
 
+// connectClient is Connect for a client or a tool.
+func (o *OST) connectClient(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
+	if err := o.admitClient(ctx, conn, r); err != nil {
+		return nil, nil, err
+	}
+	if r.Bulk || r.Kind != rpc.KindClient {
+		return o.t.Connect(ctx, conn, r)
+	}
+	ticket := o.confirmations.draw()
+	if r.Instance == 0 { // A new client has no locks to keep. While it is refused it uses other copies.
+		limited, cancel := context.WithTimeout(ctx, admissionWait)
+		defer cancel()
+		if o.confirmations.await(limited, ticket) != nil || o.standing.outdated.Load() {
+			return nil, nil, o.errNotAdmitted()
+		}
+	}
+	session, reply, err := o.t.Connect(ctx, conn, r)
+	if err == nil {
+		peerOf(session.(*target.Export)).ticket.Store(ticket)
+	}
+	return session, reply, err
+}
+
 // admitClient returns nil when a client or a tool may connect.
 func (o *OST) admitClient(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) error {
 	if err := o.t.CheckConnect(r); err != nil {

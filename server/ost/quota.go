@@ -82,11 +82,16 @@ func (o *OST) saveLimit(id quota.ID, limited bool) error {
 	return err
 }
 
+// masterConn is the MDT's connection, or nil.
+func (l *limits) masterConn() *rpc.Conn {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.master
+}
+
 // askMaster calls the quota master over the connection that it has made.
 func (o *OST) askMaster(ctx context.Context, m *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
-	o.limits.mu.Lock()
-	conn := o.limits.master
-	o.limits.mu.Unlock()
+	conn := o.limits.masterConn()
 	if conn == nil {
 		return status.NotConnected
 	}

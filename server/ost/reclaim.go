@@ -21,9 +21,7 @@ func (o *OST) reclaim(ctx context.Context, e *env.Env, need uint64) bool {
 	e.WillWait()
 	ctx, cancel := context.WithTimeout(ctx, reclaimLimit)
 	defer cancel()
-	o.limits.mu.Lock()
-	conn := o.limits.master
-	o.limits.mu.Unlock()
+	conn := o.limits.masterConn()
 	granted, _ := o.space.sums()
 	m := &wirepb.ReclaimRequest{AvailBytes: min(need, 1<<62) + uint64(granted)}
 	return conn != nil && conn.Callback(ctx, &rpc.Request{Op: wire.OpReclaim, Body: m}) == nil

@@ -2,6 +2,7 @@ package suite
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -398,4 +399,38 @@ func TestCombinedHostFromBeforeItsReplicas(t *testing.T) {
 	d.awaitGreen()
 	files.verify("a", "b", "c")
 	verifyTree(t, d.cluster, d.mnt)
+}
+
+// An OST that was put back with its memory sees just this: clients connect anew, and the MDT's connection is silent.
+func TestNewConnectionGetsDataOnlyAfterTheMDTHasReplied(t *testing.T) {
+	c := newCluster(t, layoutProcesses, clusterOptions{})
+	files := versions{t: t, dir: c.mnt, last: map[string][]byte{}}
+	c.lfs(t, "setstripe", "-c", "1", c.mnt+"/f")
+	files.write("f")
+	client, mds := []string{"client"}, c.node(t, "mds")
+	c.mustLctl(t, client, "set_param", "osc.*.near_reads=0")
+	f, err := os.OpenFile(c.mnt+"/f", os.O_RDONLY|syscall.O_DIRECT, 0)
+	must(t, err)
+	defer f.Close()
+	read := func() error {
+		got := make([]byte, 4096)
+		_, err := f.ReadAt(got, 0)
+		return errors.Join(err, differ(got, files.last["f"][:len(got)], 0))
+	}
+	must(t, read())
+
+	mds.signal(t, syscall.SIGSTOP)
+	defer mds.signal(t, syscall.SIGCONT)
+	must(t, poll(startTimeout, func() error { return allThreadsStopped(mds.cmd.Process.Pid) }))
+	within(t, startTimeout, "a read on the old connection", read)
+	c.mustLctl(t, client, "set_param", "osc.*.recover=1")
+	result := make(chan error, 1)
+	go func() { result <- read() }()
+	select {
+	case err := <-result:
+		t.Fatalf("the OST has replied without the MDT: %v", err)
+	case <-time.After(time.Second):
+	}
+	mds.signal(t, syscall.SIGCONT)
+	within(t, startTimeout, "a read on the new connection", func() error { return <-result })
 }

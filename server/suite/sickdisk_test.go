@@ -347,3 +347,31 @@ func TestRecoveryTrustsNoCachedPage(t *testing.T) {
 	must(t, c.waitMounted())
 	c.write("f")
 }
+
+// A frozen file system replies to reads, so the start begins, and hangs at its first write.
+func TestReplicaDiskHangsWhileItStarts(t *testing.T) {
+	needCluster(t)
+	disk := newLoopDisk(t, filepath.Join(t.TempDir(), "disk"), 1<<30)
+	g := newThreeHosts(t, clusterOptions{}, disk.dir+"/mdt")
+	h, more := g.hosts[0], g.startWork()
+	g.ctl(h, "target_stop", "strake-MDT0000")
+	disk.freeze()
+	defer disk.thaw()
+	if out, err := g.lctlOf(t, []string{h.name}, "target_start", h.dir); err == nil || !strings.Contains(out, "umount -l") {
+		t.Errorf("target_start on the disk that hangs: %v: %s", err, out)
+	}
+	g.awaitHealth("Replica " + h.name)
+	g.ctl(h, "target_stop", "strake-MDT0000")
+
+	// The new disk is mounted over the data directory, so that the old one can still be thawed.
+	must(t, unix.Mount(t.TempDir(), h.dir, "", unix.MS_BIND, ""))
+	defer unix.Unmount(h.dir, unix.MNT_DETACH)
+	g.ctl(h, "target_start", h.dir, "--replace")
+	g.whole()
+	g.lead(h)
+	disk.thaw()
+	more("after the old disk has woken up")
+	g.awaitHealth("")
+	g.ctl(h, "get_param", "osd-strake.strake-MDT0000.txg_commits")
+	must(t, g.stop())
+}

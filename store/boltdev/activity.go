@@ -31,10 +31,3 @@ func (d *Device) Working() uint64 {
 
 // Fail stops the device as a failed write would: nothing more is committed, and who waits for a commit gets an error. It does not wait.
 func (d *Device) Fail(cause error) { d.stop(cause) }
-
-// Disown is Fail for a device that cannot be closed because its disk hangs. Another device may then take its path, and its
-// name in the registry.
-func (d *Device) Disown(cause error) {
-	d.stop(cause)
-	d.unregister()
-}

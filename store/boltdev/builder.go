@@ -3,7 +3,6 @@ package boltdev
 import (
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 
 	bolt "go.etcd.io/bbolt"
@@ -19,7 +18,8 @@ const (
 type builder struct {
 	db     *bolt.DB
 	file   *os.File
-	path   string
+	dir    *dataDir
+	name   string
 	summed bool
 	// fill is how full pages get when they are split.
 	fill      float64
@@ -31,31 +31,24 @@ type builder struct {
 	count  int
 }
 
-// newBuilder replaces what is at path by an empty database. mapSize is that of its map, or 0 for a small one that grows.
-func newBuilder(path string, mapSize int, summed bool) (*builder, error) {
-	if err := removeFile(path); err != nil {
+// newBuilder replaces the file of that name by an empty database. mapSize is that of its map, or 0 for a small one that grows.
+func newBuilder(dir *dataDir, name string, mapSize int, summed bool) (*builder, error) {
+	if err := dir.removeFile(name); err != nil {
 		return nil, err
 	}
-	b := &builder{path: path, summed: summed, fill: fillAscending}
+	b := &builder{dir: dir, name: name, summed: summed, fill: fillAscending}
 	o := boltOptions()
 	o.InitialMmapSize, o.NoSync = mapSize, true
-	o.OpenFile = func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
-		b.file, err = openNoFollow(name, flag, mode)
+	o.OpenFile = func(_ string, flag int, _ os.FileMode) (_ *os.File, err error) {
+		b.file, err = dir.openNoFollow(name, flag)
 		return b.file, err
 	}
 	var err error
-	if b.db, err = openMapped(path, o); err != nil {
-		return nil, errors.Join(err, removeFile(path))
+	if b.db, err = openMapped(dir.path(name), o); err != nil {
+		return nil, errors.Join(err, dir.removeFile(name))
 	}
 	b.db.AllocSize = buildBytes
 	return b, nil
-}
-
-func removeFile(path string) error {
-	if err := os.Remove(path); !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return nil
 }
 
 // bucket returns a bucket, which it creates if need be. It is valid until the next call.
@@ -121,7 +114,7 @@ func (b *builder) finish(r *records, avoid uint64) error {
 		}
 	}
 	b.db.NoSync, b.db.AllocSize = false, growBytes
-	return errors.Join(giveToOwner(filepath.Dir(b.path), filepath.Base(b.path)), b.file.Sync())
+	return errors.Join(giveToOwner(b.dir, b.name), b.file.Sync())
 }
 
 // discard removes the database, unless it has been renamed.
@@ -129,10 +122,10 @@ func (b *builder) discard() error {
 	if b.tx != nil {
 		_ = b.tx.Rollback() // It fails only if it has ended.
 	}
-	return errors.Join(b.db.Close(), removeFile(b.path))
+	return errors.Join(b.db.Close(), b.dir.removeFile(b.name))
 }
 
 // rename makes the finished database that of its directory. The caller flushes the directory.
 func (b *builder) rename() error {
-	return os.Rename(b.path, filepath.Join(filepath.Dir(b.path), dbName))
+	return b.dir.Rename(b.name, dbName)
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/strakefs/strake/store"
@@ -109,7 +108,7 @@ func (c *compaction) run(ctx context.Context) (err error) {
 	if err := c.room(d.dbBytes.Load() - d.freeBytes.Load()); err != nil {
 		return err
 	}
-	if c.copy, err = newBuilder(filepath.Join(d.o.Dir, newName), int(d.maxBytes), true); err != nil {
+	if c.copy, err = newBuilder(d.o.dir, newName, int(d.maxBytes), true); err != nil {
 		return err
 	}
 	for t := range d.readers.current.Load().tables { // whether this program knows them or not
@@ -236,7 +235,7 @@ func (c *compaction) replace() error {
 
 // settleCompaction clears up after a process that ended in a compaction or a rebuild: a copy without the name goes, and one that has it
 // keeps it through a loss of power, before anything is committed to it.
-func settleCompaction(dir string) error {
-	return errors.Join(removeFile(filepath.Join(dir, newName)), removeFile(filepath.Join(dir, rebuiltName)), removeFile(filepath.Join(dir, receivedName)),
-		syncPath(dir))
+func settleCompaction(dir *dataDir) error {
+	return errors.Join(dir.removeFile(newName), dir.removeFile(rebuiltName), dir.removeFile(receivedName),
+		dir.sync())
 }

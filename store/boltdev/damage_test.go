@@ -228,7 +228,7 @@ func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
 
 // capture reads the files. If the device is open, that is what a kill leaves.
 func (s *site) capture(before model) *image {
-	x, err := examine(Options{Dir: s.dir, Specs: siteSpecs(), ReadOnly: true}.withDefaults())
+	x, err := examineUnlocked(Options{Dir: s.dir, Specs: siteSpecs(), ReadOnly: true}.withDefaults())
 	s.must(err)
 	defer x.close()
 	im := &image{db: make([]byte, x.meta.pages*pageBytes), model: s.model.clone(), before: before, committed: x.committed, holds: map[int][]store.Range{}}
@@ -471,7 +471,7 @@ func TestPointersToPlausiblePages(t *testing.T) {
 	s := newSite(t, 1)
 	im, _ := s.images()
 	s.lay(im, im.db)
-	x, err := examine(s.options(true).withDefaults())
+	x, err := examineUnlocked(s.options(true).withDefaults())
 	s.must(err)
 	defer x.close()
 	all, tried := &pager{mapped: im.db, count: x.meta.pages}, 0

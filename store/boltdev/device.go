@@ -16,7 +16,6 @@ import (
 // Device implements store.Device and store.Labeled on a folder of a local file system.
 type Device struct {
 	o       Options
-	lock    *os.File                // the folder, locked for this process
 	db      atomic.Pointer[bolt.DB] // a compaction or a rebuild replaces it, under writeMu
 	file    *os.File                // of db; guarded by writeMu
 	format  uint64                  // of the folder when it was opened
@@ -32,7 +31,6 @@ type Device struct {
 
 	stats      deviceStats
 	tableStats []tableStats
-	disowned   atomic.Bool // its path and its name in the registry may be another device's
 
 	// last is the newest transno published, which is what readers may see; done the newest one on disk.
 	last, done atomic.Uint64
@@ -250,7 +248,7 @@ func (d *Device) Close() error {
 		d.compactMu.Unlock()
 		d.objects.close()
 		d.unregister()
-		d.closeErr = errors.Join(err, d.closeFiles(), d.lock.Close())
+		d.closeErr = errors.Join(err, d.closeFiles(), d.o.dir.Close())
 	})
 	return d.closeErr
 }

@@ -51,11 +51,11 @@ func examine(o Options) (x *examined, err error) {
 // openFiles reads meta.copy and the meta pages, as far as they are there.
 func openFiles(o Options) (_ *examined, err error) {
 	x := &examined{state: &state{}, o: o}
-	if x.copy, err = readCopy(o.Dir); err != nil {
+	if x.copy, err = readCopy(o.dir); err != nil {
 		return nil, err
 	}
 	path := filepath.Join(o.Dir, dbName)
-	info, err := os.Lstat(path)
+	info, err := o.dir.Lstat(dbName)
 	switch {
 	case errors.Is(err, os.ErrNotExist) && x.copy.exists:
 		return x, nil
@@ -68,7 +68,7 @@ func openFiles(o Options) (_ *examined, err error) {
 	case !info.Mode().IsRegular():
 		return nil, fmt.Errorf("%w: %s is not a file", ErrCorrupt, path)
 	}
-	if x.file, err = openNoFollow(path, os.O_RDONLY, 0); err != nil {
+	if x.file, err = o.dir.openNoFollow(dbName, os.O_RDONLY); err != nil {
 		return nil, err
 	}
 	x.size = info.Size()

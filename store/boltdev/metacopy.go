@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/strakefs/strake/store"
@@ -78,8 +77,8 @@ type copied struct {
 }
 
 // readCopy reads meta.copy, which need not exist.
-func readCopy(dir string) (copied, error) {
-	f, err := openNoFollow(filepath.Join(dir, copyName), os.O_RDONLY|unix.O_NONBLOCK, 0)
+func readCopy(dir *dataDir) (copied, error) {
+	f, err := dir.openNoFollow(copyName, os.O_RDONLY|unix.O_NONBLOCK)
 	if errors.Is(err, os.ErrNotExist) {
 		return copied{}, nil
 	}
@@ -172,19 +171,19 @@ func (c *metaCopy) save(s *state, closed bool) error {
 		return nil
 	}
 	c.close()
-	if gone := os.Remove(filepath.Join(c.o.Dir, copyName)); gone != nil && !errors.Is(gone, os.ErrNotExist) {
+	if gone := c.o.dir.Remove(copyName); gone != nil && !errors.Is(gone, os.ErrNotExist) {
 		return fmt.Errorf("%s: %w", copyName, err)
 	}
 	c.o.Log.Warn("cannot write "+copyName+": until that works, the label has no second copy", "dir", c.o.Dir, "err", err)
-	return syncPath(c.o.Dir)
+	return c.o.dir.sync()
 }
 
 func (c *metaCopy) write(s *state, closed bool) (err error) {
 	if c.file == nil {
-		if c.file, err = openNoFollow(filepath.Join(c.o.Dir, copyName), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+		if c.file, err = c.o.dir.openNoFollow(copyName, os.O_RDWR|os.O_CREATE); err != nil {
 			return err
 		}
-		if err := errors.Join(giveToOwner(c.o.Dir, copyName), syncPath(c.o.Dir)); err != nil {
+		if err := errors.Join(giveToOwner(c.o.dir, copyName), c.o.dir.sync()); err != nil {
 			return err
 		}
 	}

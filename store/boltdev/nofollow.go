@@ -22,11 +22,6 @@ func noSymlink(path string) error {
 	return nil
 }
 
-// openNoFollow is os.OpenFile for a name that must be no symbolic link.
-func openNoFollow(path string, flag int, mode os.FileMode) (*os.File, error) {
-	return os.OpenFile(path, flag|unix.O_NOFOLLOW, mode)
-}
-
 // openIn opens a name in a folder of objects, unless it is a symbolic link.
 func (o *objects) openIn(dir *os.File, name string, flags int) (int, error) {
 	fd, err := openat(dir, name, flags)

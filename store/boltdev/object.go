@@ -69,15 +69,15 @@ func (o *objects) init(d *Device) error {
 	path := filepath.Join(d.o.Dir, objectsName)
 	var err error
 	if !d.o.ReadOnly {
-		err = os.Mkdir(path, 0o700)
+		err = d.o.dir.Mkdir(objectsName, 0o700)
 	}
 	if err == nil && !d.o.ReadOnly {
-		err = syncPath(d.o.Dir)
+		err = d.o.dir.sync()
 	}
 	if err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	if o.root, err = os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0); err != nil {
+	if o.root, err = d.o.dir.openNoFollow(objectsName, os.O_RDONLY|unix.O_DIRECTORY); err != nil {
 		return err
 	}
 	var st unix.Statfs_t

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/strakefs/strake/store"
@@ -42,15 +43,7 @@ func explain(dir string, err error) error {
 }
 
 func open(o Options) (d *Device, err error) {
-	for _, name := range []string{dbName, copyName, objectsName} {
-		if err := noSymlink(filepath.Join(o.Dir, name)); err != nil {
-			return nil, err
-		}
-	}
-	if o.ReadOnly {
-		return openToRead(o)
-	}
-	made, err := makeDir(o.Dir)
+	var made []string
 	defer func() {
 		if err != nil {
 			for _, dir := range made {
@@ -58,19 +51,29 @@ func open(o Options) (d *Device, err error) {
 			}
 		}
 	}()
-	if err != nil {
-		return nil, err
+	o.dir, err = lockDir(o.Dir, o.LockTimeout) // The first use of the path decides which disk this device has.
+	if errors.Is(err, os.ErrNotExist) && !o.ReadOnly {
+		if made, err = makeDir(o.Dir); err == nil {
+			o.dir, err = lockDir(o.Dir, o.LockTimeout)
+		}
 	}
-	lock, err := lockDir(o.Dir, o.LockTimeout)
 	if err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, lock.Close())
+			err = errors.Join(err, o.dir.Close())
 		}
 	}()
-	fresh, err := isFresh(o.Dir)
+	for _, name := range []string{dbName, copyName, objectsName} {
+		if err := noSymlink(o.dir.path(name)); err != nil {
+			return nil, err
+		}
+	}
+	if o.ReadOnly {
+		return start(o)
+	}
+	fresh, err := isFresh(o.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -79,32 +82,20 @@ func open(o Options) (d *Device, err error) {
 			return nil, fmt.Errorf("format: %w", err)
 		}
 	}
-	if err := readFromDisk(filepath.Join(o.Dir, dbName)); err != nil {
+	if err := readFromDisk(o.dir); err != nil {
 		return nil, err
 	}
-	d, err = start(o, lock)
+	d, err = start(o)
 	if err != nil && fresh {
-		err = errors.Join(err, removeFile(filepath.Join(o.Dir, copyName)), os.Remove(filepath.Join(o.Dir, dbName)))
+		err = errors.Join(err, o.dir.removeFile(copyName), o.dir.Remove(dbName))
 	}
 	return d, err
 }
 
-// openToRead is open for ReadOnly.
-func openToRead(o Options) (d *Device, err error) {
-	lock, err := lockDir(o.Dir, o.LockTimeout)
-	if err != nil {
-		return nil, err
-	}
-	if d, err = start(o, lock); err != nil {
-		return nil, errors.Join(err, lock.Close())
-	}
-	return d, nil
-}
-
-// readFromDisk makes the next read of a file one of the disk. After a flush that failed the host's page cache holds pages
+// readFromDisk makes the next read of the database one of the disk. After a flush that failed the host's page cache holds pages
 // that are not on the disk and that no later flush writes: a commit on top of them would be lost with the power.
-func readFromDisk(path string) error {
-	f, err := os.Open(path)
+func readFromDisk(dir *dataDir) error {
+	f, err := dir.openNoFollow(dbName, os.O_RDONLY)
 	if err != nil {
 		return err
 	}
@@ -146,13 +137,13 @@ func makeDir(dir string) (made []string, err error) {
 
 // lockDir locks the folder for this process. The lock is on the folder, so that one that is about to be formatted is
 // locked too.
-func lockDir(dir string, timeout time.Duration) (*os.File, error) {
-	f, err := os.Open(dir)
+func lockDir(dir string, timeout time.Duration) (*dataDir, error) {
+	f, err := openDataDir(dir)
 	if err != nil {
 		return nil, err
 	}
 	for end := time.Now().Add(timeout); ; time.Sleep(20 * time.Millisecond) {
-		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+		err := unix.Flock(int(f.file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		if err == nil {
 			return f, nil
 		}
@@ -166,22 +157,22 @@ func lockDir(dir string, timeout time.Duration) (*os.File, error) {
 }
 
 // isFresh reports whether a folder is to be formatted: it holds nothing, or what a format that was cut short left.
-func isFresh(dir string) (bool, error) {
-	names, err := os.ReadDir(dir)
+func isFresh(dir *dataDir) (bool, error) {
+	names, err := dir.entryNames()
 	if err != nil {
 		return false, err
 	}
 	foreign := ""
 	for _, n := range names {
-		switch n.Name() {
+		switch n {
 		case dbName:
 			return false, nil
 		case newName, "lost+found":
 		default:
-			foreign = n.Name()
+			foreign = max(foreign, n)
 		}
 	}
-	if IsDataDir(dir) {
+	if slices.Contains(names, copyName) {
 		return false, fmt.Errorf("%w: %s is missing", ErrCorrupt, dbName)
 	}
 	if foreign != "" {
@@ -195,7 +186,7 @@ func format(o Options) error {
 	if err := checkRoom(o.Dir, o.Reserve); err != nil {
 		return err
 	}
-	b, err := newBuilder(filepath.Join(o.Dir, newName), 0, true)
+	b, err := newBuilder(o.dir, newName, 0, true)
 	if err != nil {
 		return err
 	}
@@ -205,7 +196,7 @@ func format(o Options) error {
 	if err := errors.Join(err, b.discard()); err != nil {
 		return err
 	}
-	return syncPath(o.Dir)
+	return o.dir.sync()
 }
 
 func syncPath(path string) error {
@@ -227,8 +218,8 @@ func openDB(o Options) (db *bolt.DB, file *os.File, err error) {
 	}()
 	options := boltOptions()
 	options.ReadOnly = o.ReadOnly
-	options.OpenFile = func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
-		file, err = os.OpenFile(name, flag&^os.O_CREATE|unix.O_NOFOLLOW, mode)
+	options.OpenFile = func(_ string, flag int, _ os.FileMode) (_ *os.File, err error) {
+		file, err = o.dir.openNoFollow(dbName, flag&^os.O_CREATE)
 		return file, err
 	}
 	db, err = openMapped(filepath.Join(o.Dir, dbName), options)
@@ -264,7 +255,7 @@ func examineToStart(o Options) (x *examined, format uint64, err error) {
 }
 
 // start opens the database, counts this start on disk and begins to work.
-func start(o Options, lock *os.File) (*Device, error) {
+func start(o Options) (*Device, error) {
 	x, format, err := examineToStart(o)
 	if err != nil {
 		return nil, err
@@ -276,7 +267,7 @@ func start(o Options, lock *os.File) (*Device, error) {
 		return nil, err
 	}
 	d := &Device{
-		o: o, lock: lock, format: format, file: file, seed: maphash.MakeSeed(), maxBytes: int64(db.MaxSize),
+		o: o, format: format, file: file, seed: maphash.MakeSeed(), maxBytes: int64(db.MaxSize),
 		firstOfStart: store.Transno((x.starts+1)<<store.CountBits | 1), copy: metaCopy{o: o, committed: x.committed, at: time.Now()},
 		moved: make(chan struct{}), wake: make(chan struct{}, 1), ended: make(chan struct{}), converting: make(chan struct{}, 1),
 	}
@@ -300,7 +291,7 @@ func start(o Options, lock *os.File) (*Device, error) {
 	if err := d.begin(); err != nil {
 		err = errors.Join(err, d.closeFiles())
 		// A start that found no room may have made the file longer; what is behind the pages is nobody's.
-		return nil, errors.Join(err, shrink(filepath.Join(o.Dir, dbName), x.size))
+		return nil, errors.Join(err, shrink(o.dir, x.size))
 	}
 	d.started = true
 	d.hold()
@@ -313,9 +304,9 @@ func start(o Options, lock *os.File) (*Device, error) {
 	return d, nil
 }
 
-// shrink gives a file the size it had, unless its pages need more by now.
-func shrink(path string, size int64) error {
-	f, err := openNoFollow(path, os.O_RDONLY, 0)
+// shrink gives the database the size it had, unless its pages need more by now.
+func shrink(dir *dataDir, size int64) error {
+	f, err := dir.openNoFollow(dbName, os.O_RDONLY)
 	if err != nil {
 		return err
 	}
@@ -328,7 +319,11 @@ func shrink(path string, size int64) error {
 	if err != nil || len(metas.valid) == 0 || int64(metas.valid[0].pages)*pageBytes > size {
 		return err
 	}
-	return os.Truncate(path, size)
+	writable, err := dir.openNoFollow(dbName, os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	return errors.Join(writable.Truncate(size), writable.Close())
 }
 
 // begin does what can fail of a start.
@@ -340,7 +335,7 @@ func (d *Device) begin() error {
 		return err
 	}
 	d.objects.inherited = true
-	err := settleCompaction(d.o.Dir)
+	err := settleCompaction(d.o.dir)
 	if err == nil {
 		err = d.countStart()
 	}

@@ -71,6 +71,8 @@ type Options struct {
 	// Hold, if set, reports whether a txg is to stay open until it is full, whoever waits for it; it is called with the device's lock
 	// held. For fail points.
 	Hold func() bool
+
+	dir *dataDir // Dir, once it is open
 }
 
 func (o Options) withDefaults() Options {
@@ -104,8 +106,7 @@ const growBytes = 64 << 20
 func boltOptions() *bolt.Options {
 	return &bolt.Options{
 		// The folder is locked already; a lock on the file alone is somebody's tool.
-		Timeout:  time.Second,
-		OpenFile: openNoFollow,
+		Timeout: time.Second,
 		// Finding a run of free pages in the array is linear in their number: commits of a large, old database crawl.
 		FreelistType: bolt.FreelistMapType,
 		// The list of free pages goes to disk with each commit, 8 bytes a page. Without it each start would walk the whole

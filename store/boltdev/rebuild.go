@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -31,8 +30,8 @@ type rebuilding struct {
 }
 
 // rebuild writes the new database, and leaves it finished and open. avoid is for builder.finish.
-func rebuild(dir string, from *state, trusted bool, mapSize int, avoid uint64) (*rebuilding, error) {
-	b, err := newBuilder(filepath.Join(dir, rebuiltName), mapSize, true)
+func rebuild(dir *dataDir, from *state, trusted bool, mapSize int, avoid uint64) (*rebuilding, error) {
+	b, err := newBuilder(dir, rebuiltName, mapSize, true)
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +199,7 @@ func availBytes(dir string) int64 {
 // keepOriginal gives the damaged database a second name, if the disk has room to spare, and returns its path. It replaces an earlier one.
 func keepOriginal(o Options, sizeBytes int64) string {
 	path := filepath.Join(o.Dir, damagedName)
-	if availBytes(o.Dir) < o.Reserve+sizeBytes || removeFile(path) != nil || os.Link(filepath.Join(o.Dir, dbName), path) != nil {
+	if availBytes(o.Dir) < o.Reserve+sizeBytes || o.dir.removeFile(damagedName) != nil || o.dir.Link(dbName, damagedName) != nil {
 		return ""
 	}
 	return path
@@ -215,7 +214,7 @@ func (d *Device) rebuildLocked(cause error) error {
 	d.o.Log.Error("rebuilding the damaged database: commits wait until that is done", "dir", d.o.Dir, "cause", cause)
 	d.tail.Load().fail(&store.Damage{Cause: cause.Error()})
 	s := d.readers.current.Load()
-	r, err := rebuild(d.o.Dir, s, true, int(d.maxBytes), s.meta.txid)
+	r, err := rebuild(d.o.dir, s, true, int(d.maxBytes), s.meta.txid)
 	original := ""
 	if err == nil {
 		original = keepOriginal(d.o, d.dbBytes.Load())
@@ -290,7 +289,7 @@ func (d *Device) installLocked(b *builder, r records) (<-chan struct{}, error) {
 	d.nameMu.Lock()
 	defer d.nameMu.Unlock()
 	if err = b.rename(); err == nil {
-		err = errors.Join(d.fault("compact-renamed"), d.lock.Sync())
+		err = errors.Join(d.fault("compact-renamed"), d.o.dir.sync())
 	}
 	if err == nil {
 		err = d.copy.save(s, false)

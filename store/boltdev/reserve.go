@@ -123,13 +123,13 @@ func (d *Device) holdFileLocked() {
 	if !d.space.room(0) {
 		return
 	}
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
+	f, err := d.o.dir.openNoFollow(reserveName, os.O_WRONLY|os.O_CREATE)
 	if err != nil {
 		return // The device works without it.
 	}
 	defer f.Close()
 	if retry(func() error { return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, want) }) != nil {
-		_ = os.Remove(path)
+		_ = d.o.dir.Remove(reserveName)
 		return
 	}
 	_, _ = d.space.refresh()
@@ -143,7 +143,7 @@ func (d *Device) releaseFile() bool {
 	defer h.mu.Unlock()
 	h.fileBytes.Store(0)
 	d.space.stale.Store(true)
-	return os.Remove(filepath.Join(d.o.Dir, reserveName)) == nil
+	return d.o.dir.Remove(reserveName) == nil
 }
 
 // awaitCommitRoom waits until the commit of l cannot meet a full disk.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/strakefs/strake/store"
@@ -122,24 +121,24 @@ func Restore(path, dir string, far Progress) (b Backup, err error) {
 		return b, err
 	}
 	defer lock.Close()
-	fresh, err := isFresh(dir)
+	fresh, err := isFresh(lock)
 	if err != nil && !errors.Is(err, ErrCorrupt) {
 		return b, err
 	}
 	if !fresh {
 		return b, fmt.Errorf("%w: it holds a target's %s (give an empty folder, or move this one away)", ErrNotEmpty, dbName)
 	}
-	return h.Backup, restoreInto(f, &h, dir)
+	return h.Backup, restoreInto(f, &h, lock)
 }
 
 // restoreInto writes the database and gives it its name.
-func restoreInto(f *watched, h *header, dir string) error {
-	b, err := newBuilder(filepath.Join(dir, newName), 0, h.Format >= formatSummed)
+func restoreInto(f *watched, h *header, dir *dataDir) error {
+	b, err := newBuilder(dir, newName, 0, h.Format >= formatSummed)
 	if err != nil {
 		return err
 	}
 	if err = loadBackup(b, recordReader{in: bufio.NewReaderSize(f, 1<<20)}, h); err == nil {
-		err = copyOwner(dir, b.path)
+		err = copyOwner(dir, ".", b.name)
 	}
 	if err == nil {
 		err = b.rename()
@@ -151,20 +150,20 @@ func restoreInto(f *watched, h *header, dir string) error {
 }
 
 // makeObjectsDir creates the directory of the objects if it is missing, which a read-only Open cannot do, and flushes dir.
-func makeObjectsDir(dir string) error {
-	err := os.Mkdir(filepath.Join(dir, objectsName), 0o700)
+func makeObjectsDir(dir *dataDir) error {
+	err := dir.Mkdir(objectsName, 0o700)
 	if err == nil {
 		err = giveToOwner(dir, objectsName)
 	} else if errors.Is(err, os.ErrExist) {
 		err = nil
 	}
-	return errors.Join(err, syncPath(dir))
+	return errors.Join(err, dir.sync())
 }
 
 // giveToOwner gives a file that root has made to the owner of the target's other files, as whom the target runs.
-func giveToOwner(dir, name string) error {
+func giveToOwner(dir *dataDir, name string) error {
 	for _, other := range []string{dbName, objectsName, copyName} {
-		if err := copyOwner(filepath.Join(dir, other), filepath.Join(dir, name)); !errors.Is(err, os.ErrNotExist) {
+		if err := copyOwner(dir, other, name); !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
@@ -172,12 +171,12 @@ func giveToOwner(dir, name string) error {
 }
 
 // copyOwner gives a file that root has made the owner of another.
-func copyOwner(from, to string) error {
+func copyOwner(dir *dataDir, from, to string) error {
 	var st unix.Stat_t
-	if err := unix.Stat(from, &st); err != nil || os.Geteuid() != 0 || st.Uid == 0 {
+	if err := unix.Fstatat(int(dir.file.Fd()), from, &st, 0); err != nil || os.Geteuid() != 0 || st.Uid == 0 {
 		return err
 	}
-	return unlessConfined(os.Lchown(to, int(st.Uid), int(st.Gid)))
+	return unlessConfined(dir.Lchown(to, int(st.Uid), int(st.Gid)))
 }
 
 // unlessConfined drops the error of a chown that root may not make: it lacks CAP_CHOWN, or its user namespace lacks the owner.

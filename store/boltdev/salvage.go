@@ -63,7 +63,8 @@ func ReplaceDatabase(dir string, specs []store.Spec, label Label) error {
 		return err
 	}
 	defer lock.Close()
-	if x.copy, err = readCopy(dir); err != nil {
+	x.o.dir = lock
+	if x.copy, err = readCopy(lock); err != nil {
 		return err
 	}
 	if id := x.copy.identity; id != nil {
@@ -94,6 +95,7 @@ func salvaging(o Options, fn func(*examined) error) (err error) {
 		return err
 	}
 	defer lock.Close()
+	o.dir = lock
 	x, err := openFiles(o)
 	if err != nil {
 		return err
@@ -254,11 +256,11 @@ func (x *examined) replace() (Salvaged, error) {
 	var avoid uint64
 	if last := x.copy.last; last != nil {
 		avoid = last.meta.txid
-		if err := syncPath(filepath.Join(x.o.Dir, copyName)); err != nil {
+		if err := x.o.dir.syncFile(copyName); err != nil {
 			return Salvaged{}, err
 		}
 	}
-	r, err := rebuild(x.o.Dir, x.state, x.vouched, 0, avoid)
+	r, err := rebuild(x.o.dir, x.state, x.vouched, 0, avoid)
 	if err != nil {
 		return Salvaged{}, err
 	}
@@ -285,7 +287,7 @@ func (x *examined) replace() (Salvaged, error) {
 	if err := errors.Join(err, r.discard()); err != nil {
 		return Salvaged{}, err
 	}
-	if err := makeObjectsDir(x.o.Dir); err != nil {
+	if err := makeObjectsDir(x.o.dir); err != nil {
 		return Salvaged{}, err
 	}
 	c := metaCopy{o: x.o}

@@ -351,7 +351,7 @@ func zeroPage(f *os.File, id uint64) error {
 // A database without checksums is served as it is while there is no room for a copy, and gains them at a start that has room.
 func TestOlderDatabaseGainsChecksums(t *testing.T) {
 	s := newSite(t, 1)
-	b, err := newBuilder(s.path(dbName), 0, false)
+	b, err := newBuilder(mustOpenDir(s, s.dir), dbName, 0, false)
 	s.must(err)
 	s.must(errors.Join(b.finish(&records{format: 3, label: s.options(false).Label}, 0), b.db.Close()))
 	o := s.options(false)
@@ -389,7 +389,7 @@ func TestLeavesOutliveTheirBranchAndTheFreelist(t *testing.T) {
 	}
 	s.must(d.Close())
 	im := s.capture(s.model)
-	x, err := examine(s.options(true).withDefaults())
+	x, err := examineUnlocked(s.options(true).withDefaults())
 	s.must(err)
 	gone := []uint64{x.meta.freelist}
 	for i := range x.tables {

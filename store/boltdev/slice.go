@@ -61,10 +61,13 @@ type Receiver struct {
 }
 
 // NewReceiver begins a database in o.Dir. Close it.
-func NewReceiver(o Options) (*Receiver, error) {
-	b, err := newBuilder(filepath.Join(o.Dir, receivedName), mapBytes, true)
-	if err != nil {
+func NewReceiver(o Options) (_ *Receiver, err error) {
+	if o.dir, err = openDataDir(o.Dir); err != nil {
 		return nil, err
+	}
+	b, err := newBuilder(o.dir, receivedName, mapBytes, true)
+	if err != nil {
+		return nil, errors.Join(err, o.dir.Close())
 	}
 	return &Receiver{o: o.withDefaults(), b: b}, nil
 }
@@ -112,7 +115,7 @@ func (r *Receiver) Consistent() bool { return r.oldest >= r.newest }
 func (r *Receiver) Install(label Label) error {
 	err := r.b.finish(&records{format: formatVersion, starts: uint64(r.oldest) >> store.CountBits, committed: r.oldest, label: label}, 0)
 	if err == nil { // meta.copy describes the old database.
-		err = errors.Join(removeFile(filepath.Join(r.o.Dir, copyName)), makeObjectsDir(r.o.Dir))
+		err = errors.Join(r.o.dir.removeFile(copyName), makeObjectsDir(r.o.dir))
 	}
 	if err == nil {
 		err = r.b.rename()
@@ -120,11 +123,11 @@ func (r *Receiver) Install(label Label) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(removeFile(filepath.Join(r.o.Dir, damagedName)), syncPath(r.o.Dir))
+	return errors.Join(r.o.dir.removeFile(damagedName), r.o.dir.sync())
 }
 
 // Close removes the database unless it was installed.
-func (r *Receiver) Close() error { return r.b.discard() }
+func (r *Receiver) Close() error { return errors.Join(r.b.discard(), r.o.dir.Close()) }
 
 // LacksDatabase reports whether a data directory has no database file, although a device may still have that open.
 func LacksDatabase(dir string) bool {

@@ -136,7 +136,7 @@ func (d *Device) SetStatsName(name string) {
 
 // unregister takes the figures out of the registry.
 func (d *Device) unregister() {
-	if !d.disowned.Swap(true) && d.o.Stats != nil {
+	if d.o.Stats != nil {
 		d.o.Stats.Unregister(d.o.prefix())
 	}
 }

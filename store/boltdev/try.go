@@ -34,7 +34,8 @@ func check(o Options, label *Label) error {
 		return err
 	}
 	defer lock.Close()
-	fresh, err := isFresh(o.Dir)
+	o.dir = lock
+	fresh, err := isFresh(o.dir)
 	if err != nil || fresh {
 		return err
 	}

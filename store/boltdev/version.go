@@ -112,8 +112,9 @@ func Upgrade(dir string, dry bool) (found uint64, changes []string, err error) {
 		return 0, nil, err
 	}
 	defer lock.Close()
+	o.dir = lock
 	if _, err := os.Lstat(filepath.Join(dir, dbName)); err == nil && !dry {
-		if err := readFromDisk(filepath.Join(dir, dbName)); err != nil {
+		if err := readFromDisk(o.dir); err != nil {
 			return 0, nil, err
 		}
 	}
@@ -146,7 +147,7 @@ func (x *examined) raiseCopyFormat() error {
 	if x.copy.identity == nil || x.copy.identity.Format >= formatVersion {
 		return nil
 	}
-	f, err := openNoFollow(filepath.Join(x.o.Dir, copyName), os.O_WRONLY, 0)
+	f, err := x.o.dir.openNoFollow(copyName, os.O_WRONLY)
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ func TestRestoreKeepsTheFormat(t *testing.T) {
 // An older program takes a format that differs from meta.copy's in one bit for damage, which it would repair.
 func TestUpgradeRaisesTheFormatOfTheCopy(t *testing.T) {
 	dir := t.TempDir()
-	b, err := newBuilder(dir+"/"+newName, 0, true)
+	b, err := newBuilder(mustOpenDir(t, dir), newName, 0, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestUpgradeRaisesTheFormatOfTheCopy(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, err = Upgrade(dir, false)
-	if c, _ := readCopy(dir); err != nil || c.identity.Format != formatVersion {
+	if c, _ := readCopy(mustOpenDir(t, dir)); err != nil || c.identity.Format != formatVersion {
 		t.Errorf("%+v: %v", c.identity, err)
 	}
 }

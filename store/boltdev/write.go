@@ -83,7 +83,7 @@ func (d *Device) updateLocked(fn func(*writer) error) error {
 		return d.stoppedErr()
 	}
 	err := d.tryUpdateLocked(fn)
-	for n := 0; n < maxRebuilds && errors.Is(err, errUnsound) && !d.disowned.Load(); n++ {
+	for n := 0; n < maxRebuilds && errors.Is(err, errUnsound); n++ {
 		if err = d.mustRebuildLocked(err); err == nil {
 			err = d.tryUpdateLocked(fn)
 		}

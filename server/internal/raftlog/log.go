@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -43,8 +42,8 @@ func (l *Log) InMemory(index uint64) bool {
 
 // Log is an open log. Its methods that read are those of raft.Storage.
 type Log struct {
-	dir       string
-	abandoned atomic.Bool
+	// dir stays open, because its path may lead to another disk by the time one that hangs goes on.
+	dir *os.Root
 
 	// Of the goroutine that writes:
 	hard    *pb.HardState // the newest, whose commit may not be on disk
@@ -207,31 +206,19 @@ func (l *Log) resetLocked(base *pb.Entry) {
 	l.base, l.places, l.recent, l.recentBytes = base.GetIndex(), []place{{term: base.GetTerm()}}, nil, 0
 }
 
-// Abandon makes every later use of a file's name fail, because another log may have the directory's path. Any goroutine
-// may call it.
-func (l *Log) Abandon() { l.abandoned.Store(true) }
-
-// path is that of a file of the log. After Abandon it is empty, which names no file.
-func (l *Log) path(name string) string {
-	if l.abandoned.Load() {
-		return ""
-	}
-	return filepath.Join(l.dir, name)
-}
-
 // Close closes the files. It writes nothing.
 func (l *Log) Close() (err error) {
 	for _, s := range l.segments {
 		err = errors.Join(err, s.file.Close())
 	}
-	return err
+	return errors.Join(err, l.dir.Close())
 }
 
 // CheckPresent fails with ErrDamaged if a segment has been deleted or replaced under the open log.
 // Only the goroutine that writes may call it.
 func (l *Log) CheckPresent() error {
 	for _, s := range l.segments {
-		named, err := os.Lstat(filepath.Join(l.dir, segmentName(s.number)))
+		named, err := os.Lstat(filepath.Join(l.dir.Name(), segmentName(s.number)))
 		if errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}

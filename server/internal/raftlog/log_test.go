@@ -61,7 +61,7 @@ func (m *model) save(count uint64) {
 func (m *model) reopen() {
 	m.t.Helper()
 	must(m.t, m.log.Close())
-	log, err := Open(m.log.dir)
+	log, err := Open(m.log.dir.Name())
 	must(m.t, err)
 	m.log = log
 }
@@ -160,13 +160,13 @@ func TestTornTailAgainstDamage(t *testing.T) {
 					must(t, m.log.Rotate(m.snapshot()))
 				}
 			}
-			path := filepath.Join(m.log.dir, segmentName(c.segment))
+			path := filepath.Join(m.log.dir.Name(), segmentName(c.segment))
 			b, err := os.ReadFile(path)
 			if must(t, errors.Join(err, os.Remove(path))); c.harm != nil {
 				must(t, os.WriteFile(path, c.harm(b, from[c.segment], to[c.segment]), 0o600))
 			}
 			if c.want != nil {
-				if _, err := Open(m.log.dir); !errors.Is(err, c.want) {
+				if _, err := Open(m.log.dir.Name()); !errors.Is(err, c.want) {
 					t.Errorf("%v, want %v", err, c.want)
 				}
 				return
@@ -185,7 +185,7 @@ func TestTornTailAgainstDamage(t *testing.T) {
 func FuzzSegment(f *testing.F) {
 	m := newModel(f)
 	m.save(2)
-	b, err := os.ReadFile(filepath.Join(m.log.dir, segmentName(1)))
+	b, err := os.ReadFile(filepath.Join(m.log.dir.Name(), segmentName(1)))
 	must(f, err)
 	size, _ := m.log.Bytes()
 	f.Add(b[:size+frameFixed])

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -23,7 +24,7 @@ func Open(dir string) (*Log, error) {
 	}
 	s := l.segments[len(l.segments)-1]
 	s.seal(s.size) // Truncating would give up the reserve.
-	if err := errors.Join(s.file.Sync(), syncDir(dir)); err != nil {
+	if err := errors.Join(s.file.Sync(), l.syncDir()); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
@@ -33,14 +34,13 @@ func Open(dir string) (*Log, error) {
 func OpenToRead(dir string) (*Log, error) { return open(dir, os.O_RDONLY) }
 
 func open(dir string, flag int) (*Log, error) {
-	numbers, err := segmentNumbers(dir)
+	l, numbers, err := openDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	l := &Log{dir: dir}
 	for i, n := range numbers {
 		s := &segment{number: n}
-		if s.file, err = os.OpenFile(filepath.Join(dir, segmentName(n)), flag|unix.O_NOFOLLOW, 0); err != nil {
+		if s.file, err = l.dir.OpenFile(segmentName(n), flag, 0); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
 		l.segments = append(l.segments, s)
@@ -62,8 +62,21 @@ func open(dir string, flag int) (*Log, error) {
 	return l, nil
 }
 
-func segmentNumbers(dir string) (numbers []uint64, err error) {
-	files, err := os.ReadDir(dir)
+// openDir returns a Log without segments, and the numbers of those in its directory.
+func openDir(path string) (*Log, []uint64, error) {
+	dir, err := os.OpenRoot(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	numbers, err := segmentNumbers(dir.FS())
+	if err != nil {
+		return nil, nil, errors.Join(err, dir.Close())
+	}
+	return &Log{dir: dir}, numbers, nil
+}
+
+func segmentNumbers(dir fs.FS) (numbers []uint64, err error) {
+	files, err := fs.ReadDir(dir, ".")
 	for _, f := range files {
 		if n, bad := strconv.ParseUint(strings.TrimSuffix(f.Name(), ".log"), 16, 64); bad == nil && f.Name() == segmentName(n) {
 			numbers = append(numbers, n)
@@ -141,7 +154,7 @@ func (l *Log) loadRecord(kind byte, body []byte, p place) bool {
 // Salvage calls fn for the entries of all intact frames, in the order in which they were written. Some may have been
 // replaced by later ones, and any may be missing.
 func Salvage(dir string, fn func(*pb.Entry)) error {
-	numbers, err := segmentNumbers(dir)
+	numbers, err := segmentNumbers(os.DirFS(dir))
 	if err != nil {
 		return err
 	}

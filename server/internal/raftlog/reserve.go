@@ -32,7 +32,7 @@ func (l *Log) Reserve(size int64) (rotate bool) {
 		if ready {
 			continue
 		}
-		f, err := os.OpenFile(l.path(spareName(i)), os.O_WRONLY|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
+		f, err := l.dir.OpenFile(spareName(i), os.O_WRONLY|os.O_CREATE, 0o600)
 		if err == nil { // If the disk has failed, the next write finds out.
 			r.ready[i] = allocate(f, size) >= size
 			_ = f.Close() // Nothing was written.
@@ -75,11 +75,11 @@ func (r *reserve) release(s *segment) {
 func (r *reserve) recycle(l *Log, s *segment) error {
 	i := slices.Index(r.ready[:], false)
 	if i < 0 || r.bytes == 0 {
-		return removeFile(l.path(segmentName(s.number)))
+		return l.removeFile(segmentName(s.number))
 	}
-	if os.Rename(l.path(segmentName(s.number)), l.path(spareName(i))) != nil {
-		return removeFile(l.path(segmentName(s.number)))
+	if l.dir.Rename(segmentName(s.number), spareName(i)) != nil {
+		return l.removeFile(segmentName(s.number))
 	}
 	r.ready[i] = max(s.held, s.size) >= r.bytes // If not, Reserve measures it.
-	return syncDir(l.dir)
+	return l.syncDir()
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -31,30 +30,28 @@ func noRoom(err error) error {
 
 // Create begins a log at a checkpoint in a directory that exists, in the place of any log that is there.
 func Create(dir string, checkpoint *pb.Snapshot) (*Log, error) {
-	if err := Remove(dir); err != nil {
+	l, numbers, err := openDir(dir)
+	if err != nil {
 		return nil, err
 	}
-	l := &Log{dir: dir, hard: &pb.HardState{}}
-	return l, l.Reset(checkpoint)
-}
-
-// Remove removes the log of a directory, oldest segment first: what a crash leaves has forgotten no promise.
-func Remove(dir string) error {
-	numbers, err := segmentNumbers(dir)
-	for _, n := range numbers {
-		if err == nil {
-			err = removeFile(filepath.Join(dir, segmentName(n)))
+	for _, n := range numbers { // Oldest first: what a crash leaves has forgotten no promise.
+		if err := l.removeFile(segmentName(n)); err != nil {
+			return nil, errors.Join(err, l.Close())
 		}
 	}
-	return err
+	l.hard = &pb.HardState{}
+	if err := l.Reset(checkpoint); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
 }
 
-func removeFile(path string) error {
-	return errors.Join(os.Remove(path), syncDir(filepath.Dir(path)))
+func (l *Log) removeFile(name string) error {
+	return errors.Join(l.dir.Remove(name), l.syncDir())
 }
 
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
+func (l *Log) syncDir() error {
+	f, err := l.dir.Open(".")
 	if err != nil {
 		return err
 	}
@@ -187,15 +184,14 @@ func (l *Log) begin(checkpoint *pb.Snapshot, kind byte, previous *pb.Entry) erro
 
 // create makes the segment of the file with a name. What that holds has another salt, and does no harm.
 func (s *segment) create(l *Log, name string, frame []byte) (err error) {
-	path := l.path(name)
-	if s.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600); err != nil {
+	if s.file, err = l.dir.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return noRoom(err)
 	}
 	if err = s.write(frame); err == nil {
-		err = noRoom(os.Rename(path, l.path(segmentName(s.number))))
+		err = noRoom(l.dir.Rename(name, segmentName(s.number)))
 	}
 	if err == nil {
-		err = syncDir(l.dir)
+		err = l.syncDir()
 	}
 	if err != nil {
 		return errors.Join(err, s.file.Close())

@@ -5,32 +5,28 @@ import (
 	"errors"
 	"maps"
 	"time"
-
-	"github.com/strakefs/strake/server/internal/watchdog"
 )
 
 // This file gives up a disk that hangs for good. The goroutines that wait for it cannot be ended, so they keep their
-// Group, and the replica gets a new one. If they wake up, their paths lead to the new disk, so they must use none.
+// Group, and the replica gets a new one. If they wake up, the directory's path leads to the new disk. Work that has begun holds
+// its directory open and stays on the old disk, and tables.abandoned keeps other work from beginning.
 
 var errAbandoned = errors.New("another disk has taken the place of this one")
 
-// Abandon returns a Group that takes this one's place, and is offline until its Start and Restart. It fails with
-// ErrDiskHangs while the old disk is still mounted, or if that hung while the replica was opening or making its files.
-// Precondition: Restart has failed with ErrDiskHangs.
-func (g *Group) Abandon() (*Group, error) {
+// ErrDiskReplaced says that the replica cannot close its files on a disk that is no longer mounted. Call Abandon.
+var ErrDiskReplaced = errors.New("the replica's old disk hangs")
+
+// Abandon returns a Group that takes this one's place, and is offline until its Start and Restart. It does not wait for the disk.
+// Precondition: Restart has failed with ErrDiskReplaced.
+func (g *Group) Abandon() *Group {
 	g.lifeMu.Lock()
 	defer g.lifeMu.Unlock()
-	if !errors.Is(g.checkMounted(), watchdog.ErrMissing) || !g.tables.paths.TryLock() {
-		return nil, ErrDiskHangs
-	}
-	g.abandoned.Store(true)
+	g.tables.abandoned.Store(true)
+	g.o.Device.Stats.Revoke()
 	g.endLife()
 	g.wait.Wait()
-	if log := g.lastLog.Load(); log != nil {
-		log.Abandon()
-	}
 	if dev := g.tables.unclosed(); dev != nil {
-		dev.Disown(errAbandoned)
+		dev.Fail(errAbandoned)
 	}
 	if w := g.watchdog.Load(); w != nil {
 		w.Close()
@@ -42,7 +38,7 @@ func (g *Group) Abandon() (*Group, error) {
 	own := next.handlers
 	next.handlers = maps.Clone(g.handlers)
 	maps.Copy(next.handlers, own)
-	return next, nil
+	return next
 }
 
 // AwaitUnlessHung waits until done is closed, and reports false instead if the replica's disk hangs.

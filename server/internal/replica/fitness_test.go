@@ -139,21 +139,22 @@ func TestHungDiskIsReplacedAndWakesUpLater(t *testing.T) {
 		defer first.repair()
 		s.commit(mixed(1)...)
 		s.awaitFinding(h, "hangs")
-		old := h.g
+		old, log := h.g, h.g.node.Load().log
 		if err := old.Stop(t.Context()); err != ErrDiskHangs {
 			t.Fatalf("stop: %v", err)
 		}
-		if _, err := old.Abandon(); err != ErrDiskHangs {
+		if err := old.Restart(t.Context(), true); err != ErrDiskHangs {
 			t.Fatalf("giving up a disk that is still mounted: %v", err)
 		}
 		must(t, os.Rename(h.o.Device.Dir, h.o.Device.Dir+".unmounted"))
 		must(t, os.MkdirAll(old.dir, 0o700))
-		next, err := old.Abandon()
-		must(t, err)
-		h.g = next
+		if err := old.Restart(t.Context(), true); err != ErrDiskReplaced {
+			t.Fatalf("starting on the new disk: %v", err)
+		}
+		h.g = old.Abandon()
 		first.repair()
 		<-old.done
-		logErr, identityErr := old.lastLog.Load().Rotate(new(state).snapshot()), old.setIdentity(func(*identity) {})
+		logErr, identityErr := log.Rotate(new(state).snapshot()), old.setIdentity(func(*identity) {})
 		if made, _ := os.ReadDir(old.dir); len(made) > 0 || logErr == nil || identityErr == nil {
 			t.Errorf("the abandoned replica has made %v on the new disk: %v, %v", made, logErr, identityErr)
 		}

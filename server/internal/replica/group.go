@@ -106,9 +106,8 @@ type Group struct {
 	process     uint64
 	watchdog    atomic.Pointer[watchdog.Watchdog] // nil while alone
 	informant   atomic.Pointer[surveyReply]       // what a member has last said while this replica stands by, or nil
+	dataDir     atomic.Pointer[os.FileInfo]       // as it was when the activation began
 	serviceRuns atomic.Bool
-	lastLog     atomic.Pointer[raftlog.Log] // of the newest node, which may be closing
-	abandoned   atomic.Bool                 // see Abandon
 
 	life       context.Context // ends with Close
 	endLife    context.CancelFunc
@@ -159,6 +158,7 @@ func Open(o Options) (*Group, error) {
 
 func newGroup(o Options) *Group {
 	g := &Group{o: o, dir: filepath.Join(o.Device.Dir, DirName), handOvers: make(chan handOver), foundings: make(chan order), forces: make(chan order)}
+	g.o.Device.Stats = o.Device.Stats.Scope()
 	g.tables.o = &g.o
 	g.handlers = map[string]Handler{verbJoin: Handle(g.serveJoin), verbTransfer: Handle(g.serveTransfer), verbRemove: Handle(g.serveRemove)}
 	g.clock.began, g.process = time.Now(), rand.Uint64()
@@ -206,6 +206,9 @@ func (g *Group) openLog(id identity) error {
 	if id.LogLost || g.node.Load() != nil {
 		return nil
 	}
+	if g.tables.abandoned.Load() {
+		return errAbandoned
+	}
 	log, err := raftlog.Open(g.dir)
 	if errors.Is(err, raftlog.ErrDamaged) {
 		return g.loseLog(err)
@@ -241,7 +244,7 @@ func (g *Group) identity() identity {
 func (g *Group) setIdentity(change func(*identity)) error {
 	g.saveMu.Lock()
 	defer g.saveMu.Unlock()
-	if g.abandoned.Load() {
+	if g.tables.abandoned.Load() {
 		return errAbandoned
 	}
 	id := g.identity()
@@ -259,7 +262,7 @@ func (g *Group) setIdentity(change func(*identity)) error {
 // saveSpare keeps the identity in Options.SpareDir, or removes it from there if it is of no use.
 func (g *Group) saveSpare(id identity) {
 	dir := g.o.SpareDir
-	if dir == "" || g.abandoned.Load() {
+	if dir == "" || g.tables.abandoned.Load() {
 		return
 	}
 	if id.ID == 0 || id.Removed || !g.o.OtherRoles {

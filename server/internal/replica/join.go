@@ -109,10 +109,9 @@ func (g *Group) requestJoin(ctx context.Context, a application, addresses []stri
 
 // begin starts a member with a new log. The identity is written last: until then the log belongs to nobody.
 func (g *Group) begin(in admission) error {
-	if !g.tables.paths.TryRLock() {
+	if g.tables.abandoned.Load() {
 		return errAbandoned
 	}
-	defer g.tables.paths.RUnlock()
 	log, err := raftlog.Create(g.dir, in.State.snapshot())
 	if err != nil {
 		return err
@@ -247,9 +246,7 @@ func (g *Group) found(f Foundation, via string) (_ *Tenure, err error) {
 	if err := g.begin(admission{identity{ID: founderID, Name: own.Name, Group: fmt.Sprintf("%016x", rand.Uint64()), Label: label, Secret: f.Secret}, s}); err != nil {
 		return nil, err
 	}
-	if err := g.watchDisk(); err != nil {
-		return nil, err
-	}
+	g.watchDisk()
 	label.Replica = founderID
 	if err := f.Device.SetLabel(label); err != nil {
 		return nil, err

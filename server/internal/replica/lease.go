@@ -53,8 +53,9 @@ type leadership struct {
 	end     context.CancelFunc
 	until   atomic.Int64 // the lease, a bootTime
 
-	changing uint64 // the index of the last change of members that was proposed; guarded by node.mu
-	serving  bool   // guarded by node.mu
+	changing uint64   // the index of the last change of members that was proposed; guarded by node.mu
+	awaited  bootTime // the lease that Tenure.Confirm waits for; guarded by node.mu
+	serving  bool     // guarded by node.mu
 }
 
 // request is the context of a ReadIndex: the term, and when the lease would end.
@@ -62,7 +63,7 @@ func (l *leadership) request() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, l.term), uint64(l.o.now()+leaseTicks*l.o.tick))
 }
 
-// renew takes a request that a majority has confirmed, and reports whether the lease had run out. A follower's ReadIndex succeeds too, so one
+// renew takes a request that a majority has confirmed, and reports whether anybody may wait for it. A follower's ReadIndex succeeds too, so one
 // of another term counts for nothing. A nil leadership does nothing.
 func (l *leadership) renew(request []byte) bool {
 	if l == nil || len(request) != 16 || binary.BigEndian.Uint64(request) != l.term {
@@ -70,7 +71,7 @@ func (l *leadership) renew(request []byte) bool {
 	}
 	old := l.until.Load()
 	l.until.Store(max(old, int64(binary.BigEndian.Uint64(request[8:]))))
-	return l.o.now() >= bootTime(old)
+	return l.o.now() >= bootTime(old) || l.awaited > bootTime(old)
 }
 
 func (l *leadership) leased() bool { return l.o.now() < bootTime(l.until.Load()) }

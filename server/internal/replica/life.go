@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
@@ -17,8 +16,8 @@ import (
 
 var errStopped = errors.New("it was stopped with lctl target_stop")
 
-// ErrDiskHangs says that the replica has stopped, and cannot close its files.
-var ErrDiskHangs = errors.New("the replica's disk hangs: wait for it, or replace it after umount -l; if you have, restart the server")
+// ErrDiskHangs says that the replica cannot open or close its files.
+var ErrDiskHangs = errors.New("the replica's disk hangs: wait for it, or replace it after umount -l")
 
 // ErrHungAtStart is a value of Options.Unavailable.
 var ErrHungAtStart = errors.New("its disk hangs")
@@ -27,10 +26,9 @@ var ErrHungAtStart = errors.New("its disk hangs")
 type activation struct {
 	ctx      context.Context // its cause is context.Canceled, unless the disk has failed
 	cancel   context.CancelCauseFunc
-	opened   chan error                  // the result of opening tables and log; capacity 1
-	done     chan struct{}               // closed at the end
-	dataDir  atomic.Pointer[os.FileInfo] // as it was at the start
-	closeErr error                       // valid after done
+	opened   chan error    // the result of opening tables and log; capacity 1
+	done     chan struct{} // closed at the end
+	closeErr error         // valid after done
 }
 
 // Start sets the replica to work. It waits neither for a leader nor for a rebuild. In a process with other roles, a
@@ -47,8 +45,8 @@ func (g *Group) Start() error {
 		g.goOffline(why)
 		return nil
 	}
-	err := g.activate()
-	if err == errDuplicate || (g.o.OtherRoles && isDiskError(err)) {
+	err := g.activate(func() error { return nil })
+	if err == errDuplicate || err == ErrDiskHangs || (g.o.OtherRoles && isDiskError(err)) {
 		return nil
 	}
 	return err
@@ -59,14 +57,15 @@ func isDiskError(err error) bool {
 		errors.Is(err, raftlog.ErrUnreadable) || errors.Is(err, errLogWrite)
 }
 
-// activate starts the Group's goroutine, and waits until that has opened the directory or the disk hangs.
+// activate starts the Group's goroutine, and waits until that has run prepare and opened the directory, or the disk hangs.
 // Precondition: lifeMu is held, and the last activation is done.
-func (g *Group) activate() error {
+func (g *Group) activate(prepare func() error) error {
 	g.activation = activation{opened: make(chan error, 1), done: make(chan struct{})}
 	g.ctx, g.cancel = context.WithCancelCause(g.life)
 	g.watchdog.Store(nil)
+	g.dataDir.Store(nil)
 	g.setOffline(nil)
-	go g.run()
+	go g.run(prepare)
 	for !g.DiskHangs() {
 		select {
 		case err := <-g.opened:
@@ -74,7 +73,7 @@ func (g *Group) activate() error {
 		case <-time.After(g.o.tick):
 		}
 	}
-	return nil
+	return ErrDiskHangs
 }
 
 // DiskHangs reports the watchdog's verdict. It is false for an MDS alone.
@@ -84,9 +83,9 @@ func (g *Group) DiskHangs() bool {
 }
 
 // run is the Group's goroutine.
-func (g *Group) run() {
+func (g *Group) run(prepare func() error) {
 	defer close(g.done)
-	if err := g.openDirectory(); err != nil {
+	if err := g.openDirectory(prepare); err != nil {
 		g.goOffline(err)
 		g.release()
 		g.opened <- err
@@ -109,16 +108,18 @@ func (g *Group) run() {
 	g.release()
 	g.closeErr = nil // err says more.
 	staysUp := g.Replicated() && (g.o.OtherRoles || isDiskError(err) || err == errDuplicate || errors.Is(err, errDiverged))
-	if (removed || !staysUp) && !g.abandoned.Load() {
+	if (removed || !staysUp) && !g.tables.abandoned.Load() {
 		g.o.Service.Failed(fmt.Errorf("%s: %w", g.o.Device.Dir, err))
 	}
 }
 
-func (g *Group) openDirectory() error {
-	if !g.tables.paths.TryRLock() {
-		return errAbandoned
+func (g *Group) openDirectory(prepare func() error) error {
+	if g.Replicated() { // First, since any use of the disk may hang.
+		g.watchDisk()
+		if err := prepare(); err != nil {
+			return err
+		}
 	}
-	defer g.tables.paths.RUnlock()
 	g.saveMu.Lock()
 	id := g.identity()
 	g.saveSpare(id)
@@ -126,9 +127,7 @@ func (g *Group) openDirectory() error {
 	if id.ID == 0 {
 		return nil
 	}
-	if err := g.watchDisk(); err != nil {
-		return err
-	}
+	g.noteDirectory() // prepare may have made it.
 	if err := g.checkOriginal(id); err != nil {
 		return err
 	}
@@ -139,16 +138,18 @@ func (g *Group) openDirectory() error {
 }
 
 // watchDisk starts the activation's watchdog.
-func (g *Group) watchDisk() error {
-	dir, err := os.Stat(g.o.Device.Dir)
-	if err != nil {
-		return err
-	}
-	g.dataDir.Store(&dir)
+func (g *Group) watchDisk() {
 	g.watchdog.Store(watchdog.New(watchdog.Options{
 		Dir: g.o.Device.Dir, Probe: g.o.probe, Working: g.tables.working, Stepwise: true, Changed: g.diskChanged,
 	}))
-	return nil
+	g.noteDirectory()
+}
+
+// noteDirectory remembers for checkMounted which directory the activation has begun with.
+func (g *Group) noteDirectory() {
+	if dir, err := os.Stat(g.o.Device.Dir); err == nil {
+		g.dataDir.CompareAndSwap(nil, &dir)
+	}
 }
 
 func (g *Group) diskChanged(s watchdog.Status) {
@@ -206,6 +207,9 @@ func (g *Group) setOffline(why error) {
 }
 
 func (g *Group) goOffline(why error) {
+	if g.tables.abandoned.Load() {
+		return
+	}
 	if isDiskError(why) && why != ErrHungAtStart {
 		why = fmt.Errorf("its disk has failed: %w", why)
 	}
@@ -277,6 +281,10 @@ func (g *Group) Stop(ctx context.Context) error {
 
 // Restart starts a replica that is offline. With replace its directory may be empty, and it then joins as a new member.
 func (g *Group) Restart(ctx context.Context, replace bool) error {
+	unmounted := g.checkMounted() // Not under lifeMu, which Close needs.
+	if g.dataDir.Load() == nil && g.DiskHangs() {
+		unmounted = watchdog.ErrMissing // The activation still waits for the reply that this call has just got.
+	}
 	g.lifeMu.Lock()
 	defer g.lifeMu.Unlock()
 	switch {
@@ -287,36 +295,45 @@ func (g *Group) Restart(ctx context.Context, replace bool) error {
 	}
 	if g.Offline() == nil && g.ctx.Err() == nil {
 		// The disk may have been swapped before the watchdog has noticed.
-		switch err := g.checkMounted(); {
-		case err != nil:
-			g.diskChanged(watchdog.Status{State: watchdog.Failed, Err: err})
+		switch {
+		case unmounted != nil:
+			g.diskChanged(watchdog.Status{State: watchdog.Failed, Err: unmounted})
 		case replace:
 			return status.Errorf(status.Busy, "the replica in %s is running: stop it with lctl target_stop first", g.o.Device.Dir)
 		default:
 			return nil
 		}
 	}
-	if err := g.deactivate(ctx); err != nil {
+	err := g.deactivate(ctx)
+	if err == ErrDiskHangs && errors.Is(unmounted, watchdog.ErrMissing) {
+		return ErrDiskReplaced
+	}
+	if err != nil {
 		return err
 	}
+	g.tables.reset()
+	return g.activate(func() error { return g.reload(replace) })
+}
+
+// reload takes the identity from the directory, or gives it to an empty one, and locks the directory.
+func (g *Group) reload(replace bool) error {
 	id, err := g.identityAtRestart(replace)
 	if err != nil {
 		return err
+	}
+	if g.tables.abandoned.Load() {
+		return errAbandoned
 	}
 	if g.lock, err = lockDir(g.dir); err != nil {
 		return err
 	}
 	if id.LogLost { // Otherwise it is as on the disk, which may be full.
-		if err := id.save(g.dir); err != nil {
-			g.unlock()
-			return err
-		}
+		return g.setIdentity(func(stored *identity) { *stored = id })
 	}
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	g.id = id
-	g.mu.Unlock()
-	g.tables.reset()
-	return g.activate()
+	return nil
 }
 
 func (g *Group) identityAtRestart(replace bool) (identity, error) {

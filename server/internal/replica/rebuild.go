@@ -95,14 +95,13 @@ func (n *node) source() (best member) {
 
 // rebuild replaces the tables by a copy of another member's.
 func (t *tables) rebuild(ctx context.Context, n *node, from member, id identity) error {
-	if !t.paths.TryRLock() {
-		return errAbandoned
-	}
-	defer t.paths.RUnlock()
 	began := time.Now()
 	t.o.Log.Info("catching up: copying the tables", "from", from.Name)
 	t.update(func() { t.usable = false })
 	defer t.update(func() { t.own.CopiedBytes, t.own.CopyBytes = 0, 0 })
+	if t.abandoned.Load() {
+		return errAbandoned
+	}
 	r, err := boltdev.NewReceiver(t.o.Device)
 	if err != nil {
 		return err

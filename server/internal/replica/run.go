@@ -85,9 +85,11 @@ func (g *Group) idle(changed <-chan struct{}) error {
 }
 
 func (g *Group) startNode(log *raftlog.Log, vetted bool) error {
+	if g.tables.abandoned.Load() {
+		return errors.Join(errAbandoned, log.Close())
+	}
 	n, err := newNode(nodeHost{&g.o, &g.tables, &g.clock, &g.watchdog}, g.identity(), log, vetted)
 	if err == nil {
-		g.lastLog.Store(log)
 		g.node.Store(n)
 		n.wait.Go(func() { g.watch(n) })
 		n.wait.Go(func() { g.tendDirectory(n) })

@@ -27,8 +27,8 @@ type tables struct {
 	lastErr string
 	lookAt  bootTime    // when measure looks for the file again
 	forked  atomic.Bool // identity.Forked: the tables neither follow the log nor serve
-	// paths is shared while tables or log are opened or made, which takes many steps by path. Abandon takes it for good.
-	paths sync.RWMutex
+	// abandoned is checked just before each use of the directory's path: see abandon.go.
+	abandoned atomic.Bool
 
 	mu      sync.Mutex
 	dev     *boltdev.Device // nil while closed; guarded by mu
@@ -130,10 +130,6 @@ func (t *tables) distrust(why string) {
 
 // open opens the database of a member, unless it is open. The error is one that no rebuild mends.
 func (t *tables) open(id identity) error {
-	if !t.paths.TryRLock() {
-		return errAbandoned
-	}
-	defer t.paths.RUnlock()
 	if t.device() != nil {
 		return nil
 	}
@@ -142,6 +138,9 @@ func (t *tables) open(id identity) error {
 			t.distrust("it has no database")
 		}
 		return nil
+	}
+	if t.abandoned.Load() {
+		return errAbandoned
 	}
 	dev, err := boltdev.Open(t.o.Device)
 	if errors.Is(err, boltdev.ErrFormat) || errors.Is(err, boltdev.ErrInUse) || errors.Is(err, boltdev.ErrMismatch) {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,27 @@ func (t *Tenure) Pass() bool {
 		return false
 	}
 	return t.ctx.Err() == nil && t.Device.Err() == nil
+}
+
+// Confirm returns nil when a majority has confirmed the lead anew. The lease does not prove as much on a virtual machine
+// that was put back with its clock.
+func (t *Tenure) Confirm(ctx context.Context) error {
+	n, l := t.n, t.l
+	wanted := n.o.now() + leaseTicks*n.o.tick
+	n.step(func() {
+		if n.leading == l {
+			l.awaited = max(l.awaited, wanted)
+			n.raft.ReadIndex(l.request())
+		}
+	})
+	err := n.await(ctx, func() bool { return l.ctx.Err() != nil || bootTime(l.until.Load()) >= wanted })
+	return cmp.Or(err, l.ctx.Err())
+}
+
+// Alone reports whether the leader is a majority by itself.
+func (t *Tenure) Alone() bool {
+	v := t.n.view()
+	return v.majority(func(m member) bool { return m.ID == t.n.id })
 }
 
 // Supersede is for a leader that learns of a newer MDT. A deposed one has nothing to do. If it still has its majority, the file system has gone

@@ -51,6 +51,21 @@ func TestGateHoldsWithoutTheLease(t *testing.T) {
 	})
 }
 
+func TestConfirmDoesNotTrustTheLease(t *testing.T) {
+	withThree(t, func(t *testing.T, s *sim) {
+		h, tenure := s.leader()
+		must(t, tenure.Confirm(t.Context()))
+		h.isolate()
+		time.Sleep(defaultTick)
+		if !tenure.Pass() {
+			t.Fatal("the lease has run out early")
+		}
+		if tenure.Confirm(t.Context()) == nil {
+			t.Error("a leader that reaches nobody is confirmed")
+		}
+	})
+}
+
 func TestSuccessorWaitsOutTheLeaseUnlessReleased(t *testing.T) {
 	withThree(t, func(t *testing.T, s *sim) {
 		began := time.Now()

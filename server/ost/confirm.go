@@ -1,0 +1,115 @@
+package ost
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/target"
+)
+
+// confirmRetry is the pause after the MDT has not confirmed.
+const confirmRetry = 100 * time.Millisecond
+
+// confirmations guards against a virtual machine that is put back with its memory: see package incarnation. Each new connection
+// of a client draws a ticket. A reply of the MDT confirms all tickets that were drawn before the MDT was called.
+type confirmations struct {
+	drawn, confirmed atomic.Uint64
+	wake             chan struct{}   // tells run of a new ticket; capacity 1
+	ctx              context.Context // ends when the OST stops
+	stop             context.CancelFunc
+
+	mu    sync.Mutex
+	moved chan struct{} // closed when confirmed rises; guarded by mu
+}
+
+func newConfirmations(ctx context.Context) *confirmations {
+	c := &confirmations{wake: make(chan struct{}, 1), moved: make(chan struct{})}
+	c.ctx, c.stop = context.WithCancel(ctx)
+	return c
+}
+
+func (c *confirmations) draw() (ticket uint64) {
+	ticket = c.drawn.Add(1)
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
+	return ticket
+}
+
+// run confirms tickets until stop. callMDT makes one round trip.
+func (c *confirmations) run(callMDT func(context.Context) error) {
+	var retry <-chan time.Time
+	for {
+		select {
+		case <-c.wake:
+		case <-retry:
+		case <-c.ctx.Done():
+			return
+		}
+		ticket := c.drawn.Load() // Before the call, which says nothing about later connections.
+		if callMDT(c.ctx) != nil {
+			retry = time.After(confirmRetry)
+			continue
+		}
+		c.mu.Lock()
+		c.confirmed.Store(ticket)
+		close(c.moved)
+		c.moved = make(chan struct{})
+		c.mu.Unlock()
+	}
+}
+
+// await returns nil when a ticket is confirmed.
+func (c *confirmations) await(ctx context.Context, ticket uint64) error {
+	for {
+		c.mu.Lock()
+		moved := c.moved
+		c.mu.Unlock()
+		if ticket <= c.confirmed.Load() {
+			return nil
+		}
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			return status.NotConnected
+		case <-c.ctx.Done():
+			return status.Stopping
+		}
+	}
+}
+
+// callMDT makes a round trip on the MDT's connection. An MDT that stores no positions could not tell, and is not called.
+func (o *OST) callMDT(ctx context.Context) error {
+	if o.standing.current().mdt.IsZero() {
+		return nil
+	}
+	conn := o.limits.masterConn()
+	if conn == nil {
+		return status.NotConnected
+	}
+	return conn.Callback(ctx, &rpc.Request{Op: wire.OpProve})
+}
+
+// awaitConfirmed holds a request that shows or changes file data until its client's connection is confirmed. Requests that
+// keep or give back locks pass, and so does recovery, so that nobody is evicted because the MDT is away.
+func (o *OST) awaitConfirmed(e *env.Env, x *target.Export, c *rpc.Call) error {
+	if c.Header.Flags&wire.FlagReplay != 0 {
+		return nil
+	}
+	ticket, op := peerOf(x).ticket.Load(), c.Header.Op
+	if ticket <= o.confirmations.confirmed.Load() {
+		return nil
+	}
+	if servedWhileOutdated(op) || op == wire.OpProlong || op == wire.OpConvert || o.t.Recovering() {
+		return nil
+	}
+	e.WillWait()
+	return o.confirmations.await(c.Context(), ticket)
+}
