@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"net"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,9 @@ func ForceStopped(ctx context.Context, dataDir string, dev *boltdev.Device) (err
 	if self.ID == 0 || s.forkedBy(dev.Last()) {
 		return fmt.Errorf("the tables in %s are not those of a member: use another replica", dataDir)
 	}
+	if err := checkOthersStopped(ctx, s.Members, self.ID); err != nil {
+		return err
+	}
 	_, last := log.Bounds()
 	err = eachEntry(log, 0, last, func(e *pb.Entry) error {
 		if changes := changesOf(e); changes != nil {
@@ -52,4 +56,25 @@ func ForceStopped(ctx context.Context, dataDir string, dev *boltdev.Device) (err
 	}
 	self.Voter = true
 	return log.Rotate(new(s.forced(self, dev.Last(), time.Now())).snapshot())
+}
+
+// checkOthersStopped refuses a force while the server of another member runs, since that may have more, or serve clients.
+// A tool on a stopped directory has no certificate, so it only sees whether the port is open.
+func checkOthersStopped(ctx context.Context, members []member, self memberID) error {
+	dialer := net.Dialer{Timeout: silentTicks * defaultTick}
+	for _, m := range members {
+		if m.ID == self {
+			continue
+		}
+		for _, address := range m.Addresses {
+			conn, err := dialer.DialContext(ctx, "tcp", address)
+			if err != nil {
+				continue
+			}
+			_ = conn.Close() // Nothing was sent.
+			return fmt.Errorf("the server of the replica %s runs at %s, and may have newer changes: "+
+				"repair a running group with --mgs, or stop all its servers, the leader last", m.Name, address)
+		}
+	}
+	return ctx.Err()
 }
