@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/internal/writeback"
+	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -43,6 +44,7 @@ type Options struct {
 // FS serves one mount.
 type FS struct {
 	failures lastFailure
+	missing  missingObjects
 
 	fuse.RawFileSystem
 	c        writeback.Client
@@ -75,6 +77,7 @@ func newFS(o Options, k *kernelcache.Conn) *FS {
 	f.owners.init()
 	if o.Stats != nil {
 		o.Stats.Func(o.StatsPrefix+"kernel_inodes", "Inodes that the kernel has cached.", f.owners.len)
+		o.Stats.Func(o.StatsPrefix+"missing_objects", "1 if a call has failed in the last ten minutes because an object does not exist.", f.missing.recent)
 	}
 	f.cache = kernelcache.New(kernelcache.Options{Nodes: f.nodes, Client: o.Client, Conn: k, Proc: f.callers.proc, Log: o.Log, Stats: o.Stats, StatsPrefix: o.StatsPrefix})
 	f.requests.proc, f.requests.refused = f.callers.proc, f.cache.EndedReadAhead
@@ -121,6 +124,9 @@ func (f *FS) code(op string, n uint64, err error) fuse.Status {
 		return fuse.OK
 	}
 	e := fuse.Status(status.Errno(err))
+	if e == fuse.EIO && osc.IsNoObject(err) {
+		f.missing.note()
+	}
 	if e == fuse.EIO && f.failures.isNews(n, time.Now()) {
 		f.log.Error("request failed", "op", op, "node", f.node(n), "err", err)
 	}

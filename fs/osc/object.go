@@ -332,6 +332,9 @@ func (o *Object) fail(what string, off uint64, err error) error {
 // errNoObject is what an application gets for an object that its file lists and the OST does not have. The file exists, so this is not ENOENT.
 var errNoObject = status.Errorf(status.IO, "the OST does not have the object: run 'strake check'")
 
+// IsNoObject reports whether err says that the OST does not have an object.
+func IsNoObject(err error) bool { return errors.Is(err, errNoObject) }
+
 // lostObject turns an OST's NotExist into errNoObject.
 func lostObject(err error) error {
 	if errors.Is(err, status.NotExist) {

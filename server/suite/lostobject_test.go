@@ -60,6 +60,7 @@ func TestFileWithoutItsObjectKeepsItsSize(t *testing.T) {
 		t.Errorf("%d of %d bytes", st.Size, len(data))
 	}
 	wantNoArchive(t, "after the fall back", file)
+	c.awaitHealthText(t, "all", "lacks an object")
 	must(t, poll(time.Minute, func() error {
 		if out := c.mustLctl(t, []string{"all"}, "get_param", "events"); !strings.Contains(out, "fallen back to an earlier commit") {
 			return retry("events: %s", out)

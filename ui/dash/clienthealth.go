@@ -23,6 +23,9 @@ func judgeClients(v *clientsView) health {
 			b := &c.Broken[0]
 			h.Findings = append(h.Findings, newFinding(toneWarn, c.Node, fmt.Sprintf("does not reach %s (%s)", b.Target, b.State),
 				"Calls that need it wait there. Check the network between the two, and that the target runs."))
+		case c.MissingObjects:
+			h.Findings = append(h.Findings, newFinding(toneWarn, "A file", "lacks an object on its OST, and gave an error on "+c.Node,
+				"Start all OSTs, then run strake check --repair. Afterwards lfs find MOUNT --damaged lists all such files."))
 		case c.SkewMs != nil:
 			h.Findings = append(h.Findings, newFinding(toneWarn, c.Node, fmt.Sprintf("has a clock that is %s off", words(max(*c.SkewMs, -*c.SkewMs))),
 				"Times of files are its own. Let chrony or systemd-timesyncd keep its clock."))

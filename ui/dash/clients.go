@@ -31,6 +31,8 @@ type clientCard struct {
 	Busiest       *busiest     `json:"busiest,omitempty"` // what its applications wait for most
 
 	Writeback *writebackView `json:"writeback,omitempty"` // nil unless a mount has -o writeback
+	// MissingObjects is the parameter missing_objects of any mount.
+	MissingObjects bool `json:"missingObjects,omitempty"`
 }
 
 // writebackView is what the mounts of a client have deferred.

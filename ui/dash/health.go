@@ -67,7 +67,7 @@ func remedy(state string) string {
 	case StateSlow, StateHung:
 		return "Check the disk and the kernel's log on its host. It serves again by itself when the disk does. To swap the disk, begin with lctl target_stop."
 	case StateFailed:
-		return "Repair or mount its disk, and run lctl target_start DIR on its host; on a new disk add --replace."
+		return "Run lctl target_stop for it, repair or mount its disk, and run lctl target_start DIR on its host; on a new disk add --replace."
 	}
 	return "Read the log of its process."
 }

@@ -107,7 +107,8 @@ func judgeRecovering(t *recoveryTargetView, now time.Time) []finding {
 	}
 	if t.Restored != "" {
 		out = append(out, newFinding(toneWarn, t.Name, "was restored from a backup or has lost commits to a damaged disk or lctl replica_force, and the OSTs keep the objects made since",
-			fmt.Sprintf("See what is kept: lctl restored %s. Then have it destroyed or left: --destroy-orphans or --keep-orphans.", t.Name)))
+			fmt.Sprintf("Start all OSTs, or deactivate lost ones: mirrored files wait for them. "+
+				"See what is kept: lctl restored %s. Then have it destroyed or left: --destroy-orphans or --keep-orphans.", t.Name)))
 	}
 	return out
 }

@@ -23,6 +23,7 @@ type targetFigures struct {
 
 // clientFigures are sums over the mounts and connections of this process.
 type clientFigures struct {
+	missingObjects                                  bool
 	inFlight, locks, inodes, cache, dirty, unstable int64
 
 	read, written float64
@@ -168,6 +169,9 @@ func (c *clientFigures) addMount(e *stats.Entry, rest string) {
 		c.writeback.add(name, n)
 	}
 	switch rest {
+	case "missing_objects":
+		n, _ := e.Value()
+		c.missingObjects = c.missingObjects || n > 0
 	case "inodes":
 		n, _ := e.Value()
 		c.inodes += n
@@ -214,7 +218,7 @@ func (t *tree) client(self *Self, m, before *meters) *clientCard {
 	f := &t.mounts
 	c := &clientCard{Host: self.Host, Mount: printable(strings.Join(self.Mounts, ", ")), Version: self.Version, SinceMs: unixMilli(self.Started),
 		Tone: toneOK, Broken: []importView{}, InFlight: f.inFlight, Locks: f.locks, Inodes: f.inodes, CacheBytes: f.cache, DirtyBytes: f.dirty,
-		UnstableBytes: f.unstable, Writeback: f.writeback}
+		UnstableBytes: f.unstable, MissingObjects: f.missingObjects, Writeback: f.writeback}
 	c.ReadPerSec, c.WritePerSec = m.rate(before, "client.read", f.read), m.rate(before, "client.write", f.written)
 	ops, most := 0.0, 0.0
 	for op, s := range f.ops {
