@@ -54,6 +54,9 @@ func (m *Mount) apply(c *wirepb.Config) {
 
 func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 	addresses := m.addresses(t)
+	if own := m.o.MGS[0]; len(addresses) == 0 && strings.HasPrefix(own, rpc.PipePrefix) {
+		addresses = []string{own} // This process has started without the OST, which is down like any other until it registers.
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.osts == nil || m.ctx.Err() != nil {

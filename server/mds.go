@@ -262,8 +262,8 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 				addresses = append(addresses, a)
 			}
 		}
-		if len(addresses) == 0 {
-			continue
+		if len(addresses) == 0 { // It was in this process before a restart, and is down until it registers again.
+			addresses = []string{n.pipeAddress()}
 		}
 		m.objects.SetLocation(layout.OSTIndex(t.Index), osp.Location{Domain: string(t.FailureDomain), Host: hostOf(string(t.Server))})
 		if err := m.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && m.ctx.Err() == nil {

@@ -375,3 +375,25 @@ func TestReplicaDiskHangsWhileItStarts(t *testing.T) {
 	g.ctl(h, "get_param", "osd-strake.strake-MDT0000.txg_commits")
 	must(t, g.stop())
 }
+
+func TestRoleAllStartsWithoutAnOST(t *testing.T) {
+	c := newCluster(t, layoutAll, clusterOptions{osts: 2})
+	files := versions{t: t, dir: c.mnt, last: map[string][]byte{}}
+	c.lfs(t, "setstripe", "-c", "1", "-i", "0", c.mnt+"/neighbour")
+	c.lfs(t, "setstripe", "-c", "1", "-i", "1", c.mnt+"/single")
+	files.write("neighbour", "single")
+	must(t, c.stop())
+	shell(t, c.base, "mv data/ost1/meta.db aside; echo damaged >data/ost1/meta.db")
+	must(t, c.node(t, "all").start())
+	must(t, c.waitMounted())
+	files.verify("neighbour")
+	read := make(chan error, 1)
+	go func() {
+		got, err := os.ReadFile(c.mnt + "/single")
+		read <- errors.Join(err, differ(got, files.last["single"], 0))
+	}()
+	files.write("neighbour")
+	shell(t, c.base, "mv aside data/ost1/meta.db")
+	c.mustLctl(t, []string{"all"}, "target_start", c.base+"/data/ost1")
+	within(t, startTimeout, "the read that has waited for the OST", func() error { return <-read })
+}
