@@ -267,7 +267,7 @@ func TestStartWaitsForItsPredecessor(t *testing.T) {
 	for _, target := range c.Targets {
 		if target.Kind == mgc.KindOST {
 			q := &wirepb.RegisterRequest{Fsname: c.Fsname, FsUuid: c.FsUuid, Kind: target.Kind, Index: int32(target.Index), Uuid: target.Uuid,
-				Addresses: target.Addresses, Server: []byte("ghost")}
+				Addresses: target.Addresses, Server: []byte("ghost"), Proves: true}
 			if err := ghost.Do(t.Context(), &rpc.Request{Op: wire.OpRegister, Body: q, Reply: &wirepb.RegisterReply{}}); err != nil {
 				t.Fatal(err)
 			}

@@ -92,7 +92,10 @@ func TestHealResyncsWhatDiffers(t *testing.T) {
 	s.startOST(1)
 	s.awaitDegraded(0)
 	s.wantCopies(h.FID(), data, 0, 1)
-	s.wantCounter("bytes_copied", 4096)
+	// The client's write to the failed copy may still be in flight when the OST returns. It then lands before the mover's fence.
+	if copied := s.counter("bytes_copied"); copied > 4096 {
+		t.Errorf("%d bytes were copied for one changed block", copied)
+	}
 }
 
 func TestHealRepairsEachCopyFromTheOther(t *testing.T) {
