@@ -165,7 +165,7 @@ func (d drain) users(ctx context.Context, after fid.FID, fn func(mdt.User) bool)
 }
 
 // purgeTrash moves what the trash has on the OST, and refuses an OST that something needs afterwards. Only from an
-// OST that is down or deactivated does it purge what cannot be moved, and names that.
+// OST that is deactivated does it purge what cannot be moved, and names that.
 func (d drain) purgeTrash(ctx context.Context, say func(string)) error {
 	for moved, purged := false, 0; ; moved = true {
 		var trashed []fid.FID
@@ -188,8 +188,8 @@ func (d drain) purgeTrash(ctx context.Context, say func(string)) error {
 			}
 			continue
 		}
-		if o := d.m.objects.OST(layout.OSTIndex(d.index)); o != nil && o.Status().Up && !o.GivenUp() {
-			return status.Errorf(status.NotEmpty, "%s is needed by %s, which cannot be moved: make room elsewhere, "+
+		if o := d.m.objects.OST(layout.OSTIndex(d.index)); o != nil && !o.GivenUp() {
+			return status.Errorf(status.NotEmpty, "%s is needed by %s, which cannot be moved: start the OST, make room elsewhere, "+
 				"or run lctl deactivate -P %[1]s to have them purged", d.name, d.trashText(trashed))
 		}
 		names := d.trashText(trashed)
@@ -292,7 +292,15 @@ func (d drain) removable(ctx context.Context, say func(string)) error {
 	if n := m.healer.Orphans().Objects[index]; n > 0 {
 		return status.Errorf(status.NotEmpty, "%s has %d objects with data that no file lists: decide with lctl restored %s", d.name, n, m.name)
 	}
-	return nil
+	if o := m.objects.OST(index); o == nil || !o.Status().Up || o.GivenUp() {
+		return nil
+	}
+	n, err := m.healer.CountOrphans(ctx, index)
+	if n > 0 {
+		return status.Errorf(status.NotEmpty, "%s has %d objects with data that no file lists: "+
+			"run strake check --repair, which puts them into lost+found, and drain it again", d.name, n)
+	}
+	return err
 }
 
 // remove takes the OST out of the file system for good.

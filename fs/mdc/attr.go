@@ -28,7 +28,7 @@ func (m *MDC) Setattr(ctx context.Context, c *Caller, f fid.FID, s *Setting, out
 	q.Attr = wirepb.AttrFromVTPool()
 	wire.PutAttr(q.Attr, &s.Attr)
 	q.Want = m.want(out.Want)
-	return m.entry(ctx, wire.OpSetattr, q, out)
+	return m.withOST(ctx, func() error { return m.entry(ctx, wire.OpSetattr, q, out) })
 }
 
 // SetLayout sets a folder's default layout or the layout of a file that was never written. layout is encoded; empty

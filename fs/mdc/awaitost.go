@@ -22,7 +22,7 @@ type OSTWait struct{ since time.Time }
 func (m *MDC) AwaitOST(ctx context.Context, w *OSTWait, refusal error) error {
 	if w.since.IsZero() {
 		w.since = time.Now()
-		m.log.Warn("a call waits for an OST to take new objects", "reason", refusal)
+		m.log.Warn("a call waits for an OST", "reason", refusal)
 	}
 	waited := time.Since(w.since)
 	if limit := m.imp.RetryLimit(); limit > 0 && waited >= limit {
@@ -33,7 +33,7 @@ func (m *MDC) AwaitOST(ctx context.Context, w *OSTWait, refusal error) error {
 	return handover.Await(ctx, pause.C)
 }
 
-// withOST runs a request that may need new objects, and repeats it for as long as the MDT has no OST for them.
+// withOST runs a request that the MDT may need an OST for, and repeats it for as long as the MDT has none.
 func (m *MDC) withOST(ctx context.Context, request func() error) error {
 	var w OSTWait
 	for {

@@ -55,7 +55,7 @@ func (m *MDC) Open(ctx context.Context, c *Caller, f fid.FID, flags uint32, out 
 		return err
 	}
 	q.Want = m.want(out.Want)
-	return m.entry(ctx, wire.OpOpen, q, out)
+	return m.withOST(ctx, func() error { return m.entry(ctx, wire.OpOpen, q, out) })
 }
 
 // Creation says what Create makes.

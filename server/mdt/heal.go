@@ -49,6 +49,9 @@ type HealHooks struct {
 	// Mirror serves MIRROR's RESYNC, VERIFY, REPAIR and READ, once the caller's permission is checked. It may wait, and no lock is held.
 	// request is valid until it returns, and ctx ends with the client's connection.
 	Mirror func(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (*wirepb.MirrorReply, error)
+	// Elect finds the newest copies of a file that is Restored. It fails with kind NoOST while it needs an OST that is down.
+	// It may wait, and no lock is held.
+	Elect func(ctx context.Context, f fid.FID) error
 	// CheckRemoval refuses to leave a file with only the objects of rest, unless these really have all of its bytes.
 	// It returns the copies that it has relied on. It may wait, and no lock is held.
 	CheckRemoval func(ctx context.Context, file *HealFile, rest *layout.Layout) ([]layout.Stripe, error)
@@ -73,6 +76,8 @@ type HealFile struct {
 	Since time.Time
 	// Token is zero for a settled file without Compare.
 	Token HealToken
+	// Spared is set by the edit of a Change: objects that leave the layout, and must not be destroyed.
+	Spared []layout.Stripe
 
 	readAt time.Time
 	// reattaching lets an edit add objects that were not reserved.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
@@ -124,7 +125,7 @@ func (g *Healing) put(o *op, file *HealFile, was *layout.Layout, reserved []*osp
 	if file.reattaching || len(added) > 0 && o.child.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
 		o.txn.ChownObjects(&o.child, l)
 	}
-	g.destroy(o, objectsNotIn(was, l))
+	g.destroy(o, slices.DeleteFunc(objectsNotIn(was, l), func(s layout.Stripe) bool { return slices.Contains(file.Spared, s) }))
 	g.putLayout(o, l)
 	return nil
 }

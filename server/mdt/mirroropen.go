@@ -40,6 +40,11 @@ func (g *Healing) admit(o *op, writes bool) (again bool, err error) {
 	if !layout.IsMirrored(n.Layout) || o.again.on {
 		return false, nil
 	}
+	if elect := g.hooks.Load().Elect; elect != nil && g.awaitsElection(o) {
+		o.unlockOne()
+		o.e.WillWait()
+		return true, staleIfGone(elect(o.ctx(), n.FID))
+	}
 	edit := cancelMove
 	switch {
 	case !o.x.Features().Has(wire.FeatureMirror):
@@ -66,6 +71,17 @@ func (g *Healing) admit(o *op, writes bool) (again bool, err error) {
 	o.e.WillWait()
 	_, err = g.Change(o.ctx(), n.FID, edit)
 	return true, staleIfGone(err)
+}
+
+// awaitsElection reports whether o.child has the layout of a backup, whose primary may have become stale since. A reader would get
+// old bytes from that copy, and a writer would make it the newest.
+func (g *Healing) awaitsElection(o *op) bool {
+	n := &o.child
+	if !layout.IsUnsettled(n.Layout) || o.c.Header.Op == wire.OpReopen {
+		return false
+	}
+	p, known := g.periods.get(n.FID)
+	return (!known || p.adopted) && o.txn.HealEntry(n.FID) == record.HealRestored
 }
 
 // expect makes the request count as a writer of o.child.

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/incarnation"
+	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -31,8 +32,10 @@ const (
 	idleBaselineEvery = 5 * time.Second
 )
 
-// RolledBack reports whether this start of the OST has found its directory outdated.
-func (o *OST) RolledBack() bool { return o.standing.rolledBack.Load() }
+// RolledBack reports whether this start of the OST has found its directory outdated, or objects still are.
+func (o *OST) RolledBack() bool {
+	return o.standing.rolledBack.Load() || o.ledger.Has(scrub.KindOutdated)
+}
 
 // unconfirmed reports whether the OST has waited for its admission longer than a start takes.
 func (o *OST) unconfirmed() bool {

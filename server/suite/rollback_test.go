@@ -205,6 +205,7 @@ func testOSTFromASnapshot(t *testing.T, stopped bool) {
 	awaitHealed(t, c.mnt, func() redundancy.Status { return c.rebuildStatus(t, mds) }, true)
 	verifyTree(t, c, filepath.Join(c.mnt, "two"))
 
+	c.awaitHealthText(t, "oss0", "outdated=accept")
 	c.mustLctl(t, []string{"oss0"}, "set_param", "obdfilter.strake-OST0000.outdated=accept")
 	must(t, differ(readPastCache(t, outdated[0])[:len(old)], old, 0))
 	_, err := os.ReadFile(outdated[1])

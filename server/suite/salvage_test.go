@@ -2,9 +2,11 @@ package suite
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -129,6 +131,12 @@ func TestGroupDamagedEverywhereIsRepaired(t *testing.T) {
 	others := g.others(last)
 	for _, h := range append(g.others(last), last) {
 		h.terminate(t)
+		if h != last {
+			out, _ := output("", g.toolBinary(t), "check", "--repair", "--force-replica", "--data", h.dir)
+			if !strings.Contains(out, "may have newer changes") {
+				t.Fatalf("a force while other replicas run: %s", out)
+			}
+		}
 		data, err := os.ReadFile(h.dir + "/meta.db")
 		must(t, err)
 		must(t, os.WriteFile(h.dir+"/meta.db", bytes.ReplaceAll(data, []byte("the-doomed"), []byte("the-rotten")), 0o600))
@@ -151,4 +159,51 @@ func TestGroupDamagedEverywhereIsRepaired(t *testing.T) {
 	}))
 	g.startClient(t, 0)
 	g.script(t, `test "$(cat $(seq 100))" = "$(seq 100)"; seq 50000 | cmp - big; if cat doomed; then exit 1; fi; rm doomed`)
+}
+
+// The backup's layouts name a primary that has become stale, and a mirror that has become another file.
+func TestRestoreServesNoCopyThatWasGivenUp(t *testing.T) {
+	c := newTwoDomainCluster(t)
+	mds, client, first, second := c.node(t, "mds"), c.node(t, "client"), c.node(t, "oss0"), c.node(t, "oss1")
+	files := versions{t: t, dir: c.mnt, last: map[string][]byte{}}
+	c.script(t, "lfs mirror create -N2 -c 1 -i 0 stale split")
+	files.write("stale", "split")
+	c.atMDS(t, 0, "", "backup", "strake-MDT0000", c.base+"/backup")
+	c.script(t, "lfs mirror split --mirror-id 2 -f other split; lfs sync .")
+	files.write("other")
+	client.terminate(t)
+	first.terminate(t)
+	must(t, client.start())
+	must(t, c.waitMounted())
+	files.write("stale")
+	for _, n := range []*node{client, mds, second} {
+		n.terminate(t)
+	}
+	must(t, os.RemoveAll(mds.data[0]))
+	run(t, "", c.toolBinary(t), "restore", c.base+"/backup", "--data", mds.data[0])
+	for _, n := range []*node{mds, first, client} {
+		must(t, n.start())
+	}
+	must(t, c.waitMounted())
+	read := make(chan error, 1)
+	go func() {
+		got, err := os.ReadFile(c.mnt + "/stale")
+		read <- errors.Join(err, differ(got, files.last["stale"], 0))
+	}()
+	must(t, poll(startTimeout, func() error {
+		if len(read) == 0 && !bytes.Contains(client.lastRun(), []byte("OST0001 may have the newest copy")) {
+			return retry("the read has neither ended nor begun to wait")
+		}
+		return nil
+	}))
+	second.again(t)
+	within(t, startTimeout, "reading the file with a stale primary", func() error { return <-read })
+	files.verify("split")
+
+	c.script(t, "rm stale split; lfs sync .")
+	c.atMDS(t, 0, "", "restored", "strake-MDT0000", "--keep-orphans")
+	c.atMDS(t, 0, "is drained", "drain", "OST0001", "--mount", c.mnt)
+	c.atMDS(t, int(syscall.ENOTEMPTY), "1 objects with data that no file lists", "del_ost", "OST0001")
+	_, _ = output("", c.toolBinary(t), "check", "--mount", c.mnt, "--repair") // Its status says that it has found something.
+	must(t, differ([]byte(c.script(t, "find lost+found -type f -exec cat {} +")), files.last["other"], 0))
 }

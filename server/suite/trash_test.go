@@ -194,6 +194,8 @@ func TestTrashLetsOSTsLeave(t *testing.T) {
 	dead.kill(t)
 	dead.data = nil
 	c.atMDS(t, 0, "lost", "del_ost", "--dryrun", "OST0002")
+	c.atMDS(t, int(unix.ENOTEMPTY), "lost", "del_ost", "OST0002")
+	c.atMDS(t, 0, "", "deactivate", "-P", "strake-OST0002")
 	c.atMDS(t, 0, "2 files of the trash could not be moved", "del_ost", "OST0002")
 	c.lfs(t, "trash", "restore", c.mnt+"/mirrored")
 	shell(t, c.mnt, "seq 9999 | cmp - mirrored")

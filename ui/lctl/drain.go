@@ -271,7 +271,7 @@ func newDelOST(h *host) *cobra.Command {
 		Long: `del_ost takes an OST out of the file system and its pools for good, whether it runs or not. It is refused, with status 39, while
 a file has an object there or a layout names it: see lctl drain. Clients let go of it at once, its index is never given again,
 and its data folder is not served any more. Files in the trash are moved first, and if that fails it is refused too. Only from
-an OST that is down or deactivated are they purged: --dryrun names them first. Run it on the node of the MGS.`,
+an OST that is deactivated are they purged: --dryrun names them first. Run it on the node of the MGS.`,
 		Example: "  lctl del_ost strake-OST0002",
 		RunE: run(h, func(s *session, args []string) error {
 			o, err := s.leavingOST(append(args, targets...))
@@ -287,7 +287,7 @@ an OST that is down or deactivated are they purged: --dryrun names them first. R
 			if listed := valueIn(text, "trash") != ""; listed && !dry {
 				s.say("purged: %s", rest(text, "trash"))
 			} else if listed {
-				s.say("note: %s still has %s. They would be moved; if that fails and the OST is down, purged", o.target, rest(text, "trash"))
+				s.say("note: %s still has %s. They would be moved; if that fails and the OST is deactivated, purged", o.target, rest(text, "trash"))
 			}
 			if n := numberIn(text, "purged"); n > 0 {
 				s.say("note: %d files of the trash could not be moved off %s, and were purged", n, o.target)

@@ -42,7 +42,7 @@ func (t task) order(order string, far func(text string)) (string, error) {
 	})
 	switch {
 	case errors.Is(err, syscall.EPIPE), errors.Is(err, syscall.ECONNRESET), errors.Is(err, io.EOF):
-		return "", fmt.Errorf("the server has stopped, and the work with it: run this again when it is back: %w", err)
+		return "", fmt.Errorf("the server has stopped: run this again when it is back, or on another replica: %w", err)
 	case err != nil:
 		return "", err
 	case text == "":

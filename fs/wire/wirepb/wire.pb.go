@@ -12435,7 +12435,10 @@ type HealReply struct {
 	Kinds   []byte   `protobuf:"bytes,16,opt,name=kinds,proto3" json:"kinds,omitempty"`
 	Digests []uint64 `protobuf:"fixed64,17,rep,packed,name=digests,proto3" json:"digests,omitempty"`
 	// damaged answers RECHECK.
-	Damaged       bool `protobuf:"varint,18,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	Damaged bool `protobuf:"varint,18,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	// owner_seq and owner_oid name the file that the object belongs to. They are 0 if the OST does not know it.
+	OwnerSeq      uint64 `protobuf:"fixed64,19,opt,name=owner_seq,json=ownerSeq,proto3" json:"owner_seq,omitempty"`
+	OwnerOid      uint32 `protobuf:"varint,20,opt,name=owner_oid,json=ownerOid,proto3" json:"owner_oid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12594,6 +12597,20 @@ func (x *HealReply) GetDamaged() bool {
 		return x.Damaged
 	}
 	return false
+}
+
+func (x *HealReply) GetOwnerSeq() uint64 {
+	if x != nil {
+		return x.OwnerSeq
+	}
+	return 0
+}
+
+func (x *HealReply) GetOwnerOid() uint32 {
+	if x != nil {
+		return x.OwnerOid
+	}
+	return 0
 }
 
 // FenceRefusal says that a client of a file was refused by a layout fence.
@@ -14716,7 +14733,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06RESIZE\x10\x06\x12\b\n" +
 	"\x04STAT\x10\a\x12\x0f\n" +
 	"\vFIND_DAMAGE\x10\b\x12\v\n" +
-	"\aRECHECK\x10\t\"\x85\x04\n" +
+	"\aRECHECK\x10\t\"\xbf\x04\n" +
 	"\tHealReply\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x01 \x01(\bR\n" +
@@ -14740,7 +14757,9 @@ const file_wire_proto_rawDesc = "" +
 	"\x04next\x18\x0f \x01(\x04R\x04next\x12\x14\n" +
 	"\x05kinds\x18\x10 \x01(\fR\x05kinds\x12\x18\n" +
 	"\adigests\x18\x11 \x03(\x06R\adigests\x12\x18\n" +
-	"\adamaged\x18\x12 \x01(\bR\adamaged\"H\n" +
+	"\adamaged\x18\x12 \x01(\bR\adamaged\x12\x1b\n" +
+	"\towner_seq\x18\x13 \x01(\x06R\bownerSeq\x12\x1b\n" +
+	"\towner_oid\x18\x14 \x01(\rR\bownerOid\"H\n" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +

@@ -10788,6 +10788,21 @@ func (m *HealReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.OwnerOid != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OwnerOid))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa0
+	}
+	if m.OwnerSeq != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.OwnerSeq))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x99
+	}
 	if m.Damaged {
 		i--
 		if m.Damaged {
@@ -19871,6 +19886,12 @@ func (m *HealReply) SizeVT() (n int) {
 	}
 	if m.Damaged {
 		n += 3
+	}
+	if m.OwnerSeq != 0 {
+		n += 10
+	}
+	if m.OwnerOid != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.OwnerOid))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -48412,6 +48433,35 @@ func (m *HealReply) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Damaged = bool(v != 0)
+		case 19:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OwnerSeq", wireType)
+			}
+			m.OwnerSeq = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.OwnerSeq = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
+		case 20:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OwnerOid", wireType)
+			}
+			m.OwnerOid = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.OwnerOid |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -104,7 +104,7 @@ func New(ctx context.Context, o Options) *Healer {
 	h.orphans.turn = semaphore.NewWeighted(1)
 	h.orphans.result.Store(&Orphans{})
 	h.register()
-	o.Files.SetHooks(mdt.HealHooks{Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, CheckRemoval: h.checkRemoval})
+	o.Files.SetHooks(mdt.HealHooks{Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval})
 	return h
 }
 

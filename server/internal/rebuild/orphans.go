@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -380,4 +381,28 @@ func (h *Healer) checkWhole(ctx context.Context, f fid.FID) error {
 		}
 	}
 	return nil
+}
+
+// CountOrphans counts all objects with data on an OST that no file lists, whether they are in a kept range or not.
+// It reads all inodes. Precondition: the OST is up.
+func (h *Healer) CountOrphans(ctx context.Context, ost layout.OSTIndex) (n int, err error) {
+	ctx, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
+	everything := orphanScope{h.refresh(), []osp.Kept{{OST: ost, First: 1, Last: math.MaxUint64}}}
+	s := &orphanScan{h: h, orphanScope: everything, byFile: map[fid.FID][]orphan{}, used: map[layout.Stripe]bool{}}
+	if err := h.o.Files.Watch(ctx, s.noteUse); err != nil {
+		return 0, err
+	}
+	if _, err := s.list(); err != nil {
+		return 0, err
+	}
+	for f := range s.byFile {
+		for _, o := range s.unused(f) { // An object leaves the destroy log only when it is gone, so look again.
+			one := osp.Kept{OST: ost, First: o.Object.ID, Last: o.Object.ID}
+			if err := h.o.OSTs.ListObjects(one, false, h.link(ost).do, func(*wirepb.ListedObject) { n++ }); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return n, nil
 }

@@ -3,11 +3,15 @@ package rebuild
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -19,12 +23,52 @@ func (x situation) mayElect() bool {
 		moving := slices.ContainsFunc(s.copies, func(c layout.Copy) bool { return c.State == layout.Syncing && x.osts[c.OST].ready })
 		if len(s.copies) > 1 && ((len(x.sources(s)) == 0 && !moving) || slices.ContainsFunc(s.copies, func(c layout.Copy) bool {
 			o := x.osts[c.OST]
-			return !o.ready && !o.overdue && !(o.away && x.leaving(c))
+			return !o.ready && !o.overdue && !(o.away && (o.deactivated || x.leaving(c)))
 		})) {
 			return false
 		}
 	}
 	return true
+}
+
+// electNow is mdt.HealHooks.Elect. A file that a user waits for does not queue behind all others.
+func (h *Healer) electNow(ctx context.Context, f fid.FID) error {
+	file, err := h.o.Files.File(f)
+	if err != nil || !file.Restored {
+		return err
+	}
+	x := situation{view: h.refresh(), file: file}
+	if x.mayElect() {
+		err := work{Healer: h, x: x}.elect(ctx)
+		if err == nil || errors.Is(err, errChanged) { // The MDT looks at the file again.
+			return nil
+		}
+		x.view = h.refresh()
+		if x.mayElect() {
+			return err
+		}
+	}
+	for c := range file.Layout.Objects {
+		if o := x.osts[c.OST]; !o.ready && !(o.away && o.deactivated) {
+			return status.Errorf(status.NoOST, "the MDT was restored, and OST%04x may have the newest copy of %v: "+
+				"start that OST, or run lctl deactivate -P if it is gone for good", uint32(c.OST), f)
+		}
+	}
+	return status.Errorf(status.IO, "the copies of %v are on deactivated OSTs", f)
+}
+
+// dropForeign takes the copies out of a stripe whose objects have gone to another file since the backup, as by lfs mirror split.
+// They become orphans. If no copy in sync would be left, the file has swapped its layout, and strake check reports that.
+func dropForeign(c *layout.Component, index layout.StripeIndex, foreign map[layout.Stripe]bool) {
+	copies := c.CopiesOf(index)
+	own := slices.IndexFunc(copies, func(k layout.Copy) bool { return inSync(k) && !foreign[k.Stripe] })
+	if own < 0 {
+		return
+	}
+	if foreign[c.Stripes[index]] {
+		c.Stripes[index] = copies[own].Stripe
+	}
+	c.Copies = slices.DeleteFunc(c.Copies, func(k layout.Copy) bool { return k.Index == index && foreign[k.Stripe] })
 }
 
 // elect makes the newest copy of each stripe its primary, and clears Restored.
@@ -38,17 +82,28 @@ func (w work) elect(ctx context.Context) error {
 	}
 	p := w.newPass(passVerify, seen, slices.DeleteFunc(slices.Collect(seen.Layout.Objects), func(c layout.Copy) bool { return !w.x.osts[c.OST].ready }))
 	mtimes := map[layout.Stripe]time.Time{}
+	foreign := map[layout.Stripe]bool{}
 	for _, m := range p.members {
 		state, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
 		if err == nil {
 			mtimes[m.Stripe] = time.Unix(state.MtimeSec, int64(state.MtimeNsec))
+			if owner := (fid.FID{Seq: fid.Seq(state.OwnerSeq), OID: state.OwnerOid}); !owner.IsZero() && owner != seen.FID {
+				foreign[m.Stripe] = true
+			}
 		} else if _, missing := errors.AsType[missingError](err); !missing {
 			return err
 		}
 	}
 	_, err = w.change(ctx, func(x situation, l *layout.Layout) error {
+		if !x.file.Restored {
+			return mdt.ErrUnchanged
+		}
 		if !slices.Equal(slices.Collect(l.Objects), slices.Collect(seen.Layout.Objects)) || x.file.Token.Writer != seen.Token.Writer {
 			return errChanged
+		}
+		x.file.Spared = slices.Collect(maps.Keys(foreign))
+		for s := range stripesOf(l) {
+			dropForeign(s.component, s.index, foreign)
 		}
 		for s := range stripesOf(l) {
 			x.completeMove(s, finished, mtimes)

@@ -16,6 +16,7 @@ import (
 // ostState is what plans need to know of an OST. The zero value is one that the MDT has not heard of.
 type ostState struct {
 	osp.Location
+	deactivated bool // by an administrator
 	// up says that it answers. ready says that it serves the mover too. away says that it is down, and had the time to connect.
 	up, ready, away, overdue bool
 	// expected says that it is connecting or in recovery.

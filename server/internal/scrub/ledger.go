@@ -248,3 +248,15 @@ func (l *Ledger) Lookup(key Key) (Entry, bool) {
 	entry, ok := l.entries[key]
 	return entry, ok
 }
+
+// Has reports whether there is an entry of a kind.
+func (l *Ledger) Has(kind Kind) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key := range l.entries {
+		if key.Kind == kind {
+			return true
+		}
+	}
+	return false
+}
