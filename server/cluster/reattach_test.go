@@ -114,3 +114,19 @@ func TestPartialCopyIsNeitherReattachedNorDestroyed(t *testing.T) {
 		t.Errorf("the file has %+v", now)
 	}
 }
+
+// The backup's primary has failed since, and has the newest mtime and half of the newest bytes.
+func TestRestorePassesOverAHalfResyncedCopy(t *testing.T) {
+	s := newHealSite(t, "a", "b")
+	h := s.begin("f", 2, healBytes(slowBytes-1))
+	backup, f, data := s.backup(), h.FID(), healBytes(slowBytes)
+	s.stopOST(0)
+	s.m.write(h, data, 0)
+	must(t, h.Fsync(bg))
+	h.Release()
+	s.awaitDegraded(1)
+	s.midway(func() { s.startOST(0) }, func() { s.restore(backup, func() {}) })
+	s.await("the resync", func(st redundancy.Status) bool { return st.UnsettledFiles == 0 && st.FilesByCopies[2] == 1 })
+	s.remount()
+	s.wantCopies(f, data, 0, 1)
+}

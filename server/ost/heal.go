@@ -152,6 +152,9 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 	r.Size, r.Blocks, r.Fence = uint64(ob.size.Load()), ob.blocks, ob.rec.fence
 	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
 	r.OwnerSeq, r.OwnerOid = uint64(ob.rec.owner.Seq), ob.rec.owner.OID
+	if p := ob.rec.decodePlacement(); p != nil {
+		r.Unfinished = !p.Complete
+	}
 	ob.mu.Unlock()
 	return look(ob)
 }

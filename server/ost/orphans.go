@@ -52,12 +52,22 @@ func (o *OST) describe(e *env.Env, id fid.ObjectID) (*wirepb.ListedObject, error
 	defer ob.mu.Unlock()
 	r := &ob.rec
 	listed := &wirepb.ListedObject{
-		Object: &wirepb.Object{Group: id.Group, Id: id.ID, OwnerSeq: uint64(r.owner.Seq), OwnerOid: r.owner.OID, Stripe: r.stripe},
-		Size:   uint64(ob.size.Load()),
-		Blocks: ob.blocks,
-	}
-	if p := new(wirepb.Placement); r.placement != "" && p.UnmarshalVT([]byte(r.placement)) == nil {
-		listed.Placement = p
+		Object:    &wirepb.Object{Group: id.Group, Id: id.ID, OwnerSeq: uint64(r.owner.Seq), OwnerOid: r.owner.OID, Stripe: r.stripe},
+		Size:      uint64(ob.size.Load()),
+		Blocks:    ob.blocks,
+		Placement: r.decodePlacement(),
 	}
 	return listed, nil
+}
+
+// decodePlacement returns nil if the object has none.
+func (r *record) decodePlacement() *wirepb.Placement {
+	if r.placement == "" {
+		return nil
+	}
+	p := new(wirepb.Placement)
+	if p.UnmarshalVT([]byte(r.placement)) != nil {
+		return nil
+	}
+	return p
 }

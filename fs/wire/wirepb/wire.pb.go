@@ -12437,8 +12437,10 @@ type HealReply struct {
 	// damaged answers RECHECK.
 	Damaged bool `protobuf:"varint,18,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	// owner_seq and owner_oid name the file that the object belongs to. They are 0 if the OST does not know it.
-	OwnerSeq      uint64 `protobuf:"fixed64,19,opt,name=owner_seq,json=ownerSeq,proto3" json:"owner_seq,omitempty"`
-	OwnerOid      uint32 `protobuf:"varint,20,opt,name=owner_oid,json=ownerOid,proto3" json:"owner_oid,omitempty"`
+	OwnerSeq uint64 `protobuf:"fixed64,19,opt,name=owner_seq,json=ownerSeq,proto3" json:"owner_seq,omitempty"`
+	OwnerOid uint32 `protobuf:"varint,20,opt,name=owner_oid,json=ownerOid,proto3" json:"owner_oid,omitempty"`
+	// unfinished says that the object has a Placement which is not complete.
+	Unfinished    bool `protobuf:"varint,21,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12611,6 +12613,13 @@ func (x *HealReply) GetOwnerOid() uint32 {
 		return x.OwnerOid
 	}
 	return 0
+}
+
+func (x *HealReply) GetUnfinished() bool {
+	if x != nil {
+		return x.Unfinished
+	}
+	return false
 }
 
 // FenceRefusal says that a client of a file was refused by a layout fence.
@@ -14733,7 +14742,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x06RESIZE\x10\x06\x12\b\n" +
 	"\x04STAT\x10\a\x12\x0f\n" +
 	"\vFIND_DAMAGE\x10\b\x12\v\n" +
-	"\aRECHECK\x10\t\"\xbf\x04\n" +
+	"\aRECHECK\x10\t\"\xdf\x04\n" +
 	"\tHealReply\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x01 \x01(\bR\n" +
@@ -14759,7 +14768,10 @@ const file_wire_proto_rawDesc = "" +
 	"\adigests\x18\x11 \x03(\x06R\adigests\x12\x18\n" +
 	"\adamaged\x18\x12 \x01(\bR\adamaged\x12\x1b\n" +
 	"\towner_seq\x18\x13 \x01(\x06R\bownerSeq\x12\x1b\n" +
-	"\towner_oid\x18\x14 \x01(\rR\bownerOid\"H\n" +
+	"\towner_oid\x18\x14 \x01(\rR\bownerOid\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\x15 \x01(\bR\n" +
+	"unfinished\"H\n" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +

@@ -10788,6 +10788,18 @@ func (m *HealReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Unfinished {
+		i--
+		if m.Unfinished {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
+	}
 	if m.OwnerOid != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OwnerOid))
 		i--
@@ -19892,6 +19904,9 @@ func (m *HealReply) SizeVT() (n int) {
 	}
 	if m.OwnerOid != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.OwnerOid))
+	}
+	if m.Unfinished {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -48462,6 +48477,26 @@ func (m *HealReply) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 21:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Unfinished", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Unfinished = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

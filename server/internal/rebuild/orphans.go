@@ -218,6 +218,9 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 		}
 		// What strake check has made in place of a missing object has a size, but was never written.
 		state.missing = state.missing || (state.size > 0 && state.mtime == attr.Time{})
+		if state.unfinished { // It has the mtime of its source, which may be an orphan, and counts as older than that.
+			state.mtime = attr.Time{}
+		}
 		r.states[c.Stripe] = state
 	}
 	for _, o := range orphans { // After the look at the destroy log, which an object leaves only when it is gone.

@@ -22,6 +22,8 @@ type objectState struct {
 	// mtime is that of the last write or truncate, and only moves forward.
 	mtime attr.Time
 	fence uint32
+	// unfinished says that the mover has begun to fill the object, and has not ended.
+	unfinished bool
 }
 
 // stat asks for the state of a copy. Precondition: its OST is or was in a view.
@@ -33,7 +35,8 @@ func (h *Healer) stat(file *mdt.HealFile, c layout.Copy) (objectState, error) {
 	} else if err != nil {
 		return objectState{}, err
 	}
-	return objectState{size: r.Size, mtime: attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}, fence: r.Fence}, nil
+	mtime := attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}
+	return objectState{size: r.Size, mtime: mtime, fence: r.Fence, unfinished: r.Unfinished}, nil
 }
 
 // statedCopy is a copy and the state of its object.

@@ -82,11 +82,14 @@ func (w work) elect(ctx context.Context) error {
 	}
 	p := w.newPass(passVerify, seen, slices.DeleteFunc(slices.Collect(seen.Layout.Objects), func(c layout.Copy) bool { return !w.x.osts[c.OST].ready }))
 	mtimes := map[layout.Stripe]time.Time{}
-	foreign := map[layout.Stripe]bool{}
+	foreign, unfinished := map[layout.Stripe]bool{}, map[layout.Stripe]bool{}
 	for _, m := range p.members {
 		state, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
 		if err == nil {
-			mtimes[m.Stripe] = time.Unix(state.MtimeSec, int64(state.MtimeNsec))
+			unfinished[m.Stripe] = state.Unfinished
+			if !state.Unfinished { // A resync sets the mtime first.
+				mtimes[m.Stripe] = time.Unix(state.MtimeSec, int64(state.MtimeNsec))
+			}
 			if owner := (fid.FID{Seq: fid.Seq(state.OwnerSeq), OID: state.OwnerOid}); !owner.IsZero() && owner != seen.FID {
 				foreign[m.Stripe] = true
 			}
@@ -107,12 +110,37 @@ func (w work) elect(ctx context.Context) error {
 		}
 		for s := range stripesOf(l) {
 			x.completeMove(s, finished, mtimes)
+			x.demoteUnfinished(s, unfinished, mtimes)
 			x.preferNewest(s, mtimes, seen.Writers || x.file.Writers)
 		}
 		x.file.Restored = false
 		return nil
 	})
 	return err
+}
+
+// demoteUnfinished makes the copies stale whose resync the loss of the MDT has interrupted. If the backup has no other copy in
+// sync, the newest other copy was their source.
+func (x situation) demoteUnfinished(s stripe, unfinished map[layout.Stripe]bool, mtimes map[layout.Stripe]time.Time) {
+	others := s.filter(func(c layout.Copy) bool { return !unfinished[c.Stripe] })
+	if len(others) == 0 || len(others) == len(s.copies) {
+		return
+	}
+	source := slices.MaxFunc(others, func(a, b layout.Copy) int { return mtimes[a.Stripe].Compare(mtimes[b.Stripe]) })
+	if i := slices.IndexFunc(others, inSync); i >= 0 {
+		source = others[i]
+	}
+	for i := range s.copies {
+		switch c := &s.copies[i]; {
+		case unfinished[c.Stripe] && inSync(*c):
+			c.State = layout.Stale
+		case c.Stripe == source.Stripe && !inSync(*c):
+			c.State, c.Since = layout.InSync, x.file.Layout.Gen
+		}
+	}
+	if unfinished[s.primary()] {
+		s.component.Stripes[s.index] = source.Stripe
+	}
 }
 
 // preferNewest makes a stripe's newest copy its primary, and older ones stale. mtimes lacks the objects that are missing or out of reach.
@@ -123,7 +151,8 @@ func (x situation) preferNewest(s stripe, mtimes map[layout.Stripe]time.Time, wr
 			best = c.Stripe
 		}
 	}
-	// A copy out of sync must be strictly newer, since a resync sets the mtime first. It would lack what present writers have written.
+	// A copy out of sync must be strictly newer, since a resync by an older version leaves no other sign.
+	// It would lack what present writers have written.
 	newest, known := mtimes[best]
 	if !known {
 		newest = time.Unix(x.file.Mtime.Sec, int64(x.file.Mtime.Nsec))
