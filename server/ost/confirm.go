@@ -97,19 +97,21 @@ func (o *OST) callMDT(ctx context.Context) error {
 	return conn.Callback(ctx, &rpc.Request{Op: wire.OpProve})
 }
 
-// awaitConfirmed holds a request that shows or changes file data until its client's connection is confirmed. Requests that
-// keep or give back locks pass, and so does recovery, so that nobody is evicted because the MDT is away.
-func (o *OST) awaitConfirmed(e *env.Env, x *target.Export, c *rpc.Call) error {
-	if c.Header.Flags&wire.FlagReplay != 0 {
+// awaitConfirmed holds a request that no lock of its client covers until that client's connection is confirmed. Nobody else has
+// written under the locks that a client still holds, so their requests need not wait, and a flush never depends on the MDT.
+func (o *OST) awaitConfirmed(ctx context.Context, e *env.Env, x *target.Export) error {
+	ticket := peerOf(x).ticket.Load()
+	if ticket == 0 || o.t.Recovering() { // Recovery follows the admission.
 		return nil
 	}
-	ticket, op := peerOf(x).ticket.Load(), c.Header.Op
-	if ticket <= o.confirmations.confirmed.Load() {
-		return nil
+	if ticket > o.confirmations.confirmed.Load() {
+		e.WillWait()
+		if err := o.confirmations.await(ctx, ticket); err != nil {
+			return err
+		}
 	}
-	if servedWhileOutdated(op) || op == wire.OpProlong || op == wire.OpConvert || o.t.Recovering() {
-		return nil
+	if o.standing.outdated.Load() { // After the ticket: the MDT's new connection decides this before it confirms.
+		return status.NotConnected
 	}
-	e.WillWait()
-	return o.confirmations.await(c.Context(), ticket)
+	return nil
 }

@@ -81,14 +81,16 @@ func (s *scratch) fresh() *wirepb.Object {
 
 // Serve implements target.Handler.
 func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
-	if err := h.o.awaitConfirmed(e, x, c); err != nil { // First, since the wait may end with the OST found outdated.
-		return err
-	}
 	if h.o.standing.outdated.Load() && !servedWhileOutdated(c.Header.Op) {
 		if c.Header.Flags&wire.FlagReplay != 0 {
 			return status.NotConnected // The client's export is being ended, so this is not a refused replay.
 		}
 		return h.o.errNotAdmitted()
+	}
+	if op := c.Header.Op; op == wire.OpEnqueue || op == wire.OpGlimpse || op == wire.OpSeek { // OST.lock does it for lockless I/O.
+		if err := h.o.awaitConfirmed(c.Context(), e, x); err != nil {
+			return err
+		}
 	}
 	switch c.Header.Op {
 	case wire.OpRead:

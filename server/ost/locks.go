@@ -182,6 +182,9 @@ func (o *OST) lock(ctx context.Context, e *env.Env, x *target.Export, w wanted) 
 	if w.ext.Empty() {
 		return nil
 	}
+	if err := o.awaitConfirmed(ctx, e, x); err != nil {
+		return err
+	}
 	l := &a.local
 	l.Res, l.Mode, l.Extent, l.Cause, l.Own = ldlm.ObjectRes(w.id), ldlm.PR, w.ext, ldlm.Local, false
 	if w.write {

@@ -32,7 +32,7 @@ const (
 	idleBaselineEvery = 5 * time.Second
 )
 
-// RolledBack reports whether this start of the OST has found its directory outdated, or objects still are.
+// RolledBack reports whether this start of the OST has found its directory outdated, or still has outdated objects.
 func (o *OST) RolledBack() bool {
 	return o.standing.rolledBack.Load() || o.ledger.Has(scrub.KindOutdated)
 }
@@ -237,6 +237,7 @@ func (o *OST) serveProve(e *env.Env, c *rpc.Call) error {
 	}
 	state := o.standing.current()
 	at := incarnation.Position{Incarnation: o.t.Instance(), Committed: max(o.committed.Load(), o.start)}
+	o.standing.noteStated(at.Committed)
 	c.Reply = &wirepb.ProveReply{Ost: at.Wire(), Rollback: state.Rollback, Baseline: state.Baseline}
 	return nil
 }

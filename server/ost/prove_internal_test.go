@@ -9,22 +9,22 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/server/target"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/incarnation"
 )
 
 // One client can prove the OST outdated while the replay of another is queued. Recovery would count any status but NotConnected as a
 // refused replay, and health would report a lost client.
 func TestOutdatedOSTDisconnectsAReplay(t *testing.T) {
-	o := OST{confirmations: newConfirmations(t.Context())}
-	export := &target.Export{State: new(peer)}
+	var o OST
 	o.standing.outdated.Store(true)
 	var call rpc.Call
 	call.Header.Op = wire.OpPunch
-	if err := (handler{&o}).Serve(env.New(), export, &call); status.Of(err) != status.Again {
+	if err := (handler{&o}).Serve(env.New(), nil, &call); status.Of(err) != status.Again {
 		t.Errorf("a new request: got %v, want %v", err, status.Again)
 	}
 	call.Header.Flags = wire.FlagReplay
-	if err := (handler{&o}).Serve(env.New(), export, &call); status.Of(err) != status.NotConnected {
+	if err := (handler{&o}).Serve(env.New(), nil, &call); status.Of(err) != status.NotConnected {
 		t.Errorf("a replay: got %v, want %v", err, status.NotConnected)
 	}
 }
@@ -52,4 +52,15 @@ func TestReplyOfTheMDTConfirmsOnlyEarlierConnections(t *testing.T) {
 			t.Errorf("a wait on an OST that stops: %v", err)
 		}
 	})
+}
+
+func TestWritesAfterARollbackWithMemoryDoNotHideIt(t *testing.T) {
+	s := standing{self: 7, history: incarnation.History{Ends: map[uint64]uint64{7: 300}}}
+	s.noteStated(100)
+	for seen, want := range map[uint64]wirepb.ConnectReply_Verdict{100: wirepb.ConnectReply_CURRENT, 200: wirepb.ConnectReply_OST_OUTDATED} {
+		proof := &wirepb.Proof{Ost: &wirepb.Position{Incarnation: 7, Committed: seen}}
+		if got := s.checkProof(proof, false).Verdict; got != want {
+			t.Errorf("the MDT has seen transno %d: got %v, want %v", seen, got, want)
+		}
+	}
 }

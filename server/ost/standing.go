@@ -90,6 +90,8 @@ type standing struct {
 	atStart uint64
 	// highest is the highest transno of this OST that anybody has seen; guarded by mu
 	highest uint64
+	// stated is the highest transno that this incarnation has told an MDT; guarded by mu
+	stated uint64
 	// gate is closed while the OST is admitted; guarded by mu
 	gate     chan struct{}
 	admitted bool // guarded by mu
@@ -194,11 +196,21 @@ func (s *standing) containsLocked(p incarnation.Position) bool {
 	return s.history.Contains(p) || (s.state.historyLost && ranHere)
 }
 
+// noteStated records a transno that is about to be told to the MDT.
+func (s *standing) noteStated(committed uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stated = max(s.stated, committed)
+}
+
 // checkProof decides on an MDT's proof, and changes nothing.
 func (s *standing) checkProof(proof *wirepb.Proof, replicated bool) incarnation.Decision {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	behind := !s.containsLocked(incarnation.FromWire(proof.Ost))
+	seen := incarnation.FromWire(proof.Ost)
+	// A virtual machine that was put back with its memory may have used the lost transnos again by now.
+	neverStated := seen.Incarnation == s.self && seen.Committed > s.stated && seen.Committed >= s.history.Floor
+	behind := neverStated || !s.containsLocked(seen)
 	return incarnation.Decide(incarnation.Meeting{Proof: proof, Replicated: replicated, OSTBehind: behind, Last: s.state.mdt})
 }
 

@@ -424,7 +424,7 @@ func TestNewConnectionGetsDataOnlyAfterTheMDTHasReplied(t *testing.T) {
 	defer mds.signal(t, syscall.SIGCONT)
 	must(t, poll(startTimeout, func() error { return allThreadsStopped(mds.cmd.Process.Pid) }))
 	within(t, startTimeout, "a read on the old connection", read)
-	c.mustLctl(t, client, "set_param", "osc.*.recover=1")
+	c.mustLctl(t, client, "set_param", "ldlm.namespaces.*osc*.lru_size=clear", "osc.*.recover=1")
 	result := make(chan error, 1)
 	go func() { result <- read() }()
 	select {
