@@ -25,10 +25,12 @@ const (
 
 	// hungSteps is how many stalled steps one probe may have.
 	hungSteps = 5 * stepsPerSecond
-	// starvedSteps is how long a probe or the owner's write may wait on a busy disk. Health has to tell within 30 s.
+	// starvedSteps is how long a probe, or one step of a write, may wait on a busy disk. Health has to tell within 30 s.
 	starvedSteps = 24 * stepsPerSecond
 	// workSteps is hungSteps for the owner's writes, which also need the processor.
 	workSteps = 15 * stepsPerSecond
+	// longWorkSteps is starvedSteps for a write without steps, which may be a flush of gigabytes.
+	longWorkSteps = 120 * stepsPerSecond
 	// A disk is slow from slowDebt until its debt is paid. maxDebt bounds how long that takes.
 	slowDebt = 6 * stepsPerSecond
 	maxDebt  = 8 * stepsPerSecond
@@ -77,9 +79,9 @@ func (v *verdict) step(s signs) State {
 		}
 	}
 	switch {
-	case v.stalled >= hungSteps, v.waited >= starvedSteps, v.workStalled >= workSteps, v.workWaited >= starvedSteps:
+	case v.stalled >= hungSteps, v.waited >= starvedSteps, v.workStalled >= workSteps, v.workWaited >= longWorkSteps:
 		v.state = Hung
-	case v.stepwise && v.workStalled >= hungSteps:
+	case v.stepwise && (v.workStalled >= hungSteps || v.workWaited >= starvedSteps):
 		v.state = Hung
 	case v.debt >= slowDebt, v.debt > 0 && v.state != Sound:
 		v.state = Slow

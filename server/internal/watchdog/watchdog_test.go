@@ -115,11 +115,13 @@ func TestProbeFollowsItsDirectory(t *testing.T) {
 }
 
 func TestWriteThatHangsOnABusyDiskIsFound(t *testing.T) {
-	var v verdict
-	for range 25 * stepsPerSecond {
-		v.step(signs{busy: true, work: 1})
-	}
-	if v.state != Hung {
-		t.Errorf("the disk is %v", v.state)
+	for stepwise, wantSeconds := range map[bool]int{true: 24, false: 120} {
+		v, steps := verdict{stepwise: stepwise}, 0
+		for steps < 1000 && v.step(signs{busy: true, work: 1}) != Hung {
+			steps++
+		}
+		if steps != wantSeconds*stepsPerSecond {
+			t.Errorf("stepwise %v: hung after %d steps, want %d s", stepwise, steps, wantSeconds)
+		}
 	}
 }
