@@ -545,6 +545,7 @@ export interface Client extends Origin {
   /** What its applications wait for most, over the last interval. */
   busiest?: Busiest
   /** Missing unless one of its mounts has -o writeback. */
+  missingObjects?: boolean;
   writeback?: Writeback
 }
 
