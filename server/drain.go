@@ -188,7 +188,7 @@ func (d drain) purgeTrash(ctx context.Context, say func(string)) error {
 			}
 			continue
 		}
-		if o := d.m.objects.OST(layout.OSTIndex(d.index)); o != nil && !o.GivenUp() {
+		if o := d.m.objects.OST(layout.OSTIndex(d.index)); o != nil && !o.Deactivated() {
 			return status.Errorf(status.NotEmpty, "%s is needed by %s, which cannot be moved: start the OST, make room elsewhere, "+
 				"or run lctl deactivate -P %[1]s to have them purged", d.name, d.trashText(trashed))
 		}
@@ -292,7 +292,7 @@ func (d drain) removable(ctx context.Context, say func(string)) error {
 	if n := m.healer.Orphans().Objects[index]; n > 0 {
 		return status.Errorf(status.NotEmpty, "%s has %d objects with data that no file lists: decide with lctl restored %s", d.name, n, m.name)
 	}
-	if o := m.objects.OST(index); o == nil || !o.Status().Up || o.GivenUp() {
+	if o := m.objects.OST(index); o == nil || !o.Status().Up || o.Deactivated() {
 		return nil
 	}
 	n, err := m.healer.CountOrphans(ctx, index)

@@ -63,8 +63,8 @@ func (o *OSP) Surveyed() bool { return o.cleaned.Load() }
 // Draining reports whether the configuration closes the OST for new objects.
 func (o *OSP) Draining() bool { return o.deactivated.Load() }
 
-// GivenUp reports whether an administrator has deactivated the OST.
-func (o *OSP) GivenUp() bool { return o.off.Load() }
+// Deactivated reports whether an administrator has deactivated the OST.
+func (o *OSP) Deactivated() bool { return o.off.Load() }
 
 // sweep destroys the empty objects of a range, and reports whether there are no others.
 func (o *OSP) sweep(ctx context.Context, r Kept) (empty bool, err error) {

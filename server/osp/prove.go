@@ -61,7 +61,8 @@ type proofState struct {
 // proveEvery is how often positions are exchanged and stored.
 const proveEvery = time.Second
 
-func (s *Set) storesPositions() bool { return s.o.Proving != nil && s.o.Proving.Enabled() }
+// StoresPositions reports whether every replica has a version that knows positions and placements.
+func (s *Set) StoresPositions() bool { return s.o.Proving != nil && s.o.Proving.Enabled() }
 
 // startProving reads the positions, and keeps storing them until the set closes.
 func (s *Set) startProving() (err error) {
@@ -93,7 +94,7 @@ func (s *Set) startProving() (err error) {
 }
 
 func (s *Set) savePositions(ctx context.Context) error {
-	if !s.storesPositions() {
+	if !s.StoresPositions() {
 		return nil
 	}
 	return s.positions.save(ctx)
@@ -230,7 +231,7 @@ func (o *OSP) proveLoop() {
 		return
 	}
 	for o.pauseOr(proveEvery, o.proofs.wake) {
-		if !o.proofs.proves.Load() || !o.set.storesPositions() || o.set.refused.Load() {
+		if !o.proofs.proves.Load() || !o.set.StoresPositions() || o.set.refused.Load() {
 			continue
 		}
 		if err := o.prove(o.ctx); err != nil && o.ctx.Err() == nil && o.proofs.outdated.Load() {

@@ -393,6 +393,8 @@ func TestRoleAllStartsWithoutAnOST(t *testing.T) {
 		read <- errors.Join(err, differ(got, files.last["single"], 0))
 	}()
 	files.write("neighbour")
+	c.awaitHealthText(t, "all", "OST0001")
+	c.mustLctl(t, []string{"all"}, "get_param", "osc.*OST0001*.active") // The mount knows the OST, and so waits for it.
 	shell(t, c.base, "mv aside data/ost1/meta.db")
 	c.mustLctl(t, []string{"all"}, "target_start", c.base+"/data/ost1")
 	within(t, startTimeout, "the read that has waited for the OST", func() error { return <-read })

@@ -78,7 +78,7 @@ func (p *pass) take(ctx context.Context, m *member, r *heldRange, deadline time.
 	if r.whole {
 		request.End, request.Fence = extent.EOF, p.fence
 		request.Uid, request.Gid, request.Project = p.file.UID, p.file.GID, p.file.ProjID
-		if p.kind == passCopy && !inSync(m.Copy) {
+		if p.kind == passCopy && !inSync(m.Copy) && p.h.o.OSTs.StoresPositions() { // An older leader would never mark it complete.
 			request.Placement = p.placement()
 		}
 	}

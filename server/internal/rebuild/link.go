@@ -197,7 +197,7 @@ func (l *link) state(ctx context.Context, delay time.Duration) ostState {
 	o := ostState{Location: st.Location, up: st.Up, open: st.Active && !st.Full, full: st.Full, started: l.started, calm: l.calm}
 	o.ready = st.Up && st.Mirrors && l.serving == st.Instance
 	o.away = st.Away()
-	o.deactivated = l.GivenUp()
+	o.deactivated = l.Deactivated()
 	o.overdue = o.away && (l.downtime(st) >= delay || st.Instance == 0 && l.resumed.Load())
 	o.tight = isTight(st.Space)
 	l.SetGivenUp(o.overdue)

@@ -261,7 +261,7 @@ func (h *Healer) mayDoWithout(ost layout.OSTIndex) bool {
 	}
 	r, restored := h.o.OSTs.Restored()
 	seen := o.Surveyed() || slices.ContainsFunc(r.Kept, func(k osp.Kept) bool { return k.OST == ost })
-	return o.GivenUp() || (restored && !seen)
+	return o.Deactivated() || (restored && !seen)
 }
 
 func (s *orphanScan) count() {

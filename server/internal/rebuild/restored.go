@@ -3,7 +3,6 @@ package rebuild
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -54,21 +53,8 @@ func (h *Healer) electNow(ctx context.Context, f fid.FID) error {
 				"start that OST, or run lctl deactivate -P if it is gone for good", uint32(c.OST), f)
 		}
 	}
-	return status.Errorf(status.IO, "the copies of %v are on deactivated OSTs", f)
-}
-
-// dropForeign takes the copies out of a stripe whose objects have gone to another file since the backup, as by lfs mirror split.
-// They become orphans. If no copy in sync would be left, the file has swapped its layout, and strake check reports that.
-func dropForeign(c *layout.Component, index layout.StripeIndex, foreign map[layout.Stripe]bool) {
-	copies := c.CopiesOf(index)
-	own := slices.IndexFunc(copies, func(k layout.Copy) bool { return inSync(k) && !foreign[k.Stripe] })
-	if own < 0 {
-		return
-	}
-	if foreign[c.Stripes[index]] {
-		c.Stripes[index] = copies[own].Stripe
-	}
-	c.Copies = slices.DeleteFunc(c.Copies, func(k layout.Copy) bool { return k.Index == index && foreign[k.Stripe] })
+	return status.Errorf(status.IO, "the copies of %v that were in sync at the backup are on deactivated OSTs: "+
+		"lfs mirror read salvages another", f)
 }
 
 // elect makes the newest copy of each stripe its primary, and clears Restored.
@@ -80,22 +66,9 @@ func (w work) elect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p := w.newPass(passVerify, seen, slices.DeleteFunc(slices.Collect(seen.Layout.Objects), func(c layout.Copy) bool { return !w.x.osts[c.OST].ready }))
-	mtimes := map[layout.Stripe]time.Time{}
-	foreign, unfinished := map[layout.Stripe]bool{}, map[layout.Stripe]bool{}
-	for _, m := range p.members {
-		state, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
-		if err == nil {
-			unfinished[m.Stripe] = state.Unfinished
-			if !state.Unfinished { // A resync sets the mtime first.
-				mtimes[m.Stripe] = time.Unix(state.MtimeSec, int64(state.MtimeNsec))
-			}
-			if owner := (fid.FID{Seq: fid.Seq(state.OwnerSeq), OID: state.OwnerOid}); !owner.IsZero() && owner != seen.FID {
-				foreign[m.Stripe] = true
-			}
-		} else if _, missing := errors.AsType[missingError](err); !missing {
-			return err
-		}
+	mtimes, unfit, err := w.askCopies()
+	if err != nil {
+		return err
 	}
 	_, err = w.change(ctx, func(x situation, l *layout.Layout) error {
 		if !x.file.Restored {
@@ -104,13 +77,14 @@ func (w work) elect(ctx context.Context) error {
 		if !slices.Equal(slices.Collect(l.Objects), slices.Collect(seen.Layout.Objects)) || x.file.Token.Writer != seen.Token.Writer {
 			return errChanged
 		}
-		x.file.Spared = slices.Collect(maps.Keys(foreign))
+		x.file.Spared = unfit.foreign
 		for s := range stripesOf(l) {
-			dropForeign(s.component, s.index, foreign)
+			if err := unfit.exclude(s, mtimes, l.Gen); err != nil {
+				return err
+			}
 		}
 		for s := range stripesOf(l) {
 			x.completeMove(s, finished, mtimes)
-			x.demoteUnfinished(s, unfinished, mtimes)
 			x.preferNewest(s, mtimes, seen.Writers || x.file.Writers)
 		}
 		x.file.Restored = false
@@ -119,28 +93,30 @@ func (w work) elect(ctx context.Context) error {
 	return err
 }
 
-// demoteUnfinished makes the copies stale whose resync the loss of the MDT has interrupted. If the backup has no other copy in
-// sync, the newest other copy was their source.
-func (x situation) demoteUnfinished(s stripe, unfinished map[layout.Stripe]bool, mtimes map[layout.Stripe]time.Time) {
-	others := s.filter(func(c layout.Copy) bool { return !unfinished[c.Stripe] })
-	if len(others) == 0 || len(others) == len(s.copies) {
-		return
-	}
-	source := slices.MaxFunc(others, func(a, b layout.Copy) int { return mtimes[a.Stripe].Compare(mtimes[b.Stripe]) })
-	if i := slices.IndexFunc(others, inSync); i >= 0 {
-		source = others[i]
-	}
-	for i := range s.copies {
-		switch c := &s.copies[i]; {
-		case unfinished[c.Stripe] && inSync(*c):
-			c.State = layout.Stale
-		case c.Stripe == source.Stripe && !inSync(*c):
-			c.State, c.Since = layout.InSync, x.file.Layout.Gen
+// askCopies asks the OSTs that are ready about the file's copies, and returns the mtimes of the fit ones.
+func (w work) askCopies() (mtimes map[layout.Stripe]time.Time, unfit unfitCopies, err error) {
+	file := w.x.file
+	mtimes, unfit.unfinished = map[layout.Stripe]time.Time{}, map[layout.Stripe]time.Time{}
+	reachable := slices.DeleteFunc(slices.Collect(file.Layout.Objects), func(c layout.Copy) bool { return !w.x.osts[c.OST].ready })
+	for _, m := range w.newPass(passVerify, file, reachable).members {
+		state, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
+		if _, missing := errors.AsType[missingError](err); missing {
+			continue
+		}
+		if err != nil {
+			return nil, unfit, err
+		}
+		mtime := time.Unix(state.MtimeSec, int64(state.MtimeNsec))
+		switch owner := (fid.FID{Seq: fid.Seq(state.OwnerSeq), OID: state.OwnerOid}); {
+		case state.Unfinished:
+			unfit.unfinished[m.Stripe] = mtime
+		case !owner.IsZero() && owner != file.FID:
+			unfit.foreign = append(unfit.foreign, m.Stripe)
+		default:
+			mtimes[m.Stripe] = mtime
 		}
 	}
-	if unfinished[s.primary()] {
-		s.component.Stripes[s.index] = source.Stripe
-	}
+	return mtimes, unfit, nil
 }
 
 // preferNewest makes a stripe's newest copy its primary, and older ones stale. mtimes lacks the objects that are missing or out of reach.
@@ -151,8 +127,8 @@ func (x situation) preferNewest(s stripe, mtimes map[layout.Stripe]time.Time, wr
 			best = c.Stripe
 		}
 	}
-	// A copy out of sync must be strictly newer, since a resync by an older version leaves no other sign.
-	// It would lack what present writers have written.
+	// A copy out of sync must be strictly newer, since a resync sets the mtime first, and older versions do not mark one as unfinished.
+	// Such a copy would also lack what present writers have written.
 	newest, known := mtimes[best]
 	if !known {
 		newest = time.Unix(x.file.Mtime.Sec, int64(x.file.Mtime.Nsec))

@@ -283,7 +283,7 @@ func (g *Group) Stop(ctx context.Context) error {
 func (g *Group) Restart(ctx context.Context, replace bool) error {
 	unmounted := g.checkMounted() // Not under lifeMu, which Close needs.
 	if g.dataDir.Load() == nil && g.DiskHangs() {
-		unmounted = watchdog.ErrMissing // The activation still waits for the reply that this call has just got.
+		unmounted = watchdog.ErrMissing // The activation's stat hangs while this one has returned, so the disk was replaced.
 	}
 	g.lifeMu.Lock()
 	defer g.lifeMu.Unlock()
