@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"path/filepath"
-	"runtime"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -53,11 +52,9 @@ type Deps struct {
 // Main runs the command line and returns the process's exit status. It blocks until the command is done. A link named
 // after a tool, or mount.strake, acts as that tool.
 //
-// Call it from main, first thing: the kernel gives signals to the process's first thread, which is kept free for them here. A command that waits for a
+// Call it from main: the kernel gives signals to the process's first thread, which is kept free for them here. A command that waits for a
 // file system whose servers are away can then be ended.
 func Main(deps Deps) int {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	status := make(chan int, 1)
 	go func() { status <- act(deps) }()
 	return <-status

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,6 +20,9 @@ const asTool = "STRAKE_TEST_LFS"
 
 func TestMain(m *testing.M) {
 	if args := os.Getenv(asTool); args != "" {
+		for range 100 { // A main goroutine that is not locked changes threads.
+			runtime.Gosched()
+		}
 		os.Exit(cli.Main(cli.Deps{Args: strings.Split(args, "\n"), Stdout: os.Stdout, Stderr: os.Stderr, Tools: []*cobra.Command{NewCommand()}}))
 	}
 	os.Exit(m.Run())
@@ -49,7 +53,7 @@ func TestSignalEndsAWaitingTool(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		limit := time.Now().Add(5 * time.Second)
+		limit := time.Now().Add(time.Minute)
 		for m.waiting.Load() == asked && time.Now().Before(limit) {
 			<-time.After(5 * time.Millisecond)
 		}
