@@ -18,6 +18,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/strakefs/strake/fs/wire"
 )
 
 // The baselines are the commits that .ci/baseline names and builds from history. Two promises hold towards each: a program written against
@@ -359,10 +361,27 @@ func TestParametersRoutesAndMetricsOfTheBaselineExist(t *testing.T) {
 	is := offeredBy(t, current)
 	eachBaseline(t, func(t *testing.T, old, _ string) {
 		was := offeredBy(t, old)
-		stillExist(t, "parameters", 300, was.parameters, is.parameters)
+		stillExist(t, "parameters", 300, anyRequest(was.parameters), anyRequest(is.parameters))
 		stillExist(t, "routes", 500, was.routes, is.routes)
-		stillExist(t, "metrics", 300, was.metrics, is.metrics)
+		stillExist(t, "metrics", 300, anyRequest(was.metrics), anyRequest(is.metrics))
 	})
+}
+
+// anyRequest replaces the name of each request that this build knows by "*". A request has figures from its first use on, and
+// which ones the same work needs depends on timing.
+func anyRequest(names nameSet) nameSet {
+	var requests []string
+	for op := range wire.Op(0x1000) {
+		if op.Known() {
+			requests = append(requests, op.String())
+		}
+	}
+	figure := regexp.MustCompile(`((?:mdc|osc|rpc|server)[._]stats[._])(?:` + strings.Join(requests, "|") + `)($|_seconds)`)
+	general := nameSet{}
+	for name := range names {
+		general[figure.ReplaceAllString(name, "$1*$2")] = true
+	}
+	return general
 }
 
 // offer is what a running node offers to programs.

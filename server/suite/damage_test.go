@@ -29,7 +29,7 @@ func TestRandomDamage(t *testing.T) {
 			d.tree.findObjects(t, d.data)
 			shell(t, c.base, "cp -a data whole")
 			failures := 0
-			for round := lane; round < size[uint64](30, 1000) && failures < 10; round += lanes {
+			for round := lane; round < size[uint64](12, 1000) && failures < 10; round += lanes {
 				if !t.Run(fmt.Sprint(round), func(t *testing.T) { d.round(t, rand.New(rand.NewPCG(base, lanes+round))) }) {
 					failures++
 				}

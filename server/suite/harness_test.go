@@ -973,9 +973,8 @@ func retry(format string, args ...any) error { return retryError{fmt.Errorf(form
 
 // poll calls f until it returns nil, an error that is no retry, or the limit is over.
 func poll(limit time.Duration, f func() error) error {
-	deadline := time.Now().Add(limit)
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
+	began := time.Now()
+	deadline := began.Add(limit)
 	for {
 		err := f()
 		var again retryError
@@ -985,7 +984,8 @@ func poll(limit time.Duration, f func() error) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("after %v: %w", limit, again.error)
 		}
-		<-tick.C
+		// Many conditions start a process, so a long wait would keep a processor busy.
+		time.Sleep(min(max(time.Since(began)/8, 10*time.Millisecond), 250*time.Millisecond))
 	}
 }
 

@@ -544,8 +544,8 @@ export interface Client extends Origin {
   opsPerSec?: number
   /** What its applications wait for most, over the last interval. */
   busiest?: Busiest
+  missingObjects?: boolean
   /** Missing unless one of its mounts has -o writeback. */
-  missingObjects?: boolean;
   writeback?: Writeback
 }
 

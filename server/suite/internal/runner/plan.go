@@ -39,6 +39,8 @@ const (
 	classBusy class = "busy"
 	// classWaits jobs mostly wait for timeouts, and have slots of their own beside the busy ones.
 	classWaits class = "waits"
+	// classPlain tests are busy ones that run in stageMemory instead of stageRace.
+	classPlain class = "plain"
 	// classHost jobs flush or drop the caches of the whole host, which would falsify other tests. They run together, after those above.
 	classHost class = "host"
 	// classAlone jobs measure time, and run last, one at a time.
@@ -88,10 +90,13 @@ func parseSchedule(text string) (schedule, error) {
 		if len(words) == 0 {
 			continue
 		}
-		if len(words) < 2 || len(words) > 3 || !slices.Contains([]class{classBusy, classWaits, classHost, classAlone}, class(words[0])) {
-			return nil, fmt.Errorf("schedule: %q: want busy, waits, host or alone, a package, and optionally a test", line)
+		if len(words) < 2 || len(words) > 3 || !slices.Contains([]class{classBusy, classPlain, classWaits, classHost, classAlone}, class(words[0])) {
+			return nil, fmt.Errorf("schedule: %q: want busy, plain, waits, host or alone, a package, and optionally a test", line)
 		}
 		key := strings.Join(words[1:], " ")
+		if class(words[0]) == classPlain && len(words) != 3 {
+			return nil, fmt.Errorf("schedule: %q: plain needs a test", line)
+		}
 		if _, twice := s[key]; twice {
 			return nil, fmt.Errorf("schedule: %s is named twice", key)
 		}
@@ -164,7 +169,11 @@ func plan(all sources, s schedule) ([]job, error) {
 			batch := job{binary: rest.binary, name: file, class: e.class, rank: e.rank}
 			for _, m := range testFunc.FindAllStringSubmatch(all[pkg][file], -1) {
 				test := m[1]
-				if own, named := s[pkg+" "+test]; named {
+				if own, named := s[pkg+" "+test]; own.class == classPlain {
+					delete(unknown, pkg+" "+test)
+					memory.run = append(memory.run, test)
+					rest.skip = append(rest.skip, test)
+				} else if named {
 					delete(unknown, pkg+" "+test)
 					jobs = append(jobs, job{binary: rest.binary, name: test, class: own.class, rank: own.rank, run: []string{test}})
 					rest.skip = append(rest.skip, test)
