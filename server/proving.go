@@ -92,7 +92,7 @@ func (m *mds) confirmed() confirmedMDT {
 // Instances and restores are named by their times.
 func (t confirmedMDT) knowsBetter(r *wirepb.ConnectRequest) bool {
 	if r.Instance == t.instance { // A virtual machine may have been put back with its memory.
-		return r.LastCommitted > uint64(t.m.dev.Last())
+		return !r.Bulk && max(r.LastCommitted, r.LastTransno) > uint64(t.m.dev.Last())
 	}
 	return r.Instance > t.restore && t.m.inherited != 0 && r.LastCommitted > uint64(t.m.inherited)
 }

@@ -147,12 +147,14 @@ type Import struct {
 	full      atomic.Pointer[links]
 	instance  atomic.Uint64
 	committed atomic.Uint64
-	replayed  atomic.Uint64 // the last transno of a replay
-	noticed   atomic.Uint64 // see NewInstance
-	evictions atomic.Uint64
-	heard     atomic.Int64 // see LastHeard
-	inactive  atomic.Bool  // an administrator has switched it off
-	closing   chan struct{}
+	// acknowledged is the highest transno in a reply of the present instance.
+	acknowledged atomic.Uint64
+	replayed     atomic.Uint64 // the last transno of a replay
+	noticed      atomic.Uint64 // see NewInstance
+	evictions    atomic.Uint64
+	heard        atomic.Int64 // see LastHeard
+	inactive     atomic.Bool  // an administrator has switched it off
+	closing      chan struct{}
 	// leaving says that Close has begun: a connection that ends is not made again.
 	leaving atomic.Bool
 	kick    chan struct{} // one token: driver, look

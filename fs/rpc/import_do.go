@@ -324,6 +324,7 @@ func (x *exchange) answered(ls *links) (again bool, err error) {
 		if h.Flags&wire.FlagBulkSum != 0 && h.BulkLen > 0 && wire.Sum(r.Into[:f.n]) != h.BulkSum {
 			return x.wasDamaged()
 		}
+		i.acknowledge(ls.instance, h.Transno)
 		r.N, r.Transno, r.LastCommitted, r.Instance = f.n, h.Transno, h.LastCommitted, ls.instance
 		err := i.take(f, r)
 		if err == nil && r.Answered != nil {
@@ -415,4 +416,14 @@ func (i *Import) evict(ls *links) {
 	i.want.evicted = true
 	i.mu.Unlock()
 	handover.Wake(i.kick)
+}
+
+// acknowledge notes the transno of a reply for the next CONNECT.
+func (i *Import) acknowledge(instance uint64, n wire.Transno) {
+	for {
+		old := i.acknowledged.Load()
+		if uint64(n) <= old || instance != i.instance.Load() || i.acknowledged.CompareAndSwap(old, uint64(n)) {
+			return
+		}
+	}
 }

@@ -245,7 +245,9 @@ func (d *driver) connected(ctx context.Context, addr string, ls *links, reply *w
 	if d.m.generation != 0 && d.m.instance != reply.Instance && reply.Recovered && !reply.Recovering {
 		i.unreplayed(ctx, d.after)
 	}
-	i.instance.Store(reply.Instance)
+	if i.instance.Swap(reply.Instance) != reply.Instance {
+		i.acknowledged.Store(0)
+	}
 	i.mu.Lock()
 	i.address = addr
 	i.mu.Unlock()
@@ -341,6 +343,8 @@ func (d *driver) open(ctx context.Context, addr string, bulk bool, joins *wirepb
 	}
 	if joins != nil {
 		r.Generation, r.Instance = joins.Generation, joins.Instance
+	} else if r.Instance == d.i.instance.Load() {
+		r.LastTransno = d.i.acknowledged.Load()
 	}
 	if o.PrepareConnect != nil {
 		o.PrepareConnect(r)

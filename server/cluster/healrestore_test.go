@@ -1,12 +1,18 @@
 package cluster_test
 
 import (
+	"math"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/redundancy"
 	"github.com/strakefs/strake/server"
 )
@@ -54,4 +60,35 @@ func TestHealPrefersNewestCopyAfterRestore(t *testing.T) {
 	s.remount()
 	s.wantCopies(f, data, 0, 1)
 	s.wantCopies(g, data, 0, 1)
+}
+
+// A writer states a transno that the OST has yet to give, as after the OST's virtual machine was put back with its memory.
+func TestWriterExposesAnOSTThatForgotItsReply(t *testing.T) {
+	s := newHealSite(t, "a", "b")
+	data := healBytes(9000)
+	f := s.file("f", 2, data)
+	s.awaitSettled()
+	var stated atomic.Uint64
+	writer, err := rpc.NewImport(rpc.ImportOptions{
+		Transport: rpc.NewTCP(), Addresses: []string{s.servers[0].Config.Listen}, FSName: "strake", Target: "strake-OST0000",
+		UUID: [16]byte{25}, Peer: "test", Kind: rpc.KindClient, Features: wire.FeatureMirror,
+		PrepareConnect: func(r *wirepb.ConnectRequest) {
+			if r.LastTransno != 0 {
+				stated.Store(r.LastTransno)
+				r.LastTransno += 1000
+			}
+		},
+	})
+	must(t, err)
+	defer writer.Close(bg)
+	write := writeToCopy(s.copies(f)[0], math.MaxUint32, 0, data)
+	must(t, writer.Connect(bg))
+	must(t, writer.Do(bg, write))
+	writer.Reconnect()
+	until(t, "the end of the rollback", func() bool {
+		return slices.ContainsFunc(s.stats.Events(0), func(e stats.Event) bool { return e.Title == "was outdated, and serves again" })
+	})
+	if stated.Load() != uint64(write.Transno) {
+		t.Errorf("the writer has stated transno %#x, want %#x", stated.Load(), write.Transno)
+	}
 }

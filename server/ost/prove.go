@@ -61,6 +61,12 @@ func isReplicated(r *wirepb.ConnectRequest) bool {
 	return wire.Features(r.Features).Has(wire.FeatureFence)
 }
 
+// forgotReplies reports whether a peer has a reply of this incarnation with a transno that it has yet to give. Clients replay only to
+// a new incarnation, and the fsync of one object does not advance last_committed, so nothing else would show these writes as lost.
+func (o *OST) forgotReplies(r *wirepb.ConnectRequest) bool {
+	return r.Instance == o.t.Instance() && r.LastTransno > o.seq.Load()
+}
+
 // checkMDT decides on the proof in an MDT's CONNECT. others are the exports of other starts of that MDT.
 func (o *OST) checkMDT(ctx context.Context, r *wirepb.ConnectRequest, others []*target.Export) (d incarnation.Decision, err error) {
 	if r.Group != provingGroup {
@@ -72,7 +78,7 @@ func (o *OST) checkMDT(ctx context.Context, r *wirepb.ConnectRequest, others []*
 		}
 		return d, err
 	}
-	d = o.standing.checkProof(r.Proof, isReplicated(r))
+	d = o.standing.checkProof(r.Proof, isReplicated(r), o.forgotReplies(r))
 	// A group's leader needs no such test: only one replica can commit a new start.
 	if !d.Refuses() && !isReplicated(r) && !r.Proof.TakesOver && o.isPolled(ctx, others) {
 		d.Verdict = wirepb.ConnectReply_MDT_DUPLICATE
@@ -170,6 +176,9 @@ func (o *OST) admitClient(ctx context.Context, conn *rpc.Conn, r *wirepb.Connect
 		return nil
 	}
 	seen := incarnation.Position{Incarnation: r.Instance, Committed: r.LastCommitted}
+	if o.forgotReplies(r) {
+		seen.Committed = r.LastTransno
+	}
 	confined := o.o.Guard.Member(conn.Identity(), r.Kind, [16]byte(r.Uuid)).Policy().Confined()
 	if o.standing.checkClient(seen, !confined) {
 		return nil
@@ -237,6 +246,7 @@ func (o *OST) serveProve(e *env.Env, c *rpc.Call) error {
 	}
 	state := o.standing.current()
 	at := incarnation.Position{Incarnation: o.t.Instance(), Committed: max(o.committed.Load(), o.start)}
+	c.Transno = wire.Transno(o.seq.Load()) // for forgotReplies: the MDT then knows of writes before they are committed
 	o.standing.noteStated(at.Committed)
 	c.Reply = &wirepb.ProveReply{Ost: at.Wire(), Rollback: state.Rollback, Baseline: state.Baseline}
 	return nil

@@ -203,14 +203,14 @@ func (s *standing) noteStated(committed uint64) {
 	s.stated = max(s.stated, committed)
 }
 
-// checkProof decides on an MDT's proof, and changes nothing.
-func (s *standing) checkProof(proof *wirepb.Proof, replicated bool) incarnation.Decision {
+// checkProof decides on an MDT's proof, and changes nothing. forgot is OST.forgotReplies.
+func (s *standing) checkProof(proof *wirepb.Proof, replicated, forgot bool) incarnation.Decision {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seen := incarnation.FromWire(proof.Ost)
 	// A virtual machine that was put back with its memory may have used the lost transnos again by now.
 	neverStated := seen.Incarnation == s.self && seen.Committed > s.stated && seen.Committed >= s.history.Floor
-	behind := neverStated || !s.containsLocked(seen)
+	behind := forgot || neverStated || !s.containsLocked(seen)
 	return incarnation.Decide(incarnation.Meeting{Proof: proof, Replicated: replicated, OSTBehind: behind, Last: s.state.mdt})
 }
 

@@ -728,7 +728,9 @@ type ConnectRequest struct {
 	Epoch uint64 `protobuf:"varint,13,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Group uint32 `protobuf:"varint,14,opt,name=group,proto3" json:"group,omitempty"`
 	// proof is absent for an MDT that does not know incarnations (MDT to OST).
-	Proof         *Proof `protobuf:"bytes,15,opt,name=proof,proto3" json:"proof,omitempty"`
+	Proof *Proof `protobuf:"bytes,15,opt,name=proof,proto3" json:"proof,omitempty"`
+	// last_transno is the highest transno in a reply of instance, committed or not. An instance that has not come that far was put back with its memory.
+	LastTransno   uint64 `protobuf:"varint,16,opt,name=last_transno,json=lastTransno,proto3" json:"last_transno,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -866,6 +868,13 @@ func (x *ConnectRequest) GetProof() *Proof {
 		return x.Proof
 	}
 	return nil
+}
+
+func (x *ConnectRequest) GetLastTransno() uint64 {
+	if x != nil {
+		return x.LastTransno
+	}
+	return 0
 }
 
 // Position is a point in the history of a target's data directory: one start of the target, and a transno that this start has committed.
@@ -13646,7 +13655,7 @@ const file_wire_proto_rawDesc = "" +
 	"setattrGen\x12\x17\n" +
 	"\ahas_acl\x18\x16 \x01(\bR\x06hasAcl\x12\x19\n" +
 	"\bno_xattr\x18\x17 \x01(\bR\anoXattr\x12#\n" +
-	"\x0emtime_as_of_ns\x18< \x01(\x03R\vmtimeAsOfNs\"\x9c\x03\n" +
+	"\x0emtime_as_of_ns\x18< \x01(\x03R\vmtimeAsOfNs\"\xbf\x03\n" +
 	"\x0eConnectRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x01(\x04R\bfeatures\x12\x16\n" +
@@ -13665,7 +13674,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x0elast_committed\x18\f \x01(\x04R\rlastCommitted\x12\x14\n" +
 	"\x05epoch\x18\r \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05group\x18\x0e \x01(\rR\x05group\x12(\n" +
-	"\x05proof\x18\x0f \x01(\v2\x12.strake.wire.ProofR\x05proof\"J\n" +
+	"\x05proof\x18\x0f \x01(\v2\x12.strake.wire.ProofR\x05proof\x12!\n" +
+	"\flast_transno\x18\x10 \x01(\x04R\vlastTransno\"J\n" +
 	"\bPosition\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x1c\n" +
 	"\tcommitted\x18\x02 \x01(\x04R\tcommitted\"\xf2\x01\n" +

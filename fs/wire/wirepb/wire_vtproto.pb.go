@@ -434,6 +434,13 @@ func (m *ConnectRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LastTransno != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LastTransno))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x80
+	}
 	if m.Proof != nil {
 		size, err := m.Proof.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -15758,6 +15765,9 @@ func (m *ConnectRequest) SizeVT() (n int) {
 		l = m.Proof.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.LastTransno != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.LastTransno))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -21668,6 +21678,25 @@ func (m *ConnectRequest) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 16:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LastTransno", wireType)
+			}
+			m.LastTransno = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.LastTransno |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
