@@ -45,6 +45,7 @@ type Conn struct {
 
 	// Of the worker with the reading role:
 	header   wire.Header
+	previous idleCheck // of the worker with the reading role
 	row      row
 	aloneRun int // requests in a row that said that they were alone
 
@@ -148,6 +149,10 @@ func (cn *Conn) next() (*Call, error) {
 			continue
 		case h.Flags&(wire.FlagReply|wire.FlagCallback) != 0:
 			return nil, errUnasked(h)
+		}
+		if err := cn.previous.step(cn.l.heard, h.LastCommitted); err != nil {
+			cn.s.o.Log.Warn("closing a connection", "target", cn.target, "err", err)
+			return nil, err
 		}
 		return cn.take(h)
 	}

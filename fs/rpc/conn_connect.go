@@ -32,6 +32,7 @@ func (cn *Conn) connect() error {
 		return err
 	}
 	cn.l.frameDone()
+	cn.previous.arrived = cn.l.heard
 	var r wirepb.ConnectRequest
 	if err := c.Decode(&r); err != nil {
 		return err

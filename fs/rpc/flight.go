@@ -49,6 +49,8 @@ type flight struct {
 	sent  bool // at least once
 	// sentAt is when it was last sent, or earlier, in nanoseconds of the wall clock; zero where nobody cares.
 	sentAt int64
+	// idle is the idleClock.stamp for its header.
+	idle wire.Transno
 	// done gets one token for each change from sent or receiving to replied or lost, under the table's mu.
 	done   chan struct{}
 	parked tended
@@ -106,7 +108,11 @@ func (t *table) begin(f *flight, l *link, into []byte, tended bool) (alone, ok b
 		f.xid = wire.XID(t.seq<<indexBits | uint64(f.index))
 	}
 	f.state, f.link, f.into = flightSent, l, into
+	if l.outstanding == 0 {
+		l.idle.stop(time.Now())
+	}
 	l.outstanding++
+	f.idle = l.idle.stamp()
 	if f.tended = tended; tended {
 		l.tended++
 	}
@@ -226,6 +232,7 @@ func (t *table) arrived(l *link, f *flight, h *wire.Header) (last bool) {
 	}
 	t.mu.Lock()
 	l.outstanding--
+	l.idle.since = l.heard
 	if f.tended {
 		l.tended--
 	}

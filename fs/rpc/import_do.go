@@ -288,6 +288,7 @@ func (i *Import) post(p *posting, h *wire.Header) (alone, ok bool) {
 		i.stats.resends.Inc()
 	}
 	f.sent = true
+	h.LastCommitted = f.idle
 	h.XID, h.Slot, h.Generation, h.BodyLen = f.xid, f.slot, p.generation, uint32(len(f.buf)-wire.HeaderSize)
 	h.Put(f.buf, f.buf[wire.HeaderSize:])
 	i.stats.sent.Add(int64(h.BodyLen + h.BulkLen))

@@ -365,6 +365,7 @@ func (d *driver) open(ctx context.Context, addr string, bulk bool, joins *wirepb
 		l.close(err)
 		return nil, nil, err
 	}
+	l.idle.since = l.heard
 	return l, reply, nil
 }
 

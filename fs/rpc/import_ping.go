@@ -56,7 +56,7 @@ func (d *driver) sendPing(l *link) {
 		i.table.free(f)
 		return
 	}
-	h := wire.Header{Op: wire.OpPing, XID: f.xid, Generation: d.ls.generation}
+	h := wire.Header{Op: wire.OpPing, XID: f.xid, Generation: d.ls.generation, LastCommitted: f.idle}
 	h.Put(f.buf, f.buf[wire.HeaderSize:])
 	if sent, _ := l.trySend(f.buf, d.i.silence(time.Now())); !sent { // an error closes the link, and its reader drops the ping
 		i.table.undo(f, l)

@@ -67,10 +67,11 @@ type link struct {
 	eager bool
 	poll  poller
 
-	// dead, outstanding and tended are guarded by the mu of the table that sends on this link.
+	// dead, outstanding, tended and idle are guarded by the mu of the table that sends on this link.
 	dead        bool
 	outstanding int
 	tended      int // of the outstanding ones
+	idle        idleClock
 
 	// unflushed says that frames are gathered, and nobody has set out to send them.
 	unflushed atomic.Bool

@@ -59,7 +59,7 @@ const (
 //	 6  2  opcode
 //	 8  8  xid
 //	16  8  transno: of the modification answered or replayed
-//	24  8  last_committed of the target, in replies
+//	24  8  last_committed of the target, in replies; in requests, the milliseconds that the connection has been idle in all
 //	32  4  status, in replies
 //	36  4  slot of a modifying request
 //	40  8  generation of the export

@@ -20,9 +20,10 @@
 // Invariant: an OST serves no request of an outdated MDT. Only a restore or a force lets an MDT take over OSTs that have seen a later one.
 //
 // Invariant: a client's connection gets locks, lockless I/O or metadata only after a later round trip between the target and a host that stores its
-// position. A virtual machine that is put back with its memory does not start, but its connections are out of step with their peers.
+// position. A virtual machine that is put back with its memory does not start, but its connections are out of step with their peers,
+// in bytes or in time (fs/rpc/idle.go).
 // So the round trip needs a new connection, and that compares the positions.
-// An MDT alone goes on without the round trip if no OST on another host replies within 2 s, as at its start.
+// An MDT alone goes on without the round trip if no OST on another host replies on a new connection within 2 s, as at its start.
 //
 // Decide is the rule. server/ost/standing.go and server/osp/prove.go are the two ends of the protocol.
 package incarnation
