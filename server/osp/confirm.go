@@ -3,6 +3,7 @@ package osp
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
@@ -16,6 +17,9 @@ import (
 // confirmingOSTs is how many OSTs Confirm asks, so that one which has just died costs no wait.
 const confirmingOSTs = 3
 
+// reconnectTime is how long an OST that has fallen silent may merely need a new connection.
+const reconnectTime = 20 * time.Second
+
 func (o *OSP) sharesHost() bool { return o.location.Load().Host == o.set.o.Proving.Host }
 
 // serveConfirm replies to an OST that has a new connection of a client.
@@ -28,27 +32,52 @@ func (o *OSP) serveConfirm(e *env.Env, c *rpc.Call) error {
 }
 
 // Confirm makes a round trip to an OST on another host, and fails if that finds this MDT outdated. As at a start, OSTs that
-// do not reply within firstContact count as down.
+// do not reply on a new connection within firstContact count as down.
 func (s *Set) Confirm(ctx context.Context) error {
-	asking, done := context.WithTimeout(ctx, firstContact)
-	defer done()
-	var replies sync.WaitGroup
-	asked := 0
-	for _, o := range s.list() {
-		justLost := time.Since(time.Unix(0, o.left.Load())) < firstContact
-		if asked == confirmingOSTs || o.sharesHost() || !o.proofs.proves.Load() || !(o.up.Load() || justLost) {
-			continue
-		}
-		asked++
-		replies.Go(func() {
-			if o.do(asking, &rpc.Request{Op: wire.OpPing}) == nil {
-				done()
+	if witnesses := s.witnesses(); !pingAny(ctx, witnesses) {
+		for _, o := range witnesses { // A connection that is out of step is silent, and would take ten seconds to fail.
+			if c, ok := o.remote.(reconnecter); ok && o.reachable() {
+				c.Reconnect()
 			}
-		})
+		}
+		pingAny(ctx, witnesses)
 	}
-	replies.Wait()
 	if s.contradicted.Load() {
 		return status.Errorf(status.Again, "%v", ErrOutdated)
 	}
 	return ctx.Err()
+}
+
+// witnesses returns some OSTs on other hosts that store the MDT's position, and may reply.
+func (s *Set) witnesses() []*OSP {
+	var up, silent []*OSP
+	for _, o := range s.list() {
+		switch {
+		case o.sharesHost() || !o.proofs.proves.Load():
+		case o.up.Load():
+			up = append(up, o)
+		case o.reachable() || time.Since(time.Unix(0, o.left.Load())) < reconnectTime:
+			silent = append(silent, o)
+		}
+	}
+	all := append(up, silent...)
+	return all[:min(len(all), confirmingOSTs)]
+}
+
+// pingAny reports whether one of the OSTs replies within firstContact.
+func pingAny(ctx context.Context, osts []*OSP) bool {
+	ctx, cancel := context.WithTimeout(ctx, firstContact)
+	defer cancel()
+	var replied atomic.Bool
+	var pings sync.WaitGroup
+	for _, o := range osts {
+		pings.Go(func() {
+			if o.do(ctx, &rpc.Request{Op: wire.OpPing}) == nil {
+				replied.Store(true)
+				cancel()
+			}
+		})
+	}
+	pings.Wait()
+	return replied.Load()
 }
