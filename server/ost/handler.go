@@ -82,8 +82,8 @@ func (s *scratch) fresh() *wirepb.Object {
 // Serve implements target.Handler.
 func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if h.o.standing.outdated.Load() && !servedWhileOutdated(c.Header.Op) {
-		if c.Header.Flags&wire.FlagReplay != 0 {
-			return status.NotConnected // The client's export is being ended, so this is not a refused replay.
+		if x.Kind == rpc.KindClient {
+			return status.NotConnected // Its export is being ended. Another status would reach the application, or count as a refused replay.
 		}
 		return h.o.errNotAdmitted()
 	}

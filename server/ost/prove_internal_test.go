@@ -11,21 +11,21 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/incarnation"
+	"github.com/strakefs/strake/server/target"
 )
 
-// One client can prove the OST outdated while the replay of another is queued. Recovery would count any status but NotConnected as a
-// refused replay, and health would report a lost client.
-func TestOutdatedOSTDisconnectsAReplay(t *testing.T) {
+// One client can prove the OST outdated while the request of another is queued. Recovery would count any status but NotConnected as a
+// refused replay, and health would report a lost client. An application would get EAGAIN.
+func TestOutdatedOSTDisconnectsClients(t *testing.T) {
 	var o OST
 	o.standing.outdated.Store(true)
 	var call rpc.Call
 	call.Header.Op = wire.OpPunch
-	if err := (handler{&o}).Serve(env.New(), nil, &call); status.Of(err) != status.Again {
-		t.Errorf("a new request: got %v, want %v", err, status.Again)
+	if err := (handler{&o}).Serve(env.New(), &target.Export{Kind: rpc.KindMDT}, &call); status.Of(err) != status.Again {
+		t.Errorf("the MDT's request: got %v, want %v", err, status.Again)
 	}
-	call.Header.Flags = wire.FlagReplay
-	if err := (handler{&o}).Serve(env.New(), nil, &call); status.Of(err) != status.NotConnected {
-		t.Errorf("a replay: got %v, want %v", err, status.NotConnected)
+	if err := (handler{&o}).Serve(env.New(), &target.Export{Kind: rpc.KindClient}, &call); status.Of(err) != status.NotConnected {
+		t.Errorf("a client's request: got %v, want %v", err, status.NotConnected)
 	}
 }
 
