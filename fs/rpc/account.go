@@ -187,14 +187,14 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 		return 0, nil
 	}
 	cost := costOf(h)
-	if a.take(cost, cn.limitFor(h.Op)) || cn.overdraw(h.Op, cost) {
+	if a.take(cost, cn.limitFor(h)) || cn.overdraw(h.Op, cost) {
 		return cost, nil
 	}
 	cn.flushAside()
 	b.waits.Note("requests wait: their node has rpc.server.max_node_memory_mb in use", "peer", cn.peer, "node", a.name)
 	for {
 		freed := a.watch()
-		if a.take(cost, cn.limitFor(h.Op)) || cn.overdraw(h.Op, cost) {
+		if a.take(cost, cn.limitFor(h)) || cn.overdraw(h.Op, cost) {
 			return cost, nil
 		}
 		select {
@@ -207,14 +207,14 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 
 // limitFor is how much the node may have in use with a request. Reads and writes leave a quarter to the others, and these an eighth to what gives
 // locks back. Replays, which are held, leave a little to that too.
-func (cn *Conn) limitFor(op wire.Op) int64 {
+func (cn *Conn) limitFor(h *wire.Header) int64 {
 	all, over := cn.s.bounds.nodeBytes.Load(), cn.account.over.Load()
-	switch {
+	switch op := h.Op; {
 	case op.Bulk() && cn.holdsNothing(): // Requests that wait for another target's disk must not stop this one.
 		return all / 16 * 13
 	case op.Bulk():
 		return all / 8 * 6
-	case !op.Prior():
+	case !usesReserve(h):
 		return all / 8 * 7
 	case op == wire.OpReplay:
 		return all / 32 * 31

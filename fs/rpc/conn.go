@@ -202,7 +202,7 @@ func (cn *Conn) admit(h *wire.Header) (*Call, error) {
 	if err != nil {
 		return nil, err
 	}
-	prior := h.Op.Prior()
+	prior := usesReserve(h)
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
 	cn.charged += cost

@@ -100,6 +100,7 @@ func (cn *Conn) join(r *wirepb.ConnectRequest) (Session, *wirepb.ConnectReply, e
 		return nil, nil, err
 	}
 	reply.Version = cn.version
+	reply.Features |= uint64(wire.FeatureReserve)
 	if reply.MaxRpcsInFlight == 0 {
 		reply.MaxRpcsInFlight = DefaultInFlightMetadata
 	}

@@ -24,7 +24,7 @@
 // No waiting request may keep out what it waits for (DESIGN §3).
 //
 // Invariant: of an import at most MaxInFlight requests that change nothing, as many that modify, PriorSlots modifying and
-// PriorSlots other ones of the reserve (wire.Op.Prior), and one ping per connection are in flight. Those of the reserve
+// PriorSlots other ones of the reserve (wire.Op.Prior, WithReserve), and one ping per connection are in flight. Those of the reserve
 // never wait for the others. A server admits as many and cuts off who sends more.
 //
 // Invariant: a goroutine that reads a connection never waits for a consumer. A server's worker hands the reading role on

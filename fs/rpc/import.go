@@ -131,17 +131,19 @@ type Import struct {
 	mods      *slots // modifying ones
 	priorRead *slots // as above, of the reserve
 	priorMods *slots
-	pings     *slots
-	restores  *slots     // of a Recovery
-	kept      *replayLog // nil without ImportOptions.Replay
-	life      context.Context
-	end       context.CancelFunc // of life
-	times     timeouts
-	service   answers // of requests that do not wait by their nature
-	network   answers // of pings
-	limits    limits
-	lease     lease
-	calls     callbacks
+	// marksReserve says that the server of the last connect has wire.FeatureReserve.
+	marksReserve atomic.Bool
+	pings        *slots
+	restores     *slots     // of a Recovery
+	kept         *replayLog // nil without ImportOptions.Replay
+	life         context.Context
+	end          context.CancelFunc // of life
+	times        timeouts
+	service      answers // of requests that do not wait by their nature
+	network      answers // of pings
+	limits       limits
+	lease        lease
+	calls        callbacks
 
 	// full is nil unless the state is StateFull.
 	full      atomic.Pointer[links]

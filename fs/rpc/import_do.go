@@ -16,18 +16,6 @@ import (
 // doing; five in a row are broken memory or a broken card, and hiding that would only slow it down.
 const checksumTries = 5
 
-func (i *Import) slotsOf(op wire.Op) *slots {
-	switch {
-	case op.Prior() && op.Modifies():
-		return i.priorMods
-	case op.Prior():
-		return i.priorRead
-	case op.Modifies():
-		return i.mods
-	}
-	return i.reads
-}
-
 // Do sends r and waits for its reply. A request whose connection is lost, or whose target is stopping, is sent again after
 // the reconnect, under the same xid and slot; a bulk transfer that arrives damaged is sent again a few times.
 //
@@ -55,10 +43,7 @@ func (i *Import) Do(ctx context.Context, r *Request) error {
 			return err
 		}
 	}
-	pool := i.slotsOf(r.Op)
-	if r.Reserve && !r.Op.Modifies() {
-		pool = i.priorRead
-	}
+	pool := i.slotsFor(ctx, r)
 	index, err := pool.acquire(ctx, i.closing)
 	if err != nil {
 		return err
@@ -280,6 +265,7 @@ func (i *Import) post(p *posting, h *wire.Header) (alone, ok bool) {
 		return false, false
 	}
 	h.Flags &= wire.FlagBulkSum
+	h.Flags |= i.reserveFlag(f)
 	if alone || p.tended { // Its caller waits awake, and the server may as well.
 		h.Flags |= wire.FlagAlone
 	}

@@ -37,6 +37,9 @@ const FeatureFence Features = 1 << 14
 // The OST keeps layout fences and serves the mover.
 const FeatureMirror Features = 1 << 15
 
+// FeatureReserve: the server takes FlagReserve.
+const FeatureReserve Features = 1 << 17
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 

@@ -49,6 +49,8 @@ const (
 	// FlagAlone says that the sender has no other request in flight on this connection, or that one thread waits for all of them: a hint that
 	// nobody loses by when the receiver serves it before it reads on.
 	FlagAlone
+	// FlagReserve says that the request uses the reserve, as if its Op were Prior. Only a server with FeatureReserve takes it.
+	FlagReserve
 	flagsEnd
 )
 

@@ -50,6 +50,7 @@ func TestWriteBack(t *testing.T) {
 		{"no request", m.deferredCallsSendNothing}, {"open files", m.recallKeepsOpenFiles}, {"by FID", m.unsentFIDIsRecalled}, {"find", m.searchRecalls},
 		{"other directories", m.recallSparesOtherDirectories}, {"each other", m.mountsRecallEachOther}, {"quota", m.deferredQuotaIsExact},
 		{"changelog and jobs", m.deferredChangesAreLogged}, {"settings", m.settingsEndTerms}, {"late error", m.lateErrorIsReported},
+		{"no free slot", m.recallNeedsNoOrdinarySlot},
 		{"change after a loss", m.changeAfterALossFails}, {"refused replay", m.refusedReplayEndsTheLog},
 		{"restart", m.deferredChangesOutliveTheMDS}, {"eviction", m.evictionIsReported}, {"nodemap", m.confinedMountIsSynchronous},
 	} {
@@ -157,6 +158,27 @@ func (m *mounts) mountsRecallEachOther(t *testing.T, here, there string) {
 		}
 		must(t, lookups.Wait())
 	})
+}
+
+// recallNeedsNoOrdinarySlot: the request in the holder's only slot could be waiting for the other mount, which waits for this recall.
+func (m *mounts) recallNeedsNoOrdinarySlot(t *testing.T, here, there string) {
+	holder := m.client(t, 0).name
+	shell(t, there, "touch other")
+	must(t, os.Mkdir(here+"/d", 0o755))
+	f, err := os.Create(here + "/d/open")
+	must(t, err)
+	defer f.Close()
+	m.set(t, holder, "mdc.*.max_mod_rpcs_in_flight=1")
+	defer m.set(t, holder, "mdc.*.max_mod_rpcs_in_flight=16")
+	m.fail(t, "mds", "delay_request", "3600000", "op:setxattr")
+	var waiting errgroup.Group
+	waiting.Go(func() error { return unix.Setxattr(here+"/other", "user.a", []byte("b"), 0) })
+	defer func() {
+		m.set(t, "mds", "fail_loc=0")
+		must(t, waiting.Wait())
+	}()
+	m.waitFailed(t, "mds", 0)
+	within(t, 15*time.Second, "a stat that recalls the open file", func() error { return unix.Stat(there+"/d/open", new(unix.Stat_t)) })
 }
 
 // deferredQuotaIsExact: one mount is far from the limit and holds an allowance, which the other one needs to reach the limit.

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 )
@@ -195,7 +196,7 @@ func (f *File) handOverLocked() {
 	c.mu.Unlock()
 	h, err := (*client.Handle)(nil), error(status.TimedOut)
 	for status.Of(err) == status.TimedOut && c.life.Err() == nil { // The mount's timeout ends calls, not opens.
-		h, err = c.o.Client.Adopt(c.life, &f.who, f.n.attr.FID, f.flags, !f.direct)
+		h, err = c.o.Client.Adopt(rpc.WithReserve(c.life), &f.who, f.n.attr.FID, f.flags, !f.direct)
 	}
 	c.mu.Lock()
 	if err = cmp.Or(f.n.lost, err); err != nil {

@@ -1,0 +1,42 @@
+package rpc
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/wire"
+)
+
+type reserveKey struct{}
+
+// WithReserve returns a context whose requests use the reserve, at the client and at the server. It is for the work by which a
+// client obeys a recall: all ordinary slots may be taken by requests that wait for that recall.
+func WithReserve(ctx context.Context) context.Context {
+	return context.WithValue(ctx, reserveKey{}, true)
+}
+
+// slotsFor returns the slots of a request. A server without wire.FeatureReserve counts by the operation alone, and would cut
+// off a client that sent it more than its ordinary slots allow.
+func (i *Import) slotsFor(ctx context.Context, r *Request) *slots {
+	modifies := r.Op.Modifies()
+	reserve := r.Op.Prior() || (r.Reserve && !modifies) || (i.marksReserve.Load() && ctx.Value(reserveKey{}) != nil)
+	switch {
+	case reserve && modifies:
+		return i.priorMods
+	case reserve:
+		return i.priorRead
+	case modifies:
+		return i.mods
+	}
+	return i.reads
+}
+
+// reserveFlag returns wire.FlagReserve for a flight of the reserve that the server cannot tell by its operation.
+func (i *Import) reserveFlag(f *flight) wire.FrameFlags {
+	if (f.pool == i.priorMods || f.pool == i.priorRead) && !f.op.Prior() && i.marksReserve.Load() {
+		return wire.FlagReserve
+	}
+	return 0
+}
+
+// usesReserve reports whether a request counts against the server's reserve.
+func usesReserve(h *wire.Header) bool { return h.Op.Prior() || h.Flags&wire.FlagReserve != 0 }
