@@ -19,6 +19,8 @@ type Flock struct {
 	Extent extent.Extent
 	// Wait waits until the lock is free.
 	Wait bool
+	// Signal, if not nil, makes the request one of a system call: see lockcache.Cache.FlockFor.
+	Signal <-chan struct{}
 }
 
 // flockOwners are owners of application locks.
@@ -69,6 +71,9 @@ func (h *Handle) Flock(ctx context.Context, l *Flock) error {
 	}
 	h.flocks[l.owner()] = struct{}{}
 	h.in.mu.Unlock()
+	if l.Signal != nil {
+		return h.c.locks.FlockFor(ctx, &r, l.Signal)
+	}
 	return h.c.locks.Flock(ctx, &r)
 }
 

@@ -1,7 +1,6 @@
 package fusefs
 
 import (
-	"context"
 	"math"
 	"syscall"
 
@@ -9,7 +8,6 @@ import (
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/ldlm"
-	"github.com/strakefs/strake/fs/status"
 )
 
 // flockOf translates a request about a lock of an application. The kernel's ranges include their last byte.
@@ -79,7 +77,7 @@ func (f *FS) SetLk(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 	return f.setLk(cancel, in, false)
 }
 
-// SetLkw answers fcntl(F_SETLKW) and flock(2). A signal ends the wait.
+// SetLkw answers fcntl(F_SETLKW) and flock(2). A signal ends the wait for another holder, and nothing else.
 func (f *FS) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 	return f.setLk(cancel, in, true)
 }
@@ -89,30 +87,8 @@ func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status
 	if code != fuse.OK {
 		return code
 	}
-	l.Wait = wait
-	if !wait {
-		ctx := f.begin(cancel, in.Pid, opFlock)
-		defer f.requests.free(ctx)
-		return f.code("setlk", in.NodeId, h.Flock(ctx, &l))
-	}
-	request := f.begin(cancel, in.Pid, opFlock)
-	defer f.requests.free(request)
-	request.WillWait()
-	ended := request.Done() // with the mount too
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-	go func() {
-		select {
-		case <-cancel:
-			stop()
-		case <-ended:
-			stop()
-		case <-ctx.Done():
-		}
-	}()
-	err := h.Flock(ctx, &l)
-	if err != nil && ctx.Err() != nil {
-		err = status.Interrupted
-	}
-	return f.code("setlk", in.NodeId, err)
+	l.Wait, l.Signal = wait, cancel
+	ctx := f.begin(cancel, in.Pid, opFlock)
+	defer f.requests.free(ctx)
+	return f.code("setlk", in.NodeId, h.Flock(ctx, &l))
 }

@@ -101,9 +101,7 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	ctx := f.begin(cancel, in.Pid, opFlush)
 	defer f.requests.free(ctx)
 	err := h.FlushFor(ctx, in.Pid)
-	if ctx.Err() != nil {
-		h.UnlockInBackground(in.LockOwner)
-	} else if unlockErr := h.Unlock(ctx, in.LockOwner, false); err == nil {
+	if unlockErr := h.Unlock(ctx, in.LockOwner, false); err == nil {
 		err = unlockErr
 	}
 	return f.code("close", in.NodeId, err)

@@ -221,6 +221,7 @@ type Cache struct {
 	// converting says that a CONVERT is on its way. Further conversions go in batches with the cancels.
 	converting atomic.Bool
 	flocks     atomic.Uint64
+	orphans    orphanedFlocks
 	closed     sync.Once
 
 	// life is read-locked while what the target granted is entered, and locked while all is lost.
@@ -393,13 +394,15 @@ func (c *Cache) revokeLost(held []ldlm.LockInfo) {
 // lostBatch bounds the queue of what is dropped after a loss.
 const lostBatch = 256
 
-// spawn runs f in a goroutine that Close waits for; after Close it does nothing.
-func (c *Cache) spawn(f func()) {
+// spawn runs f in a goroutine that Close waits for; after Close it reports false instead.
+func (c *Cache) spawn(f func()) bool {
 	c.life.RLock()
 	defer c.life.RUnlock()
-	if c.ctx.Err() == nil {
-		c.wg.Go(f)
+	if c.ctx.Err() != nil {
+		return false
 	}
+	c.wg.Go(f)
+	return true
 }
 
 // spawnAsk is spawn of w.run, without a closure; run tells wg itself. false after Close.

@@ -24,8 +24,24 @@ const flockShard = ldlm.Handle(0xff) << 56
 // Errors: status.Again without Wait, status.Deadlock, status.NoMemory, status.IO when this client was evicted meanwhile,
 // ctx's error; then the lock was not taken. An end of ctx is first told to the server.
 func (c *Cache) Flock(ctx context.Context, r *ldlm.FlockRequest) error {
+	return c.retryFlock(ctx, r, flockCaller{})
+}
+
+// FlockFor is Flock for a system call. A signal ends only the wait for another holder, with status.Interrupted. The end of ctx
+// says that the caller was killed: FlockFor returns at once, and the owner may yet get the lock, until its next Unflock.
+func (c *Cache) FlockFor(ctx context.Context, r *ldlm.FlockRequest, signal <-chan struct{}) error {
+	return c.retryFlock(ctx, r, flockCaller{signal: signal, killed: ctx.Done()})
+}
+
+// flockCaller has the channels that tell of a caller's signals. Either may be nil.
+type flockCaller struct{ signal, killed <-chan struct{} }
+
+func (c *Cache) retryFlock(ctx context.Context, r *ldlm.FlockRequest, caller flockCaller) error {
+	if err := c.orphans.await(ctx); err != nil {
+		return err
+	}
 	for try := 1; ; try++ {
-		err := c.flock(ctx, r)
+		err := c.flock(ctx, r, caller)
 		switch {
 		case err == nil, c.ctx.Err() == nil && ctx.Err() != nil && errors.Is(err, ctx.Err()):
 			return err
@@ -37,13 +53,12 @@ func (c *Cache) Flock(ctx context.Context, r *ldlm.FlockRequest) error {
 	}
 }
 
-func (c *Cache) flock(ctx context.Context, r *ldlm.FlockRequest) error {
+func (c *Cache) flock(ctx context.Context, r *ldlm.FlockRequest, caller flockCaller) error {
 	if c.ctx.Err() != nil {
 		return errClosed
 	}
 	own := flockShard | ldlm.Handle(c.flocks.Add(1))&(1<<56-1)
 	w := c.newWaiter(&Request{Res: r.Res, Extent: r.Range.Extent})
-	defer c.release(w)
 	w.flock = true
 	w.req.ResetVT()
 	wire.PutFlock(&w.req, r, own)
@@ -56,34 +71,66 @@ func (c *Cache) flock(ctx context.Context, r *ldlm.FlockRequest) error {
 	if errors.Is(err, status.Again) {
 		c.mine.denied(&w.req)
 	}
+	restarted := false
 	if err == nil && w.reply.Waiting {
 		c.figs.waits.Inc()
 		if c.park(own, w) {
 			handover.WillWait(ctx)
 			select {
 			case <-w.done:
+				defer c.release(w)
 				return w.err
+			case <-caller.signal:
+				err = status.Interrupted
 			case <-ctx.Done():
 				err = ctx.Err()
 			case <-c.ctx.Done():
 				err = errClosed
 			}
 		} else {
-			// The wish is made once more. Should the new start know of this one and grant it, its completion is no news.
-			err = errAgain
-			c.withdraw(own)
-			c.granted.add(own)
+			err, restarted = errAgain, true
 		}
 	}
-	if err != nil && uncertain(ctx, err) && c.withdraw(own) && w.reply.Waiting {
+	if err == nil || !(restarted || uncertain(ctx, err)) {
+		return c.endFlock(own, w, err)
+	}
+	result := make(chan error, 1)
+	withdraw := func() { result <- c.withdrawFlock(own, w, err, restarted) }
+	if !c.spawn(withdraw) {
+		withdraw() // It does not wait once the cache is closed.
+	}
+	handover.WillWait(ctx)
+	select {
+	case err := <-result:
+		return err
+	case <-caller.killed:
+		c.orphan(func() { <-result })
+		return ctx.Err()
+	}
+}
+
+// withdrawFlock is endFlock for a request that the server may still grant. It waits for the server.
+func (c *Cache) withdrawFlock(own ldlm.Handle, w *waiter, err error, restarted bool) error {
+	ended := c.withdraw(own)
+	if restarted {
+		// The wish is made once more. Should the new start know of this one and grant it, its completion is no news.
+		c.granted.add(own)
+	} else if ended && w.reply.Waiting {
 		// It had been granted, or denied, before the withdrawal came; the completion AST says which.
 		select {
 		case <-w.done:
+			defer c.release(w)
 			return w.err
 		case <-c.ctx.Done():
 			err = errClosed
 		}
 	}
+	return c.endFlock(own, w, err)
+}
+
+// endFlock releases the waiter of a request that has ended with err, and returns the request's result.
+func (c *Cache) endFlock(own ldlm.Handle, w *waiter, err error) error {
+	defer c.release(w)
 	if c.waiters.take(own) == nil {
 		<-w.done
 		if w.reply.Waiting || w.err == nil {
@@ -108,11 +155,25 @@ func (c *Cache) withdraw(own ldlm.Handle) bool {
 	return slices.Contains(reply.Ended, uint64(own))
 }
 
-// Unflock gives a range of an owner up. It never waits for a lock.
+// Unflock gives a range of an owner up. It never waits for a lock. If ctx ends, the range is given up later.
 func (c *Cache) Unflock(ctx context.Context, r *ldlm.FlockRequest) error {
 	var m wirepb.FlockRequest
 	wire.PutFlockRequest(&m, r, false)
-	if err := c.do(ctx, &rpc.Request{Op: wire.OpFlock, Body: &m, Answered: c.mine.unlocked}); err != nil {
+	send := func(ctx context.Context) error {
+		return c.do(ctx, &rpc.Request{Op: wire.OpFlock, Body: &m, Answered: c.mine.unlocked})
+	}
+	err := c.orphans.await(ctx)
+	if err == nil {
+		err = send(ctx)
+	}
+	if err != nil && ctx.Err() != nil {
+		c.orphan(func() {
+			if err := send(c.ctx); err != nil && c.ctx.Err() == nil {
+				c.log.Warn("locks of a killed process are not released", "error", err)
+			}
+		})
+	}
+	if err != nil {
 		return fmt.Errorf("lockcache: giving up an application's lock on %v: %w", r.Res.FID(), err)
 	}
 	return nil
