@@ -310,18 +310,6 @@ func (h *Handle) Fallocate(ctx context.Context, who *mdc.Caller, mode uint32, of
 	return h.in.ioError(err)
 }
 
-// Seek finds the next data or hole at or behind off. NoDevice if there is none.
-func (h *Handle) Seek(ctx context.Context, off uint64, hole bool) (uint64, error) {
-	if err := h.alive(ctx); err != nil {
-		return 0, err
-	}
-	at, err := h.in.file.Seek(ctx, off, hole)
-	if status.Of(err) == status.IO && h.standing() == nil {
-		at, err = h.seekDamaged(ctx, off, hole)
-	}
-	return at, h.in.ioError(err)
-}
-
 // CopyTo copies n bytes to another open file, which who writes, and tells how many arrived; fewer is no error.
 func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from, to, n uint64) (int, error) {
 	if err := dst.mayCopyTo(ctx); err != nil {

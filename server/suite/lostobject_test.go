@@ -78,3 +78,36 @@ func TestFileWithoutItsObjectKeepsItsSize(t *testing.T) {
 	}))
 	must(t, os.Remove(file))
 }
+
+func TestUnreadableSparseFileIsNeitherHoleNorEnd(t *testing.T) {
+	c := newCluster(t, layoutProcesses, clusterOptions{mount: "io_timeout=1s"})
+	c.script(t, `for f in punched removed away; do
+			lfs setstripe -c 1 -i 0 $f
+			for at in 0 4 8; do yes $f@ | head -c 64K | dd of=$f bs=1M seek=$at conv=notrunc status=none; done
+		done`)
+	must(t, c.stop())
+	oss := c.node(t, "oss0")
+	shell(t, oss.data[0], "fallocate -p -o 4M -l 1M $(grep -rl punched@ O); rm $(grep -rl removed@ O)")
+	c.restart(t)
+	wantErrors := func(name string) {
+		within(t, time.Minute, "copying the file "+name, func() error {
+			wantNoArchive(t, name, c.mnt+"/"+name)
+			if _, err := output(c.mnt, "cp", name, c.base+"/copy"); err == nil {
+				return errors.New("cp reports no error")
+			}
+			return nil
+		})
+	}
+	wantErrors("punched")
+	wantErrors("removed")
+	oss.terminate(t)
+	wantErrors("away")
+	oss.again(t)
+	shell(t, c.mnt, "rm punched removed")
+	must(t, poll(startTimeout, func() error {
+		if out, _ := output(oss.data[0], "grep", "-rls", "punched@", "O"); out != "" {
+			return retry("not destroyed: %s", out)
+		}
+		return nil
+	}))
+}
