@@ -33,6 +33,7 @@ type Healing struct {
 	periods  periods
 	old      oldHolders
 	watchers layoutWatchers
+	reserved copyReservations
 	// lastOwn has the transno of each file's newest own change other than settling. They leave no stamp.
 	lastOwn lastReports
 	hooks   atomic.Pointer[HealHooks]
@@ -94,6 +95,7 @@ func (g *Healing) init(h *Handler) {
 	g.h, g.envs.New = h, func() any { return env.New() }
 	g.periods.files, g.periods.coming = map[fid.FID]period{}, map[fid.FID]int{}
 	g.old.init(&h.o)
+	g.reserved.limits = h.o.Limits
 	g.hooks.Store(&HealHooks{})
 	h.ns.Layouts = layoutObserver{g}
 }

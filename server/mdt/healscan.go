@@ -183,6 +183,9 @@ func (b layoutObserver) AfterPublish(changes []mdd.LayoutChange) {
 		if layout.IsMirrored(c.Old) && !layout.IsUnsettled(c.New) && (!c.Queued || layout.IsUnsettled(c.Old)) {
 			g.periods.end(c.FID, HealToken{})
 		}
+		if layout.IsMirrored(c.Old) {
+			g.reserved.trim(c.FID, c.New)
+		}
 		if c.Queued {
 			g.wake(c.FID, false)
 		}

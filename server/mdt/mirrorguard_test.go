@@ -115,3 +115,26 @@ func TestAddedMirrorsNeedQuota(t *testing.T) {
 	succeeds(t, cl.setMirrors(f, 1, 2, 3), set(1, 2))
 	wantKind(t, "split", cl.mirror(user, small, wirepb.MirrorRequest_SPLIT, withMirrors(onMDT(64<<10), 2), into), status.Quota)
 }
+
+func TestAddedMirrorsKeepTheirQuota(t *testing.T) {
+	c, user := newCluster(t, withLimit(7, 15*mib)), who{uid: 7, gid: 7}
+	cl := c.client()
+	for _, name := range []string{"a", "b", "c", "d"} {
+		f := cl.laidOut(name, oneStripe())
+		got(cl.setattr(root, f, attr.ValidUID, &wirepb.Attr{Uid: 7}, 0))(t)
+		written := report(10*mib, 1, 0, true)
+		written.Blocks = 10 * mib / 512
+		succeeds(t, cl.closeFile(f, got(cl.open(user, f, record.OWronly))(t).Handle, written))
+	}
+	set := func(name string, ids ...uint16) error {
+		return cl.mirror(user, c.at(name), wirepb.MirrorRequest_SET, withMirrors(oneStripe(), ids...), fid.FID{})
+	}
+	succeeds(t, cl.setMirrors(c.at("a"), 1, 2)) // Root reserves nothing, so this is what a failover leaves.
+	wantKind(t, "beside an inherited copy", set("b", 1, 2), status.Quota)
+	succeeds(t, set("a", 1), set("b", 1, 2))
+	wantKind(t, "beside a reserved copy", set("c", 1, 2), status.Quota)
+	c.rm(cl, "b")
+	succeeds(t, set("c", 1, 2))
+	c.h.healing.Copied(c.at("c"), 6*mib) // This quota master has no OST that would charge them.
+	succeeds(t, set("d", 1, 2))
+}

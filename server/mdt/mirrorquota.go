@@ -1,10 +1,17 @@
 package mdt
 
 import (
+	"context"
+	"slices"
+	"sync"
+
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/quota"
 )
 
@@ -35,22 +42,102 @@ func addedMirrors(n *record.Inode, wish *layout.Layout) (most int64) {
 // the mover's own writes are never refused. It may wait, so it comes before any lock. o.reserved.moved follows in any case.
 func reserveMirrors(o *op, onMDT int64) error {
 	h, n := o.h, &o.child
-	// Blocks lags behind a file that is being written. Asking for one at least stops an owner who is over the limit.
-	bytes := addedMirrors(n, &o.layouts.wish) * int64(min(max(n.Blocks, 1), 1<<50)) * 512
-	if bytes+onMDT == 0 || h.o.Limits == nil || h.ns.Accounting.Off() || o.cred.Can(attr.CapsQuota) {
+	added := addedMirrors(n, &o.layouts.wish)
+	if added+onMDT == 0 || h.o.Limits == nil || h.ns.Accounting.Off() || o.cred.Can(attr.CapsQuota) {
 		return nil
 	}
-	for _, id := range [...]quota.ID{{Kind: quota.User, Num: n.UID}, {Kind: quota.Group, Num: n.GID}, {Kind: quota.Project, Num: n.ProjID}} {
-		if !h.limited.Has(id.Kind) {
+	// Asking for one block at least stops an owner who is over the limit.
+	bytes := added * int64(min(max(currentBlocks(o.ctx(), h.o.Objects, n), 1), 1<<50)) * 512
+	for _, a := range h.usage.Of(mdd.OwnerOf(n)).Of {
+		if !h.hasLimit(a) {
 			continue
 		}
-		if err := h.o.Limits.Move(o.ctx(), id, bytes+onMDT, false); err != nil {
+		if err := h.healing.inheritReserved(o.ctx(), a.ID); err != nil {
 			return err
 		}
-		o.reserved.moves = append(o.reserved.moves, move{id, bytes, onMDT})
+		if err := h.healing.reserved.request(o.ctx(), a.ID, bytes+onMDT); err != nil {
+			return err
+		}
+		o.reserved.moves = append(o.reserved.moves, move{a.ID, bytes, onMDT})
 	}
 	return nil
 }
+
+// blockCounter is a Pool that can ask the OSTs for the space of a file.
+type blockCounter interface {
+	Blocks(ctx context.Context, l *layout.Layout) uint64
+}
+
+var _ blockCounter = (*osp.Set)(nil)
+
+// currentBlocks is n.Blocks, which lags behind a file that is being written, brought up to date.
+func currentBlocks(ctx context.Context, p Pool, n *record.Inode) uint64 {
+	var l layout.Layout
+	counter, ok := p.(blockCounter)
+	if n.SizeValid || !ok || n.DecodeLayout(&l) != nil {
+		return n.Blocks
+	}
+	return max(n.Blocks, counter.Blocks(ctx, &l))
+}
+
+// keepReserved has the space on OSTs that reserveMirrors has reserved outlast the request.
+func keepReserved(o *op) {
+	added := addedMirrors(&o.child, &o.layouts.wish)
+	for i := range o.reserved.moves {
+		if m := &o.reserved.moves[i]; m.bytes > 0 {
+			o.h.healing.reserved.keep(o.child.FID, copyReservation{id: m.id, bytes: m.bytes, mirrorBytes: m.bytes / added})
+			m.bytes = 0
+		}
+	}
+}
+
+// trimReserved fits the reservations of f to its present layout, which a failed change has left as it was.
+func (g *Healing) trimReserved(f fid.FID) {
+	o := g.begin()
+	defer g.end(o)
+	if _, err := g.lock(g.h.life, o, f, false); err != nil {
+		o.child.Layout = nil
+	}
+	g.reserved.trim(f, o.child.Layout)
+}
+
+// inheritReserved reserves, once for each id, the copies that its files still lack: an earlier MDT may have allowed
+// them, and reservations are not stored.
+func (g *Healing) inheritReserved(ctx context.Context, id quota.ID) error {
+	scan, _ := g.reserved.inherited.LoadOrStore(id, sync.OnceValue(func() error {
+		for after := (fid.FID{}); ; {
+			files, err := g.Queue(after, sliceInodes)
+			if err != nil || len(files) == 0 {
+				return err
+			}
+			for _, after = range files {
+				g.inheritFile(ctx, id, after)
+			}
+		}
+	}))
+	err := scan.(func() error)()
+	if err != nil {
+		g.reserved.inherited.Delete(id)
+	}
+	return err
+}
+
+func (g *Healing) inheritFile(ctx context.Context, id quota.ID, f fid.FID) {
+	file, err := g.File(f)
+	if err != nil {
+		return // Nothing is copied of a file that is gone or damaged.
+	}
+	ids := quota.Owner{UID: file.UID, GID: file.GID, Project: file.ProjID}.IDs()
+	r := copyReservation{id: id, mirrorBytes: int64(min(file.Blocks, 1<<50)) * 512}
+	r.bytes = r.mirrorBytes * lackingMirrors(&file.Layout, layout.Failed, layout.Stale)
+	if r.bytes > 0 && slices.Contains(ids[:], id) && g.h.o.Limits.Move(ctx, id, r.bytes, true) == nil {
+		g.reserved.keep(f, r)
+		g.trimReserved(f)
+	}
+}
+
+// Copied says that the mover has written so many bytes of a new copy of f, which its OST charges from now on.
+func (g *Healing) Copied(f fid.FID, bytes int64) { g.reserved.consume(f, bytes) }
 
 // checkReserved refuses a wish that adds more mirrors to the locked inode than reserveMirrors has seen.
 func checkReserved(o *op, locked *record.Inode) error {

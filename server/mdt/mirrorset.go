@@ -50,8 +50,12 @@ func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
 		}
 		own.txn.Cred = &o.cred
 		own.txn.Log(changelog.Layout, f)
+		keepReserved(o) // Before the mover can see the new mirrors.
 		return nil
 	})
+	if err != nil {
+		g.trimReserved(f)
+	}
 	if err == nil && record.NeedsHealing(&file.Layout) {
 		g.wake(f, true)
 	}
@@ -141,6 +145,7 @@ func (g *Healing) split(o *op, f, into fid.FID, verified []layout.Stripe) error 
 	if err := g.putSplit(o, own, file, verified); err != nil {
 		return err
 	}
+	keepReserved(o)
 	if err := g.publish(own, f, into); err != nil {
 		return err
 	}

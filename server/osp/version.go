@@ -35,6 +35,27 @@ func (s *Set) Version(ctx context.Context, l *layout.Layout) (uint64, error) {
 	return sum.Load(), err
 }
 
+// Blocks asks the OSTs for the space of one copy of a file, in units of 512 bytes, with what clients have written to
+// it. It leaves out the objects whose OST does not reply.
+func (s *Set) Blocks(ctx context.Context, l *layout.Layout) uint64 {
+	var g errgroup.Group
+	g.SetLimit(versionsAtOnce)
+	var sum atomic.Uint64
+	for i := range l.Components {
+		for _, st := range l.Components[i].Stripes {
+			if o := s.find(st.OST); o != nil && o.up.Load() {
+				g.Go(func() error {
+					r, err := o.glimpse(ctx, st)
+					sum.Add(r.Blocks)
+					return err
+				})
+			}
+		}
+	}
+	_ = g.Wait()
+	return sum.Load()
+}
+
 func (s *Set) objectVersion(ctx context.Context, st layout.Stripe) (uint64, error) {
 	o := s.find(st.OST)
 	if o == nil {

@@ -152,6 +152,9 @@ func (p *pass) apply(r *heldRange, f fix) (err error) {
 		Body: &wirepb.WriteRequest{Object: to.object, Lock: to.number, Offset: ext.Start, Uid: r.file.UID, Gid: r.file.GID, Project: r.file.ProjID}})
 	if err == nil {
 		r.copied += uint64(read.N)
+		if p.kind == passCopy {
+			p.h.o.Files.Copied(r.file.FID, int64(read.N))
+		}
 		p.h.counters.copied.Add(int64(read.N))
 	}
 	return err
