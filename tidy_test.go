@@ -29,6 +29,8 @@ var floors = map[string]place{
 	"fs/fid": {floor: 0}, "fs/extent": {floor: 0}, "fs/status": {floor: 0},
 	"fs/attr":  {floor: 0, beside: []string{"fs/fid"}},
 	"fs/stats": {floor: 0, beside: []string{"internal/units"}}, "fs/failpoint": {floor: 0, beside: []string{"fs/stats", "fs/status"}}, "fs/env": {floor: 0}, "fs/wakeup": {floor: 0, beside: []string{"fs/stats"}}, "fs/virtual": {floor: 0, beside: []string{"fs/attr", "fs/fid"}}, "assets": {floor: 0},
+	"fs/internal/remover": {floor: 1},
+
 	"fs/internal/procfs": {floor: 0, beside: []string{"fs/internal/handover"}}, "fs/internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
 	"internal/fusermount": {floor: 0}, "internal/disks": {floor: 0},
 	// Configuration may import floor 0 only, and is read by the floors that start things.

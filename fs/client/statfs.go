@@ -29,6 +29,12 @@ func (c *Client) Statfs(ctx context.Context, f fid.FID) (Statfs, error) {
 	}
 	s := Statfs{Total: d.Total, Free: d.Free, Avail: min(d.Avail, d.Free), Inodes: m.Inodes, FreeInodes: m.FreeInodes}
 	s.Free = min(s.Free+m.ReusableBytes, s.Total)
+	// The MDT does not know how much of the trash is on an OST that is away.
+	if !slices.ContainsFunc(d.OSTs, func(o lov.OSTSpace) bool { return o.Err != nil }) {
+		trash := min(m.TrashBytes, s.Total-s.Free)
+		s.Free += trash
+		s.Avail += trash
+	}
 	if m.TotalBytes > 0 && m.AvailBytes == 0 || !slices.ContainsFunc(d.OSTs, takesFiles) { // Creates fail, whatever room is left elsewhere.
 		s.Avail = 0
 	}

@@ -33,7 +33,7 @@ func (c *Client) trash(ctx context.Context, who *mdc.Caller, top fid.FID, name s
 	}
 	var reply wirepb.TrashReply
 	err := c.mdc.Trash(ctx, who, &wirepb.TrashRequest{Seq: uint64(top.Seq), Oid: top.OID, Verb: uint32(q.Verb), Path: q.Path, To: q.To,
-		RemovedNs: q.RemovedNs, SinceNs: q.SinceNs, UntilNs: q.UntilNs, Cursor: q.Cursor, Tops: q.Tops}, &reply)
+		RemovedNs: q.RemovedNs, SinceNs: q.SinceNs, UntilNs: q.UntilNs, Cursor: q.Cursor, Tops: q.Tops, Removal: q.Removal}, &reply)
 	switch kind := status.Of(err); {
 	case err == nil:
 		return append(dst, reply.Result...), nil

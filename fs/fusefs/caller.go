@@ -8,6 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/internal/procfs"
+	"github.com/strakefs/strake/fs/internal/remover"
 	"github.com/strakefs/strake/fs/mdc"
 	"golang.org/x/sys/unix"
 )
@@ -26,9 +27,10 @@ const (
 
 // callers identifies the callers of one mount.
 type callers struct {
-	proc   *procfs.FS
-	groups groupCache
-	pidfds pidfds
+	proc     *procfs.FS
+	groups   groupCache
+	pidfds   pidfds
+	removers *remover.Tracker
 	// checked is what the kernel's check is worth on this mount; stripsSgid says that the kernel itself takes set-gid from the mode of a new file.
 	checked    attr.Claims
 	stripsSgid bool
@@ -38,6 +40,7 @@ type callers struct {
 
 func (c *callers) init(o *Options) {
 	c.proc, c.checked, c.stripsSgid = procfs.Mount(), checkedClaims(o), kernelStripsSgid()
+	c.removers = remover.New(c.proc)
 }
 
 func (c *callers) close() {

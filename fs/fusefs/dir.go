@@ -59,6 +59,9 @@ func (f *FS) readDir(cancel <-chan struct{}, in *fuse.ReadIn, plus bool, fn func
 	}
 	ctx := f.begin(cancel, in.Pid, opReaddir)
 	defer f.requests.free(ctx)
+	if in.Offset == 0 {
+		f.callers.removers.Listed(in.Pid, f.node(in.NodeId).Ino())
+	}
 	if err := f.c.BeforeListing(ctx, d); err != nil {
 		return f.code("readdir", in.NodeId, err)
 	}

@@ -101,7 +101,11 @@ func (f *FS) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target string, na
 	if len(target) > attr.SymlinkMax {
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
-	return f.make(cancel, &making{h, 0, name, mdc.Creation{Mode: attr.TypeLink | 0o777, Symlink: target}}, out)
+	code := f.make(cancel, &making{h, 0, name, mdc.Creation{Mode: attr.TypeLink | 0o777, Symlink: target}}, out)
+	if code.Ok() {
+		f.callers.removers.Created(h.Pid, f.node(h.NodeId).Ino(), name)
+	}
+	return code
 }
 
 // Readlink reads a symbolic link.
@@ -136,6 +140,7 @@ func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fus
 	if err := f.c.Link(ctx, &who, f.node(in.Oldnodeid), f.node(in.NodeId), name, &a); err != nil {
 		return f.pathCode("link", &in.InHeader, err)
 	}
+	f.callers.removers.Created(in.Pid, f.node(in.NodeId).Ino(), name)
 	f.cache.Attrs.SyncSize(ctx, &a)
 	f.putEntry(&a, &in.InHeader, name, out)
 	return fuse.OK
@@ -149,6 +154,7 @@ func (f *FS) unlink(cancel <-chan struct{}, h *fuse.InHeader, name string, rmdir
 	f.cache.Names.Enter(h.NodeId)
 	defer f.cache.Names.Leave(h.NodeId)
 	f.nameVictims(&who, dirName{h.NodeId, name})
+	who.Removers = f.callers.removers
 	err := f.c.Unlink(ctx, &who, f.node(h.NodeId), name, rmdir)
 	if err == nil && rmdir {
 		f.cache.Names.Removed(h, name)
@@ -180,6 +186,7 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 	f.cache.Names.Enter(in.Newdir)
 	defer f.cache.Names.Leave(in.Newdir)
 	f.nameVictims(&who, dirName{in.NodeId, from}, dirName{in.Newdir, to})
+	who.Removers = f.callers.removers
 	err := f.c.Rename(ctx, &who, &mdc.Renaming{
 		From: f.node(in.NodeId), FromName: from, To: f.node(in.Newdir), ToName: to, Flags: in.Flags,
 	})
@@ -212,7 +219,11 @@ func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out 
 	if len(name) > attr.NameMax {
 		return fuse.Status(syscall.ENAMETOOLONG)
 	}
-	return f.create(cancel, in, name, &mdc.Creation{Mode: in.Mode&attr.PermMask | attr.TypeFile, Open: true, Flags: in.Flags}, out)
+	code := f.create(cancel, in, name, &mdc.Creation{Mode: in.Mode&attr.PermMask | attr.TypeFile, Open: true, Flags: in.Flags}, out)
+	if code.Ok() {
+		f.callers.removers.Created(in.Pid, f.node(in.NodeId).Ino(), name)
+	}
+	return code
 }
 
 // Tmpfile makes and opens a file without a name.

@@ -31,6 +31,8 @@ type Caller struct {
 	Identify Identifier
 	// Paged, of an open, says that the caller may write through the kernel's page cache.
 	Paged bool
+	// Removers, of an unlink or a rename, identifies the process for the trash; nil leaves it unknown.
+	Removers Removers
 }
 
 // Identifier finds out who a calling thread is.
@@ -118,6 +120,8 @@ type MDC struct {
 	opens  opens
 	// chosen counts the handles that this client has chosen: see OpenAhead.
 	chosen atomic.Uint64
+	// trashOn is what the last reply has said of the trash.
+	trashOn atomic.Bool
 	// answered and reported are opens' methods, bound once.
 	answered, reported func(*rpc.Request)
 }

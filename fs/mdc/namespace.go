@@ -141,7 +141,7 @@ func (m *MDC) Unlink(ctx context.Context, c *Caller, parent fid.FID, name string
 	p := wirepb.UnlinkReplyFromVTPool()
 	defer p.ReturnToVTPool()
 	var err error
-	if out.Transno, err = m.change(ctx, wire.OpUnlink, q, p); err != nil {
+	if out.Transno, err = m.sendUnlink(ctx, c, q, p); err != nil {
 		return err
 	}
 	out.Trash = p.Trash
@@ -178,6 +178,9 @@ func (m *MDC) Rename(ctx context.Context, c *Caller, r *Renaming, out *Renamed) 
 	q.FromName = append(q.FromName[:0], r.FromName...)
 	q.ToName = append(q.ToName[:0], r.ToName...)
 	q.Flags, q.Close = r.Flags, out.Close
+	if c.Removers != nil && m.trashOn.Load() {
+		q.Remover = remover(c, r.To, "")
+	}
 	p := wirepb.RenameReplyFromVTPool()
 	defer p.ReturnToVTPool()
 	send := func(f fid.FID) (err error) {
@@ -195,6 +198,7 @@ func (m *MDC) Rename(ctx context.Context, c *Caller, r *Renaming, out *Renamed) 
 	if err != nil {
 		return err
 	}
+	m.trashOn.Store(p.Trash)
 	if err := wire.Attr(p.Moved, &out.Moved); err != nil {
 		return err
 	}

@@ -38,10 +38,13 @@ const (
 // TrashSelection narrows a request by the times of removal, in nanoseconds since the epoch. A field that is 0 does not narrow it.
 type TrashSelection struct {
 	// RemovedNs picks one of the entries that have the request's path, with what was in it. Without it a restore takes the newest.
+	// For TrashPlan it may also be that of an entry below the path, and picks its removal.
 	RemovedNs int64 `json:"removed_ns,omitempty"`
-	// SinceNs and UntilNs are inclusive. Without SinceNs a restore takes the latest series of removals.
+	// SinceNs and UntilNs are inclusive. Without SinceNs a restore takes one removal. With 1 it takes temporary files too.
 	SinceNs int64 `json:"since_ns,omitempty"`
 	UntilNs int64 `json:"until_ns,omitempty"`
+	// Removal narrows a restore to the entries whose Remover has it. TrashPlan sets it.
+	Removal uint64 `json:"removal,omitempty"`
 }
 
 // TrashRequest is one operation on the trash. Paths are bytes, since names need not be UTF-8.
@@ -68,7 +71,8 @@ type TrashEntry struct {
 	GID       uint32 `json:"gid"`
 	Size      uint64 `json:"size"`
 	// Link says that it was not the last name of its file.
-	Link bool `json:"link,omitempty"`
+	Link bool    `json:"link,omitempty"`
+	By   Remover `json:"by,omitzero"`
 }
 
 // TrashResult is the outcome of a TrashRequest.
@@ -79,13 +83,16 @@ type TrashResult struct {
 	Entries   []TrashEntry   `json:"entries,omitempty"`
 	Cursor    []byte         `json:"cursor,omitempty"`
 	Selection TrashSelection `json:"selection"`
-	// Done counts the entries that were restored or purged. Earlier counts those of a tree that were removed before the selection, and Taken those
+	// Done counts the entries that were restored or purged. Earlier counts those of a tree that are of other removals, and Taken those
 	// whose name is in use. Failed counts the others that stay, and Problem has the first reason. Without Failed, a Problem is the refusal of the request.
 	Done    uint64 `json:"done,omitempty"`
 	Earlier uint64 `json:"earlier,omitempty"`
 	Taken   uint64 `json:"taken,omitempty"`
 	Failed  uint64 `json:"failed,omitempty"`
 	Problem string `json:"problem,omitempty"`
+	// Temporary, of a plan, counts the temporary files that stay. Left has the paths of the newest few of these and of Earlier.
+	Temporary uint64   `json:"temporary,omitempty"`
+	Left      [][]byte `json:"left,omitempty"`
 	// Incomplete, of a plan or a restore, says that some of what was removed with the tree has been purged.
 	Incomplete bool `json:"incomplete,omitempty"`
 }

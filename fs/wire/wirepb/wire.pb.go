@@ -155,7 +155,7 @@ func (x MirrorRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MirrorRequest_Verb.Descriptor instead.
 func (MirrorRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{117, 0}
+	return file_wire_proto_rawDescGZIP(), []int{118, 0}
 }
 
 type HealRequest_Verb int32
@@ -235,7 +235,7 @@ func (x HealRequest_Verb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealRequest_Verb.Descriptor instead.
 func (HealRequest_Verb) EnumDescriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{137, 0}
+	return file_wire_proto_rawDescGZIP(), []int{138, 0}
 }
 
 type Empty struct {
@@ -2213,6 +2213,8 @@ type StatfsReply struct {
 	Degraded bool `protobuf:"varint,11,opt,name=degraded,proto3" json:"degraded,omitempty"`
 	// reusable_bytes is an MDT's that shares its disk with OSTs: free pages of its database, which the OSTs count as used.
 	ReusableBytes uint64 `protobuf:"varint,12,opt,name=reusable_bytes,json=reusableBytes,proto3" json:"reusable_bytes,omitempty"`
+	// trash_bytes is an MDT's: the space on OSTs that its trash would give up.
+	TrashBytes uint64 `protobuf:"varint,13,opt,name=trash_bytes,json=trashBytes,proto3" json:"trash_bytes,omitempty"`
 	// news is an OST's, and changes when it starts, evicts a writer, lists a damaged file or refuses a client by a layout fence.
 	News          uint64 `protobuf:"fixed64,20,opt,name=news,proto3" json:"news,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2329,6 +2331,13 @@ func (x *StatfsReply) GetDegraded() bool {
 func (x *StatfsReply) GetReusableBytes() uint64 {
 	if x != nil {
 		return x.ReusableBytes
+	}
+	return 0
+}
+
+func (x *StatfsReply) GetTrashBytes() uint64 {
+	if x != nil {
+		return x.TrashBytes
 	}
 	return 0
 }
@@ -7648,7 +7657,10 @@ type UnlinkRequest struct {
 	Name      []byte                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	Rmdir     bool                   `protobuf:"varint,5,opt,name=rmdir,proto3" json:"rmdir,omitempty"`
 	// close is the handle of a cached open. It is closed if the name leads to its file.
-	Close uint64 `protobuf:"varint,6,opt,name=close,proto3" json:"close,omitempty"`
+	Close   uint64   `protobuf:"varint,6,opt,name=close,proto3" json:"close,omitempty"`
+	Remover *Remover `protobuf:"bytes,7,opt,name=remover,proto3" json:"remover,omitempty"`
+	// remover_omitted says that the sender takes the trash to be off. If it is on, the MDT replies EAGAIN.
+	RemoverOmitted bool `protobuf:"varint,8,opt,name=remover_omitted,json=removerOmitted,proto3" json:"remover_omitted,omitempty"`
 	// cancels are locks of the sender to take back first, by the server's handles (early lock cancel).
 	Cancels       []uint64 `protobuf:"fixed64,40,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7727,11 +7739,96 @@ func (x *UnlinkRequest) GetClose() uint64 {
 	return 0
 }
 
+func (x *UnlinkRequest) GetRemover() *Remover {
+	if x != nil {
+		return x.Remover
+	}
+	return nil
+}
+
+func (x *UnlinkRequest) GetRemoverOmitted() bool {
+	if x != nil {
+		return x.RemoverOmitted
+	}
+	return false
+}
+
 func (x *UnlinkRequest) GetCancels() []uint64 {
 	if x != nil {
 		return x.Cancels
 	}
 	return nil
+}
+
+// Remover is the process that removes a name, for the trash.
+type Remover struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// removal is the same for all names that are restored together; 0 if the process is unknown.
+	Removal uint64 `protobuf:"fixed64,1,opt,name=removal,proto3" json:"removal,omitempty"`
+	Pid     uint32 `protobuf:"varint,2,opt,name=pid,proto3" json:"pid,omitempty"`
+	Program []byte `protobuf:"bytes,3,opt,name=program,proto3" json:"program,omitempty"`
+	// temporary says that the process removes a working file of its own, such as a journal.
+	Temporary     bool `protobuf:"varint,4,opt,name=temporary,proto3" json:"temporary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Remover) Reset() {
+	*x = Remover{}
+	mi := &file_wire_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Remover) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Remover) ProtoMessage() {}
+
+func (x *Remover) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Remover.ProtoReflect.Descriptor instead.
+func (*Remover) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *Remover) GetRemoval() uint64 {
+	if x != nil {
+		return x.Removal
+	}
+	return 0
+}
+
+func (x *Remover) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
+func (x *Remover) GetProgram() []byte {
+	if x != nil {
+		return x.Program
+	}
+	return nil
+}
+
+func (x *Remover) GetTemporary() bool {
+	if x != nil {
+		return x.Temporary
+	}
+	return false
 }
 
 type UnlinkReply struct {
@@ -7749,7 +7846,7 @@ type UnlinkReply struct {
 
 func (x *UnlinkReply) Reset() {
 	*x = UnlinkReply{}
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7761,7 +7858,7 @@ func (x *UnlinkReply) String() string {
 func (*UnlinkReply) ProtoMessage() {}
 
 func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[83]
+	mi := &file_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7774,7 +7871,7 @@ func (x *UnlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlinkReply.ProtoReflect.Descriptor instead.
 func (*UnlinkReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{83}
+	return file_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *UnlinkReply) GetAttr() *Attr {
@@ -7820,7 +7917,8 @@ type RenameRequest struct {
 	WhiteoutSeq uint64 `protobuf:"fixed64,9,opt,name=whiteout_seq,json=whiteoutSeq,proto3" json:"whiteout_seq,omitempty"`
 	WhiteoutOid uint32 `protobuf:"varint,10,opt,name=whiteout_oid,json=whiteoutOid,proto3" json:"whiteout_oid,omitempty"`
 	// close is the handle of a cached open. It is closed if the rename replaces its file.
-	Close uint64 `protobuf:"varint,11,opt,name=close,proto3" json:"close,omitempty"`
+	Close   uint64   `protobuf:"varint,11,opt,name=close,proto3" json:"close,omitempty"`
+	Remover *Remover `protobuf:"bytes,12,opt,name=remover,proto3" json:"remover,omitempty"`
 	// cancels are locks of the sender to take back first, by the server's handles (early lock cancel).
 	Cancels       []uint64 `protobuf:"fixed64,40,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7829,7 +7927,7 @@ type RenameRequest struct {
 
 func (x *RenameRequest) Reset() {
 	*x = RenameRequest{}
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7841,7 +7939,7 @@ func (x *RenameRequest) String() string {
 func (*RenameRequest) ProtoMessage() {}
 
 func (x *RenameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[84]
+	mi := &file_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7854,7 +7952,7 @@ func (x *RenameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameRequest.ProtoReflect.Descriptor instead.
 func (*RenameRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{84}
+	return file_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RenameRequest) GetCaller() *Caller {
@@ -7934,6 +8032,13 @@ func (x *RenameRequest) GetClose() uint64 {
 	return 0
 }
 
+func (x *RenameRequest) GetRemover() *Remover {
+	if x != nil {
+		return x.Remover
+	}
+	return nil
+}
+
 func (x *RenameRequest) GetCancels() []uint64 {
 	if x != nil {
 		return x.Cancels
@@ -7958,7 +8063,7 @@ type RenameReply struct {
 
 func (x *RenameReply) Reset() {
 	*x = RenameReply{}
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7970,7 +8075,7 @@ func (x *RenameReply) String() string {
 func (*RenameReply) ProtoMessage() {}
 
 func (x *RenameReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[85]
+	mi := &file_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7983,7 +8088,7 @@ func (x *RenameReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameReply.ProtoReflect.Descriptor instead.
 func (*RenameReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{85}
+	return file_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RenameReply) GetMoved() *Attr {
@@ -8046,7 +8151,7 @@ type SetattrRequest struct {
 
 func (x *SetattrRequest) Reset() {
 	*x = SetattrRequest{}
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8058,7 +8163,7 @@ func (x *SetattrRequest) String() string {
 func (*SetattrRequest) ProtoMessage() {}
 
 func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[86]
+	mi := &file_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8071,7 +8176,7 @@ func (x *SetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetattrRequest.ProtoReflect.Descriptor instead.
 func (*SetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{86}
+	return file_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SetattrRequest) GetCaller() *Caller {
@@ -8154,7 +8259,7 @@ type ReaddirRequest struct {
 
 func (x *ReaddirRequest) Reset() {
 	*x = ReaddirRequest{}
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8166,7 +8271,7 @@ func (x *ReaddirRequest) String() string {
 func (*ReaddirRequest) ProtoMessage() {}
 
 func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[87]
+	mi := &file_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8179,7 +8284,7 @@ func (x *ReaddirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirRequest.ProtoReflect.Descriptor instead.
 func (*ReaddirRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{87}
+	return file_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReaddirRequest) GetCaller() *Caller {
@@ -8258,7 +8363,7 @@ type ReaddirReply struct {
 
 func (x *ReaddirReply) Reset() {
 	*x = ReaddirReply{}
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8270,7 +8375,7 @@ func (x *ReaddirReply) String() string {
 func (*ReaddirReply) ProtoMessage() {}
 
 func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[88]
+	mi := &file_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8283,7 +8388,7 @@ func (x *ReaddirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReaddirReply.ProtoReflect.Descriptor instead.
 func (*ReaddirReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{88}
+	return file_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ReaddirReply) GetCount() uint32 {
@@ -8325,7 +8430,7 @@ type Dirent struct {
 
 func (x *Dirent) Reset() {
 	*x = Dirent{}
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8337,7 +8442,7 @@ func (x *Dirent) String() string {
 func (*Dirent) ProtoMessage() {}
 
 func (x *Dirent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[89]
+	mi := &file_wire_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8350,7 +8455,7 @@ func (x *Dirent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dirent.ProtoReflect.Descriptor instead.
 func (*Dirent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{89}
+	return file_wire_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Dirent) GetCookie() uint64 {
@@ -8428,7 +8533,7 @@ type XattrRequest struct {
 
 func (x *XattrRequest) Reset() {
 	*x = XattrRequest{}
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8440,7 +8545,7 @@ func (x *XattrRequest) String() string {
 func (*XattrRequest) ProtoMessage() {}
 
 func (x *XattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[90]
+	mi := &file_wire_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8453,7 +8558,7 @@ func (x *XattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrRequest.ProtoReflect.Descriptor instead.
 func (*XattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{90}
+	return file_wire_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *XattrRequest) GetCaller() *Caller {
@@ -8527,7 +8632,7 @@ type XattrReply struct {
 
 func (x *XattrReply) Reset() {
 	*x = XattrReply{}
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8539,7 +8644,7 @@ func (x *XattrReply) String() string {
 func (*XattrReply) ProtoMessage() {}
 
 func (x *XattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[91]
+	mi := &file_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8552,7 +8657,7 @@ func (x *XattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use XattrReply.ProtoReflect.Descriptor instead.
 func (*XattrReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{91}
+	return file_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *XattrReply) GetValue() []byte {
@@ -8598,7 +8703,7 @@ type ReadDataRequest struct {
 
 func (x *ReadDataRequest) Reset() {
 	*x = ReadDataRequest{}
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8610,7 +8715,7 @@ func (x *ReadDataRequest) String() string {
 func (*ReadDataRequest) ProtoMessage() {}
 
 func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[92]
+	mi := &file_wire_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8623,7 +8728,7 @@ func (x *ReadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataRequest.ProtoReflect.Descriptor instead.
 func (*ReadDataRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{92}
+	return file_wire_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReadDataRequest) GetCaller() *Caller {
@@ -8671,7 +8776,7 @@ type ReadDataReply struct {
 
 func (x *ReadDataReply) Reset() {
 	*x = ReadDataReply{}
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8683,7 +8788,7 @@ func (x *ReadDataReply) String() string {
 func (*ReadDataReply) ProtoMessage() {}
 
 func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[93]
+	mi := &file_wire_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8696,7 +8801,7 @@ func (x *ReadDataReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDataReply.ProtoReflect.Descriptor instead.
 func (*ReadDataReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{93}
+	return file_wire_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ReadDataReply) GetData() *Data {
@@ -8721,7 +8826,7 @@ type DataExtent struct {
 
 func (x *DataExtent) Reset() {
 	*x = DataExtent{}
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8733,7 +8838,7 @@ func (x *DataExtent) String() string {
 func (*DataExtent) ProtoMessage() {}
 
 func (x *DataExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[94]
+	mi := &file_wire_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8746,7 +8851,7 @@ func (x *DataExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataExtent.ProtoReflect.Descriptor instead.
 func (*DataExtent) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{94}
+	return file_wire_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DataExtent) GetOffset() uint64 {
@@ -8817,7 +8922,7 @@ type SizeReport struct {
 
 func (x *SizeReport) Reset() {
 	*x = SizeReport{}
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8829,7 +8934,7 @@ func (x *SizeReport) String() string {
 func (*SizeReport) ProtoMessage() {}
 
 func (x *SizeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[95]
+	mi := &file_wire_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8842,7 +8947,7 @@ func (x *SizeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SizeReport.ProtoReflect.Descriptor instead.
 func (*SizeReport) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{95}
+	return file_wire_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SizeReport) GetSeq() uint64 {
@@ -8999,7 +9104,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9011,7 +9116,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[96]
+	mi := &file_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9024,7 +9129,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{96}
+	return file_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CloseRequest) GetSeq() uint64 {
@@ -9072,7 +9177,7 @@ type ReportSizesRequest struct {
 
 func (x *ReportSizesRequest) Reset() {
 	*x = ReportSizesRequest{}
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9084,7 +9189,7 @@ func (x *ReportSizesRequest) String() string {
 func (*ReportSizesRequest) ProtoMessage() {}
 
 func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[97]
+	mi := &file_wire_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9097,7 +9202,7 @@ func (x *ReportSizesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportSizesRequest.ProtoReflect.Descriptor instead.
 func (*ReportSizesRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{97}
+	return file_wire_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReportSizesRequest) GetReports() []*SizeReport {
@@ -9120,7 +9225,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9132,7 +9237,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[98]
+	mi := &file_wire_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9145,7 +9250,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{98}
+	return file_wire_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ReportReply) GetData() []*Data {
@@ -9172,7 +9277,7 @@ type ReopenRequest struct {
 
 func (x *ReopenRequest) Reset() {
 	*x = ReopenRequest{}
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9184,7 +9289,7 @@ func (x *ReopenRequest) String() string {
 func (*ReopenRequest) ProtoMessage() {}
 
 func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[99]
+	mi := &file_wire_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9197,7 +9302,7 @@ func (x *ReopenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenRequest.ProtoReflect.Descriptor instead.
 func (*ReopenRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{99}
+	return file_wire_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ReopenRequest) GetOpens() []*Reopen {
@@ -9229,7 +9334,7 @@ type Reopen struct {
 
 func (x *Reopen) Reset() {
 	*x = Reopen{}
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9241,7 +9346,7 @@ func (x *Reopen) String() string {
 func (*Reopen) ProtoMessage() {}
 
 func (x *Reopen) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[100]
+	mi := &file_wire_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9254,7 +9359,7 @@ func (x *Reopen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reopen.ProtoReflect.Descriptor instead.
 func (*Reopen) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{100}
+	return file_wire_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Reopen) GetSeq() uint64 {
@@ -9336,7 +9441,7 @@ type ChangelogRequest struct {
 
 func (x *ChangelogRequest) Reset() {
 	*x = ChangelogRequest{}
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9348,7 +9453,7 @@ func (x *ChangelogRequest) String() string {
 func (*ChangelogRequest) ProtoMessage() {}
 
 func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[101]
+	mi := &file_wire_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9361,7 +9466,7 @@ func (x *ChangelogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogRequest.ProtoReflect.Descriptor instead.
 func (*ChangelogRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{101}
+	return file_wire_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ChangelogRequest) GetCaller() *Caller {
@@ -9409,7 +9514,7 @@ type ChangelogReply struct {
 
 func (x *ChangelogReply) Reset() {
 	*x = ChangelogReply{}
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9421,7 +9526,7 @@ func (x *ChangelogReply) String() string {
 func (*ChangelogReply) ProtoMessage() {}
 
 func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[102]
+	mi := &file_wire_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9434,7 +9539,7 @@ func (x *ChangelogReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangelogReply.ProtoReflect.Descriptor instead.
 func (*ChangelogReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{102}
+	return file_wire_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ChangelogReply) GetPage() []byte {
@@ -9454,7 +9559,7 @@ type ReopenReply struct {
 
 func (x *ReopenReply) Reset() {
 	*x = ReopenReply{}
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9466,7 +9571,7 @@ func (x *ReopenReply) String() string {
 func (*ReopenReply) ProtoMessage() {}
 
 func (x *ReopenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[103]
+	mi := &file_wire_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9479,7 +9584,7 @@ func (x *ReopenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenReply.ProtoReflect.Descriptor instead.
 func (*ReopenReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{103}
+	return file_wire_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ReopenReply) GetStatus() []uint32 {
@@ -9501,7 +9606,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9513,7 +9618,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[104]
+	mi := &file_wire_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9526,7 +9631,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{104}
+	return file_wire_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SyncRequest) GetSeq() uint64 {
@@ -9560,7 +9665,7 @@ type SeqReply struct {
 
 func (x *SeqReply) Reset() {
 	*x = SeqReply{}
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9572,7 +9677,7 @@ func (x *SeqReply) String() string {
 func (*SeqReply) ProtoMessage() {}
 
 func (x *SeqReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[105]
+	mi := &file_wire_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9585,7 +9690,7 @@ func (x *SeqReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeqReply.ProtoReflect.Descriptor instead.
 func (*SeqReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{105}
+	return file_wire_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SeqReply) GetFirst() uint64 {
@@ -9615,7 +9720,7 @@ type PathRequest struct {
 
 func (x *PathRequest) Reset() {
 	*x = PathRequest{}
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9627,7 +9732,7 @@ func (x *PathRequest) String() string {
 func (*PathRequest) ProtoMessage() {}
 
 func (x *PathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[106]
+	mi := &file_wire_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9640,7 +9745,7 @@ func (x *PathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathRequest.ProtoReflect.Descriptor instead.
 func (*PathRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{106}
+	return file_wire_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PathRequest) GetCaller() *Caller {
@@ -9680,7 +9785,7 @@ type PathReply struct {
 
 func (x *PathReply) Reset() {
 	*x = PathReply{}
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9692,7 +9797,7 @@ func (x *PathReply) String() string {
 func (*PathReply) ProtoMessage() {}
 
 func (x *PathReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[107]
+	mi := &file_wire_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9705,7 +9810,7 @@ func (x *PathReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathReply.ProtoReflect.Descriptor instead.
 func (*PathReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{107}
+	return file_wire_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *PathReply) GetPaths() [][]byte {
@@ -9732,7 +9837,7 @@ type LayoutRequest struct {
 
 func (x *LayoutRequest) Reset() {
 	*x = LayoutRequest{}
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9744,7 +9849,7 @@ func (x *LayoutRequest) String() string {
 func (*LayoutRequest) ProtoMessage() {}
 
 func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[108]
+	mi := &file_wire_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9757,7 +9862,7 @@ func (x *LayoutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutRequest.ProtoReflect.Descriptor instead.
 func (*LayoutRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{108}
+	return file_wire_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LayoutRequest) GetCaller() *Caller {
@@ -9821,7 +9926,7 @@ type LayoutIntentRequest struct {
 
 func (x *LayoutIntentRequest) Reset() {
 	*x = LayoutIntentRequest{}
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9833,7 +9938,7 @@ func (x *LayoutIntentRequest) String() string {
 func (*LayoutIntentRequest) ProtoMessage() {}
 
 func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[109]
+	mi := &file_wire_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9846,7 +9951,7 @@ func (x *LayoutIntentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutIntentRequest.ProtoReflect.Descriptor instead.
 func (*LayoutIntentRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{109}
+	return file_wire_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *LayoutIntentRequest) GetCaller() *Caller {
@@ -9924,7 +10029,7 @@ type LayoutEditRequest struct {
 
 func (x *LayoutEditRequest) Reset() {
 	*x = LayoutEditRequest{}
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9936,7 +10041,7 @@ func (x *LayoutEditRequest) String() string {
 func (*LayoutEditRequest) ProtoMessage() {}
 
 func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[110]
+	mi := &file_wire_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9949,7 +10054,7 @@ func (x *LayoutEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LayoutEditRequest.ProtoReflect.Descriptor instead.
 func (*LayoutEditRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{110}
+	return file_wire_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *LayoutEditRequest) GetCaller() *Caller {
@@ -10050,7 +10155,7 @@ type SwapLayoutsRequest struct {
 
 func (x *SwapLayoutsRequest) Reset() {
 	*x = SwapLayoutsRequest{}
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10062,7 +10167,7 @@ func (x *SwapLayoutsRequest) String() string {
 func (*SwapLayoutsRequest) ProtoMessage() {}
 
 func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[111]
+	mi := &file_wire_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10075,7 +10180,7 @@ func (x *SwapLayoutsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapLayoutsRequest.ProtoReflect.Descriptor instead.
 func (*SwapLayoutsRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{111}
+	return file_wire_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SwapLayoutsRequest) GetCaller() *Caller {
@@ -10150,7 +10255,7 @@ type ParentsReply struct {
 
 func (x *ParentsReply) Reset() {
 	*x = ParentsReply{}
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10162,7 +10267,7 @@ func (x *ParentsReply) String() string {
 func (*ParentsReply) ProtoMessage() {}
 
 func (x *ParentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[112]
+	mi := &file_wire_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10175,7 +10280,7 @@ func (x *ParentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply.ProtoReflect.Descriptor instead.
 func (*ParentsReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{112}
+	return file_wire_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ParentsReply) GetLinks() []*ParentsReply_Link {
@@ -10200,7 +10305,7 @@ type PermitRequest struct {
 
 func (x *PermitRequest) Reset() {
 	*x = PermitRequest{}
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10212,7 +10317,7 @@ func (x *PermitRequest) String() string {
 func (*PermitRequest) ProtoMessage() {}
 
 func (x *PermitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[113]
+	mi := &file_wire_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10225,7 +10330,7 @@ func (x *PermitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitRequest.ProtoReflect.Descriptor instead.
 func (*PermitRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{113}
+	return file_wire_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PermitRequest) GetSeq() uint64 {
@@ -10272,7 +10377,7 @@ type PermitReply struct {
 
 func (x *PermitReply) Reset() {
 	*x = PermitReply{}
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10284,7 +10389,7 @@ func (x *PermitReply) String() string {
 func (*PermitReply) ProtoMessage() {}
 
 func (x *PermitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[114]
+	mi := &file_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10297,7 +10402,7 @@ func (x *PermitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermitReply.ProtoReflect.Descriptor instead.
 func (*PermitReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{114}
+	return file_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PermitReply) GetCapabilities() []byte {
@@ -10323,7 +10428,7 @@ type FailCopyRequest struct {
 
 func (x *FailCopyRequest) Reset() {
 	*x = FailCopyRequest{}
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10335,7 +10440,7 @@ func (x *FailCopyRequest) String() string {
 func (*FailCopyRequest) ProtoMessage() {}
 
 func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[115]
+	mi := &file_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10348,7 +10453,7 @@ func (x *FailCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyRequest.ProtoReflect.Descriptor instead.
 func (*FailCopyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{115}
+	return file_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *FailCopyRequest) GetSeq() uint64 {
@@ -10403,7 +10508,7 @@ type FailCopyReply struct {
 
 func (x *FailCopyReply) Reset() {
 	*x = FailCopyReply{}
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10415,7 +10520,7 @@ func (x *FailCopyReply) String() string {
 func (*FailCopyReply) ProtoMessage() {}
 
 func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[116]
+	mi := &file_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10428,7 +10533,7 @@ func (x *FailCopyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailCopyReply.ProtoReflect.Descriptor instead.
 func (*FailCopyReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{116}
+	return file_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *FailCopyReply) GetLayout() []byte {
@@ -10457,7 +10562,7 @@ type MirrorRequest struct {
 
 func (x *MirrorRequest) Reset() {
 	*x = MirrorRequest{}
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10469,7 +10574,7 @@ func (x *MirrorRequest) String() string {
 func (*MirrorRequest) ProtoMessage() {}
 
 func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[117]
+	mi := &file_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10482,7 +10587,7 @@ func (x *MirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorRequest.ProtoReflect.Descriptor instead.
 func (*MirrorRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{117}
+	return file_wire_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *MirrorRequest) GetCaller() *Caller {
@@ -10566,7 +10671,7 @@ type MirrorReply struct {
 
 func (x *MirrorReply) Reset() {
 	*x = MirrorReply{}
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10578,7 +10683,7 @@ func (x *MirrorReply) String() string {
 func (*MirrorReply) ProtoMessage() {}
 
 func (x *MirrorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[118]
+	mi := &file_wire_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10591,7 +10696,7 @@ func (x *MirrorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorReply.ProtoReflect.Descriptor instead.
 func (*MirrorReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{118}
+	return file_wire_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *MirrorReply) GetCursor() []byte {
@@ -10651,7 +10756,7 @@ type MirrorDifference struct {
 
 func (x *MirrorDifference) Reset() {
 	*x = MirrorDifference{}
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10663,7 +10768,7 @@ func (x *MirrorDifference) String() string {
 func (*MirrorDifference) ProtoMessage() {}
 
 func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[119]
+	mi := &file_wire_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10676,7 +10781,7 @@ func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorDifference.ProtoReflect.Descriptor instead.
 func (*MirrorDifference) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{119}
+	return file_wire_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *MirrorDifference) GetMirror() uint32 {
@@ -10742,7 +10847,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10754,7 +10859,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[120]
+	mi := &file_wire_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10767,7 +10872,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{120}
+	return file_wire_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Object) GetGroup() uint32 {
@@ -10840,7 +10945,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10852,7 +10957,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[121]
+	mi := &file_wire_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10865,7 +10970,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{121}
+	return file_wire_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ReadRequest) GetObject() *Object {
@@ -10907,7 +11012,7 @@ type ReadReply struct {
 
 func (x *ReadReply) Reset() {
 	*x = ReadReply{}
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10919,7 +11024,7 @@ func (x *ReadReply) String() string {
 func (*ReadReply) ProtoMessage() {}
 
 func (x *ReadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[122]
+	mi := &file_wire_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10932,7 +11037,7 @@ func (x *ReadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadReply.ProtoReflect.Descriptor instead.
 func (*ReadReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{122}
+	return file_wire_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ReadReply) GetSize() uint64 {
@@ -10979,7 +11084,7 @@ type WriteRequest struct {
 
 func (x *WriteRequest) Reset() {
 	*x = WriteRequest{}
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10991,7 +11096,7 @@ func (x *WriteRequest) String() string {
 func (*WriteRequest) ProtoMessage() {}
 
 func (x *WriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[123]
+	mi := &file_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11004,7 +11109,7 @@ func (x *WriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRequest.ProtoReflect.Descriptor instead.
 func (*WriteRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{123}
+	return file_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *WriteRequest) GetObject() *Object {
@@ -11154,7 +11259,7 @@ type ObjectReply struct {
 
 func (x *ObjectReply) Reset() {
 	*x = ObjectReply{}
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11166,7 +11271,7 @@ func (x *ObjectReply) String() string {
 func (*ObjectReply) ProtoMessage() {}
 
 func (x *ObjectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[124]
+	mi := &file_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11179,7 +11284,7 @@ func (x *ObjectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectReply.ProtoReflect.Descriptor instead.
 func (*ObjectReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{124}
+	return file_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ObjectReply) GetSize() uint64 {
@@ -11285,7 +11390,7 @@ type PunchRequest struct {
 
 func (x *PunchRequest) Reset() {
 	*x = PunchRequest{}
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11297,7 +11402,7 @@ func (x *PunchRequest) String() string {
 func (*PunchRequest) ProtoMessage() {}
 
 func (x *PunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[125]
+	mi := &file_wire_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11310,7 +11415,7 @@ func (x *PunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PunchRequest.ProtoReflect.Descriptor instead.
 func (*PunchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{125}
+	return file_wire_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *PunchRequest) GetObject() *Object {
@@ -11390,7 +11495,7 @@ type FallocateRequest struct {
 
 func (x *FallocateRequest) Reset() {
 	*x = FallocateRequest{}
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11402,7 +11507,7 @@ func (x *FallocateRequest) String() string {
 func (*FallocateRequest) ProtoMessage() {}
 
 func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[126]
+	mi := &file_wire_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11415,7 +11520,7 @@ func (x *FallocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FallocateRequest.ProtoReflect.Descriptor instead.
 func (*FallocateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{126}
+	return file_wire_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *FallocateRequest) GetObject() *Object {
@@ -11524,7 +11629,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11536,7 +11641,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[127]
+	mi := &file_wire_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11549,7 +11654,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{127}
+	return file_wire_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *SeekRequest) GetObject() *Object {
@@ -11591,7 +11696,7 @@ type GlimpseRequest struct {
 
 func (x *GlimpseRequest) Reset() {
 	*x = GlimpseRequest{}
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11603,7 +11708,7 @@ func (x *GlimpseRequest) String() string {
 func (*GlimpseRequest) ProtoMessage() {}
 
 func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[128]
+	mi := &file_wire_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11616,7 +11721,7 @@ func (x *GlimpseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GlimpseRequest.ProtoReflect.Descriptor instead.
 func (*GlimpseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{128}
+	return file_wire_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *GlimpseRequest) GetObject() *Object {
@@ -11648,7 +11753,7 @@ type AdviseRequest struct {
 
 func (x *AdviseRequest) Reset() {
 	*x = AdviseRequest{}
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11660,7 +11765,7 @@ func (x *AdviseRequest) String() string {
 func (*AdviseRequest) ProtoMessage() {}
 
 func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[129]
+	mi := &file_wire_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11673,7 +11778,7 @@ func (x *AdviseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseRequest.ProtoReflect.Descriptor instead.
 func (*AdviseRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{129}
+	return file_wire_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *AdviseRequest) GetObject() *Object {
@@ -11714,7 +11819,7 @@ type ObjectSyncRequest struct {
 
 func (x *ObjectSyncRequest) Reset() {
 	*x = ObjectSyncRequest{}
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11726,7 +11831,7 @@ func (x *ObjectSyncRequest) String() string {
 func (*ObjectSyncRequest) ProtoMessage() {}
 
 func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[130]
+	mi := &file_wire_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11739,7 +11844,7 @@ func (x *ObjectSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSyncRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSyncRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{130}
+	return file_wire_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ObjectSyncRequest) GetObject() *Object {
@@ -11774,7 +11879,7 @@ type ObjectSetattrRequest struct {
 
 func (x *ObjectSetattrRequest) Reset() {
 	*x = ObjectSetattrRequest{}
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11786,7 +11891,7 @@ func (x *ObjectSetattrRequest) String() string {
 func (*ObjectSetattrRequest) ProtoMessage() {}
 
 func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[131]
+	mi := &file_wire_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11799,7 +11904,7 @@ func (x *ObjectSetattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectSetattrRequest.ProtoReflect.Descriptor instead.
 func (*ObjectSetattrRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{131}
+	return file_wire_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ObjectSetattrRequest) GetObject() *Object {
@@ -11871,7 +11976,7 @@ type PrecreateRequest struct {
 
 func (x *PrecreateRequest) Reset() {
 	*x = PrecreateRequest{}
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11883,7 +11988,7 @@ func (x *PrecreateRequest) String() string {
 func (*PrecreateRequest) ProtoMessage() {}
 
 func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[132]
+	mi := &file_wire_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11896,7 +12001,7 @@ func (x *PrecreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateRequest.ProtoReflect.Descriptor instead.
 func (*PrecreateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{132}
+	return file_wire_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *PrecreateRequest) GetGroup() uint32 {
@@ -11960,7 +12065,7 @@ type PrecreateReply struct {
 
 func (x *PrecreateReply) Reset() {
 	*x = PrecreateReply{}
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11972,7 +12077,7 @@ func (x *PrecreateReply) String() string {
 func (*PrecreateReply) ProtoMessage() {}
 
 func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[133]
+	mi := &file_wire_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11985,7 +12090,7 @@ func (x *PrecreateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrecreateReply.ProtoReflect.Descriptor instead.
 func (*PrecreateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{133}
+	return file_wire_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *PrecreateReply) GetLast() uint64 {
@@ -12022,7 +12127,7 @@ type ListedObject struct {
 
 func (x *ListedObject) Reset() {
 	*x = ListedObject{}
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12034,7 +12139,7 @@ func (x *ListedObject) String() string {
 func (*ListedObject) ProtoMessage() {}
 
 func (x *ListedObject) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[134]
+	mi := &file_wire_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12047,7 +12152,7 @@ func (x *ListedObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedObject.ProtoReflect.Descriptor instead.
 func (*ListedObject) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{134}
+	return file_wire_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ListedObject) GetObject() *Object {
@@ -12103,7 +12208,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12115,7 +12220,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[135]
+	mi := &file_wire_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12128,7 +12233,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{135}
+	return file_wire_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Placement) GetComplete() bool {
@@ -12219,7 +12324,7 @@ type DestroyRequest struct {
 
 func (x *DestroyRequest) Reset() {
 	*x = DestroyRequest{}
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12231,7 +12336,7 @@ func (x *DestroyRequest) String() string {
 func (*DestroyRequest) ProtoMessage() {}
 
 func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[136]
+	mi := &file_wire_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12244,7 +12349,7 @@ func (x *DestroyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyRequest.ProtoReflect.Descriptor instead.
 func (*DestroyRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{136}
+	return file_wire_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *DestroyRequest) GetGroup() uint32 {
@@ -12292,7 +12397,7 @@ type HealRequest struct {
 
 func (x *HealRequest) Reset() {
 	*x = HealRequest{}
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12304,7 +12409,7 @@ func (x *HealRequest) String() string {
 func (*HealRequest) ProtoMessage() {}
 
 func (x *HealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[137]
+	mi := &file_wire_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12317,7 +12422,7 @@ func (x *HealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealRequest.ProtoReflect.Descriptor instead.
 func (*HealRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{137}
+	return file_wire_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *HealRequest) GetVerb() HealRequest_Verb {
@@ -12456,7 +12561,7 @@ type HealReply struct {
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12468,7 +12573,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[138]
+	mi := &file_wire_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12481,7 +12586,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{138}
+	return file_wire_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -12643,7 +12748,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12655,7 +12760,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12668,7 +12773,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{139}
+	return file_wire_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -12706,13 +12811,14 @@ type TrashRequest struct {
 	UntilNs       int64                  `protobuf:"varint,9,opt,name=until_ns,json=untilNs,proto3" json:"until_ns,omitempty"`
 	Cursor        []byte                 `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Tops          bool                   `protobuf:"varint,11,opt,name=tops,proto3" json:"tops,omitempty"`
+	Removal       uint64                 `protobuf:"fixed64,12,opt,name=removal,proto3" json:"removal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12724,7 +12830,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12737,7 +12843,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{140}
+	return file_wire_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -12817,6 +12923,13 @@ func (x *TrashRequest) GetTops() bool {
 	return false
 }
 
+func (x *TrashRequest) GetRemoval() uint64 {
+	if x != nil {
+		return x.Removal
+	}
+	return 0
+}
+
 type TrashReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// result is a virtual.TrashResult as JSON, which the client hands to lfs unread.
@@ -12827,7 +12940,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12839,7 +12952,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12852,7 +12965,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{141}
+	return file_wire_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -12872,7 +12985,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12884,7 +12997,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12897,7 +13010,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{142}
+	return file_wire_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -12925,7 +13038,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12937,7 +13050,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12950,7 +13063,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{143}
+	return file_wire_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -13006,7 +13119,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13018,7 +13131,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13031,7 +13144,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{144}
+	return file_wire_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -13073,7 +13186,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13085,7 +13198,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13098,7 +13211,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{145}
+	return file_wire_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -13148,7 +13261,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13160,7 +13273,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13173,7 +13286,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{146}
+	return file_wire_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -13232,7 +13345,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13244,7 +13357,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13257,7 +13370,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{147}
+	return file_wire_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -13397,7 +13510,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13409,7 +13522,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13422,7 +13535,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148}
+	return file_wire_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -13451,7 +13564,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13463,7 +13576,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13476,7 +13589,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149}
+	return file_wire_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -13503,7 +13616,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13515,7 +13628,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13528,7 +13641,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150}
+	return file_wire_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -13549,7 +13662,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13561,7 +13674,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13574,7 +13687,7 @@ func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentsReply_Link.ProtoReflect.Descriptor instead.
 func (*ParentsReply_Link) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{112, 0}
+	return file_wire_proto_rawDescGZIP(), []int{113, 0}
 }
 
 func (x *ParentsReply_Link) GetSeq() uint64 {
@@ -13803,7 +13916,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x04left\x18\x02 \x03(\fR\x04left\"3\n" +
 	"\rStatfsRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
-	"\x03oid\x18\x02 \x01(\rR\x03oid\"\xcd\x03\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\"\xee\x03\n" +
 	"\vStatfsReply\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +
@@ -13821,7 +13934,9 @@ const file_wire_proto_rawDesc = "" +
 	"\x13project_inodes_used\x18\n" +
 	" \x01(\x04R\x11projectInodesUsed\x12\x1a\n" +
 	"\bdegraded\x18\v \x01(\bR\bdegraded\x12%\n" +
-	"\x0ereusable_bytes\x18\f \x01(\x04R\rreusableBytes\x12\x12\n" +
+	"\x0ereusable_bytes\x18\f \x01(\x04R\rreusableBytes\x12\x1f\n" +
+	"\vtrash_bytes\x18\r \x01(\x04R\n" +
+	"trashBytes\x12\x12\n" +
 	"\x04news\x18\x14 \x01(\x06R\x04news\"&\n" +
 	"\x0eDamagedRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\fR\x05after\"R\n" +
@@ -14299,7 +14414,7 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"parent_oid\x18\x05 \x01(\rR\tparentOid\x12\x12\n" +
 	"\x04name\x18\x06 \x01(\fR\x04name\x12\x18\n" +
-	"\acancels\x18( \x03(\x06R\acancels\"\xd4\x01\n" +
+	"\acancels\x18( \x03(\x06R\acancels\"\xad\x02\n" +
 	"\rUnlinkRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x1d\n" +
 	"\n" +
@@ -14308,13 +14423,20 @@ const file_wire_proto_rawDesc = "" +
 	"parent_oid\x18\x03 \x01(\rR\tparentOid\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\fR\x04name\x12\x14\n" +
 	"\x05rmdir\x18\x05 \x01(\bR\x05rmdir\x12\x14\n" +
-	"\x05close\x18\x06 \x01(\x04R\x05close\x12\x18\n" +
-	"\acancels\x18( \x03(\x06R\acancels\"\x91\x01\n" +
+	"\x05close\x18\x06 \x01(\x04R\x05close\x12.\n" +
+	"\aremover\x18\a \x01(\v2\x14.strake.wire.RemoverR\aremover\x12'\n" +
+	"\x0fremover_omitted\x18\b \x01(\bR\x0eremoverOmitted\x12\x18\n" +
+	"\acancels\x18( \x03(\x06R\acancels\"m\n" +
+	"\aRemover\x12\x18\n" +
+	"\aremoval\x18\x01 \x01(\x06R\aremoval\x12\x10\n" +
+	"\x03pid\x18\x02 \x01(\rR\x03pid\x12\x18\n" +
+	"\aprogram\x18\x03 \x01(\fR\aprogram\x12\x1c\n" +
+	"\ttemporary\x18\x04 \x01(\bR\ttemporary\"\x91\x01\n" +
 	"\vUnlinkReply\x12%\n" +
 	"\x04attr\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x04attr\x12)\n" +
 	"\x06parent\x18\x02 \x01(\v2\x11.strake.wire.AttrR\x06parent\x12\x14\n" +
 	"\x05trash\x18\x03 \x01(\bR\x05trash\x12\x1a\n" +
-	"\brecovery\x18\x0f \x01(\fR\brecovery\"\xe2\x02\n" +
+	"\brecovery\x18\x0f \x01(\fR\brecovery\"\x92\x03\n" +
 	"\rRenameRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x19\n" +
 	"\bfrom_seq\x18\x02 \x01(\x06R\afromSeq\x12\x19\n" +
@@ -14327,7 +14449,8 @@ const file_wire_proto_rawDesc = "" +
 	"\fwhiteout_seq\x18\t \x01(\x06R\vwhiteoutSeq\x12!\n" +
 	"\fwhiteout_oid\x18\n" +
 	" \x01(\rR\vwhiteoutOid\x12\x14\n" +
-	"\x05close\x18\v \x01(\x04R\x05close\x12\x18\n" +
+	"\x05close\x18\v \x01(\x04R\x05close\x12.\n" +
+	"\aremover\x18\f \x01(\v2\x14.strake.wire.RemoverR\aremover\x12\x18\n" +
 	"\acancels\x18( \x03(\x06R\acancels\"\xf7\x01\n" +
 	"\vRenameReply\x12'\n" +
 	"\x05moved\x18\x01 \x01(\v2\x11.strake.wire.AttrR\x05moved\x12)\n" +
@@ -14785,7 +14908,7 @@ const file_wire_proto_rawDesc = "" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +
-	"\x05fence\x18\x03 \x01(\rR\x05fence\"\x98\x02\n" +
+	"\x05fence\x18\x03 \x01(\rR\x05fence\"\xb2\x02\n" +
 	"\fTrashRequest\x12+\n" +
 	"\x06caller\x18\x01 \x01(\v2\x13.strake.wire.CallerR\x06caller\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x06R\x03seq\x12\x10\n" +
@@ -14799,7 +14922,8 @@ const file_wire_proto_rawDesc = "" +
 	"\buntil_ns\x18\t \x01(\x03R\auntilNs\x12\x16\n" +
 	"\x06cursor\x18\n" +
 	" \x01(\fR\x06cursor\x12\x12\n" +
-	"\x04tops\x18\v \x01(\bR\x04tops\"$\n" +
+	"\x04tops\x18\v \x01(\bR\x04tops\x12\x18\n" +
+	"\aremoval\x18\f \x01(\x06R\aremoval\"$\n" +
 	"\n" +
 	"TrashReply\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\"1\n" +
@@ -14873,7 +14997,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 153)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),    // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),      // 1: strake.wire.MirrorRequest.Verb
@@ -14961,75 +15085,76 @@ var file_wire_proto_goTypes = []any{
 	(*CreateRequest)(nil),        // 83: strake.wire.CreateRequest
 	(*LinkRequest)(nil),          // 84: strake.wire.LinkRequest
 	(*UnlinkRequest)(nil),        // 85: strake.wire.UnlinkRequest
-	(*UnlinkReply)(nil),          // 86: strake.wire.UnlinkReply
-	(*RenameRequest)(nil),        // 87: strake.wire.RenameRequest
-	(*RenameReply)(nil),          // 88: strake.wire.RenameReply
-	(*SetattrRequest)(nil),       // 89: strake.wire.SetattrRequest
-	(*ReaddirRequest)(nil),       // 90: strake.wire.ReaddirRequest
-	(*ReaddirReply)(nil),         // 91: strake.wire.ReaddirReply
-	(*Dirent)(nil),               // 92: strake.wire.Dirent
-	(*XattrRequest)(nil),         // 93: strake.wire.XattrRequest
-	(*XattrReply)(nil),           // 94: strake.wire.XattrReply
-	(*ReadDataRequest)(nil),      // 95: strake.wire.ReadDataRequest
-	(*ReadDataReply)(nil),        // 96: strake.wire.ReadDataReply
-	(*DataExtent)(nil),           // 97: strake.wire.DataExtent
-	(*SizeReport)(nil),           // 98: strake.wire.SizeReport
-	(*CloseRequest)(nil),         // 99: strake.wire.CloseRequest
-	(*ReportSizesRequest)(nil),   // 100: strake.wire.ReportSizesRequest
-	(*ReportReply)(nil),          // 101: strake.wire.ReportReply
-	(*ReopenRequest)(nil),        // 102: strake.wire.ReopenRequest
-	(*Reopen)(nil),               // 103: strake.wire.Reopen
-	(*ChangelogRequest)(nil),     // 104: strake.wire.ChangelogRequest
-	(*ChangelogReply)(nil),       // 105: strake.wire.ChangelogReply
-	(*ReopenReply)(nil),          // 106: strake.wire.ReopenReply
-	(*SyncRequest)(nil),          // 107: strake.wire.SyncRequest
-	(*SeqReply)(nil),             // 108: strake.wire.SeqReply
-	(*PathRequest)(nil),          // 109: strake.wire.PathRequest
-	(*PathReply)(nil),            // 110: strake.wire.PathReply
-	(*LayoutRequest)(nil),        // 111: strake.wire.LayoutRequest
-	(*LayoutIntentRequest)(nil),  // 112: strake.wire.LayoutIntentRequest
-	(*LayoutEditRequest)(nil),    // 113: strake.wire.LayoutEditRequest
-	(*SwapLayoutsRequest)(nil),   // 114: strake.wire.SwapLayoutsRequest
-	(*ParentsReply)(nil),         // 115: strake.wire.ParentsReply
-	(*PermitRequest)(nil),        // 116: strake.wire.PermitRequest
-	(*PermitReply)(nil),          // 117: strake.wire.PermitReply
-	(*FailCopyRequest)(nil),      // 118: strake.wire.FailCopyRequest
-	(*FailCopyReply)(nil),        // 119: strake.wire.FailCopyReply
-	(*MirrorRequest)(nil),        // 120: strake.wire.MirrorRequest
-	(*MirrorReply)(nil),          // 121: strake.wire.MirrorReply
-	(*MirrorDifference)(nil),     // 122: strake.wire.MirrorDifference
-	(*Object)(nil),               // 123: strake.wire.Object
-	(*ReadRequest)(nil),          // 124: strake.wire.ReadRequest
-	(*ReadReply)(nil),            // 125: strake.wire.ReadReply
-	(*WriteRequest)(nil),         // 126: strake.wire.WriteRequest
-	(*ObjectReply)(nil),          // 127: strake.wire.ObjectReply
-	(*PunchRequest)(nil),         // 128: strake.wire.PunchRequest
-	(*FallocateRequest)(nil),     // 129: strake.wire.FallocateRequest
-	(*SeekRequest)(nil),          // 130: strake.wire.SeekRequest
-	(*GlimpseRequest)(nil),       // 131: strake.wire.GlimpseRequest
-	(*AdviseRequest)(nil),        // 132: strake.wire.AdviseRequest
-	(*ObjectSyncRequest)(nil),    // 133: strake.wire.ObjectSyncRequest
-	(*ObjectSetattrRequest)(nil), // 134: strake.wire.ObjectSetattrRequest
-	(*PrecreateRequest)(nil),     // 135: strake.wire.PrecreateRequest
-	(*PrecreateReply)(nil),       // 136: strake.wire.PrecreateReply
-	(*ListedObject)(nil),         // 137: strake.wire.ListedObject
-	(*Placement)(nil),            // 138: strake.wire.Placement
-	(*DestroyRequest)(nil),       // 139: strake.wire.DestroyRequest
-	(*HealRequest)(nil),          // 140: strake.wire.HealRequest
-	(*HealReply)(nil),            // 141: strake.wire.HealReply
-	(*FenceRefusal)(nil),         // 142: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),         // 143: strake.wire.TrashRequest
-	(*TrashReply)(nil),           // 144: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),       // 145: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),      // 146: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),           // 147: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),        // 148: strake.wire.DelegateReply
-	(*BatchRequest)(nil),         // 149: strake.wire.BatchRequest
-	(*Change)(nil),               // 150: strake.wire.Change
-	(*BatchReply)(nil),           // 151: strake.wire.BatchReply
-	(*RecallRequest)(nil),        // 152: strake.wire.RecallRequest
-	(*RecallReply)(nil),          // 153: strake.wire.RecallReply
-	(*ParentsReply_Link)(nil),    // 154: strake.wire.ParentsReply.Link
+	(*Remover)(nil),              // 86: strake.wire.Remover
+	(*UnlinkReply)(nil),          // 87: strake.wire.UnlinkReply
+	(*RenameRequest)(nil),        // 88: strake.wire.RenameRequest
+	(*RenameReply)(nil),          // 89: strake.wire.RenameReply
+	(*SetattrRequest)(nil),       // 90: strake.wire.SetattrRequest
+	(*ReaddirRequest)(nil),       // 91: strake.wire.ReaddirRequest
+	(*ReaddirReply)(nil),         // 92: strake.wire.ReaddirReply
+	(*Dirent)(nil),               // 93: strake.wire.Dirent
+	(*XattrRequest)(nil),         // 94: strake.wire.XattrRequest
+	(*XattrReply)(nil),           // 95: strake.wire.XattrReply
+	(*ReadDataRequest)(nil),      // 96: strake.wire.ReadDataRequest
+	(*ReadDataReply)(nil),        // 97: strake.wire.ReadDataReply
+	(*DataExtent)(nil),           // 98: strake.wire.DataExtent
+	(*SizeReport)(nil),           // 99: strake.wire.SizeReport
+	(*CloseRequest)(nil),         // 100: strake.wire.CloseRequest
+	(*ReportSizesRequest)(nil),   // 101: strake.wire.ReportSizesRequest
+	(*ReportReply)(nil),          // 102: strake.wire.ReportReply
+	(*ReopenRequest)(nil),        // 103: strake.wire.ReopenRequest
+	(*Reopen)(nil),               // 104: strake.wire.Reopen
+	(*ChangelogRequest)(nil),     // 105: strake.wire.ChangelogRequest
+	(*ChangelogReply)(nil),       // 106: strake.wire.ChangelogReply
+	(*ReopenReply)(nil),          // 107: strake.wire.ReopenReply
+	(*SyncRequest)(nil),          // 108: strake.wire.SyncRequest
+	(*SeqReply)(nil),             // 109: strake.wire.SeqReply
+	(*PathRequest)(nil),          // 110: strake.wire.PathRequest
+	(*PathReply)(nil),            // 111: strake.wire.PathReply
+	(*LayoutRequest)(nil),        // 112: strake.wire.LayoutRequest
+	(*LayoutIntentRequest)(nil),  // 113: strake.wire.LayoutIntentRequest
+	(*LayoutEditRequest)(nil),    // 114: strake.wire.LayoutEditRequest
+	(*SwapLayoutsRequest)(nil),   // 115: strake.wire.SwapLayoutsRequest
+	(*ParentsReply)(nil),         // 116: strake.wire.ParentsReply
+	(*PermitRequest)(nil),        // 117: strake.wire.PermitRequest
+	(*PermitReply)(nil),          // 118: strake.wire.PermitReply
+	(*FailCopyRequest)(nil),      // 119: strake.wire.FailCopyRequest
+	(*FailCopyReply)(nil),        // 120: strake.wire.FailCopyReply
+	(*MirrorRequest)(nil),        // 121: strake.wire.MirrorRequest
+	(*MirrorReply)(nil),          // 122: strake.wire.MirrorReply
+	(*MirrorDifference)(nil),     // 123: strake.wire.MirrorDifference
+	(*Object)(nil),               // 124: strake.wire.Object
+	(*ReadRequest)(nil),          // 125: strake.wire.ReadRequest
+	(*ReadReply)(nil),            // 126: strake.wire.ReadReply
+	(*WriteRequest)(nil),         // 127: strake.wire.WriteRequest
+	(*ObjectReply)(nil),          // 128: strake.wire.ObjectReply
+	(*PunchRequest)(nil),         // 129: strake.wire.PunchRequest
+	(*FallocateRequest)(nil),     // 130: strake.wire.FallocateRequest
+	(*SeekRequest)(nil),          // 131: strake.wire.SeekRequest
+	(*GlimpseRequest)(nil),       // 132: strake.wire.GlimpseRequest
+	(*AdviseRequest)(nil),        // 133: strake.wire.AdviseRequest
+	(*ObjectSyncRequest)(nil),    // 134: strake.wire.ObjectSyncRequest
+	(*ObjectSetattrRequest)(nil), // 135: strake.wire.ObjectSetattrRequest
+	(*PrecreateRequest)(nil),     // 136: strake.wire.PrecreateRequest
+	(*PrecreateReply)(nil),       // 137: strake.wire.PrecreateReply
+	(*ListedObject)(nil),         // 138: strake.wire.ListedObject
+	(*Placement)(nil),            // 139: strake.wire.Placement
+	(*DestroyRequest)(nil),       // 140: strake.wire.DestroyRequest
+	(*HealRequest)(nil),          // 141: strake.wire.HealRequest
+	(*HealReply)(nil),            // 142: strake.wire.HealReply
+	(*FenceRefusal)(nil),         // 143: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),         // 144: strake.wire.TrashRequest
+	(*TrashReply)(nil),           // 145: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),       // 146: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),      // 147: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),           // 148: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),        // 149: strake.wire.DelegateReply
+	(*BatchRequest)(nil),         // 150: strake.wire.BatchRequest
+	(*Change)(nil),               // 151: strake.wire.Change
+	(*BatchReply)(nil),           // 152: strake.wire.BatchReply
+	(*RecallRequest)(nil),        // 153: strake.wire.RecallRequest
+	(*RecallReply)(nil),          // 154: strake.wire.RecallReply
+	(*ParentsReply_Link)(nil),    // 155: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
 	9,   // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
@@ -15040,12 +15165,12 @@ var file_wire_proto_depIdxs = []int32{
 	8,   // 5: strake.wire.ProveRequest.mdt:type_name -> strake.wire.Position
 	8,   // 6: strake.wire.ProveRequest.ost:type_name -> strake.wire.Position
 	11,  // 7: strake.wire.ProveRequest.outdated:type_name -> strake.wire.OutdatedObject
-	123, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
+	124, // 8: strake.wire.OutdatedObject.object:type_name -> strake.wire.Object
 	8,   // 9: strake.wire.ProveReply.ost:type_name -> strake.wire.Position
 	0,   // 10: strake.wire.ConnectReply.verdict:type_name -> strake.wire.ConnectReply.Verdict
 	8,   // 11: strake.wire.ConnectReply.challenge:type_name -> strake.wire.Position
 	17,  // 12: strake.wire.InspectReply.damage:type_name -> strake.wire.DamagedRange
-	123, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
+	124, // 13: strake.wire.Problem.object:type_name -> strake.wire.Object
 	19,  // 14: strake.wire.RepairRequest.problems:type_name -> strake.wire.Problem
 	31,  // 15: strake.wire.CancelRequest.converts:type_name -> strake.wire.ConvertRequest
 	34,  // 16: strake.wire.CancelRequest.closes:type_name -> strake.wire.CachedOpen
@@ -15086,73 +15211,75 @@ var file_wire_proto_depIdxs = []int32{
 	29,  // 51: strake.wire.CreateRequest.want:type_name -> strake.wire.LockWant
 	5,   // 52: strake.wire.LinkRequest.caller:type_name -> strake.wire.Caller
 	5,   // 53: strake.wire.UnlinkRequest.caller:type_name -> strake.wire.Caller
-	6,   // 54: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
-	6,   // 55: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
-	5,   // 56: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
-	6,   // 57: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
-	6,   // 58: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
-	6,   // 59: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
-	6,   // 60: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
-	5,   // 61: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
-	6,   // 62: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
-	29,  // 63: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
-	5,   // 64: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
-	29,  // 65: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
-	29,  // 66: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
-	30,  // 67: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
-	6,   // 68: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
-	30,  // 69: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
-	5,   // 70: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
-	29,  // 71: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
-	6,   // 72: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
-	30,  // 73: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
-	5,   // 74: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
-	76,  // 75: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
-	97,  // 76: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
-	98,  // 77: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
-	98,  // 78: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
-	76,  // 79: strake.wire.ReportReply.data:type_name -> strake.wire.Data
-	103, // 80: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
-	5,   // 81: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
-	5,   // 82: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
-	5,   // 83: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
-	29,  // 84: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
-	5,   // 85: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
-	29,  // 86: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
-	5,   // 87: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
-	29,  // 88: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
-	5,   // 89: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
-	29,  // 90: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	154, // 91: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
-	5,   // 92: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
-	1,   // 93: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
-	122, // 94: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
-	123, // 95: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
-	123, // 96: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
-	123, // 97: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
-	123, // 98: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
-	123, // 99: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
-	123, // 100: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
-	123, // 101: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
-	123, // 102: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
-	123, // 103: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
-	137, // 104: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
-	123, // 105: strake.wire.ListedObject.object:type_name -> strake.wire.Object
-	138, // 106: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
-	2,   // 107: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
-	123, // 108: strake.wire.HealRequest.object:type_name -> strake.wire.Object
-	138, // 109: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	142, // 110: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	5,   // 111: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	147, // 112: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	5,   // 113: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	150, // 114: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	6,   // 115: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	116, // [116:116] is the sub-list for method output_type
-	116, // [116:116] is the sub-list for method input_type
-	116, // [116:116] is the sub-list for extension type_name
-	116, // [116:116] is the sub-list for extension extendee
-	0,   // [0:116] is the sub-list for field type_name
+	86,  // 54: strake.wire.UnlinkRequest.remover:type_name -> strake.wire.Remover
+	6,   // 55: strake.wire.UnlinkReply.attr:type_name -> strake.wire.Attr
+	6,   // 56: strake.wire.UnlinkReply.parent:type_name -> strake.wire.Attr
+	5,   // 57: strake.wire.RenameRequest.caller:type_name -> strake.wire.Caller
+	86,  // 58: strake.wire.RenameRequest.remover:type_name -> strake.wire.Remover
+	6,   // 59: strake.wire.RenameReply.moved:type_name -> strake.wire.Attr
+	6,   // 60: strake.wire.RenameReply.target:type_name -> strake.wire.Attr
+	6,   // 61: strake.wire.RenameReply.from_parent:type_name -> strake.wire.Attr
+	6,   // 62: strake.wire.RenameReply.to_parent:type_name -> strake.wire.Attr
+	5,   // 63: strake.wire.SetattrRequest.caller:type_name -> strake.wire.Caller
+	6,   // 64: strake.wire.SetattrRequest.attr:type_name -> strake.wire.Attr
+	29,  // 65: strake.wire.SetattrRequest.want:type_name -> strake.wire.LockWant
+	5,   // 66: strake.wire.ReaddirRequest.caller:type_name -> strake.wire.Caller
+	29,  // 67: strake.wire.ReaddirRequest.want:type_name -> strake.wire.LockWant
+	29,  // 68: strake.wire.ReaddirRequest.want_folder:type_name -> strake.wire.LockWant
+	30,  // 69: strake.wire.ReaddirReply.locks:type_name -> strake.wire.LockGrant
+	6,   // 70: strake.wire.Dirent.attr:type_name -> strake.wire.Attr
+	30,  // 71: strake.wire.Dirent.lock:type_name -> strake.wire.LockGrant
+	5,   // 72: strake.wire.XattrRequest.caller:type_name -> strake.wire.Caller
+	29,  // 73: strake.wire.XattrRequest.want:type_name -> strake.wire.LockWant
+	6,   // 74: strake.wire.XattrReply.attr:type_name -> strake.wire.Attr
+	30,  // 75: strake.wire.XattrReply.locks:type_name -> strake.wire.LockGrant
+	5,   // 76: strake.wire.ReadDataRequest.caller:type_name -> strake.wire.Caller
+	76,  // 77: strake.wire.ReadDataReply.data:type_name -> strake.wire.Data
+	98,  // 78: strake.wire.SizeReport.data:type_name -> strake.wire.DataExtent
+	99,  // 79: strake.wire.CloseRequest.report:type_name -> strake.wire.SizeReport
+	99,  // 80: strake.wire.ReportSizesRequest.reports:type_name -> strake.wire.SizeReport
+	76,  // 81: strake.wire.ReportReply.data:type_name -> strake.wire.Data
+	104, // 82: strake.wire.ReopenRequest.opens:type_name -> strake.wire.Reopen
+	5,   // 83: strake.wire.ChangelogRequest.caller:type_name -> strake.wire.Caller
+	5,   // 84: strake.wire.PathRequest.caller:type_name -> strake.wire.Caller
+	5,   // 85: strake.wire.LayoutRequest.caller:type_name -> strake.wire.Caller
+	29,  // 86: strake.wire.LayoutRequest.want:type_name -> strake.wire.LockWant
+	5,   // 87: strake.wire.LayoutIntentRequest.caller:type_name -> strake.wire.Caller
+	29,  // 88: strake.wire.LayoutIntentRequest.want:type_name -> strake.wire.LockWant
+	5,   // 89: strake.wire.LayoutEditRequest.caller:type_name -> strake.wire.Caller
+	29,  // 90: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
+	5,   // 91: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
+	29,  // 92: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
+	155, // 93: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	5,   // 94: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
+	1,   // 95: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
+	123, // 96: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
+	124, // 97: strake.wire.ReadRequest.object:type_name -> strake.wire.Object
+	124, // 98: strake.wire.WriteRequest.object:type_name -> strake.wire.Object
+	124, // 99: strake.wire.PunchRequest.object:type_name -> strake.wire.Object
+	124, // 100: strake.wire.FallocateRequest.object:type_name -> strake.wire.Object
+	124, // 101: strake.wire.SeekRequest.object:type_name -> strake.wire.Object
+	124, // 102: strake.wire.GlimpseRequest.object:type_name -> strake.wire.Object
+	124, // 103: strake.wire.AdviseRequest.object:type_name -> strake.wire.Object
+	124, // 104: strake.wire.ObjectSyncRequest.object:type_name -> strake.wire.Object
+	124, // 105: strake.wire.ObjectSetattrRequest.object:type_name -> strake.wire.Object
+	138, // 106: strake.wire.PrecreateReply.listed:type_name -> strake.wire.ListedObject
+	124, // 107: strake.wire.ListedObject.object:type_name -> strake.wire.Object
+	139, // 108: strake.wire.ListedObject.placement:type_name -> strake.wire.Placement
+	2,   // 109: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
+	124, // 110: strake.wire.HealRequest.object:type_name -> strake.wire.Object
+	139, // 111: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
+	143, // 112: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	5,   // 113: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	148, // 114: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	5,   // 115: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	151, // 116: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	6,   // 117: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	118, // [118:118] is the sub-list for method output_type
+	118, // [118:118] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -15166,7 +15293,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   152,
+			NumMessages:   153,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
