@@ -59,6 +59,7 @@ func (n *Node) RestoreTrash(ctx context.Context, q virtual.TrashRequest) (r virt
 	q.Verb, q.TrashSelection = virtual.TrashRestore, plan.Selection
 	err = n.AskLeader(ctx, verbTrash, q, &r)
 	r.Earlier, r.Incomplete = plan.Earlier, r.Incomplete || plan.Incomplete
+	r.Temporary, r.Left = plan.Temporary, plan.Left
 	return r, err
 }
 

@@ -220,11 +220,14 @@ func decodeData(k, v []byte) (Fields, error) {
 
 func decodeTrashed(k, v []byte) (Fields, error) {
 	if m, ok := record.DecodePurgeMark(k, v); ok {
-		return Fields{{"purged_from", m.Dir.String()}, {"uid", m.UID}, {"removed", timeText(attr.Time{Sec: m.RemovedNs / 1e9})}}, nil
+		return Fields{{"purged_from", m.Dir.String()}, {"uid", m.UID}, {"removed", timeText(attr.Time{Sec: m.RemovedNs / 1e9})},
+			{"removal", fmt.Sprintf("%x", m.Removal)}}, nil
 	}
 	e, err := record.DecodeTrashed(k, v)
 	return Fields{{"fid", e.FID.String()}, {"removed", timeText(attr.Time{Sec: e.RemovedNs / 1e9, Nsec: uint32(e.RemovedNs % 1e9)})}, {"parent", e.At.Dir.String()},
-		{"name", string(e.At.Name)}, {"link", e.Link}, {"uid", e.UID}, {"gid", e.GID}, {"project", e.Project}, {"bytes", e.Bytes}}, err
+		{"name", string(e.At.Name)}, {"link", e.Link}, {"uid", e.UID}, {"gid", e.GID}, {"project", e.Project}, {"bytes", e.Bytes},
+		{"ost_bytes", e.OSTBytes}, {"mdt_bytes", e.MDTBytes}, {"removal", fmt.Sprintf("%x", e.By.Removal)},
+		{"pid", e.By.PID}, {"program", e.By.Program}, {"temporary", e.By.Temporary}}, err
 }
 
 func decodeOrphan(k, _ []byte) (Fields, error) {

@@ -139,6 +139,8 @@ type Options struct {
 	Recovered    func()
 	// Noticed is target.Options'.
 	Noticed func() bool
+	// Format returns the highest on-disk format that may be stored, which never falls; nil for the newest.
+	Format func() uint64
 	// Successor is target.Options'.
 	Successor bool
 	// Guard is target.Options'. It has its key.
@@ -478,6 +480,7 @@ func (o *op) statfs() error {
 		TotalBytes: s.Total, FreeBytes: s.Free, AvailBytes: s.Avail, Inodes: s.Inodes, FreeInodes: s.FreeInodes,
 	}
 	o.rep.statfs.ReusableBytes = s.Reusable
+	o.h.trash.creditSpace(&o.rep.statfs)
 	o.c.Reply = &o.rep.statfs
 	m := &o.req.statfs
 	if err := o.decode(m); err != nil || m.Seq == 0 || o.h.o.Limits == nil {
@@ -490,6 +493,7 @@ func (o *op) statfs() error {
 	if err == nil && o.child.ProjID != 0 && o.child.IsDir() && o.child.Flags&attr.FlagProjInh != 0 {
 		o.e.WillWait()
 		o.h.o.Limits.Project(o.ctx(), o.child.ProjID, &o.rep.statfs)
+		o.h.trash.creditProject(o.child.ProjID, &o.rep.statfs)
 	}
 	return err
 }

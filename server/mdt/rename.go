@@ -139,7 +139,10 @@ func (o *op) publishRename(r *mdd.Rename) error {
 	if r.HasTarget && !r.Exchange() {
 		o.h.closeCached(o.xs, r.Other.FID, o.req.rename.Close)
 	}
-	o.txn.ToTrash = o.rep.rename.Trash
+	if o.rep.rename.Trash {
+		o.h.trash.receive(&o.txn.Origin, o.req.rename.Caller, o.req.rename.Remover)
+		o.txn.Remover.Temporary = true
+	}
 	if err := o.txn.Rename(r, r.HasTarget && o.mayBeOpen(r.Other.FID)); err != nil {
 		return err
 	}

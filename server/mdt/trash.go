@@ -34,6 +34,10 @@ type Trash struct {
 	maxAge   atomic.Int64 // a time.Duration
 	purgedNs atomic.Int64 // when something was last purged for room
 	space    TrashSpace
+	// extended says that the format has reached formatRemovers.
+	extended atomic.Bool
+	// open has the FIDs of the files that were in use when they were removed, and may still be.
+	open sync.Map
 
 	notedQuotaNs, notedRoomNs atomic.Int64 // when an early purge was last an event
 	// marksMu is held from reading a record.PurgeMark to publishing its change. It is taken after the locks of inodes.
@@ -99,6 +103,23 @@ func (t *Trash) Totals() TrashTotals {
 	return TrashTotals{Enabled: t.enabled.Load(), MaxAge: time.Duration(t.maxAge.Load()), Entries: sum.Inodes, Bytes: sum.Bytes, Counting: !whole}
 }
 
+// formatRemovers is the on-disk format from which an entry names its remover.
+const formatRemovers = 5
+
+// receive has a transaction put what it removes into the trash. m is nil from an older client.
+func (t *Trash) receive(by *mdd.Origin, caller *wirepb.Caller, m *wirepb.Remover) {
+	if format := t.h.o.Format; !t.extended.Load() && (format == nil || format() >= formatRemovers) {
+		t.extended.Store(true)
+	}
+	by.ToTrash = true
+	by.ExtendedTrash = t.extended.Load()
+	by.Remover = virtual.Remover{PID: caller.GetPid()}
+	if m.GetRemoval() > virtual.UnknownRemoval {
+		program := m.Program[:min(len(m.Program), record.ProgramMax)]
+		by.Remover = virtual.Remover{Removal: m.Removal, PID: m.Pid, Program: string(program), Temporary: m.Temporary}
+	}
+}
+
 // inUse reports whether a client has f open, or has yet to write it back.
 func (t *Trash) inUse(f fid.FID) bool {
 	_, written := t.h.opens.writers(f, nil)
@@ -110,6 +131,7 @@ func (t *Trash) inUse(f fid.FID) bool {
 func (t *Trash) keepWriting(m *wirepb.Attr, n *record.Inode) {
 	if n.InTrash() && n.IsFile() && t.inUse(n.FID) {
 		m.Nlink = 1
+		t.open.Store(n.FID, nil)
 	}
 }
 
@@ -130,7 +152,7 @@ func serveTrash(o *op) error {
 		return err
 	}
 	q := virtual.TrashRequest{Verb: virtual.TrashVerb(m.Verb), Path: m.Path, To: m.To, Cursor: m.Cursor, Tops: m.Tops,
-		TrashSelection: virtual.TrashSelection{RemovedNs: m.RemovedNs, SinceNs: m.SinceNs, UntilNs: m.UntilNs}}
+		TrashSelection: virtual.TrashSelection{RemovedNs: m.RemovedNs, SinceNs: m.SinceNs, UntilNs: m.UntilNs, Removal: m.Removal}}
 	if q.Verb != virtual.TrashList && (o.x.ReadOnly || o.guard.frozen()) {
 		return status.ReadOnly
 	}

@@ -39,7 +39,7 @@ func (c *cluster) later(d time.Duration) {
 func (cl *client) trash(w who, top fid.FID, q virtual.TrashRequest) (r virtual.TrashResult, err error) {
 	var reply wirepb.TrashReply
 	if err = cl.do(wire.OpTrash, &wirepb.TrashRequest{Caller: w.pb(), Seq: uint64(top.Seq), Oid: top.OID, Verb: uint32(q.Verb), Path: q.Path, To: q.To,
-		RemovedNs: q.RemovedNs, SinceNs: q.SinceNs, UntilNs: q.UntilNs, Cursor: q.Cursor}, &reply); err == nil {
+		RemovedNs: q.RemovedNs, SinceNs: q.SinceNs, UntilNs: q.UntilNs, Cursor: q.Cursor, Removal: q.Removal}, &reply); err == nil {
 		err = json.Unmarshal(reply.Result, &r)
 	}
 	return r, err

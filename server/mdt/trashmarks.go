@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
@@ -20,6 +21,9 @@ import (
 
 // reclaimEventGap keeps a file system that stays full from pushing all other events out of the journal.
 const reclaimEventGap = time.Hour
+
+// seriesGap is how long before a removal a purged entry, whose own removal is unknown, may still have been part of it.
+const seriesGap = time.Minute
 
 // noteReclaim makes an event of a purge before the age. Purges for quota do not hide those for a full disk.
 func (t *Trash) noteReclaim(s *Shortage) {
@@ -39,14 +43,20 @@ func (t *Trash) noteReclaim(s *Shortage) {
 	t.h.registry.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: "the trash", Title: "had entries purged early", Cause: cause})
 }
 
-// incomplete reports whether something of the caller's was purged that a restore of tree, back to sinceNs, would have taken.
-func (v *trashView) incomplete(ctx context.Context, tree *trashTree, sinceNs int64) (bool, error) {
+// incomplete reports whether something of the caller's was purged that a restore of s from tree would have taken.
+func (v *trashView) incomplete(ctx context.Context, tree *trashTree, s virtual.TrashSelection) (bool, error) {
 	members := map[fid.FID]bool{}
+	sinceNs := s.UntilNs
 	for _, it := range tree.members() {
 		members[it.FID] = true
+		sinceNs = min(sinceNs, max(it.RemovedNs, s.SinceNs))
 	}
 	concerns := func(m record.PurgeMark) bool {
-		if !v.owns(m.UID) || sinceNs-m.RemovedNs >= int64(seriesGap) {
+		taken := sinceNs-m.RemovedNs < int64(seriesGap)
+		if m.Removal != 0 && s.Removal != 0 {
+			taken = m.Removal == s.Removal || m.RemovedNs >= sinceNs
+		}
+		if !v.owns(m.UID) || !taken {
 			return false
 		}
 		if members[m.Dir] || tree.root != nil {

@@ -277,6 +277,7 @@ func (t *Trash) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		t.forgetClosed()
 		if !t.holds(quota.ID{}) {
 			continue
 		}

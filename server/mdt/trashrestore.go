@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -18,10 +17,6 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
-
-// seriesGap is the pause that separates one series of removals from the one before. A tree comes back as it was before the last series, without the
-// lock files and journals that were removed from it earlier. An rm that waits for a failover pauses for less.
-const seriesGap = time.Minute
 
 // trashTree is the entries at or below one path.
 type trashTree struct {
@@ -75,37 +70,6 @@ func (v *trashView) collect(ctx context.Context, q *virtual.TrashRequest) (*tras
 	return t, err
 }
 
-// plan decides what a restore takes: the path's own entry with its contents, or what was removed since from the directory that has the path now.
-func (v *trashView) plan(ctx context.Context, q *virtual.TrashRequest, r *virtual.TrashResult) error {
-	t, err := v.collect(ctx, q)
-	if err != nil {
-		return err
-	}
-	if q.RemovedNs != 0 || len(q.To) > 0 {
-		t.loose = nil
-	} else if t.root != nil && len(t.loose) > 0 && t.loose[0].RemovedNs > t.root.RemovedNs {
-		t.root = nil
-	}
-	list := t.members()
-	if len(list) == 0 {
-		return status.Errorf(status.NotExist, "the trash has nothing of yours under this name: see lfs trash list")
-	}
-	slices.SortFunc(list, func(a, b *trashItem) int { return cmp.Compare(b.RemovedNs, a.RemovedNs) })
-	s := &r.Selection
-	if s.SinceNs, s.UntilNs = list[0].RemovedNs, list[0].RemovedNs; t.root != nil {
-		s.RemovedNs, s.SinceNs = t.root.RemovedNs, t.root.RemovedNs
-	}
-	for _, it := range list {
-		if q.SinceNs != 0 || s.SinceNs-it.RemovedNs < int64(seriesGap) {
-			s.SinceNs = min(s.SinceNs, it.RemovedNs)
-		} else {
-			r.Earlier++
-		}
-	}
-	r.Incomplete, err = v.incomplete(ctx, t, s.SinceNs)
-	return err
-}
-
 // restore carries a plan out. If the plan's root has left the trash, an earlier attempt has restored it, and its contents follow.
 func (v *trashView) restore(ctx context.Context, q *virtual.TrashRequest, r *virtual.TrashResult) error {
 	t, err := v.collect(ctx, q)
@@ -118,7 +82,7 @@ func (v *trashView) restore(ctx context.Context, q *virtual.TrashRequest, r *vir
 	if q.RemovedNs == 0 {
 		t.root = nil
 	}
-	if r.Incomplete, err = v.incomplete(ctx, t, q.SinceNs); err != nil { // What is purged from now on counts as Failed.
+	if r.Incomplete, err = v.incomplete(ctx, t, q.TrashSelection); err != nil { // What is purged from now on counts as Failed.
 		return err
 	}
 	queue := t.loose
@@ -134,6 +98,9 @@ func (v *trashView) restore(ctx context.Context, q *virtual.TrashRequest, r *vir
 	}
 	for ; len(queue) > 0; queue = queue[1:] {
 		it := queue[0]
+		if !v.selects(q.TrashSelection, it) {
+			continue
+		}
 		switch err := v.restoreOne(ctx, &it.Trashed, it.At, r); {
 		case err == nil:
 			queue = append(queue, t.below[it.FID]...)

@@ -49,7 +49,7 @@ const (
 	trashPathMax = 16 << 10
 	// trashPageBytes ends a page of a list, which has to fit an extended attribute as JSON; trashEntryBytes is an entry without its path.
 	trashPageBytes  = 24 << 10
-	trashEntryBytes = 160
+	trashEntryBytes = 256
 	// trashDirsMax bounds the directories that a view remembers. Beyond it they are read again.
 	trashDirsMax = 1 << 18
 )
@@ -141,7 +141,11 @@ func (v *trashView) each(ctx context.Context, q *virtual.TrashRequest, from []by
 		if rest, ok := strings.CutPrefix(at, want); err != nil || !d.visible || !ok || want != "" && rest != "" && rest[0] != '/' {
 			return true, err
 		}
-		return fn(&trashItem{*e, at, d.trashed})
+		it := &trashItem{*e, at, d.trashed}
+		if e.By.Removal == 0 && v.looksTemporary(e) {
+			it.By.Temporary = true
+		}
+		return fn(it)
 	})
 }
 
@@ -151,7 +155,8 @@ func (v *trashView) describe(it *trashItem) (virtual.TrashEntry, bool) {
 	if v.o.txn.Get(it.FID, n) != nil || !mdd.Restorable(&it.Trashed, n) || !v.owns(n.UID) {
 		return virtual.TrashEntry{}, false
 	}
-	return virtual.TrashEntry{Path: []byte(it.path), RemovedNs: it.RemovedNs, FID: it.FID.String(), Mode: n.Mode, UID: n.UID, GID: n.GID, Size: n.Size, Link: it.Link}, true
+	return virtual.TrashEntry{Path: []byte(it.path), RemovedNs: it.RemovedNs, FID: it.FID.String(), Mode: n.Mode, UID: n.UID, GID: n.GID, Size: n.Size,
+		Link: it.Link, By: it.By}, true
 }
 
 func (v *trashView) keyOf(it *trashItem) []byte {

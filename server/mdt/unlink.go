@@ -26,6 +26,9 @@ func (o *op) unlink() error {
 	keep := &o.rep.unlink.Trash // A replay has that of its first run.
 	if !o.again.on {
 		*keep = o.h.trash.enabled.Load()
+		if *keep && m.RemoverOmitted {
+			return status.Again
+		}
 	}
 	if err = o.prepare(m.Cancels, !*keep); *keep && errors.Is(err, store.ErrNoSpace) { // On a full MDT an unlink has to make room.
 		*keep, err = false, o.throttle(true)
@@ -121,7 +124,9 @@ func (o *op) publishUnlink(d *record.Dirent) error {
 		return err
 	}
 	o.h.closeCached(o.xs, n.FID, o.req.unlink.Close)
-	o.txn.ToTrash = o.rep.unlink.Trash
+	if o.rep.unlink.Trash {
+		o.h.trash.receive(&o.txn.Origin, o.req.unlink.Caller, o.req.unlink.Remover)
+	}
 	if err := o.txn.Unlink(folder, n, d, o.mayBeOpen(n.FID)); err != nil {
 		return err
 	}

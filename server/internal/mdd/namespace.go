@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/fs/virtual"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
@@ -79,6 +80,9 @@ type Origin struct {
 	Promised bool
 	// ToTrash has Unlink and Rename put the name that they remove into the trash.
 	ToTrash bool
+	// ExtendedTrash says that the format has entries with a Remover.
+	ExtendedTrash bool
+	Remover       virtual.Remover
 }
 
 // Txn reads a name space and builds one transaction after the other. It belongs to one goroutine and reuses its memory. What it reads lies

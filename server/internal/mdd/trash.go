@@ -3,10 +3,12 @@ package mdd
 import (
 	"bytes"
 	"context"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -26,13 +28,13 @@ func (t *Txn) dropName(dir, n *record.Inode, name []byte, open bool) error {
 		return t.DropLink(n, l, open)
 	}
 	e := record.Trashed{FID: n.FID, RemovedNs: max(t.Now.Sec*1e9+int64(t.Now.Nsec), 1), At: l, Link: !n.IsDir() && n.Nlink > 1,
-		OwnProject: n.ProjID != dir.ProjID, UID: n.UID, GID: n.GID, Project: n.ProjID}
+		OwnProject: n.ProjID != dir.ProjID, UID: n.UID, GID: n.GID, Project: n.ProjID, Extended: t.ExtendedTrash, By: t.Remover}
 	if e.Link {
 		t.PutTrashed(&e)
 		return t.DropLink(n, l, open)
 	}
 	t.Touch(n)
-	e.Bytes = n.AllBlocks() * 512
+	t.measure(&e, n)
 	n.Nlink, n.Links, n.Trash = 0, nil, t.PutTrashed(&e)
 	t.Put(n)
 	return nil
@@ -42,25 +44,53 @@ func (t *Txn) dropName(dir, n *record.Inode, name []byte, open bool) error {
 func (t *Txn) PutTrashed(e *record.Trashed) []byte {
 	key, value := e.Encode(t.Env)
 	t.Tx.Put(t.NS.Tables.Trash, key, value)
-	t.trashed = append(t.trashed, trashChange{key, TrashOwner(e), trashUsage(e)})
+	t.trashed = append(t.trashed, trashChange{key, TrashOwner(e), TrashUsageOf(e)})
 	return value
 }
 
 func (t *Txn) deleteTrashed(e *record.Trashed) {
 	key, _ := e.Encode(t.Env)
 	t.Tx.Delete(t.NS.Tables.Trash, key)
-	t.trashed = append(t.trashed, trashChange{key, TrashOwner(e), trashUsage(e).Negated()})
+	t.trashed = append(t.trashed, trashChange{key, TrashOwner(e), TrashUsage{}.Minus(TrashUsageOf(e))})
 }
 
 // updateTrashed has the entry of n follow its owner and size, which change while it is still open.
 func (t *Txn) updateTrashed(n *record.Inode) {
 	if n.Nlink > 0 { // A repair has found a name of it.
 		t.Untrash(n)
-	} else if e := n.Trashed(); TrashOwner(&e) != OwnerOf(n) || e.Bytes != n.AllBlocks()*512 {
-		t.deleteTrashed(&e)
-		e.UID, e.GID, e.Project, e.Bytes = n.UID, n.GID, n.ProjID, n.AllBlocks()*512
+		return
+	}
+	was := n.Trashed()
+	e := was
+	t.measure(&e, n)
+	if TrashOwner(&e) != TrashOwner(&was) || TrashUsageOf(&e) != TrashUsageOf(&was) {
+		t.deleteTrashed(&was)
 		n.Trash = t.PutTrashed(&e)
 	}
+}
+
+// measure gives e the owner and the sizes of its inode n.
+func (t *Txn) measure(e *record.Trashed, n *record.Inode) {
+	e.UID = n.UID
+	e.GID = n.GID
+	e.Project = n.ProjID
+	e.Bytes = n.AllBlocks() * 512
+	e.OSTBytes = n.Blocks * 512
+	e.MDTBytes = e.Bytes - e.OSTBytes
+	l := &t.healed
+	if n.Blocks == 0 || !layout.IsMirrored(n.Layout) || l.Decode(n.Layout) != nil {
+		return
+	}
+	var stripes, copies uint64
+	for i := range l.Components {
+		stripes += uint64(len(l.Components[i].Stripes))
+	}
+	for c := range l.Objects {
+		if c.State == layout.InSync {
+			copies++
+		}
+	}
+	e.OSTBytes = e.OSTBytes * copies / max(stripes, 1)
 }
 
 // Untrash takes n out of the trash, if it is there. The caller gives it a name, makes it an orphan or destroys it.
@@ -143,6 +173,7 @@ func (t *Txn) Restore(dir, n *record.Inode, e *record.Trashed, name []byte, s *S
 	last := n.Trashed()
 	if t.Untrash(n); e.Link { // Its last name stays in the trash, as one of several.
 		last.Link, last.Bytes = true, 0
+		last.OSTBytes, last.MDTBytes = 0, 0
 		t.PutTrashed(&last)
 	}
 	l := record.Link{Dir: dir.FID, Name: name}
@@ -189,13 +220,21 @@ func (ns *Namespace) EachTrashed(ctx context.Context, from []byte, fn func(*reco
 	return ctx.Err()
 }
 
-// PutPurgeMark stores m, unless its directory and user have a later mark.
+// PutPurgeMark merges m into the mark of its directory and user.
 // Precondition: no other transaction changes marks until this one is published.
 func (t *Txn) PutPurgeMark(m record.PurgeMark) {
-	key, value := m.Encode(t.Env)
-	if old, err := t.NS.KV.Get(t.Env, t.NS.Tables.Trash, key); err != nil || bytes.Compare(old, value) < 0 {
-		t.Tx.Put(t.NS.Tables.Trash, key, value)
+	key, _ := m.Encode(t.Env)
+	value, _ := t.NS.KV.Get(t.Env, t.NS.Tables.Trash, key) // A mark that cannot be read is replaced.
+	if old, ok := record.DecodePurgeMark(key, value); ok {
+		if old.RemovedNs > m.RemovedNs {
+			old, m = m, old
+		}
+		if old.Removal != m.Removal && m.RemovedNs-old.RemovedNs < int64(time.Minute) {
+			m.Removal = 0
+		}
 	}
+	_, value = m.Encode(t.Env)
+	t.Tx.Put(t.NS.Tables.Trash, key, value)
 }
 
 // DeletePurgeMark removes a mark. It has the precondition of PutPurgeMark.

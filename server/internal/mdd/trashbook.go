@@ -21,14 +21,14 @@ type TrashBook struct {
 	whole   atomic.Bool
 
 	mu     sync.Mutex
-	owners map[quota.Owner]quota.Usage // Inodes counts entries; guarded by mu
+	owners map[quota.Owner]TrashUsage // guarded by mu
 }
 
 // trashChange is what a transaction does to the book.
 type trashChange struct {
 	key   []byte
 	owner quota.Owner
-	usage quota.Usage
+	usage TrashUsage
 }
 
 // TrashOwner is whom an entry of the trash is charged to.
@@ -36,15 +36,43 @@ func TrashOwner(e *record.Trashed) quota.Owner {
 	return quota.Owner{UID: e.UID, GID: e.GID, Project: e.Project}
 }
 
-func trashUsage(e *record.Trashed) quota.Usage { return quota.Usage{Inodes: 1, Bytes: int64(e.Bytes)} }
+// TrashUsage is what entries of the trash hold.
+type TrashUsage struct {
+	// Inodes counts entries, and Bytes one copy of each file.
+	Inodes, Bytes int64
+	// Files counts the entries that keep an inode. OSTBytes has all copies.
+	Files, OSTBytes, MDTBytes int64
+}
 
-func (b *TrashBook) add(owner quota.Owner, u quota.Usage) {
+// TrashUsageOf returns what one entry holds. One that is not Extended counts as a single copy on OSTs.
+func TrashUsageOf(e *record.Trashed) TrashUsage {
+	u := TrashUsage{Inodes: 1, Bytes: int64(e.Bytes), OSTBytes: int64(e.Bytes)}
+	if !e.Link {
+		u.Files = 1
+	}
+	if e.Extended {
+		u.OSTBytes, u.MDTBytes = int64(e.OSTBytes), int64(e.MDTBytes)
+	}
+	return u
+}
+
+// Plus returns the sum.
+func (u TrashUsage) Plus(v TrashUsage) TrashUsage {
+	return TrashUsage{u.Inodes + v.Inodes, u.Bytes + v.Bytes, u.Files + v.Files, u.OSTBytes + v.OSTBytes, u.MDTBytes + v.MDTBytes}
+}
+
+// Minus returns the difference.
+func (u TrashUsage) Minus(v TrashUsage) TrashUsage {
+	return u.Plus(TrashUsage{-v.Inodes, -v.Bytes, -v.Files, -v.OSTBytes, -v.MDTBytes})
+}
+
+func (b *TrashBook) add(owner quota.Owner, u TrashUsage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.owners == nil {
-		b.owners = map[quota.Owner]quota.Usage{}
+		b.owners = map[quota.Owner]TrashUsage{}
 	}
-	if u = b.owners[owner].Plus(u); u == (quota.Usage{}) {
+	if u = b.owners[owner].Plus(u); u == (TrashUsage{}) {
 		delete(b.owners, owner)
 	} else {
 		b.owners[owner] = u
@@ -68,7 +96,7 @@ func (b *TrashBook) publish(changes []trashChange, publish func() error) error {
 }
 
 // Sum returns the entries, as Inodes, and the bytes that are charged to an id, or all for the zero ID. Until whole, there may be more.
-func (b *TrashBook) Sum(id quota.ID) (sum quota.Usage, whole bool) {
+func (b *TrashBook) Sum(id quota.ID) (sum TrashUsage, whole bool) {
 	whole = b.whole.Load()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -93,7 +121,7 @@ func (ns *Namespace) CountTrash(e *env.Env) (whole bool, err error) {
 		return false, fmt.Errorf("counting the trash: %w", err)
 	}
 	for i := range entries {
-		b.add(TrashOwner(&entries[i]), trashUsage(&entries[i]))
+		b.add(TrashOwner(&entries[i]), TrashUsageOf(&entries[i]))
 	}
 	b.scanned = next
 	b.whole.Store(next == nil)

@@ -13,6 +13,10 @@ func FuzzTrashed(f *testing.F) {
 	f.Add(key, value)
 	key, value = PurgeMark{Dir: fid.Root, UID: 1, RemovedNs: 5}.Encode(env.New())
 	f.Add(key, value)
+	extended := Trashed{FID: fid.FID{Seq: fid.SeqFirst, OID: 1}, At: Link{Dir: fid.Root, Name: []byte("a")}, Extended: true}
+	extended.By.Program = "rm"
+	key, value = extended.Encode(env.New())
+	f.Add(key, value)
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		if m, ok := DecodePurgeMark(key, value); ok {
 			if again, _ := DecodePurgeMark(m.Encode(env.New())); again != m {
