@@ -146,8 +146,11 @@ func trashOutcome(r *virtual.TrashResult, done string) string {
 	text := count(int(r.Done), "entry", "entries") + " " + done + "."
 	for i, n := range []uint64{r.Earlier, r.Taken, r.Failed} {
 		if n > 0 {
-			text += fmt.Sprintf(" %d left in the trash: %s.", n, []string{"removed earlier", "the name is in use", printable(r.Problem)}[i])
+			text += fmt.Sprintf(" %d left in the trash: %s.", n, []string{"removed earlier or by others", "the name is in use", printable(r.Problem)}[i])
 		}
+	}
+	if r.Temporary > 0 {
+		text += fmt.Sprintf(" %d left in the trash: temporary or replaced.", r.Temporary)
 	}
 	if r.Incomplete {
 		text += " Files are missing: the trash had already purged some, for age, quota, room or the removal of an OST."

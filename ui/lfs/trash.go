@@ -122,14 +122,14 @@ func (s *session) eachTrashPlace(paths []string, do func(arg string, p trashPlac
 	})
 }
 
-// parseTrashID reads the flag --id, which may be empty.
+// parseTrashID reads the flag --id or --since, which may be empty.
 func parseTrashID(text string, paths []string) (int64, error) {
 	if text == "" {
 		return 0, nil
 	}
 	ns, err := strconv.ParseInt(text, trashIDBase, 64)
 	if err != nil || ns <= 0 || len(paths) != 1 {
-		return 0, usagef("--id takes an id that lfs trash list has printed, and goes with the one path beside it")
+		return 0, usagef("an ID is one that lfs trash list has printed, and goes with the one path beside it")
 	}
 	return ns, nil
 }
@@ -145,8 +145,8 @@ func newTrashList() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list [-d] [--json] [PATH...]",
 		Short: "list what was removed at or below a path",
-		Long: `list prints the entries of the trash, oldest first. Without a path it lists the mount that the current directory is on, or else all
-mounts. A directory that is gone for good is shown as its FID.`,
+		Long: `list prints the entries of the trash by removal, oldest first. A line that begins with # names the process. Without a path it lists the
+mount that the current directory is on, or else all mounts. A directory that is gone for good is shown as its FID.`,
 		Example: "  lfs trash list -d /mnt/strake/home/ann",
 	}
 	c.Flags().BoolVarP(&l.tops, "directory", "d", false, "list removed directories without their contents")
@@ -171,14 +171,21 @@ mounts. A directory that is gone for good is shown as its FID.`,
 }
 
 func (l *trashLister) list(s *session, p trashPlace) error {
+	var groups removalGroups
+	defer func() { l.printGroups(s, p, groups.list) }()
 	for q := (virtual.TrashRequest{Tops: l.tops}); ; {
 		r, err := p.ask(q)
 		if err != nil {
 			return err
 		}
 		for _, e := range r.Entries {
-			if _, ok := below("/"+string(e.Path), "/"+p.rest); ok {
+			if _, ok := below("/"+string(e.Path), "/"+p.rest); !ok {
+				continue
+			}
+			if l.asJSON {
 				l.print(s, filepath.Join(p.mount, string(e.Path)), &e)
+			} else {
+				groups.add(e)
 			}
 		}
 		if q.Cursor = r.Cursor; q.Cursor != nil {
@@ -197,36 +204,35 @@ func (l *trashLister) print(s *session, path string, e *virtual.TrashEntry) {
 	if l.asJSON {
 		// bufio keeps an error for Flush.
 		_ = json.NewEncoder(s.out).Encode(map[string]any{"id": id, "removed": removed, "path": jsontext.String(path), "type": kind, "fid": e.FID,
-			"uid": e.UID, "gid": e.GID, "size": e.Size, "link": e.Link})
+			"uid": e.UID, "gid": e.GID, "size": e.Size, "link": e.Link,
+			"removal": strconv.FormatUint(e.By.Removal, 16), "pid": e.By.PID, "program": e.By.Program, "temporary": e.By.Temporary})
 		return
-	}
-	const row = "%-12s  %-19s  %-4s  %-8s  %12v  %s\n"
-	if l.owners == nil {
-		l.owners = map[uint32]string{}
-		s.printf(row, "ID", "REMOVED", "TYPE", "OWNER", "SIZE", "PATH")
 	}
 	if l.owners[e.UID] == "" {
 		l.owners[e.UID] = safe(nameOf(virtual.QuotaUser, e.UID))
 	}
-	s.printf(row, id, removed.Format(time.DateTime), kind, l.owners[e.UID], e.Size, safe(path))
+	s.printf(trashRow, id, removed.Format(time.DateTime), kind, l.owners[e.UID], e.Size, safe(path))
 }
 
 func newTrashRestore() *cobra.Command {
-	var id, to string
+	var id, to, since string
 	var all bool
 	c := &cobra.Command{
-		Use:   "restore [--id ID] [--to NEWPATH] [--all] PATH...",
+		Use:   "restore [--id ID] [--to NEWPATH] [--since ID | --all] PATH...",
 		Short: "bring a removed file or tree back",
 		Long: `restore brings back what was last removed under a path, and the removed directories above it. A directory comes with its contents.
 For a directory that exists, it brings back what was removed from it and below it. It never replaces anything.
 
-Contents are those of the latest series of removals, which a pause of a minute ends. What was removed before that stays in the trash.`,
+It undoes one removal: what one process has removed, or the rm commands of one find or xargs. Other removals stay in the trash, and so do
+temporary files, such as the journals and lock files that a program has created and removed itself.`,
 		Example: `  lfs trash restore /mnt/strake/project
   lfs trash restore --id dnixcdbvl2f4 --to notes.old notes`,
 	}
-	c.Flags().StringVar(&id, "id", "", "restore the entry with this `ID` instead of the newest of the path")
+	c.Flags().StringVar(&id, "id", "", "restore the entry with this `ID` instead of the newest; for a directory that exists, its removal")
 	c.Flags().StringVar(&to, "to", "", "restore as `NEWPATH`, which must not exist")
-	c.Flags().BoolVar(&all, "all", false, "also restore contents that were removed earlier")
+	c.Flags().BoolVar(&all, "all", false, "restore all removals, and temporary files too: an old journal can damage its database")
+	c.Flags().StringVar(&since, "since", "", "restore all removals from the entry with this `ID` on, without temporary files")
+	c.MarkFlagsMutuallyExclusive("all", "since")
 	c.RunE = run(1, -1, func(s *session, args []string) (err error) {
 		var q virtual.TrashRequest
 		if q.RemovedNs, err = parseTrashID(id, args); err != nil {
@@ -234,6 +240,9 @@ Contents are those of the latest series of removals, which a pause of a minute e
 		}
 		if to != "" && len(args) > 1 {
 			return usagef("--to goes with one path")
+		}
+		if q.SinceNs, err = parseTrashID(since, args); err != nil {
+			return err
 		}
 		if all {
 			q.SinceNs = 1
@@ -269,13 +278,22 @@ func (p trashPlace) restore(s *session, arg string, q virtual.TrashRequest) erro
 		s.printf("; %d left in the trash because the name is in use", r.Taken)
 	}
 	if plan.Earlier > 0 {
-		s.printf("; %d removed earlier, which restore --all brings back", plan.Earlier)
+		s.printf("; %d removed earlier or by others, which restore --since brings back", plan.Earlier)
+	}
+	if plan.Temporary > 0 {
+		s.printf("; %d temporary or replaced, left in the trash", plan.Temporary)
 	}
 	incomplete := plan.Incomplete || r.Incomplete
 	if incomplete {
 		s.printf("; incomplete")
 	}
 	s.printf("\n")
+	for _, path := range plan.Left {
+		s.printf("  left: %s\n", safe(filepath.Join(p.mount, string(path))))
+	}
+	if more := plan.Earlier + plan.Temporary - uint64(len(plan.Left)); more > 0 {
+		s.printf("  left: %d more, which lfs trash list shows\n", more)
+	}
 	switch {
 	case r.Failed > 0:
 		return fmt.Errorf("%d not restored, the first being %s", r.Failed, r.Problem)
@@ -283,6 +301,8 @@ func (p trashPlace) restore(s *session, arg string, q virtual.TrashRequest) erro
 		return errors.New("all names are in use: restore single entries with --to")
 	case incomplete:
 		return errors.New("files are missing: the trash had already purged some, for age, quota, room or the removal of an OST")
+	case r.Done == 0 && plan.Temporary > 0:
+		return errors.New("only temporary or replaced files were removed here: restore them by name, or with --all")
 	}
 	return nil
 }
