@@ -145,7 +145,7 @@ func newTrashList() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list [-d] [--json] [PATH...]",
 		Short: "list what was removed at or below a path",
-		Long: `list prints the entries of the trash by removal, oldest first. A line that begins with # names the process. Without a path it lists the
+		Long: `list prints the entries of the trash by removal, oldest first. A line on standard error names the process. Without a path it lists the
 mount that the current directory is on, or else all mounts. A directory that is gone for good is shown as its FID.`,
 		Example: "  lfs trash list -d /mnt/strake/home/ann",
 	}

@@ -40,7 +40,9 @@ func (l *trashLister) printGroups(s *session, p trashPlace, groups [][]virtual.T
 			l.owners = map[uint32]string{}
 			s.printf(trashRow, "ID", "REMOVED", "TYPE", "OWNER", "SIZE", "PATH")
 		}
-		s.printf("# %s\n", removalHeading(group[0].By))
+		// Scripts take every line of the standard output after the first for an entry.
+		_ = s.out.Flush() // The writer keeps its error for the last flush.
+		_, _ = fmt.Fprintf(s.err, "# %s\n", removalHeading(group[0].By))
 		for _, e := range group {
 			l.print(s, filepath.Join(p.mount, string(e.Path)), &e)
 		}
