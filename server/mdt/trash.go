@@ -37,7 +37,7 @@ type Trash struct {
 	// extended says that the format has reached formatRemovers.
 	extended atomic.Bool
 	// open has the FIDs of the files that were in use when they were removed, and may still be.
-	open sync.Map
+	open *sync.Map // a pointer keeps Trash comparable
 
 	notedQuotaNs, notedRoomNs atomic.Int64 // when an early purge was last an event
 	// marksMu is held from reading a record.PurgeMark to publishing its change. It is taken after the locks of inodes.
@@ -54,6 +54,7 @@ func (h *Handler) Trash() *Trash { return &h.trash }
 
 func (t *Trash) init(h *Handler) {
 	t.h = h
+	t.open = new(sync.Map)
 	t.maxAge.Store(int64(trashAgeDefault))
 	r, base := h.registry, "mdt."+h.o.Name+".trash_"
 	r.Param(base+"enabled", "1: removed files go to the trash. 0: they are destroyed, and what the trash has stays until it is purged.", func() string {
