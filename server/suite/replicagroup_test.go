@@ -283,7 +283,7 @@ func (g *replicaGroup) finish() {
 func (g *replicaGroup) stopAndCompare() error {
 	for _, h := range g.members {
 		if h.cmd == nil {
-			h.again(g.t)
+			h.startReplicaOnly(g.t)
 		}
 	}
 	leader := g.whole()
@@ -305,6 +305,24 @@ func (g *replicaGroup) stopAndCompare() error {
 		}
 	}
 	return nil
+}
+
+// startReplicaOnly starts a host without its OSTs and its mount. Their stop is committed, which replicas that stop earlier would miss.
+func (h *replicaHost) startReplicaOnly(t testing.TB) {
+	all := h.args
+	defer func() { h.args = all }()
+	h.args = nil
+	for i := 0; i < len(all); i++ {
+		switch arg := all[i]; {
+		case strings.HasPrefix(arg, "--role="):
+			h.args = append(h.args, "--role=mds", "--data", h.dir)
+		case slices.Contains([]string{"--data", "--osts", "--mount", "--failure-domain"}, arg):
+			i++ // and its value
+		default:
+			h.args = append(h.args, arg)
+		}
+	}
+	h.again(t)
 }
 
 // tableDigests returns the last transno of a stopped MDT, and a digest of each table.

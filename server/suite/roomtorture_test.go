@@ -187,6 +187,9 @@ func (r *machineRoom) verifyStored() {
 	awaitHealed(t, r.mnt, r.status, true)
 	verifyTree(t, r.cluster, r.mnt)
 	r.client(t, 0).terminate(t)
+	for _, h := range r.members { // stopAndCompare starts the replicas without their OSTs.
+		h.terminate(t)
+	}
 	must(t, poll(r.limit, r.stopAndCompare))
 }
 
