@@ -12,7 +12,7 @@ import (
 // Callback calls the client on this connection, which must be its first one, and waits for the answer. When ctx ends it
 // returns ctx's error, and the call may still be served. Errors: as the client's Callback returned; status.NotConnected
 // when the connection is gone. Calls carry no bulk. At most CallbacksMax are on their way; further ones wait, as does one that is
-// made before CONNECT is answered.
+// made before CONNECT is answered. The client remembers r.Transno like the transno of a reply, and states it when it reconnects.
 func (cn *Conn) Callback(ctx context.Context, r *Request) error {
 	if cn.bulk || len(r.Bulk) > 0 || len(r.Into) > 0 {
 		return status.Errorf(status.Invalid, "rpc: a call to a client with bulk or on its bulk connection")
@@ -40,7 +40,7 @@ func (cn *Conn) Callback(ctx context.Context, r *Request) error {
 	}
 	cn.failCallback(failpoint.DropCallback, r.Op)
 	cn.pass()
-	h := wire.Header{Flags: wire.FlagCallback, Op: r.Op, XID: f.xid, BodyLen: uint32(len(f.buf) - wire.HeaderSize)}
+	h := wire.Header{Flags: wire.FlagCallback, Op: r.Op, XID: f.xid, Transno: r.Transno, BodyLen: uint32(len(f.buf) - wire.HeaderSize)}
 	h.Put(f.buf, f.buf[wire.HeaderSize:])
 	cn.l.send(f.buf, nil, 0) // an error ends the link, and the flight is lost
 	select {

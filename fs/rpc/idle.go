@@ -27,8 +27,8 @@ func (c *idleClock) stop(now time.Time) {
 // stamp is the sum as a request's header has it, in the place of last_committed.
 func (c *idleClock) stamp() wire.Transno { return wire.Transno(c.sum.Milliseconds()) }
 
-// idleSlack, and a tenth of the idle time, allow for clocks that are being adjusted.
-const idleSlack = 100 * time.Millisecond
+// idleSlack, and a 500th of the idle time, allow for the drift of two clocks. A clock that is slewed faster costs reconnections.
+const idleSlack = 50 * time.Millisecond
 
 // idleCheck is what a server knows of a connection's previous request.
 type idleCheck struct {
@@ -42,7 +42,7 @@ func (c *idleCheck) step(arrived time.Time, stamp wire.Transno) error {
 	waited := arrived.Sub(c.arrived)
 	idleMillis := stamp - min(stamp, c.stamp)
 	c.arrived, c.stamp = arrived, max(stamp, c.stamp)
-	if idleMillis > wire.Transno((waited + waited/10 + idleSlack).Milliseconds()) {
+	if idleMillis > wire.Transno((waited + waited/500 + idleSlack).Milliseconds()) {
 		return status.Errorf(status.NotConnected, "rpc: the client has been idle for %d ms, of which this host has seen %d: "+
 			"the client has to connect anew, since this host may have been put back to a snapshot", idleMillis, waited.Milliseconds())
 	}

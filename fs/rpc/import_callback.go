@@ -68,6 +68,7 @@ func (k *callbacks) take(l *link, h *wire.Header) error {
 	}
 	l.frameDone()
 	c.Body = body
+	k.i.acknowledge(l.instance, h.Transno)
 	k.dispatch(c)
 	return nil
 }

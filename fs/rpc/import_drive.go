@@ -367,6 +367,7 @@ func (d *driver) open(ctx context.Context, addr string, bulk bool, joins *wirepb
 		return nil, nil, err
 	}
 	l.idle.since = l.heard
+	l.instance = reply.Instance
 	return l, reply, nil
 }
 

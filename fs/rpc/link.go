@@ -67,6 +67,9 @@ type link struct {
 	eager bool
 	poll  poller
 
+	// instance is the target's, on a client's connection.
+	instance uint64
+
 	// dead, outstanding, tended and idle are guarded by the mu of the table that sends on this link.
 	dead        bool
 	outstanding int

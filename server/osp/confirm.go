@@ -22,9 +22,9 @@ const reconnectTime = 20 * time.Second
 
 func (o *OSP) sharesHost() bool { return o.location.Load().Host == o.set.o.Proving.Host }
 
-// serveConfirm replies to an OST that has a new connection of a client.
+// serveConfirm replies to an OST that has a new connection of a client. A call with a transno only reports an fsync, and package rpc has noted it.
 func (o *OSP) serveConfirm(e *env.Env, c *rpc.Call) error {
-	if o.set.o.Proving == nil || !o.sharesHost() {
+	if c.Header.Transno != 0 || o.set.o.Proving == nil || !o.sharesHost() {
 		return nil
 	}
 	e.WillWait()

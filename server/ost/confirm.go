@@ -97,6 +97,29 @@ func (o *OST) callMDT(ctx context.Context) error {
 	return conn.Callback(ctx, &rpc.Request{Op: wire.OpProve})
 }
 
+// reportSyncs tells the MDT the last transno whenever an fsync begins, until ctx ends. If the OST's virtual machine is put back before
+// the next poll, the MDT still knows that writes are missing. No fsync waits for the report, so a flush never depends on the MDT.
+func (o *OST) reportSyncs(ctx context.Context) {
+	for {
+		select {
+		case <-o.syncBegun:
+		case <-ctx.Done():
+			return
+		}
+		if conn := o.limits.masterConn(); conn != nil && !o.standing.current().mdt.IsZero() {
+			_ = conn.Callback(ctx, &rpc.Request{Op: wire.OpProve, Transno: wire.Transno(o.seq.Load())}) // The next poll tells the same.
+		}
+	}
+}
+
+// noteSync wakes reportSyncs.
+func (o *OST) noteSync() {
+	select {
+	case o.syncBegun <- struct{}{}:
+	default:
+	}
+}
+
 // awaitConfirmed holds a request that no lock of its client covers until that client's connection is confirmed. Nobody else has
 // written under the locks that a client still holds, so their requests need not wait, and a flush never depends on the MDT.
 func (o *OST) awaitConfirmed(ctx context.Context, e *env.Env, x *target.Export) error {

@@ -349,6 +349,7 @@ func (o *OST) serveSync(e *env.Env, c *rpc.Call) error {
 		return err
 	}
 	defer o.countJob(e, jobSync, time.Now())
+	o.noteSync()
 	if m.All {
 		o.stats.syncs.Inc()
 		e.WillWait()

@@ -105,6 +105,7 @@ type OST struct {
 	healing       healing
 	standing      standing
 	confirmations *confirmations
+	syncBegun     chan struct{} // see reportSyncs; capacity 1
 	// mdtPolls counts the MDT's STATFS requests. baselineDue is the uptime from which an idle OST stores a baseline again.
 	mdtPolls    atomic.Uint64
 	baselineDue atomic.Int64
@@ -217,6 +218,7 @@ func (s *OST) serve() (err error) {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.confirmations = newConfirmations(s.ctx)
+	s.syncBegun = make(chan struct{}, 1)
 	s.openLocks()
 	s.t, err = target.New(target.Options{
 		Name: o.Name, FSName: o.FSName, Device: o.Device, Clients: tableClients, Slots: tableSlots, Handler: handler{s},
@@ -237,6 +239,7 @@ func (s *OST) serve() (err error) {
 	s.register()
 	s.done.Go(s.commitLoop)
 	s.done.Go(func() { s.confirmations.run(s.callMDT) })
+	s.done.Go(func() { s.reportSyncs(s.confirmations.ctx) })
 	return nil
 }
 
