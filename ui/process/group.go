@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
@@ -81,8 +82,16 @@ func (g group) Relay(ctx context.Context, q param.Relayed) (reply param.RelayRep
 	return reply, err
 }
 
-// Change implements param.Group.
+// startWait bounds the wait of Change for the start of its own node, which may need other hosts.
+const startWait = 10 * time.Second
+
+// Change implements param.Group. The other replicas show this one as a follower before its node has finished starting.
 func (g group) Change(ctx context.Context, verb, node string) error {
+	select {
+	case <-g.p.hasNode:
+	case <-ctx.Done():
+	case <-time.After(startWait):
+	}
 	switch n := g.p.node.Load(); {
 	case n == nil:
 		return errStarting

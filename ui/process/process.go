@@ -45,6 +45,7 @@ type Process struct {
 	names   owners.Cache
 	first   atomic.Pointer[fs.Mount] // of mounts, for who asks while they start
 	gone    chan struct{}            // closed when every mount is gone
+	hasNode chan struct{}            // closed when node is set
 	prober  disks.Prober
 }
 
@@ -55,6 +56,7 @@ const closeLimit = 5 * time.Second
 func Start(ctx context.Context, cfg config.Config, version string, log *slog.Logger) (*Process, error) {
 	p := &Process{
 		cfg: cfg, log: log, version: version, started: time.Now(), stats: stats.NewRegistry(), gone: make(chan struct{}),
+		hasNode: make(chan struct{}),
 	}
 	if err := p.start(ctx); err != nil {
 		bye, cancel := context.WithTimeout(context.Background(), closeLimit)
@@ -94,6 +96,7 @@ func (p *Process) start(ctx context.Context) error {
 		return err
 	}
 	p.node.Store(node)
+	close(p.hasNode)
 	addresses := strings.Join(node.Addresses(), "\n")
 	p.stats.Text("process.addresses", "The network addresses of this process at its start, one a line.", func() string { return addresses })
 	if p.cfg.HostMGS {
