@@ -33,6 +33,7 @@ var floors = map[string]place{
 
 	"fs/internal/procfs": {floor: 0, beside: []string{"fs/internal/handover"}}, "fs/internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
 	"internal/fusermount": {floor: 0}, "internal/disks": {floor: 0},
+	"internal/mountpoint": {floor: 0, beside: []string{"fs/mounttab", "internal/fusermount"}},
 	// Configuration may import floor 0 only, and is read by the floors that start things.
 	"server/config": {floor: 0, beside: []string{"internal/units", "internal/yamlerror"}}, "internal/units": {floor: 0}, "internal/yamlerror": {floor: 0},
 

@@ -26,6 +26,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/mountpoint"
 )
 
 // Options of a mount.
@@ -364,10 +365,13 @@ const busyTime = 2 * time.Second
 
 // Unmount unmounts, writes back what is dirty and disconnects, within ctx. A mount that stays busy is taken away from
 // its users.
-func (m *Mount) Unmount(ctx context.Context) error {
+func (m *Mount) Unmount(ctx context.Context) error { return m.Stop(ctx, mountpoint.GuardNever) }
+
+// Stop is Unmount, but leaves the mount point blocked where guard says so.
+func (m *Mount) Stop(ctx context.Context, guard mountpoint.Guard) error {
 	limited, cancel := context.WithTimeout(ctx, busyTime)
 	defer cancel()
-	err := m.kernel.Unmount(limited)
+	err := m.kernel.Stop(limited, guard)
 	return errors.Join(err, m.stop(ctx))
 }
 

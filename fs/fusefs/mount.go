@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/fusermount"
+	"github.com/strakefs/strake/internal/mountpoint"
 	"golang.org/x/sys/unix"
 )
 
@@ -83,10 +84,25 @@ var (
 )
 
 // Check refuses a mount point that cannot be used, before anything is started. The error says what to do.
+// A dead mount of strake is no obstacle: Start replaces it.
 func Check(dir string) error {
 	if err := CheckPageSize(); err != nil {
 		return err
 	}
+	if !mountpoint.Blocked(dir) {
+		if err := checkDirectory(dir); err != nil {
+			return err
+		}
+	}
+	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("%w: %w: load the kernel's module (modprobe fuse) and run as root", ErrNoFuse, err)
+	}
+	return unix.Close(fd)
+}
+
+// checkDirectory refuses what is no directory, or has a mount on it.
+func checkDirectory(dir string) error {
 	fi, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -101,25 +117,12 @@ func Check(dir string) error {
 	if occupied(dir) {
 		return fmt.Errorf("%w: %s is busy, something is mounted there already: unmount it or choose another folder", ErrMountPoint, dir)
 	}
-	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return fmt.Errorf("%w: %w: load the kernel's module (modprobe fuse) and run as root", ErrNoFuse, err)
-	}
-	return unix.Close(fd)
-}
-
-// place is a mount point as the kernel's table has it.
-func place(dir string) (string, error) {
-	abs, err := filepath.Abs(dir)
-	if err != nil {
-		return "", err
-	}
-	return filepath.EvalSymlinks(abs)
+	return nil
 }
 
 // occupied reports whether something is mounted at dir, other than an automounter's trigger.
 func occupied(dir string) bool {
-	real, err := place(dir)
+	real, err := mountpoint.Resolve(dir)
 	if err != nil {
 		return false
 	}
@@ -132,9 +135,17 @@ func Start(o MountOptions) (*Mount, error) {
 	if err := Check(o.Dir); err != nil {
 		return nil, err
 	}
-	dir, err := place(o.Dir)
+	dir, err := mountpoint.Resolve(o.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
+	}
+	m := &Mount{dir: o.Dir, served: make(chan struct{})}
+	o.Dir = dir
+	attach := attachAndWarn
+	undo := func() { _ = fusermount.Detach(dir) }
+	if mountpoint.Blocked(dir) {
+		attach = replace
+		undo = func() {} // Without its connection the new mount blocks the mount point as the old one did.
 	}
 	fd, err := attach(&o)
 	if err != nil {
@@ -142,19 +153,21 @@ func Start(o MountOptions) (*Mount, error) {
 	}
 	k, err := kernelcache.NewConn(fd)
 	if err != nil {
-		_, _ = unix.Close(fd), fusermount.Detach(dir)
+		_ = unix.Close(fd)
+		undo()
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
 	k.Dir = dir
 	if e, ok := mounttab.At(k.Dir); ok {
 		k.Device = e.Device
 	}
-	m := &Mount{fs: newFS(o.Options, k), kernel: k, dir: o.Dir, served: make(chan struct{})}
+	m.kernel = k
+	m.fs = newFS(o.Options, k)
 	o.idmapped = m.fs.allowsIdmap(&o)
 	// The server owns fd from here on, whether it starts or not.
 	s, _, err := newServer(fd, m.fs, &o)
 	if err != nil {
-		_ = fusermount.Detach(dir)
+		undo()
 		m.fs.close()
 		return nil, fmt.Errorf("mount %s: %w", o.Dir, err)
 	}
@@ -183,29 +196,47 @@ func serverOptions(o *MountOptions) *fuse.MountOptions {
 	}
 }
 
-func mountKernel(fd int, o *MountOptions) error {
-	var st unix.Stat_t
-	if err := unix.Stat(o.Dir, &st); err != nil {
-		return fmt.Errorf("%w: %s: %w", ErrMountPoint, o.Dir, err)
+// kernelOptions are the options of the kernel's FUSE for a mount with the connection fd.
+func kernelOptions(fd int, o *MountOptions) []string {
+	options := []string{
+		fmt.Sprintf("fd=%d", fd), fmt.Sprintf("rootmode=%o", unix.S_IFDIR), fmt.Sprintf("user_id=%d", os.Geteuid()),
+		fmt.Sprintf("group_id=%d", os.Getegid()), "default_permissions", fmt.Sprintf("max_read=%d", maxWrite),
 	}
-	data := fmt.Sprintf("fd=%d,rootmode=%o,user_id=%d,group_id=%d,default_permissions,max_read=%d",
-		fd, st.Mode&unix.S_IFMT, os.Geteuid(), os.Getegid(), maxWrite)
 	if o.AllowOther {
-		data += ",allow_other"
+		options = append(options, "allow_other")
 	}
+	return options
+}
+
+// mountFlag is one setting as mount(2) takes it, and as fsconfig(2) and fsmount(2) do.
+type mountFlag struct {
+	on        bool
+	flag      uintptr
+	option    string
+	attribute int
+}
+
+func mountFlags(o *MountOptions) []mountFlag {
+	return []mountFlag{
+		{on: o.ReadOnly, flag: unix.MS_RDONLY, option: "ro", attribute: unix.MOUNT_ATTR_RDONLY},
+		{on: o.NoSuid, flag: unix.MS_NOSUID, attribute: unix.MOUNT_ATTR_NOSUID},
+		{on: o.NoDev, flag: unix.MS_NODEV, attribute: unix.MOUNT_ATTR_NODEV},
+		{on: o.NoExec, flag: unix.MS_NOEXEC, attribute: unix.MOUNT_ATTR_NOEXEC},
+		{on: o.NoAtime, flag: unix.MS_NOATIME, attribute: unix.MOUNT_ATTR_NOATIME},
+		{on: o.StrictAtime, flag: unix.MS_STRICTATIME, attribute: unix.MOUNT_ATTR_STRICTATIME},
+		{on: o.Sync, flag: unix.MS_SYNCHRONOUS, option: "sync"},
+		{on: o.DirSync, flag: unix.MS_DIRSYNC, option: "dirsync"},
+	}
+}
+
+func mountKernel(fd int, o *MountOptions) error {
 	var flags uintptr
-	for _, b := range []struct {
-		on   bool
-		flag uintptr
-	}{
-		{o.ReadOnly, unix.MS_RDONLY}, {o.NoSuid, unix.MS_NOSUID}, {o.NoDev, unix.MS_NODEV}, {o.NoExec, unix.MS_NOEXEC},
-		{o.NoAtime, unix.MS_NOATIME}, {o.StrictAtime, unix.MS_STRICTATIME}, {o.Sync, unix.MS_SYNCHRONOUS}, {o.DirSync, unix.MS_DIRSYNC},
-	} {
-		if b.on {
-			flags |= b.flag
+	for _, f := range mountFlags(o) {
+		if f.on {
+			flags |= f.flag
 		}
 	}
-	return unix.Mount(o.Source, o.Dir, mounttab.Strake, flags, data)
+	return unix.Mount(o.Source, o.Dir, mounttab.Strake, flags, strings.Join(kernelOptions(fd, o), ","))
 }
 
 // raiseReadAhead lets the kernel read further ahead. It is a matter of speed only: where /sys does not allow it, nothing
@@ -236,10 +267,13 @@ func (m *Mount) Dir() string { return m.dir }
 // watchEvery.
 const abortWait = 3 * time.Second
 
+// busyPeriod is how often a stop looks whether a mount is still in use.
+const busyPeriod = 50 * time.Millisecond
+
 // Unmount unmounts. While files are open there it tries until ctx ends, then takes the mount away from under them. Then
 // it waits for the requests under way. An error says that the mount is still there, or that requests do not end.
 func (m *Mount) Unmount(ctx context.Context) error {
-	tick := time.NewTicker(50 * time.Millisecond)
+	tick := time.NewTicker(busyPeriod)
 	defer tick.Stop()
 	for {
 		select {

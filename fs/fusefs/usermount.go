@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/internal/fusermount"
+	"github.com/strakefs/strake/internal/mountpoint"
 	"golang.org/x/sys/unix"
 )
 
@@ -19,6 +20,12 @@ func mayMount(dir string) bool {
 func CheckPermission(dir string) error {
 	if err := Check(dir); err != nil || mayMount(dir) {
 		return err
+	}
+	if mountpoint.Blocked(dir) {
+		if mountpoint.MountedBy(dir, os.Getuid()) {
+			return nil
+		}
+		return fmt.Errorf("%w: %s holds another user's dead mount: remove it as root (umount -l %s)", ErrMountPoint, dir, dir)
 	}
 	if err := fusermount.Try(dir); err != nil {
 		return fmt.Errorf("cannot mount at %s: %w", dir, err)

@@ -152,6 +152,8 @@ type Config struct {
 
 	// Mounts are the mount points; they share the process's caches and limits.
 	Mounts []Mount
+	// MountGuard says whether the mount points refuse writes while the process does not serve them.
+	MountGuard MountGuard
 
 	// Token, or the one in TokenFile, is what the node joins with, as NodeName. All may be empty. A node without targets keeps its
 	// certificate in CertDir.

@@ -54,6 +54,7 @@ const (
 	KeyCertDir      = "cert-dir"
 	KeyCertLifetime = "cert-lifetime"
 
+	KeyMountGuard     = "mount-guard"
 	KeyWakeupLatency  = "wakeup-latency"
 	KeyFaultInjection = "fault-injection"
 	// KeyLargeTables is for benchmarks.
@@ -117,6 +118,8 @@ var keys = [...]Key{
 		Help: "how many backups are kept; older ones are removed (default 8)"},
 	{Name: KeyLogLevel, Arg: "LEVEL",
 		Help: "debug, info, warn or error (default info)"},
+	{Name: KeyMountGuard, Arg: "auto|on|off",
+		Help: "whether a mount point refuses writes while its client is stopped, until umount (default auto: yes, but not after Ctrl-C or for an idle mount of role all)"},
 	{Name: KeyWakeupLatency, Arg: "on|off", Bare: "on",
 		Help: "keep idle processors of this machine awake while 1,000 requests a second come: faster, for more power (default: on for servers; a client alone only polls briefly for its next request)"},
 	{Name: KeyConfig, Arg: "FILE",

@@ -32,6 +32,7 @@ func New(s Settings) (Config, error) {
 	steps := [...]func(*Config, Settings) error{
 		resolveRoles, resolveNames, resolveTimes, resolveInsecure, resolveJoin, resolveFaults, resolveAccounting, resolveWakeup, resolveMGS, resolveReplica,
 		checkSpelling, resolveTargets, resolveReplace, resolveMounts, resolveListen, resolveHTTP, resolveHTTPS, checkFolders, resolveBackups, resolveMirrors,
+		resolveMountGuard,
 	}
 	for _, step := range steps {
 		if err := step(&c, s); err != nil {

@@ -48,6 +48,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/server/forgetfs"
 	"golang.org/x/sys/unix"
 )
@@ -856,6 +857,7 @@ func (n *node) start() error {
 	}
 	defer f.Close()
 	fmt.Fprintln(f, runMark)
+	n.unblock() // Or the dead mount would be taken for the new one.
 	cmd, err := launch(n.args, n.env, n.log)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", n.name, err)
@@ -864,9 +866,19 @@ func (n *node) start() error {
 	n.cmd, n.done = cmd, done
 	go func() {
 		n.err = cmd.Wait()
+		if cmd.ProcessState.ExitCode() >= 0 { // What a killed client leaves is for its test to look at.
+			n.unblock()
+		}
 		close(done)
 	}()
 	return nil
+}
+
+// unblock removes the dead mount that the node has left, as umount would.
+func (n *node) unblock() {
+	if n.mnt != "" && mountpoint.Blocked(n.mnt) {
+		_ = unix.Unmount(n.mnt, unix.MNT_DETACH)
+	}
 }
 
 const runMark = "=== start"

@@ -40,6 +40,8 @@ func TestOrdinaryUserMounts(t *testing.T) {
 	onOwnHost(t, "user.sh")
 }
 
+func TestNothingLandsUnderTheMountPoint(t *testing.T) { onOwnHost(t, "guard.sh") }
+
 // packaged makes a package of the binary.
 func packaged(t *testing.T, kind, version string) string {
 	t.Helper()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -89,7 +90,15 @@ func mountHelper(deps Deps, args []string) error {
 	// Every user can read a command line.
 	flags = slices.DeleteFunc(flags, func(f string) bool { return strings.HasPrefix(f, "--"+config.KeyToken+"=") })
 	deps.Environ = append(deps.Environ, config.EnvName(config.KeyToken)+"="+string(cfg.Token))
-	return startClient(deps, cfg, flags)
+	local := mountpoint.OpenLocal(call.dir)
+	defer local.Close()
+	if err := startClient(deps, cfg, flags); err != nil {
+		return err
+	}
+	if name := local.Entry(); name != "" { // The client's own warning goes to its log.
+		fmt.Fprintf(deps.Stderr, "%s: warning: %s is not empty, and the mount hides what it holds, such as %q\n", mountHelperName, call.dir, name)
+	}
+	return nil
 }
 
 // parseHelper reads the arguments in the order mount(8) gives them, flags last.
@@ -147,7 +156,8 @@ func (c helperCall) flags() ([]string, error) {
 		ownFile = ownFile || name == config.KeyConfig
 		switch name {
 		case config.KeyInsecure, config.KeyLogLevel, config.KeyMGSTimeout, config.KeyHTTP, config.KeyConfig,
-			config.KeyToken, config.KeyTokenFile, config.KeyNodeName, config.KeyCertDir, config.KeyWakeupLatency:
+			config.KeyToken, config.KeyTokenFile, config.KeyNodeName, config.KeyCertDir, config.KeyWakeupLatency,
+			config.KeyMountGuard:
 			flags = append(flags, "--"+o)
 		default:
 			if !c.sloppy || config.KnownMountOption(name) {

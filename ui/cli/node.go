@@ -32,6 +32,9 @@ func runNode(ctx context.Context, deps Deps, cfg config.Config, src *source) err
 	for i := range cfg.Mounts {
 		cfg.Mounts[i].Hosts = getEnv(deps.Environ, helperEnv)
 	}
+	if err := blockMountPoints(cfg); err != nil {
+		return fmt.Errorf("cannot start: %w", err)
+	}
 	if err := preflight(cfg); err != nil {
 		return fmt.Errorf("cannot start: %w", err)
 	}
@@ -111,7 +114,7 @@ func (r *runner) abandon(sig os.Signal, cancel func(), result <-chan started) er
 	case s := <-result:
 		if s.err == nil {
 			r.mounts = s.mounts
-			return r.stop(s.node)
+			return r.stop(s.node, sig)
 		}
 		if errors.Is(s.err, context.Canceled) {
 			return nil
@@ -134,19 +137,26 @@ func (r *runner) serve(node Node) error {
 	select {
 	case sig := <-r.signals:
 		r.log.Info("stopping", "signal", sig.String())
-		return r.stop(node)
+		return r.stop(node, sig)
 	case err := <-ended:
 		// A part that failed has stopped the node; Close ends the rest of it in order.
-		return errors.Join(err, r.stop(node))
+		return errors.Join(err, r.stop(node, nil))
 	}
 }
 
-// stop closes the node within the limits.
-func (r *runner) stop(node Node) error {
+// stop closes the node within the limits. sig is nil if the node has ended by itself.
+func (r *runner) stop(node Node, sig os.Signal) error {
+	guard := guardAfter(r.cfg, sig)
 	ctx, cancel := context.WithTimeout(context.Background(), closeLimit)
 	defer cancel()
 	closed := make(chan error, 1)
-	go func() { closed <- node.Close(ctx) }()
+	go func() {
+		if g, ok := node.(guarder); ok {
+			closed <- g.Stop(ctx, guard)
+		} else {
+			closed <- node.Close(ctx)
+		}
+	}()
 	select {
 	case err := <-closed:
 		if err != nil {
@@ -155,10 +165,10 @@ func (r *runner) stop(node Node) error {
 		r.log.Info("stopped")
 		return nil
 	case <-r.signals:
-		detachMounts(r.mounts, r.log)
+		detachMounts(r.mounts, guard, r.log)
 		return errForced
 	case <-time.After(stopLimit):
-		detachMounts(r.mounts, r.log)
+		detachMounts(r.mounts, guard, r.log)
 		return fmt.Errorf("did not stop within %v: %w", stopLimit, errForced)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"github.com/strakefs/strake/fs/mounttab"
-	"github.com/strakefs/strake/internal/fusermount"
+	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -55,12 +55,10 @@ func checkBase(cfg config.Config) error {
 }
 
 // checkMountPoint holds that a folder is there and nothing is mounted on it. It asks the kernel's table first:
-// a dead mount answers stat with an error, and a hanging one not at all. What a killed client has left there is taken away.
+// a dead mount answers stat with an error, and a hanging one not at all. What a client has left there stays until the new mount replaces it.
 func checkMountPoint(dir string) error {
-	if e, _ := mounttab.At(dir); e.Dead() {
-		if err := fusermount.Detach(e.Dir); err != nil {
-			return fmt.Errorf("mount point %s: holds a dead mount: %w; remove it as root (umount -l %s)", dir, err, dir)
-		}
+	if mountpoint.Blocked(dir) {
+		return nil
 	}
 	if e, ok := mounttab.At(dir); ok && e.Type != mounttab.Trigger {
 		return fmt.Errorf("mount point %s: busy, a file system (%s) is mounted there; unmount it (umount %s), "+

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/internal/fusermount"
+	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -54,7 +55,7 @@ func setIOFlusher(log *slog.Logger) {
 func mountPlaces(cfg config.Config) (places []string) {
 	for _, m := range cfg.Mounts {
 		place, _ := filepath.Abs(m.Dir)
-		if real, err := filepath.EvalSymlinks(place); err == nil {
+		if real, err := mountpoint.Resolve(place); err == nil {
 			place = real
 		}
 		places = append(places, place)
@@ -74,9 +75,13 @@ func ownMounts(places []string) []mounttab.Entry {
 }
 
 // detachMounts takes the mount points off the name space when the node did not, unless another mount has the place by now. A lazy
-// unmount asks nothing of the file system, so it cannot wait for the process itself.
-func detachMounts(own []mounttab.Entry, log *slog.Logger) {
+// unmount asks nothing of the file system, so it cannot wait for the process itself. A mount that is to be guarded stays: it is dead
+// once the process has left.
+func detachMounts(own []mounttab.Entry, guard mountpoint.Guard, log *slog.Logger) {
 	for _, m := range own {
+		if guard != mountpoint.GuardNever && !mountpoint.Automounted(m.Dir) {
+			continue
+		}
 		if now, _ := mounttab.At(m.Dir); now.Device != m.Device {
 			continue
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/memlimit"
+	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/ui/dash"
@@ -58,10 +59,16 @@ func Start(ctx context.Context, cfg config.Config, version string, log *slog.Log
 		cfg: cfg, log: log, version: version, started: time.Now(), stats: stats.NewRegistry(), gone: make(chan struct{}),
 		hasNode: make(chan struct{}),
 	}
+	found := map[string]mountpoint.Guard{} // A start that fails leaves each mount point as it was.
+	for _, m := range cfg.Mounts {
+		if mountpoint.Blocked(m.Dir) {
+			found[m.Dir] = mountpoint.GuardAlways
+		}
+	}
 	if err := p.start(ctx); err != nil {
 		bye, cancel := context.WithTimeout(context.Background(), closeLimit)
 		defer cancel()
-		if bad := p.Close(bye); bad != nil {
+		if bad := p.stop(bye, func(dir string) mountpoint.Guard { return found[dir] }); bad != nil {
 			log.Debug("stopping what had started", "err", bad)
 		}
 		return nil, err
@@ -244,7 +251,14 @@ func (p *Process) Wait() error {
 }
 
 // Close takes the parameter socket away, unmounts, then stops the targets, then the dashboard.
-func (p *Process) Close(ctx context.Context) error {
+func (p *Process) Close(ctx context.Context) error { return p.Stop(ctx, mountpoint.GuardNever) }
+
+// Stop is Close, but leaves the mount points blocked where guard says so.
+func (p *Process) Stop(ctx context.Context, guard mountpoint.Guard) error {
+	return p.stop(ctx, func(string) mountpoint.Guard { return guard })
+}
+
+func (p *Process) stop(ctx context.Context, guardOf func(dir string) mountpoint.Guard) error {
 	errs := []error{p.closeParam(ctx)}
 	if p.dash != nil {
 		p.dash.Leave()
@@ -253,7 +267,7 @@ func (p *Process) Close(ctx context.Context) error {
 		p.wakeup.Close()
 	}
 	for _, m := range p.mounts {
-		if err := m.Unmount(ctx); err != nil {
+		if err := m.Stop(ctx, guardOf(m.Dir())); err != nil {
 			errs = append(errs, fmt.Errorf("unmount %s: %w", m.Dir(), err))
 		}
 	}

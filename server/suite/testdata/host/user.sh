@@ -52,4 +52,7 @@ cmp sample "$M/f"
 exec 3<"$M/f"
 kill $pid
 wait $pid
+says 1 "not connected" $user touch "$M/stray"
+$user fusermount3 -u -z "$M"
 not mounted "$M"
+test -z "$(ls -A "$M")"
