@@ -193,7 +193,11 @@ func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error
 	o := writing{off: w.Offset, mtime: t, how: lov.How{Direct: w.Direct && !w.Mapped, Mapped: w.Mapped, Exempt: w.Exempt && !h.squashed}}
 	n, err := h.put(ctx, w.Data, &o)
 	stale := o.how.Uncached
-	if !w.Paged && !w.Direct && !w.Mapped {
+	switch {
+	case w.Paged || w.Mapped:
+	case w.Direct: // The kernel drops the pages too, but after the reply, when a reader may have the new size already.
+		stale = stale || h.in.filled.Load()
+	default:
 		stale = h.append || h.direct || h.in.filled.Load()
 	}
 	if stale && n > 0 {
@@ -324,7 +328,7 @@ func (h *Handle) CopyTo(ctx context.Context, who *mdc.Caller, dst *Handle, from,
 	for done < n {
 		got, err := h.ReadPast(ctx, buf[:min(n-done, step)], from+done)
 		if err == nil && got > 0 {
-			if got, err = dst.Write(ctx, &Write{Data: [][]byte{buf[:got]}, Offset: to + done, Thread: who.PID, HasFlags: true, Direct: dst.direct, Paged: dst.Paged(), Exempt: who.Can(attr.CapsQuota)}); got > 0 {
+			if got, err = dst.Write(ctx, &Write{Data: [][]byte{buf[:got]}, Offset: to + done, Thread: who.PID, HasFlags: true, Direct: dst.direct, Exempt: who.Can(attr.CapsQuota)}); got > 0 {
 				done += uint64(got)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -30,6 +31,11 @@ func (h *Handle) SharedSize() bool {
 	h.in.mu.Lock()
 	defer h.in.mu.Unlock()
 	return !h.in.trustedLocked()
+}
+
+// Reachable reports whether the MDT and an OST of each stripe answer, so that the file's size can be learned without a long wait.
+func (h *Handle) Reachable() bool {
+	return h.c.mdc.Import().State() == rpc.StateFull && h.in.file.Reachable()
 }
 
 // TrustedSize is the file's size, if the kernel's can be trusted.

@@ -55,7 +55,6 @@ func (h *Handle) mayWrite(ctx context.Context, w *Write) error {
 		if h.c.mappedFlags(ctx, h.in)&attr.FlagsProtecting == 0 {
 			return nil
 		}
-		h.dropRefused(w)
 		return status.Perm
 	}
 	flags, err := h.c.flags(ctx, h.in)
@@ -69,24 +68,6 @@ func (h *Handle) mayWrite(ctx context.Context, w *Write) error {
 		return nil
 	}
 	return status.Perm
-}
-
-// dropRefused drops the mapped pages of a write that is about to be refused: the kernel takes them for clean afterwards, and would go on showing
-// them. It waits only for the drop to begin, because that waits for the reply to this very write.
-func (h *Handle) dropRefused(w *Write) {
-	off, size := w.Offset, uint64(0)
-	for _, b := range w.Data {
-		size += uint64(len(b))
-	}
-	started := make(chan struct{})
-	h.c.retire.aside(func() {
-		close(started)
-		h.dropWritten(off, size)
-	})
-	select {
-	case <-started:
-	case <-h.c.ctx.Done(): // The mount is ending, and nothing is run aside any more.
-	}
 }
 
 // mayAllocate refuses a mode of fallocate(2) that the file's flags forbid. An append-only file may only have space reserved.

@@ -7,6 +7,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/ldlm"
 )
 
@@ -54,6 +55,7 @@ func (f *FS) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.
 	if err != nil {
 		return f.code("getlk", in.NodeId, err)
 	}
+	f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
 	out.Lk = in.Lk
 	out.Lk.Typ = syscall.F_UNLCK
 	if !found {
@@ -90,5 +92,9 @@ func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status
 	l.Wait, l.Signal = wait, cancel
 	ctx := f.begin(cancel, in.Pid, opFlock)
 	defer f.requests.free(ctx)
-	return f.code("setlk", in.NodeId, h.Flock(ctx, &l))
+	err := h.Flock(ctx, &l)
+	if err == nil && l.Op != ldlm.FlockUnlock {
+		f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
+	}
+	return f.code("setlk", in.NodeId, err)
 }

@@ -35,6 +35,9 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	var err error
 	if in.ReadFlags&fuse.READ_LOCKOWNER != 0 { // read(2) past the cache names its owner; who fills pages does not
 		n, err = h.ReadPast(ctx, buf, in.Offset)
+		if err == nil {
+			f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
+		}
 	} else {
 		ctx.spare.Store(in.Size > pageSize) // Only read-ahead fills several pages.
 		n, err = f.cache.Pages.Read(ctx, cachedFile{h}, in, buf)
@@ -100,6 +103,7 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	ctx := f.begin(cancel, in.Pid, opFlush)
 	defer f.requests.free(ctx)
+	f.cache.Pages.AwaitRefused(ctx, in.NodeId)
 	err := h.FlushFor(ctx, in.Pid)
 	if unlockErr := h.Unlock(ctx, in.LockOwner, false); err == nil {
 		err = unlockErr
@@ -119,6 +123,7 @@ func (f *FS) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	}
 	ctx := f.begin(cancel, in.Pid, opFsync)
 	defer f.requests.free(ctx)
+	f.cache.Pages.AwaitRefused(ctx, in.NodeId)
 	return f.code("fsync", in.NodeId, h.Fsync(ctx))
 }
 
@@ -157,6 +162,7 @@ func (f *FS) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut)
 	if err != nil {
 		return f.code("lseek", in.NodeId, err)
 	}
+	f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsInode)
 	out.Offset = off
 	return fuse.OK
 }
@@ -187,6 +193,8 @@ func (f *FS) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (ui
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
-	n, err := src.CopyTo(ctx, &who, dst, in.OffIn, in.OffOut, min(in.Len, copyMax))
+	n, err := f.cache.Pages.Copy(in, func() (int, error) {
+		return src.CopyTo(ctx, &who, dst, in.OffIn, in.OffOut, min(in.Len, copyMax))
+	})
 	return uint32(n), f.code("copy_file_range", in.NodeId, err)
 }

@@ -85,6 +85,18 @@ func (m *member) health() osc.Health {
 	return m.OSC().Health()
 }
 
+// Reachable reports whether each stripe has a copy whose OST answers.
+func (f *File) Reachable() bool {
+	answers := func(m *member) bool { return m.health() < osc.Away }
+	stripes := f.view.Load().stripes
+	for i := range stripes {
+		if !slices.ContainsFunc(stripes[i].members, answers) {
+			return false
+		}
+	}
+	return true
+}
+
 // owesNothing is owedSince of a member that has acknowledged everything.
 const owesNothing = math.MaxUint32
 

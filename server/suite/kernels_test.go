@@ -37,6 +37,7 @@ func runKernelCases(t *testing.T, m *mounts) {
 		{"restart", namesAfterRestart}, {"ageing", placesOutliveLocks}, {"rename", placesFollowRenames}, {"fstat", fstatBesideRenames},
 		{"unlink", unlinksCross}, {"extend", recordsUnderFlock}, {"truncate", readsBesideTruncates}, {"tail", tailOfAGrowingFile},
 		{"append", splitAppendsStayWhole}, {"msync", storesSurviveMsync}, {"mmap", everyHandleMaps}, {"direct", directWritesOnAPagedHandle},
+		{"growth", growthReachesMappings}, {"follow", tailOfALocalWriter},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			roots := m.folders(t)

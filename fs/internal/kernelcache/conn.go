@@ -39,6 +39,12 @@ func NewConn(fd int) (*Conn, error) {
 // Dropping reports whether a notification is dropping pages.
 func (k *Conn) Dropping() bool { return k.dropping.Load() > 0 }
 
+// droppingNode reports whether a notification is dropping pages of a node, or of one that shares its slot.
+func (k *Conn) droppingNode(node uint64) bool {
+	drops := &k.drops[slotOf(node)]
+	return drops.ended.Load() != drops.begun.Load()
+}
+
 // Close closes the descriptor. Later notifications fail with ENOTCONN.
 func (k *Conn) Close() {
 	k.mu.Lock()

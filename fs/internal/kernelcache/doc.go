@@ -21,11 +21,14 @@
 //
 //	a size     trusted ─another client may write─▶ shared ─this client is alone, and the sizes agree─▶ trusted
 //	           A shared size is compared before each reply that depends on it (size.go). It is then being raised or being cut,
-//	           never both (resize.go).
+//	           never both (resize.go). It is also raised before each reply that could tell of a growth (growth.go).
 //
 //	a page     absent ─READ─▶ valid ─Drop─▶ absent
 //	           absent ─partial paged write─▶ locked and invalid ─reply to the WRITE─▶ absent; Drop goes around it (drop.go)
 //	           valid ─store to a mapping─▶ dirty ─Drop─▶ written back ─▶ absent (writeback.go)
+//	           dirty ─its WRITE fails─▶ clean and wrong ─▶ absent, before the file's next open, fsync or close (refused.go)
+//
+// Invariant: the kernel's size does not grow over bytes that were written past the page cache until their pages are dropped (size.go, drop.go).
 //
 // Invariant: no wait for the kernel ends in the assumption that the kernel is done. It ends with evidence (a call has returned, a thread is past a reply
 // or blocked), or in a fallback.
@@ -41,7 +44,8 @@
 //	recent ones  a write beyond the kernel's size clears the cached bytes in between (pages.go)
 //	all          the size in a reply is ignored if anything has touched the inode since the request (size.go)
 //
-// Without CAP_DAC_READ_SEARCH no name is cached. Without CAP_SYS_PTRACE writes avoid the page cache.
+// Without CAP_DAC_READ_SEARCH no name is cached. Without CAP_SYS_PTRACE writes avoid the page cache, and so do the reads of a caller that
+// proc(5) does not show.
 //
 // Lock order: no mutex is held across a call of the Client, and none is taken under another, except that anchor.mu is held across Conn.mu and across the
 // internal requests that open the anchor, whose handlers do not take it.

@@ -12,7 +12,7 @@ const (
 	fallbackNameRemoved
 	// fallbackMoveLate: a LOOKUP got its reply before the kernel had followed a renamed directory.
 	fallbackMoveLate
-	// fallbackSizeDeferred: a stat got its reply, and the kernel was made to ignore the size in the reply.
+	// fallbackSizeDeferred: a request got its reply, although the kernel had not taken the file's size.
 	fallbackSizeDeferred
 	// fallbackInodeLockBusy: the kernel's size was changed without the inode's lock.
 	fallbackInodeLockBusy

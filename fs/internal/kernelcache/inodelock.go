@@ -2,6 +2,7 @@ package kernelcache
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"sync"
 	"time"
@@ -25,7 +26,12 @@ type inodeLock struct {
 	granted chan struct{}
 	err     error
 	users   sync.WaitGroup
+	// call is the system call that takes the lock.
+	call *kernelCall
 }
+
+// errInodeBusy says that another thread holds the inode's lock.
+var errInodeBusy = errors.New("the inode's lock is held by another thread")
 
 // inodeLocks has the acquisitions that are not granted yet, by node.
 type inodeLocks struct {
@@ -59,8 +65,9 @@ func (s *sizes) lockInode(node uint64) *inodeLock {
 		grant(nil)
 		l.users.Wait()
 	}}
-	s.wait.Go(func() {
+	l.call = s.startCall(func() error {
 		grant(s.withFile(node, unix.O_PATH, e, func(fd int) error { return unix.Removexattr("/proc/self/fd/"+strconv.Itoa(fd), lockName) }))
+		return nil
 	})
 	return l
 }

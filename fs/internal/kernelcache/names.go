@@ -68,6 +68,7 @@ func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheab
 	if shared, _ := n.client.SharedSize(a.FID); shared {
 		return Cacheable{}
 	}
+	n.sizes.withholdSize(node)
 	if n.replies.expect(h, h.NodeId, true); a.IsDir() {
 		n.directories.add(node, at)
 	}

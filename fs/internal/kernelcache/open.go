@@ -29,6 +29,7 @@ func (p *Pages) Open(ctx context.Context, caller *fuse.InHeader, h Opened, flags
 	if flags&syscall.O_TRUNC != 0 {
 		p.sizes.outdate(p.Node(h.FID()))
 	}
+	p.AwaitRefused(ctx, p.Node(h.FID()))
 	p.chooseCaching(ctx, caller, h, flags)
 	return p.openFlags(ctx, h, flags)
 }
@@ -71,6 +72,8 @@ func (p *Pages) chooseCaching(ctx context.Context, caller *fuse.InHeader, h Open
 			h.ForcePages(ctx)
 		}
 	case access != syscall.O_RDONLY && !p.MayWritePaged(caller):
+		h.AvoidPages()
+	case !p.canObserve(caller): // Nothing would show that a reader is past the last page: see awaitShortReads.
 		h.AvoidPages()
 	}
 }

@@ -17,6 +17,7 @@ type Pages struct {
 	appends       splitAppends
 	flaggedWrites flaggedWrites
 	failedWrites  failedWrites
+	refused       refusedPages
 	// truncating has the nodes whose size the kernel is changing: until the reply it writes none of their mapped pages back.
 	truncating sync.Map
 }
@@ -25,6 +26,7 @@ type Pages struct {
 type File interface {
 	Alone() bool
 	Paged() bool
+	Reachable() bool
 	SharedSize() bool
 	TrustedSize() (size uint64, trusted bool)
 	Refills() *Refills
@@ -44,17 +46,25 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 		p.writes.overtake(in)
 	}
 	n, err := h.Read(ctx, buf, in.Offset)
-	if err != nil || !h.SharedSize() {
-		return n, err
+	if err == nil && h.SharedSize() {
+		n, err = p.readShared(ctx, h, in, buf, n)
 	}
+	if err == nil && n < len(buf) && p.canObserve(&in.InHeader) {
+		p.shortReads.expect(&in.InHeader, in.NodeId, false)
+	}
+	return n, err
+}
+
+// readShared makes the kernel's size fit a READ that has got n bytes of a file whose size is shared. It returns how many the READ has in the end.
+func (p *Pages) readShared(ctx Request, h File, in *fuse.ReadIn, buf []byte, n int) (int, error) {
+	p.ShowGrowth(ctx, h, in.NodeId, HoldsPages)
+	var err error
 	if n < len(buf) {
 		n, err = p.sizes.endRead(ctx, in, n, func() (int, error) { return h.Read(ctx, buf, in.Offset) })
 	}
-	if p.writes.overtake(in); err == nil && n > 0 {
+	p.writes.overtake(in)
+	if err == nil && n > 0 {
 		h.LastPage().Read((in.Offset+uint64(n)-1)/pageSize*pageSize, n < len(buf))
-	}
-	if n < len(buf) && in.Size == pageSize && p.canObserve(&in.InHeader) {
-		p.shortReads.expect(&in.InHeader, in.NodeId, false)
 	}
 	return n, err
 }
@@ -111,6 +121,8 @@ func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, writ
 	}
 	if !w.Mapped {
 		p.dropSpoiled(ctx, h, node, pending, w.Paged)
+	} else if err != nil {
+		p.dropRefused(node, extent.Extent{Start: off, End: end})
 	}
 	return done.Count, err
 }
@@ -156,6 +168,13 @@ func (p *Pages) dropSpoiled(ctx Request, h File, node uint64, w *writing, paged 
 	drops := &p.conn.drops[slotOf(node)]
 	p.dropForWrite(ctx, node, h.Refills().Served(extent.Extent{Start: uint64(w.off), End: uint64(w.end)}, drops.begun.Load()))
 	h.Refills().Answered(drops.ended.Load())
+}
+
+// Copy serves a COPY_FILE_RANGE into a node by calling write, which drops the pages that it overwrites.
+func (p *Pages) Copy(in *fuse.CopyFileRangeIn, write func() (int, error)) (int, error) {
+	pending := p.writes.begin(&fuse.WriteIn{InHeader: fuse.InHeader{NodeId: in.NodeIdOut}, Offset: in.OffOut}, true)
+	defer p.writes.end(in.NodeIdOut, pending)
+	return write()
 }
 
 // Release forgets an open file by its FUSE file handle.

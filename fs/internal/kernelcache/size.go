@@ -66,6 +66,7 @@ type resizing struct {
 func (s *sizes) syncAttr(request Request, h *fuse.InHeader, a *attr.Attr, version uint32, byHandle bool) error {
 	shared, pagedWriter := s.client.SharedSize(a.FID)
 	if !shared {
+		s.withholdSize(h.NodeId)
 		return nil
 	}
 	request.YieldReader()
@@ -88,6 +89,15 @@ func (s *sizes) syncAttr(request Request, h *fuse.InHeader, a *attr.Attr, versio
 	return err
 }
 
+// withholdSize makes the kernel ignore the size in a reply while a WRITE past the page cache is under way. The size may include the WRITE's bytes, and
+// the cached last page has zeros in their place until the WRITE has dropped it. The kernel takes the size from the reply to the WRITE instead.
+// Precondition: the size has been fetched.
+func (s *sizes) withholdSize(node uint64) {
+	if len(s.writes.pastPages(node)) > 0 {
+		s.invalidateAttrs(node)
+	}
+}
+
 // sizeMatches reports whether the kernel has the size already, and nobody is changing it.
 func (s *sizes) sizeMatches(r *resizing) (bool, error) {
 	quiet := s.quiet(r.node)
@@ -102,16 +112,18 @@ func (s *sizes) sizeMatches(r *resizing) (bool, error) {
 // guardLookup comes before a reply with attributes for which the kernel may hold a directory's lock. So it does not wait for the kernel to take the
 // size, nor go through the node directory, whose lookup may need the lock of the root.
 func (s *sizes) guardLookup(request Request, a *attr.Attr) {
-	if shared, _ := s.client.SharedSize(a.FID); shared {
-		request.YieldReader()
-		r := resizing{node: s.Node(a.FID), size: a.Size}
-		same := false
-		if s.features.has(featureFileHandles) {
-			same, _ = s.sizeMatches(&r)
-		}
-		if !same {
-			s.invalidateAttrs(r.node)
-		}
+	r := resizing{node: s.Node(a.FID), size: a.Size}
+	if shared, _ := s.client.SharedSize(a.FID); !shared {
+		s.withholdSize(r.node)
+		return
+	}
+	request.YieldReader()
+	same := false
+	if s.features.has(featureFileHandles) {
+		same, _ = s.sizeMatches(&r)
+	}
+	if !same {
+		s.invalidateAttrs(r.node)
 	}
 }
 

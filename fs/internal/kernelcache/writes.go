@@ -1,6 +1,7 @@
 package kernelcache
 
 import (
+	"context"
 	"slices"
 	"sync"
 
@@ -19,12 +20,14 @@ type writeTable struct {
 // partly written and was not cached. Such a page is always the last one of its request.
 type writing struct {
 	page, off, end int64
+	// past says that the bytes go past the page cache, so that cached pages lack them until the WRITE has dropped those.
+	past bool
 }
 
 // begin records a WRITE. direct says that the kernel has no page locked for it.
 func (t *writeTable) begin(in *fuse.WriteIn, direct bool) *writing {
 	end := in.Offset + uint64(in.Size)
-	w := &writing{page: -1, off: int64(in.Offset), end: int64(end)}
+	w := &writing{page: -1, off: int64(in.Offset), end: int64(end), past: direct && in.WriteFlags&fuse.WRITE_CACHE == 0}
 	if !direct && in.Size > 0 && (end%pageSize != 0 || in.Offset%pageSize != 0 && in.Offset/pageSize == (end-1)/pageSize) {
 		w.page = int64((end - 1) / pageSize * pageSize)
 	}
@@ -53,6 +56,27 @@ func (t *writeTable) any(node uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.m[node]) > 0
+}
+
+// pastPages returns a node's WRITEs that go past the page cache.
+func (t *writeTable) pastPages(node uint64) (list []*writing) {
+	s := &t.shards[node%64]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.m[node] {
+		if w.past {
+			list = append(list, w)
+		}
+	}
+	return list
+}
+
+// awaitPastPages waits until the WRITEs that pastPages returns now have ended. The error is ctx's.
+func (t *writeTable) awaitPastPages(ctx context.Context, node uint64) error {
+	awaited := t.pastPages(node)
+	return pollUntil(ctx, func() bool {
+		return !slices.ContainsFunc(t.pastPages(node), func(w *writing) bool { return slices.Contains(awaited, w) })
+	})
 }
 
 // pages are the offsets of pages that the kernel may have locked for a WRITE, in ascending order.

@@ -1,0 +1,119 @@
+package suite
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// The cases of this file belong to runKernelCases.
+
+// mappedByte reads one byte of a mapping by a system call, which fails with EFAULT where a load would raise SIGBUS.
+func mappedByte(mapping []byte, at int) (byte, error) {
+	var pipe [2]int
+	if err := unix.Pipe2(pipe[:], unix.O_CLOEXEC); err != nil {
+		return 0, err
+	}
+	defer unix.Close(pipe[0])
+	defer unix.Close(pipe[1])
+	if _, err := unix.Write(pipe[1], mapping[at:at+1]); err != nil {
+		return 0, err
+	}
+	got := []byte{0}
+	_, err := unix.Read(pipe[0], got)
+	return got[0], err
+}
+
+// growthWitness is a call that could tell an application that another mount has extended a file and changed its first byte.
+type growthWitness struct {
+	name string
+	call func(fd int, mapping []byte) error
+}
+
+func growthWitnesses() []growthWitness {
+	return []growthWitness{
+		{"a page fault", func(_ int, mapping []byte) error {
+			_, err := mappedByte(mapping, 0)
+			return err
+		}},
+		{"pread", func(fd int, _ []byte) error {
+			_, err := unix.Pread(fd, make([]byte, 1), 0)
+			return err
+		}},
+		{"flock", func(fd int, _ []byte) error {
+			return errors.Join(unix.Flock(fd, unix.LOCK_SH), unix.Flock(fd, unix.LOCK_UN))
+		}},
+		{"F_SETLK", func(fd int, _ []byte) error {
+			return unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &unix.Flock_t{Type: unix.F_RDLCK})
+		}},
+		{"F_GETLK", func(fd int, _ []byte) error {
+			return unix.FcntlFlock(uintptr(fd), unix.F_GETLK, &unix.Flock_t{Type: unix.F_RDLCK})
+		}},
+		{"SEEK_HOLE", func(fd int, _ []byte) error {
+			_, err := unix.Seek(fd, 0, unix.SEEK_HOLE)
+			return err
+		}},
+		{"fstat", func(fd int, _ []byte) error { return unix.Fstat(fd, new(unix.Stat_t)) }},
+	}
+}
+
+// growthReachesMappings: one mount maps more than a file has, as LMDB does, and the other one extends the file. After any call that could tell of
+// that, the new bytes are in the mapping.
+func growthReachesMappings(t *testing.T, _ *mounts, a, b string) {
+	const step = 24 << 10
+	witnesses := growthWitnesses()
+	for name, flags := range map[string]int{"/read": unix.O_RDONLY, "/write": unix.O_RDWR, "/direct": unix.O_RDONLY | unix.O_DIRECT} {
+		must(t, os.WriteFile(a+name, make([]byte, step), 0o644))
+		reader := openFile(t, b+name, flags)
+		mapping := mapShared(t, reader, (len(witnesses)+1)*step, unix.PROT_READ)
+		writer := openFile(t, a+name, unix.O_WRONLY)
+		for i, witness := range witnesses {
+			mark := []byte{byte(i + 1)}
+			end := (i + 2) * step
+			_, err := writer.WriteAt(bytes.Repeat(mark, step), int64(end-step))
+			must(t, err)
+			_, err = writer.WriteAt(mark, 0)
+			must(t, err)
+			must(t, witness.call(int(reader.Fd()), mapping))
+			if got, err := mappedByte(mapping, end-1); err != nil || got != mark[0] {
+				t.Errorf("%s, after %s: the last byte of the mapping is %d (%v), want %d", name, witness.name, got, err, mark[0])
+			}
+		}
+	}
+}
+
+// tailOfALocalWriter: a file grows past the page cache, while a reader of the same mount follows it through the page cache, as tail -f does.
+func tailOfALocalWriter(t *testing.T, _ *mounts, a, _ string) {
+	line := bytes.Repeat([]byte("x"), 100)
+	must(t, os.WriteFile(a+"/line", line, 0o644))
+	source := openFile(t, a+"/line", unix.O_RDONLY)
+	write := func(fd int) (int, error) { return unix.Write(fd, line) }
+	copyLine := func(fd int) (int, error) {
+		return unix.CopyFileRange(int(source.Fd()), new(int64), fd, nil, len(line), 0)
+	}
+	var steps []func() error
+	for _, way := range []struct {
+		name   string
+		flags  int
+		extend func(fd int) (int, error)
+	}{{"append", unix.O_APPEND, write}, {"direct", unix.O_DIRECT, write}, {"copy", 0, copyLine}} {
+		reader := openFile(t, a+"/"+way.name, unix.O_RDONLY|unix.O_CREAT)
+		writer := openFile(t, a+"/"+way.name, unix.O_WRONLY|way.flags)
+		buf := make([]byte, 8192)
+		steps = append(steps, func() error {
+			_, err := way.extend(int(writer.Fd()))
+			return err
+		}, func() error {
+			n, err := reader.Read(buf)
+			if err := noZeros(buf, n, err); err != nil {
+				return fmt.Errorf("%s: %w", way.name, err)
+			}
+			return nil
+		})
+	}
+	sideBySide(t, steps...)
+}
