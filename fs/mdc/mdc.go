@@ -201,6 +201,7 @@ func (m *MDC) change(ctx context.Context, op wire.Op, body, reply rpc.Message) (
 func (m *MDC) request(op wire.Op, body, reply rpc.Message) *rpc.Request {
 	r := m.requests.Get().(*rpc.Request)
 	r.Op, r.Body, r.Reply, r.Into, r.Answered, r.Covered = op, body, reply, nil, nil, nil
+	r.UnderLock = op == wire.OpReadData
 	// Others are also sent by goroutines that work for a request beside its own.
 	r.Parks = op == wire.OpLookup || op == wire.OpCreate || op == wire.OpOpen || op == wire.OpUnlink
 	return r

@@ -67,6 +67,8 @@ func sumOf(pages []*page) (sum uint32) {
 type share struct {
 	used int64 // guarded by Cache.mu: dirty, unanswered, read ahead
 	kept int64 // guarded by Cache.mu: answered, not on the OST's disk
+	// lockless is the part of used that unanswered lockless writes have. guarded by Cache.mu
+	lockless int64
 	// kick tells the OSC that its first block has become dirty, press that memory is short. Capacity 1.
 	kick, press chan struct{}
 }
@@ -174,6 +176,44 @@ func (c *Cache) ownLocked() int64 { return c.limit.Load() / int64(2*max(1, len(c
 func (c *Cache) take(s *share, n int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.takeLocked(s, n)
+}
+
+// takeLockless is take for a lockless write, which may wait at the OST for a recall. Such writes leave half of the common memory,
+// which is enough for any one write, to the writes that a recall waits for. endLockless follows the reply.
+func (c *Cache) takeLockless(s *share, n int64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	own := c.ownLocked()
+	if s.lockless+n > own {
+		common := s.lockless + n - own
+		for _, other := range c.shares {
+			if other != s {
+				common += max(0, other.lockless-own)
+			}
+		}
+		if common > c.limit.Load()/4 {
+			return false
+		}
+	}
+	if !c.takeLocked(s, n) {
+		return false
+	}
+	s.lockless += n
+	return true
+}
+
+// endLockless says that n bytes of takeLockless wait for nobody any more.
+func (c *Cache) endLockless(s *share, n int64) {
+	if n == 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s.lockless -= n
+}
+
+func (c *Cache) takeLocked(s *share, n int64) bool {
 	own := c.ownLocked()
 	more := max(0, s.used+n-own) - max(0, s.used-own)
 	if limit := c.limit.Load(); c.used+n > limit || more > 0 && c.common+more > limit-own*int64(len(c.shares)) {

@@ -133,3 +133,24 @@ func TestTrimmedBuffersComeBackUntilTheyAreCollected(t *testing.T) {
 		c.give(s, []*page{q})
 	}
 }
+
+// Lockless writes may all be waiting for a recall, which needs room for the largest write-through of mapped pages.
+func TestLocklessWritesLeaveRoomForARecall(t *testing.T) {
+	for _, osts := range []int{1, 2, 7, 300} {
+		c := NewCache(LeastLimit)
+		var shares []*share
+		for range osts {
+			shares = append(shares, c.join())
+		}
+		for _, s := range shares {
+			for c.takeLockless(s, smallBytes) {
+			}
+		}
+		if shares[0].lockless < LeastLimit/4 {
+			t.Errorf("%d OSTs: the lockless writes of the first got only %d bytes", osts, shares[0].lockless)
+		}
+		if !c.take(shares[osts-1], LeastLimit/4) {
+			t.Errorf("%d OSTs: lockless writes have %d bytes, and leave no room for a write under a lock", osts, c.Used())
+		}
+	}
+}

@@ -112,7 +112,7 @@ func (o *Object) through(ctx context.Context, b []byte, off uint64, s Source) (i
 	n := 0
 	for n < len(b) && stop == nil {
 		k := o.osc.piece(off+uint64(n), len(b)-n)
-		if stop = o.room(ctx, off+uint64(n), k); stop == nil {
+		if stop = o.room(ctx, off+uint64(n), k, s); stop == nil {
 			o.submit(t, rest{b[n : n+k], off + uint64(n), s})
 			n += k
 		}
@@ -163,16 +163,26 @@ func pageSize(n int) int64 {
 	return smallBytes
 }
 
+// takeRoom takes memory for a write-through, if there is some.
+func (c *OSC) takeRoom(n int64, s Source) bool {
+	if c.isLockless(s) {
+		return c.cache.takeLockless(c.share, n)
+	}
+	return c.cache.take(c.share, n)
+}
+
+func (c *OSC) isLockless(s Source) bool { return s.Lock == 0 && c.locks != nil }
+
 // room waits until the cache has taken memory for n bytes at off.
-func (o *Object) room(ctx context.Context, off uint64, n int) error {
+func (o *Object) room(ctx context.Context, off uint64, n int, s Source) error {
 	size := uint64(pageSize(n))
 	need := int64((off+uint64(n)-1)/size-off/size+1) * int64(size)
-	if o.osc.cache.take(o.osc.share, need) {
+	if o.osc.takeRoom(need, s) {
 		return nil
 	}
 	for {
 		ch := o.osc.cache.waiter()
-		if o.osc.cache.take(o.osc.share, need) {
+		if o.osc.takeRoom(need, s) {
 			return nil
 		}
 		o.osc.press(noRoom)
@@ -203,6 +213,9 @@ func (o *Object) submit(t *ticket, r rest) {
 		p.set(pos, b[pos-off:])
 		w.pages = append(w.pages, p)
 		pos = p.end
+	}
+	if o.osc.isLockless(r.s) {
+		w.locklessBytes = bytesOf(w.pages)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 )
 
 // loose bounds the reads and writes in flight that go under no lock of this client. Such a request may wait at the OST for who
-// wants a lock of this client; what is written back before that lock goes must find a slot of the import all the same.
+// wants a lock of this client; a call that has that lock pinned and asks for another one must find a slot of the import all the same.
 // It is no semaphore.Weighted, because the bound follows max_rpcs_in_flight while requests hold places, and a Weighted cannot be resized.
 type loose struct {
 	mu   sync.Mutex
@@ -19,7 +19,7 @@ type loose struct {
 	wake handover.Cond // guarded by mu
 }
 
-// looseKept is how many slots are kept for requests under locks, which wait for nobody.
+// looseKept is how many slots are kept for enqueues, whose waits hold no slot.
 const looseKept = 2
 
 // limit sets the bound from the slots there are.
@@ -54,6 +54,7 @@ func (l *loose) leave() {
 func (c *OSC) doUnder(ctx context.Context, remote uint64, r *rpc.Request) error {
 	kind := c.figs.sizes.begin(r)
 	defer c.figs.sizes.end(kind)
+	r.UnderLock = remote != 0
 	if remote != 0 || c.locks == nil {
 		return c.do(ctx, r)
 	}

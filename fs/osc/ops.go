@@ -164,7 +164,8 @@ func (o *Object) Seek(ctx context.Context, off uint64, hole bool, lock ldlm.Hand
 	var id wirepb.Object
 	m := wirepb.SeekRequest{Object: o.name(&id), Offset: off, Hole: hole}
 	m.Lock, _ = o.osc.remote(lock)
-	r, err := o.call(ctx, wire.OpSeek, &m)
+	r := new(wirepb.ObjectReply)
+	err = o.run(ctx, &rpc.Request{Op: wire.OpSeek, Body: &m, Reply: r, UnderLock: m.Lock != 0})
 	if m.Lock != 0 && errors.Is(err, status.BadHandle) {
 		m.Lock = 0
 		r, err = o.call(ctx, wire.OpSeek, &m)
@@ -191,7 +192,7 @@ func (o *Object) change(lock ldlm.Handle, field *uint64, op wire.Op, body rpc.Me
 			return nil, o.fail(op.String(), 0, errLost)
 		}
 		*field = h
-		r := rpc.Request{Op: op, Body: body, Reply: new(wirepb.ObjectReply)}
+		r := rpc.Request{Op: op, Body: body, Reply: new(wirepb.ObjectReply), UnderLock: h != 0}
 		err := o.uninterrupted(ToWrite|OnDisk, func(ctx context.Context) error { return o.run(ctx, &r) })
 		if err == nil {
 			*field = 0 // To be kept without: a replay needs none.

@@ -107,16 +107,18 @@ type OSC struct {
 	allowed allowances
 	dirty   uint64 // guarded by mu: bytes gathered and not frozen
 	pending uint64 // guarded by mu: bytes frozen and not answered
-	age     ageList
-	armed   bool   // guarded by mu: the write-back goroutine watches the age list
-	seq     uint64 // guarded by mu
-	kept    keptLog
-	oldest  *write // guarded by mu: unanswered writes in order of seq
-	newest  *write
-	lines   [2]line // guarded by mu: writes that may be sent, under locks and under none
-	closed  bool    // guarded by mu
-	writes  []*write
-	blocks  []*block
+	// lockless is the bytes of lockless writes among pending. They may wait for a recall, so no writer waits for them. guarded by mu
+	lockless uint64
+	age      ageList
+	armed    bool   // guarded by mu: the write-back goroutine watches the age list
+	seq      uint64 // guarded by mu
+	kept     keptLog
+	oldest   *write // guarded by mu: unanswered writes in order of seq
+	newest   *write
+	lines    [2]line // guarded by mu: writes that may be sent, under locks and under none
+	closed   bool    // guarded by mu
+	writes   []*write
+	blocks   []*block
 }
 
 // New makes an OSC and starts its write-back. It does no I/O.

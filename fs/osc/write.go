@@ -24,6 +24,8 @@ type write struct {
 	seq        uint64
 	// charged is how much of it was gathered against grant: all or nothing.
 	charged uint64
+	// locklessBytes is the memory of a lockless write, as Cache.takeLockless has counted it; 0 for other writes.
+	locklessBytes int64
 	// allow is the owner's allowance, allowed how much of the write was charged to it.
 	allow   *allowance
 	allowed uint64

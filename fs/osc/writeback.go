@@ -74,7 +74,7 @@ func (c *OSC) reserve(bl *block, n uint64) shortage {
 	switch {
 	case c.closed:
 		return stopped
-	case c.dirty+c.pending+n > uint64(c.maxDirty.Load()):
+	case c.dirty+c.pending-c.lockless+n > uint64(c.maxDirty.Load()):
 		return noRoom
 	case !c.grant.take(n):
 		return noGrant
@@ -154,6 +154,9 @@ func (c *OSC) enter(w *write, ready bool) {
 	if w.charged == 0 {
 		c.pending += w.len()
 	}
+	if w.locklessBytes > 0 {
+		c.lockless += w.len()
+	}
 	if ready {
 		c.pushLocked(w)
 	}
@@ -205,7 +208,12 @@ func (c *OSC) send(l *line) {
 func (c *OSC) ended(w *write, sent bool) {
 	n := w.len()
 	c.cache.give(c.share, w.pages)
+	c.cache.endLockless(c.share, w.locklessBytes)
 	c.mu.Lock()
+	if w.locklessBytes > 0 {
+		c.lockless -= n
+		w.locklessBytes = 0
+	}
 	if w.prev != nil {
 		w.prev.next = w.next
 	} else {
@@ -377,11 +385,11 @@ func (c *OSC) pressBytes() uint64 {
 	return max(c.dirty/4, 4*c.block)
 }
 
-// busy reports whether an answer may come that brings grant.
+// busy reports whether an answer may come that brings grant, and that waits for no recall.
 func (c *OSC) busy() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.pending > 0
+	return c.pending > c.lockless
 }
 
 // flush writes back everything that is dirty now and waits for the answers, and for those that were on their way.

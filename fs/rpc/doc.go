@@ -25,7 +25,8 @@
 //
 // Invariant: of an import at most MaxInFlight requests that change nothing, as many that modify, PriorSlots modifying and
 // PriorSlots other ones of the reserve (wire.Op.Prior, WithReserve), and one ping per connection are in flight. Those of the reserve
-// never wait for the others. A server admits as many and cuts off who sends more.
+// never wait for the others. At an OST, which has no modifying requests, those with Request.UnderLock take their place.
+// A server admits as many and cuts off who sends more.
 //
 // Invariant: a goroutine that reads a connection never waits for a consumer. A server's worker hands the reading role on
 // before it runs a handler; a client's reader completes flights and leaves callbacks to workers that were agreed.

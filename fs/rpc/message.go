@@ -20,6 +20,9 @@ type Request struct {
 	// Reserve takes a slot of the reserve, as operations with wire.Op.Prior do: for an operation that changes nothing and
 	// that others in flight wait for, such as the enqueue that hands a lock back. It does not change the server's order.
 	Reserve bool
+	// UnderLock says that a recall may wait for this request, and that the target serves it without waiting for any client. It then
+	// shares no slots with requests that may wait for a recall. It is for operations that change nothing.
+	UnderLock bool
 	// Parks says that Do is called by the goroutine that serves its context, which may lend its thread meanwhile: see wakeup.Park.
 	Parks bool
 	// Covered is set for a modifying request whose body has a file's bytes, and reports whether the locks that they lie under are still held. It is asked,

@@ -18,7 +18,11 @@ func WithReserve(ctx context.Context) context.Context {
 // off a client that sent it more than its ordinary slots allow.
 func (i *Import) slotsFor(ctx context.Context, r *Request) *slots {
 	modifies := r.Op.Modifies()
-	reserve := r.Op.Prior() || (r.Reserve && !modifies) || (i.marksReserve.Load() && ctx.Value(reserveKey{}) != nil)
+	if r.UnderLock && ofOST(r.Op) {
+		return i.mods // No request to an OST has a reply slot, so these are free, and every server admits them.
+	}
+	marked := i.marksReserve.Load() && (r.UnderLock || ctx.Value(reserveKey{}) != nil)
+	reserve := r.Op.Prior() || (r.Reserve && !modifies) || marked
 	switch {
 	case reserve && modifies:
 		return i.priorMods
@@ -29,6 +33,9 @@ func (i *Import) slotsFor(ctx context.Context, r *Request) *slots {
 	}
 	return i.reads
 }
+
+// ofOST reports whether only OSTs serve an operation.
+func ofOST(op wire.Op) bool { return op>>8 == wire.OpRead>>8 }
 
 // reserveFlag returns wire.FlagReserve for a flight of the reserve that the server cannot tell by its operation.
 func (i *Import) reserveFlag(f *flight) wire.FrameFlags {

@@ -17,6 +17,7 @@
 //	STRAKE_SUITE_TLS      0: nodes run with --insecure; 1: all speak TLS (default: TLS, but for layout addresses)
 //	STRAKE_SUITE_COPIES   2: files are mirrored by default, in layouts of several processes. Tests that count space or requests then fail
 //	STRAKE_SUITE_MOUNT    options for every mount, such as writeback. Tests that count requests or locks may then fail
+//	STRAKE_SUITE_POOLS    min: clusters of several processes run with minimalPools
 //	STRAKE_TEST_FUSE_CPUS the processors that every mount sizes its readers by (default: see manyReaders)
 //	STRAKE_SUITE_DEBIAN   a folder made by debootstrap, which the tests of packages copy in place of making one
 //	STRAKE_SUITE_FAULTS   how many faults the torture makes (default 10, in a soak run 200)
@@ -557,6 +558,9 @@ func (c *cluster) startAll() error {
 				return err
 			}
 			if err := c.makeToken(n); err != nil {
+				return err
+			}
+			if err := c.shrinkPools(n); err != nil {
 				return err
 			}
 		}
