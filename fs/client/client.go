@@ -176,7 +176,8 @@ func New(o Options) *Client {
 
 // Close writes back what is dirty, reports it and stops, within ctx. The error tells how many files are not written back.
 func (c *Client) Close(ctx context.Context) error {
-	err := errors.Join(c.retire.drain(ctx), c.heads.Close(ctx))
+	err := c.awaitPostponed(ctx) // First: the end of such a write hands its file to the retiring workers.
+	err = errors.Join(err, c.retire.drain(ctx), c.heads.Close(ctx))
 	c.cancel()
 	c.retire.stop()
 	c.ahead.close()

@@ -143,7 +143,16 @@ type Write struct {
 
 // Write writes at an offset, or at the end of the file for an append. It tells how many bytes were
 // taken; fewer than asked come with an error.
+//
+// If ctx ends during a mapped write, that is postponed and counts as taken: see writeMapped.
 func (h *Handle) Write(ctx context.Context, w *Write) (int, error) {
+	if w.Mapped {
+		return h.writeMapped(ctx, w)
+	}
+	return h.writeNow(ctx, w)
+}
+
+func (h *Handle) writeNow(ctx context.Context, w *Write) (int, error) {
 	if !w.HasFlags {
 		w.Append, w.Direct, w.Paged = h.append, h.direct, h.Paged()
 	}

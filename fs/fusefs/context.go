@@ -13,7 +13,7 @@ import (
 )
 
 // requestContext is a request's context, without an allocation. It ends when the kernel has interrupted the request and
-// its caller is being killed, when the mount is gone, or to make room.
+// its caller is being killed, when the mount is gone, to make room, or to postpone a write.
 type requestContext struct {
 	watcher *watcher
 	cancel  <-chan struct{}
@@ -23,6 +23,8 @@ type requestContext struct {
 	tally *stats.Tally
 	// spare says that the request may fail without harm: see makeRoom.
 	spare atomic.Bool
+	// mapped says that the request writes mapped pages: see postponeMapped.
+	mapped atomic.Bool
 	// ended is closed by the watcher; a context whose channel was closed is not used again.
 	ended      chan struct{}
 	prev, next *requestContext
@@ -42,6 +44,8 @@ type watcher struct {
 	dropping func() bool
 	// refused counts the requests that makeRoom ends. It is set where dropping is.
 	refused func()
+	// away tells whether a target is away. nil never.
+	away func() bool
 	// proc tells which callers are being killed; it may be nil.
 	proc *procfs.FS
 	// turns hears of a request that it is going to wait, and lets it park; it may be nil.
@@ -80,6 +84,7 @@ func (w *watcher) run() {
 			if w.dropping != nil && w.dropping() {
 				w.makeRoom(now)
 			}
+			w.postponeMapped(now)
 		}
 		if w.gone != nil && w.gone() {
 			w.endAll()
@@ -111,6 +116,28 @@ func (w *watcher) makeRoom(now time.Time) {
 	for _, c := range late {
 		if c.spare.Load() && c.Err() == nil {
 			w.refused()
+			c.endLocked()
+		}
+	}
+}
+
+// postponeMapped ends the WRITEs of mapped pages that wait while a target is away, which makes the client finish them in the background.
+// The kernel neither interrupts such a WRITE nor names the task that waits for it, so this cannot be left until that task is killed.
+func (w *watcher) postponeMapped(now time.Time) {
+	waits := func(c *requestContext) bool { return c.mapped.Load() && now.Sub(c.since) >= watchEvery }
+	found := false
+	w.mu.Lock()
+	for c := w.head.next; c != &w.head && !found; c = c.next {
+		found = waits(c)
+	}
+	w.mu.Unlock()
+	if !found || w.away == nil || !w.away() {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for c := w.head.next; c != &w.head; c = c.next {
+		if waits(c) {
 			c.endLocked()
 		}
 	}
@@ -192,6 +219,9 @@ func (w *watcher) free(c *requestContext) {
 	w.mu.Unlock()
 	if c.spare.Load() {
 		c.spare.Store(false)
+	}
+	if c.mapped.Load() {
+		c.mapped.Store(false)
 	}
 	if c.tally != nil {
 		c.tally.Since(c.since)

@@ -11,7 +11,7 @@
 //
 // Interrupts: a signal alone does not end a request, because calls on files do not fail with EINTR on a local file
 // system either. A request ends early only when its caller is being killed, or when the kernel has ended the connection. For a caller
-// outside this process's pid namespace see blindWait.
+// outside this process's pid namespace see blindWait, and for mapped pages postponeMapped.
 //
 // Reading: turn.go says which goroutines read requests, park.go how one of them serves several at once.
 //

@@ -81,6 +81,7 @@ func newFS(o Options, k *kernelcache.Conn) *FS {
 	}
 	f.cache = kernelcache.New(kernelcache.Options{Nodes: f.nodes, Client: o.Client, Conn: k, Proc: f.callers.proc, Log: o.Log, Stats: o.Stats, StatsPrefix: o.StatsPrefix})
 	f.requests.proc, f.requests.refused = f.callers.proc, f.cache.EndedReadAhead
+	f.requests.away = o.Client.TargetAway
 	f.requests.start()
 	return f
 }

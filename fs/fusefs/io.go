@@ -78,6 +78,7 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 		if in.WriteFlags&writeKillSuidgid != 0 && !w.Mapped {
 			w.KillPriv = f.writer(&in.InHeader)
 		}
+		ctx.mapped.Store(w.Mapped)
 		done.Count, err = h.Write(ctx, &w)
 		if done.Offset = w.Offset; w.End != nil {
 			done.End = w.End

@@ -8,7 +8,8 @@ import (
 
 // Unwritten reports whether the file has accepted bytes that no server has acknowledged yet. It does not wait.
 func (f *File) Unwritten() bool {
-	if f.stash.busy.Load() { // First: stashed pages become dirty data before the stash is empty.
+	// In this order: postponed pages become stashed or dirty, and stashed ones dirty, before they leave their table.
+	if f.set.kernel.HasPostponed(f.fid) || f.stash.busy.Load() {
 		return true
 	}
 	v := f.view.Load()

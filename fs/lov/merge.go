@@ -59,11 +59,15 @@ func (s *stash) discard() {
 	s.unwanted.Store(s.over != nil)
 }
 
-// AwaitMerged waits until the loose pages that the kernel has written back are dirty data like any other, or ctx ends.
+// AwaitMerged waits until the loose and the postponed pages that the kernel has written back are dirty data like any other, or ctx ends.
 func (f *File) AwaitMerged(ctx context.Context) error { return f.awaitStash(ctx, extent.Extent{}) }
 
-// awaitStash waits until nothing is stashed, or ctx ends. held is what the kernel keeps locked meanwhile.
+// awaitStash waits until nothing is postponed or stashed, or ctx ends. held is what the kernel keeps locked meanwhile.
 func (f *File) awaitStash(ctx context.Context, held extent.Extent) error {
+	// First: a postponed write may end in the stash.
+	if err := f.awaitPostponed(ctx, extent.Extent{End: extent.EOF}, held); err != nil {
+		return err
+	}
 	s := &f.stash
 	if !s.busy.Load() {
 		return nil

@@ -48,7 +48,7 @@
 // goes back after the kernel's pages are dropped, what was read ahead is forgotten, and what is dirty is answered.
 // Invariant: a write names a lock that covers bytes of it, or none and then nothing of it was gathered. A write whose lock is lost
 // is never sent.
-// Invariant: nothing that a lock's way back needs waits for a request without a lock, nor lacks a slot because of such ones. So no call
+// Invariant: nothing that a lock's way back needs waits for a request without a lock, nor lacks a slot or memory because of such ones. So no call
 // waits for such a write while it has a lock pinned. For those of interrupted calls it waits before, so that they come first.
 // Invariant: the size that a lock knows is right for as long as it is held: once known it follows this client's own changes alone. An
 // answer counts where none is known, and then only if no change of this client's has ended since it was asked for that it may not hold.
@@ -67,7 +67,7 @@
 // neither for a writer nor for a lock.
 //
 // Lock order: Object.mu; then one of OSC.mu, live.mu, covers.mu, aheads.mu, nearSums.mu; Cache.mu. No two objects' are held at once. The
-// Holder's methods run under Object.mu. Kernel.mu, monitor.mu, loose.mu, recovering.mu and cover.mu stand alone; none is held across
+// Holder's methods run under Object.mu. Kernel.mu, postponed.mu, monitor.mu, loose.mu, recovering.mu and cover.mu stand alone; none is held across
 // DropPages or a request. nearby.mu and nearFile.mu stand alone
 // too, and are held while the OST is asked for its files, which waits for its disk at most.
 package osc

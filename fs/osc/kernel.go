@@ -27,6 +27,8 @@ type Kernel struct {
 	pages   Pages                 // guarded by mu
 	waiting map[fid.FID]*heldFile // guarded by mu: files with READs that wait for a lock
 	helpers sync.WaitGroup
+
+	postponed postponed
 }
 
 // heldFile is a file's READs that wait for a lock.
@@ -89,7 +91,17 @@ func (k *Kernel) tidyLocked(f fid.FID, h *heldFile) {
 
 // Drop drops the pages of these ranges of a file. It goes on without those that a READ holds which waits for a lock: who
 // is stuck there comes to an end with that READ.
+// It also waits for the ranges' postponed writes: were their lock given back first, they could undo what its next holder writes.
 func (k *Kernel) Drop(ctx context.Context, f fid.FID, ranges []extent.Extent) {
+	k.dropPages(ctx, f, ranges)
+	for _, e := range ranges { // After the drop, which makes the kernel write its dirty pages.
+		if k.AwaitPostponed(ctx, f, e) != nil {
+			return
+		}
+	}
+}
+
+func (k *Kernel) dropPages(ctx context.Context, f fid.FID, ranges []extent.Extent) {
 	for {
 		k.mu.Lock()
 		p := k.pages

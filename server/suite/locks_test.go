@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,7 +24,9 @@ func helperMain(mode string) int {
 	}
 	path := os.Getenv("STRAKE_SUITE_FILE")
 	fd, err := unix.Open(path, unix.O_RDWR, 0)
-	if err == nil {
+	if call, stores := strings.CutPrefix(mode, "store:"); stores && err == nil {
+		err = storeAndCall(fd, call)
+	} else if err == nil {
 		switch mode {
 		case "fcntl":
 			err = unix.FcntlFlock(uintptr(fd), unix.F_SETLKW, whole(unix.F_WRLCK))

@@ -11,10 +11,21 @@ import (
 )
 
 func TestCallsCanBeKilledWhileAllServersAreDown(t *testing.T) {
+	killCallsWithout(t, "mds", "oss0", "oss1")
+}
+
+// A call that has passed the MDT waits at another place.
+func TestCallsCanBeKilledWhileTheOSTsAreDown(t *testing.T) { killCallsWithout(t, "oss0", "oss1") }
+
+// killCallsWithout stops servers, and kills a process in each kind of call.
+func killCallsWithout(t *testing.T, servers ...string) {
 	c := newCluster(t, layoutProcesses, clusterOptions{})
 	calls := []string{
 		"flock 3", "flock -n 3", "flock -u 3", "true", "sync $0", "stat $0.absent", "mkdir $0.new", "mv $0 $0.new", "rm $0",
 		"truncate -s 9 $0", "chmod 600 $0", "dd if=/dev/zero bs=1M count=1 conv=fsync >&3", "cat <&3",
+		"cat $0", "touch $0.new", "ln $0 $0.new", "ln -s f $0.new", "ls -l ${0%/f}", "df $0", "setfacl -m u:7:r $0", "cp $0 $0.new",
+		"dd if=/dev/zero of=$0 bs=1M count=1", "dd if=/dev/zero of=$0 bs=1M count=1 oflag=direct conv=notrunc", "seq 50000 >>$0",
+		"fallocate -l 3M $0", "fallocate -p -o 200K -l 8K $0",
 	}
 	var callers []*exec.Cmd
 	var starts []io.Closer
@@ -32,7 +43,6 @@ func TestCallsCanBeKilledWhileAllServersAreDown(t *testing.T) {
 		must(t, err)
 		callers, starts = append(callers, cmd), append(starts, start)
 	}
-	servers := []string{"mds", "oss0", "oss1"}
 	for _, name := range servers {
 		c.node(t, name).terminate(t)
 	}
