@@ -25,13 +25,23 @@ type LockInfo struct {
 	Unused bool
 	Since  time.Duration
 	PID    uint32 // of an application's lock
-	Data   any
+	// Cause is the client for whose operation the server has or wants the lock; Local for none, and for the clients' own locks.
+	Cause ClientID
+	Data  any
+}
+
+func (l *lock) cause() ClientID {
+	if l.client != Local || l.flags&Own == 0 {
+		return Local
+	}
+	return ClientID(l.owner)
 }
 
 func (l *lock) info() LockInfo {
 	return LockInfo{Handle: l.handle, Remote: l.remote, Client: l.client, Res: l.res.id, Desc: l.desc(), Asked: l.req,
 		Flags: l.flags, Granted: l.state == stateGranted || l.state == stateCancelling, Blocked: l.has(markBlocked),
-		Revoked: l.has(markRevoked), Pins: l.pins, Unused: l.has(markListed) && !l.has(markBlocked), Since: l.stamp, PID: l.pid, Data: l.data}
+		Revoked: l.has(markRevoked), Pins: l.pins, Unused: l.has(markListed) && !l.has(markBlocked), Since: l.stamp, PID: l.pid,
+		Cause: l.cause(), Data: l.data}
 }
 
 // Lock returns a copy of a client's lock.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/internal/handover"
@@ -54,6 +55,9 @@ type flight struct {
 	// done gets one token for each change from sent or receiving to replied or lost, under the table's mu.
 	done   chan struct{}
 	parked tended
+	// waitingSince is when its request began, in nanoseconds after the table's epoch; 0 if it is free, or its operation lasts.
+	waitingSince atomic.Int64
+	waitingOp    atomic.Uint32
 
 	// All below guarded by the table's mu.
 	state flightState
@@ -72,6 +76,7 @@ type flight struct {
 // table holds the requests in flight of one sender.
 type table struct {
 	flights []flight
+	epoch   time.Time
 	// late hears of the replies whose Do has left, nil for nobody. It must not wait and keeps nothing of the bodies.
 	late func(op wire.Op, request, reply []byte)
 	// kept gets the modifying requests that are answered, before their callers have the answer; nil keeps none.
@@ -87,7 +92,7 @@ func newTable(size int) *table {
 		panic("rpc: a table over the index limit")
 	}
 	// Numbers start above those of an earlier life of the same client: a microsecond is shorter than any request.
-	t := &table{flights: make([]flight, size), seq: uint64(time.Now().UnixMicro())}
+	t := &table{flights: make([]flight, size), epoch: time.Now(), seq: uint64(time.Now().UnixMicro())}
 	for i := range t.flights {
 		t.flights[i].index = uint32(i)
 		t.flights[i].done = make(chan struct{}, 1)
@@ -284,6 +289,7 @@ func (t *table) settle(ctx context.Context) error {
 func (f *flight) freeLocked() *slots {
 	f.state, f.link, f.into, f.orphan, f.filling = flightFree, nil, nil, false, false
 	f.xid, f.sent, f.sentAt = 0, false, 0
+	f.waitingSince.Store(0)
 	if f.ended != nil {
 		close(f.ended)
 		f.ended = nil

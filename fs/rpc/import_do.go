@@ -55,6 +55,7 @@ func (i *Import) Do(ctx context.Context, r *Request) error {
 	}
 	i.stats.inFlight.Add(1)
 	start := time.Now()
+	i.table.noteWait(f, start)
 	x := exchange{i: i, f: f, r: r, bulkLen: bulkLen}
 	x.h.Op, x.h.BulkLen = r.Op, uint32(bulkLen)
 	if bulkLen > 0 {
@@ -213,6 +214,7 @@ func (x *exchange) move(ctx context.Context) error {
 		return err
 	}
 	f := x.i.prepare(index, x.f.op, x.f.pool)
+	x.i.table.noteWait(f, time.Now())
 	f.buf, x.f.buf = x.f.buf, f.buf
 	x.i.table.free(x.f)
 	x.f = f

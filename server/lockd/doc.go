@@ -33,7 +33,7 @@
 // # Lock order
 //
 // Lock order: Client.gate, Client.convertMu, Client.placeMu; sender.mu; Server.mu; Client.mu; waiter.mu. Shared.mu, poolState.mu,
-// parking.mu and glimpse.mu are taken alone. The first three are held across calls of the engine, shared across an enqueue that
+// parking.mu, demandWaits.mu and glimpse.mu are taken alone. The first three are held across calls of the engine, shared across an enqueue that
 // was parked, across CONVERT, and while waits are suspended or resumed; share.mu is held while the engine counts; none of the others is.
 //
 // README.md has the states and the races.

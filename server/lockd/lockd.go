@@ -99,21 +99,22 @@ type Intent interface {
 
 // Server is one target's namespace at work. Its methods are safe for concurrent use.
 type Server struct {
-	o      Options
-	ns     *ldlm.Namespace
-	shared *Shared
-	log    *slog.Logger
-	start  time.Time
-	ctx    context.Context // the server's life, for what waits
-	cancel context.CancelFunc
-	done   sync.WaitGroup
-	send   sender
-	pool   poolState
-	park   parking
-	shares shares
-	memory lockMemory
-	count  counters
-	nextID atomic.Uint64
+	o        Options
+	ns       *ldlm.Namespace
+	shared   *Shared
+	log      *slog.Logger
+	start    time.Time
+	ctx      context.Context // the server's life, for what waits
+	cancel   context.CancelFunc
+	done     sync.WaitGroup
+	send     sender
+	pool     poolState
+	park     parking
+	demanded demandWaits
+	shares   shares
+	memory   lockMemory
+	count    counters
+	nextID   atomic.Uint64
 
 	mu      sync.RWMutex
 	clients map[ldlm.ClientID]*Client // guarded by mu

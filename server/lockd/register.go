@@ -127,6 +127,8 @@ func (s *Server) registerPool(reg *stats.Registry, at string) {
 type Party struct {
 	// Client is its name; "server" for the server's own.
 	Client string
+	// For is the client whose request the server serves with its own lock; empty for none.
+	For    string
 	Mode   ldlm.Mode
 	Bits   ldlm.Bits
 	Extent extent.Extent
@@ -173,7 +175,7 @@ func (s *Server) Contended(n int) []Contended {
 		}
 		all = append(all, c)
 	}
-	return all
+	return append(all, s.demandWaits(n)...)
 }
 
 func (s *Server) nameOf(id ldlm.ClientID) string {
@@ -191,6 +193,9 @@ func (s *Server) parties(locks []ldlm.LockInfo) []Party {
 	for i := range locks {
 		l := &locks[i]
 		p := Party{Client: s.nameOf(l.Client), Mode: l.Desc.Mode, Bits: l.Desc.Bits, Extent: l.Desc.Extent, Blocked: l.Blocked, PID: l.PID}
+		if l.Cause != ldlm.Local {
+			p.For = s.nameOf(l.Cause)
+		}
 		if !l.Granted || l.Unused {
 			p.Held = s.now() - l.Since
 		}

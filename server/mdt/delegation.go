@@ -14,12 +14,14 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
@@ -187,7 +189,7 @@ func (h *Handler) serveRecalling(e *env.Env, x *target.Export, c *rpc.Call) erro
 	for needsRecall(err) {
 		e.WillWait()
 		if held, ok := errors.AsType[*heldError](err); ok {
-			err = d.recall(opOf(e).ctx(), held.by, &wirepb.RecallRequest{Inos: held.inos})
+			err = d.recallFor(opOf(e), held)
 		} else {
 			err = d.recallEach(opOf(e).ctx(), false)
 		}
@@ -198,6 +200,17 @@ func (h *Handler) serveRecalling(e *env.Env, x *target.Export, c *rpc.Call) erro
 		err = h.serveOnce(e, x, c)
 	}
 	return err
+}
+
+// recallFor recalls the inode that an operation has met, and shows the wait among those for locks.
+func (d *delegations) recallFor(o *op, held *heldError) error {
+	var waiter *lockd.Client
+	if o.xs != nil {
+		waiter = o.xs.locks
+	}
+	end := d.h.ldlm.NoteWait(ldlm.InodeRes(fid.FromIno(held.inos[0])), held.by.xs.locks, waiter)
+	defer end()
+	return d.recall(o.ctx(), held.by, &wirepb.RecallRequest{Inos: held.inos})
 }
 
 // recall returns when the holder has obeyed, or has been evicted.

@@ -59,6 +59,9 @@ func byClient(clients, locks []finding, o *overview, events func() []eventView) 
 		})
 	})
 	for _, lock := range locks {
+		if lock.Subject == stallSubject {
+			continue // The overview has it.
+		}
 		if lock.Remedy != evictionRemedy {
 			clients = append(clients, lock)
 			continue

@@ -32,7 +32,8 @@ func (r *report) take(w *Word, now time.Time) error {
 	}
 	if w.Client {
 		*r = report{Host: r.Host, Roles: []string{"client"}, Version: r.Version, SinceMs: r.SinceMs, AtMs: r.AtMs, Series: r.Series, Client: r.Client,
-			Tables: firstOf(r.Tables, reportClient), MoreTables: r.MoreTables, JobidVar: r.JobidVar, Events: r.Events, Findings: r.Findings}
+			Tables: firstOf(r.Tables, reportClient), MoreTables: r.MoreTables, JobidVar: r.JobidVar, Events: r.Events, Findings: r.Findings,
+			Stalled: r.Stalled}
 		for i := range r.Findings {
 			if r.Findings[i].Tone == toneBad {
 				r.Findings[i].Tone = toneWarn // one client's trouble is not critical for the file system
@@ -43,6 +44,7 @@ func (r *report) take(w *Word, now time.Time) error {
 		r.Client.Broken = firstOf(r.Client.Broken, maxBroken)
 	}
 	r.Findings, r.Resources, r.Jobs = firstOf(r.Findings, maxFindings), firstOf(r.Resources, reportResources), firstOf(r.Jobs, reportJobs+1)
+	r.Stalled = firstOf(r.Stalled, maxStalls)
 	r.Namespaces = slices.DeleteFunc(r.Namespaces, func(ns map[string]any) bool { return ns == nil })
 	maps.DeleteFunc(r.Series, func(key string, v float64) bool {
 		return v != bounded(v) || !slices.Contains(seriesKeys[:], key) && key != "tableBytes" && key != "tableEntries" && key != "tableResizes"

@@ -277,6 +277,7 @@ func (f *feed) overview(now time.Time) overview {
 	f.addRedundancy(&o, now)
 	f.addCluster(&o, now)
 	f.addGroup(&o, now)
+	f.addStalls(&o, now)
 	f.addFirstSteps(&o, now)
 	f.adviseTrash(o.Health.Findings, now)
 	return o

@@ -29,6 +29,7 @@ func judgeLocks(v *locksView, now time.Time) health {
 			}
 		}
 	}
+	h.Findings = append(h.Findings, lockStalls(v.Resources)...)
 	for i := range v.Resources {
 		if r := &v.Resources[i]; r.Waiting >= manyWaiters {
 			h.Findings = append(h.Findings, newFinding(toneBusy, r.subject(), fmt.Sprintf("has %d requests waiting for its locks", r.Waiting),

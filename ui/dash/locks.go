@@ -45,7 +45,9 @@ type LockResource struct {
 // LockParty is one lock of a resource: who has it or waits for it.
 type LockParty struct {
 	Client string
-	Mode   string // "PR"
+	// For is the client whose request the server serves with its own lock; empty for none.
+	For  string
+	Mode string // "PR"
 	// Bits are an inode's, "LOOKUP|UPDATE"; Extent is in words, "[0, 1048576)" or "[0, EOF)". One of them, or none.
 	Bits, Extent string
 	CalledBack   bool
@@ -87,6 +89,7 @@ type resourceView struct {
 
 type partyView struct {
 	Client     string `json:"client"`
+	For        string `json:"for,omitempty"`
 	Mode       string `json:"mode"`
 	Bits       string `json:"bits,omitempty"`
 	Extent     string `json:"extent,omitempty"`
@@ -250,7 +253,8 @@ func (f *feed) resources() []resourceView {
 func partiesOf(parties []LockParty) []partyView {
 	views := make([]partyView, 0, len(parties))
 	for _, p := range parties {
-		views = append(views, partyView{printable(p.Client), p.Mode, p.Bits, p.Extent, p.CalledBack, p.Held.Milliseconds(), p.PID, p.WaitsFor})
+		views = append(views, partyView{Client: printable(p.Client), For: printable(p.For), Mode: p.Mode, Bits: p.Bits, Extent: p.Extent,
+			CalledBack: p.CalledBack, HeldMs: p.Held.Milliseconds(), PID: p.PID, WaitsFor: p.WaitsFor})
 	}
 	return views
 }

@@ -71,6 +71,7 @@ type report struct {
 	MoreTables int                  `json:"moreTables,omitempty"`
 	Recovery   []recoveryTargetView `json:"recovery,omitempty"`
 	Imports    []importView         `json:"imports,omitempty"` // of its targets; those of a client that do not work
+	Stalled    []stalledRequest     `json:"stalled,omitempty"` // of its mounts
 	Jobs       []jobView            `json:"jobs,omitempty"`
 	JobidVar   string               `json:"jobidVar,omitempty"`
 	Events     []eventView          `json:"events,omitempty"`
@@ -146,6 +147,7 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 		v.Client = tree.client(self, &m, &r.before)
 		v.Client.Imports = len(recovery.Imports)
 		v.Client.Broken = brokenOf(recovery.Imports)
+		v.Stalled = stalledRequests(f.registry)
 		if len(v.Client.Broken) > 0 {
 			v.Client.Tone = toneWarn
 		}

@@ -70,17 +70,20 @@ func (f *feed) allLocks(now time.Time) locksView {
 	})
 	v.Resources = v.Resources[:min(len(v.Resources), maxShownResources)]
 	for i := range v.Resources {
-		// An OSS knows its files by FID only.
-		if r := &v.Resources[i]; len(r.Paths) == 0 {
-			if id, err := fid.Parse(r.FID); err == nil {
-				r.Paths = f.paths.of(id)
-			}
-		}
+		v.Resources[i] = f.withPaths(v.Resources[i])
 	}
 	v.Waits = waitsOf(v.Resources)
 	slices.SortStableFunc(v.Waits, func(a, b waitView) int { return cmp.Compare(b.Ms, a.Ms) })
 	v.Health = judgeLocks(&v, now)
 	return v
+}
+
+// withPaths adds the paths that a resource lacks: an OSS knows its files by FID only.
+func (f *feed) withPaths(r resourceView) resourceView {
+	if id, err := fid.Parse(r.FID); err == nil && len(r.Paths) == 0 {
+		r.Paths = f.paths.of(id)
+	}
+	return r
 }
 
 // markNamespace says whose a namespace is.

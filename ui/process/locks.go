@@ -53,7 +53,7 @@ func partiesOf(c *server.Contended, waiting bool) []dash.LockParty {
 	}
 	all := make([]dash.LockParty, 0, len(from))
 	for _, p := range from {
-		d := dash.LockParty{Client: p.Client, Mode: p.Mode.String(), CalledBack: p.Blocked, Held: p.Held, PID: p.PID}
+		d := dash.LockParty{Client: p.Client, For: p.For, Mode: p.Mode.String(), CalledBack: p.Blocked, Held: p.Held, PID: p.PID}
 		switch c.Res.Type {
 		case ldlm.TypeInodeBits:
 			d.Bits = p.Bits.String()

@@ -1,0 +1,44 @@
+package rpc
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/strakefs/strake/fs/wire"
+)
+
+// lasts reports whether an operation may take any time without a fault: it waits for news, or does an administrator's work.
+// A ping is no call of anybody's.
+func lasts(op wire.Op) bool {
+	switch op {
+	case wire.OpPing, wire.OpConfig, wire.OpGather, wire.OpAsk, wire.OpChangelog, wire.OpMirror, wire.OpTrash, wire.OpInspect, wire.OpRepair:
+		return true
+	}
+	return false
+}
+
+// noteWait records when a flight's request has begun to wait. A request that waits for a slot is not recorded: those that have
+// the slots have waited longer, or make progress.
+func (t *table) noteWait(f *flight, now time.Time) {
+	if !lasts(f.op) {
+		f.waitingOp.Store(uint32(f.op))
+		f.waitingSince.Store(int64(now.Sub(t.epoch)) + 1)
+	}
+}
+
+// oldestRequest is the parameter oldest_request: the operation and the age in milliseconds, or nothing if no request waits.
+func (t *table) oldestRequest() string {
+	var oldest *flight
+	var since int64
+	for k := range t.flights {
+		f := &t.flights[k]
+		if at := f.waitingSince.Load(); at != 0 && (oldest == nil || at < since) {
+			oldest, since = f, at
+		}
+	}
+	if oldest == nil {
+		return ""
+	}
+	age := time.Since(t.epoch) - time.Duration(since)
+	return fmt.Sprintf("operation: %v\nwaited_ms: %d", wire.Op(oldest.waitingOp.Load()), age.Milliseconds())
+}

@@ -1,0 +1,53 @@
+package lockd
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strakefs/strake/fs/ldlm"
+)
+
+// demandWait is a request that waits until a client has obeyed a Demand.
+type demandWait struct {
+	res            ldlm.ResID
+	holder, waiter *Client
+	since          time.Duration
+}
+
+// demandWaits are bounded by the requests in flight.
+type demandWaits struct {
+	mu   sync.Mutex
+	list []*demandWait // oldest first; guarded by mu
+}
+
+// NoteWait makes Contended show, until end is called, that a request of waiter waits for an inode that holder has without a lock.
+// waiter is nil for the server itself.
+func (s *Server) NoteWait(res ldlm.ResID, holder, waiter *Client) (end func()) {
+	d := &s.demanded
+	w := &demandWait{res: res, holder: holder, waiter: waiter, since: s.now()}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.list = append(d.list, w)
+	return func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.list = slices.DeleteFunc(d.list, func(other *demandWait) bool { return other == w })
+	}
+}
+
+// demandWaits returns the n oldest of NoteWait's, each as a wait for an exclusive lock.
+func (s *Server) demandWaits(n int) (all []Contended) {
+	d := &s.demanded
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, w := range d.list[:min(n, len(d.list))] {
+		holder := Party{Client: w.holder.name, Mode: ldlm.EX, Bits: ldlm.Full, Blocked: true}
+		waiter := Party{Client: s.nameOf(ldlm.Local), Mode: ldlm.PR, Bits: ldlm.Full, Held: s.now() - w.since}
+		if w.waiter != nil {
+			waiter.For = w.waiter.name
+		}
+		all = append(all, Contended{Res: w.res, Granted: 1, Waiting: 1, Holders: []Party{holder}, Waiters: []Party{waiter}})
+	}
+	return all
+}
