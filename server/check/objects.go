@@ -36,6 +36,9 @@ func (r *round) ost(ctx context.Context, o *ostRound) error {
 		if x.Adopted && x.Owner.IsZero() {
 			ref.flags |= refAdopted
 		}
+		if x.Outdated {
+			ref.flags |= refRolledBack
+		}
 		if x.Owned && idsOf(x.UID, x.GID, x.Project) != ref.ids {
 			ref.flags |= refIDs
 		}
@@ -233,7 +236,7 @@ func (r *round) again(f *mdt.File) {
 			}
 			switch {
 			case st != r.sizingCopy(f, c, k):
-			case ref.flags&refThere == 0 || ref.flags&refSizeWrong != 0:
+			case ref.flags&refThere == 0 || ref.flags&(refSizeWrong|refRolledBack) != 0:
 				whole = false
 			case ref.size > 0:
 				size = max(size, c.FileSize(k, ref.size))

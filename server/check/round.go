@@ -29,17 +29,18 @@ type ref struct {
 
 // Flags of a ref.
 const (
-	refThere     = 1 << iota // has a file
-	refRecorded              // has a record
-	refOwner                 // the record names another file or stripe
-	refIDs                   // and other ids
-	refShared                // another file lists it
-	refSizeWrong             // the file is longer than its record says
-	refAdopted               // its record was lost, and with it its owner
-	refUnread                // its record does not decode, which is said
-	refShort                 // the file is shorter than its record says
-	refCopy                  // it belongs to a component with mirrors
-	refOutdated              // its size is wrong, and that of another copy is right
+	refThere      = 1 << iota // has a file
+	refRecorded               // has a record
+	refOwner                  // the record names another file or stripe
+	refIDs                    // and other ids
+	refShared                 // another file lists it
+	refSizeWrong              // the file is longer than its record says
+	refAdopted                // its record was lost, and with it its owner
+	refUnread                 // its record does not decode, which is said
+	refShort                  // the file is shorter than its record says
+	refCopy                   // it belongs to a component with mirrors
+	refOutdated               // its size is wrong, and that of another copy is right
+	refRolledBack             // its OST was put back to an earlier state, so its size proves nothing
 )
 
 // ostRound is what a round knows of one OST.

@@ -51,6 +51,8 @@ type Object struct {
 	Size, Blocks      uint64
 	// Adopted says that the record was made from the object's file, in the place of a lost one.
 	Adopted bool
+	// Outdated says that the object may have missed writes, because the OST was put back to an earlier state.
+	Outdated bool
 }
 
 // Group is what an OST keeps of the objects of one metadata target.
@@ -85,7 +87,7 @@ func DecodeObject(k, v []byte) (Object, error) {
 		return Object{ID: id}, err
 	}
 	return Object{ID: id, Owner: r.owner, Stripe: r.stripe, Owned: r.owned, UID: r.uid, GID: r.gid, Project: r.project,
-		Size: r.size, Blocks: r.blocks, Adopted: r.adopted}, nil
+		Size: r.size, Blocks: r.blocks, Adopted: r.adopted, Outdated: r.outdated}, nil
 }
 
 // DecodeGroup reads the record of a group.

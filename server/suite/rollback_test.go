@@ -204,6 +204,10 @@ func testOSTFromASnapshot(t *testing.T, stopped bool) {
 	}
 	awaitHealed(t, c.mnt, func() redundancy.Status { return c.rebuildStatus(t, mds) }, true)
 	verifyTree(t, c, filepath.Join(c.mnt, "two"))
+	// The check's status tells of the damage. It must not take the old object's size for the file's, or the file could not be removed.
+	if out, _ := output(c.mnt, c.toolBinary(t), "check", "--mount", c.mnt, "--repair"); strings.Contains(out, "size-on-mdt") {
+		t.Errorf("strake check believes the size of an outdated object:\n%s", out)
+	}
 
 	c.awaitHealthText(t, "oss0", "outdated=accept")
 	c.mustLctl(t, []string{"oss0"}, "set_param", "obdfilter.strake-OST0000.outdated=accept")
