@@ -127,12 +127,22 @@ func (n *Node) checkDisk(t config.Target, memory disks.Memory) (w diskWarning, m
 func (n *Node) checkSwappedDisk(o *oss, replace bool) error {
 	switch {
 	case replace:
-		return nil
+		return n.checkReplacement(o.dir)
 	case o.found.UUID == "":
 		return missingDisk("data directory " + o.dir + " is empty: if the disk is not mounted, mount it; if it is a new disk, add --replace")
 	}
 	_, missing := n.checkDisk(config.Target{Kind: config.OST, Dir: o.dir}, n.diskMemory())
 	return missing
+}
+
+// checkReplacement refuses to replace a disk by the file system under its mount point, which is usually the host's root disk.
+func (n *Node) checkReplacement(dir string) error {
+	was, known := n.diskMemory().Find(dir)
+	if known && was.On.Uncovered(disks.Of(dir)) {
+		return missingDisk(fmt.Sprintf("no disk is mounted at %s, where that of %s was: mount the new one there. "+
+			"To use the file system below instead, start the server once with --replace", was.On.Mount, was.Target))
+	}
+	return nil
 }
 
 // checkFilesets refuses to format a file system for a mount that needs a directory in it.

@@ -185,6 +185,9 @@ func TestDiskIsSwappedWithoutARestart(t *testing.T) {
 	if out, err := c.lctlOf(t, []string{"oss0"}, "target_start", c.dir); err == nil || !strings.Contains(out, "--replace") {
 		t.Fatalf("without a disk: %v: %s", err, out)
 	}
+	if out, err := c.lctlOf(t, []string{"oss0"}, "target_start", c.dir, "--replace"); err == nil || !strings.Contains(out, "no disk is mounted") {
+		t.Fatalf("--replace without a disk: %v: %s", err, out)
+	}
 	run(t, "", "mkfs.ext4", "-qF", "-b", "4096", c.disk.imagePath())
 	c.disk.mount()
 	if out := c.onServer("target_start", c.dir, "--replace"); !strings.Contains(out, "strake-OST0004 is started") {
