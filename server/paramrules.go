@@ -69,6 +69,7 @@ func paramRules(c *config.Config) []paramRule {
 		{"obdfilter.*.degraded", isSwitch},
 		{"obdfilter.*.job_cleanup_interval", between(1, 365*86400)},
 		{"obdfilter.*.max_node_exports", between(2, 65536)},
+		{"obdfilter.*.outdated", func(string) error { return errors.New("it acts once and keeps no value: set it without -P") }},
 		{"obdfilter.*.{read,write}_cache_max_mb", mebibytes(0, 1<<40)},
 		{"obdfilter.*.recovery_time_{soft,hard}", between(1, 3600)},
 		{"osd-strake.*.quota_slave.enabled", new(quota.Enabled).Set},

@@ -65,6 +65,7 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	switch {
 	case m.Verb == wirepb.HealRequest_STATE:
 		r.ObjectBytes, r.Refusals = o.objectBytes(), h.takeRefusals()
+		r.Offer = o.offer.list()
 	case r.Recovering:
 		return status.Errorf(status.Again, "%s is in recovery", o.o.Name)
 	case m.Verb == wirepb.HealRequest_COMMIT:
@@ -72,6 +73,8 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 		err = o.waitCommitted(c.Context(), o.seq.Load())
 	case m.Verb == wirepb.HealRequest_RELEASE:
 		peerOf(x).releaseHold(m.Hold)
+	case m.Verb == wirepb.HealRequest_AGE, m.Verb == wirepb.HealRequest_ACCEPT, m.Verb == wirepb.HealRequest_DECLINE:
+		err = o.serveDecision(e, m, r)
 	default:
 		err = o.healObject(e, x, c, m, r)
 	}
@@ -124,14 +127,15 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 		}
 		err = o.useHold(&scratchOf(e).access, peerOf(x), wanted{id: id, ext: ext, lock: m.Hold})
 		defer o.unlock(e)
-		look = func(ob *object) error { return o.describeBlocks(e, ob, m, r) }
+		look = func(ob *object) error {
+			r.Missing = m.Verb == wirepb.HealRequest_DIGEST && isUnlinked(ob)
+			return o.describeBlocks(e, ob, m, r)
+		}
 	case wirepb.HealRequest_RESIZE:
 		err = o.resize(e, x, c, m, id)
 	case wirepb.HealRequest_FIND_DAMAGE:
 		look = func(ob *object) (err error) {
-			file := pastCache(ob.h)
-			defer file.close()
-			r.Missing = file.unlinked // Its bytes will go when the OST closes it.
+			r.Missing = isUnlinked(ob)
 			r.Next, err = o.nextDamage(e, ob, m.Start)
 			return err
 		}
@@ -157,6 +161,13 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 	}
 	ob.mu.Unlock()
 	return look(ob)
+}
+
+// isUnlinked reports whether an object's file was removed while the OST had it open. Its bytes will go when the OST closes it.
+func isUnlinked(ob *object) bool {
+	file := pastCache(ob.h)
+	defer file.close()
+	return file.unlinked
 }
 
 // resize gives an object the size and the mtime of another copy. Unlike a truncate it can set the mtime back.

@@ -103,6 +103,7 @@ type OST struct {
 	limits        limits
 	permits       permits
 	healing       healing
+	offer         offer
 	standing      standing
 	confirmations *confirmations
 	syncBegun     chan struct{} // see reportSyncs; capacity 1

@@ -11,11 +11,10 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/target"
-	"github.com/strakefs/strake/store"
 )
 
 // This file is about objects that may have missed writes because the OST was put back to an earlier state, and that have no current copy.
-// They keep their bytes, and give EIO until they are destroyed or an administrator accepts them.
+// They keep their bytes, and give EIO until they are destroyed or an administrator accepts them (accept.go).
 
 // refuseOutdated lists an outdated object as damaged and returns the error for it. It returns nil for any other object.
 func (o *OST) refuseOutdated(ob *object) error {
@@ -94,53 +93,6 @@ func (o *OST) editRecord(e *env.Env, ob *object, edit func(*record)) error {
 	tx := o.o.Device.Begin(e)
 	ob.saveLocked(tx, e)
 	_, err := target.Publish(o.o.Device, tx)
-	return err
-}
-
-// acceptOutdated serves all outdated objects as they are from now on, and returns when that is on disk.
-func (o *OST) acceptOutdated() error {
-	if o.standing.outdated.Load() {
-		return o.errNotAdmitted()
-	}
-	var ids []fid.ObjectID
-	collect := func(k, v []byte) bool {
-		var r record
-		if id, err := fid.ObjectFromKey(k); err == nil && r.parse(v) == nil && r.outdated {
-			ids = append(ids, id)
-		}
-		return true
-	}
-	e := env.New()
-	if err := store.ScanReadable(o.o.Device, e, store.Range{Table: tableObjects}, collect, func(*store.Damage) bool { return true }); err != nil {
-		return err
-	}
-	for _, id := range ids {
-		e.Reset()
-		if err := o.acceptObject(e, id); err != nil {
-			return err
-		}
-	}
-	o.standing.rolledBack.Store(false)
-	o.o.Log.Warn("outdated objects are served as they are from now on", "target", o.o.Name, "objects", len(ids))
-	return o.o.Device.WaitCommitted(o.ctx, o.o.Device.Last())
-}
-
-func (o *OST) acceptObject(e *env.Env, id fid.ObjectID) error {
-	if err := o.o.Device.Throttle(o.ctx, true); err != nil {
-		return err
-	}
-	ob, err := o.acquireAny(e, id, ioExclusive)
-	if ob == nil {
-		return err
-	}
-	defer o.release(ob, ioExclusive)
-	entry := scrub.Key{Kind: scrub.KindOutdated, Object: id}
-	err = o.editRecord(e, ob, func(r *record) {
-		r.outdated = false
-		entry.File = r.owner
-	})
-	o.ledger.Forget(entry)
-	_ = o.checkLength(ob, uint64(ob.size.Load())) // That lists it again if bytes are lost.
 	return err
 }
 

@@ -49,7 +49,9 @@ func TestPermanentValueIsRefusedAsByItsParameter(t *testing.T) {
 		}
 	}
 	alone.must("set_param", "-P", "lod.*.default_copies=2")
-	for _, bad := range []string{"lod.*.default_copies=4", "*.*.max_dirty_mb=0", "osc.**=x", "{osc,osp}.*OST0007*.active=2", "version=2"} {
+	for _, bad := range []string{
+		"lod.*.default_copies=4", "*.*.max_dirty_mb=0", "osc.**=x", "{osc,osp}.*OST0007*.active=2", "version=2", "obdfilter.*.outdated=accept",
+	} {
 		if _, err := alone.lctl("set_param", "-P", bad); err == nil {
 			t.Errorf("%s was stored", bad)
 		}

@@ -181,21 +181,29 @@ const (
 	HealRequest_FIND_DAMAGE HealRequest_Verb = 8
 	// RECHECK takes the object off the list of damaged files if it is sound now.
 	HealRequest_RECHECK HealRequest_Verb = 9
+	// AGE is STAT of missing, outdated and the mtime alone. Every other verb takes an outdated object for a missing one.
+	HealRequest_AGE HealRequest_Verb = 10
+	// ACCEPT makes the OST serve an outdated object as it is. DECLINE leaves it refused. Either takes it off the OST's offer.
+	HealRequest_ACCEPT  HealRequest_Verb = 11
+	HealRequest_DECLINE HealRequest_Verb = 12
 )
 
 // Enum value maps for HealRequest_Verb.
 var (
 	HealRequest_Verb_name = map[int32]string{
-		0: "STATE",
-		1: "COMMIT",
-		2: "HOLD",
-		3: "RELEASE",
-		4: "MAP",
-		5: "DIGEST",
-		6: "RESIZE",
-		7: "STAT",
-		8: "FIND_DAMAGE",
-		9: "RECHECK",
+		0:  "STATE",
+		1:  "COMMIT",
+		2:  "HOLD",
+		3:  "RELEASE",
+		4:  "MAP",
+		5:  "DIGEST",
+		6:  "RESIZE",
+		7:  "STAT",
+		8:  "FIND_DAMAGE",
+		9:  "RECHECK",
+		10: "AGE",
+		11: "ACCEPT",
+		12: "DECLINE",
 	}
 	HealRequest_Verb_value = map[string]int32{
 		"STATE":       0,
@@ -208,6 +216,9 @@ var (
 		"STAT":        7,
 		"FIND_DAMAGE": 8,
 		"RECHECK":     9,
+		"AGE":         10,
+		"ACCEPT":      11,
+		"DECLINE":     12,
 	}
 )
 
@@ -12554,7 +12565,11 @@ type HealReply struct {
 	OwnerSeq uint64 `protobuf:"fixed64,19,opt,name=owner_seq,json=ownerSeq,proto3" json:"owner_seq,omitempty"`
 	OwnerOid uint32 `protobuf:"varint,20,opt,name=owner_oid,json=ownerOid,proto3" json:"owner_oid,omitempty"`
 	// unfinished says that the object has a Placement which is not complete.
-	Unfinished    bool `protobuf:"varint,21,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	Unfinished bool `protobuf:"varint,21,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	// outdated answers AGE: the object may have missed writes, because the OST was put back to an earlier state.
+	Outdated bool `protobuf:"varint,22,opt,name=outdated,proto3" json:"outdated,omitempty"`
+	// offer answers STATE: outdated objects, with their files, whose old contents an administrator wants served.
+	Offer         []*Object `protobuf:"bytes,23,rep,name=offer,proto3" json:"offer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12734,6 +12749,20 @@ func (x *HealReply) GetUnfinished() bool {
 		return x.Unfinished
 	}
 	return false
+}
+
+func (x *HealReply) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
+}
+
+func (x *HealReply) GetOffer() []*Object {
+	if x != nil {
+		return x.Offer
+	}
+	return nil
 }
 
 // FenceRefusal says that a client of a file was refused by a layout fence.
@@ -14844,7 +14873,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05ctime\x18\v \x01(\x12R\x05ctime\"8\n" +
 	"\x0eDestroyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
-	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xa0\x04\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xc3\x04\n" +
 	"\vHealRequest\x121\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x1d.strake.wire.HealRequest.VerbR\x04verb\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
@@ -14861,7 +14890,7 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"mtime_nsec\x18\f \x01(\rR\tmtimeNsec\x12\x1a\n" +
 	"\buncached\x18\r \x01(\bR\buncached\x124\n" +
-	"\tplacement\x18\x0e \x01(\v2\x16.strake.wire.PlacementR\tplacement\"}\n" +
+	"\tplacement\x18\x0e \x01(\v2\x16.strake.wire.PlacementR\tplacement\"\x9f\x01\n" +
 	"\x04Verb\x12\t\n" +
 	"\x05STATE\x10\x00\x12\n" +
 	"\n" +
@@ -14875,7 +14904,12 @@ const file_wire_proto_rawDesc = "" +
 	"\x06RESIZE\x10\x06\x12\b\n" +
 	"\x04STAT\x10\a\x12\x0f\n" +
 	"\vFIND_DAMAGE\x10\b\x12\v\n" +
-	"\aRECHECK\x10\t\"\xdf\x04\n" +
+	"\aRECHECK\x10\t\x12\a\n" +
+	"\x03AGE\x10\n" +
+	"\x12\n" +
+	"\n" +
+	"\x06ACCEPT\x10\v\x12\v\n" +
+	"\aDECLINE\x10\f\"\xa6\x05\n" +
 	"\tHealReply\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x01 \x01(\bR\n" +
@@ -14904,7 +14938,9 @@ const file_wire_proto_rawDesc = "" +
 	"\towner_oid\x18\x14 \x01(\rR\bownerOid\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x15 \x01(\bR\n" +
-	"unfinished\"H\n" +
+	"unfinished\x12\x1a\n" +
+	"\boutdated\x18\x16 \x01(\bR\boutdated\x12)\n" +
+	"\x05offer\x18\x17 \x03(\v2\x13.strake.wire.ObjectR\x05offer\"H\n" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +
@@ -15270,16 +15306,17 @@ var file_wire_proto_depIdxs = []int32{
 	124, // 110: strake.wire.HealRequest.object:type_name -> strake.wire.Object
 	139, // 111: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
 	143, // 112: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	5,   // 113: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	148, // 114: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	5,   // 115: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	151, // 116: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	6,   // 117: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	118, // [118:118] is the sub-list for method output_type
-	118, // [118:118] is the sub-list for method input_type
-	118, // [118:118] is the sub-list for extension type_name
-	118, // [118:118] is the sub-list for extension extendee
-	0,   // [0:118] is the sub-list for field type_name
+	124, // 113: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	5,   // 114: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	148, // 115: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	5,   // 116: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	151, // 117: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	6,   // 118: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	119, // [119:119] is the sub-list for method output_type
+	119, // [119:119] is the sub-list for method input_type
+	119, // [119:119] is the sub-list for extension type_name
+	119, // [119:119] is the sub-list for extension extendee
+	0,   // [0:119] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }

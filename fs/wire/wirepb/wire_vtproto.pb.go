@@ -10891,6 +10891,32 @@ func (m *HealReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Offer) > 0 {
+		for iNdEx := len(m.Offer) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.Offer[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0x1
+			i--
+			dAtA[i] = 0xba
+		}
+	}
+	if m.Outdated {
+		i--
+		if m.Outdated {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb0
+	}
 	if m.Unfinished {
 		i--
 		if m.Unfinished {
@@ -15358,10 +15384,15 @@ func (m *HealReply) ResetVT() {
 		f0 := m.Refusals[:0]
 		f1 := m.Kinds[:0]
 		f2 := m.Digests[:0]
+		for _, mm := range m.Offer {
+			mm.ResetVT()
+		}
+		f3 := m.Offer[:0]
 		m.Reset()
 		m.Refusals = f0
 		m.Kinds = f1
 		m.Digests = f2
+		m.Offer = f3
 	}
 }
 func (m *HealReply) ReturnToVTPool() {
@@ -20081,6 +20112,15 @@ func (m *HealReply) SizeVT() (n int) {
 	}
 	if m.Unfinished {
 		n += 3
+	}
+	if m.Outdated {
+		n += 3
+	}
+	if len(m.Offer) > 0 {
+		for _, e := range m.Offer {
+			l = e.SizeVT()
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -48938,6 +48978,67 @@ func (m *HealReply) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Unfinished = bool(v != 0)
+		case 22:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Outdated", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Outdated = bool(v != 0)
+		case 23:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Offer", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			if len(m.Offer) == cap(m.Offer) {
+				m.Offer = append(m.Offer, &Object{})
+			} else {
+				m.Offer = m.Offer[:len(m.Offer)+1]
+				if m.Offer[len(m.Offer)-1] == nil {
+					m.Offer[len(m.Offer)-1] = &Object{}
+				}
+			}
+			if err := m.Offer[len(m.Offer)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -156,11 +156,14 @@ func (l *link) fetchState() (*wirepb.HealReply, error) {
 	return state, err
 }
 
-// poll fetches the OST's state and its list of damaged files.
+// poll fetches the OST's state and its list of damaged files, and decides on the outdated objects that it offers.
 func (l *link) poll() error {
 	news := l.News()
 	state, err := l.fetchState()
 	if err != nil || state.Recovering {
+		return err
+	}
+	if err := l.decideOffer(state.Offer); err != nil {
 		return err
 	}
 	for request, more := (&wirepb.DamagedRequest{}), true; more; {

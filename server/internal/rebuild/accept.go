@@ -1,0 +1,148 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/mdt"
+)
+
+// This file decides on the outdated objects that an OST offers after an administrator's outdated=accept.
+//
+// Invariant: an outdated copy is served again only after every other copy in sync has been seen, and all but the newest are stale.
+
+// decideAtOnce bounds the objects that are decided on side by side. They share commits.
+const decideAtOnce = 64
+
+// agedCopy is a copy in sync, and what its OST has of it.
+type agedCopy struct {
+	layout.Copy
+	missing, outdated bool
+	// lost says that the OST is down and deactivated: the administrator does not expect it back.
+	lost  bool
+	mtime attr.Time
+}
+
+// olderCopies returns the outdated copies that lose to another: all of them beside a current copy, and otherwise all but the newest that has data.
+// A copy on a lost OST loses too, since it would differ if the OST returned. Where no copy has data, none loses.
+func olderCopies(copies []agedCopy) (older []agedCopy) {
+	var best *agedCopy
+	for i := range copies {
+		c := &copies[i]
+		switch {
+		case c.missing, c.lost:
+		case best == nil, best.outdated && !c.outdated, best.outdated && c.mtime.Compare(best.mtime) > 0:
+			best = c
+		}
+	}
+	for _, c := range copies {
+		if best != nil && (c.outdated || c.lost) && c.Stripe != best.Stripe {
+			older = append(older, c)
+		}
+	}
+	return older
+}
+
+// decideOffer accepts or declines each object that the OST offers.
+func (l *link) decideOffer(objects []*wirepb.Object) error {
+	var all errgroup.Group
+	all.SetLimit(decideAtOnce)
+	for _, object := range objects {
+		all.Go(func() error {
+			f := fid.FID{Seq: fid.Seq(object.OwnerSeq), OID: object.OwnerOid}
+			offered := layout.Stripe{OST: l.Index(), Object: fid.ObjectID{Group: object.Group, ID: object.Id}}
+			verb := wirepb.HealRequest_ACCEPT
+			if err := l.h.keepNewest(l.h.ctx, f, offered); err != nil {
+				l.h.o.Log.Warn("an outdated object stays refused", "fid", f.String(), "ost", l.Name(), "err", err)
+				verb = wirepb.HealRequest_DECLINE
+			}
+			_, _, err := l.heal(&wirepb.HealRequest{Verb: verb, Object: object})
+			l.h.consider(f, func(j *job) { j.retry = [stepCount]backoff{} }) // What has failed on the outdated object may succeed now.
+			return err
+		})
+	}
+	return all.Wait()
+}
+
+// keepNewest leaves in sync only the newest copies of the stripe that the offered object belongs to. It then has the stripe's other outdated
+// objects accepted, so that the newest is served and the stale ones can be overwritten. It does nothing for an object without other copies.
+func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Stripe) error {
+	file, err := h.o.Files.File(f)
+	if errors.Is(err, mdt.ErrGone) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	component, listed := file.Layout.FindCopy(offered)
+	if listed == nil || !inSync(*listed) {
+		return nil
+	}
+	copies, err := h.ageAll(component.CopiesOf(listed.Index))
+	if err != nil {
+		return err
+	}
+	if older := olderCopies(copies); len(older) > 0 {
+		_, err = h.o.Files.Change(ctx, f, func(now *mdt.HealFile) error { return makeStale(&now.Layout, copies, older) })
+		if err != nil {
+			return err
+		}
+	}
+	for _, c := range copies {
+		if c.outdated && c.Stripe != offered {
+			if _, err := h.ask(c.Stripe, wirepb.HealRequest_ACCEPT); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// ageAll describes those of some copies that are in sync. It fails if the OST of one is down, and not lost.
+func (h *Healer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
+	for _, c := range slices.DeleteFunc(slices.Clone(copies), func(c layout.Copy) bool { return !inSync(c) }) {
+		ost := h.view.Load().osts[c.OST]
+		if !ost.up && ost.deactivated {
+			aged = append(aged, agedCopy{Copy: c, lost: true})
+			continue
+		}
+		if !ost.ready {
+			return nil, fmt.Errorf("OST %d, which has mirror %d, is down", c.OST, c.Mirror)
+		}
+		r, err := h.ask(c.Stripe, wirepb.HealRequest_AGE)
+		if err != nil {
+			return nil, err
+		}
+		aged = append(aged, agedCopy{Copy: c, missing: r.Missing, outdated: r.Outdated, mtime: attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}})
+	}
+	return aged, nil
+}
+
+// ask sends a verb about an object. Precondition: its OST is or was in a view.
+func (h *Healer) ask(s layout.Stripe, verb wirepb.HealRequest_Verb) (*wirepb.HealReply, error) {
+	object := &wirepb.Object{Group: s.Object.Group, Id: s.Object.ID}
+	reply, _, err := h.link(s.OST).heal(&wirepb.HealRequest{Verb: verb, Object: object})
+	return reply, err
+}
+
+// makeStale makes the older of the copies that were seen stale, unless one that is to stay has left or fallen out of sync since.
+func makeStale(l *layout.Layout, seen, older []agedCopy) error {
+	for _, c := range seen {
+		_, listed := l.FindCopy(c.Stripe)
+		switch loses := slices.Contains(older, c); {
+		case loses && listed != nil:
+			listed.State = layout.Stale
+		case !loses && (listed == nil || !inSync(*listed)):
+			return errChanged
+		}
+	}
+	return nil
+}

@@ -1,0 +1,169 @@
+package ost
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/store"
+)
+
+// This file carries out an administrator's outdated=accept. The OST cannot tell whether another OST has a newer copy of an outdated object, so
+// it offers each one to the MDT, which replies with ACCEPT or DECLINE once it has seen all copies.
+
+const (
+	// offerBatch bounds the objects that are on offer at a time.
+	offerBatch = 1024
+	// offerWait is how long the MDT may take to decide on the next object.
+	offerWait = time.Minute
+)
+
+// offer has the outdated objects on which the MDT has yet to decide. Safe for concurrent use.
+type offer struct {
+	// turn is held by the command that runs. It is taken before mu.
+	turn sync.Mutex
+
+	mu      sync.Mutex
+	objects map[fid.ObjectID]*wirepb.Object // guarded by mu
+	// decisions gets true for each object that is accepted, and false for each that is declined. It has room for all. guarded by mu
+	decisions chan bool
+}
+
+// open replaces the objects on offer.
+func (f *offer) open(objects []*wirepb.Object) <-chan bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.objects = make(map[fid.ObjectID]*wirepb.Object, len(objects))
+	for _, object := range objects {
+		f.objects[fid.ObjectID{Group: object.Group, ID: object.Id}] = object
+	}
+	f.decisions = make(chan bool, len(objects))
+	return f.decisions
+}
+
+func (f *offer) list() []*wirepb.Object {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Collect(maps.Values(f.objects))
+}
+
+// decide takes an object off the offer, if it is there.
+func (f *offer) decide(id fid.ObjectID, accepted bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.objects[id] != nil {
+		delete(f.objects, id)
+		f.decisions <- accepted
+	}
+}
+
+// acceptOutdated offers all outdated objects to the MDT, and returns when its decisions are on disk.
+func (o *OST) acceptOutdated() error {
+	if o.standing.outdated.Load() {
+		return o.errNotAdmitted()
+	}
+	objects, err := listOutdated(o.o.Device)
+	if err != nil {
+		return err
+	}
+	o.offer.turn.Lock()
+	defer o.offer.turn.Unlock()
+	defer o.offer.open(nil)
+	accepted := 0
+	for batch := range slices.Chunk(objects, offerBatch) {
+		decisions := o.offer.open(batch)
+		o.healing.news.Add(1) // The MDT then asks for the OST's state, which has the offer.
+		for range batch {
+			select {
+			case isAccepted := <-decisions:
+				if isAccepted {
+					accepted++
+				}
+			case <-time.After(offerWait):
+				return status.Errorf(status.Again, "%s: the MDT has not decided on the outdated objects: check lctl health, and accept again", o.o.Name)
+			case <-o.ctx.Done():
+				return status.Stopping
+			}
+		}
+	}
+	o.o.Log.Warn("outdated objects are served as they are from now on, or replaced by newer copies", "target", o.o.Name, "objects", accepted)
+	if err := o.o.Device.WaitCommitted(o.ctx, o.o.Device.Last()); err != nil {
+		return err
+	}
+	if accepted < len(objects) {
+		return status.Errorf(status.Busy, "%s: %d of %d outdated objects stay refused, because an OST that is down may have a newer copy: "+
+			"start that OST, or deactivate it if it is lost, and accept again", o.o.Name, len(objects)-accepted, len(objects))
+	}
+	o.standing.rolledBack.Store(false)
+	return nil
+}
+
+func listOutdated(device store.KV) (objects []*wirepb.Object, err error) {
+	collect := func(k, v []byte) bool {
+		var r record
+		if id, err := fid.ObjectFromKey(k); err == nil && r.parse(v) == nil && r.outdated {
+			objects = append(objects, &wirepb.Object{Group: id.Group, Id: id.ID, OwnerSeq: uint64(r.owner.Seq), OwnerOid: r.owner.OID})
+		}
+		return true
+	}
+	err = store.ScanReadable(device, env.New(), store.Range{Table: tableObjects}, collect, func(*store.Damage) bool { return true })
+	return objects, err
+}
+
+// serveDecision serves the verbs AGE, ACCEPT and DECLINE.
+func (o *OST) serveDecision(e *env.Env, m *wirepb.HealRequest, r *wirepb.HealReply) error {
+	id, err := objectOf(m.Object)
+	if err != nil {
+		return err
+	}
+	switch m.Verb {
+	case wirepb.HealRequest_AGE:
+		return o.describeAge(e, id, r)
+	case wirepb.HealRequest_ACCEPT:
+		e.WillWait()
+		err = o.acceptObject(e, id)
+	}
+	o.offer.decide(id, m.Verb == wirepb.HealRequest_ACCEPT && err == nil)
+	return err
+}
+
+func (o *OST) describeAge(e *env.Env, id fid.ObjectID, r *wirepb.HealReply) error {
+	ob, err := o.acquireAny(e, id, ioShared)
+	if ob == nil {
+		r.Missing = true
+		return err
+	}
+	defer o.release(ob, ioShared)
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
+	r.Missing = ob.h == (noFile{})
+	r.Outdated = ob.rec.outdated
+	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
+	return nil
+}
+
+// acceptObject serves an outdated object as it is from now on.
+func (o *OST) acceptObject(e *env.Env, id fid.ObjectID) error {
+	if err := o.o.Device.Throttle(o.ctx, true); err != nil {
+		return err
+	}
+	ob, err := o.acquireAny(e, id, ioExclusive)
+	if ob == nil {
+		return err
+	}
+	defer o.release(ob, ioExclusive)
+	entry := scrub.Key{Kind: scrub.KindOutdated, Object: id}
+	err = o.editRecord(e, ob, func(r *record) {
+		r.outdated = false
+		entry.File = r.owner
+	})
+	o.ledger.Forget(entry)
+	_ = o.checkLength(ob, uint64(ob.size.Load())) // That lists it again if bytes are lost.
+	return err
+}

@@ -1,0 +1,135 @@
+package suite
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strakefs/strake/internal/redundancy"
+)
+
+// twoCopies is a cluster with one file, f, that has a copy on each of two OSSs.
+type twoCopies struct {
+	*cluster
+	t       *testing.T
+	servers []*node
+	files   versions
+}
+
+func newTwoCopies(t *testing.T) *twoCopies {
+	flags := map[string]string{"mds": "--copies 2", "oss0": "--failure-domain a", "oss1": "--failure-domain b"}
+	c := newCluster(t, layoutProcesses, clusterOptions{extra: flags})
+	c.lfs(t, "setstripe", "-c", "1", c.mnt)
+	files := versions{t: t, dir: c.mnt, last: map[string][]byte{}}
+	return &twoCopies{cluster: c, t: t, servers: []*node{c.node(t, "oss0"), c.node(t, "oss1")}, files: files}
+}
+
+// rewrite writes a new version of f, and returns when both copies have it.
+func (c *twoCopies) rewrite() {
+	c.files.write("f")
+	awaitHealed(c.t, c.mnt, func() redundancy.Status { return c.rebuildStatus(c.t, c.node(c.t, "mds")) }, true)
+}
+
+// startOutdated starts a stopped OSS on a snapshot, and waits until the MDT has dealt with so many rollbacks.
+func (c *twoCopies) startOutdated(n *node, snapshot string, rollbacks int) {
+	putBack(c.t, snapshot, n.data[0])
+	n.again(c.t)
+	c.node(c.t, "mds").said(c.t, "was outdated, and serves again", rollbacks)
+}
+
+// acceptOnFirst runs the command that health advises for the first OST.
+func (c *twoCopies) acceptOnFirst() (string, error) {
+	return c.lctlOf(c.t, []string{"oss0"}, "set_param", "obdfilter.strake-OST0000.outdated=accept")
+}
+
+// awaitEqualCopies waits until both copies of f are in sync and equal, and then wants its last version.
+func (c *twoCopies) awaitEqualCopies() {
+	must(c.t, poll(startTimeout, func() error {
+		out, err := output(c.mnt, c.toolBinary(c.t), "lfs", "mirror", "verify", "f")
+		if err == nil && c.lfs(c.t, "find", c.mnt, "--mirror-state", "^ro") == "" {
+			return nil
+		}
+		time.Sleep(200 * time.Millisecond)
+		return retry("lfs mirror verify: %v: %s", err, out)
+	}))
+	want := c.files.last["f"]
+	must(c.t, differ(readPastCache(c.t, filepath.Join(c.mnt, "f"))[:len(want)], want, 0))
+}
+
+// TestAcceptKeepsTheNewerCopy: both OSTs are put back, and the administrator accepts on the one with the older snapshot.
+func TestAcceptKeepsTheNewerCopy(t *testing.T) {
+	t.Parallel()
+	c := newTwoCopies(t)
+	var snapshots []string
+	for _, n := range c.servers {
+		c.rewrite()
+		snapshots = append(snapshots, snapshot(t, n, n.data[0]))
+	}
+	newer := c.files.last["f"]
+	c.rewrite()
+	c.files.last["f"] = newer
+	c.awaitBaseline(t)
+	for _, n := range c.servers {
+		n.terminate(t)
+	}
+	for i, n := range c.servers {
+		c.startOutdated(n, snapshots[i], i+1)
+	}
+	if out, err := c.acceptOnFirst(); err != nil {
+		t.Fatalf("accept: %v: %s", err, out)
+	}
+	c.awaitEqualCopies()
+	c.repairStopped(t)
+}
+
+// TestAcceptWaitsForTheOtherCopy: the current copy is on an OST that is down.
+func TestAcceptWaitsForTheOtherCopy(t *testing.T) {
+	for _, fate := range []string{"returns", "is lost"} {
+		t.Run(fate, func(t *testing.T) {
+			t.Parallel()
+			c := newTwoCopies(t)
+			c.rewrite()
+			old, copied := c.files.last["f"], snapshot(t, c.servers[0], c.servers[0].data[0])
+			c.rewrite()
+			c.awaitBaseline(t)
+			for _, n := range c.servers {
+				n.terminate(t)
+			}
+			c.startOutdated(c.servers[0], copied, 1)
+			if out, err := c.acceptOnFirst(); err == nil || !strings.Contains(out, "may have a newer copy") {
+				t.Fatalf("accept beside an OST that is down: %v: %s", err, out)
+			}
+			if fate == "is lost" {
+				c.mustLctl(t, []string{"mds"}, "deactivate", "strake-OST0001")
+				if out, err := c.acceptOnFirst(); err != nil {
+					t.Fatalf("accept beside a deactivated OST: %v: %s", err, out)
+				}
+				c.files.last["f"] = old
+				c.mustLctl(t, []string{"mds"}, "activate", "strake-OST0001")
+			}
+			c.servers[1].again(t)
+			c.awaitEqualCopies()
+			c.repairStopped(t)
+		})
+	}
+}
+
+// TestVerifyNoticesADeletedObject: the OST has the object's file open, and so can still read it.
+func TestVerifyNoticesADeletedObject(t *testing.T) {
+	t.Parallel()
+	c := newTwoCopies(t)
+	c.rewrite()
+	objects := strings.Fields(run(t, "", "find", filepath.Join(c.servers[0].data[0], "O"), "-type", "f", "-size", "+1"))
+	if len(objects) != 1 {
+		t.Fatalf("the first OST has data in %v, want one object", objects)
+	}
+	must(t, os.Remove(objects[0]))
+	if out, err := output(c.mnt, c.toolBinary(t), "lfs", "mirror", "verify", "f"); err == nil {
+		t.Fatalf("lfs mirror verify passes a copy whose file is gone: %s", out)
+	}
+	c.awaitEqualCopies()
+	c.servers[1].kill(t)
+	c.files.verify("f")
+}
