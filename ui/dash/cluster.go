@@ -193,6 +193,8 @@ type cluster struct {
 	seen    uint64                // guarded by mu
 	asked   time.Time             // when gather last succeeded; guarded by mu
 	problem error                 // of the last gather; guarded by mu
+	leader  string                // the process that had the MGS at the last gather; guarded by mu
+	moved   time.Time             // when another process was found to have it; guarded by mu
 }
 
 func newCluster(link Link) *cluster {
@@ -247,6 +249,7 @@ func (c *cluster) gather(ctx context.Context, age time.Duration, watched bool) {
 	}
 	c.forgetGoneLocked()
 	c.forgetDeposedLocked()
+	c.forgetUnheardLocked(c.asked)
 }
 
 // forbidden is the MGS's refusal to let this process look at others, nil without one.

@@ -181,6 +181,24 @@ func (c *cluster) forgetDeposedLocked() {
 	})
 }
 
+// forgetUnheardLocked drops the clients that have been silent since before the lead moved. Their good-bye may have gone to the old MGS, so they
+// are not to be blamed. One that has died is named by the targets that evict it.
+func (c *cluster) forgetUnheardLocked(now time.Time) {
+	for name, n := range c.all {
+		if !n.Home || name == c.leader {
+			continue
+		}
+		if c.leader != "" {
+			c.moved = now
+		}
+		c.leader = name
+	}
+	maps.DeleteFunc(c.all, func(_ string, n *neighbour) bool {
+		isClient := slices.Equal(n.Roles, []string{"client"})
+		return isClient && !n.gone && n.said.Before(c.moved) && n.origin(now).Stale
+	})
+}
+
 // awaitReport waits until the next report is due. A replica reports early when the lead has moved, since a new MGS knows no process.
 func (s *Server) awaitReport(ctx context.Context, told *Self, wait time.Duration) error {
 	for ; told.Group != nil && wait > tellAgain; wait -= tellAgain {
