@@ -44,7 +44,7 @@ func (c *twoCopies) acceptOnFirst() (string, error) {
 	return c.lctlOf(c.t, []string{"oss0"}, "set_param", "obdfilter.strake-OST0000.outdated=accept")
 }
 
-// awaitEqualCopies waits until both copies of f are in sync and equal, and then wants its last version.
+// awaitEqualCopies waits until both copies of f are in sync and equal and the MDT knows that, and then wants the last version.
 func (c *twoCopies) awaitEqualCopies() {
 	must(c.t, poll(startTimeout, func() error {
 		out, err := output(c.mnt, c.toolBinary(c.t), "lfs", "mirror", "verify", "f")
@@ -53,6 +53,13 @@ func (c *twoCopies) awaitEqualCopies() {
 		}
 		time.Sleep(200 * time.Millisecond)
 		return retry("lfs mirror verify: %v: %s", err, out)
+	}))
+	must(c.t, poll(startTimeout, func() error {
+		if status := c.rebuildStatus(c.t, c.node(c.t, "mds")); status.UnrepairableFiles > 0 {
+			time.Sleep(200 * time.Millisecond)
+			return retry("%v still count as damaged in every copy", status.Unrepairable)
+		}
+		return nil
 	}))
 	want := c.files.last["f"]
 	must(c.t, differ(readPastCache(c.t, filepath.Join(c.mnt, "f"))[:len(want)], want, 0))

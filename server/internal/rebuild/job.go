@@ -294,6 +294,8 @@ func (h *Healer) failedLocked(j *job, s step, err error) {
 	most, level := backoffMax, slog.LevelDebug
 	if errors.Is(err, errDamaged) {
 		most = damageBackoffMax
+	} else if _, dropped := errors.AsType[missingError](err); dropped && s == stepRepair {
+		j.retry[s].count = 0 // Another copy has the data, so the earlier failures are no reason to let the next repair wait.
 	}
 	j.err, j.damaged = err, j.damaged || s == stepRepair || errors.Is(err, errDamaged)
 	j.retry[s].extend(time.Now(), most)
