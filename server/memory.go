@@ -1,9 +1,12 @@
 package server
 
 import (
+	"errors"
 	"log/slog"
+	"strconv"
 	"time"
 
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/memlimit"
 )
 
@@ -15,6 +18,27 @@ func memory(log *slog.Logger) uint64 {
 		return 0
 	}
 	return m.Total
+}
+
+// idleBulkBytes bounds the buffers that the RPC server keeps for later requests. Unknown memory gives 0, the server's default.
+func idleBulkBytes(total uint64) int { return int(min(64<<20, total/16)) }
+
+// fitRequestLimits lowers the RPC server's defaults to what so many bytes of memory allow. Call it before permanent values are applied.
+func fitRequestLimits(reg *stats.Registry, total uint64) error {
+	if reg == nil || total == 0 {
+		return nil
+	}
+	lower := func(path string, most uint64) error {
+		return reg.Walk(path, func(e stats.Entry) error {
+			now, err := strconv.ParseUint(e.Text(), 10, 64)
+			if err != nil || now <= most {
+				return err
+			}
+			return e.Set(strconv.FormatUint(most, 10))
+		})
+	}
+	mib := total >> 20
+	return errors.Join(lower("rpc.server.max_node_memory_mb", max(32, mib/4)), lower("rpc.server.max_connections", max(4096, mib)))
 }
 
 // memoryEvery is how often the node looks at what memory the machine has left.

@@ -116,7 +116,11 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		n.locks.Register(o.Stats)
 		n.objects.Register(o.Stats)
 	}
-	n.rpc = rpc.NewServer(rpc.ServerOptions{Log: o.Log, Stats: o.Stats, Find: n.find, FailPoints: o.FailPoints, Spinners: rpc.SpinnersOf(n.net)})
+	n.rpc = rpc.NewServer(rpc.ServerOptions{Log: o.Log, Stats: o.Stats, Find: n.find, FailPoints: o.FailPoints, Spinners: rpc.SpinnersOf(n.net),
+		IdleBulkBytes: idleBulkBytes(total)})
+	if err := fitRequestLimits(o.Stats, total); err != nil {
+		o.Log.Warn("the limits of requests do not follow the memory", "err", err)
+	}
 	if o.Stats != nil && o.Config.OSTs() > 0 { // One pool of workers serves all of a process's targets.
 		for _, name := range []string{"stats", "threads_started", "req_active"} {
 			o.Stats.Alias("ost.OSS.ost_io."+name, "rpc.server."+name)

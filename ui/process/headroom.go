@@ -25,7 +25,13 @@ func gcPercent(live, total uint64, perSecond float64) int {
 // KeepHeadroom makes collections rarer while the program allocates fast: a heap of a few MiB is otherwise collected many times a second, and
 // loses its pools each time. It decides anew after each collection, which an idle program has every two minutes. It does nothing where GOGC is
 // set. Call it once in a program.
+//
+// Unless GOMEMLIMIT is set, it also makes collections more frequent near the limit of the machine or the cgroup: garbage may otherwise
+// take as much as all budgets together.
 func KeepHeadroom() {
+	if memory := memoryBytes(); memory != 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(int64(memory / 4 * 3))
+	}
 	if os.Getenv("GOGC") == "" {
 		afterCollection(allocated{at: time.Now()})
 	}

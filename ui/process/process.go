@@ -153,16 +153,25 @@ const (
 	keptBytes  = 256 << 20
 	// keptPart is the part of the machine's memory that it is at most.
 	keptPart = 32
+	// dirtyPart is the same for dirtyBytes.
+	dirtyPart = 8
 )
+
+// newCache makes the cache of dirty data for a process with so many bytes of memory; 0 is not known.
+func newCache(memory uint64) *osc.Cache {
+	if memory == 0 {
+		return osc.NewCache(dirtyBytes)
+	}
+	cache := osc.NewCache(max(osc.LeastLimit, min(dirtyBytes, int64(memory/dirtyPart))))
+	cache.SetKeptLimit(min(keptBytes, int64(memory/keptPart)))
+	return cache
+}
 
 func (p *Process) startMounts(ctx context.Context, node *server.Node) error {
 	if len(p.cfg.Mounts) == 0 {
 		return nil
 	}
-	cache := osc.NewCache(dirtyBytes)
-	if m := memoryBytes(); m != 0 {
-		cache.SetKeptLimit(min(keptBytes, int64(m/keptPart)))
-	}
+	cache := newCache(memoryBytes())
 	budget, jobs := client.NewBudget(memoryBytes()), &fusefs.Jobs{}
 	jobs.Register(p.stats)
 	for i := range p.cfg.Mounts {
