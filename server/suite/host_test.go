@@ -1,11 +1,14 @@
 package suite
 
 import (
+	"context"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 )
 
 // hostScript is a script of testdata/host, behind the functions that they share.
@@ -85,12 +88,20 @@ func TestPackageImageRunsEachRole(t *testing.T) {
 }
 
 // TestPackageUnderSystemd boots Debian with its own kernel, twice: units, watchdog, fstab at boot and at shutdown, automount, autofs.
-func TestPackageUnderSystemd(t *testing.T) {
+func TestPackageUnderSystemd(t *testing.T) { bootTwice(t, "systemd.sh") }
+
+// TestPackageUnitsUnderSystemd: the system call filter, the order of jobs, the end of restarts, the budgets under MemoryMax=, and
+// the mount point of a stopped service.
+func TestPackageUnitsUnderSystemd(t *testing.T) { bootTwice(t, "units.sh") }
+
+// bootTwice runs a script of testdata/host at two boots of a Debian that has the package in /strake.deb.
+func bootTwice(t *testing.T, script string) {
+	t.Helper()
 	if need(t, "qemu-system-x86_64", "mkfs.ext4"); runtime.GOARCH != "amd64" {
 		t.Skip("the machine is one of amd64")
 	}
 	deb, root := packaged(t, "deb", "v1.0.0"), debian(t)
-	must(t, os.WriteFile(root+"/trial", []byte(hostScript(t, "systemd.sh")), 0o644))
+	must(t, os.WriteFile(root+"/trial", []byte(hostScript(t, script)), 0o644))
 	must(t, os.WriteFile(root+"/etc/systemd/system/trial.service", []byte("[Unit]\nAfter=multi-user.target\nFailureAction=poweroff-force\n"+
 		"[Service]\nExecStart=/bin/bash /trial\nStandardOutput=tty\nTTYPath=/dev/ttyS0\n[Install]\nWantedBy=multi-user.target\n"), 0o644))
 	shell(t, root, `cp `+deb+` strake.deb
@@ -98,12 +109,18 @@ func TestPackageUnderSystemd(t *testing.T) {
 		DEBIAN_FRONTEND=noninteractive chroot . apt-get -qy --no-install-recommends install linux-image-cloud-amd64 autofs dbus
 		chroot . systemctl enable trial; chroot . systemctl mask serial-getty@ttyS0 timers.target
 		mkfs.ext4 -q -d . ../disk 8G`)
+	// On a busy host an emulated boot outlasts the limit of output.
+	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Minute)
+	defer cancel()
 	for _, want := range []string{"first boot: passed", "second boot: passed"} {
-		out, err := output(root, "qemu-system-x86_64", "-accel", "tcg", "-cpu", "max", "-m", "2G", "-display", "none", "-no-reboot", "-nic", "none",
-			"-chardev", "stdio,id=console,logfile=../console", "-serial", "chardev:console",
+		machine := exec.CommandContext(ctx, "qemu-system-x86_64", "-accel", "tcg", "-cpu", "max", "-m", "2G",
+			"-display", "none", "-no-reboot", "-nic", "none", "-chardev", "stdio,id=console,logfile=../console", "-serial", "chardev:console",
 			"-drive", "file=../disk,format=raw,if=virtio,cache=unsafe", "-kernel", "vmlinuz", "-initrd", "initrd.img",
-			"-append", "root=/dev/vda rw console=ttyS0 quiet panic=-1 mitigations=off systemd.show_status=false")
-		if t.Log(out); err != nil || !strings.Contains(out, want) {
+			"-append", "root=/dev/vda rw console=ttyS0 quiet panic=-1 mitigations=off systemd.show_status=false SYSTEMD_LOG_SECCOMP=1")
+		machine.Dir = root
+		out, err := machine.CombinedOutput()
+		t.Log(string(out))
+		if err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("no %q: %v", want, err)
 		}
 	}

@@ -50,6 +50,7 @@ func newRoot(deps Deps) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			src := &source{environ: deps.Environ, flags: flagSettings(cmd, values)}
 			cfg, err := src.first()
+			cfg, err = asService(deps.Environ, cfg, err)
 			if err != nil {
 				return err
 			}

@@ -233,6 +233,7 @@ func (in *installer) start() error {
 		fmt.Fprintf(in.out, "%s runs already; changes count after systemctl restart %[1]s\n", unit)
 		return nil
 	}
+	_, _ = tool("systemctl", "reset-failed", unit) // Forgets earlier starts, which count against the limit. It fails if there were none.
 	since := fmt.Sprintf("@%d", time.Now().Unix())
 	if _, err := tool("systemctl", "restart", unit); err != nil {
 		why := lastWords(unit, since)

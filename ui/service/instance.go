@@ -178,12 +178,11 @@ func (in *instance) dropIn() file {
 			service += `ReadWritePaths="` + writable + "\"\n"
 		}
 	}
-	// Units stop in the opposite order: clients, then OSSs, then the MDS.
-	if !in.cfg.HostMGS {
-		unit += "After=" + unitOf("mds") + " " + unitOf("mds-oss") + " " + unitOf("all") + "\n"
+	for _, m := range in.cfg.Mounts { // A disk that is mounted later would hide the mount.
+		for _, mount := range mountUnitsFor(filepath.Dir(filepath.Join("/", m.Dir))) {
+			unit += "After=" + mount + "\n"
+		}
 	}
-	if !in.cfg.Roles.Servers() {
-		unit += "After=" + unitOf("oss") + "\n"
-	}
+	unit += in.ordering(hostNodes(configDir))
 	return file{filepath.Join(unitDir, unitOf(in.name)+".d", "10-install.conf"), unit + service}
 }

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -18,7 +20,7 @@ func TestInstance(t *testing.T) {
 			has:   []string{"strake@mds-oss.service", "User=strake", `ReadWritePaths="-/usr`, `ReadWritePaths="-/b"`, `Wants=srv-a:\x20\x23b.mount srv.mount`, `ExecStart="/opt/strake" `},
 			lacks: []string{"Requires"}},
 		{name: "one disk", settings: "{role: mds, data: m}", has: []string{`RequiresMountsFor="/usr/m"`, `ReadWritePaths="/usr/m"`, " time-sync.target"}},
-		{name: "mounting", settings: "{role: all, data: /home/d, mount: /mnt}", has: []string{"/dev/fuse"},
+		{name: "mounting", settings: "{role: all, data: /home/d, mount: /mnt/a}", has: []string{"/dev/fuse", "Before=remote-fs.target", "After=mnt.mount"},
 			lacks: []string{"User=", "ReadWritePaths", "\nProtect", "\nPrivate"}},
 		{name: "home", settings: "{role: mds, data: /home/d}", refused: "hides home folders"},
 		{name: "line in a path", settings: `{role: mds, data: "/a\nUser"}`, refused: "a unit needs"},
@@ -53,6 +55,33 @@ func TestInstance(t *testing.T) {
 				t.Errorf("the file says %+v, %v; the flags %+v", cfg, err, in.cfg)
 			}
 		})
+	}
+}
+
+func TestUnitsAreOrderedByRoleWhateverTheirNames(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"meta": "{role: mds, data: /m}", "oss2": "{role: oss, data: /o, mgs: a}", "home": "{role: client, mount: /h, mgs: a}", "broken": "{role: x}",
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name+".yaml"), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	settings, err := config.ReadFile(filepath.Join(dir, "oss2.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	in, err := newInstance("oss2", packaged, settings)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Fields(in.ordering(hostNodes(dir)))
+	want := []string{
+		"After=strake@all.service", "Before=strake@home.service", "After=strake@mds.service", "After=strake@mds-oss.service",
+		"After=strake@meta.service",
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -56,7 +56,7 @@ func status(out io.Writer, names []string) error {
 		if p["ActiveState"] != "active" {
 			down, note = append(down, name), ""
 		}
-		if p["Result"] == "exit-code" {
+		if p["Result"] == "exit-code" || p["Result"] == "start-limit-hit" {
 			note = lastWords(unitOf(name), "@0")
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", name, p["SubState"], p["UnitFileState"], p["MainPID"], p["NRestarts"], p["StateChangeTimestamp"], note)
