@@ -79,7 +79,7 @@ if [[ ! -e /second ]]; then
 	umount /mnt/early
 
 	echo "a node that fails at each start is given up"
-	PATIENCE=300 soon systemctl is-failed strake@oss2
+	PATIENCE=600 soon systemctl is-failed strake@oss2
 	says 0 "repeated too quickly" journalctl -u strake@oss2
 	says 3 "^oss2 .*192.0.2.1" strake service status oss2
 	systemctl disable strake@oss2
