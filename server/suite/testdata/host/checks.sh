@@ -14,9 +14,9 @@ says() {
 	fi
 }
 not() { ! "$@"; }
-# soon COMMAND...: it succeeds within two minutes, or PATIENCE seconds.
+# soon COMMAND...: it succeeds within two minutes.
 soon() {
-	local end=$((SECONDS + ${PATIENCE:-120}))
+	local end=$((SECONDS + 120))
 	until "$@" >/dev/null 2>&1; do
 		((SECONDS < end)) || { echo "never: $*"; return 1; }
 		sleep "${PAUSE:-0.05}"

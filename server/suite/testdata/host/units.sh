@@ -49,6 +49,10 @@ if [[ ! -e /second ]]; then
 	rm /etc/strake/wrong.yaml
 	# The end of these restarts is checked below, after other work.
 	strake service install --name oss2 --role=oss --data /srv/ost2 --mgs localhost --listen 192.0.2.1:9891 --insecure=any --http none --no-start
+	says 0 "^30$" of oss2 StartLimitBurst
+	# Thirty emulated starts on a busy host would outlast the limit's interval.
+	printf '[Unit]\nStartLimitBurst=3\n' >/etc/systemd/system/strake@oss2.service.d/limit.conf
+	systemctl daemon-reload
 	systemctl start --no-block strake@oss2
 	says 0 strake@oss2.service of client After
 
@@ -79,7 +83,7 @@ if [[ ! -e /second ]]; then
 	umount /mnt/early
 
 	echo "a node that fails at each start is given up"
-	PATIENCE=600 soon systemctl is-failed strake@oss2
+	soon systemctl is-failed strake@oss2
 	says 0 "repeated too quickly" journalctl -u strake@oss2
 	says 3 "^oss2 .*192.0.2.1" strake service status oss2
 	systemctl disable strake@oss2
