@@ -120,7 +120,7 @@ func (w *withdrawal) withdraw(ctx context.Context, f fid.FID) error {
 	if err != nil {
 		return err
 	}
-	left := w.readable(file)
+	left := w.toRefuse(file)
 	if len(left) == 0 {
 		w.stale.Add(1)
 		return nil
@@ -174,8 +174,8 @@ func (w *withdrawal) markStale(ctx context.Context, file *HealFile) (*HealFile, 
 	})
 }
 
-// readable lists the file's objects on the OST that a client may still read.
-func (w *withdrawal) readable(file *HealFile) (objects []*wirepb.OutdatedObject) {
+// toRefuse lists the file's objects on the OST that a client may still read.
+func (w *withdrawal) toRefuse(file *HealFile) (objects []*wirepb.OutdatedObject) {
 	for i := range file.Layout.Components {
 		component := &file.Layout.Components[i]
 		for c := range component.Objects {

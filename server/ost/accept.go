@@ -97,8 +97,8 @@ func (o *OST) acceptOutdated() error {
 		return err
 	}
 	if accepted < len(objects) {
-		return status.Errorf(status.Busy, "%s: %d of %d outdated objects stay refused, because an OST that is down may have a newer copy: "+
-			"start that OST, or deactivate it if it is lost, and accept again", o.o.Name, len(objects)-accepted, len(objects))
+		return status.Errorf(status.Busy, "%s: %d of %d outdated objects stay refused, because another OST may have a newer copy: "+
+			"the MDS's log says why it could not compare them. Start any OST that is down, and accept again", o.o.Name, len(objects)-accepted, len(objects))
 	}
 	o.standing.rolledBack.Store(false)
 	return nil
@@ -142,7 +142,7 @@ func (o *OST) describeAge(e *env.Env, id fid.ObjectID, r *wirepb.HealReply) erro
 	defer o.release(ob, ioShared)
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
-	r.Missing = ob.h == (noFile{})
+	r.Missing = ob.h == (noFile{}) || ob.rec.isRemade()
 	r.Outdated = ob.rec.outdated
 	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
 	return nil
@@ -159,11 +159,19 @@ func (o *OST) acceptObject(e *env.Env, id fid.ObjectID) error {
 	}
 	defer o.release(ob, ioExclusive)
 	entry := scrub.Key{Kind: scrub.KindOutdated, Object: id}
+	wasOutdated := false
 	err = o.editRecord(e, ob, func(r *record) {
+		wasOutdated = r.outdated
 		r.outdated = false
 		entry.File = r.owner
 	})
+	if err != nil {
+		ob.mu.Lock()
+		defer ob.mu.Unlock()
+		ob.rec.outdated = wasOutdated
+		return err
+	}
 	o.ledger.Forget(entry)
 	_ = o.checkLength(ob, uint64(ob.size.Load())) // That lists it again if bytes are lost.
-	return err
+	return nil
 }

@@ -78,10 +78,12 @@ func (o *OST) markOutdated(e *env.Env, m *wirepb.OutdatedObject) error {
 func (ob *object) showsNothingOld(size uint64) bool {
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
-	remade := ob.rec.adopted && ob.rec.lostFile && ob.rec.upTo == 0 // by a repair, and not written since
 	empty := size == 0 || ob.h == (noFile{})
-	return remade || (empty && uint64(ob.size.Load()) == size)
+	return ob.rec.isRemade() || (empty && uint64(ob.size.Load()) == size)
 }
+
+// isRemade reports whether a repair has made the object in the place of a lost one, and nobody has written it since.
+func (r *record) isRemade() bool { return r.adopted && r.lostFile && r.upTo == 0 }
 
 // editRecord changes an object's record and publishes it. Precondition: ob.io is held.
 func (o *OST) editRecord(e *env.Env, ob *object, edit func(*record)) error {

@@ -75,7 +75,7 @@ func LastMDT(kv store.KV) incarnation.MDT {
 
 // standing decides whether the OST may serve clients. It does no I/O after load; its mutex is taken last.
 type standing struct {
-	// outdated repeats whether state.Rollback is set, for requests. rolledBack stays set afterwards.
+	// outdated repeats whether state.Rollback is set, for requests. rolledBack stays set until outdated=accept succeeds.
 	outdated, rolledBack atomic.Bool
 
 	mu        sync.Mutex

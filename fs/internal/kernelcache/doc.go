@@ -44,8 +44,8 @@
 //	recent ones  a write beyond the kernel's size clears the cached bytes in between (pages.go)
 //	all          the size in a reply is ignored if anything has touched the inode since the request (size.go)
 //
-// Without CAP_DAC_READ_SEARCH no name is cached. Without CAP_SYS_PTRACE writes avoid the page cache, and so do the reads of a caller that
-// proc(5) does not show.
+// Without CAP_DAC_READ_SEARCH no name is cached. Without CAP_SYS_PTRACE writes avoid the page cache, and from 6.6 on so do the reads of a caller
+// that proc(5) does not show.
 //
 // Lock order: no mutex is held across a call of the Client, and none is taken under another, except that anchor.mu is held across Conn.mu and across the
 // internal requests that open the anchor, whose handlers do not take it.

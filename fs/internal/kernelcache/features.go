@@ -51,7 +51,7 @@ func Features() []Feature {
 			"The kernel caches no names: each component of a path costs a FUSE request, which the client answers from its own cache."},
 		featureCallerSyscall: {"caller_syscall", "CAP_SYS_PTRACE",
 			"Files that are open for writing bypass the page cache, which is slower; without direct_mmap, those with O_RDWR take 20 ms to seek to a new end. " +
-				"Callers outside the client's pid namespace are always served so, also when they only read, and get no cached names."},
+				"Callers outside the client's pid namespace are always served so, with direct_mmap also when they only read, and get no cached names."},
 	}
 }
 

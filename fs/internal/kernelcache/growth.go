@@ -2,6 +2,7 @@ package kernelcache
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
@@ -13,6 +14,9 @@ import (
 
 // growthWait bounds the wait for a size that a silent OST or client holds up. The request itself may need neither of them.
 const growthWait = 5 * time.Second
+
+// errWriteUnderWay says that a WRITE past the page cache has yet to drop its pages.
+var errWriteUnderWay = errors.New("a write past the page cache is under way")
 
 // Holding says which of the kernel's locks on a file stay held until a request has its reply.
 type Holding uint8
@@ -93,8 +97,8 @@ func (s *sizes) grow(ctx context.Context, node uint64, held Holding) error {
 
 // raiseBesideWrites is raise, under the inode's lock if writes go through the page cache: see syncSizeFor.
 func (s *sizes) raiseBesideWrites(ctx context.Context, r *resizing, held Holding) (raised bool, err error) {
-	if held == HoldsPages && len(s.writes.pastPages(r.node)) > 0 {
-		return false, errInodeBusy // raise would wait for that WRITE, and the WRITE for this request's pages.
+	if held == HoldsPages && len(s.writes.uncached(r.node)) > 0 {
+		return false, errWriteUnderWay // raise would wait for that WRITE, and the WRITE for this request's pages.
 	}
 	if _, pagedWriter := s.client.SharedSize(s.FID(r.node)); !pagedWriter || held == HoldsInode {
 		return s.raise(ctx, r)

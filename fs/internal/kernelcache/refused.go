@@ -11,7 +11,8 @@ import (
 )
 
 // This file drops mapped pages whose WRITE has failed. The kernel takes them for clean afterwards, and would go on showing bytes that the file does
-// not have. The drop waits for the reply to that WRITE, so it runs in the background, and the file's next open, fsync or close waits for it.
+// not have. The drop waits for the reply to that WRITE, so it runs in the background, and the file's next OPEN, FSYNC or FLUSH waits for it.
+// The system call that reports the error sends none of these, and may return first.
 
 // refusedPages has the drops that are under way, by node. Each channel is closed when its drop has ended. Safe for concurrent use.
 type refusedPages struct {

@@ -107,7 +107,7 @@ const raisesMax = 16
 // raise makes the kernel's size r.size at least. It reports false if that size has to be fetched again.
 func (s *sizes) raise(ctx context.Context, r *resizing) (bool, error) {
 	node, size := r.node, r.size
-	if err := s.writes.awaitPastPages(ctx, node); err != nil { // The size may include their bytes: see withholdSize.
+	if err := s.writes.awaitUncached(ctx, node); err != nil { // The size may include their bytes: see withholdSize.
 		return false, err
 	}
 	change := s.begin(node, sizeChange{raisesTo: size})

@@ -93,7 +93,7 @@ func (s *sizes) syncAttr(request Request, h *fuse.InHeader, a *attr.Attr, versio
 // the cached last page has zeros in their place until the WRITE has dropped it. The kernel takes the size from the reply to the WRITE instead.
 // Precondition: the size has been fetched.
 func (s *sizes) withholdSize(node uint64) {
-	if len(s.writes.pastPages(node)) > 0 {
+	if len(s.writes.uncached(node)) > 0 {
 		s.invalidateAttrs(node)
 	}
 }

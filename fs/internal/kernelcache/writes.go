@@ -58,8 +58,8 @@ func (t *writeTable) any(node uint64) bool {
 	return len(s.m[node]) > 0
 }
 
-// pastPages returns a node's WRITEs that go past the page cache.
-func (t *writeTable) pastPages(node uint64) (list []*writing) {
+// uncached returns a node's WRITEs that go past the page cache.
+func (t *writeTable) uncached(node uint64) (list []*writing) {
 	s := &t.shards[node%64]
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,11 +71,11 @@ func (t *writeTable) pastPages(node uint64) (list []*writing) {
 	return list
 }
 
-// awaitPastPages waits until the WRITEs that pastPages returns now have ended. The error is ctx's.
-func (t *writeTable) awaitPastPages(ctx context.Context, node uint64) error {
-	awaited := t.pastPages(node)
+// awaitUncached waits until the WRITEs that uncached returns now have ended. The error is ctx's.
+func (t *writeTable) awaitUncached(ctx context.Context, node uint64) error {
+	awaited := t.uncached(node)
 	return pollUntil(ctx, func() bool {
-		return !slices.ContainsFunc(t.pastPages(node), func(w *writing) bool { return slices.Contains(awaited, w) })
+		return !slices.ContainsFunc(t.uncached(node), func(w *writing) bool { return slices.Contains(awaited, w) })
 	})
 }
 

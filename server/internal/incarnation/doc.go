@@ -5,6 +5,7 @@
 // Words:
 //
 //   - incarnation: one start of a target, named by a number that no other start has.
+//   - transno: the number of a transaction on a target.
 //   - position: an incarnation, and a transno that it has committed.
 //   - history: the last position of every incarnation that has run on a directory. It is committed together with the data.
 //   - outdated: a directory whose history lacks a position that somebody else has seen.
@@ -13,17 +14,16 @@
 //
 // Invariant: a target states a position only when its history on disk contains it. A crash therefore never makes a directory outdated.
 //
-// Invariant: an OST serves clients only when it is admitted. Every copy from before that start is therefore outdated.
+// Invariant: an OST serves clients only when it is admitted. Any earlier snapshot of its directory lacks that incarnation, and so is found outdated.
 //
 // Invariant: an outdated OST is admitted only when each object that may have changed since its baseline is a stale copy, or is refused.
 //
 // Invariant: an OST serves no request of an outdated MDT. Only a restore or a force lets an MDT take over OSTs that have seen a later one.
 //
 // Invariant: a client's connection gets locks, lockless I/O or metadata only after a later round trip between the target and a host that stores its
-// position. A virtual machine that is put back with its memory does not start, but its connections are out of step with their peers,
-// in bytes or in time (fs/rpc/idle.go).
-// So the round trip needs a new connection, and that compares the positions.
-// An MDT alone goes on without the round trip if no OST on another host replies on a new connection within 2 s, as at its start.
+// position. That catches a virtual machine that resumes from a snapshot of its memory, and so skips the check at a start: its old connections
+// break or are closed (fs/rpc/idle.go), and new ones compare the positions. An MDT without replicas waits 2 s for an OST on another host, and
+// then goes on.
 //
 // Decide is the rule. server/ost/standing.go and server/osp/prove.go are the two ends of the protocol.
 package incarnation

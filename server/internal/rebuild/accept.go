@@ -31,9 +31,9 @@ type agedCopy struct {
 	mtime attr.Time
 }
 
-// olderCopies returns the outdated copies that lose to another: all of them beside a current copy, and otherwise all but the newest that has data.
+// losingCopies returns the outdated copies that lose to another: all of them beside a current copy, and otherwise all but the newest that has data.
 // A copy on a lost OST loses too, since it would differ if the OST returned. Where no copy has data, none loses.
-func olderCopies(copies []agedCopy) (older []agedCopy) {
+func losingCopies(copies []agedCopy) (losers []agedCopy) {
 	var best *agedCopy
 	for i := range copies {
 		c := &copies[i]
@@ -45,10 +45,10 @@ func olderCopies(copies []agedCopy) (older []agedCopy) {
 	}
 	for _, c := range copies {
 		if best != nil && (c.outdated || c.lost) && c.Stripe != best.Stripe {
-			older = append(older, c)
+			losers = append(losers, c)
 		}
 	}
-	return older
+	return losers
 }
 
 // decideOffer accepts or declines each object that the OST offers.
@@ -90,8 +90,8 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 	if err != nil {
 		return err
 	}
-	if older := olderCopies(copies); len(older) > 0 {
-		_, err = h.o.Files.Change(ctx, f, func(now *mdt.HealFile) error { return makeStale(&now.Layout, copies, older) })
+	if losers := losingCopies(copies); len(losers) > 0 {
+		_, err = h.o.Files.Change(ctx, f, func(now *mdt.HealFile) error { return makeStale(&now.Layout, copies, losers) })
 		if err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (h *Healer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
 			continue
 		}
 		if !ost.ready {
-			return nil, fmt.Errorf("OST %d, which has mirror %d, is down", c.OST, c.Mirror)
+			return nil, fmt.Errorf("OST %d, which has mirror %d, is down or in recovery", c.OST, c.Mirror)
 		}
 		r, err := h.ask(c.Stripe, wirepb.HealRequest_AGE)
 		if err != nil {
@@ -133,11 +133,11 @@ func (h *Healer) ask(s layout.Stripe, verb wirepb.HealRequest_Verb) (*wirepb.Hea
 	return reply, err
 }
 
-// makeStale makes the older of the copies that were seen stale, unless one that is to stay has left or fallen out of sync since.
-func makeStale(l *layout.Layout, seen, older []agedCopy) error {
+// makeStale makes the losers among the copies that were seen stale, unless one that is to stay has left or fallen out of sync since.
+func makeStale(l *layout.Layout, seen, losers []agedCopy) error {
 	for _, c := range seen {
 		_, listed := l.FindCopy(c.Stripe)
-		switch loses := slices.Contains(older, c); {
+		switch loses := slices.Contains(losers, c); {
 		case loses && listed != nil:
 			listed.State = layout.Stale
 		case !loses && (listed == nil || !inSync(*listed)):

@@ -28,7 +28,7 @@ func TestOnlyTheNewestOutdatedCopyStays(t *testing.T) {
 			c.copies[i].OST = layout.OSTIndex(i)
 		}
 		var older []layout.OSTIndex
-		for _, loser := range olderCopies(c.copies) {
+		for _, loser := range losingCopies(c.copies) {
 			older = append(older, loser.OST)
 		}
 		if !slices.Equal(older, c.older) {
