@@ -101,19 +101,28 @@ func tailOfALocalWriter(t *testing.T, _ *mounts, a, _ string) {
 		flags  int
 		extend func(fd int) (int, error)
 	}{{"append", unix.O_APPEND, write}, {"direct", unix.O_DIRECT, write}, {"copy", 0, copyLine}} {
-		reader := openFile(t, a+"/"+way.name, unix.O_RDONLY|unix.O_CREAT)
-		writer := openFile(t, a+"/"+way.name, unix.O_WRONLY|way.flags)
-		buf := make([]byte, 8192)
+		path := a + "/" + way.name
+		for range size(1, 4) {
+			steps = append(steps, follower(t, path))
+		}
+		writer := openFile(t, path, unix.O_WRONLY|way.flags)
 		steps = append(steps, func() error {
 			_, err := way.extend(int(writer.Fd()))
 			return err
-		}, func() error {
-			n, err := reader.Read(buf)
-			if err := noZeros(buf, n, err); err != nil {
-				return fmt.Errorf("%s: %w", way.name, err)
-			}
-			return nil
 		})
 	}
 	sideBySide(t, steps...)
+}
+
+// follower returns a step that reads on in a file without zeros.
+func follower(t *testing.T, path string) func() error {
+	reader := openFile(t, path, unix.O_RDONLY|unix.O_CREAT)
+	buf := make([]byte, 8192)
+	return func() error {
+		n, err := reader.Read(buf)
+		if err := noZeros(buf, n, err); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		return nil
+	}
 }
