@@ -119,7 +119,7 @@ var keys = [...]Key{
 	{Name: KeyLogLevel, Arg: "LEVEL",
 		Help: "debug, info, warn or error (default info)"},
 	{Name: KeyMountGuard, Arg: "auto|on|off",
-		Help: "whether a mount point refuses writes while its client is stopped, until umount (default auto: yes, but not after Ctrl-C or for an idle mount of role all)"},
+		Help: "whether a mount point refuses writes while its client is stopped, until umount (default auto: yes, but not after Ctrl-C, nor after SIGTERM if the mount is idle)"},
 	{Name: KeyWakeupLatency, Arg: "on|off", Bare: "on",
 		Help: "keep idle processors of this machine awake while 1,000 requests a second come: faster, for more power (default: on for servers; a client alone only polls briefly for its next request)"},
 	{Name: KeyConfig, Arg: "FILE",

@@ -4,7 +4,7 @@ package config
 type MountGuard uint8
 
 const (
-	// MountGuardAuto decides at the stop, by its cause and the process's roles.
+	// MountGuardAuto decides at the stop, by its cause and by whether the mount is in use.
 	MountGuardAuto MountGuard = iota
 	// MountGuardOn blocks the mount points from the start of the process until they are unmounted.
 	MountGuardOn

@@ -23,8 +23,8 @@ func guardAfter(cfg config.Config, sig os.Signal) mountpoint.Guard {
 		return mountpoint.GuardNever
 	case sig == syscall.SIGINT: // Ctrl-C is a person's way to unmount, and no supervisor's way to restart.
 		return mountpoint.GuardNever
-	case sig != nil && cfg.HostMGS:
-		// The whole file system stops with this process, and scripts that made one for a while go on to remove its directories.
+	case sig != nil:
+		// Scripts rely on SIGTERM to unmount an idle client: they go on to remove its directory, or to wait for the next mount there.
 		return mountpoint.GuardIfBusy
 	}
 	return mountpoint.GuardAlways

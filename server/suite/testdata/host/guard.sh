@@ -20,6 +20,12 @@ stop() {
 	kill "-$1" $pid
 	wait $pid || [[ $1 = KILL || $1 = ABRT ]]
 }
+# stopInUse DIR: sends SIGTERM while the mount is in use.
+stopInUse() {
+	exec 3<"$1"
+	stop TERM
+	exec 3<&-
+}
 blocked() {
 	says 1 "not connected" touch "$1/stray"
 	says 1 . mkdir -p "$1/new/stray"
@@ -33,13 +39,13 @@ ordinary() {
 "$BIN" "${common[@]}" --role=mds,oss --data srv --osts=1 --listen=127.0.0.1:9880 2>srv.log &
 soon grep -q "strake is up" srv.log
 
-echo "however a client ends, and also after a start that fails, its mount point refuses writes"
+echo "however a client ends under a job, and also after a start that fails, its mount point refuses writes"
 for signal in TERM KILL ABRT; do
 	up "${client[@]}"
 	not grep "not empty" node.log
 	echo $signal >m/$signal
 	[[ $signal = TERM ]] || sync m/$signal
-	stop $signal
+	if [[ $signal = TERM ]]; then stopInUse m; else stop $signal; fi
 	blocked m
 done
 says 1 "did not answer" "$BIN" "${common[@]}" --role=client --mgs=127.0.0.1:1 --mgs-timeout=10ms --mount "$M"
@@ -55,7 +61,7 @@ wait $pid
 ordinary m
 
 echo "no write of a job slips through during a restart"
-up "${client[@]}"
+up "${client[@]}" --mount-guard=on
 (
 	trap - ERR
 	until [[ -e enough ]]; do echo x >>m/job || true; done
@@ -73,17 +79,20 @@ ordinary m
 echo "a stopped client is not taken for a mount, and umount frees its directory"
 up "${client[@]}"
 stat m >/dev/null
-stop TERM
+stopInUse m
 not mountpoint -q m
 umount m
 ordinary m
 
-echo "Ctrl-C and --mount-guard=off unmount; on blocks from the start"
+echo "SIGTERM to an idle client, Ctrl-C and --mount-guard=off unmount; on blocks from the start"
+up "${client[@]}"
+stop TERM
+ordinary m
 up "${client[@]}"
 stop INT
 ordinary m
 up "${client[@]}" --mount-guard=off
-stop TERM
+stopInUse m
 ordinary m
 says 1 "did not answer" "$BIN" "${common[@]}" --role=client --mgs=127.0.0.1:1 --mgs-timeout=10ms --mount "$M" --mount-guard=on
 blocked m
@@ -92,9 +101,7 @@ umount m
 echo "role all leaves an ordinary directory only if nothing uses the mount"
 all=(--role=all --fsname=solo --data solo --osts=1 --mount all)
 up "${all[@]}"
-exec 3<all
-stop TERM
-exec 3<&-
+stopInUse all
 blocked all
 up "${all[@]}"
 stop TERM
@@ -103,7 +110,7 @@ ordinary all
 echo "a mount over files warns, also through the helper and at a restart"
 touch m/forgotten
 for _ in first restart; do
-	says 0 "not empty.*forgotten" ./mount.strake 127.0.0.1:/strake m -o insecure
+	says 0 "not empty.*forgotten" ./mount.strake 127.0.0.1:/strake m -o insecure,mount-guard=on
 	pid=$(client "$M")
 	kill "$pid"
 	soon ended "$pid"
