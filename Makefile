@@ -111,8 +111,9 @@ check-static:
 check-api:
 	.ci/apidiff
 
+# Only whether it compiles is of interest, and optimising takes much of the time.
 check-arm64:
-	$(GOENV) GOARCH=arm64 go build ./...
+	$(GOENV) GOARCH=arm64 go build -gcflags='all=-N -l -dwarf=false' ./...
 
 soak:
 	@.ci/install --packages
