@@ -63,7 +63,7 @@ test-packages:
 test:
 	@.ci/install
 	@.ci/bundle --check
-	@$(MAKE) --no-print-directory build
+	@GOGC=400 $(MAKE) --no-print-directory build
 	@$(MAKE) --no-print-directory -k -j3 run-tests test-kernels-short idle-check
 
 # The tests of two mounts on Debian's kernels under qemu, whose software emulation is about 16 times slower than its host.
