@@ -359,7 +359,7 @@ func TestMappingsFillAHoleTogether(t *testing.T) {
 					return errors.Join(err, unix.Msync(b, unix.MS_SYNC))
 				})
 			}
-			together(t, time.Minute, tasks...)
+			together(t, 5*time.Minute, tasks...) // On one emulated processor the mounts take the pages from each other for a minute or more.
 			wantFar(t, roots[2]+name, strings.Repeat("x", length), "filled by two")
 		}
 	})
