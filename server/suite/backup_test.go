@@ -71,7 +71,8 @@ func (c *cluster) oddTree(t testing.TB) func() string {
 	must(t, unix.Setxattr(dir+"/f", "user.large", bytes.Repeat([]byte("x"), 5000), 0))
 	return func() string {
 		n, err := unix.Getxattr(dir+"/g", "user.large", make([]byte, 8000))
-		return fmt.Sprintln(n, err) + do("stat -c '%N %i %h %s' *; cksum *; lfs getstripe f; lfs project f; lfs quota -p 7 .; lfs quota -t -p .")
+		// Without the generation: the MDT raises it whenever it settles or compares the copies of a file that was written just before.
+		return fmt.Sprintln(n, err) + do("stat -c '%N %i %h %s' *; cksum *; lfs getstripe f | grep -v layout_gen; lfs project f; lfs quota -p 7 .; lfs quota -t -p .")
 	}
 }
 
