@@ -222,6 +222,8 @@ func (v *view) alone(ctx context.Context, p *pins, prepare func(context.Context)
 	}
 	select {
 	case gone <- struct{}{}:
+		// The size changes after this call has returned. A close must not report the one known here, and a glimpse waits for the change.
+		f.Unsure()
 		return fmt.Errorf("lov: %v: %w", f.fid, ctx.Err())
 	default:
 		return <-done
