@@ -38,12 +38,16 @@ func Tolerate(s *Status, group *membership.Status, ostHosts int) Tolerance {
 	next := min(s.DefaultCopies, s.FailureDomains)
 	t.Data = Margin{spare(s.FilesByCopies, next), spare(s.FilesByHosts, min(next, ostHosts))}
 	t.Margin = Margin{min(t.Metadata.Disks, t.Data.Disks), min(t.Metadata.Servers, t.Data.Servers)}
+	loss := "loss"
+	if s.UnrepairableFiles > 0 {
+		loss = "further loss (" + files(s.UnrepairableFiles) + " damage in every copy)"
+	}
 	switch {
 	case t.Servers > 0:
-		t.Summary = fmt.Sprintf("Any %s or any %s can fail without loss.", plural(t.Disks, "disk", "disks"), plural(t.Servers, "server", "servers"))
+		t.Summary = fmt.Sprintf("Any %s or any %s can fail without %s.", plural(t.Disks, "disk", "disks"), plural(t.Servers, "server", "servers"), loss)
 		return t
 	case t.Disks > 0:
-		t.Summary = fmt.Sprintf("Any %s can fail without loss, but not every server: ", plural(t.Disks, "disk", "disks"))
+		t.Summary = fmt.Sprintf("Any %s can fail without %s, but not every server: ", plural(t.Disks, "disk", "disks"), loss)
 	default:
 		t.Summary = "One failed disk or server can make files unusable: "
 	}

@@ -50,3 +50,12 @@ func TestTolerate(t *testing.T) {
 		})
 	}
 }
+
+func TestToleranceNamesLossThatHasHappened(t *testing.T) {
+	mirrored := [4]uint64{2: 9}
+	s := Status{Counted: true, DefaultCopies: 2, FailureDomains: 3, FilesByCopies: mirrored, FilesByHosts: mirrored, UnrepairableFiles: 1}
+	want := "Any 1 disk or any 1 server can fail without further loss (1 file has damage in every copy)."
+	if got := Tolerate(&s, groupOn("abc"), 3).Summary; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
