@@ -1,8 +1,10 @@
 package mdt
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,7 +15,6 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
 )
@@ -39,7 +40,7 @@ type withdrawal struct {
 // Withdraw takes out of use each object of an outdated OST whose file may have changed since the OST's baseline. A file's copies become
 // stale if current OSTs have others in sync. Otherwise the OST refuses them.
 // It returns the number of files of each kind, when all is on disk.
-// It reads all inodes, and may be repeated.
+// It reads all inodes, and may be repeated. It fails while one is damaged: that file may have changed too, and may become readable again.
 func (g *Healing) Withdraw(ctx context.Context, r osp.Rollback) (stale, refused int64, err error) {
 	w := &withdrawal{Rollback: r, files: g}
 	// A swap or a split can hand an object to a file that the scan has passed.
@@ -84,13 +85,23 @@ func (w *withdrawal) scan(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(withdrawAtOnce)
 	var l layout.Layout
-	err := newInodeScan(w.files.h.dev, w.files.h.tables, fid.FID{}).each(ctx, func(n *record.Inode) bool {
-		if n.IsFile() && w.mayHaveChanged(n) && l.Decode(n.Layout) == nil && w.uses(&l) {
-			f := n.FID
+	var undecodable error
+	inodes := newInodeScan(w.files.h.dev, w.files.h.tables, fid.FID{})
+	err := inodes.each(ctx, func(n *record.Inode) bool {
+		if !n.IsFile() || !w.mayHaveChanged(n) {
+			return true
+		}
+		f := n.FID
+		if err := l.Decode(n.Layout); err != nil {
+			undecodable = fmt.Errorf("the layout of %v: %w", f, err)
+		} else if w.uses(&l) {
 			all.Go(func() error { return w.withdraw(ctx, f) })
 		}
 		return true
 	})
+	if damage := cmp.Or(inodes.damage, undecodable); damage != nil {
+		err = errors.Join(err, fmt.Errorf("%w: %w", osp.ErrInodesDamaged, damage))
+	}
 	return errors.Join(all.Wait(), err)
 }
 
@@ -114,7 +125,7 @@ func (w *withdrawal) withdraw(ctx context.Context, f fid.FID) error {
 	if err == nil {
 		file, err = w.markStale(ctx, file)
 	}
-	if errors.Is(err, ErrGone) || mdd.IsDamaged(err) {
+	if errors.Is(err, ErrGone) {
 		return nil
 	}
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/incarnation"
 )
 
 // This file has the round trips that expose a virtual machine which was put back with its memory: see package incarnation.
@@ -23,7 +25,16 @@ const reconnectTime = 20 * time.Second
 func (o *OSP) sharesHost() bool { return o.location.Load().Host == o.set.o.Proving.Host }
 
 // serveConfirm replies to an OST that has a new connection of a client. A call with a transno only reports an fsync, and package rpc has noted it.
+// A call with a position comes from an OST that stops.
 func (o *OSP) serveConfirm(e *env.Env, c *rpc.Call) error {
+	var m wirepb.ProveRequest
+	if err := c.Decode(&m); err != nil {
+		return err
+	}
+	if m.Ost != nil {
+		o.seeLastPosition(incarnation.FromWire(m.Ost))
+		return nil
+	}
 	if c.Header.Transno != 0 || o.set.o.Proving == nil || !o.sharesHost() {
 		return nil
 	}

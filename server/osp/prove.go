@@ -2,7 +2,9 @@ package osp
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +26,9 @@ func (outdatedError) Error() string { return "this data directory is not the cur
 
 // ExitCode is the status after which the systemd units do not start the process again.
 func (outdatedError) ExitCode() int { return 3 }
+
+// ErrInodesDamaged is wrapped by the error of a Proving.Withdraw that could not read all inodes.
+var ErrInodesDamaged = errors.New("the OST stays out of use until the MDT's damaged files are removed, or strake check --repair has run")
 
 // Proving is what a Set needs to check its OSTs and its MDT against each other: see package incarnation.
 type Proving struct {
@@ -60,6 +65,9 @@ type proofState struct {
 
 // proveEvery is how often positions are exchanged and stored.
 const proveEvery = time.Second
+
+// rescanEvery is the pause between two scans of all inodes for an outdated OST, while some inodes are damaged.
+const rescanEvery = 10 * time.Second
 
 // StoresPositions reports whether every replica has a version that knows positions and placements.
 func (s *Set) StoresPositions() bool { return s.o.Proving != nil && s.o.Proving.Enabled() }
@@ -234,8 +242,12 @@ func (o *OSP) proveLoop() {
 		if !o.proofs.proves.Load() || !o.set.StoresPositions() || o.set.refused.Load() {
 			continue
 		}
-		if err := o.prove(o.ctx); err != nil && o.ctx.Err() == nil && o.proofs.outdated.Load() {
+		err := o.prove(o.ctx)
+		if err != nil && o.ctx.Err() == nil && o.proofs.outdated.Load() {
 			o.set.o.Log.Warn("looking for what an outdated OST lacks", "ost", o.name, "err", err)
+		}
+		if errors.Is(err, ErrInodesDamaged) {
+			o.pause(rescanEvery)
 		}
 	}
 }
@@ -268,6 +280,41 @@ func (o *OSP) prove(ctx context.Context) error {
 		wake(o.proofs.wake)
 	}
 	return err
+}
+
+// seeLastPosition notes a position outside proveLoop. It admits nothing: the incarnation must be the stored one, and current.
+func (o *OSP) seeLastPosition(at incarnation.Position) {
+	if o.set.positions == nil || o.proofs.outdated.Load() {
+		return
+	}
+	if _, stored := o.set.positions.committed(o.index); stored.Incarnation == at.Incarnation && stored.Committed < at.Committed {
+		o.set.positions.see(o.index, at)
+	}
+}
+
+// saveLastPositions fetches and stores the OSTs' positions before the MDT stops. Without that, a snapshot of an OST from after the
+// last exchange would pass for current.
+func (s *Set) saveLastPositions(ctx context.Context) {
+	if s.positions == nil || !s.confirmed.Load() || s.refused.Load() || s.o.Device.Err() != nil || !s.StoresPositions() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, disconnectTime)
+	defer cancel()
+	var asking sync.WaitGroup
+	for _, o := range s.list() {
+		if !o.proofs.proves.Load() || !o.Status().Up {
+			continue
+		}
+		asking.Go(func() {
+			if reply, err := o.sendProve(ctx, &wirepb.ProveRequest{}); err == nil && reply.Rollback == 0 {
+				o.seeLastPosition(incarnation.FromWire(reply.Ost))
+			}
+		})
+	}
+	asking.Wait()
+	saving, cancelSaving := context.WithTimeout(context.WithoutCancel(ctx), disconnectTime)
+	defer cancelSaving()
+	_ = s.positions.save(saving) // What is published but late is committed when the device closes.
 }
 
 func (o *OSP) sendProve(ctx context.Context, m *wirepb.ProveRequest) (*wirepb.ProveReply, error) {

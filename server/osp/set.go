@@ -281,6 +281,7 @@ func (s *Set) changedLocked() {
 
 // Close ends the loops and the connections. Logs stay on disk for the next start.
 func (s *Set) Close(ctx context.Context) error {
+	s.saveLastPositions(ctx)
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()

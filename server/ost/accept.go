@@ -31,14 +31,17 @@ type offer struct {
 
 	mu      sync.Mutex
 	objects map[fid.ObjectID]*wirepb.Object // guarded by mu
+	// preferred says that the command was outdated=prefer. guarded by mu
+	preferred bool
 	// decisions gets true for each object that is accepted, and false for each that is declined. It has room for all. guarded by mu
 	decisions chan bool
 }
 
 // open replaces the objects on offer.
-func (f *offer) open(objects []*wirepb.Object) <-chan bool {
+func (f *offer) open(objects []*wirepb.Object, preferred bool) <-chan bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.preferred = preferred
 	f.objects = make(map[fid.ObjectID]*wirepb.Object, len(objects))
 	for _, object := range objects {
 		f.objects[fid.ObjectID{Group: object.Group, ID: object.Id}] = object
@@ -53,6 +56,12 @@ func (f *offer) list() []*wirepb.Object {
 	return slices.Collect(maps.Values(f.objects))
 }
 
+func (f *offer) prefers(id fid.ObjectID) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.preferred && f.objects[id] != nil
+}
+
 // decide takes an object off the offer, if it is there.
 func (f *offer) decide(id fid.ObjectID, accepted bool) {
 	f.mu.Lock()
@@ -64,7 +73,7 @@ func (f *offer) decide(id fid.ObjectID, accepted bool) {
 }
 
 // acceptOutdated offers all outdated objects to the MDT, and returns when its decisions are on disk.
-func (o *OST) acceptOutdated() error {
+func (o *OST) acceptOutdated(preferred bool) error {
 	if o.standing.outdated.Load() {
 		return o.errNotAdmitted()
 	}
@@ -74,10 +83,10 @@ func (o *OST) acceptOutdated() error {
 	}
 	o.offer.turn.Lock()
 	defer o.offer.turn.Unlock()
-	defer o.offer.open(nil)
+	defer o.offer.open(nil, false)
 	accepted := 0
 	for batch := range slices.Chunk(objects, offerBatch) {
-		decisions := o.offer.open(batch)
+		decisions := o.offer.open(batch, preferred)
 		o.healing.news.Add(1) // The MDT then asks for the OST's state, which has the offer.
 		for range batch {
 			select {
@@ -98,7 +107,9 @@ func (o *OST) acceptOutdated() error {
 	}
 	if accepted < len(objects) {
 		return status.Errorf(status.Busy, "%s: %d of %d outdated objects stay refused, because another OST may have a newer copy: "+
-			"the MDS's log says why it could not compare them. Start any OST that is down, and accept again", o.o.Name, len(objects)-accepted, len(objects))
+			"the MDS's log says why it could not compare them. Start any OST that is down, and accept again. "+
+			"Where it is not known which of two outdated copies is newer, set outdated=prefer on the OST with the later snapshot",
+			o.o.Name, len(objects)-accepted, len(objects))
 	}
 	o.standing.rolledBack.Store(false)
 	return nil
@@ -140,10 +151,13 @@ func (o *OST) describeAge(e *env.Env, id fid.ObjectID, r *wirepb.HealReply) erro
 		return err
 	}
 	defer o.release(ob, ioShared)
+	r.Preferred = o.offer.prefers(id)
 	ob.mu.Lock()
 	defer ob.mu.Unlock()
 	r.Missing = ob.h == (noFile{}) || ob.rec.isRemade()
 	r.Outdated = ob.rec.outdated
+	r.Baseline = ob.rec.baseline
+	r.Size = uint64(ob.size.Load())
 	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
 	return nil
 }
@@ -159,16 +173,18 @@ func (o *OST) acceptObject(e *env.Env, id fid.ObjectID) error {
 	}
 	defer o.release(ob, ioExclusive)
 	entry := scrub.Key{Kind: scrub.KindOutdated, Object: id}
-	wasOutdated := false
+	var was record
 	err = o.editRecord(e, ob, func(r *record) {
-		wasOutdated = r.outdated
+		was = *r
 		r.outdated = false
+		r.baseline = 0
 		entry.File = r.owner
 	})
 	if err != nil {
 		ob.mu.Lock()
 		defer ob.mu.Unlock()
-		ob.rec.outdated = wasOutdated
+		ob.rec.outdated = was.outdated
+		ob.rec.baseline = was.baseline
 		return err
 	}
 	o.ledger.Forget(entry)

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/target"
 )
 
@@ -110,6 +111,23 @@ func (o *OST) reportSyncs(ctx context.Context) {
 			_ = conn.Callback(ctx, &rpc.Request{Op: wire.OpProve, Transno: wire.Transno(o.seq.Load())}) // The next poll tells the same.
 		}
 	}
+}
+
+// lastReportTime bounds reportLastPosition, so that a silent MDT does not delay a stop.
+const lastReportTime = 500 * time.Millisecond
+
+// reportLastPosition tells the MDT how far an OST that is about to stop has come. Without that, a snapshot from after the MDT's
+// last poll would pass for current.
+func (o *OST) reportLastPosition(ctx context.Context) {
+	conn := o.limits.masterConn()
+	if conn == nil || o.o.Device.Err() != nil || o.standing.current().mdt.IsZero() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastReportTime)
+	defer cancel()
+	_ = o.waitCommitted(ctx, o.seq.Load()) // An earlier position is true as well.
+	at := o.statePosition()
+	_ = conn.Callback(ctx, &rpc.Request{Op: wire.OpProve, Body: &wirepb.ProveRequest{Ost: at.Wire()}})
 }
 
 // noteSync wakes reportSyncs.

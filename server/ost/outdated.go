@@ -60,7 +60,11 @@ func (o *OST) markOutdated(e *env.Env, m *wirepb.OutdatedObject) error {
 		return nil
 	}
 	unwritten := ob.size.Load() == 0 && m.Size <= MaxObjectBytes
+	baseline := o.standing.current().Baseline
 	err = o.editRecord(e, ob, func(r *record) {
+		if !r.outdated { // Otherwise its bytes stem from an earlier rollback.
+			r.baseline = baseline
+		}
 		r.outdated = true
 		r.owner = owner
 		r.stripe = m.Object.Stripe
@@ -101,12 +105,14 @@ func (o *OST) editRecord(e *env.Env, ob *object, edit func(*record)) error {
 // registerOutdated enters the parameters outdated and baseline.
 func (o *OST) registerOutdated(base string) {
 	accept := func(text string) (string, error) {
-		if text != "accept" {
-			return "", status.Errorf(status.Invalid, "%q: the only value is accept", text)
+		if text != "accept" && text != "prefer" {
+			return "", status.Errorf(status.Invalid, "%q: the values are accept and prefer", text)
 		}
-		return text, o.acceptOutdated()
+		return text, o.acceptOutdated(text == "prefer")
 	}
-	o.o.Stats.Command(base+"outdated", "Set to accept, it serves the old contents of objects that a rollback of the OST has left outdated.", accept)
+	const help = "Set to accept, it serves the old contents of objects that a rollback of the OST has left outdated. " +
+		"With prefer they also replace other outdated copies that may be newer."
+	o.o.Stats.Command(base+"outdated", help, accept)
 	baseline := func() int64 { return int64(o.standing.current().Baseline) }
 	o.o.Stats.Func(base+"baseline", "The MDT's transno up to which the data directory has the data of all closed files.", baseline)
 }

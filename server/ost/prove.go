@@ -245,11 +245,17 @@ func (o *OST) serveProve(e *env.Env, c *rpc.Call) error {
 		}
 	}
 	state := o.standing.current()
-	at := incarnation.Position{Incarnation: o.t.Instance(), Committed: max(o.committed.Load(), o.start)}
+	at := o.statePosition()
 	c.Transno = wire.Transno(o.seq.Load()) // for forgotReplies: the MDT then knows of writes before they are committed
-	o.standing.noteStated(at.Committed)
 	c.Reply = &wirepb.ProveReply{Ost: at.Wire(), Rollback: state.Rollback, Baseline: state.Baseline}
 	return nil
+}
+
+// statePosition returns the position that is on disk, which the caller is about to tell the MDT.
+func (o *OST) statePosition() incarnation.Position {
+	at := incarnation.Position{Incarnation: o.t.Instance(), Committed: max(o.committed.Load(), o.start)}
+	o.standing.noteStated(at.Committed)
+	return at
 }
 
 // followMDT takes the MDT's position. It stores a new incarnation at once, and a new baseline if no commit is coming that would.

@@ -18,9 +18,12 @@ type twoCopies struct {
 	files   versions
 }
 
-func newTwoCopies(t *testing.T) *twoCopies {
+func newTwoCopies(t *testing.T) *twoCopies { return newTwoCopiesOn(t, "") }
+
+// newTwoCopiesOn starts the nodes with a binary; empty is the one under test.
+func newTwoCopiesOn(t *testing.T, bin string) *twoCopies {
 	flags := map[string]string{"mds": "--copies 2", "oss0": "--failure-domain a", "oss1": "--failure-domain b"}
-	c := newCluster(t, layoutProcesses, clusterOptions{extra: flags})
+	c := newCluster(t, layoutProcesses, clusterOptions{extra: flags, binary: bin})
 	c.lfs(t, "setstripe", "-c", "1", c.mnt)
 	files := versions{t: t, dir: c.mnt, last: map[string][]byte{}}
 	return &twoCopies{cluster: c, t: t, servers: []*node{c.node(t, "oss0"), c.node(t, "oss1")}, files: files}
@@ -65,28 +68,70 @@ func (c *twoCopies) awaitEqualCopies() {
 	must(c.t, differ(readPastCache(c.t, filepath.Join(c.mnt, "f"))[:len(want)], want, 0))
 }
 
-// TestAcceptKeepsTheNewerCopy: both OSTs are put back, and the administrator accepts on the one with the older snapshot.
-func TestAcceptKeepsTheNewerCopy(t *testing.T) {
-	t.Parallel()
-	c := newTwoCopies(t)
-	var snapshots []string
-	for _, n := range c.servers {
-		c.rewrite()
-		snapshots = append(snapshots, snapshot(t, n, n.data[0]))
-	}
-	newer := c.files.last["f"]
+// putBothBack overwrites f, and then puts each OST back to its snapshot. The wanted version of f stays what it was.
+func (c *twoCopies) putBothBack(snapshots []string) {
+	wanted := c.files.last["f"]
 	c.rewrite()
-	c.files.last["f"] = newer
-	c.awaitBaseline(t)
+	c.files.last["f"] = wanted
+	c.awaitBaseline(c.t)
 	for _, n := range c.servers {
-		n.terminate(t)
+		n.terminate(c.t)
 	}
 	for i, n := range c.servers {
 		c.startOutdated(n, snapshots[i], i+1)
 	}
-	if out, err := c.acceptOnFirst(); err != nil {
+}
+
+func (c *twoCopies) restartWith(bin string, nodes ...string) {
+	must(c.t, c.stop())
+	c.switchBinary(bin, nodes...)
+	c.restart(c.t)
+}
+
+// TestAcceptKeepsTheNewerCopy: both OSTs are put back, and the administrator accepts on the one with the older snapshot.
+func TestAcceptKeepsTheNewerCopy(t *testing.T) {
+	for _, clock := range []string{"right", "ahead"} {
+		t.Run("the first writer's clock is "+clock, func(t *testing.T) {
+			t.Parallel()
+			c := newTwoCopies(t)
+			if clock == "ahead" {
+				c.restartWith(withClockAhead(t, c.toolBinary(t), time.Hour), "client")
+				c.rewrite()
+				c.restartWith(c.toolBinary(t), "client")
+			}
+			var snapshots []string
+			for i, n := range c.servers {
+				c.rewrite()
+				c.awaitBaselineOf(t, i)
+				snapshots = append(snapshots, snapshot(t, n, n.data[0]))
+			}
+			c.putBothBack(snapshots)
+			if out, err := c.acceptOnFirst(); err != nil {
+				t.Fatalf("accept: %v: %s", err, out)
+			}
+			c.awaitEqualCopies()
+			c.repairStopped(t)
+		})
+	}
+}
+
+// TestAcceptAsksWhichCopyIsNewer: snapshots from before format 5 have no baseline.
+func TestAcceptAsksWhichCopyIsNewer(t *testing.T) {
+	t.Parallel()
+	old, _ := baselineAt(t, "70912a45")
+	c := newTwoCopiesOn(t, old)
+	c.rewrite()
+	c.lfs(t, "sync", c.mnt)
+	var snapshots []string
+	for _, n := range c.servers {
+		snapshots = append(snapshots, snapshot(t, n, n.data[0]))
+	}
+	c.restartWith(c.toolBinary(t), "mds", "oss0", "oss1", "client")
+	c.putBothBack(snapshots)
+	if out, err := c.acceptOnFirst(); err == nil || !strings.Contains(out, "outdated=prefer") {
 		t.Fatalf("accept: %v: %s", err, out)
 	}
+	c.mustLctl(t, []string{"oss1"}, "set_param", "obdfilter.strake-OST0001.outdated=prefer")
 	c.awaitEqualCopies()
 	c.repairStopped(t)
 }

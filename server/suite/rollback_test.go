@@ -122,6 +122,12 @@ func cloneOf(t testing.TB, n *node, listen string, copies map[string]string) *no
 // awaitBaseline waits until OST 0 has stored that it has all data written so far.
 func (c *cluster) awaitBaseline(t *testing.T) {
 	t.Helper()
+	c.awaitBaselineOf(t, 0)
+}
+
+// awaitBaselineOf is awaitBaseline for any OST, if each OSS has one.
+func (c *cluster) awaitBaselineOf(t *testing.T, ost int) {
+	t.Helper()
 	c.lfs(t, "sync", c.mnt)
 	state := c.mustLctl(t, []string{"client"}, "get_param", "-n", "mdc.*.import")
 	_, rest, _ := strings.Cut(state, "peer_committed:")
@@ -130,14 +136,14 @@ func (c *cluster) awaitBaseline(t *testing.T) {
 	must(t, err)
 	must(t, os.Chmod(c.mnt, 0o755)) // The MDT stores a position only after a change.
 	must(t, poll(startTimeout, func() error {
-		if got := c.paramNumber(t, "oss0", "obdfilter.*OST0000.baseline"); got < want {
+		if got := c.paramNumber(t, fmt.Sprint("oss", ost), fmt.Sprintf("obdfilter.*OST%04x.baseline", ost)); got < want {
 			time.Sleep(500 * time.Millisecond)
 			return retry("the baseline is %#x, want %#x", got, want)
 		}
 		return nil
 	}))
 	flushed := filepath.Join(c.mnt, "flushed")
-	c.lfs(t, "setstripe", "-c", "1", "-i", "0", flushed)
+	c.lfs(t, "setstripe", "-c", "1", "-i", fmt.Sprint(ost), flushed)
 	must(t, os.WriteFile(flushed, []byte("x"), 0o644))
 	must(t, fsyncPath(flushed)) // That commits the baseline too.
 	must(t, os.Remove(flushed))
@@ -438,4 +444,29 @@ func TestNewConnectionGetsDataOnlyAfterTheMDTHasReplied(t *testing.T) {
 	}
 	mds.signal(t, syscall.SIGCONT)
 	within(t, startTimeout, "a read on the new connection", func() error { return <-result })
+}
+
+// TestSnapshotFromJustBeforeACleanStop: no client is left as a witness, and the MDT's next poll comes too late.
+func TestSnapshotFromJustBeforeACleanStop(t *testing.T) {
+	for _, order := range [][]string{{"oss0", "mds"}, {"mds", "oss0"}} {
+		t.Run(order[0]+" stops first", func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, layoutProcesses, clusterOptions{})
+			oss := c.node(t, "oss0")
+			c.lfs(t, "setstripe", "-c", "1", "-i", "0", c.mnt)
+			files := versions{t: t, dir: c.mnt, last: map[string][]byte{}}
+			files.write("f")
+			old := snapshot(t, oss, oss.data[0])
+			files.write("f")
+			for _, name := range append([]string{"client"}, order...) {
+				c.node(t, name).terminate(t)
+			}
+			must(t, c.stop())
+			putBack(t, old, oss.data[0])
+			c.restart(t)
+			_, err := os.ReadFile(filepath.Join(c.mnt, "f"))
+			is(t, "reading a file that has changed since the snapshot", err, syscall.EIO)
+			c.repairStopped(t)
+		})
+	}
 }

@@ -181,7 +181,7 @@ const (
 	HealRequest_FIND_DAMAGE HealRequest_Verb = 8
 	// RECHECK takes the object off the list of damaged files if it is sound now.
 	HealRequest_RECHECK HealRequest_Verb = 9
-	// AGE is STAT of missing, outdated and the mtime alone. Every other verb takes an outdated object for a missing one.
+	// AGE tells missing, outdated, size, mtime, baseline and preferred. Every other verb takes an outdated object for a missing one.
 	HealRequest_AGE HealRequest_Verb = 10
 	// ACCEPT makes the OST serve an outdated object as it is. DECLINE leaves it refused. Either takes it off the OST's offer.
 	HealRequest_ACCEPT  HealRequest_Verb = 11
@@ -12569,7 +12569,11 @@ type HealReply struct {
 	// outdated answers AGE: the object may have missed writes, because the OST was put back to an earlier state.
 	Outdated bool `protobuf:"varint,22,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	// offer answers STATE: outdated objects, with their files, whose old contents an administrator wants served.
-	Offer         []*Object `protobuf:"bytes,23,rep,name=offer,proto3" json:"offer,omitempty"`
+	Offer []*Object `protobuf:"bytes,23,rep,name=offer,proto3" json:"offer,omitempty"`
+	// baseline and preferred answer AGE of an outdated object: ProveReply.baseline of the directory that it stems from, and whether an
+	// administrator wants it to win where the order of outdated copies is not known.
+	Baseline      uint64 `protobuf:"varint,24,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	Preferred     bool   `protobuf:"varint,25,opt,name=preferred,proto3" json:"preferred,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12763,6 +12767,20 @@ func (x *HealReply) GetOffer() []*Object {
 		return x.Offer
 	}
 	return nil
+}
+
+func (x *HealReply) GetBaseline() uint64 {
+	if x != nil {
+		return x.Baseline
+	}
+	return 0
+}
+
+func (x *HealReply) GetPreferred() bool {
+	if x != nil {
+		return x.Preferred
+	}
+	return false
 }
 
 // FenceRefusal says that a client of a file was refused by a layout fence.
@@ -14909,7 +14927,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x12\n" +
 	"\n" +
 	"\x06ACCEPT\x10\v\x12\v\n" +
-	"\aDECLINE\x10\f\"\xa6\x05\n" +
+	"\aDECLINE\x10\f\"\xe0\x05\n" +
 	"\tHealReply\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x01 \x01(\bR\n" +
@@ -14940,7 +14958,9 @@ const file_wire_proto_rawDesc = "" +
 	"unfinished\x18\x15 \x01(\bR\n" +
 	"unfinished\x12\x1a\n" +
 	"\boutdated\x18\x16 \x01(\bR\boutdated\x12)\n" +
-	"\x05offer\x18\x17 \x03(\v2\x13.strake.wire.ObjectR\x05offer\"H\n" +
+	"\x05offer\x18\x17 \x03(\v2\x13.strake.wire.ObjectR\x05offer\x12\x1a\n" +
+	"\bbaseline\x18\x18 \x01(\x04R\bbaseline\x12\x1c\n" +
+	"\tpreferred\x18\x19 \x01(\bR\tpreferred\"H\n" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +

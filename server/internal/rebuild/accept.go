@@ -27,28 +27,64 @@ type agedCopy struct {
 	layout.Copy
 	missing, outdated bool
 	// lost says that the OST is down and deactivated: the administrator does not expect it back.
-	lost  bool
-	mtime attr.Time
+	lost bool
+	// preferred says that the administrator wants this copy where the order of outdated copies is not known.
+	preferred bool
+	// baseline dates the snapshot that an outdated copy stems from, to a few seconds. It is 0 if that is not known.
+	baseline uint64
+	mtime    attr.Time
+	size     uint64
 }
 
-// losingCopies returns the outdated copies that lose to another: all of them beside a current copy, and otherwise all but the newest that has data.
-// A copy on a lost OST loses too, since it would differ if the OST returned. Where no copy has data, none loses.
-func losingCopies(copies []agedCopy) (losers []agedCopy) {
-	var best *agedCopy
-	for i := range copies {
-		c := &copies[i]
-		switch {
-		case c.missing, c.lost:
-		case best == nil, best.outdated && !c.outdated, best.outdated && c.mtime.Compare(best.mtime) > 0:
-			best = c
+// supersedes reports whether an outdated copy has all that another has. An object's mtime only moves forward, so a later one proves a later
+// write. Equal ones prove nothing: after a writer whose clock was ahead, the mtime stands still.
+func (c agedCopy) supersedes(other agedCopy) bool {
+	switch byMtime := c.mtime.Compare(other.mtime); {
+	case byMtime != 0:
+		return byMtime > 0
+	case c.baseline == 0, other.baseline == 0:
+		return false
+	case c.baseline == other.baseline:
+		return c.size == other.size
+	}
+	return c.baseline > other.baseline
+}
+
+var errOrderUnknown = errors.New("it is not known which of its outdated copies is the newest")
+
+// newestCopy returns a current copy, or else the outdated one that supersedes all others, or else the preferred one.
+// Precondition: there is a copy, and all have data.
+func newestCopy(copies []agedCopy) (agedCopy, error) {
+	isCurrent := func(c agedCopy) bool { return !c.outdated }
+	isNewest := func(c agedCopy) bool {
+		return !slices.ContainsFunc(copies, func(other agedCopy) bool { return other != c && !c.supersedes(other) })
+	}
+	isPreferred := func(c agedCopy) bool { return c.preferred }
+	for _, wins := range []func(agedCopy) bool{isCurrent, isNewest, isPreferred} {
+		if i := slices.IndexFunc(copies, wins); i >= 0 {
+			return copies[i], nil
 		}
 	}
+	return agedCopy{}, errOrderUnknown
+}
+
+// losingCopies returns the outdated copies other than the newest copy that has data. A copy on a lost OST loses too, since it would differ if
+// the OST returned. Where no copy has data, none loses.
+func losingCopies(copies []agedCopy) (losers []agedCopy, err error) {
+	withData := slices.DeleteFunc(slices.Clone(copies), func(c agedCopy) bool { return c.missing || c.lost })
+	if len(withData) == 0 {
+		return nil, nil
+	}
+	newest, err := newestCopy(withData)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range copies {
-		if best != nil && (c.outdated || c.lost) && c.Stripe != best.Stripe {
+		if (c.outdated || c.lost) && c != newest {
 			losers = append(losers, c)
 		}
 	}
-	return losers
+	return losers, nil
 }
 
 // decideOffer accepts or declines each object that the OST offers.
@@ -90,7 +126,11 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 	if err != nil {
 		return err
 	}
-	if losers := losingCopies(copies); len(losers) > 0 {
+	losers, err := losingCopies(copies)
+	if err != nil {
+		return err
+	}
+	if len(losers) > 0 {
 		_, err = h.o.Files.Change(ctx, f, func(now *mdt.HealFile) error { return makeStale(&now.Layout, copies, losers) })
 		if err != nil {
 			return err
@@ -121,7 +161,10 @@ func (h *Healer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
 		if err != nil {
 			return nil, err
 		}
-		aged = append(aged, agedCopy{Copy: c, missing: r.Missing, outdated: r.Outdated, mtime: attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}})
+		aged = append(aged, agedCopy{
+			Copy: c, missing: r.Missing, outdated: r.Outdated, preferred: r.Preferred,
+			baseline: r.Baseline, mtime: attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}, size: r.Size,
+		})
 	}
 	return aged, nil
 }

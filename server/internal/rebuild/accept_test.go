@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -8,8 +9,31 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 )
 
+// dated is an outdated copy from a snapshot with a baseline.
+func dated(baseline uint64, mtime int64) agedCopy {
+	return agedCopy{outdated: true, baseline: baseline, mtime: attr.Time{Sec: mtime}}
+}
+
+func TestCopiesOfUnknownOrderStayUntilOneIsPreferred(t *testing.T) {
+	longer := dated(7, 2)
+	longer.size = 1
+	for name, copies := range map[string][]agedCopy{
+		"one mtime, and a snapshot without a date": {dated(0, 2), dated(7, 2)},
+		"only the sizes differ":                    {dated(7, 2), longer},
+	} {
+		copies[1].OST = 1
+		if losers, err := losingCopies(copies); !errors.Is(err, errOrderUnknown) {
+			t.Errorf("%s: %v lose, with error %v", name, losers, err)
+		}
+		copies[1].preferred = true
+		if losers, err := losingCopies(copies); err != nil || !slices.Equal(losers, copies[:1]) {
+			t.Errorf("%s: beside a preferred copy %v lose, with error %v", name, losers, err)
+		}
+	}
+}
+
 func TestOnlyTheNewestOutdatedCopyStays(t *testing.T) {
-	outdated := func(sec int64) agedCopy { return agedCopy{outdated: true, mtime: attr.Time{Sec: sec}} }
+	outdated := func(sec int64) agedCopy { return dated(7, sec) }
 	current := agedCopy{mtime: attr.Time{Sec: 1}}
 	empty := agedCopy{outdated: true, missing: true, mtime: attr.Time{Sec: 9}}
 	for name, c := range map[string]struct {
@@ -17,6 +41,9 @@ func TestOnlyTheNewestOutdatedCopyStays(t *testing.T) {
 		older  []layout.OSTIndex
 	}{
 		"the newer one wins":              {[]agedCopy{outdated(2), outdated(3), outdated(1)}, []layout.OSTIndex{0, 2}},
+		"a clock was ahead":               {[]agedCopy{dated(7, 9), dated(8, 9)}, []layout.OSTIndex{0}},
+		"snapshots without a date":        {[]agedCopy{dated(0, 2), dated(0, 3)}, []layout.OSTIndex{0}},
+		"a snapshot of a stale copy":      {[]agedCopy{dated(8, 2), dated(7, 3)}, []layout.OSTIndex{0}},
 		"of two of one age, one stays":    {[]agedCopy{outdated(2), outdated(2)}, []layout.OSTIndex{1}},
 		"a current copy needs no clock":   {[]agedCopy{outdated(5), current, outdated(6)}, []layout.OSTIndex{0, 2}},
 		"current copies all stay":         {[]agedCopy{current, outdated(5), current}, []layout.OSTIndex{1}},
@@ -28,7 +55,11 @@ func TestOnlyTheNewestOutdatedCopyStays(t *testing.T) {
 			c.copies[i].OST = layout.OSTIndex(i)
 		}
 		var older []layout.OSTIndex
-		for _, loser := range losingCopies(c.copies) {
+		losers, err := losingCopies(c.copies)
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		for _, loser := range losers {
 			older = append(older, loser.OST)
 		}
 		if !slices.Equal(older, c.older) {
