@@ -23,6 +23,9 @@ func (m *MGC) Tell(ctx context.Context, id [16]byte, name string, body []byte) (
 	return string(r.Name), time.Duration(r.NextMsec) * time.Millisecond, nil
 }
 
+// Connects counts the connections to an MGS. A new one may lead to an MGS that has not heard of this process.
+func (m *MGC) Connects() uint64 { return m.o.Import.Connects() }
+
 // Gather asks what processes have said of themselves since an earlier answer, whose Seen is seen; 0 asks for everything. watched says that
 // somebody looks at it.
 func (m *MGC) Gather(ctx context.Context, seen uint64, watched bool) (*wirepb.GatherReply, error) {

@@ -148,6 +148,7 @@ type Import struct {
 	// full is nil unless the state is StateFull.
 	full      atomic.Pointer[links]
 	instance  atomic.Uint64
+	connects  atomic.Uint64
 	committed atomic.Uint64
 	// acknowledged is the highest transno in a reply of the present instance.
 	acknowledged atomic.Uint64
@@ -332,6 +333,9 @@ func (i *Import) LastCommitted() wire.Transno { return wire.Transno(i.committed.
 
 // Instance is the target's instance that the import last connected to, 0 before the first connect.
 func (i *Import) Instance() uint64 { return i.instance.Load() }
+
+// Connects counts the connections that the import has taken into use.
+func (i *Import) Connects() uint64 { return i.connects.Load() }
 
 // SetAddresses replaces the addresses, of which there must be one at least; the next connect begins with the first. An
 // import that waits to try again tries at once.

@@ -248,6 +248,7 @@ func (d *driver) connected(ctx context.Context, addr string, ls *links, reply *w
 	if i.instance.Swap(reply.Instance) != reply.Instance {
 		i.acknowledged.Store(0)
 	}
+	i.connects.Add(1)
 	i.marksReserve.Store(wire.Features(reply.Features).Has(wire.FeatureReserve))
 	i.mu.Lock()
 	i.address = addr

@@ -167,8 +167,9 @@ func cleanMap(m map[string]any, depth int) {
 // neighbour is another process, or this one, as it was last heard.
 type neighbour struct {
 	node string
-	said time.Time
-	gone bool
+	// said is when the MGS got the report, and heard when this process got it from there.
+	said, heard time.Time
+	gone        bool
 	report
 }
 
@@ -280,7 +281,7 @@ func (c *cluster) forgetGoneLocked() {
 func (c *cluster) hear(words []Word, seen uint64, now time.Time) {
 	for i := range words {
 		w := &words[i]
-		n := &neighbour{node: printable(w.Node), said: now.Add(-w.Age), gone: w.Gone}
+		n := &neighbour{node: printable(w.Node), said: now.Add(-w.Age), heard: now, gone: w.Gone}
 		if !w.Left {
 			if err := n.report.take(w, now); err != nil {
 				n.report = report{Host: n.node, Findings: []saidFinding{{topicNone, newFinding(toneWarn, n.node, "reports what this process does not understand: "+printable(err.Error()),

@@ -181,7 +181,7 @@ func (c *cluster) forgetDeposedLocked() {
 	})
 }
 
-// forgetUnheardLocked drops the clients that have been silent since before the lead moved. Their good-bye may have gone to the old MGS, so they
+// forgetUnheardLocked drops the silent clients that the new MGS has not heard since the lead moved. Their good-bye may have gone to the old MGS, so they
 // are not to be blamed. One that has died is named by the targets that evict it.
 func (c *cluster) forgetUnheardLocked(now time.Time) {
 	for name, n := range c.all {
@@ -190,20 +190,36 @@ func (c *cluster) forgetUnheardLocked(now time.Time) {
 		}
 		if c.leader != "" {
 			c.moved = now
+			c.seen = min(c.seen, 1) // Some reports may have come from the new MGS before its own, so all are gathered again.
 		}
 		c.leader = name
 	}
 	maps.DeleteFunc(c.all, func(_ string, n *neighbour) bool {
 		isClient := slices.Equal(n.Roles, []string{"client"})
-		return isClient && !n.gone && n.said.Before(c.moved) && n.origin(now).Stale
+		return isClient && !n.gone && !c.moved.IsZero() && !n.heard.After(c.moved) && n.origin(now).Stale
 	})
 }
 
-// awaitReport waits until the next report is due. A replica reports early when the lead has moved, since a new MGS knows no process.
-func (s *Server) awaitReport(ctx context.Context, told *Self, wait time.Duration) error {
-	for ; told.Group != nil && wait > tellAgain; wait -= tellAgain {
+// connects is the number of connections that the process has had to an MGS, if its Link tells that.
+func (s *Server) connects() uint64 {
+	if link, ok := s.opts.Link.(interface{ Connects() uint64 }); ok {
+		return link.Connects()
+	}
+	return 0
+}
+
+// awaitReport waits until the next report is due. A process reports early after a new connection, and a replica when the lead has moved,
+// since a new MGS knows no process and could not name one that falls silent. told and connects are from before the last report.
+func (s *Server) awaitReport(ctx context.Context, told *Self, connects uint64, wait time.Duration) error {
+	for ; wait > tellAgain; wait -= tellAgain {
 		if err := pause(ctx, tellAgain); err != nil {
 			return err
+		}
+		if s.connects() != connects {
+			return nil
+		}
+		if told.Group == nil {
+			continue
 		}
 		if now := s.feed.self(); now.Home != told.Home || now.Group == nil || now.Group.ElectionCount != told.Group.ElectionCount {
 			return nil

@@ -18,11 +18,11 @@ const (
 func (s *Server) tellLoop(ctx context.Context) {
 	next := tellAgain
 	for {
-		self := s.feed.self()
+		self, connects := s.feed.self(), s.connects()
 		if s.opts.Registry.Collecting() {
 			next = s.tell(ctx)
 		}
-		if s.awaitReport(ctx, &self, next) != nil {
+		if s.awaitReport(ctx, &self, connects, next) != nil {
 			return
 		}
 	}

@@ -25,9 +25,10 @@ func TestClientThatLeftBeforeTheLeadMovedIsNotBlamed(t *testing.T) {
 		t.Error("a client is forgotten before it could report to the new MGS")
 	}
 
-	c.all["cut off"] = &neighbour{said: moved.Add(time.Second), report: client}
+	c.all["cut off"] = &neighbour{said: moved.Add(time.Second), heard: moved.Add(time.Second), report: client}
+	c.all["early"] = &neighbour{said: began, heard: moved.Add(time.Second), report: client} // It told the new MGS before the move was noticed.
 	c.forgetUnheardLocked(moved.Add(2 * maxSilence))
-	want := []string{"cut off", "killed", "new"}
+	want := []string{"cut off", "early", "killed", "new"}
 	if got := slices.Sorted(maps.Keys(c.all)); !slices.Equal(got, want) {
 		t.Errorf("the processes are %v, want %v", got, want)
 	}

@@ -53,6 +53,15 @@ func (l *link) Tell(ctx context.Context, name string, word []byte) (string, time
 	return m.Tell(ctx, l.id, name, word)
 }
 
+// Connects counts the connections to an MGS, for the dashboard.
+func (l *link) Connects() uint64 {
+	m, err := l.mgc()
+	if err != nil {
+		return 0
+	}
+	return m.Connects()
+}
+
 // Gather implements dash.Link.
 func (l *link) Gather(ctx context.Context, seen uint64, watched bool) ([]dash.Word, uint64, bool, error) {
 	m, err := l.mgc()
