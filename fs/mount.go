@@ -92,6 +92,8 @@ type Mount struct {
 
 	mu   sync.Mutex
 	osts map[uint32]*ost // guarded by mu
+	// passesNotices says that the MDT stated wire.FeatureTruncateNotice at the last connect.
+	passesNotices atomic.Bool
 	// told is who forgets what it believes when the MDT is not the one it was; nil until there is a client. guarded by mu
 	told *client.Client
 	// met says that the MDT was connected to before. guarded by mu
@@ -140,7 +142,7 @@ func (m *Mount) start(ctx context.Context) error {
 	prefix := fmt.Sprintf("llite.%s-%d.", m.o.FSName, m.o.Number)
 	m.client = client.New(client.Options{
 		MDC: m.mdc, Data: m.data, Locks: m.locks, Owner: &m.owner, Budget: m.o.Budget, Cache: m.o.Cache, Alive: m.alive, Leased: m.leased, ReadOnly: m.o.Kernel.ReadOnly, Atime: m.o.Atime,
-		LargeTables: m.o.LargeTables, NoDirAtime: m.o.NoDirAtime,
+		LargeTables: m.o.LargeTables, NoDirAtime: m.o.NoDirAtime, MayAnnounce: m.passesNotices.Load,
 		Sync: m.o.Kernel.Sync, DirSync: m.o.Kernel.Sync || m.o.Kernel.DirSync,
 		NamesMax: namesMax, Info: m.info, Pools: m.pools, Log: m.o.Log, Stats: m.o.Stats, StatsPrefix: prefix,
 	})
@@ -246,6 +248,7 @@ func (m *Mount) connectMDT(ctx context.Context, c *wirepb.Config) error {
 	o := m.importOptions(name, m.mdtAddresses(c, t))
 	o.OnLate = m.late
 	o.OnConnect, o.Features = m.connectedMDT, wire.FeatureData|wire.FeatureAwaitOST|wire.FeatureCloseFlushes|wire.FeatureDamaged|wire.FeatureSharing|wire.FeatureMirror
+	o.Features |= wire.FeatureTruncateNotice
 	o.Replay, o.Restore, o.OnRefused = true, m.restoreMDT, m.refused
 	o.Callback = m.callbackMDT
 	var err error
@@ -271,6 +274,7 @@ func (m *Mount) connectMDT(ctx context.Context, c *wirepb.Config) error {
 // connectedMDT follows a connect to the MDT. One that does not know this mount any more has given what it held to others.
 func (m *Mount) connectedMDT(r *wirepb.ConnectReply) {
 	m.evictAfter.Store(int64(r.EvictAfterMsec) * int64(time.Millisecond))
+	m.passesNotices.Store(wire.Features(r.Features).Has(wire.FeatureTruncateNotice))
 	m.checksAccepted.Store(wire.Features(r.Features).Has(wire.FeatureChecked))
 	m.mu.Lock()
 	evicted := m.met && !r.Recovered

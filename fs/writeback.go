@@ -36,5 +36,10 @@ func (m *Mount) callbackMDT(e *env.Env, c *rpc.Call) error {
 	if cache := m.writeBack.Load(); cache != nil && c.Header.Op == wire.OpRecall {
 		return cache.Recall(c)
 	}
+	if c.Header.Op == wire.OpTruncateNotice {
+		if client := m.toTell(); client != nil {
+			return client.ServeTruncateNotice(c)
+		}
+	}
 	return m.locks.Callback(e, c)
 }

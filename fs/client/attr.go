@@ -196,6 +196,8 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 		in.handles++
 		in.mu.Unlock()
 		defer c.release(in, 0)
+		in.queuedTruncate.Store(true)
+		defer in.queuedTruncate.Store(false)
 		if err := c.checkSize(ctx, who, in, want.Size); err != nil {
 			return err
 		}
@@ -231,7 +233,7 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 		if err := in.attach(ctx, e); err != nil {
 			return err
 		}
-		if err := c.truncateData(ctx, in, want.Size); err != nil {
+		if err := c.truncateAnnounced(ctx, in, e, want.Size); err != nil {
 			return err
 		}
 		c.changes.mark(f.Ino())
@@ -303,6 +305,14 @@ func (c *Client) checkSize(ctx context.Context, who *mdc.Caller, in *inode, size
 		return status.FileTooBig
 	}
 	return nil
+}
+
+// truncateAnnounced is truncateData for a SETATTR, to which the MDT has replied with e.
+func (c *Client) truncateAnnounced(ctx context.Context, in *inode, e *mdc.Entry, size uint64) error {
+	done := c.announceTruncate(ctx, in, e)
+	defer done()
+	in.queuedTruncate.Store(false) // Before done: the next truncate of another client comes after this one.
+	return c.truncateData(ctx, in, size)
 }
 
 // truncateData cuts or extends the data and notes the change.

@@ -54,6 +54,8 @@ type Options struct {
 	Alive func(ctx context.Context) error
 	// Leased reports whether Alive would ask nobody. nil: it never does.
 	Leased func() bool
+	// MayAnnounce reports whether the MDT passes notices of truncates on to other clients. nil: it does not.
+	MayAnnounce func() bool
 	// NamesMax bounds the names that are remembered to answer lookups of absent ones.
 	NamesMax int
 	// Info describes the mount for the tools; nil tells nothing.
@@ -71,6 +73,8 @@ type Client struct {
 	// usual is the last layout without objects that was decoded.
 	usual     atomic.Pointer[decoded]
 	streamers streamers
+	// notices numbers the truncates that this client announces.
+	notices atomic.Uint64
 
 	mdc     *mdc.MDC
 	locks   *lockcache.Cache

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
@@ -99,6 +100,11 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 		h.noteRead()
 	}
 	return n, h.in.ioError(err)
+}
+
+// WaitWithPages calls wait for a Read that keeps its pages locked, and reads them again afterwards. Lock recalls go around those pages meanwhile.
+func (h *Handle) WaitWithPages(pages extent.Extent, wait func()) {
+	h.in.file.WaitWithPages(pages, wait)
 }
 
 // ReadPast is Read for bytes that fill no page of the kernel's: they go past its cache.

@@ -25,6 +25,8 @@ type inode struct {
 	io       ioLock
 	lastPage LastPage
 	refills  Refills
+	// queuedTruncate says that the kernel holds the inode's lock for a truncate that has yet to get its turn: see truncatenotice.go.
+	queuedTruncate atomic.Bool
 	// filled says that the kernel has read pages.
 	filled atomic.Bool
 	// followed says that the file is open, and that all of the kernel's pages are of its present layout: see keep.go.

@@ -158,7 +158,9 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		err = in.allowMappings(ctx, e, e.Created || o.adopted)
 	}
 	if err == nil && trunc {
+		done := c.announceTruncate(ctx, in, e)
 		err = c.truncateData(ctx, in, 0)
+		done()
 		c.changes.mark(in.fid.Ino())
 	}
 	if err != nil {

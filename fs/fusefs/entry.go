@@ -282,6 +282,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 		*out = f.openedDeferred(file)
 	} else {
 		*out = f.opened(ctx, &in.InHeader, h, in.Flags)
+		f.cache.Attrs.SyncSizeForWriter(ctx, cachedFile{h}, in)
 	}
 	return fuse.OK
 }

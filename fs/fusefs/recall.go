@@ -38,6 +38,15 @@ func (f *FS) DropPages(g fid.FID, off, n uint64) { f.cache.Pages.Drop(g, off, n)
 // DropWritten implements client.Kernel.
 func (f *FS) DropWritten(g fid.FID, off, n uint64) { f.cache.Pages.DropWritten(g, off, n) }
 
+// PauseWrites implements client.WritePauser.
+func (f *FS) PauseWrites(g fid.FID) bool { return f.cache.Attrs.PauseWrites(g) }
+
+// ResumeWrites implements client.WritePauser.
+func (f *FS) ResumeWrites(g fid.FID) { f.cache.Attrs.ResumeWrites(g) }
+
+// TruncateBlocksRecall implements client.WritePauser.
+func (f *FS) TruncateBlocksRecall(g fid.FID) bool { return f.cache.Attrs.TruncateBlocksRecall(g) }
+
 // DropAll implements client.Kernel. The client takes back names and other attributes one by one; pages lie under locks of the OSTs.
 func (f *FS) DropAll() {
 	f.files.Range(func(_ uint64, h *client.Handle) bool {

@@ -22,6 +22,13 @@ func (f *File) ReadPages(ctx context.Context, b []byte, off uint64, h How) (int,
 	return f.read(ctx, b, off, &h)
 }
 
+// WaitWithPages calls wait between two ReadPages of the same pages. Nobody drops those meanwhile: they are locked, and not valid.
+func (f *File) WaitWithPages(pages extent.Extent, wait func()) {
+	f.set.kernel.Hold(f.fid, pages)
+	defer f.set.kernel.Free(f.fid, pages)
+	wait()
+}
+
 // Read reads into b from off and returns how many bytes there are: fewer than len(b) only at the end of the file. It sees all
 // that any client has written; holes are zeros. The bytes are those of one moment, also where the call spans objects. It waits
 // for locks; ctx ending is kind Interrupted.

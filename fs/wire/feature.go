@@ -40,6 +40,9 @@ const FeatureMirror Features = 1 << 15
 // FeatureReserve: the server takes FlagReserve.
 const FeatureReserve Features = 1 << 17
 
+// FeatureTruncateNotice: the MDT serves ANNOUNCE_TRUNCATE, and the client takes TRUNCATE_NOTICE.
+const FeatureTruncateNotice Features = 1 << 18
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 

@@ -101,6 +101,8 @@ const (
 	OpDelegate
 	// OpBatch brings deferred changes (BatchRequest, BatchReply). It waits for no client.
 	OpBatch
+	// OpAnnounceTruncate tells a file's other writers of a truncate (TruncateNotice, TruncateNoticeReply). It waits for their replies, and for no lock.
+	OpAnnounceTruncate
 )
 
 // Operations of an OST.
@@ -147,6 +149,8 @@ const (
 	OpReclaim
 	// OpRecall asks a client for its deferred changes (RecallRequest, RecallReply).
 	OpRecall
+	// OpTruncateNotice tells a writer of another client's truncate (TruncateNotice, TruncateNoticeReply). The client replies without waiting.
+	OpTruncateNotice
 )
 
 var opNames = map[Op]string{
@@ -170,7 +174,7 @@ var opNames = map[Op]string{
 	OpBlockingAST:   "ldlm_bl_callback", OpCompletionAST: "ldlm_cp_callback", OpGlimpseAST: "ldlm_gl_callback",
 	OpBlockingBatch: "ldlm_bl_batch", OpOpenAhead: "open_ahead", OpFailCopy: "fail_copy", OpMirror: "mirror", OpHeal: "heal",
 	OpTrash: "trash", OpReclaim: "reclaim", OpDelegate: "delegate", OpBatch: "batch", OpRecall: "writeback_recall",
-	OpProve: "prove",
+	OpProve: "prove", OpAnnounceTruncate: "announce_truncate", OpTruncateNotice: "truncate_notice",
 }
 
 // Known reports whether the operation is one of this version.

@@ -45,3 +45,12 @@ func (s *Server) Demand(ctx context.Context, cl *Client, r *rpc.Request, excused
 		}
 	}
 }
+
+// Notify makes one callback, whose failure has no consequence for the client. Without a connection it fails with status.NotConnected.
+func (cl *Client) Notify(ctx context.Context, r *rpc.Request) error {
+	p := cl.connection()
+	if p == nil {
+		return status.NotConnected
+	}
+	return p.Callback(ctx, r)
+}

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
@@ -351,7 +350,7 @@ func (h *Handler) registerStats() {
 
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
-	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror | wire.FeatureWriteBack)
+	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror | wire.FeatureWriteBack | wire.FeatureTruncateNotice)
 	if x.Member().Policy().AcceptsChecks() {
 		r.Features |= uint64(wire.FeatureChecked)
 	}
@@ -406,6 +405,8 @@ func (o *op) serve() error {
 		return o.sync()
 	case wire.OpPermit:
 		return o.renew()
+	case wire.OpAnnounceTruncate:
+		return announceTruncate(o)
 	case wire.OpDelegate:
 		return delegate(o)
 	case wire.OpBatch:
@@ -468,32 +469,4 @@ var operations = [...]func(*op) error{
 	wire.OpFailCopy - wire.OpLookup:     failCopy,
 	wire.OpMirror - wire.OpLookup:       mirror,
 	wire.OpTrash - wire.OpLookup:        serveTrash,
-}
-
-// statfs tells the device's space and inodes. The space for data is the OSTs', which the client asks.
-func (o *op) statfs() error {
-	s, err := o.h.Statfs()
-	if err != nil {
-		return fmt.Errorf("mdt: statfs: %w", err)
-	}
-	o.rep.statfs = wirepb.StatfsReply{
-		TotalBytes: s.Total, FreeBytes: s.Free, AvailBytes: s.Avail, Inodes: s.Inodes, FreeInodes: s.FreeInodes,
-	}
-	o.rep.statfs.ReusableBytes = s.Reusable
-	o.h.trash.creditSpace(&o.rep.statfs)
-	o.c.Reply = &o.rep.statfs
-	m := &o.req.statfs
-	if err := o.decode(m); err != nil || m.Seq == 0 || o.h.o.Limits == nil {
-		return err
-	}
-	f, err := o.fid(m.Seq, m.Oid)
-	if err == nil {
-		err = o.txn.Get(f, &o.child)
-	}
-	if err == nil && o.child.ProjID != 0 && o.child.IsDir() && o.child.Flags&attr.FlagProjInh != 0 {
-		o.e.WillWait()
-		o.h.o.Limits.Project(o.ctx(), o.child.ProjID, &o.rep.statfs)
-		o.h.trash.creditProject(o.child.ProjID, &o.rep.statfs)
-	}
-	return err
 }

@@ -40,6 +40,8 @@ type openFile struct {
 	swapped record.Stamp
 	// promise is what is set aside for its writers.
 	promise promise
+	// truncate is the announced truncate that is under way.
+	truncate truncateTurn
 }
 
 const openShards = 64
@@ -89,6 +91,7 @@ func (s *openShard) with(f fid.FID, fn func(*openFile)) {
 	if v.handles == 0 && len(v.writers) == 0 {
 		delete(s.files, f)
 		v.tainted, v.swapped = false, record.Stamp{}
+		v.truncate = truncateTurn{}
 		if len(s.free) < 1024 {
 			s.free = append(s.free, v)
 		}

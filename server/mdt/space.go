@@ -1,6 +1,12 @@
 package mdt
 
-import "github.com/strakefs/strake/store"
+import (
+	"fmt"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/store"
+)
 
 // inodeBytes is what an empty file takes of the database, with its entry and its share of half-filled pages.
 const inodeBytes = 512
@@ -30,4 +36,32 @@ func (h *Handler) registerSpace() {
 			return int64(f.get(s))
 		})
 	}
+}
+
+// statfs tells the device's space and inodes. The space for data is the OSTs', which the client asks.
+func (o *op) statfs() error {
+	s, err := o.h.Statfs()
+	if err != nil {
+		return fmt.Errorf("mdt: statfs: %w", err)
+	}
+	o.rep.statfs = wirepb.StatfsReply{
+		TotalBytes: s.Total, FreeBytes: s.Free, AvailBytes: s.Avail, Inodes: s.Inodes, FreeInodes: s.FreeInodes,
+	}
+	o.rep.statfs.ReusableBytes = s.Reusable
+	o.h.trash.creditSpace(&o.rep.statfs)
+	o.c.Reply = &o.rep.statfs
+	m := &o.req.statfs
+	if err := o.decode(m); err != nil || m.Seq == 0 || o.h.o.Limits == nil {
+		return err
+	}
+	f, err := o.fid(m.Seq, m.Oid)
+	if err == nil {
+		err = o.txn.Get(f, &o.child)
+	}
+	if err == nil && o.child.ProjID != 0 && o.child.IsDir() && o.child.Flags&attr.FlagProjInh != 0 {
+		o.e.WillWait()
+		o.h.o.Limits.Project(o.ctx(), o.child.ProjID, &o.rep.statfs)
+		o.h.trash.creditProject(o.child.ProjID, &o.rep.statfs)
+	}
+	return err
 }

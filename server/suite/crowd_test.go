@@ -146,11 +146,6 @@ func TestFullSlotsOfTwoMountsThatWantEachOthersLocks(t *testing.T) {
 	const files, tasks = 3, 40
 	for i := range files {
 		m.setstripe(t, fmt.Sprintf("%s/f%d", dirs[0], i), 2, "64K")
-		// Both mounts are writers before any task opens the file. A task that came first would use the page cache, where a call may be refused
-		// while both mounts truncate (docs/design.md, "What FUSE does not tell").
-		for _, dir := range dirs[:2] {
-			openFile(t, fmt.Sprintf("%s/f%d", dir, i), unix.O_WRONLY)
-		}
 	}
 	s := seed(t)
 	duration := size(2*time.Second, time.Minute)

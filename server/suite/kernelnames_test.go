@@ -89,7 +89,7 @@ func namesAfterRestart(t *testing.T, m *mounts, a, b string) {
 // takes their locks.
 func dropLocks(t *testing.T, m *mounts) {
 	t.Helper()
-	if client := m.client(t, 1); client.args[1] != "container" {
+	if client := m.client(t, 1); !inPIDNamespace(client.args[1]) {
 		_, err := m.lctlOf(t, []string{client.name}, "set_param", "ldlm.namespaces.*mdc*.lru_size=clear")
 		must(t, err)
 		return

@@ -37,7 +37,7 @@ func runKernelCases(t *testing.T, m *mounts) {
 		{"restart", namesAfterRestart}, {"ageing", placesOutliveLocks}, {"rename", placesFollowRenames}, {"fstat", fstatBesideRenames},
 		{"unlink", unlinksCross}, {"extend", recordsUnderFlock}, {"truncate", readsBesideTruncates}, {"tail", tailOfAGrowingFile},
 		{"append", splitAppendsStayWhole}, {"msync", storesSurviveMsync}, {"mmap", everyHandleMaps}, {"direct", directWritesOnAPagedHandle},
-		{"growth", growthReachesMappings}, {"follow", tailOfALocalWriter},
+		{"growth", growthReachesMappings}, {"follow", tailOfALocalWriter}, {"rewrite", rewritesBesideTruncates},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			roots := m.folders(t)
@@ -51,6 +51,16 @@ func TestExactWithAllPrivileges(t *testing.T) { runKernelCases(t, newMounts(t, 2
 func TestExactWithoutFileHandles(t *testing.T) { runKernelCases(t, confinedMounts(t, "no-handles")) }
 
 func TestExactInAContainer(t *testing.T) { runKernelCases(t, confinedMounts(t, "container")) }
+
+// TestExactWithOtherPrivileges has the remaining combinations of what a client may lack.
+func TestExactWithOtherPrivileges(t *testing.T) {
+	if !soak() && os.Getenv("STRAKE_SUITE_PRIVILEGES") == "" {
+		t.Skip("make soak, or STRAKE_SUITE_PRIVILEGES=1")
+	}
+	for _, how := range []string{"no-ptrace", "no-handles+no-ptrace", "pidns", "pidns+no-handles", "pidns+no-ptrace"} {
+		t.Run(how, func(t *testing.T) { runKernelCases(t, confinedMounts(t, how)) })
+	}
+}
 
 // confinedMounts starts a cluster whose two clients run under confine.
 func confinedMounts(t *testing.T, how string) *mounts {
@@ -67,22 +77,34 @@ func confinedMounts(t *testing.T, how string) *mounts {
 	return m
 }
 
-// confine runs a command without CAP_DAC_READ_SEARCH. For "container" it has Docker's default capabilities and SYS_ADMIN, in a pid namespace of its own.
+func inPIDNamespace(how string) bool { return how == "container" || strings.HasPrefix(how, "pidns") }
+
+// confine runs a command as how says: "no-handles" without CAP_DAC_READ_SEARCH, "no-ptrace" without CAP_SYS_PTRACE, and "pidns" in a pid namespace
+// of its own; "+" combines those. For "container" it has Docker's default capabilities and SYS_ADMIN, in a pid namespace of its own.
 func confine(how string, command []string) int {
 	runtime.LockOSThread() // The bounding set is the thread's.
-	keep := ^uint64(1 << unix.CAP_DAC_READ_SEARCH)
+	keep := ^uint64(0)
+	if strings.Contains(how, "no-handles") {
+		keep &^= 1 << unix.CAP_DAC_READ_SEARCH
+	}
+	if strings.Contains(how, "no-ptrace") {
+		keep &^= 1 << unix.CAP_SYS_PTRACE
+	}
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = os.Stdout, os.Stderr, &syscall.SysProcAttr{}
 	if how == "container" {
 		const dockerDefault = 0xa80425fb
-		keep, cmd.SysProcAttr.Cloneflags = dockerDefault|1<<unix.CAP_SYS_ADMIN, unix.CLONE_NEWPID
+		keep = dockerDefault | 1<<unix.CAP_SYS_ADMIN
+	}
+	if inPIDNamespace(how) {
+		cmd.SysProcAttr.Cloneflags = unix.CLONE_NEWPID
 	}
 	for number := range uintptr(unix.CAP_LAST_CAP + 1) {
 		if keep>>number&1 == 0 {
 			_ = unix.Prctl(unix.PR_CAPBSET_DROP, number, 0, 0, 0) // An older kernel has fewer capabilities.
 		}
 	}
-	if how != "container" {
+	if cmd.SysProcAttr.Cloneflags == 0 {
 		fmt.Println("error:", unix.Exec(command[0], command, os.Environ()))
 		return 1
 	}

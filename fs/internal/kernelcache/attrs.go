@@ -33,8 +33,8 @@ func (t *Attrs) Setattr(r Request, in *fuse.SetAttrIn, a *attr.Attr, change func
 	}
 	truncates := in.Valid&fuse.FATTR_SIZE != 0
 	if truncates {
-		t.pages.truncating.Store(in.NodeId, nil) // The kernel sends one at a time.
-		defer t.pages.truncating.Delete(in.NodeId)
+		t.sizes.truncates.own.Store(in.NodeId, new(ownTruncate))
+		defer t.sizes.truncates.own.Delete(in.NodeId)
 		t.pages.appends.finish(in.NodeId, nil)
 	}
 	if err := change(); err != nil {

@@ -121,6 +121,7 @@ func New(o Options) *Cache {
 		o.Stats.Text(o.StatsPrefix+"kernel_features", "What the mount has found that its kernel and its privileges allow.", m.features.String)
 	}
 	s := &sizes{mount: m, inodeLocks: inodeLocks{waiting: map[uint64]*inodeLock{}}}
+	s.truncates.pauses = map[uint64]*writePause{}
 	c := &Cache{mount: m, Pages: Pages{mount: m, sizes: s, appends: splitAppends{byNode: map[uint64]*splitAppend{}}}}
 	c.Attrs = Attrs{mount: m, sizes: s, pages: &c.Pages}
 	c.Names = Names{mount: m, sizes: s, drops: make(chan struct{}, notificationsMax),

@@ -11,6 +11,7 @@
 //   - anchor: the private mount through which internal requests go (anchor.go).
 //   - kernel's size: i_size. A file's size is shared while another client can change it.
 //   - paged write: a write(2) through the page cache. mapped write: the write-back of a page of a shared mapping.
+//   - pause: this process holds the inode's lock during another client's truncate, so that no write(2) runs.
 //   - fallback: the slower or stricter way that is taken when a wait expires. llite.*.fallback_stats counts each kind (fallbacks.go).
 //
 // # States
@@ -29,6 +30,8 @@
 //	           dirty ─its WRITE fails─▶ clean and wrong ─▶ absent, before the file's next open, fsync or close (refused.go)
 //
 // Invariant: the kernel's size does not grow over bytes that were written past the page cache until their pages are dropped (size.go, drop.go).
+//
+// Invariant: no paged write runs while the kernel's size is larger than the file's, unless a truncate came without a pause (truncate.go).
 //
 // Invariant: no wait for the kernel ends in the assumption that the kernel is done. It ends with evidence (a call has returned, a thread is past a reply
 // or blocked), or in a fallback.

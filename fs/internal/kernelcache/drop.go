@@ -54,8 +54,11 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 			return
 		case <-limit:
 		}
-		if _, ok := p.truncating.Load(node); ok && mappable {
+		if own := p.sizes.truncates.ownOf(node); own != nil && mappable {
 			stuck++
+			if stuck > truncateWaits/5 && !p.fills.any(node) { // Otherwise a READ may be what blocks the drop.
+				own.blocksRecall.Store(true)
+			}
 		}
 		// A WRITE that has arrived since may block the drop, so drop around its page too.
 		if now := p.writes.pages(node); !slices.Equal(now, locked) {

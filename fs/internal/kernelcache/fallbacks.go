@@ -28,6 +28,8 @@ const (
 	fallbackAppendUnlocked
 	// fallbackReadAheadEnded: read-ahead failed, to make room for the write-back of mapped pages.
 	fallbackReadAheadEnded
+	// fallbackPauseExpired: writes went on before another client had finished its truncate.
+	fallbackPauseExpired
 	fallbackCount
 )
 
@@ -35,7 +37,7 @@ var fallbackNames = [fallbackCount]string{
 	fallbackNameByHandle: "name_by_handle", fallbackNameRemoved: "name_removed", fallbackMoveLate: "move_late",
 	fallbackSizeDeferred: "size_deferred", fallbackInodeLockBusy: "inode_lock_busy", fallbackReadRefused: "read_refused",
 	fallbackWriteRefused: "write_refused", fallbackPageLocked: "page_locked", fallbackPagesLate: "pages_late",
-	fallbackAppendUnlocked: "append_unlocked", fallbackReadAheadEnded: "read_ahead_ended",
+	fallbackAppendUnlocked: "append_unlocked", fallbackReadAheadEnded: "read_ahead_ended", fallbackPauseExpired: "pause_expired",
 }
 
 // fallbacks are the rows of a mount's fallback_stats.

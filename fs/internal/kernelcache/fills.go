@@ -42,6 +42,14 @@ func (t *fillTable) replied(h *fuse.InHeader) {
 	s.fills = slices.DeleteFunc(s.fills, func(f fill) bool { return f.unique == h.Unique })
 }
 
+// any reports whether a READ of a node has no reply yet.
+func (t *fillTable) any(node uint64) bool {
+	s := t.shard(node)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.fills, func(f fill) bool { return f.node == node })
+}
+
 // await waits for the replies to the READs that cover a page now, or until ctx ends.
 func (t *fillTable) await(ctx context.Context, node, page uint64) {
 	s := t.shard(node)

@@ -2,7 +2,6 @@ package kernelcache
 
 import (
 	"context"
-	"sync"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -18,8 +17,6 @@ type Pages struct {
 	flaggedWrites flaggedWrites
 	failedWrites  failedWrites
 	refused       refusedPages
-	// truncating has the nodes whose size the kernel is changing: until the reply it writes none of their mapped pages back.
-	truncating sync.Map
 }
 
 // File is an open file. Its methods are those of client.Handle.
@@ -32,6 +29,7 @@ type File interface {
 	Refills() *Refills
 	LastPage() *LastPage
 	Read(ctx context.Context, b []byte, off uint64) (int, error)
+	WaitWithPages(pages extent.Extent, wait func())
 	WriteFailed(err error)
 }
 
@@ -60,7 +58,7 @@ func (p *Pages) readShared(ctx Request, h File, in *fuse.ReadIn, buf []byte, n i
 	p.ShowGrowth(ctx, h, in.NodeId, HoldsPages)
 	var err error
 	if n < len(buf) {
-		n, err = p.sizes.endRead(ctx, in, n, func() (int, error) { return h.Read(ctx, buf, in.Offset) })
+		n, err = p.sizes.endRead(ctx, h, in, buf, n)
 	}
 	p.writes.overtake(in)
 	if err == nil && n > 0 {

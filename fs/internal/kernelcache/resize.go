@@ -36,6 +36,8 @@ type sizeChange struct {
 	raisesTo uint64
 	// cuts says that the kernel may have cached zeros in place of the file's bytes until the change ends.
 	cuts bool
+	// paused says that the inode's lock is held until the kernel has the size after another client's truncate.
+	paused bool
 	// cleared is what a cut without the inode's lock may have zeroed under a write(2), between its copy into the page and its WRITE.
 	cleared extent.Extent
 	// late is where the kernel may still write mapped pages back whose extent lock has gone.
@@ -80,6 +82,10 @@ func (t *sizeTable) any(node uint64, is func(*sizeChange) bool) bool {
 
 func (t *sizeTable) cutting(node uint64) bool {
 	return t.any(node, func(c *sizeChange) bool { return c.cuts })
+}
+
+func (t *sizeTable) paused(node uint64) bool {
+	return t.any(node, func(c *sizeChange) bool { return c.paused })
 }
 
 func (t *sizeTable) raisingBeyond(node, end uint64) bool {

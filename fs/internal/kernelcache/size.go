@@ -8,6 +8,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -25,8 +26,10 @@ import (
 const (
 	// statWait is how long a stat waits for the kernel to take the size. A write that waits for an OST can hold the inode's lock for much longer.
 	statWait = time.Second
-	// readWait is the same for a short READ. The kernel takes no smaller size while a write extends the file, and that write may wait for the READ's page.
+	// readWait is the same for a short READ, apart from the time that a truncate takes. It expires only after a truncate without a pause (truncate.go).
 	readWait = 5 * time.Second
+	// unlockedCutWait is how long the inode's lock is waited for after such a truncate, before the size is lowered without it.
+	unlockedCutWait = time.Second
 	// readAheadWait is readWait for read-ahead, whose failure costs nothing: the kernel asks again for the pages that it needs.
 	readAheadWait = 100 * time.Millisecond
 )
@@ -36,6 +39,7 @@ type sizes struct {
 	*mount
 	sizeTable
 	inodeLocks inodeLocks
+	truncates  truncateTable
 }
 
 // kernelSize is the size that the kernel has of an open file.
@@ -145,6 +149,7 @@ func (s *sizes) syncSizeFor(ctx context.Context, h *fuse.InHeader, r *resizing, 
 
 // syncSize gives the kernel a size that the file has had since r.version was taken.
 func (s *sizes) syncSize(ctx context.Context, r *resizing) error {
+	stuckSince := time.Now()
 	for fetched := r.refetch; ; fetched = true {
 		if err := pollUntil(ctx, func() bool { return !s.cutting(r.node) }); err != nil {
 			return err
@@ -164,7 +169,7 @@ func (s *sizes) syncSize(ctx context.Context, r *resizing) error {
 				return err
 			}
 		case fetched:
-			if err := s.lower(ctx, r.node, r.lock); err != nil {
+			if err := s.lowerIfAllowed(ctx, r.node, r.lock, &stuckSince); err != nil {
 				return err
 			}
 		}
@@ -198,51 +203,61 @@ func (s *sizes) syncLocked(request Request, a *attr.Attr) {
 	a.Volatile = true
 }
 
-// endRead keeps the invariant for a READ that has n bytes only. It returns how many it has in the end: read reads it again.
-func (s *sizes) endRead(request Request, in *fuse.ReadIn, n int, read func() (int, error)) (int, error) {
+// endRead keeps the invariant for a READ that has n bytes of buf only. It returns how many the READ has in the end, since it may read them again.
+func (s *sizes) endRead(request Request, h File, in *fuse.ReadIn, buf []byte, n int) (int, error) {
 	request.YieldReader()
 	ahead := in.Size > pageSize
-	ctx, cancel := context.WithTimeout(request, pick(ahead, readAheadWait, readWait))
-	defer cancel()
-	for before := -1; n < int(in.Size); {
+	began := time.Now()
+	stuckSince := began
+	for first := true; n < len(buf); first = false {
+		ctx, cancel := context.WithDeadline(request, pick(ahead, began.Add(readAheadWait), stuckSince.Add(readWait)))
+		fits, err := s.endsBy(ctx, in.NodeId, in.Offset+uint64(n))
 		// The file may have grown since it was read, so it is read again before the kernel's size is taken for too large.
-		fits, err := s.endsBy(ctx, in.NodeId, in.Offset+uint64(n), n == before)
-		if err == nil && !fits {
-			err = ctx.Err()
+		if err == nil && !fits && !first {
+			h.WaitWithPages(extent.Extent{Start: in.Offset, End: in.Offset + uint64(len(buf))}, func() {
+				err = s.lowerForRead(ctx, in.NodeId, &stuckSince)
+			})
 		}
+		if !fits {
+			err = cmp.Or(err, ctx.Err())
+		}
+		cancel()
 		if err != nil {
 			s.fallbacks[fallbackReadRefused].Inc()
 			// Nobody sees the error of read-ahead, so it is one that is not logged.
 			return 0, status.Errorf(pick(ahead || request.Err() != nil, status.Interrupted, status.IO), "the kernel does not take the file's size: %v", err)
 		}
-		if before = n; fits {
+		if fits {
 			break
 		}
-		if n, err = read(); err != nil {
+		n, err = h.Read(request, buf, in.Offset)
+		if err != nil {
 			return 0, err
 		}
 	}
 	return n, nil
 }
 
-// endsBy reports whether the kernel's size of a file is end or less, and stays so until the file grows. With lower it first tries to make it so.
-func (s *sizes) endsBy(ctx context.Context, node, end uint64, lower bool) (bool, error) {
-	if lower {
-		var l *inodeLock
-		if _, pagedWriter := s.client.SharedSize(s.FID(node)); pagedWriter {
-			l = s.lockInode(node)
-			defer l.release()
-			began := time.Now()
-			_ = poll(ctx, l.granted, func() bool { return time.Since(began) > lockWait }) // Its holder may wait for the READ's page.
-		}
-		if err := s.lower(ctx, node, l); err != nil {
-			return false, err
-		}
+func (s *sizes) lowerForRead(ctx context.Context, node uint64, stuckSince *time.Time) error {
+	var l *inodeLock
+	if _, pagedWriter := s.client.SharedSize(s.FID(node)); pagedWriter {
+		l = s.lockInode(node)
+		defer l.release()
 	}
-	s.outdate(node)
-	if err := pollUntil(ctx, func() bool { return !s.raisingBeyond(node, end) }); err != nil {
+	return s.lowerIfAllowed(ctx, node, l, stuckSince)
+}
+
+// endsBy reports whether the kernel's size of a file is end or less, and stays so until the file grows.
+func (s *sizes) endsBy(ctx context.Context, node, end uint64) (bool, error) {
+	if err := s.awaitRaises(ctx, node, end); err != nil {
 		return false, err
 	}
 	have, err := s.kernelSize(node)
-	return have <= end, err
+	return err == nil && have <= end, err
+}
+
+// awaitRaises returns when no size beyond end that was fetched before the call can reach the kernel any more.
+func (s *sizes) awaitRaises(ctx context.Context, node, end uint64) error {
+	s.outdate(node)
+	return pollUntil(ctx, func() bool { return !s.raisingBeyond(node, end) })
 }

@@ -13698,6 +13698,131 @@ func (x *RecallReply) GetFloor() uint64 {
 	return 0
 }
 
+// TruncateNotice goes from a client that truncates a file to the MDT, and from there to the file's other writers. The client repeats it until
+// the reply says ready, then truncates the objects, and then sends it with done.
+type TruncateNotice struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Seq   uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	Oid   uint32                 `protobuf:"varint,2,opt,name=oid,proto3" json:"oid,omitempty"`
+	// id tells the truncates of one client apart.
+	Id            uint64 `protobuf:"varint,3,opt,name=id,proto3" json:"id,omitempty"`
+	Done          bool   `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TruncateNotice) Reset() {
+	*x = TruncateNotice{}
+	mi := &file_wire_proto_msgTypes[152]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TruncateNotice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TruncateNotice) ProtoMessage() {}
+
+func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[152]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TruncateNotice.ProtoReflect.Descriptor instead.
+func (*TruncateNotice) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{152}
+}
+
+func (x *TruncateNotice) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *TruncateNotice) GetOid() uint32 {
+	if x != nil {
+		return x.Oid
+	}
+	return 0
+}
+
+func (x *TruncateNotice) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *TruncateNotice) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+type TruncateNoticeReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ready says that the writers have paused their writes to the file.
+	Ready bool `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	// queued says that another truncate of the file is under way, so that nobody was told of this one.
+	Queued        bool `protobuf:"varint,2,opt,name=queued,proto3" json:"queued,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TruncateNoticeReply) Reset() {
+	*x = TruncateNoticeReply{}
+	mi := &file_wire_proto_msgTypes[153]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TruncateNoticeReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TruncateNoticeReply) ProtoMessage() {}
+
+func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[153]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TruncateNoticeReply.ProtoReflect.Descriptor instead.
+func (*TruncateNoticeReply) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{153}
+}
+
+func (x *TruncateNoticeReply) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+func (x *TruncateNoticeReply) GetQueued() bool {
+	if x != nil {
+		return x.Queued
+	}
+	return false
+}
+
 type ParentsReply_Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"fixed64,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -13709,7 +13834,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13721,7 +13846,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15038,7 +15163,15 @@ const file_wire_proto_rawDesc = "" +
 	"\x04inos\x18\x01 \x03(\x04R\x04inos\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"#\n" +
 	"\vRecallReply\x12\x14\n" +
-	"\x05floor\x18\x01 \x01(\x04R\x05floorB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
+	"\x05floor\x18\x01 \x01(\x04R\x05floor\"X\n" +
+	"\x0eTruncateNotice\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04done\x18\x04 \x01(\bR\x04done\"C\n" +
+	"\x13TruncateNoticeReply\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x16\n" +
+	"\x06queued\x18\x02 \x01(\bR\x06queuedB+Z)github.com/strakefs/strake/fs/wire/wirepbb\x06proto3"
 
 var (
 	file_wire_proto_rawDescOnce sync.Once
@@ -15053,7 +15186,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 153)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 155)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),    // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),      // 1: strake.wire.MirrorRequest.Verb
@@ -15210,7 +15343,9 @@ var file_wire_proto_goTypes = []any{
 	(*BatchReply)(nil),           // 152: strake.wire.BatchReply
 	(*RecallRequest)(nil),        // 153: strake.wire.RecallRequest
 	(*RecallReply)(nil),          // 154: strake.wire.RecallReply
-	(*ParentsReply_Link)(nil),    // 155: strake.wire.ParentsReply.Link
+	(*TruncateNotice)(nil),       // 155: strake.wire.TruncateNotice
+	(*TruncateNoticeReply)(nil),  // 156: strake.wire.TruncateNoticeReply
+	(*ParentsReply_Link)(nil),    // 157: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
 	9,   // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
@@ -15306,7 +15441,7 @@ var file_wire_proto_depIdxs = []int32{
 	29,  // 90: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
 	5,   // 91: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
 	29,  // 92: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	155, // 93: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	157, // 93: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
 	5,   // 94: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
 	1,   // 95: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
 	123, // 96: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
@@ -15350,7 +15485,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   153,
+			NumMessages:   155,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,193 @@
+package kernelcache
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/strakefs/strake/fs/fid"
+)
+
+// This file keeps the rule for truncates: no write(2) runs through the page cache while the kernel's size is larger than the file's.
+//
+// Such a write holds the inode's lock, and may wait for a page that a short READ has locked. That READ needs the kernel's size lowered, which is
+// not possible or not safe before the write has ended. So this process holds the inode's lock from before another client's truncate until the
+// kernel has the new size. sizemodel_test.go explores the rule, and shows what goes wrong without each part of it.
+
+// pauseLease ends a pause whose truncate is stuck or has died, because a task that waits for the inode's lock cannot be killed.
+const pauseLease = 5 * time.Second
+
+// writePause is the inode's lock, held for another client's truncate.
+type writePause struct {
+	// held says that the lock has been granted, or cannot be had.
+	held atomic.Bool
+	// resumed is closed when the truncate has ended.
+	resumed chan struct{}
+}
+
+// ownTruncate is a SETATTR with a size that has no reply yet. The kernel holds the inode's lock for it, takes no other size, and writes no
+// mapped page back.
+type ownTruncate struct{ blocksRecall atomic.Bool }
+
+// truncateTable has the truncates that are under way, by node. Safe for concurrent use.
+type truncateTable struct {
+	own sync.Map // of *ownTruncate; the kernel sends one at a time
+
+	mu     sync.Mutex
+	pauses map[uint64]*writePause // guarded by mu
+}
+
+// ownOf returns nil if this mount is not truncating the file.
+func (t *truncateTable) ownOf(node uint64) *ownTruncate {
+	v, _ := t.own.Load(node)
+	own, _ := v.(*ownTruncate)
+	return own
+}
+
+// resume ends a node's pause; with only not nil, it ends no other than that.
+func (t *truncateTable) resume(node uint64, only *writePause) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.pauses[node]; p != nil && (only == nil || p == only) {
+		delete(t.pauses, node)
+		close(p.resumed)
+	}
+}
+
+// PauseWrites asks for the inode's lock before another client's truncate, and reports whether the lock is held. It does not wait.
+func (t *Attrs) PauseWrites(g fid.FID) bool {
+	if shared, _ := t.client.SharedSize(g); !shared {
+		return true
+	}
+	s, node := t.sizes, t.Node(g)
+	s.truncates.mu.Lock()
+	defer s.truncates.mu.Unlock()
+	p := s.truncates.pauses[node]
+	if p == nil {
+		if s.life.Err() != nil {
+			return true
+		}
+		p = &writePause{resumed: make(chan struct{})}
+		s.truncates.pauses[node] = p
+		s.wait.Go(func() { s.holdPause(node, p) })
+	}
+	return p.held.Load()
+}
+
+// ResumeWrites follows another client's truncate. It does not wait.
+func (t *Attrs) ResumeWrites(g fid.FID) {
+	t.PauseWrites(g) // The size is lowered even if the file was opened after the first notice.
+	t.sizes.truncates.resume(t.Node(g), nil)
+}
+
+// holdPause holds the inode's lock until the truncate has ended, and the kernel has the new size.
+func (s *sizes) holdPause(node uint64, p *writePause) {
+	l := s.lockInode(node)
+	defer l.release()
+	defer s.truncates.resume(node, p)
+	select {
+	case <-l.granted:
+	case <-s.life.Done():
+		return
+	}
+	change := s.begin(node, sizeChange{paused: true})
+	defer s.end(node, change)
+	p.held.Store(true)
+	select {
+	case <-p.resumed:
+	case <-time.After(pauseLease):
+		s.fallbacks[fallbackPauseExpired].Inc()
+	case <-s.life.Done():
+	}
+	if l.err != nil { // The file is closed.
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.life, pauseLease)
+	defer cancel()
+	if s.awaitRaises(ctx, node, 0) != nil || s.syncSize(ctx, &resizing{node: node, lock: l, refetch: true}) != nil {
+		s.fallbacks[fallbackSizeDeferred].Inc()
+	}
+}
+
+// TruncateBlocksRecall reports whether a lock recall has long been waiting for mapped pages that this mount's truncate holds back.
+func (t *Attrs) TruncateBlocksRecall(g fid.FID) bool {
+	own := t.sizes.truncates.ownOf(t.Node(g))
+	return own != nil && own.blocksRecall.Load()
+}
+
+// SyncSizeForWriter comes before the reply to an OPEN. Until a mount is a writer it gets no notices of truncates, so its kernel's size may be too large.
+func (t *Attrs) SyncSizeForWriter(request Request, h File, in *fuse.OpenIn) {
+	if in.Flags&syscall.O_ACCMODE == syscall.O_RDONLY || in.Flags&syscall.O_TRUNC != 0 || !h.Paged() || !h.SharedSize() || !h.Reachable() {
+		return
+	}
+	request.YieldReader()
+	ctx, cancel := context.WithTimeout(request, statWait)
+	defer cancel()
+	r := resizing{node: in.NodeId, version: t.sizes.version(in.NodeId)}
+	var err error
+	r.size, err = t.client.Size(ctx, t.FID(in.NodeId))
+	if err != nil {
+		t.fallbacks[fallbackSizeDeferred].Inc()
+		return
+	}
+	if have, err := t.sizes.kernelSize(in.NodeId); err != nil || have <= r.size {
+		return
+	}
+	if t.sizes.syncSizeFor(ctx, &in.InHeader, &r, true) != nil {
+		t.fallbacks[fallbackSizeDeferred].Inc()
+	}
+}
+
+// lowering is what decides whether the kernel's size may be lowered now.
+type lowering struct {
+	// pagedWriter says that a write(2) could be between its copy into a page and its WRITE. A smaller size would zero those bytes.
+	pagedWriter bool
+	// locked says that the inode's lock is held for this purpose.
+	locked bool
+	// truncating says that the reply to a truncate of this mount is about to set the size. paused says the same of a pause.
+	truncating, paused bool
+	// overdue says that the inode's lock has not come for unlockedCutWait. That happens only after a truncate without a pause.
+	overdue bool
+}
+
+// allowed reports whether the size is to be lowered now. Otherwise the caller waits.
+func (l lowering) allowed() bool {
+	switch {
+	case l.locked:
+		return true
+	case l.truncating:
+		return false
+	case !l.pagedWriter:
+		return true
+	}
+	return l.overdue && !l.paused
+}
+
+// lowerIfAllowed is lower if that is allowed within lockWait. It also returns early if the kernel's size changes. l is nil if no lock is needed.
+// stuckSince is when the caller began to wait, and is moved forward while a truncate explains the wait.
+func (s *sizes) lowerIfAllowed(ctx context.Context, node uint64, l *inodeLock, stuckSince *time.Time) error {
+	began := time.Now()
+	before, _ := s.kernelSize(node) // lower meets the error too.
+	allowed := false
+	err := pollUntil(ctx, func() bool {
+		now := lowering{pagedWriter: l != nil, locked: l != nil && closed(l.granted), truncating: s.truncates.ownOf(node) != nil, paused: s.paused(node)}
+		if now.truncating || now.paused {
+			*stuckSince = time.Now()
+		}
+		now.overdue = time.Since(*stuckSince) > unlockedCutWait
+		allowed = now.allowed()
+		if allowed || time.Since(began) > lockWait {
+			return true
+		}
+		have, _ := s.kernelSize(node)
+		return have != before
+	})
+	if !allowed {
+		return err
+	}
+	return s.lower(ctx, node, l)
+}

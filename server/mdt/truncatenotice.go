@@ -1,0 +1,110 @@
+package mdt
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/lockd"
+)
+
+// This file passes a client's notice of a truncate on to the file's other writers, and lets the truncates of one file take turns
+// (docs/design.md, "Truncates"). Nothing is stored or recovered: without a notice a truncate is as correct, but other clients' calls may stall.
+
+const (
+	// turnLease is how long a truncate keeps its turn after its last notice. Its client may have died.
+	turnLease = 5 * time.Second
+	// noticeWait bounds the wait for a writer's reply, which the writer sends at once.
+	noticeWait = time.Second
+)
+
+// truncateTurn names the truncate whose notices are passed on. The zero value is free.
+type truncateTurn struct {
+	by    *export
+	id    uint64
+	until time.Time
+}
+
+// take gives the turn to a truncate, or renews it. It reports false if another truncate has the turn.
+func (t *truncateTurn) take(by *export, id uint64, now time.Time) bool {
+	if !t.isOf(by, id) && now.Before(t.until) {
+		return false
+	}
+	*t = truncateTurn{by: by, id: id, until: now.Add(turnLease)}
+	return true
+}
+
+func (t *truncateTurn) isOf(by *export, id uint64) bool { return t.by == by && t.id == id }
+
+// announceTruncate serves ANNOUNCE_TRUNCATE.
+func announceTruncate(o *op) error {
+	var m wirepb.TruncateNotice
+	if err := o.c.Decode(&m); err != nil {
+		return err
+	}
+	f, err := anyFID(m.Seq, m.Oid)
+	if err != nil {
+		return err
+	}
+	opens := o.h.opens
+	if !opens.isWriter(f, o.xs) {
+		return status.Errorf(status.Perm, "mdt: the client announces a truncate of %v, but is not one of its writers", f)
+	}
+	others, hasTurn := opens.takeTruncateTurn(f, o.xs, m.Id)
+	if !hasTurn {
+		o.c.Reply = &wirepb.TruncateNoticeReply{Queued: true}
+		return nil
+	}
+	o.e.WillWait()
+	o.c.Reply = &wirepb.TruncateNoticeReply{Ready: notifyWriters(o.ctx(), others, &m)}
+	if m.Done { // After the writers have heard that, or this notice could end the pause of the next truncate.
+		opens.endTruncateTurn(f, o.xs, m.Id)
+	}
+	return nil
+}
+
+// takeTruncateTurn returns the other writers of a file that take notices, unless another truncate has the turn.
+func (t *openTable) takeTruncateTurn(f fid.FID, x *export, id uint64) (others []*lockd.Client, ok bool) {
+	t.peek(f, func(v *openFile) {
+		ok = v.truncate.take(x, id, time.Now())
+		for _, w := range v.writers {
+			if ok && w.x != x && w.x.locks != nil && w.x.peer.Features().Has(wire.FeatureTruncateNotice) {
+				others = append(others, w.x.locks)
+			}
+		}
+	})
+	return others, ok
+}
+
+func (t *openTable) endTruncateTurn(f fid.FID, x *export, id uint64) {
+	t.peek(f, func(v *openFile) {
+		if v.truncate.isOf(x, id) {
+			v.truncate = truncateTurn{}
+		}
+	})
+}
+
+// notifyWriters reports whether all writers are ready. One without a connection counts as ready, since it may be gone for good.
+func notifyWriters(ctx context.Context, writers []*lockd.Client, m *wirepb.TruncateNotice) (ready bool) {
+	ctx, cancel := context.WithTimeout(ctx, noticeWait)
+	defer cancel()
+	var busy atomic.Bool
+	var calls sync.WaitGroup
+	for _, writer := range writers {
+		calls.Go(func() {
+			var reply wirepb.TruncateNoticeReply
+			err := writer.Notify(ctx, &rpc.Request{Op: wire.OpTruncateNotice, Body: m, Reply: &reply})
+			if !reply.Ready && status.Of(err) != status.NotConnected {
+				busy.Store(true)
+			}
+		})
+	}
+	calls.Wait()
+	return !busy.Load()
+}

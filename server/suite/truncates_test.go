@@ -1,0 +1,57 @@
+package suite
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// rewrittenMost is the longest write of the tests in this file.
+const rewrittenMost = 5 * 4096
+
+// rewrite writes a random number of x from offset 0 on. A file that is only rewritten and emptied never has a zero.
+func rewrite(f *os.File, rng *rand.Rand) error {
+	_, err := f.WriteAt(bytes.Repeat([]byte("x"), 1+rng.IntN(rewrittenMost)), 0)
+	return err
+}
+
+func readsNoZero(f *os.File, rng *rand.Rand) error {
+	b := make([]byte, 1+rng.IntN(rewrittenMost))
+	n, err := unix.Pread(int(f.Fd()), b, 0)
+	if err != nil {
+		return fmt.Errorf("read of %s: %w", f.Name(), err)
+	}
+	if at := bytes.IndexByte(b[:n], 0); at >= 0 {
+		return fmt.Errorf("%s: byte %d of %d is a zero that nobody has written", f.Name(), at, n)
+	}
+	return nil
+}
+
+// rewritesBesideTruncates: the first mount reads and extends a file through the page cache, while both mounts empty it.
+func rewritesBesideTruncates(t *testing.T, m *mounts, a, b string) {
+	cached := openFile(t, filepath.Join(a, "f"), unix.O_RDWR|unix.O_CREAT)
+	other := openFile(t, filepath.Join(b, "f"), unix.O_RDWR)
+	var tasks []func() error
+	s := seed(t)
+	add := func(pause time.Duration, call func(*rand.Rand) error) {
+		rng := rand.New(rand.NewPCG(s, uint64(len(tasks))))
+		tasks = append(tasks, until(3*raceRun, func(int) error {
+			time.Sleep(time.Duration(rng.Int64N(int64(pause) + 1))) // Without pauses the file would always be empty.
+			return call(rng)
+		}))
+	}
+	for range 2 {
+		add(0, func(rng *rand.Rand) error { return readsNoZero(cached, rng) })
+		add(time.Millisecond, func(rng *rand.Rand) error { return rewrite(cached, rng) })
+	}
+	add(20*time.Millisecond, func(*rand.Rand) error { return cached.Truncate(0) })
+	add(2*time.Millisecond, func(*rand.Rand) error { return other.Truncate(0) })
+	add(10*time.Millisecond, func(*rand.Rand) error { return openClose(other.Name(), unix.O_WRONLY|unix.O_TRUNC) })
+	m.unpunished(t, func() { together(t, 3*raceRun+3*callLimit, tasks...) })
+}
