@@ -26,6 +26,8 @@ type WritePauser interface {
 const (
 	// pauseWait is how long a truncate waits for other clients to pause their writes. One of those may wait for an OST that is down.
 	pauseWait = 5 * time.Second
+	// turnWait is how long it waits for the truncates of other clients.
+	turnWait = 30 * time.Second
 	// Bounds of the time between two notices of one truncate.
 	noticeEveryFirst, noticeEveryMost = 50 * time.Microsecond, 10 * time.Millisecond
 )
@@ -47,36 +49,49 @@ func (c *Client) announceTruncate(ctx context.Context, in *inode, e *mdc.Entry) 
 		return func() {}
 	}
 	c.mdc.Settle(e) // Another writer may hold its inode's lock for a chmod, which waits for the lock that came with e.
-	id := c.notices.Add(1)
-	c.awaitPause(ctx, in.fid, id)
+	waiting, giveUp := context.WithCancel(context.Background())
+	paused, truncated, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	go func() { // It outlives a caller that is killed, so that the last notice still follows all others.
+		defer close(ended)
+		notice := &wirepb.TruncateNotice{Seq: uint64(in.fid.Seq), Oid: in.fid.OID, Id: c.notices.Add(1)}
+		c.awaitPause(waiting, in.fid, notice)
+		close(paused)
+		<-truncated
+		notice.Done = true
+		_, _ = c.sendNotice(notice) // The pauses expire by themselves.
+	}()
+	_ = handover.Await(ctx, paused) // The truncate meets the same error.
+	giveUp()
 	return func() {
-		limited, cancel := context.WithTimeout(c.ctx, pauseWait)
-		sent := make(chan struct{})
-		go func() { // It outlives a caller that is killed.
-			defer close(sent)
-			defer cancel()
-			_, _ = c.mdc.AnnounceTruncate(limited, &wirepb.TruncateNotice{Seq: uint64(in.fid.Seq), Oid: in.fid.OID, Id: id, Done: true})
-		}()
-		_ = handover.Await(ctx, sent)
+		close(truncated)
+		_ = handover.Await(ctx, ended)
 	}
 }
 
-func (c *Client) awaitPause(ctx context.Context, f fid.FID, id uint64) {
-	handover.WillWait(ctx)
+func (c *Client) sendNotice(notice *wirepb.TruncateNotice) (*wirepb.TruncateNoticeReply, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, pauseWait)
+	defer cancel()
+	return c.mdc.AnnounceTruncate(ctx, notice)
+}
+
+// awaitPause repeats a notice until the other writers are ready, a wait has expired, or ctx has ended.
+func (c *Client) awaitPause(ctx context.Context, f fid.FID, notice *wirepb.TruncateNotice) {
 	pauser := c.pauser()
-	deadline := time.Now().Add(pauseWait)
+	began := time.Now()
+	lastQueued := began
 	for every := noticeEveryFirst; ; every = min(2*every, noticeEveryMost) {
-		limited, cancel := context.WithDeadline(ctx, deadline)
-		reply, err := c.mdc.AnnounceTruncate(limited, &wirepb.TruncateNotice{Seq: uint64(f.Seq), Oid: f.OID, Id: id})
-		cancel()
+		reply, err := c.sendNotice(notice)
 		if err != nil || reply.Ready {
+			return
+		}
+		if reply.Queued {
+			lastQueued = time.Now()
+		}
+		if time.Since(lastQueued) > pauseWait || time.Since(began) > turnWait {
 			return
 		}
 		if pauser != nil && pauser.TruncateBlocksRecall(f) { // A write that has to end first may be waiting for that recall.
 			return
-		}
-		if reply.Queued { // The MDT bounds each turn.
-			deadline = time.Now().Add(pauseWait)
 		}
 		select {
 		case <-time.After(every):
@@ -98,9 +113,8 @@ func (c *Client) ServeTruncateNotice(call *rpc.Call) error {
 	case pauser == nil:
 	case m.Done:
 		pauser.ResumeWrites(f)
-	case c.hasQueuedTruncate(f): // No write can run before that truncate, whose reply sets the kernel's size.
-	default:
-		ready = pauser.PauseWrites(f)
+	default: // No write can run before a queued truncate, whose reply sets the kernel's size.
+		ready = pauser.PauseWrites(f) || c.hasQueuedTruncate(f)
 	}
 	call.Reply = &wirepb.TruncateNoticeReply{Ready: ready}
 	return nil

@@ -170,6 +170,9 @@ func (p *positions) committed(ost layout.OSTIndex) (mdt, at incarnation.Position
 func (p *positions) see(ost layout.OSTIndex, at incarnation.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if was := p.seen[ost]; was.Incarnation == at.Incarnation && was.restore == p.restore { // The reply to a poll may come after an OST's last report.
+		at.Committed = max(at.Committed, was.Committed)
+	}
 	p.seen[ost] = ostPosition{Position: at, restore: p.restore}
 }
 

@@ -111,7 +111,7 @@ func (o *OST) registerOutdated(base string) {
 		return text, o.acceptOutdated(text == "prefer")
 	}
 	const help = "Set to accept, it serves the old contents of objects that a rollback of the OST has left outdated. " +
-		"With prefer they also replace other outdated copies that may be newer."
+		"With prefer they also win where it is not known which of two outdated copies is newer."
 	o.o.Stats.Command(base+"outdated", help, accept)
 	baseline := func() int64 { return int64(o.standing.current().Baseline) }
 	o.o.Stats.Func(base+"baseline", "The MDT's transno up to which the data directory has the data of all closed files.", baseline)

@@ -85,11 +85,11 @@ func namesAfterRestart(t *testing.T, m *mounts, a, b string) {
 	check("a restart of the MDS")
 }
 
-// dropLocks makes the second mount give up its locks on names. Two clients with process number 1 have no parameter socket each, so a restart of the MDS
-// takes their locks.
+// dropLocks makes the second mount give up its locks on names. Two clients with process number 1 have no parameter socket each, and an ordinary
+// user's lies elsewhere, so a restart of the MDS takes their locks.
 func dropLocks(t *testing.T, m *mounts) {
 	t.Helper()
-	if client := m.client(t, 1); !inPIDNamespace(client.args[1]) {
+	if client := m.client(t, 1); !inPIDNamespace(client.args[1]) && client.args[0] != "setpriv" {
 		_, err := m.lctlOf(t, []string{client.name}, "set_param", "ldlm.namespaces.*mdc*.lru_size=clear")
 		must(t, err)
 		return

@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -60,6 +61,30 @@ func TestExactWithOtherPrivileges(t *testing.T) {
 	for _, how := range []string{"no-ptrace", "no-handles+no-ptrace", "pidns", "pidns+no-handles", "pidns+no-ptrace"} {
 		t.Run(how, func(t *testing.T) { runKernelCases(t, confinedMounts(t, how)) })
 	}
+	t.Run("user", func(t *testing.T) { runKernelCases(t, ordinaryUsersMounts(t)) })
+}
+
+// ordinaryUsersMounts starts a cluster whose two clients run as nobody.
+func ordinaryUsersMounts(t *testing.T) *mounts {
+	need(t, "fusermount3", "setpriv")
+	if conf, _ := os.ReadFile("/etc/fuse.conf"); !slices.Contains(strings.Split(string(conf), "\n"), "user_allow_other") {
+		t.Skip("/etc/fuse.conf lacks user_allow_other, so root could not use the mounts")
+	}
+	const nobody = 65534
+	c := newCluster(t, layoutProcesses, clusterOptions{osts: 2, clients: 2, insecure: true})
+	m := &mounts{cluster: c, at: c.dirs()}
+	must(t, os.Chmod(c.base, 0o755))
+	for i := range m.at {
+		n := m.client(t, i)
+		n.terminate(t)
+		home := n.mnt + "-home"
+		must(t, errors.Join(os.Mkdir(home, 0o700), os.Chown(home, nobody, nobody), os.Chown(n.mnt, nobody, nobody)))
+		n.args = append([]string{"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"}, n.args...)
+		n.env = append(n.env, "HOME="+home, "XDG_RUNTIME_DIR="+home, "XDG_STATE_HOME="+home)
+		must(t, n.start())
+	}
+	must(t, m.waitMounted())
+	return m
 }
 
 // confinedMounts starts a cluster whose two clients run under confine.

@@ -55,3 +55,33 @@ func rewritesBesideTruncates(t *testing.T, m *mounts, a, b string) {
 	add(10*time.Millisecond, func(*rand.Rand) error { return openClose(other.Name(), unix.O_WRONLY|unix.O_TRUNC) })
 	m.unpunished(t, func() { together(t, 3*raceRun+3*callLimit, tasks...) })
 }
+
+// TestReadsAndStoresBesideTruncates: a truncate holds back a mapped page that a recall waits for, while a short READ waits for that truncate.
+// The stores may be refused (docs/design.md, "Stores during a truncate"), but every call ends.
+func TestReadsAndStoresBesideTruncates(t *testing.T) {
+	m := newMounts(t, 2)
+	defer m.quitAfterFailure(t)
+	dirs := m.folders(t)
+	must(t, os.WriteFile(filepath.Join(dirs[0], "f"), make([]byte, rewrittenMost), 0o644))
+	cached := openFile(t, filepath.Join(dirs[0], "f"), unix.O_RDWR)
+	other := openFile(t, filepath.Join(dirs[1], "f"), unix.O_RDWR)
+	zeros := openFile(t, "/dev/zero", unix.O_RDONLY)
+	page, err := unix.Mmap(int(cached.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, err)
+	defer func() { must(t, unix.Munmap(page)) }()
+	duration := size(3*time.Second, time.Minute)
+	// The kernel makes the store, since a goroutine that waits in a page fault would stop the garbage collector.
+	store := func(int) error {
+		_, err := zeros.Read(page[:1])
+		return err
+	}
+	read := func(int) error {
+		_, err := unix.Pread(int(cached.Fd()), make([]byte, rewrittenMost), 4096)
+		return err
+	}
+	m.unpunished(t, func() {
+		together(t, duration+3*callLimit, until(duration, store), until(duration, read), until(duration, read),
+			until(duration, func(int) error { return cached.Truncate(rewrittenMost) }),
+			until(duration, func(int) error { return other.Truncate(4096) }))
+	})
+}

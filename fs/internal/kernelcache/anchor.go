@@ -43,6 +43,9 @@ func (m *mount) useAnchor() (root int, err error) {
 
 func (m *mount) releaseAnchor() {
 	a := &m.anchor
+	if m.conn.cloneDenied.Load() { // The anchor is the mount itself, which it must not keep busy.
+		defer a.closeUnused()
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch a.users--; {
@@ -89,10 +92,11 @@ func (m *mount) openAnchor() (mount, root int, err error) {
 	return mount, root, nil
 }
 
-// cloneMount makes a private copy of the mount at the mount point. Where a seccomp filter forbids that, it opens the mount itself.
+// cloneMount makes a private copy of the mount at the mount point. Where that is forbidden, as for an ordinary user, it opens the mount itself.
 func (k *Conn) cloneMount() (int, error) {
 	fd, err := unix.OpenTree(unix.AT_FDCWD, k.Dir, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_NO_AUTOMOUNT)
 	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
+		k.cloneDenied.Store(true)
 		fd, err = unix.Open(k.Dir, unix.O_PATH|unix.O_CLOEXEC, 0)
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -93,6 +94,8 @@ type mount struct {
 	// seesThreads says that proc shows the states of threads.
 	proc        *procfs.FS
 	seesThreads bool
+	// overridesModes says that this process may search any directory and read any file.
+	overridesModes bool
 	// life ends with the mount, and wait has the goroutines that Close waits for.
 	life context.Context
 	stop context.CancelFunc
@@ -113,6 +116,7 @@ type mount struct {
 // New makes the Cache of a mount. Init, Start and Close follow in that order.
 func New(o Options) *Cache {
 	m := &mount{Nodes: o.Nodes, client: o.Client, conn: o.Conn, log: o.Log, proc: o.Proc, seesThreads: o.Proc.ShowsThreads()}
+	m.overridesModes = procfs.HasCapability(unix.CAP_DAC_OVERRIDE) || procfs.HasCapability(unix.CAP_DAC_READ_SEARCH)
 	m.life, m.stop = context.WithCancel(context.Background())
 	m.internal.byThread, m.anchor.root = xsync.NewMap[uint32, *internalReplies](), -1
 	m.features.set(featureCallerSyscall, m.seesThreads && m.proc.ShowsCalls())

@@ -16,6 +16,8 @@ import (
 type Conn struct {
 	// Dir is the mount point, and Device the mount's "major:minor". Both are set before requests are served.
 	Dir, Device string
+	// cloneDenied says that this process may not make a private copy of the mount.
+	cloneDenied atomic.Bool
 	// dropping counts the invalidations of pages that are under way.
 	dropping atomic.Int64
 	// drops counts those invalidations by slotOf their node, and wraps around.

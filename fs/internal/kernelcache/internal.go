@@ -104,8 +104,8 @@ func (c *Cache) ServeInternal(r Request, in, out []byte) (size uintptr, code fus
 		reply, n := replyIn[fuse.OpenOut](out)
 		reply.OpenFlags = fuse.FOPEN_KEEP_CACHE | fuse.FOPEN_NOFLUSH | pick[uint32](h.Opcode == opOpen, fuse.FOPEN_DIRECT_IO, 0)
 		return n, fuse.OK, true
-	case opGetxattr: // An ACL. The kernel does not cache this error, and goes on to check capabilities.
-		return 0, fuse.EACCES, true
+	case opGetxattr:
+		return 0, m.internalACL(h.NodeId), true
 	case opRemovexattr:
 		if e.removexattr != nil {
 			r.YieldReader()
@@ -116,6 +116,15 @@ func (c *Cache) ServeInternal(r Request, in, out []byte) (size uintptr, code fus
 		return 0, fuse.OK, true
 	}
 	return 0, fuse.OK, false
+}
+
+// internalACL answers the kernel's request for an ACL, without asking a server and without the kernel caching the answer.
+func (m *mount) internalACL(node uint64) fuse.Status {
+	if m.overridesModes {
+		return fuse.EACCES // The kernel does not cache this error, and goes on to check capabilities.
+	}
+	m.invalidateAttrs(node) // The kernel then uses the reply for this call only, and goes by the mode.
+	return fuse.ENOATTR
 }
 
 // replyIn clears a reply of type T at the start of b, and returns it with its size.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/extent"
@@ -152,10 +153,17 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 	if l != nil {
 		l.share()
 	}
+	deadline, bounded := ctx.Deadline()
+	if !bounded { // The inode's lock must not stay held for an OST that is down.
+		deadline = time.Now().Add(readWait)
+	}
 	var replied atomic.Pointer[uint64]
 	var unlocked atomic.Pointer[sizeChange]
 	e := &internalReplies{getattr: func(r Request, h *fuse.InHeader, out *fuse.AttrOut) error {
-		lowered, err := s.loweredAttr(r, h, &out.Attr)
+		r.YieldReader()
+		limited, cancel := context.WithDeadline(r, deadline)
+		defer cancel()
+		lowered, err := s.loweredAttr(limited, h, &out.Attr)
 		if lowered {
 			if size := out.Size; l != nil && !(closed(l.granted) && l.err == nil) {
 				s.fallbacks[fallbackInodeLockBusy].Inc()
@@ -196,8 +204,7 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 }
 
 // loweredAttr gives the attributes that the kernel has of a file, with the file's size if that is smaller. It does not ask the MDT, which may be away.
-func (s *sizes) loweredAttr(ctx Request, h *fuse.InHeader, out *fuse.Attr) (lowered bool, err error) {
-	ctx.YieldReader()
+func (s *sizes) loweredAttr(ctx context.Context, h *fuse.InHeader, out *fuse.Attr) (lowered bool, err error) {
 	st, err := s.statFile(h.NodeId)
 	if err != nil {
 		return false, err

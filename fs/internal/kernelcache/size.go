@@ -207,28 +207,30 @@ func (s *sizes) syncLocked(request Request, a *attr.Attr) {
 func (s *sizes) endRead(request Request, h File, in *fuse.ReadIn, buf []byte, n int) (int, error) {
 	request.YieldReader()
 	ahead := in.Size > pageSize
-	began := time.Now()
-	stuckSince := began
+	var ctx context.Context = request
+	if ahead {
+		limited, cancel := context.WithTimeout(request, readAheadWait)
+		defer cancel()
+		ctx = limited
+	}
+	pages := extent.Extent{Start: in.Offset, End: in.Offset + uint64(len(buf))}
+	stuckSince := time.Now()
 	for first := true; n < len(buf); first = false {
-		ctx, cancel := context.WithDeadline(request, pick(ahead, began.Add(readAheadWait), stuckSince.Add(readWait)))
 		fits, err := s.endsBy(ctx, in.NodeId, in.Offset+uint64(n))
-		// The file may have grown since it was read, so it is read again before the kernel's size is taken for too large.
-		if err == nil && !fits && !first {
-			h.WaitWithPages(extent.Extent{Start: in.Offset, End: in.Offset + uint64(len(buf))}, func() {
-				err = s.lowerForRead(ctx, in.NodeId, &stuckSince)
-			})
+		switch {
+		case fits:
+			return n, nil
+		case err != nil:
+		case first: // The file may have grown since it was read, so it is read again before the kernel's size is taken for too large.
+		case time.Since(stuckSince) > readWait:
+			err = context.DeadlineExceeded
+		default:
+			h.WaitWithPages(pages, func() { err = s.lowerForRead(ctx, in.NodeId, &stuckSince) })
 		}
-		if !fits {
-			err = cmp.Or(err, ctx.Err())
-		}
-		cancel()
-		if err != nil {
+		if err = cmp.Or(err, ctx.Err()); err != nil {
 			s.fallbacks[fallbackReadRefused].Inc()
 			// Nobody sees the error of read-ahead, so it is one that is not logged.
 			return 0, status.Errorf(pick(ahead || request.Err() != nil, status.Interrupted, status.IO), "the kernel does not take the file's size: %v", err)
-		}
-		if fits {
-			break
 		}
 		n, err = h.Read(request, buf, in.Offset)
 		if err != nil {
@@ -259,5 +261,10 @@ func (s *sizes) endsBy(ctx context.Context, node, end uint64) (bool, error) {
 // awaitRaises returns when no size beyond end that was fetched before the call can reach the kernel any more.
 func (s *sizes) awaitRaises(ctx context.Context, node, end uint64) error {
 	s.outdate(node)
-	return pollUntil(ctx, func() bool { return !s.raisingBeyond(node, end) })
+	if !s.raisingBeyond(node, end) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, readWait)
+	defer cancel()
+	return poll(ctx, nil, func() bool { return !s.raisingBeyond(node, end) })
 }

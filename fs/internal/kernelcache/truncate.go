@@ -23,9 +23,9 @@ const pauseLease = 5 * time.Second
 
 // writePause is the inode's lock, held for another client's truncate.
 type writePause struct {
-	// held says that the lock has been granted, or cannot be had.
-	held atomic.Bool
-	// resumed is closed when the truncate has ended.
+	// held says that the lock has been granted, or cannot be had. wanted says that a truncate waits for that. guarded by truncateTable.mu
+	held, wanted bool
+	// resumed is closed when a pause that is held leaves the table.
 	resumed chan struct{}
 }
 
@@ -48,11 +48,27 @@ func (t *truncateTable) ownOf(node uint64) *ownTruncate {
 	return own
 }
 
-// resume ends a node's pause; with only not nil, it ends no other than that.
+// resume ends a node's pause; with only not nil, it ends no other than that. One that is not held yet stays, and ends when it gets the lock.
 func (t *truncateTable) resume(node uint64, only *writePause) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if p := t.pauses[node]; p != nil && (only == nil || p == only) {
+	p := t.pauses[node]
+	if p == nil || only != nil && p != only {
+		return
+	}
+	p.wanted = false
+	if p.held {
+		delete(t.pauses, node)
+		close(p.resumed)
+	}
+}
+
+// hold notes that a pause has the inode's lock.
+func (t *truncateTable) hold(node uint64, p *writePause) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p.held = true
+	if !p.wanted {
 		delete(t.pauses, node)
 		close(p.resumed)
 	}
@@ -60,7 +76,7 @@ func (t *truncateTable) resume(node uint64, only *writePause) {
 
 // PauseWrites asks for the inode's lock before another client's truncate, and reports whether the lock is held. It does not wait.
 func (t *Attrs) PauseWrites(g fid.FID) bool {
-	if shared, _ := t.client.SharedSize(g); !shared {
+	if shared, _ := t.client.SharedSize(g); !shared || t.life.Err() != nil {
 		return true
 	}
 	s, node := t.sizes, t.Node(g)
@@ -68,14 +84,12 @@ func (t *Attrs) PauseWrites(g fid.FID) bool {
 	defer s.truncates.mu.Unlock()
 	p := s.truncates.pauses[node]
 	if p == nil {
-		if s.life.Err() != nil {
-			return true
-		}
 		p = &writePause{resumed: make(chan struct{})}
 		s.truncates.pauses[node] = p
 		s.wait.Go(func() { s.holdPause(node, p) })
 	}
-	return p.held.Load()
+	p.wanted = true
+	return p.held
 }
 
 // ResumeWrites follows another client's truncate. It does not wait.
@@ -88,7 +102,6 @@ func (t *Attrs) ResumeWrites(g fid.FID) {
 func (s *sizes) holdPause(node uint64, p *writePause) {
 	l := s.lockInode(node)
 	defer l.release()
-	defer s.truncates.resume(node, p)
 	select {
 	case <-l.granted:
 	case <-s.life.Done():
@@ -96,11 +109,12 @@ func (s *sizes) holdPause(node uint64, p *writePause) {
 	}
 	change := s.begin(node, sizeChange{paused: true})
 	defer s.end(node, change)
-	p.held.Store(true)
+	s.truncates.hold(node, p)
 	select {
 	case <-p.resumed:
 	case <-time.After(pauseLease):
 		s.fallbacks[fallbackPauseExpired].Inc()
+		s.truncates.resume(node, p)
 	case <-s.life.Done():
 	}
 	if l.err != nil { // The file is closed.
@@ -119,7 +133,8 @@ func (t *Attrs) TruncateBlocksRecall(g fid.FID) bool {
 	return own != nil && own.blocksRecall.Load()
 }
 
-// SyncSizeForWriter comes before the reply to an OPEN. Until a mount is a writer it gets no notices of truncates, so its kernel's size may be too large.
+// SyncSizeForWriter lowers the kernel's size before the reply to an OPEN for paged writes, since only writers get notices of truncates.
+// With O_TRUNC the kernel sets the size itself.
 func (t *Attrs) SyncSizeForWriter(request Request, h File, in *fuse.OpenIn) {
 	if in.Flags&syscall.O_ACCMODE == syscall.O_RDONLY || in.Flags&syscall.O_TRUNC != 0 || !h.Paged() || !h.SharedSize() || !h.Reachable() {
 		return
@@ -167,20 +182,23 @@ func (l lowering) allowed() bool {
 	return l.overdue && !l.paused
 }
 
-// lowerIfAllowed is lower if that is allowed within lockWait. It also returns early if the kernel's size changes. l is nil if no lock is needed.
-// stuckSince is when the caller began to wait, and is moved forward while a truncate explains the wait.
+// lowerIfAllowed is lower if that is allowed within lockWait, or by the end of a truncate that is under way. It returns early if the kernel's size
+// changes. l is nil if no lock is needed. stuckSince is when the caller began to wait, and is moved forward while a truncate explains the wait.
 func (s *sizes) lowerIfAllowed(ctx context.Context, node uint64, l *inodeLock, stuckSince *time.Time) error {
 	began := time.Now()
 	before, _ := s.kernelSize(node) // lower meets the error too.
 	allowed := false
 	err := pollUntil(ctx, func() bool {
 		now := lowering{pagedWriter: l != nil, locked: l != nil && closed(l.granted), truncating: s.truncates.ownOf(node) != nil, paused: s.paused(node)}
-		if now.truncating || now.paused {
+		explained := now.truncating || now.paused
+		if explained {
 			*stuckSince = time.Now()
 		}
 		now.overdue = time.Since(*stuckSince) > unlockedCutWait
 		allowed = now.allowed()
-		if allowed || time.Since(began) > lockWait {
+		// A READ must not come back again and again during a truncate: each new wait restarts the drops that go around its page, and one that
+		// waits for a mapped page would never reach its time limit.
+		if allowed || !explained && time.Since(began) > lockWait {
 			return true
 		}
 		have, _ := s.kernelSize(node)

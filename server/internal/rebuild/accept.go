@@ -36,8 +36,8 @@ type agedCopy struct {
 	size     uint64
 }
 
-// supersedes reports whether an outdated copy has all that another has. An object's mtime only moves forward, so a later one proves a later
-// write. Equal ones prove nothing: after a writer whose clock was ahead, the mtime stands still.
+// supersedes reports whether an outdated copy has all that another has. A write only moves an object's mtime forward, so a later one proves a
+// later write. Equal ones prove nothing: after a writer whose clock was ahead, the mtime stands still.
 func (c agedCopy) supersedes(other agedCopy) bool {
 	switch byMtime := c.mtime.Compare(other.mtime); {
 	case byMtime != 0:
@@ -60,7 +60,8 @@ func newestCopy(copies []agedCopy) (agedCopy, error) {
 		return !slices.ContainsFunc(copies, func(other agedCopy) bool { return other != c && !c.supersedes(other) })
 	}
 	isPreferred := func(c agedCopy) bool { return c.preferred }
-	for _, wins := range []func(agedCopy) bool{isCurrent, isNewest, isPreferred} {
+	isBoth := func(c agedCopy) bool { return isNewest(c) && isPreferred(c) }
+	for _, wins := range []func(agedCopy) bool{isCurrent, isBoth, isNewest, isPreferred} {
 		if i := slices.IndexFunc(copies, wins); i >= 0 {
 			return copies[i], nil
 		}

@@ -40,16 +40,17 @@ func TestOnlyTheNewestOutdatedCopyStays(t *testing.T) {
 		copies []agedCopy
 		older  []layout.OSTIndex
 	}{
-		"the newer one wins":              {[]agedCopy{outdated(2), outdated(3), outdated(1)}, []layout.OSTIndex{0, 2}},
-		"a clock was ahead":               {[]agedCopy{dated(7, 9), dated(8, 9)}, []layout.OSTIndex{0}},
-		"snapshots without a date":        {[]agedCopy{dated(0, 2), dated(0, 3)}, []layout.OSTIndex{0}},
-		"a snapshot of a stale copy":      {[]agedCopy{dated(8, 2), dated(7, 3)}, []layout.OSTIndex{0}},
-		"of two of one age, one stays":    {[]agedCopy{outdated(2), outdated(2)}, []layout.OSTIndex{1}},
-		"a current copy needs no clock":   {[]agedCopy{outdated(5), current, outdated(6)}, []layout.OSTIndex{0, 2}},
-		"current copies all stay":         {[]agedCopy{current, outdated(5), current}, []layout.OSTIndex{1}},
-		"a copy without data never wins":  {[]agedCopy{empty, outdated(1), {missing: true}}, []layout.OSTIndex{0}},
-		"without data no copy is dropped": {[]agedCopy{empty, empty}, nil},
-		"a copy on a lost OST loses":      {[]agedCopy{{lost: true}, outdated(1)}, []layout.OSTIndex{0}},
+		"the newer one wins":                  {[]agedCopy{outdated(2), outdated(3), outdated(1)}, []layout.OSTIndex{0, 2}},
+		"of one age, the preferred one stays": {[]agedCopy{outdated(2), {outdated: true, preferred: true, baseline: 7, mtime: attr.Time{Sec: 2}}}, []layout.OSTIndex{0}},
+		"a clock was ahead":                   {[]agedCopy{dated(7, 9), dated(8, 9)}, []layout.OSTIndex{0}},
+		"snapshots without a date":            {[]agedCopy{dated(0, 2), dated(0, 3)}, []layout.OSTIndex{0}},
+		"a snapshot of a stale copy":          {[]agedCopy{dated(8, 2), dated(7, 3)}, []layout.OSTIndex{0}},
+		"of two of one age, one stays":        {[]agedCopy{outdated(2), outdated(2)}, []layout.OSTIndex{1}},
+		"a current copy needs no clock":       {[]agedCopy{outdated(5), current, outdated(6)}, []layout.OSTIndex{0, 2}},
+		"current copies all stay":             {[]agedCopy{current, outdated(5), current}, []layout.OSTIndex{1}},
+		"a copy without data never wins":      {[]agedCopy{empty, outdated(1), {missing: true}}, []layout.OSTIndex{0}},
+		"without data no copy is dropped":     {[]agedCopy{empty, empty}, nil},
+		"a copy on a lost OST loses":          {[]agedCopy{{lost: true}, outdated(1)}, []layout.OSTIndex{0}},
 	} {
 		for i := range c.copies {
 			c.copies[i].OST = layout.OSTIndex(i)

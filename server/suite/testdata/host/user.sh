@@ -56,3 +56,22 @@ says 1 "not connected" $user touch "$M/stray"
 $user fusermount3 -u -z "$M"
 not mounted "$M"
 test -z "$(ls -A "$M")"
+
+echo "an ordinary user follows a file that grows on another mount, in a file system that root owns"
+./strake --config=none --role=mds,oss --osts=1 --data shared --listen 127.0.0.1:9880 --http none --insecure 2>server.log &
+server=$!
+soon grep -q "strake is up" server.log
+install -d -m 700 -o 65534 home/other
+for dir in "$M" "$W/home/other"; do
+	$user ./strake --config=none --role=client --mgs 127.0.0.1:9880 --http none --insecure --mount "$dir" 2>>clients.log &
+	soon mounted "$dir"
+done
+echo one >"$M/log"
+exec 3<"$M/log" 4>>"$W/home/other/log"
+says 0 one cat <&3
+echo two >&4
+says 0 two cat <&3
+exec 3<&- 4>&-
+umount "$M" "$W/home/other"
+kill $server
+wait
