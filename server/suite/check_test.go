@@ -54,6 +54,9 @@ func TestRepairAfterAnOSTWentBack(t *testing.T) {
 				t.Error("after the repair a file reads as if it had lost nothing")
 			}
 			must(t, os.WriteFile(c.mnt+"/new", make([]byte, 128<<10), 0o644))
+			if how == "stopped" { // The repair has put the removed file's object into lost+found before the OST was found outdated.
+				c.mustLctl(t, []string{"all"}, "set_param", "obdfilter.strake-OST0000.outdated=accept")
+			}
 			c.sameUsage(t)
 		})
 	}
