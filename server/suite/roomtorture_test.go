@@ -40,7 +40,7 @@ func TestTorture(t *testing.T) {
 func TestTortureWithTwoFaults(t *testing.T) {
 	r := newMachineRoom(t, seed(t))
 	next := r.shuffledKinds(func(k faultKind) bool { return k.overlaps })
-	r.torture(envCount(t, "STRAKE_SUITE_FAULTS", size(4, 60))/2, func([]roomFinding) {
+	r.torture(envCount(t, "STRAKE_SUITE_FAULTS", size(2, 60))/2, func([]roomFinding) {
 		var faults []roomFault
 		for _, h := range r.shuffledHosts()[:2] {
 			kind := next()

@@ -59,6 +59,9 @@ func rewritesBesideTruncates(t *testing.T, m *mounts, a, b string) {
 // TestReadsAndStoresBesideTruncates: a truncate holds back a mapped page that a recall waits for, while a short READ waits for that truncate.
 // The stores may be refused (docs/design.md, "Stores during a truncate"), but every call ends.
 func TestReadsAndStoresBesideTruncates(t *testing.T) {
+	if !soak() {
+		t.Skip("the three calls take many seconds to meet: make soak")
+	}
 	m := newMounts(t, 2)
 	defer m.quitAfterFailure(t)
 	dirs := m.folders(t)
@@ -69,7 +72,7 @@ func TestReadsAndStoresBesideTruncates(t *testing.T) {
 	page, err := unix.Mmap(int(cached.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	must(t, err)
 	defer func() { must(t, unix.Munmap(page)) }()
-	duration := size(3*time.Second, time.Minute)
+	const duration = time.Minute
 	// The kernel makes the store, since a goroutine that waits in a page fault would stop the garbage collector.
 	store := func(int) error {
 		_, err := zeros.Read(page[:1])
