@@ -33,6 +33,12 @@ func TestTrashRestoresOneRemoval(t *testing.T) {
 			commit(t, tree)
 			must(t, os.RemoveAll(tree))
 		}},
+		{name: "a journal whose program lists its directory", script: "rm tree/a tree/b", then: func(t *testing.T, tree string) {
+			must(t, os.WriteFile(tree+"/sub/db-journal", nil, 0o644))
+			_, err := os.ReadDir(tree + "/sub")
+			must(t, err)
+			must(t, os.Remove(tree+"/sub/db-journal"))
+		}},
 		{name: "threads", then: func(t *testing.T, tree string) {
 			var g errgroup.Group
 			for _, name := range []string{"/a", "/b", "/sub/c"} {

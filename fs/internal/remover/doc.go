@@ -4,8 +4,8 @@
 // count as that process. A program that goes on to another task begins a new removal: see history.step.
 //
 // Temporary: said of a file that a process has created, and removes without having listed its directory in between.
-// That is how journals and lock files end. A recursive removal lists first. For one that another process has
-// left behind, the name decides.
+// That is how journals and lock files end. A recursive removal lists first. Where the process has listed it, or another
+// process has left the file behind, the name decides.
 //
 // Invariant: a Tracker that has forgotten a create takes the file for an ordinary one, which a restore brings back.
 //

@@ -112,7 +112,8 @@ func (t *Tracker) advance(process task, dir uint64, name string) (serial uint64,
 	hash := maphash.String(t.seed, name)
 	created, _ := t.creates.find(dir, func(e event) bool { return e.name == hash })
 	listed, horizon := t.listings.find(dir, func(e event) bool { return hasThread(process.id, e.thread) })
-	own := listed.at.Before(created.at) && horizon.Before(created.at) && hasThread(process.id, created.thread)
+	unlisted := listed.at.Before(created.at) && horizon.Before(created.at)
+	own := !created.at.IsZero() && (unlisted || isJournalName(name)) && hasThread(process.id, created.thread)
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
