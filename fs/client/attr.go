@@ -307,7 +307,7 @@ func (c *Client) checkSize(ctx context.Context, who *mdc.Caller, in *inode, size
 	return nil
 }
 
-// truncateAnnounced is truncateData for a SETATTR, to which the MDT has replied with e.
+// truncateAnnounced is truncateData for a setattr or open, to which the MDT has replied with e.
 func (c *Client) truncateAnnounced(ctx context.Context, in *inode, e *mdc.Entry, size uint64) error {
 	done := c.announceTruncate(ctx, in, e)
 	defer done()

@@ -65,6 +65,18 @@ func (c *Client) Mappable(f fid.FID) bool {
 	return in.mappable && in.handles > 0
 }
 
+// IsOpen reports whether this mount has a handle of a file.
+func (c *Client) IsOpen(f fid.FID) bool {
+	in := c.find(f.Ino())
+	if in == nil {
+		return false
+	}
+	defer c.put(in)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.handles > 0
+}
+
 // Refills detects that a READ may have undone a write.
 type Refills struct{ kernelcache.Refills }
 

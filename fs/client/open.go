@@ -158,9 +158,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		err = in.allowMappings(ctx, e, e.Created || o.adopted)
 	}
 	if err == nil && trunc {
-		done := c.announceTruncate(ctx, in, e)
-		err = c.truncateData(ctx, in, 0)
-		done()
+		err = c.truncateAnnounced(ctx, in, e, 0)
 		c.changes.mark(in.fid.Ino())
 	}
 	if err != nil {

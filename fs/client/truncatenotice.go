@@ -120,6 +120,17 @@ func (c *Client) ServeTruncateNotice(call *rpc.Call) error {
 	return nil
 }
 
+// QueueTruncate notes that the caller holds the kernel's lock of the inode for an open with O_TRUNC, until it calls dequeue.
+// The caller gives the kernel the file's size before it releases that lock.
+func (c *Client) QueueTruncate(f fid.FID) (dequeue func()) {
+	in := c.get(f)
+	in.queuedTruncate.Store(true)
+	return func() {
+		in.queuedTruncate.Store(false)
+		c.put(in)
+	}
+}
+
 func (c *Client) hasQueuedTruncate(f fid.FID) bool {
 	in := c.find(f.Ino())
 	if in == nil {

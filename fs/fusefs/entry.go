@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -268,7 +269,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 	killsOnTruncate(&who, in.Flags, in.Mode)
 	var a attr.Attr
 	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
-	file, h, err := f.c.Open(ctx, &who, f.node(in.NodeId), in.Flags, &a)
+	file, h, err := f.openFile(ctx, &who, in, &a)
 	f.ahead.done(in.Pid)
 	if err != nil {
 		if k := status.Of(err); k == status.NotExist || k == status.Stale {
@@ -285,6 +286,20 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 		f.cache.Attrs.SyncSizeForWriter(ctx, cachedFile{h}, in)
 	}
 	return fuse.OK
+}
+
+func (f *FS) openFile(ctx *requestContext, who *mdc.Caller, in *fuse.OpenIn, a *attr.Attr) (file *writeback.File, h *client.Handle, err error) {
+	g := f.node(in.NodeId)
+	if in.Flags&syscall.O_TRUNC == 0 || !f.c.IsOpen(g) {
+		return f.c.Open(ctx, who, g, in.Flags, a)
+	}
+	err = f.cache.Attrs.TruncateAtOpen(ctx, in.NodeId, func() (err error) {
+		dequeue := f.c.QueueTruncate(g)
+		defer dequeue()
+		file, h, err = f.c.Open(ctx, who, g, in.Flags, a)
+		return err
+	})
+	return file, h, err
 }
 
 // Release ends an open file.

@@ -39,6 +39,7 @@ func runKernelCases(t *testing.T, m *mounts) {
 		{"unlink", unlinksCross}, {"extend", recordsUnderFlock}, {"truncate", readsBesideTruncates}, {"tail", tailOfAGrowingFile},
 		{"append", splitAppendsStayWhole}, {"msync", storesSurviveMsync}, {"mmap", everyHandleMaps}, {"direct", directWritesOnAPagedHandle},
 		{"growth", growthReachesMappings}, {"follow", tailOfALocalWriter}, {"rewrite", rewritesBesideTruncates},
+		{"empty", appendsBesideTruncatingOpens},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			roots := m.folders(t)

@@ -88,3 +88,21 @@ func TestReadsAndStoresBesideTruncates(t *testing.T) {
 			until(duration, func(int) error { return other.Truncate(4096) }))
 	})
 }
+
+// appendsBesideTruncatingOpens is ": >f" beside ">>f" and a reader, on one mount.
+func appendsBesideTruncatingOpens(t *testing.T, _ *mounts, a, _ string) {
+	appender := openFile(t, filepath.Join(a, "f"), unix.O_WRONLY|unix.O_APPEND|unix.O_CREAT)
+	reader := openFile(t, appender.Name(), unix.O_RDONLY)
+	rng := rand.New(rand.NewPCG(seed(t), 0))
+	record := bytes.Repeat([]byte("x"), 300)
+	together(t, raceRun+3*callLimit,
+		until(raceRun, func(int) error { return readsNoZero(reader, rng) }),
+		until(raceRun, func(int) error {
+			_, err := appender.Write(record)
+			return err
+		}),
+		until(raceRun, func(int) error {
+			time.Sleep(time.Millisecond) // Without a pause the file would always be empty.
+			return openClose(appender.Name(), unix.O_WRONLY|unix.O_TRUNC)
+		}))
+}

@@ -10,6 +10,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // This file keeps the rule for truncates: no write(2) runs through the page cache while the kernel's size is larger than the file's.
@@ -117,10 +119,34 @@ func (s *sizes) holdPause(node uint64, p *writePause) {
 		s.truncates.resume(node, p)
 	case <-s.life.Done():
 	}
-	if l.err != nil { // The file is closed.
-		return
+	if l.err == nil { // Otherwise the file is closed.
+		s.syncPaused(s.life, node, l)
 	}
-	ctx, cancel := context.WithTimeout(s.life, pauseLease)
+}
+
+// TruncateAtOpen serves an OPEN with O_TRUNC of a file that is open already, by calling open. The kernel holds no lock for that request. An append in
+// flight would afterwards set the kernel's size from its old offset, and a reader would get zeros up to there.
+func (t *Attrs) TruncateAtOpen(request Request, node uint64, open func() error) error {
+	request.YieldReader()
+	s := t.sizes
+	l := s.lockInode(node)
+	defer l.release()
+	if err := handover.Await(request, l.granted); err != nil {
+		return status.Interrupted
+	}
+	if l.err != nil { // The kernel does not have the file any more.
+		return open()
+	}
+	change := s.begin(node, sizeChange{paused: true})
+	defer s.end(node, change)
+	err := open()
+	s.syncPaused(request, node, l)
+	return err
+}
+
+// syncPaused gives the kernel the size after a truncate. Precondition: l is granted.
+func (s *sizes) syncPaused(ctx context.Context, node uint64, l *inodeLock) {
+	ctx, cancel := context.WithTimeout(ctx, pauseLease)
 	defer cancel()
 	if s.awaitRaises(ctx, node, 0) != nil || s.syncSize(ctx, &resizing{node: node, lock: l, refetch: true}) != nil {
 		s.fallbacks[fallbackSizeDeferred].Inc()
