@@ -53,7 +53,8 @@ func announceTruncate(o *op) error {
 		return err
 	}
 	opens := o.h.opens
-	if !opens.isWriter(f, o.xs) {
+	// The close of a killed process may overtake the last notice of its truncate.
+	if !opens.isWriter(f, o.xs) && !(m.Done && opens.hasTruncateTurn(f, o.xs, m.Id)) {
 		return status.Errorf(status.Perm, "mdt: the client announces a truncate of %v, but is not one of its writers", f)
 	}
 	others, hasTurn := opens.takeTruncateTurn(f, o.xs, m.Id)
@@ -80,6 +81,11 @@ func (t *openTable) takeTruncateTurn(f fid.FID, x *export, id uint64) (others []
 		}
 	})
 	return others, ok
+}
+
+func (t *openTable) hasTruncateTurn(f fid.FID, x *export, id uint64) (has bool) {
+	t.peek(f, func(v *openFile) { has = v.truncate.isOf(x, id) })
+	return has
 }
 
 func (t *openTable) endTruncateTurn(f fid.FID, x *export, id uint64) {

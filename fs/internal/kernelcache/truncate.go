@@ -216,7 +216,7 @@ func (s *sizes) lowerIfAllowed(ctx context.Context, node uint64, l *inodeLock, s
 	allowed := false
 	err := pollUntil(ctx, func() bool {
 		now := lowering{pagedWriter: l != nil, locked: l != nil && closed(l.granted), truncating: s.truncates.ownOf(node) != nil, paused: s.paused(node)}
-		explained := now.truncating || now.paused
+		explained := now.truncating || now.paused && !s.cutting(node) // A pause that has lowered the size may wait for the caller's page.
 		if explained {
 			*stuckSince = time.Now()
 		}
