@@ -209,6 +209,10 @@ const (
 // later queues a write again after a pause. It keeps no place among the senders meanwhile: the OST may be waiting for other writes of this
 // client.
 func (c *OSC) later(w *write) {
+	if w.pause == 0 {
+		w.firstRefused = time.Now()
+	}
+	c.monitor.noteNoShare(w.firstRefused)
 	w.pause = min(max(2*w.pause, againMin), againMax)
 	c.wg.Go(func() { // A sender calls this, so the group is not empty.
 		select {

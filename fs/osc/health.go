@@ -29,6 +29,8 @@ const (
 	downAfterSilence    = 5 * time.Second
 	// downAfterStall is for an OST that replies to pings while its disk hangs.
 	downAfterStall = 8 * time.Second
+	// downAfterNoShare is for an OST that keeps asking for a write again, because it does not reach the quota master.
+	downAfterNoShare = 8 * time.Second
 	// verdictLasts is how long a slow or hanging disk is avoided, since nothing but another request can tell whether it still is.
 	verdictLasts = 10 * time.Second
 )
@@ -42,6 +44,8 @@ type signs struct {
 	pinging bool
 	// diskBusy says that a request for the OST's disk is unanswered, diskDone that one has ended since the last step.
 	diskBusy, diskDone bool
+	// noShare says that the OST has refused a change once more that has waited for quota for downAfterNoShare.
+	noShare bool
 	// longestRead is the age of the oldest unanswered read.
 	longestRead time.Duration
 }
@@ -50,6 +54,7 @@ type signs struct {
 type probe struct {
 	disconnected, silent, stalled time.Duration // for how long
 	slowLeft, hungLeft            time.Duration // of verdictLasts
+	noShareLeft                   time.Duration
 }
 
 func (p *probe) step(s signs) Health {
@@ -70,8 +75,12 @@ func (p *probe) step(s signs) Health {
 	} else if s.diskDone {
 		p.hungLeft = 0
 	}
+	p.noShareLeft = max(p.noShareLeft-probeEvery, 0)
+	if s.noShare {
+		p.noShareLeft = awayAfter // The refusals come far more often than that.
+	}
 	switch {
-	case s.away, p.disconnected >= downAfterDisconnect, p.silent >= downAfterSilence, p.hungLeft > 0:
+	case s.away, p.disconnected >= downAfterDisconnect, p.silent >= downAfterSilence, p.hungLeft > 0, p.noShareLeft > 0:
 		return Down
 	case !s.connected, p.silent >= awayAfter:
 		return Away

@@ -25,6 +25,7 @@ type monitor struct {
 	health  atomic.Uint32
 	pinging atomic.Bool
 	away    atomic.Bool // see SetAway
+	noShare atomic.Bool // see signs
 
 	mu              sync.Mutex
 	waits, free     []*Wait // guarded by mu
@@ -50,6 +51,13 @@ func (c *OSC) Health() Health {
 
 // SetAway passes on the MGS's verdict that the OST's disk is sick. The OST is Down meanwhile, and still gets the requests that need it.
 func (c *OSC) SetAway(away bool) { c.monitor.away.Store(away) }
+
+// noteNoShare follows each refusal of a change that has been waiting for quota since a time.
+func (m *monitor) noteNoShare(since time.Time) {
+	if time.Since(since) >= downAfterNoShare {
+		m.noShare.Store(true)
+	}
+}
 
 // watch is the monitor's goroutine.
 func (c *OSC) watch() {
@@ -86,6 +94,7 @@ func (c *OSC) watch() {
 func (m *monitor) observe() (s signs, waiting bool) {
 	s.connected, s.pinging = m.connected(), m.pinging.Load()
 	s.away = m.away.Load()
+	s.noShare = m.noShare.Swap(false)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.diskDone, m.diskDone = m.diskDone, false

@@ -141,7 +141,9 @@ func (o *Object) Fallocate(mode uint32, e extent.Extent, mtime attr.Time, lock l
 		Uid: w.UID, Gid: w.GID, Project: w.Project,
 	}
 	r, err := o.change(lock, &m.Lock, wire.OpFallocate, &m)
+	firstRefused := time.Now()
 	for pause := againMin; status.Of(err) == status.Again; pause = min(2*pause, againMax) {
+		o.osc.monitor.noteNoShare(firstRefused)
 		select { // The OST asks for more of a limit meanwhile.
 		case <-time.After(pause):
 		case <-o.osc.life.done:

@@ -33,6 +33,8 @@ type write struct {
 	exempt bool
 	rest   bool // more of it has been refused
 	pause  time.Duration
+	// firstRefused is when the OST first asked for it again, if pause is not 0.
+	firstRefused time.Time
 	// ticket is the call that waits for it, nil for gathered data. Guarded by the object's mutex.
 	ticket *ticket
 	// lock is the lock under which it was gathered or is written through, 0 for none: the OST takes one of its own.

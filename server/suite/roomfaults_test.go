@@ -104,7 +104,10 @@ func (r *machineRoom) cutHost(h *roomHost) roomFault {
 
 // partition drops what h sends on its connections to the other hosts, or what they send on theirs to h. Clients reach all of them.
 func (r *machineRoom) partition(h *roomHost) roomFault {
-	inbound := r.rnd.IntN(2) == 0
+	return r.partitionOneWay(h, r.rnd.IntN(2) == 0)
+}
+
+func (r *machineRoom) partitionOneWay(h *roomHost, inbound bool) roomFault {
 	r.t.Logf("inbound: %v", inbound)
 	rules := func(verb string) {
 		for _, other := range r.others(h.replicaHost) {
