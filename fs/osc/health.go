@@ -31,7 +31,7 @@ const (
 	downAfterStall = 8 * time.Second
 	// downAfterNoShare is for an OST that keeps asking for a write again, because it does not reach the quota master.
 	downAfterNoShare = 8 * time.Second
-	// verdictLasts is how long a slow or hanging disk is avoided, since nothing but another request can tell whether it still is.
+	// verdictLasts is how long such an OST, or a slow or hanging disk, is avoided, since only another request can tell whether that has ended.
 	verdictLasts = 10 * time.Second
 )
 
@@ -52,9 +52,8 @@ type signs struct {
 
 // probe turns signs into Health. It is a step function.
 type probe struct {
-	disconnected, silent, stalled time.Duration // for how long
-	slowLeft, hungLeft            time.Duration // of verdictLasts
-	noShareLeft                   time.Duration
+	disconnected, silent, stalled   time.Duration // for how long
+	slowLeft, hungLeft, noShareLeft time.Duration // of verdictLasts
 }
 
 func (p *probe) step(s signs) Health {
@@ -77,7 +76,7 @@ func (p *probe) step(s signs) Health {
 	}
 	p.noShareLeft = max(p.noShareLeft-probeEvery, 0)
 	if s.noShare {
-		p.noShareLeft = awayAfter // The refusals come far more often than that.
+		p.noShareLeft = verdictLasts
 	}
 	switch {
 	case s.away, p.disconnected >= downAfterDisconnect, p.silent >= downAfterSilence, p.hungLeft > 0, p.noShareLeft > 0:
