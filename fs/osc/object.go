@@ -113,6 +113,13 @@ func (o *Object) DirtyEnd() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	end, _ := o.dirtyLocked()
+	for _, bl := range o.blocks { // This client's reads see its lockless writes at once.
+		for _, w := range bl.writes {
+			if !w.dropped && w.locklessBytes > 0 {
+				end = max(end, w.end)
+			}
+		}
+	}
 	return end
 }
 
