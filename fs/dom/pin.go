@@ -32,10 +32,22 @@ func (o *Object) TryLock(mode ldlm.Mode, p *Pin) bool {
 // Lock pins a lock and waits until others have given theirs back. Locks of the modes in leaving serve on their way back too: that is for a call
 // that a Revoke may wait for, because the kernel keeps pages locked for it. Errors are those of lockcache.Cache.Acquire.
 func (o *Object) Lock(ctx context.Context, mode, leaving ldlm.Mode, p *Pin) error {
+	return o.acquire(ctx, lockcache.Request{Mode: mode, LeavingModes: leaving}, p)
+}
+
+// LockForHeldRead is Lock for a READ that has called osc.Kernel.Hold, so that a Revoke goes around its pages while it waits.
+func (o *Object) LockForHeldRead(ctx context.Context, mode, leaving ldlm.Mode, p *Pin) error {
+	return o.acquire(ctx, lockcache.Request{Mode: mode, LeavingModes: leaving, LeavingBriefly: true}, p)
+}
+
+// acquire pins the lock that r asks for, once r is completed with the object's resource.
+func (o *Object) acquire(ctx context.Context, r lockcache.Request, p *Pin) error {
+	r.Res = ldlm.InodeRes(o.fid)
+	r.Bits = ldlm.DOM
+	r.Leaving = r.LeavingModes != 0
 	for {
 		losses := o.losses.Load()
-		g, err := o.set.locks.Acquire(ctx, &lockcache.Request{Res: ldlm.InodeRes(o.fid), Mode: mode, Bits: ldlm.DOM,
-			Leaving: leaving != 0, LeavingModes: leaving})
+		g, err := o.set.locks.Acquire(ctx, &r)
 		if err != nil {
 			return o.fail(err)
 		}

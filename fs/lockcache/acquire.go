@@ -30,6 +30,8 @@ type Request struct {
 	// Leaving also takes a lock on its way back, until its Revoke is over: for calls that a Revoke may wait for, such as a READ
 	// of pages that the kernel is to drop. The Revoke runs again after such a call, so what it put anywhere goes too.
 	Leaving bool
+	// LeavingBriefly limits Leaving to the lock's first Revokes. It is for a call that a Revoke does not wait for while the call waits for a lock.
+	LeavingBriefly bool
 	// LeavingModes are the modes of a lock on its way back that also serve such a call; 0 means as Match.
 	LeavingModes ldlm.Mode
 	// LeavingStart: such a lock serves when it has the first byte of Extent. The caller asks again for what lies behind it.
@@ -138,7 +140,7 @@ func (c *Cache) Acquire(ctx context.Context, r *Request) (Grant, error) {
 				w.Modes = r.LeavingModes
 			}
 			w.Extent = r.sheltered(w.Extent)
-			if g, _ := c.shelter(ctx, &w); g.Handle != 0 {
+			if g, _ := c.shelter(ctx, &w, r.LeavingBriefly); g.Handle != 0 {
 				return g, nil
 			}
 		}
@@ -339,7 +341,7 @@ func (c *Cache) await(ctx context.Context, w *waiter) (Grant, error) {
 		if w.leaving {
 			want := ldlm.Wanted{Res: w.ask.Res, Modes: w.shelters, Bits: w.ask.Bits, Extent: w.sheltered, GID: w.ask.GID}
 			var g Grant
-			if g, changed = c.shelter(ctx, &want); g.Handle != 0 {
+			if g, changed = c.shelter(ctx, &want, w.briefly); g.Handle != 0 {
 				return g, nil
 			}
 		}

@@ -19,7 +19,8 @@ const leavingShard = ldlm.Handle(0xfe) << 56
 
 const (
 	// promptRounds is how many Revokes serve such calls at once. A task that reads in a tight loop would keep the lock here
-	// for ever; so later calls are first let wait for lateServe: if the Revoke ends, it did not wait for them.
+	// for ever; so later Revokes serve no call with LeavingBriefly. Other calls are first let wait for lateServe: if the Revoke
+	// ends, it did not wait for them.
 	promptRounds = 2
 	lateServe    = 5 * time.Millisecond
 )
@@ -131,12 +132,15 @@ type sheltering struct {
 	next   <-chan struct{} // closed when another lock leaves
 }
 
-// try begins a use of a leaving lock that covers what is wanted. late: the call has waited for its Revoke.
-func (k *leaving) try(w *ldlm.Wanted, late bool) sheltering {
+// try begins a use of a leaving lock that covers what is wanted. briefly is Request.LeavingBriefly. late: the call has waited for its Revoke.
+func (k *leaving) try(w *ldlm.Wanted, briefly, late bool) sheltering {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for l := k.of[w.Res]; l != nil; l = l.next {
 		if w.Modes&l.desc.Mode == 0 || l.bits&w.Bits != w.Bits || !l.desc.Extent.Contains(w.Extent) || l.desc.GID != w.GID {
+			continue
+		}
+		if l.rounds > promptRounds && briefly {
 			continue
 		}
 		if l.rounds > promptRounds && !late {
@@ -168,10 +172,10 @@ func (k *leaving) end(h ldlm.Handle) {
 
 // shelter looks for a lock on its way back that serves: a grant under it, or the channel that tells of the next one to
 // look at. With neither, ctx has ended.
-func (c *Cache) shelter(ctx context.Context, w *ldlm.Wanted) (Grant, <-chan struct{}) {
+func (c *Cache) shelter(ctx context.Context, w *ldlm.Wanted, briefly bool) (Grant, <-chan struct{}) {
 	late := false
 	for ctx.Err() == nil {
-		s := c.leaving.try(w, late)
+		s := c.leaving.try(w, briefly, late)
 		switch {
 		case s.handle != 0:
 			c.figs.sheltered.Inc()

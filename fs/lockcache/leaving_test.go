@@ -141,7 +141,16 @@ func TestReadThatWaitsIsServedUnderTheLeavingLock(t *testing.T) {
 }
 
 // TestBusyReaderLetsGo has a task read in a tight loop, while no Revoke waits for it: the lock goes back all the same.
-func TestBusyReaderLetsGo(t *testing.T) {
+func TestBusyReaderLetsGo(t *testing.T) { busyReaderLetsGo(t, readPages(), time.Millisecond) }
+
+// TestBusyReaderOfHeldPagesLetsGoOfASlowRevoke: a Revoke that waits for a mapped page takes longer than any call waits for it.
+func TestBusyReaderOfHeldPagesLetsGoOfASlowRevoke(t *testing.T) {
+	read := readPages()
+	read.LeavingBriefly = true
+	busyReaderLetsGo(t, read, time.Second)
+}
+
+func busyReaderLetsGo(t *testing.T, read *lockcache.Request, revokeTime time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		k := &kernel{rounds: make(chan struct{}, 1000), reads: make(chan struct{}, 1000)}
 		f := newFixture(t, func(o *lockcache.Options) { o.Owner = k })
@@ -153,11 +162,11 @@ func TestBusyReaderLetsGo(t *testing.T) {
 			t.Fatal(err)
 		}
 		stop := make(chan struct{})
-		go func() { // each Revoke takes a millisecond
+		go func() {
 			for {
 				select {
 				case <-k.rounds:
-					time.Sleep(time.Millisecond)
+					time.Sleep(revokeTime)
 					k.reads <- struct{}{}
 				case <-stop:
 					return
@@ -166,8 +175,8 @@ func TestBusyReaderLetsGo(t *testing.T) {
 		}()
 		rounds := 0
 		for {
-			r := f.acquire(*readPages())
-			time.Sleep(100 * time.Microsecond)
+			r := f.acquire(*read)
+			time.Sleep(revokeTime / 10)
 			f.Unpin(r.Handle)
 			if rounds++; !r.Leaving {
 				break
@@ -176,7 +185,7 @@ func TestBusyReaderLetsGo(t *testing.T) {
 				t.Fatal("the lock never goes back")
 			}
 		}
-		close(stop)
 		f.imp.await(t, "cancel [101]", 1)
+		close(stop)
 	})
 }

@@ -40,6 +40,7 @@ type waiter struct {
 	lvb       []byte
 	contended bool
 	leaving   bool          // Request.Leaving
+	briefly   bool          // Request.LeavingBriefly
 	shelters  ldlm.Mode     // modes of locks on their way back that serve
 	sheltered extent.Extent // what they must cover
 	flock     bool          // of Flock: nothing of it is in the mirror
@@ -66,6 +67,7 @@ func (c *Cache) newWaiter(r *Request) *waiter {
 		w.ask.Extent = extent.Extent{End: extent.EOF}
 	}
 	w.into, w.leaving, w.sheltered = r.IntentReply[:0], r.Leaving, r.sheltered(w.ask.Extent)
+	w.briefly = r.LeavingBriefly
 	if w.shelters = r.LeavingModes; w.shelters == 0 {
 		w.shelters = Serving(r.Mode)
 	}

@@ -51,6 +51,9 @@ func (o *domObject) lock(ctx context.Context, a osc.Ask, sp *span) error {
 	} else if a.Paged {
 		leaving = ldlm.PW | a.Mode
 	}
+	if a.Held && !a.Mapped {
+		return o.LockForHeldRead(ctx, a.Mode, leaving, &sp.pin.dom)
+	}
 	return o.Lock(ctx, a.Mode, leaving, &sp.pin.dom)
 }
 

@@ -157,6 +157,7 @@ func (p *pins) lockSpans(ctx context.Context, a osc.Ask, held extent.Extent) err
 		f := p.v.f
 		f.set.kernel.Hold(f.fid, held)
 		defer f.set.kernel.Free(f.fid, held)
+		a.Held = true
 	}
 	if len(stripes)-n >= fetchFrom {
 		p.unlock()
@@ -188,6 +189,7 @@ func (f *File) pinOne(ctx context.Context, o *osc.Object, a osc.Ask, p *osc.Pin,
 	if !held.Empty() {
 		f.set.kernel.Hold(f.fid, held)
 		defer f.set.kernel.Free(f.fid, held)
+		a.Held = true
 	}
 	return o.Lock(ctx, a, p)
 }

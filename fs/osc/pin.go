@@ -27,6 +27,8 @@ type Ask struct {
 	Extent extent.Extent
 	// Paged: a READ of the kernel, whose pages a Revoke waits for, is served under a lock on its way back too.
 	Paged bool
+	// Held: such a READ has called Kernel.Hold, so that a Revoke goes around its pages while it waits.
+	Held bool
 	// Mapped: a WRITE of mapped pages. It is served under a read lock on its way back too; see Object.Lock.
 	Mapped bool
 	// LayoutGen is the generation of the caller's layout. A write lock is refused with status.Stale if the OST knows it to be outdated.
@@ -77,6 +79,7 @@ func (o *Object) lockSlow(ctx context.Context, a Ask, p *Pin) error {
 	c := o.osc
 	v := o.newCover()
 	r := lockcache.Request{Res: ldlm.ObjectRes(o.id), Mode: a.Mode, Extent: a.Extent, Data: v, Leaving: a.Paged || a.Mapped, LayoutGen: a.LayoutGen}
+	r.LeavingBriefly = a.Held && !a.Mapped
 	if a.Mapped {
 		r.LeavingModes, r.LeavingStart = ldlm.EX|ldlm.PW|ldlm.PR, true
 	}
