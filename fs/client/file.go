@@ -34,9 +34,9 @@ type Handle struct {
 	forced bool
 	// thread has opened it.
 	thread uint32
-	// caches says that it uses the kernel's pages: see UsePages.
-	caches bool
-	atime  Atime
+	// caches says that it uses the kernel's pages, and readsPages that it can read them: see UsePages.
+	caches, readsPages bool
+	atime              Atime
 	// squashed says that limits of space count for root too, and that its writes clear set-uid.
 	squashed bool
 	// life is the client's when the file was opened.
@@ -364,6 +364,9 @@ func (h *Handle) Release() {
 	}
 	if h.joined {
 		h.joins(-1)
+	}
+	if h.readsPages {
+		h.in.pagedReaders.Add(-1)
 	}
 	if h.in.flocked() {
 		h.unlockAll()

@@ -50,6 +50,8 @@ type inode struct {
 	mappable bool
 	// paged says that the file was opened to be written through the kernel's pages. guarded by mu
 	paged bool
+	// pagedReaders counts the handles whose reads go through the kernel's pages.
+	pagedReaders atomic.Int32
 	// losses is how often the file had lost data when its size became known. guarded by mu
 	losses  uint32
 	handles int

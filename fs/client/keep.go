@@ -22,6 +22,10 @@ import (
 func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 	in := h.in
 	h.caches = true
+	if flags&syscall.O_ACCMODE != syscall.O_WRONLY {
+		h.readsPages = true
+		in.pagedReaders.Add(1)
+	}
 	if h.write {
 		in.mu.Lock()
 		in.paged = true
@@ -42,6 +46,19 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 	}
 	in.followed.Store(true)
 	return true
+}
+
+// ReadsPages reports whether a file is open for reads through the kernel's pages, and if so, whether no other client can change its size.
+func (c *Client) ReadsPages(f fid.FID) (reads, alone bool) {
+	in := c.find(f.Ino())
+	if in == nil {
+		return false, false
+	}
+	defer c.put(in)
+	if in.pagedReaders.Load() == 0 {
+		return false, false
+	}
+	return true, in.knows()
 }
 
 // SparePages is UsePages for a handle whose calls go past the pages. Those that other handles use stay.

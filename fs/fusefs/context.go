@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
@@ -13,7 +14,7 @@ import (
 )
 
 // requestContext is a request's context, without an allocation. It ends when the kernel has interrupted the request and
-// its caller is being killed, when the mount is gone, to make room, or to postpone a write.
+// its caller is being killed, when the mount is gone, to make room, to postpone a write, or to let a process exit.
 type requestContext struct {
 	watcher *watcher
 	cancel  <-chan struct{}
@@ -25,6 +26,8 @@ type requestContext struct {
 	spare atomic.Bool
 	// mapped says that the request writes mapped pages: see postponeMapped.
 	mapped atomic.Bool
+	// closing is the file that the request flushes for a close, nil for other requests: see endExits.
+	closing atomic.Pointer[client.Handle]
 	// ended is closed by the watcher; a context whose channel was closed is not used again.
 	ended      chan struct{}
 	prev, next *requestContext
@@ -85,6 +88,7 @@ func (w *watcher) run() {
 				w.makeRoom(now)
 			}
 			w.postponeMapped(now)
+			w.endExits(now)
 		}
 		if w.gone != nil && w.gone() {
 			w.endAll()
@@ -140,6 +144,34 @@ func (w *watcher) postponeMapped(now time.Time) {
 		if waits(c) {
 			c.endLocked()
 		}
+	}
+}
+
+// endExits ends the closes of exiting processes that wait for a target which is away. The kernel drops even SIGKILL for such a process, and nobody gets
+// the result of its close. The write-back goes on.
+func (w *watcher) endExits(now time.Time) {
+	type closer struct {
+		c    *requestContext
+		file *client.Handle
+		pid  uint32
+	}
+	var closers []closer
+	w.mu.Lock()
+	for c := w.head.next; c != &w.head; c = c.next {
+		if file := c.closing.Load(); file != nil && now.Sub(c.since) >= watchEvery {
+			closers = append(closers, closer{c, file, c.pid})
+		}
+	}
+	w.mu.Unlock()
+	for _, k := range closers {
+		if k.file.Reachable() || !w.proc.Exiting(k.pid) {
+			continue
+		}
+		w.mu.Lock()
+		if k.c.next != nil && k.c.pid == k.pid { // The context may serve another request by now.
+			k.c.endLocked()
+		}
+		w.mu.Unlock()
 	}
 }
 
@@ -222,6 +254,9 @@ func (w *watcher) free(c *requestContext) {
 	}
 	if c.mapped.Load() {
 		c.mapped.Store(false)
+	}
+	if c.closing.Load() != nil {
+		c.closing.Store(nil)
 	}
 	if c.tally != nil {
 		c.tally.Since(c.since)

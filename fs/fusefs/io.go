@@ -70,7 +70,7 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	ctx := f.begin(cancel, in.Pid, opWrite)
 	defer f.requests.free(ctx)
 	n, err := f.cache.Pages.Write(ctx, cachedFile{h}, in, data, func(plan kernelcache.WritePlan) (done kernelcache.WriteResult, err error) {
-		w := client.Write{Data: data, Thread: in.Pid, Offset: in.Offset, HasFlags: true, Direct: in.Flags&syscall.O_DIRECT != 0,
+		w := client.Write{Data: plan.Data, Thread: in.Pid, Offset: plan.Offset, HasFlags: true, Direct: in.Flags&syscall.O_DIRECT != 0,
 			Mapped: plan.Mapped, Paged: plan.Paged, Append: plan.Append, LockEnd: pick[uint64](plan.KeepEnd, pageSize+maxWrite, 0)}
 		w.End, _ = plan.End.(*lov.EndLock)
 		w.Exempt = !w.Mapped && f.callers.exempt(in)       // Nobody knows who has changed a mapping's pages.
@@ -104,6 +104,7 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	ctx := f.begin(cancel, in.Pid, opFlush)
 	defer f.requests.free(ctx)
+	ctx.closing.Store(h)
 	f.cache.Pages.AwaitRefused(ctx, in.NodeId)
 	err := h.FlushFor(ctx, in.Pid)
 	if unlockErr := h.Unlock(ctx, in.LockOwner, false); err == nil {
@@ -194,7 +195,7 @@ func (f *FS) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (ui
 	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
-	n, err := f.cache.Pages.Copy(in, func() (int, error) {
+	n, err := f.cache.Pages.Copy(ctx, in, func() (int, error) {
 		return src.CopyTo(ctx, &who, dst, in.OffIn, in.OffOut, min(in.Len, copyMax))
 	})
 	return uint32(n), f.code("copy_file_range", in.NodeId, err)

@@ -4,9 +4,15 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 )
 
@@ -125,4 +131,49 @@ func follower(t *testing.T, path string) func() error {
 		}
 		return nil
 	}
+}
+
+// preemptedReadersOfAGrowingFile: threads read a cached last page in a tight loop and send no request, until one mount or the other appends. Only
+// a kernel that preempts its own code stops a reader between finding that page and reading the size, so .ci/kernels boots with preempt=full.
+func preemptedReadersOfAGrowingFile(t *testing.T, _ *mounts, a, b string) {
+	const readers = 48
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(readers + 2)) // The kernel has to choose among the readers, not the runtime.
+	record := bytes.Repeat([]byte("x"), 100)
+	for round, began := 0, time.Now(); round < 2 || time.Since(began) < raceRun; round++ {
+		name := fmt.Sprint("/", round)
+		must(t, os.WriteFile(a+name, record, 0o644))
+		file := openFile(t, a+name, unix.O_RDONLY)
+		_, err := io.ReadAll(file)
+		must(t, err)
+		var appended atomic.Bool
+		var started sync.WaitGroup
+		var tasks errgroup.Group
+		for range readers {
+			started.Add(1)
+			tasks.Go(func() error { return readUntil(int(file.Fd()), started.Done, &appended) })
+		}
+		started.Wait()
+		appender := openFile(t, []string{a, b}[round%2]+name, unix.O_WRONLY|unix.O_APPEND)
+		_, wrote := appender.Write(record)
+		_, sought := file.Seek(0, io.SeekEnd) // It gives the kernel the size after the other mount's append.
+		appended.Store(true)
+		must(t, errors.Join(wrote, sought, tasks.Wait(), appender.Close(), file.Close()))
+	}
+}
+
+// readUntil reads a file without zeros again and again, on a thread of the lowest priority. It calls started after the first read.
+func readUntil(fd int, started func(), stop *atomic.Bool) error {
+	runtime.LockOSThread() // The thread ends with the goroutine, and its priority with it.
+	err := unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 19)
+	buf := make([]byte, 4096)
+	read := func() error {
+		n, err := unix.Pread(fd, buf, 90)
+		return noZeros(buf, n, err)
+	}
+	err = errors.Join(err, read())
+	started()
+	for err == nil && !stop.Load() {
+		err = read()
+	}
+	return err
 }

@@ -39,7 +39,7 @@ func runKernelCases(t *testing.T, m *mounts) {
 		{"unlink", unlinksCross}, {"extend", recordsUnderFlock}, {"truncate", readsBesideTruncates}, {"tail", tailOfAGrowingFile},
 		{"append", splitAppendsStayWhole}, {"msync", storesSurviveMsync}, {"mmap", everyHandleMaps}, {"direct", directWritesOnAPagedHandle},
 		{"growth", growthReachesMappings}, {"follow", tailOfALocalWriter}, {"rewrite", rewritesBesideTruncates},
-		{"empty", appendsBesideTruncatingOpens},
+		{"empty", appendsBesideTruncatingOpens}, {"preempt", preemptedReadersOfAGrowingFile}, {"store", writesBesideStores},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			roots := m.folders(t)
@@ -287,6 +287,16 @@ func directWritesOnAPagedHandle(t *testing.T, m *mounts, a, b string) {
 	_, err = lone.Write(want)
 	must(t, err)
 	holdsOnAll(t, []string{b}, "appended", string(want))
+
+	other := openFile(t, b+"/appended", unix.O_WRONLY|unix.O_APPEND)
+	for range 2 { // After the truncate the parts have the same offsets again.
+		must(t, other.Truncate(0))
+		_, err = other.WriteString("other")
+		must(t, err)
+		_, err = lone.Write(want)
+		must(t, err)
+		holdsOnAll(t, []string{a, b}, "appended", "other"+string(want))
+	}
 }
 
 func mapShared(t *testing.T, f *os.File, length, protection int) []byte {
@@ -323,6 +333,33 @@ func storesSurviveMsync(t *testing.T, _ *mounts, a, b string) {
 		})
 	}
 	sideBySide(t, steps...)
+}
+
+// writesBesideStores: one task stores into a mapped page, while another one writes other bytes of that page past the page cache.
+func writesBesideStores(t *testing.T, _ *mounts, a, b string) {
+	const length, page, written = 256 << 10, 128 << 10, 128<<10 + 100
+	must(t, os.WriteFile(a+"/f", make([]byte, length), 0o644))
+	openFile(t, b+"/f", unix.O_WRONLY) // A handle that joins another writer goes past the page cache.
+	f := openFile(t, a+"/f", unix.O_RDWR)
+	mapping := mapShared(t, f, length, unix.PROT_READ|unix.PROT_WRITE)
+	zeros := openFile(t, "/dev/zero", unix.O_RDONLY)
+	store := func() error {
+		_, err := zeros.Read(mapping[page : page+1]) // A page fault of Go code would hold a processor of the runtime.
+		return err
+	}
+	count := byte(0)
+	write := func() error {
+		count++
+		if _, err := f.WriteAt([]byte{count}, written); err != nil {
+			return err
+		}
+		got := []byte{0}
+		if _, err := f.ReadAt(got, written); err != nil || got[0] != count {
+			return fmt.Errorf("%d was written and %d is read (%v)", count, got[0], err)
+		}
+		return nil
+	}
+	sideBySide(t, store, write)
 }
 
 // everyHandleMaps: O_APPEND and O_DIRECT do not keep a file from being mapped, and the mapping shows what the other mount writes.

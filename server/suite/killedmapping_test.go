@@ -37,6 +37,8 @@ func storeAndCall(fd int, call string) error {
 		err = unix.Munmap(b)
 	case "fsync":
 		err = unix.Fsync(fd)
+	case "exit":
+		os.Exit(0)
 	case "close":
 		err = unix.Close(fd)
 	case "ftruncate":
@@ -81,7 +83,7 @@ func TestStoresIntoMappingsOutliveAKillWhileServersAreDown(t *testing.T) {
 	for _, servers := range [][]string{{"oss0", "oss1"}, {"mds"}} {
 		dirs := m.folders(t)
 		var storers []*storer
-		for _, call := range []string{"none", "msync", "munmap", "fsync", "close", "ftruncate"} {
+		for _, call := range []string{"none", "msync", "munmap", "fsync", "close", "ftruncate", "exit"} {
 			shell(t, dirs[1], fmt.Sprintf("yes | head -c %d >%s; sync %[2]s", fileBytes, call))
 			storers = append(storers, startStorer(t, dirs[0]+"/"+call, call))
 		}

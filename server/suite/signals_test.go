@@ -25,7 +25,7 @@ func killCallsWithout(t *testing.T, servers ...string) {
 		"truncate -s 9 $0", "chmod 600 $0", "dd if=/dev/zero bs=1M count=1 conv=fsync >&3", "cat <&3",
 		"cat $0", "touch $0.new", "ln $0 $0.new", "ln -s f $0.new", "ls -l ${0%/f}", "df $0", "setfacl -m u:7:r $0", "cp $0 $0.new",
 		"dd if=/dev/zero of=$0 bs=1M count=1", "dd if=/dev/zero of=$0 bs=1M count=1 oflag=direct conv=notrunc", "seq 50000 >>$0",
-		"fallocate -l 3M $0", "fallocate -p -o 200K -l 8K $0",
+		"fallocate -l 3M $0", "fallocate -p -o 200K -l 8K $0", "perl -MPOSIX -e '_exit 0'",
 	}
 	var callers []*exec.Cmd
 	var starts []io.Closer

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/status"
 	"golang.org/x/sys/unix"
 )
 
@@ -84,22 +83,6 @@ func (p *Pages) continueAppend(in *fuse.WriteIn, pagedAppend bool) (end EndLock,
 		end.Unlock()
 	}
 	return nil, false
-}
-
-// admitDirectAppend is for an append with O_DIRECT on a handle that was opened for the page cache. The kernel sends the parts of a large one in parallel.
-// Where it knows the end, each part goes to its offset. Otherwise only an append of one part is taken.
-func (p *Pages) admitDirectAppend(ctx Request, h File, in *fuse.WriteIn, w *WritePlan) error {
-	if !h.SharedSize() {
-		w.Append = false
-		return nil
-	}
-	ctx.YieldReader()
-	end, err := p.sizes.kernelSize(in.NodeId)
-	if err == nil && in.Offset > end {
-		p.fallbacks[fallbackWriteRefused].Inc()
-		return status.Errorf(status.IO, "the parts of a direct append over 1 MiB come in any order: give O_APPEND and O_DIRECT to open(2), not to fcntl(2)")
-	}
-	return err
 }
 
 // keepEnd takes over the lock after a WRITE of which maySplit is true.

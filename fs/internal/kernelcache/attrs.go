@@ -23,7 +23,18 @@ func (t *Attrs) Getattr(r Request, h *fuse.InHeader, a *attr.Attr, byHandle bool
 	if err := fetch(); err != nil || !a.IsFile() {
 		return err
 	}
-	return t.sizes.syncAttr(r, h, a, version, byHandle)
+	shared, pagedWriter := t.client.SharedSize(a.FID)
+	var err error
+	if shared {
+		err = t.sizes.syncAttr(r, h, resizing{node: h.NodeId, size: a.Size, version: version}, byHandle, pagedWriter)
+	} else {
+		t.sizes.withholdSize(h.NodeId)
+	}
+	t.keepUncached(a)
+	if byHandle {
+		t.noteReader(h, shared)
+	}
+	return err
 }
 
 // Setattr serves a SETATTR by calling change, which fills a. cacheable says that the reply may have a timeout; the handler must not block afterwards.
@@ -36,15 +47,18 @@ func (t *Attrs) Setattr(r Request, in *fuse.SetAttrIn, a *attr.Attr, change func
 		t.sizes.truncates.own.Store(in.NodeId, new(ownTruncate))
 		defer t.sizes.truncates.own.Delete(in.NodeId)
 		t.pages.appends.finish(in.NodeId, nil)
+		t.sizes.parts.forgetNode(in.NodeId)
 	}
 	if err := change(); err != nil {
 		return false, err
 	}
 	if truncates {
 		t.sizes.outdate(in.NodeId)
+		t.sizes.admitOwnGrowth(r, growth{node: in.NodeId, to: a.Size, inPages: true})
 	} else if a.IsFile() {
 		t.sizes.syncLocked(r, a)
 	}
+	t.keepUncached(a)
 	if cacheable = t.canObserve(&in.InHeader); cacheable { // The kernel takes these attributes even if a notification has overtaken the reply.
 		t.replies.expect(&in.InHeader, in.NodeId, false)
 	}

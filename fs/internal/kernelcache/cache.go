@@ -38,6 +38,7 @@ type Client interface {
 	Place(ctx context.Context, dir fid.FID) (parent fid.FID, name string, err error)
 	Renaming() bool
 	Mappable(f fid.FID) bool
+	ReadsPages(f fid.FID) (reads, alone bool)
 	SharedSize(f fid.FID) (shared, pagedWriter bool)
 	Size(ctx context.Context, f fid.FID) (uint64, error)
 	Heard(f fid.FID, size uint64)
@@ -105,8 +106,9 @@ type mount struct {
 	probed   atomic.Bool
 	internal internalThreads
 	anchor   anchor
-	// replies are those with names and attributes that the kernel may not have applied; shortReads are those to a READ of a file's last page.
-	replies, shortReads replyTable
+	// replies are those with names and attributes that the kernel may not have applied.
+	replies replyTable
+	readers readerTable
 	// pageReads has the replies to READs of one page, which the reading thread unlocks.
 	pageReads replyTable
 	fills     fillTable
@@ -119,6 +121,7 @@ func New(o Options) *Cache {
 	m.overridesModes = procfs.HasCapability(unix.CAP_DAC_OVERRIDE) || procfs.HasCapability(unix.CAP_DAC_READ_SEARCH)
 	m.life, m.stop = context.WithCancel(context.Background())
 	m.internal.byThread, m.anchor.root = xsync.NewMap[uint32, *internalReplies](), -1
+	m.readers.byNode = xsync.NewMap[uint64, *fileReaders]()
 	m.features.set(featureCallerSyscall, m.seesThreads && m.proc.ShowsCalls())
 	m.fallbacks.register(o.Stats, o.StatsPrefix+"fallback_stats")
 	if o.Stats != nil {
@@ -154,14 +157,13 @@ func (c *Cache) Close() {
 // Received is called for every request, before its handler.
 func (c *Cache) Received(h *fuse.InHeader) {
 	c.replies.received(h)
-	c.shortReads.received(h)
 	c.pageReads.received(h)
 }
 
 // Replied is called for every request, after its reply was written.
 func (c *Cache) Replied(h *fuse.InHeader) {
 	c.replies.replied(h)
-	c.shortReads.replied(h)
+	c.readers.replied(h)
 	c.pageReads.replied(h)
 	c.fills.replied(h)
 }

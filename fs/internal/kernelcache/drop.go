@@ -50,7 +50,6 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 	for stuck := 0; stuck < truncateWaits; {
 		select {
 		case <-over:
-			p.awaitShortReads(node)
 			return
 		case <-limit:
 		}
@@ -117,13 +116,6 @@ func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan s
 func (p *Pages) DropWritten(g fid.FID, off, n uint64) {
 	node := p.Node(g)
 	<-p.dropAround(node, int64(off), int64(off+n), p.writes.pages(node))
-	p.awaitShortReads(node)
-}
-
-// awaitShortReads follows a drop of pages after which the file may grow. A reader that has waited for the file's last page still has that page, with
-// zeros behind the old end. It looks at the kernel's size only afterwards, and with a larger size would return the zeros.
-func (p *Pages) awaitShortReads(node uint64) {
-	p.shortReads.await(p.proc, func(r pendingReply) bool { return r.node == node })
 }
 
 // dropForWrite drops pages that hold wrong bytes because of a WRITE that has no reply yet. If the caller is killed first the drop goes on, and the

@@ -30,6 +30,8 @@ const (
 	fallbackReadAheadEnded
 	// fallbackPauseExpired: writes went on before another client had finished its truncate.
 	fallbackPauseExpired
+	// fallbackThreadNotRun: a file grew, although a runnable thread that has sent no request about it had not run.
+	fallbackThreadNotRun
 	fallbackCount
 )
 
@@ -38,6 +40,7 @@ var fallbackNames = [fallbackCount]string{
 	fallbackSizeDeferred: "size_deferred", fallbackInodeLockBusy: "inode_lock_busy", fallbackReadRefused: "read_refused",
 	fallbackWriteRefused: "write_refused", fallbackPageLocked: "page_locked", fallbackPagesLate: "pages_late",
 	fallbackAppendUnlocked: "append_unlocked", fallbackReadAheadEnded: "read_ahead_ended", fallbackPauseExpired: "pause_expired",
+	fallbackThreadNotRun: "thread_not_run",
 }
 
 // fallbacks are the rows of a mount's fallback_stats.

@@ -198,7 +198,7 @@ func (w *world) stepReader() bool {
 		w.read = fetches
 	case replies: // The kernel may ignore the end that a short reply shows (fuse_read_update_size), so here it always does.
 		*page = modelledPage{valid: true, bytes: w.got}
-		w.copyOut(off) // See awaitShortReads.
+		w.copyOut(off) // See admitGrowth.
 	default:
 		return false
 	}

@@ -49,6 +49,7 @@ type Cacheable struct{ Attr, Name bool }
 // Reply records a reply that gives the kernel the inode a under a name in the request's directory. The handler must not block afterwards.
 func (n *Names) Reply(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
 	node, seen := n.Node(a.FID), n.canObserve(h)
+	n.keepUncached(a)
 	if a.IsDir() {
 		n.directories.add(node, dirName{h.NodeId, name})
 	}
@@ -69,6 +70,7 @@ func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheab
 		return Cacheable{}
 	}
 	n.sizes.withholdSize(node)
+	n.keepUncached(a)
 	if n.replies.expect(h, h.NodeId, true); a.IsDir() {
 		n.directories.add(node, at)
 	}

@@ -44,12 +44,11 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 		p.writes.overtake(in)
 	}
 	n, err := h.Read(ctx, buf, in.Offset)
-	if err == nil && h.SharedSize() {
+	shared := h.SharedSize()
+	if err == nil && shared {
 		n, err = p.readShared(ctx, h, in, buf, n)
 	}
-	if err == nil && n < len(buf) && p.canObserve(&in.InHeader) {
-		p.shortReads.expect(&in.InHeader, in.NodeId, false)
-	}
+	p.noteReader(&in.InHeader, shared)
 	return n, err
 }
 
@@ -69,6 +68,9 @@ func (p *Pages) readShared(ctx Request, h File, in *fuse.ReadIn, buf []byte, n i
 
 // WritePlan says how a WRITE is to be executed.
 type WritePlan struct {
+	// Data is written at Offset, piece after piece.
+	Offset uint64
+	Data   [][]byte
 	// Mapped says that the bytes come from a shared mapping, and Paged that write(2) has copied them into the page cache.
 	Mapped, Paged bool
 	// Append says that the bytes go to the end of the file, whatever the request's offset.
@@ -91,15 +93,15 @@ type WriteResult struct {
 // Write serves a WRITE of data by calling write, unless it is refused, and leaves no wrong bytes in the kernel's pages. It returns the count of bytes.
 func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, write func(WritePlan) (WriteResult, error)) (int, error) {
 	node, off, end := in.NodeId, in.Offset, in.Offset+uint64(in.Size)
-	w := WritePlan{Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
+	w := WritePlan{Offset: off, Data: data, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
 	w.Append = !w.Mapped && p.appendsFor(ctx, h, in)
 	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
 	pending := p.writes.begin(in, !w.Paged)                        // A mapping's pages are valid, so a recall of their lock must wait for them.
 	defer p.writes.end(node, pending)
-	err := p.admitWrite(ctx, h, in, data, &w)
+	err := p.admitWrite(h, in, &w)
 	done := WriteResult{Offset: off, End: w.End}
 	if err == nil {
-		done, err = write(w)
+		done, err = p.writeInOrder(ctx, h, in, pending, w, write)
 	}
 	if err != nil && in.Flags&syscall.O_DIRECT != 0 {
 		p.failedWrites.note(in.Fh)
@@ -119,14 +121,35 @@ func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, writ
 	}
 	if !w.Mapped {
 		p.dropSpoiled(ctx, h, node, pending, w.Paged)
+		p.sizes.admitOwnGrowth(ctx, growth{node: node, to: in.Offset + uint64(done.Count), inPages: w.Paged})
 	} else if err != nil {
 		p.dropRefused(node, extent.Extent{Start: off, End: end})
 	}
 	return done.Count, err
 }
 
+// writeInOrder calls write, in the right order with the other WRITEs that the kernel has sent meanwhile: see overlap.go and directappend.go.
+func (p *Pages) writeInOrder(ctx Request, h File, in *fuse.WriteIn, pending *writing, w WritePlan, write func(WritePlan) (WriteResult, error)) (WriteResult, error) {
+	if w.Mapped && len(pending.rivals) > 0 {
+		return writeAroundRivals(pending, w, write)
+	}
+	done := WriteResult{Offset: w.Offset, End: w.End}
+	if p.writes.awaitRivals(ctx, in.NodeId, pending) != nil {
+		return done, status.Interrupted
+	}
+	if !w.Append || w.Paged || !h.Paged() {
+		return write(w)
+	}
+	err := p.sizes.awaitEarlierParts(ctx, in)
+	if err == nil {
+		done, err = write(w)
+	}
+	p.sizes.parts.served(in, err != nil)
+	return done, err
+}
+
 // admitWrite refuses a WRITE that an expired wait has made unsafe, and gives an append that the kernel splits its lock.
-func (p *Pages) admitWrite(ctx Request, h File, in *fuse.WriteIn, data [][]byte, w *WritePlan) error {
+func (p *Pages) admitWrite(h File, in *fuse.WriteIn, w *WritePlan) error {
 	why := ""
 	if w.Mapped {
 		if p.sizes.isLate(in.NodeId, extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}) && !h.Alone() {
@@ -134,12 +157,10 @@ func (p *Pages) admitWrite(ctx Request, h File, in *fuse.WriteIn, data [][]byte,
 		}
 	} else if end, torn := p.continueAppend(in, w.Paged && w.Append); torn {
 		why = "another client may have appended between the two parts of this append"
-	} else if w.End = end; w.Paged && len(data) == 1 && p.sizes.mayBeCleared(in.NodeId, in.Offset, data[0]) {
+	} else if w.End = end; w.Paged && len(w.Data) == 1 && p.sizes.mayBeCleared(in.NodeId, in.Offset, w.Data[0]) {
 		why = "the kernel may have cleared these bytes for another client's truncate"
 	} else if w.Paged && w.Append && maySplit(in) {
 		w.KeepEnd = true
-	} else if w.Append && !w.Paged && h.Paged() {
-		return p.admitDirectAppend(ctx, h, in, w)
 	}
 	if why == "" {
 		return nil
@@ -169,11 +190,16 @@ func (p *Pages) dropSpoiled(ctx Request, h File, node uint64, w *writing, paged 
 }
 
 // Copy serves a COPY_FILE_RANGE into a node by calling write, which drops the pages that it overwrites.
-func (p *Pages) Copy(in *fuse.CopyFileRangeIn, write func() (int, error)) (int, error) {
+func (p *Pages) Copy(ctx Request, in *fuse.CopyFileRangeIn, write func() (int, error)) (int, error) {
 	pending := p.writes.begin(&fuse.WriteIn{InHeader: fuse.InHeader{NodeId: in.NodeIdOut}, Offset: in.OffOut}, true)
 	defer p.writes.end(in.NodeIdOut, pending)
-	return write()
+	n, err := write()
+	p.sizes.admitOwnGrowth(ctx, growth{node: in.NodeIdOut, to: in.OffOut + uint64(n)})
+	return n, err
 }
 
 // Release forgets an open file by its FUSE file handle.
-func (p *Pages) Release(fh uint64) { p.failedWrites.take(fh) }
+func (p *Pages) Release(fh uint64) {
+	p.failedWrites.take(fh)
+	p.sizes.parts.forgetHandle(fh)
+}

@@ -38,6 +38,12 @@ type pendingReply struct {
 	began time.Time
 	// sent says that the kernel has the reply.
 	sent bool
+	// threadRun begins when the reply is sent.
+	threadRun
+}
+
+// threadRun finds out whether a thread has run since some moment.
+type threadRun struct {
 	// runnable says that the thread was seen runnable since, with ran as its processor time.
 	runnable bool
 	ran      time.Duration
@@ -160,8 +166,8 @@ func (t *replyTable) applied(proc *procfs.FS, thread uint32, unique uint64) bool
 	return past
 }
 
-// observe takes a state that the thread had after the reply was sent, and reports whether the thread has run since.
-func (r *pendingReply) observe(s procfs.ThreadState) bool {
+// observe takes a state that the thread had after that moment, and reports whether the thread has run since.
+func (r *threadRun) observe(s procfs.ThreadState) bool {
 	switch {
 	case s.Code != 'R':
 		return true
@@ -181,7 +187,7 @@ func (m *mount) sweepReplies() {
 			return
 		case <-tick:
 			m.replies.sweep(m.proc)
-			m.shortReads.sweep(m.proc)
+			m.sweepReaders()
 			m.pageReads.sweep(m.proc)
 			m.proc.Trim()
 		}

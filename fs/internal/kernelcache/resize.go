@@ -117,6 +117,12 @@ func (s *sizes) raise(ctx context.Context, r *resizing) (bool, error) {
 	if err := s.writes.awaitUncached(ctx, node); err != nil { // The size may include their bytes: see withholdSize.
 		return false, err
 	}
+	if s.cutting(node) { // The cut has yet to wake the readers that wait for a page behind the end.
+		return false, nil
+	}
+	if err := s.admitGrowth(ctx, growth{node: node, to: size}); err != nil {
+		return false, err
+	}
 	change := s.begin(node, sizeChange{raisesTo: size})
 	if s.version(node) != r.version || s.cutting(node) {
 		s.end(node, change)
@@ -150,6 +156,7 @@ func (s *sizes) raise(ctx context.Context, r *resizing) (bool, error) {
 func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 	cut := s.begin(node, sizeChange{cuts: true})
 	s.outdate(node)
+	s.parts.forgetNode(node)
 	if l != nil {
 		l.share()
 	}

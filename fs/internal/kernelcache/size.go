@@ -40,6 +40,7 @@ type sizes struct {
 	sizeTable
 	inodeLocks inodeLocks
 	truncates  truncateTable
+	parts      appendedParts
 }
 
 // kernelSize is the size that the kernel has of an open file.
@@ -65,16 +66,10 @@ type resizing struct {
 	raises int
 }
 
-// syncAttr comes before the reply to a GETATTR or STATX with the attributes a, which were fetched at version. The kernel asks by handle before it reads
-// or seeks, and then uses its own size and not the reply's.
-func (s *sizes) syncAttr(request Request, h *fuse.InHeader, a *attr.Attr, version uint32, byHandle bool) error {
-	shared, pagedWriter := s.client.SharedSize(a.FID)
-	if !shared {
-		s.withholdSize(h.NodeId)
-		return nil
-	}
+// syncAttr comes before the reply to a GETATTR or STATX of a file whose size is shared. The kernel asks by handle before it reads or seeks, and then
+// uses its own size and not the reply's.
+func (s *sizes) syncAttr(request Request, h *fuse.InHeader, r resizing, byHandle, pagedWriter bool) error {
 	request.YieldReader()
-	r := resizing{node: h.NodeId, size: a.Size, version: version}
 	if same, err := s.sizeMatches(&r); same && err == nil {
 		return nil
 	}

@@ -139,6 +139,7 @@ func (t *Attrs) TruncateAtOpen(request Request, node uint64, open func() error) 
 	}
 	change := s.begin(node, sizeChange{paused: true})
 	defer s.end(node, change)
+	s.parts.forgetNode(node)
 	err := open()
 	s.syncPaused(request, node, l)
 	return err

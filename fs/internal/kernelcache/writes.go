@@ -22,12 +22,17 @@ type writing struct {
 	page, off, end int64
 	// past says that the bytes go past the page cache, so that cached pages lack them until the WRITE has dropped those.
 	past bool
+	// mapped says that the bytes come from a shared mapping.
+	mapped bool
+	// rivals are the WRITEs of the same bytes that were under way when this one began, if one is mapped and the other past the page cache.
+	rivals []*writing
 }
 
 // begin records a WRITE. direct says that the kernel has no page locked for it.
 func (t *writeTable) begin(in *fuse.WriteIn, direct bool) *writing {
 	end := in.Offset + uint64(in.Size)
-	w := &writing{page: -1, off: int64(in.Offset), end: int64(end), past: direct && in.WriteFlags&fuse.WRITE_CACHE == 0}
+	mapped := in.WriteFlags&fuse.WRITE_CACHE != 0
+	w := &writing{page: -1, off: int64(in.Offset), end: int64(end), past: direct && !mapped, mapped: mapped}
 	if !direct && in.Size > 0 && (end%pageSize != 0 || in.Offset%pageSize != 0 && in.Offset/pageSize == (end-1)/pageSize) {
 		w.page = int64((end - 1) / pageSize * pageSize)
 	}
@@ -36,6 +41,11 @@ func (t *writeTable) begin(in *fuse.WriteIn, direct bool) *writing {
 	defer s.mu.Unlock()
 	if s.m == nil {
 		s.m = make(map[uint64][]*writing)
+	}
+	for _, v := range s.m[in.NodeId] {
+		if (v.past && w.mapped || v.mapped && w.past) && max(v.off, w.off) < min(v.end, w.end) {
+			w.rivals = append(w.rivals, v)
+		}
 	}
 	s.m[in.NodeId] = append(s.m[in.NodeId], w)
 	return w
@@ -56,6 +66,14 @@ func (t *writeTable) any(node uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.m[node]) > 0
+}
+
+// anyOf reports whether a WRITE of a node is under way for which is reports true.
+func (t *writeTable) anyOf(node uint64, is func(*writing) bool) bool {
+	s := &t.shards[node%64]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.m[node], is)
 }
 
 // uncached returns a node's WRITEs that go past the page cache.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"os"
 	"strconv"
 	"time"
 
@@ -43,6 +44,41 @@ func (p *FS) processorTime(thread uint32) (time.Duration, error) {
 	return time.Duration(nanoseconds), err
 }
 
+// BusyThreads lists the threads of all processes that are runnable or blocked. It leaves out those without memory of their own, which make no
+// system call: the kernel's threads, and those that are exiting.
+func (p *FS) BusyThreads() (busy []uint32) {
+	for _, process := range p.numbersIn(".") {
+		for _, thread := range p.numbersIn(strconv.FormatUint(uint64(process), 10) + "/task") {
+			status, _ := p.Read(thread, "status") // A thread that has ended is not busy.
+			state := statusField(status, "\nState:")
+			if len(state) > 0 && (state[0] == 'R' || state[0] == 'D') && hasMemory(status) {
+				busy = append(busy, thread)
+			}
+		}
+	}
+	return busy
+}
+
+// numbersIn lists the entries of a directory that are numbers.
+func (p *FS) numbersIn(path string) (numbers []uint32) {
+	fd, err := p.Open(path)
+	if err != nil {
+		return nil
+	}
+	dir := os.NewFile(uintptr(fd), path)
+	defer dir.Close()
+	names, _ := dir.Readdirnames(0) // It fails for a process that has ended.
+	for _, name := range names {
+		if n, err := strconv.ParseUint(name, 10, 32); err == nil {
+			numbers = append(numbers, uint32(n))
+		}
+	}
+	return numbers
+}
+
+// hasMemory reports whether the text of /proc/TID/status is that of a thread with an address space.
+func hasMemory(status []byte) bool { return len(statusField(status, "\nVmSize:")) > 0 }
+
 // ShowsThreads reports whether State works.
 func (p *FS) ShowsThreads() bool {
 	ran, _ := p.processorTime(uint32(unix.Getpid()))
@@ -72,6 +108,12 @@ func (p *FS) Dying(thread uint32) (dying, known bool) {
 	return exitsBySignal(status), true
 }
 
+// Exiting reports whether a thread has released its memory on its way out. It then closes its files, and no signal reaches it any more.
+func (p *FS) Exiting(thread uint32) bool {
+	status, err := p.Read(thread, "status")
+	return err == nil && !hasMemory(status)
+}
+
 // survivable has a bit for each signal whose default action does not end a process (signal(7)).
 const survivable = 1<<(unix.SIGCHLD-1) | 1<<(unix.SIGCONT-1) | 1<<(unix.SIGURG-1) | 1<<(unix.SIGWINCH-1) |
 	1<<(unix.SIGSTOP-1) | 1<<(unix.SIGTSTP-1) | 1<<(unix.SIGTTIN-1) | 1<<(unix.SIGTTOU-1)
@@ -80,7 +122,7 @@ const survivable = 1<<(unix.SIGCHLD-1) | 1<<(unix.SIGCONT-1) | 1<<(unix.SIGURG-1
 // then it has taken its own SIGKILL and released its memory; only the original signal is still pending. Nothing can interrupt it a second time, so its
 // close must not wait for a server that is away.
 func exitsBySignal(status []byte) bool {
-	if len(statusField(status, "\nVmSize:")) > 0 {
+	if hasMemory(status) {
 		return false
 	}
 	signals := func(field string) uint64 {
