@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,6 +29,8 @@ type ost struct {
 	name   string
 	fsUUID string             // of the configuration that named it
 	cancel context.CancelFunc // ends connectOST
+	// addresses are those of its server. guarded by Mount.mu
+	addresses []string
 }
 
 // apply follows a configuration: new OSTs are entered, moved ones are looked for where they are now, those that were started again are
@@ -63,12 +66,13 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 		return nil
 	}
 	if have := m.osts[t.Index]; have != nil {
+		have.addresses = addresses
 		have.imp.SetAddresses(addresses)
 		have.imp.NewInstance(t.Instance)
 		have.osc.SetAway(t.Away)
 		return nil
 	}
-	n := &ost{name: string(t.Name), fsUUID: string(fsUUID)}
+	n := &ost{name: string(t.Name), fsUUID: string(fsUUID), addresses: addresses}
 	o := m.importOptions(n.name, addresses)
 	o.Bulk, o.Features = true, wire.FeatureSums|wire.FeatureMirror
 	o.OnConnect = func(r *wirepb.ConnectReply) { n.osc.Connected(r) }
@@ -86,6 +90,7 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 	n.osc = osc.New(osc.Options{
 		Import: imp, Index: layout.OSTIndex(t.Index), Name: m.figureName(n.name), Cache: m.o.Cache, Log: m.o.Log, Stats: m.o.Stats,
 		Locks: &osc.LockOptions{Seed: newSeed(), Lease: imp.LeasedUntil}, Replayed: m.replayed,
+		Neighbours: func() []*osc.OSC { return m.neighboursOf(n) },
 	})
 	n.osc.SetAway(t.Away)
 	m.osts[t.Index] = n
@@ -94,6 +99,18 @@ func (m *Mount) applyOST(t *wirepb.Target, fsUUID []byte) error {
 	n.cancel = cancel
 	m.wait.Go(func() { m.connectOST(ctx, n) })
 	return nil
+}
+
+// neighboursOf lists the OSCs of the other OSTs at an OST's addresses.
+func (m *Mount) neighboursOf(n *ost) (list []*osc.OSC) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, other := range m.osts {
+		if other != n && slices.Equal(other.addresses, n.addresses) {
+			list = append(list, other.osc)
+		}
+	}
+	return list
 }
 
 // partingTime bounds the good-bye to an OST that was removed: it may be dead.

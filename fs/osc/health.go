@@ -29,8 +29,9 @@ const (
 	downAfterSilence    = 5 * time.Second
 	// downAfterStall is for an OST that replies to pings while its disk hangs.
 	downAfterStall = 8 * time.Second
-	// downAfterNoShare is for an OST that keeps asking for a write again, because it does not reach the quota master.
-	downAfterNoShare = 8 * time.Second
+	// downAfterNoShare is for an OST that keeps asking for a write again, because it does not reach the quota master. It outlasts most failovers
+	// of the master, and may follow one.
+	downAfterNoShare = 6 * time.Second
 	// verdictLasts is how long such an OST, or a slow or hanging disk, is avoided, since only another request can tell whether that has ended.
 	verdictLasts = 10 * time.Second
 )
@@ -45,7 +46,8 @@ type signs struct {
 	// diskBusy says that a request for the OST's disk is unanswered, diskDone that one has ended since the last step.
 	diskBusy, diskDone bool
 	// noShare says that the OST has refused a change once more that has waited for quota for downAfterNoShare.
-	noShare bool
+	// noShareNearby says that of another OST of the same server.
+	noShare, noShareNearby bool
 	// longestRead is the age of the oldest unanswered read.
 	longestRead time.Duration
 }
@@ -75,7 +77,7 @@ func (p *probe) step(s signs) Health {
 		p.hungLeft = 0
 	}
 	p.noShareLeft = max(p.noShareLeft-probeEvery, 0)
-	if s.noShare {
+	if s.noShare || s.noShareNearby {
 		p.noShareLeft = verdictLasts
 	}
 	switch {

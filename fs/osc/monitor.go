@@ -19,13 +19,15 @@ type connection interface {
 	Reconnect()
 }
 
-// monitor runs the probe, and ends Waits. Its goroutine runs from the first Wait until the OST is healthy and has nothing left to do.
+// monitor runs the probe, and ends Waits. Its goroutine runs from the first Wait, or a neighbour's warning, until the OST is healthy and has nothing left to do.
 type monitor struct {
 	conn    connection // nil: always connected
 	health  atomic.Uint32
 	pinging atomic.Bool
 	away    atomic.Bool // see SetAway
 	noShare atomic.Bool // see signs
+	// suspected asks for a ping although nothing waits, and noShareNearby is a neighbour's noShare: see warnNeighbours.
+	suspected, noShareNearby atomic.Bool
 
 	mu              sync.Mutex
 	waits, free     []*Wait // guarded by mu
@@ -73,6 +75,9 @@ func (c *OSC) watch() {
 		s, waiting := m.observe()
 		h := p.step(s)
 		m.health.Store(uint32(h))
+		if s.noShare || p.silent == slowAfter || p.disconnected == slowAfter {
+			c.warnNeighbours(s.noShare)
+		}
 		if p.silent == downAfterSilence && s.connected && m.conn != nil {
 			m.conn.Reconnect() // Nothing else frees the calls that are blocked in a write to the socket.
 		}
@@ -90,11 +95,38 @@ func (c *OSC) watch() {
 	}
 }
 
+// warnNeighbours has the server's other OSTs examined now. A call that needs several of them would otherwise wait for each verdict in turn.
+func (c *OSC) warnNeighbours(noShare bool) {
+	if c.o.Neighbours == nil {
+		return
+	}
+	for _, other := range c.o.Neighbours() {
+		m := &other.monitor
+		m.mu.Lock()
+		m.suspected.Store(true)
+		if noShare { // No ping shows that, and all OSTs of a server reach the quota master in the same way.
+			m.noShareNearby.Store(true)
+		}
+		other.startMonitorLocked()
+		m.mu.Unlock()
+	}
+}
+
+// startMonitorLocked starts the monitor's goroutine, unless it runs or the OSC is closed.
+func (c *OSC) startMonitorLocked() {
+	if m := &c.monitor; !m.running && !m.closed {
+		m.running = true
+		c.wg.Go(c.watch)
+	}
+}
+
 // observe ages the Waits by one step, and returns the signs and whether anything waits.
 func (m *monitor) observe() (s signs, waiting bool) {
 	s.connected, s.pinging = m.connected(), m.pinging.Load()
 	s.away = m.away.Load()
 	s.noShare = m.noShare.Swap(false)
+	s.noShareNearby = m.noShareNearby.Swap(false)
+	suspected := m.suspected.Swap(false)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.diskDone, m.diskDone = m.diskDone, false
@@ -105,7 +137,7 @@ func (m *monitor) observe() (s signs, waiting bool) {
 			s.longestRead = max(s.longestRead, w.age)
 		}
 	}
-	return s, len(m.waits) > 0
+	return s, len(m.waits) > 0 || suspected
 }
 
 // reportUnreachable tells the copies whose writes need the OST that it is down. It reports whether a sync of all can do without the OST.
@@ -148,7 +180,7 @@ func (c *OSC) review(h Health, dispensable bool) bool {
 			w.cancelLocked(errNotNeeded)
 		}
 	}
-	m.running = len(m.waits) > 0 || h != Healthy || m.pinging.Load() || c.live.n.Load() > 0
+	m.running = len(m.waits) > 0 || h != Healthy || m.pinging.Load() || m.suspected.Load() || c.live.n.Load() > 0
 	return m.running
 }
 

@@ -61,6 +61,8 @@ type Options struct {
 	// Replayed hears of the files whose changes were said again to an OST that was started again, each once: it may count their blocks
 	// anew. Before that it hears of those that were changed last, for the same reason. It must not wait. It may be nil.
 	Replayed func(files []fid.FID)
+	// Neighbours lists the OSCs of the other OSTs that the same server has. It may be nil.
+	Neighbours func() []*OSC
 	// Log may be nil.
 	Log *slog.Logger
 	// Stats may be nil.

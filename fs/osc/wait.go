@@ -80,10 +80,8 @@ func (c *OSC) await(ctx context.Context, o *Object, p Purpose, others *Alternati
 	m.waits = append(m.waits, w)
 	if w.reviewLocked(Healthy); m.closed {
 		w.cancelLocked(errClosed)
-	} else if !m.running {
-		m.running = true
-		c.wg.Go(c.watch)
 	}
+	c.startMonitorLocked()
 	return w
 }
 
