@@ -31,6 +31,8 @@
 //
 // Invariant: the kernel's size does not grow over bytes that were written past the page cache until their pages are dropped (size.go, drop.go).
 //
+// Invariant: the kernel's size does not grow while a reader is between taking a page with zeros behind the end and reading the size (readers.go, evict.go).
+//
 // Invariant: no paged write runs while the kernel's size is larger than the file's, unless a truncate came without a pause (truncate.go).
 //
 // Invariant: no wait for the kernel ends in the assumption that the kernel is done. It ends with evidence (a call has returned, a thread is past a reply
@@ -42,7 +44,7 @@
 //
 //	before 5.16  close(2) waits for the inode's lock, so a result is taken before its descriptor is closed (writeback.go)
 //	before 6.2   no notification expires a name, so the name is expired by opening its inode by handle (names.go)
-//	before 6.6   only a handle through the page cache can be mapped shared, so appends go there too (open.go, append.go)
+//	before 6.6   only a handle through the page cache can be mapped shared, so appends and unseen readers go there too (open.go, append.go, evict.go)
 //	before 6.18  a dropped page may still be written back from a temporary copy (writeback.go)
 //	recent ones  a write beyond the kernel's size clears the cached bytes in between (pages.go)
 //	all          the size in a reply is ignored if anything has touched the inode since the request (size.go)

@@ -91,6 +91,10 @@ func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan s
 	over := make(chan struct{})
 	p.wait.Go(func() {
 		defer close(over)
+		if last, gone := p.evictLastPage(node, off, end, locked); gone {
+			locked = append(slices.Clone(locked), last)
+			slices.Sort(locked)
+		}
 		for _, page := range locked {
 			if page <= off-pageSize || end >= 0 && page >= end {
 				continue

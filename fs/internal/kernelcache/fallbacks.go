@@ -30,7 +30,7 @@ const (
 	fallbackReadAheadEnded
 	// fallbackPauseExpired: writes went on before another client had finished its truncate.
 	fallbackPauseExpired
-	// fallbackThreadNotRun: a file grew, although a runnable thread that has sent no request about it had not run.
+	// fallbackThreadNotRun: a file grew without the proof that a thread which has sent no request about it is past its last page.
 	fallbackThreadNotRun
 	fallbackCount
 )

@@ -38,6 +38,8 @@ type internalReplies struct {
 	finds    atomic.Uint64
 	// getattr, if not nil, answers GETATTR of a regular file.
 	getattr func(r Request, h *fuse.InHeader, out *fuse.AttrOut) error
+	// paged says that an OPEN gets a handle through the page cache, whose READs fail.
+	paged bool
 	// removexattr, if not nil, runs while the kernel holds the inode's lock for a REMOVEXATTR.
 	removexattr func()
 	// parent is a directory whose first GETATTR fails with ESTALE, which makes the kernel walk the path again and look up even cached names. A LOOKUP
@@ -102,8 +104,10 @@ func (c *Cache) ServeInternal(r Request, in, out []byte) (size uintptr, code fus
 		return n, m.internalGetattr(r, e, h, reply), true
 	case opOpen, opOpendir:
 		reply, n := replyIn[fuse.OpenOut](out)
-		reply.OpenFlags = fuse.FOPEN_KEEP_CACHE | fuse.FOPEN_NOFLUSH | pick[uint32](h.Opcode == opOpen, fuse.FOPEN_DIRECT_IO, 0)
+		reply.OpenFlags = fuse.FOPEN_KEEP_CACHE | fuse.FOPEN_NOFLUSH | pick[uint32](h.Opcode == opOpen && !e.paged, fuse.FOPEN_DIRECT_IO, 0)
 		return n, fuse.OK, true
+	case opRead:
+		return 0, fuse.EIO, true
 	case opGetxattr:
 		return 0, m.internalACL(h.NodeId), true
 	case opRemovexattr:

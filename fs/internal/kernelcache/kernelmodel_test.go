@@ -22,8 +22,8 @@ type design struct {
 	recallWaitsForRead bool
 	// queuedIsNotReady: a truncate that waits for its turn does not count as a pause.
 	queuedIsNotReady bool
-	// preemptsReader: a reader may lose its processor between finding a page and reading the size.
-	preemptsReader bool
+	// growsUnderReader: the kernel's size grows while a reader is between finding a page and reading the size.
+	growsUnderReader bool
 }
 
 // workload is what the tasks do, in bytes.
@@ -198,7 +198,7 @@ func (w *world) stepReader() bool {
 		w.read = fetches
 	case replies: // The kernel may ignore the end that a short reply shows (fuse_read_update_size), so here it always does.
 		*page = modelledPage{valid: true, bytes: w.got}
-		w.copyOut(off) // See admitGrowth.
+		w.read = hasPage
 	default:
 		return false
 	}
@@ -209,12 +209,9 @@ func (w *world) findPage(off int, page *modelledPage) bool {
 	switch {
 	case off >= w.kernelSize:
 		w.copyOut(off)
-	case page.valid && w.preemptsReader:
-		w.got = page.bytes
-		w.read = hasPage
 	case page.valid:
 		w.got = page.bytes
-		w.copyOut(off)
+		w.read = hasPage
 	case page.lockedBy != nobody:
 		return false
 	default:
@@ -233,6 +230,11 @@ func (w *world) copyOut(off int) {
 		}
 	}
 	w.read = finished
+}
+
+// mayGrowTo is admitGrowth.
+func (w *world) mayGrowTo(size int) bool {
+	return size <= w.kernelSize || w.read != hasPage || w.growsUnderReader
 }
 
 // lowerForReader is lowerIfAllowed, with the product's own decision.
@@ -300,8 +302,9 @@ func (w *world) stepWriter() bool {
 	case copies:
 		return w.copyIn()
 	case sendsWrite:
+		mayGrow := w.mayGrowTo(w.chunkEnd())
 		w.serveWrite()
-		return true
+		return mayGrow
 	}
 	return false
 }
@@ -359,6 +362,9 @@ func (w *world) stepTruncater() bool {
 		w.turn = nobody
 		w.truncate = punched
 	case punched:
+		if !w.mayGrowTo(w.work.ownTruncate) {
+			return false
+		}
 		w.kernelSize = w.work.ownTruncate
 		w.truncate = invalidates
 	case invalidates:

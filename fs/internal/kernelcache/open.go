@@ -71,6 +71,9 @@ func (p *Pages) chooseCaching(ctx context.Context, caller *fuse.InHeader, h Open
 		if !h.Paged() && !(h.Append() && h.Direct()) {
 			h.ForcePages(ctx)
 		}
+		if !p.canObserve(caller) {
+			p.hasUnseenReaders.Store(true)
+		}
 	case access != syscall.O_RDONLY && !p.MayWritePaged(caller):
 		h.AvoidPages()
 	case access == syscall.O_WRONLY && directMmap && !h.Alone(): // Another client may be in a truncate that was announced before this open.

@@ -2,6 +2,7 @@ package kernelcache
 
 import (
 	"context"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -17,6 +18,8 @@ type Pages struct {
 	flaggedWrites flaggedWrites
 	failedWrites  failedWrites
 	refused       refusedPages
+	// hasUnseenReaders says that a thread which cannot be observed has opened a file to read it through the page cache.
+	hasUnseenReaders atomic.Bool
 }
 
 // File is an open file. Its methods are those of client.Handle.
@@ -49,6 +52,9 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 		n, err = p.readShared(ctx, h, in, buf, n)
 	}
 	p.noteReader(&in.InHeader, shared)
+	if n < len(buf) {
+		p.readers.notePadding(in.NodeId, in.Offset+uint64(n))
+	}
 	return n, err
 }
 

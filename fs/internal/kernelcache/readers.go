@@ -1,9 +1,11 @@
 package kernelcache
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -31,14 +33,32 @@ type endReader struct {
 	read uint64
 	// unanswered is the number of its last request, until that has its reply.
 	unanswered uint64
+	// firstRan is its processor time when it was first seen runnable in this call, 0 before.
+	firstRan time.Duration
+	// clear says that it has run since the last page was dropped, and that no READ has brought that page back.
+	clear bool
+}
+
+// slowestCopy is the rate in bytes a second below which no read(2) copies from the page cache. It tells when a runnable thread is out of its call.
+const slowestCopy = 100 << 20
+
+// longestRead is the most processor time that a read(2) of a file can take.
+func longestRead(size uint64) time.Duration {
+	const readMax = 2 << 30
+	return time.Duration(min(size, readMax)) * time.Second / slowestCopy
 }
 
 // fileReaders are the readers of one open file.
 type fileReaders struct {
+	// lastPageStays says that the file's last page could not be evicted: see evictLastPage.
+	lastPageStays atomic.Bool
+
 	mu       sync.Mutex
 	byThread map[uint32]endReader // guarded by mu
 	// watched says that the kernel may not cache the file's attributes. complete says that the busy threads have been added since. guarded by mu
 	watched, complete bool
+	// paddedFrom is the highest end of file that a READ has shown. guarded by mu
+	paddedFrom uint64
 }
 
 // readerTable has the readers of open files that are shared or watched, by node. Safe for concurrent use.
@@ -97,11 +117,26 @@ func (m *mount) noteReader(h *fuse.InHeader, shared bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r := f.byThread[h.Pid]
-	r.unanswered = h.Unique
 	if h.Opcode == opGetattr || r.read == 0 { // A READ may be read-ahead, so it does not show that an earlier call has ended.
-		r.read = h.Unique
+		r = endReader{read: h.Unique}
 	}
+	r.unanswered = h.Unique
 	f.byThread[h.Pid] = r
+}
+
+// notePadding comes before the reply to a READ whose pages get zeros from an offset on.
+func (t *readerTable) notePadding(node, from uint64) {
+	f, ok := t.byNode.Load(node)
+	if !ok {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.paddedFrom = max(f.paddedFrom, from)
+	for thread, r := range f.byThread {
+		r.clear = false
+		f.byThread[thread] = r
+	}
 }
 
 // observedReader is a reader as it was when a wait for it began.
@@ -121,10 +156,16 @@ func (f *fileReaders) list() (list []*observedReader) {
 	return list
 }
 
-func (f *fileReaders) isEmpty() bool {
+// allClear reports whether no reader can have the file's last page.
+func (f *fileReaders) allClear() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(f.byThread) == 0
+	for _, r := range f.byThread {
+		if !r.clear {
+			return false
+		}
+	}
+	return true
 }
 
 func (f *fileReaders) isComplete() bool {
@@ -146,6 +187,23 @@ func (f *fileReaders) forget(was *observedReader) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if was.unanswered == 0 && f.byThread[was.thread] == was.endReader {
+		delete(f.byThread, was.thread)
+	}
+}
+
+// ranOn notes that a reader has run during a growth and is still runnable, with ran as its processor time. It may be in a long read that has yet
+// to reach the last page, so it is forgotten only when no read can last so long.
+func (f *fileReaders) ranOn(was *observedReader, ran time.Duration, g growth) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	r, ok := f.byThread[was.thread]
+	if !ok || r.read != was.read || r.unanswered != 0 {
+		return
+	}
+	r.firstRan = cmp.Or(r.firstRan, was.ran)
+	r.clear = !g.inPages && g.to > f.paddedFrom
+	f.byThread[was.thread] = r
+	if ran-r.firstRan >= longestRead(g.to) {
 		delete(f.byThread, was.thread)
 	}
 }
@@ -173,7 +231,7 @@ func (s *sizes) admitGrowth(ctx context.Context, g growth) error {
 	if unlisted && (err != nil || have%pageSize != 0) {
 		s.watchEnd(g.node, f)
 	}
-	return s.awaitReaders(ctx, f)
+	return s.awaitReaders(ctx, f, g)
 }
 
 // admitOwnGrowth is admitGrowth before the reply to a request that has changed the file. It goes on if the caller is killed, since the kernel takes
@@ -187,14 +245,17 @@ func (s *sizes) admitOwnGrowth(request Request, g growth) {
 
 // mayHaveReaders reports whether a growth may have to wait for some reader, and whether that may be one that the table lacks.
 func (s *sizes) mayHaveReaders(g growth) (some, unlisted bool) {
+	if !s.seesThreads {
+		return false, false
+	}
 	reads, alone := s.client.ReadsPages(s.FID(g.node))
-	if !reads || !s.seesThreads {
+	if !reads {
 		return false, false
 	}
 	f, known := s.readers.byNode.Load(g.node)
 	lacksBytes := !alone || !g.inPages
 	unlisted = lacksBytes && (!known || !f.isComplete())
-	return unlisted || known && !f.isEmpty(), unlisted
+	return unlisted || known && !f.allClear(), unlisted
 }
 
 // watchEnd makes each further read of a file's end send a GETATTR, and adds all threads that may be in an earlier one.
@@ -215,9 +276,9 @@ func (m *mount) watchEnd(node uint64, f *fileReaders) {
 }
 
 // awaitReaders waits until each reader has run, or is not runnable. The error is ctx's.
-func (m *mount) awaitReaders(ctx context.Context, f *fileReaders) error {
+func (m *mount) awaitReaders(ctx context.Context, f *fileReaders, g growth) error {
 	began := time.Now()
-	awaited := f.list()
+	awaited := slices.DeleteFunc(f.list(), func(r *observedReader) bool { return r.clear })
 	return pollUntil(ctx, func() bool {
 		overdue := time.Since(began) > strangerWait
 		awaited = slices.DeleteFunc(awaited, func(r *observedReader) bool {
@@ -226,14 +287,14 @@ func (m *mount) awaitReaders(ctx context.Context, f *fileReaders) error {
 				f.forget(r)
 				return true
 			}
-			return m.hasRun(f, r)
+			return m.hasRun(f, r, g)
 		})
 		return len(awaited) == 0
 	})
 }
 
 // hasRun looks at a reader once, and reports whether it has read the size for the pages that it had at the first look.
-func (m *mount) hasRun(f *fileReaders, r *observedReader) bool {
+func (m *mount) hasRun(f *fileReaders, r *observedReader, g growth) bool {
 	if !f.inSameRead(r) {
 		return true
 	}
@@ -244,11 +305,16 @@ func (m *mount) hasRun(f *fileReaders, r *observedReader) bool {
 	if !r.observe(state) {
 		return false
 	}
-	if state.Code != 'D' { // A blocked thread may be waiting for a page, and then goes on with the same read.
+	if state.Code == 'R' {
+		f.ranOn(r, state.Ran, g)
+	} else if isOutsideRead(state) {
 		f.forget(r)
 	}
 	return true
 }
+
+// isOutsideRead reports whether a thread that waits for no reply is in no read(2). A blocked one may be waiting for a page.
+func isOutsideRead(state procfs.ThreadState) bool { return state.Code != 'R' && state.Code != 'D' }
 
 // sweepReaders forgets closed files, and threads that sleep or have ended.
 func (m *mount) sweepReaders() {
@@ -258,7 +324,9 @@ func (m *mount) sweepReaders() {
 			return true
 		}
 		for _, r := range f.list() {
-			m.hasRun(f, r)
+			if isOutsideRead(m.proc.State(r.thread)) {
+				f.forget(r)
+			}
 		}
 		return true
 	})

@@ -83,8 +83,7 @@ func TestModelOfTheRuleForTruncates(t *testing.T) {
 	t.Logf("STRAKE_SEED=%d: %d states", seed, total)
 }
 
-// TestModelFindsTheFaultsOfOtherDesigns shows that each part of the rule is needed. The last case is a limit of the product too: see
-// "Zeros at a growing end" in docs/design.md.
+// TestModelFindsTheFaultsOfOtherDesigns shows that each part of the rules is needed.
 func TestModelFindsTheFaultsOfOtherDesigns(t *testing.T) {
 	extends := workload{size: 3, writeEnd: 4, ownTruncate: 3}
 	overwrites := workload{size: 4, writeEnd: 2, ownTruncate: 4, otherTruncates: [2]int{1, 1}}
@@ -99,7 +98,7 @@ func TestModelFindsTheFaultsOfOtherDesigns(t *testing.T) {
 		"no pause, and a cut without the lock":       {design{noNotice: true, cutsUnlocked: true}, overwrites, zeroedData},
 		"a recall waits for a READ that waits":       {design{recallWaitsForRead: true}, extends, stuck},
 		"a queued truncate is waited for":            {design{queuedIsNotReady: true}, extends, stuck},
-		"a reader is preempted before it reads size": {design{preemptsReader: true}, grows, falseZero},
+		"the size grows while a reader has its page": {design{growsUnderReader: true}, grows, falseZero},
 	} {
 		if found, _ := explore(c.design, c.work); !found[c.want] {
 			t.Errorf("%s: found %v, want %q", name, found, c.want)
