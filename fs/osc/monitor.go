@@ -19,7 +19,8 @@ type connection interface {
 	Reconnect()
 }
 
-// monitor runs the probe, and ends Waits. Its goroutine runs from the first Wait, or a neighbour's warning, until the OST is healthy and has nothing left to do.
+// monitor runs the probe, and ends Waits. Its goroutine runs from the first Wait, or a neighbour's warning, until the OST is
+// healthy and has nothing left to do.
 type monitor struct {
 	conn    connection // nil: always connected
 	health  atomic.Uint32
@@ -145,7 +146,8 @@ func (c *OSC) reportUnreachable() (dispensable bool) {
 	list, syncs := c.live.all(nil), false
 	c.monitor.mu.Lock()
 	for _, w := range c.monitor.waits {
-		if syncs = syncs || w.purpose == toSyncAll; w.purpose&ToWrite != 0 {
+		syncs = syncs || w.purpose == toSyncAll
+		if w.purpose&ToWrite != 0 {
 			list = append(list, w.obj)
 		}
 	}
@@ -176,7 +178,8 @@ func (c *OSC) review(h Health, dispensable bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, w := range m.waits {
-		if w.reviewLocked(h); dispensable && w.purpose == toSyncAll && w.age > 0 {
+		w.reviewLocked(h)
+		if dispensable && w.purpose == toSyncAll && w.age > 0 {
 			w.cancelLocked(errNotNeeded)
 		}
 	}

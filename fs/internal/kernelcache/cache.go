@@ -21,7 +21,8 @@ const (
 	Timeout = 60 * time.Second
 	// Generation is that of every node but a revived directory (Names.GenerationOf): node numbers are never reused.
 	Generation = 1
-	// BlockSize is st_blksize. Requests of 1 MiB reach the client whole, but programs that buffer st_blksize bytes for each open file should not take that much.
+	// BlockSize is st_blksize. Requests of 1 MiB reach the client whole, but programs that buffer st_blksize bytes for each open
+	// file should not take that much.
 	BlockSize = 64 << 10
 
 	pageSize = 4096

@@ -73,7 +73,8 @@ func (m *mount) blocked(c *kernelCall) bool {
 func (m *mount) awaitCall(c *kernelCall, patience time.Duration) (returned bool) {
 	began, looks := time.Now(), 0
 	_ = poll(context.Background(), c.done, func() bool {
-		if looks++; time.Since(began) < patience || !m.blocked(c) {
+		looks++
+		if time.Since(began) < patience || !m.blocked(c) {
 			looks = 0
 		}
 		return looks == 2

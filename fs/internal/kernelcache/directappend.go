@@ -78,8 +78,7 @@ func (s *sizes) awaitEarlierParts(ctx Request, in *fuse.WriteIn) error {
 			refusal = status.Errorf(status.IO, "an earlier part of this direct append has failed")
 		case follows:
 		case time.Since(lastProgress) > partWait:
-			s.fallbacks[fallbackWriteRefused].Inc()
-			refusal = status.Errorf(status.IO, "the file was truncated during this direct append")
+			refusal = s.refuse("the file was truncated during this direct append")
 		default:
 			return false
 		}

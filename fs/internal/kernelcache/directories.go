@@ -20,7 +20,8 @@ const (
 	vacatedTime = 2 * time.Second
 )
 
-// directoryTable knows where the kernel has the dentry of each directory. The kernel's cache of inodes, which takes several times the memory for each, bounds it.
+// directoryTable knows where the kernel has the dentry of each directory. The kernel's cache of inodes, which takes several
+// times the memory for each, bounds it.
 // Safe for concurrent use.
 type directoryTable struct {
 	mu     sync.Mutex
@@ -189,7 +190,8 @@ func (t *directoryTable) renamed(from, to dirName, exchange bool) {
 		}
 	}
 	moved, replaced := t.unnameLocked(from), t.unnameLocked(to)
-	if name(moved, to); exchange {
+	name(moved, to)
+	if exchange {
 		name(replaced, from)
 	} else {
 		t.markDeadLocked(replaced)
@@ -204,7 +206,8 @@ func (t *directoryTable) path(at dirName) (path string, known bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for range depthMax {
-		if path = "/" + at.name + path; at.parent == fuse.FUSE_ROOT_ID {
+		path = "/" + at.name + path
+		if at.parent == fuse.FUSE_ROOT_ID {
 			return path, true
 		}
 		if at = t.byNode[at.parent].at; at.parent == 0 {

@@ -196,5 +196,6 @@ func (m *mount) placeholder(node uint64, fileType uint32) fuse.Attr {
 	return fuse.Attr{Ino: node, Mode: fileType, Nlink: 1, Blksize: BlockSize}
 }
 
-// invalidateAttrs makes the kernel ignore the attributes in the replies that it is waiting for, and ask again before it uses any. A stat(2) gets them all the same.
+// invalidateAttrs makes the kernel ignore the attributes in the replies that it is waiting for, and ask again before it uses
+// any. A stat(2) gets them all the same.
 func (m *mount) invalidateAttrs(node uint64) { _ = m.conn.invalidate(node, -1, 0) }

@@ -60,7 +60,8 @@ func (n *Names) LookedUp(r Request, h *fuse.InHeader, name string, a *attr.Attr)
 		n.checkPlaces(r, h, name, 0)
 		return
 	}
-	if n.checkPlaces(r, h, name, n.Node(a.FID)); a.IsFile() {
+	n.checkPlaces(r, h, name, n.Node(a.FID))
+	if a.IsFile() {
 		n.sizes.guardLookup(r, a)
 	}
 }

@@ -71,7 +71,8 @@ func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheab
 	}
 	n.sizes.withholdSize(node)
 	n.keepUncached(a)
-	if n.replies.expect(h, h.NodeId, true); a.IsDir() {
+	n.replies.expect(h, h.NodeId, true)
+	if a.IsDir() {
 		n.directories.add(node, at)
 	}
 	return Cacheable{Attr: true, Name: n.features.has(featureFileHandles)}

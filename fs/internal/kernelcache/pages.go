@@ -135,7 +135,8 @@ func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, writ
 }
 
 // writeInOrder calls write, in the right order with the other WRITEs that the kernel has sent meanwhile: see overlap.go and directappend.go.
-func (p *Pages) writeInOrder(ctx Request, h File, in *fuse.WriteIn, pending *writing, w WritePlan, write func(WritePlan) (WriteResult, error)) (WriteResult, error) {
+func (p *Pages) writeInOrder(ctx Request, h File, in *fuse.WriteIn, pending *writing, w WritePlan,
+	write func(WritePlan) (WriteResult, error)) (WriteResult, error) {
 	if w.Mapped && len(pending.rivals) > 0 {
 		return writeAroundRivals(pending, w, write)
 	}
@@ -156,27 +157,30 @@ func (p *Pages) writeInOrder(ctx Request, h File, in *fuse.WriteIn, pending *wri
 
 // admitWrite refuses a WRITE that an expired wait has made unsafe, and gives an append that the kernel splits its lock.
 func (p *Pages) admitWrite(h File, in *fuse.WriteIn, w *WritePlan) error {
-	why := ""
 	if w.Mapped {
-		if p.sizes.isLate(in.NodeId, extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}) && !h.Alone() {
-			why = "a truncate has held these mapped pages back while another client could write there: msync before truncating"
+		if !p.sizes.isLate(in.NodeId, extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)}) || h.Alone() {
+			return nil
 		}
-	} else if end, torn := p.continueAppend(in, w.Paged && w.Append); torn {
-		why = "another client may have appended between the two parts of this append"
-	} else if w.End = end; w.Paged && len(w.Data) == 1 && p.sizes.mayBeCleared(in.NodeId, in.Offset, w.Data[0]) {
-		why = "the kernel may have cleared these bytes for another client's truncate"
-	} else if w.Paged && w.Append && maySplit(in) {
-		w.KeepEnd = true
-	}
-	if why == "" {
-		return nil
-	}
-	p.fallbacks[fallbackWriteRefused].Inc()
-	err := status.Errorf(status.IO, "%s", why)
-	if w.Mapped {
+		err := p.refuse("a truncate has held these mapped pages back while another client could write there: msync before truncating")
 		h.WriteFailed(err) // The kernel's own record of the error is cleared by awaitWriteback.
+		return err
 	}
-	return err
+	end, torn := p.continueAppend(in, w.Paged && w.Append)
+	if torn {
+		return p.refuse("another client may have appended between the two parts of this append")
+	}
+	w.End = end
+	if w.Paged && len(w.Data) == 1 && p.sizes.mayBeCleared(in.NodeId, in.Offset, w.Data[0]) {
+		return p.refuse("the kernel may have cleared these bytes for another client's truncate")
+	}
+	w.KeepEnd = w.Paged && w.Append && maySplit(in)
+	return nil
+}
+
+// refuse counts a WRITE that is refused, and returns its error.
+func (m *mount) refuse(why string) error {
+	m.fallbacks[fallbackWriteRefused].Inc()
+	return status.Errorf(status.IO, "%s", why)
 }
 
 // dropSpoiled drops two kinds of wrong pages before the reply to a WRITE.

@@ -172,11 +172,12 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 		defer cancel()
 		lowered, err := s.loweredAttr(limited, h, &out.Attr)
 		if lowered {
-			if size := out.Size; l != nil && !(closed(l.granted) && l.err == nil) {
+			size := out.Size
+			if l != nil && !(closed(l.granted) && l.err == nil) {
 				s.fallbacks[fallbackInodeLockBusy].Inc()
 				unlocked.Store(s.begin(node, sizeChange{cleared: extent.Extent{Start: size, End: pageEnd(size)}}))
 			}
-			replied.Store(new(out.Size))
+			replied.Store(&size)
 		}
 		return err
 	}}

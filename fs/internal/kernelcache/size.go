@@ -128,7 +128,8 @@ func (s *sizes) guardLookup(request Request, a *attr.Attr) {
 
 // syncSizeFor is syncSize for a request whose caller may hold the inode's lock.
 //
-// A write(2) beyond the kernel's size first clears the cached bytes in between (see Pages.dropSpoiled). A larger size at that moment would show the zeros to readers.
+// A write(2) beyond the kernel's size first clears the cached bytes in between (see Pages.dropSpoiled). A larger size at that
+// moment would show the zeros to readers.
 func (s *sizes) syncSizeFor(ctx context.Context, h *fuse.InHeader, r *resizing, pagedWriter bool) error {
 	if pagedWriter {
 		l := s.lockInode(r.node)
