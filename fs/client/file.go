@@ -145,6 +145,8 @@ type Write struct {
 	Sync bool
 	// Thread is the caller's, 0 if it is not known. A close by its process waits for these bytes.
 	Thread uint32
+	// Executed, if not nil, is set by a write at an offset when reads find its bytes, before the kernel's pages of them are dropped.
+	Executed *atomic.Bool
 }
 
 // Write writes at an offset, or at the end of the file for an append. It tells how many bytes were
@@ -207,6 +209,9 @@ func (h *Handle) writeNow(ctx context.Context, w *Write) (int, error) {
 func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error) {
 	o := writing{off: w.Offset, mtime: t, how: lov.How{Direct: w.Direct && !w.Mapped, Mapped: w.Mapped, Exempt: w.Exempt && !h.squashed}}
 	n, err := h.put(ctx, w.Data, &o)
+	if w.Executed != nil { // The drop waits for READs, and those for this flag.
+		w.Executed.Store(true)
+	}
 	stale := o.how.Uncached
 	switch {
 	case w.Paged || w.Mapped:

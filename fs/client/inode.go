@@ -52,6 +52,8 @@ type inode struct {
 	paged bool
 	// pagedReaders counts the handles whose reads go through the kernel's pages.
 	pagedReaders atomic.Int32
+	// resized says that this process has changed the kernel's size since the last write.
+	resized atomic.Bool
 	// losses is how often the file had lost data when its size became known. guarded by mu
 	losses  uint32
 	handles int

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
@@ -60,6 +61,12 @@ func (c *Client) ReadsPages(f fid.FID) (reads, alone bool) {
 	}
 	return true, in.knows()
 }
+
+// WaitingPages lists the pages of a file that READs keep locked while they wait, and have yet to fill.
+func (c *Client) WaitingPages(f fid.FID) []extent.Extent { return c.data.WaitingPages(f) }
+
+// HasPagedReaders reports whether the handle's file is open for reads through the kernel's pages.
+func (h *Handle) HasPagedReaders() bool { return h.in.pagedReaders.Load() > 0 }
 
 // SparePages is UsePages for a handle whose calls go past the pages. Those that other handles use stay.
 func (h *Handle) SparePages() (keep bool) {

@@ -69,6 +69,19 @@ func (c *Client) Heard(f fid.FID, size uint64) {
 	in.heard = in.heard || in.knowsLocked() && !in.truncating && in.file.Size() == size
 }
 
+// Resized notes that this process is changing the kernel's size of a file, or has just done so.
+func (c *Client) Resized(f fid.FID) {
+	in := c.find(f.Ino())
+	if in == nil {
+		return
+	}
+	defer c.put(in)
+	in.resized.Store(true)
+}
+
+// TakeResized reports whether Resized was called for the handle's file since the last call.
+func (h *Handle) TakeResized() bool { return h.in.resized.Load() && h.in.resized.Swap(false) }
+
 // hearAtOpen trusts the size of a file that no other handle has open: set says that the kernel sets the size at this open.
 func (in *inode) hearAtOpen(set bool) {
 	told := set || in.c.nodes.toldSize(in.fid.Ino())

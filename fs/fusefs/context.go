@@ -14,7 +14,7 @@ import (
 )
 
 // requestContext is a request's context, without an allocation. It ends when the kernel has interrupted the request and
-// its caller is being killed, when the mount is gone, to make room, to postpone a write, or to let a process exit.
+// its caller is being killed, when the mount is gone, to make room, to postpone a write, or when nobody could interrupt it.
 type requestContext struct {
 	watcher *watcher
 	cancel  <-chan struct{}
@@ -26,8 +26,8 @@ type requestContext struct {
 	spare atomic.Bool
 	// mapped says that the request writes mapped pages: see postponeMapped.
 	mapped atomic.Bool
-	// closing is the file that the request flushes for a close, nil for other requests: see endExits.
-	closing atomic.Pointer[client.Handle]
+	// closes is the file of a FLUSH, and fills that of a READ into the page cache. Both are nil for other requests: see endUninterruptible.
+	closes, fills atomic.Pointer[client.Handle]
 	// ended is closed by the watcher; a context whose channel was closed is not used again.
 	ended      chan struct{}
 	prev, next *requestContext
@@ -88,7 +88,7 @@ func (w *watcher) run() {
 				w.makeRoom(now)
 			}
 			w.postponeMapped(now)
-			w.endExits(now)
+			w.endUninterruptible(now)
 		}
 		if w.gone != nil && w.gone() {
 			w.endAll()
@@ -147,29 +147,39 @@ func (w *watcher) postponeMapped(now time.Time) {
 	}
 }
 
-// endExits ends the closes of exiting processes that wait for a target which is away. The kernel drops even SIGKILL for such a process, and nobody gets
-// the result of its close. The write-back goes on.
-func (w *watcher) endExits(now time.Time) {
-	type closer struct {
-		c    *requestContext
-		file *client.Handle
-		pid  uint32
+// endUninterruptible ends requests that wait for a target which is away, and that the kernel does not interrupt:
+//
+//   - The FLUSH of an exiting process. The kernel drops even SIGKILL for such a process, and nobody gets the result. The write-back goes on.
+//   - A READ that may be read-ahead. Writes and truncates wait for its pages without regard to signals. Whoever needs one of them asks again, in a READ
+//     of that page alone. Read-ahead can have one page too, so such a READ is ended only when its thread is dying.
+func (w *watcher) endUninterruptible(now time.Time) {
+	type waiting struct {
+		c             *requestContext
+		since         time.Time
+		pid           uint32
+		closes, fills *client.Handle
+		spare         bool
 	}
-	var closers []closer
+	var late []waiting
 	w.mu.Lock()
 	for c := w.head.next; c != &w.head; c = c.next {
-		if file := c.closing.Load(); file != nil && now.Sub(c.since) >= watchEvery {
-			closers = append(closers, closer{c, file, c.pid})
+		r := waiting{c: c, since: c.since, pid: c.pid, closes: c.closes.Load(), fills: c.fills.Load(), spare: c.spare.Load()}
+		if (r.closes != nil || r.fills != nil) && now.Sub(c.since) >= watchEvery {
+			late = append(late, r)
 		}
 	}
 	w.mu.Unlock()
-	for _, k := range closers {
-		if k.file.Reachable() || !w.proc.Exiting(k.pid) {
-			continue
+	for _, r := range late {
+		ends := false
+		if r.closes != nil && !r.closes.Reachable() {
+			ends = w.proc.Exiting(r.pid)
+		} else if r.fills != nil && !r.fills.Reachable() {
+			dying, _ := w.proc.Dying(r.pid)
+			ends = r.spare || dying
 		}
 		w.mu.Lock()
-		if k.c.next != nil && k.c.pid == k.pid { // The context may serve another request by now.
-			k.c.endLocked()
+		if ends && r.c.next != nil && r.c.since.Equal(r.since) { // The context may serve another request by now.
+			r.c.endLocked()
 		}
 		w.mu.Unlock()
 	}
@@ -255,8 +265,11 @@ func (w *watcher) free(c *requestContext) {
 	if c.mapped.Load() {
 		c.mapped.Store(false)
 	}
-	if c.closing.Load() != nil {
-		c.closing.Store(nil)
+	if c.closes.Load() != nil {
+		c.closes.Store(nil)
+	}
+	if c.fills.Load() != nil {
+		c.fills.Store(nil)
 	}
 	if c.tally != nil {
 		c.tally.Since(c.since)

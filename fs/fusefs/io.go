@@ -40,6 +40,7 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 		}
 	} else {
 		ctx.spare.Store(in.Size > pageSize) // Only read-ahead fills several pages.
+		ctx.fills.Store(h)
 		n, err = f.cache.Pages.Read(ctx, cachedFile{h}, in, buf)
 	}
 	if err != nil {
@@ -72,6 +73,7 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	n, err := f.cache.Pages.Write(ctx, cachedFile{h}, in, data, func(plan kernelcache.WritePlan) (done kernelcache.WriteResult, err error) {
 		w := client.Write{Data: plan.Data, Thread: in.Pid, Offset: plan.Offset, HasFlags: true, Direct: in.Flags&syscall.O_DIRECT != 0,
 			Mapped: plan.Mapped, Paged: plan.Paged, Append: plan.Append, LockEnd: pick[uint64](plan.KeepEnd, pageSize+maxWrite, 0)}
+		w.Executed = plan.Executed
 		w.End, _ = plan.End.(*lov.EndLock)
 		w.Exempt = !w.Mapped && f.callers.exempt(in)       // Nobody knows who has changed a mapping's pages.
 		w.Sync = in.Flags&syscall.O_DSYNC != 0 && !w.Paged // RWF_DSYNC. After a write through pages the kernel sends FSYNC.
@@ -104,7 +106,7 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	ctx := f.begin(cancel, in.Pid, opFlush)
 	defer f.requests.free(ctx)
-	ctx.closing.Store(h)
+	ctx.closes.Store(h)
 	f.cache.Pages.AwaitRefused(ctx, in.NodeId)
 	err := h.FlushFor(ctx, in.Pid)
 	if unlockErr := h.Unlock(ctx, in.LockOwner, false); err == nil {

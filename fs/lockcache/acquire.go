@@ -196,7 +196,7 @@ func (c *Cache) enqueue(ctx context.Context, r *Request) (Grant, error) {
 	}
 	w := c.newWaiter(r)
 	if c.set.elc.Load() && !c.o.NoEarly && !r.Leaving && r.Flags&ldlm.Glimpse == 0 && r.Intent == 0 {
-		c.Early(ctx, &w.early, &ldlm.Early{Res: r.Res, Mode: r.Mode, Bits: r.Bits, Extent: r.Extent})
+		c.chooseEarly(ctx, &w.early, &ldlm.Early{Res: r.Res, Mode: r.Mode, Bits: r.Bits, Extent: r.Extent})
 	}
 	c.life.RLock()
 	own := c.ns.Prepare(&w.ask)
@@ -231,9 +231,7 @@ var errLeft = errors.New("lockcache: left before the reply")
 // does with the reply what the caller would have done.
 func (c *Cache) send(ctx context.Context, own ldlm.Handle, w *waiter) error {
 	if ctx.Done() == nil || w.rpc.Into != nil {
-		err := c.do(ctx, &w.rpc)
-		c.EarlyDone(&w.early, err)
-		return err
+		return w.exchange(ctx)
 	}
 	w.own = own
 	w.fate.Store(fateOpen)
@@ -253,12 +251,22 @@ func (c *Cache) send(ctx context.Context, own ldlm.Handle, w *waiter) error {
 	return <-w.replied
 }
 
+// exchange revokes the locks that the request cancels, sends the request, and waits for its reply. A Revoke cannot be cut short, so it belongs
+// to the goroutine that a caller can leave behind.
+func (w *waiter) exchange(ctx context.Context) error {
+	c := w.c
+	c.revokeEarly(&w.early)
+	w.req.Cancels = append(w.req.Cancels[:0], w.early.Handles...)
+	err := c.do(ctx, &w.rpc)
+	c.EarlyDone(&w.early, err)
+	return err
+}
+
 // askServer is the goroutine that sends w's request.
 func (w *waiter) askServer() {
 	c := w.c
 	defer c.wg.Done()
-	err := c.do(c.ctx, &w.rpc)
-	c.EarlyDone(&w.early, err)
+	err := w.exchange(c.ctx)
 	if w.fate.CompareAndSwap(fateOpen, fateReplied) {
 		w.replied <- err
 		return

@@ -22,12 +22,20 @@ type Early struct {
 // revoked what they cover, in this goroutine; that is not cut short when ctx ends. They go with the request, so that no blocking AST comes back for them. Call
 // EarlyDone with what became of the request.
 func (c *Cache) Early(ctx context.Context, e *Early, about *ldlm.Early) {
-	if !c.set.elc.Load() || ctx.Err() != nil {
-		return
+	c.chooseEarly(ctx, e, about)
+	c.revokeEarly(e)
+}
+
+// chooseEarly is the first half of Early, which does not wait. revokeEarly has to follow.
+func (c *Cache) chooseEarly(ctx context.Context, e *Early, about *ldlm.Early) {
+	if c.set.elc.Load() && ctx.Err() == nil {
+		e.n = len(c.ns.EarlyCancel(about, e.locks[:e.n:earlyMax]))
 	}
-	first := e.n
-	e.n = len(c.ns.EarlyCancel(about, e.locks[:e.n:earlyMax]))
-	for i := first; i < e.n; i++ {
+}
+
+// revokeEarly revokes the chosen locks that have no handle in e yet. It may wait for a target that is down.
+func (c *Cache) revokeEarly(e *Early) {
+	for i := len(e.Handles); i < e.n; i++ {
 		l := &e.locks[i]
 		j := job{why: WhyEarly, own: l.Handle, remote: l.Remote, res: l.Res, desc: l.Desc, data: l.Data,
 			bits: bitsOf(l.Res, l.Desc.Bits)}
@@ -43,6 +51,7 @@ func (c *Cache) Early(ctx context.Context, e *Early, about *ldlm.Early) {
 // EarlyDone forgets the locks of e: their cancels went with a request that was answered without an error. After any
 // other end they are sent by themselves.
 func (c *Cache) EarlyDone(e *Early, err error) {
+	c.revokeEarly(e) // For a request that was never sent.
 	for i := range e.locks[:e.n] {
 		l := &e.locks[i]
 		if err == nil {

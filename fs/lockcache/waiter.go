@@ -81,7 +81,6 @@ func (w *waiter) fill(own ldlm.Handle, r *Request) {
 	m := &w.req
 	m.ResetVT()
 	wire.PutEnqueue(m, &w.ask, own)
-	m.Cancels = append(m.Cancels[:0], w.early.Handles...)
 	m.Intent, m.IntentBody = uint32(r.Intent), append(m.IntentBody[:0], r.IntentBody...)
 	m.Capability, m.LayoutGen = append(m.Capability[:0], r.Capability...), r.LayoutGen
 	// A request that waits at the server would hold one of few slots, and what it waits for may need them.

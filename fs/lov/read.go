@@ -5,6 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 )
@@ -28,6 +29,9 @@ func (f *File) WaitWithPages(pages extent.Extent, wait func()) {
 	defer f.set.kernel.Free(f.fid, pages)
 	wait()
 }
+
+// WaitingPages lists the pages of a file's ReadPages that wait for a lock, or in WaitWithPages. Each of those has yet to read its bytes.
+func (s *Set) WaitingPages(f fid.FID) []extent.Extent { return s.kernel.Held(f) }
 
 // Read reads into b from off and returns how many bytes there are: fewer than len(b) only at the end of the file. It sees all
 // that any client has written; holes are zeros. The bytes are those of one moment, also where the call spans objects. It waits

@@ -29,8 +29,8 @@ const (
 	downAfterSilence    = 5 * time.Second
 	// downAfterStall is for an OST that replies to pings while its disk hangs.
 	downAfterStall = 8 * time.Second
-	// downAfterNoShare is for an OST that keeps asking for a write again, because it does not reach the quota master. It outlasts most failovers
-	// of the master, and may follow one.
+	// downAfterNoShare is for an OST that keeps asking for a write again, because it does not reach the quota master. It is longer than most
+	// failovers of the MDT, during which no OST gets quota. A pause of 15 s has room for a failover and this time after it.
 	downAfterNoShare = 6 * time.Second
 	// verdictLasts is how long such an OST, or a slow or hanging disk, is avoided, since only another request can tell whether that has ended.
 	verdictLasts = 10 * time.Second

@@ -71,6 +71,16 @@ func (k *Kernel) Free(f fid.FID, e extent.Extent) {
 	k.tidyLocked(f, h)
 }
 
+// Held lists the pages of a file's READs that wait for a lock. Each of those has yet to read its bytes.
+func (k *Kernel) Held(f fid.FID) []extent.Extent {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if h := k.waiting[f]; h != nil {
+		return slices.Clone(h.reads)
+	}
+	return nil
+}
+
 func (k *Kernel) fileLocked(f fid.FID) *heldFile {
 	h := k.waiting[f]
 	if h == nil {

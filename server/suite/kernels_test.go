@@ -40,6 +40,7 @@ func runKernelCases(t *testing.T, m *mounts) {
 		{"append", splitAppendsStayWhole}, {"msync", storesSurviveMsync}, {"mmap", everyHandleMaps}, {"direct", directWritesOnAPagedHandle},
 		{"growth", growthReachesMappings}, {"follow", tailOfALocalWriter}, {"rewrite", rewritesBesideTruncates},
 		{"empty", appendsBesideTruncatingOpens}, {"preempt", preemptedReadersOfAGrowingFile}, {"store", writesBesideStores},
+		{"answer", storesAnswerWrites},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			roots := m.folders(t)
@@ -240,15 +241,35 @@ func tailOfAGrowingFile(t *testing.T, _ *mounts, a, b string) {
 
 // splitAppendsStayWhole: most records cross a page boundary, where the kernel splits a write that goes through its cache.
 func splitAppendsStayWhole(t *testing.T, _ *mounts, a, b string) {
+	appendsStayWhole(t, a, b, func(f *os.File) func([]byte) (int, error) {
+		setFlags(t, f, unix.O_APPEND)
+		return func(record []byte) (int, error) { return unix.Write(int(f.Fd()), record) }
+	})
+}
+
+// TestAppendsByFlagBesideAReader: the reader makes the client raise the kernel's size after the kernel has chosen an append's offset.
+func TestAppendsByFlagBesideAReader(t *testing.T) {
+	roots := newMounts(t, 2).folders(t)
+	appendsStayWhole(t, roots[0], roots[1], func(f *os.File) func([]byte) (int, error) {
+		return func(record []byte) (int, error) {
+			return unix.Pwritev2(int(f.Fd()), [][]byte{record}, 0, unix.RWF_APPEND)
+		}
+	})
+}
+
+// appendsStayWhole appends records from two mounts, beside a reader of the end on each. appender returns the call that appends to a file.
+func appendsStayWhole(t *testing.T, a, b string, appender func(*os.File) func([]byte) (int, error)) {
 	const recordBytes = 3000
 	var records atomic.Int64
-	var steps []func() error
+	steps := []func() error{follower(t, a+"/f"), follower(t, b+"/f")}
 	for i, root := range []string{a, b} {
-		f := openFile(t, root+"/f", unix.O_WRONLY|unix.O_CREAT)
-		setFlags(t, f, unix.O_APPEND)
+		appendRecord := appender(openFile(t, root+"/f", unix.O_WRONLY))
 		steps = append(steps, func() error {
 			records.Add(1)
-			_, err := f.Write(bytes.Repeat([]byte{'a' + byte(i)}, recordBytes))
+			n, err := appendRecord(bytes.Repeat([]byte{'a' + byte(i)}, recordBytes))
+			if err == nil && n < recordBytes {
+				return fmt.Errorf("an append has ended after %d bytes", n)
+			}
 			return err
 		})
 	}
@@ -360,6 +381,34 @@ func writesBesideStores(t *testing.T, _ *mounts, a, b string) {
 		return nil
 	}
 	sideBySide(t, store, write)
+}
+
+// storesAnswerWrites: one task sets a byte past the page cache, and another one clears it through a mapping as soon as it sees that.
+func storesAnswerWrites(t *testing.T, _ *mounts, a, b string) {
+	const length, flag = 256 << 10, 128 << 10
+	must(t, os.WriteFile(a+"/f", make([]byte, length), 0o644))
+	openFile(t, b+"/f", unix.O_WRONLY) // A handle that joins another writer goes past the page cache.
+	f := openFile(t, a+"/f", unix.O_RDWR|unix.O_DSYNC)
+	mapping := mapShared(t, f, length, unix.PROT_READ|unix.PROT_WRITE)
+	zeros := openFile(t, "/dev/zero", unix.O_RDONLY)
+	answer := func() (err error) {
+		for seen := byte(0); seen == 0 && err == nil; {
+			seen, err = mappedByte(mapping, flag)
+		}
+		_, stored := zeros.Read(mapping[flag : flag+1])
+		return errors.Join(err, stored, unix.Msync(mapping, unix.MS_SYNC))
+	}
+	set := func() error {
+		_, err := f.WriteAt([]byte{1}, flag)
+		return err
+	}
+	for began := time.Now(); time.Since(began) < raceRun && !t.Failed(); {
+		together(t, callLimit, answer, set)
+		got := []byte{0}
+		if _, err := f.ReadAt(got, flag); err != nil || got[0] != 0 {
+			t.Fatalf("the store is lost: the byte is %d (%v)", got[0], err)
+		}
+	}
 }
 
 // everyHandleMaps: O_APPEND and O_DIRECT do not keep a file from being mapped, and the mapping shows what the other mount writes.

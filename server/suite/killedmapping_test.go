@@ -37,6 +37,8 @@ func storeAndCall(fd int, call string) error {
 		err = unix.Munmap(b)
 	case "fsync":
 		err = unix.Fsync(fd)
+	case "pwrite":
+		_, err = unix.Pwrite(fd, b[:1], 0)
 	case "exit":
 		os.Exit(0)
 	case "close":
@@ -44,7 +46,7 @@ func storeAndCall(fd int, call string) error {
 	case "ftruncate":
 		err = unix.Ftruncate(fd, st.Size)
 	}
-	if err == nil && call != "munmap" && call != "none" {
+	if err == nil && call != "munmap" && call != "none" && call != "pwrite" {
 		fmt.Println("durable") // The test takes this for a lie.
 	}
 	time.Sleep(time.Hour)
@@ -83,7 +85,7 @@ func TestStoresIntoMappingsOutliveAKillWhileServersAreDown(t *testing.T) {
 	for _, servers := range [][]string{{"oss0", "oss1"}, {"mds"}} {
 		dirs := m.folders(t)
 		var storers []*storer
-		for _, call := range []string{"none", "msync", "munmap", "fsync", "close", "ftruncate", "exit"} {
+		for _, call := range []string{"none", "msync", "munmap", "fsync", "close", "ftruncate", "pwrite", "exit"} {
 			shell(t, dirs[1], fmt.Sprintf("yes | head -c %d >%s; sync %[2]s", fileBytes, call))
 			storers = append(storers, startStorer(t, dirs[0]+"/"+call, call))
 		}

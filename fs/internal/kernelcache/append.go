@@ -133,9 +133,13 @@ type flaggedWrites [1 << 6]atomic.Uint64
 
 // appendsFor reports whether a WRITE that is not of mapped pages appends. The request has the flags of the open file, and not RWF_APPEND or RWF_NOAPPEND of
 // pwritev2(2), which overrule them for one call. The kernel gives an append its own size as the offset, so only a surprising offset needs a closer look.
+// So does any offset after this process has changed that size, since the kernel may have chosen the offset before.
 func (p *Pages) appendsFor(ctx Request, h File, in *fuse.WriteIn) bool {
 	flagged := in.Flags&unix.O_APPEND != 0
-	if size, trusted := h.TrustedSize(); trusted && (!flagged || in.Offset == size) {
+	sizeIsSteady := func() bool { return p.sizes.quiet(in.NodeId) && !h.TakeResized() }
+	size, trusted := h.TrustedSize()
+	steady := sizeIsSteady()
+	if trusted && steady && (!flagged || in.Offset == size) {
 		return flagged // The kernel's offset is right. An append stays one, since another client may begin to append just now.
 	}
 	// The caller of a write with O_DIRECT need not be waiting for it.
@@ -143,8 +147,9 @@ func (p *Pages) appendsFor(ctx Request, h File, in *fuse.WriteIn) bool {
 		return flagged
 	}
 	next := &p.flaggedWrites[slotOf(in.NodeId)%len(p.flaggedWrites)]
-	if p.features.has(featureFileHandles) && (in.Offset == 0 || next.Load() != in.Offset) {
-		if end, err := p.sizes.kernelSize(in.NodeId); err == nil && flagged == (in.Offset == end) {
+	if steady && p.features.has(featureFileHandles) && (in.Offset == 0 || next.Load() != in.Offset) {
+		end, err := p.sizes.kernelSize(in.NodeId)
+		if err == nil && flagged == (in.Offset == end) && sizeIsSteady() {
 			return flagged
 		}
 	}

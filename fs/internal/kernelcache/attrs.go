@@ -19,6 +19,9 @@ type Attrs struct {
 
 // Getattr serves a GETATTR or STATX by calling fetch, which fills a. byHandle says that the kernel asks for an open file, before it reads or seeks.
 func (t *Attrs) Getattr(r Request, h *fuse.InHeader, a *attr.Attr, byHandle bool, fetch func() error) error {
+	if byHandle {
+		t.readers.awaitEviction(r, h.NodeId)
+	}
 	version := t.sizes.version(h.NodeId)
 	if err := fetch(); err != nil || !a.IsFile() {
 		return err

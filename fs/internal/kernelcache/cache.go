@@ -9,6 +9,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/puzpuzpuz/xsync/v4"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
@@ -40,6 +41,8 @@ type Client interface {
 	Renaming() bool
 	Mappable(f fid.FID) bool
 	ReadsPages(f fid.FID) (reads, alone bool)
+	Resized(f fid.FID)
+	WaitingPages(f fid.FID) []extent.Extent
 	SharedSize(f fid.FID) (shared, pagedWriter bool)
 	Size(ctx context.Context, f fid.FID) (uint64, error)
 	Heard(f fid.FID, size uint64)
@@ -110,6 +113,8 @@ type mount struct {
 	// replies are those with names and attributes that the kernel may not have applied.
 	replies replyTable
 	readers readerTable
+	// hasUnseenReaders says that a thread which cannot be observed may read through the page cache: see evict.go.
+	hasUnseenReaders atomic.Bool
 	// pageReads has the replies to READs of one page, which the reading thread unlocks.
 	pageReads replyTable
 	fills     fillTable

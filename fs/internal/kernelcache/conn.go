@@ -153,12 +153,21 @@ func (k *Conn) raiseSize(node, size uint64) error {
 // ENOENT: the kernel does not know the node.
 func (k *Conn) invalidate(node uint64, off, n int64) error {
 	if off >= 0 {
-		k.dropping.Add(1)
-		defer k.dropping.Add(-1)
-		k.drops[slotOf(node)].begun.Add(1)
-		defer k.drops[slotOf(node)].ended.Add(1)
+		k.beginDrop(node)
+		defer k.endDrop(node)
 	}
 	return k.send(notification(notifyInvalNode, node, uint64(off), uint64(n)))
+}
+
+// beginDrop counts a drop of a node's pages as under way, until endDrop.
+func (k *Conn) beginDrop(node uint64) {
+	k.dropping.Add(1)
+	k.drops[slotOf(node)].begun.Add(1)
+}
+
+func (k *Conn) endDrop(node uint64) {
+	k.drops[slotOf(node)].ended.Add(1)
+	k.dropping.Add(-1)
 }
 
 // dropEntry makes the kernel look a name up again. Without the flag expireOnly it removes the dentry, even one in use. It waits for the directory's lock.

@@ -28,14 +28,23 @@ type appendedParts struct {
 	byNode map[uint64]appendedPart // guarded by mu
 }
 
-// served notes a part. A failure also ends all parts that follow it.
-func (t *appendedParts) served(in *fuse.WriteIn, failed bool) {
+// errPartOutOfTurn is the error of a part whose predecessor has not arrived.
+var errPartOutOfTurn = status.Errorf(status.IO, "the file was truncated during this direct append")
+
+// isParallelAppend reports whether a WRITE may be one of those parts.
+func isParallelAppend(h File, w *writing) bool { return w.past && !w.overwrites && h.Paged() }
+
+// served notes a part and its error, which also ends all parts that follow it.
+func (t *appendedParts) served(in *fuse.WriteIn, err error) {
+	if err == errPartOutOfTurn {
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byNode == nil {
 		t.byNode = map[uint64]appendedPart{}
 	}
-	t.byNode[in.NodeId] = appendedPart{handle: in.Fh, next: in.Offset + uint64(in.Size), failed: failed}
+	t.byNode[in.NodeId] = appendedPart{handle: in.Fh, next: in.Offset + uint64(in.Size), failed: err != nil}
 }
 
 // before returns the part that a WRITE follows, if that has been served.
@@ -78,7 +87,8 @@ func (s *sizes) awaitEarlierParts(ctx Request, in *fuse.WriteIn) error {
 			refusal = status.Errorf(status.IO, "an earlier part of this direct append has failed")
 		case follows:
 		case time.Since(lastProgress) > partWait:
-			refusal = s.refuse("the file was truncated during this direct append")
+			s.fallbacks[fallbackWriteRefused].Inc()
+			refusal = errPartOutOfTurn
 		default:
 			return false
 		}

@@ -11,6 +11,8 @@
 //   - anchor: the private mount through which internal requests go (anchor.go).
 //   - kernel's size: i_size. A file's size is shared while another client can change it.
 //   - paged write: a write(2) through the page cache. mapped write: the write-back of a page of a shared mapping.
+//   - overwrite: a write past the page cache that is no append.
+//   - watched: a file whose attributes are not cached, so that each read of its end sends a request.
 //   - pause: this process holds the inode's lock during another client's truncate, so that no write(2) runs.
 //   - fallback: the slower or stricter way that is taken when a wait expires. llite.*.fallback_stats counts each kind (fallbacks.go).
 //
@@ -31,7 +33,7 @@
 //
 // Invariant: the kernel's size does not grow over bytes that were written past the page cache until their pages are dropped (size.go, drop.go).
 //
-// Invariant: the kernel's size does not grow while a reader is between taking a page with zeros behind the end and reading the size (readers.go, evict.go).
+// Invariant: the kernel's size does not grow while a reader is between taking a page with zeros behind the end and reading the size (admit.go).
 //
 // Invariant: no paged write runs while the kernel's size is larger than the file's, unless a truncate came without a pause (truncate.go).
 //

@@ -1,6 +1,7 @@
 package kernelcache
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -73,11 +74,14 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 	})
 }
 
+// pageWithin reports whether a page has bytes between off and end (-1: all).
+func pageWithin(page, off, end int64) bool { return page > off-pageSize && (end < 0 || page < end) }
+
 // dropWriting drops those of the pages of writes under way that lie between off and end (-1: all). It goes on without one whose drop is blocked, for
 // patience at least: the kernel has that page locked, and not valid, until the reply to the WRITE.
 func (p *Pages) dropWriting(node uint64, off, end int64, pages []int64, patience time.Duration) {
 	for _, page := range pages {
-		if page <= off-pageSize || end >= 0 && page >= end {
+		if !pageWithin(page, off, end) {
 			continue
 		}
 		if !p.awaitCall(p.startCall(func() error { return p.conn.invalidate(node, page, pageSize) }), patience) {
@@ -96,7 +100,7 @@ func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan s
 			slices.Sort(locked)
 		}
 		for _, page := range locked {
-			if page <= off-pageSize || end >= 0 && page >= end {
+			if !pageWithin(page, off, end) {
 				continue
 			}
 			if page > off {
@@ -116,10 +120,35 @@ func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan s
 	return over
 }
 
-// DropWritten drops the pages of n bytes at off that a request has just written past the page cache. It waits for READs of those pages.
+// DropWritten drops the pages of n bytes at off that a request has just written past the page cache. It waits for READs that may have older bytes.
 func (p *Pages) DropWritten(g fid.FID, off, n uint64) {
 	node := p.Node(g)
-	<-p.dropAround(node, int64(off), int64(off+n), p.writes.pages(node))
+	for rest := []extent.Extent{{Start: off, End: off + n}}; len(rest) > 0; {
+		e := rest[0]
+		over := p.dropAround(node, int64(e.Start), int64(e.End), p.writes.pages(node))
+		again, _ := p.awaitDrop(context.Background(), node, e, over) // That context does not end.
+		rest = append(rest[1:], again...)
+	}
+	if !p.features.has(featureWritebackWait) && p.client.Mappable(g) {
+		// A copy of a page with the old bytes must arrive while the write is under way: see overlap.go.
+		_ = p.awaitWriteback(node, int64(off), int64(off+n)) // It fails when the mount cannot be reached, which is logged at the start.
+	}
+}
+
+// awaitDrop waits until over is closed, which ends a drop of the pages of e after a write. The error is ctx's.
+//
+// It does not wait for a READ that waits for a lock: that READ will find the new bytes, and the lock's next holder may be waiting for the write, which
+// can keep the end of the file locked. It returns the other parts of e then, which have to be dropped again.
+func (p *Pages) awaitDrop(ctx context.Context, node uint64, e extent.Extent, over <-chan struct{}) (again []extent.Extent, err error) {
+	err = poll(ctx, over, func() bool {
+		waiting := p.client.WaitingPages(p.FID(node))
+		if !slices.ContainsFunc(waiting, e.Overlaps) {
+			return false
+		}
+		again = without(e, waiting)
+		return true
+	})
+	return again, err
 }
 
 // dropForWrite drops pages that hold wrong bytes because of a WRITE that has no reply yet. If the caller is killed first the drop goes on, and the
@@ -132,15 +161,17 @@ func (p *Pages) dropForWrite(ctx Request, node uint64, e extent.Extent) {
 	locked := p.writes.pages(node)
 	over := p.dropAround(node, int64(e.Start), int64(e.End), locked)
 	for _, page := range locked { // A drop that is blocked by a READ of older bytes must not be taken for one that this WRITE blocks.
-		if e.Overlaps(extent.Extent{Start: uint64(page), End: uint64(page) + pageSize}) {
-			p.fills.await(ctx, node, uint64(page))
+		if bytes := (extent.Extent{Start: uint64(page), End: uint64(page) + pageSize}); e.Overlaps(bytes) {
+			p.fills.await(ctx, node, uint64(page), func() bool { return slices.ContainsFunc(p.client.WaitingPages(p.FID(node)), bytes.Overlaps) })
 			p.pageReads.await(p.proc, func(r pendingReply) bool { return r.node == node })
 		}
 	}
 	p.dropWriting(node, int64(e.Start), int64(e.End), locked, 0)
-	select {
-	case <-over:
-	case <-ctx.Done():
+	again, err := p.awaitDrop(ctx, node, e, over)
+	for _, part := range again {
+		p.dropForWrite(ctx, node, part)
+	}
+	if err != nil {
 		cut := p.sizes.begin(node, sizeChange{cuts: true})
 		p.wait.Go(func() {
 			<-over

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"golang.org/x/sys/unix"
 )
@@ -21,7 +22,7 @@ func TestTheAppendsOwnPageIsDropped(t *testing.T) {
 	}{{true, [][2]uint64{{5000, 200}}}, {false, nil}} {
 		f, notes := listened(t)
 		in := &fuse.WriteIn{InHeader: fuse.InHeader{NodeId: g.Ino()}, Offset: 5000, Size: 200}
-		w := f.writes.begin(in, c.direct)
+		w := f.writes.begin(in, &WritePlan{Paged: !c.direct})
 		f.Pages.DropWritten(g, 5000, 200)
 		f.writes.end(g.Ino(), w)
 		f.wait.Wait()
@@ -52,8 +53,14 @@ func listened(t *testing.T) (*Cache, int) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { k.Close(); unix.Close(fds[0]); unix.Close(fds[1]) })
-	return New(Options{Conn: k, Log: slog.New(slog.DiscardHandler)}), fds[1]
+	return New(Options{Client: idleClient{}, Conn: k, Log: slog.New(slog.DiscardHandler)}), fds[1]
 }
+
+// idleClient has no mapping and no READ. Its other methods panic.
+type idleClient struct{ Client }
+
+func (idleClient) Mappable(fid.FID) bool                { return false }
+func (idleClient) WaitingPages(fid.FID) []extent.Extent { return nil }
 
 // TestANotificationIsNotWaitedForBehindARequest: a request that comes while the kernel is told to drop an entry has the directory locked, and
 // may wait at the MDT for the very lock that is given back by that.

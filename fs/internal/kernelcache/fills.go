@@ -50,14 +50,17 @@ func (t *fillTable) any(node uint64) bool {
 	return slices.ContainsFunc(s.fills, func(f fill) bool { return f.node == node })
 }
 
-// await waits for the replies to the READs that cover a page now, or until ctx ends.
-func (t *fillTable) await(ctx context.Context, node, page uint64) {
+// await waits for the replies to the READs that cover a page now, or until ctx ends or needless reports true.
+func (t *fillTable) await(ctx context.Context, node, page uint64, needless func() bool) {
 	s := t.shard(node)
 	s.mu.Lock()
 	awaited := slices.DeleteFunc(slices.Clone(s.fills), func(f fill) bool { return f.node != node || page < f.off || page >= f.end })
 	s.mu.Unlock()
 	for _, f := range awaited {
 		_ = pollUntil(ctx, func() bool {
+			if needless() {
+				return true
+			}
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return !slices.Contains(s.fills, f)

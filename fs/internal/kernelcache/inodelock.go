@@ -84,7 +84,7 @@ func (s *sizes) awaitInodeLock(ctx context.Context, l *inodeLock, h *fuse.InHead
 	began := time.Now()
 	decided := func() bool {
 		call, known := s.proc.CallOf(h.Pid)
-		if !known && time.Since(began) > lockWait && !s.writes.any(h.NodeId) {
+		if !known && time.Since(began) > lockWait && !s.writes.anyOf(h.NodeId, func(*writing) bool { return true }) {
 			s.fallbacks[fallbackInodeLockBusy].Inc()
 			return true
 		}

@@ -78,7 +78,7 @@ func (p *Pages) chooseCaching(ctx context.Context, caller *fuse.InHeader, h Open
 		h.AvoidPages()
 	case access == syscall.O_WRONLY && directMmap && !h.Alone(): // Another client may be in a truncate that was announced before this open.
 		h.AvoidPages()
-	case !p.canObserve(caller): // Nothing would show that a reader is past the last page: see readers.go.
+	case !p.canObserve(caller): // Nothing would show that a reader is past the last page: see admit.go.
 		h.AvoidPages()
 	}
 }

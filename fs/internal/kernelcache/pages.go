@@ -18,16 +18,16 @@ type Pages struct {
 	flaggedWrites flaggedWrites
 	failedWrites  failedWrites
 	refused       refusedPages
-	// hasUnseenReaders says that a thread which cannot be observed has opened a file to read it through the page cache.
-	hasUnseenReaders atomic.Bool
 }
 
 // File is an open file. Its methods are those of client.Handle.
 type File interface {
 	Alone() bool
+	HasPagedReaders() bool
 	Paged() bool
 	Reachable() bool
 	SharedSize() bool
+	TakeResized() bool
 	TrustedSize() (size uint64, trusted bool)
 	Refills() *Refills
 	LastPage() *LastPage
@@ -46,12 +46,15 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 	if !h.Alone() {
 		p.writes.overtake(in)
 	}
-	n, err := h.Read(ctx, buf, in.Offset)
+	n, err := p.writes.readAfterOverwrites(ctx, h, in, buf)
 	shared := h.SharedSize()
 	if err == nil && shared {
 		n, err = p.readShared(ctx, h, in, buf, n)
 	}
 	p.noteReader(&in.InHeader, shared)
+	if !p.canObserve(&in.InHeader) { // It may have got the descriptor from a process that can be.
+		p.hasUnseenReaders.Store(true)
+	}
 	if n < len(buf) {
 		p.readers.notePadding(in.NodeId, in.Offset+uint64(n))
 	}
@@ -85,6 +88,8 @@ type WritePlan struct {
 	KeepEnd bool
 	// End is the lock of the append that this WRITE continues, nil if it continues none.
 	End EndLock
+	// Executed is to be set as soon as READs find the bytes, and before their pages are dropped.
+	Executed *atomic.Bool
 }
 
 // WriteResult is what a WRITE has done.
@@ -102,12 +107,25 @@ func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, writ
 	w := WritePlan{Offset: off, Data: data, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
 	w.Append = !w.Mapped && p.appendsFor(ctx, h, in)
 	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
-	pending := p.writes.begin(in, !w.Paged)                        // A mapping's pages are valid, so a recall of their lock must wait for them.
+	pending := p.writes.begin(in, &w)
 	defer p.writes.end(node, pending)
+	w.Executed = &pending.executed
 	err := p.admitWrite(h, in, &w)
-	done := WriteResult{Offset: off, End: w.End}
 	if err == nil {
-		done, err = p.writeInOrder(ctx, h, in, pending, w, write)
+		err = p.awaitTurn(ctx, h, in, pending)
+	}
+	done := WriteResult{Offset: off, End: w.End}
+	if err == nil && len(pending.leaveOut) > 0 {
+		done, err = writeAround(pending, w, write)
+	} else if err == nil {
+		done, err = write(w)
+	}
+	pending.executed.Store(true)
+	if isParallelAppend(h, pending) {
+		p.sizes.parts.served(in, err)
+	}
+	if err != nil && pending.leftOut.Load() {
+		h.WriteFailed(err) // Stores into the same bytes are lost with it.
 	}
 	if err != nil && in.Flags&syscall.O_DIRECT != 0 {
 		p.failedWrites.note(in.Fh)
@@ -127,32 +145,24 @@ func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, writ
 	}
 	if !w.Mapped {
 		p.dropSpoiled(ctx, h, node, pending, w.Paged)
-		p.sizes.admitOwnGrowth(ctx, growth{node: node, to: in.Offset + uint64(done.Count), inPages: w.Paged})
+		if h.HasPagedReaders() {
+			p.sizes.admitOwnGrowth(ctx, growth{node: node, to: in.Offset + uint64(done.Count), inPages: w.Paged})
+		}
 	} else if err != nil {
 		p.dropRefused(node, extent.Extent{Start: off, End: end})
 	}
 	return done.Count, err
 }
 
-// writeInOrder calls write, in the right order with the other WRITEs that the kernel has sent meanwhile: see overlap.go and directappend.go.
-func (p *Pages) writeInOrder(ctx Request, h File, in *fuse.WriteIn, pending *writing, w WritePlan,
-	write func(WritePlan) (WriteResult, error)) (WriteResult, error) {
-	if w.Mapped && len(pending.rivals) > 0 {
-		return writeAroundRivals(pending, w, write)
+// awaitTurn waits for the WRITEs that the kernel has sent beside one, and that have to be executed first: see overlap.go and directappend.go.
+func (p *Pages) awaitTurn(ctx Request, h File, in *fuse.WriteIn, w *writing) error {
+	if p.writes.await(ctx, in.NodeId, w.earlier) != nil {
+		return status.Interrupted
 	}
-	done := WriteResult{Offset: w.Offset, End: w.End}
-	if p.writes.awaitRivals(ctx, in.NodeId, pending) != nil {
-		return done, status.Interrupted
+	if isParallelAppend(h, w) {
+		return p.sizes.awaitEarlierParts(ctx, in)
 	}
-	if !w.Append || w.Paged || !h.Paged() {
-		return write(w)
-	}
-	err := p.sizes.awaitEarlierParts(ctx, in)
-	if err == nil {
-		done, err = write(w)
-	}
-	p.sizes.parts.served(in, err != nil)
-	return done, err
+	return nil
 }
 
 // admitWrite refuses a WRITE that an expired wait has made unsafe, and gives an append that the kernel splits its lock.
@@ -201,7 +211,8 @@ func (p *Pages) dropSpoiled(ctx Request, h File, node uint64, w *writing, paged 
 
 // Copy serves a COPY_FILE_RANGE into a node by calling write, which drops the pages that it overwrites.
 func (p *Pages) Copy(ctx Request, in *fuse.CopyFileRangeIn, write func() (int, error)) (int, error) {
-	pending := p.writes.begin(&fuse.WriteIn{InHeader: fuse.InHeader{NodeId: in.NodeIdOut}, Offset: in.OffOut}, true)
+	// As for an append, the request does not tell which bytes it is going to write.
+	pending := p.writes.begin(&fuse.WriteIn{InHeader: fuse.InHeader{NodeId: in.NodeIdOut}, Offset: in.OffOut}, &WritePlan{Append: true})
 	defer p.writes.end(in.NodeIdOut, pending)
 	n, err := write()
 	p.sizes.admitOwnGrowth(ctx, growth{node: in.NodeIdOut, to: in.OffOut + uint64(n)})

@@ -1,6 +1,7 @@
 package kernelcache
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -26,11 +27,11 @@ func TestReaderThatSleepsForItsReplyIsNotForgotten(t *testing.T) {
 	asleep := f.list()[0]
 	m.readers.replied(h)
 	f.forget(asleep)
-	if f.allClear() {
+	if f.allHarmless() {
 		t.Fatal("the reader was forgotten before its read had begun")
 	}
 	f.forget(f.list()[0])
-	if !f.allClear() {
+	if !f.allHarmless() {
 		t.Error("the reader is not forgotten, although it slept after its reply")
 	}
 }
@@ -42,25 +43,25 @@ func TestLongReadIsAwaitedOnlyWhileTheLastPageMayBeCached(t *testing.T) {
 	run := func(ran time.Duration, g growth) {
 		r := f.list()[0]
 		r.ran = time.Second
-		f.ranOn(r, r.ran+ran, g)
+		f.noteRunning(r, r.ran+ran, g)
 	}
 	m.readers.notePadding(readerNode, size+1)
 	for _, step := range []struct {
-		name  string
-		g     growth
-		clear bool
+		name     string
+		g        growth
+		harmless bool
 	}{
 		{"a growth to the end that the page has", growth{to: size + 1}, false},
 		{"a growth in the page", growth{to: size + 2, inPages: true}, false},
 		{"a growth that has dropped the page", growth{to: size + 3}, true},
 	} {
 		run(applyTime, step.g)
-		if f.allClear() != step.clear {
-			t.Errorf("after %s, clear is %v", step.name, !step.clear)
+		if f.allHarmless() != step.harmless {
+			t.Errorf("after %s, harmless is %v", step.name, !step.harmless)
 		}
 	}
 	m.readers.notePadding(readerNode, size+3)
-	if f.allClear() {
+	if f.allHarmless() {
 		t.Error("the reader is not awaited after the last page was read again")
 	}
 	run(longestRead(size+3), growth{to: size + 3})
@@ -69,10 +70,28 @@ func TestLongReadIsAwaitedOnlyWhileTheLastPageMayBeCached(t *testing.T) {
 	}
 }
 
-func TestMappedWriteLeavesOutTheBytesOfRivals(t *testing.T) {
-	w := &writing{off: 100, end: 200, rivals: []*writing{{off: 190, end: 300}, {off: 120, end: 130}, {off: 50, end: 110}, {off: 125, end: 128}}}
-	got := uncovered(w)
-	if len(got) != 2 || got[0] != (extent.Extent{Start: 110, End: 120}) || got[1] != (extent.Extent{Start: 130, End: 190}) {
-		t.Errorf("it writes %v", got)
+func TestMappedWriteLeavesOutOnlyBytesThatItsPagesMayLack(t *testing.T) {
+	var writes writeTable
+	begin := func(off uint64, size uint32, plan WritePlan) *writing {
+		return writes.begin(&fuse.WriteIn{Offset: off, Size: size}, &plan)
+	}
+	overwrite := begin(100, 2*pageSize, WritePlan{})
+	begin(0, 50, WritePlan{Append: true})
+	secondPage := extent.Extent{Start: pageSize, End: 2 * pageSize}
+	var noted []*writing
+	if _, pending := writes.refill(0, secondPage, &noted); pending != overwrite {
+		t.Fatal("a READ does not wait for the overwrite")
+	}
+	overwrite.executed.Store(true)
+	if again, pending := writes.refill(0, secondPage, &noted); !again || pending != nil {
+		t.Fatal("a READ is not repeated after the overwrite")
+	}
+	mapped := begin(0, 3*pageSize, WritePlan{Mapped: true})
+	want := []extent.Extent{{End: 100}, secondPage, {Start: 2*pageSize + 100, End: 3 * pageSize}}
+	if got := without(mapped.bytes(), mapped.leaveOut); !slices.Equal(got, want) {
+		t.Errorf("the mapped WRITE writes %v, want %v", got, want)
+	}
+	if later := begin(0, 1, WritePlan{}); !slices.Contains(later.earlier, mapped) {
+		t.Error("a later overwrite does not wait for the mapped WRITE")
 	}
 }

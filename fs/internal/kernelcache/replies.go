@@ -187,7 +187,10 @@ func (m *mount) sweepReplies() {
 			return
 		case <-tick:
 			m.replies.sweep(m.proc)
-			m.sweepReaders()
+			m.readers.sweep(m.proc, func(node uint64) bool {
+				reads, _ := m.client.ReadsPages(m.FID(node))
+				return reads
+			})
 			m.pageReads.sweep(m.proc)
 			m.proc.Trim()
 		}

@@ -120,7 +120,7 @@ func (s *sizes) raise(ctx context.Context, r *resizing) (bool, error) {
 	if s.cutting(node) { // The cut has yet to wake the readers that wait for a page behind the end.
 		return false, nil
 	}
-	if err := s.admitGrowth(ctx, growth{node: node, to: size}); err != nil {
+	if err := s.admitGrowth(ctx, growth{node: node, to: size}, nil); err != nil {
 		return false, err
 	}
 	change := s.begin(node, sizeChange{raisesTo: size})
@@ -130,6 +130,7 @@ func (s *sizes) raise(ctx context.Context, r *resizing) (bool, error) {
 	}
 	call := s.startCall(func() error {
 		defer s.end(node, change)
+		defer s.client.Resized(s.FID(node)) // Before the change ends, so that appendsFor sees one of the two.
 		return s.conn.raiseSize(node, size)
 	})
 	// The kernel sets the size and then waits for the last page, which a READ may hold that waits for this change to end.
@@ -140,6 +141,7 @@ func (s *sizes) raise(ctx context.Context, r *resizing) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	s.client.Resized(s.FID(node))
 	s.end(node, change)
 	if closed(call.done) && call.err != nil {
 		return false, call.err
@@ -191,6 +193,7 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 		if size := replied.Load(); size != nil && *size%pageSize != 0 {
 			_ = s.conn.invalidate(node, int64(*size), 1)
 		}
+		s.client.Resized(s.FID(node))
 		s.end(node, cut)
 		if c := unlocked.Load(); c != nil {
 			<-l.granted // Each write(2) that may have met the cut has ended.

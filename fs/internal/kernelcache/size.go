@@ -228,7 +228,7 @@ func (s *sizes) endRead(request Request, h File, in *fuse.ReadIn, buf []byte, n 
 			// Nobody sees the error of read-ahead, so it is one that is not logged.
 			return 0, status.Errorf(pick(ahead || request.Err() != nil, status.Interrupted, status.IO), "the kernel does not take the file's size: %v", err)
 		}
-		n, err = h.Read(request, buf, in.Offset)
+		n, err = s.writes.readAfterOverwrites(request, h, in, buf)
 		if err != nil {
 			return 0, err
 		}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/extent"
 )
 
 // writeTable has the WRITE requests in progress, by node.
@@ -22,18 +23,21 @@ type writing struct {
 	page, off, end int64
 	// past says that the bytes go past the page cache, so that cached pages lack them until the WRITE has dropped those.
 	past bool
-	// mapped says that the bytes come from a shared mapping.
-	mapped bool
-	// rivals are the WRITEs of the same bytes that were under way when this one began, if one is mapped and the other past the page cache.
-	rivals []*writing
+	// mapped says that the bytes come from a shared mapping, and overwrites that they go past the page cache to a given offset: see overlap.go.
+	mapped, overwrites bool
+	overwrite
+	// leaveOut has the bytes that a mapped WRITE does not write.
+	leaveOut []extent.Extent
 }
 
-// begin records a WRITE. direct says that the kernel has no page locked for it.
-func (t *writeTable) begin(in *fuse.WriteIn, direct bool) *writing {
+// begin records a WRITE, of which plan has the flags.
+func (t *writeTable) begin(in *fuse.WriteIn, plan *WritePlan) *writing {
 	end := in.Offset + uint64(in.Size)
-	mapped := in.WriteFlags&fuse.WRITE_CACHE != 0
-	w := &writing{page: -1, off: int64(in.Offset), end: int64(end), past: direct && !mapped, mapped: mapped}
-	if !direct && in.Size > 0 && (end%pageSize != 0 || in.Offset%pageSize != 0 && in.Offset/pageSize == (end-1)/pageSize) {
+	w := &writing{page: -1, off: int64(in.Offset), end: int64(end), mapped: plan.Mapped}
+	w.past = !plan.Paged && !plan.Mapped
+	w.overwrites = w.past && !plan.Append
+	// A mapping's pages are valid, so a recall of their lock must wait for them.
+	if plan.Paged && in.Size > 0 && (end%pageSize != 0 || in.Offset%pageSize != 0 && in.Offset/pageSize == (end-1)/pageSize) {
 		w.page = int64((end - 1) / pageSize * pageSize)
 	}
 	s := &t.shards[in.NodeId%64]
@@ -43,9 +47,7 @@ func (t *writeTable) begin(in *fuse.WriteIn, direct bool) *writing {
 		s.m = make(map[uint64][]*writing)
 	}
 	for _, v := range s.m[in.NodeId] {
-		if (v.past && w.mapped || v.mapped && w.past) && max(v.off, w.off) < min(v.end, w.end) {
-			w.rivals = append(w.rivals, v)
-		}
+		w.meetLocked(v)
 	}
 	s.m[in.NodeId] = append(s.m[in.NodeId], w)
 	return w
@@ -58,14 +60,6 @@ func (t *writeTable) end(node uint64, w *writing) {
 	if s.m[node] = slices.DeleteFunc(s.m[node], func(v *writing) bool { return v == w }); len(s.m[node]) == 0 {
 		delete(s.m, node)
 	}
-}
-
-// any reports whether a WRITE of a node is under way.
-func (t *writeTable) any(node uint64) bool {
-	s := &t.shards[node%64]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.m[node]) > 0
 }
 
 // anyOf reports whether a WRITE of a node is under way for which is reports true.
@@ -91,9 +85,16 @@ func (t *writeTable) uncached(node uint64) (list []*writing) {
 
 // awaitUncached waits until the WRITEs that uncached returns now have ended. The error is ctx's.
 func (t *writeTable) awaitUncached(ctx context.Context, node uint64) error {
-	awaited := t.uncached(node)
+	return t.await(ctx, node, t.uncached(node))
+}
+
+// await waits until some WRITEs of a node have ended. The error is ctx's.
+func (t *writeTable) await(ctx context.Context, node uint64, awaited []*writing) error {
+	if len(awaited) == 0 {
+		return nil
+	}
 	return pollUntil(ctx, func() bool {
-		return !slices.ContainsFunc(t.uncached(node), func(w *writing) bool { return slices.Contains(awaited, w) })
+		return !t.anyOf(node, func(w *writing) bool { return slices.Contains(awaited, w) })
 	})
 }
 
