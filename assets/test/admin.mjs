@@ -11,10 +11,10 @@ const shell = (script) => ask('shell', script)
 async function review(button, within, fields) {
   await press(button, within)
   if (fields) {
-    await page.locator('dialog .fields').evaluate((box, fields) => {
+    await page.locator('dialog .fields').evaluate((box, values) => {
       for (const input of box.querySelectorAll('input, select')) {
-        if (input.type === 'checkbox') input.checked = fields[input.name].includes(input.value)
-        else if (input.name in fields) input.value = fields[input.name]
+        if (input.type === 'checkbox') input.checked = values[input.name].includes(input.value)
+        else if (input.name in values) input.value = values[input.name]
       }
       box.closest('form').requestSubmit()
     }, fields)
