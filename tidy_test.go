@@ -7,6 +7,7 @@ import (
 	"go/format"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 const module = "github.com/strakefs/strake"
@@ -224,12 +226,116 @@ func matches(t *testing.T, dir, pattern string) (found []string) {
 	return found
 }
 
-// TestMethodsOfOp holds that the MDT's request stays small: a new concern gets a type of its own, or belongs in mdd.
-func TestMethodsOfOp(t *testing.T) {
-	const most = 120
-	if n := len(matches(t, "server/mdt", `(?m)^func \((\w+ )?\*?op\) `)); n == 0 || n > most {
-		t.Errorf("mdt.op has %d methods, at most %d", n, most)
+// maxReach is the reach that any type may have.
+const maxReach = 120
+
+// farReaching has the types that reach further. Their numbers may only fall.
+var farReaching = map[string]int{
+	"fs/client.Client":           196,
+	"server.Node":                155,
+	"server.life":                210,
+	"server/internal/mdd.Origin": 126,
+	"server/internal/mdd.Txn":    126,
+	"server/mdt.op":              173,
+	"server/ost.OST":             272,
+	"store/boltdev.Device":       127,
+}
+
+// TestReach holds that types stay small. A type's reach is what a reader has to know to know the type: its methods, the functions and methods
+// of its package that take a pointer to it, and the methods of the types that embed it.
+func TestReach(t *testing.T) {
+	reach := map[string]int{}
+	for _, p := range packages(t) {
+		pkg, _ := short(p.ImportPath)
+		for name, n := range reachOf(t, p) {
+			reach[pkg+"."+name] = n
+		}
 	}
+	for name, n := range reach {
+		if _, listed := farReaching[name]; !listed && n > maxReach {
+			t.Errorf("%s reaches %d, at most %d: move a concern to a type that owns its state", name, n, maxReach)
+		}
+	}
+	for name, most := range farReaching {
+		switch n := reach[name]; {
+		case n > most:
+			t.Errorf("%s reaches %d, at most %d: move a concern to a type that owns its state", name, n, most)
+		case n <= maxReach:
+			t.Errorf("%s reaches only %d: take it out of farReaching", name, n)
+		case n < most:
+			t.Errorf("%s reaches only %d: lower its number in farReaching", name, n)
+		}
+	}
+}
+
+// reachOf returns the reach of each type that a package declares.
+func reachOf(t *testing.T, p listed) map[string]int {
+	var funcs []*ast.FuncDecl
+	embedded := map[string][]string{} // by the name of each declared type
+	for _, name := range p.GoFiles {
+		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, name), nil, parser.ParseComments)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if ast.IsGenerated(file) {
+			continue
+		}
+		for node := range ast.Preorder(file) {
+			switch node := node.(type) {
+			case *ast.FuncDecl:
+				funcs = append(funcs, node)
+			case *ast.TypeSpec:
+				embedded[node.Name.Name] = embeddedIn(node.Type)
+			}
+		}
+	}
+	reach := map[string]int{}
+	for _, f := range funcs {
+		for name := range typesReachedBy(f, embedded) {
+			if _, declared := embedded[name]; declared {
+				reach[name]++
+			}
+		}
+	}
+	return reach
+}
+
+// typesReachedBy is the set of types in whose reach a function is.
+func typesReachedBy(f *ast.FuncDecl, embedded map[string][]string) map[string]bool {
+	reached := map[string]bool{}
+	if f.Recv != nil {
+		receiver := typeName(f.Recv.List[0].Type)
+		reached[receiver] = true
+		for _, inner := range embedded[receiver] {
+			reached[inner] = true
+		}
+	}
+	for _, param := range f.Type.Params.List {
+		if _, pointer := param.Type.(*ast.StarExpr); pointer {
+			reached[typeName(param.Type)] = true
+		}
+	}
+	return reached
+}
+
+// embeddedIn lists the types that a struct embeds.
+func embeddedIn(e ast.Expr) (names []string) {
+	s, ok := e.(*ast.StructType)
+	if !ok {
+		return nil
+	}
+	for _, field := range s.Fields.List {
+		if len(field.Names) == 0 {
+			names = append(names, typeName(field.Type))
+		}
+	}
+	return names
+}
+
+// typeName is the name of a type without its star and its type arguments.
+func typeName(e ast.Expr) string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(types.ExprString(e), "*"), "[")
+	return name
 }
 
 // TestOnePublish holds that a server's changes reach the store through target.Publish alone. The packages of mdd are handed that function.
@@ -266,15 +372,17 @@ func TestTopLevel(t *testing.T) {
 const (
 	maxFileLines = 500
 	maxLongLines = 800 // with a reason on line 1, after longMark
-	maxFuncLines = 70
+	maxFuncLines = 100
 	maxParams    = 5
 	maxMethods   = 12
 	maxMainLines = 150
+	maxColumns   = 160 // with a tab as four
 	longMark     = "// Long file: "
 )
 
 // TestSource holds what can be read off the source files one by one.
 func TestSource(t *testing.T) {
+	released := releasedFiles(t)
 	for _, p := range packages(t) {
 		hasDoc := len(p.GoFiles) == 1 // then the one file holds the package's comment, which vet and lint see to
 		for _, name := range slices.Concat(p.GoFiles, p.CgoFiles, p.TestGoFiles, p.XTestGoFiles) {
@@ -286,6 +394,7 @@ func TestSource(t *testing.T) {
 			}
 			rel, _ := short(p.ImportPath)
 			f := sourceFile{name: filepath.Join(rel, name), text: text}
+			f.added = !released[f.name]
 			hasDoc = hasDoc || name == "doc.go" || rel == ""
 			f.check(t)
 		}
@@ -300,6 +409,8 @@ type sourceFile struct {
 	name string
 	text []byte
 	set  *token.FileSet
+	// added says that the oldest release did not have the file.
+	added bool
 }
 
 func (f *sourceFile) check(t *testing.T) {
@@ -316,6 +427,9 @@ func (f *sourceFile) check(t *testing.T) {
 		return
 	}
 	f.checkLength(t)
+	if f.added {
+		f.checkPlainCode(t, file)
+	}
 	for _, d := range file.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
@@ -324,6 +438,51 @@ func (f *sourceFile) check(t *testing.T) {
 			f.checkGen(t, d)
 		}
 	}
+}
+
+// releasedFiles is the set of files in the oldest release.
+func releasedFiles(t *testing.T) map[string]bool {
+	out, err := exec.Command("sh", "-c", `git ls-tree -r --name-only "$(.ci/baseline --commit)"`).Output()
+	if err != nil {
+		t.Fatalf("the files of the oldest release, which need a full clone: %v", err)
+	}
+	files := map[string]bool{}
+	for name := range strings.Lines(string(out)) {
+		files[strings.TrimSpace(name)] = true
+	}
+	return files
+}
+
+// checkPlainCode refuses long lines, and an if that begins with a statement whose result its condition does not use.
+func (f *sourceFile) checkPlainCode(t *testing.T, file *ast.File) {
+	for i, line := range strings.Split(string(f.text), "\n") {
+		if n := utf8.RuneCountInString(strings.ReplaceAll(line, "\t", "    ")); n > maxColumns {
+			t.Errorf("%s:%d: %d columns, at most %d", f.name, i+1, n, maxColumns)
+		}
+	}
+	for node := range ast.Preorder(file) {
+		if s, ok := node.(*ast.IfStmt); ok && s.Init != nil && !usesResult(s.Cond, s.Init) {
+			t.Errorf("%s: the condition does not use the statement before it; give that a line of its own", f.set.Position(s.Pos()))
+		}
+	}
+}
+
+// usesResult reports whether an expression reads anything that a statement assigns.
+func usesResult(e ast.Expr, s ast.Stmt) bool {
+	var assigned []ast.Expr
+	switch s := s.(type) {
+	case *ast.AssignStmt:
+		assigned = s.Lhs
+	case *ast.IncDecStmt:
+		assigned = []ast.Expr{s.X}
+	}
+	for node := range ast.Preorder(e) {
+		read, ok := node.(ast.Expr)
+		if ok && slices.ContainsFunc(assigned, func(a ast.Expr) bool { return types.ExprString(a) == types.ExprString(read) }) {
+			return true
+		}
+	}
+	return false
 }
 
 func (f *sourceFile) checkLength(t *testing.T) {

@@ -22,7 +22,8 @@ func (m *mds) storeCopies(ctx context.Context) error {
 			continue
 		}
 		if s.Value != copies {
-			m.n.log.Warn("--copies is ignored, since the file system has a default: change that with lctl set_param -P "+s.Pattern+"="+copies, "default_copies", s.Value)
+			m.n.log.Warn("--copies is ignored, since the file system has a default: "+
+				"change that with lctl set_param -P "+s.Pattern+"="+copies, "default_copies", s.Value)
 		}
 		return nil
 	}

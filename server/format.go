@@ -103,7 +103,8 @@ func (n *Node) checkDisk(t config.Target, memory disks.Memory) (w diskWarning, m
 	switch moved := known && !was.On.Same(now); {
 	case isFormatted(t.Dir):
 		if moved && was.On.Mount != now.Mount {
-			w = diskWarning{"found", "at the last start that directory was on the one mounted at " + was.On.Mount + "; unless you have moved it, stop and check the mounts"}
+			w = diskWarning{"found", "at the last start that directory was on the one mounted at " + was.On.Mount +
+				"; unless you have moved it, stop and check the mounts"}
 		}
 		if moved && was.On.Uncovered(now) && isStray(t.Dir, was) {
 			missing = refuse("holds a different target than the "+was.Target+" that it held", "to use what is there now, start once with --replace")

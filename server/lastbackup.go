@@ -73,7 +73,8 @@ func (n *Node) besideMDT(path string) bool {
 }
 
 func (n *Node) saveLastBackup(last lastBackup) {
-	if last.Elsewhere = last.Made; n.besideMDT(last.File) {
+	last.Elsewhere = last.Made
+	if n.besideMDT(last.File) {
 		last.Elsewhere = n.BackupStatus().Elsewhere
 	}
 	n.backup.last.Store(&last)

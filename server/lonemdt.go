@@ -116,10 +116,11 @@ func (n *Node) stopLoneMDTLocked() error {
 	(&leaderService{n: n}).Stop()
 	n.lone.disk.Store(nil)
 	failed := dev.Err() != nil
-	if err := dev.Close(); !failed {
-		return err
+	err := dev.Close()
+	if failed {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // restartLoneMDT starts the MDT from its directory, which may have been repaired, moved to a new disk or restored meanwhile.

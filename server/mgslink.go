@@ -59,7 +59,8 @@ func (k *mgsLink) configure(ctx context.Context) (*wirepb.Config, error) {
 	case err == nil:
 		return c, nil
 	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
-		return nil, fmt.Errorf("the MGS at %v did not answer within %v and no configuration is saved yet: start it, or check --mgs", n.MGSAddresses(), n.o.Config.MGSTimeout)
+		return nil, fmt.Errorf("the MGS at %v did not answer within %v and no configuration is saved yet: start it, or check --mgs",
+			n.MGSAddresses(), n.o.Config.MGSTimeout)
 	}
 	return nil, fmt.Errorf("the MGS at %v: %w", n.MGSAddresses(), err)
 }

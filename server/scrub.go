@@ -121,7 +121,13 @@ func (m *mds) announceDamage() {
 					title, trouble = "has a damaged copy of "+m.n.nameOf(file), 1
 				}
 			}
-			m.n.o.Stats.Note(stats.Event{Kind: stats.EventDamage, Trouble: trouble, Subject: f.target, Title: title, Cause: quoteIfOdd(string(f.damage.Detail))})
+			m.n.o.Stats.Note(stats.Event{
+				Kind:    stats.EventDamage,
+				Trouble: trouble,
+				Subject: f.target,
+				Title:   title,
+				Cause:   quoteIfOdd(string(f.damage.Detail)),
+			})
 		}
 	}
 }

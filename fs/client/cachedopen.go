@@ -145,7 +145,8 @@ func (t *cachedOpens) use(ctx context.Context, by *opener, f fid.FID, e *mdc.Ent
 	if !o.servesLocked(by) || o.life != c.life.Load() || !n.describesFileLocked() || layout.OnMDTOf(n.layout) > 0 && !head.Covered() {
 		return nil
 	}
-	if o.users++; o.ahead {
+	o.users++
+	if o.ahead {
 		o.ahead = false
 		c.openAhead.used()
 	}
@@ -168,7 +169,8 @@ func (n *node) describesFileLocked() bool {
 func (t *cachedOpens) add(by *opener, k *asked, e *mdc.Entry, users int32) *cachedOpen {
 	f := e.Attr.FID
 	n := t.c.nodes.find(f.Ino())
-	if t.refused.Store(e.SingleUse); n == nil || e.SingleUse {
+	t.refused.Store(e.SingleUse)
+	if n == nil || e.SingleUse {
 		return nil
 	}
 	n.mu.Lock()
@@ -212,7 +214,8 @@ func (t *cachedOpens) takeLocked(n *node) (handle uint64) {
 		return 0
 	}
 	n.open = nil
-	if t.count.Add(-1); o.users > 0 {
+	t.count.Add(-1)
+	if o.users > 0 {
 		return 0
 	}
 	t.c.mdc.Disown(o.handle)

@@ -69,7 +69,8 @@ func (x *dirIndex) removeLocked(n *node) {
 		return
 	}
 	p.prev.place.next, p.next.place.prev = p.next, p.prev
-	if n.place = (indexPlace{}); d.first == n {
+	n.place = (indexPlace{})
+	if d.first == n {
 		d.first = p.next
 	}
 	if d.count--; d.count == 0 {

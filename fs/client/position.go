@@ -121,7 +121,8 @@ func (d *Dir) ReadNarrow(ctx context.Context, position uint64, plus bool, fn fun
 			behind, at := p.pass(cookie, next)
 			e.Cookie = behind
 			taken := fn(e, whole)
-			if e.Cookie = cookie; taken {
+			e.Cookie = cookie
+			if taken {
 				p.note(behind, at)
 			}
 			return taken

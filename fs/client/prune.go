@@ -42,7 +42,8 @@ func (c *Client) takeBackAndPrune(f fid.FID, b belief) {
 		c.recalled.remove(f, b)
 		return
 	}
-	if c.takeBack(f, b); p != nil {
+	c.takeBack(f, b)
+	if p != nil {
 		p.Unused(f)
 	}
 }

@@ -104,7 +104,8 @@ func (s *series) step(now time.Time, r recall, count int) (entries, total int) {
 	}
 	l := &s.dirs[slot%uint64(len(s.dirs))]
 	like := r
-	if like.name = l.first.name; like != l.first {
+	like.name = l.first.name
+	if like != l.first {
 		*l = losses{r, count}
 	}
 	if r.name == l.first.name || s.length < seriesMin {

@@ -33,7 +33,8 @@ func (f *FS) onDeferred(cancel <-chan struct{}, h *fuse.InHeader, fh uint64, op 
 	ctx := f.requests.begin(cancel, h.Pid)
 	defer f.requests.free(ctx)
 	err := fn(ctx, file)
-	if ctx.tally = nil; err != writeback.ErrNotDeferred { // Else the request is counted later.
+	ctx.tally = nil
+	if err != writeback.ErrNotDeferred { // Else the request is counted later.
 		ctx.tally = f.counts[op]
 	}
 	return err

@@ -38,7 +38,8 @@ func (p *pidfds) ids(thread uint32) (uid, gid uint32, err error) {
 	if s.thread == thread && unix.IoctlPidfdInfo(s.fd, &info) == nil {
 		return info.Fsuid, info.Fsgid, nil
 	}
-	if s.emptyLocked(); s.closed {
+	s.emptyLocked()
+	if s.closed {
 		return 0, 0, unix.EBADF
 	}
 	if s.fd, err = unix.PidfdOpen(int(thread), pidfdThread); err != nil {

@@ -33,7 +33,8 @@ func Probe() (map[string]bool, error) {
 		return nil, errors.Join(fmt.Errorf("probe of FUSE: %w", err), unix.Close(device))
 	}
 	defer unix.Close(config)
-	defer unix.Close(device)                                                                                                     // First, so that the end of the file system waits for no reply.
+	// First, so that the end of the file system waits for no reply.
+	defer unix.Close(device)
 	for key, value := range map[string]int{"fd": device, "rootmode": 40000, "user_id": os.Geteuid(), "group_id": os.Getegid()} { // rootmode is read as octal.
 		err = errors.Join(err, unix.FsconfigSetString(config, key, strconv.Itoa(value)))
 	}

@@ -243,7 +243,8 @@ func (c *Component) checkMirrors() error {
 	}
 	for s, primary := range c.Stripes {
 		if copies := c.CopiesOf(StripeIndex(s)); len(copies) > MaxCopies || !inSync(copies, primary) {
-			return status.Errorf(status.Invalid, "layout: stripe %d has %d copies; it needs a primary that is in sync, and at most %d", s, len(copies), MaxCopies)
+			return status.Errorf(status.Invalid, "layout: stripe %d has %d copies; it needs a primary that is in sync, and at most %d",
+				s, len(copies), MaxCopies)
 		}
 	}
 	return nil

@@ -38,7 +38,8 @@ func (l *Layout) SetMirrors(wish *Layout) error {
 		if len(mirrors) == 0 {
 			continue
 		}
-		if c.Expand(); len(c.Mirrors) == 1 && len(mirrors) == 1 { // Simplify forgets the ID of the last mirror.
+		c.Expand()
+		if len(c.Mirrors) == 1 && len(mirrors) == 1 { // Simplify forgets the ID of the last mirror.
 			mirrors[0].ID = c.Mirrors[0].ID
 		}
 		c.Mirrors = mirrors
@@ -66,7 +67,8 @@ func (l *Layout) CheckWidth() error {
 		}
 	}
 	if listed > maxListed {
-		return status.Errorf(status.TooBig, "layout: the file could have %d objects during a rebuild, at most %d: use fewer stripes or mirrors", listed, maxListed)
+		return status.Errorf(status.TooBig,
+			"layout: the file could have %d objects during a rebuild, at most %d: use fewer stripes or mirrors", listed, maxListed)
 	}
 	return nil
 }
@@ -98,8 +100,10 @@ func (l *Layout) SplitMirror(wish *Layout) (Layout, error) {
 		c.Mirrors = slices.DeleteFunc(c.Mirrors, func(m Mirror) bool { return m.ID != id })
 		c.Copies = slices.DeleteFunc(c.Copies, func(o Copy) bool { return o.Mirror != id || o.State != InSync || inSync(left, o.Stripe) })
 		c.Copies = slices.CompactFunc(c.Copies, func(a, b Copy) bool { return a.Index == b.Index })
-		if c.Arrange(); len(c.Copies) != len(c.Stripes) {
-			return Layout{}, status.Errorf(status.Invalid, "layout: mirror %d does not have all of component %d in sync: resync the file, or destroy the mirror", id, c.ID)
+		c.Arrange()
+		if len(c.Copies) != len(c.Stripes) {
+			return Layout{}, status.Errorf(status.Invalid,
+				"layout: mirror %d does not have all of component %d in sync: resync the file, or destroy the mirror", id, c.ID)
 		}
 	}
 	part.Simplify()

@@ -136,7 +136,8 @@ func (m *member) giveUp() {
 		return
 	}
 	_ = f.set.copies.RecallLayout(f.fid) // If it fails, the next layout still has the copy as failed, and the next write asks again.
-	if f.Doubt(); m.found.Load() {
+	f.Doubt()
+	if m.found.Load() {
 		m.Abandon()
 	}
 }
@@ -207,7 +208,8 @@ func (v *view) finish(ctx context.Context, err error, held extent.Extent) (again
 		if err != nil {
 			return false
 		}
-		if f.done(now); now.layout.Gen != v.layout.Gen {
+		f.done(now)
+		if now.layout.Gen != v.layout.Gen {
 			return true
 		}
 		if f.follow.from == nil || handover.Await(ctx, time.After(fenceWait/100)) != nil {

@@ -23,7 +23,8 @@ type mirror struct {
 // add appends the member of a copy of c.
 func (m *mirror) add(o *member, c *layout.Component, is layout.Copy) {
 	i := len(m.members)
-	if m.members = append(m.members, o); is.Stripe == c.Stripes[is.Index] {
+	m.members = append(m.members, o)
+	if is.Stripe == c.Stripes[is.Index] {
 		m.primary = i
 	}
 	if is.State == layout.InSync {

@@ -155,7 +155,8 @@ func (m *mirror) onLead(ctx context.Context, sp *span, fn func(context.Context, 
 	case notNeeded && err != nil, !m.candidates(0).has(p.lead): // The second: it may have dropped this client's own writes meanwhile.
 		return &otherCopy{}
 	case isFaultOfCopy(ctx, err):
-		if m.v.f.readFailed(); m.candidates(sp.avoid|1<<p.lead)&m.candidates(0) != 0 {
+		m.v.f.readFailed()
+		if m.candidates(sp.avoid|1<<p.lead)&m.candidates(0) != 0 {
 			return &otherCopy{o}
 		}
 	}

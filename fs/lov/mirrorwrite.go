@@ -140,7 +140,8 @@ func (q copyWrite) to(ctx context.Context, i int) (int, error) {
 	o := q.m.members[i]
 	w := o.Await(ctx, osc.ToWrite|osc.Insistent, nil)
 	defer w.End()
-	if q.source.Lock = q.pins.pins[i].Handle(); q.through {
+	q.source.Lock = q.pins.pins[i].Handle()
+	if q.through {
 		return o.WriteThrough(w, q.b, q.off, q.source)
 	}
 	return o.Write(w, q.b, q.off, q.source)

@@ -11,8 +11,8 @@ import (
 	"github.com/strakefs/strake/fs/osc"
 )
 
-// object holds some of a file's bytes: one stripe on an OST (stripeObject) or on several (mirror), or the DoM component on the MDT (domObject). Offsets are the object's
-// own. A method that takes a span works on sp.e under the lock in sp.pin.
+// object holds some of a file's bytes: one stripe on an OST (stripeObject) or on several (mirror), or the DoM component on the
+// MDT (domObject). Offsets are the object's own. A method that takes a span works on sp.e under the lock in sp.pin.
 //
 // Pointers that pass through an interface escape to the heap. So spans come from the pooled pins, and a writing is passed by value.
 type object interface {

@@ -30,7 +30,8 @@ func (m *MDC) OpenAhead(ctx context.Context, c *Caller, flags uint32, files []Ah
 	q, room := wirepb.OpenAheadRequest{Caller: caller(c), Flags: flags}, 0
 	for _, f := range files {
 		file := &wirepb.AheadFile{Seq: uint64(f.FID.Seq), Oid: f.FID.OID, WantBits: uint32(f.Want), DataRoom: uint32(f.Room)}
-		if room += f.Room; f.Open {
+		room += f.Room
+		if f.Open {
 			file.Handle = wire.ClientHandle | m.chosen.Add(1)
 		}
 		q.Files = append(q.Files, file)

@@ -119,7 +119,8 @@ func (s *nearSums) removeLocked(id fid.ObjectID, index uint64) {
 	pieces := s.objects[id]
 	if p := pieces[index]; p != nil {
 		s.bytes -= pieceOverhead + p.bytes
-		if delete(pieces, index); len(pieces) == 0 {
+		delete(pieces, index)
+		if len(pieces) == 0 {
 			delete(s.objects, id)
 		}
 	}

@@ -78,7 +78,8 @@ func (c *OSC) await(ctx context.Context, o *Object, p Purpose, others *Alternati
 		w.others = *others
 	}
 	m.waits = append(m.waits, w)
-	if w.reviewLocked(Healthy); m.closed {
+	w.reviewLocked(Healthy)
+	if m.closed {
 		w.cancelLocked(errClosed)
 	}
 	c.startMonitorLocked()
@@ -95,7 +96,8 @@ func (w *Wait) End() (notNeeded bool) {
 	m.waits = m.waits[:len(m.waits)-1]
 	if w.err == nil {
 		m.diskDone = m.diskDone || w.purpose&OnDisk != 0
-		if w.obj = nil; len(m.free) < pooledMax {
+		w.obj = nil
+		if len(m.free) < pooledMax {
 			m.free = append(m.free, w)
 		}
 	}

@@ -66,7 +66,8 @@ func (i *Import) SetReplicas(c *wirepb.Config) {
 	replicas := addReplicas(nil, c.GetReplicas())
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.fsUUID = nil; len(replicas) > 0 {
+	i.fsUUID = nil
+	if len(replicas) > 0 {
 		i.fsUUID = c.FsUuid
 	}
 	i.lineage = 0

@@ -68,7 +68,8 @@ func (s *Status) Unready() string {
 func (s *Status) Voters() (all, up int) {
 	for _, r := range s.Replicas {
 		if r.Voter {
-			if all++; r.Role != Down {
+			all++
+			if r.Role != Down {
 				up++
 			}
 		}
@@ -88,9 +89,11 @@ func (s *Status) Findings(now time.Time) (found []Finding) {
 	case s.Alone():
 		return nil
 	case s.Removed:
-		return []Finding{{Warning, "Replica " + s.Self, "was removed from its group", "Restart this process without the role mds and without the MDT's directory."}}
+		return []Finding{{Warning, "Replica " + s.Self, "was removed from its group",
+			"Restart this process without the role mds and without the MDT's directory."}}
 	case len(s.Replicas) == 0:
-		return []Finding{{Warning, "Replica " + s.Self, "has not heard from its group yet", "If this lasts, check that the other replicas run and can reach its port."}}
+		return []Finding{{Warning, "Replica " + s.Self, "has not heard from its group yet",
+			"If this lasts, check that the other replicas run and can reach its port."}}
 	case s.Outdated:
 		own := s.Absence.finding(s.Self)
 		own.Severity = Critical

@@ -52,7 +52,8 @@ func Tolerate(s *Status, group *membership.Status, ostHosts int) Tolerance {
 		t.Summary = "One failed disk or server can make files unusable: "
 	}
 	cause, advice := s.weakness(t.Data)
-	if why, what := metadataWeakness(group, t.Metadata); t.Data.Servers > 0 {
+	why, what := metadataWeakness(group, t.Metadata)
+	if t.Data.Servers > 0 {
 		cause, advice = why, what
 	} else if t.Metadata.Servers == 0 {
 		cause, advice = why+", and "+cause, what+" "+advice

@@ -90,7 +90,8 @@ func nanoseconds(text string, bare time.Duration) (sum *big.Int, smallest time.D
 		var unit time.Duration
 		m := durationPart.FindStringSubmatch(rest)
 		if m != nil {
-			if unit = durationUnits[m[2]]; m[1] == text {
+			unit = durationUnits[m[2]]
+			if m[1] == text {
 				unit = bare
 			}
 		}

@@ -16,7 +16,8 @@ var located = regexp.MustCompile(`line (\d+): (.*)`)
 func Explain(text []byte, err error) (line int, cause string) {
 	// The parser often blames the line before a tab, and seldom names the tab.
 	for one := range strings.Lines(string(text)) {
-		if line++; strings.HasPrefix(strings.TrimLeft(one, " "), "\t") {
+		line++
+		if strings.HasPrefix(strings.TrimLeft(one, " "), "\t") {
 			return line, "is indented with a tab, which YAML forbids; use spaces"
 		}
 		if strings.Contains(one, ":\u00a0") {

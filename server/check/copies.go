@@ -40,7 +40,8 @@ func (r *round) copyOf(f *mdt.File, c layout.Copy, copies []layout.Copy) bool {
 	}
 	covered := c.State != layout.InSync || r.whole(copies)
 	for _, i := range r.damagedCopies[o.find(c.Object.ID)] {
-		if i.finding.Lost = !covered; !covered || i.fix != nil { // The fix tells the OST which blocks the mover has to rewrite.
+		i.finding.Lost = !covered
+		if !covered || i.fix != nil { // The fix tells the OST which blocks the mover has to rewrite.
 			r.add(i)
 		}
 	}

@@ -260,7 +260,10 @@ func (r *run) noteLostNames() {
 			continue
 		}
 		if key := fmt.Sprintf("%s %v", KindLostNames, p.FID); r.found[key] == nil {
-			r.found[key] = &issue{key: key, finding: Finding{Kind: KindLostNames, Target: m.name, FID: p.FID.String(), Path: i.finding.Path, Detail: detail, Lost: true}}
+			r.found[key] = &issue{
+				key:     key,
+				finding: Finding{Kind: KindLostNames, Target: m.name, FID: p.FID.String(), Path: i.finding.Path, Detail: detail, Lost: true},
+			}
 			r.order = append(r.order, r.found[key])
 		}
 	}

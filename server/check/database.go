@@ -291,7 +291,8 @@ func (r *run) forgetDamage(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", db.name(), err)
 		}
 		for _, i := range db.findings {
-			if i.finding.Repaired = true; i.finding.Done == "" {
+			i.finding.Repaired = true
+			if i.finding.Done == "" {
 				i.finding.Done = "rebuilt from what can be read"
 			}
 		}

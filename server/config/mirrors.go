@@ -15,9 +15,11 @@ const (
 func resolveMirrors(c *Config, s Settings) (err error) {
 	if name, ok := s.one(KeyFailureDomain); ok {
 		if name == "" || len(name) > maxDomainBytes || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			return invalidf("%s: failure domain %q; want 1 to %d ASCII characters without spaces, such as rack2", s.origin(KeyFailureDomain), name, maxDomainBytes)
+			return invalidf("%s: failure domain %q; want 1 to %d ASCII characters without spaces, such as rack2",
+				s.origin(KeyFailureDomain), name, maxDomainBytes)
 		}
-		if c.FailureDomain = name; !c.Roles.Has(RoleOSS) {
+		c.FailureDomain = name
+		if !c.Roles.Has(RoleOSS) {
 			c.Notes = append(c.Notes, s.origin(KeyFailureDomain)+" has no effect without the role oss")
 		}
 	}

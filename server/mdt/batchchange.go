@@ -113,11 +113,13 @@ func (b *batch) create(c *wirepb.Change) error {
 	if err := b.txn.NewInode(n, &b.folder, &a); err != nil {
 		return err
 	}
-	if b.charge(n, quota.Usage{Inodes: 1}); n.IsFile() {
+	b.charge(n, quota.Usage{Inodes: 1})
+	if n.IsFile() {
 		if int(c.Layout) >= len(b.request.Layouts) {
 			return errNotDeferrable
 		}
-		if n.Layout = b.request.Layouts[c.Layout]; record.Writes(c.Flags) {
+		n.Layout = b.request.Layouts[c.Layout]
+		if record.Writes(c.Flags) {
 			n.State |= record.StateWritten
 		}
 		if err := b.append(n, c); err != nil {

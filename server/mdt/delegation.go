@@ -84,7 +84,8 @@ func (d *delegations) update(change func(map[fid.Seq]*inodeHolder)) {
 	defer d.mu.Unlock()
 	next := map[fid.Seq]*inodeHolder{}
 	maps.Copy(next, d.all())
-	if change(next); len(next) == 0 {
+	change(next)
+	if len(next) == 0 {
 		d.bySeq.Store(nil)
 	} else {
 		d.bySeq.Store(&next)

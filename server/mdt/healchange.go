@@ -219,7 +219,8 @@ func (g *Healing) Compared(ctx context.Context, seen *HealFile) (bool, error) {
 	if entry != o.txn.HealEntry(f) {
 		o.txn.SetHealEntry(f, entry)
 	}
-	if _, err = o.txn.Publish(); !file.Layout.Unsettled {
+	_, err = o.txn.Publish()
+	if !file.Layout.Unsettled {
 		g.periods.end(f, HealToken{})
 	}
 	return err == nil, err

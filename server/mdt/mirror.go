@@ -153,7 +153,8 @@ func mayManage(o *op, n *record.Inode, verb wirepb.MirrorRequest_Verb) error {
 // recall makes the failed copies of f stale.
 func (g *Healing) recall(o *op, f fid.FID) error {
 	file, err := g.lock(o.ctx(), o, f, false)
-	if o.locks.release(); err != nil {
+	o.locks.release()
+	if err != nil {
 		return err
 	}
 	if staleFailed(file) != nil {

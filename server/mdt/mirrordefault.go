@@ -10,9 +10,11 @@ import (
 // registerMirrors enters the default number of copies, and the count of refused clients.
 func (h *Handler) registerMirrors() {
 	h.copies.Store(int64(max(h.o.Copies, 1)))
-	h.registry.WatchedNumber("lod."+stats.Element(h.o.Name)+"-mdtlov.default_copies", "Copies that a new file gets unless its layout or a directory's default says how many.",
+	h.registry.WatchedNumber("lod."+stats.Element(h.o.Name)+"-mdtlov.default_copies",
+		"Copies that a new file gets unless its layout or a directory's default says how many.",
 		&h.copies, stats.Range{Min: 1, Max: layout.MaxMirrors}, h.delegations.termsChanged)
-	h.oldClients = stats.NewRefusals(h.o.Stats, h.log, "mdt."+h.o.Name+".refused_old_clients", "Requests refused because the client is too old for mirrored files.")
+	h.oldClients = stats.NewRefusals(h.o.Stats, h.log, "mdt."+h.o.Name+".refused_old_clients",
+		"Requests refused because the client is too old for mirrored files.")
 }
 
 // DefaultCopies is the parameter default_copies.

@@ -72,7 +72,8 @@ func (l *oldHolders) lingers(f fid.FID) bool {
 // heldByOldClient reports whether a client that does not know mirrors has f open, or is a writer of it.
 func (h *Handler) heldByOldClient(f fid.FID) bool {
 	inUse := false
-	if h.opens.peek(f, func(*openFile) { inUse = true }); !inUse {
+	h.opens.peek(f, func(*openFile) { inUse = true })
+	if !inUse {
 		return false
 	}
 	l := &h.healing.old

@@ -39,7 +39,10 @@ func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
 	}
 	file, err := g.change(o.ctx(), f, nil, func(own *op, file *HealFile) error {
 		before := file.Layout.Append(nil)
-		if err := cmp.Or(mayManage(o, &own.child, m.Verb), checkReserved(o, &own.child), g.checkNewPools(&file.Layout, wish), file.Layout.SetMirrors(wish)); err != nil {
+		if err := cmp.Or(mayManage(o, &own.child, m.Verb), checkReserved(o, &own.child), g.checkNewPools(&file.Layout, wish)); err != nil {
+			return err
+		}
+		if err := file.Layout.SetMirrors(wish); err != nil {
 			return err
 		}
 		if bytes.Equal(before, file.Layout.Append(nil)) {

@@ -57,7 +57,8 @@ func openAhead(o *op) error {
 // checkAhead refuses what no client asks for, and returns the room for the bytes of all files.
 func checkAhead(m *wirepb.OpenAheadRequest) (room int, err error) {
 	for _, file := range m.Files {
-		if room += int(file.DataRoom); file.Handle != 0 && file.Handle&wire.ClientHandle == 0 {
+		room += int(file.DataRoom)
+		if file.Handle != 0 && file.Handle&wire.ClientHandle == 0 {
 			return 0, status.Errorf(status.Protocol, "mdt: OPEN_AHEAD with handle %#x, which only the MDT may choose", file.Handle)
 		}
 	}
@@ -84,14 +85,16 @@ func openOneAhead(o *op, file *wirepb.AheadFile) *wirepb.EntryReply {
 	if len(g.granted) > before {
 		locks = append(locks, &g.msg.grant)
 	}
-	if !n.IsFile() || n.Nlink == 0 || !n.SizeValid || len(n.Layout) > aheadLayoutMax || layout.IsMirrored(n.Layout) && !o.x.Features().Has(wire.FeatureMirror) ||
+	if !n.IsFile() || n.Nlink == 0 || !n.SizeValid || len(n.Layout) > aheadLayoutMax ||
+		layout.IsMirrored(n.Layout) && !o.x.Features().Has(wire.FeatureMirror) ||
 		record.MayOpen(&o.cred, n, flags) != nil || !addAheadHandle(o, file.Handle) {
 		if len(locks) > 0 {
 			g.ungrant()
 		}
 		return nil
 	}
-	if g.grantData(n, &want, flags); g.dataGranted {
+	g.grantData(n, &want, flags)
+	if g.dataGranted {
 		g.granted, g.dataGranted = append(g.granted, g.msg.dataGrant.Lock), false
 		locks = append(locks, &g.msg.dataGrant)
 	}

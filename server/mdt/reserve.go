@@ -84,7 +84,8 @@ func (p *layoutPlan) fitData() {
 	if !p.x.Features().Has(wire.FeatureData) || p.h.short(p.now) {
 		most = 0
 	}
-	if p.wish.LimitOnMDT(most); most > 0 {
+	p.wish.LimitOnMDT(most)
+	if most > 0 {
 		p.wish.Components[0].Flags |= layout.FlagInit
 	}
 }
@@ -144,7 +145,8 @@ func (p *layoutPlan) first(n *record.Inode, template []byte, objects *osp.Alloca
 // exactly the layout of its first run.
 func (p *layoutPlan) fill(objects *osp.Allocation, adjust func(*layout.Layout)) ([]byte, error) {
 	if !p.again.on {
-		if objects.Fill(&p.tmpl, p.txn.Tx, p.txn.Env); adjust != nil {
+		objects.Fill(&p.tmpl, p.txn.Tx, p.txn.Env)
+		if adjust != nil {
 			adjust(&p.tmpl)
 		}
 	} else if err := p.tmpl.Decode(p.again.entry.Layout); err != nil {
@@ -195,7 +197,8 @@ func (p *layoutPlan) reserveAsWished(places layout.Places, f fid.FID, isNew bool
 // program that creates or writes the file now cannot change it.
 func forgetNamedOSTs(l *layout.Layout, places layout.Places) {
 	for i := range l.Components {
-		if c := &l.Components[i]; places.Has(i) {
+		if places.Has(i) {
+			c := &l.Components[i]
 			if len(c.Wanted) > 0 {
 				c.StripeCount = uint32(len(c.Wanted))
 			}

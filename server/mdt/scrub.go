@@ -122,7 +122,8 @@ func (s scrubTarget) Recheck(_ context.Context, entry scrub.Entry) (damaged bool
 	t := s.h.ns.NewTxn()
 	t.Repairing = true
 	loss, err := t.Examine(entry.File)
-	if damaged = loss.Err != nil; mdd.IsGone(err) {
+	damaged = loss.Err != nil
+	if mdd.IsGone(err) {
 		at, named := evidenceOf(&entry)
 		damaged, err = named && t.LeadsTo(at.Dir, at.Name, entry.File), nil
 	}

@@ -79,7 +79,8 @@ func delegate(o *op) error {
 	if err := o.h.delegations.addSeqs(k, m); err != nil {
 		return err
 	}
-	if o.c.Reply = r; m.Restore && o.xs.batchRefused.Load() { // Without allowances the batches behind that one are refused too.
+	o.c.Reply = r
+	if m.Restore && o.xs.batchRefused.Load() { // Without allowances the batches behind that one are refused too.
 		m.Owners = nil
 	}
 	// Settings are read after the allowance is there: whoever changes one later then finds something to recall.

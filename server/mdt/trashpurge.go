@@ -100,7 +100,8 @@ func (s *Shortage) gain(n *record.Inode, l *layout.Layout) (u quota.Usage) {
 	}
 	var all, there int64
 	for o := range l.Objects {
-		if all++; s.OnOST(o.OST) {
+		all++
+		if s.OnOST(o.OST) {
 			there++
 		}
 	}
@@ -213,7 +214,8 @@ func (t *Trash) serveAfterPurge(e *env.Env, x *target.Export, c *rpc.Call, err e
 		}
 		e.WillWait()
 		var failed error
-		if ctx := opOf(e).ctx(); limited { // A share of the id's entries, so that not every create has to scan for one.
+		ctx := opOf(e).ctx()
+		if limited { // A share of the id's entries, so that not every create has to scan for one.
 			sum, _ := t.h.ns.Trash.Sum(limit.ID)
 			more, failed = t.Reclaim(ctx, Shortage{ID: limit.ID, Inodes: min(sum.Inodes/64, 1024) + int64(round) + 1, OnMDT: true})
 		} else {
@@ -285,7 +287,8 @@ func (t *Trash) Run(ctx context.Context) {
 		for whole := false; !whole && err == nil && ctx.Err() == nil; e.Reset() {
 			whole, err = t.h.ns.CountTrash(e)
 		}
-		if err = errors.Join(err, t.Expire(ctx)); t.space != nil {
+		err = errors.Join(err, t.Expire(ctx))
+		if t.space != nil {
 			err = errors.Join(err, t.space.Relieve(ctx))
 		}
 		if err != nil && !failing && ctx.Err() == nil {

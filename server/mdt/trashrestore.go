@@ -174,7 +174,8 @@ func (v *trashView) restoreOne(ctx context.Context, e *record.Trashed, to record
 	o := v.o
 	o.e.Reset()
 	v.h.begin(o.e, nil, nil)
-	if err := cmp.Or(ctx.Err(), v.h.delegations.release(ctx, to.Dir), v.h.dev.Throttle(ctx, true)); err != nil { // A name takes no more room than its entry of the trash.
+	// A name takes no more room than its entry of the trash.
+	if err := cmp.Or(ctx.Err(), v.h.delegations.release(ctx, to.Dir), v.h.dev.Throttle(ctx, true)); err != nil {
 		return err
 	}
 	o.locks.folder(to.Dir, ldlm.CW)

@@ -66,7 +66,8 @@ func (s *Set) placeMirror(a *Allocation, id uint16, from int) error {
 	}
 	for _, primary := range placed[:a.width] {
 		o := s.find(primary.OST)
-		if v.bar(o.domain(), -1); !o.mirrors.Load() { // Nobody could compare another copy with this one.
+		v.bar(o.domain(), -1)
+		if !o.mirrors.Load() { // Nobody could compare another copy with this one.
 			continue
 		}
 		a.chosen = a.chosen[:0]

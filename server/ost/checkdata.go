@@ -140,7 +140,8 @@ func CheckData(ctx context.Context, dev store.Device, only func(fid.ObjectID) bo
 		}
 		if err = cmp.Or(err, ctx.Err()); err == nil && (only == nil || only(id)) {
 			d := Damage{ID: id, Listed: c.listed[id]}
-			if err = c.object(ctx, &d); d.Kind != "" {
+			err = c.object(ctx, &d)
+			if d.Kind != "" {
 				found = append(found, d)
 			}
 		}
@@ -225,7 +226,8 @@ func (c *dataCheck) file(ctx context.Context, ob *object, d *Damage) error {
 				if count++; count == 1 {
 					d.Offset = off
 				}
-				d.Kind, d.Detail = ProblemDamagedData, fmt.Sprintf("blocks of 4 KiB that are damaged or lost: %d%s, the first at byte %d", count, more, d.Offset)
+				d.Kind = ProblemDamagedData
+				d.Detail = fmt.Sprintf("blocks of 4 KiB that are damaged or lost: %d%s, the first at byte %d", count, more, d.Offset)
 			}
 		}
 		rest.Start = part.End

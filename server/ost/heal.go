@@ -117,7 +117,8 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 		}
 	case wirepb.HealRequest_HOLD:
 		granted, err := o.serveHold(e, peerOf(x), c, m, id)
-		if r.Waiting = !granted; !granted {
+		r.Waiting = !granted
+		if !granted {
 			return err
 		}
 		look = func(ob *object) (err error) { r.Next, err = o.nextData(e, ob, m.Start); return err }

@@ -78,7 +78,8 @@ func (m *mark) allows(ext extent.Extent) bool {
 // Precondition: the mark does not allow ext.
 func (m *mark) add(ext extent.Extent) {
 	region := extent.Extent{End: extent.EOF}
-	if grain := uint64(16<<20) << (3 * m.count); m.count < regionsMax-1 {
+	if m.count < regionsMax-1 {
+		grain := uint64(16<<20) << (3 * m.count)
 		region = extent.Extent{Start: ext.Start &^ (grain - 1), End: (ext.End + grain - 1) &^ (grain - 1)}
 	}
 	m.regions[m.count] = region

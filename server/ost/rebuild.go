@@ -72,7 +72,8 @@ func (o *OST) unsumDamaged(ctx context.Context) error {
 			if id, more, err = o.firstObject(tableObjects, id, false); !more || d.To != nil && bytes.Compare(id.AppendKey(nil), d.To) >= 0 {
 				break
 			}
-			if err = cmp.Or(err, o.unsum(e, id)); id.ID == math.MaxUint64 {
+			err = cmp.Or(err, o.unsum(e, id))
+			if id.ID == math.MaxUint64 {
 				break
 			}
 		}

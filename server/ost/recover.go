@@ -126,7 +126,8 @@ func (o *OST) takeNote(last lastRun) error {
 // loadGroups reads the groups, and reports whether some may be lost.
 func (o *OST) loadGroups() (damaged bool, err error) {
 	lost := func(key []byte) bool {
-		if damaged = true; len(key) == 4 {
+		damaged = true
+		if len(key) == 4 {
 			o.group(binary.BigEndian.Uint32(key))
 		}
 		return true

@@ -127,7 +127,8 @@ func (r *rescan) file(ctx context.Context, ob *object, m mark) error {
 		}
 	}
 	if d := storedDigest(ob.h); d.size > 0 {
-		if has = min(has, int64(d.size)); behind {
+		has = min(has, int64(d.size))
+		if behind {
 			if settled, err := r.byDigest(ob, d, blocks); settled || err != nil {
 				return err
 			}
@@ -167,7 +168,8 @@ func (r *rescan) byDigest(ob *object, d digest, host int64) (settled bool, err e
 		}
 	}
 	mismatch, err := r.o.checkDigest(ob, d)
-	if ob.digestSpent.Store(true); mismatch {
+	ob.digestSpent.Store(true)
+	if mismatch {
 		rec.size, rec.lost.End = d.size, d.size
 		rec.host, rec.blocks = uint64(host), ob.blocksFor(host, 0, d.size)
 	}

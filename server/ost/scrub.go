@@ -299,7 +299,8 @@ func (o *OST) nextToVerify(e *env.Env, ob *object, ext extent.Extent) (index uin
 func (st *step) segment(ob *object, from readerAt, index uint64) error {
 	o, ext := st.o, segmentExtent(index)
 	defer o.letGo(ob, o.hold(ob, claim{ext: ext}))
-	if ext.End = min(ext.End, blockEnd(uint64(ob.size.Load()))); ext.Empty() {
+	ext.End = min(ext.End, blockEnd(uint64(ob.size.Load())))
+	if ext.Empty() {
 		return nil
 	}
 	st.read += int64(ext.Len())

@@ -196,7 +196,8 @@ func (o *OST) trimLost(ob *object, ext extent.Extent) error {
 
 // loseNothingFrom ends the lost extent at off at the latest.
 func (r *record) loseNothingFrom(off uint64) {
-	if r.lost.End = min(r.lost.End, off); r.lost.Empty() {
+	r.lost.End = min(r.lost.End, off)
+	if r.lost.Empty() {
 		r.lost, r.lostFile, r.unverifiable = extent.Extent{}, false, false
 	}
 }

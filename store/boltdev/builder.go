@@ -87,7 +87,8 @@ func (b *builder) set(bucket string, key, value []byte, lost damages) error {
 // commit ends the transaction, if there is one. It does not flush.
 func (b *builder) commit() error {
 	tx := b.tx
-	if b.tx, b.count, b.values = nil, 0, (arena{}); tx == nil {
+	b.tx, b.count, b.values = nil, 0, (arena{})
+	if tx == nil {
 		return nil
 	}
 	b.sizeBytes = tx.Size()

@@ -35,7 +35,8 @@ func (c *cursor) descend(key []byte) (exact, ok bool) {
 	c.path[0].page = root
 	for c.depth = 0; ; c.depth++ {
 		f := &c.path[c.depth]
-		if f.at, exact = f.page.search(key); f.page.leaf() {
+		f.at, exact = f.page.search(key)
+		if f.page.leaf() {
 			return exact, true
 		}
 		if !exact && f.at > 0 {
@@ -71,7 +72,8 @@ func (c *cursor) sidestep(level, by int) (moved, ok bool) {
 		if !c.enter(up) || c.path[up+1].page.leaf() != (up+1 == c.depth) {
 			return false, false
 		}
-		if f := &c.path[up+1]; by < 0 {
+		if by < 0 {
+			f := &c.path[up+1]
 			f.at = f.page.count() - 1
 		}
 	}

@@ -128,7 +128,8 @@ func (d *Device) note(s *state, found ...store.Damage) bool {
 	news := d.found.unknownLocked(found)
 	d.found.list = d.found.list.merged(found...)
 	d.found.mu.Unlock()
-	if logDamage(d.o, news); len(found) > 0 { // Also for known damage: the reader that found it first may not have got here yet.
+	logDamage(d.o, news)
+	if len(found) > 0 { // Also for known damage: the reader that found it first may not have got here yet.
 		d.stepDownIfReplaceable()
 	}
 	return true
@@ -152,7 +153,8 @@ func (d *Device) removed(gone damages, all bool) {
 }
 
 func (d *Device) tellDamage(news damages) {
-	if logDamage(d.o, news); len(news) > 0 {
+	logDamage(d.o, news)
+	if len(news) > 0 {
 		d.stepDownIfReplaceable()
 	}
 }

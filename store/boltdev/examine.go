@@ -273,7 +273,8 @@ func (x *examined) rollBack(format string, args ...any) {
 	if last := x.copy.last; last != nil && last.committed > x.committed && last.before.Unix() > 0 {
 		made = last.before
 	}
-	if x.fellBack = true; x.rolledBack == nil {
+	x.fellBack = true
+	if x.rolledBack == nil {
 		x.rolledBack = &Restored{Made: made.UTC().Truncate(time.Second)}
 	}
 	x.rolledBack.Transno = x.committed
@@ -338,7 +339,8 @@ func (x *examined) survey(branchesOnly bool) error {
 		if err := w.walk(x.bucket(string(name)), nil); err != nil {
 			return err
 		}
-		if seen.addAll(w.seen); len(w.conflicts) > 0 {
+		seen.addAll(w.seen)
+		if len(w.conflicts) > 0 {
 			x.notice(true, "page %d of %s %v", w.conflicts[0], dbName, flawFree)
 			return nil
 		}

@@ -65,7 +65,8 @@ func (g *guard) checkEnd() error {
 func (g *guard) checkStart() error {
 	c := g.cursor
 	moved, ok := c.sidestep(c.depth, -1)
-	if f := c.path[c.depth]; moved {
+	if moved {
+		f := c.path[c.depth]
 		_, _, ok = c.tree.record(f.page, f.at)
 	}
 	if !ok {

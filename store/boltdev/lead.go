@@ -148,7 +148,8 @@ func (d *Device) appender(ld *leader) {
 			return
 		}
 		d.mu.Lock()
-		if held = nil; ld.wanted > ld.cut && d.closed == nil && d.o.Hold != nil && d.o.Hold() {
+		held = nil
+		if ld.wanted > ld.cut && d.closed == nil && d.o.Hold != nil && d.o.Hold() {
 			held = time.After(holdTime)
 		}
 		if ld.wanted <= ld.cut || held != nil {

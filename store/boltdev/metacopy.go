@@ -146,7 +146,8 @@ func (c *metaCopy) writeLast(s *state, closed bool) error {
 	for _, n := range [...]uint64{s.meta.root, s.meta.freelist, s.meta.pages, s.meta.txid, uint64(c.committed), uint64(c.before.UnixNano())} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
-	if b = append(binary.BigEndian.AppendUint32(b, checksum(s.freePages)), 0); closed {
+	b = append(binary.BigEndian.AppendUint32(b, checksum(s.freePages)), 0)
+	if closed {
 		b[len(b)-1] = 1
 	}
 	c.buf = framed(append(b, s.catalog...))

@@ -108,7 +108,8 @@ func (s *state) strays(pages *pager, seen pageSet) ([][]stray, error) {
 			continue
 		}
 		if t, leaf := s.owner(p); t >= 0 {
-			if all[t] = append(all[t], leaf); p.filled() {
+			all[t] = append(all[t], leaf)
+			if p.filled() {
 				id += p.span() - 1 // Overflow pages hold values, whatever they look like.
 			}
 		}
@@ -122,7 +123,8 @@ func (s *state) owner(p page) (int, stray) {
 		leaf := stray{id: p.id()}
 		for i := range p.count() {
 			if key, _, ok := s.tables[t].record(p, i); ok {
-				if leaf.last = bytes.Clone(key); leaf.first == nil {
+				leaf.last = bytes.Clone(key)
+				if leaf.first == nil {
 					leaf.first = leaf.last
 				}
 			}

@@ -162,14 +162,16 @@ func (s *stored) advance(key []byte, start bool) error {
 		s.walking, s.more = true, true
 	}
 	if len(s.ahead) == 0 && s.more {
-		if key = bytes.Clone(key); !start {
+		key = bytes.Clone(key)
+		if !start {
 			key = after(key)
 		}
 		if err := s.walkAhead(key); err != nil {
 			return err
 		}
 	}
-	if s.next = (pair{}); len(s.ahead) > 0 {
+	s.next = (pair{})
+	if len(s.ahead) > 0 {
 		s.next, s.ahead = s.ahead[0], s.ahead[1:]
 	}
 	return nil
@@ -218,7 +220,8 @@ func (s *stored) walkAhead(from []byte) error {
 	}
 	s.d.note(s.state, found...)
 	known := len(s.damage)
-	if s.meet(found, from); s.met == nil && len(s.damage) > known {
+	s.meet(found, from)
+	if s.met == nil && len(s.damage) > known {
 		s.met = clone(&found[0])
 	}
 	s.ahead, s.more = ahead, w.ended

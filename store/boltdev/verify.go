@@ -212,7 +212,8 @@ func (p *pass) account(v *verification, first bool) {
 		p.state, p.seen = nil, nil
 		return
 	}
-	if p.seen.addAll(v.seen); v.next != nil {
+	p.seen.addAll(v.seen)
+	if v.next != nil {
 		return
 	}
 	for id := uint64(2); id < s.pages.count; id++ {

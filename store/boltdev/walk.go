@@ -107,7 +107,8 @@ func (w *walker) page(p page, err error, at slot) {
 		err = flawLayout
 	}
 	if err != nil {
-		if w.openGap(at.id, err); !isFlaw(err) {
+		w.openGap(at.id, err)
+		if !isFlaw(err) {
 			w.err = err
 		}
 		return
@@ -209,7 +210,8 @@ func (w *walker) guessed(p page, i int, at slot) bool {
 	}
 	d := w.damage(g.key, at.id, flawChecksum)
 	d.To = after(g.key)
-	if w.floor = d.To; w.damaged != nil {
+	w.floor = d.To
+	if w.damaged != nil {
 		w.damaged(*d, g)
 	}
 	return true

@@ -110,7 +110,8 @@ func (g gang) start(ctx context.Context) (run func(time.Duration) (Rate, error),
 		}
 		for range deadlines {
 			r := <-results
-			if rate.Count += int64(r.steps); r.err != nil && (err == nil || errors.Is(err, errNoTurns)) {
+			rate.Count += int64(r.steps)
+			if r.err != nil && (err == nil || errors.Is(err, errNoTurns)) {
 				err = r.err
 			}
 		}

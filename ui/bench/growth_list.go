@@ -67,7 +67,8 @@ func (o growthOptions) runListings(ctx context.Context, out, errs io.Writer) (er
 		}
 		return r.Listings[1].measure(ctx, large, &now)
 	})
-	if end(); err != nil {
+	end()
+	if err != nil {
 		return err
 	}
 	r.Ratio = r.Listings[1].rate() / r.Listings[0].rate()
@@ -173,7 +174,8 @@ func (r listReport) String() string {
 		"client MiB: heap, limit, peak", "MDS MiB: heap, limit, peak")
 	for _, l := range r.Listings {
 		fmt.Fprintf(&b, "%9d %9.0f %9.1f %8.0f %10.1f %6.1f %6.1f %17d %6d %6d %14d %6d %6d\n", l.Files, float64(l.Files)/l.FillSeconds, l.Seconds, l.rate(),
-			l.LsCPU, l.Client.CPU, l.MDS.CPU, l.Client.HeapBytes>>20, l.Client.LimitMiB, l.Client.PeakBytes>>20, l.MDS.HeapBytes>>20, l.MDS.LimitMiB, l.MDS.PeakBytes>>20)
+			l.LsCPU, l.Client.CPU, l.MDS.CPU, l.Client.HeapBytes>>20, l.Client.LimitMiB, l.Client.PeakBytes>>20,
+			l.MDS.HeapBytes>>20, l.MDS.LimitMiB, l.MDS.PeakBytes>>20)
 	}
 	fmt.Fprintf(&b, "many/few: %.2f; bar %.1f %s\n", r.Ratio, r.Bar, holdsText(r.Holds))
 	fmt.Fprintln(&b, "cold: all processes were restarted, and the database was dropped from the page cache")

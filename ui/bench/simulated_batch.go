@@ -49,7 +49,8 @@ func (c *simClient) fillInBatches(ctx context.Context, name string, count int, d
 			made, next.OID = made+1, next.OID+1
 		}
 		var reply wirepb.BatchReply
-		if err = c.mdt.Do(ctx, &rpc.Request{Op: wire.OpBatch, Body: batch, Reply: &reply}); reply.Expired {
+		err = c.mdt.Do(ctx, &rpc.Request{Op: wire.OpBatch, Body: batch, Reply: &reply})
+		if reply.Expired {
 			err = errors.New("the MDT is nearly full: name a larger disk with --dir")
 		}
 		done.Add(int64(len(batch.Changes)))

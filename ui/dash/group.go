@@ -83,7 +83,8 @@ func (f *feed) addGroup(o *overview, now time.Time) {
 	if g == nil {
 		for _, n := range f.others(now) {
 			if n.Home && n.Group != nil {
-				if g, from = n.Group, n.origin(now); o.Problem != "" {
+				g, from = n.Group, n.origin(now)
+				if o.Problem != "" {
 					from.Stale, from.AgeMs = true, now.Sub(n.said).Milliseconds()
 				}
 			}
@@ -152,7 +153,15 @@ func groupViewOf(g *membership.Status, from origin) *groupView {
 	}
 	for _, r := range g.Replicas {
 		from.Node = printable(r.Node)
-		one := replicaView{origin: from, Address: printable(r.Address), Role: string(r.Role), Tone: toneOK, Lag: &r.Lag, CopiedBytes: r.CopiedBytes, CopyBytes: r.CopyBytes}
+		one := replicaView{
+			origin:      from,
+			Address:     printable(r.Address),
+			Role:        string(r.Role),
+			Tone:        toneOK,
+			Lag:         &r.Lag,
+			CopiedBytes: r.CopiedBytes,
+			CopyBytes:   r.CopyBytes,
+		}
 		if r.Role == membership.Down {
 			one.Tone, one.Lag = toneBad, nil
 			one.Problem = printable(r.Absence.Reason)

@@ -82,7 +82,8 @@ func (o *overview) damage() (found []finding) {
 	if o.Redundancy != nil {
 		copies = o.Redundancy.Status
 	}
-	lost := newFinding(toneBad, "The file system", "has "+count(int(copies.UnrepairableFiles), "file that is", "files that are")+" damaged in every usable copy",
+	lost := newFinding(toneBad, "The file system",
+		"has "+count(int(copies.UnrepairableFiles), "file that is", "files that are")+" damaged in every usable copy",
 		restore+"If an OST with another copy is down, start it first. Check the disks.")
 	if len(copies.Unrepairable) > 0 {
 		lost.Title += ": " + printable(strings.Join(copies.Unrepairable, ", "))

@@ -112,7 +112,8 @@ func (s *Server) planJoin(c echo.Context, q *joinRequest, p *plan) error {
 	if q.Root {
 		p.add("Root on that node", "no access", "root in the file system")
 	}
-	if p.Note = "Treat the token as a password. It is shown once."; q.Role == "mds" {
+	p.Note = "Treat the token as a password. It is shown once."
+	if q.Role == "mds" {
 		p.Note += " It hands over all metadata and the key of the certificate authority. Three replicas survive the loss of one; two survive nothing."
 	} else if q.Role == "client" && !q.Root {
 		p.Note += " Root is squashed, except on a client that joins from a server's IP address: there it keeps root's rights."
@@ -157,7 +158,8 @@ func (s *Server) planRevoke(c echo.Context, q *revocation, p *plan) error {
 	}
 	p.run = func(context.Context) error {
 		out, err := s.obey(c, &auth.Order{Verb: auth.VerbRevoke, Name: node.ID})
-		if p.Result = node.Name + " is revoked."; len(out.Untold) > 0 {
+		p.Result = node.Name + " is revoked."
+		if len(out.Untold) > 0 {
 			p.Result += " Not confirmed by " + strings.Join(out.Untold, ", ") + ": their servers follow when they reach the MGS."
 		}
 		return err

@@ -63,8 +63,10 @@ func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
 		v.Actions = []string{"undrain"}
 	case closed:
 		also("takes no new files", toneIdle)
-		if v.Actions = append(v.Actions, "undrain"); complete && task["files_left"] != "" {
-			v.Detail = fmt.Sprintf("Files that the servers could not move: %s (%s). lctl drain %s also tries through a mount.", task["files_left"], task["why"], v.Name)
+		v.Actions = append(v.Actions, "undrain")
+		if complete && task["files_left"] != "" {
+			v.Detail = fmt.Sprintf("Files that the servers could not move: %s (%s). lctl drain %s also tries through a mount.",
+				task["files_left"], task["why"], v.Name)
 		}
 	}
 	if task["error"] != "" {
@@ -82,9 +84,11 @@ func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
 var ostActions = map[string]struct{ verb, order, state, note string }{
 	"drain": {"drain", "move", "drained", "It takes no new files, and the servers move its data to other OSTs while the files are in use. " +
 		"If it is down, its copies are rebuilt now. Make a new backup afterwards."},
-	"stop":       {"", "cancel", "takes no new files", "What has been moved stays where it is."},
-	"undrain":    {"undrain", "open", "takes new files", "What has been moved stays where it is."},
-	"remove":     {"del_ost", "remove", "removed", "This cannot be undone. Files in the trash that cannot be moved off the OST prevent its removal, or are purged if it is down or deactivated. Its data directory is not erased."},
+	"stop":    {"", "cancel", "takes no new files", "What has been moved stays where it is."},
+	"undrain": {"undrain", "open", "takes new files", "What has been moved stays where it is."},
+	"remove": {"del_ost", "remove", "removed", "This cannot be undone. " +
+		"Files in the trash that cannot be moved off the OST prevent its removal, or are purged if it is down or deactivated. " +
+		"Its data directory is not erased."},
 	"deactivate": {"deactivate -P", "0", "deactivated", "On all nodes, reads and writes that need it fail at once with EIO, until it is activated."},
 	"activate":   {"activate -P", "1", "activated", "All nodes use it again."},
 }
@@ -111,7 +115,8 @@ func (s *Server) planOST(c echo.Context, q *targetOrder, p *plan) error {
 		}
 	}
 	p.add(t.Name, s.siteTarget(o, t, nil, &site).State, a.state)
-	if p.Note = a.note; a.verb != "" {
+	p.Note = a.note
+	if a.verb != "" {
 		p.Command = "lctl " + a.verb + " " + t.Name
 	}
 	p.run = func(ctx context.Context) error {
@@ -156,7 +161,8 @@ func (s *Server) planScrub(c echo.Context, q *targetOrder, p *plan) error {
 	}
 	p.Note, p.Command = "A scrub verifies all that a target stores, and yields to applications.", shellLine("lctl", "scrub_"+q.Action, q.Target)
 	p.run = func(context.Context) error {
-		return s.carryOut(c, paramChange{Path: "osd-strake." + targetPattern(q.Target) + ".scrub", Value: q.Action}, func(n *neighbour) bool { return nodes[n.node] })
+		return s.carryOut(c, paramChange{Path: "osd-strake." + targetPattern(q.Target) + ".scrub", Value: q.Action},
+			func(n *neighbour) bool { return nodes[n.node] })
 	}
 	return err
 }
@@ -170,7 +176,8 @@ func (s *Server) planRebalance(c echo.Context, q *rebalanceOrder, p *plan) error
 	after, err := afterAction(q.Action)
 	p.add("Rebalance", cmp.Or(s.task(rebalanceTask)["state"], "idle"), after)
 	p.Note = "A rebalance moves data from fuller OSTs to emptier ones while the files are in use. Make a new backup afterwards."
-	if p.Command = "lctl rebalance"; q.Action == "stop" {
+	p.Command = "lctl rebalance"
+	if q.Action == "stop" {
 		p.Command += " --stop"
 	}
 	p.run = func(context.Context) error { return s.order(c, rebalanceTask, q.Action) }

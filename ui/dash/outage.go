@@ -27,7 +27,8 @@ func (o *overview) outages() (found []finding) {
 	down, alive := map[string][]*targetView{}, map[string]bool{}
 	for i := range o.Targets {
 		t := &o.Targets[i]
-		if server := cmp.Or(t.Address, t.Name); t.downAlone() {
+		server := cmp.Or(t.Address, t.Name)
+		if t.downAlone() {
 			alive[server] = true
 			found = append(found, diskOutage(t))
 		} else if t.inOutage() {
@@ -78,10 +79,12 @@ func outage(targets []*targetView, runs bool, atMs int64) finding {
 	var removal, indices []string
 	for _, t := range targets {
 		tone, title, next := t.outlook()
-		if f.Targets = append(f.Targets, affected{t.Name, title}); severity(tone) > severity(f.Tone) {
+		f.Targets = append(f.Targets, affected{t.Name, title})
+		if severity(tone) > severity(f.Tone) {
 			f.Tone, meanwhile = tone, next
 		}
-		if indices = append(indices, strconv.Itoa(t.Index)); !t.unneeded {
+		indices = append(indices, strconv.Itoa(t.Index))
+		if !t.unneeded {
 			removal = append(removal, "lctl drain "+t.Name)
 		}
 		removal = append(removal, "lctl del_ost "+t.Name)
@@ -104,7 +107,8 @@ func outage(targets []*targetView, runs bool, atMs int64) finding {
 	if f.Tone == toneBad {
 		removal[0] = "with all other servers up, remove the files that lfs find MOUNT --lost --ost " + strings.Join(indices, ",") + " lists, then " + removal[0]
 	}
-	if f.Remedy += meanwhile; first.Kind == "OST" {
+	f.Remedy += meanwhile
+	if first.Kind == "OST" {
 		f.Remedy += "If the data is gone for good: " + strings.Join(removal, "; ")
 	}
 	f.Remedy = strings.TrimSpace(f.Remedy)

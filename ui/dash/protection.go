@@ -75,7 +75,8 @@ func (r *backupReport) findings(o *overview, now time.Time) []finding {
 		return nil
 	case r.Problem != "":
 		f.Tone = toneWarn
-		f.Title, f.Remedy = "could not be backed up: "+printable(r.Problem), "See that the MDS can write to "+printable(r.Dir)+". It tries again within a minute."
+		f.Title = "could not be backed up: " + printable(r.Problem)
+		f.Remedy = "See that the MDS can write to " + printable(r.Dir) + ". It tries again within a minute."
 	case o.replicated(), now.Sub(time.UnixMilli(r.ElsewhereMs)) < backupOld+time.Duration(r.EverySec)*time.Second:
 		return nil
 	case r.NewestMs > r.ElsewhereMs:

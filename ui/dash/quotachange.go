@@ -122,8 +122,10 @@ func (s *Server) planQuota(c echo.Context, q *quotaChange, p *plan) error {
 			return err
 		}
 		before := limitText(*l.value, say)
-		if n.Keep[i] = given == nil; given != nil {
-			if *l.value = *given; *given != 0 && *given < used {
+		n.Keep[i] = given == nil
+		if given != nil {
+			*l.value = *given
+			if *given != 0 && *given < used {
 				p.Note += fmt.Sprintf(" %s is less than the %s in use.", say(*given), say(used))
 			}
 		}
@@ -176,7 +178,11 @@ func (s *Server) planGrace(c echo.Context, q *graceChange, p *plan) (err error) 
 		p.add(what, secondsText(old), secondsText(*cmp.Or(sec, &old)))
 		return sec
 	}
-	n := QuotaChange{Kind: q.Kind, SpaceGrace: read("Space grace", q.SpaceSec, all[i].SpaceSec), InodesGrace: read("Inode grace", q.InodesSec, all[i].InodesSec)}
+	n := QuotaChange{
+		Kind:        q.Kind,
+		SpaceGrace:  read("Space grace", q.SpaceSec, all[i].SpaceSec),
+		InodesGrace: read("Inode grace", q.InodesSec, all[i].InodesSec),
+	}
 	p.run, p.silent = s.quotaRun(c, n, "ids", p), true
 	return err
 }

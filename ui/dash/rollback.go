@@ -9,7 +9,8 @@ const stateUnconfirmed = "unconfirmed"
 const unconfirmedRemedy = "It serves no client until the MDT has confirmed that its data directory is current. " +
 	"Check that the MDS can reach its address, and read the MDS's log."
 
-const outdatedRemedy = "Its data directory is older than the file system. It serves again by itself when the MDT has found the files that have changed since. " +
+const outdatedRemedy = "Its data directory is older than the file system. " +
+	"It serves again by itself when the MDT has found the files that have changed since. " +
 	"That waits while inodes are damaged: the MDS's log then says so, and strake check --repair mends them. " +
 	"If the current directory still exists, start the OST on that one instead."
 

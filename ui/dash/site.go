@@ -124,7 +124,14 @@ func (s *Server) siteProcesses(o *overview, site *Site) []processView {
 	now, cards := time.Now(), map[string]*targetCard{}
 	servers, clients := []processView{}, []processView{}
 	for _, n := range s.feed.everybody(now) {
-		p := processView{Node: n.node, Host: n.Host, Roles: append([]string{}, n.Roles...), SinceMs: n.SinceMs, Down: n.origin(now).Stale, Targets: []siteTarget{}}
+		p := processView{
+			Node:    n.node,
+			Host:    n.Host,
+			Roles:   append([]string{}, n.Roles...),
+			SinceMs: n.SinceMs,
+			Down:    n.origin(now).Stale,
+			Targets: []siteTarget{},
+		}
 		for i := range n.Targets {
 			cards[n.Targets[i].Name] = &n.Targets[i]
 		}
@@ -146,7 +153,14 @@ func (s *Server) siteProcesses(o *overview, site *Site) []processView {
 		at := slices.IndexFunc(servers, func(p processView) bool { return p.Node == cmp.Or(t.Node, t.Address) })
 		if at < 0 {
 			role := map[string]string{"MDT": "mds", "OST": "oss"}[t.Kind]
-			at, servers = len(servers), append(servers, processView{Node: cmp.Or(t.Node, t.Address), Host: t.host, Address: t.Address, Roles: []string{role}, Down: t.Down})
+			at = len(servers)
+			servers = append(servers, processView{
+				Node:    cmp.Or(t.Node, t.Address),
+				Host:    t.host,
+				Address: t.Address,
+				Roles:   []string{role},
+				Down:    t.Down,
+			})
 		}
 		servers[at].Targets = append(servers[at].Targets, s.siteTarget(o, t, cards[t.Name], site))
 	}
@@ -162,10 +176,25 @@ func withFollowers(servers []processView, o *overview) []processView {
 		}
 		at := slices.IndexFunc(servers, func(p processView) bool { return p.Address == r.Address })
 		if at < 0 {
-			at, servers = len(servers), append(servers, processView{Node: r.Node, Host: r.Node, Address: r.Address, Roles: []string{"mds"}, Down: r.Tone == toneBad})
+			at = len(servers)
+			servers = append(servers, processView{
+				Node:    r.Node,
+				Host:    r.Node,
+				Address: r.Address,
+				Roles:   []string{"mds"},
+				Down:    r.Tone == toneBad,
+			})
 		}
 		p := &servers[at]
-		p.Targets = slices.Insert(p.Targets, 0, siteTarget{Name: o.FSName + "-MDT0000", Kind: "MDT", Dir: p.replicaDir, State: r.Role, Tone: r.Tone, Detail: r.Problem, Actions: []string{}})
+		p.Targets = slices.Insert(p.Targets, 0, siteTarget{
+			Name:    o.FSName + "-MDT0000",
+			Kind:    "MDT",
+			Dir:     p.replicaDir,
+			State:   r.Role,
+			Tone:    r.Tone,
+			Detail:  r.Problem,
+			Actions: []string{},
+		})
 	}
 	return servers
 }
@@ -177,8 +206,11 @@ func (s *Server) siteTarget(o *overview, t *targetView, card *targetCard, site *
 		s.feed.cluster.mu.Lock()
 		v.Dir = s.feed.cluster.dirs[t.Name]
 		s.feed.cluster.mu.Unlock()
-	} else if v.Dir = card.Dir; card.Scrub != nil && card.Scrub.State == "running" && !t.Down {
-		v.Detail = fmt.Sprintf("Scrub: %d %%", card.Scrub.Percent)
+	} else {
+		v.Dir = card.Dir
+		if card.Scrub != nil && card.Scrub.State == "running" && !t.Down {
+			v.Detail = fmt.Sprintf("Scrub: %d %%", card.Scrub.Percent)
+		}
 	}
 	if t.Down {
 		v.State, v.Space = "down", nil

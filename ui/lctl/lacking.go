@@ -14,15 +14,19 @@ var lackingVerbs = map[string]string{
 
 	"replace_nids": "restart the server with its new --listen address, which it registers by itself",
 
-	"which_nid network net interface_list peer_list conn_list route_list show_route": "there is no LNet; use lctl list_nids, lctl ping and lctl dl -t",
+	"which_nid network net interface_list peer_list conn_list route_list show_route": "" +
+		"there is no LNet; use lctl list_nids, lctl ping and lctl dl -t",
 
-	"debug_kernel dk debug_file df debug_daemon debug_list clear mark filter show modules": "read the process's log or lctl get_param events, or run strake diag",
+	"debug_kernel dk debug_file df debug_daemon debug_list clear mark filter show modules": "" +
+		"read the process's log or lctl get_param events, or run strake diag",
 
-	"snapshot_create snapshot_destroy snapshot_modify snapshot_list snapshot_mount snapshot_umount": "use lctl backup for the metadata, and lfs trash for removed files",
+	"snapshot_create snapshot_destroy snapshot_modify snapshot_list snapshot_mount snapshot_umount": "" +
+		"use lctl backup for the metadata, and lfs trash for removed files",
 
 	"barrier_freeze barrier_thaw barrier_stat barrier_rescan": "use lctl backup, which is consistent without a barrier",
 
-	"llog_catlist llog_info llog_print llog_cancel llog_check llog_remove lcfg_clear clear_conf fork_lcfg erase_lcfg": "there are no configuration logs; use lctl set_param -P [-d] and lctl del_ost",
+	"llog_catlist llog_info llog_print llog_cancel llog_check llog_remove lcfg_clear clear_conf fork_lcfg erase_lcfg": "" +
+		"there are no configuration logs; use lctl set_param -P [-d] and lctl del_ost",
 
 	"nodemap_new": "use lctl nodemap_add",
 
@@ -40,5 +44,6 @@ var lackingVerbs = map[string]string{
 
 	"attach setup cleanup detach": "devices start and stop with their process; see strake service --help",
 
-	"net_drop_add net_drop_del net_drop_reset net_drop_list net_delay_add net_delay_del net_delay_reset net_delay_list readonly notransno": "use fail points; see Fault injection in docs/parameters.md",
+	"net_drop_add net_drop_del net_drop_reset net_drop_list net_delay_add net_delay_del net_delay_reset net_delay_list readonly notransno": "" +
+		"use fail points; see Fault injection in docs/parameters.md",
 }

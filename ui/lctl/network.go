@@ -36,7 +36,8 @@ the address that faces the MGS. 0@lo stands for a process that uses no network; 
 			}
 			var nids []string
 			for _, n := range nodes {
-				if nids = append(nids, strings.Fields(n.Text)...); n.Text == "" || len(args) > 0 {
+				nids = append(nids, strings.Fields(n.Text)...)
+				if n.Text == "" || len(args) > 0 {
 					nids = append(nids, loopbackNID)
 				}
 			}

@@ -120,7 +120,8 @@ a majority.`,
 			if err != nil {
 				return err
 			}
-			s.printf("%s is removed; erase its MDT's directory, which holds the authority's key, unless its process still serves OSTs or mounts\n", printable(args[0]))
+			s.printf("%s is removed; erase its MDT's directory, which holds the authority's key, "+
+				"unless its process still serves OSTs or mounts\n", printable(args[0]))
 			g.Replicas = slices.DeleteFunc(g.Replicas, func(r membership.Replica) bool { return r.Node == args[0] })
 			if voters, _ := g.Voters(); voters == 2 {
 				s.say("warning: a group of two survives nothing: add a third replica")

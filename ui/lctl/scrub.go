@@ -144,7 +144,8 @@ func (s *session) awaitScrub(all []scrubStatus) []scrubStatus {
 		running := false
 		for i := range all {
 			t := &all[i]
-			if sum += t.TotalBytes; t.State == "running" {
+			sum += t.TotalBytes
+			if t.State == "running" {
 				running, done = true, done+t.ReadBytes
 			} else {
 				done += t.TotalBytes

@@ -43,7 +43,8 @@ func (f *search) learnDamaged(path string) bool {
 		case err != nil:
 			f.fail(path, fmt.Errorf("damaged files on %s are not listed: %s", safe(t.Name), reason(err)))
 		case unlisted:
-			f.fail(path, fmt.Errorf("%s has damage that may affect further files: see lctl scrub_status on its host; strake check --repair of the whole file system names them", safe(t.Name)))
+			f.fail(path, fmt.Errorf("%s has damage that may affect further files: see lctl scrub_status on its host; "+
+				"strake check --repair of the whole file system names them", safe(t.Name)))
 		}
 	}
 	f.q.damaged[path] = files

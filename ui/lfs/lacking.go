@@ -4,7 +4,8 @@ package lfs
 var lackingVerbs = map[string]string{
 	"getdirstripe mv": "all directories are on the one MDT; lfs getstripe -d shows a directory's default layout, and lfs migrate moves data",
 
-	"hsm_state hsm_action hsm_set hsm_clear hsm_archive hsm_restore hsm_release hsm_cancel hsm_remove": "there is no HSM; use lfs migrate -p POOL to move files to other disks",
+	"hsm_state hsm_action hsm_set hsm_clear hsm_archive hsm_restore hsm_release hsm_cancel hsm_remove": "" +
+		"there is no HSM; use lfs migrate -p POOL to move files to other disks",
 
 	"rm_entry rmentry unlink_foreign": "use rm, or strake check --repair for a name whose file is missing",
 

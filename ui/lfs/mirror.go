@@ -159,7 +159,8 @@ func (f *mirroredFile) work(verb string, each func(r *virtual.MirrorResult), mir
 	for q := (virtual.MirrorQuery{Verb: verb, Mirrors: mirrors}); ; {
 		r, err := f.step(q, nil)
 		each(&r)
-		if q.Cursor = r.Cursor; err != nil || len(r.Cursor) == 0 {
+		q.Cursor = r.Cursor
+		if err != nil || len(r.Cursor) == 0 {
 			return err
 		}
 	}

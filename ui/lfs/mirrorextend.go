@@ -164,7 +164,8 @@ func (x *extension) walk(root string, do func(string, *mirroredFile) error, choo
 	var jobs errgroup.Group
 	jobs.SetLimit(extendJobs)
 	visit := action{needAttr | needLayout, func(b []byte, e *found) []byte {
-		if path := e.path(); choose(e) {
+		if choose(e) {
+			path := e.path()
 			jobs.Go(func() error {
 				x.report(path, withFile(path, unix.O_NOFOLLOW, func(f *mirroredFile) error { return do(path, f) }))
 				return nil

@@ -126,7 +126,8 @@ func (all mirrorGroups) on(base *layout.Layout) (*layout.Layout, error) {
 	inherited := ""
 	for i := range l.Components {
 		c := &l.Components[i]
-		if c.Mirrors = nil; c.Pattern == layout.OnMDT {
+		c.Mirrors = nil
+		if c.Pattern == layout.OnMDT {
 			continue
 		}
 		inherited = cmp.Or(c.Pool, inherited)
@@ -175,14 +176,16 @@ func (all mirrorGroups) extend(l *layout.Layout, total int) (*layout.Layout, err
 	t := l.Template()
 	for i := range t.Components {
 		c := &t.Components[i]
-		if c.Expand(); c.Pattern == layout.OnMDT {
+		c.Expand()
+		if c.Pattern == layout.OnMDT {
 			continue
 		}
 		for missing := total - len(c.Mirrors); missing > 0; missing-- {
 			g := added[max(len(added)-missing, 0)]
 			m := layout.Mirror{ID: c.Mirrors[len(c.Mirrors)-1].ID + 1, Flags: g.flags, Pool: g.poolAt(i)}
 			if m.Pool == layout.PoolNone {
-				if m.Pool = ""; c.Pool != "" && c.Pool != layout.PoolNone {
+				m.Pool = ""
+				if c.Pool != "" && c.Pool != layout.PoolNone {
 					return nil, fmt.Errorf("is in the pool %s, so a new mirror needs a pool too: name one with -p", safe(c.Pool))
 				}
 			}

@@ -137,7 +137,8 @@ func (v *verification) file(path string, f *mirroredFile) error {
 				continue
 			}
 			what := fmt.Sprintf("differs from mirror %d", d.Primary)
-			if equal = false; d.Damaged {
+			equal = false
+			if d.Damaged {
 				what = "is damaged"
 			}
 			v.fail(path, fmt.Errorf("chunk [%#x, %#x) of mirror %d on OST %d %s", d.Start, d.End, d.Mirror, d.OST, what))

@@ -86,7 +86,8 @@ func entryOf(c *layout.Component, m layout.Mirror) layout.Component {
 				inSync = inSync || o.State == layout.InSync
 			}
 		}
-		if e.StripeOffset = layout.OffsetAny; !inSync {
+		e.StripeOffset = layout.OffsetAny
+		if !inSync {
 			e.Flags |= layout.FlagStale
 		}
 	}

@@ -327,7 +327,8 @@ the mount point stands for the whole trash.`,
 		}
 		s.eachTrashPlace(args, func(arg string, p trashPlace) error {
 			r, err := p.ask(virtual.TrashRequest{Verb: virtual.TrashNow})
-			if r.Selection.RemovedNs = removed; err == nil {
+			r.Selection.RemovedNs = removed
+			if err == nil {
 				r, err = p.ask(virtual.TrashRequest{Verb: virtual.TrashEmpty, TrashSelection: r.Selection})
 			}
 			if err == nil {

@@ -71,7 +71,8 @@ func ChooseReplicas(procs []*Process) {
 	replicas := slices.DeleteFunc(slices.Clone(procs), func(p *Process) bool { return p.Group == nil })
 	slices.SortStableFunc(replicas, func(a, b *Process) int { return cmp.Compare(b.rank(), a.rank()) })
 	for i, p := range replicas {
-		if p.Scope = WithLeader; slices.ContainsFunc(replicas[:i], p.belongsWith) {
+		p.Scope = WithLeader
+		if slices.ContainsFunc(replicas[:i], p.belongsWith) {
 			p.Scope, p.MGS = WithoutLeader, false
 		}
 	}

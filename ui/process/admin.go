@@ -71,7 +71,13 @@ func (a admin) Site(ctx context.Context) (dash.Site, error) {
 }
 
 func backupsOf(s server.BackupStatus) *dash.Backups {
-	b := &dash.Backups{NewestMs: max(s.Newest.UnixMilli(), 0), File: s.File, Dir: s.Schedule.Dir, EverySec: int64(s.Schedule.Every.Seconds()), Keep: s.Schedule.Keep}
+	b := &dash.Backups{
+		NewestMs: max(s.Newest.UnixMilli(), 0),
+		File:     s.File,
+		Dir:      s.Schedule.Dir,
+		EverySec: int64(s.Schedule.Every.Seconds()),
+		Keep:     s.Schedule.Keep,
+	}
 	b.ElsewhereMs = max(s.Elsewhere.UnixMilli(), 0)
 	if s.Err != nil {
 		b.Problem = s.Err.Error()

@@ -44,7 +44,8 @@ func (t *Timer) Init(mu *sync.Mutex, period time.Duration, check func(stalled bo
 	t.period, t.expire = period, func() {
 		mu.Lock()
 		defer mu.Unlock()
-		if t.armed = false; check(t.Steps == t.Checked) {
+		t.armed = false
+		if check(t.Steps == t.Checked) {
 			t.Arm()
 		}
 	}

@@ -124,7 +124,8 @@ func (f *File) Write(ctx context.Context, data []byte, offset uint64) error {
 func (f *File) Flush() error {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
-	if f.flushed = true; f.n.state == released {
+	f.flushed = true
+	if f.n.state == released {
 		return ErrNotDeferred
 	}
 	return f.n.lost

@@ -102,7 +102,8 @@ func (l *log) cut(now time.Time) uint64 {
 	var layout []byte
 	for size := 0; end < min(l.last, l.sent+wire.BatchChangesMax); end++ {
 		c := l.at(end + 1)
-		if size += c.size(); c.layout != nil && !bytes.Equal(c.layout, layout) {
+		size += c.size()
+		if c.layout != nil && !bytes.Equal(c.layout, layout) {
 			size, layout = size+len(c.layout), c.layout
 		}
 		if size > batchBytes && end > l.sent || c.unfinished && l.demanded <= end && now.Sub(c.time) < openDelay {

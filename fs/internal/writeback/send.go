@@ -17,7 +17,8 @@ const tick = 50 * time.Millisecond
 // logLocked logs a change under its terms, and returns its time.
 func (c *Cache) logLocked(t *terms, ch *change) attr.Time {
 	ch.time, ch.logged = time.Now(), t.Logged
-	if c.log.add(ch); c.log.len() == 1 || c.log.fillsBatch() {
+	c.log.add(ch)
+	if c.log.len() == 1 || c.log.fillsBatch() {
 		handover.Wake(c.wake)
 	}
 	return attr.TimeOf(ch.time)

@@ -168,7 +168,8 @@ func (c *Cache) askSequenceLocked(ctx context.Context) error {
 		if evictions != r.evictions {
 			return
 		}
-		if r.spare = fid.Seq(fresh.First); seq != 0 {
+		r.spare = fid.Seq(fresh.First)
+		if seq != 0 {
 			r.tickets[seq], r.inUse, r.next = delegated.Ticket, seq, max(r.next, fid.FID{Seq: seq, OID: 1}.Ino())
 		}
 	}

@@ -81,7 +81,8 @@ func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byt
 	}
 	if a.Tmpfile {
 		n.Nlink = 0
-		if n.State |= record.StateTmpfile; a.NoLink {
+		n.State |= record.StateTmpfile
+		if a.NoLink {
 			n.State |= record.StateNoLink
 		}
 		t.PutOrphan(n.FID)

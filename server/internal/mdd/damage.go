@@ -128,7 +128,8 @@ func (t *Txn) GetVictim(dir *record.Inode, d *record.Dirent, n *record.Inode) er
 	case n.State&record.StateLost != 0:
 		return nil
 	}
-	if *n = StandIn(dir, d); !n.IsDir() {
+	*n = StandIn(dir, d)
+	if !n.IsDir() {
 		return nil
 	}
 	entries, err := t.ReadDir(&t.run, n.FID, record.FirstCookie, record.CookieLimit)

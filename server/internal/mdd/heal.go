@@ -33,7 +33,8 @@ func (t *Txn) SetLayout(n *record.Inode, encoded []byte) {
 	if layout.IsMirrored(c.Old) {
 		had = t.HealEntry(n.FID)
 	}
-	if l := &t.healed; layout.IsMirrored(encoded) {
+	if layout.IsMirrored(encoded) {
+		l := &t.healed
 		c.Queued = layout.IsUnsettled(encoded) || l.Decode(encoded) == nil && (record.NeedsHealing(l) || had == record.HealCompare && l.HasCopies())
 	}
 	switch {

@@ -67,7 +67,8 @@ func (t *Txn) Unlink(dir, n *record.Inode, d *record.Dirent, open bool) error {
 // says that a client may have it open.
 func (t *Txn) DropLink(n *record.Inode, l record.Link, open bool) error {
 	t.Touch(n)
-	if n.Nlink--; n.IsDir() {
+	n.Nlink--
+	if n.IsDir() {
 		n.Nlink = 0
 	}
 	switch {

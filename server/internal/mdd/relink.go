@@ -74,7 +74,8 @@ func (t *Txn) readAround(b *Batch, dir fid.FID, from, to uint64) ([]record.Diren
 	b.entries, b.names, b.err = b.entries[:0], b.names[:0], nil
 	err := t.NS.ScanEntries(t.entryKey(dir, from), t.entryKey(dir, to), func(_ []byte, d *record.Dirent) bool { return b.add(d) },
 		func(d *store.Damage) bool {
-			if b.gaps = true; !t.NS.Losses.Searched(d) {
+			b.gaps = true
+			if !t.NS.Losses.Searched(d) {
 				b.err = &Unsearched{d}
 			}
 			return b.err == nil

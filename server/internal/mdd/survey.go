@@ -31,7 +31,8 @@ const surveyThreadsMax = 256
 // Check returns an error of kind Invalid for a survey that is empty, has too many threads, or needs more FIDs than one sequence has.
 func (s Survey) Check() error {
 	if s.Threads == 0 || s.Threads > surveyThreadsMax || s.Files == 0 || uint64(s.Threads)*(uint64(s.Files)+1) >= fid.Width {
-		return status.Errorf(status.Invalid, "mdt: a survey has 1 to %d threads, a file or more for each, and fewer than %d inodes", surveyThreadsMax, fid.Width)
+		return status.Errorf(status.Invalid, "mdt: a survey has 1 to %d threads, a file or more for each, and fewer than %d inodes",
+			surveyThreadsMax, fid.Width)
 	}
 	return nil
 }

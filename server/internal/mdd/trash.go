@@ -171,7 +171,8 @@ func (t *Txn) Restore(dir, n *record.Inode, e *record.Trashed, name []byte, s *S
 		return err
 	}
 	last := n.Trashed()
-	if t.Untrash(n); e.Link { // Its last name stays in the trash, as one of several.
+	t.Untrash(n)
+	if e.Link { // Its last name stays in the trash, as one of several.
 		last.Link, last.Bytes = true, 0
 		last.OSTBytes, last.MDTBytes = 0, 0
 		t.PutTrashed(&last)
@@ -213,7 +214,8 @@ func (ns *Namespace) EachTrashed(ctx context.Context, from []byte, fn func(*reco
 				return err
 			}
 		}
-		if from = next; err != nil || next == nil {
+		from = next
+		if err != nil || next == nil {
 			return err
 		}
 	}

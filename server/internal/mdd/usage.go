@@ -197,7 +197,8 @@ func (ns *Namespace) LoadUsage() error {
 	}
 	tx := ns.KV.Begin(e)
 	for owner, n := range sums {
-		if ns.Usage.Of(owner).Add(n.Bytes, n.Inodes); empty {
+		ns.Usage.Of(owner).Add(n.Bytes, n.Inodes)
+		if empty {
 			tx.Delta(ns.Tables.Usage, owner.AppendKey(nil), n.Append(nil))
 		}
 	}

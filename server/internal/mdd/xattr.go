@@ -137,7 +137,8 @@ func (t *Txn) SetXattr(n *record.Inode, k record.XattrClass, name, value []byte,
 		return nil
 	}
 	bits, minimal := a.Mode()
-	if n.Mode = n.Mode&^0o777 | bits; !record.KeepsSgid(t.Cred, n.GID) {
+	n.Mode = n.Mode&^0o777 | bits
+	if !record.KeepsSgid(t.Cred, n.GID) {
 		n.Mode &^= attr.SetGID
 	}
 	if !minimal { // An ACL that the mode can express becomes the mode alone.

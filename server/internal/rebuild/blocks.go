@@ -54,7 +54,8 @@ func diff(copies []blockMap) (fixes []fix) {
 			if f.from != noSource {
 				wantKind, want := copies[f.from].at(i)
 				// Whether zeros take space is the host's choice, and no difference between copies in sync.
-				if f.hole = wantKind == wire.BlockHole; !f.damaged && digest == want && (kind == wantKind || !target.syncing) {
+				f.hole = wantKind == wire.BlockHole
+				if !f.damaged && digest == want && (kind == wantKind || !target.syncing) {
 					continue
 				}
 			}

@@ -53,11 +53,14 @@ func (c *census) addLocked(l *layout.Layout, n int64) {
 			if len(component.Mirrors) > 0 {
 				s := stripe{component, layout.StripeIndex(k), component.Mirrors, component.CopiesOf(layout.StripeIndex(k))}
 				usable, apart := c.addStripeLocked(s, n)
-				if copies, hosts = min(copies, usable), min(hosts, apart); usable < len(s.mirrors) {
+				copies, hosts = min(copies, usable), min(hosts, apart)
+				if usable < len(s.mirrors) {
 					degraded, unplaced = true, unplaced || c.view.unplaced(s, false)
 					noDomain = noDomain || unplaced && c.view.unplaced(s, true)
 				}
-			} else if copies, hosts = min(copies, 1), min(hosts, 1); !c.view.osts[primary.OST].up {
+			} else if c.view.osts[primary.OST].up {
+				copies, hosts = min(copies, 1), min(hosts, 1)
+			} else {
 				copies, hosts = 0, 0
 			}
 		}
@@ -84,7 +87,8 @@ func (c *census) addStripeLocked(s stripe, n int64) (usable, hosts int) {
 		case !ost.up:
 			c.copies[o.OST] += n
 		case inSync(o):
-			if usable++; !slices.Contains(names, ost.Host) {
+			usable++
+			if !slices.Contains(names, ost.Host) {
 				names = append(names, ost.Host)
 			}
 			if c.view.crowded(s, o) {
@@ -159,7 +163,8 @@ func (h *Healer) takeCensus() {
 	c, began := newCensus(v), time.Now()
 	c.stop = stop
 	if err := h.o.Files.Watch(ctx, c.change); err != nil {
-		if stop(); h.ctx.Err() == nil {
+		stop()
+		if h.ctx.Err() == nil {
 			h.o.Log.Error("counting the copies of files", "err", err)
 		}
 		sleep(h.ctx, backoffMax)

@@ -39,7 +39,8 @@ func (w work) copy(ctx context.Context) error {
 		if err == nil {
 			err = p.markComplete()
 		}
-		if failure = cmp.Or(failure, err); err == nil {
+		failure = cmp.Or(failure, err)
+		if err == nil {
 			passes = append(passes, p)
 		}
 	}

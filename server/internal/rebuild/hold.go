@@ -107,7 +107,8 @@ func (p *pass) withRange(ctx context.Context, r *heldRange, fn func(*heldRange) 
 				return err // No work is lost yet, and other files may be waiting for the worker.
 			}
 			h, err := p.take(ctx, last, r, time.Now().Add(recallTime))
-			if h.release(); err != nil && !errors.Is(err, errBusy) {
+			h.release()
+			if err != nil && !errors.Is(err, errBusy) {
 				return err
 			}
 		case !errors.Is(err, status.BadHandle):

@@ -101,7 +101,8 @@ func (h *Healer) consider(f fid.FID, update func(*job)) {
 	if update != nil {
 		update(j)
 	}
-	if j.dirty = true; !j.busy {
+	j.dirty = true
+	if !j.busy {
 		h.reviewLocked(j)
 	}
 }
@@ -210,7 +211,8 @@ func (h *Healer) admitsLocked(j *job, to lane) bool {
 	if len(h.jobs) <= limit || j.lane != laneNone || j.move != nil || j.requested || j.damaged || to == laneTidy || to == laneSettle {
 		return true
 	}
-	if h.overflow.Store(true); j.counted {
+	h.overflow.Store(true)
+	if j.counted {
 		h.deferredFiles, h.deferredBytes = h.deferredFiles+1, h.deferredBytes+j.bytesLeft
 	}
 	return false
@@ -220,10 +222,12 @@ func (h *Healer) admitsLocked(j *job, to lane) bool {
 func (h *Healer) takeLocked(l lane) *job {
 	for len(h.lanes[l]) > 0 {
 		j := h.lanes[l][0]
-		if h.lanes[l] = h.lanes[l][1:]; j.lane != l {
+		h.lanes[l] = h.lanes[l][1:]
+		if j.lane != l {
 			continue // It has changed lanes.
 		}
-		if j.lane = laneNone; !j.busy { // Else its review queues it again.
+		j.lane = laneNone
+		if !j.busy { // Else its review queues it again.
 			j.busy = true
 			return j
 		}
@@ -256,7 +260,8 @@ func (h *Healer) runStep(j *job, pool lane) {
 	j.cancel, j.damaged = cancel, j.damaged && s != stepRepair
 	h.mu.Unlock()
 	file, err := h.o.Files.File(j.fid)
-	if w.x.file = file; err == nil && w.x.plan().needs[s] {
+	w.x.file = file
+	if err == nil && w.x.plan().needs[s] {
 		h.steps.Add(1)
 		err = w.run(ctx, s)
 		h.steps.Add(-1)
@@ -273,10 +278,15 @@ func (h *Healer) runStep(j *job, pool lane) {
 	} else if err == nil && h.unrepairable[j] == s {
 		delete(h.unrepairable, j)
 	}
-	if j.cancel = nil; err != nil {
+	j.cancel = nil
+	if err != nil {
 		h.failedLocked(j, s, err)
-	} else if j.retry[s] = (backoff{}); s == stepCopy {
-		if j.copied = true; now.Sub(j.relapse.until) > 2*backoffMax {
+	} else {
+		j.retry[s] = backoff{}
+	}
+	if err == nil && s == stepCopy {
+		j.copied = true
+		if now.Sub(j.relapse.until) > 2*backoffMax {
 			j.relapse.count = 0
 		}
 		j.relapse.count = max(j.relapse.count, 2) // A client takes seconds to give a copy up.

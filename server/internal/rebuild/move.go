@@ -82,9 +82,14 @@ func (c *campaign) start(ctx context.Context, f fid.FID, o order, bytes uint64, 
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if err == nil {
-			c.moved.Files, c.moved.Bytes = c.moved.Files+1, c.moved.Bytes+bytes
-		} else if undo(); ctx.Err() == nil {
-			c.moved.Left, c.moved.Why = c.moved.Left+1, fmt.Errorf("%v: %w", f, err)
+			c.moved.Files++
+			c.moved.Bytes += bytes
+			return nil
+		}
+		undo()
+		if ctx.Err() == nil {
+			c.moved.Left++
+			c.moved.Why = fmt.Errorf("%v: %w", f, err)
 		}
 		return nil
 	})
@@ -104,7 +109,8 @@ func (h *Healer) move(ctx context.Context, f fid.FID, m *moveOrder) error {
 		case <-ctx.Done():
 			h.consider(f, func(j *job) {
 				if j.move == m {
-					if j.endMove(nil); j.cancel != nil {
+					j.endMove(nil)
+					if j.cancel != nil {
 						j.cancel()
 					}
 				}

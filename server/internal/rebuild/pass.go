@@ -167,7 +167,8 @@ func (h *Healer) confirm(passes []*pass) (good []*pass, failure error) {
 		for _, m := range p.members {
 			err = cmp.Or(err, commits[m.OST], p.checkFence(m))
 		}
-		if failure = cmp.Or(failure, err); err == nil {
+		failure = cmp.Or(failure, err)
+		if err == nil {
 			good = append(good, p)
 		}
 	}

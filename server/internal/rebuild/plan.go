@@ -197,7 +197,8 @@ func (x situation) transferOf(s stripe, m layout.Mirror) (t transfer, ok bool) {
 	copies, staying := s.ofMirror(m.ID), false
 	for _, c := range copies {
 		if x.stays(s, c) {
-			if staying = true; !inSync(c) && x.osts[c.OST].ready {
+			staying = true
+			if !inSync(c) && x.osts[c.OST].ready {
 				return transfer{target: c}, true
 			}
 		}

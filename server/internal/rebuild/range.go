@@ -40,7 +40,8 @@ func (r *heldRange) describe(verb wirepb.HealRequest_Verb, count int, uncached b
 	copies := make([]blockMap, len(r.holds))
 	var all errgroup.Group
 	for i, h := range r.holds {
-		if copies[i].syncing = !inSync(h.Copy); i < count {
+		copies[i].syncing = !inSync(h.Copy)
+		if i < count {
 			all.Go(func() error {
 				reply, err := h.heal(&wirepb.HealRequest{Verb: verb, Hold: h.number, Start: r.start, End: r.start + rangeBytes, Uncached: uncached})
 				if err == nil && len(reply.Kinds) > rangeBytes/blockBytes {

@@ -81,7 +81,8 @@ func (r reattachment) plan() (layout.Layout, []orphan) {
 		return l, taken
 	}
 	if migrated, ok := r.migratedLayout(); ok {
-		if taken := r.fill(&migrated); r.whole(&migrated) && migrated.Check() == nil {
+		taken := r.fill(&migrated)
+		if r.whole(&migrated) && migrated.Check() == nil {
 			return migrated, taken
 		}
 	}

@@ -110,7 +110,8 @@ func (h *Healer) Rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64
 			}
 			return true
 		})
-		if _ = c.orders.Wait(); err != nil || c.moved.Files == before {
+		_ = c.orders.Wait()
+		if err != nil || c.moved.Files == before {
 			break
 		}
 	}

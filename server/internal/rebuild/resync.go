@@ -46,7 +46,8 @@ func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.Mir
 func (h *Healer) resync(ctx context.Context, f fid.FID, first bool) (*wirepb.MirrorReply, error) {
 	var j *job
 	h.consider(f, func(found *job) {
-		if j = found; first {
+		j = found
+		if first {
 			j.damaged, j.retry, j.relapse = true, [stepCount]backoff{}, backoff{}
 		}
 		j.requested = true

@@ -61,7 +61,13 @@ func (h *Healer) register() {
 // Status returns the state of all files' copies, from memory.
 func (h *Healer) Status() redundancy.Status {
 	v, c := h.refresh(), h.census.Load()
-	s := redundancy.Status{Counted: c.fits(v), DefaultCopies: h.o.DefaultCopies(), Progress: h.rebuild.read(), Away: []redundancy.AwayOST{}, Moves: []redundancy.Move{}}
+	s := redundancy.Status{
+		Counted:       c.fits(v),
+		DefaultCopies: h.o.DefaultCopies(),
+		Progress:      h.rebuild.read(),
+		Away:          []redundancy.AwayOST{},
+		Moves:         []redundancy.Move{},
+	}
 	var objects map[layout.OSTIndex]int64
 	if c != nil {
 		c.mu.Lock()
@@ -186,9 +192,15 @@ func (p *progress) read() redundancy.Progress {
 	const fileBytes = 256 << 10 // what takes about as long to copy as a file takes by itself
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r := redundancy.Progress{FilesDone: unsigned(p.filesDone), FilesLeft: unsigned(p.filesLeft), BytesDone: unsigned(p.bytesDone), BytesLeft: unsigned(p.bytesLeft)}
+	r := redundancy.Progress{
+		FilesDone: unsigned(p.filesDone),
+		FilesLeft: unsigned(p.filesLeft),
+		BytesDone: unsigned(p.bytesDone),
+		BytesLeft: unsigned(p.bytesLeft),
+	}
 	done, left := float64(r.BytesDone+r.FilesDone*fileBytes), float64(r.BytesLeft+r.FilesLeft*fileBytes)
-	if r.SecondsLeft = -1; done > 0 && left > 0 {
+	r.SecondsLeft = -1
+	if done > 0 && left > 0 {
 		r.SecondsLeft = int64(math.Ceil(time.Since(p.began).Seconds() * left / done))
 	}
 	return r

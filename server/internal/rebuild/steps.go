@@ -153,7 +153,12 @@ func (p *pass) repair(ctx context.Context, m *member) error {
 
 func (w work) noteRepairs(p *pass) {
 	if n := p.repaired.Load(); n > 0 {
-		w.note(stats.Event{Kind: stats.EventDamage, Subject: p.file.FID.String(), Title: "was repaired from another copy", Cause: fmt.Sprintf("damaged blocks: %d", n)})
+		w.note(stats.Event{
+			Kind:    stats.EventDamage,
+			Subject: p.file.FID.String(),
+			Title:   "was repaired from another copy",
+			Cause:   fmt.Sprintf("damaged blocks: %d", n),
+		})
 	}
 }
 

@@ -157,5 +157,6 @@ func (h *Healer) aboutToCompare(file *mdt.HealFile) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	j := h.jobs[file.FID]
-	return file.Layout.Unsettled && (p.needs[stepCompare] || p.needs[stepTidy]) && (j == nil || j.retry[stepCompare].count+j.retry[stepTidy].count < giveUpAfter)
+	return file.Layout.Unsettled && (p.needs[stepCompare] || p.needs[stepTidy]) &&
+		(j == nil || j.retry[stepCompare].count+j.retry[stepTidy].count < giveUpAfter)
 }

@@ -55,7 +55,8 @@ func stripesOf(l *layout.Layout) iter.Seq[stripe] {
 			c := &l.Components[i]
 			for k, primary := range c.Stripes {
 				s := stripe{component: c, index: layout.StripeIndex(k), mirrors: c.Mirrors}
-				if s.copies = c.CopiesOf(s.index); len(c.Mirrors) == 0 {
+				s.copies = c.CopiesOf(s.index)
+				if len(c.Mirrors) == 0 {
 					s.mirrors, s.copies = layout.NewMirrors(1), []layout.Copy{{Stripe: primary, Index: s.index, Mirror: 1}}
 				}
 				if !yield(s) {

@@ -99,7 +99,8 @@ func dial(ctx context.Context, o *Options, addresses []string, envelope request)
 		limited, cancel := context.WithTimeout(ctx, electionTicks*o.tick)
 		var nc net.Conn
 		nc, err = o.Dial(limited, address)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			continue
 		}
 		c = newConn(ctx, nc)
@@ -152,7 +153,8 @@ func (c *conn) read(buf []byte) (kind byte, body []byte, err error) {
 		return 0, nil, err
 	}
 	kind, size, sum := head[0], int(binary.BigEndian.Uint32(head[1:])), binary.BigEndian.Uint32(head[5:])
-	if _, _ = c.in.Discard(frameFixed); size > frameMaxBytes {
+	_, _ = c.in.Discard(frameFixed)
+	if size > frameMaxBytes {
 		return 0, nil, status.Errorf(status.Protocol, "a frame of %d bytes from %v", size, c.RemoteAddr())
 	}
 	for body = buf[:0]; len(body) < size && err == nil; {
@@ -201,7 +203,8 @@ func (c *conn) call(verb string, in, out any) (err error) {
 
 func (c *conn) awaitReply() (r reply, err error) {
 	kind, body, err := c.read(c.records)
-	if c.records = nil; err == nil && kind == frameRecords {
+	c.records = nil
+	if err == nil && kind == frameRecords {
 		c.records = body
 		_, body, err = c.read(nil)
 	}

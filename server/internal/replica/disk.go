@@ -269,7 +269,8 @@ func eachEntry(log *raftlog.Log, after, last uint64, fn func(*pb.Entry) error) e
 // finalState is the state if every entry of a log were committed.
 func finalState(log *raftlog.Log) (state, error) {
 	s, err := stateOf(log.Checkpoint())
-	if _, last := log.Bounds(); err == nil {
+	if err == nil {
+		_, last := log.Bounds()
 		err = eachEntry(log, s.Index, last, func(e *pb.Entry) error {
 			_, err := s.apply(e)
 			return err

@@ -36,7 +36,8 @@ func (n *node) followLocked(lead memberID) {
 		p := n.peers[n.lead]
 		n.vacancy = vacancy{since: time.Now(), term: n.term, certain: p != nil && p.hungUp}
 	}
-	if n.lead = lead; lead == n.id {
+	n.lead = lead
+	if lead == n.id {
 		l := &leadership{o: n.o, term: n.term, elected: n.o.now()}
 		l.ctx, l.end = context.WithCancel(n.ctx)
 		n.leading = l
@@ -114,7 +115,8 @@ func (n *node) tickLocked(renew bool) {
 				rank++
 			}
 		}
-		if n.vacancy.ticks++; n.vacancy.due(n.term, rank) {
+		n.vacancy.ticks++
+		if n.vacancy.due(n.term, rank) {
 			_ = n.raft.Campaign() // A learner's is ignored.
 		}
 	}

@@ -129,7 +129,8 @@ func (g *Group) rejoin() error {
 	a := application{Name: id.Name, Named: !id.Unnamed, MDT: id.Label.UUID}
 	for unrivalled := g.o.now(); g.node.Load() == nil && g.ctx.Err() == nil; {
 		err := g.requestJoin(g.ctx, a, g.knownAddresses())
-		if n := g.node.Load(); err == nil && id.ID != applicantID && id.Cause != reasonNew {
+		if err == nil && id.ID != applicantID && id.Cause != reasonNew {
+			n := g.node.Load()
 			n.step(func() { n.rejoined = id.Cause })
 		}
 		if err == nil || isDiskError(err) {
@@ -221,7 +222,8 @@ func (g *Group) awaitFounding() error {
 				continue
 			}
 			t, err := g.found(f, o.via)
-			if o.done <- err; err == nil {
+			o.done <- err
+			if err == nil {
 				g.serve(t, f.Device.Starts())
 			} else if id, _ := readIdentity(g.dir); id.ID != 0 { // The MDT must not go on without the log that its next start will use.
 				g.o.Service.Failed(err)
@@ -243,7 +245,8 @@ func (g *Group) found(f Foundation, via string) (_ *Tenure, err error) {
 	// Numbers begin at random, so that the label of tables from an earlier group of this MDT fits no member.
 	s := state{Index: 1, Term: 1, Members: []member{own}, NextID: founderID + 1 + rand.Uint64N(1<<31), Serving: founderID,
 		Starts: max(f.Starts, f.Device.Starts()), Transno: f.Device.Stored(), Format: g.o.format}
-	if err := g.begin(admission{identity{ID: founderID, Name: own.Name, Group: fmt.Sprintf("%016x", rand.Uint64()), Label: label, Secret: f.Secret}, s}); err != nil {
+	founder := identity{ID: founderID, Name: own.Name, Group: fmt.Sprintf("%016x", rand.Uint64()), Label: label, Secret: f.Secret}
+	if err := g.begin(admission{founder, s}); err != nil {
 		return nil, err
 	}
 	g.watchDisk()

@@ -296,7 +296,8 @@ func (n *node) commit(ctx context.Context, l *leadership, propose func() error) 
 		return err
 	}
 	deposed := false
-	if err = n.await(ctx, func() bool { deposed = n.leading != l; return deposed || n.state.Index >= index }); deposed {
+	err = n.await(ctx, func() bool { deposed = n.leading != l; return deposed || n.state.Index >= index })
+	if deposed {
 		return errNotLeader
 	}
 	return err

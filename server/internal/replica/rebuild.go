@@ -166,7 +166,8 @@ func (n *node) completeCopy(ctx context.Context, r *boltdev.Receiver, after uint
 		var last uint64
 		limited, cancel := context.WithTimeout(ctx, 3*silentTicks*n.o.tick)
 		err := n.await(limited, func() bool { last = n.state.Index; return last > after })
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return fmt.Errorf("waiting for the log: %w", err)
 		}
 		err = n.eachChange(after, last, func(_ uint64, changes boltdev.Entry) error {
@@ -175,7 +176,8 @@ func (n *node) completeCopy(ctx context.Context, r *boltdev.Receiver, after uint
 			}
 			return r.Apply(changes)
 		})
-		if after = last; err != nil {
+		after = last
+		if err != nil {
 			return err
 		}
 	}

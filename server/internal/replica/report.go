@@ -106,7 +106,8 @@ func (n *node) replicasLocked() (all []membership.Replica) {
 	for _, m := range n.state.Members {
 		out := m.describe()
 		out.Lag, out.Absence = n.lagLocked(m.ID), n.absenceLocked(m)
-		if r := n.reportLocked(m.ID); n.hearsLocked(m) {
+		if n.hearsLocked(m) {
+			r := n.reportLocked(m.ID)
 			out.Rebuild, out.CopiedBytes, out.CopyBytes, out.Full = r.Rebuild, r.CopiedBytes, r.CopyBytes, r.Full
 			out.Disk, out.FlushMs = r.Disk, r.Flush.Milliseconds()
 			out.Dir, out.Rejoined = r.Dir, r.Rejoined
@@ -140,7 +141,8 @@ func (n *node) status() membership.Status {
 		return s
 	}
 	r := n.reportLocked(n.lead)
-	if s.Serving = r.Serving; r.Replicas != nil {
+	s.Serving = r.Serving
+	if r.Replicas != nil {
 		s.Replicas = slices.Clone(r.Replicas)
 	}
 	return s

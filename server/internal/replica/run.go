@@ -57,7 +57,8 @@ func (g *Group) work(n *node) error {
 		if err == nil {
 			return g.setForked(false)
 		}
-		if t.retryAt = g.o.now() + electionTicks*g.o.tick; err.Error() != t.lastErr && g.ctx.Err() == nil {
+		t.retryAt = g.o.now() + electionTicks*g.o.tick
+		if err.Error() != t.lastErr && g.ctx.Err() == nil {
 			t.lastErr = err.Error()
 			g.o.Log.Warn("cannot catch up, trying again", "err", err)
 		}
@@ -181,7 +182,8 @@ func (g *Group) watch(n *node) {
 
 func (g *Group) logChanges(old, now *state, leads bool) {
 	say := func(m member, title string) {
-		if g.o.Log.Info(m.Name+" "+title, "address", m.Addresses[0]); leads {
+		g.o.Log.Info(m.Name+" "+title, "address", m.Addresses[0])
+		if leads {
 			g.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: m.Name, Title: title})
 		}
 	}

@@ -179,7 +179,8 @@ func addressesOf(members []member) (all []string) {
 		more = false
 		for _, m := range members {
 			if i < len(m.Addresses) {
-				if more = true; !slices.Contains(all, m.Addresses[i]) {
+				more = true
+				if !slices.Contains(all, m.Addresses[i]) {
 					all = append(all, m.Addresses[i])
 				}
 			}

@@ -168,7 +168,8 @@ func (s *Scrubber) command(order string) (string, error) {
 	default:
 		return "", status.Errorf(status.Invalid, "scrub is set to start, reset, stop or status, not to %q", order)
 	}
-	if db := s.o.Database; order != "status" { // So that the order survives a failover.
+	if order != "status" { // So that the order survives a failover.
+		db := s.o.Database
 		ctx, cancel := context.WithTimeout(context.Background(), saveEvery)
 		defer cancel()
 		if err := db.WaitCommitted(ctx, db.Last()); err != nil {

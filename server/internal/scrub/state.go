@@ -36,7 +36,8 @@ func (s *state) running() bool { return !s.Started.IsZero() && s.Stopped.IsZero(
 
 // start begins a pass, or resumes one that was stopped. With reset it begins anew in any case.
 func (s *state) start(now time.Time, reset bool) {
-	if s.Stopped = (time.Time{}); reset || s.Started.IsZero() {
+	s.Stopped = (time.Time{})
+	if reset || s.Started.IsZero() {
 		s.Started, s.Source, s.Cursor, s.ReadBytes = now, 0, nil, 0
 	}
 }

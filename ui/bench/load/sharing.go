@@ -78,7 +78,8 @@ func (s Sharing) Records(ctx context.Context, recordBytes int64) (Rate, error) {
 			return named("fsync", path, unix.Fsync(fd))
 		})
 	})
-	if rate.Count /= recordBytes; err != nil {
+	rate.Count /= recordBytes
+	if err != nil {
 		return rate, err
 	}
 	// Only the writer of the last record must know the size: many file systems cache attributes for a fixed time.

@@ -27,7 +27,8 @@ func (t Trail) Note(subject, title string) {
 
 // drainOrders are the orders of an OST's drain task that change something. The task may yet refuse them, and records how they end.
 var drainOrders = map[string]string{
-	"close": "was asked to take no new objects", "open": "is to take new objects again", "move": "had its drain requested", "remove": "had its removal requested",
+	"close": "was asked to take no new objects", "open": "is to take new objects again",
+	"move": "had its drain requested", "remove": "had its removal requested",
 	"cancel": "had its drain stopped",
 }
 
@@ -72,7 +73,8 @@ func (t Trail) nodemap(command string) {
 
 // nodemapChanged has the command in Cause, where scripts expect it.
 func (t Trail) nodemapChanged(command string) {
-	t.Registry.Note(stats.Event{Kind: stats.EventChange, Subject: "nodemaps", Title: "were changed", Cause: strings.Join(strings.Fields(command), " "), By: t.By})
+	cause := strings.Join(strings.Fields(command), " ")
+	t.Registry.Note(stats.Event{Kind: stats.EventChange, Subject: "nodemaps", Title: "were changed", Cause: cause, By: t.By})
 }
 
 // nodemapCommand returns the nodemap command that setting a parameter amounts to, or "".

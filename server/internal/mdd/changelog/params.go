@@ -15,7 +15,8 @@ import (
 // RegisterParams enters the log's parameters, under Lustre's names where it has them.
 func (l *Log) RegisterParams(r *stats.Registry) {
 	base := "mdd." + l.o.Name + ".changelog_"
-	r.Command(base+"register", "Write user=<name> and mask=<types>, or neither, to register a user of the changelog; answers with its name.", func(text string) (string, error) {
+	r.Command(base+"register", "Write user=<name> and mask=<types>, or neither, to register a user of the changelog; "+
+		"answers with its name.", func(text string) (string, error) {
 		if l.o.Flush != nil {
 			l.o.Flush()
 			defer l.o.Flush()

@@ -33,7 +33,8 @@ func Reset(ctx context.Context, o Options) error {
 		e := env.New()
 		tx := o.Device.Begin(e)
 		err = o.Device.Scan(e, o.Records, from, nil, func(k, _ []byte) bool {
-			if from = bytes.Clone(k); len(k) == store.SeriesKey {
+			from = bytes.Clone(k)
+			if len(k) == store.SeriesKey {
 				h.gone = max(h.gone, binary.BigEndian.Uint64(k))
 			}
 			tx.Delete(o.Records, from)

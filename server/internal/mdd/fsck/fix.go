@@ -30,7 +30,8 @@ func (r *Repairer) fixRecord(p *Problem) (string, error) {
 	}
 	if p.Table == r.t.NS.Tables.Inode && !p.FID.IsZero() {
 		if lost, usable := record.Salvage(p.FID, v, &r.child); usable {
-			if r.t.Put(&r.child); len(lost) > 0 {
+			r.t.Put(&r.child)
+			if len(lost) > 0 {
 				return "kept without its " + strings.Join(lost, " and "), nil
 			}
 			return "kept what can be read", nil
@@ -191,7 +192,8 @@ func (r *Repairer) fixInode(p *Problem) (string, error) {
 			return "removed, nobody has it open", r.t.Destroy(n)
 		}
 	case ProblemEntries:
-		if done = fmt.Sprintf("set to %d", p.Right.Count); n.Entries > p.Right.Count && r.live == nil {
+		done = fmt.Sprintf("set to %d", p.Right.Count)
+		if n.Entries > p.Right.Count && r.live == nil {
 			done += fmt.Sprintf(": %d names are lost", n.Entries-p.Right.Count)
 		}
 		n.Entries = p.Right.Count

@@ -47,7 +47,8 @@ func (r *Repairer) lostNames(n *record.Inode) (names []record.Link) {
 			continue
 		}
 		if _, _, err := r.t.Lookup(l.Dir, l.Name); errors.Is(err, status.NotExist) {
-			if names = append(names, l); n.IsDir() {
+			names = append(names, l)
+			if n.IsDir() {
 				break
 			}
 		}

@@ -295,7 +295,8 @@ func (c *Checker) usage(ctx context.Context) error {
 	}
 	for owner, n := range c.owned {
 		if before := c.charged[owner]; before != n || after[owner] != n {
-			c.add(&Problem{Kind: ProblemUsage, Table: c.o.Tables.Usage, RecordKey: string(owner.AppendKey(nil)), Right: Figures{Usage: n}, Settled: before == after[owner],
+			c.add(&Problem{Kind: ProblemUsage, Table: c.o.Tables.Usage, RecordKey: string(owner.AppendKey(nil)),
+				Right: Figures{Usage: n}, Settled: before == after[owner],
 				Detail: fmt.Sprintf("uid %d, gid %d, project %d are charged for %v, and have %v", owner.UID, owner.GID, owner.Project, before, n)})
 		}
 	}

@@ -137,7 +137,8 @@ func (r *Repairer) Prepare(problems []*Problem) error {
 		}
 		n := r.names[d.Child]
 		if dir, err := fid.FromKey(k); n != nil && err == nil {
-			if n.count++; len(n.links)*record.LinkSizeMax < record.LinksMax {
+			n.count++
+			if len(n.links)*record.LinkSizeMax < record.LinksMax {
 				n.links = append(n.links, record.Link{Dir: dir, Name: bytes.Clone(d.Name)})
 			}
 		}

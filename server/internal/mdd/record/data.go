@@ -54,7 +54,8 @@ func (m *Bitmap) Has(i int) bool { return m[i/8]>>(i%8)&1 != 0 }
 // Set adds the numbers of [from, to) to the set, or removes them.
 func (m *Bitmap) Set(from, to int, on bool) {
 	for i := from; i < to; i++ {
-		if m[i/8] &^= 1 << (i % 8); on {
+		m[i/8] &^= 1 << (i % 8)
+		if on {
 			m[i/8] |= 1 << (i % 8)
 		}
 	}

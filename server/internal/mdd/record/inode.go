@@ -119,7 +119,8 @@ type Inode struct {
 
 // sections lists the sections by their numbers.
 func (n *Inode) sections() [9]*[]byte {
-	return [...]*[]byte{&n.Layout, &n.DefaultLayout, &n.Symlink, (*[]byte)(&n.ACL), (*[]byte)(&n.DefaultACL), (*[]byte)(&n.Links), (*[]byte)(&n.Xattrs), &n.data, &n.Trash}
+	return [...]*[]byte{&n.Layout, &n.DefaultLayout, &n.Symlink, (*[]byte)(&n.ACL), (*[]byte)(&n.DefaultACL), (*[]byte)(&n.Links),
+		(*[]byte)(&n.Xattrs), &n.data, &n.Trash}
 }
 
 // Kind is the d_type of entries that lead to n.

@@ -56,7 +56,8 @@ func (s Links) next() (l Link, rest Links, err error) {
 func (s Links) All(yield func(Link, error) bool) {
 	for len(s) > 0 {
 		l, rest, err := s.next()
-		if s = rest; !yield(l, err) {
+		s = rest
+		if !yield(l, err) {
 			return
 		}
 	}

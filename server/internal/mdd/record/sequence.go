@@ -46,7 +46,8 @@ func (s *Sequence) Decode(key, v []byte) error {
 	if len(key) != 8 || len(v) < 16 || v[0] != seqVersion {
 		return fmt.Errorf("%w: sequence of %d and %d bytes", ErrFormat, len(key), len(v))
 	}
-	if *s = (Sequence{Seq: fid.Seq(binary.BigEndian.Uint64(key))}); s.Seq == 0 {
+	*s = (Sequence{Seq: fid.Seq(binary.BigEndian.Uint64(key))})
+	if s.Seq == 0 {
 		return nil
 	}
 	if len(v) < seqAtUse+useMin || len(v) > seqAtUse+useMax {

@@ -72,7 +72,8 @@ func (s *Suspect) Changed(o MarkedObject, version uint64, mtime attr.Time) bool 
 func (s *Suspect) Encode() []byte {
 	be := binary.BigEndian
 	b := make([]byte, suspectFixed, suspectFixed+markedSize*len(s.Objects))
-	if b[0] = suspectVersion; s.Spliced {
+	b[0] = suspectVersion
+	if s.Spliced {
 		b[1] = 1
 	}
 	PutTime(b[2:], s.Mtime)

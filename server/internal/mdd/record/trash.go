@@ -97,7 +97,8 @@ func AppendTrashTime(b []byte, ns int64) []byte { return binary.BigEndian.Append
 
 // DecodeTrashed reads a record of the table. The name shares the value's memory. The error wraps ErrFormat.
 func DecodeTrashed(key, value []byte) (Trashed, error) {
-	if be := binary.BigEndian; len(key) == TrashKeySize {
+	if len(key) == TrashKeySize {
+		be := binary.BigEndian
 		t, ok := decodeTrashed(fid.FromIno(be.Uint64(key[8:])), value)
 		if t.Extended {
 			value = value[:len(value)-trashExtension-len(t.By.Program)]

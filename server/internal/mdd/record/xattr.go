@@ -65,7 +65,8 @@ func (s Xattrs) next() (x Xattr, rest Xattrs, err error) {
 func (s Xattrs) All(yield func(Xattr, error) bool) {
 	for len(s) > 0 {
 		x, rest, err := s.next()
-		if s = rest; !yield(x, err) {
+		s = rest
+		if !yield(x, err) {
 			return
 		}
 	}

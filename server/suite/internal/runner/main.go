@@ -110,7 +110,8 @@ func (r *runner) runClass(ctx context.Context, jobs []job, c class, slots int) {
 		if j.class != c {
 			continue
 		}
-		if taken <- struct{}{}; ctx.Err() != nil {
+		taken <- struct{}{}
+		if ctx.Err() != nil {
 			break
 		}
 		running.Go(func() {
@@ -163,7 +164,8 @@ func (r *runner) execute(ctx context.Context, j job, log string) (time.Duration,
 	if j.stage == stageRace {
 		cmd.Env = append(cmd.Env, lessCollecting)
 	}
-	if err = cmd.Run(); cmd.ProcessState == nil {
+	err = cmd.Run()
+	if cmd.ProcessState == nil {
 		return 0, err
 	}
 	return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), err

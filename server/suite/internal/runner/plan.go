@@ -188,7 +188,8 @@ func plan(all sources, s schedule) ([]job, error) {
 				jobs = append(jobs, batch)
 			}
 		}
-		if jobs = append(jobs, rest); memory.run != nil {
+		jobs = append(jobs, rest)
+		if memory.run != nil {
 			jobs = append(jobs, memory)
 		}
 	}
