@@ -33,7 +33,7 @@ var floors = map[string]place{
 	"fs/stats": {floor: 0, beside: []string{"internal/units"}}, "fs/failpoint": {floor: 0, beside: []string{"fs/stats", "fs/status"}}, "fs/env": {floor: 0}, "fs/wakeup": {floor: 0, beside: []string{"fs/stats"}}, "fs/virtual": {floor: 0, beside: []string{"fs/attr", "fs/fid"}}, "assets": {floor: 0},
 	"fs/internal/remover": {floor: 1},
 
-	"fs/internal/procfs": {floor: 0, beside: []string{"fs/internal/handover"}}, "fs/internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
+	"fs/internal/procfs": {floor: 0, beside: []string{"internal/handover"}}, "internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
 	"internal/fusermount": {floor: 0}, "internal/disks": {floor: 0},
 	"internal/mountpoint": {floor: 0, beside: []string{"fs/mounttab", "internal/fusermount"}},
 	// Configuration may import floor 0 only, and is read by the floors that start things.
@@ -72,8 +72,9 @@ var floors = map[string]place{
 	"server/quota/qmt": {floor: 4, beside: []string{"server/target", "server/lockd"}},
 	"server/quota/qsd": {floor: 4, beside: []string{"server/target", "server/lockd", "fs/lockcache"}},
 
-	"fs/internal/writeback": {floor: 5, beside: []string{"fs/client"}},
-	"fs/client":             {floor: 5}, "server/mdt": {floor: 5}, "server/ost": {floor: 5}, "server/mgs": {floor: 5},
+	"internal/writeback": {floor: 5, beside: []string{"fs/client"}},
+	"internal/session":   {floor: 5, beside: []string{"fs/client", "internal/writeback"}},
+	"fs/client":          {floor: 5}, "server/mdt": {floor: 5}, "server/ost": {floor: 5}, "server/mgs": {floor: 5},
 
 	"fs/fusefs": {floor: 6}, "fs": {floor: 6, beside: []string{"fs/fusefs"}},
 	"server": {floor: 6}, "server/check": {floor: 6},
@@ -175,8 +176,10 @@ func forbidden(pkg, dep string) string {
 		return false
 	}
 	switch {
-	case under(pkg, "fs") && under(dep, "server", "store", "ui"):
+	case under(pkg, "fs", "internal/session", "internal/writeback") && under(dep, "server", "store", "ui"):
 		return "fs knows no server, store or user interface"
+	case under(pkg, "server") && under(dep, "internal/session", "internal/writeback"):
+		return "servers are no clients"
 	case under(pkg, "store") && under(dep, "fs/wire", "fs/rpc", "server", "ui"):
 		return "a store knows no protocol"
 	case under(pkg, "server") && under(dep, "fs") && !under(pkg, "server/cluster", "server/suite") &&
@@ -336,6 +339,23 @@ func embeddedIn(e ast.Expr) (names []string) {
 func typeName(e ast.Expr) string {
 	name, _, _ := strings.Cut(strings.TrimPrefix(types.ExprString(e), "*"), "[")
 	return name
+}
+
+// TestOneWayToConnect holds that every client, in tests too, is connected by package session.
+func TestOneWayToConnect(t *testing.T) {
+	const call = "client" + ".New(" // This file must not match.
+	for _, p := range packages(t) {
+		pkg, _ := short(p.ImportPath)
+		for _, name := range slices.Concat(p.GoFiles, p.TestGoFiles, p.XTestGoFiles) {
+			text, err := os.ReadFile(filepath.Join(p.Dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if bytes.Contains(text, []byte(call)) && pkg != "fs/client" && pkg != "internal/session" {
+				t.Errorf("%s/%s makes a client: call session.Connect", pkg, name)
+			}
+		}
+	}
 }
 
 // TestOnePublish holds that a server's changes reach the store through target.Publish alone. The packages of mdd are handed that function.

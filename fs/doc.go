@@ -1,9 +1,4 @@
-// Package fs mounts a strake file system: it composes the configuration client, one metadata import per MDT, one data
-// import per OST, the client's state and the kernel's side.
+// Package fs mounts a strake file system: it connects a session (internal/session), and puts the kernel's side (fs/fusefs) in front of it.
 //
-// Order of start: configuration from the MGS (or the one kept from last time), the MDT, the root folder, the OSTs in the
-// background, the kernel. Order of stop: the kernel first, so that nothing new comes; then dirty data, reports, and the
-// connections.
-//
-// Lock order: Mount.mu, then those of package client that Client.Forget takes. It is never held across a request.
+// A stop ends the kernel's side first, so that no new request comes while the session writes back and disconnects.
 package fs

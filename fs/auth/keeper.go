@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Keeper renews the credential of a guard, and keeps it on disk.

@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // copyRequestsMax bounds the requests of each kind about failed copies. An OST that goes down causes one for every file that is being written,

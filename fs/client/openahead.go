@@ -6,12 +6,12 @@ import (
 
 	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // This file reads ahead across files. When a task that opens files in order meets one that is not cached, one request fetches handles, locks and

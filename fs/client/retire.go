@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // retireWorkers bounds the files that are waited for at once after their last close; lateWorkers of them look first at

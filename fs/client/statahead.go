@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Limits of statahead, as Lustre has them.

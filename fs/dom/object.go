@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Holder is the file that bytes were written through. Its methods must not wait.

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // requestContext is a request's context, without an allocation. It ends when the kernel has interrupted the request and

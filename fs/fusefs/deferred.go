@@ -8,7 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/internal/writeback"
+	"github.com/strakefs/strake/internal/writeback"
 )
 
 // This file serves opens that the write-back cache has answered. Each is in FS.deferred until a request needs the ordinary handle, and from then on

@@ -9,9 +9,9 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
-	"github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/writeback"
 )
 
 // Lookup finds a name. An absent one is not remembered by the kernel: the client knows better what is absent.

@@ -12,10 +12,10 @@ import (
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
-	"github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/writeback"
 )
 
 // Options of a served mount.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
-	"github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/internal/writeback"
 )
 
 // cachedFile is a handle as a kernelcache.File.

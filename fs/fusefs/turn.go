@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/wakeup"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // This file decides which goroutines read the kernel's requests.

@@ -6,11 +6,11 @@ import (
 	"fmt"
 
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Request asks for a lock. It is the caller's and not kept.

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // flockShard is a shard number that the mirror does not have: handles of waiting flocks are no locks of it.

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // This file is about calls that a Revoke waits for. The kernel drops pages by waiting for every READ that has locked one; such

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // settings are the parameters; all can change at any time.

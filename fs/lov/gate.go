@@ -4,7 +4,7 @@ import (
 	"context"
 	"math"
 
-	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/internal/handover"
 	"golang.org/x/sync/semaphore"
 )
 

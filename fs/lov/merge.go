@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // This file writes loose pages that a mapping has stored into.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // outcomes is what a change has come to on each member of a mirror.

@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // fetchAhead is how many identifiers are left when the next sequence is asked for: at 30,000 creates per second half a

@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"weak"
 
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Sizes of the buffers that hold dirty data. A small one is a page of the machine, so that a random 4 KiB write costs

@@ -5,9 +5,9 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // grantRounds is how often a write without grant waits for an answer that may bring some before it goes through.

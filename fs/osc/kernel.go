@@ -7,7 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Pages drops what the kernel caches of files' bytes.

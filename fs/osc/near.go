@@ -11,10 +11,10 @@ import (
 	"github.com/puzpuzpuz/xsync/v4"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/near"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // This file reads objects of an OST on this host from the files that it hands out (package near). Such a read takes a lock that the OST has

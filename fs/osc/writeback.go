@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // ageList links blocks with dirty data, oldest first.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Issuer is the MDT as a client's rings see it.

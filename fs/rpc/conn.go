@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Conn is the server's end of one connection.

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Kinds of peers, as ConnectRequest.Kind has them.

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // checksumTries is how often a bulk transfer that arrives damaged is sent in all. One damaged frame is the network's

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Each connection of an import has a reader goroutine. To wake a caller for every reply costs a thread switch: 40 µs to

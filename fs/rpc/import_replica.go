@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 const (

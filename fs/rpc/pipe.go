@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // pipeBufferSize is what one direction of a pipe holds when nobody reads. It fits the small frames of all requests in

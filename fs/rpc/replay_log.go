@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // DefaultReplayMax is what a replay log may hold: the work of several commits of a busy client.

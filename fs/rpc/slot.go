@@ -5,7 +5,7 @@ import (
 	"math/bits"
 	"sync"
 
-	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // MaxInFlightLimit is the largest max_rpcs_in_flight. Two sets of slots and the reserve stay below indexLimit.

@@ -115,7 +115,6 @@ func TestBlocksAreWhatIsCharged(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	s := newWideSystem(t, 4)
 	a := s.mount(false)
-	s.uuid = 1
 	b := s.mount(false)
 	const files = 12
 	var ids [files]fid.FID
@@ -208,7 +207,6 @@ func TestIdleWriterOutlivesAnOST(t *testing.T) {
 			m.fill(h, 80<<10, 0)
 			m.finish(h)
 			m.recount(f, 1) // The MDT has no valid size, as of a file that was open when it was started again.
-			s.uuid = 1
 			if err := m.close(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -232,7 +230,6 @@ func TestIdleWriterOutlivesAnOST(t *testing.T) {
 func TestRecountReachesAWriter(t *testing.T) {
 	s := newSystem(t)
 	a := s.mount(false)
-	s.uuid = 1
 	b := s.mount(false)
 	h := a.createOnOST("f", syscall.O_RDWR)
 	f := h.FID()
@@ -259,7 +256,6 @@ func TestRecountReachesAWriter(t *testing.T) {
 func TestALockKnowsBetterThanAShare(t *testing.T) {
 	s := newWideSystem(t, 2)
 	a := s.mount(false)
-	s.uuid = 1
 	b := s.mount(false)
 	const stripe = layout.MinStripeSize
 	l := layout.Plain(2, stripe)

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/lockcache"
@@ -24,8 +24,8 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/session"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 )
@@ -38,11 +38,8 @@ type system struct {
 	stopMDS  func()
 	stopOSS  func()
 	config   *wirepb.Config
-	uuid     byte // part of what the next mount is known by: others with the same are one client
 	// lease is until when the MDT's locks are used by mounts made from now on; nil is as long as it answers.
 	lease func() time.Time
-	// features are further ones of mounts made from now on.
-	features wire.Features
 }
 
 func newSystem(t testing.TB) *system { return newWideSystem(t, 1) }
@@ -135,92 +132,68 @@ func (s *system) startOSS() {
 	}
 }
 
-// mount is a client's state without a kernel.
+// mount is a session, with its parts at hand.
 type mount struct {
 	*client.Client
 	t     testing.TB
 	mdt   *rpc.Import
 	mdc   *mdc.MDC
 	locks *lockcache.Cache
-	owner client.Owner
 	data  *lov.Set
+	uuid  [16]byte
+	// reg has the session's statistics and parameters.
+	reg *stats.Registry
+	// close may be called more than once.
 	close func(context.Context) error
 }
 
-func (s *system) mount(readOnly bool) *mount {
-	t := s.t
+// connect starts a session with the MGS at an address. It is closed when t ends, if not before.
+func connect(t testing.TB, mgs string, o session.Options) *mount {
 	t.Helper()
-	m := &mount{t: t, data: lov.NewSet()}
-	tr, id := rpc.NewTCP(), [16]byte{0: 9, 2: s.uuid}
-	if readOnly {
-		id[1] = 1
+	o.Network = rpc.NewTCP()
+	o.MGS = []string{mgs}
+	o.FSName = "strake"
+	o.Name = "test"
+	o.Timeout = 20 * time.Second
+	o.Cache = osc.NewCache(64 << 20)
+	o.Log = slog.New(slog.DiscardHandler)
+	o.Stats = stats.NewRegistry()
+	s, err := session.Connect(t.Context(), o)
+	if err != nil {
+		t.Fatal(err)
 	}
-	log := slog.New(slog.DiscardHandler)
-	type callback = func(*env.Env, *rpc.Call) error
-	type restore = func(context.Context, *rpc.Recovery) error
-	dial := func(v *wirepb.Target, bulk bool, on func(*wirepb.ConnectReply), cb callback, back restore) *rpc.Import {
-		i, err := rpc.NewImport(rpc.ImportOptions{
-			Callback: cb, Restore: back, Features: wire.FeatureData | s.features,
-			Transport: tr, Addresses: []string{string(v.Addresses[len(v.Addresses)-1])}, FSName: "strake",
-			Target: string(v.Name), UUID: id, Peer: "test", Kind: rpc.KindClient, ReadOnly: readOnly, Bulk: bulk, OnConnect: on,
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return i
-	}
-	var imports []*rpc.Import
-	var oscs []*osc.OSC
-	for _, v := range s.config.Targets {
-		if v.Kind == mgc.KindMDT {
-			i := dial(v, false, func(r *wirepb.ConnectReply) { m.locks.Connected(r) },
-				func(e *env.Env, c *rpc.Call) error { return m.locks.Callback(e, c) }, nil)
-			m.locks = lockcache.New(lockcache.Options{Name: "mdc", Import: i, Owner: &m.owner, Seed: 1, Lease: s.lease})
-			m.mdt, m.mdc = i, mdc.New(mdc.Options{Import: i, Locks: m.locks, Log: log})
-			imports = append(imports, i)
-			continue
-		}
-		var c *osc.OSC
-		i := dial(v, true, func(r *wirepb.ConnectReply) { c.Connected(r) },
-			func(e *env.Env, call *rpc.Call) error { return c.Callback(e, call) },
-			func(ctx context.Context, r *rpc.Recovery) error { return c.Restore(ctx, r) })
-		c = osc.New(osc.Options{Import: i, Index: layout.OSTIndex(v.Index), Cache: osc.NewCache(32 << 20), MaxAge: 50 * time.Millisecond,
-			Locks: &osc.LockOptions{Seed: 2}})
-		m.data.Add(c)
-		imports, oscs = append(imports, i), append(oscs, c)
-	}
-	for _, i := range imports {
-		if err := i.Connect(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	m.Client = client.New(client.Options{
-		MDC: m.mdc, Data: m.data, Locks: m.locks, Owner: &m.owner, ReadOnly: readOnly, NamesMax: 1000, Log: log,
-	})
+	m := &mount{Client: s.Files().Client, t: t, mdt: s.MDTImport(), mdc: s.MDC(), locks: s.MDTLocks(), data: s.Data(), uuid: s.UUID(), reg: o.Stats}
 	closed := false
 	m.close = func(ctx context.Context) error {
 		if closed {
 			return nil
 		}
 		closed = true
-		errs := []error{m.Client.Close(ctx), m.mdc.Close(ctx)}
-		m.locks.Close()
-		for _, c := range oscs {
-			errs = append(errs, c.Close(ctx))
-		}
-		errs = append(errs, m.data.Close(ctx))
-		for _, i := range imports {
-			errs = append(errs, i.Close(ctx))
-		}
-		return errors.Join(errs...)
+		return s.Close(ctx)
 	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(bg, 10*time.Second)
-		defer cancel()
-		if err := m.close(ctx); err != nil {
-			t.Error(err)
+	t.Cleanup(m.end)
+	return m
+}
+
+// end closes the session, which must succeed.
+func (m *mount) end() {
+	ctx, cancel := context.WithTimeout(bg, time.Minute)
+	defer cancel()
+	if err := m.close(ctx); err != nil {
+		m.t.Error(err)
+	}
+}
+
+// mount starts a session, and waits until it is connected to the OSTs of s.config.
+func (s *system) mount(readOnly bool) *mount {
+	s.t.Helper()
+	m := connect(s.t, s.mds.Config.Listen, session.Options{ReadOnly: readOnly, MDTLease: s.lease})
+	for _, target := range s.config.Targets {
+		connected := func(c *osc.OSC) bool { return uint32(c.Index()) == target.Index && c.Health() == osc.Healthy }
+		if target.Kind == mgc.KindOST {
+			until(s.t, "the connection to an OST", func() bool { return slices.ContainsFunc(m.data.All(), connected) })
 		}
-	})
+	}
 	return m
 }
 

@@ -69,7 +69,6 @@ func (m *mount) objects(f fid.FID) string {
 func TestComponentsOfSeveralMounts(t *testing.T) {
 	s := newWideSystem(t, 4)
 	a, r := s.mount(false), s.mount(true)
-	s.uuid++
 	b := s.mount(false)
 	h := a.createLike("f", components())
 	f := h.FID()
@@ -113,7 +112,6 @@ func TestManyFilesOfComponents(t *testing.T) {
 	var mounts []*mount
 	for range 3 {
 		mounts = append(mounts, s.mount(false))
-		s.uuid++
 	}
 	const record, each = 30_000, 8
 	for i := range files {

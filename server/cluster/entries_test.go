@@ -48,7 +48,6 @@ func (m *mount) entries(folder fid.FID, q virtual.EntriesQuery) (all []virtual.E
 func TestEntriesOfAFolder(t *testing.T) {
 	s := newSystem(t)
 	m := s.mount(false)
-	s.uuid++ // another client
 	other := s.mount(false)
 	var folder attr.Attr
 	if err := m.Make(t.Context(), &root, fid.Root, "d", &mdc.Creation{Mode: attr.TypeDir | 0o755}, &folder); err != nil {

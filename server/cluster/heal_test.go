@@ -67,7 +67,8 @@ func TestHealComparesAfterEvictionAtOST(t *testing.T) {
 	data := healBytes(9000)
 	h := s.begin("f", 2, data)
 	f := h.FID()
-	must(t, statsEntry(t, s.servers[1].Stats, "obdfilter.*.evict_client").Set("09000100-0000-0000-0000-000000000000"))
+	id := s.m.uuid
+	must(t, statsEntry(t, s.servers[1].Stats, "obdfilter.*.evict_client").Set(fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])))
 	copy(data, "primary")
 	s.diverge(s.copies(f)[0], 0, data[:7])
 	h.Release()

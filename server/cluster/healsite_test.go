@@ -38,12 +38,14 @@ type healSite struct {
 	m       *mount
 	servers []server.Options
 	stops   []func()
+	// senders counts the calls of send, each of which is another client.
+	senders byte
 }
 
 // newHealSite starts an OST in each of the failure domains. The test runs in parallel, since it mostly waits.
 func newHealSite(t *testing.T, domains ...string) *healSite {
 	t.Parallel()
-	s := &healSite{system: &system{t: t, stats: stats.NewRegistry(), features: wire.FeatureMirror}}
+	s := &healSite{system: &system{t: t, stats: stats.NewRegistry()}}
 	s.mds = server.Options{Log: slog.New(slog.DiscardHandler), Stats: s.stats, Config: config.Config{
 		Insecure: config.InsecureLoopback, FSName: "strake", HostMGS: true, Listen: "127.0.0.1:0", MGSTimeout: 20 * time.Second,
 		Targets: []config.Target{{Kind: config.MDT, Dir: filepath.Join(t.TempDir(), "mdt0")}},
@@ -98,12 +100,11 @@ func (s *healSite) unmount() {
 	must(s.t, s.m.close(ctx))
 }
 
-// remount replaces the mount by one without a cache, which knows the OSTs that run.
+// remount replaces the mount by one without a cache.
 func (s *healSite) remount() {
 	if s.m != nil {
 		s.unmount()
 	}
-	s.uuid++
 	s.m = s.mount(false)
 }
 
@@ -211,10 +212,10 @@ func (s *healSite) damage(c layout.Copy, offset int64) {
 
 // send sends one request to an OST, from a peer of its own.
 func (s *healSite) send(ost layout.OSTIndex, features wire.Features, r *rpc.Request) error {
-	s.uuid++
+	s.senders++
 	i, err := rpc.NewImport(rpc.ImportOptions{
 		Transport: rpc.NewTCP(), Addresses: []string{s.servers[ost].Config.Listen}, FSName: "strake", Target: fmt.Sprintf("strake-OST%04x", ost),
-		UUID: [16]byte{24, s.uuid}, Peer: "test", Kind: rpc.KindClient, Features: features,
+		UUID: [16]byte{24, s.senders}, Peer: "test", Kind: rpc.KindClient, Features: features,
 	})
 	must(s.t, err)
 	return errors.Join(i.Connect(bg), i.Do(bg, r), i.Close(bg))

@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -29,31 +28,12 @@ import (
 // lister is a second client, which lists and stats what the first one writes, with its figures.
 type lister struct {
 	*mount
-	c   *client.Client
-	reg *stats.Registry
-	// once ends it.
-	once sync.Once
+	c *client.Client
 }
 
 func (s *system) lister() *lister {
-	l := &lister{mount: s.mount(true), reg: stats.NewRegistry()}
-	l.c = client.New(client.Options{
-		MDC: l.mdc, Data: l.data, Locks: l.locks, Owner: &l.owner, ReadOnly: true, NamesMax: 1000,
-		Cache: osc.NewCache(64 << 20), Log: slog.New(slog.DiscardHandler), Stats: l.reg, StatsPrefix: "llite.fs-0.",
-	})
-	s.t.Cleanup(l.end)
-	return l
-}
-
-// end closes the client and what is below it.
-func (l *lister) end() {
-	l.once.Do(func() {
-		ctx, cancel := context.WithTimeout(bg, 10*time.Second)
-		defer cancel()
-		if err := errors.Join(l.c.Close(ctx), l.close(ctx)); err != nil {
-			l.t.Error(err)
-		}
-	})
+	m := s.mount(true)
+	return &lister{mount: m, c: m.Client}
 }
 
 // list lists the root with attributes and returns the names that came without.
@@ -112,7 +92,7 @@ func (l *lister) figure(name string) int {
 func (l *lister) text(name string) string {
 	l.t.Helper()
 	text := ""
-	if err := l.reg.Walk("llite.fs-0."+name, func(e stats.Entry) error { text = e.Text(); return nil }); err != nil {
+	if err := l.reg.Walk("llite.strake-0."+name, func(e stats.Entry) error { text = e.Text(); return nil }); err != nil {
 		l.t.Fatal(err)
 	}
 	return text
@@ -338,7 +318,7 @@ func TestLliteParameters(t *testing.T) {
 	l := s.lister()
 	set := func(name, value string) error {
 		var err error
-		if walk := l.reg.Walk("llite.fs-0."+name, func(e stats.Entry) error { err = e.Set(value); return nil }); walk != nil {
+		if walk := l.reg.Walk("llite.strake-0."+name, func(e stats.Entry) error { err = e.Set(value); return nil }); walk != nil {
 			t.Fatal(walk)
 		}
 		return err

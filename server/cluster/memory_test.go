@@ -20,18 +20,17 @@ import (
 	"github.com/strakefs/strake/fs"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/lockcache"
-	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/session"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -133,7 +132,7 @@ func (s *tree) serve() (stop func()) {
 	clients := store.Table(len(mdt.Specs()))
 	logs := clients + store.Table(len(target.Specs()))
 	dev, err := boltdev.Open(boltdev.Options{Dir: t.TempDir(), Label: store.Label{FSName: "strake", Kind: store.KindMDT},
-		Specs: slices.Concat(mdt.Specs(), target.Specs(), osp.Specs())})
+		Specs: slices.Concat(mdt.Specs(), target.Specs(), osp.Specs(), []store.Spec{mgs.Spec()})})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +151,10 @@ func (s *tree) serve() (stop func()) {
 		t.Fatal(err)
 	}
 	osts.RecoveryEnded()
-	srv := rpc.NewServer(rpc.ServerOptions{Find: func(string) (rpc.Target, error) { return h.Target(), nil }})
+	registry, err := mgs.Open(bg, mgs.Options{FSName: "strake", KV: dev, Table: logs + store.Table(len(osp.Specs())), Log: slog.New(slog.DiscardHandler)})
+	must(t, err)
+	targets := map[string]rpc.Target{"MGS": registry, "strake-MDT0000": h.Target()}
+	srv := rpc.NewServer(rpc.ServerOptions{Find: func(name string) (rpc.Target, error) { return targets[name], nil }})
 	l, err := s.net.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -160,15 +162,30 @@ func (s *tree) serve() (stop func()) {
 	s.addr = l.Addr().String()
 	var served sync.WaitGroup
 	served.Go(func() { _ = srv.Serve(l) })
+	s.register()
 	return func() {
 		ctx, cancel := context.WithTimeout(bg, 20*time.Second)
 		defer cancel()
+		registry.Close()
 		err := errors.Join(h.Close(ctx), srv.Close(ctx))
 		served.Wait()
 		if err = errors.Join(err, osts.Close(ctx), dev.Close()); err != nil {
 			t.Error(err)
 		}
 	}
+}
+
+// register tells the MGS of the MDT.
+func (s *tree) register() {
+	imp, err := rpc.NewImport(rpc.ImportOptions{
+		Transport: s.net, Addresses: []string{s.addr}, FSName: "strake", Target: "MGS", UUID: [16]byte{3}, Peer: "mds", Kind: rpc.KindMDT,
+	})
+	must(s.t, err)
+	must(s.t, imp.Connect(bg))
+	request := &wirepb.RegisterRequest{Fsname: []byte("strake"), Kind: mgs.KindMDT, Uuid: make([]byte, 16), Addresses: [][]byte{[]byte(s.addr)}}
+	request.Uuid[0] = 1
+	must(s.t, imp.Do(bg, &rpc.Request{Op: wire.OpRegister, Body: request, Reply: new(wirepb.RegisterReply)}))
+	must(s.t, imp.Close(bg))
 }
 
 // fill makes the files, by some clients at once.
@@ -229,51 +246,17 @@ func (s *tree) dial(o rpc.ImportOptions) *rpc.Import {
 	return i
 }
 
-// treeMount is a mount's state without a kernel, with its figures.
-type treeMount struct {
-	*client.Client
-	t     *testing.T
-	imp   *rpc.Import
-	mdc   *mdc.MDC
-	data  *lov.Set
-	locks *lockcache.Cache
-	owner client.Owner
-	// table gives the figures of llite.*.objects or pages, which may be a second old.
-	table func(name string) stats.TableStats
+// treeMount is a session with the tree's file system.
+type treeMount struct{ *mount }
+
+func (s *tree) mount(budget *client.Budget) *treeMount {
+	return &treeMount{connect(s.t, s.addr, session.Options{Budget: budget})}
 }
 
-func (s *tree) mount(id byte, budget *client.Budget) *treeMount {
-	m := &treeMount{t: s.t, data: lov.NewSet()}
-	log, reg := slog.New(slog.DiscardHandler), stats.NewRegistry()
-	o := rpc.ImportOptions{UUID: [16]byte{2, id}, OnConnect: func(r *wirepb.ConnectReply) { m.locks.Connected(r) },
-		Callback: func(e *env.Env, c *rpc.Call) error { return m.locks.Callback(e, c) }}
-	m.locks = lockcache.New(lockcache.Options{Name: "mdc", Import: lateImport{&m.imp}, Owner: &m.owner, Seed: 1})
-	m.imp = s.dial(o)
-	m.mdc = mdc.New(mdc.Options{Import: m.imp, Locks: m.locks, Log: log})
-	m.Client = client.New(client.Options{MDC: m.mdc, Data: m.data, Locks: m.locks, Owner: &m.owner, Budget: budget, NamesMax: 1000,
-		Log: log, Stats: reg, StatsPrefix: "llite.strake-0."})
-	m.table = func(name string) (s stats.TableStats) {
-		if err := reg.Walk("llite.*."+name+".hash_stats", func(e stats.Entry) error { s, _ = e.Table(); return nil }); err != nil {
-			m.t.Error(err)
-		}
-		return s
-	}
-	return m
-}
-
-// lateImport is an import that is made after its lock cache.
-type lateImport struct{ i **rpc.Import }
-
-func (l lateImport) Do(ctx context.Context, r *rpc.Request) error { return (*l.i).Do(ctx, r) }
-
-func (m *treeMount) close() {
-	ctx, cancel := context.WithTimeout(bg, 10*time.Second)
-	defer cancel()
-	err := errors.Join(m.Client.Close(ctx), m.mdc.Close(ctx))
-	m.locks.Close()
-	if err = errors.Join(err, m.data.Close(ctx), m.imp.Close(ctx)); err != nil {
-		m.t.Error(err)
-	}
+// table gives the figures of llite.*.objects or pages, which may be a second old.
+func (m *treeMount) table(name string) stats.TableStats {
+	table, _ := statsEntry(m.t, m.reg, "llite.*."+name+".hash_stats").Table()
+	return table
 }
 
 // walk lists the folders with attributes, as ls -lR does, and returns how many files there are. most is called with the locks held
@@ -332,8 +315,8 @@ func TestBytesPerObject(t *testing.T) {
 	for name, memory := range map[string]uint64{"room": 0, "limit": budgetPart * (16 << 20)} {
 		t.Run(name, func(t *testing.T) {
 			budget := client.NewBudget(memory)
-			m := s.mount(1, budget)
-			defer m.close()
+			m := s.mount(budget)
+			defer m.end()
 			before := heap()
 			if got := m.walk(s.folders, nil); got != n {
 				t.Fatalf("%d files, want %d", got, n)
@@ -387,8 +370,8 @@ func TestWalkStaysWithinItsBudget(t *testing.T) {
 	}
 	s := newTree(t, n)
 	budget := client.NewBudget(memory)
-	m := s.mount(1, budget)
-	defer m.close()
+	m := s.mount(budget)
+	defer m.end()
 	most := objectsOf(budget, 1)
 	before := heap()
 	peak := int64(0)
@@ -430,14 +413,14 @@ func TestTenMountsOfAProcess(t *testing.T) {
 	}
 	s := newTree(t, n)
 	budget := client.NewBudget(memory)
-	first := s.mount(100, budget) // what is made once for all
+	first := s.mount(budget) // what is made once for all
 	first.walk(s.folders, nil)
-	first.close()
+	first.end()
 	before := heap()
 	var mounts []*treeMount
-	for i := range count {
-		m := s.mount(byte(i), budget)
-		defer m.close()
+	for range count {
+		m := s.mount(budget)
+		defer m.end()
 		mounts = append(mounts, m)
 	}
 	idle := (heap() - before) / count

@@ -23,7 +23,6 @@ func TestMtimeOfALostWriter(t *testing.T) {
 	s := newSystem(t)
 	var m [3]*mount
 	for i := range m {
-		s.uuid = byte(i)
 		m[i] = s.mount(false)
 	}
 	a, b, lost := m[0], m[1], m[2]
@@ -47,7 +46,6 @@ func TestMtimeOfALostWriter(t *testing.T) {
 func (s *system) threeMounts() (a, b, c *mount) {
 	var m [3]*mount
 	for i := range m {
-		s.uuid = byte(i)
 		m[i] = s.mount(false)
 	}
 	return m[0], m[1], m[2]

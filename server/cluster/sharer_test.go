@@ -2,68 +2,27 @@ package cluster_test
 
 import (
 	"bytes"
-	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/lockcache"
-	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
-	"github.com/strakefs/strake/fs/osc"
-	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/session"
 )
 
-// sharer is a mount that has wire.FeatureSharing, takes part in recovery and counts its requests. It knows no OST, so its files must fit on the MDT.
-type sharer struct {
-	*mount
-	reg *stats.Registry
-}
+// sharer is a mount whose requests and recalls are counted.
+type sharer struct{ *mount }
 
 // sharer makes another client, which ends with t.
 func (s *system) sharer(t *testing.T) *sharer {
 	t.Helper()
-	m := &sharer{mount: &mount{t: t, data: lov.NewSet()}, reg: stats.NewRegistry()}
-	log := slog.New(slog.DiscardHandler)
-	s.uuid++
-	var err error
-	m.mdt, err = rpc.NewImport(rpc.ImportOptions{
-		Transport: rpc.NewTCP(), Addresses: []string{s.mds.Config.Listen}, FSName: "strake", Target: "strake-MDT0000", UUID: [16]byte{11, s.uuid},
-		Peer: "sharer", Kind: rpc.KindClient, Features: wire.FeatureData | wire.FeatureCloseFlushes | wire.FeatureSharing, Replay: true,
-		Stats:     m.reg,
-		OnConnect: func(r *wirepb.ConnectReply) { m.locks.Connected(r) },
-		Callback:  func(e *env.Env, c *rpc.Call) error { return m.locks.Callback(e, c) },
-		Restore: func(ctx context.Context, r *rpc.Recovery) error {
-			return errors.Join(m.mdc.Restore(ctx, r, m.Writers(), m.Vanished), m.locks.HandBack(ctx, r))
-		},
-	})
-	must(t, err)
-	m.locks = lockcache.New(lockcache.Options{Name: "mdc", Import: m.mdt, Owner: &m.owner, Seed: 1, Stats: m.reg})
-	m.mdc = mdc.New(mdc.Options{Import: m.mdt, Locks: m.locks, Log: log})
-	m.Client = client.New(client.Options{
-		MDC: m.mdc, Data: m.data, Locks: m.locks, Owner: &m.owner, Cache: osc.NewCache(64 << 20), NamesMax: 1000, Log: log,
-		Stats: m.reg, StatsPrefix: "llite.fs.",
-	})
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(bg, time.Minute)
-		defer cancel()
-		err := errors.Join(m.Close(ctx), m.mdc.Close(ctx))
-		m.locks.Close()
-		must(t, errors.Join(err, m.data.Close(ctx), m.mdt.Close(ctx)))
-	})
-	must(t, m.mdt.Connect(t.Context()))
-	return m
+	return &sharer{connect(t, s.mds.Config.Listen, session.Options{})}
 }
 
 // statsEntry is the figure or parameter that a pattern names.
@@ -82,16 +41,16 @@ func statsValue(t testing.TB, reg *stats.Registry, pattern string) int {
 	return int(n)
 }
 
-func (m *sharer) figure(name string) int { return statsValue(m.t, m.reg, "llite.fs."+name) }
+func (m *sharer) figure(name string) int { return statsValue(m.t, m.reg, "llite.strake-0."+name) }
 
 func (m *sharer) lockFigure(name string) int {
-	return statsValue(m.t, m.reg, "ldlm.namespaces.mdc."+name)
+	return statsValue(m.t, m.reg, "ldlm.namespaces.*-mdc."+name)
 }
 
 func (m *sharer) recalls() int { return m.lockFigure("ldlm_bl_callback") }
 
 func (m *sharer) set(name, value string) {
-	must(m.t, statsEntry(m.t, m.reg, "llite.fs."+name).Set(value))
+	must(m.t, statsEntry(m.t, m.reg, "llite.strake-0."+name).Set(value))
 }
 
 // sent is how many requests with these operations the mount has sent.

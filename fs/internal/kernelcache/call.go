@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/internal/handover"
 	"golang.org/x/sys/unix"
 )
 

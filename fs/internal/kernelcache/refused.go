@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/internal/handover"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // This file drops mapped pages whose WRITE has failed. The kernel takes them for clean afterwards, and would go on showing bytes that the file does

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // tick is how often the sender looks at the age of the changes while there are any.

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // lossesMax bounds the files and the directories whose loss waits to be reported. `lfs sync` and the log report every loss.

@@ -12,12 +12,12 @@ import (
 
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/handover"
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // Options of a new Cache.

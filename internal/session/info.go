@@ -1,0 +1,50 @@
+package session
+
+import (
+	"encoding/hex"
+	"strings"
+
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mgc"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/virtual"
+)
+
+// info describes the session for the tools.
+func (s *Session) info() *client.Info {
+	defaultLayout := layout.Default()
+	info := &client.Info{
+		FSName: s.o.FSName, Instance: s.o.Number, Version: s.o.Version, ReadOnly: s.o.ReadOnly,
+		Client:  hex.EncodeToString(s.dialer.common.UUID[:]),
+		Default: defaultLayout.Append(nil),
+		Targets: []client.Target{{Name: "MGS", Kind: virtual.KindMGS, State: stateOf(s.mgs), Server: strings.Join(s.o.MGS, ",")}},
+	}
+	config := s.mgc.Last()
+	if config == nil {
+		return info
+	}
+	for _, t := range config.Targets {
+		target := client.Target{Name: string(t.Name), Index: t.Index, Server: string(t.Server)}
+		if t.Kind == mgc.KindOST {
+			target.Kind = virtual.KindOST
+			target.State = stateOf(s.osts.importOf(t.Index))
+		} else {
+			target.Kind = virtual.KindMDT
+			target.State = stateOf(s.mdt.imp)
+		}
+		info.Targets = append(info.Targets, target)
+	}
+	return info
+}
+
+// stateOf is how the tools name the state of a connection. i may be nil.
+func stateOf(i *rpc.Import) string {
+	switch {
+	case i == nil || i.State() != rpc.StateFull:
+		return "INACTIVE"
+	case !i.Active():
+		return virtual.Deactivated
+	}
+	return virtual.Active
+}
