@@ -72,9 +72,10 @@ var floors = map[string]place{
 	"server/quota/qmt": {floor: 4, beside: []string{"server/target", "server/lockd"}},
 	"server/quota/qsd": {floor: 4, beside: []string{"server/target", "server/lockd", "fs/lockcache"}},
 
-	"internal/writeback": {floor: 5, beside: []string{"fs/client"}},
-	"internal/session":   {floor: 5, beside: []string{"fs/client", "internal/writeback"}},
-	"fs/client":          {floor: 5}, "server/mdt": {floor: 5}, "server/ost": {floor: 5}, "server/mgs": {floor: 5},
+	"internal/writeback":    {floor: 5, beside: []string{"fs/client"}},
+	"fs/internal/writeback": {floor: 5, beside: []string{"internal/writeback"}},
+	"internal/session":      {floor: 5, beside: []string{"fs/client", "internal/writeback"}},
+	"fs/client":             {floor: 5}, "server/mdt": {floor: 5}, "server/ost": {floor: 5}, "server/mgs": {floor: 5},
 
 	"fs/fusefs": {floor: 6}, "fs": {floor: 6, beside: []string{"fs/fusefs"}},
 	"server": {floor: 6}, "server/check": {floor: 6},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fusefs"
+	"github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/rpc"
@@ -99,7 +100,7 @@ func (m *Mount) startKernel(ctx context.Context) error {
 	}
 	k := m.o.Kernel
 	k.Client = files.Client
-	k.WriteBack = files.Cache
+	k.WriteBack = writeback.Wrap(files.Cache)
 	k.Root = root
 	k.ChecksAccepted = m.session.MDTHas(wire.FeatureChecked)
 	k.Source = m.source()

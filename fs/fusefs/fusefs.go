@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
+	released "github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
@@ -32,7 +33,7 @@ type Options struct {
 	// Flock says who sees locks of flock(2) and fcntl(2).
 	Flock Flock
 	// WriteBack stands in front of Client; nil for none.
-	WriteBack *writeback.Cache
+	WriteBack *released.Cache
 	// Jobs tells to which job a caller belongs; nil: to none.
 	Jobs *Jobs
 	Log  *slog.Logger
@@ -67,7 +68,7 @@ type FS struct {
 
 func newFS(o Options, k *kernelcache.Conn) *FS {
 	f := &FS{
-		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: writeback.Client{Client: o.Client, Cache: o.WriteBack}, opts: o, log: o.Log, nodes: kernelcache.Nodes{Root: o.Root},
+		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: writeback.Client{Client: o.Client, Cache: o.WriteBack.Unwrap()}, opts: o, log: o.Log, nodes: kernelcache.Nodes{Root: o.Root},
 		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](), deferred: xsync.NewMap[uint64, *writeback.File](),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
