@@ -121,8 +121,11 @@ func TestRestorePassesOverAHalfResyncedCopy(t *testing.T) {
 	h := s.begin("f", 2, healBytes(slowBytes-1))
 	backup, f, data := s.backup(), h.FID(), healBytes(slowBytes)
 	s.stopOST(0)
-	s.m.write(h, data, 0)
-	must(t, h.Fsync(bg))
+	// The write that finds the OST down is still delivered when the OST returns. Only later writes leave the copy out.
+	for _, part := range [][]byte{data[:1], data} {
+		s.m.write(h, part, 0)
+		must(t, h.Fsync(bg))
+	}
 	h.Release()
 	s.awaitDegraded(1)
 	s.midway(func() { s.startOST(0) }, func() { s.restore(backup, func() {}) })
