@@ -3,11 +3,9 @@ package fusefs
 import (
 	"context"
 	"errors"
-	"os"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/internal/mountpoint"
 )
@@ -20,10 +18,10 @@ func (m *Mount) Stop(ctx context.Context, guard mountpoint.Guard) error {
 	tick := time.NewTicker(busyPeriod)
 	defer tick.Stop()
 	for {
-		if m.ended() || !m.inPlace() { // Somebody has unmounted, and wants an ordinary directory.
-			return m.settle(ctx)
+		if !m.inPlace() { // Somebody has unmounted, and wants an ordinary directory.
+			return m.awaitEnd(ctx)
 		}
-		if guard == mountpoint.GuardIfBusy && m.unmountIfIdle() {
+		if guard == mountpoint.GuardIfBusy && !m.busy() {
 			return m.Unmount(ctx)
 		}
 		idle := guard == mountpoint.GuardAlways && !m.fs.hasOpenFiles()
@@ -38,26 +36,6 @@ func (m *Mount) Stop(ctx context.Context, guard mountpoint.Guard) error {
 	}
 }
 
-// ended reports whether the connection to the kernel is over.
-func (m *Mount) ended() bool {
-	select {
-	case <-m.served:
-		return true
-	default:
-		return false
-	}
-}
-
-// unmountIfIdle tries to unmount, and reports whether Unmount may do the rest. An ordinary user cannot ask the kernel whether the
-// mount is busy, and goes by the open files.
-func (m *Mount) unmountIfIdle() bool {
-	err := unix.Unmount(m.kernel.Dir, 0)
-	if errors.Is(err, os.ErrPermission) {
-		return !m.fs.hasOpenFiles()
-	}
-	return !errors.Is(err, unix.EBUSY)
-}
-
 func (f *FS) hasOpenFiles() bool { return f.files.Size()+f.deferred.Size()+f.dirs.Size() > 0 }
 
 // block ends the connection and leaves the mount where it is, so that the local directory is not exposed for a moment.
@@ -69,7 +47,7 @@ func (m *Mount) block(ctx context.Context) error {
 	m.fs.cache.Attrs.Invalidate(fuse.FUSE_ROOT_ID)
 	err := m.kernel.Abort()
 	if err == nil {
-		err = m.aborted()
+		err = m.awaitRequests()
 	} else { // Without fusectl, only an unmount ends the connection.
 		err = errors.Join(m.Unmount(ctx), mountpoint.Block(m.kernel.Dir))
 	}

@@ -1,7 +1,6 @@
 package fusefs
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/internal/kernelcache"
@@ -248,12 +246,6 @@ func (m *Mount) raiseReadAhead() {
 	}
 }
 
-// inPlace reports whether what is seen at the mount point is this mount. After umount -l it may be its successor.
-func (m *Mount) inPlace() bool {
-	e, _ := mounttab.At(m.kernel.Dir)
-	return e.Device == m.kernel.Device
-}
-
 // Done is closed when the mount is gone, by Unmount or from outside.
 func (m *Mount) Done() <-chan struct{} { return m.served }
 
@@ -262,88 +254,3 @@ func (m *Mount) Requests() int64 { return m.fs.counts.requests() }
 
 // Dir is the mount point.
 func (m *Mount) Dir() string { return m.dir }
-
-// abortWait bounds the wait for the requests under way after the connection to the kernel was ended: they notice within
-// watchEvery.
-const abortWait = 3 * time.Second
-
-// busyPeriod is how often a stop looks whether a mount is still in use.
-const busyPeriod = 50 * time.Millisecond
-
-// Unmount unmounts. While files are open there it tries until ctx ends, then takes the mount away from under them. Then
-// it waits for the requests under way. An error says that the mount is still there, or that requests do not end.
-func (m *Mount) Unmount(ctx context.Context) error {
-	tick := time.NewTicker(busyPeriod)
-	defer tick.Stop()
-	for {
-		select {
-		case <-m.served:
-			return nil // And what is mounted there now is not ours.
-		default:
-		}
-		if !m.inPlace() {
-			return m.settle(ctx)
-		}
-		err := unix.Unmount(m.dir, 0)
-		if errors.Is(err, os.ErrPermission) { // Lazily, because the exit status of fusermount3 does not tell a busy mount.
-			err = fusermount.Detach(m.kernel.Dir)
-		}
-		switch {
-		case err == nil, errors.Is(err, unix.EINVAL):
-			return m.settle(ctx)
-		case !errors.Is(err, unix.EBUSY):
-			return fmt.Errorf("unmount %s: %w", m.dir, err)
-		}
-		select {
-		case <-m.served:
-			return nil
-		case <-tick.C:
-		case <-ctx.Done():
-			if !m.inPlace() { // It was detached since the last try.
-				return m.settle(ctx)
-			}
-			m.fs.log.Warn("mount is busy, taken away from under its users", "dir", m.dir)
-			return m.Abort()
-		}
-	}
-}
-
-// settle waits for the end of a mount that has no place any more. One that was detached from outside (umount -l) lives on
-// while files are open in it: when ctx ends it is taken away from them.
-func (m *Mount) settle(ctx context.Context) error {
-	select {
-	case <-m.served:
-		return nil
-	case <-ctx.Done():
-	}
-	if m.kernel.Gone() {
-		return m.aborted()
-	}
-	if err := m.kernel.Abort(); err != nil {
-		return fmt.Errorf("unmount %s: it was detached and is in use: %w", m.dir, err)
-	}
-	return m.aborted()
-}
-
-// Abort ends the connection to the kernel: every request in the mount fails. Then it detaches the mount point.
-func (m *Mount) Abort() error {
-	// MNT_FORCE aborts the connection, and answers EBUSY while files are open.
-	if errors.Is(unix.Unmount(m.dir, unix.MNT_FORCE), os.ErrPermission) {
-		_ = m.kernel.Abort()
-	}
-	if m.inPlace() { // else it is gone, and what lay below it must stay
-		_ = fusermount.Detach(m.kernel.Dir)
-	}
-	return m.aborted()
-}
-
-func (m *Mount) aborted() error {
-	limit := time.NewTimer(abortWait)
-	defer limit.Stop()
-	select {
-	case <-m.served:
-		return nil
-	case <-limit.C:
-		return fmt.Errorf("unmount %s: requests under way do not end", m.dir)
-	}
-}

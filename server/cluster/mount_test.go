@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -126,6 +128,35 @@ func TestUnmountLeavesASuccessor(t *testing.T) {
 	case <-m.Done():
 	default:
 		t.Error("the mount is not gone")
+	}
+}
+
+// TestUnmountSparesEverySuccessor: a busy mount is replaced at various moments of the first try to unmount it.
+func TestUnmountSparesEverySuccessor(t *testing.T) {
+	s := newSystem(t)
+	for round := range 40 {
+		m := s.kernelMount()
+		busy, err := unix.Open(m.Dir(), unix.O_PATH|unix.O_CLOEXEC, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(bg)
+		ended := make(chan error)
+		go func() { ended <- m.Unmount(ctx) }()
+		for start := time.Now(); time.Since(start) < time.Duration(round)*10*time.Microsecond; {
+			runtime.Gosched()
+		}
+		_ = unix.Unmount(fmt.Sprint("/proc/self/fd/", busy), unix.MNT_DETACH)
+		err = unix.Mount("none", m.Dir(), "tmpfs", 0, "")
+		cancel()
+		<-ended
+		_ = unix.Close(busy)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := unix.Unmount(m.Dir(), 0); err != nil {
+			t.Fatalf("round %d: the other file system was unmounted: %v", round, err)
+		}
 	}
 }
 
