@@ -4,11 +4,13 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/store"
@@ -20,7 +22,7 @@ import (
 const (
 	// offerBatch bounds the objects that are on offer at a time.
 	offerBatch = 1024
-	// offerWait is how long the MDT may take to decide on the next object.
+	// offerWait is how long the MDT may go without a decision and without progress.
 	offerWait = time.Minute
 )
 
@@ -28,6 +30,8 @@ const (
 type offer struct {
 	// turn is held by the command that runs. It is taken before mu.
 	turn sync.Mutex
+	// progress grows while the MDT compares copies, which can take longer than offerWait.
+	progress atomic.Uint64
 
 	mu      sync.Mutex
 	objects map[fid.ObjectID]*wirepb.Object // guarded by mu
@@ -88,13 +92,18 @@ func (o *OST) acceptOutdated(preferred bool) error {
 	for batch := range slices.Chunk(objects, offerBatch) {
 		decisions := o.offer.open(batch, preferred)
 		o.healing.news.Add(1) // The MDT then asks for the OST's state, which has the offer.
-		for range batch {
+		for undecided := len(batch); undecided > 0; {
+			progress := o.offer.progress.Load()
 			select {
 			case isAccepted := <-decisions:
+				undecided--
 				if isAccepted {
 					accepted++
 				}
 			case <-time.After(offerWait):
+				if o.offer.progress.Load() != progress {
+					continue
+				}
 				return status.Errorf(status.Again, "%s: the MDT has not decided on the outdated objects: check lctl health, and accept again", o.o.Name)
 			case <-o.ctx.Done():
 				return status.Stopping
@@ -127,7 +136,7 @@ func listOutdated(device store.KV) (objects []*wirepb.Object, err error) {
 	return objects, err
 }
 
-// serveDecision serves the verbs AGE, ACCEPT and DECLINE.
+// serveDecision serves the verbs AGE, DIGEST_OUTDATED, ACCEPT and DECLINE.
 func (o *OST) serveDecision(e *env.Env, m *wirepb.HealRequest, r *wirepb.HealReply) error {
 	id, err := objectOf(m.Object)
 	if err != nil {
@@ -136,6 +145,9 @@ func (o *OST) serveDecision(e *env.Env, m *wirepb.HealRequest, r *wirepb.HealRep
 	switch m.Verb {
 	case wirepb.HealRequest_AGE:
 		return o.describeAge(e, id, r)
+	case wirepb.HealRequest_DIGEST_OUTDATED:
+		e.WillWait()
+		return o.digestOutdated(e, id, m.Start, r)
 	case wirepb.HealRequest_ACCEPT:
 		e.WillWait()
 		err = o.acceptObject(e, id)
@@ -156,10 +168,36 @@ func (o *OST) describeAge(e *env.Env, id fid.ObjectID, r *wirepb.HealReply) erro
 	defer ob.mu.Unlock()
 	r.Missing = ob.h == (noFile{}) || ob.rec.isRemade()
 	r.Outdated = ob.rec.outdated
-	r.Baseline = ob.rec.baseline
 	r.Size = uint64(ob.size.Load())
 	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
 	return nil
+}
+
+// digestOutdated describes the blocks of one range of an outdated object. That needs no hold, because no client can
+// write to the object.
+func (o *OST) digestOutdated(e *env.Env, id fid.ObjectID, start uint64, r *wirepb.HealReply) error {
+	if start%blockBytes != 0 || start > MaxObjectBytes {
+		return status.Errorf(status.Invalid, "%s: digests from offset %d", o.o.Name, start)
+	}
+	ob, err := o.acquireAny(e, id, ioShared)
+	if ob == nil {
+		return err
+	}
+	defer o.release(ob, ioShared)
+	ob.mu.Lock()
+	r.Outdated = ob.rec.outdated
+	ob.mu.Unlock()
+	if !r.Outdated {
+		return nil
+	}
+	o.offer.progress.Add(1)
+	r.Size = uint64(ob.size.Load())
+	blocks := &wirepb.HealRequest{Verb: wirepb.HealRequest_DIGEST, Start: start, End: start + wire.BulkMax}
+	if err := o.describeBlocks(e, ob, blocks, r); err != nil {
+		return err
+	}
+	r.Next, err = o.nextData(e, ob, blocks.End)
+	return err
 }
 
 // acceptObject serves an outdated object as it is from now on.
@@ -177,14 +215,12 @@ func (o *OST) acceptObject(e *env.Env, id fid.ObjectID) error {
 	err = o.editRecord(e, ob, func(r *record) {
 		was = *r
 		r.outdated = false
-		r.baseline = 0
 		entry.File = r.owner
 	})
 	if err != nil {
 		ob.mu.Lock()
 		defer ob.mu.Unlock()
 		ob.rec.outdated = was.outdated
-		ob.rec.baseline = was.baseline
 		return err
 	}
 	o.ledger.Forget(entry)

@@ -73,7 +73,8 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 		err = o.waitCommitted(c.Context(), o.seq.Load())
 	case m.Verb == wirepb.HealRequest_RELEASE:
 		peerOf(x).releaseHold(m.Hold)
-	case m.Verb == wirepb.HealRequest_AGE, m.Verb == wirepb.HealRequest_ACCEPT, m.Verb == wirepb.HealRequest_DECLINE:
+	case m.Verb == wirepb.HealRequest_AGE, m.Verb == wirepb.HealRequest_DIGEST_OUTDATED,
+		m.Verb == wirepb.HealRequest_ACCEPT, m.Verb == wirepb.HealRequest_DECLINE:
 		err = o.serveDecision(e, m, r)
 	default:
 		err = o.healObject(e, x, c, m, r)

@@ -60,11 +60,7 @@ func (o *OST) markOutdated(e *env.Env, m *wirepb.OutdatedObject) error {
 		return nil
 	}
 	unwritten := ob.size.Load() == 0 && m.Size <= MaxObjectBytes
-	baseline := o.standing.current().Baseline
 	err = o.editRecord(e, ob, func(r *record) {
-		if !r.outdated { // Otherwise its bytes stem from an earlier rollback.
-			r.baseline = baseline
-		}
 		r.outdated = true
 		r.owner = owner
 		r.stripe = m.Object.Stripe

@@ -61,7 +61,6 @@ type record struct {
 	lostFile     bool          // lost stems from the loss of the whole file
 	unverifiable bool          // lost stems from a mismatch with the file's digest
 	outdated     bool          // see outdated.go
-	baseline     uint64        // of the directory when the object became outdated; 0 if it is not outdated, or that is not known
 	lost         extent.Extent // bytes that the file once lacked; a segment without a record is lost there
 	mtime, atime attr.Time
 	ctime        attr.Time
@@ -79,7 +78,7 @@ type charge struct {
 //
 //	  0  1  version
 //	  1  1  flags: 1 uid, gid and project are known; 2 there may be space behind the end that a client has asked for;
-//	        4 unsure; 8 lostFile; 16 adopted; 32 unverifiable; 64 outdated; 128 a baseline ends the record
+//	        4 unsure; 8 lostFile; 16 adopted; 32 unverifiable; 64 outdated
 //	  2  2  0
 //	  4  4  uid
 //	  8  4  gid
@@ -102,7 +101,6 @@ type charge struct {
 //	120  8  the host's blocks of the file, all ones if it was being changed; not before version 3
 //	128 16  start and end of the lost bytes, only if there are some or more follows
 //	144     the placement, if there is one
-//	     8  the baseline, if there is one
 const (
 	recordSize     = 128
 	recordVersion  = 3
@@ -114,7 +112,6 @@ const (
 	recordAdopted  = 16
 	recordMismatch = 32
 	recordOutdated = 64
-	recordBaseline = 128
 	recordLostSize = recordSize + 16
 )
 
@@ -126,9 +123,6 @@ const tableVersion = 1
 
 // encodedSize is how many bytes put writes.
 func (r *record) encodedSize() int {
-	if r.baseline != 0 {
-		return recordLostSize + len(r.placement) + 8
-	}
 	if r.lost.Empty() && r.placement == "" {
 		return recordSize
 	}
@@ -156,10 +150,6 @@ func (r *record) put(b []byte) {
 	}
 	if r.outdated {
 		b[1] |= recordOutdated
-	}
-	if r.baseline != 0 {
-		b[1] |= recordBaseline
-		be.PutUint64(b[recordLostSize+len(r.placement):], r.baseline)
 	}
 	if r.summed {
 		be.PutUint32(b[36:], 1)
@@ -217,10 +207,6 @@ func (r *record) parse(b []byte) error {
 	}
 	r.host = r.blocks
 	if b[0] > 2 {
-		if b[1]&recordBaseline != 0 && len(b) >= recordLostSize+8 {
-			r.baseline = number(b, len(b)-8)
-			b = b[:len(b)-8]
-		}
 		r.placement = string(b[min(len(b), recordLostSize):])
 		r.host, r.ahead = be.Uint64(b[120:]), b[1]&recordAhead != 0
 		r.summed, r.unsure, r.adopted = be.Uint32(b[36:]) == 1, b[1]&recordUnsure != 0, b[1]&recordAdopted != 0

@@ -88,39 +88,51 @@ func (c *twoCopies) restartWith(bin string, nodes ...string) {
 	c.restart(c.t)
 }
 
-// TestAcceptKeepsTheNewerCopy: both OSTs are put back, and the administrator accepts on the one with the older snapshot.
-func TestAcceptKeepsTheNewerCopy(t *testing.T) {
-	for _, clock := range []string{"right", "ahead"} {
-		t.Run("the first writer's clock is "+clock, func(t *testing.T) {
-			t.Parallel()
-			c := newTwoCopies(t)
-			if clock == "ahead" {
-				c.restartWith(withClockAhead(t, c.toolBinary(t), time.Hour), "client")
-				c.rewrite()
-				c.restartWith(c.toolBinary(t), "client")
-			}
-			var snapshots []string
-			for i, n := range c.servers {
-				c.rewrite()
-				c.awaitBaselineOf(t, i)
-				snapshots = append(snapshots, snapshot(t, n, n.data[0]))
-			}
-			c.putBothBack(snapshots)
-			if out, err := c.acceptOnFirst(); err != nil {
-				t.Fatalf("accept: %v: %s", err, out)
-			}
-			c.awaitEqualCopies()
-			c.repairStopped(t)
-		})
+// snapshotsOfTwoVersions takes a snapshot of each OST, and rewrites f before each.
+func (c *twoCopies) snapshotsOfTwoVersions() (snapshots []string) {
+	for i, n := range c.servers {
+		c.rewrite()
+		c.awaitBaselineOf(c.t, i)
+		snapshots = append(snapshots, snapshot(c.t, n, n.data[0]))
 	}
+	return snapshots
 }
 
-// TestAcceptAsksWhichCopyIsNewer: snapshots from before format 5 have no baseline.
+// TestAcceptKeepsTheNewerCopy: both OSTs are put back, and the administrator accepts on the one with the older snapshot.
+func TestAcceptKeepsTheNewerCopy(t *testing.T) {
+	t.Parallel()
+	c := newTwoCopies(t)
+	c.putBothBack(c.snapshotsOfTwoVersions())
+	if out, err := c.acceptOnFirst(); err != nil {
+		t.Fatalf("accept: %v: %s", err, out)
+	}
+	c.awaitEqualCopies()
+	c.repairStopped(t)
+}
+
+// TestAcceptAsksWhichCopyIsNewer: after a writer whose clock was ahead, different copies have one size and one mtime.
 func TestAcceptAsksWhichCopyIsNewer(t *testing.T) {
+	t.Parallel()
+	c := newTwoCopies(t)
+	c.restartWith(withClockAhead(t, c.toolBinary(t), time.Hour), "client")
+	c.rewrite()
+	c.restartWith(c.toolBinary(t), "client")
+	c.putBothBack(c.snapshotsOfTwoVersions())
+	if out, err := c.acceptOnFirst(); err == nil || !strings.Contains(out, "outdated=prefer") {
+		t.Fatalf("accept: %v: %s", err, out)
+	}
+	c.mustLctl(t, []string{"oss1"}, "set_param", "obdfilter.strake-OST0001.outdated=prefer")
+	c.awaitEqualCopies()
+	c.repairStopped(t)
+}
+
+// TestAcceptComparesCopiesOfOneAge: the snapshots are from before format 5, and have the same version of a sparse file.
+func TestAcceptComparesCopiesOfOneAge(t *testing.T) {
 	t.Parallel()
 	old, _ := baselineAt(t, "70912a45")
 	c := newTwoCopiesOn(t, old)
 	c.rewrite()
+	run(t, c.mnt, "dd", "if=/dev/urandom", "of=f", "bs=4k", "count=1", "seek=5000", "conv=notrunc,fsync")
 	c.lfs(t, "sync", c.mnt)
 	var snapshots []string
 	for _, n := range c.servers {
@@ -128,10 +140,9 @@ func TestAcceptAsksWhichCopyIsNewer(t *testing.T) {
 	}
 	c.restartWith(c.toolBinary(t), "mds", "oss0", "oss1", "client")
 	c.putBothBack(snapshots)
-	if out, err := c.acceptOnFirst(); err == nil || !strings.Contains(out, "outdated=prefer") {
+	if out, err := c.acceptOnFirst(); err != nil {
 		t.Fatalf("accept: %v: %s", err, out)
 	}
-	c.mustLctl(t, []string{"oss1"}, "set_param", "obdfilter.strake-OST0001.outdated=prefer")
 	c.awaitEqualCopies()
 	c.repairStopped(t)
 }

@@ -181,11 +181,14 @@ const (
 	HealRequest_FIND_DAMAGE HealRequest_Verb = 8
 	// RECHECK takes the object off the list of damaged files if it is sound now.
 	HealRequest_RECHECK HealRequest_Verb = 9
-	// AGE tells missing, outdated, size, mtime, baseline and preferred. Every other verb takes an outdated object for a missing one.
+	// AGE tells missing, outdated, size, mtime and preferred. The verbs above take an outdated object for a missing one.
 	HealRequest_AGE HealRequest_Verb = 10
 	// ACCEPT makes the OST serve an outdated object as it is. DECLINE leaves it refused. Either takes it off the OST's offer.
 	HealRequest_ACCEPT  HealRequest_Verb = 11
 	HealRequest_DECLINE HealRequest_Verb = 12
+	// DIGEST_OUTDATED is DIGEST of the 4 MiB from start on, without a hold. It also tells outdated, and next for the rest of the object.
+	// An object that is not outdated is not read.
+	HealRequest_DIGEST_OUTDATED HealRequest_Verb = 13
 )
 
 // Enum value maps for HealRequest_Verb.
@@ -204,21 +207,23 @@ var (
 		10: "AGE",
 		11: "ACCEPT",
 		12: "DECLINE",
+		13: "DIGEST_OUTDATED",
 	}
 	HealRequest_Verb_value = map[string]int32{
-		"STATE":       0,
-		"COMMIT":      1,
-		"HOLD":        2,
-		"RELEASE":     3,
-		"MAP":         4,
-		"DIGEST":      5,
-		"RESIZE":      6,
-		"STAT":        7,
-		"FIND_DAMAGE": 8,
-		"RECHECK":     9,
-		"AGE":         10,
-		"ACCEPT":      11,
-		"DECLINE":     12,
+		"STATE":           0,
+		"COMMIT":          1,
+		"HOLD":            2,
+		"RELEASE":         3,
+		"MAP":             4,
+		"DIGEST":          5,
+		"RESIZE":          6,
+		"STAT":            7,
+		"FIND_DAMAGE":     8,
+		"RECHECK":         9,
+		"AGE":             10,
+		"ACCEPT":          11,
+		"DECLINE":         12,
+		"DIGEST_OUTDATED": 13,
 	}
 )
 
@@ -12570,10 +12575,8 @@ type HealReply struct {
 	Outdated bool `protobuf:"varint,22,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	// offer answers STATE: outdated objects, with their files, whose old contents an administrator wants served.
 	Offer []*Object `protobuf:"bytes,23,rep,name=offer,proto3" json:"offer,omitempty"`
-	// baseline and preferred answer AGE of an outdated object: ProveReply.baseline of the directory that it stems from, and whether an
-	// administrator wants it to win where the order of outdated copies is not known.
-	Baseline      uint64 `protobuf:"varint,24,opt,name=baseline,proto3" json:"baseline,omitempty"`
-	Preferred     bool   `protobuf:"varint,25,opt,name=preferred,proto3" json:"preferred,omitempty"`
+	// preferred answers AGE of an outdated object: an administrator wants it to win where the order of outdated copies is not known.
+	Preferred     bool `protobuf:"varint,25,opt,name=preferred,proto3" json:"preferred,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12767,13 +12770,6 @@ func (x *HealReply) GetOffer() []*Object {
 		return x.Offer
 	}
 	return nil
-}
-
-func (x *HealReply) GetBaseline() uint64 {
-	if x != nil {
-		return x.Baseline
-	}
-	return 0
 }
 
 func (x *HealReply) GetPreferred() bool {
@@ -15016,7 +15012,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05ctime\x18\v \x01(\x12R\x05ctime\"8\n" +
 	"\x0eDestroyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
-	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xc3\x04\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xd8\x04\n" +
 	"\vHealRequest\x121\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x1d.strake.wire.HealRequest.VerbR\x04verb\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
@@ -15033,7 +15029,7 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"mtime_nsec\x18\f \x01(\rR\tmtimeNsec\x12\x1a\n" +
 	"\buncached\x18\r \x01(\bR\buncached\x124\n" +
-	"\tplacement\x18\x0e \x01(\v2\x16.strake.wire.PlacementR\tplacement\"\x9f\x01\n" +
+	"\tplacement\x18\x0e \x01(\v2\x16.strake.wire.PlacementR\tplacement\"\xb4\x01\n" +
 	"\x04Verb\x12\t\n" +
 	"\x05STATE\x10\x00\x12\n" +
 	"\n" +
@@ -15052,7 +15048,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x12\n" +
 	"\n" +
 	"\x06ACCEPT\x10\v\x12\v\n" +
-	"\aDECLINE\x10\f\"\xe0\x05\n" +
+	"\aDECLINE\x10\f\x12\x13\n" +
+	"\x0fDIGEST_OUTDATED\x10\r\"\xca\x05\n" +
 	"\tHealReply\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x01 \x01(\bR\n" +
@@ -15083,9 +15080,8 @@ const file_wire_proto_rawDesc = "" +
 	"unfinished\x18\x15 \x01(\bR\n" +
 	"unfinished\x12\x1a\n" +
 	"\boutdated\x18\x16 \x01(\bR\boutdated\x12)\n" +
-	"\x05offer\x18\x17 \x03(\v2\x13.strake.wire.ObjectR\x05offer\x12\x1a\n" +
-	"\bbaseline\x18\x18 \x01(\x04R\bbaseline\x12\x1c\n" +
-	"\tpreferred\x18\x19 \x01(\bR\tpreferred\"H\n" +
+	"\x05offer\x18\x17 \x03(\v2\x13.strake.wire.ObjectR\x05offer\x12\x1c\n" +
+	"\tpreferred\x18\x19 \x01(\bR\tpreferredJ\x04\b\x18\x10\x19\"H\n" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +

@@ -10903,13 +10903,6 @@ func (m *HealReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xc8
 	}
-	if m.Baseline != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Baseline))
-		i--
-		dAtA[i] = 0x1
-		i--
-		dAtA[i] = 0xc0
-	}
 	if len(m.Offer) > 0 {
 		for iNdEx := len(m.Offer) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.Offer[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -20294,9 +20287,6 @@ func (m *HealReply) SizeVT() (n int) {
 			l = e.SizeVT()
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
-	}
-	if m.Baseline != 0 {
-		n += 2 + protohelpers.SizeOfVarint(uint64(m.Baseline))
 	}
 	if m.Preferred {
 		n += 3
@@ -49256,25 +49246,6 @@ func (m *HealReply) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
-		case 24:
-			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Baseline", wireType)
-			}
-			m.Baseline = 0
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				m.Baseline |= uint64(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
-			}
 		case 25:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Preferred", wireType)

@@ -2,15 +2,19 @@ package rebuild
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"hash"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/mdt"
 )
@@ -30,38 +34,37 @@ type agedCopy struct {
 	lost bool
 	// preferred says that the administrator wants this copy where the order of outdated copies is not known.
 	preferred bool
-	// baseline dates the snapshot that an outdated copy stems from, to a few seconds. It is 0 if that is not known.
-	baseline uint64
-	mtime    attr.Time
-	size     uint64
+	mtime     attr.Time
+	size      uint64
+	// digest is a hash of the contents of an outdated copy, or empty if they have not been read.
+	digest string
 }
 
-// supersedes reports whether an outdated copy has all that another has. A write only moves an object's mtime forward, so a later one proves a
-// later write. Equal ones prove nothing: after a writer whose clock was ahead, the mtime stands still.
+// supersedes reports whether an outdated copy has all that another has. A write only moves an object's mtime forward, so
+// a later one proves a later write. Equal ones prove nothing: after a writer whose clock was ahead, the mtime stands
+// still. The snapshots' baselines prove nothing either, because a snapshot can have any writes after its baseline.
 func (c agedCopy) supersedes(other agedCopy) bool {
-	switch byMtime := c.mtime.Compare(other.mtime); {
-	case byMtime != 0:
-		return byMtime > 0
-	case c.baseline == 0, other.baseline == 0:
-		return false
-	case c.baseline == other.baseline:
-		return c.size == other.size
+	if c.mtime != other.mtime {
+		return c.mtime.Compare(other.mtime) > 0
 	}
-	return c.baseline > other.baseline
+	return c.size == other.size && c.digest != "" && c.digest == other.digest
 }
 
 var errOrderUnknown = errors.New("it is not known which of its outdated copies is the newest")
 
-// newestCopy returns a current copy, or else the outdated one that supersedes all others, or else the preferred one.
+// newestCopy returns a current copy, or else the preferred one if no other has a later mtime, or else the one that
+// supersedes all others.
 // Precondition: there is a copy, and all have data.
 func newestCopy(copies []agedCopy) (agedCopy, error) {
 	isCurrent := func(c agedCopy) bool { return !c.outdated }
 	isNewest := func(c agedCopy) bool {
 		return !slices.ContainsFunc(copies, func(other agedCopy) bool { return other != c && !c.supersedes(other) })
 	}
-	isPreferred := func(c agedCopy) bool { return c.preferred }
-	isBoth := func(c agedCopy) bool { return isNewest(c) && isPreferred(c) }
-	for _, wins := range []func(agedCopy) bool{isCurrent, isBoth, isNewest, isPreferred} {
+	isPreferred := func(c agedCopy) bool {
+		isLater := func(other agedCopy) bool { return other.mtime.Compare(c.mtime) > 0 }
+		return c.preferred && !slices.ContainsFunc(copies, isLater)
+	}
+	for _, wins := range []func(agedCopy) bool{isCurrent, isPreferred, isNewest} {
 		if i := slices.IndexFunc(copies, wins); i >= 0 {
 			return copies[i], nil
 		}
@@ -128,6 +131,12 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 		return err
 	}
 	losers, err := losingCopies(copies)
+	if errors.Is(err, errOrderUnknown) {
+		if err := h.digestAll(copies); err != nil {
+			return err
+		}
+		losers, err = losingCopies(copies)
+	}
 	if err != nil {
 		return err
 	}
@@ -164,10 +173,45 @@ func (h *Healer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
 		}
 		aged = append(aged, agedCopy{
 			Copy: c, missing: r.Missing, outdated: r.Outdated, preferred: r.Preferred,
-			baseline: r.Baseline, mtime: attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}, size: r.Size,
+			mtime: attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}, size: r.Size,
 		})
 	}
 	return aged, nil
+}
+
+// digestAll sets the digest of each outdated copy that has data. The copies are read range by range in turn, so that the
+// OST whose command waits sees progress throughout.
+func (h *Healer) digestAll(copies []agedCopy) error {
+	hashes := map[*agedCopy]hash.Hash{}
+	for i, c := range copies {
+		if c.outdated && !c.missing {
+			hashes[&copies[i]] = sha256.New()
+		}
+	}
+	for start := uint64(0); start != extent.EOF; {
+		next := uint64(extent.EOF)
+		for c, sum := range hashes {
+			object := &wirepb.Object{Group: c.Object.Group, Id: c.Object.ID}
+			request := &wirepb.HealRequest{Verb: wirepb.HealRequest_DIGEST_OUTDATED, Object: object, Start: start}
+			reply, _, err := h.link(c.OST).heal(request)
+			if err != nil {
+				return err
+			}
+			if !reply.Outdated {
+				return errChanged
+			}
+			fmt.Fprintln(sum, start, reply.Digests)
+			if slices.Contains(reply.Kinds, wire.BlockDamaged) { // A damaged copy must not pass for equal to a sound one.
+				fmt.Fprintln(sum, "damaged", reply.Kinds)
+			}
+			next = min(next, max(reply.Next, start+rangeBytes))
+		}
+		start = next
+	}
+	for c, sum := range hashes {
+		c.digest = string(sum.Sum(nil))
+	}
+	return nil
 }
 
 // ask sends a verb about an object. Precondition: its OST is or was in a view.

@@ -9,17 +9,18 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 )
 
-// dated is an outdated copy from a snapshot with a baseline.
-func dated(baseline uint64, mtime int64) agedCopy {
-	return agedCopy{outdated: true, baseline: baseline, mtime: attr.Time{Sec: mtime}}
+// outdatedCopy is an outdated copy with a digest, which is empty if the copy has not been read.
+func outdatedCopy(mtime int64, digest string) agedCopy {
+	return agedCopy{outdated: true, digest: digest, mtime: attr.Time{Sec: mtime}}
 }
 
 func TestCopiesOfUnknownOrderStayUntilOneIsPreferred(t *testing.T) {
-	longer := dated(7, 2)
+	longer := outdatedCopy(2, "a")
 	longer.size = 1
 	for name, copies := range map[string][]agedCopy{
-		"one mtime, and a snapshot without a date": {dated(0, 2), dated(7, 2)},
-		"only the sizes differ":                    {dated(7, 2), longer},
+		"the contents are not known": {outdatedCopy(2, ""), outdatedCopy(2, "")},
+		"only the contents differ":   {outdatedCopy(2, "a"), outdatedCopy(2, "b")},
+		"only the sizes differ":      {outdatedCopy(2, "a"), longer},
 	} {
 		copies[1].OST = 1
 		if losers, err := losingCopies(copies); !errors.Is(err, errOrderUnknown) {
@@ -33,7 +34,8 @@ func TestCopiesOfUnknownOrderStayUntilOneIsPreferred(t *testing.T) {
 }
 
 func TestOnlyTheNewestOutdatedCopyStays(t *testing.T) {
-	outdated := func(sec int64) agedCopy { return dated(7, sec) }
+	outdated := func(sec int64) agedCopy { return outdatedCopy(sec, "a") }
+	preferred := agedCopy{outdated: true, preferred: true, mtime: attr.Time{Sec: 2}}
 	current := agedCopy{mtime: attr.Time{Sec: 1}}
 	empty := agedCopy{outdated: true, missing: true, mtime: attr.Time{Sec: 9}}
 	for name, c := range map[string]struct {
@@ -41,10 +43,8 @@ func TestOnlyTheNewestOutdatedCopyStays(t *testing.T) {
 		older  []layout.OSTIndex
 	}{
 		"the newer one wins":                  {[]agedCopy{outdated(2), outdated(3), outdated(1)}, []layout.OSTIndex{0, 2}},
-		"of one age, the preferred one stays": {[]agedCopy{outdated(2), {outdated: true, preferred: true, baseline: 7, mtime: attr.Time{Sec: 2}}}, []layout.OSTIndex{0}},
-		"a clock was ahead":                   {[]agedCopy{dated(7, 9), dated(8, 9)}, []layout.OSTIndex{0}},
-		"snapshots without a date":            {[]agedCopy{dated(0, 2), dated(0, 3)}, []layout.OSTIndex{0}},
-		"a snapshot of a stale copy":          {[]agedCopy{dated(8, 2), dated(7, 3)}, []layout.OSTIndex{0}},
+		"of one age, the preferred one stays": {[]agedCopy{outdated(2), preferred}, []layout.OSTIndex{0}},
+		"a later mtime beats a preference":    {[]agedCopy{outdated(3), preferred, outdated(3)}, []layout.OSTIndex{1, 2}},
 		"of two of one age, one stays":        {[]agedCopy{outdated(2), outdated(2)}, []layout.OSTIndex{1}},
 		"a current copy needs no clock":       {[]agedCopy{outdated(5), current, outdated(6)}, []layout.OSTIndex{0, 2}},
 		"current copies all stay":             {[]agedCopy{current, outdated(5), current}, []layout.OSTIndex{1}},
