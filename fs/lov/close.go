@@ -8,8 +8,8 @@ import (
 
 // Unwritten reports whether the file has accepted bytes that no server has acknowledged yet. It does not wait.
 func (f *File) Unwritten() bool {
-	// In this order: postponed pages become stashed or dirty, and stashed ones dirty, before they leave their table.
-	if f.set.kernel.HasPostponed(f.fid) || f.stash.busy.Load() {
+	// In this order: postponed pages become dirty before they leave their table.
+	if f.set.kernel.HasPostponed(f.fid) {
 		return true
 	}
 	v := f.view.Load()

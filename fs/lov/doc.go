@@ -31,6 +31,7 @@
 // Invariant: a view never changes, and objects that are in the next one too keep what is dirty and known of them.
 // Invariant: the lock on a layout goes back, and this client changes it, only when no call relies on the view and the kernel has no page of a
 // hole. A call begins to rely on it before it has any lock pinned, and asks the MDT for nothing afterwards but FAIL_COPY.
+// Invariant: a store into a mapping is written only if its page had an object when it was read, and so lay under an extent lock (loose.go).
 // Invariant: a change of a mirrored stripe begins with all copies locked that are not stale, and succeeds only if it reaches each that is not excused.
 //
 // Invariant: a call pins its locks in ascending order of the objects (component, stripe, OST), the prefix's last, and keeps all until it ends, so that
@@ -51,5 +52,5 @@
 // between the two.
 //
 // Lock order: tail, the view (following), pins, gate, File.writes, File.objMu, osc's locks, File.mu. None of the mutexes is held over a call that waits;
-// Set.mu, length.mu, stash.mu, failover.mu and following.mu are innermost, but that osc's Kernel is told of READs that wait with following.mu held.
+// Set.mu, length.mu, failover.mu and following.mu are innermost, but that osc's Kernel is told of READs that wait with following.mu held.
 package lov

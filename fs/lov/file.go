@@ -44,12 +44,12 @@ type File struct {
 	// first is the memory of the view that a file begins with.
 	first firstView
 
-	stash stash
+	// mappable says that the kernel's pages may be stored into: see SetMappable.
+	mappable atomic.Bool
 
 	// These are for mirrored files.
 	failover failover
 	writes   rangeLock
-	mappable atomic.Bool
 
 	objMu  sync.Mutex // held while objects are made
 	owner  Owner      // guarded by objMu
@@ -251,7 +251,6 @@ func (f *File) sumUsage() osc.Usage {
 // Discard drops dirty data unsent and forgets delayed errors: the file is unlinked and closed. What is on its way is
 // not recalled.
 func (f *File) Discard() {
-	f.stash.discard()
 	for o := range f.view.Load().usableStripes {
 		o.Discard()
 	}

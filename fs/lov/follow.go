@@ -51,6 +51,8 @@ type following struct {
 	changing bool
 	// holes covers what the kernel may have pages of that lie on no object. They are right while sure is. guarded by mu
 	holes extent.Extent
+	// refusal is why the last READ of mappable pages has got no objects for them; nil if none has failed. guarded by mu
+	refusal error
 	// noted counts what was added to holes. guarded by mu
 	noted uint64
 	wake  handover.Cond // guarded by mu: broadcast when any of these changed
@@ -106,7 +108,7 @@ func (h Held) Glimpse(ctx context.Context) (Sizes, error) {
 // use begins a call on the file's bytes, with the layout as it is: done ends it. Those of need have their objects, as far as the layout
 // reaches. held is what the kernel keeps locked meanwhile, empty for nothing.
 func (f *File) use(ctx context.Context, need, held extent.Extent) (*view, error) {
-	if err := f.awaitStash(ctx, held); err != nil {
+	if err := f.awaitPostponed(ctx, extent.Extent{End: extent.EOF}, held); err != nil {
 		return nil, err
 	}
 	v, err := f.hold(ctx, need, held)
@@ -298,9 +300,6 @@ func (f *File) Change(ctx context.Context, change func() error) error {
 	l := &f.follow
 	if l.from == nil {
 		return change()
-	}
-	if err := f.DropLoosePages(ctx); err != nil { // What is stored in them belongs to the objects of before.
-		return f.fail(err)
 	}
 	if err := f.AwaitMerged(ctx); err != nil {
 		return err

@@ -29,6 +29,8 @@ type metadata struct {
 	given, lost int
 	// unsure: nobody can be called back.
 	unsure bool
+	// refusal, if not nil, is the reply to a request for objects.
+	refusal error
 }
 
 // components is a layout of 1, 2 and 4 stripes of 64 KiB, with borders at 128 and 512 KiB; the first one has its object.
@@ -85,6 +87,9 @@ func (a *asker) Layout(ctx context.Context, _ fid.FID, need extent.Extent, take 
 	}
 	defer func() { m.turn <- struct{}{} }()
 	if m.missing(need) {
+		if m.refusal != nil {
+			return m.refusal
+		}
 		m.callBack(a.f)
 		m.give(need)
 	}
@@ -226,8 +231,7 @@ func TestClientsWriteNewComponentsAtOnce(t *testing.T) {
 	}
 }
 
-// TestPagesOfHolesGoWithTheLayout: the kernel keeps zeros of bytes without objects until somebody writes there; what a mapping has stored in
-// such a page is written when the objects are there, and nobody waits for the other for ever.
+// TestPagesOfHolesGoWithTheLayout: the kernel keeps zeros of bytes without objects until somebody writes there.
 func TestPagesOfHolesGoWithTheLayout(t *testing.T) {
 	s := newSite(t, siteOptions{osts: 4})
 	m := components(t, 4)
@@ -241,20 +245,9 @@ func TestPagesOfHolesGoWithTheLayout(t *testing.T) {
 	if got := k.read(first, 4); !bytes.Equal(got, make([]byte, 4*page)) || m.given != 2 {
 		t.Fatalf("no zeros, or %d components have objects", m.given)
 	}
-	if !k.store(first+3, func(b []byte) { b[5] = 55 }) {
-		t.Fatal("page is not cached")
-	}
 	mustWrite(t, fb, []byte("new"), first*page+1, false)
 	if got := k.read(first, 1); !bytes.Equal(got[:5], []byte("\x00new\x00")) {
 		t.Fatalf("the cache still has %q", got[:5])
-	}
-	for end := time.Now().Add(10 * time.Second); ; {
-		if got := mustRead(t, fb, page, (first+3)*page); got[5] == 55 {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatal("a mapped store is lost")
-		}
 	}
 	// The client's own write gives objects to what it has cached as zeros: then others may write there without a word to it.
 	m = components(t, 4)
@@ -439,45 +432,48 @@ func TestNoCallIsLostWhenObjectsAreReplaced(t *testing.T) {
 	g.Wait()
 }
 
-// looseStore is two clients of a sparse file, the first of which has stored 55 into a page without an object.
-type looseStore struct {
-	m      *metadata
+// holeStore is two clients of a sparse file, the first of which has stored 55 into a page of a component that had no objects.
+type holeStore struct {
 	fa, fb *lov.File
 	k      *kernel
 }
 
-const loosePage = 4 * stripe / page
+const holePage = 4 * stripe / page
 
-func newLooseStore(t *testing.T) looseStore {
+// newHoleStore makes that store. With a refusal, the MDT fails to make objects until then.
+func newHoleStore(t *testing.T, refusal error) holeStore {
 	s, m := newSite(t, siteOptions{osts: 4}), components(t, 4)
 	a, b := s.join(osc.Options{}), s.join(osc.Options{})
-	l := looseStore{m: m, fa: m.open(a.set), fb: m.open(b.set)}
+	l := holeStore{fa: m.open(a.set), fb: m.open(b.set)}
 	if err := l.fb.Truncate(bg, 12*stripe, now()); err != nil {
 		t.Fatal(err)
 	}
 	l.k = newKernel(a, l.fa)
-	l.k.read(loosePage, 1)
-	if !l.k.store(loosePage, func(b []byte) { b[5] = 55 }) {
+	l.fa.SetMappable(true)
+	m.refusal = refusal
+	l.k.read(holePage, 1)
+	m.refusal = nil
+	if !l.k.store(holePage, func(b []byte) { b[5] = 55 }) {
 		t.Fatal("page is not cached")
 	}
 	return l
 }
 
 func TestMappedPageIsWrittenWhileAnErrorWaits(t *testing.T) {
-	l := newLooseStore(t)
+	l := newHoleStore(t, nil)
 	l.fa.WriteFailed(status.NoSpace)
 	l.fa.DropPages(bg)
 	if err := l.fa.Flush(bg); !errors.Is(err, status.NoSpace) {
 		t.Errorf("the earlier error became %v", err)
 	}
-	if got := mustRead(t, l.fb, page, loosePage*page); got[5] != 55 {
+	if got := mustRead(t, l.fb, page, holePage*page); got[5] != 55 {
 		t.Error("the store is lost")
 	}
 }
 
-func TestLooseStoreDoesNotUndoATruncate(t *testing.T) {
-	for _, size := range []uint64{0, loosePage*page + 3} {
-		l := newLooseStore(t)
+func TestHoleStoreDoesNotUndoATruncate(t *testing.T) {
+	for _, size := range []uint64{0, holePage*page + 3} {
+		l := newHoleStore(t, nil)
 		if err := l.fb.Truncate(bg, size, now()); err != nil {
 			t.Fatal(err)
 		}
@@ -491,43 +487,50 @@ func TestLooseStoreDoesNotUndoATruncate(t *testing.T) {
 	}
 }
 
-// TestLooseStoreIsMergedAfterALostLock: the MDT has started again, and another client has objects made before this one has dropped its pages.
-func TestLooseStoreIsMergedAfterALostLock(t *testing.T) {
-	l := newLooseStore(t)
-	delete(l.m.told, l.fa)
-	l.fa.Doubt()
-	mustWrite(t, l.fb, []byte("new"), loosePage*page, false)
-	mustRead(t, l.fa, 1, 0)
+func TestWriteOfAnotherClientFollowsAStoreIntoAHole(t *testing.T) {
+	l := newHoleStore(t, nil)
+	mustWrite(t, l.fb, []byte("new\x00\x00\x00"), holePage*page, false)
 	l.fa.DropPages(bg)
 	if err := l.fa.Flush(bg); err != nil {
 		t.Fatal(err)
 	}
-	if got := mustRead(t, l.fb, 6, loosePage*page); string(got) != "new\x00\x00\x37" {
+	if got := mustRead(t, l.fb, 6, holePage*page); string(got) != "new\x00\x00\x00" {
 		t.Errorf("the page has %q", got)
 	}
 }
 
-func TestLooseStoreIsWrittenBeforeOwnChange(t *testing.T) {
-	l := newLooseStore(t)
+func TestStoreIntoAPageThatGotNoObjectIsRefused(t *testing.T) {
+	l := newHoleStore(t, status.NoSpace)
+	got, err := l.fa.Write(bg, [][]byte{make([]byte, page)}, holePage*page, now(), &lov.How{Mapped: true})
+	if got != 0 || !errors.Is(err, status.NoSpace) {
+		t.Errorf("the write-back has taken %d bytes, with error %v", got, err)
+	}
+	if err := l.fa.Flush(bg); !errors.Is(err, status.NoSpace) {
+		t.Errorf("the flush reports %v", err)
+	}
+}
+
+func TestHoleStoreIsWrittenBeforeOwnChange(t *testing.T) {
+	l := newHoleStore(t, nil)
 	var got []byte
 	if err := l.fa.Change(bg, func() error {
 		got = make([]byte, page)
-		_, err := l.fb.Read(bg, got, loosePage*page, &lov.How{})
+		_, err := l.fb.Read(bg, got, holePage*page, &lov.How{})
 		return err
 	}); err != nil || got[5] != 55 {
 		t.Errorf("the store is not in the objects that are given away (%v)", err)
 	}
 }
 
-// TestLooseStoreAfterADiscard: an unlinked file can be opened again, by a handle or a descriptor of O_PATH, until the MDT has heard of its last close.
-func TestLooseStoreAfterADiscard(t *testing.T) {
-	l := newLooseStore(t)
+// TestHoleStoreAfterADiscard: an unlinked file can be opened again, by a handle or a descriptor of O_PATH, until the MDT has heard of its last close.
+func TestHoleStoreAfterADiscard(t *testing.T) {
+	l := newHoleStore(t, nil)
 	l.fa.Discard()
 	l.fa.DropPages(bg)
 	if err := l.fa.Flush(bg); err != nil {
 		t.Fatal(err)
 	}
-	if got := mustRead(t, l.fa, page, loosePage*page); got[5] != 55 {
+	if got := mustRead(t, l.fa, page, holePage*page); got[5] != 55 {
 		t.Error("the store is lost")
 	}
 }

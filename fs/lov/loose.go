@@ -1,13 +1,53 @@
 package lov
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // This file keeps track of loose pages: those of the kernel that lie on no object, and so under no extent lock.
+//
+// Nothing would order a store into a loose page with another client's write, and the kernel does not report stores. So a
+// page that can be stored into gets its objects before it is read. If that fails, the page is read as zeros all the same,
+// and a store into it is refused when it is written back.
+
+// useForRead is use for a read into the kernel's pages of held. mappable says that those may be stored into.
+func (f *File) useForRead(ctx context.Context, held extent.Extent, mappable bool) (*view, error) {
+	if mappable {
+		v, err := f.use(ctx, held, held)
+		if err == nil || ctx.Err() != nil {
+			return v, err
+		}
+		f.follow.mu.Lock()
+		f.follow.refusal = err
+		f.follow.mu.Unlock()
+	}
+	return f.use(ctx, extent.Extent{}, held)
+}
+
+// instantiateForStore gives objects to mapped bytes that have none, or refuses them if their page is loose. That page may
+// be written back for a drop, which whoever makes the objects is waiting for.
+func (f *File) instantiateForStore(ctx context.Context, e extent.Extent) error {
+	f.follow.mu.Lock()
+	loose := f.follow.holes.Overlaps(e)
+	refusal := f.follow.refusal
+	f.follow.mu.Unlock()
+	if loose {
+		err := fmt.Errorf("lov: %v: a mapped page had no object when it was read: %w", f.fid, cmp.Or(refusal, error(status.IO)))
+		f.WriteFailed(err) // The kernel's own record of the error can be cleared unseen.
+		return err
+	}
+	v, err := f.hold(ctx, e, extent.Extent{})
+	if err == nil {
+		f.done(v)
+	}
+	return err
+}
 
 // hole notes that the kernel may keep pages of what e has no objects for.
 // Precondition: the caller relies on v.

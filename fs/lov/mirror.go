@@ -155,10 +155,13 @@ func isFaultOfCopy(ctx context.Context, err error) bool {
 // Mirrored reports whether the layout that was last known has copies.
 func (f *File) Mirrored() bool { return f.view.Load().mirrored }
 
-// SetMappable says whether the kernel's pages of the file may be stored into. Such pages of a mirrored file are read under write locks on all
-// copies: the recall of one lock writes them back, and could not wait for another that the recalling client has pinned. It reports whether the
-// caller has to drop the pages that were read before.
-func (f *File) SetMappable(on bool) (drop bool) { return !f.mappable.Swap(on) && on && f.Mirrored() }
+// SetMappable says whether the kernel's pages of the file may be stored into. Such pages get their objects before they are read (loose.go). Those of a
+// mirrored file are read under write locks on all copies: the recall of one lock writes them back, and could not wait for another that the recalling
+// client has pinned. It reports whether the caller has to drop the pages that were read before.
+func (f *File) SetMappable(on bool) (drop bool) {
+	begins := !f.mappable.Swap(on) && on
+	return begins && (f.Mirrored() || f.HasLoosePages())
+}
 
 // readsUnderWriteLocks reports whether a read has to take write locks for that reason.
 func (v *view) readsUnderWriteLocks(h *How) bool {

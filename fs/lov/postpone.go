@@ -23,6 +23,11 @@ func (f *File) AwaitPostponed(ctx context.Context, e extent.Extent) error {
 	return f.awaitPostponed(ctx, e, extent.Extent{})
 }
 
+// AwaitMerged waits for all postponed writes, or until ctx ends.
+func (f *File) AwaitMerged(ctx context.Context) error {
+	return f.AwaitPostponed(ctx, extent.Extent{End: extent.EOF})
+}
+
 // awaitPostponed is AwaitPostponed while the kernel keeps the pages of held locked.
 func (f *File) awaitPostponed(ctx context.Context, e, held extent.Extent) error {
 	k := &f.set.kernel

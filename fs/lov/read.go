@@ -60,7 +60,9 @@ func (v *view) lapsed(lapses uint32) bool { return v.mirrored && v.f.follow.laps
 
 // readOnce is read with the layout as it is; v is nil where that is not known.
 func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How, avoid avoided) (v *view, n int, err error) {
-	v, err = f.use(ctx, extent.Extent{}, h.holds(off, len(b)))
+	pages := h.holds(off, len(b))
+	mappable := !pages.Empty() && f.mappable.Load()
+	v, err = f.useForRead(ctx, pages, mappable)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -85,6 +87,10 @@ func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How, avoid
 		n, err = v.readOne(ctx, b, c, h)
 	} else {
 		n, err = v.readMany(ctx, b, off, h, avoid)
+	}
+	// The drop of the loose pages for a first mappable open may have gone around those of this call.
+	if !mappable && f.mappable.Load() && f.follow.from != nil && v.layout.Missing(pages) != 0 {
+		return v, 0, errLeft
 	}
 	if n > 0 && !h.Direct && !h.Uncached {
 		r := h.Reader

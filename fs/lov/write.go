@@ -325,16 +325,17 @@ func (w *writing) parallel(ctx context.Context, b []byte, off uint64, p *pins) (
 }
 
 // mapped writes pages of a mapping, chunk by chunk, each under a lock of its own: it may be called by a Revoke, and must not
-// hold one lock while it waits for another. Nor does it wait for the layout: pages without objects are stashed.
+// hold one lock while it waits for another. Nor does it wait for the layout, unless the kernel has not read the page.
 func (f *File) mapped(ctx context.Context, w *writing) (int, error) {
 	done := 0
 	for _, b := range w.data {
 		for len(b) > 0 {
 			at := w.off + uint64(done)
 			w.v = f.view.Load()
-			if f.follow.from != nil && w.v.layout.Missing(extent.Extent{Start: at, End: at + 1}) != 0 {
-				n := f.stow(w, b, at)
-				done, b = done+n, b[n:]
+			if first := (extent.Extent{Start: at, End: at + 1}); f.follow.from != nil && w.v.layout.Missing(first) != 0 {
+				if err := f.instantiateForStore(ctx, first); err != nil {
+					return done, err
+				}
 				continue
 			}
 			if err := w.v.ready(); err != nil {
