@@ -14,16 +14,23 @@ type writing struct {
 	off    uint64
 	append bool
 	// end is the lock that an append goes under, nil for one of its own.
-	end   *lov.EndLock
-	how   lov.How
-	mtime attr.Time
+	end *lov.EndLock
+	how lov.How
+	// ifAlone is Write.IfAlone.
+	ifAlone bool
+	mtime   attr.Time
 }
 
 // put writes to the file's data. The mount may have slept since the caller has asked for a sign of life, and lost the application's lock to
 // somebody who has written: so it is looked at once more under the locks of the data, which nobody else can have by then.
 func (h *Handle) put(ctx context.Context, data [][]byte, w *writing) (n int, err error) {
-	if w.how.Standing = h; w.how.Mapped {
+	switch {
+	case w.how.Mapped:
 		w.how.Standing = (*mapping)(h)
+	case w.ifAlone:
+		w.how.Standing = (*loneWriter)(h)
+	default:
+		w.how.Standing = h
 	}
 	for {
 		if w.end != nil {
@@ -58,3 +65,21 @@ type mapping Handle
 
 // Stands implements lov.Standing.
 func (m *mapping) Stands() error { return (*Handle)(m).standing() }
+
+// ErrNotAlone refuses a write with IfAlone. Nothing was written.
+var ErrNotAlone = errors.New("client: another client may change the file's size")
+
+// loneWriter is a handle as the writer of a write with IfAlone.
+type loneWriter Handle
+
+// Stands implements lov.Standing.
+func (w *loneWriter) Stands() error {
+	h := (*Handle)(w)
+	if err := h.Stands(); err != nil {
+		return err
+	}
+	if !h.Alone() {
+		return ErrNotAlone
+	}
+	return nil
+}

@@ -135,6 +135,9 @@ type Write struct {
 	// Either way the caller unlocks it.
 	LockEnd uint64
 	End     *lov.EndLock
+	// IfAlone fails a write at an offset with ErrNotAlone, unless Handle.Alone still holds when the write has its locks. No other
+	// client has then appended since the caller saw Alone.
+	IfAlone bool
 	// Mapped says that the data comes from a shared mapping: it goes where Offset says, whatever the handle.
 	Mapped bool
 	// KillPriv, if not nil, is the caller whose write clears set-uid, set-gid and capabilities.
@@ -208,6 +211,7 @@ func (h *Handle) writeNow(ctx context.Context, w *Write) (int, error) {
 
 func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error) {
 	o := writing{off: w.Offset, mtime: t, how: lov.How{Direct: w.Direct && !w.Mapped, Mapped: w.Mapped, Exempt: w.Exempt && !h.squashed}}
+	o.ifAlone = w.IfAlone
 	n, err := h.put(ctx, w.Data, &o)
 	if w.Executed != nil { // The drop waits for READs, and those for this flag.
 		w.Executed.Store(true)

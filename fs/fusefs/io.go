@@ -2,6 +2,7 @@ package fusefs
 
 import (
 	"context"
+	"errors"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -74,6 +75,7 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 		w := client.Write{Data: plan.Data, Thread: in.Pid, Offset: plan.Offset, HasFlags: true, Direct: in.Flags&syscall.O_DIRECT != 0,
 			Mapped: plan.Mapped, Paged: plan.Paged, Append: plan.Append, LockEnd: pick[uint64](plan.KeepEnd, pageSize+maxWrite, 0)}
 		w.Executed = plan.Executed
+		w.IfAlone = plan.IfAlone
 		w.End, _ = plan.End.(*lov.EndLock)
 		w.Exempt = !w.Mapped && f.callers.exempt(in)       // Nobody knows who has changed a mapping's pages.
 		w.Sync = in.Flags&syscall.O_DSYNC != 0 && !w.Paged // RWF_DSYNC. After a write through pages the kernel sends FSYNC.
@@ -82,6 +84,7 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 		}
 		ctx.mapped.Store(w.Mapped)
 		done.Count, err = h.Write(ctx, &w)
+		done.NotAlone = errors.Is(err, client.ErrNotAlone)
 		if done.Offset = w.Offset; w.End != nil {
 			done.End = w.End
 		}

@@ -136,6 +136,24 @@ func follower(t *testing.T, path string) func() error {
 // preemptedReadersOfAGrowingFile: threads read a cached last page in a tight loop and send no request, until one mount or the other appends. Only
 // a kernel that preempts its own code stops a reader between finding that page and reading the size, so .ci/kernels boots with preempt=full.
 func preemptedReadersOfAGrowingFile(t *testing.T, _ *mounts, a, b string) {
+	growBesideReaders(t, a, b, 1, func(fd int, buf []byte, offset int64, _ [2]int) (int, error) { return unix.Pread(fd, buf, offset) })
+}
+
+// preemptedSplicesOfAGrowingFile is the same for splice(2) and sendfile(2), which send no request after the first growth either.
+func preemptedSplicesOfAGrowingFile(t *testing.T, _ *mounts, a, b string) {
+	growBesideReaders(t, a, b, 3, func(fd int, buf []byte, offset int64, pipe [2]int) (int, error) {
+		if _, err := unix.Splice(fd, &offset, pipe[1], nil, len(buf), 0); err != nil {
+			return 0, err
+		}
+		return unix.Read(pipe[0], buf)
+	})
+}
+
+// readCall reads a file at an offset, and may use an empty pipe for that.
+type readCall func(fd int, buf []byte, offset int64, pipe [2]int) (int, error)
+
+// growBesideReaders appends so many times to each of some files, each time beside new threads that read the cached last page.
+func growBesideReaders(t *testing.T, a, b string, appends int, read readCall) {
 	const readers = 48
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(readers + 2)) // The kernel has to choose among the readers, not the runtime.
 	record := bytes.Repeat([]byte("x"), 100)
@@ -143,37 +161,73 @@ func preemptedReadersOfAGrowingFile(t *testing.T, _ *mounts, a, b string) {
 		name := fmt.Sprint("/", round)
 		must(t, os.WriteFile(a+name, record, 0o644))
 		file := openFile(t, a+name, unix.O_RDONLY)
-		_, err := io.ReadAll(file)
-		must(t, err)
-		var appended atomic.Bool
-		var started sync.WaitGroup
-		var tasks errgroup.Group
-		for range readers {
-			started.Add(1)
-			tasks.Go(func() error { return readUntil(int(file.Fd()), started.Done, &appended) })
+		for range appends {
+			_, err := file.ReadAt(make([]byte, 1), 0)
+			must(t, err)
+			var appended atomic.Bool
+			var started sync.WaitGroup
+			var tasks errgroup.Group
+			for range readers {
+				started.Add(1)
+				tasks.Go(func() error { return readUntil(int(file.Fd()), read, started.Done, &appended) })
+			}
+			started.Wait()
+			appender := openFile(t, []string{a, b}[round%2]+name, unix.O_WRONLY|unix.O_APPEND)
+			_, wrote := appender.Write(record)
+			_, sought := file.Seek(0, io.SeekEnd) // It gives the kernel the size after the other mount's append.
+			appended.Store(true)
+			must(t, errors.Join(wrote, sought, tasks.Wait(), appender.Close()))
 		}
-		started.Wait()
-		appender := openFile(t, []string{a, b}[round%2]+name, unix.O_WRONLY|unix.O_APPEND)
-		_, wrote := appender.Write(record)
-		_, sought := file.Seek(0, io.SeekEnd) // It gives the kernel the size after the other mount's append.
-		appended.Store(true)
-		must(t, errors.Join(wrote, sought, tasks.Wait(), appender.Close(), file.Close()))
+		must(t, file.Close())
 	}
 }
 
 // readUntil reads a file without zeros again and again, on a thread of the lowest priority. It calls started after the first read.
-func readUntil(fd int, started func(), stop *atomic.Bool) error {
+func readUntil(fd int, read readCall, started func(), stop *atomic.Bool) error {
 	runtime.LockOSThread() // The thread ends with the goroutine, and its priority with it.
+	var pipe [2]int
+	if err := unix.Pipe2(pipe[:], unix.O_CLOEXEC); err != nil {
+		started()
+		return err
+	}
+	defer unix.Close(pipe[0])
+	defer unix.Close(pipe[1])
 	err := unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 19)
 	buf := make([]byte, 4096)
-	read := func() error {
-		n, err := unix.Pread(fd, buf, 90)
+	readOnce := func() error {
+		n, err := read(fd, buf, 90, pipe)
 		return noZeros(buf, n, err)
 	}
-	err = errors.Join(err, read())
+	err = errors.Join(err, readOnce())
 	started()
 	for err == nil && !stop.Load() {
-		err = read()
+		err = readOnce()
 	}
 	return err
+}
+
+// writeFollowsAStoreIntoAHole: a mount stores into a component that has no objects, and the other one then writes the same
+// bytes. The page is read before the file is opened for writing, or after.
+func writeFollowsAStoreIntoAHole(t *testing.T, m *mounts, a, b string) {
+	const length, at = 3 << 20, 1<<20 + 10
+	for name, readFirst := range map[string]bool{"/fault": false, "/read": true} {
+		m.lfs(t, "setstripe", "-E", "1M", "-c", "1", "-E", "2M", "-E", "-1", a+name)
+		must(t, os.Truncate(a+name, length))
+		if readFirst {
+			_, err := openFile(t, a+name, unix.O_RDONLY).ReadAt(make([]byte, 1), at)
+			must(t, err)
+		}
+		mapping := mapShared(t, openFile(t, a+name, unix.O_RDWR), length, unix.PROT_READ|unix.PROT_WRITE)
+		writer := openFile(t, b+name, unix.O_RDWR)
+		copy(mapping[at:], "old")
+		_, err := writer.WriteAt([]byte("n\x00"), at)
+		must(t, err)
+		must(t, unix.Msync(mapping, unix.MS_SYNC))
+		got := make([]byte, 3)
+		_, err = writer.ReadAt(got, at)
+		must(t, err)
+		if want := "n\x00d"; string(got) != want {
+			t.Errorf("%s: the file has %q, want %q", name, got, want)
+		}
+	}
 }

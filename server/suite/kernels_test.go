@@ -40,7 +40,7 @@ func runKernelCases(t *testing.T, m *mounts) {
 		{"append", splitAppendsStayWhole}, {"msync", storesSurviveMsync}, {"mmap", everyHandleMaps}, {"direct", directWritesOnAPagedHandle},
 		{"growth", growthReachesMappings}, {"follow", tailOfALocalWriter}, {"rewrite", rewritesBesideTruncates},
 		{"empty", appendsBesideTruncatingOpens}, {"preempt", preemptedReadersOfAGrowingFile}, {"store", writesBesideStores},
-		{"answer", storesAnswerWrites},
+		{"answer", storesAnswerWrites}, {"splice", preemptedSplicesOfAGrowingFile}, {"hole", writeFollowsAStoreIntoAHole},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			roots := m.folders(t)

@@ -16,6 +16,7 @@ import (
 //
 // A read that reaches the end sends a GETATTR first, unless the attributes are cached. That request names the reader. So a file is watched from
 // the first growth that its cached last page lacks: its attributes are not cached any more. For that growth any busy thread of the host counts as a reader.
+// The same holds after each drop of a last page that could not be evicted (evict.go), since splice(2) sends no GETATTR.
 
 // growth is a change that may make the kernel's size larger.
 type growth struct {

@@ -131,32 +131,47 @@ func (p *Pages) keepEnd(in *fuse.WriteIn, end EndLock) {
 // flaggedWrites has, by slotOf the node, the offset at which a call with RWF_APPEND or RWF_NOAPPEND would go on.
 type flaggedWrites [1 << 6]atomic.Uint64
 
+func (t *flaggedWrites) of(node uint64) *atomic.Uint64 { return &t[slotOf(node)%len(t)] }
+
 // appendsFor reports whether a WRITE that is not of mapped pages appends. The request has the flags of the open file, and not RWF_APPEND or RWF_NOAPPEND of
 // pwritev2(2), which overrule them for one call. The kernel gives an append its own size as the offset, so only a surprising offset needs a closer look.
 // So does any offset after this process has changed that size, since the kernel may have chosen the offset before.
-func (p *Pages) appendsFor(ctx Request, h File, in *fuse.WriteIn) bool {
+//
+// A write at the end of a file that no other client writes lands there either way, and is too common for a closer look. ifAlone marks it.
+func (p *Pages) appendsFor(ctx Request, h File, in *fuse.WriteIn) (appends, ifAlone bool) {
 	flagged := in.Flags&unix.O_APPEND != 0
 	sizeIsSteady := func() bool { return p.sizes.quiet(in.NodeId) && !h.TakeResized() }
 	size, trusted := h.TrustedSize()
 	steady := sizeIsSteady()
+	seesCall := p.seesCall(in)
 	if trusted && steady && (!flagged || in.Offset == size) {
-		return flagged // The kernel's offset is right. An append stays one, since another client may begin to append just now.
+		// The kernel's offset is right. An append stays one, since another client may begin to append just now.
+		return flagged, !flagged && in.Offset == size && seesCall
 	}
-	// The caller of a write with O_DIRECT need not be waiting for it.
-	if in.Flags&unix.O_DIRECT != 0 || !p.canObserve(&in.InHeader) || !p.features.has(featureCallerSyscall) {
-		return flagged
+	if !seesCall {
+		return flagged, false
 	}
-	next := &p.flaggedWrites[slotOf(in.NodeId)%len(p.flaggedWrites)]
-	if steady && p.features.has(featureFileHandles) && (in.Offset == 0 || next.Load() != in.Offset) {
+	continues := in.Offset != 0 && p.flaggedWrites.of(in.NodeId).Load() == in.Offset
+	if steady && p.features.has(featureFileHandles) && !continues {
 		end, err := p.sizes.kernelSize(in.NodeId)
 		if err == nil && flagged == (in.Offset == end) && sizeIsSteady() {
-			return flagged
+			return flagged, false
 		}
 	}
+	return p.callAppends(ctx, in, flagged), false
+}
+
+// seesCall reports whether the system call of a WRITE can be read. The caller of a write with O_DIRECT need not be waiting for it.
+func (p *Pages) seesCall(in *fuse.WriteIn) bool {
+	return in.Flags&unix.O_DIRECT == 0 && p.MayWritePaged(&in.InHeader)
+}
+
+// callAppends reads from the system call of a WRITE whether it appends. flagged is O_APPEND. Precondition: seesCall.
+func (p *Pages) callAppends(ctx Request, in *fuse.WriteIn, flagged bool) bool {
 	call := p.proc.AwaitCall(ctx, in.Pid)
 	if call.Number != unix.SYS_PWRITEV2 || call.LastArgument&(unix.RWF_APPEND|unix.RWF_NOAPPEND) == 0 {
 		return flagged
 	}
-	next.Store(in.Offset + uint64(in.Size))
+	p.flaggedWrites.of(in.NodeId).Store(in.Offset + uint64(in.Size))
 	return call.LastArgument&unix.RWF_APPEND != 0
 }

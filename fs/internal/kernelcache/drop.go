@@ -84,7 +84,11 @@ func (p *Pages) dropWriting(node uint64, off, end int64, pages []int64, patience
 		if !pageWithin(page, off, end) {
 			continue
 		}
-		if !p.awaitCall(p.startCall(func() error { return p.conn.invalidate(node, page, pageSize) }), patience) {
+		drop := p.startCall(func() error {
+			defer p.readers.beginDrop(node)()
+			return p.conn.invalidate(node, page, pageSize)
+		})
+		if !p.awaitCall(drop, patience) {
 			p.fallbacks[fallbackPageLocked].Inc()
 		}
 	}
@@ -95,9 +99,12 @@ func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan s
 	over := make(chan struct{})
 	p.wait.Go(func() {
 		defer close(over)
-		if last, gone := p.evictLastPage(node, off, end, locked); gone {
+		switch last, fate := p.evictLastPage(node, off, end, locked); fate {
+		case lastPageEvicted:
 			locked = append(slices.Clone(locked), last)
 			slices.Sort(locked)
+		case lastPageInUse:
+			defer p.readers.beginDrop(node)()
 		}
 		for _, page := range locked {
 			if !pageWithin(page, off, end) {

@@ -10,15 +10,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file keeps the rule of admit.go for readers whose threads cannot be seen. Before Linux 6.6 those have to use the page cache.
+// This file keeps the rule of admit.go for readers that no request names: those in splice(2) or sendfile(2), and those
+// whose threads cannot be seen, which before Linux 6.6 have to use the page cache.
 //
-// A notification drops a page even if a reader has it. POSIX_FADV_DONTNEED evicts only a page that nobody has. So the last page is evicted instead of
-// dropped. That proves nothing about a page which the kernel has removed by itself, as it does for a truncate.
+// A notification drops a page even if a reader has it. POSIX_FADV_DONTNEED evicts only a page that nobody has. So the
+// last page is evicted instead of dropped. Where that fails, the next growth lists the busy threads again. An eviction
+// proves nothing about a page which the kernel has removed by itself, as it does for a truncate on any file system.
 
-// evictWait bounds an eviction. A page that is mapped, or lies in a pipe, cannot be evicted.
+// evictWait bounds an eviction for readers that cannot be seen. A page that is mapped, or lies in a pipe, cannot be evicted.
 const evictWait = 2 * time.Second
 
-var errWriteHasPage = errors.New("a WRITE keeps the page in use")
+var errPageInUse = errors.New("the page is in use")
+
+// lastPageFate is what evictLastPage has done.
+type lastPageFate uint8
+
+const (
+	// lastPageUnaffected says that the drop takes no page with zeros behind the end from any reader.
+	lastPageUnaffected lastPageFate = iota
+	// lastPageEvicted says that the page is gone, and that no reader has it.
+	lastPageEvicted
+	// lastPageInUse says that the page has to be dropped, and that a reader may keep it.
+	lastPageInUse
+)
 
 // eviction is the state of one file's evictions. Safe for concurrent use.
 type eviction struct {
@@ -39,73 +53,98 @@ func (t *readerTable) awaitEviction(request Request, node uint64) {
 	_ = pollUntil(ctx, func() bool { return f.eviction.running.Load() == 0 }) // The wait only helps the eviction.
 }
 
-// evictLastPage evicts a file's last page if it has zeros behind the end, lies between off and end (-1: all), and is not among the locked ones.
-// It reports the page if it is gone. Otherwise the caller drops it.
-func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page int64, gone bool) {
-	if !p.hasUnseenReaders.Load() {
-		return 0, false
+// evictLastPage evicts a file's last page if it has zeros behind the end, lies between off and end (-1: all), and is not
+// among the locked ones.
+func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page int64, fate lastPageFate) {
+	f, known := p.readers.byNode.Load(node)
+	insists := p.hasUnseenReaders.Load()
+	if !insists && (!known || !f.isComplete()) { // The next growth lists the busy threads in any case.
+		return 0, lastPageInUse
 	}
 	if reads, _ := p.client.ReadsPages(p.FID(node)); !reads {
-		return 0, false
+		return 0, lastPageUnaffected
 	}
 	size, err := p.sizes.kernelSize(node)
-	if err != nil || size%pageSize == 0 {
-		return 0, false
+	if err != nil {
+		return 0, lastPageInUse
 	}
 	page = int64(size - size%pageSize)
-	state := &p.readers.of(node).eviction
-	if !pageWithin(page, off, end) || slices.Contains(locked, page) || state.failedAt.Load() == size {
-		return 0, false
+	if size%pageSize == 0 || !pageWithin(page, off, end) {
+		return 0, lastPageUnaffected
 	}
-	state.running.Add(1)
-	defer state.running.Add(-1)
+	state := &p.readers.of(node).eviction
+	if slices.Contains(locked, page) || state.failedAt.Load() == size {
+		return 0, lastPageInUse
+	}
 	p.conn.beginDrop(node)
 	defer p.conn.endDrop(node)
-	p.invalidateAttrs(node) // So that the next reads come to awaitEviction.
-	beingWritten := func() bool {
-		return p.writes.anyOf(node, func(w *writing) bool { return !w.past && w.off < page+pageSize && w.end > page })
+	if insists {
+		state.running.Add(1)
+		defer state.running.Add(-1)
+		p.invalidateAttrs(node) // So that the next reads come to awaitEviction.
 	}
-	err = p.withFile(node, unix.O_RDONLY, &internalReplies{paged: true}, func(fd int) error { return evict(p.life, fd, page, beingWritten) })
+	err = p.evict(node, page, insists)
 	if errors.Is(err, context.DeadlineExceeded) {
 		p.fallbacks[fallbackThreadNotRun].Inc()
 		state.failedAt.Store(size)
 	}
-	return page, err == nil
+	return page, pick(err == nil, lastPageEvicted, lastPageInUse)
 }
 
-// evict returns nil when a page is not in the cache. fd is a handle through the page cache whose READs fail.
-func evict(ctx context.Context, fd int, page int64, beingWritten func() bool) error {
-	if err := unix.Fadvise(fd, 0, 0, unix.FADV_RANDOM); err != nil { // Read-ahead would lock other pages.
+// evict returns nil when a page is not in the cache. It tries once, or for evictWait if it insists.
+func (p *Pages) evict(node uint64, page int64, insists bool) error {
+	// Where a handle past the page cache can be mapped, cachestat(2) exists. A handle through the page cache must not
+	// be opened there: the open waits for parallel direct writes, which may be waiting for this drop.
+	paged := !p.features.has(featureDirectMmap)
+	beingWritten := func(w *writing) bool { return !w.past && w.off < page+pageSize && w.end > page }
+	try := func(fd int) error {
+		ctx, cancel := context.WithTimeout(p.life, evictWait)
+		defer cancel()
+		var failure error
+		err := pollUntil(ctx, func() bool {
+			if p.writes.anyOf(node, beingWritten) {
+				failure = errPageInUse
+				return true
+			}
+			failure = tryEvict(fd, page, paged)
+			return !insists || !errors.Is(failure, errPageInUse)
+		})
+		return errors.Join(err, failure)
+	}
+	result := make(chan error, 2)
+	p.wait.Go(func() {
+		result <- p.withFile(node, unix.O_RDONLY, &internalReplies{paged: paged}, func(fd int) error {
+			result <- try(fd) // Before the close, which waits for the inode's lock before Linux 5.16.
+			return nil
+		})
+	})
+	return <-result
+}
+
+// tryEvict evicts a page, or fails with errPageInUse. paged says that fd reads through the page cache, and that its READs fail.
+func tryEvict(fd int, page int64, paged bool) error {
+	if err := unix.Fadvise(fd, page, pageSize, unix.FADV_DONTNEED); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, evictWait)
-	defer cancel()
-	var failure error
-	err := pollUntil(ctx, func() bool {
-		if beingWritten() {
-			failure = errWriteHasPage
-			return true
+	if !paged {
+		var pages unix.Cachestat_t
+		err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(page), Len: pageSize}, &pages, 0)
+		if err == nil && pages.Cache > 0 {
+			return errPageInUse
 		}
-		var cached bool
-		cached, failure = tryEvict(fd, page)
-		return !cached
-	})
-	return errors.Join(err, failure)
-}
-
-// tryEvict evicts a page unless somebody has it, and reports whether it is still cached.
-func tryEvict(fd int, page int64) (cached bool, err error) {
-	if err := unix.Fadvise(fd, page, pageSize, unix.FADV_DONTNEED); err != nil {
-		return false, err
+		return err
+	}
+	if err := unix.Fadvise(fd, 0, 0, unix.FADV_RANDOM); err != nil { // Read-ahead would lock other pages.
+		return err
 	}
 	n, err := unix.Pread(fd, make([]byte, 1), page)
 	switch {
 	case errors.Is(err, unix.EIO): // The kernel has sent a READ for it.
-		return false, nil
+		return nil
 	case err != nil:
-		return false, err
+		return err
 	case n == 0:
-		return false, errors.New("the file has shrunk")
+		return errors.New("the file has shrunk")
 	}
-	return true, nil
+	return errPageInUse
 }

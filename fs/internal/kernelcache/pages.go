@@ -84,6 +84,8 @@ type WritePlan struct {
 	Mapped, Paged bool
 	// Append says that the bytes go to the end of the file, whatever the request's offset.
 	Append bool
+	// IfAlone says that Offset is right only while no other client can append: see appendsFor.
+	IfAlone bool
 	// KeepEnd asks an append to lock the end of the file for one more WRITE, and to return that lock.
 	KeepEnd bool
 	// End is the lock of the append that this WRITE continues, nil if it continues none.
@@ -99,13 +101,28 @@ type WriteResult struct {
 	Offset uint64
 	// End is the lock on the end of the file that is still held, nil for none.
 	End EndLock
+	// NotAlone says that nothing was written, because of IfAlone.
+	NotAlone bool
 }
 
 // Write serves a WRITE of data by calling write, unless it is refused, and leaves no wrong bytes in the kernel's pages. It returns the count of bytes.
 func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, write func(WritePlan) (WriteResult, error)) (int, error) {
+	w := WritePlan{Offset: in.Offset, Data: data, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
+	if !w.Mapped {
+		w.Append, w.IfAlone = p.appendsFor(ctx, h, in)
+	}
+	done, err := p.execute(ctx, h, in, w, write)
+	if done.NotAlone {
+		w.Append = p.callAppends(ctx, in, false)
+		w.IfAlone = false
+		done, err = p.execute(ctx, h, in, w, write)
+	}
+	return done.Count, err
+}
+
+// execute is Write, once it is decided where the bytes go.
+func (p *Pages) execute(ctx Request, h File, in *fuse.WriteIn, w WritePlan, write func(WritePlan) (WriteResult, error)) (WriteResult, error) {
 	node, off, end := in.NodeId, in.Offset, in.Offset+uint64(in.Size)
-	w := WritePlan{Offset: off, Data: data, Mapped: in.WriteFlags&fuse.WRITE_CACHE != 0}
-	w.Append = !w.Mapped && p.appendsFor(ctx, h, in)
 	w.Paged = !w.Mapped && in.WriteFlags&fuse.WRITE_LOCKOWNER == 0 // Only a write past the page cache names its lock owner.
 	pending := p.writes.begin(in, &w)
 	defer p.writes.end(node, pending)
@@ -121,6 +138,9 @@ func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, writ
 		done, err = write(w)
 	}
 	pending.executed.Store(true)
+	if done.NotAlone {
+		return done, err
+	}
 	if isParallelAppend(h, pending) {
 		p.sizes.parts.served(in, err)
 	}
@@ -151,7 +171,7 @@ func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, writ
 	} else if err != nil {
 		p.dropRefused(node, extent.Extent{Start: off, End: end})
 	}
-	return done.Count, err
+	return done, err
 }
 
 // awaitTurn waits for the WRITEs that the kernel has sent beside one, and that have to be executed first: see overlap.go and directappend.go.

@@ -45,8 +45,12 @@ type fileReaders struct {
 
 	mu       sync.Mutex
 	byThread map[uint32]endReader // guarded by mu
-	// watched says that the kernel may not cache the file's attributes. complete says that the busy threads have been added since. guarded by mu
-	watched, complete bool
+	// watched says that the kernel may not cache the file's attributes. guarded by mu
+	watched bool
+	// dropping counts the drops under way that may leave the last page with a reader, and dropped those that have ended. guarded by mu
+	dropping, dropped uint64
+	// complete says that the busy threads have been added since the last of those. guarded by mu
+	complete bool
 	// paddedFrom is the highest end of file that a READ has shown. guarded by mu
 	paddedFrom uint64
 }
@@ -102,6 +106,24 @@ func (t *readerTable) notePadding(node, from uint64) {
 	}
 }
 
+// beginDrop comes before a drop that may leave a file's last page with a reader, and end after it.
+func (t *readerTable) beginDrop(node uint64) (end func()) {
+	f, ok := t.byNode.Load(node)
+	if !ok {
+		return func() {}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.dropping++
+	f.complete = false
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.dropping--
+		f.dropped++
+	}
+}
+
 // replied is called after the reply to any request was written.
 func (t *readerTable) replied(h *fuse.InHeader) {
 	if h.Opcode != opRead && h.Opcode != opGetattr {
@@ -142,17 +164,18 @@ func isOutsideRead(state procfs.ThreadState) bool { return state.Code != 'R' && 
 func (f *fileReaders) watch(proc *procfs.FS, invalidateAttrs func()) {
 	f.mu.Lock()
 	f.watched = true
+	dropped := f.dropped
 	f.mu.Unlock()
 	invalidateAttrs() // Before the listing, or a read could begin after it without a request.
 	busy := proc.BusyThreads()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, thread := range busy {
-		if _, known := f.byThread[thread]; !known {
-			f.byThread[thread] = endReader{}
-		}
+		r := f.byThread[thread]
+		r.harmless = false
+		f.byThread[thread] = r
 	}
-	f.complete = true
+	f.complete = f.dropping == 0 && f.dropped == dropped // A reader can have taken the page of a later drop.
 }
 
 func (f *fileReaders) isComplete() bool {

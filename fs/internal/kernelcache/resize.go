@@ -191,7 +191,9 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 	s.wait.Go(func() {
 		<-stat.done
 		if size := replied.Load(); size != nil && *size%pageSize != 0 {
+			endDrop := s.readers.beginDrop(node)
 			_ = s.conn.invalidate(node, int64(*size), 1)
+			endDrop()
 		}
 		s.client.Resized(s.FID(node))
 		s.end(node, cut)
