@@ -79,7 +79,7 @@ func (b *batch) admit() error {
 	}
 	if k := b.xs.holder.Load(); k != nil && !b.again.on {
 		k.mu.Lock()
-		if len(k.allowances) > 0 {
+		if len(k.reservations) > 0 {
 			b.holder, b.guard.policy = k, k.policy
 		}
 		k.mu.Unlock()

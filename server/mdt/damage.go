@@ -2,19 +2,16 @@ package mdt
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
-	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/scrub"
-	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -60,23 +57,6 @@ func replyDamaged(o *op, d *record.Dirent, err error) error {
 
 // searchesMax bounds the searches for lost entries that one request waits for.
 const searchesMax = 16
-
-// serveAfterSearch repeats a request that has failed with err, as long as that is for damaged entries which a search may bring back.
-func (h *Handler) serveAfterSearch(e *env.Env, x *target.Export, c *rpc.Call, err error) error {
-	for range searchesMax {
-		damage, ok := errors.AsType[*mdd.Unsearched](err)
-		if !ok {
-			break
-		}
-		c.Reply, c.ReplyBulk = nil, nil
-		e.WillWait()
-		if err := h.searchEntries(opOf(e).ctx(), damage.Damage); err != nil {
-			return err
-		}
-		err = h.serveRecalling(e, x, c)
-	}
-	return err
-}
 
 // searchEntries searches the inodes for the entries in d, and in all other damage that is known. ctx ends only the wait for another search.
 // Precondition: no lock is held.

@@ -99,5 +99,5 @@ func (o *op) mayGather(n *record.Inode, end int64) bool {
 	for _, account := range a.Of {
 		may = may && (!o.h.hasLimit(account) || o.h.o.Limits.Far(account, rest))
 	}
-	return o.h.opens.promise(n.FID, a, rest, may) && may
+	return o.h.opens.reserve(n.FID, a, rest, may) && may
 }

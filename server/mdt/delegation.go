@@ -9,10 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
-
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
@@ -24,7 +20,8 @@ import (
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/quota"
-	"github.com/strakefs/strake/server/target"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 )
 
 // This file keeps other clients from seeing an inode of which its holder may have deferred changes (docs/design.md, "Metadata write-back").
@@ -47,10 +44,10 @@ type inodeHolder struct {
 	// Inodes below floor are released, as are those in released with the files in them. guarded by mu
 	floor    uint64
 	released map[uint64]bool
-	// allowances is empty while the client has no deferred changes. grants counts the requests for them. guarded by mu
-	allowances map[quota.Owner]*allowance
-	grants     uint64
-	// policy is the nodemap under which the allowances were granted. guarded by mu
+	// reservations is empty while the client has no deferred changes. grants counts the requests for them. guarded by mu
+	reservations map[quota.Owner]*reservation
+	grants       uint64
+	// policy is the nodemap under which the reservations were granted. guarded by mu
 	policy *nodemap.Policy
 }
 
@@ -111,7 +108,7 @@ func (d *delegations) join(xs *export) *inodeHolder {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if xs.holder.Load() == nil {
-		xs.holder.Store(&inodeHolder{xs: xs, recalling: semaphore.NewWeighted(1), released: map[uint64]bool{}, allowances: map[quota.Owner]*allowance{}})
+		xs.holder.Store(&inodeHolder{xs: xs, recalling: semaphore.NewWeighted(1), released: map[uint64]bool{}, reservations: map[quota.Owner]*reservation{}})
 		d.holders = append(d.holders, xs.holder.Load())
 	}
 	return xs.holder.Load()
@@ -122,7 +119,7 @@ func (d *delegations) leave(xs *export) {
 	if k := xs.holder.Load(); k != nil {
 		d.dropSeqs(k, fid.SeqLast+1)
 		k.mu.Lock()
-		k.endAllowancesLocked()
+		k.endReservationsLocked()
 		k.mu.Unlock()
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -182,36 +179,17 @@ func (g *heldGate) Admit(t *mdd.Txn, f fid.FID) error {
 	return nil
 }
 
-func needsRecall(err error) bool { return err != nil && (isHeld(err) || errors.Is(err, errPromised)) }
+func needsRecall(err error) bool { return err != nil && (isHeld(err) || errors.Is(err, errReserved)) }
 
-// serveRecalling serves a request, and again for as long as it fails for what a client holds or has been promised.
-func (h *Handler) serveRecalling(e *env.Env, x *target.Export, c *rpc.Call) error {
-	d, err := &h.delegations, h.serveOnce(e, x, c)
-	for needsRecall(err) {
-		e.WillWait()
-		if held, ok := errors.AsType[*heldError](err); ok {
-			err = d.recallFor(opOf(e), held)
-		} else {
-			err = d.recallEach(opOf(e).ctx(), false)
-		}
-		if err != nil {
-			return err
-		}
-		c.Reply, c.ReplyBulk = nil, nil
-		err = h.serveOnce(e, x, c)
-	}
-	return err
-}
-
-// recallFor recalls the inode that an operation has met, and shows the wait among those for locks.
-func (d *delegations) recallFor(o *op, held *heldError) error {
+// recallFor recalls the inode that a request of xs has met, and shows the wait among those for locks.
+func (d *delegations) recallFor(ctx context.Context, xs *export, held *heldError) error {
 	var waiter *lockd.Client
-	if o.xs != nil {
-		waiter = o.xs.locks
+	if xs != nil {
+		waiter = xs.locks
 	}
 	end := d.h.ldlm.NoteWait(ldlm.InodeRes(fid.FromIno(held.inos[0])), held.by.xs.locks, waiter)
 	defer end()
-	return d.recall(o.ctx(), held.by, &wirepb.RecallRequest{Inos: held.inos})
+	return d.recall(ctx, held.by, &wirepb.RecallRequest{Inos: held.inos})
 }
 
 // recall returns when the holder has obeyed, or has been evicted.
@@ -223,7 +201,7 @@ func (d *delegations) recall(ctx context.Context, k *inodeHolder, q *wirepb.Reca
 	defer k.recalling.Release(1)
 	wanted := len(q.Inos) > 0 && !slices.ContainsFunc(q.Inos, func(ino uint64) bool { return d.holderOf(fid.FromIno(ino)) == nil })
 	k.mu.Lock()
-	grants, flushes := k.grants, len(q.Inos) == 0 && len(k.allowances) > 0
+	grants, flushes := k.grants, len(q.Inos) == 0 && len(k.reservations) > 0
 	q.All = q.All || wanted && len(k.released) >= releasedMax
 	k.mu.Unlock()
 	if !wanted && !flushes && !q.All {
@@ -237,7 +215,7 @@ func (d *delegations) recall(ctx context.Context, k *inodeHolder, q *wirepb.Reca
 	}
 	k.mu.Lock()
 	if k.grants == grants {
-		k.endAllowancesLocked()
+		k.endReservationsLocked()
 	}
 	for _, ino := range q.Inos {
 		k.released[ino] = true

@@ -3,7 +3,7 @@
 //
 // Words, besides those of packages mdd and mdd/record (Lustre Operations Manual, "Understanding Lustre Architecture"):
 //
-//   - data: the bytes of a file's component on the MDT. promise: space under a limit that is set aside for them.
+//   - data: the bytes of a file's component on the MDT.
 //   - size_valid: size, blocks and mtime in the record are the file's whole truth.
 //   - dependency: what an operation rests on, by its stamp (depend.go). sharing: an operation depends on another client's change
 //     that is not on disk.
@@ -12,7 +12,8 @@
 //     outcome: what a size report made of its file.
 //   - suspect: a file that had bytes on the MDT and objects when the MDT was set back. spliced: its objects were changed since.
 //   - own change: a change of a layout that the MDT makes by itself, and that nobody replays. period: the time for which a file is unsettled.
-//   - holder: a client that may have deferred changes of an inode. allowance: the quota that is set aside for them (delegation.go, terms.go).
+//   - holder: a client that may have deferred changes of an inode.
+//   - quota reservation: room under an owner's limits that is set aside for a holder's deferred changes, or for a file's buffered writes.
 //   - hot folder: one whose entries another client has just changed; they are not worth a lock.
 //
 // Invariant: while a client is a writer of a file, its size_valid is cleared, on disk too once fsync has returned.

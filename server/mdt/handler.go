@@ -356,14 +356,6 @@ func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	}
 }
 
-// Serve implements target.Handler.
-func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
-	if err := h.serveRecalling(e, x, c); err != nil {
-		return h.trash.serveAfterPurge(e, x, c, h.serveAfterSearch(e, x, c, err))
-	}
-	return nil
-}
-
 func (h *Handler) serveOnce(e *env.Env, x *target.Export, c *rpc.Call) error {
 	o := h.begin(e, x, c)
 	defer o.locks.release()

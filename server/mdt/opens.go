@@ -38,8 +38,10 @@ type openFile struct {
 	recount mdd.Recount
 	// swapped is the last exchange of its data with another file's. A replay of bytes that came after it needs it.
 	swapped record.Stamp
-	// promise is what is set aside for its writers.
-	promise promise
+	// reserved is what is set aside for its writers. recalling says that they are being asked for their lock, and that
+	// nobody was allowed to buffer writes since.
+	reserved  reservation
+	recalling bool
 	// truncate is the announced truncate that is under way.
 	truncate truncateTurn
 }
@@ -86,7 +88,8 @@ func (s *openShard) with(f fid.FID, fn func(*openFile)) {
 	}
 	fn(v)
 	if len(v.writers) == 0 {
-		v.promise.set(nil, 0)
+		v.reserved.release()
+		v.recalling = false
 	}
 	if v.handles == 0 && len(v.writers) == 0 {
 		delete(s.files, f)

@@ -16,44 +16,32 @@ import (
 
 // This file serves DELEGATE, by which a client gets the right to defer changes.
 
-// errPromised says that a new inode fits a limit only once the clients have given their allowances back.
-var errPromised = errors.New("mdt: the last inodes under a limit are promised to a client")
+// errReserved says that a new inode fits a limit only once the clients have given their reservations back.
+var errReserved = errors.New("mdt: the last inodes under a limit are reserved for a client")
 
-// wholeAllowance is what a client relies on while its terms last.
-var wholeAllowance = quota.Usage{Inodes: wire.AllowanceInodes, Bytes: wire.AllowanceBytes}
+// fullReservation is what a client relies on, for each owner, while its delegation lasts.
+var fullReservation = quota.Usage{Inodes: wire.AllowanceInodes, Bytes: wire.AllowanceBytes}
 
-// allowance is what is set aside under an owner's limits for the deferred changes of one client.
-type allowance struct {
-	accounts *quota.Accounts
-	left     quota.Usage
-}
-
-func (a *allowance) set(left quota.Usage) {
-	a.accounts.Promise(left.Bytes - a.left.Bytes)
-	a.accounts.PromiseInodes(left.Inodes - a.left.Inodes)
-	a.left = left
-}
-
-// refill makes the allowance whole, and reports whether the limits are far enough for that. It promises before it looks, so that a create at
-// the same time cannot take the same room.
-func (a *allowance) refill(h *Handler) bool {
-	was := a.left
-	a.set(wholeAllowance)
-	for _, account := range a.accounts.Of {
+// refill makes a client's reservation full, and reports whether the limits are far enough for that.
+func (h *Handler) refill(r *reservation) bool {
+	was := r.usage
+	r.resize(fullReservation) // Before the limits are read, so that a create at the same time cannot take the same room.
+	for _, account := range r.accounts.Of {
 		inodes := account.PromisedCount.Load() + account.Count.Load() + wire.AllowanceInodes
-		if h.limited.Has(account.ID.Kind) && inodes > account.Bound.Load() || h.hasLimit(account) && !h.o.Limits.Far(account, 0) {
-			a.set(was)
+		inodesNear := h.limited.Has(account.ID.Kind) && inodes > account.Bound.Load()
+		if inodesNear || (h.hasLimit(account) && !h.o.Limits.Far(account, 0)) {
+			r.resize(was)
 			return false
 		}
 	}
 	return true
 }
 
-func (k *inodeHolder) endAllowancesLocked() {
-	for _, a := range k.allowances {
-		a.set(quota.Usage{})
+func (k *inodeHolder) endReservationsLocked() {
+	for _, a := range k.reservations {
+		a.release()
 	}
-	clear(k.allowances)
+	clear(k.reservations)
 }
 
 // notDeferred is the refusal of terms. The client logs why, and sends its changes one by one.
@@ -80,10 +68,10 @@ func delegate(o *op) error {
 		return err
 	}
 	o.c.Reply = r
-	if m.Restore && o.xs.batchRefused.Load() { // Without allowances the batches behind that one are refused too.
+	if m.Restore && o.xs.batchRefused.Load() { // Without reservations the batches behind that one are refused too.
 		m.Owners = nil
 	}
-	// Settings are read after the allowance is there: whoever changes one later then finds something to recall.
+	// Settings are read after the reservation is there: whoever changes one later then finds something to recall.
 	if err := k.allow(o, m); err != nil || m.Restore || len(m.Owners) == 0 {
 		return err
 	}
@@ -167,54 +155,54 @@ func (s *export) keepSequence(seq fid.Seq) {
 	s.keptSeq = u
 }
 
-// allow grants the allowances of a request. Those that are handed back have been used, whatever the limits are now.
+// allow grants the reservations of a request. Those that are handed back have been used, whatever the limits are now.
 func (k *inodeHolder) allow(o *op, m *wirepb.DelegateRequest) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.floor = max(k.floor, m.Floor)
 	for _, w := range m.Owners {
 		owner := quota.Owner{UID: w.Uid, GID: w.Gid, Project: w.Project}
-		a := k.allowances[owner]
+		a := k.reservations[owner]
 		if a == nil {
-			a = &allowance{accounts: o.h.usage.Of(owner)}
+			a = &reservation{accounts: o.h.usage.Of(owner)}
 		}
 		switch {
-		case len(k.allowances) >= wire.AllowancesMax && k.allowances[owner] == nil:
+		case len(k.reservations) >= wire.AllowancesMax && k.reservations[owner] == nil:
 			o.h.delegations.recallSoon(k, false)
 			return notDeferred("the client has allowances of too many owners")
 		case m.Restore:
-			a.set(wholeAllowance)
-		case len(k.allowances) > 0 && k.policy.AcceptsChecks() != o.guard.policy.AcceptsChecks():
+			a.resize(fullReservation)
+		case len(k.reservations) > 0 && k.policy.AcceptsChecks() != o.guard.policy.AcceptsChecks():
 			return notDeferred("the client's nodemap is being changed")
-		case !a.refill(o.h):
+		case !o.h.refill(a):
 			return notDeferred(fmt.Sprintf("a quota limit of user %d, group %d or project %d is near", w.Uid, w.Gid, w.Project))
 		}
-		k.allowances[owner], k.policy = a, o.guard.policy
+		k.reservations[owner], k.policy = a, o.guard.policy
 		k.grants++
 	}
 	return nil
 }
 
-// covers refuses charges that exceed the allowances.
+// covers refuses charges that exceed the reservations.
 func (k *inodeHolder) covers(charges map[quota.Owner]quota.Usage) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for owner, u := range charges {
-		if a := k.allowances[owner]; a == nil || u.Inodes > a.left.Inodes || u.Bytes > a.left.Bytes {
+		if a := k.reservations[owner]; a == nil || u.Inodes > a.usage.Inodes || u.Bytes > a.usage.Bytes {
 			return status.Errorf(status.Quota, "mdt: a batch exceeds the allowance of uid %d, gid %d, project %d", owner.UID, owner.GID, owner.Project)
 		}
 	}
 	return nil
 }
 
-// spend takes charges that are in the book from the allowances, and reports whether all of these could be refilled.
+// spend takes charges that are in the book from the reservations, and reports whether all of these could be refilled.
 func (k *inodeHolder) spend(h *Handler, charges map[quota.Owner]quota.Usage) (whole bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	whole = true
 	for owner, u := range charges {
-		if a := k.allowances[owner]; a != nil && !a.refill(h) {
-			a.set(a.left.Plus(u.Negated()))
+		if a := k.reservations[owner]; a != nil && !h.refill(a) {
+			a.resize(a.usage.Plus(u.Negated()))
 			whole = false
 		}
 	}

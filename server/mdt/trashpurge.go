@@ -10,12 +10,10 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/quota"
-	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
@@ -205,29 +203,23 @@ func (t *Trash) reclaimFrom(ctx context.Context, from []byte, s Shortage) (some 
 	return some, err
 }
 
-// serveAfterPurge repeats a request that has failed with err for a limit of inodes or for full OSTs, as long as the trash can give way.
-func (t *Trash) serveAfterPurge(e *env.Env, x *target.Export, c *rpc.Call, err error) error {
-	for more, round := true, 0; more; round++ {
-		limit, limited := errors.AsType[*mdd.InodeLimitError](err)
-		if !limited && (t.space == nil || !errors.Is(err, osp.ErrFull)) || !t.MayHelp() {
-			break
-		}
-		e.WillWait()
-		var failed error
-		ctx := opOf(e).ctx()
-		if limited { // A share of the id's entries, so that not every create has to scan for one.
-			sum, _ := t.h.ns.Trash.Sum(limit.ID)
-			more, failed = t.Reclaim(ctx, Shortage{ID: limit.ID, Inodes: min(sum.Inodes/64, 1024) + int64(round) + 1, OnMDT: true})
-		} else {
-			more, failed = false, t.space.Relieve(ctx)
-		}
-		if failed != nil {
-			return errors.Join(err, failed)
-		}
-		c.Reply, c.ReplyBulk = nil, nil
-		err = t.h.serveRecalling(e, x, c) // Even if nothing was left: another request may just have purged it.
+// Refused reports whether err is a refusal for want of room that a purge may lift: by a limit of inodes, or by full OSTs.
+func (t *Trash) Refused(err error) bool {
+	_, limited := errors.AsType[*mdd.InodeLimitError](err)
+	ostsFull := t.space != nil && errors.Is(err, osp.ErrFull)
+	return (limited || ostsFull) && t.MayHelp()
+}
+
+// PurgeFor purges for an operation that was Refused with err, and has had so many purges before. It reports whether
+// another purge may free more.
+func (t *Trash) PurgeFor(ctx context.Context, err error, purges int) (more bool, _ error) {
+	limit, limited := errors.AsType[*mdd.InodeLimitError](err)
+	if !limited {
+		return false, t.space.Relieve(ctx)
 	}
-	return err
+	sum, _ := t.h.ns.Trash.Sum(limit.ID)
+	share := min(sum.Inodes/64, 1024) // So that not every create has to scan for an entry.
+	return t.Reclaim(ctx, Shortage{ID: limit.ID, Inodes: share + int64(purges) + 1, OnMDT: true})
 }
 
 // throttleAfterPurge purges until the MDT's device, which has refused an operation with err, admits it.

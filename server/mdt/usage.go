@@ -41,7 +41,7 @@ func (h *Handler) passed(a *quota.Account, count int64) error {
 		return nil
 	}
 	if a.PromisedCount.Load() > 0 {
-		return errPromised
+		return errReserved
 	}
 	err := h.o.Limits.Inode(a, count)
 	if errors.Is(err, status.Quota) {
