@@ -75,17 +75,17 @@ func TestChangelogDoesNotAllocate(t *testing.T) {
 	f := cl.must(fid.Root, "f", reg|0o644)
 	d := newDirect(c, cl)
 	_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(f.Seq), Oid: f.OID})
-	o, name := opOf(d.e), []byte("name")
+	o, name := requestOf(d.e), []byte("name")
 	for _, followed := range []bool{false, true} {
 		if followed {
 			c.follow("", changelog.All)
 		}
 		n := testing.AllocsPerRun(200, func() {
 			d.e.Reset()
-			o.beginTx()
-			o.txn.LogName(changelog.Create, &o.child, record.Link{Dir: fid.Root, Name: name})
-			o.txn.Log(changelog.Setattr, f)
-			if o.txn.Tx.Empty() == followed {
+			o.op.Begin()
+			o.op.Txn.LogName(changelog.Create, &o.child, record.Link{Dir: fid.Root, Name: name})
+			o.op.Txn.Log(changelog.Setattr, f)
+			if o.op.Txn.Tx.Empty() == followed {
 				t.Error("the transaction is empty, or not")
 			}
 		})
@@ -102,19 +102,19 @@ func TestSharingDoesNotAllocate(t *testing.T) {
 	p := cl.must(fid.Root, "p", dir|0o755)
 	d := newDirect(c, cl)
 	_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(p.Seq), Oid: p.OID})
-	o, s := opOf(d.e), mdd.Slot{Cookie: record.NameHash(7).Cookie(0)}
+	o, s := requestOf(d.e), mdd.Slot{Cookie: record.NameHash(7).Cookie(0)}
 	last := c.kv.Last()
-	r := &c.h.sharing.removed
-	r.add(removalKey(p, s.Cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())
+	removed := []mdd.EntryID{{Dir: p, Cookie: s.Cookie}}
+	c.h.ops.Sharing.NoteRemoved(removed, record.Stamp{Transno: last, Client: o.op.By.Client})
 	n := testing.AllocsPerRun(200, func() {
-		o.deps.list = o.deps.list[:0]
-		o.deps.add(record.Stamp{Transno: last, Client: o.client})
-		o.deps.add(record.Stamp{Transno: c.kv.Committed(), Client: o.client + 1})
-		o.deps.absent(p, &s)
-		if err := o.deps.agree(); err != nil {
+		o.op.Deps.Reset()
+		o.op.Deps.Add(record.Stamp{Transno: last, Client: o.op.By.Client})
+		o.op.Deps.Add(record.Stamp{Transno: c.kv.Committed(), Client: o.op.By.Client + 1})
+		o.op.Deps.Absent(p, &s)
+		if err := o.op.Deps.Agree(o.ctx()); err != nil {
 			t.Error(err)
 		}
-		r.add(removalKey(p, s.Cookie), record.Stamp{Transno: last, Client: o.client}, c.kv.Committed())
+		c.h.ops.Sharing.NoteRemoved(removed, record.Stamp{Transno: last, Client: o.op.By.Client})
 	})
 	if n != 0 {
 		t.Errorf("%v allocations", n)

@@ -14,61 +14,64 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/quota"
 )
 
-// batch is a BATCH that is being served: a holder's deferred changes become one transaction. It declares no dependencies, because only its
-// own client has ever changed these inodes, and no batch is replayed after one that was refused.
-type batch struct {
-	*op
-	request *wirepb.BatchRequest
-	// holder is nil in a replay, which comes before delegations are handed back.
-	holder *inodeHolder
-	// charges is what the changes have added to each owner's usage.
-	charges map[quota.Owner]quota.Usage
-}
-
-// serveBatch serves BATCH. Recalls wait for it, so it waits for no other client.
-func serveBatch(o *op) error {
-	b := batch{op: o, request: wirepb.BatchRequestFromVTPool(), charges: map[quota.Owner]quota.Usage{}}
-	defer b.request.ReturnToVTPool()
-	err := b.serve()
-	o.caller = nil
-	if _, retried := errors.AsType[*mdd.Unsearched](err); err != nil && !retried && o.again.on && o.xs != nil {
-		o.xs.batchRefused.Store(true)
+// batch serves BATCH: a holder's deferred changes become one transaction. Recalls wait for it, so it waits for no other
+// client. It declares no dependencies, because only its own client has ever changed these inodes, and no batch is
+// replayed after one that was refused.
+func (q *request) batch() error {
+	m := wirepb.BatchRequestFromVTPool()
+	defer m.ReturnToVTPool()
+	err := q.serveBatch(m)
+	q.caller = nil // It goes back to the pool with m.
+	if _, retried := errors.AsType[*mdd.Unsearched](err); err != nil && !retried && q.replay.on && q.xs != nil {
+		q.xs.batchRefused.Store(true)
 	}
 	return err
 }
 
-func (b *batch) serve() error {
-	if err := b.admit(); err != nil {
+func (q *request) serveBatch(m *wirepb.BatchRequest) error {
+	if err := q.c.Decode(m); err != nil {
 		return err
 	}
-	if err := b.lock(); err != nil {
+	if q.xs == nil || q.x.ReadOnly || len(m.Changes) > wire.BatchChangesMax {
+		return status.Errorf(status.Protocol, "mdt: a batch that is too long, or not of a writable mount")
+	}
+	if err := checkBatchLayouts(m.Layouts, &q.layouts.wish); err != nil {
 		return err
 	}
-	b.beginTx()
-	b.txn.Promised, b.txn.Cred = true, &b.cred
-	b.txn.BeginCompound(b.txn.Origin)
-	for _, c := range b.request.Changes {
-		if err := b.apply(c); err != nil {
+	holder, err := q.batchHolder()
+	if err != nil {
+		return err
+	}
+	if err := q.op.Admit(q.ctx(), mdop.Reserve); err != nil { // The changes have been acknowledged.
+		return err
+	}
+	if err := q.lockBatch(m, holder); err != nil {
+		return err
+	}
+	q.op.By.Promised = true
+	q.op.BeginCompound()
+	b := newBatch(&q.op, &q.guard, &q.change, m.Layouts)
+	for _, c := range m.Changes {
+		if int(c.Caller) >= len(m.Callers) {
+			err = errNotDeferrable
+		} else if err = q.as(m.Callers[c.Caller]); err == nil {
+			err = b.apply(q.ctx(), c)
+		}
+		if err != nil {
 			return fmt.Errorf("mdt: deferred change of %v %q: %w", fid.FromIno(c.Ino), c.Name, err)
 		}
 	}
-	return b.publish()
+	return q.commitBatch(m, holder, b.charges)
 }
 
-// admit decodes the request, and waits for room in the device. The changes have been acknowledged, so they may use its reserve.
-func (b *batch) admit() error {
-	if err := b.c.Decode(b.request); err != nil {
-		return err
-	}
-	if b.xs == nil || b.x.ReadOnly || len(b.request.Changes) > wire.BatchChangesMax {
-		return status.Errorf(status.Protocol, "mdt: a batch that is too long, or not of a writable mount")
-	}
-	for _, encoded := range b.request.Layouts {
-		l := &b.layouts.wish
+// checkBatchLayouts refuses layouts that no delegation has. l is scratch memory.
+func checkBatchLayouts(layouts [][]byte, l *layout.Layout) error {
+	for _, encoded := range layouts {
 		if l.Decode(encoded) != nil || l.OnMDT() == 0 || l.HasObjects() || l.Unsettled {
 			return status.Errorf(status.Protocol, "mdt: a batch with a layout that no terms have")
 		}
@@ -77,83 +80,94 @@ func (b *batch) admit() error {
 			return err
 		}
 	}
-	if k := b.xs.holder.Load(); k != nil && !b.again.on {
-		k.mu.Lock()
-		if len(k.reservations) > 0 {
-			b.holder, b.guard.policy = k, k.policy
-		}
-		k.mu.Unlock()
-	}
-	if b.holder == nil && (!b.again.on || b.xs.batchRefused.Load()) {
-		return status.Errorf(status.IO, "mdt: a batch of a client that has no right to defer changes")
-	}
-	return b.throttle(true)
+	return nil
 }
 
-// lock checks that the client holds the batch's inodes, and locks those that exist against its other requests and the MDT's own work.
-func (b *batch) lock() error {
-	seen := make(map[uint64]bool, len(b.request.Changes))
+// batchHolder returns the client as a holder, and puts the request under the nodemap of its delegation. A replay has no
+// holder: it comes before delegations are handed back.
+func (q *request) batchHolder() (*inodeHolder, error) {
+	if q.replay.on && !q.xs.batchRefused.Load() {
+		return nil, nil
+	}
+	if k := q.xs.holder.Load(); k != nil && !q.replay.on {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		if len(k.reservations) > 0 {
+			q.guard.policy = k.policy
+			return k, nil
+		}
+	}
+	return nil, status.Errorf(status.IO, "mdt: a batch of a client that has no right to defer changes")
+}
+
+// lockBatch checks that the client holds the batch's inodes. It locks those that exist against the client's other
+// requests and the MDT's own work.
+func (q *request) lockBatch(m *wirepb.BatchRequest, holder *inodeHolder) error {
+	seen := make(map[uint64]bool, len(m.Changes))
 	seen[0] = true
-	for _, c := range b.request.Changes {
+	for _, c := range m.Changes {
 		for _, ino := range [...]uint64{c.Ino, c.Dir, c.ToDir, c.Replaced} {
 			if seen[ino] {
 				continue
 			}
 			seen[ino] = true
 			f := fid.FromIno(ino)
-			if !f.IsFile() || !b.again.on && b.h.delegations.holderOf(f) != b.holder {
+			if !f.IsFile() || (!q.replay.on && q.h.delegations.holderOf(f) != holder) {
 				return status.Errorf(status.Stale, "mdt: a batch changes %v, which its client does not hold", f)
 			}
 			if ino != c.Ino || wire.ChangeKind(c.Kind) != wire.ChangeCreate {
-				b.locks.wants = append(b.locks.wants, want{res: ldlm.InodeRes(f), mode: ldlm.EX, bits: ldlm.Full &^ ldlm.DOM, level: levelChild})
+				q.op.Locks.Distinct(f, ldlm.EX, ldlm.Full&^ldlm.DOM)
 			}
 		}
 	}
-	return b.lockAll()
+	return q.op.LockAll(q.ctx())
 }
 
-func (b *batch) publish() error {
-	for _, c := range b.request.Changes {
+// commitBatch claims the FIDs of the new inodes, takes the charges from the holder's reservations, and publishes.
+func (q *request) commitBatch(m *wirepb.BatchRequest, holder *inodeHolder, charges map[quota.Owner]quota.Usage) error {
+	for _, c := range m.Changes {
 		if wire.ChangeKind(c.Kind) != wire.ChangeCreate || c.Void {
 			continue
 		}
-		if _, err := b.xs.claim(fid.FromIno(c.Ino), b.again.on); err != nil {
+		if _, err := q.xs.claim(fid.FromIno(c.Ino), q.replay.on); err != nil {
 			return err
 		}
 	}
 	r := &wirepb.BatchReply{}
-	if b.holder != nil {
-		if err := b.holder.covers(b.charges); err != nil {
+	if holder != nil {
+		if err := holder.covers(charges); err != nil {
 			return err
 		}
-		r.Expired = !b.holder.spend(b.h, b.charges) || b.h.short(b.now)
+		refilled := holder.spend(q.h, charges)
+		r.Expired = !refilled || q.h.short(q.op.By.Now)
 	}
-	if err := b.commit(r); err != nil {
+	if err := q.commit(r); err != nil {
 		return err
 	}
-	b.count()
+	q.h.countBatch(m, q.op.By.Now)
 	return nil
 }
 
-// count enters the changes in the statistics of the MDT and of their jobs.
-func (b *batch) count() {
-	now, stored := b.h.o.Clock(), 0
-	each := now.Sub(time.Unix(b.now.Sec, int64(b.now.Nsec))).Microseconds() / int64(max(len(b.request.Changes), 1))
-	for _, c := range b.request.Changes {
-		job, kind := b.request.Callers[c.Caller].Job, wire.ChangeKind(c.Kind)
+// countBatch enters the changes in the statistics of the MDT and of their jobs.
+func (h *Handler) countBatch(m *wirepb.BatchRequest, began attr.Time) {
+	now := h.o.Clock()
+	each := now.Sub(time.Unix(began.Sec, int64(began.Nsec))).Microseconds() / int64(max(len(m.Changes), 1))
+	var stored int64
+	for _, c := range m.Changes {
+		job, kind := m.Callers[c.Caller].Job, wire.ChangeKind(c.Kind)
 		if op, counts := jobOpOf(c); counts && len(job) > 0 {
-			b.h.jobs.Add(job, op, each, now)
+			h.jobs.Add(job, op, each, now)
 		}
-		if kind == wire.ChangeAppend || kind == wire.ChangeCreate && c.Mode&attr.TypeMask == attr.TypeFile {
-			b.h.countBytes(job, jobWriteBytes, cmp.Or(len(c.Value), int(c.VoidBytes)), b.now)
-			b.h.stats.writeBytes.Add(int64(len(c.Value)))
+		if kind == wire.ChangeAppend || (kind == wire.ChangeCreate && c.Mode&attr.TypeMask == attr.TypeFile) {
+			h.countBytes(job, jobWriteBytes, cmp.Or(len(c.Value), int(c.VoidBytes)), began)
+			h.stats.writeBytes.Add(int64(len(c.Value)))
 		}
 		if !c.Void {
 			stored++
 		}
 	}
-	b.h.delegations.batches.Inc()
-	b.h.delegations.changes.Add(int64(stored))
+	h.delegations.batches.Inc()
+	h.delegations.changes.Add(stored)
 }
 
 // jobOpOf is requests.jobOp for a deferred change.

@@ -95,13 +95,13 @@ func benchRecord(b *testing.B, before ...func(*cluster)) {
 	f := cl.must(fid.Root, "f", reg|0o644)
 	d := newDirect(c, cl)
 	_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(f.Seq), Oid: f.OID})
-	o, l := opOf(d.e), record.Link{Dir: fid.Root, Name: []byte("file00000001")}
-	o.beginTx()
+	o, l := requestOf(d.e), record.Link{Dir: fid.Root, Name: []byte("file00000001")}
+	o.op.Begin()
 	b.ReportAllocs()
 	for b.Loop() {
 		d.e.Reset()
-		o.txn.Tx.Reset()
-		o.txn.LogName(changelog.Create, &o.child, l)
+		o.op.Txn.Tx.Reset()
+		o.op.Txn.LogName(changelog.Create, &o.child, l)
 	}
 }
 
@@ -267,14 +267,14 @@ func BenchmarkAgree(b *testing.B) {
 			p := cl.must(fid.Root, "p", dir|0o755)
 			d := newDirect(c, cl)
 			_ = d.do(wire.OpGetattr, &wirepb.GetattrRequest{Seq: uint64(p.Seq), Oid: p.OID})
-			o, s := opOf(d.e), mdd.Slot{Cookie: record.NameHash(7).Cookie(0)}
-			own := record.Stamp{Transno: c.kv.Committed(), Client: o.client + other}
+			o, s := requestOf(d.e), mdd.Slot{Cookie: record.NameHash(7).Cookie(0)}
+			own := record.Stamp{Transno: c.kv.Committed(), Client: o.op.By.Client + other}
 			b.ReportAllocs()
 			for b.Loop() {
-				o.deps.list = o.deps.list[:0]
-				o.deps.add(own)
-				o.deps.absent(p, &s)
-				if err := o.deps.agree(); err != nil {
+				o.op.Deps.Reset()
+				o.op.Deps.Add(own)
+				o.op.Deps.Absent(p, &s)
+				if err := o.op.Deps.Agree(o.ctx()); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -20,30 +20,30 @@ func (h *Handler) closeCached(xs *export, f fid.FID, id uint64) {
 }
 
 // closeAndCancel does CANCEL: first its closes, then its locks.
-func closeAndCancel(o *op) error {
-	m := &o.req.cancel
-	if err := o.decode(m); err != nil {
+func closeAndCancel(q *request) error {
+	m := &q.req.cancel
+	if err := q.decode(m); err != nil {
 		return err
 	}
 	if len(m.Closes) > wire.CancelsMax {
 		return status.Errorf(status.Protocol, "mdt: %d closes in one CANCEL, at most %d", len(m.Closes), wire.CancelsMax)
 	}
 	var stillOpen []uint64
-	o.locks.ahead = true // Operations that wait for OPEN may be waiting for this very request.
+	q.op.Locks.Ahead = true // Operations that wait for OPEN may be waiting for this very request.
 	for _, c := range m.Closes {
 		f, err := anyFID(c.Seq, c.Oid)
 		if err != nil {
 			return err
 		}
-		if o.lockOne(f, ldlm.CW, ldlm.Open) == nil && !o.child.IsOrphan() {
-			o.h.closeCached(o.xs, f, c.Handle)
+		if q.lockOne(f, ldlm.CW, ldlm.Open) == nil && !q.child.IsOrphan() {
+			q.h.closeCached(q.xs, f, c.Handle)
 		} else {
 			stillOpen = append(stillOpen, c.Handle) // The last close of an orphan needs a transaction.
 		}
-		o.locks.release()
+		q.op.Locks.Release()
 	}
-	err := o.h.ldlm.Serve(o.e, o.xs.locks, o.c)
-	if r, ok := o.c.Reply.(*wirepb.CancelReply); ok {
+	err := q.h.ldlm.Serve(q.op.Env, q.xs.locks, q.c)
+	if r, ok := q.c.Reply.(*wirepb.CancelReply); ok {
 		r.StillOpen = stillOpen
 	}
 	return err

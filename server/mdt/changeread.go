@@ -5,6 +5,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
+	"github.com/strakefs/strake/server/internal/mdop"
 )
 
 // Commands of a ChangelogRequest.
@@ -14,31 +15,31 @@ const (
 )
 
 // changelog answers who reads the log, or is done with records. Only root may: names of all folders are in it.
-func (o *op) changelog() error {
+func (q *request) changelog() error {
 	m := &wirepb.ChangelogRequest{}
-	if err := o.decodeAs(m); err != nil {
+	if err := q.decodeAs(m); err != nil {
 		return err
 	}
-	if !o.cred.Root() || o.guard.policy.Fenced() || o.guard.policy.MapsAny() {
+	if !q.cred.Root() || q.guard.policy.Fenced() || q.guard.policy.MapsAny() {
 		return status.Perm
 	}
 	switch m.Cmd {
 	case changesRead:
-		o.e.WillWait()
-		if err := o.h.FlushClients(o.ctx()); err != nil {
+		q.op.Env.WillWait()
+		if err := q.h.FlushClients(q.ctx()); err != nil {
 			return err
 		}
-		page, err := o.h.changes.Read(string(m.User), m.First, m.Last)
-		o.c.Reply = &wirepb.ChangelogReply{Page: page}
+		page, err := q.h.changes.Read(string(m.User), m.First, m.Last)
+		q.c.Reply = &wirepb.ChangelogReply{Page: page}
 		return err
 	case changesClear:
-		if o.guard.frozen() {
+		if q.guard.frozen() {
 			return status.ReadOnly
 		}
-		if err := o.throttle(true); err != nil {
+		if err := q.op.Admit(q.ctx(), mdop.Reserve); err != nil {
 			return err
 		}
-		return o.h.changes.Clear(string(m.User), m.Last)
+		return q.h.changes.Clear(string(m.User), m.Last)
 	}
 	return status.Errorf(status.NotSupport, "mdt: changelog command %d", m.Cmd)
 }

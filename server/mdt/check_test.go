@@ -290,16 +290,17 @@ func crashOnce(t *testing.T, at int) {
 	defer dev.Close()
 	checkDevice(t, dev)
 	c.kv, c.h.ns.KV = dev, dev
-	o := c.h.begin(env.New(), nil, nil)
+	txn := c.h.ns.NewTxn()
+	var n record.Inode
 	for f, transno := range writes {
-		if there := o.txn.Get(f, &o.child) == nil && o.child.Data().Size == 9000; there != (store.Transno(transno) <= dev.Committed()) {
+		if there := txn.Get(f, &n) == nil && n.Data().Size == 9000; there != (store.Transno(transno) <= dev.Committed()) {
 			t.Errorf("crash at %d: the data of transno %x is there: %v; committed %x", at, transno, there, dev.Committed())
 		}
 	}
 	for _, m := range all {
-		_, _, err := o.txn.Lookup(fid.Root, []byte(m.name))
+		_, _, err := txn.Lookup(fid.Root, []byte(m.name))
 		if err != nil {
-			_, _, err = o.txn.Lookup(fid.Root, []byte(m.name+"r"))
+			_, _, err = txn.Lookup(fid.Root, []byte(m.name+"r"))
 		}
 		if there := err == nil; there != (store.Transno(m.transno) <= dev.Committed()) {
 			t.Errorf("crash at %d: %s of transno %x is there: %v; committed %x", at, m.name, m.transno, there, dev.Committed())

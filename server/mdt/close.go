@@ -13,35 +13,36 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/store"
 )
 
 // close ends an open, with what the client knows of the file's size. A handle that is not known, of an earlier life of the
 // target, is closed already.
-func (o *op) close() error {
-	m := &o.req.close
-	if err := o.decode(m); err != nil {
+func (q *request) close() error {
+	m := &q.req.close
+	if err := q.decode(m); err != nil {
 		return err
 	}
 	r := m.Report
 	if r == nil {
 		r = &wirepb.SizeReport{}
 	}
-	if err := o.grants.cancels(m.Cancels); err != nil {
+	if err := q.grants.cancels(m.Cancels); err != nil {
 		return err
 	}
 	r.Seq, r.Oid, r.Handle = m.Seq, m.Oid, m.Handle
-	o.req.oneSize[0] = r
-	return o.report(o.req.oneSize[:])
+	q.req.oneSize[0] = r
+	return q.report(q.req.oneSize[:])
 }
 
 // reportSizes takes the reports and closes of many files.
-func (o *op) reportSizes() error {
-	m := &o.req.reports
-	if err := o.decode(m); err != nil {
+func (q *request) reportSizes() error {
+	m := &q.req.reports
+	if err := q.decode(m); err != nil {
 		return err
 	}
-	return o.report(m.Reports)
+	return q.report(m.Reports)
 }
 
 // reportBatch bounds the files of one report: their locks are all held at once, and they are one transaction, so that one replay brings
@@ -49,7 +50,7 @@ func (o *op) reportSizes() error {
 const reportBatch = 128
 
 // report applies size reports.
-func (o *op) report(reports []*wirepb.SizeReport) error {
+func (q *request) report(reports []*wirepb.SizeReport) error {
 	if len(reports) > reportBatch {
 		return status.Errorf(status.TooBig, "mdt: reports of %d files at once, %d are the most", len(reports), reportBatch)
 	}
@@ -57,38 +58,38 @@ func (o *op) report(reports []*wirepb.SizeReport) error {
 	if err != nil {
 		return err
 	}
-	err = o.throttle(!l.check)
+	err = q.op.Admit(q.ctx(), roomFor(!l.check))
 	full := l.check && errors.Is(err, store.ErrNoSpace)
 	if full {
-		err = o.throttle(true) // What takes no more space goes on.
+		err = q.op.Admit(q.ctx(), mdop.Reserve) // What takes no more space goes on.
 	}
 	if err != nil {
 		return err
 	}
-	if o.again.on {
-		return o.replayReports(reports)
+	if q.replay.on {
+		return q.replayReports(reports)
 	}
-	defer o.reserved.moved()
+	defer q.reserved.moved()
 	for again := true; again; {
-		if err := o.lockReported(reports, l); err != nil {
+		if err := q.lockReported(reports, l); err != nil {
 			return err
 		}
-		if err := o.readReported(reports, full); err != nil {
+		if err := q.readReported(reports, full); err != nil {
 			return err
 		}
-		if again, err = o.reserved.allow(o.ctx(), &o.locks); err != nil {
+		if again, err = q.reserved.allow(q.ctx(), &q.op); err != nil {
 			return err
 		}
 	}
-	if err := o.deps.agree(); err != nil {
+	if err := q.op.Deps.Agree(q.ctx()); err != nil {
 		return err
 	}
 	for i, r := range reports {
-		if err := o.reportOne(&o.reported[i], r); err != nil {
+		if err := q.reportOne(&q.reported[i], r); err != nil {
 			return err
 		}
 	}
-	return o.commitReport(reports, l)
+	return q.commitReport(reports, l)
 }
 
 // reportedFile is the file of one report while its batch is applied.
@@ -105,11 +106,11 @@ type reportedFile struct {
 func reportFID(r *wirepb.SizeReport) fid.FID { return fid.FID{Seq: fid.Seq(r.Seq), OID: r.Oid} }
 
 // commitReport publishes with the outcomes, if anything has changed, and with what has become of data.
-func (o *op) commitReport(reports []*wirepb.SizeReport, l load) error {
-	if o.txn.Tx.Empty() && l.files == 0 {
-		return o.commit(nil)
+func (q *request) commitReport(reports []*wirepb.SizeReport, l load) error {
+	if q.op.Txn.Tx.Empty() && l.files == 0 {
+		return q.commit(nil)
 	}
-	m := &o.rep.report
+	m := &q.rep.report
 	m.Recovery, m.Data = nil, slices.Grow(m.Data[:0], l.files)[:l.files]
 	rest := m.Data
 	for i, r := range reports {
@@ -119,24 +120,24 @@ func (o *op) commitReport(reports []*wirepb.SizeReport, l load) error {
 		if rest[0] == nil {
 			rest[0] = &wirepb.Data{}
 		}
-		o.putData(rest[0], &o.reported[i].Inode)
-		o.h.countBytes(r.Job, jobWriteBytes, bytesOf(r), o.now)
+		q.putData(rest[0], &q.reported[i].Inode)
+		q.h.countBytes(r.Job, jobWriteBytes, bytesOf(r), q.op.By.Now)
 		rest = rest[1:]
 	}
-	o.h.stats.writeBytes.Add(int64(l.bytes))
-	if err := o.commit(m); err != nil {
+	q.h.stats.writeBytes.Add(int64(l.bytes))
+	if err := q.commit(m); err != nil {
 		return err
 	}
-	n := store.Transno(o.c.Transno)
+	n := store.Transno(q.c.Transno)
 	for i, r := range reports {
-		f := &o.reported[i]
+		f := &q.reported[i]
 		if f.changed {
-			o.h.reports.note(f.FID, n)
+			q.h.reports.Note(f.FID, n)
 		}
 		if len(r.Data) > 0 {
-			o.h.sharing.finished(o.client, n)
+			q.h.ops.Sharing.Finished(q.op.By.Client, n)
 		} else if r.Done {
-			o.h.sharing.finished(o.client, f.Own.Transno)
+			q.h.ops.Sharing.Finished(q.op.By.Client, f.Own.Transno)
 		}
 	}
 	return nil
@@ -144,27 +145,27 @@ func (o *op) commitReport(reports []*wirepb.SizeReport, l load) error {
 
 // reportBits is what a report locks of its file: UPDATE only if it changes the size, the times or what ends with the last
 // close, so that a close takes no lock from those who cache attributes. A recount takes it from a writer, who asks the OSTs from then on.
-func (o *op) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, error) {
+func (q *request) reportBits(f fid.FID, r *wirepb.SizeReport) (ldlm.Bits, error) {
 	if r.Done || isRecount(r) {
-		return opened, nil
+		return mdop.WriterBits, nil
 	}
-	n := &o.other
-	err := o.txn.Get(f, n)
+	n := &q.other
+	err := q.op.Txn.Get(f, n)
 	switch {
 	case errors.Is(err, status.Stale), mdd.IsDamaged(err):
 		return ldlm.Open, nil
 	case err != nil:
 		return 0, err
-	case n.Nlink == 0, n.IsFile() && !o.x.ReadOnly && o.txn.ApplyReport(n, sizeReport(r, o.now), o.h.opens.standing(f, o.xs)):
-		return opened, nil
+	case n.Nlink == 0, n.IsFile() && !q.x.ReadOnly && q.op.Txn.ApplyReport(n, sizeReport(r, q.op.By.Now), q.h.opens.standing(f, q.xs)):
+		return mdop.WriterBits, nil
 	}
 	return ldlm.Open, nil
 }
 
 // namedNonFile reports whether r is of a directory or symbolic link that has a name. Its report never waits for UPDATE.
-func (o *op) namedNonFile(f fid.FID, r *wirepb.SizeReport) bool {
-	n := &o.other
-	return attr.Valid(r.Valid)&^attr.ValidAtime == 0 && !isRecount(r) && o.txn.Get(f, n) == nil && !n.IsFile() && n.Nlink > 0
+func (q *request) namedNonFile(f fid.FID, r *wirepb.SizeReport) bool {
+	n := &q.other
+	return attr.Valid(r.Valid)&^attr.ValidAtime == 0 && !isRecount(r) && q.op.Txn.Get(f, n) == nil && !n.IsFile() && n.Nlink > 0
 }
 
 // errLocksBusy is the answer to reports that bring data and would have to wait.
@@ -172,11 +173,11 @@ var errLocksBusy = status.Errorf(status.Busy, "mdt: a file of these reports is l
 
 // lockReported locks the files of a batch. With data it waits for no client, nor behind who does: that one may be waiting for these bytes.
 // Data alone changes nothing that clients cache under UPDATE, so only operations that run are in its way.
-func (o *op) lockReported(reports []*wirepb.SizeReport, l load) error {
-	o.locks.ahead = l.files > 0
+func (q *request) lockReported(reports []*wirepb.SizeReport, l load) error {
+	q.op.Locks.Ahead = l.files > 0
 	bits := ldlm.Open
 	for {
-		o.locks.reset()
+		q.op.Locks.Reset()
 		spared := false
 		for i, r := range reports {
 			f, err := anyFID(r.Seq, r.Oid)
@@ -188,61 +189,62 @@ func (o *op) lockReported(reports []*wirepb.SizeReport, l load) error {
 			}
 			switch {
 			case l.pure:
-				o.locks.child(f, ldlm.EX, ldlm.Open, false)
-				o.locks.beside(f, ldlm.CR, ldlm.Update)
+				q.op.Locks.Child(f, ldlm.EX, ldlm.Open, false)
+				q.op.Locks.Beside(f, ldlm.CR, ldlm.Update)
 			case r.Done || len(r.Data) > 0:
-				o.locks.child(f, ldlm.EX, opened, false)
-			case bits == opened && o.namedNonFile(f, r):
+				q.op.Locks.Child(f, ldlm.EX, mdop.WriterBits, false)
+			case bits == mdop.WriterBits && q.namedNonFile(f, r):
 				spared = true
-				o.locks.child(f, ldlm.EX, ldlm.Open, false)
+				q.op.Locks.Child(f, ldlm.EX, ldlm.Open, false)
 			default:
-				o.locks.child(f, ldlm.EX, bits, false)
+				q.op.Locks.Child(f, ldlm.EX, bits, false)
 			}
 		}
 		if l.files > 0 && !l.pure {
-			if o.deps.list = o.deps.list[:0]; !o.locks.try(o.ctx()) {
+			q.op.Deps.Reset()
+			if !q.op.Locks.Try(q.ctx()) {
 				return errLocksBusy
 			}
-		} else if err := o.lockAll(); err != nil || l.pure {
+		} else if err := q.op.LockAll(q.ctx()); err != nil || l.pure {
 			return err
 		}
-		if bits == opened && !spared {
+		if bits == mdop.WriterBits && !spared {
 			return nil
 		}
 		enough := true
 		for _, r := range reports {
 			f := reportFID(r)
-			b, err := o.reportBits(f, r)
+			b, err := q.reportBits(f, r)
 			if err != nil {
 				return err
 			}
-			enough = enough && b&^o.locks.find(f).bits == 0
+			enough = enough && b&^q.op.Locks.Held(f) == 0
 		}
 		if enough {
 			return nil
 		}
-		bits = opened // Of all files: the next attempt is the last, unless a directory is removed meanwhile.
-		o.locks.release()
+		bits = mdop.WriterBits // Of all files: the next attempt is the last, unless a directory is removed meanwhile.
+		q.op.Locks.Release()
 	}
 }
 
 // readReported reads the files of a batch, and begins their transaction with the data. Up to here a request can be refused as a whole.
-func (o *op) readReported(reports []*wirepb.SizeReport, full bool) error {
-	o.beginTx()
-	o.reported, o.reserved.needed = slices.Grow(o.reported[:0], len(reports))[:len(reports)], o.reserved.needed[:0]
+func (q *request) readReported(reports []*wirepb.SizeReport, full bool) error {
+	q.op.Begin()
+	q.reported, q.reserved.needed = slices.Grow(q.reported[:0], len(reports))[:len(reports)], q.reserved.needed[:0]
 	for i, r := range reports {
-		f := &o.reported[i]
+		f := &q.reported[i]
 		*f = reportedFile{}
 		f.FID = reportFID(r)
-		err := o.txn.Get(f.FID, &f.Inode)
+		err := q.op.Txn.Get(f.FID, &f.Inode)
 		if f.gone = mdd.IsGone(err) || mdd.IsDamaged(err) && len(r.Data) == 0; f.gone {
 			continue // Unlinked meanwhile, and what was written to it is gone. A damaged one is closed, and holds up no other.
 		}
-		if err == nil && o.guard.policy.Confined() {
-			o.guard.confine(f.FID, r)
+		if err == nil && q.guard.policy.Confined() {
+			q.guard.confine(f.FID, r)
 		}
 		if err == nil && len(r.Data) > 0 {
-			err = o.takeData(f, r, full)
+			err = q.takeData(f, r, full)
 		}
 		if err != nil {
 			return err
@@ -252,55 +254,57 @@ func (o *op) readReported(reports []*wirepb.SizeReport, full bool) error {
 }
 
 // reportOne applies the report of one file, and closes its handle.
-func (o *op) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
+func (q *request) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 	n, f := &file.Inode, file.FID
-	o.txn.ChargeSpace(n, file.grown)
-	closed, closes := o.xs.dropHandle(r.Handle, f)
+	q.op.Txn.ChargeSpace(n, file.grown)
+	closed, closes := q.xs.dropHandle(r.Handle, f)
 	if closes && record.Writes(closed.flags) {
-		o.h.opens.closeWrite(f, o.xs)
-		o.trackClose(closed)
+		q.h.opens.closeWrite(f, q.xs)
+		if logClose(&q.op.Txn, closed) {
+			q.outcomes.addClose(closed) // For a replay to write the record again.
+		}
 	}
-	st := o.h.opens.standing(f, o.xs)
+	st := q.h.opens.standing(f, q.xs)
 	if r.Done {
 		if st.Writer && layout.IsUnsettled(n.Layout) {
-			o.h.healing.periods.leaves(f, o.x.UUID)
+			q.h.healing.periods.leaves(f, q.x.UUID)
 		}
-		st = o.h.opens.doneWriter(f, o.xs, r.SetattrGen)
-		if r.Downgrade != 0 && !o.h.opens.isWriter(f, o.xs) { // An open that has overtaken the report relies on the write lock.
-			o.grants.setDataMode(f, r.Downgrade, ldlm.PR)
+		st = q.h.opens.doneWriter(f, q.xs, r.SetattrGen)
+		if r.Downgrade != 0 && !q.h.opens.isWriter(f, q.xs) { // An open that has overtaken the report relies on the write lock.
+			q.grants.setDataMode(f, r.Downgrade, ldlm.PR)
 		}
 	}
 	if closes {
-		o.h.stats.opens.Add(-1)
-		if o.h.opens.close(f) == 0 && n.IsOrphan() && !file.gone {
-			o.txn.DeleteOrphan(f)
-			return o.txn.Destroy(n)
+		q.h.stats.opens.Add(-1)
+		if q.h.opens.close(f) == 0 && n.IsOrphan() && !file.gone {
+			q.op.Txn.DeleteOrphan(f)
+			return q.op.Txn.Destroy(n)
 		}
 	}
-	if file.gone || o.x.ReadOnly {
+	if file.gone || q.x.ReadOnly {
 		return nil
 	}
 	if !n.IsFile() {
-		return o.tryAtime(n, r)
+		return q.tryAtime(n, r)
 	}
 	if isRecount(r) {
-		o.h.opens.recounted(f, mdd.Recount{Blocks: r.Blocks, At: r.BlocksAt})
+		q.h.opens.recounted(f, mdd.Recount{Blocks: r.Blocks, At: r.BlocksAt})
 	}
 	changed := len(r.Data) > 0
 	// Without UPDATE the report changed nothing when it was looked at, and others may have changed the record since.
-	if o.locks.find(f).bits&ldlm.Update != 0 {
-		changed = o.txn.ApplyReport(n, sizeReport(r, o.now), st) || changed
+	if q.op.Locks.Held(f)&ldlm.Update != 0 {
+		changed = q.op.Txn.ApplyReport(n, sizeReport(r, q.op.By.Now), st) || changed
 		if st.Writer && attr.Valid(r.Valid).Has(attr.ValidSize) {
-			o.h.opens.sized(f, r.BlocksAt)
+			q.h.opens.sized(f, r.BlocksAt)
 		}
 	}
 	if n.SizeValid {
-		o.h.ns.Mtimes.Forget(f)
+		q.h.ns.Mtimes.Forget(f)
 	}
 	if changed {
-		stamped := len(r.Data) > 0 || o.h.sharing.level.Load() == shareReads
-		o.txn.PutReported(n, stamped)
-		o.outcomes.add(n, stamped)
+		stamped := len(r.Data) > 0 || q.h.ops.Sharing.Level.Load() == mdop.ShareReads
+		q.op.Txn.PutReported(n, stamped)
+		q.outcomes.add(n, stamped)
 		file.changed = true
 	}
 	return nil
@@ -311,21 +315,21 @@ func isRecount(r *wirepb.SizeReport) bool { return r.Valid == 0 && r.BlocksAt !=
 
 // tryAtime moves the access time of a directory or symbolic link to that of a report, unless another client caches its attributes or an operation works on
 // it. Waiting for that client would hold up all closes of the batch.
-func (o *op) tryAtime(n *record.Inode, r *wirepb.SizeReport) error {
-	report := sizeReport(r, o.now)
+func (q *request) tryAtime(n *record.Inode, r *wirepb.SizeReport) error {
+	report := sizeReport(r, q.op.By.Now)
 	if !report.ApplyAtime(n) {
 		return nil
 	}
-	if o.locks.find(n.FID).bits&ldlm.Update == 0 {
-		if !o.locks.tryBeside(o.ctx(), n.FID, ldlm.EX, ldlm.Update) {
+	if q.op.Locks.Held(n.FID)&ldlm.Update == 0 {
+		if !q.op.Locks.TryBeside(q.ctx(), n.FID, ldlm.EX, ldlm.Update) {
 			return nil
 		}
 		// Others may have changed the record before the lock was taken.
-		if err := o.txn.Get(n.FID, n); err != nil || !report.ApplyAtime(n) {
+		if err := q.op.Txn.Get(n.FID, n); err != nil || !report.ApplyAtime(n) {
 			return err
 		}
 	}
-	o.txn.PutAtime(n)
+	q.op.Txn.PutAtime(n)
 	return nil
 }
 
@@ -335,11 +339,11 @@ func sizeReport(r *wirepb.SizeReport, now attr.Time) *mdd.SizeReport {
 		Atime: attr.Time{Sec: r.AtimeSec, Nsec: r.AtimeNsec}, Mtime: attr.Time{Sec: r.MtimeSec, Nsec: r.MtimeNsec}, Received: now}
 }
 
-// trackClose writes down that a handle which was open for write is closed, and what a replay needs to write it again.
-func (o *op) trackClose(h handle) {
-	if !record.Writes(h.flags) || !o.txn.Logs(changelog.Close) {
-		return
+// logClose adds the changelog's record of a close, if the handle was open for write, and reports whether it has.
+func logClose(t *mdd.Txn, h handle) bool {
+	if !record.Writes(h.flags) || !t.Logs(changelog.Close) {
+		return false
 	}
-	o.txn.LogClose(h.fid, h.uid, h.gid)
-	o.outcomes.addClose(h)
+	t.LogClose(h.fid, h.uid, h.gid)
+	return true
 }

@@ -19,31 +19,31 @@ const (
 
 // layoutEdit adds components to a file, deletes some with the data in them, or changes their flags. A replay does it again: on the same layout it has the
 // same result.
-func (o *op) layoutEdit() error {
-	m := &o.req.edit
-	if err := o.decode(m); err != nil {
+func (q *request) layoutEdit() error {
+	m := &q.req.edit
+	if err := q.decode(m); err != nil {
 		return err
 	}
-	f, err := o.relayout(&relayout{m.Caller, m.Seq, m.Oid, m.Layout, m.Cancels, m.Want, m.Verb == verbDelete})
+	f, err := q.relayout(&relayout{m.Caller, m.Seq, m.Oid, m.Layout, m.Cancels, m.Want, m.Verb == verbDelete})
 	if err != nil {
 		return err
 	}
-	if err := o.lockLayout(f, m.Verb == verbDelete); err != nil {
+	if err := q.lockLayout(f, m.Verb == verbDelete); err != nil {
 		return err
 	}
-	n := &o.child
-	if err := o.layouts.mayEdit(&o.cred, n, m.Gen); err != nil {
+	n := &q.child
+	if err := q.layouts.mayEdit(&q.cred, n, m.Gen); err != nil {
 		return err
 	}
-	if err := o.beginAfter(n.Own); err != nil {
+	if err := q.op.BeginAfter(q.ctx(), n.Own); err != nil {
 		return err
 	}
-	if err := o.layouts.edit(n, m); err != nil {
+	if err := q.layouts.edit(n, m); err != nil {
 		return err
 	}
-	o.txn.SetLayout(n, o.txn.EncodeLayout(&o.layouts.tmpl))
-	o.txn.Touch(n)
-	return o.commitLayout(n)
+	q.op.Txn.SetLayout(n, q.op.Txn.EncodeLayout(&q.layouts.tmpl))
+	q.op.Txn.Touch(n)
+	return q.commitLayout(n)
 }
 
 // mayEdit reads n's layout into p.tmpl and checks that it may be changed, and is the one that the client has seen, if it says which.

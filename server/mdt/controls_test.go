@@ -120,7 +120,7 @@ func BenchmarkQuota(b *testing.B) {
 			if err := d.do(wire.OpCreate, create); err != nil {
 				b.Fatal(err)
 			}
-			closing.Seq, closing.Oid, closing.Handle = create.Seq, create.Oid, opOf(d.e).rep.entry.Handle
+			closing.Seq, closing.Oid, closing.Handle = create.Seq, create.Oid, requestOf(d.e).rep.entry.Handle
 			closing.Report.Seq, closing.Report.Oid = create.Seq, create.Oid
 			if err := d.do(wire.OpClose, closing); err != nil {
 				b.Fatal(err)

@@ -19,7 +19,7 @@ type losing struct {
 
 func newLosing(t *testing.T, level string) *losing {
 	c := newCluster(t, windowed)
-	if err := c.h.setSharing(level); err != nil {
+	if err := c.h.ops.Sharing.SetLevel(c.h.life, level); err != nil {
 		t.Fatal(err)
 	}
 	l := &losing{t: t, c: c, a: c.keeper(), b: c.keeper()}

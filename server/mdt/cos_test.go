@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 )
 
 // seldom makes the cluster commit only what somebody waits for.
@@ -31,7 +32,7 @@ type sharers struct {
 func newSharers(t testing.TB, level string) *sharers {
 	c := newCluster(t, seldom)
 	s := &sharers{t: t, c: c, a: c.client(), b: c.client()}
-	if err := c.h.setSharing(level); err != nil {
+	if err := c.h.ops.Sharing.SetLevel(c.h.life, level); err != nil {
 		t.Fatal(err)
 	}
 	s.d = s.a.must(fid.Root, "d", dir|0o777)
@@ -171,15 +172,15 @@ func runSharing(t *testing.T, level string, cases []sharingCase) {
 			if err := k.a(s); err != nil {
 				t.Fatalf("what a does: %v", err)
 			}
-			st, on := &s.c.h.sharing.stats, s.c.kv.Committed()
+			st, on := &s.c.h.ops.Sharing.Stats, s.c.kv.Committed()
 			change := s.c.kv.Last()
-			forced, waits := st.forced.Load(), st.waits.Load()
+			forced, waits := st.Forced.Load(), st.Waits.Load()
 			inTime(t, 10*time.Second, func() {
 				if err := k.b(s); err != nil {
 					t.Errorf("what b does: %v", err)
 				}
 			})
-			forced, waits = st.forced.Load()-forced, st.waits.Load()-waits
+			forced, waits = st.Forced.Load()-forced, st.Waits.Load()-waits
 			switch now := s.c.kv.Committed(); {
 			case k.forces && (forced != 1 || waits != 1 || now < change):
 				t.Errorf("%d commits forced, %d waits, committed %d, a's change is %d", forced, waits, now, change)
@@ -253,9 +254,9 @@ func TestSharingForcesCommit(t *testing.T) {
 				if err := s.mkdir(s.b, fid.Root, "own"); err != nil {
 					return err
 				}
-				s.c.h.sharing.level.Store(shareNothing) // The folder that it goes to is made without waiting.
+				s.c.h.ops.Sharing.Level.Store(mdop.ShareNothing) // The folder that it goes to is made without waiting.
 				err := s.mkdir(s.b, s.sub, "deep")
-				s.c.h.sharing.level.Store(shareWrites)
+				s.c.h.ops.Sharing.Level.Store(mdop.ShareWrites)
 				if err != nil {
 					return err
 				}

@@ -1,30 +1,29 @@
 package mdt
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
 )
 
 // create makes an inode of any type under a name, or under none (O_TMPFILE), and opens it if asked. With open and without
 // O_EXCL a name that is there is opened instead.
-func (o *op) create() error {
-	m := &o.req.create
-	if err := o.decodeAs(m); err != nil {
+func (q *request) create() error {
+	m := &q.req.create
+	if err := q.decodeAs(m); err != nil {
 		return err
 	}
-	parent, err := o.fid(m.ParentSeq, m.ParentOid)
+	parent, err := q.fid(m.ParentSeq, m.ParentOid)
 	if err != nil {
 		return err
 	}
@@ -32,26 +31,26 @@ func (o *op) create() error {
 	if err != nil {
 		return err
 	}
-	if m.Caller.Project, err = o.guard.named(nodemap.Project, m.Caller.Project); err != nil {
+	if m.Caller.Project, err = q.guard.named(nodemap.Project, m.Caller.Project); err != nil {
 		return err
 	}
 	if err := checkCreate(m); err != nil {
 		return err
 	}
-	if err := o.prepare(m.Cancels, false); err != nil {
+	if err := q.admit(m.Cancels, mdop.Normal); err != nil {
 		return err
 	}
-	if o.again.on && m.Open && !o.again.entry.Created { // It opened what was there.
-		if f, err = o.fid(o.again.entry.Attr.GetSeq(), o.again.entry.Attr.GetOid()); err != nil {
+	if q.replay.on && m.Open && !q.replay.entry.Created { // It opened what was there.
+		if f, err = q.fid(q.replay.entry.Attr.GetSeq(), q.replay.entry.Attr.GetOid()); err != nil {
 			return err
 		}
-		return o.openFID(f, m.Flags|record.OCreat, m.Caller, nil, 0)
+		return q.openFID(f, m.Flags|record.OCreat, m.Caller, nil, 0)
 	}
-	existing, err := o.tryCreate(m, parent, f)
+	existing, err := q.tryCreate(m, parent, f)
 	if err != nil || existing.IsZero() {
 		return err
 	}
-	return o.openExisting(existing, m)
+	return q.openExisting(existing, m)
 }
 
 // checkCreate refuses what no create can ask for.
@@ -87,118 +86,91 @@ func checkCreate(m *wirepb.CreateRequest) error {
 }
 
 // tryCreate makes the inode. If the name is there and may be opened instead, it returns its FID and has done nothing.
-func (o *op) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existing fid.FID, err error) {
-	if err := o.txn.GetDir(&o.cred, parent, &o.folder); err != nil {
+func (q *request) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existing fid.FID, err error) {
+	c := &q.change.create
+	*c = mdop.Create{Parent: parent, CreateArgs: mdd.CreateArgs{
+		FID: f, Name: m.Name, Symlink: m.Symlink, Mode: m.Mode, Rdev: m.Rdev, Project: m.Caller.Project,
+		Tmpfile: m.Tmpfile, NoLink: m.Flags&record.OExcl != 0, Writer: m.Open && record.Writes(m.Flags),
+	}}
+	if err := q.op.Txn.GetDir(&q.cred, parent, &c.Dir); err != nil {
 		return fid.FID{}, err
 	}
-	claimed, err := o.xs.claim(f, o.again.on)
+	claimed, err := q.xs.claim(f, q.replay.on)
 	if err != nil {
 		return fid.FID{}, err
 	}
 	var objects *osp.Allocation
-	if m.Mode&attr.TypeMask == attr.TypeFile && !o.again.on {
-		if objects, err = o.layouts.allocate(m.Layout, &o.folder, f); err != nil {
+	if m.Mode&attr.TypeMask == attr.TypeFile && !q.replay.on { // That may wait, so it comes before the first lock.
+		if objects, err = q.layouts.allocate(m.Layout, &c.Dir, f); err != nil {
 			claimed.unclaim(f)
 			return fid.FID{}, err
 		}
 	}
-	existing, err = o.createLocked(m, parent, f, objects)
-	o.locks.release()
-	if err != nil || !existing.IsZero() {
-		objects.Cancel()
-		claimed.unclaim(f)
-		return existing, err
+	err = q.createWith(m, c, objects)
+	q.op.Locks.Release()
+	if err == nil {
+		objects.Release()
+		return fid.FID{}, nil
 	}
-	objects.Release()
-	return fid.FID{}, nil
+	objects.Cancel()
+	claimed.unclaim(f)
+	opensInstead := m.Open && m.Flags&record.OExcl == 0 && !q.replay.on
+	if opensInstead && !c.Existing.IsZero() {
+		return c.Existing, nil
+	}
+	return fid.FID{}, err
 }
 
-// createLocked does the create under its locks.
-func (o *op) createLocked(m *wirepb.CreateRequest, parent, f fid.FID, objects *osp.Allocation) (existing fid.FID, err error) {
-	o.locks.reset()
-	if m.Tmpfile {
-		o.locks.folder(parent, ldlm.CR)
-	} else {
-		o.locks.folder(parent, ldlm.CW)
-		o.locks.name(parent, o.h.ns.Key.Hash(m.Name))
+// createWith does the create with the objects that are reserved for it.
+func (q *request) createWith(m *wirepb.CreateRequest, c *mdop.Create, objects *osp.Allocation) error {
+	if err := q.op.PrepareCreate(q.ctx(), c); err != nil {
+		return err
 	}
-	if err := o.lockAll(); err != nil {
-		return fid.FID{}, err
-	}
-	o.locks.mark(parent)
-	if err := o.txn.GetDir(&o.cred, parent, &o.folder); err != nil {
-		return fid.FID{}, err
-	}
-	var free mdd.Slot
-	if !m.Tmpfile {
-		var found record.Dirent
-		switch found, free, err = o.txn.Lookup(parent, m.Name); {
-		case err == nil && m.Open && m.Flags&record.OExcl == 0 && !o.again.on:
-			return found.Child, nil
-		case !errors.Is(err, status.NotExist):
-			return fid.FID{}, cmp.Or(err, error(status.Exist))
-		}
-	}
-	if err := record.MayCreate(&o.cred, &o.folder); err != nil {
-		return fid.FID{}, err
-	}
-	o.deps.add(o.folder.Own)
-	if !m.Tmpfile {
-		o.deps.absent(parent, &free)
-	}
-	if err := o.beginAfter(); err != nil {
-		return fid.FID{}, err
-	}
-	a := mdd.CreateArgs{FID: f, Name: m.Name, Symlink: m.Symlink, Mode: m.Mode, Rdev: m.Rdev, Project: m.Caller.Project,
-		Tmpfile: m.Tmpfile, NoLink: m.Flags&record.OExcl != 0, Writer: m.Open && record.Writes(m.Flags)}
-	if err := o.txn.NewInode(&o.child, &o.folder, &a); err != nil {
-		return fid.FID{}, err
-	}
-	encoded, err := o.layouts.first(&o.child, m.Layout, objects)
-	if err == nil {
-		err = o.txn.Create(&o.child, &o.folder, &a, &free, encoded)
-	}
+	encoded, err := q.layouts.first(&c.Inode, m.Layout, objects)
 	if err != nil {
-		return fid.FID{}, err
+		return err
 	}
-	return fid.FID{}, o.publishCreate(m)
+	if err := q.op.ApplyCreate(c, encoded); err != nil {
+		return err
+	}
+	return q.publishCreate(m, c)
 }
 
 // publishCreate opens the new inode if asked, and publishes.
-func (o *op) publishCreate(m *wirepb.CreateRequest) (err error) {
-	n := &o.child
+func (q *request) publishCreate(m *wirepb.CreateRequest, c *mdop.Create) (err error) {
+	n := &c.Inode
 	var handle uint64
-	if m.Open && !o.again.on {
-		if handle, err = o.h.openHandle(o.xs, &o.cred, n, m.Flags); err != nil {
+	if m.Open && !q.replay.on {
+		if handle, err = q.h.openHandle(q.xs, &q.cred, n, m.Flags); err != nil {
 			return err
 		}
-		o.grants.grantData(n, m.Want, m.Flags)
+		q.grants.grantData(n, m.Want, m.Flags)
 	}
-	r := o.entryReply(n)
+	r := q.entryReply(n)
 	r.Created, r.Handle = m.Open, handle
 	if m.Open {
-		o.guard.ticket(r, n.FID, modeOf(m.Flags))
+		q.guard.ticket(r, n.FID, modeOf(m.Flags))
 	}
 	// The first writer need not ask for the size of what is new.
 	r.Attr.SizeValid = true
-	o.grants.grant(n.FID, o.grants.wants(m.Want, !m.Tmpfile), &o.grants.msg.grant) // Before anybody can know the inode.
+	q.grants.grant(n.FID, q.grants.wants(m.Want, !m.Tmpfile), &q.grants.msg.grant) // Before anybody can know the inode.
 	if m.Tmpfile {
-		err = o.commitGranted(r)
+		err = q.commitGranted(r)
 	} else {
-		err = o.commitEntry(r, &o.folder)
+		err = q.commitEntry(r, &c.Dir)
 	}
 	if err != nil && r.Handle != 0 {
-		o.h.dropOpen(o.xs, n.FID, r.Handle)
+		q.h.dropOpen(q.xs, n.FID, r.Handle)
 	}
 	return err
 }
 
 // openExisting opens the file that a create has found under its name. The kernel has checked that the caller may create a file, and checks nothing
 // of the one that is opened instead. Where the ids alone do not permit the open, the kernel is made to decide.
-func (o *op) openExisting(f fid.FID, m *wirepb.CreateRequest) error {
-	checked := o.cred.Checked() || o.cred.Possible != nil
+func (q *request) openExisting(f fid.FID, m *wirepb.CreateRequest) error {
+	checked := q.cred.Checked() || q.cred.Possible != nil
 	m.Caller.Claims &^= uint32(attr.ClaimChecked)
-	err := o.openFID(f, m.Flags|record.OCreat, m.Caller, m.Want, 0)
+	err := q.openFID(f, m.Flags|record.OCreat, m.Caller, m.Want, 0)
 	if checked && errors.Is(err, status.Access) {
 		return record.ErrUnchecked
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/wire"
@@ -43,15 +42,15 @@ func evidenceOf(entry *scrub.Entry) (record.Link, bool) {
 	return (&record.Inode{Links: entry.Evidence}).Parent()
 }
 
-// replyDamaged answers the lookup of an entry of o.folder whose inode has failed with err. A kernel removes only a name that it has looked up, so a
+// replyDamaged answers the lookup of an entry of q.folder whose inode has failed with err. A kernel removes only a name that it has looked up, so a
 // client that knows how to keep it from applications gets a stand-in.
-func replyDamaged(o *op, d *record.Dirent, err error) error {
-	if !mdd.IsDamaged(err) || !o.x.Features().Has(wire.FeatureDamaged) {
+func replyDamaged(q *request, d *record.Dirent, err error) error {
+	if !mdd.IsDamaged(err) || !q.x.Features().Has(wire.FeatureDamaged) {
 		return err
 	}
-	o.child = mdd.StandIn(&o.folder, d)
-	r := o.entryReply(&o.child)
-	r.Damaged, o.c.Reply = true, r
+	q.child = mdd.StandIn(&q.folder, d)
+	r := q.entryReply(&q.child)
+	r.Damaged, q.c.Reply = true, r
 	return nil
 }
 
@@ -70,9 +69,9 @@ func (h *Handler) searchEntries(ctx context.Context, d *store.Damage) error {
 		ranges = append(ranges, slices.DeleteFunc(v.Damaged(), func(other store.Damage) bool { return other.Table != d.Table })...)
 	}
 	relinked, err := h.ns.SearchEntries(h.life, ranges, func(dir fid.FID) (func(), error) {
-		o := h.begin(env.New(), nil, nil)
-		o.locks.folder(dir, ldlm.EX)
-		return o.locks.release, o.lockAll()
+		o := h.ops.Own()
+		o.Locks.Dir(dir, ldlm.EX)
+		return o.End, o.LockAll(h.life)
 	})
 	if relinked > 0 {
 		h.log.Warn("damaged directory entries were rebuilt from their inodes: check the disk", "target", h.o.Name, "entries", relinked, "damage", d.Error())

@@ -85,19 +85,19 @@ func (h *Handler) hasLimit(a *quota.Account) bool { return a.Held.Load() && h.li
 
 // mayGather reports whether writers may gather what they write to n's component, which ends at end. Under a limit they may while it is far,
 // and what the component can still take is set aside until the last of them is done, or it is recalled.
-func (o *op) mayGather(n *record.Inode, end int64) bool {
-	may := !o.h.short(o.now)
-	if o.h.ns.Accounting.Off() {
+func (q *request) mayGather(n *record.Inode, end int64) bool {
+	may := !q.h.short(q.op.By.Now)
+	if q.h.ns.Accounting.Off() {
 		return may
 	}
-	a := o.txn.Accounts(n)
-	if !slices.ContainsFunc(a.Of[:], o.h.hasLimit) {
+	a := q.op.Txn.Accounts(n)
+	if !slices.ContainsFunc(a.Of[:], q.h.hasLimit) {
 		return may
 	}
 	rest := end - n.Space()
-	may = may && o.h.opens.isWriter(n.FID, o.xs)
+	may = may && q.h.opens.isWriter(n.FID, q.xs)
 	for _, account := range a.Of {
-		may = may && (!o.h.hasLimit(account) || o.h.o.Limits.Far(account, rest))
+		may = may && (!q.h.hasLimit(account) || q.h.o.Limits.Far(account, rest))
 	}
-	return o.h.opens.reserve(n.FID, a, rest, may) && may
+	return q.h.opens.reserve(n.FID, a, rest, may) && may
 }

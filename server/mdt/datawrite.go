@@ -43,52 +43,52 @@ func bytesOf(r *wirepb.SizeReport) (size int) {
 
 // takeData puts the data of a report into the transaction, and notes what limits have to allow for it. It changes nothing else, so the
 // request can still be refused. full says that the device has only its reserve left.
-func (o *op) takeData(f *reportedFile, r *wirepb.SizeReport, full bool) error {
-	st := o.h.opens.standing(f.FID, o.xs)
+func (q *request) takeData(f *reportedFile, r *wirepb.SizeReport, full bool) error {
+	st := q.h.opens.standing(f.FID, q.xs)
 	if !st.Writer {
 		return status.Errorf(status.BadHandle, "mdt: data for %v from a client that is no writer of it", f.FID)
 	}
-	o.deps.behind(st.Swapped)
+	q.op.Deps.Behind(st.Swapped)
 	before := f.Space()
-	if err := o.txn.WriteData(&f.Inode, o.extentsOf(r), r.DataMtime); err != nil {
+	if err := q.op.Txn.WriteData(&f.Inode, q.extentsOf(r), r.DataMtime); err != nil {
 		return err
 	}
 	if f.grown = f.Space() - before; f.grown <= 0 || !r.Check {
 		return nil
 	}
 	if full {
-		return status.Errorf(status.NoSpace, "mdt: %s has no space for data", o.h.o.Name)
+		return status.Errorf(status.NoSpace, "mdt: %s has no space for data", q.h.o.Name)
 	}
 	if !r.Exempt {
-		o.reserved.needs(o.txn.Accounts(&f.Inode), f.grown)
+		q.reserved.needs(q.op.Txn.Accounts(&f.Inode), f.grown)
 	}
 	return nil
 }
 
 // replayData writes what the reports of a replay bring for n, and tells whether there is any. Bytes for a component that the file does not have are
 // left out, so that those of other files are not refused with them: that takes a lost exchange of layouts, which commit on share rules out.
-func (o *op) replayData(n *record.Inode, reports []*wirepb.SizeReport) bool {
+func (q *request) replayData(n *record.Inode, reports []*wirepb.SizeReport) bool {
 	i := slices.IndexFunc(reports, func(r *wirepb.SizeReport) bool { return reportFID(r) == n.FID })
 	if i < 0 || len(reports[i].Data) == 0 {
 		return false
 	}
 	before := n.Space()
-	err := o.txn.WriteData(n, o.extentsOf(reports[i]), reports[i].DataMtime)
+	err := q.op.Txn.WriteData(n, q.extentsOf(reports[i]), reports[i].DataMtime)
 	reports[i].Seq = 0 // Once, however many outcomes name the file.
 	if err != nil {
-		o.h.stats.vbrRefused.Inc()
-		o.h.log.Error("data of a replay is lost", "target", o.h.o.Name, "peer", o.x.Peer, "err", err)
+		q.h.stats.vbrRefused.Inc()
+		q.h.log.Error("data of a replay is lost", "target", q.h.o.Name, "peer", q.x.Peer, "err", err)
 		return false
 	}
-	o.txn.ChargeSpace(n, n.Space()-before)
+	q.op.Txn.ChargeSpace(n, n.Space()-before)
 	return true
 }
 
 // extentsOf takes the data of a report from the wire. The result is valid until the next call.
-func (o *op) extentsOf(r *wirepb.SizeReport) []mdd.Extent {
-	o.extents = o.extents[:0]
+func (q *request) extentsOf(r *wirepb.SizeReport) []mdd.Extent {
+	q.extents = q.extents[:0]
 	for _, x := range r.Data {
-		o.extents = append(o.extents, mdd.Extent{Offset: x.Offset, Zeros: x.Zeros, Bytes: x.Bytes, Cut: x.Cut})
+		q.extents = append(q.extents, mdd.Extent{Offset: x.Offset, Zeros: x.Zeros, Bytes: x.Bytes, Cut: x.Cut})
 	}
-	return o.extents
+	return q.extents
 }

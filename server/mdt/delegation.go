@@ -149,8 +149,8 @@ func isHeld(err error) bool {
 	return held
 }
 
-// heldGate is an op as the mdd.Gate of its transaction.
-type heldGate op
+// heldGate is a request as the mdd.Gate of its transaction.
+type heldGate request
 
 // gated reports whether a request may meet held inodes. The others follow an open or a lookup, which has recalled their inode, and some of
 // them must not wait for a client.

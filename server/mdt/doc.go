@@ -1,15 +1,12 @@
-// Package mdt is a metadata target's request handlers: they decode, lock, call the name space (server/internal/mdd), publish and reply.
+// Package mdt is a metadata target's request handlers: they decode, have an operation (server/internal/mdop) do the work, and reply.
 // What lasts only while the target runs is here too: open files, writers, granted locks, and the sequences that clients hold.
 //
-// Words, besides those of packages mdd and mdd/record (Lustre Operations Manual, "Understanding Lustre Architecture"):
+// Words, besides those of packages mdop, mdd and mdd/record (Lustre Operations Manual, "Understanding Lustre Architecture"):
 //
 //   - data: the bytes of a file's component on the MDT.
 //   - size_valid: size, blocks and mtime in the record are the file's whole truth.
-//   - dependency: what an operation rests on, by its stamp (depend.go). sharing: an operation depends on another client's change
-//     that is not on disk.
 //   - grant: a lock that goes to the client with the answer to another request, because nobody's lock has to come back for it.
-//   - replay: an operation that an earlier start has answered, done again with the same result.
-//     outcome: what a size report made of its file.
+//   - outcome: what a size report made of its file.
 //   - suspect: a file that had bytes on the MDT and objects when the MDT was set back. spliced: its objects were changed since.
 //   - own change: a change of a layout that the MDT makes by itself, and that nobody replays. period: the time for which a file is unsettled.
 //   - holder: a client that may have deferred changes of an inode.
@@ -20,8 +17,6 @@
 //
 // Invariant: a file with copies and a writer is unsettled, on disk too unless the copies are younger than the last commit.
 //
-// Invariant: a replay makes the change of its first run, with its stamps and times, or is refused and makes none.
-//
 // Invariant: a FID is used once: an operation claims it in memory, and its transaction records it.
 //
 // Invariant: a record of a folder is written whole only under EX of its UPDATE; else it is changed by deltas.
@@ -29,8 +24,6 @@
 // Invariant: what an answer says is covered by the lock granted with it: the lock is granted before it is read.
 //
 // Invariant: a client holds UPDATE of a file only while the record's size is the whole truth, or while it is the only writer.
-//
-// Invariant: with commit on share, what an operation changes rests on its own client's changes and on what is on disk.
 //
 // Invariant: an operation of a client neither calls that client's own locks back nor waits for them, but for DOM and own changes.
 //
@@ -42,14 +35,11 @@
 //
 // Invariant: no request reads an inode that another client holds. Its recall is waited for without locks.
 //
-// Lock order. Locks are server/lockd's, taken by lockSet alone, in the order of DESIGN §4: (1) the rename lock; (2) folders, ancestor
-// before descendant, unrelated ones by FID; (3) names by folder and hash; (4) children, folders before others, by FID;
-// then mutexes: Handler.seqMu, export.mu, sentGrants.mu, seqUse.mu, openShard.mu, of which none is held when
-// another is taken but export.mu inside Handler.seqMu; then publish. Children are only tried: see lockSet.acquire.
+// Lock order. First the locks of server/lockd, in the order of package mdop; then mutexes: Handler.seqMu, export.mu, sentGrants.mu,
+// seqUse.mu, openShard.mu, of which none is held when another is taken but export.mu inside Handler.seqMu; then publish.
 // Grants wait for nothing, and none of those mutexes is held across a call of lockd.
-// Throttle, object reservation and commits are waited for before the first lock or after the last; nothing waits in
-// between, but for one commit, by an operation that has given its locks back for it twice already (cos.go). sharing.mu,
-// producer.mu, removalShard.mu and programs.mu are taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
+// Admission, object reservation and commits are waited for before the first lock or after the last, but see mdop for commit on share.
+// programs.mu is taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
 // Changes of mirrored layouts also wait for commits with locks held (README, "Mirrors"). layoutWatchers.mu is held across a publish, and before
 // layoutWatcher.mu and periods.mu. inodeHolder.mu comes before the quota master's mutexes, and delegations.mu is taken alone.
 //

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
@@ -14,6 +13,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/target"
 )
@@ -194,6 +195,14 @@ func (h *Handler) connected(x *target.Export, conn *rpc.Conn) {
 	}
 }
 
+// address is the client's NID, nil before its first connection.
+func (s *export) address() []byte {
+	if nid := s.nid.Load(); nid != nil {
+		return *nid
+	}
+	return nil
+}
+
 // nidOf is the field's form of a connection's address: the host and the kind of network. A client in this process is at "lo".
 func nidOf(address string) []byte {
 	at, err := netip.ParseAddrPort(address)
@@ -244,10 +253,8 @@ func (h *Handler) ExportGone(x *target.Export) {
 	if s.locks != nil {
 		s.locks.Gone()
 	}
-	e := env.New()
 	for _, v := range handles {
-		e.Reset()
-		if err := h.closeEvicted(e, s, v); err != nil {
+		if err := h.closeEvicted(s, v); err != nil {
 			h.log.Error("closing a file of a client that is gone", "target", h.o.Name, "fid", v.fid.String(), "err", err)
 		}
 	}
@@ -255,22 +262,37 @@ func (h *Handler) ExportGone(x *target.Export) {
 }
 
 // closeEvicted takes one open off an inode and removes it if it was the last and no name is left.
-func (h *Handler) closeEvicted(e *env.Env, s *export, v handle) error {
-	o, f := h.begin(e, nil, nil), v.fid
-	defer o.locks.release()
-	o.xs = s
-	err := o.lockOne(f, ldlm.EX, ldlm.Open)
-	if err == nil && o.child.Nlink == 0 {
-		o.locks.release()
-		err = o.lockOne(f, ldlm.EX, opened)
+func (h *Handler) closeEvicted(s *export, v handle) error {
+	o := h.ops.Own()
+	defer o.End()
+	o.By.NID = s.address()
+	if err := o.Admit(h.life, mdop.Unthrottled); err != nil {
+		return err
+	}
+	var n record.Inode
+	lock := func(bits ldlm.Bits) error {
+		o.Locks.Release()
+		o.Locks.Reset()
+		o.Locks.Child(v.fid, ldlm.EX, bits, false)
+		if !o.Locks.Try(h.life) {
+			if err := o.LockAll(h.life); err != nil {
+				return err
+			}
+		}
+		return o.Txn.Get(v.fid, &n)
+	}
+	err := lock(ldlm.Open)
+	if err == nil && n.Nlink == 0 {
+		err = lock(mdop.WriterBits)
 	}
 	if err != nil && !mdd.IsGone(err) && !mdd.IsDamaged(err) {
 		return err
 	}
-	o.beginTx()
-	o.trackClose(v)
-	if err := o.release(f); err != nil {
+	o.Begin()
+	logClose(&o.Txn, v)
+	if err := h.release(&o.Txn, v.fid); err != nil {
 		return err
 	}
-	return o.publish()
+	_, err = o.Publish()
+	return err
 }

@@ -46,7 +46,7 @@ func (g *guard) isTop(f fid.FID) bool {
 // reach refuses an inode outside of the client's fileset, just as one that is not there. A file that is open stays in reach wherever it goes, but
 // not to be opened again or given a name. A replay was in reach then.
 func (g *guard) reach(f fid.FID) error {
-	if !g.policy.Fenced() || g.again.on {
+	if !g.policy.Fenced() || g.replay.on {
 		return nil
 	}
 	op, held := g.c.Header.Op, g.xs.holds(f) != 0
@@ -112,10 +112,10 @@ func (s *export) saw(f fid.FID, fileset string) bool {
 }
 
 // mayTestFlock keeps who asks for the holder of an application lock inside the fileset. Giving one up is always allowed.
-func (o *op) mayTestFlock() error {
-	m := &o.req.flock
-	if err := o.decode(m); err != nil || !m.Test {
+func (q *request) mayTestFlock() error {
+	m := &q.req.flock
+	if err := q.decode(m); err != nil || !m.Test {
 		return err
 	}
-	return o.guard.reach(ldlm.ResID{Seq: m.ResSeq, OID: m.ResOid}.FID())
+	return q.guard.reach(ldlm.ResID{Seq: m.ResSeq, OID: m.ResOid}.FID())
 }

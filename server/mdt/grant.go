@@ -40,7 +40,7 @@ type grants struct {
 	xs     *export
 	client uint64
 	now    attr.Time
-	again  *again
+	replay *replay
 	// granted are the handles of the locks. dataGranted says that DOM goes with them.
 	granted     []uint64
 	dataGranted bool
@@ -59,7 +59,7 @@ func (g *grants) begin(h *Handler, e *env.Env, xs *export, client uint64, now at
 // wants returns the bits that a request would like with its answer, 0 for none. LOOKUP is left out where the operation
 // does not check that a name leads to the inode.
 func (g *grants) wants(m *wirepb.LockWant, named bool) ldlm.Bits {
-	if m == nil || g.xs == nil || g.xs.locks == nil || g.again.on || ldlm.Mode(m.Mode) != ldlm.PR {
+	if m == nil || g.xs == nil || g.xs.locks == nil || g.replay.on || ldlm.Mode(m.Mode) != ldlm.PR {
 		return 0
 	}
 	b := ldlm.Bits(m.Bits|m.TryBits) & grantable
@@ -103,7 +103,7 @@ func (g *grants) takeBack(handles []uint64) {
 
 // cancels gives up locks of the client that it names in a request that changes something, before it is carried out.
 func (g *grants) cancels(handles []uint64) error {
-	if len(handles) == 0 || g.xs == nil || g.xs.locks == nil || g.again.on {
+	if len(handles) == 0 || g.xs == nil || g.xs.locks == nil || g.replay.on {
 		return nil
 	}
 	return g.h.ldlm.CancelEarly(g.e, g.xs.locks, handles)
@@ -126,21 +126,21 @@ func (g *grants) mayUpdate(n *record.Inode) bool {
 }
 
 // read grants what is wanted of f and then reads it into n, so that what is read is covered by the lock.
-func (o *op) read(f fid.FID, n *record.Inode, want ldlm.Bits) error {
-	want = o.grants.withoutWriters(f, want)
+func (q *request) read(f fid.FID, n *record.Inode, want ldlm.Bits) error {
+	want = q.grants.withoutWriters(f, want)
 	for {
-		got := o.grants.grant(f, want, &o.grants.msg.grant)
-		if err := o.txn.Get(f, n); err != nil {
+		got := q.grants.grant(f, want, &q.grants.msg.grant)
+		if err := q.op.Txn.Get(f, n); err != nil {
 			if got != 0 {
-				o.grants.ungrant()
+				q.grants.ungrant()
 			}
 			return err
 		}
-		if got&ldlm.Update == 0 || o.grants.mayUpdate(n) {
-			o.deps.readsInode(n)
+		if got&ldlm.Update == 0 || q.grants.mayUpdate(n) {
+			q.op.Deps.ReadsInode(n)
 			return nil
 		}
-		o.grants.ungrant()
+		q.grants.ungrant()
 		want &^= ldlm.Update
 	}
 }
@@ -338,55 +338,55 @@ func (g *grants) resent(xid wire.XID) {
 }
 
 // lockRequest does ENQUEUE, CONVERT, CANCEL, PROLONG and FLOCK.
-func (o *op) lockRequest() error {
-	if o.xs == nil || o.xs.locks == nil {
-		return status.Errorf(status.NotSupport, "mdt: %s has no locks for %s", o.h.o.Name, o.x.Peer)
+func (q *request) lockRequest() error {
+	if q.xs == nil || q.xs.locks == nil {
+		return status.Errorf(status.NotSupport, "mdt: %s has no locks for %s", q.h.o.Name, q.x.Peer)
 	}
-	if o.c.Header.Op == wire.OpCancel {
-		return closeAndCancel(o)
+	if q.c.Header.Op == wire.OpCancel {
+		return closeAndCancel(q)
 	}
-	if o.c.Header.Op == wire.OpEnqueue {
-		if err := o.mayEnqueue(); err != nil {
+	if q.c.Header.Op == wire.OpEnqueue {
+		if err := q.mayEnqueue(); err != nil {
 			return err
 		}
 	}
-	if o.c.Header.Op == wire.OpFlock && o.guard.policy.Fenced() {
-		if err := o.mayTestFlock(); err != nil {
+	if q.c.Header.Op == wire.OpFlock && q.guard.policy.Fenced() {
+		if err := q.mayTestFlock(); err != nil {
 			return err
 		}
 	}
-	return o.h.ldlm.Serve(o.e, o.xs.locks, o.c)
+	return q.h.ldlm.Serve(q.op.Env, q.xs.locks, q.c)
 }
 
 // mayEnqueue admits application locks, DOM of regular files, and locks on inodes that let others read. UPDATE of a regular file is granted with
 // answers only, because it depends on who writes the file.
-func (o *op) mayEnqueue() error {
-	m := &o.req.enqueue
-	if err := o.decode(m); err != nil {
+func (q *request) mayEnqueue() error {
+	m := &q.req.enqueue
+	if err := q.decode(m); err != nil {
 		return err
 	}
 	id := ldlm.ResID{Seq: m.ResSeq, OID: m.ResOid, Hash: m.ResHash, Type: ldlm.Type(m.ResType)}
 	inode := m.ResType == uint32(ldlm.TypeInodeBits) && id.Hash == 0 &&
 		(m.Mode == uint32(ldlm.PR) || m.Mode == uint32(ldlm.CR)) && ldlm.Bits(m.Bits|m.TryBits)&^grantable == 0
 	dom := m.ResType == uint32(ldlm.TypeInodeBits) && id.Hash == 0 && m.Bits == uint32(ldlm.DOM) && m.TryBits == 0 &&
-		(m.Mode == uint32(ldlm.PR) || m.Mode == uint32(ldlm.PW) && !o.x.ReadOnly)
+		(m.Mode == uint32(ldlm.PR) || m.Mode == uint32(ldlm.PW) && !q.x.ReadOnly)
 	if m.ResType != uint32(ldlm.TypeFlock) && !inode && !dom {
 		return status.Errorf(status.Invalid, "mdt: a client may not lock %v in mode %v", id, ldlm.Mode(m.Mode))
 	}
 	f := id.FID()
-	if _, err := o.fid(uint64(f.Seq), f.OID); err != nil || f.Ver != 0 {
+	if _, err := q.fid(uint64(f.Seq), f.OID); err != nil || f.Ver != 0 {
 		return status.Stale
 	}
-	if err := o.txn.Get(f, &o.child); err != nil {
+	if err := q.op.Txn.Get(f, &q.child); err != nil {
 		return err
 	}
-	if dom && !o.child.IsFile() {
+	if dom && !q.child.IsFile() {
 		return status.Errorf(status.Invalid, "mdt: %v is no regular file, and has no data to lock", f)
 	}
 	if dom && m.Mode == uint32(ldlm.PW) {
-		return o.guard.mayLockData(f, ldlm.Flags(m.Flags))
+		return q.guard.mayLockData(f, ldlm.Flags(m.Flags))
 	}
-	if inode && o.child.IsFile() && ldlm.Bits(m.Bits|m.TryBits)&ldlm.Update != 0 {
+	if inode && q.child.IsFile() && ldlm.Bits(m.Bits|m.TryBits)&ldlm.Update != 0 {
 		return status.Errorf(status.Invalid, "mdt: UPDATE of file %v is granted with answers only", f)
 	}
 	return nil

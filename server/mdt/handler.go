@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
@@ -148,26 +149,25 @@ type Options struct {
 
 // handlerStats are figures of one MDT.
 type handlerStats struct {
-	restarts, granted, takenBack, vbrRefused *stats.Counter
-	readBytes, writeBytes                    *stats.Counter
-	opens                                    *stats.Gauge
+	granted, takenBack, vbrRefused *stats.Counter
+	readBytes, writeBytes          *stats.Counter
+	opens                          *stats.Gauge
 }
 
 // Handler is a metadata target: what its requests mean. It implements target.Handler.
 type Handler struct {
-	o         Options
-	dev       store.Device
-	tables    Tables
-	ns        *mdd.Namespace
-	target    *target.Target
-	ldlm      *lockd.Server
-	users     folderUsers
-	usage     *quota.Book
-	untracked *stats.Control // for `strake bench seeds`: operations declare no dependencies; nil without fault injection
-	policy    dataPolicy
-	limited   quota.Enabled
-	projects  atomic.Int64 // who may change a file's project: mdd.ProjectsOfAll, or the members of this group
-	// life is what operations without a call wait in.
+	o        Options
+	dev      store.Device
+	tables   Tables
+	ns       *mdd.Namespace
+	target   *target.Target
+	ldlm     *lockd.Server
+	ops      *mdop.Core
+	usage    *quota.Book
+	policy   dataPolicy
+	limited  quota.Enabled
+	projects atomic.Int64 // who may change a file's project: mdd.ProjectsOfAll, or the members of this group
+	// life is what own operations wait in.
 	life        context.Context
 	endLife     context.CancelFunc
 	unwatch     func()       // leaves o.Guard; nil without one
@@ -175,8 +175,7 @@ type Handler struct {
 	opens       *openTable
 	programs    programs
 	maxOpens    openBound
-	sharing     sharing
-	reports     lastReports
+	reports     mdop.LastChanges // size reports
 	changes     *mddlog.Log
 	ledger      *scrub.Ledger
 	suspects    suspects
@@ -237,6 +236,12 @@ func New(o Options) (*Handler, error) {
 		}
 	}
 	h.startLocks()
+	h.ops = mdop.New(mdop.Options{
+		Name: o.Name, NS: ns, Device: o.Device, Locks: h.ldlm, Clock: o.Clock, Life: h.life, Stats: h.registry,
+		IsOpen: h.opens.isOpen,
+	})
+	h.trash.init(h)
+	h.ops.Reclaimer = &h.trash
 	if err := h.start(); err != nil {
 		h.ldlm.Close()
 		return nil, fmt.Errorf("mdt: starting %s: %w", o.Name, err)
@@ -325,7 +330,6 @@ func (h *Handler) registerStats() {
 	s.readBytes = r.Counter(base+".read_bytes", "Bytes of files read from the MDT.")
 	s.writeBytes = r.Counter(base+".write_bytes", "Bytes of files written to the MDT.")
 	h.ns.HashRunsFull = r.Counter(base+".hash_runs_full", "Creates refused because 128 names of a folder have one hash.")
-	s.restarts = r.Counter(base+".lock_restarts", "Operations that looked their names up again after locking.")
 	s.granted = r.Counter(base+".locks_granted", "Locks that went with answers to requests.")
 	s.takenBack = r.Counter(base+".locks_taken_back", "Locks granted with an answer that did not come to be, or was lost.")
 	s.vbrRefused = r.Counter(base+".vbr_refused", "Replays refused because what they rest on is not what it was.")
@@ -337,15 +341,12 @@ func (h *Handler) registerStats() {
 		h.ns.Accounting.Register(r, base+".quota_accounting")
 	}
 	h.ns.LateAttrs = r.Control(base+".control_late_attributes", "a new inode is put bare, and its attributes are set in a second transaction.", nil)
-	h.untracked = r.Control(base+".control_no_dependencies", "operations declare no dependencies, so that recovery is unsafe.", nil)
 	h.maxOpens.init(&h.o)
-	h.registerSharing()
 	h.registerSpace()
 	h.registerProjects()
 	h.registerGuarding()
 	h.registerUsage()
 	h.registerMirrors()
-	h.trash.init(h)
 }
 
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
@@ -357,68 +358,68 @@ func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 }
 
 func (h *Handler) serveOnce(e *env.Env, x *target.Export, c *rpc.Call) error {
-	o := h.begin(e, x, c)
-	defer o.locks.release()
-	o.txn.Viewer = &o.guard
-	err := o.remember()
-	if !o.again.on && gated(c.Header.Op) {
-		o.txn.Gate = (*heldGate)(o)
+	q := h.begin(e, x, c)
+	defer q.op.Locks.Release()
+	q.op.Txn.Viewer = &q.guard
+	err := q.remember()
+	if !q.replay.on && gated(c.Header.Op) {
+		q.op.Txn.Gate = (*heldGate)(q)
 	}
 	if err == nil {
-		err = o.serve()
+		err = q.serve()
 	}
-	if err != nil && o.again.on {
+	if err != nil && q.replay.on {
 		err = h.refused(err)
 	}
-	o.finish(err)
+	q.finish(err)
 	if needsRecall(err) {
 		return err
 	}
-	if !errors.Is(err, errShared) {
-		o.countJob()
+	if !errors.Is(err, mdop.ErrShared) {
+		q.countJob()
 		return err
 	}
 	c.Reply, c.ReplyBulk = nil, nil
-	o.locks.release() // Before another goroutine may have the call.
-	return h.retryShared(x, c, o.deps.awaits, o.deps.tries)
+	q.op.Locks.Release() // Before another goroutine may have the call.
+	return h.retryShared(x, c, q.op.Deps.Awaited(), q.sharedWaits)
 }
 
-func (o *op) serve() error {
-	h := o.h
-	if o.c.Header.Flags&wire.FlagResent != 0 {
-		o.grants.resent(o.c.Header.XID)
+func (q *request) serve() error {
+	h := q.h
+	if q.c.Header.Flags&wire.FlagResent != 0 {
+		q.grants.resent(q.c.Header.XID)
 	}
-	switch op := o.c.Header.Op; op {
+	switch op := q.c.Header.Op; op {
 	case wire.OpEnqueue, wire.OpConvert, wire.OpCancel, wire.OpProlong, wire.OpFlock:
-		return o.lockRequest()
+		return q.lockRequest()
 	case wire.OpStatfs:
-		return o.statfs()
+		return q.statfs()
 	case wire.OpSync:
-		return o.sync()
+		return q.sync()
 	case wire.OpPermit:
-		return o.renew()
+		return q.renew()
 	case wire.OpAnnounceTruncate:
-		return announceTruncate(o)
+		return announceTruncate(q)
 	case wire.OpDelegate:
-		return delegate(o)
+		return delegate(q)
 	case wire.OpBatch:
-		return serveBatch(o)
+		return q.batch()
 	case wire.OpRepair:
-		return o.repair()
+		return q.repair()
 	case wire.OpInspect:
-		return h.inspector.Serve(o.e, o.x, o.c)
+		return h.inspector.Serve(q.op.Env, q.x, q.c)
 	default:
 		i := int(op) - int(wire.OpLookup)
 		if i < 0 || i >= len(operations) || operations[i] == nil {
 			return status.Errorf(status.NotSupport, "mdt: %s does not know %v", h.o.Name, op)
 		}
-		if (o.x.ReadOnly || o.guard.frozen() && op != wire.OpLayoutIntent) && op.Modifies() && !readOnlyMay(op) {
+		if (q.x.ReadOnly || q.guard.frozen() && op != wire.OpLayoutIntent) && op.Modifies() && !readOnlyMay(op) {
 			return status.ReadOnly
 		}
-		if err := operations[i](o); err != nil || op.Modifies() {
+		if err := operations[i](q); err != nil || op.Modifies() {
 			return err
 		}
-		return o.deps.settled()
+		return q.op.Deps.AgreeReads(q.ctx())
 	}
 }
 
@@ -429,34 +430,34 @@ func readOnlyMay(op wire.Op) bool {
 }
 
 // operations are the requests of an MDT, by opcode from wire.OpLookup on.
-var operations = [...]func(*op) error{
-	0:                                   (*op).lookup,
-	wire.OpGetattr - wire.OpLookup:      (*op).getattr,
-	wire.OpOpen - wire.OpLookup:         (*op).open,
-	wire.OpCreate - wire.OpLookup:       (*op).create,
-	wire.OpLink - wire.OpLookup:         (*op).link,
-	wire.OpUnlink - wire.OpLookup:       (*op).unlink,
-	wire.OpRename - wire.OpLookup:       (*op).rename,
-	wire.OpSetattr - wire.OpLookup:      (*op).setattr,
-	wire.OpReaddir - wire.OpLookup:      (*op).readdir,
-	wire.OpReadlink - wire.OpLookup:     (*op).readlink,
-	wire.OpGetxattr - wire.OpLookup:     (*op).getxattr,
-	wire.OpSetxattr - wire.OpLookup:     (*op).changeXattr,
-	wire.OpListxattr - wire.OpLookup:    (*op).listxattr,
-	wire.OpRemovexattr - wire.OpLookup:  (*op).changeXattr,
-	wire.OpClose - wire.OpLookup:        (*op).close,
-	wire.OpReportSizes - wire.OpLookup:  (*op).reportSizes,
-	wire.OpSeq - wire.OpLookup:          (*op).seq,
-	wire.OpPath - wire.OpLookup:         (*op).path,
-	wire.OpSetLayout - wire.OpLookup:    (*op).setLayout,
-	wire.OpParents - wire.OpLookup:      (*op).parents,
-	wire.OpReopen - wire.OpLookup:       (*op).reopen,
-	wire.OpQuotactl - wire.OpLookup:     (*op).quotactl,
-	wire.OpLayoutIntent - wire.OpLookup: (*op).layoutIntent,
-	wire.OpLayoutEdit - wire.OpLookup:   (*op).layoutEdit,
-	wire.OpSwapLayouts - wire.OpLookup:  (*op).swapLayouts,
-	wire.OpChangelog - wire.OpLookup:    (*op).changelog,
-	wire.OpReadData - wire.OpLookup:     (*op).readData,
+var operations = [...]func(*request) error{
+	0:                                   (*request).lookup,
+	wire.OpGetattr - wire.OpLookup:      (*request).getattr,
+	wire.OpOpen - wire.OpLookup:         (*request).open,
+	wire.OpCreate - wire.OpLookup:       (*request).create,
+	wire.OpLink - wire.OpLookup:         (*request).link,
+	wire.OpUnlink - wire.OpLookup:       (*request).unlink,
+	wire.OpRename - wire.OpLookup:       (*request).rename,
+	wire.OpSetattr - wire.OpLookup:      (*request).setattr,
+	wire.OpReaddir - wire.OpLookup:      (*request).readdir,
+	wire.OpReadlink - wire.OpLookup:     (*request).readlink,
+	wire.OpGetxattr - wire.OpLookup:     (*request).getxattr,
+	wire.OpSetxattr - wire.OpLookup:     (*request).changeXattr,
+	wire.OpListxattr - wire.OpLookup:    (*request).listxattr,
+	wire.OpRemovexattr - wire.OpLookup:  (*request).changeXattr,
+	wire.OpClose - wire.OpLookup:        (*request).close,
+	wire.OpReportSizes - wire.OpLookup:  (*request).reportSizes,
+	wire.OpSeq - wire.OpLookup:          (*request).seq,
+	wire.OpPath - wire.OpLookup:         (*request).path,
+	wire.OpSetLayout - wire.OpLookup:    (*request).setLayout,
+	wire.OpParents - wire.OpLookup:      (*request).parents,
+	wire.OpReopen - wire.OpLookup:       (*request).reopen,
+	wire.OpQuotactl - wire.OpLookup:     (*request).quotactl,
+	wire.OpLayoutIntent - wire.OpLookup: (*request).layoutIntent,
+	wire.OpLayoutEdit - wire.OpLookup:   (*request).layoutEdit,
+	wire.OpSwapLayouts - wire.OpLookup:  (*request).swapLayouts,
+	wire.OpChangelog - wire.OpLookup:    (*request).changelog,
+	wire.OpReadData - wire.OpLookup:     (*request).readData,
 	wire.OpOpenAhead - wire.OpLookup:    openAhead,
 	wire.OpFailCopy - wire.OpLookup:     failCopy,
 	wire.OpMirror - wire.OpLookup:       mirror,

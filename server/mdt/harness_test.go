@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
@@ -212,7 +213,7 @@ func (c *cluster) start() {
 		}
 	}
 	if c.window != 0 && !c.shares {
-		c.h.sharing.level.Store(shareNothing) // So that something is left to be replayed, and to be refused.
+		c.h.ops.Sharing.Level.Store(mdop.ShareNothing) // So that something is left to be replayed, and to be refused.
 	}
 	for i := 0; ; i++ {
 		if c.h.Target().Recovering() {

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/store"
 )
 
@@ -35,7 +36,7 @@ type Healing struct {
 	watchers layoutWatchers
 	reserved copyReservations
 	// lastOwn has the transno of each file's newest own change other than settling. They leave no stamp.
-	lastOwn lastReports
+	lastOwn mdop.LastChanges
 	hooks   atomic.Pointer[HealHooks]
 }
 
@@ -110,13 +111,13 @@ func (g *Healing) wake(f fid.FID, urgent bool) {
 }
 
 // begin returns an operation of the target's own, which end ends.
-func (g *Healing) begin() *op { return g.h.begin(g.envs.Get().(*env.Env), nil, nil) }
+func (g *Healing) begin() *request { return g.h.begin(g.envs.Get().(*env.Env), nil, nil) }
 
-func (g *Healing) end(o *op) {
-	o.txn.Abort()
-	o.locks.release()
-	o.e.Reset()
-	g.envs.Put(o.e)
+func (g *Healing) end(o *request) {
+	o.op.Txn.Abort()
+	o.op.Locks.Release()
+	o.op.Env.Reset()
+	g.envs.Put(o.op.Env)
 }
 
 // Queue returns up to most files of the heal queue that follow after, in order of FID; fewer only at its end. The queue has the files that
@@ -124,7 +125,7 @@ func (g *Healing) end(o *op) {
 func (g *Healing) Queue(after fid.FID, most int) (files []fid.FID, err error) {
 	o := g.begin()
 	defer g.end(o)
-	err = store.ScanReadable(g.h.dev, o.e, store.Range{Table: g.h.tables.Heal, From: keyAfter(after)}, func(key, _ []byte) bool {
+	err = store.ScanReadable(g.h.dev, o.op.Env, store.Range{Table: g.h.tables.Heal, From: keyAfter(after)}, func(key, _ []byte) bool {
 		if f, err := fid.FromKey(key); err == nil {
 			files = append(files, f)
 		}
@@ -144,7 +145,7 @@ func (g *Healing) File(f fid.FID) (*HealFile, error) {
 }
 
 // read is File. It leaves the inode in o.child.
-func (g *Healing) read(o *op, f fid.FID) (*HealFile, error) {
+func (g *Healing) read(o *request, f fid.FID) (*HealFile, error) {
 	// The token is taken first, so that whatever the rest misses changes it.
 	n, now := &o.child, time.Now()
 	p, known := g.periods.get(f)
@@ -161,19 +162,19 @@ func (g *Healing) read(o *op, f fid.FID) (*HealFile, error) {
 	file := &HealFile{Attr: n.Attr, Writers: g.hasWriters(f), OldClients: g.h.heldByOldClient(f), readAt: now}
 	file.OldClients = file.OldClients || !layout.IsMirrored(n.Layout) && g.old.lingers(f)
 	if watched {
-		file.Adopted, file.Restored = p.adopted, p.adopted && o.txn.HealEntry(f) == record.HealRestored
+		file.Adopted, file.Restored = p.adopted, p.adopted && o.op.Txn.HealEntry(f) == record.HealRestored
 		file.Compare, file.Since, file.Token = p.doubted, p.since, p.token
 	}
 	return file, n.DecodeLayout(&file.Layout)
 }
 
 // readInode reads a regular file into o.child, and reports whether it is unsettled or waits for a comparison.
-func (g *Healing) readInode(o *op, f fid.FID) (watched bool, err error) {
+func (g *Healing) readInode(o *request, f fid.FID) (watched bool, err error) {
 	n := &o.child
-	if err = o.txn.Get(f, n); mdd.IsGone(err) || err == nil && !n.IsFile() {
+	if err = o.op.Txn.Get(f, n); mdd.IsGone(err) || err == nil && !n.IsFile() {
 		return false, ErrGone
 	}
-	return err == nil && layout.IsMirrored(n.Layout) && (layout.IsUnsettled(n.Layout) || o.txn.HealEntry(f) == record.HealCompare), err
+	return err == nil && layout.IsMirrored(n.Layout) && (layout.IsUnsettled(n.Layout) || o.op.Txn.HealEntry(f) == record.HealCompare), err
 }
 
 func (g *Healing) hasWriters(f fid.FID) bool {
@@ -198,5 +199,5 @@ func (g *Healing) ReadDoM(f fid.FID, b []byte, offset uint64) (read []byte, size
 		return nil, size, nil
 	}
 	read = b[:min(uint64(len(b)), size-offset)]
-	return read, size, o.txn.ReadAt(f, &data, read, int(offset))
+	return read, size, o.op.Txn.ReadAt(f, &data, read, int(offset))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -31,7 +32,7 @@ var ErrOldClient = status.Errorf(status.Busy,
 //
 // Other errors: ErrGone, ErrOldClient, the device's, and that of ctx before anything has changed.
 func (g *Healing) Change(ctx context.Context, f fid.FID, edit func(*HealFile) error, reserved ...*osp.Allocation) (*HealFile, error) {
-	return g.change(ctx, f, reserved, func(_ *op, file *HealFile) error { return edit(file) })
+	return g.change(ctx, f, reserved, func(_ *request, file *HealFile) error { return edit(file) })
 }
 
 // lostGenerations is more than the generations of one layout that a crash can lose. A client that has not come back may still state one of
@@ -39,7 +40,7 @@ func (g *Healing) Change(ctx context.Context, f fid.FID, edit func(*HealFile) er
 const lostGenerations = 1024
 
 // change is Change for an edit that looks at the inode or adds to the transaction.
-func (g *Healing) change(ctx context.Context, f fid.FID, reserved []*osp.Allocation, edit func(*op, *HealFile) error) (*HealFile, error) {
+func (g *Healing) change(ctx context.Context, f fid.FID, reserved []*osp.Allocation, edit func(*request, *HealFile) error) (*HealFile, error) {
 	o, published := g.begin(), false
 	defer func() {
 		g.end(o)
@@ -62,7 +63,7 @@ func (g *Healing) change(ctx context.Context, f fid.FID, reserved []*osp.Allocat
 	}
 	if err = edit(o, file); err == nil {
 		if restored && !file.Restored {
-			o.txn.SetHealEntry(f, record.HealLayout)
+			o.op.Txn.SetHealEntry(f, record.HealLayout)
 		}
 		err = g.put(o, file, &was, reserved)
 	}
@@ -79,24 +80,24 @@ func (g *Healing) change(ctx context.Context, f fid.FID, reserved []*osp.Allocat
 		})
 	}
 	file, err = g.read(o, f)
-	o.locks.releaseTo(1)
+	o.op.Locks.ReleaseTo(1)
 	return file, cmp.Or(g.awaitCommit(f), err)
 }
 
 // awaitCommit waits until f's own changes are on disk. A caller that gives up must not free LAYOUT earlier, so only the MDT's end interrupts it.
 func (g *Healing) awaitCommit(f fid.FID) error {
-	return g.h.dev.WaitCommitted(g.h.life, g.lastOwn.newest(f))
+	return g.h.dev.WaitCommitted(g.h.life, g.lastOwn.Newest(f))
 }
 
 // lock keeps all others from putting f's record and from opening it, reads it, and begins o's transaction. With recall it takes LAYOUT from all
 // clients first. Without, it waits for no client, nor behind an operation that does.
-func (g *Healing) lock(ctx context.Context, o *op, f fid.FID, recall bool) (*HealFile, error) {
-	err := g.h.dev.Throttle(ctx, true)
+func (g *Healing) lock(ctx context.Context, o *request, f fid.FID, recall bool) (*HealFile, error) {
+	err := o.op.Admit(ctx, mdop.Reserve)
 	if err == nil && recall {
-		err = o.locks.await(ctx, f, ldlm.EX, ldlm.Layout)
+		err = o.op.Locks.Await(ctx, f, ldlm.EX, ldlm.Layout)
 	}
 	if err == nil {
-		err = o.locks.awaitRecord(ctx, f)
+		err = o.op.Locks.AwaitRecord(ctx, f)
 	}
 	if errors.Is(err, status.Stale) {
 		return nil, ErrGone
@@ -104,12 +105,12 @@ func (g *Healing) lock(ctx context.Context, o *op, f fid.FID, recall bool) (*Hea
 	if err != nil {
 		return nil, err
 	}
-	o.beginTx()
+	o.op.Begin()
 	return g.read(o, f)
 }
 
 // put adds the edited layout of file, which is o.child, to the transaction.
-func (g *Healing) put(o *op, file *HealFile, was *layout.Layout, reserved []*osp.Allocation) error {
+func (g *Healing) put(o *request, file *HealFile, was *layout.Layout, reserved []*osp.Allocation) error {
 	l := &file.Layout
 	if err := completeEdit(file, was); err != nil {
 		return err
@@ -117,13 +118,13 @@ func (g *Healing) put(o *op, file *HealFile, was *layout.Layout, reserved []*osp
 	added := objectsNotIn(l, was)
 	unreserved := len(added)
 	for _, a := range reserved {
-		unreserved -= a.Use(added, o.txn.Tx, o.e)
+		unreserved -= a.Use(added, o.op.Txn.Tx, o.op.Env)
 	}
 	if unreserved != 0 && !file.reattaching {
 		return fmt.Errorf("mdt: the new layout of %v has %d objects that were not reserved", file.FID, unreserved)
 	}
 	if file.reattaching || len(added) > 0 && o.child.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
-		o.txn.ChownObjects(&o.child, l)
+		o.op.Txn.ChownObjects(&o.child, l)
 	}
 	g.destroy(o, slices.DeleteFunc(objectsNotIn(was, l), func(s layout.Stripe) bool { return slices.Contains(file.Spared, s) }))
 	g.putLayout(o, l)
@@ -145,9 +146,9 @@ func completeEdit(file *HealFile, was *layout.Layout) error {
 	return l.Check()
 }
 
-func (g *Healing) destroy(o *op, objects []layout.Stripe) {
+func (g *Healing) destroy(o *request, objects []layout.Stripe) {
 	if len(objects) > 0 {
-		g.h.o.Objects.Destroy(o.txn.Tx, o.e, &layout.Layout{Components: []layout.Component{{Stripes: objects}}})
+		g.h.o.Objects.Destroy(o.op.Txn.Tx, o.op.Env, &layout.Layout{Components: []layout.Component{{Stripes: objects}}})
 	}
 }
 
@@ -169,15 +170,15 @@ func objectsNotIn(l *layout.Layout, others ...*layout.Layout) (objects []layout.
 
 // putLayout adds o.child with layout l to the transaction. The record keeps its stamp: nobody replays an own change, so a client's replay must
 // not depend on one.
-func (g *Healing) putLayout(o *op, l *layout.Layout) {
-	o.txn.SetLayout(&o.child, o.txn.EncodeLayout(l))
-	o.txn.PutReported(&o.child, false)
+func (g *Healing) putLayout(o *request, l *layout.Layout) {
+	o.op.Txn.SetLayout(&o.child, o.op.Txn.EncodeLayout(l))
+	o.op.Txn.PutReported(&o.child, false)
 }
 
-func (g *Healing) publish(o *op, files ...fid.FID) error {
-	n, err := o.txn.Publish()
+func (g *Healing) publish(o *request, files ...fid.FID) error {
+	n, err := o.op.Publish()
 	for _, f := range files {
-		g.lastOwn.note(f, n)
+		g.lastOwn.Note(f, n)
 	}
 	return err
 }
@@ -199,7 +200,7 @@ func (g *Healing) Settle(ctx context.Context, seen *HealFile) (bool, error) {
 	file.Layout.Unsettled = false
 	file.Layout.Change()
 	g.putLayout(o, &file.Layout)
-	_, err = o.txn.Publish()
+	_, err = o.op.Publish()
 	return err == nil, err
 }
 
@@ -216,10 +217,10 @@ func (g *Healing) Compared(ctx context.Context, seen *HealFile) (bool, error) {
 	if record.NeedsHealing(&file.Layout) {
 		entry = record.HealLayout
 	}
-	if entry != o.txn.HealEntry(f) {
-		o.txn.SetHealEntry(f, entry)
+	if entry != o.op.Txn.HealEntry(f) {
+		o.op.Txn.SetHealEntry(f, entry)
 	}
-	_, err = o.txn.Publish()
+	_, err = o.op.Publish()
 	if !file.Layout.Unsettled {
 		g.periods.end(f, HealToken{})
 	}
@@ -237,12 +238,12 @@ func (g *Healing) Doubt(ctx context.Context, f fid.FID) error {
 	return g.doubtLocked(o, file)
 }
 
-func (g *Healing) doubtLocked(o *op, file *HealFile) error {
+func (g *Healing) doubtLocked(o *request, file *HealFile) error {
 	if !file.Layout.HasCopies() {
 		return nil
 	}
 	if !file.Layout.Unsettled && !file.Compare { // An unsettled file is queued, and doubted after a restart anyway.
-		o.txn.SetHealEntry(file.FID, record.HealCompare)
+		o.op.Txn.SetHealEntry(file.FID, record.HealCompare)
 		if err := g.publish(o, file.FID); err != nil {
 			return err
 		}

@@ -10,43 +10,44 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/osp"
 )
 
 // layoutIntent gives the components of a file that a client is about to write their objects. These are reserved before the file is locked; if its
 // layout has changed until it is, they go back and the next attempt looks again what is missing. With nothing missing the answer is the file as it is,
 // and no lock is called back for it.
-func (o *op) layoutIntent() error {
-	m := &o.req.intent
-	f, err := o.decodeFor(m)
+func (q *request) layoutIntent() error {
+	m := &q.req.intent
+	f, err := q.decodeFor(m)
 	if err != nil {
 		return err
 	}
-	if err := o.prepare(m.Cancels, false); err != nil {
+	if err := q.admit(m.Cancels, mdop.Normal); err != nil {
 		return err
 	}
-	o.want = o.grants.wants(m.Want, false)
-	if o.again.on {
-		_, err := o.instantiate(f, nil)
+	q.want = q.grants.wants(m.Want, false)
+	if q.replay.on {
+		_, err := q.instantiate(f, nil)
 		return err
 	}
 	for {
-		if err := o.read(f, &o.child, o.want); err != nil {
+		if err := q.read(f, &q.child, q.want); err != nil {
 			return err
 		}
-		missing, changes, err := o.missing(&o.child, extent.Extent{Start: m.Start, End: m.End})
+		missing, changes, err := q.missing(&q.child, extent.Extent{Start: m.Start, End: m.End})
 		if err != nil {
 			return err
 		}
 		if !changes {
-			return o.unchanged(&o.child)
+			return q.unchanged(&q.child)
 		}
-		o.unlockOne()
-		objects, err := o.layouts.reserveMissing(missing, f)
+		q.unlockOne()
+		objects, err := q.layouts.reserveMissing(missing, f)
 		if err != nil {
 			return err
 		}
-		done, err := o.instantiate(f, objects)
+		done, err := q.instantiate(f, objects)
 		if done && err == nil {
 			objects.Release()
 			return nil
@@ -55,72 +56,72 @@ func (o *op) layoutIntent() error {
 		if err != nil {
 			return err
 		}
-		o.unlockOne()
-		o.h.stats.restarts.Inc()
+		q.unlockOne()
+		q.h.ops.Restarts.Inc()
 	}
 }
 
-// missing reads n's layout into o.layouts.wish, stretches it for a write to e, and tells which components that overlap e have no objects then, and whether there is
+// missing reads n's layout into q.layouts.wish, stretches it for a write to e, and tells which components that overlap e have no objects then, and whether there is
 // anything to do. Whoever writes the file already may ask; who does not needs permission to.
-func (o *op) missing(n *record.Inode, e extent.Extent) (p layout.Places, changes bool, err error) {
+func (q *request) missing(n *record.Inode, e extent.Extent) (p layout.Places, changes bool, err error) {
 	if !n.IsFile() {
 		return 0, false, status.Errorf(status.Invalid, "mdt: only files have objects")
 	}
-	if !o.h.opens.isWriter(n.FID, o.xs) {
-		if o.guard.frozen() {
+	if !q.h.opens.isWriter(n.FID, q.xs) {
+		if q.guard.frozen() {
 			return 0, false, status.ReadOnly
 		}
-		if err := record.Permission(&o.cred, n, record.Write); err != nil {
+		if err := record.Permission(&q.cred, n, record.Write); err != nil {
 			return 0, false, err
 		}
 	}
-	if err := cmp.Or(o.layouts.refuseOld(n.FID, layout.IsMirrored(n.Layout)), n.DecodeLayout(&o.layouts.wish)); err != nil {
+	if err := cmp.Or(q.layouts.refuseOld(n.FID, layout.IsMirrored(n.Layout)), n.DecodeLayout(&q.layouts.wish)); err != nil {
 		return 0, false, err
 	}
-	stretched := o.layouts.wish.Stretch(e, o.h.o.Objects.HasRoom)
-	p = o.layouts.wish.Missing(e)
+	stretched := q.layouts.wish.Stretch(e, q.h.o.Objects.HasRoom)
+	p = q.layouts.wish.Missing(e)
 	return p, stretched || p != 0, nil
 }
 
 // unchanged answers a request that might have changed n, and had no need to.
-func (o *op) unchanged(n *record.Inode) error {
-	if err := o.deps.settled(); err != nil {
+func (q *request) unchanged(n *record.Inode) error {
+	if err := q.op.Deps.AgreeReads(q.ctx()); err != nil {
 		return err
 	}
-	o.beginTx()
-	return o.commitGranted(o.entryReply(n))
+	q.op.Begin()
+	return q.commitGranted(q.entryReply(n))
 }
 
-// instantiate puts objects into the layout of o.child, which they were reserved for; nil for a replay, which has those of then. It is not done when the
+// instantiate puts objects into the layout of q.child, which they were reserved for; nil for a replay, which has those of then. It is not done when the
 // layout is another one by now.
-func (o *op) instantiate(f fid.FID, objects *osp.Allocation) (done bool, err error) {
-	n := &o.child
+func (q *request) instantiate(f fid.FID, objects *osp.Allocation) (done bool, err error) {
+	n := &q.child
 	was := n.Layout
-	o.locks.reset()
-	o.locks.child(f, ldlm.EX, ldlm.Layout, false)
-	o.locks.beside(f, ldlm.CR, ldlm.Update) // Nothing changes that UPDATE covers, but nobody else may put the record.
-	if !o.again.on && (n.OnMDT() > 0 || layout.IsMirrored(was)) {
-		o.locks.beside(f, ldlm.CW, ldlm.Open) // Nor may who brings data, settles or fails a copy, and has UPDATE in the same mode.
+	q.op.Locks.Reset()
+	q.op.Locks.Child(f, ldlm.EX, ldlm.Layout, false)
+	q.op.Locks.Beside(f, ldlm.CR, ldlm.Update) // Nothing changes that UPDATE covers, but nobody else may put the record.
+	if !q.replay.on && (n.OnMDT() > 0 || layout.IsMirrored(was)) {
+		q.op.Locks.Beside(f, ldlm.CW, ldlm.Open) // Nor may who brings data, settles or fails a copy, and has UPDATE in the same mode.
 	}
-	if err := o.lockNamed(f); err != nil {
+	if err := q.lockNamed(f); err != nil {
 		return false, err
 	}
-	if !o.again.on && !bytes.Equal(was, n.Layout) {
+	if !q.replay.on && !bytes.Equal(was, n.Layout) {
 		return false, nil
 	}
-	if err := o.beginAfter(n.Own); err != nil {
+	if err := q.op.BeginAfter(q.ctx(), n.Own); err != nil {
 		return false, err
 	}
-	encoded, err := o.layouts.fill(objects, (*layout.Layout).Change)
+	encoded, err := q.layouts.fill(objects, (*layout.Layout).Change)
 	if err != nil {
 		return false, err
 	}
-	o.txn.SetLayout(n, encoded)
+	q.op.Txn.SetLayout(n, encoded)
 	if n.State&record.StateChowned != 0 { // Else the first write tells the new objects whose they are.
-		o.txn.ChownObjects(n, &o.layouts.tmpl)
+		q.op.Txn.ChownObjects(n, &q.layouts.tmpl)
 	}
-	if err := o.commitLayout(n); err != nil || o.layouts.wish.Unsettled || !o.layouts.wish.HasCopies() {
+	if err := q.commitLayout(n); err != nil || q.layouts.wish.Unsettled || !q.layouts.wish.HasCopies() {
 		return true, err
 	}
-	return true, o.layouts.commitAll() // Copies with bytes have become unsettled, and no crash may take that back once they are written.
+	return true, q.layouts.commitAll() // Copies with bytes have become unsettled, and no crash may take that back once they are written.
 }

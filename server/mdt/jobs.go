@@ -43,21 +43,21 @@ func jobOps() []jobstats.OpSpec {
 func (h *Handler) Jobs() *jobstats.Table { return h.jobs }
 
 // countJob counts a request for the job that its caller named.
-func (o *op) countJob() {
-	job := o.caller.GetJob()
-	if op := o.c.Header.Op; op == wire.OpGetattr || op == wire.OpReadlink { // They need no permission, so they take no caller.
-		job = o.req.getattr.Caller.GetJob()
+func (q *request) countJob() {
+	job := q.caller.GetJob()
+	if op := q.c.Header.Op; op == wire.OpGetattr || op == wire.OpReadlink { // They need no permission, so they take no caller.
+		job = q.req.getattr.Caller.GetJob()
 	}
 	if len(job) == 0 {
 		return
 	}
-	op, ok := o.req.jobOp(o.c.Header.Op)
+	op, ok := q.req.jobOp(q.c.Header.Op)
 	if !ok {
 		return
 	}
-	now := o.h.o.Clock()
-	took := now.Sub(time.Unix(o.now.Sec, int64(o.now.Nsec)))
-	o.h.jobs.Add(job, op, took.Microseconds(), now)
+	now := q.h.o.Clock()
+	took := now.Sub(time.Unix(q.op.By.Now.Sec, int64(q.op.By.Now.Nsec)))
+	q.h.jobs.Add(job, op, took.Microseconds(), now)
 }
 
 // countBytes counts bytes of data for a job.

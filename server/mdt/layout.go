@@ -25,79 +25,79 @@ type relayout struct {
 	frees   bool
 }
 
-// relayout checks that, with the wish in o.layouts.wish, and does what comes before the first lock.
-func (o *op) relayout(m *relayout) (fid.FID, error) {
-	if err := o.as(m.caller); err != nil {
+// relayout checks that, with the wish in q.layouts.wish, and does what comes before the first lock.
+func (q *request) relayout(m *relayout) (fid.FID, error) {
+	if err := q.as(m.caller); err != nil {
 		return fid.FID{}, err
 	}
-	f, err := o.fid(m.seq, m.oid)
+	f, err := q.fid(m.seq, m.oid)
 	if err != nil {
 		return f, err
 	}
-	if err := o.layouts.wish.Decode(m.wish); err != nil {
+	if err := q.layouts.wish.Decode(m.wish); err != nil {
 		return f, err
 	}
-	if err := o.layouts.checkWish(); err != nil {
+	if err := q.layouts.checkWish(); err != nil {
 		return f, err
 	}
-	if err := o.grants.cancels(m.cancels); err != nil {
+	if err := q.grants.cancels(m.cancels); err != nil {
 		return f, err
 	}
-	o.want = o.grants.wants(m.want, false)
-	return f, o.throttle(m.frees)
+	q.want = q.grants.wants(m.want, false)
+	return f, q.op.Admit(q.ctx(), roomFor(m.frees))
 }
 
 // setLayout sets a folder's default layout, or gives a regular file that was never opened for write other objects.
-func (o *op) setLayout() error {
-	m := &o.req.layout
-	if err := o.decode(m); err != nil {
+func (q *request) setLayout() error {
+	m := &q.req.layout
+	if err := q.decode(m); err != nil {
 		return err
 	}
-	f, err := o.relayout(&relayout{m.Caller, m.Seq, m.Oid, m.Layout, m.Cancels, m.Want, false})
+	f, err := q.relayout(&relayout{m.Caller, m.Seq, m.Oid, m.Layout, m.Cancels, m.Want, false})
 	if err != nil {
 		return err
 	}
-	n := &o.child
-	if err := o.txn.Get(f, n); err != nil {
+	n := &q.child
+	if err := q.op.Txn.Get(f, n); err != nil {
 		return err
 	}
-	if err := o.layouts.refuseOld(f, layout.IsMirrored(n.Layout) || layout.IsMirrored(n.DefaultLayout)); err != nil {
+	if err := q.layouts.refuseOld(f, layout.IsMirrored(n.Layout) || layout.IsMirrored(n.DefaultLayout)); err != nil {
 		return err
 	}
 	switch n.Type() {
 	case attr.TypeDir:
-		return o.setDefault(f, m.Layout)
+		return q.setDefault(f, m.Layout)
 	case attr.TypeFile:
 		if len(m.Layout) == 0 {
 			return status.Errorf(status.Invalid, "mdt: a file's layout cannot be removed, a folder's default can")
 		}
-		return o.restripe(m, f)
+		return q.restripe(m, f)
 	}
 	return status.Invalid
 }
 
 // setDefault sets a folder's default layout, or removes it.
-func (o *op) setDefault(f fid.FID, template []byte) error {
-	n := &o.child
-	if err := o.lockOne(f, ldlm.EX, ldlm.Layout|ldlm.Update); err != nil {
+func (q *request) setDefault(f fid.FID, template []byte) error {
+	n := &q.child
+	if err := q.lockOne(f, ldlm.EX, ldlm.Layout|ldlm.Update); err != nil {
 		return err
 	}
-	if err := record.MayChangeLayout(&o.cred, n); err != nil {
+	if err := record.MayChangeLayout(&q.cred, n); err != nil {
 		return err
 	}
-	if err := o.beginAfter(n.Own, n.Content); err != nil {
+	if err := q.op.BeginAfter(q.ctx(), n.Own, n.Content); err != nil {
 		return err
 	}
 	n.DefaultLayout = template
-	o.txn.Touch(n)
-	if err := o.commitLayout(n); err != nil {
+	q.op.Txn.Touch(n)
+	if err := q.commitLayout(n); err != nil {
 		return err
 	}
 	if f == rootFID {
-		o.h.setRootDefault(template)
-		o.locks.release()
-		o.e.WillWait()
-		o.h.delegations.termsChanged()
+		q.h.setRootDefault(template)
+		q.op.Locks.Release()
+		q.op.Env.WillWait()
+		q.h.delegations.termsChanged()
 	}
 	return nil
 }
@@ -114,16 +114,16 @@ func (h *Handler) setRootDefault(template []byte) {
 
 // restripe replaces the objects of a file that holds no byte. The new ones are reserved before the lock; the old ones are
 // destroyed when the change is on disk.
-func (o *op) restripe(m *wirepb.LayoutRequest, f fid.FID) error {
-	if o.again.on {
-		return o.restripeLocked(f, nil)
+func (q *request) restripe(m *wirepb.LayoutRequest, f fid.FID) error {
+	if q.replay.on {
+		return q.restripeLocked(f, nil)
 	}
-	o.layouts.complete(o.layouts.mirrorsOfFile(o.child.Layout))
-	objects, err := o.layouts.reserveFirst(f, true)
+	q.layouts.complete(q.layouts.mirrorsOfFile(q.child.Layout))
+	objects, err := q.layouts.reserveFirst(f, true)
 	if err != nil {
 		return err
 	}
-	if err := o.restripeLocked(f, objects); err != nil {
+	if err := q.restripeLocked(f, objects); err != nil {
 		objects.Cancel()
 		return err
 	}
@@ -131,45 +131,45 @@ func (o *op) restripe(m *wirepb.LayoutRequest, f fid.FID) error {
 	return nil
 }
 
-func (o *op) restripeLocked(f fid.FID, objects *osp.Allocation) error {
-	n := &o.child
-	if err := o.lockLayout(f, true); err != nil {
+func (q *request) restripeLocked(f fid.FID, objects *osp.Allocation) error {
+	n := &q.child
+	if err := q.lockLayout(f, true); err != nil {
 		return err
 	}
-	if err := record.MayChangeLayout(&o.cred, n); err != nil {
+	if err := record.MayChangeLayout(&q.cred, n); err != nil {
 		return err
 	}
 	if n.State&record.StateWritten != 0 || n.Size > 0 {
 		return status.Errorf(status.Exist, "mdt: the layout of a file that was written cannot change")
 	}
-	if o.h.opens.count(f) > 0 {
+	if q.h.opens.count(f) > 0 {
 		// Who has it open reads the old objects.
 		return status.Errorf(status.Busy, "mdt: the layout of an open file cannot change")
 	}
-	if err := o.beginAfter(n.Own, record.Stamp{}); err != nil {
+	if err := q.op.BeginAfter(q.ctx(), n.Own, record.Stamp{}); err != nil {
 		return err
 	}
 	gen := uint32(1)
 	if len(n.Layout) > 0 {
-		if err := o.layouts.tmpl.Decode(n.Layout); err != nil {
+		if err := q.layouts.tmpl.Decode(n.Layout); err != nil {
 			return err
 		}
-		gen = o.layouts.tmpl.Gen + 1
-		o.h.o.Objects.Destroy(o.txn.Tx, o.e, &o.layouts.tmpl)
+		gen = q.layouts.tmpl.Gen + 1
+		q.h.o.Objects.Destroy(q.op.Txn.Tx, q.op.Env, &q.layouts.tmpl)
 	}
-	encoded, err := o.layouts.fill(objects, func(l *layout.Layout) { l.Gen = gen })
+	encoded, err := q.layouts.fill(objects, func(l *layout.Layout) { l.Gen = gen })
 	if err != nil {
 		return err
 	}
-	o.txn.SetLayout(n, encoded)
-	o.txn.Touch(n)
-	return o.commitLayout(n)
+	q.op.Txn.SetLayout(n, encoded)
+	q.op.Txn.Touch(n)
+	return q.commitLayout(n)
 }
 
 // commitLayout stores n after a change of its layout or default layout, and publishes.
-func (o *op) commitLayout(n *record.Inode) error {
-	o.txn.Put(n)
-	o.txn.Log(changelog.Layout, n.FID)
-	o.grants.revalidate(n)
-	return o.commitGranted(o.entryReply(n))
+func (q *request) commitLayout(n *record.Inode) error {
+	q.op.Txn.Put(n)
+	q.op.Txn.Log(changelog.Layout, n.FID)
+	q.grants.revalidate(n)
+	return q.commitGranted(q.entryReply(n))
 }

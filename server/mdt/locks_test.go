@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/target"
 )
 
@@ -533,7 +534,7 @@ func TestWhatClientsMayLock(t *testing.T) {
 		{"to change", ask(ldlm.InodeRes(p), ldlm.EX, ldlm.Perm), status.Invalid},
 		{"OPEN", ask(ldlm.InodeRes(p), ldlm.PR, ldlm.Open), status.Invalid},
 		{"a name", ask(ldlm.NameRes(p, 5), ldlm.PR, ldlm.Update), status.Invalid},
-		{"the rename lock", ask(renameRes(), ldlm.PR, 0), status.Invalid},
+		{"the rename lock", ask(mdop.RenameRes(), ldlm.PR, 0), status.Invalid},
 		{"what is not there", ask(ldlm.InodeRes(fid.FID{Seq: f.Seq, OID: 99}), ldlm.PR, ldlm.Layout), status.Stale},
 	} {
 		_, err := a.enqueue(k.m)

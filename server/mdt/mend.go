@@ -1,7 +1,6 @@
 package mdt
 
 import (
-	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -11,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd/fsck"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -32,19 +32,19 @@ type mending struct {
 }
 
 // repair answers REPAIR: problems that a tool has found are judged again and mended, one after the other.
-func (o *op) repair() error {
-	if o.x.Kind != rpc.KindTool {
-		return status.Errorf(status.Perm, "%v is for tools", o.c.Header.Op)
+func (q *request) repair() error {
+	if q.x.Kind != rpc.KindTool {
+		return status.Errorf(status.Perm, "%v is for tools", q.c.Header.Op)
 	}
 	m, reply := &wirepb.RepairRequest{}, &wirepb.RepairReply{}
-	if err := o.decode(m); err != nil {
+	if err := q.decode(m); err != nil {
 		return err
 	}
 	if len(m.Problems) > RepairMax {
 		return status.Errorf(status.Invalid, "%d problems at once, at most %d", len(m.Problems), RepairMax)
 	}
-	h, ctx := o.h, o.ctx()
-	o.e.WillWait()
+	h, ctx := q.h, q.ctx()
+	q.op.Env.WillWait()
 	if err := h.mending.turn.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -53,8 +53,8 @@ func (o *op) repair() error {
 		return err
 	}
 	if h.mending.r == nil {
-		own := h.begin(env.New(), nil, nil)
-		h.mending.r = fsck.NewRepairer(&own.txn, target.DeviceRecords{KV: h.dev}, h.o.Clock, liveTarget{own})
+		own := h.ops.Own() // It never ends: the Repairer keeps its transaction.
+		h.mending.r = fsck.NewRepairer(&own.Txn, target.DeviceRecords{KV: h.dev}, h.o.Clock, liveTarget{h, own})
 	}
 	reply.Done, reply.Left = make([][]byte, len(m.Problems)), make([][]byte, len(m.Problems))
 	var problems []*fsck.Problem
@@ -81,7 +81,7 @@ func (o *op) repair() error {
 	if err != nil {
 		return err
 	}
-	o.c.Reply = reply
+	q.c.Reply = reply
 	return h.dev.WaitCommitted(ctx, h.dev.Last())
 }
 
@@ -118,48 +118,57 @@ func (p *Problem) Wire(table string) *wirepb.Problem {
 }
 
 // liveTarget implements fsck.Target with an operation of the target's own, in whose transaction the repairs are built.
-type liveTarget struct{ o *op }
+type liveTarget struct {
+	h *Handler
+	o *mdop.Op
+}
 
-func (l liveTarget) WantRename()       { l.o.locks.rename(ldlm.EX) }
-func (l liveTarget) WantDir(f fid.FID) { l.o.locks.folder(f, ldlm.EX) }
+func (l liveTarget) WantRename()       { l.o.Locks.Rename(ldlm.EX) }
+func (l liveTarget) WantDir(f fid.FID) { l.o.Locks.Dir(f, ldlm.EX) }
 func (l liveTarget) WantInode(f fid.FID, b ldlm.Bits, isDir bool) {
-	l.o.locks.child(f, ldlm.EX, b, isDir)
+	l.o.Locks.Child(f, ldlm.EX, b, isDir)
 }
-func (l liveTarget) IsOpen(f fid.FID) bool           { return l.o.h.opens.count(f) > 0 }
-func (l liveTarget) RecordSequences(f fid.FID) error { return l.o.h.recordSequences(f) }
+func (l liveTarget) IsOpen(f fid.FID) bool           { return l.h.opens.count(f) > 0 }
+func (l liveTarget) RecordSequences(f fid.FID) error { return l.h.recordSequences(f) }
 func (l liveTarget) UseObject(s layout.Stripe) error {
-	return l.o.h.o.Objects.Use(l.o.txn.Tx, l.o.e, s)
+	return l.h.o.Objects.Use(l.o.Txn.Tx, l.o.Env, s)
 }
 
-func (l liveTarget) Doubt(f fid.FID) { l.o.h.mending.doubted = f }
+func (l liveTarget) Doubt(f fid.FID) { l.h.mending.doubted = f }
 
 func (l liveTarget) Acquire() error {
-	err := l.o.lockAll()
+	err := l.o.Admit(l.h.life, mdop.Unthrottled) // The Repairer, which also works on stopped targets, has waited for room.
+	if err == nil {
+		err = l.o.LockAll(l.h.life)
+	}
 	if err != nil {
-		l.o.locks.reset()
+		l.o.Locks.Reset()
 	}
 	return err
 }
 
 func (l liveTarget) Release(n store.Transno, err error) {
 	if n != 0 {
-		l.o.h.sharing.noteRemoved(l.o.txn.Removed, record.Stamp{Transno: n})
+		l.h.ops.Sharing.NoteRemoved(l.o.Txn.Removed, record.Stamp{Transno: n})
 	}
-	if h := l.o.h; !h.mending.doubted.IsZero() { // Only now does the healer find the entry.
+	if h := l.h; !h.mending.doubted.IsZero() { // Only now does the healer find the entry.
 		h.healing.periods.doubt(h.mending.doubted)
 		h.healing.wake(h.mending.doubted, true)
 		h.mending.doubted = fid.FID{}
 	}
-	l.o.finish(err)
-	l.o.locks.release()
-	l.o.locks.reset()
+	l.o.Finish(err)
+	if err == nil {
+		l.h.suspects.afterRewrite(l.o.Env, l.o.Txn.Rewritten)
+	}
+	l.o.Locks.Release()
+	l.o.Locks.Reset()
 }
 
 func (l liveTarget) TakeSequence() (fid.Seq, error) {
-	h := l.o.h
+	h := l.h
 	h.seqMu.Lock()
 	defer h.seqMu.Unlock()
-	if err := l.o.txn.TakeSequence(h.nextSeq); err != nil {
+	if err := l.o.Txn.TakeSequence(h.nextSeq); err != nil {
 		return 0, err
 	}
 	h.nextSeq++
@@ -167,7 +176,7 @@ func (l liveTarget) TakeSequence() (fid.Seq, error) {
 }
 
 func (l liveTarget) RecountUsage() (bool, error) {
-	drift, err := l.o.h.countUsage(true)
+	drift, err := l.h.countUsage(true)
 	return len(drift) > 0, err
 }
 

@@ -17,47 +17,47 @@ import (
 const cursorMax = 64
 
 // failCopy serves FAIL_COPY. Its sender has extent locks pinned and may owe LAYOUT, so it waits for no client.
-func failCopy(o *op) error {
+func failCopy(q *request) error {
 	var m wirepb.FailCopyRequest
-	if err := o.c.Decode(&m); err != nil {
+	if err := q.c.Decode(&m); err != nil {
 		return err
 	}
 	f, err := anyFID(m.Seq, m.Oid)
 	if err != nil {
 		return err
 	}
-	g := &o.h.healing
-	writer := g.hasWritten(o, f)
+	g := &q.h.healing
+	writer := g.hasWritten(q, f)
 	if !writer {
-		if err := o.guard.reach(f); err != nil {
+		if err := q.guard.reach(f); err != nil {
 			return err
 		}
 		if m.Id == 0 {
-			g.requestRepair(o.xs, f)
+			g.requestRepair(q.xs, f)
 		}
 	}
-	file, err := g.lock(o.ctx(), o, f, false)
+	file, err := g.lock(q.ctx(), q, f, false)
 	if err != nil {
 		return staleIfGone(err)
 	}
 	object := layout.Stripe{OST: layout.OSTIndex(m.Ost), Object: fid.ObjectID{Group: m.Group, ID: m.Id}}
 	// A client that could open any file for writing is believed too. The fsync of any other reader only has to get past an OST that is down.
-	believed := writer || !o.x.ReadOnly && !o.guard.policy.Confined() || file.Layout.Unsettled && isAway(o.h.o.Objects, object.OST)
+	believed := writer || !q.x.ReadOnly && !q.guard.policy.Confined() || file.Layout.Unsettled && isAway(q.h.o.Objects, object.OST)
 	if m.Id == 0 && writer {
-		err = g.doubtLocked(o, file)
+		err = g.doubtLocked(q, file)
 	} else if m.Id != 0 && believed && file.Layout.Fail(object, m.Gen) {
-		g.putLayout(o, &file.Layout)
-		err = g.publish(o, f)
+		g.putLayout(q, &file.Layout)
+		err = g.publish(q, f)
 		g.wake(f, true)
 	}
 	if err != nil {
 		return err
 	}
-	o.c.Reply = &wirepb.FailCopyReply{Layout: bytes.Clone(o.child.Layout)}
-	last := o.h.dev.Last() // Another client's mark, or the create itself, may not be on disk either.
-	o.locks.release()
-	o.e.WillWait()
-	return o.h.dev.WaitCommitted(o.ctx(), last)
+	q.c.Reply = &wirepb.FailCopyReply{Layout: bytes.Clone(q.child.Layout)}
+	last := q.h.dev.Last() // Another client's mark, or the create itself, may not be on disk either.
+	q.op.Locks.Release()
+	q.op.Env.WillWait()
+	return q.h.dev.WaitCommitted(q.ctx(), last)
 }
 
 // ostWatcher is a Pool that knows which OSTs are down.
@@ -73,12 +73,12 @@ func isAway(p Pool, ost layout.OSTIndex) bool {
 }
 
 // hasWritten reports whether the sender of o is a writer of f, or was one since f became unsettled.
-func (g *Healing) hasWritten(o *op, f fid.FID) bool {
-	if g.h.opens.isWriter(f, o.xs) { // First, since the period hears of a writer before it goes.
+func (g *Healing) hasWritten(q *request, f fid.FID) bool {
+	if g.h.opens.isWriter(f, q.xs) { // First, since the period hears of a writer before it goes.
 		return true
 	}
 	p, _ := g.periods.get(f)
-	return p.hadWriter(o.x.UUID)
+	return p.hadWriter(q.x.UUID)
 }
 
 // repairEvery limits the repairs that one client causes. OSTs report damaged blocks themselves, and a client reports again when it reads again.
@@ -92,42 +92,42 @@ func (g *Healing) requestRepair(s *export, f fid.FID) {
 }
 
 // mirror serves MIRROR.
-func mirror(o *op) error {
+func mirror(q *request) error {
 	m := &wirepb.MirrorRequest{}
-	if err := o.c.Decode(m); err != nil {
+	if err := q.c.Decode(m); err != nil {
 		return err
 	}
-	f, err := o.fid(m.Seq, m.Oid)
+	f, err := q.fid(m.Seq, m.Oid)
 	if err != nil {
 		return err
 	}
-	g := &o.h.healing
-	o.c.Reply = &wirepb.MirrorReply{}
-	o.e.WillWait()
+	g := &q.h.healing
+	q.c.Reply = &wirepb.MirrorReply{}
+	q.op.Env.WillWait()
 	if m.Verb == wirepb.MirrorRequest_RECALL { // It only hastens what the healer does anyway, and so needs no permission.
-		return staleIfGone(g.recall(o, f))
+		return staleIfGone(g.recall(q, f))
 	}
-	if err := cmp.Or(o.as(m.Caller), o.txn.Get(f, &o.child)); err != nil {
+	if err := cmp.Or(q.as(m.Caller), q.op.Txn.Get(f, &q.child)); err != nil {
 		return err
 	}
-	if err := mayManage(o, &o.child, m.Verb); err != nil {
+	if err := mayManage(q, &q.child, m.Verb); err != nil {
 		return err
 	}
 	switch serve := g.hooks.Load().Mirror; {
 	case m.Verb == wirepb.MirrorRequest_SET, m.Verb == wirepb.MirrorRequest_SPLIT:
-		err = g.setMirrors(o, f, m)
+		err = g.setMirrors(q, f, m)
 	case m.Verb < 0, m.Verb > wirepb.MirrorRequest_READ, len(m.Cursor) > cursorMax:
 		err = status.Errorf(status.Invalid, "mdt: MIRROR with verb %d and a cursor of %d bytes", m.Verb, len(m.Cursor))
 	case serve == nil:
-		err = status.Errorf(status.Again, "mdt: the mover of %s has not started yet: try again", o.h.o.Name)
+		err = status.Errorf(status.Again, "mdt: the mover of %s has not started yet: try again", q.h.o.Name)
 	default:
-		o.c.Reply, err = serve(o.ctx(), f, m)
+		q.c.Reply, err = serve(q.ctx(), f, m)
 	}
 	return staleIfGone(err)
 }
 
 // mayManage checks that the caller of o may apply a verb to file n.
-func mayManage(o *op, n *record.Inode, verb wirepb.MirrorRequest_Verb) error {
+func mayManage(q *request, n *record.Inode, verb wirepb.MirrorRequest_Verb) error {
 	need := uint32(record.Read)
 	switch {
 	case n.IsDir():
@@ -135,32 +135,32 @@ func mayManage(o *op, n *record.Inode, verb wirepb.MirrorRequest_Verb) error {
 	case !n.IsFile():
 		return status.Errorf(status.Invalid, "mdt: %v is no regular file, and has no mirrors", n.FID)
 	case verb == wirepb.MirrorRequest_VERIFY, verb == wirepb.MirrorRequest_READ:
-	case o.x.ReadOnly || o.guard.frozen():
+	case q.x.ReadOnly || q.guard.frozen():
 		return status.ReadOnly
 	case verb == wirepb.MirrorRequest_RESYNC, verb == wirepb.MirrorRequest_REPAIR:
 		need = record.Write
 	default: // SPLIT needs read permission too: the bytes can be read in the other file.
-		if err := record.MayChangeLayout(&o.cred, n); err != nil || verb != wirepb.MirrorRequest_SPLIT {
+		if err := record.MayChangeLayout(&q.cred, n); err != nil || verb != wirepb.MirrorRequest_SPLIT {
 			return err
 		}
 	}
-	if record.IsOwner(&o.cred, n) {
+	if record.IsOwner(&q.cred, n) {
 		return nil
 	}
-	return record.Permission(&o.cred, n, need)
+	return record.Permission(&q.cred, n, need)
 }
 
 // recall makes the failed copies of f stale.
-func (g *Healing) recall(o *op, f fid.FID) error {
-	file, err := g.lock(o.ctx(), o, f, false)
-	o.locks.release()
+func (g *Healing) recall(q *request, f fid.FID) error {
+	file, err := g.lock(q.ctx(), q, f, false)
+	q.op.Locks.Release()
 	if err != nil {
 		return err
 	}
 	if staleFailed(file) != nil {
 		return g.awaitCommit(f) // Somebody else may just have done it.
 	}
-	_, err = g.Change(o.ctx(), f, staleFailed)
+	_, err = g.Change(q.ctx(), f, staleFailed)
 	g.wake(f, true)
 	return err
 }

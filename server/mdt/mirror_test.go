@@ -252,7 +252,7 @@ func TestFailCopyPassesWhoWaitsForItsSender(t *testing.T) {
 			go func() { done <- wait(other, f) }()
 			<-recalled
 			both := c.copies(f)
-			if succeeds(t, cl.failCopy(f, both[0]), other.failCopy(f, both[1])); len(done) > 0 || c.kv.Committed() < c.h.healing.lastOwn.newest(f) {
+			if succeeds(t, cl.failCopy(f, both[0]), other.failCopy(f, both[1])); len(done) > 0 || c.kv.Committed() < c.h.healing.lastOwn.Newest(f) {
 				t.Error("it has waited for the other operation, or not for the disk")
 			}
 			cl.h.giveBack(cl.h.lockOf(f, ldlm.Layout))

@@ -42,7 +42,7 @@ func (p *layoutPlan) mirrorsOfFile(encoded []byte) []layout.Mirror {
 	if l.Decode(encoded) == nil && !l.IsZero() && l.Components[len(l.Components)-1].Pattern != layout.OnMDT {
 		return l.Components[len(l.Components)-1].Mirrors
 	}
-	if p.again.on && l.Decode(p.again.entry.Layout) == nil && len(l.Components) > 1 { // The default may have changed since the first run.
+	if p.replay.on && l.Decode(p.replay.entry.Layout) == nil && len(l.Components) > 1 { // The default may have changed since the first run.
 		return l.Components[1].Mirrors
 	}
 	return p.defaultMirrors(nil)

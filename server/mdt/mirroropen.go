@@ -25,7 +25,7 @@ func layoutFor(x *target.Export, encoded []byte) []byte {
 
 // refuseOld returns an error, and logs it, if f is mirrored and the client does not know mirrors.
 func (p *layoutPlan) refuseOld(f fid.FID, mirrored bool) error {
-	if !mirrored || p.again.on || p.x.Features().Has(wire.FeatureMirror) {
+	if !mirrored || p.replay.on || p.x.Features().Has(wire.FeatureMirror) {
 		return nil
 	}
 	p.h.oldClients.Note("mirrored file refused: the client is too old to write all copies; upgrade strake there",
@@ -33,71 +33,71 @@ func (p *layoutPlan) refuseOld(f fid.FID, mirrored bool) error {
 	return errNoMirrors
 }
 
-// admit readies o.child, which lockOne has locked, for an open or a truncate that is permitted. If that takes an own change it gives the locks
+// admit readies q.child, which lockOne has locked, for an open or a truncate that is permitted. If that takes an own change it gives the locks
 // back, and the caller has to lock and check again. With writes, the file is not settled before dismiss.
-func (g *Healing) admit(o *op, writes bool) (again bool, err error) {
-	n, l := &o.child, &o.layouts.tmpl
-	if !layout.IsMirrored(n.Layout) || o.again.on {
+func (g *Healing) admit(q *request, writes bool) (again bool, err error) {
+	n, l := &q.child, &q.layouts.tmpl
+	if !layout.IsMirrored(n.Layout) || q.replay.on {
 		return false, nil
 	}
-	if elect := g.hooks.Load().Elect; elect != nil && g.awaitsElection(o) {
-		o.unlockOne()
-		o.e.WillWait()
-		return true, staleIfGone(elect(o.ctx(), n.FID))
+	if elect := g.hooks.Load().Elect; elect != nil && g.awaitsElection(q) {
+		q.unlockOne()
+		q.op.Env.WillWait()
+		return true, staleIfGone(elect(q.ctx(), n.FID))
 	}
 	edit := cancelMove
 	switch {
-	case !o.x.Features().Has(wire.FeatureMirror):
+	case !q.x.Features().Has(wire.FeatureMirror):
 		if n.DecodeLayout(l) != nil || !hasOneMirror(l) {
-			return false, o.layouts.refuseOld(n.FID, true)
+			return false, q.layouts.refuseOld(n.FID, true)
 		}
 	case !writes:
 		return false, nil
 	case layout.IsUnsettled(n.Layout):
-		g.expect(o)
-		if g.lastOwn.newest(n.FID) <= g.h.dev.Committed() {
+		g.expect(q)
+		if g.lastOwn.Newest(n.FID) <= g.h.dev.Committed() {
 			return false, nil
 		}
-		o.e.WillWait()
+		q.op.Env.WillWait()
 		return false, g.awaitCommit(n.FID) // Another writer's own change may still be on its way to the disk.
 	default:
 		if err := n.DecodeLayout(l); err != nil || !l.HasCopies() {
 			return false, err
 		}
-		g.expect(o)
+		g.expect(q)
 		edit = unsettle
 	}
-	o.unlockOne()
-	o.e.WillWait()
-	_, err = g.Change(o.ctx(), n.FID, edit)
+	q.unlockOne()
+	q.op.Env.WillWait()
+	_, err = g.Change(q.ctx(), n.FID, edit)
 	return true, staleIfGone(err)
 }
 
-// awaitsElection reports whether o.child has the layout of a backup, whose primary may have become stale since. A reader would get
+// awaitsElection reports whether q.child has the layout of a backup, whose primary may have become stale since. A reader would get
 // old bytes from that copy, and a writer would make it the newest.
-func (g *Healing) awaitsElection(o *op) bool {
-	n := &o.child
-	if !layout.IsUnsettled(n.Layout) || o.c.Header.Op == wire.OpReopen {
+func (g *Healing) awaitsElection(q *request) bool {
+	n := &q.child
+	if !layout.IsUnsettled(n.Layout) || q.c.Header.Op == wire.OpReopen {
 		return false
 	}
 	p, known := g.periods.get(n.FID)
-	return (!known || p.adopted) && o.txn.HealEntry(n.FID) == record.HealRestored
+	return (!known || p.adopted) && q.op.Txn.HealEntry(n.FID) == record.HealRestored
 }
 
-// expect makes the request count as a writer of o.child.
-func (g *Healing) expect(o *op) {
-	if o.expected.IsZero() {
-		o.expected = o.child.FID
-		g.periods.expect(o.expected, 1)
+// expect makes the request count as a writer of q.child.
+func (g *Healing) expect(q *request) {
+	if q.expected.IsZero() {
+		q.expected = q.child.FID
+		g.periods.expect(q.expected, 1)
 	}
-	g.periods.wrote(o.expected)
+	g.periods.wrote(q.expected)
 }
 
 // dismiss undoes expect, once the client has become a writer or the request has failed.
-func (g *Healing) dismiss(o *op) {
-	if !o.expected.IsZero() {
-		g.periods.expect(o.expected, -1)
-		o.expected = fid.FID{}
+func (g *Healing) dismiss(q *request) {
+	if !q.expected.IsZero() {
+		g.periods.expect(q.expected, -1)
+		q.expected = fid.FID{}
 	}
 }
 
@@ -155,7 +155,7 @@ func (p *layoutPlan) beforeSwap(a, b *record.Inode) error {
 
 // commitAll waits, with the operation's locks held, until all that is published is on disk. A replay does not wait.
 func (p *layoutPlan) commitAll() error {
-	if p.again.on {
+	if p.replay.on {
 		return nil
 	}
 	p.txn.Env.WillWait()
@@ -164,7 +164,7 @@ func (p *layoutPlan) commitAll() error {
 
 // mayGetMirrors refuses a mirrored layout to a file that an old client has open.
 func (p *layoutPlan) mayGetMirrors(f fid.FID, mirrored bool) error {
-	if mirrored && !p.again.on && p.h.heldByOldClient(f) {
+	if mirrored && !p.replay.on && p.h.heldByOldClient(f) {
 		return ErrOldClient
 	}
 	return p.refuseOld(f, mirrored)

@@ -38,27 +38,27 @@ func addedMirrors(n *record.Inode, wish *layout.Layout) (most int64) {
 	return most
 }
 
-// reserveMirrors refuses the mirrors that o.layouts.wish adds to o.child, and onMDT more bytes, if the owner's limits have no room for them:
-// the mover's own writes are never refused. It may wait, so it comes before any lock. o.reserved.moved follows in any case.
-func reserveMirrors(o *op, onMDT int64) error {
-	h, n := o.h, &o.child
-	added := addedMirrors(n, &o.layouts.wish)
-	if added+onMDT == 0 || h.o.Limits == nil || h.ns.Accounting.Off() || o.cred.Can(attr.CapsQuota) {
+// reserveMirrors refuses the mirrors that q.layouts.wish adds to q.child, and onMDT more bytes, if the owner's limits have no room for them:
+// the mover's own writes are never refused. It may wait, so it comes before any lock. q.reserved.moved follows in any case.
+func reserveMirrors(q *request, onMDT int64) error {
+	h, n := q.h, &q.child
+	added := addedMirrors(n, &q.layouts.wish)
+	if added+onMDT == 0 || h.o.Limits == nil || h.ns.Accounting.Off() || q.cred.Can(attr.CapsQuota) {
 		return nil
 	}
 	// Asking for one block at least stops an owner who is over the limit.
-	bytes := added * int64(min(max(currentBlocks(o.ctx(), h.o.Objects, n), 1), 1<<50)) * 512
+	bytes := added * int64(min(max(currentBlocks(q.ctx(), h.o.Objects, n), 1), 1<<50)) * 512
 	for _, a := range h.usage.Of(mdd.OwnerOf(n)).Of {
 		if !h.hasLimit(a) {
 			continue
 		}
-		if err := h.healing.inheritReserved(o.ctx(), a.ID); err != nil {
+		if err := h.healing.inheritReserved(q.ctx(), a.ID); err != nil {
 			return err
 		}
-		if err := h.healing.reserved.request(o.ctx(), a.ID, bytes+onMDT); err != nil {
+		if err := h.healing.reserved.request(q.ctx(), a.ID, bytes+onMDT); err != nil {
 			return err
 		}
-		o.reserved.moves = append(o.reserved.moves, move{a.ID, bytes, onMDT})
+		q.reserved.moves = append(q.reserved.moves, move{a.ID, bytes, onMDT})
 	}
 	return nil
 }
@@ -81,11 +81,11 @@ func currentBlocks(ctx context.Context, p Pool, n *record.Inode) uint64 {
 }
 
 // keepReserved has the space on OSTs that reserveMirrors has reserved outlast the request.
-func keepReserved(o *op) {
-	added := addedMirrors(&o.child, &o.layouts.wish)
-	for i := range o.reserved.moves {
-		if m := &o.reserved.moves[i]; m.bytes > 0 {
-			o.h.healing.reserved.keep(o.child.FID, copyReservation{id: m.id, bytes: m.bytes, mirrorBytes: m.bytes / added})
+func keepReserved(q *request) {
+	added := addedMirrors(&q.child, &q.layouts.wish)
+	for i := range q.reserved.moves {
+		if m := &q.reserved.moves[i]; m.bytes > 0 {
+			q.h.healing.reserved.keep(q.child.FID, copyReservation{id: m.id, bytes: m.bytes, mirrorBytes: m.bytes / added})
 			m.bytes = 0
 		}
 	}
@@ -140,8 +140,8 @@ func (g *Healing) inheritFile(ctx context.Context, id quota.ID, f fid.FID) {
 func (g *Healing) Copied(f fid.FID, bytes int64) { g.reserved.consume(f, bytes) }
 
 // checkReserved refuses a wish that adds more mirrors to the locked inode than reserveMirrors has seen.
-func checkReserved(o *op, locked *record.Inode) error {
-	if wish := &o.layouts.wish; addedMirrors(locked, wish) > addedMirrors(&o.child, wish) && layout.IsMirrored(o.child.Layout) {
+func checkReserved(q *request, locked *record.Inode) error {
+	if wish := &q.layouts.wish; addedMirrors(locked, wish) > addedMirrors(&q.child, wish) && layout.IsMirrored(q.child.Layout) {
 		return status.Errorf(status.Busy, "mdt: the mirrors of %v have changed meanwhile: try again", locked.FID)
 	}
 	return nil

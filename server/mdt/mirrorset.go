@@ -14,32 +14,33 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 )
 
 // setMirrors serves SET and SPLIT for request o, by an own change.
-func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
-	wish := &o.layouts.wish
+func (g *Healing) setMirrors(q *request, f fid.FID, m *wirepb.MirrorRequest) error {
+	wish := &q.layouts.wish
 	if err := wish.Decode(m.Layout); err != nil {
 		return err
 	}
-	verified, err := g.checkRemoval(o.ctx(), f, wish)
+	verified, err := g.checkRemoval(q.ctx(), f, wish)
 	if err != nil {
 		return err
 	}
-	defer o.reserved.moved()
+	defer q.reserved.moved()
 	if m.Verb == wirepb.MirrorRequest_SPLIT {
-		into, err := o.fid(m.OtherSeq, m.OtherOid)
+		into, err := q.fid(m.OtherSeq, m.OtherOid)
 		if err != nil {
 			return err
 		}
-		return g.split(o, f, into, verified)
+		return g.split(q, f, into, verified)
 	}
-	if err := reserveMirrors(o, 0); err != nil {
+	if err := reserveMirrors(q, 0); err != nil {
 		return err
 	}
-	file, err := g.change(o.ctx(), f, nil, func(own *op, file *HealFile) error {
+	file, err := g.change(q.ctx(), f, nil, func(own *request, file *HealFile) error {
 		before := file.Layout.Append(nil)
-		if err := cmp.Or(mayManage(o, &own.child, m.Verb), checkReserved(o, &own.child), g.checkNewPools(&file.Layout, wish)); err != nil {
+		if err := cmp.Or(mayManage(q, &own.child, m.Verb), checkReserved(q, &own.child), g.checkNewPools(&file.Layout, wish)); err != nil {
 			return err
 		}
 		if err := file.Layout.SetMirrors(wish); err != nil {
@@ -51,9 +52,9 @@ func (g *Healing) setMirrors(o *op, f fid.FID, m *wirepb.MirrorRequest) error {
 		if err := stillInSync(&file.Layout, verified); err != nil {
 			return err
 		}
-		own.txn.Cred = &o.cred
-		own.txn.Log(changelog.Layout, f)
-		keepReserved(o) // Before the mover can see the new mirrors.
+		own.op.Txn.Cred = &q.cred
+		own.op.Txn.Log(changelog.Layout, f)
+		keepReserved(q) // Before the mover can see the new mirrors.
 		return nil
 	})
 	if err != nil {
@@ -111,52 +112,52 @@ func (g *Healing) checkNewPools(l, wish *layout.Layout) error {
 	return g.h.o.Objects.CheckPools(&named)
 }
 
-// split gives the mirror of f that o.layouts.wish lacks to the file into, with a copy of the bytes on the MDT. It keeps all locks until that is on
+// split gives the mirror of f that q.layouts.wish lacks to the file into, with a copy of the bytes on the MDT. It keeps all locks until that is on
 // disk, since the other file's size and bytes change without a stamp too.
-func (g *Healing) split(o *op, f, into fid.FID, verified []layout.Stripe) error {
-	if err := cmp.Or(o.throttle(false), o.txn.Get(into, &o.to)); err != nil {
+func (g *Healing) split(q *request, f, into fid.FID, verified []layout.Stripe) error {
+	if err := cmp.Or(q.op.Admit(q.ctx(), mdop.Normal), q.op.Txn.Get(into, &q.to)); err != nil {
 		return err
 	}
-	if err := maySplit(o, &o.child, &o.to); err != nil { // Before any lock is recalled.
+	if err := maySplit(q, &q.child, &q.to); err != nil { // Before any lock is recalled.
 		return err
 	}
-	if err := reserveMirrors(o, max(o.child.Space()-o.to.Space(), 0)); err != nil {
+	if err := reserveMirrors(q, max(q.child.Space()-q.to.Space(), 0)); err != nil {
 		return err
 	}
 	own := g.begin()
 	defer g.end(own)
-	for _, file := range [...]fid.FID{f, into} {
-		own.locks.child(file, ldlm.EX, ldlm.Layout, false)
-		own.locks.data(file)
-		own.locks.beside(file, ldlm.EX, opened)
+	if err := own.op.Admit(q.ctx(), mdop.Unthrottled); err != nil { // The request has waited for room.
+		return err
 	}
-	for held := false; !held; {
-		var err error
-		if held, err = own.locks.acquire(o.ctx()); err != nil {
-			return err
-		}
+	for _, file := range [...]fid.FID{f, into} {
+		own.op.Locks.Child(file, ldlm.EX, ldlm.Layout, false)
+		own.op.Locks.Data(file)
+		own.op.Locks.Beside(file, ldlm.EX, mdop.WriterBits)
+	}
+	if err := own.op.LockAll(q.ctx()); err != nil {
+		return err
 	}
 	file, err := g.read(own, f)
-	if err = cmp.Or(err, own.txn.Get(into, &own.to)); err != nil {
+	if err = cmp.Or(err, own.op.Txn.Get(into, &own.to)); err != nil {
 		return err
 	}
-	if err := cmp.Or(maySplit(o, &own.child, &own.to), checkReserved(o, &own.child)); err != nil {
+	if err := cmp.Or(maySplit(q, &own.child, &own.to), checkReserved(q, &own.child)); err != nil {
 		return err
 	}
-	own.beginTx()
-	own.txn.Cred = &o.cred
-	if err := g.putSplit(o, own, file, verified); err != nil {
+	own.op.Begin()
+	own.op.Txn.Cred = &q.cred
+	if err := g.putSplit(q, own, file, verified); err != nil {
 		return err
 	}
-	keepReserved(o)
+	keepReserved(q)
 	if err := g.publish(own, f, into); err != nil {
 		return err
 	}
 	return g.awaitCommit(f)
 }
 
-func maySplit(o *op, from, into *record.Inode) error {
-	switch err := cmp.Or(mayManage(o, from, wirepb.MirrorRequest_SPLIT), mayManage(o, into, wirepb.MirrorRequest_SET)); {
+func maySplit(q *request, from, into *record.Inode) error {
+	switch err := cmp.Or(mayManage(q, from, wirepb.MirrorRequest_SPLIT), mayManage(q, into, wirepb.MirrorRequest_SET)); {
 	case err != nil:
 		return err
 	case from.FID == into.FID:
@@ -168,14 +169,14 @@ func maySplit(o *op, from, into *record.Inode) error {
 }
 
 // putSplit builds the transaction of own, whose child is file and whose to gets the mirror.
-func (g *Healing) putSplit(o, own *op, file *HealFile, verified []layout.Stripe) error {
+func (g *Healing) putSplit(q, own *request, file *HealFile, verified []layout.Stripe) error {
 	l, was, into := &file.Layout, file.Layout.Clone(), &own.to
 	var replaced layout.Layout
-	if err := cmp.Or(into.DecodeLayout(&replaced), g.checkNewPools(l, &o.layouts.wish)); err != nil {
+	if err := cmp.Or(into.DecodeLayout(&replaced), g.checkNewPools(l, &q.layouts.wish)); err != nil {
 		return err
 	}
-	part, err := l.SplitMirror(&o.layouts.wish)
-	_, otherWriters := g.h.opens.writers(into.FID, o.xs)
+	part, err := l.SplitMirror(&q.layouts.wish)
+	_, otherWriters := g.h.opens.writers(into.FID, q.xs)
 	switch {
 	case err != nil:
 		return err
@@ -192,12 +193,12 @@ func (g *Healing) putSplit(o, own *op, file *HealFile, verified []layout.Stripe)
 	l.Change()
 	replaced.Change()
 	part.Gen = max(l.Gen, replaced.Gen) // Not below a layout fence of the objects.
-	if err := cmp.Or(completeEdit(file, &was), own.txn.AdoptMirror(into, &own.child, &part)); err != nil {
+	if err := cmp.Or(completeEdit(file, &was), own.op.Txn.AdoptMirror(into, &own.child, &part)); err != nil {
 		return err
 	}
 	g.h.opens.taint(into.FID)
 	g.destroy(own, append(objectsNotIn(&was, l, &part), objectsNotIn(&replaced)...))
 	g.putLayout(own, l)
-	own.txn.Log(changelog.Layout, file.FID)
+	own.op.Txn.Log(changelog.Layout, file.FID)
 	return nil
 }

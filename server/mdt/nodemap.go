@@ -28,12 +28,12 @@ import (
 
 // guard holds one request to its client's nodemap: ids (here), fileset (fileset.go) and signatures (permit.go).
 type guard struct {
-	h     *Handler
-	x     *target.Export
-	xs    *export
-	c     *rpc.Call
-	txn   *mdd.Txn // for reading
-	again *again
+	h      *Handler
+	x      *target.Export
+	xs     *export
+	c      *rpc.Call
+	txn    *mdd.Txn // for reading
+	replay *replay
 	// member is who the client is and policy what it may do, as when the request came; both may be nil. fileset is the client's root
 	// directory, once that is looked up.
 	member  *nodemap.Member
@@ -109,29 +109,29 @@ func (h *Handler) nodemapsChanged(before *nodemap.Table) {
 }
 
 // frozen reports whether the client's nodemap forbids new changes. A replay was allowed then.
-func (g *guard) frozen() bool { return g.policy.Frozen() && !g.again.on }
+func (g *guard) frozen() bool { return g.policy.Frozen() && !g.replay.on }
 
 // mapCaller gives c the file system's ids, and reports whether the client's nodemap admits that caller.
 func (g *guard) mapCaller(c *attr.Cred) bool {
 	var known bool
 	*c, known = g.policy.Cred(*c, g.groups[:0])
 	g.groups = c.Groups
-	return known || !g.policy.DenyUnknown || g.again.on
+	return known || !g.policy.DenyUnknown || g.replay.on
 }
 
 // mountsOwn reports whether the request is one that a mount sends as root whoever works: to find its folder, and for files that are open.
-func (o *op) mountsOwn() bool {
-	switch q := &o.req; o.c.Header.Op {
+func (q *request) mountsOwn() bool {
+	switch m := &q.req; q.c.Header.Op {
 	case wire.OpLookup:
 		return true
 	case wire.OpGetxattr:
-		return string(q.xattr.Name) == attr.XattrCapability || string(q.xattr.Name) == attr.XattrACLAccess
+		return string(m.xattr.Name) == attr.XattrCapability || string(m.xattr.Name) == attr.XattrACLAccess
 	case wire.OpReadData:
-		return q.readData.Length == 0 || o.xs.holds(fid.FID{Seq: fid.Seq(q.readData.Seq), OID: q.readData.Oid}) != 0
+		return m.readData.Length == 0 || q.xs.holds(fid.FID{Seq: fid.Seq(m.readData.Seq), OID: m.readData.Oid}) != 0
 	case wire.OpLayoutIntent:
-		return o.h.opens.isWriter(fid.FID{Seq: fid.Seq(q.intent.Seq), OID: q.intent.Oid}, o.xs)
+		return q.h.opens.isWriter(fid.FID{Seq: fid.Seq(m.intent.Seq), OID: m.intent.Oid}, q.xs)
 	case wire.OpSetattr:
-		return attr.Valid(q.setattr.Valid) == attr.ValidKillSuid && o.h.opens.isWriter(fid.FID{Seq: fid.Seq(q.setattr.Seq), OID: q.setattr.Oid}, o.xs)
+		return attr.Valid(m.setattr.Valid) == attr.ValidKillSuid && q.h.opens.isWriter(fid.FID{Seq: fid.Seq(m.setattr.Seq), OID: m.setattr.Oid}, q.xs)
 	}
 	return false
 }

@@ -10,87 +10,88 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 )
 
 // open makes a handle. A first open for write, or O_TRUNC, clears size_valid in its own transaction; any other open changes
 // nothing on disk.
-func (o *op) open() error {
-	m := &o.req.open
-	if err := o.decode(m); err != nil {
+func (q *request) open() error {
+	m := &q.req.open
+	if err := q.decode(m); err != nil {
 		return err
 	}
-	f, err := o.fid(m.Seq, m.Oid)
+	f, err := q.fid(m.Seq, m.Oid)
 	if err != nil {
 		return err
 	}
-	if err := o.grants.cancels(m.Cancels); err != nil {
+	if err := q.grants.cancels(m.Cancels); err != nil {
 		return err
 	}
-	return o.openFID(f, m.Flags, m.Caller, m.Want, m.DataRoom)
+	return q.openFID(f, m.Flags, m.Caller, m.Want, m.DataRoom)
 }
 
 // openFID opens an inode with the flags of open(2). room is how many of its bytes the answer may bring.
-func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirepb.LockWant, room uint32) error {
-	o.want = o.grants.wants(want, false)
-	if err := o.as(caller); err != nil {
+func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirepb.LockWant, room uint32) error {
+	q.want = q.grants.wants(want, false)
+	if err := q.as(caller); err != nil {
 		return err
 	}
 	changes := record.Writes(flags) || flags&record.OTrunc != 0
 	if changes {
-		if o.x.ReadOnly || o.guard.frozen() {
+		if q.x.ReadOnly || q.guard.frozen() {
 			return status.ReadOnly
 		}
-		if err := o.throttle(true); err != nil {
+		if err := q.op.Admit(q.ctx(), mdop.Reserve); err != nil {
 			return err
 		}
-		if err := o.h.suspects.beforeWrite(o, f); err != nil {
+		if err := q.h.suspects.beforeWrite(q, f); err != nil {
 			return err
 		}
 	}
-	n := &o.child
-	if err := o.lockOpen(f, flags); err != nil {
+	n := &q.child
+	if err := q.lockOpen(f, flags); err != nil {
 		return err
 	}
 	if n.IsFile() && changes {
-		o.deps.add(n.Own)
+		q.op.Deps.Add(n.Own)
 	} else {
-		o.deps.readsInode(n)
-		if err := o.deps.settled(); err != nil {
+		q.op.Deps.ReadsInode(n)
+		if err := q.op.Deps.AgreeReads(q.ctx()); err != nil {
 			return err
 		}
 	}
-	if err := o.beginAfter(); err != nil {
+	if err := q.op.BeginAfter(q.ctx()); err != nil {
 		return err
 	}
 	// What the size was worth before this open: a writer that knows it need not ask the OSTs.
 	known := n.SizeValid || flags&record.OTrunc != 0
 	if n.IsFile() && changes {
-		o.txn.OpenForWrite(n, flags&record.OTrunc != 0)
+		q.op.Txn.OpenForWrite(n, flags&record.OTrunc != 0)
 	}
-	if o.again.on {
-		return o.commitGranted(o.entryReply(n)) // Its client hands the open back with REOPEN, if it has it still.
+	if q.replay.on {
+		return q.commitGranted(q.entryReply(n)) // Its client hands the open back with REOPEN, if it has it still.
 	}
 	if n.IsFile() && flags&record.OTrunc != 0 {
-		o.h.opens.addWriter(f, o.xs, 0, n.SetattrGen) // The client cuts the objects, and is a writer until it reports.
+		q.h.opens.addWriter(f, q.xs, 0, n.SetattrGen) // The client cuts the objects, and is a writer until it reports.
 	}
-	id, err := o.h.openHandle(o.xs, &o.cred, n, flags)
+	id, err := q.h.openHandle(q.xs, &q.cred, n, flags)
 	if err != nil {
 		return err
 	}
-	r := o.entryReply(n)
-	r.Handle, r.Attr.SizeValid, r.SingleUse = id, known, o.guard.policy.Fenced()
-	o.guard.ticket(r, f, modeOf(flags))
-	o.grants.grantData(n, want, flags)
-	if o.c.Header.Op == wire.OpOpen && record.Writes(flags) {
-		_, others := o.h.opens.writers(f, o.xs) // Each stat by another writer would recall a write lock.
-		r.Upgraded = !others && o.grants.setDataMode(f, o.req.open.Upgrade, ldlm.PW)
+	r := q.entryReply(n)
+	r.Handle, r.Attr.SizeValid, r.SingleUse = id, known, q.guard.policy.Fenced()
+	q.guard.ticket(r, f, modeOf(flags))
+	q.grants.grantData(n, want, flags)
+	if q.c.Header.Op == wire.OpOpen && record.Writes(flags) {
+		_, others := q.h.opens.writers(f, q.xs) // Each stat by another writer would recall a write lock.
+		r.Upgraded = !others && q.grants.setDataMode(f, q.req.open.Upgrade, ldlm.PW)
 	}
-	if size := r.Data.GetSize(); size > 0 && size <= uint64(room) && record.Permission(&o.cred, n, record.Read) == nil {
-		_ = o.sendData(n, 0, int(size)) // Without bytes the client reads them, and hears of the error: a damaged file can still be written anew.
+	if size := r.Data.GetSize(); size > 0 && size <= uint64(room) && record.Permission(&q.cred, n, record.Read) == nil {
+		_ = q.sendData(n, 0, int(size)) // Without bytes the client reads them, and hears of the error: a damaged file can still be written anew.
 	}
-	o.grants.revalidate(n)
-	if err := o.commitGranted(r); err != nil {
-		o.h.dropOpen(o.xs, f, id)
+	q.grants.revalidate(n)
+	if err := q.commitGranted(r); err != nil {
+		q.h.dropOpen(q.xs, f, id)
 		return err
 	}
 	return nil
@@ -99,53 +100,53 @@ func (o *op) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *wirep
 // lockOpen locks an inode for an open, reads it and checks that it may be opened. To open it for reading shares OPEN with other
 // opens; so does one more open by who writes it already. To become a writer takes UPDATE from all others: from then on
 // they do not know the size.
-func (o *op) lockOpen(f fid.FID, flags uint32) error {
+func (q *request) lockOpen(f fid.FID, flags uint32) error {
 	mode, bits := ldlm.CW, ldlm.Open
-	o.writing = record.Writes(flags) || flags&record.OTrunc != 0
+	q.writing = record.Writes(flags) || flags&record.OTrunc != 0
 	if flags&record.OTrunc != 0 {
-		if err := o.txn.Get(f, &o.child); err != nil {
+		if err := q.op.Txn.Get(f, &q.child); err != nil {
 			return err
 		}
-		bits |= contentTakes(&o.child)
+		bits |= contentTakes(&q.child)
 	}
 	if executes(flags) {
 		mode = ldlm.EX
 	}
 	for deadline := (time.Time{}); ; {
-		if flags&record.OTrunc != 0 || record.Writes(flags) && !o.h.opens.isWriter(f, o.xs) {
-			mode, bits = ldlm.EX, bits|opened
+		if flags&record.OTrunc != 0 || record.Writes(flags) && !q.h.opens.isWriter(f, q.xs) {
+			mode, bits = ldlm.EX, bits|mdop.WriterBits
 		}
-		if err := o.lockOne(f, mode, bits); err != nil {
+		if err := q.lockOne(f, mode, bits); err != nil {
 			return err
 		}
-		if err := record.MayOpen(&o.cred, &o.child, flags); err != nil {
+		if err := record.MayOpen(&q.cred, &q.child, flags); err != nil {
 			return err
 		}
-		if err := o.xs.knowsData(&o.child); err != nil {
+		if err := q.xs.knowsData(&q.child); err != nil {
 			return err
 		}
-		if !o.again.on && o.h.textBusy(o.xs, f, flags) {
-			o.unlockOne()
+		if !q.replay.on && q.h.textBusy(q.xs, f, flags) {
+			q.unlockOne()
 			var err error
-			if deadline, err = o.h.awaitText(o.ctx(), o.xs, f, flags, deadline); err != nil {
+			if deadline, err = q.h.awaitText(q.ctx(), q.xs, f, flags, deadline); err != nil {
 				return err
 			}
 			continue
 		}
-		if again, err := o.h.healing.admit(o, o.writing); err != nil {
+		if again, err := q.h.healing.admit(q, q.writing); err != nil {
 			return err
 		} else if again {
 			continue
 		}
 		more := ldlm.Bits(0)
 		if flags&record.OTrunc != 0 {
-			more = contentTakes(&o.child) &^ bits
+			more = contentTakes(&q.child) &^ bits
 		}
-		if more == 0 && (mode == ldlm.EX || !record.Writes(flags) || o.h.opens.isWriter(f, o.xs) || !o.child.IsFile()) {
+		if more == 0 && (mode == ldlm.EX || !record.Writes(flags) || q.h.opens.isWriter(f, q.xs) || !q.child.IsFile()) {
 			return nil
 		}
 		bits |= more
-		o.unlockOne()
+		q.unlockOne()
 	}
 }
 

@@ -19,38 +19,38 @@ const (
 )
 
 // openAhead does OPEN_AHEAD. A file that cannot be opened at once is left out, and its own OPEN later waits or tells why.
-func openAhead(o *op) error {
-	m, reply := &o.req.ahead, &o.rep.ahead
-	if err := o.decodeAs(m); err != nil {
+func openAhead(q *request) error {
+	m, reply := &q.req.ahead, &q.rep.ahead
+	if err := q.decodeAs(m); err != nil {
 		return err
 	}
 	room, err := checkAhead(m)
 	if err != nil {
 		return err
 	}
-	bulk := o.c.BulkBuffer(room)[:0]
+	bulk := q.c.BulkBuffer(room)[:0]
 	reply.Entries, reply.DataSizes = reply.Entries[:0], reply.DataSizes[:0]
 	for _, file := range m.Files {
 		var encoded, data []byte
-		if r := openOneAhead(o, file); r != nil {
-			encoded = o.e.Alloc(r.SizeVT())
+		if r := openOneAhead(q, file); r != nil {
+			encoded = q.op.Env.Alloc(r.SizeVT())
 			if _, err := r.MarshalToSizedBufferVT(encoded); err != nil {
 				return err
 			}
 			if size := r.Data.GetSize(); size > 0 && size <= uint64(file.DataRoom) {
-				d := o.child.Data()
-				if data = bulk[len(bulk):][:size]; o.txn.ReadAt(o.child.FID, &d, data, 0) != nil {
+				d := q.child.Data()
+				if data = bulk[len(bulk):][:size]; q.op.Txn.ReadAt(q.child.FID, &d, data, 0) != nil {
 					data = nil // The application's read meets the damage.
 				}
 			}
 		}
-		o.locks.release()
+		q.op.Locks.Release()
 		bulk = bulk[:len(bulk)+len(data)]
 		reply.Entries, reply.DataSizes = append(reply.Entries, encoded), append(reply.DataSizes, uint32(len(data)))
-		o.h.countBytes(m.Caller.GetJob(), jobReadBytes, len(data), o.now)
+		q.h.countBytes(m.Caller.GetJob(), jobReadBytes, len(data), q.op.By.Now)
 	}
-	o.h.stats.readBytes.Add(int64(len(bulk)))
-	o.c.Reply, o.c.ReplyBulk = reply, bulk
+	q.h.stats.readBytes.Add(int64(len(bulk)))
+	q.c.Reply, q.c.ReplyBulk = reply, bulk
 	return nil
 }
 
@@ -68,17 +68,17 @@ func checkAhead(m *wirepb.OpenAheadRequest) (room int, err error) {
 	return room, nil
 }
 
-// openOneAhead opens one file into o.child and returns its reply, or nil if the file is left out. The caller releases the operation's locks.
-func openOneAhead(o *op, file *wirepb.AheadFile) *wirepb.EntryReply {
-	f, err := o.fid(file.Seq, file.Oid)
-	if err != nil || o.guard.policy.Fenced() { // A fenced client gets no handles to cache.
+// openOneAhead opens one file into q.child and returns its reply, or nil if the file is left out. The caller releases the operation's locks.
+func openOneAhead(q *request, file *wirepb.AheadFile) *wirepb.EntryReply {
+	f, err := q.fid(file.Seq, file.Oid)
+	if err != nil || q.guard.policy.Fenced() { // A fenced client gets no handles to cache.
 		return nil
 	}
-	n, g, flags := &o.child, &o.grants, o.req.ahead.Flags
+	n, g, flags := &q.child, &q.grants, q.req.ahead.Flags
 	want, before := wirepb.LockWant{Mode: uint32(ldlm.PR), TryBits: file.WantBits}, len(g.granted)
-	o.locks.reset()
-	o.locks.child(f, ldlm.CW, ldlm.Open, false)
-	if !o.locks.try(o.ctx()) || o.read(f, n, g.wants(&want, false)) != nil {
+	q.op.Locks.Reset()
+	q.op.Locks.Child(f, ldlm.CW, ldlm.Open, false)
+	if !q.op.Locks.Try(q.ctx()) || q.read(f, n, g.wants(&want, false)) != nil {
 		return nil
 	}
 	locks := g.msg.locks[:0]
@@ -86,8 +86,8 @@ func openOneAhead(o *op, file *wirepb.AheadFile) *wirepb.EntryReply {
 		locks = append(locks, &g.msg.grant)
 	}
 	if !n.IsFile() || n.Nlink == 0 || !n.SizeValid || len(n.Layout) > aheadLayoutMax ||
-		layout.IsMirrored(n.Layout) && !o.x.Features().Has(wire.FeatureMirror) ||
-		record.MayOpen(&o.cred, n, flags) != nil || !addAheadHandle(o, file.Handle) {
+		layout.IsMirrored(n.Layout) && !q.x.Features().Has(wire.FeatureMirror) ||
+		record.MayOpen(&q.cred, n, flags) != nil || !addAheadHandle(q, file.Handle) {
 		if len(locks) > 0 {
 			g.ungrant()
 		}
@@ -98,27 +98,27 @@ func openOneAhead(o *op, file *wirepb.AheadFile) *wirepb.EntryReply {
 		g.granted, g.dataGranted = append(g.granted, g.msg.dataGrant.Lock), false
 		locks = append(locks, &g.msg.dataGrant)
 	}
-	r := o.entryReply(n)
+	r := q.entryReply(n)
 	r.Handle, r.Locks = file.Handle, locks
 	r.Capabilities = r.Capabilities[:min(len(r.Capabilities), aheadCapabilitiesMax)] // The client asks for the others when it needs them.
-	o.guard.ticket(r, f, permit.Read)
+	q.guard.ticket(r, f, permit.Read)
 	return r
 }
 
-// addAheadHandle opens o.child with the client's handle, unless that is 0. It reports false if the client has half of max_client_opens already.
-func addAheadHandle(o *op, id uint64) bool {
+// addAheadHandle opens q.child with the client's handle, unless that is 0. It reports false if the client has half of max_client_opens already.
+func addAheadHandle(q *request, id uint64) bool {
 	if id == 0 {
 		return true
 	}
-	f := o.child.FID
-	had, err := o.xs.restoreHandle(id, handle{f, o.req.ahead.Flags, o.cred.UID, o.cred.GID}, false, o.h.maxOpens.most.Load()/2)
+	f := q.child.FID
+	had, err := q.xs.restoreHandle(id, handle{f, q.req.ahead.Flags, q.cred.UID, q.cred.GID}, false, q.h.maxOpens.most.Load()/2)
 	if err != nil || had {
 		return had
 	}
-	o.h.opens.open(f)
-	o.h.stats.opens.Add(1)
-	if job := o.caller.GetJob(); len(job) > 0 {
-		o.h.jobs.Add(job, jobOpen, 0, time.Unix(o.now.Sec, int64(o.now.Nsec)))
+	q.h.opens.open(f)
+	q.h.stats.opens.Add(1)
+	if job := q.caller.GetJob(); len(job) > 0 {
+		q.h.jobs.Add(job, jobOpen, 0, time.Unix(q.op.By.Now.Sec, int64(q.op.By.Now.Nsec)))
 	}
 	return true
 }

@@ -123,6 +123,9 @@ func (t *openTable) count(f fid.FID) (handles int) {
 	return handles
 }
 
+// isOpen reports whether there is any open.
+func (t *openTable) isOpen(f fid.FID) bool { return t.count(f) > 0 }
+
 // peek runs fn on f's entry, if there is one.
 func (t *openTable) peek(f fid.FID, fn func(*openFile)) {
 	s := t.shard(f)

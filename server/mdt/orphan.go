@@ -12,26 +12,28 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/store"
 )
 
 // release counts an open less and puts the inode's end if it was the last and no name is left.
 // Precondition: OPEN of the inode is held, UPDATE too if it has no name, and the transaction has begun.
-func (o *op) release(f fid.FID) error {
-	left := o.h.opens.close(f)
-	o.h.stats.opens.Add(-1)
+func (h *Handler) release(t *mdd.Txn, f fid.FID) error {
+	left := h.opens.close(f)
+	h.stats.opens.Add(-1)
 	if left > 0 {
 		return nil
 	}
-	err := o.txn.Get(f, &o.other)
+	var n record.Inode
+	err := t.Get(f, &n)
 	if errors.Is(err, status.Stale) || mdd.IsDamaged(err) { // The next start removes a damaged orphan.
 		return nil
 	}
-	if err != nil || !o.other.IsOrphan() {
+	if err != nil || !n.IsOrphan() {
 		return err
 	}
-	o.txn.DeleteOrphan(f)
-	return o.txn.Destroy(&o.other)
+	t.DeleteOrphan(f)
+	return t.Destroy(&n)
 }
 
 // orphanBatch is how many orphans one transaction removes at the end of recovery.
@@ -66,7 +68,7 @@ func (h *Handler) endReplay() error {
 			return err
 		}
 		if len(batch) > 0 {
-			if err := h.removeBatch(e, batch); err != nil {
+			if err := h.removeBatch(batch); err != nil {
 				return err
 			}
 			removed += len(batch)
@@ -83,21 +85,24 @@ func (h *Handler) endReplay() error {
 }
 
 // removeBatch removes orphans that nobody has open.
-func (h *Handler) removeBatch(e *env.Env, batch []fid.FID) error {
-	o := h.begin(e, nil, nil)
-	defer o.locks.release()
-	o.locks.reset()
-	for _, f := range batch {
-		o.locks.child(f, ldlm.EX, opened, false)
-	}
-	if err := o.lockAll(); err != nil {
+func (h *Handler) removeBatch(batch []fid.FID) error {
+	o := h.ops.Own()
+	defer o.End()
+	if err := o.Admit(h.life, mdop.Unthrottled); err != nil {
 		return err
 	}
-	o.beginTx()
 	for _, f := range batch {
-		err := o.txn.Get(f, &o.child)
+		o.Locks.Child(f, ldlm.EX, mdop.WriterBits, false)
+	}
+	if err := o.LockAll(h.life); err != nil {
+		return err
+	}
+	o.Begin()
+	var n record.Inode
+	for _, f := range batch {
+		err := o.Txn.Get(f, &n)
 		if mdd.IsDamaged(err) {
-			err = cmp.Or(o.txn.Purge(f), error(status.Stale))
+			err = cmp.Or(o.Txn.Purge(f), error(status.Stale))
 		}
 		if err != nil && !mdd.IsGone(err) {
 			return err
@@ -105,14 +110,15 @@ func (h *Handler) removeBatch(e *env.Env, batch []fid.FID) error {
 		if err == nil && h.opens.count(f) > 0 {
 			continue // A client that is being evicted had it; its eviction removes it.
 		}
-		o.txn.Tx.Delete(h.tables.Orphan, f.AppendKey(e.Alloc(fid.KeySize)[:0]))
-		if err == nil && o.child.IsOrphan() {
-			if err := o.txn.Destroy(&o.child); err != nil {
+		o.Txn.Tx.Delete(h.tables.Orphan, f.AppendKey(o.Env.Alloc(fid.KeySize)[:0]))
+		if err == nil && n.IsOrphan() {
+			if err := o.Txn.Destroy(&n); err != nil {
 				return err
 			}
 		}
 	}
-	return o.publish()
+	_, err := o.Publish()
+	return err
 }
 
 // makeRoot makes the root folder at the first start, and reads its default layout at every one.

@@ -55,7 +55,7 @@ func (g *guard) mayLockData(f fid.FID, flags ldlm.Flags) error {
 
 // signs reports whether the answer gets signatures.
 func (g *guard) signs() bool {
-	return g.member != nil && !g.again.on && (g.policy != nil || g.h.guarding.always.Load()) && g.h.o.Guard.Key() != nil
+	return g.member != nil && !g.replay.on && (g.policy != nil || g.h.guarding.always.Load()) && g.h.o.Guard.Key() != nil
 }
 
 // capabilities are for the objects of n, if the client holds it: the batch that has an object, or the first one for the zero Object.
@@ -82,20 +82,20 @@ func (g *guard) capabilities(n *record.Inode, of permit.Object) []byte {
 }
 
 // renew answers PERMIT: with nothing for a file that the client does not hold. It waits for nobody, since writing back may wait for it.
-func (o *op) renew() error {
-	m, r := &o.req.permit, &o.rep.permit
-	if err := o.decode(m); err != nil {
+func (q *request) renew() error {
+	m, r := &q.req.permit, &q.rep.permit
+	if err := q.decode(m); err != nil {
 		return err
 	}
-	r.Capabilities, o.c.Reply = nil, r
+	r.Capabilities, q.c.Reply = nil, r
 	f := fid.FID{Seq: fid.Seq(m.Seq), OID: m.Oid}
-	if o.guard.member == nil || o.h.o.Guard.Key() == nil || o.xs.holds(f) == 0 {
+	if q.guard.member == nil || q.h.o.Guard.Key() == nil || q.xs.holds(f) == 0 {
 		return nil
 	}
-	if err := o.txn.Get(f, &o.child); err != nil {
+	if err := q.op.Txn.Get(f, &q.child); err != nil {
 		return err
 	}
-	r.Capabilities = o.guard.capabilities(&o.child, permit.Object{OST: m.Ost, ID: fid.ObjectID{Group: m.Group, ID: m.Id}})
+	r.Capabilities = q.guard.capabilities(&q.child, permit.Object{OST: m.Ost, ID: fid.ObjectID{Group: m.Group, ID: m.Id}})
 	return nil
 }
 

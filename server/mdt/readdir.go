@@ -36,26 +36,26 @@ type dirScan struct {
 
 // readdir answers with entries behind a cookie, in cookie order, "." and ".." first. An entry's cookie never changes, so
 // what comes and goes meanwhile makes no other entry appear twice or not at all.
-func (o *op) readdir() error {
-	m := &o.req.readdir
-	f, err := o.decodeFor(m)
+func (q *request) readdir() error {
+	m := &q.req.readdir
+	f, err := q.decodeFor(m)
 	if err != nil {
 		return err
 	}
-	n := &o.folder
-	if err := o.read(f, n, o.grants.wants(m.WantFolder, false)); err != nil {
+	n := &q.folder
+	if err := q.read(f, n, q.grants.wants(m.WantFolder, false)); err != nil {
 		return err
 	}
 	if !n.IsDir() {
 		return status.NotDir
 	}
-	if err := o.xs.mayList(&o.cred, n, m.Search); err != nil {
+	if err := q.xs.mayList(&q.cred, n, m.Search); err != nil {
 		return err
 	}
-	r := &o.rep.readdir
-	r.Count, r.Eof, r.Locks = 0, true, o.grants.list()
+	r := &q.rep.readdir
+	r.Count, r.Eof, r.Locks = 0, true, q.grants.list()
 	most := int(min(max(m.MaxBytes, readdirMin), readdirMax)) // A buffer may be larger.
-	p := page{o: o, dir: f, plus: m.Plus, want: o.grants.wants(m.Want, true), stamp: n.Content, b: o.c.BulkBuffer(most)[:most]}
+	p := page{q: q, dir: f, plus: m.Plus, want: q.grants.wants(m.Want, true), stamp: n.Content, b: q.c.BulkBuffer(most)[:most]}
 	if n.Nlink > 0 {
 		if r.Eof, err = p.fillPage(n, m.Cookie); r.Eof {
 			r.Eof, err = p.end()
@@ -65,7 +65,7 @@ func (o *op) readdir() error {
 		}
 	}
 	r.Count = p.count
-	o.c.Reply, o.c.ReplyBulk = r, p.b[:p.used]
+	q.c.Reply, q.c.ReplyBulk = r, p.b[:p.used]
 	return nil
 }
 
@@ -83,7 +83,7 @@ func (s *export) mayList(who *attr.Cred, folder *record.Inode, searches bool) er
 
 // page is the part of a listing that one reply carries.
 type page struct {
-	o     *op
+	q     *request
 	dir   fid.FID
 	plus  bool
 	b     []byte
@@ -105,7 +105,7 @@ func (p *page) fillPage(n *record.Inode, cookie uint64) (eof bool, err error) {
 	}
 	next := max(cookie+1, record.FirstCookie)
 	for next < record.CookieLimit {
-		entries, err := p.o.txn.ReadDir(&p.o.list.batch, n.FID, next, record.CookieLimit)
+		entries, err := p.q.op.Txn.ReadDir(&p.q.list.batch, n.FID, next, record.CookieLimit)
 		if err != nil {
 			return false, err
 		}
@@ -127,7 +127,7 @@ func (p *page) fillPage(n *record.Inode, cookie uint64) (eof bool, err error) {
 
 // end is called behind the last entry that can be read. If others are lost, the listing has no end: the request after this page fails.
 func (p *page) end() (eof bool, err error) {
-	err = p.o.txn.Complete(p.dir)
+	err = p.q.op.Txn.Complete(p.dir)
 	if p.count > 0 && mdd.IsDamaged(err) {
 		if _, again := errors.AsType[*mdd.Unsearched](err); !again {
 			return false, nil
@@ -166,12 +166,12 @@ func (p *page) addBatch(folder fid.FID, entries []record.Dirent) (bool, error) {
 // lock grants what is wanted on the entries' inodes, and then makes sure that the entries still lead there: the folder's
 // content stamp is what it was before they were scanned, or else each is looked at again.
 func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
-	o := p.o
-	n := min(len(entries), (len(p.b)-p.used)/lockedMin, pageLocks-len(o.grants.granted))
+	q := p.q
+	n := min(len(entries), (len(p.b)-p.used)/lockedMin, pageLocks-len(q.grants.granted))
 	if n <= 0 {
 		return nil
 	}
-	p.locks = o.list.locks[:n]
+	p.locks = q.list.locks[:n]
 	for i := range p.locks {
 		p.lockEntry(&entries[i], &p.locks[i])
 	}
@@ -179,18 +179,18 @@ func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
 		return nil
 	}
 	before := p.stamp
-	err := o.txn.Get(folder, &o.to)
-	if err == nil && o.to.Content == before {
+	err := q.op.Txn.Get(folder, &q.to)
+	if err == nil && q.to.Content == before {
 		return nil
 	}
 	if err != nil && !errors.Is(err, status.Stale) {
 		p.unlock()
 		return err
 	}
-	p.stamp = o.to.Content
+	p.stamp = q.to.Content
 	for i := range p.locks {
-		if g := &p.locks[i]; g.Lock != 0 && !o.txn.LeadsTo(folder, entries[i].Name, entries[i].Child) {
-			o.list.spare = append(o.list.spare, g.Lock)
+		if g := &p.locks[i]; g.Lock != 0 && !q.op.Txn.LeadsTo(folder, entries[i].Name, entries[i].Child) {
+			q.list.spare = append(q.list.spare, g.Lock)
 			g.Lock = 0
 		}
 	}
@@ -199,30 +199,30 @@ func (p *page) lock(folder fid.FID, entries []record.Dirent) error {
 
 // lockEntry grants what is wanted of one entry's inode.
 func (p *page) lockEntry(d *record.Dirent, g *wirepb.LockGrant) {
-	o := p.o
-	want := o.grants.withoutWriters(d.Child, p.want)
-	if d.IsDir() && want&ldlm.Update != 0 && o.h.ctimeAge.Load() > 0 {
-		if err := o.txn.Get(d.Child, &o.child); err != nil || !o.grants.mayUpdate(&o.child) {
+	q := p.q
+	want := q.grants.withoutWriters(d.Child, p.want)
+	if d.IsDir() && want&ldlm.Update != 0 && q.h.ctimeAge.Load() > 0 {
+		if err := q.op.Txn.Get(d.Child, &q.child); err != nil || !q.grants.mayUpdate(&q.child) {
 			want &^= ldlm.Update
 		}
 	}
-	w := &o.grants.msg.want
+	w := &q.grants.msg.want
 	w.Mode, w.Bits, w.TryBits = uint32(ldlm.PR), 0, uint32(want)
-	if want == 0 || !o.h.ldlm.Grant(o.e, o.xs.locks, ldlm.InodeRes(d.Child), w, g) {
+	if want == 0 || !q.h.ldlm.Grant(q.op.Env, q.xs.locks, ldlm.InodeRes(d.Child), w, g) {
 		g.Lock = 0
 	}
 }
 
 // unlock takes the locks back that are not sent.
 func (p *page) unlock() {
-	s := &p.o.list
+	s := &p.q.list
 	for i := range p.locks {
 		if h := p.locks[i].Lock; h != 0 {
 			s.spare = append(s.spare, h)
 		}
 	}
 	if len(s.spare) > 0 {
-		p.o.grants.takeBack(s.spare)
+		p.q.grants.takeBack(s.spare)
 		s.spare = s.spare[:0]
 	}
 	p.locks = nil
@@ -232,37 +232,37 @@ func (p *page) unlock() {
 func (p *page) addDots(n *record.Inode, cookie uint64) (bool, error) {
 	const kind = attr.TypeDir >> 12
 	if cookie < record.CookieDot {
-		if ok, err := p.add(&record.Dirent{Cookie: record.CookieDot, Kind: kind, Child: n.FID, Name: p.o.dots[:1]}, nil); err != nil || !ok {
+		if ok, err := p.add(&record.Dirent{Cookie: record.CookieDot, Kind: kind, Child: n.FID, Name: p.q.dots[:1]}, nil); err != nil || !ok {
 			return ok, err
 		}
 	}
 	up := n.FID
-	if l, ok := n.Parent(); ok && !p.o.guard.isTop(n.FID) {
+	if l, ok := n.Parent(); ok && !p.q.guard.isTop(n.FID) {
 		up = l.Dir
 	}
-	return p.add(&record.Dirent{Cookie: record.CookieDotDot, Kind: kind, Child: up, Name: p.o.dots[:2]}, nil)
+	return p.add(&record.Dirent{Cookie: record.CookieDotDot, Kind: kind, Child: up, Name: p.q.dots[:2]}, nil)
 }
 
 // add adds one entry, with the lock on its inode if it has one: its length as a uvarint, then a wirepb.Dirent. False if it
 // does not fit. With attributes asked for, an entry whose inode went meanwhile is left out, and one whose inode cannot be read has none.
 func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
-	o := p.o
-	m := &o.rep.dirent
+	q := p.q
+	m := &q.rep.dirent
 	m.Cookie, m.Name = d.Cookie, d.Name
 	m.Seq, m.Oid = uint64(d.Child.Seq), d.Child.OID
 	m.Mode = uint32(d.Kind) << 12
 	m.Attr, m.Layout, m.Lock = nil, nil, nil
 	if p.plus {
-		switch err := o.txn.GetChild(p.dir, d, &o.child); {
+		switch err := q.op.Txn.GetChild(p.dir, d, &q.child); {
 		case err == nil:
-			o.deps.readsInode(&o.child)
+			q.op.Deps.ReadsInode(&q.child)
 			p.attach(m)
-			if m.Lock = g; g != nil && ldlm.Bits(g.Bits)&ldlm.Update != 0 && !o.grants.mayUpdate(&o.child) {
+			if m.Lock = g; g != nil && ldlm.Bits(g.Bits)&ldlm.Update != 0 && !q.grants.mayUpdate(&q.child) {
 				m.Lock = nil
 			}
 		case mdd.IsGone(err):
 			return true, nil
-		case isHeld(err) && !o.req.readdir.Search && o.x.Features().Has(wire.FeatureDamaged): // Whoever needs its attributes looks it up.
+		case isHeld(err) && !q.req.readdir.Search && q.x.Features().Has(wire.FeatureDamaged): // Whoever needs its attributes looks it up.
 		case !mdd.IsDamaged(err):
 			return false, err
 		}
@@ -280,29 +280,29 @@ func (p *page) add(d *record.Dirent, g *wirepb.LockGrant) (bool, error) {
 	p.used += size
 	p.count++
 	if m.Lock != nil {
-		o.grants.granted = append(o.grants.granted, g.Lock)
+		q.grants.granted = append(q.grants.granted, g.Lock)
 		g.Lock = 0
 	}
 	return true, nil
 }
 
 func (p *page) attach(m *wirepb.Dirent) {
-	n := &p.o.child
-	p.o.putAttr(&p.o.rep.attr, n)
-	m.Attr, m.Mode = &p.o.rep.attr, n.Mode
+	n := &p.q.child
+	p.q.putAttr(&p.q.rep.attr, n)
+	m.Attr, m.Mode = &p.q.rep.attr, n.Mode
 	if n.IsFile() {
-		m.Layout = layoutFor(p.o.x, n.Layout)
+		m.Layout = layoutFor(p.q.x, n.Layout)
 	}
 }
 
 // parents answers with the names of an inode.
-func (o *op) parents() error {
-	if err := o.decodeInode(); err != nil {
+func (q *request) parents() error {
+	if err := q.decodeInode(); err != nil {
 		return err
 	}
-	o.deps.reads(o.child.Own)
+	q.op.Deps.Reads(q.child.Own)
 	r := &wirepb.ParentsReply{}
-	rest, err := o.guard.linksInside(&o.child)
+	rest, err := q.guard.linksInside(&q.child)
 	if err != nil {
 		return err
 	}
@@ -314,42 +314,42 @@ func (o *op) parents() error {
 			Seq: uint64(l.Dir.Seq), Oid: l.Dir.OID, Name: bytes.Clone(l.Name),
 		})
 	}
-	if f := o.child.FID; o.guard.isTop(f) {
+	if f := q.child.FID; q.guard.isTop(f) {
 		r.Links = append(r.Links, &wirepb.ParentsReply_Link{Seq: uint64(f.Seq), Oid: f.OID})
 	}
-	o.c.Reply = r
+	q.c.Reply = r
 	return nil
 }
 
 // path answers with the paths of an inode below the root, one for each name that is known, from the one asked for on. The
 // caller must be allowed to search every folder on it.
-func (o *op) path() error {
-	m := &o.req.path
-	f, err := o.decodeFor(m)
+func (q *request) path() error {
+	m := &q.req.path
+	f, err := q.decodeFor(m)
 	if err != nil {
 		return err
 	}
-	if err := o.txn.GetNames(f, &o.child); err != nil {
+	if err := q.op.Txn.GetNames(f, &q.child); err != nil {
 		return err
 	}
-	o.deps.reads(o.child.Own)
+	q.op.Deps.Reads(q.child.Own)
 	r := &wirepb.PathReply{}
-	if o.guard.isTop(f) {
+	if q.guard.isTop(f) {
 		r.Paths = [][]byte{[]byte("/")}
-		o.c.Reply = r
+		q.c.Reply = r
 		return nil
 	}
-	links, err := o.guard.linksInside(&o.child)
+	links, err := q.guard.linksInside(&q.child)
 	if err != nil {
 		return err
 	}
-	top, _ := o.guard.top() // linksInside has met its error.
-	if r.Paths, err = o.txn.Paths(&o.cred, links, top, m.Link); err != nil {
+	top, _ := q.guard.top() // linksInside has met its error.
+	if r.Paths, err = q.op.Txn.Paths(&q.cred, links, top, m.Link); err != nil {
 		return err
 	}
 	if len(r.Paths) == 0 {
 		return status.NotExist
 	}
-	o.c.Reply = r
+	q.c.Reply = r
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -27,10 +28,10 @@ import (
 // the client and come back, so they are checked, and never trusted beyond what the client might have asked for itself.
 //
 //	 0  1  version: 1, or 2 with a seal
-//	 1  1  number of dependencies, at most depsMax
+//	 1  1  number of dependencies, at most mdop.DependenciesMax
 //	 2  8  time of the operation: seconds
 //	10  4  nanoseconds
-//	14  …  transnos of the dependencies, 8 bytes each, in the order of depend.go
+//	14  …  transnos of the dependencies, 8 bytes each, in the order of mdop.Dependencies
 //	 …  …  outcomes of size reports
 //	 … 16  seal (permit.go)
 //
@@ -58,34 +59,34 @@ const (
 	outcomeUnstamped = 0x40
 )
 
-// again is what an operation that is a replay knows of its first run. Then on is set.
-type again struct {
+// replay is what a request that is a replay knows of its first run. Then on is set.
+type replay struct {
 	on bool
 	// entry is the reply of then, of operations that answer with one.
 	entry    wirepb.EntryReply
 	report   wirepb.ReportReply
-	deps     [depsMax]store.Transno
+	deps     [mdop.DependenciesMax]store.Transno
 	nDeps    int
 	outcomes []byte
 }
 
 // noted sets the recovery bytes of a reply that is about to be published.
-func (o *op) noted(reply rpc.Message) {
-	if o.again.on || o.txn.Tx.Empty() {
+func (q *request) noted(reply rpc.Message) {
+	if q.replay.on || q.op.Txn.Tx.Empty() {
 		return
 	}
-	size := notesFixed + 8*len(o.deps.list) + len(o.outcomes)
-	b := o.e.Alloc(size + permit.SealSize)[:size]
-	b[0], b[1] = notesVersion, byte(len(o.deps.list))
-	record.PutTime(b[2:], o.now)
-	for i, d := range o.deps.list {
+	size := notesFixed + 8*len(q.op.Deps.Declared()) + len(q.outcomes)
+	b := q.op.Env.Alloc(size + permit.SealSize)[:size]
+	b[0], b[1] = notesVersion, byte(len(q.op.Deps.Declared()))
+	record.PutTime(b[2:], q.op.By.Now)
+	for i, d := range q.op.Deps.Declared() {
 		binary.BigEndian.PutUint64(b[notesFixed+8*i:], uint64(d.Transno))
 	}
-	copy(b[notesFixed+8*len(o.deps.list):], o.outcomes)
-	if o.guard.signs() {
+	copy(b[notesFixed+8*len(q.op.Deps.Declared()):], q.outcomes)
+	if q.guard.signs() {
 		b[0] = notesSealed
 		entry, _ := reply.(*wirepb.EntryReply)
-		seal := o.guard.seal(o.h.target.First(), b, entry, o.req.reports.Reports)
+		seal := q.guard.seal(q.h.target.First(), b, entry, q.req.reports.Reports)
 		b = append(b, seal[:]...)
 	}
 	switch m := reply.(type) {
@@ -105,54 +106,59 @@ func (o *op) noted(reply rpc.Message) {
 }
 
 // remember makes the operation a replay, if it is one.
-func (o *op) remember() error {
-	raw, ok := o.h.target.Replayed(o.c)
+func (q *request) remember() error {
+	raw, ok := q.h.target.Replayed(q.c)
 	if !ok {
 		return nil
 	}
-	a := &o.again
+	a := &q.replay
 	a.on = true
 	var first interface {
-		request
+		message
 		GetRecovery() []byte
 	}
-	switch o.c.Header.Op {
+	switch q.c.Header.Op {
 	case wire.OpCreate, wire.OpOpen, wire.OpLink, wire.OpSetattr, wire.OpSetLayout, wire.OpLayoutIntent, wire.OpLayoutEdit,
 		wire.OpSwapLayouts:
 		first = &a.entry
 	case wire.OpUnlink:
-		first = &o.rep.unlink
+		first = &q.rep.unlink
 	case wire.OpRename:
-		first = &o.rep.rename
+		first = &q.rep.rename
 	case wire.OpSetxattr, wire.OpRemovexattr:
-		first = &o.rep.xattr
+		first = &q.rep.xattr
 	case wire.OpClose, wire.OpReportSizes:
 		first = &a.report
 	case wire.OpBatch:
 		first = &wirepb.BatchReply{}
 	default:
-		return status.Errorf(status.Protocol, "mdt: a replay of %v", o.c.Header.Op)
+		return status.Errorf(status.Protocol, "mdt: a replay of %v", q.c.Header.Op)
 	}
 	first.ResetVT()
 	if err := first.UnmarshalVT(raw); err != nil {
 		return fmt.Errorf("mdt: %w: the reply of a replay: %w", status.Protocol, err)
 	}
-	if o.c.Header.Op == wire.OpReportSizes && o.guard.member.Certified() { // The seal covers what the reports say.
-		if err := o.decode(&o.req.reports); err != nil {
+	if q.c.Header.Op == wire.OpReportSizes && q.guard.member.Certified() { // The seal covers what the reports say.
+		if err := q.decode(&q.req.reports); err != nil {
 			return err
 		}
 	}
 	entry, _ := first.(*wirepb.EntryReply)
-	notes, err := o.guard.unseal(first.GetRecovery(), entry, o.req.reports.Reports)
+	notes, err := q.guard.unseal(first.GetRecovery(), entry, q.req.reports.Reports)
 	if err != nil {
 		return err
 	}
-	return a.read(notes, &o.now)
+	var then attr.Time
+	if err := a.read(notes, &then); err != nil {
+		return err
+	}
+	q.op.Replay(then, a.deps[:a.nDeps])
+	return nil
 }
 
 // read takes the recovery bytes of the first run.
-func (a *again) read(b []byte, now *attr.Time) error {
-	if len(b) < notesFixed || b[0] != notesVersion && b[0] != notesSealed || int(b[1]) > depsMax || len(b) < notesFixed+8*int(b[1]) {
+func (a *replay) read(b []byte, now *attr.Time) error {
+	if len(b) < notesFixed || b[0] != notesVersion && b[0] != notesSealed || int(b[1]) > mdop.DependenciesMax || len(b) < notesFixed+8*int(b[1]) {
 		return status.Errorf(status.Protocol, "mdt: a replay with %d bytes about its first run", len(b))
 	}
 	*now = record.GetTime(b[2:])
@@ -163,20 +169,6 @@ func (a *again) read(b []byte, now *attr.Time) error {
 	a.outcomes = b[notesFixed+8*a.nDeps:]
 	if now.Nsec >= 1e9 || len(a.outcomes)%outcomeSize != 0 || len(a.outcomes)/outcomeSize > 2*reportBatch {
 		return status.Errorf(status.Protocol, "mdt: a replay with %d bytes of outcomes", len(a.outcomes))
-	}
-	return nil
-}
-
-// same reports whether what the replay depends on is what its first run did: DESIGN §8, version-based recovery.
-func (d *dependencies) same() error {
-	a := d.again
-	if len(d.list) != a.nDeps {
-		return status.Errorf(status.Stale, "mdt: the replay depends on %d changes, its first run did on %d", len(d.list), a.nDeps)
-	}
-	for i, s := range d.list {
-		if s.Transno != a.deps[i] {
-			return status.Errorf(status.Stale, "mdt: the replay's dependency %d was changed in %#x, for its first run in %#x", i, uint64(s.Transno), uint64(a.deps[i]))
-		}
 	}
 	return nil
 }
@@ -236,54 +228,54 @@ func (s *outcomes) addClose(h handle) {
 }
 
 // replayReports applies the outcomes of reports, each with its data. What they closed is closed: no handle comes back for it.
-func (o *op) replayReports(reports []*wirepb.SizeReport) error {
-	o.locks.reset()
-	o.beginTx()
-	for b := o.again.outcomes; len(b) > 0; b = b[outcomeSize:] {
-		if err := o.replayOutcome(b[:outcomeSize], reports); err != nil {
+func (q *request) replayReports(reports []*wirepb.SizeReport) error {
+	q.op.Locks.Reset()
+	q.op.Begin()
+	for b := q.replay.outcomes; len(b) > 0; b = b[outcomeSize:] {
+		if err := q.replayOutcome(b[:outcomeSize], reports); err != nil {
 			return err
 		}
 	}
-	return o.commit(nil)
+	return q.commit(nil)
 }
 
 // replayOutcome applies one. A file that is not there, or not for this client to write, is left alone; where another truncate, or another time that was set, was
 // lost or came instead, nobody knows the size.
-func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
+func (q *request) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 	be := binary.BigEndian
 	f, err := anyFID(be.Uint64(b), be.Uint32(b[8:]))
 	if err != nil {
 		return err
 	}
 	if b[12]&outcomeClose != 0 {
-		if o.txn.Logs(changelog.Close) {
-			o.txn.LogClose(f, be.Uint32(b[13:]), be.Uint32(b[17:]))
+		if q.op.Txn.Logs(changelog.Close) {
+			q.op.Txn.LogClose(f, be.Uint32(b[13:]), be.Uint32(b[17:]))
 		}
 		return nil
 	}
-	n := &o.child
-	if err := o.txn.Get(f, n); err != nil {
+	n := &q.child
+	if err := q.op.Txn.Get(f, n); err != nil {
 		if mdd.IsGone(err) || mdd.IsDamaged(err) { // The other files of the batch keep their outcomes.
 			return nil
 		}
 		return err
 	}
 	size := be.Uint64(b[17:])
-	if !n.IsFile() || size > attr.SizeMax || o.x.ReadOnly {
+	if !n.IsFile() || size > attr.SizeMax || q.x.ReadOnly {
 		return nil
 	}
-	written := o.replayData(n, reports)
+	written := q.replayData(n, reports)
 	stamped := written || b[12]&outcomeUnstamped == 0
 	if be.Uint32(b[13:]) != n.SetattrGen {
 		if n.SizeValid || written {
 			n.SizeValid = false
-			o.txn.PutReported(n, stamped)
+			q.op.Txn.PutReported(n, stamped)
 		}
 		return nil
 	}
 	was := n.Attr
 	n.Size, n.Blocks, n.SizeValid = size, be.Uint64(b[25:]), b[12]&record.StateSizeValid != 0
-	if n.SizeValid && n.AllOnMDT(&o.layouts.tmpl) {
+	if n.SizeValid && n.AllOnMDT(&q.layouts.tmpl) {
 		n.Size = uint64(n.Data().Size) // Less than then, if a client stays away that had written its end.
 	}
 	n.State = n.State&^record.StateMtimeSet | b[12]&record.StateMtimeSet
@@ -292,7 +284,7 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 		return status.Errorf(status.Protocol, "mdt: a replay with times of no clock")
 	}
 	n.NoteReport(&was)
-	o.txn.PutReported(n, stamped)
+	q.op.Txn.PutReported(n, stamped)
 	return nil
 }
 
@@ -300,44 +292,44 @@ func (o *op) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
 const reopenMax = 4096
 
 // reopen takes opens back after a restart, and who may have written what: each by number, also of what has no name any more.
-func (o *op) reopen() error {
-	m := &o.req.reopen
-	if err := o.decode(m); err != nil {
+func (q *request) reopen() error {
+	m := &q.req.reopen
+	if err := q.decode(m); err != nil {
 		return err
 	}
 	if len(m.Opens) > reopenMax {
 		return status.Errorf(status.TooBig, "mdt: %d opens handed back at once, %d are the most", len(m.Opens), reopenMax)
 	}
-	r := &o.rep.reopen
+	r := &q.rep.reopen
 	r.Status = slices.Grow(r.Status[:0], len(m.Opens))
 	for _, p := range m.Opens {
-		err := o.reopenOne(p, o.x.Restored && o.h.target.Recovering())
-		o.locks.release()
+		err := q.reopenOne(p, q.x.Restored && q.h.target.Recovering())
+		q.op.Locks.Release()
 		k := status.Of(err)
 		if k == status.Stopping {
 			return err
 		}
 		if err != nil && err != errUnsigned {
-			o.h.log.Warn("an open is not taken back", "target", o.h.o.Name, "peer", o.x.Peer, "seq", p.Seq, "oid", p.Oid, "err", err)
+			q.h.log.Warn("an open is not taken back", "target", q.h.o.Name, "peer", q.x.Peer, "seq", p.Seq, "oid", p.Oid, "err", err)
 		}
 		r.Status = append(r.Status, uint32(k))
 	}
-	o.c.Reply = r
+	q.c.Reply = r
 	return nil
 }
 
 // lockReopen locks and reads an inode as lockOpen does, for who opens it to write or is a writer of it.
-func (o *op) lockReopen(f fid.FID, p *wirepb.Reopen) error {
+func (q *request) lockReopen(f fid.FID, p *wirepb.Reopen) error {
 	if !p.Writer && !record.Writes(p.Flags) {
-		return o.lockOne(f, ldlm.CW, ldlm.Open)
+		return q.lockOne(f, ldlm.CW, ldlm.Open)
 	}
-	if o.x.ReadOnly {
+	if q.x.ReadOnly {
 		return status.ReadOnly
 	}
-	if err := o.lockOne(f, ldlm.EX, opened); err != nil {
+	if err := q.lockOne(f, ldlm.EX, mdop.WriterBits); err != nil {
 		return err
 	}
-	if o.child.IsDir() {
+	if q.child.IsDir() {
 		return status.IsDir
 	}
 	return nil
@@ -346,16 +338,16 @@ func (o *op) lockReopen(f fid.FID, p *wirepb.Reopen) error {
 // answered takes back the open, or the truncate, whose answer was lost with an earlier start and now comes from its slot. Without that the client
 // would be no writer here: its bytes would be refused, and its capabilities not renewed.
 func (h *Handler) answered(e *env.Env, x *target.Export, c *rpc.Call) error {
-	o := h.begin(e, x, c)
-	defer o.locks.release()
+	q := h.begin(e, x, c)
+	defer q.op.Locks.Release()
 	var r wirepb.EntryReply
 	var p wirepb.Reopen
-	switch q := &o.req; {
-	case c.Header.Op == wire.OpOpen && o.decode(&q.open) == nil:
-		p.Flags, p.Uid, p.Gid = q.open.Flags, q.open.Caller.GetUid(), q.open.Caller.GetGid()
-	case c.Header.Op == wire.OpCreate && o.decode(&q.create) == nil && q.create.Open:
-		p.Flags, p.Uid, p.Gid = q.create.Flags, q.create.Caller.GetUid(), q.create.Caller.GetGid()
-	case c.Header.Op == wire.OpSetattr && o.decode(&q.setattr) == nil && attr.Valid(q.setattr.Valid).Has(attr.ValidSize):
+	switch m := &q.req; {
+	case c.Header.Op == wire.OpOpen && q.decode(&m.open) == nil:
+		p.Flags, p.Uid, p.Gid = m.open.Flags, m.open.Caller.GetUid(), m.open.Caller.GetGid()
+	case c.Header.Op == wire.OpCreate && q.decode(&m.create) == nil && m.create.Open:
+		p.Flags, p.Uid, p.Gid = m.create.Flags, m.create.Caller.GetUid(), m.create.Caller.GetGid()
+	case c.Header.Op == wire.OpSetattr && q.decode(&m.setattr) == nil && attr.Valid(m.setattr.Valid).Has(attr.ValidSize):
 		p.Writer = true
 	default:
 		return nil
@@ -367,40 +359,43 @@ func (h *Handler) answered(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if p.Writer = p.Writer || p.Flags&record.OTrunc != 0 && !r.Created; p.Writer {
 		p.SetattrGen = r.Attr.GetSetattrGen()
 	}
-	if err := o.reopenOne(&p, true); !mdd.IsGone(err) { // A file that is gone since was made or opened all the same.
+	if err := q.reopenOne(&p, true); !mdd.IsGone(err) { // A file that is gone since was made or opened all the same.
 		return err
 	}
 	return nil
 }
 
 // reopenOne takes one open back. due says that this is a time for it.
-func (o *op) reopenOne(p *wirepb.Reopen, due bool) error {
+func (q *request) reopenOne(p *wirepb.Reopen, due bool) error {
 	f, err := anyFID(p.Seq, p.Oid)
 	if err != nil {
 		return err
 	}
-	if err := o.guard.mayReopen(f, p, due); err != nil {
+	if err := q.guard.mayReopen(f, p, due); err != nil {
 		return err
 	}
-	p.Uid, _ = o.guard.policy.Caller(nodemap.UID, p.Uid)
-	p.Gid, _ = o.guard.policy.Caller(nodemap.GID, p.Gid)
-	defer o.h.healing.dismiss(o)
+	p.Uid, _ = q.guard.policy.Caller(nodemap.UID, p.Uid)
+	p.Gid, _ = q.guard.policy.Caller(nodemap.GID, p.Gid)
+	if err := q.op.Admit(q.ctx(), mdop.Unthrottled); err != nil {
+		return err
+	}
+	defer q.h.healing.dismiss(q)
 	for again := true; again; {
-		if err := o.lockReopen(f, p); err != nil {
+		if err := q.lockReopen(f, p); err != nil {
 			return err
 		}
-		if again, err = o.h.healing.admit(o, p.Writer || record.Writes(p.Flags)); err != nil {
+		if again, err = q.h.healing.admit(q, p.Writer || record.Writes(p.Flags)); err != nil {
 			return err
 		}
 	}
-	n := &o.child
+	n := &q.child
 	if p.Handle != 0 {
-		again, err := o.xs.restoreHandle(p.Handle, handle{f, p.Flags, p.Uid, p.Gid}, n.IsDir(), handlesMax)
+		again, err := q.xs.restoreHandle(p.Handle, handle{f, p.Flags, p.Uid, p.Gid}, n.IsDir(), handlesMax)
 		if err != nil || again {
 			return err
 		}
-		o.h.opens.open(f)
-		o.h.stats.opens.Add(1)
+		q.h.opens.open(f)
+		q.h.stats.opens.Add(1)
 	}
 	if !n.IsFile() || !p.Writer && !record.Writes(p.Flags) {
 		return nil
@@ -409,14 +404,14 @@ func (o *op) reopenOne(p *wirepb.Reopen, due bool) error {
 	if p.Handle != 0 && record.Writes(p.Flags) {
 		handles = 1
 	}
-	o.h.opens.restoreWriter(f, o.xs, handles, p.SetattrGen)
+	q.h.opens.restoreWriter(f, q.xs, handles, p.SetattrGen)
 	if !n.SizeValid && n.State&record.StateWritten != 0 {
 		return nil
 	}
-	o.beginTx()
+	q.op.Begin()
 	n.SizeValid = false
 	n.State |= record.StateWritten
-	o.txn.Put(n)
-	_, err = o.txn.Publish()
+	q.op.Txn.Put(n)
+	_, err = q.op.Publish()
 	return target.Status(err)
 }

@@ -10,7 +10,7 @@ import (
 func FuzzRecoveryBytes(f *testing.F) {
 	f.Add(append([]byte{notesVersion, 1}, make([]byte, notesFixed-2+8+outcomeSize)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var a again
+		var a replay
 		var now attr.Time
 		if a.read(b, &now) == nil && notesFixed+8*a.nDeps+len(a.outcomes)/outcomeSize*outcomeSize != len(b) {
 			t.Errorf("%d dependencies and %d bytes of outcomes in %d bytes", a.nDeps, len(a.outcomes), len(b))

@@ -18,17 +18,24 @@ import (
 
 // layoutPlan turns the template of one request into a layout with objects.
 type layoutPlan struct {
-	h     *Handler
-	x     *target.Export
-	c     *rpc.Call
-	txn   *mdd.Txn
-	now   attr.Time
-	again *again
+	h      *Handler
+	x      *target.Export
+	c      *rpc.Call
+	txn    *mdd.Txn
+	now    attr.Time
+	replay *replay
 	// wish is the template, tmpl the layout that is being made or changed.
 	wish, tmpl layout.Layout
 	// model and mirrors hold what a template inherits.
 	model   layout.Layout
 	mirrors []layout.Mirror
+}
+
+func (p *layoutPlan) begin(h *Handler, x *target.Export, c *rpc.Call, now attr.Time) {
+	p.h = h
+	p.x = x
+	p.c = c
+	p.now = now
 }
 
 // allocate reserves objects by the file's own template, or its folder's default, or the file system's.
@@ -104,7 +111,7 @@ func (p *layoutPlan) defaultOf(folder *record.Inode) []byte {
 // checkWish refuses a template that somebody asks for, in p.wish. A pool that is not there is an error to who names it; one that goes later is
 // none to the files that follow a folder's default, nor to a replay.
 func (p *layoutPlan) checkWish() error {
-	if err := checkTemplate(&p.wish); err != nil || p.again.on {
+	if err := checkTemplate(&p.wish); err != nil || p.replay.on {
 		return err
 	}
 	if p.wish.OnMDT() > 0 && !p.x.Features().Has(wire.FeatureData) {
@@ -144,12 +151,12 @@ func (p *layoutPlan) first(n *record.Inode, template []byte, objects *osp.Alloca
 // fill returns the layout that has the reserved objects, after adjust if that is not nil, and counts the objects as used. A replay gets
 // exactly the layout of its first run.
 func (p *layoutPlan) fill(objects *osp.Allocation, adjust func(*layout.Layout)) ([]byte, error) {
-	if !p.again.on {
+	if !p.replay.on {
 		objects.Fill(&p.tmpl, p.txn.Tx, p.txn.Env)
 		if adjust != nil {
 			adjust(&p.tmpl)
 		}
-	} else if err := p.tmpl.Decode(p.again.entry.Layout); err != nil {
+	} else if err := p.tmpl.Decode(p.replay.entry.Layout); err != nil {
 		return nil, fmt.Errorf("mdt: %w: the layout of a replay: %w", status.Protocol, err)
 	} else if err := p.h.o.Objects.Replay(p.txn.Tx, p.txn.Env, &p.tmpl); err != nil {
 		return nil, err

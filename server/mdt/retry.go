@@ -2,17 +2,19 @@ package mdt
 
 import (
 	"errors"
+	"time"
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/target"
+	"github.com/strakefs/strake/store"
 )
 
 // Serve implements target.Handler. A request that meets an obstacle ends without a change and gives its locks back.
 // Serve removes the obstacle, and starts the request over.
 //
-// The wait for another client's commit is not among the obstacles: it holds no worker (cos.go).
+// The wait for another client's commit is not among the obstacles: it holds no worker (retryShared).
 func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 	var tried retries
 	for {
@@ -20,7 +22,7 @@ func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		if err == nil {
 			return nil
 		}
-		if err := h.removeObstacle(opOf(e), err, &tried); err != nil {
+		if err := h.removeObstacle(requestOf(e), err, &tried); err != nil {
 			return err
 		}
 		c.Reply = nil
@@ -38,23 +40,23 @@ type retries struct {
 // removeObstacle returns nil if a request that has failed with err is worth a retry, and else its final error.
 // A request that is held belongs to another goroutine by now, so its call is read only for an obstacle.
 // Precondition: no lock is held.
-func (h *Handler) removeObstacle(o *op, err error, tried *retries) error {
+func (h *Handler) removeObstacle(q *request, err error, tried *retries) error {
 	held, isHeld := errors.AsType[*heldError](err)
 	damage, isDamaged := errors.AsType[*mdd.Unsearched](err)
 	switch {
 	case isHeld:
-		o.e.WillWait()
-		return h.delegations.recallFor(o.ctx(), o.xs, held)
+		q.op.Env.WillWait()
+		return h.delegations.recallFor(q.ctx(), q.xs, held)
 	case errors.Is(err, errReserved):
-		o.e.WillWait()
-		return h.FlushClients(o.ctx())
+		q.op.Env.WillWait()
+		return h.FlushClients(q.ctx())
 	case isDamaged && tried.searches < searchesMax:
-		o.e.WillWait()
+		q.op.Env.WillWait()
 		tried.searches++
-		return h.searchEntries(o.ctx(), damage.Damage)
+		return h.searchEntries(q.ctx(), damage.Damage)
 	case !tried.trashSpent && h.trash.Refused(err):
-		o.e.WillWait()
-		more, failed := h.trash.PurgeFor(o.ctx(), err, tried.purges)
+		q.op.Env.WillWait()
+		more, failed := h.trash.PurgeFor(q.ctx(), err, tried.purges)
 		if failed != nil {
 			return errors.Join(err, failed)
 		}
@@ -63,4 +65,20 @@ func (h *Handler) removeObstacle(o *op, err error, tried *retries) error {
 		return nil // Even if nothing was left: another request may just have purged it.
 	}
 	return err
+}
+
+// retryShared has a call start over when transno n is on disk. waits is how often it has waited before. Until then the
+// call is held in the target's commit queue.
+// Precondition: as for target.RetryAfterCommit.
+func (h *Handler) retryShared(x *target.Export, c *rpc.Call, n store.Transno, waits int) error {
+	sharing, since := &h.ops.Sharing, time.Now()
+	sharing.Stats.Waits.Inc()
+	sharing.Force(n)
+	return h.target.RetryAfterCommit(c, n, func(e *env.Env) error {
+		sharing.Stats.WaitTime.Observe(time.Since(since))
+		q := requestOf(e)
+		q.sharedWaits = waits + 1
+		defer func() { q.sharedWaits = 0 }()
+		return x.Serve(e, c)
+	})
 }

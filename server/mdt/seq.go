@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/store"
 )
 
@@ -24,46 +25,46 @@ type seqUse struct {
 }
 
 // seq gives the client a sequence that is on disk.
-func (o *op) seq() error {
-	if err := o.throttle(false); err != nil {
+func (q *request) seq() error {
+	if err := q.op.Admit(q.ctx(), mdop.Normal); err != nil {
 		return err
 	}
-	seq, n, err := o.newSequence()
+	seq, n, err := q.newSequence()
 	if err != nil {
 		return err
 	}
 	// The sequence is on disk before the answer is even made: no crash can hand it out twice.
-	if err := o.h.dev.WaitCommitted(o.h.contextOf(o.c), n); err != nil {
+	if err := q.h.dev.WaitCommitted(q.h.contextOf(q.c), n); err != nil {
 		return fmt.Errorf("mdt: waiting for new sequences to be on disk: %w", err)
 	}
-	o.xs.mu.Lock()
-	o.xs.seqs = append(o.xs.seqs, &seqUse{seq: seq})
-	o.xs.mu.Unlock()
-	o.rep.seq.First, o.rep.seq.Count = uint64(seq), 1
-	o.beginTx()
-	return o.commit(&o.rep.seq)
+	q.xs.mu.Lock()
+	q.xs.seqs = append(q.xs.seqs, &seqUse{seq: seq})
+	q.xs.mu.Unlock()
+	q.rep.seq.First, q.rep.seq.Count = uint64(seq), 1
+	q.op.Begin()
+	return q.commit(&q.rep.seq)
 }
 
 // newSequence publishes the record of the client's next sequence, and drops its oldest when it holds too many.
-func (o *op) newSequence() (fid.Seq, store.Transno, error) {
-	h := o.h
+func (q *request) newSequence() (fid.Seq, store.Transno, error) {
+	h := q.h
 	h.seqMu.Lock()
 	defer h.seqMu.Unlock()
 	seq := h.nextSeq
 	if seq >= fid.SeqLast {
 		return 0, 0, status.Errorf(status.NoSpace, "mdt: %s has handed out all sequences", h.o.Name)
 	}
-	o.beginTx()
-	o.txn.PutNextSequence(seq + 1)
-	o.txn.PutSequence(&record.Sequence{Seq: seq, Holder: o.x.UUID})
-	o.xs.mu.Lock()
-	for len(o.xs.seqs) >= seqsPerExport {
-		i := slices.IndexFunc(o.xs.seqs, func(u *seqUse) bool { return u != o.xs.keptSeq })
-		o.txn.DeleteSequence(o.xs.seqs[i].seq)
-		o.xs.seqs = slices.Delete(o.xs.seqs, i, i+1)
+	q.op.Begin()
+	q.op.Txn.PutNextSequence(seq + 1)
+	q.op.Txn.PutSequence(&record.Sequence{Seq: seq, Holder: q.x.UUID})
+	q.xs.mu.Lock()
+	for len(q.xs.seqs) >= seqsPerExport {
+		i := slices.IndexFunc(q.xs.seqs, func(u *seqUse) bool { return u != q.xs.keptSeq })
+		q.op.Txn.DeleteSequence(q.xs.seqs[i].seq)
+		q.xs.seqs = slices.Delete(q.xs.seqs, i, i+1)
 	}
-	o.xs.mu.Unlock()
-	n, err := o.txn.Publish()
+	q.xs.mu.Unlock()
+	n, err := q.op.Publish()
 	if err == nil {
 		h.nextSeq++
 	}

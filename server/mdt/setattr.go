@@ -10,65 +10,66 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 )
 
 // setattr changes attributes as notify_change of Linux does. A new size is only noted: the client that asks becomes a writer,
 // cuts the objects and reports.
-func (o *op) setattr() error {
-	m := &o.req.setattr
-	f, err := o.decodeFor(m)
+func (q *request) setattr() error {
+	m := &q.req.setattr
+	f, err := q.decodeFor(m)
 	if err != nil {
 		return err
 	}
-	a := &o.req.setAttrs
+	a := &q.req.setAttrs
 	if err := wire.Attr(m.Attr, a); err != nil {
 		return err
 	}
 	valid := attr.Valid(m.Valid)
-	if err := o.prepare(m.Cancels, valid.Has(attr.ValidSize)); err != nil {
+	if err := q.admit(m.Cancels, roomFor(valid.Has(attr.ValidSize))); err != nil {
 		return err
 	}
 	if valid.Has(attr.ValidSize) {
-		if err := o.h.suspects.beforeWrite(o, f); err != nil {
+		if err := q.h.suspects.beforeWrite(q, f); err != nil {
 			return err
 		}
 	}
-	o.want, o.writing = o.grants.wants(m.Want, false), valid.Has(attr.ValidSize)
-	n := &o.child
+	q.want, q.writing = q.grants.wants(m.Want, false), valid.Has(attr.ValidSize)
+	n := &q.child
 	bits := setattrBits(valid)
-	if err := o.txn.Get(f, n); err != nil {
+	if err := q.op.Txn.Get(f, n); err != nil {
 		return err
 	}
-	if err := o.guard.mapOwner(a, valid, n); err != nil {
+	if err := q.guard.mapOwner(a, valid, n); err != nil {
 		return err
 	}
-	defer o.reserved.moved()
-	if !o.again.on {
-		if err := o.reserved.room(o.ctx(), &o.cred, n, a, valid); err != nil {
+	defer q.reserved.moved()
+	if !q.replay.on {
+		if err := q.reserved.room(q.ctx(), &q.cred, n, a, valid); err != nil {
 			return err
 		}
 	}
 	bits |= setattrTakes(n, valid)
 	for deadline := (time.Time{}); ; {
-		if err := o.lockSetattr(f, bits, a, valid); err != nil {
+		if err := q.lockSetattr(f, bits, a, valid); err != nil {
 			return err
 		}
-		if !o.again.on { // Then it was allowed, maybe to who had it open.
-			rights := mdd.Rights{Writer: valid.Has(attr.ValidKillSuid) && o.h.opens.isWriter(f, o.xs), WriteHandle: valid.Has(attr.ValidOpenHandle) && o.xs.canWrite(f, m.Handle),
-				ProjectGID: o.h.projects.Load(), TruncateErr: o.xs.knowsData(n)}
-			if err := o.txn.MaySetAttr(&o.cred, n, a, valid, &rights); err != nil {
+		if !q.replay.on { // Then it was allowed, maybe to who had it open.
+			rights := mdd.Rights{Writer: valid.Has(attr.ValidKillSuid) && q.h.opens.isWriter(f, q.xs), WriteHandle: valid.Has(attr.ValidOpenHandle) && q.xs.canWrite(f, m.Handle),
+				ProjectGID: q.h.projects.Load(), TruncateErr: q.xs.knowsData(n)}
+			if err := q.op.Txn.MaySetAttr(&q.cred, n, a, valid, &rights); err != nil {
 				return err
 			}
 		}
-		if valid.Has(attr.ValidSize) && !o.again.on && o.h.textBusy(o.xs, f, record.OTrunc) {
-			o.unlockOne()
-			if deadline, err = o.h.awaitText(o.ctx(), o.xs, f, record.OTrunc, deadline); err != nil {
+		if valid.Has(attr.ValidSize) && !q.replay.on && q.h.textBusy(q.xs, f, record.OTrunc) {
+			q.unlockOne()
+			if deadline, err = q.h.awaitText(q.ctx(), q.xs, f, record.OTrunc, deadline); err != nil {
 				return err
 			}
 			continue
 		}
-		if o.writing {
-			if again, err := o.h.healing.admit(o, o.writing); err != nil {
+		if q.writing {
+			if again, err := q.h.healing.admit(q, q.writing); err != nil {
 				return err
 			} else if again {
 				continue
@@ -79,28 +80,28 @@ func (o *op) setattr() error {
 			break
 		}
 		bits |= more
-		o.unlockOne()
+		q.unlockOne()
 	}
-	return o.publishAttrs(n, a, valid)
+	return q.publishAttrs(n, a, valid)
 }
 
 // publishAttrs makes a change that is allowed, under its locks.
-func (o *op) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
-	if err := o.beginAfter(n.Own); err != nil {
+func (q *request) publishAttrs(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
+	if err := q.op.BeginAfter(q.ctx(), n.Own); err != nil {
 		return err
 	}
-	if err := o.txn.SetAttr(n, a, valid); err != nil {
+	if err := q.op.Txn.SetAttr(n, a, valid); err != nil {
 		return err
 	}
-	if valid.Has(attr.ValidSize) && !o.again.on {
-		o.h.opens.addWriter(n.FID, o.xs, 0, n.SetattrGen)
+	if valid.Has(attr.ValidSize) && !q.replay.on {
+		q.h.opens.addWriter(n.FID, q.xs, 0, n.SetattrGen)
 	}
-	o.grants.revalidate(n)
-	r := o.entryReply(n)
+	q.grants.revalidate(n)
+	r := q.entryReply(n)
 	if valid.Has(attr.ValidSize) {
-		o.guard.ticket(r, n.FID, permit.Write)
+		q.guard.ticket(r, n.FID, permit.Write)
 	}
-	return o.commitGranted(r)
+	return q.commitGranted(r)
 }
 
 // setattrBits is what a change of attributes locks of any inode.
@@ -110,7 +111,7 @@ func setattrBits(valid attr.Valid) ldlm.Bits {
 		b |= ldlm.Perm
 	}
 	if valid.Has(attr.ValidSize) {
-		b |= opened
+		b |= mdop.WriterBits
 	}
 	return b
 }
@@ -141,12 +142,12 @@ func contentTakes(n *record.Inode) ldlm.Bits {
 
 // lockSetattr locks bits of an inode for a setattr, and reads it. A file that becomes immutable or append-only loses LAYOUT first: clients then drop
 // its pages, and so write back what was stored into mappings while that is still allowed.
-func (o *op) lockSetattr(f fid.FID, bits ldlm.Bits, a *attr.Attr, valid attr.Valid) error {
-	if n := &o.child; !valid.Has(attr.ValidFlags) || !n.IsFile() || a.Flags&^n.Flags&attr.FlagsProtecting == 0 {
-		return o.lockOne(f, ldlm.EX, bits)
+func (q *request) lockSetattr(f fid.FID, bits ldlm.Bits, a *attr.Attr, valid attr.Valid) error {
+	if n := &q.child; !valid.Has(attr.ValidFlags) || !n.IsFile() || a.Flags&^n.Flags&attr.FlagsProtecting == 0 {
+		return q.lockOne(f, ldlm.EX, bits)
 	}
-	o.locks.reset()
-	o.locks.child(f, ldlm.EX, ldlm.Layout, false)
-	o.locks.beside(f, ldlm.EX, bits)
-	return o.lockNamed(f)
+	q.op.Locks.Reset()
+	q.op.Locks.Child(f, ldlm.EX, ldlm.Layout, false)
+	q.op.Locks.Beside(f, ldlm.EX, bits)
+	return q.lockNamed(f)
 }

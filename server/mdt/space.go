@@ -39,29 +39,29 @@ func (h *Handler) registerSpace() {
 }
 
 // statfs tells the device's space and inodes. The space for data is the OSTs', which the client asks.
-func (o *op) statfs() error {
-	s, err := o.h.Statfs()
+func (q *request) statfs() error {
+	s, err := q.h.Statfs()
 	if err != nil {
 		return fmt.Errorf("mdt: statfs: %w", err)
 	}
-	o.rep.statfs = wirepb.StatfsReply{
+	q.rep.statfs = wirepb.StatfsReply{
 		TotalBytes: s.Total, FreeBytes: s.Free, AvailBytes: s.Avail, Inodes: s.Inodes, FreeInodes: s.FreeInodes,
 	}
-	o.rep.statfs.ReusableBytes = s.Reusable
-	o.h.trash.creditSpace(&o.rep.statfs)
-	o.c.Reply = &o.rep.statfs
-	m := &o.req.statfs
-	if err := o.decode(m); err != nil || m.Seq == 0 || o.h.o.Limits == nil {
+	q.rep.statfs.ReusableBytes = s.Reusable
+	q.h.trash.creditSpace(&q.rep.statfs)
+	q.c.Reply = &q.rep.statfs
+	m := &q.req.statfs
+	if err := q.decode(m); err != nil || m.Seq == 0 || q.h.o.Limits == nil {
 		return err
 	}
-	f, err := o.fid(m.Seq, m.Oid)
+	f, err := q.fid(m.Seq, m.Oid)
 	if err == nil {
-		err = o.txn.Get(f, &o.child)
+		err = q.op.Txn.Get(f, &q.child)
 	}
-	if err == nil && o.child.ProjID != 0 && o.child.IsDir() && o.child.Flags&attr.FlagProjInh != 0 {
-		o.e.WillWait()
-		o.h.o.Limits.Project(o.ctx(), o.child.ProjID, &o.rep.statfs)
-		o.h.trash.creditProject(o.child.ProjID, &o.rep.statfs)
+	if err == nil && q.child.ProjID != 0 && q.child.IsDir() && q.child.Flags&attr.FlagProjInh != 0 {
+		q.op.Env.WillWait()
+		q.h.o.Limits.Project(q.ctx(), q.child.ProjID, &q.rep.statfs)
+		q.h.trash.creditProject(q.child.ProjID, &q.rep.statfs)
 	}
 	return err
 }

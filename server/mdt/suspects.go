@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
@@ -145,7 +146,7 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 	if !spliced && !answered {
 		return false, nil
 	}
-	if err := s.h.dev.Throttle(ctx, true); err != nil {
+	if err := s.admit(ctx); err != nil {
 		return false, err
 	}
 	s.mu.Lock()
@@ -154,6 +155,13 @@ func (s *suspects) decide(ctx context.Context, f fid.FID, r *record.Suspect, awa
 		spliced = exists
 	}
 	return true, s.settleLocked(f, spliced)
+}
+
+// admit comes before a verdict is recorded.
+func (s *suspects) admit(ctx context.Context) error {
+	o := s.h.ops.Own()
+	defer o.End()
+	return o.Admit(ctx, mdop.Reserve)
 }
 
 // exists reports whether a file has a readable inode and is no orphan.
@@ -218,16 +226,16 @@ func (s *suspects) publish(key, value []byte) error {
 
 // beforeWrite decides a suspect that an operation is about to let a client write, since its OSTs cannot tell those writes from earlier
 // ones. If they are away, it is decided later, and may then be taken for spliced. Precondition: no lock is held.
-func (s *suspects) beforeWrite(o *op, f fid.FID) error {
-	if !s.undecided.Load() || o.again.on {
+func (s *suspects) beforeWrite(q *request, f fid.FID) error {
+	if !s.undecided.Load() || q.replay.on {
 		return nil
 	}
-	r, err := s.get(o.e, f)
+	r, err := s.get(q.op.Env, f)
 	if err != nil || r == nil || r.Spliced {
 		return err
 	}
-	o.e.WillWait()
-	_, err = s.decide(o.ctx(), f, r, new(sync.Map))
+	q.op.Env.WillWait()
+	_, err = s.decide(q.ctx(), f, r, new(sync.Map))
 	return err
 }
 
@@ -284,7 +292,7 @@ func (h *Handler) AcceptSpliced(ctx context.Context) error {
 		if !r.Spliced {
 			return nil
 		}
-		if err := h.dev.Throttle(ctx, true); err != nil {
+		if err := h.suspects.admit(ctx); err != nil {
 			return err
 		}
 		return h.suspects.settle(f, false)

@@ -12,78 +12,79 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/store"
 )
 
 // swapLayouts exchanges the objects of two files and their bytes on the MDT, and with them what they know of their sizes. Names, owners and times stay. While it has LAYOUT of both, no
 // client has a call under way that uses the old objects, nor data that it has not written back.
-func (o *op) swapLayouts() error {
-	m := &o.req.swap
-	if err := o.decode(m); err != nil {
+func (q *request) swapLayouts() error {
+	m := &q.req.swap
+	if err := q.decode(m); err != nil {
 		return err
 	}
-	f, err := o.relayout(&relayout{m.Caller, m.Seq, m.Oid, nil, m.Cancels, m.Want, false})
+	f, err := q.relayout(&relayout{m.Caller, m.Seq, m.Oid, nil, m.Cancels, m.Want, false})
 	if err != nil {
 		return err
 	}
-	g, err := o.fid(m.OtherSeq, m.OtherOid)
+	g, err := q.fid(m.OtherSeq, m.OtherOid)
 	if err != nil {
 		return err
 	}
 	if f == g {
 		return status.Errorf(status.Invalid, "mdt: a file has no objects to exchange with itself")
 	}
-	o.locks.reset()
-	o.locks.child(f, ldlm.EX, ldlm.Layout, false)
-	o.locks.child(g, ldlm.EX, ldlm.Layout, false)
-	o.locks.data(f)
-	o.locks.data(g)
-	o.locks.beside(f, ldlm.EX, opened)
-	o.locks.beside(g, ldlm.EX, opened)
-	if err := o.lockNamed(f); err != nil {
+	q.op.Locks.Reset()
+	q.op.Locks.Child(f, ldlm.EX, ldlm.Layout, false)
+	q.op.Locks.Child(g, ldlm.EX, ldlm.Layout, false)
+	q.op.Locks.Data(f)
+	q.op.Locks.Data(g)
+	q.op.Locks.Beside(f, ldlm.EX, mdop.WriterBits)
+	q.op.Locks.Beside(g, ldlm.EX, mdop.WriterBits)
+	if err := q.lockNamed(f); err != nil {
 		return err
 	}
-	if err := o.txn.Get(g, &o.to); err != nil {
+	if err := q.op.Txn.Get(g, &q.to); err != nil {
 		return err
 	}
-	if err := o.maySwap(&o.child, &o.to); err != nil {
+	if err := q.maySwap(&q.child, &q.to); err != nil {
 		return err
 	}
-	if p := &o.layouts; !o.again.on {
-		if err := p.beforeSwap(&o.child, &o.to); err != nil {
+	if p := &q.layouts; !q.replay.on {
+		if err := p.beforeSwap(&q.child, &q.to); err != nil {
 			return err
 		}
-		if err := p.writtenBack(o.ctx(), &o.child, &o.to, m.Check, m.Version); err != nil {
+		if err := p.writtenBack(q.ctx(), &q.child, &q.to, m.Check, m.Version); err != nil {
 			return err
 		}
-		o.h.healing.place(o.ctx(), &o.to, &o.child)
-		o.h.healing.place(o.ctx(), &o.child, &o.to)
+		q.h.healing.place(q.ctx(), &q.to, &q.child)
+		q.h.healing.place(q.ctx(), &q.child, &q.to)
 	}
-	if err := o.beginAfter(o.child.Own, o.to.Own); err != nil {
+	if err := q.op.BeginAfter(q.ctx(), q.child.Own, q.to.Own); err != nil {
 		return err
 	}
-	err = o.txn.SwapLayouts(&o.child, &o.to)
+	err = q.op.Txn.SwapLayouts(&q.child, &q.to)
 	// A writer of either file has counted bytes that are the other one's now, so its reports are not the whole truth.
-	o.h.opens.taint(f)
-	o.h.opens.taint(g)
+	q.h.opens.taint(f)
+	q.h.opens.taint(g)
 	if err != nil {
 		return err
 	}
-	o.grants.revalidate(&o.child)
-	if err := o.commitGranted(o.entryReply(&o.child)); err != nil {
+	q.grants.revalidate(&q.child)
+	if err := q.commitGranted(q.entryReply(&q.child)); err != nil {
 		return err
 	}
-	o.h.opens.swapped(record.Stamp{Transno: store.Transno(o.c.Transno), Client: o.client}, f, g)
-	if !layout.IsUnsettled(o.child.Layout) && !layout.IsUnsettled(o.to.Layout) {
+	q.h.opens.swapped(record.Stamp{Transno: store.Transno(q.c.Transno), Client: q.op.By.Client}, f, g)
+	if !layout.IsUnsettled(q.child.Layout) && !layout.IsUnsettled(q.to.Layout) {
 		return nil
 	}
-	o.h.healing.periods.doubt(f) // What is known of either file's unsettled period was true of other objects.
-	o.h.healing.periods.doubt(g)
-	return o.layouts.commitAll() // As after any change that makes copies with bytes unsettled.
+	q.h.healing.periods.doubt(f) // What is known of either file's unsettled period was true of other objects.
+	q.h.healing.periods.doubt(g)
+	return q.layouts.commitAll() // As after any change that makes copies with bytes unsettled.
 }
 
 // maySwap: who may write both files, which are one owner's: what their objects are charged to stays.
-func (o *op) maySwap(a, b *record.Inode) error {
+func (q *request) maySwap(a, b *record.Inode) error {
 	for _, n := range [...]*record.Inode{a, b} {
 		switch {
 		case n.IsDir():
@@ -92,12 +93,12 @@ func (o *op) maySwap(a, b *record.Inode) error {
 			return status.Invalid
 		case n.Flags&(attr.FlagAppend|attr.FlagImmutable) != 0:
 			return status.Perm
-		case !o.again.on && o.guard.policy.Confined() && o.xs.holds(n.FID)&permit.Read == 0 && !record.IsOwner(&o.cred, n) && record.Permission(&o.cred, n, record.Read) != nil:
+		case !q.replay.on && q.guard.policy.Confined() && q.xs.holds(n.FID)&permit.Read == 0 && !record.IsOwner(&q.cred, n) && record.Permission(&q.cred, n, record.Read) != nil:
 			return status.Access // Its bytes could be read in the other file.
-		case o.again.on || o.h.opens.isWriter(n.FID, o.xs):
+		case q.replay.on || q.h.opens.isWriter(n.FID, q.xs):
 			continue
 		}
-		if err := record.Permission(&o.cred, n, record.Write); err != nil {
+		if err := record.Permission(&q.cred, n, record.Write); err != nil {
 			return err
 		}
 	}

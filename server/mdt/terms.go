@@ -48,54 +48,54 @@ func (k *inodeHolder) endReservationsLocked() {
 func notDeferred(why string) error { return status.Errorf(status.Again, "%s", why) }
 
 // delegate serves DELEGATE. It waits for nothing.
-func delegate(o *op) error {
-	m, r, policy := &wirepb.DelegateRequest{}, &wirepb.DelegateReply{}, o.guard.policy
-	switch err := o.decode(m); {
+func delegate(q *request) error {
+	m, r, policy := &wirepb.DelegateRequest{}, &wirepb.DelegateReply{}, q.guard.policy
+	switch err := q.decode(m); {
 	case err != nil:
 		return err
-	case o.xs == nil || o.xs.locks == nil || o.x.ReadOnly:
+	case q.xs == nil || q.xs.locks == nil || q.x.ReadOnly:
 		return status.ReadOnly
-	case m.Restore != o.h.target.Recovering() || m.Restore && !o.x.Restored:
+	case m.Restore != q.h.target.Recovering() || m.Restore && !q.x.Restored:
 		return notDeferred("only a recovery takes delegations back, and it grants no new ones")
 	case (!m.Restore || len(m.Owners) > 0) && (policy.Frozen() || policy.Fenced() || policy.MapsAny()):
 		return notDeferred("the client's nodemap maps ids, has a fileset or is read-only")
 	}
-	k := o.h.delegations.join(o.xs)
-	if err := k.checkSeqs(o, m, r); err != nil {
+	k := q.h.delegations.join(q.xs)
+	if err := k.checkSeqs(q, m, r); err != nil {
 		return err
 	}
-	if err := o.h.delegations.addSeqs(k, m); err != nil {
+	if err := q.h.delegations.addSeqs(k, m); err != nil {
 		return err
 	}
-	o.c.Reply = r
-	if m.Restore && o.xs.batchRefused.Load() { // Without reservations the batches behind that one are refused too.
+	q.c.Reply = r
+	if m.Restore && q.xs.batchRefused.Load() { // Without reservations the batches behind that one are refused too.
 		m.Owners = nil
 	}
 	// Settings are read after the reservation is there: whoever changes one later then finds something to recall.
-	if err := k.allow(o, m); err != nil || m.Restore || len(m.Owners) == 0 {
+	if err := k.allow(q, m); err != nil || m.Restore || len(m.Owners) == 0 {
 		return err
 	}
-	if err := o.layouts.wishFor(nil, &record.Inode{DefaultLayout: m.Template}); err != nil {
+	if err := q.layouts.wishFor(nil, &record.Inode{DefaultLayout: m.Template}); err != nil {
 		return err
 	}
 	switch {
-	case o.h.short(o.now):
+	case q.h.short(q.op.By.Now):
 		return notDeferred("the MDT is nearly full")
-	case o.layouts.wish.OnMDT() == 0:
+	case q.layouts.wish.OnMDT() == 0:
 		return notDeferred("the directory's layout keeps no bytes on the MDT")
-	case o.x.Member().Policy() != policy:
+	case q.x.Member().Policy() != policy:
 		return notDeferred("the client's nodemap is being changed")
 	}
-	r.Layout, r.Trusted = o.layouts.wish.Append(nil), policy.AcceptsChecks()
-	r.Logged, r.Trash = o.h.changes.Mask() != 0, o.h.trash.enabled.Load()
+	r.Layout, r.Trusted = q.layouts.wish.Append(nil), policy.AcceptsChecks()
+	r.Logged, r.Trash = q.h.changes.Mask() != 0, q.h.trash.enabled.Load()
 	return nil
 }
 
 // checkSeqs admits an unused sequence of the client, and puts its ticket into r. In a recovery it admits those that come with their tickets.
-func (k *inodeHolder) checkSeqs(o *op, m *wirepb.DelegateRequest, r *wirepb.DelegateReply) error {
+func (k *inodeHolder) checkSeqs(q *request, m *wirepb.DelegateRequest, r *wirepb.DelegateReply) error {
 	for i, seq := range m.Seqs {
-		if member := o.guard.member; member.Certified() && o.h.o.Guard.Key() != nil {
-			r.Ticket = o.h.o.Guard.Key().Ticket(&member.Holder, o.x.Life(), fid.FID{Seq: fid.Seq(seq)}, permit.Write)
+		if member := q.guard.member; member.Certified() && q.h.o.Guard.Key() != nil {
+			r.Ticket = q.h.o.Guard.Key().Ticket(&member.Holder, q.x.Life(), fid.FID{Seq: fid.Seq(seq)}, permit.Write)
 		}
 		switch {
 		case m.Restore && (i >= len(m.Tickets) || m.Tickets[i] != r.Ticket):
@@ -156,7 +156,7 @@ func (s *export) keepSequence(seq fid.Seq) {
 }
 
 // allow grants the reservations of a request. Those that are handed back have been used, whatever the limits are now.
-func (k *inodeHolder) allow(o *op, m *wirepb.DelegateRequest) error {
+func (k *inodeHolder) allow(q *request, m *wirepb.DelegateRequest) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.floor = max(k.floor, m.Floor)
@@ -164,20 +164,20 @@ func (k *inodeHolder) allow(o *op, m *wirepb.DelegateRequest) error {
 		owner := quota.Owner{UID: w.Uid, GID: w.Gid, Project: w.Project}
 		a := k.reservations[owner]
 		if a == nil {
-			a = &reservation{accounts: o.h.usage.Of(owner)}
+			a = &reservation{accounts: q.h.usage.Of(owner)}
 		}
 		switch {
 		case len(k.reservations) >= wire.AllowancesMax && k.reservations[owner] == nil:
-			o.h.delegations.recallSoon(k, false)
+			q.h.delegations.recallSoon(k, false)
 			return notDeferred("the client has allowances of too many owners")
 		case m.Restore:
 			a.resize(fullReservation)
-		case len(k.reservations) > 0 && k.policy.AcceptsChecks() != o.guard.policy.AcceptsChecks():
+		case len(k.reservations) > 0 && k.policy.AcceptsChecks() != q.guard.policy.AcceptsChecks():
 			return notDeferred("the client's nodemap is being changed")
-		case !o.h.refill(a):
+		case !q.h.refill(a):
 			return notDeferred(fmt.Sprintf("a quota limit of user %d, group %d or project %d is near", w.Uid, w.Gid, w.Project))
 		}
-		k.reservations[owner], k.policy = a, o.guard.policy
+		k.reservations[owner], k.policy = a, q.guard.policy
 		k.grants++
 	}
 	return nil

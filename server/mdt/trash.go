@@ -142,27 +142,27 @@ func (g *guard) SeesTrashed(f fid.FID) bool {
 	case wire.OpRepair, wire.OpFailCopy, wire.OpClose, wire.OpReportSizes:
 		return true
 	}
-	return g.again.on || g.h.target.Recovering() || g.xs != nil && (g.xs.holds(f) != 0 || g.xs.hasFolder(f))
+	return g.replay.on || g.h.target.Recovering() || g.xs != nil && (g.xs.holds(f) != 0 || g.xs.hasFolder(f))
 }
 
 // serveTrash answers TRASH.
-func serveTrash(o *op) error {
+func serveTrash(o *request) error {
 	m := &wirepb.TrashRequest{}
 	top, err := o.decodeFor(m)
 	if err != nil {
 		return err
 	}
-	q := virtual.TrashRequest{Verb: virtual.TrashVerb(m.Verb), Path: m.Path, To: m.To, Cursor: m.Cursor, Tops: m.Tops,
+	command := virtual.TrashRequest{Verb: virtual.TrashVerb(m.Verb), Path: m.Path, To: m.To, Cursor: m.Cursor, Tops: m.Tops,
 		TrashSelection: virtual.TrashSelection{RemovedNs: m.RemovedNs, SinceNs: m.SinceNs, UntilNs: m.UntilNs, Removal: m.Removal}}
-	if q.Verb != virtual.TrashList && (o.x.ReadOnly || o.guard.frozen()) {
+	if command.Verb != virtual.TrashList && (o.x.ReadOnly || o.guard.frozen()) {
 		return status.ReadOnly
 	}
 	o.cred.Uncheck() // The kernel has checked nothing about these inodes.
-	o.beginTx()
-	o.e.WillWait()
-	r, err := o.h.trash.viewOf(o.txn.Origin, top).do(o.ctx(), &q)
+	o.op.Begin()
+	o.op.Env.WillWait()
+	r, err := o.h.trash.viewOf(o.op.Txn.Origin, top).do(o.ctx(), &command)
 	if r.Done > 0 {
-		o.h.trash.note(q.Verb, o.guard.author(o.cred.UID))
+		o.h.trash.note(command.Verb, o.guard.author(o.cred.UID))
 	}
 	if err != nil {
 		return err

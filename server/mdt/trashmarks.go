@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/quota"
 )
 
@@ -70,9 +71,9 @@ func (v *trashView) incomplete(ctx context.Context, tree *trashTree, s virtual.T
 		if next == nil || ctx.Err() != nil {
 			return false, ctx.Err()
 		}
-		v.o.e.Reset()
+		v.o.op.Env.Reset()
 		var err error
-		if marks, next, err = v.h.ns.ReadPurgeMarks(v.o.e, next); err != nil {
+		if marks, next, err = v.h.ns.ReadPurgeMarks(v.o.op.Env, next); err != nil {
 			return false, err
 		}
 	}
@@ -90,26 +91,28 @@ func (t *Trash) sweepMarks(ctx context.Context) error {
 		return false, nil
 	})
 	for e, from := env.New(), []byte(record.PurgeMarkPrefix); from != nil && err == nil; e.Reset() {
-		if err = cmp.Or(ctx.Err(), t.h.dev.Throttle(ctx, true)); err == nil {
-			from, err = t.sweepSlice(t.h.begin(e, nil, nil), from, oldestNs-int64(seriesGap))
+		o := t.h.begin(e, nil, nil)
+		if err = cmp.Or(ctx.Err(), o.op.Admit(ctx, mdop.Reserve)); err == nil {
+			from, err = t.sweepSlice(o, from, oldestNs-int64(seriesGap))
 		}
 	}
 	return err
 }
 
-func (t *Trash) sweepSlice(o *op, from []byte, beforeNs int64) (next []byte, err error) {
+func (t *Trash) sweepSlice(o *request, from []byte, beforeNs int64) (next []byte, err error) {
 	t.marksMu.Lock()
 	defer t.marksMu.Unlock()
-	marks, next, err := t.h.ns.ReadPurgeMarks(o.e, from)
+	marks, next, err := t.h.ns.ReadPurgeMarks(o.op.Env, from)
 	marks = slices.DeleteFunc(marks, func(m record.PurgeMark) bool {
-		return m.RemovedNs >= beforeNs && !mdd.IsGone(o.txn.GetUngated(m.Dir, &o.folder))
+		return m.RemovedNs >= beforeNs && !mdd.IsGone(o.op.Txn.GetUngated(m.Dir, &o.folder))
 	})
 	if err != nil || len(marks) == 0 {
 		return next, err
 	}
-	o.beginTx()
+	o.op.Begin()
 	for _, m := range marks {
-		o.txn.DeletePurgeMark(m)
+		o.op.Txn.DeletePurgeMark(m)
 	}
-	return next, o.publish()
+	_, err = o.op.Publish()
+	return next, err
 }

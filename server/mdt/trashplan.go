@@ -108,9 +108,9 @@ func (v *trashView) selects(s virtual.TrashSelection, it *trashItem) bool {
 		return true
 	}
 	// Another process has removed it meanwhile. It belongs to a removed tree if it was there when the removal began.
-	v.o.e.Reset()
+	v.o.op.Env.Reset()
 	n := &v.o.other
-	return s.RemovedNs != 0 && v.o.txn.Get(it.FID, n) == nil && n.Btime.Sec*1e9+int64(n.Btime.Nsec) < s.SinceNs
+	return s.RemovedNs != 0 && v.o.op.Txn.Get(it.FID, n) == nil && n.Btime.Sec*1e9+int64(n.Btime.Nsec) < s.SinceNs
 }
 
 // looksTemporary guesses for an entry whose remover is unknown: it has the name of a journal or a lock file, and was
@@ -121,5 +121,5 @@ func (v *trashView) looksTemporary(e *record.Trashed) bool {
 		return false
 	}
 	n := &v.o.other
-	return v.o.txn.Get(e.FID, n) == nil && n.IsFile() && e.RemovedNs-n.Mtime.Sec*1e9 < int64(within)
+	return v.o.op.Txn.Get(e.FID, n) == nil && n.IsFile() && e.RemovedNs-n.Mtime.Sec*1e9 < int64(within)
 }

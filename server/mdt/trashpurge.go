@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
@@ -30,33 +31,33 @@ func (t *Trash) SetSpace(s TrashSpace) { t.space = s }
 
 // purge removes an entry for good, and reports whether it was still there. It waits for no client, whose write may be waiting for the room. It resets
 // the Env of o. Unless a user has asked for the purge, it leaves a record.PurgeMark.
-func (t *Trash) purge(ctx context.Context, o *op, e *record.Trashed, asked bool) (bool, error) {
-	o.e.Reset()
-	t.h.begin(o.e, nil, nil)
-	if err := t.h.dev.Throttle(ctx, true); err != nil {
+func (t *Trash) purge(ctx context.Context, o *request, e *record.Trashed, asked bool) (bool, error) {
+	o.op.Env.Reset()
+	t.h.begin(o.op.Env, nil, nil)
+	if err := o.op.Admit(ctx, mdop.Reserve); err != nil {
 		return false, err
 	}
-	defer o.locks.release()
+	defer o.op.Locks.Release()
 	var now record.Trashed
-	err := o.locks.awaitRecord(ctx, e.FID)
+	err := o.op.Locks.AwaitRecord(ctx, e.FID)
 	if err == nil {
-		now, err = o.txn.GetTrashed(e)
+		now, err = o.op.Txn.GetTrashed(e)
 	}
 	if errors.Is(err, store.ErrNotFound) || mdd.IsGone(err) || err == nil && (now.UID != e.UID || now.Link != e.Link) {
 		return false, nil
 	} else if err != nil {
 		return false, err
 	}
-	o.beginTx()
-	if err := o.txn.PurgeTrashed(&now, t.h.opens.count(e.FID) > 0); err != nil {
+	o.op.Begin()
+	if err := o.op.Txn.PurgeTrashed(&now, t.h.opens.count(e.FID) > 0); err != nil {
 		return false, err
 	}
 	if !asked {
 		t.marksMu.Lock()
 		defer t.marksMu.Unlock()
-		o.txn.PutPurgeMark(now.Mark())
+		o.op.Txn.PutPurgeMark(now.Mark())
 	}
-	err = o.publish()
+	_, err = o.op.Publish()
 	return err == nil, err
 }
 
@@ -65,7 +66,7 @@ func (t *Trash) purge(ctx context.Context, o *op, e *record.Trashed, asked bool)
 func (t *Trash) Purge(ctx context.Context, inodes []fid.FID) error {
 	o := t.h.begin(env.New(), nil, nil)
 	for _, f := range inodes {
-		if o.txn.Get(f, &o.child) != nil || !o.child.InTrash() {
+		if o.op.Txn.Get(f, &o.child) != nil || !o.child.InTrash() {
 			continue
 		}
 		e := o.child.Trashed()
@@ -151,8 +152,8 @@ func (t *Trash) AwaitCloses(ctx context.Context, id quota.ID) error {
 			}
 		}
 		o := t.h.begin(scratch, nil, nil)
-		defer o.locks.release()
-		_ = o.locks.awaitRecord(ctx, e.FID) // A close is counted before its size is published. The scan notices the end of ctx.
+		defer o.op.Locks.Release()
+		_ = o.op.Locks.AwaitRecord(ctx, e.FID) // A close is counted before its size is published. The scan notices the end of ctx.
 		return true, nil
 	})
 }
@@ -180,11 +181,11 @@ func (t *Trash) reclaimFrom(ctx context.Context, from []byte, s Shortage) (some 
 		if !chargedTo(e, s.ID) {
 			return true, nil
 		}
-		o.e.Reset()
+		o.op.Env.Reset()
 		var gain quota.Usage
 		if e.Link && anybody && s.OnMDT {
 			gain.Inodes = 1
-		} else if !e.Link && !t.inUse(e.FID) && o.txn.Get(e.FID, &o.child) == nil {
+		} else if !e.Link && !t.inUse(e.FID) && o.op.Txn.Get(e.FID, &o.child) == nil {
 			gain = s.gain(&o.child, &l)
 		}
 		if min(gain.Bytes, s.Bytes) <= 0 && min(gain.Inodes, s.Inodes) <= 0 {
@@ -222,24 +223,19 @@ func (t *Trash) PurgeFor(ctx context.Context, err error, purges int) (more bool,
 	return t.Reclaim(ctx, Shortage{ID: limit.ID, Inodes: share + int64(purges) + 1, OnMDT: true})
 }
 
-// throttleAfterPurge purges until the MDT's device, which has refused an operation with err, admits it.
-func (t *Trash) throttleAfterPurge(o *op, err error) error {
-	ctx, dev := o.ctx(), t.h.dev
-	for more, count := true, int64(16); more && errors.Is(err, store.ErrNoSpace) && t.MayHelp(); count = min(2*count, 1<<14) {
-		o.e.WillWait()
-		if more, err = t.Reclaim(ctx, Shortage{Inodes: count, OnMDT: true}); err != nil {
-			return err
-		}
-		if err := dev.WaitCommitted(ctx, dev.Last()); err != nil {
-			return err
-		}
-		if t.space != nil {
-			_ = t.space.CatchUp(ctx) // OSTs may share the MDT's disk. If they are slow, more is purged.
-		}
-		_, _ = dev.Statfs() // It renews the figures that Throttle goes by.
-		err = dev.Throttle(ctx, false)
+// FreeInodes implements mdop.Reclaimer.
+func (t *Trash) FreeInodes(ctx context.Context, count int64) (some bool, err error) {
+	if some, err = t.Reclaim(ctx, Shortage{Inodes: count, OnMDT: true}); err != nil {
+		return false, err
 	}
-	return err
+	if err := t.h.ops.WaitCommitted(ctx); err != nil {
+		return false, err
+	}
+	if t.space != nil {
+		_ = t.space.CatchUp(ctx) // OSTs may share the MDT's disk. If they are slow, more is purged.
+	}
+	_, _ = t.h.dev.Statfs() // It renews the numbers that admission goes by.
+	return some, nil
 }
 
 // Expire purges the entries that are older than trash_max_age.

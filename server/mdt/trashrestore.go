@@ -9,13 +9,11 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
-	"github.com/strakefs/strake/store"
+	"github.com/strakefs/strake/server/internal/mdop"
 )
 
 // trashTree is the entries at or below one path.
@@ -131,14 +129,14 @@ func (v *trashView) destination(ctx context.Context, it *trashItem, to string, r
 	at := record.Link{Dir: v.top}
 	for name := range bytes.SplitSeq([]byte(to), []byte("/")) {
 		if at.Name != nil {
-			d, _, err := v.o.txn.Lookup(at.Dir, at.Name)
+			d, _, err := v.o.op.Txn.Lookup(at.Dir, at.Name)
 			if err != nil {
 				return at, fmt.Errorf("the directory %q of the destination: %w", at.Name, err)
 			}
 			at.Dir = d.Child
 		}
 		at.Name = name
-		if err := cmp.Or(v.o.txn.GetDir(v.by.Cred, at.Dir, &v.o.folder), wire.Name(name)); err != nil {
+		if err := cmp.Or(v.o.op.Txn.GetDir(v.by.Cred, at.Dir, &v.o.folder), wire.Name(name)); err != nil {
 			return at, fmt.Errorf("the destination: %w", err)
 		}
 	}
@@ -149,7 +147,7 @@ func (v *trashView) destination(ctx context.Context, it *trashItem, to string, r
 // its name by now.
 func (v *trashView) revive(ctx context.Context, dir fid.FID, r *virtual.TrashResult) (fid.FID, error) {
 	var way []record.Trashed
-	for n := &v.o.folder; v.o.txn.Get(dir, n) == nil && n.InTrash() && len(way) < trashPathMax; {
+	for n := &v.o.folder; v.o.op.Txn.Get(dir, n) == nil && n.InTrash() && len(way) < trashPathMax; {
 		e := n.Trashed()
 		e.At.Name = bytes.Clone(e.At.Name)
 		way, dir = append(way, e), e.At.Dir
@@ -160,8 +158,8 @@ func (v *trashView) revive(ctx context.Context, dir fid.FID, r *virtual.TrashRes
 			dir = e.FID
 			continue
 		}
-		d, _, missing := v.o.txn.Lookup(dir, e.At.Name)
-		if missing != nil || !d.IsDir() || v.o.txn.GetDir(v.by.Cred, dir, &v.o.folder) != nil {
+		d, _, missing := v.o.op.Txn.Lookup(dir, e.At.Name)
+		if missing != nil || !d.IsDir() || v.o.op.Txn.GetDir(v.by.Cred, dir, &v.o.folder) != nil {
 			return dir, fmt.Errorf("the directory %q above it: %w", e.At.Name, err)
 		}
 		dir = d.Child
@@ -172,44 +170,30 @@ func (v *trashView) revive(ctx context.Context, dir fid.FID, r *virtual.TrashRes
 // restoreOne gives the inode of an entry the name to, and counts it in r.
 func (v *trashView) restoreOne(ctx context.Context, e *record.Trashed, to record.Link, r *virtual.TrashResult) error {
 	o := v.o
-	o.e.Reset()
-	v.h.begin(o.e, nil, nil)
+	o.op.Env.Reset()
+	v.h.begin(o.op.Env, nil, nil)
 	// A name takes no more room than its entry of the trash.
-	if err := cmp.Or(ctx.Err(), v.h.delegations.release(ctx, to.Dir), v.h.dev.Throttle(ctx, true)); err != nil {
+	if err := cmp.Or(ctx.Err(), v.h.delegations.release(ctx, to.Dir), o.op.Admit(ctx, mdop.Reserve)); err != nil {
 		return err
 	}
-	o.locks.folder(to.Dir, ldlm.CW)
-	o.locks.name(to.Dir, v.h.ns.Key.Hash(to.Name))
-	o.locks.child(e.FID, ldlm.EX, takenName, false)
-	defer o.locks.release()
-	if err := o.lockAll(); err != nil {
-		return err
-	}
-	dir, n := &o.folder, &o.child
-	if err := o.txn.GetDir(v.by.Cred, to.Dir, dir); mdd.IsGone(err) || err == nil && dir.Nlink == 0 {
+	defer o.op.End()
+	v.by.Now = o.op.By.Now
+	o.op.By = v.by
+	link := mdop.Link{FID: e.FID, Parent: to.Dir, Name: to.Name, Trashed: e}
+	switch err := o.op.PrepareLink(v.h.life, &link); {
+	case errors.Is(err, mdop.ErrDirGone):
 		return errNoPlace
-	} else if err != nil {
-		return err
-	}
-	now, err := o.txn.GetTrashed(e)
-	if err = cmp.Or(err, o.txn.Get(e.FID, n)); errors.Is(err, store.ErrNotFound) || mdd.IsGone(err) || err == nil && !mdd.Restorable(&now, n) {
+	case errors.Is(err, mdop.ErrNotInTrash):
 		return errPurged
-	} else if err != nil {
-		return err
-	}
-	free, err := o.txn.FreeSlot(to.Dir, to.Name)
-	if errors.Is(err, status.Exist) {
+	case errors.Is(err, status.Exist):
 		return errNameTaken
-	}
-	if err := cmp.Or(err, mdd.MayRestore(v.by.Cred, dir, n, &now)); err != nil {
+	case err != nil:
 		return err
 	}
-	v.by.Now = o.now
-	o.txn.Begin(v.by)
-	if err := o.txn.Restore(dir, n, &now, to.Name, &free); err != nil {
+	if err := o.op.ApplyLink(&link); err != nil {
 		return err
 	}
-	if err := o.publish(); err != nil {
+	if _, err := o.op.Publish(); err != nil {
 		return err
 	}
 	r.Done++

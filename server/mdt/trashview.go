@@ -25,7 +25,7 @@ type trashView struct {
 	by  mdd.Origin
 	top fid.FID
 	// o has an Env of its own, which is reset for each entry.
-	o    *op
+	o    *request
 	dirs map[fid.FID]trashDir
 }
 
@@ -92,7 +92,7 @@ func (v *trashView) dir(f fid.FID, depth int) (trashDir, error) {
 		return d, nil
 	}
 	var n record.Inode
-	err := v.o.txn.Get(f, &n)
+	err := v.o.op.Txn.Get(f, &n)
 	at, placed := n.Parent()
 	if d.trashed = err == nil && n.InTrash(); d.trashed {
 		at, placed = n.Trashed().At, true
@@ -135,7 +135,7 @@ func (v *trashView) each(ctx context.Context, q *virtual.TrashRequest, from []by
 		if late := q.UntilNs != 0 && e.RemovedNs > q.UntilNs; late || !v.owns(e.UID) {
 			return !late, nil
 		}
-		v.o.e.Reset()
+		v.o.op.Env.Reset()
 		d, err := v.dir(e.At.Dir, 0)
 		at := d.prefix + string(e.At.Name)
 		if rest, ok := strings.CutPrefix(at, want); err != nil || !d.visible || !ok || want != "" && rest != "" && rest[0] != '/' {
@@ -152,7 +152,7 @@ func (v *trashView) each(ctx context.Context, q *virtual.TrashRequest, from []by
 // describe reads the inode of an item; false if it is not there for the caller to restore.
 func (v *trashView) describe(it *trashItem) (virtual.TrashEntry, bool) {
 	n := &v.o.other
-	if v.o.txn.Get(it.FID, n) != nil || !mdd.Restorable(&it.Trashed, n) || !v.owns(n.UID) {
+	if v.o.op.Txn.Get(it.FID, n) != nil || !mdd.Restorable(&it.Trashed, n) || !v.owns(n.UID) {
 		return virtual.TrashEntry{}, false
 	}
 	return virtual.TrashEntry{Path: []byte(it.path), RemovedNs: it.RemovedNs, FID: it.FID.String(), Mode: n.Mode, UID: n.UID, GID: n.GID, Size: n.Size,
@@ -160,7 +160,7 @@ func (v *trashView) describe(it *trashItem) (virtual.TrashEntry, bool) {
 }
 
 func (v *trashView) keyOf(it *trashItem) []byte {
-	key, _ := it.Encode(v.o.e)
+	key, _ := it.Encode(v.o.op.Env)
 	return bytes.Clone(key)
 }
 
@@ -234,7 +234,7 @@ func (v *trashView) empty(ctx context.Context, q *virtual.TrashRequest, r *virtu
 func (t *Trash) PathOf(f fid.FID) (string, bool) {
 	v := t.viewOf(mdd.Origin{Cred: &attr.Cred{}}, rootFID)
 	var n record.Inode
-	if v.o.txn.Get(f, &n) != nil || !n.InTrash() {
+	if v.o.op.Txn.Get(f, &n) != nil || !n.InTrash() {
 		return "", false
 	}
 	at := n.Trashed().At

@@ -43,29 +43,29 @@ func (t *truncateTurn) take(by *export, id uint64, now time.Time) bool {
 func (t *truncateTurn) isOf(by *export, id uint64) bool { return t.by == by && t.id == id }
 
 // announceTruncate serves ANNOUNCE_TRUNCATE.
-func announceTruncate(o *op) error {
+func announceTruncate(q *request) error {
 	var m wirepb.TruncateNotice
-	if err := o.c.Decode(&m); err != nil {
+	if err := q.c.Decode(&m); err != nil {
 		return err
 	}
 	f, err := anyFID(m.Seq, m.Oid)
 	if err != nil {
 		return err
 	}
-	opens := o.h.opens
+	opens := q.h.opens
 	// The close of a killed process may overtake the last notice of its truncate.
-	if !opens.isWriter(f, o.xs) && !(m.Done && opens.hasTruncateTurn(f, o.xs, m.Id)) {
+	if !opens.isWriter(f, q.xs) && !(m.Done && opens.hasTruncateTurn(f, q.xs, m.Id)) {
 		return status.Errorf(status.Perm, "mdt: the client announces a truncate of %v, but is not one of its writers", f)
 	}
-	others, hasTurn := opens.takeTruncateTurn(f, o.xs, m.Id)
+	others, hasTurn := opens.takeTruncateTurn(f, q.xs, m.Id)
 	if !hasTurn {
-		o.c.Reply = &wirepb.TruncateNoticeReply{Queued: true}
+		q.c.Reply = &wirepb.TruncateNoticeReply{Queued: true}
 		return nil
 	}
-	o.e.WillWait()
-	o.c.Reply = &wirepb.TruncateNoticeReply{Ready: notifyWriters(o.ctx(), others, &m)}
+	q.op.Env.WillWait()
+	q.c.Reply = &wirepb.TruncateNoticeReply{Ready: notifyWriters(q.ctx(), others, &m)}
 	if m.Done { // After the writers have heard that, or this notice could end the pause of the next truncate.
-		opens.endTruncateTurn(f, o.xs, m.Id)
+		opens.endTruncateTurn(f, q.xs, m.Id)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/quota"
 )
 
@@ -82,7 +83,7 @@ func (r *reservations) needs(owner *quota.Accounts, bytes int64) {
 
 // allow asks the quota master for what is needed and was not allowed yet. That may wait, so the locks go first: again says that the
 // operation has to begin anew. moved follows in any case.
-func (r *reservations) allow(ctx context.Context, locks *lockSet) (again bool, err error) {
+func (r *reservations) allow(ctx context.Context, o *mdop.Op) (again bool, err error) {
 	for _, need := range r.needed {
 		for _, m := range r.moves {
 			if m.id == need.id {
@@ -92,8 +93,8 @@ func (r *reservations) allow(ctx context.Context, locks *lockSet) (again bool, e
 		if need.here <= 0 {
 			continue
 		}
-		locks.release()
-		locks.e.WillWait()
+		o.Locks.Release()
+		o.Env.WillWait()
 		if err := r.h.o.Limits.Move(ctx, need.id, need.here, false); err != nil {
 			return false, err
 		}
@@ -138,22 +139,22 @@ func (r *reservations) moved() {
 var errNoLimits = status.Errorf(status.NotSupport, "mdt: no quota master here")
 
 // quotactl hands a tool's request to the quota master.
-func (o *op) quotactl() error {
-	m := &o.req.quotactl
-	if err := o.decodeAs(m); err != nil {
+func (q *request) quotactl() error {
+	m := &q.req.quotactl
+	if err := q.decodeAs(m); err != nil {
 		return err
 	}
-	if o.h.o.Limits == nil {
+	if q.h.o.Limits == nil {
 		return errNoLimits
 	}
-	o.e.WillWait()
-	r := &o.rep.quotactl
+	q.op.Env.WillWait()
+	r := &q.rep.quotactl
 	r.Reset()
-	if err := o.guard.askMaster(o.ctx(), &o.cred, m, r); err != nil {
+	if err := q.guard.askMaster(q.ctx(), &q.cred, m, r); err != nil {
 		return err
 	}
-	o.guard.noteQuota(o.cred.UID, m)
-	o.c.Reply = r
+	q.guard.noteQuota(q.cred.UID, m)
+	q.c.Reply = r
 	return nil
 }
 

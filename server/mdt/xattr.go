@@ -8,61 +8,61 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
-func (o *op) getxattr() error {
-	m := &o.req.xattr
-	f, err := o.decodeFor(m)
+func (q *request) getxattr() error {
+	m := &q.req.xattr
+	f, err := q.decodeFor(m)
 	if err != nil {
 		return err
 	}
-	n := &o.child
-	if err := o.read(f, n, o.grants.wants(m.Want, false)); err != nil {
+	n := &q.child
+	if err := q.read(f, n, q.grants.wants(m.Want, false)); err != nil {
 		return err
 	}
 	k, err := record.ClassOf(m.Name)
 	if err != nil {
 		return err
 	}
-	if err := record.MayXattr(&o.cred, n, k, record.Read); err != nil {
+	if err := record.MayXattr(&q.cred, n, k, record.Read); err != nil {
 		return err
 	}
-	value, err := o.txn.GetXattr(n, k, m.Name)
+	value, err := q.op.Txn.GetXattr(n, k, m.Name)
 	if err != nil {
 		return err
 	}
 	if k.IsACL() {
-		value = o.guard.showACL(value)
+		value = q.guard.showACL(value)
 	}
-	o.xattrReply(value)
+	q.xattrReply(value)
 	return nil
 }
 
-func (o *op) xattrReply(value []byte) {
-	r := &o.rep.xattr
-	r.Value, r.Attr, r.Locks, r.Recovery = value, nil, o.grants.list(), nil
-	o.c.Reply = r
+func (q *request) xattrReply(value []byte) {
+	r := &q.rep.xattr
+	r.Value, r.Attr, r.Locks, r.Recovery = value, nil, q.grants.list(), nil
+	q.c.Reply = r
 }
 
 // listxattr lists the names that the caller may see, each ended by NUL.
-func (o *op) listxattr() error {
-	m := &o.req.xattr
-	f, err := o.decodeFor(m)
+func (q *request) listxattr() error {
+	m := &q.req.xattr
+	f, err := q.decodeFor(m)
 	if err != nil {
 		return err
 	}
-	if err := o.read(f, &o.child, o.grants.wants(m.Want, false)); err != nil {
+	if err := q.read(f, &q.child, q.grants.wants(m.Want, false)); err != nil {
 		return err
 	}
-	list, err := o.txn.ListXattrs(&o.cred, &o.child)
+	list, err := q.op.Txn.ListXattrs(&q.cred, &q.child)
 	if err == nil {
-		o.xattrReply(list)
+		q.xattrReply(list)
 	}
 	return err
 }
 
 // changeXattr does SETXATTR and REMOVEXATTR. A removal may use the last of the device.
-func (o *op) changeXattr() error {
-	m, removes := &o.req.xattr, o.c.Header.Op == wire.OpRemovexattr
-	switch err := o.decodeAs(m); {
+func (q *request) changeXattr() error {
+	m, removes := &q.req.xattr, q.c.Header.Op == wire.OpRemovexattr
+	switch err := q.decodeAs(m); {
 	case err != nil:
 		return err
 	case !removes && len(m.Value) > attr.XattrValueMax:
@@ -70,7 +70,7 @@ func (o *op) changeXattr() error {
 	case !removes && m.Flags&^(attr.XattrFlagCreate|attr.XattrFlagReplace) != 0:
 		return status.Invalid
 	}
-	f, err := o.fid(m.Seq, m.Oid)
+	f, err := q.fid(m.Seq, m.Oid)
 	if err != nil {
 		return err
 	}
@@ -78,38 +78,38 @@ func (o *op) changeXattr() error {
 	if err != nil {
 		return err
 	}
-	if err := o.prepare(m.Cancels, removes); err != nil {
+	if err := q.admit(m.Cancels, roomFor(removes)); err != nil {
 		return err
 	}
-	n, bits := &o.child, ldlm.Xattr|ldlm.Update
+	n, bits := &q.child, ldlm.Xattr|ldlm.Update
 	if k.IsACL() {
 		bits |= ldlm.Perm
 	}
-	if err := o.lockOne(f, ldlm.EX, bits); err != nil {
+	if err := q.lockOne(f, ldlm.EX, bits); err != nil {
 		return err
 	}
-	if err := record.MayXattr(&o.cred, n, k, record.Write); err != nil {
+	if err := record.MayXattr(&q.cred, n, k, record.Write); err != nil {
 		return err
 	}
-	o.beginTx()
+	q.op.Begin()
 	if removes {
-		err = o.txn.RemoveXattr(n, k, m.Name)
-	} else if err = o.guard.takeACL(k, m.Value); err == nil {
-		err = o.txn.SetXattr(n, k, m.Name, m.Value, m.Flags)
+		err = q.op.Txn.RemoveXattr(n, k, m.Name)
+	} else if err = q.guard.takeACL(k, m.Value); err == nil {
+		err = q.op.Txn.SetXattr(n, k, m.Name, m.Value, m.Flags)
 	}
 	if err != nil {
 		return err
 	}
-	o.deps.add(n.Own)
+	q.op.Deps.Add(n.Own)
 	if k == record.ClassDefaultACL && n.IsDir() {
-		o.deps.add(n.Content)
+		q.op.Deps.Add(n.Content)
 	}
-	if err := o.deps.agree(); err != nil {
+	if err := q.op.Deps.Agree(q.ctx()); err != nil {
 		return err
 	}
-	o.txn.PutXattrs(n, m.Name)
-	r := &o.rep.xattr
-	o.putAttr(&o.rep.attr, n)
-	r.Value, r.Attr, r.Locks = nil, &o.rep.attr, nil
-	return o.commit(r)
+	q.op.Txn.PutXattrs(n, m.Name)
+	r := &q.rep.xattr
+	q.putAttr(&q.rep.attr, n)
+	r.Value, r.Attr, r.Locks = nil, &q.rep.attr, nil
+	return q.commit(r)
 }

@@ -1,4 +1,4 @@
-package mdt
+package mdop
 
 import (
 	"slices"
@@ -49,13 +49,13 @@ func (d *hastenCounter) Hasten(store.Transno)     { d.count++ }
 func TestProducerCredit(t *testing.T) {
 	const id, otherID = 1, 2
 	dev := &hastenCounter{}
-	s := &sharing{dev: dev, stats: shareStats{foreseen: stats.NewRegistry().Counter("mdt.foreseen", "Commits.")}}
+	s := &Sharing{dev: dev, Stats: SharingStats{Foreseen: stats.NewRegistry().Counter("mdt.foreseen", "Commits.")}}
 	finish := func(what string, client uint64, files, commits int) {
 		t.Helper()
 		dev.count = 0
 		for range files {
 			dev.last++
-			s.finished(client, dev.last)
+			s.Finished(client, dev.last)
 		}
 		if dev.count != commits {
 			t.Errorf("%s: %d commits for %d files, want %d", what, dev.count, files, commits)

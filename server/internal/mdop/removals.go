@@ -1,4 +1,4 @@
-package mdt
+package mdop
 
 import (
 	"sync"
@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// removals remembers who took names away while that is not on disk: an entry that is gone has no record that could be
+// removals remembers who has removed names while that is not on disk: an entry that is gone has no record that could be
 // stamped. It holds what the txgs alive have removed, and at most as much of older ones.
 //
 // Two names with one key, out of 2^64, make an operation wait for a commit that it did not need.
@@ -27,9 +27,9 @@ type removalShard struct {
 	nowNewest store.Transno           // of now; guarded by mu
 }
 
-// removalKey names an entry by its folder and the hash in its cookie.
-func removalKey(folder fid.FID, cookie uint64) uint64 {
-	h := uint64(folder.Seq)*0x9e3779b97f4a7c15 ^ uint64(folder.OID)*0xc2b2ae3d27d4eb4f
+// removalKey names an entry by its directory and the hash in its cookie.
+func removalKey(dir fid.FID, cookie uint64) uint64 {
+	h := uint64(dir.Seq)*0x9e3779b97f4a7c15 ^ uint64(dir.OID)*0xc2b2ae3d27d4eb4f
 	return (h ^ cookie>>record.OrdinalBits) * 0xff51afd7ed558ccd
 }
 
@@ -42,7 +42,8 @@ func (r *removals) add(key uint64, s record.Stamp, committed store.Transno) {
 	if sh.oldNewest <= committed {
 		clear(sh.old)
 		sh.old, sh.now = sh.now, sh.old
-		sh.oldNewest, sh.nowNewest = sh.nowNewest, 0
+		sh.oldNewest = sh.nowNewest
+		sh.nowNewest = 0
 	}
 	if sh.now == nil {
 		sh.now = map[uint64]record.Stamp{}
@@ -50,8 +51,7 @@ func (r *removals) add(key uint64, s record.Stamp, committed store.Transno) {
 	sh.now[key] = s
 	sh.nowNewest = max(sh.nowNewest, s.Transno)
 	sh.mu.Unlock()
-	for n := r.newest.Load(); n < uint64(s.Transno) && !r.newest.CompareAndSwap(n, uint64(s.Transno)); n = r.newest.Load() {
-	}
+	raise(&r.newest, s.Transno)
 }
 
 // find returns the stamp of a removal that is not on disk; zero if there is none.
@@ -72,12 +72,18 @@ func (r *removals) find(key uint64, committed store.Transno) record.Stamp {
 	return s
 }
 
-// noteRemoved remembers that a published transaction, stamped by, has taken entries away. Their names are locked until then.
-func (s *sharing) noteRemoved(entries []mdd.EntryID, by record.Stamp) {
-	if s.level.Load() == shareNothing {
+// NoteRemoved remembers that a published transaction, stamped by, has removed entries. An Op that publishes calls it.
+// Precondition: their names are still locked.
+func (s *Sharing) NoteRemoved(entries []mdd.EntryID, by record.Stamp) {
+	if s.Level.Load() == ShareNothing {
 		return
 	}
 	for _, e := range entries {
 		s.removed.add(removalKey(e.Dir, e.Cookie), by, s.dev.Committed())
 	}
+}
+
+// removalOf returns the stamp of the uncommitted removal that has freed a slot, zero if there is none.
+func (s *Sharing) removalOf(dir fid.FID, free *mdd.Slot) record.Stamp {
+	return s.removed.find(removalKey(dir, free.Cookie), s.dev.Committed())
 }

@@ -1,0 +1,71 @@
+package mdop
+
+import (
+	"context"
+	"errors"
+
+	"github.com/strakefs/strake/store"
+)
+
+// Room says what a change may take of the device.
+type Room uint8
+
+const (
+	// Normal is for a change that is refused when the device has only its reserve left.
+	Normal Room = iota
+	// Reserve is for a change that frees space, ends something, or has been acknowledged already.
+	Reserve
+	// Unthrottled is for a change that can neither wait nor be refused, such as the close of an evicted client's file.
+	Unthrottled
+)
+
+// Reclaimer frees space on a full device. The trash is one.
+type Reclaimer interface {
+	// MayHelp reports whether FreeInodes is worth a call. It waits for nothing.
+	MayHelp() bool
+	// FreeInodes removes about count inodes, and waits until the device counts their space as free. It reports whether
+	// it has found any.
+	FreeInodes(ctx context.Context, count int64) (some bool, err error)
+}
+
+// One admission has the Reclaimer free a number of inodes that doubles from reclaimLeast to reclaimMost.
+const (
+	reclaimLeast = 16
+	reclaimMost  = 1 << 14
+)
+
+// Admit lets the operation change something. It waits while the device is behind, and fails with store.ErrNoSpace if
+// the device is full even after the Reclaimer has done what it can. A replay is never refused for space: its commit
+// waits for room instead.
+// Precondition: no lock is held, unless room is Unthrottled.
+func (o *Op) Admit(ctx context.Context, room Room) (err error) {
+	dev := o.core.Device
+	switch {
+	case room == Unthrottled:
+	case o.By.Replay:
+		if err = dev.Throttle(ctx, true); errors.Is(err, store.ErrNoSpace) {
+			err = nil
+		}
+	case room == Reserve:
+		err = dev.Throttle(ctx, true)
+	default:
+		err = o.throttleReclaiming(ctx)
+	}
+	o.admitted = err == nil
+	return err
+}
+
+func (o *Op) throttleReclaiming(ctx context.Context) error {
+	dev, reclaimer := o.core.Device, o.core.Reclaimer
+	more := reclaimer != nil
+	for count := int64(reclaimLeast); ; count = min(2*count, reclaimMost) {
+		err := dev.Throttle(ctx, false)
+		if !errors.Is(err, store.ErrNoSpace) || !more || !reclaimer.MayHelp() {
+			return err
+		}
+		o.Env.WillWait()
+		if more, err = reclaimer.FreeInodes(ctx, count); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package mdop
+
+import (
+	"context"
+
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/mdd"
+	"github.com/strakefs/strake/server/internal/mdd/record"
+)
+
+// Unlink is the removal of one name: its arguments, and what PrepareUnlink has found.
+type Unlink struct {
+	Parent fid.FID
+	Name   []byte
+	// Rmdir says that the name must be a directory's. Otherwise it must not.
+	Rmdir bool
+
+	// Dir is the parent, and Inode what the name leads to.
+	Dir, Inode record.Inode
+	entry      record.Dirent
+}
+
+// PrepareUnlink locks the name and its inode, and checks that the caller may remove it.
+func (o *Op) PrepareUnlink(ctx context.Context, u *Unlink) error {
+	if o.compound {
+		return o.checkUnlink(u)
+	}
+	if err := o.lockByName(func() (bool, error) { return o.lockUnlink(ctx, u) }); err != nil {
+		return err
+	}
+	o.Deps.Add(u.Dir.Own)
+	o.Deps.Add(u.entry.Stamp)
+	o.Deps.Add(u.Inode.Own)
+	if u.Inode.IsDir() {
+		o.Deps.Add(u.Inode.Content)
+	}
+	return o.BeginAfter(ctx)
+}
+
+// ApplyUnlink adds a prepared unlink to the transaction. An inode that loses its last name becomes an orphan if it is
+// open now.
+func (o *Op) ApplyUnlink(u *Unlink) error {
+	return o.Txn.Unlink(&u.Dir, &u.Inode, &u.entry, o.mayBeOpen(u.Inode.FID))
+}
+
+// lockUnlink makes one attempt to lock and check. It asks for a retry if a lock was busy, or if the name led elsewhere
+// once it was locked.
+func (o *Op) lockUnlink(ctx context.Context, u *Unlink) (retry bool, err error) {
+	err = o.checkUnlink(u)
+	if mdd.IsGone(err) {
+		return o.retryIfPresent(&u.Dir, u.Parent)
+	}
+	if err != nil {
+		return false, err
+	}
+	locked := u.entry.Child
+	o.Deps.Foresee(u.Dir.Own, u.entry.Stamp, u.Inode.Own)
+	o.Locks.Reset()
+	o.Locks.Dir(u.Parent, ldlm.CW)
+	o.Locks.name(u.Parent, o.core.NS.Key.Hash(u.Name))
+	o.Locks.Child(locked, ldlm.EX, removalBits(&u.Inode), u.Rmdir)
+	if ok, err := o.acquire(ctx); !ok {
+		return true, err
+	}
+	o.Locks.mark(u.Parent)
+	if err := o.checkUnlink(u); err != nil {
+		return false, err
+	}
+	return u.entry.Child != locked, nil
+}
+
+func (o *Op) checkUnlink(u *Unlink) (err error) {
+	if err := o.Txn.GetDir(o.By.Cred, u.Parent, &u.Dir); err != nil {
+		return err
+	}
+	if err := wire.Name(u.Name); err != nil {
+		return err
+	}
+	if u.entry, _, err = o.Txn.Lookup(u.Parent, u.Name); err != nil {
+		return err
+	}
+	if err := o.Txn.GetVictim(&u.Dir, &u.entry, &u.Inode); err != nil {
+		return err
+	}
+	if err := record.MayDelete(o.By.Cred, &u.Dir, &u.Inode, u.Rmdir); err != nil {
+		return err
+	}
+	if u.Rmdir && u.Inode.Entries > 0 {
+		return status.NotEmpty
+	}
+	return nil
+}
+
+// removalBits is what is locked of an inode that loses a name. With the last one that is all but DOM, which Op.Finish
+// recalls when the inode has ended.
+func removalBits(n *record.Inode) ldlm.Bits {
+	if n.IsDir() || n.Nlink <= 1 {
+		return ldlm.Full &^ ldlm.DOM
+	}
+	return nameBits
+}
