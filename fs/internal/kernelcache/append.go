@@ -1,11 +1,13 @@
 package kernelcache
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/internal/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -128,10 +130,26 @@ func (p *Pages) keepEnd(in *fuse.WriteIn, end EndLock) {
 	})
 }
 
-// flaggedWrites has, by slotOf the node, the offset at which a call with RWF_APPEND or RWF_NOAPPEND would go on.
-type flaggedWrites [1 << 6]atomic.Uint64
+// callFlags reads RWF_APPEND and RWF_NOAPPEND from the system calls of WRITEs. Safe for concurrent use.
+type callFlags struct {
+	// next has, by slotOf the node, the offset at which a call with one of the flags would go on.
+	next [1 << 6]atomic.Uint64
+}
 
-func (t *flaggedWrites) of(node uint64) *atomic.Uint64 { return &t[slotOf(node)%len(t)] }
+// mayContinue reports whether a WRITE may be a further part of a call with one of the flags.
+func (f *callFlags) mayContinue(in *fuse.WriteIn) bool {
+	return in.Offset != 0 && f.next[slotOf(in.NodeId)%len(f.next)].Load() == in.Offset
+}
+
+// appends reports whether the call of a WRITE appends. Precondition: proc shows the call, which waits for the WRITE.
+func (f *callFlags) appends(ctx context.Context, proc *procfs.FS, in *fuse.WriteIn) bool {
+	call := proc.AwaitCall(ctx, in.Pid)
+	if call.Number != unix.SYS_PWRITEV2 || call.LastArgument&(unix.RWF_APPEND|unix.RWF_NOAPPEND) == 0 {
+		return in.Flags&unix.O_APPEND != 0
+	}
+	f.next[slotOf(in.NodeId)%len(f.next)].Store(in.Offset + uint64(in.Size))
+	return call.LastArgument&unix.RWF_APPEND != 0
+}
 
 // appendsFor reports whether a WRITE that is not of mapped pages appends. The request has the flags of the open file, and not RWF_APPEND or RWF_NOAPPEND of
 // pwritev2(2), which overrule them for one call. The kernel gives an append its own size as the offset, so only a surprising offset needs a closer look.
@@ -143,7 +161,8 @@ func (p *Pages) appendsFor(ctx Request, h File, in *fuse.WriteIn) (appends, ifAl
 	sizeIsSteady := func() bool { return p.sizes.quiet(in.NodeId) && !h.TakeResized() }
 	size, trusted := h.TrustedSize()
 	steady := sizeIsSteady()
-	seesCall := p.seesCall(in)
+	// The caller of a write with O_DIRECT need not be waiting for it.
+	seesCall := in.Flags&unix.O_DIRECT == 0 && p.MayWritePaged(&in.InHeader)
 	if trusted && steady && (!flagged || in.Offset == size) {
 		// The kernel's offset is right. An append stays one, since another client may begin to append just now.
 		return flagged, !flagged && in.Offset == size && seesCall
@@ -151,27 +170,11 @@ func (p *Pages) appendsFor(ctx Request, h File, in *fuse.WriteIn) (appends, ifAl
 	if !seesCall {
 		return flagged, false
 	}
-	continues := in.Offset != 0 && p.flaggedWrites.of(in.NodeId).Load() == in.Offset
-	if steady && p.features.has(featureFileHandles) && !continues {
+	if steady && p.features.has(featureFileHandles) && !p.callFlags.mayContinue(in) {
 		end, err := p.sizes.kernelSize(in.NodeId)
 		if err == nil && flagged == (in.Offset == end) && sizeIsSteady() {
 			return flagged, false
 		}
 	}
-	return p.callAppends(ctx, in, flagged), false
-}
-
-// seesCall reports whether the system call of a WRITE can be read. The caller of a write with O_DIRECT need not be waiting for it.
-func (p *Pages) seesCall(in *fuse.WriteIn) bool {
-	return in.Flags&unix.O_DIRECT == 0 && p.MayWritePaged(&in.InHeader)
-}
-
-// callAppends reads from the system call of a WRITE whether it appends. flagged is O_APPEND. Precondition: seesCall.
-func (p *Pages) callAppends(ctx Request, in *fuse.WriteIn, flagged bool) bool {
-	call := p.proc.AwaitCall(ctx, in.Pid)
-	if call.Number != unix.SYS_PWRITEV2 || call.LastArgument&(unix.RWF_APPEND|unix.RWF_NOAPPEND) == 0 {
-		return flagged
-	}
-	p.flaggedWrites.of(in.NodeId).Store(in.Offset + uint64(in.Size))
-	return call.LastArgument&unix.RWF_APPEND != 0
+	return p.callFlags.appends(ctx, p.proc, in), false
 }

@@ -83,7 +83,17 @@ func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page
 		defer state.running.Add(-1)
 		p.invalidateAttrs(node) // So that the next reads come to awaitEviction.
 	}
-	err = p.evict(node, page, insists)
+	// Where a handle past the page cache can be mapped, cachestat(2) exists. A handle through the page cache must not
+	// be opened there: the open waits for parallel direct writes, which may be waiting for this drop.
+	e := pageEviction{node: node, page: page, insists: insists, paged: !p.features.has(featureDirectMmap)}
+	result := make(chan error, 2)
+	p.wait.Go(func() {
+		result <- p.withFile(node, unix.O_RDONLY, &internalReplies{paged: e.paged}, func(fd int) error {
+			result <- e.run(p.life, fd, &p.writes) // Before the close, which waits for the inode's lock before Linux 5.16.
+			return nil
+		})
+	})
+	err = <-result
 	if errors.Is(err, context.DeadlineExceeded) {
 		p.fallbacks[fallbackThreadNotRun].Inc()
 		state.failedAt.Store(size)
@@ -91,34 +101,29 @@ func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page
 	return page, pick(err == nil, lastPageEvicted, lastPageInUse)
 }
 
-// evict returns nil when a page is not in the cache. It tries once, or for evictWait if it insists.
-func (p *Pages) evict(node uint64, page int64, insists bool) error {
-	// Where a handle past the page cache can be mapped, cachestat(2) exists. A handle through the page cache must not
-	// be opened there: the open waits for parallel direct writes, which may be waiting for this drop.
-	paged := !p.features.has(featureDirectMmap)
-	beingWritten := func(w *writing) bool { return !w.past && w.off < page+pageSize && w.end > page }
-	try := func(fd int) error {
-		ctx, cancel := context.WithTimeout(p.life, evictWait)
-		defer cancel()
-		var failure error
-		err := pollUntil(ctx, func() bool {
-			if p.writes.anyOf(node, beingWritten) {
-				failure = errPageInUse
-				return true
-			}
-			failure = tryEvict(fd, page, paged)
-			return !insists || !errors.Is(failure, errPageInUse)
-		})
-		return errors.Join(err, failure)
-	}
-	result := make(chan error, 2)
-	p.wait.Go(func() {
-		result <- p.withFile(node, unix.O_RDONLY, &internalReplies{paged: paged}, func(fd int) error {
-			result <- try(fd) // Before the close, which waits for the inode's lock before Linux 5.16.
-			return nil
-		})
+// pageEviction is the eviction of one page.
+type pageEviction struct {
+	node uint64
+	page int64
+	// insists says that it is tried for evictWait, and not just once. paged is as for tryEvict.
+	insists, paged bool
+}
+
+// run returns nil when the page is not in the cache.
+func (e pageEviction) run(ctx context.Context, fd int, writes *writeTable) error {
+	hasPage := func(w *writing) bool { return !w.past && w.off < e.page+pageSize && w.end > e.page }
+	ctx, cancel := context.WithTimeout(ctx, evictWait)
+	defer cancel()
+	var failure error
+	err := pollUntil(ctx, func() bool {
+		if writes.anyOf(e.node, hasPage) {
+			failure = errPageInUse
+			return true
+		}
+		failure = tryEvict(fd, e.page, e.paged)
+		return !e.insists || !errors.Is(failure, errPageInUse)
 	})
-	return <-result
+	return errors.Join(err, failure)
 }
 
 // tryEvict evicts a page, or fails with errPageInUse. paged says that fd reads through the page cache, and that its READs fail.

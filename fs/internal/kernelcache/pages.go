@@ -13,11 +13,11 @@ import (
 // Pages keeps the kernel's page cache true.
 type Pages struct {
 	*mount
-	sizes         *sizes
-	appends       splitAppends
-	flaggedWrites flaggedWrites
-	failedWrites  failedWrites
-	refused       refusedPages
+	sizes        *sizes
+	appends      splitAppends
+	callFlags    callFlags
+	failedWrites failedWrites
+	refused      refusedPages
 }
 
 // File is an open file. Its methods are those of client.Handle.
@@ -113,7 +113,7 @@ func (p *Pages) Write(ctx Request, h File, in *fuse.WriteIn, data [][]byte, writ
 	}
 	done, err := p.execute(ctx, h, in, w, write)
 	if done.NotAlone {
-		w.Append = p.callAppends(ctx, in, false)
+		w.Append = p.callFlags.appends(ctx, p.proc, in)
 		w.IfAlone = false
 		done, err = p.execute(ctx, h, in, w, write)
 	}
