@@ -140,12 +140,19 @@ func (m *Mount) Dir() string { return m.o.Kernel.Dir }
 // busyTime is how long a busy mount is asked politely.
 const busyTime = 2 * time.Second
 
+// mappingsTime bounds the write-back of mapped pages before a stop.
+const mappingsTime = 2 * time.Second
+
 // Unmount unmounts, writes back what is dirty and disconnects, within ctx. A mount that stays busy is taken away from
 // its users.
 func (m *Mount) Unmount(ctx context.Context) error { return m.Stop(ctx, mountpoint.GuardNever) }
 
 // Stop is Unmount, but leaves the mount point blocked where guard says so.
 func (m *Mount) Stop(ctx context.Context, guard mountpoint.Guard) error {
+	// First, because the kernel discards dirty mapped pages when the connection ends.
+	saving, endSaving := context.WithTimeout(ctx, mappingsTime)
+	m.session.Files().WriteBackMappings(saving)
+	endSaving()
 	limited, cancel := context.WithTimeout(ctx, busyTime)
 	defer cancel()
 	err := m.kernel.Stop(limited, guard)

@@ -163,20 +163,20 @@ func (s *sharing) collect(list []lockcache.Part, r *recall, nodes []*node, left 
 		case isDir && r.isDir:
 			list = append(list, lockcache.Part{Res: ldlm.InodeRes(n.fid), Bits: ldlm.Update})
 			list = s.collect(list, r, s.c.nodes.dirs.rotate(n.fid.Ino(), *left), left)
-		case !isDir && (created == r.created || r.isDir) && !s.c.isOpen(n.fid):
+		case !isDir && (created == r.created || r.isDir) && !s.inUse(n.fid):
 			list = append(list, lockcache.Part{Res: ldlm.InodeRes(n.fid), Bits: r.bits})
 		}
 	}
 	return list
 }
 
-// isOpen reports whether a file has a handle, or is being written back.
-func (c *Client) isOpen(f fid.FID) bool {
-	in := c.find(f.Ino())
+// inUse reports whether a file has a handle, or is being written back.
+func (s *sharing) inUse(f fid.FID) bool {
+	in := s.c.find(f.Ino())
 	if in == nil {
 		return false
 	}
-	defer c.put(in)
+	defer s.c.put(in)
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.handles > 0 || in.writer

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/fid"
@@ -12,6 +13,18 @@ import (
 // syncAll makes all that this mount has done until now durable, on every target. As syncfs(2) does, it fails once when closed files have lost data since
 // it was called last, or the mount was evicted; an open file's loss is told to its next call.
 func (c *Client) syncAll(ctx context.Context) error { return c.syncTargets(ctx, &c.syncedLosses) }
+
+// WriteBackMappings has the kernel write back and drop the pages of all files that may be mapped for writing. It waits for
+// that until ctx ends.
+func (c *Client) WriteBackMappings(ctx context.Context) {
+	var drops sync.WaitGroup // A file whose OST is away must not hold up the others.
+	for _, file := range c.inodes.files() {
+		if file.Mappable() {
+			drops.Go(func() { file.DropPages(ctx) })
+		}
+	}
+	drops.Wait()
+}
 
 // SyncFS does for sync(2) and syncfs(2) what `lfs sync` does. It keeps its own count of the losses that it has reported: sync(2) ignores errors, and
 // must not hide one from `lfs sync`.

@@ -163,6 +163,9 @@ func (f *File) SetMappable(on bool) (drop bool) {
 	return begins && (f.Mirrored() || f.HasLoosePages())
 }
 
+// Mappable reports what SetMappable has said last.
+func (f *File) Mappable() bool { return f.mappable.Load() }
+
 // readsUnderWriteLocks reports whether a read has to take write locks for that reason.
 func (v *view) readsUnderWriteLocks(h *How) bool {
 	return h.Paged && v.layout.Unsettled && v.f.mappable.Load()
