@@ -116,8 +116,9 @@ func (o *OST) acceptOutdated(preferred bool) error {
 	}
 	if accepted < len(objects) {
 		return status.Errorf(status.Busy, "%s: %d of %d outdated objects stay refused, because another OST may have a newer copy: "+
-			"the MDS's log says why it could not compare them. Start any OST that is down, and accept again. "+
-			"Where it is not known which of two outdated copies is newer, set outdated=prefer on the OST with the later snapshot",
+			"the MDS's log names each file, and says why. If an OST is down, start it and accept again. "+
+			"If a stale copy may be newer, save it with lfs mirror read. "+
+			"To keep this OST's copies where their order is not known, or beside stale ones, set outdated=prefer",
 			o.o.Name, len(objects)-accepted, len(objects))
 	}
 	o.standing.rolledBack.Store(false)
@@ -143,11 +144,8 @@ func (o *OST) serveDecision(e *env.Env, m *wirepb.HealRequest, r *wirepb.HealRep
 		return err
 	}
 	switch m.Verb {
-	case wirepb.HealRequest_AGE:
-		return o.describeAge(e, id, r)
-	case wirepb.HealRequest_DIGEST_OUTDATED:
-		e.WillWait()
-		return o.digestOutdated(e, id, m.Start, r)
+	case wirepb.HealRequest_AGE, wirepb.HealRequest_DIGEST_OUTDATED:
+		return o.describeAge(e, id, m, r)
 	case wirepb.HealRequest_ACCEPT:
 		e.WillWait()
 		err = o.acceptObject(e, id)
@@ -156,7 +154,12 @@ func (o *OST) serveDecision(e *env.Env, m *wirepb.HealRequest, r *wirepb.HealRep
 	return err
 }
 
-func (o *OST) describeAge(e *env.Env, id fid.ObjectID, r *wirepb.HealReply) error {
+// describeAge serves AGE and DIGEST_OUTDATED. The digests need no hold, because no client writes to an outdated object
+// or a stale copy.
+func (o *OST) describeAge(e *env.Env, id fid.ObjectID, m *wirepb.HealRequest, r *wirepb.HealReply) error {
+	if m.Start%blockBytes != 0 || m.Start > MaxObjectBytes {
+		return status.Errorf(status.Invalid, "%s: digests from offset %d", o.o.Name, m.Start)
+	}
 	ob, err := o.acquireAny(e, id, ioShared)
 	if ob == nil {
 		r.Missing = true
@@ -165,34 +168,17 @@ func (o *OST) describeAge(e *env.Env, id fid.ObjectID, r *wirepb.HealReply) erro
 	defer o.release(ob, ioShared)
 	r.Preferred = o.offer.prefers(id)
 	ob.mu.Lock()
-	defer ob.mu.Unlock()
 	r.Missing = ob.h == (noFile{}) || ob.rec.isRemade()
 	r.Outdated = ob.rec.outdated
 	r.Size = uint64(ob.size.Load())
 	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
-	return nil
-}
-
-// digestOutdated describes the blocks of one range of an outdated object. That needs no hold, because no client can
-// write to the object.
-func (o *OST) digestOutdated(e *env.Env, id fid.ObjectID, start uint64, r *wirepb.HealReply) error {
-	if start%blockBytes != 0 || start > MaxObjectBytes {
-		return status.Errorf(status.Invalid, "%s: digests from offset %d", o.o.Name, start)
-	}
-	ob, err := o.acquireAny(e, id, ioShared)
-	if ob == nil {
-		return err
-	}
-	defer o.release(ob, ioShared)
-	ob.mu.Lock()
-	r.Outdated = ob.rec.outdated
 	ob.mu.Unlock()
-	if !r.Outdated {
+	if m.Verb == wirepb.HealRequest_AGE {
 		return nil
 	}
+	e.WillWait()
 	o.offer.progress.Add(1)
-	r.Size = uint64(ob.size.Load())
-	blocks := &wirepb.HealRequest{Verb: wirepb.HealRequest_DIGEST, Start: start, End: start + wire.BulkMax}
+	blocks := &wirepb.HealRequest{Verb: wirepb.HealRequest_DIGEST, Start: m.Start, End: m.Start + wire.BulkMax}
 	if err := o.describeBlocks(e, ob, blocks, r); err != nil {
 		return err
 	}

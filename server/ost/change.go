@@ -34,6 +34,8 @@ type change struct {
 	// object is set by what gives the object space, and whose says whom to charge for it.
 	object *wirepb.Object
 	whose  quota.Owner
+	// outdated says that it is meant for an outdated object, and refused for any other.
+	outdated bool
 }
 
 // changeUnderLock runs one under its lock, and brings the object's lock value block up to date, even after one that failed half-way.
@@ -53,11 +55,25 @@ func (o *OST) changeUnderLock(e *env.Env, x *target.Export, c *rpc.Call, w wante
 
 // change runs one with the object held whole. One of an object that was destroyed succeeds and does nothing.
 func (o *OST) change(e *env.Env, c *rpc.Call, ch change) error {
-	ob, err := o.acquireToChange(c.Context(), e, ch.id, ioExclusive)
+	var ob *object
+	var err error
+	if ch.outdated {
+		ob, err = o.acquireAny(e, ch.id, ioExclusive)
+	} else {
+		ob, err = o.acquireToChange(c.Context(), e, ch.id, ioExclusive)
+	}
 	if err != nil {
 		return err
 	}
 	defer o.release(ob, ioExclusive)
+	if ch.outdated && ob != nil {
+		if o.refuseOutdated(ob) == nil {
+			return status.Errorf(status.Invalid, "%s: object %v is neither held nor outdated", o.o.Name, ch.id)
+		}
+		if err := o.refit(c.Context(), e, ob); err != nil {
+			return err
+		}
+	}
 	r := &scratchOf(e).objectReply
 	r.Reset()
 	c.Reply = r

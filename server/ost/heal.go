@@ -173,11 +173,10 @@ func isUnlinked(ob *object) bool {
 }
 
 // resize gives an object the size and the mtime of another copy. Unlike a truncate it can set the mtime back.
+// Without a hold it applies only to an outdated object.
 func (o *OST) resize(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealRequest, id fid.ObjectID) error {
-	if m.Hold == 0 {
-		return status.Errorf(status.Invalid, "%s: %v without a hold", o.o.Name, m.Verb)
-	}
 	ch := change{id: id, mtimeSec: m.MtimeSec, mtimeNsec: m.MtimeNsec, zeros: extent.Extent{Start: m.Start, End: extent.EOF}, cut: true}
+	ch.outdated = m.Hold == 0
 	ch.apply = func(ob *object) error {
 		ob.mu.Lock()
 		ob.rec.mtime, ob.rec.ctime = attr.Time{}, attr.Time{}

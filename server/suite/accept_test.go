@@ -1,8 +1,11 @@
 package suite
 
 import (
+	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -176,6 +179,84 @@ func TestAcceptWaitsForTheOtherCopy(t *testing.T) {
 			c.awaitEqualCopies()
 			c.repairStopped(t)
 		})
+	}
+}
+
+// TestAcceptSparesANewerStaleCopy: the second copy has gone stale after the snapshot of the first.
+func TestAcceptSparesANewerStaleCopy(t *testing.T) {
+	t.Parallel()
+	c := newTwoCopies(t)
+	c.rewrite()
+	oldest, copied := c.files.last["f"], snapshot(t, c.servers[0], c.servers[0].data[0])
+	c.rewrite()
+	newer := c.files.last["f"]
+	c.servers[1].terminate(t)
+	c.files.write("f")
+	c.awaitBaselineOf(t, 0)
+	c.servers[0].terminate(t)
+	c.startOutdated(c.servers[0], copied, 1)
+	mds := c.node(t, "mds")
+	if out, err := c.acceptOnFirst(); err == nil {
+		t.Fatalf("accept beside a stale copy whose OST is down: %s", out)
+	}
+	c.servers[1].again(t)
+	must(t, poll(startTimeout, func() error { // The MDT needs a moment to reach the OST.
+		if out, err := c.acceptOnFirst(); err == nil {
+			return fmt.Errorf("accept beside a newer stale copy: %s", out)
+		}
+		if !strings.Contains(string(mds.lastRun()), "may be newer: save it with lfs mirror read") {
+			time.Sleep(200 * time.Millisecond)
+			return retry("the MDS's log does not name the stale copy")
+		}
+		return nil
+	}))
+	mirror := regexp.MustCompile(`lfs mirror read -N (\d+)`).FindStringSubmatch(string(mds.lastRun()))[1]
+	saved := filepath.Join(t.TempDir(), "saved")
+	c.lfs(t, "mirror", "read", "-N", mirror, "-o", saved, filepath.Join(c.mnt, "f"))
+	got, err := os.ReadFile(saved)
+	must(t, err)
+	must(t, differ(got, newer, 0))
+	c.mustLctl(t, []string{"oss0"}, "set_param", "obdfilter.strake-OST0000.outdated=prefer")
+	c.files.last["f"] = oldest
+	c.awaitEqualCopies()
+}
+
+// TestAcceptedFileKeepsItsSize: files have shrunk or grown since the snapshots.
+func TestAcceptedFileKeepsItsSize(t *testing.T) {
+	t.Parallel()
+	c := newTwoCopies(t)
+	const before = 600 << 10
+	sizes := map[string]int64{"shrunk1": 1000, "shrunk2": 1000, "grown1": 700 << 10, "grown2": 700 << 10}
+	for name := range sizes {
+		path := filepath.Join(c.mnt, name)
+		c.lfs(t, "setstripe", "-N"+name[len(name)-1:], "-c", "1", path)
+		must(t, os.WriteFile(path, bytes.Repeat([]byte("s"), before), 0o644))
+		must(t, fsyncPath(path))
+	}
+	c.rewrite()
+	var snapshots []string
+	for _, n := range c.servers {
+		snapshots = append(snapshots, snapshot(t, n, n.data[0]))
+	}
+	for name, size := range sizes {
+		must(t, os.Truncate(filepath.Join(c.mnt, name), size))
+	}
+	c.putBothBack(snapshots)
+	for i, n := range []string{"oss0", "oss1"} {
+		c.mustLctl(t, []string{n}, "set_param", fmt.Sprintf("obdfilter.strake-OST000%d.outdated=accept", i))
+	}
+	c.awaitEqualCopies()
+	c.restartWith(c.toolBinary(t), "client")
+	for name, size := range sizes {
+		path := filepath.Join(c.mnt, name)
+		must(t, os.Truncate(path, size+10))
+		want := make([]byte, size+10)
+		copy(want, bytes.Repeat([]byte("s"), int(min(size, before))))
+		got, err := os.ReadFile(path)
+		must(t, err)
+		if err := differ(got, want, 0); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }
 

@@ -84,7 +84,8 @@ func (o *overview) damage() (found []finding) {
 	}
 	lost := newFinding(toneBad, "The file system",
 		"has "+count(int(copies.UnrepairableFiles), "file that is", "files that are")+" damaged in every usable copy",
-		restore+"If an OST with another copy is down, start it first. Check the disks.")
+		"If an OST with another copy is down, start it first. If an OST was put back to a snapshot, follow its finding first. "+
+			restore+"Check the disks.")
 	if len(copies.Unrepairable) > 0 {
 		lost.Title += ": " + printable(strings.Join(copies.Unrepairable, ", "))
 	}

@@ -87,7 +87,7 @@ func (f *feed) addRedundancy(o *overview, now time.Time) {
 func (o *overview) judgeWithCopies(r *copiesReport) {
 	for i := range o.Targets {
 		t := &o.Targets[i]
-		if away := r.away(t.Name); t.down() && away != nil && r.Status.Counted && r.Status.LostFiles == 0 && r.Status.Mirrored() {
+		if away := r.away(t.Name); t.down() && away != nil && r.Status.Counted && r.Status.LostFiles+r.Status.UnrepairableFiles == 0 && r.Status.Mirrored() {
 			t.covered = away
 		} else if t.down() && slices.Contains(r.Unneeded, t.Name) {
 			t.Tone, t.unneeded, o.Redundancy.Unneeded = toneIdle, true, append(o.Redundancy.Unneeded, t.Name)

@@ -173,7 +173,7 @@ const (
 	HealRequest_MAP HealRequest_Verb = 4
 	// DIGEST is MAP that reads and verifies the blocks, and tells their digests.
 	HealRequest_DIGEST HealRequest_Verb = 5
-	// RESIZE gives an object that is held whole the size start, and the mtime.
+	// RESIZE gives an object that is held whole the size start, and the mtime. An outdated object needs no hold.
 	HealRequest_RESIZE HealRequest_Verb = 6
 	// STAT describes the object.
 	HealRequest_STAT HealRequest_Verb = 7
@@ -186,8 +186,8 @@ const (
 	// ACCEPT makes the OST serve an outdated object as it is. DECLINE leaves it refused. Either takes it off the OST's offer.
 	HealRequest_ACCEPT  HealRequest_Verb = 11
 	HealRequest_DECLINE HealRequest_Verb = 12
-	// DIGEST_OUTDATED is DIGEST of the 4 MiB from start on, without a hold. It also tells outdated, and next for the rest of the object.
-	// An object that is not outdated is not read.
+	// DIGEST_OUTDATED is DIGEST of the 4 MiB from start on, without a hold. It is for outdated objects and the stale
+	// copies beside them. It also tells what AGE does, and next for the rest of the object.
 	HealRequest_DIGEST_OUTDATED HealRequest_Verb = 13
 )
 

@@ -22,11 +22,13 @@ import (
 // This file decides on the outdated objects that an OST offers after an administrator's outdated=accept.
 //
 // Invariant: an outdated copy is served again only after every other copy in sync has been seen, and all but the newest are stale.
+// Invariant: it is served, and so overwrites the stale copies, only if none of those may be newer, or if it is preferred.
+// Invariant: it then has the size that the MDT knows, if the MDT knows one.
 
 // decideAtOnce bounds the objects that are decided on side by side. They share commits.
 const decideAtOnce = 64
 
-// agedCopy is a copy in sync, and what its OST has of it.
+// agedCopy is a copy, and what its OST has of it.
 type agedCopy struct {
 	layout.Copy
 	missing, outdated bool
@@ -36,9 +38,11 @@ type agedCopy struct {
 	preferred bool
 	mtime     attr.Time
 	size      uint64
-	// digest is a hash of the contents of an outdated copy, or empty if they have not been read.
+	// digest is a hash of the contents, or empty if they have not been read.
 	digest string
 }
+
+func (c agedCopy) hasData() bool { return !c.missing && !c.lost }
 
 // supersedes reports whether an outdated copy has all that another has. A write only moves an object's mtime forward, so
 // a later one proves a later write. Equal ones prove nothing: after a writer whose clock was ahead, the mtime stands
@@ -75,7 +79,7 @@ func newestCopy(copies []agedCopy) (agedCopy, error) {
 // losingCopies returns the outdated copies other than the newest copy that has data. A copy on a lost OST loses too, since it would differ if
 // the OST returned. Where no copy has data, none loses.
 func losingCopies(copies []agedCopy) (losers []agedCopy, err error) {
-	withData := slices.DeleteFunc(slices.Clone(copies), func(c agedCopy) bool { return c.missing || c.lost })
+	withData := slices.DeleteFunc(slices.Clone(copies), func(c agedCopy) bool { return !c.hasData() })
 	if len(withData) == 0 {
 		return nil, nil
 	}
@@ -113,7 +117,7 @@ func (l *link) decideOffer(objects []*wirepb.Object) error {
 }
 
 // keepNewest leaves in sync only the newest copies of the stripe that the offered object belongs to. It then has the stripe's other outdated
-// objects accepted, so that the newest is served and the stale ones can be overwritten. It does nothing for an object without other copies.
+// objects accepted, so that the newest is served and the stale ones can be overwritten.
 func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Stripe) error {
 	file, err := h.o.Files.File(f)
 	if errors.Is(err, mdt.ErrGone) {
@@ -122,11 +126,11 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 	if err != nil {
 		return err
 	}
-	component, listed := file.Layout.FindCopy(offered)
-	if listed == nil || !inSync(*listed) {
+	component, inSyncCopies, staleCopies := stripeOf(&file.Layout, offered)
+	if !slices.ContainsFunc(inSyncCopies, func(c layout.Copy) bool { return c.Stripe == offered }) {
 		return nil
 	}
-	copies, err := h.ageAll(component.CopiesOf(listed.Index))
+	copies, err := h.ageAll(inSyncCopies)
 	if err != nil {
 		return err
 	}
@@ -140,9 +144,19 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 	if err != nil {
 		return err
 	}
+	kept := slices.DeleteFunc(slices.Clone(copies), func(c agedCopy) bool { return slices.Contains(losers, c) })
+	if err := h.checkStaleCopies(kept, staleCopies); err != nil {
+		return err
+	}
 	if len(losers) > 0 {
 		_, err = h.o.Files.Change(ctx, f, func(now *mdt.HealFile) error { return makeStale(&now.Layout, copies, losers) })
 		if err != nil {
+			return err
+		}
+	}
+	// After the losers are stale: the size of a copy in sync takes part in a later attempt's choice.
+	if file.SizeValid && !file.Writers {
+		if err := h.resizeOutdated(kept, component.ObjectSize(copies[0].Index, file.Size)); err != nil {
 			return err
 		}
 	}
@@ -156,9 +170,88 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 	return nil
 }
 
-// ageAll describes those of some copies that are in sync. It fails if the OST of one is down, and not lost.
+// stripeOf returns all copies of the stripe that an object belongs to, and none if the layout lacks the object.
+func stripeOf(l *layout.Layout, object layout.Stripe) (component *layout.Component, synced, stale []layout.Copy) {
+	for i := range l.Components {
+		component = &l.Components[i]
+		all := slices.Collect(component.Objects)
+		at := slices.IndexFunc(all, func(c layout.Copy) bool { return c.Stripe == object })
+		if at < 0 {
+			continue
+		}
+		for _, c := range all {
+			switch {
+			case c.Index != all[at].Index:
+			case inSync(c):
+				synced = append(synced, c)
+			default:
+				stale = append(stale, c)
+			}
+		}
+		return component, synced, stale
+	}
+	return nil, nil, nil
+}
+
+// checkStaleCopies fails if a stale copy may be newer than the copies that are kept. It is the case when an OST is put
+// back to a time before the other copy went stale. That copy is never chosen, since a resync may have half overwritten it.
+func (h *Healer) checkStaleCopies(kept []agedCopy, stale []layout.Copy) error {
+	isCurrent := func(c agedCopy) bool { return !c.outdated && c.hasData() }
+	isPreferred := func(c agedCopy) bool { return c.preferred }
+	if slices.ContainsFunc(kept, isCurrent) || slices.ContainsFunc(kept, isPreferred) {
+		return nil
+	}
+	rivals, err := h.ageAll(stale)
+	if err != nil {
+		return err
+	}
+	newest := slices.IndexFunc(kept, agedCopy.hasData)
+	for _, rival := range rivals {
+		if !rival.hasData() || rival.size == 0 && rival.mtime == (attr.Time{}) {
+			continue
+		}
+		if newest >= 0 {
+			pair := []agedCopy{kept[newest], rival}
+			if pair[0].mtime == pair[1].mtime {
+				if err := h.digestAll(pair); err != nil {
+					return err
+				}
+			}
+			if pair[0].supersedes(pair[1]) {
+				continue
+			}
+		}
+		return fmt.Errorf("its stale mirror %d may be newer: save it with lfs mirror read -N %[1]d -o OUT", rival.Mirror)
+	}
+	return nil
+}
+
+// resizeOutdated gives those of the kept copies that are outdated the stripe's size. Otherwise the file would have the MDT's
+// size until a client asks the objects, and then jump to theirs.
+func (h *Healer) resizeOutdated(kept []agedCopy, size uint64) error {
+	for _, c := range kept {
+		if !c.outdated || !c.hasData() || c.size == size {
+			continue
+		}
+		request := &wirepb.HealRequest{
+			Verb:   wirepb.HealRequest_RESIZE,
+			Object: &wirepb.Object{Group: c.Object.Group, Id: c.Object.ID},
+			Start:  size, MtimeSec: c.mtime.Sec, MtimeNsec: c.mtime.Nsec,
+		}
+		if _, _, err := h.link(c.OST).heal(request); err != nil {
+			return err
+		}
+		// Before the object is accepted, or a crash could undo the size alone.
+		if err := h.link(c.OST).commit(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ageAll describes some copies. It fails if the OST of one is down, and not lost.
 func (h *Healer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
-	for _, c := range slices.DeleteFunc(slices.Clone(copies), func(c layout.Copy) bool { return !inSync(c) }) {
+	for _, c := range copies {
 		ost := h.view.Load().osts[c.OST]
 		if !ost.up && ost.deactivated {
 			aged = append(aged, agedCopy{Copy: c, lost: true})
@@ -179,12 +272,12 @@ func (h *Healer) ageAll(copies []layout.Copy) (aged []agedCopy, err error) {
 	return aged, nil
 }
 
-// digestAll sets the digest of each outdated copy that has data. The copies are read range by range in turn, so that the
+// digestAll sets the digest of each copy that has data. The copies are read range by range in turn, so that the
 // OST whose command waits sees progress throughout.
 func (h *Healer) digestAll(copies []agedCopy) error {
 	hashes := map[*agedCopy]hash.Hash{}
 	for i, c := range copies {
-		if c.outdated && !c.missing {
+		if c.hasData() {
 			hashes[&copies[i]] = sha256.New()
 		}
 	}
@@ -197,7 +290,7 @@ func (h *Healer) digestAll(copies []agedCopy) error {
 			if err != nil {
 				return err
 			}
-			if !reply.Outdated {
+			if reply.Outdated != c.outdated {
 				return errChanged
 			}
 			fmt.Fprintln(sum, start, reply.Digests)

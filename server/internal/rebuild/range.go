@@ -130,7 +130,9 @@ func (p *pass) apply(r *heldRange, f fix) (err error) {
 	defer func() {
 		if err == nil && f.damaged {
 			p.repaired.Add(int64(f.end - f.first))
-			p.h.countRepair(to.link.Name(), int64(f.end-f.first))
+			if inSync(to.Copy) { // A stale copy lacks blocks for other reasons than its disk, such as a rollback.
+				p.h.countRepair(to.link.Name(), int64(f.end-f.first))
+			}
 		}
 	}()
 	if p.kind == passRepair && min(from.state.Size, ext.End) != min(to.state.Size, ext.End) {
