@@ -27,8 +27,6 @@
 //
 // Invariant: an operation of a client neither calls that client's own locks back nor waits for them, but for DOM and own changes.
 //
-// Invariant: an inode's entries of the trash change under EX of its OPEN, or with its record. A purge waits for no client.
-//
 // Invariant: pieces of data change with their inode's record, under EX of its OPEN.
 //
 // Invariant: a request that brings data waits for no lock of a client, nor behind an operation that does.

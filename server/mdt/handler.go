@@ -181,7 +181,7 @@ type Handler struct {
 	suspects    suspects
 	mending     mending
 	healing     Healing
-	trash       Trash
+	trash       *Trash
 	delegations delegations
 	copies      atomic.Int64 // default_copies
 	oldClients  *stats.Refusals
@@ -240,8 +240,7 @@ func New(o Options) (*Handler, error) {
 		Name: o.Name, NS: ns, Device: o.Device, Locks: h.ldlm, Clock: o.Clock, Life: h.life, Stats: h.registry,
 		IsOpen: h.opens.isOpen,
 	})
-	h.trash.init(h)
-	h.ops.Reclaimer = &h.trash
+	h.startTrash()
 	if err := h.start(); err != nil {
 		h.ldlm.Close()
 		return nil, fmt.Errorf("mdt: starting %s: %w", o.Name, err)
@@ -461,5 +460,5 @@ var operations = [...]func(*request) error{
 	wire.OpOpenAhead - wire.OpLookup:    openAhead,
 	wire.OpFailCopy - wire.OpLookup:     failCopy,
 	wire.OpMirror - wire.OpLookup:       mirror,
-	wire.OpTrash - wire.OpLookup:        serveTrash,
+	wire.OpTrash - wire.OpLookup:        (*request).trash,
 }

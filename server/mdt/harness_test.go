@@ -260,6 +260,16 @@ func (c *cluster) halt(crash bool) {
 	}
 }
 
+// setParam sets the parameter mdt.*.name.
+func (c *cluster) setParam(name, value string) error {
+	err := fmt.Errorf("no parameter %s", name)
+	walkErr := c.h.registry.Walk("mdt."+testMDT+"."+name, func(e stats.Entry) error {
+		err = e.Set(value)
+		return nil
+	})
+	return errors.Join(walkErr, err)
+}
+
 func (c *cluster) stop() { c.halt(false) }
 
 func (c *cluster) restart(crash bool) {

@@ -126,6 +126,15 @@ func (t *openTable) count(f fid.FID) (handles int) {
 // isOpen reports whether there is any open.
 func (t *openTable) isOpen(f fid.FID) bool { return t.count(f) > 0 }
 
+// inUse reports whether a client has f open, or has yet to write it back.
+func (t *openTable) inUse(f fid.FID) bool { return t.hasWriter(f) || t.isOpen(f) }
+
+// hasWriter reports whether any client is a writer of f.
+func (t *openTable) hasWriter(f fid.FID) bool {
+	_, some := t.writers(f, nil)
+	return some
+}
+
 // peek runs fn on f's entry, if there is one.
 func (t *openTable) peek(f fid.FID, fn func(*openFile)) {
 	s := t.shard(f)

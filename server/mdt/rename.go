@@ -36,7 +36,7 @@ func (q *request) rename() error {
 		return err
 	}
 	if !q.replay.on { // A replay has that of its first run.
-		q.rep.rename.Trash = q.h.trash.enabled.Load()
+		q.rep.rename.Trash = q.h.trash.Enabled()
 	}
 	if m.Flags&mdd.RenameWhiteout == 0 {
 		return q.renameNames(m, r)
@@ -67,8 +67,9 @@ func (q *request) renameNames(m *wirepb.RenameRequest, r *mdd.Rename) error {
 		q.h.closeCached(q.xs, r.Other.FID, m.Close) // Before the rename is applied, or that handle would make an orphan.
 	}
 	if q.rep.rename.Trash {
-		q.h.trash.receive(&q.op.Txn.Origin, m.Caller, m.Remover)
-		q.op.Txn.Remover.Temporary = true
+		by := removerOf(m.Caller, m.Remover)
+		by.Temporary = true
+		q.h.trash.Receive(&q.op, by)
 	}
 	if err := q.op.ApplyRename(r); err != nil {
 		return err
@@ -104,8 +105,7 @@ func (q *request) renameReply(r *mdd.Rename) *wirepb.RenameReply {
 	m.Moved, m.Target = &q.rep.attr, nil
 	m.FromParent, m.ToParent = &q.rep.parent, &q.rep.parent2
 	if r.HasTarget {
-		q.putAttr(&q.rep.attr2, &r.Other)
-		q.h.trash.keepWriting(&q.rep.attr2, &r.Other)
+		q.putRemoved(&q.rep.attr2, &r.Other)
 		m.Target = &q.rep.attr2
 	}
 	return m

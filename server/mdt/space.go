@@ -48,7 +48,7 @@ func (q *request) statfs() error {
 		TotalBytes: s.Total, FreeBytes: s.Free, AvailBytes: s.Avail, Inodes: s.Inodes, FreeInodes: s.FreeInodes,
 	}
 	q.rep.statfs.ReusableBytes = s.Reusable
-	q.h.trash.creditSpace(&q.rep.statfs)
+	creditSpace(q.h.trash, &q.rep.statfs)
 	q.c.Reply = &q.rep.statfs
 	m := &q.req.statfs
 	if err := q.decode(m); err != nil || m.Seq == 0 || q.h.o.Limits == nil {
@@ -61,7 +61,7 @@ func (q *request) statfs() error {
 	if err == nil && q.child.ProjID != 0 && q.child.IsDir() && q.child.Flags&attr.FlagProjInh != 0 {
 		q.op.Env.WillWait()
 		q.h.o.Limits.Project(q.ctx(), q.child.ProjID, &q.rep.statfs)
-		q.h.trash.creditProject(q.child.ProjID, &q.rep.statfs)
+		creditProject(q.h.trash, q.child.ProjID, &q.rep.statfs)
 	}
 	return err
 }

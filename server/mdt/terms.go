@@ -87,7 +87,7 @@ func delegate(q *request) error {
 		return notDeferred("the client's nodemap is being changed")
 	}
 	r.Layout, r.Trusted = q.layouts.wish.Append(nil), policy.AcceptsChecks()
-	r.Logged, r.Trash = q.h.changes.Mask() != 0, q.h.trash.enabled.Load()
+	r.Logged, r.Trash = q.h.changes.Mask() != 0, q.h.trash.Enabled()
 	return nil
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/trash"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
@@ -27,7 +28,7 @@ import (
 
 func trashCluster(t *testing.T, opts ...func(*cluster)) *cluster {
 	c := newCluster(t, opts...)
-	c.h.trash.enabled.Store(true)
+	c.h.trash.SetEnabled(true)
 	return c
 }
 
@@ -96,7 +97,7 @@ func TestTrashRestoresGenerationsOfATree(t *testing.T) {
 	c.rm(cl, "p/d/first p/d/")
 	c.touch(cl, root, "p/d/ p/d/lock p/d/s/ p/d/s/f p/d/g p/d/new")
 	c.rm(cl, "p/d/lock")
-	c.later(2 * seriesGap)
+	c.later(2 * trash.SeriesGap)
 	got(cl.rename(root, c.at("p/d"), "new", c.at("p/d"), "g", 0))(t)
 	f, g := c.at("p/d/s/f"), c.at("p/d/g")
 	got(cl.link(root, f, c.at("p/d"), "hard"))(t)
@@ -163,7 +164,7 @@ func TestTrashOfOpenAndTemporaryFiles(t *testing.T) {
 	}
 	c.rm(cl, "purged "+virtual.MigratePrefix)
 	wantKind(t, "another client", errorOf(other.open(root, kept, 0)), status.Stale)
-	c.later(closeLag)
+	c.later(trash.CloseLag)
 	if got(c.h.trash.Reclaim(t.Context(), Shortage{Inodes: 9, OnMDT: true}))(t) {
 		t.Error("open files were purged for room")
 	}
@@ -184,11 +185,11 @@ func TestTrashReplayFollowsTheFirstRun(t *testing.T) {
 		c.touch(cl, root, "a b c d e")
 		c.rm(cl, "a")
 		got(cl.rename(root, rootFID, "c", rootFID, "b", 0))(t)
-		c.h.trash.enabled.Store(false)
+		c.h.trash.SetEnabled(false)
 		c.rm(cl, "d")
 		got(cl.rename(root, rootFID, "b", rootFID, "e", 0))(t)
 		c.restart(true)
-		c.h.trash.enabled.Store(after)
+		c.h.trash.SetEnabled(after)
 		recoverAll(t, cl)
 		cl.wantTrash(t, root, rootFID, "a b")
 		checkDevice(t, c.dev)
@@ -237,7 +238,7 @@ func TestTrashPagesCountsAndExpires(t *testing.T) {
 	if slices.Reverse(down); len(up) != files-2 || fmt.Sprint(up) != fmt.Sprint(down) {
 		t.Errorf("%d entries upwards, %d downwards", len(up), len(down))
 	}
-	succeeds(t, c.h.trash.setMaxAge("9000"), c.h.trash.Expire(t.Context()))
+	succeeds(t, c.setParam("trash_max_age", "9000"), c.h.trash.Expire(t.Context()))
 	cl.wantTrash(t, root, rootFID, "517 518")
 	checkDevice(t, c.dev)
 }
@@ -282,16 +283,16 @@ func TestRestoreReportsWhatWasPurged(t *testing.T) {
 	c.touch(cl, root, "aged/ aged/a tree/ tree/s/ tree/s/a live/ live/a live/b linked/ whole/ whole/old whole/a")
 	got(cl.link(root, c.at("live/a"), c.at("linked"), "a"))(t)
 	c.rm(cl, "whole/old")
-	c.later(2 * seriesGap)
+	c.later(2 * trash.SeriesGap)
 	c.rm(cl, "aged/a")
-	c.later(2*seriesGap + 20*time.Second)
-	succeeds(t, c.h.trash.setMaxAge("10"), c.h.trash.Expire(t.Context()))
+	c.later(2*trash.SeriesGap + 20*time.Second)
+	succeeds(t, c.setParam("trash_max_age", "10"), c.h.trash.Expire(t.Context()))
 	c.rm(cl, "tree/s/a tree/s/ linked/a live/a live/b aged/ tree/ linked/ whole/a whole/")
 	got(c.h.trash.Reclaim(t.Context(), Shortage{ID: quota.Owner{}.IDs()[0], Inodes: 3, OnMDT: true}))(t)
 	if events := c.h.registry.EventsText(); strings.Count(events, "purged early") != 1 {
 		t.Errorf("want one event of the purges:\n%s", events)
 	}
-	succeeds(t, c.h.trash.sweepMarks(t.Context()))
+	succeeds(t, c.h.trash.SweepMarks(t.Context()))
 	checkDevice(t, c.dev)
 	c.restart(false)
 	for path, want := range map[string]bool{"aged": true, "tree": true, "live": true, "linked": true, "whole": false} {
@@ -301,8 +302,8 @@ func TestRestoreReportsWhatWasPurged(t *testing.T) {
 			t.Errorf("%s: plan %+v, restore %+v", path, plan, r)
 		}
 	}
-	c.later(2 * trashAgeDefault)
-	succeeds(t, c.h.trash.Expire(t.Context()), c.h.trash.sweepMarks(t.Context()))
+	c.later(2 * trash.DefaultMaxAge)
+	succeeds(t, c.h.trash.Expire(t.Context()), c.h.trash.SweepMarks(t.Context()))
 	if marks, _, err := c.h.ns.ReadPurgeMarks(env.New(), nil); err != nil || len(marks) > 0 {
 		t.Errorf("marks of an empty trash: %v, %v", marks, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/trash"
 )
 
 // rmBy is rm as part of a removal.
@@ -32,7 +33,7 @@ func TestTrashRemovalOutlastsPausesAndReplays(t *testing.T) {
 	c.touch(cl, root, "d/younger")
 	c.rmBy(cl, 12, "d/meanwhile d/younger live/other")
 	c.restart(true)
-	c.h.trash.enabled.Store(true)
+	c.h.trash.SetEnabled(true)
 	c.later(time.Hour)
 	recoverAll(t, cl)
 	c.rmBy(cl, 11, "d/b d/ live/b")
@@ -43,7 +44,7 @@ func TestTrashRemovalOutlastsPausesAndReplays(t *testing.T) {
 
 func TestTrashOfAnOlderFormat(t *testing.T) {
 	c := trashCluster(t)
-	c.h.o.Format = func() uint64 { return formatRemovers - 1 }
+	c.h.o.Format = func() uint64 { return trash.FormatRemovers - 1 }
 	c.stopClockAfter(0)
 	cl := c.client()
 	c.touch(cl, root, "d/ d/db d/db-journal")

@@ -29,7 +29,7 @@ func (q *request) unlink() error {
 	}
 	q.h.closeCached(q.xs, u.Inode.FID, m.Close) // Before the unlink is applied, or that handle would make an orphan.
 	if q.rep.unlink.Trash {
-		q.h.trash.receive(&q.op.Txn.Origin, m.Caller, m.Remover)
+		q.h.trash.Receive(&q.op, removerOf(m.Caller, m.Remover))
 	}
 	if err := q.op.ApplyUnlink(u); err != nil {
 		return err
@@ -41,7 +41,7 @@ func (q *request) unlink() error {
 func (q *request) admitUnlink(m *wirepb.UnlinkRequest) error {
 	r := &q.rep.unlink
 	if !q.replay.on { // A replay has the reply of its first run.
-		r.Trash = q.h.trash.enabled.Load()
+		r.Trash = q.h.trash.Enabled()
 		if r.Trash && m.RemoverOmitted {
 			return status.Again
 		}
@@ -59,8 +59,7 @@ func (q *request) commitUnlink(u *mdop.Unlink) error {
 	r := &q.rep.unlink
 	r.Attr = &q.rep.attr
 	r.Parent = &q.rep.parent
-	q.putAttr(r.Attr, &u.Inode)
-	q.h.trash.keepWriting(r.Attr, &u.Inode)
+	q.putRemoved(r.Attr, &u.Inode)
 	q.putAttr(r.Parent, &u.Dir)
 	if err := q.commit(r); err != nil {
 		return err

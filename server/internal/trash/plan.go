@@ -1,4 +1,4 @@
-package mdt
+package trash
 
 import (
 	"bytes"
@@ -22,7 +22,7 @@ const (
 
 // plan decides what a restore takes: the path's own entry with what was removed along with it, or one removal from the
 // directory that has the path now.
-func (v *trashView) plan(ctx context.Context, q *virtual.TrashRequest, r *virtual.TrashResult) error {
+func (v *view) plan(ctx context.Context, q *virtual.TrashRequest, r *virtual.TrashResult) error {
 	t, err := v.collect(ctx, q)
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func (v *trashView) plan(ctx context.Context, q *virtual.TrashRequest, r *virtua
 		return status.Errorf(status.NotExist, "the trash has nothing of yours under this name: see lfs trash list")
 	}
 	list := t.members()
-	slices.SortStableFunc(list, func(a, b *trashItem) int { return cmp.Compare(b.RemovedNs, a.RemovedNs) })
+	slices.SortStableFunc(list, func(a, b *item) int { return cmp.Compare(b.RemovedNs, a.RemovedNs) })
 	s := virtual.TrashSelection{SinceNs: q.SinceNs, UntilNs: list[0].RemovedNs}
 	if q.SinceNs == 0 {
 		s = removalOf(anchor, list)
@@ -59,9 +59,9 @@ func (v *trashView) plan(ctx context.Context, q *virtual.TrashRequest, r *virtua
 	return err
 }
 
-// choose returns an entry of the removal that a request means, nil if there is none. Unless that is the root, it
+// choose returns an entry of the removal that a command means, nil if there is none. Unless that is the root, it
 // drops the root.
-func (t *trashTree) choose(q *virtual.TrashRequest) *trashItem {
+func (t *tree) choose(q *virtual.TrashRequest) *item {
 	if len(q.To) > 0 || len(t.loose) == 0 {
 		return t.root
 	}
@@ -73,7 +73,7 @@ func (t *trashTree) choose(q *virtual.TrashRequest) *trashItem {
 		}
 		return nil
 	}
-	i := slices.IndexFunc(t.loose, func(it *trashItem) bool { return !it.By.Temporary || q.SinceNs == sinceEver })
+	i := slices.IndexFunc(t.loose, func(it *item) bool { return !it.By.Temporary || q.SinceNs == sinceEver })
 	if t.root != nil && (i < 0 || t.loose[i].RemovedNs <= t.root.RemovedNs) {
 		return t.root
 	}
@@ -82,7 +82,7 @@ func (t *trashTree) choose(q *virtual.TrashRequest) *trashItem {
 }
 
 // removalOf selects the removal of anchor, which is in list. The list has the newest first.
-func removalOf(anchor *trashItem, list []*trashItem) virtual.TrashSelection {
+func removalOf(anchor *item, list []*item) virtual.TrashSelection {
 	farthest := func(step int) int64 {
 		end := anchor
 		for i := slices.Index(list, anchor); i >= 0 && i < len(list); i += step {
@@ -98,7 +98,7 @@ func removalOf(anchor *trashItem, list []*trashItem) virtual.TrashSelection {
 }
 
 // selects reports whether a restore takes an entry below its path.
-func (v *trashView) selects(s virtual.TrashSelection, it *trashItem) bool {
+func (v *view) selects(s virtual.TrashSelection, it *item) bool {
 	switch {
 	case s.SinceNs <= sinceEver:
 		return true
@@ -108,18 +108,18 @@ func (v *trashView) selects(s virtual.TrashSelection, it *trashItem) bool {
 		return true
 	}
 	// Another process has removed it meanwhile. It belongs to a removed tree if it was there when the removal began.
-	v.o.op.Env.Reset()
-	n := &v.o.other
-	return s.RemovedNs != 0 && v.o.op.Txn.Get(it.FID, n) == nil && n.Btime.Sec*1e9+int64(n.Btime.Nsec) < s.SinceNs
+	v.txn.Env.Reset()
+	n := &v.inode
+	return s.RemovedNs != 0 && v.txn.Get(it.FID, n) == nil && n.Btime.Sec*1e9+int64(n.Btime.Nsec) < s.SinceNs
 }
 
 // looksTemporary guesses for an entry whose remover is unknown: it has the name of a journal or a lock file, and was
 // removed right after its last write.
-func (v *trashView) looksTemporary(e *record.Trashed) bool {
+func (v *view) looksTemporary(e *record.Trashed) bool {
 	const within = 5 * time.Second
 	if !bytes.HasSuffix(e.At.Name, []byte("-journal")) && !bytes.HasSuffix(e.At.Name, []byte(".lock")) {
 		return false
 	}
-	n := &v.o.other
-	return v.o.op.Txn.Get(e.FID, n) == nil && n.IsFile() && e.RemovedNs-n.Mtime.Sec*1e9 < int64(within)
+	n := &v.inode
+	return v.txn.Get(e.FID, n) == nil && n.IsFile() && e.RemovedNs-n.Mtime.Sec*1e9 < int64(within)
 }
