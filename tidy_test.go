@@ -361,6 +361,18 @@ func TestOneWayToConnect(t *testing.T) {
 	}
 }
 
+// TestStripingSeesOnlyObjects holds that package lov names a kind of object only in the kind's own files, in the view's
+// constructor, and in the pin, which has a part for each kind's lock.
+func TestStripingSeesOnlyObjects(t *testing.T) {
+	allowed := regexp.MustCompile(`^fs/lov/(view|pin|stripe|dom|member|failover|mirror\w*)\.go`)
+	const kinds = `\bstripeObject\b|\bdomObject\b|[*&.]mirror\b|\.Copies\b|\.copies\.|\.dom\.|\bMirrored\(\) *[{&|]`
+	for _, use := range matches(t, "fs/lov", `(?m)^[^/\n]*(`+kinds+`)`) {
+		if !allowed.MatchString(use) {
+			t.Errorf("%s: call a method of the object", use)
+		}
+	}
+}
+
 // TestOnePublish holds that a server's changes reach the store through target.Publish alone. The packages of mdd are handed that function.
 func TestOnePublish(t *testing.T) {
 	for _, call := range matches(t, "server", `[\w.]+\.Publish\([\w.]+\)`) {

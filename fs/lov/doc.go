@@ -11,7 +11,8 @@
 //   - view: a layout with its objects; member: one of them on an OST. Whole: of a view in which every byte has its object. To rely on a view
 //     that is not: to need that no component gets objects meanwhile. Hole: bytes without objects, which read as zeros.
 //   - object: what holds some of a file's bytes, behind the interface of that name: a stripe on an OST (stripe.go, over package osc), or the DoM
-//     component on the MDT (dom.go, over package dom). Slot: an object with its place in a view. File.viewLocked chooses the kind.
+//     component on the MDT (dom.go, over package dom). Slot: an object with its place in a view. File.viewLocked chooses the kind,
+//     and only pin, which has a part for the lock of each, names it besides. The object of a stripe also has the interface striped.
 //   - prefix: the object that holds a file's first bytes apart from the stripes, which is the DoM component. prefix.go has the rules of order
 //     between the two.
 //   - mirror: the object of a stripe that has copies (mirror.go). A copy is excused when the MDT has recorded that it misses writes (failover.go).

@@ -13,7 +13,6 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/permit"
-	"github.com/strakefs/strake/fs/status"
 )
 
 // Owner is whom a file's space is charged to.
@@ -41,8 +40,6 @@ type File struct {
 	losses    atomic.Uint32
 	job       osc.Job
 	permits   permit.Ring
-	// first is the memory of the view that a file begins with.
-	first firstView
 
 	// mappable says that the kernel's pages may be stored into: see SetMappable.
 	mappable atomic.Bool
@@ -51,10 +48,9 @@ type File struct {
 	failover failover
 	writes   rangeLock
 
-	objMu  sync.Mutex // held while objects are made
-	owner  Owner      // guarded by objMu
-	dom    domObject  // guarded by objMu: set once, before the first view with a DoM component
-	closed bool       // guarded by objMu
+	objMu sync.Mutex // held while objects are made
+	owner Owner      // guarded by objMu
+	viewParts
 
 	mu     sync.Mutex
 	failed Failure   // guarded by mu
@@ -68,11 +64,8 @@ func (s *Set) Open(id fid.FID, l *layout.Layout, o Owner) (*File, error) {
 	if err := l.Check(); err != nil {
 		return nil, fmt.Errorf("lov: %v: %w", id, err)
 	}
-	if l.OnMDT() > 0 && s.dom == nil {
-		return nil, status.Errorf(status.Invalid, "lov: %v has bytes on the MDT, and the set has none", id)
-	}
-	if l.Mirrored() && s.copies == nil {
-		return nil, status.Errorf(status.Invalid, "lov: %v is mirrored, and the set has no MDT", id)
+	if err := s.checkKinds(id, l); err != nil {
+		return nil, err
 	}
 	f := &File{set: s, fid: id, owner: o, gate: newGate(), tail: newGate()}
 	f.permits.File, f.permits.Issuer = id, s.issuer
@@ -186,11 +179,7 @@ func (f *File) SetBlocks(size, blocks uint64) {
 			share = blocks - min(sum, blocks)
 		}
 		sum += share
-		for _, m := range v.stripes[i].members {
-			if m.found.Load() {
-				m.SetSpace(cut, share, len(v.stripes) == 1 || blocks == 0)
-			}
-		}
+		v.stripes[i].setSpace(cut, share, len(v.stripes) == 1 || blocks == 0)
 	})
 }
 
@@ -210,6 +199,17 @@ func (f *File) Chown(o Owner) {
 	for object := range f.view.Load().usableStripes {
 		object.Chown(o)
 	}
+}
+
+// Reachable reports whether each stripe has a copy whose OST answers.
+func (f *File) Reachable() bool {
+	stripes := f.view.Load().stripes
+	for i := range stripes {
+		if !stripes[i].reachable() {
+			return false
+		}
+	}
+	return true
 }
 
 // Dirty is how many bytes of the objects are dirty or unanswered.
@@ -267,8 +267,5 @@ func (f *File) Close() {
 	}
 	f.objMu.Lock()
 	defer f.objMu.Unlock()
-	if f.dom.Object != nil && !f.closed {
-		f.dom.Close()
-	}
-	f.closed = true
+	f.viewParts.close()
 }

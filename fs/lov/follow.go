@@ -99,7 +99,7 @@ func (h Held) Glimpse(ctx context.Context) (Sizes, error) {
 	if err := h.v.ready(); err != nil {
 		return Sizes{}, err
 	}
-	if h.v.mirrored {
+	if h.v.volatile {
 		ctx = unyielding{ctx}
 	}
 	return h.v.glimpseNow(ctx)

@@ -21,6 +21,19 @@ func (v *view) chunk(off, n uint64) (layout.Chunk, bool) {
 	return layout.Chunk{Component: c, Stripe: s, FileOffset: off, ObjectOffset: at, Len: n}, true
 }
 
+// singleChunk is chunk for a call that can take the fast path, and returns the chunk's slot. That is nil for other calls.
+func (v *view) singleChunk(off, n uint64) (layout.Chunk, *slot) {
+	c, ok := v.chunk(off, n)
+	if !ok {
+		return c, nil
+	}
+	sl := v.slot(c.Component, c.Stripe)
+	if sl.single == nil {
+		return c, nil
+	}
+	return c, sl
+}
+
 // part is one chunk of a call and what became of it.
 type part struct {
 	layout.Chunk
@@ -86,9 +99,9 @@ func (v *view) publish(ctx context.Context) error {
 }
 
 // SettleBlocks asks the OSTs for the blocks of objects that this client does not know, if the file's are not known without. An error
-// leaves Usage not Sure. So does a mirrored layout that was recalled, whose readable copies may be gone: Glimpse fetches the new one.
+// leaves Usage not Sure. So does a volatile view whose layout was recalled, since its objects may be gone: Glimpse fetches the new one.
 func (f *File) SettleBlocks(ctx context.Context) error {
-	if f.Usage().Sure || f.Mirrored() && f.follow.recalled() {
+	if f.Usage().Sure || (f.view.Load().volatile && f.follow.recalled()) {
 		return nil
 	}
 	for v, i := f.view.Load(), 0; i < len(v.stripes); i++ {
@@ -109,13 +122,6 @@ func (v *view) awaitKilled(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func (sl *slot) awaitKilled(ctx context.Context) error {
-	if sl.mirror != nil { // One from before the stripe had copies is ahead of the layout fence, or refused by it.
-		return nil
-	}
-	return sl.awaitWrites(ctx, func(ctx context.Context, o *osc.Object) error { return o.AwaitKilled(ctx) })
 }
 
 // startStripes starts the write-back of all stripes, so that waiting for one after the other takes as long as the slowest.
@@ -153,11 +159,7 @@ func (v *view) flush(ctx context.Context, e extent.Extent) error {
 		return sl.extentOf(e)
 	}
 	for i := range v.stripes {
-		for _, m := range v.stripes[i].members {
-			if m.found.Load() {
-				m.Start(on(&v.stripes[i]))
-			}
-		}
+		v.stripes[i].start(on(&v.stripes[i]))
 	}
 	for i := range v.stripes {
 		sl := &v.stripes[i]
@@ -183,8 +185,8 @@ func (f *File) Sync(ctx context.Context) error {
 		return err
 	}
 	lost := f.TakeError()
-	if v.mirrored {
-		err = f.syncCopies(ctx)
+	if v.volatile {
+		err = f.syncCurrent(ctx)
 	} else if err = v.sync(ctx); err != nil && v.outlived() {
 		// The file was moved since its last read or write here. What counts is where it is now.
 		if v, err = f.use(ctx, extent.Extent{}, extent.Extent{}); err == nil {
@@ -199,16 +201,12 @@ func (f *File) Sync(ctx context.Context) error {
 }
 
 func (v *view) sync(ctx context.Context) error {
-	return fanOut(v.stripes, func(sl *slot) error {
-		if sl.mirror != nil {
-			return sl.mirror.sync(ctx)
-		}
-		return sl.stripe.Sync(ctx)
-	})
+	return fanOut(v.stripes, func(sl *slot) error { return sl.sync(ctx) })
 }
 
-// syncCopies syncs the copies that the file has now. A copy that the mover begins later is synced by the mover.
-func (f *File) syncCopies(ctx context.Context) error {
+// syncCurrent syncs the objects that the layout has now, and keeps the layout meanwhile. An object that the MDT adds later
+// is synced by the MDT.
+func (f *File) syncCurrent(ctx context.Context) error {
 	v, err := f.use(ctx, extent.Extent{}, extent.Extent{})
 	if err != nil {
 		return err

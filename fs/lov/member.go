@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
@@ -36,9 +37,17 @@ type member struct {
 	refused time.Time // guarded by failover.mu: when the MDT last refused one
 }
 
+// belongTo makes the member a copy of a mirror, or with nil a stripe's only object.
+func (m *member) belongTo(stripe *mirror) {
+	m.mirror.Store(stripe)
+	m.SetCopy(stripe != nil)
+}
+
+func (m *member) isCopy() bool { return m.mirror.Load() != nil }
+
 // WriteFailed implements osc.Holder.
 func (m *member) WriteFailed(err error) {
-	if m.mirror.Load() == nil {
+	if !m.isCopy() {
 		m.f.WriteFailed(err)
 	} else {
 		m.fail(err)
@@ -47,7 +56,7 @@ func (m *member) WriteFailed(err error) {
 
 // Unsure implements osc.Holder. Of a copy, mirror.reconcile decides.
 func (m *member) Unsure() {
-	if m.mirror.Load() == nil {
+	if !m.isCopy() {
 		m.f.Unsure()
 	}
 }
@@ -75,7 +84,7 @@ func (m *member) AwaitFailover(ctx context.Context) error { return m.f.AwaitFail
 // hasStandIn reports whether another copy of the stripe could take writes. While all are away, none is given up: nobody knows which will return.
 func (m *member) hasStandIn() bool {
 	stripe := m.mirror.Load()
-	return stripe != nil && slices.ContainsFunc(stripe.members, func(o *member) bool { return o != m && !o.Excused() && o.health() < osc.Away })
+	return stripe != nil && slices.ContainsFunc(stripe.members, func(o *member) bool { return o != m && !o.Excused() && o.answers() })
 }
 
 func (m *member) health() osc.Health {
@@ -85,16 +94,21 @@ func (m *member) health() osc.Health {
 	return m.OSC().Health()
 }
 
-// Reachable reports whether each stripe has a copy whose OST answers.
-func (f *File) Reachable() bool {
-	answers := func(m *member) bool { return m.health() < osc.Away }
-	stripes := f.view.Load().stripes
-	for i := range stripes {
-		if !slices.ContainsFunc(stripes[i].members, answers) {
-			return false
-		}
+// answers reports whether the member's OST answers.
+func (m *member) answers() bool { return m.health() < osc.Away }
+
+// setSpace is striped.setSpace of one member.
+func (m *member) setSpace(size, blocks uint64, sure bool) {
+	if m.found.Load() {
+		m.SetSpace(size, blocks, sure)
 	}
-	return true
+}
+
+// start is striped.start of one member.
+func (m *member) start(e extent.Extent) {
+	if m.found.Load() {
+		m.Start(e)
+	}
 }
 
 // owesNothing is owedSince of a member that has acknowledged everything.

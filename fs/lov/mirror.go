@@ -153,7 +153,7 @@ func isFaultOfCopy(ctx context.Context, err error) bool {
 }
 
 // Mirrored reports whether the layout that was last known has copies.
-func (f *File) Mirrored() bool { return f.view.Load().mirrored }
+func (f *File) Mirrored() bool { return f.view.Load().volatile }
 
 // SetMappable says whether the kernel's pages of the file may be stored into. Such pages get their objects before they are read (loose.go). Those of a
 // mirrored file are read under write locks on all copies: the recall of one lock writes them back, and could not wait for another that the recalling

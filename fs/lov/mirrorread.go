@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
@@ -134,15 +135,13 @@ func (a *avoided) retries(err error) bool {
 	return ok
 }
 
-// avoid keeps the reads of p's spans away from some members.
-func (p *pins) avoid(list avoided) {
-	for _, o := range list {
-		for k := range p.list {
-			if i := slices.Index(p.list[k].members, o); i >= 0 {
-				p.list[k].avoid |= 1 << i
-			}
+func (m *mirror) failed(list avoided) (s copySet) {
+	for i, o := range m.members {
+		if slices.Contains(list, o) {
+			s |= 1 << i
 		}
 	}
+	return s
 }
 
 // onLead runs fn, which reads, on the member that sp has locked for that.
@@ -188,10 +187,12 @@ func (m *mirror) fileSize(ctx context.Context, sp *span) (uint64, error) {
 	return s.Size, err
 }
 
-func (m *mirror) glimpse(ctx context.Context, sp *span) (Sizes, error) { return sp.glimpseStripe(ctx) }
+func (m *mirror) glimpse(ctx context.Context, sp *span) (Sizes, error) {
+	return m.glimpseUnlocked(ctx, sp.slot)
+}
 
-// glimpseAny is glimpseStripe of the first copy that has its object.
-func (m *mirror) glimpseAny(ctx context.Context, sl *slot) (s Sizes, err error) {
+// glimpseUnlocked asks the first copy that has its object.
+func (m *mirror) glimpseUnlocked(ctx context.Context, sl *slot) (s Sizes, err error) {
 	err = m.onAny(ctx, 0, 0, func(ctx context.Context, i int) (err error) {
 		if s, err = sl.glimpseObject(ctx, &m.members[i].Object); s.Missing {
 			return errMissingObject
@@ -217,14 +218,24 @@ func (m *mirror) Version(ctx context.Context) (n uint64, err error) {
 	return n, err
 }
 
-// reader is the object that a read at off would go to; nil if there is none.
-func (sl *slot) reader(off uint64) *osc.Object {
-	i, ok := 0, sl.members[0].found.Load()
-	if sl.mirror != nil {
-		i, ok = sl.mirror.choose(0, off)
-	}
+func (m *mirror) reader(off uint64) *osc.Object {
+	i, ok := m.choose(0, off)
 	if !ok {
 		return nil
 	}
-	return &sl.members[i].Object
+	return &m.members[i].Object
+}
+
+func (m *mirror) reachable() bool { return slices.ContainsFunc(m.members, (*member).answers) }
+
+func (m *mirror) advise(ctx context.Context, drop bool, e extent.Extent) error {
+	for _, o := range m.members {
+		if !o.answers() {
+			continue
+		}
+		if err := o.Advise(ctx, drop, e); err != nil {
+			return err
+		}
+	}
+	return nil
 }

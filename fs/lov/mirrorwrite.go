@@ -276,7 +276,7 @@ func (m *mirror) flush(ctx context.Context, _ flushMode) error {
 	return m.awaitWrites(ctx, func(ctx context.Context, o *osc.Object) error { return o.Flush(ctx, extent.Extent{End: extent.EOF}) })
 }
 
-// awaitWrites is slot.awaitWrites. It also waits until the MDT has decided on the writes that have failed.
+// awaitWrites also waits until the MDT has decided on the writes that have failed.
 func (m *mirror) awaitWrites(ctx context.Context, fn func(context.Context, *osc.Object) error) error {
 	for _, o := range m.written {
 		if o.found.Load() && o.Holds() {
@@ -290,13 +290,30 @@ func (m *mirror) awaitWrites(ctx context.Context, fn func(context.Context, *osc.
 	return m.v.f.awaitDecisions(ctx)
 }
 
-// awaitWrites runs fn, which waits for replies to writes, on each of the stripe's objects that the file cannot do without.
-func (sl *slot) awaitWrites(ctx context.Context, fn func(context.Context, *osc.Object) error) error {
-	switch {
-	case sl.mirror != nil:
-		return sl.mirror.awaitWrites(ctx, fn)
-	case sl.members[0].found.Load():
-		return fn(ctx, sl.stripe)
+// awaitKilled has nothing to wait for: a lockless write from before the stripe had copies is ahead of the layout fence,
+// or refused by it.
+func (m *mirror) awaitKilled(context.Context) error { return nil }
+
+func (m *mirror) start(e extent.Extent) {
+	for _, o := range m.members {
+		o.start(e)
 	}
-	return nil
+}
+
+func (m *mirror) setSpace(size, blocks uint64, sure bool) {
+	for _, o := range m.members {
+		o.setSpace(size, blocks, sure)
+	}
+}
+
+func (m *mirror) hide(c *osc.Curtain) {
+	for _, o := range m.members {
+		o.Hide(c)
+	}
+}
+
+func (m *mirror) show(c *osc.Curtain) {
+	for _, o := range m.members {
+		o.Show(c)
+	}
 }

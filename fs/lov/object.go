@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -46,6 +45,35 @@ type object interface {
 	flush(ctx context.Context, mode flushMode) error
 }
 
+// striped is what the object of a stripe has besides, because its bytes lie on OSTs. It hides how many copies there are,
+// and which of them are in use.
+type striped interface {
+	// reader is the OST object that a read at off would go to, nil if there is none. It serves read-ahead and knows the usage.
+	reader(off uint64) *osc.Object
+	// reachable reports whether an OST answers that can be read.
+	reachable() bool
+	// failed is the set of the object's copies that are on a call's list of failures.
+	failed(list avoided) copySet
+	// glimpseUnlocked is object.glimpse without a lock: the OST asks the clients that hold write locks.
+	glimpseUnlocked(ctx context.Context, sl *slot) (Sizes, error)
+	// setSpace is osc.Object.SetSpace.
+	setSpace(size, blocks uint64, sure bool)
+	// advise tells that the bytes of e will be read soon, or with drop that they will not be read again.
+	advise(ctx context.Context, drop bool, e extent.Extent) error
+
+	// hide keeps the size of later writes from other clients, until the curtain is lifted. show ends that.
+	hide(*osc.Curtain)
+	show(*osc.Curtain)
+	// start begins the write-back of e.
+	start(e extent.Extent)
+	// awaitWrites runs wait, which waits for replies to writes, on each OST object that the file cannot do without.
+	awaitWrites(ctx context.Context, wait func(context.Context, *osc.Object) error) error
+	// awaitKilled waits for the lockless writes of interrupted calls.
+	awaitKilled(ctx context.Context) error
+	// sync makes what the OSTs have acknowledged durable.
+	sync(ctx context.Context) error
+}
+
 // flushMode says how object.flush waits.
 type flushMode uint8
 
@@ -60,73 +88,17 @@ const (
 	flushVisible
 )
 
-// pin is the lock that a call holds on an object of any kind; the zero value holds none. The parts of the other kinds stay zero. It is a
-// struct, not an interface, so that locking allocates nothing.
-type pin struct {
-	osc.Pin
-	dom    dom.Pin
-	copies *copyPins
-}
-
-// held reports whether a lock is pinned.
-func (p *pin) held() bool { return p.Handle() != 0 || p.dom.Held() || p.copies != nil }
-
-// Unlock releases the lock, if one is pinned.
-func (p *pin) Unlock() {
-	p.Pin.Unlock()
-	p.dom.Unlock()
-	if p.copies != nil {
-		p.copies.unlock()
-		p.copies = nil
-	}
-}
-
-// extentLocks iterates over the pins on OSTs: one, or one for each copy that is locked.
-func (p *pin) extentLocks(yield func(*osc.Pin) bool) {
-	if p.copies == nil {
-		yield(&p.Pin)
-		return
-	}
-	for i := range p.copies.pins {
-		if p.copies.locked.has(i) && !yield(&p.copies.pins[i]) {
-			return
-		}
-	}
-}
-
-// Size is osc.Pin.Size of the copy that is read.
-func (p *pin) Size() (size uint64, exact, known bool) {
-	if p.copies != nil {
-		return p.copies.pins[p.copies.lead].Size()
-	}
-	return p.Pin.Size()
-}
-
-// Wrote is osc.Pin.Wrote of every copy.
-func (p *pin) Wrote(end uint64) {
-	for one := range p.extentLocks {
-		one.Wrote(end)
-	}
-}
-
-// Touch is osc.Pin.Touch of every copy.
-func (p *pin) Touch(end uint64) {
-	for one := range p.extentLocks {
-		one.Touch(end)
-	}
-}
-
 // slot is an object with its place in a view.
 type slot struct {
 	object object
-	// stripe is the same object if it is on an OST, else nil. It serves what only OSTs have: lockless I/O, read-ahead, advice, owners
-	// and block counts. I/O within one stripe uses it too, to keep its span on the stack. Of a mirror it is the primary.
-	stripe  *osc.Object
-	members []*member
-	mirror  *mirror // nil for a stripe without copies
-	c       *layout.Component
-	s       layout.StripeIndex
-	tag     int // the index in view.objects
+	// striped is the same object if it is a stripe's, and nil for the prefix.
+	striped
+	// single is set for an object that is one OST object and no more. A call within it takes the fast path, which keeps
+	// its span on the stack and may go without a lock.
+	single *osc.Object
+	c      *layout.Component
+	s      layout.StripeIndex
+	tag    int // the index in view.objects
 }
 
 // extentOf is the range of the object that holds the file's bytes e. An object that is no stripe has the file's own offsets.
@@ -134,7 +106,7 @@ func (sl *slot) extentOf(e extent.Extent) extent.Extent {
 	if e = e.Intersect(sl.c.Extent); e.Empty() {
 		return extent.Extent{}
 	}
-	if sl.stripe == nil {
+	if sl.striped == nil {
 		return e
 	}
 	return sl.c.ObjectExtent(sl.s, e)
@@ -142,7 +114,7 @@ func (sl *slot) extentOf(e extent.Extent) extent.Extent {
 
 // sizeAt is the object's size in a file of size bytes without holes.
 func (sl *slot) sizeAt(size uint64) uint64 {
-	if sl.stripe == nil {
+	if sl.striped == nil {
 		return min(size, sl.c.Extent.End)
 	}
 	return sl.c.ObjectSize(sl.s, size)
@@ -150,8 +122,11 @@ func (sl *slot) sizeAt(size uint64) uint64 {
 
 // fileOffset is where the object's byte at off lies in the file.
 func (sl *slot) fileOffset(off uint64) uint64 {
-	if sl.stripe == nil {
+	if sl.striped == nil {
 		return off
 	}
 	return sl.c.FileOffset(sl.s, off)
 }
+
+// glimpseStripe is striped.glimpseUnlocked of the slot's object.
+func (sl *slot) glimpseStripe(ctx context.Context) (Sizes, error) { return sl.glimpseUnlocked(ctx, sl) }

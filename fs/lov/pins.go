@@ -104,6 +104,17 @@ func (p *pins) all(slots []slot) {
 	}
 }
 
+// avoid keeps the reads of p's spans away from the copies on which the call has failed.
+func (p *pins) avoid(list avoided) {
+	if len(list) == 0 {
+		return
+	}
+	stripes, _ := p.split()
+	for i := range stripes {
+		stripes[i].avoid |= stripes[i].failed(list)
+	}
+}
+
 // of finds the span of an object; nil if the call does not use it.
 func (p *pins) of(tag int) *span {
 	for i := range p.list {
@@ -127,7 +138,7 @@ const fetchFrom = 3
 func (p *pins) lock(ctx context.Context, a osc.Ask, held extent.Extent) error {
 	a.LayoutGen = p.v.layout.Gen
 	err := p.lockSpans(ctx, a, held)
-	if err == nil && (a.Mode == ldlm.PW && p.v.replaced() || p.v.mirrored && p.v.f.follow.expiring.Load() > 0) {
+	if err == nil && (a.Mode == ldlm.PW && p.v.replaced() || p.v.volatile && p.v.f.follow.expiring.Load() > 0) {
 		p.unlock()
 		return errLeft
 	}

@@ -25,7 +25,7 @@ func (v *view) inPrefix(off uint64, n int) int {
 // split divides the spans into those of stripes and that of the prefix, if the call uses it.
 func (p *pins) split() (stripes, prefix []span) {
 	n := len(p.list)
-	if n > 0 && p.list[n-1].stripe == nil {
+	if n > 0 && p.list[n-1].striped == nil {
 		n--
 	}
 	return p.list[:n], p.list[n:]

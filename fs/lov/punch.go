@@ -111,7 +111,10 @@ func (p *pins) longest(size uint64) (was uint64, tag int, alone bool) {
 				}
 			}
 		}
-		if n = max(n, sp.stripe.DirtyEnd()); n <= sp.e.Start {
+		if o := sp.reader(0); o != nil {
+			n = max(n, o.DirtyEnd())
+		}
+		if n <= sp.e.Start {
 			continue // it has nothing to be cut off
 		}
 		data++

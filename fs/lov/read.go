@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/osc"
 )
 
 // ReadAt is Read with no wishes, for bytes that do not come into the kernel's pages: CopyTo, tools.
@@ -55,8 +56,8 @@ func (f *File) read(ctx context.Context, b []byte, off uint64, h *How) (int, err
 	}
 }
 
-// lapsed reports whether a copy that a call has read may have gone stale unnoticed, since following.lapses was as given.
-func (v *view) lapsed(lapses uint32) bool { return v.mirrored && v.f.follow.lapses.Load() != lapses }
+// lapsed reports whether an object that a call has read may have gone stale unnoticed, since following.lapses was as given.
+func (v *view) lapsed(lapses uint32) bool { return v.volatile && v.f.follow.lapses.Load() != lapses }
 
 // readOnce is read with the layout as it is; v is nil where that is not known.
 func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How, avoid avoided) (v *view, n int, err error) {
@@ -83,8 +84,8 @@ func (f *File) readOnce(ctx context.Context, b []byte, off uint64, h *How, avoid
 		}
 		b = b[:min(uint64(len(b)), size-off)]
 	}
-	if c, ok := v.chunk(off, uint64(len(b))); ok && len(c.Component.Copies) == 0 {
-		n, err = v.readOne(ctx, b, c, h)
+	if c, sl := v.singleChunk(off, uint64(len(b))); sl != nil {
+		n, err = v.readOne(ctx, b, c, sl, h)
 	} else {
 		n, err = v.readMany(ctx, b, off, h, avoid)
 	}
@@ -113,12 +114,12 @@ func (h *How) holds(off uint64, n int) extent.Extent {
 	return extent.Extent{Start: off, End: off + uint64(n)}
 }
 
-// readOne reads bytes of one chunk.
-func (v *view) readOne(ctx context.Context, b []byte, c layout.Chunk, h *How) (int, error) {
-	sp := span{slot: v.slot(c.Component, c.Stripe), e: extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}}
-	f, o := v.f, sp.stripe
+// readOne is the fast path of a read: see slot.single.
+func (v *view) readOne(ctx context.Context, b []byte, c layout.Chunk, sl *slot, h *How) (int, error) {
+	sp := span{slot: sl, e: extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}}
+	f, o := v.f, sl.single
 	if a := askRead(h); !o.TryLock(a.Mode, sp.e, &sp.pin.Pin) {
-		if n, done, err := v.readLockless(ctx, b, &c, h); done || err != nil {
+		if n, done, err := v.readLockless(ctx, o, b, &c, h); done || err != nil {
 			return n, err
 		}
 		a.Extent, a.LayoutGen = sp.e, v.layout.Gen
@@ -146,8 +147,8 @@ func (v *view) readOne(ctx context.Context, b []byte, c layout.Chunk, h *How) (i
 
 // readLockless reads a chunk under a lock that the OST takes, when that is what the call wants, or the OST. done is false
 // when a lock must be had: own dirty data is there, or what is behind the object's end lies inside the file or not.
-func (v *view) readLockless(ctx context.Context, b []byte, c *layout.Chunk, h *How) (n int, done bool, err error) {
-	f, o := v.f, v.slot(c.Component, c.Stripe).stripe
+func (v *view) readLockless(ctx context.Context, o *osc.Object, b []byte, c *layout.Chunk, h *How) (n int, done bool, err error) {
+	f := v.f
 	if !f.locked.Load() || !h.Direct && !(h.told && o.Lockless()) || o.Holds() {
 		return 0, false, nil
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // stripeObject is the object of one stripe on an OST.
-type stripeObject struct{ *osc.Object }
+type stripeObject struct{ *member }
 
 func (o stripeObject) tryLock(mode ldlm.Mode, sp *span) bool {
 	return o.TryLock(mode, sp.e, &sp.pin.Pin)
@@ -27,7 +27,7 @@ func (o stripeObject) read(ctx context.Context, sp *span, b []byte, off uint64, 
 }
 
 func (o stripeObject) write(ctx context.Context, sp *span, w writing, c layout.Chunk, b []byte) (int, error) {
-	return w.piece(ctx, c, b, &sp.pin.Pin)
+	return w.piece(ctx, &o.Object, c, b, &sp.pin.Pin)
 }
 
 func (o stripeObject) seek(ctx context.Context, sp *span, off uint64, hole bool) (uint64, bool, error) {
@@ -59,17 +59,14 @@ func (o stripeObject) fileSize(ctx context.Context, sp *span) (uint64, error) {
 }
 
 func (o stripeObject) glimpse(ctx context.Context, sp *span) (Sizes, error) {
-	return sp.glimpseStripe(ctx)
+	return o.glimpseUnlocked(ctx, sp.slot)
 }
 
-// glimpseStripe is object.glimpse of a stripe, which needs no lock: the OST asks the clients that hold write locks.
-func (sl *slot) glimpseStripe(ctx context.Context) (Sizes, error) {
-	if sl.mirror != nil {
-		return sl.mirror.glimpseAny(ctx, sl)
-	}
-	return sl.glimpseObject(ctx, sl.stripe)
+func (o stripeObject) glimpseUnlocked(ctx context.Context, sl *slot) (Sizes, error) {
+	return sl.glimpseObject(ctx, &o.Object)
 }
 
+// glimpseObject is the part of one OST object in the file's size, blocks and times.
 func (sl *slot) glimpseObject(ctx context.Context, o *osc.Object) (Sizes, error) {
 	dirty := o.DirtyEnd() // Dirty data may be acknowledged before the OST looks, or after.
 	g, err := o.Glimpse(ctx)
@@ -87,3 +84,38 @@ func (o stripeObject) dirty() bool { return o.Dirty() > 0 }
 func (o stripeObject) flush(ctx context.Context, _ flushMode) error {
 	return o.Flush(ctx, extent.Extent{End: extent.EOF})
 }
+
+func (o stripeObject) reader(uint64) *osc.Object {
+	if !o.found.Load() {
+		return nil
+	}
+	return &o.Object
+}
+
+func (o stripeObject) reachable() bool { return o.answers() }
+
+func (o stripeObject) failed(avoided) copySet { return 0 }
+
+func (o stripeObject) advise(ctx context.Context, drop bool, e extent.Extent) error {
+	return o.Advise(ctx, drop, e)
+}
+
+func (o stripeObject) hide(c *osc.Curtain) { o.Hide(c) }
+
+func (o stripeObject) show(c *osc.Curtain) { o.Show(c) }
+
+func (o stripeObject) awaitWrites(ctx context.Context, wait func(context.Context, *osc.Object) error) error {
+	if !o.found.Load() {
+		return nil
+	}
+	return wait(ctx, &o.Object)
+}
+
+func (o stripeObject) awaitKilled(ctx context.Context) error {
+	if !o.found.Load() {
+		return nil
+	}
+	return o.AwaitKilled(ctx)
+}
+
+func (o stripeObject) sync(ctx context.Context) error { return o.Sync(ctx) }

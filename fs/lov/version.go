@@ -52,17 +52,5 @@ func (f *File) Advise(ctx context.Context, drop bool, e extent.Extent) error {
 	defer p.give()
 	p.cover(e)
 	stripes, _ := p.split()
-	return fanOut(stripes, func(sp *span) error {
-		if sp.mirror == nil {
-			return sp.stripe.Advise(ctx, drop, sp.e)
-		}
-		for _, m := range sp.members {
-			if m.health() < osc.Away {
-				if err := m.Advise(ctx, drop, sp.e); err != nil {
-					return err
-				}
-			}
-		}
-		return nil
-	})
+	return fanOut(stripes, func(sp *span) error { return sp.advise(ctx, drop, sp.e) })
 }

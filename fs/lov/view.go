@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/status"
@@ -18,8 +19,9 @@ type view struct {
 	layout *layout.Layout
 	// whole says that every byte which the file can ever have has its object, so that nobody gives it more.
 	whole bool
-	// mirrored says that a stripe has copies. Such a view is never whole: its copies come and go.
-	mirrored bool
+	// volatile says that its objects are right only while the layout's lock is held, since the MDT replaces the copies of
+	// a mirrored stripe by itself. Such a view is never whole.
+	volatile bool
 	// members are those of all stripes.
 	members []*member
 	// objects are in the order of locking: the stripes of all components, then the prefix. stripes is the first part.
@@ -40,6 +42,34 @@ var errLeft = status.Errorf(status.Again, "lov: the layout has changed")
 // replaced reports whether the file has taken over another layout, as it can under a call that Expire has not waited for. The call's write locks
 // may then be those of the newer generation, which a layout fence admits, while it does not know all copies.
 func (v *view) replaced() bool { return v.f.view.Load().layout.Gen != v.layout.Gen }
+
+// viewParts is what a File keeps for the making of its views. It is guarded by File.objMu.
+type viewParts struct {
+	// first is the memory of the view that a file begins with.
+	first firstView
+	// dom is set once, before the first view with a DoM component.
+	dom    domObject
+	closed bool
+}
+
+// close ends the use of the parts. It may be repeated.
+func (p *viewParts) close() {
+	if p.dom.Object != nil && !p.closed {
+		p.dom.Close()
+	}
+	p.closed = true
+}
+
+// checkKinds refuses a layout with a kind of object that the set cannot make.
+func (s *Set) checkKinds(id fid.FID, l *layout.Layout) error {
+	if l.OnMDT() > 0 && s.dom == nil {
+		return status.Errorf(status.Invalid, "lov: %v has bytes on the MDT, and the set has none", id)
+	}
+	if l.Mirrored() && s.copies == nil {
+		return status.Errorf(status.Invalid, "lov: %v is mirrored, and the set has no MDT", id)
+	}
+	return nil
+}
 
 // firstView is memory for a view with one stripe and a prefix.
 type firstView struct {
@@ -63,7 +93,8 @@ func (f *File) viewLocked(l *layout.Layout) *view {
 		stripes, copies = stripes+len(l.Components[i].Stripes), copies+len(l.Components[i].Copies)
 	}
 	v.objects, v.members = slices.Grow(v.objects, stripes+1), slices.Grow(v.members, stripes+copies)
-	if v.mirrored = copies > 0; v.mirrored {
+	v.volatile = copies > 0
+	if v.volatile {
 		f.locked.Store(true)
 	}
 	known := old.byObject()
@@ -120,33 +151,33 @@ func (v *view) byObject() map[layout.Stripe]*member {
 func (v *view) addStripes(c *layout.Component, known map[layout.Stripe]*member) {
 	kept := keeping(v.layout, c)
 	for k, primary := range c.Stripes {
-		sl, first := slot{c: c, s: layout.StripeIndex(k), tag: len(v.objects)}, len(v.members)
-		add := func(at layout.Stripe) {
+		sl := slot{c: c, s: layout.StripeIndex(k), tag: len(v.objects)}
+		add := func(at layout.Stripe) *member {
 			m := known[at]
 			if m == nil {
 				m = &member{f: v.f, c: kept, s: sl.s, at: at}
 			}
-			if v.members = append(v.members, m); at == primary {
-				sl.stripe = &m.Object
-			}
+			v.members = append(v.members, m)
+			return m
 		}
 		if len(c.Copies) == 0 {
-			add(primary)
-			sl.object = stripeObject{sl.stripe}
+			only := stripeObject{add(primary)}
+			only.belongTo(nil)
+			sl.object = only
+			sl.striped = only
+			sl.single = &only.Object
 		} else {
-			sl.mirror = &mirror{v: v}
+			copies := &mirror{v: v}
 			for _, o := range c.CopiesOf(sl.s) {
 				if o.State != layout.Stale {
-					add(o.Stripe)
-					sl.mirror.add(v.members[len(v.members)-1], c, o)
+					copies.add(add(o.Stripe), c, o)
 				}
 			}
-			sl.object = sl.mirror
-		}
-		sl.members = v.members[first:]
-		for _, m := range sl.members {
-			m.mirror.Store(sl.mirror)
-			m.SetCopy(sl.mirror != nil)
+			for _, m := range copies.members { // Last, since a member's OSC may read its mirror from now on.
+				m.belongTo(copies)
+			}
+			sl.object = copies
+			sl.striped = copies
 		}
 		v.objects = append(v.objects, sl)
 	}
@@ -162,7 +193,8 @@ func (v *view) findLocked() (needed int) {
 		}
 		c := f.set.Get(m.at.OST)
 		if c == nil {
-			if missing++; m.mirror.Load() == nil {
+			missing++
+			if !m.isCopy() {
 				needed++
 			}
 			continue

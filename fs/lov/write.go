@@ -101,8 +101,8 @@ func (f *File) writeOnce(ctx context.Context, w writing, h *How) (v *view, n int
 			return v, 0, err
 		}
 	}
-	if c, ok := v.chunk(w.off, w.n); ok && len(c.Component.Copies) == 0 {
-		n, err = w.one(ctx, c, h)
+	if c, sl := v.singleChunk(w.off, w.n); sl != nil {
+		n, err = w.one(ctx, sl.single, c, h)
 		return v, n, err
 	}
 	p := v.takePins()
@@ -129,9 +129,9 @@ func (w *writing) stands() error {
 	return w.who.Stands()
 }
 
-// one writes to one object.
-func (w *writing) one(ctx context.Context, c layout.Chunk, h *How) (int, error) {
-	f, o := w.v.f, w.v.slot(c.Component, c.Stripe).stripe
+// one is the fast path of a write: see slot.single.
+func (w *writing) one(ctx context.Context, o *osc.Object, c layout.Chunk, h *How) (int, error) {
+	f := w.v.f
 	e := extent.Extent{Start: c.ObjectOffset, End: c.ObjectOffset + c.Len}
 	if err := o.AwaitKilled(ctx); err != nil {
 		return 0, err
@@ -167,7 +167,7 @@ func (w *writing) one(ctx context.Context, c layout.Chunk, h *How) (int, error) 
 		if len(b) == 0 {
 			continue
 		}
-		n, err := w.piece(ctx, c, b, &pin)
+		n, err := w.piece(ctx, o, c, b, &pin)
 		done += n
 		if err != nil {
 			return done, err
@@ -182,11 +182,10 @@ func (w *writing) one(ctx context.Context, c layout.Chunk, h *How) (int, error) 
 func (f *File) loose(pinned bool) bool { return !pinned && f.locked.Load() }
 
 // piece writes b to c's object from c's offset on, under a pin, which may hold no lock.
-func (w *writing) piece(ctx context.Context, c layout.Chunk, b []byte, pin *osc.Pin) (int, error) {
+func (w *writing) piece(ctx context.Context, o *osc.Object, c layout.Chunk, b []byte, pin *osc.Pin) (int, error) {
 	if c.ObjectOffset >= layout.MaxObjectSize {
 		return 0, w.v.f.fail(status.FileTooBig)
 	}
-	o := w.v.slot(c.Component, c.Stripe).stripe
 	k := int(min(uint64(len(b)), layout.MaxObjectSize-c.ObjectOffset))
 	var n int
 	var err error
@@ -230,18 +229,14 @@ func (w *writing) under(ctx context.Context, p *pins) (int, error) {
 	w.hidden = true
 	p.curtain.Lower()
 	for i := range stripes {
-		for _, m := range stripes[i].members {
-			m.Hide(&p.curtain)
-		}
+		stripes[i].hide(&p.curtain)
 	}
 	n, err := w.all(ctx, p)
 	p.curtain.Lift()
 	wrote := extent.Extent{Start: w.off, End: w.off + uint64(n)} // nothing, perhaps
 	for i := range stripes {
 		sp := &stripes[i]
-		for _, m := range sp.members {
-			m.Show(&p.curtain)
-		}
+		sp.show(&p.curtain)
 		if e := sp.extentOf(wrote); !e.Empty() {
 			sp.pin.Wrote(e.End)
 		}
@@ -396,7 +391,7 @@ func (w *writing) mappedChunk(ctx context.Context, c layout.Chunk, b []byte) (in
 	one := *w
 	one.through = false
 	for pin := range sp.pin.extentLocks {
-		one.through = one.through || f.locked.Load() && (pin.Leaving() || pin.Handle() == 0 && !sp.pin.dom.Held())
+		one.through = one.through || (f.locked.Load() && sp.pin.leavesUncovered(pin))
 		c.Len = min(c.Len, pin.Reach(sp.e))
 	}
 	n, err := sp.object.write(ctx, sp, one, c, b[:c.Len])
