@@ -34,7 +34,8 @@ var floors = map[string]place{
 	"fs/internal/remover": {floor: 1},
 
 	"fs/internal/procfs": {floor: 0, beside: []string{"internal/handover"}}, "internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
-	"internal/fusermount": {floor: 0}, "internal/disks": {floor: 0},
+	"internal/fusermount": {floor: 0},
+	"internal/atomicfile": {floor: 0}, "internal/disks": {floor: 0, beside: []string{"internal/atomicfile"}},
 	"internal/mountpoint": {floor: 0, beside: []string{"fs/mounttab", "internal/fusermount"}},
 	// Configuration may import floor 0 only, and is read by the floors that start things.
 	"server/config": {floor: 0, beside: []string{"internal/units", "internal/yamlerror"}}, "internal/units": {floor: 0}, "internal/yamlerror": {floor: 0},
@@ -378,6 +379,18 @@ func TestOnePublish(t *testing.T) {
 	for _, call := range matches(t, "server", `[\w.]+\.Publish\([\w.]+\)`) {
 		if call != "server/target/commit.go: kv.Publish(tx)" && !strings.HasPrefix(call, "server/internal/mdd/") {
 			t.Errorf("%s: call target.Publish", call)
+		}
+	}
+}
+
+// TestOneWayToReplaceAFile holds that the product's own files are renamed into place by package atomicfile, which syncs file and
+// directory. A backup is streamed to a temporary name that its schedule knows.
+func TestOneWayToReplaceAFile(t *testing.T) {
+	for _, dir := range []string{"fs", "internal", "server", "store", "ui"} {
+		for _, call := range matches(t, dir, `\b(os\.Rename|unix\.Renameat)\(`) {
+			if !strings.HasPrefix(call, "store/boltdev/backup.go") && !strings.HasPrefix(call, "server/forgetfs/") && !strings.HasPrefix(call, "ui/bench/") {
+				t.Errorf("%s: use package atomicfile", call)
+			}
 		}
 	}
 }

@@ -10,9 +10,10 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/strakefs/strake/internal/atomicfile"
 )
 
 // Credential is what a node proves itself with. It does not change once a Guard has it.
@@ -134,23 +135,4 @@ func load(path string, log *slog.Logger) (*Credential, error) {
 }
 
 // save replaces a file by the credential, with mode 0600: a crash leaves the old one or the new one.
-func (c *Credential) save(path string) error {
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	f, err := os.CreateTemp(dir.Name(), ".new-*.pem")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(c.PEM())
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	return dir.Sync()
-}
+func (c *Credential) save(path string) error { return atomicfile.Write(path, c.PEM()) }

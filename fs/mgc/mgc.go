@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/atomicfile"
 	"github.com/strakefs/strake/internal/disks"
 )
 
@@ -213,16 +214,7 @@ func (m *MGC) save(c *wirepb.Config, path string) error {
 			return err
 		}
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), ".config-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return atomicfile.Write(path, b)
 }
 
 // configMax bounds a kept configuration that is believed.

@@ -13,10 +13,11 @@ import (
 	"fmt"
 	"math/big"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/strakefs/strake/internal/atomicfile"
 )
 
 // The certificate that a dashboard makes for itself, in its data folder.
@@ -64,21 +65,10 @@ func (c *ownCert) keep(dir string) error {
 	if c == nil || len(c.keyPEM) == 0 || dir == "" {
 		return nil
 	}
-	return errors.Join(writeAnew(filepath.Join(dir, keyFile), c.keyPEM), writeAnew(filepath.Join(dir, certFile), c.certPEM))
-}
-
-// writeAnew puts a new file of mode 0600 in the place of whatever has its name: it never writes through a link.
-func writeAnew(path string, b []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".dashboard-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name()) // nothing is there once it was moved
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return errors.Join(
+		atomicfile.Write(filepath.Join(dir, keyFile), c.keyPEM),
+		atomicfile.Write(filepath.Join(dir, certFile), c.certPEM),
+	)
 }
 
 // covers reports whether a certificate is for all names.

@@ -119,7 +119,7 @@ func (s *Server) remember() {
 	}
 	text, err := json.Marshal(grown)
 	if err == nil {
-		err = s.files.Write(s.opts.EventsPath, func() error { return replaceFile(s.opts.EventsPath, text) })
+		err = s.files.Write(s.opts.EventsPath, func() error { return writeForServer(s.opts.EventsPath, text) })
 	}
 	if err != nil {
 		s.opts.Log.Warn("the dashboard's events are not kept over a restart", "err", err)

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+
+	"github.com/strakefs/strake/internal/atomicfile"
 )
 
 // The files with which people log in, in a data folder, mode 0600.
@@ -141,30 +143,22 @@ func SetPassword(dir, password string) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(filepath.Join(dir, PasswordFile), fmt.Appendf(nil, "pbkdf2-sha256 %d %x %x\n", passwordRounds, salt, key))
+	return writeForServer(filepath.Join(dir, PasswordFile), fmt.Appendf(nil, "pbkdf2-sha256 %d %x %x\n", passwordRounds, salt, key))
 }
 
-// replaceFile writes a file of mode 0600; a crash leaves the old one or the new one. Root gives it to the folder's owner, as whom the server runs.
-func replaceFile(path string, content []byte) error {
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
+// writeForServer replaces a file by one of mode 0600. Root gives it to the directory's owner, as whom the server runs.
+func writeForServer(path string, content []byte) error {
 	var owner syscall.Stat_t
-	if err := syscall.Fstat(int(dir.Fd()), &owner); err != nil {
-		return fmt.Errorf("stat %s: %w", dir.Name(), err)
+	if err := syscall.Stat(filepath.Dir(path), &owner); err != nil {
+		return &os.PathError{Op: "stat", Path: filepath.Dir(path), Err: err}
 	}
-	f, err := os.CreateTemp(dir.Name(), "."+filepath.Base(path)+"-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name()) // nothing is there once it was moved
-	if _, err = f.Write(content); err == nil && os.Geteuid() == 0 && owner.Uid != 0 {
-		err = f.Chown(int(owner.Uid), int(owner.Gid))
-	}
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return errors.Join(os.Rename(f.Name(), path), dir.Sync())
+	return atomicfile.Replace(path, func(f *os.File) error {
+		if _, err := f.Write(content); err != nil {
+			return err
+		}
+		if os.Geteuid() != 0 || owner.Uid == 0 {
+			return nil
+		}
+		return f.Chown(int(owner.Uid), int(owner.Gid))
+	})
 }

@@ -10,8 +10,9 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
+
+	"github.com/strakefs/strake/internal/atomicfile"
 )
 
 const magic = "strakeH1"
@@ -103,15 +104,7 @@ func read(f io.Reader) (*History, error) {
 
 // Save replaces the file at path: a crash leaves the old one or the new one. Calls for one path must not overlap.
 func (h *History) Save(path string) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".history-*")
-	if err != nil {
-		return fmt.Errorf("history: %w", err)
-	}
-	defer os.Remove(f.Name()) // nothing is there once it was moved
-	if err := errors.Join(h.write(f), f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("history: %s: %w", path, err)
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
+	if err := atomicfile.Replace(path, func(f *os.File) error { return h.write(f) }); err != nil {
 		return fmt.Errorf("history: %w", err)
 	}
 	return nil

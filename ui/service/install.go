@@ -17,6 +17,7 @@ import (
 
 	"github.com/strakefs/strake/assets"
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/atomicfile"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -255,14 +256,8 @@ func write(f file, mode fs.FileMode, gid int) error {
 	if err := os.MkdirAll(filepath.Dir(f.path), 0o755); err != nil {
 		return err
 	}
-	tmp, err := os.CreateTemp(filepath.Dir(f.path), ".strake-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name()) // nothing is there once it was moved
-	_, err = tmp.WriteString(f.text)
-	if err := errors.Join(err, tmp.Chown(0, gid), tmp.Chmod(mode), tmp.Sync(), tmp.Close()); err != nil {
-		return err
-	}
-	return os.Rename(tmp.Name(), f.path)
+	return atomicfile.Replace(f.path, func(tmp *os.File) error {
+		_, err := tmp.WriteString(f.text)
+		return errors.Join(err, tmp.Chown(0, gid), tmp.Chmod(mode))
+	})
 }

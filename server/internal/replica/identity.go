@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/atomicfile"
 	"github.com/strakefs/strake/server/internal/raftlog"
 	"github.com/strakefs/strake/store"
 )
@@ -79,40 +80,7 @@ func checkSuperseded(dir string) error {
 
 func (id *identity) save(dir string) error {
 	text := encode(id)
-	return replaceFiles(dir, fmt.Appendf(nil, "%08x\n%s", wire.Sum(text), text), identityNames[:]...)
-}
-
-// replaceFiles writes files durably, one after the other: a crash leaves the old or the new version of each. It looks the
-// directory up once, since the path may lead to another disk by the time one that hangs goes on.
-func replaceFiles(path string, content []byte, names ...string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	for _, name := range names {
-		if err := replaceFile(dir, name, content); err != nil {
-			return fmt.Errorf("replacing %s: %w", filepath.Join(path, name), err)
-		}
-	}
-	return nil
-}
-
-func replaceFile(dir *os.File, name string, content []byte) error {
-	at, draft := int(dir.Fd()), name+".new"
-	fd, err := unix.Openat(at, draft, unix.O_WRONLY|unix.O_CREAT|unix.O_TRUNC|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o600)
-	if err != nil {
-		return err
-	}
-	f := os.NewFile(uintptr(fd), draft)
-	_, err = f.Write(content)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := unix.Renameat(at, draft, at, name); err != nil {
-		return err
-	}
-	return dir.Sync()
+	return atomicfile.WriteExclusive(dir, fmt.Appendf(nil, "%08x\n%s", wire.Sum(text), text), identityNames[:]...)
 }
 
 func syncDir(dir string) error {

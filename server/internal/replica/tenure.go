@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/atomicfile"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
@@ -81,7 +82,8 @@ func (t *Tenure) Supersede(ctx context.Context, why string) {
 }
 
 func (n *node) supersede(why string) {
-	n.end(errors.Join(errors.New(why), replaceFiles(filepath.Join(n.o.Device.Dir, DirName), []byte(why), supersededName)))
+	unsaved := atomicfile.WriteExclusive(filepath.Join(n.o.Device.Dir, DirName), []byte(why), supersededName)
+	n.end(errors.Join(errors.New(why), unsaved))
 }
 
 // TakenNote clears LostSince for later tenures.
