@@ -67,6 +67,9 @@ var floors = map[string]place{
 	"fs/osc":                {floor: 4, beside: []string{"fs/lockcache"}},
 	"fs/dom":                {floor: 4, beside: []string{"fs/lockcache", "fs/mdc"}},
 	"fs/lov":                {floor: 4, beside: []string{"fs/lockcache", "fs/dom", "fs/mdc", "fs/osc"}},
+	"fs/internal/lmv":       {floor: 4, beside: []string{"fs/lockcache", "fs/mdc"}},
+	"fs/internal/metacache": {floor: 4, beside: []string{"fs/lockcache", "fs/mdc", "fs/internal/lmv"}},
+	"internal/nameset":      {floor: 0},
 	"server/target":         {floor: 4},
 	"server/lockd":          {floor: 4, beside: []string{"server/target"}},
 	"server/internal/mdop":  {floor: 4, beside: []string{"server/internal/mdd", "server/lockd"}},
@@ -238,7 +241,7 @@ const maxReach = 120
 
 // farReaching has the types that reach further. Their numbers may only fall.
 var farReaching = map[string]int{
-	"fs/client.Client":           196,
+	"fs/client.Client":           166,
 	"server.Node":                155,
 	"server.life":                210,
 	"server/internal/mdd.Origin": 126,

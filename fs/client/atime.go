@@ -42,7 +42,7 @@ func (h *Handle) expectCachedReads(e *mdc.Entry, flags uint32) {
 	r := &h.cached
 	r.possible = h.atime != NoAtime && flags&syscall.O_ACCMODE != syscall.O_WRONLY && flags&syscall.O_TRUNC == 0 && !e.Created
 	if r.possible {
-		r.hadPages = e.Attr.Size == 0 && e.Attr.SizeValid || h.c.nodes.hasPages(h.in.fid.Ino())
+		r.hadPages = e.Attr.Size == 0 && e.Attr.SizeValid || h.c.meta.HasPages(h.in.fid)
 		r.notReads = h.in.notReads.Load()
 	}
 }
@@ -119,7 +119,7 @@ func (c *Client) beforeAtimeIsSet(ctx context.Context, f fid.FID, in *inode, val
 		return nil
 	}
 	if _, pending := c.atimes.LoadAndDelete(f.Ino()); pending {
-		return c.mdc.DrainReports(ctx)
+		return c.mdts.Of(f).MDC.DrainReports(ctx)
 	}
 	if in != nil && !valid.Any(attr.ValidMtime|attr.ValidMtimeNow) {
 		return in.forgetAccess(ctx)
@@ -145,11 +145,9 @@ type atimeReport struct {
 // Reported implements mdc.Reporter. The MDT calls back no lock of the mount that reports, so the cached attributes are brought up to date here.
 func (r *atimeReport) Reported(err error) {
 	c, ino := r.c, r.fid.Ino()
-	c.changes.mark(ino) // A reply that is under way may have the old time.
-	if n := c.nodes.find(ino); n != nil && err == nil {
-		n.mu.Lock()
-		n.attr.Atime = r.atime
-		n.mu.Unlock()
+	c.meta.MarkChanged(r.fid) // A reply that is under way may have the old time.
+	if err == nil {
+		c.meta.SetAtime(r.fid, r.atime)
 	}
 	c.atimes.Compute(ino, func(t attr.Time, _ bool) (attr.Time, xsync.ComputeOp) {
 		if t == r.atime {
@@ -166,21 +164,14 @@ type fileAtimeReport inode
 // attributes get it too and stay valid.
 func (r *fileAtimeReport) Reported(err error) {
 	in := (*inode)(r)
-	c, ino := in.c, in.fid.Ino()
+	c := in.c
 	defer c.put(in)
 	in.mu.Lock()
 	t, taken := in.reportedAtime, in.hasAtime && err == nil
 	in.mu.Unlock()
-	c.changes.mark(ino) // A reply that is under way may have the old time.
-	if n := c.nodes.find(ino); n != nil && taken {
-		n.mu.Lock()
-		if taken = t.Compare(n.attr.Atime) >= 0 && t.Compare(n.attr.Ctime) > 0; taken {
-			n.attr.Atime = t
-		}
-		n.mu.Unlock()
-	}
-	if !taken {
-		c.stale(ino)
+	c.meta.MarkChanged(in.fid) // A reply that is under way may have the old time.
+	if !taken || !c.meta.AdvanceAtime(in.fid, t) {
+		c.meta.Invalidate(in.fid)
 	}
 }
 
@@ -189,7 +180,7 @@ func (d *Dir) NoteListing() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	a := d.opened
-	if cached := new(attr.Attr); d.c.nodes.kept(d.f.Ino(), cached) {
+	if cached := new(attr.Attr); d.c.meta.Peek(d.f, cached) {
 		a = *cached
 	}
 	if d.c.noteAccess(a, d.atime) {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
@@ -15,8 +15,7 @@ import (
 
 // Getattr tells an inode's attributes: from the cache where a lock covers it, the size from whoever knows it.
 func (c *Client) Getattr(ctx context.Context, who *mdc.Caller, f fid.FID, a *attr.Attr) error {
-	n := c.nodes.find(f.Ino())
-	if c.cachedAttr(n, a) {
+	if c.cachedAttr(f, a) {
 		return nil
 	}
 	e := c.entry()
@@ -28,37 +27,38 @@ func (c *Client) Getattr(ctx context.Context, who *mdc.Caller, f fid.FID, a *att
 	} else {
 		o = c.ahead.stat(f.Ino())
 	}
-	k := c.ask(f, e)
+	k := c.meta.Begin(f, e)
 	e.Parks = true
-	if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
+	if err := c.mdts.Of(f).MDC.Getattr(ctx, who, f, e); err != nil {
 		return err
 	}
-	c.keep(&k, e, false, name{})
+	c.meta.Keep(&k, e, metacache.Entry{})
 	return c.fillStat(ctx, e, in, a, o)
 }
 
 // Permissions gives a folder's attributes of which only mode and owner are sure, and reports whether it can. It does so only for a hot one, where Getattr
 // would have to ask; then it calls enough, which says whether those two are. It sends nothing.
 func (c *Client) Permissions(f fid.FID, a *attr.Attr, enough func() bool) bool {
-	n := c.nodes.find(f.Ino())
-	if n == nil || !c.hot.is(f.Ino()) { // Later a Getattr gets locks, and the kernel need not ask at all.
-		return false
+	return c.meta.Permissions(f, a, enough)
+}
+
+// cachedAttr gives an inode's attributes from the cache, completed with what this mount knows better. It reports whether
+// these are all that a stat needs.
+func (c *Client) cachedAttr(f fid.FID, a *attr.Attr) bool {
+	pin, hit := c.meta.Attr(f, a)
+	defer pin.Unpin() // The size that an inode in use knows lies under the same lock.
+	if hit {
+		c.atimes.complete(a)
 	}
-	partial := func() bool {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		*a = n.attr
-		return n.permits && n.valid&attrBits != attrBits
+	if hit && a.IsFile() {
+		if in := c.find(f.Ino()); in != nil {
+			in.complete(a)
+			c.put(in)
+		}
+		hit = a.SizeValid && !a.Volatile
 	}
-	if !partial() || !enough() {
-		return false
-	}
-	h, ok := c.match(f, ldlm.Perm)
-	if !ok {
-		return false
-	}
-	defer c.locks.Unpin(h)
-	return partial()
+	c.meta.Count(hit)
+	return hit
 }
 
 // fill completes an answer's attributes: from the inode in use (found before the request was sent, so that a report that
@@ -142,11 +142,11 @@ func (c *Client) dataOf(ctx context.Context, e *mdc.Entry, in *inode) (file *lov
 			c.put(in)
 			return nil, nil, err
 		}
-		c.mdc.Settle(e)
+		c.mdts.Unpin(e)
 		return file, func() { c.put(in) }, nil
 	}
 	if !file.Whole() {
-		c.mdc.Settle(e)
+		c.mdts.Unpin(e)
 	}
 	return file, func() {}, nil
 }
@@ -213,12 +213,12 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 		}
 	}
 	c.flushMapped(in, s)
-	k := c.ask(f, e)
-	c.stale(f.Ino())
-	if err := c.mdc.Setattr(ctx, who, f, &set, e); err != nil {
+	k := c.meta.Begin(f, e)
+	c.meta.Invalidate(f)
+	if err := c.mdts.Of(f).MDC.Setattr(ctx, who, f, &set, e); err != nil {
 		return err
 	}
-	c.keep(&k, e, true, name{})
+	c.meta.KeepChange(&k, e, metacache.Entry{})
 	if valid.Any(attr.ValidFlags | attr.ValidProjID) { // They come by ioctl, after which the kernel keeps its ctime.
 		c.dropKernelAttr(f)
 	}
@@ -236,7 +236,7 @@ func (c *Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *Set
 		if err := c.truncateAnnounced(ctx, in, e, want.Size); err != nil {
 			return err
 		}
-		c.changes.mark(f.Ino())
+		c.meta.MarkChanged(f)
 	}
 	return c.fill(ctx, e, in, a)
 }
@@ -246,7 +246,7 @@ func (in *inode) forgetAccess(ctx context.Context) error {
 	in.mu.Lock()
 	in.hasAtime = false
 	in.mu.Unlock()
-	return in.c.mdc.DrainReports(ctx)
+	return in.mdt.MDC.DrainReports(ctx)
 }
 
 // tellSpace tells the MDT what a file takes that this mount has written: who gives it to another group or project needs room there.
@@ -258,7 +258,7 @@ func (c *Client) tellSpace(ctx context.Context, in *inode) error {
 		in.mu.Unlock()
 	}
 	if !writer || file == nil {
-		return c.mdc.DrainReports(ctx) // The last one may be on its way.
+		return c.mdts.DrainReports(ctx) // The last one may be on its way.
 	}
 	if err := file.Flush(ctx); err != nil {
 		return err
@@ -294,7 +294,7 @@ func (c *Client) checkSize(ctx context.Context, who *mdc.Caller, in *inode, size
 	}
 	e := c.entry()
 	defer c.putEntry(e)
-	if err := c.mdc.Getattr(ctx, who, in.fid, e); err != nil {
+	if err := in.mdt.MDC.Getattr(ctx, who, in.fid, e); err != nil {
 		return err
 	}
 	var l layout.Layout

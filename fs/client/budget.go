@@ -6,15 +6,10 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/stats"
 )
-
-// objectBytes is what an inode that is known under a lock costs: the lock and its resource, the node with one name, the
-// entries of the tables, and the quarter of a lock and resource that is kept spare once others were given back. Measured with names
-// of 15 bytes: 1,120 to 1,250 while the tables grow, as their arrays are fuller or less, 1,270 to 1,340 at the limit (server/cluster,
-// TestBytesPerObject). The budget counts the upper end, because it is a limit.
-const objectBytes = 1344
 
 // spareBytes is what a mount keeps besides the inodes in use: free locks and resources, its queue of cancels, and the arrays of its tables.
 // All grow while a listing is ahead of the trim: to 500 KiB on an overloaded host. leastObjects is what a mount may hold however many mounts there are.
@@ -36,13 +31,13 @@ const (
 // mounts: each may hold an equal part.
 type Budget struct {
 	mu     sync.Mutex
-	limit  int64                       // bytes; guarded by mu
-	caches map[*lockcache.Cache]*pages // of each mount; guarded by mu
+	limit  int64                                 // bytes; guarded by mu
+	caches map[*lockcache.Cache]*metacache.Pages // of each mount; guarded by mu
 }
 
 // NewBudget makes the budget of a process on a machine with memoryBytes of memory; 0 takes the most there is.
 func NewBudget(memoryBytes uint64) *Budget {
-	b := &Budget{limit: budgetMost, caches: make(map[*lockcache.Cache]*pages)}
+	b := &Budget{limit: budgetMost, caches: make(map[*lockcache.Cache]*metacache.Pages)}
 	if memoryBytes != 0 {
 		b.limit = int64(max(budgetLow, min(memoryBytes/budgetPart, budgetMost)))
 	}
@@ -63,8 +58,17 @@ func (b *Budget) share() int64 {
 	return b.limit / int64(max(1, len(b.caches)))
 }
 
+// describe adds the bound to the statistics of a mount's cached inodes. b may be nil.
+func (b *Budget) describe(s *stats.TableStats) {
+	if b != nil {
+		s.LimitBytes = b.share()
+		s.Rule = fmt.Sprintf("max_cached_objects_mb: 1/%d of the memory, %d MiB at most, shared by the mounts of the process",
+			budgetPart, budgetMost>>20)
+	}
+}
+
 // join gives a mount's lock cache and its pages their part.
-func (b *Budget) join(c *lockcache.Cache, p *pages, prefix string, reg *stats.Registry) {
+func (b *Budget) join(c *lockcache.Cache, p *metacache.Pages, prefix string, reg *stats.Registry) {
 	b.mu.Lock()
 	b.caches[c] = p
 	b.shareLocked()
@@ -101,10 +105,9 @@ func (b *Budget) shareLocked() {
 		return
 	}
 	share := b.limit / int64(len(b.caches))
-	each := max((share-share/pagesPart-spareBytes)/objectBytes, leastObjects)
+	each := max((share-share/metacache.PagesPart-spareBytes)/metacache.InodeBytes, leastObjects)
 	for c, p := range b.caches {
 		c.SetCeiling(int(each))
-		p.limit.Store(share / pagesPart)
-		p.shrink()
+		p.SetLimit(share / metacache.PagesPart)
 	}
 }

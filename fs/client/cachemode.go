@@ -26,10 +26,10 @@ func (h *Handle) joins(n int) int {
 	in := h.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if h.life > in.joinedIn {
-		in.joined, in.joinedIn = 0, h.life
+	if h.epoch > in.joinedIn {
+		in.joined, in.joinedIn = 0, h.epoch
 	}
-	if h.life == in.joinedIn {
+	if h.epoch == in.joinedIn {
 		in.joined += n
 	}
 	return in.joined

@@ -23,7 +23,7 @@ func (c *Client) changelog(ctx context.Context, who *mdc.Caller, q *virtual.Chan
 	}
 	var p wirepb.ChangelogReply
 	r := wirepb.ChangelogRequest{Cmd: changelogRead, First: q.First, Last: q.Last, User: []byte(q.User)}
-	if err := c.mdc.Changelog(ctx, who, &r, &p); err != nil {
+	if err := c.mdts.First().MDC.Changelog(ctx, who, &r, &p); err != nil {
 		return dst, err
 	}
 	return append(dst, p.Page...), nil
@@ -39,5 +39,5 @@ func (c *Client) clearChangelog(ctx context.Context, who *mdc.Caller, q *virtual
 		return status.Invalid
 	}
 	r := wirepb.ChangelogRequest{Cmd: changelogClear, Last: last, User: []byte(q.User)}
-	return c.mdc.Changelog(ctx, who, &r, &wirepb.ChangelogReply{})
+	return c.mdts.First().MDC.Changelog(ctx, who, &r, &wirepb.ChangelogReply{})
 }

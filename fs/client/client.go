@@ -11,6 +11,9 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/dom"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/lmv"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/lov"
@@ -76,40 +79,23 @@ type Client struct {
 	// notices numbers the truncates that this client announces.
 	notices atomic.Uint64
 
-	mdc     *mdc.MDC
-	locks   *lockcache.Cache
-	data    *lov.Set
-	heads   *dom.Set
-	opts    Options
-	log     *slog.Logger
-	inodes  table
-	nodes   nodes
-	names   Names
-	pages   pages
-	changes changes
-	hot     hot
-	ahead   statahead
-	params  params
-	staged  stagedChanges
+	mdts   *lmv.Table
+	meta   *metacache.Cache
+	data   *lov.Set
+	heads  *dom.Set
+	opts   Options
+	log    *slog.Logger
+	inodes table
+	ahead  statahead
+	params params
+	staged stagedChanges
 
 	atimes    pendingAtimes
 	lookahead lookahead
-	opens     cachedOpens
 	openAhead openAhead
-	sharing   sharing
-	// life counts evictions: a handle of an earlier life is of no use.
-	life atomic.Uint32
-	// forgets counts the times that all locks of the MDT were lost.
-	forgets atomic.Uint64
-	// untold is when the kernel was last made to look all names up again, in nanoseconds.
-	untold atomic.Int64
 	// renames counts those under way; renamedAt is when the last one ended, in nanoseconds.
 	renames   atomic.Int64
 	renamedAt atomic.Int64
-	recalled  recalledNames
-
-	// takingAll is held while the kernel is made to forget all that it was told, so that nobody finds that done before it is.
-	takingAll sync.Mutex
 
 	refreshing sync.Once // starts refreshLoop
 
@@ -124,30 +110,28 @@ type Client struct {
 	listings   sync.Pool // of *[]byte, each entriesBytes long
 	dirBuffers sync.Pool // of *[dirBuffer]byte
 	lost       *stats.Counter
-	// syncedLosses is lost and life together, as syncAll has told of them.
+	// syncedLosses is lost and the evictions together, as syncAll has told of them.
 	syncedLosses atomic.Int64
 	// syncfsLosses is the same for SyncFS.
 	syncfsLosses atomic.Int64
 }
 
 // New starts a client. Close stops it.
-func New(o Options) *Client {
-	c := &Client{mdc: o.MDC, locks: o.Locks, data: o.Data, opts: o, log: o.Log}
+func New(o Options) *Client { return newClient(o, lmv.New(&lmv.MDT{MDC: o.MDC, Locks: o.Locks})) }
+
+// newClient is New for a table of MDTs, the first of which is that of the options.
+func newClient(o Options, mdts *lmv.Table) *Client {
+	c := &Client{mdts: mdts, data: o.Data, opts: o, log: o.Log}
 	c.heads = o.Data.AddMDT(o.MDC, o.Locks)
 	o.Data.SetIssuer(o.MDC)
 	o.Data.SetCopies(newCopies(c))
 	c.atimes = newPendingAtimes()
 	c.inodes.init()
-	c.nodes.init()
-	if o.LargeTables {
-		c.nodes.inos, c.nodes.names = largeTable(), largeTable()
-	}
-	c.names.init(o.NamesMax)
-	c.pages.init()
-	reg := cmp.Or(o.Stats, stats.NewRegistry())
-	c.opens.init(c, reg, o.StatsPrefix)
-	c.openAhead.init(c, reg, o.StatsPrefix)
-	c.sharing.init(c, reg, o.StatsPrefix)
+	c.meta = metacache.New(metacache.Options{
+		MDTs: mdts, NamesMax: o.NamesMax, LargeTables: o.LargeTables, InUse: c.inodes.inUse,
+		Deferred: func(f fid.FID) bool { return c.deferrer().Holds(f) },
+	})
+	c.openAhead.init(c, cmp.Or(o.Stats, stats.NewRegistry()), o.StatsPrefix)
 	c.ahead.init(c)
 	c.params.begin(o.Cache, o.Data)
 	c.entries.New = func() any { return new(mdc.Entry) }
@@ -160,17 +144,19 @@ func New(o Options) *Client {
 	if o.Stats != nil {
 		c.lost = o.Stats.Counter(o.StatsPrefix+"write_errors_after_close", "files whose data could not be written after their last close")
 		o.Stats.Func(o.StatsPrefix+"dom_cached_bytes", "Memory for the bytes that files in use have on the MDT.", c.heads.CachedBytes)
-		c.register(o.Stats, o.StatsPrefix)
+		inUse := func() int64 { return int64(c.inodes.len()) }
+		o.Stats.Func(o.StatsPrefix+"inodes", "files with a handle, dirty data or an unanswered report", inUse)
+		c.meta.Register(o.Stats, o.StatsPrefix, o.Budget.describe)
 		c.params.register(o.Stats, o.StatsPrefix)
 		c.ahead.register(o.Stats, o.StatsPrefix)
 	} else {
 		c.lost = new(stats.Counter)
 	}
 	if o.Owner != nil {
-		o.Owner.c.Store(c)
+		o.Owner.attach(c, mdts.First())
 	}
 	if o.Budget != nil {
-		o.Budget.join(o.Locks, &c.pages, o.StatsPrefix, o.Stats)
+		o.Budget.join(o.Locks, &c.meta.Pages, o.StatsPrefix, o.Stats)
 	}
 	for i := range retireWorkers {
 		c.retire.workers.Go(func() { c.retireLoop(i < lateWorkers) })
@@ -186,7 +172,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.retire.stop()
 	c.ahead.close()
 	if c.opts.Budget != nil {
-		c.opts.Budget.leave(c.locks)
+		c.opts.Budget.leave(c.opts.Locks)
 	}
 	return err
 }
@@ -198,7 +184,7 @@ func (c *Client) entry() *mdc.Entry { return c.entries.Get().(*mdc.Entry) }
 
 // putEntry ends the use of an answer: what its lock covers is cached by now.
 func (c *Client) putEntry(e *mdc.Entry) {
-	c.mdc.Settle(e)
+	c.mdts.Unpin(e)
 	e.Want, e.Room, e.Parks, e.Upgrade = 0, 0, false, 0
 	c.entries.Put(e)
 }
@@ -210,7 +196,7 @@ func (c *Client) renamed() {
 
 // Renaming reports whether the kernel may be moving an entry now: one that is dropped by its old name may be at its new one.
 func (c *Client) Renaming() bool {
-	return c.renames.Load() > 0 || time.Now().UnixNano()-c.renamedAt.Load() < int64(recently)
+	return c.renames.Load() > 0 || time.Now().UnixNano()-c.renamedAt.Load() < int64(metacache.ReplyTime)
 }
 
 func now() attr.Time { return attr.TimeOf(time.Now()) }

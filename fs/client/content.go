@@ -18,7 +18,7 @@ import (
 func (c *Client) withData(ctx context.Context, who *mdc.Caller, f fid.FID, fn func(*lov.File) error) error {
 	e := c.entry()
 	defer c.putEntry(e)
-	if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
+	if err := c.mdts.Of(f).MDC.Getattr(ctx, who, f, e); err != nil {
 		return err
 	}
 	if !e.Attr.IsFile() {
@@ -68,7 +68,7 @@ func (c *Client) advise(ctx context.Context, who *mdc.Caller, f fid.FID, q *virt
 func (c *Client) sizeOnMDT(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
 	e := c.entry()
 	defer c.putEntry(e)
-	if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
+	if err := c.mdts.Of(f).MDC.Getattr(ctx, who, f, e); err != nil {
 		return dst, err
 	}
 	a := &e.Attr

@@ -34,9 +34,9 @@ func (p *copies) FailCopy(f fid.FID, object layout.Stripe, gen uint32) (*layout.
 		return nil, err
 	}
 	defer p.fails.Release(1)
-	b, err := c.mdc.FailCopy(c.ctx, f, object, gen)
+	b, err := c.mdts.Of(f).MDC.FailCopy(c.ctx, f, object, gen)
 	for status.Of(err) == status.TimedOut {
-		b, err = c.mdc.FailCopy(c.ctx, f, object, gen)
+		b, err = c.mdts.Of(f).MDC.FailCopy(c.ctx, f, object, gen)
 	}
 	if err != nil && status.Of(err) != status.Stale { // A file that is gone needs no copy, as the empty layout says.
 		return nil, fmt.Errorf("client: giving up a copy of %v: %w", f, err)
@@ -51,7 +51,7 @@ func (p *copies) RecallLayout(f fid.FID) error {
 		return err
 	}
 	defer p.recalls.Release(1)
-	return p.c.mdc.RecallLayout(p.c.ctx, f)
+	return p.c.mdts.Of(f).MDC.RecallLayout(p.c.ctx, f)
 }
 
 // allowMappings prepares the file's pages for an open with O_RDWR: see lov.File.SetMappable.

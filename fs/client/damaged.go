@@ -23,7 +23,7 @@ func (c *Client) damaged(ctx context.Context, q virtual.DamagedQuery, dst []byte
 	if !q.After.IsZero() {
 		request.After = q.After.AppendKey(nil)
 	}
-	ask := c.mdc.Damaged
+	ask := c.mdts.First().MDC.Damaged
 	if q.Kind == virtual.KindOST {
 		o := c.data.Get(layout.OSTIndex(q.Index))
 		if o == nil {

@@ -58,8 +58,8 @@ func (c *Client) tellRenamed(r *mdc.Renaming, out *mdc.Renamed) {
 
 // Outdate keeps what was fetched of an inode until now from being used.
 func (c *Client) Outdate(f fid.FID) {
-	c.changed(f.Ino())
-	c.names.forget(f.Ino())
+	c.meta.Changed(f)
+	c.meta.Names.Forget(f.Ino())
 }
 
 // TakeBack makes the kernel forget what it was told of an inode with one name. It waits for no request.
@@ -133,30 +133,3 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 	pin.Touch(a.Size)
 	return h, nil
 }
-
-// NameSet knows which names directories certainly lack, in bounded memory.
-type NameSet struct{ names Names }
-
-// NewNameSet returns a set that has up to limit names exactly, and several times as many with a few wrong "perhaps".
-func NewNameSet(limit int) *NameSet {
-	s := &NameSet{}
-	s.names.init(limit)
-	return s
-}
-
-// Add enters a name. A directory is known from its first name on.
-func (s *NameSet) Add(dir uint64, name string, first bool) {
-	if first {
-		s.names.begin(dir)
-	}
-	s.names.add(dir, name)
-}
-
-// Remove takes a name out.
-func (s *NameSet) Remove(dir uint64, name string) { s.names.remove(dir, name) }
-
-// Forget takes a directory out.
-func (s *NameSet) Forget(dir uint64) { s.names.forget(dir) }
-
-// Absent reports whether a directory is known and lacks a name.
-func (s *NameSet) Absent(dir uint64, name string) bool { return s.names.absent(dir, name) }

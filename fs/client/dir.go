@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/mdc"
 )
 
@@ -65,14 +66,14 @@ type Dir struct {
 func (c *Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32) (*Dir, error) {
 	e := c.entry()
 	defer c.putEntry(e)
-	k := c.ask(f, e)
-	if err := c.opens.withRoom(ctx, func() error { return c.mdc.Open(ctx, who, f, flags, e) }); err != nil {
+	k := c.meta.Begin(f, e)
+	if err := c.meta.Opens.WithRoom(ctx, func() error { return c.mdts.Of(f).MDC.Open(ctx, who, f, flags, e) }); err != nil {
 		return nil, err
 	}
 	if e.Attr.FID == f {
-		c.keep(&k, e, false, name{})
+		c.meta.Keep(&k, e, metacache.Entry{})
 	}
-	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing), held: c.names.knows(f.Ino())}
+	d := &Dir{c: c, f: f, who: *who, handle: e.Handle, sizes: new(listing), held: c.meta.Names.Knows(f.Ino())}
 	d.opened, d.atime = e.Attr, c.atimePolicy(&e.Attr, flags)
 	d.who.Groups = append([]uint32(nil), who.Groups...)
 	return d, nil
@@ -87,7 +88,7 @@ func (d *Dir) Release() {
 	if d.accessed.Load() {
 		r = d.c.withAtime(r)
 	}
-	d.c.mdc.QueueReport(r)
+	d.c.mdts.Of(d.f).MDC.QueueReport(r)
 	if d.mu.TryLock() {
 		defer d.mu.Unlock()
 		if d.buf != nil {
@@ -111,7 +112,7 @@ func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(
 		d.at, d.next, d.eof, d.pending = cookie, nil, false, false
 		d.nextPage, d.told = nil, 0
 	}
-	since, given := d.c.freshSince(), 0
+	since, given := d.c.meta.FreshSince(), 0
 	for {
 		if !d.pending {
 			if len(d.next) == 0 {
@@ -130,16 +131,16 @@ func (d *Dir) readLocked(ctx context.Context, cookie uint64, plus bool, fn func(
 			}
 			d.next, d.pending = rest, true
 		}
-		n := d.c.nodes.find(d.ent.FID.Ino())
-		d.c.nodes.dirs.listed(n, &d.ent)
-		tell := plus && (given < alwaysTold || !n.fresh(since))
-		whole := tell && d.c.cachedAttr(n, &d.ent.Attr)
+		fresh := d.c.meta.Listed(&d.ent, since)
+		tell := plus && (given < alwaysTold || !fresh)
+		whole := tell && d.c.cachedAttr(d.ent.FID, &d.ent.Attr)
 		if !fn(&d.ent, whole) {
 			return nil
 		}
 		given++
 		if whole {
-			d.pruneBehind(n)
+			d.told++
+			d.c.meta.PruneBehind(d.ent.FID, d.told)
 		} else if tell {
 			d.c.ahead.note(d.sizes, d.f.Ino(), &d.ent)
 		}
@@ -154,97 +155,46 @@ func (d *Dir) fetch(ctx context.Context, plus bool) error {
 	if d.buf == nil {
 		d.buf = d.c.dirBuffers.Get().(*[dirBuffer]byte)[:]
 	}
-	if n, eof, ok := d.c.cachedPage(d.f, d.at, plus, d.buf); ok {
+	if n, eof, ok := d.c.meta.Pages.Read(d.f, d.at, plus, d.buf); ok {
 		d.next, d.eof = d.buf[:n], eof
 		return nil
 	}
 	p := mdc.Page{Cookie: d.at, Plus: plus, Buf: d.buf}
-	var before map[fid.FID]asked
+	var before metacache.LockedEntries
 	if plus && d.held {
 		// Names cost the MDT a fifth, and are all that is missing where the attributes are cached.
-		if err := d.ask(ctx, &mdc.Page{Cookie: d.at, Buf: d.buf[:namesBuffer]}, nil); err != nil || d.c.covered(d.next, false) {
+		if err := d.ask(ctx, &mdc.Page{Cookie: d.at, Buf: d.buf[:namesBuffer]}, nil); err != nil || d.c.meta.Pages.Covered(d.next, false) {
 			return err
 		}
-		before, d.held = d.c.locked(d.next)
+		before, d.held = d.c.meta.Locked(d.next)
 		if !d.eof {
 			p.Buf = d.buf[:2*namesBuffer] // No more entries than those.
 		}
 	}
 	if plus && !d.held {
-		p.Want = wanted
+		p.Want = metacache.Wanted
 	}
 	return d.ask(ctx, &p, before)
 }
 
 // ask fetches a page. before is what was known of its entries, as far as these were.
-func (d *Dir) ask(ctx context.Context, p *mdc.Page, before map[fid.FID]asked) error {
+func (d *Dir) ask(ctx context.Context, p *mdc.Page, before metacache.LockedEntries) error {
 	d.next, d.eof = nil, false
-	k := d.c.pageAsked(d.f)
-	if err := d.c.mdc.Readdir(ctx, &d.who, d.f, p); err != nil {
+	mdt, meta := d.c.mdts.Of(d.f).MDC, d.c.meta
+	request := meta.BeginPage(d.f, before)
+	err := mdt.Readdir(ctx, &d.who, d.f, p)
+	if err != nil {
 		return err
 	}
 	if p.Plus {
-		defer d.c.mdc.EndPage(p)
-		if err := d.keep(p, k.at, before); err != nil {
+		defer mdt.EndPage(p)
+		e := d.c.entry()
+		defer d.c.putEntry(e)
+		if d.held, err = meta.KeepEntries(&request, d.f, p, &d.ent, e); err != nil {
 			return err
 		}
 	}
-	d.c.keepPage(&k, d.f, p)
+	meta.KeepPage(&request, d.f, p)
 	d.next, d.eof = d.buf[:p.N], p.EOF
 	return nil
-}
-
-// locked tells under which locks the entries of a page are now, and whether those of most cover their attributes.
-func (c *Client) locked(page []byte) (under map[fid.FID]asked, most bool) {
-	under = map[fid.FID]asked{}
-	var e mdc.Dirent
-	all := 0
-	for err := error(nil); len(page) > 0; all++ {
-		if page, err = mdc.DecodeDirent(page, &e); err != nil {
-			break
-		}
-		if k := c.pageAsked(e.FID); k.held&attrBits == attrBits {
-			under[e.FID] = k
-		}
-	}
-	return under, len(under) >= all-all/16
-}
-
-// keep caches the entries of a page under the locks that came with them, or have been held since before.
-func (d *Dir) keep(p *mdc.Page, at uint64, before map[fid.FID]asked) error {
-	c := d.c
-	parent := d.f.Ino()
-	e := c.entry()
-	defer c.putEntry(e)
-	files, held := 0, 0
-	for rest := p.Buf[:p.N]; len(rest) > 0; {
-		var err error
-		if rest, err = mdc.DecodeDirent(rest, &d.ent); err != nil {
-			return err
-		}
-		x := &d.ent
-		files++
-		if c.nodes.find(x.FID.Ino()) != nil {
-			held++
-		}
-		if p.Want != 0 {
-			e.Lock, e.Bits = c.mdc.Adopt(p, x)
-		}
-		if k := before[x.FID]; x.HasAttr && (e.Lock != 0 || k.n != nil) {
-			e.Attr, e.Layout, k.at = x.Attr, append(e.Layout[:0], x.Layout...), at
-			entry := name{}
-			if !isDots(x.Name) {
-				entry = name{parent, string(x.Name)}
-			}
-			c.keep(&k, e, false, entry)
-			c.nodes.dirs.listed(c.nodes.find(x.FID.Ino()), x)
-		}
-		c.mdc.Settle(e)
-	}
-	d.held = held >= files-files/16
-	return nil
-}
-
-func isDots(b []byte) bool {
-	return len(b) == 1 && b[0] == '.' || len(b) == 2 && b[0] == '.' && b[1] == '.'
 }

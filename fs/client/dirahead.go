@@ -17,8 +17,7 @@ type pageAhead struct {
 // fetchAhead begins to fetch the page behind d.ent, the last entry of the present one. It does so only once the cache has proved large enough
 // for the inodes of several pages, and not for ReadNarrow, whose pages overlap. Precondition: d.mu is held.
 func (d *Dir) fetchAhead() {
-	last := d.c.nodes.find(d.ent.FID.Ino())
-	if !d.wide || d.eof || d.held || last == nil || !d.c.inLargeDirectory(last) {
+	if !d.wide || d.eof || d.held || !d.c.meta.InLargeDirectory(d.ent.FID) {
 		return
 	}
 	p := &pageAhead{dir: Dir{c: d.c, f: d.f, who: d.who, at: d.ent.Cookie}, done: make(chan struct{})}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
@@ -28,12 +29,12 @@ func (c *Client) entriesOf(ctx context.Context, who *mdc.Caller, f fid.FID, q vi
 	}
 	defer c.listings.Put(buf)
 	p := mdc.Page{Cookie: q.After, Plus: !q.Names, Search: true, Buf: *buf}
-	if err := c.mdc.Readdir(ctx, who, f, &p); err != nil {
+	if err := c.mdts.Of(f).MDC.Readdir(ctx, who, f, &p); err != nil {
 		return dst, err
 	}
 	if p.N == 0 && !p.EOF {
 		p.Buf = make([]byte, entriesBytesMost)
-		if err := c.mdc.Readdir(ctx, who, f, &p); err != nil {
+		if err := c.mdts.Of(f).MDC.Readdir(ctx, who, f, &p); err != nil {
 			return dst, err
 		}
 		if p.N == 0 && !p.EOF {
@@ -58,7 +59,7 @@ func (c *Client) putEntries(f fid.FID, q *virtual.EntriesQuery, p *mdc.Page, dst
 			whole = true
 			break
 		}
-		if isDots(d.Name) {
+		if metacache.IsDots(d.Name) {
 			continue
 		}
 		e.Name, e.Layout = d.Name, d.Layout

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
@@ -20,7 +21,7 @@ type Handle struct {
 	in *inode
 	id uint64
 	// shared is the cached open that id belongs to, nil if the handle is this open's alone.
-	shared *cachedOpen
+	shared *metacache.Open
 	append bool
 	direct bool
 	write  bool
@@ -39,8 +40,8 @@ type Handle struct {
 	atime              Atime
 	// squashed says that limits of space count for root too, and that its writes clear set-uid.
 	squashed bool
-	// life is the client's when the file was opened.
-	life uint32
+	// epoch is the MDT's eviction epoch when the file was opened.
+	epoch uint32
 	// told is the number of the file's last delayed error that is no news to its close, synced to its fsync: see report.
 	told, synced atomic.Uint64
 	// flocks are the owners of application locks taken through this handle. guarded by in.mu
@@ -67,7 +68,7 @@ func (h *Handle) standing() error {
 	if h.in.vanished.Load() {
 		return status.Errorf(status.IO, "client: %v is lost: the MDT could not be brought back to where it was open", h.in.fid)
 	}
-	if h.life != h.c.life.Load() {
+	if h.epoch != h.in.mdt.Epoch() {
 		return status.Errorf(status.IO, "client: %v was open when this mount was evicted: close it and open it again", h.in.fid)
 	}
 	return nil
@@ -199,7 +200,7 @@ func (h *Handle) writeNow(ctx context.Context, w *Write) (int, error) {
 	}
 	if n > 0 {
 		h.in.wrote(t)
-		h.c.changes.mark(h.in.fid.Ino())
+		h.c.meta.MarkChanged(h.in.fid)
 	}
 	if err == nil && syncs {
 		if err = h.Fsync(ctx); err != nil {
@@ -303,7 +304,7 @@ func (h *Handle) fsync(ctx context.Context) error {
 	if err := h.c.syncReport(ctx, h.in); err != nil {
 		return err
 	}
-	if err := h.c.mdc.Sync(ctx, h.in.fid, false); err != nil {
+	if err := h.in.mdt.MDC.Sync(ctx, h.in.fid, false); err != nil {
 		return err
 	}
 	return h.reportSync(h.flush(&h.told)) // The MDT that has answered may be one that has lost the bytes, and has evicted this mount or refused their replay.
@@ -334,7 +335,7 @@ func (h *Handle) Fallocate(ctx context.Context, who *mdc.Caller, mode uint32, of
 		h.reserves(n)
 	}
 	h.in.wrote(t)
-	h.c.changes.mark(h.in.fid.Ino())
+	h.c.meta.MarkChanged(h.in.fid)
 	return h.in.ioError(err)
 }
 
@@ -383,7 +384,7 @@ func (h *Handle) Release() {
 	h.leavePages()
 	id := h.id
 	if h.shared != nil {
-		id = h.shared.leave()
+		id = h.shared.Leave()
 	}
 	h.c.release(h.in, id)
 }

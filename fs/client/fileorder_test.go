@@ -3,14 +3,16 @@ package client
 import (
 	"strconv"
 	"testing"
+
+	"github.com/strakefs/strake/fs/internal/metacache"
 )
 
 func TestWalkStep(t *testing.T) {
 	const least = aheadWindowMin
-	keys := map[fileOrder]func(uint64) fileKey{
-		byListing: func(n uint64) fileKey { return fileKey{cookie: n} },
-		byInode:   func(n uint64) fileKey { return fileKey{ino: n} },
-		byName:    func(n uint64) fileKey { return fileKey{name: strconv.FormatUint(n, 10)} },
+	keys := map[metacache.FileOrder]func(uint64) metacache.FileKey{
+		metacache.ByListing: func(n uint64) metacache.FileKey { return metacache.FileKey{Cookie: n} },
+		metacache.ByInode:   func(n uint64) metacache.FileKey { return metacache.FileKey{Ino: n} },
+		metacache.ByName:    func(n uint64) metacache.FileKey { return metacache.FileKey{Name: strconv.FormatUint(n, 10)} },
 	}
 	for name, x := range map[string]struct {
 		count   int

@@ -58,7 +58,7 @@ func (h *Handle) Flock(ctx context.Context, l *Flock) error {
 		if !h.in.locks(l.owner()) {
 			return nil
 		}
-		return h.c.locks.Unflock(ctx, &r)
+		return h.in.mdt.Locks.Unflock(ctx, &r)
 	}
 	// Who asks is noted before: a lock that is granted while its asker is killed is found at the close.
 	h.in.mu.Lock()
@@ -72,9 +72,9 @@ func (h *Handle) Flock(ctx context.Context, l *Flock) error {
 	h.flocks[l.owner()] = struct{}{}
 	h.in.mu.Unlock()
 	if l.Signal != nil {
-		return h.c.locks.FlockFor(ctx, &r, l.Signal)
+		return h.in.mdt.Locks.FlockFor(ctx, &r, l.Signal)
 	}
-	return h.c.locks.Flock(ctx, &r)
+	return h.in.mdt.Locks.Flock(ctx, &r)
 }
 
 // locks reports whether an owner may hold locks on the file.
@@ -98,7 +98,7 @@ func (h *Handle) TestFlock(ctx context.Context, l *Flock) (lockcache.FlockHolder
 		return lockcache.FlockHolder{}, false, err
 	}
 	r := h.flockRequest(l)
-	return h.c.locks.TestFlock(ctx, &r)
+	return h.in.mdt.Locks.TestFlock(ctx, &r)
 }
 
 // Unlock gives up all locks of an owner on the file: a process gives up its fcntl locks with the first close of the file,
@@ -115,7 +115,7 @@ func (h *Handle) Unlock(ctx context.Context, owner uint64, bsd bool) error {
 		return nil
 	}
 	r := h.flockRequest(&l)
-	return h.c.locks.Unflock(ctx, &r)
+	return h.in.mdt.Locks.Unflock(ctx, &r)
 }
 
 // unlockAll gives up what is left of locks taken through the handle when it ends: flock(2)'s and those of open file

@@ -9,6 +9,8 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/lmv"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lov"
@@ -19,6 +21,7 @@ import (
 type inode struct {
 	c   *Client
 	fid fid.FID
+	mdt *lmv.MDT
 	// vanished says that an MDT which was started again has not taken back that the file is open.
 	vanished atomic.Bool
 	// io serialises appends, truncates and the first opening of the data, which must see one size.
@@ -57,7 +60,7 @@ type inode struct {
 	// losses is how often the file had lost data when its size became known. guarded by mu
 	losses  uint32
 	handles int
-	// joined counts the handles after Join, of the life joinedIn. guarded by mu
+	// joined counts the handles after Join, of the eviction epoch joinedIn. guarded by mu
 	joined   int
 	joinedIn uint32
 	// renewed is when its LAYOUT lock last went unused. guarded by mu
@@ -83,7 +86,7 @@ type inode struct {
 	// reportedAtime is the access time that was last queued in a report of its own. guarded by mu
 	reportedAtime attr.Time
 	// next is what other clients are expected to do with the file once it is closed. guarded by mu
-	next nextUse
+	next metacache.NextUse
 	// written is what the OSTs said of the last write when the size became known: a writer that is lost has not told the MDT. guarded by mu
 	written struct{ mtime, ctime attr.Time }
 	// last are the attributes that the MDT gave last, for permission bits and times. guarded by mu
@@ -111,7 +114,7 @@ func (t *table) init() {
 	}
 }
 
-func (t *table) shard(ino uint64) *shard { return &t.shards[mix(ino)%uint64(len(t.shards))] }
+func (t *table) shard(ino uint64) *shard { return &t.shards[metacache.Mix(ino)%uint64(len(t.shards))] }
 
 func (t *table) len() int {
 	n := 0
@@ -139,6 +142,15 @@ func (t *table) each(fn func(*inode)) {
 	}
 }
 
+// eachOf is each for the inodes of one MDT.
+func (t *table) eachOf(mdt *lmv.MDT, fn func(*inode)) {
+	t.each(func(in *inode) {
+		if in.mdt == mdt {
+			fn(in)
+		}
+	})
+}
+
 // files lists the data of all inodes that have any.
 func (t *table) files() (list []*lov.File) {
 	t.each(func(in *inode) {
@@ -147,6 +159,20 @@ func (t *table) files() (list []*lov.File) {
 		}
 	})
 	return list
+}
+
+// inUse reports whether a file has a handle, or is being written back.
+func (t *table) inUse(f fid.FID) bool {
+	s := t.shard(f.Ino())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	in := s.m[f.Ino()]
+	if in == nil {
+		return false
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.handles > 0 || in.writer
 }
 
 // find returns the inode with a reference, nil if the mount has none.
@@ -170,7 +196,7 @@ func (c *Client) get(f fid.FID) *inode {
 	defer s.mu.Unlock()
 	in := s.m[f.Ino()]
 	if in == nil {
-		in = &inode{c: c, fid: f}
+		in = &inode{c: c, fid: f, mdt: c.mdts.Of(f)}
 		s.m[f.Ino()] = in
 	}
 	in.mu.Lock()
@@ -203,7 +229,7 @@ func (in *inode) lockAnswered(ctx context.Context, e *mdc.Entry) error {
 	if in.io.try() {
 		return nil
 	}
-	in.c.mdc.Settle(e)
+	in.c.mdts.Unpin(e)
 	return in.io.lock(ctx)
 }
 
@@ -228,7 +254,7 @@ func (in *inode) attach(ctx context.Context, e *mdc.Entry) error {
 	in.permit(e)
 	in.c.heads.Heard(e)
 	if !file.Whole() {
-		in.c.mdc.Settle(e) // It may ask for its layout.
+		in.c.mdts.Unpin(e) // It may ask for its layout.
 	}
 	if known {
 		return nil
@@ -245,18 +271,16 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 	}
 	defer held.End()
 	// The lock is pinned until the size is entered, so that losing it comes after, but for the loss of all locks.
-	forgets := in.c.forgets.Load()
-	h, alone := in.c.match(in.fid, ldlm.Update)
-	if alone {
-		defer in.c.locks.Unpin(h)
-	}
+	lockLosses := in.mdt.LockLosses()
+	pin, alone := in.c.mdts.Pin(in.fid, ldlm.Update)
+	defer pin.Unpin()
 	w := file.Watch()
 	defer w.End()
 	losses := file.Losses()
 	size, told := a.Size, a.SizeValid
 	var s lov.Sizes
 	switch {
-	case alone && !(a.SizeValid && in.c.nodes.covers(a)):
+	case alone && !(a.SizeValid && in.c.meta.Covers(a)):
 		if s, err = held.Glimpse(ctx); err != nil {
 			return fmt.Errorf("client: size of %v: %w", in.fid, err)
 		}
@@ -274,7 +298,7 @@ func (in *inode) learnSize(ctx context.Context, file *lov.File, a *attr.Attr) er
 	if told && file.Dirty() == 0 {
 		file.SetBlocks(size, a.Blocks)
 	}
-	if alone && in.c.forgets.Load() == forgets {
+	if alone && in.mdt.LockLosses() == lockLosses {
 		in.known, in.heard, in.losses = true, false, losses
 		file.SetExclusive(true)
 		if file.Losses() != losses { // perhaps a moment ago

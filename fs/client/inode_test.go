@@ -6,10 +6,10 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
-	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/rpc"
@@ -32,10 +32,9 @@ func (s sizedTarget) Do(_ context.Context, r *rpc.Request) error {
 func TestOpenTakesNoSizeFromBeforeItsLock(t *testing.T) {
 	const before, after = 10, 1000
 	f := fid.FID{Seq: fid.SeqFirst, OID: 7}
-	c := &Client{data: lov.NewSet(), locks: lockcache.New(lockcache.Options{Name: "test", Import: sizedTarget(0), Owner: &Owner{}, Seed: 1})}
-	defer c.locks.Close()
-	c.inodes.init()
-	c.nodes.init()
+	locks := lockcache.New(lockcache.Options{Name: "test", Import: sizedTarget(0), Owner: &Owner{}, Seed: 1})
+	c := bareClient(nil, locks)
+	defer locks.Close()
 	o := osc.New(osc.Options{Import: sizedTarget(after)})
 	defer o.Close(t.Context()) //nolint:errcheck // Nothing is dirty.
 	c.data.Add(o)
@@ -47,23 +46,23 @@ func TestOpenTakesNoSizeFromBeforeItsLock(t *testing.T) {
 	}
 
 	old := answer(before)
-	asked := c.ask(f, old)
-	c.keep(&asked, old, false, name{})
+	asked := c.meta.Begin(f, old)
+	c.meta.Keep(&asked, old, metacache.Entry{})
 
 	stat := answer(after)
-	asked = c.ask(f, stat)
+	asked = c.meta.Begin(f, stat)
 	var w lockcache.Window
-	c.locks.Expect(&w)
+	locks.Expect(&w)
 	var grant wirepb.LockGrant
-	wire.PutGrant(&grant, ldlm.InodeRes(f), 0, &ldlm.Answer{Remote: 5, Desc: ldlm.Desc{Mode: ldlm.PR, Bits: wanted}})
-	g, ok := c.locks.Adopt(&w, &grant, nil)
+	wire.PutGrant(&grant, ldlm.InodeRes(f), 0, &ldlm.Answer{Remote: 5, Desc: ldlm.Desc{Mode: ldlm.PR, Bits: metacache.Wanted}})
+	g, ok := locks.Adopt(&w, &grant, nil)
 	if !ok {
 		t.Fatal("no lock")
 	}
-	c.locks.Done(&w)
+	locks.Done(&w)
 	stat.Lock, stat.Bits = g.Handle, g.Desc.Bits
-	c.keep(&asked, stat, false, name{})
-	c.locks.Unpin(g.Handle)
+	c.meta.Keep(&asked, stat, metacache.Entry{})
+	locks.Unpin(g.Handle)
 
 	in := c.get(f)
 	if err := in.attach(t.Context(), old); err != nil {
@@ -93,18 +92,17 @@ func TestOpenWaitsWithNoLockPinned(t *testing.T) {
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	c := &Client{locks: lockcache.New(lockcache.Options{Name: "test", Import: sizedTarget(0), Owner: &Owner{}, Seed: 1})}
-	c.mdc = mdc.New(mdc.Options{Import: imp, Locks: c.locks})
-	defer c.locks.Close()
-	defer func() { _, _ = c.mdc.Close(ended), imp.Close(ended) }()
-	c.inodes.init()
+	locks := lockcache.New(lockcache.Options{Name: "test", Import: sizedTarget(0), Owner: &Owner{}, Seed: 1})
+	c := bareClient(mdc.New(mdc.Options{Import: imp, Locks: locks}), locks)
+	defer locks.Close()
+	defer func() { _, _ = c.mdts.First().MDC.Close(ended), imp.Close(ended) }()
 	in := c.get(fid.FID{Seq: fid.SeqFirst, OID: 7})
 	var w lockcache.Window
-	c.locks.Expect(&w)
+	locks.Expect(&w)
 	var grant wirepb.LockGrant
 	wire.PutGrant(&grant, ldlm.InodeRes(in.fid), 0, &ldlm.Answer{Remote: 5, Desc: ldlm.Desc{Mode: ldlm.PR, Bits: ldlm.Layout}})
-	g, ok := c.locks.Adopt(&w, &grant, nil)
-	c.locks.Done(&w)
+	g, ok := locks.Adopt(&w, &grant, nil)
+	locks.Done(&w)
 	if !ok || !in.io.try() {
 		t.Fatal("no lock")
 	}

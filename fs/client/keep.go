@@ -35,7 +35,7 @@ func (h *Handle) UsePages(ctx context.Context, flags uint32) (keep bool) {
 	if flags&syscall.O_TRUNC != 0 { // The kernel drops them all, and writes none back meanwhile.
 		return true
 	}
-	if !in.followed.Load() && !h.c.nodes.hasPages(in.fid.Ino()) {
+	if !in.followed.Load() && !h.c.meta.HasPages(in.fid) {
 		if h.Sole() {
 			return false
 		}
@@ -101,25 +101,17 @@ func (in *inode) renewLayout(ctx context.Context) bool {
 	e := c.entry()
 	defer c.putEntry(e)
 	e.Want = ldlm.Layout
-	if c.mdc.Getattr(ctx, new(mdc.Caller), in.fid, e) != nil || e.Bits&ldlm.Layout == 0 {
+	if in.mdt.MDC.Getattr(ctx, new(mdc.Caller), in.fid, e) != nil || e.Bits&ldlm.Layout == 0 {
 		return false
 	}
-	n := c.nodes.lock(in.fid)
-	defer n.mu.Unlock()
-	n.held |= ldlm.Layout // The answer's layout is not kept: this mount may have changed it since.
+	c.meta.HoldLayout(in.fid) // The reply's layout is not cached: this mount may have changed it since.
 	return true
 }
 
 // leavePages notes at a close whether the next open may keep the pages.
 func (h *Handle) leavePages() {
-	n := h.c.nodes.find(h.in.fid.Ino())
-	if n == nil {
-		return
-	}
 	file := h.in.data()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.pages = (n.pages || h.caches) && n.held&ldlm.Layout != 0 && file != nil && !file.HasLoosePages()
+	h.c.meta.LeavePages(h.in.fid, h.caches, file != nil && !file.HasLoosePages())
 }
 
 // deferPageDrop spares the revocation of a closed file's DOM lock the call into the kernel: the next open drops the pages instead. A file with
@@ -131,24 +123,11 @@ func (c *Client) deferPageDrop(f fid.FID) {
 	if s.m[f.Ino()] != nil || c.heads.InUse(f) {
 		return
 	}
-	if n := c.nodes.find(f.Ino()); n != nil {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if d := c.usual.Load(); n.pages && (d == nil || d.encoded != string(n.layout)) {
-			return
-		}
-		n.pages = false
+	objectless := ""
+	if d := c.usual.Load(); d != nil {
+		objectless = d.encoded
 	}
-	c.heads.Gone(f)
-}
-
-// hasPages is node.pages of an inode.
-func (t *nodes) hasPages(ino uint64) bool {
-	n := t.find(ino)
-	if n == nil {
-		return false
+	if c.meta.DropPagesAtOpen(f, objectless) {
+		c.heads.Gone(f)
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.pages
 }

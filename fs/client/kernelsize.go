@@ -6,7 +6,6 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -35,7 +34,7 @@ func (h *Handle) SharedSize() bool {
 
 // Reachable reports whether the MDT and an OST of each stripe answer, so that the file's size can be learned without a long wait.
 func (h *Handle) Reachable() bool {
-	return h.c.mdc.Import().State() == rpc.StateFull && h.in.file.Reachable()
+	return h.in.mdt.Connected() && h.in.file.Reachable()
 }
 
 // TrustedSize is the file's size, if the kernel's can be trusted.
@@ -84,21 +83,10 @@ func (h *Handle) TakeResized() bool { return h.in.resized.Load() && h.in.resized
 
 // hearAtOpen trusts the size of a file that no other handle has open: set says that the kernel sets the size at this open.
 func (in *inode) hearAtOpen(set bool) {
-	told := set || in.c.nodes.toldSize(in.fid.Ino())
+	told := set || in.c.meta.KernelHasSize(in.fid)
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.heard = in.heard || told && in.handles == 1 && in.knowsLocked()
-}
-
-// toldSize reports whether the kernel was given a file's size under the lock that is still held.
-func (t *nodes) toldSize(ino uint64) bool {
-	n := t.find(ino)
-	if n == nil {
-		return false
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.told&toldSize != 0
 }
 
 // truncates marks the start and the end of a truncate. The kernel takes the new size only later, with the reply.

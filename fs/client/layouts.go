@@ -12,6 +12,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/lmv"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
@@ -32,32 +33,32 @@ func (c *Client) Layout(ctx context.Context, f fid.FID, need extent.Extent, take
 	e.Want = ldlm.Layout // also where it is held: the answer's layout is right only under a lock that came with it
 	var err error
 	if need.Empty() {
-		err = c.mdc.Getattr(ctx, new(mdc.Caller), f, e)
+		err = c.mdts.Of(f).MDC.Getattr(ctx, new(mdc.Caller), f, e)
 	} else {
 		ctx = c.ctx
-		err = c.mdc.LayoutIntent(ctx, new(mdc.Caller), f, need, e)
+		err = c.mdts.Of(f).MDC.LayoutIntent(ctx, new(mdc.Caller), f, need, e)
 	}
 	if err == nil && e.Bits&ldlm.Layout != 0 {
-		c.keepLayout(f, e)
+		c.meta.KeepLayout(f, e.Layout)
 		return c.takeLayout(e, true, take)
 	}
 	if err != nil {
 		return fmt.Errorf("client: layout of %v: %w", f, err)
 	}
 	// Somebody is changing it.
-	g, err := c.locks.Acquire(ctx, &lockcache.Request{Res: ldlm.InodeRes(f), Mode: ldlm.PR, Bits: ldlm.Layout})
+	g, err := c.mdts.Of(f).Locks.Acquire(ctx, &lockcache.Request{Res: ldlm.InodeRes(f), Mode: ldlm.PR, Bits: ldlm.Layout})
 	sure := err == nil
 	if sure {
-		defer c.locks.Unpin(g.Handle)
+		defer c.mdts.Of(f).Locks.Unpin(g.Handle)
 	} else if status.Of(err) != status.NoMemory { // The MDT may have none for locks: then the layout is asked for again and again.
 		return fmt.Errorf("client: lock on the layout of %v: %w", f, err)
 	}
 	e.Want = 0
-	if err := c.mdc.Getattr(ctx, new(mdc.Caller), f, e); err != nil {
+	if err := c.mdts.Of(f).MDC.Getattr(ctx, new(mdc.Caller), f, e); err != nil {
 		return fmt.Errorf("client: layout of %v: %w", f, err)
 	}
 	if sure {
-		c.keepLayout(f, e)
+		c.meta.KeepLayout(f, e.Layout)
 	}
 	return c.takeLayout(e, sure, take)
 }
@@ -71,29 +72,14 @@ func (c *Client) takeLayout(e *mdc.Entry, sure bool, take func(*layout.Layout, b
 	return take(l, sure)
 }
 
-// keepLayout caches an answer's layout.
-// Precondition: a lock is pinned that it lies under.
-func (c *Client) keepLayout(f fid.FID, e *mdc.Entry) {
-	c.changes.mark(f.Ino()) // What was asked before may bring an older one.
-	n := c.nodes.lock(f)
-	defer n.mu.Unlock()
-	n.held |= ldlm.Layout
-	n.valid |= ldlm.Layout
-	n.layout = append(n.layout[:0], e.Layout...)
-}
-
 // relaid notes that this mount has changed a layout, but for having objects made. The file may be of another size now, which the kernel hears from nobody else.
-func (c *Client) relaid(ino uint64) {
-	c.changed(ino)
-	c.shared(ino)
+func (c *Client) relaid(f fid.FID) {
+	c.meta.Changed(f)
+	c.shared(f.Ino())
 	if k := c.kernel.Load(); k != nil {
-		k.DropAttr(fid.FromIno(ino), true)
+		k.DropAttr(f, true)
 	}
-	if n := c.nodes.find(ino); n != nil {
-		n.mu.Lock()
-		n.valid &^= ldlm.Layout
-		n.mu.Unlock()
-	}
+	c.meta.InvalidateLayout(f)
 }
 
 // data returns the file's data, or nil if it is not open yet.
@@ -115,33 +101,23 @@ func (in *inode) dataLocked(e *mdc.Entry) (*lov.File, error) {
 		return nil, err
 	}
 	// Until the inode has the file, the lock that the layout lies under is pinned: who gives it back tells the file.
-	h, sure := in.c.pinLayout(e)
+	pin, sure := in.c.pinLayout(e)
 	file.Follow(in.c, sure)
 	in.mu.Lock()
 	in.file = file
 	in.mu.Unlock()
-	if h != 0 {
-		in.c.locks.Unpin(h)
-	}
+	pin.Unpin()
 	return file, nil
 }
 
-// pinLayout reports whether an answer's layout is right as long as the lock is held that came with it, or the one in h, which it has
+// pinLayout reports whether an answer's layout is right as long as the lock is held that came with it, or the one that it has
 // pinned.
-func (c *Client) pinLayout(e *mdc.Entry) (h ldlm.Handle, sure bool) {
+func (c *Client) pinLayout(e *mdc.Entry) (pin lmv.Pin, sure bool) {
 	if e.Bits&ldlm.Layout != 0 {
-		return 0, true
+		return pin, true
 	}
-	h, ok := c.match(e.Attr.FID, ldlm.Layout)
-	if !ok {
-		return 0, false
-	}
-	if n := c.nodes.find(e.Attr.FID.Ino()); n != nil {
-		n.mu.Lock()
-		sure = n.valid&ldlm.Layout != 0 && bytes.Equal(n.layout, e.Layout)
-		n.mu.Unlock()
-	}
-	return h, sure
+	pin, held := c.mdts.Pin(e.Attr.FID, ldlm.Layout)
+	return pin, held && c.meta.HasLayout(e.Attr.FID, e.Layout)
 }
 
 // unusedWait bounds how long a lock stays that goes because nobody has matched it for long: few goroutines give such locks back.
@@ -192,7 +168,7 @@ func (c *Client) relaying(ctx context.Context, files []fid.FID, change func(ctx 
 	}
 	f, rest := files[0], files[1:]
 	next := func(ctx context.Context) error {
-		defer c.relaid(f.Ino())
+		defer c.relaid(f)
 		return c.relaying(ctx, rest, change)
 	}
 	in := c.find(f.Ino())
@@ -223,7 +199,7 @@ func (c *Client) editLayout(ctx context.Context, who *mdc.Caller, f fid.FID, m *
 	return c.relaying(ctx, []fid.FID{f}, func(ctx context.Context) error {
 		e := c.entry()
 		defer c.putEntry(e)
-		return c.mdc.LayoutEdit(ctx, &asks, f, m, e)
+		return c.mdts.Of(f).MDC.LayoutEdit(ctx, &asks, f, m, e)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/mdc"
 )
 
@@ -43,8 +44,8 @@ type lookups struct {
 // does not where other clients are removing names: they would have to call these locks back.
 func (c *Client) lookedUp(ctx context.Context, who *mdc.Caller, folder fid.FID) {
 	ino := folder.Ino()
-	l := &c.lookahead.slots[mix(ino)%uint64(len(c.lookahead.slots))]
-	if c.ahead.max.Load() == 0 || c.sharing.losingNames.is(ino) || !l.mu.TryLock() {
+	l := &c.lookahead.slots[metacache.Mix(ino)%uint64(len(c.lookahead.slots))]
+	if c.ahead.max.Load() == 0 || c.meta.LosesNames(folder) || !l.mu.TryLock() {
 		return
 	}
 	defer l.mu.Unlock()

@@ -99,11 +99,11 @@ func (c *Client) mirrorStep(ctx context.Context, who *mdc.Caller, f fid.FID, q v
 		request.Verb, request.Layout = wirepb.MirrorRequest_SET, change.layout
 		if into := change.into; !into.IsZero() {
 			request.Verb, request.OtherSeq, request.OtherOid = wirepb.MirrorRequest_SPLIT, uint64(into.Seq), into.OID
-			defer c.relaid(into.Ino()) // It gets a size.
+			defer c.relaid(into) // It gets a size.
 		}
 	}
 	var reply wirepb.MirrorReply
-	err := c.mdc.ManageMirrors(ctx, who, request, &reply)
+	err := c.mdts.Of(f).MDC.ManageMirrors(ctx, who, request, &reply)
 	switch kind := status.Of(err); {
 	case err == nil:
 		return appendJSON(dst, mirrorResult(&reply))

@@ -11,7 +11,7 @@ import (
 
 // The client has no MDC here: a request during setxattr, while the kernel holds the inode's lock, would panic.
 func TestAChangeOfMirrorsIsOnlyStagedBySetxattr(t *testing.T) {
-	var c Client
+	c := bareClient(nil, nil)
 	name := virtual.MirrorQuery{Verb: virtual.MirrorSet}.Name()
 	owner, stranger := new(mdc.Caller), new(mdc.Caller)
 	stranger.UID = 5

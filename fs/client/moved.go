@@ -16,7 +16,7 @@ type Mover interface {
 
 // Place asks the MDT for the name of a directory. NotExist for the root, and for one that was removed.
 func (c *Client) Place(ctx context.Context, dir fid.FID) (parent fid.FID, name string, err error) {
-	links, err := c.mdc.Parents(ctx, new(mdc.Caller), dir)
+	links, err := c.mdts.Of(dir).MDC.Parents(ctx, new(mdc.Caller), dir)
 	if err != nil {
 		return parent, name, err
 	}

@@ -21,6 +21,6 @@ func (in *inode) followGenLocked(a *attr.Attr) {
 // queueMtimeLocked reports the time of this mount's last write, if there is one. It does not wait.
 func (in *inode) queueMtimeLocked() {
 	if in.hasMtime {
-		in.c.mdc.QueueReport(mdc.Report{FID: in.fid, SetattrGen: in.gen, Valid: attr.ValidMtime, Mtime: in.mtime})
+		in.mdt.MDC.QueueReport(mdc.Report{FID: in.fid, SetattrGen: in.gen, Valid: attr.ValidMtime, Mtime: in.mtime})
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
@@ -21,10 +22,11 @@ func (c *Client) Lookup(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	case "..":
 		return c.lookupParent(ctx, who, parent, a)
 	}
-	if c.absent(parent, entry) {
+	at := metacache.Entry{Parent: parent, Name: entry}
+	if c.meta.Absent(at) {
 		return status.NotExist
 	}
-	if c.cachedEntry(parent.Ino(), entry, a) {
+	if c.cachedEntry(at, a) {
 		return nil
 	}
 	for try := 1; ; try++ {
@@ -42,46 +44,39 @@ func (c *Client) askEntry(ctx context.Context, who *mdc.Caller, parent fid.FID, 
 	e := c.entry()
 	defer c.putEntry(e)
 	// What it led to before is what it leads to now, most likely: then only what is missing is asked for.
-	before := fid.FID{}
-	if n := c.nodes.byName(parent.Ino(), entry); n != nil {
-		before = n.fid
-	}
-	k, o := c.ask(before, e), c.ahead.lookup(parent.Ino(), entry)
-	if err := c.mdc.Lookup(ctx, who, parent, entry, e); err != nil {
+	at := metacache.Entry{Parent: parent, Name: entry}
+	before, _ := c.meta.LastSeen(at)
+	k, o := c.meta.Begin(before, e), c.ahead.lookup(parent.Ino(), entry)
+	if err := c.mdts.Of(parent).MDC.Lookup(ctx, who, parent, entry, e); err != nil {
 		if errors.Is(err, mdc.ErrDamagedInode) {
 			*a = e.Attr
 		}
 		return false, err
 	}
-	if e.Attr.FID != before {
-		k.n, k.held = nil, 0
-	}
-	c.keep(&k, e, false, name{parent.Ino(), entry})
+	c.meta.Keep(&k, e, at)
 	if err = c.fillStat(ctx, e, nil, a, o); err == nil && before.IsZero() {
-		c.mdc.Settle(e)
+		c.mdts.Unpin(e)
 		c.lookedUp(ctx, who, parent)
 	}
 	return status.Of(err) == status.Stale, err
 }
 
-// absent reports whether a folder has no such name for certain.
-func (c *Client) absent(parent fid.FID, entry string) bool {
-	if !c.names.absent(parent.Ino(), entry) {
-		return false
-	}
-	h, ok := c.match(parent, ldlm.Update)
+// cachedEntry serves a lookup from the cache, and reports whether it can.
+func (c *Client) cachedEntry(at metacache.Entry, a *attr.Attr) bool {
+	f, pin, ok := c.meta.Lookup(at)
 	if !ok {
+		c.meta.Count(false)
 		return false
 	}
-	defer c.locks.Unpin(h)
-	return c.names.absent(parent.Ino(), entry)
+	defer pin.Unpin()
+	return c.cachedAttr(f, a)
 }
 
 func (c *Client) lookupParent(ctx context.Context, who *mdc.Caller, f fid.FID, a *attr.Attr) error {
 	if f == fid.Root {
 		return c.Getattr(ctx, who, f, a)
 	}
-	links, err := c.mdc.Parents(ctx, who, f)
+	links, err := c.mdts.Of(f).MDC.Parents(ctx, who, f)
 	if err != nil {
 		return err
 	}
@@ -98,18 +93,18 @@ func (c *Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, entr
 	}
 	e := c.entry()
 	defer c.putEntry(e)
-	c.names.add(parent.Ino(), entry)
-	k, pk := c.ask(fid.FID{}, e), c.entering(parent)
-	if err := c.mdc.Create(ctx, who, parent, entry, what, e); err != nil {
+	c.meta.Names.Add(parent.Ino(), entry)
+	k, pk := c.meta.Begin(fid.FID{}, e), c.meta.BeginEntries(parent)
+	if err := c.mdts.Of(parent).MDC.Create(ctx, who, parent, entry, what, e); err != nil {
 		return err
 	}
-	c.entered(&pk, parent, &e.Parent, e.Transno)
+	c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
 	c.deferrer().Entered(e.Parent, entry, 1)
-	c.keep(&k, e, true, name{parent.Ino(), entry})
+	c.meta.KeepChange(&k, e, metacache.Entry{Parent: parent, Name: entry})
 	*a = e.Attr
 	switch {
 	case a.IsDir() && e.Bits&ldlm.Update != 0:
-		c.names.begin(a.FID.Ino())
+		c.meta.Names.Begin(a.FID.Ino())
 	case a.IsFile():
 		if err := c.fill(ctx, e, nil, a); err != nil {
 			return err
@@ -124,18 +119,18 @@ func (c *Client) settle(ctx context.Context, a *attr.Attr, folder fid.FID) error
 	if !c.opts.DirSync && a.Flags&attr.FlagDirSync == 0 {
 		return nil
 	}
-	return c.mdc.Sync(ctx, folder, false)
+	return c.mdts.Of(folder).MDC.Sync(ctx, folder, false)
 }
 
 // Readlink gives a symbolic link's target.
 func (c *Client) Readlink(ctx context.Context, who *mdc.Caller, f fid.FID) ([]byte, error) {
 	e := c.entry()
 	defer c.putEntry(e)
-	if err := c.mdc.Readlink(ctx, who, f, e); err != nil {
+	if err := c.mdts.Of(f).MDC.Readlink(ctx, who, f, e); err != nil {
 		return nil, err
 	}
 	if c.noteAccess(e.Attr, c.atimePolicy(&e.Attr, 0)) {
-		c.mdc.QueueReport(c.withAtime(mdc.Report{FID: f}))
+		c.mdts.Of(f).MDC.QueueReport(c.withAtime(mdc.Report{FID: f}))
 	}
 	return append([]byte(nil), e.Symlink...), nil
 }
@@ -147,19 +142,19 @@ func (c *Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, e
 	}
 	e := c.entry()
 	defer c.putEntry(e)
-	c.names.add(parent.Ino(), entry)
+	c.meta.Names.Add(parent.Ino(), entry)
 	in := c.find(f.Ino())
 	if in != nil {
 		defer c.put(in)
 	}
-	k, pk := c.ask(f, e), c.entering(parent)
-	c.stale(f.Ino())
-	if err := c.mdc.Link(ctx, who, f, parent, entry, e); err != nil {
+	k, pk := c.meta.Begin(f, e), c.meta.BeginEntries(parent)
+	c.meta.Invalidate(f)
+	if err := c.mdts.Of(parent).MDC.Link(ctx, who, f, parent, entry, e); err != nil {
 		return err
 	}
-	c.entered(&pk, parent, &e.Parent, e.Transno)
+	c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
 	c.deferrer().Entered(e.Parent, entry, 1)
-	c.keep(&k, e, true, name{parent.Ino(), entry})
+	c.meta.KeepChange(&k, e, metacache.Entry{Parent: parent, Name: entry})
 	if err := c.fill(ctx, e, in, a); err != nil {
 		return err
 	}
@@ -168,13 +163,7 @@ func (c *Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, e
 
 // CachedName is the inode that a name leads to, if a lock covers that. It sends nothing.
 func (c *Client) CachedName(parent fid.FID, entry string) (f fid.FID, ok bool) {
-	n := c.nodes.byName(parent.Ino(), entry)
-	if n == nil {
-		return fid.FID{}, false
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.fid, n.leadsLocked(name{parent.Ino(), entry})
+	return c.meta.LastSeen(metacache.Entry{Parent: parent, Name: entry})
 }
 
 // Unlink removes a name, of a folder if rmdir.
@@ -183,24 +172,20 @@ func (c *Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 		return status.ReadOnly
 	}
 	var out mdc.Unlinked
-	e := name{parent.Ino(), entry}
-	n := c.nodes.hide(e).n
-	if n != nil {
-		c.stale(n.fid.Ino())
-	}
-	pk := c.entering(parent)
-	out.Close = c.opens.take(n)
-	err := c.mdc.Unlink(ctx, who, parent, entry, rmdir, &out)
-	if out.Close != 0 && out.Child.FID != n.fid {
-		c.opens.close(n.fid, out.Close)
+	hidden := c.meta.Hide(metacache.Entry{Parent: parent, Name: entry})
+	pk := c.meta.BeginEntries(parent)
+	out.Close = c.meta.Opens.Take(hidden.FID())
+	err := c.mdts.Of(parent).MDC.Unlink(ctx, who, parent, entry, rmdir, &out)
+	if out.Child.FID != hidden.FID() {
+		c.meta.Opens.Close(hidden.FID(), out.Close)
 	}
 	if err != nil {
 		return err
 	}
-	c.entered(&pk, parent, &out.Parent, out.Transno)
+	c.meta.EntriesChanged(&pk, parent, &out.Parent, out.Transno)
 	c.deferrer().Entered(out.Parent, entry, -1)
-	c.nodes.removed(e)
-	c.names.remove(parent.Ino(), entry)
+	c.meta.Removed(hidden)
+	c.meta.Names.Remove(parent.Ino(), entry)
 	c.left(&out.Child)
 	if out.Trash && out.Child.Nlink > 0 {
 		c.hastenClose(out.Child.FID)
@@ -214,20 +199,15 @@ func (c *Client) left(child *attr.Attr) {
 		return
 	}
 	ino := child.FID.Ino()
-	c.changed(ino)
+	c.meta.Changed(child.FID)
 	if child.IsDir() {
-		c.names.forget(ino)
+		c.meta.Names.Forget(ino)
 	}
 	if child.Nlink > 0 {
 		return
 	}
-	if n := c.nodes.find(ino); n != nil {
-		n.mu.Lock()
-		n.gone = true
-		n.mu.Unlock()
-		c.opens.close(n.fid, c.opens.take(n))
-	}
-	defer c.locks.Shed(ldlm.InodeRes(child.FID))
+	c.meta.Unlinked(child.FID)
+	defer c.mdts.Of(child.FID).Locks.Shed(ldlm.InodeRes(child.FID))
 	in := c.find(ino)
 	if in == nil {
 		c.heads.Gone(child.FID)
@@ -241,12 +221,13 @@ func (c *Client) left(child *attr.Attr) {
 
 // giveBack gives up the locks on an inode at once.
 func (c *Client) giveBack(f fid.FID) {
-	r, ok := c.locks.Resource(ldlm.InodeRes(f))
+	locks := c.mdts.Of(f).Locks
+	r, ok := locks.Resource(ldlm.InodeRes(f))
 	if !ok {
 		return
 	}
 	for i := range r.Holders {
-		c.locks.Release(r.Holders[i].Handle, 0)
+		locks.Release(r.Holders[i].Handle, 0)
 	}
 }
 
@@ -265,41 +246,37 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 	if r.Flags&^(RenameNoReplace|RenameExchange|RenameWhiteout) != 0 {
 		return status.Invalid
 	}
-	c.names.add(r.To.Ino(), r.ToName)
-	moved, target := c.hideEnd(r.From, r.FromName), c.hideEnd(r.To, r.ToName)
-	for _, h := range []renameEnd{moved, target} {
-		if h.n != nil {
-			c.stale(h.n.fid.Ino())
-		}
-	}
-	from, to := c.entering(r.From), c.entering(r.To)
+	c.meta.Names.Add(r.To.Ino(), r.ToName)
+	moved := c.meta.Hide(metacache.Entry{Parent: r.From, Name: r.FromName})
+	target := c.meta.Hide(metacache.Entry{Parent: r.To, Name: r.ToName})
+	from, to := c.meta.BeginEntries(r.From), c.meta.BeginEntries(r.To)
 	c.renames.Add(1)
 	defer c.renamed()
 	var out mdc.Renamed
 	if r.Flags&RenameExchange == 0 {
-		out.Close = c.opens.take(target.n)
+		out.Close = c.meta.Opens.Take(target.FID())
 	}
-	err := c.mdc.Rename(ctx, who, r, &out)
-	if out.Close != 0 && (out.Target.FID != target.n.fid || out.Moved.FID == target.n.fid) {
-		c.opens.close(target.n.fid, out.Close)
+	err := c.mdts.Of(r.From).MDC.Rename(ctx, who, r, &out)
+	if out.Target.FID != target.FID() || out.Moved.FID == target.FID() {
+		c.meta.Opens.Close(target.FID(), out.Close)
 	}
 	if err != nil {
 		return err
 	}
-	c.entered(&from, r.From, &out.FromParent, out.Transno)
+	c.meta.EntriesChanged(&from, r.From, &out.FromParent, out.Transno)
 	if r.To != r.From {
-		c.entered(&to, r.To, &out.ToParent, out.Transno)
+		c.meta.EntriesChanged(&to, r.To, &out.ToParent, out.Transno)
 	}
 	c.tellRenamed(r, &out)
-	c.moveNames(moved, target, &out, r.Flags&RenameExchange != 0)
+	c.meta.Renamed(moved, target, &out, r.Flags&RenameExchange != 0)
 	if r.Flags&(RenameExchange|RenameWhiteout) == 0 && out.Moved.FID != out.Target.FID {
-		c.names.remove(r.From.Ino(), r.FromName)
+		c.meta.Names.Remove(r.From.Ino(), r.FromName)
 	}
-	c.changed(out.Moved.FID.Ino())
+	c.meta.Changed(out.Moved.FID)
 	switch {
 	case out.Target.FID.IsZero():
 	case r.Flags&RenameExchange != 0:
-		c.changed(out.Target.FID.Ino())
+		c.meta.Changed(out.Target.FID)
 	case out.Moved.FID != out.Target.FID:
 		c.left(&out.Target)
 	}
@@ -310,12 +287,14 @@ func (c *Client) Rename(ctx context.Context, who *mdc.Caller, r *mdc.Renaming) e
 }
 
 // SyncDir waits until the newest change of a folder and of its entries is on the MDT's disk.
-func (c *Client) SyncDir(ctx context.Context, f fid.FID) error { return c.mdc.Sync(ctx, f, false) }
+func (c *Client) SyncDir(ctx context.Context, f fid.FID) error {
+	return c.mdts.Of(f).MDC.Sync(ctx, f, false)
+}
 
 // Resolve finds the folder at a path from the root, as root; "" and "/" are the root. A nodemap's fileset takes the root's place.
 func (c *Client) Resolve(ctx context.Context, path string) (fid.FID, error) {
 	var who mdc.Caller
-	top, err := c.mdc.Root(ctx)
+	top, err := c.mdts.First().MDC.Root(ctx)
 	if err != nil {
 		return fid.FID{}, err
 	}

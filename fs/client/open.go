@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
@@ -29,31 +30,38 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 	// The inode is held before the MDT is asked: what is written and reported meanwhile through another handle would make
 	// the size in the answer an old one.
 	in := c.get(f)
-	o.life = c.life.Load()
-	by := c.opens.opener(who, flags)
+	o.epoch = in.mdt.Epoch()
+	by := c.meta.Opens.Opener(who, f, flags)
 	if by != nil && !o.adopted {
 		head := c.heads.Open(f)
 		defer head.Close() // The file has it in use by then.
 		c.openAhead.fetchIfDue(ctx, who, by, f)
-		if o.shared = c.opens.use(ctx, by, f, e, head); o.shared != nil {
+		ahead := false
+		if c.opts.Leased == nil || c.opts.Leased() {
+			o.shared, ahead = c.meta.Opens.Use(ctx, by, f, e, head)
+		}
+		if ahead {
+			c.openAhead.used()
+		}
+		if o.shared != nil {
 			head.Reopened(who.Job)
 			return c.opened(ctx, e, in, &o, a)
 		}
 	}
-	k := c.ask(f, e)
+	k := c.meta.Begin(f, e)
 	changes := writable(flags) || flags&syscall.O_TRUNC != 0
-	k.writer = changes
+	k.Writer = changes
 	if flags&syscall.O_ACCMODE == syscall.O_RDWR {
-		e.Want |= ldlm.Update &^ k.held // also of a hot inode: without it the handle would Join for all its life
+		e.Want |= ldlm.Update &^ k.Held() // also of a hot inode: without it the handle would Join for all its life
 	}
 	if changes {
-		c.stale(f.Ino())
+		c.meta.Invalidate(f)
 	}
 	c.heads.Opening(f, e, flags&syscall.O_TRUNC == 0)
 	if writable(flags) {
-		e.Upgrade = c.locks.DataLock(ldlm.InodeRes(f))
+		e.Upgrade = in.mdt.Locks.DataLock(ldlm.InodeRes(f))
 	}
-	err := c.opens.withRoom(ctx, func() error { return c.mdc.Open(ctx, who, f, flags, e) })
+	err := c.meta.Opens.WithRoom(ctx, func() error { return in.mdt.MDC.Open(ctx, who, f, flags, e) })
 	if err == nil && e.Attr.FID != f {
 		err = status.Errorf(status.Protocol, "client: open of %v was answered for %v", f, e.Attr.FID)
 	}
@@ -61,23 +69,27 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 		c.put(in)
 		return nil, err
 	}
-	c.keep(&k, e, changes, name{})
+	if changes {
+		c.meta.KeepChange(&k, e, metacache.Entry{})
+	} else {
+		c.meta.Keep(&k, e, metacache.Entry{})
+	}
 	if by != nil {
-		o.shared = c.opens.add(by, &k, e, 1)
+		o.shared = c.meta.Opens.Add(by, &k, e, 1)
 	}
 	return c.opened(ctx, e, in, &o, a)
 }
 
-// opening is what an open was asked with, and in which life of the client.
+// opening is what an open was asked with, and in which eviction epoch.
 type opening struct {
 	flags  uint32
-	life   uint32
+	epoch  uint32
 	thread uint32
 	job    []byte
 	// shared is the cached open of which the handle is a user, nil for none.
-	shared *cachedOpen
+	shared *metacache.Open
 	// next is what other clients are expected to do with a new file.
-	next nextUse
+	next metacache.NextUse
 	// adopted says that the kernel has the file open already: see Adopt.
 	adopted bool
 }
@@ -89,20 +101,21 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	}
 	e := c.entry()
 	defer c.putEntry(e)
-	life := c.life.Load()
-	c.names.add(parent.Ino(), entry)
-	k, pk := c.ask(fid.FID{}, e), c.entering(parent)
-	k.writer = writable(what.Flags)
+	mdt := c.mdts.Of(parent)
+	epoch := mdt.Epoch()
+	c.meta.Names.Add(parent.Ino(), entry)
+	k, pk := c.meta.Begin(fid.FID{}, e), c.meta.BeginEntries(parent)
+	k.Writer = writable(what.Flags)
 	e.Want |= ldlm.DOM
-	if err := c.opens.withRoom(ctx, func() error { return c.mdc.Create(ctx, who, parent, entry, what, e) }); err != nil {
+	if err := c.meta.Opens.WithRoom(ctx, func() error { return mdt.MDC.Create(ctx, who, parent, entry, what, e) }); err != nil {
 		return nil, err
 	}
 	if e.HasParent {
-		c.entered(&pk, parent, &e.Parent, e.Transno)
+		c.meta.EntriesChanged(&pk, parent, &e.Parent, e.Transno)
 		c.deferrer().Entered(e.Parent, entry, 1)
 	}
-	c.keep(&k, e, true, name{parent.Ino(), entry})
-	o := opening{flags: what.Flags, life: life, thread: who.PID, job: who.Job, next: c.sharing.nextUse(parent)}
+	c.meta.KeepChange(&k, e, metacache.Entry{Parent: parent, Name: entry})
+	o := opening{flags: what.Flags, epoch: epoch, thread: who.PID, job: who.Job, next: c.meta.NextUse(parent)}
 	h, err := c.opened(ctx, e, c.get(e.Attr.FID), &o, a)
 	if err == nil && e.Created && !what.Tmpfile {
 		if err = c.settle(ctx, &e.Parent, parent); err != nil {
@@ -118,7 +131,7 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening, a *attr.Attr) (*Handle, error) {
 	flags := o.flags
 	if !e.Attr.IsFile() {
-		c.mdc.QueueReport(mdc.Report{FID: e.Attr.FID, Handle: e.Handle})
+		in.mdt.MDC.QueueReport(mdc.Report{FID: e.Attr.FID, Handle: e.Handle})
 		c.put(in)
 		return nil, status.Invalid
 	}
@@ -137,7 +150,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	in.mu.Unlock()
 	h := &Handle{
 		c: c, in: in, id: e.Handle, shared: o.shared, append: flags&syscall.O_APPEND != 0, direct: flags&syscall.O_DIRECT != 0,
-		write: writable(flags), atime: c.atimePolicy(&e.Attr, flags), life: o.life, thread: o.thread, squashed: e.Squashed,
+		write: writable(flags), atime: c.atimePolicy(&e.Attr, flags), epoch: o.epoch, thread: o.thread, squashed: e.Squashed,
 		sync: c.opts.Sync || flags&(syscall.O_SYNC|syscall.O_DSYNC) != 0 || e.Attr.Flags&attr.FlagSync != 0,
 	}
 	h.expectCachedReads(e, flags)
@@ -159,7 +172,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 	}
 	if err == nil && trunc {
 		err = c.truncateAnnounced(ctx, in, e, 0)
-		c.changes.mark(in.fid.Ino())
+		c.meta.MarkChanged(in.fid)
 	}
 	if err != nil {
 		h.Release()

@@ -6,7 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/dom"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/stats"
@@ -62,7 +62,7 @@ func (a *openAhead) used() {
 }
 
 // step is walk.step for a thread's walk, within the credit.
-func (a *openAhead) step(thread uint32, dir uint64, file fileKey, count int) (order fileOrder, window int) {
+func (a *openAhead) step(thread uint32, dir uint64, file metacache.FileKey, count int) (order metacache.FileOrder, window int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	w := &a.walks[thread%uint32(len(a.walks))]
@@ -86,23 +86,22 @@ func (a *openAhead) limit() int64 {
 
 // fetchIfDue precedes an open of f for reading, and reads ahead if the task has an order.
 // It waits for the MDT until ctx ends; errors are left to the open.
-func (a *openAhead) fetchIfDue(ctx context.Context, who *mdc.Caller, by *opener, f fid.FID) {
+func (a *openAhead) fetchIfDue(ctx context.Context, who *mdc.Caller, by *metacache.Opener, f fid.FID) {
 	c := a.c
-	n := c.nodes.find(f.Ino())
-	first, ok := a.missing(n, by)
+	first, ok := a.missing(f, by)
 	if !ok {
 		return
 	}
-	dir, count := c.nodes.dirs.parent(n)
-	key, _ := n.key()
+	key, dir, count := c.meta.Position(f)
 	order, window := a.step(who.PID, dir, key, count)
 	room := min(a.limit()-c.heads.AheadBytes(), wire.AheadBytesMax) - dom.MemoryFor(first.Room)
-	if window = min(window, c.opens.room()-1); window < aheadWindowMin || room <= 0 || c.sharing.losingNames.is(dir) {
+	window = min(window, c.meta.Opens.Room()-1)
+	if window < aheadWindowMin || room <= 0 || c.meta.LosesNames(fid.FromIno(dir)) {
 		return
 	}
 	files := []mdc.AheadFile{first}
-	for _, next := range c.nodes.dirs.after(dir, order, key, window) {
-		if file, ok := a.missing(c.nodes.find(next.ino), by); ok && file.FID != f {
+	for _, next := range c.meta.FilesAfter(dir, order, key, window) {
+		if file, ok := a.missing(fid.FromIno(next.Ino), by); ok && file.FID != f {
 			if room -= dom.MemoryFor(file.Room); room < 0 {
 				break
 			}
@@ -113,7 +112,7 @@ func (a *openAhead) fetchIfDue(ctx context.Context, who *mdc.Caller, by *opener,
 		return
 	}
 	a.earn(-creditPerFile * len(files))
-	caller, done := mdc.Caller{Cred: by.cred, PID: who.PID, Job: who.Job}, make(chan struct{})
+	caller, done := mdc.Caller{Cred: by.Cred, PID: who.PID, Job: who.Job}, make(chan struct{})
 	caller.Uncheck() // The kernel has checked permission for the first file only.
 	go func() {      // The reply brings handles and locks, so somebody has to take it even if the application is killed.
 		defer close(done)
@@ -122,52 +121,41 @@ func (a *openAhead) fetchIfDue(ctx context.Context, who *mdc.Caller, by *opener,
 	_ = handover.Await(ctx, done)
 }
 
-// missing tells what a file, whose node may be nil, lacks for being opened and read without a request to the MDT. ok is false if that is nothing,
+// missing tells what a file lacks for being opened and read without a request to the MDT. ok is false if that is nothing,
 // or if the file cannot have a cached open.
-func (a *openAhead) missing(n *node, by *opener) (file mdc.AheadFile, ok bool) {
-	if n == nil || a.c.hot.is(n.fid.Ino()) {
+func (a *openAhead) missing(f fid.FID, by *metacache.Opener) (file mdc.AheadFile, ok bool) {
+	state, ok := a.c.meta.Opens.Describe(f, by)
+	if !ok || a.c.meta.Contended(f) {
 		return file, false
 	}
-	locked, loaded := a.c.heads.Cached(n.fid)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	file = mdc.AheadFile{FID: n.fid, Open: !n.open.servesLocked(by)}
-	size := min(layout.OnMDTOf(n.layout), aheadFileBytes)
-	if size > 0 && !locked {
+	locked, loaded := a.c.heads.Cached(f)
+	file = mdc.AheadFile{FID: f, Open: !state.Open}
+	if state.DoMEnd > 0 && !locked {
 		file.Want = ldlm.DOM
 	}
-	if n.describesFileLocked() {
-		size = min(size, n.attr.Size)
+	if !loaded && !(locked && state.HasPages) {
+		file.Room = int(min(state.DoMEnd, aheadFileBytes, state.Size))
 	}
-	if !loaded && !(locked && n.pages) {
-		file.Room = int(size)
-	}
-	return file, n.held&ldlm.Lookup != 0 && n.attr.IsFile() && (file.Open || file.Want != 0 || file.Room > 0)
+	return file, file.Open || file.Want != 0 || file.Room > 0
 }
 
 // fetch opens files ahead and caches the reply.
-func (a *openAhead) fetch(who *mdc.Caller, by *opener, files []mdc.AheadFile) {
-	c, before, limit := a.c, make([]asked, len(files)), a.limit()
+func (a *openAhead) fetch(who *mdc.Caller, by *metacache.Opener, files []mdc.AheadFile) {
+	c, before, limit := a.c, make([]metacache.Request, len(files)), a.limit()
 	var wish mdc.Entry
 	for i := range files {
-		before[i] = c.ask(files[i].FID, &wish)
+		before[i] = c.meta.Begin(files[i].FID, &wish)
 		files[i].Want |= wish.Want
 	}
-	_ = c.mdc.OpenAhead(c.ctx, who, by.flags, files, func(i int, e *mdc.Entry) {
+	_ = c.mdts.Of(files[0].FID).MDC.OpenAhead(c.ctx, who, by.Flags, files, func(i int, e *mdc.Entry) {
 		a.fetched.Inc()
-		c.keep(&before[i], e, false, name{})
-		if e.Handle != 0 && c.opens.add(by, &before[i], e, 0) == nil {
-			c.opens.close(e.Attr.FID, e.Handle)
+		c.meta.Keep(&before[i], e, metacache.Entry{})
+		if e.Handle != 0 && c.meta.Opens.Add(by, &before[i], e, 0) == nil {
+			c.meta.Opens.Close(e.Attr.FID, e.Handle)
 		}
 		if e.HasData {
 			c.heads.OpenedAhead(e, limit)
 		}
-		if n := before[i].n; n != nil {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			if n.open != nil {
-				n.open.ahead = true
-			}
-		}
+		c.meta.Opens.MarkAhead(files[i].FID)
 	})
 }

@@ -81,12 +81,10 @@ func (m *pagedDir) opener(t *testing.T) func() *Dir {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Client{mdc: mdc.New(mdc.Options{Import: i, Log: slog.New(slog.DiscardHandler)})}
-	c.nodes.init()
-	c.pages.init()
+	c := bareClient(mdc.New(mdc.Options{Import: i, Log: slog.New(slog.DiscardHandler)}), nil)
 	t.Cleanup(func() {
 		ctx := context.Background()
-		if err := errors.Join(c.mdc.Close(ctx), i.Close(ctx), s.Close(ctx)); err != nil {
+		if err := errors.Join(c.mdts.First().MDC.Close(ctx), i.Close(ctx), s.Close(ctx)); err != nil {
 			t.Error(err)
 		}
 		served.Wait()

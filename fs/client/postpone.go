@@ -5,13 +5,13 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/extent"
+	"github.com/strakefs/strake/fs/internal/lmv"
 	"github.com/strakefs/strake/fs/osc"
-	"github.com/strakefs/strake/fs/rpc"
 )
 
 // TargetAway reports whether the MDT or an OST is not connected or does not reply. It does not wait.
 func (c *Client) TargetAway() bool {
-	if c.mdc.Import().State() != rpc.StateFull {
+	if slices.ContainsFunc(c.mdts.All(), func(m *lmv.MDT) bool { return !m.Connected() }) {
 		return true
 	}
 	return slices.ContainsFunc(c.data.All(), func(o *osc.OSC) bool { return o.Health() != osc.Healthy })

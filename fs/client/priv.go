@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
@@ -51,13 +52,13 @@ func (c *Client) killPriv(ctx context.Context, who *mdc.Caller, in *inode, squas
 			who = root
 		}
 	}
-	c.stale(in.fid.Ino())
+	c.meta.Invalidate(in.fid)
 	e := c.entry()
 	defer c.putEntry(e)
-	if err := c.mdc.Setattr(ctx, cmp.Or(who, root), in.fid, &mdc.Setting{Valid: attr.ValidKillSuid}, e); err != nil {
+	if err := in.mdt.MDC.Setattr(ctx, cmp.Or(who, root), in.fid, &mdc.Setting{Valid: attr.ValidKillSuid}, e); err != nil {
 		return err
 	}
-	c.changes.mark(in.fid.Ino())
+	c.meta.MarkChanged(in.fid)
 	in.mu.Lock()
 	in.last = e.Attr
 	in.mu.Unlock()
@@ -74,21 +75,22 @@ func (c *Client) privileges(ctx context.Context, in *inode) (a attr.Attr, has bo
 	in.mu.Unlock()
 	root, e := new(mdc.Caller), c.entry()
 	defer c.putEntry(e)
-	k := c.ask(in.fid, e)
-	if !c.nodes.kept(in.fid.Ino(), &e.Attr) {
-		if err := c.mdc.Getattr(ctx, root, in.fid, e); err != nil {
+	k := c.meta.Begin(in.fid, e)
+	held := k.Held()
+	if !c.meta.Peek(in.fid, &e.Attr) {
+		if err := in.mdt.MDC.Getattr(ctx, root, in.fid, e); err != nil {
 			return a, false, err
 		}
-		c.keep(&k, e, false, name{})
-		k.held |= e.Bits
-		c.mdc.Settle(e)
+		c.meta.Keep(&k, e, metacache.Entry{})
+		held |= e.Bits
+		c.mdts.Unpin(e)
 	}
 	if _, err = c.Getxattr(ctx, root, in.fid, attr.XattrCapability, nil); status.Of(err) != status.NoData {
 		return e.Attr, true, err
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if k.held&privBits == privBits && in.capsChanges == changes {
+	if held&privBits == privBits && in.capsChanges == changes {
 		in.last.Mode, in.last.Flags, in.caps = e.Attr.Mode, e.Attr.Flags, capsNone
 	}
 	return e.Attr, false, nil

@@ -14,7 +14,7 @@ import (
 func (c *Client) project(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
 	e := c.entry()
 	defer c.putEntry(e)
-	if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
+	if err := c.mdts.Of(f).MDC.Getattr(ctx, who, f, e); err != nil {
 		return dst, err
 	}
 	return appendJSON(dst, virtual.ProjectInfo{ID: e.Attr.ProjID, Inherit: e.Attr.Flags&attr.FlagProjInh != 0})
@@ -31,7 +31,7 @@ func (c *Client) setProject(ctx context.Context, who *mdc.Caller, f fid.FID, val
 	}
 	e := c.entry()
 	defer c.putEntry(e)
-	if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
+	if err := c.mdts.Of(f).MDC.Getattr(ctx, who, f, e); err != nil {
 		return err
 	}
 	a := &e.Attr

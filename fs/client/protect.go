@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"golang.org/x/sys/unix"
 )
@@ -40,7 +39,7 @@ const mappedFlagsWait = time.Second
 // lock may wait for them: that must not depend on the MDT.
 func (c *Client) mappedFlags(ctx context.Context, in *inode) attr.Flags {
 	flags, cached := in.lastFlags()
-	if cached || c.mdc.Import().State() != rpc.StateFull {
+	if cached || !in.mdt.Connected() {
 		return flags
 	}
 	ctx, cancel := context.WithTimeout(ctx, mappedFlagsWait)

@@ -53,7 +53,7 @@ func (c *Client) quota(ctx context.Context, who *mdc.Caller, q *virtual.QuotaQue
 		r.Cmd = quotaGetDefault
 	}
 	var p wirepb.QuotactlReply
-	if err := c.mdc.Quotactl(ctx, who, &r, &p); err != nil {
+	if err := c.mdts.First().MDC.Quotactl(ctx, who, &r, &p); err != nil {
 		return dst, err
 	}
 	a := quotaAnswer(&p)
@@ -104,7 +104,7 @@ func (c *Client) setQuota(ctx context.Context, who *mdc.Caller, q *virtual.Quota
 		return status.NotSupport
 	case q.About == virtual.QuotaOfID && len(value) == 0:
 		r.Cmd, r.Limits = quotaGiveUp, nil
-		return c.mdc.Quotactl(ctx, who, &r, &wirepb.QuotactlReply{})
+		return c.mdts.First().MDC.Quotactl(ctx, who, &r, &wirepb.QuotactlReply{})
 	case q.About == virtual.QuotaOfID:
 		r.Cmd = quotaSet
 	case q.About == virtual.QuotaGrace:
@@ -148,7 +148,7 @@ func (c *Client) setQuota(ctx context.Context, who *mdc.Caller, q *virtual.Quota
 	if r.Valid == 0 {
 		return status.Errorf(status.Invalid, "client: nothing to set")
 	}
-	return c.mdc.Quotactl(ctx, who, &r, &wirepb.QuotactlReply{})
+	return c.mdts.First().MDC.Quotactl(ctx, who, &r, &wirepb.QuotactlReply{})
 }
 
 // decodeStrictly reads a JSON value that an application has set. What it does not know is an error: it would be taken for done.

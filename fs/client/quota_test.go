@@ -79,11 +79,11 @@ func quotaClient(t *testing.T, m *quotaMaster) *Client {
 	if err := i.Connect(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	c := &Client{mdc: mdc.New(mdc.Options{Import: i, Log: slog.New(slog.DiscardHandler)})}
+	c := bareClient(mdc.New(mdc.Options{Import: i, Log: slog.New(slog.DiscardHandler)}), nil)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		if err := errors.Join(c.mdc.Close(ctx), i.Close(ctx), s.Close(ctx)); err != nil {
+		if err := errors.Join(c.mdts.First().MDC.Close(ctx), i.Close(ctx), s.Close(ctx)); err != nil {
 			t.Error(err)
 		}
 		served.Wait()

@@ -2,6 +2,7 @@ package client
 
 import (
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -9,7 +10,7 @@ import (
 
 // Writers lists the files that this mount is a writer of, for an MDT that was started again, and queues reports of their mtimes.
 func (c *Client) Writers() (list []mdc.Mark) {
-	c.inodes.each(func(in *inode) {
+	c.inodes.eachOf(c.mdts.First(), func(in *inode) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		if in.writer {
@@ -59,7 +60,7 @@ func (c *Client) Late(op wire.Op, request, reply []byte) {
 		return
 	}
 	for _, f := range append(mdc.Files(op, request), mdc.FilesFound(op, reply)...) {
-		c.changed(f.Ino())
+		c.meta.Changed(f)
 		c.giveBack(f)
 	}
 }
@@ -71,11 +72,8 @@ func (c *Client) unbelieve(f fid.FID) {
 		in.doubtLayout()
 		c.put(in)
 	}
-	c.changes.mark(ino)
-	c.names.forget(ino)
+	c.meta.MarkChanged(f)
 	c.shared(ino)
 	c.capsChanged(ino)
-	if n := c.nodes.find(ino); n != nil {
-		c.opens.close(f, c.revoke(n, wanted, false))
-	}
+	c.meta.Opens.Close(f, c.meta.Revoke(f, metacache.Wanted, false))
 }

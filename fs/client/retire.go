@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/internal/metacache"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/lov"
@@ -192,7 +193,7 @@ func (in *inode) release(handle uint64) (retire bool) {
 		in.refs++
 	}
 	if r.Handle != 0 || r.Valid != 0 {
-		in.c.mdc.QueueReport(r)
+		in.mdt.MDC.QueueReport(r)
 	}
 	return false
 }
@@ -279,7 +280,7 @@ func (c *Client) retired(in *inode, err error, knew bool, sized *lov.Sizes) (aga
 		in.passOnLocked(&r, in.written.mtime)
 	}
 	r.Handle, in.closing = in.closing, 0
-	r.Urgent = in.gone || in.unnamed || in.next != unknownUse
+	r.Urgent = in.gone || in.unnamed || in.next != metacache.UnknownUse
 	r.Notify = in
 	if in.file != nil {
 		r.Cargo = in.file.Cargo()
@@ -293,7 +294,7 @@ func (c *Client) retired(in *inode, err error, knew bool, sized *lov.Sizes) (aga
 	if done && r.Cargo != nil {
 		r.Downgrade = c.heads.Downgrade(in.fid)
 	}
-	c.mdc.QueueReport(r)
+	in.mdt.MDC.QueueReport(r)
 	return false
 }
 
@@ -328,13 +329,13 @@ func (in *inode) Reported(error) {
 			in.lostLocked(err)
 		}
 	}
-	taken := in.next == removedNext && in.handles == 0
+	taken := in.next == metacache.RemovedNext && in.handles == 0
 	in.mu.Unlock()
 	// What is cached of its attributes is of before.
-	in.c.changed(in.fid.Ino())
+	in.c.meta.Changed(in.fid)
 	in.c.put(in)
 	if taken {
-		in.c.locks.GiveUp([]lockcache.Part{{Res: ldlm.InodeRes(in.fid)}})
+		in.mdt.Locks.GiveUp([]lockcache.Part{{Res: ldlm.InodeRes(in.fid)}})
 	}
 }
 
@@ -346,7 +347,7 @@ func (c *Client) syncReport(ctx context.Context, in *inode) error {
 	if r.Valid == 0 {
 		return nil
 	}
-	if err := c.mdc.Report(ctx, &r); err != nil {
+	if err := in.mdt.MDC.Report(ctx, &r); err != nil {
 		return fmt.Errorf("client: report of %v: %w", in.fid, err)
 	}
 	return nil

@@ -11,7 +11,6 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
-	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/rpc"
@@ -28,17 +27,18 @@ func TestACloseWithNothingToWriteBackWakesNobody(t *testing.T) {
 	past, cancel := context.WithDeadline(t.Context(), time.Unix(1, 0))
 	defer cancel()
 	log := slog.New(slog.DiscardHandler)
-	c := &Client{data: lov.NewSet(), mdc: mdc.New(mdc.Options{Import: imp, Log: log}), log: log, ctx: t.Context(), past: past,
-		locks: lockcache.New(lockcache.Options{Name: "test", Import: sizedTarget(0), Owner: &Owner{}, Seed: 1})}
-	defer c.locks.Close()
+	locks := lockcache.New(lockcache.Options{Name: "test", Import: sizedTarget(0), Owner: &Owner{}, Seed: 1})
+	c := bareClient(mdc.New(mdc.Options{Import: imp, Log: log}), locks)
+	c.log = log
+	c.ctx = t.Context()
+	c.past = past
+	defer locks.Close()
 	defer func() {
 		ended, cancel := context.WithCancel(context.Background())
 		cancel()
-		_ = c.mdc.Close(ended) // The reports reach nobody.
+		_ = c.mdts.First().MDC.Close(ended) // The reports reach nobody.
 		_ = imp.Close(ended)
 	}()
-	c.inodes.init()
-	c.nodes.init()
 	c.retire.init()
 	o := osc.New(osc.Options{Import: sizedTarget(0), MaxAge: time.Hour})
 	defer o.Close(t.Context())                        //nolint:errcheck // Who asks for its size is told.

@@ -16,7 +16,7 @@ import (
 // goes on showing what the owner is charged. It does not wait.
 func (c *Client) Replayed(files []fid.FID) {
 	c.retire.aside(func() {
-		if c.mdc.DrainReports(c.ctx) != nil { // What was reported before is of before.
+		if c.mdts.DrainReports(c.ctx) != nil { // What was reported before is of before.
 			return
 		}
 		for _, f := range files {
@@ -33,7 +33,7 @@ func (c *Client) Replayed(files []fid.FID) {
 func (c *Client) revise(ctx context.Context, f fid.FID) error {
 	e := c.entry()
 	defer c.putEntry(e)
-	err := c.mdc.Getattr(ctx, &mdc.Caller{}, f, e)
+	err := c.mdts.Of(f).MDC.Getattr(ctx, &mdc.Caller{}, f, e)
 	if errors.Is(err, status.Stale) {
 		return nil
 	}
@@ -56,7 +56,7 @@ func (c *Client) revise(ctx context.Context, f fid.FID) error {
 	if e.Attr.SizeValid && s.Size != e.Attr.Size {
 		r.Valid, r.Size = attr.ValidSize, s.Size
 	}
-	if err := c.mdc.Report(ctx, &r); err != nil {
+	if err := c.mdts.Of(f).MDC.Report(ctx, &r); err != nil {
 		return fmt.Errorf("client: report of %v: %w", f, err)
 	}
 	c.unbelieve(f) // The kernel may have been told meanwhile.

@@ -134,7 +134,7 @@ func (s *statahead) note(of *listing, parent uint64, e *mdc.Dirent) {
 		return
 	}
 	x := &unsized{
-		attr: bare(&e.Attr), layout: bytes.Clone(e.Layout), name: s.c.nodes.hash(parent, string(e.Name)), since: now, of: of,
+		attr: bare(&e.Attr), layout: bytes.Clone(e.Layout), name: s.c.meta.NameHash(parent, string(e.Name)), since: now, of: of,
 	}
 	if y := s.names[x.name]; y != nil {
 		s.dropLocked(y)
@@ -265,7 +265,7 @@ func (s *statahead) lookup(parent uint64, entry string) *overlap {
 	if s.n.Load() == 0 {
 		return nil
 	}
-	h := s.c.nodes.hash(parent, entry)
+	h := s.c.meta.NameHash(parent, entry)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.overlapLocked(s.names[h])

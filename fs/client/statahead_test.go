@@ -14,9 +14,7 @@ import (
 
 // aheadClient is a client whose glimpses fail at once: the layouts that unsizedEntry makes cannot be decoded.
 func aheadClient(t *testing.T) *Client {
-	c := &Client{}
-	c.inodes.init()
-	c.nodes.init()
+	c := bareClient(nil, nil)
 	c.ctx, c.cancel = context.WithCancel(t.Context())
 	c.ahead.init(c)
 	t.Cleanup(func() {

@@ -20,7 +20,7 @@ type Statfs struct {
 func (c *Client) Statfs(ctx context.Context, f fid.FID) (Statfs, error) {
 	m := wirepb.StatfsReplyFromVTPool()
 	defer m.ReturnToVTPool()
-	if err := c.mdc.Statfs(ctx, f, m); err != nil {
+	if err := c.mdts.Of(f).MDC.Statfs(ctx, f, m); err != nil {
 		return Statfs{}, err
 	}
 	d, err := c.data.Statfs(ctx)

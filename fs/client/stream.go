@@ -7,7 +7,6 @@ import (
 	"syscall"
 
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/ldlm"
 )
 
 // This file keeps streams, long runs of large ascending writes, out of the kernel's pages. To fill these takes a third of a stream's time.
@@ -55,7 +54,7 @@ func (s *streamers) take(thread uint32) bool {
 //   - More than write_cache_max_mb was reserved for the file while it was empty, and it has not been written or opened since.
 //   - It cannot read, and the file that its thread has written before was such a stream.
 func (h *Handle) Bypass(flags uint32) {
-	reserved := h.c.nodes.swapReserved(h.in.fid.Ino(), false) && h.write && flags&syscall.O_TRUNC == 0
+	reserved := h.c.meta.SwapReserved(h.in.fid, false) && h.write && flags&syscall.O_TRUNC == 0
 	follows := flags&syscall.O_ACCMODE == syscall.O_WRONLY && h.c.streamers.take(h.thread)
 	h.bypasses = reserved || follows
 }
@@ -64,7 +63,7 @@ func (h *Handle) Bypass(flags uint32) {
 func (h *Handle) reserves(n uint64) {
 	if h.Sole() && n > uint64(h.c.params.streamCached.Load()) {
 		h.reserved.Store(true)
-		h.c.nodes.swapReserved(h.in.fid.Ino(), true)
+		h.c.meta.SwapReserved(h.in.fid, true)
 	}
 }
 
@@ -72,18 +71,8 @@ func (h *Handle) reserves(n uint64) {
 func (h *Handle) fills() {
 	if h.reserved.Load() {
 		h.reserved.Store(false)
-		h.c.nodes.swapReserved(h.in.fid.Ino(), false)
+		h.c.meta.SwapReserved(h.in.fid, false)
 	}
-}
-
-// swapReserved sets node.reserved of an inode, and tells what it was.
-func (t *nodes) swapReserved(ino uint64, to bool) (was bool) {
-	if n := t.find(ino); n != nil {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		was, n.reserved = n.reserved, to && n.held&ldlm.Update != 0
-	}
-	return was
 }
 
 // wrote notes a write, and tells what to drop now: pages before it, and cached bytes or more behind the stream's start.

@@ -7,7 +7,6 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
@@ -24,10 +23,10 @@ func (c *Client) ListStriping(ctx context.Context, who *mdc.Caller, f fid.FID, d
 		return dst, err
 	}
 	var a attr.Attr
-	if !c.nodes.kept(f.Ino(), &a) {
+	if !c.meta.Peek(f, &a) {
 		e := c.entry()
 		defer c.putEntry(e)
-		if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
+		if err := c.mdts.Of(f).MDC.Getattr(ctx, who, f, e); err != nil {
 			return dst, err
 		}
 		a = e.Attr
@@ -81,26 +80,14 @@ func (c *Client) setStriping(ctx context.Context, who *mdc.Caller, f fid.FID, va
 	return err
 }
 
-// decodeLayout gives an inode's layout, or a folder's default, from the cache if it is there. An empty one is asked for: a listing brings no folder's.
+// decodeLayout gives an inode's layout, or a folder's default, from the cache if it is there.
 func (c *Client) decodeLayout(ctx context.Context, who *mdc.Caller, f fid.FID, l *layout.Layout) error {
-	if n := c.nodes.find(f.Ino()); n != nil {
-		if h, ok := c.match(f, ldlm.Layout); ok {
-			n.mu.Lock()
-			known := n.valid&ldlm.Layout != 0 && len(n.layout) > 0
-			var err error
-			if known {
-				err = l.Decode(n.layout)
-			}
-			n.mu.Unlock()
-			c.locks.Unpin(h)
-			if known {
-				return err
-			}
-		}
+	if cached, err := c.meta.Layout(f, l); cached {
+		return err
 	}
 	e := c.entry()
 	defer c.putEntry(e)
-	if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
+	if err := c.mdts.Of(f).MDC.Getattr(ctx, who, f, e); err != nil {
 		return err
 	}
 	return l.Decode(e.Layout)

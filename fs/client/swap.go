@@ -30,7 +30,7 @@ func (c *Client) swapLayouts(ctx context.Context, who *mdc.Caller, f fid.FID, va
 	return c.relaying(ctx, slices.Compact(files), func(ctx context.Context) error {
 		e := c.entry()
 		defer c.putEntry(e)
-		err := c.mdc.SwapLayouts(ctx, &asks, &s, e)
+		err := c.mdts.Of(f).MDC.SwapLayouts(ctx, &asks, &s, e)
 		if status.Of(err) == status.Again { // setxattr(2) would make "operation not supported" of it
 			return fmt.Errorf("%w: %w", status.Busy, err)
 		}

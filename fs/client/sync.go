@@ -40,7 +40,11 @@ func (c *Client) syncTargets(ctx context.Context, reported *atomic.Int64) error 
 			return err
 		}
 	}
-	if err := errors.Join(c.heads.Flush(ctx), c.data.SyncAll(ctx), c.mdc.DrainReports(ctx), c.mdc.Sync(ctx, fid.Root, true)); err != nil {
+	err := errors.Join(c.heads.Flush(ctx), c.data.SyncAll(ctx), c.mdts.DrainReports(ctx))
+	for _, mdt := range c.mdts.All() {
+		err = errors.Join(err, mdt.MDC.Sync(ctx, fid.Root, true))
+	}
+	if err != nil {
 		return err
 	}
 	for _, file := range c.inodes.files() {
@@ -48,7 +52,11 @@ func (c *Client) syncTargets(ctx context.Context, reported *atomic.Int64) error 
 			return err
 		}
 	}
-	if losses := int64(c.lost.Load()) + int64(c.life.Load()); reported.Swap(losses) < losses {
+	losses := int64(c.lost.Load())
+	for _, mdt := range c.mdts.All() {
+		losses += int64(mdt.Epoch())
+	}
+	if reported.Swap(losses) < losses {
 		return status.Errorf(status.IO, "client: this mount has lost data since it was synced last; its log says which")
 	}
 	return nil

@@ -32,7 +32,7 @@ func (c *Client) trash(ctx context.Context, who *mdc.Caller, top fid.FID, name s
 		q = *change.trash
 	}
 	var reply wirepb.TrashReply
-	err := c.mdc.Trash(ctx, who, &wirepb.TrashRequest{Seq: uint64(top.Seq), Oid: top.OID, Verb: uint32(q.Verb), Path: q.Path, To: q.To,
+	err := c.mdts.Of(top).MDC.Trash(ctx, who, &wirepb.TrashRequest{Seq: uint64(top.Seq), Oid: top.OID, Verb: uint32(q.Verb), Path: q.Path, To: q.To,
 		RemovedNs: q.RemovedNs, SinceNs: q.SinceNs, UntilNs: q.UntilNs, Cursor: q.Cursor, Tops: q.Tops, Removal: q.Removal}, &reply)
 	switch kind := status.Of(err); {
 	case err == nil:

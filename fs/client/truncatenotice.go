@@ -48,7 +48,7 @@ func (c *Client) announceTruncate(ctx context.Context, in *inode, e *mdc.Entry) 
 	if in.knows() || c.opts.MayAnnounce == nil || !c.opts.MayAnnounce() || !in.file.Reachable() {
 		return func() {}
 	}
-	c.mdc.Settle(e) // Another writer may hold its inode's lock for a chmod, which waits for the lock that came with e.
+	c.mdts.Unpin(e) // Another writer may hold its inode's lock for a chmod, which waits for the lock that came with e.
 	waiting, giveUp := context.WithCancel(context.Background())
 	paused, truncated, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	go func() { // It outlives a caller that is killed, so that the last notice still follows all others.
@@ -71,7 +71,7 @@ func (c *Client) announceTruncate(ctx context.Context, in *inode, e *mdc.Entry) 
 func (c *Client) sendNotice(notice *wirepb.TruncateNotice) (*wirepb.TruncateNoticeReply, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, pauseWait)
 	defer cancel()
-	return c.mdc.AnnounceTruncate(ctx, notice)
+	return c.mdts.Of(fid.FID{Seq: fid.Seq(notice.Seq), OID: notice.Oid}).MDC.AnnounceTruncate(ctx, notice)
 }
 
 // awaitPause repeats a notice until the other writers are ready, a wait has expired, or ctx has ended.

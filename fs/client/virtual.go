@@ -91,7 +91,7 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 func (c *Client) layoutOf(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
 	e := c.entry()
 	defer c.putEntry(e)
-	if err := c.mdc.Getattr(ctx, who, f, e); err != nil {
+	if err := c.mdts.Of(f).MDC.Getattr(ctx, who, f, e); err != nil {
 		return dst, err
 	}
 	if len(e.Layout) == 0 {
@@ -101,7 +101,7 @@ func (c *Client) layoutOf(ctx context.Context, who *mdc.Caller, f fid.FID, dst [
 }
 
 func (c *Client) pathsOf(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
-	paths, err := c.mdc.Paths(ctx, who, f, -1)
+	paths, err := c.mdts.Of(f).MDC.Paths(ctx, who, f, -1)
 	if err != nil {
 		return dst, err
 	}
@@ -137,7 +137,7 @@ func (c *Client) space(ctx context.Context, dst []byte) ([]byte, error) {
 		}
 		s := virtual.TargetSpace{Name: t.Name, Kind: t.Kind, Index: t.Index}
 		var m wirepb.StatfsReply
-		if err := c.mdc.Statfs(ctx, fid.FID{}, &m); err != nil {
+		if err := c.mdts.First().MDC.Statfs(ctx, fid.FID{}, &m); err != nil {
 			s.Error = err.Error()
 		}
 		s.Total, s.Free, s.Avail, s.Inodes, s.FreeInodes = m.TotalBytes, m.FreeBytes, m.AvailBytes, m.Inodes, m.FreeInodes
@@ -204,16 +204,16 @@ func (c *Client) SetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	}
 	e := c.entry()
 	defer c.putEntry(e)
-	c.stale(f.Ino())
-	if handle := c.opens.take(c.nodes.find(f.Ino())); handle != 0 { // The layout of an open file cannot be replaced.
-		c.opens.close(f, handle)
-		if err := c.mdc.DrainReports(ctx); err != nil {
+	c.meta.Invalidate(f)
+	if handle := c.meta.Opens.Take(f); handle != 0 { // The layout of an open file cannot be replaced.
+		c.meta.Opens.Close(f, handle)
+		if err := c.mdts.Of(f).MDC.DrainReports(ctx); err != nil {
 			return err
 		}
 	}
-	err := c.mdc.SetLayout(ctx, who, f, value, e)
+	err := c.mdts.Of(f).MDC.SetLayout(ctx, who, f, value, e)
 	if err == nil {
-		c.relaid(f.Ino())
+		c.relaid(f)
 		if in := c.find(f.Ino()); in != nil {
 			in.doubtLayout()
 			c.put(in)

@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/nameset"
 )
 
 // state is how far the release of an inode has come.
@@ -59,11 +59,11 @@ type tree struct {
 	inodes map[uint64]*inode
 	names  map[entry]*inode
 	// others has the names in held directories that lead to inodes which are not held.
-	others *client.NameSet
+	others *nameset.Set
 }
 
 func newTree() tree {
-	return tree{inodes: map[uint64]*inode{}, names: map[entry]*inode{}, others: client.NewNameSet(namesMax)}
+	return tree{inodes: map[uint64]*inode{}, names: map[entry]*inode{}, others: nameset.New(namesMax)}
 }
 
 // absent reports whether a held directory certainly lacks a name.
@@ -99,7 +99,10 @@ func (t *tree) countOther(dir *inode, name string, delta int) {
 	case dir.others == 0:
 		t.others.Forget(dir.ino())
 	case delta > 0:
-		t.others.Add(dir.ino(), name, dir.others == 1)
+		if dir.others == 1 {
+			t.others.Begin(dir.ino())
+		}
+		t.others.Add(dir.ino(), name)
 	case delta < 0:
 		t.others.Remove(dir.ino(), name)
 	}

@@ -80,7 +80,15 @@ func TestComponentsOfSeveralMounts(t *testing.T) {
 			m *mount
 			h *client.Handle
 		}{{a, h}, {b, hb}, {r, hr}} {
-			if got := x.m.read(x.h, 1<<20); !bytes.Equal(got, want) {
+			read := x.h.ReadPast // Pages that can be stored into would get objects.
+			if x.h == hr {
+				read = x.h.Read
+			}
+			got := make([]byte, 1<<20)
+			n, err := read(bg, got, 0)
+			must(t, err)
+			got = got[:n]
+			if !bytes.Equal(got, want) {
 				t.Errorf("%s: mount %d reads %d bytes, want %d, or others", what, i, len(got), len(want))
 			}
 			if st := x.m.stat(f); st.Size != uint64(len(want)) {

@@ -1,10 +1,11 @@
-package client
+package metacache
 
 import (
 	"sync"
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/lmv"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/lockcache"
 	"github.com/strakefs/strake/fs/stats"
@@ -14,7 +15,7 @@ import (
 // up goes back in a batch. A wrong guess costs requests only.
 
 const (
-	// newFileAge is the age up to which the recall of a file's lock shows that others wait for this mount's new files.
+	// newFileAge is the age up to which the recall of a file's lock shows that others wait for this client's new files.
 	newFileAge = time.Second
 	// seriesGap is the longest pause within a series of recalls, and seriesMin the length from which locks are given up.
 	seriesGap = 250 * time.Millisecond
@@ -28,42 +29,47 @@ const (
 // removalBits are recalled together only when an inode loses its last name, or the MDT is short of memory.
 const removalBits = ldlm.Lookup | ldlm.Layout
 
-// nextUse is what other clients are expected to do with a file as soon as its writer has closed it.
-type nextUse uint8
+// NextUse is what other clients are expected to do with a file as soon as its writer has closed it.
+type NextUse uint8
 
+// The uses.
 const (
-	unknownUse nextUse = iota
-	// readNext: the close is reported at once.
-	readNext
-	// removedNext: the file's locks are given up too.
-	removedNext
+	UnknownUse NextUse = iota
+	// ReadNext: the close is reported at once.
+	ReadNext
+	// RemovedNext: the file's locks are given up too.
+	RemovedNext
 )
 
 // sharing is what recalls have shown about the work of other clients.
 type sharing struct {
-	c       *Client
+	mdts    *lmv.Table
+	inodes  *inodeTable
+	inUse   func(fid.FID) bool
 	givenUp *stats.Counter
-	// The directories in which others remove or rename cached names, read this mount's new files, and remove these.
-	losingNames, newFilesRead, newFilesRemoved hot
+	// The directories in which others remove or rename cached names, read this client's new files, and remove these.
+	losingNames, newFilesRead, newFilesRemoved recentSet
 
 	mu     sync.Mutex
 	series series // guarded by mu
 }
 
-func (s *sharing) init(c *Client, reg *stats.Registry, at string) {
-	s.c = c
-	s.givenUp = reg.Counter(at+"inodes_given_up", "Inodes whose locks were given up because others were recalling those of their directory one by one.")
+func (s *sharing) init(mdts *lmv.Table, inodes *inodeTable, inUse func(fid.FID) bool) {
+	s.mdts = mdts
+	s.inodes = inodes
+	s.inUse = inUse
+	s.givenUp = new(stats.Counter)
 }
 
-// nextUse is what to expect for a new file in a directory.
-func (s *sharing) nextUse(dir fid.FID) nextUse {
+// NextUse is what to expect for a new file in a directory.
+func (c *Cache) NextUse(dir fid.FID) NextUse {
 	switch {
-	case s.newFilesRemoved.is(dir.Ino()):
-		return removedNext
-	case s.newFilesRead.is(dir.Ino()):
-		return readNext
+	case c.sharing.newFilesRemoved.has(dir.Ino()):
+		return RemovedNext
+	case c.sharing.newFilesRead.has(dir.Ino()):
+		return ReadNext
 	}
-	return unknownUse
+	return UnknownUse
 }
 
 // recall is the recall of some bits of one entry of a directory.
@@ -71,7 +77,7 @@ type recall struct {
 	dir  uint64
 	name string
 	bits ldlm.Bits
-	// created says that this mount has created the entry, and isDir that it is a directory.
+	// created says that this client has created the entry, and isDir that it is a directory.
 	created, isDir bool
 }
 
@@ -98,7 +104,7 @@ func (s *series) step(now time.Time, r recall, count int) (entries, total int) {
 	}
 	s.last = now
 	s.length++
-	slot := mix(r.dir) + uint64(r.bits)
+	slot := Mix(r.dir) + uint64(r.bits)
 	if r.isDir {
 		slot++
 	}
@@ -119,12 +125,12 @@ func (s *series) step(now time.Time, r recall, count int) (entries, total int) {
 
 // recalled notes that another client wants bits of an inode. It is called before they are revoked, and does not wait.
 func (s *sharing) recalled(f fid.FID, bits ldlm.Bits) {
-	n := s.c.nodes.find(f.Ino())
+	n := s.inodes.find(f)
 	if n == nil {
 		return
 	}
 	now := time.Now()
-	dir, count := s.c.nodes.dirs.parent(n)
+	dir, count := s.inodes.dirs.parent(n)
 	n.mu.Lock()
 	r := recall{dir: dir, bits: bits, created: n.createdMsec != 0, isDir: n.attr.IsDir()}
 	if len(n.names) > 0 {
@@ -135,49 +141,37 @@ func (s *sharing) recalled(f fid.FID, bits ldlm.Bits) {
 	if bits&removalBits == removalBits {
 		r.bits = ldlm.Full
 	}
-	if count == 0 || r.isDir && r.bits != ldlm.Full {
+	if count == 0 || (r.isDir && r.bits != ldlm.Full) {
 		return
 	}
 	if isNew && bits&ldlm.Lookup != 0 {
-		s.newFilesRemoved.mark(dir)
+		s.newFilesRemoved.add(dir)
 	} else if isNew && bits == ldlm.DOM {
-		s.newFilesRead.mark(dir)
+		s.newFilesRead.add(dir)
 	}
 	s.mu.Lock()
 	entries, total := s.series.step(now, r, count)
 	s.mu.Unlock()
-	list := s.collect(nil, &r, s.c.nodes.dirs.rotate(dir, entries), &total)
+	list := s.collect(nil, &r, s.inodes.dirs.rotate(dir, entries), &total)
 	s.givenUp.Add(int64(len(list)))
-	s.c.locks.GiveUp(list)
+	s.mdts.Of(f).Locks.GiveUp(list)
 }
 
-// collect appends the locks of those nodes that are likely to be recalled as r was, and counts *left down for each node that it looks at.
+// collect appends the locks of those inodes that are likely to be recalled as r was, and counts *left down for each inode that it looks at.
 // Files that are open stay. Directories keep all but UPDATE: one may be a working directory, which follows a rename only if LOOKUP is recalled.
-func (s *sharing) collect(list []lockcache.Part, r *recall, nodes []*node, left *int) []lockcache.Part {
-	*left -= len(nodes)
-	for _, n := range nodes {
+func (s *sharing) collect(list []lockcache.Part, r *recall, inodes []*inode, left *int) []lockcache.Part {
+	*left -= len(inodes)
+	for _, n := range inodes {
 		n.mu.Lock()
 		isDir, created := n.attr.IsDir(), n.createdMsec != 0
 		n.mu.Unlock()
 		switch {
 		case isDir && r.isDir:
 			list = append(list, lockcache.Part{Res: ldlm.InodeRes(n.fid), Bits: ldlm.Update})
-			list = s.collect(list, r, s.c.nodes.dirs.rotate(n.fid.Ino(), *left), left)
+			list = s.collect(list, r, s.inodes.dirs.rotate(n.fid.Ino(), *left), left)
 		case !isDir && (created == r.created || r.isDir) && !s.inUse(n.fid):
 			list = append(list, lockcache.Part{Res: ldlm.InodeRes(n.fid), Bits: r.bits})
 		}
 	}
 	return list
-}
-
-// inUse reports whether a file has a handle, or is being written back.
-func (s *sharing) inUse(f fid.FID) bool {
-	in := s.c.find(f.Ino())
-	if in == nil {
-		return false
-	}
-	defer s.c.put(in)
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.handles > 0 || in.writer
 }

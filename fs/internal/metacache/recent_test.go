@@ -1,4 +1,4 @@
-package client
+package metacache
 
 import (
 	"testing"
@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-func TestHotSet(t *testing.T) {
+func TestRecentSet(t *testing.T) {
 	const ino = 1
-	var probe hot
+	var probe recentSet
 	rival := uint64(ino + 1) // It has the same slot.
 	for want, _ := probe.slot(ino); ; rival++ {
 		if slot, _ := probe.slot(rival); slot == want {
@@ -21,20 +21,20 @@ func TestHotSet(t *testing.T) {
 		want  bool
 	}{
 		"never marked":        {nil, 0, false},
-		"just in time":        {[]uint64{ino}, hotTime - time.Millisecond, true},
-		"expired":             {[]uint64{ino}, hotTime, false},
-		"marked again":        {[]uint64{ino, ino}, hotTime - time.Millisecond, true},
+		"just in time":        {[]uint64{ino}, recentTime - time.Millisecond, true},
+		"expired":             {[]uint64{ino}, recentTime, false},
+		"marked again":        {[]uint64{ino, ino}, recentTime - time.Millisecond, true},
 		"another in its slot": {[]uint64{rival}, 0, false},
 		"pushed out":          {[]uint64{ino, rival}, 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var h hot
+			var h recentSet
 			for _, n := range x.marks {
-				h.mark(n)
+				h.add(n)
 				time.Sleep(x.pause) // This moves synctest's clock, and takes no time.
 			}
-			if got := h.is(ino); got != x.want {
-				t.Errorf("%s: hot is %v", name, got)
+			if got := h.has(ino); got != x.want {
+				t.Errorf("%s: has is %v", name, got)
 			}
 		})
 	}

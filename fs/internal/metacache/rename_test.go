@@ -1,4 +1,4 @@
-package client
+package metacache
 
 import (
 	"slices"
@@ -35,16 +35,16 @@ func TestRenameCarriesNoNameAwayFromItsRecall(t *testing.T) {
 		"hard links":         {2, false, []string{here.name, "reply", there.name}},
 		"a recall under way": {1, true, []string{here.name, "reply", here.name}},
 	} {
-		c, k := believer(), &renamingKernel{}
-		c.kernel.Store(&kernelRef{k})
+		c, k := newCache(), &renamingKernel{}
+		c.SetKernel(k)
 		out := mdc.Renamed{Moved: attr.Attr{FID: one, Mode: attr.TypeFile, Nlink: tt.nlink}}
-		from, to := c.hideEnd(folder, here.name), c.hideEnd(folder, there.name)
-		c.keep(&asked{at: c.changes.now()}, lookedUp(one), false, here) // while the rename is at the MDT
-		if !c.Tell(&out.Moved, here.parent, here.name).Entry {
+		from, to := c.inodes.hide(here), c.inodes.hide(there)
+		c.keep(&Request{at: c.changes.now()}, lookedUp(one), false, here) // while the rename is at the MDT
+		if cached, _ := c.Allow(&out.Moved, here.parent, here.name); !cached {
 			t.Fatal("the kernel may not cache the name")
 		}
 		finish := func() {
-			c.moveNames(from, to, &out, false)
+			c.Renamed(from, to, &out, false)
 			k.events = append(k.events, "reply")
 		}
 		if tt.overtakes {
@@ -52,8 +52,9 @@ func TestRenameCarriesNoNameAwayFromItsRecall(t *testing.T) {
 		} else {
 			finish()
 		}
-		if c.revoke(c.nodes.find(one.Ino()), wanted, true); !slices.Equal(k.events, tt.want) || len(c.recalled.inodes) > 0 {
-			t.Errorf("%s: %q, want %q; still being recalled: %v", title, k.events, tt.want, c.recalled.inodes)
+		c.Revoke(one, Wanted, true)
+		if !slices.Equal(k.events, tt.want) || len(c.kernel.recalled.inodes) > 0 {
+			t.Errorf("%s: %q, want %q; still being recalled: %v", title, k.events, tt.want, c.kernel.recalled.inodes)
 		}
 	}
 }

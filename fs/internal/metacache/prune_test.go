@@ -1,4 +1,4 @@
-package client
+package metacache
 
 import (
 	"strconv"
@@ -33,19 +33,20 @@ func TestFilesOfLargeDirectoriesLeaveTheKernel(t *testing.T) {
 		"with pages":      {files: largeDirectory, pages: true, dropped: 2},
 		"pruned already":  {files: largeDirectory, lacks: true},
 	} {
-		c, k := believer(), &pruningKernel{lacks: v.lacks}
-		c.kernel.Store(&kernelRef{k})
-		var n *node
+		c, k := newCache(), &pruningKernel{lacks: v.lacks}
+		c.SetKernel(k)
+		var n *inode
 		for i := range v.files {
 			e := lookedUp(fid.FromIno(fid.Root.Ino() + 1 + uint64(i)))
 			e.Attr.Mode, e.Attr.Nlink, e.Attr.SizeValid = attr.TypeFile, 1, true
-			c.keep(&asked{at: c.changes.now()}, e, false, name{1, strconv.Itoa(i)})
-			c.Tell(&e.Attr, 1, strconv.Itoa(i))
-			n = c.nodes.find(e.Attr.FID.Ino())
+			c.keep(&Request{at: c.changes.now()}, e, false, name{1, strconv.Itoa(i)})
+			c.Allow(&e.Attr, 1, strconv.Itoa(i))
+			n = c.inodes.find(e.Attr.FID)
 		}
 		n.cookie.Store(3)
-		n.pages = v.pages
-		if c.revoke(n, wanted, false); k.dropped != v.dropped || k.unused != v.unused {
+		n.hasPages = v.pages
+		c.Revoke(n.fid, Wanted, false)
+		if k.dropped != v.dropped || k.unused != v.unused {
 			t.Errorf("%s: %+v", how, k)
 		}
 	}

@@ -1,29 +1,26 @@
-package client
+package metacache
 
 import (
 	"testing"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/lmv"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 )
 
-// believer is a client of which only the node cache works.
-func believer() *Client {
-	c := &Client{}
-	c.nodes.init()
-	return c
-}
+// newCache returns a cache whose MDT has no connection and no lock cache.
+func newCache() *Cache { return New(Options{MDTs: lmv.New(new(lmv.MDT))}) }
 
 // lookedUp is the answer to a lookup: f, under a new lock with all bits.
 func lookedUp(f fid.FID) *mdc.Entry {
-	return &mdc.Entry{Attr: attr.Attr{FID: f}, Lock: ldlm.Handle(f.OID), Bits: wanted}
+	return &mdc.Entry{Attr: attr.Attr{FID: f}, Lock: ldlm.Handle(f.OID), Bits: Wanted}
 }
 
 // believes reports whether e is answered from the cache with f.
-func (c *Client) believes(e name, f fid.FID) bool {
-	n := c.nodes.byName(e.parent, e.name)
+func (c *Cache) believes(e name, f fid.FID) bool {
+	n := c.inodes.byName(e)
 	if n == nil || n.fid != f {
 		return false
 	}
@@ -33,11 +30,11 @@ func (c *Client) believes(e name, f fid.FID) bool {
 }
 
 var (
-	folder = fid.FID{Seq: 7, OID: 1}
-	one    = fid.FID{Seq: 7, OID: 2}
-	two    = fid.FID{Seq: 7, OID: 3}
-	here   = name{folder.Ino(), "here"}
-	there  = name{folder.Ino(), "there"}
+	dir   = fid.FID{Seq: 7, OID: 1}
+	one   = fid.FID{Seq: 7, OID: 2}
+	two   = fid.FID{Seq: 7, OID: 3}
+	here  = name{dir.Ino(), "here"}
+	there = name{dir.Ino(), "there"}
 )
 
 // TestALookupBesideAnOwnChangeIsNotBelieved: whatever order the answers to a lookup and to this client's own change of that name
@@ -45,21 +42,21 @@ var (
 func TestALookupBesideAnOwnChangeIsNotBelieved(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		for _, late := range []bool{false, true} {
-			c := believer()
+			c := newCache()
 			if known {
-				c.keep(&asked{at: c.changes.now()}, lookedUp(one), false, here)
+				c.keep(&Request{at: c.changes.now()}, lookedUp(one), false, here)
 				if !c.believes(here, one) {
 					t.Fatal("a lookup that nothing disturbs is not believed")
 				}
 			}
-			k := asked{at: c.changes.now()} // the lookup is sent
-			c.nodes.hide(here)              // the change is sent
+			k := Request{at: c.changes.now()} // the lookup is sent
+			c.inodes.hide(here)               // the change is sent
 			if !late {
 				c.keep(&k, lookedUp(one), false, here)
 			}
-			pk := c.entering(folder)
-			c.entered(&pk, folder, &attr.Attr{FID: folder}, 1)
-			c.nodes.removed(here)
+			pk := c.BeginEntries(dir)
+			c.EntriesChanged(&pk, dir, &attr.Attr{FID: dir}, 1)
+			c.Removed(HiddenName{entry: here})
 			if late {
 				c.keep(&k, lookedUp(one), false, here)
 			}
@@ -72,29 +69,29 @@ func TestALookupBesideAnOwnChangeIsNotBelieved(t *testing.T) {
 
 // TestARenameMovesOnlyWhatTheServerMoved: another client may have exchanged the names before the server came to a rename.
 func TestARenameMovesOnlyWhatTheServerMoved(t *testing.T) {
-	rename := func(c *Client, moved fid.FID, meanwhile func()) {
-		from, to := c.hideEnd(folder, here.name), c.hideEnd(folder, there.name)
+	rename := func(c *Cache, moved fid.FID, meanwhile func()) {
+		from, to := c.inodes.hide(here), c.inodes.hide(there)
 		meanwhile()
-		pk := c.entering(folder)
-		c.entered(&pk, folder, &attr.Attr{FID: folder}, 1)
-		c.moveNames(from, to, &mdc.Renamed{Moved: attr.Attr{FID: moved}}, false)
+		pk := c.BeginEntries(dir)
+		c.EntriesChanged(&pk, dir, &attr.Attr{FID: dir}, 1)
+		c.Renamed(from, to, &mdc.Renamed{Moved: attr.Attr{FID: moved}}, false)
 	}
 	tests := []struct {
 		name      string
 		moved     fid.FID
-		meanwhile func(c *Client)
+		meanwhile func(c *Cache)
 		want      bool
 	}{
-		{"alone", one, func(*Client) {}, true},
-		{"another inode was moved", two, func(*Client) {}, false},
-		{"the lock went and came back", one, func(c *Client) {
-			c.revoke(c.nodes.find(one.Ino()), wanted, true)
-			c.keep(&asked{at: c.changes.now()}, lookedUp(one), false, name{folder.Ino(), "elsewhere"})
+		{"alone", one, func(*Cache) {}, true},
+		{"another inode was moved", two, func(*Cache) {}, false},
+		{"the lock went and came back", one, func(c *Cache) {
+			c.Revoke(one, Wanted, true)
+			c.keep(&Request{at: c.changes.now()}, lookedUp(one), false, name{dir.Ino(), "elsewhere"})
 		}, false},
 	}
 	for _, tt := range tests {
-		c := believer()
-		c.keep(&asked{at: c.changes.now()}, lookedUp(one), false, here)
+		c := newCache()
+		c.keep(&Request{at: c.changes.now()}, lookedUp(one), false, here)
 		rename(c, tt.moved, func() { tt.meanwhile(c) })
 		if got := c.believes(there, one); got != tt.want {
 			t.Errorf("%s: the new name leads to the inode: %v, want %v", tt.name, got, tt.want)
@@ -102,5 +99,17 @@ func TestARenameMovesOnlyWhatTheServerMoved(t *testing.T) {
 		if c.believes(here, one) {
 			t.Errorf("%s: the old name is believed", tt.name)
 		}
+	}
+}
+
+func TestChangesAreSeenAfterTheirMark(t *testing.T) {
+	c := &newCache().changes
+	before := c.now()
+	c.mark(42)
+	if !c.since(42, before) {
+		t.Fatal("a change after the fetch is not seen")
+	}
+	if c.since(42, c.now()) {
+		t.Fatal("a change before the fetch is taken for later")
 	}
 }

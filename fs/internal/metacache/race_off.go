@@ -1,5 +1,5 @@
 //go:build !race
 
-package client
+package metacache
 
 const raceEnabled = false

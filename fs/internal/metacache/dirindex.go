@@ -1,4 +1,4 @@
-package client
+package metacache
 
 import (
 	"sync"
@@ -6,7 +6,7 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 )
 
-// dirIndex finds the nodes whose names are cached, by directory. A node with several names is listed under the newest. The index only guides
+// dirIndex finds the inodes whose names are cached, by directory. An inode with several names is listed under the newest. The index only guides
 // what is fetched or given up early, so no reply depends on it. The zero value is empty.
 type dirIndex struct {
 	mu   sync.Mutex
@@ -16,27 +16,28 @@ type dirIndex struct {
 // directory is the cached entries of one directory, one at least. guarded by dirIndex.mu
 type directory struct {
 	ino uint64
-	// first is in a ring of count nodes.
-	first *node
+	// first is in a ring of count inodes.
+	first *inode
 	count int
 	// sorted has its files in each order that somebody has read ahead in. It is dropped when an eighth of the entries have changed since.
-	sorted  *[fileOrders][]fileKey
+	sorted  *[FileOrders][]FileKey
 	changes int
 }
 
-// indexPlace is a node's place in the index; dir is nil for none. guarded by dirIndex.mu
+// indexPlace is an inode's place in the index; dir is nil for none. guarded by dirIndex.mu
 type indexPlace struct {
 	dir        *directory
-	prev, next *node
+	prev, next *inode
 }
 
 func (d *directory) changed() {
-	if d.changes++; d.changes > d.count/8 {
+	d.changes++
+	if d.changes > d.count/8 {
 		d.sorted = nil
 	}
 }
 
-func (x *dirIndex) add(parent uint64, n *node) {
+func (x *dirIndex) add(parent uint64, n *inode) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.removeLocked(n)
@@ -45,7 +46,8 @@ func (x *dirIndex) add(parent uint64, n *node) {
 		if x.dirs == nil {
 			x.dirs = map[uint64]*directory{}
 		}
-		d, n.place.prev = &directory{ino: parent, first: n}, n
+		d = &directory{ino: parent, first: n}
+		n.place.prev = n
 		x.dirs[parent] = d
 	}
 	n.place = indexPlace{dir: d, prev: d.first.place.prev, next: d.first}
@@ -54,8 +56,8 @@ func (x *dirIndex) add(parent uint64, n *node) {
 	d.changed()
 }
 
-// remove takes a node out of the index, if it is listed under parent.
-func (x *dirIndex) remove(parent uint64, n *node) {
+// remove takes an inode out of the index, if it is listed under parent.
+func (x *dirIndex) remove(parent uint64, n *inode) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if d := n.place.dir; d != nil && d.ino == parent {
@@ -63,7 +65,7 @@ func (x *dirIndex) remove(parent uint64, n *node) {
 	}
 }
 
-func (x *dirIndex) removeLocked(n *node) {
+func (x *dirIndex) removeLocked(n *inode) {
 	p, d := n.place, n.place.dir
 	if d == nil {
 		return
@@ -73,15 +75,16 @@ func (x *dirIndex) removeLocked(n *node) {
 	if d.first == n {
 		d.first = p.next
 	}
-	if d.count--; d.count == 0 {
+	d.count--
+	if d.count == 0 {
 		delete(x.dirs, d.ino)
 	}
 	d.changed()
 }
 
-// listed notes where a listing has shown a node, which may be nil.
-func (x *dirIndex) listed(n *node, e *mdc.Dirent) {
-	if n == nil || isDots(e.Name) || n.cookie.Swap(e.Cookie) == e.Cookie {
+// listed notes where a listing has shown an inode, which may be nil.
+func (x *dirIndex) listed(n *inode, e *mdc.Dirent) {
+	if n == nil || IsDots(e.Name) || n.cookie.Swap(e.Cookie) == e.Cookie {
 		return
 	}
 	x.mu.Lock()
@@ -91,8 +94,8 @@ func (x *dirIndex) listed(n *node, e *mdc.Dirent) {
 	}
 }
 
-// parent is the directory under which a node is listed, and how many nodes that has; 0 for none.
-func (x *dirIndex) parent(n *node) (ino uint64, count int) {
+// parent is the directory under which an inode is listed, and how many inodes that has; 0 for none.
+func (x *dirIndex) parent(n *inode) (ino uint64, count int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if d := n.place.dir; d != nil {
@@ -101,23 +104,24 @@ func (x *dirIndex) parent(n *node) (ino uint64, count int) {
 	return 0, 0
 }
 
-// rotate returns the first nodes of a directory, up to most, and moves them to the end, so that the next call returns others.
-func (x *dirIndex) rotate(dir uint64, most int) []*node {
+// rotate returns the first inodes of a directory, up to most, and moves them to the end, so that the next call returns others.
+func (x *dirIndex) rotate(dir uint64, most int) []*inode {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	d := x.dirs[dir]
 	if d == nil || most <= 0 {
 		return nil
 	}
-	list := make([]*node, min(most, d.count))
+	list := make([]*inode, min(most, d.count))
 	for i := range list {
-		list[i], d.first = d.first, d.first.place.next
+		list[i] = d.first
+		d.first = d.first.place.next
 	}
 	return list
 }
 
 // sorted returns what setSorted has stored for a directory, nil if that is outdated.
-func (x *dirIndex) sorted(dir uint64, order fileOrder) []fileKey {
+func (x *dirIndex) sorted(dir uint64, order FileOrder) []FileKey {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if d := x.dirs[dir]; d != nil && d.sorted != nil {
@@ -126,7 +130,7 @@ func (x *dirIndex) sorted(dir uint64, order fileOrder) []fileKey {
 	return nil
 }
 
-func (x *dirIndex) setSorted(dir uint64, order fileOrder, files []fileKey) {
+func (x *dirIndex) setSorted(dir uint64, order FileOrder, files []FileKey) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	d := x.dirs[dir]
@@ -134,7 +138,7 @@ func (x *dirIndex) setSorted(dir uint64, order fileOrder, files []fileKey) {
 		return
 	}
 	if d.sorted == nil {
-		d.sorted, d.changes = new([fileOrders][]fileKey), 0
+		d.sorted, d.changes = new([FileOrders][]FileKey), 0
 	}
 	d.sorted[order] = files
 }

@@ -1,20 +1,21 @@
-package client
+// Package nameset knows which names directories certainly lack, in bounded memory.
+package nameset
 
 import (
 	"hash/maphash"
 	"sync"
 )
 
-// Names knows, for folders that this mount made, every name that can be in them, so that a lookup of another name (the
+// Set knows, for some directories, every name that can be in them, so that a lookup of another name (the
 // kernel sends one before each create) is answered without a request. It holds hashes and may say "perhaps" for a name
 // that is not there, never "absent" for one that is.
 //
 // Invariant: a name is added before the request that creates it is sent, and removed after the reply that removed it.
-type Names struct {
+type Set struct {
 	seed maphash.Seed
 	max  int
 	mu   sync.Mutex
-	// dirs maps a folder's inode number to the names that can be in it. guarded by mu
+	// dirs maps a directory's inode number to the names that can be in it. guarded by mu
 	dirs  map[uint64]map[uint64]uint32
 	total int
 	// folded is a Bloom filter of the names that dirs had no room for, max words long, nil while there are none; foldedCount counts them.
@@ -26,16 +27,17 @@ type Names struct {
 // foldedPerWord bounds the filter's load. At 8 names to a word it says "perhaps" of one absent name in 30.
 const foldedPerWord = 8
 
-// placeLocked is where the filter has a name of a folder: four bits of one word.
-func (n *Names) placeLocked(dir, hash uint64) (word *uint64, mask uint64) {
+// placeLocked is where the filter has a name of a directory: four bits of one word.
+func (n *Set) placeLocked(dir, hash uint64) (word *uint64, mask uint64) {
 	h := maphash.Comparable(n.seed, [2]uint64{dir, hash})
 	return &n.folded[h>>24%uint64(len(n.folded))], 1<<(h&63) | 1<<(h>>6&63) | 1<<(h>>12&63) | 1<<(h>>18&63)
 }
 
-// foldLocked makes room: all names move to the filter, which they never leave. When that is full, or the folders themselves take the room,
+// foldLocked makes room: all names move to the filter, which they never leave. When that is full, or the directories themselves take the room,
 // all is forgotten.
-func (n *Names) foldLocked() {
-	if n.foldedCount += n.total; n.foldedCount > foldedPerWord*n.max || len(n.dirs) > n.max/2 {
+func (n *Set) foldLocked() {
+	n.foldedCount += n.total
+	if n.foldedCount > foldedPerWord*n.max || len(n.dirs) > n.max/2 {
 		n.resetLocked()
 		return
 	}
@@ -52,18 +54,20 @@ func (n *Names) foldLocked() {
 	n.total = len(n.dirs)
 }
 
-func (n *Names) init(limit int) {
-	n.seed, n.max, n.dirs = maphash.MakeSeed(), limit, make(map[uint64]map[uint64]uint32)
+// New returns a set that has up to limit names exactly, and several times as many with a few wrong "perhaps".
+func New(limit int) *Set {
+	return &Set{seed: maphash.MakeSeed(), max: limit, dirs: make(map[uint64]map[uint64]uint32)}
 }
 
-func (n *Names) len() int {
+// Len is how many names and directories the set has exactly.
+func (n *Set) Len() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.total
 }
 
-// begin starts knowing an empty folder.
-func (n *Names) begin(dir uint64) {
+// Begin starts knowing an empty directory.
+func (n *Set) Begin(dir uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.dirs) < n.max && n.dirs[dir] == nil {
@@ -72,30 +76,43 @@ func (n *Names) begin(dir uint64) {
 	}
 }
 
-// reset stops knowing every folder.
-func (n *Names) reset() {
+// ForgetIf stops knowing each directory for which lost reports true.
+func (n *Set) ForgetIf(lost func(dir uint64) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.resetLocked()
+	for dir := range n.dirs {
+		if lost(dir) {
+			n.forgetLocked(dir)
+		}
+	}
+	if len(n.dirs) == 0 {
+		n.resetLocked()
+	}
 }
 
-func (n *Names) resetLocked() {
+func (n *Set) resetLocked() {
 	clear(n.dirs)
-	n.total, n.folded, n.foldedCount = 0, nil, 0
+	n.total = 0
+	n.folded = nil
+	n.foldedCount = 0
 }
 
-// forget stops knowing a folder.
-func (n *Names) forget(dir uint64) {
+// Forget stops knowing a directory.
+func (n *Set) Forget(dir uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.forgetLocked(dir)
+}
+
+func (n *Set) forgetLocked(dir uint64) {
 	if set, ok := n.dirs[dir]; ok {
 		n.total -= len(set) + 1
 		delete(n.dirs, dir)
 	}
 }
 
-// add notes that a name may come to be in a folder. A full memory costs requests only.
-func (n *Names) add(dir uint64, name string) {
+// Add notes that a name may come to be in a directory. A full memory costs requests only.
+func (n *Set) Add(dir uint64, name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	set, ok := n.dirs[dir]
@@ -103,7 +120,8 @@ func (n *Names) add(dir uint64, name string) {
 		return
 	}
 	h := maphash.String(n.seed, name)
-	if set[h]++; set[h] == 1 {
+	set[h]++
+	if set[h] == 1 {
 		n.total++
 	}
 	if n.total > n.max {
@@ -111,8 +129,8 @@ func (n *Names) add(dir uint64, name string) {
 	}
 }
 
-// remove notes that a name has left a folder.
-func (n *Names) remove(dir uint64, name string) {
+// Remove notes that a name has left a directory.
+func (n *Set) Remove(dir uint64, name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	set, ok := n.dirs[dir]
@@ -130,8 +148,8 @@ func (n *Names) remove(dir uint64, name string) {
 	}
 }
 
-// absent reports whether the folder is known and has no such name.
-func (n *Names) absent(dir uint64, name string) bool {
+// Absent reports whether the directory is known and has no such name.
+func (n *Set) Absent(dir uint64, name string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	set, ok := n.dirs[dir]
@@ -146,8 +164,8 @@ func (n *Names) absent(dir uint64, name string) bool {
 	return *word&mask != mask
 }
 
-// knows reports whether all names of a folder are known: this mount has made it, and nobody else has changed it.
-func (n *Names) knows(dir uint64) bool {
+// Knows reports whether all names of a directory are known.
+func (n *Set) Knows(dir uint64) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	_, ok := n.dirs[dir]

@@ -1,4 +1,4 @@
-package client
+package metacache
 
 import (
 	"testing"

@@ -1,0 +1,183 @@
+package metacache
+
+import (
+	"time"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/wire"
+)
+
+// This file fills the cache from the MDT's replies.
+
+// Request is what was known of an inode when a request about it was sent.
+type Request struct {
+	// Writer says that the reply makes this client a writer of the file, so that its size holds for that moment only.
+	Writer bool
+
+	// inode is nil if it was not cached. epoch and held are its own.
+	inode *inode
+	epoch uint32
+	held  ldlm.Bits
+	// at is the point among this client's changes, and evictionEpoch that of the inode's MDT.
+	at            uint64
+	evictionEpoch uint32
+}
+
+// Held are the bits that were held when the request was sent.
+func (r *Request) Held() ldlm.Bits { return r.held }
+
+// Begin comes before a request about an inode, and makes e ask for the bits that are not held. The zero FID stands for an
+// inode that the reply will name.
+func (c *Cache) Begin(f fid.FID, e *mdc.Entry) Request {
+	r := Request{at: c.changes.now()}
+	e.Want = Wanted
+	if f.IsZero() {
+		return r
+	}
+	r.evictionEpoch = c.mdts.Of(f).Epoch()
+	c.inodes.snapshot(f, &r)
+	e.Want &^= r.held
+	if c.Contended(f) {
+		e.Want &^= ldlm.Update // It would be recalled at once.
+	}
+	return r
+}
+
+// Keep caches a reply under the lock that came with it, and under those that were held all the time since r. entry leads
+// to the inode, and is zero where no name was looked up.
+func (c *Cache) Keep(r *Request, e *mdc.Entry, entry Entry) { c.keep(r, e, false, entry.key()) }
+
+// KeepChange is Keep for the reply to a change that this client has made.
+func (c *Cache) KeepChange(r *Request, e *mdc.Entry, entry Entry) { c.keep(r, e, true, entry.key()) }
+
+func (c *Cache) keep(r *Request, e *mdc.Entry, own bool, entry name) {
+	f := e.Attr.FID
+	newest := own && c.changes.markSince(f.Ino(), r.at)
+	n := r.inode
+	if n != nil && n.fid != f { // A lookup has found another inode than it expected.
+		n = nil
+	}
+	if e.Lock == 0 && n == nil {
+		return
+	}
+	deferred := c.deferred(f) // Before the mutex, which comes after write-back's.
+	if e.Lock != 0 {
+		n = c.inodes.lock(f)
+	} else {
+		n.mu.Lock()
+	}
+	defer n.mu.Unlock()
+	if !own {
+		// Under the mutex: the reply to a change that is marked later is also cached later.
+		newest = !c.changes.since(f.Ino(), r.at)
+	}
+	usable := e.Bits
+	if n == r.inode && n.epoch == r.epoch {
+		usable |= r.held
+	}
+	n.held |= e.Bits
+	usable &= n.held
+	if own {
+		n.changedLocked(e.Created)
+	}
+	if !newest || n.dead || deferred {
+		if own {
+			n.valid &^= attrBits
+		}
+		return
+	}
+	known := n.leadsLocked(entry)
+	n.fillLocked(e, usable)
+	if usable&ldlm.Lookup != 0 && entry.name != "" {
+		c.inodes.addNameLocked(n, entry)
+		n.valid |= ldlm.Lookup
+	}
+	if r.Writer {
+		n.attr.SizeValid = false
+	}
+	if !own && !known && c.changes.since(entry.parent, r.at) {
+		n.hideLocked(entry) // This client has changed the directory meanwhile, perhaps this very name.
+	}
+}
+
+// changedLocked drops what a change by this client may have outdated besides the attributes.
+func (n *inode) changedLocked(created bool) {
+	n.xattrs = nil // chmod changes an ACL.
+	n.valid &^= ldlm.Xattr
+	n.permValid = false
+	n.open.outdateLocked()
+	if created {
+		n.createdMsec = time.Now().UnixMilli()
+	}
+}
+
+// fillLocked takes the parts of a reply that the usable bits cover.
+func (n *inode) fillLocked(e *mdc.Entry, usable ldlm.Bits) {
+	dirPerm := usable&ldlm.Perm != 0 && e.Attr.IsDir()
+	switch {
+	case usable&attrBits == attrBits:
+		e.Attr.Under = n.epoch
+		n.attr = e.Attr
+		n.valid |= attrBits
+	case dirPerm && n.valid&attrBits == 0:
+		n.attr = e.Attr
+	}
+	if dirPerm {
+		n.permValid = true
+	}
+	if usable&ldlm.Layout != 0 {
+		n.layout = append(n.layout[:0], e.Layout...)
+		n.valid |= ldlm.Layout
+	}
+	if usable&ldlm.Xattr != 0 {
+		if !n.hasLocked(ldlm.Xattr) {
+			n.xattrs = nil
+		}
+		n.valid |= ldlm.Xattr
+	}
+}
+
+// BeginEntries comes before a request that changes a directory's entries.
+func (c *Cache) BeginEntries(dir fid.FID) Request {
+	var r Request
+	c.inodes.snapshot(dir, &r)
+	return r
+}
+
+// EntriesChanged caches a directory's attributes from the reply to such a request. Parallel changes get their replies in
+// any order, so the highest transno counts.
+func (c *Cache) EntriesChanged(r *Request, dir fid.FID, a *attr.Attr, transno wire.Transno) {
+	c.changes.mark(dir.Ino())
+	n := r.inode
+	if n == nil {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	switch {
+	case !n.hasLocked(attrBits):
+	case n.epoch != r.epoch || a.FID != dir:
+		n.valid &^= attrBits
+	case transno > n.changed:
+		noXattr := n.attr.NoXattr
+		n.changed = transno
+		n.attr = *a
+		n.attr.NoXattr = noXattr
+		n.attr.Under = n.epoch
+	}
+}
+
+// Unlinked notes that this client has removed an inode's last name, and closes its cached open.
+func (c *Cache) Unlinked(f fid.FID) {
+	n := c.inodes.find(f)
+	if n == nil {
+		return
+	}
+	n.mu.Lock()
+	n.unlinked = true
+	n.mu.Unlock()
+	c.Opens.Close(f, c.Opens.Take(f))
+}

@@ -1,0 +1,60 @@
+package metacache
+
+import (
+	"fmt"
+
+	"github.com/puzpuzpuz/xsync/v4"
+
+	"github.com/strakefs/strake/fs/stats"
+)
+
+const (
+	// InodeBytes is what a cached inode costs: the lock and its resource, the inode with one name, the entries of the tables,
+	// and the quarter of a lock and resource that is kept spare once others were released. With names of 15 bytes
+	// TestBytesPerObject in server/cluster measures 1,120 to 1,250 while the tables grow, and 1,270 to 1,340 at the limit.
+	// This is the upper end, because it serves as a limit.
+	InodeBytes = 1344
+	// nameBytes is what an entry of the table of names costs. The name itself is counted with its inode.
+	nameBytes = 24
+)
+
+// Register enters the cache's tables, metrics and parameters under a prefix. describeLimit adds the bound on cached inodes.
+func (c *Cache) Register(reg *stats.Registry, at string, describeLimit func(*stats.TableStats)) {
+	c.Opens.register(reg, at)
+	c.sharing.givenUp = reg.Counter(at+"inodes_given_up",
+		"Inodes whose locks were given up because others were recalling those of their directory one by one.")
+	reg.Func(at+"names", "names remembered to answer lookups of absent ones", func() int64 { return int64(c.Names.Len()) })
+	reg.Table(at+"objects", "Inodes known under locks of the MDT.", func(s *stats.TableStats) {
+		describe(s, c.inodes.byIno)
+		s.Hits, s.Misses = c.hits.Load(), c.misses.Load()
+		s.Created, s.Evictions = c.inodes.created.Load(), c.inodes.dropped.Load()
+		s.Bytes = s.Entries * InodeBytes
+		describeLimit(s)
+	})
+	reg.Table(at+"entries", "Names that lead to inodes known under locks.", func(s *stats.TableStats) {
+		describe(s, c.inodes.byHash)
+		s.Bytes = s.Entries * nameBytes
+		s.Rule = "names of the inodes in the table objects"
+	})
+	reg.Table(at+"pages", "Pages of folders, as READDIR answered them, under the folders' locks.", func(s *stats.TableStats) {
+		p := &c.Pages
+		describe(s, p.byKey)
+		s.Hits, s.Misses = p.hits.Load(), p.misses.Load()
+		s.Created, s.Evictions = p.created.Load(), p.evicted.Load()
+		s.Bytes, s.LimitBytes = p.size(), p.limit.Load()
+		s.Rule = fmt.Sprintf("1/%d of the mount's share of max_cached_objects_mb", PagesPart)
+	})
+}
+
+// describe takes over what a map says of itself.
+func describe[V any](s *stats.TableStats, m *xsync.Map[uint64, V]) {
+	// Stats (xsync 4.5.1) compares a chain's link with nil by a plain read before it loads it. That does no harm, but is reported.
+	if raceEnabled {
+		s.Entries = int64(m.Size())
+		return
+	}
+	st := m.Stats()
+	s.Buckets, s.Empty = int64(st.RootBuckets), int64(st.EmptyBuckets)
+	s.Entries, s.Longest = int64(st.Size), int64(st.MaxEntries)
+	s.Grows, s.Shrinks = st.TotalGrowths, st.TotalShrinks
+}
