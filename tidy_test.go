@@ -51,7 +51,7 @@ var floors = map[string]place{
 
 	"fs/rpc": {floor: 3}, "fs/rpc/rpctest": {floor: 3, beside: []string{"fs/rpc"}}, "server/jobstats": {floor: 3}, "server/quota": {floor: 3},
 
-	"server/internal/rebuild":       {floor: 5, beside: []string{"server/mdt"}},
+	"server/internal/rebuild":       {floor: 5},
 	"server/internal/scrub":         {floor: 4, beside: []string{"server/target"}},
 	"server/internal/incarnation":   {floor: 3},
 	"server/internal/mdd/record":    {floor: 2},
@@ -74,6 +74,7 @@ var floors = map[string]place{
 	"server/lockd":          {floor: 4, beside: []string{"server/target"}},
 	"server/internal/mdop":  {floor: 4, beside: []string{"server/internal/mdd", "server/lockd"}},
 	"server/internal/trash": {floor: 4, beside: []string{"server/internal/mdd", "server/internal/mdop", "server/osp"}},
+	"server/internal/heal":  {floor: 4, beside: []string{"server/internal/mdd", "server/internal/mdop", "server/osp"}},
 	"server/osp":            {floor: 4, beside: []string{"server/target", "server/lockd"}},
 	"server/quota/qmt":      {floor: 4, beside: []string{"server/target", "server/lockd"}},
 	"server/quota/qsd":      {floor: 4, beside: []string{"server/target", "server/lockd", "fs/lockcache"}},
@@ -246,7 +247,7 @@ var farReaching = map[string]int{
 	"server.life":                210,
 	"server/internal/mdd.Origin": 126,
 	"server/internal/mdd.Txn":    126,
-	"server/mdt.request":         146,
+	"server/mdt.request":         126,
 	"server/ost.OST":             272,
 	"store/boltdev.Device":       127,
 }

@@ -267,7 +267,7 @@ func (q *request) reportOne(file *reportedFile, r *wirepb.SizeReport) error {
 	st := q.h.opens.standing(f, q.xs)
 	if r.Done {
 		if st.Writer && layout.IsUnsettled(n.Layout) {
-			q.h.healing.periods.leaves(f, q.x.UUID)
+			q.h.periods.WriterLeaves(f, q.x.UUID)
 		}
 		st = q.h.opens.doneWriter(f, q.xs, r.SetattrGen)
 		if r.Downgrade != 0 && !q.h.opens.isWriter(f, q.xs) { // An open that has overtaken the report relies on the write lock.

@@ -1,21 +1,18 @@
 // Package mdt is a metadata target's request handlers: they decode, have an operation (server/internal/mdop) do the work, and reply.
 // What lasts only while the target runs is here too: open files, writers, granted locks, and the sequences that clients hold.
 //
-// Words, besides those of packages mdop, mdd and mdd/record (Lustre Operations Manual, "Understanding Lustre Architecture"):
+// Words, besides those of packages mdop, heal, trash, mdd and mdd/record (Lustre Operations Manual, "Understanding Lustre Architecture"):
 //
 //   - data: the bytes of a file's component on the MDT.
 //   - size_valid: size, blocks and mtime in the record are the file's whole truth.
 //   - grant: a lock that goes to the client with the answer to another request, because nobody's lock has to come back for it.
 //   - outcome: what a size report made of its file.
 //   - suspect: a file that had bytes on the MDT and objects when the MDT was set back. spliced: its objects were changed since.
-//   - own change: a change of a layout that the MDT makes by itself, and that nobody replays. period: the time for which a file is unsettled.
 //   - holder: a client that may have deferred changes of an inode.
 //   - quota reservation: room under an owner's limits that is set aside for a holder's deferred changes, or for a file's buffered writes.
 //   - hot folder: one whose entries another client has just changed; they are not worth a lock.
 //
 // Invariant: while a client is a writer of a file, its size_valid is cleared, on disk too once fsync has returned.
-//
-// Invariant: a file with copies and a writer is unsettled, on disk too unless the copies are younger than the last commit.
 //
 // Invariant: a FID is used once: an operation claims it in memory, and its transaction records it.
 //
@@ -38,8 +35,8 @@
 // Grants wait for nothing, and none of those mutexes is held across a call of lockd.
 // Admission, object reservation and commits are waited for before the first lock or after the last, but see mdop for commit on share.
 // programs.mu is taken last, and alone. mending.search comes before all locks, and suspects.mu before the ledger's.
-// Changes of mirrored layouts also wait for commits with locks held (README, "Mirrors"). layoutWatchers.mu is held across a publish, and before
-// layoutWatcher.mu and periods.mu. inodeHolder.mu comes before the quota master's mutexes, and delegations.mu is taken alone.
+// Changes of mirrored layouts also wait for commits with locks held (README, "Mirrors").
+// inodeHolder.mu comes before the quota master's mutexes, and delegations.mu is taken alone.
 //
 // The README beside this file tells what happens at each crash point.
 package mdt

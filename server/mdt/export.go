@@ -88,7 +88,7 @@ func (h *Handler) newExport(x *target.Export) {
 	delete(h.restored, x.UUID)
 	h.seqMu.Unlock()
 	x.State = s
-	h.healing.old.join(s)
+	h.oldHolders.join(s)
 }
 
 // addHandle makes a handle; the open is counted in the open table by the caller.
@@ -235,7 +235,7 @@ func (h *Handler) ExportGone(x *target.Export) {
 	if !ok {
 		return
 	}
-	h.healing.old.leave(s)
+	h.oldHolders.leave(s)
 	h.delegations.leave(s)
 	s.mu.Lock()
 	handles, writing := s.handles, s.writing
@@ -245,9 +245,11 @@ func (h *Handler) ExportGone(x *target.Export) {
 		h.programs.count(s, v, -1)
 	}
 	for f := range writing {
-		doubted := h.healing.periods.doubt(f) // It may have written one copy and not the other.
-		if h.opens.evictWriter(f, s); doubted {
-			h.healing.wake(f, true)
+		// It may have written one copy and not the other. That is noted while it is a writer, or f could be marked in sync in between.
+		pending := h.periods.NeedVerification(f)
+		h.opens.evictWriter(f, s)
+		if pending {
+			h.healing.Wake(f, true)
 		}
 	}
 	if s.locks != nil {

@@ -189,7 +189,7 @@ func (g *grants) attach(c *rpc.Call) {
 
 // finish takes the locks back that an error keeps from the client, and remembers the others in case the reply is lost.
 func (g *grants) finish(c *rpc.Call, err error) {
-	if c != nil && c.Header.Op.Modifies() && g.xs != nil && g.xs.locks != nil {
+	if c.Header.Op.Modifies() && g.xs != nil && g.xs.locks != nil {
 		g.xs.sent.inSlot(c.Header.Slot, g.list(), err)
 	}
 	if g.dataGranted {

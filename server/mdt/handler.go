@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/internal/mdd"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -180,7 +181,9 @@ type Handler struct {
 	ledger      *scrub.Ledger
 	suspects    suspects
 	mending     mending
-	healing     Healing
+	healing     *Healing
+	periods     *heal.Periods
+	oldHolders  oldHolders
 	trash       *Trash
 	delegations delegations
 	copies      atomic.Int64 // default_copies
@@ -226,7 +229,6 @@ func New(o Options) (*Handler, error) {
 	h.inspector = target.Inspector{KV: o.Device, Tables: o.Inspect}
 	h.mending.turn, h.mending.count, h.mending.search = semaphore.NewWeighted(1), semaphore.NewWeighted(1), semaphore.NewWeighted(1)
 	h.suspects.h = h
-	h.healing.init(h)
 	h.delegations.init(h)
 	h.life, h.endLife = context.WithCancel(context.Background())
 	h.registerStats()
@@ -241,6 +243,7 @@ func New(o Options) (*Handler, error) {
 		IsOpen: h.opens.isOpen,
 	})
 	h.startTrash()
+	h.startHealing()
 	if err := h.start(); err != nil {
 		h.ldlm.Close()
 		return nil, fmt.Errorf("mdt: starting %s: %w", o.Name, err)
@@ -458,7 +461,7 @@ var operations = [...]func(*request) error{
 	wire.OpChangelog - wire.OpLookup:    (*request).changelog,
 	wire.OpReadData - wire.OpLookup:     (*request).readData,
 	wire.OpOpenAhead - wire.OpLookup:    openAhead,
-	wire.OpFailCopy - wire.OpLookup:     failCopy,
-	wire.OpMirror - wire.OpLookup:       mirror,
+	wire.OpFailCopy - wire.OpLookup:     (*request).failCopy,
+	wire.OpMirror - wire.OpLookup:       (*request).mirror,
 	wire.OpTrash - wire.OpLookup:        (*request).trash,
 }

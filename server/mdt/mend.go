@@ -152,8 +152,8 @@ func (l liveTarget) Release(n store.Transno, err error) {
 		l.h.ops.Sharing.NoteRemoved(l.o.Txn.Removed, record.Stamp{Transno: n})
 	}
 	if h := l.h; !h.mending.doubted.IsZero() { // Only now does the healer find the entry.
-		h.healing.periods.doubt(h.mending.doubted)
-		h.healing.wake(h.mending.doubted, true)
+		h.periods.NeedVerification(h.mending.doubted)
+		h.healing.Wake(h.mending.doubted, true)
 		h.mending.doubted = fid.FID{}
 	}
 	l.o.Finish(err)

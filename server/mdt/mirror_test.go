@@ -56,6 +56,16 @@ func (cl *client) laidOut(name string, template []byte) fid.FID {
 	return cl.must(fid.Root, name, reg|0o644, withLayout(template))
 }
 
+func (c *cluster) periodCount() int {
+	files, _ := c.h.periods.Len()
+	return files
+}
+
+func (c *cluster) expectedCount() int {
+	_, expecting := c.h.periods.Len()
+	return expecting
+}
+
 func (c *cluster) file(f fid.FID) *HealFile { return got(c.h.healing.File(f))(c.t) }
 
 func (c *cluster) queued(f fid.FID) bool {
@@ -164,7 +174,7 @@ func TestEveryCopyIsSeen(t *testing.T) {
 			t.Errorf("%+v is left, or had the owner %v", o, owner)
 		}
 	}
-	if checkDevice(t, c.kv); len(c.h.healing.periods.files) != 0 {
+	if checkDevice(t, c.kv); c.periodCount() != 0 {
 		t.Error("the file is remembered")
 	}
 }
@@ -194,7 +204,7 @@ func TestUnsettledOnDiskBeforeAnyWrite(t *testing.T) {
 			if got(reader.open(root, f, record.ORdonly))(t); c.queued(f) || reader.h.holds(f) == 0 {
 				t.Fatal("unsettled without a writer")
 			}
-			if succeeds(t, write(cl, f)); reader.h.holds(f) != 0 || len(c.h.healing.periods.coming) != 0 {
+			if succeeds(t, write(cl, f)); reader.h.holds(f) != 0 || c.expectedCount() != 0 {
 				t.Error("the reader keeps LAYOUT, or a writer is still expected")
 			}
 			if name != "intent" && name != "swap" && cl.h.recalled()[ldlm.InodeRes(f)]&ldlm.Layout == 0 {
@@ -252,7 +262,7 @@ func TestFailCopyPassesWhoWaitsForItsSender(t *testing.T) {
 			go func() { done <- wait(other, f) }()
 			<-recalled
 			both := c.copies(f)
-			if succeeds(t, cl.failCopy(f, both[0]), other.failCopy(f, both[1])); len(done) > 0 || c.kv.Committed() < c.h.healing.lastOwn.Newest(f) {
+			if succeeds(t, cl.failCopy(f, both[0]), other.failCopy(f, both[1])); len(done) > 0 || c.kv.Committed() < c.h.healing.LastChange(f) {
 				t.Error("it has waited for the other operation, or not for the disk")
 			}
 			cl.h.giveBack(cl.h.lockOf(f, ldlm.Layout))
@@ -396,7 +406,7 @@ func TestWatchCountsExactly(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
 	var files []fid.FID
-	for i := range sliceInodes + 40 {
+	for i := range mdd.InodeScanSlice + 40 {
 		files = append(files, cl.laidOut(fmt.Sprint(i), oneStripe()))
 	}
 	var work sync.WaitGroup
@@ -413,7 +423,7 @@ func TestWatchCountsExactly(t *testing.T) {
 				}
 			}), status.OK)
 		})
-		for _, k := range []int{3 * i, sliceInodes + 3*i} {
+		for _, k := range []int{3 * i, mdd.InodeScanSlice + 3*i} {
 			succeeds(t, errorOf(cl.unlink(root, fid.Root, fmt.Sprint(k), false)), cl.setTemplate(files[k+1], twoCopies()), errorOf(c.addCopy(files[k+2])))
 		}
 		cl.laidOut(fmt.Sprint("new", i), twoCopies())

@@ -69,6 +69,12 @@ func (l *oldHolders) lingers(f fid.FID) bool {
 	return now.Before(l.anyUntil) || now.Before(l.evicted[f])
 }
 
+// usedByOldClient is heldByOldClient, but for a file without mirrors it counts evicted clients too.
+func (h *Handler) usedByOldClient(f fid.FID, mirrored bool) bool {
+	// In this order: an export that leaves is entered among the evicted as it goes.
+	return h.heldByOldClient(f) || (!mirrored && h.oldHolders.lingers(f))
+}
+
 // heldByOldClient reports whether a client that does not know mirrors has f open, or is a writer of it.
 func (h *Handler) heldByOldClient(f fid.FID) bool {
 	inUse := false
@@ -76,7 +82,7 @@ func (h *Handler) heldByOldClient(f fid.FID) bool {
 	if !inUse {
 		return false
 	}
-	l := &h.healing.old
+	l := &h.oldHolders
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for s := range l.exports {

@@ -2,13 +2,12 @@ package mdt
 
 import (
 	"cmp"
-	"errors"
-	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
 )
@@ -33,39 +32,41 @@ func (p *layoutPlan) refuseOld(f fid.FID, mirrored bool) error {
 	return errNoMirrors
 }
 
-// admit readies q.child, which lockOne has locked, for an open or a truncate that is permitted. If that takes an own change it gives the locks
-// back, and the caller has to lock and check again. With writes, the file is not settled before dismiss.
-func (g *Healing) admit(q *request, writes bool) (again bool, err error) {
+// readyCopies readies q.child, which lockOne has locked, for an open or a truncate that is permitted. If that takes an
+// own change it gives the locks back, and the caller has to lock and check again. With writes, the file stays
+// write-pending until dismissWriter.
+func (q *request) readyCopies(writes bool) (retry bool, err error) {
 	n, l := &q.child, &q.layouts.tmpl
 	if !layout.IsMirrored(n.Layout) || q.replay.on {
 		return false, nil
 	}
-	if elect := g.hooks.Load().Elect; elect != nil && g.awaitsElection(q) {
+	g := q.h.healing
+	if elect := g.Hooks().Elect; elect != nil && q.c.Header.Op != wire.OpReopen && g.AwaitsElection(&q.op.Txn, n) {
 		q.unlockOne()
 		q.op.Env.WillWait()
 		return true, staleIfGone(elect(q.ctx(), n.FID))
 	}
-	edit := cancelMove
+	edit := heal.CancelMove
 	switch {
 	case !q.x.Features().Has(wire.FeatureMirror):
-		if n.DecodeLayout(l) != nil || !hasOneMirror(l) {
+		if n.DecodeLayout(l) != nil || !heal.HasOneMirror(l) {
 			return false, q.layouts.refuseOld(n.FID, true)
 		}
 	case !writes:
 		return false, nil
 	case layout.IsUnsettled(n.Layout):
-		g.expect(q)
-		if g.lastOwn.Newest(n.FID) <= g.h.dev.Committed() {
+		q.expectWriter(n.FID)
+		if g.LastChange(n.FID) <= q.h.dev.Committed() {
 			return false, nil
 		}
 		q.op.Env.WillWait()
-		return false, g.awaitCommit(n.FID) // Another writer's own change may still be on its way to the disk.
+		return false, g.AwaitCommit(n.FID) // Another writer's own change may still be on its way to the disk.
 	default:
 		if err := n.DecodeLayout(l); err != nil || !l.HasCopies() {
 			return false, err
 		}
-		g.expect(q)
-		edit = unsettle
+		q.expectWriter(n.FID) // Before the locks go, or the healer could undo the change before this request is back.
+		edit = heal.MarkWritePending
 	}
 	q.unlockOne()
 	q.op.Env.WillWait()
@@ -73,64 +74,21 @@ func (g *Healing) admit(q *request, writes bool) (again bool, err error) {
 	return true, staleIfGone(err)
 }
 
-// awaitsElection reports whether q.child has the layout of a backup, whose primary may have become stale since. A reader would get
-// old bytes from that copy, and a writer would make it the newest.
-func (g *Healing) awaitsElection(q *request) bool {
-	n := &q.child
-	if !layout.IsUnsettled(n.Layout) || q.c.Header.Op == wire.OpReopen {
-		return false
-	}
-	p, known := g.periods.get(n.FID)
-	return (!known || p.adopted) && q.op.Txn.HealEntry(n.FID) == record.HealRestored
-}
-
-// expect makes the request count as a writer of q.child.
-func (g *Healing) expect(q *request) {
+// expectWriter makes the request count as a writer of f.
+func (q *request) expectWriter(f fid.FID) {
 	if q.expected.IsZero() {
-		q.expected = q.child.FID
-		g.periods.expect(q.expected, 1)
+		q.expected = f
+		q.h.periods.Expect(f)
 	}
-	g.periods.wrote(q.expected)
+	q.h.periods.WriterCame(q.expected)
 }
 
-// dismiss undoes expect, once the client has become a writer or the request has failed.
-func (g *Healing) dismiss(q *request) {
+// dismissWriter undoes expectWriter, once the client has become a writer or the request has failed.
+func (q *request) dismissWriter() {
 	if !q.expected.IsZero() {
-		g.periods.expect(q.expected, -1)
+		q.h.periods.Dismiss(q.expected)
 		q.expected = fid.FID{}
 	}
-}
-
-func staleIfGone(err error) error {
-	if errors.Is(err, ErrGone) {
-		return status.Stale
-	}
-	return err
-}
-
-func unsettle(file *HealFile) error {
-	if file.Layout.Unsettled || !file.Layout.HasCopies() {
-		return ErrUnchanged
-	}
-	file.Layout.Unsettled = true
-	return nil
-}
-
-func hasOneMirror(l *layout.Layout) bool {
-	return l.Mirrored() && !slices.ContainsFunc(l.Components, func(c layout.Component) bool { return len(c.Mirrors) > 1 })
-}
-
-// cancelMove leaves a file of one copy with its primaries alone.
-func cancelMove(file *HealFile) error {
-	if !hasOneMirror(&file.Layout) {
-		return ErrUnchanged
-	}
-	for i := range file.Layout.Components {
-		c := &file.Layout.Components[i]
-		c.Copies = slices.DeleteFunc(c.Copies, func(o layout.Copy) bool { return o.Stripe != c.Stripes[o.Index] })
-	}
-	file.Layout.Simplify()
-	return nil
 }
 
 // beforeEdit comes before a client's change of n's layout that a replay computes anew. Settling and FAIL_COPY make generations without waiting

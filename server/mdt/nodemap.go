@@ -48,10 +48,7 @@ type guard struct {
 }
 
 func (g *guard) begin(h *Handler, x *target.Export, xs *export, c *rpc.Call) {
-	g.h, g.x, g.xs, g.c, g.member, g.fileset = h, x, xs, c, nil, fid.FID{}
-	if x != nil {
-		g.member = x.Member()
-	}
+	g.h, g.x, g.xs, g.c, g.member, g.fileset = h, x, xs, c, x.Member(), fid.FID{}
 	g.policy = g.member.Policy()
 }
 

@@ -44,7 +44,7 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 		if err := q.op.Admit(q.ctx(), mdop.Reserve); err != nil {
 			return err
 		}
-		if err := q.h.suspects.beforeWrite(q, f); err != nil {
+		if err := q.h.suspects.beforeWrite(q.ctx(), &q.op, f); err != nil {
 			return err
 		}
 	}
@@ -133,7 +133,7 @@ func (q *request) lockOpen(f fid.FID, flags uint32) error {
 			}
 			continue
 		}
-		if again, err := q.h.healing.admit(q, q.writing); err != nil {
+		if again, err := q.readyCopies(q.writing); err != nil {
 			return err
 		} else if again {
 			continue

@@ -379,12 +379,12 @@ func (q *request) reopenOne(p *wirepb.Reopen, due bool) error {
 	if err := q.op.Admit(q.ctx(), mdop.Unthrottled); err != nil {
 		return err
 	}
-	defer q.h.healing.dismiss(q)
+	defer q.dismissWriter()
 	for again := true; again; {
 		if err := q.lockReopen(f, p); err != nil {
 			return err
 		}
-		if again, err = q.h.healing.admit(q, p.Writer || record.Writes(p.Flags)); err != nil {
+		if again, err = q.readyCopies(p.Writer || record.Writes(p.Flags)); err != nil {
 			return err
 		}
 	}

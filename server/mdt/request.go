@@ -143,7 +143,7 @@ func (h *Handler) begin(e *env.Env, x *target.Export, c *rpc.Call) *request {
 	q := requestOf(e)
 	q.h = h
 	q.x = x
-	q.xs = nil
+	q.xs, _ = x.State.(*export)
 	q.c = c
 	q.caller = nil
 	q.want = 0
@@ -152,10 +152,7 @@ func (h *Handler) begin(e *env.Env, x *target.Export, c *rpc.Call) *request {
 	q.outcomes = q.outcomes[:0]
 
 	q.op.Start(h.ops, e)
-	if x != nil {
-		q.xs, _ = x.State.(*export)
-		q.op.ActFor(q.client())
-	}
+	q.op.ActFor(q.client())
 	q.grants.begin(h, e, q.xs, q.op.By.Client, q.op.By.Now)
 	q.guard.begin(h, x, q.xs, c)
 	q.layouts.begin(h, x, c, q.op.By.Now)
@@ -286,7 +283,7 @@ func anyFID(seq uint64, oid uint32) (fid.FID, error) {
 
 // ctx ends with the call's connection. For a replay it ends with the target.
 func (q *request) ctx() context.Context {
-	if q.c == nil || q.replay.on {
+	if q.replay.on {
 		return q.h.life
 	}
 	return q.h.contextOf(q.c)
@@ -295,7 +292,7 @@ func (q *request) ctx() context.Context {
 // finish does what follows from how the request has ended, while its locks are held.
 func (q *request) finish(err error) {
 	q.op.Finish(err)
-	q.h.healing.dismiss(q)
+	q.dismissWriter()
 	if err == nil {
 		q.h.suspects.afterRewrite(q.op.Env, q.op.Txn.Rewritten)
 	}

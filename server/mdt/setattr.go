@@ -30,7 +30,7 @@ func (q *request) setattr() error {
 		return err
 	}
 	if valid.Has(attr.ValidSize) {
-		if err := q.h.suspects.beforeWrite(q, f); err != nil {
+		if err := q.h.suspects.beforeWrite(q.ctx(), &q.op, f); err != nil {
 			return err
 		}
 	}
@@ -69,7 +69,7 @@ func (q *request) setattr() error {
 			continue
 		}
 		if q.writing {
-			if again, err := q.h.healing.admit(q, q.writing); err != nil {
+			if again, err := q.readyCopies(q.writing); err != nil {
 				return err
 			} else if again {
 				continue

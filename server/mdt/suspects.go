@@ -3,6 +3,7 @@ package mdt
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -226,16 +227,16 @@ func (s *suspects) publish(key, value []byte) error {
 
 // beforeWrite decides a suspect that an operation is about to let a client write, since its OSTs cannot tell those writes from earlier
 // ones. If they are away, it is decided later, and may then be taken for spliced. Precondition: no lock is held.
-func (s *suspects) beforeWrite(q *request, f fid.FID) error {
-	if !s.undecided.Load() || q.replay.on {
+func (s *suspects) beforeWrite(ctx context.Context, o *mdop.Op, f fid.FID) error {
+	if !s.undecided.Load() || o.By.Replay {
 		return nil
 	}
-	r, err := s.get(q.op.Env, f)
+	r, err := s.get(o.Env, f)
 	if err != nil || r == nil || r.Spliced {
 		return err
 	}
-	q.op.Env.WillWait()
-	_, err = s.decide(q.ctx(), f, r, new(sync.Map))
+	o.Env.WillWait()
+	_, err = s.decide(ctx, f, r, new(sync.Map))
 	return err
 }
 
@@ -246,6 +247,30 @@ func (s *suspects) afterRewrite(e *env.Env, files []fid.FID) {
 			_ = s.settle(files[i], false) // A device that has stopped says so itself.
 		}
 	}
+}
+
+// reattached lists a file as spliced, or else stops asking about the objects that it no longer has.
+func (s *suspects) reattached(f fid.FID, l *layout.Layout, written bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := f.AppendKey(nil)
+	if written && l.OnMDT() > 0 {
+		s.present.Store(true)
+		if err := s.publish(key, (&record.Suspect{Spliced: true}).Encode()); err != nil {
+			return err
+		}
+		return s.settleLocked(f, true)
+	}
+	r, err := s.get(env.New(), f)
+	if err != nil || r == nil {
+		return err
+	}
+	listed := map[layout.Stripe]bool{}
+	for c := range l.Objects {
+		listed[c.Stripe] = true
+	}
+	r.Objects = slices.DeleteFunc(r.Objects, func(o record.MarkedObject) bool { return !listed[o.Stripe] })
+	return s.publish(key, r.Encode())
 }
 
 // relist enters a file into the ledger if it is spliced. The ledger may have been full at the verdict.

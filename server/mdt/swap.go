@@ -57,8 +57,8 @@ func (q *request) swapLayouts() error {
 		if err := p.writtenBack(q.ctx(), &q.child, &q.to, m.Check, m.Version); err != nil {
 			return err
 		}
-		q.h.healing.place(q.ctx(), &q.to, &q.child)
-		q.h.healing.place(q.ctx(), &q.child, &q.to)
+		q.h.healing.Place(q.ctx(), &q.to, &q.child)
+		q.h.healing.Place(q.ctx(), &q.child, &q.to)
 	}
 	if err := q.op.BeginAfter(q.ctx(), q.child.Own, q.to.Own); err != nil {
 		return err
@@ -78,8 +78,8 @@ func (q *request) swapLayouts() error {
 	if !layout.IsUnsettled(q.child.Layout) && !layout.IsUnsettled(q.to.Layout) {
 		return nil
 	}
-	q.h.healing.periods.doubt(f) // What is known of either file's unsettled period was true of other objects.
-	q.h.healing.periods.doubt(g)
+	q.h.periods.NeedVerification(f) // What is known of either file's unsettled period was true of other objects.
+	q.h.periods.NeedVerification(g)
 	return q.layouts.commitAll() // As after any change that makes copies with bytes unsettled.
 }
 

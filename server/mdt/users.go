@@ -7,6 +7,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -24,18 +25,18 @@ type User struct {
 // on a running MDT use Handler.UsersOf.
 func UsersOf(ctx context.Context, dev store.Device, t Tables, ost layout.OSTIndex, after fid.FID, fn func(User) bool) error {
 	var l layout.Layout
-	scan := newInodeScan(dev, t, after)
-	err := scan.each(ctx, func(n *record.Inode) bool {
+	scan := mdd.NewInodeScan(dev, t.Inode, after)
+	err := scan.Each(ctx, func(n *record.Inode) bool {
 		for _, b := range [...][]byte{n.Layout, n.DefaultLayout} {
 			if err := l.Decode(b); err != nil {
-				scan.damage = fmt.Errorf("%w: layout of %v: %w", record.ErrFormat, n.FID, err)
+				scan.Damage = fmt.Errorf("%w: layout of %v: %w", record.ErrFormat, n.FID, err)
 			} else if l.Needs(ost) {
 				return fn(User{FID: n.FID, Folder: n.IsDir(), Trashed: n.InTrash()})
 			}
 		}
 		return true
 	})
-	if err = cmp.Or(err, scan.damage); err != nil {
+	if err = cmp.Or(err, scan.Damage); err != nil {
 		return err
 	}
 	return dev.WaitCommitted(ctx, dev.Last())
@@ -45,11 +46,11 @@ func UsersOf(ctx context.Context, dev store.Device, t Tables, ost layout.OSTInde
 // scan finds no user, it reports a file that has become one meanwhile.
 func (h *Handler) UsersOf(ctx context.Context, ost layout.OSTIndex, after fid.FID, fn func(User) bool) error {
 	var late fid.FID
-	remove := h.healing.watchers.add(&layoutWatcher{fn: func(f fid.FID, was, now *layout.Layout) {
+	remove := h.healing.WatchChanges(func(f fid.FID, was, now *layout.Layout) {
 		if now != nil && now.Needs(ost) && (was == nil || !was.Needs(ost)) && f.Compare(after) > 0 {
 			late = f
 		}
-	}})
+	})
 	found := false
 	err := UsersOf(ctx, h.dev, h.tables, ost, after, func(u User) bool {
 		found = true

@@ -8,15 +8,14 @@ import (
 	"hash"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
+	"golang.org/x/sync/errgroup"
 )
 
 // This file decides on the outdated objects that an OST offers after an administrator's outdated=accept.
@@ -120,7 +119,7 @@ func (l *link) decideOffer(objects []*wirepb.Object) error {
 // objects accepted, so that the newest is served and the stale ones can be overwritten.
 func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Stripe) error {
 	file, err := h.o.Files.File(f)
-	if errors.Is(err, mdt.ErrGone) {
+	if errors.Is(err, heal.ErrGone) {
 		return nil
 	}
 	if err != nil {
@@ -149,7 +148,7 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 		return err
 	}
 	if len(losers) > 0 {
-		_, err = h.o.Files.Change(ctx, f, func(now *mdt.HealFile) error { return makeStale(&now.Layout, copies, losers) })
+		_, err = h.o.Files.Change(ctx, f, func(now *heal.HealFile) error { return makeStale(&now.Layout, copies, losers) })
 		if err != nil {
 			return err
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 )
 
 const (
@@ -298,7 +298,7 @@ func (h *Healer) runStep(j *job, pool lane) {
 }
 
 func (h *Healer) failedLocked(j *job, s step, err error) {
-	if errors.Is(err, mdt.ErrGone) || h.ctx.Err() != nil {
+	if errors.Is(err, heal.ErrGone) || h.ctx.Err() != nil {
 		return
 	}
 	most, level := backoffMax, slog.LevelDebug

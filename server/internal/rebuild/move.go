@@ -9,11 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
+	"golang.org/x/sync/errgroup"
 )
 
 // movesAhead is how many files a drain or a rebalance has ordered at a time: enough to keep all workers busy.
@@ -119,7 +118,7 @@ func (h *Healer) move(ctx context.Context, f fid.FID, m *moveOrder) error {
 		}
 	}
 	file, err := h.o.Files.File(f)
-	if errors.Is(err, mdt.ErrGone) {
+	if errors.Is(err, heal.ErrGone) {
 		return nil
 	} else if err != nil {
 		return err
@@ -160,7 +159,7 @@ func (h *Healer) Drain(ctx context.Context, ost layout.OSTIndex, name string) (M
 	}
 	h.survey()
 	each := func(fn func(f fid.FID, o order, bytes uint64)) error {
-		return h.o.Files.Scan(ctx, fid.FID{}, func(file *mdt.HealFile) bool {
+		return h.o.Files.Scan(ctx, fid.FID{}, func(file *heal.HealFile) bool {
 			o, bytes := order{}, uint64(0)
 			for s := range stripesOf(&file.Layout) {
 				for _, c := range s.copies {

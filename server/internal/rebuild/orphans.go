@@ -10,15 +10,14 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
-
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 )
 
 // This file goes through the kept ranges of package osp: files take their objects back, and the rest is counted.
@@ -188,7 +187,7 @@ func (s *orphanScan) eachFile(fn func(fid.FID) error) error {
 			for try := 0; try < giveUpAfter && errors.Is(err, errChanged); try++ {
 				err = fn(f)
 			}
-			if err == nil || errors.Is(err, mdt.ErrGone) {
+			if err == nil || errors.Is(err, heal.ErrGone) {
 				return nil
 			}
 			return fmt.Errorf("%v: %w", f, err)
@@ -237,7 +236,7 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 		return nil
 	}
 	written := slices.ContainsFunc(taken, func(o orphan) bool { return o.writtenSince(file) })
-	return s.h.o.Files.Reattach(ctx, f, written, func(now *mdt.HealFile) error {
+	return s.h.o.Files.Reattach(ctx, f, written, func(now *heal.HealFile) error {
 		if !sameData(file, now) || now.Ctime != file.Ctime {
 			return errChanged
 		}
@@ -345,7 +344,7 @@ func (s *orphanScan) checkUnneeded(ctx context.Context) error {
 			return nil
 		}
 		err := s.h.checkWhole(ctx, f)
-		if err == nil || errors.Is(err, errChanged) || errors.Is(err, mdt.ErrGone) {
+		if err == nil || errors.Is(err, errChanged) || errors.Is(err, heal.ErrGone) {
 			return err
 		}
 		mu.Lock()

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 )
 
 // step is one kind of work on a file. Earlier ones go first.
@@ -28,7 +28,7 @@ type order map[layout.Stripe][]layout.OSTIndex
 // situation is all that decides what is done with a file.
 type situation struct {
 	*view
-	file  *mdt.HealFile
+	file  *heal.HealFile
 	order order
 	// damaged says that an OST lists the file as damaged. fence is the highest layout fence that has refused one of its clients.
 	damaged bool

@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -18,7 +18,7 @@ import (
 // primary first: OST, mirror, and state (i, f, s or y for Syncing).
 func situationOf(osts string, mirrors int, copies, flags string) situation {
 	now := time.Now()
-	x := situation{view: &view{osts: map[layout.OSTIndex]ostState{}}, file: &mdt.HealFile{Layout: layout.Plain(1, 1<<20), Since: now}, order: order{}}
+	x := situation{view: &view{osts: map[layout.OSTIndex]ostState{}}, file: &heal.HealFile{Layout: layout.Plain(1, 1<<20), Since: now}, order: order{}}
 	for i, word := range strings.Fields(osts) {
 		is := func(state string) bool { return strings.Contains(word, ":"+state) }
 		o := ostState{Location: osp.Location{Domain: word[:1]}, overdue: is("dead"), away: is("dead") || is("down"), full: is("full")}

@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
+	"golang.org/x/sync/errgroup"
 )
 
 // heldRange is rangeBytes of a stripe.
@@ -22,7 +21,7 @@ type heldRange struct {
 	whole bool
 	// holds are in the order of pass.members, and file was read with all of them held.
 	holds  []hold
-	file   *mdt.HealFile
+	file   *heal.HealFile
 	copied uint64
 }
 

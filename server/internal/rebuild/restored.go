@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -30,7 +30,7 @@ func (x situation) mayElect() bool {
 	return true
 }
 
-// electNow is mdt.HealHooks.Elect. A file that a user waits for does not queue behind all others.
+// electNow is heal.HealHooks.Elect. A file that a user waits for does not queue behind all others.
 func (h *Healer) electNow(ctx context.Context, f fid.FID) error {
 	file, err := h.o.Files.File(f)
 	if err != nil || !file.Restored {
@@ -72,7 +72,7 @@ func (w work) elect(ctx context.Context) error {
 	}
 	_, err = w.change(ctx, func(x situation, l *layout.Layout) error {
 		if !x.file.Restored {
-			return mdt.ErrUnchanged
+			return heal.ErrUnchanged
 		}
 		if !slices.Equal(slices.Collect(l.Objects), slices.Collect(seen.Layout.Objects)) || x.file.Token.Writer != seen.Token.Writer {
 			return errChanged

@@ -11,13 +11,13 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 )
 
 // replyTime is how long RESYNC and VERIFY work or wait before they reply with a cursor.
 const replyTime = time.Second
 
-// serveMirror is mdt.HealHooks.Mirror.
+// serveMirror is heal.HealHooks.Mirror.
 func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (reply *wirepb.MirrorReply, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -36,7 +36,7 @@ func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.Mir
 	switch {
 	case h.ctx.Err() != nil:
 		return nil, status.Stopping
-	case errors.Is(err, mdt.ErrGone):
+	case errors.Is(err, heal.ErrGone):
 		return nil, status.NotExist
 	}
 	return reply, err

@@ -14,7 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 )
 
 // This file serves READ, which returns one mirror's bytes whether or not it is in sync.
@@ -29,7 +29,7 @@ type salvageCursor struct{ Offset, Size uint64 }
 type salvage struct {
 	h      *Healer
 	view   *view
-	file   *mdt.HealFile
+	file   *heal.HealFile
 	mirror uint16
 	reply  wirepb.MirrorReply
 }

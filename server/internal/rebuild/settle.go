@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 )
 
 // settleEvery is the pause between two rounds of settling, each of which makes the OSTs commit.
@@ -18,7 +18,7 @@ func (h *Healer) settle() {
 	for j := h.takeLocked(laneSettle); j != nil; j = h.takeLocked(laneSettle) {
 		jobs = append(jobs, j)
 	}
-	var files []*mdt.HealFile
+	var files []*heal.HealFile
 	for _, j := range jobs { // A slow commit must not hold up their other steps. Settle notices what happens meanwhile.
 		j.busy, h.waiting[j] = false, time.Now().Add(settleEvery)
 	}
@@ -51,6 +51,6 @@ func (h *Healer) settle() {
 	}
 }
 
-func (h *Healer) maySettle(file *mdt.HealFile) bool {
+func (h *Healer) maySettle(file *heal.HealFile) bool {
 	return situation{view: h.view.Load(), file: file}.plan().needs[stepSettle]
 }

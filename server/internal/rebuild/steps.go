@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -42,8 +42,8 @@ func (w work) run(ctx context.Context, s step) (err error) {
 }
 
 // change makes an own change. edit gets the situation as it is once LAYOUT has been recalled, which can take seconds.
-func (w work) change(ctx context.Context, edit func(x situation, l *layout.Layout) error, reserved ...*osp.Allocation) (*mdt.HealFile, error) {
-	return w.o.Files.Change(ctx, w.x.file.FID, func(file *mdt.HealFile) error {
+func (w work) change(ctx context.Context, edit func(x situation, l *layout.Layout) error, reserved ...*osp.Allocation) (*heal.HealFile, error) {
+	return w.o.Files.Change(ctx, w.x.file.FID, func(file *heal.HealFile) error {
 		x := w.x
 		x.view, x.file = w.view.Load(), file
 		return edit(x, &file.Layout)
@@ -63,7 +63,7 @@ func (w work) tidy(ctx context.Context) error {
 	}
 	_, err := w.change(ctx, func(x situation, l *layout.Layout) error {
 		if (x.file.Restored || !x.tidy(l)) && l.Gen > x.fence {
-			return mdt.ErrUnchanged
+			return heal.ErrUnchanged
 		}
 		l.Gen = max(l.Gen, x.fence)
 		return nil

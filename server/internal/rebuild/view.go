@@ -9,7 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/server/mdt"
+	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -83,7 +83,7 @@ func (s stripe) ofMirror(id uint16) []layout.Copy {
 }
 
 // bytes estimates the data in one of the stripe's objects, from the file's last reported size.
-func (s stripe) bytes(file *mdt.HealFile) uint64 {
+func (s stripe) bytes(file *heal.HealFile) uint64 {
 	return min(s.component.ObjectExtent(s.index, extent.Extent{End: file.Size}).Len(), file.Blocks*512)
 }
 

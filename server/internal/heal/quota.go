@@ -1,4 +1,4 @@
-package mdt
+package heal
 
 import (
 	"context"
@@ -15,14 +15,14 @@ import (
 	"github.com/strakefs/strake/server/quota"
 )
 
-// addedMirrors is the most mirrors that wish adds to one of n's components with objects.
-func addedMirrors(n *record.Inode, wish *layout.Layout) (most int64) {
+// addedMirrors is the most mirrors that a template adds to one of n's components with objects.
+func addedMirrors(n *record.Inode, template *layout.Layout) (most int64) {
 	var l layout.Layout
 	if n.DecodeLayout(&l) != nil {
 		return 0 // The change itself reports that.
 	}
-	for i := range min(len(l.Components), len(wish.Components)) {
-		c, mirrors := &l.Components[i], wish.Components[i].Mirrors
+	for i := range min(len(l.Components), len(template.Components)) {
+		c, mirrors := &l.Components[i], template.Components[i].Mirrors
 		if len(c.Stripes) == 0 || len(mirrors) < 2 {
 			continue
 		}
@@ -38,32 +38,47 @@ func addedMirrors(n *record.Inode, wish *layout.Layout) (most int64) {
 	return most
 }
 
-// reserveMirrors refuses the mirrors that q.layouts.wish adds to q.child, and onMDT more bytes, if the owner's limits have no room for them:
-// the mover's own writes are never refused. It may wait, so it comes before any lock. q.reserved.moved follows in any case.
-func reserveMirrors(q *request, onMDT int64) error {
-	h, n := q.h, &q.child
-	added := addedMirrors(n, &q.layouts.wish)
-	if added+onMDT == 0 || h.o.Limits == nil || h.ns.Accounting.Off() || q.cred.Can(attr.CapsQuota) {
+// heldQuota is what a MirrorChange has reserved for one id: bytes on OSTs, and on the MDT.
+type heldQuota struct {
+	id           quota.ID
+	onOST, onMDT int64
+}
+
+// reserve refuses the mirrors that the change adds, and onMDT more bytes, if the owner's limits have no room for them:
+// the mover's own writes are never refused. It may wait, so it comes before any lock. release follows in any case.
+func (c *MirrorChange) reserve(ctx context.Context, onMDT int64) error {
+	g, ns := c.files, c.files.ops.NS
+	added := addedMirrors(c.seen, c.template)
+	if added+onMDT == 0 || g.o.Limits == nil || ns.Accounting.Off() || c.cred.Can(attr.CapsQuota) {
 		return nil
 	}
-	// Asking for one block at least stops an owner who is over the limit.
-	bytes := added * int64(min(max(currentBlocks(q.ctx(), h.o.Objects, n), 1), 1<<50)) * 512
-	for _, a := range h.usage.Of(mdd.OwnerOf(n)).Of {
-		if !h.hasLimit(a) {
+	blocks := max(currentBlocks(ctx, g.o.Objects, c.seen), 1) // One at least stops an owner who is over the limit.
+	onOST := added * int64(min(blocks, 1<<50)) * 512
+	for _, a := range ns.Usage.Of(mdd.OwnerOf(c.seen)).Of {
+		if !g.o.HasLimit(a) {
 			continue
 		}
-		if err := h.healing.inheritReserved(q.ctx(), a.ID); err != nil {
+		if err := g.inheritReserved(ctx, a.ID); err != nil {
 			return err
 		}
-		if err := h.healing.reserved.request(q.ctx(), a.ID, bytes+onMDT); err != nil {
+		if err := g.reserved.request(ctx, a.ID, onOST+onMDT); err != nil {
 			return err
 		}
-		q.reserved.moves = append(q.reserved.moves, move{a.ID, bytes, onMDT})
+		c.held = append(c.held, heldQuota{id: a.ID, onOST: onOST, onMDT: onMDT})
 	}
 	return nil
 }
 
-// blockCounter is a Pool that can ask the OSTs for the space of a file.
+// release gives back what reserve has reserved, and keepReserved has not passed on.
+func (c *MirrorChange) release() {
+	for _, h := range c.held {
+		c.files.o.Limits.Moved(h.id, h.onOST)
+		c.files.o.Limits.Charged(h.id, h.onMDT)
+	}
+	c.held = nil
+}
+
+// blockCounter is an Objects that can ask the OSTs for the space of a file.
 type blockCounter interface {
 	Blocks(ctx context.Context, l *layout.Layout) uint64
 }
@@ -71,7 +86,7 @@ type blockCounter interface {
 var _ blockCounter = (*osp.Set)(nil)
 
 // currentBlocks is n.Blocks, which lags behind a file that is being written, brought up to date.
-func currentBlocks(ctx context.Context, p Pool, n *record.Inode) uint64 {
+func currentBlocks(ctx context.Context, p Objects, n *record.Inode) uint64 {
 	var l layout.Layout
 	counter, ok := p.(blockCounter)
 	if n.SizeValid || !ok || n.DecodeLayout(&l) != nil {
@@ -80,33 +95,35 @@ func currentBlocks(ctx context.Context, p Pool, n *record.Inode) uint64 {
 	return max(n.Blocks, counter.Blocks(ctx, &l))
 }
 
-// keepReserved has the space on OSTs that reserveMirrors has reserved outlast the request.
-func keepReserved(q *request) {
-	added := addedMirrors(&q.child, &q.layouts.wish)
-	for i := range q.reserved.moves {
-		if m := &q.reserved.moves[i]; m.bytes > 0 {
-			q.h.healing.reserved.keep(q.child.FID, copyReservation{id: m.id, bytes: m.bytes, mirrorBytes: m.bytes / added})
-			m.bytes = 0
+// keepReserved has the reserved space on OSTs outlast the change.
+func (c *MirrorChange) keepReserved() {
+	added := addedMirrors(c.seen, c.template)
+	for i := range c.held {
+		if h := &c.held[i]; h.onOST > 0 {
+			c.files.reserved.keep(c.seen.FID, copyReservation{id: h.id, bytes: h.onOST, mirrorBytes: h.onOST / added})
+			h.onOST = 0
 		}
 	}
 }
 
 // trimReserved fits the reservations of f to its present layout, which a failed change has left as it was.
 func (g *Healing) trimReserved(f fid.FID) {
-	o := g.begin()
-	defer g.end(o)
-	if _, err := g.lock(g.h.life, o, f, false); err != nil {
-		o.child.Layout = nil
+	o := g.ops.Own()
+	defer o.End()
+	var n record.Inode
+	if _, err := g.lock(g.ops.Life, o, f, keepLayouts, &n); err != nil {
+		n.Layout = nil
 	}
-	g.reserved.trim(f, o.child.Layout)
+	g.reserved.trim(f, n.Layout)
 }
 
 // inheritReserved reserves, once for each id, the copies that its files still lack: an earlier MDT may have allowed
 // them, and reservations are not stored.
 func (g *Healing) inheritReserved(ctx context.Context, id quota.ID) error {
+	const slice = 512
 	scan, _ := g.reserved.inherited.LoadOrStore(id, sync.OnceValue(func() error {
 		for after := (fid.FID{}); ; {
-			files, err := g.Queue(after, sliceInodes)
+			files, err := g.Queue(after, slice)
 			if err != nil || len(files) == 0 {
 				return err
 			}
@@ -130,7 +147,7 @@ func (g *Healing) inheritFile(ctx context.Context, id quota.ID, f fid.FID) {
 	ids := quota.Owner{UID: file.UID, GID: file.GID, Project: file.ProjID}.IDs()
 	r := copyReservation{id: id, mirrorBytes: int64(min(file.Blocks, 1<<50)) * 512}
 	r.bytes = r.mirrorBytes * lackingMirrors(&file.Layout, layout.Failed, layout.Stale)
-	if r.bytes > 0 && slices.Contains(ids[:], id) && g.h.o.Limits.Move(ctx, id, r.bytes, true) == nil {
+	if r.bytes > 0 && slices.Contains(ids[:], id) && g.o.Limits.Move(ctx, id, r.bytes, true) == nil {
 		g.reserved.keep(f, r)
 		g.trimReserved(f)
 	}
@@ -139,9 +156,9 @@ func (g *Healing) inheritFile(ctx context.Context, id quota.ID, f fid.FID) {
 // Copied says that the mover has written so many bytes of a new copy of f, which its OST charges from now on.
 func (g *Healing) Copied(f fid.FID, bytes int64) { g.reserved.consume(f, bytes) }
 
-// checkReserved refuses a wish that adds more mirrors to the locked inode than reserveMirrors has seen.
-func checkReserved(q *request, locked *record.Inode) error {
-	if wish := &q.layouts.wish; addedMirrors(locked, wish) > addedMirrors(&q.child, wish) && layout.IsMirrored(q.child.Layout) {
+// checkReserved refuses a template that adds more mirrors to the locked inode than reserve has seen.
+func (c *MirrorChange) checkReserved(locked *record.Inode) error {
+	if addedMirrors(locked, c.template) > addedMirrors(c.seen, c.template) && layout.IsMirrored(c.seen.Layout) {
 		return status.Errorf(status.Busy, "mdt: the mirrors of %v have changed meanwhile: try again", locked.FID)
 	}
 	return nil

@@ -1,4 +1,4 @@
-package mdt
+package heal
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package mdt
+package heal
 
 import (
 	"cmp"
@@ -37,15 +37,15 @@ type withdrawal struct {
 	moved []fid.FID // files that have gained an object on the OST during the scan; guarded by mu
 }
 
-// Withdraw takes out of use each object of an outdated OST whose file may have changed since the OST's baseline. A file's copies become
-// stale if current OSTs have others in sync. Otherwise the OST refuses them.
-// It returns the number of files of each kind, when all is on disk.
-// It reads all inodes, and may be repeated. It fails while one is damaged: that file may have changed too, and may become readable again.
+// Withdraw takes out of use each object of an outdated OST whose file may have changed since the OST's baseline. A
+// file's copies become stale if current OSTs have others in sync. Otherwise the OST refuses them. It returns the number
+// of files of each kind, when all is on disk. It reads all inodes, and may be repeated. It fails while one is damaged:
+// that file may have changed too, and may become readable again.
 func (g *Healing) Withdraw(ctx context.Context, r osp.Rollback) (stale, refused int64, err error) {
 	w := &withdrawal{Rollback: r, files: g}
 	// A swap or a split can hand an object to a file that the scan has passed.
-	remove := g.watchers.add(&layoutWatcher{fn: w.noteMove})
-	defer remove()
+	stop := g.WatchChanges(w.noteMove)
+	defer stop()
 	if err := w.scan(ctx); err != nil {
 		return 0, 0, err
 	}
@@ -56,7 +56,7 @@ func (g *Healing) Withdraw(ctx context.Context, r osp.Rollback) (stale, refused 
 			}
 		}
 	}
-	return w.stale.Load(), w.refused.Load(), g.h.dev.WaitCommitted(ctx, g.h.dev.Last())
+	return w.stale.Load(), w.refused.Load(), g.ops.WaitCommitted(ctx)
 }
 
 func (w *withdrawal) noteMove(f fid.FID, was, now *layout.Layout) {
@@ -86,8 +86,8 @@ func (w *withdrawal) scan(ctx context.Context) error {
 	all.SetLimit(withdrawAtOnce)
 	var l layout.Layout
 	var undecodable error
-	inodes := newInodeScan(w.files.h.dev, w.files.h.tables, fid.FID{})
-	err := inodes.each(ctx, func(n *record.Inode) bool {
+	inodes := w.files.scanInodes(fid.FID{})
+	err := inodes.Each(ctx, func(n *record.Inode) bool {
 		if !n.IsFile() || !w.mayHaveChanged(n) {
 			return true
 		}
@@ -99,7 +99,7 @@ func (w *withdrawal) scan(ctx context.Context) error {
 		}
 		return true
 	})
-	if damage := cmp.Or(inodes.damage, undecodable); damage != nil {
+	if damage := cmp.Or(inodes.Damage, undecodable); damage != nil {
 		err = errors.Join(err, fmt.Errorf("%w: %w", osp.ErrInodesDamaged, damage))
 	}
 	return errors.Join(all.Wait(), err)
@@ -145,8 +145,8 @@ func (w *withdrawal) withdraw(ctx context.Context, f fid.FID) error {
 	return nil
 }
 
-// dispensable reports whether each stripe that the OST has in sync is in sync on a current OST too. One that is down may be outdated as
-// well, and its copy would then overwrite this OST's if the current directory returns.
+// dispensable reports whether each stripe that the OST has in sync is in sync on a current OST too. One that is down
+// may be outdated as well, and its copy would then overwrite this OST's if the current directory returns.
 func (w *withdrawal) dispensable(l *layout.Layout, isCurrent func(layout.Stripe) bool) bool {
 	current := func(c layout.Copy) bool { return c.OST != w.OST && c.State == layout.InSync && isCurrent(c.Stripe) }
 	for i := range l.Components {
@@ -160,14 +160,16 @@ func (w *withdrawal) dispensable(l *layout.Layout, isCurrent func(layout.Stripe)
 	return true
 }
 
-// markStale makes the file's copies on the OST stale if it can do without all of them, and returns the file as it is then.
+// markStale makes the file's copies on the OST stale if it can do without all of them, and returns the file as it is
+// then.
 func (w *withdrawal) markStale(ctx context.Context, file *HealFile) (*HealFile, error) {
 	current := map[layout.Stripe]bool{}
 	ask := func(object layout.Stripe) bool {
 		current[object] = w.Current(ctx, object)
 		return current[object]
 	}
-	if !w.dispensable(&file.Layout, ask) { // A client may wait for the OST with the layout in use, and a recall would never end.
+	// Before the recall, which might never end: a client may wait for the OST with the layout in use.
+	if !w.dispensable(&file.Layout, ask) {
 		return file, nil
 	}
 	return w.files.Change(ctx, file.FID, func(file *HealFile) error {
@@ -194,7 +196,8 @@ func (w *withdrawal) toRefuse(file *HealFile) (objects []*wirepb.OutdatedObject)
 				continue
 			}
 			name := &wirepb.Object{
-				Group: c.Object.Group, Id: c.Object.ID, OwnerSeq: uint64(file.FID.Seq), OwnerOid: file.FID.OID, Stripe: uint32(c.Index),
+				Group: c.Object.Group, Id: c.Object.ID, Stripe: uint32(c.Index),
+				OwnerSeq: uint64(file.FID.Seq), OwnerOid: file.FID.OID,
 			}
 			size := uint64(extent.EOF) // for a size that is not known
 			if file.SizeValid && !file.Writers {
