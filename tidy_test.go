@@ -216,6 +216,31 @@ func TestNameSpaceKnowsNoRequest(t *testing.T) {
 	}
 }
 
+// TestOperationsKnowNoRequest holds that the MDT's operations, its trash and its healing import neither calls nor exports.
+// The healer's hooks have the messages of MIRROR.
+func TestOperationsKnowNoRequest(t *testing.T) {
+	for dir, imports := range map[string]string{
+		"server/internal/mdop":  "fs/rpc|server/target|wirepb",
+		"server/internal/trash": "fs/rpc|server/target|wirepb",
+		"server/internal/heal":  "fs/rpc|server/target",
+	} {
+		for _, found := range matches(t, dir, `/(`+imports+`)"`) {
+			t.Errorf("%s is imported: pass what is needed of it as a value", found)
+		}
+	}
+}
+
+// TestOneAdmission holds that the changes of a running MDT wait for room in mdop.Op.Admit alone. restore.go works on a stopped one.
+func TestOneAdmission(t *testing.T) {
+	for _, dir := range []string{"server/mdt", "server/internal/mdop", "server/internal/trash", "server/internal/heal"} {
+		for _, call := range matches(t, dir, `\.Throttle\(`) {
+			if file, _, _ := strings.Cut(call, ":"); file != "server/internal/mdop/admit.go" && file != "server/mdt/restore.go" {
+				t.Errorf("%s: call Op.Admit", call)
+			}
+		}
+	}
+}
+
 // matches returns the matches of a pattern in the product code of the packages at or under dir, each behind its file's name.
 func matches(t *testing.T, dir, pattern string) (found []string) {
 	re := regexp.MustCompile(pattern)
@@ -247,7 +272,6 @@ var farReaching = map[string]int{
 	"server.life":                210,
 	"server/internal/mdd.Origin": 126,
 	"server/internal/mdd.Txn":    126,
-	"server/mdt.request":         126,
 	"server/ost.OST":             272,
 	"store/boltdev.Device":       127,
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
@@ -75,14 +74,14 @@ func (q *request) noted(reply rpc.Message) {
 	if q.replay.on || q.op.Txn.Tx.Empty() {
 		return
 	}
-	size := notesFixed + 8*len(q.op.Deps.Declared()) + len(q.outcomes)
+	size := notesFixed + 8*len(q.op.Deps.Declared()) + len(q.sizes.outcomes)
 	b := q.op.Env.Alloc(size + permit.SealSize)[:size]
 	b[0], b[1] = notesVersion, byte(len(q.op.Deps.Declared()))
 	record.PutTime(b[2:], q.op.By.Now)
 	for i, d := range q.op.Deps.Declared() {
 		binary.BigEndian.PutUint64(b[notesFixed+8*i:], uint64(d.Transno))
 	}
-	copy(b[notesFixed+8*len(q.op.Deps.Declared()):], q.outcomes)
+	copy(b[notesFixed+8*len(q.op.Deps.Declared()):], q.sizes.outcomes)
 	if q.guard.signs() {
 		b[0] = notesSealed
 		entry, _ := reply.(*wirepb.EntryReply)
@@ -225,67 +224,6 @@ func (s *outcomes) addClose(h handle) {
 	b[12] = outcomeClose
 	be.PutUint32(b[13:], h.uid)
 	be.PutUint32(b[17:], h.gid)
-}
-
-// replayReports applies the outcomes of reports, each with its data. What they closed is closed: no handle comes back for it.
-func (q *request) replayReports(reports []*wirepb.SizeReport) error {
-	q.op.Locks.Reset()
-	q.op.Begin()
-	for b := q.replay.outcomes; len(b) > 0; b = b[outcomeSize:] {
-		if err := q.replayOutcome(b[:outcomeSize], reports); err != nil {
-			return err
-		}
-	}
-	return q.commit(nil)
-}
-
-// replayOutcome applies one. A file that is not there, or not for this client to write, is left alone; where another truncate, or another time that was set, was
-// lost or came instead, nobody knows the size.
-func (q *request) replayOutcome(b []byte, reports []*wirepb.SizeReport) error {
-	be := binary.BigEndian
-	f, err := anyFID(be.Uint64(b), be.Uint32(b[8:]))
-	if err != nil {
-		return err
-	}
-	if b[12]&outcomeClose != 0 {
-		if q.op.Txn.Logs(changelog.Close) {
-			q.op.Txn.LogClose(f, be.Uint32(b[13:]), be.Uint32(b[17:]))
-		}
-		return nil
-	}
-	n := &q.child
-	if err := q.op.Txn.Get(f, n); err != nil {
-		if mdd.IsGone(err) || mdd.IsDamaged(err) { // The other files of the batch keep their outcomes.
-			return nil
-		}
-		return err
-	}
-	size := be.Uint64(b[17:])
-	if !n.IsFile() || size > attr.SizeMax || q.x.ReadOnly {
-		return nil
-	}
-	written := q.replayData(n, reports)
-	stamped := written || b[12]&outcomeUnstamped == 0
-	if be.Uint32(b[13:]) != n.SetattrGen {
-		if n.SizeValid || written {
-			n.SizeValid = false
-			q.op.Txn.PutReported(n, stamped)
-		}
-		return nil
-	}
-	was := n.Attr
-	n.Size, n.Blocks, n.SizeValid = size, be.Uint64(b[25:]), b[12]&record.StateSizeValid != 0
-	if n.SizeValid && n.AllOnMDT(&q.layouts.tmpl) {
-		n.Size = uint64(n.Data().Size) // Less than then, if a client stays away that had written its end.
-	}
-	n.State = n.State&^record.StateMtimeSet | b[12]&record.StateMtimeSet
-	n.Atime, n.Mtime, n.Ctime = record.GetTime(b[33:]), record.GetTime(b[45:]), record.GetTime(b[57:]).Later(n.Ctime)
-	if n.Atime.Nsec >= 1e9 || n.Mtime.Nsec >= 1e9 || n.Ctime.Nsec >= 1e9 {
-		return status.Errorf(status.Protocol, "mdt: a replay with times of no clock")
-	}
-	n.NoteReport(&was)
-	q.op.Txn.PutReported(n, stamped)
-	return nil
 }
 
 // reopenMax bounds the opens handed back with one request.

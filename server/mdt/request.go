@@ -33,14 +33,13 @@ type request struct {
 	// sharedWaits is how often the request has started over after another client's commit.
 	sharedWaits int
 	replay      replay
-	// outcomes is what the request's size reports have made of their files.
-	outcomes outcomes
 
 	op       mdop.Op
 	grants   grants
 	guard    guard
 	layouts  layoutPlan
 	reserved reservations
+	sizes    sizeReports
 
 	// want is the bits that the client would like of the inode that lockOne is about to lock.
 	want    ldlm.Bits
@@ -51,11 +50,8 @@ type request struct {
 	change nameChanges
 	// folder, to, child and other are the inodes of any other request, by their part in it.
 	folder, to, child, other record.Inode
-	// reported are the files of the batch of reports being applied, extents the data of one.
-	reported []reportedFile
-	extents  []mdd.Extent
-	list     dirScan
-	dots     [2]byte
+	list                     dirScan
+	dots                     [2]byte
 
 	req requests
 	rep replies
@@ -133,6 +129,7 @@ func requestOf(e *env.Env) *request {
 		q.grants.replay = &q.replay
 		q.guard = guard{txn: &q.op.Txn, replay: &q.replay}
 		q.layouts = layoutPlan{txn: &q.op.Txn, replay: &q.replay}
+		q.sizes = sizeReports{op: &q.op, guard: &q.guard, grants: &q.grants, reserved: &q.reserved}
 		e.SetState(env.LayerMDT, q)
 	}
 	return q
@@ -149,13 +146,13 @@ func (h *Handler) begin(e *env.Env, x *target.Export, c *rpc.Call) *request {
 	q.want = 0
 	q.writing = false
 	q.replay.on = false
-	q.outcomes = q.outcomes[:0]
 
 	q.op.Start(h.ops, e)
 	q.op.ActFor(q.client())
 	q.grants.begin(h, e, q.xs, q.op.By.Client, q.op.By.Now)
 	q.guard.begin(h, x, q.xs, c)
 	q.layouts.begin(h, x, c, q.op.By.Now)
+	q.sizes.begin(h, x, q.xs)
 	q.reserved.h = h
 	return q
 }

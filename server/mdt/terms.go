@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/quota"
 )
 
@@ -61,7 +62,7 @@ func delegate(q *request) error {
 		return notDeferred("the client's nodemap maps ids, has a fileset or is read-only")
 	}
 	k := q.h.delegations.join(q.xs)
-	if err := k.checkSeqs(q, m, r); err != nil {
+	if err := k.checkSeqs(&q.guard, m, r); err != nil {
 		return err
 	}
 	if err := q.h.delegations.addSeqs(k, m); err != nil {
@@ -72,7 +73,7 @@ func delegate(q *request) error {
 		m.Owners = nil
 	}
 	// Settings are read after the reservation is there: whoever changes one later then finds something to recall.
-	if err := k.allow(q, m); err != nil || m.Restore || len(m.Owners) == 0 {
+	if err := k.allow(q.h, policy, m); err != nil || m.Restore || len(m.Owners) == 0 {
 		return err
 	}
 	if err := q.layouts.wishFor(nil, &record.Inode{DefaultLayout: m.Template}); err != nil {
@@ -92,10 +93,10 @@ func delegate(q *request) error {
 }
 
 // checkSeqs admits an unused sequence of the client, and puts its ticket into r. In a recovery it admits those that come with their tickets.
-func (k *inodeHolder) checkSeqs(q *request, m *wirepb.DelegateRequest, r *wirepb.DelegateReply) error {
+func (k *inodeHolder) checkSeqs(g *guard, m *wirepb.DelegateRequest, r *wirepb.DelegateReply) error {
 	for i, seq := range m.Seqs {
-		if member := q.guard.member; member.Certified() && q.h.o.Guard.Key() != nil {
-			r.Ticket = q.h.o.Guard.Key().Ticket(&member.Holder, q.x.Life(), fid.FID{Seq: fid.Seq(seq)}, permit.Write)
+		if member := g.member; member.Certified() && g.h.o.Guard.Key() != nil {
+			r.Ticket = g.h.o.Guard.Key().Ticket(&member.Holder, g.x.Life(), fid.FID{Seq: fid.Seq(seq)}, permit.Write)
 		}
 		switch {
 		case m.Restore && (i >= len(m.Tickets) || m.Tickets[i] != r.Ticket):
@@ -156,7 +157,7 @@ func (s *export) keepSequence(seq fid.Seq) {
 }
 
 // allow grants the reservations of a request. Those that are handed back have been used, whatever the limits are now.
-func (k *inodeHolder) allow(q *request, m *wirepb.DelegateRequest) error {
+func (k *inodeHolder) allow(h *Handler, policy *nodemap.Policy, m *wirepb.DelegateRequest) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.floor = max(k.floor, m.Floor)
@@ -164,20 +165,20 @@ func (k *inodeHolder) allow(q *request, m *wirepb.DelegateRequest) error {
 		owner := quota.Owner{UID: w.Uid, GID: w.Gid, Project: w.Project}
 		a := k.reservations[owner]
 		if a == nil {
-			a = &reservation{accounts: q.h.usage.Of(owner)}
+			a = &reservation{accounts: h.usage.Of(owner)}
 		}
 		switch {
 		case len(k.reservations) >= wire.AllowancesMax && k.reservations[owner] == nil:
-			q.h.delegations.recallSoon(k, false)
+			h.delegations.recallSoon(k, false)
 			return notDeferred("the client has allowances of too many owners")
 		case m.Restore:
 			a.resize(fullReservation)
-		case len(k.reservations) > 0 && k.policy.AcceptsChecks() != q.guard.policy.AcceptsChecks():
+		case len(k.reservations) > 0 && k.policy.AcceptsChecks() != policy.AcceptsChecks():
 			return notDeferred("the client's nodemap is being changed")
-		case !q.h.refill(a):
+		case !h.refill(a):
 			return notDeferred(fmt.Sprintf("a quota limit of user %d, group %d or project %d is near", w.Uid, w.Gid, w.Project))
 		}
-		k.reservations[owner], k.policy = a, q.guard.policy
+		k.reservations[owner], k.policy = a, policy
 		k.grants++
 	}
 	return nil
