@@ -267,13 +267,11 @@ const maxReach = 120
 
 // farReaching has the types that reach further. Their numbers may only fall.
 var farReaching = map[string]int{
-	"fs/client.Client":           166,
-	"server.Node":                155,
-	"server.life":                210,
-	"server/internal/mdd.Origin": 126,
-	"server/internal/mdd.Txn":    126,
-	"server/ost.OST":             272,
-	"store/boltdev.Device":       127,
+	"fs/client.Client":     166,
+	"server.Node":          155,
+	"server.life":          210,
+	"server/ost.OST":       272,
+	"store/boltdev.Device": 127,
 }
 
 // TestReach holds that types stay small. A type's reach is what a reader has to know to know the type: its methods, the functions and methods

@@ -188,7 +188,7 @@ func (b *batch) append(n *record.Inode, c *wirepb.Change) error {
 	if err := t.WriteData(n, []mdd.Extent{{Offset: n.Size, Bytes: c.Value}}, c.WrittenNs); err != nil {
 		return err
 	}
-	t.ChargeSpace(n, n.Space()-before)
+	t.Charges.AddSpace(n, n.Space()-before)
 	b.charge(n, quota.Usage{Bytes: n.Space() - before})
 	n.Size += uint64(len(c.Value))
 	n.Mtime = attr.TimeOf(time.Unix(0, c.WrittenNs))

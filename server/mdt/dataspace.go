@@ -90,7 +90,7 @@ func (q *request) mayGather(n *record.Inode, end int64) bool {
 	if q.h.ns.Accounting.Off() {
 		return may
 	}
-	a := q.op.Txn.Accounts(n)
+	a := q.op.Txn.Charges.Accounts(n)
 	if !slices.ContainsFunc(a.Of[:], q.h.hasLimit) {
 		return may
 	}

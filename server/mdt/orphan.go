@@ -132,7 +132,7 @@ func (h *Handler) makeRoot() error {
 	t.Begin(mdd.Origin{Now: attr.TimeOf(h.o.Clock())})
 	n = mdd.BlankInode(rootFID, attr.TypeDir|0o755, t.Now)
 	n.UID, n.GID = h.o.RootUID, h.o.RootGID
-	t.ChargeUnchecked(&n)
+	t.Charges.AddUnchecked(&n)
 	t.PutNew(&n)
 	last, err := t.Publish()
 	if err != nil {

@@ -206,7 +206,7 @@ func (s *sizeReports) read(reports []*wirepb.SizeReport, full bool) error {
 // applyOne applies the report of one file, and closes its handle.
 func (s *sizeReports) applyOne(ctx context.Context, file *reportedFile, r *wirepb.SizeReport) error {
 	n, f := &file.Inode, file.FID
-	s.op.Txn.ChargeSpace(n, file.grown)
+	s.op.Txn.Charges.AddSpace(n, file.grown)
 	closed, closes := s.xs.dropHandle(r.Handle, f)
 	if closes && record.Writes(closed.flags) {
 		s.h.opens.closeWrite(f, s.xs)
@@ -301,7 +301,7 @@ func (s *sizeReports) takeData(f *reportedFile, r *wirepb.SizeReport, full bool)
 		return status.Errorf(status.NoSpace, "mdt: %s has no space for data", s.h.o.Name)
 	}
 	if !r.Exempt {
-		s.reserved.needs(s.op.Txn.Accounts(&f.Inode), f.grown)
+		s.reserved.needs(s.op.Txn.Charges.Accounts(&f.Inode), f.grown)
 	}
 	return nil
 }
@@ -396,6 +396,6 @@ func (s *sizeReports) replayData(n *record.Inode, reports []*wirepb.SizeReport) 
 		s.h.log.Error("data of a replay is lost", "target", s.h.o.Name, "peer", s.x.Peer, "err", err)
 		return false
 	}
-	s.op.Txn.ChargeSpace(n, n.Space()-before)
+	s.op.Txn.Charges.AddSpace(n, n.Space()-before)
 	return true
 }

@@ -59,7 +59,7 @@ func (t *Txn) NewInode(n, dir *record.Inode, a *CreateArgs) error {
 	} else {
 		t.inheritACL(dir, n)
 	}
-	return t.admit(n)
+	return t.Charges.admit(n, t.limits())
 }
 
 // Create stores an inode that NewInode has made: its record, its entry in slot s and the directory's delta, or else its orphan record;

@@ -67,7 +67,7 @@ func (t *Txn) SetHealEntry(f fid.FID, entry byte) {
 	t.Tx.Put(t.NS.Tables.Heal, t.key(f), append(t.Env.Alloc(1)[:0], entry))
 }
 
-// PublishBy has publish publish t.Tx. If that succeeds it tells the LayoutObserver, and calls Published.
+// PublishBy has publish publish t.Tx. If that succeeds it tells the LayoutObserver, and enters the charges in the book.
 func (t *Txn) PublishBy(publish func() error) error {
 	observed := len(t.layouts) > 0 && t.NS.Layouts != nil
 	if observed {
@@ -75,7 +75,8 @@ func (t *Txn) PublishBy(publish func() error) error {
 	}
 	err := t.NS.Trash.publish(t.trashed, publish)
 	if err == nil {
-		t.Published()
+		t.NS.Losses.Forget(t.Died...)
+		t.Charges.published()
 	} else {
 		t.layouts = t.layouts[:0]
 	}
@@ -98,7 +99,7 @@ func (t *Txn) AdoptMirror(n, from *record.Inode, l *layout.Layout) error {
 		if err := t.copyData(n, from.FID, &d); err != nil {
 			return err
 		}
-		t.ChargeSpace(n, n.Space())
+		t.Charges.AddSpace(n, n.Space())
 	}
 	t.PutReported(n, false)
 	t.Log(changelog.Layout, n.FID)

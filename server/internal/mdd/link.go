@@ -107,9 +107,7 @@ func (t *Txn) Destroy(n *record.Inode) error {
 	t.Untrash(n)
 	t.Died = append(t.Died, n.FID)
 	t.NS.Mtimes.Forget(n.FID)
-	if !t.NS.Accounting.Off() {
-		t.charge(t.Accounts(n), UsageOf(n).Negated(), false)
-	}
+	t.Charges.remove(n)
 	t.Tx.Delete(t.NS.Tables.Inode, t.key(n.FID))
 	for x, err := range n.Xattrs.All {
 		if err != nil {

@@ -86,12 +86,13 @@ type Origin struct {
 }
 
 // Txn reads a name space and builds one transaction after the other. It belongs to one goroutine and reuses its memory. What it reads lies
-// in the memory of Env. Reading needs Bind; changing needs Begin too, and ends with Publish, Published or Abort.
+// in the memory of Env. Reading needs Bind; changing needs Begin too, and ends with Publish, PublishBy or Abort.
 type Txn struct {
 	NS  *Namespace
 	Env *env.Env
 	Tx  *store.Tx
 	Origin
+	Charges Charges
 	// Repairing makes Get return the placeholder of a lost inode without an error, and disregard Losses.
 	Repairing bool
 	// Viewer, unless it is nil, decides which inodes of the trash Get finds. Bind clears it.
@@ -105,12 +106,8 @@ type Txn struct {
 	Rewritten []fid.FID
 
 	layouts  []LayoutChange
-	charges  []charge
 	trashed  []trashChange
 	compound compound
-	// lastOwner caches the accounts looked up last, in lastBook.
-	lastOwner *quota.Accounts
-	lastBook  *quota.Book
 
 	// Scratch memory. step is an inode on a walk towards the root, or a rename's whiteout.
 	step      record.Inode
@@ -133,6 +130,9 @@ func (ns *Namespace) NewTxn() *Txn {
 func (t *Txn) Bind(ns *Namespace, e *env.Env) {
 	t.Viewer, t.Gate, t.compound.KV = nil, nil, nil
 	t.NS, t.Env, t.Tx, t.Died, t.Rewritten = ns, e, nil, t.Died[:0], t.Rewritten[:0]
+	t.Charges.ns = ns
+	t.Charges.e = e
+	t.Charges.tx = nil
 }
 
 // Begin starts an empty transaction, and aborts one that was not published.
@@ -141,9 +141,13 @@ func (t *Txn) Begin(by Origin) {
 	t.compound.KV = nil
 	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
 	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
+	t.Charges.tx = t.Tx
 }
 
-// Publish publishes the transaction, and calls Published. For an empty one it does nothing and returns 0.
+// Abort takes back from the book what an unpublished transaction has entered in advance. After a publish it does nothing.
+func (t *Txn) Abort() { t.Charges.abort() }
+
+// Publish publishes the transaction. For an empty one it does nothing and returns 0.
 func (t *Txn) Publish() (store.Transno, error) {
 	if t.Tx.Empty() {
 		return 0, nil

@@ -161,7 +161,7 @@ func maySetTimes(c *attr.Cred, n *record.Inode, valid attr.Valid, explicit, writ
 func (t *Txn) SetAttr(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
 	owns := n.UID != a.UID && valid.Has(attr.ValidUID) || n.GID != a.GID && valid.Has(attr.ValidGID) ||
 		n.ProjID != a.ProjID && valid.Has(attr.ValidProjID)
-	was := t.Accounts(n)
+	was := t.Charges.Accounts(n)
 	if valid.Any(attr.ValidUID | attr.ValidGID) {
 		t.chownKills(n)
 	}
@@ -174,7 +174,7 @@ func (t *Txn) SetAttr(n *record.Inode, a *attr.Attr, valid attr.Valid) error {
 	if valid.Has(attr.ValidProjID) {
 		n.ProjID = a.ProjID
 	}
-	if err := t.chown(was, n); err != nil {
+	if err := t.Charges.chown(was, n, t.limits()); err != nil {
 		return err
 	}
 	if valid.Has(attr.ValidFlags) {

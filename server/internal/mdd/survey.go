@@ -48,7 +48,7 @@ func (s Survey) Run(ctx context.Context, ns *Namespace, seq fid.Seq, now attr.Ti
 		w := &threads[i]
 		w.txn, w.by, w.dir = ns.NewTxn(), by, BlankInode(fid.FID{Seq: seq, OID: 1 + i*(s.Files+1)}, attr.TypeDir|0o777, now)
 		dirs.PutNew(&w.dir)
-		dirs.ChargeUnchecked(&w.dir)
+		dirs.Charges.AddUnchecked(&w.dir)
 	}
 	if _, err := dirs.Publish(); err != nil {
 		return 0, 0, fmt.Errorf("mdt: survey: %w", err)

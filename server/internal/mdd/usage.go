@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -67,13 +66,6 @@ func (a *Accounting) Register(r *stats.Registry, path string) {
 		})
 }
 
-// charge is a change of usage by the operation's transaction. counted says that it is in the book already.
-type charge struct {
-	accounts *quota.Accounts
-	usage    quota.Usage
-	counted  bool
-}
-
 // OwnerOf is whom an inode is charged to.
 func OwnerOf(n *record.Inode) quota.Owner {
 	return quota.Owner{UID: n.UID, GID: n.GID, Project: n.ProjID}
@@ -81,96 +73,6 @@ func OwnerOf(n *record.Inode) quota.Owner {
 
 // UsageOf is what an inode counts for here.
 func UsageOf(n *record.Inode) quota.Usage { return quota.Usage{Inodes: 1, Bytes: n.Space()} }
-
-// Accounts returns those of an inode's owner. The last ones are cached, since most operations of a worker concern one owner.
-func (t *Txn) Accounts(n *record.Inode) *quota.Accounts {
-	if owner := OwnerOf(n); t.lastOwner == nil || t.lastBook != t.NS.Usage || t.lastOwner.Owner != owner {
-		t.lastOwner, t.lastBook = t.NS.Usage.Of(owner), t.NS.Usage
-	}
-	return t.lastOwner
-}
-
-// admit charges a new inode to its owner, unless a quota limit forbids it. Root and replays are exempt from limits.
-func (t *Txn) admit(n *record.Inode) error {
-	if t.NS.Accounting.Off() {
-		return nil
-	}
-	a := t.Accounts(n)
-	if t.Promised { // The promise ends before the transaction is published.
-		t.NS.Accounting.add(a, quota.Usage{Inodes: 1})
-		t.charge(a, quota.Usage{Inodes: 1}, true)
-		return nil
-	}
-	if t.NS.OverBound == nil || t.Cred.Can(attr.CapsQuota) || t.Replay {
-		t.charge(a, quota.Usage{Inodes: 1}, false)
-		return nil
-	}
-	if err := t.NS.Accounting.admit(a, t.NS.OverBound); err != nil {
-		return err
-	}
-	t.charge(a, quota.Usage{Inodes: 1}, true)
-	return nil
-}
-
-// charge enters a change of usage in the transaction, and in the book once that is published.
-func (t *Txn) charge(a *quota.Accounts, u quota.Usage, counted bool) {
-	t.Tx.Delta(t.NS.Tables.Usage, a.Owner.AppendKey(t.Env.Alloc(quota.OwnerSize)[:0]), u.Append(t.Env.Alloc(quota.UsageSize)[:0]))
-	t.charges = append(t.charges, charge{a, u, counted})
-}
-
-// Published enters the transaction's charges in the book. It is for a caller that has published Tx itself.
-func (t *Txn) Published() {
-	t.NS.Losses.Forget(t.Died...)
-	for _, c := range t.charges {
-		if !c.counted {
-			t.NS.Accounting.add(c.accounts, c.usage)
-		}
-	}
-	t.charges = t.charges[:0]
-}
-
-// Abort takes back from the book what an unpublished transaction has entered in advance. After Published it does nothing.
-func (t *Txn) Abort() {
-	for _, c := range t.charges {
-		if c.counted {
-			t.NS.Accounting.add(c.accounts, c.usage.Negated())
-		}
-	}
-	t.charges = t.charges[:0]
-}
-
-// chown moves n's charge from the accounts was to its new owner, whose limits apply unless the caller is root.
-func (t *Txn) chown(was *quota.Accounts, n *record.Inode) error {
-	if t.NS.Accounting.Off() || was.Owner == OwnerOf(n) {
-		return nil
-	}
-	if err := t.admit(n); err != nil {
-		return err
-	}
-	t.ChargeSpace(n, n.Space())
-	t.charge(was, UsageOf(n).Negated(), false)
-	return nil
-}
-
-// ChargeSpace charges n's owner for bytes on the MDT, which may be negative. Growth enters the book at once, because its quota reservation
-// ends before the transaction is published.
-func (t *Txn) ChargeSpace(n *record.Inode, bytes int64) {
-	if bytes == 0 || t.NS.Accounting.Off() {
-		return
-	}
-	a, u := t.Accounts(n), quota.Usage{Bytes: bytes}
-	if bytes > 0 {
-		t.NS.Accounting.add(a, u)
-	}
-	t.charge(a, u, bytes > 0)
-}
-
-// ChargeUnchecked charges a new inode to its owner without regard to limits.
-func (t *Txn) ChargeUnchecked(n *record.Inode) {
-	if !t.NS.Accounting.Off() {
-		t.charge(t.Accounts(n), UsageOf(n), false)
-	}
-}
 
 // LoadUsage reads the table of usage into the book. If the table is damaged, or is that of a version that kept none, the inodes are counted.
 func (ns *Namespace) LoadUsage() error {

@@ -35,7 +35,7 @@ func (r *Repairer) replaceInode(p *Problem) (string, error) {
 	n := mdd.BlankInode(p.FID, mode, r.t.Now)
 	n.State, n.Nlink = record.StateLost, max(r.names[p.FID].count, 1)
 	r.relink(&n)
-	r.t.ChargeUnchecked(&n)
+	r.t.Charges.AddUnchecked(&n)
 	r.t.PutNew(&n)
 	return done, nil
 }

@@ -63,7 +63,7 @@ func (r *Repairer) makeLost(ctx context.Context) error {
 		}
 		n := mdd.BlankInode(r.newFID(), attr.TypeDir|0o700, r.t.Now)
 		n.AddParent(r.t.Env, record.Link{Dir: fid.Root, Name: []byte(lostFound)})
-		r.t.ChargeUnchecked(&n)
+		r.t.Charges.AddUnchecked(&n)
 		r.t.PutNew(&n)
 		if err := r.t.InsertEntry(fid.Root, n.Entry([]byte(lostFound)), &slot); err != nil {
 			return err
@@ -189,7 +189,7 @@ func (r *Repairer) makeDir(p *Problem) (string, error) {
 			}
 		}
 	}
-	r.t.ChargeUnchecked(&n)
+	r.t.Charges.AddUnchecked(&n)
 	r.t.PutNew(&n)
 	return "made anew for root: its owner, mode and other attributes are lost", nil
 }
@@ -239,7 +239,7 @@ func (r *Repairer) Adopt(ctx context.Context, name string, s layout.Stripe, foun
 		c.Flags |= layout.FlagInit
 		l.Gen = 1
 		r.t.SetLayout(&n, l.Append(nil))
-		r.t.ChargeUnchecked(&n)
+		r.t.Charges.AddUnchecked(&n)
 		if r.live != nil {
 			r.t.ChownObjects(&n, &l)
 		}
