@@ -28,7 +28,7 @@ func (m *mds) openHealer() {
 	_, at := mdsSpecs()
 	m.journal = &rebuild.Journal{Device: m.dev, Table: at.mover, Writable: func() bool { return m.groupFormat() >= 5 }}
 	m.healer = rebuild.New(m.ctx, rebuild.Options{
-		Name: m.name, Files: m.mdt.Healing(), OSTs: m.objects, DefaultCopies: m.mdt.DefaultCopies, Log: n.log, Stats: m.stats,
+		Name: m.name, Files: m.mdt.Mirrored(), OSTs: m.objects, DefaultCopies: m.mdt.DefaultCopies, Log: n.log, Stats: m.stats,
 		NameOf: n.nameOf, Journal: m.journal,
 	})
 	m.rebalancing = n.registerTask(&m.life, "mgs.MGS.rebalance", "The last order of lctl rebalance.", func(order string) (work, error) {

@@ -22,8 +22,6 @@
 //
 // Invariant: a client holds UPDATE of a file only while the record's size is the whole truth, or while it is the only writer.
 //
-// Invariant: an operation of a client neither calls that client's own locks back nor waits for them, but for DOM and own changes.
-//
 // Invariant: pieces of data change with their inode's record, under EX of its OPEN.
 //
 // Invariant: a request that brings data waits for no lock of a client, nor behind an operation that does.

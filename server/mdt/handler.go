@@ -25,6 +25,7 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/internal/trash"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
@@ -181,10 +182,10 @@ type Handler struct {
 	ledger      *scrub.Ledger
 	suspects    suspects
 	mending     mending
-	healing     *Healing
+	healing     *heal.Files
 	periods     *heal.Periods
 	oldHolders  oldHolders
-	trash       *Trash
+	trash       *trash.Trash
 	delegations delegations
 	copies      atomic.Int64 // default_copies
 	oldClients  *stats.Refusals

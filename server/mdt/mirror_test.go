@@ -66,14 +66,14 @@ func (c *cluster) expectedCount() int {
 	return expecting
 }
 
-func (c *cluster) file(f fid.FID) *HealFile { return got(c.h.healing.File(f))(c.t) }
+func (c *cluster) file(f fid.FID) *HealFile { return got(c.h.Healing().File(f))(c.t) }
 
 func (c *cluster) queued(f fid.FID) bool {
-	return slices.Contains(got(c.h.healing.Queue(fid.FID{}, 1000))(c.t), f)
+	return slices.Contains(got(c.h.Healing().Queue(fid.FID{}, 1000))(c.t), f)
 }
 
 func (c *cluster) settles(seen *HealFile) bool {
-	return got(c.h.healing.Settle(c.t.Context(), seen))(c.t)
+	return got(c.h.Healing().Settle(c.t.Context(), seen))(c.t)
 }
 
 func (c *cluster) settled(f fid.FID) fid.FID {
@@ -96,7 +96,7 @@ func (c *cluster) gone(o layout.Copy) bool {
 func (c *cluster) addCopy(f fid.FID) (layout.Copy, error) {
 	a := got(c.set.Reserve(c.t.Context(), osp.CopyWish{Apart: []layout.OSTIndex{c.copies(f)[0].OST}}))(c.t)
 	added := layout.Copy{Stripe: a.Stripes()[0], Mirror: 1, State: layout.Syncing}
-	return added, errorOf(c.h.healing.Change(c.t.Context(), f, func(file *HealFile) error {
+	return added, errorOf(c.h.Healing().Change(c.t.Context(), f, func(file *HealFile) error {
 		first := &file.Layout.Components[0]
 		first.Expand()
 		first.Copies = append(first.Copies, added)
@@ -222,14 +222,14 @@ func TestSettleSeesWhatHappenedMeanwhile(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
 	f := cl.laidOut("f", twoCopies())
-	compared := func(seen *HealFile) bool { return got(c.h.healing.Compared(t.Context(), seen))(t) }
+	compared := func(seen *HealFile) bool { return got(c.h.Healing().Compared(t.Context(), seen))(t) }
 	before := c.file(f)
 	handle := got(cl.open(root, f, record.OWronly))(t).Handle
 	during := c.file(f)
 	if succeeds(t, cl.closeFile(f, handle, &wirepb.SizeReport{Done: true})); c.settles(before) || c.settles(during) {
 		t.Fatal("settled although a writer has come and gone")
 	}
-	succeeds(t, c.h.healing.Doubt(t.Context(), c.settled(f)))
+	succeeds(t, c.h.Healing().Doubt(t.Context(), c.settled(f)))
 	c.commit()
 	c.restart(true)
 	cl = c.client()
@@ -295,7 +295,7 @@ func TestReplayAfterOwnChanges(t *testing.T) {
 	if recoverAll(t, cl); cl.keeps.refused() != 0 || describe() != want {
 		t.Errorf("%d replays refused:\n%s\nwant\n%s", cl.keeps.refused(), describe(), want)
 	}
-	if file := got(c.h.healing.Change(t.Context(), fresh, func(*HealFile) error { return nil }))(t); !file.Compare || file.Layout.Gen <= lostGen {
+	if file := got(c.h.Healing().Change(t.Context(), fresh, func(*HealFile) error { return nil }))(t); !file.Compare || file.Layout.Gen <= lostGen {
 		t.Errorf("generation %d was lost, and now: %+v", lostGen, file)
 	}
 	checkDevice(t, c.kv)
@@ -385,7 +385,7 @@ func TestWhoMayManageMirrors(t *testing.T) {
 	c := newCluster(t, guarded)
 	c.policy(nodemap.Policy{})
 	cl, readOnly := c.client(), c.client(func(o *rpc.ImportOptions) { o.ReadOnly = true })
-	c.h.healing.SetHooks(HealHooks{Mirror: func(context.Context, fid.FID, *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
+	c.h.Healing().SetHooks(HealHooks{Mirror: func(context.Context, fid.FID, *wirepb.MirrorRequest) (*wirepb.MirrorReply, error) {
 		return &wirepb.MirrorReply{}, nil
 	}})
 	const no, yes = status.Access, status.OK
@@ -415,7 +415,7 @@ func TestWatchCountsExactly(t *testing.T) {
 		count := map[layout.Stripe]int{}
 		counts[i] = count
 		work.Go(func() {
-			wantKind(t, "watch", c.h.healing.Watch(t.Context(), func(_ fid.FID, was, now *layout.Layout) {
+			wantKind(t, "watch", c.h.Healing().Watch(t.Context(), func(_ fid.FID, was, now *layout.Layout) {
 				for k, l := range []*layout.Layout{was, now} {
 					for o := range cmp.Or(l, &layout.Layout{}).Objects {
 						count[o.Stripe] += 2*k - 1
@@ -430,7 +430,7 @@ func TestWatchCountsExactly(t *testing.T) {
 	}
 	work.Wait()
 	want := map[layout.Stripe]int{}
-	succeeds(t, c.h.healing.Scan(t.Context(), fid.FID{}, func(file *HealFile) bool {
+	succeeds(t, c.h.Healing().Scan(t.Context(), fid.FID{}, func(file *HealFile) bool {
 		for o := range file.Layout.Objects {
 			want[o.Stripe]++
 		}

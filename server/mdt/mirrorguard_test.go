@@ -77,7 +77,7 @@ func TestOnlyWritersCauseComparisons(t *testing.T) {
 	c := newCluster(t)
 	c.stopClockAfter(0)
 	repairs := make(chan fid.FID, 3)
-	c.h.healing.SetHooks(HealHooks{Repair: func(f fid.FID) { repairs <- f }})
+	c.h.Healing().SetHooks(HealHooks{Repair: func(f fid.FID) { repairs <- f }})
 	writer, reader := c.client(), c.client()
 	f := writer.must(fid.Root, "f", reg|0o644, withLayout(twoCopies()), withOpen(record.OWronly))
 	succeeds(t, reader.failCopy(f, layout.Copy{}), reader.failCopy(f, layout.Copy{}))
@@ -135,6 +135,6 @@ func TestAddedMirrorsKeepTheirQuota(t *testing.T) {
 	wantKind(t, "beside a reserved copy", set("c", 1, 2), status.Quota)
 	c.rm(cl, "b")
 	succeeds(t, set("c", 1, 2))
-	c.h.healing.Copied(c.at("c"), 6*mib) // This quota master has no OST that would charge them.
+	c.h.Healing().Copied(c.at("c"), 6*mib) // This quota master has no OST that would charge them.
 	succeeds(t, set("d", 1, 2))
 }

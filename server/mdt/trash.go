@@ -19,21 +19,6 @@ import (
 	"github.com/strakefs/strake/server/quota"
 )
 
-// The types of the trash. Package server/internal/trash does the work.
-type (
-	// Trash keeps removed files until they are restored or purged.
-	Trash = trash.Trash
-	// TrashTotals is the state of the trash.
-	TrashTotals = trash.TrashTotals
-	// TrashSpace is what the trash needs to know of the OSTs.
-	TrashSpace = trash.TrashSpace
-	// Shortage says what the trash has to free.
-	Shortage = trash.Shortage
-)
-
-// Trash returns the MDT's trash.
-func (h *Handler) Trash() *Trash { return h.trash }
-
 // startTrash makes the trash, and registers its switch.
 func (h *Handler) startTrash() {
 	h.trash = trash.New(trash.Options{
@@ -150,12 +135,12 @@ func noteTrashChange(r *stats.Registry, verb virtual.TrashVerb, by string) {
 }
 
 // creditSpace tells df what the trash would give up on full disks.
-func creditSpace(t *Trash, r *wirepb.StatfsReply) {
+func creditSpace(t *trash.Trash, r *wirepb.StatfsReply) {
 	r.TrashBytes = uint64(max(t.Reclaimable(quota.ID{}).OSTBytes, 0))
 }
 
 // creditProject takes what the trash would give up at a project's limits out of the usage that df is told.
-func creditProject(t *Trash, project uint32, r *wirepb.StatfsReply) {
+func creditProject(t *trash.Trash, project uint32, r *wirepb.StatfsReply) {
 	u := t.Reclaimable(quota.ID{Kind: quota.Project, Num: project})
 	r.ProjectBytesUsed -= min(r.ProjectBytesUsed, uint64(max(u.OSTBytes+u.MDTBytes, 0)))
 	r.ProjectInodesUsed -= min(r.ProjectInodesUsed, uint64(max(u.Files, 0)))

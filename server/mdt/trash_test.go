@@ -115,7 +115,7 @@ func TestTrashRestoresGenerationsOfATree(t *testing.T) {
 	c.rm(cl, "q/d/first q/d/s/f q/d/s/")
 	succeeds(t, cl.restore(root, "q/d/s/f", ""))
 	cl.wantTrash(t, root, rootFID, "q/d q/d/first")
-	if n := c.h.trash.Totals().Entries; n != 2 {
+	if n := c.h.Trash().Totals().Entries; n != 2 {
 		t.Errorf("%d entries are counted", n)
 	}
 	checkDevice(t, c.dev)
@@ -165,7 +165,7 @@ func TestTrashOfOpenAndTemporaryFiles(t *testing.T) {
 	c.rm(cl, "purged "+virtual.MigratePrefix)
 	wantKind(t, "another client", errorOf(other.open(root, kept, 0)), status.Stale)
 	c.later(trash.CloseLag)
-	if got(c.h.trash.Reclaim(t.Context(), Shortage{Inodes: 9, OnMDT: true}))(t) {
+	if got(c.h.Trash().Reclaim(t.Context(), Shortage{Inodes: 9, OnMDT: true}))(t) {
 		t.Error("open files were purged for room")
 	}
 	got(cl.setattr(root, kept, attr.ValidUID, &wirepb.Attr{Uid: 5}, h1))(t)
@@ -199,12 +199,12 @@ func TestTrashReplayFollowsTheFirstRun(t *testing.T) {
 func TestTrashReplayOfEverything(t *testing.T) {
 	c := trashCluster(t, windowed)
 	replayEverything(t, c, 1, 1)
-	if got(c.h.trash.Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashRestore}))(t).Done == 0 {
+	if got(c.h.Trash().Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashRestore}))(t).Done == 0 {
 		t.Error("nothing was restored")
 	}
 	checkDevice(t, c.dev)
-	got(c.h.trash.Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashEmpty}))(t)
-	if is := c.h.trash.Totals(); is.Entries != 0 || is.Bytes != 0 {
+	got(c.h.Trash().Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashEmpty}))(t)
+	if is := c.h.Trash().Totals(); is.Entries != 0 || is.Bytes != 0 {
 		t.Errorf("an empty trash: %+v", is)
 	}
 	checkDevice(t, c.dev)
@@ -223,7 +223,7 @@ func TestTrashPagesCountsAndExpires(t *testing.T) {
 	c.restart(false)
 	cl = c.client()
 	succeeds(t, cl.restore(root, "0", ""), cl.restore(root, "519", ""), errorOf(c.h.ns.CountTrash(env.New())))
-	if is := c.h.trash.Totals(); is.Entries != files-2 || is.Counting {
+	if is := c.h.Trash().Totals(); is.Entries != files-2 || is.Counting {
 		t.Errorf("%+v", is)
 	}
 	var up, down []virtual.TrashEntry
@@ -232,13 +232,13 @@ func TestTrashPagesCountsAndExpires(t *testing.T) {
 		up, q.Cursor = append(up, r.Entries...), r.Cursor
 	}
 	for q := (virtual.TrashRequest{}); down == nil || q.Cursor != nil; {
-		r := got(c.h.trash.Newest(t.Context(), &q, 200))(t)
+		r := got(c.h.Trash().Newest(t.Context(), &q, 200))(t)
 		down, q.Cursor = append(down, r.Entries...), r.Cursor
 	}
 	if slices.Reverse(down); len(up) != files-2 || fmt.Sprint(up) != fmt.Sprint(down) {
 		t.Errorf("%d entries upwards, %d downwards", len(up), len(down))
 	}
-	succeeds(t, c.setParam("trash_max_age", "9000"), c.h.trash.Expire(t.Context()))
+	succeeds(t, c.setParam("trash_max_age", "9000"), c.h.Trash().Expire(t.Context()))
 	cl.wantTrash(t, root, rootFID, "517 518")
 	checkDevice(t, c.dev)
 }
@@ -286,9 +286,9 @@ func TestRestoreReportsWhatWasPurged(t *testing.T) {
 	c.later(2 * trash.SeriesGap)
 	c.rm(cl, "aged/a")
 	c.later(2*trash.SeriesGap + 20*time.Second)
-	succeeds(t, c.setParam("trash_max_age", "10"), c.h.trash.Expire(t.Context()))
+	succeeds(t, c.setParam("trash_max_age", "10"), c.h.Trash().Expire(t.Context()))
 	c.rm(cl, "tree/s/a tree/s/ linked/a live/a live/b aged/ tree/ linked/ whole/a whole/")
-	got(c.h.trash.Reclaim(t.Context(), Shortage{ID: quota.Owner{}.IDs()[0], Inodes: 3, OnMDT: true}))(t)
+	got(c.h.Trash().Reclaim(t.Context(), Shortage{ID: quota.Owner{}.IDs()[0], Inodes: 3, OnMDT: true}))(t)
 	if events := c.h.registry.EventsText(); strings.Count(events, "purged early") != 1 {
 		t.Errorf("want one event of the purges:\n%s", events)
 	}
@@ -296,14 +296,14 @@ func TestRestoreReportsWhatWasPurged(t *testing.T) {
 	checkDevice(t, c.dev)
 	c.restart(false)
 	for path, want := range map[string]bool{"aged": true, "tree": true, "live": true, "linked": true, "whole": false} {
-		plan := got(c.h.trash.Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashPlan, Path: []byte(path)}))(t)
-		r := got(c.h.trash.Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashRestore, Path: []byte(path), TrashSelection: plan.Selection}))(t)
+		plan := got(c.h.Trash().Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashPlan, Path: []byte(path)}))(t)
+		r := got(c.h.Trash().Do(t.Context(), &virtual.TrashRequest{Verb: virtual.TrashRestore, Path: []byte(path), TrashSelection: plan.Selection}))(t)
 		if r.Done == 0 || plan.Incomplete != want || r.Incomplete != want && path != "linked" { // The dead link is older than the selection.
 			t.Errorf("%s: plan %+v, restore %+v", path, plan, r)
 		}
 	}
 	c.later(2 * trash.DefaultMaxAge)
-	succeeds(t, c.h.trash.Expire(t.Context()), c.h.trash.SweepMarks(t.Context()))
+	succeeds(t, c.h.Trash().Expire(t.Context()), c.h.trash.SweepMarks(t.Context()))
 	if marks, _, err := c.h.ns.ReadPurgeMarks(env.New(), nil); err != nil || len(marks) > 0 {
 		t.Errorf("marks of an empty trash: %v, %v", marks, err)
 	}

@@ -64,7 +64,7 @@ func TestTrashPurgeConcernsItsOwnRemoval(t *testing.T) {
 	cl := c.client()
 	c.touch(cl, root, "whole/ whole/old part/ part/a")
 	c.rmBy(cl, 10, "whole/old part/a")
-	got(c.h.trash.Reclaim(t.Context(), Shortage{Inodes: 99, OnMDT: true}))(t)
+	got(c.h.Trash().Reclaim(t.Context(), Shortage{Inodes: 99, OnMDT: true}))(t)
 	c.rmBy(cl, 11, "whole/")
 	c.later(time.Hour)
 	c.rmBy(cl, 10, "part/")

@@ -37,8 +37,8 @@ var ErrOldClient = status.Errorf(status.Busy,
 // unused objects back.
 //
 // Other errors: ErrGone, ErrOldClient, the device's, and that of ctx before anything has changed.
-func (g *Healing) Change(ctx context.Context, f fid.FID, edit func(*HealFile) error, reserved ...*osp.Allocation) (*HealFile, error) {
-	return g.change(ctx, f, reserved, func(_ *mdd.Txn, _ *record.Inode, file *HealFile) error {
+func (g *Files) Change(ctx context.Context, f fid.FID, edit func(*File) error, reserved ...*osp.Allocation) (*File, error) {
+	return g.change(ctx, f, reserved, func(_ *mdd.Txn, _ *record.Inode, file *File) error {
 		return edit(file)
 	})
 }
@@ -49,10 +49,10 @@ func (g *Healing) Change(ctx context.Context, f fid.FID, edit func(*HealFile) er
 const lostGenerations = 1024
 
 // editFunc is an edit that may look at the inode n, and add to the transaction.
-type editFunc func(t *mdd.Txn, n *record.Inode, file *HealFile) error
+type editFunc func(t *mdd.Txn, n *record.Inode, file *File) error
 
 // change is Change with an editFunc.
-func (g *Healing) change(ctx context.Context, f fid.FID, reserved []*osp.Allocation, edit editFunc) (*HealFile, error) {
+func (g *Files) change(ctx context.Context, f fid.FID, reserved []*osp.Allocation, edit editFunc) (*File, error) {
 	published := false
 	defer func() {
 		for _, a := range reserved {
@@ -98,11 +98,11 @@ func (g *Healing) change(ctx context.Context, f fid.FID, reserved []*osp.Allocat
 }
 
 // LastChange returns a transno that is not below that of f's newest own change, other than Settle.
-func (g *Healing) LastChange(f fid.FID) store.Transno { return g.lastOwn.Newest(f) }
+func (g *Files) LastChange(f fid.FID) store.Transno { return g.lastOwn.Newest(f) }
 
 // AwaitCommit waits until LastChange is on disk. A caller that gives up must not free LAYOUT earlier, so only the MDT's
 // end interrupts it.
-func (g *Healing) AwaitCommit(f fid.FID) error {
+func (g *Files) AwaitCommit(f fid.FID) error {
 	return g.ops.Device.WaitCommitted(g.ops.Life, g.LastChange(f))
 }
 
@@ -118,7 +118,7 @@ const (
 
 // lock admits o, keeps all others from putting f's record and from opening it, reads it into n, and begins the
 // transaction.
-func (g *Healing) lock(ctx context.Context, o *mdop.Op, f fid.FID, scope lockScope, n *record.Inode) (*HealFile, error) {
+func (g *Files) lock(ctx context.Context, o *mdop.Op, f fid.FID, scope lockScope, n *record.Inode) (*File, error) {
 	err := o.Admit(ctx, mdop.Reserve)
 	if err == nil && scope == recallLayouts {
 		err = o.Locks.Await(ctx, f, ldlm.EX, ldlm.Layout)
@@ -137,7 +137,7 @@ func (g *Healing) lock(ctx context.Context, o *mdop.Op, f fid.FID, scope lockSco
 }
 
 // putEdited adds the edited layout of file, whose inode is n, to the transaction.
-func putEdited(t *mdd.Txn, n *record.Inode, file *HealFile, was *layout.Layout, reserved []*osp.Allocation) error {
+func putEdited(t *mdd.Txn, n *record.Inode, file *File, was *layout.Layout, reserved []*osp.Allocation) error {
 	l := &file.Layout
 	if err := completeEdit(file, was); err != nil {
 		return err
@@ -161,7 +161,7 @@ func putEdited(t *mdd.Txn, n *record.Inode, file *HealFile, was *layout.Layout, 
 }
 
 // completeEdit restores the invariants of an edited layout, or refuses it.
-func completeEdit(file *HealFile, was *layout.Layout) error {
+func completeEdit(file *File, was *layout.Layout) error {
 	l := &file.Layout
 	if file.OldClients && l.Mirrored() {
 		return ErrOldClient
@@ -204,7 +204,7 @@ func putLayout(t *mdd.Txn, n *record.Inode, l *layout.Layout) {
 	t.PutReported(n, false)
 }
 
-func (g *Healing) publish(o *mdop.Op, files ...fid.FID) error {
+func (g *Files) publish(o *mdop.Op, files ...fid.FID) error {
 	n, err := o.Publish()
 	for _, f := range files {
 		g.lastOwn.Note(f, n)

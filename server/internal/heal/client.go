@@ -15,8 +15,8 @@ import (
 // This file has what the MDT calls while it serves its clients' opens and their reports of failed copies.
 
 // AwaitsElection reports whether n has the layout of a backup, whose primary may have become stale since. A reader
-// would get old bytes from that copy, and a writer would make it the newest. HealHooks.Elect must come before an open.
-func (g *Healing) AwaitsElection(t *mdd.Txn, n *record.Inode) bool {
+// would get old bytes from that copy, and a writer would make it the newest. Hooks.Elect must come before an open.
+func (g *Files) AwaitsElection(t *mdd.Txn, n *record.Inode) bool {
 	if !layout.IsUnsettled(n.Layout) {
 		return false
 	}
@@ -24,8 +24,8 @@ func (g *Healing) AwaitsElection(t *mdd.Txn, n *record.Inode) bool {
 	return (!known || p.adopted) && t.HealEntry(n.FID) == record.HealRestored
 }
 
-// MarkWritePending is an edit for Healing.Change, which comes before anybody may write a file with copies.
-func MarkWritePending(file *HealFile) error {
+// MarkWritePending is an edit for Files.Change, which comes before anybody may write a file with copies.
+func MarkWritePending(file *File) error {
 	if file.Layout.Unsettled || !file.Layout.HasCopies() {
 		return ErrUnchanged
 	}
@@ -39,8 +39,8 @@ func HasOneMirror(l *layout.Layout) bool {
 	return l.Mirrored() && !slices.ContainsFunc(l.Components, several)
 }
 
-// CancelMove is an edit for Healing.Change. It leaves a file of one copy with its primaries alone.
-func CancelMove(file *HealFile) error {
+// CancelMove is an edit for Files.Change. It leaves a file of one copy with its primaries alone.
+func CancelMove(file *File) error {
 	if !HasOneMirror(&file.Layout) {
 		return ErrUnchanged
 	}
@@ -67,7 +67,7 @@ type Failure struct {
 
 // FailCopy records a Failure in the client's operation o. It returns the file's encoded layout when that is on disk.
 // It waits for no client: the one that reports has extent locks pinned, and may owe LAYOUT.
-func (g *Healing) FailCopy(ctx context.Context, o *mdop.Op, r Failure) ([]byte, error) {
+func (g *Files) FailCopy(ctx context.Context, o *mdop.Op, r Failure) ([]byte, error) {
 	var n record.Inode
 	file, err := g.lock(ctx, o, r.File, keepLayouts, &n)
 	if err != nil {
@@ -93,7 +93,7 @@ func (g *Healing) FailCopy(ctx context.Context, o *mdop.Op, r Failure) ([]byte, 
 
 // RecallFailed makes the failed copies of f stale, which recalls its layout. It looks first in the client's operation
 // o.
-func (g *Healing) RecallFailed(ctx context.Context, o *mdop.Op, f fid.FID) error {
+func (g *Files) RecallFailed(ctx context.Context, o *mdop.Op, f fid.FID) error {
 	file, err := g.lock(ctx, o, f, keepLayouts, new(record.Inode))
 	o.Locks.Release()
 	if err != nil {
@@ -107,7 +107,7 @@ func (g *Healing) RecallFailed(ctx context.Context, o *mdop.Op, f fid.FID) error
 	return err
 }
 
-func markFailedStale(file *HealFile) error {
+func markFailedStale(file *File) error {
 	err := ErrUnchanged
 	for _, c := range file.Layout.Components {
 		for k := range c.Copies {

@@ -7,10 +7,10 @@
 //   - own change: a change of a layout that the MDT makes by itself (change.go). Nobody replays it, so it keeps the
 //     inode's stamp and times.
 //   - write-pending: the copies of a file may differ, because it is being written. That is Layout.Unsettled, and
-//     Healing.Settle marks the file in sync.
+//     Files.Settle marks the file in sync.
 //   - period: the time for which a file is write-pending, as far as this start of the MDT has seen it (periods.go).
-//   - needs verification: the copies must be compared before the file is marked in sync. That is HealFile.Compare, and
-//     Healing.Doubt asks for it.
+//   - needs verification: the copies must be compared before the file is marked in sync. That is File.Compare, and
+//     Files.Doubt asks for it.
 //   - quota reservation: room for the copies that a user has added, until the mover has written them (quota.go).
 //
 // Invariant: a file with copies and a writer is write-pending, on disk too unless the copies are younger than the last
@@ -19,6 +19,4 @@
 // Lock order: the locks of package mdop, which an own change keeps in part while it waits for its commit; then
 // layoutWatchers.mu, which is held across a publish; then one of layoutWatcher.mu, Periods.mu and copyReservations.mu.
 // The last comes before the mutexes of the quota master.
-//
-// Package mdt has aliases of Healing, HealFile, HealHooks and HealToken, which therefore keep their released names.
 package heal

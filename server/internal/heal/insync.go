@@ -12,7 +12,7 @@ import (
 // Writers before the OSTs were made to commit. Nothing happens if a writer has come or a reason to compare has arisen
 // since, or if Compare is set and Compared has not lifted it. Settle waits neither for clients nor for the commit: a
 // crash leaves the file write-pending. Errors are ErrGone, the device's and that of ctx.
-func (g *Healing) Settle(ctx context.Context, seen *HealFile) (bool, error) {
+func (g *Files) Settle(ctx context.Context, seen *File) (bool, error) {
 	o := g.ops.Own()
 	defer o.End()
 	var n record.Inode
@@ -35,7 +35,7 @@ func (g *Healing) Settle(ctx context.Context, seen *HealFile) (bool, error) {
 // Compared says that the copies were made equal by a comparison that began after seen was read. It clears Compare and
 // moves Since, unless a new reason to compare has arisen, and reports whether it has. The file may have writers. It
 // waits and fails as Settle does, which can follow with the same seen.
-func (g *Healing) Compared(ctx context.Context, seen *HealFile) (bool, error) {
+func (g *Files) Compared(ctx context.Context, seen *File) (bool, error) {
 	f := seen.FID
 	o := g.ops.Own()
 	defer o.End()
@@ -43,7 +43,7 @@ func (g *Healing) Compared(ctx context.Context, seen *HealFile) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if file.Token != (HealToken{}) && !g.periods.compared(seen) {
+	if file.Token != (Token{}) && !g.periods.compared(seen) {
 		return false, nil
 	}
 	var entry byte
@@ -55,14 +55,14 @@ func (g *Healing) Compared(ctx context.Context, seen *HealFile) (bool, error) {
 	}
 	_, err = o.Publish()
 	if !file.Layout.Unsettled {
-		g.periods.end(f, HealToken{})
+		g.periods.end(f, Token{})
 	}
 	return err == nil, err
 }
 
 // Doubt sets Compare of a file with copies and queues it, as after a scrub has found one of them damaged. It waits and
 // fails as Settle does.
-func (g *Healing) Doubt(ctx context.Context, f fid.FID) error {
+func (g *Files) Doubt(ctx context.Context, f fid.FID) error {
 	o := g.ops.Own()
 	defer o.End()
 	file, err := g.lock(ctx, o, f, keepLayouts, new(record.Inode))
@@ -72,7 +72,7 @@ func (g *Healing) Doubt(ctx context.Context, f fid.FID) error {
 	return g.needVerification(o, file)
 }
 
-func (g *Healing) needVerification(o *mdop.Op, file *HealFile) error {
+func (g *Files) needVerification(o *mdop.Op, file *File) error {
 	if !file.Layout.HasCopies() {
 		return nil
 	}

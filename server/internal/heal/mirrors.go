@@ -40,7 +40,7 @@ func MayManage(c *attr.Cred, n *record.Inode, verb wirepb.MirrorRequest_Verb) er
 
 // MirrorChange is a user's change of the mirrors of one file. Either Set or Split makes it, as an own change.
 type MirrorChange struct {
-	files *Healing
+	files *Files
 	cred  *attr.Cred
 	// seen is the file as it was read without a lock, and template has the mirrors that it is to have.
 	seen     *record.Inode
@@ -52,7 +52,9 @@ type MirrorChange struct {
 
 // PlanMirrors starts c's change of a file to the mirrors of a template. It has the healer read the copies that the file
 // would be left with, which may take long. The arguments must stay as they are until the change is made.
-func (g *Healing) PlanMirrors(ctx context.Context, c *attr.Cred, seen *record.Inode, template *layout.Layout) (*MirrorChange, error) {
+func (g *Files) PlanMirrors(
+	ctx context.Context, c *attr.Cred, seen *record.Inode, template *layout.Layout,
+) (*MirrorChange, error) {
 	change := &MirrorChange{files: g, cred: c, seen: seen, template: template}
 	check := g.hooks.Load().CheckRemoval
 	if check == nil {
@@ -88,7 +90,7 @@ func (c *MirrorChange) Set(ctx context.Context) error {
 	return nil
 }
 
-func (c *MirrorChange) setLocked(t *mdd.Txn, n *record.Inode, file *HealFile) error {
+func (c *MirrorChange) setLocked(t *mdd.Txn, n *record.Inode, file *File) error {
 	if err := MayManage(c.cred, n, wirepb.MirrorRequest_SET); err != nil {
 		return err
 	}
@@ -218,7 +220,7 @@ func (c *MirrorChange) maySplit(from, into *record.Inode) error {
 }
 
 // putSplit builds the transaction in which file, whose inode is from, gives a mirror to into.
-func (c *MirrorChange) putSplit(t *mdd.Txn, file *HealFile, from, into *record.Inode, otherWriters bool) error {
+func (c *MirrorChange) putSplit(t *mdd.Txn, file *File, from, into *record.Inode, otherWriters bool) error {
 	l := &file.Layout
 	was := l.Clone()
 	var replaced layout.Layout

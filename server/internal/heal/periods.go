@@ -13,13 +13,13 @@ const periodsMax = 1 << 20
 
 // period is what this start of the MDT knows about a file that is write-pending or waits for a comparison.
 type period struct {
-	token HealToken
+	token Token
 	since time.Time
-	// unverified is HealFile.Compare.
+	// unverified is File.Compare.
 	unverified bool
 	// inherited says that the period may have begun before this start, and has had no own change since.
 	inherited bool
-	// adopted is HealFile.Adopted.
+	// adopted is File.Adopted.
 	adopted bool
 	// The UUIDs of the clients that were writers in the period and have reported. The first one needs no allocation.
 	firstWriter  [16]byte
@@ -65,7 +65,7 @@ func (s *Periods) get(f fid.FID) (period, bool) {
 func (s *Periods) startLocked(f fid.FID, unverified, adopted bool) {
 	s.serial++
 	s.files[f] = period{
-		token: HealToken{Writer: s.serial, Doubt: s.serial}, since: time.Now(),
+		token: Token{Writer: s.serial, Doubt: s.serial}, since: time.Now(),
 		unverified: unverified, inherited: unverified, adopted: adopted,
 	}
 }
@@ -136,7 +136,7 @@ func (s *Periods) NeedVerification(f fid.FID) bool {
 }
 
 // compared lifts the need for verification that file shows, unless there is a newer one.
-func (s *Periods) compared(file *HealFile) (lifted bool) {
+func (s *Periods) compared(file *File) (lifted bool) {
 	s.update(file.FID, func(p period, _ uint64) period {
 		lifted = p.token.Doubt == file.Token.Doubt
 		if lifted {
@@ -150,10 +150,10 @@ func (s *Periods) compared(file *HealFile) (lifted bool) {
 }
 
 // end forgets f's period if it has the token, or in any case for the zero token.
-func (s *Periods) end(f fid.FID, token HealToken) {
+func (s *Periods) end(f fid.FID, token Token) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if token == (HealToken{}) || s.files[f].token == token {
+	if token == (Token{}) || s.files[f].token == token {
 		delete(s.files, f)
 	}
 }

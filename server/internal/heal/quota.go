@@ -107,7 +107,7 @@ func (c *MirrorChange) keepReserved() {
 }
 
 // trimReserved fits the reservations of f to its present layout, which a failed change has left as it was.
-func (g *Healing) trimReserved(f fid.FID) {
+func (g *Files) trimReserved(f fid.FID) {
 	o := g.ops.Own()
 	defer o.End()
 	var n record.Inode
@@ -119,7 +119,7 @@ func (g *Healing) trimReserved(f fid.FID) {
 
 // inheritReserved reserves, once for each id, the copies that its files still lack: an earlier MDT may have allowed
 // them, and reservations are not stored.
-func (g *Healing) inheritReserved(ctx context.Context, id quota.ID) error {
+func (g *Files) inheritReserved(ctx context.Context, id quota.ID) error {
 	const slice = 512
 	scan, _ := g.reserved.inherited.LoadOrStore(id, sync.OnceValue(func() error {
 		for after := (fid.FID{}); ; {
@@ -139,7 +139,7 @@ func (g *Healing) inheritReserved(ctx context.Context, id quota.ID) error {
 	return err
 }
 
-func (g *Healing) inheritFile(ctx context.Context, id quota.ID, f fid.FID) {
+func (g *Files) inheritFile(ctx context.Context, id quota.ID, f fid.FID) {
 	file, err := g.File(f)
 	if err != nil {
 		return // Nothing is copied of a file that is gone or damaged.
@@ -154,7 +154,7 @@ func (g *Healing) inheritFile(ctx context.Context, id quota.ID, f fid.FID) {
 }
 
 // Copied says that the mover has written so many bytes of a new copy of f, which its OST charges from now on.
-func (g *Healing) Copied(f fid.FID, bytes int64) { g.reserved.consume(f, bytes) }
+func (g *Files) Copied(f fid.FID, bytes int64) { g.reserved.consume(f, bytes) }
 
 // checkReserved refuses a template that adds more mirrors to the locked inode than reserve has seen.
 func (c *MirrorChange) checkReserved(locked *record.Inode) error {

@@ -22,7 +22,7 @@ var _ placer = (*osp.Set)(nil)
 const placeWait = 5 * time.Second
 
 // Place tells the objects that a swap is about to pass from one file to another which of its bytes they hold.
-func (g *Healing) Place(ctx context.Context, from, to *record.Inode) {
+func (g *Files) Place(ctx context.Context, from, to *record.Inode) {
 	var l layout.Layout
 	pool, ok := g.o.Objects.(placer)
 	if !ok || to.Nlink == 0 || from.DecodeLayout(&l) != nil {
@@ -37,8 +37,8 @@ func (g *Healing) Place(ctx context.Context, from, to *record.Inode) {
 
 // Reattach is Change for an edit that gives a file objects from the kept ranges. written says that they have changed
 // since the MDT's state, so that a file with a DoM component is spliced.
-func (g *Healing) Reattach(ctx context.Context, f fid.FID, written bool, edit func(*HealFile) error) error {
-	_, err := g.Change(ctx, f, func(file *HealFile) error {
+func (g *Files) Reattach(ctx context.Context, f fid.FID, written bool, edit func(*File) error) error {
+	_, err := g.Change(ctx, f, func(file *File) error {
 		file.reattaching = true
 		if err := edit(file); err != nil {
 			return err

@@ -13,15 +13,15 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
-func (g *Healing) scanInodes(after fid.FID) *mdd.InodeScan {
+func (g *Files) scanInodes(after fid.FID) *mdd.InodeScan {
 	return mdd.NewInodeScan(g.ops.Device, g.ops.NS.Tables.Inode, after)
 }
 
 // Scan calls fn for each file with objects that follows after, in order of FID, until fn returns false. Only Attr and
-// Layout are set, and are valid during the call. fn may wait, and may call Healing; what it is given may then be
+// Layout are set, and are valid during the call. fn may wait, and may call Files; what it is given may then be
 // outdated. Damaged inodes are passed over.
-func (g *Healing) Scan(ctx context.Context, after fid.FID, fn func(*HealFile) bool) error {
-	var file HealFile
+func (g *Files) Scan(ctx context.Context, after fid.FID, fn func(*File) bool) error {
+	var file File
 	return g.scanInodes(after).Each(ctx, func(n *record.Inode) bool {
 		file.Attr = n.Attr
 		return file.Layout.Decode(n.Layout) != nil || !file.Layout.HasObjects() || fn(&file)
@@ -34,8 +34,8 @@ func (g *Healing) Scan(ctx context.Context, after fid.FID, fn func(*HealFile) bo
 // subtracts was and adds now needs no second scan. Only an inode that becomes unreadable is not subtracted.
 //
 // Calls of fn do not overlap, and the layouts are valid during the call. It runs within creates and unlinks: it must be
-// quick, and must not call Healing. Watch may be called during recovery. After an error fn is not called any more.
-func (g *Healing) Watch(ctx context.Context, fn func(f fid.FID, was, now *layout.Layout)) (err error) {
+// quick, and must not call Files. Watch may be called during recovery. After an error fn is not called any more.
+func (g *Files) Watch(ctx context.Context, fn func(f fid.FID, was, now *layout.Layout)) (err error) {
 	scan := g.scanInodes(fid.FID{})
 	w := &layoutWatcher{fn: fn, unseen: scan.From}
 	remove := g.watchers.add(w)
@@ -61,7 +61,7 @@ func (g *Healing) Watch(ctx context.Context, fn func(f fid.FID, was, now *layout
 }
 
 // WatchChanges is Watch without the scan: it calls fn for each change of a layout from now until stop is called.
-func (g *Healing) WatchChanges(fn func(f fid.FID, was, now *layout.Layout)) (stop func()) {
+func (g *Files) WatchChanges(fn func(f fid.FID, was, now *layout.Layout)) (stop func()) {
 	return g.watchers.add(&layoutWatcher{fn: fn})
 }
 
@@ -110,7 +110,7 @@ func withObjects(l *layout.Layout, encoded []byte) *layout.Layout {
 }
 
 // layoutObserver implements mdd.LayoutObserver.
-type layoutObserver struct{ g *Healing }
+type layoutObserver struct{ g *Files }
 
 func (b layoutObserver) BeforePublish(changes []mdd.LayoutChange) {
 	// The period starts before the healer can find the file write-pending, or it would need verification. What a
@@ -135,7 +135,7 @@ func (b layoutObserver) AfterPublish(changes []mdd.LayoutChange) {
 			}
 		}
 		if layout.IsMirrored(c.Old) && !layout.IsUnsettled(c.New) && (!c.Queued || layout.IsUnsettled(c.Old)) {
-			g.periods.end(c.FID, HealToken{})
+			g.periods.end(c.FID, Token{})
 		}
 		if layout.IsMirrored(c.Old) {
 			g.reserved.trim(c.FID, c.New)

@@ -26,10 +26,10 @@ const (
 	refuseBatch = 1024
 )
 
-// withdrawal is one run of Healing.Withdraw.
+// withdrawal is one run of Files.Withdraw.
 type withdrawal struct {
 	osp.Rollback
-	files *Healing
+	files *Files
 	// stale and refused count files.
 	stale, refused atomic.Int64
 
@@ -41,7 +41,7 @@ type withdrawal struct {
 // file's copies become stale if current OSTs have others in sync. Otherwise the OST refuses them. It returns the number
 // of files of each kind, when all is on disk. It reads all inodes, and may be repeated. It fails while one is damaged:
 // that file may have changed too, and may become readable again.
-func (g *Healing) Withdraw(ctx context.Context, r osp.Rollback) (stale, refused int64, err error) {
+func (g *Files) Withdraw(ctx context.Context, r osp.Rollback) (stale, refused int64, err error) {
 	w := &withdrawal{Rollback: r, files: g}
 	// A swap or a split can hand an object to a file that the scan has passed.
 	stop := g.WatchChanges(w.noteMove)
@@ -162,7 +162,7 @@ func (w *withdrawal) dispensable(l *layout.Layout, isCurrent func(layout.Stripe)
 
 // markStale makes the file's copies on the OST stale if it can do without all of them, and returns the file as it is
 // then.
-func (w *withdrawal) markStale(ctx context.Context, file *HealFile) (*HealFile, error) {
+func (w *withdrawal) markStale(ctx context.Context, file *File) (*File, error) {
 	current := map[layout.Stripe]bool{}
 	ask := func(object layout.Stripe) bool {
 		current[object] = w.Current(ctx, object)
@@ -172,7 +172,7 @@ func (w *withdrawal) markStale(ctx context.Context, file *HealFile) (*HealFile, 
 	if !w.dispensable(&file.Layout, ask) {
 		return file, nil
 	}
-	return w.files.Change(ctx, file.FID, func(file *HealFile) error {
+	return w.files.Change(ctx, file.FID, func(file *File) error {
 		if !w.dispensable(&file.Layout, func(object layout.Stripe) bool { return current[object] }) {
 			return ErrUnchanged // Another copy has failed during the recall.
 		}
@@ -188,7 +188,7 @@ func (w *withdrawal) markStale(ctx context.Context, file *HealFile) (*HealFile, 
 }
 
 // toRefuse lists the file's objects on the OST that a client may still read.
-func (w *withdrawal) toRefuse(file *HealFile) (objects []*wirepb.OutdatedObject) {
+func (w *withdrawal) toRefuse(file *File) (objects []*wirepb.OutdatedObject) {
 	for i := range file.Layout.Components {
 		component := &file.Layout.Components[i]
 		for c := range component.Objects {

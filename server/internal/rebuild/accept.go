@@ -148,7 +148,7 @@ func (h *Healer) keepNewest(ctx context.Context, f fid.FID, offered layout.Strip
 		return err
 	}
 	if len(losers) > 0 {
-		_, err = h.o.Files.Change(ctx, f, func(now *heal.HealFile) error { return makeStale(&now.Layout, copies, losers) })
+		_, err = h.o.Files.Change(ctx, f, func(now *heal.File) error { return makeStale(&now.Layout, copies, losers) })
 		if err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ func newCensus(v *view) *census {
 	return &census{view: v, objects: map[layout.OSTIndex]int64{}, copies: map[layout.OSTIndex]int64{}}
 }
 
-// change is the callback of heal.Healing.Watch. It runs within creates, and allocates nothing.
+// change is the callback of heal.Files.Watch. It runs within creates, and allocates nothing.
 func (c *census) change(_ fid.FID, was, now *layout.Layout) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -22,7 +22,7 @@ import (
 type Options struct {
 	// Name is the MDT's.
 	Name  string
-	Files *heal.Healing
+	Files *heal.Files
 	OSTs  *osp.Set
 	Log   *slog.Logger
 	// DefaultCopies is for Status.
@@ -103,7 +103,7 @@ func New(ctx context.Context, o Options) *Healer {
 	h.orphans.turn = semaphore.NewWeighted(1)
 	h.orphans.result.Store(&Orphans{})
 	h.register()
-	o.Files.SetHooks(heal.HealHooks{Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval})
+	o.Files.SetHooks(heal.Hooks{Wake: h.wake, Repair: h.noteDamage, Mirror: h.serveMirror, Elect: h.electNow, CheckRemoval: h.checkRemoval})
 	return h
 }
 
@@ -176,7 +176,7 @@ func sleep(ctx context.Context, d time.Duration) {
 
 func (h *Healer) noteDamage(f fid.FID) { h.consider(f, func(j *job) { j.damaged = true }) }
 
-// wake is heal.HealHooks.Wake.
+// wake is heal.Hooks.Wake.
 func (h *Healer) wake(f fid.FID, urgent bool) {
 	h.wokenMu.Lock()
 	defer h.wokenMu.Unlock()
@@ -290,7 +290,7 @@ func (h *Healer) sweep() {
 	h.mu.Unlock()
 	err := h.sweepQueue()
 	if v := h.refresh(); err == nil && h.census.Load().misplaced(v) {
-		err = h.o.Files.Scan(h.ctx, fid.FID{}, func(file *heal.HealFile) bool {
+		err = h.o.Files.Scan(h.ctx, fid.FID{}, func(file *heal.File) bool {
 			if l := &file.Layout; l.HasCopies() && !record.NeedsHealing(l) && len(situation{view: v, file: file}.transfers()) > 0 {
 				h.consider(file.FID, nil)
 			}

@@ -236,7 +236,7 @@ func (s *orphanScan) reattach(ctx context.Context, f fid.FID) error {
 		return nil
 	}
 	written := slices.ContainsFunc(taken, func(o orphan) bool { return o.writtenSince(file) })
-	return s.h.o.Files.Reattach(ctx, f, written, func(now *heal.HealFile) error {
+	return s.h.o.Files.Reattach(ctx, f, written, func(now *heal.File) error {
 		if !sameData(file, now) || now.Ctime != file.Ctime {
 			return errChanged
 		}

@@ -37,7 +37,7 @@ type pass struct {
 	kind passKind
 	pace *pacer
 	// file is as it was before the pass. fence is its generation if the pass sets fences, and 0 otherwise.
-	file    *heal.HealFile
+	file    *heal.File
 	fence   uint32
 	members []*member
 	// patience is how often the first range is tried again.
@@ -51,7 +51,7 @@ type pass struct {
 
 // newPass makes a pass over copies of one stripe.
 // Precondition: for a copy or a comparison, file is the result of an own change.
-func (h *Healer) newPass(kind passKind, file *heal.HealFile, copies []layout.Copy) *pass {
+func (h *Healer) newPass(kind passKind, file *heal.File, copies []layout.Copy) *pass {
 	p := &pass{h: h, kind: kind, pace: h.express, file: file, patience: holdTries}
 	if kind == passCopy || kind == passCompare {
 		p.fence = file.Layout.Gen
@@ -102,7 +102,7 @@ func (p *pass) mend(ctx context.Context, r *heldRange) error {
 // raise sets Since of the stripe's copies to a new generation, that of the first member only if asked to. Copies that are not overwritten
 // are included: they would let a client give up the source, while an overwritten copy stays in sync without the client's write.
 func (p *pass) raise(ctx context.Context, first bool) error {
-	_, err := p.h.o.Files.Change(ctx, p.file.FID, func(file *heal.HealFile) error {
+	_, err := p.h.o.Files.Change(ctx, p.file.FID, func(file *heal.File) error {
 		if !p.valid(&file.Layout) {
 			return errChanged
 		}

@@ -28,7 +28,7 @@ type order map[layout.Stripe][]layout.OSTIndex
 // situation is all that decides what is done with a file.
 type situation struct {
 	*view
-	file  *heal.HealFile
+	file  *heal.File
 	order order
 	// damaged says that an OST lists the file as damaged. fence is the highest layout fence that has refused one of its clients.
 	damaged bool

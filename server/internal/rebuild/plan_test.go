@@ -18,7 +18,7 @@ import (
 // primary first: OST, mirror, and state (i, f, s or y for Syncing).
 func situationOf(osts string, mirrors int, copies, flags string) situation {
 	now := time.Now()
-	x := situation{view: &view{osts: map[layout.OSTIndex]ostState{}}, file: &heal.HealFile{Layout: layout.Plain(1, 1<<20), Since: now}, order: order{}}
+	x := situation{view: &view{osts: map[layout.OSTIndex]ostState{}}, file: &heal.File{Layout: layout.Plain(1, 1<<20), Since: now}, order: order{}}
 	for i, word := range strings.Fields(osts) {
 		is := func(state string) bool { return strings.Contains(word, ":"+state) }
 		o := ostState{Location: osp.Location{Domain: word[:1]}, overdue: is("dead"), away: is("dead") || is("down"), full: is("full")}

@@ -21,7 +21,7 @@ type heldRange struct {
 	whole bool
 	// holds are in the order of pass.members, and file was read with all of them held.
 	holds  []hold
-	file   *heal.HealFile
+	file   *heal.File
 	copied uint64
 }
 

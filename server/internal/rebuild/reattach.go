@@ -31,20 +31,20 @@ func (o orphan) fits(l *layout.Layout, i int) bool {
 }
 
 // writtenSince reports whether the orphan may have other data than the file had in the MDT's state.
-func (o orphan) writtenSince(file *heal.HealFile) bool {
+func (o orphan) writtenSince(file *heal.File) bool {
 	p := o.placement
 	return p.Mtime != file.Mtime.Go().UnixNano() || o.mtime.Go().UnixNano() > max(p.Mtime, p.Ctime)
 }
 
 // overtaken reports whether the file may have been written without the orphan, as after a restore.
-func (o orphan) overtaken(file *heal.HealFile) bool {
+func (o orphan) overtaken(file *heal.File) bool {
 	p := o.placement
 	return file.Mtime.Go().UnixNano() != p.Mtime && file.Mtime != o.mtime && file.Ctime.Go().UnixNano() > p.Ctime
 }
 
 // reattachment is all that decides about one file.
 type reattachment struct {
-	file *heal.HealFile
+	file *heal.File
 	// states has the file's objects and the orphans, except those whose OSTs are out of reach.
 	states map[layout.Stripe]objectState
 	// orphans have complete placements.

@@ -44,7 +44,7 @@ func TestReattachPlan(t *testing.T) {
 		"its first bytes were on the MDT": {states: states{0: gone, 1: gone, 2: written(5)},
 			placement: func(p *wirepb.Placement) { p.Start, p.OnMdt = 1<<16, 1<<16 }},
 	} {
-		file := &heal.HealFile{Layout: layout.Plain(1, 1<<20)}
+		file := &heal.File{Layout: layout.Plain(1, 1<<20)}
 		component := &file.Layout.Components[0]
 		component.Stripes = []layout.Stripe{object(0)}
 		component.Mirrors = layout.NewMirrors(2)

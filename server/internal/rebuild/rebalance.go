@@ -104,7 +104,7 @@ func (h *Healer) Rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64
 	for range rebalanceRounds {
 		before := c.moved.Files
 		c.moved.Left, c.moved.Why = 0, nil
-		err = h.o.Files.Scan(ctx, fid.FID{}, func(file *heal.HealFile) bool {
+		err = h.o.Files.Scan(ctx, fid.FID{}, func(file *heal.File) bool {
 			if !file.Layout.Degraded() {
 				c.balanceFile(ctx, b, file)
 			}
@@ -119,7 +119,7 @@ func (h *Healer) Rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64
 }
 
 // balanceFile orders the moves of a file's objects that improve b, which c.mu guards. At most one copy of a stripe moves.
-func (c *campaign) balanceFile(ctx context.Context, b balance, file *heal.HealFile) {
+func (c *campaign) balanceFile(ctx context.Context, b balance, file *heal.File) {
 	type slot struct {
 		component uint32
 		mirror    uint16
@@ -159,7 +159,7 @@ func (c *campaign) balanceFile(ctx context.Context, b balance, file *heal.HealFi
 }
 
 // place finds a better OST for an object and enters the move into b. bytes is 0 if the object stays.
-func (c *campaign) place(b balance, file *heal.HealFile, o layout.Copy, places []layout.OSTIndex) (to layout.OSTIndex, bytes uint64) {
+func (c *campaign) place(b balance, file *heal.File, o layout.Copy, places []layout.OSTIndex) (to layout.OSTIndex, bytes uint64) {
 	c.mu.Lock()
 	_, worthAsking := b.destination(o.OST, places, 1)
 	c.mu.Unlock()

@@ -27,7 +27,7 @@ type objectState struct {
 }
 
 // stat asks for the state of a copy. Precondition: its OST is or was in a view.
-func (h *Healer) stat(file *heal.HealFile, c layout.Copy) (objectState, error) {
+func (h *Healer) stat(file *heal.File, c layout.Copy) (objectState, error) {
 	m := h.newPass(passVerify, file, []layout.Copy{c}).members[0]
 	r, err := m.heal(&wirepb.HealRequest{Verb: wirepb.HealRequest_STAT})
 	if _, missing := errors.AsType[missingError](err); missing {
@@ -46,7 +46,7 @@ type statedCopy struct {
 }
 
 // statAll returns those of some copies that have their objects.
-func (h *Healer) statAll(file *heal.HealFile, copies []layout.Copy) (present []statedCopy, err error) {
+func (h *Healer) statAll(file *heal.File, copies []layout.Copy) (present []statedCopy, err error) {
 	for _, c := range copies {
 		state, err := h.stat(file, c)
 		if err != nil {
@@ -88,7 +88,7 @@ func outdatedAmong(copies []statedCopy, size uint64, sizeKnown bool, named []uin
 }
 
 // reconcile makes the outdated copies of a stripe stale, so that they are resynchronised. It then returns errChanged.
-func (h *Healer) reconcile(ctx context.Context, file *heal.HealFile, s stripe, named []uint32) error {
+func (h *Healer) reconcile(ctx context.Context, file *heal.File, s stripe, named []uint32) error {
 	sources := h.view.Load().sources(s)
 	copies, err := h.statAll(file, sources)
 	if err != nil {
@@ -103,7 +103,7 @@ func (h *Healer) reconcile(ctx context.Context, file *heal.HealFile, s stripe, n
 	if err != nil {
 		return err
 	}
-	_, err = h.o.Files.Change(ctx, file.FID, func(now *heal.HealFile) error {
+	_, err = h.o.Files.Change(ctx, file.FID, func(now *heal.File) error {
 		if !sameData(file, now) {
 			return errChanged
 		}
@@ -117,7 +117,7 @@ func (h *Healer) reconcile(ctx context.Context, file *heal.HealFile, s stripe, n
 }
 
 // sameData reports whether a file has kept its copies, and has had no new writer, between two looks.
-func sameData(was, now *heal.HealFile) bool {
+func sameData(was, now *heal.File) bool {
 	if now.Token.Writer != was.Token.Writer || (now.Writers && !was.Writers) || (now.Mtime != was.Mtime && !was.Writers) {
 		return false
 	}

@@ -14,8 +14,8 @@ import (
 
 // This file finds out whether a file can do without some of its copies.
 
-// checkRemoval is heal.HealHooks.CheckRemoval. It reads every stripe that would lose a copy.
-func (h *Healer) checkRemoval(ctx context.Context, file *heal.HealFile, rest *layout.Layout) ([]layout.Stripe, error) {
+// checkRemoval is heal.Hooks.CheckRemoval. It reads every stripe that would lose a copy.
+func (h *Healer) checkRemoval(ctx context.Context, file *heal.File, rest *layout.Layout) ([]layout.Stripe, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
@@ -64,7 +64,7 @@ func (s stripe) uses(ost layout.OSTIndex) bool {
 
 // checkStripe returns the staying copies of a stripe that it has read, if they have every block, and no copy in sync
 // contradicts them.
-func (h *Healer) checkStripe(ctx context.Context, file *heal.HealFile, s stripe, stays map[layout.Stripe]bool) ([]layout.Stripe, error) {
+func (h *Healer) checkStripe(ctx context.Context, file *heal.File, s stripe, stays map[layout.Stripe]bool) ([]layout.Stripe, error) {
 	v, err := h.awaitOSTs(ctx, s.uses)
 	if err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ func (x situation) mayElect() bool {
 	return true
 }
 
-// electNow is heal.HealHooks.Elect. A file that a user waits for does not queue behind all others.
+// electNow is heal.Hooks.Elect. A file that a user waits for does not queue behind all others.
 func (h *Healer) electNow(ctx context.Context, f fid.FID) error {
 	file, err := h.o.Files.File(f)
 	if err != nil || !file.Restored {

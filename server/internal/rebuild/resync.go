@@ -17,7 +17,7 @@ import (
 // replyTime is how long RESYNC and VERIFY work or wait before they reply with a cursor.
 const replyTime = time.Second
 
-// serveMirror is heal.HealHooks.Mirror.
+// serveMirror is heal.Hooks.Mirror.
 func (h *Healer) serveMirror(ctx context.Context, f fid.FID, request *wirepb.MirrorRequest) (reply *wirepb.MirrorReply, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -29,7 +29,7 @@ type salvageCursor struct{ Offset, Size uint64 }
 type salvage struct {
 	h      *Healer
 	view   *view
-	file   *heal.HealFile
+	file   *heal.File
 	mirror uint16
 	reply  wirepb.MirrorReply
 }

@@ -18,7 +18,7 @@ func (h *Healer) settle() {
 	for j := h.takeLocked(laneSettle); j != nil; j = h.takeLocked(laneSettle) {
 		jobs = append(jobs, j)
 	}
-	var files []*heal.HealFile
+	var files []*heal.File
 	for _, j := range jobs { // A slow commit must not hold up their other steps. Settle notices what happens meanwhile.
 		j.busy, h.waiting[j] = false, time.Now().Add(settleEvery)
 	}
@@ -51,6 +51,6 @@ func (h *Healer) settle() {
 	}
 }
 
-func (h *Healer) maySettle(file *heal.HealFile) bool {
+func (h *Healer) maySettle(file *heal.File) bool {
 	return situation{view: h.view.Load(), file: file}.plan().needs[stepSettle]
 }

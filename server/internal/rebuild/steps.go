@@ -42,8 +42,8 @@ func (w work) run(ctx context.Context, s step) (err error) {
 }
 
 // change makes an own change. edit gets the situation as it is once LAYOUT has been recalled, which can take seconds.
-func (w work) change(ctx context.Context, edit func(x situation, l *layout.Layout) error, reserved ...*osp.Allocation) (*heal.HealFile, error) {
-	return w.o.Files.Change(ctx, w.x.file.FID, func(file *heal.HealFile) error {
+func (w work) change(ctx context.Context, edit func(x situation, l *layout.Layout) error, reserved ...*osp.Allocation) (*heal.File, error) {
+	return w.o.Files.Change(ctx, w.x.file.FID, func(file *heal.File) error {
 		x := w.x
 		x.view, x.file = w.view.Load(), file
 		return edit(x, &file.Layout)

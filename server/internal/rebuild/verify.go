@@ -77,7 +77,7 @@ func (h *Healer) verify(ctx context.Context, f fid.FID, request *wirepb.MirrorRe
 	return nil, ctx.Err()
 }
 
-func (at position) progress(file *heal.HealFile, stripes []stripe) (done, left uint64) {
+func (at position) progress(file *heal.File, stripes []stripe) (done, left uint64) {
 	for i, s := range stripes {
 		switch bytes := s.bytes(file); cmp.Compare(uint32(i), at.Stripe) {
 		case -1:
@@ -92,7 +92,7 @@ func (at position) progress(file *heal.HealFile, stripes []stripe) (done, left u
 }
 
 // verifyRange returns the differences in one range of a stripe, and where the next range begins. errChanged and errUpset ask for another try.
-func (h *Healer) verifyRange(ctx context.Context, file *heal.HealFile, s stripe, start uint64) (found []*wirepb.MirrorDifference, next uint64, err error) {
+func (h *Healer) verifyRange(ctx context.Context, file *heal.File, s stripe, start uint64) (found []*wirepb.MirrorDifference, next uint64, err error) {
 	v := h.view.Load()
 	for _, c := range s.filter(inSync) {
 		if o := v.osts[c.OST]; o.expected {
@@ -152,7 +152,7 @@ func (h *Healer) verifyRange(ctx context.Context, file *heal.HealFile, s stripe,
 }
 
 // aboutToCompare reports whether the healer is going to make the copies equal. What a dead writer has left in them is no fault until then.
-func (h *Healer) aboutToCompare(file *heal.HealFile) bool {
+func (h *Healer) aboutToCompare(file *heal.File) bool {
 	p := situation{view: h.view.Load(), file: file}.plan()
 	h.mu.Lock()
 	defer h.mu.Unlock()

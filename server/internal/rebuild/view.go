@@ -83,7 +83,7 @@ func (s stripe) ofMirror(id uint16) []layout.Copy {
 }
 
 // bytes estimates the data in one of the stripe's objects, from the file's last reported size.
-func (s stripe) bytes(file *heal.HealFile) uint64 {
+func (s stripe) bytes(file *heal.File) uint64 {
 	return min(s.component.ObjectExtent(s.index, extent.Extent{End: file.Size}).Len(), file.Blocks*512)
 }
 

@@ -15,6 +15,4 @@
 // Invariant: a purge waits for no client, whose write may be waiting for the room.
 //
 // Lock order: the locks of package mdop, then Trash.marksMu, which is held across a publish.
-//
-// Package mdt has aliases of the exported types, which therefore keep their released names.
 package trash

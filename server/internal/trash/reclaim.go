@@ -14,8 +14,8 @@ import (
 	"github.com/strakefs/strake/server/quota"
 )
 
-// TrashSpace is what the trash needs to know of the OSTs.
-type TrashSpace interface {
+// Space is what the trash needs to know of the OSTs.
+type Space interface {
 	// Relieve purges for the OSTs that are nearly full.
 	Relieve(ctx context.Context) error
 	// CatchUp waits until the OSTs have destroyed what was purged.
@@ -23,7 +23,7 @@ type TrashSpace interface {
 }
 
 // SetSpace must be called before the MDT serves. Without it nothing is purged for the OSTs.
-func (t *Trash) SetSpace(s TrashSpace) { t.space = s }
+func (t *Trash) SetSpace(s Space) { t.space = s }
 
 // Shortage says what has to be freed.
 type Shortage struct {

@@ -47,10 +47,10 @@ type Options struct {
 
 // Trash is the trash of one metadata target. All methods may be called concurrently.
 type Trash struct {
-	o     *Options
+	o     Options
 	ops   *mdop.Core
 	ns    *mdd.Namespace
-	space TrashSpace
+	space Space
 
 	enabled  atomic.Bool
 	maxAge   atomic.Int64 // a time.Duration
@@ -58,7 +58,7 @@ type Trash struct {
 	// extended says that the format has reached FormatRemovers.
 	extended atomic.Bool
 	// open has the FIDs of the files that were in use when they were removed, and may still be.
-	open *sync.Map // a pointer keeps Trash comparable
+	open sync.Map
 
 	notedQuotaNs, notedRoomNs atomic.Int64 // when an early purge was last an event
 	// marksMu is held from reading a record.PurgeMark to publishing its change.
@@ -69,7 +69,7 @@ type Trash struct {
 
 // New returns a trash that is not enabled, and registers its age and its metrics.
 func New(o Options) *Trash {
-	t := &Trash{o: &o, ops: o.Ops, ns: o.Ops.NS, open: new(sync.Map)}
+	t := &Trash{o: o, ops: o.Ops, ns: o.Ops.NS}
 	t.maxAge.Store(int64(DefaultMaxAge))
 	r, base := o.Ops.Stats, "mdt."+o.Ops.Name+".trash_"
 	r.Param(base+"max_age", "Seconds after which an entry of the trash is purged; 0: only when its room is needed.",
@@ -101,8 +101,8 @@ func (t *Trash) setMaxAge(text string) error {
 
 func (t *Trash) nowNs() int64 { return t.ops.Clock().UnixNano() }
 
-// TrashTotals is the state of the trash.
-type TrashTotals struct {
+// Totals is the state of the trash.
+type Totals struct {
 	Enabled bool
 	// MaxAge is 0 if nothing is purged for its age.
 	MaxAge time.Duration
@@ -112,9 +112,9 @@ type TrashTotals struct {
 }
 
 // Totals waits for nothing.
-func (t *Trash) Totals() TrashTotals {
+func (t *Trash) Totals() Totals {
 	sum, whole := t.ns.Trash.Sum(quota.ID{})
-	return TrashTotals{
+	return Totals{
 		Enabled: t.Enabled(), MaxAge: time.Duration(t.maxAge.Load()),
 		Entries: sum.Inodes, Bytes: sum.Bytes, Counting: !whole,
 	}

@@ -17,11 +17,11 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
-// Errors of Healing.
+// Errors of Files.
 var (
 	// ErrGone is returned for a file that does not exist any more.
 	ErrGone = errors.New("mdt: the file is gone")
-	// ErrUnchanged is what the callback of Healing.Change returns when it has nothing to do.
+	// ErrUnchanged is what the callback of Files.Change returns when it has nothing to do.
 	ErrUnchanged = errors.New("mdt: the layout needs no change")
 )
 
@@ -40,7 +40,7 @@ type Limits interface {
 	Charged(id quota.ID, bytes int64)
 }
 
-// Options are what Healing needs of its metadata target. The functions may be called with a file's locks held.
+// Options are what Files needs of its metadata target. The functions may be called with a file's locks held.
 type Options struct {
 	Ops     *mdop.Core
 	Periods *Periods
@@ -58,26 +58,26 @@ type Options struct {
 	Reattached func(f fid.FID, l *layout.Layout, written bool) error
 }
 
-// Healing is the files of one MDT, as the healer of their copies sees them. All methods may be called concurrently.
+// Files is the files of one MDT, as the healer of their copies sees them. All methods may be called concurrently.
 // Those that change something must not be called before recovery has ended (osp.Set.Recovered), and their callers must
 // have stopped before the MDT is closed.
-type Healing struct {
-	o        *Options
+type Files struct {
+	o        Options
 	ops      *mdop.Core
 	periods  *Periods
 	watchers layoutWatchers
 	reserved copyReservations
 	// lastOwn has each file's newest own change other than Settle.
 	lastOwn mdop.LastChanges
-	hooks   atomic.Pointer[HealHooks]
+	hooks   atomic.Pointer[Hooks]
 }
 
-// HealHooks is how the MDT calls the healer. Each may be nil.
-type HealHooks struct {
+// Hooks is how the MDT calls the healer. Each may be nil.
+type Hooks struct {
 	// Wake says that a file is in the queue and worth a look: its layout has changed (also by the healer), or a
 	// comparison is due. Every create with copies calls it. urgent says that a copy has failed or become stale, mirrors
 	// were added, or the file needs verification. The last writer's leaving is not announced. Wake is called with the
-	// file's locks held: it must neither wait nor call Healing.
+	// file's locks held: it must neither wait nor call Files.
 	Wake func(f fid.FID, urgent bool)
 	// Repair says that a client could not read one of a file's copies. No lock is held.
 	Repair func(f fid.FID)
@@ -89,11 +89,11 @@ type HealHooks struct {
 	Elect func(ctx context.Context, f fid.FID) error
 	// CheckRemoval refuses to leave a file with only the objects of rest, unless these really have all of its bytes.
 	// It returns the copies that it has relied on. It may wait, and no lock is held.
-	CheckRemoval func(ctx context.Context, file *HealFile, rest *layout.Layout) ([]layout.Stripe, error)
+	CheckRemoval func(ctx context.Context, file *File, rest *layout.Layout) ([]layout.Stripe, error)
 }
 
-// HealFile is a regular file at one moment. It shares no memory with the MDT.
-type HealFile struct {
+// File is a regular file at one moment. It shares no memory with the MDT.
+type File struct {
 	// Attr has the FID, the owner and the times. Size and Blocks are those of the last report unless SizeValid.
 	attr.Attr
 	Layout layout.Layout
@@ -110,11 +110,11 @@ type HealFile struct {
 	// Restored says that the layout is that of a backup, so any of its copies may be the newest. The edit of a Change
 	// clears it.
 	Restored bool
-	// Since is when the file became write-pending, or when the HealFile was read that Compared has accepted last. An
+	// Since is when the file became write-pending, or when the File was read that Compared has accepted last. An
 	// OST that has restarted or evicted a client since then is a reason to compare.
 	Since time.Time
 	// Token is zero for a file in sync without Compare.
-	Token HealToken
+	Token Token
 	// Spared is set by the edit of a Change: objects that leave the layout, and must not be destroyed.
 	Spared []layout.Stripe
 
@@ -123,36 +123,36 @@ type HealFile struct {
 	reattaching bool
 }
 
-// HealToken tells what has happened between two looks at a file: Writer differs if a writer has come, and Doubt if a
+// Token tells what has happened between two looks at a file: Writer differs if a writer has come, and Doubt if a
 // new reason to compare has.
-type HealToken struct{ Writer, Doubt uint64 }
+type Token struct{ Writer, Doubt uint64 }
 
-// New returns a Healing, and makes it the namespace's observer of layouts. Call it before the first change.
-func New(o Options) *Healing {
-	g := &Healing{o: &o, ops: o.Ops, periods: o.Periods}
+// New returns the Files of an MDT, and makes them the namespace's observer of layouts. Call it before the first change.
+func New(o Options) *Files {
+	g := &Files{o: o, ops: o.Ops, periods: o.Periods}
 	g.reserved.limits = o.Limits
-	g.hooks.Store(&HealHooks{})
+	g.hooks.Store(&Hooks{})
 	o.Ops.NS.Layouts = layoutObserver{g}
 	return g
 }
 
 // SetHooks replaces the hooks. What happened before is found in the queue.
-func (g *Healing) SetHooks(hooks HealHooks) { g.hooks.Store(&hooks) }
+func (g *Files) SetHooks(hooks Hooks) { g.hooks.Store(&hooks) }
 
 // Hooks returns the present hooks.
-func (g *Healing) Hooks() *HealHooks { return g.hooks.Load() }
+func (g *Files) Hooks() *Hooks { return g.hooks.Load() }
 
-// Wake calls HealHooks.Wake, if there is one.
-func (g *Healing) Wake(f fid.FID, urgent bool) {
+// Wake calls Hooks.Wake, if there is one.
+func (g *Files) Wake(f fid.FID, urgent bool) {
 	if wake := g.hooks.Load().Wake; wake != nil {
 		wake(f, urgent)
 	}
 }
 
 // Queue returns up to most files of the heal queue that follow after, in order of FID; fewer only at its end. The queue
-// has the files that satisfy record.NeedsHealing, and those with HealFile.Compare. Entries come and go with the layout.
+// has the files that satisfy record.NeedsHealing, and those with File.Compare. Entries come and go with the layout.
 // Damaged ones are passed over.
-func (g *Healing) Queue(after fid.FID, most int) (files []fid.FID, err error) {
+func (g *Files) Queue(after fid.FID, most int) (files []fid.FID, err error) {
 	o := g.ops.Own()
 	defer o.End()
 	keys := store.Range{Table: g.ops.NS.Tables.Heal, From: mdd.KeyAfter(after)}
@@ -167,14 +167,14 @@ func (g *Healing) Queue(after fid.FID, most int) (files []fid.FID, err error) {
 
 // File reads a file as it is published, which may not be on disk yet. It takes no lock, so it may be called with OST
 // locks held. The error is ErrGone, or that of a damaged inode.
-func (g *Healing) File(f fid.FID) (*HealFile, error) {
+func (g *Files) File(f fid.FID) (*File, error) {
 	o := g.ops.Own()
 	defer o.End()
 	return g.read(&o.Txn, f, new(record.Inode))
 }
 
 // read is File. It leaves the inode in n.
-func (g *Healing) read(t *mdd.Txn, f fid.FID, n *record.Inode) (*HealFile, error) {
+func (g *Files) read(t *mdd.Txn, f fid.FID, n *record.Inode) (*File, error) {
 	now := time.Now()
 	p, known := g.periods.get(f) // The token is taken first, so that whatever the rest misses changes it.
 	watched, err := readInode(t, f, n)
@@ -188,7 +188,7 @@ func (g *Healing) read(t *mdd.Txn, f fid.FID, n *record.Inode) (*HealFile, error
 	if err != nil {
 		return nil, err
 	}
-	file := &HealFile{Attr: n.Attr, Writers: g.hasWriters(f), readAt: now}
+	file := &File{Attr: n.Attr, Writers: g.hasWriters(f), readAt: now}
 	file.OldClients = g.o.OldClients(f, layout.IsMirrored(n.Layout))
 	if watched {
 		file.Adopted = p.adopted
@@ -211,7 +211,7 @@ func readInode(t *mdd.Txn, f fid.FID, n *record.Inode) (watched bool, err error)
 	return layout.IsUnsettled(n.Layout) || t.HealEntry(f) == record.HealCompare, nil
 }
 
-func (g *Healing) hasWriters(f fid.FID) bool {
+func (g *Files) hasWriters(f fid.FID) bool {
 	if g.periods.expects(f) { // First, since an expected writer becomes a real one before it stops being expected.
 		return true
 	}
@@ -220,7 +220,7 @@ func (g *Healing) hasWriters(f fid.FID) bool {
 
 // ReadDoM reads from a file's DoM component without a lock. It returns the part of b that it has filled, and where
 // the component's data ends.
-func (g *Healing) ReadDoM(f fid.FID, b []byte, offset uint64) (read []byte, size uint64, err error) {
+func (g *Files) ReadDoM(f fid.FID, b []byte, offset uint64) (read []byte, size uint64, err error) {
 	o := g.ops.Own()
 	defer o.End()
 	var n record.Inode
