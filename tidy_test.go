@@ -67,8 +67,10 @@ var floors = map[string]place{
 	"fs/osc":                {floor: 4, beside: []string{"fs/lockcache"}},
 	"fs/dom":                {floor: 4, beside: []string{"fs/lockcache", "fs/mdc"}},
 	"fs/lov":                {floor: 4, beside: []string{"fs/lockcache", "fs/dom", "fs/mdc", "fs/osc"}},
+	"internal/quotactl":     {floor: 4, beside: []string{"fs/mdc"}},
 	"fs/internal/lmv":       {floor: 4, beside: []string{"fs/lockcache", "fs/mdc"}},
 	"fs/internal/metacache": {floor: 4, beside: []string{"fs/lockcache", "fs/mdc", "fs/internal/lmv"}},
+	"internal/posix":        {floor: 1},
 	"internal/nameset":      {floor: 0},
 	"server/target":         {floor: 4},
 	"server/lockd":          {floor: 4, beside: []string{"server/target"}},
@@ -267,7 +269,7 @@ const maxReach = 120
 
 // farReaching has the types that reach further. Their numbers may only fall.
 var farReaching = map[string]int{
-	"fs/client.Client":     166,
+	"fs/client.Client":     154,
 	"server.Node":          155,
 	"server.life":          210,
 	"server/ost.OST":       272,

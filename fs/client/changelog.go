@@ -17,20 +17,20 @@ const (
 )
 
 // changelog appends a page of an MDT's log of changes.
-func (c *Client) changelog(ctx context.Context, who *mdc.Caller, q *virtual.ChangelogQuery, dst []byte) ([]byte, error) {
+func (a *adminQueries) changelog(ctx context.Context, who *mdc.Caller, q *virtual.ChangelogQuery, dst []byte) ([]byte, error) {
 	if q.MDT != 0 { // There is one.
 		return dst, status.NoDevice
 	}
 	var p wirepb.ChangelogReply
 	r := wirepb.ChangelogRequest{Cmd: changelogRead, First: q.First, Last: q.Last, User: []byte(q.User)}
-	if err := c.mdts.First().MDC.Changelog(ctx, who, &r, &p); err != nil {
+	if err := a.mdts.First().MDC.Changelog(ctx, who, &r, &p); err != nil {
 		return dst, err
 	}
 	return append(dst, p.Page...), nil
 }
 
 // clearChangelog tells an MDT up to which record a user of its log is done.
-func (c *Client) clearChangelog(ctx context.Context, who *mdc.Caller, q *virtual.ChangelogQuery, value []byte) error {
+func (a *adminQueries) clearChangelog(ctx context.Context, who *mdc.Caller, q *virtual.ChangelogQuery, value []byte) error {
 	last, err := strconv.ParseUint(string(value), 10, 64)
 	switch {
 	case q.MDT != 0:
@@ -39,5 +39,5 @@ func (c *Client) clearChangelog(ctx context.Context, who *mdc.Caller, q *virtual
 		return status.Invalid
 	}
 	r := wirepb.ChangelogRequest{Cmd: changelogClear, Last: last, User: []byte(q.User)}
-	return c.mdts.First().MDC.Changelog(ctx, who, &r, &wirepb.ChangelogReply{})
+	return a.mdts.First().MDC.Changelog(ctx, who, &r, &wirepb.ChangelogReply{})
 }

@@ -59,6 +59,8 @@ type Options struct {
 	Leased func() bool
 	// MayAnnounce reports whether the MDT passes notices of truncates on to other clients. nil: it does not.
 	MayAnnounce func() bool
+	// Trusted reports whether the MDT takes this client's ids and capabilities as they are. nil: it may not.
+	Trusted func() bool
 	// NamesMax bounds the names that are remembered to answer lookups of absent ones.
 	NamesMax int
 	// Info describes the mount for the tools; nil tells nothing.
@@ -89,6 +91,7 @@ type Client struct {
 	ahead  statahead
 	params params
 	staged stagedChanges
+	admin  adminQueries
 
 	atimes    pendingAtimes
 	lookahead lookahead
@@ -122,6 +125,7 @@ func New(o Options) *Client { return newClient(o, lmv.New(&lmv.MDT{MDC: o.MDC, L
 // newClient is New for a table of MDTs, the first of which is that of the options.
 func newClient(o Options, mdts *lmv.Table) *Client {
 	c := &Client{mdts: mdts, data: o.Data, opts: o, log: o.Log}
+	c.admin = adminQueries{mdts: mdts, data: o.Data, staged: &c.staged, describe: o.Info, listPools: o.Pools}
 	c.heads = o.Data.AddMDT(o.MDC, o.Locks)
 	o.Data.SetIssuer(o.MDC)
 	o.Data.SetCopies(newCopies(c))

@@ -16,16 +16,16 @@ import (
 const damagedWait = 5 * time.Second
 
 // damaged appends a virtual.DamagedPage. Anybody may ask: a FID tells nothing of a file, and gives no access to it.
-func (c *Client) damaged(ctx context.Context, q virtual.DamagedQuery, dst []byte) ([]byte, error) {
+func (a *adminQueries) damaged(ctx context.Context, q virtual.DamagedQuery, dst []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, damagedWait)
 	defer cancel()
 	var request wirepb.DamagedRequest
 	if !q.After.IsZero() {
 		request.After = q.After.AppendKey(nil)
 	}
-	ask := c.mdts.First().MDC.Damaged
+	ask := a.mdts.First().MDC.Damaged
 	if q.Kind == virtual.KindOST {
-		o := c.data.Get(layout.OSTIndex(q.Index))
+		o := a.data.Get(layout.OSTIndex(q.Index))
 		if o == nil {
 			return dst, status.Errorf(status.NoDevice, "client: there is no OST %d", q.Index)
 		}

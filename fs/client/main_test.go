@@ -17,6 +17,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func bareClient(m *mdc.MDC, locks *lockcache.Cache) *Client {
 	c := &Client{mdts: lmv.New(&lmv.MDT{MDC: m, Locks: locks}), data: lov.NewSet()}
 	c.meta = metacache.New(metacache.Options{MDTs: c.mdts})
+	c.admin = adminQueries{mdts: c.mdts, staged: &c.staged}
 	c.inodes.init()
 	return c
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // Lookup finds a name. NotExist if there is none. "." is the folder itself and ".." the one above it, for a server of
@@ -22,12 +23,14 @@ func (c *Client) Lookup(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 	case "..":
 		return c.lookupParent(ctx, who, parent, a)
 	}
-	at := metacache.Entry{Parent: parent, Name: entry}
-	if c.meta.Absent(at) {
-		return status.NotExist
-	}
-	if c.cachedEntry(at, a) {
-		return nil
+	if CheckedByKernel(who) || c.mayUseCache(who, parent, posix.MaySearch) {
+		at := metacache.Entry{Parent: parent, Name: entry}
+		if c.meta.Absent(at) {
+			return status.NotExist
+		}
+		if c.cachedEntry(at, a) {
+			return nil
+		}
 	}
 	for try := 1; ; try++ {
 		if gone, err := c.askEntry(ctx, who, parent, entry, a); !gone || try == lookupTries {

@@ -8,24 +8,24 @@ import (
 	"github.com/strakefs/strake/fs/status"
 )
 
-func (c *Client) pools(ctx context.Context) []layout.Pool {
-	if c.opts.Pools == nil {
+func (a *adminQueries) pools(ctx context.Context) []layout.Pool {
+	if a.listPools == nil {
 		return nil
 	}
-	return c.opts.Pools(ctx)
+	return a.listPools(ctx)
 }
 
 // poolNames appends the pools' names, a line each.
-func (c *Client) poolNames(ctx context.Context, dst []byte) ([]byte, error) {
-	for _, p := range c.pools(ctx) {
+func (a *adminQueries) poolNames(ctx context.Context, dst []byte) ([]byte, error) {
+	for _, p := range a.pools(ctx) {
 		dst = append(append(dst, p.Name...), '\n')
 	}
 	return dst, nil
 }
 
 // poolMembers appends the indices of a pool's OSTs, a line each; status.NoData if there is no such pool.
-func (c *Client) poolMembers(ctx context.Context, name string, dst []byte) ([]byte, error) {
-	for _, p := range c.pools(ctx) {
+func (a *adminQueries) poolMembers(ctx context.Context, name string, dst []byte) ([]byte, error) {
+	for _, p := range a.pools(ctx) {
 		if p.Name != name {
 			continue
 		}

@@ -12,27 +12,27 @@ import (
 )
 
 // stageTrash keeps a virtual.TrashRequest for its second call.
-func (c *Client) stageTrash(key stagedKey, value []byte) error {
+func (a *adminQueries) stageTrash(key stagedKey, value []byte) error {
 	q := &virtual.TrashRequest{}
 	if err := json.Unmarshal(value, q); err != nil {
 		return status.Errorf(status.Invalid, "client: request for the trash: %v", err)
 	}
-	c.staged.add(stagedChange{key: key, trash: q})
+	a.staged.add(stagedChange{key: key, trash: q})
 	return nil
 }
 
 // trash appends a virtual.TrashResult. A refusal is part of the result, because an errno would lose the MDT's reason.
-func (c *Client) trash(ctx context.Context, who *mdc.Caller, top fid.FID, name string, dst []byte) ([]byte, error) {
+func (a *adminQueries) trash(ctx context.Context, who *mdc.Caller, top fid.FID, name string, dst []byte) ([]byte, error) {
 	q, ok := virtual.ParseTrashList(name)
 	if !ok {
-		change, _ := c.staged.take(stagedKey{top, who.UID, name})
+		change, _ := a.staged.take(stagedKey{top, who.UID, name})
 		if change.trash == nil {
 			return dst, status.Again
 		}
 		q = *change.trash
 	}
 	var reply wirepb.TrashReply
-	err := c.mdts.Of(top).MDC.Trash(ctx, who, &wirepb.TrashRequest{Seq: uint64(top.Seq), Oid: top.OID, Verb: uint32(q.Verb), Path: q.Path, To: q.To,
+	err := a.mdts.Of(top).MDC.Trash(ctx, who, &wirepb.TrashRequest{Seq: uint64(top.Seq), Oid: top.OID, Verb: uint32(q.Verb), Path: q.Path, To: q.To,
 		RemovedNs: q.RemovedNs, SinceNs: q.SinceNs, UntilNs: q.UntilNs, Cursor: q.Cursor, Tops: q.Tops, Removal: q.Removal}, &reply)
 	switch kind := status.Of(err); {
 	case err == nil:

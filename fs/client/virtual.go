@@ -9,7 +9,9 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/internal/lmv"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
@@ -21,6 +23,16 @@ type (
 	Info   = virtual.Info
 	Target = virtual.Target
 )
+
+// adminQueries serves the virtual attributes that the servers answer as they are. They need no cache and no open file.
+type adminQueries struct {
+	mdts   *lmv.Table
+	data   *lov.Set
+	staged *stagedChanges
+	// describe and listPools are Options.Info and Options.Pools.
+	describe  func() *Info
+	listPools func(ctx context.Context) []layout.Pool
+}
 
 // Virtual reports whether the client answers an extended attribute itself.
 func Virtual(name string) bool {
@@ -38,11 +50,11 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	case virtual.Striping:
 		return c.striping(ctx, who, f, dst)
 	case virtual.Paths:
-		return c.pathsOf(ctx, who, f, dst)
+		return c.admin.pathsOf(ctx, who, f, dst)
 	case virtual.About:
-		return appendJSON(dst, c.info())
+		return appendJSON(dst, c.admin.info())
 	case virtual.Space:
-		return c.space(ctx, dst)
+		return c.admin.space(ctx, dst)
 	case virtual.Project:
 		return c.project(ctx, who, f, dst)
 	case virtual.Version, virtual.VersionNow, virtual.VersionAlone:
@@ -52,28 +64,28 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	case virtual.Som:
 		return c.sizeOnMDT(ctx, who, f, dst)
 	case virtual.Pools:
-		return c.poolNames(ctx, dst)
+		return c.admin.poolNames(ctx, dst)
 	}
 	if pool, ok := strings.CutPrefix(name, virtual.PoolOf); ok {
-		return c.poolMembers(ctx, pool, dst)
+		return c.admin.poolMembers(ctx, pool, dst)
 	}
 	if q, ok := virtual.ParseQuota(name); ok {
-		return c.quota(ctx, who, &q, dst)
+		return c.admin.quota(ctx, who, &q, dst)
 	}
 	if q, ok := virtual.ParseChangelog(name); ok {
-		return c.changelog(ctx, who, &q, dst)
+		return c.admin.changelog(ctx, who, &q, dst)
 	}
 	if q, ok := virtual.ParseEntries(name); ok {
 		return c.entriesOf(ctx, who, f, q, dst)
 	}
 	if q, ok := virtual.ParseDamaged(name); ok {
-		return c.damaged(ctx, q, dst)
+		return c.admin.damaged(ctx, q, dst)
 	}
 	if q, ok := virtual.ParseMirror(name); ok {
 		return c.mirrorStep(ctx, who, f, q, dst)
 	}
 	if strings.HasPrefix(name, virtual.Trash) {
-		return c.trash(ctx, who, f, name, dst)
+		return c.admin.trash(ctx, who, f, name, dst)
 	}
 	if q, ok := virtual.ParseAdvice(name); ok {
 		return dst, c.advise(ctx, who, f, &q)
@@ -83,7 +95,7 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 		if err != nil {
 			return dst, status.Errorf(status.Invalid, "client: %v", err)
 		}
-		return c.pathsOf(ctx, who, g, dst)
+		return c.admin.pathsOf(ctx, who, g, dst)
 	}
 	return dst, status.NoData
 }
@@ -100,8 +112,8 @@ func (c *Client) layoutOf(ctx context.Context, who *mdc.Caller, f fid.FID, dst [
 	return append(dst, e.Layout...), nil
 }
 
-func (c *Client) pathsOf(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
-	paths, err := c.mdts.Of(f).MDC.Paths(ctx, who, f, -1)
+func (a *adminQueries) pathsOf(ctx context.Context, who *mdc.Caller, f fid.FID, dst []byte) ([]byte, error) {
+	paths, err := a.mdts.Of(f).MDC.Paths(ctx, who, f, -1)
 	if err != nil {
 		return dst, err
 	}
@@ -116,17 +128,17 @@ func appendJSON(dst []byte, v any) ([]byte, error) {
 	return append(dst, b...), err
 }
 
-func (c *Client) info() *Info {
-	if c.opts.Info == nil {
+func (a *adminQueries) info() *Info {
+	if a.describe == nil {
 		return &Info{}
 	}
-	return c.opts.Info()
+	return a.describe()
 }
 
-func (c *Client) space(ctx context.Context, dst []byte) ([]byte, error) {
+func (a *adminQueries) space(ctx context.Context, dst []byte) ([]byte, error) {
 	var out []virtual.TargetSpace
 	names := make(map[uint32]string)
-	for _, t := range c.info().Targets {
+	for _, t := range a.info().Targets {
 		switch t.Kind {
 		case virtual.KindOST:
 			names[t.Index] = t.Name
@@ -137,13 +149,13 @@ func (c *Client) space(ctx context.Context, dst []byte) ([]byte, error) {
 		}
 		s := virtual.TargetSpace{Name: t.Name, Kind: t.Kind, Index: t.Index}
 		var m wirepb.StatfsReply
-		if err := c.mdts.First().MDC.Statfs(ctx, fid.FID{}, &m); err != nil {
+		if err := a.mdts.First().MDC.Statfs(ctx, fid.FID{}, &m); err != nil {
 			s.Error = err.Error()
 		}
 		s.Total, s.Free, s.Avail, s.Inodes, s.FreeInodes = m.TotalBytes, m.FreeBytes, m.AvailBytes, m.Inodes, m.FreeInodes
 		out = append(out, s)
 	}
-	d, err := c.data.Statfs(ctx)
+	d, err := a.data.Statfs(ctx)
 	if err != nil && len(d.OSTs) == 0 { // else each says its own reason below
 		return dst, err
 	}
@@ -173,16 +185,16 @@ func (c *Client) SetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 		return c.swapLayouts(ctx, who, f, value)
 	}
 	if q, ok := virtual.ParseQuota(name); ok {
-		return c.setQuota(ctx, who, &q, value)
+		return c.admin.setQuota(ctx, who, &q, value)
 	}
 	if q, ok := virtual.ParseChangelog(name); ok {
-		return c.clearChangelog(ctx, who, &q, value)
+		return c.admin.clearChangelog(ctx, who, &q, value)
 	}
 	if q, ok := virtual.ParseMirror(name); ok && q.Verb == virtual.MirrorSet {
 		return c.staged.put(stagedKey{f, who.UID, string(q.Cursor)}, value)
 	}
 	if strings.HasPrefix(name, virtual.TrashChange) {
-		return c.stageTrash(stagedKey{f, who.UID, name}, value)
+		return c.admin.stageTrash(stagedKey{f, who.UID, name}, value)
 	}
 	switch name {
 	case virtual.LayoutAdd, virtual.LayoutDelete, virtual.LayoutFlags:

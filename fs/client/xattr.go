@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // Getxattr appends an extended attribute's value to dst. NoData if there is none.
@@ -20,6 +21,11 @@ func (c *Client) Getxattr(ctx context.Context, who *mdc.Caller, f fid.FID, name 
 func (c *Client) TellXattr(ctx context.Context, who *mdc.Caller, f fid.FID, name string, dst []byte) (b []byte, keep bool, err error) {
 	if Virtual(name) {
 		b, err = c.GetVirtual(ctx, who, f, name, dst)
+		return b, false, err
+	}
+	// The reply to another caller is not cached either: the MDT tells it that a trusted attribute does not exist.
+	if !CheckedByKernel(who) && !c.mayUseCache(who, f, posix.MayReadXattr(name)) {
+		b, err = c.mdts.Of(f).MDC.Getxattr(ctx, who, f, name, dst)
 		return b, false, err
 	}
 	if v, ok := c.meta.Xattr(f, name); ok {

@@ -128,6 +128,9 @@ func (l *mdtLink) has(feature wire.Features) bool {
 	return wire.Features(l.features.Load()).Has(feature)
 }
 
+// trusts reports whether the MDT takes the ids and capabilities of this session's callers as they are.
+func (l *mdtLink) trusts() bool { return l.has(wire.FeatureChecked) }
+
 // connected follows each connect. An MDT that does not know this session any more has given what the session held to others.
 func (l *mdtLink) connected(r *wirepb.ConnectReply) {
 	l.evictAfter.Store(int64(r.EvictAfterMsec) * int64(time.Millisecond))

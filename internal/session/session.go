@@ -110,7 +110,8 @@ func (s *Session) start(ctx context.Context) error {
 	s.client = client.New(client.Options{
 		MDC: s.mdt.mdc, Locks: s.mdt.locks, Owner: &s.mdt.owner, Data: s.osts.data,
 		Alive: s.mdt.alive, Leased: s.mdt.leased, MayAnnounce: func() bool { return s.mdt.has(wire.FeatureTruncateNotice) },
-		Budget: s.o.Budget, Cache: s.o.Cache, LargeTables: s.o.LargeTables, NamesMax: namesMax,
+		Trusted: s.mdt.trusts,
+		Budget:  s.o.Budget, Cache: s.o.Cache, LargeTables: s.o.LargeTables, NamesMax: namesMax,
 		ReadOnly: s.o.ReadOnly, Atime: s.o.Atime, NoDirAtime: s.o.NoDirAtime, Sync: s.o.Sync, DirSync: s.o.Sync || s.o.DirSync,
 		Info: s.info, Pools: s.pools.fetch, Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
 	})
@@ -159,7 +160,7 @@ func (s *Session) newWriteBack() *writeback.Cache {
 		return nil
 	}
 	return writeback.New(writeback.Options{
-		Client: s.client, Import: s.mdt.imp, Locks: s.mdt.locks, Timeout: s.o.RetryLimit,
+		Client: s.client, Import: s.mdt.imp, Locks: s.mdt.locks, Trusted: s.mdt.trusts, Timeout: s.o.RetryLimit,
 		Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
 	})
 }

@@ -25,6 +25,8 @@ type Options struct {
 	Client *client.Client
 	Import *rpc.Import
 	Locks  *lockcache.Cache
+	// Trusted is that of client.Options.
+	Trusted func() bool
 	// Timeout bounds a call's wait for the MDT; 0 is for ever. What has been deferred is never given up.
 	Timeout time.Duration
 	Log     *slog.Logger

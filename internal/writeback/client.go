@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // Client is a client.Client with a Cache in front of it. Its methods do what those of client.Client do: from the cache where they can, and else by
@@ -26,18 +27,18 @@ func (c Client) Lookup(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 	if name == "." {
 		return c.Getattr(ctx, who, parent, a)
 	}
-	if err := c.Cache.do(ctx, func() error { return c.Cache.lookupLocked(ctx, parent, name, a) }); err != ErrNotDeferred {
+	if err := c.Cache.do(ctx, func() error { return c.Cache.lookupLocked(ctx, who, parent, name, a) }); err != ErrNotDeferred {
 		return err
 	}
 	return c.Client.Lookup(ctx, who, parent, name, a)
 }
 
-func (c *Cache) lookupLocked(ctx context.Context, parent fid.FID, name string, a *attr.Attr) error {
+func (c *Cache) lookupLocked(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, a *attr.Attr) error {
 	at := entry{parent.Ino(), name}
 	if err := c.losses.ofName(at); err != nil {
 		return err
 	}
-	if name == ".." {
+	if name == ".." || (!client.CheckedByKernel(who) && !c.mayLookUpLocked(who, at)) {
 		return cmp.Or(c.flushLocked(ctx, c.log.last), ErrNotDeferred)
 	}
 	if n := c.tree.names[at]; n != nil {
@@ -53,6 +54,12 @@ func (c *Cache) lookupLocked(ctx context.Context, parent fid.FID, name string, a
 	default:
 		return cmp.Or(c.flushLocked(ctx, dir.hidden), ErrNotDeferred)
 	}
+}
+
+// mayLookUpLocked reports whether the cache may serve a lookup. So it may one of which it knows nothing, by passing it on.
+func (c *Cache) mayLookUpLocked(who *mdc.Caller, at entry) bool {
+	dir := c.tree.inodes[at.dir]
+	return (dir == nil && c.tree.names[at] == nil) || c.mayUse(who, dir, posix.MaySearch)
 }
 
 // Getattr tells an inode's attributes.

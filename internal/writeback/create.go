@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // symlinkMax bounds the targets that are kept in memory.
@@ -49,29 +50,17 @@ func deferrable(what *mdc.Creation) bool {
 	return false
 }
 
-// newAttr is what the MDT makes of a create in a held directory, which has no ACL, but for FID and times.
-func newAttr(who *mdc.Caller, dir *attr.Attr, what *mdc.Creation) attr.Attr {
-	a := attr.Attr{Mode: what.Mode &^ who.Umask, UID: who.UID, GID: who.GID, Nlink: 1, SizeValid: true, NoXattr: true}
-	if dir.Mode&attr.SetGID != 0 {
-		a.GID = dir.GID
-	}
-	if dir.Flags&attr.FlagProjInh != 0 {
-		a.ProjID = dir.ProjID
-	}
-	switch a.Type() {
-	case attr.TypeDir:
-		a.Mode, a.Nlink, a.Size, a.Flags = a.Mode|dir.Mode&attr.SetGID, 2, attr.DirSize(0), dir.Flags
-	case attr.TypeLink:
-		a.Mode, a.Size = attr.TypeLink|0o777, uint64(len(what.Symlink))
-	}
-	return a
-}
-
 // create defers a create. It returns a File if what asks for an open.
 func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (file *File, err error) {
 	err = c.change(ctx, parent, func(dir *inode, t *terms) (err error) {
-		*a = newAttr(who, &dir.attr, what)
-		if !deferrable(what) || !c.tree.absent(dir, name) || !t.permits(who, &dir.attr, mayCreate) || what.Open && !c.mayOpenLocked(t, who, a, what.Flags) {
+		if !deferrable(what) || !c.tree.absent(dir, name) || !t.mayCreate(who, dir) {
+			return ErrNotDeferred
+		}
+		// A held directory has no default ACL, and only a device could be refused.
+		*a, _ = posix.NewAttr(&who.Cred, &dir.attr, posix.Creation{Mode: what.Mode, Symlink: len(what.Symlink)})
+		posix.ApplyUmask(&who.Cred, a)
+		a.NoXattr = true
+		if what.Open && !c.mayOpenLocked(t, who, a, what.Flags) {
 			return ErrNotDeferred
 		}
 		if t, err = c.rights.termsFor(dir.template, a); err != nil {

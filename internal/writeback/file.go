@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // File is an open of a held file, which the MDT does not know. It reads, and appends as far as the file's bytes stay on the MDT. A method that
@@ -36,25 +37,25 @@ type File struct {
 	err    error
 }
 
-// openForExec is the flag with which the kernel opens a program.
-const openForExec = 0x20
+func (f *File) writes() bool { return posix.Writes(f.flags) }
 
-// accessBits are the permissions that an open with these flags of open(2) needs.
-func accessBits(flags uint32) uint32 {
-	return [...]uint32{mayRead, mayWrite, mayRead | mayWrite, mayRead | mayWrite}[flags&syscall.O_ACCMODE]
-}
-
-func (f *File) writes() bool { return accessBits(f.flags)&mayWrite != 0 }
-
-// mayOpenLocked reports whether an open can be deferred. The MDT has to permit it later, as the open of a file that exists.
+// mayOpenLocked reports whether an open can be deferred.
 func (c *Cache) mayOpenLocked(t *terms, who *mdc.Caller, a *attr.Attr, flags uint32) bool {
-	return c.files < filesMax && flags&(syscall.O_DIRECT|syscall.O_SYNC|syscall.O_DSYNC|openForExec) == 0 && t.permits(who, a, accessBits(flags)) &&
-		(flags&syscall.O_APPEND == 0 || accessBits(flags) == mayWrite) && (who.Paged || accessBits(flags) != mayRead|mayWrite)
+	access := flags & syscall.O_ACCMODE
+	switch {
+	case c.files >= filesMax, flags&(syscall.O_DIRECT|syscall.O_SYNC|syscall.O_DSYNC|posix.OExec) != 0:
+		return false
+	case flags&syscall.O_APPEND != 0 && access != syscall.O_WRONLY:
+		return false
+	case access >= syscall.O_RDWR && !who.Paged:
+		return false
+	}
+	return t.mayOpen(who, a, flags)
 }
 
 func (c *Cache) openLocked(n *inode, who *mdc.Caller, flags uint32) *File {
 	// Nobody can map a write-only handle, and its writes are faster past the page cache.
-	f := &File{c: c, n: n, who: *who, flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: accessBits(flags) == mayWrite}
+	f := &File{c: c, n: n, who: *who, flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: flags&syscall.O_ACCMODE == syscall.O_WRONLY}
 	n.files = append(n.files, f)
 	c.files++
 	return f

@@ -18,11 +18,6 @@ func (c Client) Link(ctx context.Context, who *mdc.Caller, f, parent fid.FID, na
 	return c.Cache.releaseIfUnsure(ctx, c.Client.Link(ctx, who, f, parent, name, a), parent)
 }
 
-// mayUnname reports whether a deferred change may take n, which may be nil, out of a directory.
-func (t *terms) mayUnname(who *mdc.Caller, dir, n *inode) bool {
-	return n != nil && n.state == held && t.permits(who, &dir.attr, mayCreate) && (dir.attr.Mode&attr.Sticky == 0 || who.UID == dir.attr.UID)
-}
-
 // mayRemove is mayUnname for the end of n. The trash and orphans are left to the MDT.
 func (t *terms) mayRemove(who *mdc.Caller, dir, n *inode, rmdir bool) bool {
 	return t.mayUnname(who, dir, n) && !t.Trash && len(n.files) == 0 && n.attr.IsDir() == rmdir && n.entries == 0
@@ -64,7 +59,7 @@ func (c *Cache) renameLocked(who *mdc.Caller, r *mdc.Renaming, from *inode, t *t
 	}
 	n, replaced := c.tree.names[entry{from.ino(), r.FromName}], c.tree.names[entry{to.ino(), r.ToName}]
 	switch {
-	case r.Flags&^client.RenameNoReplace != 0, !t.mayUnname(who, from, n), !t.permits(who, &to.attr, mayCreate),
+	case r.Flags&^client.RenameNoReplace != 0, !t.mayUnname(who, from, n), !t.mayCreate(who, to),
 		to != from && n.attr.IsDir(), to.attr.Flags&attr.FlagProjInh != 0 && to.attr.ProjID != n.attr.ProjID,
 		replaced == nil && !c.tree.absent(to, r.ToName),
 		replaced != nil && (replaced == n || r.Flags != 0 || !t.mayRemove(who, to, replaced, n.attr.IsDir())):

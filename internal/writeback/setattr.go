@@ -40,7 +40,7 @@ func (c *Cache) setattrLocked(who *mdc.Caller, n *inode, t *terms, valid attr.Va
 	if valid.Has(attr.ValidGID) {
 		next.GID = want.GID
 	}
-	if valid&^deferredAttrs != 0 || !t.maySet(who, n, &next, valid.Has(attr.ValidMode)) {
+	if valid&^deferredAttrs != 0 || !t.maySet(who, n, &next, valid) {
 		return ErrNotDeferred
 	}
 	ch := change{kind: wire.ChangeSetattr, by: originOf(who), job: who.Job, n: n, flags: uint32(valid),
@@ -67,22 +67,4 @@ func (c *Cache) setattrLocked(who *mdc.Caller, n *inode, t *terms, valid attr.Va
 		n.attr.Mtime, n.appendTo = now, 0
 	}
 	return nil
-}
-
-// maySet reports whether the MDT is certain to give n the owner and the mode of next, and to permit its opens afterwards.
-func (t *terms) maySet(who *mdc.Caller, n *inode, next *attr.Attr, chmod bool) bool {
-	for _, f := range n.files {
-		if !t.permits(&f.who, next, accessBits(f.flags)) {
-			return false
-		}
-	}
-	switch {
-	case chmod && !next.IsDir() && (!next.IsFile() || next.Mode&(attr.SetUID|attr.SetGID) != 0):
-		return false
-	case t.privileged(who):
-		return true
-	case chmod && next.Mode&attr.SetGID != 0 && who.GID != next.GID: // The caller's other groups decide whether the bit stays.
-		return false
-	}
-	return t.owns(who, &n.attr) && next.UID == n.attr.UID && next.GID == n.attr.GID
 }

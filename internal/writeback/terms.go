@@ -8,7 +8,6 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -41,31 +40,6 @@ type terms struct {
 	*wirepb.DelegateReply
 	epoch   uint64
 	refused time.Time
-}
-
-// Permission bits of an inode's owner.
-const (
-	mayRead   = 0o400
-	mayWrite  = 0o200
-	mayCreate = 0o300
-)
-
-// checked reports whether the MDT takes the kernel's word for a caller's permission.
-func (t *terms) checked(who *mdc.Caller) bool { return t.Trusted && who.Checked() }
-
-// privileged reports whether the MDT lets a caller change every owner and mode.
-func (t *terms) privileged(who *mdc.Caller) bool {
-	return t.Trusted && who.Can(attr.CapChown) && who.Can(attr.CapFowner) && who.Can(attr.CapFsetid)
-}
-
-// owns reports whether the MDT takes a caller for an inode's owner. Unless it trusts the mount, it gives root's ids to somebody else.
-func (t *terms) owns(who *mdc.Caller, a *attr.Attr) bool {
-	return who.UID == a.UID && (t.Trusted || who.UID != 0 && who.GID != 0 && a.GID != 0)
-}
-
-// permits reports whether the MDT is certain to permit what these bits of the owner would.
-func (t *terms) permits(who *mdc.Caller, a *attr.Attr, bits uint32) bool {
-	return t.checked(who) || t.owns(who, a) && a.Mode&bits == bits
 }
 
 // rights is what the MDT has delegated to the mount.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // Bounds of the extended attributes of a held inode: how many, and the bytes of all names and values.
@@ -45,6 +45,9 @@ func (c Client) TellXattr(ctx context.Context, who *mdc.Caller, f fid.FID, name 
 		err = c.beforeVirtual(ctx, f)
 	} else {
 		err = c.Cache.read(ctx, f, func(n *inode) error {
+			if !client.CheckedByKernel(who) && !c.Cache.mayUse(who, n, posix.MayReadXattr(name)) {
+				return cmp.Or(c.Cache.flushLocked(ctx, n.changed), ErrNotDeferred)
+			}
 			if keep = n.state == held && c.Cache.o.Locks.Usable(); keep {
 				n.toldAttr = true
 			}
@@ -155,7 +158,7 @@ func (n *inode) setUserXattr(who *mdc.Caller, t *terms, kind wire.ChangeKind, x 
 		size += len(had.name) + len(had.value)
 	}
 	switch {
-	case !isUserXattr(x.Name), n.attr.Type() == attr.TypeLink, !t.permits(who, &n.attr, mayWrite), size > xattrBytesMax, len(n.xattrs) == xattrsMax,
+	case !isUserXattr(x.Name), !t.maySetUserXattr(who, n), size > xattrBytesMax, len(n.xattrs) == xattrsMax,
 		i < 0 && (kind == wire.ChangeRemovexattr || x.Flags&^attr.XattrFlagCreate != 0), i >= 0 && x.Flags&^attr.XattrFlagReplace != 0:
 		return false
 	case i >= 0:
@@ -174,26 +177,18 @@ func (n *inode) setTrivialACL(who *mdc.Caller, t *terms, kind wire.ChangeKind, x
 		next.Mode, trivial = modeOfACL(x.Value)
 		next.Mode |= n.attr.Mode &^ 0o777
 	}
-	if !trivial || !t.maySet(who, n, &next, true) {
+	if !trivial || !t.maySet(who, n, &next, attr.ValidMode) {
 		return false
 	}
 	n.attr.Mode = next.Mode
 	return true
 }
 
-// modeOfACL decodes an ACL that has only the entries of owner, group and others. Its form is the kernel's, little-endian: version (4 bytes), then
-// for each entry tag (2), permissions (2) and id (4).
-func modeOfACL(acl []byte) (mode uint32, ok bool) {
-	const version, tagOwner, tagGroup, tagOther = 2, 0x01, 0x04, 0x20
-	if len(acl) != 4+3*8 || binary.LittleEndian.Uint32(acl) != version {
+// modeOfACL returns the mode that an ACL stands for, if that expresses all of it.
+func modeOfACL(value []byte) (mode uint32, ok bool) {
+	acl, err := posix.ParseACL(value)
+	if err != nil || acl == nil || acl.Check() != nil {
 		return 0, false
 	}
-	for i, tag := range [...]uint32{tagOwner, tagGroup, tagOther} {
-		e := binary.LittleEndian.Uint32(acl[4+8*i:])
-		if e&^(7<<16) != tag {
-			return 0, false
-		}
-		mode = mode<<3 | e>>16
-	}
-	return mode, true
+	return acl.Mode()
 }

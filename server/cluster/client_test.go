@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -26,6 +27,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/session"
+	"github.com/strakefs/strake/internal/writeback"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
 )
@@ -135,6 +137,9 @@ func (s *system) startOSS() {
 // mount is a session, with its parts at hand.
 type mount struct {
 	*client.Client
+	session *session.Session
+	// files is Client with write-back in front, if the session has that.
+	files writeback.Client
 	t     testing.TB
 	mdt   *rpc.Import
 	mdc   *mdc.MDC
@@ -153,7 +158,7 @@ func connect(t testing.TB, mgs string, o session.Options) *mount {
 	o.Network = rpc.NewTCP()
 	o.MGS = []string{mgs}
 	o.FSName = "strake"
-	o.Name = "test"
+	o.Name = "test-" + rand.Text() // A target in recovery evicts a client for a newer one of the same name.
 	o.Timeout = 20 * time.Second
 	o.Cache = osc.NewCache(64 << 20)
 	o.Log = slog.New(slog.DiscardHandler)
@@ -162,7 +167,8 @@ func connect(t testing.TB, mgs string, o session.Options) *mount {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &mount{Client: s.Files().Client, t: t, mdt: s.MDTImport(), mdc: s.MDC(), locks: s.MDTLocks(), data: s.Data(), uuid: s.UUID(), reg: o.Stats}
+	m := &mount{Client: s.Files().Client, session: s, files: s.Files(),
+		t: t, mdt: s.MDTImport(), mdc: s.MDC(), locks: s.MDTLocks(), data: s.Data(), uuid: s.UUID(), reg: o.Stats}
 	closed := false
 	m.close = func(ctx context.Context) error {
 		if closed {

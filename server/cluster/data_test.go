@@ -189,11 +189,7 @@ func TestDataOverRealOSTs(t *testing.T) {
 	if testing.Short() {
 		steps = 200
 	}
-	seed := uint64(time.Now().UnixNano())
-	if v := os.Getenv("STRAKE_SEED"); v != "" {
-		seed, _ = strconv.ParseUint(v, 10, 64)
-	}
-	t.Logf("STRAKE_SEED=%d", seed)
+	seed := testSeed(t)
 	for _, stripes := range []int{1, 4} {
 		t.Run(fmt.Sprint(stripes), func(t *testing.T) {
 			d := newData(t, rpc.NewPipe(), "oss", 4, osc.Options{RPCBytes: 256 << 10, MaxAge: 2 * time.Millisecond})
@@ -437,4 +433,14 @@ func BenchmarkRead1M(b *testing.B) {
 		}
 		off += 1 << 20
 	}
+}
+
+// testSeed returns the seed of a random test, and logs it.
+func testSeed(t *testing.T) uint64 {
+	seed := uint64(time.Now().UnixNano())
+	if v := os.Getenv("STRAKE_SEED"); v != "" {
+		seed, _ = strconv.ParseUint(v, 10, 64)
+	}
+	t.Logf("STRAKE_SEED=%d", seed)
+	return seed
 }

@@ -13,6 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/session"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
@@ -78,4 +83,26 @@ func TestSessionOutlivesACrashOfTheMDS(t *testing.T) {
 	read.Release()
 	written.Release()
 	writer.end() // Before the second MDS is killed.
+}
+
+func TestSessionTakesLayoutsAndQuotaAsValues(t *testing.T) {
+	t.Parallel()
+	m := connect(t, newSystem(t).mds.Config.Listen, session.Options{WriteBack: true})
+	var dir attr.Attr
+	must(t, m.files.Make(bg, &root, fid.Root, "d", &mdc.Creation{Mode: attr.TypeDir | 0o777}, &dir))
+	template := layout.Plain(1, 2<<20)
+	must(t, m.session.SetLayout(bg, &root, dir.FID, &template))
+	l, err := m.session.Layout(bg, &root, dir.FID)
+	if err != nil || l.Components[0].StripeSize != 2<<20 {
+		t.Errorf("the layout is %+v, with error %v", l, err)
+	}
+
+	user := &virtual.QuotaQuery{About: virtual.QuotaOfID, Kind: virtual.QuotaUser, ID: 1000}
+	must(t, m.session.SetQuota(bg, &root, user, &virtual.QuotaSetting{InodeHard: new(uint64(7))}))
+	must(t, m.files.Make(bg, userCaller(1000, 1000), dir.FID, "mine", &mdc.Creation{Mode: attr.TypeDir | 0o700}, new(attr.Attr)))
+	quota, err := m.session.Quota(bg, &root, user)
+	must(t, err)
+	if r := quota.Reports[0]; r.Limits.InodeHard != 7 || r.Inodes != 1 {
+		t.Errorf("the user has %d of %d inodes, want 1 of 7", r.Inodes, r.Limits.InodeHard)
+	}
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 func TestCreateLookupUnlink(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
 	d := cl.must(fid.Root, "d", dir|0o755)
-	f := cl.must(d, "f", reg|0o644, withOpen(record.ORdwr))
+	f := cl.must(d, "f", reg|0o644, withOpen(posix.ORdwr))
 	r, err := cl.lookup(root, d, "f")
 	if err != nil || fidOf(r.Attr) != f || r.Attr.Mode != reg|0o644 || r.Attr.SizeValid || len(r.Layout) == 0 {
 		t.Fatalf("lookup: %v %v", r, err)
@@ -94,12 +94,12 @@ func TestReaddirWhileDeleting(t *testing.T) {
 func TestOpenUnlinkedLivesUntilClose(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
-	r, err := cl.make(root, fid.Root, "f", reg|0o644, withOpen(record.ORdwr))
+	r, err := cl.make(root, fid.Root, "f", reg|0o644, withOpen(posix.ORdwr))
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := fidOf(r.Attr)
-	o, err := cl.open(root, f, record.ORdonly)
+	o, err := cl.open(root, f, posix.ORdonly)
 	if err != nil {
 		t.Fatal(err)
 	}

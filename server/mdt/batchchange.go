@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
@@ -89,7 +90,7 @@ func (b *batch) create(ctx context.Context, c *wirepb.Change) error {
 			return errNotDeferrable
 		}
 		n.Layout = b.layouts[c.Layout]
-		if record.Writes(c.Flags) {
+		if posix.Writes(c.Flags) {
 			n.State |= record.StateWritten
 		}
 		if err := b.append(n, c); err != nil {
@@ -136,7 +137,7 @@ func (b *batch) touch(ino uint64) error {
 	if err := t.GetDir(t.Cred, fid.FromIno(ino), dir); err != nil {
 		return err
 	}
-	if err := record.MayCreate(t.Cred, dir); err != nil {
+	if err := posix.MayCreate(t.Cred, dir.Posix()); err != nil {
 		return err
 	}
 	t.UpdateDir(dir, 0, 0)
@@ -176,7 +177,7 @@ func (b *batch) changeInode(n *record.Inode, c *wirepb.Change) error {
 func (b *batch) mayAppend(n *record.Inode, offset uint64) bool {
 	atEnd := n.IsFile() && n.SizeValid && n.Size == offset && n.AllOnMDT(&b.layout)
 	privileged := n.Mode&(attr.SetUID|attr.SetGID) != 0 || n.HasCapability()
-	return atEnd && !privileged && n.Flags&attr.FlagsProtecting == 0 && record.IsOwner(b.op.Txn.Cred, n)
+	return atEnd && !privileged && n.Flags&attr.FlagsProtecting == 0 && posix.IsOwner(b.op.Txn.Cred, n.Posix())
 }
 
 // append adds the bytes of a change to the end of a file. The caller stores n.
@@ -232,11 +233,11 @@ func (b *batch) changeXattr(n *record.Inode, c *wirepb.Change) error {
 		return errNotDeferrable
 	}
 	t := &b.op.Txn
-	class, err := record.ClassOf(c.Name)
+	class, err := posix.ClassOf(c.Name)
 	if err != nil {
 		return err
 	}
-	if err := record.MayXattr(t.Cred, n, class, record.Write); err != nil {
+	if err := posix.MayXattr(t.Cred, n.Posix(), class, posix.Write); err != nil {
 		return err
 	}
 	if wire.ChangeKind(c.Kind) == wire.ChangeRemovexattr {

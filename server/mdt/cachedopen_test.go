@@ -7,7 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 func TestClosesInCancel(t *testing.T) {
@@ -17,7 +17,7 @@ func TestClosesInCancel(t *testing.T) {
 		handles, orphans int64
 	}{
 		"a reader's handle is closed":    {},
-		"a writer's stays":               {flags: record.ORdwr, handles: 1},
+		"a writer's stays":               {flags: posix.ORdwr, handles: 1},
 		"another client's stays":         {foreign: true, handles: 1},
 		"an orphan's is left to a close": {handles: 1, orphans: 1},
 	} {

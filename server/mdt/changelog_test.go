@@ -20,8 +20,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
-	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/memdev"
 )
@@ -250,7 +250,7 @@ func TestEachChangeHasItsRecord(t *testing.T) {
 	expect := func(format string, args ...any) { want = append(want, fmt.Sprintf(format, args...)) }
 	d := cl.must(fid.Root, "d", dir|0o777)
 	expect("MKDIR 0 0:0 %v /d", d)
-	r, err := cl.make(who{uid: 1000, gid: 100}, d, "f", reg|0o666, withOpen(record.ORdwr))
+	r, err := cl.make(who{uid: 1000, gid: 100}, d, "f", reg|0o666, withOpen(posix.ORdwr))
 	do(err)
 	f := fidOf(r.Attr)
 	expect("CREAT 0 1000:100 %v %v/f", f, d)
@@ -272,7 +272,7 @@ func TestEachChangeHasItsRecord(t *testing.T) {
 	_, err = cl.xattr(wire.OpSetxattr, root, f, "user.x", []byte("y"), 0)
 	do(err)
 	expect("XATTR 0 0:0 %v user.x", f)
-	r, err = cl.open(root, f, record.OWronly|record.OTrunc)
+	r, err = cl.open(root, f, posix.OWronly|posix.OTrunc)
 	do(err)
 	expect("TRUNC 0 0:0 %v", f)
 	do(cl.closeFile(f, r.Handle, nil))
@@ -333,11 +333,11 @@ func TestClosesOfThoseWhoAreGone(t *testing.T) {
 	c.follow("", 1<<changelog.Close)
 	open := func(cl *client, name string, uid uint32) (fid.FID, uint64) {
 		t.Helper()
-		r, err := cl.make(who{uid: uid, gid: uid + 1}, fid.Root, name, reg|0o666, withOpen(record.ORdwr))
+		r, err := cl.make(who{uid: uid, gid: uid + 1}, fid.Root, name, reg|0o666, withOpen(posix.ORdwr))
 		if err != nil {
 			t.Fatal(err)
 		}
-		cl.keeps.opens = append(cl.keeps.opens, &wirepb.Reopen{Seq: r.Attr.Seq, Oid: r.Attr.Oid, Handle: r.Handle, Flags: record.ORdwr, Writer: true, Uid: uid, Gid: uid + 1})
+		cl.keeps.opens = append(cl.keeps.opens, &wirepb.Reopen{Seq: r.Attr.Seq, Oid: r.Attr.Oid, Handle: r.Handle, Flags: posix.ORdwr, Writer: true, Uid: uid, Gid: uid + 1})
 		return fidOf(r.Attr), r.Handle
 	}
 	if _, err := a.setattr(root, fid.Root, attr.ValidMode, &wirepb.Attr{Mode: 0o777}, 0); err != nil {

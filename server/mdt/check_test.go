@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/target"
@@ -81,7 +82,7 @@ func storm(c *cluster, cl *client, seed uint64, n int, dirs []fid.FID) {
 		case 1, 2:
 			_, _ = cl.make(root, p, a, attr.TypeFifo|0o644)
 		case 3:
-			if r, err := cl.make(root, p, a, reg|0o644, withOpen(record.ORdwr)); err == nil {
+			if r, err := cl.make(root, p, a, reg|0o644, withOpen(posix.ORdwr)); err == nil {
 				_, _ = cl.unlink(root, p, a, false)
 				_ = cl.closeFile(fidOf(r.Attr), r.Handle, &wirepb.SizeReport{Done: true, Valid: uint32(attr.ValidSize)})
 			}
@@ -261,7 +262,7 @@ func crashOnce(t *testing.T, at int) {
 					Seq: uint64(f.Seq), Oid: f.OID, Mode: []uint32{dir, reg}[j%2] | 0o755,
 				}, Reply: &wirepb.EntryReply{}}
 				if m := r.Body.(*wirepb.CreateRequest); j%4 == 1 {
-					m.Layout, m.Open, m.Flags = onMDT(smallEnd), true, record.ORdwr
+					m.Layout, m.Open, m.Flags = onMDT(smallEnd), true, posix.ORdwr
 				}
 				if cl.imp.Do(ctx, &r) == nil {
 					w := rpc.Request{Op: wire.OpReportSizes, Body: &wirepb.ReportSizesRequest{Reports: []*wirepb.SizeReport{dataOf(f, bytesAt(0, 9000, 1))}}}
@@ -349,7 +350,7 @@ func TestRestartKeepsEverything(t *testing.T) {
 			cl := c.client()
 			dirs := stormTree(cl)
 			storm(c, cl, 5, 500, dirs)
-			r, err := cl.make(root, fid.Root, "open", reg|0o644, withOpen(record.ORdwr))
+			r, err := cl.make(root, fid.Root, "open", reg|0o644, withOpen(posix.ORdwr))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -9,8 +9,8 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
-	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/store"
 )
@@ -128,7 +128,7 @@ func sizeReport(r *wirepb.SizeReport, now attr.Time) *mdd.SizeReport {
 
 // logClose adds the changelog's record of a close, if the handle was open for write, and reports whether it has.
 func logClose(t *mdd.Txn, h handle) bool {
-	if !record.Writes(h.flags) || !t.Logs(changelog.Close) {
+	if !posix.Writes(h.flags) || !t.Logs(changelog.Close) {
 		return false
 	}
 	t.LogClose(h.fid, h.uid, h.gid)

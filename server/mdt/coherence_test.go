@@ -16,8 +16,8 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
-	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
@@ -207,7 +207,7 @@ func (w *world) onInode(k *cacher, op int, p fid.FID, name string) {
 			k.forgetInode(f)
 		}
 	case 8:
-		if r, err := k.open(root, f, []uint32{record.ORdonly, record.ORdwr}[w.rnd.IntN(2)]); err == nil && r.Handle != 0 {
+		if r, err := k.open(root, f, []uint32{posix.ORdonly, posix.ORdwr}[w.rnd.IntN(2)]); err == nil && r.Handle != 0 {
 			_ = k.closeFile(f, r.Handle, report(uint64(w.rnd.IntN(1000)), 6000000000, r.Attr.SetattrGen, true))
 			k.forgetInode(f)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -51,7 +52,7 @@ func (p *layoutPlan) mayEdit(who *attr.Cred, n *record.Inode, gen uint32) error 
 	if !n.IsFile() {
 		return status.Errorf(status.Invalid, "mdt: components of files can be changed, a folder's default is set as a whole")
 	}
-	if err := record.MayChangeLayout(who, n); err != nil {
+	if err := posix.MayChangeLayout(who, n.Posix()); err != nil {
 		return err
 	}
 	if err := n.DecodeLayout(&p.tmpl); err != nil {

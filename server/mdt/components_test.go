@@ -13,7 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 const mib = 1 << 20
@@ -140,7 +140,7 @@ func TestWhoMayInstantiate(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := fidOf(r.Attr)
-	if _, err := a.open(user, f, record.OWronly); err != nil {
+	if _, err := a.open(user, f, posix.OWronly); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := b.setattr(root, f, attr.ValidMode, &wirepb.Attr{Mode: 0o600}, 0); err != nil {
@@ -252,7 +252,7 @@ func TestEditComponents(t *testing.T) {
 	if _, err := cl.intent(root, f, mib, extent.EOF); err != nil {
 		t.Fatal(err)
 	}
-	o, err := cl.open(root, f, record.OWronly)
+	o, err := cl.open(root, f, posix.OWronly)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -301,7 +301,7 @@ func TestEditComponents(t *testing.T) {
 func TestDeletedComponentsAndWriters(t *testing.T) {
 	c := newCluster(t)
 	a, b := c.client(), c.client()
-	r, err := a.make(root, fid.Root, "f", reg|0o644, withLayout(threeParts()), withOpen(record.OWronly))
+	r, err := a.make(root, fid.Root, "f", reg|0o644, withLayout(threeParts()), withOpen(posix.OWronly))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -318,7 +318,7 @@ func TestDeletedComponentsAndWriters(t *testing.T) {
 	if r, err = a.getattr(f); err != nil || r.Attr.SizeValid {
 		t.Errorf("a size of %d counts (%v)", r.Attr.Size, err)
 	}
-	o, err := a.open(root, f, record.OWronly)
+	o, err := a.open(root, f, posix.OWronly)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
 )
@@ -109,7 +109,7 @@ func BenchmarkQuota(b *testing.B) {
 	cl := c.client()
 	p := cl.must(fid.Root, "p", dir|0o777, withLayout(onMDT(smallEnd)))
 	d := newDirect(c, cl)
-	create := &wirepb.CreateRequest{Caller: who{uid: 7, gid: 7}.pb(), ParentSeq: uint64(p.Seq), ParentOid: p.OID, Mode: reg | 0o644, Open: true, Flags: record.OWronly}
+	create := &wirepb.CreateRequest{Caller: who{uid: 7, gid: 7}.pb(), ParentSeq: uint64(p.Seq), ParentOid: p.OID, Mode: reg | 0o644, Open: true, Flags: posix.OWronly}
 	closing := &wirepb.CloseRequest{Report: &wirepb.SizeReport{Done: true}}
 	timeBatch := func(accounting string) time.Duration {
 		got(0, c.setControl("quota_accounting", accounting))(b)

@@ -11,8 +11,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
-	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 )
 
@@ -144,7 +144,7 @@ func (s *sharers) readReport(cl *client, f fid.FID) error {
 
 // writeAndLeave opens a file for write, commits that, and then does what another does meanwhile. closeWritten ends it with a size.
 func (s *sharers) writeAndLeave(cl *client, f fid.FID, then func(*sharers) error) error {
-	r, err := cl.open(root, f, record.OWronly)
+	r, err := cl.open(root, f, posix.OWronly)
 	if err != nil {
 		return err
 	}
@@ -217,11 +217,11 @@ func TestSharingForcesCommit(t *testing.T) {
 		{"create of a name that another took away", unlink, func(s *sharers) error { return s.create(s.b, s.d, "f") }, true},
 		{"create of a name that another moved away", func(s *sharers) error { return s.rename(s.a, s.d, "f", s.e, "f") },
 			func(s *sharers) error { return s.create(s.b, s.d, "f") }, true},
-		{"open for write of what another made", create, func(s *sharers) error { return s.open(s.b, s.named(s.d, "new"), record.OWronly) }, true},
-		{"truncating open of what another made", create, func(s *sharers) error { return s.open(s.b, s.named(s.d, "new"), record.OTrunc) }, true},
-		{"open for write of what another changed", chmodF, func(s *sharers) error { return s.open(s.b, s.f, record.ORdwr) }, true},
+		{"open for write of what another made", create, func(s *sharers) error { return s.open(s.b, s.named(s.d, "new"), posix.OWronly) }, true},
+		{"truncating open of what another made", create, func(s *sharers) error { return s.open(s.b, s.named(s.d, "new"), posix.OTrunc) }, true},
+		{"open for write of what another changed", chmodF, func(s *sharers) error { return s.open(s.b, s.f, posix.ORdwr) }, true},
 		{"O_CREAT of what another made, for write", create, func(s *sharers) error {
-			_, err := s.b.make(root, s.d, "new", reg|0o644, withOpen(record.OWronly))
+			_, err := s.b.make(root, s.d, "new", reg|0o644, withOpen(posix.OWronly))
 			return err
 		}, true},
 		{"link of what another made", create, func(s *sharers) error { return s.link(s.b, s.named(s.d, "new"), s.e, "x") }, true},
@@ -295,7 +295,7 @@ func TestIndependentOperationsForceNothing(t *testing.T) {
 		{"open to read what another changed", chmodF, func(s *sharers) error { return s.open(s.b, s.f, 0) }, false},
 		{"lookup, getattr and listing of what another made", create, func(s *sharers) error { return s.look(s.b, "new") }, false},
 		{"one's own", create, func(s *sharers) error {
-			for _, err := range []error{s.open(s.a, s.named(s.d, "new"), record.OWronly), s.unlink(s.a, s.d, "new"), s.create(s.a, s.d, "new"),
+			for _, err := range []error{s.open(s.a, s.named(s.d, "new"), posix.OWronly), s.unlink(s.a, s.d, "new"), s.create(s.a, s.d, "new"),
 				s.create(s.a, s.sub, "x"), s.unlink(s.a, s.sub, "x"), s.rmdir(s.a, s.d, "sub")} {
 				if err != nil {
 					return err

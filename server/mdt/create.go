@@ -9,8 +9,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
-	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/osp"
@@ -44,7 +44,7 @@ func (q *request) create() error {
 		if f, err = q.fid(q.replay.entry.Attr.GetSeq(), q.replay.entry.Attr.GetOid()); err != nil {
 			return err
 		}
-		return q.openFID(f, m.Flags|record.OCreat, m.Caller, nil, 0)
+		return q.openFID(f, m.Flags|posix.OCreat, m.Caller, nil, 0)
 	}
 	existing, err := q.tryCreate(m, parent, f)
 	if err != nil || existing.IsZero() {
@@ -90,7 +90,7 @@ func (q *request) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existin
 	c := &q.change.create
 	*c = mdop.Create{Parent: parent, CreateArgs: mdd.CreateArgs{
 		FID: f, Name: m.Name, Symlink: m.Symlink, Mode: m.Mode, Rdev: m.Rdev, Project: m.Caller.Project,
-		Tmpfile: m.Tmpfile, NoLink: m.Flags&record.OExcl != 0, Writer: m.Open && record.Writes(m.Flags),
+		Tmpfile: m.Tmpfile, NoLink: m.Flags&posix.OExcl != 0, Writer: m.Open && posix.Writes(m.Flags),
 	}}
 	if err := q.op.Txn.GetDir(&q.cred, parent, &c.Dir); err != nil {
 		return fid.FID{}, err
@@ -114,7 +114,7 @@ func (q *request) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existin
 	}
 	objects.Cancel()
 	claimed.unclaim(f)
-	opensInstead := m.Open && m.Flags&record.OExcl == 0 && !q.replay.on
+	opensInstead := m.Open && m.Flags&posix.OExcl == 0 && !q.replay.on
 	if opensInstead && !c.Existing.IsZero() {
 		return c.Existing, nil
 	}
@@ -170,9 +170,9 @@ func (q *request) publishCreate(m *wirepb.CreateRequest, c *mdop.Create) (err er
 func (q *request) openExisting(f fid.FID, m *wirepb.CreateRequest) error {
 	checked := q.cred.Checked() || q.cred.Possible != nil
 	m.Caller.Claims &^= uint32(attr.ClaimChecked)
-	err := q.openFID(f, m.Flags|record.OCreat, m.Caller, m.Want, 0)
+	err := q.openFID(f, m.Flags|posix.OCreat, m.Caller, m.Want, 0)
 	if checked && errors.Is(err, status.Access) {
-		return record.ErrUnchecked
+		return posix.ErrUnchecked
 	}
 	return err
 }

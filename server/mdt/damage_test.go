@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/scrub"
@@ -125,7 +126,7 @@ func TestDamagedInodeCostsOneFile(t *testing.T) {
 				}
 				_, err = d.cl.getattr(file)
 				wantKind(t, "getattr", err, status.IO)
-				_, err = d.cl.open(root, file, record.ORdwr)
+				_, err = d.cl.open(root, file, posix.ORdwr)
 				wantKind(t, "open", err, status.IO)
 				_, err = d.cl.rename(root, folder, "file", folder, "other", 0)
 				wantKind(t, "rename", err, status.IO)
@@ -218,7 +219,7 @@ func TestLostPartsFailUntilTheyAreReplaced(t *testing.T) {
 		if list := d.ledger(); list != "big small" {
 			t.Errorf("the ledger has %q", list)
 		}
-		got(d.cl.open(root, small, record.ORdwr))(t)
+		got(d.cl.open(root, small, posix.ORdwr))(t)
 		_, err = d.cl.bring(dataOf(small, bytesAt(5000, 10, 2)))
 		wantKind(t, "a write into the lost bytes", err, status.IO)
 		got(d.cl.bring(dataOf(small, bytesAt(0, 9000, 3))))(t)
@@ -281,7 +282,7 @@ func TestStartWithDamagedTable(t *testing.T) {
 	for table, spec := range testSpecs() {
 		t.Run(spec.Name, func(t *testing.T) {
 			d := newDecayed(t)
-			open := got(d.cl.make(root, fid.Root, "open", reg|0o644, withOpen(record.ORdwr)))(t)
+			open := got(d.cl.make(root, fid.Root, "open", reg|0o644, withOpen(posix.ORdwr)))(t)
 			got(d.cl.unlink(root, fid.Root, "open", false))(t)
 			var from []byte
 			if spec.Name == "inode" {

@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
@@ -53,7 +54,7 @@ func got[T any](v T, err error) func(testing.TB) T {
 // small makes a file with a component on the MDT, open for write.
 func (cl *client) small(name string, end uint64) (f fid.FID, handle uint64) {
 	cl.t.Helper()
-	r := got(cl.make(root, fid.Root, name, reg|0o644, withLayout(onMDT(end)), withOpen(record.ORdwr)))(cl.t)
+	r := got(cl.make(root, fid.Root, name, reg|0o644, withLayout(onMDT(end)), withOpen(posix.ORdwr)))(cl.t)
 	return fidOf(r.Attr), r.Handle
 }
 
@@ -191,7 +192,7 @@ func TestDataFollowsAModel(t *testing.T) {
 					c.restart(true)
 					checkDevice(t, c.dev)
 					cl, m = c.client(), durable
-					got(cl.open(root, f, record.ORdwr))(t)
+					got(cl.open(root, f, posix.ORdwr))(t)
 				}
 				r := dataOf(f)
 				for range 1 + rnd.IntN(4) {
@@ -232,7 +233,7 @@ func TestLifeOfASmallFile(t *testing.T) {
 		t.Errorf("open: %v with %d bytes", r, len(bulk))
 	}
 	tight, bulk := b.openData(root, f, 0, 4999)
-	blind, secret := b.openData(who{uid: 8, gid: 8}, f, record.OWronly, smallEnd)
+	blind, secret := b.openData(who{uid: 8, gid: 8}, f, posix.OWronly, smallEnd)
 	if len(bulk)+len(secret) != 0 {
 		t.Errorf("%d bytes without room for all, %d for who may not read", len(bulk), len(secret))
 	}
@@ -254,7 +255,7 @@ func TestRefusedData(t *testing.T) {
 	good, handle := cl.small("good", mib)
 	f, _ := cl.small("f", smallEnd)
 	foreign, _ := c.client().small("foreign", smallEnd)
-	plain := cl.must(fid.Root, "plain", reg|0o644, withLayout(threeParts()), withOpen(record.ORdwr))
+	plain := cl.must(fid.Root, "plain", reg|0o644, withLayout(threeParts()), withOpen(posix.ORdwr))
 	many := dataOf(f)
 	for range wire.DataExtentsMax {
 		many.Data = append(many.Data, bytesAt(0, 1, 1))
@@ -303,7 +304,7 @@ func TestRefusedData(t *testing.T) {
 func TestDataLocks(t *testing.T) {
 	c := newCluster(t)
 	a, b := c.holding(func(h *holder) { h.bits = allBits | ldlm.DOM }), c.holding(func(h *holder) { h.bits, h.never = 0, true })
-	made := got(a.make(root, fid.Root, "f", reg|0o644, withLayout(onMDT(smallEnd)), withOpen(record.ORdwr)))(t)
+	made := got(a.make(root, fid.Root, "f", reg|0o644, withLayout(onMDT(smallEnd)), withOpen(posix.ORdwr)))(t)
 	f := fidOf(made.Attr)
 	if l := made.Locks; len(l) != 2 || l[0].Bits != uint32(allBits) || l[1].Bits != uint32(ldlm.DOM) || l[1].Mode != uint32(ldlm.PW) {
 		t.Fatalf("locks of the create: %v", l)
@@ -367,7 +368,7 @@ func TestSwapOfData(t *testing.T) {
 	long, short := bytesAt(0, 100<<10, 'g'), bytesAt(0, 5000, 'f')
 	before := got(b.bring(dataOf(g, long)))(t)[0].Version
 	f := a.must(fid.Root, "f", reg|0o644, withLayout(onMDT(smallEnd)))
-	a.openData(root, f, record.ORdwr, 0)
+	a.openData(root, f, posix.ORdwr, 0)
 	called, done := a.h.next(), make(chan error)
 	go func() { _, err := a.swap(root, f, g); done <- err }()
 	<-called
@@ -400,7 +401,7 @@ func TestReplayOfDataWithoutAClient(t *testing.T) {
 	c := newCluster(t, windowed, func(c *cluster) { c.window, c.shares = 300*time.Millisecond, true })
 	a, b := c.keeper(), c.keeper()
 	f, handle := a.small("f", smallEnd)
-	r := got(b.open(root, f, record.ORdwr))(t)
+	r := got(b.open(root, f, posix.ORdwr))(t)
 	got(b.bring(lastOf(f, r.Handle, bytesAt(0, 9000, 'b'))))(t)
 	got(a.bring(dataOf(f, bytesAt(1, 3, 'a'))))(t)
 	got(a.bring(lastOf(f, handle, bytesAt(2, 1, 'c'))))(t)
@@ -416,7 +417,7 @@ func TestReplayOfDataWithoutAClient(t *testing.T) {
 
 // changeData makes or finds a file, and writes to it if it has a component on the MDT.
 func changeData(cl *client, rnd *rand.Rand, p fid.FID, name string) {
-	r, err := cl.make(root, p, name, reg|0o644, withLayout(onMDT(smallEnd)), withOpen(record.ORdwr))
+	r, err := cl.make(root, p, name, reg|0o644, withLayout(onMDT(smallEnd)), withOpen(posix.ORdwr))
 	if err != nil {
 		return
 	}

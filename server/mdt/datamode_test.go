@@ -5,7 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // TestDataLockMode follows a writer's DOM lock through closes and opens. The lock is a read lock if another client gets one with its open.
@@ -14,12 +14,12 @@ func TestDataLockMode(t *testing.T) {
 	dataOnly := func(h *holder) { h.bits = 0 }
 	writer, reader := c.holding(dataOnly), c.holding(dataOnly)
 	f := writer.closedSmall("f", 3)
-	first, _ := writer.openData(root, f, record.ORdwr, 0)
+	first, _ := writer.openData(root, f, posix.ORdwr, 0)
 	lock := first.Locks[0].Lock
 	reopen := func(when string, upgraded bool) *wirepb.EntryReply {
 		t.Helper()
 		r := &wirepb.EntryReply{}
-		err := writer.do(wire.OpOpen, &wirepb.OpenRequest{Caller: root.pb(), Seq: uint64(f.Seq), Oid: f.OID, Flags: record.ORdwr, Upgrade: lock}, r)
+		err := writer.do(wire.OpOpen, &wirepb.OpenRequest{Caller: root.pb(), Seq: uint64(f.Seq), Oid: f.OID, Flags: posix.ORdwr, Upgrade: lock}, r)
 		if err != nil || r.Upgraded != upgraded {
 			t.Fatalf("%s: upgraded %v: %v", when, r.Upgraded, err)
 		}
@@ -33,7 +33,7 @@ func TestDataLockMode(t *testing.T) {
 	}
 	wantShared := func(when string, want bool) {
 		t.Helper()
-		if r, _ := reader.openData(root, f, record.ORdonly, 0); (len(r.Locks) > 0) != want {
+		if r, _ := reader.openData(root, f, posix.ORdonly, 0); (len(r.Locks) > 0) != want {
 			t.Fatalf("%s: a reader got %d locks", when, len(r.Locks))
 		}
 	}

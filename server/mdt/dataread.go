@@ -5,6 +5,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -31,7 +32,7 @@ func (q *request) readData() error {
 			return err
 		}
 		if m.Length > 0 && (q.guard.policy == nil || q.xs.holds(f) == 0) { // A mount asks as root, which may be squashed.
-			if err := record.Permission(&q.cred, n, record.Read); err != nil {
+			if err := posix.Permission(&q.cred, n.Posix(), posix.Read); err != nil {
 				return err
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/quota/qmt"
 	"github.com/strakefs/strake/store/memdev"
@@ -44,7 +44,7 @@ func TestDataReachesALimit(t *testing.T) {
 	late := make(chan func(), hard/smallEnd)
 	fill := func(cl *client, name string) {
 		for i := range 2 * hard / smallEnd {
-			made, err := cl.make(user, p, fmt.Sprint(name, i), reg|0o644, withOpen(record.ORdwr))
+			made, err := cl.make(user, p, fmt.Sprint(name, i), reg|0o644, withOpen(posix.ORdwr))
 			if err != nil {
 				t.Error(err)
 				return
@@ -74,7 +74,7 @@ func TestDataReachesALimit(t *testing.T) {
 	if a := c.account(7); a.Bytes.Load() != hard || a.Promised.Load() != 0 {
 		t.Errorf("%d bytes used and %d promised of %d", a.Bytes.Load(), a.Promised.Load(), hard)
 	}
-	r := dataOf(fidOf(got(cl.make(user, p, "root's", reg|0o644, withOpen(record.ORdwr)))(t).Attr), bytesAt(0, 1, 1))
+	r := dataOf(fidOf(got(cl.make(user, p, "root's", reg|0o644, withOpen(posix.ORdwr)))(t).Attr), bytesAt(0, 1, 1))
 	r.Check, r.Exempt = true, true
 	got(cl.bring(r))(t)
 	r.Exempt = false
@@ -90,8 +90,8 @@ func TestPromisesEnd(t *testing.T) {
 	c := newCluster(t, withLimit(7, 1<<30))
 	a, b := c.client(), c.client()
 	p := a.must(fid.Root, "p", dir|0o777, withLayout(onMDT(smallEnd)))
-	r := got(a.make(who{uid: 7}, p, "f", reg|0o644, withOpen(record.ORdwr)))(t)
-	got(b.open(root, fidOf(r.Attr), record.ORdwr))(t)
+	r := got(a.make(who{uid: 7}, p, "f", reg|0o644, withOpen(posix.ORdwr)))(t)
+	got(b.open(root, fidOf(r.Attr), posix.ORdwr))(t)
 	got(a.bring(lastOf(fidOf(r.Attr), r.Handle, bytesAt(0, 1, 1))))(t)
 	if n := c.account(7).Promised.Load(); n != smallEnd-4096 {
 		t.Errorf("%d bytes are promised to the writer that is left", n)
@@ -112,7 +112,7 @@ func TestALoweredLimitEndsPromises(t *testing.T) {
 	cl := c.client()
 	p := cl.must(fid.Root, "p", dir|0o777, withLayout(onMDT(smallEnd)))
 	gathers := func(name string) bool {
-		return got(cl.make(who{uid: 7}, p, name, reg|0o644, withOpen(record.ORdwr)))(t).Data.Gather > 0
+		return got(cl.make(who{uid: 7}, p, name, reg|0o644, withOpen(posix.ORdwr)))(t).Data.Gather > 0
 	}
 	if !gathers("first") || !gathers("second") {
 		t.Error("nothing may be gathered, far from the limit")

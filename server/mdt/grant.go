@@ -21,6 +21,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/lockd"
 )
@@ -407,7 +408,7 @@ func (g *grants) grantData(n *record.Inode, want *wirepb.LockWant, flags uint32)
 	}
 	w := &g.msg.dataWant
 	w.Mode, w.Bits = uint32(ldlm.PR), uint32(ldlm.DOM)
-	if record.Writes(flags) || flags&record.OTrunc != 0 {
+	if posix.Writes(flags) || flags&posix.OTrunc != 0 {
 		w.Mode = uint32(ldlm.PW)
 	}
 	g.dataGranted = g.h.ldlm.Grant(g.e, g.xs.locks, ldlm.InodeRes(n.FID), w, &g.msg.dataGrant)

@@ -168,7 +168,7 @@ type Handler struct {
 	usage    *quota.Book
 	policy   dataPolicy
 	limited  quota.Enabled
-	projects atomic.Int64 // who may change a file's project: mdd.ProjectsOfAll, or the members of this group
+	projects atomic.Int64 // who may change a file's project: posix.ProjectsOfAll, or the members of this group
 	// life is what own operations wait in.
 	life        context.Context
 	endLife     context.CancelFunc

@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/osp"
@@ -71,7 +72,7 @@ func (q *request) missing(n *record.Inode, e extent.Extent) (p layout.Places, ch
 		if q.guard.frozen() {
 			return 0, false, status.ReadOnly
 		}
-		if err := record.Permission(&q.cred, n, record.Write); err != nil {
+		if err := posix.Permission(&q.cred, n.Posix(), posix.Write); err != nil {
 			return 0, false, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
 )
@@ -82,7 +83,7 @@ func (q *request) setDefault(f fid.FID, template []byte) error {
 	if err := q.lockOne(f, ldlm.EX, ldlm.Layout|ldlm.Update); err != nil {
 		return err
 	}
-	if err := record.MayChangeLayout(&q.cred, n); err != nil {
+	if err := posix.MayChangeLayout(&q.cred, n.Posix()); err != nil {
 		return err
 	}
 	if err := q.op.BeginAfter(q.ctx(), n.Own, n.Content); err != nil {
@@ -136,7 +137,7 @@ func (q *request) restripeLocked(f fid.FID, objects *osp.Allocation) error {
 	if err := q.lockLayout(f, true); err != nil {
 		return err
 	}
-	if err := record.MayChangeLayout(&q.cred, n); err != nil {
+	if err := posix.MayChangeLayout(&q.cred, n.Posix()); err != nil {
 		return err
 	}
 	if n.State&record.StateWritten != 0 || n.Size > 0 {

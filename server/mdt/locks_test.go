@@ -20,8 +20,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
-	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/target"
 )
@@ -71,7 +71,7 @@ func TestWhatAnOperationCallsBack(t *testing.T) {
 		want   bits // by the names of pair's fields
 	}{
 		{"create", nil, func(x *pair) { x.a.must(x.p, "new", reg|0o644) }, bits{"p": up}},
-		{"create and open", nil, func(x *pair) { x.a.must(x.p, "new", reg|0o644, withOpen(record.ORdwr)) }, bits{"p": up}},
+		{"create and open", nil, func(x *pair) { x.a.must(x.p, "new", reg|0o644, withOpen(posix.ORdwr)) }, bits{"p": up}},
 		{"mkdir", nil, func(x *pair) { x.a.must(x.p, "new", dir|0o755) }, bits{"p": up}},
 		{"symlink", nil, func(x *pair) { x.a.must(x.p, "new", slnk|0o777, withLink("f")) }, bits{"p": up}},
 		{"mknod", nil, func(x *pair) { x.a.must(x.p, "new", attr.TypeFifo|0o644) }, bits{"p": up}},
@@ -117,12 +117,12 @@ func TestWhatAnOperationCallsBack(t *testing.T) {
 			_, err := x.a.edit(root, x.s, &wirepb.LayoutEditRequest{Verb: verbDelete, Ids: []uint32{3}})
 			x.must(err)
 		}, bits{"s": ldlm.Layout}}, // UPDATE comes after it, and has gone with the same lock.
-		{"open to read", nil, func(x *pair) { _, err := x.a.open(root, x.s, record.ORdonly); x.must(err) }, bits{}},
-		{"open to write", nil, func(x *pair) { _, err := x.a.open(root, x.s, record.OWronly); x.must(err) }, bits{"s": up}},
-		{"open to write once more", func(x *pair) { _, err := x.a.open(root, x.s, record.OWronly); x.must(err) },
-			func(x *pair) { _, err := x.a.open(root, x.s, record.ORdwr); x.must(err) }, bits{}},
-		{"open with O_TRUNC", nil, func(x *pair) { _, err := x.a.open(root, x.s, record.OWronly|record.OTrunc); x.must(err) }, bits{"s": up}},
-		{"close after reading", func(x *pair) { r, err := x.a.open(root, x.s, record.ORdonly); x.must(err); x.handle = r.Handle },
+		{"open to read", nil, func(x *pair) { _, err := x.a.open(root, x.s, posix.ORdonly); x.must(err) }, bits{}},
+		{"open to write", nil, func(x *pair) { _, err := x.a.open(root, x.s, posix.OWronly); x.must(err) }, bits{"s": up}},
+		{"open to write once more", func(x *pair) { _, err := x.a.open(root, x.s, posix.OWronly); x.must(err) },
+			func(x *pair) { _, err := x.a.open(root, x.s, posix.ORdwr); x.must(err) }, bits{}},
+		{"open with O_TRUNC", nil, func(x *pair) { _, err := x.a.open(root, x.s, posix.OWronly|posix.OTrunc); x.must(err) }, bits{"s": up}},
+		{"close after reading", func(x *pair) { r, err := x.a.open(root, x.s, posix.ORdonly); x.must(err); x.handle = r.Handle },
 			func(x *pair) { x.must(x.a.closeFile(x.s, x.handle, nil)) }, bits{}},
 		{"lookup, getattr, readdir", nil, func(x *pair) {
 			_, err := x.a.lookup(root, x.p, "s")
@@ -188,7 +188,7 @@ func TestSizeLocks(t *testing.T) {
 	c := newCluster(t)
 	c.h.ctimeAge.Store(0)
 	a, b := c.holding(), c.holding()
-	r, err := a.make(root, fid.Root, "f", reg|0o644, withOpen(record.OWronly))
+	r, err := a.make(root, fid.Root, "f", reg|0o644, withOpen(posix.OWronly))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +202,7 @@ func TestSizeLocks(t *testing.T) {
 	if got := b.h.holds(f); got != allBits&^ldlm.Update {
 		t.Errorf("while another writes: %v", got)
 	}
-	rb, err := b.open(root, f, record.OWronly)
+	rb, err := b.open(root, f, posix.OWronly)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -578,7 +578,7 @@ func TestEviction(t *testing.T) {
 	a, b := c.holding(), c.holding(func(h *holder) { h.never = true })
 	p := a.must(fid.Root, "p", dir|0o755)
 	f, g := a.must(p, "f", reg|0o644), a.must(p, "g", reg|0o644)
-	if _, err := b.open(root, g, record.OWronly); err != nil {
+	if _, err := b.open(root, g, posix.OWronly); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := b.enqueue(flockOf(g, 1, 0)); err != nil {

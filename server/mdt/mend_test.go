@@ -18,7 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/store"
 )
 
@@ -87,7 +87,7 @@ func (r *running) work(cl *client, stop chan struct{}, folders ...fid.FID) error
 		}
 		p, q := folders[n%len(folders)], folders[(n+1)%len(folders)]
 		a, b := fmt.Sprintf("w%x.%d", cl.uuid[:2], n), fmt.Sprintf("v%x.%d", cl.uuid[:2], n)
-		made, err := cl.make(root, p, a, reg|0o644, withOpen(record.OWronly))
+		made, err := cl.make(root, p, a, reg|0o644, withOpen(posix.OWronly))
 		if err != nil {
 			return fmt.Errorf("create %s: %w", a, err)
 		}
@@ -182,14 +182,14 @@ func (r *running) tables() string {
 func TestRepairChangesNothingThatIsRight(t *testing.T) {
 	r := newRunning(t)
 	cl := r.c.client()
-	open, err := cl.make(root, fid.Root, "open", reg|0o644, withOpen(record.OWronly))
+	open, err := cl.make(root, fid.Root, "open", reg|0o644, withOpen(posix.OWronly))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := cl.unlink(root, fid.Root, "open", false); err != nil {
 		t.Fatal(err)
 	}
-	tmp, err := cl.make(root, fid.Root, "", reg|0o644, withOpen(record.OWronly), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
+	tmp, err := cl.make(root, fid.Root, "", reg|0o644, withOpen(posix.OWronly), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
@@ -163,7 +164,7 @@ func TestEveryCopyIsSeen(t *testing.T) {
 	succeeds(t, cl.failCopy(f, c.copies(f)[0]))
 	users := 0
 	succeeds(t, c.h.UsersOf(t.Context(), 0, fid.FID{}, func(User) bool { users++; return true }), errorOf(cl.intent(root, f, 0, extent.EOF)))
-	all, signed := c.copies(f), len(got(cl.open(root, f, record.ORdonly))(t).Capabilities)/permit.Size
+	all, signed := c.copies(f), len(got(cl.open(root, f, posix.ORdonly))(t).Capabilities)/permit.Size
 	if len(all) != 10 || all[0].State != layout.Failed || signed != 10 || users != 1 {
 		t.Fatalf("%d users, %d capabilities for %+v", users, signed, all)
 	}
@@ -182,8 +183,8 @@ func TestEveryCopyIsSeen(t *testing.T) {
 // TestUnsettledOnDiskBeforeAnyWrite: no reader keeps the settled layout, and no crash brings it back.
 func TestUnsettledOnDiskBeforeAnyWrite(t *testing.T) {
 	for name, write := range map[string]func(*client, fid.FID) error{
-		"open":    func(cl *client, f fid.FID) error { return errorOf(cl.open(root, f, record.OWronly)) },
-		"O_TRUNC": func(cl *client, f fid.FID) error { return errorOf(cl.open(root, f, record.OTrunc)) },
+		"open":    func(cl *client, f fid.FID) error { return errorOf(cl.open(root, f, posix.OWronly)) },
+		"O_TRUNC": func(cl *client, f fid.FID) error { return errorOf(cl.open(root, f, posix.OTrunc)) },
 		"truncate": func(cl *client, f fid.FID) error {
 			return errorOf(cl.setattr(root, f, attr.ValidSize, &wirepb.Attr{}, 0))
 		},
@@ -200,8 +201,8 @@ func TestUnsettledOnDiskBeforeAnyWrite(t *testing.T) {
 			cl, reader := c.holding(), c.holding(func(h *holder) { h.bits = ldlm.Layout })
 			f := c.settled(cl.laidOut("f", withMirrors(threeParts(), 1, 2)))
 			c.commit()
-			wantKind(t, "a stranger's open", errorOf(cl.open(who{uid: 7}, f, record.OWronly)), status.Access)
-			if got(reader.open(root, f, record.ORdonly))(t); c.queued(f) || reader.h.holds(f) == 0 {
+			wantKind(t, "a stranger's open", errorOf(cl.open(who{uid: 7}, f, posix.OWronly)), status.Access)
+			if got(reader.open(root, f, posix.ORdonly))(t); c.queued(f) || reader.h.holds(f) == 0 {
 				t.Fatal("unsettled without a writer")
 			}
 			if succeeds(t, write(cl, f)); reader.h.holds(f) != 0 || c.expectedCount() != 0 {
@@ -224,7 +225,7 @@ func TestSettleSeesWhatHappenedMeanwhile(t *testing.T) {
 	f := cl.laidOut("f", twoCopies())
 	compared := func(seen *HealFile) bool { return got(c.h.Healing().Compared(t.Context(), seen))(t) }
 	before := c.file(f)
-	handle := got(cl.open(root, f, record.OWronly))(t).Handle
+	handle := got(cl.open(root, f, posix.OWronly))(t).Handle
 	during := c.file(f)
 	if succeeds(t, cl.closeFile(f, handle, &wirepb.SizeReport{Done: true})); c.settles(before) || c.settles(during) {
 		t.Fatal("settled although a writer has come and gone")
@@ -236,7 +237,7 @@ func TestSettleSeesWhatHappenedMeanwhile(t *testing.T) {
 	if seen := c.file(f); !seen.Compare || !c.queued(f) || !compared(seen) || c.queued(f) || c.file(f).Compare {
 		t.Fatalf("a comparison of a settled file: %+v, then %+v", seen, c.file(f))
 	}
-	got(cl.open(root, f, record.OWronly))(t)
+	got(cl.open(root, f, posix.OWronly))(t)
 	during = c.file(f)
 	c.h.target.Evict(exportOf(c, cl), "test")
 	after := c.file(f)
@@ -249,7 +250,7 @@ func TestSettleSeesWhatHappenedMeanwhile(t *testing.T) {
 func TestFailCopyPassesWhoWaitsForItsSender(t *testing.T) {
 	for name, wait := range map[string]func(*client, fid.FID) error{
 		"own change": func(cl *client, f fid.FID) error { return cl.setMirrors(f, 1, 2, 3) },
-		"open":       func(cl *client, f fid.FID) error { return errorOf(cl.open(root, f, record.OWronly)) },
+		"open":       func(cl *client, f fid.FID) error { return errorOf(cl.open(root, f, posix.OWronly)) },
 		"edit": func(cl *client, f fid.FID) error {
 			return errorOf(cl.edit(root, f, &wirepb.LayoutEditRequest{Verb: verbFlags, Ids: []uint32{1}}))
 		},
@@ -257,7 +258,7 @@ func TestFailCopyPassesWhoWaitsForItsSender(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, seldom)
 			cl, other := c.holding(func(h *holder) { h.never = true }), c.client()
-			f := cl.must(fid.Root, "f", reg|0o644, withLayout(twoCopies()), withOpen(record.OWronly))
+			f := cl.must(fid.Root, "f", reg|0o644, withLayout(twoCopies()), withOpen(posix.OWronly))
 			recalled, done := cl.h.next(), make(chan error, 1)
 			go func() { done <- wait(other, f) }()
 			<-recalled
@@ -280,7 +281,7 @@ func TestReplayAfterOwnChanges(t *testing.T) {
 	c := newCluster(t, windowed)
 	cl := c.keeper()
 	opened, edited := c.settled(cl.laidOut("opened", twoCopies())), cl.laidOut("edited", withMirrors(firstMiB(), 1, 2))
-	got(cl.open(root, opened, record.OWronly))(t)
+	got(cl.open(root, opened, posix.OWronly))(t)
 	got(cl.edit(root, edited, &wirepb.LayoutEditRequest{Verb: verbAdd, Layout: oneStripe(), Gen: c.file(c.settled(edited)).Layout.Gen}))(t)
 	fresh, small := c.settled(cl.laidOut("fresh", twoCopies())), cl.laidOut("small", withMirrors(onMDT(64<<10), 1, 2))
 	if c.queued(small) {
@@ -313,7 +314,7 @@ func TestOldClientsAndMirrors(t *testing.T) {
 		}
 	}
 	refusals := map[string]error{
-		"open": errorOf(old.open(root, f, record.ORdonly)), "truncate": errorOf(old.setattr(root, f, attr.ValidSize, &wirepb.Attr{}, 0)),
+		"open": errorOf(old.open(root, f, posix.ORdonly)), "truncate": errorOf(old.setattr(root, f, attr.ValidSize, &wirepb.Attr{}, 0)),
 		"create": errorOf(old.make(root, d, "g", reg|0o644)), "intent": errorOf(old.intent(root, f, 0, 1)), "swap": errorOf(old.swap(root, plain, f)),
 		"setstripe": old.setTemplate(f, oneStripe()), "default": old.setTemplate(d, oneStripe()),
 		"edit": errorOf(old.edit(root, f, &wirepb.LayoutEditRequest{Verb: verbFlags, Ids: []uint32{1}})),
@@ -325,7 +326,7 @@ func TestOldClientsAndMirrors(t *testing.T) {
 		t.Errorf("%d refusals are counted", n)
 	}
 	source, target := c.copies(plain), got(c.addCopy(plain))(t)
-	if got(old.open(root, plain, record.ORdonly))(t); !slices.Equal(c.copies(plain), source) || c.queued(plain) || !c.gone(target) {
+	if got(old.open(root, plain, posix.ORdonly))(t); !slices.Equal(c.copies(plain), source) || c.queued(plain) || !c.gone(target) {
 		t.Errorf("the move goes on: %+v", c.file(plain))
 	}
 	wantKind(t, "move", errorOf(c.addCopy(plain)), status.Busy)
@@ -338,7 +339,7 @@ func TestOldClientsAndMirrors(t *testing.T) {
 func TestSetMirrorsOfAFileInUse(t *testing.T) {
 	c := newCluster(t)
 	cl := c.holding()
-	f := cl.must(fid.Root, "f", reg|0o644, withLayout(oneStripe()), withOpen(record.OWronly))
+	f := cl.must(fid.Root, "f", reg|0o644, withLayout(oneStripe()), withOpen(posix.OWronly))
 	before := c.file(f)
 	succeeds(t, cl.setMirrors(f, 1, 2))
 	if now := c.file(f); !now.Layout.Unsettled || !now.Layout.Degraded() || !c.queued(f) || now.Attr != before.Attr {
@@ -360,7 +361,7 @@ func TestSplitMirrorIntoAFile(t *testing.T) {
 	cl := c.client()
 	f, into := cl.laidOut("f", withMirrors(onMDT(64<<10), 1, 2)), cl.laidOut("into", twoCopies())
 	full, _ := cl.written("full", 5, oneStripe())
-	succeeds(t, errorOf(cl.open(root, f, record.OWronly)), errorOf(cl.intent(root, f, 0, mib)), errorOf(cl.bring(dataOf(f, bytesAt(0, 9000, 'x')))))
+	succeeds(t, errorOf(cl.open(root, f, posix.OWronly)), errorOf(cl.intent(root, f, 0, mib)), errorOf(cl.bring(dataOf(f, bytesAt(0, 9000, 'x')))))
 	both, replaced := c.copies(f), c.copies(into)
 	split := func(into fid.FID) error {
 		return cl.mirror(root, f, wirepb.MirrorRequest_SPLIT, withMirrors(onMDT(64<<10), 2), into)

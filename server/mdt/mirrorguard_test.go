@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/nodemap"
 )
 
@@ -27,7 +27,7 @@ func TestEvictedOldClientStillHoldsItsFiles(t *testing.T) {
 		c := newCluster(t)
 		c.stopClockAfter(0)
 		old := c.client(func(o *rpc.ImportOptions) { o.Features = wire.FeatureData })
-		f, mirrored := old.must(fid.Root, "f", reg|0o644, withLayout(oneStripe()), withOpen(record.OWronly)), c.client().laidOut("g", twoCopies())
+		f, mirrored := old.must(fid.Root, "f", reg|0o644, withLayout(oneStripe()), withOpen(posix.OWronly)), c.client().laidOut("g", twoCopies())
 		if restart {
 			c.restart(false)
 		}
@@ -57,10 +57,10 @@ func TestWhoMayFailACopy(t *testing.T) {
 		return c.copies(f)[0].State == layout.Failed
 	}
 	f, g := cl.must(fid.Root, "f", reg|0o666, withLayout(twoCopies())), cl.laidOut("g", twoCopies())
-	if got(reader.open(root, f, record.ORdonly))(t); fails(reader, f) || fails(readOnly, f) {
+	if got(reader.open(root, f, posix.ORdonly))(t); fails(reader, f) || fails(readOnly, f) {
 		t.Fatal("a reader has failed a copy whose OST is up")
 	}
-	succeeds(t, writer.closeFile(f, got(writer.open(root, f, record.OWronly))(t).Handle, &wirepb.SizeReport{Done: true}))
+	succeeds(t, writer.closeFile(f, got(writer.open(root, f, posix.OWronly))(t).Handle, &wirepb.SizeReport{Done: true}))
 	if !fails(writer, f) {
 		t.Error("a writer that has closed the file cannot fail a copy")
 	}
@@ -79,7 +79,7 @@ func TestOnlyWritersCauseComparisons(t *testing.T) {
 	repairs := make(chan fid.FID, 3)
 	c.h.Healing().SetHooks(HealHooks{Repair: func(f fid.FID) { repairs <- f }})
 	writer, reader := c.client(), c.client()
-	f := writer.must(fid.Root, "f", reg|0o644, withLayout(twoCopies()), withOpen(record.OWronly))
+	f := writer.must(fid.Root, "f", reg|0o644, withLayout(twoCopies()), withOpen(posix.OWronly))
 	succeeds(t, reader.failCopy(f, layout.Copy{}), reader.failCopy(f, layout.Copy{}))
 	c.stopClockAfter(time.Second)
 	if succeeds(t, reader.failCopy(f, layout.Copy{})); c.file(f).Compare || len(repairs) != 2 {
@@ -103,14 +103,14 @@ func TestAddedMirrorsNeedQuota(t *testing.T) {
 	f := give(cl.laidOut("f", oneStripe()))
 	written := report(10*mib, 1, 0, true)
 	written.Blocks = 10 * mib / 512
-	succeeds(t, cl.closeFile(f, got(cl.open(user, f, record.OWronly))(t).Handle, written))
+	succeeds(t, cl.closeFile(f, got(cl.open(user, f, posix.OWronly))(t).Handle, written))
 	set := func(ids ...uint16) error {
 		return cl.mirror(user, f, wirepb.MirrorRequest_SET, withMirrors(oneStripe(), ids...), fid.FID{})
 	}
 	wantKind(t, "two more", set(1, 2, 3), status.Quota)
 	succeeds(t, set(1, 2))
 	small, into := give(cl.laidOut("small", withMirrors(onMDT(64<<10), 1, 2))), give(cl.laidOut("into", oneStripe()))
-	succeeds(t, errorOf(cl.open(root, small, record.OWronly)), errorOf(cl.bring(dataOf(small, bytesAt(0, 9000, 'x')))))
+	succeeds(t, errorOf(cl.open(root, small, posix.OWronly)), errorOf(cl.bring(dataOf(small, bytesAt(0, 9000, 'x')))))
 	c.setLimit(7, 4096)
 	succeeds(t, cl.setMirrors(f, 1, 2, 3), set(1, 2))
 	wantKind(t, "split", cl.mirror(user, small, wirepb.MirrorRequest_SPLIT, withMirrors(onMDT(64<<10), 2), into), status.Quota)
@@ -124,7 +124,7 @@ func TestAddedMirrorsKeepTheirQuota(t *testing.T) {
 		got(cl.setattr(root, f, attr.ValidUID, &wirepb.Attr{Uid: 7}, 0))(t)
 		written := report(10*mib, 1, 0, true)
 		written.Blocks = 10 * mib / 512
-		succeeds(t, cl.closeFile(f, got(cl.open(user, f, record.OWronly))(t).Handle, written))
+		succeeds(t, cl.closeFile(f, got(cl.open(user, f, posix.OWronly))(t).Handle, written))
 	}
 	set := func(name string, ids ...uint16) error {
 		return cl.mirror(user, c.at(name), wirepb.MirrorRequest_SET, withMirrors(oneStripe(), ids...), fid.FID{})

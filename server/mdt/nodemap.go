@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
@@ -186,11 +187,11 @@ func idKind(group bool) nodemap.Kind {
 
 // takeACL maps the ids in the value of an attribute that is an ACL, in place. It refuses the squashed id: an ACL that was read and is written back would give to that what
 // belonged to those whom the client does not know.
-func (g *guard) takeACL(k record.XattrClass, value []byte) error {
+func (g *guard) takeACL(k posix.XattrClass, value []byte) error {
 	if !k.IsACL() {
 		return nil
 	}
-	a, err := record.ParseACL(value)
+	a, err := posix.ParseACL(value)
 	if err != nil {
 		return err
 	}
@@ -204,7 +205,7 @@ func (g *guard) takeACL(k record.XattrClass, value []byte) error {
 }
 
 // showACL is an ACL with the client's ids.
-func (g *guard) showACL(a record.ACL) record.ACL {
+func (g *guard) showACL(a posix.ACL) posix.ACL {
 	if g.policy.MapsAny() {
 		a = g.txn.Env.Copy(a)
 		_ = a.MapIDs(func(group bool, id uint32) (uint32, error) {

@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/nodemap"
 )
@@ -99,10 +100,10 @@ func TestForgedFIDs(t *testing.T) {
 	if up := got(cl.list(in, 4096, true, nil))(t)[1]; fidOf(up.Attr) != in {
 		t.Errorf("above the fileset: %v", up)
 	}
-	open := got(cl.open(root, mine, record.ORdonly))(t)
+	open := got(cl.open(root, mine, posix.ORdonly))(t)
 	got(admin.rename(root, in, "deep", out, "deep", 0))(t)
 	wantKind(t, "moved out while open", errorOf(cl.getattr(mine)), status.OK)
-	wantKind(t, "opened again", errorOf(cl.open(root, mine, record.ORdwr)), status.Stale)
+	wantKind(t, "opened again", errorOf(cl.open(root, mine, posix.ORdwr)), status.Stale)
 	wantKind(t, "close", cl.closeFile(mine, open.Handle, nil), status.OK)
 	wantKind(t, "closed", errorOf(cl.getattr(mine)), status.Stale)
 
@@ -112,7 +113,7 @@ func TestForgedFIDs(t *testing.T) {
 	}
 	got(admin.link(root, secret, in, long))(t)
 	got(cl.lookup(root, in, long))(t)
-	wantKind(t, "a name that the parent links lack", errorOf(cl.open(root, secret, record.ORdonly)), status.OK)
+	wantKind(t, "a name that the parent links lack", errorOf(cl.open(root, secret, posix.ORdonly)), status.OK)
 }
 
 // aclFor lets a user read.
@@ -120,7 +121,7 @@ func aclFor(uid uint32) []byte {
 	le := binary.LittleEndian
 	b := le.AppendUint32(nil, aclVersion)
 	for _, e := range [][2]uint32{{aclUserObj, aclNoID}, {aclUser, uid}, {aclGroupObj, aclNoID}, {aclMask, aclNoID}, {aclOther, aclNoID}} {
-		b = le.AppendUint32(le.AppendUint32(b, e[0]|record.Read<<16), e[1])
+		b = le.AppendUint32(le.AppendUint32(b, e[0]|posix.Read<<16), e[1])
 	}
 	return b
 }
@@ -150,9 +151,9 @@ func TestClientThatLiesAboutItsIDs(t *testing.T) {
 		}
 	}
 	for _, w := range []who{root, victim, {uid: 500, gid: 7000}, {uid: 500, gid: 500, groups: []uint32{0, 7000}}} {
-		wantKind(t, fmt.Sprint("as ", w), errorOf(cl.open(w, secret, record.ORdonly)), status.Access)
+		wantKind(t, fmt.Sprint("as ", w), errorOf(cl.open(w, secret, posix.ORdonly)), status.Access)
 	}
-	wantKind(t, "to write as if to execute", errorOf(cl.open(user, secret, record.ORdwr|record.OExec)), status.Access)
+	wantKind(t, "to write as if to execute", errorOf(cl.open(user, secret, posix.ORdwr|posix.OExec)), status.Access)
 
 	p.DenyUnknown = true
 	c.policy(p)
@@ -190,11 +191,11 @@ func TestCapabilitiesFollowOpens(t *testing.T) {
 		}
 	}
 	want("not open", 0)
-	w := got(cl.open(root, f, record.OWronly))(t)
+	w := got(cl.open(root, f, posix.OWronly))(t)
 	want("open to write", permit.Write)
-	got(cl.open(root, f, record.ORdonly))(t)
+	got(cl.open(root, f, posix.ORdonly))(t)
 	c.policy(nodemap.Policy{ReadOnly: true})
-	wantKind(t, "read-only", errorOf(cl.open(root, f, record.OWronly)), status.ReadOnly)
+	wantKind(t, "read-only", errorOf(cl.open(root, f, posix.OWronly)), status.ReadOnly)
 	got(admin.setattr(root, f, attr.ValidMode, &wirepb.Attr{}, 0))(t)
 	got(admin.unlink(root, rootFID, "f", false))(t)
 	wantKind(t, "close", cl.closeFile(f, w.Handle, nil), status.OK)
@@ -214,7 +215,7 @@ func TestForgedRecovery(t *testing.T) {
 	cl := c.certified(1).keeper()
 	cl.next()
 	wantKind(t, "sync", cl.do(wire.OpSync, &wirepb.SyncRequest{All: true}, nil), status.OK)
-	open := got(cl.open(root, f, record.ORdonly))(t)
+	open := got(cl.open(root, f, posix.ORdonly))(t)
 	cl.must(d, "honest", reg|0o600)
 	forged := got(cl.make(root, d, "forged", reg|0o600))(t)
 	forged.Layout = secret.Layout
@@ -223,7 +224,7 @@ func TestForgedRecovery(t *testing.T) {
 	back := func(handle uint64, flags uint32, ticket uint64) *wirepb.Reopen {
 		return &wirepb.Reopen{Seq: uint64(f.Seq), Oid: f.OID, Handle: handle, Flags: flags, Writer: true, Ticket: ticket}
 	}
-	k.opens = []*wirepb.Reopen{back(open.Handle, record.ORdonly, open.Ticket), back(5, record.ORdwr, open.Ticket), back(0, 0, 1)}
+	k.opens = []*wirepb.Reopen{back(open.Handle, posix.ORdonly, open.Ticket), back(5, posix.ORdwr, open.Ticket), back(0, 0, 1)}
 	c.restart(true)
 	if r := got(k.recover())(t); !slices.Equal(r.Status, []uint32{0, uint32(status.Access), uint32(status.Access)}) || cl.allowed(f) != permit.Read {
 		t.Errorf("opens handed back: %v, mode %d", r.Status, cl.allowed(f))
@@ -274,9 +275,9 @@ func TestWriteLockOnDataIsForWriters(t *testing.T) {
 	}
 	wantKind(t, "not open", lock(0), status.Access)
 	wantKind(t, "as if handed back", lock(ldlm.Replay), status.Access)
-	got(cl.open(root, f, record.ORdonly))(t)
+	got(cl.open(root, f, posix.ORdonly))(t)
 	wantKind(t, "open to read", lock(0), status.Access)
-	w := got(cl.open(root, f, record.OWronly))(t)
+	w := got(cl.open(root, f, posix.OWronly))(t)
 	c.policy(nodemap.Policy{ReadOnly: true})
 	wantKind(t, "open to write from before", lock(0), status.OK)
 	got(cl.bring(lastOf(f, w.Handle)))(t)
@@ -289,7 +290,7 @@ func TestEvictionEndsTickets(t *testing.T) {
 	c.policy(nodemap.Policy{Admin: true, Trusted: true})
 	cl := c.certified(1).keeper()
 	f := cl.must(rootFID, "f", reg|0o600)
-	open := got(cl.open(root, f, record.ORdonly))(t)
+	open := got(cl.open(root, f, posix.ORdonly))(t)
 	c.h.target.Evict(c.h.target.Exports()[0], "by the test")
 	k := cl.keeps
 	k.log = nil
@@ -312,7 +313,7 @@ func TestSealIsOfOneStart(t *testing.T) {
 	old := k.log[len(k.log)-1]
 	c.restart(true)
 	got(k.recover())(t)
-	got(cl.bring(lastOf(f, got(cl.open(root, f, record.OWronly))(t).Handle, bytesAt(0, 3, 'y'))))(t)
+	got(cl.bring(lastOf(f, got(cl.open(root, f, posix.OWronly))(t).Handle, bytesAt(0, 3, 'y'))))(t)
 	wantKind(t, "sync", cl.do(wire.OpSync, &wirepb.SyncRequest{All: true}, nil), status.OK)
 	got(cl.setattr(root, f, attr.ValidMode, &wirepb.Attr{Mode: 0o400}, 0))(t)
 	last := k.log[len(k.log)-1]

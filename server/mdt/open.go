@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 )
@@ -36,7 +37,7 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 	if err := q.as(caller); err != nil {
 		return err
 	}
-	changes := record.Writes(flags) || flags&record.OTrunc != 0
+	changes := posix.Writes(flags) || flags&posix.OTrunc != 0
 	if changes {
 		if q.x.ReadOnly || q.guard.frozen() {
 			return status.ReadOnly
@@ -64,14 +65,14 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 		return err
 	}
 	// What the size was worth before this open: a writer that knows it need not ask the OSTs.
-	known := n.SizeValid || flags&record.OTrunc != 0
+	known := n.SizeValid || flags&posix.OTrunc != 0
 	if n.IsFile() && changes {
-		q.op.Txn.OpenForWrite(n, flags&record.OTrunc != 0)
+		q.op.Txn.OpenForWrite(n, flags&posix.OTrunc != 0)
 	}
 	if q.replay.on {
 		return q.commitGranted(q.entryReply(n)) // Its client hands the open back with REOPEN, if it has it still.
 	}
-	if n.IsFile() && flags&record.OTrunc != 0 {
+	if n.IsFile() && flags&posix.OTrunc != 0 {
 		q.h.opens.addWriter(f, q.xs, 0, n.SetattrGen) // The client cuts the objects, and is a writer until it reports.
 	}
 	id, err := q.h.openHandle(q.xs, &q.cred, n, flags)
@@ -82,11 +83,11 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 	r.Handle, r.Attr.SizeValid, r.SingleUse = id, known, q.guard.policy.Fenced()
 	q.guard.ticket(r, f, modeOf(flags))
 	q.grants.grantData(n, want, flags)
-	if q.c.Header.Op == wire.OpOpen && record.Writes(flags) {
+	if q.c.Header.Op == wire.OpOpen && posix.Writes(flags) {
 		_, others := q.h.opens.writers(f, q.xs) // Each stat by another writer would recall a write lock.
 		r.Upgraded = !others && q.grants.setDataMode(f, q.req.open.Upgrade, ldlm.PW)
 	}
-	if size := r.Data.GetSize(); size > 0 && size <= uint64(room) && record.Permission(&q.cred, n, record.Read) == nil {
+	if size := r.Data.GetSize(); size > 0 && size <= uint64(room) && posix.Permission(&q.cred, n.Posix(), posix.Read) == nil {
 		_ = q.sendData(n, 0, int(size)) // Without bytes the client reads them, and hears of the error: a damaged file can still be written anew.
 	}
 	q.grants.revalidate(n)
@@ -102,8 +103,8 @@ func (q *request) openFID(f fid.FID, flags uint32, caller *wirepb.Caller, want *
 // they do not know the size.
 func (q *request) lockOpen(f fid.FID, flags uint32) error {
 	mode, bits := ldlm.CW, ldlm.Open
-	q.writing = record.Writes(flags) || flags&record.OTrunc != 0
-	if flags&record.OTrunc != 0 {
+	q.writing = posix.Writes(flags) || flags&posix.OTrunc != 0
+	if flags&posix.OTrunc != 0 {
 		if err := q.op.Txn.Get(f, &q.child); err != nil {
 			return err
 		}
@@ -113,13 +114,13 @@ func (q *request) lockOpen(f fid.FID, flags uint32) error {
 		mode = ldlm.EX
 	}
 	for deadline := (time.Time{}); ; {
-		if flags&record.OTrunc != 0 || record.Writes(flags) && !q.h.opens.isWriter(f, q.xs) {
+		if flags&posix.OTrunc != 0 || posix.Writes(flags) && !q.h.opens.isWriter(f, q.xs) {
 			mode, bits = ldlm.EX, bits|mdop.WriterBits
 		}
 		if err := q.lockOne(f, mode, bits); err != nil {
 			return err
 		}
-		if err := record.MayOpen(&q.cred, &q.child, flags); err != nil {
+		if err := posix.MayOpen(&q.cred, q.child.Posix(), flags); err != nil {
 			return err
 		}
 		if err := q.xs.knowsData(&q.child); err != nil {
@@ -139,10 +140,10 @@ func (q *request) lockOpen(f fid.FID, flags uint32) error {
 			continue
 		}
 		more := ldlm.Bits(0)
-		if flags&record.OTrunc != 0 {
+		if flags&posix.OTrunc != 0 {
 			more = contentTakes(&q.child) &^ bits
 		}
-		if more == 0 && (mode == ldlm.EX || !record.Writes(flags) || q.h.opens.isWriter(f, q.xs) || !q.child.IsFile()) {
+		if more == 0 && (mode == ldlm.EX || !posix.Writes(flags) || q.h.opens.isWriter(f, q.xs) || !q.child.IsFile()) {
 			return nil
 		}
 		bits |= more
@@ -160,7 +161,7 @@ func (h *Handler) openHandle(xs *export, who *attr.Cred, n *record.Inode, flags 
 	}
 	h.opens.open(n.FID)
 	h.stats.opens.Add(1)
-	if n.IsFile() && record.Writes(flags) {
+	if n.IsFile() && posix.Writes(flags) {
 		h.opens.addWriter(n.FID, xs, 1, 0)
 	}
 	return id, nil
@@ -169,7 +170,7 @@ func (h *Handler) openHandle(xs *export, who *attr.Cred, n *record.Inode, flags 
 // dropOpen takes back a handle whose reply was never given.
 func (h *Handler) dropOpen(xs *export, f fid.FID, id uint64) {
 	if v, ok := xs.dropHandle(id, f); ok {
-		if record.Writes(v.flags) {
+		if posix.Writes(v.flags) {
 			h.opens.closeWrite(f, xs)
 		}
 		h.opens.close(f)
@@ -180,5 +181,5 @@ func (h *Handler) dropOpen(xs *export, f fid.FID, id uint64) {
 // canWrite reports whether the client's handle is one of f open for write.
 func (s *export) canWrite(f fid.FID, id uint64) bool {
 	v, ok := s.handleOf(id, f)
-	return ok && record.Writes(v.flags)
+	return ok && posix.Writes(v.flags)
 }

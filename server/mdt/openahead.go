@@ -9,7 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // These bound the bytes of the layout and of the capabilities of a file that is opened ahead, and keep the reply within wire.BodyMax.
@@ -62,7 +62,7 @@ func checkAhead(m *wirepb.OpenAheadRequest) (room int, err error) {
 			return 0, status.Errorf(status.Protocol, "mdt: OPEN_AHEAD with handle %#x, which only the MDT may choose", file.Handle)
 		}
 	}
-	if len(m.Files) > wire.AheadFilesMax || room > wire.AheadBytesMax || m.Flags&^record.ONoatime != record.ORdonly {
+	if len(m.Files) > wire.AheadFilesMax || room > wire.AheadBytesMax || m.Flags&^posix.ONoatime != posix.ORdonly {
 		return 0, status.Errorf(status.Protocol, "mdt: OPEN_AHEAD of %d files and %d bytes with flags %#x", len(m.Files), room, m.Flags)
 	}
 	return room, nil
@@ -87,7 +87,7 @@ func openOneAhead(q *request, file *wirepb.AheadFile) *wirepb.EntryReply {
 	}
 	if !n.IsFile() || n.Nlink == 0 || !n.SizeValid || len(n.Layout) > aheadLayoutMax ||
 		layout.IsMirrored(n.Layout) && !q.x.Features().Has(wire.FeatureMirror) ||
-		record.MayOpen(&q.cred, n, flags) != nil || !addAheadHandle(q, file.Handle) {
+		posix.MayOpen(&q.cred, n.Posix(), flags) != nil || !addAheadHandle(q, file.Handle) {
 		if len(locks) > 0 {
 			g.ungrant()
 		}

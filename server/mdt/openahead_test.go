@@ -9,7 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // closedSmall makes a closed file with size bytes 'x' on the MDT.
@@ -82,8 +82,8 @@ func TestOpenAheadBadRequests(t *testing.T) {
 	f := cl.closedSmall("f", 3)
 	one := []*wirepb.AheadFile{aheadOf(f, 1, 10)}
 	for name, q := range map[string]*wirepb.OpenAheadRequest{
-		"for writing":         {Files: one, Flags: record.ORdwr},
-		"truncating":          {Files: one, Flags: record.OTrunc},
+		"for writing":         {Files: one, Flags: posix.ORdwr},
+		"truncating":          {Files: one, Flags: posix.OTrunc},
 		"too many files":      {Files: slices.Repeat(one, wire.AheadFilesMax+1)},
 		"too many bytes":      {Files: []*wirepb.AheadFile{one[0], aheadOf(f, 2, wire.AheadBytesMax)}},
 		"a sum of 2^32 bytes": {Files: []*wirepb.AheadFile{aheadOf(f, 1, 1<<31), aheadOf(f, 2, 1<<31)}},

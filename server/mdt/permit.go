@@ -13,18 +13,19 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
 
 // This file signs what a client has to prove later: capabilities for the OSTs, tickets and seals for the next start of this target.
 
-// modeOf is what an open with these flags was allowed: see record.MayOpen.
+// modeOf is what an open with these flags was allowed: see posix.MayOpen.
 func modeOf(flags uint32) (m permit.Mode) {
-	if flags&record.OAccMode != record.OWronly {
+	if flags&posix.OAccMode != posix.OWronly {
 		m = permit.Read
 	}
-	if record.Writes(flags) || flags&record.OTrunc != 0 {
+	if posix.Writes(flags) || flags&posix.OTrunc != 0 {
 		m |= permit.Write
 	}
 	return m

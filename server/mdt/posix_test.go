@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -25,7 +26,7 @@ func TestTmpfile(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
 	tmp := func(flags uint32) *wirepb.EntryReply {
-		r, err := cl.make(root, fid.Root, "", reg|0o600, withOpen(flags|record.ORdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
+		r, err := cl.make(root, fid.Root, "", reg|0o600, withOpen(flags|posix.ORdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
 		if err != nil || r.Attr.Nlink != 0 {
 			t.Fatalf("%v %v", r, err)
 		}
@@ -42,7 +43,7 @@ func TestTmpfile(t *testing.T) {
 	if _, err := cl.lookup(root, fid.Root, "named"); err != nil {
 		t.Fatal(err)
 	}
-	r = tmp(record.OExcl)
+	r = tmp(posix.OExcl)
 	_, err = cl.link(root, fidOf(r.Attr), fid.Root, "excl")
 	wantKind(t, "link of O_EXCL", err, status.NotExist)
 	if err := cl.closeFile(fidOf(r.Attr), r.Handle, nil); err != nil {
@@ -51,7 +52,7 @@ func TestTmpfile(t *testing.T) {
 	_, err = cl.getattr(fidOf(r.Attr))
 	wantKind(t, "after close", err, status.Stale)
 	// A file that lost its last name is no O_TMPFILE.
-	r, _ = cl.make(root, fid.Root, "x", reg|0o600, withOpen(record.ORdwr))
+	r, _ = cl.make(root, fid.Root, "x", reg|0o600, withOpen(posix.ORdwr))
 	if _, err := cl.unlink(root, fid.Root, "x", false); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +88,7 @@ func TestImmutableAndAppend(t *testing.T) {
 	}
 	errOf := func(_ any, err error) error { return err }
 	perm := map[string]error{
-		"open for write": errOf(cl.open(root, f, record.OWronly)), "unlink": errOf(cl.unlink(root, fid.Root, "f", false)),
+		"open for write": errOf(cl.open(root, f, posix.OWronly)), "unlink": errOf(cl.unlink(root, fid.Root, "f", false)),
 		"rename": errOf(cl.rename(root, fid.Root, "f", fid.Root, "g", 0)), "link": errOf(cl.link(root, f, fid.Root, "g")),
 		"chmod": errOf(cl.setattr(root, f, attr.ValidMode, &wirepb.Attr{}, 0)), "chown": chown(f),
 		"truncate": errOf(cl.setattr(root, f, attr.ValidSize, &wirepb.Attr{}, 0)),
@@ -97,13 +98,13 @@ func TestImmutableAndAppend(t *testing.T) {
 	for what, err := range perm {
 		wantKind(t, "immutable: "+what, err, status.Perm)
 	}
-	wantKind(t, "open for read", errOf(cl.open(root, f, record.ORdonly)), status.OK)
+	wantKind(t, "open for read", errOf(cl.open(root, f, posix.ORdonly)), status.OK)
 	if err := flag(root, f, attr.FlagAppend); err != nil {
 		t.Fatal(err)
 	}
-	wantKind(t, "append: open for write", errOf(cl.open(root, f, record.OWronly)), status.Perm)
-	wantKind(t, "append: open with O_APPEND", errOf(cl.open(root, f, record.OWronly|record.OAppend)), status.OK)
-	wantKind(t, "append: open with O_TRUNC", errOf(cl.open(root, f, record.OWronly|record.OAppend|record.OTrunc)), status.Perm)
+	wantKind(t, "append: open for write", errOf(cl.open(root, f, posix.OWronly)), status.Perm)
+	wantKind(t, "append: open with O_APPEND", errOf(cl.open(root, f, posix.OWronly|posix.OAppend)), status.OK)
+	wantKind(t, "append: open with O_TRUNC", errOf(cl.open(root, f, posix.OWronly|posix.OAppend|posix.OTrunc)), status.Perm)
 	wantKind(t, "append: truncate", errOf(cl.setattr(root, f, attr.ValidSize, &wirepb.Attr{}, 0)), status.Perm)
 	wantKind(t, "append: touch", errOf(cl.setattr(root, f, attr.ValidAtimeNow|attr.ValidMtimeNow, &wirepb.Attr{}, 0)), status.OK)
 	wantKind(t, "append: explicit times", errOf(cl.setattr(root, f, attr.ValidMtime, &wirepb.Attr{}, 0)), status.Perm)
@@ -322,7 +323,7 @@ func TestKillSuidNeedsAWriter(t *testing.T) {
 	f := cl.must(fid.Root, "f", reg|0o4755)
 	_, err := cl.setattr(user, f, attr.ValidKillSuid, nil, 0)
 	wantKind(t, "without write permission", err, status.Access)
-	if _, err := cl.open(root, f, record.OWronly); err != nil {
+	if _, err := cl.open(root, f, posix.OWronly); err != nil {
 		t.Fatal(err)
 	}
 	r, err := cl.setattr(user, f, attr.ValidKillSuid, nil, 0)
@@ -337,7 +338,7 @@ func TestManyOrphans(t *testing.T) {
 	cl := c.client()
 	var last *wirepb.EntryReply
 	for range 2*orphanBatch + 10 {
-		r, err := cl.make(root, fid.Root, "", reg|0o600, withOpen(record.ORdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
+		r, err := cl.make(root, fid.Root, "", reg|0o600, withOpen(posix.ORdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -410,7 +411,7 @@ func TestRemovedFolder(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
 	d := cl.must(fid.Root, "d", dir|0o755)
-	o, err := cl.open(root, d, record.ORdonly|record.ODirectory)
+	o, err := cl.open(root, d, posix.ORdonly|posix.ODirectory)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -441,10 +442,10 @@ func TestReadOnlyExport(t *testing.T) {
 	if _, err := ro.lookup(root, fid.Root, "f"); err != nil {
 		t.Error(err)
 	}
-	if _, err := ro.open(root, f, record.ORdonly); err != nil {
+	if _, err := ro.open(root, f, posix.ORdonly); err != nil {
 		t.Error(err)
 	}
-	_, err := ro.open(root, f, record.OWronly)
+	_, err := ro.open(root, f, posix.OWronly)
 	wantKind(t, "open for write", err, status.ReadOnly)
 	_, err = ro.unlink(root, fid.Root, "f", false)
 	wantKind(t, "unlink", err, status.ReadOnly)

@@ -7,7 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // TestKernelCheckCoversOnlyWhatTheKernelSaw: a name that another client has given to somebody's file meanwhile is not opened or removed on its strength.
@@ -19,7 +19,7 @@ func TestKernelCheckCoversOnlyWhatTheKernelSaw(t *testing.T) {
 	checked := func(victim uint64) *wirepb.Caller {
 		return &wirepb.Caller{Uid: 4002, Gid: 4002, Claims: uint32(attr.ClaimCaps | attr.ClaimChecked | attr.ClaimACL), Victim: victim, VictimOwner: uint64(owner)}
 	}
-	_, err := cl.make(who{}, dir, "f", attr.TypeFile|0o600, withOpen(record.ORdwr|record.OCreat), func(m *wirepb.CreateRequest) { m.Caller = checked(0) })
+	_, err := cl.make(who{}, dir, "f", attr.TypeFile|0o600, withOpen(posix.ORdwr|posix.OCreat), func(m *wirepb.CreateRequest) { m.Caller = checked(0) })
 	wantKind(t, "a create that finds a file", err, status.Stale)
 	unlink := func(victim uint64) error {
 		m := &wirepb.UnlinkRequest{Caller: checked(victim), ParentSeq: uint64(dir.Seq), ParentOid: dir.OID, Name: []byte("f")}

@@ -13,7 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/store"
 )
 
@@ -78,7 +78,7 @@ func TestPutsOfACreate(t *testing.T) {
 		more func(*wirepb.CreateRequest)
 		want string
 	}{
-		{"file", reg | 0o666, withOpen(record.ORdwr), "dirent put 1, inode delta 1, inode put 1, ost_last_used delta 2, reply_slots put 1, sequence delta 1, usage delta 1"},
+		{"file", reg | 0o666, withOpen(posix.ORdwr), "dirent put 1, inode delta 1, inode put 1, ost_last_used delta 2, reply_slots put 1, sequence delta 1, usage delta 1"},
 		{"node", reg | 0o666, func(m *wirepb.CreateRequest) { m.Layout = template }, "dirent put 1, inode delta 1, inode put 1, ost_last_used delta 2, reply_slots put 1, sequence delta 1, usage delta 1"},
 		{"folder", dir | 0o777, func(m *wirepb.CreateRequest) { m.Layout = template }, "dirent put 1, inode delta 1, inode put 1, reply_slots put 1, sequence delta 1, usage delta 1"},
 		{"link", slnk | 0o777, withLink("target"), "dirent put 1, inode delta 1, inode put 1, reply_slots put 1, sequence delta 1, usage delta 1"},
@@ -110,7 +110,7 @@ func TestPutsOfOpenForWrite(t *testing.T) {
 	f := cl.must(fid.Root, "f", reg|0o644)
 	d.take()
 	for i, want := range []string{"inode put 1, reply_slots put 1", "", ""} {
-		if _, err := cl.open(root, f, record.OWronly); err != nil {
+		if _, err := cl.open(root, f, posix.OWronly); err != nil {
 			t.Fatal(err)
 		}
 		if got := d.take(); got != want {

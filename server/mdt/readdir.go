@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
@@ -74,11 +75,11 @@ func (q *request) readdir() error {
 func (s *export) mayList(who *attr.Cred, folder *record.Inode, searches bool) error {
 	switch {
 	case searches:
-		return record.MayListAndSearch(*who, folder)
+		return posix.MayListAndSearch(*who, folder.Posix())
 	case s.hasFolder(folder.FID):
 		return nil
 	}
-	return record.Permission(who, folder, record.Read)
+	return posix.Permission(who, folder.Posix(), posix.Read)
 }
 
 // page is the part of a listing that one reply carries.

@@ -13,7 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 func (c *cluster) commit() {
@@ -120,7 +120,7 @@ func reopens(t *testing.T, committed bool) {
 	a.next()
 	b.next()
 	c.commit()
-	gone, dropped, named, writes := made(a, "gone", record.ORdwr), made(a, "dropped", 0), made(a, "named", 0), made(a, "writes", record.OWronly)
+	gone, dropped, named, writes := made(a, "gone", posix.ORdwr), made(a, "dropped", 0), made(a, "named", 0), made(a, "writes", posix.OWronly)
 	for _, name := range []string{"gone", "dropped"} {
 		if _, err := b.unlink(root, fid.Root, name, false); err != nil {
 			t.Fatal(err)
@@ -137,8 +137,8 @@ func reopens(t *testing.T, committed bool) {
 	open := func(r *wirepb.EntryReply, flags uint32) *wirepb.Reopen {
 		return &wirepb.Reopen{Seq: r.Attr.Seq, Oid: r.Attr.Oid, Handle: r.Handle, Flags: flags, Writer: flags != 0}
 	}
-	a.keeps.opens = []*wirepb.Reopen{open(gone, record.ORdwr), open(named, 0), open(writes, record.OWronly), {Seq: 99, Oid: 9, Handle: 1 << 40},
-		{Seq: uint64(fid.Root.Seq), Oid: fid.Root.OID, Handle: 1 << 41}, open(gone, record.ORdwr), open(named, 0)}
+	a.keeps.opens = []*wirepb.Reopen{open(gone, posix.ORdwr), open(named, 0), open(writes, posix.OWronly), {Seq: 99, Oid: 9, Handle: 1 << 40},
+		{Seq: uint64(fid.Root.Seq), Oid: fid.Root.OID, Handle: 1 << 41}, open(gone, posix.ORdwr), open(named, 0)}
 	a.keeps.opens[6].Handle = gone.Handle
 	b.keeps.opens = []*wirepb.Reopen{{Seq: uint64(cut.Seq), Oid: cut.OID, Writer: true, SetattrGen: ro.Attr.SetattrGen}}
 	c.restart(true)

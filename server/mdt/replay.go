@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
@@ -258,7 +259,7 @@ func (q *request) reopen() error {
 
 // lockReopen locks and reads an inode as lockOpen does, for who opens it to write or is a writer of it.
 func (q *request) lockReopen(f fid.FID, p *wirepb.Reopen) error {
-	if !p.Writer && !record.Writes(p.Flags) {
+	if !p.Writer && !posix.Writes(p.Flags) {
 		return q.lockOne(f, ldlm.CW, ldlm.Open)
 	}
 	if q.x.ReadOnly {
@@ -294,7 +295,7 @@ func (h *Handler) answered(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return fmt.Errorf("mdt: %w: %v is not what its slot has answered", status.Protocol, c.Header.Op)
 	}
 	p.Seq, p.Oid, p.Handle, p.Ticket = r.Attr.GetSeq(), r.Attr.GetOid(), r.Handle, r.Ticket
-	if p.Writer = p.Writer || p.Flags&record.OTrunc != 0 && !r.Created; p.Writer {
+	if p.Writer = p.Writer || p.Flags&posix.OTrunc != 0 && !r.Created; p.Writer {
 		p.SetattrGen = r.Attr.GetSetattrGen()
 	}
 	if err := q.reopenOne(&p, true); !mdd.IsGone(err) { // A file that is gone since was made or opened all the same.
@@ -322,7 +323,7 @@ func (q *request) reopenOne(p *wirepb.Reopen, due bool) error {
 		if err := q.lockReopen(f, p); err != nil {
 			return err
 		}
-		if again, err = q.readyCopies(p.Writer || record.Writes(p.Flags)); err != nil {
+		if again, err = q.readyCopies(p.Writer || posix.Writes(p.Flags)); err != nil {
 			return err
 		}
 	}
@@ -335,11 +336,11 @@ func (q *request) reopenOne(p *wirepb.Reopen, due bool) error {
 		q.h.opens.open(f)
 		q.h.stats.opens.Add(1)
 	}
-	if !n.IsFile() || !p.Writer && !record.Writes(p.Flags) {
+	if !n.IsFile() || !p.Writer && !posix.Writes(p.Flags) {
 		return nil
 	}
 	handles := 0
-	if p.Handle != 0 && record.Writes(p.Flags) {
+	if p.Handle != 0 && posix.Writes(p.Flags) {
 		handles = 1
 	}
 	q.h.opens.restoreWriter(f, q.xs, handles, p.SetattrGen)

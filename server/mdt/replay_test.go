@@ -22,6 +22,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
@@ -290,7 +291,7 @@ func changes(cl *client, rnd *rand.Rand, n int, dirs []fid.FID) {
 		case 3:
 			_, _ = cl.make(root, p, a, reg|0o644, func(m *wirepb.CreateRequest) { m.Layout = template })
 		case 4, 5: // written, and sometimes reported when it has no name any more
-			r, err := cl.make(root, p, a, reg|0o6644, withOpen(record.ORdwr))
+			r, err := cl.make(root, p, a, reg|0o6644, withOpen(posix.ORdwr))
 			if err != nil {
 				break
 			}
@@ -328,7 +329,7 @@ func changes(cl *client, rnd *rand.Rand, n int, dirs []fid.FID) {
 			})
 		case 14:
 			at(func(f fid.FID) {
-				flags := []uint32{record.OWronly, record.OWronly | record.OTrunc, record.ORdwr}[rnd.IntN(3)]
+				flags := []uint32{posix.OWronly, posix.OWronly | posix.OTrunc, posix.ORdwr}[rnd.IntN(3)]
 				r, err := cl.open(root, f, flags)
 				if err == nil {
 					_ = cl.closeFile(f, r.Handle, &wirepb.SizeReport{Done: true, Size: uint64(rnd.IntN(1000)), Valid: uint32(attr.ValidSize), SetattrGen: r.Attr.SetattrGen})
@@ -337,7 +338,7 @@ func changes(cl *client, rnd *rand.Rand, n int, dirs []fid.FID) {
 		case 15, 16:
 			changeComponents(cl, rnd, p, a)
 		default:
-			if r, err := cl.make(root, p, "", reg|0o600, func(m *wirepb.CreateRequest) { m.Tmpfile, m.Open, m.Flags = true, true, record.ORdwr }); err == nil {
+			if r, err := cl.make(root, p, "", reg|0o600, func(m *wirepb.CreateRequest) { m.Tmpfile, m.Open, m.Flags = true, true, posix.ORdwr }); err == nil {
 				_, _ = cl.link(root, fidOf(r.Attr), q, b)
 				_ = cl.closeFile(fidOf(r.Attr), r.Handle, &wirepb.SizeReport{Done: true, Valid: uint32(attr.ValidSize)})
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
@@ -61,9 +62,9 @@ func (q *request) setattr() error {
 				return err
 			}
 		}
-		if valid.Has(attr.ValidSize) && !q.replay.on && q.h.textBusy(q.xs, f, record.OTrunc) {
+		if valid.Has(attr.ValidSize) && !q.replay.on && q.h.textBusy(q.xs, f, posix.OTrunc) {
 			q.unlockOne()
-			if deadline, err = q.h.awaitText(q.ctx(), q.xs, f, record.OTrunc, deadline); err != nil {
+			if deadline, err = q.h.awaitText(q.ctx(), q.xs, f, posix.OTrunc, deadline); err != nil {
 				return err
 			}
 			continue

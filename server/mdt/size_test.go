@@ -14,7 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/store/memdev"
 )
 
@@ -39,8 +39,8 @@ func TestSizeValid(t *testing.T) {
 	if !attrs().SizeValid {
 		t.Fatal("a new file that nobody writes has no valid size")
 	}
-	ra, _ := a.open(root, f, record.OWronly)
-	rb, _ := b.open(root, f, record.ORdwr)
+	ra, _ := a.open(root, f, posix.OWronly)
+	rb, _ := b.open(root, f, posix.ORdwr)
 	if attrs().SizeValid {
 		t.Fatal("valid while two write")
 	}
@@ -78,7 +78,7 @@ func TestSizeValid(t *testing.T) {
 		t.Fatalf("after a stranger's report: %v", x)
 	}
 	// utimes opens a generation: a report that follows an older one does not move mtime.
-	ra, _ = a.open(root, f, record.OWronly)
+	ra, _ = a.open(root, f, posix.OWronly)
 	if _, err := a.setattr(root, f, attr.ValidMtime|attr.ValidAtime, &wirepb.Attr{MtimeSec: 1000}, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -109,8 +109,8 @@ func TestWritersAreNotHeldToASizeOfBefore(t *testing.T) {
 	a, b := c.client(), c.client()
 	f := a.must(fid.Root, "f", reg|0o644)
 	both := func(size, other uint64, gen uint32, between func()) *wirepb.Attr {
-		ra, _ := a.open(root, f, record.OWronly)
-		rb, _ := b.open(root, f, record.OWronly)
+		ra, _ := a.open(root, f, posix.OWronly)
+		rb, _ := b.open(root, f, posix.OWronly)
 		between()
 		if err := a.closeFile(f, ra.Handle, report(size, 5000000000, gen, true)); err != nil {
 			t.Fatal(err)
@@ -142,11 +142,11 @@ func TestEvictedWriterLeavesSizeUnknown(t *testing.T) {
 	c := newCluster(t)
 	a, b := c.client(), c.client()
 	f := a.must(fid.Root, "f", reg|0o644)
-	rb, _ := b.open(root, f, record.OWronly)
-	if _, err := a.open(root, f, record.OWronly); err != nil {
+	rb, _ := b.open(root, f, posix.OWronly)
+	if _, err := a.open(root, f, posix.OWronly); err != nil {
 		t.Fatal(err)
 	}
-	unlinked := a.must(fid.Root, "g", reg|0o644, withOpen(record.ORdwr))
+	unlinked := a.must(fid.Root, "g", reg|0o644, withOpen(posix.ORdwr))
 	if _, err := a.unlink(root, fid.Root, "g", false); err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func TestEvictedWriterLeavesSizeUnknown(t *testing.T) {
 	if r, _ := b.getattr(f); r.Attr.SizeValid {
 		t.Error("the size is valid although a writer was evicted")
 	}
-	rb, _ = b.open(root, f, record.OWronly)
+	rb, _ = b.open(root, f, posix.OWronly)
 	if err := b.closeFile(f, rb.Handle, report(5, 6000000000, 0, true)); err != nil {
 		t.Fatal(err)
 	}
@@ -302,7 +302,7 @@ func TestObjects(t *testing.T) {
 	if k := decode(r.Layout); len(k.Stripes) != 1 || l.Gen != old.Gen+1 {
 		t.Fatalf("new layout %+v", l)
 	}
-	o, _ := cl.open(root, f, record.OWronly)
+	o, _ := cl.open(root, f, posix.OWronly)
 	_ = cl.closeFile(f, o.Handle, nil)
 	wantKind(t, "layout of a written file", set(f, narrow.Append(nil)), status.Exist)
 	if _, err := cl.setattr(root, f, attr.ValidUID, &wirepb.Attr{Uid: 42}, 0); err != nil {
@@ -344,7 +344,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 func TestOvertakenReport(t *testing.T) {
 	c := newCluster(t)
 	cl := c.client()
-	r, err := cl.make(root, fid.Root, "f", reg|0o644, withOpen(record.OWronly))
+	r, err := cl.make(root, fid.Root, "f", reg|0o644, withOpen(posix.OWronly))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -356,7 +356,7 @@ func TestOvertakenReport(t *testing.T) {
 		}
 		return r.Attr.SizeValid
 	}
-	again, _ := cl.open(root, f, record.OWronly)
+	again, _ := cl.open(root, f, posix.OWronly)
 	if err := cl.closeFile(f, r.Handle, report(10, 1, 0, true)); err != nil || valid() {
 		t.Errorf("valid with a handle open for write: %v", err)
 	}

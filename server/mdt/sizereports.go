@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
@@ -208,7 +209,7 @@ func (s *sizeReports) applyOne(ctx context.Context, file *reportedFile, r *wirep
 	n, f := &file.Inode, file.FID
 	s.op.Txn.Charges.AddSpace(n, file.grown)
 	closed, closes := s.xs.dropHandle(r.Handle, f)
-	if closes && record.Writes(closed.flags) {
+	if closes && posix.Writes(closed.flags) {
 		s.h.opens.closeWrite(f, s.xs)
 		if logClose(&s.op.Txn, closed) {
 			s.outcomes.addClose(closed) // For a replay to write the record again.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/scrub"
@@ -30,7 +31,7 @@ func TestSplicedFileIsListedUntilTheSpliceIsGone(t *testing.T) {
 				tx.Put(d.tb.Suspects, d.key("small"), (&record.Suspect{Spliced: true}).Encode())
 			})
 			d.restart()
-			got(d.cl.open(root, small, record.ORdwr))(t)
+			got(d.cl.open(root, small, posix.ORdwr))(t)
 			got(d.cl.bring(dataOf(small, c.change...)))(t)
 			d.c.h.suspects.done.Wait()
 			listed := false

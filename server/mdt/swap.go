@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
@@ -93,12 +94,12 @@ func (q *request) maySwap(a, b *record.Inode) error {
 			return status.Invalid
 		case n.Flags&(attr.FlagAppend|attr.FlagImmutable) != 0:
 			return status.Perm
-		case !q.replay.on && q.guard.policy.Confined() && q.xs.holds(n.FID)&permit.Read == 0 && !record.IsOwner(&q.cred, n) && record.Permission(&q.cred, n, record.Read) != nil:
+		case !q.replay.on && q.guard.policy.Confined() && q.xs.holds(n.FID)&permit.Read == 0 && !posix.IsOwner(&q.cred, n.Posix()) && posix.Permission(&q.cred, n.Posix(), posix.Read) != nil:
 			return status.Access // Its bytes could be read in the other file.
 		case q.replay.on || q.h.opens.isWriter(n.FID, q.xs):
 			continue
 		}
-		if err := record.Permission(&q.cred, n, record.Write); err != nil {
+		if err := posix.Permission(&q.cred, n.Posix(), posix.Write); err != nil {
 			return err
 		}
 	}

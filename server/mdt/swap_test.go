@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 func (cl *client) swap(w who, f, g fid.FID, more ...func(*wirepb.SwapLayoutsRequest)) (*wirepb.EntryReply, error) {
@@ -28,7 +28,7 @@ func (cl *client) swap(w who, f, g fid.FID, more ...func(*wirepb.SwapLayoutsRequ
 // written makes a file of a size that counts.
 func (cl *client) written(name string, size uint64, template []byte) (fid.FID, *layout.Layout) {
 	cl.t.Helper()
-	r, err := cl.make(root, fid.Root, name, reg|0o644, withLayout(template), withOpen(record.OWronly))
+	r, err := cl.make(root, fid.Root, name, reg|0o644, withLayout(template), withOpen(posix.OWronly))
 	if err != nil {
 		cl.t.Fatal(err)
 	}
@@ -153,7 +153,7 @@ func TestSwapUnderAWriter(t *testing.T) {
 	a, b := c.client(), c.client()
 	f, _ := a.written("f", 10*mib, threeParts())
 	g, _ := a.written("g", 5, oneStripe())
-	r, err := a.open(root, f, record.OWronly)
+	r, err := a.open(root, f, posix.OWronly)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 // This file keeps a file from being written on one client while it runs as a program on another: whoever comes second gets ETXTBSY. Within one
@@ -26,7 +26,7 @@ const (
 )
 
 // executes reports whether an open is that of an execve(2).
-func executes(flags uint32) bool { return flags&record.OExec != 0 && !record.Writes(flags) }
+func executes(flags uint32) bool { return flags&posix.OExec != 0 && !posix.Writes(flags) }
 
 // programs counts the handles with OExec, by file and client. Its zero value is empty.
 type programs struct {
@@ -78,7 +78,7 @@ func (t *openTable) writtenElsewhere(f fid.FID, x *export) (written bool) {
 
 // textBusy reports whether another client's handle is in the way of an open with these flags. A replay does not ask: it was allowed when it ran first.
 func (h *Handler) textBusy(xs *export, f fid.FID, flags uint32) bool {
-	if record.Writes(flags) || flags&record.OTrunc != 0 {
+	if posix.Writes(flags) || flags&posix.OTrunc != 0 {
 		return h.programs.runsElsewhere(f, xs)
 	}
 	return executes(flags) && h.opens.writtenElsewhere(f, xs)

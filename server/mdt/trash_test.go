@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/trash"
@@ -154,11 +155,11 @@ func TestTrashIsPrivate(t *testing.T) {
 func TestTrashOfOpenAndTemporaryFiles(t *testing.T) {
 	c := trashCluster(t)
 	cl, other := c.client(), c.client()
-	tmp := got(cl.make(root, rootFID, "", reg, withOpen(record.ORdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true }))(t)
+	tmp := got(cl.make(root, rootFID, "", reg, withOpen(posix.ORdwr), func(m *wirepb.CreateRequest) { m.Tmpfile = true }))(t)
 	succeeds(t, cl.closeFile(fidOf(tmp.Attr), tmp.Handle, nil))
 	c.touch(cl, root, "kept purged "+virtual.MigratePrefix)
 	kept, purged := c.at("kept"), c.at("purged")
-	h1, h2 := got(cl.open(root, kept, record.ORdwr))(t).Handle, got(cl.open(root, purged, 0))(t).Handle
+	h1, h2 := got(cl.open(root, kept, posix.ORdwr))(t).Handle, got(cl.open(root, purged, 0))(t).Handle
 	if got(cl.unlink(root, rootFID, "kept", false))(t).Attr.Nlink == 0 {
 		t.Error("the client is told to discard what it has buffered")
 	}

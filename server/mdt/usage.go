@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
@@ -187,7 +188,7 @@ func (h *Handler) registerProjects() {
 		"Group whose members may change the project of their files and folders; 0: root alone, -1: every owner.",
 		func() string { return strconv.FormatInt(h.projects.Load(), 10) }, func(text string) error {
 			n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
-			if err != nil || n < mdd.ProjectsOfAll || n >= math.MaxUint32 {
+			if err != nil || n < posix.ProjectsOfAll || n >= math.MaxUint32 {
 				return fmt.Errorf("%q is no group id, 0 or -1", text)
 			}
 			h.projects.Store(n)

@@ -5,7 +5,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/internal/posix"
 )
 
 func (q *request) getxattr() error {
@@ -18,11 +18,11 @@ func (q *request) getxattr() error {
 	if err := q.read(f, n, q.grants.wants(m.Want, false)); err != nil {
 		return err
 	}
-	k, err := record.ClassOf(m.Name)
+	k, err := posix.ClassOf(m.Name)
 	if err != nil {
 		return err
 	}
-	if err := record.MayXattr(&q.cred, n, k, record.Read); err != nil {
+	if err := posix.MayXattr(&q.cred, n.Posix(), k, posix.Read); err != nil {
 		return err
 	}
 	value, err := q.op.Txn.GetXattr(n, k, m.Name)
@@ -74,7 +74,7 @@ func (q *request) changeXattr() error {
 	if err != nil {
 		return err
 	}
-	k, err := record.ClassOf(m.Name)
+	k, err := posix.ClassOf(m.Name)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (q *request) changeXattr() error {
 	if err := q.lockOne(f, ldlm.EX, bits); err != nil {
 		return err
 	}
-	if err := record.MayXattr(&q.cred, n, k, record.Write); err != nil {
+	if err := posix.MayXattr(&q.cred, n.Posix(), k, posix.Write); err != nil {
 		return err
 	}
 	q.op.Begin()
@@ -101,7 +101,7 @@ func (q *request) changeXattr() error {
 		return err
 	}
 	q.op.Deps.Add(n.Own)
-	if k == record.ClassDefaultACL && n.IsDir() {
+	if k == posix.ClassDefaultACL && n.IsDir() {
 		q.op.Deps.Add(n.Content)
 	}
 	if err := q.op.Deps.Agree(q.ctx()); err != nil {

@@ -194,6 +194,23 @@ func (c *Cache) Permissions(f fid.FID, a *attr.Attr, enough func() bool) bool {
 	return partial()
 }
 
+// Owner gives attributes of which mode, owner and HasACL are right, if a lock covers those.
+func (c *Cache) Owner(f fid.FID, a *attr.Attr) bool {
+	n := c.inodes.find(f)
+	if n == nil {
+		return false
+	}
+	pin, ok := c.mdts.Pin(f, ldlm.Perm)
+	if !ok {
+		return false
+	}
+	defer pin.Unpin()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	*a = n.attr
+	return n.permValid || n.hasLocked(attrBits)
+}
+
 // Contended reports whether another client has just recalled a lock of an inode, or a name in it.
 func (c *Cache) Contended(f fid.FID) bool { return c.contended.has(f.Ino()) }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
@@ -18,7 +19,7 @@ import (
 
 // MayManage checks that c may apply a verb of MIRROR to file n.
 func MayManage(c *attr.Cred, n *record.Inode, verb wirepb.MirrorRequest_Verb) error {
-	need := uint32(record.Read)
+	need := uint32(posix.Read)
 	switch {
 	case n.IsDir():
 		return status.IsDir
@@ -26,16 +27,16 @@ func MayManage(c *attr.Cred, n *record.Inode, verb wirepb.MirrorRequest_Verb) er
 		return status.Errorf(status.Invalid, "mdt: %v is no regular file, and has no mirrors", n.FID)
 	case verb == wirepb.MirrorRequest_VERIFY, verb == wirepb.MirrorRequest_READ:
 	case verb == wirepb.MirrorRequest_RESYNC, verb == wirepb.MirrorRequest_REPAIR:
-		need = record.Write
+		need = posix.Write
 	default: // SPLIT needs read permission too: the bytes can be read in the other file.
-		if err := record.MayChangeLayout(c, n); err != nil || verb != wirepb.MirrorRequest_SPLIT {
+		if err := posix.MayChangeLayout(c, n.Posix()); err != nil || verb != wirepb.MirrorRequest_SPLIT {
 			return err
 		}
 	}
-	if record.IsOwner(c, n) {
+	if posix.IsOwner(c, n.Posix()) {
 		return nil
 	}
-	return record.Permission(c, n, need)
+	return posix.Permission(c, n.Posix(), need)
 }
 
 // MirrorChange is a user's change of the mirrors of one file. Either Set or Split makes it, as an own change.

@@ -4,7 +4,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
-	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -23,39 +23,36 @@ type CreateArgs struct {
 // BlankInode returns an inode that root owns, with the link count of one name and all times set to now.
 func BlankInode(f fid.FID, mode uint32, now attr.Time) (n record.Inode) {
 	n.FID, n.Mode, n.Nlink, n.SizeValid = f, mode, 1, true
-	n.Atime, n.Mtime, n.Ctime, n.Btime = now, now, now, now
+	setAllTimes(&n.Attr, now)
 	if n.IsDir() {
 		n.Nlink, n.Size = 2, record.DirSize(0)
 	}
 	return n
 }
 
+func setAllTimes(a *attr.Attr, t attr.Time) {
+	a.Atime = t
+	a.Mtime = t
+	a.Ctime = t
+	a.Btime = t
+}
+
 // NewInode fills n with the first attributes of an inode in dir, as Linux derives them from the caller and the directory, and charges n
 // to its owner. Errors: Perm for a device that the caller may not make, and that of a quota limit. Create stores n.
-// Precondition: record.MayCreate has allowed it.
+// Precondition: posix.MayCreate has allowed it.
 func (t *Txn) NewInode(n, dir *record.Inode, a *CreateArgs) error {
-	kind, mode, rdev := a.Mode&attr.TypeMask, a.Mode, uint32(0)
-	switch kind {
-	case attr.TypeDir:
-		mode &= attr.TypeMask | 0o1777
-	case attr.TypeLink:
-		mode = attr.TypeLink | 0o777
-	case attr.TypeChar, attr.TypeBlock:
-		if rdev = a.Rdev; !t.Cred.Checked() && !t.Cred.Can(attr.CapMknod) && (kind != attr.TypeChar || rdev != 0) {
-			return status.Perm
-		}
+	first, err := posix.NewAttr(t.Cred, &dir.Attr, posix.Creation{Mode: a.Mode, Rdev: a.Rdev, Project: a.Project, Symlink: len(a.Symlink)})
+	if err != nil {
+		return err
 	}
-	mode, gid := record.NewOwner(t.Cred, dir, mode)
-	*n = BlankInode(a.FID, mode, t.Now)
-	n.UID, n.GID, n.ProjID, n.Rdev, n.Flags = t.Cred.UID, gid, a.Project, rdev, inheritedFlags(dir.Flags, kind)
-	if dir.Flags&attr.FlagProjInh != 0 {
-		n.ProjID = dir.ProjID
-	}
+	*n = record.Inode{Attr: first}
+	n.FID = a.FID
+	setAllTimes(&n.Attr, t.Now)
 	if !a.Tmpfile {
 		n.AddParent(t.Env, record.Link{Dir: dir.FID, Name: a.Name})
 	}
-	if kind == attr.TypeLink {
-		n.Symlink, n.Size = a.Symlink, uint64(len(a.Symlink))
+	if n.Type() == attr.TypeLink {
+		n.Symlink = a.Symlink
 	} else {
 		t.inheritACL(dir, n)
 	}
@@ -103,25 +100,14 @@ func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byt
 	return nil
 }
 
-// inheritedFlags are the chattr flags that a new inode takes from its directory: ext4's EXT4_FL_INHERITED, by type.
-func inheritedFlags(dir attr.Flags, kind uint32) attr.Flags {
-	switch kind {
-	case attr.TypeDir:
-		return dir & (attr.FlagSync | attr.FlagNoDump | attr.FlagNoAtime | attr.FlagDirSync | attr.FlagProjInh)
-	case attr.TypeFile:
-		return dir & (attr.FlagSync | attr.FlagNoDump | attr.FlagNoAtime)
-	}
-	return dir & (attr.FlagNoDump | attr.FlagNoAtime)
-}
-
 // inheritACL gives a new inode its ACLs, or applies the umask where the directory has no default ACL: posix_acl_create.
 func (t *Txn) inheritACL(dir, n *record.Inode) {
 	def := dir.DefaultACL
 	if len(def) == 0 {
-		n.Mode &^= t.Cred.Umask
+		posix.ApplyUmask(t.Cred, &n.Attr)
 		return
 	}
-	access := record.ACL(t.Env.Copy(def))
+	access := posix.ACL(t.Env.Copy(def))
 	mode, minimal := access.Inherit(n.Mode)
 	n.Mode = mode
 	if !minimal {

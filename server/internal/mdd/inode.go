@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -73,7 +74,7 @@ func (t *Txn) GetDir(c *attr.Cred, f fid.FID, dir *record.Inode) error {
 	if err := t.Get(f, dir); err != nil {
 		return err
 	}
-	return record.MaySearch(c, dir)
+	return posix.MaySearch(c, dir.Posix())
 }
 
 // Put adds an inode's record to the transaction, stamped with it.

@@ -5,12 +5,13 @@ import (
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
 // MayLink checks that c may give n a name in dir, as vfs_link of Linux does.
 func MayLink(c *attr.Cred, dir, n *record.Inode) error {
-	if err := record.MayCreate(c, dir); err != nil {
+	if err := posix.MayCreate(c, dir.Posix()); err != nil {
 		return err
 	}
 	switch {
@@ -48,7 +49,7 @@ func (t *Txn) AddLink(dir, n *record.Inode, name []byte, s *Slot) error {
 }
 
 // Unlink removes dir's entry d, which leads to n. open is as for DropLink.
-// Precondition: record.MayDelete has allowed it, and n has no entries.
+// Precondition: posix.MayDelete has allowed it, and n has no entries.
 func (t *Txn) Unlink(dir, n *record.Inode, d *record.Dirent, open bool) error {
 	kind, l := changelog.Unlink, record.Link{Dir: dir.FID, Name: d.Name}
 	if n.IsDir() {

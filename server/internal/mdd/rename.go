@@ -6,6 +6,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
@@ -126,27 +127,27 @@ func (t *Txn) CheckAncestry(r *Rename, visit func(record.Stamp)) (ancestor fid.F
 func (r *Rename) Check(c *attr.Cred) (err error) {
 	from, to := &r.FromDir, r.ToDir()
 	source, target := &r.Moved, &r.Other
-	if err := record.MayDelete(c, from, source, source.IsDir()); err != nil {
+	if err := posix.MayDelete(c, from.Posix(), source.Posix(), source.IsDir()); err != nil {
 		return err
 	}
 	switch {
 	case !r.HasTarget:
-		err = record.MayCreate(c, to)
+		err = posix.MayCreate(c, to.Posix())
 	case r.Exchange():
-		err = record.MayDelete(c, to, target, target.IsDir())
+		err = posix.MayDelete(c, to.Posix(), target.Posix(), target.IsDir())
 	default:
-		err = record.MayDelete(c, to, target, source.IsDir())
+		err = posix.MayDelete(c, to.Posix(), target.Posix(), source.IsDir())
 	}
 	if err != nil {
 		return err
 	}
 	if r.Cross() && source.IsDir() {
-		if err := record.Permission(c, source, record.Write); err != nil {
+		if err := posix.Permission(c, source.Posix(), posix.Write); err != nil {
 			return err
 		}
 	}
 	if r.Cross() && r.Exchange() && target.IsDir() {
-		if err := record.Permission(c, target, record.Write); err != nil {
+		if err := posix.Permission(c, target.Posix(), posix.Write); err != nil {
 			return err
 		}
 	}

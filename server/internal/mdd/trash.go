@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -155,7 +156,7 @@ func MayRestore(c *attr.Cred, dir, n *record.Inode, e *record.Trashed) error {
 	case dir.Flags&attr.FlagProjInh != 0 && dir.ProjID != n.ProjID && (!e.OwnProject || dir.FID != e.At.Dir):
 		return status.Errorf(status.CrossDevice, "the directory belongs to another project: restore to another place, and move it from there")
 	}
-	return record.MayCreate(c, dir)
+	return posix.MayCreate(c, dir.Posix())
 }
 
 // Restore takes entry e out of the trash, and gives its inode n a name in dir, in slot s.

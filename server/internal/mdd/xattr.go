@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/changelog"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/store"
 )
@@ -56,10 +57,10 @@ func (t *Txn) dropCapability(n *record.Inode) {
 }
 
 // GetXattr returns the value of n's attribute, whose name is of class k; NoData without one.
-func (t *Txn) GetXattr(n *record.Inode, k record.XattrClass, name []byte) ([]byte, error) {
+func (t *Txn) GetXattr(n *record.Inode, k posix.XattrClass, name []byte) ([]byte, error) {
 	if k.IsACL() {
 		a := n.ACL
-		if k == record.ClassDefaultACL {
+		if k == posix.ClassDefaultACL {
 			a = n.DefaultACL
 		}
 		if len(a) == 0 {
@@ -116,19 +117,19 @@ func (t *Txn) ListXattrs(c *attr.Cred, n *record.Inode) ([]byte, error) {
 }
 
 // SetXattr sets n's attribute, whose name is of class k, under the flags of setxattr(2). An ACL without entries is removed. PutXattrs stores n.
-// Precondition: record.MayXattr has allowed it.
-func (t *Txn) SetXattr(n *record.Inode, k record.XattrClass, name, value []byte, flags uint32) error {
+// Precondition: posix.MayXattr has allowed it.
+func (t *Txn) SetXattr(n *record.Inode, k posix.XattrClass, name, value []byte, flags uint32) error {
 	if !k.IsACL() {
 		return t.setStored(n, name, value, flags)
 	}
-	a, err := record.ParseACL(value)
+	a, err := posix.ParseACL(value)
 	if err == nil {
-		err = record.MayACL(t.Cred, n, a, k)
+		err = posix.MayACL(t.Cred, n.Posix(), a, k)
 	}
 	switch {
 	case err != nil:
 		return err
-	case k == record.ClassDefaultACL:
+	case k == posix.ClassDefaultACL:
 		n.DefaultACL = a
 		return nil
 	}
@@ -138,7 +139,7 @@ func (t *Txn) SetXattr(n *record.Inode, k record.XattrClass, name, value []byte,
 	}
 	bits, minimal := a.Mode()
 	n.Mode = n.Mode&^0o777 | bits
-	if !record.KeepsSgid(t.Cred, n.GID) {
+	if !posix.KeepsSgid(t.Cred, n.GID) {
 		n.Mode &^= attr.SetGID
 	}
 	if !minimal { // An ACL that the mode can express becomes the mode alone.
@@ -148,7 +149,7 @@ func (t *Txn) SetXattr(n *record.Inode, k record.XattrClass, name, value []byte,
 }
 
 // RemoveXattr is SetXattr for a removal.
-func (t *Txn) RemoveXattr(n *record.Inode, k record.XattrClass, name []byte) error {
+func (t *Txn) RemoveXattr(n *record.Inode, k posix.XattrClass, name []byte) error {
 	if k.IsACL() {
 		return t.SetXattr(n, k, name, nil, 0)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
@@ -84,5 +85,5 @@ func (o *Op) checkCreate(c *Create) error {
 		}
 		c.free = free
 	}
-	return record.MayCreate(o.By.Cred, &c.Dir)
+	return posix.MayCreate(o.By.Cred, c.Dir.Posix())
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
@@ -85,7 +86,7 @@ func (o *Op) checkUnlink(u *Unlink) (err error) {
 	if err := o.Txn.GetVictim(&u.Dir, &u.entry, &u.Inode); err != nil {
 		return err
 	}
-	if err := record.MayDelete(o.By.Cred, &u.Dir, &u.Inode, u.Rmdir); err != nil {
+	if err := posix.MayDelete(o.By.Cred, u.Dir.Posix(), u.Inode.Posix(), u.Rmdir); err != nil {
 		return err
 	}
 	if u.Rmdir && u.Inode.Entries > 0 {

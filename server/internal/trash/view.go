@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
@@ -76,7 +77,7 @@ func (v *view) dir(f fid.FID, depth int) (directory, error) {
 	switch {
 	case err != nil && !mdd.IsGone(err) && !mdd.IsDamaged(err):
 		return d, err
-	case err == nil && record.MaySearch(v.cred, &n) != nil:
+	case err == nil && posix.MaySearch(v.cred, n.Posix()) != nil:
 	case f == v.top || f == fid.Root:
 		d.visible = f == v.top
 	case err != nil || !placed || depth > pathMax:

@@ -1,5 +1,5 @@
-// Package record has the stored forms of a metadata target's name space, and the rules that need nothing but those records: ACLs,
-// permission as Linux checks it, and the hash of names. It reads and writes no store. Each format is drawn beside its type.
+// Package record has the stored forms of a metadata target's name space, and the hash of names.
+// It reads and writes no store. Each format is drawn beside its type.
 //
 // Words (Lustre Operations Manual, "Understanding Lustre Architecture"; man pages path_resolution(7), acl(5), xattr(7)):
 //

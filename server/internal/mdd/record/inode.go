@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/posix"
 	"github.com/strakefs/strake/store"
 )
 
@@ -111,7 +112,7 @@ type Inode struct {
 
 	// The sections, of which an absent one is empty. Layouts are encoded as package layout does it.
 	Layout, DefaultLayout, Symlink []byte
-	ACL, DefaultACL                ACL
+	ACL, DefaultACL                posix.ACL
 	Links                          Links
 	Xattrs                         Xattrs
 	data, Trash                    []byte
@@ -122,6 +123,9 @@ func (n *Inode) sections() [9]*[]byte {
 	return [...]*[]byte{&n.Layout, &n.DefaultLayout, &n.Symlink, (*[]byte)(&n.ACL), (*[]byte)(&n.DefaultACL), (*[]byte)(&n.Links),
 		(*[]byte)(&n.Xattrs), &n.data, &n.Trash}
 }
+
+// Posix is n as the rules of permission see it.
+func (n *Inode) Posix() posix.Inode { return posix.Inode{Attr: &n.Attr, ACL: n.ACL} }
 
 // Kind is the d_type of entries that lead to n.
 func (n *Inode) Kind() uint8 { return uint8(attr.DirentType(n.Mode)) }

@@ -1,4 +1,4 @@
-package record
+package posix
 
 import (
 	"encoding/binary"
@@ -31,7 +31,7 @@ const (
 //	2 2  permissions, 0 to 7
 //	4 4  user or group, all ones where the tag has none
 //
-// An ACL that a record holds has passed check: entries stand in the order of their tags, the obj ones once each.
+// An ACL that an inode holds has passed Check: entries stand in the order of their tags, the obj ones once each.
 type ACL []byte
 
 func (a ACL) count() int         { return max(0, len(a)-aclHeader) / aclEntrySize }
@@ -68,16 +68,17 @@ func ParseACL(v []byte) (ACL, error) {
 	return a, nil
 }
 
-// check refuses a list that is none: posix_acl_valid of Linux.
-func (a ACL) check() error {
+// Check refuses a list that is none: posix_acl_valid of Linux.
+func (a ACL) Check() error {
 	state, needMask := uint16(aclUserObj), false
 	for i := range a.count() {
 		tag := a.tag(i)
 		next, ok := aclNext(state, tag)
-		if a.perm(i) > 7 || !ok || (tag == aclUser || tag == aclGroup) && a.id(i) == aclNoID {
+		named := tag == aclUser || tag == aclGroup
+		if a.perm(i) > 7 || !ok || (named && a.id(i) == aclNoID) {
 			return status.Invalid
 		}
-		needMask = (needMask || tag == aclUser || tag == aclGroup) && tag != aclMask
+		needMask = (needMask || named) && tag != aclMask
 		state = next
 	}
 	if state != 0 || needMask {

@@ -1,10 +1,16 @@
-package record
+package posix
 
 import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
 )
+
+// Inode is what the rules look at. ACL is the access ACL, and counts only if HasACL is set.
+type Inode struct {
+	*attr.Attr
+	ACL ACL
+}
 
 // Kinds of access to an inode.
 const (
@@ -14,7 +20,7 @@ const (
 )
 
 // Permission is inode_permission of Linux: nil, Perm for a write to an immutable inode, or Access.
-func Permission(c *attr.Cred, n *Inode, want uint32) error {
+func Permission(c *attr.Cred, n Inode, want uint32) error {
 	if want&Write != 0 && n.Flags&attr.FlagImmutable != 0 {
 		return status.Perm
 	}
@@ -24,7 +30,7 @@ func Permission(c *attr.Cred, n *Inode, want uint32) error {
 	return status.Access
 }
 
-func modeAllows(c *attr.Cred, n *Inode, want uint32) bool {
+func modeAllows(c *attr.Cred, n Inode, want uint32) bool {
 	mode := n.Mode
 	switch {
 	case n.UID == c.UID:
@@ -39,12 +45,12 @@ func modeAllows(c *attr.Cred, n *Inode, want uint32) bool {
 
 // IsOwner reports whether the caller may do what only the owner may: inode_owner_or_capable. Where the kernel has not refreshed its attributes
 // for the call, UncheckFormerOwner comes first.
-func IsOwner(c *attr.Cred, n *Inode) bool {
+func IsOwner(c *attr.Cred, n Inode) bool {
 	return c.UID == n.UID || c.Checked() || c.Can(attr.CapFowner)
 }
 
 // MaySearch checks that n is a directory that the caller may look names up in.
-func MaySearch(c *attr.Cred, n *Inode) error {
+func MaySearch(c *attr.Cred, n Inode) error {
 	if !n.IsDir() {
 		return status.NotDir
 	}
@@ -52,7 +58,7 @@ func MaySearch(c *attr.Cred, n *Inode) error {
 }
 
 // MayCreate is may_create of Linux: the directory can take a new entry.
-func MayCreate(c *attr.Cred, dir *Inode) error {
+func MayCreate(c *attr.Cred, dir Inode) error {
 	if dir.Nlink == 0 {
 		return status.NotExist
 	}
@@ -61,7 +67,7 @@ func MayCreate(c *attr.Cred, dir *Inode) error {
 
 // MayDelete is may_delete of Linux: the directory can lose the entry of victim; wantDir says that it must be a directory, or
 // must not be one.
-func MayDelete(c *attr.Cred, dir, victim *Inode, wantDir bool) error {
+func MayDelete(c *attr.Cred, dir, victim Inode, wantDir bool) error {
 	if err := Permission(c, dir, Write|Exec); err != nil {
 		return err
 	}
@@ -85,7 +91,7 @@ func MayDelete(c *attr.Cred, dir, victim *Inode, wantDir bool) error {
 }
 
 // MayOpen is may_open of Linux for the flags of open(2).
-func MayOpen(c *attr.Cred, n *Inode, flags uint32) error {
+func MayOpen(c *attr.Cred, n Inode, flags uint32) error {
 	access := flags & OAccMode
 	switch n.Type() {
 	case attr.TypeLink:
@@ -119,7 +125,7 @@ func MayOpen(c *attr.Cred, n *Inode, flags uint32) error {
 	if err := Permission(c, n, want); err != nil {
 		return err
 	}
-	if n.Flags&attr.FlagAppend != 0 && (access != ORdonly && flags&OAppend == 0 || flags&OTrunc != 0) {
+	if n.Flags&attr.FlagAppend != 0 && ((access != ORdonly && flags&OAppend == 0) || flags&OTrunc != 0) {
 		return status.Perm
 	}
 	if flags&ONoatime != 0 && !IsOwner(c, n) {
@@ -148,12 +154,12 @@ func Writes(flags uint32) bool { return flags&OAccMode != ORdonly }
 
 // DropSgid reports whether a change of the content or the owner by c clears n's set-gid bit:
 // setattr_should_drop_sgid. Without group execute the bit is kept for members of the group.
-func DropSgid(c *attr.Cred, n *Inode) bool {
+func DropSgid(c *attr.Cred, n Inode) bool {
 	return n.Mode&attr.SetGID != 0 && (n.Mode&0o010 != 0 || !KeepsSgid(c, n.GID))
 }
 
 // KillSuid clears what a write by c clears: set-uid and set-gid of a regular file, unless c holds CAP_FSETID.
-func KillSuid(c *attr.Cred, n *Inode) {
+func KillSuid(c *attr.Cred, n Inode) {
 	if c.Can(attr.CapFsetid) || !n.IsFile() {
 		return
 	}
@@ -164,79 +170,8 @@ func KillSuid(c *attr.Cred, n *Inode) {
 	n.Mode &^= drop
 }
 
-// NewOwner gives mode and group of a new inode in a directory, before umask and ACLs: inode_init_owner and
-// mode_strip_sgid of Linux.
-func NewOwner(c *attr.Cred, dir *Inode, mode uint32) (uint32, uint32) {
-	if dir.Mode&attr.SetGID == 0 {
-		return mode, c.GID
-	}
-	if mode&attr.TypeMask == attr.TypeDir {
-		return mode | attr.SetGID, dir.GID
-	}
-	if mode&(attr.SetGID|0o010) == attr.SetGID|0o010 && !KeepsSgid(c, dir.GID) {
-		mode &^= attr.SetGID
-	}
-	return mode, dir.GID
-}
-
-// MayXattr is xattr_permission of Linux, and cap_inode_setxattr for security attributes.
-func MayXattr(c *attr.Cred, n *Inode, k XattrClass, want uint32) error {
-	writing := want&Write != 0
-	if writing && n.Flags&(attr.FlagImmutable|attr.FlagAppend) != 0 {
-		return status.Perm
-	}
-	refused := error(status.NoData)
-	if writing {
-		refused = status.Perm
-	}
-	switch k {
-	case ClassTrusted:
-		if !c.Checked() && !c.Root() {
-			return refused
-		}
-	case ClassSecurity:
-		if writing && !c.Checked() && !c.Can(attr.CapSysAdmin|attr.CapSetfcap) {
-			return status.Perm
-		}
-	case ClassUser:
-		if !n.IsFile() && !n.IsDir() {
-			return refused
-		}
-		if n.IsDir() && n.Mode&attr.Sticky != 0 && writing && !IsOwner(c, n) {
-			return status.Perm
-		}
-		return Permission(c, n, want)
-	case ClassACL, ClassDefaultACL:
-		if n.Type() == attr.TypeLink && !writing {
-			return status.NotSupport
-		}
-	}
-	return nil
-}
-
-// MayACL checks a new ACL: set_posix_acl of Linux. a is nil for a removal.
-func MayACL(c *attr.Cred, n *Inode, a ACL, k XattrClass) error {
-	if n.Type() == attr.TypeLink {
-		return status.NotSupport
-	}
-	if k == ClassDefaultACL && !n.IsDir() {
-		if a == nil {
-			return nil
-		}
-		return status.Access
-	}
-	UncheckFormerOwner(c, n)
-	if !IsOwner(c, n) {
-		return status.Perm
-	}
-	if a == nil {
-		return nil
-	}
-	return a.check()
-}
-
 // MayChangeLayout checks a change of n's layout: the caller owns n or may write it, and n is neither immutable nor append-only.
-func MayChangeLayout(c *attr.Cred, n *Inode) error {
+func MayChangeLayout(c *attr.Cred, n Inode) error {
 	if n.Flags&(attr.FlagImmutable|attr.FlagAppend) != 0 {
 		return status.Perm
 	}
@@ -253,15 +188,15 @@ func MayChangeLayout(c *attr.Cred, n *Inode) error {
 var ErrUnchecked = status.Errorf(status.Stale, "mdt: the name has changed since the client checked the permission")
 
 // capsAllow reports whether a capability overrides the permission bits. None makes a file executable that has no execute bit.
-func capsAllow(c *attr.Cred, n *Inode, want uint32) bool {
-	if c.Can(attr.CapDACReadSearch) && (want == Read || n.IsDir() && want&Write == 0) {
+func capsAllow(c *attr.Cred, n Inode, want uint32) bool {
+	if c.Can(attr.CapDACReadSearch) && (want == Read || (n.IsDir() && want&Write == 0)) {
 		return true
 	}
 	return c.Can(attr.CapDACOverride) && (n.IsDir() || want&Exec == 0 || n.Mode&0o111 != 0)
 }
 
 // kernelAllows reports whether the check of the client's kernel settles an access: outright, or by a group that the caller may be taken to be in.
-func kernelAllows(c *attr.Cred, n *Inode, want uint32) bool {
+func kernelAllows(c *attr.Cred, n Inode, want uint32) bool {
 	switch {
 	case n.HasACL && !c.Claims.Has(attr.ClaimACL):
 		return false
@@ -274,7 +209,10 @@ func kernelAllows(c *attr.Cred, n *Inode, want uint32) bool {
 	}
 	a := n.ACL
 	for i := range a.count() {
-		if a.tag(i) == aclGroupObj && allowsMember(c, n, n.GID, want) || a.tag(i) == aclGroup && allowsMember(c, n, a.id(i), want) {
+		if a.tag(i) == aclGroupObj && allowsMember(c, n, n.GID, want) {
+			return true
+		}
+		if a.tag(i) == aclGroup && allowsMember(c, n, a.id(i), want) {
 			return true
 		}
 	}
@@ -282,7 +220,7 @@ func kernelAllows(c *attr.Cred, n *Inode, want uint32) bool {
 }
 
 // allowsMember reports whether the caller may be taken to be in a group, and has the access then.
-func allowsMember(c *attr.Cred, n *Inode, gid, want uint32) bool {
+func allowsMember(c *attr.Cred, n Inode, gid, want uint32) bool {
 	return c.MayBeInGroup(gid) && modeAllows(&attr.Cred{UID: c.UID, GID: gid}, n, want)
 }
 
@@ -296,21 +234,21 @@ func KeepsSgid(c *attr.Cred, gid uint32) bool {
 
 // UncheckFormerOwner withdraws the kernel's check from a request that changes n, unless it was made with n's present owner and group. The caller's own ids
 // and capabilities decide then.
-func UncheckFormerOwner(c *attr.Cred, n *Inode) {
-	if c.Checked() && !c.CheckedOwner(&n.Attr) {
+func UncheckFormerOwner(c *attr.Cred, n Inode) {
+	if c.Checked() && !c.CheckedOwner(n.Attr) {
 		c.Uncheck()
 	}
 }
 
 // stickyAllows checks that a directory's sticky bit lets the caller take a name from victim. The kernel's check counts only for the inode and the
 // owner that it was made on: another client may have changed either since.
-func stickyAllows(c *attr.Cred, dir, victim *Inode) error {
+func stickyAllows(c *attr.Cred, dir, victim Inode) error {
 	switch {
 	case dir.Mode&attr.Sticky == 0, c.UID == victim.UID, c.UID == dir.UID, c.Can(attr.CapFowner):
 		return nil
 	case !c.Checked():
 		return status.Perm
-	case !c.CheckedOwner(&victim.Attr):
+	case !c.CheckedOwner(victim.Attr):
 		return ErrUnchecked
 	}
 	return nil
@@ -318,7 +256,7 @@ func stickyAllows(c *attr.Cred, dir, victim *Inode) error {
 
 // MayListAndSearch checks a listing with attributes for a caller that has not opened the directory. The kernel has checked read permission alone, which
 // settles it only where everybody who may read may search too.
-func MayListAndSearch(c attr.Cred, dir *Inode) error {
+func MayListAndSearch(c attr.Cred, dir Inode) error {
 	if !readersSearch(dir) {
 		c.Uncheck()
 	}
@@ -326,7 +264,7 @@ func MayListAndSearch(c attr.Cred, dir *Inode) error {
 }
 
 // readersSearch reports whether each class of a directory's mode, and each entry of its ACL, that gives read permission gives search permission.
-func readersSearch(dir *Inode) bool {
+func readersSearch(dir Inode) bool {
 	a := dir.ACL
 	for i := range a.count() {
 		if a.perm(i)&(Read|Exec) == Read {
