@@ -34,7 +34,7 @@ var floors = map[string]place{
 	"fs/internal/remover": {floor: 1},
 
 	"fs/internal/procfs": {floor: 0, beside: []string{"internal/handover"}}, "internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
-	"internal/fusermount": {floor: 0},
+	"internal/fusermount": {floor: 0}, "internal/crc32c": {floor: 0},
 	"internal/atomicfile": {floor: 0}, "internal/disks": {floor: 0, beside: []string{"internal/atomicfile"}},
 	"internal/mountpoint": {floor: 0, beside: []string{"fs/mounttab", "internal/fusermount"}},
 	// Configuration may import floor 0 only, and is read by the floors that start things.

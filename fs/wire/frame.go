@@ -103,7 +103,7 @@ func (h *Header) Put(b, body []byte) {
 }
 
 func headerSum(b, body []byte) uint32 {
-	return crc32.Update(crc32.Checksum(b[:60], castagnoli), castagnoli, body)
+	return crc32.Update(crc32.Checksum(b[:60], Castagnoli()), Castagnoli(), body)
 }
 
 // Parse reads a header and refuses, with kind Protocol, what no peer may send: a wrong magic, lengths over the bounds,

@@ -1,61 +1,31 @@
 package wire
 
-import "hash/crc32"
+import (
+	"hash/crc32"
+
+	"github.com/strakefs/strake/internal/crc32c"
+)
 
 // Castagnoli is the polynomial of every checksum on the wire.
-func Castagnoli() *crc32.Table { return castagnoli }
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+func Castagnoli() *crc32.Table { return crc32c.Table() }
 
 // Sum is the crc32c of bulk data.
-func Sum(b []byte) uint32 { return SumMore(0, b) }
+func Sum(b []byte) uint32 { return crc32c.Sum(b) }
 
 // SumMore is the crc32c of what sum was made of and b behind it.
-func SumMore(sum uint32, b []byte) uint32 {
-	sum, b = sumFront(sum, b)
-	return crc32.Update(sum, castagnoli, b)
-}
+func SumMore(sum uint32, b []byte) uint32 { return crc32c.Update(sum, b) }
 
 // SumBlock is the size of the blocks whose sums can be joined without their data.
-const SumBlock = 64 << 10
-
-// pastBlock is x to the power of the bits of a SumBlock, modulo the polynomial, lowest power in the highest bit.
-const pastBlock = 0xfe7740e6
+const SumBlock = crc32c.BlockBytes
 
 // JoinBlock is the crc32c of what a is the sum of, followed by a block of SumBlock bytes that b is the sum of.
-func JoinBlock(a, b uint32) uint32 { return multiply(pastBlock, a) ^ b }
-
-// multiply gives the product of two polynomials modulo Castagnoli's, lowest power in the highest bit.
-func multiply(a, b uint32) (product uint32) {
-	for ; a != 0; a <<= 1 {
-		product ^= b & -(a >> 31)
-		b = b>>1 ^ crc32.Castagnoli&-(b&1)
-	}
-	return product
-}
+func JoinBlock(a, b uint32) uint32 { return crc32c.JoinBlock(a, b) }
 
 // SumPage is the size of the blocks that have a checksum on an OST's disk.
-const SumPage = 4 << 10
+const SumPage = crc32c.PageBytes
 
 // ZeroPageSum is the crc32c of SumPage zeros.
-const ZeroPageSum = 0x98f94189
-
-// pastPage multiplies each byte of a sum by x to the power of the bits of a SumPage.
-var pastPage = [4][256]uint32{timesPage(0), timesPage(8), timesPage(16), timesPage(24)}
-
-// timesPage is that product for each value of the byte at a bit of a sum.
-func timesPage(bit int) (t [256]uint32) {
-	power := uint32(1) << 30 // x
-	for n := 1; n < 8*SumPage; n *= 2 {
-		power = multiply(power, power)
-	}
-	for v := range t {
-		t[v] = multiply(power, uint32(v)<<bit)
-	}
-	return t
-}
+const ZeroPageSum = crc32c.ZeroPage
 
 // JoinPage is JoinBlock for a block of SumPage bytes.
-func JoinPage(a, b uint32) uint32 {
-	return pastPage[0][byte(a)] ^ pastPage[1][byte(a>>8)] ^ pastPage[2][byte(a>>16)] ^ pastPage[3][a>>24] ^ b
-}
+func JoinPage(a, b uint32) uint32 { return crc32c.JoinPage(a, b) }

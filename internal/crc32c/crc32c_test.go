@@ -1,4 +1,4 @@
-package wire
+package crc32c
 
 import (
 	"bytes"
@@ -12,8 +12,8 @@ import (
 func TestJoinBlock(t *testing.T) {
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
-	for _, before := range []int{0, 1, SumBlock, 3*SumBlock + 77} {
-		b := make([]byte, before+SumBlock)
+	for _, before := range []int{0, 1, BlockBytes, 3*BlockBytes + 77} {
+		b := make([]byte, before+BlockBytes)
 		for i := range b {
 			b[i] = byte(r.Uint32())
 		}
@@ -27,13 +27,13 @@ func TestJoinBlock(t *testing.T) {
 func TestSumIsCRC32C(t *testing.T) {
 	seed := rand.Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
-	data := make([]byte, 2*SumBlock)
+	data := make([]byte, 2*BlockBytes)
 	for i := range data {
 		data[i] = byte(r.Uint32())
 	}
-	for n := 0; n < SumBlock; n += 1 + n/4096*61 {
-		b, before := data[r.IntN(SumBlock):][:n], r.Uint32()
-		if got, want := SumMore(before, b), crc32.Update(before, castagnoli, b); got != want {
+	for n := 0; n < BlockBytes; n += 1 + n/4096*61 {
+		b, before := data[r.IntN(BlockBytes):][:n], r.Uint32()
+		if got, want := Update(before, b), crc32.Update(before, castagnoli, b); got != want {
 			t.Fatalf("seed %d, %d bytes: %08x, want %08x", seed, n, got, want)
 		}
 	}
@@ -46,12 +46,12 @@ func BenchmarkSum(b *testing.B) {
 		name string
 		sum  func([]byte) uint32
 	}{{"ours", Sum}, {"library", func(p []byte) uint32 { return crc32.Checksum(p, castagnoli) }}} {
-		for _, span := range []int{SumBlock, len(data)} {
+		for _, span := range []int{BlockBytes, len(data)} {
 			b.Run(fmt.Sprintf("%s/among-%dKiB", way.name, span>>10), func(b *testing.B) {
 				b.ReportAllocs()
-				b.SetBytes(SumBlock)
-				for at := 0; b.Loop(); at = (at + SumBlock) % span {
-					way.sum(data[at:][:SumBlock])
+				b.SetBytes(BlockBytes)
+				for at := 0; b.Loop(); at = (at + BlockBytes) % span {
+					way.sum(data[at:][:BlockBytes])
 				}
 			})
 		}
@@ -59,15 +59,15 @@ func BenchmarkSum(b *testing.B) {
 }
 
 func TestJoinPage(t *testing.T) {
-	b := make([]byte, 3*SumPage+77)
-	if got := Sum(b[:SumPage]); got != ZeroPageSum {
+	b := make([]byte, 3*PageBytes+77)
+	if got := Sum(b[:PageBytes]); got != ZeroPage {
 		t.Errorf("the sum of a page of zeros is %#x", got)
 	}
 	for i := range b {
 		b[i] = byte(i*i>>3 + i)
 	}
-	for _, before := range []int{0, 1, SumPage, 2*SumPage + 77} {
-		if got, want := JoinPage(Sum(b[:before]), Sum(b[before:][:SumPage])), Sum(b[:before+SumPage]); got != want {
+	for _, before := range []int{0, 1, PageBytes, 2*PageBytes + 77} {
+		if got, want := JoinPage(Sum(b[:before]), Sum(b[before:][:PageBytes])), Sum(b[:before+PageBytes]); got != want {
 			t.Errorf("behind %d bytes: %#x, want %#x", before, got, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package wire
+package crc32c
 
 import "golang.org/x/sys/cpu"
 
@@ -9,7 +9,7 @@ const (
 	foldLeast = 2048
 )
 
-// sumFront is SumMore of as much of b's front as this processor can fold, and the rest of b.
+// sumFront is Update of as much of b's front as this processor can fold, and the rest of b.
 func sumFront(sum uint32, b []byte) (uint32, []byte) {
 	if len(b) < foldLeast || !cpu.X86.HasAVX512F || !cpu.X86.HasAVX512VPCLMULQDQ {
 		return sum, b
