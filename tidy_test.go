@@ -54,6 +54,7 @@ var floors = map[string]place{
 	"server/internal/rebuild":       {floor: 5},
 	"server/internal/scrub":         {floor: 4, beside: []string{"server/target"}},
 	"server/internal/incarnation":   {floor: 3},
+	"server/internal/ofd":           {floor: 4},
 	"server/internal/mdd/record":    {floor: 2},
 	"server/internal/mdd/changelog": {floor: 3},
 	"server/internal/mdd":           {floor: 4},
@@ -243,6 +244,20 @@ func TestOneAdmission(t *testing.T) {
 	}
 }
 
+// TestObjectsKnowNoRequest holds that ofd reaches neither the protocol nor the lock server, through whatever package.
+func TestObjectsKnowNoRequest(t *testing.T) {
+	all := packages(t)
+	i := slices.IndexFunc(all, func(p listed) bool { return p.ImportPath == module+"/server/internal/ofd" })
+	if i < 0 {
+		t.Fatal("there is no package ofd")
+	}
+	for _, dep := range []string{"/fs/rpc", "/fs/wire/wirepb", "/server/lockd"} {
+		if slices.Contains(all[i].Deps, module+dep) {
+			t.Errorf("ofd depends on %s", module+dep)
+		}
+	}
+}
+
 // matches returns the matches of a pattern in the product code of the packages at or under dir, each behind its file's name.
 func matches(t *testing.T, dir, pattern string) (found []string) {
 	re := regexp.MustCompile(pattern)
@@ -272,7 +287,6 @@ var farReaching = map[string]int{
 	"fs/client.Client":     154,
 	"server.Node":          155,
 	"server.life":          210,
-	"server/ost.OST":       272,
 	"store/boltdev.Device": 127,
 }
 

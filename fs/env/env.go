@@ -21,6 +21,7 @@ const (
 	LayerLDLM
 	LayerQuota
 	LayerClient
+	LayerOFD
 	numLayers
 )
 

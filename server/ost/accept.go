@@ -12,6 +12,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/store"
 )
@@ -127,13 +128,12 @@ func (o *OST) acceptOutdated(preferred bool) error {
 
 func listOutdated(device store.KV) (objects []*wirepb.Object, err error) {
 	collect := func(k, v []byte) bool {
-		var r record
-		if id, err := fid.ObjectFromKey(k); err == nil && r.parse(v) == nil && r.outdated {
-			objects = append(objects, &wirepb.Object{Group: id.Group, Id: id.ID, OwnerSeq: uint64(r.owner.Seq), OwnerOid: r.owner.OID})
+		if s, err := ofd.DecodeObject(k, v); err == nil && s.Outdated {
+			objects = append(objects, &wirepb.Object{Group: s.ID.Group, Id: s.ID.ID, OwnerSeq: uint64(s.Owner.Seq), OwnerOid: s.Owner.OID})
 		}
 		return true
 	}
-	err = store.ScanReadable(device, env.New(), store.Range{Table: tableObjects}, collect, func(*store.Damage) bool { return true })
+	err = store.ScanReadable(device, env.New(), store.Range{Table: ofd.TableObjects}, collect, func(*store.Damage) bool { return true })
 	return objects, err
 }
 
@@ -157,22 +157,21 @@ func (o *OST) serveDecision(e *env.Env, m *wirepb.HealRequest, r *wirepb.HealRep
 // describeAge serves AGE and DIGEST_OUTDATED. The digests need no hold, because no client writes to an outdated object
 // or a stale copy.
 func (o *OST) describeAge(e *env.Env, id fid.ObjectID, m *wirepb.HealRequest, r *wirepb.HealReply) error {
-	if m.Start%blockBytes != 0 || m.Start > MaxObjectBytes {
+	if m.Start%ofd.BlockBytes != 0 || m.Start > MaxObjectBytes {
 		return status.Errorf(status.Invalid, "%s: digests from offset %d", o.o.Name, m.Start)
 	}
-	ob, err := o.acquireAny(e, id, ioShared)
+	ob, err := o.ofd.Objects.AcquireAny(e, id)
 	if ob == nil {
 		r.Missing = true
 		return err
 	}
-	defer o.release(ob, ioShared)
+	defer o.ofd.Objects.Release(ob)
 	r.Preferred = o.offer.prefers(id)
-	ob.mu.Lock()
-	r.Missing = ob.h == (noFile{}) || ob.rec.isRemade()
-	r.Outdated = ob.rec.outdated
-	r.Size = uint64(ob.size.Load())
-	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
-	ob.mu.Unlock()
+	a := o.ofd.Objects.Attr(ob)
+	r.Missing = a.FileMissing || a.Remade
+	r.Outdated = a.Outdated
+	r.Size = a.Size
+	r.MtimeSec, r.MtimeNsec = a.Mtime.Sec, a.Mtime.Nsec
 	if m.Verb == wirepb.HealRequest_AGE {
 		return nil
 	}
@@ -182,7 +181,7 @@ func (o *OST) describeAge(e *env.Env, id fid.ObjectID, m *wirepb.HealRequest, r 
 	if err := o.describeBlocks(e, ob, blocks, r); err != nil {
 		return err
 	}
-	r.Next, err = o.nextData(e, ob, blocks.End)
+	r.Next, err = o.ofd.Reader.NextData(e, ob, blocks.End)
 	return err
 }
 
@@ -191,25 +190,9 @@ func (o *OST) acceptObject(e *env.Env, id fid.ObjectID) error {
 	if err := o.o.Device.Throttle(o.ctx, true); err != nil {
 		return err
 	}
-	ob, err := o.acquireAny(e, id, ioExclusive)
-	if ob == nil {
-		return err
+	file, found, err := o.ofd.Repairer.AcceptOutdated(e, id)
+	if found {
+		o.ledger.Forget(scrub.Key{Kind: scrub.KindOutdated, File: file, Object: id})
 	}
-	defer o.release(ob, ioExclusive)
-	entry := scrub.Key{Kind: scrub.KindOutdated, Object: id}
-	var was record
-	err = o.editRecord(e, ob, func(r *record) {
-		was = *r
-		r.outdated = false
-		entry.File = r.owner
-	})
-	if err != nil {
-		ob.mu.Lock()
-		defer ob.mu.Unlock()
-		ob.rec.outdated = was.outdated
-		return err
-	}
-	o.ledger.Forget(entry)
-	_ = o.checkLength(ob, uint64(ob.size.Load())) // That lists it again if bytes are lost.
-	return nil
+	return err
 }

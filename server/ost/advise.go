@@ -1,12 +1,9 @@
 package ost
 
 import (
-	"fmt"
-
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/store"
 )
 
 // serveAdvise reads bytes of an object into the host's page cache, or lets them go from there. Of an object that is not there it does nothing,
@@ -24,15 +21,10 @@ func (o *OST) serveAdvise(e *env.Env, c *rpc.Call) error {
 		return err
 	}
 	e.WillWait()
-	ob, err := o.acquire(e, id, ioShared)
+	ob, err := o.ofd.Objects.Acquire(e, id)
 	if ob == nil {
 		return err
 	}
-	defer o.release(ob, ioShared)
-	if a, ok := ob.h.(store.Adviser); ok {
-		if err := a.Advise(m.Drop, int64(m.Offset), int64(m.Length)); err != nil {
-			return fmt.Errorf("ost: object %v: %w", id, err)
-		}
-	}
-	return nil
+	defer o.ofd.Objects.Release(ob)
+	return ob.Advise(m.Drop, m.Offset, m.Length)
 }

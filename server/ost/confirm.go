@@ -108,7 +108,7 @@ func (o *OST) reportSyncs(ctx context.Context) {
 			return
 		}
 		if conn := o.limits.masterConn(); conn != nil && !o.standing.current().mdt.IsZero() {
-			_ = conn.Callback(ctx, &rpc.Request{Op: wire.OpProve, Transno: wire.Transno(o.seq.Load())}) // The next poll tells the same.
+			_ = conn.Callback(ctx, &rpc.Request{Op: wire.OpProve, Transno: wire.Transno(o.Newest())}) // The next poll tells the same.
 		}
 	}
 }
@@ -125,7 +125,7 @@ func (o *OST) reportLastPosition(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lastReportTime)
 	defer cancel()
-	_ = o.waitCommitted(ctx, o.seq.Load()) // An earlier position is true as well.
+	_ = o.ofd.Transnos.Flush(ctx) // An earlier position is true as well.
 	at := o.statePosition()
 	_ = conn.Callback(ctx, &rpc.Request{Op: wire.OpProve, Body: &wirepb.ProveRequest{Ost: at.Wire()}})
 }

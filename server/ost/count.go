@@ -4,54 +4,46 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/strakefs/strake/fs/env"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/quota"
-	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
 
-// registerLimits enters the parameters of quota.
-func (o *OST) registerLimits() {
-	t := quota.Target{Name: o.o.Name, Book: o.limits.book, Enabled: o.limits.slave.Enabled(), Unit: 1024, Limit: o.limits.slave.Share, Count: o.countUsage,
+// register enters the parameters of quota. count is OST.countUsage.
+func (l *limits) register(r *stats.Registry, name string, count func(mend bool) ([]quota.Drift, error)) {
+	t := quota.Target{Name: name, Book: l.book, Enabled: l.slave.Enabled(), Unit: 1024, Limit: l.slave.Share, Count: count,
 		Info: func() string {
-			o.limits.mu.Lock()
-			defer o.limits.mu.Unlock()
-			return fmt.Sprintf("conn to master: %s", map[bool]string{true: "setup", false: "not setup yet"}[o.limits.master != nil])
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return fmt.Sprintf("conn to master: %s", map[bool]string{true: "setup", false: "not setup yet"}[l.master != nil])
 		}}
-	t.Register(o.o.Stats)
-	if o.o.Stats == nil {
-		return
-	}
-	o.registerAccounting()
-	o.o.Stats.Param("osd-strake."+o.o.Name+".quota_slave.timeout", "Seconds that the quota master has to answer.",
-		func() string { return strconv.Itoa(int(o.limits.slave.AskLimit().Seconds())) }, func(text string) error {
+	t.Register(r)
+	r.Param("osd-strake."+name+".quota_slave.timeout", "Seconds that the quota master has to answer.",
+		func() string { return strconv.Itoa(int(l.slave.AskLimit().Seconds())) }, func(text string) error {
 			n, err := strconv.Atoi(text)
 			if err != nil || n < 1 || n > 3600 {
 				return fmt.Errorf("%q is no number of seconds from 1 to 3600", text)
 			}
-			o.limits.slave.SetAskLimit(time.Duration(n) * time.Second)
+			l.slave.SetAskLimit(time.Duration(n) * time.Second)
 			return nil
 		})
 }
 
 // registerAccounting lets a benchmark turn accounting off, where the process was started for that. What has no owner then gets one, and is
 // charged, with its first change after accounting is on again: the books are right at any time, but for files that nobody has changed since.
-func (o *OST) registerAccounting() {
-	if !o.o.SwitchAccounting {
-		return
-	}
-	o.o.Stats.Param("obdfilter."+o.o.Name+".quota_accounting", "on or off: whether new objects are charged to anybody, for benchmarks.",
-		func() string { return map[bool]string{false: "on", true: "off"}[o.limits.unowned.Load()] }, func(text string) error {
+func registerAccounting(r *stats.Registry, base string, t *ofd.Tunables) {
+	r.Param(base+"quota_accounting", "on or off: whether new objects are charged to anybody, for benchmarks.",
+		func() string { return map[bool]string{false: "on", true: "off"}[t.AccountingOff.Load()] }, func(text string) error {
 			if text != "on" && text != "off" {
 				return fmt.Errorf("%q is not on or off", text)
 			}
-			o.limits.unowned.Store(text == "off")
+			t.AccountingOff.Store(text == "off")
 			return nil
 		})
 }
@@ -103,18 +95,20 @@ func (o *OST) countUsage(mend bool) ([]quota.Drift, error) {
 		if p.Kind != ProblemUsage {
 			continue
 		}
-		key := []byte(p.RecordKey)
-		id := quota.ID{Kind: kinds[key[0]], Num: binary.BigEndian.Uint32(key[1:])}
-		if d := (quota.Drift{ID: id, What: "bytes", Charged: p.has.blocks * sectorBytes, Found: p.want.blocks * sectorBytes}); d.Charged != d.Found {
+		key := ofd.UsageKey([]byte(p.RecordKey))
+		id := key.ID()
+		if d := (quota.Drift{ID: id, What: "bytes", Charged: p.has.Bytes(), Found: p.want.Bytes()}); d.Charged != d.Found {
 			drift = append(drift, d)
 		}
-		if d := (quota.Drift{ID: id, What: "objects", Charged: p.has.objects, Found: p.want.objects}); d.Charged != d.Found {
+		if d := (quota.Drift{ID: id, What: "objects", Charged: p.has.Objects, Found: p.want.Objects}); d.Charged != d.Found {
 			drift = append(drift, d)
 		}
 		if mend {
-			if err := o.correct(key, id, usage{p.want.blocks - p.has.blocks, p.want.objects - p.has.objects}); err != nil {
+			by := ofd.Usage{Blocks: p.want.Blocks - p.has.Blocks, Objects: p.want.Objects - p.has.Objects}
+			if err := o.ofd.Accounting.Correct(key, by); err != nil {
 				return drift, err
 			}
+			o.limits.book.Load(id, by.Bytes(), by.Objects)
 		}
 	}
 	slices.SortFunc(drift, func(a, b quota.Drift) int {
@@ -124,17 +118,4 @@ func (o *OST) countUsage(mend bool) ([]quota.Drift, error) {
 		return drift, nil
 	}
 	return drift, o.o.Device.WaitCommitted(o.ctx, o.o.Device.Last())
-}
-
-// correct moves one counter.
-func (o *OST) correct(key []byte, id quota.ID, by usage) error {
-	e := env.New()
-	tx := o.o.Device.Begin(e)
-	d := binary.BigEndian.AppendUint64(nil, uint64(by.blocks))
-	tx.Delta(tableUsage, key, binary.BigEndian.AppendUint64(d, uint64(by.objects)))
-	if _, err := target.Publish(o.o.Device, tx); err != nil {
-		return err
-	}
-	o.limits.book.Load(id, by.blocks*sectorBytes, by.objects)
-	return nil
 }

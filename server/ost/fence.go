@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/incarnation"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 )
@@ -71,7 +72,7 @@ func (f Fence) admit(r *wirepb.ConnectRequest, connected bool) (next Fence, ok b
 
 // connectMDT is Connect for an MDT. Before it admits one, the fence is on disk and no request of an earlier MDT runs or will run.
 func (o *OST) connectMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
-	if r.Group >= maxGroups || r.Epoch > epochMax {
+	if r.Group >= ofd.MaxGroups || r.Epoch > epochMax {
 		return nil, nil, status.Errorf(status.Protocol, "%s: an MDT of group %d with epoch %d", o.o.Name, r.Group, r.Epoch)
 	}
 	select {
@@ -106,7 +107,7 @@ func (o *OST) connectMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 	}
 	if next != old {
 		tx := o.o.Device.Begin(env.New())
-		tx.Put(tableMeta, fenceKey(r.Group), next.encode())
+		tx.Put(ofd.TableMeta, fenceKey(r.Group), next.encode())
 		if _, err := target.Publish(o.o.Device, tx); err != nil {
 			return nil, nil, target.Status(err)
 		}
@@ -120,7 +121,7 @@ func (o *OST) connectMDT(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectR
 // loadFence returns the fence that an MDT has to pass. A damaged one is replaced only by an MDT that has proved to be the latest.
 func (o *OST) loadFence(r *wirepb.ConnectRequest, d incarnation.Decision) (Fence, error) {
 	key := fenceKey(r.Group)
-	v, err := o.o.Device.Get(env.New(), tableMeta, key)
+	v, err := o.o.Device.Get(env.New(), ofd.TableMeta, key)
 	if d.IgnoreEpoch || errors.Is(err, store.ErrNotFound) {
 		return Fence{}, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/quota/qsd"
 	"github.com/strakefs/strake/server/target"
@@ -39,14 +40,6 @@ type scratch struct {
 	capability permit.Capability
 	said       quota.Owner
 
-	// What checksums are worked on in.
-	segment segment
-	reading reading
-	block   [blockBytes]byte
-	entries []entry
-	sums    []uint32
-	lookups *env.Env
-
 	readReply      wirepb.ReadReply
 	objectReply    wirepb.ObjectReply
 	precreateReply wirepb.PrecreateReply
@@ -60,15 +53,6 @@ func scratchOf(e *env.Env) *scratch {
 		e.SetState(env.LayerOST, s)
 	}
 	return s
-}
-
-// sumsEnv returns an empty Env for one lookup of checksums, so that a request with many does not pile them up.
-func (s *scratch) sumsEnv() *env.Env {
-	if s.lookups == nil {
-		s.lookups = env.New()
-	}
-	s.lookups.Reset()
-	return s.lookups
 }
 
 // fresh returns the worker's object message, empty.
@@ -144,7 +128,7 @@ func (h handler) serveMDT(e *env.Env, c *rpc.Call) error {
 	case wire.OpProve:
 		return h.o.serveProve(e, c)
 	case wire.OpQuotaSlave:
-		return h.o.serveQuota(e, c)
+		return h.o.limits.serve(e, c)
 	}
 	return h.o.serveDestroy(e, c)
 }
@@ -153,7 +137,7 @@ func (h handler) serveMDT(e *env.Env, c *rpc.Call) error {
 func (h handler) ExportGone(x *target.Export) { h.o.exportGone(x) }
 
 // MaxObjectBytes is the largest size of an object: what an ext4 with blocks of 4 KiB holds.
-const MaxObjectBytes = 1<<44 - 4096
+const MaxObjectBytes = ofd.MaxObjectBytes
 
 // objectOf checks the object that a request names.
 func objectOf(m *wirepb.Object) (fid.ObjectID, error) {
@@ -163,20 +147,20 @@ func objectOf(m *wirepb.Object) (fid.ObjectID, error) {
 	return fid.ObjectID{Group: m.Group, ID: m.Id}, nil
 }
 
+// fileOf is the file that a request names as its object's.
+func fileOf(m *wirepb.Object) fid.FID { return fid.FID{Seq: fid.Seq(m.OwnerSeq), OID: m.OwnerOid} }
+
+// ownerOf is the owner that a request names for its object.
+func ownerOf(m *wirepb.Object, uid, gid, project uint32) ofd.Owner {
+	return ofd.Owner{File: fileOf(m), Stripe: m.Stripe, IDs: quota.Owner{UID: uid, GID: gid, Project: project}}
+}
+
 // checkRange refuses a range that no object can have, before anything is allocated for it.
 func checkRange(offset, length uint64) error {
 	if offset > MaxObjectBytes || length > MaxObjectBytes-offset {
 		return status.Errorf(status.FileTooBig, "bytes %d and %d on: an object holds at most %d", offset, length, uint64(MaxObjectBytes))
 	}
 	return nil
-}
-
-// missing is the answer to a change of an object without file and record: none for one that was destroyed.
-func (o *OST) missing(id fid.ObjectID) error {
-	if id.ID <= o.group(id.Group).last.Load() {
-		return nil
-	}
-	return status.Errorf(status.NotExist, "%s: object %v was never made", o.o.Name, id)
 }
 
 // Statfs is the device's space. The inodes in use are the objects that have an owner, whatever else lies on the disk.

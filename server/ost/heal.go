@@ -2,7 +2,6 @@ package ost
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,9 +16,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/lockd"
-	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 )
 
@@ -64,13 +62,13 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	}
 	switch {
 	case m.Verb == wirepb.HealRequest_STATE:
-		r.ObjectBytes, r.Refusals = o.objectBytes(), h.takeRefusals()
+		r.ObjectBytes, r.Refusals = o.limits.objectBytes(), h.takeRefusals()
 		r.Offer = o.offer.list()
 	case r.Recovering:
 		return status.Errorf(status.Again, "%s is in recovery", o.o.Name)
 	case m.Verb == wirepb.HealRequest_COMMIT:
 		e.WillWait()
-		err = o.waitCommitted(c.Context(), o.seq.Load())
+		err = o.ofd.Transnos.Flush(c.Context())
 	case m.Verb == wirepb.HealRequest_RELEASE:
 		peerOf(x).releaseHold(m.Hold)
 	case m.Verb == wirepb.HealRequest_AGE, m.Verb == wirepb.HealRequest_DIGEST_OUTDATED,
@@ -79,7 +77,7 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	default:
 		err = o.healObject(e, x, c, m, r)
 	}
-	if isOutdated(err) { // The healer replaces a missing object if another copy has the data, and never reads it.
+	if ofd.IsOutdated(err) { // The healer replaces a missing object if another copy has the data, and never reads it.
 		r.Missing, r.Waiting = true, false
 		err = nil
 	}
@@ -93,24 +91,13 @@ func (o *OST) serveHeal(e *env.Env, x *target.Export, c *rpc.Call) (err error) {
 	return err
 }
 
-func (o *OST) objectBytes() uint64 {
-	var n int64
-	o.limits.book.Each(func(a *quota.Account) bool {
-		if a.ID.Kind == quota.User {
-			n += a.Bytes.Load()
-		}
-		return true
-	})
-	return uint64(max(n, 0))
-}
-
 // healObject serves the verbs that name an object.
 func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealRequest, r *wirepb.HealReply) error {
 	id, err := objectOf(m.Object)
 	if err = cmp.Or(err, checkRange(m.Start, 0)); err != nil {
 		return err
 	}
-	look := func(*object) error { return nil }
+	look := func(*ofd.Object) error { return nil }
 	switch ext := (extent.Extent{Start: m.Start, End: m.End}); m.Verb {
 	case wirepb.HealRequest_STAT:
 		if m.Placement != nil {
@@ -122,87 +109,77 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 		if !granted {
 			return err
 		}
-		look = func(ob *object) (err error) { r.Next, err = o.nextData(e, ob, m.Start); return err }
+		look = func(ob *ofd.Object) (err error) { r.Next, err = o.ofd.Reader.NextData(e, ob, m.Start); return err }
 	case wirepb.HealRequest_MAP, wirepb.HealRequest_DIGEST:
-		if ext.Empty() || ext.Len() > wire.BulkMax || (ext.Start|ext.End)%blockBytes != 0 {
+		if ext.Empty() || ext.Len() > wire.BulkMax || (ext.Start|ext.End)%ofd.BlockBytes != 0 {
 			return status.Errorf(status.Invalid, "%s: %v of bytes %v", o.o.Name, m.Verb, ext)
 		}
 		err = o.useHold(&scratchOf(e).access, peerOf(x), wanted{id: id, ext: ext, lock: m.Hold})
 		defer o.unlock(e)
-		look = func(ob *object) error {
-			r.Missing = m.Verb == wirepb.HealRequest_DIGEST && isUnlinked(ob)
+		look = func(ob *ofd.Object) error {
+			r.Missing = m.Verb == wirepb.HealRequest_DIGEST && ob.IsUnlinked()
 			return o.describeBlocks(e, ob, m, r)
 		}
 	case wirepb.HealRequest_RESIZE:
 		err = o.resize(e, x, c, m, id)
 	case wirepb.HealRequest_FIND_DAMAGE:
-		look = func(ob *object) (err error) {
-			r.Missing = isUnlinked(ob)
-			r.Next, err = o.nextDamage(e, ob, m.Start)
+		look = func(ob *ofd.Object) (err error) {
+			r.Missing = ob.IsUnlinked()
+			listed := o.scrub.firstListed(id, o.ofd.Objects.Attr(ob).Owner.File, m.Start)
+			r.Next, err = o.ofd.Reader.NextDamage(e, ob, m.Start, listed)
 			return err
 		}
 	case wirepb.HealRequest_RECHECK:
-		r.Damaged, err = o.recheckObject(c.Context(), id, fid.FID{Seq: fid.Seq(m.Object.OwnerSeq), OID: m.Object.OwnerOid})
+		r.Damaged, err = o.scrub.recheckObject(c.Context(), id, fileOf(m.Object))
 	default:
 		return status.Errorf(status.NotSupport, "%s: %v with verb %d", o.o.Name, c.Header.Op, m.Verb)
 	}
 	if err != nil {
 		return err
 	}
-	ob, err := o.acquire(e, id, ioShared)
-	defer o.release(ob, ioShared)
-	if r.Missing = ob == nil || ob.h == (noFile{}); r.Missing {
+	ob, err := o.ofd.Objects.Acquire(e, id)
+	if ob == nil {
+		r.Missing = true
 		return err
 	}
-	ob.mu.Lock()
-	r.Size, r.Blocks, r.Fence = uint64(ob.size.Load()), ob.blocks, ob.rec.fence
-	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
-	r.OwnerSeq, r.OwnerOid = uint64(ob.rec.owner.Seq), ob.rec.owner.OID
-	if p := ob.rec.decodePlacement(); p != nil {
+	defer o.ofd.Objects.Release(ob)
+	a := o.ofd.Objects.Attr(ob)
+	if a.FileMissing {
+		r.Missing = true
+		return nil
+	}
+	r.Size, r.Blocks = a.Size, a.Blocks
+	r.Fence = a.Fence
+	r.MtimeSec, r.MtimeNsec = a.Mtime.Sec, a.Mtime.Nsec
+	r.OwnerSeq, r.OwnerOid = uint64(a.Owner.File.Seq), a.Owner.File.OID
+	if p := decodePlacement(a.Placement); p != nil {
 		r.Unfinished = !p.Complete
 	}
-	ob.mu.Unlock()
 	return look(ob)
-}
-
-// isUnlinked reports whether an object's file was removed while the OST had it open. Its bytes will go when the OST closes it.
-func isUnlinked(ob *object) bool {
-	file := pastCache(ob.h)
-	defer file.close()
-	return file.unlinked
 }
 
 // resize gives an object the size and the mtime of another copy. Unlike a truncate it can set the mtime back.
 // Without a hold it applies only to an outdated object.
 func (o *OST) resize(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealRequest, id fid.ObjectID) error {
-	ch := change{id: id, mtimeSec: m.MtimeSec, mtimeNsec: m.MtimeNsec, zeros: extent.Extent{Start: m.Start, End: extent.EOF}, cut: true}
-	ch.outdated = m.Hold == 0
-	ch.apply = func(ob *object) error {
-		ob.mu.Lock()
-		ob.rec.mtime, ob.rec.ctime = attr.Time{}, attr.Time{}
-		ob.mu.Unlock()
-		return ob.h.Truncate(int64(m.Start))
+	ch := ofd.Change{
+		Op:       ofd.OpResize,
+		Extent:   extent.Extent{Start: m.Start, End: extent.EOF},
+		Mtime:    attr.Time{Sec: m.MtimeSec, Nsec: m.MtimeNsec},
+		Outdated: m.Hold == 0,
 	}
 	return o.changeUnderLock(e, x, c, wanted{id: id, ext: extent.Extent{End: extent.EOF}, write: true, lock: m.Hold}, ch)
 }
 
-// damageOf lists the ledger's entries about the bytes of an object.
-func (o *OST) damageOf(id fid.ObjectID, file fid.FID) (list []scrub.Entry) {
-	for _, kind := range []scrub.Kind{scrub.KindChecksum, scrub.KindShort, scrub.KindMissing} {
-		if entry, ok := o.ledger.Lookup(scrub.Key{Kind: kind, File: file, Object: id}); ok {
-			list = append(list, entry)
-		}
-	}
-	return list
-}
-
-// recheckObject removes those of an object's entries from the ledger that are no longer true, and reports whether one is left.
-func (o *OST) recheckObject(ctx context.Context, id fid.ObjectID, file fid.FID) (damaged bool, err error) {
-	for _, entry := range o.damageOf(id, file) {
-		if damaged, err := o.source.Recheck(ctx, entry); damaged || err != nil {
-			return true, err
-		}
-		o.ledger.Forget(entry.Key)
-	}
-	return false, nil
+// describeBlocks fills in the reply to MAP or DIGEST, which has the object's size. The kinds of blocks in package ofd have
+// the values of the wire's.
+func (o *OST) describeBlocks(e *env.Env, ob *ofd.Object, m *wirepb.HealRequest, r *wirepb.HealReply) error {
+	blocks, err := o.ofd.Reader.MapBlocks(e, ob, ofd.BlockQuery{
+		Extent:   extent.Extent{Start: m.Start, End: m.End},
+		Size:     r.Size,
+		Digests:  m.Verb == wirepb.HealRequest_DIGEST,
+		Uncached: m.Uncached,
+	})
+	r.Kinds = blocks.Kinds
+	r.Digests = blocks.Digests
+	return err
 }

@@ -3,7 +3,6 @@ package ost
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -16,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/quota/qsd"
 	"github.com/strakefs/strake/server/target"
@@ -46,18 +46,19 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.unlock(e)
-	ob, err := o.acquire(e, id, ioShared)
+	ob, err := o.ofd.Objects.Acquire(e, id)
 	if err != nil {
 		return err
 	}
-	defer o.release(ob, ioShared)
+	defer o.ofd.Objects.Release(ob)
 	if ob == nil {
 		return status.Errorf(status.NotExist, "%s: object %v is not there", o.o.Name, id)
 	}
-	size := uint64(ob.size.Load())
+	size := ob.Size()
 	n := int(min(uint64(m.Length), size-min(size, m.Offset)))
-	if ext := (extent.Extent{Start: m.Offset, End: m.Offset + uint64(n)}); n > 0 && !o.sendPages(e, c, ob, ext, m.Lock != 0) {
-		if err := o.readVerified(e, c, ob, x.Index, ext); err != nil {
+	ext := extent.Extent{Start: m.Offset, End: m.Offset + uint64(n)}
+	if n > 0 && !o.replyFromFile(e, c, ob, ext, m.Lock != 0) {
+		if err := o.replyFromBuffer(e, c, ob, ext, x.Index); err != nil {
 			return err
 		}
 	}
@@ -71,6 +72,38 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 	o.stats.readTime.Observe(time.Since(start))
 	o.countBytes(e, jobReadBytes, jobRead, n, start)
 	return nil
+}
+
+// replyFromFile lets a read's bytes go from the host's page cache to the client, and reports whether it could. The client
+// must keep them locked until they arrive, and verifies them. After a mismatch the read comes again, with FlagResent.
+func (o *OST) replyFromFile(e *env.Env, c *rpc.Call, ob *ofd.Object, ext extent.Extent, locked bool) bool {
+	if !locked || c.Header.Flags&wire.FlagResent != 0 || !c.TakesFile() {
+		return false
+	}
+	file, sum := o.ofd.Reader.OpenToSend(e, ob, ext)
+	if file == nil {
+		return false
+	}
+	o.stats.sentPages.Add(int64(ext.Len()))
+	c.ReplyFile(file, int64(ext.Start), int(ext.Len()), sum)
+	return true
+}
+
+// replyFromBuffer reads and verifies ext, and makes it the reply's bulk.
+func (o *OST) replyFromBuffer(e *env.Env, c *rpc.Call, ob *ofd.Object, ext extent.Extent, client uint32) error {
+	var buf []byte
+	if n := ofd.WholeBlocks(ext).Len(); n <= wire.BulkMax {
+		buf = c.BulkBuffer(int(n))
+	} else {
+		buf = make([]byte, n) // Only a read of the largest size that is not aligned.
+	}
+	data, err := o.ofd.Reader.Read(e, ob, ext, buf, client)
+	if data.HasSum {
+		c.ReplySummed(data.Bytes, data.Sum)
+	} else {
+		c.ReplyBulk = data.Bytes
+	}
+	return err
 }
 
 func (o *OST) serveWrite(e *env.Env, x *target.Export, c *rpc.Call) error {
@@ -131,109 +164,70 @@ func (o *OST) write(e *env.Env, x *target.Export, c *rpc.Call, id fid.ObjectID) 
 		} else if m.QuotaAgain {
 			sc.admission.Asked = qsd.AskedBefore
 		}
-		if err := o.admitSpan(e, id, w, [2]uint64{sc.span().Start, sc.span().End}); err != nil {
+		if err := o.admitSpan(e, id, w, sc.span()); err != nil {
 			return err
 		}
 		defer sc.admission.Done()
 	}
 	g, size := &p.grants, uint64(len(c.Bulk))
-	if err := o.admitWithTrash(e, c, size, func() error { return o.space.take(g, m, len(c.Bulk)) }); err != nil {
+	if err := o.reclaimer.admit(e, c, size, func() error { return o.space.take(g, m, len(c.Bulk)) }); err != nil {
 		return err
 	}
 	o.stats.pending.Add(int64(len(c.Bulk)))
 	defer o.stats.pending.Add(-int64(len(c.Bulk)))
 	grant := o.space.topUp(g, m.GrantWant, o.o.GrantMax)
 	err := o.store(e, c, id, grant)
-	if o.reclaimAfter(e, c, size, err) {
+	if o.reclaimer.shouldRetry(e, c, size, err) {
 		err = o.store(e, c, id, grant)
 	}
 	if err != nil {
 		return err
 	}
-	o.allow(p, sc.said, m, &sc.objectReply)
+	o.limits.allow(p, sc.said, m, &sc.objectReply)
 	return nil
 }
 
-// store puts a write into its object and answers it, with so much new grant.
+// store puts a write into its object and replies to it, with so much new grant.
 func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) error {
 	sc := scratchOf(e)
 	m := &sc.write
 	start := time.Now()
-	ob, err := o.acquireToChange(c.Context(), e, id, ioShared)
-	if err != nil {
+	result, err := o.ofd.Writer.Write(c.Context(), e, &ofd.Write{
+		ID:       id,
+		Runs:     sc.runs,
+		Data:     c.Bulk,
+		PageSums: c.PageSums,
+		Owner:    ownerOf(m.Object, m.Uid, m.Gid, m.Project),
+		Mtime:    attr.Time{Sec: m.MtimeSec, Nsec: m.MtimeNsec},
+		Replay:   uint64(replayOf(c)),
+	})
+	replyToChange(e, c, result).Grant = grant
+	if err != nil || result.Transno == 0 {
 		return err
 	}
-	defer o.release(ob, ioShared)
-	r := &sc.objectReply
-	r.Reset()
-	c.Reply = r
-	r.Grant = grant
-	if ob == nil {
-		return o.missing(id)
-	}
-	then := replayOf(c)
-	if ob.reached(then) {
-		return nil
-	}
-	held, err := o.beginChange(c.Context(), e, ob, sc.span(), extent.EOF)
-	if err != nil {
-		return err
-	}
-	ob.changing.Add(1)
-	if err := o.writeRuns(c.Context(), e, c, ob); err != nil {
-		o.writeFailed(ob, m, held)
-		return err
-	}
-	ob.mu.Lock()
-	o.ownLocked(ob, m.Object, quota.Owner{UID: m.Uid, GID: m.Gid, Project: m.Project})
-	ob.touchLocked(m.MtimeSec, m.MtimeNsec)
-	c.Transno = o.changedLocked(ob, then)
-	o.finishLocked(ob, held)
-	size, host, err := ob.h.Stat()
-	if err == nil {
-		o.countLocked(ob, size, host)
-	}
-	o.fillLocked(ob, r)
-	ob.changing.Add(-1)
-	ob.mu.Unlock()
-	if err != nil {
-		return fmt.Errorf("ost: stat of object %v: %w", id, err)
-	}
-	o.wrote(len(c.Bulk))
 	o.stats.writeBytes.Add(int64(len(c.Bulk)))
 	o.stats.writeTime.Observe(time.Since(start))
 	o.countBytes(e, jobWriteBytes, jobWrite, len(c.Bulk), start)
 	return nil
 }
 
-// writeFailed takes in what a write that failed half-way has left in the file.
-// Precondition: ob.io is held.
-func (o *OST) writeFailed(ob *object, m *wirepb.WriteRequest, held claim) {
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	o.ownLocked(ob, m.Object, quota.Owner{UID: m.Uid, GID: m.Gid, Project: m.Project})
-	if size, host, err := ob.h.Stat(); err == nil {
-		o.countLocked(ob, size, host)
-		if size > ob.size.Load() {
-			ob.tooLong.Store(true)
-		}
+// replyToChange sets the reply to a write, punch or fallocate, and returns it.
+func replyToChange(e *env.Env, c *rpc.Call, result ofd.Result) *wirepb.ObjectReply {
+	r := &scratchOf(e).objectReply
+	r.Reset()
+	c.Reply = r
+	if result.Transno != 0 {
+		c.Transno = wire.Transno(result.Transno)
+		fillReply(r, result.Attr)
 	}
-	o.changedLocked(ob, 0)
-	o.finishLocked(ob, held)
-	ob.changing.Add(-1)
+	return r
 }
 
-// touchLocked moves the object's mtime forward to the writing client's.
-func (ob *object) touchLocked(sec int64, nsec uint32) {
-	t := attr.Time{Sec: sec, Nsec: min(nsec, 1e9-1)}
-	ob.rec.mtime = ob.rec.mtime.Later(t)
-	ob.rec.ctime = ob.rec.ctime.Later(t)
-}
-
-// fillLocked fills a reply with the object's state.
-func (o *OST) fillLocked(ob *object, r *wirepb.ObjectReply) {
-	r.Exists, r.Size, r.Blocks, r.BlocksAt = true, uint64(ob.size.Load()), ob.blocks, o.blocksAtLocked(ob)
-	r.MtimeSec, r.MtimeNsec = ob.rec.mtime.Sec, ob.rec.mtime.Nsec
+func fillReply(r *wirepb.ObjectReply, a ofd.Attr) {
+	r.Exists = true
+	r.Size = a.Size
+	r.Blocks, r.BlocksAt = a.Blocks, a.BlocksAt
+	r.MtimeSec, r.MtimeNsec = a.Mtime.Sec, a.Mtime.Nsec
 }
 
 // serveGlimpse answers what an object is now, with what clients have written and not sent yet: those who hold write locks that reach
@@ -255,7 +249,7 @@ func (o *OST) serveGlimpse(e *env.Env, x *target.Export, c *rpc.Call) error {
 	c.Reply = r
 	v, err := o.locks.Glimpse(c.Context(), e, id)
 	if errors.Is(err, status.NotExist) {
-		return o.missing(id)
+		return o.ofd.Groups.CheckCreated(id)
 	}
 	if err != nil {
 		return err
@@ -285,14 +279,12 @@ func (o *OST) versionFor(ctx context.Context, e *env.Env, x *target.Export, id f
 // dataVersion is the number of the newest change of an object's data: of a replay, the one of then. It is kept with the record, so that it stays
 // the same until the next change, whatever starts and stops meanwhile. 0 is an object that was never written, or is not there.
 func (o *OST) dataVersion(e *env.Env, id fid.ObjectID) (uint64, error) {
-	ob, err := o.acquire(e, id, ioShared)
+	ob, err := o.ofd.Objects.Acquire(e, id)
 	if ob == nil {
 		return 0, err
 	}
-	defer o.release(ob, ioShared)
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	return max(ob.rec.upTo, ob.said), nil
+	defer o.ofd.Objects.Release(ob)
+	return o.ofd.Objects.Attr(ob).DataVersion, nil
 }
 
 func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {
@@ -315,15 +307,15 @@ func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.unlock(e)
-	ob, err := o.acquire(e, id, ioShared)
+	ob, err := o.ofd.Objects.Acquire(e, id)
 	if err != nil {
 		return err
 	}
-	defer o.release(ob, ioShared)
+	defer o.ofd.Objects.Release(ob)
 	if ob == nil {
 		return status.Errorf(status.NotExist, "%s: object %v is not there", o.o.Name, id)
 	}
-	at, err := o.seek(e, ob, m.Offset, m.Hole)
+	at, err := o.ofd.Reader.Seek(e, ob, m.Offset, m.Hole)
 	if errors.Is(err, store.ErrNotFound) {
 		return status.NoDevice
 	}
@@ -332,9 +324,7 @@ func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {
 	}
 	r := &sc.objectReply
 	r.Reset()
-	ob.mu.Lock()
-	o.fillLocked(ob, r)
-	ob.mu.Unlock()
+	fillReply(r, o.ofd.Objects.Attr(ob))
 	r.Offset = at
 	c.Reply = r
 	return nil
@@ -353,29 +343,27 @@ func (o *OST) serveSync(e *env.Env, c *rpc.Call) error {
 	if m.All {
 		o.stats.syncs.Inc()
 		e.WillWait()
-		return o.waitCommitted(c.Context(), o.seq.Load())
+		return o.ofd.Transnos.Flush(c.Context())
 	}
 	id, err := objectOf(m.Object)
 	if err != nil {
 		return err
 	}
-	ob, err := o.acquire(e, id, ioShared)
+	ob, err := o.ofd.Objects.Acquire(e, id)
 	if err != nil {
 		return err
 	}
-	defer o.release(ob, ioShared)
+	defer o.ofd.Objects.Release(ob)
 	r := &sc.objectReply
 	r.Reset()
 	c.Reply = r
 	if ob == nil {
-		return o.missing(id)
+		return o.ofd.Groups.CheckCreated(id)
 	}
 	o.stats.syncs.Inc()
-	if err := o.syncObject(c.Context(), e, ob); err != nil {
+	if err := o.ofd.Committer.Sync(c.Context(), e, ob); err != nil {
 		return err
 	}
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	o.fillLocked(ob, r)
+	fillReply(r, o.ofd.Objects.Attr(ob))
 	return nil
 }

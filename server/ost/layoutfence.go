@@ -10,8 +10,8 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/lockd"
-	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/server/target"
 )
 
@@ -22,26 +22,15 @@ const refusalsMax = 1024
 
 // admitLock is lockd.Options.AdmitWriter.
 func (o *OST) admitLock(e *env.Env, cl *lockd.Client, id ldlm.ResID, gen uint32) status.Kind {
-	ob := o.cache.get(id.Object())
-	defer o.cache.put(ob)
-	ob.mu.Lock()
-	stated := ob.stated
-	ob.mu.Unlock()
-	if !stated {
-		if there, err := o.load(e, ob); !there {
-			return status.Of(target.Status(err))
-		}
-	}
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	if gen >= ob.rec.fence {
-		return status.OK
+	fence, file, err := o.ofd.Objects.Fence(e, id.Object())
+	if err != nil || gen >= fence {
+		return status.Of(target.Status(err))
 	}
 	if x := o.exportOf(cl); x != nil && !x.Features().Has(wire.FeatureMirror) {
-		ob.rec.fence = 0 // This client knows one copy only. A mover that misses its fence starts again.
-		return status.OK
+		// This client knows one copy only. A mover that misses its fence starts again.
+		return status.Of(target.Status(o.ofd.Objects.RemoveFence(e, id.Object())))
 	}
-	o.healing.noteRefusal(ob.rec.owner, ob.rec.fence)
+	o.healing.noteRefusal(file, fence)
 	return status.Stale
 }
 
@@ -70,29 +59,15 @@ func (h *healing) takeRefusals() (list []*wirepb.FenceRefusal) {
 
 // raiseFence publishes the fence and the placement that a request asks for. The next commit covers them.
 func (o *OST) raiseFence(e *env.Env, id fid.ObjectID, m *wirepb.HealRequest) error {
-	ob, err := o.acquireAny(e, id, ioShared)
-	if ob == nil {
-		return err
-	}
-	defer o.release(ob, ioShared)
-	o.pubMu.Lock()
-	defer o.pubMu.Unlock()
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	ob.rec.fence = max(ob.rec.fence, m.Fence)
+	change := ofd.FenceChange{Fence: m.Fence, Owner: ownerOf(m.Object, m.Uid, m.Gid, m.Project)}
 	if m.Placement != nil {
 		encoded, err := m.Placement.MarshalVT()
 		if err != nil || len(encoded) > placementMax {
 			return status.Errorf(status.Invalid, "%s: a placement of %d bytes", o.o.Name, len(encoded))
 		}
-		ob.rec.placement = string(encoded)
+		change.Placement = new(string(encoded))
 	}
-	o.ownLocked(ob, m.Object, quota.Owner{UID: m.Uid, GID: m.Gid, Project: m.Project})
-	tx := o.o.Device.Begin(e)
-	ob.saveLocked(tx, e)
-	_, err = target.Publish(o.o.Device, tx)
-	o.next()
-	return err
+	return o.ofd.Objects.RaiseFence(e, id, change)
 }
 
 // awaitRequests waits until no request works on an object under a client's lock. A client that has given up on a copy returns its locks without

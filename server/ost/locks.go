@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/quota/qsd"
 	"github.com/strakefs/strake/server/target"
@@ -45,7 +46,7 @@ func peerOf(x *target.Export) *peer { return x.State.(*peer) }
 // openLocks makes the namespace, empty.
 func (o *OST) openLocks() {
 	l := o.o.Locks
-	l.Name, l.Objects, l.Evict, l.Busy = "filter-"+o.o.Name, objects{o}, o.evict, o.busy
+	l.Name, l.Objects, l.Evict, l.Busy = "filter-"+o.o.Name, objects{o.ofd.Objects}, o.evict, o.busy
 	l.Log, l.Stats, l.AdmitWriter = o.o.Log, o.o.Stats, o.admitLock
 	l.Recovering = func() bool { return o.t.Recovering() }
 	if l.Seed == 0 {
@@ -70,14 +71,14 @@ func (o *OST) newExport(x *target.Export) {
 }
 
 func (o *OST) connected(x *target.Export, conn *rpc.Conn) {
-	o.joinLimits(x, conn)
+	o.limits.join(x, conn)
 	if p := peerOf(x); p.locks != nil {
 		p.locks.Connected(conn)
 	}
 }
 
 func (o *OST) disconnected(x *target.Export, conn *rpc.Conn) {
-	o.leaveLimits(x, conn)
+	o.limits.leave(conn)
 	if p := peerOf(x); p.locks != nil {
 		p.locks.Disconnected(conn)
 	}
@@ -265,51 +266,20 @@ func (o *OST) unlock(e *env.Env) {
 	}
 }
 
-// objects is the OST as its namespace sees it.
-type objects struct{ o *OST }
+// objects are the objects as the lock namespace sees them.
+type objects struct{ ofd *ofd.Objects }
 
 // LVB implements lockd.Objects.
 func (s objects) LVB(e *env.Env, id fid.ObjectID, v *ldlm.LVB) error {
-	o := s.o
-	ob := o.cache.get(id)
-	defer o.cache.put(ob)
-	if o.lvbFromMemory(ob, v) {
-		return o.refuseOutdated(ob)
-	}
-	there, err := o.load(e, ob)
+	a, err := s.ofd.Stat(e, id)
 	if err != nil {
 		return err
 	}
-	if !there {
-		return status.NotExist
+	*v = ldlm.LVB{
+		Size: a.Size, Blocks: a.Blocks, BlocksAt: a.BlocksAt,
+		Mtime: nanoseconds(a.Mtime), Atime: nanoseconds(a.Atime), Ctime: nanoseconds(a.Ctime),
 	}
-	if err := o.refuseOutdated(ob); err != nil {
-		return err
-	}
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	if ob.gone || ob.h == nil {
-		return status.NotExist
-	}
-	o.lvbLocked(ob, v)
 	return nil
-}
-
-// lvbFromMemory fills v without a file when the object is known.
-func (o *OST) lvbFromMemory(ob *object, v *ldlm.LVB) bool {
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	if !ob.stated || ob.gone {
-		return false
-	}
-	o.lvbLocked(ob, v)
-	return true
-}
-
-// lvbLocked fills v.
-func (o *OST) lvbLocked(ob *object, v *ldlm.LVB) {
-	*v = ldlm.LVB{Size: uint64(ob.size.Load()), Blocks: ob.blocks, BlocksAt: o.blocksAtLocked(ob), Mtime: nanoseconds(ob.rec.mtime), Atime: nanoseconds(ob.rec.atime),
-		Ctime: nanoseconds(ob.rec.ctime)}
 }
 
 // updateLVB tells the namespace of a change. An object that was destroyed meanwhile has nothing to tell.

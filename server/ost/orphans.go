@@ -16,7 +16,7 @@ const (
 // listOrphans serves a PRECREATE that asks which objects of a range have data.
 func (o *OST) listOrphans(e *env.Env, c *rpc.Call, m *wirepb.PrecreateRequest) error {
 	e.WillWait()
-	r := &wirepb.PrecreateReply{Last: o.group(m.Group).last.Load(), ListedUpto: m.ListUpto}
+	r := &wirepb.PrecreateReply{Last: o.ofd.Groups.LastID(m.Group), ListedUpto: m.ListUpto}
 	end := min(m.ListUpto, r.Last)
 	if end > m.Used && end-m.Used > listedMax {
 		end = m.Used + listedMax
@@ -38,35 +38,34 @@ func (o *OST) listOrphans(e *env.Env, c *rpc.Call, m *wirepb.PrecreateRequest) e
 	if !m.DestroyEmpty {
 		return nil
 	}
-	return o.destroy(e, m.Group, empty)
+	return o.ofd.Destroyer.Destroy(e, m.Group, empty)
 }
 
 // describe returns what an object knows of itself, or nil if it does not exist.
 func (o *OST) describe(e *env.Env, id fid.ObjectID) (*wirepb.ListedObject, error) {
-	ob, err := o.acquireAny(e, id, ioShared)
+	ob, err := o.ofd.Objects.AcquireAny(e, id)
 	if ob == nil {
 		return nil, err
 	}
-	defer o.release(ob, ioShared)
-	ob.mu.Lock()
-	defer ob.mu.Unlock()
-	r := &ob.rec
+	defer o.ofd.Objects.Release(ob)
+	a := o.ofd.Objects.Attr(ob)
+	file := a.Owner.File
 	listed := &wirepb.ListedObject{
-		Object:    &wirepb.Object{Group: id.Group, Id: id.ID, OwnerSeq: uint64(r.owner.Seq), OwnerOid: r.owner.OID, Stripe: r.stripe},
-		Size:      uint64(ob.size.Load()),
-		Blocks:    ob.blocks,
-		Placement: r.decodePlacement(),
+		Object:    &wirepb.Object{Group: id.Group, Id: id.ID, OwnerSeq: uint64(file.Seq), OwnerOid: file.OID, Stripe: a.Owner.Stripe},
+		Size:      a.Size,
+		Blocks:    a.Blocks,
+		Placement: decodePlacement(a.Placement),
 	}
 	return listed, nil
 }
 
 // decodePlacement returns nil if the object has none.
-func (r *record) decodePlacement() *wirepb.Placement {
-	if r.placement == "" {
+func decodePlacement(encoded string) *wirepb.Placement {
+	if encoded == "" {
 		return nil
 	}
 	p := new(wirepb.Placement)
-	if p.UnmarshalVT([]byte(r.placement)) != nil {
+	if p.UnmarshalVT([]byte(encoded)) != nil {
 		return nil
 	}
 	return p

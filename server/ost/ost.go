@@ -11,11 +11,14 @@ import (
 
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/failpoint"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/near"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
@@ -80,27 +83,24 @@ const CommitEveryDefault = 2 * time.Second
 type OST struct {
 	o      Options
 	t      *target.Target
+	ofd    *ofd.OFD
 	locks  *lockd.Server
-	cache  cache
 	near   *near.Server // nil: no files are handed out
 	space  space
 	stats  ostStats
 	jobs   *jobstats.Table
 	ledger *scrub.Ledger
-	source source
+	scrub  scrubTarget
 	// inspector answers tools.
 	inspector target.Inspector
 	counting  chan struct{}   // holds one while usage is counted
 	fencing   chan struct{}   // holds one while an MDT connects
-	ctx       context.Context // ends with Close; for the commit loop
+	ctx       context.Context // ends with Close
 	cancel    context.CancelFunc
 	done      sync.WaitGroup
 
-	// Spare memory: of *segment, *pending, *env.Env and *[segmentBytes]byte.
-	segments, pendings, nearEnvs, scrubBuffers sync.Pool
-	dirtySegments                              atomic.Int64
-
 	limits        limits
+	reclaimer     reclaimer
 	permits       permits
 	healing       healing
 	offer         offer
@@ -112,103 +112,49 @@ type OST struct {
 	baselineDue atomic.Int64
 	// degraded is an administrator's word, or that of a script which watches the disks: new files are to avoid the OST.
 	degraded atomic.Bool
-	// cachedMiB and readCachedMiB are the parameters write_cache_max_mb and read_cache_max_mb.
-	cachedMiB, readCachedMiB atomic.Int64
-
-	start     uint64        // numbers of this start are above it
-	seq       atomic.Uint64 // the newest number given
-	committed atomic.Uint64 // the newest number on disk with all before it
-	flushing  atomic.Uint64 // the newest number that a commit has set out to flush
-	dirty     atomic.Int64  // bytes written since the last commit began
-	kick      chan struct{} // asks for a commit now
-	first     chan struct{} // tells of the first change since a commit
-
-	raised []uint32 // groups whose last id the start has taken from the files
-
-	groupsMu sync.RWMutex
-	groups   map[uint32]*group // guarded by groupsMu
+	tunables ofd.Tunables
 
 	exportsMu sync.Mutex
 	exports   map[*lockd.Client]*target.Export // guarded by exportsMu
-
-	commitMu sync.Mutex // held over one commit
-	// pubMu is held while a transaction with records or marks is built and published, so that each follows the last. Nothing
-	// waits under it.
-	pubMu    sync.Mutex
-	pubEnv   *env.Env      // guarded by pubMu
-	forgotAt store.Transno // of the last removal of records; guarded by pubMu
-
-	activeMu sync.Mutex
-	active   []*object // changed in the last commits; each with a reference; guarded by activeMu
-
-	waitMu sync.Mutex
-	moved  chan struct{} // closed when committed or failed moved; nil with nobody waiting; guarded by waitMu
-	failed error         // why no commit will succeed any more; guarded by waitMu
 }
 
-// group is the objects of one metadata target.
-type group struct {
-	id    uint32
-	mu    sync.Mutex    // held while objects are made
-	last  atomic.Uint64 // the last id made, and on disk
-	fresh atomic.Uint64 // ids in (fresh, last] are hot without a mark
-}
-
-// New starts an OST on a device: after a crash it looks at the objects that were hot and puts their records right. It
-// waits for the disk, until ctx ends. Close it before the device.
+// New starts an OST on a device: after a crash it looks at the objects that were being written and puts their records
+// right. It waits for the disk, until ctx ends. Close it before the device.
 func New(ctx context.Context, o Options) (*OST, error) {
 	s, err := open(o)
 	if err != nil {
 		return nil, fmt.Errorf("ost: %s: %w", o.Name, err)
 	}
-	o = s.o
-	s.jobs = jobstats.New(jobOps())
-	if o.Stats != nil {
-		s.jobs.Register(o.Stats, "obdfilter."+o.Name, "ost", o.Name)
-	}
-	s.inspector = target.Inspector{KV: o.Device, Tables: target.NamesOf(Specs(), "reply_slots"), Stat: func(group uint32, ids []uint64,
-		fn func(int, bool, int64, int64)) error {
-		return Stat(o.Device.Objects(), group, ids, fn)
-	}}
-	s.openLimits()
-	s.openPermits()
-	if o.Accounts == nil {
-		s.o.Accounts = s.limits.book
-	}
-	s.space.init(o.Device)
-	s.cachedMiB.Store(defaultCachedMiB)
-	s.readCachedMiB.Store(defaultCachedMiB)
-	last, err := s.recover(ctx, false)
-	if errors.Is(err, store.ErrDamaged) || diskFault(err) {
-		return nil, fmt.Errorf("ost: %s: %w: run 'strake check --repair' on the stopped target", o.Name, err)
-	} else if err != nil {
+	if err := s.recover(ctx); err != nil {
+		s.cancel()
 		return nil, fmt.Errorf("ost: %s: %w", o.Name, err)
 	}
-	err = s.loadAccounts()
-	if err == nil {
-		err = s.startLimits()
-	}
-	if err != nil {
-		return nil, fmt.Errorf("ost: %s: reading what ids use: %w", o.Name, err)
-	}
-	n, err := s.saveStart(false)
-	if err == nil {
-		err = o.Device.WaitCommitted(ctx, n)
-	}
-	if err == nil {
-		err = s.takeNote(last)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("ost: %s: starting: %w", o.Name, err)
-	}
-	// The device's start count, in the upper bits, is new with each start and now on disk: no number is given twice.
-	// A directory that was put back to an earlier state has gone on above that count.
-	s.seq.Store(max(uint64(n)>>store.CountBits<<store.CountBits, s.standing.unusedTransnos()))
-	s.start = s.seq.Load()
 	if err := s.serve(); err != nil {
 		return nil, err
 	}
 	return s, nil
+}
+
+// recover reads the device, and puts right what a crash has left.
+func (s *OST) recover(ctx context.Context) error {
+	err := s.ofd.Recovery.Run(ctx)
+	if errors.Is(err, store.ErrDamaged) || ofd.IsDiskFault(err) {
+		return fmt.Errorf("%w: run 'strake check --repair' on the stopped target", err)
+	}
+	if err != nil {
+		return err
+	}
+	err = s.ofd.Accounting.Load()
+	if err == nil {
+		err = s.limits.start()
+	}
+	if err != nil {
+		return fmt.Errorf("reading what ids use: %w", err)
+	}
+	if err := s.ofd.Recovery.Finish(ctx); err != nil {
+		return fmt.Errorf("starting: %w", err)
+	}
+	return nil
 }
 
 // serve starts the target and the commit loop of an OST that has recovered.
@@ -217,7 +163,6 @@ func (s *OST) serve() (err error) {
 	if !o.AwaitMDT {
 		s.standing.admit()
 	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.confirmations = newConfirmations(s.ctx)
 	s.syncBegun = make(chan struct{}, 1)
 	s.openLocks()
@@ -226,19 +171,19 @@ func (s *OST) serve() (err error) {
 		Log: o.Log, Stats: o.Stats, Prefix: "obdfilter", MaxInFlight: rpc.DefaultInFlightData, EvictAfter: o.EvictAfter,
 		NewExport: s.newExport, ConnectReply: s.connectReply, Connected: s.connected, Disconnected: s.disconnected,
 		LockTimeout: func() time.Duration { return s.locks.Namespace().Limits().LockTimeout }, ReplayWindow: o.ReplayWindow, Noticed: o.Noticed,
-		Committed: func() wire.Transno { return wire.Transno(s.committed.Load()) }, Flush: s.flushReplayed, Guard: o.Guard,
-		Admitted: s.standing.admission(), First: wire.Transno(s.start),
+		Committed: s.Committed, Flush: s.ofd.Transnos.Flush, Guard: o.Guard,
+		Admitted: s.standing.admission(), First: wire.Transno(s.ofd.Transnos.Start()),
 	})
 	if err != nil {
 		s.cancel()
 		s.locks.Close()
 		return err
 	}
-	s.standing.begin(s.t.Instance(), s.t.Previous(), s.start)
+	s.standing.begin(s.t.Instance(), s.t.Previous(), s.ofd.Transnos.Start())
 	s.openNear()
-	s.o.Memory.Join(&s.cache)
+	s.o.Memory.Join(s.ofd.Cache)
 	s.register()
-	s.done.Go(s.commitLoop)
+	s.done.Go(s.ofd.Committer.Run)
 	s.done.Go(func() { s.confirmations.run(s.callMDT) })
 	s.done.Go(func() { s.reportSyncs(s.confirmations.ctx) })
 	return nil
@@ -247,17 +192,67 @@ func (s *OST) serve() (err error) {
 // open makes an OST that has read its ledger and nothing else.
 func open(o Options) (*OST, error) {
 	o.defaults()
-	s := &OST{
-		o: o, kick: make(chan struct{}, 1), counting: make(chan struct{}, 1), first: make(chan struct{}, 1), groups: map[uint32]*group{}, pubEnv: env.New(),
-		exports: map[*lockd.Client]*target.Export{}, stats: newStats(o.Stats, o.Name), fencing: make(chan struct{}, 1),
+	ledger, err := openLedger(o)
+	if err != nil {
+		return nil, err
 	}
-	s.source.o, s.healing.started = s, time.Now()
-	s.cache.init(o.Memory, o.MaxOpen)
-	s.segments.New = func() any { return new(segment) }
-	s.pendings.New = func() any { return &pending{dirty: map[uint64]*segment{}} }
-	var err error
-	s.ledger, err = scrub.OpenLedger(o.Device, tableScrub, o.Log.With("target", o.Name))
-	return s, err
+	s := &OST{
+		o:        o,
+		ledger:   ledger,
+		stats:    newStats(o.Stats, o.Name),
+		jobs:     jobstats.New(jobOps()),
+		counting: make(chan struct{}, 1),
+		fencing:  make(chan struct{}, 1),
+		exports:  map[*lockd.Client]*target.Export{},
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.healing.started = time.Now()
+	if o.Stats != nil {
+		s.jobs.Register(o.Stats, "obdfilter."+o.Name, "ost", o.Name)
+	}
+	s.inspector = target.Inspector{KV: o.Device, Tables: target.NamesOf(Specs(), "reply_slots")}
+	s.inspector.Stat = func(group uint32, ids []uint64, fn func(int, bool, int64, int64)) error {
+		return Stat(o.Device.Objects(), group, ids, fn)
+	}
+	s.limits.init(o)
+	s.permits.init(o)
+	s.space.init(o.Device)
+	s.reclaimer = reclaimer{space: &s.space, master: s.limits.masterConn}
+	s.tunables.WriteCacheMiB.Store(defaultCachedMiB)
+	s.tunables.ReadCacheMiB.Store(defaultCachedMiB)
+
+	objects := o.forOFD(ledger, &s.standing, &s.tunables)
+	if objects.Accounts == nil {
+		objects.Accounts = s.limits.book
+	}
+	objects.Destroyed = func(e *env.Env, id fid.ObjectID) { s.locks.Destroyed(e, ldlm.ObjectRes(id)) }
+	objects.Failed = s.stopServing
+	s.ofd = ofd.New(s.ctx, objects)
+	s.scrub = scrubTarget{scrubber: s.ofd.Scrubber, ledger: ledger}
+	return s, nil
+}
+
+func openLedger(o Options) (*scrub.Ledger, error) {
+	return scrub.OpenLedger(o.Device, tableScrub, o.Log.With("target", o.Name))
+}
+
+// forOFD returns the options that a running OST and an offline tool share.
+func (o *Options) forOFD(ledger *scrub.Ledger, history ofd.History, tunables *ofd.Tunables) ofd.Options {
+	return ofd.Options{
+		Name: o.Name, Device: o.Device, Publish: target.Publish, Log: o.Log, Stats: o.Stats, FailPoints: o.FailPoints,
+		CommitEvery: o.CommitEvery, CommitBytes: o.CommitBytes, FreshMax: o.FreshMax, MaxOpen: o.MaxOpen,
+		Memory: o.Memory, Tunables: tunables, Accounts: o.Accounts, History: history,
+		Report: func(d ofd.Damage) { ledger.Report(ledgerEntry(d)) },
+	}
+}
+
+// stopServing follows a failed flush or commit. What the OST has acknowledged may be lost, so it replies to nothing more,
+// and clients replay.
+func (s *OST) stopServing() {
+	s.t.Stop()
+	if s.near != nil {
+		s.near.Shut() // What the host has in memory may not be what is on disk.
+	}
 }
 
 func (o *Options) defaults() {
@@ -311,14 +306,14 @@ func (o *OST) Instance() uint64 { return o.t.Instance() }
 func (o *OST) Target() *target.Target { return o.t }
 
 // Newest is the number of the newest change.
-func (o *OST) Newest() uint64 { return o.seq.Load() }
+func (o *OST) Newest() uint64 { return o.ofd.Transnos.Newest() }
 
 // Committed is the newest number that is on disk with all before it.
-func (o *OST) Committed() wire.Transno { return wire.Transno(o.committed.Load()) }
+func (o *OST) Committed() wire.Transno { return wire.Transno(o.ofd.Transnos.Committed()) }
 
 // State is what the target reports of itself: "serving", "full" when new files should avoid it, "outdated", "unconfirmed", "stopped".
 func (o *OST) State() string {
-	if o.failure() != nil {
+	if o.ofd.Transnos.Err() != nil {
 		return "stopped"
 	}
 	if o.standing.outdated.Load() {
@@ -335,7 +330,7 @@ func (o *OST) State() string {
 
 // Err is nil while the OST works, else why it stopped.
 func (o *OST) Err() error {
-	if err := o.failure(); err != nil {
+	if err := o.ofd.Transnos.Err(); err != nil {
 		return err
 	}
 	return o.o.Device.Err()
@@ -358,60 +353,10 @@ func (o *OST) Close(ctx context.Context) error {
 		return err // Requests still use the cache; the process is being ended by force.
 	}
 	o.locks.Close()
-	if err = o.commit(ctx); err == nil {
-		o.digestActive()
-		err = o.closeClean(ctx)
-	}
-	o.cache.close()
+	err = o.ofd.Close(ctx)
+	o.o.Memory.Leave(o.ofd.Cache)
 	if errors.Is(err, store.ErrStopped) && o.o.Device.Err() != nil {
 		return nil // It is known and logged why.
 	}
 	return err
 }
-
-// closeClean removes the hot marks, which say nothing any more, and notes the clean stop.
-func (o *OST) closeClean(ctx context.Context) error {
-	o.pubMu.Lock()
-	o.pubEnv.Reset()
-	tx := o.o.Device.Begin(o.pubEnv)
-	o.activeMu.Lock()
-	for _, ob := range o.active {
-		if ob.marked {
-			tx.Delete(tableHot, objectKey(o.pubEnv, ob.id))
-		}
-	}
-	o.activeMu.Unlock()
-	putWhole(tx, o.pubEnv, true, o.committed.Load(), time.Now())
-	o.standing.put(tx, 0, o.standing.nextBaseline())
-	n, err := target.Publish(o.o.Device, tx)
-	o.pubMu.Unlock()
-	if err == nil {
-		err = o.o.Device.WaitCommitted(ctx, n)
-	}
-	if err != nil {
-		return fmt.Errorf("ost: %s: stopping: %w", o.o.Name, err)
-	}
-	return nil
-}
-
-// group returns the group of an id; an unknown one has no objects.
-func (o *OST) group(id uint32) *group {
-	o.groupsMu.RLock()
-	g := o.groups[id]
-	o.groupsMu.RUnlock()
-	if g != nil {
-		return g
-	}
-	o.groupsMu.Lock()
-	defer o.groupsMu.Unlock()
-	if g = o.groups[id]; g == nil {
-		g = &group{id: id}
-		if len(o.groups) < maxGroups {
-			o.groups[id] = g
-		}
-	}
-	return g
-}
-
-// maxGroups bounds the table of groups, one for each metadata target: a request can name any number.
-const maxGroups = 4096

@@ -17,18 +17,20 @@ import (
 
 // permits is what the OST counts of capabilities.
 type permits struct {
+	target  string
 	refused *stats.Refusals
 	expired *stats.Counter
 }
 
-func (o *OST) openPermits() {
-	base := "obdfilter." + o.o.Name
-	o.permits = permits{
-		refused: stats.NewRefusals(o.o.Stats, o.o.Log, base+".refused_capabilities", "Requests without a capability, or with one that is forged or for something else."),
+func (p *permits) init(o Options) {
+	base := "obdfilter." + o.Name
+	*p = permits{
+		target:  o.Name,
+		refused: stats.NewRefusals(o.Stats, o.Log, base+".refused_capabilities", "Requests without a capability, or with one that is forged or for something else."),
 		expired: new(stats.Counter),
 	}
-	if o.o.Stats != nil {
-		o.permits.expired = o.o.Stats.Counter(base+".expired_capabilities", "Requests that were sent back for a newer capability.")
+	if o.Stats != nil {
+		p.expired = o.Stats.Counter(base+".expired_capabilities", "Requests that were sent back for a newer capability.")
 	}
 }
 
@@ -72,11 +74,11 @@ func (o *OST) check(x *target.Export, c *rpc.Call, s shown) (permit.Capability, 
 	case key == nil:
 		return k, status.KeyExpired
 	case len(s.bytes) == 0:
-		return k, o.refuse(x, c, status.KeyExpired, "no capability")
+		return k, o.permits.refuse(x, c, status.KeyExpired, "no capability")
 	case !genuine:
-		return k, o.refuse(x, c, status.Access, "a capability that is forged, or another client's")
+		return k, o.permits.refuse(x, c, status.Access, "a capability that is forged, or another client's")
 	case !fits:
-		return k, o.refuse(x, c, status.Access, "a capability for another object or mode")
+		return k, o.permits.refuse(x, c, status.Access, "a capability for another object or mode")
 	}
 	if p := peerOf(x); s.lock != 0 && p.locks != nil {
 		l, ok := o.locks.Namespace().Lock(p.locks.ID(), ldlm.Handle(s.lock))
@@ -91,9 +93,9 @@ func (o *OST) check(x *target.Export, c *rpc.Call, s shown) (permit.Capability, 
 	return k, status.KeyExpired
 }
 
-func (o *OST) refuse(x *target.Export, c *rpc.Call, kind status.Kind, why string) error {
-	o.permits.refused.Note("capability refused", "target", o.o.Name, "node", x.Member().Identity.Node, "peer", x.Peer, "op", c.Header.Op.String(), "why", why)
-	return status.Errorf(kind, "%s: %v with %s", o.o.Name, c.Header.Op, why)
+func (p *permits) refuse(x *target.Export, c *rpc.Call, kind status.Kind, why string) error {
+	p.refused.Note("capability refused", "target", p.target, "node", x.Member().Identity.Node, "peer", x.Peer, "op", c.Header.Op.String(), "why", why)
+	return status.Errorf(kind, "%s: %v with %s", p.target, c.Header.Op, why)
 }
 
 // permitted checks the object that a request names, and its capability. That is left in the worker's scratch, and says whose object it is.
@@ -137,7 +139,7 @@ func (o *OST) mayLock(e *env.Env, x *target.Export, c *rpc.Call) error {
 		if err := c.Decode(&m); err != nil || m.Mode&^reading == 0 || x.Member().Policy() == nil {
 			return err
 		}
-		return o.refuse(x, c, status.Access, "no capability")
+		return o.permits.refuse(x, c, status.Access, "no capability")
 	case wire.OpEnqueue:
 		if x.Member().Policy() == nil && len(c.Body) < permit.Size {
 			return nil // It needs none and has none.

@@ -47,13 +47,9 @@ func (o *OST) unconfirmed() bool {
 	}
 }
 
-// saveStanding publishes the standing. baseline is as for standing.put.
+// saveStanding publishes the standing. baseline is as for standing.Put.
 func (o *OST) saveStanding(baseline uint64) (store.Transno, error) {
-	o.pubMu.Lock()
-	defer o.pubMu.Unlock()
-	tx := o.o.Device.Begin(env.New())
-	o.standing.put(tx, 0, baseline)
-	n, err := target.Publish(o.o.Device, tx)
+	n, err := o.ofd.Committer.PublishHistory(baseline)
 	return n, target.Status(err)
 }
 
@@ -64,7 +60,7 @@ func isReplicated(r *wirepb.ConnectRequest) bool {
 // forgotReplies reports whether a peer has a reply of this incarnation with a transno that it has yet to give. Clients replay only to
 // a new incarnation, and the fsync of one object does not advance last_committed, so nothing else would show these writes as lost.
 func (o *OST) forgotReplies(r *wirepb.ConnectRequest) bool {
-	return r.Instance == o.t.Instance() && r.LastTransno > o.seq.Load()
+	return r.Instance == o.t.Instance() && r.LastTransno > o.Newest()
 }
 
 // checkMDT decides on the proof in an MDT's CONNECT. others are the exports of other starts of that MDT.
@@ -246,14 +242,17 @@ func (o *OST) serveProve(e *env.Env, c *rpc.Call) error {
 	}
 	state := o.standing.current()
 	at := o.statePosition()
-	c.Transno = wire.Transno(o.seq.Load()) // for forgotReplies: the MDT then knows of writes before they are committed
+	c.Transno = wire.Transno(o.Newest()) // for forgotReplies: the MDT then knows of writes before they are committed
 	c.Reply = &wirepb.ProveReply{Ost: at.Wire(), Rollback: state.Rollback, Baseline: state.Baseline}
 	return nil
 }
 
+// position is the transno up to which this start is on disk.
+func (o *OST) position() uint64 { return max(o.ofd.Transnos.Committed(), o.ofd.Transnos.Start()) }
+
 // statePosition returns the position that is on disk, which the caller is about to tell the MDT.
 func (o *OST) statePosition() incarnation.Position {
-	at := incarnation.Position{Incarnation: o.t.Instance(), Committed: max(o.committed.Load(), o.start)}
+	at := incarnation.Position{Incarnation: o.t.Instance(), Committed: o.position()}
 	o.standing.noteStated(at.Committed)
 	return at
 }
@@ -266,8 +265,8 @@ func (o *OST) followMDT(at incarnation.Position) error {
 		_, err := o.saveStanding(0)
 		return err
 	}
-	baseline := o.standing.nextBaseline() // Read first: the writes that it vouches for then have their transnos.
-	idle := o.seq.Load() <= max(o.committed.Load(), o.start)
+	baseline := o.standing.NextBaseline() // Read first: the writes that it vouches for then have their transnos.
+	idle := o.Newest() <= o.position()
 	uptime := time.Since(o.healing.started)
 	if !idle || baseline <= was.Baseline || uptime < time.Duration(o.baselineDue.Load()) {
 		return nil
@@ -297,9 +296,9 @@ func (o *OST) serveRollback(ctx context.Context, e *env.Env, m *wirepb.ProveRequ
 // skipLostHistory goes on with transnos above those that the directory has lost, since clients would take lower ones for committed.
 // It ends a rollback, and returns when that is on disk. Precondition: no client is admitted.
 func (o *OST) skipLostHistory(ctx context.Context, rollback uint64) error {
-	floor := o.standing.unusedTransnos()
-	o.seq.Store(floor)
-	if err := o.waitCommitted(ctx, floor); err != nil { // First, so that no position below the floor is stated once it counts.
+	floor := o.standing.UnusedTransnos()
+	o.ofd.Transnos.SkipTo(floor)
+	if err := o.ofd.Transnos.Wait(ctx, floor); err != nil { // First, so that no position below the floor is stated once it counts.
 		return err
 	}
 	o.standing.forgive(floor, rollback)

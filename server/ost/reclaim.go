@@ -16,42 +16,48 @@ import (
 // reclaimLimit bounds the wait of a write for the MDT to purge its trash. The writer's lock may be wanted meanwhile.
 const reclaimLimit = 15 * time.Second
 
+// reclaimer makes room for a change by having the MDT purge its trash.
+type reclaimer struct {
+	space  *space
+	master func() *rpc.Conn // the MDT's connection, or nil
+}
+
 // reclaim has the MDT purge its trash, and reports whether need bytes were free and promised to nobody afterwards.
-func (o *OST) reclaim(ctx context.Context, e *env.Env, need uint64) bool {
+func (r reclaimer) reclaim(ctx context.Context, e *env.Env, need uint64) bool {
 	e.WillWait()
 	ctx, cancel := context.WithTimeout(ctx, reclaimLimit)
 	defer cancel()
-	conn := o.limits.masterConn()
-	granted, _ := o.space.sums()
+	conn := r.master()
+	granted, _ := r.space.sums()
 	m := &wirepb.ReclaimRequest{AvailBytes: min(need, 1<<62) + uint64(granted)}
 	return conn != nil && conn.Callback(ctx, &rpc.Request{Op: wire.OpReclaim, Body: m}) == nil
 }
 
-// admitWithTrash repeats admit, which asks for need bytes, as long as the trash gives way: other writers may take the room first.
-func (o *OST) admitWithTrash(e *env.Env, c *rpc.Call, need uint64, admit func() error) error {
-	err := admit()
+// admit repeats try, which asks for need bytes, as long as the trash gives way: other writers may take the room first.
+func (r reclaimer) admit(e *env.Env, c *rpc.Call, need uint64, try func() error) error {
+	err := try()
 	if err == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), reclaimLimit)
 	defer cancel()
-	for made := true; made && err != nil; err = admit() {
-		made = o.reclaim(ctx, e, need)
+	for made := true; made && err != nil; err = try() {
+		made = r.reclaim(ctx, e, need)
 	}
 	return err
 }
 
-// reclaimAfter reports whether a change that has ended with err is worth repeating. Changes that were admitted side by side, or other users of the
+// shouldRetry reports whether a change that has ended with err is worth repeating. Changes that were admitted side by side, or other users of the
 // disk, can make the device refuse what was admitted.
-func (o *OST) reclaimAfter(e *env.Env, c *rpc.Call, need uint64, err error) bool {
-	return errors.Is(err, store.ErrNoSpace) && replayOf(c) == 0 && o.reclaim(c.Context(), e, need)
+func (r reclaimer) shouldRetry(e *env.Env, c *rpc.Call, need uint64, err error) bool {
+	return errors.Is(err, store.ErrNoSpace) && replayOf(c) == 0 && r.reclaim(c.Context(), e, need)
 }
 
 // admitAllocation checks that so many bytes are free, or held by the trash, and promised to nobody.
-func (o *OST) admitAllocation(e *env.Env, c *rpc.Call, length uint64) error {
-	return o.admitWithTrash(e, c, length, func() error {
-		granted, _ := o.space.sums()
-		if free := o.space.within(0).Avail; length > free-min(free, uint64(granted)) && replayOf(c) == 0 {
+func (r reclaimer) admitAllocation(e *env.Env, c *rpc.Call, length uint64) error {
+	return r.admit(e, c, length, func() error {
+		granted, _ := r.space.sums()
+		if free := r.space.within(0).Avail; length > free-min(free, uint64(granted)) && replayOf(c) == 0 {
 			return status.NoSpace
 		}
 		return nil

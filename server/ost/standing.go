@@ -9,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/incarnation"
+	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/store"
 )
 
@@ -68,12 +69,13 @@ func DecodeStanding(k, v []byte) (Standing, bool) {
 
 // LastMDT returns the MDT that a stopped OST has served last, or the zero value if that cannot be read.
 func LastMDT(kv store.KV) incarnation.MDT {
-	v, _ := kv.Get(env.New(), tableMeta, []byte(standingKey))
+	v, _ := kv.Get(env.New(), ofd.TableMeta, []byte(standingKey))
 	s, _ := DecodeStanding([]byte(standingKey), v)
 	return s.mdt
 }
 
-// standing decides whether the OST may serve clients. It does no I/O after load; its mutex is taken last.
+// standing decides whether the OST may serve clients. It implements ofd.History, and does no I/O after Load. Its
+// mutex is taken last.
 type standing struct {
 	// outdated repeats whether state.Rollback is set, for requests. rolledBack stays set until outdated=accept succeeds.
 	outdated, rolledBack atomic.Bool
@@ -97,10 +99,10 @@ type standing struct {
 	admitted bool // guarded by mu
 }
 
-// load reads the records. committed is the directory's last transno. lost says that the database has lost commits or tables.
-func (s *standing) load(kv store.KV, committed uint64, lost bool) (err error) {
+// Load reads the records. committed is the directory's last transno. lost says that the database has lost commits or tables.
+func (s *standing) Load(kv store.KV, committed uint64, lost bool) (err error) {
 	s.gate = make(chan struct{})
-	s.history, err = incarnation.Load(kv, tableMeta, func(k, v []byte) {
+	s.history, err = incarnation.Load(kv, ofd.TableMeta, func(k, v []byte) {
 		if state, ok := DecodeStanding(k, v); ok {
 			s.state = state
 		}
@@ -116,8 +118,8 @@ func (s *standing) load(kv store.KV, committed uint64, lost bool) (err error) {
 	return err
 }
 
-// unusedTransnos returns the start of a range of transnos that no copy of the directory is known to have used.
-func (s *standing) unusedTransnos() uint64 {
+// UnusedTransnos returns the start of a range of transnos that no copy of the directory is known to have used.
+func (s *standing) UnusedTransnos() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return (s.highest>>store.CountBits + 1) << store.CountBits
@@ -133,22 +135,23 @@ func (s *standing) begin(self, previous, start uint64) {
 	s.highest = max(s.highest, start)
 }
 
-// put adds the records to tx. The objects are flushed up to the transno covers, by a flush that began after nextBaseline had returned
-// baseline. Either may be 0 for no change. Precondition: OST.pubMu is held until tx is published.
-func (s *standing) put(tx *store.Tx, covers, baseline uint64) {
+// Put adds the records to tx. The objects are flushed up to the transno covers, by a flush that began after NextBaseline had returned
+// baseline. Either may be 0 for no change.
+func (s *standing) Put(tx *store.Tx, covers, baseline uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state.Baseline = max(s.state.Baseline, min(baseline, s.offered)) // The offer may have been withdrawn during the flush.
 	s.highest = max(s.highest, covers)
 	if s.self != 0 {
 		s.history.Ends[s.self] = max(s.history.Ends[s.self], covers)
-		incarnation.PutPosition(tx, tableMeta, incarnation.Position{Incarnation: s.self, Committed: s.history.Ends[s.self]})
+		incarnation.PutPosition(tx, ofd.TableMeta, incarnation.Position{Incarnation: s.self, Committed: s.history.Ends[s.self]})
 	}
-	incarnation.PutFloor(tx, tableMeta, s.history.Floor)
-	tx.Put(tableMeta, []byte(standingKey), s.state.encode())
+	incarnation.PutFloor(tx, ofd.TableMeta, s.history.Floor)
+	tx.Put(ofd.TableMeta, []byte(standingKey), s.state.encode())
 }
 
-func (s *standing) nextBaseline() uint64 {
+// NextBaseline is the baseline that counts once all writes so far are flushed.
+func (s *standing) NextBaseline() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.offered

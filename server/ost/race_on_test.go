@@ -1,5 +1,0 @@
-//go:build race
-
-package ost
-
-const raceOn = true
