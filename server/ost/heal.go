@@ -161,6 +161,11 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 // resize gives an object the size and the mtime of another copy. Unlike a truncate it can set the mtime back.
 // Without a hold it applies only to an outdated object.
 func (o *OST) resize(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealRequest, id fid.ObjectID) error {
+	if m.Hold == 0 { // Before the local lock, which would recall the locks of clients and wait for holds.
+		if _, err := o.ofd.Objects.Stat(e, id); err == nil {
+			return status.Errorf(status.Invalid, "%s: object %v is neither held nor outdated", o.o.Name, id)
+		}
+	}
 	ch := ofd.Change{
 		Op:       ofd.OpResize,
 		Extent:   extent.Extent{Start: m.Start, End: extent.EOF},
