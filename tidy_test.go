@@ -41,7 +41,9 @@ var floors = map[string]place{
 	"server/config": {floor: 0, beside: []string{"internal/units", "internal/yamlerror"}}, "internal/units": {floor: 0}, "internal/yamlerror": {floor: 0},
 
 	"fs/changelog": {floor: 1}, "fs/layout": {floor: 1}, "fs/near": {floor: 1}, "fs/ldlm": {floor: 1}, "store": {floor: 1},
-	"fs/permit": {floor: 1}, "fs/internal/kernelcache": {floor: 1},
+	"fs/internal/kernelcache": {floor: 0, beside: []string{"fs/extent"}},
+
+	"fs/permit": {floor: 1}, "fs/fusefs/internal/kernelcache": {floor: 1},
 	"store/boltdev":   {floor: 1, beside: []string{"store"}},
 	"store/memdev":    {floor: 1, beside: []string{"store"}},
 	"store/faultdev":  {floor: 1, beside: []string{"store"}},
@@ -172,6 +174,17 @@ func TestFloors(t *testing.T) {
 			if why := forbidden(pkg, dep); why != "" {
 				t.Errorf("%s imports %s: %s", pkg, dep, why)
 			}
+		}
+	}
+}
+
+// TestASessionNeedsNoFUSE holds that a program which uses the file system without a mount links no FUSE library.
+func TestASessionNeedsNoFUSE(t *testing.T) {
+	all := packages(t)
+	session := all[slices.IndexFunc(all, func(p listed) bool { return p.ImportPath == module+"/internal/session" })]
+	for _, dep := range session.Deps {
+		if strings.Contains(dep, "/go-fuse/") {
+			t.Errorf("internal/session depends on %s", dep)
 		}
 	}
 }

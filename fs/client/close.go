@@ -7,6 +7,32 @@ import (
 	"sync/atomic"
 )
 
+// Processes tells to which processes the threads belong that a Kernel names as callers.
+type Processes interface {
+	// ProcessOf finds the process of a thread.
+	ProcessOf(thread uint32) (process uint32, known bool)
+	// HasThread reports whether a thread belongs to a process.
+	HasThread(process, thread uint32) bool
+	// ThreadExists reports whether a thread of any process has this id.
+	ThreadExists(thread uint32) bool
+}
+
+// ProcessViewer is a Kernel that knows the processes of its callers. With any other Kernel, every close waits for the write-back.
+type ProcessViewer interface {
+	Processes() Processes
+}
+
+// processesOf returns nil if there is no kernel, or it is no ProcessViewer.
+func processesOf(k *kernelRef) Processes {
+	if k == nil {
+		return nil
+	}
+	if viewer, ok := k.Kernel.(ProcessViewer); ok {
+		return viewer.Processes()
+	}
+	return nil
+}
+
 // FlushFor serves one close(2) by a thread, 0 if the kernel cannot name it. It returns nil when the servers have acknowledged all that was written to the
 // file on this mount, and otherwise the error of the write-back. It waits for servers that are away until ctx ends.
 //
@@ -27,7 +53,7 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 		h.flushed(writes, mapped)
 		return nil
 	}
-	if mapped == h.in.mappedFlushed.Load() && !h.writers.includes(thread, h.thread) {
+	if mapped == h.in.mappedFlushed.Load() && !h.writers.includes(processesOf(h.c.kernel.Load()), thread, h.thread) {
 		return nil
 	}
 	if unwritten {
@@ -39,7 +65,7 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 		}
 	}
 	h.flushed(writes, mapped)
-	if file.LastFailure().Number == h.told.Load() || sameProcess(thread, h.thread) {
+	if file.LastFailure().Number == h.told.Load() || sameProcess(processesOf(h.c.kernel.Load()), thread, h.thread) {
 		return h.Flush()
 	}
 	var told atomic.Uint64
@@ -110,7 +136,7 @@ func (w *writerThreads) flushed(writes uint64) {
 }
 
 // includes reports whether the thread closer may belong to a process that has written, or to that of the thread opener. In doubt it says yes.
-func (w *writerThreads) includes(closer, opener uint32) bool {
+func (w *writerThreads) includes(processes Processes, closer, opener uint32) bool {
 	if closer == opener {
 		return true
 	}
@@ -120,12 +146,27 @@ func (w *writerThreads) includes(closer, opener uint32) bool {
 	if slices.Contains(ids, closer) {
 		return true
 	}
-	p, known := processOf(closer)
-	if !known || p.has(opener) {
+	if processes == nil {
+		return true
+	}
+	p, known := processes.ProcessOf(closer)
+	if !known || processes.HasThread(p, opener) {
 		return true
 	}
 	if len(ids) == 0 { // The bytes are those of another handle.
-		return !threadExists(opener)
+		return !processes.ThreadExists(opener)
 	}
-	return slices.ContainsFunc(ids, func(id uint32) bool { return p.has(id) || !threadExists(id) })
+	return slices.ContainsFunc(ids, func(id uint32) bool { return processes.HasThread(p, id) || !processes.ThreadExists(id) })
+}
+
+// sameProcess reports whether two threads are known to be of one process.
+func sameProcess(processes Processes, a, b uint32) bool {
+	if a == b {
+		return a != 0
+	}
+	if processes == nil {
+		return false
+	}
+	p, known := processes.ProcessOf(a)
+	return known && processes.HasThread(p, b)
 }

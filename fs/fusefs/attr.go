@@ -19,14 +19,14 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	byHandle := in.Flags()&fuse.FUSE_GETATTR_FH != 0
 	if !byHandle && f.c.Permissions(f.node(in.NodeId), &a, func() bool { return f.callers.proc.OnlyChecks(in.Pid) }) {
 		f.putAttr(&a, &out.Attr) // Without a timeout: whoever wants times or links asks again.
-		f.owners.tell(in.NodeId, &a, in.Pid, 0)
+		f.cache.Inodes.Told(&in.InHeader, &a)
 		return fuse.OK
 	}
 	if code := f.getattr(cancel, &in.InHeader, byHandle, &a); code != fuse.OK {
 		return code
 	}
 	f.putAttr(&a, &out.Attr)
-	f.owners.tell(in.NodeId, &a, in.Pid, 0)
+	f.cache.Inodes.Told(&in.InHeader, &a)
 	out.SetTimeout(f.attrTimeout(&a))
 	return fuse.OK
 }
@@ -66,7 +66,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	}
 	var s fuse.Attr
 	f.putAttr(&a, &s)
-	f.owners.tell(in.NodeId, &a, in.Pid, 0)
+	f.cache.Inodes.Told(&in.InHeader, &a)
 	out.SetTimeout(f.attrTimeout(&a))
 	out.Statx = fuse.Statx{
 		Mask: statxBasic | statxBtime, Blksize: s.Blksize, Nlink: s.Nlink, Uid: s.Uid, Gid: s.Gid, Mode: uint16(s.Mode),
@@ -127,11 +127,11 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	}}
 	if fh, ok := in.GetFh(); ok && valid.Has(attr.ValidSize) {
 		var code fuse.Status
-		if set.Handle, code = f.file(cancel, &in.InHeader, fh); code != fuse.OK && code != fuse.EBADF {
+		if set.Handle, code = f.handle(ctx, &in.InHeader, fh); code != fuse.OK && code != fuse.EBADF {
 			return code
 		}
-	} else if ok {
-		set.Handle, _ = f.files.Load(fh)
+	} else if file, open := f.files.Load(fh); ok && open {
+		set.Handle = file.Ordinary()
 	}
 	var a attr.Attr
 	cacheable, err := f.cache.Attrs.Setattr(ctx, in, &a, func() error {
@@ -144,7 +144,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		return f.code("setattr", in.NodeId, err)
 	}
 	f.putAttr(&a, &out.Attr)
-	f.owners.set(in.NodeId, &a)
+	f.cache.Inodes.Set(in.NodeId, &a)
 	if cacheable {
 		out.SetTimeout(f.attrTimeout(&a))
 	}

@@ -36,7 +36,7 @@ func (m *Mount) Stop(ctx context.Context, guard mountpoint.Guard) error {
 	}
 }
 
-func (f *FS) hasOpenFiles() bool { return f.files.Size()+f.deferred.Size()+f.dirs.Size() > 0 }
+func (f *FS) hasOpenFiles() bool { return f.files.Size()+f.dirs.Size() > 0 }
 
 // block ends the connection and leaves the mount where it is, so that the local directory is not exposed for a moment.
 func (m *Mount) block(ctx context.Context) error {

@@ -8,7 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/writeback"
@@ -55,8 +55,7 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *
 
 // Forget tells that the kernel has dropped a node, which so many answers had brought.
 func (f *FS) Forget(node, lookups uint64) {
-	f.cache.Names.Forget(node, lookups)
-	f.owners.forget(node, lookups)
+	f.cache.Inodes.Forget(node, lookups)
 	f.c.KernelForgot(f.node(node))
 }
 
@@ -200,19 +199,31 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 // Access answers access(2) where the kernel does not decide itself.
 func (f *FS) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.ENOSYS }
 
-// opened answers an open with these flags of open(2). A reader's FLUSH has nothing to do but to release locks, if the client keeps any.
-func (f *FS) opened(ctx context.Context, caller *fuse.InHeader, h *client.Handle, flags uint32) fuse.OpenOut {
-	out := fuse.OpenOut{Fh: f.keep(h), OpenFlags: f.cache.Pages.Open(ctx, caller, h, flags)}
+// opened answers an open with these flags of open(2).
+func (f *FS) opened(ctx context.Context, caller *fuse.InHeader, file writeback.File, flags uint32) fuse.OpenOut {
+	out := fuse.OpenOut{Fh: f.nextFh.Add(1)}
+	f.files.Store(out.Fh, file)
+	h := file.Ordinary()
+	if h == nil { // Without FOPEN_KEEP_CACHE the kernel drops the file's pages, which no lock has covered.
+		out.OpenFlags = pick[uint32](file.Direct(), fuse.FOPEN_DIRECT_IO, 0)
+		return out
+	}
+	out.OpenFlags = f.cache.Pages.Open(ctx, caller, h, flags)
+	// A reader's FLUSH has nothing to do but to release locks, if the client keeps any.
 	if flags&syscall.O_ACCMODE == syscall.O_RDONLY && f.opts.Flock != GlobalFlock {
 		out.OpenFlags |= fuse.FOPEN_NOFLUSH
 	}
 	return out
 }
 
-func (f *FS) keep(h *client.Handle) uint64 {
-	fh := f.nextFh.Add(1)
-	f.files.Store(fh, h)
-	return fh
+// handle makes an open file ordinary, and returns its handle.
+func (f *FS) handle(ctx context.Context, in *fuse.InHeader, fh uint64) (*client.Handle, fuse.Status) {
+	file, ok := f.files.Load(fh)
+	if !ok {
+		return nil, fuse.EBADF
+	}
+	h, err := file.Handle(ctx)
+	return h, f.code("open", in.NodeId, err)
 }
 
 // Create makes and opens a file.
@@ -247,13 +258,12 @@ func (f *FS) create(cancel <-chan struct{}, in *fuse.CreateIn, name string, what
 	f.cache.Names.Enter(in.NodeId)
 	defer f.cache.Names.Leave(in.NodeId)
 	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
-	file, h, err := f.c.Create(ctx, &who, f.node(in.NodeId), name, what, &a)
+	file, err := f.c.Create(ctx, &who, f.node(in.NodeId), name, what, &a)
 	if err != nil {
 		return f.pathCode("create", &in.InHeader, err)
 	}
-	if file != nil {
-		out.OpenOut = f.openedDeferred(file)
-	} else if out.OpenOut = f.opened(ctx, &in.InHeader, h, in.Flags); !h.Sole() {
+	out.OpenOut = f.opened(ctx, &in.InHeader, file, in.Flags)
+	if h := file.Ordinary(); h != nil && !h.Sole() {
 		f.cache.Attrs.SyncSize(ctx, &a)
 	}
 	f.putEntry(&a, &in.InHeader, name, &out.EntryOut)
@@ -269,7 +279,7 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 	killsOnTruncate(&who, in.Flags, in.Mode)
 	var a attr.Attr
 	who.Paged = f.c.Cache != nil && f.cache.Pages.MayWritePaged(&in.InHeader)
-	file, h, err := f.openFile(ctx, &who, in, &a)
+	file, err := f.openFile(ctx, &who, in, &a)
 	f.ahead.done(in.Pid)
 	if err != nil {
 		if k := status.Of(err); k == status.NotExist || k == status.Stale {
@@ -279,16 +289,14 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 		}
 		return f.code("open", in.NodeId, err)
 	}
-	if file != nil {
-		*out = f.openedDeferred(file)
-	} else {
-		*out = f.opened(ctx, &in.InHeader, h, in.Flags)
+	*out = f.opened(ctx, &in.InHeader, file, in.Flags)
+	if h := file.Ordinary(); h != nil {
 		f.cache.Attrs.SyncSizeForWriter(ctx, cachedFile{h}, in)
 	}
 	return fuse.OK
 }
 
-func (f *FS) openFile(ctx *requestContext, who *mdc.Caller, in *fuse.OpenIn, a *attr.Attr) (file *writeback.File, h *client.Handle, err error) {
+func (f *FS) openFile(ctx *requestContext, who *mdc.Caller, in *fuse.OpenIn, a *attr.Attr) (file writeback.File, err error) {
 	g := f.node(in.NodeId)
 	if in.Flags&syscall.O_TRUNC == 0 || !f.c.IsOpen(g) {
 		return f.c.Open(ctx, who, g, in.Flags, a)
@@ -296,20 +304,17 @@ func (f *FS) openFile(ctx *requestContext, who *mdc.Caller, in *fuse.OpenIn, a *
 	err = f.cache.Attrs.TruncateAtOpen(ctx, in.NodeId, func() (err error) {
 		dequeue := f.c.QueueTruncate(g)
 		defer dequeue()
-		file, h, err = f.c.Open(ctx, who, g, in.Flags, a)
+		file, err = f.c.Open(ctx, who, g, in.Flags, a)
 		return err
 	})
-	return file, h, err
+	return file, err
 }
 
 // Release ends an open file.
 func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
-	if h, ok := f.files.LoadAndDelete(in.Fh); ok {
+	if file, ok := f.files.LoadAndDelete(in.Fh); ok {
 		f.counts[opClose].Inc()
 		f.cache.Pages.Release(in.Fh)
-		h.Release() // Locks of flock(2) go with it.
-	} else if file, ok := f.deferred.LoadAndDelete(in.Fh); ok {
-		f.counts[opClose].Inc()
 		file.Close()
 	}
 }

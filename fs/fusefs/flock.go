@@ -1,13 +1,14 @@
 package fusefs
 
 import (
+	"context"
 	"math"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/extent"
-	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/ldlm"
 )
 
@@ -34,23 +35,23 @@ func flockOf(in *fuse.LkIn) (client.Flock, bool) {
 }
 
 // lockRequest decodes a request about a lock.
-func (f *FS) lockRequest(cancel <-chan struct{}, in *fuse.LkIn) (h *client.Handle, l client.Flock, code fuse.Status) {
+func (f *FS) lockRequest(ctx context.Context, in *fuse.LkIn) (h *client.Handle, l client.Flock, code fuse.Status) {
 	if f.opts.Flock == NoFlock {
 		return nil, l, fuse.ENOSYS
 	}
-	h, code = f.file(cancel, &in.InHeader, in.Fh)
+	h, code = f.handle(ctx, &in.InHeader, in.Fh)
 	l, ok := flockOf(in)
 	return h, l, pick(code == fuse.OK && !ok, fuse.EINVAL, code)
 }
 
 // GetLk answers fcntl(F_GETLK): the first lock in the way. The holder's process is named only if it is on this mount.
 func (f *FS) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Status {
-	h, l, code := f.lockRequest(cancel, in)
+	ctx := f.begin(cancel, in.Pid, opFlock)
+	defer f.requests.free(ctx)
+	h, l, code := f.lockRequest(ctx, in)
 	if code != fuse.OK {
 		return code
 	}
-	ctx := f.begin(cancel, in.Pid, opFlock)
-	defer f.requests.free(ctx)
 	held, found, err := h.TestFlock(ctx, &l)
 	if err != nil {
 		return f.code("getlk", in.NodeId, err)
@@ -85,13 +86,13 @@ func (f *FS) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 }
 
 func (f *FS) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status {
-	h, l, code := f.lockRequest(cancel, in)
+	ctx := f.begin(cancel, in.Pid, opFlock)
+	defer f.requests.free(ctx)
+	h, l, code := f.lockRequest(ctx, in)
 	if code != fuse.OK {
 		return code
 	}
 	l.Wait, l.Signal = wait, cancel
-	ctx := f.begin(cancel, in.Pid, opFlock)
-	defer f.requests.free(ctx)
 	err := h.Flock(ctx, &l)
 	if err == nil && l.Op != ldlm.FlockUnlock {
 		f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)

@@ -11,7 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
 	released "github.com/strakefs/strake/fs/internal/writeback"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/stats"
@@ -57,10 +57,8 @@ type FS struct {
 	cache    *kernelcache.Cache
 	nodes    kernelcache.Nodes
 	nextFh   atomic.Uint64
-	files    *xsync.Map[uint64, *client.Handle]
-	deferred *xsync.Map[uint64, *writeback.File]
+	files    *xsync.Map[uint64, writeback.File]
 	dirs     *xsync.Map[uint64, *client.Dir]
-	owners   ownerTable
 	retries  retries
 	ahead    aheadOpens
 	next     nextLayouts
@@ -69,18 +67,17 @@ type FS struct {
 func newFS(o Options, k *kernelcache.Conn) *FS {
 	f := &FS{
 		RawFileSystem: fuse.NewDefaultRawFileSystem(), c: writeback.Client{Client: o.Client, Cache: o.WriteBack.Unwrap()}, opts: o, log: o.Log, nodes: kernelcache.Nodes{Root: o.Root},
-		files: xsync.NewMap[uint64, *client.Handle](), dirs: xsync.NewMap[uint64, *client.Dir](), deferred: xsync.NewMap[uint64, *writeback.File](),
+		files: xsync.NewMap[uint64, writeback.File](), dirs: xsync.NewMap[uint64, *client.Dir](),
 	}
 	f.counts.register(o.Stats, o.StatsPrefix+"stats")
 	f.requests.gone, f.requests.dropping = k.Gone, k.Dropping
 	f.requests.fresh = o.Stats.Control(o.StatsPrefix+"control_fresh_context", "each request makes the context that it waits with.", nil)
 	f.callers.init(&o)
-	f.owners.init()
+	f.cache = kernelcache.New(kernelcache.Options{Nodes: f.nodes, Client: o.Client, Conn: k, Proc: f.callers.proc, Log: o.Log, Stats: o.Stats, StatsPrefix: o.StatsPrefix})
 	if o.Stats != nil {
-		o.Stats.Func(o.StatsPrefix+"kernel_inodes", "Inodes that the kernel has cached.", f.owners.len)
+		o.Stats.Func(o.StatsPrefix+"kernel_inodes", "Inodes that the kernel has cached.", f.cache.Inodes.Len)
 		o.Stats.Func(o.StatsPrefix+"missing_objects", "1 if a call has failed in the last ten minutes because an object does not exist.", f.missing.recent)
 	}
-	f.cache = kernelcache.New(kernelcache.Options{Nodes: f.nodes, Client: o.Client, Conn: k, Proc: f.callers.proc, Log: o.Log, Stats: o.Stats, StatsPrefix: o.StatsPrefix})
 	f.requests.proc, f.requests.refused = f.callers.proc, f.cache.EndedReadAhead
 	f.requests.away = o.Client.TargetAway
 	f.requests.start()
@@ -93,13 +90,9 @@ func (f *FS) close() {
 	f.ahead.close()
 	f.cache.Close()
 	f.callers.close()
-	f.deferred.Range(func(fh uint64, _ *writeback.File) bool {
-		f.Release(nil, &fuse.ReleaseIn{Fh: fh})
-		return true
-	})
-	f.files.Range(func(fh uint64, h *client.Handle) bool {
+	f.files.Range(func(fh uint64, file writeback.File) bool {
 		if _, ok := f.files.LoadAndDelete(fh); ok {
-			h.Release()
+			file.Close()
 		}
 		return true
 	})
@@ -164,8 +157,6 @@ func (f *FS) putEntry(a *attr.Attr, h *fuse.InHeader, name string, out *fuse.Ent
 func (f *FS) fillEntry(a *attr.Attr, h *fuse.InHeader, name string, may kernelcache.Cacheable, out *fuse.EntryOut) {
 	*out = fuse.EntryOut{NodeId: f.number(a.FID), Generation: f.cache.Names.GenerationOf(a)}
 	f.putAttr(a, &out.Attr)
-	f.owners.tell(out.NodeId, a, h.Pid, 1)
-	f.owners.slot(dirName{h.NodeId, name}).Store(out.NodeId)
 	if may.Attr {
 		t := f.c.Tell(a, f.node(h.NodeId).Ino(), pick(may.Name, name, ""))
 		out.SetEntryTimeout(pick(t.Entry, kernelcache.Timeout, 0))

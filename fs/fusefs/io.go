@@ -1,14 +1,14 @@
 package fusefs
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/strakefs/strake/fs/client"
-	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/internal/writeback"
@@ -22,18 +22,23 @@ func (c cachedFile) LastPage() *kernelcache.LastPage { return &c.Handle.LastPage
 
 // Read reads into the kernel's own buffer.
 func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
-	if n, err := f.readDeferred(cancel, in, buf); err != writeback.ErrNotDeferred {
-		return fuse.ReadResultData(buf[:n]), f.code("read", in.NodeId, err)
-	}
-	h, code := f.file(cancel, &in.InHeader, in.Fh)
-	if code != fuse.OK {
-		return nil, code
+	file, ok := f.files.Load(in.Fh)
+	if !ok {
+		return nil, fuse.EBADF
 	}
 	ctx := f.begin(cancel, in.Pid, opRead)
 	defer f.requests.free(ctx)
 	buf = buf[:min(int(in.Size), len(buf))]
-	var n int
-	var err error
+	n, err := file.Read(ctx, buf, in.Offset, func(h *client.Handle) (int, error) { return f.read(ctx, h, in, buf) })
+	if err != nil {
+		return nil, f.code("read", in.NodeId, err)
+	}
+	f.counts[opReadBytes].Observe(int64(n))
+	return fuse.ReadResultData(buf[:n]), fuse.OK
+}
+
+// read serves a READ of an ordinary file.
+func (f *FS) read(ctx *requestContext, h *client.Handle, in *fuse.ReadIn, buf []byte) (n int, err error) {
 	if in.ReadFlags&fuse.READ_LOCKOWNER != 0 { // read(2) past the cache names its owner; who fills pages does not
 		n, err = h.ReadPast(ctx, buf, in.Offset)
 		if err == nil {
@@ -44,12 +49,10 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 		ctx.fills.Store(h)
 		n, err = f.cache.Pages.Read(ctx, cachedFile{h}, in, buf)
 	}
-	if err != nil {
-		return nil, f.code("read", in.NodeId, err)
+	if err == nil {
+		f.c.Untold(h.FID()) // for the access time
 	}
-	f.c.Untold(h.FID()) // for the access time
-	f.counts[opReadBytes].Observe(int64(n))
-	return fuse.ReadResultData(buf[:n]), fuse.OK
+	return n, err
 }
 
 // Write writes one piece.
@@ -62,16 +65,36 @@ const writeKillSuidgid = 1 << 2
 
 // Writev writes the pieces of one request.
 func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (uint32, fuse.Status) {
-	if err := f.writeDeferred(cancel, in, data); err != writeback.ErrNotDeferred {
-		return in.Size, f.code("write", in.NodeId, err)
-	}
-	h, code := f.file(cancel, &in.InHeader, in.Fh)
-	if code != fuse.OK {
-		return 0, code
+	file, ok := f.files.Load(in.Fh)
+	if !ok {
+		return 0, fuse.EBADF
 	}
 	ctx := f.begin(cancel, in.Pid, opWrite)
 	defer f.requests.free(ctx)
-	n, err := f.cache.Pages.Write(ctx, cachedFile{h}, in, data, func(plan kernelcache.WritePlan) (done kernelcache.WriteResult, err error) {
+	n, err := f.writeFile(ctx, file, in, data)
+	if err != nil && n == 0 {
+		return 0, f.code("write", in.NodeId, err)
+	}
+	f.counts[opWriteBytes].Observe(int64(n))
+	return uint32(n), fuse.OK
+}
+
+// writeFile offers a plain write of one piece to the write-back cache, and makes the file ordinary for any other.
+func (f *FS) writeFile(ctx *requestContext, file writeback.File, in *fuse.WriteIn, data [][]byte) (int, error) {
+	ordinary := func(h *client.Handle) (int, error) { return f.write(ctx, h, in, data) }
+	if len(data) == 1 && in.WriteFlags&fuse.WRITE_CACHE == 0 && in.Flags&(syscall.O_DIRECT|syscall.O_DSYNC) == 0 {
+		return file.Write(ctx, data[0], in.Offset, ordinary)
+	}
+	h, err := file.Handle(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return ordinary(h)
+}
+
+// write serves a WRITE of an ordinary file.
+func (f *FS) write(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, data [][]byte) (int, error) {
+	return f.cache.Pages.Write(ctx, cachedFile{h}, in, data, func(plan kernelcache.WritePlan) (done kernelcache.WriteResult, err error) {
 		w := client.Write{Data: plan.Data, Thread: in.Pid, Offset: plan.Offset, HasFlags: true, Direct: in.Flags&syscall.O_DIRECT != 0,
 			Mapped: plan.Mapped, Paged: plan.Paged, Append: plan.Append, LockEnd: pick[uint64](plan.KeepEnd, pageSize+maxWrite, 0)}
 		w.Executed = plan.Executed
@@ -90,58 +113,49 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 		}
 		return done, err
 	})
-	if err != nil && n == 0 {
-		return 0, f.code("write", in.NodeId, err)
-	}
-	f.counts[opWriteBytes].Observe(int64(n))
-	return uint32(n), fuse.OK
 }
 
 // Flush is sent for each close(2).
 func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
-	deferred := func(_ context.Context, file *writeback.File) error { return file.Flush() }
-	if err := f.onDeferred(cancel, &in.InHeader, in.Fh, opFlush, deferred); err != writeback.ErrNotDeferred {
-		return f.code("close", in.NodeId, err)
-	}
-	h, code := f.file(cancel, &in.InHeader, in.Fh)
-	if code != fuse.OK {
-		return code
+	file, ok := f.files.Load(in.Fh)
+	if !ok {
+		return fuse.EBADF
 	}
 	ctx := f.begin(cancel, in.Pid, opFlush)
 	defer f.requests.free(ctx)
-	ctx.closes.Store(h)
-	f.cache.Pages.AwaitRefused(ctx, in.NodeId)
-	err := h.FlushFor(ctx, in.Pid)
-	if unlockErr := h.Unlock(ctx, in.LockOwner, false); err == nil {
-		err = unlockErr
-	}
+	err := file.Flush(ctx, func(h *client.Handle) error {
+		ctx.closes.Store(h)
+		f.cache.Pages.AwaitRefused(ctx, in.NodeId)
+		flushErr := h.FlushFor(ctx, in.Pid)
+		unlockErr := h.Unlock(ctx, in.LockOwner, false)
+		return cmp.Or(flushErr, unlockErr)
+	})
 	return f.code("close", in.NodeId, err)
 }
 
 // Fsync makes a file durable.
 func (f *FS) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
-	deferred := func(ctx context.Context, file *writeback.File) error { return file.Fsync(ctx) }
-	if err := f.onDeferred(cancel, &in.InHeader, in.Fh, opFsync, deferred); err != writeback.ErrNotDeferred {
-		return f.code("fsync", in.NodeId, err)
-	}
-	h, code := f.file(cancel, &in.InHeader, in.Fh)
-	if code != fuse.OK {
-		return code
+	file, ok := f.files.Load(in.Fh)
+	if !ok {
+		return fuse.EBADF
 	}
 	ctx := f.begin(cancel, in.Pid, opFsync)
 	defer f.requests.free(ctx)
-	f.cache.Pages.AwaitRefused(ctx, in.NodeId)
-	return f.code("fsync", in.NodeId, h.Fsync(ctx))
+	err := file.Fsync(ctx, func(h *client.Handle) error {
+		f.cache.Pages.AwaitRefused(ctx, in.NodeId)
+		return h.Fsync(ctx)
+	})
+	return f.code("fsync", in.NodeId, err)
 }
 
 // Fallocate reserves, punches or zeroes a range.
 func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
-	h, code := f.file(cancel, &in.InHeader, in.Fh)
+	ctx := f.begin(cancel, in.Pid, opFallocate)
+	defer f.requests.free(ctx)
+	h, code := f.handle(ctx, &in.InHeader, in.Fh)
 	if code != fuse.OK {
 		return code
 	}
-	ctx := f.begin(cancel, in.Pid, opFallocate)
-	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
 	err := f.cache.Attrs.Fallocate(ctx, in, func() error { return h.Fallocate(ctx, &who, in.Mode, in.Offset, in.Length) })
@@ -159,12 +173,12 @@ func (f *FS) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut)
 	if in.Whence != seekData && in.Whence != seekHole {
 		return fuse.EINVAL
 	}
-	h, code := f.file(cancel, &in.InHeader, in.Fh)
+	ctx := f.begin(cancel, in.Pid, opSeek)
+	defer f.requests.free(ctx)
+	h, code := f.handle(ctx, &in.InHeader, in.Fh)
 	if code != fuse.OK {
 		return code
 	}
-	ctx := f.begin(cancel, in.Pid, opSeek)
-	defer f.requests.free(ctx)
 	off, err := h.Seek(ctx, in.Offset, in.Whence == seekHole)
 	if err != nil {
 		return f.code("lseek", in.NodeId, err)
@@ -182,22 +196,22 @@ func (f *FS) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (ui
 	if in.Flags != 0 {
 		return 0, fuse.EINVAL
 	}
-	if _, deferred := f.deferred.Load(in.FhOut); deferred {
+	if file, ok := f.files.Load(in.FhOut); ok && file.Ordinary() == nil {
 		return 0, fuse.Status(syscall.EOPNOTSUPP) // The kernel then copies by reads and writes.
 	}
-	src, code := f.file(cancel, &in.InHeader, in.FhIn)
+	ctx := f.begin(cancel, in.Pid, opCopy)
+	defer f.requests.free(ctx)
+	src, code := f.handle(ctx, &in.InHeader, in.FhIn)
 	if code != fuse.OK {
 		return 0, code
 	}
-	dst, code := f.file(cancel, &in.InHeader, in.FhOut)
+	dst, code := f.handle(ctx, &in.InHeader, in.FhOut)
 	if code != fuse.OK {
 		return 0, code
 	}
 	if src.FID() == dst.FID() && in.OffIn < in.OffOut+in.Len && in.OffOut < in.OffIn+in.Len {
 		return 0, fuse.EINVAL
 	}
-	ctx := f.begin(cancel, in.Pid, opCopy)
-	defer f.requests.free(ctx)
 	var who mdc.Caller
 	f.caller(&in.InHeader, 0, &who)
 	n, err := f.cache.Pages.Copy(ctx, in, func() (int, error) {

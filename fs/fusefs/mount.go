@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/fusermount"

@@ -8,7 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
 	"golang.org/x/sys/unix"
 )
 

@@ -6,6 +6,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/writeback"
 )
 
 // DropAttr implements client.Kernel.
@@ -47,10 +48,13 @@ func (f *FS) ResumeWrites(g fid.FID) { f.cache.Attrs.ResumeWrites(g) }
 // TruncateBlocksRecall implements client.WritePauser.
 func (f *FS) TruncateBlocksRecall(g fid.FID) bool { return f.cache.Attrs.TruncateBlocksRecall(g) }
 
+// Processes implements client.ProcessViewer.
+func (f *FS) Processes() client.Processes { return f.callers.proc }
+
 // DropAll implements client.Kernel. The client takes back names and other attributes one by one; pages lie under locks of the OSTs.
 func (f *FS) DropAll() {
-	f.files.Range(func(_ uint64, h *client.Handle) bool {
-		f.cache.Attrs.Invalidate(f.number(h.FID()))
+	f.files.Range(func(_ uint64, file writeback.File) bool {
+		f.cache.Attrs.Invalidate(f.number(file.FID()))
 		return true
 	})
 	f.dirs.Range(func(_ uint64, d *client.Dir) bool {

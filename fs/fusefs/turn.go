@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"github.com/strakefs/strake/fs/internal/kernelcache"
+	"github.com/strakefs/strake/fs/fusefs/internal/kernelcache"
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/handover"
 )

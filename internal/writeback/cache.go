@@ -134,8 +134,8 @@ func (c *Cache) callWaitsLocked(ctx context.Context, done func() bool) error {
 	return nil
 }
 
-// ErrNotDeferred says that the cache has done nothing: the call is for package client.
-var ErrNotDeferred = errors.New("writeback: the call needs the MDT")
+// errNotDeferred says that the cache has done nothing: the call is for package client.
+var errNotDeferred = errors.New("writeback: the call needs the MDT")
 
 // What an attempt may lack, besides terms.
 var (
@@ -145,10 +145,10 @@ var (
 )
 
 // do runs attempt under the mutex, and again after it has got what the attempt lacked. An attempt that fails must have changed nothing.
-// On a nil Cache do returns ErrNotDeferred.
+// On a nil Cache do returns errNotDeferred.
 func (c *Cache) do(ctx context.Context, attempt func() error) error {
 	if c == nil {
-		return ErrNotDeferred
+		return errNotDeferred
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -188,7 +188,7 @@ func (c *Cache) requestLocked(ctx context.Context, r *rpc.Request) error {
 func (c *Cache) heldLocked(f fid.FID) (*inode, error) {
 	switch n := c.tree.inodes[f.Ino()]; {
 	case n == nil || n.lost != nil:
-		return nil, cmp.Or(c.losses.ofFile(f), ErrNotDeferred)
+		return nil, cmp.Or(c.losses.ofFile(f), errNotDeferred)
 	case !c.o.Locks.Usable() && time.Now().After(c.o.Import.LeasedUntil()):
 		return nil, errSilent
 	default:
@@ -203,7 +203,7 @@ func (c *Cache) changeableLocked(f fid.FID) (*inode, *terms, error) {
 	case err != nil:
 		return nil, nil, err
 	case n.state != held || n.attr.Nlink == 0:
-		return nil, nil, ErrNotDeferred
+		return nil, nil, errNotDeferred
 	case c.log.full():
 		return nil, nil, errFull
 	}

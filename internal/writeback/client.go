@@ -27,7 +27,7 @@ func (c Client) Lookup(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 	if name == "." {
 		return c.Getattr(ctx, who, parent, a)
 	}
-	if err := c.Cache.do(ctx, func() error { return c.Cache.lookupLocked(ctx, who, parent, name, a) }); err != ErrNotDeferred {
+	if err := c.Cache.do(ctx, func() error { return c.Cache.lookupLocked(ctx, who, parent, name, a) }); err != errNotDeferred {
 		return err
 	}
 	return c.Client.Lookup(ctx, who, parent, name, a)
@@ -39,7 +39,7 @@ func (c *Cache) lookupLocked(ctx context.Context, who *mdc.Caller, parent fid.FI
 		return err
 	}
 	if name == ".." || (!client.CheckedByKernel(who) && !c.mayLookUpLocked(who, at)) {
-		return cmp.Or(c.flushLocked(ctx, c.log.last), ErrNotDeferred)
+		return cmp.Or(c.flushLocked(ctx, c.log.last), errNotDeferred)
 	}
 	if n := c.tree.names[at]; n != nil {
 		*a, n.lookedUp = n.attr, true
@@ -52,7 +52,7 @@ func (c *Cache) lookupLocked(ctx context.Context, who *mdc.Caller, parent fid.FI
 	case c.tree.absent(dir, name):
 		return status.NotExist
 	default:
-		return cmp.Or(c.flushLocked(ctx, dir.hidden), ErrNotDeferred)
+		return cmp.Or(c.flushLocked(ctx, dir.hidden), errNotDeferred)
 	}
 }
 
@@ -64,7 +64,7 @@ func (c *Cache) mayLookUpLocked(who *mdc.Caller, at entry) bool {
 
 // Getattr tells an inode's attributes.
 func (c Client) Getattr(ctx context.Context, who *mdc.Caller, f fid.FID, a *attr.Attr) error {
-	if err := c.Cache.read(ctx, f, func(n *inode) error { *a = n.attr; return nil }); err != ErrNotDeferred {
+	if err := c.Cache.read(ctx, f, func(n *inode) error { *a = n.attr; return nil }); err != errNotDeferred {
 		return err
 	}
 	return c.Client.Getattr(ctx, who, f, a)
@@ -104,9 +104,9 @@ func (c Client) Readlink(ctx context.Context, who *mdc.Caller, f fid.FID) (targe
 	return c.Client.Readlink(ctx, who, f)
 }
 
-// fallBack follows the cache's attempt at a call. If that has returned ErrNotDeferred, it prepares the ordinary call as Cache.release does.
+// fallBack follows the cache's attempt at a call. If that has returned errNotDeferred, it prepares the ordinary call as Cache.release does.
 func (c Client) fallBack(ctx context.Context, err error, beforeChange bool, f fid.FID, names ...entry) (ordinary bool, _ error) {
-	if err != ErrNotDeferred {
+	if err != errNotDeferred {
 		return false, err
 	}
 	if err = c.Cache.release(ctx, beforeChange, f, names...); err == nil && c.Cache != nil {
@@ -129,7 +129,7 @@ func (c *Cache) accessLocked(n *inode, due bool) error {
 
 // OpenDir opens a directory. A held one stays held, and is listed by the MDT.
 func (c Client) OpenDir(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32) (*client.Dir, error) {
-	if err := c.Cache.read(ctx, f, func(n *inode) error { return c.Cache.flushLocked(ctx, n.changed) }); err != nil && err != ErrNotDeferred {
+	if err := c.Cache.read(ctx, f, func(n *inode) error { return c.Cache.flushLocked(ctx, n.changed) }); err != nil && err != errNotDeferred {
 		return nil, err
 	}
 	return c.Client.OpenDir(ctx, who, f, flags)

@@ -6,7 +6,6 @@ import (
 	"syscall"
 
 	"github.com/strakefs/strake/fs/attr"
-	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
@@ -20,7 +19,7 @@ const symlinkMax = 256
 // Make makes an inode without opening it. A directory that the MDT has to make begins a new tree of held inodes.
 func (c Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) error {
 	_, err := c.Cache.create(ctx, who, parent, name, what, a)
-	if err == ErrNotDeferred && c.Cache != nil && what.Mode&attr.TypeMask == attr.TypeDir {
+	if err == errNotDeferred && c.Cache != nil && what.Mode&attr.TypeMask == attr.TypeDir {
 		err = c.Cache.releaseIfUnsure(ctx, c.Cache.makeTop(ctx, who, parent, name, *what, a), parent)
 	}
 	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}); !ordinary {
@@ -29,14 +28,14 @@ func (c Client) Make(ctx context.Context, who *mdc.Caller, parent fid.FID, name 
 	return c.Cache.releaseIfUnsure(ctx, c.Client.Make(ctx, who, parent, name, what, a), parent)
 }
 
-// Create makes a regular file and opens it, as a File if that is deferred and else as a Handle.
-func (c Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (*File, *client.Handle, error) {
-	file, err := c.Cache.create(ctx, who, parent, name, what, a)
+// Create makes a regular file and opens it.
+func (c Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (File, error) {
+	open, err := c.Cache.create(ctx, who, parent, name, what, a)
 	if ordinary, err := c.fallBack(ctx, err, true, fid.FID{}, entry{parent.Ino(), name}); !ordinary {
-		return file, nil, err
+		return File{deferred: open}, err
 	}
 	h, err := c.Client.Create(ctx, who, parent, name, what, a)
-	return nil, h, c.Cache.releaseIfUnsure(ctx, err, parent)
+	return File{handle: h}, c.Cache.releaseIfUnsure(ctx, err, parent)
 }
 
 // deferrable reports whether the cache makes such inodes.
@@ -50,24 +49,24 @@ func deferrable(what *mdc.Creation) bool {
 	return false
 }
 
-// create defers a create. It returns a File if what asks for an open.
-func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (file *File, err error) {
+// create defers a create. It returns the open, if what asks for one.
+func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, name string, what *mdc.Creation, a *attr.Attr) (file *deferredOpen, err error) {
 	err = c.change(ctx, parent, func(dir *inode, t *terms) (err error) {
 		if !deferrable(what) || !c.tree.absent(dir, name) || !t.mayCreate(who, dir) {
-			return ErrNotDeferred
+			return errNotDeferred
 		}
 		// A held directory has no default ACL, and only a device could be refused.
 		*a, _ = posix.NewAttr(&who.Cred, &dir.attr, posix.Creation{Mode: what.Mode, Symlink: len(what.Symlink)})
 		posix.ApplyUmask(&who.Cred, a)
 		a.NoXattr = true
 		if what.Open && !c.mayOpenLocked(t, who, a, what.Flags) {
-			return ErrNotDeferred
+			return errNotDeferred
 		}
 		if t, err = c.rights.termsFor(dir.template, a); err != nil {
 			return err
 		}
 		if err := c.makeRoomLocked(); err != nil || dir.state != held {
-			return cmp.Or(err, ErrNotDeferred)
+			return cmp.Or(err, errNotDeferred)
 		}
 		if a.FID, err = c.rights.newFID(); err != nil {
 			return err
@@ -78,7 +77,7 @@ func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 			n.layout, ch.layout = t.Layout, t.Layout
 		}
 		if what.Open {
-			file = c.openLocked(n, who, what.Flags)
+			file = c.openLocked(n, a.FID, who, what.Flags)
 			ch.flags, ch.unfinished, file.created = what.Flags|syscall.O_CREAT, file.writes(), c.log.last+1
 		}
 		now := c.logLocked(t, &ch)
@@ -122,7 +121,7 @@ func (c *Cache) makeTop(ctx context.Context, who *mdc.Caller, parent fid.FID, na
 	}
 	delete(r.making, ino)
 	if kind := status.Of(err); kind == status.Overtaken || kind == status.Protocol { // After an eviction the sequence is nobody's.
-		return ErrNotDeferred
+		return errNotDeferred
 	}
 	return err
 }

@@ -1,74 +1,39 @@
 package writeback
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mdc"
-	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
-	"github.com/strakefs/strake/internal/posix"
 )
 
-// File is an open of a held file, which the MDT does not know. It reads, and appends as far as the file's bytes stay on the MDT. A method that
-// returns ErrNotDeferred has done nothing: the call is then for the result of Handle.
+// File is an open regular file. It is deferred, and served by the Cache, until a call needs the MDT to know the open. From then on it is ordinary: a
+// client.Handle serves it. Most files are ordinary from the start.
+//
+// A method with a parameter named ordinary serves the call from the Cache if it can. Otherwise it makes the file ordinary and calls that function.
+// Copies of a File are the same open. Safe for concurrent use.
 type File struct {
-	c     *Cache
-	n     *inode
-	who   mdc.Caller
-	flags uint32
-	// direct says that its calls go past the kernel's page cache.
-	direct bool
-
-	// created numbers the change that has made the file with this open, 0 for none. guarded by c.mu
-	created uint64
-	// flushed says that close(2) was called, closed that the kernel has released the open. guarded by c.mu
-	flushed, closed bool
-	// handle or err is what the release of the inode has made of it. guarded by c.mu
-	handle *client.Handle
-	err    error
+	// Exactly one of the two is set, by how the file was opened.
+	handle   *client.Handle
+	deferred *deferredOpen
 }
 
-func (f *File) writes() bool { return posix.Writes(f.flags) }
-
-// mayOpenLocked reports whether an open can be deferred.
-func (c *Cache) mayOpenLocked(t *terms, who *mdc.Caller, a *attr.Attr, flags uint32) bool {
-	access := flags & syscall.O_ACCMODE
-	switch {
-	case c.files >= filesMax, flags&(syscall.O_DIRECT|syscall.O_SYNC|syscall.O_DSYNC|posix.OExec) != 0:
-		return false
-	case flags&syscall.O_APPEND != 0 && access != syscall.O_WRONLY:
-		return false
-	case access >= syscall.O_RDWR && !who.Paged:
-		return false
-	}
-	return t.mayOpen(who, a, flags)
-}
-
-func (c *Cache) openLocked(n *inode, who *mdc.Caller, flags uint32) *File {
-	// Nobody can map a write-only handle, and its writes are faster past the page cache.
-	f := &File{c: c, n: n, who: *who, flags: flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC), direct: flags&syscall.O_ACCMODE == syscall.O_WRONLY}
-	n.files = append(n.files, f)
-	c.files++
-	return f
-}
-
-// Open opens a regular file, as a File while the cache has its bytes and else as a Handle.
-func (c Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, a *attr.Attr) (file *File, _ *client.Handle, err error) {
-	err = c.Cache.change(ctx, f, func(n *inode, t *terms) error {
+// Open opens a regular file. The open is deferred while the cache has the file's bytes.
+func (c Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, a *attr.Attr) (File, error) {
+	var open *deferredOpen
+	err := c.Cache.change(ctx, f, func(n *inode, t *terms) error {
 		if !n.attr.IsFile() || uint64(len(n.data)) != n.attr.Size || flags&syscall.O_TRUNC != 0 || !c.Cache.mayOpenLocked(t, who, &n.attr, flags) ||
-			slices.ContainsFunc(n.files, func(other *File) bool { return other.writes() && !other.flushed }) {
-			return ErrNotDeferred
+			slices.ContainsFunc(n.files, func(other *deferredOpen) bool { return other.writes() && !other.flushed }) {
+			return errNotDeferred
 		}
-		if file, *a = c.Cache.openLocked(n, who, flags), n.attr; file.writes() {
+		open = c.Cache.openLocked(n, f, who, flags)
+		*a = n.attr
+		if open.writes() {
 			n.appendTo = 0
 		}
 		if len(who.Job) > 0 {
@@ -77,136 +42,96 @@ func (c Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint
 		return nil
 	})
 	if ordinary, err := c.fallBack(ctx, err, flags&(syscall.O_ACCMODE|syscall.O_TRUNC) != 0, f); !ordinary {
-		return file, nil, err
+		return File{deferred: open}, err
 	}
 	h, err := c.Client.Open(ctx, who, f, flags, a)
-	return nil, h, err
+	return File{handle: h}, err
 }
 
-// Direct reports whether the kernel has to send its calls past the page cache.
-func (f *File) Direct() bool { return f.direct }
-
-// Read fills b from an offset on; fewer bytes only at the end of the file.
-func (f *File) Read(ctx context.Context, b []byte, offset uint64) (count int, err error) {
-	err = f.c.read(ctx, f.n.attr.FID, func(n *inode) error {
-		count = copy(b, n.data[min(offset, uint64(len(n.data))):])
-		if n.state != held {
-			return ErrNotDeferred
-		}
-		return f.c.accessLocked(n, f.c.o.Client.AtimeDue(&n.attr, f.flags))
-	})
-	return count, err
-}
-
-// Write writes all of data at an offset.
-func (f *File) Write(ctx context.Context, data []byte, offset uint64) error {
-	c := f.c
-	return c.change(ctx, f.n.attr.FID, func(n *inode, t *terms) error {
-		end := offset + uint64(len(data))
-		if offset != n.attr.Size || len(data) == 0 || end > min(uint64(layout.OnMDTOf(n.layout)), weightMax) || len(n.files) > 1 {
-			return ErrNotDeferred
-		}
-		if n.appendTo <= c.log.sent {
-			c.logLocked(t, &change{kind: wire.ChangeAppend, by: n.owner(), job: f.who.Job, n: n, offset: uint32(offset)})
-			n.appendTo = n.changed
-		}
-		blocks := (end + mdc.BlockSize - 1) / mdc.BlockSize * (mdc.BlockSize / 512)
-		ch, grown := c.log.at(n.appendTo), int(blocks-n.attr.Blocks)*512
-		n.data = append(n.data, data...)
-		ch.value, ch.written, ch.weight = n.data[int(offset)-len(ch.value):], time.Now(), ch.weight+grown
-		c.log.weight, c.log.unsent = c.log.weight+grown, c.log.unsent+len(data)
-		n.attr.Size, n.attr.Blocks, n.attr.Mtime = end, blocks, attr.TimeOf(ch.written)
-		n.touch(n.attr.Mtime)
-		return nil
-	})
-}
-
-// Flush serves close(2). It waits for nothing.
-func (f *File) Flush() error {
-	f.c.mu.Lock()
-	defer f.c.mu.Unlock()
-	f.flushed = true
-	if f.n.state == released {
-		return ErrNotDeferred
+// FID names the file.
+func (f File) FID() fid.FID {
+	if f.deferred != nil {
+		return f.deferred.id
 	}
-	return f.n.lost
+	return f.handle.FID()
 }
 
-// Fsync makes the file durable, and sends all that was deferred before. The file stays held.
-func (f *File) Fsync(ctx context.Context) error {
-	c, id := f.c, f.n.attr.FID
-	if err := c.read(ctx, id, func(*inode) error { return c.flushLocked(ctx, c.log.last) }); err != nil {
+// Ordinary returns the file's handle, or nil while the file is deferred.
+func (f File) Ordinary() *client.Handle {
+	if f.deferred != nil {
+		return f.deferred.ordinary.Load()
+	}
+	return f.handle
+}
+
+// Handle makes the file ordinary and returns its handle, which Close releases.
+func (f File) Handle(ctx context.Context) (*client.Handle, error) {
+	if h := f.Ordinary(); h != nil {
+		return h, nil
+	}
+	return f.deferred.makeOrdinary(ctx)
+}
+
+// Direct reports whether the file was opened deferred, and the kernel has to send its calls past the page cache.
+func (f File) Direct() bool { return f.deferred != nil && f.deferred.direct }
+
+// serve calls deferred while the file is deferred, and ordinary if the file is not, or if deferred returns errNotDeferred.
+func (f File) serve(ctx context.Context, deferred func() error, ordinary func(*client.Handle) error) error {
+	if f.Ordinary() == nil {
+		if err := deferred(); err != errNotDeferred {
+			return err
+		}
+	}
+	h, err := f.Handle(ctx)
+	if err != nil {
 		return err
 	}
-	err := c.o.Client.SyncDir(ctx, id)
-	return cmp.Or(c.do(ctx, func() error { return f.n.lost }), err)
+	return ordinary(h)
 }
 
-// Close ends the open, or the Handle that it has become. It waits for nothing.
-func (f *File) Close() {
-	c, n := f.c, f.n
-	c.mu.Lock()
-	f.closed = true
-	if f.created > c.log.sent {
-		c.log.at(f.created).unfinished = false
-	}
-	if n.state == held {
-		f.closeLocked()
-	}
-	h := f.handle
-	c.mu.Unlock()
-	if h != nil {
-		h.Release()
-	}
+// Read fills b from an offset on, and returns fewer bytes only at the end of the file.
+func (f File) Read(ctx context.Context, b []byte, offset uint64, ordinary func(*client.Handle) (int, error)) (n int, err error) {
+	err = f.serve(ctx, func() (err error) {
+		n, err = f.deferred.read(ctx, b, offset)
+		return err
+	}, func(h *client.Handle) (err error) {
+		n, err = ordinary(h)
+		return err
+	})
+	return n, err
 }
 
-func (f *File) closeLocked() {
-	c, n := f.c, f.n
-	if f.writes() {
-		switch t, err := c.rights.termsFor(n.template, &n.attr); {
-		case err != nil || t.Logged && c.log.full(): // The changelog gets its record from an ordinary close.
-			c.startReleaseLocked(n)
-			return
-		case t.Logged:
-			c.logLocked(t, &change{kind: wire.ChangeClose, by: originOf(&f.who), n: n})
+// Write writes data at an offset, and returns the count of bytes. The Cache takes appends, as far as the file's bytes stay on the MDT. A write that
+// has to be durable, or that comes from a mapping, goes to the result of Handle instead.
+func (f File) Write(ctx context.Context, data []byte, offset uint64, ordinary func(*client.Handle) (int, error)) (n int, err error) {
+	err = f.serve(ctx, func() error {
+		err := f.deferred.write(ctx, data, offset)
+		if err == nil {
+			n = len(data)
 		}
-	}
-	f.leaveLocked()
-	c.shrinkLocked(n)
+		return err
+	}, func(h *client.Handle) (err error) {
+		n, err = ordinary(h)
+		return err
+	})
+	return n, err
 }
 
-func (f *File) leaveLocked() {
-	f.n.files = slices.DeleteFunc(f.n.files, func(other *File) bool { return other == f })
-	f.c.files--
+// Flush serves close(2). A deferred file waits for nothing.
+func (f File) Flush(ctx context.Context, ordinary func(*client.Handle) error) error {
+	return f.serve(ctx, func() error { return f.deferred.flush() }, ordinary)
 }
 
-// Handle releases the inode, and returns the ordinary open that the File has become. The caller ends either that or the File, not both.
-func (f *File) Handle(ctx context.Context) (*client.Handle, error) {
-	if err := f.c.release(ctx, false, f.n.attr.FID); err != nil {
-		return nil, err
-	}
-	return f.handle, f.err
+// Fsync makes the file durable. A deferred file sends all that was deferred before, and stays deferred.
+func (f File) Fsync(ctx context.Context, ordinary func(*client.Handle) error) error {
+	return f.serve(ctx, func() error { return f.deferred.fsync(ctx) }, ordinary)
 }
 
-// handOverLocked opens the file at the MDT. It gives the mutex up meanwhile.
-func (f *File) handOverLocked() {
-	c := f.c
-	defer f.leaveLocked()
-	if f.err = f.n.lost; f.err != nil {
+// Close ends the open, and with it the locks of flock(2). It waits for nothing.
+func (f File) Close() {
+	if f.deferred != nil {
+		f.deferred.close()
 		return
 	}
-	c.mu.Unlock()
-	h, err := (*client.Handle)(nil), error(status.TimedOut)
-	for status.Of(err) == status.TimedOut && c.life.Err() == nil { // The mount's timeout ends calls, not opens.
-		h, err = c.o.Client.Adopt(rpc.WithReserve(c.life), &f.who, f.n.attr.FID, f.flags, !f.direct)
-	}
-	c.mu.Lock()
-	if err = cmp.Or(f.n.lost, err); err != nil {
-		f.err = status.Errorf(status.IO, "writeback: the MDT has not taken the open of %v: %s", f.n.attr.FID, err.Error())
-	}
-	if h != nil && (f.closed || err != nil) {
-		h.Release()
-		return
-	}
-	f.handle = h
+	f.handle.Release()
 }

@@ -29,7 +29,7 @@ func (c Client) Unlink(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 	err := c.Cache.change(ctx, parent, func(dir *inode, t *terms) error {
 		n := c.Cache.tree.names[at]
 		if !t.mayRemove(who, dir, n, rmdir) {
-			return ErrNotDeferred
+			return errNotDeferred
 		}
 		now := c.Cache.logLocked(t, &change{kind: wire.ChangeUnlink, by: originOf(who), job: who.Job, n: n, dir: dir, name: name, mode: n.attr.Mode})
 		c.Cache.tree.unlink(dir, n, now)
@@ -63,7 +63,7 @@ func (c *Cache) renameLocked(who *mdc.Caller, r *mdc.Renaming, from *inode, t *t
 		to != from && n.attr.IsDir(), to.attr.Flags&attr.FlagProjInh != 0 && to.attr.ProjID != n.attr.ProjID,
 		replaced == nil && !c.tree.absent(to, r.ToName),
 		replaced != nil && (replaced == n || r.Flags != 0 || !t.mayRemove(who, to, replaced, n.attr.IsDir())):
-		return ErrNotDeferred
+		return errNotDeferred
 	}
 	now := c.logLocked(t, &change{kind: wire.ChangeRename, by: originOf(who), job: who.Job, n: n, dir: from, name: r.FromName,
 		toDir: to, toName: r.ToName, replaced: replaced})

@@ -41,7 +41,7 @@ func (c *Cache) setattrLocked(who *mdc.Caller, n *inode, t *terms, valid attr.Va
 		next.GID = want.GID
 	}
 	if valid&^deferredAttrs != 0 || !t.maySet(who, n, &next, valid) {
-		return ErrNotDeferred
+		return errNotDeferred
 	}
 	ch := change{kind: wire.ChangeSetattr, by: originOf(who), job: who.Job, n: n, flags: uint32(valid),
 		mode: want.Mode, uid: want.UID, gid: want.GID, atime: want.Atime, mtime: want.Mtime}

@@ -75,7 +75,7 @@ func (r *rights) termsFor(template string, a *attr.Attr) (*terms, error) {
 	case t != nil && t.DelegateReply != nil && t.epoch == r.epoch:
 		return t, nil
 	case t != nil && t.epoch == r.epoch && time.Since(t.refused) < refusalAge, time.Since(r.behind) < refusalAge:
-		return nil, ErrNotDeferred
+		return nil, errNotDeferred
 	}
 	return nil, key
 }
@@ -88,7 +88,7 @@ func (r *rights) newFID() (fid.FID, error) {
 		r.next++
 		return f, nil
 	case time.Since(r.refused) < refusalAge:
-		return f, ErrNotDeferred
+		return f, errNotDeferred
 	}
 	return f, errNoFID
 }

@@ -36,7 +36,7 @@ type inode struct {
 	// data is a symlink's target or a file's bytes. It only grows, so changes share it. That of a clean file goes with its last close.
 	data   []byte
 	xattrs []xattr
-	files  []*File
+	files  []*deferredOpen
 	// entries counts a directory's names, and others those of them whose inodes are not held.
 	entries, others uint64
 	// changed numbers its newest change. listed is the newest that a listing has to see, hidden that a lookup has to; appendTo may take more bytes.

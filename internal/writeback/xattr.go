@@ -46,7 +46,7 @@ func (c Client) TellXattr(ctx context.Context, who *mdc.Caller, f fid.FID, name 
 	} else {
 		err = c.Cache.read(ctx, f, func(n *inode) error {
 			if !client.CheckedByKernel(who) && !c.Cache.mayUse(who, n, posix.MayReadXattr(name)) {
-				return cmp.Or(c.Cache.flushLocked(ctx, n.changed), ErrNotDeferred)
+				return cmp.Or(c.Cache.flushLocked(ctx, n.changed), errNotDeferred)
 			}
 			if keep = n.state == held && c.Cache.o.Locks.Usable(); keep {
 				n.toldAttr = true
@@ -59,24 +59,24 @@ func (c Client) TellXattr(ctx context.Context, who *mdc.Caller, f fid.FID, name 
 			return nil
 		})
 	}
-	if err != ErrNotDeferred {
+	if err != errNotDeferred {
 		return dst, keep, err
 	}
 	return c.Client.TellXattr(ctx, who, f, name, dst)
 }
 
-// beforeVirtual prepares a question of lfs, and returns ErrNotDeferred. Some of those change a file, but none changes a directory.
+// beforeVirtual prepares a question of lfs, and returns errNotDeferred. Some of those change a file, but none changes a directory.
 func (c Client) beforeVirtual(ctx context.Context, f fid.FID) error {
 	err := c.Cache.read(ctx, f, func(n *inode) error {
 		if n.attr.IsDir() {
 			f = fid.FID{}
 		}
-		return ErrNotDeferred
+		return errNotDeferred
 	})
 	if ordinary, err := c.fallBack(ctx, err, false, f); !ordinary {
 		return err
 	}
-	return cmp.Or(c.Cache.Flush(ctx), ErrNotDeferred)
+	return cmp.Or(c.Cache.Flush(ctx), errNotDeferred)
 }
 
 // Listxattr appends the names of the stored attributes to dst, each ended by NUL.
@@ -87,7 +87,7 @@ func (c Client) Listxattr(ctx context.Context, who *mdc.Caller, f fid.FID, dst [
 		}
 		return nil
 	})
-	if err != ErrNotDeferred {
+	if err != errNotDeferred {
 		return dst, err
 	}
 	return c.Client.Listxattr(ctx, who, f, dst)
@@ -100,9 +100,9 @@ func (c Client) ListStriping(ctx context.Context, who *mdc.Caller, f fid.FID, ds
 		if n.template == "" && l.Decode(n.layout) == nil && l.IsUsual() {
 			return nil
 		}
-		return cmp.Or(c.Cache.flushLocked(ctx, n.changed), ErrNotDeferred)
+		return cmp.Or(c.Cache.flushLocked(ctx, n.changed), errNotDeferred)
 	})
-	if err != ErrNotDeferred {
+	if err != errNotDeferred {
 		return dst, err
 	}
 	return c.Client.ListStriping(ctx, who, f, dst)
@@ -143,7 +143,7 @@ func (c *Cache) changeXattr(ctx context.Context, who *mdc.Caller, f fid.FID, kin
 	return c.change(ctx, f, func(n *inode, t *terms) error {
 		x.Value = bytes.Clone(x.Value)
 		if !n.setUserXattr(who, t, kind, x) && !n.setTrivialACL(who, t, kind, x) {
-			return ErrNotDeferred
+			return errNotDeferred
 		}
 		n.touch(c.logLocked(t, &change{kind: kind, by: originOf(who), job: who.Job, n: n, name: x.Name, value: x.Value, weight: len(x.Value)}))
 		n.attr.NoXattr, n.hidden = len(n.xattrs) == 0, n.changed

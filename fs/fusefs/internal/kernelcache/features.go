@@ -11,16 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Feature is something that a mount uses of its kernel or its privileges, and can do without.
-type Feature struct {
-	// Name stands for the feature in the parameter llite.*.kernel_features.
-	Name string
-	// Needs is the first Linux release, or the privilege, that has the feature. Distributions add some to older releases.
-	Needs string
-	// Without says how a mount behaves that lacks the feature.
-	Without string
-}
-
 // feature is an index into Features.
 type feature uint8
 
@@ -38,20 +28,21 @@ const (
 
 // Features lists all that a mount probes for. `strake doctor` and docs/install.md print this table.
 func Features() []Feature {
+	row := func(name, needs, without string) Feature { return Feature{Name: name, Needs: needs, Without: without} }
 	return []Feature{
-		featureExpireOnly: {"expire_only", "Linux 6.2", "Cached names are expired by file handle, which is slower."},
-		featureDirectMmap: {"direct_mmap", "Linux 6.6", "Files that several clients write go through the page cache, which is slower. " +
-			"A shared mmap of a file opened with both O_APPEND and O_DIRECT fails with ENODEV."},
-		featureIdmap: {"idmap", "Linux 6.12", "An id-mapped mount is refused with EINVAL."},
-		featureWritebackWait: {"writeback_wait", "Linux 6.18",
-			"Before a lock on a file that is open with O_RDWR goes to another client, the mount checks for page write-back itself, which is slower."},
-		featurePrune:  {"prune", "Linux 6.18", "After a listing of a large directory the kernel keeps 1 KiB for each file, until memory is short."},
-		featureSyncfs: {"syncfs", "FUSE protocol 7.47", "sync(1) and syncfs(2) do not reach the servers. Use fsync(2) or `lfs sync`."},
-		featureFileHandles: {"file_handles", "CAP_DAC_READ_SEARCH",
-			"The kernel caches no names: each component of a path costs a FUSE request, which the client answers from its own cache."},
-		featureCallerSyscall: {"caller_syscall", "CAP_SYS_PTRACE",
-			"Files that are open for writing bypass the page cache, which is slower; without direct_mmap, those with O_RDWR take 20 ms to seek to a new end. " +
-				"Callers outside the client's pid namespace are always served so, with direct_mmap also when they only read, and get no cached names."},
+		featureExpireOnly: row("expire_only", "Linux 6.2", "Cached names are expired by file handle, which is slower."),
+		featureDirectMmap: row("direct_mmap", "Linux 6.6", "Files that several clients write go through the page cache, which is slower. "+
+			"A shared mmap of a file opened with both O_APPEND and O_DIRECT fails with ENODEV."),
+		featureIdmap: row("idmap", "Linux 6.12", "An id-mapped mount is refused with EINVAL."),
+		featureWritebackWait: row("writeback_wait", "Linux 6.18",
+			"Before a lock on a file that is open with O_RDWR goes to another client, the mount checks for page write-back itself, which is slower."),
+		featurePrune:  row("prune", "Linux 6.18", "After a listing of a large directory the kernel keeps 1 KiB for each file, until memory is short."),
+		featureSyncfs: row("syncfs", "FUSE protocol 7.47", "sync(1) and syncfs(2) do not reach the servers. Use fsync(2) or `lfs sync`."),
+		featureFileHandles: row("file_handles", "CAP_DAC_READ_SEARCH",
+			"The kernel caches no names: each component of a path costs a FUSE request, which the client answers from its own cache."),
+		featureCallerSyscall: row("caller_syscall", "CAP_SYS_PTRACE",
+			"Files that are open for writing bypass the page cache, which is slower; without direct_mmap, those with O_RDWR take 20 ms to seek to a new end. "+
+				"Callers outside the client's pid namespace are always served so, with direct_mmap also when they only read, and get no cached names."),
 	}
 }
 

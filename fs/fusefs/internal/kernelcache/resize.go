@@ -21,6 +21,29 @@ import (
 //
 // Invariant: the size is not raised while a cut is under way.
 
+// sizeKernel is the means to read and change the kernel's size of an open file.
+type sizeKernel interface {
+	// stat returns the attributes that the kernel has cached, without a request.
+	stat(node uint64) (unix.Statx_t, error)
+	// raise makes the size at least size.
+	raise(node, size uint64) error
+	// refresh makes the kernel send a GETATTR, which replies answers, and returns when the kernel has applied the reply.
+	refresh(node uint64, replies *internalReplies) error
+}
+
+// mountedKernel is the sizeKernel of a real mount.
+type mountedKernel struct{ m *mount }
+
+func (k mountedKernel) stat(node uint64) (unix.Statx_t, error) { return k.m.statFile(node) }
+
+func (k mountedKernel) raise(node, size uint64) error { return k.m.conn.raiseSize(node, size) }
+
+func (k mountedKernel) refresh(node uint64, replies *internalReplies) error {
+	return k.m.withFile(node, unix.O_PATH, replies, func(fd int) error {
+		return unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, new(unix.Statx_t))
+	})
+}
+
 // sizeTable has the changes of the kernel's sizes that are under way. Safe for concurrent use.
 type sizeTable struct {
 	// versions change, by slotOf the node, when sizes that were fetched before may be too large.
@@ -131,7 +154,7 @@ func (s *sizes) raise(ctx context.Context, r *resizing) (bool, error) {
 	call := s.startCall(func() error {
 		defer s.end(node, change)
 		defer s.client.Resized(s.FID(node)) // Before the change ends, so that appendsFor sees one of the two.
-		return s.conn.raiseSize(node, size)
+		return s.kernel.raise(node, size)
 	})
 	// The kernel sets the size and then waits for the last page, which a READ may hold that waits for this change to end.
 	err := poll(ctx, call.done, func() bool {
@@ -183,11 +206,7 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 		}
 		return err
 	}}
-	stat := s.startCall(func() error {
-		return s.withFile(node, unix.O_PATH, e, func(fd int) error {
-			return unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, new(unix.Statx_t))
-		})
-	})
+	stat := s.startCall(func() error { return s.kernel.refresh(node, e) })
 	s.wait.Go(func() {
 		<-stat.done
 		if size := replied.Load(); size != nil && *size%pageSize != 0 {
@@ -218,7 +237,7 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 
 // loweredAttr gives the attributes that the kernel has of a file, with the file's size if that is smaller. It does not ask the MDT, which may be away.
 func (s *sizes) loweredAttr(ctx context.Context, h *fuse.InHeader, out *fuse.Attr) (lowered bool, err error) {
-	st, err := s.statFile(h.NodeId)
+	st, err := s.kernel.stat(h.NodeId)
 	if err != nil {
 		return false, err
 	}

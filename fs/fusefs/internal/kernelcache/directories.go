@@ -34,8 +34,6 @@ type directoryTable struct {
 type directory struct {
 	// at is zero where the kernel has no valid name for it.
 	at dirName
-	// lookups is the kernel's count of replies with the node, which its FORGET requests give back.
-	lookups uint64
 	// left is where the dentry still is if a follower's lookup has failed to move it, or may yet fail; else zero.
 	left dirName
 	// dead says that this mount has removed it. The kernel refuses to use such an inode again, so a directory that comes back from the trash
@@ -58,7 +56,6 @@ func (t *directoryTable) add(node uint64, at dirName) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	d := t.byNode[node]
-	d.lookups++
 	if d.at != at && at.name != "." && at.name != ".." {
 		t.vacateLocked(d.at)
 		t.vacateLocked(at)
@@ -70,19 +67,12 @@ func (t *directoryTable) add(node uint64, at dirName) {
 	t.byNode[node] = d
 }
 
-// forget notes a FORGET.
-func (t *directoryTable) forget(node, lookups uint64) {
+// forget removes a directory that the kernel does not have any more.
+func (t *directoryTable) forget(node uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch d, known := t.byNode[node]; {
-	case !known:
-	case d.lookups > lookups:
-		d.lookups -= lookups
-		t.byNode[node] = d
-	default:
-		delete(t.byName, d.at)
-		delete(t.byNode, node)
-	}
+	delete(t.byName, t.byNode[node].at)
+	delete(t.byNode, node)
 }
 
 // place is where the kernel has a directory, and whether it has the directory at all.
@@ -154,7 +144,7 @@ func (t *directoryTable) unnameLocked(at dirName) uint64 {
 	node, ok := t.byName[at]
 	if ok {
 		delete(t.byName, at)
-		t.byNode[node] = directory{lookups: t.byNode[node].lookups, revivals: t.byNode[node].revivals}
+		t.byNode[node] = directory{revivals: t.byNode[node].revivals}
 	}
 	return node
 }
@@ -186,7 +176,7 @@ func (t *directoryTable) renamed(from, to dirName, exchange bool) {
 	defer t.mu.Unlock()
 	name := func(node uint64, at dirName) {
 		if node != 0 {
-			t.byName[at], t.byNode[node] = node, directory{at: at, lookups: t.byNode[node].lookups, revivals: t.byNode[node].revivals}
+			t.byName[at], t.byNode[node] = node, directory{at: at, revivals: t.byNode[node].revivals}
 		}
 	}
 	moved, replaced := t.unnameLocked(from), t.unnameLocked(to)

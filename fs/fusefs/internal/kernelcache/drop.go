@@ -56,7 +56,7 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 		}
 		if own := p.sizes.truncates.ownOf(node); own != nil && mappable {
 			stuck++
-			if stuck > truncateWaits/5 && !p.fills.any(node) { // Otherwise a READ may be what blocks the drop.
+			if stuck > truncateWaits/5 && !p.reads.unanswered(node) { // Otherwise a READ may be what blocks the drop.
 				own.blocksRecall.Store(true)
 			}
 		}
@@ -169,8 +169,8 @@ func (p *Pages) dropForWrite(ctx Request, node uint64, e extent.Extent) {
 	over := p.dropAround(node, int64(e.Start), int64(e.End), locked)
 	for _, page := range locked { // A drop that is blocked by a READ of older bytes must not be taken for one that this WRITE blocks.
 		if bytes := (extent.Extent{Start: uint64(page), End: uint64(page) + pageSize}); e.Overlaps(bytes) {
-			p.fills.await(ctx, node, uint64(page), func() bool { return slices.ContainsFunc(p.client.WaitingPages(p.FID(node)), bytes.Overlaps) })
-			p.pageReads.await(p.proc, func(r pendingReply) bool { return r.node == node })
+			waitsForLock := func() bool { return slices.ContainsFunc(p.client.WaitingPages(p.FID(node)), bytes.Overlaps) }
+			p.reads.await(ctx, p.proc, node, uint64(page), waitsForLock)
 		}
 	}
 	p.dropWriting(node, int64(e.Start), int64(e.End), locked, 0)

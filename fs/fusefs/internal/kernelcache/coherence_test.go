@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/internal/procfs"
 	"golang.org/x/sys/unix"
 )
 
 func TestInstallPageHasTheTableOfFeatures(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/install.md")
+	page, err := os.ReadFile("../../../../docs/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,11 +57,12 @@ func TestAReplyIsPendingUntilItsThreadIsPastIt(t *testing.T) {
 }
 
 func TestDirectoryTableFollowsTheKernel(t *testing.T) {
-	var table directoryTable
-	table.init()
+	inodes := newInodes()
+	table := &inodes.directories
+	add := func(node uint64, at dirName) { inodes.lookedUp(node, &attr.Attr{Mode: attr.TypeDir}, at, 77) }
 	a, b, below := dirName{1, "a"}, dirName{1, "b"}, dirName{10, "c"}
-	table.add(10, a)
-	table.add(11, below)
+	add(10, a)
+	add(11, below)
 	table.renamed(a, b, false)
 	if path, _ := table.path(dirName{11, "f"}); path != "/b/c/f" || table.found(a, 0) != 0 {
 		t.Errorf("after a rename by this mount: %q", path)
@@ -73,12 +75,12 @@ func TestDirectoryTableFollowsTheKernel(t *testing.T) {
 			t.Errorf("the name of a directory that another client has renamed has led to %d", former)
 		}
 	}
-	table.add(10, a)
-	if table.forget(10, 1); table.found(b, 0) != 10 {
+	add(10, a)
+	if inodes.Forget(10, 1); table.found(b, 0) != 10 {
 		t.Error("a directory is forgotten while the kernel counts a lookup of it")
 	}
-	table.forget(10, 1)
-	if table.forget(11, 1); table.found(b, 0) != 0 || len(table.byNode)+len(table.byName)+len(table.vacated) != 0 {
+	inodes.Forget(10, 1)
+	if inodes.Forget(11, 1); table.found(b, 0) != 0 || len(table.byNode)+len(table.byName)+len(table.vacated) != 0 {
 		t.Errorf("left: %v %v %v", table.byNode, table.byName, table.vacated)
 	}
 }

@@ -31,7 +31,7 @@ const (
 // MayMove follows a directory whose name another client has recalled, perhaps to rename it. It does not block.
 func (n *Names) MayMove(dir fid.FID) {
 	node := n.Node(dir)
-	before, known := n.directories.place(node)
+	before, known := n.inodes.directories.place(node)
 	if !known {
 		return
 	}
@@ -76,12 +76,12 @@ func (n *Names) checkPlaces(ctx Request, h *fuse.InHeader, name string, node uin
 		return
 	}
 	if n.internal.of(h) != nil { // The kernel will not move the dentry to another directory while a rename(2) is under way on this mount.
-		if old, _ := n.directories.place(node); old.parent != 0 && old.parent != at.parent {
-			n.directories.swapLeft(node, old)
+		if old, _ := n.inodes.directories.place(node); old.parent != 0 && old.parent != at.parent {
+			n.inodes.directories.swapLeft(node, old)
 		}
 		return
 	}
-	if former := n.directories.found(at, node); former != 0 {
+	if former := n.inodes.directories.found(at, node); former != 0 {
 		ctx.YieldReader()
 		if !n.awaitFollow(ctx, former) {
 			n.fallbacks[fallbackMoveLate].Inc()
@@ -89,8 +89,8 @@ func (n *Names) checkPlaces(ctx Request, h *fuse.InHeader, name string, node uin
 	}
 	// To move a dentry between directories the kernel needs locks that the caller may hold itself, and then it fails the call with ESTALE. The old name is
 	// not true any more, so its dentry is removed; one that is in use stays, and is moved by this lookup or by the follower.
-	old, _ := n.directories.place(node)
-	if left := n.directories.swapLeft(node, dirName{}); left.parent != 0 && n.directories.nodeAt(left) == 0 {
+	old, _ := n.inodes.directories.place(node)
+	if left := n.inodes.directories.swapLeft(node, dirName{}); left.parent != 0 && n.inodes.directories.nodeAt(left) == 0 {
 		old = left
 	}
 	if old.parent != 0 && old.parent != at.parent {
@@ -141,7 +141,7 @@ func (n *Names) LookupFailed(ctx Request, h *fuse.InHeader, name string, err err
 		return dir, false
 	}
 	at := dirName{h.NodeId, name}
-	node := n.directories.nodeAt(at)
+	node := n.inodes.directories.nodeAt(at)
 	if e := n.internal.of(h); e != nil { // The follower is root too, and has to reach the directories that only their owners may enter.
 		node = e.finds.Load()
 	}
@@ -184,7 +184,7 @@ func (n *Names) follow(ctx context.Context, node uint64) {
 				return err
 			}
 			defer unix.Close(dir)
-			n.directories.swapLeft(step.node, dirName{})
+			n.inodes.directories.swapLeft(step.node, dirName{})
 		}
 		return nil
 	})

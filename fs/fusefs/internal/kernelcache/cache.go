@@ -82,9 +82,10 @@ type Options struct {
 
 // Cache stands for the kernel's caches of one mount. Safe for concurrent use.
 type Cache struct {
-	Names Names
-	Attrs Attrs
-	Pages Pages
+	Inodes *Inodes
+	Names  Names
+	Attrs  Attrs
+	Pages  Pages
 	*mount
 }
 
@@ -115,10 +116,8 @@ type mount struct {
 	readers readerTable
 	// hasUnseenReaders says that a thread which cannot be observed may read through the page cache: see evict.go.
 	hasUnseenReaders atomic.Bool
-	// pageReads has the replies to READs of one page, which the reading thread unlocks.
-	pageReads replyTable
-	fills     fillTable
-	writes    writeTable
+	reads            readTable
+	writes           writeTable
 }
 
 // New makes the Cache of a mount. Init, Start and Close follow in that order.
@@ -133,13 +132,13 @@ func New(o Options) *Cache {
 	if o.Stats != nil {
 		o.Stats.Text(o.StatsPrefix+"kernel_features", "What the mount has found that its kernel and its privileges allow.", m.features.String)
 	}
-	s := &sizes{mount: m, inodeLocks: inodeLocks{waiting: map[uint64]*inodeLock{}}}
+	s := &sizes{mount: m, kernel: mountedKernel{m}, inodeLocks: inodeLocks{waiting: map[uint64]*inodeLock{}}}
 	s.truncates.pauses = map[uint64]*writePause{}
 	c := &Cache{mount: m, Pages: Pages{mount: m, sizes: s, appends: splitAppends{byNode: map[uint64]*splitAppend{}}}}
 	c.Attrs = Attrs{mount: m, sizes: s, pages: &c.Pages}
-	c.Names = Names{mount: m, sizes: s, drops: make(chan struct{}, notificationsMax),
+	c.Inodes = newInodes()
+	c.Names = Names{mount: m, sizes: s, inodes: c.Inodes, drops: make(chan struct{}, notificationsMax),
 		followers: make(chan struct{}, followersMax), lookupFollowers: make(chan struct{}, followersMax)}
-	c.Names.directories.init()
 	return c
 }
 
@@ -163,15 +162,14 @@ func (c *Cache) Close() {
 // Received is called for every request, before its handler.
 func (c *Cache) Received(h *fuse.InHeader) {
 	c.replies.received(h)
-	c.pageReads.received(h)
+	c.reads.received(h)
 }
 
 // Replied is called for every request, after its reply was written.
 func (c *Cache) Replied(h *fuse.InHeader) {
 	c.replies.replied(h)
 	c.readers.replied(h)
-	c.pageReads.replied(h)
-	c.fills.replied(h)
+	c.reads.replied(h)
 }
 
 // EndedReadAhead counts a READ that the server has failed because read-ahead kept mapped pages from being written back and dropped.

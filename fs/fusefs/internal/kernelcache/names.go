@@ -33,9 +33,9 @@ const (
 // Names keeps the kernel's directory entries true.
 type Names struct {
 	*mount
-	sizes       *sizes
-	directories directoryTable
-	unused      unusedNodes
+	sizes  *sizes
+	inodes *Inodes
+	unused unusedNodes
 	busyDirectories
 	// drops bounds the notifications that wait in the kernel.
 	drops chan struct{}
@@ -50,9 +50,7 @@ type Cacheable struct{ Attr, Name bool }
 func (n *Names) Reply(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
 	node, seen := n.Node(a.FID), n.canObserve(h)
 	n.keepUncached(a)
-	if a.IsDir() {
-		n.directories.add(node, dirName{h.NodeId, name})
-	}
+	n.inodes.lookedUp(node, a, dirName{h.NodeId, name}, h.Pid)
 	if seen {
 		n.replies.expect(h, node, false)
 	}
@@ -63,7 +61,7 @@ func (n *Names) Reply(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
 // moved and a size that other clients change are left to a LOOKUP, which can wait for the kernel.
 func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
 	node, at := n.Node(a.FID), dirName{h.NodeId, name}
-	if name == "." || name == ".." || !n.canObserve(h) || !n.directories.agrees(at, node) {
+	if name == "." || name == ".." || !n.canObserve(h) || !n.inodes.directories.agrees(at, node) {
 		return Cacheable{}
 	}
 	if shared, _ := n.client.SharedSize(a.FID); shared {
@@ -72,9 +70,7 @@ func (n *Names) ReplyListed(h *fuse.InHeader, name string, a *attr.Attr) Cacheab
 	n.sizes.withholdSize(node)
 	n.keepUncached(a)
 	n.replies.expect(h, h.NodeId, true)
-	if a.IsDir() {
-		n.directories.add(node, at)
-	}
+	n.inodes.lookedUp(node, a, at, h.Pid)
 	return Cacheable{Attr: true, Name: n.features.has(featureFileHandles)}
 }
 
@@ -83,21 +79,18 @@ func (n *Names) GenerationOf(a *attr.Attr) uint64 {
 	if !a.IsDir() {
 		return Generation
 	}
-	return uint64(n.directories.generation(n.Node(a.FID)))
+	return uint64(n.inodes.directories.generation(n.Node(a.FID)))
 }
 
 // Removed records a successful RMDIR.
 func (n *Names) Removed(h *fuse.InHeader, name string) {
-	n.directories.removed(dirName{h.NodeId, name})
+	n.inodes.directories.removed(dirName{h.NodeId, name})
 }
 
 // Renamed records a successful RENAME.
 func (n *Names) Renamed(in *fuse.RenameIn, from, to string) {
-	n.directories.renamed(dirName{in.NodeId, from}, dirName{in.Newdir, to}, in.Flags&unix.RENAME_EXCHANGE != 0)
+	n.inodes.directories.renamed(dirName{in.NodeId, from}, dirName{in.Newdir, to}, in.Flags&unix.RENAME_EXCHANGE != 0)
 }
-
-// Forget records a FORGET, which gives back so many replies with the node.
-func (n *Names) Forget(node, lookups uint64) { n.directories.forget(node, lookups) }
 
 // notified runs the notification fn in a goroutine of its own, and waits for it until the time is over or stop is closed. done is false if the
 // notification is still blocked, or was not sent because too many others are.
@@ -177,7 +170,7 @@ func (n *Names) expireByHandle(at dirName, node uint64) error {
 
 // opensName reports whether a descriptor below the anchor refers to the dentry of this name.
 func (n *Names) opensName(fd int, at dirName) bool {
-	want, known := n.directories.path(at)
+	want, known := n.inodes.directories.path(at)
 	got, err := os.Readlink("/proc/self/fd/" + strconv.Itoa(fd))
 	return known && err == nil && got == want
 }

@@ -146,7 +146,7 @@ func openByHandle(root int, node uint64, flags int) (int, error) {
 
 // openPath is openByHandle with O_PATH, for a node that may be a directory.
 func (n *Names) openPath(root int, node uint64) (int, error) {
-	return openGeneration(root, node, n.directories.generation(node), unix.O_PATH)
+	return openGeneration(root, node, n.inodes.directories.generation(node), unix.O_PATH)
 }
 
 func openGeneration(root int, node uint64, generation uint32, flags int) (int, error) {

@@ -191,7 +191,7 @@ func (m *mount) sweepReplies() {
 				reads, _ := m.client.ReadsPages(m.FID(node))
 				return reads
 			})
-			m.pageReads.sweep(m.proc)
+			m.reads.sweep(m.proc)
 			m.proc.Trim()
 		}
 	}

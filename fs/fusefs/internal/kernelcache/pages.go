@@ -38,9 +38,9 @@ type File interface {
 
 // Read serves a READ into the page cache, and returns the count of bytes.
 func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, error) {
-	p.fills.begin(in)
-	if in.Size == pageSize && p.canObserve(&in.InHeader) {
-		defer p.pageReads.expect(&in.InHeader, in.NodeId, false)
+	p.reads.begin(in)
+	if p.canObserve(&in.InHeader) {
+		defer p.reads.served(in)
 	}
 	h.Refills().Read(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)})
 	if !h.Alone() {

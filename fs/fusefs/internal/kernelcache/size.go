@@ -37,6 +37,7 @@ const (
 // sizes guards the kernel's sizes of open files.
 type sizes struct {
 	*mount
+	kernel sizeKernel
 	sizeTable
 	inodeLocks inodeLocks
 	truncates  truncateTable
@@ -45,7 +46,7 @@ type sizes struct {
 
 // kernelSize is the size that the kernel has of an open file.
 func (s *sizes) kernelSize(node uint64) (uint64, error) {
-	st, err := s.statFile(node)
+	st, err := s.kernel.stat(node)
 	if err != nil {
 		return 0, status.Errorf(status.IO, "the kernel's size of the file cannot be read: %v", err)
 	}
