@@ -4,111 +4,106 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"strings"
-	"sync"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
-	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/mdt"
-	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// Words that the parameters backup, restored and spliced take beside a file's name.
-const (
-	wordCancel  = "cancel"
-	wordAccept  = "accept"
-	wordKeep    = "keep"
-	wordDestroy = "destroy"
-)
+// backups makes the backups of a node's MDT, on command and by the clock. They belong to the node, so that they go on
+// while another replica leads.
+type backups struct {
+	source mdtCopy
+	log    *slog.Logger
+	stats  *stats.Registry // may be nil
+	now    func() time.Time
+	diskOf func(dir string) uint64
 
-// backup is the backup of an MDT that runs, or the last one.
-type backup struct {
-	wait sync.WaitGroup
-	last atomic.Pointer[lastBackup] // the newest that was completed, also by the schedule
+	// start sets these: the MDT's name and its data directory.
+	target, dir string
 
-	mu      sync.Mutex
-	cancel  context.CancelFunc // nil while none runs; guarded by mu
-	closed  bool               // guarded by mu
-	file    string             // guarded by mu
-	started time.Time          // guarded by mu
-	took    time.Duration      // guarded by mu
-	written int64              // guarded by mu
-	made    boltdev.Backup     // guarded by mu
-	err     error              // guarded by mu
+	lifetime lifetime                   // of the backups made on command
+	last     atomic.Pointer[lastBackup] // the newest that was completed, also by the schedule
+	plan     schedule
 }
 
-// startBackups offers backups and starts their schedule. They belong to the node, so that they go on while another replica leads.
-func (n *Node) startBackups() {
-	n.loadLastBackup()
-	if r := n.o.Stats; r != nil {
-		r.Param("mdt."+n.FirstTarget()+".backup", "The last backup. Set to a file's name it makes one, set to cancel it ends the one that runs.",
-			n.backup.text, func(text string) error { return n.startBackup(strings.TrimSpace(text)) })
+func (n *Node) newBackups() *backups {
+	b := &backups{
+		source: mdtCopy{serving: &n.mds, group: n.group},
+		log:    n.log,
+		stats:  n.o.Stats,
+		now:    n.now,
+		diskOf: n.diskOf,
+		plan:   schedule{changed: make(chan struct{}, 1), want: n.o.Config.Backups},
 	}
-	n.startSchedule()
+	b.lifetime.begin()
+	return b
 }
 
-// registerRestore enters the parameters that settle a restore.
-func (m *mds) registerRestore(n *Node) {
-	r := n.o.Stats
-	if r == nil {
-		return
+// start offers the job and the schedule's parameters. readable is false if the directory must be left alone.
+func (b *backups) start(jobs *admin.Jobs, target, dir string, readable bool) {
+	b.target = target
+	b.dir = dir
+	if readable {
+		b.loadLast()
 	}
-	r.Param("mdt."+m.name+".spliced", "Files whose first bytes are older than the rest since a restore. Set to accept it forgets them.",
-		func() string { return m.splicedText(m.ctx) }, func(text string) error {
-			if text = strings.TrimSpace(text); text != wordAccept {
-				return status.Errorf(status.Invalid, "spliced is set to %s, not to %q", wordAccept, text)
-			}
-			return m.mdt.AcceptSpliced(m.ctx)
-		})
-	r.Text("mdt."+m.name+".orphan_objects", "The objects with data that no file lists, and that are kept.", m.orphansText)
-	r.Param("mdt."+m.name+".restored", "What is kept since the target was restored from a backup. Set to destroy or keep it settles that.",
-		m.restoredText, func(text string) error {
-			switch text := strings.TrimSpace(text); text {
-			case wordDestroy, wordKeep:
-				return m.objects.Settle(text == wordDestroy)
-			default:
-				return status.Errorf(status.Invalid, "restored is set to %s or %s, not to %q", wordDestroy, wordKeep, text)
-			}
-		})
+	scope := jobScope{lifetime: &b.lifetime, jobs: jobs, params: b.stats}
+	scope.offer(admin.Job{Kind: admin.BackupJob, Target: target}, b.execute)
+	b.registerSchedule()
 }
 
-// startBackup begins a backup, which goes on by itself.
-func (n *Node) startBackup(file string) error {
-	b, name := &n.backup, n.FirstTarget()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	switch {
-	case file == wordCancel && b.cancel != nil:
-		b.cancel()
-		return nil
-	case file == wordCancel:
-		return status.Errorf(status.Invalid, "no backup of %s runs", name)
-	case !filepath.IsAbs(file):
-		return status.Errorf(status.Invalid, "%q is no absolute path of a file", file)
-	case b.closed:
-		return status.Errorf(status.Stopping, "%s is stopping", name)
-	case b.cancel != nil:
-		return status.Errorf(status.Busy, "a backup of %s to %s runs", name, b.file)
+// stop ends a backup that was made on command, and refuses further ones.
+func (b *backups) stop() {
+	b.lifetime.end()
+	b.lifetime.wait.Wait()
+}
+
+// execute is an admin.Executor.
+func (b *backups) execute(ctx context.Context, c admin.Command, report func(admin.Progress)) error {
+	var written atomic.Int64
+	made, _, err := b.write(ctx, boltdev.BackupOptions{Path: c.File, Progress: func(bytes int64) {
+		written.Store(bytes)
+		report(admin.Progress{WrittenBytes: bytes})
+	}})
+	if errors.Is(err, context.Canceled) {
+		return errors.New("cancelled")
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	b.cancel, b.file, b.started, b.written, b.err, b.made = cancel, file, time.Now(), 0, nil, boltdev.Backup{}
-	o := boltdev.BackupOptions{Path: file, Progress: b.progress}
-	b.wait.Go(func() {
-		defer cancel()
-		made, _, err := n.backUp(ctx, o)
-		if errors.Is(err, context.Canceled) {
-			err = errors.New("cancelled")
-		}
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.cancel, b.made, b.err, b.took = nil, made, err, time.Since(b.started)
+	if err != nil {
+		return err
+	}
+	report(admin.Progress{
+		WrittenBytes: written.Load(),
+		BackedUp:     admin.BackedUp{Transno: uint64(made.Transno), Keys: int64(made.Keys)},
 	})
 	return nil
+}
+
+// write writes a backup from this node's own tables, whichever replica leads.
+func (b *backups) write(ctx context.Context, o boltdev.BackupOptions) (boltdev.Backup, backupPoint, error) {
+	dev, p, err := b.source.awaitPoint(ctx)
+	if err != nil {
+		return boltdev.Backup{}, p, fmt.Errorf("backup to %s: %w", o.Path, err)
+	}
+	o.Target = b.target
+	o.Instance = p.Instance
+	if len(p.Marks) > 0 {
+		o.Extra = []boltdev.BackupRecord{{Table: mdt.TablesAt(0).Suspects, Key: []byte(record.MarksKey), Value: p.Marks.Encode()}}
+	}
+	made, err := dev.Backup(ctx, o)
+	if err == nil {
+		b.saveLast(lastBackup{Made: made.Made, File: o.Path})
+	}
+	if err != nil && dev.Err() != nil && b.source.replicated() {
+		err = fmt.Errorf("this replica has lost the lead or is being rebuilt, so try again: %w", err)
+	}
+	return made, p, err
 }
 
 // backupPoint is what a backup needs from the MDT that serves. It travels as JSON.
@@ -135,100 +130,44 @@ func (m *mds) backupPoint(ctx context.Context, _ struct{}) (backupPoint, error) 
 	return p, m.dev.WaitCommitted(ctx, p.Transno)
 }
 
-// backupSource returns this node's copy of the MDT once it has reached a new backupPoint.
-func (n *Node) backupSource(ctx context.Context) (dev *boltdev.Device, p backupPoint, err error) {
-	if m := n.mds.Load(); m != nil {
+// mdtCopy is the node's copy of the MDT's tables, which it serves or keeps as a follower.
+type mdtCopy struct {
+	serving *atomic.Pointer[mds]
+	group   func() *replica.Group // returns nil unless the node hosts the MGS
+}
+
+// awaitPoint returns the copy once it has reached a new backupPoint.
+func (c mdtCopy) awaitPoint(ctx context.Context) (dev *boltdev.Device, p backupPoint, err error) {
+	if m := c.serving.Load(); m != nil {
 		p, err = m.backupPoint(ctx, struct{}{})
 		return m.dev, p, err
 	}
-	if err = n.AskLeader(ctx, verbBackupPoint, struct{}{}, &p); err == nil {
-		dev, err = n.group().AwaitApplied(ctx, p.Transno)
+	if c.group() == nil {
+		return nil, p, errNoMGS
+	}
+	if err = c.group().AskLeader(ctx, verbBackupPoint, struct{}{}, &p); err == nil {
+		dev, err = c.group().AwaitApplied(ctx, p.Transno)
 	}
 	return dev, p, err
 }
 
-// backUp writes a backup from this node's own tables, whichever replica leads.
-func (n *Node) backUp(ctx context.Context, o boltdev.BackupOptions) (boltdev.Backup, backupPoint, error) {
-	dev, p, err := n.backupSource(ctx)
-	if err != nil {
-		return boltdev.Backup{}, p, fmt.Errorf("backup to %s: %w", o.Path, err)
+// ready returns the file system's uuid, and false while a replica lacks tables or a leader. Health reports that; it is
+// no failure of a backup.
+func (c mdtCopy) ready() (uuid string, ready bool) {
+	if m := c.serving.Load(); m != nil {
+		return m.dev.Label().FSUUID, true
 	}
-	o.Target, o.Instance = n.FirstTarget(), p.Instance
-	if len(p.Marks) > 0 {
-		o.Extra = []boltdev.BackupRecord{{Table: mdt.TablesAt(0).Suspects, Key: []byte(record.MarksKey), Value: p.Marks.Encode()}}
+	g := c.group()
+	if g == nil {
+		return "", false
 	}
-	made, err := dev.Backup(ctx, o)
-	if err == nil {
-		n.saveLastBackup(lastBackup{Made: made.Made, File: o.Path})
+	if dev := g.Device(); dev != nil && g.Status().Serving {
+		return dev.Label().FSUUID, true
 	}
-	if err != nil && dev.Err() != nil && n.group() != nil && n.group().Replicated() {
-		err = fmt.Errorf("this replica has lost the lead or is being rebuilt, so try again: %w", err)
-	}
-	return made, p, err
+	return "", false
 }
 
-func (b *backup) progress(written int64) {
-	b.mu.Lock()
-	b.written = written
-	b.mu.Unlock()
-}
+func (c mdtCopy) replicated() bool { return c.group() != nil && c.group().Replicated() }
 
-// stop ends the backup that runs, for good.
-func (b *backup) stop() {
-	b.mu.Lock()
-	b.closed = true
-	if b.cancel != nil {
-		b.cancel()
-	}
-	b.mu.Unlock()
-	b.wait.Wait()
-}
-
-// text tells of the last backup, empty when there was none.
-func (b *backup) text() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.file == "" {
-		return ""
-	}
-	state, took := "complete", b.took
-	switch {
-	case b.cancel != nil:
-		state, took = "running", time.Since(b.started)
-	case b.err != nil:
-		state = "failed"
-	}
-	var t strings.Builder
-	fmt.Fprintf(&t, "state: %s\nfile: %s\nstarted: %s\nseconds: %.1f\nbytes: %d", state, b.file, b.started.UTC().Format(time.RFC3339), took.Seconds(), b.written)
-	switch state {
-	case "complete":
-		fmt.Fprintf(&t, "\ntransno: %#x\nkeys: %d", uint64(b.made.Transno), b.made.Keys)
-	case "failed":
-		fmt.Fprintf(&t, "\nerror: %v", b.err)
-	}
-	return t.String()
-}
-
-// restoredText tells what is kept since a restore, empty when nothing is.
-func (m *mds) restoredText() string {
-	r, on := m.objects.Restored()
-	if !on {
-		return ""
-	}
-	var t strings.Builder
-	state := "waiting"
-	if r.Settling {
-		state = "settling"
-	}
-	fmt.Fprintf(&t, "state: %s\nbackup_made: %s", state, r.Made.UTC().Format(time.RFC3339))
-	for _, k := range r.Kept {
-		fmt.Fprintf(&t, "\nkept: %s objects %d to %d", osp.TargetName(m.dev.Label().FSName, k.OST), k.First, k.Last)
-	}
-	for _, name := range r.Unseen {
-		fmt.Fprintf(&t, "\nunseen: %s", name)
-	}
-	if r.Err != nil {
-		fmt.Fprintf(&t, "\nerror: %v", r.Err)
-	}
-	return t.String()
-}
+// hasPeers reports whether other replicas exist, which may write to the same directory of backups.
+func (c mdtCopy) hasPeers() bool { return c.group() != nil && len(c.group().Status().Replicas) > 1 }

@@ -14,6 +14,9 @@
 // Each OST's directory has a life cycle of its own (ostdir.go), and each start of it a watchdog (oss.go). An OST is offline while the node
 // does not serve it. One whose disk is sick, which is slow or hung, stays online, and the MGS decides whether it counts as away.
 //
+// Drain, rebalance, compaction and backup are jobs of package admin. Each is an executor (drain.go, rebuild.go, compact.go, backup.go) that a
+// jobScope offers for the lifetime of its target.
+//
 // Invariant: nothing that the node's targets share waits for one data directory's disk without a bound.
 //
 // Lock order: ostDir.turn and loneMDT.turn are held across a start or stop, and come first. ostDir.mu, Node.mu and Node.guardMu are taken alone, and never held across a request.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/mgs"
@@ -24,14 +26,14 @@ import (
 type leaving struct{ offered, forgotten map[uint32]bool }
 
 const (
-	// drainPage is how many FIDs one order lists.
+	// drainPage is how many FIDs one command lists.
 	drainPage = 4096
 	// partingTime bounds the wait for an OST that is being removed: it may be dead.
 	partingTime = 3 * time.Second
 )
 
-// followOSTs gives each OST of a configuration its task, and has the MDT forget those that were removed: at each start again, since a
-// crash may have come in between. Precondition: applyMu is held.
+// followOSTs offers the drain of each OST of a configuration, and has the MDT forget those that were removed: at each
+// start again, since a crash may have come in between. Precondition: applyMu is held.
 func (m *mds) followOSTs(c *wirepb.Config) {
 	if m.mgs == nil {
 		return
@@ -43,10 +45,9 @@ func (m *mds) followOSTs(c *wirepb.Config) {
 	for _, t := range c.Targets {
 		if t.Kind == mgs.KindOST && !l.offered[t.Index] {
 			l.offered[t.Index] = true
-			d := drain{m: m, name: string(t.Name), index: t.Index, unfinished: new(atomic.Bool)}
-			orders := m.n.registerTask(&m.life, "mgs.MGS.drain."+d.name, "The last order of lctl drain, undrain or del_ost about the OST.", d.parse)
+			runner := m.jobs.offer(admin.Job{Kind: admin.DrainJob, Target: string(t.Name)}, m.newDrain(t.Index).execute)
 			if m.journal.Running(rebuild.DrainKey(layout.OSTIndex(t.Index))) {
-				orders.resume("move", "close", "open")
+				runner.Resume(admin.Command{Verb: admin.Move}, admin.Close, admin.Open)
 			}
 		}
 	}
@@ -54,8 +55,9 @@ func (m *mds) followOSTs(c *wirepb.Config) {
 		if l.forgotten[index] {
 			continue
 		}
-		err := errors.Join(m.objects.RemoveOST(m.ctx, layout.OSTIndex(index)), m.journal.Forget(layout.OSTIndex(index)), m.quota.Forget(index))
-		if l.forgotten[index] = err == nil; err != nil && m.ctx.Err() == nil {
+		err := errors.Join(m.objects.RemoveOST(m.lifetime.ctx, layout.OSTIndex(index)), m.journal.Forget(layout.OSTIndex(index)), m.quota.Forget(index))
+		l.forgotten[index] = err == nil
+		if err != nil && m.lifetime.ctx.Err() == nil {
 			m.n.log.Error("clearing up after an OST that was removed", "index", index, "err", err)
 		}
 	}
@@ -63,11 +65,43 @@ func (m *mds) followOSTs(c *wirepb.Config) {
 
 // drain is the server's part in taking one OST out. What the mover leaves is moved by lctl, through a mount.
 type drain struct {
-	m     *mds
-	name  string
-	index uint32
+	name    string
+	index   layout.OSTIndex
+	mdtName string
+
+	// serving ends when the MDT stops. A change of the configuration goes by it, so that no cancel leaves one half made.
+	serving context.Context
+	mgs     *mgs.MGS
+	mdt     *mdt.Handler
+	objects *osp.Set
+	healer  *rebuild.Healer
+	// applyConfig has the MDT follow the MGS at once.
+	applyConfig func()
+	// journaled runs work that the next MDT resumes.
+	journaled func(key string, work func() error) error
+	log       *slog.Logger
+	events    *stats.Registry
+
 	// unfinished says that the mover has left files, so that a later count finds the end of the drain.
-	unfinished *atomic.Bool
+	unfinished atomic.Bool
+}
+
+func (m *mds) newDrain(ost uint32) *drain {
+	index := layout.OSTIndex(ost)
+	return &drain{
+		name:        osp.TargetName(m.n.o.Config.FSName, index),
+		index:       index,
+		mdtName:     m.name,
+		serving:     m.lifetime.ctx,
+		mgs:         m.mgs,
+		mdt:         m.mdt,
+		objects:     m.objects,
+		healer:      m.healer,
+		applyConfig: func() { m.applyConfig(nil) },
+		journaled:   m.journaled,
+		log:         m.n.log,
+		events:      m.n.o.Stats,
+	}
 }
 
 // CheckDrain returns the refusal that the drain of an OST, or its removal, would meet now. It changes nothing, and needs HasMDT.
@@ -80,73 +114,67 @@ func (n *Node) CheckDrain(ctx context.Context, ost uint32, remove bool) error {
 	if err := m.mgs.CheckClose(ost); err != nil || !remove {
 		return err
 	}
-	return drain{m: m, name: osp.TargetName(n.o.Config.FSName, layout.OSTIndex(ost)), index: ost}.removable(ctx, func(string) {})
+	return m.newDrain(ost).removable(ctx, func(admin.Progress) {})
 }
 
-// noteFailure makes an event of an order that is refused or fails, since its request has been one.
-func (d drain) noteFailure(title string, w work) work {
-	return func(ctx context.Context, say func(string)) error {
-		err := w(ctx, say)
-		if err != nil && ctx.Err() == nil {
-			d.m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title, Cause: err.Error()})
+// execute is an admin.Executor.
+func (d *drain) execute(ctx context.Context, c admin.Command, report func(admin.Progress)) error {
+	switch c.Verb {
+	case admin.Close:
+		return d.noteFailure(ctx, "was not drained", d.setOpen(ctx, false))
+	case admin.Open:
+		return d.setOpen(ctx, true)
+	case admin.Count:
+		users, err := d.count(ctx, report)
+		if err == nil && users.Files+users.Directories == 0 && d.unfinished.Swap(false) {
+			d.note("was drained of its files")
 		}
 		return err
+	case admin.List:
+		return d.list(ctx, c.After, report)
+	case admin.Move:
+		err := d.journaled(rebuild.DrainKey(d.index), func() error { return d.move(ctx, report) })
+		return d.noteFailure(ctx, "was not drained", err)
+	case admin.CheckRemove:
+		return d.preview(ctx, report)
+	case admin.Remove:
+		return d.noteFailure(ctx, "was not removed", d.remove(ctx, report))
 	}
+	panic(fmt.Sprintf("server: a drain was given %#v", c))
 }
 
-// parse reads an order: close and open (for new objects), count, list [FID to go on behind], move, unused, remove.
-func (d drain) parse(order string) (work, error) {
-	switch verb, arg, _ := strings.Cut(order, " "); {
-	case order == "close":
-		return d.noteFailure("was not drained", func(ctx context.Context, _ func(string)) error { return d.setOpen(ctx, false) }), nil
-	case order == "open":
-		return func(ctx context.Context, _ func(string)) error { return d.setOpen(ctx, true) }, nil
-	case order == "count":
-		return func(ctx context.Context, say func(string)) error {
-			files, dirs, err := d.count(ctx, say)
-			if err == nil && files+dirs == 0 && d.unfinished.Swap(false) {
-				d.note("was drained of its files")
-			}
-			return err
-		}, nil
-	case order == "move":
-		return d.noteFailure("was not drained", d.m.journaled(rebuild.DrainKey(layout.OSTIndex(d.index)), d.move)), nil
-	case order == "unused":
-		return d.preview, nil
-	case order == "remove":
-		return d.noteFailure("was not removed", d.remove), nil
-	case verb == "list":
-		if after, err := fid.Parse(arg); err == nil || arg == "" {
-			return func(ctx context.Context, say func(string)) error { return d.list(ctx, after, say) }, nil
-		}
+// noteFailure makes an event of a command that is refused or fails, since its request has been one. It returns err.
+func (d *drain) noteFailure(ctx context.Context, title string, err error) error {
+	if err != nil && ctx.Err() == nil {
+		d.events.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title, Cause: err.Error()})
 	}
-	return nil, status.Errorf(status.Invalid, "%q is no order: use lctl drain, undrain and del_ost", order)
+	return err
 }
 
-func (d drain) setOpen(ctx context.Context, open bool) error {
-	if err := d.m.mgs.SetActive(d.m.ctx, d.index, open); err != nil {
+func (d *drain) setOpen(ctx context.Context, open bool) error {
+	if err := d.mgs.SetActive(d.serving, uint32(d.index), open); err != nil {
 		return err
 	}
-	d.m.applyConfig(nil)
+	d.applyConfig()
 	if open {
 		d.note("takes new objects again")
 		return nil
 	}
 	d.note("takes no new objects")
-	return d.m.objects.Quiet(ctx, layout.OSTIndex(d.index))
+	return d.objects.Quiet(ctx, d.index)
 }
 
 // move has the mover empty the OST. The files that it cannot move are no error: count and list find them.
-func (d drain) move(ctx context.Context, say func(string)) error {
-	index := layout.OSTIndex(d.index)
-	if o := d.m.objects.OST(index); o != nil && o.Status().Active {
+func (d *drain) move(ctx context.Context, report func(admin.Progress)) error {
+	if o := d.objects.OST(d.index); o != nil && o.Status().Active {
 		if err := d.setOpen(ctx, false); err != nil {
 			return err
 		}
 	}
-	moved, err := d.m.healer.Drain(ctx, index, d.name)
-	say(movedText(moved))
-	if d.unfinished.Store(moved.Left > 0); err == nil && moved.Left > 0 {
+	moved, err := d.healer.Drain(ctx, d.index, d.name)
+	report(progressOf(moved))
+	d.unfinished.Store(moved.Left > 0)
+	if err == nil && moved.Left > 0 {
 		d.note(fmt.Sprintf("still has %d files that the servers could not move", moved.Left))
 	} else if err == nil {
 		d.note("was drained of its files")
@@ -154,24 +182,26 @@ func (d drain) move(ctx context.Context, say func(string)) error {
 	return err
 }
 
-func (d drain) note(title string) {
-	d.m.n.log.Info(d.name + ": " + title)
-	d.m.n.o.Stats.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title})
+func (d *drain) note(title string) {
+	d.log.Info(d.name + ": " + title)
+	d.events.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title})
 }
 
 // users is allUsers without the trash. The mover moves that too; what it leaves cannot be reached through a mount, and goes with the OST.
-func (d drain) users(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
+func (d *drain) users(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
 	return d.allUsers(ctx, after, func(u mdt.User) bool { return u.Trashed || fn(u) })
 }
 
 // purgeTrash moves what the trash has on the OST, and refuses an OST that something needs afterwards. Only from an
 // OST that is deactivated does it purge what cannot be moved, and names that.
-func (d drain) purgeTrash(ctx context.Context, say func(string)) error {
-	for moved, purged := false, 0; ; moved = true {
+func (d *drain) purgeTrash(ctx context.Context, report func(admin.Progress)) error {
+	var purged int64
+	for moved := false; ; moved = true {
 		var trashed []fid.FID
 		var other fid.FID
 		err := d.allUsers(ctx, fid.FID{}, func(u mdt.User) bool {
-			if trashed = append(trashed, u.FID); !u.Trashed {
+			trashed = append(trashed, u.FID)
+			if !u.Trashed {
 				other = u.FID
 			}
 			return u.Trashed
@@ -183,31 +213,31 @@ func (d drain) purgeTrash(ctx context.Context, say func(string)) error {
 			return status.Errorf(status.NotEmpty, "%s is used by %v, which may be removed and still open: run lctl drain %[1]s first", d.name, other)
 		}
 		if !moved {
-			if _, err := d.m.healer.Drain(ctx, layout.OSTIndex(d.index), d.name); err != nil {
+			if _, err := d.healer.Drain(ctx, d.index, d.name); err != nil {
 				return err
 			}
 			continue
 		}
-		if o := d.m.objects.OST(layout.OSTIndex(d.index)); o != nil && !o.Deactivated() {
+		if o := d.objects.OST(d.index); o != nil && !o.Deactivated() {
 			return status.Errorf(status.NotEmpty, "%s is needed by %s, which cannot be moved: start the OST, make room elsewhere, "+
 				"or run lctl deactivate -P %[1]s to have them purged", d.name, d.trashText(trashed))
 		}
 		names := d.trashText(trashed)
-		if err := d.m.mdt.Trash().Purge(ctx, trashed); err != nil {
+		if err := d.mdt.Trash().Purge(ctx, trashed); err != nil {
 			return err
 		}
-		purged += len(trashed)
-		say(fmt.Sprintf("files: 0\nfolders: 0\npurged: %d\ntrash: %s", purged, names))
+		purged += int64(len(trashed))
+		report(admin.Progress{Users: admin.Users{Trash: names, Purged: purged}})
 		d.note(fmt.Sprintf("was needed by %d entries of the trash, which are purged", len(trashed)))
 	}
 }
 
 // trashText counts entries of the trash, and names the first hundred.
-func (d drain) trashText(trashed []fid.FID) string {
+func (d *drain) trashText(trashed []fid.FID) string {
 	const named = 100
 	var names []string
 	for _, f := range trashed[:min(len(trashed), named)] {
-		path, _ := d.m.mdt.Trash().PathOf(f)
+		path, _ := d.mdt.Trash().PathOf(f)
 		names = append(names, cmp.Or(quoteIfOdd(path), f.String()))
 	}
 	if len(trashed) > named {
@@ -217,8 +247,8 @@ func (d drain) trashText(trashed []fid.FID) string {
 }
 
 // preview is removable, and also tells what the trash has on the OST.
-func (d drain) preview(ctx context.Context, say func(string)) error {
-	if err := d.removable(ctx, say); err != nil {
+func (d *drain) preview(ctx context.Context, report func(admin.Progress)) error {
+	if err := d.removable(ctx, report); err != nil {
 		return err
 	}
 	var trashed []fid.FID
@@ -227,75 +257,73 @@ func (d drain) preview(ctx context.Context, say func(string)) error {
 		return true
 	})
 	if len(trashed) > 0 {
-		say("files: 0\nfolders: 0\ntrash: " + d.trashText(trashed))
+		report(admin.Progress{Users: admin.Users{Trash: d.trashText(trashed)}})
 	}
 	return err
 }
 
 // allUsers is mdt.UsersOf, when the MDT knows all its files.
-func (d drain) allUsers(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
-	m := d.m
-	if m.mdt.Target().Recovering() {
-		return status.Errorf(status.Again, "%s is in recovery, and clients may bring files that it does not know yet: try again afterwards", m.name)
+func (d *drain) allUsers(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
+	if d.mdt.Target().Recovering() {
+		return status.Errorf(status.Again, "%s is in recovery, and clients may bring files that it does not know yet: try again afterwards", d.mdtName)
 	}
-	return m.mdt.UsersOf(ctx, layout.OSTIndex(d.index), after, fn)
+	return d.mdt.UsersOf(ctx, d.index, after, fn)
 }
 
-func (d drain) count(ctx context.Context, say func(string)) (files, folders int, err error) {
+func (d *drain) count(ctx context.Context, report func(admin.Progress)) (users admin.Users, err error) {
 	err = d.users(ctx, fid.FID{}, func(u mdt.User) bool {
 		if u.Folder {
-			folders++
+			users.Directories++
 		} else {
-			files++
+			users.Files++
 		}
 		return true
 	})
-	say(fmt.Sprintf("files: %d\nfolders: %d", files, folders))
-	return files, folders, err
+	report(admin.Progress{Users: users})
+	return users, err
 }
 
-func (d drain) list(ctx context.Context, after fid.FID, say func(string)) error {
-	var page []string
+func (d *drain) list(ctx context.Context, after fid.FID, report func(admin.Progress)) error {
+	var page []fid.FID
 	err := d.users(ctx, after, func(u mdt.User) bool {
-		page = append(page, u.FID.String())
+		page = append(page, u.FID)
 		return len(page) < drainPage
 	})
-	say("fids: " + strings.Join(page, " "))
+	report(admin.Progress{FIDs: page})
 	return err
 }
 
 // unused refuses an OST that something needs.
-func (d drain) unused(ctx context.Context, say func(string)) error {
-	files, folders, err := d.count(ctx, say)
-	if err == nil && files+folders > 0 {
-		return status.Errorf(status.NotEmpty, "%s is used by %d files and by the default layouts of %d folders: run lctl drain %[1]s first", d.name, files, folders)
+func (d *drain) unused(ctx context.Context, report func(admin.Progress)) error {
+	users, err := d.count(ctx, report)
+	if err == nil && users.Files+users.Directories > 0 {
+		return status.Errorf(status.NotEmpty, "%s is used by %d files and by the default layouts of %d folders: "+
+			"run lctl drain %[1]s first", d.name, users.Files, users.Directories)
 	}
 	return err
 }
 
 // removable is unused, and also refuses while the OST has kept objects or a restore is not settled.
-func (d drain) removable(ctx context.Context, say func(string)) error {
-	m := d.m
-	if _, kept := m.objects.Restored(); kept {
-		return status.Errorf(status.Busy, "%s may hold files that %s has not known since it was restored: see lctl restored --help", d.name, m.name)
+func (d *drain) removable(ctx context.Context, report func(admin.Progress)) error {
+	if _, kept := d.objects.Restored(); kept {
+		return status.Errorf(status.Busy, "%s may hold files that %s has not known since it was restored: see lctl restored --help", d.name, d.mdtName)
 	}
-	if err := d.unused(ctx, say); err != nil {
+	if err := d.unused(ctx, report); err != nil {
 		return err
 	}
-	index := layout.OSTIndex(d.index)
-	if o := m.objects.OST(index); o != nil && o.Status().Up && !o.Surveyed() {
+	if o := d.objects.OST(d.index); o != nil && o.Status().Up && !o.Surveyed() {
 		return status.Errorf(status.Again, "%s has not yet told which objects it has: try again", d.name)
 	}
-	if err := m.healer.Reattach(ctx); err != nil {
+	if err := d.healer.Reattach(ctx); err != nil {
 		return err
 	}
-	if n := m.healer.Orphans().Objects[index]; n > 0 {
-		return status.Errorf(status.NotEmpty, "%s has %d objects with data that no file lists: decide with lctl restored %s", d.name, n, m.name)
+	if n := d.healer.Orphans().Objects[d.index]; n > 0 {
+		return status.Errorf(status.NotEmpty, "%s has %d objects with data that no file lists: decide with lctl restored %s", d.name, n, d.mdtName)
 	}
-	if o := m.objects.OST(index); o == nil || !o.Status().Up || o.Deactivated() {
+	if o := d.objects.OST(d.index); o == nil || !o.Status().Up || o.Deactivated() {
 		return nil
 	}
-	n, err := m.healer.CountOrphans(ctx, index)
+	n, err := d.healer.CountOrphans(ctx, d.index)
 	if n > 0 {
 		return status.Errorf(status.NotEmpty, "%s has %d objects with data that no file lists: "+
 			"run strake check --repair, which puts them into lost+found, and drain it again", d.name, n)
@@ -304,30 +332,29 @@ func (d drain) removable(ctx context.Context, say func(string)) error {
 }
 
 // remove takes the OST out of the file system for good.
-func (d drain) remove(ctx context.Context, say func(string)) error {
-	m := d.m
+func (d *drain) remove(ctx context.Context, report func(admin.Progress)) error {
 	// Once so that a refusal changes nothing, and once more when no file can come any more.
-	if err := d.removable(ctx, say); err != nil {
+	if err := d.removable(ctx, report); err != nil {
 		return err
 	}
 	if err := d.setOpen(ctx, false); err != nil {
 		return err
 	}
-	if err := d.purgeTrash(ctx, say); err != nil {
+	if err := d.purgeTrash(ctx, report); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, partingTime)
 	defer cancel()
-	if err := m.objects.CatchUp(limited); err != nil {
-		d.m.n.log.Warn("objects of files that were moved or removed may stay in the data folder", "ost", d.name, "err", err)
+	if err := d.objects.CatchUp(limited); err != nil {
+		d.log.Warn("objects of files that were moved or removed may stay in the data folder", "ost", d.name, "err", err)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := d.m.mgs.Remove(d.m.ctx, d.index); err != nil {
+	if err := d.mgs.Remove(d.serving, uint32(d.index)); err != nil {
 		return err
 	}
-	d.m.applyConfig(nil)
+	d.applyConfig()
 	d.note("was removed from the file system")
 	return nil
 }

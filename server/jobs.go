@@ -45,7 +45,7 @@ func (n *Node) sweepJobs() {
 			for _, t := range n.jobTables() {
 				t.Sweep(now)
 			}
-		case <-n.ctx.Done():
+		case <-n.lifetime.ctx.Done():
 			return
 		}
 	}

@@ -99,7 +99,7 @@ func (m *mds) openAuthority(ctx context.Context) (err error) {
 	case m.alone():
 		return m.authority.StoreLifetime(ctx)
 	case n.o.Config.CertLifetime != 0:
-		m.wait.Go(m.storeCertLifetime)
+		m.lifetime.wait.Go(m.storeCertLifetime)
 	}
 	return nil
 }
@@ -110,11 +110,11 @@ func (m *mds) storeCertLifetime() {
 	for m.groupFormat() < knownFrom {
 		select {
 		case <-time.After(time.Second):
-		case <-m.ctx.Done():
+		case <-m.lifetime.ctx.Done():
 			return
 		}
 	}
-	_ = m.authority.StoreLifetime(m.ctx) // It fails when this replica no longer leads.
+	_ = m.authority.StoreLifetime(m.lifetime.ctx) // It fails when this replica no longer leads.
 }
 
 // becomeHome has the node make its own credentials with the authority's key, and take petitions. Call it before the port is served.
@@ -144,7 +144,7 @@ func (n *Node) keepCredential() {
 		return
 	}
 	n.spreadCredential()
-	n.wait.Go(func() { t.keeper.Run(n.ctx) })
+	n.lifetime.wait.Go(func() { t.keeper.Run(n.lifetime.ctx) })
 	if r := n.o.Stats; r != nil {
 		r.Text("auth.node", "The name in this process's certificate.", func() string { return t.guard.Credential().Node })
 		r.Func("auth.certificate_seconds_left", "Time until this process's certificate expires; it is renewed when two thirds are left.",

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/strakefs/strake/server/config"
@@ -33,56 +32,49 @@ type BackupStatus struct {
 }
 
 // BackupStatus answers from memory.
-func (n *Node) BackupStatus() (s BackupStatus) {
-	if last := n.backup.last.Load(); last != nil {
-		s.Newest, s.File, s.Elsewhere = last.Made, last.File, last.Elsewhere
+func (n *Node) BackupStatus() BackupStatus { return n.backups.status() }
+
+func (b *backups) status() (s BackupStatus) {
+	if last := b.last.Load(); last != nil {
+		s = BackupStatus{Newest: last.Made, File: last.File, Elsewhere: last.Elsewhere}
 	}
-	if at := n.plan.newest.Load(); at > max(s.Newest.Unix(), 0) {
+	if at := b.plan.newest.Load(); at > max(s.Newest.Unix(), 0) {
 		s.Newest, s.File = time.Unix(at, 0), ""
 	}
-	if at := n.plan.elsewhere.Load(); at > max(s.Elsewhere.Unix(), 0) {
+	if at := b.plan.elsewhere.Load(); at > max(s.Elsewhere.Unix(), 0) {
 		s.Elsewhere = time.Unix(at, 0)
 	}
-	n.plan.mu.Lock()
-	defer n.plan.mu.Unlock()
-	if s.Schedule = n.plan.want; s.Schedule.Dir != "" {
-		s.Err = n.plan.err
+	b.plan.mu.Lock()
+	defer b.plan.mu.Unlock()
+	if s.Schedule = b.plan.want; s.Schedule.Dir != "" {
+		s.Err = b.plan.err
 	}
 	return s
 }
 
-// lastBackupPath may be called while the OSTs start. Precondition: the node has an MDT.
-func (n *Node) lastBackupPath() string {
-	targets := n.o.Config.Targets
-	return filepath.Join(targets[slices.IndexFunc(targets, func(t config.Target) bool { return t.Kind == config.MDT })].Dir, lastBackupFile)
-}
-
-func (n *Node) loadLastBackup() {
-	if n.replicaUnavailable != nil {
-		return
-	}
+func (b *backups) loadLast() {
 	var last lastBackup
-	if text, err := os.ReadFile(n.lastBackupPath()); err == nil && json.Unmarshal(text, &last) == nil {
-		n.backup.last.Store(&last)
+	if text, err := os.ReadFile(filepath.Join(b.dir, lastBackupFile)); err == nil && json.Unmarshal(text, &last) == nil {
+		b.last.Store(&last)
 	}
 }
 
 // besideMDT reports whether a path is on the MDT's own file system.
-func (n *Node) besideMDT(path string) bool {
-	return n.diskOf(path) == n.diskOf(filepath.Dir(n.lastBackupPath()))
+func (b *backups) besideMDT(path string) bool {
+	return b.diskOf(path) == b.diskOf(b.dir)
 }
 
-func (n *Node) saveLastBackup(last lastBackup) {
+func (b *backups) saveLast(last lastBackup) {
 	last.Elsewhere = last.Made
-	if n.besideMDT(last.File) {
-		last.Elsewhere = n.BackupStatus().Elsewhere
+	if b.besideMDT(last.File) {
+		last.Elsewhere = b.status().Elsewhere
 	}
-	n.backup.last.Store(&last)
+	b.last.Store(&last)
 	text, err := json.Marshal(last)
 	if err == nil {
-		err = os.WriteFile(n.lastBackupPath(), text, 0o600)
+		err = os.WriteFile(filepath.Join(b.dir, lastBackupFile), text, 0o600)
 	}
 	if err != nil {
-		n.log.Warn("the backup is complete, but health will not know of it after a restart", "err", err)
+		b.log.Warn("the backup is complete, but health will not know of it after a restart", "err", err)
 	}
 }

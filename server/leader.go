@@ -89,7 +89,7 @@ func (m *mds) startAsLeader(ctx context.Context) error {
 // Stop implements replica.Service.
 func (s *leaderService) Stop() {
 	n, m := s.n, s.n.running
-	m.end() // First, so that a start which still waits for the disk offers nothing later.
+	m.lifetime.end() // First, so that a start which still waits for the disk offers nothing later.
 	n.running = nil
 	n.mds.Store(nil)
 	n.trust.authority.Store(nil)
@@ -182,8 +182,8 @@ func (m *mds) groupFormat() uint64 {
 // superseded hears that an OST has served a newer MDT, which may be this group before it was put back.
 func (m *mds) superseded(ost string) {
 	if t := m.tenure.Load(); t != nil {
-		m.spawn(func() {
-			t.Supersede(m.ctx, ost+" has seen a later state. If a newer MDT runs, as after lctl replica_force or a restore, "+
+		m.lifetime.spawn(func() {
+			t.Supersede(m.lifetime.ctx, ost+" has seen a later state. If a newer MDT runs, as after lctl replica_force or a restore, "+
 				"join it with an empty directory. If none does, keep this directory, which may have the last metadata, "+
 				"and run strake restore DIR --data NEWDIR")
 		})

@@ -59,12 +59,12 @@ func (m *mds) watchLoneDisk() {
 	for {
 		select {
 		case <-tick.C:
-		case <-m.ctx.Done():
+		case <-m.lifetime.ctx.Done():
 		}
 		disk := w.Status()
 		err := cmp.Or(m.dev.Err(), disk.Err) // First: a replica's device stops whenever it is deposed.
 		switch {
-		case m.ctx.Err() != nil || !m.alone():
+		case m.lifetime.ctx.Err() != nil || !m.alone():
 			n.lone.disk.Store(nil)
 			return
 		case err != nil:
@@ -101,7 +101,7 @@ func (n *Node) stopLoneMDT() error {
 
 func (n *Node) stopLoneMDTLocked() error {
 	switch {
-	case n.ctx.Err() != nil:
+	case n.lifetime.ctx.Err() != nil:
 		return status.Stopping
 	case n.lone.founding:
 		return status.Errorf(status.Busy, "%s is taking in its first replica: try again when that has joined, or stop the server", n.mdtName())

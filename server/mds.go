@@ -8,10 +8,14 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/server/authority"
 	"github.com/strakefs/strake/server/internal/rebuild"
 	"github.com/strakefs/strake/server/internal/replica"
@@ -23,13 +27,14 @@ import (
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
-	"golang.org/x/sync/semaphore"
 )
 
 // mds is one start of the node's MDT, with the MGS and the authority. A replica has a new one for each tenure. Its device holds the tables of the
 // MDT, of package target, of package osp, of the MGS and of the quota master, in this order.
 type mds struct {
-	life
+	lifetime    lifetime
+	stats       *stats.Registry // where its parts register; may be nil
+	jobs        jobScope
 	n           *Node
 	tenure      atomic.Pointer[replica.Tenure] // nil for an MDS alone
 	dir         string
@@ -43,7 +48,7 @@ type mds struct {
 	quota       *qmt.Master
 	healer      *rebuild.Healer
 	journal     *rebuild.Journal
-	rebalancing *task
+	rebalancing *admin.Runner
 	leaving     leaving
 	finds       chan find // see foundDamage
 	state       reported
@@ -75,10 +80,13 @@ type mdsTables struct{ clients, logs, registry, mover, limits store.Table }
 // newMDS makes Node.running.
 func (n *Node) newMDS(dev *boltdev.Device) *mds {
 	dir := n.o.Config.Targets[0].Dir
-	n.running = &mds{n: n, dir: dir, dev: dev, finds: make(chan find, maxFinds), state: reported{disk: n.diskOf(dir)}}
-	n.running.inherited = dev.Committed()
-	n.running.begin(n.o.Stats.Scope())
-	return n.running
+	m := &mds{n: n, dir: dir, dev: dev, finds: make(chan find, maxFinds), state: reported{disk: n.diskOf(dir)}}
+	m.inherited = dev.Committed()
+	m.lifetime.begin()
+	m.stats = n.o.Stats.Scope()
+	m.jobs = jobScope{lifetime: &m.lifetime, jobs: n.o.AdminJobs, params: m.stats}
+	n.running = m
+	return m
 }
 
 // openAlone opens the device of an MDT without replicas.
@@ -115,7 +123,7 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	}
 	n := m.n
 	_, at := mdsSpecs()
-	if err := m.unlessEnded(func() { n.setHostsMGS(true) }); err != nil {
+	if err := m.lifetime.unlessEnded(func() { n.setHostsMGS(true) }); err != nil {
 		return err
 	}
 	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.guard,
@@ -131,7 +139,7 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 		m.mgs.Register(m.stats)
 	}
 	config := m.mgs.Config()
-	return m.unlessEnded(func() {
+	return m.lifetime.unlessEnded(func() {
 		rpc.Learn(n.net, config) // Revoked nodes are cut off before anything is served.
 		n.trust.authority.Store(m.authority)
 		n.serve(mgs.Name, &rpc.Gated{Target: m.mgs, Gate: m})
@@ -212,13 +220,13 @@ func (m *mds) startMDT(ctx context.Context) error {
 	m.quota.FlushBy(m.mdt.FlushClients)
 	m.mdt.Trash().SetSpace(room)
 	m.openHealer()
-	m.registerRestore(n)
-	n.registerCompact(&m.life, m.name, m.dev)
-	if m.state.scrub, err = n.newScrubber(&m.life, m.mdt, comparedDevice{m.dev, m}); err != nil {
+	m.registerRestore()
+	offerCompaction(m.jobs, m.name, m.dev, n.log)
+	if m.state.scrub, err = n.newScrubber(m.stats, m.mdt, comparedDevice{m.dev, m}); err != nil {
 		return err
 	}
 	gated := &rpc.Gated{Target: m.confirmed(), Gate: m}
-	return m.unlessEnded(func() {
+	return m.lifetime.unlessEnded(func() {
 		n.mds.Store(m)
 		n.serve(m.name, gated)
 		n.log.Info(m.name+": registered", "dir", m.dir)
@@ -230,17 +238,17 @@ func (m *mds) run() {
 	m.applyConfig(m.link.mgc.Last())
 	m.objects.Configured()
 	m.link.mgc.Watch(m.applyConfig)
-	m.wait.Go(func() { m.link.reportLoop(m.ctx, m) })
-	m.scrubbing.Go(func() { m.state.scrub.Run(m.ctx) })
+	m.lifetime.wait.Go(func() { m.link.reportLoop(m.lifetime.ctx, m) })
+	m.lifetime.scrubbing.Go(func() { m.state.scrub.Run(m.lifetime.ctx) })
 	if m.alone() {
-		m.wait.Go(m.watchLoneDisk)
+		m.lifetime.wait.Go(m.watchLoneDisk)
 	}
-	m.scrubbing.Go(m.announceDamage)
-	m.scrubbing.Go(m.healer.Run)
+	m.lifetime.scrubbing.Go(m.announceDamage)
+	m.lifetime.scrubbing.Go(m.healer.Run)
 	if m.journal.Running(rebuild.RebalanceKey) {
-		m.rebalancing.resume("start")
+		m.rebalancing.Resume(admin.Command{Verb: admin.Rebalance})
 	}
-	m.scrubbing.Go(func() { m.mdt.Trash().Run(m.ctx) })
+	m.lifetime.scrubbing.Go(func() { m.mdt.Trash().Run(m.lifetime.ctx) })
 }
 
 // applyConfig evicts revoked nodes, and tells the MDT of OSTs that are new or have moved, and of pools.
@@ -266,7 +274,7 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 			addresses = []string{n.pipeAddress()}
 		}
 		m.objects.SetLocation(layout.OSTIndex(t.Index), osp.Location{Domain: string(t.FailureDomain), Host: hostOf(string(t.Server))})
-		if err := m.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && m.ctx.Err() == nil {
+		if err := m.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && m.lifetime.ctx.Err() == nil {
 			n.log.Error("OST cannot be used", "target", string(t.Name), "err", err)
 		}
 		m.objects.SetAway(layout.OSTIndex(t.Index), t.Away)
@@ -288,9 +296,9 @@ func hostOf(server string) string {
 
 // stop ends the MDT, its links and the MGS, as far as they have started. The device stays open.
 func (m *mds) stop(ctx context.Context) error {
-	m.end()
+	m.lifetime.end()
 	m.starting.Wait()
-	m.scrubbing.Wait()
+	m.lifetime.scrubbing.Wait()
 	if m.link != nil {
 		m.link.mgc.Close()
 	}
@@ -305,12 +313,12 @@ func (m *mds) stop(ctx context.Context) error {
 		errs = append(errs, m.objects.Close(ctx))
 	}
 	if m.link != nil {
-		_ = m.link.imp.Close(m.ctx) // without a good-bye, which a deposed MGS would not answer
+		_ = m.link.imp.Close(m.lifetime.ctx) // without a good-bye, which a deposed MGS would not answer
 	}
 	if m.mgs != nil {
 		m.mgs.Close()
 	}
-	m.wait.Wait()
+	m.lifetime.wait.Wait()
 	return errors.Join(errs...)
 }
 

@@ -68,7 +68,7 @@ func (n *Node) restartReplica(ctx context.Context, replace bool) error {
 func (n *Node) abandonReplica(old *replica.Group) error {
 	n.replicaTurn.Lock()
 	defer n.replicaTurn.Unlock()
-	if n.ctx.Err() != nil {
+	if n.lifetime.ctx.Err() != nil {
 		return status.Stopping
 	}
 	if n.group() != old { // Another command has done it.
@@ -84,13 +84,13 @@ func (n *Node) startReplicaLater() {
 	for n.group().Offline() == replica.ErrHungAtStart {
 		select {
 		case <-time.After(reportEvery):
-		case <-n.ctx.Done():
+		case <-n.lifetime.ctx.Done():
 			return
 		}
 		if !n.prober.Responds(n.o.Config.Targets[0].Dir) || n.group().Offline() != replica.ErrHungAtStart {
 			continue
 		}
-		if err := n.restartMDT(n.ctx, false); err != nil && !errors.Is(err, replica.ErrDiskHangs) {
+		if err := n.restartMDT(n.lifetime.ctx, false); err != nil && !errors.Is(err, replica.ErrDiskHangs) {
 			n.noteOffline(n.mdtName(), n.o.Config.Targets[0].Dir, err)
 			return
 		}

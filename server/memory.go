@@ -51,7 +51,7 @@ func (n *Node) memoryLoop() {
 	for {
 		select {
 		case <-tick.C:
-		case <-n.ctx.Done():
+		case <-n.lifetime.ctx.Done():
 			return
 		}
 		if m, err := memlimit.Read(); err == nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/mdd"
@@ -41,23 +42,25 @@ type Options struct {
 	Answer mgc.Answer
 	// StateDir is where the host remembers which disks the targets are on. If it is empty, only the targets remember each other.
 	StateDir string
+	// AdminJobs gets the runners of drain, rebalance, compaction and backup. If it is nil, only their parameters reach them.
+	AdminJobs *admin.Jobs
 
 	pid int // lets a test pose as another process
 }
 
 // Node is one process's targets.
 type Node struct {
-	life
-	o      Options
-	log    *slog.Logger
-	id     string // names this process in the network
-	server string // says who that is, for people
-	domain string // the failure domain of its OSTs
-	net    *rpc.Network
-	trust  trust
-	rpc    *rpc.Server
-	listen []net.Listener
-	link   *mgsLink // nil without targets
+	lifetime lifetime
+	o        Options
+	log      *slog.Logger
+	id       string // names this process in the network
+	server   string // says who that is, for people
+	domain   string // the failure domain of its OSTs
+	net      *rpc.Network
+	trust    trust
+	rpc      *rpc.Server
+	listen   []net.Listener
+	link     *mgsLink // nil without targets
 	// replica is what group returns. It is replaced, under replicaTurn, with a disk that hangs.
 	replica     atomic.Pointer[replica.Group]
 	replicaTurn sync.Mutex
@@ -68,8 +71,7 @@ type Node struct {
 	running *mds
 	mds     atomic.Pointer[mds]
 	lone    loneMDT
-	backup  backup
-	plan    schedule
+	backups *backups
 	ostDirs []*ostDir
 	// firstOST names a node without an MDT for as long as it runs.
 	firstOST string
@@ -102,13 +104,17 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 	if err != nil {
 		host = "unknown"
 	}
+	if o.AdminJobs == nil {
+		o.AdminJobs = new(admin.Jobs)
+	}
 	n := &Node{
 		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, cmp.Or(o.pid, os.Getpid())), domain: cmp.Or(o.Config.FailureDomain, host),
-		targets: make(map[string]rpc.Target), failed: make(chan error, 1), plan: schedule{changed: make(chan struct{}, 1), want: o.Config.Backups},
+		targets: make(map[string]rpc.Target), failed: make(chan error, 1),
 		ostDirs: ostDirsOf(&o.Config), opened: make(map[string]*oss), started: make(chan struct{}),
 	}
 	n.net = n.trust.network(&o.Config)
-	n.begin(o.Stats)
+	n.lifetime.begin()
+	n.backups = n.newBackups()
 	n.guard = nodemap.NewGuard()
 	total := memory(o.Log)
 	n.locks, n.objects = lockd.NewShared(total), target.NewBudget(total)
@@ -182,7 +188,7 @@ func (n *Node) start(ctx context.Context) error {
 		if err = n.startReplica(ctx); err == nil && c.OSTs() > 0 {
 			err = n.startTargets(ctx)
 		} else if err == nil { // A replica must be up before there can be a leader.
-			n.wait.Go(func() { _ = n.link.imp.Connect(n.ctx) })
+			n.lifetime.wait.Go(func() { _ = n.link.imp.Connect(n.lifetime.ctx) })
 		}
 	}
 	if err != nil {
@@ -193,12 +199,13 @@ func (n *Node) start(ctx context.Context) error {
 	n.link.mgc.Keep()
 	n.link.mgc.Watch(n.follow)
 	if n.replicaUnavailable == replica.ErrHungAtStart {
-		n.wait.Go(n.startReplicaLater)
+		n.lifetime.wait.Go(n.startReplicaLater)
 	}
-	n.wait.Go(n.memoryLoop)
-	n.wait.Go(n.sweepJobs)
+	n.lifetime.wait.Go(n.memoryLoop)
+	n.lifetime.wait.Go(n.sweepJobs)
 	if n.o.Config.MDTs() > 0 {
-		n.startBackups()
+		n.backups.start(n.o.AdminJobs, n.FirstTarget(), n.o.Config.Targets[0].Dir, n.replicaUnavailable == nil)
+		n.lifetime.wait.Go(func() { n.backups.runSchedule(n.lifetime.ctx) })
 	}
 	return nil
 }
@@ -218,7 +225,7 @@ func (n *Node) openLink() (err error) {
 
 func (n *Node) serveListeners() {
 	for _, l := range n.listen {
-		n.wait.Go(func() {
+		n.lifetime.wait.Go(func() {
 			if err := n.rpc.Serve(l); err != nil {
 				n.fail(fmt.Errorf("listener %s: %w", l.Addr(), err))
 			}
@@ -273,7 +280,7 @@ func (n *Node) startTargets(ctx context.Context) error {
 	}
 	n.follow(c)
 	if len(n.ostDirs) > 0 {
-		n.wait.Go(func() { n.link.reportLoop(n.ctx, n) })
+		n.lifetime.wait.Go(func() { n.link.reportLoop(n.lifetime.ctx, n) })
 	}
 	return nil
 }
@@ -344,12 +351,12 @@ func (n *Node) serve(name string, t rpc.Target) {
 // Close stops everything within ctx: what was answered is on disk when it returns nil. The exception is a leader without a
 // majority, whose clients replay to the next one what it could not commit.
 func (n *Node) Close(ctx context.Context) error {
-	if !n.end() {
+	if !n.lifetime.end() {
 		return nil
 	}
 	n.o.FailPoints.Close() // a commit that is paused would keep the devices open
-	n.scrubbing.Wait()
-	n.backup.stop()
+	n.lifetime.scrubbing.Wait()
+	n.backups.stop()
 	var errs []error
 	if n.link != nil {
 		n.link.mgc.Close()
@@ -375,7 +382,7 @@ func (n *Node) Close(ctx context.Context) error {
 		errs = append(errs, n.link.imp.Close(ctx))
 	}
 	if abandoned || mdtHangs || n.replicaHasHung.Load() { // Its requests never end.
-		go n.rpc.Close(n.ctx)
+		go n.rpc.Close(n.lifetime.ctx)
 	} else {
 		errs = append(errs, n.rpc.Close(ctx))
 	}
@@ -383,7 +390,7 @@ func (n *Node) Close(ctx context.Context) error {
 		// The rpc server has closed those that it served; one of a start that failed is still open.
 		_ = l.Close()
 	}
-	n.wait.Wait()
+	n.lifetime.wait.Wait()
 	if mdtHangs {
 		return errors.Join(errs...)
 	}

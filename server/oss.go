@@ -22,9 +22,10 @@ import (
 
 // oss is one start of an OST of the node. Its steps are examineOST, openOST, checkNotOpen, registerOST and serveOST.
 type oss struct {
-	life
-	home *ostDir
-	dir  string
+	lifetime lifetime
+	stats    *stats.Registry // may be nil
+	home     *ostDir
+	dir      string
 	// patient says that the steps wait for a disk that hangs.
 	patient  bool
 	began    time.Time
@@ -48,8 +49,8 @@ type oss struct {
 
 // newOSS begins a start. Precondition: the one before has ended.
 func newOSS(d *ostDir, r *stats.Registry) *oss {
-	o := &oss{home: d, dir: d.dir, began: time.Now(), closed: make(chan struct{})}
-	o.begin(r)
+	o := &oss{stats: r, home: d, dir: d.dir, began: time.Now(), closed: make(chan struct{})}
+	o.lifetime.begin()
 	o.watchdog = watchdog.New(watchdog.Options{Dir: d.dir, Working: o.working, Written: o.written, Present: o.present})
 	d.update(func(s *ostDirState) {
 		if s.last != nil {
@@ -106,7 +107,7 @@ func (o *oss) await(ctx context.Context, done <-chan struct{}) error {
 func (o *oss) run(ctx context.Context, step func(*oss) error) error {
 	var result error
 	done := make(chan struct{})
-	o.wait.Go(func() {
+	o.lifetime.wait.Go(func() {
 		defer close(done)
 		result = step(o)
 	})
@@ -149,7 +150,7 @@ func (n *Node) registerOST(o *oss) error {
 
 // registerOSTWithin is registerOST with the time for which a refusal as Busy is tried again. It may be repeated after one.
 func (n *Node) registerOSTWithin(o *oss, patience time.Duration) error {
-	label, err := n.link.registerWithin(o.ctx, mgc.KindOST, o.dev, patience)
+	label, err := n.link.registerWithin(o.lifetime.ctx, mgc.KindOST, o.dev, patience)
 	if err != nil {
 		return fmt.Errorf("OST in %s: %w", o.dir, err)
 	}
@@ -159,7 +160,7 @@ func (n *Node) registerOSTWithin(o *oss, patience time.Duration) error {
 	o.dev.SetStatsName(o.name)
 	n.fails.name(o.dir, o.name)
 	o.noteRollback(o.dev)
-	o.ost, err = ost.New(o.ctx, ost.Options{
+	o.ost, err = ost.New(o.lifetime.ctx, ost.Options{
 		Name: o.name, FSName: label.FSName, Device: o.dev, Log: n.log, Stats: n.o.Stats,
 		Locks: lockd.Options{Shared: n.locks}, Memory: n.objects, FailPoints: n.o.FailPoints,
 		Near:     n.o.FailPoints == nil, // Reads that are to fail have to come here.
@@ -170,8 +171,8 @@ func (n *Node) registerOSTWithin(o *oss, patience time.Duration) error {
 		return err
 	}
 	o.dev.SetReplaying(o.ost.Target().Recovering)
-	n.registerCompact(&o.life, o.name, o.dev)
-	o.scrub, err = n.newScrubber(&o.life, o.ost, o.dev)
+	offerCompaction(jobScope{lifetime: &o.lifetime, jobs: n.o.AdminJobs, params: o.stats}, o.name, o.dev, n.log)
+	o.scrub, err = n.newScrubber(o.stats, o.ost, o.dev)
 	return err
 }
 
@@ -200,26 +201,26 @@ func (o *oss) isClosed() bool {
 // serveOST does not wait.
 func (n *Node) serveOST(o *oss) {
 	o.served.Store(true)
-	o.scrubbing.Go(func() { o.scrub.Run(o.ctx) })
+	o.lifetime.scrubbing.Go(func() { o.scrub.Run(o.lifetime.ctx) })
 	o.home.update(func(s *ostDirState) { s.offline = nil })
 	o.home.online.Store(o)
 	c := n.link.mgc.Last() // Later configurations find the OST online.
 	evictRevoked(o.ost.Target(), c)
 	n.shareSpace(c)
 	n.serve(o.name, &rpc.Gated{Target: o.ost, Gate: o})
-	n.spawn(func() { n.supervise(o) })
+	n.lifetime.spawn(func() { n.supervise(o) })
 	n.log.Info(o.name+": registered", "dir", o.dir)
 }
 
-// close closes what has started, for as long as the disk takes. Precondition: the life has ended.
+// close closes what has started, for as long as the disk takes. Precondition: the lifetime has ended.
 func (o *oss) close() {
 	defer close(o.closed)
 	defer o.watchdog.Close()
 	if o.served.Load() {
 		o.ost.Target().Stop() // First, or it would evict the clients that it has lost while a scrub hangs.
 	}
-	o.wait.Wait()
-	o.scrubbing.Wait()
+	o.lifetime.wait.Wait()
+	o.lifetime.scrubbing.Wait()
 	if o.ost != nil {
 		o.closeErr = o.ost.Close(context.Background())
 	}

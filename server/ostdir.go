@@ -131,7 +131,7 @@ func offlineState(why error) string {
 
 // takeOffline withdraws a start of an OST, unless that has ended. It does not wait: the files are closed in the background.
 func (n *Node) takeOffline(o *oss, why error) {
-	if !o.end() {
+	if !o.lifetime.end() {
 		return
 	}
 	d := o.home
@@ -146,7 +146,7 @@ func (n *Node) takeOffline(o *oss, why error) {
 	}
 	go o.close()
 	if passes(why) {
-		n.spawn(func() { n.startLater(o) })
+		n.lifetime.spawn(func() { n.startLater(o) })
 	}
 	if !passes(why) || !passes(before.offline) {
 		n.noteOffline(before.name, d.dir, why)
@@ -174,7 +174,7 @@ func (n *Node) startLater(failed *oss) {
 	for _, event := range []<-chan struct{}{n.started, failed.closed} {
 		select {
 		case <-event:
-		case <-n.ctx.Done():
+		case <-n.lifetime.ctx.Done():
 			return
 		}
 	}
@@ -182,14 +182,14 @@ func (n *Node) startLater(failed *oss) {
 	for ready := false; !ready; ready = n.prober.Responds(d.dir) && !errors.Is(boltdev.CheckRoom(d.dir), syscall.ENOSPC) {
 		select {
 		case <-time.After(reportEvery):
-		case <-n.ctx.Done():
+		case <-n.lifetime.ctx.Done():
 			return
 		}
 	}
 	d.turn.Lock()
 	defer d.turn.Unlock()
 	if s := d.get(); s.last == failed && passes(s.offline) {
-		_ = n.restartOST(n.ctx, d, false) // It has noted the reason.
+		_ = n.restartOST(n.lifetime.ctx, d, false) // It has noted the reason.
 	}
 }
 
@@ -200,7 +200,7 @@ func (n *Node) supervise(o *oss) {
 	for was := watchdog.Sound; ; {
 		select {
 		case <-tick.C:
-		case <-o.ctx.Done():
+		case <-o.lifetime.ctx.Done():
 			return
 		}
 		if n.takeOfflineIfFailed(o) {
@@ -216,7 +216,7 @@ func (n *Node) supervise(o *oss) {
 
 func (n *Node) takeOfflineIfFailed(o *oss) bool {
 	err := cmp.Or(o.ost.Err(), o.watchdog.Status().Err)
-	if err != nil && o.ctx.Err() == nil {
+	if err != nil && o.lifetime.ctx.Err() == nil {
 		o.dev.Fail(err)
 		n.takeOffline(o, fmt.Errorf("its disk has failed: %v", rootCause(err))) // Only the text: this never passes by itself.
 	}
@@ -249,7 +249,7 @@ func (n *Node) closeOSTs(ctx context.Context) (abandoned bool, err error) {
 		d.turn.Lock() // A start under way ends with the node's life.
 		if o := d.get().last; o != nil {
 			all = append(all, o)
-			if o.end() {
+			if o.lifetime.end() {
 				go o.close()
 			}
 		}

@@ -150,13 +150,13 @@ func (n *Node) registerContested(ctx context.Context, contested []*oss) error {
 	ended := make(chan struct{}, len(contested))
 	for _, o := range contested {
 		o.home.turn.Lock()
-		n.wait.Go(func() {
+		n.lifetime.wait.Go(func() {
 			defer o.home.turn.Unlock()
-			if err := o.run(n.ctx, n.registerOST); err == nil {
+			if err := o.run(n.lifetime.ctx, n.registerOST); err == nil {
 				n.serveOST(o)
 				n.link.reportSoon()
 				n.saveDiskRecords(o.diskRecord())
-			} else if n.ctx.Err() == nil {
+			} else if n.lifetime.ctx.Err() == nil {
 				n.takeOffline(o, err)
 			}
 			ended <- struct{}{}

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/redundancy"
 	"github.com/strakefs/strake/server/internal/rebuild"
 )
@@ -22,30 +23,28 @@ func (n *Node) Redundancy() redundancy.Status {
 	return redundancy.Status{}
 }
 
-// openHealer makes the healer, which run starts, and the task of lctl rebalance.
+// openHealer makes the healer, which run starts, and offers the job of lctl rebalance.
 func (m *mds) openHealer() {
 	n := m.n
 	_, at := mdsSpecs()
 	m.journal = &rebuild.Journal{Device: m.dev, Table: at.mover, Writable: func() bool { return m.groupFormat() >= 5 }}
-	m.healer = rebuild.New(m.ctx, rebuild.Options{
+	m.healer = rebuild.New(m.lifetime.ctx, rebuild.Options{
 		Name: m.name, Files: m.mdt.Mirrored(), OSTs: m.objects, DefaultCopies: m.mdt.DefaultCopies, Log: n.log, Stats: m.stats,
 		NameOf: n.nameOf, Journal: m.journal,
 	})
-	m.rebalancing = n.registerTask(&m.life, "mgs.MGS.rebalance", "The last order of lctl rebalance.", func(order string) (work, error) {
-		if order != "start" {
-			return nil, status.Errorf(status.Invalid, "%q is no order: use lctl rebalance", order)
-		}
-		return m.journaled(rebuild.RebalanceKey, m.rebalance), nil
-	}, "stop")
+	execute := func(ctx context.Context, _ admin.Command, report func(admin.Progress)) error {
+		return m.journaled(rebuild.RebalanceKey, func() error { return m.rebalance(ctx, report) })
+	}
+	m.rebalancing = m.jobs.offer(admin.Job{Kind: admin.RebalanceJob}, execute)
 }
 
-func (m *mds) rebalance(ctx context.Context, say func(string)) error {
+func (m *mds) rebalance(ctx context.Context, report func(admin.Progress)) error {
 	c, err := m.link.mgc.Fetch(ctx)
 	if err != nil {
 		return err
 	}
 	moved, err := m.healer.Rebalance(ctx, disksOf(c))
-	say(movedText(moved))
+	report(progressOf(moved))
 	m.n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Subject: m.name, Title: "has ended a rebalance", Cause: fmt.Sprintf("files moved: %d", moved.Files)})
 	return err
 }
@@ -61,25 +60,22 @@ func disksOf(c *wirepb.Config) map[layout.OSTIndex]uint64 {
 	return disks
 }
 
-// movedText is what a task says of the mover's work.
-func movedText(m rebuild.Moved) string {
-	text := fmt.Sprintf("files_done: %d\nbytes_done: %d\nfiles_left: %d", m.Files, m.Bytes, m.Left)
+func progressOf(m rebuild.Moved) admin.Progress {
+	moved := admin.Moved{Files: int64(m.Files), Bytes: int64(m.Bytes), FilesLeft: int64(m.Left)}
 	if m.Why != nil {
-		text += "\nwhy: " + m.Why.Error()
+		moved.Why = m.Why.Error()
 	}
-	return text
+	return admin.Progress{Moved: moved}
 }
 
 // journaled notes work in the journal while it runs, so that the next MDT resumes it if this one ends first.
-func (m *mds) journaled(key string, w work) work {
-	return func(ctx context.Context, say func(string)) error {
-		if err := m.journal.SetRunning(m.ctx, key, true); err != nil {
-			return err
-		}
-		err := w(ctx, say)
-		if m.ctx.Err() != nil || !m.Pass() {
-			return status.Errorf(status.Stopping, "the MDT has stopped, and continues the work when it is back: see lctl rebuild_status")
-		}
-		return errors.Join(err, m.journal.SetRunning(m.ctx, key, false))
+func (m *mds) journaled(key string, work func() error) error {
+	if err := m.journal.SetRunning(m.lifetime.ctx, key, true); err != nil {
+		return err
 	}
+	err := work()
+	if m.lifetime.ctx.Err() != nil || !m.Pass() {
+		return status.Errorf(status.Stopping, "the MDT has stopped, and continues the work when it is back: see lctl rebuild_status")
+	}
+	return errors.Join(err, m.journal.SetRunning(m.lifetime.ctx, key, false))
 }

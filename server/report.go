@@ -97,7 +97,7 @@ func (n *Node) offlineReports() (out []*wirepb.Target) {
 		s := d.get()
 		index, err := strconv.ParseUint(strings.TrimPrefix(s.name, n.o.Config.FSName+"-OST"), 16, 32)
 		moved := slices.ContainsFunc(n.osts(), func(o *oss) bool { return o.name == s.name })
-		if s.offline == nil || s.last.ctx.Err() == nil || err != nil || moved || isNotOurs(s.offline) {
+		if s.offline == nil || s.last.lifetime.ctx.Err() == nil || err != nil || moved || isNotOurs(s.offline) {
 			continue
 		}
 		out = append(out, &wirepb.Target{

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/store/boltdev"
@@ -117,4 +119,60 @@ func (m *mds) orphansText() string {
 		lines = append(lines, fmt.Sprintf("error: %v", r.Err))
 	}
 	return strings.Join(lines, "\n")
+}
+
+// Words that the parameters restored and spliced take.
+const (
+	wordAccept  = "accept"
+	wordKeep    = "keep"
+	wordDestroy = "destroy"
+)
+
+// registerRestore enters the parameters that settle a restore.
+func (m *mds) registerRestore() {
+	r := m.n.o.Stats
+	if r == nil {
+		return
+	}
+	r.Param("mdt."+m.name+".spliced", "Files whose first bytes are older than the rest since a restore. Set to accept it forgets them.",
+		func() string { return m.splicedText(m.lifetime.ctx) }, func(text string) error {
+			if text = strings.TrimSpace(text); text != wordAccept {
+				return status.Errorf(status.Invalid, "spliced is set to %s, not to %q", wordAccept, text)
+			}
+			return m.mdt.AcceptSpliced(m.lifetime.ctx)
+		})
+	r.Text("mdt."+m.name+".orphan_objects", "The objects with data that no file lists, and that are kept.", m.orphansText)
+	r.Param("mdt."+m.name+".restored", "What is kept since the target was restored from a backup. Set to destroy or keep it settles that.",
+		m.restoredText, func(text string) error {
+			switch text := strings.TrimSpace(text); text {
+			case wordDestroy, wordKeep:
+				return m.objects.Settle(text == wordDestroy)
+			default:
+				return status.Errorf(status.Invalid, "restored is set to %s or %s, not to %q", wordDestroy, wordKeep, text)
+			}
+		})
+}
+
+// restoredText tells what is kept since a restore, empty when nothing is.
+func (m *mds) restoredText() string {
+	r, on := m.objects.Restored()
+	if !on {
+		return ""
+	}
+	var t strings.Builder
+	state := "waiting"
+	if r.Settling {
+		state = "settling"
+	}
+	fmt.Fprintf(&t, "state: %s\nbackup_made: %s", state, r.Made.UTC().Format(time.RFC3339))
+	for _, k := range r.Kept {
+		fmt.Fprintf(&t, "\nkept: %s objects %d to %d", osp.TargetName(m.dev.Label().FSName, k.OST), k.First, k.Last)
+	}
+	for _, name := range r.Unseen {
+		fmt.Fprintf(&t, "\nunseen: %s", name)
+	}
+	if r.Err != nil {
+		fmt.Fprintf(&t, "\nerror: %v", r.Err)
+	}
+	return t.String()
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -40,8 +41,9 @@ type schedule struct {
 }
 
 // SetBackups changes the schedule. A backup that is being written ends as it began.
-func (n *Node) SetBackups(b config.Backups) {
-	s := &n.plan
+func (n *Node) SetBackups(b config.Backups) { n.backups.plan.set(b) }
+
+func (s *schedule) set(b config.Backups) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.want = b
@@ -51,41 +53,42 @@ func (n *Node) SetBackups(b config.Backups) {
 	}
 }
 
-func (n *Node) startSchedule() {
-	s, name := &n.plan, n.FirstTarget()
-	if r := n.o.Stats; r != nil {
+func (b *backups) registerSchedule() {
+	s, name := &b.plan, b.target
+	if r := b.stats; r != nil {
 		p, target := "mdt."+name+".backup_", stats.Label{Name: "target", Value: name}
 		r.Text(p+"schedule", "Where and how often backups are made, the newest one, and why the last one failed.", s.text)
 		r.Func(p+"newest", "When the newest scheduled backup was begun, in Unix seconds; 0 without one.", s.newest.Load, stats.Metric("strake_backup_newest_seconds"), target)
 		r.Func(p+"failures", "Scheduled backups that have failed since the last good one.", s.failures.Load, stats.Metric("strake_backup_failures"), target)
 	}
-	n.wait.Go(n.backupLoop)
 }
 
-func (n *Node) backupLoop() {
-	s, name := &n.plan, n.FirstTarget()
+// runSchedule makes the backups that are due, until ctx ends.
+func (b *backups) runSchedule(ctx context.Context) {
+	s, name := &b.plan, b.target
 	due := time.After(0)
 	for {
 		select {
 		case <-due:
 		case <-s.changed:
-		case <-n.ctx.Done():
+		case <-ctx.Done():
 			return
 		}
 		s.mu.Lock()
 		want := s.want
 		s.mu.Unlock()
-		if due = nil; want.Dir == "" {
+		due = nil
+		if want.Dir == "" {
 			continue
 		}
-		uuid, ready := n.readyForBackup()
+		uuid, ready := b.source.ready()
 		if !ready {
 			due = time.After(backupReadyEvery)
 			continue
 		}
-		wait, err := n.backUpIfDue(want, uuid)
+		wait, err := b.backUpIfDue(ctx, want, uuid)
 		due = time.After(min(wait, backupRetry))
-		if n.ctx.Err() != nil || errors.Is(err, boltdev.ErrBackupRuns) {
+		if ctx.Err() != nil || errors.Is(err, boltdev.ErrBackupRuns) {
 			continue
 		}
 		s.mu.Lock()
@@ -95,33 +98,22 @@ func (n *Node) backupLoop() {
 			s.failures.Store(0)
 			continue
 		}
-		n.log.Error("scheduled backup failed: it is tried again", "target", name, "err", err)
+		b.log.Error("scheduled backup failed: it is tried again", "target", name, "err", err)
 		if s.failures.Add(1) == 1 {
-			n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: name, Title: "could not be backed up", Cause: err.Error()})
+			b.stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: name, Title: "could not be backed up", Cause: err.Error()})
 		}
 	}
 }
 
-// readyForBackup returns the file system's uuid, and false while a replica lacks tables or a leader. Health reports that; it is no failure of a backup.
-func (n *Node) readyForBackup() (uuid string, ready bool) {
-	if m := n.mds.Load(); m != nil {
-		return m.dev.Label().FSUUID, true
-	}
-	if dev := n.group().Device(); dev != nil && n.Replicas().Serving {
-		return dev.Label().FSUUID, true
-	}
-	return "", false
-}
-
 // backUpIfDue makes a backup if the newest is old enough, and only then removes those that are too many. It returns when to look again.
-func (n *Node) backUpIfDue(want config.Backups, uuid string) (time.Duration, error) {
-	now := n.now()
+func (b *backups) backUpIfDue(ctx context.Context, want config.Backups, uuid string) (time.Duration, error) {
+	now := b.now()
 	// Not the folders above it: one that is missing there is a disk that is not mounted.
 	if err := os.Mkdir(want.Dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return want.Every, err
 	}
-	prefix := fmt.Sprintf("%s-%.8s-", n.FirstTarget(), uuid)
-	if len(n.Replicas().Replicas) > 1 && beingWritten(want.Dir, prefix, time.Now()) {
+	prefix := fmt.Sprintf("%s-%.8s-", b.target, uuid)
+	if b.source.hasPeers() && beingWritten(want.Dir, prefix, time.Now()) {
 		return want.Every, boltdev.ErrBackupRuns
 	}
 	made, err := sweepBackups(want.Dir, prefix, now)
@@ -130,9 +122,9 @@ func (n *Node) backUpIfDue(want config.Backups, uuid string) (time.Duration, err
 	}
 	if len(made) > 0 {
 		newest := made[len(made)-1]
-		n.plan.newest.Store(newest.Unix())
-		if !n.besideMDT(want.Dir) {
-			n.plan.elsewhere.Store(newest.Unix())
+		b.plan.newest.Store(newest.Unix())
+		if !b.besideMDT(want.Dir) {
+			b.plan.elsewhere.Store(newest.Unix())
 		}
 		if wait := want.Every - now.Sub(newest); wait > 0 {
 			return wait, nil
@@ -141,22 +133,22 @@ func (n *Node) backUpIfDue(want config.Backups, uuid string) (time.Duration, err
 	path := func(t time.Time) string {
 		return filepath.Join(want.Dir, prefix+t.UTC().Format(backupStamp)+backupSuffix)
 	}
-	b, point, err := n.backUp(n.ctx, boltdev.BackupOptions{Path: path(now)})
+	written, point, err := b.write(ctx, boltdev.BackupOptions{Path: path(now)})
 	if err != nil {
 		return want.Every, err
 	}
-	n.plan.newest.Store(now.Unix())
+	b.plan.newest.Store(now.Unix())
 	if !point.RestoredFrom.IsZero() {
 		made = withoutSource(made, point.RestoredFrom)
 	}
 	old := made[:max(0, len(made)+1-want.Keep)]
 	for _, t := range old {
 		if err := os.Remove(path(t)); err != nil {
-			n.log.Warn("an old backup cannot be removed", "err", err)
+			b.log.Warn("an old backup cannot be removed", "err", err)
 		}
 	}
-	n.log.Info("scheduled backup made", "file", path(now), "bytes", b.Bytes, "expired", len(old))
-	return want.Every - n.now().Sub(now), nil
+	b.log.Info("scheduled backup made", "file", path(now), "bytes", written.Bytes, "expired", len(old))
+	return want.Every - b.now().Sub(now), nil
 }
 
 // beingWritten reports whether an unfinished backup has grown lately. Replicas may share the directory, and must not sweep each other's work away.

@@ -25,7 +25,7 @@ type scrubbed interface {
 }
 
 // newScrubber makes the scrubber of a target that is not served yet. Run it once permanent parameters are applied.
-func (n *Node) newScrubber(l *life, t scrubbed, dev scrubbedDevice) (*scrub.Scrubber, error) {
+func (n *Node) newScrubber(r *stats.Registry, t scrubbed, dev scrubbedDevice) (*scrub.Scrubber, error) {
 	name := t.Target().Name()
 	s, err := scrub.New(scrub.Options{
 		Name: name, Target: t.Scrub(), Database: dev, Table: t.ScrubTable(), Load: n.load, Recovering: t.Target().Recovering, Log: n.log,
@@ -34,8 +34,8 @@ func (n *Node) newScrubber(l *life, t scrubbed, dev scrubbedDevice) (*scrub.Scru
 	if err != nil {
 		return nil, fmt.Errorf("%s: state of the scrub: %w", name, err)
 	}
-	if l.stats != nil {
-		s.Register(l.stats)
+	if r != nil {
+		s.Register(r)
 	}
 	t.Target().ServeDamaged(s.Serve)
 	return s, nil
@@ -111,7 +111,7 @@ func (m *mds) foundDamage(target string, d *wirepb.Damage) {
 func (m *mds) announceDamage() {
 	for {
 		select {
-		case <-m.ctx.Done():
+		case <-m.lifetime.ctx.Done():
 			return
 		case f := <-m.finds:
 			title, trouble := "is damaged", 2

@@ -21,13 +21,13 @@ func (n *Node) registerSwap() {
 	}
 	r.Text("process.targets", "The targets of this process, one a line: name, online or offline, data directory.", n.targetsText)
 	r.Command("process.target_stop", "Set to a target's name it stops that target.", func(name string) (string, error) {
-		return n.stopTarget(n.ctx, name)
+		return n.stopTarget(n.lifetime.ctx, name)
 	})
 	r.Command("process.target_start", "Set to a data directory it starts the target there.", func(dir string) (string, error) {
-		return n.startTarget(n.ctx, dir, false)
+		return n.startTarget(n.lifetime.ctx, dir, false)
 	})
 	r.Command("process.target_replace", "As target_start, and it formats an empty directory.", func(dir string) (string, error) {
-		return n.startTarget(n.ctx, dir, true)
+		return n.startTarget(n.lifetime.ctx, dir, true)
 	})
 }
 
@@ -122,7 +122,7 @@ func (n *Node) startOST(ctx context.Context, d *ostDir, replace bool) (string, e
 
 // restartOST starts an OST that is offline. Precondition: the caller has its turn.
 func (n *Node) restartOST(ctx context.Context, d *ostDir, replace bool) error {
-	if n.ctx.Err() != nil {
+	if n.lifetime.ctx.Err() != nil {
 		return status.Stopping
 	}
 	o := newOSS(d, n.o.Stats)

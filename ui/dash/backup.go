@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/mounttab"
+	"github.com/strakefs/strake/internal/admin"
 )
 
 // backupRequest is the body of POST /api/v1/cluster/backup. The server names the file, so that a browser can replace none.
@@ -83,11 +84,11 @@ func (s *Server) planBackup(c echo.Context, q *backupRequest, p *plan) error {
 		if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 			return err
 		}
-		if err := s.order(c, backupTask, file); err != nil {
+		if err := s.submit(c, backupJob(self.FSName), admin.Command{Verb: admin.Backup, File: file}); err != nil {
 			return err
 		}
 		p.Result = "Written to " + printable(file)
-		return s.await(ctx, backupTask, p)
+		return s.await(ctx, backupJob(self.FSName), p)
 	}
 	return nil
 }

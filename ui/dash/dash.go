@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/assets"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/ui/history"
 	"github.com/strakefs/strake/ui/internal/owners"
@@ -68,6 +69,8 @@ type Options struct {
 	Permanent func(ctx context.Context, name, value string) error
 	// Admin changes the cluster; nil as Permanent is.
 	Admin Admin
+	// AdminJobs are those of the server in this process, for drains, rebalances and backups. It may be nil.
+	AdminJobs *admin.Jobs
 	// Browse finds a file or folder, with at most limit entries behind the place after; nil on a process without the metadata target.
 	Browse func(ctx context.Context, path string, after uint64, limit int) (*File, error)
 	// Paths returns the paths of a file from the file system's root, or an error; it may ask a target, and must return

@@ -15,14 +15,16 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 )
 
-// The parameters through which lctl gives its orders. drainTask is followed by the OST's name.
-const (
-	drainTask     = "mgs.MGS.drain."
-	rebalanceTask = "mgs.MGS.rebalance"
-	backupTask    = "mdt.*.backup"
-)
+func drainJob(ost string) admin.Job { return admin.Job{Kind: admin.DrainJob, Target: ost} }
+
+func backupJob(fsname string) admin.Job {
+	return admin.Job{Kind: admin.BackupJob, Target: fsname + "-MDT0000"}
+}
+
+var rebalanceJob = admin.Job{Kind: admin.RebalanceJob}
 
 // targetOrder is the body of POST /api/v1/cluster/ost and /cluster/scrub.
 type targetOrder struct {
@@ -46,11 +48,15 @@ func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
 			v.State += ", " + word
 		}
 	}
-	task := s.task(drainTask + v.Name)
+	last := s.opts.AdminJobs.Status(drainJob(v.Name))
 	v.Actions = []string{"drain"}
-	switch complete := task["state"] == "complete"; {
-	case task["state"] == "running":
-		also(map[bool]string{false: "draining", true: "being removed"}[task["order"] == "remove"], toneBusy)
+	switch {
+	case last.State == admin.Running:
+		if last.Command.Verb == admin.Remove {
+			also("being removed", toneBusy)
+		} else {
+			also("draining", toneBusy)
+		}
 		v.Actions = []string{"stop"}
 		for _, m := range cmp.Or(o.Redundancy, &redundancyView{}).Status.Moves {
 			if m.Target == v.Name {
@@ -58,19 +64,19 @@ func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
 			}
 		}
 		return
-	case closed && complete && (task["files_left"] == "0" || task["files"] == "0" && task["folders"] == "0"):
+	case closed && last.Drained():
 		also("drained", toneIdle)
 		v.Actions = []string{"undrain"}
 	case closed:
 		also("takes no new files", toneIdle)
 		v.Actions = append(v.Actions, "undrain")
-		if complete && task["files_left"] != "" {
-			v.Detail = fmt.Sprintf("Files that the servers could not move: %s (%s). lctl drain %s also tries through a mount.",
-				task["files_left"], task["why"], v.Name)
+		if last.State == admin.Complete && last.Command.Verb == admin.Move {
+			v.Detail = fmt.Sprintf("Files that the servers could not move: %d (%s). lctl drain %s also tries through a mount.",
+				last.Moved.FilesLeft, printable(last.Moved.Why), v.Name)
 		}
 	}
-	if task["error"] != "" {
-		v.Detail = "The last order did not finish: " + task["error"]
+	if last.Err != nil {
+		v.Detail = "The last order did not finish: " + printable(last.Err.Error())
 	}
 	if deactivated(s.opts.Registry, v.Name) {
 		also("deactivated", toneWarn)
@@ -80,17 +86,34 @@ func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
 	}
 }
 
-// ostActions have the verb of lctl, the order of the drain task or the value of activeSwitch, and what comes of it.
-var ostActions = map[string]struct{ verb, order, state, note string }{
-	"drain": {"drain", "move", "drained", "It takes no new files, and the servers move its data to other OSTs while the files are in use. " +
-		"If it is down, its copies are rebuilt now. Make a new backup afterwards."},
-	"stop":    {"", "cancel", "takes no new files", "What has been moved stays where it is."},
-	"undrain": {"undrain", "open", "takes new files", "What has been moved stays where it is."},
-	"remove": {"del_ost", "remove", "removed", "This cannot be undone. " +
-		"Files in the trash that cannot be moved off the OST prevent its removal, or are purged if it is down or deactivated. " +
-		"Its data directory is not erased."},
-	"deactivate": {"deactivate -P", "0", "deactivated", "On all nodes, reads and writes that need it fail at once with EIO, until it is activated."},
-	"activate":   {"activate -P", "1", "activated", "All nodes use it again."},
+// ostAction is what the Cluster page can do with an OST.
+type ostAction struct {
+	// Either the drain executes verb, or activeSwitch is set to active.
+	verb   admin.Verb
+	active string
+	// lctl does the same on a terminal. state and note say what comes of it.
+	lctl, state, note string
+}
+
+var ostActions = map[string]ostAction{
+	"drain": {
+		verb: admin.Move, lctl: "drain", state: "drained",
+		note: "It takes no new files, and the servers move its data to other OSTs while the files are in use. " +
+			"If it is down, its copies are rebuilt now. Make a new backup afterwards.",
+	},
+	"stop":    {verb: admin.Cancel, state: "takes no new files", note: "What has been moved stays where it is."},
+	"undrain": {verb: admin.Open, lctl: "undrain", state: "takes new files", note: "What has been moved stays where it is."},
+	"remove": {
+		verb: admin.Remove, lctl: "del_ost", state: "removed",
+		note: "This cannot be undone. " +
+			"Files in the trash that cannot be moved off the OST prevent its removal, or are purged if it is down or deactivated. " +
+			"Its data directory is not erased.",
+	},
+	"deactivate": {
+		active: "0", lctl: "deactivate -P", state: "deactivated",
+		note: "On all nodes, reads and writes that need it fail at once with EIO, until it is activated.",
+	},
+	"activate": {active: "1", lctl: "activate -P", state: "activated", note: "All nodes use it again."},
 }
 
 // checkPatience bounds the search for files that need an OST. In a file system too large for that, the order itself refuses.
@@ -107,29 +130,30 @@ func (s *Server) planOST(c echo.Context, q *targetOrder, p *plan) error {
 	if !known {
 		return invalid("action is one of %s", strings.Join(slices.Sorted(maps.Keys(ostActions)), ", "))
 	}
-	if q.Action == "drain" || q.Action == "remove" {
+	if a.verb == admin.Move || a.verb == admin.Remove {
 		ctx, cancel := context.WithTimeout(c.Request().Context(), checkPatience)
 		defer cancel()
-		if err := s.opts.Admin.CheckDrain(ctx, site.OSTs[q.Target].Index, q.Action == "remove"); err != nil && ctx.Err() == nil {
+		if err := s.opts.Admin.CheckDrain(ctx, site.OSTs[q.Target].Index, a.verb == admin.Remove); err != nil && ctx.Err() == nil {
 			return err
 		}
 	}
 	p.add(t.Name, s.siteTarget(o, t, nil, &site).State, a.state)
 	p.Note = a.note
-	if a.verb != "" {
-		p.Command = "lctl " + a.verb + " " + t.Name
+	if a.lctl != "" {
+		p.Command = "lctl " + a.lctl + " " + t.Name
 	}
 	p.run = func(ctx context.Context) error {
-		if strings.HasSuffix(q.Action, "activate") {
-			return s.setPermanent(c, activeSwitch(t.Name), a.order)
+		if a.active != "" {
+			return s.setPermanent(c, activeSwitch(t.Name), a.active)
 		}
-		if err := s.order(c, drainTask+t.Name, a.order); err != nil || q.Action == "drain" || q.Action == "stop" {
+		err := s.submit(c, drainJob(t.Name), admin.Command{Verb: a.verb})
+		if err != nil || a.verb == admin.Move || a.verb == admin.Cancel {
 			return err
 		}
-		if q.Action == "remove" {
+		if a.verb == admin.Remove {
 			p.Result = t.Name + " is removed. Take its directory out of its server's --data, or stop that server."
 		}
-		return s.await(ctx, drainTask+t.Name, p)
+		return s.await(ctx, drainJob(t.Name), p)
 	}
 	return nil
 }
@@ -174,13 +198,15 @@ type rebalanceOrder struct {
 
 func (s *Server) planRebalance(c echo.Context, q *rebalanceOrder, p *plan) error {
 	after, err := afterAction(q.Action)
-	p.add("Rebalance", cmp.Or(s.task(rebalanceTask)["state"], "idle"), after)
+	p.add("Rebalance", cmp.Or(string(s.opts.AdminJobs.Status(rebalanceJob).State), "idle"), after)
 	p.Note = "A rebalance moves data from fuller OSTs to emptier ones while the files are in use. Make a new backup afterwards."
 	p.Command = "lctl rebalance"
+	verb := admin.Rebalance
 	if q.Action == "stop" {
+		verb = admin.Cancel
 		p.Command += " --stop"
 	}
-	p.run = func(context.Context) error { return s.order(c, rebalanceTask, q.Action) }
+	p.run = func(context.Context) error { return s.submit(c, rebalanceJob, admin.Command{Verb: verb}) }
 	return err
 }
 

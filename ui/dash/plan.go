@@ -13,6 +13,7 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 )
 
 // planView is what a change would do, or has done.
@@ -91,32 +92,43 @@ func (s *Server) order(c echo.Context, path, value string) error {
 	return s.carryOut(c, paramChange{Path: path, Value: value}, func(*neighbour) bool { return false })
 }
 
-// taskPatience is how long a request waits for work that goes on without it.
-const taskPatience = 5 * time.Second
-
-// await waits for the task behind a parameter, and returns its error. If the task takes long, the plan's result says so.
-func (s *Server) await(ctx context.Context, path string, p *plan) error {
-	ctx, cancel := context.WithTimeout(ctx, taskPatience)
-	defer cancel()
-	for {
-		switch task := s.task(path); {
-		case task["state"] == "complete":
-			return nil
-		case task["state"] != "running":
-			return errors.New(cmp.Or(task["error"], "it was cut short, as by a change of the MDT's leader: try again"))
-		case pause(ctx, 20*time.Millisecond) != nil:
-			p.Result = "It goes on in the background. The Cluster page shows how it ends."
-			return nil
-		}
+// submit gives a job of this process a command, and records who has.
+func (s *Server) submit(c echo.Context, job admin.Job, command admin.Command) error {
+	err := s.opts.AdminJobs.Submit(job, command)
+	if errors.Is(err, admin.ErrNoJob) {
+		return echo.NewHTTPError(http.StatusNotFound, "no process has "+printable(job.Param()))
 	}
+	if err != nil {
+		return echo.NewHTTPError(http.StatusConflict, printable(err.Error()))
+	}
+	param, value := job.Param(), command.String()
+	s.trail(c, param+"="+value).Set(param, []string{param}, value)
+	return nil
 }
 
-// task reads a parameter that has lines of "key: value".
-func (s *Server) task(path string) map[string]string {
+// jobPatience is how long a request waits for a command that goes on without it.
+const jobPatience = 5 * time.Second
+
+// await waits for a job's command, and returns its error. If the command takes long, the plan's result says so.
+func (s *Server) await(ctx context.Context, job admin.Job, p *plan) error {
+	ctx, cancel := context.WithTimeout(ctx, jobPatience)
+	defer cancel()
+	switch last := s.opts.AdminJobs.Wait(ctx, job); last.State {
+	case admin.Idle:
+		return errors.New("it was cut short, as by a change of the MDT's leader: try again")
+	case admin.Failed:
+		return errors.New(printable(last.Err.Error())) // Without its kind: the request was valid, and the reply is 409.
+	case admin.Running:
+		p.Result = "It goes on in the background. The Cluster page shows how it ends."
+	}
+	return nil
+}
+
+// jobFields is a job's status under the keys of its parameter.
+func (s *Server) jobFields(job admin.Job) map[string]string {
 	values := map[string]string{}
-	for line := range strings.Lines(textAt(s.opts.Registry, path)) {
-		key, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
-		values[key] = printable(value)
+	for _, f := range s.opts.AdminJobs.Status(job).Fields() {
+		values[f.Key] = printable(f.Value)
 	}
 	return values
 }

@@ -103,7 +103,8 @@ func (s *Server) getCluster(c echo.Context) error {
 	}
 	v := siteView{AtMs: time.Now().UnixMilli(), Processes: s.siteProcesses(s.overviewNow(c), &site), Nodes: nodes.Nodes, Pools: site.Pools,
 		NodemapsActive: textAt(s.opts.Registry, "nodemap.active") == "1", Settings: map[string]uint64{},
-		Backups: *cmp.Or(s.feed.self().Backups, &Backups{}), Backup: s.task(backupTask), Rebalance: s.task(rebalanceTask)}
+		Backups: *cmp.Or(s.feed.self().Backups, &Backups{}),
+		Backup:  s.jobFields(backupJob(s.feed.self().FSName)), Rebalance: s.jobFields(rebalanceJob)}
 	for _, one := range new(settingsChange).settings() {
 		v.Settings[one.key] = s.number(one.pattern)
 	}

@@ -2,11 +2,10 @@ package lctl
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"os/signal"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/ui/param"
 	"github.com/strakefs/strake/ui/terminal"
 )
@@ -87,40 +87,36 @@ func value(p *param.Process, name string) (string, error) {
 }
 
 func (s *session) backup(target, file string) error {
-	name := "mdt." + target + ".backup"
-	p, err := s.owner(name, target)
+	job := admin.Job{Kind: admin.BackupJob, Target: target}
+	p, err := s.owner(job.Param(), target)
 	if err != nil {
 		return err
 	}
-	if err := setOne(p, name, file); err != nil {
+	if err := setOne(p, job.Param(), admin.Command{Verb: admin.Backup, File: file}.String()); err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	var written atomic.Int64
 	defer s.line.Show(func() string { return target + ": " + terminal.Bytes(written.Load(), 0) + " written" })()
-	text, err := follow(ctx, p, name, func(text string) bool {
-		written.Store(numberIn(text, "bytes"))
-		return valueIn(text, "state") == "running"
+	last, err := followJob(ctx, p, job, func(now admin.Status) bool {
+		written.Store(now.WrittenBytes)
+		return true
 	})
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
+	case last.State == admin.Idle:
+		return errNoOutcome
+	case last.Err != nil:
+		return errors.New(last.Err.Error()) // The parameter of a backup has no errno.
 	}
-	if valueIn(text, "state") != "complete" {
-		return fmt.Errorf("%s", rest(text, "error"))
-	}
-	s.printf("%s: %s bytes in %s s, transno %s: %s\n", target, valueIn(text, "bytes"), valueIn(text, "seconds"), valueIn(text, "transno"), printable(file))
+	s.printf("%s: %d bytes in %.1f s, transno %#x: %s\n",
+		target, last.WrittenBytes, last.Took.Seconds(), last.BackedUp.Transno, printable(file))
 	return nil
 }
 
-// rest is everything from a key's value on.
-func rest(text, key string) string {
-	_, after, ok := strings.Cut("\n"+text, "\n"+key+": ")
-	if !ok {
-		return "the process does not say what became of it"
-	}
-	return after
-}
+var errNoOutcome = errors.New("the process does not say what became of it")
 
 // newRestored makes the verb that settles what a restore has left open.
 func newRestored(h *host) *cobra.Command {
@@ -177,12 +173,17 @@ With nothing to settle it prints nothing.`,
 // restored prints what is kept, or with wait waits until it is settled.
 func (s *session) restored(p *param.Process, name string, wait bool) error {
 	defer s.line.Show(func() string { return "the OSTs are being told" })()
-	text, err := follow(context.Background(), p, name, func(text string) bool { return wait && valueIn(text, "state") == "settling" })
+	text, err := follow(context.Background(), p, name, func(text string) bool {
+		return wait && admin.ParseFields(text)["state"] == "settling"
+	})
 	switch {
 	case err != nil || text == "":
 		return err
 	case wait:
-		return fmt.Errorf("%s", rest(text, "error"))
+		if why, failed := admin.ParseFields(text)["error"]; failed {
+			return errors.New(why)
+		}
+		return errNoOutcome
 	}
 	s.printf("%s\n", printable(text))
 	return nil

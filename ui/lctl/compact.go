@@ -4,7 +4,9 @@ import (
 	"sync/atomic"
 
 	"github.com/spf13/cobra"
+
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
@@ -20,8 +22,8 @@ or by a crash it loses nothing.`,
 			if len(args) != 1 {
 				return usagef("one target is needed; see lctl compact --help")
 			}
-			name := "osd-strake." + args[0] + ".compact"
-			p, err := s.owner(name, args[0])
+			job := admin.Job{Kind: admin.CompactJob, Target: args[0]}
+			p, err := s.owner(job.Param(), args[0])
 			if status.Of(err) == status.NoDevice {
 				return status.Errorf(status.NoDevice, "no process of this host serves a target %s: see lctl dl", args[0])
 			}
@@ -30,10 +32,12 @@ or by a crash it loses nothing.`,
 			}
 			var copied atomic.Int64
 			defer s.line.Show(func() string { return args[0] + ": " + terminal.Bytes(copied.Load(), 0) + " copied" })()
-			text, err := task{p.Path, name}.order("start", func(text string) { copied.Store(numberIn(text, "bytes")) })
+			last, err := remoteJob{job, p.Path}.run(admin.Command{Verb: admin.Compact}, func(now admin.Status) {
+				copied.Store(now.WrittenBytes)
+			})
 			if err == nil {
-				s.printf("%s: from %d to %d bytes in %s s; commits waited %d ms\n", args[0],
-					numberIn(text, "bytes_before"), numberIn(text, "bytes"), valueIn(text, "seconds"), numberIn(text, "pause_ms"))
+				s.printf("%s: from %d to %d bytes in %.1f s; commits waited %d ms\n", args[0],
+					last.Compacted.BeforeBytes, last.WrittenBytes, last.Took.Seconds(), last.Compacted.Pause.Milliseconds())
 			}
 			return err
 		}),

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/ui/lfs"
 	"github.com/strakefs/strake/ui/terminal"
-	"golang.org/x/sync/errgroup"
 )
 
 const drainLong = `drain closes an OST for new objects, until lctl undrain, and moves every file that has one there to other OSTs, while the files
@@ -37,9 +39,9 @@ const (
 	drainSmallPerJob = 8
 )
 
-// leavingOST is an OST and its task at the MGS.
+// leavingOST is an OST and its job at the MGS.
 type leavingOST struct {
-	task
+	job            remoteJob
 	fsname, target string
 	index          layout.OSTIndex
 }
@@ -61,8 +63,8 @@ func (s *session) leavingOST(args []string) (o leavingOST, err error) {
 		return o, usagef("'%s' is not one OST: write OST0004 or %s-OST0004", args[0], p.FSName)
 	}
 	o = leavingOST{fsname: p.FSName, target: strings.TrimSuffix(ostName(p.FSName, osts[0]), "_UUID"), index: layout.OSTIndex(osts[0])}
-	o.task = task{p.Path, "mgs.MGS.drain." + o.target}
-	nodes, err := p.List(o.name, false)
+	o.job = remoteJob{admin.Job{Kind: admin.DrainJob, Target: o.target}, p.Path}
+	nodes, err := p.List(o.job.Param(), false)
 	if err == nil && len(nodes) == 0 {
 		err = status.Errorf(status.NoDevice, "%s is not part of the file system: see lfs osts", o.target)
 	}
@@ -71,23 +73,22 @@ func (s *session) leavingOST(args []string) (o leavingOST, err error) {
 
 // count is how many files and folders need the OST.
 func (o leavingOST) count() (int64, error) {
-	text, err := o.order("count", nil)
-	return numberIn(text, "files") + numberIn(text, "folders"), err
+	last, err := o.job.run(admin.Command{Verb: admin.Count}, nil)
+	return last.Users.Files + last.Users.Directories, err
 }
 
 // each calls fn with the FID of everything that needs the OST.
 func (o leavingOST) each(fn func(id string)) error {
-	for order := "list"; ; {
-		text, err := o.order(order, nil)
-		_, list, _ := strings.Cut(text, "\nfids:")
-		page := strings.Fields(list)
-		if len(page) == 0 {
+	list := admin.Command{Verb: admin.List}
+	for {
+		page, err := o.job.run(list, nil)
+		if len(page.FIDs) == 0 {
 			return err
 		}
-		for _, id := range page {
-			fn(id)
+		for _, f := range page.FIDs {
+			fn(f.String())
+			list.After = f
 		}
-		order = "list " + page[len(page)-1]
 	}
 }
 
@@ -161,19 +162,19 @@ func (d *draining) tell(line string) {
 }
 
 func (d *draining) run() error {
-	if _, err := d.ost.order("close", nil); err != nil {
+	if _, err := d.ost.job.run(admin.Command{Verb: admin.Close}, nil); err != nil {
 		return err
 	}
 	d.tell(d.ost.target + " takes no new objects from now on")
-	text, err := d.s.move(d.ost.task, "move", d.ost.target)
-	if err != nil && status.Of(err) != status.Invalid { // An older MDS does not know the order.
+	last, err := d.s.move(d.ost.job, admin.Move)
+	if err != nil && status.Of(err) != status.Invalid { // An older MDS does not know the command.
 		return err
 	}
-	if left := numberIn(text, "files_left"); left > 0 {
-		d.s.say("note: the servers have left %d files: %s", left, rest(text, "why"))
+	if left := last.Moved.FilesLeft; left > 0 {
+		d.s.say("note: the servers have left %d files: %s", left, last.Moved.Why)
 	}
-	d.moved.Store(numberIn(text, "files_done"))
-	d.serverBytes = numberIn(text, "bytes_done")
+	d.moved.Store(last.Moved.Files)
+	d.serverBytes = last.Moved.Bytes
 	defer d.s.line.Show(func() string {
 		return bar(min(float64(d.moved.Load())/float64(max(d.all.Load(), 1)), 1)) + " " + d.far()
 	})()
@@ -255,7 +256,7 @@ func newUndrain(h *host) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if _, err = o.order("open", nil); err == nil {
+			if _, err = o.job.run(admin.Command{Verb: admin.Open}, nil); err == nil {
 				s.printf("%s takes new objects again\n", o.target)
 			}
 			return err
@@ -279,17 +280,17 @@ an OST that is deactivated are they purged: --dryrun names them first. Run it on
 				return err
 			}
 			defer s.line.Show(func() string { return "looking for files that need " + o.target })()
-			order, done := "remove", "%s is removed\n"
+			verb, done := admin.Remove, "%s is removed\n"
 			if dry {
-				order, done = "unused", "nothing needs %s\n"
+				verb, done = admin.CheckRemove, "nothing needs %s\n"
 			}
-			text, err := o.order(order, nil)
-			if listed := valueIn(text, "trash") != ""; listed && !dry {
-				s.say("purged: %s", rest(text, "trash"))
+			last, err := o.job.run(admin.Command{Verb: verb}, nil)
+			if listed := last.Users.Trash != ""; listed && !dry {
+				s.say("purged: %s", last.Users.Trash)
 			} else if listed {
-				s.say("note: %s still has %s. They would be moved; if that fails and the OST is deactivated, purged", o.target, rest(text, "trash"))
+				s.say("note: %s still has %s. They would be moved; if that fails and the OST is deactivated, purged", o.target, last.Users.Trash)
 			}
-			if n := numberIn(text, "purged"); n > 0 {
+			if n := last.Users.Purged; n > 0 {
 				s.say("note: %d files of the trash could not be moved off %s, and were purged", n, o.target)
 			}
 			if err == nil {

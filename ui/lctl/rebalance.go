@@ -7,13 +7,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/redundancy"
 	"github.com/strakefs/strake/ui/terminal"
 )
 
-// move gives the MDS's mover an order, and shows its progress: as a bar on a terminal, and else in a line now and then. target is as in
-// redundancy.Move. It returns what the task says at the end.
-func (s *session) move(t task, order, target string) (string, error) {
+// move runs a command of the MDS's mover, and shows its progress: as a bar on a terminal, and else in a line now and then.
+func (s *session) move(job remoteJob, verb admin.Verb) (admin.Status, error) {
 	var now atomic.Pointer[redundancy.Progress]
 	far := func() string {
 		if p := now.Load(); p != nil {
@@ -23,14 +23,14 @@ func (s *session) move(t task, order, target string) (string, error) {
 	}
 	defer s.line.Show(far)()
 	looked, said := time.Now(), time.Now()
-	return t.order(order, func(string) {
+	return job.run(admin.Command{Verb: verb}, func(admin.Status) {
 		if time.Since(looked) < terminal.Pace {
 			return
 		}
 		looked = time.Now()
-		rebuild, _, _ := rebuildStatus(t.socket) // The task's next look reports a server that has gone.
+		rebuild, _, _ := rebuildStatus(job.socket) // The job's next look reports a server that has gone.
 		for _, m := range rebuild.Moves {
-			if m.Target == target {
+			if m.Target == job.Target {
 				now.Store(&m.Progress)
 			}
 		}
@@ -59,27 +59,28 @@ The servers continue it after a restart or a failover.`,
 			if _, _, err := rebuildStatus(p.Path); err != nil {
 				return err
 			}
-			t := task{p.Path, "mgs.MGS.rebalance"}
-			text, err := value(p, t.name)
-			switch runs := valueIn(text, "state") == "running"; {
+			job := remoteJob{admin.Job{Kind: admin.RebalanceJob}, p.Path}
+			text, err := value(p, job.Param())
+			switch runs := job.ParseStatus(text).State == admin.Running; {
 			case err != nil:
 				return err
 			case stop && runs:
-				return setOne(p, t.name, "stop")
+				return setOne(p, job.Param(), admin.Command{Verb: admin.Cancel}.String())
 			case stop:
 				s.say("note: no rebalance is running")
 				return nil
 			case runs:
 				return status.Errorf(status.Busy, "a rebalance is running: see lctl rebuild_status, or end it with lctl rebalance --stop")
 			}
-			if text, err = s.move(t, "start", ""); text != "" && status.Of(err) == status.Interrupted {
-				return status.Errorf(status.Interrupted, "stopped after %d files, which stay where they are now", numberIn(text, "files_done"))
+			last, err := s.move(job, admin.Rebalance)
+			if last.State == admin.Failed && status.Of(err) == status.Interrupted {
+				return status.Errorf(status.Interrupted, "stopped after %d files, which stay where they are now", last.Moved.Files)
 			} else if err != nil {
 				return err
 			}
-			s.printf("%d files moved, %s copied\n", numberIn(text, "files_done"), terminal.Bytes(numberIn(text, "bytes_done"), 0))
-			if left := numberIn(text, "files_left"); left > 0 {
-				s.say("note: %d files were not moved: %s", left, rest(text, "why"))
+			s.printf("%d files moved, %s copied\n", last.Moved.Files, terminal.Bytes(last.Moved.Bytes, 0))
+			if left := last.Moved.FilesLeft; left > 0 {
+				s.say("note: %d files were not moved: %s", left, last.Moved.Why)
 			}
 			return nil
 		}),

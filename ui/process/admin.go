@@ -11,34 +11,34 @@ import (
 	"github.com/strakefs/strake/ui/dash"
 )
 
-// admin implements dash.Admin. The dashboard calls it only once the node has started.
-type admin struct{ p *Process }
+// dashAdmin implements dash.Admin. The dashboard calls it only once the node has started.
+type dashAdmin struct{ p *Process }
 
 // Obey implements dash.Admin.
-func (a admin) Obey(ctx context.Context, q *auth.Order) (auth.Outcome, error) {
+func (a dashAdmin) Obey(ctx context.Context, q *auth.Order) (auth.Outcome, error) {
 	return a.p.obey(ctx, q)
 }
 
 // ChangePool implements dash.Admin.
-func (a admin) ChangePool(ctx context.Context, verb, name string, osts []uint32) ([]error, error) {
+func (a dashAdmin) ChangePool(ctx context.Context, verb, name string, osts []uint32) ([]error, error) {
 	return a.p.changePool(ctx, verb, name, osts)
 }
 
 // Nodemaps implements dash.Admin.
-func (a admin) Nodemaps(command []byte) (map[string]map[string]string, error) {
+func (a dashAdmin) Nodemaps(command []byte) (map[string]map[string]string, error) {
 	return a.p.node.Load().Nodemaps(command)
 }
 
 // CheckDrain implements dash.Admin.
-func (a admin) CheckDrain(ctx context.Context, ost uint32, remove bool) error {
+func (a dashAdmin) CheckDrain(ctx context.Context, ost uint32, remove bool) error {
 	return a.p.node.Load().CheckDrain(ctx, ost, remove)
 }
 
 // Trash implements dash.Admin.
-func (a admin) Trash() dash.Trash { return a.p.node.Load() }
+func (a dashAdmin) Trash() dash.Trash { return a.p.node.Load() }
 
 // Site implements dash.Admin.
-func (a admin) Site(ctx context.Context) (dash.Site, error) {
+func (a dashAdmin) Site(ctx context.Context) (dash.Site, error) {
 	s := dash.Site{OSTs: map[string]dash.SiteOST{}, Pools: map[string][]string{}}
 	c, err := a.p.node.Load().View(ctx)
 	if err != nil {

@@ -30,7 +30,8 @@ func (p *Process) startDash() error {
 		Recovery: p.recovery, Jobs: p.jobs, Quota: p.quota(), Grace: p.grace, SetQuota: p.setQuota(), QuotaOf: p.limitsOf, Browse: p.browse(),
 	}
 	if p.cfg.HostMGS {
-		o.Permanent, o.Admin = p.setPermanent, admin{p}
+		o.Permanent, o.Admin = p.setPermanent, dashAdmin{p}
+		o.AdminJobs = &p.adminJobs
 	}
 	if len(p.cfg.Targets) > 0 {
 		o.Offline = p.isOffline

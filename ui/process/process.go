@@ -18,6 +18,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/internal/memlimit"
 	"github.com/strakefs/strake/internal/mountpoint"
@@ -48,6 +49,8 @@ type Process struct {
 	gone    chan struct{}            // closed when every mount is gone
 	hasNode chan struct{}            // closed when node is set
 	prober  disks.Prober
+
+	adminJobs admin.Jobs // filled by the node, and used by the dashboard
 }
 
 // closeLimit bounds the stop of what had started when a later part could not.
@@ -98,7 +101,10 @@ func (p *Process) start(ctx context.Context) error {
 		return err
 	}
 	p.startParam()
-	node, err := server.Start(ctx, server.Options{Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer, StateDir: disks.StateDir()})
+	node, err := server.Start(ctx, server.Options{
+		Config: p.cfg, Log: p.log, Stats: p.stats, FailPoints: fails, Answer: p.answer, StateDir: disks.StateDir(),
+		AdminJobs: &p.adminJobs,
+	})
 	if err != nil {
 		return err
 	}
