@@ -35,6 +35,7 @@ var floors = map[string]place{
 
 	"fs/internal/procfs": {floor: 0, beside: []string{"internal/handover"}}, "internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
 	"internal/fusermount": {floor: 0}, "internal/crc32c": {floor: 0},
+	"internal/phrase": {floor: 0}, "internal/health": {floor: 5},
 	"internal/admin":      {floor: 0, beside: []string{"fs/fid", "fs/status"}},
 	"internal/atomicfile": {floor: 0}, "internal/disks": {floor: 0, beside: []string{"internal/atomicfile"}},
 	"internal/mountpoint": {floor: 0, beside: []string{"fs/mounttab", "internal/fusermount"}},
@@ -93,7 +94,7 @@ var floors = map[string]place{
 	"fs/fusefs": {floor: 6}, "fs": {floor: 6, beside: []string{"fs/fusefs"}},
 	"server": {floor: 6}, "server/check": {floor: 6},
 
-	"internal/membership": {floor: 0}, "internal/redundancy": {floor: 0, beside: []string{"internal/membership"}}, "server/internal/raftlog": {floor: 0}, "server/internal/watchdog": {floor: 0}, "server/internal/replica": {floor: 3},
+	"internal/membership": {floor: 0}, "internal/redundancy": {floor: 0, beside: []string{"internal/membership", "internal/phrase"}}, "server/internal/raftlog": {floor: 0}, "server/internal/watchdog": {floor: 0}, "server/internal/replica": {floor: 3},
 
 	"server/forgetfs": {floor: 0}, "fs/mounttab": {floor: 0}, "fs/huge": {floor: 0}, "internal/memlimit": {floor: 0},
 
@@ -446,6 +447,20 @@ func TestOneWayToReplaceAFile(t *testing.T) {
 			if !strings.HasPrefix(call, "store/boltdev/backup.go") && !strings.HasPrefix(call, "server/forgetfs/") && !strings.HasPrefix(call, "ui/bench/") {
 				t.Errorf("%s: use package atomicfile", call)
 			}
+		}
+	}
+}
+
+// TestAdministrationNeedsNoDashboard holds that jobs and health, and the cluster tests that use them, depend on no web framework.
+func TestAdministrationNeedsNoDashboard(t *testing.T) {
+	args := []string{"list", "-deps", "-test", "./internal/admin", "./internal/health", "./server/cluster"}
+	out, err := exec.Command("go", args...).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for dep := range strings.Lines(string(out)) {
+		if strings.Contains(dep, "labstack/echo") {
+			t.Errorf("they depend on %s", dep)
 		}
 	}
 }

@@ -101,3 +101,53 @@ type Election struct {
 	Leader string    `json:"leader"`
 	Cause  string    `json:"cause"`
 }
+
+// Alone reports whether the MDS has no replicas and is not waiting to become one.
+func (s *Status) Alone() bool {
+	return len(s.Replicas) == 1 && s.Replicas[0].Node == s.Self && s.Replicas[0].Voter && !s.Removed && s.Absence.Kind == ""
+}
+
+// Leader returns the member that leads, or nil.
+func (s *Status) Leader() *Replica {
+	for i := range s.Replicas {
+		if s.Replicas[i].Role == Leader {
+			return &s.Replicas[i]
+		}
+	}
+	return nil
+}
+
+// Leads reports whether the node that reports is the leader.
+func (s *Status) Leads() bool {
+	l := s.Leader()
+	return l != nil && l.Node == s.Self && s.Absence.Kind == ""
+}
+
+// Unready says why the node that reports cannot keep up with its group, and is empty if it can.
+func (s *Status) Unready() string {
+	for _, r := range s.Replicas {
+		if r.Node == s.Self && r.Disk == DiskHung && s.Absence.Kind == "" {
+			return "its disk takes no writes"
+		}
+	}
+	return s.Absence.Reason
+}
+
+// Voters counts the members that have a vote, and those of them that are not down.
+func (s *Status) Voters() (all, up int) {
+	for _, r := range s.Replicas {
+		if r.Voter {
+			all++
+			if r.Role != Down {
+				up++
+			}
+		}
+	}
+	return all, up
+}
+
+// HasMajority reports whether enough voters are up to elect a leader and to commit.
+func (s *Status) HasMajority() bool {
+	all, up := s.Voters()
+	return up > all/2
+}

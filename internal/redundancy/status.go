@@ -64,3 +64,17 @@ type Move struct {
 	Target string `json:"target"`
 	Progress
 }
+
+// Mirrored reports whether anybody has asked for copies.
+func (s *Status) Mirrored() bool {
+	return s.DefaultCopies > 1 || s.DegradedFiles+s.FilesByCopies[2]+s.FilesByCopies[3] > 0
+}
+
+// Share is how much of the work is done, from 0 to 1.
+func (p Progress) Share() float64 {
+	done, left := float64(p.BytesDone), float64(p.BytesLeft)
+	if left == 0 {
+		done, left = float64(p.FilesDone), float64(p.FilesLeft)
+	}
+	return done / max(done+left, 1)
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/strakefs/strake/internal/membership"
+	"github.com/strakefs/strake/internal/phrase"
 )
 
 // Margin is how many disks, or else how many servers, can fail at once, whichever they are. Each target and replica counts as one disk.
@@ -44,10 +45,11 @@ func Tolerate(s *Status, group *membership.Status, ostHosts int) Tolerance {
 	}
 	switch {
 	case t.Servers > 0:
-		t.Summary = fmt.Sprintf("Any %s or any %s can fail without %s.", plural(t.Disks, "disk", "disks"), plural(t.Servers, "server", "servers"), loss)
+		t.Summary = fmt.Sprintf("Any %s or any %s can fail without %s.",
+			phrase.Count(t.Disks, "disk", "disks"), phrase.Count(t.Servers, "server", "servers"), loss)
 		return t
 	case t.Disks > 0:
-		t.Summary = fmt.Sprintf("Any %s can fail without %s, but not every server: ", plural(t.Disks, "disk", "disks"), loss)
+		t.Summary = fmt.Sprintf("Any %s can fail without %s, but not every server: ", phrase.Count(t.Disks, "disk", "disks"), loss)
 	default:
 		t.Summary = "One failed disk or server can make files unusable: "
 	}
@@ -126,11 +128,4 @@ func (s *Status) weakness(m Margin) (cause, advice string) {
 	return "the default is one copy of a file", "Mirror new files with lctl set_param -P 'lod.*.default_copies=2'."
 }
 
-func files(n uint64) string { return plural(n, "file has", "files have") }
-
-func plural[N int | uint64](n N, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
-}
+func files(n uint64) string { return phrase.Count(n, "file has", "files have") }

@@ -26,6 +26,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/session"
 	"github.com/strakefs/strake/internal/writeback"
 	"github.com/strakefs/strake/server"
@@ -37,6 +38,7 @@ type system struct {
 	t        testing.TB
 	mds, oss server.Options
 	stats    *stats.Registry // the MDS's
+	mdsNode  *server.Node
 	stopMDS  func()
 	stopOSS  func()
 	config   *wirepb.Config
@@ -53,7 +55,7 @@ func newWideSystem(t testing.TB, osts int) *system { return newSystemAt(t, t.Tem
 func newSystemAt(t testing.TB, base string, osts int) *system {
 	s := &system{t: t, stats: stats.NewRegistry()}
 	log := slog.New(slog.DiscardHandler)
-	s.mds = server.Options{Log: log, Stats: s.stats, Config: config.Config{
+	s.mds = server.Options{Log: log, Stats: s.stats, AdminJobs: new(admin.Jobs), Config: config.Config{
 		Insecure: config.InsecureLoopback,
 		FSName:   "strake", HostMGS: true, Listen: "127.0.0.1:0", MGSTimeout: 20 * time.Second,
 		Targets: []config.Target{{Kind: config.MDT, Dir: filepath.Join(base, "mdt0")}},
@@ -100,6 +102,7 @@ func (s *system) start(o server.Options) (*server.Node, func()) {
 
 func (s *system) startMDS() *server.Node {
 	n, stop := s.start(s.mds)
+	s.mdsNode = n
 	s.stopMDS = stop
 	if s.mds.Config.Listen == "127.0.0.1:0" {
 		c, err := n.View(s.t.Context())

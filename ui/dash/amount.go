@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/strakefs/strake/internal/phrase"
 	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/terminal"
 )
@@ -68,3 +69,7 @@ func secondsText(n uint64) string {
 }
 
 func countText(n uint64) string { return strconv.FormatUint(n, 10) }
+
+func count(n int, one, many string) string { return phrase.Count(n, one, many) }
+
+func printable(name string) string { return phrase.Printable(name) }

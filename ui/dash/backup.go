@@ -15,6 +15,7 @@ import (
 
 	"github.com/strakefs/strake/fs/mounttab"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/phrase"
 )
 
 // backupRequest is the body of POST /api/v1/cluster/backup. The server names the file, so that a browser can replace none.
@@ -72,7 +73,7 @@ func (s *Server) planBackup(c echo.Context, q *backupRequest, p *plan) error {
 	mdt, old := self.FSName+"-MDT0000", ""
 	file := filepath.Join(dir, mdt+"-manual-"+time.Now().UTC().Format("20060102T150405Z")+".backup")
 	if b := self.Backups; b != nil && b.NewestMs != 0 {
-		old = words(time.Now().UnixMilli()-b.NewestMs) + " old"
+		old = phrase.Age(time.Now().UnixMilli()-b.NewestMs) + " old"
 	}
 	p.add("Newest backup", old, "now, in "+self.Host+":"+dir)
 	p.Note = "It holds the metadata and the key of the certificate authority, and no data of the OSTs. The file system stays in use."

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/internal/redundancy"
 )
@@ -16,7 +18,7 @@ import (
 // feedOf is a feed that has heard of some targets and processes.
 func feedOf(t *testing.T, targets []Target, processes ...*neighbour) (*feed, time.Time) {
 	f := &feed{cluster: newCluster(nil), reporter: &reporter{}, registry: stats.NewRegistry(), paths: newResolver(nil), wanted: &wanted{},
-		recoveries: newRecoveries(nil), quotas: newQuotas(nil), forecast: func(*space, time.Time) *forecastView { return nil }}
+		recoveries: newRecoveries(nil), quotas: newQuotas(nil), forecast: func(*health.Space, time.Time) *forecastView { return nil }}
 	f.poller = newPoller(func(context.Context) (ClusterView, error) { return ClusterView{Targets: targets}, nil }, time.Second)
 	f.poller.refresh(t.Context())
 	for _, n := range processes {
@@ -36,7 +38,7 @@ func TestOneCauseIsOneFinding(t *testing.T) {
 		r.Home = true
 		return []*neighbour{{node: "a", report: r}}
 	}
-	copies := func(s redundancy.Status) []*neighbour { return mds(report{Copies: copiesOf(&s, nil)}) }
+	copies := func(s redundancy.Status) []*neighbour { return mds(report{Copies: health.CopiesOf(&s, nil)}) }
 	replicaDownAt := func(address string) []*neighbour {
 		return mds(report{Group: &membership.Status{Self: "a", Serving: true, Replicas: []membership.Replica{
 			{Node: "a", Address: "a:1", Voter: true, Role: membership.Leader},
@@ -49,11 +51,11 @@ func TestOneCauseIsOneFinding(t *testing.T) {
 	}
 	nowMs, both := time.Now().UnixMilli(), []Target{up("OST0", 0), up("OST1", 0)}
 	var evictor report
-	var broken []importView
+	var broken []health.Import
 	for i, name := range []string{"OST0", "OST1", "OST9"} { // The last has been removed.
 		evictor.Namespaces = append(evictor.Namespaces, map[string]any{"namespace": "filter-" + name, "side": sideServer, "last_eviction_ms": nowMs})
 		evictor.Events = append(evictor.Events, eventView{ID: uint64(i), AtMs: nowMs, Kind: "eviction", Subject: "c:/mnt (pid 9)", Title: "was evicted by " + name, Cause: "late"})
-		broken = append(broken, importView{Name: "osp." + name, Target: name, Tone: toneWarn, Active: true})
+		broken = append(broken, health.Import{Name: "osp." + name, Target: name, Severity: admin.Warning, Active: true})
 	}
 	for name, c := range map[string]struct {
 		targets   []Target
@@ -78,10 +80,10 @@ func TestOneCauseIsOneFinding(t *testing.T) {
 			`5 waiting for room on a full OST They.*Make room on OST1`},
 		"repaired":       {both, copies(redundancy.Status{RepairedBlocks: map[string]uint64{"OST1": 3}}), 0, `OST1 had 3 bad blocks repaired`},
 		"all copies bad": {[]Target{up("OST0", 1), up("OST1", 1)}, copies(redundancy.Status{UnrepairableFiles: 1}), 2, `1 file that is damaged in every.*--damaged`},
-		"new, no backup": {both, mds(report{Backups: &backupReport{SinceMs: nowMs}}), 0, `no backup and no replica`},
-		"old, no backup": {both, mds(report{Backups: &backupReport{}}), 0, `no backup and no replica`},
-		"old backup":     {both, mds(report{Backups: &backupReport{Backups: Backups{NewestMs: 1, ElsewhereMs: 1}}}), 0, `newest backup is \d+ days old`},
-		"local backup":   {both, mds(report{Backups: &backupReport{Backups: Backups{NewestMs: nowMs}}}), 0, `on the MDT's own disk`},
+		"new, no backup": {both, mds(report{Backups: &health.BackupReport{SinceMs: nowMs}}), 0, `no backup and no replica`},
+		"old, no backup": {both, mds(report{Backups: &health.BackupReport{}}), 0, `no backup and no replica`},
+		"old backup":     {both, mds(report{Backups: &health.BackupReport{Backups: Backups{NewestMs: 1, ElsewhereMs: 1}}}), 0, `newest backup is \d+ days old`},
+		"local backup":   {both, mds(report{Backups: &health.BackupReport{Backups: Backups{NewestMs: nowMs}}}), 0, `on the MDT's own disk`},
 		"trash on":       {[]Target{{Name: "OST0", State: StateActive, TotalBytes: 100, FreeBytes: 10, AvailBytes: 10}}, mds(report{Trash: true}), 1, `90 % full.*lfs trash empty`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -131,11 +133,12 @@ func TestSoftLimitBlocksOnlyAfterItsGrace(t *testing.T) {
 func TestOnlyABackupElsewhereEndsTheFirstSteps(t *testing.T) {
 	nowMs := time.Now().UnixMilli()
 	for _, elsewhereMs := range []int64{0, nowMs} {
-		r := &backupReport{Backups{NewestMs: nowMs, ElsewhereMs: elsewhereMs}, nowMs}
+		r := &health.BackupReport{Backups: Backups{NewestMs: nowMs, ElsewhereMs: elsewhereMs}, SinceMs: nowMs}
 		f, now := feedOf(t, nil, &neighbour{node: "a", report: report{Home: true, Backups: r}})
-		o := overview{Traffic: &trafficView{Clients: 1}, Targets: []targetView{{Kind: "OST"}}}
-		if f.addFirstSteps(&o, now); (o.FirstSteps == nil) != (elsewhereMs != 0) || (r.findings(&o, now) == nil) != (elsewhereMs != 0) {
-			t.Errorf("%+v: %v, %v", r, o.FirstSteps, r.findings(&o, now))
+		o := overview{Traffic: &trafficView{Clients: 1}, Targets: []health.Target{{Kind: "OST"}}, cluster: new(health.Cluster)}
+		found := f.health(now).Health.Findings
+		if f.addFirstSteps(&o, now); (o.FirstSteps == nil) != (elsewhereMs != 0) || (len(found) == 0) != (elsewhereMs != 0) {
+			t.Errorf("%+v: %v, %v", r, o.FirstSteps, found)
 		}
 	}
 }

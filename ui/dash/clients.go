@@ -1,34 +1,39 @@
 package dash
 
+import (
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
+)
+
 // clientsView is the JSON of /api/v1/clients.
 type clientsView struct {
 	AtMs    int64        `json:"atMs"`
-	Health  health       `json:"health"`
+	Health  admin.Health `json:"health"`
 	Clients []clientCard `json:"clients"`
 	More    int          `json:"more,omitempty"` // those that are not listed
 }
 
 // clientCard is a mount.
 type clientCard struct {
-	origin
-	Host          string       `json:"host"`
-	Mount         string       `json:"mount"`
-	Version       string       `json:"version,omitempty"`
-	SinceMs       int64        `json:"sinceMs,omitempty"`
-	Tone          string       `json:"tone"`
-	SkewMs        *int64       `json:"skewMs,omitempty"` // its clock against that of the MGS; positive: ahead
-	Imports       int          `json:"imports"`
-	Broken        []importView `json:"broken"` // those that do not work, maxBroken at most
-	InFlight      int64        `json:"rpcsInFlight"`
-	Locks         int64        `json:"locks"`
-	Inodes        int64        `json:"inodes"`
-	CacheBytes    int64        `json:"cacheBytes"`
-	DirtyBytes    int64        `json:"dirtyBytes"`
-	UnstableBytes int64        `json:"unstableBytes"`
-	ReadPerSec    *float64     `json:"readPerSec,omitempty"`
-	WritePerSec   *float64     `json:"writePerSec,omitempty"`
-	OpsPerSec     *float64     `json:"opsPerSec,omitempty"`
-	Busiest       *busiest     `json:"busiest,omitempty"` // what its applications wait for most
+	health.Origin
+	Host          string          `json:"host"`
+	Mount         string          `json:"mount"`
+	Version       string          `json:"version,omitempty"`
+	SinceMs       int64           `json:"sinceMs,omitempty"`
+	Severity      admin.Severity  `json:"tone"`
+	SkewMs        *int64          `json:"skewMs,omitempty"` // its clock against that of the MGS; positive: ahead
+	Imports       int             `json:"imports"`
+	Broken        []health.Import `json:"broken"` // those that do not work, maxBroken at most
+	InFlight      int64           `json:"rpcsInFlight"`
+	Locks         int64           `json:"locks"`
+	Inodes        int64           `json:"inodes"`
+	CacheBytes    int64           `json:"cacheBytes"`
+	DirtyBytes    int64           `json:"dirtyBytes"`
+	UnstableBytes int64           `json:"unstableBytes"`
+	ReadPerSec    *float64        `json:"readPerSec,omitempty"`
+	WritePerSec   *float64        `json:"writePerSec,omitempty"`
+	OpsPerSec     *float64        `json:"opsPerSec,omitempty"`
+	Busiest       *busiest        `json:"busiest,omitempty"` // what its applications wait for most
 
 	Writeback *writebackView `json:"writeback,omitempty"` // nil unless a mount has -o writeback
 	// MissingObjects is the parameter missing_objects of any mount.

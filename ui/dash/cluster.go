@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // Link is the way to the MGS, over which processes hear of each other. Calls return when ctx ends.
@@ -174,8 +176,8 @@ type neighbour struct {
 }
 
 // origin says whose something is, now.
-func (n *neighbour) origin(now time.Time) origin {
-	o := origin{Node: n.node}
+func (n *neighbour) origin(now time.Time) health.Origin {
+	o := health.Origin{Node: n.node}
 	if age := now.Sub(n.said); n.gone || age > maxSilence {
 		o.Stale, o.AgeMs = true, max(age.Milliseconds(), 1)
 	}
@@ -284,7 +286,7 @@ func (c *cluster) hear(words []Word, seen uint64, now time.Time) {
 		n := &neighbour{node: printable(w.Node), said: now.Add(-w.Age), heard: now, gone: w.Gone}
 		if !w.Left {
 			if err := n.report.take(w, now); err != nil {
-				n.report = report{Host: n.node, Findings: []saidFinding{{topicNone, newFinding(toneWarn, n.node, "reports what this process does not understand: "+printable(err.Error()),
+				n.report = report{Host: n.node, Findings: []saidFinding{{topicNone, admin.Warning.Finding(n.node, "reports what this process does not understand: "+printable(err.Error()),
 					"Run the same version everywhere.")}}}
 			}
 		}

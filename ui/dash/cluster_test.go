@@ -20,6 +20,8 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // fabric is an MGS of which the dashboards of a test know: what they tell, and the way to each.
@@ -186,7 +188,7 @@ func TestSilentProcessIsStale(t *testing.T) {
 	if len(v.Clients) != 2 || v.Clients[0].Node != "n2:/mnt" || !v.Clients[0].Stale || v.Clients[0].AgeMs != 4000 || v.Clients[0].OpsPerSec != nil || v.Clients[1].Stale {
 		t.Errorf("%+v", v.Clients)
 	}
-	if v = f.allClients(now.Add(time.Minute), 10); !v.Clients[1].Stale || v.Health.Tone != toneWarn {
+	if v = f.allClients(now.Add(time.Minute), 10); !v.Clients[1].Stale || v.Health.Severity != admin.Warning {
 		t.Errorf("after a minute: %+v", v)
 	}
 }
@@ -206,7 +208,7 @@ func TestHostileReports(t *testing.T) {
 		c.hear([]Word{{Node: fmt.Sprintf("n%d\x07", i), Body: body}}, 1, time.Now())
 	}
 	f := &feed{cluster: c, reporter: &reporter{}, registry: stats.NewRegistry(), paths: newResolver(nil), wanted: &wanted{}, recoveries: newRecoveries(nil),
-		quotas: newQuotas(nil), poller: newPoller(nil, time.Second), forecast: func(*space, time.Time) *forecastView { return nil }}
+		quotas: newQuotas(nil), poller: newPoller(nil, time.Second), forecast: func(*health.Space, time.Time) *forecastView { return nil }}
 	now := time.Now()
 	b, err := json.Marshal([]any{f.overview(now), f.allLocks(now), f.allTables(now), f.allRecovery(now), f.allTargets(now), f.allClients(now, 99), f.allJobs(now), f.health(now)})
 	if err != nil {
@@ -235,7 +237,7 @@ func thousand(t testing.TB) (*feed, int) {
 		c.hear([]Word{{Node: node, Body: body}}, 1, now)
 	}
 	n, x := int64(12345), 1234.5
-	table := tableView{Table: "obdfilter.strake-OST0000", Name: "objects", Help: "A table.", Tone: toneOK, Cur: &n, Min: &n, Count: &n, Bytes: &n, Rule: "a rule of some words",
+	table := tableView{Table: "obdfilter.strake-OST0000", Name: "objects", Help: "A table.", Severity: admin.OK, Cur: &n, Min: &n, Count: &n, Bytes: &n, Rule: "a rule of some words",
 		Distribution: make([]int64, 8), Chains: make([]string, 8)}
 	var targets []Target
 	for s := range 25 {
@@ -249,7 +251,7 @@ func thousand(t testing.TB) (*feed, int) {
 				ns[fmt.Sprint("some_figure_", f)] = 123456
 			}
 			r.Namespaces = append(r.Namespaces, ns)
-			r.Recovery = append(r.Recovery, recoveryTargetView{Name: name, Kind: "OST", Status: "COMPLETE", Tone: toneOK})
+			r.Recovery = append(r.Recovery, health.TargetRecovery{Name: name, Kind: "OST", Status: "COMPLETE", Severity: admin.OK})
 			for _, op := range []string{"read", "write", "punch", "glimpse", "ldlm_enqueue"} {
 				r.Operations = append(r.Operations, opReport{Target: name, Role: "OST", Op: op, PerSec: 100, SumNs: 1e9, Times: [][2]uint64{{17, 50}, {18, 40}, {22, 10}}})
 			}
@@ -260,14 +262,14 @@ func thousand(t testing.TB) (*feed, int) {
 		tell(fmt.Sprintf("oss%d:x", s), r)
 	}
 	for i := range 1000 {
-		r := &report{Host: fmt.Sprint("c", i), Roles: []string{"client"}, Client: &clientCard{Host: fmt.Sprint("c", i), Mount: "/mnt", Tone: toneOK, Imports: 101, OpsPerSec: &x, ReadPerSec: &x, WritePerSec: &x}}
+		r := &report{Host: fmt.Sprint("c", i), Roles: []string{"client"}, Client: &clientCard{Host: fmt.Sprint("c", i), Mount: "/mnt", Severity: admin.OK, Imports: 101, OpsPerSec: &x, ReadPerSec: &x, WritePerSec: &x}}
 		for range reportClient {
 			r.Tables = append(r.Tables, table)
 		}
 		tell(fmt.Sprintf("c%d:/mnt", i), r)
 	}
 	f := &feed{cluster: c, reporter: &reporter{}, registry: stats.NewRegistry(), paths: newResolver(nil), wanted: &wanted{}, recoveries: newRecoveries(nil),
-		quotas: newQuotas(nil), forecast: func(*space, time.Time) *forecastView { return nil },
+		quotas: newQuotas(nil), forecast: func(*health.Space, time.Time) *forecastView { return nil },
 		poller: newPoller(func(context.Context) (ClusterView, error) {
 			return ClusterView{FSName: "strake", Targets: targets}, nil
 		}, time.Second)}

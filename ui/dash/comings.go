@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // comings notices targets and processes that go and come back, where the history is kept. It belongs to one goroutine.
@@ -49,16 +51,16 @@ func (c *comings) look(r *stats.Registry, o *overview, all []*neighbour, now tim
 	c.targets, c.nodes = targets, nodes
 }
 
-func targetEvent(t *targetView, was, state string) stats.Event {
+func targetEvent(t *health.Target, was, state string) stats.Event {
 	e := stats.Event{Kind: stats.EventTarget, Subject: t.Name, Title: "is " + state, Cause: t.Reason}
 	switch {
 	case state == silent:
 		e.Trouble, e.Title = 2, "does not report any more"
-	case t.Tone == toneBad:
+	case t.Severity == admin.Critical:
 		e.Trouble = 2
-	case t.Tone == toneWarn:
+	case t.Severity == admin.Warning:
 		e.Trouble = 1
-	case state == StateActive && (was == silent || toneOf(was) == toneBad):
+	case state == StateActive && (was == silent || health.SeverityOf(was) == admin.Critical):
 		e.Title = "is back"
 	}
 	return e

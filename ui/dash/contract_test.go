@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/redundancy"
 )
 
@@ -20,14 +22,14 @@ func TestTypesOfThePage(t *testing.T) {
 	}
 	interfaces := interfacesOf(string(source))
 	for name, v := range map[string]any{
-		"Origin": origin{}, "Problem": problem{}, "Targets": targetsView{}, "TargetCard": targetCard{}, "Store": storeView{},
+		"Origin": health.Origin{}, "Problem": problem{}, "Targets": targetsView{}, "TargetCard": targetCard{}, "Store": storeView{},
 		"Machine": machineView{}, "Clients": clientsView{}, "Client": clientCard{}, "Jobs": jobsView{}, "Job": jobView{},
 		"JobOperation": jobOperation{}, "Params": paramsView{}, "Param": paramView{}, "ParamChange": paramChange{}, "Changed": changedView{},
 		"FsEvent": eventView{}, "Events": eventsView{}, "Files": filesView{}, "FileEntry": fileEntry{}, "Component": componentView{},
-		"Stripe": stripeView{}, "Frame": frameView{}, "Profile": profileView{}, "History": historyView{}, "HealthReport": healthReport{},
-		"Session": sessionView{}, "QuotaChange": quotaChange{}, "GraceChange": graceChange{}, "Finding": finding{}, "Health": health{}, "Busiest": busiest{},
+		"Stripe": stripeView{}, "Frame": frameView{}, "Profile": profileView{}, "History": historyView{}, "HealthReport": health.Report{},
+		"Session": sessionView{}, "QuotaChange": quotaChange{}, "GraceChange": graceChange{}, "Finding": admin.Finding{}, "Health": admin.Health{}, "Busiest": busiest{},
 		"Traffic": trafficView{}, "Operation": operationView{}, "Forecast": forecastView{}, "LockWait": waitView{},
-		"Group": groupView{}, "Replica": replicaView{}, "Election": electionView{}, "Redundancy": redundancyView{}, "Copy": copyView{},
+		"Group": groupView{}, "Replica": replicaView{}, "Election": electionView{}, "Redundancy": health.Redundancy{}, "Copy": copyView{},
 		"RebuildStatus": redundancy.Status{}, "Tolerance": redundancy.Tolerance{}, "Move": redundancy.Move{},
 		"Site": siteView{}, "Process": processView{}, "SiteTarget": siteTarget{}, "Backups": Backups{}, "Preview": planView{}, "FirstStep": firstStep{},
 		"Trash": trashView{}, "TrashEntry": trashEntry{}, "Writeback": writebackView{},
@@ -63,7 +65,7 @@ func fieldsOf(typ reflect.Type, into map[string]bool) {
 			fieldsOf(f.Type, into)
 			continue
 		}
-		if !f.IsExported() {
+		if !f.IsExported() || f.Tag.Get("json") == "-" {
 			continue
 		}
 		parts := strings.Split(f.Tag.Get("json"), ",")

@@ -21,6 +21,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/disks"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/ui/history"
 	"github.com/strakefs/strake/ui/internal/owners"
 )
@@ -140,7 +141,7 @@ func New(opts Options) (*Server, error) {
 		cluster:     newCluster(opts.Link),
 		subscribers: map[*subscriber]struct{}{},
 		dropped:     opts.Registry.Counter("dash.pages_dropped", "Pages dropped because they read the live feed too slowly."),
-		forecast:    func(sp *space, now time.Time) *forecastView { return forecast(s.history, sp, now) },
+		forecast:    func(sp *health.Space, now time.Time) *forecastView { return forecast(s.history, sp, now) },
 	}
 	s.feed.reporter = &reporter{feed: s.feed, self: opts.Self, jobs: opts.Jobs}
 	s.register()

@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // Bounds of what is taken from others.
@@ -35,16 +38,16 @@ func (r *report) take(w *Word, now time.Time) error {
 			Tables: firstOf(r.Tables, reportClient), MoreTables: r.MoreTables, JobidVar: r.JobidVar, Events: r.Events, Findings: r.Findings,
 			Stalled: r.Stalled}
 		for i := range r.Findings {
-			if r.Findings[i].Tone == toneBad {
-				r.Findings[i].Tone = toneWarn // one client's trouble is not critical for the file system
+			if r.Findings[i].Severity == admin.Critical {
+				r.Findings[i].Severity = admin.Warning // one client's trouble is not critical for the file system
 			}
 		}
 	}
 	if r.Client != nil {
 		r.Client.Broken = firstOf(r.Client.Broken, maxBroken)
 	}
-	r.Findings, r.Resources, r.Jobs = firstOf(r.Findings, maxFindings), firstOf(r.Resources, reportResources), firstOf(r.Jobs, reportJobs+1)
-	r.Stalled = firstOf(r.Stalled, maxStalls)
+	r.Findings, r.Resources, r.Jobs = firstOf(r.Findings, health.MaxFindings), firstOf(r.Resources, reportResources), firstOf(r.Jobs, reportJobs+1)
+	r.Stalled = firstOf(r.Stalled, health.MaxStalls)
 	r.Namespaces = slices.DeleteFunc(r.Namespaces, func(ns map[string]any) bool { return ns == nil })
 	maps.DeleteFunc(r.Series, func(key string, v float64) bool {
 		return v != bounded(v) || !slices.Contains(seriesKeys[:], key) && key != "tableBytes" && key != "tableEntries" && key != "tableResizes"
@@ -69,7 +72,7 @@ func bounded(v float64) float64 { return min(max(v, -maxFigure), maxFigure) }
 
 // clip cuts an event's texts to maxEventText.
 func (e *eventView) clip() {
-	for _, text := range []*string{&e.Kind, &e.Tone, &e.Subject, &e.Title, &e.Cause, &e.By} {
+	for _, text := range []*string{&e.Kind, (*string)(&e.Severity), &e.Subject, &e.Title, &e.Cause, &e.By} {
 		if len(*text) > maxEventText {
 			*text = strings.ToValidUTF8((*text)[:maxEventText-len("…")], "") + "…"
 		}

@@ -122,16 +122,6 @@ func TestEventsOutliveTheProcess(t *testing.T) {
 	}
 }
 
-// What a silent process said last is not passed off as the present, and a connection that is down is named with its node.
-func TestRecoveryOfOtherNodes(t *testing.T) {
-	down := func(o origin) importView { return importView{origin: o, Target: "OST1", Active: true, Tone: toneWarn} }
-	h := judgeRecovery(&recoveryView{Targets: []recoveryTargetView{{origin: origin{Stale: true}, TimeRemainingSec: new(float64)}},
-		Imports: []importView{down(origin{Node: "dead", Stale: true}), down(origin{Node: "n1"}), down(origin{Node: "n2"})}}, time.Now())
-	if h.Title != "1 target does not report." || len(h.Findings) != 1 || !strings.Contains(h.Findings[0].Title, "from n1") {
-		t.Errorf("%+v", h)
-	}
-}
-
 // health_check does not turn because the view has grown old here; it does when the MGS is lost.
 func TestHealthCheck(t *testing.T) {
 	var lost error

@@ -3,7 +3,7 @@
 // Words:
 //
 //   - view: what the cluster says of its targets, a [ClusterView], asked from [Options].Cluster.
-//     An overview is a view made ready for the page: sums, staleness, health in words.
+//     An overview is a view made ready for the page: sums, staleness, health in words. The rules of health are in internal/health.
 //   - report: what a process says of itself to all others, every few seconds, by way of the MGS ([Link]). A neighbour is a process with its last
 //     report. This process's own figures are always those of now.
 //   - question: a request that one dashboard puts to another one by way of the MGS; its own routes answer it.

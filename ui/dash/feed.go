@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // Limits of the live feed.
@@ -34,7 +36,7 @@ type feed struct {
 	cluster    *cluster
 	reporter   *reporter
 	interval   time.Duration
-	forecast   func(*space, time.Time) *forecastView
+	forecast   func(*health.Space, time.Time) *forecastView
 
 	last sums // used by run only
 
@@ -87,7 +89,7 @@ type tick struct {
 
 // about is what belongs to a topic.
 type about struct {
-	Health   *health       `json:"health,omitempty"`
+	Health   *admin.Health `json:"health,omitempty"`
 	Locks    *locksView    `json:"locks,omitempty"`
 	Tables   *tablesView   `json:"hashtables,omitempty"`
 	Recovery *recoveryView `json:"recovery,omitempty"`
@@ -277,9 +279,10 @@ func (f *feed) overview(now time.Time) overview {
 	f.addRedundancy(&o, now)
 	f.addCluster(&o, now)
 	f.addGroup(&o, now)
-	f.addStalls(&o, now)
 	f.addFirstSteps(&o, now)
-	f.adviseTrash(o.Health.Findings, now)
+	f.addProcesses(o.cluster)
+	o.cluster.KeepsTrash = f.anyTrash(now)
+	o.Health = health.Summarize(o.cluster)
 	return o
 }
 

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/health"
 )
 
 func newFeed(r *stats.Registry) *feed {
 	return &feed{registry: r, poller: newPoller(nil, time.Second), interval: time.Second,
 		host:    func() hostView { return readHost(r, time.Now()) },
-		cluster: newCluster(nil), reporter: &reporter{}, forecast: func(*space, time.Time) *forecastView { return nil },
+		cluster: newCluster(nil), reporter: &reporter{}, forecast: func(*health.Space, time.Time) *forecastView { return nil },
 		recoveries: newRecoveries(nil), quotas: newQuotas(nil),
 		wanted: &wanted{}, paths: newResolver(nil), subscribers: map[*subscriber]struct{}{}, dropped: r.Counter("dash.pages_dropped", "")}
 }
@@ -106,36 +107,6 @@ func TestMetadataOperations(t *testing.T) {
 	next := readSums(r, now.Add(2*time.Second))
 	if p := pointBetween(&last, &next); p.values[serOps] != 1 || p.values[serClients] != 3 {
 		t.Errorf("%v operations per second, %v clients", p.values[serOps], p.values[serClients])
-	}
-}
-
-func TestJudge(t *testing.T) {
-	full := Target{Name: "strake-OST0001", Kind: "OST", Index: 1, State: StateActive, TotalBytes: 100, FreeBytes: 3, AvailBytes: 2}
-	tests := map[string]struct {
-		targets     []Target
-		tone, title string
-	}{
-		"none":       {nil, toneIdle, "No target has registered yet."},
-		"one":        {[]Target{{Name: "a", Kind: "MDT", State: StateActive}}, toneOK, "The only target is active."},
-		"recovering": {[]Target{{Name: "a", Kind: "MDT", State: StateRecovering}}, toneBusy, "a is recovering."},
-		"full":       {[]Target{full}, toneBad, "strake-OST0001 is 98 % full."},
-		"inactive":   {[]Target{{Name: "a", Kind: "OST", State: StateInactive}, {Name: "b", Kind: "MDT", State: StateActive}}, toneOK, "1 of 2 targets are active, the others are taken out."},
-		"two":        {[]Target{full, {Name: "a", Kind: "MDT", State: StateFailed}}, toneBad, "2 things need attention."},
-		"unknown":    {[]Target{{Name: "a", Kind: "MDT", State: "odd"}}, toneWarn, "a is odd."},
-	}
-	for name, tt := range tests {
-		t.Run(name, func(t *testing.T) {
-			now := time.Now()
-			h := makeOverview(ClusterView{Targets: tt.targets}, now, now).Health
-			if h.Tone != tt.tone || h.Title != tt.title {
-				t.Errorf("%s %q, want %s %q", h.Tone, h.Title, tt.tone, tt.title)
-			}
-			for _, f := range h.Findings {
-				if f.Remedy == "" {
-					t.Errorf("no remedy for %q", f.Title)
-				}
-			}
-		})
 	}
 }
 

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"net"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/membership"
 )
 
@@ -30,14 +30,14 @@ type groupView struct {
 
 // replicaView is one member. Its node is the name that lctl replica_status shows.
 type replicaView struct {
-	origin
-	Address     string  `json:"address"`
-	Role        string  `json:"role"`
-	Tone        string  `json:"tone"`
-	Lag         *uint64 `json:"lag,omitempty"`
-	CopiedBytes int64   `json:"copiedBytes,omitempty"`
-	CopyBytes   int64   `json:"copyBytes,omitempty"`
-	Problem     string  `json:"problem,omitempty"`
+	health.Origin
+	Address     string         `json:"address"`
+	Role        string         `json:"role"`
+	Severity    admin.Severity `json:"tone"`
+	Lag         *uint64        `json:"lag,omitempty"`
+	CopiedBytes int64          `json:"copiedBytes,omitempty"`
+	CopyBytes   int64          `json:"copyBytes,omitempty"`
+	Problem     string         `json:"problem,omitempty"`
 }
 
 type electionView struct {
@@ -68,18 +68,15 @@ func (s *Server) leaderless() bool {
 // groupCritical reports whether this process is a replica whose group keeps calls waiting.
 func (f *feed) groupCritical(now time.Time) bool {
 	g := f.self().Group
-	return g != nil && slices.ContainsFunc(g.Findings(now), func(f membership.Finding) bool { return f.Severity == membership.Critical })
+	return g != nil && slices.ContainsFunc(health.CheckGroup(g, now), func(f admin.Finding) bool { return f.Severity == admin.Critical })
 }
 
-func toneOfSeverity(s membership.Severity) string {
-	return [...]string{membership.Transient: toneBusy, membership.Warning: toneWarn, membership.Critical: toneBad}[s]
-}
-
-// addGroup adds the group and its findings to an overview. A replica knows it without the MGS; other processes have the leader's report.
+// addGroup adds the group to an overview. A replica knows it without the MGS; other processes have the leader's report.
 func (f *feed) addGroup(o *overview, now time.Time) {
 	self := f.self()
 	o.FSName = cmp.Or(o.FSName, self.FSName)
-	g, from := self.Group, origin{}
+	o.cluster.FSName = o.FSName
+	g, from := self.Group, health.Origin{}
 	if g == nil {
 		for _, n := range f.others(now) {
 			if n.Home && n.Group != nil {
@@ -94,58 +91,11 @@ func (f *feed) addGroup(o *overview, now time.Time) {
 		return
 	}
 	o.Group = groupViewOf(g, from)
-	var found []finding
-	for _, one := range g.Findings(now) {
-		found = append(found, newFinding(toneOfSeverity(one.Severity), printable(one.Subject), printable(one.Title), printable(one.Remedy)))
-	}
-	if from.Stale || len(found) == 0 {
-		return
-	}
-	h := &o.Health
-	if o.halted = found[0].Tone == toneBad; o.halted {
-		h.Findings = nil // Without the MGS every target looks silent, which would bury the cause.
-	}
-	for at, r := range o.Group.Replicas {
-		if g.Replicas[at].Absence.Kind != "" { // Its process runs.
-			continue
-		}
-		i := slices.IndexFunc(found, func(f finding) bool { return f.Subject == "Replica "+r.Node })
-		if k := o.outageOf(&r); i >= 0 && k >= 0 {
-			both := h.Findings[k]
-			both.Effects = append([]finding{found[i]}, both.Effects...)
-			if severity(found[i].Tone) > severity(both.Tone) {
-				both.Tone = found[i].Tone
-			}
-			found[i], h.Findings = both, slices.Concat(h.Findings[:k], h.Findings[k+1:])
-		}
-	}
-	h.Findings = append(found, h.Findings...)
-	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })
-	if first := h.Findings[0]; slices.ContainsFunc(found, first.same) {
-		h.Tone, h.Title = first.Tone, first.Subject+" "+first.Title+"."
-	}
+	o.cluster.Group = g
+	o.cluster.GroupStale = from.Stale
 }
 
-// outageOf returns the index of the finding about the OSS that went down with a replica, or -1. That is the same process, or one on the same
-// host if nothing there is alive.
-func (o *overview) outageOf(r *replicaView) int {
-	const down = string(membership.Down)
-	host, _, err := net.SplitHostPort(r.Address)
-	if err != nil || r.Role != down {
-		return -1
-	}
-	onHost := func(address string) bool { return strings.HasPrefix(address, net.JoinHostPort(host, "")) }
-	alive := slices.ContainsFunc(o.Targets, func(t targetView) bool { return onHost(t.Address) && !t.inOutage() }) ||
-		slices.ContainsFunc(o.Group.Replicas, func(other replicaView) bool { return onHost(other.Address) && other.Role != down })
-	return slices.IndexFunc(o.Health.Findings, func(f finding) bool {
-		return slices.ContainsFunc(f.Targets, func(a affected) bool {
-			t := o.target(a.Name)
-			return t != nil && t.inOutage() && (t.Address == r.Address || !alive && onHost(t.Address))
-		})
-	})
-}
-
-func groupViewOf(g *membership.Status, from origin) *groupView {
+func groupViewOf(g *membership.Status, from health.Origin) *groupView {
 	v := &groupView{SeenBy: printable(g.Self), Serving: g.Serving, ElectionCount: g.ElectionCount, Replicas: []replicaView{}, Elections: []electionView{}}
 	v.Voters, v.VotersUp = g.Voters()
 	if l := g.Leader(); l != nil {
@@ -154,19 +104,19 @@ func groupViewOf(g *membership.Status, from origin) *groupView {
 	for _, r := range g.Replicas {
 		from.Node = printable(r.Node)
 		one := replicaView{
-			origin:      from,
+			Origin:      from,
 			Address:     printable(r.Address),
 			Role:        string(r.Role),
-			Tone:        toneOK,
+			Severity:    admin.OK,
 			Lag:         &r.Lag,
 			CopiedBytes: r.CopiedBytes,
 			CopyBytes:   r.CopyBytes,
 		}
 		if r.Role == membership.Down {
-			one.Tone, one.Lag = toneBad, nil
+			one.Severity, one.Lag = admin.Critical, nil
 			one.Problem = printable(r.Absence.Reason)
-		} else if f, ok := r.Finding(); ok {
-			one.Tone, one.Problem = toneOfSeverity(f.Severity), printable(f.Title)
+		} else if f, ok := health.CheckReplica(&r); ok {
+			one.Severity, one.Problem = f.Severity, printable(f.Title)
 		}
 		v.Replicas = append(v.Replicas, one)
 	}

@@ -1,87 +1,112 @@
 package dash
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
-// healthReport is the JSON of /api/v1/health and of lctl health --json.
-type healthReport struct {
-	AtMs   int64  `json:"atMs"`
-	FSName string `json:"fsname"`
-	Exit   int    `json:"exit"` // of lctl: 0 healthy, 1 warning, 2 critical
-	Health health `json:"health"`
+// This file collects what package health checks. It has no rules.
 
-	Redundancy *redundancyView `json:"redundancy,omitempty"`
-}
-
-// health puts the findings of all pages together.
-func (f *feed) health(now time.Time) healthReport {
+// health checks the file system as this process knows it.
+func (f *feed) health(now time.Time) health.Report {
 	o := f.overview(now)
-	r := healthReport{AtMs: now.UnixMilli(), FSName: o.FSName, Health: o.Health}
-	if o.halted || o.Problem != "" { // What else is known is old, or follows from this.
-		r.Exit = 2
-		return r
+	locks, recovery := f.allLocks(now), f.allRecovery(now)
+	d := health.Details{
+		Deactivated: map[string]bool{},
+		Clients:     clientsOf(f.allClients(now, maxClients).Clients),
+		Locks:       locks.toCheck(),
+		Evictions:   func() []health.Eviction { return evictionsIn(f.newest(f.everybody(now), math.MaxInt)) },
+		Recovery:    recovery.toCheck(),
+		Tables:      f.allTables(now).Health.Findings,
+		Backups:     f.backups(now),
+		Quota:       f.quotas.view(f.registry, now).IDs,
 	}
-	r.Redundancy = o.Redundancy
-	h := &r.Health
-	h.Findings = slices.Clone(h.Findings)
-	explained := o.explained(f.others(now), now)
 	for i := range o.Targets {
-		if name := o.Targets[i].Name; !explained[name] && deactivated(f.registry, name) {
-			explained[name] = true
-			h.Findings = append(h.Findings, newFinding(toneWarn, name, "is deactivated on all nodes", "Requests to it fail at once. To use it again: lctl activate -P "+name))
-		}
+		d.Deactivated[o.Targets[i].Name] = deactivated(f.registry, o.Targets[i].Name)
 	}
-	clients := byClient(clientsBeside(f.allClients(now, maxClients), o.Targets).Findings, f.allLocks(now).Health.Findings, &o,
-		func() []eventView { return f.newest(f.everybody(now), math.MaxInt) })
-	for _, found := range slices.Concat(f.allRecovery(now).Health.Findings, clients, f.allTables(now).Health.Findings,
-		f.backups(now).findings(&o, now), f.quotaHints(now)) {
-		if !explained[found.Subject] && !slices.ContainsFunc(h.Findings, found.same) {
-			h.Findings = append(h.Findings, found)
-		}
-	}
-	slices.SortStableFunc(h.Findings, func(a, b finding) int { return severity(b.Tone) - severity(a.Tone) })
-	bad, warn := countTones(h.Findings)
-	switch {
-	case bad > 0:
-		r.Exit, h.Tone = 2, toneBad
-	case warn > 0:
-		r.Exit, h.Tone = 1, toneWarn
-	}
-	if n := bad + warn; n > 1 && bad != 1 {
-		h.Title = fmt.Sprintf("%d things need attention.", n)
-	} else if n > 0 {
-		h.Title = h.Findings[0].Subject + " " + h.Findings[0].Title + "."
-	}
-	return r
+	return health.Check(o.cluster, &d)
 }
 
-// reconnectTime is how long a client has to find a target again and to report so, before the client counts as the cause.
-const reconnectTime = 12 * time.Second
+// addProcesses adds what all processes report of their connections, requests and locks.
+func (f *feed) addProcesses(c *health.Cluster) {
+	self := f.ownName()
+	for _, n := range f.everybody(c.Now) {
+		p := health.Process{Origin: n.origin(c.Now), Self: n.node == self, Stalled: n.Stalled}
+		for i := range n.Targets {
+			p.Targets = append(p.Targets, n.Targets[i].Name)
+		}
+		if n.Client != nil {
+			p.Broken = n.Client.Broken
+		}
+		c.Processes = append(c.Processes, p)
+		for _, r := range n.Resources {
+			if !p.Stale && r.Stalled() {
+				c.StalledLocks = append(c.StalledLocks, f.withPaths(r))
+			}
+		}
+	}
+}
 
-// clientsBeside judges the clients without their connections to targets that are down. The finding about such a target counts who waits for
-// it; one more for each client would bury everything else.
-func clientsBeside(v clientsView, targets []targetView) health {
-	down := map[string]bool{}
-	for i := range targets {
-		t := &targets[i]
-		serves := t.State == StateActive || t.State == StateFull
-		justBack := v.AtMs-t.SinceMs < reconnectTime.Milliseconds()
-		down[t.Name] = t.down() || t.excused() || !serves || justBack
+// anyTrash is keepsTrash of whichever process serves the MDT.
+func (f *feed) anyTrash(now time.Time) bool {
+	return f.keepsTrash() || slices.ContainsFunc(f.others(now), func(n *neighbour) bool { return n.Home && n.Trash })
+}
+
+// critical is poller.critical without the OSTs that copies stand in for.
+func (f *feed) critical(now time.Time) bool {
+	if !f.poller.critical(now) {
+		return false
 	}
-	explained := func(b importView) bool {
-		isDown, exists := down[b.Target]
-		removed := !exists && b.Target != "MGS"
-		brief := b.LostMs > 0 && b.LostMs < reconnectTime.Milliseconds()
-		return isDown || removed || brief || strings.HasPrefix(b.State, "REPLAY")
+	f.poller.mu.Lock()
+	asked := f.poller.asked
+	f.poller.mu.Unlock()
+	o := f.poller.overview(asked)
+	f.addRedundancy(&o, now)
+	return health.CheckTargets(o.cluster).Severity == admin.Critical
+}
+
+func clientsOf(cards []clientCard) []health.Client {
+	clients := make([]health.Client, len(cards))
+	for i := range cards {
+		c := &cards[i]
+		clients[i] = health.Client{Origin: c.Origin, Broken: c.Broken, MissingObjects: c.MissingObjects, SkewMs: c.SkewMs}
 	}
-	for i := range v.Clients {
-		c := &v.Clients[i]
-		c.Broken = slices.DeleteFunc(slices.Clone(c.Broken), explained)
+	return clients
+}
+
+func (v *locksView) toCheck() health.Locks {
+	l := health.Locks{Resources: v.Resources}
+	for _, ns := range v.Namespaces {
+		name, _ := ns["namespace"].(string)
+		l.Namespaces = append(l.Namespaces, health.Namespace{
+			Name:           name,
+			OfClient:       ns["side"] != sideServer,
+			Stale:          ns["stale"] == true,
+			Waiting:        intOf(ns["lock_waiting_count"]),
+			Evictions:      intOf(ns["evictions"]),
+			LastEvictionMs: intOf(ns["last_eviction_ms"]),
+		})
 	}
-	return judgeClients(&v)
+	return l
+}
+
+func (v *recoveryView) toCheck() health.Recovery {
+	return health.Recovery{Targets: v.Targets, Imports: v.Imports}
+}
+
+// evictionsIn returns the evictions that servers have recorded. An event names its target only in its title.
+func evictionsIn(events []eventView) (evictions []health.Eviction) {
+	for _, e := range events {
+		target, named := strings.CutPrefix(e.Title, "was evicted by ")
+		if named && !e.OfClient && e.Kind == string(stats.EventEviction) {
+			evictions = append(evictions, health.Eviction{Client: e.Subject, Target: target, Cause: e.Cause, AtMs: e.AtMs})
+		}
+	}
+	return evictions
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/labstack/echo/v4"
 
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/ui/history"
 )
 
@@ -179,7 +180,7 @@ func (s *Server) getHistory(c echo.Context) error {
 }
 
 // forecast is when the space is used up if it goes on as in the history; nil while that says nothing.
-func forecast(h *history.History, s *space, now time.Time) *forecastView {
+func forecast(h *history.History, s *health.Space, now time.Time) *forecastView {
 	if s == nil {
 		return nil
 	}

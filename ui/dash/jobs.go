@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/strakefs/strake/internal/admin"
 )
 
 // JobFigures are what a target has done for a job.
@@ -33,10 +35,10 @@ const (
 
 // jobsView is the JSON of /api/v1/jobs.
 type jobsView struct {
-	AtMs     int64     `json:"atMs"`
-	Health   health    `json:"health"`
-	JobidVar string    `json:"jobidVar"` // how clients name jobs
-	Jobs     []jobView `json:"jobs"`
+	AtMs     int64        `json:"atMs"`
+	Health   admin.Health `json:"health"`
+	JobidVar string       `json:"jobidVar"` // how clients name jobs
+	Jobs     []jobView    `json:"jobs"`
 }
 
 // jobView is what a job does on all targets.
@@ -162,7 +164,7 @@ func topJobs(byName map[string]*jobView, limit int) []jobView {
 
 // allJobs puts the jobs of all targets together.
 func (f *feed) allJobs(now time.Time) jobsView {
-	v := jobsView{AtMs: now.UnixMilli(), Health: health{Tone: toneOK, Findings: []finding{}}}
+	v := jobsView{AtMs: now.UnixMilli(), Health: admin.Health{Severity: admin.OK, Findings: []admin.Finding{}}}
 	byName := map[string]*jobView{}
 	for _, n := range f.everybody(now) {
 		if n.JobidVar != "" && (v.JobidVar == "" || n.Client != nil) {
@@ -179,9 +181,9 @@ func (f *feed) allJobs(now time.Time) jobsView {
 	v.Jobs = topJobs(byName, maxJobs)
 	switch {
 	case v.JobidVar == "disable" || v.JobidVar == "":
-		v.Health.Tone, v.Health.Title = toneIdle, "Clients do not say which job asks: set jobid_var."
+		v.Health.Severity, v.Health.Title = admin.Hint, "Clients do not say which job asks: set jobid_var."
 	case len(v.Jobs) == 0:
-		v.Health.Tone, v.Health.Title = toneIdle, "No job has done anything lately."
+		v.Health.Severity, v.Health.Title = admin.Hint, "No job has done anything lately."
 	default:
 		v.Health.Title = "Busiest: " + v.Jobs[0].title() + "."
 	}

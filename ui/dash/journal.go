@@ -15,6 +15,8 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // eventsView is the JSON of /api/v1/events, newest first.
@@ -26,15 +28,15 @@ type eventsView struct {
 
 // eventView is something that happened. IDs are those of its process.
 type eventView struct {
-	origin
-	ID      uint64 `json:"id"`
-	AtMs    int64  `json:"atMs"`
-	Kind    string `json:"kind"`
-	Tone    string `json:"tone"`
-	Subject string `json:"subject"`
-	Title   string `json:"title"`
-	Cause   string `json:"cause,omitempty"`
-	By      string `json:"by,omitempty"` // who changed something
+	health.Origin
+	ID       uint64         `json:"id"`
+	AtMs     int64          `json:"atMs"`
+	Kind     string         `json:"kind"`
+	Severity admin.Severity `json:"tone"`
+	Subject  string         `json:"subject"`
+	Title    string         `json:"title"`
+	Cause    string         `json:"cause,omitempty"`
+	By       string         `json:"by,omitempty"` // who changed something
 	// OfClient: a client says so, not a server.
 	OfClient bool `json:"ofClient,omitempty"`
 }
@@ -60,7 +62,7 @@ func record(known []eventView, all []*neighbour) []eventView {
 	grown := slices.Clip(known) // others read it, so the first append must copy
 	for _, n := range all {
 		for _, e := range n.Events {
-			e.origin = origin{Node: n.node}
+			e.Origin = health.Origin{Node: n.node}
 			if k := (key{e.Node, e.ID, e.AtMs}); !have[k] {
 				have[k] = true
 				grown = append(grown, e)

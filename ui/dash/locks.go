@@ -7,11 +7,11 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // maxResources is how many resources of each namespace [Options].Locks is asked for, and maxShownResources how many of
@@ -61,47 +61,16 @@ type LockParty struct {
 
 // locksView is the JSON of /api/v1/locks. Names within a namespace are those of lctl.
 type locksView struct {
-	AtMs       int64            `json:"atMs"`
-	Health     health           `json:"health"`
-	Namespaces []map[string]any `json:"namespaces"`
-	Resources  []resourceView   `json:"resources"`
-	Waits      []waitView       `json:"waits,omitempty"`
-}
-
-type resourceView struct {
-	origin
-	Namespace  string      `json:"namespace"`
-	Resource   string      `json:"resource"`
-	Type       string      `json:"type"`
-	FID        string      `json:"fid,omitempty"`
-	Name       bool        `json:"name,omitempty"`
-	Paths      []string    `json:"paths,omitempty"`
-	Object     string      `json:"object,omitempty"`
-	Stripe     *int        `json:"stripe,omitempty"`
-	Granted    int         `json:"granted"`
-	Waiting    int         `json:"waiting"`
-	Converting int         `json:"converting"`
-	Conflicts  uint32      `json:"conflicts"`
-	Contended  bool        `json:"contended"`
-	Holders    []partyView `json:"holders"`
-	Waiters    []partyView `json:"waiters"`
-}
-
-type partyView struct {
-	Client     string `json:"client"`
-	For        string `json:"for,omitempty"`
-	Mode       string `json:"mode"`
-	Bits       string `json:"bits,omitempty"`
-	Extent     string `json:"extent,omitempty"`
-	CalledBack bool   `json:"called_back"`
-	HeldMs     int64  `json:"held_ms,omitempty"`
-	PID        uint32 `json:"pid,omitempty"`
-	WaitsFor   []int  `json:"waits_for,omitempty"` // indexes of holders
+	AtMs       int64             `json:"atMs"`
+	Health     admin.Health      `json:"health"`
+	Namespaces []map[string]any  `json:"namespaces"`
+	Resources  []health.Resource `json:"resources"`
+	Waits      []waitView        `json:"waits,omitempty"`
 }
 
 // waitView is an edge of the wait-for graph.
 type waitView struct {
-	origin
+	health.Origin
 	Namespace string   `json:"namespace"`
 	Resource  string   `json:"resource"`
 	Paths     []string `json:"paths,omitempty"`
@@ -210,7 +179,7 @@ func figureOf(e *stats.Entry) any {
 
 // locks makes the view of /api/v1/locks.
 func (f *feed) locks(now time.Time) locksView {
-	v := locksView{AtMs: now.UnixMilli(), Namespaces: readNamespaces(f.registry), Resources: []resourceView{}}
+	v := locksView{AtMs: now.UnixMilli(), Namespaces: readNamespaces(f.registry), Resources: []health.Resource{}}
 	f.mu.Lock()
 	rates, lastEvicted := f.lockRates, f.lastEvicted // replaced, never changed
 	f.mu.Unlock()
@@ -225,17 +194,17 @@ func (f *feed) locks(now time.Time) locksView {
 	}
 	v.Resources = f.resources()
 	v.Waits = waitsOf(v.Resources)
-	v.Health = judgeLocks(&v, now)
+	v.Health = health.CheckLocks(v.toCheck(), now)
 	return v
 }
 
 // resources are those most wanted, with the paths as far as they are known.
-func (f *feed) resources() []resourceView {
+func (f *feed) resources() []health.Resource {
 	found := f.wanted.read()
-	views := make([]resourceView, 0, len(found))
+	views := make([]health.Resource, 0, len(found))
 	for i := range found {
 		r := &found[i]
-		v := resourceView{Namespace: r.Namespace, Resource: r.Resource, Type: r.Type, Name: r.Name, Object: r.Object,
+		v := health.Resource{Namespace: r.Namespace, Resource: r.Resource, Type: r.Type, Name: r.Name, Object: r.Object,
 			Granted: r.Granted, Waiting: r.Waiting, Converting: r.Converting, Conflicts: r.Conflicts, Contended: r.Contended,
 			Holders: partiesOf(r.Holders), Waiters: partiesOf(r.Waiters)}
 		if r.Object != "" && r.Stripe >= 0 {
@@ -250,17 +219,17 @@ func (f *feed) resources() []resourceView {
 	return views
 }
 
-func partiesOf(parties []LockParty) []partyView {
-	views := make([]partyView, 0, len(parties))
+func partiesOf(parties []LockParty) []health.Party {
+	views := make([]health.Party, 0, len(parties))
 	for _, p := range parties {
-		views = append(views, partyView{Client: printable(p.Client), For: printable(p.For), Mode: p.Mode, Bits: p.Bits, Extent: p.Extent,
+		views = append(views, health.Party{Client: printable(p.Client), For: printable(p.For), Mode: p.Mode, Bits: p.Bits, Extent: p.Extent,
 			CalledBack: p.CalledBack, HeldMs: p.Held.Milliseconds(), PID: p.PID, WaitsFor: p.WaitsFor})
 	}
 	return views
 }
 
 // waitsOf draws a line from each lock that has waited long to those that are in its way as far as their holders are shown.
-func waitsOf(resources []resourceView) []waitView {
+func waitsOf(resources []health.Resource) []waitView {
 	var waits []waitView
 	for i := range resources {
 		r := &resources[i]
@@ -270,7 +239,7 @@ func waitsOf(resources []resourceView) []waitView {
 			}
 			for i, h := range r.Holders {
 				if slices.Contains(w.WaitsFor, i) && len(waits) < maxWaits {
-					waits = append(waits, waitView{origin: r.origin, Namespace: r.Namespace, Resource: r.Resource, Paths: r.Paths, Waiter: w.Client, Holder: h.Client, Ms: w.HeldMs})
+					waits = append(waits, waitView{Origin: r.Origin, Namespace: r.Namespace, Resource: r.Resource, Paths: r.Paths, Waiter: w.Client, Holder: h.Client, Ms: w.HeldMs})
 				}
 			}
 		}
@@ -288,13 +257,4 @@ func printableLines(text string) string {
 		lines[i] = printable(lines[i])
 	}
 	return strings.Join(lines, "\n")
-}
-
-// printable is a name that others chose, between quotes with escapes when it holds what does not print: control
-// characters, those that turn the direction of text, bytes that are no text.
-func printable(name string) string {
-	if utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return name
-	}
-	return strconv.Quote(name)
 }

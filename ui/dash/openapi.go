@@ -1,6 +1,7 @@
 package dash
 
 import (
+	"cmp"
 	"encoding/json"
 	"reflect"
 	"slices"
@@ -79,6 +80,27 @@ func content(kind string, schema any) map[string]any {
 	return map[string]any{kind: map[string]any{"schema": schema}}
 }
 
+// schemaNames has the names that differ from those of their Go types. Programs that are generated from the description use them.
+var schemaNames = map[string]string{
+	"admin.Affected":         "affected",
+	"admin.Finding":          "finding",
+	"admin.Health":           "health",
+	"health.CommitOnShare":   "cos",
+	"health.Import":          "import",
+	"health.Inodes":          "inodes",
+	"health.Party":           "party",
+	"health.QuotaOwner":      "quotaID",
+	"health.QuotaShare":      "quotaShare",
+	"health.QuotaUse":        "quotaUse",
+	"health.RecoveryClients": "recoveryClients",
+	"health.Redundancy":      "redundancy",
+	"health.Report":          "healthReport",
+	"health.Resource":        "resource",
+	"health.Space":           "space",
+	"health.Target":          "target",
+	"health.TargetRecovery":  "recoveryTarget",
+}
+
 // schemas are those of the named types, by name.
 type schemas map[string]any
 
@@ -91,7 +113,7 @@ func (all schemas) of(t reflect.Type) map[string]any {
 		if t == reflect.TypeFor[amount]() {
 			return map[string]any{"type": []string{"integer", "string"}}
 		}
-		name := strings.TrimSuffix(t.Name(), "View")
+		name := cmp.Or(schemaNames[t.String()], strings.TrimSuffix(t.Name(), "View"))
 		if name == "" {
 			return all.object(t)
 		}

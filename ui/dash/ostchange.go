@@ -16,6 +16,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 func drainJob(ost string) admin.Job { return admin.Job{Kind: admin.DrainJob, Target: ost} }
@@ -41,9 +42,9 @@ func deactivated(r *stats.Registry, ost string) bool {
 
 // addOrders adds to an OST what administrators have made of it, and what they can do next.
 func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
-	also := func(word, tone string) {
+	also := func(word string, severity admin.Severity) {
 		if v.State == StateActive {
-			v.State, v.Tone = word, tone
+			v.State, v.Severity = word, severity
 		} else {
 			v.State += ", " + word
 		}
@@ -53,22 +54,22 @@ func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
 	switch {
 	case last.State == admin.Running:
 		if last.Command.Verb == admin.Remove {
-			also("being removed", toneBusy)
+			also("being removed", admin.Transient)
 		} else {
-			also("draining", toneBusy)
+			also("draining", admin.Transient)
 		}
 		v.Actions = []string{"stop"}
-		for _, m := range cmp.Or(o.Redundancy, &redundancyView{}).Status.Moves {
+		for _, m := range cmp.Or(o.Redundancy, &health.Redundancy{}).Status.Moves {
 			if m.Target == v.Name {
 				v.Detail = fmt.Sprintf("%.0f %% moved; left: %d files, %s", 100*m.Share(), m.FilesLeft, bytesText(m.BytesLeft))
 			}
 		}
 		return
 	case closed && last.Drained():
-		also("drained", toneIdle)
+		also("drained", admin.Hint)
 		v.Actions = []string{"undrain"}
 	case closed:
-		also("takes no new files", toneIdle)
+		also("takes no new files", admin.Hint)
 		v.Actions = append(v.Actions, "undrain")
 		if last.State == admin.Complete && last.Command.Verb == admin.Move {
 			v.Detail = fmt.Sprintf("Files that the servers could not move: %d (%s). lctl drain %s also tries through a mount.",
@@ -79,7 +80,7 @@ func (s *Server) addOrders(v *siteTarget, o *overview, closed bool) {
 		v.Detail = "The last order did not finish: " + printable(last.Err.Error())
 	}
 	if deactivated(s.opts.Registry, v.Name) {
-		also("deactivated", toneWarn)
+		also("deactivated", admin.Warning)
 		v.Actions = append(v.Actions, "activate", "remove")
 	} else {
 		v.Actions = append(v.Actions, "deactivate", "remove")
@@ -122,7 +123,7 @@ const checkPatience = 2 * time.Second
 func (s *Server) planOST(c echo.Context, q *targetOrder, p *plan) error {
 	site, err := s.opts.Admin.Site(c.Request().Context())
 	o := s.overviewNow(c)
-	t := o.target(q.Target)
+	t := o.cluster.Target(q.Target)
 	if _, listed := site.OSTs[q.Target]; !listed || t == nil {
 		return cmp.Or(err, noTarget(q.Target))
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/health"
 )
 
 const (
@@ -28,7 +29,7 @@ type paramsView struct {
 
 // paramView is a path of a process's tree with what lctl get_param prints for it.
 type paramView struct {
-	origin
+	health.Origin
 	Path     string `json:"path"`
 	Kind     string `json:"kind"`
 	Help     string `json:"help,omitempty"`
@@ -47,7 +48,7 @@ func (s *Server) getParams(c echo.Context) error {
 		return err
 	}
 	v := paramsView{AtMs: time.Now().UnixMilli(), Pattern: c.QueryParam("pattern"), Params: []paramView{}, Permanent: []settingView{}}
-	me := origin{Node: s.feed.ownName()}
+	me := health.Origin{Node: s.feed.ownName()}
 	err := s.opts.Registry.Walk(v.Pattern, func(e stats.Entry) error {
 		if len(v.Params) == maxParams {
 			v.More = true
@@ -57,7 +58,7 @@ func (s *Server) getParams(c echo.Context) error {
 		if len(text) > maxParamText {
 			text = strings.ToValidUTF8(text[:maxParamText], "") + "…"
 		}
-		v.Params = append(v.Params, paramView{origin: me, Path: e.Path, Kind: e.Kind.String(), Help: e.Help, Value: text, Writable: e.Writable()})
+		v.Params = append(v.Params, paramView{Origin: me, Path: e.Path, Kind: e.Kind.String(), Help: e.Help, Value: text, Writable: e.Writable()})
 		return nil
 	})
 	if errors.Is(err, stats.ErrPattern) {

@@ -2,11 +2,13 @@ package dash
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // viewTimeout bounds one call of Options.Cluster.
@@ -62,7 +64,7 @@ func (p *poller) critical(now time.Time) bool {
 	p.mu.Lock()
 	asked := p.asked
 	p.mu.Unlock()
-	return now.Sub(asked) < 3*historyEvery && p.overview(asked).Health.Tone == toneBad
+	return now.Sub(asked) < 3*historyEvery && health.CheckTargets(p.overview(asked).cluster).Severity == admin.Critical
 }
 
 // overview makes the overview of the last view, with ages as of now.
@@ -71,22 +73,10 @@ func (p *poller) overview(now time.Time) overview {
 	view, taken, problem := p.view, p.taken, p.problem
 	p.mu.Unlock()
 	o := makeOverview(view, taken, now)
-	switch {
-	case p.ask == nil:
-		o.Health = health{Tone: toneIdle, Title: "This process serves no target; its host is shown.", Findings: []finding{}}
-	case problem != nil:
+	o.cluster.NoView = p.ask == nil
+	if problem != nil {
 		o.Problem = problem.Error()
-		o.Health.Findings = append([]finding{newFinding(toneBad, "This process", "cannot read the state of the file system: "+o.Problem,
-			"Check that the management server (MGS) runs and can be reached from here. If the MDT has replicas, a majority must run: see lctl replica_status on one.")}, o.Health.Findings...)
-		o.Health.Tone, o.Health.Title = toneBad, "The state of the file system is not known."
-		if !taken.IsZero() {
-			o.Health.Title = fmt.Sprintf("The state of the file system is %s old.", words(now.Sub(taken).Milliseconds()))
-		}
-	case taken.IsZero():
-		o.Health = health{Tone: toneBusy, Title: "The state of the file system is being read.", Findings: []finding{}}
-	}
-	if taken.IsZero() {
-		o.AtMs = 0
+		o.cluster.Problem = o.Problem
 	}
 	return o
 }

@@ -10,6 +10,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // QuotaID is what a user, group or project uses, and what it may use. Space is in bytes; a limit of 0 is none.
@@ -78,12 +80,9 @@ func (q *QuotaID) above(now time.Time) bool {
 	return q.Space.blocked(now) || q.Inodes.blocked(now) || q.Space.over() || q.Inodes.over()
 }
 
-// nearLimit is the share of a limit from which an id is near it.
-const nearLimit = 0.8
-
 // Near reports whether the id is near a limit, or above a soft one.
 func (q *QuotaID) Near(now time.Time) bool {
-	return q.Fullness(now) >= nearLimit || q.Space.over() || q.Inodes.over()
+	return q.Fullness(now) >= health.NearLimit || q.Space.over() || q.Inodes.over()
 }
 
 const (
@@ -96,48 +95,14 @@ const (
 
 // quotaView is the JSON of /api/v1/quota.
 type quotaView struct {
-	AtMs   int64  `json:"atMs"`
-	Health health `json:"health"`
+	AtMs   int64        `json:"atMs"`
+	Health admin.Health `json:"health"`
 	// TakenMs is when the ids were read; 0 before.
-	TakenMs int64         `json:"taken_ms"`
-	IDs     []quotaIDView `json:"ids"`
-	Problem string        `json:"problem,omitempty"`
-	Grace   []Grace       `json:"grace,omitempty"`
+	TakenMs int64               `json:"taken_ms"`
+	IDs     []health.QuotaOwner `json:"ids"`
+	Problem string              `json:"problem,omitempty"`
+	Grace   []Grace             `json:"grace,omitempty"`
 	quotaCounts
-}
-
-type quotaIDView struct {
-	Kind    string           `json:"kind"`
-	ID      uint32           `json:"id"`
-	Name    string           `json:"name,omitempty"`
-	Above   bool             `json:"above"` // a soft limit is exceeded, or a hard one reached
-	Tone    string           `json:"tone"`
-	Near    bool             `json:"near"`
-	Space   quotaUseView     `json:"space"`
-	Inodes  quotaUseView     `json:"inodes"`
-	Qunit   uint64           `json:"qunit"`
-	Granted uint64           `json:"granted"`
-	Default bool             `json:"default"`
-	Missing bool             `json:"missing"`
-	Targets []quotaShareView `json:"targets"`
-}
-
-type quotaUseView struct {
-	Used        uint64  `json:"used"`
-	Soft        uint64  `json:"soft"`
-	Hard        uint64  `json:"hard"`
-	Share       float64 `json:"share"`
-	GraceEndsMs *int64  `json:"grace_ends_ms,omitempty"` // while the soft limit is passed
-
-	blocked, over bool
-}
-
-type quotaShareView struct {
-	Name    string `json:"name"`
-	Bytes   uint64 `json:"bytes"`
-	Granted uint64 `json:"granted"`
-	Inodes  uint64 `json:"inodes"`
-	Missing bool   `json:"missing"`
 }
 
 // quotaCounts are the figures of this process; nil where it has none.
@@ -205,11 +170,12 @@ func (q *quotas) forget() {
 	q.next = time.Time{}
 }
 
+// view has no Health yet.
 func (q *quotas) view(r *stats.Registry, now time.Time) quotaView {
 	q.mu.Lock()
 	ids, taken, problem := q.ids, q.taken, q.problem // replaced, never changed
 	q.mu.Unlock()
-	v := quotaView{AtMs: now.UnixMilli(), IDs: []quotaIDView{}, quotaCounts: readQuotaCounts(r)}
+	v := quotaView{AtMs: now.UnixMilli(), IDs: []health.QuotaOwner{}, quotaCounts: readQuotaCounts(r)}
 	v.TakenMs = unixMilli(taken)
 	if problem != nil {
 		v.Problem = printable(problem.Error())
@@ -224,29 +190,28 @@ func (q *quotas) view(r *stats.Registry, now time.Time) quotaView {
 	for i := range ids {
 		v.IDs = append(v.IDs, viewQuota(&ids[i], now))
 	}
-	v.Health = judgeQuota(&v, q.ask != nil, now)
 	return v
 }
 
-func viewQuota(q *QuotaID, now time.Time) quotaIDView {
-	v := quotaIDView{Kind: q.Kind, ID: q.ID, Name: printable(q.Name), Above: q.above(now), Tone: toneOK, Near: q.Near(now), Space: q.Space.view(now), Inodes: q.Inodes.view(now),
-		Qunit: q.QunitBytes, Default: q.Default, Missing: q.Missing, Targets: []quotaShareView{}}
+func viewQuota(q *QuotaID, now time.Time) health.QuotaOwner {
+	v := health.QuotaOwner{Kind: q.Kind, ID: q.ID, Name: printable(q.Name), Above: q.above(now), Severity: admin.OK, Near: q.Near(now), Space: q.Space.view(now), Inodes: q.Inodes.view(now),
+		Qunit: q.QunitBytes, Default: q.Default, Missing: q.Missing, Targets: []health.QuotaShare{}}
 	switch {
-	case v.Space.blocked || v.Inodes.blocked:
-		v.Tone = toneBad
+	case v.Space.Blocked || v.Inodes.Blocked:
+		v.Severity = admin.Critical
 	case v.Near:
-		v.Tone = toneWarn
+		v.Severity = admin.Warning
 	}
 	for _, t := range q.Targets {
 		v.Granted += t.GrantedBytes
-		v.Targets = append(v.Targets, quotaShareView{Name: printable(t.Name), Bytes: t.Bytes, Granted: t.GrantedBytes, Inodes: t.Inodes, Missing: t.Missing})
+		v.Targets = append(v.Targets, health.QuotaShare{Name: printable(t.Name), Bytes: t.Bytes, Granted: t.GrantedBytes, Inodes: t.Inodes, Missing: t.Missing})
 	}
-	slices.SortStableFunc(v.Targets, func(a, b quotaShareView) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	slices.SortStableFunc(v.Targets, func(a, b health.QuotaShare) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	return v
 }
 
-func (u *QuotaUse) view(now time.Time) quotaUseView {
-	v := quotaUseView{Used: u.Used, Soft: u.Soft, Hard: u.Hard, Share: u.fullness(now), blocked: u.blocked(now), over: u.over()}
+func (u *QuotaUse) view(now time.Time) health.QuotaUse {
+	v := health.QuotaUse{Used: u.Used, Soft: u.Soft, Hard: u.Hard, Share: u.fullness(now), Blocked: u.blocked(now)}
 	if !u.GraceEnds.IsZero() {
 		v.GraceEndsMs = new(u.GraceEnds.UnixMilli())
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/phrase"
 	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/ui/internal/owners"
 )
@@ -72,7 +73,7 @@ func (q *quotaChange) owner(ctx context.Context) (n QuotaChange, err error) {
 		return n, nil
 	}
 	if n.ID, known, err = owners.Lookup(ctx, kind, text); err == nil && !known {
-		err = invalid(`the host of the MDS knows no %s %q: give a name that it knows, a number, or "default"`, strings.ToLower(kindWords[q.Kind]), text)
+		err = invalid(`the host of the MDS knows no %s %q: give a name that it knows, a number, or "default"`, strings.ToLower(phrase.OwnerKind(q.Kind)), text)
 	}
 	return n, err
 }
@@ -101,11 +102,11 @@ func (s *Server) planQuota(c echo.Context, q *quotaChange, p *plan) error {
 	if err != nil {
 		return err
 	}
-	who := ownerText(n.ID, old.Name)
+	who := phrase.Owner(n.ID, old.Name)
 	if n.Default {
 		who = "default"
 	}
-	p.Note, p.silent = kindWords[n.Kind]+" "+who+" gets these limits at once.", true
+	p.Note, p.silent = phrase.OwnerKind(n.Kind)+" "+who+" gets these limits at once.", true
 	n.Space, n.Inodes = &QuotaLimits{old.Space.Soft, old.Space.Hard}, &QuotaLimits{old.Inodes.Soft, old.Inodes.Hard}
 	for i, l := range []struct {
 		what  string
@@ -153,14 +154,6 @@ func limitText(limit uint64, say func(uint64) string) string {
 		return ""
 	}
 	return say(limit)
-}
-
-// ownerText is "1000 (alice)", or the number alone.
-func ownerText(id uint32, name string) string {
-	if name == "" {
-		return fmt.Sprint(id)
-	}
-	return fmt.Sprintf("%d (%s)", id, printable(name))
 }
 
 func (s *Server) planGrace(c echo.Context, q *graceChange, p *plan) (err error) {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // RecoveryTarget is where a target of this process is in getting its clients back after a restart.
@@ -35,75 +37,10 @@ type RecoveryTarget struct {
 
 // recoveryView is the JSON of /api/v1/recovery.
 type recoveryView struct {
-	AtMs    int64                `json:"atMs"`
-	Health  health               `json:"health"`
-	Targets []recoveryTargetView `json:"targets"`
-	Imports []importView         `json:"imports"`
-}
-
-type recoveryTargetView struct {
-	origin
-	Name    string          `json:"name"`
-	Kind    string          `json:"kind"`
-	Status  string          `json:"status"`
-	Tone    string          `json:"tone"`
-	Clients recoveryClients `json:"clients"`
-
-	QueuedRequests   int `json:"queued_requests"`
-	HeldRequests     int `json:"held_requests"`
-	ReplayedRequests int `json:"replayed_requests"`
-	RefusedRequests  int `json:"refused_requests"`
-	ReplayedLocks    int `json:"replayed_locks"`
-
-	TimeRemainingSec *float64 `json:"time_remaining_sec,omitempty"` // while it recovers
-	DurationSec      *float64 `json:"duration_sec,omitempty"`       // until now while it recovers
-	EndedMs          *int64   `json:"ended_ms,omitempty"`
-
-	// Transnos are text: they are above what a JavaScript number holds.
-	LastTransno   string `json:"last_transno"`
-	LastCommitted string `json:"last_committed"`
-	Uncommitted   uint64 `json:"uncommitted"`
-	VBR           bool   `json:"vbr"`
-	// Restored is what is kept since the target was restored from a backup, as lctl restored prints it.
-	Restored string   `json:"restored,omitempty"`
-	COS      *cosView `json:"cos,omitempty"` // of an MDT
-}
-
-type recoveryClients struct {
-	Known     int      `json:"known"`
-	Connected int      `json:"connected"`
-	Replaying int      `json:"replaying"`
-	Locking   int      `json:"locking"`
-	Completed int      `json:"completed"`
-	Evicted   int      `json:"evicted"`
-	Missing   []string `json:"missing"`
-}
-
-// cosView is commit on share.
-type cosView struct {
-	Mode          int64    `json:"mode"`
-	ForcedCommits int64    `json:"forced_commits"`
-	Waits         int64    `json:"waits"`
-	WaitedSec     float64  `json:"waited_sec"`
-	ForcedPerSec  *float64 `json:"forced_per_sec,omitempty"`
-}
-
-// importView is one connection of this process to a target.
-type importView struct {
-	origin
-	Name       string `json:"name"`
-	Target     string `json:"target"`
-	State      string `json:"state"`
-	Tone       string `json:"tone"`
-	Active     bool   `json:"active"`
-	SinceMs    int64  `json:"since"`
-	LostMs     int64  `json:"lost,omitempty"` // for how long it has had no connection; SinceMs moves with each retry
-	Address    string `json:"address,omitempty"`
-	Error      string `json:"error,omitempty"`
-	Reconnects int64  `json:"reconnects"`
-	Evictions  int64  `json:"evictions"`
-	InFlight   int64  `json:"rpcs_in_flight"`
-	Replay     *int64 `json:"replay_requests,omitempty"` // answered, and kept until they are on the target's disk
+	AtMs    int64                   `json:"atMs"`
+	Health  admin.Health            `json:"health"`
+	Targets []health.TargetRecovery `json:"targets"`
+	Imports []health.Import         `json:"imports"`
 }
 
 // recoveries makes the view and remembers what it needs from one time to the next.
@@ -134,21 +71,21 @@ func newRecoveries(ask func() []RecoveryTarget) *recoveries {
 }
 
 func (v *recoveries) view(r *stats.Registry, now time.Time) recoveryView {
-	out := recoveryView{AtMs: now.UnixMilli(), Targets: []recoveryTargetView{}}
+	out := recoveryView{AtMs: now.UnixMilli(), Targets: []health.TargetRecovery{}}
 	if v.ask != nil {
 		for _, t := range v.ask() {
 			out.Targets = append(out.Targets, v.target(r, &t, now))
 		}
 	}
 	out.Imports = v.imports(r, now)
-	out.Health = judgeRecovery(&out, now)
+	out.Health = health.CheckRecovery(out.toCheck(), now)
 	return out
 }
 
-func (v *recoveries) target(r *stats.Registry, t *RecoveryTarget, now time.Time) recoveryTargetView {
-	w := recoveryTargetView{
-		Name: t.Name, Kind: t.Kind, Status: t.Status, Tone: toneOK, VBR: t.Versions,
-		Clients: recoveryClients{Known: t.Known, Connected: t.Connected, Replaying: t.Replaying, Locking: t.Locking,
+func (v *recoveries) target(r *stats.Registry, t *RecoveryTarget, now time.Time) health.TargetRecovery {
+	w := health.TargetRecovery{
+		Name: t.Name, Kind: t.Kind, Status: t.Status, Severity: admin.OK, VBR: t.Versions,
+		Clients: health.RecoveryClients{Known: t.Known, Connected: t.Connected, Replaying: t.Replaying, Locking: t.Locking,
 			Completed: t.Completed, Evicted: t.Evicted, Missing: []string{}},
 		QueuedRequests: t.Queued, HeldRequests: t.Held, ReplayedRequests: t.Replayed, RefusedRequests: t.Refused, ReplayedLocks: t.Locks,
 		LastTransno: strconv.FormatUint(t.LastTransno, 10), LastCommitted: strconv.FormatUint(t.LastCommitted, 10),
@@ -170,7 +107,7 @@ func (v *recoveries) target(r *stats.Registry, t *RecoveryTarget, now time.Time)
 			w.EndedMs = new(t.Ended.UnixMilli())
 		} else {
 			left := max(t.Left, 0).Seconds()
-			w.TimeRemainingSec, w.Tone = &left, toneBusy
+			w.TimeRemainingSec, w.Severity = &left, admin.Transient
 		}
 		w.DurationSec = new(max(end.Sub(t.Started), 0).Seconds())
 	}
@@ -185,13 +122,13 @@ func (v *recoveries) target(r *stats.Registry, t *RecoveryTarget, now time.Time)
 const startShift = 44
 
 // cos reads commit on share, nil for a target that does not do it.
-func (v *recoveries) cos(r *stats.Registry, name string, now time.Time) *cosView {
+func (v *recoveries) cos(r *stats.Registry, name string, now time.Time) *health.CommitOnShare {
 	base := "mdt." + stats.Element(name) + "."
 	mode, err := strconv.ParseInt(textAt(r, base+"commit_on_sharing"), 10, 64)
 	if err != nil {
 		return nil
 	}
-	c := &cosView{Mode: mode}
+	c := &health.CommitOnShare{Mode: mode}
 	_ = r.Walk(base+"{async_commit_count,sync_count,commit_on_sharing_wait}", func(e stats.Entry) error {
 		n, _ := e.Value()
 		switch {
@@ -231,14 +168,14 @@ func textAt(r *stats.Registry, path string) (text string) {
 }
 
 // imports reads the connections of this process, those of servers first.
-func (v *recoveries) imports(r *stats.Registry, now time.Time) []importView {
-	all := []importView{}
+func (v *recoveries) imports(r *stats.Registry, now time.Time) []health.Import {
+	all := []health.Import{}
 	_ = r.Walk("*.*.import", func(e stats.Entry) error {
 		parts := strings.Split(e.Path, ".")
 		all = append(all, v.imported(r, parts[0]+"."+parts[1], e.Text(), now))
 		return nil
 	})
-	slices.SortStableFunc(all, func(a, b importView) int {
+	slices.SortStableFunc(all, func(a, b health.Import) int {
 		return cmp.Or(cmp.Compare(rankOf(a.Name), rankOf(b.Name)), cmp.Compare(a.Name, b.Name))
 	})
 	return all
@@ -249,8 +186,8 @@ func rankOf(name string) int {
 	return slices.Index([]string{"osp", "mdc", "osc", "mgc"}, name[:max(strings.IndexByte(name, '.'), 0)])
 }
 
-func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Time) importView {
-	i := importView{Name: base, Active: true, State: lineOf(text, "state"), Target: lineOf(text, "target"),
+func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Time) health.Import {
+	i := health.Import{Name: base, Active: true, State: lineOf(text, "state"), Target: lineOf(text, "target"),
 		Address: cmp.Or(lineOf(text, "current_connection"), lineOf(text, "failover_nids")), Error: printable(lineOf(text, "last_error"))}
 	since := int64(0)
 	_ = r.Walk(base+".{active,state,reconnects,evictions,rpcs_in_flight,replay_requests,lost_ms}", func(e stats.Entry) error {
@@ -275,7 +212,7 @@ func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Tim
 		}
 		return nil
 	})
-	if i.State != stateFull {
+	if i.State != health.ImportFull {
 		i.LostMs = max(i.LostMs, 1) // 0 is from a client that is too old to tell.
 	}
 	v.mu.Lock()
@@ -290,19 +227,16 @@ func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Tim
 	}
 	switch {
 	case !i.Active:
-		i.Tone = toneIdle
-	case i.State == stateFull:
-		i.Tone, i.Error = toneOK, ""
+		i.Severity = admin.Hint
+	case i.State == health.ImportFull:
+		i.Severity, i.Error = admin.OK, ""
 	case i.State == "DISCONN" || i.State == "EVICTED":
-		i.Tone = toneWarn
+		i.Severity = admin.Warning
 	default:
-		i.Tone = toneBusy
+		i.Severity = admin.Transient
 	}
 	return i
 }
-
-// stateFull is the state in which requests flow.
-const stateFull = "FULL"
 
 // lineOf is the value of a "key: value" line.
 func lineOf(text, key string) string {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/redundancy"
 )
 
@@ -23,7 +25,7 @@ func TestHealthWithoutAHost(t *testing.T) {
 	}{
 		"never mirrored":      {redundancy.Status{Counted: true, DefaultCopies: 1}, "DISCONN", 2, "1 client waits"},
 		"not counted":         {redundancy.Status{DefaultCopies: 2}, "DISCONN", 2, "has not reported"},
-		"the MDT is not sure": {redundancy.Status{Counted: true, DefaultCopies: 2}, stateFull, 2, "has not reported"},
+		"the MDT is not sure": {redundancy.Status{Counted: true, DefaultCopies: 2}, health.ImportFull, 2, "has not reported"},
 		"degraded":            {redundancy.Status{Counted: true, DegradedFiles: 7, Away: away}, "DISCONN", 1, "anew on other OSTs in 5 min"},
 		"unplaced":            {redundancy.Status{Counted: true, DegradedFiles: 7, UnplacedFiles: 7, Away: away}, "DISCONN", 1, "--failure-domain"},
 		"lost":                {redundancy.Status{Counted: true, DegradedFiles: 7, LostFiles: 1, Away: away}, "DISCONN", 2, "1 file without a usable copy"},
@@ -32,7 +34,7 @@ func TestHealthWithoutAHost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &feed{cluster: newCluster(nil), reporter: &reporter{}, registry: stats.NewRegistry(), paths: newResolver(nil), wanted: &wanted{},
-				recoveries: newRecoveries(nil), quotas: newQuotas(nil), forecast: func(*space, time.Time) *forecastView { return nil }}
+				recoveries: newRecoveries(nil), quotas: newQuotas(nil), forecast: func(*health.Space, time.Time) *forecastView { return nil }}
 			f.poller = newPoller(func(context.Context) (ClusterView, error) {
 				return ClusterView{Nodes: []Node{{Host: "b", Address: "b:1", Age: time.Minute}}, Targets: []Target{
 					{Name: "strake-MDT0000", Kind: "MDT", State: StateActive, Address: "a:1"},
@@ -42,12 +44,12 @@ func TestHealthWithoutAHost(t *testing.T) {
 			f.poller.refresh(t.Context())
 			now := f.poller.asked
 			c.status.FailureDomains = 2
-			broken := []importView{{Name: "osp." + ost, Target: ost, Tone: toneWarn, Active: true, State: c.link}}
+			broken := []health.Import{{Name: "osp." + ost, Target: ost, Severity: admin.Warning, Active: true, State: c.link}}
 			f.cluster.all["a"] = &neighbour{node: "a", said: now, report: report{AtMs: now.UnixMilli(), Home: true, Imports: broken,
-				Client: &clientCard{Broken: broken}, Copies: copiesOf(&c.status, broken)}}
+				Client: &clientCard{Broken: broken}, Copies: health.CopiesOf(&c.status, broken)}}
 			f.cluster.all["b"] = &neighbour{node: "b", said: now, gone: true, report: report{Client: &clientCard{}, Targets: []targetCard{{Name: ost}}}}
 			got := f.health(now)
-			if got.Exit != c.exit || (got.Health.Tone == toneOK) != (c.exit == 0) || !strings.Contains(fmt.Sprint(got.Health), c.says) {
+			if got.Exit != c.exit || (got.Health.Severity == admin.OK) != (c.exit == 0) || !strings.Contains(fmt.Sprint(got.Health), c.says) {
 				t.Errorf("status %d, want %d and %q: %+v", got.Exit, c.exit, c.says, got.Health)
 			}
 			if f.critical(now) != (c.exit == 2) {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/internal/redundancy"
 )
@@ -53,35 +55,35 @@ type report struct {
 	AtMs    int64    `json:"atMs"`
 	Home    bool     `json:"home,omitempty"`
 
-	Group   *membership.Status `json:"group,omitempty"`
-	Copies  *copiesReport      `json:"copies,omitempty"`
-	Backups *backupReport      `json:"backups,omitempty"`
-	Trash   bool               `json:"trash,omitempty"` // see keepsTrash
+	Group   *membership.Status   `json:"group,omitempty"`
+	Copies  *health.Copies       `json:"copies,omitempty"`
+	Backups *health.BackupReport `json:"backups,omitempty"`
+	Trash   bool                 `json:"trash,omitempty"` // see keepsTrash
 	// ReplicaDir is the data directory of a follower, which has no target to report it with.
 	ReplicaDir string `json:"replicaDir,omitempty"`
 
-	Series     map[string]float64   `json:"series,omitempty"` // means since the last report, by seriesKeys, without the host's; sums over its tables
-	Targets    []targetCard         `json:"targets,omitempty"`
-	Client     *clientCard          `json:"client,omitempty"`
-	Operations []opReport           `json:"operations,omitempty"`
-	Namespaces []map[string]any     `json:"namespaces,omitempty"` // of its targets
-	Resources  []resourceView       `json:"resources,omitempty"`
-	Quota      *quotaCounts         `json:"quota,omitempty"`
-	Tables     []tableView          `json:"tables,omitempty"`
-	MoreTables int                  `json:"moreTables,omitempty"`
-	Recovery   []recoveryTargetView `json:"recovery,omitempty"`
-	Imports    []importView         `json:"imports,omitempty"` // of its targets; those of a client that do not work
-	Stalled    []stalledRequest     `json:"stalled,omitempty"` // of its mounts
-	Jobs       []jobView            `json:"jobs,omitempty"`
-	JobidVar   string               `json:"jobidVar,omitempty"`
-	Events     []eventView          `json:"events,omitempty"`
-	Findings   []saidFinding        `json:"findings,omitempty"`
+	Series     map[string]float64      `json:"series,omitempty"` // means since the last report, by seriesKeys, without the host's; sums over its tables
+	Targets    []targetCard            `json:"targets,omitempty"`
+	Client     *clientCard             `json:"client,omitempty"`
+	Operations []opReport              `json:"operations,omitempty"`
+	Namespaces []map[string]any        `json:"namespaces,omitempty"` // of its targets
+	Resources  []health.Resource       `json:"resources,omitempty"`
+	Quota      *quotaCounts            `json:"quota,omitempty"`
+	Tables     []tableView             `json:"tables,omitempty"`
+	MoreTables int                     `json:"moreTables,omitempty"`
+	Recovery   []health.TargetRecovery `json:"recovery,omitempty"`
+	Imports    []health.Import         `json:"imports,omitempty"` // of its targets; those of a client that do not work
+	Stalled    []health.StalledRequest `json:"stalled,omitempty"` // of its mounts
+	Jobs       []jobView               `json:"jobs,omitempty"`
+	JobidVar   string                  `json:"jobidVar,omitempty"`
+	Events     []eventView             `json:"events,omitempty"`
+	Findings   []saidFinding           `json:"findings,omitempty"`
 }
 
 // saidFinding is a finding with the page that it belongs to.
 type saidFinding struct {
 	About topic `json:"about"`
-	finding
+	admin.Finding
 }
 
 // reporter makes this process's report, at most once each interval whoever asks.
@@ -149,7 +151,7 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 		v.Client.Broken = brokenOf(recovery.Imports)
 		v.Stalled = stalledRequests(f.registry)
 		if len(v.Client.Broken) > 0 {
-			v.Client.Tone = toneWarn
+			v.Client.Severity = admin.Warning
 		}
 	}
 	if len(tree.targets) > 0 {
@@ -176,7 +178,7 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 }
 
 // find adds findings of a page.
-func (v *report) find(about topic, found []finding) {
+func (v *report) find(about topic, found []admin.Finding) {
 	for _, f := range found {
 		v.Findings = append(v.Findings, saidFinding{about, f})
 	}
@@ -195,16 +197,16 @@ func (v *report) addTables(t tablesView, server bool) {
 		v.Series["tableResizes"] += float64(max(known(one.Rehash), 0))
 	}
 	v.find(topicTables, t.Health.Findings)
-	slices.SortStableFunc(t.Tables, func(a, b tableView) int { return severity(b.Tone) - severity(a.Tone) })
+	slices.SortStableFunc(t.Tables, func(a, b tableView) int { return b.Severity.Compare(a.Severity) })
 	v.Tables = t.Tables[:min(len(t.Tables), limit)]
 	v.MoreTables = len(t.Tables) - len(v.Tables)
 }
 
 // brokenOf are the connections that do not work, maxBroken at most.
-func brokenOf(imports []importView) []importView {
-	broken := []importView{}
+func brokenOf(imports []health.Import) []health.Import {
+	broken := []health.Import{}
 	for _, i := range imports {
-		if i.Tone != toneOK && i.Tone != toneIdle && len(broken) < maxBroken {
+		if i.Severity != admin.OK && i.Severity != admin.Hint && len(broken) < maxBroken {
 			broken = append(broken, i)
 		}
 	}
@@ -239,7 +241,7 @@ func (m *meters) grown(before *meters, name string, h *stats.HistogramSnapshot) 
 
 // eventOf is an event for the page.
 func eventOf(e *stats.Event) eventView {
-	v := eventView{ID: e.ID, AtMs: e.At.UnixMilli(), Kind: string(e.Kind), Tone: [...]string{toneOK, toneWarn, toneBad}[min(max(e.Trouble, 0), 2)],
+	v := eventView{ID: e.ID, AtMs: e.At.UnixMilli(), Kind: string(e.Kind), Severity: [...]admin.Severity{admin.OK, admin.Warning, admin.Critical}[min(max(e.Trouble, 0), 2)],
 		Subject: printable(e.Subject), Title: printable(e.Title), Cause: printable(e.Cause), By: printable(e.By)}
 	v.clip()
 	return v

@@ -4,6 +4,8 @@ import (
 	"net/http"
 
 	"github.com/labstack/echo/v4"
+
+	"github.com/strakefs/strake/internal/health"
 )
 
 // route is one method of one address: what is served, who may, and how it is described to programs.
@@ -23,7 +25,7 @@ func (s *Server) api() []route {
 		{get, "/overview", forReaders, s.getOverview, "Health in words, targets, servers, the MDT's replicas, space and what is done.", nil, nil, overview{}},
 		{get, "/host", forReaders, s.getHost, "Figures of this process and its machine, or of the one named.", []string{"node"}, nil, hostView{}},
 		{get, "/locks", forReaders, s.getLocks, "Lock namespaces, contended resources, who waits for whom.", []string{"node"}, nil, locksView{}},
-		{get, "/locks/resource", forReaders, s.getResource, "The queues of one resource, now.", []string{"node", "namespace", "resource"}, nil, resourceView{}},
+		{get, "/locks/resource", forReaders, s.getResource, "The queues of one resource, now.", []string{"node", "namespace", "resource"}, nil, health.Resource{}},
 		{get, "/locks/paths", forReaders, s.getPaths, "The paths of a file whose locks are contended.", []string{"fid"}, nil, pathsView{}},
 		{http.MethodPost, "/locks/cancel", forAdmins, s.cancelLocks, "Calls back all locks of a resource.", nil, lockCancel{}, nil},
 		{get, "/quota", forReaders, s.getQuota, "Who is near a limit.", nil, nil, quotaView{}},
@@ -56,7 +58,7 @@ func (s *Server) api() []route {
 		{get, "/files", forAdmins, s.getFiles, "A file or folder with its layout and entries.", []string{"path", "after"}, nil, filesView{}},
 		{get, "/profile", forAdmins, s.getProfile, "What a process spends its time or memory on.", []string{"node", "kind", "seconds"}, nil, profileView{}},
 		{get, "/history", forReaders, s.getHistory, "Figures of the last days.", []string{"of", "keys", "hours"}, nil, historyView{}},
-		{get, "/health", forReaders, s.getHealth, "All findings.", nil, nil, healthReport{}},
+		{get, "/health", forReaders, s.getHealth, "All findings.", nil, nil, health.Report{}},
 		{get, "/session", forAll, s.getSession, "Whether somebody is logged in.", nil, nil, sessionView{}},
 		{http.MethodPost, "/session", forAll, s.postSession, "Logs in.", nil, loginBody{}, sessionView{}},
 		{http.MethodDelete, "/session", forAll, s.deleteSession, "Logs out.", nil, nil, sessionView{}},

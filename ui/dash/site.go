@@ -10,6 +10,8 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/strakefs/strake/fs/auth"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // Admin is what the Cluster page needs of the process that serves the MDT. Obey and ChangePool are also behind the parameter socket.
@@ -79,14 +81,14 @@ type processView struct {
 }
 
 type siteTarget struct {
-	Name  string `json:"name"`
-	Kind  string `json:"kind"`
-	Dir   string `json:"dir,omitempty"`
-	State string `json:"state"`
-	Tone  string `json:"tone"`
+	Name     string         `json:"name"`
+	Kind     string         `json:"kind"`
+	Dir      string         `json:"dir,omitempty"`
+	State    string         `json:"state"`
+	Severity admin.Severity `json:"tone"`
 	// Detail is the progress of a drain or scrub, or why an order has failed.
-	Detail string `json:"detail,omitempty"`
-	Space  *space `json:"space,omitempty"`
+	Detail string        `json:"detail,omitempty"`
+	Space  *health.Space `json:"space,omitempty"`
 	// Actions are those of /api/v1/cluster/ost that make sense now.
 	Actions []string `json:"actions"`
 }
@@ -157,7 +159,7 @@ func (s *Server) siteProcesses(o *overview, site *Site) []processView {
 			at = len(servers)
 			servers = append(servers, processView{
 				Node:    cmp.Or(t.Node, t.Address),
-				Host:    t.host,
+				Host:    t.Host,
 				Address: t.Address,
 				Roles:   []string{role},
 				Down:    t.Down,
@@ -183,26 +185,26 @@ func withFollowers(servers []processView, o *overview) []processView {
 				Host:    r.Node,
 				Address: r.Address,
 				Roles:   []string{"mds"},
-				Down:    r.Tone == toneBad,
+				Down:    r.Severity == admin.Critical,
 			})
 		}
 		p := &servers[at]
 		p.Targets = slices.Insert(p.Targets, 0, siteTarget{
-			Name:    o.FSName + "-MDT0000",
-			Kind:    "MDT",
-			Dir:     p.replicaDir,
-			State:   r.Role,
-			Tone:    r.Tone,
-			Detail:  r.Problem,
-			Actions: []string{},
+			Name:     o.FSName + "-MDT0000",
+			Kind:     "MDT",
+			Dir:      p.replicaDir,
+			State:    r.Role,
+			Severity: r.Severity,
+			Detail:   r.Problem,
+			Actions:  []string{},
 		})
 	}
 	return servers
 }
 
 // siteTarget describes a target. card is nil if its process does not report.
-func (s *Server) siteTarget(o *overview, t *targetView, card *targetCard, site *Site) siteTarget {
-	v := siteTarget{Name: t.Name, Kind: t.Kind, State: t.State, Tone: t.Tone, Space: t.Space, Actions: []string{}}
+func (s *Server) siteTarget(o *overview, t *health.Target, card *targetCard, site *Site) siteTarget {
+	v := siteTarget{Name: t.Name, Kind: t.Kind, State: t.State, Severity: t.Severity, Space: t.Space, Actions: []string{}}
 	if card == nil {
 		s.feed.cluster.mu.Lock()
 		v.Dir = s.feed.cluster.dirs[t.Name]
@@ -215,7 +217,7 @@ func (s *Server) siteTarget(o *overview, t *targetView, card *targetCard, site *
 	}
 	if t.Down {
 		v.State, v.Space = "down", nil
-		v.Tone, _, _ = t.outlook()
+		v.Severity = t.Outlook().Severity
 	}
 	if t.Kind == "OST" {
 		s.addOrders(&v, o, site.OSTs[t.Name].Closed)

@@ -1,34 +1,39 @@
 package dash
 
+import (
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
+)
+
 // targetsView is the JSON of /api/v1/targets.
 type targetsView struct {
 	AtMs    int64        `json:"atMs"`
-	Health  health       `json:"health"`
+	Health  admin.Health `json:"health"`
 	Targets []targetCard `json:"targets"`
 }
 
 // targetCard is a target with what its process says of it. Distributions are since that process started.
 type targetCard struct {
-	origin
-	Name         string       `json:"name"`
-	Kind         string       `json:"kind"`
-	Index        int          `json:"index"`
-	State        string       `json:"state"`
-	Tone         string       `json:"tone"`
-	Reason       string       `json:"reason,omitempty"`
-	Host         string       `json:"host"`
-	Space        *space       `json:"space,omitempty"`
-	Inodes       *inodes      `json:"inodes,omitempty"`
-	ReadPerSec   *float64     `json:"readPerSec,omitempty"`
-	WritePerSec  *float64     `json:"writePerSec,omitempty"`
-	OpsPerSec    *float64     `json:"opsPerSec,omitempty"`
-	Service      *times       `json:"service,omitempty"` // requests from their arrival until they are answered
-	Exports      *int64       `json:"exports,omitempty"`
-	GrantedBytes *int64       `json:"grantedBytes,omitempty"`
-	DirtyBytes   *int64       `json:"dirtyBytes,omitempty"`
-	Store        *storeView   `json:"store,omitempty"`
-	Machine      *machineView `json:"machine,omitempty"`
-	Scrub        *scrubView   `json:"scrub,omitempty"`
+	health.Origin
+	Name         string         `json:"name"`
+	Kind         string         `json:"kind"`
+	Index        int            `json:"index"`
+	State        string         `json:"state"`
+	Severity     admin.Severity `json:"tone"`
+	Reason       string         `json:"reason,omitempty"`
+	Host         string         `json:"host"`
+	Space        *health.Space  `json:"space,omitempty"`
+	Inodes       *health.Inodes `json:"inodes,omitempty"`
+	ReadPerSec   *float64       `json:"readPerSec,omitempty"`
+	WritePerSec  *float64       `json:"writePerSec,omitempty"`
+	OpsPerSec    *float64       `json:"opsPerSec,omitempty"`
+	Service      *times         `json:"service,omitempty"` // requests from their arrival until they are answered
+	Exports      *int64         `json:"exports,omitempty"`
+	GrantedBytes *int64         `json:"grantedBytes,omitempty"`
+	DirtyBytes   *int64         `json:"dirtyBytes,omitempty"`
+	Store        *storeView     `json:"store,omitempty"`
+	Machine      *machineView   `json:"machine,omitempty"`
+	Scrub        *scrubView     `json:"scrub,omitempty"`
 
 	FailureDomain string `json:"failureDomain,omitempty"`
 	Down          bool   `json:"down,omitempty"`
@@ -57,4 +62,13 @@ type machineView struct {
 	MemoryUsedBytes  *int64 `json:"memoryUsedBytes,omitempty"`
 	MemoryTotalBytes *int64 `json:"memoryTotalBytes,omitempty"`
 	LoadMilli        *int64 `json:"loadMilli,omitempty"`
+}
+
+// times are a distribution without its buckets.
+type times struct {
+	Count uint64 `json:"count"`
+	MinNs int64  `json:"minNs"`
+	MaxNs int64  `json:"maxNs"`
+	P50Ns int64  `json:"p50Ns"`
+	P99Ns int64  `json:"p99Ns"`
 }

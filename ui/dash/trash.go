@@ -7,14 +7,12 @@ import (
 	"fmt"
 	"math"
 	"path"
-	"slices"
-	"strings"
-	"time"
 
 	"github.com/labstack/echo/v4"
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/phrase"
 )
 
 // Trash is the trash of the file system, as root sees it. Paths are from the file system's root.
@@ -82,7 +80,7 @@ func (s *Server) getTrash(c echo.Context) error {
 	kinds := map[uint32]string{unix.S_IFDIR: "directory", unix.S_IFREG: "file", unix.S_IFLNK: "symlink"}
 	for _, e := range r.Entries {
 		v.Entries = append(v.Entries, trashEntry{ID: fmt.Sprintf(trashID, e.RemovedNs, e.Path), Path: printable("/" + string(e.Path)),
-			Kind: cmp.Or(kinds[e.Mode&unix.S_IFMT], "special"), RemovedMs: e.RemovedNs / 1e6, Owner: ownerText(e.UID, names[e.UID]), Size: e.Size})
+			Kind: cmp.Or(kinds[e.Mode&unix.S_IFMT], "special"), RemovedMs: e.RemovedNs / 1e6, Owner: phrase.Owner(e.UID, names[e.UID]), Size: e.Size})
 	}
 	return fresh(c, v)
 }
@@ -172,20 +170,7 @@ func (s *Server) planTrashSettings(c echo.Context, q *trashSettings, p *plan) er
 	}, p)
 }
 
-// deleteFiles is the part of a remedy that frees nothing while the trash is on.
-const deleteFiles = "Delete files"
-
 // keepsTrash reports whether this process serves an MDT whose trash is on, or still holds something.
 func (f *feed) keepsTrash() bool {
 	return cmp.Or(textAt(f.registry, "mdt.*.trash_enabled"), "0") != "0" || cmp.Or(textAt(f.registry, "mdt.*.trash_entries"), "0") != "0"
-}
-
-// adviseTrash completes the remedies that have deleteFiles.
-func (f *feed) adviseTrash(findings []finding, now time.Time) {
-	for i := range findings {
-		before, after, found := strings.Cut(findings[i].Remedy, deleteFiles)
-		if found && (f.keepsTrash() || slices.ContainsFunc(f.others(now), func(n *neighbour) bool { return n.Home && n.Trash })) {
-			findings[i].Remedy = before + deleteFiles + " and purge them from the trash (lfs trash empty DIR)" + after
-		}
-	}
 }

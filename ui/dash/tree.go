@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // tree is what one walk over the registry finds of the targets and the client of this process.
@@ -76,7 +78,7 @@ func (t *tree) target(class, name string) *targetFigures {
 		if class == "mdt" {
 			kind = "MDT"
 		}
-		have = &targetFigures{card: targetCard{Name: name, Kind: kind, Tone: toneOK, State: StateActive, Store: &storeView{}},
+		have = &targetFigures{card: targetCard{Name: name, Kind: kind, Severity: admin.OK, State: StateActive, Store: &storeView{}},
 			counters: map[string]float64{}, ops: map[string]stats.HistogramSnapshot{}}
 		t.byName[name] = have
 		t.targets = append(t.targets, have)
@@ -217,7 +219,7 @@ func (c *clientFigures) addImport(e *stats.Entry, rest string) {
 func (t *tree) client(self *Self, m, before *meters) *clientCard {
 	f := &t.mounts
 	c := &clientCard{Host: self.Host, Mount: printable(strings.Join(self.Mounts, ", ")), Version: self.Version, SinceMs: unixMilli(self.Started),
-		Tone: toneOK, Broken: []importView{}, InFlight: f.inFlight, Locks: f.locks, Inodes: f.inodes, CacheBytes: f.cache, DirtyBytes: f.dirty,
+		Severity: admin.OK, Broken: []health.Import{}, InFlight: f.inFlight, Locks: f.locks, Inodes: f.inodes, CacheBytes: f.cache, DirtyBytes: f.dirty,
 		UnstableBytes: f.unstable, MissingObjects: f.missingObjects, Writeback: f.writeback}
 	c.ReadPerSec, c.WritePerSec = m.rate(before, "client.read", f.read), m.rate(before, "client.write", f.written)
 	ops, most := 0.0, 0.0

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // Bounds of what is shown of the whole file system.
@@ -43,12 +45,12 @@ func (f *feed) others(now time.Time) []*neighbour {
 // allLocks puts the locks of all targets together.
 func (f *feed) allLocks(now time.Time) locksView {
 	v := f.locks(now)
-	me := origin{Node: f.ownName()}
+	me := health.Origin{Node: f.ownName()}
 	for _, ns := range v.Namespaces {
 		markNamespace(ns, me)
 	}
 	for i := range v.Resources {
-		v.Resources[i].origin = me
+		v.Resources[i].Origin = me
 	}
 	for _, n := range f.others(now) {
 		from := n.origin(now)
@@ -61,11 +63,11 @@ func (f *feed) allLocks(now time.Time) locksView {
 			continue // who waits there now is not known
 		}
 		for _, r := range n.Resources {
-			r.origin = from
+			r.Origin = from
 			v.Resources = append(v.Resources, r)
 		}
 	}
-	slices.SortStableFunc(v.Resources, func(a, b resourceView) int {
+	slices.SortStableFunc(v.Resources, func(a, b health.Resource) int {
 		return cmp.Or(cmp.Compare(b.Waiting, a.Waiting), cmp.Compare(b.Conflicts, a.Conflicts))
 	})
 	v.Resources = v.Resources[:min(len(v.Resources), maxShownResources)]
@@ -74,12 +76,12 @@ func (f *feed) allLocks(now time.Time) locksView {
 	}
 	v.Waits = waitsOf(v.Resources)
 	slices.SortStableFunc(v.Waits, func(a, b waitView) int { return cmp.Compare(b.Ms, a.Ms) })
-	v.Health = judgeLocks(&v, now)
+	v.Health = health.CheckLocks(v.toCheck(), now)
 	return v
 }
 
 // withPaths adds the paths that a resource lacks: an OSS knows its files by FID only.
-func (f *feed) withPaths(r resourceView) resourceView {
+func (f *feed) withPaths(r health.Resource) health.Resource {
 	if id, err := fid.Parse(r.FID); err == nil && len(r.Paths) == 0 {
 		r.Paths = f.paths.of(id)
 	}
@@ -87,7 +89,7 @@ func (f *feed) withPaths(r resourceView) resourceView {
 }
 
 // markNamespace says whose a namespace is.
-func markNamespace(ns map[string]any, o origin) {
+func markNamespace(ns map[string]any, o health.Origin) {
 	if o.Node != "" {
 		ns["node"] = o.Node
 	}
@@ -99,22 +101,22 @@ func markNamespace(ns map[string]any, o origin) {
 // allTables puts the tables of all processes together.
 func (f *feed) allTables(now time.Time) tablesView {
 	v := readTables(f.registry, now, false)
-	me := origin{Node: f.ownName()}
+	me := health.Origin{Node: f.ownName()}
 	for i := range v.Tables {
-		v.Tables[i].origin = me
+		v.Tables[i].Origin = me
 	}
 	findings := v.Health.Findings
 	for _, n := range f.others(now) {
 		from := n.origin(now)
 		for _, t := range n.Tables {
-			t.origin = from
+			t.Origin = from
 			v.Tables = append(v.Tables, t)
 		}
 		v.More += max(n.MoreTables, 0)
 		for _, found := range n.Findings {
 			if found.About == topicTables {
 				found.Subject = n.node + " " + found.Subject
-				findings = append(findings, found.finding)
+				findings = append(findings, found.Finding)
 			}
 		}
 	}
@@ -128,17 +130,17 @@ func (f *feed) allTables(now time.Time) tablesView {
 // allRecovery puts the targets of all processes together, and the connections that matter.
 func (f *feed) allRecovery(now time.Time) recoveryView {
 	v := f.recoveries.view(f.registry, now)
-	me := origin{Node: f.ownName()}
+	me := health.Origin{Node: f.ownName()}
 	for i := range v.Targets {
-		v.Targets[i].origin = me
+		v.Targets[i].Origin = me
 	}
 	for i := range v.Imports {
-		v.Imports[i].origin = me
+		v.Imports[i].Origin = me
 	}
 	for _, n := range f.others(now) {
 		from := n.origin(now)
 		for _, t := range n.Recovery {
-			t.origin = from
+			t.Origin = from
 			v.Targets = append(v.Targets, t)
 		}
 		imports := n.Imports
@@ -146,18 +148,18 @@ func (f *feed) allRecovery(now time.Time) recoveryView {
 			imports = append(slices.Clone(imports), n.Client.Broken...)
 		}
 		for _, i := range imports {
-			i.origin = from
+			i.Origin = from
 			v.Imports = append(v.Imports, i)
 		}
 	}
-	slices.SortStableFunc(v.Targets, func(a, b recoveryTargetView) int {
+	slices.SortStableFunc(v.Targets, func(a, b health.TargetRecovery) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
 	if len(v.Imports) > maxImports {
-		slices.SortStableFunc(v.Imports, func(a, b importView) int { return severity(b.Tone) - severity(a.Tone) })
+		slices.SortStableFunc(v.Imports, func(a, b health.Import) int { return b.Severity.Compare(a.Severity) })
 		v.Imports = v.Imports[:maxImports]
 	}
-	v.Health = judgeRecovery(&v, now)
+	v.Health = health.CheckRecovery(v.toCheck(), now)
 	return v
 }
 
@@ -168,14 +170,14 @@ func (f *feed) allTargets(now time.Time) targetsView {
 	cards := map[string]targetCard{}
 	for _, n := range f.everybody(now) {
 		for _, c := range n.Targets {
-			c.origin = n.origin(now)
+			c.Origin = n.origin(now)
 			cards[c.Name] = c
 		}
 	}
 	for i := range o.Targets {
 		t := &o.Targets[i]
 		c := cards[t.Name]
-		c.Name, c.Kind, c.Index, c.State, c.Tone, c.Reason = t.Name, t.Kind, t.Index, t.State, t.Tone, t.Reason
+		c.Name, c.Kind, c.Index, c.State, c.Severity, c.Reason = t.Name, t.Kind, t.Index, t.State, t.Severity, t.Reason
 		c.Space, c.Inodes, c.Scrub = t.Space, t.Inodes, c.Scrub.withPaths(f.paths)
 		c.Host, c.FailureDomain = cmp.Or(c.Host, t.Address), t.FailureDomain
 		if c.Down = t.Down; t.Stale {
@@ -197,23 +199,23 @@ func (f *feed) allClients(now time.Time, limit int) clientsView {
 			continue
 		}
 		c := *n.Client
-		c.origin = n.origin(now)
+		c.Origin = n.origin(now)
 		// A report that has waited for a new leader looks like that of a slow clock.
 		if skew := n.AtMs - n.said.UnixMilli(); skew > skewFrom || skew < -skewFrom-tellTimeout.Milliseconds() {
 			c.SkewMs = &skew
 		}
 		if c.Broken == nil {
-			c.Broken = []importView{}
+			c.Broken = []health.Import{}
 		}
 		if c.Stale {
-			c.Tone, c.ReadPerSec, c.WritePerSec, c.OpsPerSec, c.Busiest = toneWarn, nil, nil, nil, nil
+			c.Severity, c.ReadPerSec, c.WritePerSec, c.OpsPerSec, c.Busiest = admin.Warning, nil, nil, nil, nil
 		}
 		v.Clients = append(v.Clients, c)
 	}
 	slices.SortStableFunc(v.Clients, func(a, b clientCard) int {
-		return cmp.Or(severity(b.Tone)-severity(a.Tone), cmp.Compare(known(b.OpsPerSec), known(a.OpsPerSec)), cmp.Compare(a.Node, b.Node))
+		return cmp.Or(b.Severity.Compare(a.Severity), cmp.Compare(known(b.OpsPerSec), known(a.OpsPerSec)), cmp.Compare(a.Node, b.Node))
 	})
-	v.Health = judgeClients(&v)
+	v.Health = health.CheckClients(clientsOf(v.Clients))
 	if over := len(v.Clients) - limit; over > 0 {
 		v.Clients, v.More = v.Clients[:limit], over
 	}
@@ -257,7 +259,7 @@ func (f *feed) addCluster(o *overview, now time.Time) {
 		}
 		t.ReadPerSec, t.WritePerSec, t.OpsPerSec = t.ReadPerSec+n.Series["read"], t.WritePerSec+n.Series["write"], t.OpsPerSec+n.Series["ops"]
 		for _, r := range n.Recovery {
-			if r.Tone == toneBusy {
+			if r.Severity == admin.Transient {
 				t.Recovering++
 			}
 		}
@@ -277,7 +279,6 @@ func (f *feed) addCluster(o *overview, now time.Time) {
 	o.Events = f.newest(all, overviewEvents)
 	o.Forecast = f.forecast(o.Space, now)
 	o.addNodes(all, now)
-	o.addCutOff(all, now)
 }
 
 // addOthers adds the newest values of all other processes to a point of this one. Where they were not heard of lately, the series of the file
@@ -306,7 +307,9 @@ func (f *feed) addOthers(p *point) {
 // allQuota is the ids that this process knows, with the counters of all targets.
 func (f *feed) allQuota(now time.Time) quotaView {
 	v := f.quotas.view(f.registry, now)
-	f.adviseTrash(v.Health.Findings, now)
+	v.Health = health.CheckQuota(health.Quota{
+		Owners: v.IDs, Master: f.quotas.ask != nil, Read: v.TakenMs != 0, Problem: v.Problem, KeepsTrash: f.anyTrash(now),
+	}, now)
 	for _, n := range f.others(now) {
 		if q := n.Quota; q != nil && !n.origin(now).Stale {
 			v.RefusedWrites, v.Acquiring, v.AcquireNs = plus(v.RefusedWrites, q.RefusedWrites), plus(v.Acquiring, q.Acquiring), plus(v.AcquireNs, q.AcquireNs)
@@ -342,6 +345,12 @@ func (o *overview) addNodes(all []*neighbour, now time.Time) {
 	if len(servers) > 0 {
 		o.Nodes = servers
 	}
+}
+
+// retired reports whether a process is an OSS that is gone, and whose OSTs were all removed or are served by another process.
+func (o *overview) retired(n *neighbour, now time.Time) bool {
+	return o.Problem == "" && n.Group == nil && len(n.Targets) > 0 && n.origin(now).Stale &&
+		!slices.ContainsFunc(o.Targets, func(t health.Target) bool { return t.Node == n.node })
 }
 
 // intOf is a number of a JSON object, 0 for anything else.

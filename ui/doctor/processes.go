@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/ui/param"
 )
 
@@ -86,23 +88,12 @@ func command(p *param.Process, name string, answer any) error {
 	return errors.Join(nodes[0].Err, json.Unmarshal([]byte(nodes[0].Text), answer))
 }
 
+// levels has the findings of health that doctor repeats.
+var levels = map[admin.Severity]level{admin.Hint: note, admin.Warning: warn, admin.Critical: fail}
+
 // checkHealth returns the OSTs that are down and that no file needs.
 func (e *exam) checkHealth(who string, p *param.Process) []string {
-	var report struct {
-		Exit   int
-		Health struct {
-			Title    string
-			Findings []struct {
-				Tone, Subject, Title, Remedy string
-				Targets                      []struct{ Name, Title string }
-				Effects                      []struct{ Subject, Title string }
-			}
-		}
-		Redundancy struct {
-			Unneeded  []string
-			Tolerance struct{ Summary, Advice string }
-		}
-	}
+	var report health.Report
 	if err := command(p, "health", &report); err != nil {
 		e.say(warn, "See its log.", "%s: %v", who, err)
 		return nil
@@ -120,9 +111,12 @@ func (e *exam) checkHealth(who string, p *param.Process) []string {
 		for _, effect := range f.Effects {
 			f.Title += ". " + effect.Subject + " " + effect.Title
 		}
-		if l, found := map[string]level{"idle": note, "warn": warn, "bad": fail}[f.Tone]; found {
+		if l, found := levels[f.Severity]; found {
 			e.say(l, f.Remedy, "%s %s", f.Subject, f.Title)
 		}
+	}
+	if report.Redundancy == nil {
+		return nil
 	}
 	if t := report.Redundancy.Tolerance; t.Summary != "" {
 		e.say(note, t.Advice, "%s: %s", p.FSName, t.Summary)

@@ -9,25 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/ui/param"
 )
-
-// healthWords is what the dashboard says of a file system (docs/dashboard-api.md).
-type healthWords struct {
-	FSName string `json:"fsname"`
-	Exit   int    `json:"exit"`
-	Health struct {
-		Title    string `json:"title"`
-		Findings []struct {
-			Tone, Subject, Title, Remedy string
-			Targets                      []struct{ Name, Title string }
-			Effects                      []struct{ Subject, Title, Remedy string }
-		} `json:"findings"`
-	} `json:"health"`
-	Redundancy struct {
-		Tolerance struct{ Summary, Advice string }
-	}
-}
 
 // NewStatusCommand returns strake status, which is lctl health under the name that people try first.
 func NewStatusCommand() *cobra.Command {
@@ -72,7 +57,7 @@ func (s *session) health(asJSON bool) error {
 		if err != nil || len(nodes) != 1 || nodes[0].Err != nil {
 			continue // another process of the file system may answer
 		}
-		var w healthWords
+		var w health.Report
 		if err := json.Unmarshal([]byte(nodes[0].Text), &w); err != nil {
 			return status.Errorf(status.Protocol, "%s: %v", p.Path, err)
 		}
@@ -84,10 +69,11 @@ func (s *session) health(asJSON bool) error {
 		}
 		s.printf("%s: %s\n", printable(p.FSName), printable(w.Health.Title))
 		for _, f := range w.Health.Findings {
-			if f.Tone == "idle" {
-				f.Tone = "hint"
+			word := string(f.Severity)
+			if f.Severity == admin.Hint {
+				word = "hint"
 			}
-			s.printf("%-5s %s %s\n", f.Tone, printable(f.Subject), printable(f.Title))
+			s.printf("%-5s %s %s\n", word, printable(f.Subject), printable(f.Title))
 			for _, t := range f.Targets {
 				s.printf("      - %s %s\n", printable(t.Name), printable(t.Title))
 			}
@@ -96,7 +82,8 @@ func (s *session) health(asJSON bool) error {
 				s.printf("      %s %s\n        %s\n", printable(e.Subject), printable(e.Title), printable(e.Remedy))
 			}
 		}
-		if t := w.Redundancy.Tolerance; t.Summary != "" {
+		if w.Redundancy != nil {
+			t := w.Redundancy.Tolerance
 			s.printf("note  %s\n", strings.TrimSpace(printable(t.Summary+"\n      "+t.Advice)))
 		}
 	}

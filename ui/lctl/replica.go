@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/ui/param"
 	"github.com/strakefs/strake/ui/terminal"
@@ -85,12 +87,13 @@ func (s *session) printGroup(g *membership.Status) error {
 		e := g.Elections[n-1]
 		s.printf("last election: %s at %s: %s\n", printable(e.Leader), e.At.Local().Format(time.DateTime), printable(e.Cause))
 	}
-	for _, f := range g.Findings(time.Now()) {
-		word := [...]string{membership.Transient: "note", membership.Warning: "warning", membership.Critical: "critical"}[f.Severity]
-		s.printf("%s: %s.\n  %s\n", word, printable(f.Subject+" "+f.Title), printable(f.Remedy))
+	for _, f := range health.CheckGroup(g, time.Now()) {
+		s.printf("%s: %s.\n  %s\n", severityWords[f.Severity], printable(f.Subject+" "+f.Title), printable(f.Remedy))
 	}
 	return nil
 }
+
+var severityWords = map[admin.Severity]string{admin.Transient: "note", admin.Warning: "warning", admin.Critical: "critical"}
 
 func newReplicaTransfer(h *host) *cobra.Command {
 	return &cobra.Command{

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/ui/dash"
 	"github.com/strakefs/strake/ui/metrics"
@@ -131,30 +132,7 @@ func (v *viewer) view(ctx context.Context) (dash.ClusterView, error) {
 }
 
 func (v *viewer) target(t *wirepb.Target) dash.Target {
-	d := dash.Target{
-		Name: string(t.Name), Kind: "OST", Index: int(t.Index), State: string(t.State), Address: server.Place(t),
-		Age: time.Duration(t.AgeMsec) * time.Millisecond, FailureDomain: string(t.FailureDomain), Server: string(t.Server),
-		RolledBack: t.RolledBack, Duplicate: string(t.Duplicate),
-		Reason: string(t.Reason), Away: t.Away,
-	}
-	if t.Kind == mgc.KindMDT {
-		d.Kind = "MDT"
-	}
-	switch d.State {
-	case "serving":
-		d.State = dash.StateActive
-	case "disconnected":
-		d.State, d.Reason = dash.StateUnreachable, "its connection to the MGS is gone"
-	case "":
-		d.State, d.Reason = dash.StateUnreachable, "it has not reported since the MGS started"
-	}
-	if s := t.Statfs; s != nil {
-		d.TotalBytes, d.FreeBytes, d.AvailBytes = s.TotalBytes, s.FreeBytes, s.AvailBytes
-		d.Inodes, d.FreeInodes = s.Inodes, s.FreeInodes
-	}
-	if i := t.Integrity; i != nil {
-		d.DamagedFiles, d.DamagedRanges, d.ScrubOverdue = i.DamagedFiles, i.DamagedRanges, i.ScrubOverdue
-	}
+	d := health.ReportOf(t, server.Place(t))
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if have := v.since[d.Name]; have.word != d.State {

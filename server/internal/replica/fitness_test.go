@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/health"
 	"github.com/strakefs/strake/store"
 )
 
@@ -56,7 +57,7 @@ func (s *sim) awaitFinding(h *host, text string) {
 	began := time.Now()
 	s.await("a finding that "+h.o.Name+" "+text, func() bool {
 		return !slices.ContainsFunc(s.running(), func(at *host) bool {
-			found := new(at.g.Status()).Findings(time.Now())
+			found := health.CheckGroup(new(at.g.Status()), time.Now())
 			return len(found) != 1 || found[0].Subject != "Replica "+h.o.Name || !strings.Contains(found[0].Title, text)
 		})
 	})
@@ -68,7 +69,7 @@ func (s *sim) awaitFinding(h *host, text string) {
 func (s *sim) awaitHealthy() {
 	s.t.Helper()
 	s.await("the end of all findings", func() bool {
-		return !slices.ContainsFunc(s.running(), func(h *host) bool { return len(new(h.g.Status()).Findings(time.Now())) > 0 })
+		return !slices.ContainsFunc(s.running(), func(h *host) bool { return len(health.CheckGroup(new(h.g.Status()), time.Now())) > 0 })
 	})
 	s.verify()
 }

@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/health"
 )
 
 // snapshot copies the directory of a host, which may be running.
@@ -123,7 +124,7 @@ func TestContradictedReplicaIsForced(t *testing.T) {
 		current.start()
 		s.await("the contradiction", current.g.contradicted)
 		time.Sleep(5 * time.Second)
-		found := new(away.g.Status()).Findings(time.Now())
+		found := health.CheckGroup(new(away.g.Status()), time.Now())
 		if !strings.Contains(fmt.Sprint(found), "Run lctl replica_force on its host") {
 			t.Errorf("health says %v", found)
 		}

@@ -1,6 +1,9 @@
-package dash
+package health
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestClientIsBlamedOnlyForItsOwnTrouble(t *testing.T) {
 	const now, long, brief = 1_000_000, 60_000, 2_000
@@ -16,10 +19,11 @@ func TestClientIsBlamedOnlyForItsOwnTrouble(t *testing.T) {
 		{name: "the target has just returned", state: "DISCONN", lostMs: long, servedMs: brief},
 		{name: "waiting for another client's replay", state: "REPLAY", lostMs: long, servedMs: long},
 	} {
-		var client clientCard
-		client.Broken = []importView{{Target: "strake-OST0000", State: c.state, LostMs: c.lostMs}}
-		targets := []targetView{{Name: "strake-OST0000", State: StateActive, SinceMs: now - c.servedMs}}
-		found := clientsBeside(clientsView{AtMs: now, Clients: []clientCard{client}}, targets).Findings
+		var client Client
+		client.Broken = []Import{{Target: "strake-OST0000", State: c.state, LostMs: c.lostMs}}
+		targets := []Target{{Name: "strake-OST0000", State: StateActive, SinceMs: now - c.servedMs}}
+		cluster := Cluster{Now: time.UnixMilli(now), Targets: targets}
+		found := cluster.clientsAtFault([]Client{client})
 		if blamed := len(found) > 0; blamed != c.blamed {
 			t.Errorf("%s: got %v, want blamed: %v", c.name, found, c.blamed)
 		}
