@@ -14,7 +14,7 @@ MOUNTED    = ./server/suite/...
 INPROCESS  = $$(go list ./... | grep -v '/server/suite')
 FUZZTIME  ?= 10m
 
-.PHONY: up down build bundle test soak lint bench bench-check fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
+.PHONY: up down build bundle types test soak lint bench bench-check fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
 .PHONY: test-kernels test-kernels-short run-tests memory suite idle-check check check-source check-vet check-modules check-static check-api check-arm64
 
 # REPLICAS=3 runs the MDT as a group of three processes.
@@ -32,6 +32,11 @@ build:
 	$(GOBUILD) -o bin/strake .
 
 bundle:
+	@.ci/bundle
+
+# The page's types, from the OpenAPI document.
+types:
+	go test ./ui/dash -run '^TestTypesOfThePage$$' -write-types
 	@.ci/bundle
 
 # Packages take the licences of the page's parts from the npm packages.

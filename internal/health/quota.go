@@ -30,7 +30,7 @@ type Quota struct {
 
 // QuotaOwner is a user, group or project with a limit.
 type QuotaOwner struct {
-	Kind     string         `json:"kind"`
+	Kind     string         `json:"kind" enum:"usr,grp,prj"`
 	ID       uint32         `json:"id"`
 	Name     string         `json:"name,omitempty"`
 	Above    bool           `json:"above"` // a soft limit is exceeded, or a hard one reached

@@ -1,95 +1,115 @@
 package dash
 
 import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
 	"os"
-	"reflect"
-	"regexp"
+	"path"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/health"
-	"github.com/strakefs/strake/internal/redundancy"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/strakefs/strake/fs/stats"
 )
 
-// TestTypesOfThePage holds the JSON of the views against what the pages are written for: each interface of types.ts has the
-// fields of its Go type, and a field that may be missing here is one that may be missing there.
+var writeTypes = flag.Bool("write-types", false, "write the page's types.ts anew")
+
+// TestTypesOfThePage holds that types.ts is what the OpenAPI document says. The page's type check does the rest.
 func TestTypesOfThePage(t *testing.T) {
-	source, err := os.ReadFile("../../assets/src/lib/types.ts")
+	const file = "../../assets/src/lib/types.ts"
+	s := new(fabric).join(t, Self{Name: "n1"}, stats.NewRegistry(), nil)
+	var doc struct {
+		Components struct{ Schemas map[string]*jsonSchema }
+	}
+	ask(t, s, "GET", "/api/v1/openapi.json", "", &doc)
+	want := typeScriptOf(doc.Components.Schemas)
+	if *writeTypes {
+		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	have, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	interfaces := interfacesOf(string(source))
-	for name, v := range map[string]any{
-		"Origin": health.Origin{}, "Problem": problem{}, "Targets": targetsView{}, "TargetCard": targetCard{}, "Store": storeView{},
-		"Machine": machineView{}, "Clients": clientsView{}, "Client": clientCard{}, "Jobs": jobsView{}, "Job": jobView{},
-		"JobOperation": jobOperation{}, "Params": paramsView{}, "Param": paramView{}, "ParamChange": paramChange{}, "Changed": changedView{},
-		"FsEvent": eventView{}, "Events": eventsView{}, "Files": filesView{}, "FileEntry": fileEntry{}, "Component": componentView{},
-		"Stripe": stripeView{}, "Frame": frameView{}, "Profile": profileView{}, "History": historyView{}, "HealthReport": health.Report{},
-		"Session": sessionView{}, "QuotaChange": quotaChange{}, "GraceChange": graceChange{}, "Finding": admin.Finding{}, "Health": admin.Health{}, "Busiest": busiest{},
-		"Traffic": trafficView{}, "Operation": operationView{}, "Forecast": forecastView{}, "LockWait": waitView{},
-		"Group": groupView{}, "Replica": replicaView{}, "Election": electionView{}, "Redundancy": health.Redundancy{}, "Copy": copyView{},
-		"RebuildStatus": redundancy.Status{}, "Tolerance": redundancy.Tolerance{}, "Move": redundancy.Move{},
-		"Site": siteView{}, "Process": processView{}, "SiteTarget": siteTarget{}, "Backups": Backups{}, "Preview": planView{}, "FirstStep": firstStep{},
-		"Trash": trashView{}, "TrashEntry": trashEntry{}, "Writeback": writebackView{},
-	} {
-		page, ok := interfaces[name]
-		if !ok {
-			t.Errorf("types.ts has no interface %s", name)
-			continue
-		}
-		here := map[string]bool{}
-		fieldsOf(reflect.TypeOf(v), here)
-		for field, optional := range here {
-			there, ok := page[field]
-			if !ok {
-				t.Errorf("%s: the server sends %q, types.ts does not know it", name, field)
-			} else if optional && !there {
-				t.Errorf("%s: %q may be missing, types.ts counts on it", name, field)
-			}
-		}
-		for field := range page {
-			if _, ok := here[field]; !ok {
-				t.Errorf("%s: types.ts expects %q, the server does not send it", name, field)
-			}
-		}
+	if diff := cmp.Diff(string(have), want); diff != "" {
+		t.Errorf("types.ts is out of date: run make types\n%s", diff)
 	}
 }
 
-// fieldsOf collects the JSON names of a type's fields, and whether each may be missing.
-func fieldsOf(typ reflect.Type, into map[string]bool) {
-	for i := range typ.NumField() {
-		f := typ.Field(i)
-		if f.Anonymous {
-			fieldsOf(f.Type, into)
-			continue
-		}
-		if !f.IsExported() || f.Tag.Get("json") == "-" {
-			continue
-		}
-		parts := strings.Split(f.Tag.Get("json"), ",")
-		into[parts[0]] = slices.Contains(parts[1:], "omitempty")
-	}
+// jsonSchema is as much of JSON Schema as the document uses.
+type jsonSchema struct {
+	Ref                         string          `json:"$ref"`
+	Type                        json.RawMessage // a name or a list of names
+	Enum, Required              []string
+	Properties                  map[string]*jsonSchema
+	Items, AdditionalProperties *jsonSchema
+	MinItems                    int
 }
 
-var (
-	interfaceRE = regexp.MustCompile(`(?s)export interface (\w+)( extends (\w+))? \{\n(.*?)\n\}`)
-	fieldRE     = regexp.MustCompile(`(?m)^  (\w+)(\??):`)
-)
+// pageNames has the types whose name on the page is not their schema's with a capital.
+var pageNames = map[string]string{
+	"Node": "JoinedNode", "Status": "RebuildStatus", "clientCard": "Client", "event": "FsEvent",
+	"plan": "Preview", "resource": "LockResource", "table": "HashTable", "tables": "HashTables", "wait": "LockWait",
+}
 
-// interfacesOf reads the interfaces of types.ts: their fields, and whether each may be missing.
-func interfacesOf(source string) map[string]map[string]bool {
-	all := map[string]map[string]bool{}
-	for _, m := range interfaceRE.FindAllStringSubmatch(source, -1) {
-		fields := map[string]bool{}
-		for field, optional := range all[m[3]] {
-			fields[field] = optional
-		}
-		for _, f := range fieldRE.FindAllStringSubmatch(m[4], -1) {
-			fields[f[1]] = f[2] == "?"
-		}
-		all[m[1]] = fields
+func pageName(schema string) string {
+	if name, ok := pageNames[schema]; ok {
+		return name
 	}
-	return all
+	return strings.ToUpper(schema[:1]) + schema[1:]
+}
+
+func typeScriptOf(schemas map[string]*jsonSchema) string {
+	var declarations []string
+	for name, s := range schemas {
+		if s.Properties == nil {
+			declarations = append(declarations, fmt.Sprintf("export type %s = %s\n", pageName(name), s.typeScript()))
+			continue
+		}
+		body := strings.Join(s.members(), "\n  ")
+		declarations = append(declarations, fmt.Sprintf("export interface %s {\n  %s\n}\n", pageName(name), body))
+	}
+	slices.Sort(declarations)
+	const header = "// Generated from /api/v1/openapi.json by make types. Do not edit. docs/dashboard-api.md explains the fields.\n\n"
+	return header + strings.Join(declarations, "\n")
+}
+
+func (s *jsonSchema) members() (members []string) {
+	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
+		optional := "?"
+		if slices.Contains(s.Required, name) {
+			optional = ""
+		}
+		members = append(members, name+optional+": "+s.Properties[name].typeScript())
+	}
+	return members
+}
+
+func (s *jsonSchema) typeScript() string {
+	switch {
+	case s.Ref != "":
+		return pageName(path.Base(s.Ref))
+	case s.Enum != nil:
+		return "'" + strings.Join(s.Enum, "' | '") + "'"
+	case s.Properties != nil:
+		return "{ " + strings.Join(s.members(), "; ") + " }"
+	case s.AdditionalProperties != nil:
+		return "Record<string, " + s.AdditionalProperties.typeScript() + ">"
+	case s.Items != nil && s.MinItems > 0:
+		return "[" + strings.Join(slices.Repeat([]string{s.Items.typeScript()}, s.MinItems), ", ") + "]"
+	case s.Items != nil:
+		item := s.Items.typeScript()
+		if strings.Contains(item, " | ") && !strings.HasSuffix(item, "[]") {
+			item = "(" + item + ")"
+		}
+		return item + "[]"
+	case s.Type == nil:
+		return "unknown"
+	}
+	return strings.NewReplacer("integer", "number", ",", " | ", `"`, "", "[", "", "]", "").Replace(string(s.Type))
 }

@@ -59,11 +59,7 @@ func (s *Server) getEvents(c echo.Context) error {
 
 // firstTick is a tick without a point: the last one is among the past ones.
 func (s *Server) firstTick(t topic, now time.Time) ([]byte, error) {
-	b, err := json.Marshal(struct {
-		Overview overview `json:"overview"`
-		Host     hostView `json:"host"`
-		about
-	}{s.feed.overview(now), readHost(s.opts.Registry, now), s.feed.about(t, now)})
+	b, err := json.Marshal(tick{Overview: s.feed.overview(now), Host: readHost(s.opts.Registry, now), about: s.feed.about(t, now)})
 	if err != nil {
 		return nil, fmt.Errorf("dash: first tick: %w", err)
 	}

@@ -81,7 +81,7 @@ var topics = []topic{topicNone, topicHealth, topicLocks, topicTables, topicRecov
 
 // tick is one message of the feed.
 type tick struct {
-	Point    point    `json:"point"`
+	Point    *point   `json:"point,omitempty"` // The first tick has none.
 	Overview overview `json:"overview"`
 	Host     hostView `json:"host"`
 	about
@@ -235,7 +235,7 @@ func (f *feed) step(now time.Time) {
 	if len(wanted) == 0 {
 		return
 	}
-	t := tick{Point: p, Overview: f.overview(now), Host: f.host()}
+	t := tick{Point: &p, Overview: f.overview(now), Host: f.host()}
 	for topic := range wanted {
 		t.about = f.about(topic, now)
 		message, err := json.Marshal(t)

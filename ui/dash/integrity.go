@@ -8,7 +8,7 @@ import (
 
 // scrubView is a target's parameter scrub_status, which lctl scrub_status --json prints too.
 type scrubView struct {
-	State         string        `json:"state"`
+	State         string        `json:"state" enum:"idle,running,stopped,failed"`
 	Yielding      bool          `json:"yielding,omitempty"`
 	Error         string        `json:"error,omitempty"`
 	ReadBytes     int64         `json:"read_bytes"`

@@ -6,8 +6,11 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/labstack/echo/v4"
+
+	"github.com/strakefs/strake/internal/admin"
 )
 
 // getOpenAPI describes the routes, from the table that serves them and the types that they answer with.
@@ -24,6 +27,8 @@ func (s *Server) getOpenAPI(c echo.Context) error {
 		}
 		paths[path][strings.ToLower(r.method)] = operationOf(&r, schemas)
 	}
+	schemas.of(reflect.TypeFor[past]()) // The events of the live feed.
+	schemas.of(reflect.TypeFor[tick]())
 	return fresh(c, map[string]any{
 		"openapi": "3.1.0",
 		"info":    map[string]any{"title": "strake", "version": "1", "description": "What the dashboard shows and does; docs/dashboard-api.md has it in words."},
@@ -88,6 +93,8 @@ var schemaNames = map[string]string{
 	"health.CommitOnShare":   "cos",
 	"health.Import":          "import",
 	"health.Inodes":          "inodes",
+	"health.Origin":          "origin",
+	"health.Copies":          "copies",
 	"health.Party":           "party",
 	"health.QuotaOwner":      "quotaID",
 	"health.QuotaShare":      "quotaShare",
@@ -106,13 +113,25 @@ type schemas map[string]any
 
 // of is the schema of a type; that of a struct is entered once and referred to.
 func (all schemas) of(t reflect.Type) map[string]any {
+	switch t { // The JSON of these is not that of their kind.
+	case reflect.TypeFor[amount]():
+		return map[string]any{"type": []string{"integer", "string"}}
+	case reflect.TypeFor[json.RawMessage]():
+		return map[string]any{}
+	case reflect.TypeFor[time.Time]():
+		return map[string]any{"type": "string", "format": "date-time"}
+	case reflect.TypeFor[rawColumn]():
+		return map[string]any{"type": "array", "items": map[string]any{"type": []string{"number", "null"}}}
+	case reflect.TypeFor[point]():
+		return all.object(reflect.TypeFor[pointJSON]())
+	case reflect.TypeFor[admin.Severity]():
+		all["tone"] = map[string]any{"type": "string", "enum": admin.Severities()}
+		return map[string]any{"$ref": "#/components/schemas/tone"}
+	}
 	switch t.Kind() {
 	case reflect.Pointer:
 		return all.of(t.Elem())
 	case reflect.Struct:
-		if t == reflect.TypeFor[amount]() {
-			return map[string]any{"type": []string{"integer", "string"}}
-		}
 		name := cmp.Or(schemaNames[t.String()], strings.TrimSuffix(t.Name(), "View"))
 		if name == "" {
 			return all.object(t)
@@ -122,10 +141,9 @@ func (all schemas) of(t reflect.Type) map[string]any {
 			all[name] = all.object(t)
 		}
 		return map[string]any{"$ref": "#/components/schemas/" + name}
-	case reflect.Slice, reflect.Array:
-		if t == reflect.TypeFor[json.RawMessage]() {
-			return map[string]any{}
-		}
+	case reflect.Array:
+		return map[string]any{"type": "array", "items": all.of(t.Elem()), "minItems": t.Len(), "maxItems": t.Len()}
+	case reflect.Slice:
 		return map[string]any{"type": "array", "items": all.of(t.Elem())}
 	case reflect.Map:
 		return map[string]any{"type": "object", "additionalProperties": all.of(t.Elem())}
@@ -134,11 +152,24 @@ func (all schemas) of(t reflect.Type) map[string]any {
 	case reflect.Bool:
 		return map[string]any{"type": "boolean"}
 	case reflect.Float32, reflect.Float64:
-		return map[string]any{"type": []string{"number", "null"}}
+		return map[string]any{"type": "number"}
 	case reflect.Interface:
 		return map[string]any{}
 	}
 	return map[string]any{"type": "integer"}
+}
+
+// ofField is the schema of a field. Its tag "enum" lists the values of a string, or of the strings of a list.
+func (all schemas) ofField(f reflect.StructField) map[string]any {
+	values, listed := f.Tag.Lookup("enum")
+	if !listed {
+		return all.of(f.Type)
+	}
+	one := map[string]any{"type": "string", "enum": strings.Split(values, ",")}
+	if f.Type.Kind() == reflect.Slice {
+		return map[string]any{"type": "array", "items": one}
+	}
+	return one
 }
 
 func (all schemas) object(t reflect.Type) map[string]any {
@@ -149,6 +180,7 @@ func (all schemas) object(t reflect.Type) map[string]any {
 			f := t.Field(i)
 			tag := f.Tag.Get("json")
 			if f.Anonymous && tag == "" {
+				all.of(f.Type) // Programs can name the shared part then.
 				add(f.Type)
 				continue
 			}
@@ -156,8 +188,8 @@ func (all schemas) object(t reflect.Type) map[string]any {
 			if name == "" || name == "-" {
 				continue
 			}
-			properties[name] = all.of(f.Type)
-			if !strings.Contains(options, "omitempty") {
+			properties[name] = all.ofField(f)
+			if !strings.Contains(options, "omitempty") && !strings.Contains(options, "omitzero") {
 				required = append(required, name)
 			}
 		}

@@ -45,7 +45,7 @@ func (f *feed) backups(now time.Time) *health.BackupReport {
 
 // firstStep is something that every new file system needs.
 type firstStep struct {
-	Key   string `json:"key"` // oss, client or backup
+	Key   string `json:"key" enum:"oss,client,backup"`
 	Title string `json:"title"`
 	Done  bool   `json:"done"`
 }

@@ -32,7 +32,7 @@ type QuotaID struct {
 
 // Grace is how long the ids of a kind may stay above a soft limit.
 type Grace struct {
-	Kind      string `json:"kind"`
+	Kind      string `json:"kind" enum:"usr,grp,prj"`
 	SpaceSec  uint64 `json:"spaceSec"`
 	InodesSec uint64 `json:"inodesSec"`
 }

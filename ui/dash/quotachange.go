@@ -37,20 +37,20 @@ type QuotaLimits struct{ Soft, Hard uint64 }
 
 // quotaChange is the body of PUT /api/v1/quota. A limit of 0 is none; what is left out stays.
 type quotaChange struct {
-	Kind   string          `json:"kind"`
+	Kind   string          `json:"kind" enum:"usr,grp,prj"`
 	ID     json.RawMessage `json:"id"` // a number, a name, or "default"
 	Space  limitChange     `json:"space,omitempty"`
 	Inodes limitChange     `json:"inodes,omitempty"`
 }
 
 type limitChange struct {
-	Soft amount `json:"soft"`
-	Hard amount `json:"hard"`
+	Soft amount `json:"soft,omitempty"`
+	Hard amount `json:"hard,omitempty"`
 }
 
 // graceChange is the body of PUT /api/v1/quota/grace.
 type graceChange struct {
-	Kind      string `json:"kind"`
+	Kind      string `json:"kind" enum:"usr,grp,prj"`
 	SpaceSec  amount `json:"spaceSec,omitempty"`
 	InodesSec amount `json:"inodesSec,omitempty"`
 }

@@ -1,7 +1,7 @@
 package dash
 
 import (
-	"fmt"
+	"encoding/json"
 	"math"
 	"strconv"
 	"strings"
@@ -59,10 +59,15 @@ func appendValue(b []byte, v float64) []byte {
 	return strconv.AppendFloat(b, math.Round(v*1000)/1000, 'f', -1, 64)
 }
 
-// MarshalJSON writes {"t":unixMs,"v":[…]}.
+// pointJSON is a point in the live feed.
+type pointJSON struct {
+	T int64     `json:"t"` // Unix milliseconds
+	V rawColumn `json:"v"`
+}
+
+// MarshalJSON writes a pointJSON.
 func (p point) MarshalJSON() ([]byte, error) {
-	values, err := rawColumn(p.values[:]).MarshalJSON()
-	return fmt.Appendf(nil, `{"t":%d,"v":%s}`, p.at.UnixMilli(), values), err
+	return json.Marshal(pointJSON{T: p.at.UnixMilli(), V: p.values[:]})
 }
 
 // sums are the cumulative and momentary figures that a point is made of.

@@ -1,6 +1,6 @@
 import { edited, preview, type Change, type Field } from '../components/dialog'
 import { exactSeconds } from '../lib/format'
-import type { Backups, JoinedNode, OSTAction, Site } from '../lib/types'
+import type { Backups, JoinedNode, Site, SiteTarget } from '../lib/types'
 
 const order = (title: string, path: string, body: object, method = 'POST'): Change => ({ title, plan: () => preview(method, 'cluster/' + path, body) })
 
@@ -22,6 +22,8 @@ export const settings = (title: string, help: string, fields: Field[], path = 'c
 
 const choices = (values: string[]): Record<string, string> => Object.fromEntries(values.map((v) => [v, v]))
 const targets = (site: Site, kind?: string): string[] => site.processes.flatMap((p) => p.targets.filter((t) => !kind || t.kind === kind).map((t) => t.name)).sort()
+
+type OSTAction = SiteTarget['actions'][number]
 
 export const ostWords: Record<OSTAction, string> = { drain: 'Drain', stop: 'Stop draining', undrain: 'Reopen', deactivate: 'Deactivate', activate: 'Activate', remove: 'Remove' }
 export const ostOrder = (target: string, action: OSTAction): Change => order(`${ostWords[action]} ${target}`, 'ost', { target, action })

@@ -10,13 +10,15 @@ import { live } from '../lib/feed'
 import { age, bytes, duration, fullness, moment, plural } from '../lib/format'
 import { address } from '../lib/route'
 import { useStore } from '../lib/store'
-import type { JoinedNode, Process, Site, SiteTarget } from '../lib/types'
+import type { JoinedNode, Process, Site, SiteTarget, Tone } from '../lib/types'
 import * as change from './cluster-changes'
 import { join } from './cluster-join'
 import { FirstSteps } from './first-steps'
 
 /** Hosts that only mount are drawn up to this number; the Clients page has all. */
 const clientHosts = 12
+
+const nodeTones: Record<string, Tone> = { valid: 'ok', expired: 'warn', revoked: 'idle' }
 
 const actions = (changes: Record<string, Change>) => <span class="actions">{Object.entries(changes).map(([word, c]) => <ChangeButton key={word} change={c}>{word}</ChangeButton>)}</span>
 
@@ -79,7 +81,7 @@ function Protection({ site }: { site: Site }) {
 
 const nodeColumns: Column<JoinedNode>[] = [
   text('Node', 170, (n) => n.name),
-  state((n) => n.state, (n) => (({ valid: 'ok', expired: 'warn', revoked: 'idle' }) as const)[n.state], 100),
+  state((n) => n.state, (n) => nodeTones[n.state] ?? 'warn', 100),
   text('May be', 130, (n) => n.roles),
   text('Root', 60, (n) => (n.root || n.server_host ? 'yes' : 'no')),
   text('Address', 130, (n) => n.address),

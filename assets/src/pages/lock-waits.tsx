@@ -4,7 +4,8 @@ import { figure, link, Table, text, type Column } from '../components/table'
 import { api } from '../lib/api'
 import { age, count, nanoseconds } from '../lib/format'
 import { here, useChoice } from '../lib/route'
-import type { LockWait, Namespace, Times } from '../lib/types'
+import type { Namespace } from '../lib/namespace'
+import type { Histogram, LockWait } from '../lib/types'
 import { keyOf, mountOf } from './lock-queues'
 
 const forms: [string, string][] = [['graph', 'Graph'], ['table', 'Table']]
@@ -67,7 +68,7 @@ export function WaitGraph({ waits }: { waits: LockWait[] }) {
 /** The ends of the classes in nanoseconds: each is two buckets of the servers' histograms. */
 const classes = [...Array.from({ length: 10 }, (_, i) => 2 ** (14 + 2 * i)), Infinity]
 
-function spread(all: (Times | undefined)[]): number[] {
+function spread(all: (Histogram | undefined)[]): number[] {
   const counts = classes.map(() => 0)
   for (const [end, n] of all.flatMap((t) => t?.buckets ?? [])) counts[classes.findIndex((c) => !(Number(end) > c))]! += Number(n)
   return counts

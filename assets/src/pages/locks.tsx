@@ -6,9 +6,10 @@ import { Cell, SeriesCell, Verdict } from '../components/verdict'
 import { api, useAnswer } from '../lib/api'
 import { live } from '../lib/feed'
 import { age, hitShare, nanoseconds, percent, perSecond, plural, sum } from '../lib/format'
+import { namespacesOf, type Namespace } from '../lib/namespace'
 import { here, useChoice } from '../lib/route'
 import { useStore } from '../lib/store'
-import type { LockResource, Locks, Namespace, Party, Times } from '../lib/types'
+import type { Histogram, LockResource, Locks, Party } from '../lib/types'
 import { keyOf, mountOf, Queues, subjectOf } from './lock-queues'
 import { WaitGraph, WaitTimes } from './lock-waits'
 
@@ -29,7 +30,7 @@ const contended: Column<LockResource>[] = [
 ]
 
 const name = text<Namespace>('Namespace', 230, (n) => n.namespace + (n.stale ? ` (stale, ${age(n.ageMs ?? 0)})` : ''))
-const took = (t: Times | undefined, which: 'p50Ns' | 'p99Ns'): number | undefined => (t?.count ? t[which] : undefined)
+const took = (t: Histogram | undefined, which: 'p50Ns' | 'p99Ns'): number | undefined => (t?.count ? t[which] : undefined)
 
 const counts: Column<Namespace>[] = [
   name,
@@ -77,10 +78,10 @@ export function LocksPage() {
   const other = useAnswer<Locks>(node ? api('locks', { node }) : null, 2000)
   if (!locks) return <Waiting />
   const json = api('locks')
-  const servers = locks.namespaces.filter((n) => n.side === 'server')
+  const servers = namespacesOf(locks).filter((n) => n.side === 'server')
   const current = servers.filter((n) => !n.stale)
   const waiting = sum(current, (n) => n.lock_waiting_count)
-  const mirrors = (node ? other.answer : locks)?.namespaces.filter((n) => n.side === 'client') ?? []
+  const mirrors = namespacesOf(node ? other.answer : locks).filter((n) => n.side === 'client')
   return (
     <>
       <Verdict health={locks.health} sub={`${plural(servers.length, 'lock server')}. Pick a resource to see its queues.`}>

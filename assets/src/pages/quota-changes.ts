@@ -1,6 +1,6 @@
 import { edited, preview, type Change, type Field } from '../components/dialog'
 import { exactBytes, exactSeconds } from '../lib/format'
-import type { GraceChange, QuotaChange, QuotaID } from '../lib/types'
+import type { Grace, QuotaChange, QuotaID } from '../lib/types'
 
 export const quotaKinds = { usr: 'User', grp: 'Group', prj: 'Project' }
 
@@ -28,10 +28,10 @@ export function limitsChange(q?: QuotaID): Change {
   }
 }
 
-export function graceChange(g: GraceChange): Change {
+export function graceChange(g: Grace): Change {
   const fields = [
-    { name: 'space', label: 'Space', value: exactSeconds(g.spaceSec ?? 0) },
-    { name: 'inodes', label: 'Inodes', value: exactSeconds(g.inodesSec ?? 0) },
+    { name: 'space', label: 'Space', value: exactSeconds(g.spaceSec) },
+    { name: 'inodes', label: 'Inodes', value: exactSeconds(g.inodesSec) },
   ]
   return {
     title: `${quotaKinds[g.kind]} grace times`,

@@ -7,7 +7,7 @@ import { Cell, Verdict } from '../components/verdict'
 import { api, useAnswer } from '../lib/api'
 import { age, bytes, count, duration, nanoseconds, plural } from '../lib/format'
 import { here, useChoice } from '../lib/route'
-import type { GraceChange, Quota, QuotaID, QuotaShare } from '../lib/types'
+import type { Grace, Quota, QuotaID, QuotaShare } from '../lib/types'
 import { graceChange, limitsChange, quotaKinds } from './quota-changes'
 
 const keyOf = (q: QuotaID): string => `${q.kind}:${q.id}`
@@ -39,7 +39,7 @@ const shares: Column<QuotaShare>[] = [
   figure('Inodes', (t) => (t.missing ? undefined : t.inodes)),
 ]
 
-const graces: Column<GraceChange>[] = [
+const graces: Column<Grace>[] = [
   text('Kind', 90, (g) => quotaKinds[g.kind]),
   figure('Space', (g) => g.spaceSec, duration),
   figure('Inodes', (g) => g.inodesSec, duration),
