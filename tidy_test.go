@@ -300,7 +300,6 @@ const maxReach = 120
 // farReaching has the types that reach further. Their numbers may only fall.
 var farReaching = map[string]int{
 	"fs/client.Client":     154,
-	"server.Node":          141,
 	"store/boltdev.Device": 127,
 }
 

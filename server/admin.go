@@ -12,7 +12,7 @@ import (
 // DataDirs are the absolute data directories of this node, by target.
 func (n *Node) DataDirs() map[string]string {
 	dirs := map[string]string{}
-	for _, o := range n.osts() {
+	for _, o := range n.osts.online() {
 		dirs[o.name], _ = filepath.Abs(o.dir)
 	}
 	for _, t := range n.o.Config.Targets {
@@ -25,7 +25,7 @@ func (n *Node) DataDirs() map[string]string {
 
 // Nodemaps returns the properties of each nodemap, as they would be after a command of mgs.MGS.nodemap, or are if command is nil. It changes nothing.
 func (n *Node) Nodemaps(command []byte) (map[string]map[string]string, error) {
-	t := n.guard.Table()
+	t := n.nodemaps.guard.Table()
 	if command != nil {
 		var c nodemap.Command
 		if err := json.Unmarshal(command, &c); err != nil {

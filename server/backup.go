@@ -40,7 +40,7 @@ func (n *Node) newBackups() *backups {
 		log:    n.log,
 		stats:  n.o.Stats,
 		now:    n.now,
-		diskOf: n.diskOf,
+		diskOf: n.disks.idOf,
 		plan:   schedule{changed: make(chan struct{}, 1), want: n.o.Config.Backups},
 	}
 	b.lifetime.begin()

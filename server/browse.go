@@ -28,5 +28,5 @@ func (n *Node) FirstTarget() string {
 	if n.group() != nil {
 		return mgs.TargetName(n.o.Config.FSName, mgs.KindMDT, 0)
 	}
-	return n.firstOST
+	return n.osts.first
 }

@@ -5,14 +5,44 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 
+	"github.com/strakefs/strake/fs/failpoint"
+	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/replica"
+	"github.com/strakefs/strake/server/internal/watchdog"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
+
+// isOffline reports whether a data directory must be left alone.
+func (n *Node) isOffline(dir string) bool {
+	return n.replicaIsOffline(dir) ||
+		slices.ContainsFunc(n.osts.dirs, func(d *ostDir) bool { return d.dir == dir && d.get().offline != nil })
+}
+
+// SoundDirs are the data directories in which the process can keep files of its own, in the order of the configuration.
+func (n *Node) SoundDirs() (dirs []string) {
+	sick := make(map[string]bool)
+	if n.group() != nil {
+		sick[n.o.Config.Targets[0].Dir] = n.group().DiskHangs() || n.lone.status().State == watchdog.Hung
+	}
+	for _, o := range n.osts.online() {
+		sick[o.dir] = o.watchdog.Status().State != watchdog.Sound
+	}
+	for _, t := range n.o.Config.Targets {
+		if !sick[t.Dir] && !n.isOffline(t.Dir) {
+			dirs = append(dirs, t.Dir)
+		}
+	}
+	return dirs
+}
 
 // savePaths are where this node may keep the configuration.
 func (n *Node) savePaths() (paths []string) {
@@ -31,29 +61,51 @@ func (n *Node) checkFolders(ctx context.Context) error {
 	}
 	n.replicaUnavailable = n.checkReplicaDisk()
 	if n.o.Config.MDTs() > 0 && n.replicaUnavailable == nil {
-		if err := n.checkMDTFolder(n.o.Config.Targets[0].Dir); err != nil {
+		if err := n.devices.checkMDTFolder(n.o.Config.Targets[0].Dir); err != nil {
 			return err
 		}
 	}
-	return n.examineOSTs(ctx)
+	return n.osts.examineAll(ctx)
 }
 
-func (n *Node) checkMDTFolder(dir string) error {
+// devices examines and opens the databases in a node's data directories.
+type devices struct {
+	config     *config.Config
+	log        *slog.Logger
+	stats      *stats.Registry
+	failPoints *failpoint.Set // may be nil
+	fails      fails
+
+	mu       sync.Mutex
+	upgraded []string // the directories whose format this start has changed; guarded by mu
+}
+
+// noteUpgrades adds to the error of a start which directories it has upgraded, since its log is not shown.
+func (d *devices) noteUpgrades(err error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.upgraded) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w (upgraded by now, and refused by older programs: %v)", err, d.upgraded)
+}
+
+func (d *devices) checkMDTFolder(dir string) error {
 	_, err := os.Stat(filepath.Join(dir, replica.DirName))
-	if err == nil && !n.o.Config.HostMGS {
+	if err == nil && !d.config.HostMGS {
 		return fmt.Errorf("%s is a replica: add --replica", dir)
 	}
-	if !n.o.Config.HostMGS && !boltdev.IsDataDir(dir) {
+	if !d.config.HostMGS && !boltdev.IsDataDir(dir) {
 		return fmt.Errorf("the file system at --mgs has its MDT already: add --replica to keep a copy of it in %s", dir)
 	}
-	if err == nil || n.o.Config.Replica { // Its group knows what to do with damage.
+	if err == nil || d.config.Replica { // Its group knows what to do with damage.
 		return nil
 	}
-	return boltdev.Check(n.checkOptions(dir, store.KindMDT))
+	return boltdev.Check(d.checkOptions(dir, store.KindMDT))
 }
 
-func (n *Node) checkOptions(dir string, kind store.TargetKind) boltdev.Options {
-	return boltdev.Options{Dir: dir, Upgrade: true, Label: store.Label{FSName: n.o.Config.FSName, Kind: kind}}
+func (d *devices) checkOptions(dir string, kind store.TargetKind) boltdev.Options {
+	return boltdev.Options{Dir: dir, Upgrade: true, Label: store.Label{FSName: d.config.FSName, Kind: kind}}
 }
 
 // checkBase refuses a base folder that holds something else than targets.
@@ -75,23 +127,23 @@ func checkBase(dir string) error {
 	return nil
 }
 
-func (n *Node) deviceOptions(dir string, kind store.TargetKind, specs []store.Spec) boltdev.Options {
+func (d *devices) options(dir string, kind store.TargetKind, specs []store.Spec) boltdev.Options {
 	uuid := newUUID()
 	o := boltdev.Options{
-		Dir: dir, Specs: specs, Upgrade: true, Log: n.log, Stats: n.o.Stats, StatsClass: "osd-strake", StatsName: hex.EncodeToString(uuid[:]),
-		Label: store.Label{FSName: n.o.Config.FSName, Kind: kind, Index: -1, UUID: hex.EncodeToString(uuid[:])},
+		Dir: dir, Specs: specs, Upgrade: true, Log: d.log, Stats: d.stats, StatsClass: "osd-strake", StatsName: hex.EncodeToString(uuid[:]),
+		Label: store.Label{FSName: d.config.FSName, Kind: kind, Index: -1, UUID: hex.EncodeToString(uuid[:])},
 	}
-	n.failDevice(&o)
+	d.failDevice(&o)
 	return o
 }
 
-// openDevice opens a data directory, formatted first if it is new.
-func (n *Node) openDevice(dir string, kind store.TargetKind, specs []store.Spec) (*boltdev.Device, error) {
-	dev, err := boltdev.Open(n.deviceOptions(dir, kind, specs))
+// open opens a data directory, formatted first if it is new.
+func (d *devices) open(dir string, kind store.TargetKind, specs []store.Spec) (*boltdev.Device, error) {
+	dev, err := boltdev.Open(d.options(dir, kind, specs))
 	if err == nil && dev.Upgraded() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.upgraded = append(n.upgraded, dir)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.upgraded = append(d.upgraded, dir)
 	}
 	return dev, err
 }

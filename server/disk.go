@@ -11,27 +11,27 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
-// diskOf names the file system that a directory is on, alike in all processes and containers of a host and unlike on any other host. It
+// idOf names the file system that a directory is on, alike in all processes and containers of a host and unlike on any other host. It
 // returns 0 if the directory cannot be examined.
-func (n *Node) diskOf(dir string) uint64 {
+func (h *hostDisks) idOf(dir string) uint64 {
 	var st unix.Stat_t
 	if unix.Stat(dir, &st) != nil {
 		return 0
 	}
 	host, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		host = []byte(n.id) // Only this process's targets are recognised then.
+		host = []byte(h.processID) // Only this process's targets are recognised then.
 	}
-	h := fnv.New64a()
-	fmt.Fprintf(h, "%s %d", host, st.Dev)
-	return h.Sum64()
+	sum := fnv.New64a()
+	fmt.Fprintf(sum, "%s %d", host, st.Dev)
+	return sum.Sum64()
 }
 
 // shareSpace lets the OSTs on one disk show an equal part of it each, so that the disk counts once in df. c tells of the OSTs of other
 // processes, and may be nil.
 func (n *Node) shareSpace(c *wirepb.Config) {
 	osts, own := make(map[uint64]int), make(map[string]bool)
-	online := n.osts()
+	online := n.osts.online()
 	for _, o := range online {
 		osts[o.disk]++
 		own[o.name] = true

@@ -3,6 +3,9 @@
 // Words: a node is a process with its listeners, its targets and its link to the MGS. Its network is an in-process pipe,
 // which its own parts use, and TCP.
 //
+// A Node composes parts that own their state: ports, trust, nodemaps, hostDisks, devices, ostSet and backups.
+// It starts and stops the MDT itself.
+//
 // Order of start: ports (so that a port in use changes nothing on disk), the MDT's device and the MGS on it where the MGS
 // lives here, the MGS's configuration, then every other data folder, registration, serving. Order of stop: the MDT, its
 // links to the OSTs, the MGS, the OSTs, the connections, the devices. Nothing on disk is made before it is known that the
@@ -19,5 +22,6 @@
 //
 // Invariant: nothing that the node's targets share waits for one data directory's disk without a bound.
 //
-// Lock order: ostDir.turn and loneMDT.turn are held across a start or stop, and come first. ostDir.mu, Node.mu and Node.guardMu are taken alone, and never held across a request.
+// Lock order: ostDir.turn and loneMDT.turn are held across a start or stop, and come first.
+// The mutexes named mu are taken alone, and never held across a request.
 package server

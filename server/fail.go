@@ -34,8 +34,8 @@ func (f *fails) of(dir string) string {
 }
 
 // failDevice lets the fail points fail the device that o opens. Where none are allowed it changes nothing.
-func (n *Node) failDevice(o *boltdev.Options) {
-	fp, dir := n.o.FailPoints, o.Dir
+func (d *devices) failDevice(o *boltdev.Options) {
+	fp, dir := d.failPoints, o.Dir
 	if fp == nil {
 		return
 	}
@@ -43,21 +43,21 @@ func (n *Node) failDevice(o *boltdev.Options) {
 		if !fp.Armed() {
 			return false
 		}
-		_, full := fp.Reach(failpoint.NoSpace, "", n.fails.of(dir))
+		_, full := fp.Reach(failpoint.NoSpace, "", d.fails.of(dir))
 		return full
 	}
 	o.Hold = func() bool {
 		if !fp.Armed() {
 			return false
 		}
-		_, hold := fp.Reach(failpoint.HoldTxg, "", n.fails.of(dir))
+		_, hold := fp.Reach(failpoint.HoldTxg, "", d.fails.of(dir))
 		return hold
 	}
 	o.Fault = func(point string) error {
 		if point != "commit" || !fp.Armed() {
 			return nil
 		}
-		target := n.fails.of(dir)
+		target := d.fails.of(dir)
 		if h, ok := fp.Reach(failpoint.PauseCommit, point, target); ok {
 			h.Wait(nil) // Node.Close ends it
 		}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -25,13 +26,27 @@ func isFormatted(dir string) bool {
 	return err == nil || boltdev.IsDataDir(dir)
 }
 
-func (n *Node) diskMemory() disks.Memory {
-	m := disks.Memory{StateDir: n.o.StateDir, Prober: &n.prober}
-	for _, t := range n.o.Config.Targets {
+// hostDisks knows which disk each data directory is on and was on, and whether that responds.
+type hostDisks struct {
+	config *config.Config
+	// stateDir is Options.StateDir.
+	stateDir  string
+	processID string
+	// soundDirs returns the data directories that may be touched.
+	soundDirs func() []string
+	log       *slog.Logger
+
+	files  disks.Writer
+	prober disks.Prober
+}
+
+func (h *hostDisks) memory() disks.Memory {
+	m := disks.Memory{StateDir: h.stateDir, Prober: &h.prober}
+	for _, t := range h.config.Targets {
 		m.AllDirs = append(m.AllDirs, t.Dir)
 	}
-	for _, dir := range n.SoundDirs() {
-		if n.prober.Responds(dir) && isFormatted(dir) {
+	for _, dir := range h.soundDirs() {
+		if h.prober.Responds(dir) && isFormatted(dir) {
 			m.DataDirs = append(m.DataDirs, dir)
 		}
 	}
@@ -64,14 +79,14 @@ func (missingDisk) Unwrap() error   { return watchdog.ErrMissing }
 // checkDisks refuses an MDT's directory that lacks the target which it held on another file system, and leaves out such an OST. It returns
 // warnings about others, by directory.
 func (n *Node) checkDisks() (warnings map[string]diskWarning, err error) {
-	c, memory := &n.o.Config, n.diskMemory()
+	c, memory := &n.o.Config, n.disks.memory()
 	warnings = make(map[string]diskWarning)
 	replaced := false
 	for _, t := range c.Targets {
 		if n.isOffline(t.Dir) {
 			continue
 		}
-		warning, missing := n.checkDisk(t, memory)
+		warning, missing := n.disks.check(t, memory)
 		if warning.what != "" {
 			warnings[t.Dir] = warning
 		}
@@ -82,8 +97,8 @@ func (n *Node) checkDisks() (warnings map[string]diskWarning, err error) {
 		case t.Kind == config.MDT:
 			return nil, missing
 		default:
-			d := n.ostDirs[slices.IndexFunc(n.ostDirs, func(d *ostDir) bool { return d.dir == t.Dir })]
-			_ = n.leaveOut(d.get().last, missing) // It takes this error.
+			d := n.osts.dirs[slices.IndexFunc(n.osts.dirs, func(d *ostDir) bool { return d.dir == t.Dir })]
+			_ = n.osts.leaveOut(d.get().last, missing) // It takes this error.
 		}
 	}
 	if c.Replace && !replaced {
@@ -92,8 +107,8 @@ func (n *Node) checkDisks() (warnings map[string]diskWarning, err error) {
 	return warnings, nil
 }
 
-// checkDisk returns a missingDisk for a directory that may be used only with --replace.
-func (n *Node) checkDisk(t config.Target, memory disks.Memory) (w diskWarning, missing error) {
+// check returns a missingDisk for a directory that may be used only with --replace.
+func (h *hostDisks) check(t config.Target, memory disks.Memory) (w diskWarning, missing error) {
 	was, known := memory.Find(t.Dir)
 	now := disks.Of(t.Dir)
 	refuse := func(what, advice string) error {
@@ -111,7 +126,7 @@ func (n *Node) checkDisk(t config.Target, memory disks.Memory) (w diskWarning, m
 		}
 	case moved:
 		advice := "if it is a new disk, start once with --replace"
-		if t.Kind == config.MDT && !n.o.Config.Replica {
+		if t.Kind == config.MDT && !h.config.Replica {
 			advice = "if it is lost, run strake restore, or join its replicas with --replica --replace; --replace alone starts an empty file system"
 		}
 		w = diskWarning{"formatted", "--replace gave up the disk of " + was.Target}
@@ -124,21 +139,21 @@ func (n *Node) checkDisk(t config.Target, memory disks.Memory) (w diskWarning, m
 	return w, missing
 }
 
-// checkSwappedDisk is checkDisk for an OST that starts in a running node, where nothing is formatted unasked.
-func (n *Node) checkSwappedDisk(o *oss, replace bool) error {
+// checkSwapped is check for an OST that starts in a running node, where nothing is formatted unasked.
+func (h *hostDisks) checkSwapped(o *oss, replace bool) error {
 	switch {
 	case replace:
-		return n.checkReplacement(o.dir)
+		return h.checkReplacement(o.dir)
 	case o.found.UUID == "":
 		return missingDisk("data directory " + o.dir + " is empty: if the disk is not mounted, mount it; if it is a new disk, add --replace")
 	}
-	_, missing := n.checkDisk(config.Target{Kind: config.OST, Dir: o.dir}, n.diskMemory())
+	_, missing := h.check(config.Target{Kind: config.OST, Dir: o.dir}, h.memory())
 	return missing
 }
 
 // checkReplacement refuses to replace a disk by the file system under its mount point, which is usually the host's root disk.
-func (n *Node) checkReplacement(dir string) error {
-	was, known := n.diskMemory().Find(dir)
+func (h *hostDisks) checkReplacement(dir string) error {
+	was, known := h.memory().Find(dir)
 	if known && was.On.Uncovered(disks.Of(dir)) {
 		return missingDisk(fmt.Sprintf("no disk is mounted at %s, where that of %s was: mount the new one there. "+
 			"To use the file system below instead, start the server once with --replace", was.On.Mount, was.Target))
@@ -172,7 +187,7 @@ func (n *Node) recordDisks(warnings map[string]diskWarning) {
 		}
 		records[r.Dir] = r
 	}
-	for _, o := range n.osts() {
+	for _, o := range n.osts.online() {
 		records[o.dir] = o.diskRecord()
 	}
 	for _, t := range n.o.Config.Targets {
@@ -182,17 +197,17 @@ func (n *Node) recordDisks(warnings map[string]diskWarning) {
 			n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 1, Subject: records[t.Dir].Target, Title: title, Cause: w.why})
 		}
 	}
-	n.saveDiskRecords(slices.Collect(maps.Values(records))...)
+	n.disks.save(slices.Collect(maps.Values(records))...)
 }
 
 func (o *oss) diskRecord() disks.Record {
 	return disks.Record{Target: o.name, Dir: o.dir, Identity: identityOf(o.dev.Label())}
 }
 
-// saveDiskRecords leaves the records of other directories as they are.
-func (n *Node) saveDiskRecords(records ...disks.Record) {
-	if err := n.files.Write("the record of disks", func() error { return n.diskMemory().Save(records...) }); err != nil {
-		n.log.Warn("cannot record which disks the targets are on, so one that is not mounted may be taken for a new one; "+
+// save leaves the records of other directories as they are.
+func (h *hostDisks) save(records ...disks.Record) {
+	if err := h.files.Write("the record of disks", func() error { return h.memory().Save(records...) }); err != nil {
+		h.log.Warn("cannot record which disks the targets are on, so one that is not mounted may be taken for a new one; "+
 			"set STATE_DIRECTORY to a writable directory on the system disk", "err", err)
 	}
 }
@@ -203,4 +218,10 @@ func (n *Node) rootOwner() (uid, gid uint32) {
 		return 0, 0
 	}
 	return uint32(os.Geteuid()), uint32(os.Getegid())
+}
+
+func (h *hostDisks) hasFormattedOST() bool {
+	return slices.ContainsFunc(h.config.Targets, func(t config.Target) bool {
+		return t.Kind == config.OST && h.prober.Responds(t.Dir) && boltdev.IsDataDir(t.Dir)
+	})
 }

@@ -18,7 +18,7 @@ func (n *Node) jobTables() map[string]*jobstats.Table {
 	if m := n.mds.Load(); m != nil {
 		all[m.name] = m.mdt.Jobs()
 	}
-	for _, o := range n.osts() {
+	for _, o := range n.osts.online() {
 		if o.ost != nil {
 			all[o.name] = o.ost.Jobs()
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -131,9 +132,10 @@ func (n *Node) becomeHome(secret []byte) (err error) {
 	return err
 }
 
-func (n *Node) spreadCredential() {
-	if err := n.trust.keeper.Spread(); err != nil {
-		n.log.Warn("not every data folder holds this node's certificate", "err", err)
+// spread saves the node's credential in each of its data directories.
+func (t *trust) spread(log *slog.Logger) {
+	if err := t.keeper.Spread(); err != nil {
+		log.Warn("not every data folder holds this node's certificate", "err", err)
 	}
 }
 
@@ -143,7 +145,7 @@ func (n *Node) keepCredential() {
 	if t.keeper == nil {
 		return
 	}
-	n.spreadCredential()
+	t.spread(n.log)
 	n.lifetime.wait.Go(func() { t.keeper.Run(n.lifetime.ctx) })
 	if r := n.o.Stats; r != nil {
 		r.Text("auth.node", "The name in this process's certificate.", func() string { return t.guard.Credential().Node })
@@ -151,7 +153,7 @@ func (n *Node) keepCredential() {
 			func() int64 { return int64(time.Until(t.guard.Credential().Expires).Seconds()) })
 	}
 	if n.group() != nil && n.o.Config.Listen != "" {
-		rest := fmt.Sprintf(" --mgs %s --fsname %s --token TOKEN", place(n.addresses()), n.o.Config.FSName)
+		rest := fmt.Sprintf(" --mgs %s --fsname %s --token TOKEN", place(n.ports.addresses()), n.o.Config.FSName)
 		n.log.Info("to join a node, make a token on this host and start the node with it",
 			"here", "strake token create --role oss (or --role client)",
 			"oss", "strake --role=oss --data DIR"+rest, "client", "strake --role=client --mount DIR"+rest,

@@ -108,7 +108,7 @@ func (s *leaderService) Stop() {
 	if !n.group().AwaitUnlessHung(stopped) { // Its tenure has ended, so it cannot reply.
 		n.replicaHasHung.Store(true)
 	}
-	n.setHostsMGS(false)
+	n.nodemaps.setHostsMGS(false)
 	m.stats.Revoke()
 	unregisterMDS(n.o.Stats, n.mdtName())
 }

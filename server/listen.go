@@ -3,45 +3,62 @@ package server
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/server/config"
 )
 
-// openPorts takes the node's place in the process's network, and its TCP port if it has one.
-func (n *Node) openPorts() error {
-	l, err := n.net.Listen(n.pipeAddress())
+// ports are where a node's targets are reached.
+type ports struct {
+	config *config.Config
+	net    *rpc.Network
+	id     string // names this process in the network
+	log    *slog.Logger
+
+	// listeners has the pipe, and then the TCP port if there is one. open sets it.
+	listeners []net.Listener
+}
+
+func (p *ports) pipeAddress() string { return rpc.PipePrefix + p.id }
+
+// open takes the node's place in the process's network, and its TCP port if it has one.
+func (p *ports) open() error {
+	l, err := p.net.Listen(p.pipeAddress())
 	if err != nil {
 		return err
 	}
-	n.listen = append(n.listen, l)
-	addr := n.o.Config.Listen
+	p.listeners = append(p.listeners, l)
+	addr := p.config.Listen
 	if addr == "" {
 		return nil
 	}
-	l, err = n.net.Listen(addr)
+	l, err = p.net.Listen(addr)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("listen on %s: the port is in use: stop what uses it, or choose another with --listen", addr)
 	case err != nil:
 		return fmt.Errorf("listen on %s: %w: check --listen", addr, err)
 	}
-	n.listen = append(n.listen, l)
-	n.log.Info("listening", "address", l.Addr().String())
+	p.listeners = append(p.listeners, l)
+	p.log.Info("listening", "address", l.Addr().String())
 	return nil
 }
 
 // addresses are where this node's targets are reached: inside the process first.
-func (n *Node) addresses() [][]byte {
-	out := [][]byte{[]byte(n.pipeAddress())}
-	for _, l := range n.listen[1:] {
+func (p *ports) addresses() [][]byte {
+	out := [][]byte{[]byte(p.pipeAddress())}
+	for _, l := range p.listeners[1:] {
 		host, port, err := net.SplitHostPort(l.Addr().String())
 		if err != nil {
 			continue
 		}
 		if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-			for _, h := range n.hosts() {
+			for _, h := range p.hosts() {
 				out = append(out, []byte(net.JoinHostPort(h, port)))
 			}
 			continue
@@ -54,26 +71,26 @@ func (n *Node) addresses() [][]byte {
 // Addresses returns each HOST:PORT at which other processes reach this node. For a client it returns the IP address that faces the MGS,
 // and for a node that uses no network nothing.
 func (n *Node) Addresses() (out []string) {
-	if len(n.listen) > 1 {
-		for _, a := range n.addresses()[1:] {
+	if len(n.ports.listeners) > 1 {
+		for _, a := range n.ports.addresses()[1:] {
 			out = append(out, string(a))
 		}
 	} else if len(n.o.Config.MGS) > 0 {
-		out = n.hosts()[:1]
+		out = n.ports.hosts()[:1]
 	}
 	return out
 }
 
 // hosts are the addresses of this machine that others can use: the one that faces the MGS first, then every other global
 // one; loopback only if there is nothing else.
-func (n *Node) hosts() []string {
+func (p *ports) hosts() []string {
 	var out []string
 	add := func(ip net.IP) {
 		if s := ip.String(); !slices.Contains(out, s) {
 			out = append(out, s)
 		}
 	}
-	for _, m := range n.o.Config.MGS {
+	for _, m := range p.config.MGS {
 		// A UDP socket finds the route and sends nothing.
 		c, err := net.Dial("udp", m)
 		if err != nil {
@@ -86,11 +103,11 @@ func (n *Node) hosts() []string {
 	}
 	all, err := net.InterfaceAddrs()
 	if err != nil {
-		n.log.Warn("this machine's addresses are not known", "err", err)
+		p.log.Warn("this machine's addresses are not known", "err", err)
 	}
 	for _, a := range all {
-		if p, ok := a.(*net.IPNet); ok && p.IP.IsGlobalUnicast() {
-			add(p.IP)
+		if own, ok := a.(*net.IPNet); ok && own.IP.IsGlobalUnicast() {
+			add(own.IP)
 		}
 	}
 	if len(out) == 0 {

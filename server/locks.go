@@ -49,7 +49,7 @@ func (n *Node) Contended(limit int) []Contended {
 	if m := n.mds.Load(); m != nil {
 		add(m.mdt)
 	}
-	for _, o := range n.osts() {
+	for _, o := range n.osts.online() {
 		if o.ost != nil {
 			add(o.ost)
 		}

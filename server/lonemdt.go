@@ -72,7 +72,7 @@ func (m *mds) watchLoneDisk() {
 			return
 		case disk.State != n.lone.status().State:
 			n.lone.disk.Store(&disk)
-			n.noteDisk(m.name, m.dir, disk)
+			n.events.noteDisk(m.name, m.dir, disk)
 			m.link.reportSoon()
 		}
 	}
@@ -86,7 +86,7 @@ func (m *mds) failAlone(err error) {
 	if c := &n.o.Config; !c.HostMGS || c.OSTs()+len(c.Mounts) == 0 {
 		n.fail(m.dev.Err())
 	} else {
-		n.noteOffline(m.name, m.dir, err)
+		n.events.noteOffline(m.name, m.dir, err)
 	}
 }
 
@@ -139,7 +139,7 @@ func (n *Node) restartLoneMDT(ctx context.Context) error {
 	w := watchdog.New(watchdog.Options{Dir: dir, Changed: func(s watchdog.Status) { n.lone.startHangs.Store(s.Hangs) }})
 	defer n.lone.startHangs.Store(false)
 	defer w.Close()
-	label, err := boltdev.Examine(n.checkOptions(dir, store.KindMDT))
+	label, err := boltdev.Examine(n.devices.checkOptions(dir, store.KindMDT))
 	if err != nil {
 		return err
 	}

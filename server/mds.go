@@ -80,7 +80,7 @@ type mdsTables struct{ clients, logs, registry, mover, limits store.Table }
 // newMDS makes Node.running.
 func (n *Node) newMDS(dev *boltdev.Device) *mds {
 	dir := n.o.Config.Targets[0].Dir
-	m := &mds{n: n, dir: dir, dev: dev, finds: make(chan find, maxFinds), state: reported{disk: n.diskOf(dir)}}
+	m := &mds{n: n, dir: dir, dev: dev, finds: make(chan find, maxFinds), state: reported{disk: n.disks.idOf(dir)}}
 	m.inherited = dev.Committed()
 	m.lifetime.begin()
 	m.stats = n.o.Stats.Scope()
@@ -92,7 +92,7 @@ func (n *Node) newMDS(dev *boltdev.Device) *mds {
 // openAlone opens the device of an MDT without replicas.
 func (n *Node) openAlone(ctx context.Context) (*mds, error) {
 	specs, _ := mdsSpecs()
-	dev, err := n.openDevice(n.o.Config.Targets[0].Dir, store.KindMDT, specs)
+	dev, err := n.devices.open(n.o.Config.Targets[0].Dir, store.KindMDT, specs)
 	if err != nil {
 		return nil, err
 	}
@@ -123,10 +123,10 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 	}
 	n := m.n
 	_, at := mdsSpecs()
-	if err := m.lifetime.unlessEnded(func() { n.setHostsMGS(true) }); err != nil {
+	if err := m.lifetime.unlessEnded(func() { n.nodemaps.setHostsMGS(true) }); err != nil {
 		return err
 	}
-	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.guard,
+	m.mgs, err = mgs.Open(ctx, mgs.Options{FSName: n.o.Config.FSName, KV: m.dev, Table: at.registry, Log: n.log, Guard: n.nodemaps.guard,
 		Revoked: m.authority.Revoked, Damaged: m.foundDamage, Replicas: n.group().Addresses,
 		Lineage: m.lineage(), Reachable: m.reachable, CheckUnproven: m.checkUnproven})
 	if err != nil {
@@ -149,7 +149,7 @@ func (m *mds) startMGS(ctx context.Context) (err error) {
 // register connects to the MGS, which applies the permanent parameters, and enters the MDT there.
 func (m *mds) register(ctx context.Context) (label store.Label, err error) {
 	n := m.n
-	i, o := rpc.ImportOptions{Transport: ownProcess{n.net, n.pipeAddress()}, Addresses: []string{n.pipeAddress()}}, mgc.Options{}
+	i, o := rpc.ImportOptions{Transport: ownProcess{n.net, n.ports.pipeAddress()}, Addresses: []string{n.ports.pipeAddress()}}, mgc.Options{}
 	if m.mgs == nil {
 		i.Transport, i.Addresses, o.SavePaths = n.net, n.o.Config.MGS, n.savePaths
 	}
@@ -167,7 +167,7 @@ func (m *mds) register(ctx context.Context) (label store.Label, err error) {
 	}
 	if m.name = mgs.TargetName(label.FSName, mgs.KindMDT, uint32(label.Index)); m.alone() {
 		m.dev.SetStatsName(m.name)
-		n.fails.name(m.dir, m.name)
+		n.devices.fails.name(m.dir, m.name)
 	}
 	return label, nil
 }
@@ -211,7 +211,8 @@ func (m *mds) startMDT(ctx context.Context) error {
 		Inspect: target.NamesOf(specs, "reply_slots", mgs.Spec().Name), Clock: n.now, Format: m.groupFormat,
 		Usage: usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting, RootUID: uid, RootGID: gid,
 		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Copies: n.o.Config.Copies, Log: n.log, Stats: m.stats, Locks: n.locks,
-		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed, Guard: n.guard, Successor: !m.alone(),
+		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed,
+		Guard: n.nodemaps.guard, Successor: !m.alone(),
 	})
 	if err != nil {
 		return err
@@ -271,7 +272,7 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 			}
 		}
 		if len(addresses) == 0 { // It was in this process before a restart, and is down until it registers again.
-			addresses = []string{n.pipeAddress()}
+			addresses = []string{n.ports.pipeAddress()}
 		}
 		m.objects.SetLocation(layout.OSTIndex(t.Index), osp.Location{Domain: string(t.FailureDomain), Host: hostOf(string(t.Server))})
 		if err := m.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && m.lifetime.ctx.Err() == nil {

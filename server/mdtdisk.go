@@ -51,7 +51,7 @@ func (n *Node) restartMDT(ctx context.Context, replace bool) error {
 }
 
 func (n *Node) restartReplica(ctx context.Context, replace bool) error {
-	if !n.prober.Responds(n.o.Config.Targets[0].Dir) {
+	if !n.disks.prober.Responds(n.o.Config.Targets[0].Dir) {
 		return replica.ErrDiskHangs
 	}
 	old := n.group()
@@ -87,11 +87,11 @@ func (n *Node) startReplicaLater() {
 		case <-n.lifetime.ctx.Done():
 			return
 		}
-		if !n.prober.Responds(n.o.Config.Targets[0].Dir) || n.group().Offline() != replica.ErrHungAtStart {
+		if !n.disks.prober.Responds(n.o.Config.Targets[0].Dir) || n.group().Offline() != replica.ErrHungAtStart {
 			continue
 		}
 		if err := n.restartMDT(n.lifetime.ctx, false); err != nil && !errors.Is(err, replica.ErrDiskHangs) {
-			n.noteOffline(n.mdtName(), n.o.Config.Targets[0].Dir, err)
+			n.events.noteOffline(n.mdtName(), n.o.Config.Targets[0].Dir, err)
 			return
 		}
 	}
@@ -107,7 +107,7 @@ func (n *Node) checkReplicaDisk() error {
 		return nil
 	}
 	t := c.Targets[0]
-	if !n.prober.Responds(t.Dir) {
+	if !n.disks.prober.Responds(t.Dir) {
 		return replica.ErrHungAtStart
 	}
 	if _, err := os.ReadDir(filepath.Join(t.Dir, replica.DirName)); watchdog.IsDiskError(err) {
@@ -116,11 +116,11 @@ func (n *Node) checkReplicaDisk() error {
 	if c.Replace {
 		return nil
 	}
-	if _, missing := n.checkDisk(t, n.diskMemory()); missing != nil {
+	if _, missing := n.disks.check(t, n.disks.memory()); missing != nil {
 		return missing
 	}
 	canJoin := c.Replica && (n.trust.guard == nil || c.Token != "" || c.TokenFile != "")
-	if !isFormatted(t.Dir) && n.hasFormattedOST() && !canJoin {
+	if !isFormatted(t.Dir) && n.disks.hasFormattedOST() && !canJoin {
 		return missingDisk("data directory " + t.Dir + " is empty")
 	}
 	return nil

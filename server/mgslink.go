@@ -96,10 +96,10 @@ func (k *mgsLink) registerWithin(ctx context.Context, kind uint32, dev *boltdev.
 	began := time.Now()
 	q := &wirepb.RegisterRequest{
 		Fsname: []byte(l.FSName), Kind: kind, Index: l.Index, Uuid: uuid, FsUuid: fsUUID,
-		Addresses: n.addresses(), Server: []byte(n.server), Proves: true,
+		Addresses: n.ports.addresses(), Server: []byte(n.server), Proves: true,
 	}
 	if kind == mgc.KindOST {
-		q.FailureDomain = []byte(n.domain)
+		q.FailureDomain = []byte(n.osts.domain)
 	}
 	r, err := k.mgc.Register(limited, q)
 	for first := true; status.Of(err) == status.Busy && time.Since(began) < patience; first = false {

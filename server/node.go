@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -19,8 +18,8 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/admin"
-	"github.com/strakefs/strake/internal/disks"
 	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/replica"
@@ -53,14 +52,25 @@ type Node struct {
 	lifetime lifetime
 	o        Options
 	log      *slog.Logger
-	id       string // names this process in the network
-	server   string // says who that is, for people
-	domain   string // the failure domain of its OSTs
+	events   *targetEvents
+	server   string        // says who this process is, for people
+	started  chan struct{} // closed when Start succeeds
+	failed   chan error    // the first failure of a part, capacity 1
+
 	net      *rpc.Network
+	ports    *ports
 	trust    trust
+	nodemaps nodemaps
 	rpc      *rpc.Server
-	listen   []net.Listener
 	link     *mgsLink // nil without targets
+
+	disks   *hostDisks
+	devices *devices
+	// What the targets share: the bounds of the memory of locks, and of that of cached objects.
+	locks   *lockd.Shared
+	objects *target.Budget
+	osts    *ostSet
+
 	// replica is what group returns. It is replaced, under replicaTurn, with a disk that hangs.
 	replica     atomic.Pointer[replica.Group]
 	replicaTurn sync.Mutex
@@ -72,32 +82,33 @@ type Node struct {
 	mds     atomic.Pointer[mds]
 	lone    loneMDT
 	backups *backups
-	ostDirs []*ostDir
-	// firstOST names a node without an MDT for as long as it runs.
-	firstOST string
-	started  chan struct{} // closed when Start succeeds
-	files    disks.Writer
-	prober   disks.Prober
-	// What the targets share: the bounds of the memory of locks, and of that of cached objects.
-	locks   *lockd.Shared
-	objects *target.Budget
-	fails   fails
-	guard   *nodemap.Guard
 
-	failed chan error // the first failure of a part, capacity 1
-
-	guardMu  sync.Mutex
-	hostsMGS bool // an MGS of this process fills guard; guarded by guardMu
-
-	mu       sync.Mutex
-	targets  map[string]rpc.Target // guarded by mu
-	opened   map[string]*oss       // the newest start of each OST, by UUID; guarded by mu
-	upgraded []string              // data folders whose format this start has changed; guarded by mu
+	mu      sync.Mutex
+	targets map[string]rpc.Target // guarded by mu
 }
 
 // Start starts what the configuration asks for and returns when every target serves or is offline. An error is one
 // sentence that says what, where and what to do; nothing is left running then.
 func Start(ctx context.Context, o Options) (*Node, error) {
+	n := newNode(o)
+	if err := n.start(ctx); err != nil {
+		bye, cancel := context.WithTimeout(context.Background(), closeTime)
+		defer cancel()
+		if bad := n.Close(bye); bad != nil {
+			o.Log.Debug("stopping what had started", "err", bad)
+		}
+		if mdd.IsDamaged(err) {
+			err = fmt.Errorf("%w: run strake check --repair on the data directories of the stopped targets", err)
+		}
+		return nil, n.devices.noteUpgrades(err)
+	}
+	n.keepCredential()
+	close(n.started)
+	return n, nil
+}
+
+// newNode makes the parts of a node. It opens and starts nothing.
+func newNode(o Options) *Node {
 	var id [8]byte
 	rand.Read(id[:])
 	host, err := os.Hostname()
@@ -108,14 +119,22 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 		o.AdminJobs = new(admin.Jobs)
 	}
 	n := &Node{
-		o: o, log: o.Log, id: hex.EncodeToString(id[:]), server: fmt.Sprintf("%s (pid %d)", host, cmp.Or(o.pid, os.Getpid())), domain: cmp.Or(o.Config.FailureDomain, host),
-		targets: make(map[string]rpc.Target), failed: make(chan error, 1),
-		ostDirs: ostDirsOf(&o.Config), opened: make(map[string]*oss), started: make(chan struct{}),
+		o:       o,
+		log:     o.Log,
+		events:  &targetEvents{log: o.Log, stats: o.Stats},
+		server:  fmt.Sprintf("%s (pid %d)", host, cmp.Or(o.pid, os.Getpid())),
+		started: make(chan struct{}),
+		failed:  make(chan error, 1),
+		targets: make(map[string]rpc.Target),
 	}
-	n.net = n.trust.network(&o.Config)
+	c := &n.o.Config
 	n.lifetime.begin()
+	n.net = n.trust.network(c)
+	n.ports = &ports{config: c, net: n.net, id: hex.EncodeToString(id[:]), log: o.Log}
+	n.nodemaps.guard = nodemap.NewGuard()
+	n.disks = &hostDisks{config: c, stateDir: o.StateDir, processID: n.ports.id, soundDirs: n.SoundDirs, log: o.Log}
+	n.devices = &devices{config: c, log: o.Log, stats: o.Stats, failPoints: o.FailPoints}
 	n.backups = n.newBackups()
-	n.guard = nodemap.NewGuard()
 	total := memory(o.Log)
 	n.locks, n.objects = lockd.NewShared(total), target.NewBudget(total)
 	if o.Stats != nil {
@@ -132,25 +151,8 @@ func Start(ctx context.Context, o Options) (*Node, error) {
 			o.Stats.Alias("ost.OSS.ost_io."+name, "rpc.server."+name)
 		}
 	}
-	if err := n.start(ctx); err != nil {
-		bye, cancel := context.WithTimeout(context.Background(), closeTime)
-		defer cancel()
-		if bad := n.Close(bye); bad != nil {
-			o.Log.Debug("stopping what had started", "err", bad)
-		}
-		if mdd.IsDamaged(err) {
-			err = fmt.Errorf("%w: run strake check --repair on the data directories of the stopped targets", err)
-		}
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if len(n.upgraded) > 0 { // The log of a start that fails is not shown.
-			err = fmt.Errorf("%w (upgraded by now, and refused by older programs: %v)", err, n.upgraded)
-		}
-		return nil, err
-	}
-	n.keepCredential()
-	close(n.started)
-	return n, nil
+	n.osts = n.newOSTSet(cmp.Or(c.FailureDomain, host))
+	return n
 }
 
 // closeTime bounds the stop of a node that did not start.
@@ -167,10 +169,11 @@ func (n *Node) start(ctx context.Context) error {
 	if err := cmp.Or(err, n.checkFilesets()); err != nil {
 		return err
 	}
-	if err := n.checkOSTs(); err != nil {
+	mdtReadable := n.o.Config.MDTs() > 0 && !n.isOffline(n.o.Config.Targets[0].Dir)
+	if err := n.osts.checkAll(mdtReadable); err != nil {
 		return err
 	}
-	if err := n.openPorts(); err != nil {
+	if err := n.ports.open(); err != nil {
 		return err
 	}
 	if err := n.join(ctx); err != nil {
@@ -219,12 +222,13 @@ func (n *Node) openLink() (err error) {
 	}
 	n.link, err = n.newLink(rpc.ImportOptions{
 		Transport: n.net, Addresses: n.MGSAddresses(), Log: n.log, Stats: n.o.Stats, Callback: mgc.Callback(n.o.Answer),
-	}, mgc.Options{SavePaths: n.savePaths, Clock: n.setClock})
+	}, mgc.Options{SavePaths: n.savePaths, Clock: n.nodemaps.setClock})
+	n.osts.link = n.link
 	return err
 }
 
 func (n *Node) serveListeners() {
-	for _, l := range n.listen {
+	for _, l := range n.ports.listeners {
 		n.lifetime.wait.Go(func() {
 			if err := n.rpc.Serve(l); err != nil {
 				n.fail(fmt.Errorf("listener %s: %w", l.Addr(), err))
@@ -262,7 +266,7 @@ func (n *Node) startTargets(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := n.applyNodemaps(c); err != nil {
+	if err := n.nodemaps.apply(c); err != nil {
 		return err
 	}
 	if n.group() == nil && n.o.Config.MDTs() > 0 {
@@ -275,14 +279,25 @@ func (n *Node) startTargets(ctx context.Context) error {
 		}
 		m.run()
 	}
-	if err := n.startOSS(ctx); err != nil {
+	if err := n.osts.startAll(ctx); err != nil {
 		return err
 	}
 	n.follow(c)
-	if len(n.ostDirs) > 0 {
-		n.lifetime.wait.Go(func() { n.link.reportLoop(n.lifetime.ctx, n) })
+	if len(n.osts.dirs) > 0 {
+		n.lifetime.wait.Go(func() { n.link.reportLoop(n.lifetime.ctx, n.osts) })
 	}
 	return nil
+}
+
+// follow applies a newer configuration.
+func (n *Node) follow(c *wirepb.Config) {
+	if err := n.nodemaps.apply(c); err != nil {
+		n.log.Error("the nodemaps of before stay in force", "err", err)
+	}
+	for _, o := range n.osts.online() {
+		evictRevoked(o.ost.Target(), c)
+	}
+	n.shareSpace(c)
 }
 
 // fail notes why the node cannot go on; Wait returns it.
@@ -313,7 +328,7 @@ func (n *Node) MGC() *mgc.MGC {
 // MGSAddresses are where the MGS is, as seen from this process.
 func (n *Node) MGSAddresses() []string {
 	if n.group() != nil {
-		return append([]string{n.pipeAddress()}, n.otherReplicas()...)
+		return append([]string{n.ports.pipeAddress()}, n.otherReplicas()...)
 	}
 	return n.o.Config.MGS
 }
@@ -325,8 +340,6 @@ func (n *Node) SetMGS(addresses []string) {
 		n.link.imp.SetAddresses(addresses)
 	}
 }
-
-func (n *Node) pipeAddress() string { return rpc.PipePrefix + n.id }
 
 // find is the rpc server's way to a target.
 func (n *Node) find(name string) (rpc.Target, error) {
@@ -376,7 +389,7 @@ func (n *Node) Close(ctx context.Context) error {
 	} else if n.running != nil {
 		errs = append(errs, n.running.stop(ctx))
 	}
-	abandoned, err := n.closeOSTs(ctx)
+	abandoned, err := n.osts.close(ctx)
 	errs = append(errs, err)
 	if n.link != nil {
 		errs = append(errs, n.link.imp.Close(ctx))
@@ -386,7 +399,7 @@ func (n *Node) Close(ctx context.Context) error {
 	} else {
 		errs = append(errs, n.rpc.Close(ctx))
 	}
-	for _, l := range n.listen {
+	for _, l := range n.ports.listeners {
 		// The rpc server has closed those that it served; one of a start that failed is still open.
 		_ = l.Close()
 	}

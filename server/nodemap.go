@@ -2,17 +2,26 @@ package server
 
 import (
 	"fmt"
+	"sync"
 
 	"github.com/strakefs/strake/fs/permit"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/nodemap"
 )
 
-// applyNodemaps follows the nodemaps of a configuration. An MGS in this process does that itself.
-func (n *Node) applyNodemaps(c *wirepb.Config) error {
-	n.guardMu.Lock()
-	defer n.guardMu.Unlock()
-	if n.hostsMGS {
+// nodemaps keeps the guard of a node's targets current.
+type nodemaps struct {
+	guard *nodemap.Guard
+
+	mu       sync.Mutex
+	hostsMGS bool // an MGS of this process fills guard; guarded by mu
+}
+
+// apply follows the nodemaps of a configuration. An MGS in this process does that itself.
+func (m *nodemaps) apply(c *wirepb.Config) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.hostsMGS {
 		return nil
 	}
 	t, err := nodemap.Decode(c.Nodemaps)
@@ -20,34 +29,23 @@ func (n *Node) applyNodemaps(c *wirepb.Config) error {
 		return fmt.Errorf("the nodemaps of the MGS cannot be read; upgrade this server: %w", err)
 	}
 	if len(c.CapabilityKey) == len(permit.Key{}) {
-		n.guard.SetKey(permit.Key(c.CapabilityKey))
+		m.guard.SetKey(permit.Key(c.CapabilityKey))
 	}
-	n.guard.SetTable(t)
+	m.guard.SetTable(t)
 	return nil
 }
 
-// follow applies a newer configuration.
-func (n *Node) follow(c *wirepb.Config) {
-	if err := n.applyNodemaps(c); err != nil {
-		n.log.Error("the nodemaps of before stay in force", "err", err)
-	}
-	for _, o := range n.osts() {
-		evictRevoked(o.ost.Target(), c)
-	}
-	n.shareSpace(c)
-}
-
 // setClock takes the time of an MGS in another process: capabilities age by it, so that the clocks of hosts need not agree.
-func (n *Node) setClock(nowNsec int64) {
-	n.guardMu.Lock()
-	defer n.guardMu.Unlock()
-	if !n.hostsMGS {
-		n.guard.SetClock(nowNsec)
+func (m *nodemaps) setClock(nowNsec int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.hostsMGS {
+		m.guard.SetClock(nowNsec)
 	}
 }
 
-func (n *Node) setHostsMGS(hosts bool) {
-	n.guardMu.Lock()
-	defer n.guardMu.Unlock()
-	n.hostsMGS = hosts
+func (m *nodemaps) setHostsMGS(hosts bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.hostsMGS = hosts
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// oss is one start of an OST of the node. Its steps are examineOST, openOST, checkNotOpen, registerOST and serveOST.
+// oss is one start of an OST of the node. Its steps are examine, open, checkNotOpen, register and goOnline of ostSet.
 type oss struct {
 	lifetime lifetime
 	stats    *stats.Registry // may be nil
@@ -44,7 +44,7 @@ type oss struct {
 	withdrawn atomic.Bool
 	closed    chan struct{} // closed when all its files are, and closeErr is set
 	closeErr  error
-	served    atomic.Bool // serveOST has run
+	served    atomic.Bool // goOnline has run
 }
 
 // newOSS begins a start. Precondition: the one before has ended.
@@ -121,9 +121,9 @@ func (o *oss) run(ctx context.Context, step func(*oss) error) error {
 	return result
 }
 
-// examineOST looks at the directory and its disk, and changes nothing.
-func (n *Node) examineOST(o *oss) (err error) {
-	o.found, err = boltdev.Examine(n.checkOptions(o.dir, store.KindOST))
+// examine looks at the directory and its disk, and changes nothing.
+func (set *ostSet) examine(o *oss) (err error) {
+	o.found, err = boltdev.Examine(set.devices.checkOptions(o.dir, store.KindOST))
 	if err != nil {
 		return err
 	}
@@ -133,24 +133,24 @@ func (n *Node) examineOST(o *oss) (err error) {
 	return nil
 }
 
-// openOST formats the directory if it is new.
-func (n *Node) openOST(o *oss) (err error) {
-	o.dev, err = n.openDevice(o.dir, store.KindOST, ost.Specs())
+// open formats the directory if it is new.
+func (set *ostSet) open(o *oss) (err error) {
+	o.dev, err = set.devices.open(o.dir, store.KindOST, ost.Specs())
 	if err != nil {
 		return err
 	}
-	o.disk = n.diskOf(o.dir)
-	return n.trust.keeper.SaveFirst(o.dir) // before the MGS gives a target to this node
+	o.disk = set.disks.idOf(o.dir)
+	return set.trust.keeper.SaveFirst(o.dir) // before the MGS gives a target to this node
 }
 
-// registerOST enters the OST at the MGS, and recovers it.
-func (n *Node) registerOST(o *oss) error {
-	return n.registerOSTWithin(o, busyTime-time.Since(o.began)) // Several share one wait.
+// register enters the OST at the MGS, and recovers it.
+func (set *ostSet) register(o *oss) error {
+	return set.registerWithin(o, busyTime-time.Since(o.began)) // Several share one wait.
 }
 
-// registerOSTWithin is registerOST with the time for which a refusal as Busy is tried again. It may be repeated after one.
-func (n *Node) registerOSTWithin(o *oss, patience time.Duration) error {
-	label, err := n.link.registerWithin(o.lifetime.ctx, mgc.KindOST, o.dev, patience)
+// registerWithin is register with the time for which a refusal as Busy is tried again. It may be repeated after one.
+func (set *ostSet) registerWithin(o *oss, patience time.Duration) error {
+	label, err := set.link.registerWithin(o.lifetime.ctx, mgc.KindOST, o.dev, patience)
 	if err != nil {
 		return fmt.Errorf("OST in %s: %w", o.dir, err)
 	}
@@ -158,34 +158,34 @@ func (n *Node) registerOSTWithin(o *oss, patience time.Duration) error {
 	o.name = mgs.TargetName(label.FSName, mgs.KindOST, o.index)
 	o.home.update(func(s *ostDirState) { s.name = o.name })
 	o.dev.SetStatsName(o.name)
-	n.fails.name(o.dir, o.name)
+	set.devices.fails.name(o.dir, o.name)
 	o.noteRollback(o.dev)
 	o.ost, err = ost.New(o.lifetime.ctx, ost.Options{
-		Name: o.name, FSName: label.FSName, Device: o.dev, Log: n.log, Stats: n.o.Stats,
-		Locks: lockd.Options{Shared: n.locks}, Memory: n.objects, FailPoints: n.o.FailPoints,
-		Near:     n.o.FailPoints == nil, // Reads that are to fail have to come here.
-		AwaitMDT: true, Guard: n.guard, Index: o.index,
-		Noticed: n.link.noticed, SwitchAccounting: n.o.Config.SwitchAccounting,
+		Name: o.name, FSName: label.FSName, Device: o.dev, Log: set.log, Stats: set.stats,
+		Locks: lockd.Options{Shared: set.locks}, Memory: set.memory, FailPoints: set.failPoints,
+		Near:     set.failPoints == nil, // Reads that are to fail have to come here.
+		AwaitMDT: true, Guard: set.guard, Index: o.index,
+		Noticed: set.link.noticed, SwitchAccounting: set.config.SwitchAccounting,
 	})
 	if err != nil {
 		return err
 	}
 	o.dev.SetReplaying(o.ost.Target().Recovering)
-	offerCompaction(jobScope{lifetime: &o.lifetime, jobs: n.o.AdminJobs, params: o.stats}, o.name, o.dev, n.log)
-	o.scrub, err = n.newScrubber(o.stats, o.ost, o.dev)
+	offerCompaction(jobScope{lifetime: &o.lifetime, jobs: set.jobs, params: o.stats}, o.name, o.dev, set.log)
+	o.scrub, err = set.newScrubber(o.stats, o.ost, o.dev)
 	return err
 }
 
 // checkNotOpen refuses a copy of an OST that this process has open, which the MGS would take for the same one.
-func (n *Node) checkNotOpen(o *oss) error {
+func (set *ostSet) checkNotOpen(o *oss) error {
 	uuid := o.dev.Label().UUID
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if other := n.opened[uuid]; other != nil && !other.isClosed() {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	if other := set.opened[uuid]; other != nil && !other.isClosed() {
 		return status.Errorf(status.Busy, "%s is a copy of the OST that this server has open in %s: stop that one first, "+
 			"or restart the server if its disk hangs", o.dir, other.dir)
 	}
-	n.opened[uuid] = o
+	set.opened[uuid] = o
 	return nil
 }
 
@@ -198,18 +198,18 @@ func (o *oss) isClosed() bool {
 	}
 }
 
-// serveOST does not wait.
-func (n *Node) serveOST(o *oss) {
+// goOnline does not wait.
+func (set *ostSet) goOnline(o *oss) {
 	o.served.Store(true)
 	o.lifetime.scrubbing.Go(func() { o.scrub.Run(o.lifetime.ctx) })
 	o.home.update(func(s *ostDirState) { s.offline = nil })
 	o.home.online.Store(o)
-	c := n.link.mgc.Last() // Later configurations find the OST online.
+	c := set.link.mgc.Last() // Later configurations find the OST online.
 	evictRevoked(o.ost.Target(), c)
-	n.shareSpace(c)
-	n.serve(o.name, &rpc.Gated{Target: o.ost, Gate: o})
-	n.lifetime.spawn(func() { n.supervise(o) })
-	n.log.Info(o.name+": registered", "dir", o.dir)
+	set.shareSpace(c)
+	set.serve(o.name, &rpc.Gated{Target: o.ost, Gate: o})
+	set.lifetime.spawn(func() { set.supervise(o) })
+	set.log.Info(o.name+": registered", "dir", o.dir)
 }
 
 // close closes what has started, for as long as the disk takes. Precondition: the lifetime has ended.

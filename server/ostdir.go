@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -64,37 +65,14 @@ func (d *ostDir) update(change func(*ostDirState)) {
 	change(&d.state)
 }
 
-// osts are the OSTs that serve now, in the order of the configuration.
-func (n *Node) osts() (list []*oss) {
-	for _, d := range n.ostDirs {
+// online returns the OSTs that serve now, in the order of the configuration.
+func (set *ostSet) online() (list []*oss) {
+	for _, d := range set.dirs {
 		if o := d.online.Load(); o != nil {
 			list = append(list, o)
 		}
 	}
 	return list
-}
-
-// isOffline reports whether a data directory must be left alone.
-func (n *Node) isOffline(dir string) bool {
-	return n.replicaIsOffline(dir) ||
-		slices.ContainsFunc(n.ostDirs, func(d *ostDir) bool { return d.dir == dir && d.get().offline != nil })
-}
-
-// SoundDirs are the data directories in which the process can keep files of its own, in the order of the configuration.
-func (n *Node) SoundDirs() (dirs []string) {
-	sick := make(map[string]bool)
-	if n.group() != nil {
-		sick[n.o.Config.Targets[0].Dir] = n.group().DiskHangs() || n.lone.status().State == watchdog.Hung
-	}
-	for _, o := range n.osts() {
-		sick[o.dir] = o.watchdog.Status().State != watchdog.Sound
-	}
-	for _, t := range n.o.Config.Targets {
-		if !sick[t.Dir] && !n.isOffline(t.Dir) {
-			dirs = append(dirs, t.Dir)
-		}
-	}
-	return dirs
 }
 
 // passes reports whether an OST that could not start for this reason starts by itself later.
@@ -130,7 +108,7 @@ func offlineState(why error) string {
 }
 
 // takeOffline withdraws a start of an OST, unless that has ended. It does not wait: the files are closed in the background.
-func (n *Node) takeOffline(o *oss, why error) {
+func (set *ostSet) takeOffline(o *oss, why error) {
 	if !o.lifetime.end() {
 		return
 	}
@@ -138,63 +116,69 @@ func (n *Node) takeOffline(o *oss, why error) {
 	before := d.get()
 	d.update(func(s *ostDirState) { s.offline = why })
 	if d.online.CompareAndSwap(o, nil) {
-		n.serve(o.name, nil)
+		set.serve(o.name, nil)
 		o.withdrawn.Store(true)
-		n.rpc.Cut(o)
-		n.shareSpace(n.link.mgc.Last())
-		n.link.reportSoon()
+		set.cut(o)
+		set.shareSpace(set.link.mgc.Last())
+		set.link.reportSoon()
 	}
 	go o.close()
 	if passes(why) {
-		n.lifetime.spawn(func() { n.startLater(o) })
+		set.lifetime.spawn(func() { set.startLater(o) })
 	}
 	if !passes(why) || !passes(before.offline) {
-		n.noteOffline(before.name, d.dir, why)
+		set.events.noteOffline(before.name, d.dir, why)
 	}
 }
 
-func (n *Node) noteOffline(name, dir string, why error) {
+// targetEvents tells the administrator what happens to targets and their disks.
+type targetEvents struct {
+	log   *slog.Logger
+	stats *stats.Registry
+}
+
+func (e *targetEvents) noteOffline(name, dir string, why error) {
 	if name == "" {
 		name = "the OST in " + dir
 	}
 	switch {
 	case errors.Is(why, status.NoDevice):
-		n.log.Warn("data folder is left out", "dir", dir, "err", why)
+		e.log.Warn("data folder is left out", "dir", dir, "err", why)
 		return
 	case errors.Is(why, errStoppedByHand):
-		n.log.Info(name+": stopped", "dir", dir)
+		e.log.Info(name+": stopped", "dir", dir)
 	default:
-		n.log.Error(name+" is offline, and the rest of this server goes on", "dir", dir, "err", why, "when_repaired", "lctl target_start "+dir)
+		e.log.Error(name+" is offline, and the rest of this server goes on", "dir", dir, "err", why, "when_repaired", "lctl target_start "+dir)
 	}
-	n.o.Stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 2, Subject: name, Title: "is offline in " + dir, Cause: why.Error()})
+	e.stats.Note(stats.Event{Kind: stats.EventTarget, Trouble: 2, Subject: name, Title: "is offline in " + dir, Cause: why.Error()})
 }
 
 // startLater starts an OST whose disk hung or was full, once that has ended.
-func (n *Node) startLater(failed *oss) {
-	for _, event := range []<-chan struct{}{n.started, failed.closed} {
+func (set *ostSet) startLater(failed *oss) {
+	for _, event := range []<-chan struct{}{set.started, failed.closed} {
 		select {
 		case <-event:
-		case <-n.lifetime.ctx.Done():
+		case <-set.lifetime.ctx.Done():
 			return
 		}
 	}
 	d := failed.home
-	for ready := false; !ready; ready = n.prober.Responds(d.dir) && !errors.Is(boltdev.CheckRoom(d.dir), syscall.ENOSPC) {
+	for ready := false; !ready; ready = set.disks.prober.Responds(d.dir) && !errors.Is(boltdev.CheckRoom(d.dir), syscall.ENOSPC) {
 		select {
 		case <-time.After(reportEvery):
-		case <-n.lifetime.ctx.Done():
+		case <-set.lifetime.ctx.Done():
 			return
 		}
 	}
 	d.turn.Lock()
 	defer d.turn.Unlock()
 	if s := d.get(); s.last == failed && passes(s.offline) {
-		_ = n.restartOST(n.lifetime.ctx, d, false) // It has noted the reason.
+		_ = set.restart(set.lifetime.ctx, d, false) // It has noted the reason.
 	}
 }
 
 // supervise takes an OST offline when it or its disk has failed, and tells of a disk that is sick.
-func (n *Node) supervise(o *oss) {
+func (set *ostSet) supervise(o *oss) {
 	tick := time.NewTicker(superviseEvery)
 	defer tick.Stop()
 	for was := watchdog.Sound; ; {
@@ -203,22 +187,22 @@ func (n *Node) supervise(o *oss) {
 		case <-o.lifetime.ctx.Done():
 			return
 		}
-		if n.takeOfflineIfFailed(o) {
+		if set.takeOfflineIfFailed(o) {
 			return
 		}
 		if disk := o.watchdog.Status(); disk.State != was {
 			was = disk.State
-			n.noteDisk(o.name, o.dir, disk)
-			n.link.reportSoon()
+			set.events.noteDisk(o.name, o.dir, disk)
+			set.link.reportSoon()
 		}
 	}
 }
 
-func (n *Node) takeOfflineIfFailed(o *oss) bool {
+func (set *ostSet) takeOfflineIfFailed(o *oss) bool {
 	err := cmp.Or(o.ost.Err(), o.watchdog.Status().Err)
 	if err != nil && o.lifetime.ctx.Err() == nil {
 		o.dev.Fail(err)
-		n.takeOffline(o, fmt.Errorf("its disk has failed: %v", rootCause(err))) // Only the text: this never passes by itself.
+		set.takeOffline(o, fmt.Errorf("its disk has failed: %v", rootCause(err))) // Only the text: this never passes by itself.
 	}
 	return err != nil
 }
@@ -233,19 +217,19 @@ func rootCause(err error) error {
 	return err
 }
 
-func (n *Node) noteDisk(name, dir string, disk watchdog.Status) {
+func (e *targetEvents) noteDisk(name, dir string, disk watchdog.Status) {
 	if disk.State == watchdog.Sound {
-		n.log.Info(name+": its disk is sound again", "dir", dir)
+		e.log.Info(name+": its disk is sound again", "dir", dir)
 	} else {
-		n.log.Warn(name+": "+disk.Reason(), "dir", dir)
+		e.log.Warn(name+": "+disk.Reason(), "dir", dir)
 	}
 }
 
-// closeOSTs stops all OSTs at once, and reports whether one was left behind because its disk hangs.
-func (n *Node) closeOSTs(ctx context.Context) (abandoned bool, err error) {
+// close stops all OSTs at once, and reports whether one was left behind because its disk hangs.
+func (set *ostSet) close(ctx context.Context) (abandoned bool, err error) {
 	var all []*oss
-	serving := n.osts()
-	for _, d := range n.ostDirs {
+	serving := set.online()
+	for _, d := range set.dirs {
 		d.turn.Lock() // A start under way ends with the node's life.
 		if o := d.get().last; o != nil {
 			all = append(all, o)
@@ -259,7 +243,7 @@ func (n *Node) closeOSTs(ctx context.Context) (abandoned bool, err error) {
 	for _, o := range all {
 		late := o.await(ctx, o.closed)
 		if late != nil && ctx.Err() != nil {
-			n.rpc.Cut(o) // That ends the requests which wait for others.
+			set.cut(o) // That ends the requests which wait for others.
 			grace, cancel := context.WithTimeout(context.Background(), closeTime)
 			late = o.await(grace, o.closed)
 			cancel()

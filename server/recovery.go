@@ -21,7 +21,7 @@ func (n *Node) Recovery() []TargetRecovery {
 		all = append(all, TargetRecovery{Recovery: m.mdt.Target().Recovery(), Name: m.name, Kind: store.KindMDT,
 			Newest: uint64(m.dev.Last()), Committed: uint64(m.dev.Committed())})
 	}
-	for _, o := range n.osts() {
+	for _, o := range n.osts.online() {
 		if o.ost != nil {
 			all = append(all, TargetRecovery{Recovery: o.ost.Target().Recovery(), Name: o.name, Kind: store.KindOST,
 				Newest: o.ost.Newest(), Committed: uint64(o.ost.Committed())})

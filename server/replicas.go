@@ -19,11 +19,9 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/server/authority"
-	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/internal/replica"
 	"github.com/strakefs/strake/server/mgs"
 	"github.com/strakefs/strake/store"
-	"github.com/strakefs/strake/store/boltdev"
 )
 
 var errNoMGS = status.Errorf(status.WrongTarget, "this process does not host the MGS")
@@ -33,9 +31,9 @@ func (n *Node) openGroup() (err error) {
 	c := &n.o.Config
 	specs, _ := mdsSpecs()
 	o := replica.Options{
-		Device: n.deviceOptions(c.Targets[0].Dir, store.KindMDT, specs), Name: cmp.Or(c.NodeName, authority.DefaultHomeName()), Seeds: c.MGS,
+		Device: n.devices.options(c.Targets[0].Dir, store.KindMDT, specs), Name: cmp.Or(c.NodeName, authority.DefaultHomeName()), Seeds: c.MGS,
 		Service: &leaderService{n: n}, OtherRoles: c.OSTs()+len(c.Mounts) > 0, Log: n.log, Stats: n.o.Stats,
-		HasOSTs: n.hasFormattedOST(), SpareDir: n.spareDir(), Unavailable: n.replicaUnavailable,
+		HasOSTs: n.disks.hasFormattedOST(), SpareDir: n.spareDir(), Unavailable: n.replicaUnavailable,
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := rpc.DialStream(ctx, n.net, address, c.FSName, replica.TargetName)
 			if status.Of(err) == status.WrongTarget {
@@ -45,8 +43,8 @@ func (n *Node) openGroup() (err error) {
 		},
 	}
 	o.Device.StatsName = mgs.TargetName(c.FSName, mgs.KindMDT, 0)
-	n.fails.name(o.Device.Dir, o.Device.StatsName)
-	for _, a := range n.addresses()[1:] {
+	n.devices.fails.name(o.Device.Dir, o.Device.StatsName)
+	for _, a := range n.ports.addresses()[1:] {
 		o.Addresses = append(o.Addresses, string(a))
 	}
 	g, err := replica.Open(o)
@@ -70,12 +68,6 @@ func (n *Node) group() *replica.Group { return n.replica.Load() }
 func (n *Node) setGroup(g *replica.Group) {
 	n.replica.Store(g)
 	n.serve(replica.TargetName, &rpc.Stream{Admit: n.admitReplica, Serve: g.Serve})
-}
-
-func (n *Node) hasFormattedOST() bool {
-	return slices.ContainsFunc(n.o.Config.Targets, func(t config.Target) bool {
-		return t.Kind == config.OST && n.prober.Responds(t.Dir) && boltdev.IsDataDir(t.Dir)
-	})
 }
 
 // spareDir is where the host keeps a copy of the replica's identity, or empty.
@@ -137,7 +129,7 @@ func (n *Node) startReplica(ctx context.Context) (err error) {
 
 // otherReplicas are the addresses at which the MGS may be while this node does not lead.
 func (n *Node) otherReplicas() []string {
-	own := n.addresses()
+	own := n.ports.addresses()
 	all := slices.Concat(n.group().Addresses(), n.o.Config.MGS)
 	var others []string
 	for _, a := range all {

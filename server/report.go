@@ -41,13 +41,13 @@ func (m *mds) delivered() { m.state.finds = nil }
 
 func (m *mds) offlineReports() []*wirepb.Target { return nil }
 
-func (n *Node) registerAgain(ctx context.Context) error {
-	for _, o := range n.osts() {
-		_, err := n.link.registerWithin(ctx, mgc.KindOST, o.dev, 0)
+func (set *ostSet) registerAgain(ctx context.Context) error {
+	for _, o := range set.online() {
+		_, err := set.link.registerWithin(ctx, mgc.KindOST, o.dev, 0)
 		o.contested = status.Of(err) == status.Busy
 		switch {
 		case o.contested && time.Since(o.began) > busyTime:
-			n.takeOffline(o, err)
+			set.takeOffline(o, err)
 		case o.contested: // The other process may be this one's dead predecessor.
 		case err != nil && status.Of(err) != status.NoDevice: // not one that was removed
 			return err
@@ -56,10 +56,10 @@ func (n *Node) registerAgain(ctx context.Context) error {
 	return nil
 }
 
-func (n *Node) reports() []*wirepb.Target {
+func (set *ostSet) reports() []*wirepb.Target {
 	var out, contested []*wirepb.Target
-	for _, o := range n.osts() {
-		if n.takeOfflineIfFailed(o) {
+	for _, o := range set.online() {
+		if set.takeOfflineIfFailed(o) {
 			continue
 		}
 		t := report(mgc.KindOST, o.index, o.ost.Statfs, o.ost.State())
@@ -92,16 +92,16 @@ func reasonIn(dir, reason string) []byte {
 	return []byte(reason)
 }
 
-func (n *Node) offlineReports() (out []*wirepb.Target) {
-	for _, d := range n.ostDirs {
+func (set *ostSet) offlineReports() (out []*wirepb.Target) {
+	for _, d := range set.dirs {
 		s := d.get()
-		index, err := strconv.ParseUint(strings.TrimPrefix(s.name, n.o.Config.FSName+"-OST"), 16, 32)
-		moved := slices.ContainsFunc(n.osts(), func(o *oss) bool { return o.name == s.name })
+		index, err := strconv.ParseUint(strings.TrimPrefix(s.name, set.config.FSName+"-OST"), 16, 32)
+		moved := slices.ContainsFunc(set.online(), func(o *oss) bool { return o.name == s.name })
 		if s.offline == nil || s.last.lifetime.ctx.Err() == nil || err != nil || moved || isNotOurs(s.offline) {
 			continue
 		}
 		out = append(out, &wirepb.Target{
-			Kind: mgc.KindOST, Index: uint32(index), FailureDomain: []byte(n.domain),
+			Kind: mgc.KindOST, Index: uint32(index), FailureDomain: []byte(set.domain),
 			State: []byte(offlineState(s.offline)), Reason: reasonIn(d.dir, s.offline.Error()),
 		})
 	}
@@ -110,7 +110,7 @@ func (n *Node) offlineReports() (out []*wirepb.Target) {
 
 // reported is what the reports of an MDT and an OST have in common.
 type reported struct {
-	disk  uint64 // see diskOf
+	disk  uint64 // see hostDisks.idOf
 	scrub *scrub.Scrubber
 	finds []*wirepb.Damage // that the MGS has not received yet; only reportLoop uses them
 }
@@ -135,8 +135,8 @@ func (r *reported) complete(t *wirepb.Target, dev *boltdev.Device) {
 	}
 }
 
-func (n *Node) delivered() {
-	for _, o := range n.osts() {
+func (set *ostSet) delivered() {
+	for _, o := range set.online() {
 		o.finds = nil
 	}
 }

@@ -81,7 +81,7 @@ func (d comparedDevice) VerifyBytes() int64 {
 
 // load grows with what applications ask of any target of this node, since the targets share processors and often a disk.
 func (n *Node) load() (sum int64) {
-	for _, o := range n.osts() {
+	for _, o := range n.osts.online() {
 		sum += o.ost.Target().Requests() + o.ost.ReadBytes()>>16 // Clients of this host read without requests.
 	}
 	if m := n.mds.Load(); m != nil {

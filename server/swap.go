@@ -47,7 +47,7 @@ func (n *Node) targetsText() string {
 		dir := n.o.Config.Targets[0].Dir
 		add(n.mdtName(), !n.isOffline(dir), dir)
 	}
-	for _, d := range n.ostDirs {
+	for _, d := range n.osts.dirs {
 		add(d.get().name, d.online.Load() != nil, d.dir)
 	}
 	return strings.Join(lines, "\n")
@@ -59,7 +59,7 @@ func (n *Node) stopTarget(ctx context.Context, name string) (string, error) {
 		return n.stopMDT(ctx)
 	}
 	var found *ostDir
-	for _, d := range n.ostDirs {
+	for _, d := range n.osts.dirs {
 		if d.get().name == name && (found == nil || d.online.Load() != nil) {
 			found = d
 		}
@@ -70,7 +70,7 @@ func (n *Node) stopTarget(ctx context.Context, name string) (string, error) {
 	found.turn.Lock()
 	defer found.turn.Unlock()
 	o := found.get().last
-	n.takeOffline(o, errStoppedByHand)
+	n.osts.takeOffline(o, errStoppedByHand)
 	if passes(found.get().offline) {
 		found.update(func(s *ostDirState) { s.offline = errStoppedByHand })
 	}
@@ -86,30 +86,30 @@ func (n *Node) stopTarget(ctx context.Context, name string) (string, error) {
 
 // startTarget returns when the target in a data directory of the configuration serves, with a sentence for the administrator.
 func (n *Node) startTarget(ctx context.Context, dir string, replace bool) (string, error) {
-	n.prober.Forget(dir)
+	n.disks.prober.Forget(dir)
 	if n.o.Config.MDTs() > 0 && dir == disks.Absolute(n.o.Config.Targets[0].Dir) {
 		return n.mdtName() + " is started", n.restartMDT(ctx, replace)
 	}
-	for _, d := range n.ostDirs {
+	for _, d := range n.osts.dirs {
 		if dir == disks.Absolute(d.dir) {
-			return n.startOST(ctx, d, replace)
+			return n.osts.startByHand(ctx, d, replace)
 		}
 	}
 	return "", status.Errorf(status.NoDevice, "%s is no data directory of this server: see lctl get_param process.targets", dir)
 }
 
-func (n *Node) startOST(ctx context.Context, d *ostDir, replace bool) (string, error) {
+func (set *ostSet) startByHand(ctx context.Context, d *ostDir, replace bool) (string, error) {
 	d.turn.Lock()
 	defer d.turn.Unlock()
 	before := d.get()
-	if o := d.online.Load(); o != nil && !n.takeOfflineIfFailed(o) {
+	if o := d.online.Load(); o != nil && !set.takeOfflineIfFailed(o) {
 		if replace {
 			return "", status.Errorf(status.Busy, "%s is running in %s: run lctl target_stop %s first", o.name, d.dir, o.name)
 		}
 		return o.name + " is running already", nil
 	}
 	_ = before.last.await(ctx, before.last.closed) // A disk that hangs keeps its directory locked, but not a new disk's.
-	if err := n.restartOST(ctx, d, replace); err != nil {
+	if err := set.restart(ctx, d, replace); err != nil {
 		return "", err
 	}
 	name := d.get().name
@@ -120,27 +120,27 @@ func (n *Node) startOST(ctx context.Context, d *ostDir, replace bool) (string, e
 		name, before.name), nil
 }
 
-// restartOST starts an OST that is offline. Precondition: the caller has its turn.
-func (n *Node) restartOST(ctx context.Context, d *ostDir, replace bool) error {
-	if n.lifetime.ctx.Err() != nil {
+// restart starts an OST that is offline. Precondition: the caller has its turn.
+func (set *ostSet) restart(ctx context.Context, d *ostDir, replace bool) error {
+	if set.lifetime.ctx.Err() != nil {
 		return status.Stopping
 	}
-	o := newOSS(d, n.o.Stats)
-	checkDisk := func(o *oss) error { return n.checkSwappedDisk(o, replace) }
-	for _, step := range []func(*oss) error{n.examineOST, checkDisk, n.openOST, n.checkNotOpen, n.registerOST} {
+	o := newOSS(d, set.stats)
+	checkDisk := func(o *oss) error { return set.disks.checkSwapped(o, replace) }
+	for _, step := range []func(*oss) error{set.examine, checkDisk, set.open, set.checkNotOpen, set.register} {
 		if err := o.run(ctx, step); err != nil {
 			if errors.Is(err, boltdev.ErrInUse) && len(d.get().earlier) > 0 {
 				err = fmt.Errorf("%w: the OST starts by itself when that ends", errDiskHangs)
 			}
-			n.takeOffline(o, err)
+			set.takeOffline(o, err)
 			_ = o.await(ctx, o.closed) // So that the disk can be unmounted.
 			return err
 		}
 	}
-	n.serveOST(o)
-	n.link.reportSoon()
-	n.saveDiskRecords(o.diskRecord())
-	n.spreadCredential()
-	n.link.mgc.Keep()
+	set.goOnline(o)
+	set.link.reportSoon()
+	set.disks.save(o.diskRecord())
+	set.trust.spread(set.log)
+	set.link.mgc.Keep()
 	return nil
 }
