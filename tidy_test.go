@@ -464,6 +464,25 @@ func TestAdministrationNeedsNoDashboard(t *testing.T) {
 	}
 }
 
+// TestRedIsDecidedInOnePackage holds that only the files which internal/health/doc.go names make a critical finding.
+func TestRedIsDecidedInOnePackage(t *testing.T) {
+	doc, err := os.ReadFile("internal/health/doc.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, _, _ := strings.Cut(string(doc), "The other files")
+	for _, dir := range []string{"fs", "internal", "server", "ui"} {
+		for _, found := range matches(t, dir, `admin\.Critical\.Finding\(|Severity(:| =) admin\.Critical`) {
+			file, _, _ := strings.Cut(found, ":")
+			name, inHealth := strings.CutPrefix(file, "internal/health/")
+			listed := inHealth && strings.Contains(table, " "+name)
+			if !listed && file != "ui/dash/quota.go" { // That colours a row of the Quota page.
+				t.Errorf("%s: make it a rule of internal/health, and list its cause in doc.go", found)
+			}
+		}
+	}
+}
+
 // TestTopLevel holds the set of top-level names.
 func TestTopLevel(t *testing.T) {
 	names := []string{

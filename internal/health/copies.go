@@ -90,7 +90,8 @@ func checkCopies(s *redundancy.Status) (found []admin.Finding) {
 	if s.LostFiles > 0 && (s.Mirrored() || len(s.Away) == 0) {
 		found = append(found, admin.Critical.Finding(fileSystem,
 			"has "+phrase.Count(s.LostFiles, "file", "files")+" without a usable copy",
-			"Start the OSTs that are down, and the files are back. If their disks are gone, remove the files or restore them from a backup. "+
+			"Start the OSTs that are down, and the files are back. "+
+				"If their disks are gone, remove the files or restore them from a backup. "+
 				"Removed files count for as long as they are in the trash. To list the others: lfs find MOUNT --lost"))
 	}
 	if s.UnplacedFiles == 0 && s.Counted && s.DefaultCopies > max(s.FailureDomains, 1) {

@@ -12,7 +12,8 @@ import (
 func checkIntegrity(t *Target) (found []admin.Finding) {
 	if t.DamagedRanges > 0 {
 		found = append(found, admin.Critical.Finding(t.Name, "has a damaged database",
-			"It serves what it can read. Check its disk, then stop it and run strake check --repair --data with its data directory."))
+			"It serves what it can read. "+
+				"Check its disk, then stop it and run strake check --repair --data with its data directory."))
 	}
 	if t.ScrubOverdue {
 		found = append(found, admin.Warning.Finding(t.Name, "has not completed a scrub for twice its interval",

@@ -9,7 +9,7 @@
 //	this process cannot read the MGS's view                             check.go
 //	the MDT's group has no majority, or no leader for 15 s              group.go
 //	a replica's disk hangs, and the others are no majority              group.go
-//	a replica is cut off from all others, or has commits that they lack group.go
+//	a replica is offline and alone, or has commits that the rest lack   group.go
 //	a server is down, or the disk of an OST has failed or hangs,        outage.go
 //	  unless copies serve the files or there are none
 //	the MDT is stopped, failed or hung; any target is stalled           targets.go

@@ -151,21 +151,24 @@ func CheckReplica(r *membership.Replica) (admin.Finding, bool) {
 		if r.SkewSeconds < 0 {
 			direction = "behind"
 		}
-		f.Title = fmt.Sprintf("has a clock that is %v %s the group's", (time.Duration(r.SkewSeconds) * time.Second).Abs(), direction)
+		skew := (time.Duration(r.SkewSeconds) * time.Second).Abs()
+		f.Title = fmt.Sprintf("has a clock that is %v %s the group's", skew, direction)
 		f.Remedy = "Let chrony or systemd-timesyncd keep the clocks of all replicas. Meanwhile the MDT goes by the group's time."
 	case r.Rejoined != "":
 		f.Title = "has joined its group anew" + copied(r) + ": " + r.Rejoined
 		f.Remedy = "It copies the tables of another replica by itself. Find out what has happened to " + r.Dir + "."
 	case r.Rebuild != "" && r.Voter:
 		f.Title = "is being rebuilt" + copied(r) + ": " + r.Rebuild
-		f.Remedy = "It copies the tables of another replica by itself, and cannot lead until then. If it was damaged, examine its disk."
+		f.Remedy = "It copies the tables of another replica by itself, and cannot lead until then. " +
+			"If it was damaged, examine its disk."
 	case !r.Voter:
 		f.Severity = admin.Transient
 		f.Title = "is joining" + copied(r)
 		f.Remedy = "It becomes a voter by itself when it has caught up."
 	case r.Lag >= lagLimit:
 		f.Title = fmt.Sprintf("lags by %d log entries", r.Lag)
-		f.Remedy = "That is normal just after its start. Otherwise its disk or network is too slow, and a failover to it takes longer."
+		f.Remedy = "That is normal just after its start. " +
+			"Otherwise its disk or network is too slow, and a failover to it takes longer."
 	}
 	return f, f.Title != ""
 }
@@ -185,7 +188,10 @@ func (c *Cluster) addGroup(h *admin.Health) (halted bool) {
 	}
 	var found []admin.Finding
 	for _, f := range CheckGroup(c.Group, c.Now) {
-		found = append(found, f.Severity.Finding(phrase.Printable(f.Subject), phrase.Printable(f.Title), phrase.Printable(f.Remedy)))
+		f.Subject = phrase.Printable(f.Subject)
+		f.Title = phrase.Printable(f.Title)
+		f.Remedy = phrase.Printable(f.Remedy)
+		found = append(found, f)
 	}
 	if len(found) == 0 {
 		return false

@@ -34,7 +34,8 @@ func (t *Target) Outlook() Outlook {
 		return Outlook{admin.Critical, "is down", "Calls that need it wait, and go on when it is back. "}
 	case t.covered.RebuildInSeconds > 0:
 		delay := phrase.Age(1000 * t.covered.RebuildInSeconds)
-		return Outlook{admin.Warning, covered, "Otherwise its copies are made anew on other OSTs in " + delay + " (lod.*.rebuild_delay). "}
+		return Outlook{admin.Warning, covered,
+			"Otherwise its copies are made anew on other OSTs in " + delay + " (lod.*.rebuild_delay). "}
 	}
 	return Outlook{admin.Warning, covered, "Its copies are being made anew wherever another failure domain has room. "}
 }

@@ -86,7 +86,8 @@ func CheckQuota(q Quota, now time.Time) admin.Health {
 		}
 	}
 	if more := at + near - quotaFindings; more > 0 {
-		h.Findings = append(h.Findings, admin.Warning.Finding(fmt.Sprint(more, " more"), "near a limit", "The table has all of them."))
+		h.Findings = append(h.Findings, admin.Warning.Finding(fmt.Sprint(more, " more"), "near a limit",
+			"The table has all of them."))
 	}
 	if slices.ContainsFunc(q.Owners, func(o QuotaOwner) bool { return o.Missing }) {
 		h.Findings = append(h.Findings, admin.Warning.Finding("Usage", "may be more than is shown: a target did not answer",

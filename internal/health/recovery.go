@@ -178,7 +178,8 @@ func checkTargetRecovery(t *TargetRecovery, now time.Time) (found []admin.Findin
 	}
 	if t.RefusedRequests > 0 && (recent || t.recovers()) {
 		found = append(found, admin.Warning.Finding(t.Name,
-			"refused to replay "+phrase.Count(t.RefusedRequests, "request", "requests")+": what they stand on was lost with a client",
+			"refused to replay "+phrase.Count(t.RefusedRequests, "request", "requests")+
+				": what they stand on was lost with a client",
 			"The log of the clients names the files. commit_on_sharing=1 keeps this from happening."))
 	}
 	if t.Restored != "" {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strakefs/strake/fs/auth"
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/admin"
 )
 
 // Trail records one user's changes as events. Call its methods after a change has been accepted.
@@ -25,11 +26,13 @@ func (t Trail) Note(subject, title string) {
 	t.Registry.Note(stats.Event{Kind: stats.EventChange, Subject: subject, Title: title, By: t.By})
 }
 
-// drainOrders are the orders of an OST's drain task that change something. The task may yet refuse them, and records how they end.
-var drainOrders = map[string]string{
-	"close": "was asked to take no new objects", "open": "is to take new objects again",
-	"move": "had its drain requested", "remove": "had its removal requested",
-	"cancel": "had its drain stopped",
+// drainTitles are for the verbs of a drain that change something. The drain may yet refuse them, and records how they end.
+var drainTitles = map[admin.Verb]string{
+	admin.Close:  "was asked to take no new objects",
+	admin.Open:   "is to take new objects again",
+	admin.Move:   "had its drain requested",
+	admin.Remove: "had its removal requested",
+	admin.Cancel: "had its drain stopped",
 }
 
 // Set records that the parameters at paths, which pattern has matched, were set. Some parameters are set only to query them, which is no change.
@@ -49,11 +52,12 @@ func (t Trail) Set(pattern string, paths []string, value string) {
 		pattern = paths[0]
 	}
 	value = strings.TrimSpace(value)
-	switch ost, drain := strings.CutPrefix(pattern, "mgs.MGS.drain."); {
+	switch ost, drain := strings.CutPrefix(pattern, admin.Job{Kind: admin.DrainJob}.Param()); {
 	case pattern == "health", pattern == "processes", pattern == "process.stacks", pattern == "process.collect", pattern == "process.profile":
 	case strings.HasSuffix(pattern, ".scrub") && value == "status":
 	case drain:
-		if title := drainOrders[value]; title != "" {
+		command, _ := admin.Job{Kind: admin.DrainJob}.ParseCommand(value) // The drain has accepted it.
+		if title := drainTitles[command.Verb]; title != "" {
 			t.Note(ost, title)
 		}
 	case pattern == "mgs.MGS.nodemap":
