@@ -3,6 +3,7 @@ package suite
 import (
 	"bytes"
 	"errors"
+	"io"
 	"os"
 	"runtime"
 	"testing"
@@ -57,6 +58,17 @@ func goesPast(t *testing.T, f *os.File, size int) bool {
 	return s.Cache == 0
 }
 
+// readWithoutAtime reads a file and leaves its inode alone. A new access time would reach the MDT after close(2) has returned, and recall the
+// inode's lock from a mount that is opening the file. That mount would rightly take the file for shared, and write past the pages.
+func readWithoutAtime(path string) ([]byte, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOATIME, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(f)
+}
+
 func TestOnlyStreamsGoPastThePages(t *testing.T) {
 	smallStreams(t, func(t *testing.T, roots []string, ours bool) {
 		at := roots[0] + "/"
@@ -81,7 +93,7 @@ func TestOnlyStreamsGoPastThePages(t *testing.T) {
 			if past := writesPast(t, at+step.name, step.flags, step.size); past != (step.past && ours) {
 				t.Errorf("%s: past the pages is %v", step.why, past)
 			}
-			got, err := os.ReadFile(roots[1] + "/" + step.name)
+			got, err := readWithoutAtime(roots[1] + "/" + step.name)
 			if err != nil || !bytes.HasPrefix(got, bytes.Repeat([]byte{'s'}, step.size)) {
 				t.Errorf("%s: another mount reads other bytes (%v)", step.why, err)
 			}
