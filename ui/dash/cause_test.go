@@ -82,8 +82,8 @@ func TestOneCauseIsOneFinding(t *testing.T) {
 		"all copies bad": {[]Target{up("OST0", 1), up("OST1", 1)}, copies(redundancy.Status{UnrepairableFiles: 1}), 2, `1 file that is damaged in every.*--damaged`},
 		"new, no backup": {both, mds(report{Backups: &health.BackupReport{SinceMs: nowMs}}), 0, `no backup and no replica`},
 		"old, no backup": {both, mds(report{Backups: &health.BackupReport{}}), 0, `no backup and no replica`},
-		"old backup":     {both, mds(report{Backups: &health.BackupReport{Backups: Backups{NewestMs: 1, ElsewhereMs: 1}}}), 0, `newest backup is \d+ days old`},
-		"local backup":   {both, mds(report{Backups: &health.BackupReport{Backups: Backups{NewestMs: nowMs}}}), 0, `on the MDT's own disk`},
+		"old backup":     {both, mds(report{Backups: &health.BackupReport{Backups: health.Backups{NewestMs: 1, ElsewhereMs: 1}}}), 0, `newest backup is \d+ days old`},
+		"local backup":   {both, mds(report{Backups: &health.BackupReport{Backups: health.Backups{NewestMs: nowMs}}}), 0, `on the MDT's own disk`},
 		"trash on":       {[]Target{{Name: "OST0", State: StateActive, TotalBytes: 100, FreeBytes: 10, AvailBytes: 10}}, mds(report{Trash: true}), 1, `90 % full.*lfs trash empty`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestSoftLimitBlocksOnlyAfterItsGrace(t *testing.T) {
 func TestOnlyABackupElsewhereEndsTheFirstSteps(t *testing.T) {
 	nowMs := time.Now().UnixMilli()
 	for _, elsewhereMs := range []int64{0, nowMs} {
-		r := &health.BackupReport{Backups: Backups{NewestMs: nowMs, ElsewhereMs: elsewhereMs}, SinceMs: nowMs}
+		r := &health.BackupReport{Backups: health.Backups{NewestMs: nowMs, ElsewhereMs: elsewhereMs}, SinceMs: nowMs}
 		f, now := feedOf(t, nil, &neighbour{node: "a", report: report{Home: true, Backups: r}})
 		o := overview{Traffic: &trafficView{Clients: 1}, Targets: []health.Target{{Kind: "OST"}}, cluster: new(health.Cluster)}
 		found := f.health(now).Health.Findings

@@ -43,6 +43,7 @@ func TestTypesOfThePage(t *testing.T) {
 
 // jsonSchema is as much of JSON Schema as the document uses.
 type jsonSchema struct {
+	Format                      string
 	Ref                         string          `json:"$ref"`
 	Type                        json.RawMessage // a name or a list of names
 	Enum, Required              []string
@@ -85,7 +86,9 @@ func (s *jsonSchema) members() (members []string) {
 		if slices.Contains(s.Required, name) {
 			optional = ""
 		}
-		members = append(members, name+optional+": "+s.Properties[name].typeScript())
+		// The document lets every fraction be null, but only those in the columns of a series ever are.
+		typ := strings.TrimSuffix(s.Properties[name].typeScript(), " | null")
+		members = append(members, name+optional+": "+typ)
 	}
 	return members
 }
@@ -94,6 +97,8 @@ func (s *jsonSchema) typeScript() string {
 	switch {
 	case s.Ref != "":
 		return pageName(path.Base(s.Ref))
+	case s.Format == "date-time":
+		return "string"
 	case s.Enum != nil:
 		return "'" + strings.Join(s.Enum, "' | '") + "'"
 	case s.Properties != nil:

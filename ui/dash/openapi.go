@@ -119,9 +119,11 @@ func (all schemas) of(t reflect.Type) map[string]any {
 	case reflect.TypeFor[json.RawMessage]():
 		return map[string]any{}
 	case reflect.TypeFor[time.Time]():
-		return map[string]any{"type": "string", "format": "date-time"}
-	case reflect.TypeFor[rawColumn]():
-		return map[string]any{"type": "array", "items": map[string]any{"type": []string{"number", "null"}}}
+		// It is always a string. Release 0.2.0 has described it as an object, and a description may only grow.
+		schema := all.object(t)
+		schema["type"] = []string{"string", "object"}
+		schema["format"] = "date-time"
+		return schema
 	case reflect.TypeFor[point]():
 		return all.object(reflect.TypeFor[pointJSON]())
 	case reflect.TypeFor[admin.Severity]():
@@ -152,7 +154,7 @@ func (all schemas) of(t reflect.Type) map[string]any {
 	case reflect.Bool:
 		return map[string]any{"type": "boolean"}
 	case reflect.Float32, reflect.Float64:
-		return map[string]any{"type": "number"}
+		return map[string]any{"type": []string{"number", "null"}}
 	case reflect.Interface:
 		return map[string]any{}
 	}
@@ -189,7 +191,7 @@ func (all schemas) object(t reflect.Type) map[string]any {
 				continue
 			}
 			properties[name] = all.ofField(f)
-			if !strings.Contains(options, "omitempty") && !strings.Contains(options, "omitzero") {
+			if !strings.Contains(options, "omitempty") {
 				required = append(required, name)
 			}
 		}

@@ -72,7 +72,11 @@ type nodeView struct {
 // makeOverview prepares a view that was taken at taken for the page at now: ages grow by
 // what passed between, sums are made of what was measured. It has no Health yet.
 func makeOverview(v ClusterView, taken, now time.Time) overview {
-	c := health.NewCluster(v.FSName, v.Targets, taken, now)
+	reports := make([]health.TargetReport, len(v.Targets))
+	for i, t := range v.Targets {
+		reports[i] = health.TargetReport(t)
+	}
+	c := health.NewCluster(v.FSName, reports, taken, now)
 	o := overview{AtMs: unixMilli(taken), FSName: v.FSName, cluster: c, Targets: c.Targets, Nodes: []nodeView{}}
 	passed := max(now.Sub(taken), 0)
 	for _, t := range o.Targets {

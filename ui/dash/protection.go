@@ -11,14 +11,14 @@ import (
 const newTime = 7 * 24 * time.Hour
 
 // Backups is what an MDS knows of its backups.
-type Backups = health.Backups
+type Backups health.Backups
 
 // ownBackups is nil unless this process serves the MDT.
 func (f *feed) ownBackups(self *Self) *health.BackupReport {
 	if self.Backups == nil {
 		return nil
 	}
-	r := &health.BackupReport{Backups: *self.Backups, SinceMs: unixMilli(self.Started)}
+	r := &health.BackupReport{Backups: health.Backups(*self.Backups), SinceMs: unixMilli(self.Started)}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := len(f.events) - 1; i >= 0; i-- {

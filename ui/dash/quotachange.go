@@ -44,8 +44,8 @@ type quotaChange struct {
 }
 
 type limitChange struct {
-	Soft amount `json:"soft,omitempty"`
-	Hard amount `json:"hard,omitempty"`
+	Soft amount `json:"soft"`
+	Hard amount `json:"hard"`
 }
 
 // graceChange is the body of PUT /api/v1/quota/grace.

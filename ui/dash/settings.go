@@ -21,23 +21,6 @@ type settingsChange struct {
 	RebuildThreads  amount `json:"rebuildThreads,omitempty"`
 }
 
-// settingsView has the values that a settingsChange sets.
-type settingsView struct {
-	Copies          uint64 `json:"copies"`
-	RebuildDelaySec uint64 `json:"rebuildDelaySec"`
-	RebuildRateMiB  uint64 `json:"rebuildRateMiB"`
-	RebuildThreads  uint64 `json:"rebuildThreads"`
-}
-
-func (s *Server) settingsNow() settingsView {
-	return settingsView{
-		Copies:          s.number("lod.*.default_copies"),
-		RebuildDelaySec: s.number("lod.*.rebuild_delay"),
-		RebuildRateMiB:  s.number("lod.*.rebuild_rate_mb"),
-		RebuildThreads:  s.number("lod.*.rebuild_threads"),
-	}
-}
-
 // setting is a numeric parameter of the MDT. Its bounds are checked here for the preview.
 type setting struct {
 	key, what, pattern string

@@ -57,8 +57,9 @@ type siteView struct {
 	Pools          map[string][]string          `json:"pools"`
 	Nodemaps       map[string]map[string]string `json:"nodemaps"`
 	NodemapsActive bool                         `json:"nodemapsActive"`
-	Settings       settingsView                 `json:"settings"`
-	Backups        Backups                      `json:"backups"`
+	// Settings has the keys of settingsChange.
+	Settings map[string]uint64 `json:"settings"`
+	Backups  Backups           `json:"backups"`
 	// Backup and Rebalance are the last orders, with "state" and, after a failure, "error".
 	Backup    map[string]string `json:"backup"`
 	Rebalance map[string]string `json:"rebalance"`
@@ -103,9 +104,12 @@ func (s *Server) getCluster(c echo.Context) error {
 		return err
 	}
 	v := siteView{AtMs: time.Now().UnixMilli(), Processes: s.siteProcesses(s.overviewNow(c), &site), Nodes: nodes.Nodes, Pools: site.Pools,
-		NodemapsActive: textAt(s.opts.Registry, "nodemap.active") == "1", Settings: s.settingsNow(),
+		NodemapsActive: textAt(s.opts.Registry, "nodemap.active") == "1", Settings: map[string]uint64{},
 		Backups: *cmp.Or(s.feed.self().Backups, &Backups{}),
 		Backup:  s.jobFields(backupJob(s.feed.self().FSName)), Rebalance: s.jobFields(rebalanceJob)}
+	for _, one := range new(settingsChange).settings() {
+		v.Settings[one.key] = s.number(one.pattern)
+	}
 	if v.Nodemaps, err = s.opts.Admin.Nodemaps(nil); err != nil {
 		return err
 	}

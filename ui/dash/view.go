@@ -18,7 +18,7 @@ type ClusterView struct {
 }
 
 // Target is one MDT or OST.
-type Target = health.TargetReport
+type Target health.TargetReport
 
 // Node is one process of the cluster.
 type Node struct {

@@ -132,7 +132,7 @@ func (v *viewer) view(ctx context.Context) (dash.ClusterView, error) {
 }
 
 func (v *viewer) target(t *wirepb.Target) dash.Target {
-	d := health.ReportOf(t, server.Place(t))
+	d := dash.Target(health.ReportOf(t, server.Place(t)))
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if have := v.since[d.Name]; have.word != d.State {

@@ -388,9 +388,9 @@ export interface JoinRequest {
 
 export interface JoinedNode {
   address?: string
-  expires?: string
+  expires: string
   id: string
-  joined?: string
+  joined: string
   name: string
   roles: string
   root: boolean
@@ -400,8 +400,8 @@ export interface JoinedNode {
 }
 
 export interface LimitChange {
-  hard?: number | string
-  soft?: number | string
+  hard: number | string
+  soft: number | string
 }
 
 export interface LockCancel {
@@ -835,13 +835,6 @@ export interface Setting {
   value: string
 }
 
-export interface Settings {
-  copies: number
-  rebuildDelaySec: number
-  rebuildRateMiB: number
-  rebuildThreads: number
-}
-
 export interface SettingsChange {
   copies?: number | string
   rebuildDelaySec?: number | string
@@ -859,7 +852,7 @@ export interface Site {
   pools: Record<string, string[]>
   processes: Process[]
   rebalance: Record<string, string>
-  settings: Settings
+  settings: Record<string, number>
 }
 
 export interface SiteTarget {

@@ -48,7 +48,7 @@ export const copies = (site: Site): Change =>
 
 export const rebuild = ({ settings: s }: Site): Change =>
   settings('Rebuild', 'To rebuild the copies of a dead OST at once, drain it. A rate of 0 has no fixed bound.', [
-    { name: 'rebuildDelaySec', label: 'After an OST is down for', value: exactSeconds(s.rebuildDelaySec), wide: true },
+    { name: 'rebuildDelaySec', label: 'After an OST is down for', value: exactSeconds(s.rebuildDelaySec ?? 0), wide: true },
     { name: 'rebuildRateMiB', label: 'Rate in MiB/s', value: String(s.rebuildRateMiB) },
     { name: 'rebuildThreads', label: 'Threads', value: String(s.rebuildThreads) },
   ])
