@@ -17,16 +17,16 @@ import (
 )
 
 // execute has a job of the MDS execute a command, and returns its status at the end.
-func (s *system) execute(job admin.Job, verb admin.Verb) admin.Status {
+func (s *cluster) execute(job admin.Job, verb admin.Verb) admin.Status {
 	s.t.Helper()
 	must(s.t, s.mds.AdminJobs.Submit(job, admin.Command{Verb: verb}))
 	return s.mds.AdminJobs.Wait(s.t.Context(), job)
 }
 
 // health checks what the MDS knows of its targets and of the copies of files.
-func (s *system) health() health.Report {
+func (s *cluster) health() health.Report {
 	s.t.Helper()
-	config, err := s.mdsNode.View(s.t.Context())
+	config, err := s.mds.running().View(s.t.Context())
 	must(s.t, err)
 	var view []health.TargetReport
 	for _, t := range config.Targets {
@@ -36,14 +36,14 @@ func (s *system) health() health.Report {
 	}
 	now := time.Now()
 	c := health.NewCluster("strake", view, now, now)
-	c.SetCopies(health.CopiesOf(new(s.mdsNode.Redundancy()), nil), nil)
+	c.SetCopies(health.CopiesOf(new(s.mds.running().Redundancy()), nil), nil)
 	return health.Check(c, &health.Details{})
 }
 
 // TestDrainAndHealthByValues takes an OST out and reads health, without the text of a parameter and without a dashboard.
 func TestDrainAndHealthByValues(t *testing.T) {
 	const leaving, staying = "strake-OST0000", "strake-OST0001"
-	s := newWideSystem(t, 2)
+	s := newCluster(t, clusterOptions{osts: 2})
 	m := s.mount(false)
 	drain := admin.Job{Kind: admin.DrainJob, Target: leaving}
 	other := admin.Job{Kind: admin.DrainJob, Target: staying}
@@ -91,7 +91,7 @@ func TestDrainAndHealthByValues(t *testing.T) {
 	}
 	reader.end()
 
-	s.stopOSS()
+	s.oss.stop()
 	until(t, "red health", func() bool { return s.health().Health.Severity == admin.Critical })
 	report := s.health()
 	cause := report.Health.Findings[0]

@@ -23,7 +23,7 @@ import (
 )
 
 // charged is the blocks that the OSTs' tables charge each uid.
-func (s *system) charged() map[uint32]int64 {
+func (s *cluster) charged() map[uint32]int64 {
 	t := s.t
 	t.Helper()
 	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
@@ -113,7 +113,7 @@ func TestBlocksAreWhatIsCharged(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
-	s := newWideSystem(t, 4)
+	s := newCluster(t, clusterOptions{osts: 4})
 	a := s.mount(false)
 	b := s.mount(false)
 	const files = 12
@@ -199,7 +199,7 @@ func (m *mount) recount(f fid.FID, blocks uint64) {
 func TestIdleWriterOutlivesAnOST(t *testing.T) {
 	for _, stripes := range []uint32{1, 2} {
 		t.Run(fmt.Sprint(stripes, " stripes"), func(t *testing.T) {
-			s := newWideSystem(t, 2)
+			s := newCluster(t, clusterOptions{osts: 2})
 			m := s.mount(false)
 			l := layout.Plain(stripes, layout.MinStripeSize)
 			h := m.createBy(l.Append(nil), "f", syscall.O_RDWR)
@@ -213,8 +213,8 @@ func TestIdleWriterOutlivesAnOST(t *testing.T) {
 			m = s.mount(false)
 			h = m.open(f, syscall.O_RDWR)
 			defer func() { _ = m.close(t.Context()) }() // before the new OSS ends
-			s.stopOSS()
-			s.startOSS()
+			s.oss.stop()
+			s.oss.start()
 			if err := m.data.SyncAll(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -228,7 +228,7 @@ func TestIdleWriterOutlivesAnOST(t *testing.T) {
 // TestRecountReachesAWriter: a writer on another client gives up the blocks that it has from the MDT when OSTs have counted them anew. The
 // MDT remembers the recount only until the writer's close, and the writer may have opened the file again by then.
 func TestRecountReachesAWriter(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	a := s.mount(false)
 	b := s.mount(false)
 	h := a.createOnOST("f", syscall.O_RDWR)
@@ -254,7 +254,7 @@ func TestRecountReachesAWriter(t *testing.T) {
 // TestALockKnowsBetterThanAShare: what a lock knows of an object's blocks replaces its guessed share of the file's, also if a later answer
 // than the lock's had been heard before the guess.
 func TestALockKnowsBetterThanAShare(t *testing.T) {
-	s := newWideSystem(t, 2)
+	s := newCluster(t, clusterOptions{osts: 2})
 	a := s.mount(false)
 	b := s.mount(false)
 	const stripe = layout.MinStripeSize

@@ -21,7 +21,7 @@ import (
 const execFlag = 0x20
 
 // wantOpens checks the MDT's handles and orphans.
-func (s *system) wantOpens(t *testing.T, handles, orphans int) {
+func (s *cluster) wantOpens(t *testing.T, handles, orphans int) {
 	t.Helper()
 	if h, o := int(s.openFiles()), statsValue(t, s.stats, "mdt.*.orphans"); h != handles || o != orphans {
 		t.Errorf("the MDT has %d handles and %d orphans, want %d and %d", h, o, handles, orphans)
@@ -29,7 +29,7 @@ func (s *system) wantOpens(t *testing.T, handles, orphans int) {
 }
 
 // byEitherMount runs a test twice with a new file of size bytes that reader has a cached open of: actor is reader, and then another mount.
-func (s *system) byEitherMount(t *testing.T, what string, size int, test func(t *testing.T, reader, actor *sharer, f sharedFile)) {
+func (s *cluster) byEitherMount(t *testing.T, what string, size int, test func(t *testing.T, reader, actor *sharer, f sharedFile)) {
 	for _, by := range []string{"this", "another"} {
 		name := what + " by " + by + " mount"
 		t.Run(name, func(t *testing.T) {
@@ -46,7 +46,7 @@ func (s *system) byEitherMount(t *testing.T, what string, size int, test func(t 
 }
 
 func TestCachedOpenSendsNoRequest(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m, f := s.sharer(t), s.sharer(t).publish("f", 1, 100)[0]
 	m.cacheOpens(&root, f)
 	requests := func() int { m.drain(); return m.fetches() + m.sent(wire.OpClose, wire.OpReportSizes) }
@@ -63,7 +63,7 @@ func TestCachedOpenSendsNoRequest(t *testing.T) {
 }
 
 func TestCachedOpenServesOnlyTheSameOpen(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	owner := s.sharer(t)
 	f := owner.publish("f", 1, 100)[0]
 	owner.chmod(f, 0o777)
@@ -91,7 +91,7 @@ func TestCachedOpenServesOnlyTheSameOpen(t *testing.T) {
 }
 
 func TestCachedOpenFollowsChanges(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	s.byEitherMount(t, "chmod", 100, func(t *testing.T, reader, actor *sharer, f sharedFile) {
 		actor.chmod(f, 0o600)
 		if err := reader.verify(plainUser(), f, syscall.O_RDONLY); status.Of(err) != status.Access {
@@ -142,7 +142,7 @@ func (m *sharer) openFromCache(f sharedFile) *client.Handle {
 
 // TestCachedOpenAcrossRestart: of three cached opens only the one in use is handed back, and it still keeps its file alive.
 func TestCachedOpenAcrossRestart(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	// The MDS is started by the outer test, so that it outlives the mounts.
 	t.Run("mounted", func(t *testing.T) {
 		m, other := s.sharer(t), s.sharer(t)
@@ -163,7 +163,7 @@ func TestCachedOpenAcrossRestart(t *testing.T) {
 // TestCachedOpenYieldsToApplications: they get all of max_client_opens, and no more.
 func TestCachedOpenYieldsToApplications(t *testing.T) {
 	const most = 1024
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	must(t, statsEntry(t, s.stats, "mdt.*.max_client_opens").Set(strconv.Itoa(most)))
 	m, owner := s.sharer(t), s.sharer(t)
 	files := owner.publish("f", 3, 1)
@@ -179,7 +179,7 @@ func TestCachedOpenYieldsToApplications(t *testing.T) {
 }
 
 func TestCachedOpenLimit(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	files := s.sharer(t).publish("f", 20, 100)
 	for _, most := range []int{0, 2} {
 		t.Run(fmt.Sprint("max_cached_opens=", most), func(t *testing.T) {

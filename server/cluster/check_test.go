@@ -29,7 +29,6 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/check"
-	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/ost"
@@ -38,26 +37,6 @@ import (
 	"github.com/strakefs/strake/store/boltdev"
 	bolt "go.etcd.io/bbolt"
 )
-
-// secondOST adds an OST to the OSS.
-func (s *system) secondOST() {
-	s.t.Helper()
-	s.stopOSS()
-	dir := filepath.Join(filepath.Dir(s.oss.Config.Targets[0].Dir), "ost1")
-	s.oss.Config.Targets = append(s.oss.Config.Targets, config.Target{Kind: config.OST, Dir: dir})
-	n, stop := s.start(s.oss)
-	s.stopOSS = stop
-	until(s.t, "the second OST", func() bool {
-		c, err := n.View(s.t.Context())
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		s.config = c
-		return len(c.Targets) == 3
-	})
-}
-
-func (s *system) base() string { return filepath.Dir(s.mds.Config.Targets[0].Dir) }
 
 func (m *mount) striped(name string, stripes uint32, size int) fid.FID {
 	m.t.Helper()
@@ -84,16 +63,15 @@ func (m *mount) striped(name string, stripes uint32, size int) fid.FID {
 	return h.FID()
 }
 
-// site is the data folders of a small file system that has stopped.
-type site struct {
+// stoppedCluster is the data directories of a cluster that has stopped.
+type stoppedCluster struct {
 	t    *testing.T
 	base string
 }
 
-// newSite makes files: one of one stripe, one of two, one without a byte; and one that was removed.
-func newSite(t *testing.T) *site {
-	s := newSystem(t)
-	s.secondOST()
+// newStoppedCluster makes files: one of one stripe, one of two, one without a byte; and one that was removed.
+func newStoppedCluster(t *testing.T) *stoppedCluster {
+	s := newCluster(t, clusterOptions{osts: 2})
 	m := s.mount(false)
 	m.striped("one", 1, 100_000)
 	m.striped("two", 2, 300_000)
@@ -108,22 +86,22 @@ func newSite(t *testing.T) *site {
 	if err := m.close(ctx); err != nil {
 		t.Fatal(err)
 	}
-	s.stopOSS()
-	s.stopMDS()
-	return &site{t, s.base()}
+	s.oss.stop()
+	s.mds.stop()
+	return &stoppedCluster{t, s.base}
 }
 
 // copy gives a copy of the folders.
-func (s *site) copy(t *testing.T) *site {
+func (s *stoppedCluster) copy(t *testing.T) *stoppedCluster {
 	t.Helper()
 	to := t.TempDir()
 	if out, err := exec.Command("cp", "-a", "--sparse=always", s.base+"/.", to).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	return &site{t, to}
+	return &stoppedCluster{t, to}
 }
 
-func (s *site) check(repair bool) ([]check.Finding, check.Summary) {
+func (s *stoppedCluster) check(repair bool) ([]check.Finding, check.Summary) {
 	s.t.Helper()
 	set, err := check.Open([]string{s.base}, repair)
 	if err != nil {
@@ -147,7 +125,7 @@ func kindsOf(all []check.Finding) string {
 }
 
 // device opens the folder of a target, gives fn the device, and closes it.
-func (s *site) device(name string, fn func(d *boltdev.Device, tx *store.Tx)) {
+func (s *stoppedCluster) device(name string, fn func(d *boltdev.Device, tx *store.Tx)) {
 	s.t.Helper()
 	specs := ost.Specs()
 	if name == "mdt0" {
@@ -170,7 +148,7 @@ func (s *site) device(name string, fn func(d *boltdev.Device, tx *store.Tx)) {
 }
 
 // inode finds a file's record.
-func (s *site) inode(d *boltdev.Device, name string) (n *mdt.Inode, key, value []byte) {
+func (s *stoppedCluster) inode(d *boltdev.Device, name string) (n *mdt.Inode, key, value []byte) {
 	s.t.Helper()
 	r := target.DeviceRecords{KV: d}
 	f, err := mdt.Find(bg, r, mdt.TablesAt(0), d.Label().FSKey, name)
@@ -188,14 +166,14 @@ func (s *site) inode(d *boltdev.Device, name string) (n *mdt.Inode, key, value [
 }
 
 // stripes are the objects of a file.
-func (s *site) stripes(name string) (all []layout.Stripe, n *mdt.Inode) {
+func (s *stoppedCluster) stripes(name string) (all []layout.Stripe, n *mdt.Inode) {
 	s.t.Helper()
 	s.device("mdt0", func(d *boltdev.Device, _ *store.Tx) { n, _, _ = s.inode(d, name) })
 	return n.Layout.Components[0].Stripes, n
 }
 
 // onOST gives fn the device of the OST that has stripe i of a file, and the object's record.
-func (s *site) onOST(name string, i int, fn func(d *boltdev.Device, tx *store.Tx, o ost.Object)) {
+func (s *stoppedCluster) onOST(name string, i int, fn func(d *boltdev.Device, tx *store.Tx, o ost.Object)) {
 	s.t.Helper()
 	all, _ := s.stripes(name)
 	st := all[i]
@@ -212,7 +190,7 @@ func (s *site) onOST(name string, i int, fn func(d *boltdev.Device, tx *store.Tx
 }
 
 // set writes another record of an object, with what is charged for it.
-func (s *site) set(name string, i int, fn func(o *ost.Object)) {
+func (s *stoppedCluster) set(name string, i int, fn func(o *ost.Object)) {
 	s.onOST(name, i, func(d *boltdev.Device, _ *store.Tx, o ost.Object) {
 		fn(&o)
 		if err := ost.NewRepairer(d).SetObject(bg, o); err != nil {
@@ -239,7 +217,7 @@ func mdtTable(t *testing.T, name string) store.Table {
 }
 
 // unlinkOnly takes a file off the MDT without a word to the OSTs.
-func (s *site) unlinkOnly(name string) {
+func (s *stoppedCluster) unlinkOnly(name string) {
 	s.device("mdt0", func(d *boltdev.Device, tx *store.Tx) {
 		_, k, _ := s.inode(d, name)
 		tx.Delete(0, k)
@@ -260,88 +238,88 @@ func (s *site) unlinkOnly(name string) {
 	})
 }
 
-// siteDamage is something that is broken, and the kinds of findings that it is.
-type siteDamage struct {
-	damage func(s *site)
+// storedDamage is something that is broken, and the kinds of findings that it is.
+type storedDamage struct {
+	damage func(s *stoppedCluster)
 	kinds  string
 }
 
-func siteDamages(t *testing.T) map[string]siteDamage {
-	return map[string]siteDamage{
-		"an object goes": {func(s *site) {
+func storedDamages(t *testing.T) map[string]storedDamage {
+	return map[string]storedDamage{
+		"an object goes": {func(s *stoppedCluster) {
 			s.onOST("two", 1, func(d *boltdev.Device, _ *store.Tx, o ost.Object) { must(t, d.Objects().Remove(o.ID)) })
 		}, "missing-object"},
-		"an object that was never written goes": {func(s *site) {
+		"an object that was never written goes": {func(s *stoppedCluster) {
 			s.onOST("empty", 0, func(d *boltdev.Device, _ *store.Tx, o ost.Object) { must(t, d.Objects().Remove(o.ID)) })
 		}, "missing-object"},
-		"a file goes":     {func(s *site) { s.unlinkOnly("two") }, "orphan-object orphan-object usage"},
-		"another owner":   {func(s *site) { s.set("one", 0, func(o *ost.Object) { o.Owner.OID += 900 }) }, "object-owner"},
-		"another stripe":  {func(s *site) { s.set("two", 1, func(o *ost.Object) { o.Stripe = 0 }) }, "object-owner"},
-		"another uid":     {func(s *site) { s.set("one", 0, func(o *ost.Object) { o.UID = 77 }) }, "object-ids"},
-		"another project": {func(s *site) { s.set("two", 0, func(o *ost.Object) { o.Project = 5 }) }, "object-ids"},
-		"a usage counter": {func(s *site) {
+		"a file goes":     {func(s *stoppedCluster) { s.unlinkOnly("two") }, "orphan-object orphan-object usage"},
+		"another owner":   {func(s *stoppedCluster) { s.set("one", 0, func(o *ost.Object) { o.Owner.OID += 900 }) }, "object-owner"},
+		"another stripe":  {func(s *stoppedCluster) { s.set("two", 1, func(o *ost.Object) { o.Stripe = 0 }) }, "object-owner"},
+		"another uid":     {func(s *stoppedCluster) { s.set("one", 0, func(o *ost.Object) { o.UID = 77 }) }, "object-ids"},
+		"another project": {func(s *stoppedCluster) { s.set("two", 0, func(o *ost.Object) { o.Project = 5 }) }, "object-ids"},
+		"a usage counter": {func(s *stoppedCluster) {
 			s.device("ost0", func(_ *boltdev.Device, tx *store.Tx) {
 				tx.Put(5, []byte{'u', 0, 0, 0, 9}, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, 8), 1))
 			})
 		}, "usage"},
-		"a size that counts": {func(s *site) {
+		"a size that counts": {func(s *stoppedCluster) {
 			s.device("mdt0", func(d *boltdev.Device, tx *store.Tx) {
 				_, k, v := s.inode(d, "two")
 				binary.BigEndian.PutUint64(v[32:], 123)
 				tx.Put(0, k, v)
 			})
 		}, "size-on-mdt"},
-		"a shorter object": {func(s *site) {
+		"a shorter object": {func(s *stoppedCluster) {
 			s.onOST("one", 0, func(d *boltdev.Device, _ *store.Tx, o ost.Object) {
 				h, err := d.Objects().Open(o.ID)
 				must(t, err)
 				must(t, errors.Join(h.Truncate(10), h.Sync(), h.Close()))
 			})
 		}, "short-object"},
-		"a longer object": {func(s *site) {
+		"a longer object": {func(s *stoppedCluster) {
 			s.onOST("one", 0, func(d *boltdev.Device, _ *store.Tx, o ost.Object) {
 				h, err := d.Objects().Open(o.ID)
 				must(t, err)
 				must(t, errors.Join(h.Truncate(int64(o.Size)+10), h.Sync(), h.Close()))
 			})
 		}, "object-size"},
-		"a changed byte": {func(s *site) {
+		"a changed byte": {func(s *stoppedCluster) {
 			s.onOST("one", 0, func(d *boltdev.Device, _ *store.Tx, o ost.Object) {
 				h, err := d.Objects().Open(o.ID)
 				must(t, err)
 				must(t, errors.Join(h.WriteAt([]byte("changed"), 1), h.Sync(), h.Close()))
 			})
 		}, "damaged-data"},
-		"a destroy record of a file's object": {func(s *site) {
+		"a destroy record of a file's object": {func(s *stoppedCluster) {
 			all, _ := s.stripes("two")
 			s.device("mdt0", func(_ *boltdev.Device, tx *store.Tx) {
 				tx.Put(mdtTable(t, "destroy_log"), logKey(all[0]), append([]byte{1}, make([]byte, 15)...))
 			})
 		}, "log-record"},
-		"a log record of nothing": {func(s *site) {
+		"a log record of nothing": {func(s *stoppedCluster) {
 			s.device("mdt0", func(_ *boltdev.Device, tx *store.Tx) {
 				tx.Put(mdtTable(t, "object_setattr_log"), []byte("x"), []byte("y"))
 			})
 		}, "log-record"},
-		"a log record of no OST": {func(s *site) {
+		"a log record of no OST": {func(s *stoppedCluster) {
 			s.device("mdt0", func(_ *boltdev.Device, tx *store.Tx) {
 				tx.Put(mdtTable(t, "destroy_log"), logKey(layout.Stripe{OST: 7, Object: fid.ObjectID{ID: 3}}), append([]byte{1}, make([]byte, 15)...))
 			})
 		}, "unknown-ost"},
-		"the last used id": {func(s *site) {
+		"the last used id": {func(s *stoppedCluster) {
 			all, _ := s.stripes("two")
 			s.device("mdt0", func(_ *boltdev.Device, tx *store.Tx) {
 				k, v := osp.PutLastUsed(all[0].OST, 0)
 				tx.Put(mdtTable(t, "ost_last_used"), k, v)
 			})
 		}, "last-used-id"},
-		"an OST's last id": {func(s *site) {
+		"an OST's last id": {func(s *stoppedCluster) {
 			s.device("ost1", func(_ *boltdev.Device, tx *store.Tx) { tx.Delete(4, []byte{0, 0, 0, 0}) })
 		}, "last-object-id"},
-		"a group's record": {func(s *site) {
+		"a group's record": {func(s *stoppedCluster) {
 			s.device("ost1", func(_ *boltdev.Device, tx *store.Tx) { tx.Put(4, []byte{0, 0, 0, 0}, []byte("no")) })
 		}, "bad-record last-object-id"},
-		"a record without an object": {func(s *site) {
+		"a record without an object": {func(s *stoppedCluster) {
 			all, _ := s.stripes("one")
 			s.device("mdt0", func(_ *boltdev.Device, tx *store.Tx) {
 				k, v := osp.PutLastUsed(all[0].OST, 1000)
@@ -352,15 +330,15 @@ func siteDamages(t *testing.T) map[string]siteDamage {
 				must(t, ost.NewRepairer(d).SetObject(bg, o))
 			})
 		}, "object-record"},
-		"an object's record": {func(s *site) {
+		"an object's record": {func(s *stoppedCluster) {
 			s.onOST("one", 0, func(_ *boltdev.Device, tx *store.Tx, o ost.Object) {
 				tx.Put(ost.TableObjects, o.ID.AppendKey(nil), []byte("short"))
 			})
 		}, "bad-record usage usage usage"},
-		"a mark": {func(s *site) {
+		"a mark": {func(s *stoppedCluster) {
 			s.device("ost0", func(_ *boltdev.Device, tx *store.Tx) { tx.Put(3, []byte("?"), []byte{1}) })
 		}, "bad-record"},
-		"the last used id's record": {func(s *site) {
+		"the last used id's record": {func(s *stoppedCluster) {
 			all, _ := s.stripes("two")
 			s.device("mdt0", func(_ *boltdev.Device, tx *store.Tx) {
 				k, _ := osp.PutLastUsed(all[0].OST, 0)
@@ -374,11 +352,11 @@ func siteDamages(t *testing.T) map[string]siteDamage {
 var lostBytes = map[string]string{"an object goes": "damaged-data", "a shorter object": "short-object", "a changed byte": "damaged-data"}
 
 func TestCheckFindsAndMendsEachDamage(t *testing.T) {
-	whole := newSite(t)
+	whole := newStoppedCluster(t)
 	if all, sum := whole.check(false); len(all) > 0 || sum.Inodes != 5 || sum.Files != 4 || sum.Waiting > 0 {
 		t.Fatalf("before anything is broken: %+v, %+v", all, sum)
 	}
-	for name, c := range siteDamages(t) {
+	for name, c := range storedDamages(t) {
 		t.Run(name, func(t *testing.T) {
 			s := whole.copy(t)
 			s.t = t
@@ -416,7 +394,7 @@ func must(t testing.TB, err error) {
 }
 
 // connect reaches the running file system as the tool does.
-func (s *system) connect(t *testing.T) *check.Set {
+func (s *cluster) connect(t *testing.T) *check.Set {
 	t.Helper()
 	set, err := check.Connect(t.Context(), check.Remote{MGS: []string{s.mds.Config.Listen}, FSName: "strake", Timeout: 20 * time.Second})
 	if err != nil {
@@ -478,8 +456,7 @@ func (m *mount) storm(stop <-chan struct{}, seed uint64, calls *atomic.Int64) {
 
 // TestCheckOfARunningFileSystem: under load it gives no false alarm; what is wrong it finds.
 func TestCheckOfARunningFileSystem(t *testing.T) {
-	s := newSystem(t)
-	s.secondOST()
+	s := newCluster(t, clusterOptions{osts: 2})
 	m := s.mount(false)
 	stop := make(chan struct{})
 	var done sync.WaitGroup
@@ -504,9 +481,9 @@ func TestCheckOfARunningFileSystem(t *testing.T) {
 	ctx, cancel := context.WithTimeout(bg, 10*time.Second)
 	defer cancel()
 	must(t, m.close(ctx))
-	s.stopOSS()
-	s.stopMDS()
-	stopped := &site{t, s.base()}
+	s.oss.stop()
+	s.mds.stop()
+	stopped := &stoppedCluster{t, s.base}
 	if all, sum := stopped.check(false); len(all) > 0 {
 		t.Errorf("after it: %+v %+v", all, sum)
 	}
@@ -518,8 +495,8 @@ func TestCheckOfARunningFileSystem(t *testing.T) {
 		binary.BigEndian.PutUint32(v[16:], 99)
 		tx.Put(0, k, v)
 	})
-	s.startMDS()
-	s.startOSS()
+	s.mds.start()
+	s.oss.start()
 	var all []check.Finding
 	set := s.connect(t)
 	sum, err := set.Check(t.Context(), check.Options{Settle: 100 * time.Millisecond, Report: func(f check.Finding) { all = append(all, f) }})
@@ -531,7 +508,7 @@ func TestCheckOfARunningFileSystem(t *testing.T) {
 
 // TestInspectIsForTools: a mount does not read records, and a tool not those with secrets.
 func TestInspectIsForTools(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	for _, c := range []struct {
 		kind  uint32
 		table string
@@ -555,10 +532,10 @@ func TestInspectIsForTools(t *testing.T) {
 // TestRepairKeepsWhatClientsReplay: a repair's transactions have higher numbers than those that clients have still to bring back; the
 // target is told up to where its own had come.
 func TestRepairKeepsWhatClientsReplay(t *testing.T) {
-	s := newSystem(t)
-	s.stopOSS()
-	s.stopMDS()
-	stopped := &site{t, s.base()}
+	s := newCluster(t, clusterOptions{})
+	s.oss.stop()
+	s.mds.stop()
+	stopped := &stoppedCluster{t, s.base}
 	clients, point := mdtTable(t, "clients"), []byte("replay_point")
 	var before, after store.Transno
 	stopped.device("mdt0", func(d *boltdev.Device, tx *store.Tx) {
@@ -572,7 +549,7 @@ func TestRepairKeepsWhatClientsReplay(t *testing.T) {
 	stopped.device("mdt0", func(d *boltdev.Device, _ *store.Tx) { before = d.Committed() })
 	breakIt := func(nlink uint32) {
 		// Straight into the bucket: a publish would move the number.
-		db, err := bolt.Open(filepath.Join(s.base(), "mdt0", "meta.db"), 0o600, nil)
+		db, err := bolt.Open(filepath.Join(s.base, "mdt0", "meta.db"), 0o600, nil)
 		must(t, err)
 		must(t, db.Update(func(tx *bolt.Tx) error {
 			b := tx.Bucket([]byte("t/inode"))

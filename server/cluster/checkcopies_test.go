@@ -18,46 +18,46 @@ import (
 
 // TestCopiesAndDomainsAcrossRestarts: --copies is stored once, and --failure-domain counts at each start.
 func TestCopiesAndDomainsAcrossRestarts(t *testing.T) {
-	s, domains := newDomainSystem(t, 2)
+	s := newCluster(t, clusterOptions{domains: []string{"a", "b"}})
 	var mds *server.Node
 	for _, flag := range []int{2, 0, 3} {
-		s.stopMDS()
+		s.mds.stop()
 		s.mds.Config.Copies, s.mds.Stats = flag, stats.NewRegistry()
-		mds = s.startMDS()
+		mds = s.mds.start()
 		until(t, fmt.Sprint("two copies in two domains with --copies ", flag), func() bool {
 			return mds.Redundancy().DefaultCopies == 2 && mds.Redundancy().FailureDomains == 2
 		})
 	}
-	domains[0].stop()
-	domains[0].Config.FailureDomain = domains[1].Config.FailureDomain
-	domains[0].start()
+	s.osses[0].stop()
+	s.osses[0].Config.FailureDomain = s.osses[1].Config.FailureDomain
+	s.osses[0].start()
 	until(t, "the new domain", func() bool {
 		c, err := mds.View(t.Context())
-		return err == nil && string(c.Targets[1].FailureDomain) == domains[1].Config.FailureDomain && mds.Redundancy().FailureDomains == 1
+		return err == nil && string(c.Targets[1].FailureDomain) == s.osses[1].Config.FailureDomain && mds.Redundancy().FailureDomains == 1
 	})
 }
 
-// newMirroredSite has the file f, with one stripe in two copies.
-func newMirroredSite(t *testing.T) (*site, []layout.Copy) {
-	s, domains := newDomainSystem(t, 2)
+// newMirroredCluster has the file f, with one stripe in two copies.
+func newMirroredCluster(t *testing.T) (*stoppedCluster, []layout.Copy) {
+	s := newCluster(t, clusterOptions{domains: []string{"a", "b"}})
 	must(t, s.stats.Walk("lod.*.default_copies", func(e stats.Entry) error { return e.Set("2") }))
 	m := s.kernelMount()
 	_, err := run(t, 0, m.Dir(), "seq 40000 >f; sync f")
 	must(t, errors.Join(err, unmount(t, m)))
-	s.stopMDS()
-	for _, d := range domains {
-		d.stop()
+	s.mds.stop()
+	for _, oss := range s.osses {
+		oss.stop()
 	}
-	made := &site{t, s.base()}
+	made := &stoppedCluster{t, s.base}
 	_, n := made.stripes("f")
 	return made, slices.Collect(n.Layout.Objects)
 }
 
 func TestCheckOfCopies(t *testing.T) {
-	whole, copies := newMirroredSite(t)
-	type damage func(*site, layout.Copy)
+	whole, copies := newMirroredCluster(t)
+	type damage func(*stoppedCluster, layout.Copy)
 	onObject := func(fn func(store.Objects, fid.ObjectID) error) damage {
-		return func(s *site, c layout.Copy) {
+		return func(s *stoppedCluster, c layout.Copy) {
 			s.device(fmt.Sprint("ost", c.OST), func(d *boltdev.Device, _ *store.Tx) { must(s.t, fn(d.Objects(), c.Object)) })
 		}
 	}
@@ -72,7 +72,7 @@ func TestCheckOfCopies(t *testing.T) {
 		})
 	}
 	rot := rotAt(100_000)
-	fail := func(s *site, c layout.Copy) {
+	fail := func(s *stoppedCluster, c layout.Copy) {
 		s.device("mdt0", func(d *boltdev.Device, tx *store.Tx) {
 			file, k, v := s.inode(d, "f")
 			var n record.Inode

@@ -5,9 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"log/slog"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -25,117 +23,9 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/session"
 	"github.com/strakefs/strake/internal/writeback"
-	"github.com/strakefs/strake/server"
-	"github.com/strakefs/strake/server/config"
 )
-
-// system is a file system of one MDS and one OSS process, which can go away each, in this process.
-type system struct {
-	t        testing.TB
-	mds, oss server.Options
-	stats    *stats.Registry // the MDS's
-	mdsNode  *server.Node
-	stopMDS  func()
-	stopOSS  func()
-	config   *wirepb.Config
-	// lease is until when the MDT's locks are used by mounts made from now on; nil is as long as it answers.
-	lease func() time.Time
-}
-
-func newSystem(t testing.TB) *system { return newWideSystem(t, 1) }
-
-// newWideSystem is newSystem with so many OSTs.
-func newWideSystem(t testing.TB, osts int) *system { return newSystemAt(t, t.TempDir(), osts) }
-
-// newSystemAt is newSystem with its data below base, where there may be some already.
-func newSystemAt(t testing.TB, base string, osts int) *system {
-	s := &system{t: t, stats: stats.NewRegistry()}
-	log := slog.New(slog.DiscardHandler)
-	s.mds = server.Options{Log: log, Stats: s.stats, AdminJobs: new(admin.Jobs), Config: config.Config{
-		Insecure: config.InsecureLoopback,
-		FSName:   "strake", HostMGS: true, Listen: "127.0.0.1:0", MGSTimeout: 20 * time.Second,
-		Targets: []config.Target{{Kind: config.MDT, Dir: filepath.Join(base, "mdt0")}},
-	}}
-	n := s.startMDS()
-	s.oss = server.Options{Log: log, Config: config.Config{
-		Insecure: config.InsecureLoopback,
-		FSName:   "strake", MGS: []string{s.mds.Config.Listen}, Listen: "127.0.0.1:0", MGSTimeout: 20 * time.Second,
-	}}
-	for i := range osts {
-		s.oss.Config.Targets = append(s.oss.Config.Targets, config.Target{Kind: config.OST, Dir: filepath.Join(base, fmt.Sprintf("ost%d", i))})
-	}
-	s.startOSS()
-	for s.config == nil || len(s.config.Targets) < 1+osts {
-		var err error
-		if s.config, err = n.View(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return s
-}
-
-func (s *system) start(o server.Options) (*server.Node, func()) {
-	s.t.Helper()
-	n, err := server.Start(s.t.Context(), o)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	stopped := false
-	stop := func() {
-		if stopped {
-			return
-		}
-		stopped = true
-		ctx, cancel := context.WithTimeout(bg, 20*time.Second)
-		defer cancel()
-		if err := n.Close(ctx); err != nil {
-			s.t.Error(err)
-		}
-	}
-	s.t.Cleanup(stop)
-	return n, stop
-}
-
-func (s *system) startMDS() *server.Node {
-	n, stop := s.start(s.mds)
-	s.mdsNode = n
-	s.stopMDS = stop
-	if s.mds.Config.Listen == "127.0.0.1:0" {
-		c, err := n.View(s.t.Context())
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		for _, a := range c.Targets[0].Addresses {
-			if a := string(a); !bytes.HasPrefix([]byte(a), []byte(rpc.PipePrefix)) {
-				s.mds.Config.Listen = a
-			}
-		}
-	}
-	return n
-}
-
-func (s *system) startOSS() {
-	n, stop := s.start(s.oss)
-	s.stopOSS = stop
-	if s.oss.Config.Listen == "127.0.0.1:0" {
-		for {
-			c, err := n.View(s.t.Context())
-			if err != nil {
-				s.t.Fatal(err)
-			}
-			for _, t := range c.Targets {
-				if t.Kind == mgc.KindOST {
-					s.oss.Config.Listen = string(t.Addresses[len(t.Addresses)-1])
-					return
-				}
-			}
-		}
-	}
-}
 
 // mount is a session, with its parts at hand.
 type mount struct {
@@ -194,7 +84,7 @@ func (m *mount) end() {
 }
 
 // mount starts a session, and waits until it is connected to the OSTs of s.config.
-func (s *system) mount(readOnly bool) *mount {
+func (s *cluster) mount(readOnly bool) *mount {
 	s.t.Helper()
 	m := connect(s.t, s.mds.Config.Listen, session.Options{ReadOnly: readOnly, MDTLease: s.lease})
 	for _, target := range s.config.Targets {
@@ -293,7 +183,7 @@ func TestClosedAgainWhileWrittenBack(t *testing.T) {
 	if testing.Short() {
 		rounds = 8
 	}
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m := s.mount(false)
 	for range rounds {
 		h := m.createOnOST("f", syscall.O_RDWR)
@@ -336,7 +226,7 @@ func TestClosedAgainWhileWrittenBack(t *testing.T) {
 
 // TestTruncatedByAReader: O_RDONLY|O_TRUNC makes a writer too, which reports.
 func TestTruncatedByAReader(t *testing.T) {
-	m := newSystem(t).mount(false)
+	m := newCluster(t, clusterOptions{}).mount(false)
 	h := m.create("f", syscall.O_WRONLY)
 	m.write(h, []byte("data"), 0)
 	h.Release()
@@ -346,7 +236,7 @@ func TestTruncatedByAReader(t *testing.T) {
 }
 
 // openFiles is the MDT's figure.
-func (s *system) openFiles() (n int64) {
+func (s *cluster) openFiles() (n int64) {
 	_ = s.stats.Walk("mdt.*.open_files", func(e stats.Entry) error {
 		n, _ = e.Value()
 		return nil
@@ -357,7 +247,7 @@ func (s *system) openFiles() (n int64) {
 // TestReadOnlyMountBesideAWriter sees what the writer has reported, through handles that are open already, and its closes
 // reach the MDT.
 func TestReadOnlyMountBesideAWriter(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	w, r := s.mount(false), s.mount(true)
 	h := w.create("f", syscall.O_WRONLY)
 	f := h.FID()
@@ -404,7 +294,7 @@ func TestReadOnlyMountBesideAWriter(t *testing.T) {
 
 // TestClosingWithAnOSTAway never waits, keeps no other file from the MDT, and bounds the unmount.
 func TestClosingWithAnOSTAway(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m := s.mount(false)
 	var files []fid.FID
 	var open []*client.Handle
@@ -415,7 +305,7 @@ func TestClosingWithAnOSTAway(t *testing.T) {
 	for _, h := range open[1:] { // a first write needs the OST's lock
 		m.write(h, []byte("x"), 0)
 	}
-	s.stopOSS()
+	s.oss.stop()
 	for _, h := range open[1:] {
 		m.write(h, []byte("y"), 0)
 	}
@@ -444,10 +334,10 @@ func TestClosingWithAnOSTAway(t *testing.T) {
 
 // TestWaitBehindAnotherEnds: who waits behind another one's wait for an OST can be killed.
 func TestWaitBehindAnotherEnds(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m := s.mount(false)
 	h := m.createOnOST("f", syscall.O_WRONLY)
-	s.stopOSS()
+	s.oss.stop()
 	const waiters = 3
 	errs := make(chan error, waiters)
 	var cancels []context.CancelFunc
@@ -471,13 +361,13 @@ func TestWaitBehindAnotherEnds(t *testing.T) {
 			t.Fatal("a cancelled truncate waits on")
 		}
 	}
-	s.startOSS()
+	s.oss.start()
 	h.Release()
 }
 
 // TestCapabilitiesGoWithAnyWrite: appends and copies pass the kernel's own removal by.
 func TestCapabilitiesGoWithAnyWrite(t *testing.T) {
-	m := newSystem(t).mount(false)
+	m := newCluster(t, clusterOptions{}).mount(false)
 	const name = "security.capability"
 	src := m.create("src", syscall.O_RDWR)
 	defer src.Release()
@@ -503,7 +393,7 @@ func TestCapabilitiesGoWithAnyWrite(t *testing.T) {
 
 // TestTouchedAtimeStays: a read before utimes does not move what it set, neither while the file is open nor by its close.
 func TestTouchedAtimeStays(t *testing.T) {
-	m := newSystem(t).mount(false)
+	m := newCluster(t, clusterOptions{}).mount(false)
 	h := m.create("f", syscall.O_RDWR)
 	f := h.FID()
 	m.write(h, []byte("data"), 0)
@@ -533,7 +423,7 @@ func TestTouchedAtimeStays(t *testing.T) {
 
 // TestForgottenMountGoesOn: what is believed goes, and creates go on under new identifiers.
 func TestForgottenMountGoesOn(t *testing.T) {
-	m := newSystem(t).mount(false)
+	m := newCluster(t, clusterOptions{}).mount(false)
 	var dir, a attr.Attr
 	if err := m.Make(bg, &root, fid.Root, "d", &mdc.Creation{Mode: attr.TypeDir | 0o755}, &dir); err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 )
 
 // order sets a parameter of the MDS that begins some work, and returns what it says when that is complete.
-func (s *system) order(name, value string) (text string) {
+func (s *cluster) order(name, value string) (text string) {
 	s.t.Helper()
 	err := s.stats.Walk(name, func(e stats.Entry) error {
 		err := e.Set(value)
@@ -64,7 +64,7 @@ func TestDatabaseAfterAMassDelete(t *testing.T) {
 	if os.Getenv("STRAKE_SOAK") == "1" {
 		files, churnTime = 2_000_000, 10*time.Minute
 	}
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m, began := s.mount(false), time.Now()
 	size := func(when string) (pages, disk int64) {
 		err := s.stats.Walk("osd-strake.*.database_bytes", func(e stats.Entry) error {
@@ -107,9 +107,9 @@ func TestDatabaseAfterAMassDelete(t *testing.T) {
 	if err := m.close(bg); err != nil {
 		t.Fatal(err)
 	}
-	s.stopMDS()
+	s.mds.stop()
 	stopped := time.Now()
-	s.startMDS()
+	s.mds.start()
 	t.Logf("a start takes %v", time.Since(stopped))
 	m = s.mount(false)
 	churning(compact)

@@ -67,7 +67,7 @@ func (m *mount) objects(f fid.FID) string {
 // TestComponentsOfSeveralMounts: a component gets objects when it is first written, by whichever mount; all others see that, those that have
 // the file open too; and one that only reads has none made.
 func TestComponentsOfSeveralMounts(t *testing.T) {
-	s := newWideSystem(t, 4)
+	s := newCluster(t, clusterOptions{osts: 4})
 	a, r := s.mount(false), s.mount(true)
 	b := s.mount(false)
 	h := a.createLike("f", components())
@@ -116,7 +116,7 @@ func TestManyFilesOfComponents(t *testing.T) {
 	if testing.Short() {
 		files = 6
 	}
-	s := newWideSystem(t, 4)
+	s := newCluster(t, clusterOptions{osts: 4})
 	var mounts []*mount
 	for range 3 {
 		mounts = append(mounts, s.mount(false))

@@ -24,7 +24,7 @@ import (
 // newClient is another client of d's OSTs, which uses their objects under locks.
 func (d *data) newClient(t testing.TB, tr rpc.Transport, id byte, opt osc.Options) *data {
 	t.Helper()
-	c := lockedClient(t, tr, d.oss.addr, len(d.oss.dirs), id, opt)
+	c := lockedClient(t, tr, d.oss.addr, d.oss.cluster.osts, id, opt)
 	c.oss = d.oss
 	return c
 }
@@ -81,23 +81,23 @@ func (d *data) close(ctx context.Context) (err error) {
 	return err
 }
 
-// lockedSite is four real OSTs and some clients that use them under locks.
-func lockedSite(t testing.TB, clients int, opt osc.Options) (*data, []*data) {
-	return lockedSiteOver(t, rpc.NewPipe(), "oss", clients, opt)
+// lockedClients is four real OSTs and some clients that use them under locks.
+func lockedClients(t testing.TB, clients int, opt osc.Options) (*data, []*data) {
+	return lockedClientsOver(t, overPipe, clients, opt)
 }
 
-func lockedSiteOver(t testing.TB, tr rpc.Transport, addr string, clients int, opt osc.Options) (*data, []*data) {
-	d := newData(t, tr, addr, 4, osc.Options{})
+func lockedClientsOver(t testing.TB, tr rpc.Transport, clients int, opt osc.Options) (*data, []*data) {
+	d := newData(t, tr, 4, osc.Options{})
 	var list []*data
 	for i := range clients {
-		list = append(list, d.newClient(t, tr, byte(i+1), opt))
+		list = append(list, d.newClient(t, d.oss.tr, byte(i+1), opt))
 	}
 	return d, list
 }
 
 // TestClientsOfRealOSTsSeeOneFile: overlapping writes over four stripes by three clients are seen whole, by all.
 func TestClientsOfRealOSTsSeeOneFile(t *testing.T) {
-	_, clients := lockedSite(t, 3, osc.Options{MaxAge: 3 * time.Millisecond})
+	_, clients := lockedClients(t, 3, osc.Options{MaxAge: 3 * time.Millisecond})
 	const span = 5*layout.MinStripeSize + 777
 	var g sync.WaitGroup
 	for i, c := range clients {
@@ -128,7 +128,7 @@ func TestRandomCallsOfTwoClientsMatchAShadow(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	for _, stripes := range []int{1, 4} {
-		_, clients := lockedSite(t, 2, osc.Options{RPCBytes: 256 << 10, MaxAge: 2 * time.Millisecond})
+		_, clients := lockedClients(t, 2, osc.Options{RPCBytes: 256 << 10, MaxAge: 2 * time.Millisecond})
 		files := []*lov.File{clients[0].open(t, 1, stripes, layout.MinStripeSize), clients[1].open(t, 1, stripes, layout.MinStripeSize)}
 		rnd := rand.New(rand.NewPCG(seed, uint64(stripes)))
 		const span = 1 << 20
@@ -186,7 +186,7 @@ func TestRandomCallsOfTwoClientsMatchAShadow(t *testing.T) {
 
 // TestDirtyDataOutlivesTheRestartOfARealOST: under its lock, which is handed back before anybody else may write.
 func TestDirtyDataOutlivesTheRestartOfARealOST(t *testing.T) {
-	d, clients := lockedSite(t, 2, osc.Options{MaxAge: time.Hour})
+	d, clients := lockedClients(t, 2, osc.Options{MaxAge: time.Hour})
 	fa, fb := clients[0].open(t, 1, 4, layout.MinStripeSize), clients[1].open(t, 1, 4, layout.MinStripeSize)
 	want := bytes.Repeat([]byte("dirty over a restart "), 20000)
 	write(t, fa, want, 0, false)
@@ -194,8 +194,7 @@ func TestDirtyDataOutlivesTheRestartOfARealOST(t *testing.T) {
 		t.Fatal("nothing is dirty")
 	}
 	begin := time.Now()
-	d.oss.stop()
-	d.oss.start()
+	d.oss.restart()
 	got := make([]byte, len(want)+1)
 	if n, err := fb.ReadAt(bg, got, 0); err != nil || !bytes.Equal(got[:n], want) {
 		t.Fatalf("%d bytes, want %d: %v", n, len(want), err)
@@ -210,7 +209,7 @@ func TestDirtyDataOutlivesTheRestartOfARealOST(t *testing.T) {
 
 // BenchmarkLocked writes and reads 4 KiB under a cached lock, and reads 4 KiB directly without one.
 func BenchmarkLocked(b *testing.B) {
-	_, clients := lockedSite(b, 1, osc.Options{})
+	_, clients := lockedClients(b, 1, osc.Options{})
 	f := clients[0].open(b, 1, 1, layout.StripeSizeDefault)
 	write(b, f, make([]byte, 1<<20), 0, false)
 	buf := make([]byte, 4096)
@@ -310,7 +309,7 @@ func BenchmarkReadAhead(b *testing.B) {
 }
 
 func benchReadAhead(b *testing.B, tr rpc.Transport) {
-	_, clients := lockedSiteOver(b, tr, "127.0.0.1:0", 1, osc.Options{})
+	_, clients := lockedClientsOver(b, tr, 1, osc.Options{})
 	f := clients[0].open(b, 1, 4, layout.StripeSizeDefault)
 	const size = 64 << 20
 	write(b, f, make([]byte, size), 0, false)

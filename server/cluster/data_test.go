@@ -1,14 +1,16 @@
-// Package cluster_test tests the client's data path against real OSTs in one process.
 package cluster_test
 
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,12 +18,11 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/lov"
+	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
-	"github.com/strakefs/strake/server/ost"
-	"github.com/strakefs/strake/store/boltdev"
 	"go.uber.org/goleak"
 )
 
@@ -29,107 +30,84 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var bg = context.Background()
 
-// oss is a server with OSTs in real folders, which can be stopped and started again.
-type oss struct {
-	t    testing.TB
-	tr   rpc.Transport
-	addr string
-	dirs []string
-	stop func()
+// dataServer is the OSS of a cluster, for clients that are only a data path.
+type dataServer struct {
+	*node
+	cluster *cluster
+	tr      rpc.Transport
+	addr    string
+	files   map[int]*mdc.Entry // by the number that the test gives them
 }
 
-func newOSS(t testing.TB, tr rpc.Transport, addr string, osts int) *oss {
-	s := &oss{t: t, tr: tr, addr: addr}
-	for range osts {
-		s.dirs = append(s.dirs, t.TempDir())
-	}
-	s.start()
-	t.Cleanup(func() { s.stop() })
-	return s
+// overPipe stands for the transport by which the OSS's own process reaches it.
+var overPipe rpc.Transport
+
+// ownPipe dials the pipe of a node, which is another one after each start.
+type ownPipe struct {
+	rpc.Transport
+	node *node
 }
 
-func (s *oss) start() {
-	t := s.t
-	t.Helper()
-	targets := map[string]rpc.Target{}
-	var stops []func() error
-	for i, dir := range s.dirs {
-		name := fmt.Sprintf("strake-OST%04x", i)
-		dev, err := boltdev.Open(boltdev.Options{
-			Dir: dir, Specs: ost.Specs(), Label: boltdev.Label{FSName: "strake", Kind: "OST"},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		o, err := ost.New(bg, ost.Options{Name: name, FSName: "strake", Device: dev, Near: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		stops = append(stops, func() error { return o.Close(bg) }, dev.Close)
-		targets[name] = o
-	}
-	srv := rpc.NewServer(rpc.ServerOptions{Find: func(n string) (rpc.Target, error) { return targets[n], nil }})
-	l, err := s.tr.Listen(s.addr)
+func (p ownPipe) Dial(ctx context.Context, _ string) (net.Conn, error) {
+	running := p.node.running()
+	view, err := running.View(ctx)
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
-	s.addr = l.Addr().String()
-	var g sync.WaitGroup
-	g.Go(func() {
-		if err := srv.Serve(l); err != nil {
-			t.Error(err)
-		}
-	})
-	s.stop = func() {
-		ctx, cancel := context.WithTimeout(bg, 5*time.Second)
-		defer cancel()
-		_ = srv.Close(ctx)
-		g.Wait()
-		for _, stop := range stops {
-			if err := stop(); err != nil {
-				t.Error(err)
-			}
+	for _, target := range view.Targets {
+		if address := string(target.Addresses[0]); running.Network().HasPipe(address) {
+			return running.Network().Dial(ctx, address)
 		}
 	}
+	return nil, errors.New("the node has not registered")
 }
 
-// data is a client's data path.
+// file returns a file of the MDT whose first stripe is on OST 0. The first call with a number creates it.
+func (s *dataServer) file(t testing.TB, number int, l layout.Layout) (fid.FID, layout.Layout) {
+	t.Helper()
+	if s.files[number] == nil {
+		m := s.cluster.mount(false)
+		l.Components[0].StripeOffset = 0
+		h := m.createBy(l.Append(nil), fmt.Sprint("f", number), syscall.O_RDONLY)
+		s.files[number] = new(mdc.Entry)
+		must(t, m.mdc.Getattr(bg, &root, h.FID(), s.files[number]))
+		h.Release()
+		m.end()
+	}
+	var made layout.Layout
+	must(t, made.Decode(s.files[number].Layout))
+	return s.files[number].Attr.FID, made
+}
+
+// data is a client's data path, without the rest of a session.
 type data struct {
 	set   *lov.Set
 	cache *osc.Cache
-	oss   *oss
+	oss   *dataServer                   // nil with power
 	ends  []func(context.Context) error // of a lockedClient
 }
 
-func newData(t testing.TB, tr rpc.Transport, addr string, osts int, opt osc.Options) *data {
+// newData starts a cluster, and connects a data path that takes no locks.
+func newData(t testing.TB, tr rpc.Transport, osts int, opt osc.Options) *data {
 	t.Helper()
-	d := &data{set: lov.NewSet(), cache: osc.NewCache(64 << 20), oss: newOSS(t, tr, addr, osts)}
+	c := newCluster(t, clusterOptions{osts: osts})
+	if tr == overPipe {
+		tr = ownPipe{node: c.oss}
+	}
+	oss := &dataServer{node: c.oss, cluster: c, tr: tr, addr: c.oss.Config.Listen, files: map[int]*mdc.Entry{}}
+	d := &data{set: lov.NewSet(), cache: osc.NewCache(64 << 20), oss: oss}
 	for i := range osts {
-		d.connect(t, tr, d.oss.addr, i, opt)
+		d.connect(t, i, opt)
 	}
 	return d
 }
 
-func (d *data) connect(t testing.TB, tr rpc.Transport, addr string, i int, opt osc.Options) {
+func (d *data) connect(t testing.TB, i int, opt osc.Options) {
 	t.Helper()
 	io := rpc.ImportOptions{
-		Transport: tr, Addresses: []string{addr}, FSName: "strake", Target: fmt.Sprintf("strake-OST%04x", i),
-		UUID: [16]byte{1, byte(i)}, Peer: "mds", Kind: rpc.KindMDT,
+		Transport: d.oss.tr, Addresses: []string{d.oss.addr}, FSName: "strake", Target: fmt.Sprintf("strake-OST%04x", i),
+		UUID: [16]byte{2, byte(i)}, Peer: "client", Kind: rpc.KindClient, Bulk: true,
 	}
-	mds, err := rpc.NewImport(io)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer mds.Close(bg)
-	if err := mds.Connect(bg); err != nil {
-		t.Fatal(err)
-	}
-	var r wirepb.PrecreateReply
-	err = mds.Do(bg, &rpc.Request{Op: wire.OpPrecreate, Body: &wirepb.PrecreateRequest{Upto: 32}, Reply: &r})
-	if err != nil {
-		t.Fatal(err)
-	}
-	io.UUID, io.Peer, io.Kind, io.Bulk = [16]byte{2, byte(i)}, "client", rpc.KindClient, true
 	var c *osc.OSC
 	io.OnConnect = func(r *wirepb.ConnectReply) { c.Connected(r) }
 	io.OnCommitted = func(n wire.Transno) { c.Committed(n) }
@@ -158,12 +136,17 @@ func (d *data) connect(t testing.TB, tr rpc.Transport, addr string, i int, opt o
 func (d *data) open(t testing.TB, id, stripes int, size uint64) *lov.File {
 	t.Helper()
 	l := layout.Plain(uint32(stripes), size)
-	c := &l.Components[0]
-	c.Flags |= layout.FlagInit
-	for i := range stripes {
-		c.Stripes = append(c.Stripes, layout.Stripe{OST: layout.OSTIndex(i), Object: fid.ObjectID{ID: uint64(id)}})
+	file := fid.FID{Seq: fid.SeqFirst, OID: uint32(id)}
+	if d.oss != nil {
+		file, l = d.oss.file(t, id, l)
+	} else { // There is no MDT, so the test chooses the objects.
+		c := &l.Components[0]
+		c.Flags |= layout.FlagInit
+		for i := range stripes {
+			c.Stripes = append(c.Stripes, layout.Stripe{OST: layout.OSTIndex(i), Object: fid.ObjectID{ID: uint64(id)}})
+		}
 	}
-	f, err := d.set.Open(fid.FID{Seq: fid.SeqFirst, OID: uint32(id)}, &l, lov.Owner{UID: 1, GID: 2})
+	f, err := d.set.Open(file, &l, lov.Owner{UID: 1, GID: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,7 +175,7 @@ func TestDataOverRealOSTs(t *testing.T) {
 	seed := testSeed(t)
 	for _, stripes := range []int{1, 4} {
 		t.Run(fmt.Sprint(stripes), func(t *testing.T) {
-			d := newData(t, rpc.NewPipe(), "oss", 4, osc.Options{RPCBytes: 256 << 10, MaxAge: 2 * time.Millisecond})
+			d := newData(t, overPipe, 4, osc.Options{RPCBytes: 256 << 10, MaxAge: 2 * time.Millisecond})
 			f := d.open(t, 1, stripes, layout.MinStripeSize)
 			rnd := rand.New(rand.NewPCG(seed, uint64(stripes)))
 			const span = 2 << 20
@@ -272,7 +255,7 @@ func TestDataOverRealOSTs(t *testing.T) {
 
 // TestBlocksAreKnownWithoutAsking: a plain small file's blocks are right as soon as it is flushed.
 func TestBlocksAreKnownWithoutAsking(t *testing.T) {
-	d := newData(t, rpc.NewPipe(), "oss", 2, osc.Options{})
+	d := newData(t, overPipe, 2, osc.Options{})
 	for id, size := range []int{1, 100, 4096, 5000, 300000, 3 << 20} {
 		f := d.open(t, 1+id, 2, layout.MinStripeSize)
 		write(t, f, make([]byte, size), 0, false)
@@ -302,7 +285,7 @@ func TestBlocksAreKnownWithoutAsking(t *testing.T) {
 
 // TestRestartedServerLosesNothing stops and starts the server while two files are written and read.
 func TestRestartedServerLosesNothing(t *testing.T) {
-	d := newData(t, rpc.NewTCP(), "127.0.0.1:0", 2, osc.Options{RPCBytes: 128 << 10, MaxAge: 5 * time.Millisecond})
+	d := newData(t, rpc.NewTCP(), 2, osc.Options{RPCBytes: 128 << 10, MaxAge: 5 * time.Millisecond})
 	stop := make(chan struct{})
 	var g sync.WaitGroup
 	for id := range 2 {
@@ -340,8 +323,7 @@ func TestRestartedServerLosesNothing(t *testing.T) {
 	}
 	for range 2 {
 		time.Sleep(150 * time.Millisecond) // some work under way
-		d.oss.stop()
-		d.oss.start()
+		d.oss.restart()
 	}
 	time.Sleep(150 * time.Millisecond)
 	close(stop)
@@ -349,7 +331,7 @@ func TestRestartedServerLosesNothing(t *testing.T) {
 }
 
 func TestSteadyReadsAllocateNothing(t *testing.T) {
-	d := newData(t, rpc.NewPipe(), "oss", 1, osc.Options{})
+	d := newData(t, overPipe, 1, osc.Options{})
 	f := d.open(t, 1, 1, layout.StripeSizeDefault)
 	write(t, f, make([]byte, 1<<20), 0, true)
 	b := make([]byte, 4<<10)
@@ -365,9 +347,9 @@ func TestSteadyReadsAllocateNothing(t *testing.T) {
 }
 
 func BenchmarkRead4K(b *testing.B) {
-	for name, tr := range map[string]rpc.Transport{"tcp": rpc.NewTCP(), "pipe": rpc.NewPipe()} {
+	for name, tr := range map[string]rpc.Transport{"tcp": rpc.NewTCP(), "pipe": overPipe} {
 		b.Run(name, func(b *testing.B) {
-			d := newData(b, tr, "127.0.0.1:0", 1, osc.Options{})
+			d := newData(b, tr, 1, osc.Options{})
 			f := d.open(b, 1, 1, layout.StripeSizeDefault)
 			const size = 64 << 20
 			write(b, f, make([]byte, size), 0, false)
@@ -396,7 +378,7 @@ func BenchmarkWrite(b *testing.B) {
 		for _, rpcBytes := range []int{1 << 20, 2 << 20, 4 << 20} {
 			for _, direct := range []bool{false, true} {
 				b.Run(fmt.Sprintf("tcp/write=%dK/rpc=%dM/direct=%v", size>>10, rpcBytes>>20, direct), func(b *testing.B) {
-					d := newData(b, rpc.NewTCP(), "127.0.0.1:0", 1, osc.Options{RPCBytes: rpcBytes})
+					d := newData(b, rpc.NewTCP(), 1, osc.Options{RPCBytes: rpcBytes})
 					f := d.open(b, 1, 1, layout.StripeSizeDefault)
 					buf := make([]byte, size)
 					b.SetBytes(int64(size))
@@ -416,7 +398,7 @@ func BenchmarkWrite(b *testing.B) {
 }
 
 func BenchmarkRead1M(b *testing.B) {
-	d := newData(b, rpc.NewTCP(), "127.0.0.1:0", 1, osc.Options{})
+	d := newData(b, rpc.NewTCP(), 1, osc.Options{})
 	f := d.open(b, 1, 1, layout.StripeSizeDefault)
 	const size = 128 << 20
 	write(b, f, make([]byte, size), 0, false)

@@ -46,7 +46,7 @@ func (m *mount) entries(folder fid.FID, q virtual.EntriesQuery) (all []virtual.E
 
 // TestEntriesOfAFolder: however it is read, each entry comes once, and with attributes it has what stat says.
 func TestEntriesOfAFolder(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m := s.mount(false)
 	other := s.mount(false)
 	var folder attr.Attr

@@ -26,7 +26,7 @@ import (
 )
 
 func TestHealSettlesWithoutComparing(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	open := s.begin("open", 2, healBytes(10))
 	s.file("closed", 2, healBytes(10))
 	s.await("settling of the closed file", func(st redundancy.Status) bool {
@@ -45,7 +45,7 @@ func selfSummed(fill byte) []byte {
 
 // The copy on the OST that has stayed up wins, also in blocks whose checksums are equal, and the other one no longer vouches for older writes.
 func TestHealComparesAfterRestartOfPrimary(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := append(selfSummed(1), healBytes(9000)...)
 	h := s.begin("f", 2, data)
 	f := h.FID()
@@ -63,12 +63,12 @@ func TestHealComparesAfterRestartOfPrimary(t *testing.T) {
 }
 
 func TestHealComparesAfterEvictionAtOST(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(9000)
 	h := s.begin("f", 2, data)
 	f := h.FID()
 	id := s.m.uuid
-	must(t, statsEntry(t, s.servers[1].Stats, "obdfilter.*.evict_client").Set(fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])))
+	must(t, statsEntry(t, s.osses[1].Stats, "obdfilter.*.evict_client").Set(fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])))
 	copy(data, "primary")
 	s.diverge(s.copies(f)[0], 0, data[:7])
 	h.Release()
@@ -77,7 +77,7 @@ func TestHealComparesAfterEvictionAtOST(t *testing.T) {
 }
 
 func TestHealResyncsWhatDiffers(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(5 << 20)
 	h := s.begin("f", 2, data)
 	defer h.Release()
@@ -100,7 +100,7 @@ func TestHealResyncsWhatDiffers(t *testing.T) {
 }
 
 func TestHealRepairsEachCopyFromTheOther(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(5<<20 + 100)
 	f := s.file("f", 2, data)
 	c := s.copies(f)
@@ -120,7 +120,7 @@ func TestHealRepairsEachCopyFromTheOther(t *testing.T) {
 }
 
 func TestHealVerifyReportsAndLeavesDifferences(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	f := s.file("f", 2, healBytes(20000))
 	s.awaitSettled()
 	s.damage(s.copies(f)[0], 17000)
@@ -140,7 +140,7 @@ func TestHealVerifyReportsAndLeavesDifferences(t *testing.T) {
 }
 
 func TestHealReplacesMissingObject(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(9000)
 	f := s.file("f", 2, data)
 	must(t, os.Remove(s.path(s.copies(f)[0])))
@@ -152,7 +152,7 @@ func TestHealReplacesMissingObject(t *testing.T) {
 
 // Damage is not copied, and the damaged file does not hold up the others. A hole of a terabyte costs nothing.
 func TestHealFillsNewDomain(t *testing.T) {
-	s := newHealSite(t, "a")
+	s := newHealCluster(t, "a")
 	data := healBytes(9000)
 	bad, good, sparse := s.file("bad", 2, data), s.file("good", 2, data), s.begin("sparse", 2, data)
 	s.m.write(sparse, data, 1<<40)
@@ -177,7 +177,7 @@ func TestHealFillsNewDomain(t *testing.T) {
 
 // A rebuild waits for its delay, does not wait again after a restart of the MDT, and leaves the dead OST without users.
 func TestHealRebuildsAcrossRestart(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(slowBytes)
 	f := s.file("f", 2, data)
 	s.awaitSettled()
@@ -202,7 +202,7 @@ func TestHealRebuildsAcrossRestart(t *testing.T) {
 }
 
 func TestHealDrainsDeadOST(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(9000)
 	f := s.file("mirrored", 2, data)
 	s.file("plain", 1, data)
@@ -218,13 +218,13 @@ func TestHealDrainsDeadOST(t *testing.T) {
 }
 
 func TestHealSeparatesCopiesOfOneDomain(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(9000)
 	f := s.file("f", 2, data)
 	s.awaitSettled()
 	s.addOST("c")
 	s.stopOST(1)
-	s.servers[1].Config.FailureDomain = "a"
+	s.osses[1].Config.FailureDomain = "a"
 	s.startOST(1)
 	s.await("move", func(st redundancy.Status) bool { return st.FilesDone == 1 })
 	s.wantCopies(f, data, 0, 2)
@@ -232,8 +232,8 @@ func TestHealSeparatesCopiesOfOneDomain(t *testing.T) {
 
 // Each of these happens to a range that the mover has passed.
 func TestHealMoveNotices(t *testing.T) {
-	for name, upset := range map[string]func(s *healSite, source, target layout.Copy, data []byte){
-		"a restart that loses writes": func(s *healSite, _, target layout.Copy, _ []byte) {
+	for name, upset := range map[string]func(s *healCluster, source, target layout.Copy, data []byte){
+		"a restart that loses writes": func(s *healCluster, _, target layout.Copy, _ []byte) {
 			s.diverge(target, 0, make([]byte, 4096))
 			s.unmount() // Without a recovery, no request of the mover fails.
 			s.stopOST(target.OST)
@@ -241,17 +241,17 @@ func TestHealMoveNotices(t *testing.T) {
 			s.remount()
 			s.await("both OSTs", func(st redundancy.Status) bool { return st.FailureDomains == 1 })
 		},
-		"a write of an old client": func(s *healSite, source, _ layout.Copy, data []byte) {
+		"a write of an old client": func(s *healCluster, source, _ layout.Copy, data []byte) {
 			must(s.t, s.send(source.OST, 0, writeToCopy(source, 0, 0, data[:copy(data, "old client")])))
 		},
-		"a write under the old layout": func(s *healSite, source, _ layout.Copy, _ []byte) {
+		"a write under the old layout": func(s *healCluster, source, _ layout.Copy, _ []byte) {
 			if err := s.send(source.OST, wire.FeatureMirror, writeToCopy(source, 1, 0, []byte("late"))); !errors.Is(err, status.Stale) {
 				s.t.Errorf("got %v, want ESTALE", err)
 			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newHealSite(t, "a", "a")
+			s := newHealCluster(t, "a", "a")
 			data := healBytes(slowBytes)
 			f := s.file("f", 1, data)
 			s.midway(func() { s.drain(0) }, func() { upset(s, s.copies(f)[0], s.copies(f)[1], data) })
@@ -263,11 +263,11 @@ func TestHealMoveNotices(t *testing.T) {
 
 // An MDT that is put back has the generation of before a fence, under which nobody could write the file again.
 func TestHealRaisesGenerationBelowFence(t *testing.T) {
-	s := newHealSite(t, "a")
+	s := newHealCluster(t, "a")
 	f := s.file("f", 1, healBytes(10))
 	c := s.copies(f)[0]
 	i, err := rpc.NewImport(rpc.ImportOptions{
-		Transport: rpc.NewTCP(), Addresses: []string{s.servers[0].Config.Listen}, FSName: "strake", Target: "strake-OST0000", UUID: [16]byte{25},
+		Transport: rpc.NewTCP(), Addresses: []string{s.osses[0].Config.Listen}, FSName: "strake", Target: "strake-OST0000", UUID: [16]byte{25},
 		Peer: "test", Kind: rpc.KindMDT, PrepareConnect: func(r *wirepb.ConnectRequest) { r.Group, r.Epoch = 1, 1 },
 	})
 	must(t, err)
@@ -287,7 +287,7 @@ func TestHealRaisesGenerationBelowFence(t *testing.T) {
 func TestHealMovesFilesInUse(t *testing.T) {
 	for _, copies := range []int{1, 3} {
 		t.Run(fmt.Sprint(copies, " copies"), func(t *testing.T) {
-			s := newHealSite(t, []string{"a", "b", "c", "d"}[:copies+1]...)
+			s := newHealCluster(t, []string{"a", "b", "c", "d"}[:copies+1]...)
 			data, rounds, seed := healBytes(9<<20), 2, rand.Uint64()
 			if t.Logf("seed %d", seed); os.Getenv("STRAKE_SOAK") != "" {
 				rounds = 60
@@ -326,7 +326,7 @@ func TestHealMovesFilesInUse(t *testing.T) {
 
 // The OSTs share one disk. OST 1 is alone in its domain, and has to keep its copies.
 func TestHealRebalances(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	var files []fid.FID
 	for i := range 8 {
 		files = append(files, s.file(fmt.Sprint(i), 2, healBytes(9000)))
@@ -334,14 +334,14 @@ func TestHealRebalances(t *testing.T) {
 	s.addOST("a")
 	s.remount()
 	until(t, "a report of each OST", func() bool {
-		c, err := s.node.View(bg)
+		c, err := s.mds.running().View(bg)
 		return err == nil && !slices.ContainsFunc(c.Targets, func(v *wirepb.Target) bool { return v.Disk == 0 })
 	})
 	for _, want := range []string{"files_done: 4,", "files_done: 0,"} {
 		if text := s.order("mgs.MGS.rebalance", "start"); !strings.Contains(text, want) {
 			t.Errorf("%s; want %s", text, want)
 		}
-		until(t, "the destruction of the old objects", func() bool { return statsValue(t, s.servers[0].Stats, "obdfilter.*.objects_destroyed") >= 4 })
+		until(t, "the destruction of the old objects", func() bool { return statsValue(t, s.osses[0].Stats, "obdfilter.*.objects_destroyed") >= 4 })
 	}
 	var objects [3]int
 	for _, f := range files {

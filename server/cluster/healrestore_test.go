@@ -19,7 +19,7 @@ import (
 
 // The backup's primaries miss a later write. Of one file, the backup calls the copy that has it stale.
 func TestHealPrefersNewestCopyAfterRestore(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(9000)
 	synced, stale := s.begin("synced", 2, data), s.begin("stale", 2, data)
 	f, g := synced.FID(), stale.FID()
@@ -40,7 +40,7 @@ func TestHealPrefersNewestCopyAfterRestore(t *testing.T) {
 		h.Release()
 	}
 	s.unmount()
-	s.stopMDS()
+	s.mds.stop()
 	s.stopOST(1)
 	dir := s.mds.Config.Targets[0].Dir
 	must(t, os.RemoveAll(dir))
@@ -48,14 +48,14 @@ func TestHealPrefersNewestCopyAfterRestore(t *testing.T) {
 	must(t, err)
 	s.stats = stats.NewRegistry()
 	s.mds.Stats = s.stats
-	s.startMDS()
-	s.stopMDS() // The choice is still to be made at the second start.
+	s.mds.start()
+	s.mds.stop() // The choice is still to be made at the second start.
 	s.stats = stats.NewRegistry()
 	s.mds.Stats = s.stats
-	s.node = s.startMDS()
+	s.mds.start()
 	s.startOST(0)
 	s.startOST(1)
-	must(t, statsEntry(t, s.servers[0].Stats, "obdfilter.*.abort_recovery").Set("1")) // Its client has gone meanwhile.
+	must(t, statsEntry(t, s.osses[0].Stats, "obdfilter.*.abort_recovery").Set("1")) // Its client has gone meanwhile.
 	s.await("the resync", func(st redundancy.Status) bool { return st.UnsettledFiles == 0 && st.FilesByCopies[2] == 2 })
 	s.remount()
 	s.wantCopies(f, data, 0, 1)
@@ -64,13 +64,13 @@ func TestHealPrefersNewestCopyAfterRestore(t *testing.T) {
 
 // A writer states a transno that the OST has yet to give, as after the OST's virtual machine was put back with its memory.
 func TestWriterExposesAnOSTThatForgotItsReply(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(9000)
 	f := s.file("f", 2, data)
 	s.awaitSettled()
 	var stated atomic.Uint64
 	writer, err := rpc.NewImport(rpc.ImportOptions{
-		Transport: rpc.NewTCP(), Addresses: []string{s.servers[0].Config.Listen}, FSName: "strake", Target: "strake-OST0000",
+		Transport: rpc.NewTCP(), Addresses: []string{s.osses[0].Config.Listen}, FSName: "strake", Target: "strake-OST0000",
 		UUID: [16]byte{25}, Peer: "test", Kind: rpc.KindClient, Features: wire.FeatureMirror,
 		PrepareConnect: func(r *wirepb.ConnectRequest) {
 			if r.LastTransno != 0 {

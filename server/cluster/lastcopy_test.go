@@ -21,14 +21,14 @@ import (
 	"github.com/strakefs/strake/internal/redundancy"
 )
 
-func (s *healSite) layout(f fid.FID) (l layout.Layout) {
+func (s *healCluster) layout(f fid.FID) (l layout.Layout) {
 	b, err := s.m.GetVirtual(bg, &root, f, virtual.Layout, nil)
 	must(s.t, errors.Join(err, l.Decode(b)))
 	return l
 }
 
 // removeMirror deletes a mirror, or splits it into a file that is not zero.
-func (s *healSite) removeMirror(f fid.FID, id uint16, into fid.FID) error {
+func (s *healCluster) removeMirror(f fid.FID, id uint16, into fid.FID) error {
 	l := s.layout(f)
 	rest := l.Template()
 	c := &rest.Components[0]
@@ -42,7 +42,7 @@ func (s *healSite) removeMirror(f fid.FID, id uint16, into fid.FID) error {
 }
 
 // wantData reads a file with one call.
-func (s *healSite) wantData(f fid.FID, data []byte) {
+func (s *healCluster) wantData(f fid.FID, data []byte) {
 	s.t.Helper()
 	h := s.m.open(f, syscall.O_RDONLY)
 	defer h.Release()
@@ -52,14 +52,14 @@ func (s *healSite) wantData(f fid.FID, data []byte) {
 }
 
 // shorten truncates one copy alone, and leaves its checksums right.
-func (s *healSite) shorten(c layout.Copy, size uint64) {
+func (s *healCluster) shorten(c layout.Copy, size uint64) {
 	object := &wirepb.Object{Id: c.Object.ID, LayoutGen: math.MaxUint32}
 	request := &rpc.Request{Op: wire.OpPunch, Body: &wirepb.PunchRequest{Object: object, Start: size, End: extent.EOF}}
 	must(s.t, s.send(c.OST, wire.FeatureMirror, request))
 }
 
 func TestLastGoodCopyIsKept(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(20000)
 	cases := []struct {
 		name  string
@@ -98,7 +98,7 @@ func TestLastGoodCopyIsKept(t *testing.T) {
 }
 
 func TestRepairOfCopiesThatDiffer(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(20000)
 	short, other := s.file("short", 2, data), s.file("other", 2, data)
 	s.awaitSettled()
@@ -120,7 +120,7 @@ func TestRepairOfCopiesThatDiffer(t *testing.T) {
 }
 
 func TestCheckDistrustsShortPrimary(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(20000)
 	f := s.file("f", 2, data)
 	s.awaitSettled()
@@ -133,7 +133,7 @@ func TestCheckDistrustsShortPrimary(t *testing.T) {
 }
 
 func TestDamageInEveryCopy(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	data := healBytes(200_000)
 	apart, same, gone := s.file("apart", 2, data), s.file("same", 2, data), s.file("gone", 2, data)
 	s.awaitSettled()
@@ -165,7 +165,7 @@ func TestMoverContinuesAfterRestart(t *testing.T) {
 		"rebalance": {"mgs.MGS.rebalance", "start"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newHealSite(t, "a")
+			s := newHealCluster(t, "a")
 			data := healBytes(slowBytes)
 			f := s.file("f", 1, data)
 			s.file("g", 1, data)
@@ -182,7 +182,7 @@ func TestMoverContinuesAfterRestart(t *testing.T) {
 }
 
 func TestRebuildDelayAndHalfDrainSurviveRestart(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	s.file("f", 2, healBytes(9000))
 	s.drain(1) // There is no room elsewhere.
 	s.unmount()

@@ -13,7 +13,7 @@ import (
 // TestSizeOfAFileOpenedWhileNoLockIsUsed: a file is opened and grows while its mount does not rely on the MDT's locks. What the open was
 // told of the size is not what others are told afterwards.
 func TestSizeOfAFileOpenedWhileNoLockIsUsed(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	var over atomic.Bool
 	s.lease = func() time.Time {
 		if over.Load() {

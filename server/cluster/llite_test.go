@@ -31,7 +31,7 @@ type lister struct {
 	c *client.Client
 }
 
-func (s *system) lister() *lister {
+func (s *cluster) lister() *lister {
 	m := s.mount(true)
 	return &lister{mount: m, c: m.Client}
 }
@@ -115,10 +115,10 @@ func ostRequests(t *testing.T, reg *stats.Registry, op string) uint64 {
 // TestListingSparesStatsTheOSTs: files that another client has open for writing, and does not write, are glimpsed while they
 // are listed; the locks that come with that spare the stats all requests to the OSTs, and go when the client writes.
 func TestListingSparesStatsTheOSTs(t *testing.T) {
-	s := newSystem(t)
-	s.stopOSS()
+	s := newCluster(t, clusterOptions{})
+	s.oss.stop()
 	s.oss.Stats = stats.NewRegistry()
-	s.startOSS()
+	s.oss.start()
 	w, l := s.mount(false), s.lister()
 	const files = 12
 	handles := make([]*client.Handle, files)
@@ -179,7 +179,7 @@ func TestListingSparesStatsTheOSTs(t *testing.T) {
 
 // TestStatsDuringWrites: sizes that statahead brings are never older than the stat that shows them.
 func TestStatsDuringWrites(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	w, l := s.mount(false), s.lister()
 	const files = 24
 	var done, begun [files]atomic.Uint64
@@ -238,7 +238,7 @@ func TestStatsDuringWrites(t *testing.T) {
 
 // TestListingDoesNotWaitForAnOST: with the OST away a listing ends, few glimpses wait, and stats get the sizes when it is back.
 func TestListingDoesNotWaitForAnOST(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	w, l := s.mount(false), s.lister()
 	const files = 40
 	for i := range files {
@@ -248,7 +248,7 @@ func TestListingDoesNotWaitForAnOST(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.stopOSS()
+	s.oss.stop()
 	names := l.list()
 	if len(names) != files {
 		t.Fatalf("%d of %d files came without a size", len(names), files)
@@ -267,7 +267,7 @@ func TestListingDoesNotWaitForAnOST(t *testing.T) {
 			sizes[i] = a.Size
 		})
 	}
-	s.startOSS()
+	s.oss.start()
 	stats.Wait()
 	for i, n := range sizes {
 		if n != uint64(1000+i) {
@@ -283,7 +283,7 @@ func TestListingDoesNotWaitForAnOST(t *testing.T) {
 
 // TestCloseEndsGlimpses: those that wait for an OST that is away keep nobody from leaving.
 func TestCloseEndsGlimpses(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	w, l := s.mount(false), s.lister()
 	for i := range 40 {
 		h := w.createOnOST(fmt.Sprint("f", i), syscall.O_RDWR)
@@ -292,7 +292,7 @@ func TestCloseEndsGlimpses(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.stopOSS()
+	s.oss.stop()
 	if l.list(); l.figure("agl total") == 0 {
 		t.Error("premise: no glimpse is under way")
 	}
@@ -306,7 +306,7 @@ func TestCloseEndsGlimpses(t *testing.T) {
 	case <-time.After(10 * time.Second):
 		t.Error("glimpses do not end with their client")
 	}
-	s.startOSS()
+	s.oss.start()
 	if err := errors.Join(l.close(bg), w.close(bg)); err != nil {
 		t.Error(err)
 	}
@@ -314,7 +314,7 @@ func TestCloseEndsGlimpses(t *testing.T) {
 
 // TestLliteParameters: read-ahead and the dirty cache are told of and set under Lustre's names.
 func TestLliteParameters(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	l := s.lister()
 	set := func(name, value string) error {
 		var err error
@@ -358,7 +358,7 @@ func TestLliteParameters(t *testing.T) {
 
 // TestLliteStats: what programs do in a mount is in its stats file.
 func TestLliteStats(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
 		t.Skip("needs root and /dev/fuse")
 	}

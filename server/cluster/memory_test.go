@@ -455,7 +455,7 @@ func TestTenIdleKernelMounts(t *testing.T) {
 	if memoryRaceOn {
 		t.Skip("the race detector changes sizes")
 	}
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	first := s.kernelMount()
 	if err := unmount(t, first); err != nil {
 		t.Fatal(err)

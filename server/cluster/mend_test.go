@@ -14,17 +14,17 @@ import (
 // TestRunningFileSystemIsMended: what is wrong between an MDT and its OSTs is mended while both run and clients work, and nothing is left for a check
 // of the folders. Not here are damages that a start mends, or that no target starts with.
 func TestRunningFileSystemIsMended(t *testing.T) {
-	whole := newSite(t)
-	for name, c := range siteDamages(t) {
+	whole := newStoppedCluster(t)
+	for name, c := range storedDamages(t) {
 		switch name {
 		case "a log record of no OST", "a shorter object", "a longer object", "a changed byte", "a group's record", "an OST's last id", "the last used id", "the last used id's record", "a mark":
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			site := whole.copy(t)
-			site.t = t
-			c.damage(site)
-			s := newSystemAt(t, site.base, 2)
+			stopped := whole.copy(t)
+			stopped.t = t
+			c.damage(stopped)
+			s := newCluster(t, clusterOptions{base: stopped.base, osts: 2})
 			m := s.mount(false)
 			stop := make(chan struct{})
 			var busy sync.WaitGroup
@@ -43,13 +43,13 @@ func TestRunningFileSystemIsMended(t *testing.T) {
 			close(stop)
 			busy.Wait()
 			must(t, m.close(t.Context()))
-			s.stopOSS()
-			s.stopMDS()
+			s.oss.stop()
+			s.mds.stop()
 			lost := lostBytes[name]
 			if slices.ContainsFunc(all, func(f check.Finding) bool { return f.Kind == check.KindMissingObject }) && name == "a destroy record of a file's object" {
 				lost = "damaged-data" // The MDT has carried it out at its start.
 			}
-			if all, sum := site.check(false); kindsOf(all) != lost {
+			if all, sum := stopped.check(false); kindsOf(all) != lost {
 				t.Errorf("afterwards: %+v %+v", all, sum)
 			}
 		})

@@ -23,7 +23,7 @@ import (
 )
 
 // kernelMount mounts s in a new folder. The test must not touch the mount from this process: helpers do.
-func (s *system) kernelMount() *fs.Mount {
+func (s *cluster) kernelMount() *fs.Mount {
 	t := s.t
 	t.Helper()
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
@@ -81,9 +81,9 @@ func unmount(t *testing.T, m *fs.Mount) error {
 
 // TestUnmountWithRequestsUnderWay: with the MDT away and callers that wait for it, a mount ends.
 func TestUnmountWithRequestsUnderWay(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m := s.kernelMount()
-	s.stopMDS()
+	s.mds.stop()
 	c := exec.Command("sh", "-c", "exec cat "+filepath.Join(m.Dir(), "absent"))
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func TestUnmountWithRequestsUnderWay(t *testing.T) {
 
 // TestUnmountLeavesASuccessor: a busy mount is detached and replaced just before its time is up.
 func TestUnmountLeavesASuccessor(t *testing.T) {
-	m := newSystem(t).kernelMount()
+	m := newCluster(t, clusterOptions{}).kernelMount()
 	busy, err := unix.Open(m.Dir(), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -133,7 +133,7 @@ func TestUnmountLeavesASuccessor(t *testing.T) {
 
 // TestUnmountSparesEverySuccessor: a busy mount is replaced at various moments of the first try to unmount it.
 func TestUnmountSparesEverySuccessor(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	for round := range 40 {
 		m := s.kernelMount()
 		busy, err := unix.Open(m.Dir(), unix.O_PATH|unix.O_CLOEXEC, 0)
@@ -163,7 +163,7 @@ func TestUnmountSparesEverySuccessor(t *testing.T) {
 // TestUnmountOfADetachedMount: one that was taken out of the tree (umount -l) and is in use ends too, and what stands in
 // its place stays.
 func TestUnmountOfADetachedMount(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m := s.kernelMount()
 	c := inside(m.Dir(), "exec 3> f; read line || true")
 	in, err := c.StdinPipe()
@@ -203,7 +203,7 @@ func TestUnmountOfADetachedMount(t *testing.T) {
 // TestWritesTakePrivileges: what an unprivileged user writes loses set-uid, set-gid and capabilities, by whatever way,
 // and the kernel knows it at once; the write itself succeeds.
 func TestWritesTakePrivileges(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m := s.kernelMount()
 	defer func() {
 		if err := unmount(t, m); err != nil {
@@ -256,7 +256,7 @@ func TestCancelledMountLeavesNoExport(t *testing.T) {
 	if err := fusefs.Check(dir); err != nil {
 		t.Skip(err)
 	}
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	log := slog.NewTextHandler(onLog(func(line []byte) {

@@ -20,7 +20,7 @@ import (
 
 // TestMtimeOfALostWriter: the time of a write that only the OST has heard of is told by a mount that has the file open to write as by any other.
 func TestMtimeOfALostWriter(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	var m [3]*mount
 	for i := range m {
 		m[i] = s.mount(false)
@@ -43,7 +43,7 @@ func TestMtimeOfALostWriter(t *testing.T) {
 	}
 }
 
-func (s *system) threeMounts() (a, b, c *mount) {
+func (s *cluster) threeMounts() (a, b, c *mount) {
 	var m [3]*mount
 	for i := range m {
 		m[i] = s.mount(false)
@@ -69,7 +69,7 @@ func allTell(t *testing.T, want attr.Attr, mounts ...*mount) {
 
 // TestMtimeOfALaterWriter: a mount's own write does not hide a later one that the MDT has been told of.
 func TestMtimeOfALaterWriter(t *testing.T) {
-	a, b, c := newSystem(t).threeMounts()
+	a, b, c := newCluster(t, clusterOptions{}).threeMounts()
 	ha := a.createOnOST("f", syscall.O_RDWR)
 	defer ha.Release()
 	hb := b.open(ha.FID(), syscall.O_RDWR)
@@ -82,7 +82,7 @@ func TestMtimeOfALaterWriter(t *testing.T) {
 
 // TestMtimeOfAWriteAfterATouch: the close keeps the time of a write that came after another mount's touch.
 func TestMtimeOfAWriteAfterATouch(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	a, b, c := s.threeMounts()
 	h := a.createOnOST("f", syscall.O_RDWR)
 	b.touch(h.FID())
@@ -95,7 +95,7 @@ func TestMtimeOfAWriteAfterATouch(t *testing.T) {
 
 // TestMtimeOfAWriteAroundATouch: a write that began before a touch and ended after it does not move mtime back.
 func TestMtimeOfAWriteAroundATouch(t *testing.T) {
-	a, b, _ := newSystem(t).threeMounts()
+	a, b, _ := newCluster(t, clusterOptions{}).threeMounts()
 	h := a.createOnOST("f", syscall.O_RDWR)
 	defer h.Release()
 	began := now()
@@ -108,7 +108,7 @@ func TestMtimeOfAWriteAroundATouch(t *testing.T) {
 func TestMtimeAfterIdleWriters(t *testing.T) {
 	for name, count := range map[string]int{"one": 1, "two": 2} {
 		t.Run(name, func(t *testing.T) {
-			s := newSystem(t)
+			s := newCluster(t, clusterOptions{})
 			a, b, lost := s.threeMounts()
 			h := lost.createOnOST("f", syscall.O_RDWR)
 			lost.write(h, []byte("data"), 0)
@@ -131,8 +131,8 @@ func TestMtimeAfterIdleWriters(t *testing.T) {
 
 // TestMtimeOfLostBytes: what a writer has answered to a glimpse and never sent goes with it, though another client waits for a lock.
 func TestMtimeOfLostBytes(t *testing.T) {
-	tr := rpc.NewPipe()
-	d := newData(t, tr, "oss", 1, osc.Options{})
+	d := newData(t, overPipe, 1, osc.Options{})
+	tr := d.oss.tr
 	var o *osc.OSC
 	var deaf, called atomic.Bool
 	imp, err := rpc.NewImport(rpc.ImportOptions{

@@ -16,13 +16,12 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/lov"
 	"github.com/strakefs/strake/fs/osc"
-	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 )
 
 // objectFiles is how many files below the OSTs' folders this process has open for reading only.
-func objectFiles(t *testing.T, s *oss) (n int) {
+func objectFiles(t *testing.T, s *dataServer) (n int) {
 	t.Helper()
 	list, err := filepath.Glob("/proc/self/fd/*")
 	if err != nil {
@@ -30,7 +29,7 @@ func objectFiles(t *testing.T, s *oss) (n int) {
 	}
 	for _, fd := range list {
 		to, err := os.Readlink(fd)
-		if err != nil || !strings.HasPrefix(to, s.dirs[0]+"/") {
+		if err != nil || !strings.HasPrefix(to, s.cluster.ostDir(0)+"/") {
 			continue
 		}
 		if st, err := os.Stat(fd); err != nil || !st.Mode().IsRegular() {
@@ -51,7 +50,7 @@ func objectFiles(t *testing.T, s *oss) (n int) {
 }
 
 // awaitFiles waits until that are so many: an OST closes its own copy when it has handed a file out.
-func awaitFiles(t *testing.T, s *oss, want int, when string) {
+func awaitFiles(t *testing.T, s *dataServer, want int, when string) {
 	t.Helper()
 	n := objectFiles(t, s)
 	for end := time.Now().Add(5 * time.Second); n != want && time.Now().Before(end); n = objectFiles(t, s) {
@@ -66,7 +65,7 @@ func awaitFiles(t *testing.T, s *oss, want int, when string) {
 // again; it closes a file when the lock on it is called back, so that a destroyed object takes no space.
 func TestNearReads(t *testing.T) {
 	reg := stats.NewRegistry()
-	d := newData(t, rpc.NewPipe(), "oss", 1, osc.Options{})
+	d := newData(t, overPipe, 1, osc.Options{})
 	a, b := d.newClient(t, d.oss.tr, 1, osc.Options{Stats: reg}), d.newClient(t, d.oss.tr, 2, osc.Options{})
 	near := reg.Counter("osc.strake-OST0000-osc.near_read_bytes", "")
 	const size = 300_000
@@ -96,8 +95,7 @@ func TestNearReads(t *testing.T) {
 	put(fb, 2)
 	awaitFiles(t, d.oss, 0, "after the lock went back")
 	check("written by another", fa, 2)
-	d.oss.stop()
-	d.oss.start()
+	d.oss.restart()
 	before := near.Load()
 	check("after a restart", fa, 2)
 	put(fb, 3)
@@ -114,7 +112,7 @@ func TestNearReads(t *testing.T) {
 // TestNearReadsAreVerified: damage gives EIO for its block alone, also where the client has cached that the block was a hole.
 func TestNearReadsAreVerified(t *testing.T) {
 	reg := stats.NewRegistry()
-	d := newData(t, rpc.NewPipe(), "oss", 1, osc.Options{})
+	d := newData(t, overPipe, 1, osc.Options{})
 	f := d.newClient(t, d.oss.tr, 1, osc.Options{Stats: reg}).open(t, 1, 1, layout.MinStripeSize)
 	near := reg.Counter("osc.strake-OST0000-osc.near_read_bytes", "")
 	const page, size = 4096, 10*4096 + 7
@@ -136,7 +134,7 @@ func TestNearReadsAreVerified(t *testing.T) {
 	put(0, 2*page)
 	put(size-page, page)
 	must(t, errors.Join(read(0, size), read(0, size)))
-	object, err := os.OpenFile(d.oss.dirs[0]+"/O/0/d1/1", os.O_WRONLY, 0)
+	object, err := os.OpenFile(d.oss.cluster.ostDir(0)+"/O/0/d1/1", os.O_WRONLY, 0)
 	must(t, err)
 	defer object.Close()
 	for _, c := range []struct {

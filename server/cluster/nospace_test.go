@@ -11,11 +11,11 @@ import (
 // TestLostDataDoesNotCount: what a mount had accepted and a full OST has refused is not part of the file's size, neither here nor at the MDT
 // after the last close.
 func TestLostDataDoesNotCount(t *testing.T) {
-	s := newSystem(t)
-	s.stopOSS()
+	s := newCluster(t, clusterOptions{})
+	s.oss.stop()
 	fail := failpoint.New()
 	s.oss.FailPoints = fail
-	s.startOSS()
+	s.oss.start()
 	m := s.mount(false)
 	h := m.create("f", 2)
 	f, kept := h.FID(), make([]byte, 1<<20)

@@ -111,7 +111,7 @@ func objectCases() map[string]func(f *objectFile) {
 }
 
 func TestObjectsOfEveryKindConform(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	other := s.mount(false)
 	stripe := layout.Plain(1, 1<<20)
 	mirror := layout.Plain(1, 1<<20)

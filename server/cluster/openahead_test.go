@@ -12,7 +12,7 @@ import (
 )
 
 func TestOpenAheadOrders(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	files := s.sharer(t).publish("f", 100, 100)
 	for name, compare := range map[string]func(a, b sharedFile) int{
 		"listing": func(_, _ sharedFile) int { return 0 },
@@ -32,7 +32,7 @@ func TestOpenAheadOrders(t *testing.T) {
 }
 
 func TestOpenAheadFollowsChanges(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m, other := s.sharer(t), s.sharer(t)
 	rest := m.list(other.publish("f", 20, 100))
 	for ; m.figure("open_ahead_files")-m.figure("open_ahead_hits") < 3; rest = rest[1:] {
@@ -56,7 +56,7 @@ func TestOpenAheadFollowsChanges(t *testing.T) {
 
 func TestOpenAheadLeavesUnreadableFiles(t *testing.T) {
 	const private = 7 // The first batch covers this position.
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m, owner := s.sharer(t), s.sharer(t)
 	files := owner.list(owner.publish("f", 20, 100))
 	owner.chmod(files[private], 0o600)
@@ -71,7 +71,7 @@ func TestOpenAheadLeavesUnreadableFiles(t *testing.T) {
 
 func TestOpenAheadMemoryLimit(t *testing.T) {
 	const size = 60 << 10
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m := s.sharer(t)
 	m.set("max_read_ahead_mb", "1")
 	most := 0

@@ -39,7 +39,7 @@ func (l *lister) names() []string {
 }
 
 // readdirs is how many READDIR requests the MDT has served.
-func (s *system) readdirs() (n uint64) {
+func (s *cluster) readdirs() (n uint64) {
 	s.t.Helper()
 	found := false
 	if err := s.stats.Walk("mdt.*.stats.readdir", func(e stats.Entry) error {
@@ -54,7 +54,7 @@ func (s *system) readdirs() (n uint64) {
 
 // TestListingsAreCachedUnderTheFoldersLock: a folder that was listed is listed again without a request, until somebody changes it.
 func TestListingsAreCachedUnderTheFoldersLock(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	w, l := s.mount(false), s.lister()
 	want := []string{}
 	for i := range 20 {

@@ -88,7 +88,7 @@ func (c *callerTree) call(random *rand.Rand) string {
 
 func TestPermissionsAreTheSameColdCachedAndDeferred(t *testing.T) {
 	t.Parallel()
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	address := s.mds.Config.Listen
 	cold, cached := connect(t, address, session.Options{}), connect(t, address, session.Options{})
 	deferred := connect(t, address, session.Options{WriteBack: true})
@@ -113,7 +113,7 @@ func TestPermissionsAreTheSameColdCachedAndDeferred(t *testing.T) {
 
 func TestCachesOfRootServeNoOtherUser(t *testing.T) {
 	t.Parallel()
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	for _, writeBack := range []bool{false, true} {
 		m := connect(t, s.mds.Config.Listen, session.Options{WriteBack: writeBack})
 		var dir, file, found attr.Attr

@@ -14,7 +14,7 @@ import (
 
 // TestProject: the project and its inheritance change together, other flags stay, and what has no project of its own is refused and unchanged.
 func TestProject(t *testing.T) {
-	m := newSystem(t).mount(false)
+	m := newCluster(t, clusterOptions{}).mount(false)
 	node := func(name string, mode uint32, link string) fid.FID {
 		t.Helper()
 		var a attr.Attr

@@ -13,16 +13,16 @@ import (
 	"github.com/strakefs/strake/server"
 )
 
-func (s *healSite) backup() string {
+func (s *healCluster) backup() string {
 	path := filepath.Join(s.t.TempDir(), "backup")
 	s.order("mdt.strake-MDT0000.backup", path)
 	return path
 }
 
 // restore replaces the MDT by a backup. meanwhile runs while there is none.
-func (s *healSite) restore(backup string, meanwhile func()) {
+func (s *healCluster) restore(backup string, meanwhile func()) {
 	s.unmount()
-	s.stopMDS()
+	s.mds.stop()
 	meanwhile()
 	dir := s.mds.Config.Targets[0].Dir
 	must(s.t, os.RemoveAll(dir))
@@ -30,11 +30,11 @@ func (s *healSite) restore(backup string, meanwhile func()) {
 	must(s.t, err)
 	s.stats = stats.NewRegistry()
 	s.mds.Stats = s.stats
-	s.node = s.startMDS()
+	s.mds.start()
 }
 
 // decide does what lctl restored does, and returns what is said afterwards.
-func (s *healSite) decide(word string) (text string) {
+func (s *healCluster) decide(word string) (text string) {
 	restored := statsEntry(s.t, s.stats, "mdt.*.restored")
 	until(s.t, "all OSTs", func() bool { return restored.Set(word) == nil })
 	until(s.t, "the decision", func() bool {
@@ -44,7 +44,7 @@ func (s *healSite) decide(word string) (text string) {
 	return text
 }
 
-func (s *healSite) awaitDestroyed(c layout.Copy) {
+func (s *healCluster) awaitDestroyed(c layout.Copy) {
 	until(s.t, "the end of the old object", func() bool {
 		_, err := os.Stat(s.path(c))
 		return err != nil
@@ -53,7 +53,7 @@ func (s *healSite) awaitDestroyed(c layout.Copy) {
 
 // The OST is newer than the backup, and appears only after the administrator has had the orphans destroyed.
 func TestReattachFromLateOST(t *testing.T) {
-	s := newHealSite(t, "a")
+	s := newHealCluster(t, "a")
 	data := healBytes(9000)
 	f := s.file("moved", 1, data)
 	old := s.copies(f)[0]
@@ -82,7 +82,7 @@ func TestReattachFromLateOST(t *testing.T) {
 }
 
 func TestRestoreOfBackupMadeDuringDrain(t *testing.T) {
-	s := newHealSite(t, "a", "a")
+	s := newHealCluster(t, "a", "a")
 	data := healBytes(slowBytes)
 	f := s.file("f", 1, data)
 	old := s.copies(f)[0]
@@ -97,7 +97,7 @@ func TestRestoreOfBackupMadeDuringDrain(t *testing.T) {
 
 // The source is lost with the MDT, while the mover has filled only part of the new object.
 func TestPartialCopyIsNeitherReattachedNorDestroyed(t *testing.T) {
-	s := newHealSite(t, "a", "a")
+	s := newHealCluster(t, "a", "a")
 	f := s.file("f", 1, healBytes(slowBytes))
 	old := s.copies(f)[0]
 	backup := s.backup()
@@ -117,7 +117,7 @@ func TestPartialCopyIsNeitherReattachedNorDestroyed(t *testing.T) {
 
 // The backup's primary has failed since, and has the newest mtime and half of the newest bytes.
 func TestRestorePassesOverAHalfResyncedCopy(t *testing.T) {
-	s := newHealSite(t, "a", "b")
+	s := newHealCluster(t, "a", "b")
 	h := s.begin("f", 2, healBytes(slowBytes-1))
 	backup, f, data := s.backup(), h.FID(), healBytes(slowBytes)
 	s.stopOST(0)

@@ -10,7 +10,7 @@ import (
 
 // TestClosedFileNeedsNoRecall: its writer keeps a read lock, which becomes a write lock again with the next open if nobody else has one.
 func TestClosedFileNeedsNoRecall(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	writer, reader := s.sharer(t), s.sharer(t)
 	f := writer.publish("f", 1, 100)[0]
 	wantNoLockTraffic := func(what string) {
@@ -36,7 +36,7 @@ func TestClosedFileNeedsNoRecall(t *testing.T) {
 func TestRemovalTakesFewRecalls(t *testing.T) {
 	// A pause this long may end the client's series of recalls, and a new series takes some recalls to be noticed.
 	const pause, recallsPerPause = 200 * time.Millisecond, 10
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	writer, reader := s.sharer(t), s.sharer(t)
 	files := writer.publish("f", 300, 10)
 	reader.cacheOpens(&root, reader.list(files)...)

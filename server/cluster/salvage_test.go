@@ -4,29 +4,25 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/check"
-	"github.com/strakefs/strake/server/config"
 	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/server/target"
 	"github.com/strakefs/strake/store"
 	"github.com/strakefs/strake/store/boltdev"
 )
 
-// salvageFiles is how many files a salvage site has. Every eighth has objects; the others lie on the MDT.
+// salvageFiles is how many files newSalvageCluster makes. Every eighth has objects; the others lie on the MDT.
 const salvageFiles = 48
 
 func salvageText(i int) []byte {
@@ -52,8 +48,8 @@ func (m *mount) contents(name string) ([]byte, error) {
 	return b[:n], err
 }
 
-func newSalvageSite(t *testing.T) *site {
-	s := newSystem(t)
+func newSalvageCluster(t *testing.T) *stoppedCluster {
+	s := newCluster(t, clusterOptions{})
 	m := s.mount(false)
 	for i := range salvageFiles {
 		m.put(fmt.Sprint("f", i), salvageText(i))
@@ -62,7 +58,7 @@ func newSalvageSite(t *testing.T) *site {
 }
 
 // rot calls damage with the bytes of a target's database, from each place on where a table's first record with needle lies.
-func (s *site) rot(name, table, needle string, damage func(file []byte, at int)) {
+func (s *stoppedCluster) rot(name, table, needle string, damage func(file []byte, at int)) {
 	s.t.Helper()
 	specs := ost.Specs()
 	if name == "mdt0" {
@@ -105,20 +101,20 @@ func zeroPage(file []byte, at int) { clear(file[at&^4095:][:4096]) }
 
 // salvageCase is damage, whether the MDS refuses to start with it, and how many files it may cost.
 type salvageCase struct {
-	damage      func(*site)
+	damage      func(*stoppedCluster)
 	refuses     bool
 	least, most int
 }
 
 func salvageCases() map[string]salvageCase {
 	return map[string]salvageCase{
-		"records of files": {damage: func(s *site) {
+		"records of files": {damage: func(s *stoppedCluster) {
 			s.rot("mdt0", "inode", "<08>", flipBit)
 			s.rot("mdt0", "data", "<21>", flipBit)
 			s.rot("mdt0", "dirent", "f33", flipBit)
 		}, least: 2, most: 2},
-		"a page of inodes": {damage: func(s *site) { s.rot("mdt0", "inode", "<24>", zeroPage) }, least: 2, most: 20},
-		"the root and what a start reads": {damage: func(s *site) {
+		"a page of inodes": {damage: func(s *stoppedCluster) { s.rot("mdt0", "inode", "<24>", zeroPage) }, least: 2, most: 20},
+		"the root and what a start reads": {damage: func(s *stoppedCluster) {
 			s.rot("mdt0", "inode", "", flipBit)
 			for _, table := range []string{"sequence", "usage", "clients", "ost_last_used"} {
 				s.rot("mdt0", table, "", flipBit)
@@ -128,8 +124,8 @@ func salvageCases() map[string]salvageCase {
 			s.rot("ost0", "groups", "", flipBit)
 			s.rot("ost0", "objects", "", flipBit)
 		}, refuses: true},
-		"an OST's database": {damage: func(s *site) { must(s.t, os.Remove(filepath.Join(s.base, "ost0", "meta.db"))) }},
-		"an OST's database and its label": {damage: func(s *site) {
+		"an OST's database": {damage: func(s *stoppedCluster) { must(s.t, os.Remove(filepath.Join(s.base, "ost0", "meta.db"))) }},
+		"an OST's database and its label": {damage: func(s *stoppedCluster) {
 			must(s.t, errors.Join(os.Remove(filepath.Join(s.base, "ost0", "meta.db")), os.Remove(filepath.Join(s.base, "ost0", "meta.copy"))))
 		}},
 	}
@@ -137,7 +133,7 @@ func salvageCases() map[string]salvageCase {
 
 // TestSalvage: a check finds damage to databases, a repair lists exactly the files that are lost, and those give EIO while all others are whole.
 func TestSalvage(t *testing.T) {
-	whole := newSalvageSite(t)
+	whole := newSalvageCluster(t)
 	for name, c := range salvageCases() {
 		t.Run(name, func(t *testing.T) {
 			s := whole.copy(t)
@@ -167,7 +163,7 @@ func TestSalvage(t *testing.T) {
 }
 
 func TestRepairNamesDirectoriesThatLostFilesWithoutTrace(t *testing.T) {
-	s := newSalvageSite(t)
+	s := newSalvageCluster(t)
 	s.rot("mdt0", "inode", "<33>", flipBit)
 	s.rot("mdt0", "dirent", "f33", flipBit)
 	all, sum := s.check(true)
@@ -179,23 +175,17 @@ func TestRepairNamesDirectoriesThatLostFilesWithoutTrace(t *testing.T) {
 	}
 }
 
-func (s *site) wantRefusal() {
-	n, err := server.Start(s.t.Context(), server.Options{Log: slog.New(slog.DiscardHandler), Config: config.Config{
-		Insecure: config.InsecureLoopback, FSName: "strake", HostMGS: true, Listen: "127.0.0.1:0", MGSTimeout: 20 * time.Second,
-		Targets: []config.Target{{Kind: config.MDT, Dir: filepath.Join(s.base, "mdt0")}},
-	}})
-	if err == nil {
-		must(s.t, n.Close(s.t.Context()))
-	}
+func (s *stoppedCluster) wantRefusal() {
+	err := tryMDS(s.t, s.base)
 	if !errors.Is(err, store.ErrDamaged) || !strings.Contains(err.Error(), "strake check --repair") {
 		s.t.Errorf("the start: %v", err)
 	}
 }
 
 // wantWholeBut starts the servers, reads all files, removes the lost ones, and wants a clean check then.
-func (s *site) wantWholeBut(lost []string) {
+func (s *stoppedCluster) wantWholeBut(lost []string) {
 	t := s.t
-	running := newSystemAt(t, s.base, 1)
+	running := newCluster(t, clusterOptions{base: s.base})
 	m := running.mount(false)
 	m.put("new", salvageText(0))
 	for i := range salvageFiles {
@@ -225,9 +215,9 @@ func (s *site) wantWholeBut(lost []string) {
 }
 
 func TestCheckOfRunningTargetsReportsDamage(t *testing.T) {
-	stopped := newSalvageSite(t)
+	stopped := newSalvageCluster(t)
 	stopped.rot("mdt0", "inode", "<03>", flipBit)
-	s := newSystemAt(t, stopped.base, 1)
+	s := newCluster(t, clusterOptions{base: stopped.base})
 	all := s.findings(t, true)
 	if at := slices.IndexFunc(all, func(f check.Finding) bool { return f.Kind == check.KindDatabase }); at < 0 || all[at].Path != "/f3" {
 		t.Errorf("found %+v", all)

@@ -5,13 +5,11 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
@@ -19,8 +17,6 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/internal/session"
-	"github.com/strakefs/strake/server"
-	"github.com/strakefs/strake/server/config"
 )
 
 // These variables make a test process an MDS.
@@ -32,11 +28,7 @@ func TestServeMDS(t *testing.T) {
 	if dir == "" {
 		t.Skip("serves other tests")
 	}
-	s := &system{t: t, mds: server.Options{Log: slog.New(slog.DiscardHandler), Config: config.Config{
-		Insecure: config.InsecureLoopback, FSName: "strake", HostMGS: true, Listen: os.Getenv(mdsListenVariable), MGSTimeout: 20 * time.Second,
-		Targets: []config.Target{{Kind: config.MDT, Dir: dir}},
-	}}}
-	s.startMDS()
+	s := newCluster(t, clusterOptions{noOSS: true, base: dir, listen: os.Getenv(mdsListenVariable)})
 	fmt.Println("listens", s.mds.Config.Listen)
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
@@ -87,7 +79,7 @@ func TestSessionOutlivesACrashOfTheMDS(t *testing.T) {
 
 func TestSessionTakesLayoutsAndQuotaAsValues(t *testing.T) {
 	t.Parallel()
-	m := connect(t, newSystem(t).mds.Config.Listen, session.Options{WriteBack: true})
+	m := connect(t, newCluster(t, clusterOptions{}).mds.Config.Listen, session.Options{WriteBack: true})
 	var dir attr.Attr
 	must(t, m.files.Make(bg, &root, fid.Root, "d", &mdc.Creation{Mode: attr.TypeDir | 0o777}, &dir))
 	template := layout.Plain(1, 2<<20)

@@ -20,7 +20,7 @@ import (
 type sharer struct{ *mount }
 
 // sharer makes another client, which ends with t.
-func (s *system) sharer(t *testing.T) *sharer {
+func (s *cluster) sharer(t *testing.T) *sharer {
 	t.Helper()
 	return &sharer{connect(t, s.mds.Config.Listen, session.Options{})}
 }

@@ -20,7 +20,7 @@ import (
 const splicedParam = "mdt.strake-MDT0000.spliced"
 
 // spliced is what the MDT says of spliced files, after it was told to accept them if accept is set.
-func (s *system) spliced(accept bool) (text string) {
+func (s *cluster) spliced(accept bool) (text string) {
 	must(s.t, s.stats.Walk(splicedParam, func(e stats.Entry) (err error) {
 		if accept {
 			err = e.Set("accept")
@@ -42,15 +42,15 @@ func splicedIn(all []check.Finding) string {
 	return strings.Join(paths, " ")
 }
 
-func (s *system) restartMDS() {
-	s.stopMDS()
+func (s *cluster) restartMDS() {
+	s.mds.stop()
 	s.stats = stats.NewRegistry()
 	s.mds.Stats = s.stats
-	s.startMDS()
+	s.mds.start()
 }
 
 func TestRestoreNamesSplicedFiles(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	m := s.mount(false)
 	before, after := bytes.Repeat([]byte{'A'}, 100_000), bytes.Repeat([]byte{'B'}, 100_000)
 	files := map[string]fid.FID{"small": m.put("small", before[:100])}
@@ -81,7 +81,7 @@ func TestRestoreNamesSplicedFiles(t *testing.T) {
 	if text := s.spliced(true); !strings.HasPrefix(text, "undecided: 7 files") {
 		t.Errorf("without the OST: %s", text)
 	}
-	s.startOSS()
+	s.oss.start()
 	until(t, "the verdicts", func() bool { return !strings.Contains(s.spliced(false), "undecided") })
 	m = s.mount(false)
 	for _, name := range []string{"later", "accepted"} { // Neither makes a splice, nor ends one.

@@ -10,7 +10,7 @@ import (
 
 // BenchmarkCachedStat is what the kernel's requests about a file cost the client while locks cover it.
 func BenchmarkCachedStat(b *testing.B) {
-	m := newSystem(b).mount(false)
+	m := newCluster(b, clusterOptions{}).mount(false)
 	h := m.create("f", syscall.O_WRONLY)
 	h.Release()
 	must(b, m.mdc.DrainReports(bg))

@@ -22,15 +22,15 @@ func (m *mount) put(name string, b []byte) fid.FID {
 	return h.FID()
 }
 
-func (s *system) halt(m *mount) *site {
+func (s *cluster) halt(m *mount) *stoppedCluster {
 	must(s.t, m.close(s.t.Context()))
-	s.stopOSS()
-	s.stopMDS()
-	return &site{s.t.(*testing.T), s.base()}
+	s.oss.stop()
+	s.mds.stop()
+	return &stoppedCluster{s.t.(*testing.T), s.base}
 }
 
 // findings checks the running file system.
-func (s *system) findings(t *testing.T, repair bool) (all []check.Finding) {
+func (s *cluster) findings(t *testing.T, repair bool) (all []check.Finding) {
 	set := s.connect(t)
 	_, err := set.Check(t.Context(), check.Options{Repair: repair, Settle: time.Millisecond, Report: func(f check.Finding) { all = append(all, f) }})
 	must(t, errors.Join(err, set.Close()))
@@ -38,7 +38,7 @@ func (s *system) findings(t *testing.T, repair bool) (all []check.Finding) {
 }
 
 func TestCheckFindsWhatDoesNotOpen(t *testing.T) {
-	s := newSystem(t)
+	s := newCluster(t, clusterOptions{})
 	stopped := s.halt(s.mount(false))
 	for _, name := range []string{"mdt0/meta.db", "ost0/config", "ost0/node.pem"} {
 		must(t, os.WriteFile(filepath.Join(stopped.base, name), []byte("\xff\xff"), 0o600))
