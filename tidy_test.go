@@ -417,6 +417,35 @@ func TestOneWayToConnect(t *testing.T) {
 	}
 }
 
+// TestOneWayToStartACluster holds that tests start their servers through the newCluster of their package.
+func TestOneWayToStartACluster(t *testing.T) {
+	for _, rule := range []struct {
+		dir, pattern string
+		allowed      []string
+	}{
+		{dir: "server/cluster", pattern: `\bserver\.(Start\(|Options\{)|[^*\w](cluster|node)\{`, allowed: []string{"cluster_test.go"}},
+		// No server of the product takes a device that loses its power, or OSTs that store nothing.
+		{dir: "server/cluster", pattern: `\b((ost|mdt|osp)\.New|mgs\.Open|rpc\.NewServer)\(`, allowed: []string{"power_test.go", "memory_test.go"}},
+		{dir: "server/suite", pattern: `\bstartCluster\(|[^*\w](cluster|node)\{`, allowed: []string{"harness_test.go"}},
+		{dir: "server/suite", pattern: `\blaunch\(`, allowed: []string{"harness_test.go", "launcher_test.go"}},
+	} {
+		paths, err := filepath.Glob(rule.dir + "/*_test.go")
+		if err != nil || len(paths) == 0 {
+			t.Fatalf("no tests in %s: %v", rule.dir, err)
+		}
+		re := regexp.MustCompile(rule.pattern)
+		for _, path := range paths {
+			text, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if found := re.Find(text); found != nil && !slices.Contains(rule.allowed, filepath.Base(path)) {
+				t.Errorf("%s has %q: call newCluster, and extend its options if need be", path, found)
+			}
+		}
+	}
+}
+
 // TestStripingSeesOnlyObjects holds that package lov names a kind of object only in the kind's own files, in the view's
 // constructor, and in the pin, which has a part for each kind's lock.
 func TestStripingSeesOnlyObjects(t *testing.T) {

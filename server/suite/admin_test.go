@@ -2,7 +2,6 @@ package suite
 
 import (
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,28 +14,19 @@ func TestAdministrationInBrowser(t *testing.T) {
 	if browsertest.Delegated(t) {
 		return
 	}
-	needCluster(t)
+	c := newCluster(t, layoutProcesses, clusterOptions{empty: true})
 	bin, err := strakeBinary()
 	must(t, err)
-	c := &cluster{layout: layoutProcesses, base: t.TempDir()}
-	c.mnt = c.base + "/mnt"
-	t.Cleanup(func() {
-		if err := c.stop(); err != nil || t.Failed() {
-			t.Errorf("stop: %v\n%s", err, c.tails())
-		}
-		c.remove()
-	})
 	var ports [4]string
 	for i := range ports {
 		ports[i], err = freePort("127.0.0.1")
 		must(t, err)
 	}
 	up := func(name string, args ...string) *node {
-		n := &node{name: name, args: args, env: os.Environ(), log: filepath.Join(c.base, name+".log")}
+		n := c.addCommand(name, args...)
 		if name == "client" {
 			n.mnt, n.env = c.mnt, append(n.env, "STRAKE_CERT_DIR="+c.base+"/certs")
 		}
-		c.nodes = append(c.nodes, n)
 		must(t, n.start())
 		n.said(t, "strake is up", 1)
 		return n

@@ -272,19 +272,15 @@ func formatted(t testing.TB, data, mnt string, more ...string) {
 	t.Helper()
 	bin, err := strakeBinary()
 	must(t, err)
-	base := filepath.Dir(data)
 	web, err := freePort("127.0.0.1")
 	must(t, err)
-	n := &node{name: "all", args: append([]string{bin, "--role=all", "--data", data, "--mount", mnt, "--http", web}, more...),
-		env: os.Environ(), log: filepath.Join(base, "format.log"), data: []string{data}}
+	c := newCluster(t, layoutAll, clusterOptions{empty: true, osts: 2})
+	n := c.addCommand("all", append([]string{bin, "--role=all", "--data", data, "--mount", mnt, "--http", web}, more...)...)
 	n.mnt = mnt
-	c := &cluster{layout: layoutAll, base: base, mnt: mnt, osts: 2, nodes: []*node{n}}
-	if err := c.startAll(); err != nil {
-		_ = c.stop()
-		t.Fatalf("%v\n%s", err, c.tails())
-	}
+	must(t, c.startAll())
 	must(t, os.WriteFile(mnt+"/file", []byte("text"), 0o644))
 	must(t, c.stop())
+	n.mnt = "" // The mount point is the caller's from here on.
 }
 
 func TestWrongFileSystemNameIsRefused(t *testing.T) {
@@ -329,8 +325,9 @@ func TestSecondMountJoins(t *testing.T) {
 		bin, err := strakeBinary()
 		must(t, err)
 		_, mnt := place(t)
-		second := &node{name: "second", mnt: mnt, env: os.Environ(), log: filepath.Join(filepath.Dir(mnt), "second.log"),
-			args: append([]string{bin, "--role=client", "--mgs", c.mgs, "--mount", mnt}, c.trust()...)}
+		args := append([]string{bin, "--role=client", "--mgs", c.mgs, "--mount", mnt}, c.trust()...)
+		second := newNode("second", filepath.Dir(mnt), args...)
+		second.mnt = mnt
 		must(t, second.start())
 		must(t, poll(startTimeout, func() error {
 			select {

@@ -45,7 +45,7 @@ func TestManyJobsAndClients(t *testing.T) {
 	t.Parallel()
 	m := &mounts{cluster: newCluster(t, layoutProcesses, clusterOptions{insecure: true})}
 	mds := m.mdsNode(t)
-	resident := func() int64 { return (&cluster{nodes: []*node{mds}}).resident(t) >> 20 }
+	resident := func() int64 { return only(mds).resident(t) >> 20 }
 	odd := []string{"a\nb", `a"b`, "a: b", "größe", "\xff", `"\xff"`, "(other)", `"(other)"`, strings.Repeat("k", 1024)}
 	visit(t, mds, 0, odd)
 	clients, lines, before := size(50, 10_000), strings.Count(mds.scrape(t), "\n"), resident()

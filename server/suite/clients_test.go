@@ -73,25 +73,7 @@ func sharedMounts(t testing.TB, layout string) *mounts {
 	if dir := os.Getenv("STRAKE_SUITE_DIR"); dir != "" {
 		return localMounts(t, dir, sharedClients)
 	}
-	needMount(t)
-	sharedMu.Lock()
-	defer sharedMu.Unlock()
-	key := layout + "+clients"
-	if err := errShare[key]; err != nil {
-		t.Fatalf("the shared cluster of several clients did not start: %v", err)
-	}
-	c := shared[key]
-	if c == nil {
-		var err error
-		if c, err = startCluster(layout, clusterOptions{osts: sharedOSTs, clients: sharedClients}); err != nil {
-			errShare[key] = err
-			t.Fatal(err)
-		}
-		shared[key] = c
-	}
-	if err := c.alive(); err != nil {
-		t.Fatalf("the shared cluster of several clients: %v", err)
-	}
+	c := share(t, layout+"+clients", layout, clusterOptions{osts: sharedOSTs, clients: sharedClients})
 	return &mounts{cluster: c, at: c.dirs()}
 }
 
@@ -105,7 +87,7 @@ func newMounts(t testing.TB, clients int) *mounts {
 // localMounts shows one local folder through several bind mounts (the same path again where none can be made).
 func localMounts(t testing.TB, dir string, count int) *mounts {
 	t.Helper()
-	m := &mounts{cluster: &cluster{mnt: dir, plain: true}, local: true}
+	m := &mounts{cluster: plainCluster("", dir), local: true}
 	for range count {
 		at := dir
 		if os.Getuid() == 0 {

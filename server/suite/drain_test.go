@@ -15,8 +15,9 @@ import (
 func (c *cluster) addOSS(t testing.TB, index int) {
 	t.Helper()
 	bin, dir := c.nodes[0].args[0], fmt.Sprintf("%s/ost%d", c.base, index)
-	n := &node{name: fmt.Sprintf("oss-new%d", index), log: dir + ".log", data: []string{dir},
-		args: append([]string{bin, "--role=oss", "--mgs", c.mgs, "--data", dir, "--listen", "127.0.0.1:0", "--http", "none"}, c.trust()...)}
+	args := []string{bin, "--role=oss", "--mgs", c.mgs, "--data", dir, "--listen", "127.0.0.1:0", "--http", "none"}
+	n := newNode(fmt.Sprintf("oss-new%d", index), c.base, append(args, c.trust()...)...)
+	n.data = []string{dir}
 	c.nodes = slices.Insert(c.nodes, len(c.nodes)-1, n)
 	n.again(t)
 	file := fmt.Sprintf("%s/on%d", c.mnt, index)

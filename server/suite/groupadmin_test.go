@@ -24,16 +24,8 @@ func newAdminGroup(t *testing.T) *adminGroup {
 	g := &adminGroup{fsname: fmt.Sprintf("g%d", os.Getpid())}
 	g.mdt = g.fsname + "-MDT0000"
 	named := "--fsname " + g.fsname
-	needCluster(t)
-	var err error
-	g.cluster, err = startCluster(layoutCombined, clusterOptions{tls: true, extra: map[string]string{"mds": named, "client": named}})
-	must(t, err)
-	t.Cleanup(func() {
-		if err := g.stop(); err != nil || t.Failed() {
-			t.Errorf("stop: %v\n%s", err, g.tails())
-		}
-		g.remove()
-	})
+	extra := map[string]string{"mds": named, "client": named}
+	g.cluster = newCluster(t, layoutCombined, clusterOptions{tls: true, group: true, extra: extra})
 	for _, name := range []string{"b", "c"} {
 		token := strings.TrimSpace(run(t, "", g.toolBinary(t), "token", "create", "--role=mds", "--fsname", g.fsname))
 		listen, err := freePort("127.0.0.1")

@@ -96,6 +96,11 @@ type clusterOptions struct {
 	insecure bool   // plain TCP, whatever STRAKE_SUITE_TLS says: for tests that speak to a server without a certificate
 	binary   string // what the nodes run, default strakeBinary
 	disks    bool   // the data folders lie on disks that can lose what was not flushed (only several processes)
+	// empty starts no node, for a test that adds its own with add or addCommand. In layout networks it has spares namespaces.
+	empty bool
+	// group says that the test leaves several replicas of the MDT, which strake check does not take together. If the test fails,
+	// the nodes' logs are kept.
+	group bool
 }
 
 // cluster is one file system that runs in processes of its own.
@@ -264,28 +269,42 @@ func eachLayout(t *testing.T, list []string, f func(t *testing.T, c *cluster)) {
 func sharedCluster(t testing.TB, layout string) *cluster {
 	t.Helper()
 	if dir := os.Getenv("STRAKE_SUITE_DIR"); dir != "" {
-		return &cluster{layout: layout, mnt: dir, plain: true}
+		return plainCluster(layout, dir)
 	}
+	return share(t, layout, layout, clusterOptions{osts: sharedOSTs})
+}
+
+// share returns the cluster that tests share under a name, and starts it at its first use.
+func share(t testing.TB, name, layout string, opts clusterOptions) *cluster {
+	t.Helper()
 	needMount(t)
 	sharedMu.Lock()
 	defer sharedMu.Unlock()
-	if err := errShare[layout]; err != nil {
-		t.Fatalf("the shared cluster of layout %s did not start: %v", layout, err)
+	if err := errShare[name]; err != nil {
+		t.Fatalf("the shared cluster %s did not start: %v", name, err)
 	}
-	c := shared[layout]
+	c := shared[name]
 	if c == nil {
 		var err error
-		if c, err = startCluster(layout, clusterOptions{osts: sharedOSTs}); err != nil {
-			errShare[layout] = err
+		if c, err = startCluster(layout, opts); err != nil {
+			errShare[name] = err
 			t.Fatal(err)
 		}
-		shared[layout] = c
+		shared[name] = c
 	}
 	if err := c.alive(); err != nil {
-		t.Fatalf("the shared cluster of layout %s: %v", layout, err)
+		t.Fatalf("the shared cluster %s: %v", name, err)
 	}
 	return c
 }
+
+// plainCluster lets a local directory stand in for a mount.
+func plainCluster(layout, dir string) *cluster {
+	return &cluster{layout: layout, mnt: dir, plain: true}
+}
+
+// only returns a view of some nodes, for the methods that look at all nodes of a cluster.
+func only(nodes ...*node) *cluster { return &cluster{nodes: nodes} }
 
 // newCluster starts a cluster for one test, which is stopped and checked at its end.
 func newCluster(t testing.TB, layout string, opts clusterOptions) *cluster {
@@ -298,15 +317,37 @@ func newCluster(t testing.TB, layout string, opts clusterOptions) *cluster {
 	t.Cleanup(func() {
 		if err := c.stop(); err != nil {
 			t.Errorf("stop: %v", err)
-		} else if err := c.check(); err != nil {
-			t.Error(err)
+		} else if !opts.group {
+			if err := c.check(); err != nil {
+				t.Error(err)
+			}
 		}
 		if t.Failed() {
 			t.Log(c.tails())
 		}
+		if opts.group {
+			c.keepLogs(t)
+			os.Remove(c.savedConfig()) // A later cluster may get the same address.
+		}
 		c.remove()
 	})
 	return c
+}
+
+// keepLogs saves the nodes' logs if the test has failed.
+func (c *cluster) keepLogs(t testing.TB) {
+	if !t.Failed() {
+		return
+	}
+	for _, n := range c.nodes {
+		log, _ := os.ReadFile(n.log) // A node that was never started has none.
+		keepFailure(t, n.name, log)
+	}
+}
+
+// savedConfig is the file in which the clients keep the configuration.
+func (c *cluster) savedConfig() string {
+	return "/var/lib/strake/" + strings.ReplaceAll(c.mgs, ":", "_") + "-strake.config"
 }
 
 // needCluster skips a test that means nothing on a plain folder.
@@ -341,10 +382,20 @@ func startCluster(layout string, opts clusterOptions) (*cluster, error) {
 	if err := os.Chmod(base, 0o755); err != nil { // other users must reach the mount
 		return nil, err
 	}
-	if opts.osts == 0 {
-		opts.osts = 2
-	}
 	c := &cluster{layout: layout, base: base, mnt: filepath.Join(base, "mnt"), osts: opts.osts}
+	if opts.empty {
+		if layout == layoutNetworks {
+			c.net, err = newNetwork(opts.spares, 1)
+		}
+		if err != nil {
+			c.remove()
+			return nil, err
+		}
+		return c, nil
+	}
+	if c.osts == 0 {
+		c.osts = 2
+	}
 	if err := os.Mkdir(c.mnt, 0o755); err != nil {
 		return nil, err
 	}
@@ -527,6 +578,18 @@ func (c *cluster) add(name, web string, opts clusterOptions, args []string, data
 		env: slices.Concat(defaults, os.Environ(), opts.env),
 		log: filepath.Join(c.base, name+".log"),
 	})
+}
+
+// newNode describes a process that runs a command as it is given, and logs into dir. Unless a cluster lists it, the test must stop it.
+func newNode(name, dir string, args ...string) *node {
+	return &node{name: name, args: args, env: os.Environ(), log: filepath.Join(dir, name+".log")}
+}
+
+// addCommand describes a node that gets none of the flags and variables of add, for a test of what a user types.
+func (c *cluster) addCommand(name string, args ...string) *node {
+	n := newNode(name, c.base, args...)
+	c.nodes = append(c.nodes, n)
+	return n
 }
 
 // wantsTLS says whether the nodes join with tokens and speak TLS, as in production. Layout addresses is the default's one exception, since

@@ -111,14 +111,7 @@ func (h *history) keep(t testing.TB) {
 	keepFailure(t, "history", b.Bytes())
 }
 
-// keepLogs writes the nodes' logs, with the goroutines of those that were told to quit, where failures are kept.
-func (m *mounts) keepLogs(t testing.TB) {
-	for _, n := range m.nodes {
-		keepFailure(t, n.name, n.lastRun())
-	}
-}
-
-// keepFailure writes text to a new file in STRAKE_SUITE_KEEP, if that is set.
+// keepFailure writes a text into STRAKE_SUITE_KEEP, if that is set.
 func keepFailure(t testing.TB, what string, text []byte) {
 	dir := os.Getenv("STRAKE_SUITE_KEEP")
 	if dir == "" {

@@ -64,15 +64,7 @@ func TestNewAdministratorJoinsThreeNodes(t *testing.T) {
 	need(t, "ip", "nsenter")
 	bin, err := strakeBinary()
 	must(t, err)
-	c := &cluster{layout: layoutNetworks, base: t.TempDir()}
-	c.net, err = newNetwork(3, 1)
-	must(t, err)
-	t.Cleanup(func() {
-		if err := c.stop(); err != nil || t.Failed() {
-			t.Errorf("stop: %v\n%s", err, c.tails())
-		}
-		c.remove()
-	})
+	c := newCluster(t, layoutNetworks, clusterOptions{empty: true, spares: 3})
 	const mds, oss, client = 0, 1, 2
 	at := func(name string) string { return filepath.Join(c.base, name) }
 	var typed [3]int
@@ -81,8 +73,7 @@ func TestNewAdministratorJoinsThreeNodes(t *testing.T) {
 		return append(c.net.enter(host), args...)
 	}
 	up := func(name string, host int, args ...string) *node {
-		n := &node{name: name, args: on(host, append([]string{bin}, args...)...), env: os.Environ(), log: at(name + ".log")}
-		c.nodes = append(c.nodes, n)
+		n := c.addCommand(name, on(host, append([]string{bin}, args...)...)...)
 		must(t, n.start())
 		n.said(t, "strake is up", 1)
 		return n

@@ -55,23 +55,10 @@ func newReplicaGroup(t testing.TB, layout string, count int, opts clusterOptions
 
 // newEmptyGroup makes the network namespaces of a cluster of combined hosts, and starts no node.
 func newEmptyGroup(t testing.TB, namespaces, clients int) *replicaGroup {
-	base, err := os.MkdirTemp("", "strake-suite-")
-	must(t, err)
-	c := &cluster{layout: layoutNetworks, base: base, mnt: filepath.Join(base, "mnt")}
-	c.net, err = newNetwork(namespaces, 1)
-	must(t, err)
+	c := newCluster(t, layoutNetworks, clusterOptions{empty: true, group: true, spares: namespaces})
 	c.mgs = c.net.mgs()
 	opts := clusterOptions{tls: true, clients: clients, env: []string{"STRAKE_WAKEUP_LATENCY=off"}}
-	g := &replicaGroup{mounts: &mounts{cluster: c}, t: t, opts: opts, limit: startTimeout}
-	t.Cleanup(func() {
-		if err := c.stop(); err != nil || t.Failed() {
-			t.Errorf("stop: %v\n%s", err, c.tails())
-		}
-		g.keepLogs()
-		c.remove()
-		os.Remove(g.savedConfig())
-	})
-	return g
+	return &replicaGroup{mounts: &mounts{cluster: c}, t: t, opts: opts, limit: startTimeout}
 }
 
 // startCombined starts a new host as MDS and OSS. It has a host name of its own, which is its failure domain.
@@ -97,17 +84,6 @@ func (g *replicaGroup) startClients() {
 	g.at = g.dirs()
 	for i := range g.at {
 		g.startClient(g.t, i)
-	}
-}
-
-// keepLogs saves the nodes' logs if the test has failed.
-func (g *replicaGroup) keepLogs() {
-	if !g.t.Failed() {
-		return
-	}
-	for _, n := range g.nodes {
-		log, _ := os.ReadFile(n.log) // A node that was never started has none.
-		keepFailure(g.t, n.name, log)
 	}
 }
 
@@ -256,17 +232,12 @@ func noLag(s membership.Status) bool {
 	return !slices.ContainsFunc(s.Replicas, func(r membership.Replica) bool { return r.Lag > 0 })
 }
 
-// savedConfig is the file in which the clients keep the configuration.
-func (g *replicaGroup) savedConfig() string {
-	return "/var/lib/strake/" + strings.ReplaceAll(g.mgs, ":", "_") + "-strake.config"
-}
-
 // finish stops everything, the replicas last, and compares their tables. It leaves one of them for the cluster's strake check.
 func (g *replicaGroup) finish() {
 	t := g.t
 	// A later cluster may get the same port, and its clients should not look for these replicas.
 	defer os.Remove(g.savedConfig())
-	defer g.keepLogs()
+	defer g.keepLogs(t)
 	g.hosts[0].data, g.replicated = []string{g.members[0].dir}, len(g.members) > 1
 	for _, n := range slices.Backward(g.nodes) {
 		if !strings.HasPrefix(n.name, "mds") {

@@ -108,7 +108,8 @@ func awaitRefusal(t testing.TB, n *node, why string) {
 // cloneOf describes a node like n that listens elsewhere, and runs on copies of the data directories that are the keys of copies.
 func cloneOf(t testing.TB, n *node, listen string, copies map[string]string) *node {
 	t.Helper()
-	clone := &node{name: n.name + "-clone", args: slices.Clone(n.args), env: n.env, log: n.log + "-clone"}
+	clone := newNode(n.name+"-clone", filepath.Dir(n.log), slices.Clone(n.args)...)
+	clone.env = n.env
 	clone.args[slices.Index(n.args, "--listen")+1] = listen
 	clone.args[slices.Index(n.args, "--http")+1] = "none"
 	for dir, copied := range copies {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,22 +20,13 @@ type threeHosts struct{ *replicaGroup }
 
 // newThreeHosts keeps the first host's MDT in firstDir, unless that is empty.
 func newThreeHosts(t *testing.T, opts clusterOptions, firstDir string) threeHosts {
-	needCluster(t)
-	base, err := os.MkdirTemp("", "strake-suite-")
-	must(t, err)
-	must(t, os.Chmod(base, 0o755))
-	c := &cluster{layout: layoutProcesses, base: base, mnt: filepath.Join(base, "mnt"), osts: 3, tools: opts.binary, replicated: true}
+	c := newCluster(t, layoutProcesses, clusterOptions{empty: true, group: true, osts: 3})
+	c.tools = opts.binary
+	c.replicated = true
 	opts.tls = true
 	opts.clients = max(opts.clients, 1)
-	opts.env = []string{"STRAKE_WAKEUP_LATENCY=off", "STATE_DIRECTORY=" + base + "/state"}
+	opts.env = []string{"STRAKE_WAKEUP_LATENCY=off", "STATE_DIRECTORY=" + c.base + "/state"}
 	g := threeHosts{&replicaGroup{mounts: &mounts{cluster: c}, t: t, opts: opts, limit: startTimeout}}
-	t.Cleanup(func() {
-		if err := c.stop(); err != nil || t.Failed() {
-			t.Errorf("stop: %v\n%s", err, c.tails())
-		}
-		c.remove()
-		os.Remove(g.savedConfig())
-	})
 	for i := range 3 {
 		h := g.newHost()
 		ost := h.dir + "-ost"

@@ -230,7 +230,7 @@ func TestListingWaitsForNoOtherClient(t *testing.T) {
 	_, err = os.ReadFile(file) // Its access time needs UPDATE, in the same batch.
 	must(t, err)
 	must(t, poll(5*time.Second, func() error { // reportsDone would ask the client that hangs too.
-		return (&cluster{nodes: []*node{m.node(t, "mds"), m.client(t, 0)}}).allClosed(t)
+		return only(m.node(t, "mds"), m.client(t, 0)).allClosed(t)
 	}))
 }
 
