@@ -299,8 +299,7 @@ const maxReach = 120
 
 // farReaching has the types that reach further. Their numbers may only fall.
 var farReaching = map[string]int{
-	"fs/client.Client":     154,
-	"store/boltdev.Device": 127,
+	"fs/client.Client": 154,
 }
 
 // TestReach holds that types stay small. A type's reach is what a reader has to know to know the type: its methods, the functions and methods

@@ -153,8 +153,8 @@ func (d *Device) tellCommitted(n store.Transno) {
 // measure takes the room left as it is now. Figures that cannot be had stay as they were.
 // It tops up the held part of the reserve. Precondition: writeMu is held.
 func (d *Device) measure() {
-	d.holdLocked(0)
-	d.holdFileLocked()
+	d.reservation.holdDatabase(d.file, d.dbBytes.Load(), 0)
+	d.reservation.holdFile()
 	_, _ = d.space.refresh()
 }
 

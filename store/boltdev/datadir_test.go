@@ -45,7 +45,7 @@ func TestWorkOnAReplacedDiskLeavesTheNewOneAlone(t *testing.T) {
 	}
 
 	_, err = dev.Compact(t.Context(), nil)
-	dev.releaseFile()
+	dev.reservation.releaseFile()
 	if err := errors.Join(err, dev.Close(), receiver.Install(Label{}), receiver.Close()); err != nil {
 		t.Error(err)
 	}

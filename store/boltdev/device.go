@@ -27,6 +27,8 @@ type Device struct {
 	found   findings
 	pass    pass
 
+	reservation reservation
+
 	commits, flushes activity
 
 	stats      deviceStats

@@ -271,6 +271,11 @@ func start(o Options) (*Device, error) {
 		firstOfStart: store.Transno((x.starts+1)<<store.CountBits | 1), copy: metaCopy{o: o, committed: x.committed, at: time.Now()},
 		moved: make(chan struct{}), wake: make(chan struct{}, 1), ended: make(chan struct{}), converting: make(chan struct{}, 1),
 	}
+	d.reservation = reservation{dir: o.dir, path: o.Dir, log: o.Log, space: &d.space, givenUp: func() bool {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return d.closing || !d.started || d.Err() != nil // A start fails rather than wait.
+	}}
 	if x.fellBack { // Until the database has the note, meta.copy must show that it lacks something.
 		d.copy.committed++
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"time"
 	"unsafe"
 
 	"github.com/strakefs/strake/store"
@@ -238,26 +237,10 @@ func (d *Device) mustRebuildLocked(cause error) error {
 		if !isFull(err) || d.writeFailed {
 			return err
 		}
-		if !d.awaitRebuildRoom(max(avail+buildBytes, d.dbBytes.Load()-d.freeBytes.Load())) {
+		if !d.reservation.awaitRebuildRoom(max(avail+buildBytes, d.dbBytes.Load()-d.freeBytes.Load())) {
 			return err
 		}
 	}
-}
-
-// awaitRebuildRoom waits until the disk has need bytes free, and returns false if the device closes first.
-func (d *Device) awaitRebuildRoom(need int64) bool {
-	d.o.Log.Error("no room to rebuild the database: commits wait until there is", "dir", d.o.Dir, "need_bytes", need)
-	d.space.held.stalled.Add(1)
-	defer d.space.held.stalled.Add(-1)
-	for ; availBytes(d.o.Dir) < need; time.Sleep(roomEvery) {
-		d.mu.Lock()
-		over := d.closing || !d.started || d.err.Load() != nil
-		d.mu.Unlock()
-		if over {
-			return false
-		}
-	}
-	return true
 }
 
 // mapOf returns the map of a database whose file had a size when it was opened.

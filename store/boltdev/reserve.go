@@ -3,6 +3,7 @@ package boltdev
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -28,73 +29,167 @@ const reserveName = "reserve"
 // roomEvery is how often a device that waits for room looks for it. Nothing tells it of other writers' removals.
 const roomEvery = 100 * time.Millisecond
 
-// held is the allocated part of the reserve.
-type held struct {
-	// aheadBytes is what is allocated behind the database's last page, and fileBytes what is allocated to the file "reserve".
-	aheadBytes, fileBytes atomic.Int64
-	// stalled counts the commits and replays that wait for room.
+// reservation keeps the held part of the reserve allocated, and lets commits, replays and rebuilds wait for room.
+type reservation struct {
+	dir   *dataDir
+	path  string // of dir
+	log   *slog.Logger
+	space *space // is told how much is held
+	// givenUp reports whether a wait for room is to end without it.
+	givenUp func() bool
+
+	// stalled counts the waits for room.
 	stalled atomic.Int32
 	// replaying is Device.SetReplaying's.
 	replaying atomic.Pointer[func() bool]
 
-	file        *os.File // the database that end speaks of; guarded by Device.writeMu
-	end         int64    // of what is allocated in it; guarded by Device.writeMu
-	unsupported bool     // guarded by Device.writeMu
+	// Only who writes the database uses these three, in holdDatabase and holdFile.
+	file        *os.File // the database that end speaks of
+	end         int64    // of what is allocated in it
+	unsupported bool     // the file system cannot allocate ahead
 
 	mu sync.Mutex // held while the file "reserve" is made or removed
 }
 
-func (h *held) bytes() int64 { return h.aheadBytes.Load() + h.fileBytes.Load() }
-
-// holdLocked allocates need bytes behind the database's last page, and beyond that as much of the held part as there is room for.
-// It reports whether a commit may add need bytes. Precondition: writeMu is held.
-func (d *Device) holdLocked(need int64) bool {
-	h, size, want := &d.space.held, d.dbBytes.Load(), d.space.holdBytes()
-	if d.space.objects {
+// holdDatabase allocates need bytes behind the last page of a database of size bytes, and beyond that as much of the held part as there
+// is room for. It reports whether a commit may add need bytes. The caller is the only writer of the database.
+func (r *reservation) holdDatabase(file *os.File, size, need int64) bool {
+	want := r.space.holdBytes()
+	if r.space.objects {
 		want /= 8
 	}
-	before := h.end
-	if h.file != d.file {
-		h.file, h.end = d.file, 0
+	before := r.end
+	if r.file != file {
+		r.file = file
+		r.end = 0
 		var st unix.Stat_t
-		if !h.extend(size+want) && unix.Fstat(int(d.file.Fd()), &st) == nil {
-			h.end = st.Blocks * (512 - 2) // What an earlier start has allocated, less the file system's own tables.
+		if !r.extend(size+want) && unix.Fstat(int(file.Fd()), &st) == nil {
+			r.end = st.Blocks * (512 - 2) // What an earlier start has allocated, less the file system's own tables.
 		}
 	}
 	// Topping up in steps keeps fallocate out of most commits.
-	if missing := size + want - h.end; missing > want/8 && d.space.avail.Load() > missing {
-		h.extend(size + want)
+	if missing := size + want - r.end; missing > want/8 && r.space.avail.Load() > missing {
+		r.extend(size + want)
 	}
-	h.extend(size + need)
-	ahead := max(h.end-size, 0)
-	if h.unsupported {
+	r.extend(size + need)
+	ahead := max(r.end-size, 0)
+	if r.unsupported {
 		ahead = 0
 	}
-	if h.end != before {
-		_, _ = d.space.refresh() // First, or the same bytes would count as free and as held.
+	if r.end != before {
+		_, _ = r.space.refresh() // First, or the same bytes would count as free and as held.
 	}
-	h.aheadBytes.Store(ahead)
-	return h.unsupported || h.end >= size+need
+	r.space.held.aheadBytes.Store(ahead)
+	return r.unsupported || r.end >= size+need
 }
 
 // extend allocates the database's file up to end, and reports whether that has worked.
-func (h *held) extend(end int64) bool {
-	if h.unsupported || end <= h.end {
+func (r *reservation) extend(end int64) bool {
+	if r.unsupported || end <= r.end {
 		return true
 	}
-	err := retry(func() error { return unix.Fallocate(int(h.file.Fd()), unix.FALLOC_FL_KEEP_SIZE, h.end, end-h.end) })
+	err := retry(func() error { return unix.Fallocate(int(r.file.Fd()), unix.FALLOC_FL_KEEP_SIZE, r.end, end-r.end) })
 	switch {
 	case err == nil:
-		h.end = end
+		r.end = end
 	case isFull(err):
 		return false
 	default: // If the disk has failed, the commit finds out.
-		h.unsupported = true
+		r.unsupported = true
 	}
 	return true
 }
 
 func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
+
+// holdFile makes an OST's file "reserve" if it is missing and there is room. The caller is the only writer of the database.
+func (r *reservation) holdFile() {
+	want := r.space.holdBytes()
+	if r.unsupported || !r.space.objects || r.space.held.fileBytes.Load() > 0 || r.isReplaying() || r.stalled.Load() > 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	path := filepath.Join(r.path, reserveName)
+	var st unix.Stat_t
+	if unix.Lstat(path, &st) == nil && st.Blocks*512 >= want { // An earlier start has made it.
+		r.space.held.fileBytes.Store(want)
+		return
+	}
+	if !r.space.room(0) {
+		return
+	}
+	f, err := r.dir.openNoFollow(reserveName, os.O_WRONLY|os.O_CREATE)
+	if err != nil {
+		return // The device works without it.
+	}
+	defer f.Close()
+	if retry(func() error { return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, want) }) != nil {
+		_ = r.dir.Remove(reserveName)
+		return
+	}
+	_, _ = r.space.refresh()
+	r.space.held.fileBytes.Store(want)
+}
+
+// releaseFile gives the file "reserve" back to the disk, and reports whether there was one.
+func (r *reservation) releaseFile() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.space.held.fileBytes.Store(0)
+	r.space.stale.Store(true)
+	return r.dir.Remove(reserveName) == nil
+}
+
+// awaitRoom calls try until it succeeds. It gives up with ErrNoSpace when the device closes or stops.
+func (r *reservation) awaitRoom(what string, try func() bool) error {
+	if try() || (r.releaseFile() && try()) {
+		return nil
+	}
+	r.stalled.Add(1)
+	defer r.stalled.Add(-1)
+	r.log.Error("the disk is full: the target waits, and goes on by itself once you make room on that disk", "dir", r.path, "waiting", what)
+	for {
+		time.Sleep(roomEvery)
+		if try() {
+			r.log.Info("the disk has room again", "dir", r.path)
+			return nil
+		}
+		if r.givenUp() {
+			return fmt.Errorf("%s: %w", what, store.ErrNoSpace)
+		}
+	}
+}
+
+func (r *reservation) isReplaying() bool {
+	f := r.replaying.Load()
+	return f != nil && (*f)()
+}
+
+// replayAgain repeats a replay's system call that has failed with err for as long as the disk is full. Any other error it returns as it is.
+func (r *reservation) replayAgain(err error, call func() error) error {
+	if isFull(err) && r.isReplaying() {
+		_ = r.awaitRoom("replay", func() bool { // If it gives up, err is the last call's.
+			err = call()
+			return !isFull(err)
+		})
+	}
+	return err
+}
+
+// awaitRebuildRoom waits until the disk has need bytes free, and returns false if it gives up first.
+func (r *reservation) awaitRebuildRoom(need int64) bool {
+	r.log.Error("no room to rebuild the database: commits wait until there is", "dir", r.path, "need_bytes", need)
+	r.stalled.Add(1)
+	defer r.stalled.Add(-1)
+	for availBytes(r.path) < need {
+		if r.givenUp() {
+			return false
+		}
+		time.Sleep(roomEvery)
+	}
+	return true
+}
 
 // hold allocates both held parts at a start, as far as there is room.
 func (d *Device) hold() {
@@ -106,98 +201,19 @@ func (d *Device) hold() {
 	d.measure()
 }
 
-// holdFileLocked makes an OST's file "reserve" if it is missing and there is room. Precondition: writeMu is held.
-func (d *Device) holdFileLocked() {
-	h, want := &d.space.held, d.space.holdBytes()
-	if h.unsupported || !d.space.objects || h.fileBytes.Load() > 0 || d.isReplaying() || d.Stalled() {
-		return
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	path := filepath.Join(d.o.Dir, reserveName)
-	var st unix.Stat_t
-	if unix.Lstat(path, &st) == nil && st.Blocks*512 >= want { // An earlier start has made it.
-		h.fileBytes.Store(want)
-		return
-	}
-	if !d.space.room(0) {
-		return
-	}
-	f, err := d.o.dir.openNoFollow(reserveName, os.O_WRONLY|os.O_CREATE)
-	if err != nil {
-		return // The device works without it.
-	}
-	defer f.Close()
-	if retry(func() error { return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, want) }) != nil {
-		_ = d.o.dir.Remove(reserveName)
-		return
-	}
-	_, _ = d.space.refresh()
-	h.fileBytes.Store(want)
-}
-
-// releaseFile gives the file "reserve" back to the disk, and reports whether there was one.
-func (d *Device) releaseFile() bool {
-	h := &d.space.held
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.fileBytes.Store(0)
-	d.space.stale.Store(true)
-	return d.o.dir.Remove(reserveName) == nil
-}
-
 // awaitCommitRoom waits until the commit of l cannot meet a full disk.
 func (d *Device) awaitCommitRoom(l *layer) error {
-	return d.awaitRoom("commit", func() bool {
+	return d.reservation.awaitRoom("commit", func() bool {
 		d.writeMu.Lock()
 		defer d.writeMu.Unlock()
 		cost, _ := d.costOf(l, d.dbBytes.Load())
-		return d.holdLocked(max(cost-d.freeBytes.Load(), 0))
+		return d.reservation.holdDatabase(d.file, d.dbBytes.Load(), max(cost-d.freeBytes.Load(), 0))
 	})
 }
 
-// awaitRoom calls try until it succeeds. It gives up with ErrNoSpace when the device closes or stops.
-func (d *Device) awaitRoom(what string, try func() bool) error {
-	if try() || d.releaseFile() && try() {
-		return nil
-	}
-	d.space.held.stalled.Add(1)
-	defer d.space.held.stalled.Add(-1)
-	d.o.Log.Error("the disk is full: the target waits, and goes on by itself once you make room on that disk", "dir", d.o.Dir, "waiting", what)
-	for {
-		time.Sleep(roomEvery)
-		if try() {
-			d.o.Log.Info("the disk has room again", "dir", d.o.Dir)
-			return nil
-		}
-		d.mu.Lock()
-		closing := d.closing
-		d.mu.Unlock()
-		if closing || d.Err() != nil {
-			return fmt.Errorf("%s: %w", what, store.ErrNoSpace)
-		}
-	}
-}
-
 // Stalled reports whether a commit or a replay waits for room on the disk.
-func (d *Device) Stalled() bool { return d.space.held.stalled.Load() > 0 }
+func (d *Device) Stalled() bool { return d.reservation.stalled.Load() > 0 }
 
 // SetReplaying gives the device a function that reports whether the target replays its clients' requests now. While it does, writes to
 // objects may use the reserve, and wait for room instead of failing.
-func (d *Device) SetReplaying(replaying func() bool) { d.space.held.replaying.Store(&replaying) }
-
-func (d *Device) isReplaying() bool {
-	f := d.space.held.replaying.Load()
-	return f != nil && (*f)()
-}
-
-// replayAgain repeats a replay's system call that has failed with err for as long as the disk is full. Any other error it returns as it is.
-func (d *Device) replayAgain(err error, call func() error) error {
-	if isFull(err) && d.isReplaying() {
-		_ = d.awaitRoom("replay", func() bool { // If it gives up, err is the last call's.
-			err = call()
-			return !isFull(err)
-		})
-	}
-	return err
-}
+func (d *Device) SetReplaying(replaying func() bool) { d.reservation.replaying.Store(&replaying) }

@@ -328,7 +328,7 @@ func TestRebuildWaitsForRoom(t *testing.T) {
 	s.commit(d)
 	s.must(zeroPage(d.file, d.readers.current.Load().tables[deepTable].rootID()))
 	d.writeMu.Lock()
-	d.holdLocked(8 << 20) // for the commit itself
+	d.reservation.holdDatabase(d.file, d.dbBytes.Load(), 8<<20) // for the commit itself
 	d.writeMu.Unlock()
 	if err := os.WriteFile(s.path("filler"), make([]byte, 32<<20), 0o600); !isFull(err) {
 		t.Fatal(err)

@@ -42,6 +42,14 @@ type space struct {
 	beside bool         // Device.SetBesideObjects; guarded by mu
 }
 
+// held is the size of the allocated part of the reserve, which a reservation keeps up to date.
+type held struct {
+	// aheadBytes is what is allocated behind the database's last page, and fileBytes what is allocated to the file "reserve".
+	aheadBytes, fileBytes atomic.Int64
+}
+
+func (h *held) bytes() int64 { return h.aheadBytes.Load() + h.fileBytes.Load() }
+
 func (s *space) init(o Options, kind store.TargetKind) error {
 	s.dir, s.reserve, s.objects = o.Dir, o.Reserve, kind == store.KindOST
 	_, err := s.refresh()
