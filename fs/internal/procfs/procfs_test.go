@@ -1,6 +1,7 @@
 package procfs
 
 import (
+	"os"
 	"runtime"
 	"testing"
 
@@ -23,5 +24,31 @@ func TestThreadsAreReadFromProc(t *testing.T) {
 		if parseSystemCall([]byte(text)).HoldsInode() != holds {
 			t.Errorf("%q holds the inode's lock: %v", text, !holds)
 		}
+	}
+}
+
+func TestMayHaveOpen(t *testing.T) {
+	p := Mount()
+	defer p.Close()
+	file, err := os.Create(t.TempDir() + "/f")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var st unix.Stat_t
+	if err := unix.Fstat(int(file.Fd()), &st); err != nil {
+		t.Fatal(err)
+	}
+	self := uint32(os.Getpid())
+	if !p.MayHaveOpen(self, st.Ino) {
+		t.Error("an open file is not found")
+	}
+	if err := file.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if p.MayHaveOpen(self, st.Ino) {
+		t.Error("a closed file is found")
+	}
+	if !p.MayHaveOpen(0, st.Ino) {
+		t.Error("a thread that cannot be seen is taken for one without the file")
 	}
 }

@@ -47,16 +47,44 @@ func (p *FS) processorTime(thread uint32) (time.Duration, error) {
 // BusyThreads lists the threads of all processes that are runnable or blocked. It leaves out those without memory of their own, which make no
 // system call: the kernel's threads, and those that are exiting.
 func (p *FS) BusyThreads() (busy []uint32) {
+	seen := map[uint32]bool{}
 	for _, process := range p.numbersIn(".") {
-		for _, thread := range p.numbersIn(strconv.FormatUint(uint64(process), 10) + "/task") {
-			status, _ := p.Read(thread, "status") // A thread that has ended is not busy.
-			state := statusField(status, "\nState:")
-			if len(state) > 0 && (state[0] == 'R' || state[0] == 'D') && hasMemory(status) {
-				busy = append(busy, thread)
+		// The kernel may skip threads of a process if one ends during the listing, so such a listing is repeated.
+		for anyEnded := true; anyEnded; {
+			anyEnded = false
+			for _, thread := range p.numbersIn(strconv.FormatUint(uint64(process), 10) + "/task") {
+				if seen[thread] {
+					continue
+				}
+				seen[thread] = true
+				status, _ := p.Read(thread, "status")
+				state := statusField(status, "\nState:")
+				if len(state) == 0 {
+					anyEnded = true
+				} else if (state[0] == 'R' || state[0] == 'D') && hasMemory(status) {
+					busy = append(busy, thread)
+				}
 			}
 		}
 	}
 	return busy
+}
+
+// MayHaveOpen reports whether a thread may have a descriptor of a file with this inode number. It says yes where /proc does not tell: without the
+// right to trace the thread, and before Linux 5.14. It sends no request to any file system.
+func (p *FS) MayHaveOpen(thread uint32, inode uint64) bool {
+	descriptors := p.numbersIn(strconv.FormatUint(uint64(thread), 10) + "/fdinfo")
+	for _, fd := range descriptors {
+		info, err := p.Read(thread, "fdinfo/"+strconv.FormatUint(uint64(fd), 10))
+		if errors.Is(err, unix.ENOENT) { // It has been closed since the listing.
+			continue
+		}
+		number, err := strconv.ParseUint(string(statusField(info, "\nino:")), 10, 64)
+		if err != nil || number == inode {
+			return true
+		}
+	}
+	return len(descriptors) == 0
 }
 
 // numbersIn lists the entries of a directory that are numbers.

@@ -69,14 +69,14 @@ func (s *sizes) admitGrowth(ctx context.Context, g growth, beforeWait func()) er
 	}
 	f = s.readers.of(g.node)
 	hasPadding := err != nil || have%pageSize != 0
-	if mayMissReaders && hasPadding {
+	if err := f.takeTurn(ctx); err != nil {
+		return err
+	}
+	defer f.endTurn()
+	if pageLacksBytes && hasPadding && !f.isComplete() { // The growth before this one may have listed the threads meanwhile.
 		f.watch(s.proc, func() { s.invalidateAttrs(g.node) })
 	}
-	overdue, err := f.await(ctx, s.proc, g)
-	if overdue {
-		s.fallbacks[fallbackThreadNotRun].Inc()
-	}
-	return err
+	return f.await(ctx, s.proc, g)
 }
 
 // admitOwnGrowth is admitGrowth before the reply to a request that has changed the file. It goes on if the caller is killed, since the kernel takes

@@ -30,7 +30,7 @@ const (
 	fallbackReadAheadEnded
 	// fallbackPauseExpired: writes went on before another client had finished its truncate.
 	fallbackPauseExpired
-	// fallbackThreadNotRun: a file grew without the proof that a thread which has sent no request about it is past its last page.
+	// fallbackThreadNotRun: a file grew without the proof that readers which cannot be seen are past its last page.
 	fallbackThreadNotRun
 	fallbackCount
 )

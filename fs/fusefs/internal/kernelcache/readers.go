@@ -10,12 +10,14 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/puzpuzpuz/xsync/v4"
 	"github.com/strakefs/strake/fs/internal/procfs"
+	"github.com/strakefs/strake/internal/handover"
 	"golang.org/x/sys/unix"
 )
 
 // This file knows which threads may be in a read(2) that reaches the end of a file, and waits until they have run. admit.go says why and when.
 
-// busyThreadWait bounds the wait for a thread that has sent no request about the file. It is most likely no reader, and may never get a processor.
+// busyThreadWait is after how long a thread that has sent no request about the file is checked for a descriptor of it. Without one the thread is no
+// reader, and is not waited for any more: it may never get a processor.
 const busyThreadWait = 2 * time.Second
 
 // slowestCopy is the rate in bytes a second below which no read(2) copies from the page cache. It tells when a runnable thread is out of its call.
@@ -42,6 +44,9 @@ type endReader struct {
 // fileReaders are the readers of one open file. Safe for concurrent use.
 type fileReaders struct {
 	eviction eviction
+	// turn is held by the one growth that lists and watches the threads. Many of those at once would take the processor from the threads
+	// that they wait for.
+	turn chan struct{}
 
 	mu       sync.Mutex
 	byThread map[uint32]endReader // guarded by mu
@@ -62,7 +67,7 @@ type readerTable struct {
 
 func (t *readerTable) of(node uint64) *fileReaders {
 	f, _ := t.byNode.LoadOrCompute(node, func() (*fileReaders, bool) {
-		return &fileReaders{byThread: map[uint32]endReader{}}, false
+		return &fileReaders{turn: make(chan struct{}, 1), byThread: map[uint32]endReader{}}, false
 	})
 	return f
 }
@@ -201,6 +206,8 @@ type observedReader struct {
 	thread uint32
 	endReader
 	threadRun
+	// checked says that the thread's descriptors have been looked at.
+	checked bool
 }
 
 // list returns the readers of this moment.
@@ -213,25 +220,40 @@ func (f *fileReaders) list() (list []*observedReader) {
 	return list
 }
 
-// await waits until each reader has run, or is not runnable. overdue says that it has gone on without a thread after busyThreadWait. The error is ctx's.
-func (f *fileReaders) await(ctx context.Context, proc *procfs.FS, g growth) (overdue bool, err error) {
+// takeTurn waits until no other growth has the turn, or until ctx ends.
+func (f *fileReaders) takeTurn(ctx context.Context) error {
+	handover.WillWait(ctx)
+	select {
+	case f.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (f *fileReaders) endTurn() { <-f.turn }
+
+// await waits until each reader has run, is not runnable, or is shown to be no reader. The error is ctx's.
+func (f *fileReaders) await(ctx context.Context, proc *procfs.FS, g growth) error {
 	began := time.Now()
 	awaited := slices.DeleteFunc(f.list(), func(r *observedReader) bool { return r.harmless })
-	err = pollUntil(ctx, func() bool {
+	return pollUntil(ctx, func() bool {
 		awaited = slices.DeleteFunc(awaited, func(r *observedReader) bool {
 			if f.hasRun(proc, r, g) {
 				return true
 			}
-			if r.firstRequest != 0 || time.Since(began) < busyThreadWait {
+			if r.firstRequest != 0 || r.checked || time.Since(began) < busyThreadWait {
 				return false
 			}
-			overdue = true
+			r.checked = true
+			if proc.MayHaveOpen(r.thread, g.node) {
+				return false
+			}
 			f.forget(r)
 			return true
 		})
 		return len(awaited) == 0
 	})
-	return overdue, err
 }
 
 // hasRun looks at a reader once, and reports whether it has read the size for the pages that it had at the first look.
