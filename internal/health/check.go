@@ -51,6 +51,8 @@ type Process struct {
 	// Broken and Stalled are the connections and requests of its mounts that make no progress.
 	Broken  []Import
 	Stalled []StalledRequest
+	// Unreadable says why its last report could not be decoded; empty if it could.
+	Unreadable string
 }
 
 // Details is what only [Check] needs, since it costs more to collect than a Cluster.
@@ -102,6 +104,7 @@ func Check(c *Cluster, d *Details) Report {
 		c.addEvictions(c.clientsAtFault(d.Clients), d),
 		crowdedLocks(d.Locks.Resources),
 		d.Tables,
+		unreadableReports(c.Processes),
 		c.checkBackups(d.Backups),
 		c.quotaHints(d.Quota),
 	)
@@ -129,6 +132,17 @@ func Check(c *Cluster, d *Details) Report {
 	r.Health = h
 	r.Redundancy = c.Redundancy
 	return r
+}
+
+// unreadableReports warns of processes of which nothing is known, since their reports cannot be decoded.
+func unreadableReports(processes []Process) (found []admin.Finding) {
+	for _, p := range processes {
+		if p.Unreadable != "" && !p.Stale {
+			found = append(found, admin.Warning.Finding(p.Node, "reports what this process does not understand: "+p.Unreadable,
+				"Run the same version everywhere."))
+		}
+	}
+	return found
 }
 
 // Summarize runs the rules about targets, copies, replicas and stalled requests. The dashboard's overview shows it.

@@ -13,7 +13,7 @@
 //	a server is down, or the disk of an OST has failed or hangs,        outage.go
 //	  unless copies serve the files or there are none
 //	the MDT is stopped, failed or hung; any target is stalled           targets.go
-//	a target has used 95 % of its space or inodes                       targets.go
+//	a target has used 95 % of its space or inodes, or the MDT is full   targets.go
 //	a target's database is damaged                                      damage.go
 //	a file is damaged in every copy                                     damage.go
 //	a file has no usable copy                                           copies.go

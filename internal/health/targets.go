@@ -37,7 +37,7 @@ func (c *Cluster) checkTarget(t *Target) (found []admin.Finding) {
 		if t.Reason != "" {
 			title += ": " + t.Reason
 		}
-		found = append(found, t.Severity.Finding(t.Name, title, c.remedy(t, t.State)))
+		found = append(found, t.stateSeverity().Finding(t.Name, title, c.remedy(t, t.State)))
 	}
 	if t.Space != nil && t.State != StateFull {
 		used := t.Space.usedPercent()
@@ -57,6 +57,19 @@ func (c *Cluster) checkTarget(t *Target) (found []admin.Finding) {
 		}
 	}
 	return found
+}
+
+// stateSeverity rates the finding about a target's state. For a full target that finding replaces those about space and inodes, so it
+// must be no milder than these.
+func (t *Target) stateSeverity() admin.Severity {
+	if t.State != StateFull {
+		return t.Severity
+	}
+	noSpace := t.Space != nil && t.Space.usedPercent() >= criticalPercent
+	if noSpace || t.Kind == "MDT" {
+		return admin.Critical
+	}
+	return t.Severity
 }
 
 // usedPercent is how full, as df counts it: what is reserved is neither used nor available.

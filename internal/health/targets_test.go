@@ -18,6 +18,8 @@ func TestTargetsAreSummedUp(t *testing.T) {
 		"one":        {[]TargetReport{{Name: "a", Kind: "MDT", State: StateActive}}, admin.OK, "The only target is active."},
 		"recovering": {[]TargetReport{{Name: "a", Kind: "MDT", State: StateRecovering}}, admin.Transient, "a is recovering."},
 		"full":       {[]TargetReport{full}, admin.Critical, "strake-OST0001 is 98 % full."},
+		"quite full": {[]TargetReport{{Name: "a", Kind: "OST", State: StateFull, TotalBytes: 100}}, admin.Critical, "a is full."},
+		"full MDT":   {[]TargetReport{{Name: "a", Kind: "MDT", State: StateFull}}, admin.Critical, "a is full."},
 		"inactive":   {[]TargetReport{{Name: "a", Kind: "OST", State: StateInactive}, {Name: "b", Kind: "MDT", State: StateActive}}, admin.OK, "1 of 2 targets are active, the others are taken out."},
 		"two":        {[]TargetReport{full, {Name: "a", Kind: "MDT", State: StateFailed}}, admin.Critical, "2 things need attention."},
 		"unknown":    {[]TargetReport{{Name: "a", Kind: "MDT", State: "odd"}}, admin.Warning, "a is odd."},
@@ -35,5 +37,14 @@ func TestTargetsAreSummedUp(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestAnUnreadableReportIsAWarning(t *testing.T) {
+	now := time.Now()
+	c := NewCluster("", []TargetReport{{Name: "a", Kind: "MDT", State: StateActive}}, now, now)
+	c.Processes = []Process{{Origin: Origin{Node: "oss1"}, Unreadable: "bad JSON"}}
+	if r := Check(c, new(Details)); r.Exit != 1 || r.Health.Title != "oss1 reports what this process does not understand: bad JSON." {
+		t.Errorf("exit %d, %q", r.Exit, r.Health.Title)
 	}
 }

@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/health"
 )
 
@@ -172,6 +171,8 @@ type neighbour struct {
 	// said is when the MGS got the report, and heard when this process got it from there.
 	said, heard time.Time
 	gone        bool
+	// unreadable says why the report could not be decoded.
+	unreadable string
 	report
 }
 
@@ -286,8 +287,8 @@ func (c *cluster) hear(words []Word, seen uint64, now time.Time) {
 		n := &neighbour{node: printable(w.Node), said: now.Add(-w.Age), heard: now, gone: w.Gone}
 		if !w.Left {
 			if err := n.report.take(w, now); err != nil {
-				n.report = report{Host: n.node, Findings: []saidFinding{{topicNone, admin.Warning.Finding(n.node, "reports what this process does not understand: "+printable(err.Error()),
-					"Run the same version everywhere.")}}}
+				n.report = report{Host: n.node}
+				n.unreadable = printable(err.Error())
 			}
 		}
 		c.mu.Lock()

@@ -37,7 +37,7 @@ func (f *feed) health(now time.Time) health.Report {
 func (f *feed) addProcesses(c *health.Cluster) {
 	self := f.ownName()
 	for _, n := range f.everybody(c.Now) {
-		p := health.Process{Origin: n.origin(c.Now), Self: n.node == self, Stalled: n.Stalled}
+		p := health.Process{Origin: n.origin(c.Now), Self: n.node == self, Stalled: n.Stalled, Unreadable: n.unreadable}
 		for i := range n.Targets {
 			p.Targets = append(p.Targets, n.Targets[i].Name)
 		}
