@@ -17,7 +17,8 @@ type Processes interface {
 	ThreadExists(thread uint32) bool
 }
 
-// ProcessViewer is a Kernel that knows the processes of its callers. With any other Kernel, every close waits for the write-back.
+// ProcessViewer is a Kernel that knows the processes of its callers. With any other Kernel, every close waits for the write-back,
+// and only a close by the opening thread takes its error for good.
 type ProcessViewer interface {
 	Processes() Processes
 }

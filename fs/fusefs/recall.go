@@ -9,6 +9,13 @@ import (
 	"github.com/strakefs/strake/internal/writeback"
 )
 
+// The client finds these by type assertions, so a wrong signature would only turn the feature off.
+var (
+	_ client.Mover         = (*FS)(nil)
+	_ client.WritePauser   = (*FS)(nil)
+	_ client.ProcessViewer = (*FS)(nil)
+)
+
 // DropAttr implements client.Kernel.
 func (f *FS) DropAttr(g fid.FID, recent bool) { f.cache.Attrs.Drop(g, recent) }
 

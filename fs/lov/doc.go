@@ -16,6 +16,7 @@
 //   - prefix: the object that holds a file's first bytes apart from the stripes, which is the DoM component. prefix.go has the rules of order
 //     between the two.
 //   - mirror: the object of a stripe that has copies (mirror.go). A copy is excused when the MDT has recorded that it misses writes (failover.go).
+//   - settled: of a mirrored file whose copies in sync are known to be equal. The MDT marks a file unsettled before its copies are written.
 //   - pins: the locks that a call holds on the objects it touches, each a span. Truth: the size kept here is the file's.
 //
 // # Invariants

@@ -37,7 +37,8 @@ type deferredOpen struct {
 	// handle or err is what the release of the inode has made of it. guarded by c.mu
 	handle *client.Handle
 	err    error
-	// ordinary is handle once the release has ended. Before that the cache still answers for the inode, so nobody may use the handle.
+	// ordinary is set by makeOrdinary after the release has ended: until then the cache answers for the inode, and nobody may use the handle.
+	// It stays nil after a release by a recall, until a call needs the handle.
 	ordinary atomic.Pointer[client.Handle]
 }
 

@@ -4,6 +4,14 @@
 // Package fusefs passes each request that fills a cache through [Names], [Attrs] or [Pages]. A lock recall calls their Drop methods.
 // [Inodes] has one entry for each node that the kernel has.
 //
+// # What a recall does to pages
+//
+//  1. The OST recalls an extent lock. owner.Revoke (fs/osc/owner.go) calls osc.Kernel.Drop, which leaves out the pages of READs that wait for
+//     a lock, since those have no bytes yet. Through fusefs.FS.DropPages the rest arrives at [Pages.Drop] (drop.go).
+//  2. Drop sends notifications that invalidate the pages. It goes around the pages that WRITEs keep locked, and evicts the last page (evict.go).
+//  3. The kernel sends dirty mapped pages as WRITEs before it drops them, and Drop waits for that (writeback.go).
+//  4. Package osc flushes the dirty data under the lock, and gives the lock back.
+//
 // # Words
 //
 //   - node: the kernel's number of an inode. dentry: the kernel's record of a name.
@@ -32,7 +40,7 @@
 //	           valid ─store to a mapping─▶ dirty ─Drop─▶ written back ─▶ absent (writeback.go)
 //	           dirty ─its WRITE fails─▶ clean and wrong ─▶ absent, before the file's next open, fsync or close (refused.go)
 //
-// transitions_test.go runs each transition against a fake kernel.
+// transitions_test.go runs these transitions against a fake kernel; moved dentries need a real one, and are tested in server/suite.
 //
 // Invariant: the kernel's size does not grow over bytes that were written past the page cache until their pages are dropped (size.go, drop.go).
 //

@@ -24,8 +24,8 @@ type Inodes struct {
 	// directories gains and loses a node under the mutex of the node's shard, so that a FORGET cannot remove what a later reply has added.
 	directories directoryTable
 	// named has the nodes that names led to last, by hash. A collision names the wrong inode, which makes the kernel look the name up again.
-	seed  maphash.Seed
 	named [1 << 12]atomic.Uint64
+	seed  maphash.Seed
 }
 
 type inodeShard struct {
@@ -40,7 +40,7 @@ type inode struct {
 	lookups uint64
 	// changed is when a reply that the kernel may ignore told another owner than before, as time since the table's start; 0 for never.
 	changed time.Duration
-	// thread was told last since then: it checks its next call with the new owner.
+	// thread is the last thread that was told the owner: it checks its next call with the new owner.
 	thread uint32
 	// file says that the node is a regular file, and dir that it is in Inodes.directories.
 	file, dir bool
@@ -144,7 +144,7 @@ func (t *Inodes) Forget(node, lookups uint64) {
 // CheckedOwner is the owner with which the kernel has checked a request.
 type CheckedOwner struct {
 	attr.Ownership
-	// MayBeIgnored says that the owner of a regular file has changed. The kernel ignores a reply that a write has overtaken: see Attrs.Owner.
+	// MayBeIgnored says that the kernel may still have a former owner, because it ignores a reply that a write has overtaken. Attrs.Owner tells.
 	MayBeIgnored bool
 }
 

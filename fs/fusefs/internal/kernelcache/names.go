@@ -46,7 +46,8 @@ type Names struct {
 // Cacheable says which parts of a reply may have a timeout, provided that locks cover them.
 type Cacheable struct{ Attr, Name bool }
 
-// Reply records a reply that gives the kernel the inode a under a name in the request's directory. The handler must not block afterwards.
+// Reply records a reply that gives the kernel the inode a under a name in the request's directory. It counts a lookup, so the reply
+// must then be sent with this node. The handler must not block afterwards.
 func (n *Names) Reply(h *fuse.InHeader, name string, a *attr.Attr) Cacheable {
 	node, seen := n.Node(a.FID), n.canObserve(h)
 	n.keepUncached(a)
