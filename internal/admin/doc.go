@@ -8,7 +8,7 @@
 //   - command: what an administrator has a job do, a [Command]. It goes on after its caller has left.
 //   - status: the state, progress and error of a job's last command, a [Status].
 //   - runner: what executes the commands of one job, a [Runner]. [Jobs] has the runners of a process.
-//   - finding: one thing that is wrong, and what to do about it, a [Finding]. Package ui/internal/health makes them.
+//   - finding: one thing that is wrong, and what to do about it, a [Finding]. Package internal/health makes them.
 //
 // Within a process, commands and statuses are values. Between processes they travel as the text of the job's
 // parameter, which every release reads and writes. Only text.go knows that text.

@@ -70,7 +70,7 @@ func (s *Server) planBackup(c echo.Context, q *backupRequest, p *plan) error {
 	if err != nil {
 		return err
 	}
-	mdt, old := self.FSName+"-MDT0000", ""
+	mdt, old := admin.RootMDT(self.FSName), ""
 	file := filepath.Join(dir, mdt+"-manual-"+time.Now().UTC().Format("20060102T150405Z")+".backup")
 	if b := self.Backups; b != nil && b.NewestMs != 0 {
 		old = phrase.Age(time.Now().UnixMilli()-b.NewestMs) + " old"

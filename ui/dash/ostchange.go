@@ -22,7 +22,7 @@ import (
 func drainJob(ost string) admin.Job { return admin.Job{Kind: admin.DrainJob, Target: ost} }
 
 func backupJob(fsname string) admin.Job {
-	return admin.Job{Kind: admin.BackupJob, Target: fsname + "-MDT0000"}
+	return admin.Job{Kind: admin.BackupJob, Target: admin.RootMDT(fsname)}
 }
 
 var rebalanceJob = admin.Job{Kind: admin.RebalanceJob}

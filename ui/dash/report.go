@@ -133,7 +133,7 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 	m := meters{at: now, counts: map[string]float64{}, times: map[string]stats.HistogramSnapshot{}}
 	tree := readTree(f.registry)
 	if self.Group != nil && !self.Home { // A follower has the parameters of its backups, and no MDT.
-		v.ReplicaDir = printable(self.Dirs[self.FSName+"-MDT0000"])
+		v.ReplicaDir = printable(self.Dirs[admin.RootMDT(self.FSName)])
 		tree.targets = slices.DeleteFunc(tree.targets, func(t *targetFigures) bool { return t.card.Kind == "MDT" })
 	}
 	machine := tree.machine()

@@ -190,7 +190,7 @@ func withFollowers(servers []processView, o *overview) []processView {
 		}
 		p := &servers[at]
 		p.Targets = slices.Insert(p.Targets, 0, siteTarget{
-			Name:     o.FSName + "-MDT0000",
+			Name:     admin.RootMDT(o.FSName),
 			Kind:     "MDT",
 			Dir:      p.replicaDir,
 			State:    r.Role,

@@ -52,7 +52,7 @@ func (s *session) owner(name, target string) (*param.Process, error) {
 			return nil, err
 		}
 		if p.Scope == param.WithoutLeader { // Another replica of this host stands for the MDT.
-			nodes = slices.DeleteFunc(nodes, func(n param.Node) bool { return deviceOf(n.Name) == p.FSName+"-MDT0000" })
+			nodes = slices.DeleteFunc(nodes, func(n param.Node) bool { return deviceOf(n.Name) == admin.RootMDT(p.FSName) })
 		}
 		switch {
 		case len(nodes) == 0:

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/strakefs/strake/fs/virtual"
+	"github.com/strakefs/strake/internal/admin"
 )
 
 // masterTime is how long the master of quota has for an answer.
@@ -56,7 +57,7 @@ func (m *master) name() string {
 	if best.fsname == "" {
 		return "MDT0000"
 	}
-	return safe(best.fsname) + "-MDT0000"
+	return admin.RootMDT(safe(best.fsname))
 }
 
 // mountsOf gives the mounts that paths are on, or all of this machine's when none is named.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/membership"
 )
 
@@ -103,7 +104,7 @@ func (p *Process) belongsWith(q *Process) bool {
 
 // leaderRoots are the subtrees of the parts that only the leader runs.
 func leaderRoots(fsname string) []string {
-	mdt := fsname + "-MDT0000"
+	mdt := admin.RootMDT(fsname)
 	return []string{"mdt", "mdd", "mgs", "osp", "lod", "qmt", "nodemap", "osd-strake." + mdt, "ldlm.namespaces.mdt-" + mdt}
 }
 

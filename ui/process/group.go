@@ -9,6 +9,7 @@ import (
 
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
+	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/membership"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/ui/dash"
@@ -124,7 +125,7 @@ func (p *Process) registerFigures(name, help string, figures func() []stats.Figu
 	}, figures, stats.Metric("strake_"+name), stats.Label{Name: "target", Value: p.mdtName()})
 }
 
-func (p *Process) mdtName() string { return p.cfg.FSName + "-MDT0000" }
+func (p *Process) mdtName() string { return admin.RootMDT(p.cfg.FSName) }
 
 func groupFigures(g *membership.Status) []stats.Figure {
 	if g.Removed {
