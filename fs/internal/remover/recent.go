@@ -18,9 +18,12 @@ type event struct {
 type recent [127]bucket
 
 type bucket struct {
-	mu     sync.Mutex
-	events [32]event // newest first, and zero behind the oldest; guarded by mu
+	mu sync.Mutex
+	// events is nil until the first one, so that an idle mount is small. The newest is first, and zeros follow the oldest. guarded by mu
+	events *[bucketEvents]event
 }
+
+const bucketEvents = 32
 
 func (r *recent) of(dir uint64) *bucket { return &r[dir%uint64(len(r))] }
 
@@ -29,6 +32,9 @@ func (r *recent) add(e event) {
 	b := r.of(e.dir)
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.events == nil {
+		b.events = new([bucketEvents]event)
+	}
 	end := 0
 	for ; end < len(b.events)-1; end++ {
 		if old := &b.events[end]; old.name == e.name && old.dir == e.dir && old.thread == e.thread {
@@ -43,8 +49,11 @@ func (r *recent) add(e event) {
 // events may have been displaced.
 func (r *recent) find(dir uint64, matches func(event) bool) (found event, horizon time.Time) {
 	b := r.of(dir)
+	var events [bucketEvents]event
 	b.mu.Lock()
-	events := b.events
+	if b.events != nil {
+		events = *b.events
+	}
 	b.mu.Unlock()
 	horizon = events[len(events)-1].at
 	for _, e := range events {

@@ -36,7 +36,7 @@ func New(proc *procfs.FS) *Tracker {
 	return &Tracker{proc: proc, seed: maphash.MakeSeed(), threads: map[uint32]caller{}, histories: map[task]history{}}
 }
 
-// Created notes that a thread has made a file. It neither allocates nor makes a system call.
+// Created notes that a thread has made a file. It makes no system call, and allocates only when a bucket is first used.
 func (t *Tracker) Created(thread uint32, dir uint64, name string) {
 	t.creates.add(event{dir: dir, name: maphash.String(t.seed, name), thread: thread, at: time.Now()})
 }
