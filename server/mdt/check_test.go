@@ -172,6 +172,7 @@ func TestCrossRenamesDoNotDeadlock(t *testing.T) {
 		d := cl.must(fid.Root, fmt.Sprintf("top%d", i), dir|0o777)
 		dirs = append(dirs, d)
 		cl.must(d, "x", dir|0o777)
+		cl.must(d, "stays", dir|0o777) // An empty directory could be replaced or removed, and all later renames in it would fail.
 	}
 	dirs = append(dirs, fid.Root)
 	var moved atomic.Int64

@@ -63,7 +63,8 @@ func TestComponentsGetObjectsWhenTheyAreUsed(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(m[0], small), make([]byte, 1<<20), 0o644))
 	has("small", "1,0,0")
 
-	f, err := os.OpenFile(filepath.Join(m[0], dir, "cut"), os.O_CREATE|os.O_RDWR, 0o644)
+	// With O_RDWR the file could be mapped, and a read of a hole would make its objects: see writeFollowsAStoreIntoAHole.
+	f, err := os.OpenFile(filepath.Join(m[0], dir, "cut"), os.O_CREATE|os.O_WRONLY, 0o644)
 	must(t, err)
 	defer f.Close()
 	want := bytes.Repeat([]byte("strake"), 100_000)
