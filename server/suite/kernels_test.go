@@ -380,7 +380,14 @@ func writesBesideStores(t *testing.T, _ *mounts, a, b string) {
 		}
 		return nil
 	}
-	sideBySide(t, store, write)
+	// The stores go on until 60 writes have returned, so a write that waits for a pause in the stores hangs the test.
+	writes := func() (err error) {
+		for i := 0; i < 20 && err == nil; i++ {
+			err = write()
+		}
+		return err
+	}
+	sideBySide(t, store, writes)
 }
 
 // storesAnswerWrites: one task sets a byte past the page cache, and another one clears it through a mapping as soon as it sees that.

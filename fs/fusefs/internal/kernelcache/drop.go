@@ -39,7 +39,8 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 		p.wait.Go(func() {
 			defer close(written)
 			<-over
-			for p.awaitWriteback(node, from, end) != nil && p.client.Mappable(g) && p.life.Err() == nil {
+			recalled := func() []extent.Extent { return []extent.Extent{{Start: off, End: pick(n == 0, extent.EOF, off+n)}} }
+			for p.awaitWriteback(node, recalled) != nil && p.client.Mappable(g) && p.life.Err() == nil {
 				time.Sleep(launderWait) // Without proof the lock stays, until the file is closed or the OST evicts this mount.
 			}
 		})
@@ -129,16 +130,26 @@ func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan s
 
 // DropWritten drops the pages of n bytes at off that a request has just written past the page cache. It waits for READs that may have older bytes.
 func (p *Pages) DropWritten(g fid.FID, off, n uint64) {
-	node := p.Node(g)
-	for rest := []extent.Extent{{Start: off, End: off + n}}; len(rest) > 0; {
+	node, written := p.Node(g), extent.Extent{Start: off, End: off + n}
+	if p.features.has(featureWritebackWait) || !p.client.Mappable(g) {
+		p.dropAll(node, written)
+		return
+	}
+	// A copy of a page with the old bytes must arrive while the write is under way: see overlap.go. The kernel sends a READ of a page only
+	// after the replies to its copies, so a page that is read again needs no wait. It must get none: stores can make new copies without end.
+	unread, end := p.reads.watch(node, written) // Before the drop, which the READ can follow at once.
+	defer end()
+	p.dropAll(node, written)
+	_ = p.awaitWriteback(node, unread) // It fails when the mount cannot be reached, which is logged at the start.
+}
+
+// dropAll drops the pages of bytes that have been written, but for those whose READ waits for a lock.
+func (p *Pages) dropAll(node uint64, written extent.Extent) {
+	for rest := []extent.Extent{written}; len(rest) > 0; {
 		e := rest[0]
 		over := p.dropAround(node, int64(e.Start), int64(e.End), p.writes.pages(node))
 		again, _ := p.awaitDrop(context.Background(), node, e, over) // That context does not end.
 		rest = append(rest[1:], again...)
-	}
-	if !p.features.has(featureWritebackWait) && p.client.Mappable(g) {
-		// A copy of a page with the old bytes must arrive while the write is under way: see overlap.go.
-		_ = p.awaitWriteback(node, int64(off), int64(off+n)) // It fails when the mount cannot be reached, which is logged at the start.
 	}
 }
 

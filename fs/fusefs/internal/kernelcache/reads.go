@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/internal/procfs"
 )
 
@@ -19,8 +20,15 @@ type readTable struct {
 }
 
 type readShard struct {
-	mu    sync.Mutex
-	reads []pendingRead // guarded by mu
+	mu      sync.Mutex
+	reads   []pendingRead  // guarded by mu
+	watches []*unreadPages // guarded by mu
+}
+
+// unreadPages is the part of a range of one node for which no READ has begun since readTable.watch.
+type unreadPages struct {
+	node uint64
+	rest []extent.Extent // guarded by the mutex of the node's shard
 }
 
 type pendingRead struct {
@@ -35,6 +43,39 @@ func (t *readTable) begin(in *fuse.ReadIn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reads = append(s.reads, pendingRead{in.Unique, in.NodeId, in.Offset, in.Offset + uint64(in.Size)})
+	for _, w := range s.watches {
+		if w.node == in.NodeId {
+			w.remove(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)})
+		}
+	}
+}
+
+func (w *unreadPages) remove(read extent.Extent) {
+	var rest []extent.Extent
+	for _, e := range w.rest {
+		rest = append(rest, without(e, []extent.Extent{read})...)
+	}
+	w.rest = rest
+}
+
+// watch follows the READs of a range that begin from now on, until end is called. unread returns the parts that none of them has covered.
+func (t *readTable) watch(node uint64, e extent.Extent) (unread func() []extent.Extent, end func()) {
+	s := t.shard(node)
+	w := &unreadPages{node: node, rest: []extent.Extent{e}}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.watches = append(s.watches, w)
+	unread = func() []extent.Extent {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return w.rest
+	}
+	end = func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.watches = slices.DeleteFunc(s.watches, func(other *unreadPages) bool { return other == w })
+	}
+	return unread, end
 }
 
 // served records a READ whose handler waits for nothing more. Precondition: its thread can be observed.

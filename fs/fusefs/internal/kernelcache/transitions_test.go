@@ -7,6 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/status"
 )
 
@@ -178,5 +179,18 @@ func TestARefusedPageIsDroppedBeforeTheNextFlush(t *testing.T) {
 	<-flushed
 	if got = append(got, k.take()...); !slices.Equal(got, []string{"drop pages 0+4096"}) {
 		t.Errorf("the kernel was told %q", got)
+	}
+}
+
+func TestAPageThatIsReadAgainIsNotAwaited(t *testing.T) {
+	var reads readTable
+	const node = 7
+	unread, end := reads.watch(node, extent.Extent{Start: 100, End: 3 * pageSize})
+	defer end()
+	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node + 64}, Size: pageSize})
+	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node}, Offset: pageSize, Size: pageSize})
+	want := []extent.Extent{{Start: 100, End: pageSize}, {Start: 2 * pageSize, End: 3 * pageSize}}
+	if got := unread(); !slices.Equal(got, want) {
+		t.Errorf("%v are unread, want %v", got, want)
 	}
 }

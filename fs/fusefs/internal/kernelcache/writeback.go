@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strakefs/strake/fs/extent"
 	"golang.org/x/sys/unix"
 )
 
@@ -22,8 +23,9 @@ const (
 	probePause = 2 * time.Millisecond
 )
 
-// awaitWriteback waits until the kernel has had replies to all WRITE requests of mapped pages from off to end (-1: all) that it has begun.
-func (p *Pages) awaitWriteback(node uint64, off, end int64) error {
+// awaitWriteback waits until the kernel has had replies to all WRITE requests of mapped pages that it has begun in some ranges.
+// These may shrink meanwhile.
+func (p *Pages) awaitWriteback(node uint64, ranges func() []extent.Extent) error {
 	over := make(chan error, 1)
 	finish := func(err error) {
 		select {
@@ -32,9 +34,13 @@ func (p *Pages) awaitWriteback(node uint64, off, end int64) error {
 		}
 	}
 	for pause := probePause; ; pause *= 2 {
+		rest := ranges()
+		if len(rest) == 0 {
+			return nil
+		}
 		p.wait.Go(func() {
 			finish(p.withFile(node, unix.O_RDONLY, new(internalReplies), func(fd int) error {
-				finish(readNothing(fd, off, end)) // Before the close, which waits for the inode's lock before Linux 5.16.
+				finish(readNothingOf(fd, rest)) // Before the close, which waits for the inode's lock before Linux 5.16.
 				return nil
 			}))
 		})
@@ -48,14 +54,21 @@ func (p *Pages) awaitWriteback(node uint64, off, end int64) error {
 	}
 }
 
-func readNothing(fd int, off, end int64) error {
+func readNothingOf(fd int, ranges []extent.Extent) error {
 	st, err := cachedStat(fd)
 	if err != nil {
 		return err
 	}
-	if size := int64(pageEnd(st.Size)); end < 0 || end > size {
-		end = size
+	size := pageEnd(st.Size)
+	for _, e := range ranges {
+		if err := readNothing(fd, int64(min(e.Start, size)), int64(min(e.End, size))); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+func readNothing(fd int, off, end int64) error {
 	for failures := 0; off < end; {
 		_, _, errno := unix.Syscall6(unix.SYS_PREAD64, uintptr(fd), 0, uintptr(min(end-off, probeBytes)), uintptr(off), 0, 0)
 		if errno == 0 || errno == unix.EFAULT {
