@@ -380,9 +380,9 @@ func writesBesideStores(t *testing.T, _ *mounts, a, b string) {
 		}
 		return nil
 	}
-	// The stores go on until 60 writes have returned, so a write that waits for a pause in the stores hangs the test.
+	// The stores go on until three series of writes have returned, so a write that waits for a pause in the stores hangs the test.
 	writes := func() (err error) {
-		for i := 0; i < 20 && err == nil; i++ {
+		for i := 0; i < size(20, 500) && err == nil; i++ {
 			err = write()
 		}
 		return err
