@@ -2,13 +2,18 @@ package suite
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 )
 
@@ -54,6 +59,37 @@ func rewritesBesideTruncates(t *testing.T, m *mounts, a, b string) {
 	add(2*time.Millisecond, func(*rand.Rand) error { return other.Truncate(0) })
 	add(10*time.Millisecond, func(*rand.Rand) error { return openClose(other.Name(), unix.O_WRONLY|unix.O_TRUNC) })
 	m.unpunished(t, func() { together(t, 3*raceRun+3*callLimit, tasks...) })
+}
+
+// preemptedReadersOfARewrittenFile: a truncate takes the last page from under its readers, and the file then grows beyond its old end.
+func preemptedReadersOfARewrittenFile(t *testing.T, _ *mounts, a, b string) {
+	const readers = 48
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(readers + 2)) // The kernel has to choose among the readers, not the runtime.
+	record := bytes.Repeat([]byte("x"), 100)
+	read := func(fd int, buf []byte, offset int64, _ [2]int) (int, error) { return unix.Pread(fd, buf, offset) }
+	truncates := []func(here, there *os.File) error{
+		func(here, _ *os.File) error { return here.Truncate(0) },
+		func(here, _ *os.File) error { return openClose(here.Name(), unix.O_WRONLY|unix.O_TRUNC) },
+		func(_, there *os.File) error { return there.Truncate(0) },
+	}
+	for round, began := 0, time.Now(); round < len(truncates) || time.Since(began) < raceRun; round++ {
+		name := fmt.Sprint("/", round)
+		must(t, os.WriteFile(a+name, record, 0o644))
+		here := openFile(t, a+name, unix.O_RDWR)
+		there := openFile(t, b+name, unix.O_RDWR)
+		var rewritten atomic.Bool
+		var started sync.WaitGroup
+		var tasks errgroup.Group
+		for range readers {
+			started.Add(1)
+			tasks.Go(func() error { return readUntil(int(here.Fd()), read, started.Done, &rewritten) })
+		}
+		started.Wait()
+		truncated := truncates[round%len(truncates)](here, there)
+		_, wrote := here.WriteAt(bytes.Repeat(record, 2), 0)
+		rewritten.Store(true)
+		must(t, errors.Join(truncated, wrote, tasks.Wait()))
+	}
 }
 
 // TestReadsAndStoresBesideTruncates: a truncate holds back a mapped page that a recall waits for, while a short READ waits for that truncate.

@@ -44,14 +44,17 @@ func (m *mount) keepUncached(a *attr.Attr) {
 	}
 }
 
-// admitGrowth comes before the kernel gets a larger size, and after the drop of any page that lacks the new bytes. beforeWait, which may be nil,
+// admitGrowth comes before the kernel gets a larger size, and after the drop of any page that lacks the new bytes. beforeWait
 // is called if there is more to do than a look at the tables. The error is ctx's.
 func (s *sizes) admitGrowth(ctx context.Context, g growth, beforeWait func()) error {
-	if !s.seesThreads {
-		return nil
-	}
 	reads, alone := s.client.ReadsPages(s.FID(g.node))
 	if !reads {
+		return nil
+	}
+	if err := s.unseen.admitGrowth(ctx, g, beforeWait); err != nil {
+		return err
+	}
+	if !s.seesThreads {
 		return nil
 	}
 	f, known := s.readers.byNode.Load(g.node)
@@ -60,9 +63,7 @@ func (s *sizes) admitGrowth(ctx context.Context, g growth, beforeWait func()) er
 	if !mayMissReaders && (!known || f.allHarmless()) {
 		return nil
 	}
-	if beforeWait != nil {
-		beforeWait()
-	}
+	beforeWait()
 	have, err := s.kernelSize(g.node)
 	if err == nil && have >= g.to {
 		return nil

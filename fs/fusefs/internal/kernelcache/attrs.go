@@ -20,7 +20,7 @@ type Attrs struct {
 // Getattr serves a GETATTR or STATX by calling fetch, which fills a. byHandle says that the kernel asks for an open file, before it reads or seeks.
 func (t *Attrs) Getattr(r Request, h *fuse.InHeader, a *attr.Attr, byHandle bool, fetch func() error) error {
 	if byHandle {
-		t.readers.awaitEviction(r, h.NodeId)
+		t.readers.awaitRelease(r, h.NodeId)
 	}
 	version := t.sizes.version(h.NodeId)
 	if err := fetch(); err != nil || !a.IsFile() {
@@ -47,6 +47,8 @@ func (t *Attrs) Setattr(r Request, in *fuse.SetAttrIn, a *attr.Attr, change func
 	}
 	truncates := in.Valid&fuse.FATTR_SIZE != 0
 	if truncates {
+		replying := t.unseen.guardTruncate(r, in.NodeId)
+		defer replying()
 		t.sizes.truncates.own.Store(in.NodeId, new(ownTruncate))
 		defer t.sizes.truncates.own.Delete(in.NodeId)
 		t.pages.appends.finish(in.NodeId, nil)

@@ -114,10 +114,9 @@ type mount struct {
 	// replies are those with names and attributes that the kernel may not have applied.
 	replies replyTable
 	readers readerTable
-	// hasUnseenReaders says that a thread which cannot be observed may read through the page cache: see evict.go.
-	hasUnseenReaders atomic.Bool
-	reads            readTable
-	writes           writeTable
+	unseen  unseenReaders
+	reads   readTable
+	writes  writeTable
 }
 
 // New makes the Cache of a mount. Init, Start and Close follow in that order.
@@ -136,6 +135,19 @@ func New(o Options) *Cache {
 	s.truncates.pauses = map[uint64]*writePause{}
 	c := &Cache{mount: m, Pages: Pages{mount: m, sizes: s, appends: splitAppends{byNode: map[uint64]*splitAppend{}}}}
 	c.Attrs = Attrs{mount: m, sizes: s, pages: &c.Pages}
+	m.unseen = unseenReaders{readers: &m.readers, graces: m.fallbacks[fallbackThreadNotRun], wait: &m.wait, kernel: unseenKernel{
+		size: s.kernelSize, invalidateAttrs: m.invalidateAttrs, lockInode: s.lockInode,
+		readsPages: func(node uint64) bool {
+			reads, _ := m.client.ReadsPages(m.FID(node))
+			return reads
+		},
+		startEviction: func(node uint64) <-chan struct{} {
+			return m.startCall(func() error {
+				c.Pages.evictLastPage(node, 0, -1, m.writes.pages(node))
+				return nil
+			}).done
+		},
+	}}
 	c.Inodes = newInodes()
 	c.Names = Names{mount: m, sizes: s, inodes: c.Inodes, drops: make(chan struct{}, notificationsMax),
 		followers: make(chan struct{}, followersMax), lookupFollowers: make(chan struct{}, followersMax)}

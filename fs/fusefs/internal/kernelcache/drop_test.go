@@ -59,6 +59,7 @@ func listened(t *testing.T) (*Cache, int) {
 // idleClient has no mapping and no READ. Its other methods panic.
 type idleClient struct{ Client }
 
+func (idleClient) ReadsPages(fid.FID) (bool, bool)      { return false, false }
 func (idleClient) Mappable(fid.FID) bool                { return false }
 func (idleClient) WaitingPages(fid.FID) []extent.Extent { return nil }
 

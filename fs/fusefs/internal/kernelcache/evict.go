@@ -14,11 +14,11 @@ import (
 // whose threads cannot be seen, which before Linux 6.6 have to use the page cache.
 //
 // A notification drops a page even if a reader has it. POSIX_FADV_DONTNEED evicts only a page that nobody has. So the
-// last page is evicted instead of dropped. Where that fails, the next growth lists the busy threads again. An eviction
-// proves nothing about a page which the kernel has removed by itself, as it does for a truncate on any file system.
+// last page is evicted instead of dropped. Where that fails, the next growth lists the busy threads again, and waits
+// for those that cannot be seen (grace.go).
 
 // evictWait bounds an eviction for readers that cannot be seen. A page that is mapped, or lies in a pipe, cannot be evicted.
-const evictWait = 2 * time.Second
+const evictWait = 200 * time.Millisecond
 
 var errPageInUse = errors.New("the page is in use")
 
@@ -36,52 +36,57 @@ const (
 
 // eviction is the state of one file's evictions. Safe for concurrent use.
 type eviction struct {
-	running atomic.Int32
+	// holds counts the reasons to hold reads back.
+	holds atomic.Int32
 	// failedAt is the kernel's size at which an eviction has run out of time. It is not tried again at that size.
 	failedAt atomic.Uint64
 }
 
-// awaitEviction holds a read back at its GETATTR while the last page is being evicted. Readers in a tight loop would always have that page.
-func (t *readerTable) awaitEviction(request Request, node uint64) {
+// awaitRelease comes before a GETATTR by handle is served, and waits while reads are held back.
+func (t *readerTable) awaitRelease(request Request, node uint64) {
 	f, ok := t.byNode.Load(node)
-	if !ok || f.eviction.running.Load() == 0 {
+	if !ok || f.eviction.holds.Load() == 0 {
 		return
 	}
 	request.YieldReader()
-	ctx, cancel := context.WithTimeout(request, evictWait)
+	ctx, cancel := context.WithTimeout(request, graceTime)
 	defer cancel()
-	_ = pollUntil(ctx, func() bool { return f.eviction.running.Load() == 0 }) // The wait only helps the eviction.
+	_ = pollUntil(ctx, func() bool { return f.eviction.holds.Load() == 0 }) // The caller may hold a lock that the release waits for.
 }
 
 // evictLastPage evicts a file's last page if it has zeros behind the end, lies between off and end (-1: all), and is not
 // among the locked ones.
 func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page int64, fate lastPageFate) {
 	f, known := p.readers.byNode.Load(node)
-	insists := p.hasUnseenReaders.Load()
+	insists := p.unseen.exist.Load()
 	if !insists && (!known || !f.isComplete()) { // The next growth lists the busy threads in any case.
 		return 0, lastPageInUse
 	}
 	if reads, _ := p.client.ReadsPages(p.FID(node)); !reads {
 		return 0, lastPageUnaffected
 	}
+	f = p.readers.of(node)
+	proven := f.padded.beginProof()
 	size, err := p.sizes.kernelSize(node)
 	if err != nil {
 		return 0, lastPageInUse
 	}
 	page = int64(size - size%pageSize)
-	if size%pageSize == 0 || !pageWithin(page, off, end) {
+	if size%pageSize == 0 {
+		proven()
 		return 0, lastPageUnaffected
 	}
-	state := &p.readers.of(node).eviction
-	if slices.Contains(locked, page) || state.failedAt.Load() == size {
+	if !pageWithin(page, off, end) {
+		return 0, lastPageUnaffected
+	}
+	if slices.Contains(locked, page) || f.eviction.failedAt.Load() == size {
 		return 0, lastPageInUse
 	}
 	p.conn.beginDrop(node)
 	defer p.conn.endDrop(node)
 	if insists {
-		state.running.Add(1)
-		defer state.running.Add(-1)
-		p.invalidateAttrs(node) // So that the next reads come to awaitEviction.
+		release := p.unseen.holdReads(node)
+		defer release()
 	}
 	// Where a handle past the page cache can be mapped, cachestat(2) exists. A handle through the page cache must not
 	// be opened there: the open waits for parallel direct writes, which may be waiting for this drop.
@@ -95,10 +100,13 @@ func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page
 	})
 	err = <-result
 	if errors.Is(err, context.DeadlineExceeded) {
-		p.fallbacks[fallbackThreadNotRun].Inc()
-		state.failedAt.Store(size)
+		f.eviction.failedAt.Store(size)
 	}
-	return page, pick(err == nil, lastPageEvicted, lastPageInUse)
+	if err != nil {
+		return page, lastPageInUse
+	}
+	proven()
+	return page, lastPageEvicted
 }
 
 // pageEviction is the eviction of one page.

@@ -30,7 +30,7 @@ const (
 	fallbackReadAheadEnded
 	// fallbackPauseExpired: writes went on before another client had finished its truncate.
 	fallbackPauseExpired
-	// fallbackThreadNotRun: a file grew without the proof that readers which cannot be seen are past its last page.
+	// fallbackThreadNotRun: a growth gave readers that cannot be seen graceTime, for lack of a proof that they are past the last page.
 	fallbackThreadNotRun
 	fallbackCount
 )

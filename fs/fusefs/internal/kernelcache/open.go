@@ -72,7 +72,7 @@ func (p *Pages) chooseCaching(ctx context.Context, caller *fuse.InHeader, h Open
 			h.ForcePages(ctx)
 		}
 		if !p.canObserve(caller) {
-			p.hasUnseenReaders.Store(true)
+			p.unseen.exist.Store(true)
 		}
 	case access != syscall.O_RDONLY && !p.MayWritePaged(caller):
 		h.AvoidPages()

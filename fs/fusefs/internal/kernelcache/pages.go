@@ -53,10 +53,11 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 	}
 	p.noteReader(&in.InHeader, shared)
 	if !p.canObserve(&in.InHeader) { // It may have got the descriptor from a process that can be.
-		p.hasUnseenReaders.Store(true)
+		p.unseen.exist.Store(true)
 	}
 	if n < len(buf) {
 		p.readers.notePadding(in.NodeId, in.Offset+uint64(n))
+		p.unseen.notePadding(in, uint64(n), p.sizes.cutting(in.NodeId))
 	}
 	return n, err
 }

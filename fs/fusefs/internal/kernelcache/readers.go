@@ -44,6 +44,7 @@ type endReader struct {
 // fileReaders are the readers of one open file. Safe for concurrent use.
 type fileReaders struct {
 	eviction eviction
+	padded   paddedPage
 	// turn is held by the one growth that lists and watches the threads. Many of those at once would take the processor from the threads
 	// that they wait for.
 	turn chan struct{}
@@ -117,11 +118,13 @@ func (t *readerTable) beginDrop(node uint64) (end func()) {
 	if !ok {
 		return func() {}
 	}
+	f.padded.addRemovals(1)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.dropping++
 	f.complete = false
 	return func() {
+		f.padded.addRemovals(-1)
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.dropping--

@@ -143,7 +143,7 @@ func (s *sizes) raise(ctx context.Context, r *resizing) (bool, error) {
 	if s.cutting(node) { // The cut has yet to wake the readers that wait for a page behind the end.
 		return false, nil
 	}
-	if err := s.admitGrowth(ctx, growth{node: node, to: size}, nil); err != nil {
+	if err := s.admitGrowth(ctx, growth{node: node, to: size}, func() {}); err != nil {
 		return false, err
 	}
 	change := s.begin(node, sizeChange{raisesTo: size})

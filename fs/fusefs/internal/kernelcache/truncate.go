@@ -137,6 +137,8 @@ func (t *Attrs) TruncateAtOpen(request Request, node uint64, open func() error) 
 	if l.err != nil { // The kernel does not have the file any more.
 		return open()
 	}
+	replying := t.unseen.guardTruncatingOpen(request, node)
+	defer replying()
 	change := s.begin(node, sizeChange{paused: true})
 	defer s.end(node, change)
 	s.parts.forgetNode(node)
