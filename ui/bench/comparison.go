@@ -66,6 +66,8 @@ type outcome struct {
 	Rounds [][2]float32 `json:"rounds"` // operations per second, ours and the control's
 }
 
+func (o outcome) interval() interval { return interval{o.Ratio, o.Low, o.High} }
+
 func (p piece) plus(q piece) piece {
 	return piece{p.count + q.count, p.elapsed + q.elapsed, p.cpu + q.cpu}
 }
@@ -98,7 +100,7 @@ func (c *comparison) judge() {
 	outside := max(int((float64(n-1)-1.96*math.Sqrt(float64(n)))/2), 0)
 	c.Ratio, c.Low, c.High = percentile(ratios, 0.5), ratios[outside], ratios[n-1-outside]
 	c.Settled = n >= leastRounds && c.width() <= widthSettled
-	c.Holds = c.Bar == 0 || n >= leastRounds && interval{c.Ratio, c.Low, c.High}.meets(c.Bar)
+	c.Holds = c.Bar == 0 || n >= leastRounds && c.interval().meets(c.Bar)
 	for arm, sum := range c.sums {
 		c.Rates[arm], c.CPU[arm] = sum.rate(), sum.cpuPerOp()
 	}

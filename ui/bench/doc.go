@@ -9,6 +9,7 @@
 // together) on one system. cos runs slices of a fixed time of several arms (one system under different settings) in turn, and
 // gives ratios of medians with limits. quota does so with a crew (threads of an ordinary user) and the ways of charging inodes, in rounds, and gives
 // medians of the rounds' ratios. seeds and capabilities run paired rounds of two arms until their ratios are known well enough: see pairing.
+// compare does so with two builds of strake, each in a cluster of its own.
 //
 // The workloads are in package load. A tool runs one of them in a folder that its user names. peers runs all of them on entrants (systems
 // with a column in its report), heat by heat.

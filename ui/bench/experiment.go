@@ -200,6 +200,10 @@ func version(ctx context.Context) string {
 	if err != nil {
 		return "strake, version unknown"
 	}
+	return versionOf(ctx, binary)
+}
+
+func versionOf(ctx context.Context, binary string) string {
 	out, err := exec.CommandContext(ctx, binary, "version").Output()
 	line, _, _ := strings.Cut(string(out), "\n")
 	if err != nil || line == "" {

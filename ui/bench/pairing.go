@@ -81,11 +81,16 @@ func neediest(spells []spell) int {
 	return index
 }
 
+// roundOrder is the arms of a round's slices.
+func roundOrder() [4]int {
+	first := rand.IntN(2)
+	return [...]int{first, 1 - first, 1 - first, first}
+}
+
 // round adds one round to c, unless a slice fails.
 func (p *pairing) round(c *comparison, slice func(arm int) (piece, error)) error {
 	var sums [2]piece
-	first := rand.IntN(2)
-	for _, arm := range [...]int{first, 1 - first, 1 - first, first} {
+	for _, arm := range roundOrder() {
 		done, err := slice(arm)
 		if err != nil {
 			return err

@@ -277,7 +277,7 @@ func (o *peersOptions) startOwn(ctx context.Context, base string) (field []entra
 		if column == strakeWriteback {
 			clientFlags = []string{"-o", "writeback"}
 		}
-		s, err := startProcessesWith(context.WithValue(ctx, tlsKey{}, column != strakePlain), filepath.Join(base, fmt.Sprint("strake", i)), clients, nil, clientFlags)
+		s, err := deployment{clients: clients, clientFlags: clientFlags}.start(context.WithValue(ctx, tlsKey{}, column != strakePlain), filepath.Join(base, fmt.Sprint("strake", i)))
 		if field = append(field, entrant{s, column, func() error { return s.restartAll(ctx) }}); err != nil {
 			return field, err
 		}

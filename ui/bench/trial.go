@@ -11,6 +11,7 @@ import (
 // trial is strake started for one measurement: one MDS, two OSS and so many clients.
 type trial struct {
 	dir         string // folder on the disk to measure; empty: the temporary folder
+	binary      string // empty: this program
 	clients     int
 	flags       []string // of the servers
 	clientFlags []string
@@ -26,7 +27,8 @@ func (t trial) run(ctx context.Context, measure func(s *system) error) (machine,
 	if err != nil {
 		return machine{}, fmt.Errorf("bench: %w", err)
 	}
-	s, err := startProcessesWith(ctx, filepath.Join(base, "processes"), t.clients, t.flags, t.clientFlags)
+	d := deployment{binary: t.binary, clients: t.clients, flags: t.flags, clientFlags: t.clientFlags}
+	s, err := d.start(ctx, filepath.Join(base, "processes"))
 	if err == nil {
 		err = measure(s)
 	}
