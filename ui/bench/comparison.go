@@ -34,6 +34,17 @@ const (
 	lowSlack = 0.02
 )
 
+// barRule says which part of a ratio's interval has to reach its bar.
+type barRule int
+
+const (
+	// byEstimate wants the ratio at the bar, and its lower limit within lowSlack of it.
+	byEstimate barRule = iota
+	byLowerLimit
+	// byUpperLimit fails only a ratio that is certainly below the bar.
+	byUpperLimit
+)
+
 // comparison is one rate in two arms, measured in paired rounds.
 type comparison struct {
 	Name string  `json:"name"`
@@ -47,6 +58,7 @@ type comparison struct {
 	// CommitShare is the part of the slices' time that was spent waiting for their closing commits, where that is measured.
 	CommitShare float64 `json:"commit_share,omitempty"`
 
+	rule                  barRule
 	sums                  [2]piece
 	commitTime, sliceTime time.Duration
 }
@@ -100,13 +112,25 @@ func (c *comparison) judge() {
 	outside := max(int((float64(n-1)-1.96*math.Sqrt(float64(n)))/2), 0)
 	c.Ratio, c.Low, c.High = percentile(ratios, 0.5), ratios[outside], ratios[n-1-outside]
 	c.Settled = n >= leastRounds && c.width() <= widthSettled
-	c.Holds = c.Bar == 0 || n >= leastRounds && c.interval().meets(c.Bar)
+	c.Holds = c.Bar == 0 || c.meetsBar()
 	for arm, sum := range c.sums {
 		c.Rates[arm], c.CPU[arm] = sum.rate(), sum.cpuPerOp()
 	}
 	if c.Rates[armControl] > 0 {
 		c.Overall = c.Rates[armOurs] / c.Rates[armControl]
 	}
+}
+
+func (c *comparison) meetsBar() bool {
+	switch {
+	case c.rule == byUpperLimit:
+		return c.High >= c.Bar
+	case len(c.Rounds) < leastRounds:
+		return false
+	case c.rule == byLowerLimit:
+		return c.Low >= c.Bar
+	}
+	return c.interval().meets(c.Bar)
 }
 
 func (c *comparison) width() float64 { return max(c.High-c.Ratio, c.Ratio-c.Low) / c.Ratio }
@@ -132,7 +156,8 @@ const comparisonHead = "ours/control\tper second\tserver CPU, us\trounds\tratio 
 func (c *comparison) String() string {
 	verdict := "-"
 	if c.Bar > 0 {
-		if verdict = fmt.Sprintf("%.2f %s", c.Bar, holdsText(c.Holds)); !c.Settled {
+		limit := map[barRule]string{byLowerLimit: " at the lower limit", byUpperLimit: " at the upper limit"}[c.rule]
+		if verdict = fmt.Sprintf("%.2f%s %s", c.Bar, limit, holdsText(c.Holds)); !c.Settled {
 			verdict += ", not known to 1 %"
 		}
 	}

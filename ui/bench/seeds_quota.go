@@ -25,7 +25,7 @@ func (r *seedRun) quota(ctx context.Context) error {
 	ops, most := [...]string{"creates", "unlinks"}, quotaThreads[len(quotaThreads)-1]
 	for _, threads := range quotaThreads {
 		for i, op := range ops {
-			on[i] = f.about(quotaBar, "%s by %d, quota on/off", op, threads)
+			on[i] = f.quotaPoint(op, threads)
 		}
 		spells = append(spells, r.quotaSpell(ctx, field, threads, quotaOff, on))
 	}
@@ -35,19 +35,32 @@ func (r *seedRun) quota(ctx context.Context) error {
 	if err := r.settle(ctx, append(spells, r.quotaSpell(ctx, field, most, quotaControl, locked))...); err != nil {
 		return err
 	}
-	// The worst of ten noisy ratios is low by chance. All their rounds together have a much narrower interval.
-	all := f.compare(0, "all points, quota on/off")
-	for _, c := range f.central {
+	f.poolQuotaPoints()
+	f.beside("16 threads on a mount lose by quota without that lock", "0 to 11 %, 7 to 27 %", "%.1f %%, %.1f %%", 100*(1-on[0].Ratio), 100*(1-on[1].Ratio))
+	cost, err := r.storeCosts(ctx, r.quotaLever(quotaOff))
+	f.beside("records committed per create, off -> on", "-", "%.4f -> %.4f", cost[armControl].records, cost[armOurs].records)
+	return err
+}
+
+// quotaPoint enters one operation by one number of threads. The worst of ten noisy ratios is low by chance, so a point fails only if its whole
+// interval lies below the bar.
+func (r *seedReport) quotaPoint(op string, threads int) *comparison {
+	c := r.about(quotaBar, "%s by %d, quota on/off", op, threads)
+	c.rule = byUpperLimit
+	return c
+}
+
+// poolQuotaPoints enters the rounds of all points together. Their interval is much narrower, and has to lie wholly at or above the bar.
+func (r *seedReport) poolQuotaPoints() {
+	all := r.compare(quotaBar, "all points, quota on/off")
+	all.rule = byLowerLimit
+	for _, c := range r.central {
 		all.Rounds = append(all.Rounds, c.Rounds...)
 		for arm, sum := range c.sums {
 			all.sums[arm] = all.sums[arm].plus(sum)
 		}
 	}
 	all.judge()
-	f.beside("16 threads on a mount lose by quota without that lock", "0 to 11 %, 7 to 27 %", "%.1f %%, %.1f %%", 100*(1-on[0].Ratio), 100*(1-on[1].Ratio))
-	cost, err := r.storeCosts(ctx, r.quotaLever(quotaOff))
-	f.beside("records committed per create, off -> on", "-", "%.4f -> %.4f", cost[armControl].records, cost[armOurs].records)
-	return err
 }
 
 func (r *seedRun) quotaLever(control way) lever {

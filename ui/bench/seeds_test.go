@@ -64,6 +64,41 @@ func TestSeedHoldsOnlyIfAllDoes(t *testing.T) {
 	}
 }
 
+func TestQuotaCondition(t *testing.T) {
+	for name, k := range map[string]struct {
+		first, rest, spread int64 // of the points' ratios, in thousandths
+		rounds              int64
+		holds               bool
+	}{
+		"no cost":                           {1000, 1000, 50, 51, true},
+		"a point is low within its limits":  {970, 995, 50, 51, true},
+		"a point is wholly below the bar":   {950, 1000, 50, 51, false},
+		"together at the bar, but not sure": {982, 982, 50, 51, false},
+		"exactly the bar":                   {980, 980, 0, 51, true},
+		"too few rounds":                    {1000, 1000, 0, 3, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var r seedReport
+			for point := range 10 {
+				c, middle := r.quotaPoint("creates", point), k.rest
+				if point == 0 {
+					middle = k.first
+				}
+				for i := range k.rounds {
+					ours := middle - k.spread + 2*k.spread*i/(k.rounds-1)
+					c.add([2]piece{{count: ours, elapsed: time.Second}, {count: 1000, elapsed: time.Second}})
+				}
+				c.judge()
+			}
+			r.poolQuotaPoints()
+			r.conclude(0)
+			if r.Holds != k.holds {
+				t.Errorf("want holds %v:\n%v", k.holds, &r)
+			}
+		})
+	}
+}
+
 func TestSeedVerdict(t *testing.T) {
 	for _, k := range []struct {
 		name           string
