@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // deployment is strake as one MDS, two OSS and some clients, all processes that speak TCP, or TLS, over loopback.
@@ -14,6 +15,8 @@ type deployment struct {
 	clients     int
 	flags       []string // of the servers; clients get faultInjection too
 	clientFlags []string
+	// replicated gives the MDT three replicas, and each file two copies. It needs TLS.
+	replicated bool
 }
 
 // startProcesses starts a deployment of this program. flags are further ones of the servers.
@@ -58,38 +61,84 @@ func (d deployment) start(ctx context.Context, base string) (s *system, err erro
 
 // startServers returns the flags with which a client joins.
 func (d deployment) startServers(ctx context.Context, s *system) (join []string, err error) {
-	ports, err := freePorts(6)
+	const osses = 2
+	replicas := 1
+	if d.replicated {
+		replicas = 3
+	}
+	ports, err := freePorts(2 * (replicas + osses))
 	if err != nil {
 		return nil, err
 	}
-	data := func(target string) string { return filepath.Join(s.base, target) }
-	server := func(name string, args ...string) error {
-		return s.start(name, nil, slices.Concat([]string{d.binary}, join, d.flags, args)...)
+	listen, web := ports[:replicas+osses], ports[replicas+osses:]
+	mgs := []string{"--mgs", strings.Join(listen[:replicas], ",")}
+	mdt := filepath.Join(s.base, "mdt0")
+	// server starts the next server, and waits until its log has the text ready.
+	server := func(name, data, ready string, flags ...string) error {
+		at := len(s.list)
+		own := []string{"--data", filepath.Join(s.base, data), "--listen", listen[at], "--http", web[at]}
+		if err := s.start(name, nil, slices.Concat([]string{d.binary}, flags, own, d.flags)...); err != nil {
+			return err
+		}
+		return await(ctx, name+" to start", s.list, func() bool { return listening(listen[at]) && logged(s.list[at], ready) })
 	}
 	if !overTLS(ctx) {
 		join = []string{"--insecure"}
 	}
-	if err := server("mds", "--role=mds", "--data", data("mdt0"), "--listen", ports[0], "--http", ports[3]); err != nil {
-		return nil, err
+	first := append([]string{"--role=mds"}, join...)
+	if d.replicated {
+		first = append(first, "--copies=2")
 	}
-	if err := await(ctx, "the MGS at "+ports[0], s.list, func() bool { return listening(ports[0]) }); err != nil {
+	if err := server("mds", "mdt0", "", first...); err != nil {
 		return nil, err
 	}
 	if overTLS(ctx) {
-		if join, err = joinFlags(ctx, d.binary, data("mdt0"), data("certs")); err != nil {
+		if join, err = joinFlags(ctx, d.binary, mdt, filepath.Join(s.base, "certs")); err != nil {
 			return nil, err
 		}
 	}
-	join = append(join, "--mgs", ports[0])
-	for i := range 2 {
-		name := fmt.Sprintf("oss%d", i)
-		if err := server(name, "--role=oss", "--data", data(fmt.Sprintf("ost%d", i)), "--listen", ports[1+i], "--http", ports[4+i]); err != nil {
+	for i := 1; i < replicas; i++ {
+		token, err := createToken(ctx, d.binary, mdt, "--role=mds")
+		if err != nil {
 			return nil, err
 		}
-		p := s.list[len(s.list)-1]
-		if err := await(ctx, name+" to register", s.list, func() bool { return logged(p, ": registered") }); err != nil {
+		name := fmt.Sprint("mds", i)
+		flags := append([]string{"--role=mds", "--replica", "--node-name", name, "--token", token}, mgs...)
+		if err := server(name, fmt.Sprint("mdt0.", i), "", flags...); err != nil {
+			return nil, err
+		}
+		if err := await(ctx, name+" to get its vote", s.list, func() bool { return votersOf(ctx, s.list[0]) > i }); err != nil {
+			return nil, err
+		}
+	}
+	join = append(join, mgs...)
+	for i := range osses {
+		name := fmt.Sprint("oss", i)
+		flags := append([]string{"--role=oss"}, join...)
+		if d.replicated {
+			flags = append(flags, "--failure-domain", name)
+		}
+		if err := server(name, fmt.Sprint("ost", i), ": registered", flags...); err != nil {
 			return nil, err
 		}
 	}
 	return join, nil
+}
+
+// votersOf counts the replicas that vote, as an MDS sees them; 0 if it does not answer.
+func votersOf(ctx context.Context, mds *process) (voters int) {
+	socket, err := paramsOf(ctx, mds.cmd.Process.Pid)
+	if err != nil {
+		return 0
+	}
+	defer socket.Close()
+	if socket.Group == nil {
+		return 0
+	}
+	for _, r := range socket.Group.Replicas {
+		if r.Voter {
+			voters++
+		}
+	}
+	return voters
 }

@@ -20,11 +20,12 @@ import (
 
 // The columns of `peers` beside the loopback and the peers.
 const (
-	strakeTLS       = "strake"
-	strakePlain     = "strake --insecure"
-	strakeWriteback = "strake -o writeback"
-	inMemory        = "in-memory"
-	bareDisk        = "disk"
+	strakeTLS        = "strake"
+	strakePlain      = "strake --insecure"
+	strakeWriteback  = "strake -o writeback"
+	strakeReplicated = "strake, replicated"
+	inMemory         = "in-memory"
+	bareDisk         = "disk"
 )
 
 // peersOptions are the flags and arguments of `strake bench peers`.
@@ -37,6 +38,7 @@ type peersOptions struct {
 	pause                        time.Duration
 	only, restarts, secondMounts []string
 	drop, plain, near, writeback bool
+	replicated                   bool
 
 	peers []peerMount
 	rows  []peerRow // those that are wanted
@@ -84,7 +86,9 @@ tree-read, tree-reread and tree-remove. A peer takes part in these two groups on
 The group same-host has near-stream-read and near-rand-read, in which strake's client reads the OSTs' files directly.
 
 --writeback adds two systems: strake over TLS, mounted with -o writeback, and an in-memory go-fuse file system, which runs the rows of
-empty and small files.`,
+empty and small files.
+
+--replicated adds strake over TLS with three replicas of the MDT and two copies of each file.`,
 		Example: `  strake bench peers moosefs=/mnt/moose --second-mount moosefs=/mnt/moose2
   strake bench peers --only one-client moosefs=/mnt/moose glusterfs=/mnt/gluster
   strake bench peers --only 'small-*,create-16' --rounds 40 nfs=/mnt/nfs
@@ -114,6 +118,7 @@ empty and small files.`,
 	f.BoolVar(&o.drop, "drop-caches", true, "drop the clean caches of this whole host before each cold read")
 	f.BoolVar(&o.plain, "plain", true, "measure strake with --insecure as well")
 	f.BoolVar(&o.writeback, "writeback", false, "measure strake with -o writeback and an in-memory file system as well")
+	f.BoolVar(&o.replicated, "replicated", false, "measure strake with three replicas of the MDT and two copies of each file as well")
 	f.BoolVar(&o.near, "near-reads", false, "let strake's clients read the files of this host's OSTs directly in every row; the bars against MooseFS then do not apply")
 	return cmd
 }
@@ -122,6 +127,9 @@ func (o *peersOptions) namePeers(args []string) error {
 	taken := []string{strakeTLS, strakePlain, loopback, bareDisk}
 	if o.writeback {
 		taken = append(taken, strakeWriteback, inMemory)
+	}
+	if o.replicated {
+		taken = append(taken, strakeReplicated)
 	}
 	for _, arg := range args {
 		name, dir, _ := strings.Cut(arg, "=")
@@ -269,15 +277,16 @@ func (o *peersOptions) startOwn(ctx context.Context, base string) (field []entra
 	if len(o.twoMountRows()) > 0 {
 		clients = 2
 	}
-	for i, column := range []string{strakeTLS, strakePlain, strakeWriteback} {
-		if column == strakePlain && !o.plain || column == strakeWriteback && !o.writeback {
+	wanted := map[string]bool{strakeTLS: true, strakePlain: o.plain, strakeWriteback: o.writeback, strakeReplicated: o.replicated}
+	for i, column := range []string{strakeTLS, strakePlain, strakeWriteback, strakeReplicated} {
+		if !wanted[column] {
 			continue
 		}
-		var clientFlags []string
+		d := deployment{clients: clients, replicated: column == strakeReplicated}
 		if column == strakeWriteback {
-			clientFlags = []string{"-o", "writeback"}
+			d.clientFlags = []string{"-o", "writeback"}
 		}
-		s, err := deployment{clients: clients, clientFlags: clientFlags}.start(context.WithValue(ctx, tlsKey{}, column != strakePlain), filepath.Join(base, fmt.Sprint("strake", i)))
+		s, err := d.start(context.WithValue(ctx, tlsKey{}, column != strakePlain), filepath.Join(base, fmt.Sprint("strake", i)))
 		if field = append(field, entrant{s, column, func() error { return s.restartAll(ctx) }}); err != nil {
 			return field, err
 		}

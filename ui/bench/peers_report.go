@@ -105,7 +105,7 @@ func (o *peersOptions) line(row peerRow, found peerSamples) peerLine {
 		rivals = append(rivals, measured(p.name)...)
 	}
 	l := peerLine{Row: row.name, Group: row.group, Unit: row.unit, Verdicts: []peerVerdict{}}
-	l.Figures = slices.Concat(measured(strakeTLS, strakePlain), measured(o.writebackColumns()...), measured(loopback), rivals, measured(bareDisk))
+	l.Figures = slices.Concat(measured(strakeTLS, strakePlain, strakeReplicated), measured(o.writebackColumns()...), measured(loopback), rivals, measured(bareDisk))
 	if o.writeback {
 		l.judgeWriteback()
 	}
@@ -132,6 +132,9 @@ func (o *peersOptions) line(row peerRow, found peerSamples) peerLine {
 
 func (o *peersOptions) conditions() []string {
 	list := []string{"strake: 1 MDS, 2 OSS and 1 client (2 for sharing and tree) as processes, with their defaults; the loopback without passthrough"}
+	if o.replicated {
+		list = append(list, strakeReplicated+": the same with 3 replicas of the MDT and 2 copies of each file, all on one disk")
+	}
 	if o.near {
 		list = append(list, "strake reads its OSTs' files directly in every row (--near-reads): the bars against MooseFS do not apply")
 	} else {

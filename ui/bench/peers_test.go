@@ -111,7 +111,7 @@ func TestPeersMeasuresEveryRow(t *testing.T) {
 	t.Setenv("GORACE", "atexit_sleep_ms=0")
 	t.Setenv("STRAKE_WAKEUP_LATENCY", "off") // Busy-waiting would take CPU time from other tests.
 	const line = "peers --json --dir DIR --rounds 1 --items 16 --dirs 16 --files 4 --records 2 --size 2m --time 20ms --plain=false --drop-caches=false" +
-		" --shared-files 3 --tree-entries 20 --pause 0 --writeback x=DIR --second-mount x=DIR"
+		" --shared-files 3 --tree-entries 20 --pause 0 --writeback --replicated x=DIR --second-mount x=DIR"
 	var out bytes.Buffer
 	var r peersReport
 	if err := runLine(t.Context(), &out, line, usersFolder(t)); err != nil || json.Unmarshal(out.Bytes(), &r) != nil || len(r.Rows) != 31 {
@@ -131,6 +131,7 @@ func TestPeersMeasuresEveryRow(t *testing.T) {
 		if want = slices.Insert(want, 1, strakeWriteback); l.Row == "create-1" && l.writebackFigure().Requests == 0 {
 			t.Error("no request is counted")
 		}
+		want = slices.Insert(want, 1, strakeReplicated)
 		if !slices.EqualFunc(l.Figures, want, func(f peerFigure, name string) bool {
 			return f.System == name && f.Median > 0 && len(f.MachineCPURounds) == 1
 		}) {

@@ -45,7 +45,7 @@ func (l *peerLine) writebackFigure() *peerFigure {
 func (l *peerLine) judgeWriteback() {
 	ours := l.writebackFigure()
 	for _, f := range l.Figures {
-		if ours != nil && !slices.Contains([]string{strakeWriteback, strakePlain, loopback, bareDisk}, f.System) {
+		if ours != nil && !slices.Contains([]string{strakeWriteback, strakePlain, strakeReplicated, loopback, bareDisk}, f.System) {
 			l.WritebackVerdicts = append(l.WritebackVerdicts, newPeerVerdict(f.System, ours.Rounds, f.Rounds, writebackBar(l.Row, f.System)))
 		}
 	}

@@ -21,9 +21,14 @@ func overTLS(ctx context.Context) bool { return ctx.Value(tlsKey{}) == true }
 
 // joinFlags are those with which servers and clients join the MDS of a data folder.
 func joinFlags(ctx context.Context, binary, mdt, certs string) ([]string, error) {
-	out, err := exec.CommandContext(ctx, binary, "token", "create", "--role=oss,client", "--root", "--data", mdt).CombinedOutput()
+	token, err := createToken(ctx, binary, mdt, "--role=oss,client", "--root")
+	return []string{"--token", token, "--cert-dir", certs}, err
+}
+
+func createToken(ctx context.Context, binary, mdt string, flags ...string) (string, error) {
+	out, err := exec.CommandContext(ctx, binary, append([]string{"token", "create", "--data", mdt}, flags...)...).CombinedOutput()
 	if err != nil {
-		return nil, fmt.Errorf("bench: token create: %w: %s", err, out)
+		return "", fmt.Errorf("bench: token create: %w: %s", err, out)
 	}
-	return []string{"--token", strings.TrimSpace(string(out)), "--cert-dir", certs}, nil
+	return strings.TrimSpace(string(out)), nil
 }
