@@ -20,10 +20,17 @@ import (
 	"github.com/strakefs/strake/fs/fusefs"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
 )
 
 // kernelMount mounts s in a new folder. The test must not touch the mount from this process: helpers do.
 func (s *cluster) kernelMount() *fs.Mount {
+	s.t.Helper()
+	return s.kernelMountWith(nil)
+}
+
+// kernelMountWith is kernelMount with a registry for the mount's statistics.
+func (s *cluster) kernelMountWith(reg *stats.Registry) *fs.Mount {
 	t := s.t
 	t.Helper()
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
@@ -35,7 +42,7 @@ func (s *cluster) kernelMount() *fs.Mount {
 	}
 	m, err := fs.New(t.Context(), fs.Options{
 		Network: rpc.NewNetwork(), MGS: []string{s.mds.Config.Listen}, FSName: "strake", Timeout: 20 * time.Second,
-		Cache: osc.NewCache(32 << 20), Log: slog.New(slog.DiscardHandler),
+		Cache: osc.NewCache(32 << 20), Log: slog.New(slog.DiscardHandler), Stats: reg,
 		Kernel: fusefs.MountOptions{Dir: dir, AllowOther: true, Options: fusefs.Options{ACL: true, UserXattr: true}},
 	})
 	if err != nil {
