@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"time"
 
@@ -60,13 +61,13 @@ func (p clusterPair) slice(ctx context.Context, arm int, work func() (Rate, erro
 
 // untimed runs work in all directories of a round, and returns when both clusters are idle.
 func (p clusterPair) untimed(ctx context.Context, dirs [2][2]sliceDirs, work func(context.Context, sliceDirs) (Rate, error)) error {
-	for arm, s := range p {
+	for _, arm := range rand.Perm(len(p)) { // The cluster that has worked last is warmer in the next slice.
 		for _, d := range dirs[arm] {
 			if _, err := work(ctx, d); err != nil {
 				return err
 			}
 		}
-		if err := s.syncMounts(); err != nil {
+		if err := p[arm].syncMounts(); err != nil {
 			return err
 		}
 	}
