@@ -27,7 +27,7 @@ func TestInFlightParameters(t *testing.T) {
 	if err := mods.Set(" 3\n"); err != nil {
 		t.Error(err)
 	}
-	for _, bad := range []string{"0", "17", "-1", "many", ""} {
+	for _, bad := range []string{"0", "257", "-1", "many", ""} {
 		if reads.Set(bad) == nil {
 			t.Errorf("%q was taken", bad)
 		}

@@ -61,13 +61,13 @@
 // # Waiting
 //
 // Writers wait for memory, MaxDirtyBytes and grant; each answer wakes them. Nothing that an answer depends on waits for
-// a writer: queued writes are sent by up to MaxInFlight goroutines that hold no lock meanwhile.
+// a writer: queued writes are sent by up to max_rpcs_in_flight goroutines that hold no lock meanwhile.
 //
 // A Revoke waits for the kernel, for answers, for the failover of a copy that has missed a write, and for nothing else:
 // neither for a writer nor for a lock.
 //
-// Lock order: Object.mu; then one of OSC.mu, live.mu, covers.mu, aheads.mu, nearSums.mu; Cache.mu. No two objects' are held at once. The
-// Holder's methods run under Object.mu. Kernel.mu, postponed.mu, monitor.mu, loose.mu, recovering.mu and cover.mu stand alone; none is held across
+// Lock order: Object.mu; then one of OSC.mu, live.mu, covers.mu, aheads.mu, nearSums.mu; Cache.mu. inFlight.mu; loose.mu. No two objects' are held at once. The
+// Holder's methods run under Object.mu. Kernel.mu, postponed.mu, monitor.mu, recovering.mu and cover.mu stand alone; none is held across
 // DropPages or a request. nearby.mu and nearFile.mu stand alone
 // too, and are held while the OST is asked for its files, which waits for its disk at most.
 package osc

@@ -47,7 +47,7 @@ type Options struct {
 	MaxDirtyBytes int64
 	// RPCBytes is the size of a full WRITE, a power of two from 64 KiB to wire.BulkMax; 0 is DefaultRPCBytes.
 	RPCBytes int
-	// MaxInFlight bounds WRITEs in flight; 0 is 8. The import's own bound counts too.
+	// MaxInFlight is the first value of max_rpcs_in_flight; 0 is 8. An *rpc.Import is set to follow it.
 	MaxInFlight int
 	// MaxAge is how long data stays dirty; 0 is DefaultMaxAge.
 	MaxAge time.Duration
@@ -96,12 +96,13 @@ type OSC struct {
 	covers     covers
 	live       live
 	recovering recovering
+	inFlight   inFlight
 	loose      loose
 	aheads     aheads
 	near       nearby
 	missed     missedWrites
 	monitor    monitor
-	// maxDirty, maxInFlight and maxRPC are parameters: bytes, requests, bytes.
+	// maxDirty, maxInFlight and maxRPC are parameters: bytes, requests (as far as the OST allows), bytes.
 	maxDirty, maxInFlight, maxRPC atomic.Int64
 
 	mu      sync.Mutex
@@ -155,9 +156,9 @@ func New(o Options) *OSC {
 	o.MaxDirtyBytes = max(o.MaxDirtyBytes, largeBytes)
 	c := &OSC{o: o, log: o.Log.With("target", o.Name), cache: o.Cache, block: uint64(o.RPCBytes)}
 	c.maxDirty.Store(o.MaxDirtyBytes)
-	c.maxInFlight.Store(int64(o.MaxInFlight))
 	c.maxRPC.Store(int64(o.RPCBytes))
-	c.loose.limit(o.MaxInFlight)
+	c.inFlight.allowed = rpc.MaxInFlightLimit
+	c.wantInFlight(o.MaxInFlight)
 	c.brws.New = func() any { return new(brw) }
 	c.brw.Store(wire.BulkMax)
 	c.allowed.free = true // until the OST says otherwise
@@ -190,7 +191,7 @@ func (c *OSC) Connected(r *wirepb.ConnectReply) {
 	c.near.connected(r.Near, wire.Features(r.Features).Has(wire.FeatureSums))
 	c.reconnected(r)
 	if n := int(r.MaxRpcsInFlight); n > 0 {
-		c.loose.limit(min(n, int(c.maxInFlight.Load())))
+		c.allowInFlight(n)
 	}
 	if c.locks != nil && c.locks.Connected(r) && !r.Recovering {
 		c.handBackLater()

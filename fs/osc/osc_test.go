@@ -342,7 +342,7 @@ func TestFigures(t *testing.T) {
 	if err := set("max_dirty_mb", "3"); err != nil || o.osc.maxDirty.Load() != 3<<20 {
 		t.Fatalf("%v, %d", err, o.osc.maxDirty.Load())
 	}
-	for _, bad := range [][2]string{{"max_dirty_mb", "0"}, {"max_rpcs_in_flight", "9"}, {"max_pages_per_rpc", "1025"}, {"max_pages_per_rpc", "x"}} {
+	for _, bad := range [][2]string{{"max_dirty_mb", "0"}, {"max_rpcs_in_flight", "257"}, {"max_pages_per_rpc", "1025"}, {"max_pages_per_rpc", "x"}} {
 		if set(bad[0], bad[1]) == nil {
 			t.Errorf("%s may be %s", bad[0], bad[1])
 		}

@@ -163,7 +163,7 @@ const (
 
 // costOf is the memory that a request may come to hold. The reply's is set aside before it is known, because a handler has locks
 // when it takes its buffer, and must not wait then.
-func costOf(h *wire.Header) int64 {
+func (cn *Conn) costOf(h *wire.Header) (int64, error) {
 	n := requestBytes
 	if h.BodyLen > keepBodySize {
 		n += bufferClasses[classOf(int(h.BodyLen))]
@@ -173,11 +173,24 @@ func costOf(h *wire.Header) int64 {
 	}
 	switch h.Op {
 	case wire.OpRead:
-		n += heapBytes(wire.BulkMax)
+		size, err := cn.readBufferSize(h)
+		if err != nil {
+			return 0, err
+		}
+		n += heapBytes(size)
 	case wire.OpReaddir, wire.OpReadData, wire.OpOpenAhead:
 		n += pageBytes
 	}
-	return int64(n)
+	return int64(n), nil
+}
+
+// readBufferSize looks ahead at the body of a READ, in the connection's buffer, for the memory that its reply needs.
+func (cn *Conn) readBufferSize(h *wire.Header) (int, error) {
+	if h.BodyLen > keepBodySize {
+		return wire.BulkMax, nil
+	}
+	body, err := cn.l.peek(int(h.BodyLen))
+	return wire.ReadBufferSize(body), err
 }
 
 // reserve waits until the node has room for a request, or the link is closed, and returns what it has charged.
@@ -186,7 +199,10 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 	if a == nil {
 		return 0, nil
 	}
-	cost := costOf(h)
+	cost, err := cn.costOf(h)
+	if err != nil {
+		return 0, err
+	}
 	if a.take(cost, cn.limitFor(h)) || cn.overdraw(h.Op, cost) {
 		return cost, nil
 	}

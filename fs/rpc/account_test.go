@@ -131,3 +131,26 @@ func TestHeldReplaysKeepNoOtherMountOut(t *testing.T) {
 		t.Errorf("a cancel beside the held replays: %v", err)
 	}
 }
+
+// Five reads of the largest size would take all that the node may have.
+func TestReadIsChargedItsLength(t *testing.T) {
+	const reads = 200
+	c, reg, ctx := newCluster(t, "tcp"), stats.NewRegistry(), testContext(t)
+	c.options.Stats = reg
+	c.target.maxInFlight = rpc.MaxInFlightLimit
+	held := holdRequests(c)
+	c.start()
+	if err := reg.Walk("rpc.server.max_node_memory_mb", func(e stats.Entry) error { return e.Set("32") }); err != nil {
+		t.Fatal(err)
+	}
+	i := c.connect(func(o *rpc.ImportOptions) { o.Bulk, o.MaxInFlight = true, reads })
+	var readers sync.WaitGroup
+	for range reads {
+		readers.Go(func() { mustRead(t, i, 4096) })
+	}
+	for held.count.Load() < reads && ctx.Err() == nil {
+		<-time.After(time.Millisecond)
+	}
+	held.release()
+	readers.Wait()
+}

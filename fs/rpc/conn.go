@@ -57,6 +57,7 @@ type Conn struct {
 	normal  int            // requests taken and not answered, of those that count in flight; guarded by mu
 	prior   int            // as above, of the reserve; guarded by mu
 	writing int            // replies being written; guarded by mu
+	excess  int            // by how much the slot of a resent request has been above the limit, at most; guarded by mu
 	free    []*Call        // guarded by mu
 	charged int64          // to the account; guarded by mu
 	over    int64          // of that, beyond its limit; guarded by mu
@@ -206,14 +207,13 @@ func (cn *Conn) admit(h *wire.Header) (*Call, error) {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
 	cn.charged += cost
-	count, limit := &cn.normal, 2*cn.limit
-	switch {
-	case prior:
+	cn.excess = max(cn.excess, int(h.Slot)-PriorSlots-cn.limit) // Such requests take no places of new ones.
+	ordinary := 2*cn.limit + cn.excess
+	count, limit := &cn.normal, ordinary
+	if prior {
 		count, limit = &cn.prior, 2*PriorSlots+2
-	case h.Flags&wire.FlagResent != 0 && h.Op.Modifies():
-		limit = cn.limit + MaxInFlightLimit
 	}
-	if *count >= limit || cn.writing > 2*(2*cn.limit+2*PriorSlots) {
+	if *count >= limit || cn.writing > 2*(ordinary+2*PriorSlots) {
 		return nil, status.Errorf(status.Protocol, "rpc: more than %d requests in flight, or replies not taken", limit)
 	}
 	*count++

@@ -28,7 +28,7 @@ func (cn *Conn) Callback(ctx context.Context, r *Request) error {
 	if err != nil {
 		return err
 	}
-	f := &cn.calls.flights[index]
+	f := cn.calls.flight(index)
 	f.op, f.pool = r.Op, cn.callIDs
 	if err := encodeBody(&f.buf, r.Body); err != nil {
 		cn.calls.free(f)

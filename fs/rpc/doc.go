@@ -26,7 +26,8 @@
 // Invariant: of an import at most MaxInFlight requests that change nothing, as many that modify, PriorSlots modifying and
 // PriorSlots other ones of the reserve (wire.Op.Prior, WithReserve), and one ping per connection are in flight. Those of the reserve
 // never wait for the others. At an OST, which has no modifying requests, those with Request.UnderLock take their place.
-// A server admits as many and cuts off who sends more.
+// A server states in CONNECT how many it admits, and cuts off who sends more. Within that, SetInFlight changes the limits at any time. The bulk of
+// reads and writes has a bound of its own (byte_limit.go).
 //
 // Invariant: a goroutine that reads a connection never waits for a consumer. A server's worker hands the reading role on
 // before it runs a handler; a client's reader completes flights and leaves callbacks to workers that were agreed.
@@ -134,7 +135,7 @@
 // goroutine at a time; role.mu hands it over. Who lets it go looks afterwards whether a request is on its way: its caller may have found
 // the role taken. Callers that share a thread read for each other likewise: their flights are tended (import_park.go).
 //
-// Lock order: replayLog.mu; Import.mu; table.mu; limits.mu, slots.mu, answers.mu. role.mu, callbacks.mu, Conn.mu, Server.mu, link.wmu and buffers.mu
+// Lock order: replayLog.mu; Import.mu; table.mu; limits.mu, slots.mu, answers.mu. byteLimit.mu, role.mu, callbacks.mu, Conn.mu, Server.mu, link.wmu and buffers.mu
 // are taken alone, except that Server.accept starts a connection's first worker under Server.mu. No lock but link.wmu is
 // held across I/O, and none across a callback.
 package rpc

@@ -75,7 +75,8 @@ type flight struct {
 
 // table holds the requests in flight of one sender.
 type table struct {
-	flights []flight
+	// flights are made at their first use: few senders ever need all that their limits may rise to.
+	flights []atomic.Pointer[flight]
 	epoch   time.Time
 	// late hears of the replies whose Do has left, nil for nobody. It must not wait and keeps nothing of the bodies.
 	late func(op wire.Op, request, reply []byte)
@@ -92,12 +93,26 @@ func newTable(size int) *table {
 		panic("rpc: a table over the index limit")
 	}
 	// Numbers start above those of an earlier life of the same client: a microsecond is shorter than any request.
-	t := &table{flights: make([]flight, size), epoch: time.Now(), seq: uint64(time.Now().UnixMicro())}
-	for i := range t.flights {
-		t.flights[i].index = uint32(i)
-		t.flights[i].done = make(chan struct{}, 1)
+	return &table{flights: make([]atomic.Pointer[flight], size), epoch: time.Now(), seq: uint64(time.Now().UnixMicro())}
+}
+
+// flight returns the flight of an index. Precondition: the caller has acquired the index.
+func (t *table) flight(index uint32) *flight {
+	f := t.flights[index].Load()
+	if f == nil {
+		f = &flight{index: index, done: make(chan struct{}, 1)}
+		t.flights[index].Store(f)
 	}
-	return t
+	return f
+}
+
+// all yields the flights that have been used.
+func (t *table) all(yield func(*flight) bool) {
+	for k := range t.flights {
+		if f := t.flights[k].Load(); f != nil && !yield(f) {
+			return
+		}
+	}
 }
 
 // begin notes that f goes out on l, with its first xid if it has none, and returns whether it is alone there. It returns
@@ -169,9 +184,9 @@ func (t *table) receive(l *link, h *wire.Header) (last bool, err error) {
 	if i >= uint64(len(t.flights)) {
 		return false, errUnasked(h)
 	}
-	f := &t.flights[i]
+	f := t.flights[i].Load()
 	t.mu.Lock()
-	if f.xid != h.XID || f.link != l || f.state != flightSent || f.op != h.Op {
+	if f == nil || f.xid != h.XID || f.link != l || f.state != flightSent || f.op != h.Op {
 		t.mu.Unlock()
 		return false, errUnasked(h)
 	}
@@ -275,8 +290,8 @@ func (t *table) refused(f *flight) {
 func (t *table) settle(ctx context.Context) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for k := range t.flights {
-		for t.flights[k].state == flightReplied { // Without a reader no other flight enters that state meanwhile.
+	for f := range t.all {
+		for f.state == flightReplied { // Without a reader no other flight enters that state meanwhile.
 			if err := t.freed.Wait(ctx, &t.mu); err != nil {
 				return err
 			}
@@ -364,8 +379,7 @@ func (t *table) drop(l *link) {
 	var release []*flight
 	t.mu.Lock()
 	l.dead = true
-	for i := range t.flights {
-		f := &t.flights[i]
+	for f := range t.all {
 		if f.link != l {
 			continue
 		}
@@ -390,8 +404,8 @@ func (t *table) drop(l *link) {
 // lostOrphans returns the orphans that wait for a connection.
 func (t *table) lostOrphans() (lost []*flight) {
 	t.mu.Lock()
-	for i := range t.flights {
-		if f := &t.flights[i]; f.orphan && f.state == flightLost {
+	for f := range t.all {
+		if f.orphan && f.state == flightLost {
 			lost = append(lost, f)
 		}
 	}

@@ -52,7 +52,7 @@ type ImportOptions struct {
 	// Bulk opens a second connection, on which operations with wire.Op.Bulk travel.
 	Bulk bool
 	// MaxInFlight bounds the requests in flight that do not modify, and as many again that do; 0 is 8 with Bulk and 16
-	// without, MaxInFlightLimit is the most. The server may lower it. Operations with wire.Op.Prior do not count.
+	// without, MaxInFlightLimit is the most. The server may allow less, and SetInFlight changes it. Operations with wire.Op.Prior do not count.
 	MaxInFlight int
 	// RetryLimit is how long Do waits for a target that is away, before it returns status.TimedOut; 0 is for ever, until
 	// the caller's ctx ends.
@@ -99,6 +99,7 @@ type links struct {
 	control, bulk *link
 	generation    uint64
 	instance      uint64
+	inFlight      int // that the server allows
 	readers       sync.WaitGroup
 	// flowed says that requests have flowed here.
 	flowed atomic.Bool
@@ -204,7 +205,7 @@ func NewImport(o ImportOptions) (*Import, error) {
 	i := &Import{
 		o: o, log: o.Log.With("target", o.Target), stats: newImportStats(o.Stats, path),
 		closing: make(chan struct{}), kick: make(chan struct{}, 1), changed: make(chan struct{}),
-		addresses: append([]string(nil), o.Addresses...), limits: limits{reads: n, mods: n, granted: n},
+		addresses: append([]string(nil), o.Addresses...), limits: limits{reads: n, mods: n},
 	}
 	size := uint32(0)
 	section := func(n int) *slots {
@@ -212,8 +213,10 @@ func NewImport(o ImportOptions) (*Import, error) {
 		size += uint32(n)
 		return s
 	}
-	i.priorMods, i.mods = section(PriorSlots), section(n)
-	i.reads, i.priorRead, i.pings, i.restores = section(n), section(PriorSlots), section(2), section(replayWindow)
+	i.priorMods, i.mods = section(PriorSlots), section(MaxInFlightLimit)
+	i.reads, i.priorRead, i.pings, i.restores = section(MaxInFlightLimit), section(PriorSlots), section(2), section(replayWindow)
+	i.reads.bytes, i.mods.bytes = newByteLimit(), newByteLimit()
+	i.grantInFlight(n)
 	i.table = newTable(int(size))
 	i.table.late = o.OnLate
 	i.life, i.end = context.WithCancel(context.Background())

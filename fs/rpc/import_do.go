@@ -26,7 +26,7 @@ const checksumTries = 5
 //
 // With ImportOptions.Replay a modifying request waits while the replay log is full, but for those of wire.Op.Prior without Covered.
 //
-// Do waits for a free slot, for the connection, for the reply. ctx may be any implementation; only Done, Err and Value are used.
+// Do waits for room for its bulk, for a free slot, for the connection, for the reply. ctx may be any implementation; only Done, Err and Value are used.
 // Its end interrupts each of the waits, but neither a frame that is half written nor, for a caller that reads its own
 // reply (up to 64 KiB of bulk), one that is half read; such a caller notices within milliseconds.
 func (i *Import) Do(ctx context.Context, r *Request) error {
@@ -44,6 +44,13 @@ func (i *Import) Do(ctx context.Context, r *Request) error {
 		}
 	}
 	pool := i.slotsFor(ctx, r)
+	if r.Op.Bulk() && pool.bytes != nil { // Before the slot, which a request without bulk can use meanwhile.
+		charge := bulkCharge(max(bulkLen, len(r.Into)))
+		if err := pool.bytes.acquire(ctx, i.closing, charge); err != nil {
+			return err
+		}
+		defer pool.bytes.release(charge)
+	}
 	index, err := pool.acquire(ctx, i.closing)
 	if err != nil {
 		return err
@@ -76,7 +83,7 @@ func (i *Import) RetryLimit() time.Duration { return i.o.RetryLimit }
 
 // prepare makes the flight of an index of a pool ready for an operation.
 func (i *Import) prepare(index uint32, op wire.Op, pool *slots) *flight {
-	f := &i.table.flights[index]
+	f := i.table.flight(index)
 	f.op, f.pool, f.slot = op, pool, 0
 	if op.Modifies() {
 		f.slot = index + 1
@@ -191,7 +198,7 @@ func (x *exchange) send(ctx context.Context) (*links, error) {
 		if !f.sent && x.r.Covered != nil && !x.r.Covered() {
 			return nil, errEvicted
 		}
-		if f.sent && !f.op.Modifies() && f.pool.over(f.index) {
+		if x.mustMove(ls) {
 			if err := x.move(ctx); err != nil {
 				return nil, err
 			}
@@ -206,8 +213,17 @@ func (x *exchange) send(ctx context.Context) (*links, error) {
 	}
 }
 
-// move gives a lost request another flight, because the target now allows fewer in flight. A modifying one stays in its
-// slot, which the target's disk knows; servers let resent ones pass.
+// mustMove reports whether the request has a slot from a time when the target allowed more in flight. A modifying one that was sent stays in
+// its slot, which the target's disk knows; servers let resent ones pass.
+func (x *exchange) mustMove(ls *links) bool {
+	f := x.f
+	if f.pool != x.i.reads && f.pool != x.i.mods || f.sent && f.op.Modifies() {
+		return false
+	}
+	return int(f.index-f.pool.first) >= ls.inFlight
+}
+
+// move gives the request another flight.
 func (x *exchange) move(ctx context.Context) error {
 	index, err := x.f.pool.acquire(ctx, x.i.closing)
 	if err != nil {

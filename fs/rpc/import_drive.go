@@ -253,11 +253,11 @@ func (d *driver) connected(ctx context.Context, addr string, ls *links, reply *w
 	i.mu.Lock()
 	i.address = addr
 	i.mu.Unlock()
-	n := i.o.MaxInFlight
+	ls.inFlight = i.o.MaxInFlight
 	if reply.MaxRpcsInFlight > 0 {
-		n = min(n, int(reply.MaxRpcsInFlight))
+		ls.inFlight = int(min(reply.MaxRpcsInFlight, MaxInFlightLimit))
 	}
-	i.grantInFlight(n)
+	i.grantInFlight(ls.inFlight)
 	i.lease.agree(reply)
 	i.advance(d.after)
 	if !d.first {

@@ -18,8 +18,8 @@ func (i *Import) InFlight() (reads, mods int) {
 	return min(l.reads, l.granted), min(l.mods, l.granted)
 }
 
-// InFlightMost is what SetInFlight takes at most: what the import was made with.
-func (i *Import) InFlightMost() int { return i.o.MaxInFlight }
+// InFlightMost is what SetInFlight takes at most.
+func (i *Import) InFlightMost() int { return MaxInFlightLimit }
 
 // SetInFlight changes the limits, but for 0; the server may allow less. What is in flight is not recalled.
 // Precondition: both are from 0 to InFlightMost.

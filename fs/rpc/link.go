@@ -157,6 +157,14 @@ func (l *link) fill(n int) error {
 	return nil
 }
 
+// peek returns the next n bytes without consuming them, valid until the next read. Precondition: n <= readBufferSize.
+func (l *link) peek(n int) ([]byte, error) {
+	if err := l.fill(n); err != nil {
+		return nil, noEOF(err)
+	}
+	return l.rbuf[l.r : l.r+n], nil
+}
+
 // readSome is the connection's Read.
 func (l *link) readSome(b []byte) (int, error) {
 	if l.eager && l.poll.raw != nil {

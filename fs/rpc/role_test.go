@@ -18,7 +18,7 @@ func TestNobodyIsLeftWithoutAReader(t *testing.T) {
 	l.role = newRole(l, time.Hour)
 	defer l.role.end()
 	i := &Import{table: newTable(4)}
-	f := &i.table.flights[0]
+	f := i.table.flight(0)
 	f.op = wire.OpGetattr
 	if alone, ok := i.table.begin(f, l, nil, false); !alone || !ok {
 		t.Fatal("not alone")

@@ -21,6 +21,8 @@ type slots struct {
 	first uint32
 	// hand carries numbers to waiters; it has room for all, so that nobody waits to put one in.
 	hand chan uint32
+	// bytes bounds the bulk of the reads and writes in these slots; nil for no bound.
+	bytes *byteLimit
 
 	mu      sync.Mutex
 	free    [MaxInFlightLimit / 64]uint64 // bit set: free; guarded by mu
@@ -110,13 +112,6 @@ func (s *slots) setLimit(n int) {
 	s.limit = n
 	s.serveLocked()
 	s.mu.Unlock()
-}
-
-// over reports whether the number is one that the limit no longer allows.
-func (s *slots) over(n uint32) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return int(n-s.first) >= s.limit
 }
 
 // serveLocked hands free numbers to waiters.

@@ -30,8 +30,7 @@ func (t *table) noteWait(f *flight, now time.Time) {
 func (t *table) oldestRequest() string {
 	var oldest *flight
 	var since int64
-	for k := range t.flights {
-		f := &t.flights[k]
+	for f := range t.all {
 		if at := f.waitingSince.Load(); at != 0 && (oldest == nil || at < since) {
 			oldest, since = f, at
 		}

@@ -19,6 +19,10 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
+// ostInFlight is the default of osc.*.max_rpcs_in_flight. Small requests need that many to hide a network's delay, and large ones are
+// bounded by their bytes.
+const ostInFlight = 64
+
 // ost is the connection to one OST.
 type ost struct {
 	imp  *rpc.Import
@@ -120,10 +124,11 @@ func (s *ostSet) newOST(t *wirepb.Target, addresses []string) (*ost, error) {
 	}
 	o.osc = osc.New(osc.Options{
 		Import: o.imp, Index: layout.OSTIndex(t.Index), Name: s.dialer.statsName(o.name), Cache: s.cache,
-		Locks:      &osc.LockOptions{Seed: newSeed(), Lease: o.imp.LeasedUntil},
-		Replayed:   s.replayed,
-		Neighbours: func() []*osc.OSC { return s.neighboursOf(o) },
-		Log:        s.log, Stats: options.Stats,
+		Locks:       &osc.LockOptions{Seed: newSeed(), Lease: o.imp.LeasedUntil},
+		Replayed:    s.replayed,
+		MaxInFlight: ostInFlight,
+		Neighbours:  func() []*osc.OSC { return s.neighboursOf(o) },
+		Log:         s.log, Stats: options.Stats,
 	})
 	return o, nil
 }

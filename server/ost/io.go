@@ -46,6 +46,10 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.unlock(e)
+	if err := o.disk.enter(c.Context(), e); err != nil {
+		return err
+	}
+	defer o.disk.leave()
 	ob, err := o.ofd.Objects.Acquire(e, id)
 	if err != nil {
 		return err
@@ -192,6 +196,10 @@ func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) erro
 	sc := scratchOf(e)
 	m := &sc.write
 	start := time.Now()
+	if err := o.disk.enter(c.Context(), e); err != nil {
+		return err
+	}
+	defer o.disk.leave()
 	result, err := o.ofd.Writer.Write(c.Context(), e, &ofd.Write{
 		ID:       id,
 		Runs:     sc.runs,

@@ -100,6 +100,7 @@ type OST struct {
 	done      sync.WaitGroup
 
 	limits        limits
+	disk          diskCalls
 	reclaimer     reclaimer
 	permits       permits
 	healing       healing
@@ -168,7 +169,7 @@ func (s *OST) serve() (err error) {
 	s.openLocks()
 	s.t, err = target.New(target.Options{
 		Name: o.Name, FSName: o.FSName, Device: o.Device, Clients: tableClients, Slots: tableSlots, Handler: handler{s},
-		Log: o.Log, Stats: o.Stats, Prefix: "obdfilter", MaxInFlight: rpc.DefaultInFlightData, EvictAfter: o.EvictAfter,
+		Log: o.Log, Stats: o.Stats, Prefix: "obdfilter", EvictAfter: o.EvictAfter,
 		NewExport: s.newExport, ConnectReply: s.connectReply, Connected: s.connected, Disconnected: s.disconnected,
 		LockTimeout: func() time.Duration { return s.locks.Namespace().Limits().LockTimeout }, ReplayWindow: o.ReplayWindow, Noticed: o.Noticed,
 		Committed: s.Committed, Flush: s.ofd.Transnos.Flush, Guard: o.Guard,
@@ -203,6 +204,7 @@ func open(o Options) (*OST, error) {
 		jobs:     jobstats.New(jobOps()),
 		counting: make(chan struct{}, 1),
 		fencing:  make(chan struct{}, 1),
+		disk:     make(diskCalls, diskCallsMax),
 		exports:  map[*lockd.Client]*target.Export{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())

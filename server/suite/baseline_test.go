@@ -99,7 +99,7 @@ func storeEveryRecord(t testing.TB, c *cluster) func() []string {
 	lctl("pool_add", "strake.p", "OST0001")
 	lctl("nodemap_add", "lab")
 	lctl("nodemap_add_idmap", "--name", "lab", "--idtype", "uid", "--idmap", "500:1500")
-	lctl("set_param", "-P", "osc.*.max_rpcs_in_flight=13")
+	lctl("set_param", "-P", "osc.*.max_rpcs_in_flight=5")
 	tree := filepath.Join(c.mnt, "tree")
 	must(t, os.Mkdir(tree, 0o755))
 	buildTree(t, c, tree)

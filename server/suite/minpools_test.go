@@ -19,7 +19,7 @@ import (
 // Read-ahead keeps 1 MiB, because with 0 it would compete for nothing.
 var minimalPools = []string{
 	"mdc.*.max_rpcs_in_flight=1", "mdc.*.max_mod_rpcs_in_flight=1", "mdc.*.max_replay_mb=1",
-	"osc.*.max_rpcs_in_flight=1", "osc.*.max_dirty_mb=1", "osc.*.max_pages_per_rpc=16",
+	"osc.*.max_rpcs_in_flight=1", "osc.*.max_in_flight_mb=4", "osc.*.max_dirty_mb=1", "osc.*.max_pages_per_rpc=16",
 	"llite.*.max_read_ahead_per_file_mb=1", "llite.*.max_read_ahead_mb=1", "llite.*.max_cached_mb=32", "llite.*.max_unstable_mb=8",
 	"llite.*.max_cached_objects_mb=1", "llite.*.writeback_max_inodes=64",
 	"rpc.server.max_rpcs_in_flight=6", "rpc.server.max_node_memory_mb=32",
@@ -137,7 +137,7 @@ func (m *mounts) stall(t *testing.T, server, op string, count int, call func(i i
 // A recall waits for the calls that use its lock, and for its dirty data. They must not need what the requests hold that may be waiting for a recall.
 func TestCallsUnderALockNeedNothingThatWaitersHold(t *testing.T) {
 	m := faulty(t, 2)
-	m.set(t, "client", "osc.*.max_dirty_mb=1", "mdc.*.max_rpcs_in_flight=1")
+	m.set(t, "client", "osc.*.max_dirty_mb=1", "osc.*.max_rpcs_in_flight=8", "mdc.*.max_rpcs_in_flight=1")
 	open := func(t *testing.T, path string, flags int) *os.File {
 		f, err := os.OpenFile(path, flags, 0o644)
 		must(t, err)

@@ -18,9 +18,9 @@ import (
 func Publish(kv store.KV, tx *store.Tx) (store.Transno, error) { return kv.Publish(tx) }
 
 const (
-	// waitersMax bounds the calls that wait for a commit; further ones are refused with kind NoMemory. The clients' requests in flight are
-	// bounded well below it.
-	waitersMax = 1 << 17
+	// waitersMax bounds the calls that wait for a commit; further ones are refused with kind NoMemory. It takes 4,096 clients with all the
+	// modifying requests that they may have in flight.
+	waitersMax = 4096 * rpc.MaxInFlightLimit
 	// spareEnvsMax bounds the Envs kept for retries: more calls than that seldom wait for one commit.
 	spareEnvsMax = 64
 )

@@ -87,7 +87,7 @@ type Options struct {
 	First wire.Transno
 	// Committed is the last_committed of replies; nil takes the device's.
 	Committed func() wire.Transno
-	// MaxInFlight is told to clients; 0 is 16.
+	// MaxInFlight is how many requests a client may have in flight; 0 is rpc.MaxInFlightLimit.
 	MaxInFlight uint32
 	// EvictAfter is how long an export lives whose client has no connection, or is silent; 0 is EvictAfterDefault.
 	EvictAfter time.Duration
@@ -132,7 +132,7 @@ type Target struct {
 // come back. Close it.
 func New(o Options) (*Target, error) {
 	if o.MaxInFlight == 0 {
-		o.MaxInFlight = 16
+		o.MaxInFlight = rpc.MaxInFlightLimit
 	}
 	if o.EvictAfter <= 0 {
 		o.EvictAfter = EvictAfterDefault
