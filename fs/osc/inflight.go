@@ -11,6 +11,8 @@ type limiter interface {
 	SetInFlight(reads, mods int)
 	InFlightBytes() int64
 	SetInFlightBytes(n int64)
+	ConnsPerPeer() int
+	SetConnsPerPeer(n int)
 }
 
 // inFlight is max_rpcs_in_flight: what the user wants, and what the OST allowed at the last connect.

@@ -37,6 +37,8 @@ func (c *OSC) registerParams(r *stats.Registry) {
 		params = append(params,
 			param{"max_in_flight_mb", "MiB of reads and writes in flight under a lock, and as much without.", wire.BulkMax / mib, 1024,
 				func() int64 { return i.InFlightBytes() / mib }, func(n int64) { i.SetInFlightBytes(n * mib) }},
+			param{"conns_per_peer", "Connections for reads and writes at most. All but one are opened under load.", 1, rpc.MaxConnsPerPeer,
+				func() int64 { return int64(i.ConnsPerPeer()) }, func(n int64) { i.SetConnsPerPeer(int(n)) }},
 		)
 	}
 	for _, p := range params {

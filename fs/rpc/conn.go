@@ -388,7 +388,7 @@ func (cn *Conn) Peer() string { return cn.peer }
 // Address is where the other end of the connection is, in the words of its network: host:port over TCP.
 func (cn *Conn) Address() string { return cn.l.nc.RemoteAddr().String() }
 
-// Bulk reports whether this is the second, bulk connection of its import.
+// Bulk reports whether this is a bulk connection of its import.
 func (cn *Conn) Bulk() bool { return cn.bulk }
 
 // LastHeard is when the last frame of the peer began to arrive, pings included.

@@ -102,6 +102,8 @@
 //
 // # What happens when the connection ends
 //
+// The control connection and the bulk connections end together, but for a further bulk connection without requests (import_bulk.go).
+//
 //   - Before the request has left, or while it is being written: it goes out again after the reconnect. A target sees a
 //     frame whole or not at all.
 //   - While it is executed, or when its reply is on the way: it goes out again with FlagResent and the same xid and slot. The
@@ -135,7 +137,8 @@
 // goroutine at a time; role.mu hands it over. Who lets it go looks afterwards whether a request is on its way: its caller may have found
 // the role taken. Callers that share a thread read for each other likewise: their flights are tended (import_park.go).
 //
-// Lock order: replayLog.mu; Import.mu; table.mu; limits.mu, slots.mu, answers.mu. byteLimit.mu, role.mu, callbacks.mu, Conn.mu, Server.mu, link.wmu and buffers.mu
+// Lock order: replayLog.mu; Import.mu; bulkConns.mu; table.mu; limits.mu, slots.mu, answers.mu. byteLimit.mu, avoidedAddresses.mu,
+// role.mu, callbacks.mu, Conn.mu, Server.mu, link.wmu and buffers.mu
 // are taken alone, except that Server.accept starts a connection's first worker under Server.mu. No lock but link.wmu is
 // held across I/O, and none across a callback.
 package rpc

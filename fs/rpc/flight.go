@@ -401,6 +401,17 @@ func (t *table) drop(l *link) {
 	}
 }
 
+// retire marks l as dead unless a request is in flight there, and reports whether it has.
+func (t *table) retire(l *link) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l.outstanding > 0 {
+		return false
+	}
+	l.dead = true
+	return true
+}
+
 // lostOrphans returns the orphans that wait for a connection.
 func (t *table) lostOrphans() (lost []*flight) {
 	t.mu.Lock()

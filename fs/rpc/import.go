@@ -49,7 +49,7 @@ type ImportOptions struct {
 	ReadOnly bool
 	// Features is what the client knows beside what every version does.
 	Features wire.Features
-	// Bulk opens a second connection, on which operations with wire.Op.Bulk travel.
+	// Bulk opens a second connection, on which operations with wire.Op.Bulk travel. SetConnsPerPeer allows more of them.
 	Bulk bool
 	// MaxInFlight bounds the requests in flight that do not modify, and as many again that do; 0 is 8 with Bulk and 16
 	// without, MaxInFlightLimit is the most. The server may allow less, and SetInFlight changes it. Operations with wire.Op.Prior do not count.
@@ -97,6 +97,7 @@ type ImportOptions struct {
 // links are the connections of one connect. bulk is control where there is no second one.
 type links struct {
 	control, bulk *link
+	bulks         *bulkConns // bulk and the further ones; nil where there can be none
 	generation    uint64
 	instance      uint64
 	inFlight      int // that the server allows
@@ -118,6 +119,22 @@ func (ls *links) of(op wire.Op) *link {
 func (ls *links) close(cause error) {
 	ls.control.close(cause)
 	ls.bulk.close(cause)
+	if ls.bulks != nil {
+		ls.bulks.close(cause)
+	}
+}
+
+// all lists each connection once.
+func (ls *links) all() []*link {
+	list := []*link{ls.control}
+	if ls.bulks != nil {
+		for _, c := range ls.bulks.list() {
+			list = append(list, c.l)
+		}
+	} else if ls.bulk != ls.control {
+		list = append(list, ls.bulk)
+	}
+	return list
 }
 
 // Import is a client's connection to one target. See the package's documentation for its states.
@@ -145,6 +162,8 @@ type Import struct {
 	limits       limits
 	lease        lease
 	calls        callbacks
+	connsPerPeer atomic.Int32
+	avoided      avoidedAddresses
 
 	// full is nil unless the state is StateFull.
 	full      atomic.Pointer[links]
@@ -214,9 +233,10 @@ func NewImport(o ImportOptions) (*Import, error) {
 		return s
 	}
 	i.priorMods, i.mods = section(PriorSlots), section(MaxInFlightLimit)
-	i.reads, i.priorRead, i.pings, i.restores = section(MaxInFlightLimit), section(PriorSlots), section(2), section(replayWindow)
+	i.reads, i.priorRead, i.pings, i.restores = section(MaxInFlightLimit), section(PriorSlots), section(1+MaxConnsPerPeer), section(replayWindow)
 	i.reads.bytes, i.mods.bytes = newByteLimit(), newByteLimit()
 	i.grantInFlight(n)
+	i.SetConnsPerPeer(1)
 	i.table = newTable(int(size))
 	i.table.late = o.OnLate
 	i.life, i.end = context.WithCancel(context.Background())

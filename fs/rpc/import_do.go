@@ -113,6 +113,8 @@ type exchange struct {
 	sentAt time.Time
 	// limit is when waiting for an absent target ends; zero until the first wait, and for ever without a RetryLimit.
 	limit time.Time
+	// route is its bulk connection, from the sending until the reply.
+	route route
 }
 
 // errEvicted ends the requests that were in flight when this client was evicted: nobody knows whether they happened.
@@ -133,7 +135,9 @@ func (x *exchange) run(ctx context.Context) error {
 		}
 		select {
 		case <-x.f.done:
+			x.endRoute(ls, x.f.state == flightReplied)
 		case <-ended:
+			x.endRoute(ls, false)
 			x.leave(ctx, ctx.Err())
 			return ctx.Err()
 		}
@@ -206,11 +210,35 @@ func (x *exchange) send(ctx context.Context) (*links, error) {
 			continue
 		}
 		f.sentAt = x.sentAt.UnixNano()
-		// When the link is dead, its reader has taken ls out of i.full before it said so.
-		if i.transmit(ctx, f, ls, &x.h, x.r) {
+		// When the link is dead, its reader has taken ls out of i.full before it said so, or it has been retired and is not picked again.
+		if i.transmit(ctx, f, ls, x.pickLink(ls), &x.h, x.r) {
 			return ls, nil
 		}
+		x.endRoute(ls, false)
 	}
+}
+
+// pickLink returns the connection for the request. endRoute must follow.
+func (x *exchange) pickLink(ls *links) *link {
+	if ls.bulks == nil || !x.f.op.Bulk() {
+		return ls.of(x.f.op)
+	}
+	x.route = ls.bulks.pick(max(x.bulkLen, len(x.r.Into)), x.sentAt)
+	return x.route.conn.l
+}
+
+// endRoute takes the request off the load of its bulk connection, if it has one.
+func (x *exchange) endRoute(ls *links, replied bool) {
+	if x.route.conn == nil {
+		return
+	}
+	var took time.Duration
+	// A read that ends early, and a request that fails, would make the connection look fast.
+	if replied && x.route.bytes >= timedBytes && x.f.hdr.Status == status.OK && max(x.bulkLen, x.f.n) == x.route.bytes {
+		took = time.Since(x.sentAt)
+	}
+	ls.bulks.done(x.route, took)
+	x.route = route{}
 }
 
 // mustMove reports whether the request has a slot from a time when the target allowed more in flight. A modifying one that was sent stays in
@@ -237,9 +265,9 @@ func (x *exchange) move(ctx context.Context) error {
 	return nil
 }
 
-// transmit sends f with what h says of operation and bulk. It returns false when the link is dead. r is nil for an orphan.
-func (i *Import) transmit(ctx context.Context, f *flight, ls *links, h *wire.Header, r *Request) bool {
-	p := posting{f: f, l: ls.of(f.op), generation: ls.generation}
+// transmit sends f on l, which is of ls, with what h says of operation and bulk. It returns false when the link is dead. r is nil for an orphan.
+func (i *Import) transmit(ctx context.Context, f *flight, ls *links, l *link, h *wire.Header, r *Request) bool {
+	p := posting{f: f, l: l, generation: ls.generation}
 	var park wakeup.Park
 	if r != nil {
 		p.into, p.bulk = r.Into, r.Bulk

@@ -253,10 +253,7 @@ func (d *driver) connected(ctx context.Context, addr string, ls *links, reply *w
 	i.mu.Lock()
 	i.address = addr
 	i.mu.Unlock()
-	ls.inFlight = i.o.MaxInFlight
-	if reply.MaxRpcsInFlight > 0 {
-		ls.inFlight = int(min(reply.MaxRpcsInFlight, MaxInFlightLimit))
-	}
+	ls.inFlight = i.allowedBy(reply)
 	i.grantInFlight(ls.inFlight)
 	i.lease.agree(reply)
 	i.advance(d.after)
@@ -301,13 +298,13 @@ func (d *driver) dialFailed(addr string, err error) input {
 
 // connect opens the connections to a server.
 func (d *driver) connect(ctx context.Context, addr string) (*links, *wirepb.ConnectReply, error) {
-	control, reply, err := d.open(ctx, addr, false, nil)
+	control, reply, err := d.open(ctx, addr, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	ls := &links{control: control, bulk: control, generation: reply.Generation, instance: reply.Instance, ended: make(chan struct{})}
 	if d.i.o.Bulk {
-		bulk, second, err := d.open(ctx, addr, true, reply)
+		bulk, second, err := d.open(ctx, addr, reply)
 		if err == nil && second.Generation != reply.Generation {
 			bulk.close(errClosed)
 			err = status.Errorf(status.Protocol, "rpc: the bulk connection joined export %d instead of %d", second.Generation, reply.Generation)
@@ -317,107 +314,32 @@ func (d *driver) connect(ctx context.Context, addr string) (*links, *wirepb.Conn
 			return nil, nil, fmt.Errorf("rpc: bulk connection: %w", err)
 		}
 		ls.bulk = bulk
+		ls.bulks = newBulkConns(d.i, ls, addr)
 	}
 	return ls, reply, nil
 }
 
-// open makes one connection and says CONNECT. joins is the reply on the control connection, for the bulk one.
-func (d *driver) open(ctx context.Context, addr string, bulk bool, joins *wirepb.ConnectReply) (*link, *wirepb.ConnectReply, error) {
-	o := &d.i.o
-	reach, cancel := context.WithTimeout(ctx, d.patience)
-	nc, err := o.Transport.Dial(reach, addr)
-	cancel()
+// open makes one connection and says CONNECT. joins is the reply on the control connection for the bulk one, and else nil.
+func (d *driver) open(ctx context.Context, addr string, joins *wirepb.ConnectReply) (*link, *wirepb.ConnectReply, error) {
+	l, err := d.i.dial(ctx, addr, d.patience)
 	if err != nil {
 		return nil, nil, err
 	}
-	l := newLink(nc, SpinnersOf(d.i.o.Transport))
-	limit := leadLimit
-	if o.Callback != nil {
-		limit = servingLimit
-	}
-	l.role = newRole(l, limit)
-	stop := context.AfterFunc(ctx, func() { l.close(context.Cause(ctx)) })
-	defer stop()
-	r := &wirepb.ConnectRequest{
-		Version: wire.Stated(), Fsname: []byte(o.FSName), Target: []byte(o.Target), Uuid: o.UUID[:], Peer: []byte(o.Peer),
-		Kind: o.Kind, ReadOnly: o.ReadOnly, Bulk: bulk, Generation: d.m.generation, Instance: d.m.instance,
-		LastCommitted: d.i.committed.Load(), Features: uint64(o.Features),
-	}
+	r := d.i.connectRequest(d.m.generation, d.m.instance)
 	if joins != nil {
-		r.Generation, r.Instance = joins.Generation, joins.Instance
+		r.Bulk, r.Generation, r.Instance = true, joins.Generation, joins.Instance
 	} else if r.Instance == d.i.instance.Load() {
 		r.LastTransno = d.i.acknowledged.Load()
-	}
-	if o.PrepareConnect != nil {
-		o.PrepareConnect(r)
 	}
 	if err := d.arriving(); err != nil {
 		l.close(err)
 		return nil, nil, err
 	}
-	reply, err := d.handshake(ctx, l, r)
-	if err == nil && o.CheckConnect != nil {
-		err = o.CheckConnect(reply)
-	}
-	if err == nil && !stop() {
-		err = context.Cause(ctx)
-	}
+	reply, err := d.i.greet(ctx, l, r)
 	if err != nil {
-		err = l.err(err)
-		l.close(err)
 		return nil, nil, err
 	}
-	l.idle.since = l.heard
-	l.instance = reply.Instance
 	return l, reply, nil
-}
-
-// handshake sends CONNECT and takes its reply. Nobody else uses the link yet.
-func (d *driver) handshake(ctx context.Context, l *link, r *wirepb.ConnectRequest) (*wirepb.ConnectReply, error) {
-	if l.tls != nil {
-		if err := l.tls.greet(ctx, string(r.Target)); err != nil {
-			return nil, err
-		}
-	}
-	var buf []byte
-	if err := encodeBody(&buf, r); err != nil {
-		return nil, err
-	}
-	d.i.table.mu.Lock()
-	d.i.table.seq++
-	h := wire.Header{Op: wire.OpConnect, XID: wire.XID(d.i.table.seq<<indexBits | indexLimit - 1)}
-	d.i.table.mu.Unlock()
-	h.BodyLen = uint32(len(buf) - wire.HeaderSize)
-	h.Put(buf, buf[wire.HeaderSize:])
-	if err := l.send(buf, nil, 0); err != nil {
-		return nil, err
-	}
-	var got wire.Header
-	if err := l.header(&got); err != nil {
-		return nil, err
-	}
-	if got.Op != wire.OpConnect || got.XID != h.XID || got.Flags&wire.FlagReply == 0 || got.BulkLen > 0 {
-		return nil, errUnasked(&got)
-	}
-	body, err := l.body(&buf, &got)
-	if err != nil {
-		return nil, err
-	}
-	l.frameDone()
-	if got.Status == status.WrongTarget {
-		d.i.redirected(body)
-	}
-	if got.Status != status.OK {
-		return nil, errorOf(got.Status, body)
-	}
-	reply := &wirepb.ConnectReply{}
-	if err := reply.UnmarshalVT(body); err != nil {
-		return nil, fmt.Errorf("rpc: %w: the reply to CONNECT: %w", status.Protocol, err)
-	}
-	if reply.Version, err = wire.Agree(reply.Version, r.Version); err != nil {
-		return nil, err
-	}
-	return reply, nil
 }
 
 // cut closes the connections and waits for their readers.
@@ -466,7 +388,7 @@ func (d *driver) fail() {
 func (d *driver) resend() {
 	for _, f := range d.i.table.lostOrphans() {
 		h := wire.Header{Op: f.op}
-		if !d.i.transmit(d.i.life, f, d.ls, &h, nil) {
+		if !d.i.transmit(d.i.life, f, d.ls, d.ls.of(f.op), &h, nil) {
 			return
 		}
 	}

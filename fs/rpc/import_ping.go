@@ -7,17 +7,17 @@ import (
 	"github.com/strakefs/strake/fs/wire"
 )
 
-// ping asks for a sign of life on silent connections, closes dead ones, and returns when to look again.
+// ping asks for a sign of life on silent connections, closes dead and idle ones, and returns when to look again.
 func (d *driver) ping(now time.Time) time.Duration {
 	interval, patience := pingInterval, d.i.silence(now)
 	if d.m.replicated { // One slow reply, as during an election, must not lengthen the next failover.
 		interval, patience = replicaPingInterval, time.Duration(d.i.times.min.Load())
 	}
 	next, dead := interval, interval+patience
-	for n, l := range [...]*link{d.ls.control, d.ls.bulk} {
-		if n == 1 && l == d.ls.control {
-			break
-		}
+	if d.ls.bulks != nil {
+		d.ls.bulks.closeIdle(now)
+	}
+	for _, l := range d.ls.all() {
 		silent := now.Sub(time.Unix(0, l.lastHeard.Load()))
 		if err := l.stuck(now, stuckTimeout); err != nil {
 			l.close(err)

@@ -206,6 +206,12 @@ func (i *Import) awaited(l *link) bool { return i.expected.Load() > 0 || i.table
 
 // read is the reader of a connection.
 func (i *Import) read(ls *links, l *link) {
+	i.readFrames(l)
+	i.endReading(ls, l)
+}
+
+// readFrames reads until the connection is closed.
+func (i *Import) readFrames(l *link) {
 	for !l.isClosed() { // what a caller met must end it here, wherever in a frame that was
 		idle, err := i.readFrame(l)
 		if err != nil {
@@ -214,6 +220,10 @@ func (i *Import) read(ls *links, l *link) {
 			l.role.stepBack(func() bool { return i.awaited(l) })
 		}
 	}
+}
+
+// endReading ends the flow of requests on all connections, and tells those in flight on l that they are lost.
+func (i *Import) endReading(ls *links, l *link) {
 	ls.once.Do(func() {
 		i.heard.Store(ls.control.lastHeard.Load())
 		i.unfill(ls)

@@ -207,7 +207,7 @@ func (d *driver) probe(ctx context.Context, address string, fsUUID []byte) error
 	l.role = newRole(l, leadLimit)
 	defer l.close(errClosed)
 	defer context.AfterFunc(ctx, func() { l.close(errClosed) })()
-	reply, err := d.handshake(ctx, l, &wirepb.ConnectRequest{
+	reply, err := d.i.handshake(ctx, l, &wirepb.ConnectRequest{
 		Version: wire.Stated(), Fsname: []byte(o.FSName), Target: []byte("MGS"), Uuid: o.UUID[:], Peer: []byte(o.Peer), Kind: o.Kind,
 	})
 	switch {

@@ -115,6 +115,13 @@ func (i *Import) text() string {
 	fmt.Fprintf(&b, "    connection:\n       failover_nids: [ %s ]\n       current_connection: %q\n       connection_attempts: %d\n", addresses, address, attempts)
 	fmt.Fprintf(&b, "       generation: %d\n       instance: %#x\n       reconnects: %d\n       evictions: %d\n",
 		generation, i.instance.Load(), i.stats.reconnects.Load(), i.evictions.Load())
+	if ls != nil && ls.bulks != nil {
+		var list []string
+		for _, c := range ls.bulks.list() {
+			list = append(list, strconv.Quote(c.address))
+		}
+		fmt.Fprintf(&b, "       bulk_connections: [ %s ]\n", strings.Join(list, ", "))
+	}
 	if at := i.LastHeard(); !at.IsZero() {
 		fmt.Fprintf(&b, "       last_heard_msec: %d\n", now.Sub(at).Milliseconds())
 	}

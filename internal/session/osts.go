@@ -23,6 +23,9 @@ import (
 // bounded by their bytes.
 const ostInFlight = 64
 
+// connsPerPeer is the default of osc.*.conns_per_peer.
+const connsPerPeer = 4
+
 // ost is the connection to one OST.
 type ost struct {
 	imp  *rpc.Import
@@ -122,6 +125,7 @@ func (s *ostSet) newOST(t *wirepb.Target, addresses []string) (*ost, error) {
 	if err != nil {
 		return nil, err
 	}
+	o.imp.SetConnsPerPeer(connsPerPeer)
 	o.osc = osc.New(osc.Options{
 		Import: o.imp, Index: layout.OSTIndex(t.Index), Name: s.dialer.statsName(o.name), Cache: s.cache,
 		Locks:       &osc.LockOptions{Seed: newSeed(), Lease: o.imp.LeasedUntil},

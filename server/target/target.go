@@ -330,7 +330,7 @@ func (t *Target) committedOf(r *wirepb.ConnectRequest) wire.Transno {
 	return min(wire.Transno(r.LastCommitted), t.restart) // What the client knows for certain.
 }
 
-// joinBulk adds a second connection to an export under the generation that the first one was given.
+// joinBulk adds a bulk connection to an export under the generation that the control connection was given.
 func (t *Target) joinBulk(conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
 	t.mu.Lock()
 	x := t.exports.get([16]byte(r.Uuid))
