@@ -38,7 +38,10 @@ func TestPermanentValueIsRefusedAsByItsParameter(t *testing.T) {
 			if m := bounds.FindStringSubmatch(err.Error()); m != nil {
 				least, _ := strconv.Atoi(m[1])
 				most, _ := strconv.Atoi(m[2])
-				values = append(values, strconv.Itoa(least-1), m[1], m[2], strconv.Itoa(most+1), now)
+				values = append(values, strconv.Itoa(least-1), m[1], m[2], now)
+				if !strings.Contains(name, "max_read_ahead") { // These bounds follow each client's memory.
+					values = append(values, strconv.Itoa(most+1))
+				}
 			}
 		}
 		for _, value := range values {

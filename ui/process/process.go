@@ -20,7 +20,6 @@ import (
 	"github.com/strakefs/strake/fs/wakeup"
 	"github.com/strakefs/strake/internal/admin"
 	"github.com/strakefs/strake/internal/disks"
-	"github.com/strakefs/strake/internal/memlimit"
 	"github.com/strakefs/strake/internal/mountpoint"
 	"github.com/strakefs/strake/server"
 	"github.com/strakefs/strake/server/config"
@@ -140,37 +139,6 @@ func (p *Process) requests() int64 {
 		n += m.Requests()
 	}
 	return n
-}
-
-// memoryBytes is the machine's memory or the cgroup's, 0 where it is not known.
-func memoryBytes() uint64 {
-	m, err := memlimit.Read()
-	if err != nil {
-		return 0
-	}
-	return m.Total
-}
-
-// dirtyBytes bounds the dirty data of all mounts of a process. keptBytes bounds what is answered and not on an OST's disk, beside
-// it: a stream runs at the speed of memory until a disk is that far behind. 512 MiB took 10 % more processor time to write 512 MiB with,
-// for buffers that were never touched before.
-const (
-	dirtyBytes = 256 << 20
-	keptBytes  = 256 << 20
-	// keptPart is the part of the machine's memory that it is at most.
-	keptPart = 32
-	// dirtyPart is the same for dirtyBytes.
-	dirtyPart = 8
-)
-
-// newCache makes the cache of dirty data for a process with so many bytes of memory; 0 is not known.
-func newCache(memory uint64) *osc.Cache {
-	if memory == 0 {
-		return osc.NewCache(dirtyBytes)
-	}
-	cache := osc.NewCache(max(osc.LeastLimit, min(dirtyBytes, int64(memory/dirtyPart))))
-	cache.SetKeptLimit(min(keptBytes, int64(memory/keptPart)))
-	return cache
 }
 
 func (p *Process) startMounts(ctx context.Context, node *server.Node) error {
