@@ -105,7 +105,7 @@ func TestLimitOnMDT(t *testing.T) {
 func TestDefault(t *testing.T) {
 	l := layout.Default()
 	l.Components[0].Flags = layout.FlagInit
-	if err, size := l.Check(), len(l.Append(nil)); err != nil || size != 16 {
+	if err, size := l.Check(), len(l.Append(nil)); err != nil || size != 15 {
 		t.Errorf("%d bytes (%v)", size, err)
 	}
 	for name, k := range map[string]struct {
@@ -116,6 +116,11 @@ func TestDefault(t *testing.T) {
 		"off the MDT": {func(l *layout.Layout) { l.LimitOnMDT(0) }, true},
 		"two OSTs": {func(l *layout.Layout) {
 			l.Components[2].StripeCount, l.Components[2].Stripes = 2, make([]layout.Stripe, 2)
+		}, true},
+		"of 0.2.0": {func(l *layout.Layout) {
+			l.Components[1].Extent.End = 256 << 20
+			l.Components[2].Extent, l.Components[2].StripeCount = extent.Extent{Start: 256 << 20, End: 4 << 30}, 4
+			l.Components[3].Extent.Start, l.Components[3].StripeCount = 4<<30, layout.CountAll
 		}, true},
 		"two asked for":   {func(l *layout.Layout) { l.Components[2].StripeCount = 2 }, false},
 		"more on the MDT": {func(l *layout.Layout) { l.Components[0].Extent.End = 1 << 20 }, false},

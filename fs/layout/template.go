@@ -18,13 +18,20 @@ func (l *Layout) Template() Layout {
 	return t
 }
 
-// defaultSteps are the components of Default: where each ends, and its stripe count.
-var defaultSteps = [...]struct {
+// steps are the components of a default layout: where each ends, and its stripe count.
+type steps [4]struct {
 	end   uint64
 	count uint32
-}{{64 << 10, 0}, {256 << 20, 1}, {4 << 30, 4}, {extent.EOF, CountAll}}
+}
 
-// Default is the template of files for which nobody has asked for another one: -E 64K -L mdt -E 256M -c 1 -E 4G -c 4 -E eof -c -1. A small file
+var (
+	// defaultSteps end between powers of two. Many files have such a size, and would get the next component's objects without using them.
+	defaultSteps = steps{{64 << 10, 0}, {20 << 20, 1}, {640 << 20, 8}, {extent.EOF, 32}}
+	// formerSteps are those of files that 0.1.0 or 0.2.0 has made.
+	formerSteps = steps{{64 << 10, 0}, {256 << 20, 1}, {4 << 30, 4}, {extent.EOF, CountAll}}
+)
+
+// Default is the template of files for which nobody has asked for another one: -E 64K -L mdt -E 20M -c 1 -E 640M -c 8 -E eof -c 32. A small file
 // needs no OST, and the larger one grows, the more it uses.
 func Default() Layout {
 	var l Layout
@@ -41,9 +48,12 @@ func Default() Layout {
 
 // IsUsual reports whether the layout is one that nobody asked for: nothing said, or what an MDT makes of Default, with fewer stripes where there are
 // few OSTs, and without the first component where it keeps no data.
-func (l *Layout) IsUsual() bool {
-	steps, rest := defaultSteps[1:], l.Components
-	if l.OnMDT() == defaultSteps[0].end {
+func (l *Layout) IsUsual() bool { return l.follows(&defaultSteps) || l.follows(&formerSteps) }
+
+// follows is IsUsual for one default.
+func (l *Layout) follows(all *steps) bool {
+	steps, rest := all[1:], l.Components
+	if l.OnMDT() == all[0].end {
 		rest = rest[1:]
 	}
 	if len(rest) != len(steps) {

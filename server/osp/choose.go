@@ -83,6 +83,8 @@ type Wish struct {
 	Policy       Policy
 	// Narrow accepts any number of stripes below Count, if no more OSTs are usable.
 	Narrow bool
+	// AtMost makes Count a limit: fewer stripes are better than one on an OST that has little space, or is poor.
+	AtMost bool
 }
 
 // Ranks of usable OSTs, best first, are sums of these: no OST is used while enough of better rank can do.
@@ -139,6 +141,9 @@ func (c *choice) open() error {
 		}
 		count = min(max(width, 1)*each, layout.MaxStripes)
 	}
+	if c.w.AtMost {
+		count = min(count, max(c.bestUsable(), 1))
+	}
 	if c.total == 0 || !c.w.Narrow && c.total*each < (count*3+3)/4 {
 		return c.noSpace(count)
 	}
@@ -155,6 +160,9 @@ func (c *choice) open() error {
 	}
 	return nil
 }
+
+// bestUsable is how many OSTs have the best rank that any usable one has.
+func (c *choice) bestUsable() int { return cmp.Or(c.usable[:]...) }
 
 // survey gives every candidate its rank.
 func (c *choice) survey() {

@@ -217,6 +217,7 @@ func (s *Set) choose(a *Allocation, c *layout.Component) error {
 	w := Wish{
 		Count: count, PerOST: each, Offset: c.StripeOffset, Wanted: c.Wanted, Pool: p.name, Round: r.round,
 		Turn: p.turn.Add(width) - width, Random: s.o.Rand(), Policy: s.policy.now(),
+		AtMost: count > 1 && a.tmpl.IsUsual(),                // Nobody has asked for these stripes.
 		Narrow: a.narrow || !s.returning(a) && !s.freeing(a), // A stripe count stays for good, so it is worth a short wait.
 	}
 	if len(c.Mirrors) > 0 { // A mirrored file does not wait for an OST that was lost.

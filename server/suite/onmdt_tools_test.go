@@ -34,9 +34,9 @@ func TestDefaultLayout(t *testing.T) {
 		f, err := os.Create(dir + "/f")
 		must(t, err)
 		defer f.Close()
-		says(dir, "65536 268435456 4294967296 EOF", "-E")
-		for i, stripes := range []int{0, 1, min(4, c.osts), c.osts} {
-			_, err = f.WriteAt([]byte("x"), []int64{64<<10 - 1, 64 << 10, 256 << 20, 4 << 30}[i])
+		says(dir, "65536 20971520 671088640 EOF", "-E")
+		for i, stripes := range []int{0, 1, min(8, c.osts), min(32, c.osts)} {
+			_, err = f.WriteAt([]byte("x"), []int64{64<<10 - 1, 64 << 10, 20 << 20, 640 << 20}[i])
 			must(t, err)
 			says(f.Name(), fmt.Sprint(stripes), "-c")
 			if n, err := syscall.Listxattr(f.Name(), nil); n != 0 || err != nil {
