@@ -37,6 +37,8 @@ type following struct {
 	lapses atomic.Uint32
 	// expiring counts the calls of Expire that wait for users.
 	expiring atomic.Int32
+	// extending says that the change under way is that of extendAhead. It changes with mu held.
+	extending atomic.Bool
 
 	mu sync.Mutex
 	// sure says that the view is the layout as the MDT has it, and that Expire comes before that changes. guarded by mu

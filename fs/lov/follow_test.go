@@ -534,3 +534,46 @@ func TestHoleStoreAfterADiscard(t *testing.T) {
 		t.Error("the store is lost")
 	}
 }
+
+// TestObjectsAreRequestedAheadOfASequentialWriter: the writer goes on while the MDT is away, and the file is not done with before the reply.
+func TestObjectsAreRequestedAheadOfASequentialWriter(t *testing.T) {
+	const mib, border = 1 << 20, 16 << 20
+	w := newWorld(t, worldOptions{osts: 4, grant: 1 << 30})
+	m := components(t, 4)
+	m.l.Components[0].Extent.End = border
+	m.l.Components[1].Extent = extent.Extent{Start: border, End: 2 * border}
+	m.l.Components[2].Extent.Start = 2 * border
+	f := m.open(w.set)
+	data := bytes.Repeat([]byte("x"), mib)
+	writeUpTo := func(end uint64) {
+		for f.Size() < end {
+			if _, err := f.Write(t.Context(), [][]byte{data}, f.Size(), now(), new(lov.How)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	writeUpTo(border - 2*mib)
+	<-m.turn // The MDT is away.
+	if m.given != 1 {
+		t.Errorf("%d components have objects long before the second is needed", m.given)
+	}
+	writeUpTo(border)
+	soon, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
+	defer cancel()
+	if err := f.FlushButCargo(soon); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("the flush after the last close does not wait for the request: %v", err)
+	}
+	m.turn <- struct{}{}
+	if err := f.FlushButCargo(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	<-m.turn // The writer needs the MDT no more.
+	if m.given != 2 {
+		t.Fatalf("%d components have objects, want 2", m.given)
+	}
+	writeUpTo(border + mib)
+	m.turn <- struct{}{}
+	if got := mustRead(t, f, 2*mib, border-mib); !bytes.Equal(got, bytes.Repeat(data, 2)) {
+		t.Error("the bytes around the border are wrong")
+	}
+}

@@ -2,6 +2,7 @@ package lov
 
 import (
 	"context"
+	"os"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/extent"
@@ -31,7 +32,8 @@ type writing struct {
 
 // wholePages is what of a file's e are pages written from end to end.
 func wholePages(e extent.Extent) extent.Extent {
-	e.Start, e.End = (e.Start+pageSize-1)/pageSize*pageSize, e.End/pageSize*pageSize
+	page := uint64(os.Getpagesize())
+	e.Start, e.End = (e.Start+page-1)/page*page, e.End/page*page
 	if e.Start >= e.End {
 		return extent.Extent{}
 	}
@@ -51,7 +53,12 @@ func (f *File) WriteAt(ctx context.Context, b []byte, off uint64, mtime attr.Tim
 // and room; ctx ending then is kind Interrupted, and accepted bytes are never dropped. FileTooBig is over an object's bound.
 func (f *File) Write(ctx context.Context, data [][]byte, off uint64, mtime attr.Time, h *How) (int, error) {
 	h.Uncached, h.told = false, true
-	return f.write(ctx, writing{data: data, off: off, mtime: mtime}, h)
+	extends := off == f.Size()
+	n, err := f.write(ctx, writing{data: data, off: off, mtime: mtime}, h)
+	if extends && err == nil && !h.Mapped {
+		f.extendAhead(extent.Extent{Start: off, End: off + uint64(n)})
+	}
+	return n, err
 }
 
 func (f *File) write(ctx context.Context, w writing, h *How) (int, error) {
@@ -87,7 +94,7 @@ func (f *File) writeOnce(ctx context.Context, w writing, h *How) (v *view, n int
 		n, err = f.mapped(ctx, &w)
 		return nil, n, err
 	}
-	if v, err = f.use(ctx, whole, extent.Extent{}); err != nil {
+	if v, err = f.useForWrite(ctx, whole); err != nil {
 		return nil, 0, err
 	}
 	defer f.done(v)
