@@ -125,6 +125,7 @@ func New(o Options) *Client { return newClient(o, lmv.New(&lmv.MDT{MDC: o.MDC, L
 // newClient is New for a table of MDTs, the first of which is that of the options.
 func newClient(o Options, mdts *lmv.Table) *Client {
 	c := &Client{mdts: mdts, data: o.Data, opts: o, log: o.Log}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.admin = adminQueries{mdts: mdts, data: o.Data, staged: &c.staged, describe: o.Info, listPools: o.Pools}
 	c.heads = o.Data.AddMDT(o.MDC, o.Locks)
 	o.Data.SetIssuer(o.MDC)
@@ -141,7 +142,6 @@ func newClient(o Options, mdts *lmv.Table) *Client {
 	c.entries.New = func() any { return new(mdc.Entry) }
 	c.dirBuffers.New = func() any { return new([dirBuffer]byte) }
 	c.retire.init()
-	c.ctx, c.cancel = context.WithCancel(context.Background())
 	past, cancel := context.WithDeadline(c.ctx, time.Unix(1, 0))
 	cancel() // Its deadline ended it before.
 	c.past = past

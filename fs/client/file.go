@@ -47,7 +47,9 @@ type Handle struct {
 	// flocks are the owners of application locks taken through this handle. guarded by in.mu
 	flocks flockOwners
 	reader lov.Reader
-	stream stream
+	// bytesRead counts what its reads have got from this client.
+	bytesRead atomic.Uint64
+	stream    stream
 
 	writers writerThreads
 	cached  cachedReads
@@ -98,6 +100,7 @@ func (h *Handle) Read(ctx context.Context, b []byte, off uint64) (int, error) {
 	h.usesPages()
 	n, err := h.in.file.ReadPages(ctx, b, off, lov.How{Sole: h.joins(0) > 0, Reader: &h.reader})
 	if err == nil {
+		h.bytesRead.Add(uint64(n))
 		h.noteRead()
 	}
 	return n, h.in.ioError(err)
@@ -115,6 +118,7 @@ func (h *Handle) ReadPast(ctx context.Context, b []byte, off uint64) (int, error
 	}
 	n, err := h.in.file.Read(ctx, b, off, &lov.How{Direct: h.direct, Reader: &h.reader})
 	if err == nil {
+		h.bytesRead.Add(uint64(n))
 		h.noteRead()
 	}
 	return n, h.in.ioError(err)
@@ -214,7 +218,7 @@ func (h *Handle) writeAt(ctx context.Context, w *Write, t attr.Time) (int, error
 	o := writing{off: w.Offset, mtime: t, how: lov.How{Direct: w.Direct && !w.Mapped, Mapped: w.Mapped, Exempt: w.Exempt && !h.squashed}}
 	o.ifAlone = w.IfAlone
 	n, err := h.put(ctx, w.Data, &o)
-	if w.Executed != nil { // The drop waits for READs, and those for this flag.
+	if w.Executed != nil && !errors.Is(err, ErrNotAlone) { // The drop waits for READs, and those for this flag.
 		w.Executed.Store(true)
 	}
 	stale := o.how.Uncached
@@ -384,6 +388,9 @@ func (h *Handle) Release() {
 	h.leavePages()
 	id := h.id
 	if h.shared != nil {
+		if file := h.in.data(); file != nil {
+			h.c.openAhead.medium.closed(file.Size(), h.bytesRead.Load())
+		}
 		id = h.shared.Leave()
 	}
 	h.c.release(h.in, id)

@@ -8,6 +8,9 @@ import (
 
 // This file finds out in which order a task opens the files of a directory.
 
+// stepsLeast is the fewest opens in a row that show an order.
+const stepsLeast = 2
+
 // walk is the opens of one task that the cache could not serve.
 type walk struct {
 	thread uint32
@@ -32,7 +35,7 @@ func (w *walk) step(dir uint64, file metacache.FileKey, count int) (best metacac
 		}
 	}
 	w.dir, w.last = dir, file
-	evidence := w.steps[best] - max(2, bits.Len(uint(count))/2)
+	evidence := w.steps[best] - max(stepsLeast, bits.Len(uint(count))/2)
 	if evidence < 0 {
 		return best, 0
 	}

@@ -41,7 +41,7 @@ func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening
 			o.shared, ahead = c.meta.Opens.Use(ctx, by, f, e, head)
 		}
 		if ahead {
-			c.openAhead.used()
+			c.openAhead.used(f)
 		}
 		if o.shared != nil {
 			head.Reopened(who.Job)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/strakefs/strake/fs/dom"
@@ -35,6 +36,7 @@ const (
 type openAhead struct {
 	c             *Client
 	fetched, hits *stats.Counter
+	medium        prefetcher
 
 	mu     sync.Mutex
 	credit int // guarded by mu
@@ -47,6 +49,8 @@ func (a *openAhead) init(c *Client, reg *stats.Registry, at string) {
 	a.c, a.credit = c, creditMax
 	a.fetched = reg.Counter(at+"open_ahead_files", "Files that were fetched in batches, ahead of their opens.")
 	a.hits = reg.Counter(at+"open_ahead_hits", "Those of open_ahead_files that an application has opened.")
+	a.medium = prefetcher{life: c.ctx, data: c.data, limits: c.params.limits, background: c.retire.aside}
+	a.medium.started = reg.Counter(at+"open_ahead_ost_files", "Those of open_ahead_files whose data was requested from the OSTs too.")
 }
 
 func (a *openAhead) earn(credit int) {
@@ -56,7 +60,8 @@ func (a *openAhead) earn(credit int) {
 }
 
 // used notes that an application has opened a file that was opened ahead.
-func (a *openAhead) used() {
+func (a *openAhead) used(f fid.FID) {
+	a.medium.opened(f)
 	a.hits.Inc()
 	a.earn(2 * creditPerFile)
 }
@@ -71,8 +76,18 @@ func (a *openAhead) step(thread uint32, dir uint64, file metacache.FileKey, coun
 		w.thread = thread
 	}
 	order, window = w.step(dir, file, count)
+	if a.medium.readsWhole.Load() && w.steps[order] >= stepsLeast { // Such a file takes far longer than sorting any directory.
+		window = wire.AheadFilesMax
+	}
 	a.newest, a.credit = *w, min(a.credit+1, creditMax)
 	return order, min(window, a.credit/creditPerFile, wire.AheadFilesMax-1)
+}
+
+// allowance is how many files the credit and one request allow.
+func (a *openAhead) allowance() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return min(a.credit/creditPerFile, wire.AheadFilesMax)
 }
 
 // limit is the memory for bytes that were read ahead.
@@ -87,36 +102,64 @@ func (a *openAhead) limit() int64 {
 // fetchIfDue precedes an open of f for reading, and reads ahead if the task has an order.
 // It waits for the MDT until ctx ends; errors are left to the open.
 func (a *openAhead) fetchIfDue(ctx context.Context, who *mdc.Caller, by *metacache.Opener, f fid.FID) {
-	c := a.c
 	first, ok := a.missing(f, by)
 	if !ok {
+		if q := a.medium.takeDry(f); q != nil { // The OSTs would stand idle until the task meets a file that is not cached.
+			key, dir, _ := a.c.meta.Position(q.last)
+			a.fetchBatch(ctx, who, by, &aheadBatch{dir: dir, after: key, order: q.order, window: a.allowance(), continues: q})
+		}
 		return
 	}
-	key, dir, count := c.meta.Position(f)
-	order, window := a.step(who.PID, dir, key, count)
-	room := min(a.limit()-c.heads.AheadBytes(), wire.AheadBytesMax) - dom.MemoryFor(first.Room)
-	window = min(window, c.meta.Opens.Room()-1)
-	if window < aheadWindowMin || room <= 0 || c.meta.LosesNames(fid.FromIno(dir)) {
+	key, dir, count := a.c.meta.Position(f)
+	if order, window := a.step(who.PID, dir, key, count); window >= aheadWindowMin {
+		a.fetchBatch(ctx, who, by, &aheadBatch{dir: dir, after: key, order: order, window: window, files: []mdc.AheadFile{first}})
+	}
+}
+
+// aheadBatch is one request that opens files ahead.
+type aheadBatch struct {
+	// It has up to window files that follow the key after in the directory dir.
+	dir    uint64
+	after  metacache.FileKey
+	order  metacache.FileOrder
+	window int
+	// files begins with the file that the application is opening, unless the batch continues a queue of medium files.
+	files     []mdc.AheadFile
+	continues *prefetchQueue
+}
+
+// fetchBatch completes a batch within the limits, and fetches it.
+func (a *openAhead) fetchBatch(ctx context.Context, who *mdc.Caller, by *metacache.Opener, b *aheadBatch) {
+	c, given := a.c, len(b.files)
+	room := min(a.limit()-c.heads.AheadBytes(), wire.AheadBytesMax)
+	var opening fid.FID
+	if given > 0 {
+		opening = b.files[0].FID
+		room -= dom.MemoryFor(b.files[0].Room)
+	}
+	window := min(b.window, c.meta.Opens.Room()-1)
+	if window < aheadWindowMin || room <= 0 || c.meta.LosesNames(fid.FromIno(b.dir)) {
 		return
 	}
-	files := []mdc.AheadFile{first}
-	for _, next := range c.meta.FilesAfter(dir, order, key, window) {
-		if file, ok := a.missing(fid.FromIno(next.Ino), by); ok && file.FID != f {
+	for _, next := range c.meta.FilesAfter(b.dir, b.order, b.after, window) {
+		if file, ok := a.missing(fid.FromIno(next.Ino), by); ok && file.FID != opening {
 			if room -= dom.MemoryFor(file.Room); room < 0 {
 				break
 			}
-			files = append(files, file)
+			b.files = append(b.files, file)
 		}
 	}
-	if len(files) == 1 {
+	if len(b.files) == given {
 		return
 	}
-	a.earn(-creditPerFile * len(files))
+	a.earn(-creditPerFile * len(b.files))
 	caller, done := mdc.Caller{Cred: by.Cred, PID: who.PID, Job: who.Job}, make(chan struct{})
 	caller.Uncheck() // The kernel has checked permission for the first file only.
 	go func() {      // The reply brings handles and locks, so somebody has to take it even if the application is killed.
 		defer close(done)
-		a.fetch(&caller, by, files)
+		medium := a.fetch(&caller, by, b.files)
+		medium = slices.DeleteFunc(medium, func(file *mediumFile) bool { return file.fid == opening }) // The application reads it itself.
+		a.medium.add(b, medium)
 	}()
 	_ = handover.Await(ctx, done)
 }
@@ -139,8 +182,8 @@ func (a *openAhead) missing(f fid.FID, by *metacache.Opener) (file mdc.AheadFile
 	return file, file.Open || file.Want != 0 || file.Room > 0
 }
 
-// fetch opens files ahead and caches the reply.
-func (a *openAhead) fetch(who *mdc.Caller, by *metacache.Opener, files []mdc.AheadFile) {
+// fetch opens files ahead and caches the reply. It returns the medium files among them.
+func (a *openAhead) fetch(who *mdc.Caller, by *metacache.Opener, files []mdc.AheadFile) (medium []*mediumFile) {
 	c, before, limit := a.c, make([]metacache.Request, len(files)), a.limit()
 	var wish mdc.Entry
 	for i := range files {
@@ -157,5 +200,9 @@ func (a *openAhead) fetch(who *mdc.Caller, by *metacache.Opener, files []mdc.Ahe
 			c.heads.OpenedAhead(e, limit)
 		}
 		c.meta.Opens.MarkAhead(files[i].FID)
+		if file := a.medium.describe(e); file != nil {
+			medium = append(medium, file)
+		}
 	})
+	return medium
 }

@@ -1,6 +1,7 @@
 package osc
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
+	"github.com/strakefs/strake/internal/handover"
 )
 
 // This file keeps what was read ahead: clean bytes that somebody is expected to read soon, once. They lie under a lock of
@@ -19,12 +21,14 @@ const aheadSenders = 4
 
 // ahead is a run of bytes that is being read ahead, or was.
 type ahead struct {
-	e     extent.Extent
-	pages []*page       // of largeBytes each, the first from e.Start on
-	ready chan struct{} // closed when it was fetched, or failed
-	gone  bool          // dropped, or failed: nobody may use it; guarded by aheads.mu
-	users int           // who copies from it; guarded by aheads.mu
-	next  *ahead        // of the same object; guarded by aheads.mu
+	e    extent.Extent
+	data []byte // nil once its memory is given back; written before ready is closed
+	// unread counts the bytes that nobody has taken, for a run of Prefetch, whose READs come in any order; -1 for others. guarded by aheads.mu
+	unread int64
+	ready  chan struct{} // closed when it was fetched, or failed
+	gone   bool          // dropped, or failed: nobody may use it; guarded by aheads.mu
+	users  int           // who copies from it; guarded by aheads.mu
+	next   *ahead        // of the same object; guarded by aheads.mu
 }
 
 // aheads finds an OSC's runs by object.
@@ -64,33 +68,67 @@ func (o *Object) ReadAhead(e extent.Extent, limit int64) Ahead {
 	if !o.TryLock(ldlm.PR, e, &pin) {
 		return AheadNoLock
 	}
+	return o.startAhead(&ahead{e: e, unread: -1}, &pin, limit)
+}
+
+// prefetchLife is how long the bytes of Prefetch wait for their reader.
+const prefetchLife = 15 * time.Second
+
+// Prefetch is ReadAhead for a file that is not open yet. It waits for a lock, and then reads if wanted still reports true. It reads nothing from
+// an OST whose files this client reads directly.
+func (o *Object) Prefetch(ctx context.Context, e extent.Extent, limit int64, wanted func() bool) Ahead {
+	c := o.osc
+	if c.near.link.Load() != nil && !c.near.off.Load() {
+		return AheadNear
+	}
+	var pin Pin
+	if o.Lock(ctx, Ask{Mode: ldlm.PR, Extent: e}, &pin) != nil {
+		return AheadNoLock
+	}
+	if !wanted() {
+		pin.Unlock()
+		return AheadThere
+	}
+	a := &ahead{e: e}
+	result := o.startAhead(a, &pin, limit)
+	if result == AheadStarted {
+		id := o.id
+		time.AfterFunc(prefetchLife, func() { c.aheads.expire(c, id, a) })
+	}
+	return result
+}
+
+// startAhead begins to fetch a run, as far as the object goes, and takes over the pin.
+func (o *Object) startAhead(a *ahead, held *Pin, limit int64) Ahead {
+	c, pin := o.osc, *held
 	size, _, known := pin.Size()
-	e.End = min(e.End, size)
-	if !known || e.Empty() {
+	a.e.End = min(a.e.End, size)
+	if !known || a.e.Empty() {
 		pin.Unlock()
 		return AheadNoLock
 	}
-	n := int64((e.Len() + largeBytes - 1) / largeBytes)
-	if c.cache.ahead.Load()+n*largeBytes > limit {
+	n := int64(a.e.Len())
+	if c.cache.ahead.Load()+n > limit {
 		pin.Unlock()
 		return AheadBusy
 	}
-	a := &ahead{e: e, ready: make(chan struct{})}
+	a.ready = make(chan struct{})
+	if a.unread == 0 {
+		a.unread = n
+	}
 	if why := c.aheads.begin(o.id, a); why != AheadStarted {
 		pin.Unlock()
 		return why
 	}
-	if !c.cache.take(c.share, n*largeBytes) {
+	if !c.cache.take(c.share, n) {
 		c.aheads.fetched(c, o.id, a, false)
 		pin.Unlock()
 		return AheadNoMemory
 	}
-	c.cache.ahead.Add(n * largeBytes)
-	for range n {
-		a.pages = append(a.pages, c.cache.page(largeBytes))
-	}
+	c.cache.ahead.Add(n)
+	a.data = make([]byte, n)
 	if !c.spawn(func() {
-		err := o.fetchAhead(a, pin.Handle())
+		err := o.fetch(&c.life, a.data, a.e.Start, pin.Handle(), false)
 		c.aheads.fetched(c, o.id, a, err == nil)
 		pin.Unlock()
 	}) {
@@ -110,18 +148,6 @@ func (c *OSC) spawn(f func()) bool {
 	}
 	c.wg.Go(f)
 	return true
-}
-
-// fetchAhead fetches a run in one request.
-func (o *Object) fetchAhead(a *ahead, lock ldlm.Handle) error {
-	b := make([]byte, a.e.Len())
-	if err := o.fetch(&o.osc.life, b, a.e.Start, lock, false); err != nil {
-		return err
-	}
-	for i, p := range a.pages {
-		copy(p.buf, b[i*largeBytes:])
-	}
-	return nil
 }
 
 // DefaultAheadWait is the time of a small READ above which reading ahead is worth its second copy. One thread that reads 47,008 bytes
@@ -197,10 +223,9 @@ func (s *aheads) freeLocked(c *OSC, a *ahead) {
 	default:
 		return
 	}
-	if a.gone && a.users == 0 && len(a.pages) > 0 {
-		c.cache.ahead.Add(int64(-len(a.pages)) * largeBytes)
-		c.cache.give(c.share, a.pages)
-		a.pages = nil
+	if a.gone && a.users == 0 && a.data != nil {
+		c.cache.giveAhead(c.share, int64(len(a.data)))
+		a.data = nil
 		c.cache.announce()
 	}
 }
@@ -222,6 +247,24 @@ func (s *aheads) drop(c *OSC, id fid.ObjectID, e extent.Extent) {
 	}
 }
 
+// giveAhead takes back the memory of a run.
+func (c *Cache) giveAhead(s *share, n int64) {
+	c.ahead.Add(-n)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leaveLocked(s, n)
+}
+
+// expire forgets a run, unless it is gone.
+func (s *aheads) expire(c *OSC, id fid.ObjectID, a *ahead) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !a.gone {
+		s.removeLocked(id, a)
+		s.freeLocked(c, a)
+	}
+}
+
 // dropAll forgets everything.
 func (s *aheads) dropAll(c *OSC) {
 	s.mu.Lock()
@@ -234,9 +277,9 @@ func (s *aheads) dropAll(c *OSC) {
 	}
 }
 
-// take copies what was read ahead from off on into b and returns how much that was; it waits for what is on its way. What is
+// take copies what was read ahead from off on into b and returns how much that was; it waits for what is on its way, until ctx ends. What is
 // read to its end is forgotten: the reader has it.
-func (o *Object) takeAhead(b []byte, off uint64) int {
+func (o *Object) takeAhead(ctx context.Context, b []byte, off uint64) int {
 	s := &o.osc.aheads
 	if s.n.Load() == 0 {
 		return 0
@@ -252,20 +295,13 @@ func (o *Object) takeAhead(b []byte, off uint64) int {
 	}
 	a.users++
 	s.mu.Unlock()
-	select {
-	case <-a.ready:
-	case <-o.osc.life.done:
-	}
+	err := handover.Await(ctx, a.ready) // After an error the caller's own request meets the same.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 0
-	if !a.gone {
-		for end := min(a.e.End, off+uint64(len(b))); off+uint64(n) < end; {
-			at := off + uint64(n) - a.e.Start
-			p := a.pages[at/largeBytes].buf[at%largeBytes:]
-			n += copy(b[n:min(len(b), int(end-off))], p)
-		}
-		if off+uint64(n) == a.e.End {
+	if err == nil && !a.gone {
+		n = copy(b, a.data[off-a.e.Start:])
+		if a.taken(off, n) {
 			s.removeLocked(o.id, a)
 		}
 	}
@@ -273,6 +309,15 @@ func (o *Object) takeAhead(b []byte, off uint64) int {
 	a.users--
 	s.freeLocked(o.osc, a)
 	return n
+}
+
+// taken notes that n bytes from off were read, and reports whether the run is used up.
+func (a *ahead) taken(off uint64, n int) bool {
+	if a.unread < 0 {
+		return off+uint64(n) == a.e.End
+	}
+	a.unread = max(0, a.unread-int64(n))
+	return a.unread == 0
 }
 
 // DropAhead forgets what was read ahead of the object: its file is closed.
