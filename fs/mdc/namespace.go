@@ -49,7 +49,7 @@ func (m *MDC) Open(ctx context.Context, c *Caller, f fid.FID, flags uint32, out 
 	q := wirepb.OpenRequestFromVTPool()
 	defer q.ReturnToVTPool()
 	q.Caller = caller(c)
-	q.Seq, q.Oid, q.Flags, q.DataRoom = uint64(f.Seq), f.OID, flags, uint32(out.Room)
+	q.Seq, q.Oid, q.Flags, q.DataRoom = uint64(f.Seq), f.OID, wireOpenFlags(flags), uint32(out.Room)
 	q.Upgrade = uint64(out.Upgrade)
 	if err := m.closes.room(ctx); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (m *MDC) Create(ctx context.Context, c *Caller, parent fid.FID, name string
 	q.Mode, q.Rdev = what.Mode, what.Rdev
 	q.Symlink = append(q.Symlink[:0], what.Symlink...)
 	q.Layout = append(q.Layout[:0], what.Layout...)
-	q.Open, q.Flags, q.Tmpfile = what.Open, what.Flags, what.Tmpfile
+	q.Open, q.Flags, q.Tmpfile = what.Open, wireOpenFlags(what.Flags), what.Tmpfile
 	q.Want = m.want(out.Want)
 	if !what.FID.IsZero() {
 		q.Seq, q.Oid = uint64(what.FID.Seq), what.FID.OID
