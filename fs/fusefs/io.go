@@ -3,6 +3,7 @@ package fusefs
 import (
 	"cmp"
 	"errors"
+	"os"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -45,7 +46,7 @@ func (f *FS) read(ctx *requestContext, h *client.Handle, in *fuse.ReadIn, buf []
 			f.cache.Pages.ShowGrowth(ctx, cachedFile{h}, in.NodeId, kernelcache.HoldsNothing)
 		}
 	} else {
-		ctx.spare.Store(in.Size > pageSize) // Only read-ahead fills several pages.
+		ctx.spare.Store(int(in.Size) > os.Getpagesize()) // Only read-ahead fills several pages.
 		ctx.fills.Store(h)
 		n, err = f.cache.Pages.Read(ctx, cachedFile{h}, in, buf)
 	}
@@ -96,7 +97,7 @@ func (f *FS) writeFile(ctx *requestContext, file writeback.File, in *fuse.WriteI
 func (f *FS) write(ctx *requestContext, h *client.Handle, in *fuse.WriteIn, data [][]byte) (int, error) {
 	return f.cache.Pages.Write(ctx, cachedFile{h}, in, data, func(plan kernelcache.WritePlan) (done kernelcache.WriteResult, err error) {
 		w := client.Write{Data: plan.Data, Thread: in.Pid, Offset: plan.Offset, HasFlags: true, Direct: in.Flags&syscall.O_DIRECT != 0,
-			Mapped: plan.Mapped, Paged: plan.Paged, Append: plan.Append, LockEnd: pick[uint64](plan.KeepEnd, pageSize+maxWrite, 0)}
+			Mapped: plan.Mapped, Paged: plan.Paged, Append: plan.Append, LockEnd: pick[uint64](plan.KeepEnd, uint64(os.Getpagesize())+maxWrite, 0)}
 		w.Executed = plan.Executed
 		w.IfAlone = plan.IfAlone
 		w.End, _ = plan.End.(*lov.EndLock)

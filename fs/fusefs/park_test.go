@@ -120,9 +120,9 @@ func TestWhichReadsPark(t *testing.T) {
 	}{
 		{"small and direct", 1, parkBytes, unix.O_DIRECT, fuse.READ_LOCKOWNER, true},
 		{"large", 1, parkBytes + 1, unix.O_DIRECT, fuse.READ_LOCKOWNER, false},
-		{"without O_DIRECT", 1, pageSize, 0, fuse.READ_LOCKOWNER, false},
-		{"for a mapping of a direct handle", 1, pageSize, unix.O_DIRECT, 0, false},
-		{"on a large host", 2, pageSize, unix.O_DIRECT, fuse.READ_LOCKOWNER, false},
+		{"without O_DIRECT", 1, bufferAlign, 0, fuse.READ_LOCKOWNER, false},
+		{"for a mapping of a direct handle", 1, bufferAlign, unix.O_DIRECT, 0, false},
+		{"on a large host", 2, bufferAlign, unix.O_DIRECT, fuse.READ_LOCKOWNER, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestReadsStopParkingForAWhileAfterOneHasBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := idleTurns(t, 1)
 		for n := range 2*readsBackoff + 3 {
-			b := takeRead(s, pageSize, unix.O_DIRECT, fuse.READ_LOCKOWNER)
+			b := takeRead(s, bufferAlign, unix.O_DIRECT, fuse.READ_LOCKOWNER)
 			if s.waits(b.cancel); b.parks != (n%(readsBackoff+1) == 0) || s.readers != 1 {
 				t.Fatalf("READ %d parks: %v, with %d other readers while it blocks", n, b.parks, s.readers)
 			}

@@ -18,7 +18,7 @@ type Feature = kernelcache.Feature
 // Features lists all that a mount probes for.
 func Features() []Feature { return kernelcache.Features() }
 
-// CheckPageSize refuses a kernel whose pages are not 4 KiB.
+// CheckPageSize refuses a kernel whose pages are larger than 64 KiB.
 func CheckPageSize() error { return kernelcache.CheckPageSize() }
 
 // Probe tells, by the names of Features, what a mount by this process would find. It reads the first request of a FUSE file system that it never

@@ -15,14 +15,14 @@ import (
 // This file reads the kernel's requests and writes the answers; turn.go decides who does.
 
 const (
-	pageSize, outHeaderSize = 4096, 16
+	bufferAlign, outHeaderSize = 4096, 16
 	// largeBytes holds any request or answer with its headers, smallBytes most: thousands of these may wait for a server that is away.
-	largeBytes = maxWrite + 2*pageSize
-	smallBytes = 2 * pageSize
+	largeBytes = maxWrite + 2*bufferAlign
+	smallBytes = 2 * bufferAlign
 	// A request and an answer begin so far into a large buffer that the data of a WRITE and of a READ lie in whole pages: the kernel copies
 	// each in one piece, and a disk can fill them.
-	inSkip  = pageSize - unsafe.Sizeof(fuse.WriteIn{})
-	outSkip = pageSize - outHeaderSize
+	inSkip  = bufferAlign - unsafe.Sizeof(fuse.WriteIn{})
+	outSkip = bufferAlign - outHeaderSize
 )
 
 // Opcodes of the kernel that the reader looks at.
@@ -88,7 +88,7 @@ func sizeOfIO(h *fuse.InHeader) uint32 { return (*fuse.ReadIn)(unsafe.Pointer(h)
 func answersMuch(h *fuse.InHeader) bool {
 	switch h.Opcode {
 	case kernelRead:
-		return sizeOfIO(h) > pageSize
+		return sizeOfIO(h) > bufferAlign
 	case kernelReaddir, kernelReaddirplus, kernelGetxattr, kernelListxattr, kernelIoctl:
 		return true
 	}

@@ -17,8 +17,8 @@ func TestWhenATurnIsHandedOn(t *testing.T) {
 		took, waiting int // readers started by then
 	}{
 		{"a lookup, when it waits", kernelLookup, 0, false, 0, 1},
-		{"a small write, when it waits", kernelWrite, pageSize, false, 0, 1},
-		{"a read, at once", kernelRead, pageSize, false, 1, 1},
+		{"a small write, when it waits", kernelWrite, bufferAlign, false, 0, 1},
+		{"a read, at once", kernelRead, bufferAlign, false, 1, 1},
 		{"a listing, at once", kernelReaddir, 0, false, 1, 1},
 		{"a large write of a lone task, at once", kernelWrite, maxWrite, true, 1, 1},
 		{"a create of a lone task, never", kernelCreate, 0, true, 0, 0},

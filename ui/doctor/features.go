@@ -12,7 +12,7 @@ import (
 // goes by the release only where it may not.
 func (e *exam) checkFeatures(major, minor int) {
 	if err := fusefs.CheckPageSize(); err != nil {
-		e.say(fail, "Boot a kernel with pages of 4 KiB on clients.", "%v", err)
+		e.say(fail, "Boot a kernel with pages of 4, 16 or 64 KiB on clients.", "%v", err)
 	}
 	var found map[string]bool
 	if e.root == "" {

@@ -11,8 +11,8 @@ import (
 //
 // A read(2) through the page cache takes its pages first and reads the size afterwards, without a lock (filemap_read in mm/filemap.c). The last page
 // has zeros behind the end, and a drop does not take it from a reader that has it. Such a reader would return those zeros if the size grew meanwhile.
-// It can be between the two steps only while it is runnable, or while it waits for a page behind the last one. Such pages exist only during a cut,
-// when the size is not raised.
+// It can be between the two steps only while it is runnable, or while it waits for a page behind the last one. Such pages exist during a cut,
+// when the size is not raised, and during a paged write, whose bytes the last page then has (copied.go).
 //
 // A read that reaches the end sends a GETATTR first, unless the attributes are cached. That request names the reader. So a file is watched from
 // the first growth that its cached last page lacks: its attributes are not cached any more. For that growth any busy thread of the host counts as a reader.

@@ -102,7 +102,7 @@ func (p *Pages) keepEnd(in *fuse.WriteIn, end EndLock) {
 			return
 		case <-time.After(appendPause):
 		}
-		l := p.sizes.lockInode(node)
+		l := p.sizes.inodeLocks.acquire(node)
 		l.release() // Only the grant is of interest.
 		for granted, expired := l.granted, time.After(appendWait); ; {
 			select {

@@ -3,6 +3,7 @@ package kernelcache
 import (
 	"context"
 	"log/slog"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,9 +26,10 @@ const (
 	// BlockSize is st_blksize. Requests of 1 MiB reach the client whole, but programs that buffer st_blksize bytes for each open
 	// file should not take that much.
 	BlockSize = 64 << 10
-
-	pageSize = 4096
 )
+
+// pageSize is the kernel's. It never changes.
+var pageSize = uint64(os.Getpagesize())
 
 // Opcodes of FUSE requests (include/uapi/linux/fuse.h).
 const (
@@ -131,12 +133,13 @@ func New(o Options) *Cache {
 	if o.Stats != nil {
 		o.Stats.Text(o.StatsPrefix+"kernel_features", "What the mount has found that its kernel and its privileges allow.", m.features.String)
 	}
-	s := &sizes{mount: m, kernel: mountedKernel{m}, inodeLocks: inodeLocks{waiting: map[uint64]*inodeLock{}}}
+	s := &sizes{mount: m, kernel: mountedKernel{m}}
+	s.inodeLocks = inodeLocks{startCall: m.startCall, withFile: m.withFile, waiting: map[uint64]*inodeLock{}}
 	s.truncates.pauses = map[uint64]*writePause{}
 	c := &Cache{mount: m, Pages: Pages{mount: m, sizes: s, appends: splitAppends{byNode: map[uint64]*splitAppend{}}}}
 	c.Attrs = Attrs{mount: m, sizes: s, pages: &c.Pages}
 	m.unseen = unseenReaders{readers: &m.readers, graces: m.fallbacks[fallbackThreadNotRun], wait: &m.wait, kernel: unseenKernel{
-		size: s.kernelSize, invalidateAttrs: m.invalidateAttrs, lockInode: s.lockInode,
+		size: s.kernelSize, invalidateAttrs: m.invalidateAttrs, lockInode: s.inodeLocks.acquire,
 		readsPages: func(node uint64) bool {
 			reads, _ := m.client.ReadsPages(m.FID(node))
 			return reads

@@ -24,9 +24,9 @@ func TestInstallPageHasTheTableOfFeatures(t *testing.T) {
 	}
 }
 
-func TestOtherPageSizesAreRefusedByName(t *testing.T) {
-	if err := checkPageSize(64 << 10); err == nil || !strings.Contains(err.Error(), "64 KiB") || checkPageSize(4096) != nil {
-		t.Errorf("pages of 64 KiB: %v; of 4 KiB: %v", err, checkPageSize(4096))
+func TestPagesLargerThanAStripeAreRefusedByName(t *testing.T) {
+	if err := checkPageSize(256 << 10); err == nil || !strings.Contains(err.Error(), "256 KiB") || checkPageSize(64<<10) != nil {
+		t.Errorf("pages of 256 KiB: %v; of 64 KiB: %v", err, checkPageSize(64<<10))
 	}
 }
 

@@ -76,7 +76,9 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 }
 
 // pageWithin reports whether a page has bytes between off and end (-1: all).
-func pageWithin(page, off, end int64) bool { return page > off-pageSize && (end < 0 || page < end) }
+func pageWithin(page, off, end int64) bool {
+	return page > off-int64(pageSize) && (end < 0 || page < end)
+}
 
 // dropWriting drops those of the pages of writes under way that lie between off and end (-1: all). It goes on without one whose drop is blocked, for
 // patience at least: the kernel has that page locked, and not valid, until the reply to the WRITE.
@@ -87,7 +89,7 @@ func (p *Pages) dropWriting(node uint64, off, end int64, pages []int64, patience
 		}
 		drop := p.startCall(func() error {
 			defer p.readers.beginDrop(node)()
-			return p.conn.invalidate(node, page, pageSize)
+			return p.conn.invalidate(node, page, int64(pageSize))
 		})
 		if !p.awaitCall(drop, patience) {
 			p.fallbacks[fallbackPageLocked].Inc()
@@ -114,7 +116,7 @@ func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan s
 			if page > off {
 				_ = p.conn.invalidate(node, off, page-off)
 			}
-			off = page + pageSize
+			off = page + int64(pageSize)
 			if off < 0 || end >= 0 && off >= end { // The last possible page ends at 2^63.
 				return
 			}

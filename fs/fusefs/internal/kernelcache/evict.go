@@ -119,7 +119,7 @@ type pageEviction struct {
 
 // run returns nil when the page is not in the cache.
 func (e pageEviction) run(ctx context.Context, fd int, writes *writeTable) error {
-	hasPage := func(w *writing) bool { return !w.past && w.off < e.page+pageSize && w.end > e.page }
+	hasPage := func(w *writing) bool { return !w.past && w.off < e.page+int64(pageSize) && w.end > e.page }
 	ctx, cancel := context.WithTimeout(ctx, evictWait)
 	defer cancel()
 	var failure error
@@ -136,7 +136,7 @@ func (e pageEviction) run(ctx context.Context, fd int, writes *writeTable) error
 
 // tryEvict evicts a page, or fails with errPageInUse. paged says that fd reads through the page cache, and that its READs fail.
 func tryEvict(fd int, page int64, paged bool) error {
-	if err := unix.Fadvise(fd, page, pageSize, unix.FADV_DONTNEED); err != nil {
+	if err := unix.Fadvise(fd, page, int64(pageSize), unix.FADV_DONTNEED); err != nil {
 		return err
 	}
 	if !paged {

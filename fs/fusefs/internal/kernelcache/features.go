@@ -2,7 +2,6 @@ package kernelcache
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"sync/atomic"
 
@@ -102,13 +101,13 @@ func Probed(init *fuse.InitIn) map[string]bool {
 	return found
 }
 
-// CheckPageSize refuses a kernel whose pages are not 4 KiB. Extent locks are rounded to 4 KiB, so a larger page could lie under the locks of two clients.
-func CheckPageSize() error { return checkPageSize(os.Getpagesize()) }
+// CheckPageSize refuses a kernel whose pages are larger than the smallest stripe, since a page must lie in one object and under one lock.
+func CheckPageSize() error { return checkPageSize(pageSize) }
 
-func checkPageSize(bytes int) error {
-	if bytes != pageSize {
-		return fmt.Errorf("this kernel has pages of %d KiB, and a strake client needs pages of 4 KiB: boot a kernel with 4 KiB pages "+
-			"(CONFIG_ARM64_4K_PAGES on arm64) to mount here", bytes>>10)
+func checkPageSize(bytes uint64) error {
+	const most = 64 << 10
+	if bytes > most {
+		return fmt.Errorf("this kernel has pages of %d KiB: boot one with pages of 4, 16 or 64 KiB to mount here", bytes>>10)
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func (s *sizes) raiseBesideWrites(ctx context.Context, r *resizing, held Holding
 	if _, pagedWriter := s.client.SharedSize(s.FID(r.node)); !pagedWriter || held == HoldsInode {
 		return s.raise(ctx, r)
 	}
-	l := s.lockInode(r.node)
+	l := s.inodeLocks.acquire(r.node)
 	defer l.release()
 	began := time.Now()
 	// Whoever holds the inode's lock may be waiting for one of the request's pages.

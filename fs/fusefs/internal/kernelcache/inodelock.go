@@ -35,13 +35,16 @@ var errInodeBusy = errors.New("the inode's lock is held by another thread")
 
 // inodeLocks has the acquisitions that are not granted yet, by node.
 type inodeLocks struct {
+	// startCall is mount.startCall, and withFile is mount.withFile.
+	startCall func(func() error) *kernelCall
+	withFile  func(node uint64, flags int, replies *internalReplies, use func(fd int) error) error
+
 	mu      sync.Mutex
 	waiting map[uint64]*inodeLock // guarded by mu
 }
 
-// lockInode asks for the lock of an open file and does not wait. Each call is followed by release, whether the lock was granted or not.
-func (s *sizes) lockInode(node uint64) *inodeLock {
-	t := &s.inodeLocks
+// acquire asks for the lock of an open file and does not wait. Each call is followed by release, whether the lock was granted or not.
+func (t *inodeLocks) acquire(node uint64) *inodeLock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.waiting[node]
@@ -65,8 +68,8 @@ func (s *sizes) lockInode(node uint64) *inodeLock {
 		grant(nil)
 		l.users.Wait()
 	}}
-	l.call = s.startCall(func() error {
-		grant(s.withFile(node, unix.O_PATH, e, func(fd int) error { return unix.Removexattr("/proc/self/fd/"+strconv.Itoa(fd), lockName) }))
+	l.call = t.startCall(func() error {
+		grant(t.withFile(node, unix.O_PATH, e, func(fd int) error { return unix.Removexattr("/proc/self/fd/"+strconv.Itoa(fd), lockName) }))
 		return nil
 	})
 	return l

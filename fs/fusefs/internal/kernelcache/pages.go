@@ -45,6 +45,9 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 	h.Refills().Read(extent.Extent{Start: in.Offset, End: in.Offset + uint64(in.Size)})
 	if !h.Alone() {
 		p.writes.overtake(in)
+		if p.sizes.awaitCopiedWrite(ctx, h, in) != nil {
+			return 0, status.Interrupted
+		}
 	}
 	n, err := p.writes.readAfterOverwrites(ctx, h, in, buf)
 	shared := h.SharedSize()
@@ -138,10 +141,12 @@ func (p *Pages) execute(ctx Request, h File, in *fuse.WriteIn, w WritePlan, writ
 	} else if err == nil {
 		done, err = write(w)
 	}
-	pending.executed.Store(true)
-	if done.NotAlone {
+	if done.NotAlone { // The WRITE begins again. Until then no READ may take it for executed.
+		p.writes.end(node, pending)
+		pending.executed.Store(true)
 		return done, err
 	}
+	pending.executed.Store(true)
 	if isParallelAppend(h, pending) {
 		p.sizes.parts.served(in, err)
 	}

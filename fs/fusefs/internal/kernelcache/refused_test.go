@@ -19,7 +19,7 @@ func (plainRequest) YieldReader() {}
 func TestRefusedMappedPagesAreGoneBeforeTheNextRequestIsAnswered(t *testing.T) {
 	const node = 7
 	cache, notes := listened(t)
-	in := &fuse.WriteIn{InHeader: fuse.InHeader{NodeId: node}, Offset: 2 * pageSize, Size: pageSize, WriteFlags: fuse.WRITE_CACHE}
+	in := &fuse.WriteIn{InHeader: fuse.InHeader{NodeId: node}, Offset: 2 * pageSize, Size: uint32(pageSize), WriteFlags: fuse.WRITE_CACHE}
 	refuse := func(WritePlan) (WriteResult, error) { return WriteResult{}, status.Perm }
 	note := make([]byte, 40)
 	for range 1000 {

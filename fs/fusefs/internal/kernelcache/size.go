@@ -133,7 +133,7 @@ func (s *sizes) guardLookup(request Request, a *attr.Attr) {
 // moment would show the zeros to readers.
 func (s *sizes) syncSizeFor(ctx context.Context, h *fuse.InHeader, r *resizing, pagedWriter bool) error {
 	if pagedWriter {
-		l := s.lockInode(r.node)
+		l := s.inodeLocks.acquire(r.node)
 		defer l.release()
 		callerHolds, err := s.awaitInodeLock(ctx, l, h)
 		if err != nil {
@@ -203,7 +203,7 @@ func (s *sizes) syncLocked(request Request, a *attr.Attr) {
 // endRead keeps the invariant for a READ that has n bytes of buf only. It returns how many the READ has in the end, since it may read them again.
 func (s *sizes) endRead(request Request, h File, in *fuse.ReadIn, buf []byte, n int) (int, error) {
 	request.YieldReader()
-	ahead := in.Size > pageSize
+	ahead := uint64(in.Size) > pageSize
 	var ctx context.Context = request
 	if ahead {
 		limited, cancel := context.WithTimeout(request, readAheadWait)
@@ -240,7 +240,7 @@ func (s *sizes) endRead(request Request, h File, in *fuse.ReadIn, buf []byte, n 
 func (s *sizes) lowerForRead(ctx context.Context, node uint64, stuckSince *time.Time) error {
 	var l *inodeLock
 	if _, pagedWriter := s.client.SharedSize(s.FID(node)); pagedWriter {
-		l = s.lockInode(node)
+		l = s.inodeLocks.acquire(node)
 		defer l.release()
 	}
 	return s.lowerIfAllowed(ctx, node, l, stuckSince)

@@ -101,7 +101,7 @@ func TestAShortReadCutsTheSizeFirst(t *testing.T) {
 	k := newFakeKernel(t)
 	k.size.Store(3 * pageSize)
 	k.file.size, k.file.shared = 100, true
-	in := &fuse.ReadIn{InHeader: k.send(opRead, k.file.id.Ino()), Size: pageSize}
+	in := &fuse.ReadIn{InHeader: k.send(opRead, k.file.id.Ino()), Size: uint32(pageSize)}
 	n, err := k.cache.Pages.Read(fakeRequest{t.Context()}, k.file, in, make([]byte, pageSize))
 	if have := k.size.Load(); n != 100 || err != nil || have != 100 {
 		t.Errorf("read %d, %v; the kernel has a size of %d", n, err, have)
@@ -112,8 +112,8 @@ func TestPagesAreLockedUntilTheReplyAndThenDropped(t *testing.T) {
 	k := newFakeKernel(t)
 	k.file.size = 4 * pageSize
 	node := k.file.id.Ino()
-	in := &fuse.ReadIn{InHeader: k.send(opRead, node), Offset: pageSize, Size: pageSize}
-	if n, err := k.cache.Pages.Read(fakeRequest{t.Context()}, k.file, in, make([]byte, pageSize)); n != pageSize || err != nil {
+	in := &fuse.ReadIn{InHeader: k.send(opRead, node), Offset: pageSize, Size: uint32(pageSize)}
+	if n, err := k.cache.Pages.Read(fakeRequest{t.Context()}, k.file, in, make([]byte, pageSize)); n != int(pageSize) || err != nil {
 		t.Fatalf("read %d, %v", n, err)
 	}
 	unlocked := startWaiting(t, "the wait for a page that is being read", func() {
@@ -157,7 +157,7 @@ func TestADropWaitsForTheWriteBackOfDirtyPages(t *testing.T) {
 	k.file.size, k.file.mappable = pageSize, true
 	k.block()
 	dropped := startWaiting(t, "the drop of a dirty page", func() { k.cache.Pages.Drop(k.file.id, 0, 0) })
-	if err := k.write(fuse.WRITE_CACHE, 0, pageSize, func() error { return nil }); err != nil {
+	if err := k.write(fuse.WRITE_CACHE, 0, int(pageSize), func() error { return nil }); err != nil {
 		t.Fatalf("the write-back during a drop: %v", err)
 	}
 	got := k.take()
@@ -171,7 +171,7 @@ func TestARefusedPageIsDroppedBeforeTheNextFlush(t *testing.T) {
 	k := newFakeKernel(t)
 	k.file.size, k.file.mappable = pageSize, true
 	k.block()
-	if err := k.write(fuse.WRITE_CACHE, 0, pageSize, func() error { return status.IO }); err != status.IO {
+	if err := k.write(fuse.WRITE_CACHE, 0, int(pageSize), func() error { return status.IO }); err != status.IO {
 		t.Fatalf("a refused write-back returns %v", err)
 	}
 	flushed := startWaiting(t, "a FLUSH before the drop", func() { k.cache.Pages.AwaitRefused(t.Context(), k.file.id.Ino()) })
@@ -187,8 +187,8 @@ func TestAPageThatIsReadAgainIsNotAwaited(t *testing.T) {
 	const node = 7
 	unread, end := reads.watch(node, extent.Extent{Start: 100, End: 3 * pageSize})
 	defer end()
-	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node + 64}, Size: pageSize})
-	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node}, Offset: pageSize, Size: pageSize})
+	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node + 64}, Size: uint32(pageSize)})
+	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node}, Offset: pageSize, Size: uint32(pageSize)})
 	want := []extent.Extent{{Start: 100, End: pageSize}, {Start: 2 * pageSize, End: 3 * pageSize}}
 	if got := unread(); !slices.Equal(got, want) {
 		t.Errorf("%v are unread, want %v", got, want)

@@ -102,7 +102,7 @@ func (t *Attrs) ResumeWrites(g fid.FID) {
 
 // holdPause holds the inode's lock until the truncate has ended, and the kernel has the new size.
 func (s *sizes) holdPause(node uint64, p *writePause) {
-	l := s.lockInode(node)
+	l := s.inodeLocks.acquire(node)
 	defer l.release()
 	select {
 	case <-l.granted:
@@ -129,7 +129,7 @@ func (s *sizes) holdPause(node uint64, p *writePause) {
 func (t *Attrs) TruncateAtOpen(request Request, node uint64, open func() error) error {
 	request.YieldReader()
 	s := t.sizes
-	l := s.lockInode(node)
+	l := s.inodeLocks.acquire(node)
 	defer l.release()
 	if err := handover.Await(request, l.granted); err != nil {
 		return status.Interrupted
