@@ -15,7 +15,7 @@ INPROCESS  = $$(go list ./... | grep -v '/server/suite')
 FUZZTIME  ?= 10m
 
 .PHONY: up down build bundle types test soak lint bench bench-check fuzz race proto clean deb tar image docs vuln govulncheck reproducible test-packages
-.PHONY: test-kernels test-kernels-short run-tests memory suite idle-check check check-source check-vet check-modules check-static check-api check-arm64
+.PHONY: test-page-sizes test-kernels test-kernels-short run-tests memory suite idle-check check check-source check-vet check-modules check-static check-api check-arm64
 
 # REPLICAS=3 runs the MDT as a group of three processes.
 up:
@@ -79,6 +79,15 @@ test-kernels:
 	@.ci/install
 	@$(MAKE) --no-print-directory build
 	KERNEL_SHIFT=2 .ci/kernels bin/strake '$(KERNEL_TESTS)' $(KERNELS)
+
+# Kernels with pages of 16 and 64 KiB: two mounts on each, and then one beside a mount of this host.
+PAGE_KERNELS = 6.12-arm64-16k 6.12-powerpc64le-64k
+
+test-page-sizes:
+	@.ci/install --page-sizes
+	@$(MAKE) --no-print-directory build
+	KERNEL_SHIFT=2 .ci/kernels bin/strake '^TestExactWithAllPrivileges$$' $(PAGE_KERNELS)
+	STRAKE_SUITE_GUESTS='$(PAGE_KERNELS)' STRAKE_SUITE_BIN=$(CURDIR)/bin/strake go test -count=1 -timeout 1h -run '^TestMixedPageSizes$$' ./server/suite
 
 test-kernels-short:
 	.ci/kernels bin/strake '^TestExactWithAllPrivileges$$/^(restart|extend|msync|mmap)$$' $(firstword $(KERNELS))

@@ -20,6 +20,7 @@
 //	STRAKE_SUITE_POOLS    min: clusters of several processes run with minimalPools
 //	STRAKE_TEST_FUSE_CPUS the processors that every mount sizes its readers by (default: see manyReaders)
 //	STRAKE_SUITE_DEBIAN   a folder made by debootstrap, which the tests of packages copy in place of making one
+//	STRAKE_SUITE_GUESTS   kernels of .ci/kernels with larger pages, for TestMixedPageSizes
 //	STRAKE_SUITE_FAULTS   how many faults the torture makes (default 10, in a soak run 200)
 //	STRAKE_SUITE_KINDS    their kinds, such as kill,hang-ost (default: all of machineRoom.kinds)
 //	STRAKE_SUITE_FILES    how many files BenchmarkReplicaJoin copies (default 5,000,000)

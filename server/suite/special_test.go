@@ -127,7 +127,7 @@ func TestRenameFlags(t *testing.T) {
 		}
 		for name, want := range map[string]uint64{"b": 3, "": 3} { // b holds one folder; the top holds b
 			must(t, unix.Lstat(p(name), &st))
-			if st.Nlink != want && st.Nlink != 1 {
+			if uint64(st.Nlink) != want && st.Nlink != 1 {
 				t.Errorf("folder %q has %d links, want %d", name, st.Nlink, want)
 			}
 		}
@@ -144,7 +144,7 @@ func TestFolderOfManyFolders(t *testing.T) {
 		}
 		var st unix.Stat_t
 		must(t, unix.Lstat(dir, &st))
-		if st.Nlink != uint64(count+2) && st.Nlink != 1 {
+		if int(st.Nlink) != count+2 && st.Nlink != 1 {
 			t.Errorf("%d links with %d folders", st.Nlink, count)
 		}
 	})

@@ -18,7 +18,7 @@ import (
 )
 
 // rewrittenMost is the longest write of the tests in this file.
-const rewrittenMost = 5 * 4096
+var rewrittenMost = 5 * os.Getpagesize()
 
 // rewrite writes a random number of x from offset 0 on. A file that is only rewritten and emptied never has a zero.
 func rewrite(f *os.File, rng *rand.Rand) error {
@@ -120,7 +120,7 @@ func TestReadsAndStoresBesideTruncates(t *testing.T) {
 	}
 	m.unpunished(t, func() {
 		together(t, duration+3*callLimit, until(duration, store), until(duration, read), until(duration, read),
-			until(duration, func(int) error { return cached.Truncate(rewrittenMost) }),
+			until(duration, func(int) error { return cached.Truncate(int64(rewrittenMost)) }),
 			until(duration, func(int) error { return other.Truncate(4096) }))
 	})
 }
