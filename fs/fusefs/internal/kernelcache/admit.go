@@ -69,7 +69,7 @@ func (s *sizes) admitGrowth(ctx context.Context, g growth, beforeWait func()) er
 		return nil
 	}
 	f = s.readers.of(g.node)
-	hasPadding := err != nil || have%pageSize != 0
+	hasPadding := err != nil || have%pageSize() != 0
 	if err := f.takeTurn(ctx); err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ type splitAppends struct {
 
 // maySplit reports whether a paged WRITE may be the first part of a longer write(2).
 func maySplit(in *fuse.WriteIn) bool {
-	return in.Offset%pageSize != 0 && in.Offset+uint64(in.Size) == pageEnd(in.Offset)
+	return in.Offset%pageSize() != 0 && in.Offset+uint64(in.Size) == pageEnd(in.Offset)
 }
 
 // remove takes a node's append out of the table; with only not nil, it takes no other append than that. The append's lock passes to the caller.

@@ -28,8 +28,8 @@ const (
 	BlockSize = 64 << 10
 )
 
-// pageSize is the kernel's. It never changes.
-var pageSize = uint64(os.Getpagesize())
+// pageSize is the kernel's, in bytes.
+func pageSize() uint64 { return uint64(os.Getpagesize()) }
 
 // Opcodes of FUSE requests (include/uapi/linux/fuse.h).
 const (

@@ -106,13 +106,13 @@ func TestASizeIsNotRaisedWhenItMayBeWrong(t *testing.T) {
 func TestUnsafeWritesAreRecognised(t *testing.T) {
 	const node = 7
 	var table sizeTable
-	cut := table.begin(node, sizeChange{cleared: extent.Extent{Start: 1000, End: pageSize}})
-	late := table.begin(node, sizeChange{late: extent.Extent{Start: 2 * pageSize, End: extent.EOF}})
+	cut := table.begin(node, sizeChange{cleared: extent.Extent{Start: 1000, End: pageSize()}})
+	late := table.begin(node, sizeChange{late: extent.Extent{Start: 2 * pageSize(), End: extent.EOF}})
 	cleared := append([]byte("kept"), make([]byte, 96)...)
 	if !table.mayBeCleared(node, 996, cleared) || table.mayBeCleared(node, 998, cleared) || table.mayBeCleared(node, 0, cleared) {
 		t.Error("only a WRITE with nothing but zeros behind the cut may have been cleared")
 	}
-	if !table.isLate(node, extent.Extent{Start: 0, End: 3 * pageSize}) || table.isLate(node, extent.Extent{End: pageSize}) {
+	if !table.isLate(node, extent.Extent{Start: 0, End: 3 * pageSize()}) || table.isLate(node, extent.Extent{End: pageSize()}) {
 		t.Error("only mapped pages in the range are late")
 	}
 	table.end(node, cut)

@@ -14,16 +14,16 @@ func TestReadOfTheLastPageWaitsForAWriteThatHasCopiedIntoIt(t *testing.T) {
 	defer proc.Close()
 	var writes writeTable
 	search := copiedWrite{
-		node: node, pages: extent.Extent{End: pageSize}, writes: &writes, proc: proc,
+		node: node, pages: extent.Extent{End: pageSize()}, writes: &writes, proc: proc,
 		lock: &inodeLock{granted: make(chan struct{})}, heldForTruncate: func() bool { return false },
 	}
 	begin := func(offset uint64) *writing {
-		return writes.begin(&fuse.WriteIn{InHeader: fuse.InHeader{NodeId: node}, Offset: offset, Size: uint32(pageSize) + 1}, &WritePlan{Paged: true})
+		return writes.begin(&fuse.WriteIn{InHeader: fuse.InHeader{NodeId: node}, Offset: offset, Size: uint32(pageSize()) + 1}, &WritePlan{Paged: true})
 	}
 	if search.settled() {
 		t.Fatal("the holder of the inode's lock is not known, and the READ does not wait")
 	}
-	elsewhere := begin(pageSize)
+	elsewhere := begin(pageSize())
 	if !search.settled() {
 		t.Error("the READ waits for a write of other pages")
 	}

@@ -77,7 +77,7 @@ func (p *Pages) Drop(g fid.FID, off, n uint64) {
 
 // pageWithin reports whether a page has bytes between off and end (-1: all).
 func pageWithin(page, off, end int64) bool {
-	return page > off-int64(pageSize) && (end < 0 || page < end)
+	return page > off-int64(pageSize()) && (end < 0 || page < end)
 }
 
 // dropWriting drops those of the pages of writes under way that lie between off and end (-1: all). It goes on without one whose drop is blocked, for
@@ -89,7 +89,7 @@ func (p *Pages) dropWriting(node uint64, off, end int64, pages []int64, patience
 		}
 		drop := p.startCall(func() error {
 			defer p.readers.beginDrop(node)()
-			return p.conn.invalidate(node, page, int64(pageSize))
+			return p.conn.invalidate(node, page, int64(pageSize()))
 		})
 		if !p.awaitCall(drop, patience) {
 			p.fallbacks[fallbackPageLocked].Inc()
@@ -116,7 +116,7 @@ func (p *Pages) dropAround(node uint64, off, end int64, locked []int64) <-chan s
 			if page > off {
 				_ = p.conn.invalidate(node, off, page-off)
 			}
-			off = page + int64(pageSize)
+			off = page + int64(pageSize())
 			if off < 0 || end >= 0 && off >= end { // The last possible page ends at 2^63.
 				return
 			}
@@ -181,7 +181,7 @@ func (p *Pages) dropForWrite(ctx Request, node uint64, e extent.Extent) {
 	locked := p.writes.pages(node)
 	over := p.dropAround(node, int64(e.Start), int64(e.End), locked)
 	for _, page := range locked { // A drop that is blocked by a READ of older bytes must not be taken for one that this WRITE blocks.
-		if bytes := (extent.Extent{Start: uint64(page), End: uint64(page) + pageSize}); e.Overlaps(bytes) {
+		if bytes := (extent.Extent{Start: uint64(page), End: uint64(page) + pageSize()}); e.Overlaps(bytes) {
 			waitsForLock := func() bool { return slices.ContainsFunc(p.client.WaitingPages(p.FID(node)), bytes.Overlaps) }
 			p.reads.await(ctx, p.proc, node, uint64(page), waitsForLock)
 		}

@@ -71,8 +71,8 @@ func (p *Pages) evictLastPage(node uint64, off, end int64, locked []int64) (page
 	if err != nil {
 		return 0, lastPageInUse
 	}
-	page = int64(size - size%pageSize)
-	if size%pageSize == 0 {
+	page = int64(size - size%pageSize())
+	if size%pageSize() == 0 {
 		proven()
 		return 0, lastPageUnaffected
 	}
@@ -119,7 +119,7 @@ type pageEviction struct {
 
 // run returns nil when the page is not in the cache.
 func (e pageEviction) run(ctx context.Context, fd int, writes *writeTable) error {
-	hasPage := func(w *writing) bool { return !w.past && w.off < e.page+int64(pageSize) && w.end > e.page }
+	hasPage := func(w *writing) bool { return !w.past && w.off < e.page+int64(pageSize()) && w.end > e.page }
 	ctx, cancel := context.WithTimeout(ctx, evictWait)
 	defer cancel()
 	var failure error
@@ -136,12 +136,12 @@ func (e pageEviction) run(ctx context.Context, fd int, writes *writeTable) error
 
 // tryEvict evicts a page, or fails with errPageInUse. paged says that fd reads through the page cache, and that its READs fail.
 func tryEvict(fd int, page int64, paged bool) error {
-	if err := unix.Fadvise(fd, page, int64(pageSize), unix.FADV_DONTNEED); err != nil {
+	if err := unix.Fadvise(fd, page, int64(pageSize()), unix.FADV_DONTNEED); err != nil {
 		return err
 	}
 	if !paged {
 		var pages unix.Cachestat_t
-		err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(page), Len: pageSize}, &pages, 0)
+		err := unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(page), Len: pageSize()}, &pages, 0)
 		if err == nil && pages.Cache > 0 {
 			return errPageInUse
 		}

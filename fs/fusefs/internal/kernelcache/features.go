@@ -102,7 +102,7 @@ func Probed(init *fuse.InitIn) map[string]bool {
 }
 
 // CheckPageSize refuses a kernel whose pages are larger than the smallest stripe, since a page must lie in one object and under one lock.
-func CheckPageSize() error { return checkPageSize(pageSize) }
+func CheckPageSize() error { return checkPageSize(pageSize()) }
 
 func checkPageSize(bytes uint64) error {
 	const most = 64 << 10

@@ -74,7 +74,7 @@ func (p *Pages) readShared(ctx Request, h File, in *fuse.ReadIn, buf []byte, n i
 	}
 	p.writes.overtake(in)
 	if err == nil && n > 0 {
-		h.LastPage().Read((in.Offset+uint64(n)-1)/pageSize*pageSize, n < len(buf))
+		h.LastPage().Read((in.Offset+uint64(n)-1)/pageSize()*pageSize(), n < len(buf))
 	}
 	return n, err
 }

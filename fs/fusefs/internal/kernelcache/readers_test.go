@@ -75,9 +75,9 @@ func TestMappedWriteLeavesOutOnlyBytesThatItsPagesMayLack(t *testing.T) {
 	begin := func(off uint64, size uint32, plan WritePlan) *writing {
 		return writes.begin(&fuse.WriteIn{Offset: off, Size: size}, &plan)
 	}
-	overwrite := begin(100, 2*uint32(pageSize), WritePlan{})
+	overwrite := begin(100, 2*uint32(pageSize()), WritePlan{})
 	begin(0, 50, WritePlan{Append: true})
-	secondPage := extent.Extent{Start: pageSize, End: 2 * pageSize}
+	secondPage := extent.Extent{Start: pageSize(), End: 2 * pageSize()}
 	var noted []*writing
 	if _, pending := writes.refill(0, secondPage, &noted); pending != overwrite {
 		t.Fatal("a READ does not wait for the overwrite")
@@ -86,8 +86,8 @@ func TestMappedWriteLeavesOutOnlyBytesThatItsPagesMayLack(t *testing.T) {
 	if again, pending := writes.refill(0, secondPage, &noted); !again || pending != nil {
 		t.Fatal("a READ is not repeated after the overwrite")
 	}
-	mapped := begin(0, 3*uint32(pageSize), WritePlan{Mapped: true})
-	want := []extent.Extent{{End: 100}, secondPage, {Start: 2*pageSize + 100, End: 3 * pageSize}}
+	mapped := begin(0, 3*uint32(pageSize()), WritePlan{Mapped: true})
+	want := []extent.Extent{{End: 100}, secondPage, {Start: 2*pageSize() + 100, End: 3 * pageSize()}}
 	if got := without(mapped.bytes(), mapped.leaveOut); !slices.Equal(got, want) {
 		t.Errorf("the mapped WRITE writes %v, want %v", got, want)
 	}

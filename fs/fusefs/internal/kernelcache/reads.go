@@ -80,7 +80,7 @@ func (t *readTable) watch(node uint64, e extent.Extent) (unread func() []extent.
 
 // served records a READ whose handler waits for nothing more. Precondition: its thread can be observed.
 func (t *readTable) served(in *fuse.ReadIn) {
-	if uint64(in.Size) == pageSize {
+	if uint64(in.Size) == pageSize() {
 		t.onePage.expect(&in.InHeader, in.NodeId, false)
 	}
 }

@@ -19,7 +19,7 @@ func (plainRequest) YieldReader() {}
 func TestRefusedMappedPagesAreGoneBeforeTheNextRequestIsAnswered(t *testing.T) {
 	const node = 7
 	cache, notes := listened(t)
-	in := &fuse.WriteIn{InHeader: fuse.InHeader{NodeId: node}, Offset: 2 * pageSize, Size: uint32(pageSize), WriteFlags: fuse.WRITE_CACHE}
+	in := &fuse.WriteIn{InHeader: fuse.InHeader{NodeId: node}, Offset: 2 * pageSize(), Size: uint32(pageSize()), WriteFlags: fuse.WRITE_CACHE}
 	refuse := func(WritePlan) (WriteResult, error) { return WriteResult{}, status.Perm }
 	note := make([]byte, 40)
 	for range 1000 {
@@ -31,7 +31,7 @@ func TestRefusedMappedPagesAreGoneBeforeTheNextRequestIsAnswered(t *testing.T) {
 			t.Fatalf("the kernel has not been told to drop the page: %v", err)
 		}
 		off, n := binary.NativeEndian.Uint64(note[24:]), binary.NativeEndian.Uint64(note[32:])
-		if off != in.Offset || n != pageSize {
+		if off != in.Offset || n != pageSize() {
 			t.Fatalf("%d bytes from %d are dropped, want the page at %d", n, off, in.Offset)
 		}
 	}

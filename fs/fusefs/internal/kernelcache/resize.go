@@ -209,7 +209,7 @@ func (s *sizes) lower(ctx context.Context, node uint64, l *inodeLock) error {
 	stat := s.startCall(func() error { return s.kernel.refresh(node, e) })
 	s.wait.Go(func() {
 		<-stat.done
-		if size := replied.Load(); size != nil && *size%pageSize != 0 {
+		if size := replied.Load(); size != nil && *size%pageSize() != 0 {
 			endDrop := s.readers.beginDrop(node)
 			_ = s.conn.invalidate(node, int64(*size), 1)
 			endDrop()
@@ -251,4 +251,4 @@ func (s *sizes) loweredAttr(ctx context.Context, h *fuse.InHeader, out *fuse.Att
 }
 
 // pageEnd rounds an offset up to a page boundary.
-func pageEnd(off uint64) uint64 { return (off + pageSize - 1) / pageSize * pageSize }
+func pageEnd(off uint64) uint64 { return (off + pageSize() - 1) / pageSize() * pageSize() }

@@ -203,7 +203,7 @@ func (s *sizes) syncLocked(request Request, a *attr.Attr) {
 // endRead keeps the invariant for a READ that has n bytes of buf only. It returns how many the READ has in the end, since it may read them again.
 func (s *sizes) endRead(request Request, h File, in *fuse.ReadIn, buf []byte, n int) (int, error) {
 	request.YieldReader()
-	ahead := uint64(in.Size) > pageSize
+	ahead := uint64(in.Size) > pageSize()
 	var ctx context.Context = request
 	if ahead {
 		limited, cancel := context.WithTimeout(request, readAheadWait)

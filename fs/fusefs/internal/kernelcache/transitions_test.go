@@ -99,10 +99,10 @@ func TestASharedSizeIsRaisedOrCutBeforeTheReply(t *testing.T) {
 
 func TestAShortReadCutsTheSizeFirst(t *testing.T) {
 	k := newFakeKernel(t)
-	k.size.Store(3 * pageSize)
+	k.size.Store(3 * pageSize())
 	k.file.size, k.file.shared = 100, true
-	in := &fuse.ReadIn{InHeader: k.send(opRead, k.file.id.Ino()), Size: uint32(pageSize)}
-	n, err := k.cache.Pages.Read(fakeRequest{t.Context()}, k.file, in, make([]byte, pageSize))
+	in := &fuse.ReadIn{InHeader: k.send(opRead, k.file.id.Ino()), Size: uint32(pageSize())}
+	n, err := k.cache.Pages.Read(fakeRequest{t.Context()}, k.file, in, make([]byte, pageSize()))
 	if have := k.size.Load(); n != 100 || err != nil || have != 100 {
 		t.Errorf("read %d, %v; the kernel has a size of %d", n, err, have)
 	}
@@ -110,18 +110,18 @@ func TestAShortReadCutsTheSizeFirst(t *testing.T) {
 
 func TestPagesAreLockedUntilTheReplyAndThenDropped(t *testing.T) {
 	k := newFakeKernel(t)
-	k.file.size = 4 * pageSize
+	k.file.size = 4 * pageSize()
 	node := k.file.id.Ino()
-	in := &fuse.ReadIn{InHeader: k.send(opRead, node), Offset: pageSize, Size: uint32(pageSize)}
-	if n, err := k.cache.Pages.Read(fakeRequest{t.Context()}, k.file, in, make([]byte, pageSize)); n != int(pageSize) || err != nil {
+	in := &fuse.ReadIn{InHeader: k.send(opRead, node), Offset: pageSize(), Size: uint32(pageSize())}
+	if n, err := k.cache.Pages.Read(fakeRequest{t.Context()}, k.file, in, make([]byte, pageSize())); n != int(pageSize()) || err != nil {
 		t.Fatalf("read %d, %v", n, err)
 	}
 	unlocked := startWaiting(t, "the wait for a page that is being read", func() {
-		k.cache.reads.await(t.Context(), k.cache.proc, node, pageSize, func() bool { return false })
+		k.cache.reads.await(t.Context(), k.cache.proc, node, pageSize(), func() bool { return false })
 	})
 	k.cache.Replied(&in.InHeader)
 	<-unlocked
-	k.cache.Pages.Drop(k.file.id, pageSize, pageSize)
+	k.cache.Pages.Drop(k.file.id, pageSize(), pageSize())
 	k.expect("a recall", "drop pages 4096+4096")
 }
 
@@ -138,8 +138,8 @@ func (k *fakeKernel) write(flags uint32, offset uint64, size int, during func() 
 
 func TestADropGoesAroundThePageOfAPartialWrite(t *testing.T) {
 	k := newFakeKernel(t)
-	k.file.size = 4 * pageSize
-	err := k.write(0, pageSize, 100, func() error {
+	k.file.size = 4 * pageSize()
+	err := k.write(0, pageSize(), 100, func() error {
 		k.cache.Pages.Drop(k.file.id, 0, 0)
 		// The page itself has a notification of its own, which nobody would wait for if it blocked.
 		k.expect("a recall during the WRITE", "drop pages 0+4096", "drop pages 8192+0", "drop pages 4096+4096")
@@ -154,10 +154,10 @@ func TestADropGoesAroundThePageOfAPartialWrite(t *testing.T) {
 
 func TestADropWaitsForTheWriteBackOfDirtyPages(t *testing.T) {
 	k := newFakeKernel(t)
-	k.file.size, k.file.mappable = pageSize, true
+	k.file.size, k.file.mappable = pageSize(), true
 	k.block()
 	dropped := startWaiting(t, "the drop of a dirty page", func() { k.cache.Pages.Drop(k.file.id, 0, 0) })
-	if err := k.write(fuse.WRITE_CACHE, 0, int(pageSize), func() error { return nil }); err != nil {
+	if err := k.write(fuse.WRITE_CACHE, 0, int(pageSize()), func() error { return nil }); err != nil {
 		t.Fatalf("the write-back during a drop: %v", err)
 	}
 	got := k.take()
@@ -169,9 +169,9 @@ func TestADropWaitsForTheWriteBackOfDirtyPages(t *testing.T) {
 
 func TestARefusedPageIsDroppedBeforeTheNextFlush(t *testing.T) {
 	k := newFakeKernel(t)
-	k.file.size, k.file.mappable = pageSize, true
+	k.file.size, k.file.mappable = pageSize(), true
 	k.block()
-	if err := k.write(fuse.WRITE_CACHE, 0, int(pageSize), func() error { return status.IO }); err != status.IO {
+	if err := k.write(fuse.WRITE_CACHE, 0, int(pageSize()), func() error { return status.IO }); err != status.IO {
 		t.Fatalf("a refused write-back returns %v", err)
 	}
 	flushed := startWaiting(t, "a FLUSH before the drop", func() { k.cache.Pages.AwaitRefused(t.Context(), k.file.id.Ino()) })
@@ -185,11 +185,11 @@ func TestARefusedPageIsDroppedBeforeTheNextFlush(t *testing.T) {
 func TestAPageThatIsReadAgainIsNotAwaited(t *testing.T) {
 	var reads readTable
 	const node = 7
-	unread, end := reads.watch(node, extent.Extent{Start: 100, End: 3 * pageSize})
+	unread, end := reads.watch(node, extent.Extent{Start: 100, End: 3 * pageSize()})
 	defer end()
-	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node + 64}, Size: uint32(pageSize)})
-	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node}, Offset: pageSize, Size: uint32(pageSize)})
-	want := []extent.Extent{{Start: 100, End: pageSize}, {Start: 2 * pageSize, End: 3 * pageSize}}
+	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node + 64}, Size: uint32(pageSize())})
+	reads.begin(&fuse.ReadIn{InHeader: fuse.InHeader{NodeId: node}, Offset: pageSize(), Size: uint32(pageSize())})
+	want := []extent.Extent{{Start: 100, End: pageSize()}, {Start: 2 * pageSize(), End: 3 * pageSize()}}
 	if got := unread(); !slices.Equal(got, want) {
 		t.Errorf("%v are unread, want %v", got, want)
 	}
