@@ -111,7 +111,8 @@ func (a *openAhead) fetchIfDue(ctx context.Context, who *mdc.Caller, by *metacac
 		return
 	}
 	key, dir, count := a.c.meta.Position(f)
-	if order, window := a.step(who.PID, dir, key, count); window >= aheadWindowMin {
+	order, window := a.step(who.PID, dir, key, count)
+	if window >= aheadWindowMin && !a.c.meta.LosesNames(fid.FromIno(dir)) && len(a.c.meta.FilesAfter(dir, order, key, 1)) > 0 {
 		a.fetchBatch(ctx, who, by, &aheadBatch{dir: dir, after: key, order: order, window: window, files: []mdc.AheadFile{first}})
 	}
 }

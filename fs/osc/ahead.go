@@ -16,7 +16,7 @@ import (
 // this client, which is pinned while they are fetched; its Revoke drops them. They take memory of the Cache only where
 // nobody waits for it.
 
-// aheadSenders bounds the READs of an OSC that read ahead: half of the slots stay for who reads now.
+// aheadSenders bounds the READs of an OSC that read ahead. Half of max_in_flight_mb, and of the 8 slots of an older OST, stay for who reads now.
 const aheadSenders = 4
 
 // ahead is a run of bytes that is being read ahead, or was.
