@@ -204,7 +204,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		return errors.Join(err, objects.Close(ctx))
 	}
 	m.objects = objects // From here on the configuration's OSTs are entered.
-	template := layout.Default()
+	template, former := layout.Default(), layout.FormerDefault()
 	uid, gid := n.rootOwner()
 	m.mdt, err = mdt.New(mdt.Options{
 		Name: m.name, FSName: label.FSName, Device: m.dev, Tables: mdt.TablesAt(0), Clients: at.clients, Slots: at.clients + 1,
@@ -212,7 +212,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		Usage: usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting, RootUID: uid, RootGID: gid,
 		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Copies: n.o.Config.Copies, Log: n.log, Stats: m.stats, Locks: n.locks,
 		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed,
-		Guard: n.nodemaps.guard, Successor: !m.alone(),
+		FormerLayout: former.Append(nil), Guard: n.nodemaps.guard, Successor: !m.alone(),
 	})
 	if err != nil {
 		return err

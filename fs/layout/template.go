@@ -33,10 +33,15 @@ var (
 
 // Default is the template of files for which nobody has asked for another one: -E 64K -L mdt -E 20M -c 1 -E 640M -c 8 -E eof -c 32. A small file
 // needs no OST, and the larger one grows, the more it uses.
-func Default() Layout {
+func Default() Layout { return defaultSteps.template() }
+
+// FormerDefault is the Default of 0.1.0 and 0.2.0: -E 64K -L mdt -E 256M -c 1 -E 4G -c 4 -E eof -c -1.
+func FormerDefault() Layout { return formerSteps.template() }
+
+func (all *steps) template() Layout {
 	var l Layout
 	start := uint64(0)
-	for i, s := range defaultSteps {
+	for i, s := range all {
 		l.Components = append(l.Components, Component{ID: uint32(i + 1), Extent: extent.Extent{Start: start, End: s.end}, Pattern: RAID0,
 			StripeCount: s.count, StripeOffset: OffsetAny})
 		start = s.end

@@ -43,6 +43,10 @@ const FeatureReserve Features = 1 << 17
 // FeatureTruncateNotice: the MDT serves ANNOUNCE_TRUNCATE, and the client takes TRUNCATE_NOTICE.
 const FeatureTruncateNotice Features = 1 << 18
 
+// FeatureWideDefault: the client knows layout.Default as the built-in default. The files of other clients get layout.FormerDefault, because those
+// would list any other layout as an extended attribute.
+const FeatureWideDefault Features = 1 << 19
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 

@@ -116,6 +116,8 @@ type Options struct {
 	Objects Pool
 	// Layout is the encoded template of files where no folder has a default; empty is one stripe.
 	Layout []byte
+	// FormerLayout, unless it is empty, takes its place for clients without wire.FeatureWideDefault.
+	FormerLayout []byte
 	// Copies is default_copies until that is set; 0 is 1.
 	Copies int
 	// Usage is the book of inodes and of bytes on the MDT, empty; nil makes one. Limits may be nil: there are none.

@@ -105,6 +105,9 @@ func (p *layoutPlan) defaultOf(folder *record.Inode) []byte {
 	if b := p.h.rootDef.Load(); b != nil {
 		return *b
 	}
+	if len(p.h.o.FormerLayout) > 0 && !p.x.Features().Has(wire.FeatureWideDefault) {
+		return p.h.o.FormerLayout
+	}
 	return p.h.o.Layout
 }
 

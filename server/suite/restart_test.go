@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strakefs/strake/fs/virtual"
 	"golang.org/x/sys/unix"
 )
 
@@ -204,7 +205,10 @@ func inventory(t testing.TB, c *cluster, root string) []string {
 			if kind == unix.S_IFDIR {
 				flags = append(flags, "-d")
 			}
-			line += " layout " + c.lfs(t, append(flags, path)...)
+			// A directory without a layout of its own shows the default of the release that runs, which is stored nowhere.
+			if _, err := unix.Getxattr(path, virtual.Striping, nil); kind == unix.S_IFREG || err != unix.ENODATA {
+				line += " layout " + c.lfs(t, append(flags, path)...)
+			}
 		}
 		lines = append(lines, line)
 		return nil
