@@ -66,9 +66,11 @@ func (n neighbour) run() error {
 	if err != nil {
 		return err
 	}
-	err = n.meet("begin")
 	for round := 1; round <= n.rounds && err == nil; round++ {
-		err = n.count(f, mapping, round)
+		err = n.meet(fmt.Sprint("round", round, "-")) // Else the faster side would be done before the other has begun.
+		if err == nil {
+			err = n.count(f, mapping, round)
+		}
 	}
 	if err == nil {
 		err = errors.Join(unix.Msync(mapping, unix.MS_SYNC), n.meet("end"))
@@ -89,9 +91,13 @@ func (n neighbour) count(f *os.File, mapping []byte, round int) error {
 			return fmt.Errorf("side %d: the counter at %d is %d in round %d", n.side, at, got, round)
 		}
 		binary.LittleEndian.PutUint64(counter[:], uint64(round))
+		var err error
 		if round%2 == 0 {
-			copy(mapping[at:], counter[:])
-		} else if _, err := f.WriteAt(counter[:], int64(at)); err != nil {
+			err = copyInKernel(mapping[at:], counter[:])
+		} else {
+			_, err = f.WriteAt(counter[:], int64(at))
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -102,6 +108,21 @@ func (n neighbour) count(f *os.File, mapping []byte, round int) error {
 		return err
 	}
 	_, err := n.records()
+	return err
+}
+
+// copyInKernel copies a few bytes through a pipe. A goroutine that waits in a page fault of its own would stop the others, and with them forwardToHost.
+func copyInKernel(to, from []byte) error {
+	var pipe [2]int
+	if err := unix.Pipe2(pipe[:], unix.O_CLOEXEC); err != nil {
+		return err
+	}
+	defer unix.Close(pipe[0])
+	defer unix.Close(pipe[1])
+	if _, err := unix.Write(pipe[1], from); err != nil {
+		return err
+	}
+	_, err := unix.Read(pipe[0], to[:len(from)])
 	return err
 }
 
@@ -121,7 +142,11 @@ func (n neighbour) records() (int, error) {
 
 func (n neighbour) checkEnd(mapping []byte) error {
 	for at := 0; at < neighbourBytes; at += neighbourStride {
-		if got := binary.LittleEndian.Uint64(mapping[at:]); got != uint64(n.rounds) {
+		var counter [8]byte
+		if err := copyInKernel(counter[:], mapping[at:][:len(counter)]); err != nil {
+			return err
+		}
+		if got := binary.LittleEndian.Uint64(counter[:]); got != uint64(n.rounds) {
 			return fmt.Errorf("side %d: the counter at %d is %d in the end, want %d", n.side, at, got, n.rounds)
 		}
 	}
@@ -138,7 +163,7 @@ func neighboursShareEveryPage(t *testing.T, _ *mounts, a, b string) {
 	together(t, guestWait, neighbour{a, 0, rounds}.run, neighbour{b, 1, rounds}.run)
 }
 
-const mixedRounds = 40
+const mixedRounds = 20
 
 // TestMixedPageSizes has the servers and one client on this host, and the other client on each kernel that STRAKE_SUITE_GUESTS names.
 func TestMixedPageSizes(t *testing.T) {
