@@ -49,14 +49,18 @@ func (s *streamers) take(thread uint32) bool {
 }
 
 // Bypass is for a handle that was just opened with these flags of open(2), on a kernel that keeps pages and writes past them coherent. It makes the handle
-// go past the pages in two cases:
+// go past the pages in three cases:
 //
 //   - More than write_cache_max_mb was reserved for the file while it was empty, and it has not been written or opened since.
 //   - It cannot read, and the file that its thread has written before was such a stream.
+//   - It cannot read, and updates a file of which the kernel has few pages to lose. Tasks that share a file open it so, and the first of them cannot
+//     know of the others: its writes would take the slow way of a shared file through the pages.
 func (h *Handle) Bypass(flags uint32) {
 	reserved := h.c.meta.SwapReserved(h.in.fid, false) && h.write && flags&syscall.O_TRUNC == 0
 	follows := flags&syscall.O_ACCMODE == syscall.O_WRONLY && h.c.streamers.take(h.thread)
-	h.bypasses = reserved || follows
+	updates := flags&(syscall.O_ACCMODE|syscall.O_CREAT|syscall.O_TRUNC) == syscall.O_WRONLY && !h.HasPagedReaders() &&
+		(h.in.file.Size() <= streamWrite || !h.c.meta.HasPages(h.in.fid))
+	h.bypasses = reserved || follows || updates
 }
 
 // reserves notes that n bytes were reserved for a file that was empty.
