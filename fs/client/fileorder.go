@@ -2,6 +2,7 @@ package client
 
 import (
 	"math/bits"
+	"slices"
 
 	"github.com/strakefs/strake/fs/internal/metacache"
 )
@@ -40,4 +41,17 @@ func (w *walk) step(dir uint64, file metacache.FileKey, count int) (best metacac
 		return best, 0
 	}
 	return best, aheadWindowMin << min(evidence, 8)
+}
+
+// neighboursMax is the largest directory for favourNeighbours, which sorts it in each order.
+const neighboursMax = 1024
+
+// favourNeighbours comes before step, and counts the open twice for each order in which the file directly follows the last one. The names 1, 10
+// and 11 ascend with their inodes too, and only that tells the two orders apart. after lists the file behind the last one, if there is any.
+func (w *walk) favourNeighbours(file metacache.FileKey, after func(metacache.FileOrder) []metacache.FileKey) {
+	for o := range metacache.FileOrders {
+		if o.Compare(w.last, file) < 0 && slices.Contains(after(o), file) {
+			w.steps[o]++
+		}
+	}
 }

@@ -36,3 +36,18 @@ func TestWalkStep(t *testing.T) {
 		}
 	}
 }
+
+func TestNeighboursTellNamesFromInodes(t *testing.T) {
+	one, two, ten := metacache.FileKey{Ino: 1, Name: "1"}, metacache.FileKey{Ino: 2, Name: "2"}, metacache.FileKey{Ino: 10, Name: "10"}
+	var w walk
+	w.step(1, one, 64)
+	w.favourNeighbours(ten, func(o metacache.FileOrder) []metacache.FileKey {
+		if o == metacache.ByName {
+			return []metacache.FileKey{ten}
+		}
+		return []metacache.FileKey{two}
+	})
+	if order, _ := w.step(1, ten, 64); order != metacache.ByName {
+		t.Errorf("the order is %d", order)
+	}
+}

@@ -75,8 +75,12 @@ func (a *openAhead) step(thread uint32, dir uint64, file metacache.FileKey, coun
 		*w = a.newest
 		w.thread = thread
 	}
+	medium := a.medium.readsWhole.Load()
+	if medium && dir == w.dir && count <= neighboursMax {
+		w.favourNeighbours(file, func(o metacache.FileOrder) []metacache.FileKey { return a.c.meta.FilesAfter(dir, o, w.last, 1) })
+	}
 	order, window = w.step(dir, file, count)
-	if a.medium.readsWhole.Load() && w.steps[order] >= stepsLeast { // Such a file takes far longer than sorting any directory.
+	if medium && w.steps[order] >= stepsLeast { // Such a file takes far longer than sorting any directory.
 		window = wire.AheadFilesMax
 	}
 	a.newest, a.credit = *w, min(a.credit+1, creditMax)
