@@ -125,6 +125,30 @@ func (s *Server) openAccount(cn *Conn, id Identity) error {
 	return nil
 }
 
+// exportKey names one generation of a client's connections to a target.
+type exportKey struct {
+	uuid       [16]byte
+	target     string
+	generation uint64
+}
+
+// admitBulk refuses the second and later bulk connections of an export above three quarters of either limit on connections. Those only add speed,
+// and must leave room for the clients that connect or reconnect.
+func (s *Server) admitBulk(cn *Conn, export exportKey) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	nodeCrowded := cn.account != nil && int64(cn.account.conns)*4 > s.bounds.nodeConns.Load()*3
+	if nodeCrowded || int64(s.admitted)*4 > s.bounds.conns.Load()*3 {
+		for other := range s.conns {
+			if other.bulkOf == export {
+				return status.Errorf(status.Busy, "rpc: this server is near its limit of connections, and takes no further one for bulk")
+			}
+		}
+	}
+	cn.bulkOf = export
+	return nil
+}
+
 // closeAccountLocked takes a connection that has ended out of the lobby and its account.
 func (s *Server) closeAccountLocked(cn *Conn) {
 	s.lobby.leave(cn)

@@ -42,6 +42,8 @@ type Conn struct {
 	replays bool   // it was made in a recovery window
 	version uint32
 	account *account // nil in the lobby and within the process; set under Server.mu
+	// bulkOf names the export of a bulk connection. guarded by Server.mu
+	bulkOf exportKey
 
 	// Of the worker with the reading role:
 	header   wire.Header
@@ -207,7 +209,7 @@ func (cn *Conn) admit(h *wire.Header) (*Call, error) {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
 	cn.charged += cost
-	cn.excess = max(cn.excess, int(h.Slot)-PriorSlots-cn.limit) // Such requests take no places of new ones.
+	cn.excess = max(cn.excess, int(h.Slot)-PriorSlots-cn.limit) // Requests that are resent in slots above the limit count apart from new ones.
 	ordinary := 2*cn.limit + cn.excess
 	count, limit := &cn.normal, ordinary
 	if prior {

@@ -95,6 +95,11 @@ func (cn *Conn) join(r *wirepb.ConnectRequest) (Session, *wirepb.ConnectReply, e
 		cn.peer = fmt.Sprintf("%s (%s)", r.Peer, cn.peer)
 	}
 	cn.bulk = r.Bulk
+	if r.Bulk {
+		if err := cn.s.admitBulk(cn, exportKey{uuid: [16]byte(r.Uuid), target: string(r.Target), generation: r.Generation}); err != nil {
+			return nil, nil, err
+		}
+	}
 	session, reply, err := target.Connect(cn.ctx, cn, r)
 	if err != nil {
 		return nil, nil, err
