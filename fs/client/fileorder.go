@@ -46,8 +46,8 @@ func (w *walk) step(dir uint64, file metacache.FileKey, count int) (best metacac
 // neighboursMax is the largest directory for favourNeighbours, which sorts it in each order.
 const neighboursMax = 1024
 
-// favourNeighbours comes before step, and counts the open twice for each order in which the file directly follows the last one. The names 1, 10
-// and 11 ascend with their inodes too, and only that tells the two orders apart. after lists the file behind the last one, if there is any.
+// favourNeighbours comes before step, and counts the open twice for each order in which the file directly follows the last one. A shell opens
+// numbered files as 1, 10, 11, which ascend both by name and by inode, but are neighbours only by name. after lists the file that follows the last one.
 func (w *walk) favourNeighbours(file metacache.FileKey, after func(metacache.FileOrder) []metacache.FileKey) {
 	for o := range metacache.FileOrders {
 		if o.Compare(w.last, file) < 0 && slices.Contains(after(o), file) {

@@ -108,7 +108,7 @@ func (a *openAhead) limit() int64 {
 func (a *openAhead) fetchIfDue(ctx context.Context, who *mdc.Caller, by *metacache.Opener, f fid.FID) {
 	first, ok := a.missing(f, by)
 	if !ok {
-		if q := a.medium.takeDry(f); q != nil { // The OSTs would stand idle until the task meets a file that is not cached.
+		if q := a.medium.claimContinuation(f); q != nil { // The OSTs would stand idle until the task meets a file that is not cached.
 			key, dir, _ := a.c.meta.Position(q.last)
 			a.fetchBatch(ctx, who, by, &aheadBatch{dir: dir, after: key, order: q.order, window: a.allowance(), continues: q})
 		}

@@ -108,8 +108,9 @@ func (p *prefetcher) add(b *aheadBatch, files []*mediumFile) {
 	p.advanceLocked(q)
 }
 
-// takeDry returns the queue of a file if all of its files have been started, once. Its order and last stay as they are until the next batch is added.
-func (p *prefetcher) takeDry(f fid.FID) *prefetchQueue {
+// claimContinuation returns the queue that has f if no file there is left to start, so that the caller asks for the next batch. It does so once
+// for each batch. The queue's order and last stay as they are until the next batch is added.
+func (p *prefetcher) claimContinuation(f fid.FID) *prefetchQueue {
 	if p.count.Load() == 0 {
 		return nil
 	}

@@ -23,12 +23,13 @@ const aheadSenders = 4
 type ahead struct {
 	e    extent.Extent
 	data []byte // nil once its memory is given back; written before ready is closed
-	// unread counts the bytes that nobody has taken, for a run of Prefetch, whose READs come in any order; -1 for others. guarded by aheads.mu
-	unread int64
-	ready  chan struct{} // closed when it was fetched, or failed
-	gone   bool          // dropped, or failed: nobody may use it; guarded by aheads.mu
-	users  int           // who copies from it; guarded by aheads.mu
-	next   *ahead        // of the same object; guarded by aheads.mu
+	// anyOrder says that its parts are read in any order, as the kernel's READs of a whole file come. takenBytes counts them. guarded by aheads.mu
+	anyOrder   bool
+	takenBytes uint64
+	ready      chan struct{} // closed when it was fetched, or failed
+	gone       bool          // dropped, or failed: nobody may use it; guarded by aheads.mu
+	users      int           // who copies from it; guarded by aheads.mu
+	next       *ahead        // of the same object; guarded by aheads.mu
 }
 
 // aheads finds an OSC's runs by object.
@@ -68,7 +69,7 @@ func (o *Object) ReadAhead(e extent.Extent, limit int64) Ahead {
 	if !o.TryLock(ldlm.PR, e, &pin) {
 		return AheadNoLock
 	}
-	return o.startAhead(&ahead{e: e, unread: -1}, &pin, limit)
+	return o.startAhead(&ahead{e: e}, &pin, limit)
 }
 
 // prefetchLife is how long the bytes of Prefetch wait for their reader.
@@ -81,6 +82,7 @@ func (o *Object) Prefetch(ctx context.Context, e extent.Extent, limit int64, wan
 	if c.near.link.Load() != nil && !c.near.off.Load() {
 		return AheadNear
 	}
+	o.prefetches = true
 	var pin Pin
 	if o.Lock(ctx, Ask{Mode: ldlm.PR, Extent: e}, &pin) != nil {
 		return AheadNoLock
@@ -89,7 +91,7 @@ func (o *Object) Prefetch(ctx context.Context, e extent.Extent, limit int64, wan
 		pin.Unlock()
 		return AheadThere
 	}
-	a := &ahead{e: e}
+	a := &ahead{e: e, anyOrder: true}
 	result := o.startAhead(a, &pin, limit)
 	if result == AheadStarted {
 		id := o.id
@@ -113,9 +115,6 @@ func (o *Object) startAhead(a *ahead, held *Pin, limit int64) Ahead {
 		return AheadBusy
 	}
 	a.ready = make(chan struct{})
-	if a.unread == 0 {
-		a.unread = n
-	}
 	if why := c.aheads.begin(o.id, a); why != AheadStarted {
 		pin.Unlock()
 		return why
@@ -277,7 +276,7 @@ func (s *aheads) dropAll(c *OSC) {
 	}
 }
 
-// take copies what was read ahead from off on into b and returns how much that was; it waits for what is on its way, until ctx ends. What is
+// takeAhead copies what was read ahead from off on into b and returns how much that was; it waits for what is on its way, until ctx ends. What is
 // read to its end is forgotten: the reader has it.
 func (o *Object) takeAhead(ctx context.Context, b []byte, off uint64) int {
 	s := &o.osc.aheads
@@ -313,11 +312,11 @@ func (o *Object) takeAhead(ctx context.Context, b []byte, off uint64) int {
 
 // taken notes that n bytes from off were read, and reports whether the run is used up.
 func (a *ahead) taken(off uint64, n int) bool {
-	if a.unread < 0 {
+	if !a.anyOrder {
 		return off+uint64(n) == a.e.End
 	}
-	a.unread = max(0, a.unread-int64(n))
-	return a.unread == 0
+	a.takenBytes += uint64(n)
+	return a.takenBytes >= a.e.Len()
 }
 
 // DropAhead forgets what was read ahead of the object: its file is closed.

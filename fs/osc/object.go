@@ -56,6 +56,8 @@ type Object struct {
 	tag    int
 	holder Holder
 	job    *Job
+	// prefetches says that file and comp may be out of date, and that the kernel gets no pages through this Object. Set by Prefetch, its only user.
+	prefetches bool
 
 	// See copy.go.
 	isCopy, excused, abandoned atomic.Bool

@@ -54,7 +54,7 @@ func (o *Object) TryLock(mode ldlm.Mode, e extent.Extent, p *Pin) bool {
 
 func (p *Pin) take(o *Object, g *lockcache.Grant) {
 	p.c, p.use, p.own, p.mode, p.extent, p.leaving = o.osc, g.Handle, g.Own, g.Desc.Mode, g.Desc.Extent, g.Leaving
-	if p.v, _ = g.Data.(*cover); p.v != nil && o.comp != nil && p.v.home.Load().file != o.file {
+	if p.v, _ = g.Data.(*cover); p.v != nil && o.comp != nil && !o.prefetches && p.v.home.Load().file != o.file {
 		p.v.home.Store(&home{o.file, o.comp, o.place}) // The pages of the file before have gone with its layout.
 	}
 }
