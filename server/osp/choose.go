@@ -141,13 +141,13 @@ func (c *choice) open() error {
 		}
 		count = min(max(width, 1)*each, layout.MaxStripes)
 	}
-	if c.w.AtMost {
-		count = min(count, max(c.bestUsable(), 1))
-	}
 	if c.total == 0 || !c.w.Narrow && c.total*each < (count*3+3)/4 {
 		return c.noSpace(count)
 	}
 	count = min(count, c.total*each)
+	if c.w.AtMost {
+		count = min(count, c.preferred())
+	}
 	if c.w.Offset >= 0 {
 		return c.from(count, layout.OSTIndex(c.w.Offset))
 	}
@@ -161,8 +161,15 @@ func (c *choice) open() error {
 	return nil
 }
 
-// bestUsable is how many OSTs have the best rank that any usable one has.
-func (c *choice) bestUsable() int { return cmp.Or(c.usable[:]...) }
+// preferred is how many usable OSTs a stripe count takes that is only a limit. It leaves out the poor ones, and those with little space unless
+// they are the majority: beside one new and large OST, all others have little.
+func (c *choice) preferred() int {
+	good, scant := c.usable[0], c.usable[rankScant]
+	if good >= scant {
+		return cmp.Or(good, c.total)
+	}
+	return good + scant
+}
 
 // survey gives every candidate its rank.
 func (c *choice) survey() {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 )
@@ -219,6 +220,9 @@ func (s *Set) choose(a *Allocation, c *layout.Component) error {
 		Turn: p.turn.Add(width) - width, Random: s.o.Rand(), Policy: s.policy.now(),
 		AtMost: count > 1 && a.tmpl.IsUsual(),                // Nobody has asked for these stripes.
 		Narrow: a.narrow || !s.returning(a) && !s.freeing(a), // A stripe count stays for good, so it is worth a short wait.
+	}
+	if w.AtMost && c.Extent.End != extent.EOF { // Files of these sizes are too common to wait, and the next component can be wider.
+		w.Narrow = true
 	}
 	if len(c.Mirrors) > 0 { // A mirrored file does not wait for an OST that was lost.
 		if w.Narrow = a.narrow || !slices.ContainsFunc(r.osts, (*OSP).awaited); len(c.Wanted) == 0 && c.StripeOffset < 0 {
