@@ -78,13 +78,13 @@ func (f *File) Flush(ctx context.Context) error {
 
 // FlushButCargo is Flush before the report of a close, which takes the Cargo along.
 func (f *File) FlushButCargo(ctx context.Context) error {
-	if err := f.awaitExtension(ctx); err != nil {
-		return err
-	}
 	if err := f.AwaitMerged(ctx); err != nil {
 		return err
 	}
 	if err := f.view.Load().publish(ctx); err != nil {
+		return err
+	}
+	if err := f.awaitExtension(ctx); err != nil {
 		return err
 	}
 	return f.TakeError()
