@@ -49,9 +49,10 @@ func (t *readerTable) awaitRelease(request Request, node uint64) {
 		return
 	}
 	request.YieldReader()
+	// An lseek(2) holds the inode's lock during its GETATTR, and guardTruncate may be waiting for that lock.
 	ctx, cancel := context.WithTimeout(request, graceTime)
 	defer cancel()
-	_ = pollUntil(ctx, func() bool { return f.eviction.holds.Load() == 0 }) // The caller may hold a lock that the release waits for.
+	_ = pollUntil(ctx, func() bool { return f.eviction.holds.Load() == 0 }) // The read goes on in either case.
 }
 
 // evictLastPage evicts a file's last page if it has zeros behind the end, lies between off and end (-1: all), and is not

@@ -60,6 +60,8 @@ func (p *Pages) Read(ctx Request, h File, in *fuse.ReadIn, buf []byte) (int, err
 	}
 	if n < len(buf) {
 		p.readers.notePadding(in.NodeId, in.Offset+uint64(n))
+	}
+	if n < len(buf) && err == nil {
 		p.unseen.notePadding(in, uint64(n), p.sizes.cutting(in.NodeId))
 	}
 	return n, err
