@@ -65,7 +65,7 @@ func (h *Handle) noteCachedReads() {
 	in.mu.Lock()
 	pages, wrote := r.hadPages || in.paged || in.filled.Load(), h.write && in.hasMtime
 	in.mu.Unlock()
-	if pages && !wrote && in.file.Size() > 0 && in.accessed(h.atime) {
+	if pages && !wrote && in.accessed(h.atime) {
 		h.c.dropKernelAttr(in.fid)
 	}
 }
