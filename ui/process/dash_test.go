@@ -237,6 +237,9 @@ func TestThreeAgree(t *testing.T) {
 		if strings.Contains(path, "MDT0000.kbytes") || strings.Contains(path, "MDT0000.files") {
 			continue // so does the disk that all tests share
 		}
+		if strings.HasSuffix(path, ".rpcs_in_flight") {
+			continue // A request in the background can begin and end between the two readings.
+		}
 		low, high := min(*a.Value, *b.Value), max(*a.Value, *b.Value)
 		if !slices.ContainsFunc(printed[path], func(v float64) bool { return v >= low && v <= high }) {
 			t.Errorf("%s: lctl %v, dashboard %v to %v", path, printed[path], low, high)
