@@ -212,7 +212,7 @@ func (m *mds) startMDT(ctx context.Context) error {
 		Usage: usage, Limits: m.quota, SwitchAccounting: n.o.Config.SwitchAccounting, RootUID: uid, RootGID: gid,
 		Key: label.FSKey, Objects: m.objects, Layout: template.Append(nil), Copies: n.o.Config.Copies, Log: n.log, Stats: m.stats, Locks: n.locks,
 		ReplayWindow: target.ReplayWindowDefault, Recovered: m.objects.RecoveryEnded, Noticed: m.link.noticed,
-		FormerLayout: former.Append(nil), Guard: n.nodemaps.guard, Successor: !m.alone(),
+		FormerLayout: former.Append(nil), Guard: n.nodemaps.guard, Successor: !m.alone(), OSTDown: objects.AnyDown,
 	})
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/status"
 )
 
 // This file is what the metadata write-back cache (internal/writeback), which stands in front of a Client, needs of it.
@@ -132,4 +134,32 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 	defer pin.Unlock()
 	pin.Touch(a.Size)
 	return h, nil
+}
+
+// CreateUnnamed makes the inode of a file whose name the Deferrer has, and opens it past the kernel's page cache.
+func (c *Client) CreateUnnamed(ctx context.Context, who *mdc.Caller, parent fid.FID, what *mdc.Creation, a *attr.Attr) (*Handle, error) {
+	uncounted := *who // The job's open is counted with the name.
+	uncounted.Job = nil
+	what.Open, what.Tmpfile = true, true
+	h, err := c.Create(ctx, &uncounted, parent, "", what, a)
+	if err != nil {
+		return nil, err
+	}
+	h.in.file.SetJob(who.Job)
+	h.AvoidPages()
+	h.SparePages()
+	return h, nil
+}
+
+// Complete brings the size, blocks and times in a up to date with this mount's writes.
+func (h *Handle) Complete(a *attr.Attr) { h.in.complete(a) }
+
+// WriteBack sends the file's dirty data, and returns the error of any write that has failed. The mount's timeout does not end its wait.
+func (h *Handle) WriteBack(ctx context.Context) error {
+	for {
+		err := h.in.file.WriteBack(ctx)
+		if status.Of(err) != status.TimedOut || ctx.Err() != nil {
+			return cmp.Or(h.in.ioError(err), h.Flush())
+		}
+	}
 }

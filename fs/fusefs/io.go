@@ -80,11 +80,14 @@ func (f *FS) Writev(cancel <-chan struct{}, in *fuse.WriteIn, data [][]byte) (ui
 	return uint32(n), fuse.OK
 }
 
-// writeFile offers a plain write of one piece to the write-back cache, and makes the file ordinary for any other.
+// writeFile offers a plain write to the write-back cache, and makes the file ordinary for any other.
 func (f *FS) writeFile(ctx *requestContext, file writeback.File, in *fuse.WriteIn, data [][]byte) (int, error) {
 	ordinary := func(h *client.Handle) (int, error) { return f.write(ctx, h, in, data) }
-	if len(data) == 1 && in.WriteFlags&fuse.WRITE_CACHE == 0 && in.Flags&(syscall.O_DIRECT|syscall.O_DSYNC) == 0 {
+	switch plain := in.WriteFlags&fuse.WRITE_CACHE == 0 && in.Flags&(syscall.O_DIRECT|syscall.O_DSYNC) == 0; {
+	case plain && len(data) == 1:
 		return file.Write(ctx, data[0], in.Offset, ordinary)
+	case plain:
+		return file.WriteThrough(ctx, in.Offset, uint64(in.Size), ordinary)
 	}
 	h, err := file.Handle(ctx)
 	if err != nil {

@@ -182,7 +182,7 @@ func (x *exchange) send(ctx context.Context) (*links, error) {
 	for {
 		ls := i.full.Load()
 		if ls == nil {
-			if x.limit.IsZero() && i.o.RetryLimit > 0 && x.r.Covered == nil {
+			if x.limit.IsZero() && i.o.RetryLimit > 0 && x.r.Covered == nil && ctx.Value(reserveKey{}) == nil {
 				x.limit = time.Now().Add(i.o.RetryLimit)
 			}
 			var err error

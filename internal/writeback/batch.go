@@ -51,7 +51,7 @@ func (e *encoder) encode(batch []*change) *wirepb.BatchRequest {
 	for i, c := range batch {
 		m := &e.changes[i]
 		*m = wirepb.Change{Kind: uint32(c.kind), Caller: e.caller(c), TimeNs: c.time.UnixNano(), Dir: e.number(c.dir), ToDir: e.number(c.toDir),
-			Mode: c.mode, Flags: c.flags, Offset: c.offset, Name: m.Name[:0]}
+			Mode: c.mode, Flags: c.flags, Offset: c.offset, Unnamed: c.unnamed, Name: m.Name[:0]}
 		q.Changes = append(q.Changes, m)
 		if c.n == nil || e.gone[c.n] {
 			m.Void, m.VoidBytes = true, uint32(len(c.value))

@@ -64,6 +64,7 @@ type Cache struct {
 	rights   rights // guarded by mu
 	losses   losses // guarded by mu
 	files    int    // opens that the MDT does not know; guarded by mu
+	large    int    // large files among them; guarded by mu
 	leaving  int    // inodes that are being released; guarded by mu
 }
 
@@ -202,7 +203,7 @@ func (c *Cache) changeableLocked(f fid.FID) (*inode, *terms, error) {
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case n.state != held || n.attr.Nlink == 0:
+	case n.state != held || n.attr.Nlink == 0 || n.large:
 		return nil, nil, errNotDeferred
 	case c.log.full():
 		return nil, nil, errFull

@@ -82,7 +82,7 @@ func (c *Cache) create(ctx context.Context, who *mdc.Caller, parent fid.FID, nam
 		}
 		now := c.logLocked(t, &ch)
 		a.Atime, a.Mtime, a.Ctime, a.Btime = now, now, now, now
-		n.attr, n.appendTo = *a, n.changed
+		n.attr, n.appendTo, n.defined = *a, n.changed, n.changed
 		c.tree.inodes[n.ino()] = n
 		c.tree.link(dir, n, name, now)
 		return nil

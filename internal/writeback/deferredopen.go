@@ -11,7 +11,6 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
 	"github.com/strakefs/strake/fs/fid"
-	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
@@ -34,6 +33,11 @@ type deferredOpen struct {
 	created uint64
 	// flushed says that close(2) was called, closed that the kernel has released the open. guarded by c.mu
 	flushed, closed bool
+	// unnamed is the handle of a large file's inode, until the release. unflushed says that it was written since the last close(2). guarded by c.mu
+	unnamed   *client.Handle
+	unflushed bool
+	// writeBacks counts the closes whose data is on its way. guarded by c.mu
+	writeBacks int
 	// handle or err is what the release of the inode has made of it. guarded by c.mu
 	handle *client.Handle
 	err    error
@@ -86,7 +90,7 @@ func (f *deferredOpen) write(ctx context.Context, data []byte, offset uint64) er
 	c := f.c
 	return c.change(ctx, f.id, func(n *inode, t *terms) error {
 		end := offset + uint64(len(data))
-		if offset != n.attr.Size || len(data) == 0 || end > min(uint64(layout.OnMDTOf(n.layout)), weightMax) || len(n.files) > 1 {
+		if offset != n.attr.Size || len(data) == 0 || end > n.capacity() || len(n.files) > 1 {
 			return errNotDeferred
 		}
 		if n.appendTo <= c.log.sent {
@@ -112,16 +116,25 @@ func (f *deferredOpen) flush() error {
 	if f.n.state == released {
 		return errNotDeferred
 	}
+	if f.n.large && f.n.lost == nil {
+		return f.flushLargeLocked()
+	}
 	return f.n.lost
 }
 
 // fsync makes the file durable, and sends all that was deferred before. The file stays held.
 func (f *deferredOpen) fsync(ctx context.Context) error {
 	c, id := f.c, f.id
-	if err := c.read(ctx, id, func(*inode) error { return c.flushLocked(ctx, c.log.last) }); err != nil {
+	err := c.read(ctx, id, func(n *inode) error {
+		if n.large {
+			return errNotDeferred
+		}
+		return c.flushLocked(ctx, c.log.last)
+	})
+	if err != nil {
 		return err
 	}
-	err := c.o.Client.SyncDir(ctx, id)
+	err = c.o.Client.SyncDir(ctx, id)
 	return cmp.Or(c.do(ctx, func() error { return f.n.lost }), err)
 }
 
@@ -129,18 +142,15 @@ func (f *deferredOpen) fsync(ctx context.Context) error {
 func (f *deferredOpen) close() {
 	c, n := f.c, f.n
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	f.closed = true
 	if f.created > c.log.sent {
 		c.log.at(f.created).unfinished = false
 	}
-	if n.state == held {
+	if n.state == held && !n.large {
 		f.closeLocked()
 	}
-	h := f.handle
-	c.mu.Unlock()
-	if h != nil {
-		h.Release()
-	}
+	f.releaseIfUnusedLocked()
 }
 
 func (f *deferredOpen) closeLocked() {
@@ -168,29 +178,45 @@ func (f *deferredOpen) makeOrdinary(ctx context.Context) (*client.Handle, error)
 	if err := f.c.release(ctx, false, f.id); err != nil {
 		return nil, err
 	}
+	if f.err != nil {
+		return nil, f.err
+	}
 	f.ordinary.Store(f.handle)
-	return f.handle, f.err
+	return f.handle, nil
 }
 
-// handOverLocked opens the file at the MDT. It gives the mutex up meanwhile.
+// handOverLocked gives the open a handle of package client. It gives the mutex up meanwhile.
 func (f *deferredOpen) handOverLocked() {
 	c := f.c
 	defer f.leaveLocked()
-	if f.err = f.n.lost; f.err != nil {
-		return
-	}
-	c.mu.Unlock()
-	h, err := (*client.Handle)(nil), error(status.TimedOut)
-	for status.Of(err) == status.TimedOut && c.life.Err() == nil { // The mount's timeout ends calls, not opens.
-		h, err = c.o.Client.Adopt(rpc.WithReserve(c.life), &f.who, f.id, f.flags, !f.direct)
-	}
-	c.mu.Lock()
-	if err = cmp.Or(f.n.lost, err); err != nil {
-		f.err = status.Errorf(status.IO, "writeback: the MDT has not taken the open of %v: %s", f.id, err.Error())
-	}
-	if h != nil && (f.closed || err != nil) {
-		h.Release()
-		return
+	h := f.unnamed
+	f.err = f.n.lost
+	if h != nil {
+		f.unnamed, f.n.large = nil, false
+		c.large--
+	} else if f.err == nil {
+		h, f.err = f.adoptLocked()
 	}
 	f.handle = h
+	f.releaseIfUnusedLocked()
+}
+
+// releaseIfUnusedLocked ends the handle once the kernel and all write-backs are done with it.
+func (f *deferredOpen) releaseIfUnusedLocked() {
+	if f.handle != nil && f.closed && f.writeBacks == 0 {
+		f.handle.Release()
+		f.handle = nil
+	}
+}
+
+// adoptLocked sends the open. It gives the mutex up meanwhile, and may return a handle together with an error.
+func (f *deferredOpen) adoptLocked() (*client.Handle, error) {
+	c := f.c
+	c.mu.Unlock()
+	h, err := c.o.Client.Adopt(rpc.WithReserve(c.life), &f.who, f.id, f.flags, !f.direct)
+	c.mu.Lock()
+	if err = cmp.Or(f.n.lost, err); err != nil {
+		return h, status.Errorf(status.IO, "writeback: the MDT has not taken the open of %v: %s", f.id, err.Error())
+	}
+	return h, nil
 }

@@ -8,15 +8,17 @@
 //   - change: a deferred operation. The log has those that the MDT has not acknowledged. An inode without any is clean.
 //   - terms: the MDT's permission to defer changes of one owner's inodes, with the layout of new files. Every recall ends all terms.
 //   - release: to hand a held inode to package client for good. That happens on a recall, before an operation that cannot be deferred, and for room.
+//   - large file: a held file that has outgrown the cache. The MDT has its inode without a name, and package client has its bytes (large.go).
 //   - void: of the changes of an inode that is created and removed within one batch. The MDT stores nothing of them.
 //
 // Invariant: an operation is deferred only if the MDT is certain to permit it, with the same result. Every other one, and so every error, is the
 // MDT's to decide.
 //
 // Invariant: changes reach the MDT in their order, and before any later change of names or attributes that is not deferred. Only the bytes of open
-// files may travel ahead. So the loss of the log is the loss of a suffix.
+// files, and the attributes of large ones, may travel ahead. The create of a large file that was closed waits until the servers have its bytes.
+// So the loss of the log is the loss of a suffix.
 //
-// Invariant: package client caches nothing of a held inode. When a release ends the inode is clean, the kernel has forgotten what it was
+// Invariant: nothing that package client caches of a held inode answers a lookup or a stat. When a release ends the inode is clean, the kernel has forgotten what it was
 // told of it, and the MDT knows its opens.
 //
 // Invariant: the MDT has an allowance for every change in the log. A recall ends the terms here, those on their way included, before it sends the

@@ -103,15 +103,26 @@ func (f File) Read(ctx context.Context, b []byte, offset uint64, ordinary func(*
 
 // Write writes data at an offset, and returns the count of bytes. The Cache takes appends, as far as the file's bytes stay on the MDT. A write that
 // has to be durable, or that comes from a mapping, goes to the result of Handle instead.
-func (f File) Write(ctx context.Context, data []byte, offset uint64, ordinary func(*client.Handle) (int, error)) (n int, err error) {
-	err = f.serve(ctx, func() error {
-		err := f.deferred.write(ctx, data, offset)
-		if err == nil {
-			n = len(data)
+func (f File) Write(ctx context.Context, data []byte, offset uint64, ordinary func(*client.Handle) (int, error)) (int, error) {
+	if f.Ordinary() == nil {
+		switch err := f.deferred.write(ctx, data, offset); err {
+		case nil:
+			return len(data), nil
+		case errNotDeferred:
+		default:
+			return 0, err
 		}
+	}
+	return f.WriteThrough(ctx, offset, uint64(len(data)), ordinary)
+}
+
+// WriteThrough is Write for bytes that the Cache does not keep. The file stays deferred if they extend a large file.
+func (f File) WriteThrough(ctx context.Context, offset, size uint64, write func(*client.Handle) (int, error)) (n int, err error) {
+	err = f.serve(ctx, func() (err error) {
+		n, err = f.deferred.extend(ctx, offset, size, write)
 		return err
 	}, func(h *client.Handle) (err error) {
-		n, err = ordinary(h)
+		n, err = write(h)
 		return err
 	})
 	return n, err

@@ -51,6 +51,10 @@ type change struct {
 	weight int
 	// unfinished says that it creates a file which has not been closed. logged keeps it from becoming void.
 	unfinished, logged bool
+	// unnamed says that it creates a large file, whose inode the MDT has. awaited counts the requests and write-backs of that file which
+	// must end before it is sent.
+	unnamed bool
+	awaited int
 }
 
 func (c *change) size() int {
@@ -92,6 +96,12 @@ func (l *log) add(c *change) {
 	}
 }
 
+// dropContent makes an unsent create that of an unnamed inode.
+func (l *log) dropContent(c *change) {
+	l.unsent -= len(c.value)
+	c.unnamed, c.value, c.layout, c.written = true, nil, nil, time.Time{}
+}
+
 // cut returns the number of the last change that is to be sent now, sent for none. A batch ends before a file that is still being written, so
 // that a name arrives with its bytes.
 func (l *log) cut(now time.Time) uint64 {
@@ -105,6 +115,9 @@ func (l *log) cut(now time.Time) uint64 {
 		size += c.size()
 		if c.layout != nil && !bytes.Equal(c.layout, layout) {
 			size, layout = size+len(c.layout), c.layout
+		}
+		if c.awaited > 0 {
+			break
 		}
 		if size > batchBytes && end > l.sent || c.unfinished && l.demanded <= end && now.Sub(c.time) < openDelay {
 			break

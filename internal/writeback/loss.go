@@ -8,7 +8,6 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/status"
-	"github.com/strakefs/strake/internal/handover"
 )
 
 // lossesMax bounds the files and the directories whose loss waits to be reported. `lfs sync` and the log report every loss.
@@ -99,7 +98,7 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 	c.losses.epoch.Add(1)
 	c.rights.epoch++
 	c.log.discarded = c.log.last
-	handover.Wake(c.wake)
+	c.wakeSender()
 	for _, n := range c.tree.inodes {
 		if n.lost == nil && n.changed > stored {
 			n.lost = err

@@ -19,16 +19,18 @@ func (c *Cache) logLocked(t *terms, ch *change) attr.Time {
 	ch.time, ch.logged = time.Now(), t.Logged
 	c.log.add(ch)
 	if c.log.len() == 1 || c.log.fillsBatch() {
-		handover.Wake(c.wake)
+		c.wakeSender()
 	}
 	return attr.TimeOf(ch.time)
 }
+
+func (c *Cache) wakeSender() { handover.Wake(c.wake) }
 
 // demandLocked has the changes up to a number sent at once.
 func (c *Cache) demandLocked(number uint64) {
 	if number > max(c.log.demanded, c.log.sent) {
 		c.log.demanded = number
-		handover.Wake(c.wake)
+		c.wakeSender()
 	}
 }
 
@@ -101,6 +103,9 @@ func (c *Cache) doneLocked(batch []*change) {
 			if dir != nil {
 				c.o.Client.Outdate(dir.attr.FID) // It may have cached pages of a listing.
 			}
+		}
+		if ch.unnamed {
+			c.startReleaseLocked(ch.n)
 		}
 		c.shrinkLocked(ch.n)
 		c.shrinkLocked(ch.replaced)

@@ -17,6 +17,9 @@ func (c Client) Setattr(ctx context.Context, who *mdc.Caller, f fid.FID, s *clie
 		*a = n.attr
 		return err
 	})
+	if err == errNotDeferred {
+		err = c.Cache.setattrOfLarge(ctx, who, f, s, a)
+	}
 	if ordinary, err := c.fallBack(ctx, err, true, f); !ordinary {
 		return err
 	}
@@ -53,6 +56,7 @@ func (c *Cache) setattrLocked(who *mdc.Caller, n *inode, t *terms, valid attr.Va
 	}
 	now := c.logLocked(t, &ch)
 	n.attr.Mode, n.attr.UID, n.attr.GID, n.hidden = next.Mode, next.UID, next.GID, n.changed
+	n.defined = n.changed
 	n.touch(now)
 	switch {
 	case valid.Has(attr.ValidAtime):

@@ -41,6 +41,10 @@ type inode struct {
 	entries, others uint64
 	// changed numbers its newest change. listed is the newest that a listing has to see, hidden that a lookup has to; appendTo may take more bytes.
 	changed, listed, hidden, appendTo uint64
+	// defined numbers the change that has made it, or has last set its attributes.
+	defined uint64
+	// large says that the MDT has the inode without a name, or is making it: see large.go.
+	large bool
 	// lost is why the MDT may not have it as it is here.
 	lost  error
 	state state

@@ -115,7 +115,7 @@ func (q *request) lockBatch(m *wirepb.BatchRequest, holder *inodeHolder) error {
 			if !f.IsFile() || (!q.replay.on && q.h.delegations.holderOf(f) != holder) {
 				return status.Errorf(status.Stale, "mdt: a batch changes %v, which its client does not hold", f)
 			}
-			if ino != c.Ino || wire.ChangeKind(c.Kind) != wire.ChangeCreate {
+			if ino != c.Ino || wire.ChangeKind(c.Kind) != wire.ChangeCreate || c.Unnamed {
 				q.op.Locks.Distinct(f, ldlm.EX, ldlm.Full&^ldlm.DOM)
 			}
 		}
@@ -126,7 +126,7 @@ func (q *request) lockBatch(m *wirepb.BatchRequest, holder *inodeHolder) error {
 // commitBatch claims the FIDs of the new inodes, takes the charges from the holder's reservations, and publishes.
 func (q *request) commitBatch(m *wirepb.BatchRequest, holder *inodeHolder, charges map[quota.Owner]quota.Usage) error {
 	for _, c := range m.Changes {
-		if wire.ChangeKind(c.Kind) != wire.ChangeCreate || c.Void {
+		if wire.ChangeKind(c.Kind) != wire.ChangeCreate || c.Void || c.Unnamed {
 			continue
 		}
 		if _, err := q.xs.claim(fid.FromIno(c.Ino), q.replay.on); err != nil {
@@ -158,7 +158,7 @@ func (h *Handler) countBatch(m *wirepb.BatchRequest, began attr.Time) {
 		if op, counts := jobOpOf(c); counts && len(job) > 0 {
 			h.jobs.Add(job, op, each, now)
 		}
-		if kind == wire.ChangeAppend || (kind == wire.ChangeCreate && c.Mode&attr.TypeMask == attr.TypeFile) {
+		if kind == wire.ChangeAppend || (kind == wire.ChangeCreate && c.Mode&attr.TypeMask == attr.TypeFile && !c.Unnamed) {
 			h.countBytes(job, jobWriteBytes, cmp.Or(len(c.Value), int(c.VoidBytes)), began)
 			h.stats.writeBytes.Add(int64(len(c.Value)))
 		}

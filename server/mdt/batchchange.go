@@ -58,6 +58,8 @@ func (b *batch) apply(ctx context.Context, c *wirepb.Change) error {
 			return err
 		}
 		return b.touch(c.ToDir)
+	case kind == wire.ChangeCreate && c.Unnamed:
+		return b.link(c)
 	case kind == wire.ChangeCreate:
 		return b.create(ctx, c)
 	case kind == wire.ChangeUnlink:
@@ -98,6 +100,33 @@ func (b *batch) create(ctx context.Context, c *wirepb.Change) error {
 		}
 	}
 	return b.op.ApplyCreate(create, n.Layout)
+}
+
+// link gives a large file its first name. Its owner and mode may have changed since its create, so only the directory decides the permission.
+func (b *batch) link(c *wirepb.Change) error {
+	if err := wire.Name(c.Name); err != nil {
+		return err
+	}
+	t, dir, n := &b.op.Txn, &b.change.link.Dir, &b.change.link.Inode
+	if err := t.GetDir(t.Cred, fid.FromIno(c.Dir), dir); err != nil {
+		return err
+	}
+	if err := posix.MayCreate(t.Cred, dir.Posix()); err != nil {
+		return err
+	}
+	free, err := t.FreeSlot(dir.FID, c.Name)
+	if err != nil {
+		return err
+	}
+	if err := t.Get(fid.FromIno(c.Ino), n); err != nil {
+		return err
+	}
+	otherProject := dir.Flags&attr.FlagProjInh != 0 && dir.ProjID != n.ProjID
+	if n.State&(record.StateTmpfile|record.StateNoLink) != record.StateTmpfile || otherProject {
+		return errNotDeferrable
+	}
+	n.Btime = t.Now
+	return t.AddLink(dir, n, c.Name, &free)
 }
 
 func (b *batch) unlink(ctx context.Context, c *wirepb.Change) error {

@@ -114,6 +114,9 @@ func (q *request) tryCreate(m *wirepb.CreateRequest, parent, f fid.FID) (existin
 	}
 	objects.Cancel()
 	claimed.unclaim(f)
+	if m.Tmpfile && errors.Is(err, errReserved) && q.h.delegations.holderOf(f) != nil {
+		return fid.FID{}, notDeferred("a limit is near") // The holder's log waits for this request, so it could obey no recall.
+	}
 	opensInstead := m.Open && m.Flags&posix.OExcl == 0 && !q.replay.on
 	if opensInstead && !c.Existing.IsZero() {
 		return c.Existing, nil

@@ -166,7 +166,7 @@ func (g *heldGate) Admit(t *mdd.Txn, f fid.FID) error {
 		return nil
 	}
 	var n record.Inode
-	if t.GetUngated(f, &n) != nil || n.IsDir() {
+	if t.GetUngated(f, &n) != nil || n.IsDir() || n.State&record.StateTmpfile != 0 {
 		return &heldError{k, []uint64{f.Ino()}}
 	}
 	if at, named := n.Parent(); named && d.holderOf(at.Dir) == k {
@@ -254,11 +254,12 @@ func (d *delegations) recallSoon(k *inodeHolder, all bool) {
 	}
 }
 
-// stalled returns a function that reports whether the device has owed a commit since its last call. Batches may be waiting for that.
+// stalled returns a function that reports whether batches may be waiting for a server: the device has owed a commit since its last call, or an OST
+// is down that may lack the bytes of a large file.
 func (d *delegations) stalled() func() bool {
 	owed := d.h.dev.Last()
 	return func() bool {
-		if d.h.dev.Committed() < owed {
+		if d.h.dev.Committed() < owed || (d.h.o.OSTDown != nil && d.h.o.OSTDown()) {
 			return true
 		}
 		owed = d.h.dev.Last()

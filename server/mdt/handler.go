@@ -114,6 +114,8 @@ type Options struct {
 	// Key is the file system's secret of 16 bytes: it keys the hash of names.
 	Key     []byte
 	Objects Pool
+	// OSTDown, which may be nil, reports whether an active OST is down.
+	OSTDown func() bool
 	// Layout is the encoded template of files where no folder has a default; empty is one stripe.
 	Layout []byte
 	// FormerLayout, unless it is empty, takes its place for clients without wire.FeatureWideDefault.

@@ -20,6 +20,9 @@ import (
 // errReserved says that a new inode fits a limit only once the clients have given their reservations back.
 var errReserved = errors.New("mdt: the last inodes under a limit are reserved for a client")
 
+// formatLargeFiles is the on-disk format from which on every replica can link an unnamed inode in a batch, should it come to lead.
+const formatLargeFiles = 5
+
 // fullReservation is what a client relies on, for each owner, while its delegation lasts.
 var fullReservation = quota.Usage{Inodes: wire.AllowanceInodes, Bytes: wire.AllowanceBytes}
 
@@ -89,6 +92,7 @@ func delegate(q *request) error {
 	}
 	r.Layout, r.Trusted = q.layouts.wish.Append(nil), policy.AcceptsChecks()
 	r.Logged, r.Trash = q.h.changes.Mask() != 0, q.h.trash.Enabled()
+	r.LargeFiles = !r.Logged && q.h.format() >= formatLargeFiles
 	return nil
 }
 

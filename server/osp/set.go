@@ -337,6 +337,11 @@ func (s *Set) Statfs() Space {
 // OSTs returns the OSTs, sorted by index. The slice is shared: do not change it.
 func (s *Set) OSTs() []*OSP { return s.list() }
 
+// AnyDown reports whether an OST is down that nobody has deactivated.
+func (s *Set) AnyDown() bool {
+	return slices.ContainsFunc(s.list(), func(o *OSP) bool { return o.State() == "down" })
+}
+
 // Ready waits until every active OST answers and has objects, or is full; until ctx ends.
 func (s *Set) Ready(ctx context.Context) error {
 	for {

@@ -143,14 +143,19 @@ func TestWriteBackIsLikeALocalFileSystem(t *testing.T) {
 // the file of 50 turns before. Files alternate between two directories.
 type killedWriter struct {
 	dir string
+	// large makes every third turn's files outgrow the MDT.
+	large bool
 	// begun is the number of steps that were begun, synced of those that an fsync has covered.
 	begun, synced int
 }
 
 // step describes a step: a file is written with content, or renamed to a name, or else removed.
-func (killedWriter) step(n int) (name, content, to string) {
+func (w *killedWriter) step(n int) (name, content, to string) {
 	turn := n / 4
 	content = strings.Repeat(fmt.Sprintln(turn), 1+turn%900)
+	if w.large && turn%3 == 0 {
+		content = strings.Repeat(fmt.Sprintln(turn), 40_000+turn%7*30_000)
+	}
 	switch {
 	case n%4 == 1:
 		return "0/new", content, ""
@@ -184,7 +189,7 @@ func (w *killedWriter) run(root string, syncs bool) (err error) {
 	return err
 }
 
-// check looks for a number of steps that explains what another mount finds. The file of the next step may exist without its bytes.
+// check looks for a number of steps that explains what another mount finds. The file of the next step may exist without its last bytes.
 func (w *killedWriter) check(t testing.TB, root string) (empty int) {
 	found, model := map[string]string{}, map[string]string{}
 	paths, err := filepath.Glob(root + w.dir + "/*/*")
@@ -203,7 +208,11 @@ func (w *killedWriter) check(t testing.TB, root string) (empty int) {
 			model[to] = model[name]
 		}
 		if delete(model, name); content != "" {
-			if model[name] = ""; n >= w.synced && maps.Equal(model, found) {
+			model[name] = ""
+			if w.large && strings.HasPrefix(content, found[name]) {
+				model[name] = found[name]
+			}
+			if n >= w.synced && maps.Equal(model, found) {
 				return 1
 			}
 			model[name] = content
@@ -222,7 +231,7 @@ func TestKilledWriteBackMountLosesASuffix(t *testing.T) {
 		writers, uuid := make([]killedWriter, 3), m.uuid(t, "mds", 0)
 		for i := range writers {
 			w := &writers[i]
-			w.dir = fmt.Sprint("/", kill, "-", i)
+			w.dir, w.large = fmt.Sprint("/", kill, "-", i), i == 0 && kill%3 != 1
 			must(t, errors.Join(os.MkdirAll(m.at[0]+w.dir+"/0", 0o755), os.Mkdir(m.at[0]+w.dir+"/1", 0o755)))
 		}
 		for i := range writers {

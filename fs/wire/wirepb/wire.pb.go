@@ -13222,7 +13222,9 @@ type DelegateReply struct {
 	Logged bool `protobuf:"varint,3,opt,name=logged,proto3" json:"logged,omitempty"`
 	Trash  bool `protobuf:"varint,4,opt,name=trash,proto3" json:"trash,omitempty"`
 	// ticket proves the delegation of the sequence to the next start.
-	Ticket        uint64 `protobuf:"fixed64,5,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	Ticket uint64 `protobuf:"fixed64,5,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// large_files says that the MDT takes changes with unnamed.
+	LargeFiles    bool `protobuf:"varint,6,opt,name=large_files,json=largeFiles,proto3" json:"large_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13290,6 +13292,13 @@ func (x *DelegateReply) GetTicket() uint64 {
 		return x.Ticket
 	}
 	return 0
+}
+
+func (x *DelegateReply) GetLargeFiles() bool {
+	if x != nil {
+		return x.LargeFiles
+	}
+	return false
 }
 
 // BatchRequest has deferred changes in their order. They become one transaction.
@@ -13381,7 +13390,9 @@ type Change struct {
 	Void      bool   `protobuf:"varint,16,opt,name=void,proto3" json:"void,omitempty"`
 	VoidBytes uint32 `protobuf:"varint,17,opt,name=void_bytes,json=voidBytes,proto3" json:"void_bytes,omitempty"`
 	// offset is the size of the file before an append.
-	Offset        uint32 `protobuf:"varint,18,opt,name=offset,proto3" json:"offset,omitempty"`
+	Offset uint32 `protobuf:"varint,18,opt,name=offset,proto3" json:"offset,omitempty"`
+	// unnamed says that the client has made the inode of this create already, without a name. The change links it.
+	Unnamed       bool `protobuf:"varint,19,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13540,6 +13551,13 @@ func (x *Change) GetOffset() uint32 {
 		return x.Offset
 	}
 	return 0
+}
+
+func (x *Change) GetUnnamed() bool {
+	if x != nil {
+		return x.Unnamed
+	}
+	return false
 }
 
 type BatchReply struct {
@@ -15118,17 +15136,19 @@ const file_wire_proto_rawDesc = "" +
 	"QuotaOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x18\n" +
-	"\aproject\x18\x03 \x01(\rR\aproject\"\x87\x01\n" +
+	"\aproject\x18\x03 \x01(\rR\aproject\"\xa8\x01\n" +
 	"\rDelegateReply\x12\x16\n" +
 	"\x06layout\x18\x01 \x01(\fR\x06layout\x12\x18\n" +
 	"\atrusted\x18\x02 \x01(\bR\atrusted\x12\x16\n" +
 	"\x06logged\x18\x03 \x01(\bR\x06logged\x12\x14\n" +
 	"\x05trash\x18\x04 \x01(\bR\x05trash\x12\x16\n" +
-	"\x06ticket\x18\x05 \x01(\x06R\x06ticket\"\x86\x01\n" +
+	"\x06ticket\x18\x05 \x01(\x06R\x06ticket\x12\x1f\n" +
+	"\vlarge_files\x18\x06 \x01(\bR\n" +
+	"largeFiles\"\x86\x01\n" +
 	"\fBatchRequest\x12-\n" +
 	"\acallers\x18\x01 \x03(\v2\x13.strake.wire.CallerR\acallers\x12\x18\n" +
 	"\alayouts\x18\x02 \x03(\fR\alayouts\x12-\n" +
-	"\achanges\x18\x03 \x03(\v2\x13.strake.wire.ChangeR\achanges\"\xba\x03\n" +
+	"\achanges\x18\x03 \x03(\v2\x13.strake.wire.ChangeR\achanges\"\xd4\x03\n" +
 	"\x06Change\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
 	"\x06caller\x18\x02 \x01(\rR\x06caller\x12\x16\n" +
@@ -15150,7 +15170,8 @@ const file_wire_proto_rawDesc = "" +
 	"\x04void\x18\x10 \x01(\bR\x04void\x12\x1d\n" +
 	"\n" +
 	"void_bytes\x18\x11 \x01(\rR\tvoidBytes\x12\x16\n" +
-	"\x06offset\x18\x12 \x01(\rR\x06offset\"B\n" +
+	"\x06offset\x18\x12 \x01(\rR\x06offset\x12\x18\n" +
+	"\aunnamed\x18\x13 \x01(\bR\aunnamed\"B\n" +
 	"\n" +
 	"BatchReply\x12\x1a\n" +
 	"\brecovery\x18\x01 \x01(\fR\brecovery\x12\x18\n" +

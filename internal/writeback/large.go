@@ -1,0 +1,222 @@
+package writeback
+
+import (
+	"context"
+	"slices"
+
+	"github.com/strakefs/strake/fs/attr"
+	"github.com/strakefs/strake/fs/client"
+	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/fs/mdc"
+	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire"
+)
+
+// This file lets the data of large files leave in the background. A file that outgrows the cache is created on the MDT without a name, as with
+// O_TMPFILE, and package client takes its writes. Its create stays in the log, where it only links the inode. A close does not wait: the log
+// waits instead, at that create, until the servers have the file's data. So several files travel at once, and a name still arrives with its bytes.
+
+const (
+	// largeMax bounds the large files whose names are deferred.
+	largeMax = 64
+	// writeBacksMax bounds the closes of one file that are being written back. A further close waits for its data.
+	writeBacksMax = 4
+)
+
+// capacity is how many bytes of a file the cache takes.
+func (n *inode) capacity() uint64 { return min(uint64(layout.OnMDTOf(n.layout)), weightMax) }
+
+// deferredCreateLocked returns the change by which this open has created its file, if that is unsent and the file's only change. Otherwise it is nil.
+func (f *deferredOpen) deferredCreateLocked() *change {
+	l, n := &f.c.log, f.n
+	if n.state != held || n.changed != f.created || f.created <= max(l.sent, l.discarded) {
+		return nil
+	}
+	return l.at(f.created)
+}
+
+// extend has write append size bytes to the file, which is large or becomes so.
+func (f *deferredOpen) extend(ctx context.Context, offset, size uint64, write func(*client.Handle) (int, error)) (int, error) {
+	c, n := f.c, f.n
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if offset != n.attr.Size {
+		return 0, errNotDeferred
+	}
+	if !n.large && offset+size > n.capacity() {
+		if err := f.becomeLargeLocked(ctx); err != nil {
+			return 0, err
+		}
+	}
+	if err := c.callWaitsLocked(ctx, func() bool { return !n.large || f.unnamed != nil }); err != nil {
+		return 0, err
+	}
+	h := f.unnamed
+	if h == nil || f.deferredCreateLocked() == nil {
+		return 0, errNotDeferred
+	}
+	c.mu.Unlock()
+	count, err := write(h)
+	c.mu.Lock()
+	f.unflushed = true
+	n.attr.Size = max(n.attr.Size, offset+uint64(count))
+	h.Complete(&n.attr)
+	if err != nil { // The close has to report it too.
+		c.startReleaseLocked(n)
+	}
+	return count, err
+}
+
+// mayBecomeLargeLocked reports whether the file can be created ahead of the log, once that has reached the change with the number after.
+func (f *deferredOpen) mayBecomeLargeLocked() (after uint64, ok bool) {
+	c, n := f.c, f.n
+	dir := c.tree.inodes[n.at.dir]
+	if !f.direct || len(n.files) > 1 || n.large || dir == nil || f.deferredCreateLocked() == nil || c.log.demanded >= f.created {
+		return 0, false
+	}
+	t, err := c.rights.termsFor(n.template, &n.attr)
+	if err != nil || !t.LargeFiles || dir.defined > f.created || c.o.Client.TargetAway() {
+		return 0, false
+	}
+	// The inode inherits from the directory as the MDT has it. And the MDT accepts FIDs only roughly in their order.
+	return max(dir.defined, f.created-min(f.created, wire.BatchChangesMax)), true
+}
+
+// becomeLargeLocked starts the create of the unnamed inode. That runs apart from the call, because the log waits for it and the caller may be killed.
+func (f *deferredOpen) becomeLargeLocked(ctx context.Context) error {
+	c, n := f.c, f.n
+	after, ok := f.mayBecomeLargeLocked()
+	if !ok {
+		return errNotDeferred
+	}
+	c.demandLocked(after)
+	if c.large >= largeMax {
+		c.demandLocked(f.created - 1)
+	}
+	err := c.callWaitsLocked(ctx, func() bool { return c.log.acked >= after && (c.large < largeMax || f.deferredCreateLocked() == nil) })
+	if err != nil {
+		return err
+	}
+	if after, ok = f.mayBecomeLargeLocked(); !ok || after > c.log.acked || c.life.Err() != nil {
+		return errNotDeferred
+	}
+	ch, head := c.log.at(f.created), n.data
+	what := mdc.Creation{Mode: ch.mode, Flags: f.flags, FID: f.id}
+	parent := fid.FromIno(n.at.dir)
+	n.large = true
+	c.large++
+	ch.awaited++
+	c.workers.Go(func() { f.createUnnamed(parent, &what, head) })
+	return nil
+}
+
+// createUnnamed makes the inode, and moves into it the bytes that the cache has.
+func (f *deferredOpen) createUnnamed(parent fid.FID, what *mdc.Creation, head []byte) {
+	c, n := f.c, f.n
+	var a attr.Attr
+	h, refusal := c.o.Client.CreateUnnamed(rpc.WithReserve(c.life), &f.who, parent, what, &a)
+	var err error
+	if refusal == nil && len(head) > 0 {
+		err = c.writeHead(h, head)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil && n.lost == nil {
+		c.loseLocked(err, c.log.acked)
+	}
+	if refusal == nil && n.lost == nil {
+		f.unnamed = h
+		c.log.dropContent(c.log.at(f.created))
+		n.data, n.attr.Atime = nil, a.Atime
+		n.attr.Mtime, n.attr.Ctime = a.Mtime, a.Ctime
+		h.Complete(&n.attr)
+	} else {
+		f.staySmallLocked(h)
+	}
+	f.stepDoneLocked()
+}
+
+// writeHead writes a file's first bytes. They were acknowledged under the terms, so no limit refuses them.
+func (c *Cache) writeHead(h *client.Handle, head []byte) error {
+	if _, err := h.Write(c.life, &client.Write{Data: [][]byte{head}, HasFlags: true, Exempt: true}); err != nil {
+		return err
+	}
+	return h.WriteBack(c.life)
+}
+
+// staySmallLocked undoes becomeLargeLocked. h is the unnamed inode's handle, nil if the MDT has refused the create.
+func (f *deferredOpen) staySmallLocked(h *client.Handle) {
+	n := f.n
+	if h != nil {
+		h.Release()
+	}
+	n.large = false
+	f.c.large--
+	if f.closed && n.state == held && slices.Contains(n.files, f) {
+		f.closeLocked()
+	}
+}
+
+// stepDoneLocked ends a step for which the file's create has waited.
+func (f *deferredOpen) stepDoneLocked() {
+	c := f.c
+	if f.created > c.log.sent {
+		c.log.at(f.created).awaited--
+	}
+	c.wakeSender()
+	c.progress.Broadcast()
+}
+
+// flushLargeLocked serves close(2) of a large file: it starts the write-back, for which the file's create waits.
+func (f *deferredOpen) flushLargeLocked() error {
+	c, h, ch := f.c, f.unnamed, f.deferredCreateLocked()
+	switch {
+	case ch == nil || f.writeBacks >= writeBacksMax || c.life.Err() != nil:
+		return errNotDeferred
+	case !f.unflushed:
+		return nil
+	}
+	f.unflushed = false
+	f.writeBacks++
+	ch.awaited++
+	c.workers.Go(func() {
+		err := h.WriteBack(c.life)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if err != nil && f.n.lost == nil {
+			c.loseLocked(err, c.log.acked)
+		}
+		f.writeBacks--
+		f.releaseIfUnusedLocked()
+		f.stepDoneLocked()
+	})
+	return nil
+}
+
+// setattrOfLarge changes the mode, owner or times of a large file that is still open, as tar and cp do. Nobody else can see the inode, so the
+// request need not wait for the log.
+func (c *Cache) setattrOfLarge(ctx context.Context, who *mdc.Caller, f fid.FID, s *client.Setting, a *attr.Attr) error {
+	if c == nil || s.Valid&^(deferredAttrs|attr.ValidKillSuid) != 0 || s.Attr.Mode&(attr.SetUID|attr.SetGID) != 0 {
+		return errNotDeferred
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := c.tree.inodes[f.Ino()]
+	if n == nil || !n.large || len(n.files) == 0 {
+		return errNotDeferred
+	}
+	if open := n.files[0]; open.unnamed == nil || open.closed || open.deferredCreateLocked() == nil {
+		return errNotDeferred
+	}
+	c.mu.Unlock()
+	err := c.o.Client.Setattr(ctx, who, f, s, a)
+	c.mu.Lock()
+	if err != nil { // The change may be carried out all the same.
+		c.startReleaseLocked(n)
+		return err
+	}
+	a.Nlink, a.Btime = n.attr.Nlink, n.attr.Btime
+	n.attr = *a
+	return nil
+}

@@ -1,0 +1,141 @@
+package suite
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestWriteBackOfLargeFiles(t *testing.T) {
+	m := newWriteBackMounts(t)
+	for _, c := range []struct {
+		name string
+		test func(t *testing.T, here, there string)
+	}{
+		{"whole", m.largeFilesArriveWhole}, {"open", m.openLargeFileIsRecalled}, {"many", m.largeFilesAreBounded},
+		{"refused create", m.refusedUnnamedCreateIsOrdinary}, {"restart", m.largeFilesOutliveTheMDS},
+		{"failed write", m.failedWriteBackLosesTheName}, {"killed", m.nameWaitsForItsBytes},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			must(t, os.Mkdir(m.at[0]+"/"+c.name, 0o755))
+			m.lfs(t, "sync", m.at[0])
+			c.test(t, m.at[0]+"/"+c.name, m.at[1]+"/"+c.name)
+		})
+	}
+}
+
+// largeContent is longer than the MDT's part of a file, and than one FUSE request.
+func largeContent() []byte { return bytes.Repeat([]byte("0123456789abcde"), 100_000) }
+
+// failWrites arms a fail point for the writes of all OSTs, or disarms it with "0".
+func (m *mounts) failWrites(t *testing.T, point, value string) {
+	t.Helper()
+	for _, oss := range []string{"oss0", "oss1"} {
+		m.fail(t, oss, point, value, "op:write")
+	}
+}
+
+func wantLargeFiles(t *testing.T, dir string, count int, content []byte) {
+	t.Helper()
+	for i := range count {
+		got, err := os.ReadFile(fmt.Sprintf("%s/f%d", dir, i))
+		if err != nil || !bytes.Equal(got, content) {
+			t.Fatalf("f%d: %d of %d bytes, or other ones: %v", i, len(got), len(content), err)
+		}
+	}
+}
+
+// largeFilesArriveWhole: what the writer was told of the files is what another mount finds.
+func (m *mounts) largeFilesArriveWhole(t *testing.T, here, there string) {
+	const describe = "stat -c '%n %s %h %a %u %y %w' *"
+	source := t.TempDir()
+	writeFiles(t, source, 3, largeContent())
+	shell(t, source, "chmod 640 f0; chown 7:7 f1; touch -d 2001-02-03 f2")
+	m.failWrites(t, "delay_request", "300")
+	defer m.failWrites(t, "0", "0")
+	told := shell(t, here, "tar -C "+source+" -c . | tar -x; cat f0 >new; mv new f3; dd if="+source+"/f0 of=f4 bs=5000 status=none; "+describe)
+	if found := shell(t, there, describe); found != told {
+		t.Errorf("the other mount finds\n%s\nand the writer was told\n%s", found, told)
+	}
+	wantLargeFiles(t, there, 5, largeContent())
+	wantOutput(t, there, "stat -c '%a' f0; stat -c %u f1; date -r f2 +%F", "640\n7\n2001-02-03")
+}
+
+func (m *mounts) openLargeFileIsRecalled(t *testing.T, here, there string) {
+	content := largeContent()
+	f, err := os.OpenFile(here+"/f0", os.O_WRONLY|os.O_CREATE, 0o644)
+	must(t, err)
+	for _, piece := range [][]byte{content[:100], content[100:200_000]} {
+		_, err = f.Write(piece)
+		must(t, err)
+	}
+	wantLargeFiles(t, there, 1, content[:200_000])
+	_, err = f.Write(content[200_000:])
+	must(t, errors.Join(err, f.Close()))
+	wantLargeFiles(t, there, 1, content)
+}
+
+func (m *mounts) largeFilesAreBounded(t *testing.T, here, there string) {
+	content := largeContent()[:70_000]
+	writeFiles(t, here, 300, content)
+	wantLargeFiles(t, there, 300, content)
+}
+
+func (m *mounts) refusedUnnamedCreateIsOrdinary(t *testing.T, here, there string) {
+	m.fail(t, "mds", "error_reply", "EDQUOT", "op:create")
+	defer m.fail(t, "mds", "0", "0", "")
+	writeFiles(t, here, 2, largeContent())
+	m.waitFailed(t, "mds", 0)
+	wantLargeFiles(t, there, 2, largeContent())
+}
+
+// largeFilesOutliveTheMDS: the unnamed inodes are replayed, some with their names and some before them.
+func (m *mounts) largeFilesOutliveTheMDS(t *testing.T, here, there string) {
+	m.pauseCommits(t)
+	writeFiles(t, here, 2, largeContent())
+	shell(t, here, "ls")
+	m.failWrites(t, "delay_request", "1000")
+	must(t, os.WriteFile(here+"/f2", largeContent(), 0o644))
+	m.crash(t, "mds")
+	m.failWrites(t, "0", "0")
+	wantLargeFiles(t, there, 3, largeContent())
+}
+
+func (m *mounts) failedWriteBackLosesTheName(t *testing.T, here, there string) {
+	m.failWrites(t, "error_reply", "EIO")
+	defer m.failWrites(t, "0", "0")
+	must(t, os.WriteFile(here+"/f0", largeContent()[:200_000], 0o644))
+	d, err := os.Open(here)
+	must(t, err)
+	defer d.Close()
+	if err := d.Sync(); !errors.Is(err, unix.EIO) {
+		t.Errorf("fsync of the directory: %v", err)
+	}
+	wantOutput(t, there, "ls", "")
+	shell(t, here, "! "+m.toolBinary(t)+" lfs sync .")
+}
+
+// nameWaitsForItsBytes: no close waits for the OSTs, and neither the files nor a later marker outlive a client whose data has not arrived.
+func (m *mounts) nameWaitsForItsBytes(t *testing.T, here, there string) {
+	must(t, os.WriteFile(here+"/early", largeContent(), 0o644))
+	shell(t, here, "ls")
+	uuid := m.uuid(t, "mds", 0)
+	m.failWrites(t, "delay_request", "60000")
+	writeFiles(t, here, 4, largeContent()[:100_000]) // The first grant of space covers these.
+	must(t, os.WriteFile(here+"/marker", nil, 0o644))
+	if _, err := output(here, "timeout", "-s", "KILL", "1.5", "ls"); err == nil {
+		t.Error("a listing, which sends all changes, has not waited for the OSTs")
+	}
+	m.killClient(t, 0)
+	m.failWrites(t, "0", "0")
+	m.mustLctl(t, []string{"mds"}, "evict_client", "strake-MDT0000", uuid)
+	wantOutput(t, there, "ls; wc -c <early", fmt.Sprint("early\n", len(largeContent())))
+	if _, err := os.Stat(there + "/marker"); !errors.Is(err, unix.ENOENT) {
+		t.Errorf("the marker: %v", err)
+	}
+	m.startClient(t, 0)
+}
