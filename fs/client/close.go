@@ -54,7 +54,7 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 		h.flushed(writes, mapped)
 		return nil
 	}
-	if mapped == h.in.mappedFlushed.Load() && !h.writers.includes(processesOf(h.c.kernel.Load()), thread, h.thread) {
+	if mapped == h.in.mappedFlushed.Load() && h.Inherited(thread) {
 		return nil
 	}
 	if unwritten {
@@ -72,6 +72,11 @@ func (h *Handle) FlushFor(ctx context.Context, thread uint32) error {
 	var told atomic.Uint64
 	told.Store(h.told.Load())
 	return h.in.ioError(h.flush(&told))
+}
+
+// Inherited reports whether a thread that closes the handle belongs to a process that has neither opened nor written it.
+func (h *Handle) Inherited(thread uint32) bool {
+	return !h.writers.includes(processesOf(h.c.kernel.Load()), thread, h.thread)
 }
 
 // flushed notes that so many writes through the handle, and so many mapped writes to its file, have been written back.

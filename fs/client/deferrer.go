@@ -151,8 +151,8 @@ func (c *Client) CreateUnnamed(ctx context.Context, who *mdc.Caller, parent fid.
 	return h, nil
 }
 
-// Complete brings the size, blocks and times in a up to date with this mount's writes.
-func (h *Handle) Complete(a *attr.Attr) { h.in.complete(a) }
+// UpdateAttr brings the size, blocks and times in a up to date with this mount's writes.
+func (h *Handle) UpdateAttr(a *attr.Attr) { h.in.complete(a) }
 
 // WriteBack sends the file's dirty data, and returns the error of any write that has failed. The mount's timeout does not end its wait.
 func (h *Handle) WriteBack(ctx context.Context) error {

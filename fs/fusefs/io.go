@@ -87,7 +87,7 @@ func (f *FS) writeFile(ctx *requestContext, file writeback.File, in *fuse.WriteI
 	case plain && len(data) == 1:
 		return file.Write(ctx, data[0], in.Offset, ordinary)
 	case plain:
-		return file.WriteThrough(ctx, in.Offset, uint64(in.Size), ordinary)
+		return file.WriteUncached(ctx, in.Offset, uint64(in.Size), ordinary)
 	}
 	h, err := file.Handle(ctx)
 	if err != nil {
@@ -127,7 +127,7 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	ctx := f.begin(cancel, in.Pid, opFlush)
 	defer f.requests.free(ctx)
-	err := file.Flush(ctx, func(h *client.Handle) error {
+	err := file.Flush(ctx, in.Pid, func(h *client.Handle) error {
 		ctx.closes.Store(h)
 		f.cache.Pages.AwaitRefused(ctx, in.NodeId)
 		flushErr := h.FlushFor(ctx, in.Pid)

@@ -39,7 +39,7 @@ type Options struct {
 const (
 	// inodesMax is the default of writeback_max_inodes. An inode takes about 500 bytes.
 	inodesMax = 1 << 15
-	// filesMax bounds the opens that the MDT does not know. A recall may have to send each.
+	// filesMax bounds the deferred opens. A recall may have to send each.
 	filesMax = 256
 	// namesMax bounds the names of released inodes that are remembered exactly.
 	namesMax = 1 << 20
@@ -57,13 +57,13 @@ type Cache struct {
 	batches, recalls *stats.Counter
 
 	mu sync.Mutex
-	// progress is broadcast when a batch, a release or a request for terms has ended.
+	// progress is broadcast when a batch, a release, a step of a large file or a request for terms has ended.
 	progress handover.Cond
 	tree     tree   // guarded by mu
 	log      log    // guarded by mu
 	rights   rights // guarded by mu
 	losses   losses // guarded by mu
-	files    int    // opens that the MDT does not know; guarded by mu
+	files    int    // deferred opens; guarded by mu
 	large    int    // large files among them; guarded by mu
 	leaving  int    // inodes that are being released; guarded by mu
 }

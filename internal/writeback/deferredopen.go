@@ -18,8 +18,8 @@ import (
 	"github.com/strakefs/strake/internal/posix"
 )
 
-// deferredOpen is an open of a held file, which the MDT does not know. It reads, and appends as far as the file's bytes stay on the MDT. A method
-// that returns errNotDeferred has done nothing: the call is then for the result of makeOrdinary.
+// deferredOpen is an open of a held file. It reads, and appends as far as the file's bytes stay on the MDT, which does not know it unless
+// the file is large. A method that returns errNotDeferred has done nothing: the call is then for the result of makeOrdinary.
 type deferredOpen struct {
 	c     *Cache
 	n     *inode
@@ -33,9 +33,9 @@ type deferredOpen struct {
 	created uint64
 	// flushed says that close(2) was called, closed that the kernel has released the open. guarded by c.mu
 	flushed, closed bool
-	// unnamed is the handle of a large file's inode, until the release. unflushed says that it was written since the last close(2). guarded by c.mu
-	unnamed   *client.Handle
-	unflushed bool
+	// unnamed is the handle of a large file's inode, until the release. writtenSinceClose says that it was written since the last close(2). guarded by c.mu
+	unnamed           *client.Handle
+	writtenSinceClose bool
 	// writeBacks counts the closes whose data is on its way. guarded by c.mu
 	writeBacks int
 	// handle or err is what the release of the inode has made of it. guarded by c.mu
@@ -108,8 +108,8 @@ func (f *deferredOpen) write(ctx context.Context, data []byte, offset uint64) er
 	})
 }
 
-// flush serves close(2). It waits for nothing.
-func (f *deferredOpen) flush() error {
+// flush serves close(2) by a thread. It waits for nothing itself.
+func (f *deferredOpen) flush(thread uint32) error {
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
 	f.flushed = true
@@ -117,12 +117,12 @@ func (f *deferredOpen) flush() error {
 		return errNotDeferred
 	}
 	if f.n.large && f.n.lost == nil {
-		return f.flushLargeLocked()
+		return f.flushLargeLocked(thread)
 	}
 	return f.n.lost
 }
 
-// fsync makes the file durable, and sends all that was deferred before. The file stays held.
+// fsync makes the file durable, and sends all that was deferred before. The file stays held, unless it is large.
 func (f *deferredOpen) fsync(ctx context.Context) error {
 	c, id := f.c, f.id
 	err := c.read(ctx, id, func(n *inode) error {

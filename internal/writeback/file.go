@@ -113,11 +113,11 @@ func (f File) Write(ctx context.Context, data []byte, offset uint64, ordinary fu
 			return 0, err
 		}
 	}
-	return f.WriteThrough(ctx, offset, uint64(len(data)), ordinary)
+	return f.WriteUncached(ctx, offset, uint64(len(data)), ordinary)
 }
 
-// WriteThrough is Write for bytes that the Cache does not keep. The file stays deferred if they extend a large file.
-func (f File) WriteThrough(ctx context.Context, offset, size uint64, write func(*client.Handle) (int, error)) (n int, err error) {
+// WriteUncached is Write for bytes that the Cache does not keep. The file stays deferred if they extend a large file.
+func (f File) WriteUncached(ctx context.Context, offset, size uint64, write func(*client.Handle) (int, error)) (n int, err error) {
 	err = f.serve(ctx, func() (err error) {
 		n, err = f.deferred.extend(ctx, offset, size, write)
 		return err
@@ -128,12 +128,12 @@ func (f File) WriteThrough(ctx context.Context, offset, size uint64, write func(
 	return n, err
 }
 
-// Flush serves close(2). A deferred file waits for nothing.
-func (f File) Flush(ctx context.Context, ordinary func(*client.Handle) error) error {
-	return f.serve(ctx, func() error { return f.deferred.flush() }, ordinary)
+// Flush serves close(2). thread is the caller's. A file that stays deferred waits for nothing.
+func (f File) Flush(ctx context.Context, thread uint32, ordinary func(*client.Handle) error) error {
+	return f.serve(ctx, func() error { return f.deferred.flush(thread) }, ordinary)
 }
 
-// Fsync makes the file durable. A deferred file sends all that was deferred before, and stays deferred.
+// Fsync makes the file durable. A deferred file sends all that was deferred before, and stays deferred unless it is large.
 func (f File) Fsync(ctx context.Context, ordinary func(*client.Handle) error) error {
 	return f.serve(ctx, func() error { return f.deferred.fsync(ctx) }, ordinary)
 }

@@ -3,6 +3,7 @@ package writeback
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
@@ -27,13 +28,18 @@ const (
 // capacity is how many bytes of a file the cache takes.
 func (n *inode) capacity() uint64 { return min(uint64(layout.OnMDTOf(n.layout)), weightMax) }
 
-// deferredCreateLocked returns the change by which this open has created its file, if that is unsent and the file's only change. Otherwise it is nil.
-func (f *deferredOpen) deferredCreateLocked() *change {
-	l, n := &f.c.log, f.n
-	if n.state != held || n.changed != f.created || f.created <= max(l.sent, l.discarded) {
+// unsentCreateLocked returns the change by which this open has created its file, or nil if that is sent or the file is being released.
+func (f *deferredOpen) unsentCreateLocked() *change {
+	l := &f.c.log
+	if f.n.state != held || f.created <= max(l.sent, l.discarded) {
 		return nil
 	}
 	return l.at(f.created)
+}
+
+// onlyCreatedLocked reports whether that create is the file's only change. No other can then depend on the attributes that the file has now.
+func (f *deferredOpen) onlyCreatedLocked() bool {
+	return f.unsentCreateLocked() != nil && f.n.changed == f.created
 }
 
 // extend has write append size bytes to the file, which is large or becomes so.
@@ -53,15 +59,15 @@ func (f *deferredOpen) extend(ctx context.Context, offset, size uint64, write fu
 		return 0, err
 	}
 	h := f.unnamed
-	if h == nil || f.deferredCreateLocked() == nil {
+	if h == nil || f.unsentCreateLocked() == nil {
 		return 0, errNotDeferred
 	}
 	c.mu.Unlock()
 	count, err := write(h)
 	c.mu.Lock()
-	f.unflushed = true
+	f.writtenSinceClose = true
 	n.attr.Size = max(n.attr.Size, offset+uint64(count))
-	h.Complete(&n.attr)
+	h.UpdateAttr(&n.attr)
 	if err != nil { // The close has to report it too.
 		c.startReleaseLocked(n)
 	}
@@ -72,7 +78,10 @@ func (f *deferredOpen) extend(ctx context.Context, offset, size uint64, write fu
 func (f *deferredOpen) mayBecomeLargeLocked() (after uint64, ok bool) {
 	c, n := f.c, f.n
 	dir := c.tree.inodes[n.at.dir]
-	if !f.direct || len(n.files) > 1 || n.large || dir == nil || f.deferredCreateLocked() == nil || c.log.demanded >= f.created {
+	if !f.direct || len(n.files) > 1 || n.large || dir == nil || !f.onlyCreatedLocked() || c.log.demanded >= f.created {
+		return 0, false
+	}
+	if len(n.data) > layout.MinStripeSize { // The log waits for these bytes, so they must fit the smallest component on the MDT.
 		return 0, false
 	}
 	t, err := c.rights.termsFor(n.template, &n.attr)
@@ -94,7 +103,7 @@ func (f *deferredOpen) becomeLargeLocked(ctx context.Context) error {
 	if c.large >= largeMax {
 		c.demandLocked(f.created - 1)
 	}
-	err := c.callWaitsLocked(ctx, func() bool { return c.log.acked >= after && (c.large < largeMax || f.deferredCreateLocked() == nil) })
+	err := c.callWaitsLocked(ctx, func() bool { return c.log.acked >= after && (c.large < largeMax || f.unsentCreateLocked() == nil) })
 	if err != nil {
 		return err
 	}
@@ -106,7 +115,7 @@ func (f *deferredOpen) becomeLargeLocked(ctx context.Context) error {
 	parent := fid.FromIno(n.at.dir)
 	n.large = true
 	c.large++
-	ch.awaited++
+	ch.blockers++
 	c.workers.Go(func() { f.createUnnamed(parent, &what, head) })
 	return nil
 }
@@ -130,14 +139,14 @@ func (f *deferredOpen) createUnnamed(parent fid.FID, what *mdc.Creation, head []
 		c.log.dropContent(c.log.at(f.created))
 		n.data, n.attr.Atime = nil, a.Atime
 		n.attr.Mtime, n.attr.Ctime = a.Mtime, a.Ctime
-		h.Complete(&n.attr)
+		h.UpdateAttr(&n.attr)
 	} else {
 		f.staySmallLocked(h)
 	}
-	f.stepDoneLocked()
+	f.unblockCreateLocked()
 }
 
-// writeHead writes a file's first bytes. They were acknowledged under the terms, so no limit refuses them.
+// writeHead writes a file's first bytes. They were acknowledged under the terms, so the MDT asks no quota for them.
 func (c *Cache) writeHead(h *client.Handle, head []byte) error {
 	if _, err := h.Write(c.life, &client.Write{Data: [][]byte{head}, HasFlags: true, Exempt: true}); err != nil {
 		return err
@@ -158,28 +167,35 @@ func (f *deferredOpen) staySmallLocked(h *client.Handle) {
 	}
 }
 
-// stepDoneLocked ends a step for which the file's create has waited.
-func (f *deferredOpen) stepDoneLocked() {
+// unblockCreateLocked ends a step for which the file's create has waited.
+func (f *deferredOpen) unblockCreateLocked() {
 	c := f.c
 	if f.created > c.log.sent {
-		c.log.at(f.created).awaited--
+		c.log.at(f.created).blockers--
 	}
 	c.wakeSender()
 	c.progress.Broadcast()
 }
 
-// flushLargeLocked serves close(2) of a large file: it starts the write-back, for which the file's create waits.
-func (f *deferredOpen) flushLargeLocked() error {
-	c, h, ch := f.c, f.unnamed, f.deferredCreateLocked()
+// flushLargeLocked serves close(2) of a large file by a thread: it starts the write-back, for which the file's create waits.
+func (f *deferredOpen) flushLargeLocked(thread uint32) error {
+	c, h, ch := f.c, f.unnamed, f.unsentCreateLocked()
 	switch {
-	case ch == nil || f.writeBacks >= writeBacksMax || c.life.Err() != nil:
+	case h != nil && h.Inherited(thread):
+		return nil
+	case ch == nil || c.life.Err() != nil:
 		return errNotDeferred
-	case !f.unflushed:
+	case !f.writtenSinceClose:
 		return nil
 	}
-	f.unflushed = false
+	// Closes that overlap must not keep the log waiting for ever.
+	due := c.log.demanded >= f.created || time.Since(ch.time) >= openDelay
+	if f.writeBacks >= writeBacksMax || due && f.writeBacks > 0 {
+		return errNotDeferred
+	}
+	f.writtenSinceClose = false
 	f.writeBacks++
-	ch.awaited++
+	ch.blockers++
 	c.workers.Go(func() {
 		err := h.WriteBack(c.life)
 		c.mu.Lock()
@@ -189,7 +205,7 @@ func (f *deferredOpen) flushLargeLocked() error {
 		}
 		f.writeBacks--
 		f.releaseIfUnusedLocked()
-		f.stepDoneLocked()
+		f.unblockCreateLocked()
 	})
 	return nil
 }
@@ -206,7 +222,7 @@ func (c *Cache) setattrOfLarge(ctx context.Context, who *mdc.Caller, f fid.FID, 
 	if n == nil || !n.large || len(n.files) == 0 {
 		return errNotDeferred
 	}
-	if open := n.files[0]; open.unnamed == nil || open.closed || open.deferredCreateLocked() == nil {
+	if open := n.files[0]; open.unnamed == nil || open.closed || !open.onlyCreatedLocked() {
 		return errNotDeferred
 	}
 	c.mu.Unlock()
@@ -219,4 +235,24 @@ func (c *Cache) setattrOfLarge(ctx context.Context, who *mdc.Caller, f fid.FID, 
 	a.Nlink, a.Btime = n.attr.Nlink, n.attr.Btime
 	n.attr = *a
 	return nil
+}
+
+// setACLOfLarge is setattrOfLarge for an ACL that is only a mode, with which cp -a sets that.
+func (c *Cache) setACLOfLarge(ctx context.Context, who *mdc.Caller, f fid.FID, x mdc.Xattr) error {
+	if c == nil || x.Name != attr.XattrACLAccess || x.Flags != 0 {
+		return errNotDeferred
+	}
+	mode, trivial := modeOfACL(x.Value)
+	if !trivial {
+		return errNotDeferred
+	}
+	s := client.Setting{Valid: attr.ValidMode}
+	err := c.read(ctx, f, func(n *inode) error {
+		s.Attr.Mode = n.attr.Mode&^0o777 | mode
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return c.setattrOfLarge(ctx, who, f, &s, new(attr.Attr))
 }

@@ -18,7 +18,7 @@ const (
 	batchBytes = wire.BodyMax - 8<<10
 	// changeBytes is the most that a change and its caller take of a request besides their strings.
 	changeBytes = 176
-	// weightMax is the most that one change weighs, and so the size of the largest held file.
+	// weightMax is the most that one change weighs, and so the most bytes of a file that the cache keeps.
 	weightMax = 128 << 10
 )
 
@@ -51,10 +51,10 @@ type change struct {
 	weight int
 	// unfinished says that it creates a file which has not been closed. logged keeps it from becoming void.
 	unfinished, logged bool
-	// unnamed says that it creates a large file, whose inode the MDT has. awaited counts the requests and write-backs of that file which
+	// unnamed says that it creates a large file, whose inode the MDT has. blockers counts the requests and write-backs of that file which
 	// must end before it is sent.
-	unnamed bool
-	awaited int
+	unnamed  bool
+	blockers int
 }
 
 func (c *change) size() int {
@@ -116,7 +116,7 @@ func (l *log) cut(now time.Time) uint64 {
 		if c.layout != nil && !bytes.Equal(c.layout, layout) {
 			size, layout = size+len(c.layout), c.layout
 		}
-		if c.awaited > 0 {
+		if c.blockers > 0 {
 			break
 		}
 		if size > batchBytes && end > l.sent || c.unfinished && l.demanded <= end && now.Sub(c.time) < openDelay {

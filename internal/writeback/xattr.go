@@ -110,7 +110,11 @@ func (c Client) ListStriping(ctx context.Context, who *mdc.Caller, f fid.FID, ds
 
 // Setxattr sets an extended attribute.
 func (c Client) Setxattr(ctx context.Context, who *mdc.Caller, f fid.FID, x mdc.Xattr) error {
-	if ordinary, err := c.fallBack(ctx, c.Cache.changeXattr(ctx, who, f, wire.ChangeSetxattr, x), true, f); !ordinary {
+	err := c.Cache.changeXattr(ctx, who, f, wire.ChangeSetxattr, x)
+	if err == errNotDeferred {
+		err = c.Cache.setACLOfLarge(ctx, who, f, x)
+	}
+	if ordinary, err := c.fallBack(ctx, err, true, f); !ordinary {
 		return err
 	}
 	if err := c.Cache.release(ctx, false, secondFile(x)); err != nil {

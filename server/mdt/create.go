@@ -6,6 +6,7 @@ import (
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
+	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -132,6 +133,9 @@ func (q *request) createWith(m *wirepb.CreateRequest, c *mdop.Create, objects *o
 	encoded, err := q.layouts.first(&c.Inode, m.Layout, objects)
 	if err != nil {
 		return err
+	}
+	if m.Tmpfile && !q.replay.on && layout.OnMDTOf(encoded) == 0 && q.h.delegations.holderOf(c.FID) != nil {
+		return notDeferred("the layout keeps no bytes on the MDT") // The holder's log would wait for an OST's quota.
 	}
 	if err := q.op.ApplyCreate(c, encoded); err != nil {
 		return err

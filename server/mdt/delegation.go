@@ -103,6 +103,12 @@ func (d *delegations) holderOf(f fid.FID) *inodeHolder {
 	return k
 }
 
+// awaitsLink reports whether n is a large file whose name its holder has deferred. The holder's log may be waiting for a request about n, so that
+// request must not wait for a recall, as the quota master may. The holder's reservation covers the inode and its bytes on the MDT.
+func (d *delegations) awaitsLink(n *record.Inode) bool {
+	return n.State&record.StateTmpfile != 0 && d.holderOf(n.FID) != nil
+}
+
 // join returns the client as a holder.
 func (d *delegations) join(xs *export) *inodeHolder {
 	d.mu.Lock()

@@ -301,7 +301,7 @@ func (s *sizeReports) takeData(f *reportedFile, r *wirepb.SizeReport, full bool)
 	if full {
 		return status.Errorf(status.NoSpace, "mdt: %s has no space for data", s.h.o.Name)
 	}
-	if !r.Exempt {
+	if !r.Exempt && !s.h.delegations.awaitsLink(&f.Inode) {
 		s.reserved.needs(s.op.Txn.Charges.Accounts(&f.Inode), f.grown)
 	}
 	return nil

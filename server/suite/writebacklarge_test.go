@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -17,7 +18,7 @@ func TestWriteBackOfLargeFiles(t *testing.T) {
 		test func(t *testing.T, here, there string)
 	}{
 		{"whole", m.largeFilesArriveWhole}, {"open", m.openLargeFileIsRecalled}, {"many", m.largeFilesAreBounded},
-		{"refused create", m.refusedUnnamedCreateIsOrdinary}, {"restart", m.largeFilesOutliveTheMDS},
+		{"quota", m.largeFilesMeetTheirLimit}, {"refused create", m.refusedUnnamedCreateIsOrdinary}, {"restart", m.largeFilesOutliveTheMDS},
 		{"failed write", m.failedWriteBackLosesTheName}, {"killed", m.nameWaitsForItsBytes},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -85,6 +86,27 @@ func (m *mounts) largeFilesAreBounded(t *testing.T, here, there string) {
 	wantLargeFiles(t, there, 300, content)
 }
 
+// largeFilesMeetTheirLimit: the limit is far enough for terms, and the writes then use it up.
+func (m *mounts) largeFilesMeetTheirLimit(t *testing.T, here, there string) {
+	if !soak() {
+		t.Skip("it writes 600 MiB, in a soak run")
+	}
+	m.lfs(t, "setquota", "-u", "1600", "-B", "600M", here)
+	defer m.lfs(t, "setquota", "-u", "1600", "-B", "0", here)
+	must(t, os.Chmod(here, 0o777))
+	m.unpunished(t, func() {
+		out, _ := output(here, "setpriv", "--reuid", "1600", "--regid", "1600", "--clear-groups", "sh", "-c",
+			"mkdir d; for i in $(seq 200); do (echo head; dd if=/dev/zero bs=1M count=4 status=none) >d/$i || break; done; sync d && echo synced $i")
+		var last int
+		_, err := fmt.Sscanf(out[strings.LastIndex(out, "\n"+"synced")+1:], "synced %d", &last)
+		if err != nil || !strings.Contains(out, "quota exceeded") || last < 140 || last > 151 {
+			t.Fatalf("%v: %s", err, out)
+		}
+		wantOutput(t, there, "find d -size 4194309c | wc -l", fmt.Sprint(last-1))
+	})
+	shell(t, here, "rm -r d")
+}
+
 func (m *mounts) refusedUnnamedCreateIsOrdinary(t *testing.T, here, there string) {
 	m.fail(t, "mds", "error_reply", "EDQUOT", "op:create")
 	defer m.fail(t, "mds", "0", "0", "")
@@ -125,7 +147,18 @@ func (m *mounts) nameWaitsForItsBytes(t *testing.T, here, there string) {
 	shell(t, here, "ls")
 	uuid := m.uuid(t, "mds", 0)
 	m.failWrites(t, "delay_request", "60000")
-	writeFiles(t, here, 4, largeContent()[:100_000]) // The first grant of space covers these.
+	source := t.TempDir()
+	content := largeContent()[:100_000] // The first grant of space covers a few of these.
+	writeFiles(t, source, 2, content)
+	shell(t, here, "cp -a "+source+"/f0 copied; tar -C "+source+" -c f1 | tar -x")
+	f, err := os.OpenFile(here+"/new", os.O_WRONLY|os.O_CREATE, 0o644)
+	must(t, err)
+	_, err = f.Write(content)
+	must(t, err)
+	for range 8 { // Each child closes the descriptor that it has inherited.
+		shell(t, here, "true")
+	}
+	must(t, errors.Join(os.Rename(here+"/new", here+"/renamed"), f.Close()))
 	must(t, os.WriteFile(here+"/marker", nil, 0o644))
 	if _, err := output(here, "timeout", "-s", "KILL", "1.5", "ls"); err == nil {
 		t.Error("a listing, which sends all changes, has not waited for the OSTs")
