@@ -125,6 +125,12 @@ func (m *Mount) source() string {
 // Done is closed when the kernel's side is gone, by Unmount or by umount(8).
 func (m *Mount) Done() <-chan struct{} { return m.kernel.Done() }
 
+// Wait returns when the kernel's side is gone and the servers have all deferred changes, or when the mount has been stopped.
+func (m *Mount) Wait() {
+	<-m.Done()
+	m.session.Files().Cache.Drain()
+}
+
 // Requests is how many requests of the kernel were answered since the mount's statistics were last cleared.
 func (m *Mount) Requests() int64 { return m.kernel.Requests() }
 

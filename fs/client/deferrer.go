@@ -136,19 +136,11 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 	return h, nil
 }
 
-// CreateUnnamed makes the inode of a file whose name the Deferrer has, and opens it past the kernel's page cache.
-func (c *Client) CreateUnnamed(ctx context.Context, who *mdc.Caller, parent fid.FID, what *mdc.Creation, a *attr.Attr) (*Handle, error) {
-	uncounted := *who // The job's open is counted with the name.
-	uncounted.Job = nil
-	what.Open, what.Tmpfile = true, true
-	h, err := c.Create(ctx, &uncounted, parent, "", what, a)
-	if err != nil {
-		return nil, err
-	}
-	h.in.file.SetJob(who.Job)
+// ServeDeferred prepares the handle of a new, unnamed inode for a file that the kernel has open already, past its page cache. job is the opener's.
+func (h *Handle) ServeDeferred(job []byte) {
+	h.in.file.SetJob(job)
 	h.AvoidPages()
 	h.SparePages()
-	return h, nil
 }
 
 // UpdateAttr brings the size, blocks and times in a up to date with this mount's writes.

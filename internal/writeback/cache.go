@@ -96,6 +96,20 @@ func (c *Cache) register(r *stats.Registry, base string) {
 	r.Number(base+"max_inodes", "Inodes that the write-back cache holds before it releases the oldest.", &c.most, stats.Range{Min: 64, Max: 1 << 18})
 }
 
+// Drain waits until nothing is deferred or the cache is closed, however long a server is away. A nil Cache has nothing.
+func (c *Cache) Drain() {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if count := c.log.len(); count > 0 {
+		c.o.Log.Info("unmounted: the client stays until the servers have its deferred changes", "changes", count)
+	}
+	c.demandLocked(c.log.last)
+	_ = c.waitLocked(c.life, func() bool { return c.log.len() == 0 }) // Close reports what is left.
+}
+
 // Close sends what is deferred, for as long as ctx allows, and stops the cache.
 func (c *Cache) Close(ctx context.Context) error {
 	c.mu.Lock()

@@ -18,8 +18,8 @@
 // files, and the attributes of large ones, may travel ahead. The create of a large file that was closed waits until the servers have its bytes.
 // So the loss of the log is the loss of a suffix.
 //
-// Invariant: nothing that package client caches of a held inode answers a lookup or a stat. When a release ends the inode is clean, the kernel has forgotten what it was
-// told of it, and the MDT knows its opens.
+// Invariant: nothing that package client caches of a held inode answers a lookup or a stat. When a release ends the inode is clean, the
+// kernel has forgotten what it was told of it, and the MDT knows its opens.
 //
 // Invariant: the MDT has an allowance for every change in the log. A recall ends the terms here, those on their way included, before it sends the
 // log. The MDT ends the allowances at its reply, unless it has granted another since it sent the recall.

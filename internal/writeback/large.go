@@ -111,7 +111,7 @@ func (f *deferredOpen) becomeLargeLocked(ctx context.Context) error {
 		return errNotDeferred
 	}
 	ch, head := c.log.at(f.created), n.data
-	what := mdc.Creation{Mode: ch.mode, Flags: f.flags, FID: f.id}
+	what := mdc.Creation{Mode: ch.mode, Flags: f.flags, FID: f.id, Open: true, Tmpfile: true}
 	parent := fid.FromIno(n.at.dir)
 	n.large = true
 	c.large++
@@ -124,9 +124,12 @@ func (f *deferredOpen) becomeLargeLocked(ctx context.Context) error {
 func (f *deferredOpen) createUnnamed(parent fid.FID, what *mdc.Creation, head []byte) {
 	c, n := f.c, f.n
 	var a attr.Attr
-	h, refusal := c.o.Client.CreateUnnamed(rpc.WithReserve(c.life), &f.who, parent, what, &a)
+	uncounted := f.who // The job's open is counted with the name.
+	uncounted.Job = nil
+	h, refusal := c.o.Client.Create(rpc.WithReserve(c.life), &uncounted, parent, "", what, &a)
 	var err error
-	if refusal == nil && len(head) > 0 {
+	if refusal == nil {
+		h.ServeDeferred(f.who.Job)
 		err = c.writeHead(h, head)
 	}
 	c.mu.Lock()
@@ -148,6 +151,9 @@ func (f *deferredOpen) createUnnamed(parent fid.FID, what *mdc.Creation, head []
 
 // writeHead writes a file's first bytes. They were acknowledged under the terms, so the MDT asks no quota for them.
 func (c *Cache) writeHead(h *client.Handle, head []byte) error {
+	if len(head) == 0 {
+		return nil
+	}
 	if _, err := h.Write(c.life, &client.Write{Data: [][]byte{head}, HasFlags: true, Exempt: true}); err != nil {
 		return err
 	}

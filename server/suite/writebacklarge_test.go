@@ -19,7 +19,7 @@ func TestWriteBackOfLargeFiles(t *testing.T) {
 	}{
 		{"whole", m.largeFilesArriveWhole}, {"open", m.openLargeFileIsRecalled}, {"many", m.largeFilesAreBounded},
 		{"quota", m.largeFilesMeetTheirLimit}, {"refused create", m.refusedUnnamedCreateIsOrdinary}, {"restart", m.largeFilesOutliveTheMDS},
-		{"failed write", m.failedWriteBackLosesTheName}, {"killed", m.nameWaitsForItsBytes},
+		{"failed write", m.failedWriteBackLosesTheName}, {"unmount", m.unmountedClientWaitsForTheOSTs}, {"killed", m.nameWaitsForItsBytes},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			must(t, os.Mkdir(m.at[0]+"/"+c.name, 0o755))
@@ -139,6 +139,20 @@ func (m *mounts) failedWriteBackLosesTheName(t *testing.T, here, there string) {
 	}
 	wantOutput(t, there, "ls", "")
 	shell(t, here, "! "+m.toolBinary(t)+" lfs sync .")
+}
+
+// unmountedClientWaitsForTheOSTs: the OSTs take longer than a stop may.
+func (m *mounts) unmountedClientWaitsForTheOSTs(t *testing.T, here, there string) {
+	content := largeContent()[:100_000]
+	m.failWrites(t, "delay_request", "9000")
+	defer m.failWrites(t, "0", "0")
+	writeFiles(t, here, 1, content)
+	must(t, os.WriteFile(here+"/marker", nil, 0o644))
+	must(t, unix.Unmount(m.at[0], 0))
+	wantLargeFiles(t, there, 1, content)
+	wantOutput(t, there, "ls", "f0\nmarker")
+	m.killClient(t, 0)
+	m.startClient(t, 0)
 }
 
 // nameWaitsForItsBytes: no close waits for the OSTs, and neither the files nor a later marker outlive a client whose data has not arrived.

@@ -161,7 +161,7 @@ func (p *Process) startMounts(ctx context.Context, node *server.Node) error {
 	}
 	go func() {
 		for _, m := range p.mounts {
-			<-m.Done()
+			m.Wait()
 		}
 		close(p.gone)
 	}()
