@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// roomLoad is the applications of the torture: workers with a model, fsx from both mounts in turn, and a reader of a file that is never written.
+// roomLoad is the applications of the torture: workers with a model, fsx from both mounts in turn, files in a row, and a reader of a file that is
+// never written.
 type roomLoad struct {
 	*torture
 	seed uint64
@@ -53,6 +54,15 @@ func (l *roomLoad) startAll() (stop func()) {
 			}
 		})
 	}
+	l.wait.Go(func() {
+		for round := 0; !over.Load(); round++ {
+			if err := l.copyFiles(round); err != nil {
+				l.fail(fmt.Errorf("files in a row: %w", err))
+				return
+			}
+			time.Sleep(size(time.Second, 200*time.Millisecond))
+		}
+	})
 	return func() {
 		over.Store(true)
 		stopWorkers()
@@ -70,6 +80,26 @@ func (l *roomLoad) exercise(x *exerciser, name string, over *atomic.Bool) error 
 		time.Sleep(size(150*time.Millisecond, 30*time.Millisecond))
 	}
 	return x.verify()
+}
+
+// copyFiles writes a few large files in a row on the write-back mount. The other mount reads and removes them.
+func (l *roomLoad) copyFiles(round int) error {
+	const files = 3
+	dir, content := fmt.Sprint("copies", round), l.cold[round%1000:][:100_000]
+	err := os.Mkdir(filepath.Join(l.at[1], dir), 0o755)
+	for i := 0; i < files && err == nil; i++ {
+		err = os.WriteFile(filepath.Join(l.at[1], dir, fmt.Sprint(i)), content, 0o644)
+	}
+	for i := 0; i < files && err == nil; i++ {
+		var got []byte
+		if got, err = os.ReadFile(filepath.Join(l.at[0], dir, fmt.Sprint(i))); err == nil {
+			err = differ(got, content, 0)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return os.RemoveAll(filepath.Join(l.at[0], dir))
 }
 
 func (l *roomLoad) notePause(began time.Time) {
