@@ -69,6 +69,8 @@ type Statfs struct {
 	Inodes, FreeInodes uint64
 	// Reusable is the part of Free that other devices on the same disk count as used.
 	Reusable uint64
+	// Database is what the records of an MDT take.
+	Database uint64
 }
 
 // View is the tables of a device at one moment. It is valid while the function runs that it was given to.

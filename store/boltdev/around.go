@@ -22,7 +22,7 @@ type readAround struct {
 func (a *readAround) follow(d *Device) {
 	if a.limit == 0 {
 		memory, _ := memlimit.Read()
-		a.limit = min(int64(memory.Total)/aroundPart, d.maxBytes)
+		a.limit = min(int64(memory.Total)/aroundPart, d.mapping.bytes.Load())
 	}
 	d.writeMu.Lock()
 	defer d.writeMu.Unlock()

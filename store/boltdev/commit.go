@@ -14,6 +14,7 @@ func (d *Device) committer() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var around readAround
+	freeList := freeListWatch{d: d}
 	for {
 		around.follow(d)
 		l, wait := d.nextTxg()
@@ -23,6 +24,7 @@ func (d *Device) committer() {
 				d.stop(fmt.Errorf("commit of transnos %#x to %#x: %w", uint64(l.first), l.last.Load(), err))
 				return
 			}
+			freeList.compactIfDue()
 			continue
 		case wait < 0:
 			return
@@ -108,6 +110,7 @@ func (d *Device) commit(l *layer) error {
 		return err
 	}
 	d.writeMu.Lock()
+	d.mapping.growLocked(l)
 	backup := d.tail.Load()
 	if err := d.write(l, backup); err != nil {
 		d.writeMu.Unlock()

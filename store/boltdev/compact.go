@@ -46,7 +46,7 @@ func (d *Device) Compact(ctx context.Context, progress func(copiedBytes int64)) 
 	return d.compact(ctx, t, progress)
 }
 
-// startTail gives the device a tail, which the caller takes away again. It first waits for the compaction that adds checksums, if that runs.
+// startTail gives the device a tail, which the caller takes away again. It first waits for a compaction that the device has begun by itself.
 func (d *Device) startTail(ctx context.Context, t *tail) error {
 	select {
 	case d.converting <- struct{}{}:
@@ -108,7 +108,7 @@ func (c *compaction) run(ctx context.Context) (err error) {
 	if err := c.room(d.dbBytes.Load() - d.freeBytes.Load()); err != nil {
 		return err
 	}
-	if c.copy, err = newBuilder(d.o.dir, newName, int(d.maxBytes), true); err != nil {
+	if c.copy, err = newBuilder(d.o.dir, newName, int(d.mapping.bytes.Load()), true); err != nil {
 		return err
 	}
 	for t := range d.readers.current.Load().tables { // whether this program knows them or not

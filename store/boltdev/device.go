@@ -44,8 +44,8 @@ type Device struct {
 	view    atomic.Pointer[view]
 	crowded atomic.Bool // Throttle waits
 
-	maxBytes int64        // the database's map: its file stays below
-	dbBytes  atomic.Int64 // its pages
+	mapping mapping
+	dbBytes atomic.Int64 // the database's pages
 	// freeBytes is its pages that are free after the last commit, or with the next one.
 	freeBytes atomic.Int64
 
@@ -74,7 +74,7 @@ type Device struct {
 	repeated    bool       // both meta pages have the same records; guarded by writeMu
 	copy        metaCopy   // guarded by writeMu
 
-	converting chan struct{}  // capacity 1: full while a compaction adds checksums
+	converting chan struct{}  // capacity 1: full while the device compacts itself
 	background sync.WaitGroup // that compaction, and the closing of replaced databases
 
 	journalBytes atomic.Int64 // of all tables

@@ -91,7 +91,7 @@
 // while its transaction is being published, so a transaction appears whole.
 //
 // Readers use bbolt's map, but not its code (cursor.go). The commit that replaces a state opens a read transaction for it, which keeps
-// its pages until its last user has gone. The map is larger than the file will be and never replaced, so no writer waits for readers.
+// its pages until its last user has gone. The map is far larger than the file, and is replaced beside the readers (remap.go), so no writer waits for them.
 // A page that was not used lately is populated before it is read, so that a wait for the disk is in a system call (resident.go).
 //
 // Invariant: a reader that begins after a transaction was published sees it, in a layer or in the database.

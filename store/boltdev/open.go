@@ -208,7 +208,7 @@ func syncPath(path string) error {
 }
 
 // openDB gives a database that examine has read to bbolt. A fault becomes ErrCorrupt. The file is not changed.
-func openDB(o Options) (db *bolt.DB, file *os.File, err error) {
+func openDB(o Options, mapSize int) (db *bolt.DB, file *os.File, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
@@ -217,7 +217,7 @@ func openDB(o Options) (db *bolt.DB, file *os.File, err error) {
 		}
 	}()
 	options := boltOptions()
-	options.ReadOnly = o.ReadOnly
+	options.ReadOnly, options.InitialMmapSize = o.ReadOnly, mapSize
 	options.OpenFile = func(_ string, flag int, _ os.FileMode) (_ *os.File, err error) {
 		file, err = o.dir.openNoFollow(dbName, flag&^os.O_CREATE)
 		return file, err
@@ -262,12 +262,13 @@ func start(o Options) (*Device, error) {
 	}
 	defer x.close()
 	x.starts = max(x.starts, uint64(x.committed)>>store.CountBits) // A replica's transnos have the group's start count.
-	db, file, err := openDB(o)
+	mapSize := firstMapBytes(o, x.size)
+	db, file, err := openDB(o, mapSize)
 	if err != nil {
 		return nil, err
 	}
 	d := &Device{
-		o: o, format: format, file: file, seed: maphash.MakeSeed(), maxBytes: int64(db.MaxSize),
+		o: o, format: format, file: file, seed: maphash.MakeSeed(),
 		firstOfStart: store.Transno((x.starts+1)<<store.CountBits | 1), copy: metaCopy{o: o, committed: x.committed, at: time.Now()},
 		moved: make(chan struct{}), wake: make(chan struct{}, 1), ended: make(chan struct{}), converting: make(chan struct{}, 1),
 	}
@@ -285,6 +286,9 @@ func start(o Options) (*Device, error) {
 	x.pages.mapped, x.pages.file = mapOf(db, x.size), file
 	x.pages.resident = x.pages.resident.covering(x.pages.count)
 	d.db.Store(db)
+	d.mapping.d = d
+	d.mapping.bytes.Store(int64(db.MaxSize))
+	d.mapping.fixed.Store(db.MaxSize < mapSize)
 	d.last.Store(uint64(x.committed))
 	d.done.Store(uint64(x.committed))
 	d.stored.Store(uint64(x.committed))

@@ -55,6 +55,10 @@ type Options struct {
 	Reserve int64
 	// MaxOpen bounds the object files that are open without a handle; 1,024.
 	MaxOpen int
+	// MapBytes is the size of the database's first map; 256 GiB. CompactAfter is for how long the database has too many free pages before it
+	// compacts itself; a minute. For tests.
+	MapBytes     int64
+	CompactAfter time.Duration
 	// ReadOnly opens a device to look at it: the folder is locked as ever, nothing in it is changed, the start does not count,
 	// and Publish and the making and removing of objects are refused. Tables that are not there are empty.
 	ReadOnly bool
@@ -88,14 +92,6 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// mapBytes is the address space of the database's map, far above need: a map that has to grow waits for every reader,
-// and every reader that comes then waits for it. It costs address space only. At mapReserve below it the device is full:
-// room for the txgs alive and for deletes.
-const (
-	mapBytes   = 256 << 30
-	mapReserve = 768 << 20
-)
-
 // pageBytes is the size of the database's pages.
 const pageBytes = 4096
 
@@ -111,9 +107,7 @@ func boltOptions() *bolt.Options {
 		FreelistType: bolt.FreelistMapType,
 		// The list of free pages goes to disk with each commit, 8 bytes a page. Without it each start would walk the whole
 		// database, and a target that restarts has a recovery window to meet.
-		NoFreelistSync:  false,
-		InitialMmapSize: mapBytes,
-		MaxSize:         mapBytes,
+		NoFreelistSync: false,
 		// The flush after a growth must stay: ext4 could keep a size below the pages that the meta page names.
 		NoGrowSync: false,
 		// 4 KiB, the page of the processor. With 8 KiB a mass of creates took a tenth less processor time (400,000 in

@@ -215,7 +215,7 @@ func (d *Device) rebuildLocked(cause error) error {
 	d.o.Log.Error("rebuilding the damaged database: commits wait until that is done", "dir", d.o.Dir, "cause", cause)
 	d.tail.Load().fail(&store.Damage{Cause: cause.Error()})
 	s := d.readers.current.Load()
-	r, err := rebuild(d.o.dir, s, true, int(d.maxBytes), s.meta.txid)
+	r, err := rebuild(d.o.dir, s, true, int(d.mapping.bytes.Load()), s.meta.txid)
 	original := ""
 	if err == nil {
 		original = keepOriginal(d.o, d.dbBytes.Load())
@@ -285,16 +285,8 @@ func (d *Device) installLocked(b *builder, r records) (<-chan struct{}, error) {
 		d.stop(fmt.Errorf("naming the new database: %w", err))
 		return nil, errors.Join(err, b.discard())
 	}
-	old, file, broken := d.db.Swap(b.db), d.file, d.broken
-	d.file, d.broken, d.repeated = b.file, false, true
-	d.showLocked(s)
+	d.repeated = true
+	closed := d.mapping.switchLocked(b.db, b.file, s)
 	d.freeBytes.Store(0)
-	closed := make(chan struct{})
-	d.background.Go(func() {
-		defer close(closed)
-		d.readers.outlive()
-		_ = closeDB(old, file, broken) // Nothing in it is needed.
-		d.space.stale.Store(true)
-	})
 	return closed, nil
 }

@@ -65,7 +65,7 @@ func NewReceiver(o Options) (_ *Receiver, err error) {
 	if o.dir, err = openDataDir(o.Dir); err != nil {
 		return nil, err
 	}
-	b, err := newBuilder(o.dir, receivedName, mapBytes, true)
+	b, err := newBuilder(o.dir, receivedName, 0, true)
 	if err != nil {
 		return nil, errors.Join(err, o.dir.Close())
 	}

@@ -174,6 +174,9 @@ func (d *Device) Statfs() (store.Statfs, error) {
 		return store.Statfs{}, err
 	}
 	st, err := d.space.current()
+	if d.mapping.left() <= 0 {
+		st.Avail = 0
+	}
 	if err != nil || d.space.objects {
 		return st, err
 	}
@@ -181,17 +184,13 @@ func (d *Device) Statfs() (store.Statfs, error) {
 	shares, beside := max(d.space.shares, 1), d.space.beside
 	d.space.mu.Unlock()
 	free := d.freeBytes.Load()
-	avail := min(d.space.left(d.backlogCost()-free), d.mapLeft())
+	avail := min(d.space.left(d.backlogCost()-free), d.mapping.left())
 	st.Free, st.Avail = min(st.Free+uint64(free), st.Total), uint64(max(avail, 0))/shares
+	st.Database = uint64(max(d.dbBytes.Load()-free, 0))
 	if beside {
 		st.Reusable = uint64(free)
 	}
 	return st, nil
-}
-
-// mapLeft is what the database may still take before it reaches the end of its map.
-func (d *Device) mapLeft() int64 {
-	return d.maxBytes - mapReserve - d.dbBytes.Load() + d.freeBytes.Load()
 }
 
 // write is room for n bytes that are written now, and counts them.

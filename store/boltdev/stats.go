@@ -67,7 +67,12 @@ func (d *Device) register() {
 		return int64(len(d.view.Load().layers))
 	})
 	measured("database_bytes", "Size of the database in pages that are or were used.", d.dbBytes.Load)
-	measured("database_max_bytes", "Size of the database at which the target is full, whatever room its disk has.", func() int64 { return d.maxBytes - mapReserve })
+	measured("database_max_bytes", "The most that the database can grow to: its disk, or less where address space is limited.", func() int64 {
+		if d.mapping.fixed.Load() {
+			return d.mapping.bytes.Load() - mapReserve
+		}
+		return d.space.total.Load()
+	})
 	measured("free_pages", "Pages of the database that are free to use.", func() int64 {
 		return int64(d.db.Load().Stats().FreePageN)
 	})

@@ -241,7 +241,7 @@ func (d *Device) room(reserve bool, n int64) bool {
 	if reserve {
 		return d.space.room(n + d.space.floor() - d.space.reserve)
 	}
-	return d.space.room(n+d.backlogCost()) && d.mapLeft() > 0
+	return d.space.room(n+d.backlogCost()) && d.mapping.left() > 0
 }
 
 // backlogCost is what the buckets may grow by when the backlogs are swept into them.

@@ -132,7 +132,7 @@ func Upgrade(dir string, dry bool) (found uint64, changes []string, err error) {
 	if err := x.raiseCopyFormat(); err != nil {
 		return 0, nil, err
 	}
-	db, _, err := openDB(o)
+	db, _, err := openDB(o, 0)
 	if err != nil {
 		return 0, nil, err
 	}
