@@ -29,6 +29,9 @@ func (m *mds) reports() []*wirepb.Target {
 	}
 	t := report(mgc.KindMDT, uint32(m.dev.Label().Index), m.mdt.Statfs, state)
 	t.Instance = m.mdt.Target().Instance()
+	if t.Statfs != nil {
+		t.Statfs.NamesOnly = m.mdt.NamesOnly()
+	}
 	if state == "active" && t.Statfs != nil && t.Statfs.AvailBytes == 0 {
 		t.State = []byte("full")
 	}

@@ -43,6 +43,8 @@ func (c *Cluster) checkTarget(t *Target) (found []admin.Finding) {
 		used := t.Space.usedPercent()
 		if severity := severityOfUse(used); severity != admin.OK {
 			found = append(found, severity.Finding(t.Name, fmt.Sprintf("is %.0f %% full", used), c.remedy(t, StateFull)))
+		} else if t.namesOnly {
+			found = append(found, admin.Warning.Finding(t.Name, "keeps its remaining space for names: new files store all their bytes on OSTs", namesOnlyRemedy))
 		}
 	}
 	found = append(found, checkIntegrity(t)...)
@@ -98,6 +100,9 @@ func deleteFiles(keepsTrash bool) string {
 	}
 	return "Delete files"
 }
+
+const namesOnlyRemedy = "Small files are slower so, and -o writeback defers nothing. Enlarge its disk, or move bytes off it: " +
+	"lfs find DIR -type f -L mdt -print0 | lfs migrate -0 -c 1. To accept this state, set lod.*.dom_stripesize=0."
 
 const unreachableRemedy = "Check that its process runs and that its address can be reached. " +
 	"Calls that need it wait and go on by themselves."

@@ -57,6 +57,9 @@ type TargetReport struct {
 	TotalBytes, FreeBytes, AvailBytes uint64
 	Inodes, FreeInodes                uint64
 
+	// NamesOnly says that new files keep no bytes on an MDT, for lack of space.
+	NamesOnly bool
+
 	// DamagedFiles and DamagedRanges count what reads and scrub have found: files, and records or pages of the database.
 	DamagedFiles, DamagedRanges uint64
 	ScrubOverdue                bool
@@ -76,7 +79,7 @@ func ReportOf(t *wirepb.Target, address string) TargetReport {
 		RolledBack: t.RolledBack, Duplicate: string(t.Duplicate), Age: time.Duration(t.AgeMsec) * time.Millisecond,
 
 		TotalBytes: t.Statfs.GetTotalBytes(), FreeBytes: t.Statfs.GetFreeBytes(), AvailBytes: t.Statfs.GetAvailBytes(),
-		Inodes: t.Statfs.GetInodes(), FreeInodes: t.Statfs.GetFreeInodes(),
+		Inodes: t.Statfs.GetInodes(), FreeInodes: t.Statfs.GetFreeInodes(), NamesOnly: t.Statfs.GetNamesOnly(),
 
 		DamagedFiles: t.Integrity.GetDamagedFiles(), DamagedRanges: t.Integrity.GetDamagedRanges(),
 		ScrubOverdue: t.Integrity.GetScrubOverdue(),
@@ -127,7 +130,8 @@ type Target struct {
 	Down bool   `json:"down,omitempty"`
 	Host string `json:"-"`
 
-	away bool // TargetReport.Away
+	away      bool // TargetReport.Away
+	namesOnly bool // TargetReport.NamesOnly
 	// Of an OST that is out of use: covered is set if other copies serve its files, and unneeded if it has none.
 	covered  *redundancy.AwayOST
 	unneeded bool
@@ -166,7 +170,7 @@ func newTarget(r *TargetReport, passed time.Duration) Target {
 		AgeMs: age.Milliseconds(), Stale: age > StaleAfter, Down: r.Age > StaleAfter || r.State == StateUnreachable,
 		DamagedFiles: r.DamagedFiles, DamagedRanges: r.DamagedRanges, ScrubOverdue: r.ScrubOverdue,
 		RolledBack: r.RolledBack, Duplicate: phrase.Printable(r.Duplicate),
-		FailureDomain: phrase.Printable(r.FailureDomain), Host: phrase.Printable(withoutPID(r.Server)), away: r.Away,
+		FailureDomain: phrase.Printable(r.FailureDomain), Host: phrase.Printable(withoutPID(r.Server)), away: r.Away, namesOnly: r.NamesOnly,
 	}
 	if !r.Since.IsZero() {
 		t.SinceMs = r.Since.UnixMilli()

@@ -139,7 +139,7 @@ func (q *request) commitBatch(m *wirepb.BatchRequest, holder *inodeHolder, charg
 			return err
 		}
 		refilled := holder.spend(q.h, charges)
-		r.Expired = !refilled || q.h.short(q.op.By.Now)
+		r.Expired = !refilled || q.h.namesOnly(q.op.By.Now)
 	}
 	if err := q.commit(r); err != nil {
 		return err

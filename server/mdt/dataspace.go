@@ -23,11 +23,17 @@ type dataPolicy struct {
 	// availBytes is what the device had left at lookedAt, in nanoseconds since the epoch.
 	availBytes atomic.Uint64
 	lookedAt   atomic.Int64
+	// databaseBytes is what its records took then.
+	databaseBytes atomic.Uint64
+	// defaultMiB is the default of dom_threshold_free_mb.
+	defaultMiB uint64
 }
 
 const (
 	// thresholdMax bounds the space that is kept for names unless somebody says otherwise: a tenth of the device.
 	thresholdMax = 4 << 30
+	// namesMargin is kept for names besides half of the space. A small device loses that much of its capacity to its reserve.
+	namesMargin = 256 << 20
 	// spaceAge is how old may be what is known of the device's space.
 	spaceAge = 100 * time.Millisecond
 )
@@ -41,14 +47,16 @@ func (h *Handler) startDataPolicy() error {
 	p := &h.policy
 	p.stripeBytes.Store(layout.MaxOnMDT)
 	p.thresholdBytes.Store(min(s.Total/10, thresholdMax))
+	p.defaultMiB = p.thresholdBytes.Load() >> 20
 	p.availBytes.Store(s.Avail)
+	p.databaseBytes.Store(s.Database)
 	r, base := h.registry, "lod."+stats.Element(h.o.Name)+"-mdtlov."
 	r.Param(base+"dom_stripesize", "The most bytes of a new file that stay on the MDT: a multiple of 64K up to 1M; 0: none.",
 		func() string { return strconv.FormatUint(p.stripeBytes.Load(), 10) }, func(text string) error {
 			defer h.delegations.termsChanged()
 			return p.setStripe(text)
 		})
-	r.Param(base+"dom_threshold_free_mb", "Free space of the MDT, in MiB, below which new files keep no bytes on it.",
+	r.Param(base+"dom_threshold_free_mb", "Free space of the MDT, in MiB, below which new files keep no bytes on it. By default they also keep none once it is half full.",
 		func() string { return strconv.FormatUint(p.thresholdBytes.Load()>>20, 10) }, func(text string) error {
 			n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 40)
 			if err != nil {
@@ -75,9 +83,24 @@ func (h *Handler) short(now attr.Time) bool {
 	if at := p.lookedAt.Load(); time.Duration(ns-at).Abs() >= spaceAge && p.lookedAt.CompareAndSwap(at, ns) {
 		if s, err := h.dev.Statfs(); err == nil { // A device that fails says so to who writes.
 			p.availBytes.Store(s.Avail)
+			p.databaseBytes.Store(s.Database)
 		}
 	}
 	return p.availBytes.Load() <= p.thresholdBytes.Load()
+}
+
+// halfFull reports whether a database has used half of the space that it can have. What others store on its disk does not count as its own.
+func halfFull(database, avail uint64) bool { return avail <= database+min(database, namesMargin) }
+
+// namesOnly reports whether new files keep no bytes on the MDT for lack of space. An administrator's threshold replaces the rule of the half.
+func (h *Handler) namesOnly(now attr.Time) bool {
+	p := &h.policy
+	return h.short(now) || p.thresholdBytes.Load()>>20 == p.defaultMiB && halfFull(p.databaseBytes.Load(), p.availBytes.Load())
+}
+
+// NamesOnly reports whether the MDT keeps its remaining space for names, although new files would store bytes there.
+func (h *Handler) NamesOnly() bool {
+	return h.policy.stripeBytes.Load() > 0 && h.namesOnly(attr.TimeOf(h.o.Clock()))
 }
 
 // hasLimit reports whether a limit of space holds for an account.

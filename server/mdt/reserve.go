@@ -88,7 +88,7 @@ func (p *layoutPlan) fitData() {
 		return
 	}
 	most := p.h.policy.stripeBytes.Load()
-	if !p.x.Features().Has(wire.FeatureData) || p.h.short(p.now) {
+	if !p.x.Features().Has(wire.FeatureData) || p.h.namesOnly(p.now) {
 		most = 0
 	}
 	p.wish.LimitOnMDT(most)

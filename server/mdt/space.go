@@ -11,10 +11,11 @@ import (
 // inodeBytes is what an empty file takes of the database, with its entry and its share of half-filled pages.
 const inodeBytes = 512
 
-// Statfs is the device's space. The inodes in use are this MDT's own, whatever else lies on the disk, and none is free without space for it.
+// Statfs is the device's space. The inodes in use are this MDT's own, whatever else lies on the disk. Those that are free follow from its space alone:
+// they are records of the database, and need no inodes of the disk.
 func (h *Handler) Statfs() (store.Statfs, error) {
 	s, err := h.dev.Statfs()
-	s.FreeInodes = min(s.FreeInodes, s.Avail/inodeBytes)
+	s.FreeInodes = s.Avail / inodeBytes
 	s.Inodes = s.FreeInodes + h.usage.Count()
 	return s, err
 }

@@ -83,8 +83,8 @@ func delegate(q *request) error {
 		return err
 	}
 	switch {
-	case q.h.short(q.op.By.Now):
-		return notDeferred("the MDT is nearly full")
+	case q.h.namesOnly(q.op.By.Now):
+		return notDeferred("the MDT keeps its remaining space for names")
 	case q.layouts.wish.OnMDT() == 0:
 		return notDeferred("the directory's layout keeps no bytes on the MDT")
 	case q.x.Member().Policy() != policy:

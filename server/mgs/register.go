@@ -221,7 +221,7 @@ func (m *MGS) report(s *session, q *wirepb.ReportRequest) error {
 		if f := t.Statfs; f != nil {
 			r.statfs = wirepb.StatfsReply{
 				TotalBytes: f.TotalBytes, FreeBytes: f.FreeBytes, AvailBytes: f.AvailBytes,
-				Inodes: f.Inodes, FreeInodes: f.FreeInodes, GrantedBytes: f.GrantedBytes,
+				Inodes: f.Inodes, FreeInodes: f.FreeInodes, GrantedBytes: f.GrantedBytes, NamesOnly: f.NamesOnly,
 			}
 		}
 	}

@@ -192,7 +192,7 @@ func (m *MGS) viewLocked() *wirepb.Config {
 			f := &r.statfs
 			t.Statfs = &wirepb.StatfsReply{
 				TotalBytes: f.TotalBytes, FreeBytes: f.FreeBytes, AvailBytes: f.AvailBytes,
-				Inodes: f.Inodes, FreeInodes: f.FreeInodes, GrantedBytes: f.GrantedBytes,
+				Inodes: f.Inodes, FreeInodes: f.FreeInodes, GrantedBytes: f.GrantedBytes, NamesOnly: f.NamesOnly,
 			}
 		}
 		v.Targets = append(v.Targets, t)

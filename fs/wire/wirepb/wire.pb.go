@@ -2231,6 +2231,8 @@ type StatfsReply struct {
 	ReusableBytes uint64 `protobuf:"varint,12,opt,name=reusable_bytes,json=reusableBytes,proto3" json:"reusable_bytes,omitempty"`
 	// trash_bytes is an MDT's: the space on OSTs that its trash would give up.
 	TrashBytes uint64 `protobuf:"varint,13,opt,name=trash_bytes,json=trashBytes,proto3" json:"trash_bytes,omitempty"`
+	// names_only is an MDT's, in its report: new files keep no bytes on it, for lack of space.
+	NamesOnly bool `protobuf:"varint,14,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"`
 	// news is an OST's, and changes when it starts, evicts a writer, lists a damaged file or refuses a client by a layout fence.
 	News          uint64 `protobuf:"fixed64,20,opt,name=news,proto3" json:"news,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2356,6 +2358,13 @@ func (x *StatfsReply) GetTrashBytes() uint64 {
 		return x.TrashBytes
 	}
 	return 0
+}
+
+func (x *StatfsReply) GetNamesOnly() bool {
+	if x != nil {
+		return x.NamesOnly
+	}
+	return false
 }
 
 func (x *StatfsReply) GetNews() uint64 {
@@ -14102,7 +14111,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x04left\x18\x02 \x03(\fR\x04left\"3\n" +
 	"\rStatfsRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
-	"\x03oid\x18\x02 \x01(\rR\x03oid\"\xee\x03\n" +
+	"\x03oid\x18\x02 \x01(\rR\x03oid\"\x8d\x04\n" +
 	"\vStatfsReply\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +
@@ -14122,7 +14131,9 @@ const file_wire_proto_rawDesc = "" +
 	"\bdegraded\x18\v \x01(\bR\bdegraded\x12%\n" +
 	"\x0ereusable_bytes\x18\f \x01(\x04R\rreusableBytes\x12\x1f\n" +
 	"\vtrash_bytes\x18\r \x01(\x04R\n" +
-	"trashBytes\x12\x12\n" +
+	"trashBytes\x12\x1d\n" +
+	"\n" +
+	"names_only\x18\x0e \x01(\bR\tnamesOnly\x12\x12\n" +
 	"\x04news\x18\x14 \x01(\x06R\x04news\"&\n" +
 	"\x0eDamagedRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\fR\x05after\"R\n" +

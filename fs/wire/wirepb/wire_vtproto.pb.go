@@ -1792,6 +1792,16 @@ func (m *StatfsReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xa1
 	}
+	if m.NamesOnly {
+		i--
+		if m.NamesOnly {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x70
+	}
 	if m.TrashBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TrashBytes))
 		i--
@@ -16646,6 +16656,9 @@ func (m *StatfsReply) SizeVT() (n int) {
 	if m.TrashBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.TrashBytes))
 	}
+	if m.NamesOnly {
+		n += 2
+	}
 	if m.News != 0 {
 		n += 10
 	}
@@ -25584,6 +25597,26 @@ func (m *StatfsReply) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NamesOnly", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.NamesOnly = bool(v != 0)
 		case 20:
 			if wireType != 1 {
 				return fmt.Errorf("proto: wrong wireType = %d for field News", wireType)
