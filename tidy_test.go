@@ -34,7 +34,7 @@ var floors = map[string]place{
 	"fs/internal/remover": {floor: 1},
 
 	"fs/internal/procfs": {floor: 0, beside: []string{"internal/handover"}}, "internal/handover": {floor: 0, beside: []string{"fs/wakeup"}},
-	"internal/fusermount": {floor: 0}, "internal/crc32c": {floor: 0},
+	"internal/fusermount": {floor: 0}, "internal/crc32c": {floor: 0}, "internal/fair": {floor: 0},
 	"internal/phrase": {floor: 0}, "internal/health": {floor: 5},
 	"internal/admin":      {floor: 0, beside: []string{"fs/fid", "fs/status"}},
 	"internal/atomicfile": {floor: 0}, "internal/disks": {floor: 0, beside: []string{"internal/atomicfile"}},
