@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/internal/procfs"
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/wakeup"
+	"github.com/strakefs/strake/internal/fair"
 	"github.com/strakefs/strake/internal/handover"
 )
 
@@ -51,6 +52,9 @@ type watcher struct {
 	away func() bool
 	// proc tells which callers are being killed; it may be nil.
 	proc *procfs.FS
+	// callers tells whose a request is, and jobs of which job; either may be nil.
+	callers *callers
+	jobs    *Jobs
 	// turns hears of a request that it is going to wait, and lets it park; it may be nil.
 	turns *turns
 	// fresh is the control of the field's LU-12034: no context is used twice.
@@ -315,9 +319,22 @@ func (c *requestContext) Park() wakeup.Park {
 	return nil
 }
 
-// Value offers the request to handover.WillWait.
+// Flow implements fair.Caller. The kernel's own requests, and those of threads that cannot be seen, are one flow.
+func (c *requestContext) Flow() fair.Flow {
+	w := c.watcher
+	w.mu.Lock()
+	thread := c.pid // The request may be over.
+	w.mu.Unlock()
+	if thread == 0 || w.callers == nil {
+		return fair.Flow{}
+	}
+	uid, gid := w.callers.idsOf(thread)
+	return fair.NewFlow(uid+1, w.jobs.of(w.proc, thread, uid, gid))
+}
+
+// Value offers the request to handover.WillWait and fair.FlowOf.
 func (c *requestContext) Value(key any) any {
-	if key == (handover.Key{}) {
+	if key == (handover.Key{}) || key == (fair.Key{}) {
 		return c
 	}
 	return nil

@@ -13,7 +13,8 @@
 // system either. A request ends early only when its caller is being killed, or when the kernel has ended the connection. For a caller
 // outside this process's pid namespace see blindWait, and for mapped pages postponeMapped.
 //
-// Reading: turn.go says which goroutines read requests, park.go how one of them serves several at once.
+// Reading: turn.go says which goroutines read requests, park.go how one of them serves several at once, backlog.go in which order.
 //
 // Lock order: none of this package's locks is held across a call of the client, but turns.mu across the methods of wakeup.Reply.
+// backlog.mu comes before turns.mu.
 package fusefs

@@ -79,6 +79,7 @@ func newFS(o Options, k *kernelcache.Conn) *FS {
 		o.Stats.Func(o.StatsPrefix+"missing_objects", "1 if a call has failed in the last ten minutes because an object does not exist.", f.missing.recent)
 	}
 	f.requests.proc, f.requests.refused = f.callers.proc, f.cache.EndedReadAhead
+	f.requests.callers, f.requests.jobs = &f.callers, o.Jobs
 	f.requests.away = o.Client.TargetAway
 	f.requests.start()
 	return f

@@ -62,6 +62,7 @@ type server struct {
 	// Pools of *[largeBytes]byte. Those of streams lie in huge pages, which makes direct short-circuit reads 1.42 times as fast (docs/performance.md).
 	large, streams sync.Pool
 	pages          huge.Source
+	backlog        backlog
 	turns
 }
 
@@ -98,7 +99,7 @@ func answersMuch(h *fuse.InHeader) bool {
 // newServer answers the kernel's first request, and tells what that says the kernel can do. It owns fd, also after an error.
 func newServer(fd int, fs fuse.RawFileSystem, o *MountOptions) (s *server, capabilities uint64, err error) {
 	s = &server{fd: fd, fs: fs, protocol: fuse.NewProtocolServer(fs, serverOptions(o)), log: o.Log}
-	s.turns.init(s.work, s.pending, o.Spinners)
+	s.turns.init(s.work, s.hasRequest, o.Spinners)
 	if o.WriteBack != nil { // Its requests seldom wait for a server, so one reader is the limit for several tasks.
 		s.turns.most = max(s.turns.most, 2)
 	}
@@ -134,7 +135,7 @@ func (s *server) serve() {
 func (s *server) work(r *reader) {
 	for more := true; more; more = s.next(r) {
 		if !s.choose(r) {
-			if _, err := s.read(r.b); err != nil {
+			if err := s.receive(r); err != nil {
 				if s.end(r) && !errors.Is(err, unix.ENODEV) {
 					s.log.Error("the kernel's requests cannot be read", "err", err)
 				}
@@ -164,6 +165,7 @@ func (s *server) read(b *buffers) (*fuse.InHeader, error) {
 		switch {
 		case errors.Is(err, unix.EINTR), errors.Is(err, unix.ENOENT): // The second is a request that was taken back.
 		case err != nil:
+			s.large.Put(into)
 			return nil, err
 		case n < int(unsafe.Sizeof(fuse.InHeader{})):
 			return nil, fmt.Errorf("a request of %d bytes", n)

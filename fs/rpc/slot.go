@@ -1,10 +1,12 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"math/bits"
 	"sync"
 
+	"github.com/strakefs/strake/internal/fair"
 	"github.com/strakefs/strake/internal/handover"
 )
 
@@ -16,22 +18,20 @@ const MaxInFlightLimit = 256
 const PriorSlots = 8
 
 // slots hands out the numbers first to first+size-1, the lowest free one first: the fewer slots a client uses, the fewer
-// reply records its targets write. Who finds none waits in turn.
+// reply records its targets write. Who finds none waits, and users take turns.
 type slots struct {
 	first uint32
-	// hand carries numbers to waiters; it has room for all, so that nobody waits to put one in.
-	hand chan uint32
 	// bytes bounds the bulk of the reads and writes in these slots; nil for no bound.
 	bytes *byteLimit
 
 	mu      sync.Mutex
 	free    [MaxInFlightLimit / 64]uint64 // bit set: free; guarded by mu
 	limit   int                           // numbers first+limit and above are not handed out; guarded by mu
-	waiters int                           // those to whom no number was handed yet; guarded by mu
+	waiters fair.Queue                    // guarded by mu
 }
 
 func newSlots(first uint32, size int) *slots {
-	s := &slots{first: first, hand: make(chan uint32, size), limit: size}
+	s := &slots{first: first, limit: size}
 	for i := range size {
 		s.free[i/64] |= 1 << (i % 64)
 	}
@@ -58,7 +58,7 @@ func (s *slots) takeLocked() (uint32, bool) {
 func (s *slots) try() (uint32, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waiters > 0 {
+	if s.waiters.Len() > 0 {
 		return 0, false
 	}
 	return s.takeLocked()
@@ -66,35 +66,19 @@ func (s *slots) try() (uint32, bool) {
 
 // acquire takes a number, waiting for one until ctx ends (its error) or stop is closed (errClosed).
 func (s *slots) acquire(ctx context.Context, stop <-chan struct{}) (uint32, error) {
-	s.mu.Lock()
-	if s.waiters == 0 {
-		if i, ok := s.takeLocked(); ok {
-			s.mu.Unlock()
-			return i, nil
-		}
+	if n, ok := s.try(); ok {
+		return n, nil
 	}
-	s.waiters++
-	s.mu.Unlock()
-	var err error
 	handover.WillWait(ctx)
-	select {
-	case i := <-s.hand:
-		return i, nil
-	case <-ctx.Done():
-		err = ctx.Err()
-	case <-stop:
-		err = errClosed
-	}
+	flow := fair.FlowOf(ctx)
 	s.mu.Lock()
-	if s.waiters > 0 {
-		s.waiters--
-		s.mu.Unlock()
-		return 0, err
+	defer s.mu.Unlock()
+	w := s.waiters.Push(flow, fair.Quantum)
+	s.serveLocked()
+	if n, ok := s.waiters.Wait(w, &s.mu, ctx.Done(), stop); ok {
+		return n, nil
 	}
-	// Every waiter, this one included, has a number on its way.
-	s.mu.Unlock()
-	s.release(<-s.hand)
-	return 0, err
+	return 0, cmp.Or(ctx.Err(), errClosed)
 }
 
 // release gives a number back. It never waits.
@@ -116,12 +100,11 @@ func (s *slots) setLimit(n int) {
 
 // serveLocked hands free numbers to waiters.
 func (s *slots) serveLocked() {
-	for s.waiters > 0 {
+	for s.waiters.Len() > 0 {
 		n, ok := s.takeLocked()
 		if !ok {
 			return
 		}
-		s.waiters--
-		s.hand <- n
+		s.waiters.Grant(n)
 	}
 }

@@ -3,10 +3,14 @@ package rpc
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/strakefs/strake/internal/fair"
 )
 
 func TestSlotsGiveTheLowestNumber(t *testing.T) {
@@ -90,4 +94,40 @@ func TestSlotsUnderCancellation(t *testing.T) {
 	if _, err := s.acquire(context.Background(), stop); !errors.Is(err, errClosed) {
 		t.Error(err)
 	}
+}
+
+// userContext is the context of a user's request.
+type userContext struct {
+	context.Context
+	user uint64
+}
+
+func (c userContext) Value(key any) any {
+	if key == (fair.Key{}) {
+		return c
+	}
+	return nil
+}
+
+func (c userContext) Flow() fair.Flow { return fair.Flow{User: c.user} }
+
+func TestUsersTakeTurnsForSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlots(0, 1)
+		held, _ := s.try()
+		var order []uint64 // guarded by the slot
+		for _, user := range []uint64{1, 1, 1, 1, 2, 2} {
+			go func() {
+				n, _ := s.acquire(userContext{t.Context(), user}, nil)
+				order = append(order, user)
+				s.release(n)
+			}()
+			synctest.Wait()
+		}
+		s.release(held)
+		synctest.Wait()
+		if want := []uint64{1, 2, 1, 2, 1, 1}; !slices.Equal(order, want) {
+			t.Errorf("served %v, want %v", order, want)
+		}
+	})
 }
