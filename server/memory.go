@@ -38,7 +38,11 @@ func fitRequestLimits(reg *stats.Registry, total uint64) error {
 		})
 	}
 	mib := total >> 20
-	return errors.Join(lower("rpc.server.max_node_memory_mb", max(32, mib/4)), lower("rpc.server.max_connections", max(4096, mib)))
+	return errors.Join(
+		lower("rpc.server.max_memory_mb", max(32, mib/3)),
+		lower("rpc.server.max_node_memory_mb", max(32, mib/4)),
+		lower("rpc.server.max_connections", max(4096, mib)),
+	)
 }
 
 // memoryEvery is how often the node looks at what memory the machine has left.

@@ -162,7 +162,7 @@ func (set *ostSet) registerWithin(o *oss, patience time.Duration) error {
 	o.noteRollback(o.dev)
 	o.ost, err = ost.New(o.lifetime.ctx, ost.Options{
 		Name: o.name, FSName: label.FSName, Device: o.dev, Log: set.log, Stats: set.stats,
-		Locks: lockd.Options{Shared: set.locks}, Memory: set.memory, FailPoints: set.failPoints,
+		Locks: lockd.Options{Shared: set.locks}, Memory: set.memory, DiskLimit: set.diskLimit, FailPoints: set.failPoints,
 		Near:     set.failPoints == nil, // Reads that are to fail have to come here.
 		AwaitMDT: true, Guard: set.guard, Index: o.index,
 		Noticed: set.link.noticed, SwitchAccounting: set.config.SwitchAccounting,

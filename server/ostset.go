@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/server/internal/scrub"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
+	"github.com/strakefs/strake/server/ost"
 	"github.com/strakefs/strake/server/target"
 )
 
@@ -38,6 +39,7 @@ type ostSet struct {
 	// What all targets of the process share.
 	locks      *lockd.Shared
 	memory     *target.Budget
+	diskLimit  *ost.DiskLimit
 	guard      *nodemap.Guard
 	failPoints *failpoint.Set
 
@@ -63,7 +65,10 @@ func (n *Node) newOSTSet(domain string) *ostSet {
 		disks: n.disks, devices: n.devices, trust: &n.trust,
 		locks: n.locks, memory: n.objects, guard: n.nodemaps.guard, failPoints: n.o.FailPoints,
 		serve: n.serve, cut: n.rpc.Cut, shareSpace: n.shareSpace, newScrubber: n.newScrubber,
-		opened: map[string]*oss{},
+		opened: map[string]*oss{}, diskLimit: ost.NewDiskLimit(),
+	}
+	if set.config.OSTs() > 0 {
+		set.diskLimit.Register(set.stats)
 	}
 	for _, t := range set.config.Targets {
 		if t.Kind == config.OST {

@@ -10,14 +10,14 @@ import (
 
 func TestRequestLimitsFollowTheMemory(t *testing.T) {
 	for _, tc := range []struct {
-		name                    string
-		memory                  uint64
-		nodeMemory, connections string
+		name                                  string
+		memory                                uint64
+		serverMemory, nodeMemory, connections string
 	}{
-		{name: "unknown", memory: 0, nodeMemory: "1024", connections: "20000"},
-		{name: "large", memory: 64 << 30, nodeMemory: "1024", connections: "20000"},
-		{name: "small", memory: 1 << 30, nodeMemory: "256", connections: "4096"},
-		{name: "tiny", memory: 64 << 20, nodeMemory: "32", connections: "4096"},
+		{name: "unknown", memory: 0, serverMemory: "16384", nodeMemory: "1024", connections: "20000"},
+		{name: "large", memory: 64 << 30, serverMemory: "16384", nodeMemory: "1024", connections: "20000"},
+		{name: "small", memory: 1 << 30, serverMemory: "341", nodeMemory: "256", connections: "4096"},
+		{name: "tiny", memory: 64 << 20, serverMemory: "32", nodeMemory: "32", connections: "4096"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			reg := stats.NewRegistry()
@@ -31,6 +31,9 @@ func TestRequestLimitsFollowTheMemory(t *testing.T) {
 				got[e.Path] = e.Text()
 				return nil
 			})
+			if got["rpc.server.max_memory_mb"] != tc.serverMemory {
+				t.Errorf("%v, want %s MiB for the server", got, tc.serverMemory)
+			}
 			if err != nil || got["rpc.server.max_node_memory_mb"] != tc.nodeMemory || got["rpc.server.max_connections"] != tc.connections {
 				t.Errorf("%v, %v; want %s MiB and %s connections", got, err, tc.nodeMemory, tc.connections)
 			}

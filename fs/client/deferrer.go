@@ -136,9 +136,10 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 	return h, nil
 }
 
-// ServeDeferred prepares the handle of a new, unnamed inode for a file that the kernel has open already, past its page cache. job is the opener's.
-func (h *Handle) ServeDeferred(job []byte) {
-	h.in.file.SetJob(job)
+// ServeDeferred prepares the handle of a new, unnamed inode for a file that the kernel has open already, past its page cache. who has opened it.
+func (h *Handle) ServeDeferred(who *mdc.Caller) {
+	h.in.file.SetJob(who.Job)
+	h.in.file.SetUser(who.UID)
 	h.AvoidPages()
 	h.SparePages()
 }

@@ -32,6 +32,8 @@ const (
 	// downAfterNoShare is for an OST that keeps asking for a write again, because it does not reach the quota master. It is longer than most
 	// failovers of the MDT, during which no OST gets quota. A pause of 15 s has room for a failover and this time after it.
 	downAfterNoShare = 6 * time.Second
+	// cutAfterBlocked is how long a call may take to give up a hanging disk. After that it is blocked in a write that the server leaves unread.
+	cutAfterBlocked = time.Second
 	// verdictLasts is how long such an OST, or a slow or hanging disk, is avoided, since only another request can tell whether that has ended.
 	verdictLasts = 10 * time.Second
 )
@@ -43,8 +45,11 @@ type signs struct {
 	away bool
 	// pinging says that a ping is unanswered.
 	pinging bool
-	// diskBusy says that a request for the OST's disk is unanswered, diskDone that one has ended since the last step.
+	// diskBusy says that a request for the OST's disk is unanswered, diskDone that one has ended since the last step, or that the disk
+	// has served other clients while requests of this one were queued.
 	diskBusy, diskDone bool
+	// blocked says that a call which can do without the OST has not returned.
+	blocked bool
 	// noShare says that the OST has refused a change once more that has waited for quota for downAfterNoShare.
 	// noShareNearby says that of another OST of the same server.
 	noShare, noShareNearby bool
@@ -55,6 +60,7 @@ type signs struct {
 // probe turns signs into Health. It is a step function.
 type probe struct {
 	disconnected, silent, stalled   time.Duration // for how long
+	blocked                         time.Duration // for how long, while the disk hangs
 	slowLeft, hungLeft, noShareLeft time.Duration // of verdictLasts
 }
 
@@ -76,6 +82,7 @@ func (p *probe) step(s signs) Health {
 	} else if s.diskDone {
 		p.hungLeft = 0
 	}
+	p.blocked = count(p.blocked, s.blocked && s.connected && p.hungLeft > 0)
 	p.noShareLeft = max(p.noShareLeft-probeEvery, 0)
 	if s.noShare || s.noShareNearby {
 		p.noShareLeft = verdictLasts

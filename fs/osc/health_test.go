@@ -5,6 +5,22 @@ import (
 	"time"
 )
 
+func TestProbeCountsBlockedCallsOnlyAtAHangingDisk(t *testing.T) {
+	var p probe
+	for range time.Minute / probeEvery {
+		p.step(signs{connected: true, diskBusy: true, diskDone: true, blocked: true})
+	}
+	if p.blocked != 0 {
+		t.Errorf("blocked for %v at a disk that serves", p.blocked)
+	}
+	for range (downAfterStall + cutAfterBlocked) / probeEvery {
+		p.step(signs{connected: true, diskBusy: true, blocked: true})
+	}
+	if p.blocked < cutAfterBlocked {
+		t.Errorf("blocked for %v at a disk that hangs", p.blocked)
+	}
+}
+
 func TestProbe(t *testing.T) {
 	type phase struct {
 		signs signs

@@ -5,8 +5,22 @@ import (
 	"sync/atomic"
 )
 
-// Job is the job that works on a file, for the OSTs' statistics. The file's objects share it. Its zero value is none. Safe for concurrent use.
-type Job struct{ name atomic.Pointer[[]byte] }
+// Job is the job that works on a file, and its user, for the OSTs' statistics and queues. The file's objects share it. Its zero value is none. Safe for concurrent use.
+type Job struct {
+	name atomic.Pointer[[]byte]
+	user atomic.Uint32 // one more than the uid
+}
+
+// SetUser makes uid the user.
+func (j *Job) SetUser(uid uint32) { j.user.Store(uid + 1) }
+
+// wireUser is the user as requests name it.
+func (j *Job) wireUser() uint32 {
+	if j == nil {
+		return 0
+	}
+	return j.user.Load()
+}
 
 // Set makes name the job; it must not be changed afterwards.
 func (j *Job) Set(name []byte) {

@@ -17,6 +17,7 @@ type connection interface {
 	State() rpc.State
 	Active() bool
 	Reconnect()
+	QueueProgress() uint64
 }
 
 // monitor runs the probe, and ends Waits. Its goroutine runs from the first Wait, or a neighbour's warning, until the OST is
@@ -33,6 +34,7 @@ type monitor struct {
 	mu              sync.Mutex
 	waits, free     []*Wait // guarded by mu
 	diskDone        bool    // guarded by mu
+	progress        uint64  // the last QueueProgress; guarded by mu
 	running, closed bool    // guarded by mu
 }
 
@@ -79,7 +81,7 @@ func (c *OSC) watch() {
 		if s.noShare || p.silent == slowAfter || p.disconnected == slowAfter {
 			c.warnNeighbours(s.noShare)
 		}
-		if p.silent == downAfterSilence && s.connected && m.conn != nil {
+		if (p.silent == downAfterSilence || p.blocked == cutAfterBlocked) && s.connected && m.conn != nil {
 			m.conn.Reconnect() // Nothing else frees the calls that are blocked in a write to the socket.
 		}
 		if waiting && sincePing >= pingEvery && s.connected && !m.pinging.Swap(true) {
@@ -131,7 +133,13 @@ func (m *monitor) observe() (s signs, waiting bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.diskDone, m.diskDone = m.diskDone, false
+	if m.conn != nil {
+		progress := m.conn.QueueProgress()
+		s.diskDone = s.diskDone || progress != m.progress
+		m.progress = progress
+	}
 	for _, w := range m.waits {
+		s.blocked = s.blocked || w.err == errNotNeeded
 		w.age += probeEvery
 		s.diskBusy = s.diskBusy || w.purpose&OnDisk != 0
 		if w.purpose == ToRead|OnDisk {

@@ -331,6 +331,7 @@ func (o *Object) name(m *wirepb.Object) *wirepb.Object {
 	m.Group, m.Id = o.id.Group, o.id.ID
 	m.OwnerSeq, m.OwnerOid, m.Stripe = uint64(o.file.Seq), o.file.OID, o.stripe
 	m.Job = o.job.append(m.Job[:0])
+	m.User = o.job.wireUser()
 	return m
 }
 

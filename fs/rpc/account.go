@@ -232,6 +232,10 @@ func (cn *Conn) reserve(h *wire.Header) (int64, error) {
 	}
 	cn.flushAside()
 	b.waits.Note("requests wait: their node has rpc.server.max_node_memory_mb in use", "peer", cn.peer, "node", a.name)
+	if cn.share != nil {
+		cn.beginWait(waitUnread)
+		defer cn.endWait(waitUnread)
+	}
 	for {
 		freed := a.watch()
 		if a.take(cost, cn.limitFor(h)) || cn.overdraw(h.Op, cost) {

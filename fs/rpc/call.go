@@ -59,6 +59,9 @@ type Call struct {
 	summed   bool
 	prior    bool
 	cost     int64 // charged to its node
+	memory   memoryCharge
+	// worker has begun to serve it; nil for a call that no connection has read.
+	worker *worker
 	// held is 1 when Serve has said ErrHeld and 2 when Finish has run too; whoever comes second gives the call back.
 	held atomic.Int32
 }

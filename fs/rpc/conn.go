@@ -42,6 +42,9 @@ type Conn struct {
 	replays bool   // it was made in a recovery window
 	version uint32
 	account *account // nil in the lobby and within the process; set under Server.mu
+	// share is its target's memory. It is nil for a control connection, and for a client that takes no queue notices.
+	share *memoryShare
+	waits connWaits
 	// bulkOf names the export of a bulk connection. guarded by Server.mu
 	bulkOf exportKey
 
@@ -105,7 +108,11 @@ func (cn *Conn) startWorker() {
 	cn.s.workers.Go(func() {
 		defer cn.s.stats.workers.Add(-1)
 		w := &worker{role: make(chan bool, 1), e: env.New()}
-		w.e.OnWait(func() { cn.letGo(w); cn.setAside(w) })
+		w.e.OnWait(func() {
+			cn.letGo(w)
+			cn.setAside(w)
+			w.call.memory.setPaused(true)
+		})
 		cn.work(w)
 	})
 }
@@ -179,24 +186,36 @@ func (cn *Conn) take(h *wire.Header) (*Call, error) {
 	if err != nil {
 		return nil, err
 	}
-	buf := &c.buf
+	if err := cn.chargeServer(c); err != nil {
+		return nil, err
+	}
+	if err := cn.readRequest(c); err != nil {
+		c.memory.release()
+		return nil, err
+	}
+	return c, nil
+}
+
+// readRequest reads the body and the bulk of c.
+func (cn *Conn) readRequest(c *Call) error {
+	h, buf := &c.Header, &c.buf
 	if h.BodyLen > keepBodySize {
 		c.bodyBuf, buf = cn.s.pool.get(int(h.BodyLen)), &c.bodyBuf
 	}
 	body, err := cn.l.body(buf, h)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	c.Body = body
 	if h.BulkLen > 0 {
 		c.bulkBuf = cn.s.pool.get(int(h.BulkLen))
 		c.Bulk = c.bulkBuf
 		if err := c.readBulk(cn.l); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	cn.l.frameDone()
-	return c, nil
+	return nil
 }
 
 // admit counts a request and gives it a Call. More than was agreed is an error of kind Protocol.
@@ -232,7 +251,7 @@ func (cn *Conn) admit(h *wire.Header) (*Call, error) {
 // serve runs one request.
 func (cn *Conn) serve(w *worker, c *Call) {
 	s := cn.s
-	w.call = c
+	w.call, c.worker = c, w
 	defer cn.served(w)
 	s.stats.received.Add(int64(len(c.Body) + len(c.Bulk)))
 	if c.Header.Flags&wire.FlagResent != 0 {
@@ -257,6 +276,7 @@ func (cn *Conn) serve(w *worker, c *Call) {
 	}
 	if err == ErrHeld {
 		s.stats.held.Add(1)
+		c.memory.setPaused(true)
 		if c.held.Add(1) == 2 {
 			cn.recycle(c)
 		}
@@ -332,6 +352,7 @@ func (cn *Conn) answeredLocked(c *Call) {
 // recycle implements callOwner.
 func (cn *Conn) recycle(c *Call) {
 	c.reset()
+	c.memory.release()
 	cn.mu.Lock()
 	cn.releaseLocked(c.cost)
 	if len(cn.free) < 2*cn.limit+2*PriorSlots {
@@ -366,8 +387,9 @@ func (cn *Conn) end(err error) {
 
 // sweep cuts the connection if it is stuck or silent, and ends workers that the time since the last sweep did not need.
 func (cn *Conn) sweep(now time.Time) {
-	err := cn.l.stuck(now, time.Duration(cn.s.bounds.frameTimeout.Load()))
-	if silent := now.Sub(time.Unix(0, cn.l.lastHeard.Load())); err == nil && silent > cn.s.o.SilentTimeout {
+	unread := time.Unix(0, cn.waits.unreadAt.Load())
+	err := cn.l.stuck(now, unread, time.Duration(cn.s.bounds.frameTimeout.Load()))
+	if silent := min(now.Sub(cn.LastHeard()), now.Sub(unread)); err == nil && silent > cn.s.o.SilentTimeout {
 		err = status.Errorf(status.TimedOut, "rpc: no sign of life for %v", silent.Round(time.Second))
 	}
 	if err != nil {

@@ -115,5 +115,8 @@ func (cn *Conn) join(r *wirepb.ConnectRequest) (Session, *wirepb.ConnectReply, e
 	}
 	cn.limit, cn.brwSize = int(reply.MaxRpcsInFlight), min(reply.BrwSize, wire.BulkMax)
 	cn.replays = reply.Recovering
+	if r.Bulk && wire.Features(r.Features).Has(wire.FeatureQueueNotice) {
+		cn.share = cn.s.shareOf(cn.target)
+	}
 	return session, reply, nil
 }

@@ -17,6 +17,9 @@
 //   - held call: one that its handler answers later (ErrHeld, Call.Finish). It holds no worker.
 //   - callback: a server's call to a client, on the control connection; its xids are the server's own.
 //   - account: what one node has of a server, connections and memory. Lobby: the connections that are no node's yet.
+//   - share: what one target has of the server's memory for reads and writes. A request with such memory is paused while it waits for a lock or
+//     for quota, and else working.
+//   - queue notice: a frame by which a server says that requests of a bulk connection wait (conn_notice.go).
 //   - reading role: what the one worker of a connection has that reads its next request.
 //
 // # What may wait for what
@@ -31,7 +34,11 @@
 //
 // Invariant: a goroutine that reads a connection never waits for a consumer. A server's worker hands the reading role on
 // before it runs a handler; a client's reader completes flights and leaves callbacks to workers that were agreed.
-// The one exception is a node that has all the memory of its account in use: its next request waits unread (Conn.reserve, Conn.limitFor).
+// The exceptions are a node that has all the memory of its account in use (Conn.reserve, Conn.limitFor), and a bulk connection whose target has
+// no room in its share (Conn.chargeServer): the next request waits unread.
+//
+// Invariant: a request waits for its target's share only while another one of that target is working. So a handler of reads and writes announces
+// every wait for others by env.Env.WillWait, and its end by Call.ReachDisk.
 //
 // Invariant: bulk lands in memory that was reserved before it was asked for: Request.Into at the client, buffers of the
 // server's pool for what was agreed to be in flight. Lengths are checked against what was agreed before memory is taken.
@@ -44,7 +51,7 @@
 // # Server
 //
 // Each connection has workers that lead and follow: one has the reading role, reads a frame, serves it with its own Env, and
-// writes the reply itself. So a request meets no queue. Workers are bounded by the requests admitted; those that a while did not
+// writes the reply itself. So a request meets no queue, but for memory and at its target's disk. Workers are bounded by the requests admitted; those that a while did not
 // need end.
 //
 // Small requests that have arrived together on a control connection are a row: one worker serves them in turn for as long as they are quick, and their
@@ -138,7 +145,8 @@
 // the role taken. Callers that share a thread read for each other likewise: their flights are tended (import_park.go).
 //
 // Lock order: replayLog.mu; Import.mu; bulkConns.mu; table.mu; limits.mu, slots.mu, answers.mu. byteLimit.mu, avoidedAddresses.mu,
-// role.mu, callbacks.mu, Conn.mu, Server.mu, link.wmu and buffers.mu
-// are taken alone, except that Server.accept starts a connection's first worker under Server.mu. No lock but link.wmu is
+// role.mu, callbacks.mu, connWaits.mu, memoryShare.mu, Conn.mu, Server.mu, link.wmu and buffers.mu
+// are taken alone, except that Server.accept starts a connection's first worker under Server.mu, and Server.isWorking takes
+// memoryShare.mu under it. No lock but link.wmu is
 // held across I/O, and none across a callback.
 package rpc

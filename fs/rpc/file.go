@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -25,18 +26,24 @@ type fileBulk struct {
 	off int64
 	n   int
 	sum uint32
+	// count is the server's count of such replies.
+	count *atomic.Int64
 }
 
 func (b *fileBulk) release() {
 	if b.f != nil {
 		b.f.Close() //nolint:errcheck // It was only read.
+		b.count.Add(-1)
 	}
 	*b = fileBulk{}
 }
 
-// TakesFile reports whether ReplyFile can answer this call: its connection is a socket without TLS.
+// fileRepliesMax bounds the replies from files that a server has under way. Each takes a thread while its pages wait for a stalled disk.
+const fileRepliesMax = 32
+
+// TakesFile reports whether ReplyFile can answer this call: its connection is a socket without TLS, and the server has few such replies under way.
 func (c *Call) TakesFile() bool {
-	return c.Conn != nil && c.Conn.l.poll.raw != nil && c.Conn.l.tls == nil
+	return c.Conn != nil && c.Conn.l.poll.raw != nil && c.Conn.l.tls == nil && c.Conn.s.files.Load() < fileRepliesMax
 }
 
 // ReplyFile makes n bytes of a file from off on the reply's bulk, in place of ReplyBulk, and sum its crc32c. The call owns f and
@@ -45,7 +52,8 @@ func (c *Call) TakesFile() bool {
 // Precondition: TakesFile, and 0 < n <= wire.BulkMax.
 func (c *Call) ReplyFile(f File, off int64, n int, sum uint32) {
 	c.file.release()
-	c.file = fileBulk{f: f, off: off, n: n, sum: sum}
+	c.file = fileBulk{f: f, off: off, n: n, sum: sum, count: &c.Conn.s.files}
+	c.file.count.Add(1)
 }
 
 // hotBytes is how much bulk is read before it is summed: so much is still in the processor's own cache.

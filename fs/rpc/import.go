@@ -175,8 +175,9 @@ type Import struct {
 	replayed     atomic.Uint64 // the last transno of a replay
 	noticed      atomic.Uint64 // see NewInstance
 	evictions    atomic.Uint64
-	heard        atomic.Int64 // see LastHeard
-	inactive     atomic.Bool  // an administrator has switched it off
+	heard        atomic.Int64  // see LastHeard
+	progress     atomic.Uint64 // see QueueProgress
+	inactive     atomic.Bool   // an administrator has switched it off
 	closing      chan struct{}
 	// leaving says that Close has begun: a connection that ends is not made again.
 	leaving atomic.Bool

@@ -44,6 +44,9 @@ func (i *Import) greet(ctx context.Context, l *link, r *wirepb.ConnectRequest) (
 	if i.o.PrepareConnect != nil {
 		i.o.PrepareConnect(r)
 	}
+	if r.Bulk {
+		r.Features |= uint64(wire.FeatureQueueNotice)
+	}
 	reply, err := i.handshake(ctx, l, r)
 	if err == nil && i.o.CheckConnect != nil {
 		err = i.o.CheckConnect(reply)

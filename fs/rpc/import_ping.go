@@ -19,7 +19,7 @@ func (d *driver) ping(now time.Time) time.Duration {
 	}
 	for _, l := range d.ls.all() {
 		silent := now.Sub(time.Unix(0, l.lastHeard.Load()))
-		if err := l.stuck(now, stuckTimeout); err != nil {
+		if err := l.stuck(now, time.Time{}, stuckTimeout); err != nil {
 			l.close(err)
 		}
 		switch {

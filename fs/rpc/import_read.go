@@ -259,6 +259,8 @@ func (i *Import) readFrame(l *link) (idle bool, err error) {
 		return false, err
 	}
 	switch {
+	case h.Flags == wire.FlagReply|wire.FlagQueued:
+		return false, i.takeNotice(l, h)
 	case h.Flags&wire.FlagCallback != 0 && h.Flags&wire.FlagReply == 0:
 		l.called = l.heard
 		return false, i.calls.take(l, h)

@@ -13,6 +13,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/fair"
 )
 
 const (
@@ -22,6 +23,8 @@ const (
 	nodeConnsDefault = 1024
 	// nodeBytesDefault lets one node have 126 full reads or writes at a server at once.
 	nodeBytesDefault = 1 << 30
+	// serverBytesDefault is for a host whose memory is large or not known.
+	serverBytesDefault = 16 << 30
 	// connectBodyMax bounds the body of CONNECT, which comes before anybody is admitted.
 	connectBodyMax = 16 << 10
 )
@@ -44,8 +47,9 @@ func hostConns() int {
 type bounds struct {
 	conns, handshakes, nodeConns, nodeBytes, inFlight atomic.Int64
 	connectTimeout, frameTimeout                      atomic.Int64 // time.Duration
+	memory                                            fair.Budget
 
-	crowded, slow, protocol, bad, waits, versions, accepts *stats.Refusals
+	crowded, slow, protocol, bad, waits, serverWaits, versions, accepts *stats.Refusals
 }
 
 func (b *bounds) init(o *ServerOptions) {
@@ -59,6 +63,8 @@ func (b *bounds) init(o *ServerOptions) {
 	number("max_node_connections", "Connections of one node, at most.", &b.nodeConns, nodeConnsDefault, count)
 	number("max_node_memory_mb", "Memory in MiB for the requests of one node and their replies; further ones wait unread.",
 		&b.nodeBytes, nodeBytesDefault, stats.Range{Min: 32, Max: 1 << 20, Unit: 1 << 20})
+	number("max_memory_mb", "Memory in MiB for the reads and writes of all nodes; further ones wait unread.",
+		&b.memory.Limit, serverBytesDefault, stats.Range{Min: 32, Max: 1 << 24, Unit: 1 << 20})
 	// Above the 4 lock requests that a target holds for a client, so that these never take all places.
 	number("max_rpcs_in_flight", "Requests at once that a new connection is allowed, where its target would allow more.",
 		&b.inFlight, MaxInFlightLimit, stats.Range{Min: 6, Max: MaxInFlightLimit})
@@ -73,6 +79,7 @@ func (b *bounds) init(o *ServerOptions) {
 	b.protocol = refusals("protocol_errors", "Peers cut off because they broke the protocol.")
 	b.bad = refusals("bad_requests", "Requests refused because no client may send them: forged FIDs, names with a slash, old xids.")
 	b.waits = refusals("memory_waits", "Requests that waited unread because their node had all the memory that it may have.")
+	b.serverWaits = refusals("server_memory_waits", "Reads and writes that waited unread because the server had max_memory_mb in use.")
 	b.versions = refusals("refused_versions", "Connections refused because of their protocol version.")
 	b.accepts = refusals("accept_errors", "Times that no connection could be accepted, mostly for lack of descriptors.")
 }

@@ -37,6 +37,8 @@ type link struct {
 	vouched atomic.Int64
 	// frameStart is when a frame of which only a part is there began to arrive, 0 for none.
 	frameStart atomic.Int64
+	// noticed is when the last queue notice arrived, in nanoseconds of the wall clock.
+	noticed atomic.Int64
 	// writes is odd while a write runs; it grows at both its ends.
 	writes atomic.Uint64
 
@@ -339,16 +341,17 @@ func (l *link) trySend(head []byte, d time.Duration) (bool, error) {
 }
 
 // stuck reports whether a write or a frame that began has made no end for longer than d. One goroutine calls it, again and
-// again; a write counts from when it was first seen, so that writing needs no clock.
-func (l *link) stuck(now time.Time, d time.Duration) error {
+// again; a write counts from when it was first seen, so that writing needs no clock. A write also counts from the last queue notice, and a frame from
+// unread, which is when this side has last left the connection unread.
+func (l *link) stuck(now, unread time.Time, d time.Duration) error {
 	if w := l.writes.Load(); w%2 == 1 && w == l.seenWrite {
-		if now.Sub(l.seenAt) > d {
+		if now.Sub(l.seenAt) > d && now.Sub(time.Unix(0, l.noticed.Load())) > d {
 			return fmt.Errorf("%w: it has not taken a frame within %v", errSlow, d)
 		}
 	} else {
 		l.seenWrite, l.seenAt = w, now
 	}
-	if t := l.frameStart.Load(); t != 0 && now.Sub(time.Unix(0, t)) > d {
+	if t := l.frameStart.Load(); t != 0 && now.Sub(time.Unix(0, t)) > d && now.Sub(unread) > d {
 		return fmt.Errorf("%w: it has not finished a frame within %v", errSlow, d)
 	}
 	return nil

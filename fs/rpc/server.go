@@ -99,6 +99,7 @@ type Server struct {
 	freshEnv *stats.Control
 	pool     *buffers
 	running  atomic.Int64  // calls inside Serve
+	files    atomic.Int64  // replies whose bulk stands in a file, until they are sent
 	draining atomic.Bool   // new requests are answered with status.Stopping
 	drained  chan struct{} // one token: a call ended while draining
 	done     chan struct{} // closed by Close when the janitor is to end
@@ -111,6 +112,7 @@ type Server struct {
 	conns     map[*Conn]struct{}        // guarded by mu
 	lobby     lobby                     // guarded by mu
 	accounts  map[string]*account       // guarded by mu
+	shares    map[string]*memoryShare   // by target; guarded by mu
 	admitted  int                       // connections that have left the lobby; guarded by mu
 	closed    bool                      // guarded by mu
 	janitor   bool                      // it runs; guarded by mu
@@ -124,12 +126,13 @@ func NewServer(o ServerOptions) *Server {
 		drained: make(chan struct{}, 1), done: make(chan struct{}),
 		listeners: map[net.Listener]struct{}{}, conns: map[*Conn]struct{}{},
 		strangers: stats.NewRefusals(o.Stats, o.Log, "rpc.refused_connections", "Peers refused for their certificate, token or role, or for speaking no TLS."),
-		lobby:     lobby{hosts: map[string][]*Conn{}}, accounts: map[string]*account{},
+		lobby:     lobby{hosts: map[string][]*Conn{}}, accounts: map[string]*account{}, shares: map[string]*memoryShare{},
 		freshEnv: o.Stats.Control(o.StatsPath+".control_fresh_env", "each request gets an env of its own.", nil),
 	}
 	s.bounds.init(&o)
 	if o.Stats != nil {
 		o.Stats.Text(o.StatsPath+".nodes", "Nodes that are connected: lowest protocol version agreed, connections, memory of requests.", s.nodesText)
+		o.Stats.Func(o.StatsPath+".memory_bytes", "Memory that reads and writes have of max_memory_mb.", s.bounds.memory.Used)
 	}
 	return s
 }

@@ -47,6 +47,9 @@ const FeatureTruncateNotice Features = 1 << 18
 // would list any other layout as an extended attribute.
 const FeatureWideDefault Features = 1 << 19
 
+// FeatureQueueNotice: the client takes FlagQueued on this bulk connection, so the server may leave it unread for long.
+const FeatureQueueNotice Features = 1 << 21
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 

@@ -51,6 +51,9 @@ const (
 	FlagAlone
 	// FlagReserve says that the request uses the reserve, as if its Op were Prior. Only a server with FeatureReserve takes it.
 	FlagReserve
+	// FlagQueued marks a queue notice: a header that answers no request, and says that requests of its connection wait at the server. In the place
+	// of the transno it counts the reads and writes that the target has served. Only a client with FeatureQueueNotice takes it.
+	FlagQueued
 	flagsEnd
 )
 

@@ -129,7 +129,7 @@ func (f *deferredOpen) createUnnamed(parent fid.FID, what *mdc.Creation, head []
 	h, refusal := c.o.Client.Create(rpc.WithReserve(c.life), &uncounted, parent, "", what, &a)
 	var err error
 	if refusal == nil {
-		h.ServeDeferred(f.who.Job)
+		h.ServeDeferred(&f.who)
 		err = c.writeHead(h, head)
 	}
 	c.mu.Lock()

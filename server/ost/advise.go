@@ -21,6 +21,10 @@ func (o *OST) serveAdvise(e *env.Env, c *rpc.Call) error {
 		return err
 	}
 	e.WillWait()
+	if err := o.disk.enter(e, c, 0); err != nil {
+		return err
+	}
+	defer o.disk.leave(0)
 	ob, err := o.ofd.Objects.Acquire(e, id)
 	if ob == nil {
 		return err

@@ -28,7 +28,11 @@ func (o *OST) changeUnderLock(e *env.Env, x *target.Export, c *rpc.Call, w wante
 		}
 		defer o.unlock(e)
 	}
+	if err := o.disk.enter(e, c, 0); err != nil {
+		return err
+	}
 	result, changeErr := o.ofd.Writer.Change(c.Context(), e, &ch)
+	o.disk.leave(0)
 	replyToChange(e, c, result)
 	lvbErr := o.updateLVB(e, w.id, true)
 	return cmp.Or(changeErr, lvbErr)

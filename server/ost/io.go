@@ -46,10 +46,10 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.unlock(e)
-	if err := o.disk.enter(c.Context(), e); err != nil {
+	if err := o.disk.enter(e, c, int(m.Length)); err != nil {
 		return err
 	}
-	defer o.disk.leave()
+	defer o.disk.leave(int(m.Length))
 	ob, err := o.ofd.Objects.Acquire(e, id)
 	if err != nil {
 		return err
@@ -196,10 +196,10 @@ func (o *OST) store(e *env.Env, c *rpc.Call, id fid.ObjectID, grant uint64) erro
 	sc := scratchOf(e)
 	m := &sc.write
 	start := time.Now()
-	if err := o.disk.enter(c.Context(), e); err != nil {
+	if err := o.disk.enter(e, c, len(c.Bulk)); err != nil {
 		return err
 	}
-	defer o.disk.leave()
+	defer o.disk.leave(len(c.Bulk))
 	result, err := o.ofd.Writer.Write(c.Context(), e, &ofd.Write{
 		ID:       id,
 		Runs:     sc.runs,
@@ -315,6 +315,10 @@ func (o *OST) serveSeek(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return err
 	}
 	defer o.unlock(e)
+	if err := o.disk.enter(e, c, 0); err != nil {
+		return err
+	}
+	defer o.disk.leave(0)
 	ob, err := o.ofd.Objects.Acquire(e, id)
 	if err != nil {
 		return err
@@ -357,6 +361,10 @@ func (o *OST) serveSync(e *env.Env, c *rpc.Call) error {
 	if err != nil {
 		return err
 	}
+	if err := o.disk.enter(e, c, 0); err != nil {
+		return err
+	}
+	defer o.disk.leave(0)
 	ob, err := o.ofd.Objects.Acquire(e, id)
 	if err != nil {
 		return err

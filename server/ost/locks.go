@@ -19,6 +19,7 @@ import (
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/fair"
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/quota/qsd"
@@ -46,7 +47,7 @@ func peerOf(x *target.Export) *peer { return x.State.(*peer) }
 // openLocks makes the namespace, empty.
 func (o *OST) openLocks() {
 	l := o.o.Locks
-	l.Name, l.Objects, l.Evict, l.Busy = "filter-"+o.o.Name, objects{o.ofd.Objects}, o.evict, o.busy
+	l.Name, l.Objects, l.Evict, l.Busy = "filter-"+o.o.Name, objects{ofd: o.ofd.Objects, disk: o.disk, ctx: o.ctx}, o.evict, o.busy
 	l.Log, l.Stats, l.AdmitWriter = o.o.Log, o.o.Stats, o.admitLock
 	l.Recovering = func() bool { return o.t.Recovering() }
 	if l.Seed == 0 {
@@ -267,11 +268,30 @@ func (o *OST) unlock(e *env.Env) {
 }
 
 // objects are the objects as the lock namespace sees them.
-type objects struct{ ofd *ofd.Objects }
+type objects struct {
+	ofd  *ofd.Objects
+	disk *diskCalls
+	ctx  context.Context // ends with the OST
+}
+
+// stat takes a place at the disk for an object that is not in memory.
+func (s objects) stat(e *env.Env, id fid.ObjectID) (ofd.Attr, error) {
+	if a, known, err := s.ofd.StatKnown(id); known {
+		return a, err
+	}
+	if !s.disk.try(fair.Flow{}, 0) {
+		e.WillWait()
+		if err := s.disk.await(s.ctx, fair.Flow{}, 0); err != nil {
+			return ofd.Attr{}, err
+		}
+	}
+	defer s.disk.leave(0)
+	return s.ofd.Stat(e, id)
+}
 
 // LVB implements lockd.Objects.
 func (s objects) LVB(e *env.Env, id fid.ObjectID, v *ldlm.LVB) error {
-	a, err := s.ofd.Stat(e, id)
+	a, err := s.stat(e, id)
 	if err != nil {
 		return err
 	}

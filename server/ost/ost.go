@@ -46,6 +46,8 @@ type Options struct {
 	MaxOpen int
 	// Memory bounds the object caches of the process; nil: one of this OST's own, for a machine whose memory is not known.
 	Memory *target.Budget
+	// DiskLimit bounds the disk calls of the process; nil: one of this OST's own.
+	DiskLimit *DiskLimit
 	// FreshMax bounds how many fresh objects per group are looked at after a crash; 0 is 65,536.
 	FreshMax uint64
 	// GrantMax bounds the grant of one export, in bytes; 0 is 1 GiB.
@@ -100,7 +102,7 @@ type OST struct {
 	done      sync.WaitGroup
 
 	limits        limits
-	disk          diskCalls
+	disk          *diskCalls
 	reclaimer     reclaimer
 	permits       permits
 	healing       healing
@@ -204,7 +206,7 @@ func open(o Options) (*OST, error) {
 		jobs:     jobstats.New(jobOps()),
 		counting: make(chan struct{}, 1),
 		fencing:  make(chan struct{}, 1),
-		disk:     make(diskCalls, diskCallsMax),
+		disk:     newDiskCalls(o),
 		exports:  map[*lockd.Client]*target.Export{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -275,6 +277,9 @@ func (o *Options) defaults() {
 	}
 	if o.Memory == nil {
 		o.Memory = target.NewBudget(0)
+	}
+	if o.DiskLimit == nil {
+		o.DiskLimit = NewDiskLimit()
 	}
 	if o.FreshMax == 0 {
 		o.FreshMax = 65536

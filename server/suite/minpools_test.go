@@ -22,7 +22,7 @@ var minimalPools = []string{
 	"osc.*.max_rpcs_in_flight=1", "osc.*.max_in_flight_mb=4", "osc.*.max_dirty_mb=1", "osc.*.max_pages_per_rpc=16",
 	"llite.*.max_read_ahead_per_file_mb=1", "llite.*.max_read_ahead_mb=1", "llite.*.max_cached_mb=32", "llite.*.max_unstable_mb=8",
 	"llite.*.max_cached_objects_mb=1", "llite.*.writeback_max_inodes=64",
-	"rpc.server.max_rpcs_in_flight=6", "rpc.server.max_node_memory_mb=32",
+	"rpc.server.max_rpcs_in_flight=6", "rpc.server.max_node_memory_mb=32", "rpc.server.max_memory_mb=32", "oss.max_disk_calls=1",
 	"ldlm.namespaces.*.max_parallel_ast=1", "ldlm.lock_reclaim_threshold_mb=1", "ldlm.lock_limit_mb=1",
 }
 

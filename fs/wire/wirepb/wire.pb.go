@@ -10865,7 +10865,9 @@ type Object struct {
 	Capability []byte `protobuf:"bytes,17,opt,name=capability,proto3" json:"capability,omitempty"`
 	// layout_gen is the generation of the sender's layout of the file. Below the object's layout fence, a write lock and a change without a
 	// lock are refused with status.Stale.
-	LayoutGen     uint32 `protobuf:"varint,18,opt,name=layout_gen,json=layoutGen,proto3" json:"layout_gen,omitempty"`
+	LayoutGen uint32 `protobuf:"varint,18,opt,name=layout_gen,json=layoutGen,proto3" json:"layout_gen,omitempty"`
+	// user is one more than the uid that has opened the file last on the sender's host; 0 if that is not known. It decides only whose turn it is.
+	User          uint32 `protobuf:"varint,19,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10952,6 +10954,13 @@ func (x *Object) GetCapability() []byte {
 func (x *Object) GetLayoutGen() uint32 {
 	if x != nil {
 		return x.LayoutGen
+	}
+	return 0
+}
+
+func (x *Object) GetUser() uint32 {
+	if x != nil {
+		return x.User
 	}
 	return 0
 }
@@ -14892,7 +14901,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x03ost\x18\x03 \x01(\rR\x03ost\x12\x14\n" +
 	"\x05start\x18\x04 \x01(\x04R\x05start\x12\x10\n" +
 	"\x03end\x18\x05 \x01(\x04R\x03end\x12\x18\n" +
-	"\adamaged\x18\x06 \x01(\bR\adamaged\"\xd1\x01\n" +
+	"\adamaged\x18\x06 \x01(\bR\adamaged\"\xe5\x01\n" +
 	"\x06Object\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1b\n" +
@@ -14904,7 +14913,8 @@ const file_wire_proto_rawDesc = "" +
 	"capability\x18\x11 \x01(\fR\n" +
 	"capability\x12\x1d\n" +
 	"\n" +
-	"layout_gen\x18\x12 \x01(\rR\tlayoutGen\"~\n" +
+	"layout_gen\x18\x12 \x01(\rR\tlayoutGen\x12\x12\n" +
+	"\x04user\x18\x13 \x01(\rR\x04user\"~\n" +
 	"\vReadRequest\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x16\n" +

@@ -9468,6 +9468,13 @@ func (m *Object) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.User != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.User))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x98
+	}
 	if m.LayoutGen != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LayoutGen))
 		i--
@@ -19699,6 +19706,9 @@ func (m *Object) SizeVT() (n int) {
 	}
 	if m.LayoutGen != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.LayoutGen))
+	}
+	if m.User != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.User))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -45244,6 +45254,25 @@ func (m *Object) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.LayoutGen |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 19:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field User", wireType)
+			}
+			m.User = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.User |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -96,6 +96,23 @@ func (s *Objects) Stat(e *env.Env, id fid.ObjectID) (Attr, error) {
 		return Attr{}, status.NotExist
 	}
 	defer ob.mu.Unlock()
+	return s.statLocked(ob)
+}
+
+// StatKnown is Stat without a call to the disk. It reports whether the object's state is in memory.
+func (s *Objects) StatKnown(id fid.ObjectID) (a Attr, known bool, err error) {
+	ob := s.cache.get(id)
+	defer s.cache.put(ob)
+	ob.mu.Lock()
+	defer ob.mu.Unlock()
+	if !ob.known {
+		return Attr{}, false, nil
+	}
+	a, err = s.statLocked(ob)
+	return a, true, err
+}
+
+func (s *Objects) statLocked(ob *Object) (Attr, error) {
 	if ob.destroyed {
 		return Attr{}, status.NotExist
 	}
