@@ -102,7 +102,7 @@ func (m *mounts) checkSetting(t *testing.T, setting string) {
 	name, value, _ := strings.Cut(setting, "=")
 	shown := regexp.MustCompile(`(?m)^(max_cached_mb: )?` + value + `$`)
 	node := "client"
-	if strings.HasPrefix(name, "rpc.") || strings.HasPrefix(name, "ldlm.") {
+	if strings.HasPrefix(name, "rpc.") || strings.HasPrefix(name, "ldlm.") || strings.HasPrefix(name, "oss.") {
 		node = "oss0"
 	}
 	must(t, poll(startTimeout, func() error {
