@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/config"
 )
 
@@ -114,6 +115,16 @@ func (p *ports) hosts() []string {
 		out = append(out, "127.0.0.1")
 	}
 	return out[:min(len(out), 8)]
+}
+
+// reachableAddresses returns a target's addresses without the pipes of other processes.
+func reachableAddresses(network *rpc.Network, t *wirepb.Target) (addresses []string) {
+	for _, b := range t.Addresses {
+		if a := string(b); rpc.Reaches(network, a) {
+			addresses = append(addresses, a)
+		}
+	}
+	return addresses
 }
 
 // place is where a target is, for people: its TCP address, or "in-process".

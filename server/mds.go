@@ -265,12 +265,7 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 		if t.Kind != mgc.KindOST {
 			continue
 		}
-		var addresses []string
-		for _, b := range t.Addresses {
-			if a := string(b); rpc.Reaches(n.net, a) {
-				addresses = append(addresses, a)
-			}
-		}
+		addresses := reachableAddresses(n.net, t)
 		if len(addresses) == 0 { // It was in this process before a restart, and is down until it registers again.
 			addresses = []string{n.ports.pipeAddress()}
 		}

@@ -35,6 +35,7 @@ type ostSet struct {
 	devices *devices
 	trust   *trust
 	link    *mgsLink
+	net     *rpc.Network
 
 	// What all targets of the process share.
 	locks      *lockd.Shared
@@ -62,7 +63,7 @@ func (n *Node) newOSTSet(domain string) *ostSet {
 	set := &ostSet{
 		config: &n.o.Config, domain: domain, log: n.log, stats: n.o.Stats, events: n.events, jobs: n.o.AdminJobs,
 		lifetime: &n.lifetime, started: n.started,
-		disks: n.disks, devices: n.devices, trust: &n.trust,
+		disks: n.disks, devices: n.devices, trust: &n.trust, net: n.net,
 		locks: n.locks, memory: n.objects, guard: n.nodemaps.guard, failPoints: n.o.FailPoints,
 		serve: n.serve, cut: n.rpc.Cut, shareSpace: n.shareSpace, newScrubber: n.newScrubber,
 		opened: map[string]*oss{}, diskLimit: ost.NewDiskLimit(),
@@ -76,4 +77,14 @@ func (n *Node) newOSTSet(domain string) *ostSet {
 		}
 	}
 	return set
+}
+
+// addressesOf returns the addresses at which this process can reach a target, by the newest configuration that it has.
+func (set *ostSet) addressesOf(name string) []string {
+	for _, t := range set.link.mgc.Last().GetTargets() {
+		if string(t.Name) == name {
+			return reachableAddresses(set.net, t)
+		}
+	}
+	return nil
 }

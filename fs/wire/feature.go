@@ -47,6 +47,9 @@ const FeatureTruncateNotice Features = 1 << 18
 // would list any other layout as an extended attribute.
 const FeatureWideDefault Features = 1 << 19
 
+// FeatureFetch: the OST shares holds and serves the verb FETCH of HEAL. An OST that connects to another one sets it too.
+const FeatureFetch Features = 1 << 20
+
 // FeatureQueueNotice: the client takes FlagQueued on this bulk connection, so the server may leave it unread for long.
 const FeatureQueueNotice Features = 1 << 21
 

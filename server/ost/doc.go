@@ -7,12 +7,18 @@
 //   - lockless: a request that names no lock of its sender; the OST takes a local one for as long as it runs.
 //   - epoch: orders the starts of an MDT. fence: the highest epoch of a group, with the uuid that has stated it (fence.go).
 //   - hold: a local lock that an MDT keeps across requests (hold.go). layout fence: see layoutfence.go.
+//   - shared hold: one whose range another OST may read, by showing its capability (share.go). fetch: that OST's read, and its write of the
+//     bytes under a hold of its own (fetch.go). source: the OST that it reads from (sources.go).
 //   - grant: space promised to a client for data that it has not written back yet.
 //   - standing: whether the data directory is current (standing.go). Every commit of the OFD carries it.
 //
 // Invariant: the sum of grants is never above half the free space when the last grant was given, less the reserve.
 //
 // Invariant: bytes of an object are read and changed for a request only under a lock: one of the sender's, checked, or a local one.
+//
+// Invariant: another OST has no export, and can only read under a shared hold. That read counts as a request of the hold's MDT.
+//
+// Invariant: a fetch keeps no lock while it waits for its source, and writes only if its hold has lasted until then.
 //
 // Invariant: when an MDT's CONNECT with an epoch is answered, the fence is on disk, and no request of another MDT of the group runs or will run.
 //

@@ -104,11 +104,12 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 			err = o.raiseFence(e, id, m)
 		}
 	case wirepb.HealRequest_HOLD:
-		granted, err := o.serveHold(e, peerOf(x), c, m, id)
-		r.Waiting = !granted
-		if !granted {
+		granted, err := o.serveHold(e, x, c, m, id)
+		if granted == nil {
+			r.Waiting = true
 			return err
 		}
+		r.Capability = granted.capability
 		look = func(ob *ofd.Object) (err error) { r.Next, err = o.ofd.Reader.NextData(e, ob, m.Start); return err }
 	case wirepb.HealRequest_MAP, wirepb.HealRequest_DIGEST:
 		if ext.Empty() || ext.Len() > wire.BulkMax || (ext.Start|ext.End)%ofd.BlockBytes != 0 {
@@ -120,6 +121,8 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 			r.Missing = m.Verb == wirepb.HealRequest_DIGEST && ob.IsUnlinked()
 			return o.describeBlocks(e, ob, m, r)
 		}
+	case wirepb.HealRequest_FETCH:
+		err = o.fetch(e, x, c, m, r)
 	case wirepb.HealRequest_RESIZE:
 		err = o.resize(e, x, c, m, id)
 	case wirepb.HealRequest_FIND_DAMAGE:

@@ -14,6 +14,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/lockd"
+	"github.com/strakefs/strake/server/target"
 )
 
 const (
@@ -33,46 +34,53 @@ type rangeHold struct {
 	decided chan struct{} // closed when the lock is granted, or err is set
 	err     error
 	lease   *time.Timer
+	// capability is nil unless the hold is shared.
+	capability []byte
 	// users are the requests that run under the hold. They join with peer.mu held, while the hold is in peer.holds.
 	users sync.WaitGroup
 }
 
-// serveHold starts a hold or finds it, and reports whether it is granted.
-func (o *OST) serveHold(e *env.Env, p *peer, c *rpc.Call, m *wirepb.HealRequest, id fid.ObjectID) (granted bool, err error) {
+// serveHold starts a hold or finds it, and returns it if it is granted.
+func (o *OST) serveHold(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealRequest, id fid.ObjectID) (*rangeHold, error) {
+	p := peerOf(x)
 	w := wanted{id: id, ext: extent.Extent{Start: m.Start, End: m.End}, write: m.Write, lock: m.Hold}
 	if w.ext.Empty() || w.lock == 0 {
-		return false, status.Errorf(status.Invalid, "%s: hold %d of bytes %v", o.o.Name, w.lock, w.ext)
+		return nil, status.Errorf(status.Invalid, "%s: hold %d of bytes %v", o.o.Name, w.lock, w.ext)
 	}
 	p.mu.Lock()
 	h := p.holds[w.lock]
 	if h == nil && len(p.holds) < holdsMax {
-		h = o.startHoldLocked(c.Context(), p, w, m)
+		h = o.startHoldLocked(c.Context(), x, w, m)
 	}
 	p.mu.Unlock()
 	if h == nil || h.wanted != w {
-		return false, status.Errorf(status.Busy, "%s: hold %d is in use, or there are too many", o.o.Name, w.lock)
+		return nil, status.Errorf(status.Busy, "%s: hold %d is in use, or there are too many", o.o.Name, w.lock)
 	}
 	h.lease.Reset(o.o.HoldTime)
 	e.WillWait()
 	select {
 	case <-h.decided:
 		if !h.live() {
-			return false, cmp.Or(h.err, error(status.BadHandle))
+			return nil, cmp.Or(h.err, error(status.BadHandle))
 		}
-		return true, nil
+		return h, nil
 	case <-time.After(holdPoll):
-		return false, nil
+		return nil, nil
 	}
 }
 
 // startHoldLocked starts a hold that ends with ctx at the latest.
-func (o *OST) startHoldLocked(ctx context.Context, p *peer, w wanted, m *wirepb.HealRequest) *rangeHold {
+func (o *OST) startHoldLocked(ctx context.Context, x *target.Export, w wanted, m *wirepb.HealRequest) *rangeHold {
+	p := peerOf(x)
 	ctx, cancel := context.WithCancel(ctx)
 	h := &rangeHold{wanted: w, cancel: cancel, ended: ctx.Done(), decided: make(chan struct{}), lease: time.AfterFunc(o.o.HoldTime, cancel)}
 	if p.holds == nil {
 		p.holds = map[uint64]*rangeHold{}
 	}
 	p.holds[w.lock] = h
+	if m.Share {
+		h.capability = o.shares.add(x, w)
+	}
 	o.done.Go(func() {
 		defer context.AfterFunc(o.ctx, cancel)()
 		e, _ := o.healing.envs.Get().(*env.Env)
@@ -87,6 +95,7 @@ func (o *OST) startHoldLocked(ctx context.Context, p *peer, w wanted, m *wirepb.
 		}
 		close(h.decided)
 		<-ctx.Done()
+		o.shares.remove(h.capability)
 		p.mu.Lock()
 		delete(p.holds, w.lock)
 		p.mu.Unlock()

@@ -75,6 +75,9 @@ type Options struct {
 	SwitchAccounting bool
 	// AwaitMDT keeps clients out until the MDT has confirmed that the data directory is current.
 	AwaitMDT bool
+	// Transport reaches other OSTs, at the addresses that AddressesOf returns for a name. Without them every fetch fails as unreachable.
+	Transport   rpc.Transport
+	AddressesOf func(target string) []string
 }
 
 // CommitEveryDefault is how long a client has to keep its copy of what it wrote. A flush each two seconds keeps the host's
@@ -106,6 +109,8 @@ type OST struct {
 	reclaimer     reclaimer
 	permits       permits
 	healing       healing
+	shares        shares
+	sources       *sources
 	offer         offer
 	standing      standing
 	confirmations *confirmations
@@ -187,6 +192,7 @@ func (s *OST) serve() (err error) {
 	s.o.Memory.Join(s.ofd.Cache)
 	s.register()
 	s.done.Go(s.ofd.Committer.Run)
+	s.done.Go(func() { s.sources.run(s.ctx) })
 	s.done.Go(func() { s.confirmations.run(s.callMDT) })
 	s.done.Go(func() { s.reportSyncs(s.confirmations.ctx) })
 	return nil
@@ -211,6 +217,7 @@ func open(o Options) (*OST, error) {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.healing.started = time.Now()
+	s.sources = newSources(o)
 	if o.Stats != nil {
 		s.jobs.Register(o.Stats, "obdfilter."+o.Name, "ost", o.Name)
 	}
@@ -294,6 +301,9 @@ func (o *Options) defaults() {
 
 // Connect implements rpc.Target.
 func (o *OST) Connect(ctx context.Context, conn *rpc.Conn, r *wirepb.ConnectRequest) (rpc.Session, *wirepb.ConnectReply, error) {
+	if r.Kind == rpc.KindOST {
+		return o.shares.connect(o.t, r)
+	}
 	if r.Kind == rpc.KindMDT && !r.Bulk { // A bulk connection only joins an export.
 		return o.connectMDT(ctx, conn, r)
 	}

@@ -189,6 +189,8 @@ const (
 	// DIGEST_OUTDATED is DIGEST of the 4 MiB from start on, without a hold. It is for outdated objects and the stale
 	// copies beside them. It also tells what AGE does, and next for the rest of the object.
 	HealRequest_DIGEST_OUTDATED HealRequest_Verb = 13
+	// FETCH reads [start, end) from source, and writes it to the object as a WRITE under the hold would. The range is at most 4 MiB.
+	HealRequest_FETCH HealRequest_Verb = 14
 )
 
 // Enum value maps for HealRequest_Verb.
@@ -208,6 +210,7 @@ var (
 		11: "ACCEPT",
 		12: "DECLINE",
 		13: "DIGEST_OUTDATED",
+		14: "FETCH",
 	}
 	HealRequest_Verb_value = map[string]int32{
 		"STATE":           0,
@@ -224,6 +227,7 @@ var (
 		"ACCEPT":          11,
 		"DECLINE":         12,
 		"DIGEST_OUTDATED": 13,
+		"FETCH":           14,
 	}
 )
 
@@ -12424,7 +12428,10 @@ type HealRequest struct {
 	// uncached makes DIGEST pass the host's page cache.
 	Uncached bool `protobuf:"varint,13,opt,name=uncached,proto3" json:"uncached,omitempty"`
 	// placement is stored with the object by STAT, and by a HOLD with a fence.
-	Placement     *Placement `protobuf:"bytes,14,opt,name=placement,proto3" json:"placement,omitempty"`
+	Placement *Placement `protobuf:"bytes,14,opt,name=placement,proto3" json:"placement,omitempty"`
+	// share asks HOLD for a capability, with which another OST can read the first 4 MiB of the range while the hold lasts.
+	Share         bool         `protobuf:"varint,15,opt,name=share,proto3" json:"share,omitempty"`
+	Source        *FetchSource `protobuf:"bytes,16,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12557,6 +12564,83 @@ func (x *HealRequest) GetPlacement() *Placement {
 	return nil
 }
 
+func (x *HealRequest) GetShare() bool {
+	if x != nil {
+		return x.Share
+	}
+	return false
+}
+
+func (x *HealRequest) GetSource() *FetchSource {
+	if x != nil {
+		return x.Source
+	}
+	return nil
+}
+
+// FetchSource is a shared hold at another OST.
+type FetchSource struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// target is the OST's name.
+	Target []byte `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	// object has the hold's capability.
+	Object        *Object `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
+	Hold          uint64  `protobuf:"fixed64,3,opt,name=hold,proto3" json:"hold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchSource) Reset() {
+	*x = FetchSource{}
+	mi := &file_wire_proto_msgTypes[139]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchSource) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchSource) ProtoMessage() {}
+
+func (x *FetchSource) ProtoReflect() protoreflect.Message {
+	mi := &file_wire_proto_msgTypes[139]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchSource.ProtoReflect.Descriptor instead.
+func (*FetchSource) Descriptor() ([]byte, []int) {
+	return file_wire_proto_rawDescGZIP(), []int{139}
+}
+
+func (x *FetchSource) GetTarget() []byte {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *FetchSource) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *FetchSource) GetHold() uint64 {
+	if x != nil {
+		return x.Hold
+	}
+	return 0
+}
+
 type HealReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first fields are in every reply. evictions counts the clients with write locks that this start of the OST has evicted, and
@@ -12594,14 +12678,21 @@ type HealReply struct {
 	// offer answers STATE: outdated objects, with their files, whose old contents an administrator wants served.
 	Offer []*Object `protobuf:"bytes,23,rep,name=offer,proto3" json:"offer,omitempty"`
 	// preferred answers AGE of an outdated object: an administrator wants it to win where the order of outdated copies is not known.
-	Preferred     bool `protobuf:"varint,25,opt,name=preferred,proto3" json:"preferred,omitempty"`
+	Preferred bool `protobuf:"varint,25,opt,name=preferred,proto3" json:"preferred,omitempty"`
+	// capability answers a HOLD with share.
+	Capability []byte `protobuf:"bytes,26,opt,name=capability,proto3" json:"capability,omitempty"`
+	// fetched answers FETCH: the bytes written, which are fewer than asked for where the source ends.
+	Fetched uint32 `protobuf:"varint,27,opt,name=fetched,proto3" json:"fetched,omitempty"`
+	// fetch_error says why FETCH could not read the source, and has written nothing. unreachable says that the source has not replied.
+	FetchError    []byte `protobuf:"bytes,28,opt,name=fetch_error,json=fetchError,proto3" json:"fetch_error,omitempty"`
+	Unreachable   bool   `protobuf:"varint,29,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HealReply) Reset() {
 	*x = HealReply{}
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12613,7 +12704,7 @@ func (x *HealReply) String() string {
 func (*HealReply) ProtoMessage() {}
 
 func (x *HealReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[139]
+	mi := &file_wire_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12626,7 +12717,7 @@ func (x *HealReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealReply.ProtoReflect.Descriptor instead.
 func (*HealReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{139}
+	return file_wire_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *HealReply) GetRecovering() bool {
@@ -12797,6 +12888,34 @@ func (x *HealReply) GetPreferred() bool {
 	return false
 }
 
+func (x *HealReply) GetCapability() []byte {
+	if x != nil {
+		return x.Capability
+	}
+	return nil
+}
+
+func (x *HealReply) GetFetched() uint32 {
+	if x != nil {
+		return x.Fetched
+	}
+	return 0
+}
+
+func (x *HealReply) GetFetchError() []byte {
+	if x != nil {
+		return x.FetchError
+	}
+	return nil
+}
+
+func (x *HealReply) GetUnreachable() bool {
+	if x != nil {
+		return x.Unreachable
+	}
+	return false
+}
+
 // FenceRefusal says that a client of a file was refused by a layout fence.
 type FenceRefusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -12809,7 +12928,7 @@ type FenceRefusal struct {
 
 func (x *FenceRefusal) Reset() {
 	*x = FenceRefusal{}
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12821,7 +12940,7 @@ func (x *FenceRefusal) String() string {
 func (*FenceRefusal) ProtoMessage() {}
 
 func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[140]
+	mi := &file_wire_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12834,7 +12953,7 @@ func (x *FenceRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRefusal.ProtoReflect.Descriptor instead.
 func (*FenceRefusal) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{140}
+	return file_wire_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *FenceRefusal) GetSeq() uint64 {
@@ -12879,7 +12998,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12891,7 +13010,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[141]
+	mi := &file_wire_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12904,7 +13023,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{141}
+	return file_wire_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *TrashRequest) GetCaller() *Caller {
@@ -13001,7 +13120,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13013,7 +13132,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[142]
+	mi := &file_wire_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13026,7 +13145,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{142}
+	return file_wire_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *TrashReply) GetResult() []byte {
@@ -13046,7 +13165,7 @@ type ReclaimRequest struct {
 
 func (x *ReclaimRequest) Reset() {
 	*x = ReclaimRequest{}
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13058,7 +13177,7 @@ func (x *ReclaimRequest) String() string {
 func (*ReclaimRequest) ProtoMessage() {}
 
 func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[143]
+	mi := &file_wire_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13071,7 +13190,7 @@ func (x *ReclaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReclaimRequest.ProtoReflect.Descriptor instead.
 func (*ReclaimRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{143}
+	return file_wire_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ReclaimRequest) GetAvailBytes() uint64 {
@@ -13099,7 +13218,7 @@ type DelegateRequest struct {
 
 func (x *DelegateRequest) Reset() {
 	*x = DelegateRequest{}
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13111,7 +13230,7 @@ func (x *DelegateRequest) String() string {
 func (*DelegateRequest) ProtoMessage() {}
 
 func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[144]
+	mi := &file_wire_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13124,7 +13243,7 @@ func (x *DelegateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateRequest.ProtoReflect.Descriptor instead.
 func (*DelegateRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{144}
+	return file_wire_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *DelegateRequest) GetSeqs() []uint64 {
@@ -13180,7 +13299,7 @@ type QuotaOwner struct {
 
 func (x *QuotaOwner) Reset() {
 	*x = QuotaOwner{}
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13192,7 +13311,7 @@ func (x *QuotaOwner) String() string {
 func (*QuotaOwner) ProtoMessage() {}
 
 func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[145]
+	mi := &file_wire_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13205,7 +13324,7 @@ func (x *QuotaOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaOwner.ProtoReflect.Descriptor instead.
 func (*QuotaOwner) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{145}
+	return file_wire_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *QuotaOwner) GetUid() uint32 {
@@ -13249,7 +13368,7 @@ type DelegateReply struct {
 
 func (x *DelegateReply) Reset() {
 	*x = DelegateReply{}
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13261,7 +13380,7 @@ func (x *DelegateReply) String() string {
 func (*DelegateReply) ProtoMessage() {}
 
 func (x *DelegateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[146]
+	mi := &file_wire_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13274,7 +13393,7 @@ func (x *DelegateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegateReply.ProtoReflect.Descriptor instead.
 func (*DelegateReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{146}
+	return file_wire_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *DelegateReply) GetLayout() []byte {
@@ -13331,7 +13450,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13343,7 +13462,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[147]
+	mi := &file_wire_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13356,7 +13475,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{147}
+	return file_wire_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *BatchRequest) GetCallers() []*Caller {
@@ -13417,7 +13536,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13429,7 +13548,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[148]
+	mi := &file_wire_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13442,7 +13561,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{148}
+	return file_wire_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Change) GetKind() uint32 {
@@ -13589,7 +13708,7 @@ type BatchReply struct {
 
 func (x *BatchReply) Reset() {
 	*x = BatchReply{}
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13601,7 +13720,7 @@ func (x *BatchReply) String() string {
 func (*BatchReply) ProtoMessage() {}
 
 func (x *BatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[149]
+	mi := &file_wire_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13614,7 +13733,7 @@ func (x *BatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchReply.ProtoReflect.Descriptor instead.
 func (*BatchReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{149}
+	return file_wire_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *BatchReply) GetRecovery() []byte {
@@ -13643,7 +13762,7 @@ type RecallRequest struct {
 
 func (x *RecallRequest) Reset() {
 	*x = RecallRequest{}
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13655,7 +13774,7 @@ func (x *RecallRequest) String() string {
 func (*RecallRequest) ProtoMessage() {}
 
 func (x *RecallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[150]
+	mi := &file_wire_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13668,7 +13787,7 @@ func (x *RecallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
 func (*RecallRequest) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{150}
+	return file_wire_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *RecallRequest) GetInos() []uint64 {
@@ -13695,7 +13814,7 @@ type RecallReply struct {
 
 func (x *RecallReply) Reset() {
 	*x = RecallReply{}
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13707,7 +13826,7 @@ func (x *RecallReply) String() string {
 func (*RecallReply) ProtoMessage() {}
 
 func (x *RecallReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[151]
+	mi := &file_wire_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13720,7 +13839,7 @@ func (x *RecallReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
 func (*RecallReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{151}
+	return file_wire_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *RecallReply) GetFloor() uint64 {
@@ -13745,7 +13864,7 @@ type TruncateNotice struct {
 
 func (x *TruncateNotice) Reset() {
 	*x = TruncateNotice{}
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13757,7 +13876,7 @@ func (x *TruncateNotice) String() string {
 func (*TruncateNotice) ProtoMessage() {}
 
 func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[152]
+	mi := &file_wire_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13770,7 +13889,7 @@ func (x *TruncateNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNotice.ProtoReflect.Descriptor instead.
 func (*TruncateNotice) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{152}
+	return file_wire_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *TruncateNotice) GetSeq() uint64 {
@@ -13813,7 +13932,7 @@ type TruncateNoticeReply struct {
 
 func (x *TruncateNoticeReply) Reset() {
 	*x = TruncateNoticeReply{}
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13825,7 +13944,7 @@ func (x *TruncateNoticeReply) String() string {
 func (*TruncateNoticeReply) ProtoMessage() {}
 
 func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[153]
+	mi := &file_wire_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13838,7 +13957,7 @@ func (x *TruncateNoticeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateNoticeReply.ProtoReflect.Descriptor instead.
 func (*TruncateNoticeReply) Descriptor() ([]byte, []int) {
-	return file_wire_proto_rawDescGZIP(), []int{153}
+	return file_wire_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *TruncateNoticeReply) GetReady() bool {
@@ -13866,7 +13985,7 @@ type ParentsReply_Link struct {
 
 func (x *ParentsReply_Link) Reset() {
 	*x = ParentsReply_Link{}
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13878,7 +13997,7 @@ func (x *ParentsReply_Link) String() string {
 func (*ParentsReply_Link) ProtoMessage() {}
 
 func (x *ParentsReply_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_wire_proto_msgTypes[154]
+	mi := &file_wire_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15051,7 +15170,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05ctime\x18\v \x01(\x12R\x05ctime\"8\n" +
 	"\x0eDestroyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x10\n" +
-	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xd8\x04\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\"\xab\x05\n" +
 	"\vHealRequest\x121\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x1d.strake.wire.HealRequest.VerbR\x04verb\x12+\n" +
 	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
@@ -15068,7 +15187,9 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"mtime_nsec\x18\f \x01(\rR\tmtimeNsec\x12\x1a\n" +
 	"\buncached\x18\r \x01(\bR\buncached\x124\n" +
-	"\tplacement\x18\x0e \x01(\v2\x16.strake.wire.PlacementR\tplacement\"\xb4\x01\n" +
+	"\tplacement\x18\x0e \x01(\v2\x16.strake.wire.PlacementR\tplacement\x12\x14\n" +
+	"\x05share\x18\x0f \x01(\bR\x05share\x120\n" +
+	"\x06source\x18\x10 \x01(\v2\x18.strake.wire.FetchSourceR\x06source\"\xbf\x01\n" +
 	"\x04Verb\x12\t\n" +
 	"\x05STATE\x10\x00\x12\n" +
 	"\n" +
@@ -15088,7 +15209,12 @@ const file_wire_proto_rawDesc = "" +
 	"\n" +
 	"\x06ACCEPT\x10\v\x12\v\n" +
 	"\aDECLINE\x10\f\x12\x13\n" +
-	"\x0fDIGEST_OUTDATED\x10\r\"\xca\x05\n" +
+	"\x0fDIGEST_OUTDATED\x10\r\x12\t\n" +
+	"\x05FETCH\x10\x0e\"f\n" +
+	"\vFetchSource\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\fR\x06target\x12+\n" +
+	"\x06object\x18\x02 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x12\n" +
+	"\x04hold\x18\x03 \x01(\x06R\x04hold\"\xc7\x06\n" +
 	"\tHealReply\x12\x1e\n" +
 	"\n" +
 	"recovering\x18\x01 \x01(\bR\n" +
@@ -15120,7 +15246,14 @@ const file_wire_proto_rawDesc = "" +
 	"unfinished\x12\x1a\n" +
 	"\boutdated\x18\x16 \x01(\bR\boutdated\x12)\n" +
 	"\x05offer\x18\x17 \x03(\v2\x13.strake.wire.ObjectR\x05offer\x12\x1c\n" +
-	"\tpreferred\x18\x19 \x01(\bR\tpreferredJ\x04\b\x18\x10\x19\"H\n" +
+	"\tpreferred\x18\x19 \x01(\bR\tpreferred\x12\x1e\n" +
+	"\n" +
+	"capability\x18\x1a \x01(\fR\n" +
+	"capability\x12\x18\n" +
+	"\afetched\x18\x1b \x01(\rR\afetched\x12\x1f\n" +
+	"\vfetch_error\x18\x1c \x01(\fR\n" +
+	"fetchError\x12 \n" +
+	"\vunreachable\x18\x1d \x01(\bR\vunreachableJ\x04\b\x18\x10\x19\"H\n" +
 	"\fFenceRefusal\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x06R\x03seq\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\rR\x03oid\x12\x14\n" +
@@ -15224,7 +15357,7 @@ func file_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 155)
+var file_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 156)
 var file_wire_proto_goTypes = []any{
 	(ConnectReply_Verdict)(0),    // 0: strake.wire.ConnectReply.Verdict
 	(MirrorRequest_Verb)(0),      // 1: strake.wire.MirrorRequest.Verb
@@ -15368,22 +15501,23 @@ var file_wire_proto_goTypes = []any{
 	(*Placement)(nil),            // 139: strake.wire.Placement
 	(*DestroyRequest)(nil),       // 140: strake.wire.DestroyRequest
 	(*HealRequest)(nil),          // 141: strake.wire.HealRequest
-	(*HealReply)(nil),            // 142: strake.wire.HealReply
-	(*FenceRefusal)(nil),         // 143: strake.wire.FenceRefusal
-	(*TrashRequest)(nil),         // 144: strake.wire.TrashRequest
-	(*TrashReply)(nil),           // 145: strake.wire.TrashReply
-	(*ReclaimRequest)(nil),       // 146: strake.wire.ReclaimRequest
-	(*DelegateRequest)(nil),      // 147: strake.wire.DelegateRequest
-	(*QuotaOwner)(nil),           // 148: strake.wire.QuotaOwner
-	(*DelegateReply)(nil),        // 149: strake.wire.DelegateReply
-	(*BatchRequest)(nil),         // 150: strake.wire.BatchRequest
-	(*Change)(nil),               // 151: strake.wire.Change
-	(*BatchReply)(nil),           // 152: strake.wire.BatchReply
-	(*RecallRequest)(nil),        // 153: strake.wire.RecallRequest
-	(*RecallReply)(nil),          // 154: strake.wire.RecallReply
-	(*TruncateNotice)(nil),       // 155: strake.wire.TruncateNotice
-	(*TruncateNoticeReply)(nil),  // 156: strake.wire.TruncateNoticeReply
-	(*ParentsReply_Link)(nil),    // 157: strake.wire.ParentsReply.Link
+	(*FetchSource)(nil),          // 142: strake.wire.FetchSource
+	(*HealReply)(nil),            // 143: strake.wire.HealReply
+	(*FenceRefusal)(nil),         // 144: strake.wire.FenceRefusal
+	(*TrashRequest)(nil),         // 145: strake.wire.TrashRequest
+	(*TrashReply)(nil),           // 146: strake.wire.TrashReply
+	(*ReclaimRequest)(nil),       // 147: strake.wire.ReclaimRequest
+	(*DelegateRequest)(nil),      // 148: strake.wire.DelegateRequest
+	(*QuotaOwner)(nil),           // 149: strake.wire.QuotaOwner
+	(*DelegateReply)(nil),        // 150: strake.wire.DelegateReply
+	(*BatchRequest)(nil),         // 151: strake.wire.BatchRequest
+	(*Change)(nil),               // 152: strake.wire.Change
+	(*BatchReply)(nil),           // 153: strake.wire.BatchReply
+	(*RecallRequest)(nil),        // 154: strake.wire.RecallRequest
+	(*RecallReply)(nil),          // 155: strake.wire.RecallReply
+	(*TruncateNotice)(nil),       // 156: strake.wire.TruncateNotice
+	(*TruncateNoticeReply)(nil),  // 157: strake.wire.TruncateNoticeReply
+	(*ParentsReply_Link)(nil),    // 158: strake.wire.ParentsReply.Link
 }
 var file_wire_proto_depIdxs = []int32{
 	9,   // 0: strake.wire.ConnectRequest.proof:type_name -> strake.wire.Proof
@@ -15479,7 +15613,7 @@ var file_wire_proto_depIdxs = []int32{
 	29,  // 90: strake.wire.LayoutEditRequest.want:type_name -> strake.wire.LockWant
 	5,   // 91: strake.wire.SwapLayoutsRequest.caller:type_name -> strake.wire.Caller
 	29,  // 92: strake.wire.SwapLayoutsRequest.want:type_name -> strake.wire.LockWant
-	157, // 93: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
+	158, // 93: strake.wire.ParentsReply.links:type_name -> strake.wire.ParentsReply.Link
 	5,   // 94: strake.wire.MirrorRequest.caller:type_name -> strake.wire.Caller
 	1,   // 95: strake.wire.MirrorRequest.verb:type_name -> strake.wire.MirrorRequest.Verb
 	123, // 96: strake.wire.MirrorReply.differences:type_name -> strake.wire.MirrorDifference
@@ -15498,18 +15632,20 @@ var file_wire_proto_depIdxs = []int32{
 	2,   // 109: strake.wire.HealRequest.verb:type_name -> strake.wire.HealRequest.Verb
 	124, // 110: strake.wire.HealRequest.object:type_name -> strake.wire.Object
 	139, // 111: strake.wire.HealRequest.placement:type_name -> strake.wire.Placement
-	143, // 112: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
-	124, // 113: strake.wire.HealReply.offer:type_name -> strake.wire.Object
-	5,   // 114: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
-	148, // 115: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
-	5,   // 116: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
-	151, // 117: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
-	6,   // 118: strake.wire.Change.attr:type_name -> strake.wire.Attr
-	119, // [119:119] is the sub-list for method output_type
-	119, // [119:119] is the sub-list for method input_type
-	119, // [119:119] is the sub-list for extension type_name
-	119, // [119:119] is the sub-list for extension extendee
-	0,   // [0:119] is the sub-list for field type_name
+	142, // 112: strake.wire.HealRequest.source:type_name -> strake.wire.FetchSource
+	124, // 113: strake.wire.FetchSource.object:type_name -> strake.wire.Object
+	144, // 114: strake.wire.HealReply.refusals:type_name -> strake.wire.FenceRefusal
+	124, // 115: strake.wire.HealReply.offer:type_name -> strake.wire.Object
+	5,   // 116: strake.wire.TrashRequest.caller:type_name -> strake.wire.Caller
+	149, // 117: strake.wire.DelegateRequest.owners:type_name -> strake.wire.QuotaOwner
+	5,   // 118: strake.wire.BatchRequest.callers:type_name -> strake.wire.Caller
+	152, // 119: strake.wire.BatchRequest.changes:type_name -> strake.wire.Change
+	6,   // 120: strake.wire.Change.attr:type_name -> strake.wire.Attr
+	121, // [121:121] is the sub-list for method output_type
+	121, // [121:121] is the sub-list for method input_type
+	121, // [121:121] is the sub-list for extension type_name
+	121, // [121:121] is the sub-list for extension extendee
+	0,   // [0:121] is the sub-list for field type_name
 }
 
 func init() { file_wire_proto_init() }
@@ -15523,7 +15659,7 @@ func file_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wire_proto_rawDesc), len(file_wire_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   155,
+			NumMessages:   156,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
