@@ -109,6 +109,9 @@ func (s *Set) Away(ost layout.OSTIndex) bool {
 	return false
 }
 
+// Fetches reports whether the OST had wire.FeatureFetch at the last connect.
+func (o *OSP) Fetches() bool { return o.fetches.Load() }
+
 // News changes when the OST has something for the healer: see wirepb.StatfsReply.
 func (o *OSP) News() uint64 { return o.news.Load() }
 

@@ -40,6 +40,7 @@ type OSP struct {
 	quotaSerial atomic.Uint64 // as the OST told it at the last connect
 	location    atomic.Pointer[Location]
 	mirrors     atomic.Bool         // it has wire.FeatureMirror
+	fetches     atomic.Bool         // it has wire.FeatureFetch
 	entered     time.Time           // when the set has heard of it
 	came        atomic.Int64        // when it came up last, Unix ns
 	moving      *semaphore.Weighted // places for requests of Do
@@ -143,6 +144,7 @@ func (o *OSP) connected(r *wirepb.ConnectReply) {
 	}
 	o.mu.Unlock()
 	o.mirrors.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureMirror))
+	o.fetches.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureFetch))
 	o.came.Store(time.Now().UnixNano())
 	o.setUp(!o.sick.Load())
 	o.set.notify()

@@ -8,8 +8,13 @@ import (
 
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/osp"
+	"golang.org/x/sync/errgroup"
 )
+
+// stripesAtOnce bounds the stripes of one file that are copied in parallel.
+const stripesAtOnce = 16
 
 // copy carries out the file's transfers. Those that succeed count even if others fail.
 func (w work) copy(ctx context.Context) error {
@@ -22,28 +27,8 @@ func (w work) copy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var passes []*pass
-	for _, t := range transfers {
-		c, target := file.Layout.FindCopy(t.target.Stripe)
-		sources := w.view.Load().sources(stripe{component: c, index: target.Index, copies: c.CopiesOf(target.Index)})
-		if len(sources) == 0 {
-			failure = cmp.Or(failure, errors.New("no OST with a copy in sync is up"))
-			continue
-		}
-		p := w.newPass(passCopy, file, []layout.Copy{sources[0], *target})
-		p.patience, p.advance = w.failures, w.advance
-		err := p.run(ctx)
-		if err == nil && p.lost.Load() {
-			err = errDamaged
-		}
-		if err == nil {
-			err = p.markComplete()
-		}
-		failure = cmp.Or(failure, err)
-		if err == nil {
-			passes = append(passes, p)
-		}
-	}
+	passes, err := w.fillAll(ctx, file, transfers)
+	failure = cmp.Or(failure, err)
 	if passes, err = w.confirm(passes); len(passes) == 0 {
 		return cmp.Or(failure, err)
 	}
@@ -60,6 +45,51 @@ func (w work) copy(ctx context.Context) error {
 		return nil
 	})
 	return cmp.Or(err, failure)
+}
+
+// fillAll runs the passes of the transfers, and returns those that have succeeded and the error of another one. Stripes are copied in
+// parallel. The transfers of one stripe take turns, since each begins by holding all of the same source.
+func (w work) fillAll(ctx context.Context, file *heal.File, transfers []transfer) ([]*pass, error) {
+	passes, errs := make([]*pass, len(transfers)), make([]error, len(transfers))
+	byPrimary := map[layout.Stripe][]int{}
+	for i, t := range transfers {
+		c, target := file.Layout.FindCopy(t.target.Stripe)
+		primary := c.Stripes[target.Index]
+		byPrimary[primary] = append(byPrimary[primary], i)
+	}
+	var all errgroup.Group
+	all.SetLimit(stripesAtOnce)
+	for _, ofStripe := range byPrimary {
+		all.Go(func() error {
+			for _, i := range ofStripe {
+				passes[i], errs[i] = w.fill(ctx, file, transfers[i])
+			}
+			return nil
+		})
+	}
+	_ = all.Wait() // The errors are in errs.
+	return slices.DeleteFunc(passes, func(p *pass) bool { return p == nil }), cmp.Or(errs...)
+}
+
+// fill runs the pass of one transfer, and returns it if it has succeeded.
+func (w work) fill(ctx context.Context, file *heal.File, t transfer) (*pass, error) {
+	c, target := file.Layout.FindCopy(t.target.Stripe)
+	sources := w.view.Load().sources(stripe{component: c, index: target.Index, copies: c.CopiesOf(target.Index)})
+	if len(sources) == 0 {
+		return nil, errors.New("no OST with a copy in sync is up")
+	}
+	p := w.newPass(passCopy, file, []layout.Copy{sources[0], *target})
+	p.patience, p.advance = w.failures, w.advance
+	if err := p.run(ctx); err != nil {
+		return nil, err
+	}
+	if p.lost.Load() {
+		return nil, errDamaged
+	}
+	if err := p.markComplete(); err != nil {
+		return nil, err
+	}
+	return p, nil
 }
 
 // reserve gives the transfers that need one an object. It returns those that can begin, and the error of another one.

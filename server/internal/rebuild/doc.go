@@ -13,6 +13,8 @@
 //   - order: what a drain or a rebalance wants of one file.
 //   - job: a file that has steps left. lane: a queue of jobs with workers of its own, so that a rebuild does not delay a repair.
 //   - pass: one walk over the objects of a stripe, range by range. hold: a range lock at an OST.
+//   - fetch: an OST reads blocks from another one, on the healer's order. relay: the MDS reads and writes them, where a fetch is not possible.
+//   - thread: the right to work on one range, which a pacer gives. It counts at each of the range's OSTs, and unless they fetch, at the MDS.
 //   - orphan: a kept object of package osp. To reattach one is to put it into the layout of the file that it names.
 //   - census: the count of all files by their usable copies. sweep: a search for files with steps left.
 //
@@ -22,6 +24,9 @@
 // the end of that step has been so throughout.
 //
 // Invariant: a block is written only with its range held on source and target, after the layout has been checked with both held.
+//
+// Invariant: a fetch is a relay's two requests without the MDS in between. The source serves the read only while its hold lasts, and the
+// target writes only if its own has lasted until the bytes are there. Both holds end with the MDT's connections.
 //
 // Invariant: a pass counts only if each of its OSTs has committed it, has neither restarted nor evicted a writer since the pass first held
 // its object, and still has the pass's layout fence.

@@ -43,6 +43,12 @@ func (in *incoming) admit(ost layout.OSTIndex, s osp.Space, bytes uint64) bool {
 	return true
 }
 
+func (in *incoming) at(ost layout.OSTIndex) uint64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.bytes[ost]
+}
+
 // release follows admit when the transfers have ended.
 func (in *incoming) release(transfers []transfer) {
 	time.AfterFunc(spaceLag, func() {
@@ -56,11 +62,32 @@ func (in *incoming) release(transfers []transfer) {
 	})
 }
 
+// reserveLessBusy lets the allocator choose twice, and keeps the object on the OST with fewer incoming bytes. One random choice leaves some
+// OSTs with far more to fetch than others, and a rebuild lasts until those are done.
+func (h *Healer) reserveLessBusy(ctx context.Context, wish osp.CopyWish) (*osp.Allocation, error) {
+	first, err := h.o.OSTs.Reserve(ctx, wish)
+	if err != nil {
+		return nil, err
+	}
+	if len(wish.Only) == 1 || h.incoming.at(first.Stripes()[0].OST) == 0 {
+		return first, nil
+	}
+	second, err := h.o.OSTs.Reserve(ctx, wish)
+	if err != nil {
+		return first, nil // One object is enough.
+	}
+	if h.incoming.at(second.Stripes()[0].OST) < h.incoming.at(first.Stripes()[0].OST) {
+		first, second = second, first
+	}
+	second.Cancel()
+	return first, nil
+}
+
 // reserveWithRoom reserves an object on one of places that admits a copy of so many bytes.
 func (h *Healer) reserveWithRoom(ctx context.Context, places []layout.OSTIndex, bytes uint64) (*osp.Allocation, error) {
 	wish := osp.CopyWish{Only: places, Bytes: bytes}
 	for {
-		a, err := h.o.OSTs.Reserve(ctx, wish)
+		a, err := h.reserveLessBusy(ctx, wish)
 		if err != nil {
 			return nil, err
 		}

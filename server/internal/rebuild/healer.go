@@ -41,6 +41,7 @@ type Healer struct {
 	running  sync.WaitGroup
 	counters counters
 	delaySec atomic.Int64
+	direct   atomic.Int64 // the parameter rebuild_direct
 	// pace is for copying, and express for the passes that must not wait behind a rebuild.
 	pace, express *pacer
 	buffers       sync.Pool

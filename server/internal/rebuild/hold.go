@@ -75,6 +75,7 @@ type hold struct {
 func (p *pass) take(ctx context.Context, m *member, r *heldRange, deadline time.Time) (h hold, err error) {
 	h = hold{member: m, number: p.h.holds.Add(1)}
 	request := &wirepb.HealRequest{Verb: wirepb.HealRequest_HOLD, Hold: h.number, Start: r.start, End: r.start + rangeBytes, Write: p.writes(m)}
+	request.Share = r.direct && inSync(m.Copy)
 	if r.whole {
 		request.End, request.Fence = extent.EOF, p.fence
 		request.Uid, request.Gid, request.Project = p.file.UID, p.file.GID, p.file.ProjID
@@ -120,11 +121,16 @@ func (p *pass) withRange(ctx context.Context, r *heldRange, fn func(*heldRange) 
 
 // tryRange is one try of withRange. It returns the member that it could not hold.
 func (p *pass) tryRange(ctx context.Context, r *heldRange, patience time.Duration, fn func(*heldRange) error) (_ *member, err error) {
-	if err := p.pace.acquire(ctx); err != nil {
+	osts := make([]layout.OSTIndex, len(p.members))
+	for i, m := range p.members {
+		osts[i] = m.OST
+	}
+	t, err := p.pace.acquire(ctx, osts, !r.direct)
+	if err != nil {
 		return nil, err
 	}
 	var worked time.Duration
-	defer func() { p.pace.release(time.Now().Add(-worked), r.copied) }()
+	defer func() { p.pace.release(t, time.Now().Add(-worked), r.copied) }()
 	r.holds, r.copied = make([]hold, len(p.members)), 0
 	deadline := time.Now().Add(patience)
 	for _, m := range slices.SortedFunc(slices.Values(p.members), func(a, b *member) int { return cmp.Compare(a.OST, b.OST) }) {

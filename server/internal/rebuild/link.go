@@ -47,6 +47,8 @@ type link struct {
 	news          uint64             // as of the last complete poll; guarded by mu
 	started, calm time.Time          // guarded by mu
 	meter         loadMeter          // guarded by mu
+	// unreached has the sources that the OST has failed to reach, and when it may try them again. guarded by mu
+	unreached map[layout.OSTIndex]time.Time
 }
 
 // do sends a request.
@@ -87,7 +89,7 @@ func (l *link) heal(m *wirepb.HealRequest) (*wirepb.HealReply, epoch, error) {
 	busy, calm := l.meter.observe(now, reply.Load), l.calm
 	l.mu.Unlock()
 	if busy {
-		l.h.pace.noteLoad(now)
+		l.h.pace.noteLoad(l.Index(), now)
 	}
 	if o := l.h.view.Load().osts[l.Index()]; !o.calm.Equal(calm) || !o.ready && !reply.Recovering {
 		l.h.refresh()

@@ -2,9 +2,12 @@ package rebuild
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/strakefs/strake/fs/layout"
 )
 
 const (
@@ -13,7 +16,7 @@ const (
 	// loadWindow is the shortest time over which that is measured, and loadMemory how long it is remembered.
 	loadWindow = 100 * time.Millisecond
 	loadMemory = time.Second
-	// While applications use the OSTs and no rate is set, one thread works, and rests restFactor times as long (BenchmarkRebuild).
+	// While applications use an OST and no rate is set, one thread works there, and rests restFactor times as long (BenchmarkRebuild).
 	restFactor = 2
 	// restMax bounds the rest that one range earns.
 	restMax = time.Second
@@ -34,68 +37,180 @@ func (m *loadMeter) observe(now time.Time, load uint64) (busy bool) {
 	return busy
 }
 
-// pacer bounds the ranges that are worked on at once, and so the memory, and their rate.
+// station is a server's part in a pacer: an OST, or the MDS. It is guarded by pacer.mu.
+type station struct {
+	running int64
+	// busyUntil is how long applications count as using it. No range starts before restUntil.
+	busyUntil, restUntil time.Time
+}
+
+// thread is the right to work on one range. granted is closed when it counts at its stations.
+type thread struct {
+	stations []*station
+	granted  chan struct{}
+}
+
+func (t *thread) count(n int64) {
+	for _, s := range t.stations {
+		s.running += n
+	}
+}
+
+// pacer bounds the ranges that each server works on at once, and so its memory, and the rate of all together.
 type pacer struct {
 	threads, rateMB atomic.Int64
-	// turn is held by the first in line, and poke wakes it.
-	turn, poke chan struct{}
 
-	mu        sync.Mutex
-	running   int64     // guarded by mu
-	next      time.Time // no range starts earlier; guarded by mu
-	busyUntil time.Time // guarded by mu
+	mu      sync.Mutex
+	osts    map[layout.OSTIndex]*station // guarded by mu
+	mds     station                      // guarded by mu
+	running int64                        // guarded by mu
+	next    time.Time                    // no range starts earlier; guarded by mu
+	// queue is in the order of arrival, and bounded by the healer's workers. guarded by mu
+	queue []*thread
+	alarm *time.Timer // ends the earliest rest that keeps a thread waiting; guarded by mu
 }
 
 func newPacer(threads int64) *pacer {
-	p := &pacer{turn: make(chan struct{}, 1), poke: make(chan struct{}, 1)}
+	p := &pacer{osts: map[layout.OSTIndex]*station{}}
 	p.threads.Store(threads)
 	return p
 }
 
-func (p *pacer) noteLoad(now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.busyUntil = now.Add(loadMemory)
+func (p *pacer) stationLocked(ost layout.OSTIndex) *station {
+	if p.osts[ost] == nil {
+		p.osts[ost] = &station{}
+	}
+	return p.osts[ost]
 }
 
-// acquire waits for a thread, which release gives back.
-func (p *pacer) acquire(ctx context.Context) error {
+func (p *pacer) noteLoad(ost layout.OSTIndex, now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stationLocked(ost).busyUntil = now.Add(loadMemory)
+}
+
+// acquire waits for a thread at the OSTs, and if asked to at the MDS. release gives it back.
+func (p *pacer) acquire(ctx context.Context, osts []layout.OSTIndex, atMDS bool) (*thread, error) {
+	t := p.enqueue(osts, atMDS)
 	select {
-	case p.turn <- struct{}{}:
-		defer func() { <-p.turn }()
+	case <-t.granted:
 	case <-ctx.Done():
 	}
-	for ctx.Err() == nil {
-		var rested <-chan time.Time
-		p.mu.Lock()
-		if rest := time.Until(p.next); rest > 0 {
-			rested = time.After(rest)
-		} else if p.running == 0 || p.running < p.threads.Load() && (p.rateMB.Load() > 0 || time.Now().After(p.busyUntil)) {
-			p.running++
-			p.mu.Unlock()
-			return nil
+	if err := ctx.Err(); err != nil {
+		p.withdraw(t)
+		return nil, err
+	}
+	return t, nil
+}
+
+func (p *pacer) enqueue(osts []layout.OSTIndex, atMDS bool) *thread {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := &thread{granted: make(chan struct{})}
+	for _, ost := range osts {
+		t.stations = append(t.stations, p.stationLocked(ost))
+	}
+	if atMDS {
+		t.stations = append(t.stations, &p.mds)
+	}
+	p.queue = append(p.queue, t)
+	p.grantLocked()
+	return t
+}
+
+// withdraw ends a thread that has done no work, whether it was granted or not.
+func (p *pacer) withdraw(t *thread) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if i := slices.Index(p.queue, t); i >= 0 {
+		p.queue = slices.Delete(p.queue, i, i+1)
+	} else {
+		p.running--
+		t.count(-1)
+	}
+	p.grantLocked()
+}
+
+// grantLocked starts the threads that have room. One may pass those that wait for other servers. The first in line keeps a place at each of
+// its stations meanwhile, or they might never have room at the same time.
+func (p *pacer) grantLocked() {
+	now := time.Now()
+	var wake time.Time
+	waiting := p.queue[:0]
+	for _, t := range p.queue {
+		rest := p.next
+		for _, s := range t.stations {
+			rest = later(rest, s.restUntil)
 		}
-		p.mu.Unlock()
-		select {
-		case <-rested:
-		case <-p.poke:
-		case <-ctx.Done():
+		resting := rest.After(now)
+		if !resting && p.hasRoomLocked(t, now) {
+			p.running++
+			t.count(1)
+			close(t.granted)
+			continue
+		}
+		if resting && (wake.IsZero() || rest.Before(wake)) {
+			wake = rest
+		}
+		if len(waiting) == 0 {
+			t.count(1)
+		}
+		waiting = append(waiting, t)
+	}
+	if len(waiting) > 0 {
+		waiting[0].count(-1)
+	}
+	clear(p.queue[len(waiting):])
+	p.queue = waiting
+	p.setAlarmLocked(wake)
+}
+
+func (p *pacer) hasRoomLocked(t *thread, now time.Time) bool {
+	threads, rate := p.threads.Load(), p.rateMB.Load()
+	// A range is charged to the rate when it ends, so those that run at once are a burst. It is kept to a second's worth.
+	if rate > 0 && p.running >= max(threads, rate<<20/rangeBytes) {
+		return false
+	}
+	for _, s := range t.stations {
+		yields := rate == 0 && now.Before(s.busyUntil)
+		if s.running >= threads || yields && s.running > 0 {
+			return false
 		}
 	}
-	return ctx.Err()
+	return true
+}
+
+// setAlarmLocked has grantLocked run at a time, or never if that is zero.
+func (p *pacer) setAlarmLocked(at time.Time) {
+	if p.alarm != nil {
+		p.alarm.Stop()
+	}
+	if at.IsZero() {
+		return
+	}
+	p.alarm = time.AfterFunc(time.Until(at), func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.grantLocked()
+	})
 }
 
 // release ends work that began at a time and has copied so many bytes.
-func (p *pacer) release(began time.Time, bytes uint64) {
+func (p *pacer) release(t *thread, began time.Time, bytes uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.running--
-	if now, rate := time.Now(), p.rateMB.Load(); rate > 0 {
+	t.count(-1)
+	now, rate := time.Now(), p.rateMB.Load()
+	if rate > 0 {
 		p.next = later(p.next, began).Add(time.Duration(bytes) * time.Second / time.Duration(rate<<20))
-	} else if began.Before(p.busyUntil) {
-		p.next = later(p.next, now.Add(min(restFactor*now.Sub(began), restMax)))
 	}
-	signal(p.poke)
+	for _, s := range t.stations {
+		if rate == 0 && began.Before(s.busyUntil) {
+			s.restUntil = later(s.restUntil, now.Add(min(restFactor*now.Sub(began), restMax)))
+		}
+	}
+	p.grantLocked()
 }
 
 // reset lets new bounds take effect at once.
@@ -103,7 +218,10 @@ func (p *pacer) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.next = time.Time{}
-	signal(p.poke)
+	for _, s := range p.osts {
+		s.restUntil = time.Time{}
+	}
+	p.grantLocked()
 }
 
 // signal leaves one token in c.

@@ -84,8 +84,13 @@ func (p *pass) valid(l *layout.Layout) bool {
 
 // mend makes the members equal in one range.
 func (p *pass) mend(ctx context.Context, r *heldRange) error {
+	r.direct = p.canFetch()
 	for {
 		err := p.withRange(ctx, r, p.equalize)
+		if errors.Is(err, errNotFetched) { // The range is held anew, because relaying takes a thread of the MDS.
+			r.direct = false
+			continue
+		}
 		wish, ok := errors.AsType[raiseError](err)
 		if !ok {
 			if err == nil && p.advance != nil && r.holds[0].state.Next < r.start+rangeBytes {

@@ -19,6 +19,8 @@ type heldRange struct {
 	start uint64
 	// whole holds all of the objects, so that their sizes stand still. start is 0 then.
 	whole bool
+	// direct says that the OSTs fetch the blocks from each other. Otherwise the MDS relays them.
+	direct bool
 	// holds are in the order of pass.members, and file was read with all of them held.
 	holds  []hold
 	file   *heal.File
@@ -143,21 +145,18 @@ func (p *pass) apply(r *heldRange, f fix) (err error) {
 			return err
 		}
 	}
-	buffer := p.h.buffers.Get().(*[rangeBytes]byte)
-	defer p.h.buffers.Put(buffer)
-	read := rpc.Request{Op: wire.OpRead, Into: buffer[:ext.Len()],
-		Body: &wirepb.ReadRequest{Object: from.object, Lock: from.number, Offset: ext.Start, Length: uint32(ext.Len())}}
-	if err := from.link.do(&read); err != nil {
+	transport := p.relay
+	if r.direct {
+		transport = p.fetch
+	}
+	n, err := transport(from, to, ext, r.file)
+	if err != nil {
 		return err
 	}
-	err = to.link.do(&rpc.Request{Op: wire.OpWrite, Bulk: [][]byte{buffer[:read.N]},
-		Body: &wirepb.WriteRequest{Object: to.object, Lock: to.number, Offset: ext.Start, Uid: r.file.UID, Gid: r.file.GID, Project: r.file.ProjID}})
-	if err == nil {
-		r.copied += uint64(read.N)
-		if p.kind == passCopy {
-			p.h.o.Files.Copied(r.file.FID, int64(read.N))
-		}
-		p.h.counters.copied.Add(int64(read.N))
+	r.copied += uint64(n)
+	if p.kind == passCopy {
+		p.h.o.Files.Copied(r.file.FID, int64(n))
 	}
-	return err
+	p.h.counters.copied.Add(int64(n))
+	return nil
 }

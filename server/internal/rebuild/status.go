@@ -23,7 +23,7 @@ const (
 	namedMax = 5
 )
 
-type counters struct{ copied, repaired, compared, settled, failed *stats.Counter }
+type counters struct{ copied, relayed, repaired, compared, settled, failed *stats.Counter }
 
 func (h *Healer) delay() time.Duration { return time.Duration(h.delaySec.Load()) * time.Second }
 
@@ -31,6 +31,7 @@ func (h *Healer) register() {
 	r, base := h.o.Stats, "lod."+stats.Element(h.o.Name)+"-mdtlov.rebuild_"
 	h.counters = counters{
 		copied:   r.Counter(base+"bytes_copied", "Bytes that the mover has sent from one copy to another."),
+		relayed:  r.Counter(base+"bytes_relayed", "The part of rebuild_bytes_copied that has passed through the MDS."),
 		repaired: r.Counter(base+"blocks_repaired", "Damaged blocks of 4 KiB that were rewritten from another copy."),
 		compared: r.Counter(base+"files_compared", "Files whose copies were compared after an eviction or a restart."),
 		settled:  r.Counter(base+"files_settled", "Files whose copies were known to be equal and on disk after their last writer."),
@@ -51,7 +52,9 @@ func (h *Healer) register() {
 	h.delaySec.Store(defaultDelaySec)
 	number("delay", "Seconds for which an OST may be down before its copies are made anew elsewhere.", &h.delaySec, 0, math.MaxInt32)
 	number("rate_mb", "MiB per second that the mover copies at most. 0: no fixed bound, but it yields to applications.", &h.pace.rateMB, 0, 1<<20)
-	number("threads", "Ranges of 4 MiB that the mover copies at once.", &h.pace.threads, 1, 32)
+	number("threads", "Ranges of 4 MiB that the mover copies at once from or to each OST, and through the MDS.", &h.pace.threads, 1, 32)
+	h.direct.Store(1)
+	number("direct", "1: OSTs copy from each other where they can. 0: all data passes through the MDS.", &h.direct, 0, 1)
 	r.Text(base+"status", "The state of all files' copies, as JSON.", func() string {
 		text, _ := json.Marshal(h.Status()) // It is plain data.
 		return string(text)
