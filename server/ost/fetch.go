@@ -7,6 +7,7 @@ import (
 	"github.com/strakefs/strake/fs/env"
 	"github.com/strakefs/strake/fs/extent"
 	"github.com/strakefs/strake/fs/failpoint"
+	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
@@ -18,12 +19,17 @@ import (
 // only of a hold that has ended.
 const fetchTime = 6 * time.Second
 
-// fetch serves FETCH. What goes wrong at the source or on the way is no error, and is told in r.
-func (o *OST) fetch(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealRequest, r *wirepb.HealReply) error {
-	id, err := objectOf(m.Object)
-	if err != nil {
-		return err
-	}
+// fetch is one FETCH being served.
+type fetch struct {
+	ost     *OST
+	mdt     *target.Export
+	call    *rpc.Call
+	request *wirepb.HealRequest
+}
+
+// serve fills bytes of the object id. What goes wrong at the source or on the way is no error, and is told in r.
+func (f fetch) serve(e *env.Env, id fid.ObjectID, r *wirepb.HealReply) error {
+	o, c, m := f.ost, f.call, f.request
 	w := wanted{id: id, ext: extent.Extent{Start: m.Start, End: m.End}, write: true, lock: m.Hold}
 	if w.ext.Empty() || w.ext.Len() > wire.BulkMax || m.Source == nil {
 		return status.Errorf(status.Invalid, "%s: FETCH of bytes %v, or without a source", o.o.Name, w.ext)
@@ -32,7 +38,7 @@ func (o *OST) fetch(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealReq
 		return err
 	}
 	// This renews the hold. It is not kept in use, since clients would then wait for the source beyond the hold's end.
-	if err := o.useHold(&scratchOf(e).access, peerOf(x), w); err != nil {
+	if err := o.useHold(&scratchOf(e).access, peerOf(f.mdt), w); err != nil {
 		return err
 	}
 	o.unlock(e)
@@ -60,11 +66,12 @@ func (o *OST) fetch(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealReq
 	}
 	c.Bulk = read.Into[:read.N]
 	r.Fetched = uint32(read.N)
-	return o.writeFetched(e, x, c, m, w)
+	return f.write(e, w)
 }
 
-// writeFetched writes c.Bulk as serveWrite does that of an MDT's WRITE.
-func (o *OST) writeFetched(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.HealRequest, w wanted) error {
+// write stores the call's bulk, as serveWrite does that of an MDT's WRITE.
+func (f fetch) write(e *env.Env, w wanted) error {
+	o, c, m := f.ost, f.call, f.request
 	if _, ok := o.o.FailPoints.Reach(failpoint.NoSpace, wire.OpWrite.String(), o.o.Name); ok {
 		return status.NoSpace
 	}
@@ -75,11 +82,11 @@ func (o *OST) writeFetched(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.
 	sc.write.Object = object
 	sc.write.Uid, sc.write.Gid, sc.write.Project = m.Uid, m.Gid, m.Project
 	sc.runs = append(sc.runs[:0], extent.Extent{Start: w.ext.Start, End: w.ext.Start + uint64(len(c.Bulk))})
-	if err := o.useHold(&sc.access, peerOf(x), w); err != nil {
+	if err := o.useHold(&sc.access, peerOf(f.mdt), w); err != nil {
 		return err
 	}
 	defer o.unlock(e)
-	if err := o.write(e, x, c, w.id); err != nil {
+	if err := o.write(e, f.mdt, c, w.id); err != nil {
 		return err
 	}
 	return o.updateLVB(e, w.id, false)

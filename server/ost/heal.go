@@ -122,7 +122,7 @@ func (o *OST) healObject(e *env.Env, x *target.Export, c *rpc.Call, m *wirepb.He
 			return o.describeBlocks(e, ob, m, r)
 		}
 	case wirepb.HealRequest_FETCH:
-		err = o.fetch(e, x, c, m, r)
+		err = fetch{ost: o, mdt: x, call: c, request: m}.serve(e, id, r)
 	case wirepb.HealRequest_RESIZE:
 		err = o.resize(e, x, c, m, id)
 	case wirepb.HealRequest_FIND_DAMAGE:
