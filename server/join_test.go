@@ -27,6 +27,7 @@ type secured struct {
 	mdsO, ossO       server.Options
 	mds              *server.Node
 	stopMDS, stopOSS func()
+	features         wire.Features // of who connects next
 }
 
 func newSecured(t *testing.T) *secured {
@@ -72,7 +73,7 @@ func (s *secured) connect(tr rpc.Transport, target string, kind uint32, uuid byt
 		addr = s.ossO.Config.Listen
 	}
 	i, err := rpc.NewImport(rpc.ImportOptions{Transport: tr, Addresses: []string{addr}, FSName: "strake", Target: target, UUID: [16]byte{uuid}, Kind: kind,
-		Peer: "host:/mnt (pid 1)"})
+		Peer: "host:/mnt (pid 1)", Features: s.features})
 	s.allowed("an import", err)
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
@@ -112,6 +113,22 @@ func (s *secured) shut(says string, tr rpc.Transport, target string, kind uint32
 }
 
 const firstMDT, firstOST = "strake-MDT0000", "strake-OST0000"
+
+func TestOSSConnectsToAnOSTOnlyToFetch(t *testing.T) {
+	t.Parallel()
+	s := newSecured(t)
+	client, oss := s.join("client", rpc.RoleClient), s.join("other", rpc.RoleOSS)
+	s.features = wire.FeatureFetch
+	s.shut("is for role client", client, firstOST, rpc.KindOST, 1)
+	s.shut("is for role oss", oss, firstOST, rpc.KindMDT, 1)
+	s.shut("is for role oss", oss, firstMDT, rpc.KindOST, 1)
+	i, err := s.connect(oss, firstOST, rpc.KindOST, 1)
+	s.allowed("an OSS", err)
+	read := &rpc.Request{Op: wire.OpRead, Body: &wirepb.ReadRequest{Object: &wirepb.Object{Id: 1}, Length: 1}, Into: make([]byte, 1)}
+	if err := i.Do(t.Context(), read); status.Of(err) != status.BadHandle {
+		t.Errorf("a read without a capability: %v", err)
+	}
+}
 
 func TestCertificateAllowsItsRoleOnly(t *testing.T) {
 	t.Parallel()

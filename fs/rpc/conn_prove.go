@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/strakefs/strake/fs/status"
@@ -93,9 +94,15 @@ func (cn *Conn) checkRole(r *wirepb.ConnectRequest) error {
 		need = RoleClient
 	case r.Kind == KindOST && string(r.Target) == "MGS": // as every server does
 		need = RoleServer
+	case r.Kind == KindOST && wire.Features(r.Features).Has(wire.FeatureFetch) && namesOST(string(r.Target)):
+		need = RoleServer // The OST serves it only the reads for which it has a capability.
 	}
 	if id := cn.Identity(); !id.May(need) {
 		return cn.Deny("the certificate of node %s is for role %v, and this connection needs %v", id.Node, id.Roles, need)
 	}
 	return nil
+}
+
+func namesOST(target string) bool {
+	return strings.HasPrefix(target[strings.LastIndexByte(target, '-')+1:], "OST")
 }
