@@ -79,6 +79,7 @@ func paramRules(c *config.Config) []paramRule {
 		{"osd-strake.*.scrub_busy_percent", between(1, 100)},
 		{"osd-strake.*.scrub_interval", between(0, 3650*86400)},
 		{"osd-strake.*.scrub_max_mb", mebibytes(1, 1<<20)},
+		{"oss.max_disk_calls", between(1, 8192)},
 	}
 }
 
