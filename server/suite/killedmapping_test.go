@@ -42,6 +42,9 @@ func storeAndCall(fd int, call string) error {
 	case "exit":
 		os.Exit(0)
 	case "close":
+		// The kernel may have written the pages back by itself meanwhile, and a close with nothing dirty needs no server.
+		b[0] = 'x'
+		b[len(b)-1] = 'x'
 		err = unix.Close(fd)
 	case "ftruncate":
 		err = unix.Ftruncate(fd, st.Size)
@@ -92,6 +95,12 @@ func TestStoresIntoMappingsOutliveAKillWhileServersAreDown(t *testing.T) {
 		for _, name := range servers {
 			m.node(t, name).terminate(t)
 		}
+		down := true
+		t.Cleanup(func() { // The removal of the directories would wait for the servers.
+			if down {
+				must(t, m.startServers(servers...))
+			}
+		})
 		for _, s := range storers {
 			must(t, s.start.Close())
 		}
@@ -122,6 +131,7 @@ func TestStoresIntoMappingsOutliveAKillWhileServersAreDown(t *testing.T) {
 				return errors.Join(last, first, f.Close())
 			})
 		}
+		down = false
 		must(t, m.startServers(servers...))
 		must(t, others.Wait())
 		want := "xz" + strings.Repeat("y\n", fileBytes/2-2) + "zx"
