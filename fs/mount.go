@@ -155,12 +155,26 @@ func (m *Mount) Unmount(ctx context.Context) error { return m.Stop(ctx, mountpoi
 
 // Stop is Unmount, but leaves the mount point blocked where guard says so.
 func (m *Mount) Stop(ctx context.Context, guard mountpoint.Guard) error {
+	err := m.stopKernel(ctx, guard)
+	return errors.Join(err, m.session.Close(ctx))
+}
+
+// Drain begins the stop of a mount with write-back: it ends the kernel's side, and waits until the servers have all deferred changes, however
+// long that takes. Stop must follow, and reports what has failed.
+func (m *Mount) Drain(guard mountpoint.Guard) {
+	if cache := m.session.Files().Cache; cache != nil {
+		_ = m.stopKernel(context.Background(), guard)
+		cache.Drain()
+	}
+}
+
+// stopKernel ends the kernel's side of the mount, unless that has ended. Its waits are bounded.
+func (m *Mount) stopKernel(ctx context.Context, guard mountpoint.Guard) error {
 	// First, because the kernel discards dirty mapped pages when the connection ends.
 	saving, endSaving := context.WithTimeout(ctx, mappingsTime)
 	m.session.Files().WriteBackMappings(saving)
 	endSaving()
 	limited, cancel := context.WithTimeout(ctx, busyTime)
 	defer cancel()
-	err := m.kernel.Stop(limited, guard)
-	return errors.Join(err, m.session.Close(ctx))
+	return m.kernel.Stop(limited, guard)
 }

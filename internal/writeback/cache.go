@@ -103,9 +103,10 @@ func (c *Cache) Drain() {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if count := c.log.len(); count > 0 {
-		c.o.Log.Info("unmounted: the client stays until the servers have its deferred changes", "changes", count)
+	if count := c.log.len(); count > 0 && !c.losses.ending {
+		c.o.Log.Info("unmounted: the client stays until the servers have its deferred changes; two signals discard them", "changes", count)
 	}
+	c.losses.ending = true
 	c.demandLocked(c.log.last)
 	_ = c.waitLocked(c.life, func() bool { return c.log.len() == 0 }) // Close reports what is left.
 }
@@ -113,10 +114,10 @@ func (c *Cache) Drain() {
 // Close sends what is deferred, for as long as ctx allows, and stops the cache.
 func (c *Cache) Close(ctx context.Context) error {
 	c.mu.Lock()
-	lost := c.losses.count
+	c.losses.ending = true
 	c.demandLocked(c.log.last)
 	err := c.waitLocked(ctx, func() bool { return c.log.len() == 0 && c.leaving == 0 })
-	if err != nil || c.losses.count != lost {
+	if err != nil || c.losses.atEnd {
 		err = fmt.Errorf("writeback: deferred changes are not stored: %w", cmp.Or(err, error(status.IO)))
 	}
 	c.cancel()

@@ -19,7 +19,8 @@ func TestWriteBackOfLargeFiles(t *testing.T) {
 	}{
 		{"whole", m.largeFilesArriveWhole}, {"open", m.openLargeFileIsRecalled}, {"many", m.largeFilesAreBounded},
 		{"quota", m.largeFilesMeetTheirLimit}, {"refused create", m.refusedUnnamedCreateIsOrdinary}, {"restart", m.largeFilesOutliveTheMDS},
-		{"failed write", m.failedWriteBackLosesTheName}, {"unmount", m.unmountedClientWaitsForTheOSTs}, {"killed", m.nameWaitsForItsBytes},
+		{"failed write", m.failedWriteBackLosesTheName}, {"unmount", m.unmountedClientWaitsForTheOSTs}, {"stop", m.stoppedClientWaitsForTheOSTs},
+		{"stop and eviction", m.stoppedClientReportsALoss}, {"two signals", m.secondSignalEndsTheWait}, {"killed", m.nameWaitsForItsBytes},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			must(t, os.Mkdir(m.at[0]+"/"+c.name, 0o755))
@@ -152,6 +153,58 @@ func (m *mounts) unmountedClientWaitsForTheOSTs(t *testing.T, here, there string
 	wantLargeFiles(t, there, 1, content)
 	wantOutput(t, there, "ls", "f0\nmarker")
 	m.killClient(t, 0)
+	m.startClient(t, 0)
+}
+
+// stopWithDeferredChanges leaves a large file and a marker in the first client, and sends it SIGTERM. The OSTs must be slow.
+func (m *mounts) stopWithDeferredChanges(t *testing.T, here string, content []byte) *node {
+	t.Helper()
+	writeFiles(t, here, 1, content)
+	must(t, os.WriteFile(here+"/marker", nil, 0o644))
+	client := m.client(t, 0)
+	client.signal(t, unix.SIGTERM)
+	client.said(t, "the client stays", 1)
+	return client
+}
+
+// awaitExit returns how the node's process has ended. Signal 0 is no signal.
+func (n *node) awaitExit() error { return n.stop(0, startTimeout) }
+
+// stoppedClientWaitsForTheOSTs: the OSTs take longer than the stop of a client without deferred changes may.
+func (m *mounts) stoppedClientWaitsForTheOSTs(t *testing.T, here, there string) {
+	content := largeContent()[:100_000]
+	m.failWrites(t, "delay_request", "11000")
+	defer m.failWrites(t, "0", "0")
+	must(t, m.stopWithDeferredChanges(t, here, content).awaitExit())
+	wantLargeFiles(t, there, 1, content)
+	wantOutput(t, there, "ls", "f0\nmarker")
+	m.startClient(t, 0)
+}
+
+// stoppedClientReportsALoss: the exit status is all that is left to tell of an eviction during the stop.
+func (m *mounts) stoppedClientReportsALoss(t *testing.T, here, there string) {
+	uuid := m.uuid(t, "mds", 0)
+	m.failWrites(t, "delay_request", "3000")
+	defer m.failWrites(t, "0", "0")
+	client := m.stopWithDeferredChanges(t, here, largeContent()[:100_000])
+	m.mustLctl(t, []string{"mds"}, "evict_client", "strake-MDT0000", uuid)
+	if err := client.awaitExit(); err == nil || !bytes.Contains(client.lastRun(), []byte("deferred changes are not stored")) {
+		t.Errorf("the client has not reported the loss: %v", err)
+	}
+	wantOutput(t, there, "ls", "")
+	m.startClient(t, 0)
+}
+
+func (m *mounts) secondSignalEndsTheWait(t *testing.T, here, there string) {
+	uuid := m.uuid(t, "mds", 0)
+	m.failWrites(t, "delay_request", "60000")
+	defer m.failWrites(t, "0", "0")
+	client := m.stopWithDeferredChanges(t, here, largeContent()[:100_000])
+	if err := client.stop(unix.SIGTERM, stopTimeout); err == nil || !bytes.Contains(client.lastRun(), []byte("forced to stop")) {
+		t.Errorf("the client has not reported the loss: %v", err)
+	}
+	m.mustLctl(t, []string{"mds"}, "evict_client", "strake-MDT0000", uuid)
+	wantOutput(t, there, "ls", "")
 	m.startClient(t, 0)
 }
 

@@ -137,6 +137,9 @@ func (r *runner) serve(node Node) error {
 	select {
 	case sig := <-r.signals:
 		r.log.Info("stopping", "signal", sig.String())
+		if err := r.drain(node, sig); err != nil {
+			return err
+		}
 		return r.stop(node, sig)
 	case err := <-ended:
 		// A part that failed has stopped the node; Close ends the rest of it in order.

@@ -233,6 +233,13 @@ func (p *Process) Wait() error {
 	}
 }
 
+// Drain takes the mounts with write-back from their users, and waits until the servers have their deferred changes. Stop must follow.
+func (p *Process) Drain(guard mountpoint.Guard) {
+	for _, m := range p.mounts {
+		m.Drain(guard)
+	}
+}
+
 // Close takes the parameter socket away, unmounts, then stops the targets, then the dashboard.
 func (p *Process) Close(ctx context.Context) error { return p.Stop(ctx, mountpoint.GuardNever) }
 
