@@ -289,7 +289,10 @@ func (h *Healer) sweep() {
 	h.rebuild.add(-int64(h.deferredFiles), -int64(h.deferredBytes))
 	h.deferredFiles, h.deferredBytes, h.swept = 0, 0, time.Now()
 	h.mu.Unlock()
-	err := h.sweepQueue()
+	err := h.eachQueued(h.ctx, func(f fid.FID) {
+		h.noteReplacements(f)
+		h.consider(f, nil)
+	})
 	if v := h.refresh(); err == nil && h.census.Load().misplaced(v) {
 		err = h.o.Files.Scan(h.ctx, fid.FID{}, func(file *heal.File) bool {
 			if l := &file.Layout; l.HasCopies() && !record.NeedsHealing(l) && len(situation{view: v, file: file}.transfers()) > 0 {
@@ -305,18 +308,18 @@ func (h *Healer) sweep() {
 	}
 }
 
-func (h *Healer) sweepQueue() error {
-	for after := (fid.FID{}); h.ctx.Err() == nil; {
+// eachQueued calls fn for each file in the MDT's heal queue.
+func (h *Healer) eachQueued(ctx context.Context, fn func(fid.FID)) error {
+	for after := (fid.FID{}); ctx.Err() == nil; {
 		files, err := h.o.Files.Queue(after, 1024)
 		if err != nil || len(files) == 0 {
 			return err
 		}
 		for _, after = range files {
-			h.noteReplacements(after)
-			h.consider(after, nil)
+			fn(after)
 		}
 	}
-	return h.ctx.Err()
+	return ctx.Err()
 }
 
 // noteReplacements marks the OSTs whose copies of a file are being replaced, so that a rebuild does not wait for rebuild_delay again after a

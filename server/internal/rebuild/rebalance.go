@@ -88,6 +88,20 @@ func (h *Healer) measure(ctx context.Context, disks map[layout.OSTIndex]uint64) 
 	return b
 }
 
+// awaitLeftovers waits until the unfinished copies of interrupted moves, as before a restart, have left their layouts. Such a copy counts as
+// used space on its OST, and bars that OST for its file.
+func (h *Healer) awaitLeftovers(ctx context.Context) error {
+	return h.eachQueued(ctx, func(f fid.FID) {
+		file, err := h.o.Files.File(f)
+		if err != nil || file.Layout.Degraded() { // A rebalance leaves such a file alone.
+			return
+		}
+		if (situation{view: h.view.Load(), file: file}).plan().needs[stepTidy] {
+			_ = h.move(ctx, f, &moveOrder{progress: new(progress), done: make(chan struct{})}) // Without an order, only ctx can fail it.
+		}
+	})
+}
+
 // Rebalance moves objects until the active OSTs are equally full, as far as pools and failure domains allow. disks has
 // wirepb.Target.Disk of each OST.
 // Precondition: no other Rebalance runs.
@@ -97,6 +111,9 @@ func (h *Healer) Rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64
 	}
 	c := h.newCampaign("")
 	if _, err := h.awaitOSTs(ctx, func(layout.OSTIndex) bool { return true }); err != nil { // as after a failover
+		return c.end(), err
+	}
+	if err := h.awaitLeftovers(ctx); err != nil {
 		return c.end(), err
 	}
 	b := h.measure(ctx, disks)
