@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/ldlm"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -265,7 +266,8 @@ func TestGrantKeepsPromises(t *testing.T) {
 }
 
 func TestColdObjectIsMarkedBeforeItsWrite(t *testing.T) {
-	n, _, c := pair(t, ost.Options{FreshMax: 8})
+	reg := stats.NewRegistry()
+	n, _, c := pair(t, ost.Options{FreshMax: 8, Stats: reg})
 	mdt := n.connect(rpc.KindMDT, 1)
 	for upto := uint64(33); upto < 80; upto += 8 {
 		must(mdt.precreate(upto)) // The fresh range moves past object 1.
@@ -275,10 +277,11 @@ func TestColdObjectIsMarkedBeforeItsWrite(t *testing.T) {
 	if n.rows(tableHot) != 1 || n.device.Syncs() == syncs {
 		t.Fatalf("%d marks, %d syncs", n.rows(tableHot), n.device.Syncs()-syncs)
 	}
-	syncs = n.device.Syncs()
 	must(c.write(1, 1, []byte("y")))
-	if n.device.Syncs() != syncs {
-		t.Fatal("a hot object was marked again")
+	marks := "" // Syncs would not tell: the wait for a precreate's commit can ask for one more commit, which runs at any time.
+	_ = reg.Walk("obdfilter.*.hot_marks", func(e stats.Entry) error { marks = e.Text(); return nil })
+	if marks != "1" {
+		t.Fatalf("a hot object was marked again: %q marks", marks)
 	}
 	for range 3 {
 		must(c.write(2, 0, []byte("z"))) // Commits go by in which object 1 does not change.
