@@ -26,6 +26,8 @@ type pattern struct {
 type alternative struct {
 	glob string // elements joined by '/', for path.Match
 	rest bool   // ended in "**": what matches may have any further elements
+	// ends are the literal texts before the glob's first special character and after its last, which rule most paths out cheaply.
+	ends [2]string
 }
 
 // compile parses lctl's glob: '*' and '?' inside one element, [a-z], [!a-z], {a,b}; elements
@@ -49,9 +51,18 @@ func compile(s string) (pattern, error) {
 		if _, err := path.Match(glob, ""); err != nil {
 			return pattern{}, fmt.Errorf("%w: %q", ErrPattern, s)
 		}
-		p.alternatives = append(p.alternatives, alternative{glob: glob, rest: rest})
+		p.alternatives = append(p.alternatives, alternative{glob: glob, rest: rest, ends: literalEnds(glob)})
 	}
 	return p, nil
+}
+
+func literalEnds(glob string) [2]string {
+	const special = `*?[]\`
+	first := strings.IndexAny(glob, special)
+	if first < 0 {
+		return [2]string{glob, glob}
+	}
+	return [2]string{glob[:first], glob[strings.LastIndexAny(glob, special)+1:]}
 }
 
 // expandBraces returns s once for each combination of its {a,b} groups; groups may nest.
@@ -94,6 +105,9 @@ func (p *pattern) match(slashed string) bool {
 			if head, ok = headElements(slashed, strings.Count(a.glob, "/")+1); !ok {
 				continue
 			}
+		}
+		if !strings.HasPrefix(head, a.ends[0]) || !strings.HasSuffix(head, a.ends[1]) {
+			continue
 		}
 		// The pattern was tried in compile, so the error is always nil here.
 		if ok, _ := path.Match(a.glob, head); ok {
