@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"unicode/utf8"
 )
@@ -115,11 +116,16 @@ type listed struct {
 	GoFiles, TestGoFiles, XTestGoFiles, CgoFiles []string
 }
 
-func packages(t *testing.T) []listed {
-	t.Helper()
+// listing is the output of go list, which takes most of a test's time.
+var listing = sync.OnceValues(func() ([]byte, error) {
 	cmd := exec.Command("go", "list", "-e", "-json", "./...")
 	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
+	return cmd.Output()
+})
+
+func packages(t *testing.T) []listed {
+	t.Helper()
+	out, err := listing()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}

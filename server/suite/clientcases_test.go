@@ -467,7 +467,7 @@ func TestRandomFileOperationsOnTwoMountsMatchAShadowCopy(t *testing.T) {
 			defer b.close()
 			a.sync, b.sync = true, true
 			rng := rand.New(rand.NewPCG(s, 9))
-			for range size(400, 100_000) {
+			for range size(200, 100_000) {
 				x, y := a, b
 				if rng.IntN(2) == 0 {
 					x, y = b, a
@@ -680,7 +680,7 @@ func TestCounterUnderLocksOfAllMountsIsExact(t *testing.T) {
 				dirs := m.folders(t)
 				must(t, os.WriteFile(dirs[0]+"/counter", []byte("0"), 0o644))
 				const each = 4 // tasks per mount
-				rounds := size(15, 100)
+				rounds := size(6, 100)
 				var tasks []func() error
 				for task := range each * len(dirs) {
 					dir := dirs[task%len(dirs)]

@@ -25,7 +25,7 @@ func TestRandomFileOperationsMatchAShadowCopy(t *testing.T) {
 				c.setstripe(t, path, stripes, "64k")
 				x := newExerciser(t, path, seed(t))
 				defer x.close()
-				for range size(1_000, 100_000) {
+				for range size(400, 100_000) {
 					if err := x.step(); err != nil {
 						t.Fatalf("%v\nlast operations:\n%s", err, strings.Join(x.trace, "\n"))
 					}

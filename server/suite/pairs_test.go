@@ -396,8 +396,11 @@ func TestEveryChangeIsSeenByEveryCallOnOtherMountsAtOnce(t *testing.T) {
 			err      error
 		}
 		var pairs []*pair
-		for _, c := range pairChanges() {
-			for _, o := range pairObservers() {
+		for i, c := range pairChanges() {
+			for k, o := range pairObservers() {
+				if (i+k)%size(4, 1) != 0 { // Each change still meets a quarter of the calls, and each call a quarter of the changes.
+					continue
+				}
 				n, from := len(pairs), len(pairs)%len(m.at)
 				pairs = append(pairs, &pair{c: c, o: o, from: from, to: (from + 1 + n/len(m.at)%(len(m.at)-1)) % len(m.at)})
 			}

@@ -67,6 +67,9 @@ func TestErrorsMatchTheReference(t *testing.T) {
 				if got != want {
 					t.Errorf("%s, the reference gives %s", name(got), name(want))
 				}
+				if !used && !soak() { // The next call that succeeds finds what a failed one has changed.
+					return
+				}
 				if d := differences(ref, dir); d != "" {
 					used = true
 					t.Error(d)

@@ -81,7 +81,7 @@ func writeAs(t testing.TB, uid int, path string, piece, most int) (n int, refuse
 // Four mounts write eight files each, all at once, toward one user's limit (case 45): it is never passed, all of it can be used, every accepted byte is
 // there (case 44), and what is deleted is room at once.
 func TestManyClientsReachAHardLimit(t *testing.T) {
-	for _, osts := range []int{2, 4} {
+	for _, osts := range size([]int{4}, []int{2, 4}) {
 		t.Run(fmt.Sprint(osts), func(t *testing.T) {
 			c := newCluster(t, layoutProcesses, clusterOptions{clients: 4, osts: osts})
 			const hard = 64 << 20

@@ -45,6 +45,8 @@ const (
 	classHost class = "host"
 	// classAlone jobs measure time, and run last, one at a time.
 	classAlone class = "alone"
+	// classSoak tests are long ones that get no job: only make soak runs them.
+	classSoak class = "soak"
 )
 
 var (
@@ -90,12 +92,12 @@ func parseSchedule(text string) (schedule, error) {
 		if len(words) == 0 {
 			continue
 		}
-		if len(words) < 2 || len(words) > 3 || !slices.Contains([]class{classBusy, classPlain, classWaits, classHost, classAlone}, class(words[0])) {
-			return nil, fmt.Errorf("schedule: %q: want busy, plain, waits, host or alone, a package, and optionally a test", line)
+		if len(words) < 2 || len(words) > 3 || !slices.Contains([]class{classBusy, classPlain, classWaits, classHost, classAlone, classSoak}, class(words[0])) {
+			return nil, fmt.Errorf("schedule: %q: want busy, plain, waits, host, alone or soak, a package, and optionally a test", line)
 		}
 		key := strings.Join(words[1:], " ")
-		if class(words[0]) == classPlain && len(words) != 3 {
-			return nil, fmt.Errorf("schedule: %q: plain needs a test", line)
+		if c := class(words[0]); (c == classPlain || c == classSoak) && len(words) != 3 {
+			return nil, fmt.Errorf("schedule: %q: %s needs a test", line, c)
 		}
 		if _, twice := s[key]; twice {
 			return nil, fmt.Errorf("schedule: %s is named twice", key)
@@ -151,7 +153,7 @@ func readSources() (sources, error) {
 
 // plan returns the jobs of all stages in the order in which they start. It fails if the schedule names something that does not exist.
 //
-// Invariant: each package has one job that runs whatever its other jobs do not name, so a test that testFunc misses still runs.
+// Invariant: each package has one job that runs whatever neither its other jobs nor a soak entry name, so a test that testFunc misses still runs.
 func plan(all sources, s schedule) ([]job, error) {
 	var jobs []job
 	unknown := maps.Clone(s)
@@ -173,6 +175,10 @@ func plan(all sources, s schedule) ([]job, error) {
 					delete(unknown, pkg+" "+test)
 					memory.run = append(memory.run, test)
 					rest.skip = append(rest.skip, test)
+				} else if own.class == classSoak {
+					delete(unknown, pkg+" "+test)
+					rest.skip = append(rest.skip, test)
+					continue
 				} else if named {
 					delete(unknown, pkg+" "+test)
 					jobs = append(jobs, job{binary: rest.binary, name: test, class: own.class, rank: own.rank, run: []string{test}})

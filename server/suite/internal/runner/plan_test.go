@@ -23,9 +23,9 @@ func TestPlan(t *testing.T) {
 				source("TestSize skip(race"+"On)", "TestSlow", "TestNoAllocs"),
 			"b_test.go": "//go:build !race\n\n" + source("TestTagged"),
 		},
-		suitePackage: {"x_test.go": source("TestA", "TestB", "TestC"), "y_test.go": source("TestD")},
+		suitePackage: {"x_test.go": source("TestA", "TestB", "TestC"), "y_test.go": source("TestD", "TestLong")},
 	}
-	s, err := parseSchedule("# comment\n\nwaits server/suite TestB # why\nalone fs/a TestSlow\n")
+	s, err := parseSchedule("# comment\n\nwaits server/suite TestB # why\nalone fs/a TestSlow\nsoak server/suite TestLong\n")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestPlan(t *testing.T) {
 		"busy: memory fs/a [TestSize TestNoAllocs TestTagged] []",
 		"busy: suite server/suite x_test.go [TestA TestC] []",
 		"busy: suite server/suite y_test.go [TestD] []",
-		"busy: suite server/suite [] [TestA TestB TestC TestD]",
+		"busy: suite server/suite [] [TestA TestB TestC TestD TestLong]",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -57,6 +57,7 @@ func TestBadScheduleIsRefused(t *testing.T) {
 		"no package":      "busy",
 		"unknown package": "busy fs/b",
 		"unknown test":    "busy fs/a TestGone",
+		"soak package":    "soak fs/a",
 		"named twice":     "busy fs/a TestA\nalone fs/a TestA",
 	} {
 		t.Run(name, func(t *testing.T) {
