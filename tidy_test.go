@@ -95,7 +95,7 @@ var floors = map[string]place{
 	"fs/fusefs": {floor: 6}, "fs": {floor: 6, beside: []string{"fs/fusefs"}},
 	"server": {floor: 6}, "server/check": {floor: 6},
 
-	"internal/membership": {floor: 0}, "internal/redundancy": {floor: 0, beside: []string{"internal/membership", "internal/phrase"}}, "server/internal/raftlog": {floor: 0}, "server/internal/watchdog": {floor: 0}, "server/internal/replica": {floor: 3},
+	"internal/membership": {floor: 0}, "internal/redundancy": {floor: 0, beside: []string{"internal/membership", "internal/phrase"}}, "server/internal/raftlog": {floor: 0}, "server/internal/watchdog": {floor: 0}, "server/internal/pause": {floor: 0}, "server/internal/replica": {floor: 3},
 
 	"server/forgetfs": {floor: 0}, "fs/mounttab": {floor: 0}, "fs/huge": {floor: 0}, "internal/memlimit": {floor: 0},
 

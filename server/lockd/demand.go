@@ -34,6 +34,8 @@ func (s *Server) Demand(ctx context.Context, cl *Client, r *rpc.Request, excused
 			return false, status.Stopping
 		case cl.gone.Load():
 			return false, nil
+		case s.wasPaused():
+			began = time.Now()
 		case kind != status.Again && kind != status.NotConnected, alone && silent >= s.o.ReconnectGrace,
 			time.Since(began) > demandPatience*s.ns.Limits().LockTimeout:
 			s.evict(cl, fmt.Sprintf("it has not obeyed a %v for %v: %v", r.Op, time.Since(began).Round(time.Millisecond), err))

@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/pause"
 )
 
 // Defaults of Options.
@@ -104,6 +105,7 @@ type Server struct {
 	shared   *Shared
 	log      *slog.Logger
 	start    time.Time
+	pauses   *pause.Detector
 	ctx      context.Context // the server's life, for what waits
 	cancel   context.CancelFunc
 	done     sync.WaitGroup
@@ -132,6 +134,7 @@ type counters struct {
 func New(o Options) *Server {
 	o.setDefaults()
 	s := &Server{o: o, shared: o.Shared, log: o.Log.With("namespace", o.Name), start: time.Now(), clients: map[ldlm.ClientID]*Client{}}
+	s.pauses = pause.NewDetector(s.start, o.Tick)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	cfg := ldlm.Config{Seed: o.Seed, Limits: o.Limits}
 	if o.Objects != nil {

@@ -294,6 +294,8 @@ func (s *Server) call(cl *Client, r *rpc.Request) error {
 		return nil
 	case s.ctx.Err() != nil || cl.gone.Load():
 		return errGone
+	case ctx.Err() != nil && s.wasPaused():
+		return s.call(cl, r)
 	case ctx.Err() != nil:
 		s.count.noAnswer.Inc()
 		return status.TimedOut

@@ -28,9 +28,11 @@ func (s *Server) tick() {
 		case <-t.C:
 		}
 		k := s.takeWork()
-		s.ns.Expired(s.now(), expiredEach, &k.fx)
-		s.run(k)
-		s.lookForAbsent()
+		if !s.wasPaused() {
+			s.ns.Expired(s.now(), expiredEach, &k.fx)
+			s.run(k)
+			s.lookForAbsent()
+		}
 		if now := s.now(); now-last >= min(poolPeriod, s.o.Tick*4) {
 			last = now
 			s.pool.recalc(s)
@@ -42,6 +44,9 @@ func (s *Server) tick() {
 		s.giveWork(k)
 	}
 }
+
+// wasPaused reports whether the process has stood still so lately that clients have had no time to reply.
+func (s *Server) wasPaused() bool { return s.pauses.Excused(time.Now(), s.ns.Limits().LockTimeout) }
 
 // expired deals with a lock whose time is up.
 func (s *Server) expired(f *ldlm.Effect) {

@@ -10,6 +10,7 @@ import (
 	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/internal/pause"
 	"github.com/strakefs/strake/store"
 )
 
@@ -137,7 +138,9 @@ func (t *Target) evictLoop() {
 		return
 	}
 	admitted := time.Now()
-	tick := time.NewTicker(max(t.o.EvictAfter/8, time.Millisecond))
+	period := max(t.o.EvictAfter/8, time.Millisecond)
+	pauses := pause.NewDetector(admitted, period)
+	tick := time.NewTicker(period)
 	defer tick.Stop()
 	for left := t.leaseLeft(); ; {
 		var leaseOver <-chan time.Time
@@ -151,8 +154,12 @@ func (t *Target) evictLoop() {
 		case <-tick.C:
 		}
 		left = t.leaseLeft()
+		pauses.Excused(time.Now(), t.o.EvictAfter) // The detector needs its call in a period without exports too.
 		for _, x := range t.Exports() {
 			t.evictDeferred(x)
+			if pauses.Excused(time.Now(), t.o.EvictAfter) {
+				continue
+			}
 			if min(x.aloneFor(), time.Since(admitted)) >= t.o.EvictAfter {
 				t.Evict(x, "no connection for "+t.o.EvictAfter.String())
 			} else if x.silentFor(time.Now()) >= t.o.EvictAfter {

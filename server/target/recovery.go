@@ -147,12 +147,19 @@ func (r *recovery) run() {
 	}
 }
 
-// sleep waits until something has come, for at most d.
+// sleep waits until something has come, for at most d. The time for which the process stands still meanwhile does not count against clients.
 func (r *recovery) sleep(d time.Duration) {
+	d = min(d, time.Second) // A pause shows only by how much it outlasts d.
+	due := time.Now().Add(max(d, 0))
 	select {
 	case <-time.After(d):
 	case <-r.wake:
 	case <-r.t.stop:
+	}
+	if late := time.Since(due); late > time.Second {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.w.suspend(late)
 	}
 }
 

@@ -134,7 +134,7 @@ func (w *window) add(now time.Time, r *replay) verdict {
 // heard notes that a client has connected, or lost its connection.
 func (w *window) heard(now time.Time, x *Export) { w.extend(now, x, 1) }
 
-// suspend takes the time of a replay off the clients' clocks if the replay has waited for the target, as for room on its disk.
+// suspend takes time off the clients' clocks in which the target was held up: by a pause of its process, or by a replay's wait for its disk.
 func (w *window) suspend(took time.Duration) {
 	if took < w.patience()/8 {
 		return

@@ -1,0 +1,39 @@
+// Package pause notices that this process has stood still, as under SIGSTOP, in a suspended virtual machine, or on a host that thrashes.
+// A server hears nothing meanwhile, so it must not hold that time against its clients.
+package pause
+
+import (
+	"sync"
+	"time"
+)
+
+// least is the shortest delay that counts as a pause.
+const least = time.Second
+
+// Detector takes a long gap between two calls of Excused for a pause. It is safe for concurrent use.
+type Detector struct {
+	period time.Duration
+
+	mu    sync.Mutex
+	last  time.Time // of the last call; guarded by mu
+	until time.Time // the end of the excuse; guarded by mu
+}
+
+// NewDetector returns a detector whose owner calls Excused at least once a period from now on.
+func NewDetector(now time.Time, period time.Duration) *Detector {
+	return &Detector{period: period, last: now}
+}
+
+// Excused reports whether clients still have time to make up for a pause. They get as long as it has lasted, but at most timeout.
+func (d *Detector) Excused(now time.Time, timeout time.Duration) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	gap := now.Sub(d.last)
+	if gap > 0 {
+		d.last = now
+	}
+	if end := now.Add(min(gap, timeout)); gap > d.period+least && end.After(d.until) {
+		d.until = end
+	}
+	return now.Before(d.until)
+}

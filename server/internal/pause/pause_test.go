@@ -1,0 +1,24 @@
+package pause
+
+import (
+	"testing"
+	"time"
+)
+
+func TestExcuseFollowsThePause(t *testing.T) {
+	const timeout = 4 * time.Second
+	start := time.Now()
+	d := NewDetector(start, time.Second)
+	for _, step := range []struct {
+		second  time.Duration
+		excused bool
+	}{
+		{1, false}, {3, false}, // A call that is a second late is no pause.
+		{6, true}, {7, true}, {8, true}, {9, false}, // A pause of 3 s.
+		{70, true}, {69, true}, {72, true}, {73, true}, {74, false}, // One that is longer than the timeout, and a caller that was overtaken.
+	} {
+		if got := d.Excused(start.Add(step.second*time.Second), timeout); got != step.excused {
+			t.Errorf("after %d s: excused is %t", step.second, got)
+		}
+	}
+}
