@@ -66,6 +66,8 @@ type Mount struct {
 	o       Options
 	session *session.Session
 	kernel  *fusefs.Mount
+	// releaseName ends the claim to the name by which the servers know the mount.
+	releaseName func()
 }
 
 // New mounts. The mount can be used when it returns. On an error nothing is left behind.
@@ -73,19 +75,22 @@ func New(ctx context.Context, o Options) (*Mount, error) {
 	if err := fusefs.Check(o.Kernel.Dir); err != nil {
 		return nil, err
 	}
+	name, releaseName := mountpoint.Claim(o.FSName, o.Kernel.Dir)
 	s, err := session.Connect(ctx, session.Options{
-		Network: o.Network, MGS: o.MGS, FSName: o.FSName, Name: o.Kernel.Dir, Number: o.Number, Version: o.Version,
+		Network: o.Network, MGS: o.MGS, FSName: o.FSName, Name: name, Number: o.Number, Version: o.Version,
 		ReadOnly: o.Kernel.ReadOnly, Sync: o.Kernel.Sync, DirSync: o.Kernel.DirSync,
 		Atime: o.Atime, NoDirAtime: o.NoDirAtime, LargeTables: o.LargeTables, WriteBack: o.WriteBack,
 		Timeout: o.Timeout, RetryLimit: o.RetryLimit, SavePath: o.SavePath,
 		Cache: o.Cache, Budget: o.Budget, Answer: o.Answer, Log: o.Log, Stats: o.Stats,
 	})
 	if err != nil {
+		releaseName()
 		return nil, fmt.Errorf("mount %s: %w", o.Kernel.Dir, err)
 	}
-	m := &Mount{o: o, session: s}
+	m := &Mount{o: o, session: s, releaseName: releaseName}
 	if err := m.startKernel(ctx); err != nil {
 		s.Abandon(ctx)
+		releaseName()
 		return nil, err
 	}
 	return m, nil
@@ -128,7 +133,7 @@ func (m *Mount) Done() <-chan struct{} { return m.kernel.Done() }
 // Wait returns when the kernel's side is gone and the servers have all deferred changes, or when the mount has been stopped.
 func (m *Mount) Wait() {
 	<-m.Done()
-	m.session.Files().Cache.Drain()
+	m.session.Drain()
 }
 
 // Requests is how many requests of the kernel were answered since the mount's statistics were last cleared.
@@ -155,16 +160,17 @@ func (m *Mount) Unmount(ctx context.Context) error { return m.Stop(ctx, mountpoi
 
 // Stop is Unmount, but leaves the mount point blocked where guard says so.
 func (m *Mount) Stop(ctx context.Context, guard mountpoint.Guard) error {
+	defer m.releaseName()
 	err := m.stopKernel(ctx, guard)
 	return errors.Join(err, m.session.Close(ctx))
 }
 
-// Drain begins the stop of a mount with write-back: it ends the kernel's side, and waits until the servers have all deferred changes, however
+// Drain begins the stop of a mount with write-back: it ends the kernel's side, and waits until all its changes are on the servers' disks, however
 // long that takes. Stop must follow, and reports what has failed.
 func (m *Mount) Drain(guard mountpoint.Guard) {
-	if cache := m.session.Files().Cache; cache != nil {
+	if m.session.Files().Cache != nil {
 		_ = m.stopKernel(context.Background(), guard)
-		cache.Drain()
+		m.session.Drain()
 	}
 }
 

@@ -355,6 +355,15 @@ func (i *Import) State() State {
 // LastCommitted is the newest last_committed that the target has told.
 func (i *Import) LastCommitted() wire.Transno { return wire.Transno(i.committed.Load()) }
 
+// Uncommitted reports whether the import keeps requests for replay.
+func (i *Import) Uncommitted() bool {
+	if i.kept == nil {
+		return false
+	}
+	n, _, _ := i.kept.held()
+	return n > 0
+}
+
 // Instance is the target's instance that the import last connected to, 0 before the first connect.
 func (i *Import) Instance() uint64 { return i.instance.Load() }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/client"
@@ -76,6 +78,9 @@ type Session struct {
 	pools     *poolList
 	client    *client.Client
 	writeBack *writeback.Cache
+
+	drained     sync.Once
+	uncommitted atomic.Pointer[error] // why Drain has failed
 }
 
 // Connect returns a session whose MDT has replied. The OSTs are connected in the background. After an error nothing is left behind.
@@ -211,6 +216,9 @@ func (s *Session) Abandon(ctx context.Context) {
 // Close writes back what is deferred or dirty, and disconnects, within ctx. It is called once.
 func (s *Session) Close(ctx context.Context) error {
 	var errs []error
+	if err := s.uncommitted.Load(); err != nil {
+		errs = append(errs, *err)
+	}
 	flush, cancel := beforeDisconnect(ctx)
 	defer cancel()
 	if s.writeBack != nil {

@@ -103,21 +103,16 @@ func (c *Cache) Drain() {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if count := c.log.len(); count > 0 && !c.losses.ending {
-		c.o.Log.Info("unmounted: the client stays until the servers have its deferred changes; two signals discard them", "changes", count)
-	}
-	c.losses.ending = true
 	c.demandLocked(c.log.last)
 	_ = c.waitLocked(c.life, func() bool { return c.log.len() == 0 }) // Close reports what is left.
 }
 
-// Close sends what is deferred, for as long as ctx allows, and stops the cache.
+// Close sends what is deferred, for as long as ctx allows, and stops the cache. It also reports an earlier loss that no call has reported.
 func (c *Cache) Close(ctx context.Context) error {
 	c.mu.Lock()
-	c.losses.ending = true
 	c.demandLocked(c.log.last)
 	err := c.waitLocked(ctx, func() bool { return c.log.len() == 0 && c.leaving == 0 })
-	if err != nil || c.losses.atEnd {
+	if err != nil || c.losses.untold {
 		err = fmt.Errorf("writeback: deferred changes are not stored: %w", cmp.Or(err, error(status.IO)))
 	}
 	c.cancel()

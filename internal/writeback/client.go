@@ -3,6 +3,7 @@ package writeback
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/client"
@@ -10,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/internal/handover"
 	"github.com/strakefs/strake/internal/posix"
 )
 
@@ -162,10 +164,16 @@ func (c Client) SyncDir(ctx context.Context, f fid.FID) error {
 	return cmp.Or(c.Cache.do(ctx, func() error { return c.Cache.losses.ofDir(f) }), err)
 }
 
-// Statfs tells the space and inodes that are left, with what this mount has deferred.
+// statfsPatience is how long Statfs waits for deferred changes. umount(8) calls statfs, and must get on while an OST is away.
+const statfsPatience = 2 * time.Second
+
+// Statfs tells the space and inodes that are left, with what this mount has deferred if that can be sent within statfsPatience.
 func (c Client) Statfs(ctx context.Context, f fid.FID) (client.Statfs, error) {
-	if err := c.Cache.Flush(ctx); err != nil {
-		return client.Statfs{}, err
+	if c.Cache != nil {
+		handover.WillWait(ctx)
+		limited, cancel := context.WithTimeout(ctx, statfsPatience)
+		defer cancel()
+		_ = c.Cache.Flush(limited) // Without the changes the figures are only older.
 	}
 	return c.Client.Statfs(ctx, f)
 }

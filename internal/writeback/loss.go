@@ -24,8 +24,6 @@ type lostFile struct {
 
 // losses is the errors of deferred changes that no call has returned yet.
 type losses struct {
-	// ending says that no call will come any more, and atEnd that changes were lost since then, which only Close can report.
-	ending, atEnd bool
 	// epoch grows when the log is discarded. It is read without Cache.mu.
 	epoch atomic.Uint64
 	// count is how often changes were lost with it.
@@ -92,7 +90,6 @@ func (c *Cache) loseLocked(cause error, stored uint64) {
 	err := status.Errorf(kind, "writeback: deferred changes are lost: %s", cause.Error())
 	if c.log.last > max(stored, c.log.discarded) {
 		c.losses.count++
-		c.losses.atEnd = c.losses.ending
 		c.losses.last, c.losses.untold = err, true
 		c.o.Client.NoteLoss()
 		c.o.Log.Error("deferred changes are lost", "changes", c.log.len(), "first", c.tree.path(c.log.at(c.log.acked+1).n),

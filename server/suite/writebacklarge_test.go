@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -21,6 +23,7 @@ func TestWriteBackOfLargeFiles(t *testing.T) {
 		{"quota", m.largeFilesMeetTheirLimit}, {"refused create", m.refusedUnnamedCreateIsOrdinary}, {"restart", m.largeFilesOutliveTheMDS},
 		{"failed write", m.failedWriteBackLosesTheName}, {"unmount", m.unmountedClientWaitsForTheOSTs}, {"stop", m.stoppedClientWaitsForTheOSTs},
 		{"stop and eviction", m.stoppedClientReportsALoss}, {"two signals", m.secondSignalEndsTheWait}, {"killed", m.nameWaitsForItsBytes},
+		{"stop and restart", m.stoppedClientReplays}, {"new mount", m.newMountSparesItsPredecessor}, {"unreported", m.exitStatusTellsOfALoss},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			must(t, os.Mkdir(m.at[0]+"/"+c.name, 0o755))
@@ -145,10 +148,11 @@ func (m *mounts) failedWriteBackLosesTheName(t *testing.T, here, there string) {
 // unmountedClientWaitsForTheOSTs: the OSTs take longer than a stop may.
 func (m *mounts) unmountedClientWaitsForTheOSTs(t *testing.T, here, there string) {
 	content := largeContent()[:100_000]
-	m.failWrites(t, "delay_request", "9000")
+	m.failWrites(t, "delay_request", "11000")
 	defer m.failWrites(t, "0", "0")
 	writeFiles(t, here, 1, content)
 	must(t, os.WriteFile(here+"/marker", nil, 0o644))
+	within(t, 8*time.Second, "statfs, with which umount(8) begins", func() error { return unix.Statfs(here, new(unix.Statfs_t)) })
 	must(t, unix.Unmount(m.at[0], 0))
 	wantLargeFiles(t, there, 1, content)
 	wantOutput(t, there, "ls", "f0\nmarker")
@@ -205,6 +209,58 @@ func (m *mounts) secondSignalEndsTheWait(t *testing.T, here, there string) {
 	}
 	m.mustLctl(t, []string{"mds"}, "evict_client", "strake-MDT0000", uuid)
 	wantOutput(t, there, "ls", "")
+	m.startClient(t, 0)
+}
+
+// stoppedClientReplays: the MDS has answered the changes, and loses them.
+func (m *mounts) stoppedClientReplays(t *testing.T, here, there string) {
+	m.pauseCommits(t)
+	writeFiles(t, here, 2, largeContent()[:100_000])
+	shell(t, here, "ls")
+	m.node(t, "mds").kill(t)
+	client := m.client(t, 0)
+	client.signal(t, unix.SIGTERM)
+	client.said(t, "the client stays", 1)
+	m.node(t, "mds").again(t)
+	must(t, client.awaitExit())
+	wantLargeFiles(t, there, 2, largeContent()[:100_000])
+	m.startClient(t, 0)
+}
+
+// newMountSparesItsPredecessor: a restarted OST sees the new client of a mount point first, while the old one still has data for it.
+func (m *mounts) newMountSparesItsPredecessor(t *testing.T, here, there string) {
+	content := largeContent()[:100_000]
+	m.failWrites(t, "delay_request", "60000")
+	old := m.stopWithDeferredChanges(t, here, content)
+	old.signal(t, unix.SIGSTOP)
+	defer func() { _ = old.stop(unix.SIGKILL, stopTimeout) }() // Only after a failure is it still there.
+	successor := newNode("successor", m.base, slices.Clone(old.args)...)
+	successor.env = old.env
+	successor.mnt = old.mnt
+	successor.name = old.name
+	successor.changeFlag("--http", "none")
+	m.nodes[slices.Index(m.nodes, old)] = successor
+	for _, oss := range []string{"oss0", "oss1"} {
+		m.crash(t, oss)
+	}
+	m.startClient(t, 0)
+	time.Sleep(time.Second) // It connects to the OSTs in the background.
+	old.signal(t, unix.SIGCONT)
+	must(t, old.awaitExit())
+	wantLargeFiles(t, there, 1, content)
+	wantOutput(t, there, "ls", "f0\nmarker")
+}
+
+// exitStatusTellsOfALoss: no call comes between the loss and the stop.
+func (m *mounts) exitStatusTellsOfALoss(t *testing.T, here, _ string) {
+	m.failWrites(t, "error_reply", "EIO")
+	defer m.failWrites(t, "0", "0")
+	must(t, os.WriteFile(here+"/f0", largeContent()[:200_000], 0o644))
+	client := m.client(t, 0)
+	client.said(t, "deferred changes are lost", 1)
+	if err := client.stop(unix.SIGTERM, stopTimeout); err == nil {
+		t.Error("the exit status is 0")
+	}
 	m.startClient(t, 0)
 }
 

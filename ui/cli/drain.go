@@ -15,7 +15,7 @@ type drainer interface {
 // drainNotice is how often a stop that waits for deferred changes tells systemd so.
 const drainNotice = stopLimit / 2
 
-// drain waits until the servers have the node's deferred changes. Applications take those for done, so no time limit may discard them: only
+// drain waits until the servers have stored the node's deferred changes. Applications take those for done, so no time limit may discard them: only
 // a second signal does, and the error is errForced then.
 func (r *runner) drain(node Node, sig os.Signal) error {
 	d, ok := node.(drainer)

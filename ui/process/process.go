@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -235,9 +236,11 @@ func (p *Process) Wait() error {
 
 // Drain takes the mounts with write-back from their users, and waits until the servers have their deferred changes. Stop must follow.
 func (p *Process) Drain(guard mountpoint.Guard) {
+	var drains sync.WaitGroup // No mount may take further changes while another waits.
 	for _, m := range p.mounts {
-		m.Drain(guard)
+		drains.Go(func() { m.Drain(guard) })
 	}
+	drains.Wait()
 }
 
 // Close takes the parameter socket away, unmounts, then stops the targets, then the dashboard.

@@ -1,0 +1,43 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/strakefs/strake/fs/fid"
+)
+
+// Drain waits until all changes of a session with write-back are on the servers' disks, however long a server is away, or until Close. Only this
+// client could replay what a server has answered but not committed. Close reports what Drain could not store.
+// Precondition: no application calls any more.
+func (s *Session) Drain() {
+	if s.writeBack == nil {
+		return
+	}
+	s.drained.Do(func() {
+		slow := time.AfterFunc(drainPatience, func() {
+			s.o.Log.Info("unmounted: the client stays until the servers have stored its changes; a second SIGTERM or Ctrl-C discards them")
+		})
+		defer slow.Stop()
+		s.writeBack.Drain()
+		if err := s.commit(context.Background()); err != nil {
+			s.uncommitted.Store(&err)
+		}
+	})
+}
+
+// drainPatience is how long Drain waits without a word.
+const drainPatience = 500 * time.Millisecond
+
+// commit has the servers commit. It does without those that have nothing uncommitted of this client, since they may have been shut down.
+func (s *Session) commit(ctx context.Context) error {
+	err := s.osts.data.SyncAll(ctx)
+	if err == nil && s.mdt.imp.Uncommitted() {
+		err = s.mdt.mdc.Sync(ctx, fid.Root, true)
+	}
+	if err != nil {
+		return fmt.Errorf("the last changes may not be on the servers' disks: %w", err)
+	}
+	return nil
+}
