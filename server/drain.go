@@ -125,7 +125,7 @@ func (d *drain) execute(ctx context.Context, c admin.Command, report func(admin.
 	case admin.Open:
 		return d.setOpen(ctx, true)
 	case admin.Count:
-		users, err := d.count(ctx, report)
+		users, err := userScan(d.indexedUsers).count(ctx, report)
 		if err == nil && users.Files+users.Directories == 0 && d.unfinished.Swap(false) {
 			d.note("was drained of its files")
 		}
@@ -187,9 +187,12 @@ func (d *drain) note(title string) {
 	d.events.Note(stats.Event{Kind: stats.EventChange, Subject: d.name, Title: title})
 }
 
-// users is allUsers without the trash. The mover moves that too; what it leaves cannot be reached through a mount, and goes with the OST.
-func (d *drain) users(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
-	return d.allUsers(ctx, after, func(u mdt.User) bool { return u.Trashed || fn(u) })
+// userScan is allUsers or indexedUsers.
+type userScan func(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error
+
+// outsideTrash is scan without the trash. The mover moves that too; what it leaves cannot be reached through a mount, and goes with the OST.
+func (scan userScan) outsideTrash(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
+	return scan(ctx, after, func(u mdt.User) bool { return u.Trashed || fn(u) })
 }
 
 // purgeTrash moves what the trash has on the OST, and refuses an OST that something needs afterwards. Only from an
@@ -262,16 +265,31 @@ func (d *drain) preview(ctx context.Context, report func(admin.Progress)) error 
 	return err
 }
 
-// allUsers is mdt.UsersOf, when the MDT knows all its files.
+// allUsers reads all inodes. A removal cannot be undone, so it does not rely on the index.
 func (d *drain) allUsers(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
-	if d.mdt.Target().Recovering() {
-		return status.Errorf(status.Again, "%s is in recovery, and clients may bring files that it does not know yet: try again afterwards", d.mdtName)
+	if err := d.refuseRecovery(); err != nil {
+		return err
 	}
 	return d.mdt.UsersOf(ctx, d.index, after, fn)
 }
 
-func (d *drain) count(ctx context.Context, report func(admin.Progress)) (users admin.Users, err error) {
-	err = d.users(ctx, fid.FID{}, func(u mdt.User) bool {
+// indexedUsers is allUsers for a drain, by the index.
+func (d *drain) indexedUsers(ctx context.Context, after fid.FID, fn func(mdt.User) bool) error {
+	if err := d.refuseRecovery(); err != nil {
+		return err
+	}
+	return d.mdt.IndexedUsersOf(ctx, d.index, after, fn)
+}
+
+func (d *drain) refuseRecovery() error {
+	if d.mdt.Target().Recovering() {
+		return status.Errorf(status.Again, "%s is in recovery, and clients may bring files that it does not know yet: try again afterwards", d.mdtName)
+	}
+	return nil
+}
+
+func (scan userScan) count(ctx context.Context, report func(admin.Progress)) (users admin.Users, err error) {
+	err = scan.outsideTrash(ctx, fid.FID{}, func(u mdt.User) bool {
 		if u.Folder {
 			users.Directories++
 		} else {
@@ -285,7 +303,7 @@ func (d *drain) count(ctx context.Context, report func(admin.Progress)) (users a
 
 func (d *drain) list(ctx context.Context, after fid.FID, report func(admin.Progress)) error {
 	var page []fid.FID
-	err := d.users(ctx, after, func(u mdt.User) bool {
+	err := userScan(d.indexedUsers).outsideTrash(ctx, after, func(u mdt.User) bool {
 		page = append(page, u.FID)
 		return len(page) < drainPage
 	})
@@ -295,7 +313,7 @@ func (d *drain) list(ctx context.Context, after fid.FID, report func(admin.Progr
 
 // unused refuses an OST that something needs.
 func (d *drain) unused(ctx context.Context, report func(admin.Progress)) error {
-	users, err := d.count(ctx, report)
+	users, err := userScan(d.allUsers).count(ctx, report)
 	if err == nil && users.Files+users.Directories > 0 {
 		return status.Errorf(status.NotEmpty, "%s is used by %d files and by the default layouts of %d folders: "+
 			"run lctl drain %[1]s first", d.name, users.Files, users.Directories)

@@ -35,6 +35,8 @@ func decoders(isMDT bool) map[string]decoder {
 			"destroy_log": decodeLog, "object_setattr_log": decodeLog, "ost_last_used": decodeLastUsed, "kept_objects": decodeKept, "mgs": decodeRegistry,
 			"incarnations": decodeIncarnation,
 			"mover":        decodeMover,
+			"ost_index":    decodeUser,
+			"shapes":       decodeShape,
 		}
 	}
 	return map[string]decoder{
@@ -179,6 +181,25 @@ func (f *Fields) mirrors(c *layout.Component) {
 func decodeHealEntry(k, v []byte) (Fields, error) {
 	f, entry, err := record.DecodeHealEntry(k, v)
 	return Fields{{"fid", f.String()}, {"compare", entry >= record.HealCompare}}, err
+}
+
+func decodeUser(k, v []byte) (Fields, error) {
+	index, f, err := record.DecodeUser(k, v)
+	return Fields{{"ost", uint32(index)}, {"fid", f.String()}}, err
+}
+
+func decodeShape(k, v []byte) (Fields, error) {
+	if string(k) == record.IndexStateKey {
+		next, err := record.DecodeIndexState(v)
+		return Fields{{"complete", next == nil}, {"next", hex.EncodeToString(next)}}, err
+	}
+	var l layout.Layout
+	files, err := record.DecodeShape(k, v, &l)
+	osts := []uint32{}
+	for o := range l.Objects {
+		osts = append(osts, uint32(o.OST))
+	}
+	return Fields{{"shape", hex.EncodeToString(k)}, {"files", files}, {"osts", osts}, {"unsettled", l.Unsettled}}, err
 }
 
 // typeName names a d_type.

@@ -142,6 +142,10 @@ func (s *Set) rebuildMDT(ctx context.Context) error {
 	if err == nil && db.lacks("sequence") {
 		err = m.skipSequences(ctx, tx)
 	}
+	if err == nil && db.lacks("inode", "ost_index", "shapes") {
+		db.explain("the MDT builds its index anew", "ost_index", "shapes")
+		tx.Delete(t.mdt.Shapes, []byte(record.IndexStateKey))
+	}
 	if err == nil && db.lacks("incarnations") {
 		incarnation.PutFloor(tx, t.osp.Incarnations, uint64(m.dev.Last())+1)
 	}

@@ -68,6 +68,9 @@ func NewRepairer(dev store.Device, tables Tables, key []byte) (*Repairer, error)
 	if err != nil {
 		return nil, fmt.Errorf("mdt: %w", err)
 	}
+	if err := ns.Index.Load(); err != nil {
+		return nil, err
+	}
 	return &Repairer{fsck.NewRepairer(ns.NewTxn(), target.DeviceRecords{KV: dev}, time.Now, nil)}, nil
 }
 
@@ -117,6 +120,7 @@ const (
 	ProblemRoot         ProblemKind = fsck.ProblemRoot
 	ProblemUsage        ProblemKind = fsck.ProblemUsage
 	ProblemHealQueue    ProblemKind = fsck.ProblemHealQueue
+	ProblemIndex        ProblemKind = fsck.ProblemIndex
 	ProblemDamagedFile  ProblemKind = fsck.ProblemDamagedFile
 	ProblemOrphanObject ProblemKind = fsck.ProblemOrphanObject
 	ProblemObjectRecord ProblemKind = fsck.ProblemObjectRecord

@@ -42,6 +42,8 @@ var rootFID = fid.Root
 // Tables are the indices of the MDT's tables among the device's.
 type Tables struct {
 	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal, Trash store.Table
+
+	OSTIndex, Shapes store.Table
 }
 
 // Specs are the tables that an MDT keeps on its device, in the order of the fields of Tables.
@@ -60,13 +62,16 @@ func Specs() []store.Spec {
 		{Name: "suspects"},
 		{Name: "heal_queue"},
 		{Name: "trash", Ascending: true},
+		{Name: "ost_index", Ascending: true},
+		{Name: "shapes", Merger: record.ShapeMerger{}},
 	}
 }
 
 // TablesAt says that the device's specs hold those of Specs from index first on.
 func TablesAt(first store.Table) Tables {
 	return Tables{Inode: first, Dirent: first + 1, Xattr: first + 2, Orphan: first + 3, Sequence: first + 4, Usage: first + 5,
-		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9, Suspects: first + 10, Heal: first + 11, Trash: first + 12}
+		Changelog: first + 6, ChangelogUsers: first + 7, Data: first + 8, Scrub: first + 9, Suspects: first + 10, Heal: first + 11, Trash: first + 12,
+		OSTIndex: first + 13, Shapes: first + 14}
 }
 
 // Pool is what an MDT wants of its OSTs; osp.Set is one.
@@ -288,6 +293,9 @@ func (h *Handler) start() (err error) {
 	if err := h.ns.LoadUsage(); err != nil {
 		return err
 	}
+	if err := h.ns.Index.Load(); err != nil {
+		return err
+	}
 	if _, err := h.ns.CountTrash(env.New()); err != nil { // The first slice tells whether the trash is empty.
 		return err
 	}
@@ -344,6 +352,13 @@ func (h *Handler) registerStats() {
 	s.opens.Set(0) // An earlier start in this process may have left its count.
 	r.Table(base+".open_files", "Inodes that a client has open or writes.", h.opens.tableStats)
 	h.ns.Orphans = r.Gauge(base+".orphans", "Inodes without a name that live until their last close.")
+	h.ns.InodesScanned = r.Counter(base+".inodes_scanned", "Inodes read to count copies, or to find the files of OSTs.")
+	r.Text(base+".ost_index", "complete, or incomplete: then the MDT reads all inodes to find the files of an OST.", func() string {
+		if h.ns.Index.Complete() {
+			return "complete"
+		}
+		return "incomplete"
+	})
 	if h.o.SwitchAccounting {
 		h.ns.Accounting.Register(r, base+".quota_accounting")
 	}

@@ -125,6 +125,9 @@ func (f *fakeOST) isDestroyed(id uint64) bool {
 
 // cluster is one MDT over a memory disk, reached over a pipe.
 type cluster struct {
+	// format is Options.Format.
+	format func() uint64
+
 	t       testing.TB
 	disk    *memdev.Disk
 	dev     *memdev.Device
@@ -198,7 +201,7 @@ func (c *cluster) start() {
 		return time.Now()
 	}
 	c.h, err = New(Options{
-		Name: testMDT, FSName: testFS, Device: c.kv, Tables: TablesAt(2), Clients: 0, Slots: 1,
+		Name: testMDT, FSName: testFS, Device: c.kv, Tables: TablesAt(2), Clients: 0, Slots: 1, Format: c.format,
 		Key: []byte("0123456789abcdef"), Objects: c.set, Clock: clock, LockLimits: c.limits, ReconnectGrace: c.grace, Stats: c.stats,
 		ReplayWindow: c.window, Recovered: c.set.RecoveryEnded, Log: c.log, Limits: c.limited, Usage: c.book, SwitchAccounting: true,
 		Inspect: target.NamesOf(testSpecs()), Guard: c.guard, Locks: c.shared,

@@ -89,7 +89,7 @@ func (q *request) setDefault(f fid.FID, template []byte) error {
 	if err := q.op.BeginAfter(q.ctx(), n.Own, n.Content); err != nil {
 		return err
 	}
-	n.DefaultLayout = template
+	q.op.Txn.SetDefaultLayout(n, template)
 	q.op.Txn.Touch(n)
 	if err := q.commitLayout(n); err != nil {
 		return err

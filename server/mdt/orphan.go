@@ -134,9 +134,9 @@ func (h *Handler) makeRoot() error {
 	n.UID, n.GID = h.o.RootUID, h.o.RootGID
 	t.Charges.AddUnchecked(&n)
 	t.PutNew(&n)
-	last, err := t.Publish()
-	if err != nil {
+	if _, err := t.Publish(); err != nil {
 		return err
 	}
-	return h.dev.WaitCommitted(h.life, last) // It is nobody's, so the first client would depend on it.
+	_ = h.healing.BuildIndex(h.life)                 // A new file system has its index from the start. After a failure the healer builds it.
+	return h.dev.WaitCommitted(h.life, h.dev.Last()) // The root is nobody's, so the first client would depend on it.
 }

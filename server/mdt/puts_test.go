@@ -72,14 +72,16 @@ func TestPutsOfACreate(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.take()
+	const withObjects = "dirent put 1, inode delta 1, inode put 1, ost_index put 2, ost_last_used delta 2, reply_slots put 1, sequence delta 1, " +
+		"shapes delta 1, usage delta 1"
 	for _, k := range []struct {
 		name string
 		mode uint32
 		more func(*wirepb.CreateRequest)
 		want string
 	}{
-		{"file", reg | 0o666, withOpen(posix.ORdwr), "dirent put 1, inode delta 1, inode put 1, ost_last_used delta 2, reply_slots put 1, sequence delta 1, usage delta 1"},
-		{"node", reg | 0o666, func(m *wirepb.CreateRequest) { m.Layout = template }, "dirent put 1, inode delta 1, inode put 1, ost_last_used delta 2, reply_slots put 1, sequence delta 1, usage delta 1"},
+		{"file", reg | 0o666, withOpen(posix.ORdwr), withObjects},
+		{"node", reg | 0o666, func(m *wirepb.CreateRequest) { m.Layout = template }, withObjects},
 		{"folder", dir | 0o777, func(m *wirepb.CreateRequest) { m.Layout = template }, "dirent put 1, inode delta 1, inode put 1, reply_slots put 1, sequence delta 1, usage delta 1"},
 		{"link", slnk | 0o777, withLink("target"), "dirent put 1, inode delta 1, inode put 1, reply_slots put 1, sequence delta 1, usage delta 1"},
 		{"fifo", attr.TypeFifo | 0o666, func(*wirepb.CreateRequest) {}, "dirent put 1, inode delta 1, inode put 1, reply_slots put 1, sequence delta 1, usage delta 1"},

@@ -28,6 +28,9 @@ func PrepareRestored(ctx context.Context, dev store.Device, t Tables, clients st
 	if _, err := DoubtSizes(ctx, dev, t); err != nil {
 		return err
 	}
+	if err := discardIndex(dev, t); err != nil { // doubtCopies changes layouts behind its back.
+		return err
+	}
 	if err := doubtCopies(ctx, dev, t); err != nil {
 		return fmt.Errorf("copies of before the restore: %w", err)
 	}
@@ -51,6 +54,15 @@ func PrepareRestored(ctx context.Context, dev store.Device, t Tables, clients st
 		return fmt.Errorf("taking note of the restore: %w", err)
 	}
 	return nil
+}
+
+func discardIndex(dev store.Device, t Tables) error {
+	index := mdd.NewIndex(dev, mdd.Tables(t), publisher(dev))
+	if err := index.Load(); err != nil {
+		return err
+	}
+	_, err := index.Discard()
+	return err
 }
 
 // rewriteInodes calls fn for every inode that can be read, with its record, and publishes what fn puts into tx in batches. fn must not wait.

@@ -24,8 +24,11 @@ type User struct {
 // until what it has seen is on disk. An inode that cannot be read is an error. Objects that pass from one file to another meanwhile may be missed:
 // on a running MDT use Handler.UsersOf.
 func UsersOf(ctx context.Context, dev store.Device, t Tables, ost layout.OSTIndex, after fid.FID, fn func(User) bool) error {
+	return usersIn(ctx, dev, mdd.NewInodeScan(dev, t.Inode, after), ost, fn)
+}
+
+func usersIn(ctx context.Context, dev store.Device, scan *mdd.InodeScan, ost layout.OSTIndex, fn func(User) bool) error {
 	var l layout.Layout
-	scan := mdd.NewInodeScan(dev, t.Inode, after)
 	err := scan.Each(ctx, func(n *record.Inode) bool {
 		for _, b := range [...][]byte{n.Layout, n.DefaultLayout} {
 			if err := l.Decode(b); err != nil {
@@ -45,6 +48,15 @@ func UsersOf(ctx context.Context, dev store.Device, t Tables, ost layout.OSTInde
 // UsersOf is the function UsersOf, but never finds an OST unused whose objects have passed to a file that the scan had read already: if the
 // scan finds no user, it reports a file that has become one meanwhile.
 func (h *Handler) UsersOf(ctx context.Context, ost layout.OSTIndex, after fid.FID, fn func(User) bool) error {
+	return h.watchedUsers(ctx, h.ns.ScanInodes(after), ost, after, fn)
+}
+
+// IndexedUsersOf is UsersOf by the index: while that is complete, it reads no other inodes, and does not notice if those are damaged.
+func (h *Handler) IndexedUsersOf(ctx context.Context, ost layout.OSTIndex, after fid.FID, fn func(User) bool) error {
+	return h.watchedUsers(ctx, h.ns.ScanUsers([]layout.OSTIndex{ost}, after), ost, after, fn)
+}
+
+func (h *Handler) watchedUsers(ctx context.Context, scan *mdd.InodeScan, ost layout.OSTIndex, after fid.FID, fn func(User) bool) error {
 	var late fid.FID
 	remove := h.healing.WatchChanges(func(f fid.FID, was, now *layout.Layout) {
 		if now != nil && now.Needs(ost) && (was == nil || !was.Needs(ost)) && f.Compare(after) > 0 {
@@ -52,7 +64,7 @@ func (h *Handler) UsersOf(ctx context.Context, ost layout.OSTIndex, after fid.FI
 		}
 	})
 	found := false
-	err := UsersOf(ctx, h.dev, h.tables, ost, after, func(u User) bool {
+	err := usersIn(ctx, h.dev, scan, ost, func(u User) bool {
 		found = true
 		return fn(u)
 	})

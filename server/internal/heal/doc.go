@@ -17,6 +17,7 @@
 // commit.
 //
 // Lock order: the locks of package mdop, which an own change keeps in part while it waits for its commit; then
-// layoutWatchers.mu, which is held across a publish; then one of layoutWatcher.mu, Periods.mu and copyReservations.mu.
+// layoutWatchers.mu, which is held across a publish; then that of mdd.Index; then one of layoutWatcher.mu, Periods.mu and
+// copyReservations.mu.
 // The last comes before the mutexes of the quota master.
 package heal

@@ -56,6 +56,8 @@ type Options struct {
 	OldClients func(f fid.FID, mirrored bool) bool
 	// Reattached is told of the layout that Reattach is about to publish, and can refuse it.
 	Reattached func(f fid.FID, l *layout.Layout, written bool) error
+	// Format returns the highest on-disk format that may be stored.
+	Format func() uint64
 }
 
 // Files is the files of one MDT, as the healer of their copies sees them. All methods may be called concurrently.

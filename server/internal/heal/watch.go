@@ -13,16 +13,16 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
-func (g *Files) scanInodes(after fid.FID) *mdd.InodeScan {
-	return mdd.NewInodeScan(g.ops.Device, g.ops.NS.Tables.Inode, after)
-}
-
 // Scan calls fn for each file with objects that follows after, in order of FID, until fn returns false. Only Attr and
 // Layout are set, and are valid during the call. fn may wait, and may call Files; what it is given may then be
 // outdated. Damaged inodes are passed over.
 func (g *Files) Scan(ctx context.Context, after fid.FID, fn func(*File) bool) error {
+	return eachFile(ctx, g.ops.NS.ScanInodes(after), fn)
+}
+
+func eachFile(ctx context.Context, scan *mdd.InodeScan, fn func(*File) bool) error {
 	var file File
-	return g.scanInodes(after).Each(ctx, func(n *record.Inode) bool {
+	return scan.Each(ctx, func(n *record.Inode) bool {
 		file.Attr = n.Attr
 		return file.Layout.Decode(n.Layout) != nil || !file.Layout.HasObjects() || fn(&file)
 	})
@@ -35,8 +35,11 @@ func (g *Files) Scan(ctx context.Context, after fid.FID, fn func(*File) bool) er
 //
 // Calls of fn do not overlap, and the layouts are valid during the call. It runs within creates and unlinks: it must be
 // quick, and must not call Files. Watch may be called during recovery. After an error fn is not called any more.
-func (g *Files) Watch(ctx context.Context, fn func(f fid.FID, was, now *layout.Layout)) (err error) {
-	scan := g.scanInodes(fid.FID{})
+func (g *Files) Watch(ctx context.Context, fn func(f fid.FID, was, now *layout.Layout)) error {
+	return g.watch(ctx, g.ops.NS.ScanInodes(fid.FID{}), fn)
+}
+
+func (g *Files) watch(ctx context.Context, scan *mdd.InodeScan, fn func(f fid.FID, was, now *layout.Layout)) (err error) {
 	w := &layoutWatcher{fn: fn, unseen: scan.From}
 	remove := g.watchers.add(w)
 	context.AfterFunc(ctx, remove)
@@ -74,12 +77,15 @@ type layoutWatchers struct {
 }
 
 type layoutWatcher struct {
-	fn func(f fid.FID, was, now *layout.Layout)
+	// A watcher has fn and scans the inodes, or has a counter and scans the shapes.
+	fn      func(f fid.FID, was, now *layout.Layout)
+	counter Counter
 	// unseen is the first key that the watcher's scan has yet to read, nil for none. guarded by layoutWatchers.mu
 	unseen []byte
 
 	mu       sync.Mutex
 	was, now layout.Layout // guarded by mu
+	shaper   record.Shaper // guarded by mu
 }
 
 func (s *layoutWatchers) add(w *layoutWatcher) (remove func()) {
@@ -129,6 +135,10 @@ func (b layoutObserver) AfterPublish(changes []mdd.LayoutChange) {
 	for i := range changes {
 		c := &changes[i]
 		for _, w := range g.watchers.list {
+			if w.counter != nil {
+				w.count(c.Old, c.New)
+				continue
+			}
 			var key [fid.KeySize]byte
 			if w.unseen == nil || bytes.Compare(c.FID.AppendKey(key[:0]), w.unseen) < 0 {
 				w.tell(c.FID, c.Old, c.New)

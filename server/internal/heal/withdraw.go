@@ -39,8 +39,9 @@ type withdrawal struct {
 
 // Withdraw takes out of use each object of an outdated OST whose file may have changed since the OST's baseline. A
 // file's copies become stale if current OSTs have others in sync. Otherwise the OST refuses them. It returns the number
-// of files of each kind, when all is on disk. It reads all inodes, and may be repeated. It fails while one is damaged:
-// that file may have changed too, and may become readable again.
+// of files of each kind, when all is on disk. It reads the inodes of the OST's files, or without a complete index all,
+// and may be repeated. It fails while one of those is damaged: that file may have changed too, and may become
+// readable again.
 func (g *Files) Withdraw(ctx context.Context, r osp.Rollback) (stale, refused int64, err error) {
 	w := &withdrawal{Rollback: r, files: g}
 	// A swap or a split can hand an object to a file that the scan has passed.
@@ -86,7 +87,7 @@ func (w *withdrawal) scan(ctx context.Context) error {
 	all.SetLimit(withdrawAtOnce)
 	var l layout.Layout
 	var undecodable error
-	inodes := w.files.scanInodes(fid.FID{})
+	inodes := w.files.ops.NS.ScanUsers([]layout.OSTIndex{w.OST}, fid.FID{})
 	err := inodes.Each(ctx, func(n *record.Inode) bool {
 		if !n.IsFile() || !w.mayHaveChanged(n) {
 			return true

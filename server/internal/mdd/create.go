@@ -62,15 +62,17 @@ func (t *Txn) NewInode(n, dir *record.Inode, a *CreateArgs) error {
 // Create stores an inode that NewInode has made: its record, its entry in slot s and the directory's delta, or else its orphan record;
 // the use of its FID; the changelog's record. encoded is a file's layout with its objects, or a directory's default layout.
 func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byte) error {
+	n.Layout = nil // The caller may have set it to write the first bytes, but no record has it.
 	switch {
 	case n.IsFile() && layout.OnMDTOf(encoded) == 0: // Only the first component can have objects yet.
 		t.SetLayout(n, encoded)
 	case n.IsFile():
+		t.indexed.noteTemplates(n.FID, nil, encoded)
 		n.Layout = encoded
 	case n.IsDir() && len(encoded) > 0:
-		n.DefaultLayout = encoded
+		t.SetDefaultLayout(n, encoded)
 	case n.IsDir() && dir.FID != fid.Root: // The root's default is not copied, so that a change of it reaches all that have none of their own.
-		n.DefaultLayout = dir.DefaultLayout
+		t.SetDefaultLayout(n, dir.DefaultLayout)
 	}
 	if a.Writer {
 		n.SizeValid = false

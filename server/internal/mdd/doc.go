@@ -14,6 +14,8 @@
 //   - loss: an inode that gives EIO, wholly or in part. stand-in: what an operation uses in place of an inode that it cannot read.
 //     placeholder: the record that a repair leaves in place of a lost inode.
 //   - search: to read all inodes for the entries of a damaged range (relink.go).
+//   - index: the inodes by the OSTs that they need, and the number of files of each shape (index.go). It is derived from the inodes, and is
+//     absent, partial or complete. To discard it is to make it absent; Index.Build then makes it anew.
 //   - writer: a client that may hold bytes of a file which the size in its record does not count. size report: its statement of size and times.
 //
 // Invariant: every entry leads to an inode whose parent links name it (while the links fit their bound), and a file has as
@@ -25,6 +27,9 @@
 //
 // Invariant: a file whose layout satisfies record.NeedsHealing is in the heal queue. Layouts with objects change by SetLayout alone.
 //
+// Invariant: in every committed state, an index that is not absent agrees with the inodes that it covers. A transaction that cannot keep it so
+// discards it. Only a complete index is read.
+//
 // Invariant: the table data has exactly the pieces that inodes list.
 //
 // Invariant: the table usage, the changelog and the logs for the OSTs change in the transaction of their cause.
@@ -35,5 +40,5 @@
 // Precondition of every change: the caller keeps others from changing what it has read until the transaction is published. Only UpdateDir
 // may run side by side on one directory. Only a compound Txn sees its own steps. A Txn never waits but for a page of the store.
 //
-// MtimeMarks.mu and Losses.mu are taken alone. TrashBook.scanMu is held across a publish, and before TrashBook.mu.
+// MtimeMarks.mu and Losses.mu are taken alone. Index.mu and then TrashBook.scanMu are held across a publish, and before TrashBook.mu.
 package mdd

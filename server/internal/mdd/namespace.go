@@ -18,6 +18,8 @@ import (
 // Tables are the indices of the name space's tables among the device's.
 type Tables struct {
 	Inode, Dirent, Xattr, Orphan, Sequence, Usage, Changelog, ChangelogUsers, Data, Scrub, Suspects, Heal, Trash store.Table
+
+	OSTIndex, Shapes store.Table
 }
 
 // Objects logs in a transaction what the OSTs have to be told once that is on disk.
@@ -49,10 +51,14 @@ type Namespace struct {
 	Mtimes     MtimeMarks
 	Losses     Losses
 	Trash      TrashBook
+	// Index is absent until its Load, which must precede changes of layouts on a store that may have one.
+	Index *Index
 
 	// HashRunsFull counts the names refused because their run was full, Orphans the orphan records.
 	HashRunsFull *stats.Counter
 	Orphans      *stats.Gauge
+	// InodesScanned counts what ScanInodes and ScanUsers read.
+	InodesScanned *stats.Counter
 	// LateAttrs is a control for benchmarks (see publishBare), and may be nil.
 	LateAttrs *stats.Control
 }
@@ -63,7 +69,7 @@ func New(kv store.KV, tables Tables, key []byte, publish func(*store.Tx) (store.
 		return nil, fmt.Errorf("the key of names has %d bytes, want 16", len(key))
 	}
 	return &Namespace{KV: kv, Tables: tables, Key: record.HashKeyOf(key), Publish: publish, Usage: quota.NewBook(nil),
-		HashRunsFull: &stats.Counter{}, Orphans: &stats.Gauge{}}, nil
+		Index: NewIndex(kv, tables, publish), HashRunsFull: &stats.Counter{}, Orphans: &stats.Gauge{}, InodesScanned: &stats.Counter{}}, nil
 }
 
 // Origin is who makes a change, and when. A replay passes the time of its first run.
@@ -106,6 +112,7 @@ type Txn struct {
 	Rewritten []fid.FID
 
 	layouts  []LayoutChange
+	indexed  indexChanges
 	trashed  []trashChange
 	compound compound
 
@@ -141,6 +148,7 @@ func (t *Txn) Begin(by Origin) {
 	t.compound.KV = nil
 	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
 	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
+	t.indexed.reset()
 	t.Charges.tx = t.Tx
 }
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/server/internal/heal"
 )
 
 // census counts all files as they fare in one view. The MDT keeps it exact as layouts change; a view that differs needs a new one.
@@ -20,24 +20,24 @@ type census struct {
 	byCopies, byHosts                       [layout.MaxMirrors + 1]int64 // guarded by mu
 	mirrored, degraded, unplaced, unsettled int64                        // guarded by mu
 	noSpace                                 int64                        // unplaced files that only lack room; guarded by mu
-	crowded                                 int64                        // copies that share a domain; guarded by mu
-	// objects and copies count by OST: all objects, and those of mirrored components on OSTs that are down. guarded by mu
-	objects, copies map[layout.OSTIndex]int64
+	// These count by OST: all objects, those of mirrored components on OSTs that are down, and copies that should leave their failure
+	// domain to another. guarded by mu
+	objects, copies, crowded map[layout.OSTIndex]int64
 }
 
 func newCensus(v *view) *census {
-	return &census{view: v, objects: map[layout.OSTIndex]int64{}, copies: map[layout.OSTIndex]int64{}}
+	return &census{view: v, objects: map[layout.OSTIndex]int64{}, copies: map[layout.OSTIndex]int64{}, crowded: map[layout.OSTIndex]int64{}}
 }
 
-// change is the callback of heal.Files.Watch. It runs within creates, and allocates nothing.
-func (c *census) change(_ fid.FID, was, now *layout.Layout) {
+// Change implements heal.Counter. It runs within creates, and allocates nothing.
+func (c *census) Change(was, now *layout.Layout, files int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if was != nil {
-		c.addLocked(was, -1)
+		c.addLocked(was, -files)
 	}
 	if now != nil {
-		c.addLocked(now, 1)
+		c.addLocked(now, files)
 	}
 }
 
@@ -92,7 +92,7 @@ func (c *census) addStripeLocked(s stripe, n int64) (usable, hosts int) {
 				names = append(names, ost.Host)
 			}
 			if c.view.crowded(s, o) {
-				c.crowded += n
+				c.crowded[o.OST] += n
 			}
 		}
 	}
@@ -133,19 +133,19 @@ func (c *census) fits(v *view) bool {
 	return maps.EqualFunc(c.view.osts, v.osts, func(a, b ostState) bool { return a.up == b.up && (c.mirrored == 0 || a.Location == b.Location) })
 }
 
-// misplaced reports whether any copy is on an overdue OST, or shares a domain. c may be nil.
-func (c *census) misplaced(v *view) bool {
+// misplaced returns the OSTs that are overdue and have copies, or have a copy that shares a domain. c may be nil.
+func (c *census) misplaced(v *view) (osts []layout.OSTIndex) {
 	if c == nil {
-		return false
+		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for ost, n := range c.copies {
-		if n > 0 && v.osts[ost].overdue {
-			return true
+	for ost := range c.objects {
+		if c.crowded[ost] > 0 || (c.copies[ost] > 0 && v.osts[ost].overdue) {
+			osts = append(osts, ost)
 		}
 	}
-	return c.crowded > 0
+	return osts
 }
 
 // takeCensus replaces a census that does not fit.
@@ -160,9 +160,14 @@ func (h *Healer) takeCensus() {
 		}
 	}
 	ctx, stop := context.WithCancel(h.ctx)
-	c, began := newCensus(v), time.Now()
-	c.stop = stop
-	if err := h.o.Files.Watch(ctx, c.change); err != nil {
+	began := time.Now()
+	var c *census
+	err := h.o.Files.Count(ctx, func() heal.Counter {
+		c = newCensus(v)
+		c.stop = stop
+		return c
+	})
+	if err != nil {
 		stop()
 		if h.ctx.Err() == nil {
 			h.o.Log.Error("counting the copies of files", "err", err)
@@ -173,8 +178,16 @@ func (h *Healer) takeCensus() {
 	if old := h.census.Swap(c); old != nil {
 		old.stop()
 	}
-	if c.misplaced(h.view.Load()) {
+	if len(c.misplaced(h.view.Load())) > 0 {
 		signal(h.resweep)
 	}
 	sleep(h.ctx, time.Since(began)) // An OST that comes and goes must not keep the MDT scanning.
+}
+
+// buildIndex builds the MDT's index. Until it is complete, a census, a sweep and a drain read all inodes.
+func (h *Healer) buildIndex() {
+	if err := h.o.Files.BuildIndex(h.ctx); err != nil && h.ctx.Err() == nil {
+		h.o.Log.Warn("without its index the MDT reads all inodes at each change of an OST: run strake check", "err", err)
+		sleep(h.ctx, damageBackoffMax)
+	}
 }

@@ -16,7 +16,8 @@
 //   - fetch: an OST reads blocks from another one, on the healer's order. relay: the MDS reads and writes them, where a fetch is not possible.
 //   - thread: the right to work on one range, which a pacer gives. It counts at each of the range's OSTs, and unless they fetch, at the MDS.
 //   - orphan: a kept object of package osp. To reattach one is to put it into the layout of the file that it names.
-//   - census: the count of all files by their usable copies. sweep: a search for files with steps left.
+//   - census: the count of all files by their usable copies, from the MDT's counts by shape. sweep: a search for files with steps left,
+//     in the MDT's heal queue and its index by OST.
 //
 // # Invariants
 //

@@ -53,8 +53,8 @@ type Healer struct {
 	orphans       orphanState
 	// overflow says that files were left to the next sweep.
 	overflow atomic.Bool
-	// These wake Run, takeCensus, sweep, settle and reattachInBackground.
-	poke, recount, resweep, resettle, rescan chan struct{}
+	// These wake Run, takeCensus, sweep, settle, reattachInBackground and buildIndex.
+	poke, recount, resweep, resettle, rescan, reindex chan struct{}
 
 	incoming incoming
 
@@ -101,6 +101,7 @@ func New(ctx context.Context, o Options) *Healer {
 	h.buffers.New = func() any { return (*[rangeBytes]byte)(memory.Make(rangeBytes)) }
 	h.view.Store(&view{})
 	h.rescan = make(chan struct{}, 1)
+	h.reindex = make(chan struct{}, 1)
 	h.orphans.turn = semaphore.NewWeighted(1)
 	h.orphans.result.Store(&Orphans{})
 	h.register()
@@ -117,6 +118,7 @@ func (h *Healer) Run() {
 	h.running.Go(func() { h.repeat(h.resweep, 0, h.sweep) })
 	h.running.Go(func() { h.repeat(h.resettle, settleEvery, h.settle) })
 	h.running.Go(func() { h.repeat(h.rescan, 0, h.reattachInBackground) })
+	h.running.Go(func() { h.repeat(h.reindex, 0, h.buildIndex) })
 	var seen *view
 	rebuilding := map[layout.OSTIndex]bool{}
 	for h.ctx.Err() == nil {
@@ -124,6 +126,7 @@ func (h *Healer) Run() {
 		h.pollOSTs(v)
 		h.noteDowntimes(v)
 		signal(h.rescan)
+		signal(h.reindex)
 		h.announce(v, rebuilding)
 		if !h.census.Load().fits(v) {
 			signal(h.recount)
@@ -283,7 +286,7 @@ func (h *Healer) pollOSTs(v *view) {
 	}
 }
 
-// sweep finds the files with steps left. It reads all inodes only if the census knows of such files that are not in the MDT's queue.
+// sweep finds the files with steps left. Those that are not in the MDT's queue are on the OSTs that the census names.
 func (h *Healer) sweep() {
 	h.mu.Lock()
 	h.rebuild.add(-int64(h.deferredFiles), -int64(h.deferredBytes))
@@ -293,8 +296,9 @@ func (h *Healer) sweep() {
 		h.noteReplacements(f)
 		h.consider(f, nil)
 	})
-	if v := h.refresh(); err == nil && h.census.Load().misplaced(v) {
-		err = h.o.Files.Scan(h.ctx, fid.FID{}, func(file *heal.File) bool {
+	v := h.refresh()
+	if err == nil {
+		err = h.o.Files.ScanOSTs(h.ctx, h.census.Load().misplaced(v), func(file *heal.File) bool {
 			if l := &file.Layout; l.HasCopies() && !record.NeedsHealing(l) && len(situation{view: v, file: file}.transfers()) > 0 {
 				h.consider(file.FID, nil)
 			}

@@ -159,7 +159,7 @@ func (h *Healer) Drain(ctx context.Context, ost layout.OSTIndex, name string) (M
 	}
 	h.survey()
 	each := func(fn func(f fid.FID, o order, bytes uint64)) error {
-		return h.o.Files.Scan(ctx, fid.FID{}, func(file *heal.File) bool {
+		return h.o.Files.ScanOSTs(ctx, []layout.OSTIndex{ost}, func(file *heal.File) bool {
 			o, bytes := order{}, uint64(0)
 			for s := range stripesOf(&file.Layout) {
 				for _, c := range s.copies {

@@ -55,6 +55,15 @@ func (h *Healer) orphanScope() orphanScope {
 	return orphanScope{v, slices.DeleteFunc(h.o.OSTs.KeptRanges(), func(r osp.Kept) bool { return !v.osts[r.OST].ready })}
 }
 
+// osts returns the OSTs of the ranges.
+func (s *orphanScope) osts() (osts []layout.OSTIndex) {
+	for _, r := range s.ranges {
+		osts = append(osts, r.OST)
+	}
+	slices.Sort(osts)
+	return slices.Compact(osts)
+}
+
 // covers reports whether another scan would find the same. s may be nil.
 func (s *orphanScope) covers(t orphanScope) bool {
 	return s != nil && slices.Equal(s.ranges, t.ranges) &&
@@ -110,7 +119,8 @@ func (h *Healer) reattachInBackground() {
 	}
 }
 
-// scanOrphans lists the kept objects and gives them back to their files. With exact it reads all inodes even if no object can have been reattached.
+// scanOrphans lists the kept objects and gives them back to their files. With exact, on which the destruction of objects rests, it
+// reads all inodes. Otherwise it reads those of the ranges' OSTs, if an object can have been reattached.
 // Precondition: the turn is held.
 func (h *Healer) scanOrphans(ctx context.Context, exact bool) (*orphanScan, error) {
 	ctx, stopWatching := context.WithCancel(ctx)
@@ -121,8 +131,10 @@ func (h *Healer) scanOrphans(ctx context.Context, exact bool) (*orphanScan, erro
 	}
 	h.orphans.last = nil
 	placed, err := s.list()
-	if err == nil && (placed || exact) {
+	if err == nil && exact {
 		err = h.o.Files.Watch(ctx, s.noteUse)
+	} else if err == nil && placed {
+		err = h.o.Files.WatchOSTs(ctx, s.osts(), s.noteUse)
 	}
 	if err == nil && placed {
 		err = s.eachFile(func(f fid.FID) error { return s.reattach(ctx, f) })

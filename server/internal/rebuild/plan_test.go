@@ -2,15 +2,17 @@ package rebuild
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/server/internal/heal"
+	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/osp"
 )
 
@@ -204,10 +206,10 @@ func TestBalanceGoesByCapacity(t *testing.T) {
 func TestCensusDoesNotAllocate(t *testing.T) {
 	x, plain := situationOf("a b:down a", 2, "01i 12i", ""), situationOf("a", 0, "01i", "")
 	c := newCensus(x.view)
-	c.change(fid.FID{}, nil, &x.file.Layout)
+	c.Change(nil, &x.file.Layout, 1)
 	n := testing.AllocsPerRun(10, func() {
-		c.change(fid.FID{}, &x.file.Layout, &plain.file.Layout)
-		c.change(fid.FID{}, &plain.file.Layout, &x.file.Layout)
+		c.Change(&x.file.Layout, &plain.file.Layout, 1)
+		c.Change(&plain.file.Layout, &x.file.Layout, 1)
 	})
 	if n > 0 || c.degraded != 1 || c.unplaced != 1 || c.byCopies != [4]int64{1: 1} {
 		t.Errorf("%v allocations; %+v", n, c)
@@ -218,8 +220,76 @@ func TestCensusTellsAFullOSTFromAMissingDomain(t *testing.T) {
 	for osts, want := range map[string]int64{"a b:down c:full": 1, "a b:down a:full": 0} {
 		x := situationOf(osts, 2, "01i 12i", "")
 		c := newCensus(x.view)
-		if c.change(fid.FID{}, nil, &x.file.Layout); c.unplaced != 1 || c.noSpace != want {
+		if c.Change(nil, &x.file.Layout, 1); c.unplaced != 1 || c.noSpace != want {
 			t.Errorf("%s: %d unplaced, %d for lack of room", osts, c.unplaced, c.noSpace)
+		}
+	}
+}
+
+// A census of shapes, in which the stripes have another order and no objects, must equal that of the layouts.
+func TestCensusOfShapesIsThatOfLayouts(t *testing.T) {
+	const seed = 37
+	t.Logf("seed %d", seed)
+	random := rand.New(rand.NewPCG(seed, seed))
+	v := situationOf("a b:down a c:dead d:full b e:off", 0, "01i", "").view
+	v.pools = map[string][]layout.OSTIndex{"small": {0, 1}}
+	ofLayouts, ofShapes := newCensus(v), newCensus(v)
+	var shaper record.Shaper
+	var decoded layout.Layout
+	for range 1000 {
+		l := randomLayout(random, len(v.osts))
+		shape := shaper.Of(l)
+		key := record.KeyOfShape(shape)
+		files, err := record.DecodeShape(key[:], record.AppendShapeValue(nil, 2, shape), &decoded)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ofShapes.Change(nil, &decoded, files)
+		ofLayouts.Change(nil, l, 1)
+		ofLayouts.Change(nil, l, 1)
+	}
+	if !reflect.DeepEqual(ofLayouts, ofShapes) || ofShapes.noSpace == 0 || ofShapes.unplaced == ofShapes.degraded || len(ofShapes.crowded) == 0 {
+		t.Errorf("of layouts: %+v\nof shapes:  %+v", ofLayouts, ofShapes)
+	}
+}
+
+func randomLayout(random *rand.Rand, osts int) *layout.Layout {
+	l := &layout.Layout{Unsettled: random.IntN(4) == 0, Components: make([]layout.Component, 1+random.IntN(2))}
+	pools := []string{"", "", "small"}
+	for i := range l.Components {
+		c := &l.Components[i]
+		c.Pool = pools[random.IntN(len(pools))]
+		c.Mirrors = layout.NewMirrors(random.IntN(layout.MaxMirrors + 1))
+		for k := range c.Mirrors {
+			c.Mirrors[k].Pool = pools[random.IntN(len(pools))]
+		}
+		for stripe := range layout.StripeIndex(1 + random.IntN(3)) {
+			places := random.Perm(osts)
+			c.Stripes = append(c.Stripes, layout.Stripe{OST: layout.OSTIndex(places[0])})
+			for k, m := range c.Mirrors {
+				o := layout.Copy{Stripe: layout.Stripe{OST: layout.OSTIndex(places[k])}, Index: stripe, Mirror: m.ID}
+				if k > 0 && random.IntN(3) == 0 {
+					o.State = layout.CopyState(random.IntN(int(layout.Syncing) + 1))
+				}
+				c.Copies = append(c.Copies, o)
+			}
+		}
+		c.Arrange()
+	}
+	return l
+}
+
+func TestBalanceNamesTheOSTsThatMayGive(t *testing.T) {
+	for name, k := range map[string]struct {
+		balance balance
+		want    []layout.OSTIndex
+	}{
+		"even":          {balance{0: {500, 1000}, 1: {1010, 2000}}, nil},
+		"a new OST":     {balance{0: {500, 1000}, 1: {10, 1000}, 2: {0, 1000}}, []layout.OSTIndex{0, 1}},
+		"no known size": {balance{0: {500, 1000}, 1: {0, 0}}, nil},
+	} {
+		if got := slices.Sorted(slices.Values(k.balance.sources())); !slices.Equal(got, k.want) {
+			t.Errorf("%s: %v, want %v", name, got, k.want)
 		}
 	}
 }

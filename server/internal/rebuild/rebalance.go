@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -51,6 +52,22 @@ func (b balance) destination(from layout.OSTIndex, places []layout.OSTIndex, byt
 	to = slices.MinFunc(places, func(x, y layout.OSTIndex) int { return cmp.Compare(b.fill(x, bytes/2), b.fill(y, bytes/2)) })
 	mean := b.mean(append(places, from))
 	return to, b.fill(from, 0) > mean && b.fill(from, -bytes/2)-b.fill(to, bytes/2) > tolerance*mean
+}
+
+// sources returns the OSTs from which destination may allow a move: those that are not even with the emptiest.
+func (b balance) sources() (osts []layout.OSTIndex) {
+	least := math.Inf(1)
+	for ost, u := range b {
+		if u.capacity > 0 {
+			least = min(least, b.fill(ost, 0))
+		}
+	}
+	for ost, u := range b {
+		if u.capacity > 0 && b.fill(ost, 0)-least > tolerance*least {
+			osts = append(osts, ost)
+		}
+	}
+	return osts
 }
 
 func (b balance) shift(from, to layout.OSTIndex, bytes float64) {
@@ -121,7 +138,7 @@ func (h *Healer) Rebalance(ctx context.Context, disks map[layout.OSTIndex]uint64
 	for range rebalanceRounds {
 		before := c.moved.Files
 		c.moved.Left, c.moved.Why = 0, nil
-		err = h.o.Files.Scan(ctx, fid.FID{}, func(file *heal.File) bool {
+		err = h.o.Files.ScanOSTs(ctx, b.sources(), func(file *heal.File) bool {
 			if !file.Layout.Degraded() {
 				c.balanceFile(ctx, b, file)
 			}

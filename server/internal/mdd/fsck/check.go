@@ -79,6 +79,7 @@ type Checker struct {
 	// queued is the heal queue. mirrored says that the first scan has met a file with mirrors.
 	queued   map[fid.FID]byte
 	mirrored bool
+	index    indexCheck
 }
 
 // NewChecker makes a checker.
@@ -90,6 +91,7 @@ func NewChecker(o Options) *Checker {
 		c.key = &k
 	}
 	c.walk.c, c.queued = c, map[fid.FID]byte{}
+	c.index.seed = c.seed
 	return c
 }
 
@@ -142,6 +144,7 @@ type node struct {
 	entries, listed uint32 // of a directory: by its record, and found
 	subdirs         uint32
 	pieces          uint32 // the sum of the hashes of those that it lists, less those found
+	osts            uint32 // the sum of the hashes of those that it needs, less those under which the index has it
 	parent          uint32 // of a directory: where its name is
 	kind            uint8  // d_type
 	flags           uint16
@@ -204,6 +207,9 @@ func (c *Checker) Inodes(ctx context.Context) error {
 	if c.charged, err = c.charges(ctx); err != nil {
 		return err
 	}
+	if c.index.before, err = c.index.readShapes(ctx, &c.o); err != nil {
+		return err
+	}
 	err = c.o.Records.Scan(ctx, c.o.Tables.Inode, nil, func(k, v []byte) bool {
 		f, err := record.ParseInodeKey(k)
 		if err != nil {
@@ -245,6 +251,7 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 		x.pieces += c.pieceSum(piece)
 	}
 	x.kind, x.nlink, x.content = n.Kind(), n.Nlink, uint64(n.Content.Transno)
+	x.osts = c.index.note(0, n)
 	x.entries = uint32(min(n.Entries, 1<<32-1))
 	if len(n.Links) >= record.LinksMax-record.LinkSizeMax {
 		x.flags |= nodeFull
@@ -314,12 +321,16 @@ func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 		if err != nil {
 			return true
 		}
+		if c.index.before.complete && c.n.Decode(f, v) == nil {
+			c.index.note(1, &c.n)
+		}
 		ino := f.Ino()
 		for at < c.nodes.n && c.nodes.at(at).ino < ino {
 			at++
 		}
 		if at == c.nodes.n || c.nodes.at(at).ino != ino {
-			return true // new
+			c.index.noteNew(f)
+			return true
 		}
 		x := c.nodes.at(at)
 		if x.flags&nodeBad != 0 || x.sum != uint32(maphash.Bytes(c.seed, v)) {
@@ -350,8 +361,13 @@ func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 	if err := c.usage(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.reportIndex(ctx); err != nil {
+		return nil, err
+	}
 	return c.result(), nil
 }
+
+func (c *Checker) hasStructural() bool { return slices.ContainsFunc(c.found, (*Problem).Structural) }
 
 // result is the problems, without the entries that lead to a directory that is itself reported as missing: that gets the name.
 func (c *Checker) result() []*Problem {

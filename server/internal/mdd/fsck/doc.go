@@ -9,7 +9,7 @@
 //   - revalidate: to decide again, under locks and from the records alone, whether a problem exists.
 //   - lost+found: the directory in the root that takes what has lost its name.
 //
-// Invariant: a repair is one transaction, and on a running target it changes nothing that is right.
+// Invariant: a repair is one transaction, and on a running target it changes nothing that is right, but for the index, which is derived.
 //
 // Invariant: a repair never turns lost bytes into zeros, and keeps the name of a lost inode. Its result names the attributes that it drops.
 //

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"hash/maphash"
-	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/server/internal/mdd/record"
@@ -27,7 +26,7 @@ type entryWalk struct {
 	names [][]byte
 }
 
-// Names scans all that refers to inodes: entries, orphans, xattrs, sequences, data, the trash, the heal queue.
+// Names scans all that refers to inodes: entries, orphans, xattrs, sequences, data, the trash, the index, the heal queue.
 // Precondition: Inodes has run.
 func (c *Checker) Names(ctx context.Context) error {
 	t := &c.o.Tables
@@ -47,6 +46,9 @@ func (c *Checker) Names(ctx context.Context) error {
 		}
 	}
 	if err := c.readTrash(ctx); err != nil {
+		return err
+	}
+	if err := c.readIndex(ctx); err != nil {
 		return err
 	}
 	return c.readQueue(ctx)
@@ -281,7 +283,7 @@ func (c *Checker) charges(ctx context.Context) (map[quota.Owner]quota.Usage, err
 // usage compares each owner's charge with the inodes that it owns. A charge that has moved during the check proves nothing. The comparison is
 // skipped while there are structural problems, whose repair changes the charges.
 func (c *Checker) usage(ctx context.Context) error {
-	if slices.ContainsFunc(c.found, (*Problem).Structural) {
+	if c.hasStructural() {
 		return nil
 	}
 	after, err := c.charges(ctx)

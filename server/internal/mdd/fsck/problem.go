@@ -53,6 +53,8 @@ const (
 	ProblemDamagedFile = "damaged-file"
 	// ProblemHealQueue: a file whose copies need healing is not in the heal queue, or another one is. The entry is put, or goes.
 	ProblemHealQueue = "heal-queue"
+	// ProblemIndex: the index by OST, or its counts, differ from the inodes. It is discarded, and the running MDT builds it anew.
+	ProblemIndex = "ost-index"
 	// ProblemUsage: what an owner is charged is not the number of its inodes, and their space on the MDT. It is set.
 	ProblemUsage = "usage"
 )
@@ -101,7 +103,7 @@ type Figures struct {
 // Structural reports whether repairing the problem changes the counts of other inodes, so that it has to come before those are set.
 func (p *Problem) Structural() bool {
 	switch p.Kind {
-	case ProblemNlink, ProblemEntries, ProblemLinks, ProblemStamp, ProblemUsage:
+	case ProblemNlink, ProblemEntries, ProblemLinks, ProblemStamp, ProblemUsage, ProblemIndex:
 		return false
 	}
 	return !p.Lost

@@ -161,6 +161,9 @@ func (r *Repairer) Fix(ctx context.Context, p *Problem) (done string, err error)
 	if p.Lost {
 		return "", errLost
 	}
+	if p.Kind == ProblemIndex {
+		return r.fixIndex()
+	}
 	counted := false
 	if r.live != nil {
 		done, counted, err = r.fixCounted(ctx, p)
