@@ -59,6 +59,7 @@ func (s *Set) Check(ctx context.Context, o Options) (Summary, error) {
 		o.Settle = 1500 * time.Millisecond
 	}
 	run := &run{s: s, o: o, found: map[string]*issue{}, lostNames: map[fid.FID]mdt.Link{}}
+	defer func() { run.latest.close() }()
 	s.progress = o.Progress
 	for _, side := range s.osts {
 		side.reread = nil
@@ -84,6 +85,7 @@ type run struct {
 	n     int
 	// moving are charges that differed in any round of a running file system.
 	moving []*issue
+	// latest is the only round that is not closed.
 	latest *round
 	// lostNames has the entries that lead to inodes without a record, for paths.
 	lostNames map[fid.FID]mdt.Link
@@ -93,11 +95,13 @@ func (r *run) pass(ctx context.Context) (*round, error) {
 	r.n++
 	r.s.say(fmt.Sprintf("round %d", r.n))
 	r.s.watch()
-	p, err := r.s.pass(ctx)
-	if err != nil {
+	r.latest.close()
+	p := newRound(r.s)
+	r.latest = p
+	if err := p.pass(ctx); err != nil {
 		return nil, err
 	}
-	r.last, r.latest = p.summary, p
+	r.last = p.summary
 	for _, i := range p.issues {
 		if x := i.problem; x != nil && !x.Folder.IsZero() && (x.Kind == mdt.ProblemDangling || x.Kind == mdt.ProblemNoFolder) {
 			r.lostNames[x.FID] = mdt.Link{Folder: x.Folder, Name: x.Name}

@@ -30,6 +30,6 @@
 //
 // Invariant: a repair that is cut short leaves what another run mends.
 //
-// Memory: 64 bytes an inode (mdt.Checker), at most 80 an object listed by a file, 8 each record of the MDT's logs, a few hundred
-// each finding; measured with 1,000,000 files of one stripe: 150 bytes a file, garbage included, 41 s on two busy cores.
+// Memory: a round keeps 72 bytes for each inode (mdt.Checker), 40 for each object that a file lists and 8 for each record of the MDT's logs in
+// temporary files (package spill). The heap has a few hundred bytes for each finding, and for each object that no file lists.
 package check

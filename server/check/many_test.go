@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/bits"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -14,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/check"
+	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/ost"
@@ -37,6 +39,9 @@ func fill(t testing.TB, base string, n int) {
 		return d
 	}
 	m, o := open("mdt0", store.KindMDT, check.MDTSpecs()), open("ost0", store.KindOST, ost.Specs())
+	ns, err := mdd.New(m, mdd.Tables(mdt.TablesAt(0)), key, m.Publish)
+	must(t, err)
+	must(t, ns.Index.Build(ctx))
 	rm, err := mdt.NewRepairer(m, mdt.TablesAt(0), key)
 	must(t, err)
 	must(t, rm.Prepare(nil))
@@ -77,54 +82,49 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// TestManyFiles checks a file system made in the store: 3,000 files, a million with STRAKE_SOAK. The memory that it takes at most
-// is bounded by what doc.go says.
-func TestManyFiles(t *testing.T) {
-	n := 3000
+// TestMemoryIsBounded checks 1,024 files and 10,240, in a soak run 100,000 and a million. The heap that stays allocated must not double.
+func TestMemoryIsBounded(t *testing.T) {
+	files := 1024
 	if os.Getenv("STRAKE_SOAK") != "" {
-		n = 1_000_000
+		files = 100_000
 	}
-	base := t.TempDir()
-	begin := time.Now()
-	fill(t, base, n)
-	t.Logf("%d files made in %v", n, time.Since(begin))
-	set, err := check.Open([]string{base}, false)
-	must(t, err)
-	before := heap()
-	stop, most := make(chan struct{}), make(chan uint64)
-	go func() {
-		peak := uint64(0)
-		tick := time.NewTicker(20 * time.Millisecond)
-		defer tick.Stop()
-		for {
-			var m runtime.MemStats
-			runtime.ReadMemStats(&m)
-			peak = max(peak, m.HeapAlloc)
-			select {
-			case <-tick.C:
-			case <-stop:
-				most <- peak
-				return
-			}
-		}
-	}()
-	begin = time.Now()
-	sum, err := set.Check(t.Context(), check.Options{Report: func(f check.Finding) { t.Errorf("%+v", f) }})
-	took := time.Since(begin)
-	close(stop)
-	peak := <-most
-	must(t, errors.Join(err, set.Close()))
-	t.Logf("%d files checked in %v, %d bytes of heap a file at most, garbage included", n, took, (peak-min(before, peak))/uint64(n))
-	if sum.Files != uint64(n) || sum.Inodes != uint64(n)+2 || sum.Objects != uint64(n) {
-		t.Errorf("%+v", sum)
+	few := heapOfCheck(t, files)
+	many := heapOfCheck(t, 10*files)
+	// At the small size the devices' buffers would hide a check that keeps a node or a ref for each file.
+	if eachFile := (many - few) / int64(9*files); many > 2*few || eachFile >= 32 {
+		t.Errorf("%d bytes for %d files, and %d for ten times as many", few, files, many)
 	}
 }
 
-func heap() uint64 {
+// heapOfCheck returns the most bytes that the process has had in use in its heap, at some points of each step of a check.
+func heapOfCheck(t *testing.T, files int) (most int64) {
+	base := t.TempDir()
+	fill(t, base, files)
+	set, err := check.Open([]string{base}, false)
+	must(t, err)
+	began := time.Now()
+	sum, err := set.Check(t.Context(), check.Options{
+		Report: func(f check.Finding) { t.Errorf("%+v", f) },
+		Progress: func(_ string, n uint64) {
+			if n >= 1024 && bits.OnesCount64(n) == 1 {
+				most = max(most, heap())
+			}
+		},
+	})
+	must(t, errors.Join(err, set.Close()))
+	t.Logf("%d files checked in %v, with %d KiB of heap at most", files, time.Since(began), most>>10)
+	if n := uint64(files); sum.Files != n || sum.Inodes != n+2 || sum.Objects != n {
+		t.Errorf("%+v", sum)
+	}
+	return most
+}
+
+func heap() int64 {
 	runtime.GC()
+	runtime.GC() // The second one empties the pools.
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return m.HeapAlloc
+	return int64(m.HeapAlloc)
 }
 
 // FuzzDump: whatever stands in a table, it is shown.

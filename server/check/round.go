@@ -11,6 +11,7 @@ import (
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/server/internal/spill"
 	"github.com/strakefs/strake/server/mdt"
 	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/server/ost"
@@ -22,6 +23,7 @@ import (
 type ref struct {
 	id, ino uint64
 	size    uint64
+	ost     ostKey
 	ids     uint32 // hash of the file's uid, gid and project
 	stripe  uint16
 	flags   uint16
@@ -45,7 +47,8 @@ const (
 
 // ostRound is what a round knows of one OST.
 type ostRound struct {
-	side     *ostSide // nil for one that is not there
+	side *ostSide // nil for one that is not there
+	// refs, destroy and setattr are parts of the round's arrays, from the end of logs on.
 	refs     []ref
 	destroy  []uint64 // in the MDT's destroy log, sorted
 	setattr  []uint64
@@ -87,51 +90,81 @@ type round struct {
 	damagedCopies map[*ref][]*issue
 	// hasKept are the files that a kept object names.
 	hasKept map[fid.FID]bool
+	// refs are those of all OSTs. logged are the IDs in the destroy log and in the setattr log, in order of OST.
+	refs   spill.Array[ref]
+	logged [2]spill.Array[uint64]
 }
 
-// pass makes a round.
-func (s *Set) pass(ctx context.Context) (*round, error) {
+func newRound(s *Set) *round {
 	r := &round{s: s, osts: map[ostKey]*ostRound{}, damagedCopies: map[*ref][]*issue{}, hasKept: map[fid.FID]bool{}}
+	r.refs.Spills = true
+	for i := range r.logged {
+		r.logged[i].Spills = true
+	}
 	for _, o := range s.osts {
 		r.osts[o.index] = &ostRound{side: o}
 	}
+	return r
+}
+
+// close frees the round's arrays. Its issues stay valid. r may be nil.
+func (r *round) close() {
+	if r == nil {
+		return
+	}
+	for _, o := range r.osts {
+		*o = ostRound{side: o.side}
+	}
+	r.damagedCopies = nil
+	r.refs.Close()
+	for i := range r.logged {
+		r.logged[i].Close()
+	}
+	if r.checker != nil {
+		r.checker.Close()
+	}
+}
+
+// pass reads all records.
+func (r *round) pass(ctx context.Context) error {
+	s := r.s
 	if s.mdt == nil {
-		return r, r.ostsAlone(ctx)
+		return r.ostsAlone(ctx)
 	}
 	m := s.mdt
-	r.checker = mdt.NewChecker(mdt.CheckOptions{Records: m.records, Tables: m.tables.mdt, Key: m.key, File: r.file, Again: r.again})
+	r.checker = mdt.NewChecker(mdt.CheckOptions{Records: m.records, Tables: m.tables.mdt, Key: m.key, File: r.file, Again: r.again, Spill: true})
 	if err := r.checker.Inodes(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	if err := r.checker.Names(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	if err := r.logs(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	for _, o := range s.osts {
 		if err := r.ost(ctx, r.osts[o.index]); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if s.online {
 		if err := r.knownDamage(ctx); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	problems, err := r.checker.Finish(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, p := range problems {
 		r.mdtIssue(p)
 	}
 	r.lastIDs()
 	if err := r.spliced(ctx); err != nil {
-		return nil, fmt.Errorf("%s: spliced files: %w", m.name, err)
+		return fmt.Errorf("%s: spliced files: %w", m.name, err)
 	}
 	r.summary.Inodes, r.summary.Files = r.checker.Count()
-	return r, nil
+	return nil
 }
 
 // ostsAlone checks OSTs without their MDT.
@@ -172,10 +205,8 @@ func (r *round) file(f *mdt.File) {
 			flags = refCopy
 		}
 		for st := range c.Objects {
-			o := r.osts[st.OST]
-			if o == nil {
-				o = &ostRound{}
-				r.osts[st.OST] = o
+			if r.osts[st.OST] == nil {
+				r.osts[st.OST] = &ostRound{}
 			}
 			if st.Object.Group != r.s.mdt.index {
 				r.add(&issue{key: fmt.Sprintf("group %v %v", f.FID, st.Stripe), settled: true, f: f.FID, finding: Finding{
@@ -183,7 +214,7 @@ func (r *round) file(f *mdt.File) {
 					Detail: fmt.Sprintf("stripe %d is in a group of objects that is not this MDT's", st.Index)}})
 				continue
 			}
-			o.refs = append(o.refs, ref{id: st.Object.ID, ino: f.FID.Ino(), ids: ids, stripe: uint16(st.Index), flags: flags})
+			r.refs.Append(ref{id: st.Object.ID, ino: f.FID.Ino(), ost: st.OST, ids: ids, stripe: uint16(st.Index), flags: flags})
 		}
 	}
 }
@@ -196,31 +227,11 @@ func (r *round) logs(ctx context.Context) error {
 	if err := r.registry(ctx); err != nil {
 		return err
 	}
-	for i, t := range [...]store.Table{m.tables.osp.Destroy, m.tables.osp.Setattr} {
-		err := m.records.Scan(ctx, t, nil, func(k, v []byte) bool {
-			l, err := osp.DecodeLog(k, v)
-			if err != nil {
-				r.badLog(t, k, KindLog, err.Error())
-				return true
-			}
-			o := r.osts[l.OST]
-			if o == nil && r.known != nil && !r.known[l.OST] {
-				r.badLog(t, k, KindNoOST, fmt.Sprintf("a log record for OST%04x, which the file system does not have", uint32(l.OST)))
-				return true
-			}
-			if o == nil || l.Object.Group != m.index {
-				return true
-			}
-			if i == 0 {
-				o.destroy = append(o.destroy, l.Object.ID)
-			} else {
-				o.setattr = append(o.setattr, l.Object.ID)
-			}
-			return true
-		})
-		if err != nil {
-			return fmt.Errorf("%s: logs: %w", m.name, err)
-		}
+	if err := r.readLog(ctx, m.tables.osp.Destroy, &r.logged[0], func(o *ostRound, ids []uint64) { o.destroy = ids }); err != nil {
+		return err
+	}
+	if err := r.readLog(ctx, m.tables.osp.Setattr, &r.logged[1], func(o *ostRound, ids []uint64) { o.setattr = ids }); err != nil {
+		return err
 	}
 	err := m.records.Scan(ctx, m.tables.osp.LastUsed, nil, func(k, v []byte) bool {
 		i, last, err := osp.DecodeLastUsed(k, v)
@@ -250,16 +261,56 @@ func (r *round) logs(ctx context.Context) error {
 		return fmt.Errorf("%s: kept objects: %w", m.name, err)
 	}
 	r.mdtClients, err = clients(ctx, m.records, m.tables.clients)
-	for _, o := range r.osts {
-		slices.SortFunc(o.refs, func(a, b ref) int { return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.ino, b.ino)) })
-		for i := 1; i < len(o.refs); i++ {
-			if o.refs[i].id == o.refs[i-1].id {
-				o.refs[i].flags |= refShared
-				o.refs[i-1].flags |= refShared
-			}
+	r.sortRefs()
+	return err
+}
+
+// readLog reads the object IDs of one of the logs for the OSTs into ids, and gives each OST its part.
+func (r *round) readLog(ctx context.Context, t store.Table, ids *spill.Array[uint64], give func(*ostRound, []uint64)) error {
+	m := r.s.mdt
+	type part struct{ count, end int }
+	parts := map[*ostRound]part{}
+	err := m.records.Scan(ctx, t, nil, func(k, v []byte) bool {
+		l, err := osp.DecodeLog(k, v)
+		if err != nil {
+			r.badLog(t, k, KindLog, err.Error())
+			return true
+		}
+		o := r.osts[l.OST]
+		if o == nil && r.known != nil && !r.known[l.OST] {
+			r.badLog(t, k, KindNoOST, fmt.Sprintf("a log record for OST%04x, which the file system does not have", uint32(l.OST)))
+		} else if o != nil && l.Object.Group == m.index {
+			ids.Append(l.Object.ID)
+			parts[o] = part{count: parts[o].count + 1, end: len(ids.Items)}
+		}
+		return true
+	})
+	if err != nil {
+		return fmt.Errorf("%s: logs: %w", m.name, err)
+	}
+	for o, p := range parts {
+		give(o, ids.Items[p.end-p.count:p.end])
+	}
+	return nil
+}
+
+// sortRefs gives each OST its refs in order of ID, and flags those that two files list.
+func (r *round) sortRefs() {
+	refs := r.refs.Items
+	slices.SortFunc(refs, func(a, b ref) int {
+		return cmp.Or(cmp.Compare(a.ost, b.ost), cmp.Compare(a.id, b.id), cmp.Compare(a.ino, b.ino))
+	})
+	first := 0
+	for i := range refs {
+		switch last := i == len(refs)-1; {
+		case last || refs[i+1].ost != refs[i].ost:
+			r.osts[refs[i].ost].refs = refs[first : i+1]
+			first = i + 1
+		case refs[i+1].id == refs[i].id:
+			refs[i].flags |= refShared
+			refs[i+1].flags |= refShared
 		}
 	}
-	return err
 }
 
 // registry reads which OSTs there are, where the MGS is on this MDT.

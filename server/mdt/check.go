@@ -28,6 +28,8 @@ type CheckOptions struct {
 	File func(*File)
 	// Again, if not nil, is called by Finish for those whose record is what it was then.
 	Again func(*File)
+	// Spill keeps what the Checker knows of each inode in a temporary file. Call Close then.
+	Spill bool
 }
 
 // File is a regular file as the checker found it. Layout is valid during the call.
@@ -41,7 +43,9 @@ func NewChecker(o CheckOptions) *Checker {
 		}
 		return func(f *fsck.File) { fn((*File)(f)) }
 	}
-	return &Checker{fsck.NewChecker(fsck.Options{Records: o.Records, Tables: mdd.Tables(o.Tables), Key: o.Key, File: adapt(o.File), Again: adapt(o.Again)})}
+	return &Checker{fsck.NewChecker(fsck.Options{
+		Records: o.Records, Tables: mdd.Tables(o.Tables), Key: o.Key, File: adapt(o.File), Again: adapt(o.Again), Spill: o.Spill,
+	})}
 }
 
 // Check runs all of it.
@@ -49,7 +53,7 @@ func (c *Checker) Check(ctx context.Context) ([]*Problem, error) {
 	return exported(c.checker.Check(ctx))
 }
 
-// Finish goes over the inodes again and returns what is wrong. Nothing else may be called after it but Count.
+// Finish goes over the inodes again and returns what is wrong. Nothing else may be called after it but Count and Close.
 func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 	return exported(c.checker.Finish(ctx))
 }

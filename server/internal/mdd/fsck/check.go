@@ -15,6 +15,7 @@ import (
 	"github.com/strakefs/strake/fs/layout"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
+	"github.com/strakefs/strake/server/internal/spill"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
 )
@@ -35,6 +36,8 @@ type Options struct {
 	File func(*File)
 	// Again, if not nil, is called by Finish for each of those files whose record has not changed.
 	Again func(*File)
+	// Spill keeps the nodes in a temporary file, which Close frees.
+	Spill bool
 }
 
 // File is a regular file as the checker found it. Layout is valid during the call.
@@ -54,8 +57,8 @@ type File struct {
 // inodes again. Every change of an inode's names, or of a directory's entries, changes its record, so an inode with the same record in both
 // scans did not change in between. That is how a check of a running target knows which findings are certain.
 //
-// A Checker keeps one node for each inode, and each problem. An inode with values in the xattr table, or with more names than fit its
-// record, takes some more memory.
+// A Checker keeps one node for each inode. Besides, the heap has each problem, and each inode with values in the xattr table or with more
+// names than fit its record.
 type Checker struct {
 	o     Options
 	key   *record.HashKey
@@ -76,8 +79,7 @@ type Checker struct {
 	files   uint64
 	// charged is the table of usage before the first scan, owned the usage that the scan has counted.
 	charged, owned map[quota.Owner]quota.Usage
-	// queued is the heal queue. mirrored says that the first scan has met a file with mirrors.
-	queued   map[fid.FID]byte
+	// mirrored says that the first scan has met a file with mirrors.
 	mirrored bool
 	index    indexCheck
 }
@@ -90,10 +92,14 @@ func NewChecker(o Options) *Checker {
 		k := record.HashKeyOf(o.Key)
 		c.key = &k
 	}
-	c.walk.c, c.queued = c, map[fid.FID]byte{}
+	c.walk.c = c
+	c.nodes.Spills = o.Spill
 	c.index.seed = c.seed
 	return c
 }
+
+// Close frees the nodes. Nothing may be called after it.
+func (c *Checker) Close() { c.nodes.Close() }
 
 // Check runs Inodes, Names and Finish.
 func (c *Checker) Check(ctx context.Context) ([]*Problem, error) {
@@ -107,7 +113,7 @@ func (c *Checker) Check(ctx context.Context) ([]*Problem, error) {
 }
 
 // Count is the number of inodes and of regular files with objects.
-func (c *Checker) Count() (inodes, files uint64) { return uint64(c.nodes.n), c.files }
+func (c *Checker) Count() (inodes, files uint64) { return uint64(c.nodes.len()), c.files }
 
 // Known reports whether an inode was there, and whether its record could be read. The placeholder of a lost inode is not there.
 func (c *Checker) Known(f fid.FID) (there, good bool) {
@@ -147,6 +153,7 @@ type node struct {
 	osts            uint32 // the sum of the hashes of those that it needs, less those under which the index has it
 	parent          uint32 // of a directory: where its name is
 	kind            uint8  // d_type
+	queued          byte   // its entry in the heal queue
 	flags           uint16
 }
 
@@ -167,24 +174,15 @@ const (
 func (n *node) fid() fid.FID { return fid.FromIno(n.ino) }
 func (n *node) isDir() bool  { return uint32(n.kind) == attr.DirentType(attr.TypeDir) }
 
-const nodeChunk = 1 << 13
+// nodeTable is the nodes in the order of their FIDs. add moves them.
+type nodeTable struct{ spill.Array[node] }
 
-// nodeTable is the nodes in the order of their FIDs, in chunks that never move.
-type nodeTable struct {
-	chunks [][]node
-	n      int
-}
-
-func (t *nodeTable) at(i int) *node { return &t.chunks[i/nodeChunk][i%nodeChunk] }
+func (t *nodeTable) len() int       { return len(t.Items) }
+func (t *nodeTable) at(i int) *node { return &t.Items[i] }
 
 func (t *nodeTable) add(x node) int {
-	if t.n%nodeChunk == 0 {
-		t.chunks = append(t.chunks, make([]node, 0, nodeChunk))
-	}
-	last := len(t.chunks) - 1
-	t.chunks[last] = append(t.chunks[last], x)
-	t.n++
-	return t.n - 1
+	t.Append(x)
+	return t.len() - 1
 }
 
 // find gives the index of an inode, -1 without one.
@@ -194,8 +192,8 @@ func (c *Checker) find(f fid.FID) int {
 	}
 	ino := f.Ino()
 	t := &c.nodes
-	i := sort.Search(t.n, func(i int) bool { return t.at(i).ino >= ino })
-	if i < t.n && t.at(i).ino == ino {
+	i := sort.Search(t.len(), func(i int) bool { return t.at(i).ino >= ino })
+	if i < t.len() && t.at(i).ino == ino {
 		return i
 	}
 	return -1
@@ -263,15 +261,15 @@ func (c *Checker) inode(f fid.FID, v []byte) {
 		c.files++
 		c.mirrored = c.mirrored || layout.IsMirrored(n.Layout)
 		if c.o.File != nil {
-			c.o.File(c.file(n))
+			c.o.File(c.file(n, 0))
 		}
 	}
 }
 
 // file is what Inodes and Finish tell of a regular file. Precondition: its layout is in c.tmpl.
-func (c *Checker) file(n *record.Inode) *File {
+func (c *Checker) file(n *record.Inode, queued byte) *File {
 	return &File{FID: n.FID, UID: n.UID, GID: n.GID, Project: n.ProjID, Size: n.Size, SizeValid: n.SizeValid, Layout: &c.tmpl,
-		DataSize: uint64(n.Data().Size), Compare: c.queued[n.FID] >= record.HealCompare}
+		DataSize: uint64(n.Data().Size), Compare: queued >= record.HealCompare}
 }
 
 // nameSum is the hash of one name of an inode.
@@ -312,7 +310,7 @@ func (c *Checker) xattrs(i int, section record.Xattrs) {
 	}
 }
 
-// Finish goes over the inodes again and returns what is wrong. Nothing else may be called after it but Count.
+// Finish goes over the inodes again and returns what is wrong. Nothing else may be called after it but Count and Close.
 func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 	at := 0
 	listed := map[fid.FID]record.Data{} // of files whose pieces are others
@@ -325,10 +323,10 @@ func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 			c.index.note(1, &c.n)
 		}
 		ino := f.Ino()
-		for at < c.nodes.n && c.nodes.at(at).ino < ino {
+		for at < c.nodes.len() && c.nodes.at(at).ino < ino {
 			at++
 		}
-		if at == c.nodes.n || c.nodes.at(at).ino != ino {
+		if at == c.nodes.len() || c.nodes.at(at).ino != ino {
 			c.index.noteNew(f)
 			return true
 		}
@@ -337,13 +335,13 @@ func (c *Checker) Finish(ctx context.Context) ([]*Problem, error) {
 			return true
 		}
 		x.flags |= nodeStable
-		c.checkQueued(f, v)
+		c.checkQueued(f, v, x.queued)
 		if x.pieces != 0 && c.n.Decode(f, v) == nil {
 			listed[f] = c.n.Data()
 		}
 		if c.o.Again != nil && uint32(x.kind) == attr.DirentType(attr.TypeFile) {
 			if n := &c.n; n.Decode(f, v) == nil && len(n.Layout) > 0 && c.tmpl.Decode(n.Layout) == nil {
-				c.o.Again(c.file(n))
+				c.o.Again(c.file(n, x.queued))
 			}
 		}
 		return true

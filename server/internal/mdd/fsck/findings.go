@@ -16,7 +16,7 @@ func (c *Checker) report() {
 	if there, _ := c.Known(fid.Root); !there {
 		c.add(&Problem{Kind: ProblemRoot, FID: fid.Root, Detail: "there is no root folder", Settled: true})
 	}
-	for i := range c.nodes.n {
+	for i := range c.nodes.len() {
 		x := c.nodes.at(i)
 		if x.flags&nodeBad != 0 {
 			continue
@@ -37,7 +37,7 @@ func (c *Checker) report() {
 		if u, ok := c.uses[f.Seq]; ok && !u.Has(f.OID) {
 			report(ProblemSequence, 0, "its sequence does not count it as used")
 		}
-		if f != fid.Root && f.Seq >= c.nextSeq && (i == c.nodes.n-1 || c.nodes.at(i+1).fid().Seq > f.Seq) {
+		if f != fid.Root && f.Seq >= c.nextSeq && (i == c.nodes.len()-1 || c.nodes.at(i+1).fid().Seq > f.Seq) {
 			report(ProblemSequence, uint64(f.Seq)+1, "the next sequence to hand out is %#x", uint64(c.nextSeq))
 		}
 		if l := c.large[uint32(i)]; l != nil {
@@ -140,7 +140,7 @@ func (c *Checker) reportDir(x *node, report reportFunc) {
 // already reported or has changed meanwhile.
 func (c *Checker) circles() {
 	var way []int
-	for i := range c.nodes.n {
+	for i := range c.nodes.len() {
 		way = way[:0]
 		at := i
 		for {

@@ -3,8 +3,6 @@ package fsck
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
@@ -18,26 +16,22 @@ func (c *Checker) readQueue(ctx context.Context) error {
 	if err := c.o.Records.Scan(ctx, c.o.Tables.Heal, nil, c.healEntry); err != nil && status.Of(err) != status.NotExist {
 		return fmt.Errorf("mdt: check: heal queue: %w", err)
 	}
-	for _, f := range slices.SortedFunc(maps.Keys(c.queued), fid.FID.Compare) {
-		if c.find(f) < 0 {
-			c.add(&Problem{Kind: ProblemHealQueue, FID: f, Detail: "the heal queue has a file that is not there", Settled: true})
-		}
-	}
 	return nil
 }
 
 func (c *Checker) healEntry(k, v []byte) bool {
 	if f, entry, err := record.DecodeHealEntry(k, v); err != nil {
 		c.bad(c.o.Tables.Heal, k, fid.FID{}, err)
+	} else if i := c.find(f); i >= 0 {
+		c.nodes.at(i).queued = entry
 	} else {
-		c.queued[f] = entry
+		c.add(&Problem{Kind: ProblemHealQueue, FID: f, Detail: "the heal queue has a file that is not there", Settled: true})
 	}
 	return true
 }
 
-// checkQueued holds the heal queue against the record v of an inode that has not changed.
-func (c *Checker) checkQueued(f fid.FID, v []byte) {
-	has := c.queued[f]
+// checkQueued holds the entry that an inode has in the heal queue against its record v, which has not changed.
+func (c *Checker) checkQueued(f fid.FID, v []byte, has byte) {
 	if has == 0 && !c.mirrored || c.n.Decode(f, v) != nil || c.tmpl.Decode(c.n.Layout) != nil || has == rightEntry(&c.tmpl, has) {
 		return
 	}

@@ -120,7 +120,7 @@ func (c *Checker) reportIndex(ctx context.Context) error {
 	for _, f := range x.strays {
 		report(f, "the index by OST has an inode that is not there")
 	}
-	for i, reported := 0, 0; i < c.nodes.n && reported < indexFindingsMax; i++ {
+	for i, reported := 0, 0; i < c.nodes.len() && reported < indexFindingsMax; i++ {
 		if n := c.nodes.at(i); n.osts != 0 && n.flags&nodeStable != 0 {
 			report(n.fid(), "the index by OST does not have it under the OSTs that it needs")
 			reported++
