@@ -252,7 +252,7 @@ func storedDamages(t *testing.T) map[string]storedDamage {
 		"an object that was never written goes": {func(s *stoppedCluster) {
 			s.onOST("empty", 0, func(d *boltdev.Device, _ *store.Tx, o ost.Object) { must(t, d.Objects().Remove(o.ID)) })
 		}, "missing-object"},
-		"a file goes":     {func(s *stoppedCluster) { s.unlinkOnly("two") }, "orphan-object orphan-object usage"},
+		"a file goes":     {func(s *stoppedCluster) { s.unlinkOnly("two") }, "orphan-object orphan-object ost-index ost-index usage"},
 		"another owner":   {func(s *stoppedCluster) { s.set("one", 0, func(o *ost.Object) { o.Owner.OID += 900 }) }, "object-owner"},
 		"another stripe":  {func(s *stoppedCluster) { s.set("two", 1, func(o *ost.Object) { o.Stripe = 0 }) }, "object-owner"},
 		"another uid":     {func(s *stoppedCluster) { s.set("one", 0, func(o *ost.Object) { o.UID = 77 }) }, "object-ids"},

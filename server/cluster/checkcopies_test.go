@@ -82,6 +82,7 @@ func TestCheckOfCopies(t *testing.T) {
 			n.Layout = file.Layout.Append(nil)
 			tx.Put(mdtTable(s.t, "inode"), k, n.AppendTo(nil))
 			tx.Put(mdtTable(s.t, "heal_queue"), k, []byte{record.HealLayout})
+			tx.Delete(mdtTable(s.t, "shapes"), []byte(record.IndexStateKey))
 		})
 	}
 	for name, tc := range map[string]struct {

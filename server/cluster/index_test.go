@@ -37,7 +37,7 @@ func (s *healCluster) plant(files, osts int) {
 	must(s.t, err)
 	ns, err := mdd.New(dev, mdd.Tables(mdt.TablesAt(0)), dev.Label().FSKey, dev.Publish)
 	must(s.t, err)
-	must(s.t, ns.Index.Load())
+	must(s.t, ns.Index.Load(mdd.FormatIndex))
 	l := layout.Plain(1, 1<<20)
 	c := &l.Components[0]
 	c.Flags |= layout.FlagInit
@@ -74,7 +74,11 @@ func (s *healCluster) inodesScanned() int { return statsValue(s.t, s.stats, "mdt
 func (s *healCluster) awaitIndex() {
 	s.t.Helper()
 	state := statsEntry(s.t, s.stats, "mdt.*.ost_index")
-	s.await("index", func(redundancy.Status) bool { return state.Text() == "complete" })
+	for end := time.Now().Add(10 * time.Minute); state.Text() != "complete"; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.t.Fatal("the index is not built")
+		}
+	}
 }
 
 // With 3,000 files, and 5 million in a soak run: data without an index gets one, and then neither a restart of the MDT nor the loss of an OST

@@ -72,7 +72,7 @@ func NewRepairer(dev store.Device, tables Tables, key []byte) (*Repairer, error)
 	if err != nil {
 		return nil, fmt.Errorf("mdt: %w", err)
 	}
-	if err := ns.Index.Load(); err != nil {
+	if err := ns.Index.Load(mdd.FormatIndex); err != nil {
 		return nil, err
 	}
 	return &Repairer{fsck.NewRepairer(ns.NewTxn(), target.DeviceRecords{KV: dev}, time.Now, nil)}, nil

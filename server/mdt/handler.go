@@ -293,7 +293,7 @@ func (h *Handler) start() (err error) {
 	if err := h.ns.LoadUsage(); err != nil {
 		return err
 	}
-	if err := h.ns.Index.Load(); err != nil {
+	if err := h.ns.Index.Load(h.format()); err != nil {
 		return err
 	}
 	if _, err := h.ns.CountTrash(env.New()); err != nil { // The first slice tells whether the trash is empty.

@@ -169,7 +169,7 @@ func (x *indexed) wantCount(want objectCounter) {
 
 func TestIndexSparesTheInodesOfOtherOSTs(t *testing.T) {
 	x := newIndexed(t)
-	const each = mdd.InodeScanSlice + 10
+	const each = 2*mdd.InodeScanSlice + 10
 	second := x.fill("f", 2*each)
 	x.restart(false)
 	x.d.inodes.Store(0)

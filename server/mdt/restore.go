@@ -58,7 +58,7 @@ func PrepareRestored(ctx context.Context, dev store.Device, t Tables, clients st
 
 func discardIndex(dev store.Device, t Tables) error {
 	index := mdd.NewIndex(dev, mdd.Tables(t), publisher(dev))
-	if err := index.Load(); err != nil {
+	if err := index.Load(mdd.FormatIndex); err != nil {
 		return err
 	}
 	_, err := index.Discard()

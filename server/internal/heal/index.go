@@ -12,12 +12,9 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 )
 
-// formatIndex is the first on-disk format with the tables of the index. A replica of an older one stops at a record of them.
-const formatIndex = 5
-
 // BuildIndex is mdd.Index.Build if the format allows an index, and else does nothing. Precondition: no other call of it runs.
 func (g *Files) BuildIndex(ctx context.Context) error {
-	if g.ops.NS.Index.Complete() || g.o.Format() < formatIndex {
+	if g.ops.NS.Index.Complete() || g.o.Format() < mdd.FormatIndex {
 		return nil
 	}
 	return g.ops.NS.Index.Build(ctx)

@@ -14,6 +14,9 @@ import (
 	"github.com/strakefs/strake/store"
 )
 
+// FormatIndex is the first on-disk format with the tables of the index. A replica of an older one stops at a record of them.
+const FormatIndex = 5
+
 // ErrNoIndex says that the index is not complete, so that only the inodes can tell.
 var ErrNoIndex = errors.New("mdt: the index by OST is not complete")
 
@@ -36,9 +39,9 @@ func NewIndex(kv store.KV, tables Tables, publish func(*store.Tx) (store.Transno
 	return &Index{kv: kv, tables: tables, publish: publish}
 }
 
-// Load reads the state. One that cannot be read is removed: another replica may have it whole, and would trust an index that this one has
-// not kept.
-func (x *Index) Load() error {
+// Load reads the state. One that cannot be read is removed if the format has the tables: another replica may have it whole, and would trust
+// an index that this one has not kept.
+func (x *Index) Load(format uint64) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	v, err := x.kv.Get(env.New(), x.tables.Shapes, []byte(record.IndexStateKey))
@@ -49,6 +52,9 @@ func (x *Index) Load() error {
 		x.next, err = record.DecodeIndexState(v)
 	}
 	x.present = err == nil
+	if IsDamaged(err) && format < FormatIndex {
+		return nil
+	}
 	if IsDamaged(err) {
 		err = x.discardLocked()
 	}
@@ -137,28 +143,17 @@ func (x *Index) read(scan func() error) error {
 	return err
 }
 
-// usersOf returns, in order, the inodes that need one of the OSTs and whose keys are in [from, next). next is nil for the end. There are at most
-// InodeScanSlice for each OST. ok is false if the index cannot tell.
+// usersOf returns, in order, up to InodeScanSlice inodes that need one of the OSTs: all whose keys are in [from, next). next is nil for
+// the end. ok is false if the index cannot tell.
 func (x *Index) usersOf(e *env.Env, osts []layout.OSTIndex, from []byte) (users []fid.FID, next []byte, ok bool) {
-	var end fid.FID // that of next
+	var lowest lowestFIDs
 	err := x.read(func() (bad error) {
 		for _, ost := range osts {
 			prefix := record.AppendUserKey(nil, ost, fid.FID{})[:record.UserKeySize-fid.KeySize]
-			taken := 0
 			err := x.kv.Scan(e, x.tables.OSTIndex, slices.Concat(prefix, from), slices.Concat(prefix, []byte{0xff}), func(k, v []byte) bool {
 				var f fid.FID
 				_, f, bad = record.DecodeUser(k, v)
-				if bad != nil || (next != nil && f.Compare(end) >= 0) {
-					return false
-				}
-				if taken == InodeScanSlice {
-					end = f
-					next = f.AppendKey(nil)
-					return false
-				}
-				users = append(users, f)
-				taken++
-				return true
+				return bad == nil && lowest.add(f)
 			})
 			if err != nil || bad != nil {
 				return errors.Join(err, bad)
@@ -166,9 +161,40 @@ func (x *Index) usersOf(e *env.Env, osts []layout.OSTIndex, from []byte) (users 
 		}
 		return nil
 	})
-	users = slices.DeleteFunc(users, func(f fid.FID) bool { return next != nil && f.Compare(end) >= 0 })
-	slices.SortFunc(users, fid.FID.Compare)
-	return slices.Compact(users), next, err == nil
+	lowest.trim()
+	if !lowest.end.IsZero() {
+		next = lowest.end.AppendKey(nil)
+	}
+	return lowest.list, next, err == nil
+}
+
+// lowestFIDs keeps the lowest InodeScanSlice of the FIDs that it is given.
+type lowestFIDs struct {
+	list []fid.FID
+	// end is the lowest that was dropped, zero for none.
+	end fid.FID
+}
+
+// add reports whether f may be among the lowest.
+func (l *lowestFIDs) add(f fid.FID) bool {
+	if len(l.list) == 2*InodeScanSlice {
+		l.trim()
+	}
+	if !l.end.IsZero() && f.Compare(l.end) >= 0 {
+		return false
+	}
+	l.list = append(l.list, f)
+	return true
+}
+
+// trim sorts the list, and drops what is too much.
+func (l *lowestFIDs) trim() {
+	slices.SortFunc(l.list, fid.FID.Compare)
+	l.list = slices.Compact(l.list)
+	if len(l.list) > InodeScanSlice {
+		l.end = l.list[InodeScanSlice]
+		l.list = l.list[:InodeScanSlice]
+	}
 }
 
 // FirstShape is the key from which ReadShapes reads all.

@@ -103,11 +103,11 @@ func (c *Checker) readIndex(ctx context.Context) error {
 	return nil
 }
 
-// reportIndex reports where a complete index differs from the inodes. Like the comparison of the usage, it is skipped while there are
+// reportIndex reports where a complete index differs from the inodes. What a lost inode would explain is left out while there are
 // structural problems. The counts are compared only if they have not moved during the check.
 func (c *Checker) reportIndex(ctx context.Context) error {
 	x := &c.index
-	if !x.before.complete || c.hasStructural() {
+	if !x.before.complete {
 		return nil
 	}
 	after, err := x.readShapes(ctx, &c.o)
@@ -117,14 +117,17 @@ func (c *Checker) reportIndex(ctx context.Context) error {
 	report := func(f fid.FID, detail string) {
 		c.add(&Problem{Kind: ProblemIndex, FID: f, Detail: detail, Settled: true})
 	}
-	for _, f := range x.strays {
-		report(f, "the index by OST has an inode that is not there")
-	}
 	for i, reported := 0, 0; i < c.nodes.len() && reported < indexFindingsMax; i++ {
 		if n := c.nodes.at(i); n.osts != 0 && n.flags&nodeStable != 0 {
 			report(n.fid(), "the index by OST does not have it under the OSTs that it needs")
 			reported++
 		}
+	}
+	if c.hasStructural() {
+		return nil
+	}
+	for _, f := range x.strays {
+		report(f, "the index by OST has an inode that is not there")
 	}
 	still := x.before == after && x.found[0] == x.found[1]
 	switch {
