@@ -56,7 +56,7 @@ func (s *healCluster) plant(files, osts int) {
 		must(s.t, dev.Throttle(bg, false))
 		txn.Env.Reset()
 		txn.Begin(mdd.Origin{})
-		txn.DiscardIndex()
+		txn.Indexed.Discard()
 		txn.SetLayout(&n, txn.EncodeLayout(&l))
 		txn.PutNew(&n)
 		_, err := txn.Publish()

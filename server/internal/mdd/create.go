@@ -67,7 +67,7 @@ func (t *Txn) Create(n, dir *record.Inode, a *CreateArgs, s *Slot, encoded []byt
 	case n.IsFile() && layout.OnMDTOf(encoded) == 0: // Only the first component can have objects yet.
 		t.SetLayout(n, encoded)
 	case n.IsFile():
-		t.indexed.noteTemplates(n.FID, nil, encoded)
+		t.Indexed.noteTemplates(n.FID, nil, encoded)
 		n.Layout = encoded
 	case n.IsDir() && len(encoded) > 0:
 		t.SetDefaultLayout(n, encoded)

@@ -156,7 +156,7 @@ func (t *Txn) GetNames(f fid.FID, n *record.Inode) error {
 // stay until a repair.
 func (t *Txn) Purge(f fid.FID) error {
 	t.Died = append(t.Died, f)
-	t.DiscardIndex()
+	t.Indexed.Discard()
 	t.Tx.Delete(t.NS.Tables.Inode, t.key(f))
 	if t.HealEntry(f) != 0 {
 		t.SetHealEntry(f, 0)

@@ -43,19 +43,16 @@ func (t *Txn) SetLayout(n *record.Inode, encoded []byte) {
 	case !c.Queued && had != 0:
 		t.SetHealEntry(n.FID, 0)
 	}
-	t.indexed.note(n.FID, n.Layout, encoded)
+	t.Indexed.note(n.FID, n.Layout, encoded)
 	n.Layout, t.layouts = encoded, append(t.layouts, c)
 	n.ObjectsChanged = true
 }
 
 // SetDefaultLayout gives directory n another encoded default layout, and keeps the index in step. The caller puts n.
 func (t *Txn) SetDefaultLayout(n *record.Inode, encoded []byte) {
-	t.indexed.noteTemplates(n.FID, n.DefaultLayout, encoded)
+	t.Indexed.noteTemplates(n.FID, n.DefaultLayout, encoded)
 	n.DefaultLayout = encoded
 }
-
-// DiscardIndex makes the transaction discard the index. It is for a change of an inode whose former layout is not known.
-func (t *Txn) DiscardIndex() { t.indexed.discard = true }
 
 // HealEntry returns a file's entry in the heal queue, 0 if it has none. One that cannot be read counts as record.HealCompare.
 func (t *Txn) HealEntry(f fid.FID) byte {
@@ -83,7 +80,7 @@ func (t *Txn) PublishBy(publish func() error) error {
 	if observed {
 		t.NS.Layouts.BeforePublish(t.layouts)
 	}
-	err := t.NS.Index.publishWith(t.Tx, t.Env, &t.indexed, func() error { return t.NS.Trash.publish(t.trashed, publish) })
+	err := t.NS.Index.publishWith(t.Tx, t.Env, &t.Indexed, func() error { return t.NS.Trash.publish(t.trashed, publish) })
 	if err == nil {
 		t.NS.Losses.Forget(t.Died...)
 		t.Charges.published()

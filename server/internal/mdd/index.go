@@ -97,7 +97,7 @@ func (x *Index) discardLocked() error {
 }
 
 // publishWith adds to tx what changes mean for the index, and calls publish.
-func (x *Index) publishWith(tx *store.Tx, e *env.Env, changes *indexChanges, publish func() error) error {
+func (x *Index) publishWith(tx *store.Tx, e *env.Env, changes *IndexChanges, publish func() error) error {
 	if changes.discard {
 		return x.publishDiscarding(tx, publish)
 	}

@@ -17,9 +17,9 @@ type indexChange struct {
 	old, new []byte
 }
 
-// indexChanges is what one transaction means for the index. It becomes steps only when the transaction is published, because the index may
+// IndexChanges is what one transaction means for the index. It becomes steps only when the transaction is published, because the index may
 // come to cover an inode until then.
-type indexChanges struct {
+type IndexChanges struct {
 	list    []indexChange
 	discard bool
 
@@ -28,24 +28,27 @@ type indexChanges struct {
 	neutral []byte
 }
 
-func (c *indexChanges) reset() {
+func (c *IndexChanges) reset() {
 	c.list = c.list[:0]
 	c.discard = false
 }
 
-func (c *indexChanges) note(inode fid.FID, old, new []byte) {
+// Discard makes the transaction discard the index. It is for a change of an inode whose former layout is not known.
+func (c *IndexChanges) Discard() { c.discard = true }
+
+func (c *IndexChanges) note(inode fid.FID, old, new []byte) {
 	c.list = append(c.list, indexChange{inode, old, new})
 }
 
 // noteTemplates is note for layouts that rarely need an OST. Small files share one such layout, so their creates and unlinks neither decode
 // it nor lock the index.
-func (c *indexChanges) noteTemplates(inode fid.FID, old, new []byte) {
+func (c *IndexChanges) noteTemplates(inode fid.FID, old, new []byte) {
 	if c.needsOST(old) || c.needsOST(new) {
 		c.note(inode, old, new)
 	}
 }
 
-func (c *indexChanges) needsOST(encoded []byte) bool {
+func (c *IndexChanges) needsOST(encoded []byte) bool {
 	if len(encoded) == 0 || bytes.Equal(encoded, c.neutral) {
 		return false
 	}

@@ -121,24 +121,19 @@ func (t *Txn) Destroy(n *record.Inode) error {
 		}
 	}
 	t.deletePieces(n)
-	t.dropLayouts(n)
-	return nil
-}
-
-// dropLayouts is the part of Destroy that concerns the OSTs.
-func (t *Txn) dropLayouts(n *record.Inode) {
 	switch {
 	case n.IsDir():
-		t.indexed.noteTemplates(n.FID, n.DefaultLayout, nil)
+		t.Indexed.noteTemplates(n.FID, n.DefaultLayout, nil)
 	case !n.IsFile() || len(n.Layout) == 0:
 	case n.DecodeLayout(&t.tmpl) != nil: // A check finds its objects.
-		t.DiscardIndex()
+		t.Indexed.Discard()
 	default:
 		t.NS.Objects.Destroy(t.Tx, t.Env, &t.tmpl)
 		if t.tmpl.HasObjects() {
 			t.SetLayout(n, nil)
 		} else {
-			t.indexed.noteTemplates(n.FID, n.Layout, nil)
+			t.Indexed.noteTemplates(n.FID, n.Layout, nil)
 		}
 	}
+	return nil
 }

@@ -99,6 +99,7 @@ type Txn struct {
 	Tx  *store.Tx
 	Origin
 	Charges Charges
+	Indexed IndexChanges
 	// Repairing makes Get return the placeholder of a lost inode without an error, and disregard Losses.
 	Repairing bool
 	// Viewer, unless it is nil, decides which inodes of the trash Get finds. Bind clears it.
@@ -112,7 +113,6 @@ type Txn struct {
 	Rewritten []fid.FID
 
 	layouts  []LayoutChange
-	indexed  indexChanges
 	trashed  []trashChange
 	compound compound
 
@@ -148,7 +148,7 @@ func (t *Txn) Begin(by Origin) {
 	t.compound.KV = nil
 	t.Origin, t.Tx, t.trashed = by, t.NS.KV.Begin(t.Env), t.trashed[:0]
 	t.Died, t.Removed, t.Rewritten, t.layouts = t.Died[:0], t.Removed[:0], t.Rewritten[:0], t.layouts[:0]
-	t.indexed.reset()
+	t.Indexed.reset()
 	t.Charges.tx = t.Tx
 }
 

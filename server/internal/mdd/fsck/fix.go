@@ -29,7 +29,7 @@ func (r *Repairer) fixRecord(p *Problem) (string, error) {
 		return "", fmt.Errorf("%w: %w", ErrNotRepaired, errNewer)
 	}
 	if p.Table == r.t.NS.Tables.Inode && !p.FID.IsZero() {
-		r.t.DiscardIndex()
+		r.t.Indexed.Discard()
 		if lost, usable := record.Salvage(p.FID, v, &r.child); usable {
 			r.t.Put(&r.child)
 			if len(lost) > 0 {

@@ -37,7 +37,7 @@ func (r *Repairer) replaceInode(p *Problem) (string, error) {
 	r.relink(&n)
 	r.t.Charges.AddUnchecked(&n)
 	r.t.PutNew(&n)
-	r.t.DiscardIndex()
+	r.t.Indexed.Discard()
 	return done, nil
 }
 

@@ -191,7 +191,7 @@ func (r *Repairer) makeDir(p *Problem) (string, error) {
 	}
 	r.t.Charges.AddUnchecked(&n)
 	r.t.PutNew(&n)
-	r.t.DiscardIndex()
+	r.t.Indexed.Discard()
 	return "made anew for root: its owner, mode and other attributes are lost", nil
 }
 
