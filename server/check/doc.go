@@ -31,5 +31,6 @@
 // Invariant: a repair that is cut short leaves what another run mends.
 //
 // Memory: a round keeps 72 bytes for each inode (mdt.Checker), 40 for each object that a file lists and 8 for each record of the MDT's logs in
-// temporary files (package spill). The heap has a few hundred bytes for each finding, and for each object that no file lists.
+// temporary files (package spill). The heap has a few hundred bytes for each finding, and for each object that no file lists. An open
+// database has its journal there, which package boltdev bounds.
 package check

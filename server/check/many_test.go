@@ -90,29 +90,31 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	few := heapOfCheck(t, files)
 	many := heapOfCheck(t, 10*files)
-	// At the small size the devices' buffers would hide a check that keeps a node or a ref for each file.
+	// At the small size the buffers for reading objects would hide a check that keeps a node or a ref for each file.
 	if eachFile := (many - few) / int64(9*files); many > 2*few || eachFile >= 32 {
 		t.Errorf("%d bytes for %d files, and %d for ten times as many", few, files, many)
 	}
 }
 
-// heapOfCheck returns the most bytes that the process has had in use in its heap, at some points of each step of a check.
+// heapOfCheck returns the most bytes that a check has had in use in the heap, at some points of each step. It leaves out what opening the
+// databases takes: the journal of the entries, which has a bound of its own.
 func heapOfCheck(t *testing.T, files int) (most int64) {
 	base := t.TempDir()
 	fill(t, base, files)
 	set, err := check.Open([]string{base}, false)
 	must(t, err)
+	opened := heap()
 	began := time.Now()
 	sum, err := set.Check(t.Context(), check.Options{
 		Report: func(f check.Finding) { t.Errorf("%+v", f) },
 		Progress: func(_ string, n uint64) {
 			if n >= 1024 && bits.OnesCount64(n) == 1 {
-				most = max(most, heap())
+				most = max(most, heap()-opened)
 			}
 		},
 	})
 	must(t, errors.Join(err, set.Close()))
-	t.Logf("%d files checked in %v, with %d KiB of heap at most", files, time.Since(began), most>>10)
+	t.Logf("%d files checked in %v, with %d KiB of heap at most beside the %d of the open databases", files, time.Since(began), most>>10, opened>>10)
 	if n := uint64(files); sum.Files != n || sum.Inodes != n+2 || sum.Objects != n {
 		t.Errorf("%+v", sum)
 	}
