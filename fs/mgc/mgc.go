@@ -78,19 +78,47 @@ func (m *MGC) Last() *wirepb.Config {
 	return m.last
 }
 
-// Fetch asks the MGS for the configuration now and keeps it.
-func (m *MGC) Fetch(ctx context.Context) (*wirepb.Config, error) { return m.fetch(ctx, 0, 0) }
+// Fetch asks the MGS for the configuration now, with the present space and state of every target, and keeps it.
+func (m *MGC) Fetch(ctx context.Context) (*wirepb.Config, error) { return m.fetch(ctx, nil, 0, 0) }
 
-func (m *MGC) fetch(ctx context.Context, known uint64, wait time.Duration) (*wirepb.Config, error) {
-	q := &wirepb.ConfigRequest{Fsname: []byte(m.o.FSName), Known: known, WaitMsec: uint32(wait.Milliseconds())}
-	c := new(wirepb.Config)
-	if err := m.o.Import.Do(ctx, &rpc.Request{Op: wire.OpConfig, Body: q, Reply: c}); err != nil {
+// Refresh is Fetch of the changes alone. The space and state of the other targets stay as Last has them.
+func (m *MGC) Refresh(ctx context.Context) (*wirepb.Config, error) {
+	return m.fetch(ctx, m.Last(), 0, 0)
+}
+
+// assemble requests the pages of a configuration. The MGS holds the first request for up to wait while its version is known.
+func (m *MGC) assemble(ctx context.Context, base *wirepb.Config, known uint64, wait time.Duration) (*wirepb.Config, error) {
+	a := assembly{base: base}
+	for {
+		q := a.request()
+		q.Fsname = []byte(m.o.FSName)
+		q.Known = known
+		q.WaitMsec = uint32(wait.Milliseconds())
+		page := new(wirepb.Config)
+		if err := m.o.Import.Do(ctx, &rpc.Request{Op: wire.OpConfig, Body: q, Reply: page}); err != nil {
+			return nil, err
+		}
+		if c, err := a.add(page); c != nil || err != nil {
+			return c, err
+		}
+		wait = 0
+	}
+}
+
+// fetch is assemble, and makes the result the last configuration.
+func (m *MGC) fetch(ctx context.Context, base *wirepb.Config, known uint64, wait time.Duration) (*wirepb.Config, error) {
+	c, err := m.assemble(ctx, base, known, wait)
+	if err != nil {
 		return nil, fmt.Errorf("mgc: configuration: %w", err)
 	}
 	if m.o.Clock != nil && c.ClockNsec != 0 {
 		m.o.Clock(c.ClockNsec)
 	}
 	m.mu.Lock()
+	if overtakes(m.last, c) {
+		m.mu.Unlock()
+		return c, nil
+	}
 	newer := m.last == nil || m.last.Version != c.Version
 	m.last = c
 	keep := m.keep && newer
@@ -180,9 +208,9 @@ func (m *MGC) First(ctx context.Context, ready func(*wirepb.Config) bool) (*wire
 		err = m.o.Import.Connect(ctx)
 	}
 	var known uint64 // none at first: the answer must not wait because we have kept what the MGS has
+	var c *wirepb.Config
 	for err == nil {
-		var c *wirepb.Config
-		if c, err = m.fetch(ctx, known, watchTime); err == nil {
+		if c, err = m.fetch(ctx, c, known, watchTime); err == nil {
 			if ready(c) {
 				return c, nil
 			}
@@ -218,7 +246,7 @@ func (m *MGC) save(c *wirepb.Config, path string) error {
 }
 
 // configMax bounds a kept configuration that is believed.
-const configMax = wire.BodyMax
+const configMax = 64 << 20
 
 // Saved reads the configuration kept at path; os.ErrNotExist if there is none. It is also Last then.
 func (m *MGC) Saved() (*wirepb.Config, error) {
@@ -276,7 +304,7 @@ func (m *MGC) Watch(fn func(*wirepb.Config)) {
 	}
 	m.wait.Go(func() {
 		for m.ctx.Err() == nil {
-			c, err := m.fetch(m.ctx, seen, watchTime)
+			c, err := m.fetch(m.ctx, m.Last(), seen, watchTime)
 			if err != nil {
 				select {
 				case <-m.ctx.Done():

@@ -148,5 +148,8 @@ func (h *Header) String() string {
 		h.Op, h.XID, uint16(h.Flags), uint32(h.Status), h.Transno, h.LastCommitted, h.BodyLen, h.BulkLen)
 }
 
-// TargetsMax keeps a configuration under one frame: each target takes some 120 bytes.
+// TargetsMax is how many targets a peer can have that takes the configuration in one frame, and not in pages.
 const TargetsMax = 1300
+
+// TargetIndexMax is the highest index of a target.
+const TargetIndexMax = 0xffff

@@ -36,7 +36,7 @@ func newPoolList(m *mgc.MGC, o *Options) *poolList {
 func (l *poolList) fetch(ctx context.Context) []layout.Pool {
 	ctx, cancel := context.WithTimeout(ctx, freshTime)
 	defer cancel()
-	c, err := l.mgc.Fetch(ctx)
+	c, err := l.mgc.Refresh(ctx)
 	if err != nil {
 		l.log.Debug("pools as they were last told", "err", err)
 		c = l.mgc.Last()

@@ -6,6 +6,10 @@
 // Words:
 //
 //   - configuration: what clients and targets need to find each other, with a version that grows with each change.
+//   - page: as much of the configuration as one reply holds (page.go). changes: the targets that were entered, changed or removed since
+//     a version. Space, state and damage are no change: a peer that wants them fetches all targets.
+//   - settings: the permanent parameters, pools, revoked nodes and nodemaps. They travel whole, to a peer that has others.
+//   - unpaged peer: one of release 0.2.0 or before, which takes the configuration in one frame (unpaged.go).
 //   - registration: a target's word that it serves, under an index that the MGS gives once and for ever.
 //   - pool: a named set of OSTs, for new files. The MGS keeps which there are; what they mean is the metadata target's matter.
 //   - report: a target's space, state and instance, sent when it begins to serve and every few seconds; never stored. One with a new
@@ -19,6 +23,11 @@
 // Invariant: a target belongs to the node that has registered it, until that is revoked or the target is released.
 //
 // Invariant: a registration is on disk before it is answered.
+//
+// Invariant: a target that changes under version v is among the changes since v and since every earlier version of this start. So pages
+// need no snapshot: what a peer has missed between two of them comes with the changes since the first.
+//
+// Invariant: no registration takes the configuration beyond one frame while an unpaged peer is connected.
 //
 // Every write to the table passes through commit, and every new version of the configuration through announce (update.go).
 //

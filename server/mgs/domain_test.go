@@ -11,6 +11,7 @@ import (
 
 func TestFailureDomainsFitTheConfiguration(t *testing.T) {
 	i := start(t).connected(1)
+	config(t, i, 0, 0) // It is an unpaged peer from now on.
 	add := func(n byte) error {
 		q := request(mgs.KindOST, -1, n, strings.Repeat("h", 290)) // Long addresses fill the frame with few targets.
 		for range 15 {

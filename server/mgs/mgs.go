@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	mathrand "math/rand/v2"
 	"sync"
 	"time"
 
@@ -60,6 +61,7 @@ type MGS struct {
 	fsUUID [16]byte
 	fsKey  [16]byte
 	opened time.Time
+	start  uint64 // ConfigPage.mgs_start
 
 	nodemaps nodemaps
 
@@ -73,6 +75,8 @@ type MGS struct {
 	nextGen uint64                    // guarded by mu
 	closed  bool                      // guarded by mu
 	board   board                     // guarded by mu
+	journal journal                   // guarded by mu
+	unpaged map[*session]struct{}     // guarded by mu
 }
 
 type targetKey struct {
@@ -105,10 +109,12 @@ func Open(ctx context.Context, o Options) (*MGS, error) {
 }
 
 func openRegistry(ctx context.Context, o Options) (*MGS, error) {
-	// Versions are compared for equality only. One that starts at the clock is none that a peer has from an earlier life.
+	// Peers compare versions for equality only. One that starts at the clock is none that a peer has from an earlier life.
 	m := &MGS{
 		o: o, version: uint64(time.Now().UnixMicro()), targets: make(map[targetKey]*record), waiting: make(map[*waiter]struct{}),
 	}
+	m.start = mathrand.Uint64() | 1
+	m.unpaged = make(map[*session]struct{})
 	m.removed = make(map[uint32]*wirepb.Target)
 	m.board = board{told: make(map[string]*word), serial: m.version}
 	e := env.New()

@@ -56,13 +56,11 @@ func (m *MGS) openNodemaps(e *env.Env) error {
 	return nil
 }
 
-// viewForLocked is the configuration as a peer gets it.
-func (m *MGS) viewForLocked(s *session) *wirepb.Config {
-	v := m.viewLocked()
+// addSecretsLocked adds to a configuration what servers alone get, if s is one.
+func (m *MGS) addSecretsLocked(v *wirepb.Config, s *session) {
 	if s.member == nil && s.kind != rpc.KindTool {
 		v.Nodemaps, v.CapabilityKey, v.ClockNsec = m.nodemaps.encoded, m.o.Guard.Key()[:], m.o.Guard.NowNsec()
 	}
-	return v
 }
 
 // mayLook refuses a confined client what other processes tell of themselves: that has the names of everybody's files and jobs.

@@ -69,6 +69,7 @@ func (m *MGS) Release(ctx context.Context, name string) error {
 			}
 			released := proto.CloneOf(r.pb)
 			released.Node = 0
+			m.journal.note(k, m.version)
 			return func() { r.pb = released }, m.putMessage(tx, storeKey(k), released)
 		}
 		return nil, status.Errorf(status.NotExist, "no target is called %.40q: see strake node list", name)

@@ -59,6 +59,7 @@ func (m *MGS) register(ctx context.Context, e *env.Env, s *session, q *wirepb.Re
 		return func() {
 			rec.pb, rec.owner, rec.reported, rec.state = pb, s, time.Now(), "starting"
 			m.targets[key] = rec
+			m.journal.note(key, m.version)
 			if !slices.Contains(s.mine, key) {
 				s.mine = append(s.mine, key)
 			}
@@ -76,33 +77,6 @@ func (m *MGS) register(ctx context.Context, e *env.Env, s *session, q *wirepb.Re
 		r.FsKey = m.fsKey[:]
 	}
 	return r, nil
-}
-
-const (
-	// reportedBytes is what its reports add to a target in a configuration: state, instance, disk, space and damage.
-	reportedBytes = 96
-	// spareBytes is for the small fields of a configuration, and for the MDT's replicas.
-	spareBytes = 4 << 10
-)
-
-// checkRoomLocked refuses to replace rec's target by pb if that has a longer failure domain, and the configuration would exceed a frame:
-// nobody could mount any more.
-func (m *MGS) checkRoomLocked(rec *record, pb *wirepb.Target) error {
-	if len(pb.FailureDomain) <= len(rec.pb.GetFailureDomain()) {
-		return nil
-	}
-	rest := wirepb.Config{Params: m.params, Pools: m.pools, Revoked: m.revoked(), Nodemaps: m.nodemaps.encoded}
-	size := rest.SizeVT() + spareBytes + pb.SizeVT() + reportedBytes
-	for _, r := range m.targets {
-		if r != rec {
-			size += r.pb.SizeVT() + reportedBytes
-		}
-	}
-	if size > wire.BodyMax {
-		return status.Errorf(status.Refused, "with %s in failure domain %q the configuration would exceed %d KiB: give the OSSs shorter names with --failure-domain, or fewer addresses",
-			pb.Name, pb.FailureDomain, wire.BodyMax>>10)
-	}
-	return nil
 }
 
 func cloneAll(in [][]byte) [][]byte {
@@ -165,10 +139,8 @@ func (m *MGS) placeLocked(s *session, q *wirepb.RegisterRequest) (targetKey, *re
 		next = uint32(q.Index)
 	case q.Kind == KindMDT && next > 0:
 		return targetKey{}, nil, status.Errorf(status.Refused, "the file system has its MDT already, and one is all it can have for now")
-	case len(m.targets) >= wire.TargetsMax:
-		return targetKey{}, nil, status.Errorf(status.Refused, "the file system has %d targets already, the most it can have", len(m.targets))
 	}
-	if next > 0xffff {
+	if next > wire.TargetIndexMax {
 		return targetKey{}, nil, status.Errorf(status.Refused, "index %d is over 65535", next)
 	}
 	return targetKey{q.Kind, next}, &record{}, nil
@@ -202,13 +174,17 @@ func (m *MGS) report(s *session, q *wirepb.ReportRequest) error {
 			return status.Errorf(status.Refused, "mgs: a report of %s, which is served by %s now", r.pb.Name, r.pb.Server)
 		}
 		r.reported = time.Now()
-		news = news || t.Instance != 0 && t.Instance != r.instance
+		restarted := t.Instance != 0 && t.Instance != r.instance
 		if t.Instance != 0 {
 			r.instance = t.Instance
 		}
 		r.state = string(t.State[:min(len(t.State), 64)])
-		news = m.reviewDiskLocked(r, t.Reason) || news
-		news, r.disk = news || t.Disk != r.disk, t.Disk // OSTs that share a disk divide its space.
+		newVerdict := m.reviewDiskLocked(r, t.Reason)
+		if restarted || newVerdict || t.Disk != r.disk { // OSTs that share a disk divide its space.
+			m.journal.note(k, m.version)
+			news = true
+		}
+		r.disk = t.Disk
 		r.rolledBack = t.RolledBack
 		if i := t.Integrity; i != nil {
 			r.integrity = &wirepb.Integrity{DamagedFiles: i.DamagedFiles, DamagedRanges: i.DamagedRanges, ScrubOverdue: i.ScrubOverdue}

@@ -122,6 +122,7 @@ func (m *MGS) changeOST(ctx context.Context, index uint32, change func(r *record
 		if r == nil {
 			return nil, status.Errorf(status.NoDevice, "%s is not part of the file system", TargetName(m.o.FSName, KindOST, index))
 		}
+		m.journal.note(targetKey{KindOST, index}, m.version)
 		return change(r, tx)
 	})
 }

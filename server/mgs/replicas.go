@@ -1,6 +1,7 @@
 package mgs
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 
@@ -27,15 +28,11 @@ func (m *MGS) lineage() uint64 {
 	return m.o.Lineage()
 }
 
-// addReplicas lists the replicas in c. They also become addresses of the MDT, so that clients that predate Config.Replicas fail over.
-func (m *MGS) addReplicas(c *wirepb.Config) {
-	c.Lineage = m.lineage()
-	for _, a := range m.replicas() {
-		c.Replicas = append(c.Replicas, []byte(a))
-		for _, t := range c.Targets {
-			if t.Kind == KindMDT && !slices.ContainsFunc(t.Addresses, func(b []byte) bool { return string(b) == a }) {
-				t.Addresses = append(slices.Clip(t.Addresses), []byte(a)) // The array is shared with the stored record.
-			}
+// addReplicas makes the replicas addresses of the MDT, so that clients that predate Config.Replicas fail over.
+func addReplicas(mdt *wirepb.Target, replicas [][]byte) {
+	for _, a := range replicas {
+		if !slices.ContainsFunc(mdt.Addresses, func(b []byte) bool { return bytes.Equal(a, b) }) {
+			mdt.Addresses = append(slices.Clip(mdt.Addresses), a) // The array is shared with the stored record.
 		}
 	}
 }

@@ -2,7 +2,6 @@ package mgs
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
@@ -29,12 +28,17 @@ type session struct {
 	mine []targetKey
 	// applied is the version after which the peer has last waited for news. guarded by m.mu
 	applied uint64
+	// refused says that the peer is too old for the configuration, and that the log has that. guarded by m.mu
+	refused bool
+	// gone says that the connection has ended. guarded by m.mu
+	gone bool
 }
 
 // waiter is a held request for a newer configuration.
 type waiter struct {
 	s     *session
 	c     *rpc.Call
+	q     *wirepb.ConfigRequest
 	timer *time.Timer
 }
 
@@ -56,6 +60,8 @@ func (s *session) Disconnected(*rpc.Conn) {
 		}
 	}
 	m.board.disconnected(s)
+	s.gone = true
+	delete(m.unpaged, s)
 	for w := range m.waiting {
 		if w.s == s {
 			m.endLocked(w, status.NotConnected)
@@ -133,11 +139,13 @@ func (m *MGS) config(s *session, c *rpc.Call, q *wirepb.ConfigRequest) error {
 		return status.Stopping
 	}
 	if q.Known != m.version || q.WaitMsec == 0 {
-		c.Reply = m.viewForLocked(s)
-		return nil
+		return m.answerLocked(s, c, q)
+	}
+	if !q.Paged {
+		m.noteUnpagedLocked(s) // After a reconnect it has not been sent a configuration yet.
 	}
 	s.applied = q.Known
-	w := &waiter{s: s, c: c}
+	w := &waiter{s: s, c: c, q: q}
 	m.waiting[w] = struct{}{}
 	wait := min(time.Duration(q.WaitMsec)*time.Millisecond, waitMax)
 	w.timer = time.AfterFunc(wait, func() {
@@ -163,44 +171,8 @@ func (m *MGS) endLocked(w *waiter, err error) {
 	delete(m.waiting, w)
 	w.timer.Stop()
 	if err == nil {
-		w.c.Reply = m.viewForLocked(w.s)
+		err = m.answerLocked(w.s, w.c, w.q)
 	}
 	// The answer goes out from a goroutine of its own: a peer that does not read must not hold the registry.
 	go w.c.Finish(err)
-}
-
-// viewLocked is the configuration now, targets in order of kind and index.
-func (m *MGS) viewLocked() *wirepb.Config {
-	v := &wirepb.Config{Fsname: []byte(m.o.FSName), FsUuid: m.fsUUID[:], Version: m.version, Params: m.params, Pools: m.pools, Revoked: m.revoked()}
-	afterFailover := time.Since(m.opened) < returnTime && len(m.replicas()) > 0
-	for _, r := range m.targets {
-		t := &wirepb.Target{
-			Name: r.pb.Name, Kind: r.pb.Kind, Index: r.pb.Index, Uuid: r.pb.Uuid, Addresses: r.pb.Addresses,
-			Active: r.pb.Active, Server: r.pb.Server, State: []byte(r.state), Instance: r.instance, Node: r.pb.Node,
-			Disk: r.disk, Integrity: r.integrity, FailureDomain: r.pb.FailureDomain,
-			RolledBack: r.rolledBack, Duplicate: r.duplicate(),
-		}
-		if (r.state == "" || r.state == "disconnected") && afterFailover {
-			t.State = []byte("starting")
-		}
-		t.Away = r.sickness.away
-		if r.state != "starting" {
-			t.Reason = r.sickness.reason
-		}
-		if !r.reported.IsZero() {
-			t.AgeMsec = uint64(time.Since(r.reported).Milliseconds())
-			f := &r.statfs
-			t.Statfs = &wirepb.StatfsReply{
-				TotalBytes: f.TotalBytes, FreeBytes: f.FreeBytes, AvailBytes: f.AvailBytes,
-				Inodes: f.Inodes, FreeInodes: f.FreeInodes, GrantedBytes: f.GrantedBytes, NamesOnly: f.NamesOnly,
-			}
-		}
-		v.Targets = append(v.Targets, t)
-	}
-	m.addReplicas(v)
-	slices.SortFunc(v.Targets, func(a, b *wirepb.Target) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Index, b.Index))
-	})
-	trimReasons(v.Targets)
-	return v
 }

@@ -68,7 +68,7 @@ func (r *scaleReport) extrapolate(memoryBytes, connections float64) {
 	clients, database := float64(last.Clients), paperFiles*u.InodeDatabaseBytes/gib
 	// A mount has two connections to the MDS and two to each OST; an OSS is taken to cost the MDS what a client does.
 	r.Paper = []demand{
-		{"targets in the MGS's configuration", paperOSTs + 1, wire.TargetsMax, true},
+		{"targets in the MGS's configuration", paperOSTs + 1, wire.TargetIndexMax + 1, true},
 		{"GiB of the MDT's database", database, float64(u.DatabaseMaxBytes) / gib, true},
 		{"GiB of the MDS to cache every inode", database, memoryBytes / gib, false},
 		{"GiB of the MDS for clients and OSS", (clients + paperOSTs) * float64(last.MDSBytesPerClient) / gib, memoryBytes / gib, false},
