@@ -36,6 +36,8 @@ type Options struct {
 	NoDirAtime bool
 	// WriteBack defers changes in directories that this mount has made.
 	WriteBack bool
+	// MaxEagerOSTs is the first value of the parameter max_eager_osts; nil is the default.
+	MaxEagerOSTs *int
 	// Fileset is the folder that becomes the mount's root, "" or "/" for the file system's.
 	Fileset string
 	// Timeout bounds the wait for the MGS and the MDT at the start.
@@ -80,7 +82,7 @@ func New(ctx context.Context, o Options) (*Mount, error) {
 		Network: o.Network, MGS: o.MGS, FSName: o.FSName, Name: name, Number: o.Number, Version: o.Version,
 		ReadOnly: o.Kernel.ReadOnly, Sync: o.Kernel.Sync, DirSync: o.Kernel.DirSync,
 		Atime: o.Atime, NoDirAtime: o.NoDirAtime, LargeTables: o.LargeTables, WriteBack: o.WriteBack,
-		Timeout: o.Timeout, RetryLimit: o.RetryLimit, SavePath: o.SavePath,
+		Timeout: o.Timeout, RetryLimit: o.RetryLimit, SavePath: o.SavePath, MaxEagerOSTs: o.MaxEagerOSTs,
 		Cache: o.Cache, Budget: o.Budget, Answer: o.Answer, Log: o.Log, Stats: o.Stats,
 	})
 	if err != nil {

@@ -54,6 +54,7 @@ func paramRules(c *config.Config) []paramRule {
 		{"llite.*.max_cached_mb", mebibytes(32, 65536)},
 		{"llite.*.max_cached_objects_mb", mebibytes(1, 1<<20)},
 		{"llite.*.max_cached_opens", between(0, 1<<20)},
+		{"llite.*.max_eager_osts", between(0, 65536)},
 		{"llite.*.{max_read_ahead_mb,max_read_ahead_per_file_mb}", mebibytes(0, 65536)}, // A client refuses what its own cache is too small for.
 		{"llite.*.max_unstable_mb", mebibytes(8, 65536)},
 		{"llite.*.statahead_max", between(0, 2048)},

@@ -6,6 +6,8 @@ import (
 
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/lov"
+	"github.com/strakefs/strake/fs/osc"
+	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
@@ -20,22 +22,23 @@ type Statfs struct {
 func (c *Client) Statfs(ctx context.Context, f fid.FID) (Statfs, error) {
 	m := wirepb.StatfsReplyFromVTPool()
 	defer m.ReturnToVTPool()
-	if err := c.mdts.Of(f).MDC.Statfs(ctx, f, m); err != nil {
+	q := &wirepb.StatfsRequest{Seq: uint64(f.Seq), Oid: f.OID, Sum: c.data.OnDemand()}
+	if err := c.mdts.Of(f).MDC.StatfsWith(ctx, q, m); err != nil {
 		return Statfs{}, err
 	}
-	d, err := c.data.Statfs(ctx)
+	d, err := sumOSTs(ctx, c.data, m.OstSum)
 	if err != nil {
 		return Statfs{}, err
 	}
 	s := Statfs{Total: d.Total, Free: d.Free, Avail: min(d.Avail, d.Free), Inodes: m.Inodes, FreeInodes: m.FreeInodes}
 	s.Free = min(s.Free+m.ReusableBytes, s.Total)
 	// The MDT does not know how much of the trash is on an OST that is away.
-	if !slices.ContainsFunc(d.OSTs, func(o lov.OSTSpace) bool { return o.Err != nil }) {
+	if !d.anyDown {
 		trash := min(m.TrashBytes, s.Total-s.Free)
 		s.Free += trash
 		s.Avail += trash
 	}
-	if m.TotalBytes > 0 && m.AvailBytes == 0 || !slices.ContainsFunc(d.OSTs, takesFiles) { // Creates fail, whatever room is left elsewhere.
+	if (m.TotalBytes > 0 && m.AvailBytes == 0) || !d.takesFiles { // Creates fail, whatever room is left elsewhere.
 		s.Avail = 0
 	}
 	if used := s.Inodes - min(s.FreeInodes, s.Inodes); d.FreeInodes < s.FreeInodes {
@@ -44,6 +47,30 @@ func (c *Client) Statfs(ctx context.Context, f fid.FID) (Statfs, error) {
 	}
 	s.limit(m)
 	return s, nil
+}
+
+// ostSum is the space of the OSTs that answer.
+type ostSum struct {
+	osc.Space
+	anyDown, takesFiles bool
+}
+
+// sumOSTs takes the MDT's sum, or asks the OSTs if that is nil. It fails if there are OSTs and none answers.
+func sumOSTs(ctx context.Context, data *lov.Set, told *wirepb.OstSum) (ostSum, error) {
+	if told == nil {
+		d, err := data.Statfs(ctx)
+		anyDown := slices.ContainsFunc(d.OSTs, func(o lov.OSTSpace) bool { return o.Err != nil })
+		return ostSum{Space: d.Space, anyDown: anyDown, takesFiles: slices.ContainsFunc(d.OSTs, takesFiles)}, err
+	}
+	if told.Up == 0 && told.Down > 0 {
+		return ostSum{}, status.Errorf(status.TimedOut, "client: the MDT reaches none of %d OSTs", told.Down)
+	}
+	return ostSum{Space: spaceOf(told.Space), anyDown: told.Down > 0, takesFiles: told.TakesFiles}, nil
+}
+
+// spaceOf is zero for nil.
+func spaceOf(r *wirepb.StatfsReply) osc.Space {
+	return osc.Space{Total: r.GetTotalBytes(), Free: r.GetFreeBytes(), Avail: r.GetAvailBytes(), Inodes: r.GetInodes(), FreeInodes: r.GetFreeInodes()}
 }
 
 // takesFiles reports whether an OST has the room below which the MDT gives it no new files (package osp): 0.1 % of its size, and 16 MiB.

@@ -15,7 +15,6 @@ import (
 	"github.com/strakefs/strake/fs/mdc"
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/virtual"
-	"github.com/strakefs/strake/fs/wire/wirepb"
 )
 
 // Info and Target are what the tools are told; package virtual describes them.
@@ -52,9 +51,9 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 	case virtual.Paths:
 		return c.admin.pathsOf(ctx, who, f, dst)
 	case virtual.About:
-		return appendJSON(dst, c.admin.info())
+		return c.admin.about(ctx, allTargets(), dst)
 	case virtual.Space:
-		return c.admin.space(ctx, dst)
+		return c.admin.space(ctx, allTargets(), dst)
 	case virtual.Project:
 		return c.project(ctx, who, f, dst)
 	case virtual.Version, virtual.VersionNow, virtual.VersionAlone:
@@ -65,6 +64,12 @@ func (c *Client) GetVirtual(ctx context.Context, who *mdc.Caller, f fid.FID, nam
 		return c.sizeOnMDT(ctx, who, f, dst)
 	case virtual.Pools:
 		return c.admin.poolNames(ctx, dst)
+	}
+	if first, ok := virtual.ParsePage(name, virtual.About); ok {
+		return c.admin.about(ctx, targetPage{first, virtual.PageOSTs}, dst)
+	}
+	if first, ok := virtual.ParsePage(name, virtual.Space); ok {
+		return c.admin.space(ctx, targetPage{first, virtual.PageOSTs}, dst)
 	}
 	if pool, ok := strings.CutPrefix(name, virtual.PoolOf); ok {
 		return c.admin.poolMembers(ctx, pool, dst)
@@ -133,41 +138,6 @@ func (a *adminQueries) info() *Info {
 		return &Info{}
 	}
 	return a.describe()
-}
-
-func (a *adminQueries) space(ctx context.Context, dst []byte) ([]byte, error) {
-	var out []virtual.TargetSpace
-	names := make(map[uint32]string)
-	for _, t := range a.info().Targets {
-		switch t.Kind {
-		case virtual.KindOST:
-			names[t.Index] = t.Name
-			continue
-		case virtual.KindMDT:
-		default: // an MGS holds no files
-			continue
-		}
-		s := virtual.TargetSpace{Name: t.Name, Kind: t.Kind, Index: t.Index}
-		var m wirepb.StatfsReply
-		if err := a.mdts.First().MDC.Statfs(ctx, fid.FID{}, &m); err != nil {
-			s.Error = err.Error()
-		}
-		s.Total, s.Free, s.Avail, s.Inodes, s.FreeInodes = m.TotalBytes, m.FreeBytes, m.AvailBytes, m.Inodes, m.FreeInodes
-		out = append(out, s)
-	}
-	d, err := a.data.Statfs(ctx)
-	if err != nil && len(d.OSTs) == 0 { // else each says its own reason below
-		return dst, err
-	}
-	for _, o := range d.OSTs {
-		s := virtual.TargetSpace{Name: names[uint32(o.Index)], Kind: virtual.KindOST, Index: uint32(o.Index)}
-		s.Total, s.Free, s.Avail, s.Inodes, s.FreeInodes = o.Total, o.Free, o.Avail, o.Inodes, o.FreeInodes
-		if o.Err != nil {
-			s.Error = o.Err.Error()
-		}
-		out = append(out, s)
-	}
-	return appendJSON(dst, out)
 }
 
 // SetVirtual sets a virtual attribute: a layout or its components, a project, limits of quota, or what a user of a log of changes is done with. An empty value

@@ -84,7 +84,16 @@ func (m *member) AwaitFailover(ctx context.Context) error { return m.f.AwaitFail
 // hasStandIn reports whether another copy of the stripe could take writes. While all are away, none is given up: nobody knows which will return.
 func (m *member) hasStandIn() bool {
 	stripe := m.mirror.Load()
-	return stripe != nil && slices.ContainsFunc(stripe.members, func(o *member) bool { return o != m && !o.Excused() && o.answers() })
+	return stripe != nil && slices.ContainsFunc(stripe.members, func(o *member) bool { return o != m && !o.Excused() && o.hasAnswered() })
+}
+
+// hasAnswered is answers, but false for an OST that is untried. It has that one connected, so that a later call knows.
+func (m *member) hasAnswered() bool {
+	if m.found.Load() && m.OSC().Untried() {
+		m.OSC().Wake()
+		return false
+	}
+	return m.answers()
 }
 
 func (m *member) health() osc.Health {

@@ -205,9 +205,22 @@ func (m *mirror) glimpseUnlocked(ctx context.Context, sl *slot) (s Sizes, err er
 	return s, err
 }
 
+// contact tries the OST of member i if that is untried, and returns when it has replied or another copy would serve better. It comes before
+// a call that has no alternative once it has found the OST healthy.
+func (m *mirror) contact(ctx context.Context, i int) {
+	o := m.members[i]
+	if !o.found.Load() || !o.OSC().Untried() {
+		return
+	}
+	w := m.awaitRead(ctx, osc.ToRead, i, 0)
+	_ = o.OSC().Ping(w) // Its health tells the outcome.
+	w.End()
+}
+
 // Version is the primary's, as the MDT counts it, unless that is away.
 func (m *mirror) Version(ctx context.Context) (n uint64, err error) {
 	avoid := copySet(0)
+	m.contact(ctx, m.primary)
 	if m.members[m.primary].health() < osc.Away {
 		avoid = ^copySet(1 << m.primary)
 	}
@@ -229,7 +242,8 @@ func (m *mirror) reader(off uint64) *osc.Object {
 func (m *mirror) reachable() bool { return slices.ContainsFunc(m.members, (*member).answers) }
 
 func (m *mirror) advise(ctx context.Context, drop bool, e extent.Extent) error {
-	for _, o := range m.members {
+	for i, o := range m.members {
+		m.contact(ctx, i)
 		if !o.answers() {
 			continue
 		}

@@ -18,11 +18,22 @@ import (
 	"github.com/strakefs/strake/fs/permit"
 )
 
+// Source makes OSCs at their first use. Its methods wait for no request.
+type Source interface {
+	// Open adds the OSC of an OST to the set, unless it is there, and returns it. It returns nil if the file system has no such OST.
+	Open(layout.OSTIndex) *osc.OSC
+	// OpenAll does so for every OST.
+	OpenAll()
+	// OnDemand reports whether the mount connects only to the OSTs that it uses.
+	OnDemand() bool
+}
+
 // Set is the OSCs of a mount by OST index. It may grow and shrink. Safe for concurrent use.
 type Set struct {
 	mu   sync.RWMutex
 	oscs map[layout.OSTIndex]*osc.OSC // guarded by mu
 
+	source   Source // nil: all OSCs come by Add
 	kernel   osc.Kernel
 	issuer   permit.Issuer // nil: no capability is renewed
 	dom      *dom.Set      // nil: no file has a DoM component
@@ -70,14 +81,24 @@ func (s *Set) Remove(i layout.OSTIndex) {
 // SetIssuer says who renews capabilities. Precondition: no file was opened yet.
 func (s *Set) SetIssuer(i permit.Issuer) { s.issuer = i }
 
-// Get returns the OSC of an index, nil if there is none.
+// SetSource says who makes the OSCs that the set lacks. Precondition: the set is not in use yet.
+func (s *Set) SetSource(source Source) { s.source = source }
+
+// OnDemand reports whether the mount connects only to the OSTs that it uses. Statfs would connect to all.
+func (s *Set) OnDemand() bool { return s.source != nil && s.source.OnDemand() }
+
+// Get returns the OSC of an index, nil if there is no such OST.
 func (s *Set) Get(i layout.OSTIndex) *osc.OSC {
 	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.oscs[i]
+	c := s.oscs[i]
+	s.mu.RUnlock()
+	if c == nil && s.source != nil {
+		return s.source.Open(i)
+	}
+	return c
 }
 
-// All returns the OSCs in order of index.
+// All returns the OSCs that have been made, in order of index.
 func (s *Set) All() []*osc.OSC {
 	s.mu.RLock()
 	list := make([]*osc.OSC, 0, len(s.oscs))
@@ -112,6 +133,9 @@ const statfsWait = 2 * time.Second
 func (s *Set) Statfs(ctx context.Context) (Space, error) {
 	ctx, cancel := context.WithTimeout(ctx, statfsWait)
 	defer cancel()
+	if s.source != nil {
+		s.source.OpenAll()
+	}
 	oscs := s.All()
 	out := Space{OSTs: make([]OSTSpace, len(oscs))}
 	var g sync.WaitGroup

@@ -144,6 +144,12 @@ func (m *MDC) Statfs(ctx context.Context, f fid.FID, out *wirepb.StatfsReply) er
 	return err
 }
 
+// StatfsWith is Statfs for a request that may also ask for the OSTs. An MDT without wire.FeatureOSTSpace ignores that part.
+func (m *MDC) StatfsWith(ctx context.Context, q *wirepb.StatfsRequest, out *wirepb.StatfsReply) error {
+	_, err := m.call(ctx, wire.OpStatfs, q, out, nil)
+	return err
+}
+
 // Damaged asks the MDT for a page of the files that it knows to be damaged.
 func (m *MDC) Damaged(ctx context.Context, q *wirepb.DamagedRequest, out *wirepb.DamagedReply) error {
 	_, err := m.call(ctx, wire.OpDamaged, q, out, nil)

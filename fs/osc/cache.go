@@ -84,16 +84,17 @@ type Cache struct {
 	// ahead is the bytes taken that hold what was read ahead.
 	ahead atomic.Int64
 
-	mu     sync.Mutex
-	used   int64         // guarded by mu: bytes taken
-	common int64         // guarded by mu: bytes taken beyond the takers' own parts
-	free   int64         // guarded by mu: bytes in the free lists
-	kept   int64         // guarded by mu: bytes of what is kept
-	keptCo int64         // guarded by mu: those beyond the keepers' own parts
-	shares []*share      // guarded by mu
-	small  []*page       // guarded by mu: free pages with small buffers
-	large  []*page       // guarded by mu: free pages with large buffers
-	wake   handover.Cond // guarded by mu: broadcast when room, grant or an answer came
+	mu       sync.Mutex
+	used     int64         // guarded by mu: bytes taken
+	common   int64         // guarded by mu: bytes taken beyond the takers' own parts
+	free     int64         // guarded by mu: bytes in the free lists
+	kept     int64         // guarded by mu: bytes of what is kept
+	keptCo   int64         // guarded by mu: those beyond the keepers' own parts
+	shares   []*share      // guarded by mu
+	expected int           // guarded by mu: see Expect
+	small    []*page       // guarded by mu: free pages with small buffers
+	large    []*page       // guarded by mu: free pages with large buffers
+	wake     handover.Cond // guarded by mu: broadcast when room, grant or an answer came
 	// spare is the free large pages of before the last trim, until the collector takes them; no account has them. guarded by mu
 	spare weak.Pointer[[]*page]
 }
@@ -170,7 +171,19 @@ func (c *Cache) recountLocked() {
 	}
 }
 
-func (c *Cache) ownLocked() int64 { return c.limit.Load() / int64(2*max(1, len(c.shares))) }
+// Expect sets aside the own parts of more OSCs, which may be made later; a negative count returns them. Without that, OSTs that are away could
+// hold all memory by the time such an OSC is made.
+func (c *Cache) Expect(more int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.expected += more
+	c.recountLocked()
+}
+
+// partsLocked is how many own parts there are.
+func (c *Cache) partsLocked() int64 { return int64(len(c.shares) + c.expected) }
+
+func (c *Cache) ownLocked() int64 { return c.limit.Load() / (2 * max(1, c.partsLocked())) }
 
 // take takes n bytes for s if they are there. The buffers then come from page and never fail.
 func (c *Cache) take(s *share, n int64) bool {
@@ -216,7 +229,7 @@ func (c *Cache) endLockless(s *share, n int64) {
 func (c *Cache) takeLocked(s *share, n int64) bool {
 	own := c.ownLocked()
 	more := max(0, s.used+n-own) - max(0, s.used-own)
-	if limit := c.limit.Load(); c.used+n > limit || more > 0 && c.common+more > limit-own*int64(len(c.shares)) {
+	if limit := c.limit.Load(); c.used+n > limit || more > 0 && c.common+more > limit-own*c.partsLocked() {
 		return false
 	}
 	c.used += n

@@ -154,3 +154,16 @@ func TestLocklessWritesLeaveRoomForARecall(t *testing.T) {
 		}
 	}
 }
+
+func TestCacheHasRoomForAnExpectedOSC(t *testing.T) {
+	c := NewCache(1 << 20)
+	c.Expect(1)
+	away := c.join()
+	for c.take(away, largeBytes) {
+	}
+	late := c.join()
+	c.Expect(-1)
+	if !c.take(late, c.Limit()/4) {
+		t.Errorf("an OST that is away holds %d bytes, and leaves the next one less than its part", away.used)
+	}
+}

@@ -18,6 +18,7 @@
 //   - glimpse: the object's size as every client would see it, without waiting for a lock.
 //   - ahead: clean bytes read before anybody asked, kept under a lock until they are read once.
 //   - near: of an OST on this host: it hands out its objects' files, and this client reads them under its locks (near.go).
+//   - untried: of an OST whose import is idle or makes its first connect on demand (demand.go). It counts as healthy.
 //   - lost: a lock that the OST has forgotten, by eviction. Hand back: tell a lock to an OST that was started again.
 //
 // # States of a byte

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/strakefs/strake/fs/rpc"
-	"github.com/strakefs/strake/fs/wire"
 )
 
 // This file watches the OST while something waits for it that could do without it: see Wait.
@@ -24,6 +23,7 @@ type connection interface {
 // healthy and has nothing left to do.
 type monitor struct {
 	conn    connection // nil: always connected
+	demand  onDemand   // nil: never untried
 	health  atomic.Uint32
 	pinging atomic.Bool
 	away    atomic.Bool // see SetAway
@@ -38,8 +38,13 @@ type monitor struct {
 	running, closed bool    // guarded by mu
 }
 
+// connected is also true for an untried OST. If its connect hangs, the probe's ping shows that as it does a silent connection.
 func (m *monitor) connected() bool {
-	return m.conn == nil || m.conn.State() == rpc.StateFull && m.conn.Active()
+	if m.conn == nil {
+		return true
+	}
+	// Untried comes first, because it ends only when the state is FULL or tells of a failure.
+	return (m.untried() || m.conn.State() == rpc.StateFull) && m.conn.Active()
 }
 
 // Health tells how well the OST serves. It does not wait.
@@ -87,7 +92,7 @@ func (c *OSC) watch() {
 		if waiting && sincePing >= pingEvery && s.connected && !m.pinging.Swap(true) {
 			sincePing = 0
 			c.wg.Go(func() {
-				_ = c.o.Import.Do(&c.life, &rpc.Request{Op: wire.OpPing}) // After an error the import's state tells.
+				_ = c.Ping(&c.life) // After an error the import's state tells.
 				m.pinging.Store(false)
 			})
 		}

@@ -62,6 +62,9 @@ func (c *OSC) Damaged(ctx context.Context, q *wirepb.DamagedRequest, out *wirepb
 // Sync writes back all dirty data of this OST and makes everything on it durable. It does without an OST that does not reply if all that
 // this client has changed there is durable, and without one that is Down if the rest is on other copies.
 func (c *OSC) Sync(ctx context.Context) error {
+	if c.unused() {
+		return nil
+	}
 	w := c.await(ctx, nil, toSyncAll, nil)
 	err := c.syncAll(w)
 	if w.End() {

@@ -169,6 +169,7 @@ func New(o Options) *OSC {
 		c.near.active = i.Active
 	}
 	c.monitor.conn, _ = o.Import.(connection)
+	c.monitor.demand, _ = o.Import.(onDemand)
 	c.share = c.cache.join()
 	c.register(o.Stats)
 	if o.Locks != nil {

@@ -24,7 +24,7 @@ func (c *Cache) Kept() int64 {
 	return c.kept
 }
 
-func (c *Cache) ownKeptLocked() int64 { return c.keptLimit.Load() / int64(2*max(1, len(c.shares))) }
+func (c *Cache) ownKeptLocked() int64 { return c.keptLimit.Load() / (2 * max(1, c.partsLocked())) }
 
 // keep moves n bytes of s from what is unanswered to what is kept, if they fit; otherwise they stay where they are, and writers
 // find less room. half says that half of what s may keep is taken: the OST should commit.
@@ -32,7 +32,7 @@ func (c *Cache) keep(s *share, n int64) (moved, half bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	own := c.ownKeptLocked()
-	common := c.keptLimit.Load() - own*int64(len(c.shares))
+	common := c.keptLimit.Load() - own*c.partsLocked()
 	mine := max(0, s.kept-own)
 	more := max(0, s.kept+n-own) - mine
 	most := own + common - (c.keptCo - mine)

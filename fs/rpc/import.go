@@ -51,6 +51,8 @@ type ImportOptions struct {
 	Features wire.Features
 	// Bulk opens a second connection, on which operations with wire.Op.Bulk travel. SetConnsPerPeer allows more of them.
 	Bulk bool
+	// OnDemand begins in StateIdle, and connects at the first request.
+	OnDemand bool
 	// MaxInFlight bounds the requests in flight that do not modify, and as many again that do; 0 is 8 with Bulk and 16
 	// without, MaxInFlightLimit is the most. The server may allow less, and SetInFlight changes it. Operations with wire.Op.Prior do not count.
 	MaxInFlight int
@@ -164,6 +166,7 @@ type Import struct {
 	calls        callbacks
 	connsPerPeer atomic.Int32
 	avoided      avoidedAddresses
+	demand       demand
 
 	// full is nil unless the state is StateFull.
 	full      atomic.Pointer[links]
@@ -203,7 +206,7 @@ type Import struct {
 	}
 }
 
-// NewImport makes an import that is not connected: Do waits until Connect has been called.
+// NewImport makes an import that is not connected: without OnDemand, Do waits until Connect has been called.
 func NewImport(o ImportOptions) (*Import, error) {
 	if o.Transport == nil || len(o.Addresses) == 0 || o.Target == "" {
 		return nil, fmt.Errorf("rpc: an import needs a transport, an address and a target's name")
@@ -249,7 +252,11 @@ func NewImport(o ImportOptions) (*Import, error) {
 		i.kept = newReplayLog(o.ReplayMax, i.startAsking)
 		i.table.kept = i.kept
 	}
-	i.history.add(time.Now(), StateNew)
+	if o.OnDemand {
+		i.becomeIdleLocked()
+	} else {
+		i.history.add(time.Now(), StateNew)
+	}
 	i.calls.init(i)
 	if o.Stats != nil {
 		i.register(o.Stats, path)
@@ -267,15 +274,8 @@ func (i *Import) Connect(ctx context.Context) error {
 		i.mu.Unlock()
 		return errClosed
 	}
-	if i.cancel == nil {
-		run, cancel := context.WithCancel(context.Background())
-		i.cancel = cancel
-		i.driver.Go(func() { newDriver(i).run(run) })
-	}
-	i.refusal = nil
-	i.want.connect = true
+	i.startLocked()
 	i.mu.Unlock()
-	handover.Wake(i.kick)
 	_, err := i.await(ctx, wire.OpConnect, time.Time{})
 	if err != nil && ctx.Err() != nil {
 		i.mu.Lock()

@@ -121,6 +121,7 @@ func (d *driver) publish(a action) {
 		default:
 		}
 	}
+	i.triedLocked(d.m.state)
 	if i.state != d.m.state || a == actRefuse {
 		if i.state != d.m.state {
 			i.history.add(time.Now(), d.m.state)

@@ -27,6 +27,8 @@ const (
 	StateEvicted
 	// StateClosed: for good.
 	StateClosed
+	// StateIdle: an import on demand that nothing needs. The next request connects it.
+	StateIdle
 )
 
 // String gives the state as `lctl get_param *.*.state` prints it.
@@ -52,6 +54,8 @@ func (s State) String() string {
 		return "EVICTED"
 	case StateClosed:
 		return "CLOSED"
+	case StateIdle:
+		return "IDLE"
 	}
 	return "UNKNOWN"
 }

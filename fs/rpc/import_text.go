@@ -19,7 +19,7 @@ type history struct {
 		state State
 	}
 	n int
-	// lost is when the import last left StateFull or began to connect, in Unix ms; 0 while it is full.
+	// lost is when the import last left StateFull or began to connect, in Unix ms; 0 while it is full or idle.
 	lost int64
 }
 
@@ -27,7 +27,7 @@ func (h *history) add(at time.Time, s State) {
 	e := &h.list[h.n%historyMax]
 	e.at, e.state = at, s
 	h.n++
-	if s == StateFull {
+	if s == StateFull || s == StateIdle {
 		h.lost = 0
 	} else if h.lost == 0 {
 		h.lost = at.UnixMilli()

@@ -50,6 +50,13 @@ const (
 // Active is the State of a target that the mount is connected to; every other text says why it is not.
 const Active = "ACTIVE"
 
+// Inactive is the State of a target that does not answer. A mount that connects on demand takes the MDT's word on whether an OST without
+// a connection is Active or Inactive, and calls it Idle if it cannot get that.
+const (
+	Inactive = "INACTIVE"
+	Idle     = "IDLE"
+)
+
 // Deactivated is the State of one that an administrator has switched off for this mount.
 const Deactivated = "DEACTIVATED"
 

@@ -53,6 +53,9 @@ const FeatureFetch Features = 1 << 20
 // FeatureQueueNotice: the client takes FlagQueued on this bulk connection, so the server may leave it unread for long.
 const FeatureQueueNotice Features = 1 << 21
 
+// FeatureOSTSpace: the MDT reports the space and state of the OSTs in STATFS, so a client needs no connection to them for that.
+const FeatureOSTSpace Features = 1 << 22
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 
@@ -73,3 +76,6 @@ const (
 
 // ClientHandle is set in the handles of opens that a client has chosen, and in no others.
 const ClientHandle = 1 << 63
+
+// StatfsOSTsMax is how many OSTs one reply to STATFS lists at most.
+const StatfsOSTsMax = 1024

@@ -93,6 +93,9 @@ type Import struct {
 // ImportFull is the state of an Import in which requests flow.
 const ImportFull = "FULL"
 
+// ImportIdle is the state of an Import that has no connection because nothing needs one.
+const ImportIdle = "IDLE"
+
 // ofMDT reports whether it connects the MDT to an OST.
 func (i *Import) ofMDT() bool { return strings.HasPrefix(i.Name, "osp.") }
 

@@ -28,7 +28,7 @@ func (s *Session) info() *client.Info {
 		target := client.Target{Name: string(t.Name), Index: t.Index, Server: string(t.Server)}
 		if t.Kind == mgc.KindOST {
 			target.Kind = virtual.KindOST
-			target.State = stateOf(s.osts.importOf(t.Index))
+			target.State = s.osts.stateOf(t.Index)
 		} else {
 			target.Kind = virtual.KindMDT
 			target.State = stateOf(s.mdt.imp)
@@ -38,13 +38,16 @@ func (s *Session) info() *client.Info {
 	return info
 }
 
-// stateOf is how the tools name the state of a connection. i may be nil.
+// stateOf is how the tools name the state of a connection.
 func stateOf(i *rpc.Import) string {
+	untried := i.Untried()
 	switch {
-	case i == nil || i.State() != rpc.StateFull:
-		return "INACTIVE"
+	case !untried && i.State() != rpc.StateFull:
+		return virtual.Inactive
 	case !i.Active():
 		return virtual.Deactivated
+	case untried:
+		return virtual.Idle
 	}
 	return virtual.Active
 }

@@ -1,11 +1,13 @@
 package session
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strakefs/strake/fs/env"
@@ -15,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
 )
@@ -26,92 +29,158 @@ const ostInFlight = 64
 // connsPerPeer is the default of osc.*.conns_per_peer.
 const connsPerPeer = 4
 
-// ost is the connection to one OST.
+// ost is the import and the OSC of one OST.
 type ost struct {
 	imp  *rpc.Import
 	osc  *osc.OSC
 	name string
-	// fsUUID is that of the configuration which named the OST.
-	fsUUID string
-	// stopConnecting ends the wait for the first connect.
-	stopConnecting context.CancelFunc
 	// addresses are those of its server. guarded by ostSet.mu
 	addresses []string
 }
 
-// ostSet keeps a connection to each OST of the configuration. Safe for concurrent use.
+// listing is an OST of the configuration.
+type listing struct {
+	target *wirepb.Target
+	// fsUUID is that of the configuration which has first named the OST.
+	fsUUID []byte
+	// unusable is the target for which no import could be made. That is tried again when it has changed.
+	unusable *wirepb.Target
+}
+
+// ostSet follows the OSTs of the configuration, and is the lov.Source of their OSCs. Safe for concurrent use.
 type ostSet struct {
 	dialer dialer
 	log    *slog.Logger
 	cache  *osc.Cache
 	// replayed is that of osc.Options.
 	replayed func([]fid.FID)
-	data     *lov.Set
+	// mdtReports tells whether the MDT has wire.FeatureOSTSpace.
+	mdtReports func() bool
+	data       *lov.Set
 
-	// life ends with stopConnecting, which waits for the goroutines in connecting.
-	life       context.Context
-	end        context.CancelFunc
-	connecting sync.WaitGroup
+	eagerMax atomic.Int64 // the parameter max_eager_osts
+	onDemand atomic.Bool  // changed under mu
 
-	mu      sync.Mutex
-	byIndex map[uint32]*ost // guarded by mu
+	// life ends with stop, which waits for the goroutine in tending.
+	life    context.Context
+	end     context.CancelFunc
+	tending sync.WaitGroup
+
+	mu       sync.Mutex
+	listed   map[uint32]listing // guarded by mu
+	byIndex  map[uint32]*ost    // those of listed that have an OSC; guarded by mu
+	expected int                // what the cache has been told by Expect; guarded by mu
 }
 
-func newOSTSet(d dialer, cache *osc.Cache, replayed func([]fid.FID)) *ostSet {
-	s := &ostSet{dialer: d, log: d.common.Log, cache: cache, replayed: replayed, data: lov.NewSet(), byIndex: map[uint32]*ost{}}
+func newOSTSet(d dialer, cache *osc.Cache, replayed func([]fid.FID), mdtReports func() bool) *ostSet {
+	s := &ostSet{
+		dialer: d, log: d.common.Log, cache: cache, replayed: replayed, mdtReports: mdtReports, data: lov.NewSet(),
+		listed: map[uint32]listing{}, byIndex: map[uint32]*ost{},
+	}
 	s.life, s.end = context.WithCancel(context.Background())
+	s.data.SetSource(s)
 	return s
 }
 
-// apply follows a configuration: it adds new OSTs, drops removed ones, and reconnects at once to those that have moved or restarted.
+// apply follows a configuration: it enters new OSTs, drops removed ones, and reconnects at once to those that have moved or restarted.
 func (s *ostSet) apply(c *wirepb.Config) {
+	s.mu.Lock()
 	for _, t := range c.Targets {
-		if t.Kind != mgc.KindOST {
-			continue
-		}
-		if err := s.applyTarget(t, c.FsUuid); err != nil {
-			s.log.Error("OST cannot be used", "target", string(t.Name), "err", err)
+		if t.Kind == mgc.KindOST {
+			s.listLocked(t, c.FsUuid)
 		}
 	}
+	s.mu.Unlock()
 	s.dropRemoved(c)
+	s.review()
 }
 
-func (s *ostSet) applyTarget(t *wirepb.Target, fsUUID []byte) error {
+func (s *ostSet) listLocked(t *wirepb.Target, fsUUID []byte) {
+	l, known := s.listed[t.Index]
+	if !known {
+		l.fsUUID = fsUUID
+	}
+	if l.target == t { // A configuration shares with the one before what has not changed.
+		return
+	}
+	l.target = t
+	s.listed[t.Index] = l
+	if o := s.byIndex[t.Index]; o != nil {
+		o.addresses = s.addressesOf(t)
+		o.imp.SetAddresses(o.addresses)
+		o.imp.NewInstance(t.Instance)
+		o.osc.SetAway(t.Away)
+	}
+}
+
+func (s *ostSet) addressesOf(t *wirepb.Target) []string {
 	addresses := s.dialer.addresses(t)
 	if len(addresses) == 0 && s.dialer.ownPipe != "" {
 		// This process has started without the OST, which is down like any other until it registers.
-		addresses = []string{s.dialer.ownPipe}
+		return []string{s.dialer.ownPipe}
 	}
+	return addresses
+}
+
+// Open implements lov.Source.
+func (s *ostSet) Open(index layout.OSTIndex) *osc.OSC {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.life.Err() != nil {
+	o := s.openLocked(uint32(index))
+	if o == nil {
 		return nil
 	}
-	if known := s.byIndex[t.Index]; known != nil {
-		known.addresses = addresses
-		known.imp.SetAddresses(addresses)
-		known.imp.NewInstance(t.Instance)
-		known.osc.SetAway(t.Away)
+	s.expectLocked()
+	return o.osc
+}
+
+// OpenAll implements lov.Source.
+func (s *ostSet) OpenAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.openAllLocked()
+	s.expectLocked()
+}
+
+func (s *ostSet) openAllLocked() {
+	if len(s.byIndex) == len(s.listed) {
+		return
+	}
+	for index := range s.listed {
+		s.openLocked(index)
+	}
+}
+
+// openLocked gives an OST its import and OSC, unless it has them. It returns nil for one that is not listed or cannot be used.
+func (s *ostSet) openLocked(index uint32) *ost {
+	if o := s.byIndex[index]; o != nil {
+		return o
+	}
+	l, known := s.listed[index]
+	if !known || l.unusable == l.target || s.life.Err() != nil {
 		return nil
 	}
-	o, err := s.newOST(t, addresses)
+	o, err := s.newOST(l.target, s.addressesOf(l.target))
 	if err != nil {
-		return err
+		s.log.Error("OST cannot be used", "target", string(l.target.Name), "err", err)
+		l.unusable = l.target
+		s.listed[index] = l
+		return nil
 	}
-	o.fsUUID = string(fsUUID)
-	o.osc.SetAway(t.Away)
-	s.byIndex[t.Index] = o
+	o.osc.SetAway(l.target.Away)
+	if !s.onDemand.Load() {
+		o.imp.Start()
+	}
+	s.byIndex[index] = o
 	s.data.Add(o.osc)
-	ctx, cancel := context.WithCancel(s.life)
-	o.stopConnecting = cancel
-	s.connecting.Go(func() { s.connect(ctx, o) })
-	return nil
+	return o
 }
 
 func (s *ostSet) newOST(t *wirepb.Target, addresses []string) (*ost, error) {
 	o := &ost{name: string(t.Name), addresses: addresses}
 	options := s.dialer.importOptions(o.name, addresses)
 	options.Bulk = true
+	options.OnDemand = true
 	options.Features = wire.FeatureSums | wire.FeatureMirror
 	options.OnConnect = func(r *wirepb.ConnectReply) { o.osc.Connected(r) }
 	options.ReplayMore = func(ctx context.Context, r *rpc.Recovery, after wire.Transno) error {
@@ -137,42 +206,29 @@ func (s *ostSet) newOST(t *wirepb.Target, addresses []string) (*ost, error) {
 	return o, nil
 }
 
-// connect makes the first connect, for as long as that takes. Afterwards the import reconnects by itself.
-func (s *ostSet) connect(ctx context.Context, o *ost) {
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
-		err := o.imp.Connect(ctx)
-		if err == nil || ctx.Err() != nil {
-			return
-		}
-		s.log.Warn("OST does not answer, trying again", "target", o.name, "err", err)
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pause):
-		}
-	}
-}
-
-// neighboursOf lists the OSCs of the other OSTs at an OST's addresses.
+// neighboursOf lists the OSCs of the other OSTs at an OST's addresses, but for the idle ones.
 func (s *ostSet) neighboursOf(o *ost) (list []*osc.OSC) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, other := range s.byIndex {
-		if other != o && slices.Equal(other.addresses, o.addresses) {
+		if other != o && !other.imp.Idle() && slices.Equal(other.addresses, o.addresses) {
 			list = append(list, other.osc)
 		}
 	}
 	return list
 }
 
-// importOf returns nil for an OST that the set does not have.
-func (s *ostSet) importOf(index uint32) *rpc.Import {
+// stateOf is how the tools name the state of the connection to an OST.
+func (s *ostSet) stateOf(index uint32) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if o := s.byIndex[index]; o != nil {
-		return o.imp
+		return stateOf(o.imp)
 	}
-	return nil
+	if s.onDemand.Load() {
+		return virtual.Idle
+	}
+	return virtual.Inactive
 }
 
 // removalTime bounds the disconnect from an OST that was removed, and may be dead.
@@ -189,8 +245,12 @@ func (s *ostSet) dropRemoved(c *wirepb.Config) {
 	}
 	var removed []*ost
 	s.mu.Lock()
-	for index, o := range s.byIndex {
-		if !listed[index] && o.fsUUID == string(c.FsUuid) {
+	for index, l := range s.listed {
+		if listed[index] || !bytes.Equal(l.fsUUID, c.FsUuid) {
+			continue
+		}
+		delete(s.listed, index)
+		if o := s.byIndex[index]; o != nil {
 			delete(s.byIndex, index)
 			s.data.Remove(layout.OSTIndex(index))
 			removed = append(removed, o)
@@ -200,7 +260,6 @@ func (s *ostSet) dropRemoved(c *wirepb.Config) {
 	ctx, cancel := context.WithTimeout(s.life, removalTime)
 	defer cancel()
 	for _, o := range removed {
-		o.stopConnecting()
 		_ = o.osc.Close(ctx) // What is not written there belongs to no file.
 		_ = o.imp.Close(ctx)
 		if registry := s.dialer.common.Stats; registry != nil {
@@ -210,17 +269,19 @@ func (s *ostSet) dropRemoved(c *wirepb.Config) {
 	}
 }
 
-// stopConnecting gives up the OSTs that have never replied, and makes apply add no more.
-func (s *ostSet) stopConnecting() {
+// stop makes no more OSCs, and leaves the connections as they are.
+func (s *ostSet) stop() {
 	s.end()
-	s.connecting.Wait()
+	s.tending.Wait()
 }
 
-// close writes dirty data back until flush ends, and disconnects until ctx ends. Precondition: stopConnecting has returned.
+// close writes dirty data back until flush ends, and disconnects until ctx ends. Precondition: stop has returned.
 func (s *ostSet) close(ctx, flush context.Context) error {
 	s.mu.Lock()
 	all := s.byIndex
 	s.byIndex = nil
+	s.listed = nil
+	s.expectLocked()
 	s.mu.Unlock()
 	var errs []error
 	for _, o := range all {

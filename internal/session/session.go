@@ -42,6 +42,8 @@ type Options struct {
 	LargeTables             bool
 	// WriteBack defers changes in directories that this session has made.
 	WriteBack bool
+	// MaxEagerOSTs is the first value of max_eager_osts; nil is the default.
+	MaxEagerOSTs *int
 
 	// Timeout bounds the wait for the MGS and for the MDT at the start.
 	Timeout time.Duration
@@ -83,7 +85,7 @@ type Session struct {
 	uncommitted atomic.Pointer[error] // why Drain has failed
 }
 
-// Connect returns a session whose MDT has replied. The OSTs are connected in the background. After an error nothing is left behind.
+// Connect returns a session whose MDT has replied. The OSTs are connected in the background, or at first use. After an error nothing is left behind.
 func Connect(ctx context.Context, o Options) (*Session, error) {
 	s := &Session{o: o, dialer: newDialer(&o)}
 	if err := s.start(ctx); err != nil {
@@ -108,7 +110,8 @@ func (s *Session) start(ctx context.Context) error {
 	if s.o.SavePath != "" {
 		s.mgc.Keep()
 	}
-	s.osts = newOSTSet(s.dialer, s.o.Cache, s.mdt.replayedOnOST)
+	s.osts = newOSTSet(s.dialer, s.o.Cache, s.mdt.replayedOnOST, func() bool { return s.mdt.has(wire.FeatureOSTSpace) })
+	s.osts.start(s.StatsPrefix(), s.o.MaxEagerOSTs)
 	s.pools = newPoolList(s.mgc, &s.o)
 	s.apply(config)
 	s.mgc.Watch(s.apply)
@@ -231,7 +234,7 @@ func (s *Session) Close(ctx context.Context) error {
 		s.mgc.Close()
 	}
 	if s.osts != nil {
-		s.osts.stopConnecting()
+		s.osts.stop()
 	}
 	if s.mdt != nil {
 		errs = append(errs, s.mdt.mdc.Close(ctx))

@@ -45,6 +45,12 @@ type OptionalMode struct {
 	Mode uint32
 }
 
+// OptionalCount is a count that may be absent.
+type OptionalCount struct {
+	Set   bool
+	Count int
+}
+
 // MountOptions are the -o options of one mount. DefaultMountOptions gives what holds when none is said.
 type MountOptions struct {
 	ReadOnly bool
@@ -73,6 +79,8 @@ type MountOptions struct {
 	NoSELinux bool
 	// IOTimeout bounds how long a read or write waits for an OST that is away; 0: as long as it takes.
 	IOTimeout time.Duration
+	// MaxEagerOSTs is the number of OSTs up to which the mount connects to all of them.
+	MaxEagerOSTs OptionalCount
 }
 
 // DefaultMountOptions returns the options of a mount for which nothing is said: those of mount.lustre, with
@@ -175,7 +183,7 @@ func KnownMountOption(name string) bool {
 // valueOption reports whether the option of this name takes a value.
 func valueOption(name string) bool {
 	switch name {
-	case "fileset", "uid", "gid", "umask", "io_timeout":
+	case "fileset", "uid", "gid", "umask", "io_timeout", "max_eager_osts":
 		return true
 	}
 	return false
@@ -203,6 +211,8 @@ func (o *MountOptions) applyValue(name, value string) error {
 		o.GID, err = parseID(name, value)
 	case "umask":
 		o.Umask, err = parseUmask(value)
+	case "max_eager_osts":
+		o.MaxEagerOSTs, err = parseOSTCount(name, value)
 	case "io_timeout":
 		o.IOTimeout, err = parseDuration("mount option "+name, value)
 	default:
@@ -221,6 +231,14 @@ func parseID(name, value string) (OptionalID, error) {
 		return OptionalID{}, invalidf("mount option %s=%q: want a number from 0 to 4294967294", name, value)
 	}
 	return OptionalID{Set: true, ID: uint32(n)}, nil
+}
+
+func parseOSTCount(name, value string) (OptionalCount, error) {
+	n, err := strconv.ParseUint(value, 10, 32)
+	if err != nil || n > 65536 {
+		return OptionalCount{}, invalidf("mount option %s=%q: want a number from 0 to 65536", name, value)
+	}
+	return OptionalCount{Set: true, Count: int(n)}, nil
 }
 
 // parseUmask reads a mask that is octal with or without a leading 0, as mount(8) takes it.
@@ -263,5 +281,6 @@ func (o MountOptions) String() string {
 	flag(o.GID.Set, fmt.Sprintf("gid=%d", o.GID.ID))
 	flag(o.Umask.Set, fmt.Sprintf("umask=%04o", o.Umask.Mode))
 	flag(o.IOTimeout != 0, "io_timeout="+o.IOTimeout.String())
+	flag(o.MaxEagerOSTs.Set, fmt.Sprintf("max_eager_osts=%d", o.MaxEagerOSTs.Count))
 	return strings.Join(out, ",")
 }

@@ -374,6 +374,9 @@ func (h *Handler) registerStats() {
 func (h *Handler) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.RootSeq, r.RootOid = uint64(rootFID.Seq), rootFID.OID
 	r.Features |= uint64(wire.FeatureSharing | wire.FeatureMirror | wire.FeatureWriteBack | wire.FeatureTruncateNotice)
+	if _, ok := h.o.Objects.(spaceReporter); ok {
+		r.Features |= uint64(wire.FeatureOSTSpace)
+	}
 	if x.Member().Policy().AcceptsChecks() {
 		r.Features |= uint64(wire.FeatureChecked)
 	}

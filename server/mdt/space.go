@@ -1,10 +1,12 @@
 package mdt
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/server/osp"
 	"github.com/strakefs/strake/store"
 )
 
@@ -39,7 +41,14 @@ func (h *Handler) registerSpace() {
 	}
 }
 
-// statfs tells the device's space and inodes. The space for data is the OSTs', which the client asks.
+// spaceReporter is a Pool that knows the space of its OSTs.
+type spaceReporter interface {
+	ReportSpace(ctx context.Context, q *wirepb.StatfsRequest, r *wirepb.StatfsReply)
+}
+
+var _ spaceReporter = (*osp.Set)(nil)
+
+// statfs tells the device's space and inodes, and on request those of the OSTs.
 func (q *request) statfs() error {
 	s, err := q.h.Statfs()
 	if err != nil {
@@ -52,8 +61,15 @@ func (q *request) statfs() error {
 	creditSpace(q.h.trash, &q.rep.statfs)
 	q.c.Reply = &q.rep.statfs
 	m := &q.req.statfs
-	if err := q.decode(m); err != nil || m.Seq == 0 || q.h.o.Limits == nil {
+	if err := q.decode(m); err != nil {
 		return err
+	}
+	if osts, ok := q.h.o.Objects.(spaceReporter); ok && (m.Sum || m.Count > 0) {
+		q.op.Env.WillWait()
+		osts.ReportSpace(q.ctx(), m, &q.rep.statfs)
+	}
+	if m.Seq == 0 || q.h.o.Limits == nil {
+		return nil
 	}
 	f, err := q.fid(m.Seq, m.Oid)
 	if err == nil {

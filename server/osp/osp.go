@@ -274,11 +274,11 @@ const (
 
 // tell takes in what the OST says of its space.
 func (o *OSP) tell(r *wirepb.StatfsReply) {
-	o.space.Store(&Space{
+	before := o.space.Swap(&Space{
 		TotalBytes: r.TotalBytes, FreeBytes: r.FreeBytes, AvailBytes: r.AvailBytes,
 		Inodes: r.Inodes, FreeInodes: r.FreeInodes,
 	})
-	if o.news.Swap(r.News) != r.News {
+	if o.news.Swap(r.News) != r.News || before == nil {
 		o.set.notify()
 	}
 	if o.degraded.Swap(r.Degraded) != r.Degraded {

@@ -76,7 +76,7 @@ func newMachineRoom(t *testing.T, seed uint64) *machineRoom {
 		r.racks = append(r.racks, h)
 	}
 	r.replicaGroup = newEmptyGroup(t, roomHosts+roomClients+1, roomClients)
-	r.opts.extra = map[string]string{"client1": "-o writeback"}
+	r.opts.extra = map[string]string{"client1": "-o writeback,max_eager_osts=0"}
 	for _, h := range r.racks {
 		r.addHost(h)
 	}

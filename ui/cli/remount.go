@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -59,7 +60,10 @@ func remount(c helperCall, say io.Writer) error {
 // canWrite holds that a mount has not told its servers that it only reads.
 func canWrite(dir string) error {
 	var info virtual.Info
-	text, err := askMount(dir, virtual.About)
+	text, err := askMount(dir, virtual.Page(virtual.About, 0))
+	if errors.Is(err, unix.ENODATA) { // The mount has no pages.
+		text, err = askMount(dir, virtual.About)
+	}
 	if err == nil {
 		err = json.Unmarshal(text, &info)
 	}

@@ -167,12 +167,16 @@ func textAt(r *stats.Registry, path string) (text string) {
 	return text
 }
 
-// imports reads the connections of this process, those of servers first.
+// imports reads the connections of this process, those of servers first. An idle import is none, unless it is deactivated.
 func (v *recoveries) imports(r *stats.Registry, now time.Time) []health.Import {
 	all := []health.Import{}
 	_ = r.Walk("*.*.import", func(e stats.Entry) error {
 		parts := strings.Split(e.Path, ".")
-		all = append(all, v.imported(r, parts[0]+"."+parts[1], e.Text(), now))
+		base, text := parts[0]+"."+parts[1], e.Text()
+		if lineOf(text, "state") == health.ImportIdle && textAt(r, base+".active") != "0" {
+			return nil
+		}
+		all = append(all, v.imported(r, base, text, now))
 		return nil
 	})
 	slices.SortStableFunc(all, func(a, b health.Import) int {

@@ -17,7 +17,10 @@ func newCheck() *cobra.Command {
 		Short: "check that the mount is connected to its servers",
 		Long: `check says of each OST (osts), MDT (mdts, mds) or the MGS (mgts) whether the mount is connected to it; servers
 means osts and mdts, all means every one. It looks at the file system that PATH is on, or at every
-strake file system mounted on this machine. The exit status is 1 if a connection is missing.`,
+strake file system mounted on this machine. The exit status is 1 if a connection is missing.
+
+A mount with more OSTs than max_eager_osts connects only to those that it uses. The others count as active if
+the MDT reaches them.`,
 		Example: "  lfs check all\n  lfs check osts /mnt/strake",
 		RunE: run(1, 2, func(s *session, args []string) error {
 			kinds, err := parseKinds(args[0])

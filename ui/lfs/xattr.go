@@ -113,15 +113,58 @@ func decodeLayout(b []byte) (*layout.Layout, error) {
 
 // getInfo asks the mount that path is on what it is.
 func getInfo(path string) (*virtual.Info, error) {
-	var i virtual.Info
-	return &i, getJSON(path, virtual.About, &i)
+	info := new(virtual.Info)
+	err := getPages(path, virtual.About, func(page *virtual.Info) (osts []uint32) {
+		for _, t := range page.Targets {
+			if t.Kind == virtual.KindOST {
+				osts = append(osts, t.Index)
+			}
+		}
+		page.Targets = append(info.Targets, page.Targets...)
+		info = page
+		return osts
+	})
+	return info, err
 }
 
 // getSpace asks the mount that path is on for the space of its targets.
 func getSpace(path string) ([]virtual.TargetSpace, error) {
-	var s []virtual.TargetSpace
-	err := getJSON(path, virtual.Space, &s)
-	return s, err
+	var all []virtual.TargetSpace
+	err := getPages(path, virtual.Space, func(page *[]virtual.TargetSpace) (osts []uint32) {
+		for _, t := range *page {
+			if t.Kind == virtual.KindOST {
+				osts = append(osts, t.Index)
+			}
+		}
+		all = append(all, *page...)
+		return osts
+	})
+	return all, err
+}
+
+// getPages passes each page of a list of targets to add, which returns the indices of the page's OSTs. From a mount without pages it
+// passes the whole list.
+func getPages[T any](path, name string, add func(page *T) (osts []uint32)) error {
+	for first := uint32(0); ; {
+		page := new(T)
+		err := getJSON(path, virtual.Page(name, first), page)
+		unpaged := first == 0 && errors.Is(err, errNoValue)
+		if unpaged {
+			err = getJSON(path, name, page)
+		}
+		if err != nil {
+			return err
+		}
+		osts := add(page)
+		if unpaged || len(osts) < virtual.PageOSTs {
+			return nil
+		}
+		next := osts[len(osts)-1] + 1
+		if next <= first {
+			return fmt.Errorf("the mount's answer is damaged: %s: OSTs out of order", name)
+		}
+		first = next
+	}
 }
 
 func getJSON(path, name string, v any) error {

@@ -187,6 +187,9 @@ func (p *Process) mountOptions(node *server.Node, cache *osc.Cache, i int) fs.Op
 		},
 	}
 	o.NoDirAtime, o.WriteBack = m.Options.NoDirAtime, m.Options.WriteBack
+	if eager := m.Options.MaxEagerOSTs; eager.Set {
+		o.MaxEagerOSTs = &eager.Count
+	}
 	switch m.Options.Atime {
 	case config.AtimeNever:
 		o.Atime = client.NoAtime

@@ -1,0 +1,87 @@
+package osp
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strakefs/strake/fs/wire"
+	"github.com/strakefs/strake/fs/wire/wirepb"
+)
+
+// This file reports the OSTs' space to clients that have no connection to them.
+
+// ReportSpace adds to r what q requests of the OSTs, as they have last told it. Right after a start it waits for their first replies, for
+// up to firstContact or until ctx ends: df would show too little.
+func (s *Set) ReportSpace(ctx context.Context, q *wirepb.StatfsRequest, r *wirepb.StatfsReply) {
+	s.awaitFirstSpace(ctx)
+	all := s.list()
+	if q.Sum {
+		r.OstSum = sumOf(all)
+	}
+	for _, o := range all {
+		if len(r.Osts) >= int(min(q.Count, wire.StatfsOSTsMax)) {
+			break
+		}
+		if uint32(o.index) < q.First {
+			continue
+		}
+		one := &wirepb.OstSpace{Index: uint32(o.index)}
+		if space := o.currentSpace(); space != nil {
+			one.Space = new(wirepb.StatfsReply)
+			space.addTo(one.Space)
+		}
+		r.Osts = append(r.Osts, one)
+	}
+}
+
+func (s *Set) awaitFirstSpace(ctx context.Context) {
+	unheard := func(o *OSP) bool { return o.space.Load() == nil && time.Since(o.entered) < firstContact }
+	if !slices.ContainsFunc(s.list(), unheard) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstContact)
+	defer cancel()
+	for {
+		changed := s.watch()
+		if !slices.ContainsFunc(s.list(), unheard) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// currentSpace is nil for an OST that is down.
+func (o *OSP) currentSpace() *Space {
+	if !o.up.Load() || !o.reachable() {
+		return nil
+	}
+	return o.space.Load()
+}
+
+func sumOf(osts []*OSP) *wirepb.OstSum {
+	sum := &wirepb.OstSum{Space: new(wirepb.StatfsReply)}
+	for _, o := range osts {
+		space := o.currentSpace()
+		if space == nil {
+			sum.Down++
+			continue
+		}
+		sum.Up++
+		sum.TakesFiles = sum.TakesFiles || !o.full.Load()
+		space.addTo(sum.Space)
+	}
+	return sum
+}
+
+func (s *Space) addTo(r *wirepb.StatfsReply) {
+	r.TotalBytes += s.TotalBytes
+	r.FreeBytes += s.FreeBytes
+	r.AvailBytes += s.AvailBytes
+	r.Inodes += s.Inodes
+	r.FreeInodes += s.FreeInodes
+}
