@@ -165,7 +165,7 @@ func (set *ostSet) registerWithin(o *oss, patience time.Duration) error {
 		Locks: lockd.Options{Shared: set.locks}, Memory: set.memory, DiskLimit: set.diskLimit, FailPoints: set.failPoints,
 		Near:     set.failPoints == nil, // Reads that are to fail have to come here.
 		AwaitMDT: true, Guard: set.guard, Index: o.index,
-		Transport: set.net, AddressesOf: set.addressesOf,
+		Transport: set.net, AddressesOf: set.addressesOf, Neighbour: set.neighbour,
 		Noticed: set.link.noticed, SwitchAccounting: set.config.SwitchAccounting,
 	})
 	if err != nil {

@@ -88,3 +88,13 @@ func (set *ostSet) addressesOf(name string) []string {
 	}
 	return nil
 }
+
+// neighbour is that of ost.Options.
+func (set *ostSet) neighbour(index uint32) *ost.OST {
+	for _, d := range set.dirs {
+		if o := d.online.Load(); o != nil && o.index == index && o.Pass() {
+			return o.ost
+		}
+	}
+	return nil
+}

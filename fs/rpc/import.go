@@ -364,6 +364,20 @@ func (i *Import) Uncommitted() bool {
 	return n > 0
 }
 
+// Relayed takes the transno and last_committed of a reply that an instance of the target has sent by way of another import.
+func (i *Import) Relayed(instance uint64, transno, committed wire.Transno) {
+	i.mu.Lock() // A connect to another instance cannot pass meanwhile, and get this one's transno.
+	ls := i.full.Load()
+	current := ls != nil && ls.instance == instance
+	if current {
+		i.acknowledge(instance, transno)
+	}
+	i.mu.Unlock()
+	if current {
+		i.advance(committed)
+	}
+}
+
 // Instance is the target's instance that the import last connected to, 0 before the first connect.
 func (i *Import) Instance() uint64 { return i.instance.Load() }
 

@@ -56,6 +56,9 @@ const FeatureQueueNotice Features = 1 << 21
 // FeatureOSTSpace: the MDT reports the space and state of the OSTs in STATFS, so a client needs no connection to them for that.
 const FeatureOSTSpace Features = 1 << 22
 
+// FeaturePoll: the OST serves StatfsRequest.polls for all OSTs of its server.
+const FeaturePoll Features = 1 << 23
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 
@@ -77,5 +80,5 @@ const (
 // ClientHandle is set in the handles of opens that a client has chosen, and in no others.
 const ClientHandle = 1 << 63
 
-// StatfsOSTsMax is how many OSTs one reply to STATFS lists at most.
+// StatfsOSTsMax is how many OSTs one STATFS lists or polls at most.
 const StatfsOSTsMax = 1024

@@ -16,11 +16,14 @@
 //     back or an administrator has spoken (kept.go, orphans.go).
 //   - placement: what an object stores of its place in its file (placement.go).
 //   - epoch: orders the starts of the metadata target. An OST serves only the newest that it has seen: that is its fence (fence.go).
+//   - poll: one request that does the STATFS and the routine PROVE of all OSTs of a server (poll.go).
 //   - destroy log, setattr log: records, written in the transaction that drops an object's last reference or changes its
 //     owner, of what the OST must do. A record is sent only when its transaction is on disk, and goes only when the
 //     OST has committed what it asked.
 //
 // Invariant: an OST that is down is never a reason for NoSpace (shortage.go).
+//
+// Invariant: a poll brings no OST up or down, and finds none outdated. An OST that it does not cover is asked over its own connection.
 //
 // Invariant: new copies of a stripe never share a failure domain; rather the stripe gets fewer (mirrored.go).
 //

@@ -101,12 +101,8 @@ func (st Status) Away() bool {
 
 // Away is Status.Away of an OST, and false for one that is unknown.
 func (s *Set) Away(ost layout.OSTIndex) bool {
-	for _, o := range s.list() {
-		if o.index == ost {
-			return o.Status().Away()
-		}
-	}
-	return false
+	o := s.find(ost)
+	return o != nil && o.Status().Away()
 }
 
 // Fetches reports whether the OST had wire.FeatureFetch at the last connect.

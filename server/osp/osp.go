@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -59,6 +60,7 @@ type OSP struct {
 	caught   catching
 	presence presence
 	proofs   proofState
+	poll     pollState
 
 	mu     sync.Mutex
 	fence  fence    // guarded by mu
@@ -85,6 +87,8 @@ func newOSP(s *Set, index layout.OSTIndex, addresses []string) (*OSP, error) {
 		entered: time.Now(), moving: semaphore.NewWeighted(MoverInFlight),
 	}
 	o.proofs.wake = make(chan struct{}, 1)
+	o.poll.replies = make(chan *wirepb.StatfsReply, 1)
+	o.poll.process.Store(new(strings.Join(addresses, ",")))
 	o.location.Store(new(s.locations[index]))
 	top, err := s.lastUsed(env.New(), index)
 	if err != nil {
@@ -145,6 +149,7 @@ func (o *OSP) connected(r *wirepb.ConnectReply) {
 	o.mu.Unlock()
 	o.mirrors.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureMirror))
 	o.fetches.Store(wire.Features(r.GetFeatures()).Has(wire.FeatureFetch))
+	o.poll.connected(r)
 	o.came.Store(time.Now().UnixNano())
 	o.setUp(!o.sick.Load())
 	o.set.notify()
@@ -166,6 +171,7 @@ type connecter interface {
 // start runs the loops until the set's context ends.
 func (o *OSP) start() {
 	o.ctx, o.cancel = context.WithCancel(o.set.ctx)
+	o.set.startOnce.Do(o.set.startLoops)
 	o.register()
 	if c, ok := o.remote.(connecter); ok {
 		o.loops.Go(func() { o.connectLoop(c) })
@@ -173,7 +179,7 @@ func (o *OSP) start() {
 	o.loops.Go(o.statfsLoop)
 	for _, loop := range []func(){o.createLoop, o.logLoop} {
 		o.loops.Go(func() {
-			if o.set.AwaitConfirmed(o.ctx) { // Both destroy objects.
+			if o.passes(o.set.mayDestroy) { // Both destroy objects.
 				loop()
 			}
 		})
@@ -186,14 +192,9 @@ func (o *OSP) start() {
 const retryEvery = time.Second
 
 // pause waits for d; false if the set closes first.
-func (o *OSP) pause(d time.Duration) bool { return o.pauseOr(d, nil) }
-
-// pauseOr is pause that early ends.
-func (o *OSP) pauseOr(d time.Duration, early <-chan struct{}) bool {
+func (o *OSP) pause(d time.Duration) bool {
 	select {
 	case <-time.After(d):
-		return true
-	case <-early:
 		return true
 	case <-o.ctx.Done():
 		return false
@@ -235,7 +236,7 @@ func (o *OSP) down(why error) {
 	}
 }
 
-// statfsLoop asks for the OST's space, which tells too whether it answers.
+// statfsLoop asks for the OST's space, which tells too whether it answers, unless the polls do that.
 func (o *OSP) statfsLoop() {
 	req := rpc.Request{Op: wire.OpStatfs, Reply: &wirepb.StatfsReply{}}
 	for {
@@ -258,7 +259,7 @@ func (o *OSP) statfsLoop() {
 		} else {
 			o.down(err)
 		}
-		if !o.pauseOr(o.set.o.StatfsEvery, o.spaceWake) {
+		if !o.awaitStatfs() {
 			return
 		}
 	}

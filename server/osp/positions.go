@@ -176,6 +176,19 @@ func (p *positions) see(ost layout.OSTIndex, at incarnation.Position) {
 	p.seen[ost] = ostPosition{Position: at, restore: p.restore}
 }
 
+// advance is see within the incarnation that was seen last. For another one it notes nothing, and returns false.
+func (p *positions) advance(ost layout.OSTIndex, at incarnation.Position) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	was, known := p.seen[ost]
+	if !known || was.Incarnation != at.Incarnation || was.restore != p.restore {
+		return false
+	}
+	was.Committed = max(was.Committed, at.Committed)
+	p.seen[ost] = was
+	return true
+}
+
 // save commits the positions that have changed. An idle file system writes nothing.
 func (p *positions) save(ctx context.Context) error {
 	if err := p.turn.Acquire(ctx, 1); err != nil {

@@ -61,6 +61,7 @@ type proofState struct {
 	proves, outdated atomic.Bool
 	challenge        atomic.Pointer[wirepb.Position]
 	wake             chan struct{}
+	begun            atomic.Bool // proveLoop has passed its wait for the verdicts
 }
 
 // proveEvery is how often positions are exchanged and stored.
@@ -235,11 +236,12 @@ func (s *Set) MayBeServed(ost layout.OSTIndex) bool {
 
 // proveLoop exchanges positions with the OST, and admits each of its incarnations.
 func (o *OSP) proveLoop() {
-	if !o.set.awaitOSTs(o.ctx, false) { // An MDT that is refused leaves its position with no OST.
+	if !o.passes(o.set.mayProve) { // An MDT that is refused leaves its position with no OST.
 		return
 	}
-	for o.pauseOr(proveEvery, o.proofs.wake) {
-		if !o.proofs.proves.Load() || !o.set.StoresPositions() || o.set.refused.Load() {
+	o.proofs.begun.Store(true)
+	for o.awaitProve() {
+		if !o.mayProve() {
 			continue
 		}
 		err := o.prove(o.ctx)
@@ -361,4 +363,18 @@ func (s *Set) hasCurrent(ctx context.Context, object layout.Stripe) bool {
 		}
 	}
 	return false
+}
+
+func (o *OSP) mayProve() bool {
+	return o.proofs.proves.Load() && o.set.StoresPositions() && !o.set.refused.Load()
+}
+
+// passes waits until gate is closed. It returns false if an OST has refused this MDT by then, or if the OST's loops end.
+func (o *OSP) passes(gate <-chan struct{}) bool {
+	select {
+	case <-gate:
+		return !o.set.refused.Load()
+	case <-o.ctx.Done():
+		return false
+	}
 }

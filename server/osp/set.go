@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -104,7 +105,10 @@ type Set struct {
 	// recovered is closed when recovery has ended.
 	recovered   chan struct{}
 	recoverOnce sync.Once
-	allocations sync.Pool
+	// startOnce runs startLoops with the first OST. mayDestroy and mayProve are closed when the OSTs have had their chance to refuse this MDT.
+	startOnce            sync.Once
+	mayDestroy, mayProve chan struct{}
+	allocations          sync.Pool
 	// owed counts what transactions have left for OSTs to do; caught is how much of it CatchUp has seen done.
 	owed, caught atomic.Uint64
 	// degradedAt is when noteDegraded has last told of it, Unix ns.
@@ -141,6 +145,7 @@ func New(o Options) *Set {
 	s := &Set{
 		o: o, plain: layout.Plain(1, layout.StripeSizeDefault), recovered: make(chan struct{}), servers: make(map[string]*server),
 		early: make(map[layout.OSTIndex]uint64), locations: make(map[layout.OSTIndex]Location),
+		mayDestroy: make(chan struct{}), mayProve: make(chan struct{}),
 	}
 	if o.Connect == nil {
 		s.o.Connect = s.dial
@@ -158,6 +163,21 @@ func New(o Options) *Set {
 		}
 	})
 	return s
+}
+
+// startLoops starts what runs once for all OSTs. Each look at the verdicts takes time in proportion to the OSTs, so their loops share it.
+func (s *Set) startLoops() {
+	s.done.Go(s.pollLoop)
+	s.done.Go(func() {
+		if s.AwaitConfirmed(s.ctx) {
+			close(s.mayDestroy)
+		}
+	})
+	s.done.Go(func() {
+		if s.awaitOSTs(s.ctx, false) {
+			close(s.mayProve)
+		}
+	})
 }
 
 // Verify returns an error if the records that tell which objects are in use cannot be read. No OST may be used then: it would be told to
@@ -200,13 +220,13 @@ func (s *Set) find(index layout.OSTIndex) *OSP {
 	if int(index) < len(all) && all[index].index == index {
 		return all[index] // The usual case: indices without gaps.
 	}
-	for _, o := range all {
-		if o.index == index {
-			return o
-		}
+	if i, found := slices.BinarySearchFunc(all, index, compareIndex); found {
+		return all[i]
 	}
 	return nil
 }
+
+func compareIndex(o *OSP, index layout.OSTIndex) int { return cmp.Compare(o.index, index) }
 
 // SetOST enters an OST or tells its addresses anew, and whether the administrator has it active. It does not wait for
 // the OST. The error is the device's, or of a malformed address.
@@ -221,6 +241,7 @@ func (s *Set) SetOST(index layout.OSTIndex, addresses []string, active bool) err
 	}
 	if o := s.find(index); o != nil {
 		o.remote.SetAddresses(addresses)
+		o.poll.process.Store(new(strings.Join(addresses, ",")))
 		if o.deactivated.Swap(!active) && active {
 			wake(o.createWake)
 		}

@@ -75,6 +75,9 @@ type grants struct {
 func (o *OST) connectReply(x *target.Export, r *wirepb.ConnectReply) {
 	r.QuotaFree, r.QuotaEpoch = o.limits.slave.Free()
 	r.Features |= uint64(wire.FeatureRuns | wire.FeatureSums | wire.FeatureFence | wire.FeatureMirror | wire.FeatureFetch)
+	if o.o.Neighbour != nil {
+		r.Features |= uint64(wire.FeaturePoll)
+	}
 	if x.Kind == rpc.KindMDT {
 		r.QuotaSerial = o.limits.noteSerial(0)
 	}

@@ -91,7 +91,7 @@ func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return h.o.serveAdvise(e, c)
 	case wire.OpStatfs:
 		if x.Kind == rpc.KindMDT {
-			h.o.mdtPolls.Add(1)
+			return h.o.serveMDTStatfs(e, x, c)
 		}
 		return h.o.serveStatfs(e, c)
 	case wire.OpHeal:
@@ -177,16 +177,23 @@ func (o *OST) ReadBytes() int64 { return o.stats.readBytes.Load() }
 func (o *OST) WrittenBytes() int64 { return o.stats.writeBytes.Load() }
 
 func (o *OST) serveStatfs(e *env.Env, c *rpc.Call) error {
+	r := &scratchOf(e).statfsReply
+	r.Reset()
+	if err := o.fillStatfs(r); err != nil {
+		return err
+	}
+	c.Reply = r
+	return nil
+}
+
+func (o *OST) fillStatfs(r *wirepb.StatfsReply) error {
 	f, err := o.Statfs()
 	if err != nil {
 		return err
 	}
 	granted, _ := o.space.sums()
-	r := &scratchOf(e).statfsReply
-	r.Reset()
 	r.TotalBytes, r.FreeBytes, r.AvailBytes = f.Total, f.Free, f.Avail
 	r.Inodes, r.FreeInodes, r.GrantedBytes = f.Inodes, f.FreeInodes, uint64(granted)
 	r.Degraded, r.News = o.degraded.Load(), o.healNews()
-	c.Reply = r
 	return nil
 }

@@ -78,6 +78,9 @@ type Options struct {
 	// Transport reaches other OSTs, at the addresses that AddressesOf returns for a name. Without them every fetch fails as unreachable.
 	Transport   rpc.Transport
 	AddressesOf func(target string) []string
+	// Neighbour returns the OST of an index if this server serves it, this one included, and else nil. It must not wait. Without it the MDT
+	// polls the OST by itself.
+	Neighbour func(index uint32) *OST
 }
 
 // CommitEveryDefault is how long a client has to keep its copy of what it wrote. A flush each two seconds keeps the host's
@@ -118,6 +121,7 @@ type OST struct {
 	// mdtPolls counts the MDT's STATFS requests. baselineDue is the uptime from which an idle OST stores a baseline again.
 	mdtPolls    atomic.Uint64
 	baselineDue atomic.Int64
+	polling     atomic.Bool // takePoll runs
 	// degraded is an administrator's word, or that of a script which watches the disks: new files are to avoid the OST.
 	degraded atomic.Bool
 	tunables ofd.Tunables

@@ -232,19 +232,28 @@ func (o *OST) serveProve(e *env.Env, c *rpc.Call) error {
 			return err
 		}
 	}
+	reply, err := o.prove(&m)
+	if err != nil {
+		return err
+	}
+	c.Transno = wire.Transno(o.Newest()) // for forgotReplies: the MDT then knows of writes before they are committed
+	c.Reply = reply
+	return nil
+}
+
+// prove exchanges positions with the MDT.
+func (o *OST) prove(m *wirepb.ProveRequest) (*wirepb.ProveReply, error) {
 	if m.Ost.GetIncarnation() == o.t.Instance() {
 		o.standing.admit()
 	}
 	if m.Mdt != nil {
 		if err := o.followMDT(incarnation.FromWire(m.Mdt)); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	state := o.standing.current()
 	at := o.statePosition()
-	c.Transno = wire.Transno(o.Newest()) // for forgotReplies: the MDT then knows of writes before they are committed
-	c.Reply = &wirepb.ProveReply{Ost: at.Wire(), Rollback: state.Rollback, Baseline: state.Baseline}
-	return nil
+	return &wirepb.ProveReply{Ost: at.Wire(), Rollback: state.Rollback, Baseline: state.Baseline}, nil
 }
 
 // position is the transno up to which this start is on disk.
