@@ -63,6 +63,7 @@ func paramRules(c *config.Config) []paramRule {
 		{"mdc.*.{max_rpcs_in_flight,max_mod_rpcs_in_flight}", between(1, 256)},
 		{"mdc.*.max_replay_mb", mebibytes(1, 4096)},
 		{"osc.*.conns_per_peer", between(1, 8)},
+		{"osc.*.idle_timeout", between(0, 86400)},
 		{"osc.*.max_dirty_mb", mebibytes(1, 2047)},
 		{"osc.*.max_in_flight_mb", mebibytes(4, 1024)},
 		{"osc.*.max_pages_per_rpc", between(16, 1024)},

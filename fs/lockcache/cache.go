@@ -333,6 +333,16 @@ func (c *Cache) Connected(r *wirepb.ConnectReply) (handBack bool) {
 	return handBack
 }
 
+// Empty reports whether no lock is held, requested or on its way back.
+func (c *Cache) Empty() bool { return c.ns.LockCount() == 0 && c.cancels.depth() == 0 }
+
+// Disconnected says that the client has ended its export while the cache was Empty. The next connect is a first one, and no eviction.
+func (c *Cache) Disconnected() {
+	c.life.Lock()
+	defer c.life.Unlock()
+	c.connected = false
+}
+
 // Shares reports whether the target stated wire.FeatureSharing at the last connect.
 func (c *Cache) Shares() bool { return c.shares.Load() }
 

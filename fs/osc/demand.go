@@ -33,3 +33,27 @@ func (c *OSC) Ping(ctx context.Context) error {
 
 // unused reports whether the import is idle, and no change waits to be sent.
 func (c *OSC) unused() bool { return c.monitor.demand != nil && c.monitor.demand.Idle() && c.idle() }
+
+// HoldsNothing implements rpc.Holder. Data that an fsync has made durable counts until last_committed covers it.
+func (c *OSC) HoldsNothing() bool {
+	c.monitor.mu.Lock()
+	watched := c.monitor.running
+	c.monitor.mu.Unlock()
+	if watched || (c.locks != nil && !c.locks.Empty()) {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.live.n.Load() == 0 && c.dirty+c.pending == 0 && c.oldest == nil && c.kept.count == 0
+}
+
+// Disconnected implements rpc.Holder.
+func (c *OSC) Disconnected() {
+	c.mu.Lock()
+	c.grant.connected(0)
+	c.mu.Unlock()
+	c.near.connected(nil, false)
+	if c.locks != nil {
+		c.locks.Disconnected()
+	}
+}

@@ -57,6 +57,7 @@
 // Invariant: a near read takes a lock that the OST has served a READ under since the last CONNECT, and counts only if the OST has not shut this
 // client out by its end, and if its bytes match the OST's checksums (nearsums.go).
 // Invariant: what was read ahead before a write's answer is forgotten with the answer; until then the write hides it.
+// Invariant: the export is given up for idleness only without a lock, and with nothing dirty, unanswered or kept.
 // Invariant: a block is on the age list while it has dirty pages, in its object's map while it has dirty or frozen ones.
 //
 // # Waiting

@@ -71,7 +71,7 @@
 // # States of an import
 //
 // import_state.go decides, as a step function; its scripts are in testdata/import. The driver goroutine acts. An import on demand has
-// no driver while it is IDLE, and goes from there to CONNECTING at a request (import_demand.go).
+// no driver while it is IDLE, and goes from there to CONNECTING at a request, and from FULL back at Suspend (import_demand.go).
 //
 //	NEW ──connect──▶ CONNECTING ──connected──▶ RECOVER ──orphans resent──▶ FULL
 //	                  │   ▲  │ └─export gone─▶ EVICTED ──▶ RECOVER

@@ -51,7 +51,7 @@ type ImportOptions struct {
 	Features wire.Features
 	// Bulk opens a second connection, on which operations with wire.Op.Bulk travel. SetConnsPerPeer allows more of them.
 	Bulk bool
-	// OnDemand begins in StateIdle, and connects at the first request.
+	// OnDemand begins in StateIdle, and connects at the first request. Suspend leads back there. Connect must not overlap with that.
 	OnDemand bool
 	// MaxInFlight bounds the requests in flight that do not modify, and as many again that do; 0 is 8 with Bulk and 16
 	// without, MaxInFlightLimit is the most. The server may allow less, and SetInFlight changes it. Operations with wire.Op.Prior do not count.

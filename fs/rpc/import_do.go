@@ -38,7 +38,12 @@ func (i *Import) Do(ctx context.Context, r *Request) error {
 	if bulkLen > wire.BulkMax || len(r.Into) > wire.BulkMax {
 		return status.Errorf(status.Invalid, "rpc: %v with bulk of %d bytes and room for %d", r.Op, bulkLen, len(r.Into))
 	}
-	i.Wake()
+	if i.o.OnDemand && r.Op != wire.OpDisconnect {
+		defer i.demand.ended.Add(1)
+		if err := i.beginRequest(ctx); err != nil {
+			return err
+		}
+	}
 	if i.kept != nil && r.Op.Modifies() && (!r.Op.Prior() || r.Covered != nil) {
 		if err := i.kept.room(ctx, i.closing); err != nil {
 			return err

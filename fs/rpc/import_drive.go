@@ -42,6 +42,7 @@ type driver struct {
 func newDriver(i *Import) *driver {
 	d := &driver{i: i, started: time.Now(), lostAt: time.Now(), first: true}
 	d.m.replays = i.o.replays()
+	d.m.instance = i.instance.Load() // After a Suspend the client still tells a target that was put back what it has seen.
 	d.stage.ended = make(chan event, 1)
 	i.mu.Lock()
 	d.m.setAddresses(len(i.addresses))
@@ -58,7 +59,7 @@ func (d *driver) run(ctx context.Context) {
 		d.publish(out.action)
 		switch out.action {
 		case actDial:
-			if d.i.leaving.Load() { // The target would take it for a new client, and wait for that in its next recovery.
+			if d.i.leaves() { // The target would take it for a new client, and wait for that in its next recovery.
 				<-ctx.Done()
 				in = input{event: evClose}
 				continue
@@ -106,7 +107,7 @@ func (d *driver) publish(a action) {
 	i := d.i
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.state == StateClosed {
+	if i.state == StateClosed || i.demand.is(phaseLeaving) {
 		return
 	}
 	d.arrivedLocked(a)
@@ -206,7 +207,7 @@ func (d *driver) dial(ctx context.Context, out *output) input {
 		switch addr, err = d.findLeader(ctx); {
 		case ctx.Err() != nil:
 			return input{event: evClose}
-		case err == errNewAddresses || i.leaving.Load():
+		case err == errNewAddresses || i.leaves():
 			return input{event: evFailed}
 		case err != nil:
 			return d.dialFailed(addr, err)
@@ -225,7 +226,7 @@ func (d *driver) dial(ctx context.Context, out *output) input {
 		}
 		return input{event: evClose}
 	}
-	if err != nil && i.leaving.Load() {
+	if err != nil && i.leaves() {
 		return input{event: evFailed}
 	}
 	if err != nil {
@@ -361,7 +362,7 @@ func (d *driver) cut() {
 	ls.close(errors.New("rpc: the other connection ended"))
 	ls.readers.Wait()
 	d.stage.end()
-	if lost != nil && d.m.state != StateClosed {
+	if lost != nil && d.m.state != StateClosed && !d.i.demand.is(phaseLeaving) {
 		d.kind = ""
 		d.i.log.Info("connection lost", "error", lost)
 		d.i.o.Stats.Note(stats.Event{Kind: stats.EventImport, Trouble: 1, Subject: d.i.o.Target, Title: "lost its connection to " + d.i.o.Peer, Cause: lost.Error()})

@@ -60,6 +60,7 @@ func (s *ostSet) tend() {
 			return
 		}
 		s.review()
+		s.suspendIdle()
 	}
 }
 

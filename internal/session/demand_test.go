@@ -1,6 +1,9 @@
 package session
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestChoosePolicy(t *testing.T) {
 	for _, c := range []struct {
@@ -18,6 +21,26 @@ func TestChoosePolicy(t *testing.T) {
 	} {
 		if got := choosePolicy(c.osts, c.eagerMax, !c.oldMDT); got != c.want {
 			t.Errorf("%s: policy %d, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestIdleClock(t *testing.T) {
+	var c idleClock
+	for i, step := range []struct {
+		requests uint64
+		timeout  time.Duration
+		want     bool
+	}{
+		{requests: 1, timeout: 2 * tendEvery},
+		{requests: 1, timeout: 2 * tendEvery},
+		{requests: 2, timeout: 2 * tendEvery},
+		{requests: 2, timeout: 2 * tendEvery},
+		{requests: 2, timeout: 2 * tendEvery, want: true},
+		{requests: 2, timeout: 0},
+	} {
+		if got := c.step(step.requests, step.timeout); got != step.want {
+			t.Errorf("step %d: %v", i, got)
 		}
 	}
 }

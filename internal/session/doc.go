@@ -4,7 +4,8 @@
 // a writeback.Cache stands in front of that client.
 //
 // A session is eager while the file system has at most max_eager_osts OSTs, or the MDT lacks wire.FeatureOSTSpace: it connects to all OSTs
-// at once. Otherwise it is on demand, and connects to an OST at the first request (demand.go).
+// at once. Otherwise it is on demand, and connects to an OST at the first request (demand.go), and disconnects after
+// idle_timeout without one if it holds nothing there (idle.go).
 //
 // Invariant: up to wire.TargetsMax targets every OST has its OSC, connected or not, so the parameters osc.* are complete. Beyond that, and with
 // max_eager_osts=0, an OSC is made when a file needs it.

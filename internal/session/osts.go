@@ -17,6 +17,7 @@ import (
 	"github.com/strakefs/strake/fs/mgc"
 	"github.com/strakefs/strake/fs/osc"
 	"github.com/strakefs/strake/fs/rpc"
+	"github.com/strakefs/strake/fs/stats"
 	"github.com/strakefs/strake/fs/virtual"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -36,6 +37,9 @@ type ost struct {
 	name string
 	// addresses are those of its server. guarded by ostSet.mu
 	addresses []string
+
+	idleTimeout atomic.Int64 // the parameter, in nanoseconds
+	clock       idleClock    // of ostSet.tend
 }
 
 // listing is an OST of the configuration.
@@ -197,12 +201,16 @@ func (s *ostSet) newOST(t *wirepb.Target, addresses []string) (*ost, error) {
 	o.imp.SetConnsPerPeer(connsPerPeer)
 	o.osc = osc.New(osc.Options{
 		Import: o.imp, Index: layout.OSTIndex(t.Index), Name: s.dialer.statsName(o.name), Cache: s.cache,
-		Locks:       &osc.LockOptions{Seed: newSeed(), Lease: o.imp.LeasedUntil},
+		Locks:       &osc.LockOptions{Seed: newSeed(), Lease: o.lease},
 		Replayed:    s.replayed,
 		MaxInFlight: ostInFlight,
 		Neighbours:  func() []*osc.OSC { return s.neighboursOf(o) },
 		Log:         s.log, Stats: options.Stats,
 	})
+	o.idleTimeout.Store(int64(defaultIdleTimeout))
+	options.Stats.Number("osc."+stats.Element(o.osc.Name())+"-osc.idle_timeout",
+		"Seconds without a request after which a mount that connects on demand disconnects, if it holds nothing there; 0 is never.",
+		&o.idleTimeout, stats.Range{Max: 86400, Unit: int64(time.Second)})
 	return o, nil
 }
 

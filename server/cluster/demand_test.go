@@ -170,3 +170,42 @@ func TestOnDemandPassesOverADeadCopy(t *testing.T) {
 		t.Errorf("the copies are %+v", c)
 	}
 }
+
+func TestOnDemandLetsGoOnlyOfWhatHoldsNothing(t *testing.T) {
+	t.Parallel()
+	s := newCluster(t, clusterOptions{osts: 2})
+	m := s.mountOnDemand(1)
+	m.reg.SetPermanent([]stats.Setting{{Pattern: "osc.*.idle_timeout", Value: "1"}}, func(_ string, err error) { t.Error(err) })
+	locked, released := m.createBy(onOST(0), "locked", syscall.O_RDWR), m.createBy(onOST(1), "released", syscall.O_RDWR)
+	defer locked.Release()
+	defer released.Release()
+	m.write(locked, []byte("locked"), 0)
+	must(t, locked.Fsync(bg))
+	m.write(released, []byte("first"), 0)
+	c := m.data.Get(1)
+	if c.HoldsNothing() {
+		t.Error("an OSC with dirty data holds nothing")
+	}
+	_, err := c.Locks().Clear(bg)
+	must(t, err)
+	if unstable := statsEntry(t, m.reg, "osc.*OST0001*.unstable_stats"); c.HoldsNothing() && strings.Fields(unstable.Text())[1] != "0" {
+		t.Error("an OSC with uncommitted data holds nothing")
+	}
+	until(t, "the disconnect", func() bool { return m.importStates() == "0:FULL 1:IDLE" })
+
+	// The idle mount holds up neither the OST's recovery nor another writer, and its open file goes on.
+	s.oss.restart()
+	other := s.mount(false)
+	h := other.open(released.FID(), syscall.O_RDWR)
+	other.write(h, []byte("F"), 0)
+	h.Release()
+	m.write(released, []byte(", second"), 5)
+	must(t, released.Fsync(bg))
+	if got := string(m.read(released, 100)); got != "First, second" {
+		t.Errorf("the file has %q", got)
+	}
+	must(t, m.SyncFS(bg))
+	if n := statsValue(t, m.reg, "osc.*OST0001*.evictions"); n != 0 {
+		t.Errorf("%d evictions", n)
+	}
+}

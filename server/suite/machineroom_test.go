@@ -80,7 +80,7 @@ func newMachineRoom(t *testing.T, seed uint64) *machineRoom {
 	for _, h := range r.racks {
 		r.addHost(h)
 	}
-	r.ctl(r.members[0], "set_param", "-P", "mdt.*.trash_enabled=1", "mdt.*.trash_max_age=60")
+	r.ctl(r.members[0], "set_param", "-P", "mdt.*.trash_enabled=1", "mdt.*.trash_max_age=60", "osc.*.idle_timeout=1")
 	r.spare = r.newHost()
 	r.startClients()
 	r.lfs(t, "project", "-p", "1", "-s", r.mnt)
