@@ -91,9 +91,9 @@ func (h handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
 		return h.o.serveAdvise(e, c)
 	case wire.OpStatfs:
 		if x.Kind == rpc.KindMDT {
-			return h.o.serveMDTStatfs(e, x, c)
+			return h.serveMDTStatfs(e, x, c)
 		}
-		return h.o.serveStatfs(e, c)
+		return h.serveStatfs(e, c)
 	case wire.OpHeal:
 		return h.o.serveHeal(e, x, c)
 	case wire.OpRepair:
@@ -126,7 +126,7 @@ func (h handler) serveMDT(e *env.Env, c *rpc.Call) error {
 	case wire.OpPrecreate:
 		return h.o.servePrecreate(e, c)
 	case wire.OpProve:
-		return h.o.serveProve(e, c)
+		return h.serveProve(e, c)
 	case wire.OpQuotaSlave:
 		return h.o.limits.serve(e, c)
 	}
@@ -176,10 +176,10 @@ func (o *OST) ReadBytes() int64 { return o.stats.readBytes.Load() }
 // WrittenBytes counts what clients have written.
 func (o *OST) WrittenBytes() int64 { return o.stats.writeBytes.Load() }
 
-func (o *OST) serveStatfs(e *env.Env, c *rpc.Call) error {
+func (h handler) serveStatfs(e *env.Env, c *rpc.Call) error {
 	r := &scratchOf(e).statfsReply
 	r.Reset()
-	if err := o.fillStatfs(r); err != nil {
+	if err := h.o.fillStatfs(r); err != nil {
 		return err
 	}
 	c.Reply = r

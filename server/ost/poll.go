@@ -20,14 +20,15 @@ import (
 const pollWait = 250 * time.Millisecond
 
 // serveMDTStatfs serves a STATFS of the MDT.
-func (o *OST) serveMDTStatfs(e *env.Env, x *target.Export, c *rpc.Call) error {
+func (h handler) serveMDTStatfs(e *env.Env, x *target.Export, c *rpc.Call) error {
+	o := h.o
 	var m wirepb.StatfsRequest
 	if err := c.Decode(&m); err != nil {
 		return err
 	}
 	if len(m.Polls) == 0 || o.o.Neighbour == nil {
 		o.mdtPolls.Add(1)
-		return o.serveStatfs(e, c)
+		return h.serveStatfs(e, c)
 	}
 	if len(m.Polls) > wire.StatfsOSTsMax {
 		return status.Errorf(status.Protocol, "%s: a poll of %d OSTs", o.o.Name, len(m.Polls))
@@ -43,7 +44,7 @@ func (o *OST) serveMDTStatfs(e *env.Env, x *target.Export, c *rpc.Call) error {
 		started++
 		relay := target.Relay{UUID: x.UUID, Identity: c.Conn.Identity(), Instance: p.Instance, Generation: p.Generation}
 		go func() { // It may outlast this request. The other OST's Close waits for it as for a request.
-			result := other.takePoll(relay, p)
+			result := handler{other}.takePoll(relay, p)
 			other.polling.Store(false)
 			results <- result
 		}()
@@ -70,7 +71,8 @@ func collectPolls(results <-chan *wirepb.OstPolled, count int) (list []*wirepb.O
 }
 
 // takePoll returns nil if the OST has anything to say but figures. The MDT then asks it directly.
-func (o *OST) takePoll(relay target.Relay, p *wirepb.OstPoll) (result *wirepb.OstPolled) {
+func (h handler) takePoll(relay target.Relay, p *wirepb.OstPoll) (result *wirepb.OstPolled) {
+	o := h.o
 	o.t.ServeRelayed(relay, func(x *target.Export) {
 		if x.Kind != rpc.KindMDT || p.Prove.GetRollback() != 0 {
 			return

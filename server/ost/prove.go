@@ -221,7 +221,8 @@ func (o *OST) retireClients() {
 	}
 }
 
-func (o *OST) serveProve(e *env.Env, c *rpc.Call) error {
+func (h handler) serveProve(e *env.Env, c *rpc.Call) error {
+	o := h.o
 	var m wirepb.ProveRequest
 	if err := c.Decode(&m); err != nil {
 		return err
