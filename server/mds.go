@@ -261,6 +261,7 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 	if m.mgs != nil {
 		c = m.mgs.Config() // c may have been overtaken by a change that was applied at once.
 	}
+	var osts []osp.Listing
 	for _, t := range c.Targets {
 		if t.Kind != mgc.KindOST {
 			continue
@@ -270,10 +271,15 @@ func (m *mds) applyConfig(c *wirepb.Config) {
 			addresses = []string{n.ports.pipeAddress()}
 		}
 		m.objects.SetLocation(layout.OSTIndex(t.Index), osp.Location{Domain: string(t.FailureDomain), Host: hostOf(string(t.Server))})
-		if err := m.objects.SetOST(layout.OSTIndex(t.Index), addresses, t.Active); err != nil && m.lifetime.ctx.Err() == nil {
-			n.log.Error("OST cannot be used", "target", string(t.Name), "err", err)
+		osts = append(osts, osp.Listing{Index: layout.OSTIndex(t.Index), Addresses: addresses, Active: t.Active})
+	}
+	if err := m.objects.SetOSTs(osts); err != nil && len(osts) > 0 && m.lifetime.ctx.Err() == nil {
+		n.log.Error("OST cannot be used", "err", err)
+	}
+	for _, t := range c.Targets {
+		if t.Kind == mgc.KindOST {
+			m.objects.SetAway(layout.OSTIndex(t.Index), t.Away)
 		}
-		m.objects.SetAway(layout.OSTIndex(t.Index), t.Away)
 	}
 	pools := make([]layout.Pool, len(c.Pools))
 	for i, p := range c.Pools {

@@ -229,3 +229,47 @@ func (o *OSP) sendSetattrs(ctx context.Context) error {
 	}
 	return nil
 }
+
+// dispatchLogs wakes, after each commit, the loops of the OSTs that have records. So a commit costs nothing for the others.
+func (s *Set) dispatchLogs() {
+	e := env.New()
+	for {
+		select {
+		case <-s.commits:
+		case <-s.ctx.Done():
+			return
+		}
+		if errors.Join(s.wakeOwners(e, s.o.Tables.Destroy), s.wakeOwners(e, s.o.Tables.Setattr)) != nil {
+			for _, o := range s.list() { // Each loop meets the error itself, and reports it.
+				wake(o.logWake)
+			}
+		}
+	}
+}
+
+// wakeOwners wakes the loop of each OST that has a record in a log. It reads one record of each.
+func (s *Set) wakeOwners(e *env.Env, t store.Table) error {
+	for from := uint32(0); ; {
+		e.Reset()
+		var owner uint32
+		found := false
+		rest := store.Range{Table: t, From: binary.BigEndian.AppendUint32(nil, from)}
+		err := store.ScanReadable(s.o.Device, e, rest, func(k, _ []byte) bool {
+			found = len(k) == logKeySize
+			if found {
+				owner = binary.BigEndian.Uint32(k)
+			}
+			return !found
+		}, func(*store.Damage) bool { return true })
+		if err != nil || !found {
+			return err
+		}
+		if o := s.find(layout.OSTIndex(owner)); o != nil {
+			wake(o.logWake)
+		}
+		if owner >= wire.TargetIndexMax {
+			return nil
+		}
+		from = owner + 1
+	}
+}

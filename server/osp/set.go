@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -105,6 +104,7 @@ type Set struct {
 	// recovered is closed when recovery has ended.
 	recovered   chan struct{}
 	recoverOnce sync.Once
+	commits     chan struct{} // wakes dispatchLogs; capacity 1
 	// startOnce runs startLoops with the first OST. mayDestroy and mayProve are closed when the OSTs have had their chance to refuse this MDT.
 	startOnce            sync.Once
 	mayDestroy, mayProve chan struct{}
@@ -145,7 +145,7 @@ func New(o Options) *Set {
 	s := &Set{
 		o: o, plain: layout.Plain(1, layout.StripeSizeDefault), recovered: make(chan struct{}), servers: make(map[string]*server),
 		early: make(map[layout.OSTIndex]uint64), locations: make(map[layout.OSTIndex]Location),
-		mayDestroy: make(chan struct{}), mayProve: make(chan struct{}),
+		mayDestroy: make(chan struct{}), mayProve: make(chan struct{}), commits: make(chan struct{}, 1),
 	}
 	if o.Connect == nil {
 		s.o.Connect = s.dial
@@ -157,17 +157,14 @@ func New(o Options) *Set {
 	s.policy.init()
 	s.registerPolicy()
 	s.keep.bad = errors.Join(s.loadKept(), s.startProving())
-	o.Device.OnCommitted(func(store.Transno) {
-		for _, p := range s.list() {
-			wake(p.logWake)
-		}
-	})
+	o.Device.OnCommitted(func(store.Transno) { wake(s.commits) })
 	return s
 }
 
 // startLoops starts what runs once for all OSTs. Each look at the verdicts takes time in proportion to the OSTs, so their loops share it.
 func (s *Set) startLoops() {
 	s.done.Go(s.pollLoop)
+	s.done.Go(s.dispatchLogs)
 	s.done.Go(func() {
 		if s.AwaitConfirmed(s.ctx) {
 			close(s.mayDestroy)
@@ -227,44 +224,6 @@ func (s *Set) find(index layout.OSTIndex) *OSP {
 }
 
 func compareIndex(o *OSP, index layout.OSTIndex) int { return cmp.Compare(o.index, index) }
-
-// SetOST enters an OST or tells its addresses anew, and whether the administrator has it active. It does not wait for
-// the OST. The error is the device's, or of a malformed address.
-func (s *Set) SetOST(index layout.OSTIndex, addresses []string, active bool) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
-		return store.ErrStopped
-	}
-	if s.keep.bad != nil {
-		return s.keep.bad
-	}
-	if o := s.find(index); o != nil {
-		o.remote.SetAddresses(addresses)
-		o.poll.process.Store(new(strings.Join(addresses, ",")))
-		if o.deactivated.Swap(!active) && active {
-			wake(o.createWake)
-		}
-		if v := s.serverLocked(addresses); o.server.Swap(v) != v {
-			s.ringsLocked()
-		}
-		s.changedLocked()
-		return nil
-	}
-	o, err := newOSP(s, index, addresses)
-	if err != nil {
-		return fmt.Errorf("osp: %s: %w", TargetName(s.o.FSName, index), err)
-	}
-	o.deactivated.Store(!active)
-	o.server.Store(s.serverLocked(addresses))
-	all := append(slices.Clone(s.list()), o)
-	slices.SortFunc(all, func(a, b *OSP) int { return int(a.index) - int(b.index) })
-	s.osts.Store(&all)
-	s.ringsLocked()
-	o.start()
-	s.changedLocked()
-	return nil
-}
 
 // RecoveryEnded lets the set clean up orphans and make objects. Call it once every replayed create has come; the objects
 // above the highest id used then are destroyed if they are empty, and kept otherwise.
