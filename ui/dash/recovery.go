@@ -170,13 +170,17 @@ func textAt(r *stats.Registry, path string) (text string) {
 // imports reads the connections of this process, those of servers first. An idle import is none, unless it is deactivated.
 func (v *recoveries) imports(r *stats.Registry, now time.Time) []health.Import {
 	all := []health.Import{}
+	figures := map[string][]stats.Entry{} // One walk serves all imports, of which an MDS may have thousands.
+	_ = r.Walk("*.*.{active,state,reconnects,evictions,rpcs_in_flight,replay_requests,lost_ms}", func(e stats.Entry) error {
+		base := e.Path[:strings.LastIndexByte(e.Path, '.')]
+		figures[base] = append(figures[base], e)
+		return nil
+	})
 	_ = r.Walk("*.*.import", func(e stats.Entry) error {
-		parts := strings.Split(e.Path, ".")
-		base, text := parts[0]+"."+parts[1], e.Text()
-		if lineOf(text, "state") == health.ImportIdle && textAt(r, base+".active") != "0" {
-			return nil
+		base := strings.TrimSuffix(e.Path, ".import")
+		if i := v.imported(figures[base], base, e.Text(), now); i.State != health.ImportIdle || !i.Active {
+			all = append(all, i)
 		}
-		all = append(all, v.imported(r, base, text, now))
 		return nil
 	})
 	slices.SortStableFunc(all, func(a, b health.Import) int {
@@ -190,11 +194,11 @@ func rankOf(name string) int {
 	return slices.Index([]string{"osp", "mdc", "osc", "mgc"}, name[:max(strings.IndexByte(name, '.'), 0)])
 }
 
-func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Time) health.Import {
+func (v *recoveries) imported(figures []stats.Entry, base, text string, now time.Time) health.Import {
 	i := health.Import{Name: base, Active: true, State: lineOf(text, "state"), Target: lineOf(text, "target"),
 		Address: cmp.Or(lineOf(text, "current_connection"), lineOf(text, "failover_nids")), Error: printable(lineOf(text, "last_error"))}
 	since := int64(0)
-	_ = r.Walk(base+".{active,state,reconnects,evictions,rpcs_in_flight,replay_requests,lost_ms}", func(e stats.Entry) error {
+	for _, e := range figures {
 		n, _ := e.Value()
 		switch e.Path[len(base)+1:] {
 		case "active":
@@ -214,8 +218,7 @@ func (v *recoveries) imported(r *stats.Registry, base, text string, now time.Tim
 		case "replay_requests":
 			i.Replay = &n
 		}
-		return nil
-	})
+	}
 	if i.State != health.ImportFull {
 		i.LostMs = max(i.LostMs, 1) // 0 is from a client that is too old to tell.
 	}
