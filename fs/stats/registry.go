@@ -2,6 +2,7 @@ package stats
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,10 +26,12 @@ type Registry struct {
 // tree is what a Registry shares with its scopes.
 type tree struct {
 	mu       sync.RWMutex
-	entries  map[string]*Entry   // by path; guarded by mu
-	families map[string]*family  // by metric name; guarded by mu
-	sorted   []*Entry            // by path; nil when it must be made again; guarded by mu
-	matches  map[string][]*Entry // parts of sorted, by pattern; guarded by mu
+	entries  map[string]*Entry  // by path; guarded by mu
+	families map[string]*family // by metric name; guarded by mu
+	sorted   []*Entry           // by path; nil when it must be made again; guarded by mu
+	// base was sorted last, and added has been entered since. base is nil if an entry has gone or been replaced. guarded by mu
+	base, added []*Entry
+	matches     map[string][]*Entry // parts of sorted, by pattern; guarded by mu
 
 	permanent permanent // its slices are never changed once they are here; guarded by mu
 
@@ -136,9 +139,13 @@ func (r *Registry) enter(e *Entry, labels []Label) *Entry {
 			return old
 		}
 		r.leaveFamilyLocked(old)
+		r.unsortLocked()
 	}
 	r.joinFamilyLocked(e)
 	r.entries[e.Path] = e
+	if r.base != nil {
+		r.added = append(r.added, e)
+	}
 	r.sorted, r.matches = nil, nil
 	return e
 }
@@ -253,7 +260,7 @@ func (r *Registry) Unregister(prefix string) {
 		if path == prefix || strings.HasPrefix(path, prefix+".") {
 			r.leaveFamilyLocked(e)
 			delete(r.entries, path)
-			r.sorted, r.matches = nil, nil
+			r.unsortLocked()
 		}
 	}
 }
@@ -303,7 +310,7 @@ func (r *Registry) Rename(prefix, to string) {
 			params = append(params, &moved)
 		}
 	}
-	r.sorted, r.matches = nil, nil
+	r.unsortLocked()
 }
 
 // Walk calls fn for each path that matches, in the order of paths, until fn returns an
@@ -382,11 +389,34 @@ func (r *Registry) snapshot() []*Entry {
 	if r.sorted != nil {
 		return r.sorted
 	}
-	sorted = make([]*Entry, 0, len(r.entries))
-	for _, e := range r.entries {
-		sorted = append(sorted, e)
+	if r.base == nil {
+		r.added = slices.Collect(maps.Values(r.entries))
 	}
-	slices.SortFunc(sorted, func(a, b *Entry) int { return strings.Compare(a.Path, b.Path) })
-	r.sorted = sorted
-	return sorted
+	r.sorted = mergeEntries(r.base, r.added)
+	r.base = r.sorted
+	r.added = nil
+	return r.sorted
+}
+
+// unsortLocked has the next snapshot made from scratch.
+func (r *Registry) unsortLocked() {
+	r.sorted = nil
+	r.matches = nil
+	r.base = nil
+	r.added = nil
+}
+
+// mergeEntries returns a new slice with sorted and added, by path. It sorts added. Sorting everything again would hold up the registry for
+// long on an MDS, which has some 30 entries for each OST.
+func mergeEntries(sorted, added []*Entry) []*Entry {
+	byPath := func(a, b *Entry) int { return strings.Compare(a.Path, b.Path) }
+	slices.SortFunc(added, byPath)
+	out := make([]*Entry, 0, len(sorted)+len(added))
+	for _, e := range added {
+		before, _ := slices.BinarySearchFunc(sorted, e, byPath)
+		out = append(out, sorted[:before]...)
+		out = append(out, e)
+		sorted = sorted[before:]
+	}
+	return append(out, sorted...)
 }
