@@ -68,6 +68,7 @@ type MGS struct {
 	mu      sync.Mutex
 	version uint64                    // guarded by mu
 	targets map[targetKey]*record     // guarded by mu
+	byUUID  map[uuidKey]targetKey     // of targets; guarded by mu
 	removed map[uint32]*wirepb.Target // OSTs by index; guarded by mu
 	params  []*wirepb.Param           // guarded by mu
 	pools   []*wirepb.Pool            // in order of name; replaced whole; guarded by mu
@@ -81,6 +82,12 @@ type MGS struct {
 
 type targetKey struct {
 	kind, index uint32
+}
+
+// uuidKey names a target by its data directory.
+type uuidKey struct {
+	kind uint32
+	uuid string
 }
 
 // record is one registered target. Its pb is what is stored; the rest is how it is now.
@@ -113,6 +120,7 @@ func openRegistry(ctx context.Context, o Options) (*MGS, error) {
 	m := &MGS{
 		o: o, version: uint64(time.Now().UnixMicro()), targets: make(map[targetKey]*record), waiting: make(map[*waiter]struct{}),
 	}
+	m.byUUID = make(map[uuidKey]targetKey)
 	m.start = mathrand.Uint64() | 1
 	m.unpaged = make(map[*session]struct{})
 	m.removed = make(map[uint32]*wirepb.Target)
@@ -172,6 +180,7 @@ func (m *MGS) load(e *env.Env) error {
 				return false
 			}
 			m.targets[targetKey{t.Kind, t.Index}] = &record{pb: t}
+			m.byUUID[uuidKey{t.Kind, string(t.Uuid)}] = targetKey{t.Kind, t.Index}
 		}
 		return true
 	})

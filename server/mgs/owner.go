@@ -35,10 +35,8 @@ func (m *MGS) revoked() []uint64 {
 // configuration.
 func (m *MGS) claimLocked(s *session, q *wirepb.RegisterRequest) (uint64, error) {
 	var old *wirepb.Target
-	for k, r := range m.targets {
-		if k.kind == q.Kind && slices.Equal(r.pb.Uuid, q.Uuid) {
-			old = r.pb
-		}
+	if k, known := m.byUUID[uuidKey{q.Kind, string(q.Uuid)}]; known {
+		old = m.targets[k].pb
 	}
 	id, role, owner := s.conn.Identity(), rpc.RoleOSS, old.GetNode()
 	if q.Kind == KindMDT {

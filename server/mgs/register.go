@@ -59,6 +59,7 @@ func (m *MGS) register(ctx context.Context, e *env.Env, s *session, q *wirepb.Re
 		return func() {
 			rec.pb, rec.owner, rec.reported, rec.state = pb, s, time.Now(), "starting"
 			m.targets[key] = rec
+			m.byUUID[uuidKey{pb.Kind, string(pb.Uuid)}] = key
 			m.journal.note(key, m.version)
 			if !slices.Contains(s.mine, key) {
 				s.mine = append(s.mine, key)
@@ -118,18 +119,19 @@ func (m *MGS) placeLocked(s *session, q *wirepb.RegisterRequest) (targetKey, *re
 	if err != nil {
 		return targetKey{}, nil, err
 	}
-	for k, r := range m.targets {
-		if k.kind != q.Kind {
-			continue
-		}
-		next = max(next, k.index+1)
-		if !bytes.Equal(r.pb.Uuid, q.Uuid) {
-			continue
-		}
+	if k, known := m.byUUID[uuidKey{q.Kind, string(q.Uuid)}]; known {
+		r := m.targets[k]
 		if q.Index >= 0 && uint32(q.Index) != k.index {
 			return k, nil, status.Errorf(status.Refused, "this data folder is %s, not index %d", r.pb.Name, q.Index)
 		}
 		return k, r, m.checkOnlyLocked(s, q, r)
+	}
+	if q.Index < 0 {
+		for k := range m.targets {
+			if k.kind == q.Kind {
+				next = max(next, k.index+1)
+			}
+		}
 	}
 	switch {
 	case q.Index >= 0 && m.targets[targetKey{q.Kind, uint32(q.Index)}] != nil:

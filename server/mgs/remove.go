@@ -111,6 +111,7 @@ func (m *MGS) Remove(ctx context.Context, index uint32) error {
 		return func() {
 			m.pools, m.removed[index] = pools, r.pb
 			delete(m.targets, key)
+			delete(m.byUUID, uuidKey{KindOST, string(r.pb.Uuid)})
 		}, m.putMessage(tx, binary.BigEndian.AppendUint32([]byte{'g'}, index), r.pb)
 	})
 }
