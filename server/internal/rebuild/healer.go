@@ -58,6 +58,8 @@ type Healer struct {
 
 	incoming incoming
 
+	refreshes atomic.Uint64 // counts the views that refresh has begun
+
 	viewMu sync.Mutex
 	links  map[layout.OSTIndex]*link    // guarded by viewMu
 	pools  map[string][]layout.OSTIndex // guarded by viewMu
@@ -246,8 +248,13 @@ func (h *Healer) SetPools(pools []layout.Pool) {
 
 // refresh returns the present view, which is the previous one if nothing has changed.
 func (h *Healer) refresh() *view {
+	before := h.refreshes.Load()
 	h.viewMu.Lock()
 	defer h.viewMu.Unlock()
+	if h.refreshes.Load() != before { // A whole refresh has run since this call began. At a start every OST causes one.
+		return h.view.Load()
+	}
+	h.refreshes.Add(1)
 	v := &view{osts: map[layout.OSTIndex]ostState{}, pools: h.pools}
 	for _, o := range h.o.OSTs.OSTs() {
 		l := h.links[o.Index()]
