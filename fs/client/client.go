@@ -65,6 +65,8 @@ type Options struct {
 	NamesMax int
 	// Info describes the mount for the tools; nil tells nothing.
 	Info func() *Info
+	// InfoPage, if set, takes its place, and may leave out all OSTs but count from the index first on.
+	InfoPage func(first uint32, count int) *Info
 	// Pools tells the file system's pools; nil: there are none. It may wait, and comes back when ctx ends.
 	Pools func(ctx context.Context) []layout.Pool
 	Log   *slog.Logger
@@ -126,7 +128,7 @@ func New(o Options) *Client { return newClient(o, lmv.New(&lmv.MDT{MDC: o.MDC, L
 func newClient(o Options, mdts *lmv.Table) *Client {
 	c := &Client{mdts: mdts, data: o.Data, opts: o, log: o.Log}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.admin = adminQueries{mdts: mdts, data: o.Data, staged: &c.staged, describe: o.Info, listPools: o.Pools}
+	c.admin = adminQueries{mdts: mdts, data: o.Data, staged: &c.staged, describe: o.Info, describePage: o.InfoPage, listPools: o.Pools}
 	c.heads = o.Data.AddMDT(o.MDC, o.Locks)
 	o.Data.SetIssuer(o.MDC)
 	o.Data.SetCopies(newCopies(c))

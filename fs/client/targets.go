@@ -47,7 +47,7 @@ func (p targetPage) of(all []Target) (page []Target) {
 
 // about appends an Info. An idle OST is active if the MDT reaches it, and stays idle if the MDT does not reply.
 func (a *adminQueries) about(ctx context.Context, p targetPage, dst []byte) ([]byte, error) {
-	info := *a.info()
+	info := *a.info(p)
 	info.Targets = p.of(info.Targets)
 	isIdle := func(t Target) bool { return t.State == virtual.Idle }
 	if !slices.ContainsFunc(info.Targets, isIdle) || !a.mdts.First().Connected() {
@@ -97,7 +97,7 @@ func (a *adminQueries) askMDT(ctx context.Context, p targetPage) (map[uint32]*wi
 func (a *adminQueries) space(ctx context.Context, p targetPage, dst []byte) ([]byte, error) {
 	var out []virtual.TargetSpace
 	var osts []Target
-	for _, t := range p.of(a.info().Targets) {
+	for _, t := range p.of(a.info(p).Targets) {
 		switch t.Kind {
 		case virtual.KindOST:
 			osts = append(osts, t)

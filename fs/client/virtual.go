@@ -28,9 +28,10 @@ type adminQueries struct {
 	mdts   *lmv.Table
 	data   *lov.Set
 	staged *stagedChanges
-	// describe and listPools are Options.Info and Options.Pools.
-	describe  func() *Info
-	listPools func(ctx context.Context) []layout.Pool
+	// describe, describePage and listPools are Options.Info, Options.InfoPage and Options.Pools.
+	describe     func() *Info
+	describePage func(first uint32, count int) *Info
+	listPools    func(ctx context.Context) []layout.Pool
 }
 
 // Virtual reports whether the client answers an extended attribute itself.
@@ -133,7 +134,11 @@ func appendJSON(dst []byte, v any) ([]byte, error) {
 	return append(dst, b...), err
 }
 
-func (a *adminQueries) info() *Info {
+// info has at least the targets of a page.
+func (a *adminQueries) info(p targetPage) *Info {
+	if a.describePage != nil {
+		return a.describePage(p.first, p.count)
+	}
 	if a.describe == nil {
 		return &Info{}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/strakefs/strake/fs/virtual"
 )
 
-// info describes the session for the tools.
-func (s *Session) info() *client.Info {
+// info describes the session for the tools, with up to count OSTs from the index first on.
+func (s *Session) info(first uint32, count int) *client.Info {
 	defaultLayout := layout.Default()
 	info := &client.Info{
 		FSName: s.o.FSName, Instance: s.o.Number, Version: s.o.Version, ReadOnly: s.o.ReadOnly,
@@ -25,8 +25,12 @@ func (s *Session) info() *client.Info {
 		return info
 	}
 	for _, t := range config.Targets {
+		if t.Kind == mgc.KindOST && (t.Index < first || count == 0) {
+			continue
+		}
 		target := client.Target{Name: string(t.Name), Index: t.Index, Server: string(t.Server)}
 		if t.Kind == mgc.KindOST {
+			count--
 			target.Kind = virtual.KindOST
 			target.State = s.osts.stateOf(t.Index)
 		} else {

@@ -121,7 +121,7 @@ func (s *Session) start(ctx context.Context) error {
 		Trusted: s.mdt.trusts,
 		Budget:  s.o.Budget, Cache: s.o.Cache, LargeTables: s.o.LargeTables, NamesMax: namesMax,
 		ReadOnly: s.o.ReadOnly, Atime: s.o.Atime, NoDirAtime: s.o.NoDirAtime, Sync: s.o.Sync, DirSync: s.o.Sync || s.o.DirSync,
-		Info: s.info, Pools: s.pools.fetch, Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
+		InfoPage: s.info, Pools: s.pools.fetch, Log: s.o.Log, Stats: s.o.Stats, StatsPrefix: s.StatsPrefix(),
 	})
 	s.writeBack = s.newWriteBack()
 	s.mdt.attach(s.client, s.writeBack)
