@@ -217,6 +217,9 @@ func TestTenThousandOSTs(t *testing.T) {
 			t.Errorf("an old client: %v: %s", err, out)
 		}
 	})
+
+	client.terminate(t)
+	mds.kill(t) // An MDS of this size does not stop in time: see docs/limits.md.
 }
 
 // wantSmallRestart checks what a client receives from the MGS when an OST reports a new instance.
