@@ -21,6 +21,9 @@ func (m *mds) setPermanent(ctx context.Context, s stats.Setting) (any, error) {
 	}
 	if s.Value != "" {
 		err := checkParamRules(&m.n.o.Config, s)
+		if err == nil {
+			err = checkLimitedNodemap(m.n.nodemaps.guard.Table(), s)
+		}
 		if r := m.n.o.Stats; err == nil && r != nil {
 			err = r.TryPermanent(s)
 		}

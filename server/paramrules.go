@@ -9,8 +9,10 @@ import (
 	"strings"
 
 	"github.com/strakefs/strake/fs/stats"
+	"github.com/strakefs/strake/internal/limit"
 	"github.com/strakefs/strake/internal/units"
 	"github.com/strakefs/strake/server/config"
+	"github.com/strakefs/strake/server/nodemap"
 	"github.com/strakefs/strake/server/quota"
 )
 
@@ -87,6 +89,10 @@ func paramRules(c *config.Config) []paramRule {
 
 // checkParamRules refuses a setting that a parameter of any node would refuse.
 func checkParamRules(c *config.Config, s stats.Setting) error {
+	if strings.HasPrefix(s.Pattern, limit.Prefix) {
+		_, err := limit.Parse(s)
+		return err
+	}
 	for _, rule := range paramRules(c) {
 		if !stats.CanMatch(s.Pattern, rule.form) {
 			continue
@@ -143,4 +149,13 @@ func checkJobVariable(value string) error {
 		return errors.New("jobid_var=session is not supported")
 	}
 	return matches(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`, "disable, procname_uid, nodelocal or the name of an environment variable")(value)
+}
+
+// checkLimitedNodemap refuses a limit for a nodemap that does not exist. Other settings pass.
+func checkLimitedNodemap(t *nodemap.Table, s stats.Setting) error {
+	rules := limit.Rules([]stats.Setting{s})
+	if len(rules) == 1 && rules[0].Kind == limit.Nodemap && t.Find(rules[0].Match) == nil {
+		return fmt.Errorf("there is no nodemap %q: lctl nodemap_info lists them", rules[0].Match)
+	}
+	return nil
 }

@@ -140,6 +140,7 @@ func (c *Client) Adopt(ctx context.Context, who *mdc.Caller, f fid.FID, flags ui
 func (h *Handle) ServeDeferred(who *mdc.Caller) {
 	h.in.file.SetJob(who.Job)
 	h.in.file.SetUser(who.UID)
+	h.in.file.SetGroup(who.GID)
 	h.AvoidPages()
 	h.SparePages()
 }

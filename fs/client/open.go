@@ -17,7 +17,7 @@ func writable(flags uint32) bool { return flags&syscall.O_ACCMODE != syscall.O_R
 
 // Open opens a regular file. flags are those of open(2); O_TRUNC is honoured. a gets the attributes.
 func (c *Client) Open(ctx context.Context, who *mdc.Caller, f fid.FID, flags uint32, a *attr.Attr) (*Handle, error) {
-	return c.open(ctx, who, f, opening{flags: flags, thread: who.PID, job: who.Job, uid: who.UID}, a)
+	return c.open(ctx, who, f, opening{flags: flags, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID}, a)
 }
 
 func (c *Client) open(ctx context.Context, who *mdc.Caller, f fid.FID, o opening, a *attr.Attr) (*Handle, error) {
@@ -87,6 +87,7 @@ type opening struct {
 	thread uint32
 	job    []byte
 	uid    uint32
+	gid    uint32
 	// shared is the cached open of which the handle is a user, nil for none.
 	shared *metacache.Open
 	// next is what other clients are expected to do with a new file.
@@ -116,7 +117,7 @@ func (c *Client) Create(ctx context.Context, who *mdc.Caller, parent fid.FID, en
 		c.deferrer().Entered(e.Parent, entry, 1)
 	}
 	c.meta.KeepChange(&k, e, metacache.Entry{Parent: parent, Name: entry})
-	o := opening{flags: what.Flags, epoch: epoch, thread: who.PID, job: who.Job, uid: who.UID, next: c.meta.NextUse(parent)}
+	o := opening{flags: what.Flags, epoch: epoch, thread: who.PID, job: who.Job, uid: who.UID, gid: who.GID, next: c.meta.NextUse(parent)}
 	h, err := c.opened(ctx, e, c.get(e.Attr.FID), &o, a)
 	if err == nil && e.Created && !what.Tmpfile {
 		if err = c.settle(ctx, &e.Parent, parent); err != nil {
@@ -165,6 +166,7 @@ func (c *Client) opened(ctx context.Context, e *mdc.Entry, in *inode, o *opening
 		in.mu.Lock()
 		in.file.SetJob(o.job)
 		in.file.SetUser(o.uid)
+		in.file.SetGroup(o.gid)
 		h.told.Store(in.file.LastFailure().Number)
 		h.synced.Store(h.told.Load())
 		in.mu.Unlock()

@@ -84,6 +84,9 @@ func (f *File) SetJob(job []byte) { f.job.Set(job) }
 // SetUser says which user works on the file from now on, for the OSTs' queues.
 func (f *File) SetUser(uid uint32) { f.job.SetUser(uid) }
 
+// SetGroup names the primary group of that user.
+func (f *File) SetGroup(gid uint32) { f.job.SetGroup(gid) }
+
 // enter lets a call in beside others. Its locks are pinned already: whoever is inside waits for no lock, so that who has one pinned may
 // wait to get in.
 func (f *File) enter(ctx context.Context, v *view) error {

@@ -68,6 +68,8 @@
 // A Revoke waits for the kernel, for answers, for the failover of a copy that has missed a write, and for nothing else:
 // neither for a writer nor for a lock.
 //
+// The mutex of a pacer (pace.go) comes last of all.
+//
 // Lock order: Object.mu; then one of OSC.mu, live.mu, covers.mu, aheads.mu, nearSums.mu; Cache.mu. inFlight.mu; loose.mu. No two objects' are held at once. The
 // Holder's methods run under Object.mu. Kernel.mu, postponed.mu, monitor.mu, recovering.mu and cover.mu stand alone; none is held across
 // DropPages or a request. nearby.mu and nearFile.mu stand alone

@@ -37,6 +37,9 @@ func (o *Object) Write(ctx context.Context, b []byte, off uint64, s Source) (int
 	if err := o.alone(ctx, extent.Extent{Start: off, End: off + uint64(len(b))}); err != nil {
 		return 0, err
 	}
+	if err := o.osc.pacers.admit(ctx, o.job); err != nil {
+		return 0, o.fail("write", off, err)
+	}
 	n, why := o.put(b, off, s)
 	if why == enough {
 		return n, nil

@@ -3,12 +3,15 @@ package osc
 import (
 	"bytes"
 	"sync/atomic"
+
+	"github.com/strakefs/strake/internal/fair"
 )
 
 // Job is the job that works on a file, and its user, for the OSTs' statistics and queues. The file's objects share it. Its zero value is none. Safe for concurrent use.
 type Job struct {
-	name atomic.Pointer[[]byte]
-	user atomic.Uint32 // one more than the uid
+	name  atomic.Pointer[[]byte]
+	user  atomic.Uint32 // one more than the uid
+	group atomic.Uint32 // one more than that user's gid
 }
 
 // SetUser makes uid the user.
@@ -20,6 +23,28 @@ func (j *Job) wireUser() uint32 {
 		return 0
 	}
 	return j.user.Load()
+}
+
+// SetGroup makes gid the user's primary group.
+func (j *Job) SetGroup(gid uint32) { j.group.Store(gid + 1) }
+
+// wireGroup is the group as requests name it.
+func (j *Job) wireGroup() uint32 {
+	if j == nil {
+		return 0
+	}
+	return j.group.Load()
+}
+
+// flow is that of the job's requests.
+func (j *Job) flow() fair.Flow {
+	if j == nil {
+		return fair.Flow{}
+	}
+	if name := j.name.Load(); name != nil {
+		return fair.NewFlow(j.user.Load(), *name)
+	}
+	return fair.NewFlow(j.user.Load(), nil)
 }
 
 // Set makes name the job; it must not be changed afterwards.

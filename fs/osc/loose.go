@@ -50,8 +50,8 @@ func (l *loose) leave() {
 	l.wake.Broadcast()
 }
 
-// doUnder is do for a read or write under the lock that the OST knows as remote; 0 is a loose one.
-func (c *OSC) doUnder(ctx context.Context, remote uint64, r *rpc.Request) error {
+// doInTurn is doUnder for a request that its pacer has let pass.
+func (c *OSC) doInTurn(ctx context.Context, remote uint64, r *rpc.Request) error {
 	kind := c.figs.sizes.begin(r)
 	defer c.figs.sizes.end(kind)
 	r.UnderLock = remote != 0

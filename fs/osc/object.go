@@ -332,6 +332,7 @@ func (o *Object) name(m *wirepb.Object) *wirepb.Object {
 	m.OwnerSeq, m.OwnerOid, m.Stripe = uint64(o.file.Seq), o.file.OID, o.stripe
 	m.Job = o.job.append(m.Job[:0])
 	m.User = o.job.wireUser()
+	m.UserGroup = o.job.wireGroup()
 	return m
 }
 

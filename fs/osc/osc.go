@@ -111,17 +111,19 @@ type OSC struct {
 	dirty   uint64 // guarded by mu: bytes gathered and not frozen
 	pending uint64 // guarded by mu: bytes frozen and not answered
 	// lockless is the bytes of lockless writes among pending. They may wait for a recall, so no writer waits for them. guarded by mu
-	lockless uint64
-	age      ageList
-	armed    bool   // guarded by mu: the write-back goroutine watches the age list
-	seq      uint64 // guarded by mu
-	kept     keptLog
-	oldest   *write // guarded by mu: unanswered writes in order of seq
-	newest   *write
-	lines    [2]line // guarded by mu: writes that may be sent, under locks and under none
-	closed   bool    // guarded by mu
-	writes   []*write
-	blocks   []*block
+	lockless   uint64
+	age        ageList
+	armed      bool   // guarded by mu: the write-back goroutine watches the age list
+	seq        uint64 // guarded by mu
+	kept       keptLog
+	oldest     *write // guarded by mu: unanswered writes in order of seq
+	newest     *write
+	lines      [2]line // guarded by mu: writes that may be sent, under locks and under none
+	pacedLines [2]line // guarded by mu: the same of flows that are over a rate limit
+	pacers     pacers
+	closed     bool // guarded by mu
+	writes     []*write
+	blocks     []*block
 }
 
 // New makes an OSC and starts its write-back. It does no I/O.

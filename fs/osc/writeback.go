@@ -169,12 +169,34 @@ func (c *OSC) push(w *write) {
 }
 
 func (c *OSC) pushLocked(w *write) {
-	l := &c.lines[0]
-	if w.lock == 0 && c.locks != nil {
-		l = &c.lines[1]
+	c.lineUpLocked(c.lineOf(w), w)
+}
+
+// lineOf returns the line that a write belongs in now.
+func (c *OSC) lineOf(w *write) *line {
+	lockless := w.lock == 0 && c.locks != nil
+	index := lineIndex(lockless)
+	if c.pacers.laneOf(w.obj.job, lockless) != nil {
+		return &c.pacedLines[index]
 	}
+	return &c.lines[index]
+}
+
+func lineIndex(lockless bool) int {
+	if lockless {
+		return 1
+	}
+	return 0
+}
+
+func (c *OSC) lineUpLocked(l *line, w *write) {
 	l.queue.push(w)
-	if l.senders < int(c.maxInFlight.Load()) {
+	c.startSenderLocked(l)
+}
+
+// startSenderLocked starts another sender, unless the line has all that it may.
+func (c *OSC) startSenderLocked(l *line) {
+	if l.senders-l.excused < int(c.maxInFlight.Load()) {
 		l.senders++
 		c.wg.Add(1)
 		go c.send(l)
@@ -182,10 +204,11 @@ func (c *OSC) pushLocked(w *write) {
 }
 
 // line is writes that may be sent, and how many goroutines send them. Those that go under no lock have a line of their own,
-// because they may wait at the OST.
+// because they may wait at the OST. So have those that wait for a rate limit.
 type line struct {
 	queue   queue
 	senders int
+	excused int // of senders: their writes have met a rate limit
 }
 
 // send sends a line's writes until there are none.
@@ -198,6 +221,11 @@ func (c *OSC) send(l *line) {
 			l.senders--
 			c.mu.Unlock()
 			return
+		}
+		if now := c.lineOf(w); now != l { // Pacing has begun or ended while it was queued.
+			c.lineUpLocked(now, w)
+			c.mu.Unlock()
+			continue
 		}
 		c.mu.Unlock()
 		c.sendWrite(w)

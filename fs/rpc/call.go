@@ -58,6 +58,7 @@ type Call struct {
 	replySum uint32    // of ReplyBulk, if summed
 	summed   bool
 	prior    bool
+	limited  bool  // the reply has wire.FlagLimited
 	cost     int64 // charged to its node
 	memory   memoryCharge
 	// worker has begun to serve it; nil for a call that no connection has read.
@@ -121,6 +122,9 @@ func (c *Call) encode(err error, committed wire.Transno, generation uint64) ([][
 	h := wire.Header{
 		Flags: wire.FlagReply | c.Header.Flags&wire.FlagCallback, Op: c.Header.Op, XID: c.Header.XID, Slot: c.Header.Slot,
 		Transno: c.Transno, LastCommitted: committed, Generation: generation,
+	}
+	if c.limited {
+		h.Flags |= wire.FlagLimited
 	}
 	if c.RawReply == nil && err == nil {
 		if err = encodeBody(&c.out, c.Reply); err == nil && len(c.ReplyBulk) > wire.BulkMax {
@@ -189,6 +193,7 @@ func (c *Call) reset() {
 	c.BulkSums, c.PageSums, c.summed = c.BulkSums[:0], c.PageSums[:0], false
 	c.Session, c.Reply, c.ReplyBulk, c.Transno = nil, nil, nil, 0
 	c.RawReply, c.RawStatus, c.vec[0] = nil, 0, nil
+	c.limited = false
 	c.held.Store(0)
 	shrink(&c.buf)
 	shrink(&c.out)

@@ -45,6 +45,8 @@ type Conn struct {
 	// share is its target's memory. It is nil for a control connection, and for a client that takes no queue notices.
 	share *memoryShare
 	waits connWaits
+	// knowsLimits says that the client has wire.FeatureLimits.
+	knowsLimits bool
 	// bulkOf names the export of a bulk connection. guarded by Server.mu
 	bulkOf exportKey
 

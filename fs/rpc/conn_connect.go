@@ -115,6 +115,7 @@ func (cn *Conn) join(r *wirepb.ConnectRequest) (Session, *wirepb.ConnectReply, e
 	}
 	cn.limit, cn.brwSize = int(reply.MaxRpcsInFlight), min(reply.BrwSize, wire.BulkMax)
 	cn.replays = reply.Recovering
+	cn.knowsLimits = wire.Features(r.Features).Has(wire.FeatureLimits)
 	if r.Bulk && wire.Features(r.Features).Has(wire.FeatureQueueNotice) {
 		cn.share = cn.s.shareOf(cn.target)
 	}

@@ -18,8 +18,9 @@ const noticeEvery = 500 * time.Millisecond
 type waitKind int
 
 const (
-	waitUnread waitKind = iota // for memory, and the whole connection with it
-	waitQueued                 // for its turn at the disk
+	waitUnread  waitKind = iota // for memory, and the whole connection with it
+	waitQueued                  // for its turn at the disk
+	waitLimited                 // for a rate limit
 	waitKinds
 )
 
@@ -77,7 +78,7 @@ func (w *connWaits) endPeriod() (seen [waitKinds]bool) {
 func (cn *Conn) notice() {
 	w := &cn.waits
 	seen := w.endPeriod()
-	if cn.l.isClosed() || !seen[waitQueued] && !cn.s.isWorking() {
+	if cn.l.isClosed() || (!seen[waitQueued] && !seen[waitLimited] && !cn.s.isWorking()) {
 		return
 	}
 	if seen[waitUnread] {
@@ -85,6 +86,9 @@ func (cn *Conn) notice() {
 	}
 	var frame [wire.HeaderSize]byte
 	h := wire.Header{Flags: wire.FlagReply | wire.FlagQueued, Op: wire.OpPing, Transno: wire.Transno(cn.share.served.Load())}
+	if seen[waitLimited] {
+		h.Flags |= wire.FlagLimited
+	}
 	h.Put(frame[:], nil)
 	// A reply that is being written is a sign of life too. An error closes the link.
 	_, _ = cn.l.trySend(frame[:], time.Duration(cn.s.bounds.frameTimeout.Load()))
@@ -124,8 +128,12 @@ func (i *Import) takeNotice(l *link, h *wire.Header) error {
 	l.frameDone()
 	l.noticed.Store(l.heard.UnixNano())
 	i.progress.Store(uint64(h.Transno))
+	if h.Flags&wire.FlagLimited != 0 {
+		i.limitNotices.Add(1)
+	}
 	return nil
 }
 
-// QueueProgress changes while requests of this import wait at the target and its disk serves others. It does not wait.
-func (i *Import) QueueProgress() uint64 { return i.progress.Load() }
+// QueueProgress changes while requests of this import wait at the target and its disk serves others, or they wait for a rate limit.
+// It does not wait.
+func (i *Import) QueueProgress() uint64 { return i.progress.Load() + i.limitNotices.Load() }

@@ -51,7 +51,8 @@
 // # Server
 //
 // Each connection has workers that lead and follow: one has the reading role, reads a frame, serves it with its own Env, and
-// writes the reply itself. So a request meets no queue, but for memory and at its target's disk. Workers are bounded by the requests admitted; those that a while did not
+// writes the reply itself. So a request meets no queue, but for memory, at its target's disk and for a rate limit (rate_limit.go).
+// Workers are bounded by the requests admitted; those that a while did not
 // need end.
 //
 // Small requests that have arrived together on a control connection are a row: one worker serves them in turn for as long as they are quick, and their

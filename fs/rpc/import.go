@@ -180,6 +180,7 @@ type Import struct {
 	evictions    atomic.Uint64
 	heard        atomic.Int64  // see LastHeard
 	progress     atomic.Uint64 // see QueueProgress
+	limitNotices atomic.Uint64 // queue notices with wire.FlagLimited
 	inactive     atomic.Bool   // an administrator has switched it off
 	closing      chan struct{}
 	// leaving says that Close has begun: a connection that ends is not made again.

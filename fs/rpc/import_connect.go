@@ -44,6 +44,7 @@ func (i *Import) greet(ctx context.Context, l *link, r *wirepb.ConnectRequest) (
 	if i.o.PrepareConnect != nil {
 		i.o.PrepareConnect(r)
 	}
+	r.Features |= uint64(wire.FeatureLimits)
 	if r.Bulk {
 		r.Features |= uint64(wire.FeatureQueueNotice)
 	}

@@ -49,7 +49,17 @@ func (i *Import) Do(ctx context.Context, r *Request) error {
 			return err
 		}
 	}
+	r.Limited = false
 	pool := i.slotsFor(ctx, r)
+	if (pool == i.reads || pool == i.mods) && !ofOST(r.Op) && !lasts(r.Op) {
+		return i.doPaced(ctx, r, pool)
+	}
+	return i.do(ctx, r, pool)
+}
+
+// do is Do from the wait for a slot of pool on.
+func (i *Import) do(ctx context.Context, r *Request, pool *slots) error {
+	bulkLen := bulkSize(r.Bulk)
 	if r.Op.Bulk() && pool.bytes != nil { // Before the slot, which a request without bulk can use meanwhile.
 		charge := bulkCharge(max(bulkLen, len(r.Into)))
 		if err := pool.bytes.acquire(ctx, i.closing, charge); err != nil {
@@ -60,6 +70,10 @@ func (i *Import) Do(ctx context.Context, r *Request) error {
 	index, err := pool.acquire(ctx, i.closing)
 	if err != nil {
 		return err
+	}
+	if r.Yielder != nil && r.Yielder.Yields(r) {
+		pool.release(index)
+		return ErrYielded
 	}
 	f := i.prepare(index, r.Op, pool)
 	if err := encodeBody(&f.buf, r.Body); err != nil {
@@ -351,7 +365,8 @@ func (x *exchange) answered(ls *links) (again bool, err error) {
 	h := &f.hdr
 	i.advance(h.LastCommitted)
 	i.stats.received.Add(int64(h.BodyLen + h.BulkLen))
-	if !waits(f.op) {
+	r.Limited = h.Flags&wire.FlagLimited != 0
+	if !waits(f.op) && !r.Limited {
 		now := time.Now()
 		i.service.observe(now, now.Sub(x.sentAt))
 	}

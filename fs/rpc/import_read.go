@@ -259,7 +259,7 @@ func (i *Import) readFrame(l *link) (idle bool, err error) {
 		return false, err
 	}
 	switch {
-	case h.Flags == wire.FlagReply|wire.FlagQueued:
+	case h.Flags&^wire.FlagLimited == wire.FlagReply|wire.FlagQueued:
 		return false, i.takeNotice(l, h)
 	case h.Flags&wire.FlagCallback != 0 && h.Flags&wire.FlagReply == 0:
 		l.called = l.heard

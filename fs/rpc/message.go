@@ -29,6 +29,8 @@ type Request struct {
 	// and must not wait, when the request is about to leave for the first time; if not, that fails as after an eviction. Such a request waits for room in
 	// the replay log whatever its Op, and is not given up at RetryLimit: it could arrive behind newer bytes.
 	Covered func() bool
+	// Yielder, if set, is asked when the request has got its slot. If it says so, Do gives the slot back and returns ErrYielded.
+	Yielder Yielder
 	// Body is the request's body; nil is an empty one. It is encoded before Do waits.
 	Body Message
 	// Reply gets the reply's body when the status is 0; nil ignores it. It must be in its reset state.
@@ -48,6 +50,8 @@ type Request struct {
 	// newer bytes may be sent from then on.
 	InFlight <-chan struct{}
 
+	// Limited says that the request was over a rate limit of the target.
+	Limited bool
 	// N is how many bytes of reply bulk were put into Into.
 	N int
 	// Transno is the number of the modification, 0 for none.

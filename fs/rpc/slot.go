@@ -23,6 +23,8 @@ type slots struct {
 	first uint32
 	// bytes bounds the bulk of the reads and writes in these slots; nil for no bound.
 	bytes *byteLimit
+	// pacer is in front of these slots, for flows that are over a rate limit.
+	pacer fair.Pacer
 
 	mu      sync.Mutex
 	free    [MaxInFlightLimit / 64]uint64 // bit set: free; guarded by mu

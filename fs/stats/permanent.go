@@ -62,6 +62,9 @@ func (r *Registry) SetPermanent(settings []Setting, refused func(path string, er
 	last := r.permanent
 	next.epoch = last.epoch + 1
 	r.permanent = next
+	for _, s := range r.selections {
+		s.update(&next)
+	}
 	r.mu.Unlock()
 	for _, e := range r.snapshot() {
 		if e.Kind == KindParam && e.set != nil {

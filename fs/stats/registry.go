@@ -33,7 +33,8 @@ type tree struct {
 	base, added []*Entry
 	matches     map[string][]*Entry // parts of sorted, by pattern; guarded by mu
 
-	permanent permanent // its slices are never changed once they are here; guarded by mu
+	permanent  permanent    // its slices are never changed once they are here; guarded by mu
+	selections []*Selection // guarded by mu
 
 	began time.Time
 

@@ -59,6 +59,9 @@ const FeatureOSTSpace Features = 1 << 22
 // FeaturePoll: the OST serves StatfsRequest.polls for all OSTs of its server.
 const FeaturePoll Features = 1 << 23
 
+// FeatureLimits: the client takes FlagLimited on this connection.
+const FeatureLimits Features = 1 << 24
+
 // Has reports whether all of f are known.
 func (a Features) Has(f Features) bool { return a&f == f }
 

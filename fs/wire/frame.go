@@ -54,6 +54,9 @@ const (
 	// FlagQueued marks a queue notice: a header that answers no request, and says that requests of its connection wait at the server. In the place
 	// of the transno it counts the reads and writes that the target has served. Only a client with FeatureQueueNotice takes it.
 	FlagQueued
+	// FlagLimited marks the reply to a request that was over a rate limit, and a queue notice while such a request waits. Only a client with
+	// FeatureLimits takes it.
+	FlagLimited
 	flagsEnd
 )
 

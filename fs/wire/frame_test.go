@@ -52,7 +52,7 @@ func TestHeaderRefusals(t *testing.T) {
 		"magic":         func(b []byte) { b[0]++ },
 		"body too long": func(b []byte) { b[50] = 4; b[48] = 1 },
 		"bulk too long": func(b []byte) { b[54] = 0x40; b[52] = 1 },
-		"flags":         func(b []byte) { b[5] = 1 },
+		"flags":         func(b []byte) { b[5] = 0x80 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := header()

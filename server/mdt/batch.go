@@ -139,7 +139,8 @@ func (q *request) commitBatch(m *wirepb.BatchRequest, holder *inodeHolder, charg
 			return err
 		}
 		refilled := holder.spend(q.h, charges)
-		r.Expired = !refilled || q.h.namesOnly(q.op.By.Now)
+		limited := q.xs.limitedJobs.chargeBatch(q.h.limiter, q.x, m)
+		r.Expired = limited || !refilled || q.h.namesOnly(q.op.By.Now)
 	}
 	if err := q.commit(r); err != nil {
 		return err

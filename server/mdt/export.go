@@ -52,8 +52,9 @@ type export struct {
 	writing map[fid.FID]struct{} // files this client is a writer of; guarded by mu
 
 	// reading counts the opens that may read, of all but folders. seen is by fileset: see see. guarded by mu
-	reading map[fid.FID]int
-	seen    map[fid.FID]string
+	reading     map[fid.FID]int
+	seen        map[fid.FID]string
+	limitedJobs limitedJobs
 	// locks is the client in the namespace; nil for exports that are no mounts. sent are the locks that went with answers.
 	locks *lockd.Client
 	sent  sentGrants

@@ -25,6 +25,7 @@ import (
 	"github.com/strakefs/strake/server/internal/mdd/record"
 	"github.com/strakefs/strake/server/internal/mdop"
 	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/internal/throttle"
 	"github.com/strakefs/strake/server/internal/trash"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
@@ -202,6 +203,7 @@ type Handler struct {
 	stats       handlerStats
 	registry    *stats.Registry // o.Stats, or one that nobody reads
 	jobs        *jobstats.Table
+	limiter     *throttle.Limiter
 	log         *slog.Logger
 	// inspector answers tools.
 	inspector target.Inspector
@@ -339,6 +341,7 @@ func (h *Handler) Close(ctx context.Context) error {
 func (h *Handler) registerStats() {
 	s, r, base := &h.stats, h.registry, "mdt."+h.o.Name
 	h.jobs = jobstats.New(jobOps())
+	h.limiter = throttle.New(r, base)
 	if h.o.Stats != nil {
 		h.jobs.Register(r, base, "mdt", h.o.Name)
 	}

@@ -27,6 +27,7 @@ const (
 	jobSync
 	jobReadBytes
 	jobWriteBytes
+	jobLimitWait
 )
 
 // jobOps are their names, by number.
@@ -36,7 +37,8 @@ func jobOps() []jobstats.OpSpec {
 	for i, n := range names {
 		ops[i] = jobstats.OpSpec{Name: n, Unit: stats.Microseconds}
 	}
-	return append(ops, jobstats.OpSpec{Name: "read_bytes", Unit: stats.Bytes}, jobstats.OpSpec{Name: "write_bytes", Unit: stats.Bytes})
+	return append(ops, jobstats.OpSpec{Name: "read_bytes", Unit: stats.Bytes}, jobstats.OpSpec{Name: "write_bytes", Unit: stats.Bytes},
+		jobstats.OpSpec{Name: "limit_wait", Unit: stats.Microseconds})
 }
 
 // Jobs counts what this MDT does for each job.

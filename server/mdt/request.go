@@ -33,6 +33,7 @@ type request struct {
 	// sharedWaits is how often the request has started over after another client's commit.
 	sharedWaits int
 	replay      replay
+	limited     limitedCall
 
 	op       mdop.Op
 	grants   grants

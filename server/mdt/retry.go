@@ -16,6 +16,11 @@ import (
 //
 // The wait for another client's commit is not among the obstacles: it holds no worker (retryShared).
 func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
+	if h.limiter.Active() {
+		if err := h.awaitLimits(e, x, c); err != nil {
+			return err
+		}
+	}
 	var tried retries
 	for {
 		err := h.serveOnce(e, x, c)

@@ -63,6 +63,8 @@ func delegate(q *request) error {
 		return notDeferred("only a recovery takes delegations back, and it grants no new ones")
 	case (!m.Restore || len(m.Owners) > 0) && (policy.Frozen() || policy.Fenced() || policy.MapsAny()):
 		return notDeferred("the client's nodemap maps ids, has a fileset or is read-only")
+	case !m.Restore && q.xs.limitedJobs.anyLimited(q.h.limiter, q.x, m.Owners):
+		return notDeferred("a rate limit applies to the user")
 	}
 	k := q.h.delegations.join(q.xs)
 	if err := k.checkSeqs(&q.guard, m, r); err != nil {

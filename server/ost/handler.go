@@ -34,6 +34,7 @@ type scratch struct {
 	destroy   wirepb.DestroyRequest
 	object    wirepb.Object // of whichever request
 	access    access
+	limited   limitedCall
 	admission qsd.Admission
 	enqueue   wirepb.EnqueueRequest
 	// capability is the request's, and said the owner that it names: see permitted and charged.

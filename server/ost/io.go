@@ -40,6 +40,10 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if err := checkRange(m.Offset, uint64(m.Length)); err != nil {
 		return err
 	}
+	limited, err := o.rates.await(e, x, c, int(m.Length))
+	if err != nil {
+		return err
+	}
 	start := time.Now()
 	w := wanted{id: id, ext: extent.Extent{Start: m.Offset, End: m.Offset + uint64(m.Length)}, lock: m.Lock}
 	if err := o.lock(c.Context(), e, x, w); err != nil {
@@ -68,6 +72,7 @@ func (o *OST) serveRead(e *env.Env, x *target.Export, c *rpc.Call) error {
 	}
 	sc.readReply.Reset()
 	sc.readReply.Size = size
+	sc.readReply.Limited = limited
 	c.Reply = &sc.readReply
 	o.stats.readBytes.Add(int64(n))
 	if x.Kind == rpc.KindMDT {
@@ -139,6 +144,9 @@ func (o *OST) serveWrite(e *env.Env, x *target.Export, c *rpc.Call) error {
 	m.QuotaCheck = m.QuotaCheck || m.GrantUsed == 0 && policy.Squashes() // It was not gathered, so its writer still waits.
 	if replayOf(c) != 0 {
 		return o.replayWrite(e, c, id)
+	}
+	if _, err := o.rates.await(e, x, c, len(c.Bulk)); err != nil {
+		return err
 	}
 	w := wanted{id: id, ext: sc.span(), write: true, lock: m.Lock}
 	if err := o.lock(c.Context(), e, x, w); err != nil {

@@ -16,11 +16,13 @@ const (
 	jobWrite
 	jobPunch
 	jobSync
+	jobLimitWait
 )
 
 func jobOps() []jobstats.OpSpec {
 	return []jobstats.OpSpec{{Name: "read_bytes", Unit: stats.Bytes}, {Name: "write_bytes", Unit: stats.Bytes}, {Name: "read", Unit: stats.Microseconds},
-		{Name: "write", Unit: stats.Microseconds}, {Name: "punch", Unit: stats.Microseconds}, {Name: "sync", Unit: stats.Microseconds}}
+		{Name: "write", Unit: stats.Microseconds}, {Name: "punch", Unit: stats.Microseconds}, {Name: "sync", Unit: stats.Microseconds},
+		{Name: "limit_wait", Unit: stats.Microseconds}}
 }
 
 // Jobs counts what this OST does for each job.

@@ -20,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/wire/wirepb"
 	"github.com/strakefs/strake/server/internal/ofd"
 	"github.com/strakefs/strake/server/internal/scrub"
+	"github.com/strakefs/strake/server/internal/throttle"
 	"github.com/strakefs/strake/server/jobstats"
 	"github.com/strakefs/strake/server/lockd"
 	"github.com/strakefs/strake/server/nodemap"
@@ -109,6 +110,7 @@ type OST struct {
 
 	limits        limits
 	disk          *diskCalls
+	rates         rateLimits
 	reclaimer     reclaimer
 	permits       permits
 	healing       healing
@@ -178,6 +180,7 @@ func (s *OST) serve() (err error) {
 	s.confirmations = newConfirmations(s.ctx)
 	s.syncBegun = make(chan struct{}, 1)
 	s.openLocks()
+	s.rates = rateLimits{limiter: throttle.New(o.Stats, "obdfilter."+o.Name), locks: s.locks, jobs: s.jobs}
 	s.t, err = target.New(target.Options{
 		Name: o.Name, FSName: o.FSName, Device: o.Device, Clients: tableClients, Slots: tableSlots, Handler: handler{s},
 		Log: o.Log, Stats: o.Stats, Prefix: "obdfilter", EvictAfter: o.EvictAfter,

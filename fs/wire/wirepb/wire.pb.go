@@ -11336,8 +11336,10 @@ type Object struct {
 	// layout_gen is the generation of the sender's layout of the file. Below the object's layout fence, a write lock and a change without a
 	// lock are refused with status.Stale.
 	LayoutGen uint32 `protobuf:"varint,18,opt,name=layout_gen,json=layoutGen,proto3" json:"layout_gen,omitempty"`
-	// user is one more than the uid that has opened the file last on the sender's host; 0 if that is not known. It decides only whose turn it is.
+	// user is one more than the uid that has opened the file last on the sender's host; 0 if that is not known. It decides only whose turn it is,
+	// and which rate limits apply. user_group is the same of that user's primary group.
 	User          uint32 `protobuf:"varint,19,opt,name=user,proto3" json:"user,omitempty"`
+	UserGroup     uint32 `protobuf:"varint,60,opt,name=user_group,json=userGroup,proto3" json:"user_group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11435,6 +11437,13 @@ func (x *Object) GetUser() uint32 {
 	return 0
 }
 
+func (x *Object) GetUserGroup() uint32 {
+	if x != nil {
+		return x.UserGroup
+	}
+	return 0
+}
+
 type ReadRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Object *Object                `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
@@ -11509,7 +11518,9 @@ func (x *ReadRequest) GetLock() uint64 {
 type ReadReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// size is the object's size when it was read.
-	Size          uint64 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
+	Size uint64 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
+	// limited says that a rate limit applies to the reader, who is not to read the object's file directly.
+	Limited       bool `protobuf:"varint,60,opt,name=limited,proto3" json:"limited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11549,6 +11560,13 @@ func (x *ReadReply) GetSize() uint64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *ReadReply) GetLimited() bool {
+	if x != nil {
+		return x.Limited
+	}
+	return false
 }
 
 // WriteRequest comes with bulk: the bytes.
@@ -15528,7 +15546,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x03ost\x18\x03 \x01(\rR\x03ost\x12\x14\n" +
 	"\x05start\x18\x04 \x01(\x04R\x05start\x12\x10\n" +
 	"\x03end\x18\x05 \x01(\x04R\x03end\x12\x18\n" +
-	"\adamaged\x18\x06 \x01(\bR\adamaged\"\xe5\x01\n" +
+	"\adamaged\x18\x06 \x01(\bR\adamaged\"\x84\x02\n" +
 	"\x06Object\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1b\n" +
@@ -15541,14 +15559,17 @@ const file_wire_proto_rawDesc = "" +
 	"capability\x12\x1d\n" +
 	"\n" +
 	"layout_gen\x18\x12 \x01(\rR\tlayoutGen\x12\x12\n" +
-	"\x04user\x18\x13 \x01(\rR\x04user\"~\n" +
+	"\x04user\x18\x13 \x01(\rR\x04user\x12\x1d\n" +
+	"\n" +
+	"user_group\x18< \x01(\rR\tuserGroup\"~\n" +
 	"\vReadRequest\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x16\n" +
 	"\x06length\x18\x03 \x01(\rR\x06length\x12\x12\n" +
-	"\x04lock\x18\x1e \x01(\x06R\x04lock\"\x1f\n" +
+	"\x04lock\x18\x1e \x01(\x06R\x04lock\"9\n" +
 	"\tReadReply\x12\x12\n" +
-	"\x04size\x18\x01 \x01(\x04R\x04size\"\xe8\x03\n" +
+	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x18\n" +
+	"\alimited\x18< \x01(\bR\alimited\"\xe8\x03\n" +
 	"\fWriteRequest\x12+\n" +
 	"\x06object\x18\x01 \x01(\v2\x13.strake.wire.ObjectR\x06object\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1b\n" +
