@@ -112,6 +112,8 @@ type Options struct {
 	// belongs to the caller, who closes it after the Cache.
 	Import Import
 	Owner  Owner
+	// Prolonging, if set, runs each time that called-back locks are prolonged. It must not wait.
+	Prolonging func()
 	// Seed is random, see ldlm.Config.
 	Seed uint64
 	// LockTimeout is the server's: called-back locks in use are prolonged every third of it.

@@ -115,6 +115,9 @@ func (c *Cache) prolong(now time.Duration) {
 	if len(own) == 0 {
 		return
 	}
+	if c.o.Prolonging != nil {
+		c.o.Prolonging()
+	}
 	c.spawn(func() {
 		var reply wirepb.ProlongReply
 		r := rpc.Request{Op: wire.OpProlong, Body: &wirepb.ProlongRequest{Locks: remote}, Reply: &reply}

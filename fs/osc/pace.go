@@ -2,6 +2,7 @@ package osc
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/strakefs/strake/fs/rpc"
 	"github.com/strakefs/strake/fs/wire"
@@ -16,7 +17,10 @@ import (
 // Invariant: a recall waits here only for requests under locks that are at the OST, which delays none of this client's while a lock is recalled.
 
 // pacers has one pacer for requests under a lock, and one for those that may wait for a recall.
-type pacers struct{ locked, lockless pacer }
+type pacers struct {
+	locked, lockless pacer
+	urging           atomic.Bool // the request of Urge is in flight
+}
 
 type pacer struct{ fair.Pacer }
 
@@ -102,4 +106,19 @@ func (c *OSC) excuseSender(l *line, n int) {
 	if l.queue.n > 0 {
 		c.startSenderLocked(l)
 	}
+}
+
+// Urge tells the OST that a recall of another target may be waiting for this client's requests, so that no rate limit delays them for a while.
+// It does not wait.
+func (c *OSC) Urge() {
+	c.monitor.mu.Lock()
+	defer c.monitor.mu.Unlock()
+	if c.monitor.closed || c.figs.inFlight.Load() == 0 || c.pacers.urging.Swap(true) {
+		return
+	}
+	c.wg.Go(func() {
+		defer c.pacers.urging.Store(false)
+		// After an error, the recall's next prolong urges again.
+		_ = c.o.Import.Do(&c.life, &rpc.Request{Op: wire.OpProlong, Body: &wirepb.ProlongRequest{Urgent: true}})
+	})
 }

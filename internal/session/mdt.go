@@ -38,6 +38,9 @@ type mdtLink struct {
 	client    atomic.Pointer[client.Client]
 	writeBack atomic.Pointer[writeback.Cache]
 
+	// osts is nil until the session has them.
+	osts atomic.Pointer[ostSet]
+
 	connectedBefore atomic.Bool
 	// These are from the reply to the last connect. evictAfter is how long the MDT lets this session be silent, in nanoseconds.
 	features   atomic.Uint64
@@ -82,6 +85,7 @@ func newMDTLink(d dialer, c *wirepb.Config, lease func() time.Time) (*mdtLink, e
 	name := d.statsName(l.name)
 	l.locks = lockcache.New(lockcache.Options{
 		Name: name + "-mdc", Import: l.imp, Owner: &l.owner, Seed: newSeed(), Lease: lease, Log: o.Log, Stats: o.Stats,
+		Prolonging: l.urgeOSTs,
 	})
 	l.mdc = mdc.New(mdc.Options{Import: l.imp, Locks: l.locks, Log: o.Log, Stats: o.Stats, StatsPrefix: "mdc." + stats.Element(name) + "-mdc."})
 	return l, nil

@@ -112,6 +112,7 @@ func (s *Session) start(ctx context.Context) error {
 	}
 	s.osts = newOSTSet(s.dialer, s.o.Cache, s.mdt.replayedOnOST, func() bool { return s.mdt.has(wire.FeatureOSTSpace) })
 	s.osts.start(s.StatsPrefix(), s.o.MaxEagerOSTs)
+	s.mdt.osts.Store(s.osts)
 	s.pools = newPoolList(s.mgc, &s.o)
 	s.apply(config)
 	s.mgc.Watch(s.apply)

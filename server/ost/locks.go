@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/env"
@@ -34,6 +35,8 @@ type peer struct {
 	group uint32        // of an MDT; guarded by OST.fencing
 	// ticket is that of a client's connection: see confirmations.
 	ticket atomic.Uint64
+	// urgedAt is when the client has last said that the MDT is waiting for its requests; nil for never.
+	urgedAt atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	working []fid.ObjectID        // objects that its requests work on under locks of its own, one entry each; guarded by mu
@@ -136,6 +139,7 @@ func (o *OST) serveLocks(e *env.Env, x *target.Export, c *rpc.Call) error {
 	if err := o.mayLock(e, x, c); err != nil {
 		return err
 	}
+	o.rates.noteUrgent(p, c)
 	return o.locks.Serve(e, p.locks, c)
 }
 

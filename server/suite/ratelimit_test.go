@@ -78,6 +78,36 @@ func writeAndSync(path string, data []byte) error {
 	return f.Sync()
 }
 
+// syncOverLimit has a user write data into the cache and begin an fsync. It returns when writes wait at OST 0; wait waits for the fsync.
+func (c *cluster) syncOverLimit(t *testing.T, uid int, path string, data []byte) (wait func()) {
+	oss := c.server(t, 0).name
+	before := c.limitWaits(t, oss)
+	var f *os.File
+	as(t, uid, limitedGroup, nil, func() {
+		var err error
+		f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
+		must(t, err)
+	})
+	within(t, 15*time.Second, "filling the cache", func() error {
+		_, err := f.Write(data)
+		return err
+	})
+	var syncing sync.WaitGroup
+	syncing.Go(func() {
+		defer f.Close()
+		if err := f.Sync(); err != nil {
+			t.Errorf("fsync of the limited file: %v", err)
+		}
+	})
+	must(t, poll(startTimeout, func() error {
+		if c.limitWaits(t, oss) < before+2 {
+			return retry("no write waits")
+		}
+		return nil
+	}))
+	return syncing.Wait
+}
+
 func makeDirs(t *testing.T, parent string, n int) {
 	for i := range n {
 		must(t, os.Mkdir(filepath.Join(parent, fmt.Sprint(i)), 0o755))
@@ -86,7 +116,7 @@ func makeDirs(t *testing.T, parent string, n int) {
 
 func TestRateLimits(t *testing.T) {
 	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2})
-	mgs, oss := []string{c.nodes[0].name}, c.server(t, 0).name
+	mgs := []string{c.nodes[0].name}
 	c.mustLctl(t, mgs, "set_param", "-P", "jobid_var=procname_uid")
 	data := bytes.Repeat([]byte("sixteen bytes .."), 1<<20)
 
@@ -135,32 +165,8 @@ func TestRateLimits(t *testing.T) {
 		here, there := c.limitedDir(t, "recall")
 		const writer = limitedUser + 10 // The mount does not pace this user yet, so all of the file enters its cache.
 		c.addLimit(t, "--uid", fmt.Sprint(writer), "--bandwidth", "1M")
-		before := c.limitWaits(t, oss)
-		var f *os.File
-		as(t, writer, limitedGroup, nil, func() {
-			var err error
-			f, err = os.Create(here + "/limited")
-			must(t, err)
-		})
-		defer f.Close()
 		large := bytes.Repeat(data, 3)
-		within(t, 15*time.Second, "filling the cache", func() error {
-			_, err := f.Write(large)
-			return err
-		})
-		var syncing sync.WaitGroup
-		defer syncing.Wait()
-		syncing.Go(func() {
-			if err := f.Sync(); err != nil {
-				t.Errorf("fsync of the limited file: %v", err)
-			}
-		})
-		must(t, poll(startTimeout, func() error {
-			if c.limitWaits(t, oss) < before+2 {
-				return retry("no write waits")
-			}
-			return nil
-		}))
+		defer c.syncOverLimit(t, writer, here+"/limited", large)()
 		began := time.Now()
 		within(t, 20*time.Second, "another user's write", func() error { return writeAndSync(here+"/other", data) })
 		t.Logf("another user's 16 MiB took %v", time.Since(began))
@@ -174,6 +180,29 @@ func TestRateLimits(t *testing.T) {
 		})
 		t.Logf("reading the limited file took %v", time.Since(began))
 		if log := c.server(t, 0).lastRun(); bytes.Contains(log, []byte("evict")) {
+			t.Errorf("a client was evicted:\n%s", log)
+		}
+	})
+	// The MDT recalls the layout from an fsync that would take 48 s, and evicts after ten lock timeouts.
+	t.Run("recall of the layout", func(t *testing.T) {
+		here, there := filepath.Join(c.dirs()[0], "growing"), filepath.Join(c.dirs()[1], "growing")
+		c.lfs(t, "setstripe", "-E", "64M", "-c", "1", "-i", "0", "-E", "128M", "-c", "1", "-i", "1", "-E", "-1", "-c", "1", here)
+		must(t, writeAndSync(here, data)) // It brings grant.
+		must(t, os.Chmod(here, 0o666))
+		c.mustLctl(t, mgs, "set_param", "-P", "ldlm.namespaces.mdt-*.lock_timeout=1")
+		const writer = limitedUser + 20
+		c.addLimit(t, "--uid", fmt.Sprint(writer), "--bandwidth", "1M")
+		defer c.syncOverLimit(t, writer, here, bytes.Repeat(data, 3))()
+		f, err := os.OpenFile(there, os.O_WRONLY, 0)
+		must(t, err)
+		defer f.Close()
+		began := time.Now()
+		_, err = f.WriteAt([]byte("x"), 70<<20)
+		must(t, err)
+		_, err = f.WriteAt(data[:1], 0) // Its recall ends the fsync.
+		must(t, err)
+		t.Logf("a write that changes the layout took %v", time.Since(began))
+		if log := c.nodes[0].lastRun(); bytes.Contains(log, []byte("evict")) {
 			t.Errorf("a client was evicted:\n%s", log)
 		}
 	})
@@ -203,7 +232,8 @@ func TestRateLimitsFailNoMirror(t *testing.T) {
 	if !soak() {
 		t.Skip("it waits for half a minute; set STRAKE_SOAK=1")
 	}
-	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2})
+	domains := map[string]string{"oss0": "--failure-domain a", "oss1": "--failure-domain b"}
+	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2, extra: domains})
 	here, there := filepath.Join(c.dirs()[0], "f"), filepath.Join(c.dirs()[1], "f")
 	c.lfs(t, "mirror", "create", "-N2", "-c", "1", here)
 	data := bytes.Repeat([]byte("sixteen bytes .."), 1<<20)

@@ -3868,8 +3868,10 @@ func (x *CancelReply) GetStillOpen() []uint64 {
 
 // ProlongRequest says that its sender lives and still works under these called-back locks.
 type ProlongRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Locks         []uint64               `protobuf:"fixed64,1,rep,packed,name=locks,proto3" json:"locks,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Locks []uint64               `protobuf:"fixed64,1,rep,packed,name=locks,proto3" json:"locks,omitempty"`
+	// urgent tells an OST that a recall of the MDT may be waiting for the sender's reads and writes, which rate limits are not to delay.
+	Urgent        bool `protobuf:"varint,60,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3909,6 +3911,13 @@ func (x *ProlongRequest) GetLocks() []uint64 {
 		return x.Locks
 	}
 	return nil
+}
+
+func (x *ProlongRequest) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
 }
 
 // ProlongReply names those that are not the sender's, or not called back.
@@ -14892,9 +14901,10 @@ const file_wire_proto_rawDesc = "" +
 	"\x05ended\x18\x03 \x03(\x06R\x05ended\x12\x1b\n" +
 	"\tkept_bits\x18\x04 \x03(\rR\bkeptBits\x12\x1d\n" +
 	"\n" +
-	"still_open\x18\x05 \x03(\x04R\tstillOpen\"&\n" +
+	"still_open\x18\x05 \x03(\x04R\tstillOpen\">\n" +
 	"\x0eProlongRequest\x12\x14\n" +
-	"\x05locks\x18\x01 \x03(\x06R\x05locks\"Y\n" +
+	"\x05locks\x18\x01 \x03(\x06R\x05locks\x12\x16\n" +
+	"\x06urgent\x18< \x01(\bR\x06urgent\"Y\n" +
 	"\fProlongReply\x12\x18\n" +
 	"\aunknown\x18\x01 \x03(\x06R\aunknown\x12\x10\n" +
 	"\x03slv\x18\x02 \x01(\x04R\x03slv\x12\x1d\n" +
