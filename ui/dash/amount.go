@@ -15,6 +15,15 @@ import (
 // amount is a JSON number in the field's unit, or a string as a person has typed it. One that is absent or blank changes nothing.
 type amount struct{ json.RawMessage }
 
+// text is the amount as it was written, and empty if it is not given.
+func (a amount) text() string {
+	var text string
+	if json.Unmarshal(a.RawMessage, &text) != nil {
+		return string(a.RawMessage)
+	}
+	return strings.TrimSpace(text)
+}
+
 // readAmount returns nil for an amount that is not given.
 func readAmount(what string, a amount, parse func(string) (uint64, error)) (*uint64, error) {
 	var text string

@@ -39,6 +39,7 @@ type jobsView struct {
 	Health   admin.Health `json:"health"`
 	JobidVar string       `json:"jobidVar"` // how clients name jobs
 	Jobs     []jobView    `json:"jobs"`
+	Limits   []rateLimit  `json:"limits"`
 }
 
 // jobView is what a job does on all targets.
@@ -53,6 +54,8 @@ type jobView struct {
 	WriteBytes  int64          `json:"writeBytes"`
 	ReadPerSec  *float64       `json:"readPerSec,omitempty"`
 	WritePerSec *float64       `json:"writePerSec,omitempty"`
+	WaitedMs    int64          `json:"waitedMs,omitempty"` // for rate limits, all requests together
+	Waiting     *float64       `json:"waiting,omitempty"`  // how many requests have lately waited for one, on average
 	Operations  []jobOperation `json:"operations"`
 }
 
@@ -74,6 +77,8 @@ func jobsOf(figures []JobFigures, m, before *meters) []jobView {
 		for _, o := range f.Ops {
 			one.Operations = append(one.Operations, jobOperation{o.Op, o.Samples, o.Unit, o.Min, o.Max, o.Sum})
 			switch {
+			case o.Op == "limit_wait":
+				one.WaitedMs += o.Sum / 1000
 			case o.Unit != "bytes":
 				one.Ops += o.Samples
 			case o.Op == "read_bytes":
@@ -88,6 +93,7 @@ func jobsOf(figures []JobFigures, m, before *meters) []jobView {
 		key := fmt.Sprintf("job.%t.%s.", j.Other, j.Job)
 		j.OpsPerSec = m.rate(before, key+"ops", float64(j.Ops))
 		j.ReadPerSec, j.WritePerSec = m.rate(before, key+"read", float64(j.ReadBytes)), m.rate(before, key+"write", float64(j.WriteBytes))
+		j.Waiting = m.rate(before, key+"waited", float64(j.WaitedMs)/1000)
 	}
 	return topJobs(byName, reportJobs)
 }
@@ -109,6 +115,8 @@ func addJob(byName map[string]*jobView, one *jobView) {
 	have.LastMs = max(have.LastMs, one.LastMs)
 	have.Ops, have.ReadBytes, have.WriteBytes = have.Ops+one.Ops, have.ReadBytes+one.ReadBytes, have.WriteBytes+one.WriteBytes
 	have.OpsPerSec, have.ReadPerSec, have.WritePerSec = plus(have.OpsPerSec, one.OpsPerSec), plus(have.ReadPerSec, one.ReadPerSec), plus(have.WritePerSec, one.WritePerSec)
+	have.WaitedMs += one.WaitedMs
+	have.Waiting = plus(have.Waiting, one.Waiting)
 	for _, o := range one.Operations {
 		i := slices.IndexFunc(have.Operations, func(h jobOperation) bool { return h.Op == o.Op && h.Unit == o.Unit })
 		if i < 0 {
@@ -174,11 +182,13 @@ func (f *feed) allJobs(now time.Time) jobsView {
 		for _, j := range n.Jobs {
 			if stale {
 				j.OpsPerSec, j.ReadPerSec, j.WritePerSec = nil, nil, nil
+				j.Waiting = nil
 			}
 			addJob(byName, &j)
 		}
 	}
 	v.Jobs = topJobs(byName, maxJobs)
+	v.Limits = rateLimitsOf(f.registry)
 	switch {
 	case v.JobidVar == "disable" || v.JobidVar == "":
 		v.Health.Severity, v.Health.Title = admin.Hint, "Clients do not say which job asks: set jobid_var."

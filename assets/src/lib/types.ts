@@ -356,6 +356,8 @@ export interface Job {
   readBytes: number
   readPerSec?: number
   targets: number
+  waitedMs?: number
+  waiting?: number
   writeBytes: number
   writePerSec?: number
 }
@@ -374,6 +376,7 @@ export interface Jobs {
   health: Health
   jobidVar: string
   jobs: Job[]
+  limits: RateLimit[]
 }
 
 export interface JoinRequest {
@@ -699,6 +702,26 @@ export interface QuotaUse {
   share: number
   soft: number
   used: number
+}
+
+export interface RateLimit {
+  bandwidth?: number
+  kind: string
+  match: string
+  name: string
+  ops?: number
+}
+
+export interface RateLimitChange {
+  bandwidth?: number | string
+  kind: string
+  match: string
+  name: string
+  ops?: number | string
+}
+
+export interface RateLimitRemoval {
+  name: string
 }
 
 export interface RebalanceOrder {

@@ -9,6 +9,7 @@ import { age, bytes, nanoseconds, perSecond, plural, rate, sum } from '../lib/fo
 import { here, useChoice } from '../lib/route'
 import { useStore } from '../lib/store'
 import type { Job, JobOperation } from '../lib/types'
+import { addLimit, Limits } from './job-limits'
 
 const nameOf = (j: Job): string => (j.other ? '(all others)' : j.job)
 
@@ -50,6 +51,8 @@ export function JobsPage() {
     figure('Requests', (j) => j.opsPerSec, perSecond),
     figure('Reading', (j) => j.readPerSec, rate),
     figure('Writing', (j) => j.writePerSec, rate),
+    figure('Waiting', (j) => j.waiting || undefined, (n) => n.toFixed(1)),
+    figure('Waited', (j) => j.waitedMs, age),
     figure('Operations', (j) => j.ops),
     figure('Read', (j) => j.readBytes, bytes),
     figure('Written', (j) => j.writeBytes, bytes),
@@ -59,6 +62,7 @@ export function JobsPage() {
     <>
       <Verdict health={view.health} sub={`jobid_var is ${view.jobidVar || 'not known: no client reports'}. Pick a job to see its operations.`}>
         <Cell name="Jobs at work" value={jobs.filter((j) => j.opsPerSec).length} />
+        <Cell name="Jobs over a limit" value={jobs.filter((j) => j.waiting).length} />
         <Cell name="Requests" value={total} say={perSecond} />
         <Cell name="Reading" value={sum(jobs, (j) => j.readPerSec)} say={rate} />
         <Cell name="Writing" value={sum(jobs, (j) => j.writePerSec)} say={rate} />
@@ -66,9 +70,10 @@ export function JobsPage() {
       <Table id="jobs" title="Jobs" note="the busiest first" json={api('jobs')} size={15} rows={jobs} columns={columns} empty="No job has done anything lately." tools={<ChangeButton change={naming(view.jobidVar)}>Set jobid_var</ChangeButton>} />
       {job && (
         <Details of={chosen}>
-          <Table id="job" title={chosen} note={`on ${plural(job.targets, 'target')}`} tools={<Close name="job" />} rows={(job.operations ?? []).filter((o) => o.samples > 0)} columns={operations} />
+          <Table id="job" title={chosen} note={`on ${plural(job.targets, 'target')}`} tools={<>{!job.other && <ChangeButton change={addLimit(job.job)}>Limit this job</ChangeButton>}<Close name="job" /></>} rows={(job.operations ?? []).filter((o) => o.samples > 0)} columns={operations} />
         </Details>
       )}
+      <Limits limits={view.limits ?? []} />
     </>
   )
 }
