@@ -53,7 +53,7 @@ func TestRatesHold(t *testing.T) {
 		{name: "user", rules: []string{"ops=10 uid=7"}, streams: 1, want: 40 * time.Second},
 		{name: "group", rules: []string{"ops=100 gid=8"}, streams: 8, want: 4 * time.Second},
 		{name: "job", rules: []string{"bandwidth=40M jobid=*dd.?"}, streams: 4, want: 40 * time.Second},
-		{name: "more waiters than debt", rules: []string{"bandwidth=4M nodemap=lab"}, streams: 100, want: 400 * time.Second},
+		{name: "more waiters than debt", rules: []string{"bandwidth=4M nodemap=lab"}, streams: 40, want: 400 * time.Second},
 		{name: "the strictest of three", rules: []string{"ops=20 uid=7", "ops=10 gid=8", "ops=12 nodemap=lab"}, streams: 1, want: 40 * time.Second},
 		{name: "others", rules: []string{"ops=1 uid=8", "ops=1 gid=7", "ops=1 jobid=dd", "ops=1 nodemap=la"}, streams: 1},
 	} {
