@@ -103,8 +103,8 @@ func (c *Checker) readIndex(ctx context.Context) error {
 	return nil
 }
 
-// reportIndex reports where a complete index differs from the inodes. What a lost inode would explain is left out while there are
-// structural problems. The counts are compared only if they have not moved during the check.
+// reportIndex reports where a complete index differs from the inodes. What another problem explains is left out.
+// The counts are compared only without structural problems, and if they have not moved during the check.
 func (c *Checker) reportIndex(ctx context.Context) error {
 	x := &c.index
 	if !x.before.complete {
@@ -123,11 +123,15 @@ func (c *Checker) reportIndex(ctx context.Context) error {
 			reported++
 		}
 	}
+	for _, f := range x.strays {
+		// Not any structural problem may hide a stray: on a running MDT, each round meets some that pass.
+		explains := func(p *Problem) bool { return p.Kind == ProblemRecord || (p.Structural() && p.FID == f) }
+		if !slices.ContainsFunc(c.found, explains) {
+			report(f, "the index by OST has an inode that is not there")
+		}
+	}
 	if c.hasStructural() {
 		return nil
-	}
-	for _, f := range x.strays {
-		report(f, "the index by OST has an inode that is not there")
 	}
 	still := x.before == after && x.found[0] == x.found[1]
 	switch {
