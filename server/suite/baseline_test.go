@@ -404,8 +404,10 @@ func offeredBy(t *testing.T, bin string) offer {
 
 	// Data directories, mounts and exports have random names.
 	instance := regexp.MustCompile(`strake-suite-\d+|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{16}`)
+	device := regexp.MustCompile(`^(host\.(?:net|disk)\.)[^./]+`) // Other tests add and remove the host's links and loop disks.
 	for name := range strings.Lines(c.mustLctl(t, []string{"all"}, "list_param", "-F", "-R", "*")) {
 		name = instance.ReplaceAllString(strings.TrimSpace(name), "*")
+		name = device.ReplaceAllString(name, "$1*")
 		o.parameters[name] = true // with "=" if it can be set
 		o.parameters[strings.TrimSuffix(name, "=")] = true
 	}
