@@ -43,7 +43,7 @@ func TestScaleInSmall(t *testing.T) {
 }
 
 func TestFirstWallFollowsTheFigures(t *testing.T) {
-	for inodeBytes, want := range map[float64]string{400: "targets in the MGS's configuration, reached at 13 %", 5000: "database, reached at 5 %"} {
+	for inodeBytes, want := range map[float64]string{10: "targets in the MGS's configuration, reached at 655 %", 5000: "database, reached at 5 %"} {
 		r := scaleReport{Levels: []scaleLevel{{Clients: 10, Operations: []scaleFigures{{PerSecond: 1e9 / 7200}}}},
 			Units: unitCosts{InodeDatabaseBytes: inodeBytes, DatabaseMaxBytes: 250e9}}
 		if r.extrapolate(1<<30, 4096); !strings.Contains(r.String(), want) || !strings.Contains(r.String(), "2.0 hours") {

@@ -186,6 +186,9 @@ cat >verbs <<END
 0 lctl set_param osc.*.max_dirty_mb=64
 [012] lctl health
 0 lctl lustre_build_version
+0 lctl limit_add slow --uid 5 --ops 100
+0 lctl limit_list
+0 lctl limit_del slow
 0 lctl list_nids
 0 lctl ping 0@lo
 0 lctl nodemap_activate 1
