@@ -2,6 +2,7 @@ package osc
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/strakefs/strake/fs/attr"
@@ -151,11 +152,17 @@ type syncMark struct{ instance, serial uint64 }
 // durableLocked reports whether syncs of their objects cover all changes that are kept.
 func (c *OSC) durableLocked() bool {
 	for k := c.kept.newest; k != nil; k = k.prev {
-		if mark := k.obj.synced; k.lost || mark.instance != c.kept.instance || mark.serial < k.serial {
+		if !c.syncedLocked(k) {
 			return false
 		}
 	}
 	return true
+}
+
+// syncedLocked reports whether a sync of its object covers the change.
+func (c *OSC) syncedLocked(k *kept) bool {
+	mark := k.obj.synced
+	return !k.lost && mark.instance == c.kept.instance && mark.serial >= k.serial
 }
 
 // linkLocked enters k in order. Answers come nearly in order, so the place is found from the end.
@@ -369,23 +376,39 @@ func (c *OSC) news() bool {
 	return true
 }
 
-// settleKept waits until what is kept is on disk, for a while: nobody replays it after the end of this client.
-func (c *OSC) settleKept(ctx context.Context) {
+// settleKept waits until what is kept is on disk, for a while: nobody replays it after the end of this client. It fails if a file may lose data.
+func (c *OSC) settleKept(ctx context.Context) error {
 	c.mu.Lock()
-	n, bytes := c.kept.count, c.kept.bytes
+	n := c.kept.count
 	c.mu.Unlock()
-	if n == 0 || c.Health() != Healthy && c.idle() {
-		return
+	if n == 0 || c.Health() != Healthy && c.changesAtRisk() == 0 {
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, keptFarewell)
 	defer cancel()
 	m := wirepb.ObjectSyncRequest{All: true}
 	r := rpc.Request{Op: wire.OpObjectSync, Body: &m, Reserve: true}
-	if err := c.do(ctx, &r); err != nil {
-		c.log.Warn("this client ends with answered data that is not known to be on disk", "bytes", bytes, "error", err)
-		return
+	err := c.do(ctx, &r)
+	if err == nil {
+		c.Committed(r.LastCommitted)
+		return nil
 	}
-	c.Committed(r.LastCommitted)
+	if n = c.changesAtRisk(); n == 0 {
+		return nil
+	}
+	return fmt.Errorf("osc: %s: close: the last %d changes of files may not be on its disk: %w", c.o.Name, n, err)
+}
+
+// changesAtRisk counts the kept changes that are neither durable nor of a copy that its file does without.
+func (c *OSC) changesAtRisk() (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for k := c.kept.oldest; k != nil; k = k.next {
+		if !c.syncedLocked(k) && !k.obj.Excused() {
+			n++
+		}
+	}
+	return n
 }
 
 // dropKept forgets everything.

@@ -213,11 +213,12 @@ func (c *OSC) rpcBytes() uint64 { return min(c.block, c.brw.Load(), uint64(c.max
 func (c *OSC) fullBytes() uint64 { return min(c.rpcBytes(), max(uint64(c.maxDirty.Load())/4, 1<<20)) }
 
 // Close writes back what is dirty until ctx ends, stops and waits for all goroutines. Data that could not be written is
-// lost then, which the error says. Objects must not be used afterwards.
+// lost then, and data that the OST has not committed may be; the error says so. Objects must not be used afterwards.
 func (c *OSC) Close(ctx context.Context) error {
 	err := c.flush(ctx)
+	var uncommitted error
 	if err == nil {
-		c.settleKept(ctx)
+		uncommitted = c.settleKept(ctx)
 	}
 	if c.locks != nil && err == nil && c.Health() == Healthy {
 		_, err = c.locks.Clear(ctx)
@@ -247,7 +248,7 @@ func (c *OSC) Close(ctx context.Context) error {
 	if left != 0 {
 		return fmt.Errorf("osc: %s: close: %d bytes not written: %w", c.o.Name, left, err)
 	}
-	return nil
+	return uncommitted
 }
 
 // lifetime is the context of what no caller may cancel: it ends with the OSC.

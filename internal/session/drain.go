@@ -41,3 +41,19 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	return nil
 }
+
+// commitPatience bounds the wait of Close for the MDT's commit.
+const commitPatience = 5 * time.Second
+
+// commitAtClose has the MDT commit this client's changes, which nobody replays afterwards. It fails if they may be lost.
+func (s *Session) commitAtClose(ctx context.Context) error {
+	if s.mdt == nil || !s.mdt.imp.Uncommitted() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, commitPatience)
+	defer cancel()
+	if err := s.mdt.mdc.Sync(ctx, fid.Root, true); err != nil && s.mdt.imp.Uncommitted() {
+		return fmt.Errorf("the last changes of names and small files may not be on the MDT's disk: %w", err)
+	}
+	return nil
+}

@@ -292,12 +292,15 @@ func (s *ostSet) close(ctx, flush context.Context) error {
 	s.expectLocked()
 	s.mu.Unlock()
 	var errs []error
-	for _, o := range all {
-		errs = append(errs, o.osc.Close(flush))
-	}
-	errs = append(errs, s.data.Close(ctx))
 	closed := make(chan error)
 	for _, o := range all { // In parallel, or silent OSTs would use up the time of the other targets.
+		go func() { closed <- o.osc.Close(flush) }()
+	}
+	for range all {
+		errs = append(errs, <-closed)
+	}
+	errs = append(errs, s.data.Close(ctx))
+	for _, o := range all {
 		go func() { closed <- o.imp.Close(ctx) }()
 	}
 	for range all {

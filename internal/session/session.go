@@ -241,9 +241,12 @@ func (s *Session) Close(ctx context.Context) error {
 		errs = append(errs, s.mdt.mdc.Close(ctx))
 		s.mdt.locks.Close() // The locks go with the disconnect.
 	}
+	committed := make(chan error, 1)
+	go func() { committed <- s.commitAtClose(flush) }() // In parallel, so that neither kind of server uses up the other's time.
 	if s.osts != nil {
 		errs = append(errs, s.osts.close(ctx, flush))
 	}
+	errs = append(errs, <-committed)
 	if s.mdt != nil {
 		errs = append(errs, s.mdt.imp.Close(ctx))
 	}
