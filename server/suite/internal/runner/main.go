@@ -29,6 +29,7 @@ const lessCollecting = "GOGC=400"
 
 type runner struct {
 	verbose bool
+	tempDir string // TMPDIR of the jobs
 
 	mu             sync.Mutex
 	passed, failed int // guarded by mu
@@ -41,7 +42,7 @@ func main() {
 	}
 }
 
-func run() error {
+func run() (err error) {
 	var r runner
 	only := flag.String("only", "", "run the jobs whose title, \"stage package name\", matches this `pattern`")
 	busy := flag.Int("busy", runtime.NumCPU()+1, "number of busy jobs at a time; a job never computes all the time")
@@ -60,6 +61,13 @@ func run() error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	r.tempDir = os.TempDir()
+	if dir, unmount, mountErr := mountScratch(); mountErr != nil {
+		fmt.Printf("runner: no scratch file system (%v): tests of health need %s to be less than 85 %% full\n", mountErr, r.tempDir)
+	} else {
+		r.tempDir = dir
+		defer func() { err = errors.Join(err, unmount()) }()
+	}
 
 	var together sync.WaitGroup
 	together.Go(func() { r.runClass(ctx, jobs, classBusy, *busy) })
@@ -160,7 +168,7 @@ func (r *runner) execute(ctx context.Context, j job, log string) (time.Duration,
 		"-test.short", "-test.run="+exactly(j.run), "-test.skip="+exactly(j.skip))
 	cmd.Dir, cmd.Stdout, cmd.Stderr = j.pkg, out, out
 	// By default a process under the race detector sleeps for a second at its exit, and some tests start many.
-	cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
+	cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"), "TMPDIR="+r.tempDir)
 	if j.stage == stageRace {
 		cmd.Env = append(cmd.Env, lessCollecting)
 	}
