@@ -36,7 +36,7 @@ type kept struct {
 	prev, next *kept
 }
 
-// keptLog is what is kept, in order of transno.
+// keptLog is what is kept, in order of transno. Its methods need OSC.mu.
 type keptLog struct {
 	oldest, newest *kept  // guarded by OSC.mu
 	count          int    // guarded by OSC.mu
@@ -149,20 +149,20 @@ func (c *OSC) newKeptLocked(o *Object, r *rpc.Request) *kept {
 // last_committed. A replay does them again, so the mark holds for one start of the OST.
 type syncMark struct{ instance, serial uint64 }
 
-// durableLocked reports whether syncs of their objects cover all changes that are kept.
-func (c *OSC) durableLocked() bool {
-	for k := c.kept.newest; k != nil; k = k.prev {
-		if !c.syncedLocked(k) {
+// durable reports whether syncs of their objects cover all changes that are kept.
+func (l *keptLog) durable() bool {
+	for k := l.newest; k != nil; k = k.prev {
+		if !l.synced(k) {
 			return false
 		}
 	}
 	return true
 }
 
-// syncedLocked reports whether a sync of its object covers the change.
-func (c *OSC) syncedLocked(k *kept) bool {
+// synced reports whether a sync of its object covers the change.
+func (l *keptLog) synced(k *kept) bool {
 	mark := k.obj.synced
-	return !k.lost && mark.instance == c.kept.instance && mark.serial >= k.serial
+	return !k.lost && mark.instance == l.instance && mark.serial >= k.serial
 }
 
 // linkLocked enters k in order. Answers come nearly in order, so the place is found from the end.
@@ -404,7 +404,7 @@ func (c *OSC) changesAtRisk() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for k := c.kept.oldest; k != nil; k = k.next {
-		if !c.syncedLocked(k) && !k.obj.Excused() {
+		if !c.kept.synced(k) && !k.obj.Excused() {
 			n++
 		}
 	}

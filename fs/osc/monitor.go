@@ -182,7 +182,7 @@ func (c *OSC) reportUnreachable() (dispensable bool) {
 func (c *OSC) idle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.live.n.Load() == 0 && c.dirty+c.pending == 0 && c.oldest == nil && c.durableLocked()
+	return c.live.n.Load() == 0 && c.dirty+c.pending == 0 && c.oldest == nil && c.kept.durable()
 }
 
 // review ends the Waits that are due, and reports whether the monitor has to go on.
