@@ -135,6 +135,8 @@ type node struct {
 	err  error         // result of the wait, valid when done is closed
 	// killed says that the process was ended without a warning, ever.
 	killed bool
+	// cluster is nil for a node that no cluster lists.
+	cluster *cluster
 }
 
 var (
@@ -575,7 +577,7 @@ func (c *cluster) add(name, web string, opts clusterOptions, args []string, data
 		defaults = append(defaults, "STRAKE_WAKEUP_LATENCY=off")
 	}
 	c.nodes = append(c.nodes, &node{
-		name: name, args: args, http: web, data: data,
+		cluster: c, name: name, args: args, http: web, data: data,
 		env: slices.Concat(defaults, os.Environ(), opts.env),
 		log: filepath.Join(c.base, name+".log"),
 	})
@@ -589,6 +591,7 @@ func newNode(name, dir string, args ...string) *node {
 // addCommand describes a node that gets none of the flags and variables of add, for a test of what a user types.
 func (c *cluster) addCommand(name string, args ...string) *node {
 	n := newNode(name, c.base, args...)
+	n.cluster = c
 	c.nodes = append(c.nodes, n)
 	return n
 }
@@ -692,7 +695,7 @@ func (c *cluster) alive() error {
 func (c *cluster) stop() error {
 	var errs []error
 	for _, n := range slices.Backward(c.nodes) {
-		if err := n.stop(syscall.SIGTERM, stopTimeout); err != nil {
+		if err := n.leave(); err != nil {
 			errs = append(errs, err)
 		}
 		if n.mnt != "" && isMounted(n.mnt) {
@@ -1012,7 +1015,25 @@ func (n *node) stop(sig syscall.Signal, limit time.Duration) error {
 // terminate stops the node in order.
 func (n *node) terminate(t testing.TB) {
 	t.Helper()
-	must(t, n.stop(syscall.SIGTERM, stopTimeout))
+	must(t, n.leave())
+}
+
+// leave stops the node by SIGTERM. A client that outlives a server says so with status 1, unless it has heard of its last commit before. That
+// depends on timing, so both are right.
+func (n *node) leave() error {
+	err := n.stop(syscall.SIGTERM, stopTimeout)
+	if err == nil || n.cluster == nil || cmdStatus(n.err) != 1 {
+		return err
+	}
+	_, message, _ := strings.Cut(string(n.lastRun()), "strake: stop: ")
+	unconfirmed := strings.Contains(message, "may not be on") && !strings.Contains(message, "not written")
+	serverGone := slices.ContainsFunc(n.cluster.nodes, func(other *node) bool {
+		return other != n && other.cmd == nil && slices.Contains(other.args, "--data")
+	})
+	if unconfirmed && serverGone {
+		return nil
+	}
+	return err
 }
 
 // kill ends the node at once.

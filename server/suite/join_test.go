@@ -131,6 +131,7 @@ func TestNewAdministratorJoinsThreeNodes(t *testing.T) {
 	if name == nil || strings.Count(list, "valid") != 4 {
 		t.Fatal(list)
 	}
+	run(t, "", bin, "lfs", "sync", at("mnt")) // A revoked client cannot learn of commits, and would end with status 1.
 	admin("node", "revoke", name[1])
 	c.atMDS(t, 0, "was revoked from the file system", "get_param", "events")
 	within(t, startTimeout, "a revoked client's mkdir", func() error {
