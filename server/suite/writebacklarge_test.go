@@ -244,7 +244,14 @@ func (m *mounts) newMountSparesItsPredecessor(t *testing.T, here, there string) 
 		m.crash(t, oss)
 	}
 	m.startClient(t, 0)
-	time.Sleep(time.Second) // It connects to the OSTs in the background.
+	must(t, poll(startTimeout, func() error { // The new client connects in the background.
+		for _, oss := range []string{"oss0", "oss1"} {
+			if exports := m.param(t, oss, "obdfilter.*.exports"); !strings.Contains(exports, fmt.Sprintf("(pid %d)", successor.cmd.Process.Pid)) {
+				return retry("%s has these exports: %s", oss, exports)
+			}
+		}
+		return nil
+	}))
 	old.signal(t, unix.SIGCONT)
 	must(t, old.awaitExit())
 	wantLargeFiles(t, there, 1, content)
