@@ -143,13 +143,16 @@ func (t *Target) restore() error {
 	t.instance = max(last+1, uint64(time.Now().UnixNano()))
 	tx := t.o.Device.Begin(e)
 	tx.Put(t.o.Clients, instanceKey, binary.BigEndian.AppendUint64(nil, t.instance))
+	if kept {
+		// The point is of KeepPoint, or of an earlier window that was not ended: what that had replayed counts as far as the point.
+		// The device's own number may be of this start by now, and so above changes that were lost.
+		t.restart = wire.Transno(point)
+	}
 	t.recovery.point = t.restart
 	switch wait := t.o.ReplayWindow > 0 && slices.ContainsFunc(t.Exports(), (*Export).waitedFor); {
 	case wait && !kept:
 		t.putPoint(tx, e, t.restart)
-	case wait:
-		t.recovery.point = wire.Transno(point) // Of KeepPoint, or an earlier window was not ended: what it had replayed counts as far as that.
-	case kept:
+	case !wait && kept:
 		tx.Delete(t.o.Clients, pointKey)
 	}
 	n, err := Publish(t.o.Device, tx)
