@@ -65,11 +65,11 @@ func (p *params) register(reg *stats.Registry, at string) {
 		set        func(l *lov.ReadAhead, n int64)
 	}{
 		{"max_read_ahead_mb", "Data in MiB that is read ahead and not read yet, in all files; 0 reads nothing ahead.",
-			func(l *lov.ReadAhead) int64 { return l.Max },
+			func(l *lov.ReadAhead) int64 { return min(l.Max, p.cache.Limit()) },
 			func(*lov.ReadAhead) int64 { return p.cache.Limit() },
 			func(l *lov.ReadAhead, n int64) { l.Max, l.PerFile = n, min(l.PerFile, n) }},
 		{"max_read_ahead_per_file_mb", "The same of one open file, at most max_read_ahead_mb.",
-			func(l *lov.ReadAhead) int64 { return l.PerFile },
+			func(l *lov.ReadAhead) int64 { return min(l.PerFile, p.cache.Limit()) },
 			func(l *lov.ReadAhead) int64 { return l.Max },
 			func(l *lov.ReadAhead, n int64) { l.PerFile = n }},
 	} {

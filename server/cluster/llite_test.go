@@ -348,6 +348,8 @@ func TestLliteParameters(t *testing.T) {
 	expect("max_read_ahead_mb", "65")
 	expect("max_read_ahead_per_file_mb", "8")
 	expect("statahead_max", "0")
+	must(t, set("max_cached_mb", "32"))
+	expect("max_read_ahead_mb", "32")
 	if text := l.text("max_cached_mb"); !strings.Contains(text, "max_cached_mb: 128\n") {
 		t.Errorf("after the change: %s", text)
 	}
