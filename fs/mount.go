@@ -132,7 +132,7 @@ func (m *Mount) source() string {
 // Done is closed when the kernel's side is gone, by Unmount or by umount(8).
 func (m *Mount) Done() <-chan struct{} { return m.kernel.Done() }
 
-// Wait returns when the kernel's side is gone and the servers have all deferred changes, or when the mount has been stopped.
+// Wait returns when the kernel's side is gone and all deferred changes are on the servers' disks, or when the mount has been stopped.
 func (m *Mount) Wait() {
 	<-m.Done()
 	m.session.Drain()

@@ -303,6 +303,9 @@ func (c *OSC) tell(list []*Object, err error) {
 		}
 		told[o] = true
 		c.log.Warn("answered data may be lost", "object", o.id, "error", err)
+		if c.o.Lost != nil && !o.Excused() {
+			c.o.Lost()
+		}
 		o.mu.Lock()
 		o.holder.WriteFailed(o.fail("replay", 0, err))
 		o.mu.Unlock()
@@ -381,7 +384,7 @@ func (c *OSC) settleKept(ctx context.Context) error {
 	c.mu.Lock()
 	n := c.kept.count
 	c.mu.Unlock()
-	if n == 0 || c.Health() != Healthy && c.changesAtRisk() == 0 {
+	if n == 0 || c.Health() != Healthy && !c.isAtRisk() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, keptFarewell)
@@ -393,22 +396,22 @@ func (c *OSC) settleKept(ctx context.Context) error {
 		c.Committed(r.LastCommitted)
 		return nil
 	}
-	if n = c.changesAtRisk(); n == 0 {
+	if !c.isAtRisk() {
 		return nil
 	}
-	return fmt.Errorf("osc: %s: close: the last %d changes of files may not be on its disk: %w", c.o.Name, n, err)
+	return fmt.Errorf("the last writes may not be on the disk of %s: %w", c.o.Name, err)
 }
 
-// changesAtRisk counts the kept changes that are neither durable nor of a copy that its file does without.
-func (c *OSC) changesAtRisk() (n int) {
+// isAtRisk reports whether a kept change is not durable. Changes of mirror copies that were given up do not count.
+func (c *OSC) isAtRisk() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for k := c.kept.oldest; k != nil; k = k.next {
 		if !c.kept.synced(k) && !k.obj.Excused() {
-			n++
+			return true
 		}
 	}
-	return n
+	return false
 }
 
 // dropKept forgets everything.

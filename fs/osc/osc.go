@@ -61,6 +61,8 @@ type Options struct {
 	// Replayed hears of the files whose changes were said again to an OST that was started again, each once: it may count their blocks
 	// anew. Before that it hears of those that were changed last, for the same reason. It must not wait. It may be nil.
 	Replayed func(files []fid.FID)
+	// Lost hears of each object whose answered changes the OST may have lost, and does not take back. It must not wait. It may be nil.
+	Lost func()
 	// Neighbours lists the OSCs of the other OSTs that the same server has. It may be nil.
 	Neighbours func() []*OSC
 	// Log may be nil.
@@ -216,10 +218,7 @@ func (c *OSC) fullBytes() uint64 { return min(c.rpcBytes(), max(uint64(c.maxDirt
 // lost then, and data that the OST has not committed may be; the error says so. Objects must not be used afterwards.
 func (c *OSC) Close(ctx context.Context) error {
 	err := c.flush(ctx)
-	var uncommitted error
-	if err == nil {
-		uncommitted = c.settleKept(ctx)
-	}
+	uncommitted := c.settleKept(ctx)
 	if c.locks != nil && err == nil && c.Health() == Healthy {
 		_, err = c.locks.Clear(ctx)
 	}

@@ -178,6 +178,7 @@ type Import struct {
 	replayed     atomic.Uint64 // the last transno of a replay
 	noticed      atomic.Uint64 // see NewInstance
 	evictions    atomic.Uint64
+	givenUp      atomic.Int64
 	heard        atomic.Int64  // see LastHeard
 	progress     atomic.Uint64 // see QueueProgress
 	limitNotices atomic.Uint64 // queue notices with wire.FlagLimited
@@ -355,6 +356,9 @@ func (i *Import) State() State {
 
 // LastCommitted is the newest last_committed that the target has told.
 func (i *Import) LastCommitted() wire.Transno { return wire.Transno(i.committed.Load()) }
+
+// GivenUp counts the answered changes that will not be replayed, although no commit is known: by an eviction, or by a refused replay.
+func (i *Import) GivenUp() int64 { return i.givenUp.Load() }
 
 // Uncommitted reports whether the import keeps requests for replay.
 func (i *Import) Uncommitted() bool {

@@ -380,6 +380,7 @@ func (d *driver) fail() {
 	lost := 0
 	if d.i.kept != nil && d.i.table.settle(d.i.life) == nil {
 		lost = d.i.kept.clear()
+		d.i.givenUp.Add(int64(lost))
 	}
 	d.i.log.Warn("evicted by the target; what was in flight has failed", "given_up", lost)
 	d.i.o.Stats.Note(stats.Event{Kind: stats.EventEviction, Trouble: 1, Subject: d.i.o.Peer, Title: "found out that " + d.i.o.Target + " had evicted it",

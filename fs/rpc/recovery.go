@@ -235,6 +235,7 @@ func (i *Import) replay(ctx context.Context, v *Recovery, after wire.Transno) er
 // refuse tells of a request that is lost for good.
 func (i *Import) refuse(ref logRef, err error) {
 	i.stats.refused.Inc()
+	i.givenUp.Add(1)
 	i.log.Warn("a change that was answered is lost: the target cannot repeat it", "op", ref.e.op.String(),
 		"transno", uint64(ref.e.transno), "error", err)
 	if i.o.OnRefused != nil {

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -12,12 +13,13 @@ import (
 // client could replay what a server has answered but not committed. Close reports what Drain could not store.
 // Precondition: no application calls any more.
 func (s *Session) Drain() {
+	s.beginStop()
 	if s.writeBack == nil {
 		return
 	}
 	s.drained.Do(func() {
 		slow := time.AfterFunc(drainPatience, func() {
-			s.o.Log.Info("unmounted: the client stays until the servers have stored its changes; a second SIGTERM or Ctrl-C discards them")
+			s.o.Log.Info("unmounted: the client stays until the servers have stored its changes; SIGTERM or Ctrl-C twice discards them")
 		})
 		defer slow.Stop()
 		s.writeBack.Drain()
@@ -56,4 +58,28 @@ func (s *Session) commitAtClose(ctx context.Context) error {
 		return fmt.Errorf("the last changes of names and small files may not be on the MDT's disk: %w", err)
 	}
 	return nil
+}
+
+// losses counts the times that answered changes were given up, because a target did not take their replay.
+func (s *Session) losses() (n int64) {
+	if s.mdt != nil {
+		n += s.mdt.imp.GivenUp()
+	}
+	if s.osts != nil {
+		n += s.osts.lost.Load()
+	}
+	return n
+}
+
+// beginStop marks the time from which no application can hear of a loss any more.
+func (s *Session) beginStop() {
+	s.stopping.Do(func() { s.lostBefore = s.losses() })
+}
+
+// lostSinceStop fails if changes were given up after beginStop.
+func (s *Session) lostSinceStop() error {
+	if s.losses() == s.lostBefore {
+		return nil
+	}
+	return errors.New("the last changes were lost during the stop: a server has not taken them back; check the files that were written last")
 }

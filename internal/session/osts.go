@@ -64,6 +64,7 @@ type ostSet struct {
 
 	eagerMax atomic.Int64 // the parameter max_eager_osts
 	onDemand atomic.Bool  // changed under mu
+	lost     atomic.Int64 // the calls of osc.Options.Lost
 
 	// life ends with stop, which waits for the goroutine in tending.
 	life    context.Context
@@ -203,6 +204,7 @@ func (s *ostSet) newOST(t *wirepb.Target, addresses []string) (*ost, error) {
 		Import: o.imp, Index: layout.OSTIndex(t.Index), Name: s.dialer.statsName(o.name), Cache: s.cache,
 		Locks:       &osc.LockOptions{Seed: newSeed(), Lease: o.lease},
 		Replayed:    s.replayed,
+		Lost:        func() { s.lost.Add(1) },
 		MaxInFlight: ostInFlight,
 		Neighbours:  func() []*osc.OSC { return s.neighboursOf(o) },
 		Log:         s.log, Stats: options.Stats,

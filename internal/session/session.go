@@ -81,6 +81,8 @@ type Session struct {
 	client    *client.Client
 	writeBack *writeback.Cache
 
+	stopping    sync.Once
+	lostBefore  int64 // losses when the stop began; set by stopping
 	drained     sync.Once
 	uncommitted atomic.Pointer[error] // why Drain has failed
 }
@@ -210,6 +212,9 @@ func (s *Session) StatsPrefix() string { return fmt.Sprintf("llite.%s-%d.", s.o.
 // A session that does not disconnect keeps its locks from others for a while.
 const disconnectTime = 3 * time.Second
 
+// commitTime is the part of disconnectTime in which the healthy targets commit, after the write-back to another one has used up its time.
+const commitTime = time.Second
+
 // Abandon is Close after a start that has failed. ctx may have ended: the servers have exports all the same.
 func (s *Session) Abandon(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), disconnectTime)
@@ -219,11 +224,14 @@ func (s *Session) Abandon(ctx context.Context) {
 
 // Close writes back what is deferred or dirty, and disconnects, within ctx. It is called once.
 func (s *Session) Close(ctx context.Context) error {
+	s.beginStop()
 	var errs []error
 	if err := s.uncommitted.Load(); err != nil {
 		errs = append(errs, *err)
 	}
-	flush, cancel := beforeDisconnect(ctx)
+	flush, cancel := endEarlier(ctx, disconnectTime)
+	defer cancel()
+	commit, cancel := endEarlier(ctx, disconnectTime-commitTime)
 	defer cancel()
 	if s.writeBack != nil {
 		errs = append(errs, s.writeBack.Close(flush))
@@ -242,11 +250,11 @@ func (s *Session) Close(ctx context.Context) error {
 		s.mdt.locks.Close() // The locks go with the disconnect.
 	}
 	committed := make(chan error, 1)
-	go func() { committed <- s.commitAtClose(flush) }() // In parallel, so that neither kind of server uses up the other's time.
+	go func() { committed <- s.commitAtClose(commit) }()
 	if s.osts != nil {
-		errs = append(errs, s.osts.close(ctx, flush))
+		errs = append(errs, s.osts.close(ctx, commit))
 	}
-	errs = append(errs, <-committed)
+	errs = append(errs, <-committed, s.lostSinceStop())
 	if s.mdt != nil {
 		errs = append(errs, s.mdt.imp.Close(ctx))
 	}
@@ -256,11 +264,11 @@ func (s *Session) Close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// beforeDisconnect is ctx, ended early enough to leave time for the disconnects.
-func beforeDisconnect(ctx context.Context) (context.Context, context.CancelFunc) {
+// endEarlier is ctx with a deadline that is earlier by margin, or by half of the time that is left.
+func endEarlier(ctx context.Context, margin time.Duration) (context.Context, context.CancelFunc) {
 	end, ok := ctx.Deadline()
 	if !ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithDeadline(ctx, end.Add(-min(disconnectTime, time.Until(end)/2)))
+	return context.WithDeadline(ctx, end.Add(-min(margin, time.Until(end)/2)))
 }

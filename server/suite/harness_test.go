@@ -1018,8 +1018,8 @@ func (n *node) terminate(t testing.TB) {
 	must(t, n.leave())
 }
 
-// leave stops the node by SIGTERM. A client that outlives a server says so with status 1, unless it has heard of its last commit before. That
-// depends on timing, so both are right.
+// leave stops the node by SIGTERM. If a server has gone first, a client may not know that its last changes are committed, and then ends with
+// status 1. Whether it knows depends on timing, so that status is accepted.
 func (n *node) leave() error {
 	err := n.stop(syscall.SIGTERM, stopTimeout)
 	if err == nil || n.cluster == nil || cmdStatus(n.err) != 1 {

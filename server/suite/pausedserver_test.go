@@ -44,7 +44,7 @@ func TestPausedServersEvictNobody(t *testing.T) {
 // pausedLimit is the lock timeout, and the replay window, that the servers' pause outlasts in the tests below.
 const pausedLimit = 10 * time.Second
 
-// pauseServers stops all servers for longer than pausedLimit. The stopped client goes on when they have had time to evict it.
+// pauseServers stops all servers for longer than pausedLimit. A second after them it resumes the client, which the caller has stopped.
 func (m *mounts) pauseServers(t *testing.T, client *node) {
 	t.Helper()
 	signal := func(s unix.Signal) {
@@ -78,6 +78,9 @@ func TestPauseOfServersExtendsACallback(t *testing.T) {
 		}
 		return nil
 	}))
+	if len(written) > 0 {
+		t.Fatalf("the write has not waited for the stopped client: %v", <-written)
+	}
 	m.pauseServers(t, holder)
 	within(t, time.Minute, "the write", func() error { return <-written })
 	if n := m.evictions(t); n > 0 {

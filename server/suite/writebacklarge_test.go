@@ -171,8 +171,16 @@ func (m *mounts) stopWithDeferredChanges(t *testing.T, here string, content []by
 	return client
 }
 
-// awaitExit returns how the node's process has ended. Signal 0 is no signal.
-func (n *node) awaitExit() error { return n.stop(0, startTimeout) }
+// awaitExit returns how the node's process has ended, which it may have already.
+func (n *node) awaitExit() error {
+	select {
+	case <-n.done:
+		n.cmd = nil
+		return n.err
+	case <-time.After(startTimeout):
+		return n.stop(0, 0) // Signal 0 is no signal.
+	}
+}
 
 // stoppedClientWaitsForTheOSTs: the OSTs take longer than the stop of a client without deferred changes may.
 func (m *mounts) stoppedClientWaitsForTheOSTs(t *testing.T, here, there string) {
@@ -265,9 +273,7 @@ func (m *mounts) exitStatusTellsOfALoss(t *testing.T, here, _ string) {
 	must(t, os.WriteFile(here+"/f0", largeContent()[:200_000], 0o644))
 	client := m.client(t, 0)
 	client.said(t, "deferred changes are lost", 1)
-	if err := client.stop(unix.SIGTERM, stopTimeout); err == nil {
-		t.Error("the exit status is 0")
-	}
+	wantFailedStop(t, client, unix.SIGTERM, "strake: stop: ")
 	m.startClient(t, 0)
 }
 

@@ -13,6 +13,7 @@
 // alone.
 //
 // Signals: the first SIGTERM or SIGINT stops the node in the stop limit (10 s), a second one leaves at once.
+// Only the wait for a write-back mount's deferred changes has no limit.
 // SIGHUP has it read its configuration again.
 //
 // Invariant: no file of a mount that this process serves is touched here after the mount is up.

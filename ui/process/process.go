@@ -237,7 +237,7 @@ func (p *Process) Wait() error {
 	}
 }
 
-// Drain takes the mounts with write-back from their users, and waits until the servers have their deferred changes. Stop must follow.
+// Drain takes the mounts with write-back from their users, and waits until their deferred changes are on the servers' disks. Stop must follow.
 func (p *Process) Drain(guard mountpoint.Guard) {
 	var drains sync.WaitGroup // No mount may take further changes while another waits.
 	for _, m := range p.mounts {
