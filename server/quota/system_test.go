@@ -27,6 +27,10 @@ type system struct {
 	dev    *memdev.Device
 	inodes *quota.Book
 	osts   []*ost
+	// commitTime and resendTime are added to each commit, and to each pause before a write comes again.
+	commitTime, resendTime time.Duration
+	// deadline, unless zero, ends the writes that come again and again.
+	deadline time.Time
 
 	mu     sync.Mutex
 	master *qmt.Master // replaced when it is started again; guarded by mu
@@ -104,7 +108,7 @@ func (s *system) start() {
 	s.dev = dev
 	var master *qmt.Master
 	s.inodes = quota.NewBook(func(a *quota.Account) { master.Opened(a) })
-	master, err = qmt.New(qmt.Options{Device: dev, Tables: qmt.TablesAt(0), FSName: "strake", Target: "strake-MDT0000", Inodes: s.inodes,
+	master, err = qmt.New(qmt.Options{Device: slowDevice{dev, s}, Tables: qmt.TablesAt(0), FSName: "strake", Target: "strake-MDT0000", Inodes: s.inodes,
 		Slaves: func() []qmt.Slave {
 			all := make([]qmt.Slave, len(s.osts))
 			for i, o := range s.osts {
@@ -236,9 +240,9 @@ func (c *client) through(o quota.Owner, n int64) error {
 	var adm qsd.Admission
 	for {
 		err := c.o.slave.Admit(a, n, &adm)
-		if errors.Is(err, status.Again) {
+		if s := c.o.s; errors.Is(err, status.Again) && (s.deadline.IsZero() || time.Now().Before(s.deadline)) {
 			adm.Asked = qsd.AskedBefore
-			time.Sleep(2 * time.Millisecond)
+			time.Sleep(2*time.Millisecond + s.resendTime)
 			continue
 		}
 		if err != nil {

@@ -14,8 +14,12 @@ import (
 
 // Ask answers an OST that needs more of an id's limit. It waits for other OSTs where they have to give something back, until ctx ends.
 func (m *Master) Ask(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
-	if err := m.decide(ctx, ost, q, r); err != nil {
+	granted, err := m.decide(ctx, ost, q, r)
+	if err != nil {
 		return err
+	}
+	if granted != nil {
+		defer granted.replies.Done()
 	}
 	// The next master would give away again what it does not find stored. Asks of other OSTs share this commit, as the turn is free.
 	if r.Free || r.Share > q.Share {
@@ -24,46 +28,47 @@ func (m *Master) Ask(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wir
 	return nil
 }
 
-// decide is Ask without the commit.
-func (m *Master) decide(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) error {
+// decide is Ask without the commit. If it grants a share, it returns the entry, in whose replies the caller then counts.
+func (m *Master) decide(ctx context.Context, ost uint32, q *wirepb.QuotaAsk, r *wirepb.QuotaAskReply) (granted *entry, err error) {
 	id := quota.ID{Kind: quota.Kind(q.Kind), Num: q.Id}
 	if q.Kind > 255 || !id.Kind.Valid() || !id.Limited() {
-		return status.Errorf(status.Protocol, "quota: a question about %v", id)
+		return nil, status.Errorf(status.Protocol, "quota: a question about %v", id)
 	}
 	e := m.find(id)
 	if e == nil {
 		r.Free, r.Serial = true, m.next(q.Serial)
-		return nil
+		return nil, nil
 	}
 	if !e.begin(ctx) {
-		return ctx.Err()
+		return nil, ctx.Err()
 	}
 	defer e.end()
 	if e.get().space.None() {
 		r.Free, r.Serial = true, m.next(q.Serial)
-		return nil
+		return nil, nil
 	}
 	m.figs.asked.Inc()
 	e.told(ost, held{share: clamp(q.Share), used: clamp(q.Used), serial: q.Serial})
 	p, err := m.divide(ctx, e, ost, clamp(q.Need), q.Pre)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := m.saveShare(id, ost, p.share); err != nil { // First, so that whoever sees the share can wait for its commit.
-		return err
+		return nil, err
 	}
 	serial := m.next(q.Serial)
 	if e.grant(ost, p, serial) {
 		m.watch(e)
 		if err := m.save(id, e.get()); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	r.Share, r.Denied, r.Serial = uint64(max(0, p.share)), p.denied, serial
 	if p.denied && !q.Pre {
 		m.figs.denied.Inc()
 	}
-	return nil
+	e.replies.Add(1)
+	return e, nil
 }
 
 func clamp(n uint64) int64 { return int64(min(n, quota.Unlimited/4)) }
@@ -161,6 +166,7 @@ func (m *Master) catchUp(ctx context.Context) bool {
 // recall asks every OST for what it has of an id's limit and does not use. One that does not answer keeps what it has.
 // Precondition: the caller has the entry's turn.
 func (m *Master) recall(ctx context.Context, e *entry) {
+	e.replies.Wait()
 	ctx, cancel := context.WithTimeout(ctx, recallLimit)
 	defer cancel()
 	m.figs.recalls.Inc()

@@ -12,6 +12,8 @@
 //
 // Invariant: an OST hears of a larger share only after its commit.
 //
+// Invariant: no recall begins while a grant waits for its commit. It would void the grant, and OSTs near a limit would do that to each other for ever.
+//
 // Invariant: the grace time of a soft limit begins only when the limit is passed for sure.
 //
 // Lock order: entry.turn; Master.mu; entry.mu. Neither mutex is held across a call, a commit or another entry's.

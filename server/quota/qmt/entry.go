@@ -2,6 +2,7 @@ package qmt
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/strakefs/strake/fs/wire/wirepb"
@@ -31,6 +32,8 @@ type entry struct {
 	id quota.ID
 	// turn is taken by who decides on space; asking OSTs belongs to that.
 	turn chan struct{}
+	// replies counts the grants that wait for their commit. Only the holder of the turn adds to it, or waits for it.
+	replies sync.WaitGroup
 
 	mu     roomMutex
 	limits limits          // guarded by mu
