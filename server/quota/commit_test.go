@@ -57,16 +57,17 @@ func (d slowDevice) WaitCommitted(ctx context.Context, n store.Transno) error {
 
 // TestWritersReachTheLimitHoweverSlow: the OSTs compete for the last of a limit. Each one's request recalls what the others have just been granted.
 func TestWritersReachTheLimitHoweverSlow(t *testing.T) {
-	for name, c := range map[string]struct{ commit, resend time.Duration }{
+	for name, c := range map[string]struct{ commit, reply, resend time.Duration }{
 		"slow commits": {commit: 200 * time.Millisecond},
 		"slow resends": {resend: 700 * time.Millisecond},
-		"both":         {commit: 200 * time.Millisecond, resend: 700 * time.Millisecond},
+		"slow replies": {reply: 20 * time.Millisecond},
+		"all":          {commit: 200 * time.Millisecond, reply: 20 * time.Millisecond, resend: 700 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSystem(t, 4)
 				defer s.close()
-				s.commitTime, s.resendTime = c.commit, c.resend
+				s.commitTime, s.replyTime, s.resendTime = c.commit, c.reply, c.resend
 				fillLimit(t, s)
 			})
 		})
@@ -79,7 +80,7 @@ func fillLimit(t *testing.T, s *system) {
 	user := quota.ID{Kind: quota.User, Num: 7}
 	s.limit(user, 0, limit)
 	began := time.Now()
-	s.deadline = began.Add(2 * time.Minute)
+	s.deadline = began.Add(time.Minute)
 	var all sync.WaitGroup
 	for i := range writers {
 		c := s.osts[i%len(s.osts)].join()

@@ -27,8 +27,8 @@ type system struct {
 	dev    *memdev.Device
 	inodes *quota.Book
 	osts   []*ost
-	// commitTime and resendTime are added to each commit, and to each pause before a write comes again.
-	commitTime, resendTime time.Duration
+	// These are added to each commit, to the way of each reply of the master, and to each pause before a write comes again.
+	commitTime, replyTime, resendTime time.Duration
 	// deadline, unless zero, ends the writes that come again and again.
 	deadline time.Time
 
@@ -86,6 +86,7 @@ func (o *ost) start(limited []quota.ID) {
 			o.s.mu.Lock()
 			master := o.s.master
 			o.s.mu.Unlock()
+			defer time.Sleep(o.s.replyTime)
 			return master.Ask(ctx, o.number, m, r)
 		},
 		Save: func(id quota.ID, limited bool) error {

@@ -174,7 +174,8 @@ func (m *Master) recall(ctx context.Context, e *entry) {
 	m.each(func(s Slave) {
 		serial := m.nextFor(s)
 		var r wirepb.QuotaSlaveReply
-		err := s.Quota(ctx, &wirepb.QuotaSlaveRequest{Serial: serial, Recall: []*wirepb.QuotaID{e.message()}}, &r)
+		q := wirepb.QuotaSlaveRequest{Serial: serial, After: e.serialOf(s.Number()), Recall: []*wirepb.QuotaID{e.message()}}
+		err := s.Quota(ctx, &q, &r)
 		if err != nil || len(r.Shares) != 1 {
 			m.o.Log.Debug("calling shares back", "ost", s.Name(), "id", e.id, "err", err)
 			return

@@ -12,7 +12,8 @@
 //
 // Invariant: an OST hears of a larger share only after its commit.
 //
-// Invariant: no recall begins while a grant waits for its commit. It would void the grant, and OSTs near a limit would do that to each other for ever.
+// Invariant: no recall overtakes a reply. The recall would void the reply, and OSTs near a limit would do that to each other for ever. So a recall
+// waits here for the commits of grants, and at the OST for the reply that it names.
 //
 // Invariant: the grace time of a soft limit begins only when the limit is passed for sure.
 //

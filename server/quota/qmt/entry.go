@@ -78,6 +78,13 @@ func (e *entry) told(ost uint32, h held) {
 	}
 }
 
+// serialOf is the serial of the master's last word to an OST.
+func (e *entry) serialOf(ost uint32) uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.shares[ost].serial
+}
+
 // uses takes in what an OST charges the id.
 func (e *entry) uses(ost uint32, used int64) {
 	e.mu.Lock()

@@ -19,7 +19,8 @@ type hold struct {
 	serial  uint64
 	// recalls counts the callbacks under way: no allowance is given meanwhile.
 	recalls int
-	asking  bool
+	// asking is closed and set to nil when the open question ends.
+	asking chan struct{}
 	// denied is the master's last word to the write that has asked, which is about to come again: there was no more.
 	denied bool
 	// promised bytes are kept for a write that has asked for them, until kept: it may still need another id's.
@@ -115,7 +116,7 @@ func (h *hold) takeBack(n int64) {
 func (h *hold) low(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return !h.asking && now.After(h.quiet) && h.spareLocked() < askAhead
+	return h.asking == nil && now.After(h.quiet) && h.spareLocked() < askAhead
 }
 
 // question is what to ask the master for, 0 for nothing: one question at a time.
@@ -129,14 +130,14 @@ type question struct {
 func (h *hold) ask(n int64, pre bool) (q question, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.asking || h.recalls > 0 && pre {
+	if h.asking != nil || h.recalls > 0 && pre {
 		return q, false
 	}
 	spare := h.spareLocked()
 	if !pre && spare >= n {
 		return q, false
 	}
-	h.asking = true
+	h.asking = make(chan struct{})
 	used := h.acc.Bytes.Load() + h.pending + h.allowed
 	return question{need: n, share: h.share, used: used, serial: h.serial, pre: pre}, true
 }
@@ -152,7 +153,7 @@ type answer struct {
 func (h *hold) answered(n int64, q question, r answer, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.asking = false
+	h.endQuestionLocked()
 	if r.serial < h.serial {
 		return
 	}
@@ -176,7 +177,29 @@ func (h *hold) answered(n int64, q question, r answer, now time.Time) {
 func (h *hold) unanswered() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.asking = false
+	h.endQuestionLocked()
+}
+
+func (h *hold) endQuestionLocked() {
+	close(h.asking)
+	h.asking = nil
+}
+
+// replyPatience bounds the wait for a reply that the master has sent. If that was lost, the open question is a newer one, which waits for the recall.
+const replyPatience = time.Second
+
+// awaitReply waits until the master's reply with a serial has been taken in.
+func (h *hold) awaitReply(serial uint64) {
+	h.mu.Lock()
+	asking, heard := h.asking, h.serial >= serial
+	h.mu.Unlock()
+	if asking == nil || heard {
+		return
+	}
+	select {
+	case <-asking:
+	case <-time.After(replyPatience):
+	}
 }
 
 // recall begins to take back what clients were allowed.
