@@ -64,9 +64,10 @@ test-packages:
 	@$(MAKE) --no-print-directory bundle build
 	STRAKE_SOAK=1 STRAKE_SUITE_BIN=$(CURDIR)/bin/strake go test -count=1 -timeout 1h -v -run '^TestPackage' $(MOUNTED)
 
-# The static checks take the processor time that the tests leave idle.
+# The static checks take the processor time that the tests leave idle. That is too little for a download, so the modules come first.
 test:
 	@.ci/install
+	@go mod download
 	@.ci/bundle --check
 	@GOGC=400 $(MAKE) --no-print-directory build
 	@$(MAKE) --no-print-directory -k -j3 run-tests test-kernels-short idle-check

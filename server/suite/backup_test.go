@@ -29,7 +29,13 @@ func (c *cluster) lctlOf(t testing.TB, nodes []string, args ...string) (string, 
 			return nil
 		}))
 	}
-	return launchedOutput(append(all, args...)...)
+	all = append(all, args...)
+	if c.tools == "" {
+		if out, ok := getParamHere(all[2:]); ok {
+			return out, nil
+		}
+	}
+	return launchedOutput(all...)
 }
 
 func (c *cluster) mustLctl(t testing.TB, nodes []string, args ...string) string {

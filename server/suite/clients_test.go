@@ -187,6 +187,9 @@ func (m *mounts) lctlOfAll(t testing.TB, args ...string) (string, error) {
 
 // lctl runs `strake lctl args…`. Without --sock that reaches every process of the host, those of other tests too.
 func (m *mounts) lctl(args ...string) (string, error) {
+	if out, ok := getParamHere(args); ok {
+		return out, nil
+	}
 	bin, err := strakeBinary()
 	if err != nil {
 		return "", err

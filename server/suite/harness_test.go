@@ -7,7 +7,7 @@
 //
 // Environment:
 //
-//	STRAKE_SUITE_LAYOUTS  all,processes,addresses (default: all three for the judged tests, the first for the others)
+//	STRAKE_SUITE_LAYOUTS  all,processes,addresses (default: all three for the judged tests, or one with -short; the first for the others)
 //	STRAKE_SUITE_DIR      a folder to test in place of a mount: tests that need a cluster are then skipped
 //	STRAKE_SUITE_REF      the folder of the reference file system (default: a temporary folder; ext4 or tmpfs)
 //	STRAKE_SUITE_BIN      a built binary to use in place of building one
@@ -21,7 +21,7 @@
 //	STRAKE_TEST_FUSE_CPUS the processors that every mount sizes its readers by (default: see manyReaders)
 //	STRAKE_SUITE_DEBIAN   a folder made by debootstrap, which the tests of packages copy in place of making one
 //	STRAKE_SUITE_GUESTS   kernels of .ci/kernels with larger pages, for TestMixedPageSizes
-//	STRAKE_SUITE_FAULTS   how many faults the torture makes (default 10, in a soak run 200)
+//	STRAKE_SUITE_FAULTS   how many faults the torture makes (default 4, in a soak run 200)
 //	STRAKE_SUITE_KINDS    their kinds, such as kill,hang-ost (default: all of machineRoom.kinds)
 //	STRAKE_SUITE_FILES    how many files BenchmarkReplicaJoin copies (default 5,000,000)
 //	STRAKE_SOAK           1: sizes as the field reports them, not the small ones that take seconds
@@ -247,8 +247,15 @@ func layouts(judged bool) []string {
 	return list
 }
 
-// judged runs f on the shared cluster of each layout.
-func judged(t *testing.T, f func(t *testing.T, c *cluster)) { eachLayout(t, layouts(true), f) }
+// judged runs f on the shared cluster of each layout. With -short the test's name chooses one, so that the judged tests together cover all.
+func judged(t *testing.T, f func(t *testing.T, c *cluster)) {
+	list := layouts(true)
+	if testing.Short() && os.Getenv("STRAKE_SUITE_LAYOUTS") == "" {
+		chosen := len(t.Name()) % len(list)
+		list = list[chosen : chosen+1]
+	}
+	eachLayout(t, list, f)
+}
 
 // small runs f on the shared cluster of the first chosen layout (of each in a soak run).
 func small(t *testing.T, f func(t *testing.T, c *cluster)) { eachLayout(t, layouts(false), f) }

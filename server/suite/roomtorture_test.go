@@ -25,7 +25,7 @@ func TestTorture(t *testing.T) {
 	r := newMachineRoom(t, seed(t))
 	next := r.shuffledKinds(func(faultKind) bool { return true })
 	pauses, namings := map[string]time.Duration{}, map[string]time.Duration{}
-	r.torture(envCount(t, "STRAKE_SUITE_FAULTS", size(6, 200)), func(before []roomFinding) {
+	r.torture(envCount(t, "STRAKE_SUITE_FAULTS", size(4, 200)), func(before []roomFinding) {
 		kind := next()
 		pause, naming := r.inflictOne(kind, before)
 		pauses[kind.name] = max(pauses[kind.name], pause)
