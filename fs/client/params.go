@@ -106,7 +106,7 @@ func (p *params) setAhead(name, text string, most func(l *lov.ReadAhead) int64, 
 func (p *params) cacheText() string {
 	limit, used := p.cache.Limit(), p.cache.Used()
 	return fmt.Sprintf("users: %d\nmax_cached_mb: %d\nused_mb: %d\nunused_mb: %d\nmax_read_ahead_mb: %d\nused_read_ahead_mb: %d",
-		len(p.data.All()), limit/mib, used/mib, max(0, limit-used)/mib, p.limits().Max/mib, p.cache.ReadAhead()/mib)
+		len(p.data.All()), limit/mib, used/mib, max(0, limit-used)/mib, min(p.limits().Max, limit)/mib, p.cache.ReadAhead()/mib)
 }
 
 // setCache sets the cache's limit; Lustre's scripts may write the line "max_cached_mb: N".

@@ -348,14 +348,15 @@ func TestLliteParameters(t *testing.T) {
 	expect("max_read_ahead_mb", "65")
 	expect("max_read_ahead_per_file_mb", "8")
 	expect("statahead_max", "0")
-	must(t, set("max_cached_mb", "32"))
-	expect("max_read_ahead_mb", "32")
 	if text := l.text("max_cached_mb"); !strings.Contains(text, "max_cached_mb: 128\n") {
 		t.Errorf("after the change: %s", text)
 	}
 	if text := l.text("read_ahead_stats"); !strings.Contains(text, "hits ") || strings.HasSuffix(text, "\n") {
 		t.Errorf("read_ahead_stats is %q", text)
 	}
+	must(t, set("max_cached_mb", "32"))
+	expect("max_read_ahead_mb", "32")
+	expect("max_cached_mb", "users: 1\nmax_cached_mb: 32\nused_mb: 0\nunused_mb: 32\nmax_read_ahead_mb: 32\nused_read_ahead_mb: 0")
 }
 
 // TestLliteStats: what programs do in a mount is in its stats file.
