@@ -10,6 +10,10 @@ import (
 // least is the shortest delay that counts as a pause.
 const least = time.Second
 
+// mostInARow bounds the pauses that one excuse covers. A process that has run so often has heard its clients, and one that is late at every
+// call would otherwise never evict a dead client.
+const mostInARow = 8
+
 // Detector takes a long gap between two calls of Excused for a pause. It is safe for concurrent use.
 type Detector struct {
 	period time.Duration
@@ -17,6 +21,7 @@ type Detector struct {
 	mu    sync.Mutex
 	last  time.Time // of the last call; guarded by mu
 	until time.Time // the end of the excuse; guarded by mu
+	count int       // of the pauses since the excuse began; guarded by mu
 }
 
 // NewDetector returns a detector whose owner calls Excused at least once a period from now on.
@@ -32,8 +37,14 @@ func (d *Detector) Excused(now time.Time, timeout time.Duration) bool {
 	if gap > 0 {
 		d.last = now
 	}
-	if end := now.Add(min(gap, timeout)); gap > d.period+least && end.After(d.until) {
-		d.until = end
+	if gap > d.period+least && d.count < mostInARow {
+		d.count++
+		if end := now.Add(min(gap, timeout)); end.After(d.until) {
+			d.until = end
+		}
+	}
+	if !now.Before(d.until) {
+		d.count = 0
 	}
 	return now.Before(d.until)
 }

@@ -5,6 +5,27 @@ import (
 	"time"
 )
 
+// A process whose calls are always late, or every other one, must still look at its deadlines.
+func TestExcusesEnd(t *testing.T) {
+	for _, gaps := range [][]time.Duration{{3 * time.Second}, {3 * time.Second, time.Second}} {
+		now := time.Now()
+		d := NewDetector(now, time.Second)
+		for round := range 3 {
+			calls := 0
+			for excused := true; excused; calls++ {
+				if calls > 100 {
+					t.Fatalf("with gaps of %v the excuse has no end", gaps)
+				}
+				now = now.Add(gaps[calls%len(gaps)])
+				excused = d.Excused(now, time.Minute)
+			}
+			if calls < 8 {
+				t.Errorf("with gaps of %v excuse %d has ended after %d calls", gaps, round, calls)
+			}
+		}
+	}
+}
+
 func TestExcuseFollowsThePause(t *testing.T) {
 	const timeout = 4 * time.Second
 	start := time.Now()
