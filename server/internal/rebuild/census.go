@@ -126,7 +126,8 @@ func (c *census) fits(v *view) bool {
 	defer c.mu.Unlock()
 	if c.degraded > 0 { // Only then does it matter where new copies can go.
 		return c.view.equal(v, func(o ostState) ostState {
-			o.started, o.calm, o.away = time.Time{}, time.Time{}, false
+			o.started, o.calm = time.Time{}, time.Time{}
+			o.away, o.absent = false, false
 			return o
 		})
 	}

@@ -24,6 +24,8 @@ func situationOf(osts string, mirrors int, copies, flags string) situation {
 	for i, word := range strings.Fields(osts) {
 		is := func(state string) bool { return strings.Contains(word, ":"+state) }
 		o := ostState{Location: osp.Location{Domain: word[:1]}, overdue: is("dead"), away: is("dead") || is("down"), full: is("full")}
+		o.absent = o.away
+		o.away = o.away || is("reconnecting")
 		o.up, o.ready, o.open = !o.away, !o.away && !is("old"), !o.full && !is("off") && !is("drain")
 		if is("evicted") || is("restarted") {
 			o.calm = now.Add(time.Second)
@@ -114,6 +116,7 @@ func TestPlan(t *testing.T) {
 		{"rebuild goes on", "a b:dead c", 2, "01i 12i 22y", "", "copy 2 at 2"},
 		{"back during the rebuild", "a b c", 2, "01i 12i 22y", "", "tidy 01i 12i primary 0"},
 		{"replacement down", "a b:dead c:down d", 2, "01i 12i 22y", "", "tidy 01i 12i primary 0"},
+		{"replacement reconnecting", "a b:dead c:reconnecting d", 2, "01i 12i 22y", "", ""},
 		{"at most four copies", "a b:dead c:dead d e", 3, "01i 12i 23i 32y", "", "copy 2 at 3"},
 		{"pool", "a b c:pool", 2, "01i", "", "copy 2 to [2]"},
 		{"one domain", "a a b", 2, "01i 12i", "", "copy 2 to [2]"},
