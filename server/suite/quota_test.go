@@ -84,58 +84,76 @@ func TestManyClientsReachAHardLimit(t *testing.T) {
 	for _, osts := range size([]int{4}, []int{2, 4}) {
 		t.Run(fmt.Sprint(osts), func(t *testing.T) {
 			c := newCluster(t, layoutProcesses, clusterOptions{clients: 4, osts: osts})
-			const hard = 64 << 20
-			c.lfs(t, "setquota", "-u", fmt.Sprint(limited), "-B", "64M", c.mnt)
-			c.open777(t, "d")
-			var wg sync.WaitGroup
-			var mu sync.Mutex
-			accepted := map[string]int{}
-			for i, m := range c.mounts() {
-				for k := range 8 {
-					wg.Go(func() {
-						name := fmt.Sprintf("d/f%d-%d", i, k)
-						n, err := writeAs(t, limited, filepath.Join(m, name), 300_000*(1+k%3), 1<<30)
-						if !errors.Is(err, syscall.EDQUOT) {
-							t.Errorf("%s: %v, want EDQUOT", name, err)
-						}
-						mu.Lock()
-						accepted[name] = n
-						mu.Unlock()
-					})
-				}
-			}
-			wg.Wait()
-			sum := int64(0)
-			for name, n := range accepted {
-				fi, err := os.Stat(filepath.Join(c.mnt, name))
-				must(t, err)
-				if fi.Size() != int64(n) {
-					t.Errorf("%s has %d bytes, %d were accepted", name, fi.Size(), n)
-				}
-				sum += (int64(n) + 4095) &^ 4095
-			}
-			c.sameUsage(t) // An object that begins with a hole may count a block of its host's tables.
-			if bytes, inodes := c.usageOf(t, limited); bytes < sum || bytes > sum+32*4096 || inodes != 32 {
-				t.Errorf("%d bytes and %d inodes are charged for %d bytes in 32 files", bytes, inodes, sum)
-			}
-			if sum > hard || sum < hard-64<<10 {
-				t.Errorf("%d bytes in the files, the limit is %d", sum, hard)
-			}
-			m := c.mounts()
-			if _, err := writeAs(t, limited, filepath.Join(m[1], "d/more"), 1<<20, 1<<20); !errors.Is(err, syscall.EDQUOT) {
-				t.Errorf("a write at the limit: %v", err)
-			}
-			freed := 0
-			for name, n := range accepted {
-				if freed < 4<<20 {
-					must(t, os.Remove(filepath.Join(m[2], name)))
-					freed += n
-				}
-			}
-			if n, err := writeAs(t, limited, filepath.Join(m[1], "d/again"), 1<<20, 4<<20); err != nil {
-				t.Errorf("right after %d bytes were deleted: %d written, %v", freed, n, err)
-			}
+			reachHardLimit(t, c)
 		})
+	}
+}
+
+// A rolling upgrade begins with the MDS, so its quota master works with the OSTs and clients of a release.
+func TestOSTsOfTheBaselineReachAHardLimit(t *testing.T) {
+	old, _ := baselineAt(t, groupBaseline)
+	current, err := strakeBinary()
+	must(t, err)
+	c := newCluster(t, layoutProcesses, clusterOptions{binary: old, clients: 4, osts: 4})
+	c.node(t, "mds").terminate(t)
+	c.switchBinary(current, "mds")
+	c.node(t, "mds").again(t)
+	must(t, c.waitMounted())
+	reachHardLimit(t, c)
+}
+
+// reachHardLimit has eight writers on each mount write until they are refused.
+func reachHardLimit(t *testing.T, c *cluster) {
+	const hard = 64 << 20
+	c.lfs(t, "setquota", "-u", fmt.Sprint(limited), "-B", "64M", c.mnt)
+	c.open777(t, "d")
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	accepted := map[string]int{}
+	for i, m := range c.mounts() {
+		for k := range 8 {
+			wg.Go(func() {
+				name := fmt.Sprintf("d/f%d-%d", i, k)
+				n, err := writeAs(t, limited, filepath.Join(m, name), 300_000*(1+k%3), 1<<30)
+				if !errors.Is(err, syscall.EDQUOT) {
+					t.Errorf("%s: %v, want EDQUOT", name, err)
+				}
+				mu.Lock()
+				accepted[name] = n
+				mu.Unlock()
+			})
+		}
+	}
+	wg.Wait()
+	sum := int64(0)
+	for name, n := range accepted {
+		fi, err := os.Stat(filepath.Join(c.mnt, name))
+		must(t, err)
+		if fi.Size() != int64(n) {
+			t.Errorf("%s has %d bytes, %d were accepted", name, fi.Size(), n)
+		}
+		sum += (int64(n) + 4095) &^ 4095
+	}
+	c.sameUsage(t) // An object that begins with a hole may count a block of its host's tables.
+	if bytes, inodes := c.usageOf(t, limited); bytes < sum || bytes > sum+32*4096 || inodes != 32 {
+		t.Errorf("%d bytes and %d inodes are charged for %d bytes in 32 files", bytes, inodes, sum)
+	}
+	if sum > hard || sum < hard-64<<10 {
+		t.Errorf("%d bytes in the files, the limit is %d", sum, hard)
+	}
+	m := c.mounts()
+	if _, err := writeAs(t, limited, filepath.Join(m[1], "d/more"), 1<<20, 1<<20); !errors.Is(err, syscall.EDQUOT) {
+		t.Errorf("a write at the limit: %v", err)
+	}
+	freed := 0
+	for name, n := range accepted {
+		if freed < 4<<20 {
+			must(t, os.Remove(filepath.Join(m[2], name)))
+			freed += n
+		}
+	}
+	if n, err := writeAs(t, limited, filepath.Join(m[1], "d/again"), 1<<20, 4<<20); err != nil {
+		t.Errorf("right after %d bytes were deleted: %d written, %v", freed, n, err)
 	}
 }
 

@@ -6336,13 +6336,10 @@ type QuotaSlaveRequest struct {
 	// defaults has a bit (1 << kind) for each kind whose ids have a limit where they are not named; it counts with first.
 	Defaults uint32 `protobuf:"varint,7,opt,name=defaults,proto3" json:"defaults,omitempty"`
 	// usage asks for the usage of these ids; count for that of so many ids of kind, from id from on.
-	Usage []*QuotaID `protobuf:"bytes,8,rep,name=usage,proto3" json:"usage,omitempty"`
-	Kind  uint32     `protobuf:"varint,9,opt,name=kind,proto3" json:"kind,omitempty"`
-	From  uint32     `protobuf:"varint,10,opt,name=from,proto3" json:"from,omitempty"`
-	Count uint32     `protobuf:"varint,11,opt,name=count,proto3" json:"count,omitempty"`
-	// after is the serial of the master's last word to this OST about the one id in recall. If that was a reply which the OST has not taken in
-	// yet, the recall waits for it.
-	After         uint64 `protobuf:"varint,12,opt,name=after,proto3" json:"after,omitempty"`
+	Usage         []*QuotaID `protobuf:"bytes,8,rep,name=usage,proto3" json:"usage,omitempty"`
+	Kind          uint32     `protobuf:"varint,9,opt,name=kind,proto3" json:"kind,omitempty"`
+	From          uint32     `protobuf:"varint,10,opt,name=from,proto3" json:"from,omitempty"`
+	Count         uint32     `protobuf:"varint,11,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6450,13 +6447,6 @@ func (x *QuotaSlaveRequest) GetFrom() uint32 {
 func (x *QuotaSlaveRequest) GetCount() uint32 {
 	if x != nil {
 		return x.Count
-	}
-	return 0
-}
-
-func (x *QuotaSlaveRequest) GetAfter() uint64 {
-	if x != nil {
-		return x.After
 	}
 	return 0
 }
@@ -15114,7 +15104,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x05share\x18\x01 \x01(\x04R\x05share\x12\x16\n" +
 	"\x06denied\x18\x02 \x01(\bR\x06denied\x12\x12\n" +
 	"\x04free\x18\x03 \x01(\bR\x04free\x12\x16\n" +
-	"\x06serial\x18\x04 \x01(\x04R\x06serial\"\xf8\x02\n" +
+	"\x06serial\x18\x04 \x01(\x04R\x06serial\"\xe2\x02\n" +
 	"\x11QuotaSlaveRequest\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\x04R\x06serial\x12-\n" +
 	"\x05limit\x18\x02 \x03(\v2\x17.strake.wire.QuotaShareR\x05limit\x12(\n" +
@@ -15127,8 +15117,7 @@ const file_wire_proto_rawDesc = "" +
 	"\x04kind\x18\t \x01(\rR\x04kind\x12\x12\n" +
 	"\x04from\x18\n" +
 	" \x01(\rR\x04from\x12\x14\n" +
-	"\x05count\x18\v \x01(\rR\x05count\x12\x14\n" +
-	"\x05after\x18\f \x01(\x04R\x05after\"-\n" +
+	"\x05count\x18\v \x01(\rR\x05count\"-\n" +
 	"\aQuotaID\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\"\x90\x01\n" +

@@ -125,9 +125,8 @@ const lookEvery = time.Second
 func (m *Master) lookAt(ctx context.Context, e *entry) {
 	now := m.o.Clock()
 	m.each(func(s Slave) {
-		var r wirepb.QuotaSlaveReply
-		if err := s.Quota(ctx, &wirepb.QuotaSlaveRequest{Usage: []*wirepb.QuotaID{e.message()}}, &r); err == nil && len(r.Shares) == 1 {
-			e.uses(s.Number(), clamp(r.Shares[0].Used))
+		if h, err := askShare(ctx, s, &wirepb.QuotaSlaveRequest{Usage: []*wirepb.QuotaID{e.message()}}); err == nil {
+			e.uses(s.Number(), h.used)
 		}
 	})
 	e.mu.Lock()
@@ -161,31 +160,6 @@ func (m *Master) catchUp(ctx context.Context) bool {
 		return false
 	}
 	return true
-}
-
-// recall asks every OST for what it has of an id's limit and does not use. One that does not answer keeps what it has.
-// Precondition: the caller has the entry's turn.
-func (m *Master) recall(ctx context.Context, e *entry) {
-	e.replies.Wait()
-	ctx, cancel := context.WithTimeout(ctx, recallLimit)
-	defer cancel()
-	m.figs.recalls.Inc()
-	now := m.o.Clock()
-	m.each(func(s Slave) {
-		serial := m.nextFor(s)
-		var r wirepb.QuotaSlaveReply
-		q := wirepb.QuotaSlaveRequest{Serial: serial, After: e.serialOf(s.Number()), Recall: []*wirepb.QuotaID{e.message()}}
-		err := s.Quota(ctx, &q, &r)
-		if err != nil || len(r.Shares) != 1 {
-			m.o.Log.Debug("calling shares back", "ost", s.Name(), "id", e.id, "err", err)
-			return
-		}
-		e.told(s.Number(), held{share: clamp(r.Shares[0].Share), used: clamp(r.Shares[0].Used), promised: clamp(r.Shares[0].Promised), serial: serial})
-	})
-	e.mu.Lock()
-	e.looked = now
-	e.known = true // One that was away is asked when it is back: Connected.
-	e.mu.Unlock()
 }
 
 // each calls fn for all OSTs that answer, side by side, and waits.

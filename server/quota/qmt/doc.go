@@ -13,7 +13,7 @@
 // Invariant: an OST hears of a larger share only after its commit.
 //
 // Invariant: no recall overtakes a reply. The recall would void the reply, and OSTs near a limit would do that to each other for ever. So a recall
-// waits here for the commits of grants, and at the OST for the reply that it names.
+// waits for the commit of a grant and until the OST shows it, and spares an OST whose share is used up. OSTs of every release allow that.
 //
 // Invariant: the grace time of a soft limit begins only when the limit is passed for sure.
 //

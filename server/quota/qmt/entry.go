@@ -25,6 +25,8 @@ type held struct {
 	share, used, promised int64
 
 	serial uint64
+	// replied says that the master's last word was a reply, which the OST may not have taken in yet.
+	replied bool
 }
 
 // entry is what the master knows of an id with a limit.
@@ -78,11 +80,19 @@ func (e *entry) told(ost uint32, h held) {
 	}
 }
 
-// serialOf is the serial of the master's last word to an OST.
-func (e *entry) serialOf(ost uint32) uint64 {
+func (e *entry) heldBy(ost uint32) held {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.shares[ost].serial
+	return e.shares[ost]
+}
+
+// usedUp takes in that an OST uses all of its share, so that no part of it is only promised.
+func (e *entry) usedUp(ost uint32, used int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	h := e.shares[ost]
+	h.used, h.promised = used, 0
+	e.shares[ost] = h
 }
 
 // uses takes in what an OST charges the id.
@@ -121,6 +131,7 @@ func (e *entry) grant(ost uint32, p portion, serial uint64) bool {
 	defer e.mu.Unlock()
 	h := e.shares[ost]
 	h.share, h.serial = p.share, serial
+	h.replied = true
 	e.shares[ost] = h
 	changed := e.limits.space != p.limit
 	e.limits.space = p.limit

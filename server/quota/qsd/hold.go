@@ -19,8 +19,7 @@ type hold struct {
 	serial  uint64
 	// recalls counts the callbacks under way: no allowance is given meanwhile.
 	recalls int
-	// asking is closed and set to nil when the open question ends.
-	asking chan struct{}
+	asking  bool
 	// denied is the master's last word to the write that has asked, which is about to come again: there was no more.
 	denied bool
 	// promised bytes are kept for a write that has asked for them, until kept: it may still need another id's.
@@ -116,7 +115,7 @@ func (h *hold) takeBack(n int64) {
 func (h *hold) low(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.asking == nil && now.After(h.quiet) && h.spareLocked() < askAhead
+	return !h.asking && now.After(h.quiet) && h.spareLocked() < askAhead
 }
 
 // question is what to ask the master for, 0 for nothing: one question at a time.
@@ -130,14 +129,14 @@ type question struct {
 func (h *hold) ask(n int64, pre bool) (q question, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.asking != nil || h.recalls > 0 && pre {
+	if h.asking || h.recalls > 0 && pre {
 		return q, false
 	}
 	spare := h.spareLocked()
 	if !pre && spare >= n {
 		return q, false
 	}
-	h.asking = make(chan struct{})
+	h.asking = true
 	used := h.acc.Bytes.Load() + h.pending + h.allowed
 	return question{need: n, share: h.share, used: used, serial: h.serial, pre: pre}, true
 }
@@ -153,7 +152,7 @@ type answer struct {
 func (h *hold) answered(n int64, q question, r answer, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.endQuestionLocked()
+	h.asking = false
 	if r.serial < h.serial {
 		return
 	}
@@ -177,29 +176,7 @@ func (h *hold) answered(n int64, q question, r answer, now time.Time) {
 func (h *hold) unanswered() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.endQuestionLocked()
-}
-
-func (h *hold) endQuestionLocked() {
-	close(h.asking)
-	h.asking = nil
-}
-
-// replyPatience bounds the wait for a reply that the master has sent. If that was lost, the open question is a newer one, which waits for the recall.
-const replyPatience = time.Second
-
-// awaitReply waits until the master's reply with a serial has been taken in.
-func (h *hold) awaitReply(serial uint64) {
-	h.mu.Lock()
-	asking, heard := h.asking, h.serial >= serial
-	h.mu.Unlock()
-	if asking == nil || heard {
-		return
-	}
-	select {
-	case <-asking:
-	case <-time.After(replyPatience):
-	}
+	h.asking = false
 }
 
 // recall begins to take back what clients were allowed.

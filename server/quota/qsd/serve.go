@@ -94,7 +94,6 @@ func (s *Slave) limit(ctx context.Context, m *wirepb.QuotaSlaveRequest, r *wirep
 			return err
 		}
 		h, fresh := s.hold(id, true)
-		h.awaitReply(m.After)
 		b.ids, b.everybody = append(b.ids, id), b.everybody || fresh
 		list = append(list, h)
 	}
