@@ -469,6 +469,27 @@ func TestALimitSetWhileClientsWriteHolds(t *testing.T) {
 }
 
 // Ids without limits of their own have the default ones, new ids too; an id with its own limit of none has none.
+// The OST that was refused last has no share to give back, and must hear of the new limit all the same.
+func TestALimitThatIsSetAgainHolds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSystem(t, 2)
+		defer s.close()
+		user, owner := quota.ID{Kind: quota.User, Num: 7}, quota.Owner{UID: 7}
+		full, empty := s.osts[0].join(), s.osts[1].join()
+		s.limit(user, 0, 1<<20)
+		if err := full.through(owner, 1<<20); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			if err := empty.through(owner, 4096); !errors.Is(err, status.Quota) {
+				t.Fatalf("a write at the limit: %v", err)
+			}
+			s.limit(user, 0, 0)
+			s.limit(user, 0, 1<<20)
+		}
+	})
+}
+
 func TestDefaultLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSystem(t, 2)

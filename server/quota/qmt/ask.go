@@ -101,7 +101,7 @@ func (m *Master) divide(ctx context.Context, e *entry, ost uint32, need int64, p
 			caught = m.arrive(ctx, e)
 		}
 		m.recallPromises(ctx, e.id)
-		m.recall(ctx, e)
+		m.recallForAsk(ctx, e)
 		if err := ctx.Err(); err != nil {
 			return portion{}, err
 		}

@@ -7,13 +7,14 @@
 // Invariant: the shares of all OSTs together are within what the id may use, but for what root writes, what was there or gathered when the
 // limit was set or lowered, and what an owner's change brings.
 //
-// Invariant: "no more" is said only when every OST that answers has been asked for what it does not use, and has heard of all deletions that
+// Invariant: "no more" is said only when every OST that answers has given back what it does not use, and has heard of all deletions that
 // were answered before.
 //
 // Invariant: an OST hears of a larger share only after its commit.
 //
-// Invariant: no recall overtakes a reply. The recall would void the reply, and OSTs near a limit would do that to each other for ever. So a recall
-// waits for the commit of a grant and until the OST shows it, and spares an OST whose share is used up. OSTs of every release allow that.
+// A recall that overtakes a reply voids it, and OSTs near a limit could do that to each other for ever. So a recall on behalf of an OST waits
+// for the commit of each grant and until its OST shows it, and spares an OST that has just been refused and has nothing to give back.
+// That takes only the request for usage, which OSTs of every release serve.
 //
 // Invariant: the grace time of a soft limit begins only when the limit is passed for sure.
 //

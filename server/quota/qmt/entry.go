@@ -25,8 +25,9 @@ type held struct {
 	share, used, promised int64
 
 	serial uint64
-	// replied says that the master's last word was a reply, which the OST may not have taken in yet.
-	replied bool
+	// byReply says that the master's last word to the OST was a reply. refused is the time of that reply if it was a refusal.
+	byReply bool
+	refused time.Time
 }
 
 // entry is what the master knows of an id with a limit.
@@ -131,7 +132,10 @@ func (e *entry) grant(ost uint32, p portion, serial uint64) bool {
 	defer e.mu.Unlock()
 	h := e.shares[ost]
 	h.share, h.serial = p.share, serial
-	h.replied = true
+	h.byReply, h.refused = true, time.Time{}
+	if p.denied {
+		h.refused = time.Now()
+	}
 	e.shares[ost] = h
 	changed := e.limits.space != p.limit
 	e.limits.space = p.limit

@@ -17,14 +17,19 @@ const (
 
 // recall asks every OST for what it has of an id's limit and does not use. One that does not answer keeps what it has.
 // Precondition: the caller has the entry's turn.
-func (m *Master) recall(ctx context.Context, e *entry) {
+func (m *Master) recall(ctx context.Context, e *entry) { m.recallBy(ctx, e, m.recallFrom) }
+
+// recallForAsk is recall on behalf of an OST that asks. Such recalls follow each other closely, so they must not void the replies between them.
+func (m *Master) recallForAsk(ctx context.Context, e *entry) { m.recallBy(ctx, e, m.recallAfterReply) }
+
+func (m *Master) recallBy(ctx context.Context, e *entry, from func(context.Context, *entry, Slave) error) {
 	e.replies.Wait()
 	ctx, cancel := context.WithTimeout(ctx, recallLimit)
 	defer cancel()
 	m.figs.recalls.Inc()
 	now := m.o.Clock()
 	m.each(func(s Slave) {
-		if err := m.recallFrom(ctx, e, s); err != nil {
+		if err := from(ctx, e, s); err != nil {
 			m.o.Log.Debug("calling shares back", "ost", s.Name(), "id", e.id, "err", err)
 		}
 	})
@@ -34,20 +39,26 @@ func (m *Master) recall(ctx context.Context, e *entry) {
 	e.mu.Unlock()
 }
 
-// recallFrom is recall for one OST. An OST ignores a reply that a recall has overtaken. So after a reply the master first reads the OST's
-// usage, which voids nothing, until the granted share shows there. A refusal may leave no such trace, but then the share is used up and
-// needs no recall.
-func (m *Master) recallFrom(ctx context.Context, e *entry, s Slave) error {
-	if granted := e.heldBy(s.Number()); granted.replied {
-		seen, err := awaitShare(ctx, e, s, granted.share)
-		if err != nil {
-			return err
-		}
-		if seen.share == granted.share && seen.used >= seen.share {
-			e.usedUp(s.Number(), seen.used)
-			return nil
-		}
+// recallAfterReply is recallFrom for an OST that may not have taken in the master's last reply, which it would ignore after a recall.
+// The master first reads the OST's usage, which voids nothing, until the share of that reply shows there. A refusal that grants nothing never
+// shows, so an OST that has just been refused is spared while its share is used up: it has nothing to give back.
+func (m *Master) recallAfterReply(ctx context.Context, e *entry, s Slave) error {
+	sent := e.heldBy(s.Number())
+	if !sent.byReply {
+		return m.recallFrom(ctx, e, s)
 	}
+	seen, err := awaitShare(ctx, e, s, sent.share)
+	if err != nil {
+		return err
+	}
+	if time.Since(sent.refused) < replyPatience && seen.share == sent.share && seen.used >= seen.share {
+		e.usedUp(s.Number(), seen.used)
+		return nil
+	}
+	return m.recallFrom(ctx, e, s)
+}
+
+func (m *Master) recallFrom(ctx context.Context, e *entry, s Slave) error {
 	h, err := askShare(ctx, s, &wirepb.QuotaSlaveRequest{Serial: m.nextFor(s), Recall: []*wirepb.QuotaID{e.message()}})
 	if err == nil {
 		e.told(s.Number(), h)
