@@ -10,8 +10,8 @@ import (
 // least is the shortest delay that counts as a pause.
 const least = time.Second
 
-// mostInARow bounds the pauses that one excuse covers. A process that has run so often has heard its clients, and one that is late at every
-// call would otherwise never evict a dead client.
+// mostInARow bounds the short pauses that one excuse covers, or a process that is late at every call would never evict a dead client.
+// Between them the process has run, and has heard its clients.
 const mostInARow = 8
 
 // Detector takes a long gap between two calls of Excused for a pause. It is safe for concurrent use.
@@ -30,6 +30,7 @@ func NewDetector(now time.Time, period time.Duration) *Detector {
 }
 
 // Excused reports whether clients still have time to make up for a pause. They get as long as it has lasted, but at most timeout.
+// After mostInARow pauses within one excuse, only those of half the timeout or more extend it.
 func (d *Detector) Excused(now time.Time, timeout time.Duration) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -37,7 +38,7 @@ func (d *Detector) Excused(now time.Time, timeout time.Duration) bool {
 	if gap > 0 {
 		d.last = now
 	}
-	if gap > d.period+least && d.count < mostInARow {
+	if gap > d.period+least && (d.count < mostInARow || gap >= timeout/2) {
 		d.count++
 		if end := now.Add(min(gap, timeout)); end.After(d.until) {
 			d.until = end

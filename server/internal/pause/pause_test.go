@@ -26,6 +26,18 @@ func TestExcusesEnd(t *testing.T) {
 	}
 }
 
+func TestLongPauseAfterManyShortOnesIsExcused(t *testing.T) {
+	now := time.Now()
+	d := NewDetector(now, time.Second)
+	for range mostInARow {
+		now = now.Add(3 * time.Second)
+		d.Excused(now, time.Minute)
+	}
+	if !d.Excused(now.Add(time.Hour), time.Minute) {
+		t.Error("an hour's pause counts against the clients")
+	}
+}
+
 func TestExcuseFollowsThePause(t *testing.T) {
 	const timeout = 4 * time.Second
 	start := time.Now()
