@@ -127,7 +127,7 @@ func (c *census) fits(v *view) bool {
 	if c.degraded > 0 { // Only then does it matter where new copies can go.
 		return c.view.equal(v, func(o ostState) ostState {
 			o.started, o.calm = time.Time{}, time.Time{}
-			o.away, o.absent = false, false
+			o.away, o.longAway = false, false
 			return o
 		})
 	}

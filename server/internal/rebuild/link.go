@@ -187,9 +187,9 @@ func (l *link) poll() error {
 	return nil
 }
 
-// reconnectTime is how long a half-made replacement waits for its OST. An OST counts as away for a moment at every connect, the first one
-// after a start of the MDT too, and the bytes copied so far must outlast that.
-const reconnectTime = 5 * time.Second
+// replacementPatience is how long a half-made replacement waits for its OST. An OST shows as away for a moment while it connects, also after
+// a start of the MDT, and the bytes copied so far must outlast that.
+const replacementPatience = 10 * time.Second
 
 // state returns the OST's part of a view, and starts or ends l.online.
 func (l *link) state(ctx context.Context, delay time.Duration) ostState {
@@ -206,7 +206,7 @@ func (l *link) state(ctx context.Context, delay time.Duration) ostState {
 	o := ostState{Location: st.Location, up: st.Up, open: st.Active && !st.Full, full: st.Full, started: l.started, calm: l.calm}
 	o.ready = st.Up && st.Mirrors && l.serving == st.Instance
 	o.away = st.Away()
-	o.absent = o.away && time.Since(st.Since) >= reconnectTime
+	o.longAway = o.away && time.Since(st.Since) >= replacementPatience
 	o.deactivated = l.Deactivated()
 	o.overdue = o.away && (l.downtime(st) >= delay || st.Instance == 0 && l.resumed.Load())
 	o.tight = isTight(st.Space)

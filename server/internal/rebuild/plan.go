@@ -164,7 +164,7 @@ func (x situation) surplus(s stripe, m layout.Mirror) []layout.Copy {
 		return nil
 	case slices.ContainsFunc(copies, func(c layout.Copy) bool { return inSync(c) && x.stays(s, c) && x.osts[c.OST].up }):
 		return behind // A move was given up, or the OST has returned.
-	case !slices.ContainsFunc(behind, func(c layout.Copy) bool { return x.stays(s, c) && !x.osts[c.OST].absent }):
+	case !slices.ContainsFunc(behind, func(c layout.Copy) bool { return x.stays(s, c) && !x.osts[c.OST].longAway }):
 		return behind[:1] // The replacement needs a replacement.
 	}
 	return nil

@@ -24,7 +24,7 @@ func situationOf(osts string, mirrors int, copies, flags string) situation {
 	for i, word := range strings.Fields(osts) {
 		is := func(state string) bool { return strings.Contains(word, ":"+state) }
 		o := ostState{Location: osp.Location{Domain: word[:1]}, overdue: is("dead"), away: is("dead") || is("down"), full: is("full")}
-		o.absent = o.away
+		o.longAway = o.away
 		o.away = o.away || is("reconnecting")
 		o.up, o.ready, o.open = !o.away, !o.away && !is("old"), !o.full && !is("off") && !is("drain")
 		if is("evicted") || is("restarted") {

@@ -19,8 +19,8 @@ type ostState struct {
 	deactivated bool // by an administrator
 	// up says that it answers. ready says that it serves the mover too. away says that it is down, and had the time to connect.
 	up, ready, away, overdue bool
-	// absent says that it has been away for longer than reconnectTime.
-	absent bool
+	// longAway says that it has been away for longer than replacementPatience.
+	longAway bool
 	// expected says that it is connecting or in recovery.
 	expected bool
 	// open says that it is active and not full.
