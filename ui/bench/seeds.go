@@ -68,7 +68,7 @@ on share). Each starts its own servers and clients in DIR, an empty folder. They
 Strake and a control, which does the same work the plain way, take turns in short slices on the same processes. Rounds go on until the 95 %
 limits of every ratio are narrow, or the time is over. A ratio holds when it meets its bar and its lower limit is at most 0.02 below that.
 Quota on a mount holds when all ten points together reach 0.98 at their lower limit, and no point's limits are both below 0.98.
-A slice that changes the file system includes the commit of its changes.
+A slice that changes the file system includes the commit of its changes, except where commit on share is compared.
 
 Prints for each experiment the ticket's figures beside ours, the ratios with their limits, whether all of its conditions hold, and a verdict:
 "reproduced" (the control loses, beyond the limits), "no cost found" or "inconclusive".`,

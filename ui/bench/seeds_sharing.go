@@ -25,8 +25,10 @@ func (r *seedRun) sharing(ctx context.Context) error {
 	f, base := r.found, controlOf(r.mds(), "mdt.*.control_no_dependencies")
 	level := lever{r.mds(), "mdt.*.commit_on_sharing", [2]string{"1", "0"}}
 	at := func(c *comparison, arm int, shared bool) spell {
+		// The slices end without a commit. Commit on share costs the commits that operations wait for, which fall into their own slice,
+		// and slices with a commit give too few rounds to resolve its target of 1 %.
 		return spellOf(func() error {
-			return errors.Join(level.set(ctx, arm), r.twoCreate(ctx, shared, func(g gang) error { return r.switchedWrites(ctx, c, base, g) }))
+			return errors.Join(level.set(ctx, arm), r.twoCreate(ctx, shared, func(g gang) error { return r.switched(ctx, c, base, g) }))
 		}, c)
 	}
 	on := f.about(cosEstimate, "creates, COS=1/base")
