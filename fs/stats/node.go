@@ -27,7 +27,7 @@ func (r *Registry) List(pattern string, recursive bool) ([]Node, error) {
 	}
 	at := map[string]int{}
 	var nodes []Node
-	for _, e := range r.snapshot() {
+	for _, e := range r.withPrefix("") {
 		inside := false
 		for end := 0; end < len(e.slashed); {
 			if i := strings.IndexByte(e.slashed[end+1:], '/'); i >= 0 {
@@ -115,16 +115,7 @@ func (r *Registry) hasFigures(path string) bool {
 }
 
 // below returns the entries below a path, by path.
-func (r *Registry) below(path string) []*Entry {
-	all := r.snapshot()
-	prefix := path + "."
-	start, _ := slices.BinarySearchFunc(all, prefix, func(e *Entry, prefix string) int { return strings.Compare(e.Path, prefix) })
-	end := start
-	for end < len(all) && strings.HasPrefix(all[end].Path, prefix) {
-		end++
-	}
-	return all[start:end]
-}
+func (r *Registry) below(path string) []*Entry { return r.withPrefix(path + ".") }
 
 // Set changes the node's parameter as [Entry.Set] does.
 func (n *Node) Set(value string) error {

@@ -66,7 +66,7 @@ func (r *Registry) SetPermanent(settings []Setting, refused func(path string, er
 		s.update(&next)
 	}
 	r.mu.Unlock()
-	for _, e := range r.snapshot() {
+	for _, e := range r.withPrefix("") {
 		if e.Kind == KindParam && e.set != nil {
 			was, had := last.of(e.slashed)
 			r.settle(e, was, had)

@@ -2,12 +2,13 @@ package stats
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/tidwall/btree"
 )
 
 var (
@@ -25,13 +26,12 @@ type Registry struct {
 
 // tree is what a Registry shares with its scopes.
 type tree struct {
-	mu       sync.RWMutex
-	entries  map[string]*Entry  // by path; guarded by mu
-	families map[string]*family // by metric name; guarded by mu
-	sorted   []*Entry           // by path; nil when it must be made again; guarded by mu
-	// base was sorted last, and added has been entered since. base is nil if an entry has gone or been replaced. guarded by mu
-	base, added []*Entry
-	matches     map[string][]*Entry // parts of sorted, by pattern; guarded by mu
+	mu sync.RWMutex
+	// entries are ordered by path. An MDS has some 30 for each OST, so no change may take a pass over all. guarded by mu
+	entries  btree.Map[string, *Entry]
+	changes  uint64              // of entries; guarded by mu
+	matches  map[string][]*Entry // by pattern, since the last change; guarded by mu
+	families map[string]*family  // by metric name; guarded by mu
 
 	permanent  permanent    // its slices are never changed once they are here; guarded by mu
 	selections []*Selection // guarded by mu
@@ -52,7 +52,7 @@ type family struct {
 
 // NewRegistry returns an empty registry.
 func NewRegistry() *Registry {
-	return &Registry{tree: &tree{entries: map[string]*Entry{}, families: map[string]*family{}, began: time.Now()}}
+	return &Registry{tree: &tree{families: map[string]*family{}, began: time.Now()}}
 }
 
 // Counter returns the counter at path, made at the first call. help is one sentence with
@@ -132,23 +132,31 @@ func (r *Registry) enter(e *Entry, labels []Label) *Entry {
 	if r.revoked {
 		return e
 	}
-	if old := r.entries[e.Path]; old != nil {
+	if old, ok := r.entries.Get(e.Path); ok {
 		if old.Kind != e.Kind {
 			panic(fmt.Sprintf("stats: %s is a %v, registered again as a %v", e.Path, old.Kind, e.Kind))
 		}
 		if e.value == nil && e.text == nil {
 			return old
 		}
-		r.leaveFamilyLocked(old)
-		r.unsortLocked()
+		r.removeLocked(old)
 	}
-	r.joinFamilyLocked(e)
-	r.entries[e.Path] = e
-	if r.base != nil {
-		r.added = append(r.added, e)
-	}
-	r.sorted, r.matches = nil, nil
+	r.addLocked(e)
 	return e
+}
+
+func (r *Registry) addLocked(e *Entry) {
+	r.joinFamilyLocked(e)
+	r.entries.Set(e.Path, e)
+	r.changes++
+	r.matches = nil
+}
+
+func (r *Registry) removeLocked(e *Entry) {
+	r.leaveFamilyLocked(e)
+	r.entries.Delete(e.Path)
+	r.changes++
+	r.matches = nil
 }
 
 // metricOf returns the metric's name and its sorted labels.
@@ -257,12 +265,11 @@ func (r *Registry) Unregister(prefix string) {
 	if r.revoked {
 		return
 	}
-	for path, e := range r.entries {
-		if path == prefix || strings.HasPrefix(path, prefix+".") {
-			r.leaveFamilyLocked(e)
-			delete(r.entries, path)
-			r.unsortLocked()
-		}
+	if e, ok := r.entries.Get(prefix); ok {
+		r.removeLocked(e)
+	}
+	for _, e := range r.withPrefixLocked(prefix + ".") {
+		r.removeLocked(e)
 	}
 }
 
@@ -286,13 +293,9 @@ func (r *Registry) Rename(prefix, to string) {
 	if r.revoked {
 		return
 	}
-	for path, e := range r.entries {
-		rest, ok := strings.CutPrefix(path, prefix+".")
-		if !ok {
-			continue
-		}
+	for _, e := range r.withPrefixLocked(prefix + ".") {
 		moved := *e
-		moved.Path = to + "." + rest
+		moved.Path = to + e.Path[len(prefix):]
 		moved.slashed = strings.ReplaceAll(moved.Path, ".", "/")
 		moved.Labels = slices.Clone(e.Labels)
 		for i := range moved.Labels {
@@ -300,18 +303,15 @@ func (r *Registry) Rename(prefix, to string) {
 				moved.Labels[i].Value = is
 			}
 		}
-		if r.entries[moved.Path] != nil {
-			panic(fmt.Sprintf("stats: %s is taken, %s cannot move there", moved.Path, path))
+		if _, taken := r.entries.Get(moved.Path); taken {
+			panic(fmt.Sprintf("stats: %s is taken, %s cannot move there", moved.Path, e.Path))
 		}
-		r.leaveFamilyLocked(e)
-		delete(r.entries, path)
-		r.joinFamilyLocked(&moved)
-		r.entries[moved.Path] = &moved
+		r.removeLocked(e)
+		r.addLocked(&moved)
 		if moved.Kind == KindParam && moved.set != nil {
 			params = append(params, &moved)
 		}
 	}
-	r.unsortLocked()
 }
 
 // Walk calls fn for each path that matches, in the order of paths, until fn returns an
@@ -340,6 +340,7 @@ const patternsKept = 64
 func (r *Registry) matching(pattern string) ([]*Entry, error) {
 	r.mu.RLock()
 	found, ok := r.matches[pattern]
+	changes := r.changes
 	r.mu.RUnlock()
 	if ok {
 		return found, nil
@@ -348,19 +349,14 @@ func (r *Registry) matching(pattern string) ([]*Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, head := r.snapshot(), headOf(pattern)
-	start, _ := slices.BinarySearchFunc(all, head, func(e *Entry, head string) int { return strings.Compare(e.Path, head) })
-	for _, e := range all[start:] {
-		if !strings.HasPrefix(e.Path, head) {
-			break
-		}
+	for _, e := range r.withPrefix(headOf(pattern)) {
 		if p.match(e.slashed) {
 			found = append(found, e)
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(all) > 0 && len(r.sorted) > 0 && &all[0] == &r.sorted[0] { // no entry came or went meanwhile
+	if r.changes == changes {
 		if r.matches == nil || len(r.matches) == patternsKept {
 			r.matches = map[string][]*Entry{}
 		}
@@ -377,47 +373,20 @@ func headOf(pattern string) string {
 	return strings.ReplaceAll(pattern, "/", ".")
 }
 
-// snapshot returns all entries by path. The slice is never changed once it is made.
-func (r *Registry) snapshot() []*Entry {
+// withPrefix returns the entries whose paths begin with prefix, by path.
+func (r *Registry) withPrefix(prefix string) []*Entry {
 	r.mu.RLock()
-	sorted := r.sorted
-	r.mu.RUnlock()
-	if sorted != nil {
-		return sorted
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.sorted != nil {
-		return r.sorted
-	}
-	if r.base == nil {
-		r.added = slices.Collect(maps.Values(r.entries))
-	}
-	r.sorted = mergeEntries(r.base, r.added)
-	r.base = r.sorted
-	r.added = nil
-	return r.sorted
+	defer r.mu.RUnlock()
+	return r.withPrefixLocked(prefix)
 }
 
-// unsortLocked has the next snapshot made from scratch.
-func (r *Registry) unsortLocked() {
-	r.sorted = nil
-	r.matches = nil
-	r.base = nil
-	r.added = nil
-}
-
-// mergeEntries returns a new slice with sorted and added, by path. It sorts added. Sorting everything again would hold up the registry for
-// long on an MDS, which has some 30 entries for each OST.
-func mergeEntries(sorted, added []*Entry) []*Entry {
-	byPath := func(a, b *Entry) int { return strings.Compare(a.Path, b.Path) }
-	slices.SortFunc(added, byPath)
-	out := make([]*Entry, 0, len(sorted)+len(added))
-	for _, e := range added {
-		before, _ := slices.BinarySearchFunc(sorted, e, byPath)
-		out = append(out, sorted[:before]...)
-		out = append(out, e)
-		sorted = sorted[before:]
-	}
-	return append(out, sorted...)
+func (r *Registry) withPrefixLocked(prefix string) (found []*Entry) {
+	r.entries.Ascend(prefix, func(path string, e *Entry) bool {
+		if !strings.HasPrefix(path, prefix) {
+			return false
+		}
+		found = append(found, e)
+		return true
+	})
+	return found
 }

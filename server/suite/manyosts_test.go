@@ -218,8 +218,16 @@ func TestTenThousandOSTs(t *testing.T) {
 		}
 	})
 
+	began = time.Now()
+	mds.terminate(t)
+	t.Logf("the MDS stopped in %v", time.Since(began))
+	began = time.Now()
+	mds.again(t)
+	awaitAll()
+	t.Logf("df shows all OSTs %v after the start of the MDS", time.Since(began))
+	wantFewPolls(t, &osts, count/simulatedPerOSS)
 	client.terminate(t)
-	mds.kill(t) // An MDS of this size does not stop in time: see docs/limits.md.
+	mds.terminate(t)
 }
 
 // wantSmallRestart checks what a client receives from the MGS when an OST reports a new instance.
