@@ -8,7 +8,8 @@ import (
 )
 
 // Each commit writes the whole list of free pages, 8 bytes a page, so after a mass removal every fsync would stay slow. A device therefore compacts
-// itself when the free pages exceed both freeBytesMin and a part of the pages in use. That part bounds how much is copied for each byte freed.
+// itself when the free pages exceed freeBytesMin. So that the copy pays, they must also exceed a part of the pages in use, or their lists must
+// have added up to as many bytes as the copy will write.
 const (
 	freeBytesMin = 128 << 20
 	freePart     = 8
@@ -24,18 +25,22 @@ type freeListWatch struct {
 	failedAt atomic.Int64
 	// longSince is when the list became too long, zero while it is not.
 	longSince time.Time
+	// listBytes is what commits have written of lists since then.
+	listBytes int64
 }
 
 // step reports whether a compaction is due, after a commit that has left so many bytes free and in use.
 func (w *freeListWatch) step(now time.Time, free, used int64, after time.Duration) bool {
-	if free <= max(freeBytesMin, used/freePart) {
-		w.longSince = time.Time{}
+	if free <= freeBytesMin {
+		w.longSince, w.listBytes = time.Time{}, 0
 		return false
 	}
 	if w.longSince.IsZero() {
 		w.longSince = now
 	}
-	return now.Sub(w.longSince) >= after
+	w.listBytes += free / pageBytes * 8
+	pays := free > used/freePart || w.listBytes > used
+	return pays && now.Sub(w.longSince) >= after
 }
 
 // compactIfDue starts a compaction in the background, unless one runs or a backup does.

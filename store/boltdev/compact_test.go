@@ -19,7 +19,7 @@ import (
 	"github.com/strakefs/strake/store/storetest"
 )
 
-func noError(t *testing.T, err error) {
+func noError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ func options(dir string) boltdev.Options {
 }
 
 // mustOpen opens a device that the test closes.
-func mustOpen(t *testing.T, o boltdev.Options) *boltdev.Device {
+func mustOpen(t testing.TB, o boltdev.Options) *boltdev.Device {
 	t.Helper()
 	d, err := boltdev.Open(o)
 	if err != nil {
@@ -37,7 +37,7 @@ func mustOpen(t *testing.T, o boltdev.Options) *boltdev.Device {
 	return d
 }
 
-func mustClose(t *testing.T, d store.Device) {
+func mustClose(t testing.TB, d store.Device) {
 	t.Helper()
 	if err := d.Close(); err != nil {
 		t.Fatal(err)

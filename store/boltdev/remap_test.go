@@ -26,7 +26,7 @@ const (
 func loadKey(load, i int) []byte { return fmt.Appendf(nil, "l%03d.%03d", load, i) }
 
 // commitLoad stores a load whose bytes are all mark, or removes it for 0.
-func commitLoad(t *testing.T, d *boltdev.Device, load int, mark byte) {
+func commitLoad(t testing.TB, d *boltdev.Device, load int, mark byte) {
 	t.Helper()
 	tx, value := d.Begin(env.New()), bytes.Repeat([]byte{mark}, loadBytes)
 	for i := range loadValues {
@@ -131,4 +131,32 @@ func TestLongFreeListIsCompactedAway(t *testing.T) {
 		t.Errorf("the database had %d bytes: %v", result.BeforeBytes, err)
 	}
 	wantLoads(t, d, 1)
+}
+
+// BenchmarkCommitWithFreePages commits one key after a removal of so many MiB, and again when the database is compacted.
+func BenchmarkCommitWithFreePages(b *testing.B) {
+	for _, loads := range []int{0, 8, 64} {
+		o := options(filepath.Join(b.TempDir(), "d"))
+		o.CompactAfter = time.Hour
+		d := mustOpen(b, o)
+		for _, mark := range []byte{1, 0} {
+			for load := range loads {
+				commitLoad(b, d, load, mark)
+			}
+		}
+		commit := func(b *testing.B) {
+			for b.Loop() {
+				tx := d.Begin(env.New())
+				tx.Put(loadTable, []byte("key"), []byte("value"))
+				n, err := d.Publish(tx)
+				noError(b, errors.Join(err, d.WaitCommitted(b.Context(), n)))
+			}
+		}
+		name := fmt.Sprintf("%dMiB", loads*loadValues*loadBytes>>20)
+		b.Run(name, commit)
+		_, err := d.Compact(b.Context(), nil)
+		noError(b, err)
+		b.Run(name+"-compacted", commit)
+		mustClose(b, d)
+	}
 }
