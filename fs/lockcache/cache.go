@@ -114,6 +114,8 @@ type Options struct {
 	Owner  Owner
 	// Prolonging, if set, runs each time that called-back locks are prolonged. It must not wait.
 	Prolonging func()
+	// KeptWaiting, if set, reports whether an overloaded or hung server delays the mount. Called-back locks are then prolonged without a cap.
+	KeptWaiting func() bool
 	// Seed is random, see ldlm.Config.
 	Seed uint64
 	// LockTimeout is the server's: called-back locks in use are prolonged every third of it.

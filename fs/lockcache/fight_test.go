@@ -393,6 +393,28 @@ func TestEvictedClientRecovers(t *testing.T) {
 	}
 }
 
+// The holder pins a called-back lock for longer than both its own cap and the server's allow.
+func TestHolderThatIsKeptWaitingIsNotEvicted(t *testing.T) {
+	const timeout = time.Second
+	c := newCluster(t, timeout)
+	holder := c.join(quiet{}, func(o *lockcache.Options) { o.KeptWaiting = func() bool { return true } })
+	r := &lockcache.Request{Res: inode(5), Mode: ldlm.EX, Bits: ldlm.Update}
+	held, err := holder.Acquire(t.Context(), r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	time.AfterFunc((lockcache.DefaultProlongMax+2)*timeout, func() { holder.Unpin(held.Handle) })
+	other := c.join(quiet{}, nil)
+	granted, err := other.Acquire(t.Context(), r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	other.Unpin(granted.Handle)
+	if n := c.evicted.Load(); n != 0 {
+		t.Errorf("%d evictions", n)
+	}
+}
+
 // TestPinnedWhileWaitingElsewhere has a holder of a called-back lock wait at another target, for longer than the lock
 // timeout of both: nobody is evicted, everybody gets what he wants.
 func TestPinnedWhileWaitingElsewhere(t *testing.T) {

@@ -19,7 +19,7 @@ type called struct {
 
 type calledLock struct {
 	remote      ldlm.Handle
-	first, last time.Duration // called back; prolonged last
+	first, last time.Duration // called back or renewed; prolonged last
 	given       bool          // the cap is reached: no more prolongs
 }
 
@@ -103,6 +103,18 @@ func (k *called) due(now, each, most time.Duration, own []ldlm.Handle, remote []
 	return own, remote, stuck
 }
 
+// renew lets the caps of locks begin anew.
+func (k *called) renew(own []ldlm.Handle, now time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, h := range own {
+		if l, there := k.locks[h]; there {
+			l.first = now
+			k.locks[h] = l
+		}
+	}
+}
+
 // prolong keeps called-back locks alive that are due.
 func (c *Cache) prolong(now time.Duration) {
 	each := c.ns.Limits().LockTimeout / 3
@@ -118,9 +130,13 @@ func (c *Cache) prolong(now time.Duration) {
 	if c.o.Prolonging != nil {
 		c.o.Prolonging()
 	}
+	waiting := c.o.KeptWaiting != nil && c.o.KeptWaiting()
+	if waiting {
+		c.called.renew(own, now)
+	}
 	c.spawn(func() {
 		var reply wirepb.ProlongReply
-		r := rpc.Request{Op: wire.OpProlong, Body: &wirepb.ProlongRequest{Locks: remote}, Reply: &reply}
+		r := rpc.Request{Op: wire.OpProlong, Body: &wirepb.ProlongRequest{Locks: remote, KeptWaiting: waiting}, Reply: &reply}
 		if err := c.do(c.ctx, &r); err != nil {
 			c.log.Debug("called-back locks could not be prolonged", "locks", len(own), "error", err)
 			return

@@ -28,6 +28,8 @@ type LockOptions struct {
 	Seed uint64
 	// Lease is until when the target leaves to this client what it has granted (rpc.Import.LeasedUntil); nil when nobody can say.
 	Lease func() time.Time
+	// KeptWaiting is that of lockcache.Options.
+	KeptWaiting func() bool
 }
 
 // openLocks makes the lock cache.
@@ -38,7 +40,7 @@ func (c *OSC) openLocks(o *LockOptions) {
 	}
 	c.locks = lockcache.New(lockcache.Options{
 		Name: name, Import: c.o.Import, Owner: owner{c}, Seed: o.Seed, Replay: true, NoEarly: true, Lease: o.Lease,
-		Log: c.o.Log, Stats: c.o.Stats,
+		KeptWaiting: o.KeptWaiting, Log: c.o.Log, Stats: c.o.Stats,
 	})
 }
 

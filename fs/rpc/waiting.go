@@ -41,3 +41,15 @@ func (t *table) oldestRequest() string {
 	age := time.Since(t.epoch) - time.Duration(since)
 	return fmt.Sprintf("operation: %v\nwaited_ms: %d", wire.Op(oldest.waitingOp.Load()), age.Milliseconds())
 }
+
+// KeptWaiting reports whether the target is connected, and has left a request unanswered for longer than d. Requests for locks do not count:
+// those wait for other clients.
+func (i *Import) KeptWaiting(d time.Duration) bool {
+	before := int64(time.Since(i.table.epoch) - d)
+	for f := range i.table.all {
+		if at := f.waitingSince.Load(); at != 0 && at < before && wire.Op(f.waitingOp.Load()) != wire.OpEnqueue {
+			return i.State() == StateFull
+		}
+	}
+	return false
+}

@@ -156,7 +156,8 @@ func weaker(m, held ldlm.Mode) bool {
 	return true
 }
 
-// prolongs does PROLONG: each lock gets another timeout from now, up to prolongCap timeouts after the first one.
+// prolongs does PROLONG: each lock gets another timeout from now, up to prolongCap timeouts after the first one. The cap is for a
+// client that is stuck by itself, so it begins anew while an OST keeps the client waiting.
 func (s *Server) prolongs(k *work, cl *Client, c *rpc.Call) error {
 	m := &k.prolong
 	m.ResetVT()
@@ -166,6 +167,9 @@ func (s *Server) prolongs(k *work, cl *Client, c *rpc.Call) error {
 	var err error
 	if k.handles, err = wire.Handles(m.Locks, k.handles[:0]); err != nil {
 		return err
+	}
+	if m.KeptWaiting {
+		cl.unprolong(k.handles)
 	}
 	k.prolR.ResetVT()
 	for _, h := range k.handles {
@@ -212,7 +216,7 @@ func (s *Server) prolongedUntil(cl *Client, h ldlm.Handle) time.Duration {
 	return until
 }
 
-// unprolong forgets the caps of locks that were given back.
+// unprolong forgets the caps of locks.
 func (cl *Client) unprolong(handles []ldlm.Handle) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()

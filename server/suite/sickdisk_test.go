@@ -402,3 +402,32 @@ func TestRoleAllStartsWithoutAnOST(t *testing.T) {
 	c.mustLctl(t, []string{"all"}, "target_start", c.base+"/data/ost1")
 	within(t, startTimeout, "the read that has waited for the OST", func() error { return <-read })
 }
+
+// The holder of a recalled lock cannot flush for longer than a lock may be prolonged otherwise: ten lock timeouts.
+func TestWriterAtAHungDiskIsNotEvicted(t *testing.T) {
+	if !soak() {
+		t.Skip("its lock timeout of 1 s needs a quiet host; set STRAKE_SOAK=1")
+	}
+	disk := newLoopDisk(t, t.TempDir(), 512<<20)
+	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2, ostData: map[int]string{0: filepath.Join(disk.dir, "ost")}})
+	m := &mounts{cluster: c, at: c.dirs()}
+	m.setParam(t, "ldlm.lock_timeout=1")
+	here, there := c.limitedDir(t, "d")
+	data := pattern("hung", 8<<20)
+	must(t, writeAndSync(here+"/f", make([]byte, len(data)))) // It brings grant.
+	f, err := os.OpenFile(here+"/f", os.O_WRONLY, 0)
+	must(t, err)
+	defer f.Close()
+	must(t, disk.ioctl(ioctlFreeze, 0))
+	defer time.AfterFunc(20*time.Second, disk.thaw).Stop()
+	_, err = f.Write(data)
+	must(t, err)
+	within(t, time.Minute, "reading on the other mount", func() error {
+		got, err := os.ReadFile(there + "/f")
+		return errors.Join(err, differ(got, data, 0))
+	})
+	must(t, f.Sync())
+	if n := m.evictions(t); n != 0 {
+		t.Errorf("%d clients are evicted", n)
+	}
+}

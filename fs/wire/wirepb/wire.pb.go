@@ -3871,7 +3871,9 @@ type ProlongRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Locks []uint64               `protobuf:"fixed64,1,rep,packed,name=locks,proto3" json:"locks,omitempty"`
 	// urgent tells an OST that a recall of the MDT may be waiting for the sender's reads and writes, which rate limits are not to delay.
-	Urgent        bool `protobuf:"varint,60,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	Urgent bool `protobuf:"varint,60,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	// kept_waiting says that an overloaded or hung OST delays the sender. The cap on prolonging these locks begins anew.
+	KeptWaiting   bool `protobuf:"varint,61,opt,name=kept_waiting,json=keptWaiting,proto3" json:"kept_waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3916,6 +3918,13 @@ func (x *ProlongRequest) GetLocks() []uint64 {
 func (x *ProlongRequest) GetUrgent() bool {
 	if x != nil {
 		return x.Urgent
+	}
+	return false
+}
+
+func (x *ProlongRequest) GetKeptWaiting() bool {
+	if x != nil {
+		return x.KeptWaiting
 	}
 	return false
 }
@@ -14901,10 +14910,11 @@ const file_wire_proto_rawDesc = "" +
 	"\x05ended\x18\x03 \x03(\x06R\x05ended\x12\x1b\n" +
 	"\tkept_bits\x18\x04 \x03(\rR\bkeptBits\x12\x1d\n" +
 	"\n" +
-	"still_open\x18\x05 \x03(\x04R\tstillOpen\">\n" +
+	"still_open\x18\x05 \x03(\x04R\tstillOpen\"a\n" +
 	"\x0eProlongRequest\x12\x14\n" +
 	"\x05locks\x18\x01 \x03(\x06R\x05locks\x12\x16\n" +
-	"\x06urgent\x18< \x01(\bR\x06urgent\"Y\n" +
+	"\x06urgent\x18< \x01(\bR\x06urgent\x12!\n" +
+	"\fkept_waiting\x18= \x01(\bR\vkeptWaiting\"Y\n" +
 	"\fProlongReply\x12\x18\n" +
 	"\aunknown\x18\x01 \x03(\x06R\aunknown\x12\x10\n" +
 	"\x03slv\x18\x02 \x01(\x04R\x03slv\x12\x1d\n" +

@@ -3181,6 +3181,18 @@ func (m *ProlongRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.KeptWaiting {
+		i--
+		if m.KeptWaiting {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe8
+	}
 	if m.Urgent {
 		i--
 		if m.Urgent {
@@ -17948,6 +17960,9 @@ func (m *ProlongRequest) SizeVT() (n int) {
 	if m.Urgent {
 		n += 3
 	}
+	if m.KeptWaiting {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -30055,6 +30070,26 @@ func (m *ProlongRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Urgent = bool(v != 0)
+		case 61:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeptWaiting", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KeptWaiting = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
