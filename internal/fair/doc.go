@@ -1,5 +1,5 @@
 // Package fair shares a bounded resource: a Queue among the users and jobs that wait for it, a Budget among the targets of a server.
-// A Pacer keeps flows that wait for a rate limit from filling a client's request slots.
+// A Pacer keeps flows that wait for a rate limit from filling a client's request slots. Turns shares a server's processors.
 //
 // # Words
 //

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/strakefs/strake/fs/status"
 	"github.com/strakefs/strake/fs/wire"
 	"github.com/strakefs/strake/fs/wire/wirepb"
+	"github.com/strakefs/strake/internal/fair"
 	"github.com/strakefs/strake/server/internal/heal"
 	"github.com/strakefs/strake/server/internal/mdd"
 	mddlog "github.com/strakefs/strake/server/internal/mdd/changelog"
@@ -204,6 +206,7 @@ type Handler struct {
 	registry    *stats.Registry // o.Stats, or one that nobody reads
 	jobs        *jobstats.Table
 	limiter     *throttle.Limiter
+	turns       *fair.Turns
 	log         *slog.Logger
 	// inspector answers tools.
 	inspector target.Inspector
@@ -342,6 +345,7 @@ func (h *Handler) registerStats() {
 	s, r, base := &h.stats, h.registry, "mdt."+h.o.Name
 	h.jobs = jobstats.New(jobOps())
 	h.limiter = throttle.New(r, base)
+	h.turns = fair.NewTurns(runtime.GOMAXPROCS(0))
 	if h.o.Stats != nil {
 		h.jobs.Register(r, base, "mdt", h.o.Name)
 	}
@@ -405,6 +409,7 @@ func (h *Handler) serveOnce(e *env.Env, x *target.Export, c *rpc.Call) error {
 	}
 	if !errors.Is(err, mdop.ErrShared) {
 		q.countJob()
+		q.noteFlow()
 		return err
 	}
 	c.Reply, c.ReplyBulk = nil, nil

@@ -84,21 +84,10 @@ func senderOf(x *target.Export, m *wirepb.Caller) throttle.Who {
 }
 
 // awaitLimits delays a request while it is over a limit.
-func (h *Handler) awaitLimits(e *env.Env, x *target.Export, c *rpc.Call) error {
+func (h *Handler) awaitLimits(e *env.Env, xs *export, c *rpc.Call, who *throttle.Who) error {
 	q := requestOf(e)
-	xs, _ := x.State.(*export)
-	m := q.req.limitable(c.Header.Op)
-	// A request that starts over after a commit has been charged, and runs in a goroutine that serves others too.
-	if m == nil || xs == nil || xs.locks == nil || !c.MayLimit() || q.sharedWaits > 0 || h.target.Recovering() {
-		return nil
-	}
-	m.ResetVT()
-	if err := c.Decode(m); err != nil || m.GetCaller() == nil {
-		return nil // The operation refuses what does not parse.
-	}
-	who := senderOf(x, m.GetCaller())
 	q.limited = limitedCall{Call: c, env: e, locks: h.ldlm.Namespace(), client: xs.locks.ID()}
-	waited, err := h.limiter.Wait(&q.limited, &who, throttle.Cost{Ops: 1})
+	waited, err := h.limiter.Wait(&q.limited, who, throttle.Cost{Ops: 1})
 	if waited > 0 && len(who.Job) > 0 {
 		h.jobs.Add(who.Job, jobLimitWait, waited.Microseconds(), h.o.Clock())
 	}

@@ -16,10 +16,8 @@ import (
 //
 // The wait for another client's commit is not among the obstacles: it holds no worker (retryShared).
 func (h *Handler) Serve(e *env.Env, x *target.Export, c *rpc.Call) error {
-	if h.limiter.Active() {
-		if err := h.awaitLimits(e, x, c); err != nil {
-			return err
-		}
+	if err := h.admit(e, x, c); err != nil {
+		return err
 	}
 	var tried retries
 	for {
