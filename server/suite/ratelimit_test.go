@@ -114,6 +114,15 @@ func makeDirs(t *testing.T, parent string, n int) {
 	}
 }
 
+// holdsOpsRate checks a limit of 100 requests a second. In a new directory a mkdir is one request, since the mount knows all names there.
+func holdsOpsRate(t *testing.T, parent string) {
+	t.Helper()
+	holdsRate(t, 200, 100, func() {
+		must(t, os.Mkdir(parent+"/new", 0o755))
+		makeDirs(t, parent+"/new", 199)
+	})
+}
+
 func TestRateLimits(t *testing.T) {
 	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2})
 	mgs := []string{c.nodes[0].name}
@@ -155,7 +164,7 @@ func TestRateLimits(t *testing.T) {
 	t.Run("ops", func(t *testing.T) {
 		here, _ := c.limitedDir(t, "ops")
 		c.addLimit(t, "--jobid", fmt.Sprint("*.", limitedUser), "--ops", "100")
-		holdsRate(t, 200, 100, func() { makeDirs(t, here, 200) })
+		holdsOpsRate(t, here)
 		if stats := c.mustLctl(t, mgs, "get_param", "mdt.*.job_stats"); !strings.Contains(stats, "limit_wait") {
 			t.Errorf("no job waits:\n%s", stats)
 		}
@@ -206,6 +215,18 @@ func TestRateLimits(t *testing.T) {
 			t.Errorf("a client was evicted:\n%s", log)
 		}
 	})
+	t.Run("restarts", func(t *testing.T) {
+		c.mustLctl(t, mgs, "set_param", "-P", "ldlm.namespaces.mdt-*.lock_timeout=20")
+		here, _ := c.limitedDir(t, "restarts")
+		c.addLimit(t, "--uid", fmt.Sprint(limitedUser), "--bandwidth", "8M", "--ops", "100")
+		for _, n := range []*node{c.nodes[0], c.server(t, 0)} {
+			n.terminate(t)
+			n.again(t)
+		}
+		must(t, writeAndSync(here+"/recovered", data[:1<<20]))
+		holdsRate(t, 16, 8, func() { must(t, writeAndSync(here+"/f", data)) })
+		holdsOpsRate(t, here)
+	})
 }
 
 // TestRateLimitsWithWriteBack: a job's first batch is charged afterwards, and its later changes are not deferred.
@@ -225,6 +246,23 @@ func TestRateLimitsWithWriteBack(t *testing.T) {
 			must(t, f.Close())
 		}
 	})
+}
+
+// Clients of a release name their job to an OST, but not their user.
+func TestRateLimitsHoldForClientsOfTheBaseline(t *testing.T) {
+	old, _ := baselineAt(t, groupBaseline)
+	c := newCluster(t, layoutProcesses, clusterOptions{clients: 2})
+	c.mustLctl(t, []string{"mds"}, "set_param", "-P", "jobid_var=procname_uid")
+	here, there := c.limitedDir(t, "d")
+	c.node(t, "client").terminate(t)
+	c.switchBinary(old, "client")
+	c.node(t, "client").again(t)
+	must(t, c.waitMounted())
+	c.addLimit(t, "--jobid", fmt.Sprint("*.", limitedUser), "--ops", "100", "--bandwidth", "8M")
+	data := pattern("limited", 16<<20)
+	holdsRate(t, 16, 8, func() { must(t, writeAndSync(here+"/f", data)) })
+	holdsOpsRate(t, here)
+	must(t, differ(readPastCache(t, there+"/f"), data, 0))
 }
 
 // TestRateLimitsFailNoMirror: a write that waits for longer than a disk may hang leaves both copies in sync.

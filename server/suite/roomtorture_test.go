@@ -98,7 +98,8 @@ func (r *machineRoom) logFault(kind faultKind, f roomFault) {
 	r.t.Logf("%s %s of %v", time.Now().Format("15:04:05.000"), kind.name, f.parts)
 }
 
-// torture calls inflict so many times under load, each time on a healthy cluster, and then checks all that is stored.
+// torture calls inflict so many times under load, each time on a healthy cluster, and then checks all that is stored. In every third
+// round the load has a rate limit.
 func (r *machineRoom) torture(rounds int, inflict func(before []roomFinding)) {
 	t := r.t
 	// A page fault of the load that waits for the cluster holds a processor, and would stop this whole process at the next collection.
@@ -111,6 +112,10 @@ func (r *machineRoom) torture(rounds int, inflict func(before []roomFinding)) {
 	for n := 1; n <= rounds && !r.load.failed.Load(); n++ {
 		runtime.GC()
 		t.Logf("round %d, in which %s leads", n, r.leader().name)
+		limited := n%3 == 0
+		if limited {
+			r.ctl(r.leader(), "limit_add", "load", "--uid", "0", "--ops", "50", "--bandwidth", "2M")
+		}
 		r.load.recordHistory(r.rnd, func() {
 			r.load.progress(size[int64](3, 20))
 			r.awaitRedundant()
@@ -118,6 +123,9 @@ func (r *machineRoom) torture(rounds int, inflict func(before []roomFinding)) {
 			findings = r.awaitHealthy()
 			r.awaitRedundant()
 		})
+		if limited {
+			r.ctl(r.leader(), "limit_del", "load") // It fails if the fault has lost the limit.
+		}
 		must(t, r.load.verifyCopies())
 	}
 	stop()
