@@ -61,7 +61,7 @@ var floors = map[string]place{
 	"server/internal/scrub":         {floor: 4, beside: []string{"server/target"}},
 	"server/internal/incarnation":   {floor: 3},
 	"server/internal/ofd":           {floor: 4},
-	"server/internal/spill":         {floor: 0},
+	"internal/spill":                {floor: 0},
 	"server/internal/mdd/record":    {floor: 2},
 	"server/internal/mdd/changelog": {floor: 3},
 	"server/internal/mdd":           {floor: 4},

@@ -82,11 +82,11 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// TestMemoryIsBounded checks 1,024 files and 10,240, in a soak run 100,000 and a million. The heap that stays allocated must not double.
+// TestMemoryIsBounded checks 1,024 files and 10,240, in a soak run 500,000 and 5 million. The heap that stays allocated must not double.
 func TestMemoryIsBounded(t *testing.T) {
 	files := 1024
 	if os.Getenv("STRAKE_SOAK") != "" {
-		files = 100_000
+		files = 500_000
 	}
 	few := heapOfCheck(t, files)
 	many := heapOfCheck(t, 10*files)
@@ -96,25 +96,24 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// heapOfCheck returns the most bytes that a check has had in use in the heap, at some points of each step. It leaves out what opening the
-// databases takes: the journal of the entries, which has a bound of its own.
+// heapOfCheck returns the most bytes that a check has had in use in the heap, at some points of each step.
 func heapOfCheck(t *testing.T, files int) (most int64) {
 	base := t.TempDir()
 	fill(t, base, files)
+	before := heap()
 	set, err := check.Open([]string{base}, false)
 	must(t, err)
-	opened := heap()
 	began := time.Now()
 	sum, err := set.Check(t.Context(), check.Options{
 		Report: func(f check.Finding) { t.Errorf("%+v", f) },
 		Progress: func(_ string, n uint64) {
 			if n >= 1024 && bits.OnesCount64(n) == 1 {
-				most = max(most, heap()-opened)
+				most = max(most, heap()-before)
 			}
 		},
 	})
 	must(t, errors.Join(err, set.Close()))
-	t.Logf("%d files checked in %v, with %d KiB of heap at most beside the %d of the open databases", files, time.Since(began), most>>10, opened>>10)
+	t.Logf("%d files checked in %v, with %d KiB of heap at most", files, time.Since(began), most>>10)
 	if n := uint64(files); sum.Files != n || sum.Inodes != n+2 || sum.Objects != n {
 		t.Errorf("%+v", sum)
 	}

@@ -529,7 +529,7 @@ func FuzzPages(f *testing.F) {
 				last = k
 				return true
 			}}
-			if _, _, err := readRuns(tr); err != nil || w.walk(tr, key) != nil {
+			if _, _, err := readRuns(tr, &new(journalMemory).pieces); err != nil || w.walk(tr, key) != nil {
 				t.Fatal("the walker fails")
 			}
 			c := cursor{tree: tr}

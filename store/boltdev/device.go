@@ -251,6 +251,7 @@ func (d *Device) Close() error {
 		d.objects.close()
 		d.unregister()
 		d.closeErr = errors.Join(err, d.closeFiles(), d.o.dir.Close())
+		d.o.journals.close()
 	})
 	return d.closeErr
 }

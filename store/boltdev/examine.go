@@ -306,7 +306,7 @@ func (x *examined) readTables() error {
 		if len(b.damage) > 0 {
 			x.lose(store.Damage{Table: name, Cause: "the list of lost records is damaged: " + b.damage[0].Cause})
 		}
-		cause, err := t.loadJournal(x.bucket(journalOf(name)))
+		cause, err := t.loadJournal(x.bucket(journalOf(name)), x.o.journals.newMemory())
 		if err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/strakefs/strake/internal/spill"
 	"github.com/strakefs/strake/store"
 )
 
@@ -133,18 +134,49 @@ func (j *journal) store(w *writer, table string, n store.Transno, records []byte
 	return err
 }
 
+// journalMemory holds a journal that has been read, and the backlog that points into it.
+type journalMemory struct {
+	pieces  spill.Array[byte]
+	changes spill.Array[change]
+}
+
+// spilledJournals keeps the journals of a read-only device in temporary files. They would be most of the memory of a check.
+type spilledJournals struct{ all []*journalMemory }
+
+// newMemory returns the memory for one journal, which is in the heap if s is nil.
+func (s *spilledJournals) newMemory() *journalMemory {
+	m := new(journalMemory)
+	if s != nil {
+		m.pieces.Spills, m.changes.Spills = true, true
+		s.all = append(s.all, m)
+	}
+	return m
+}
+
+// close frees the files. Precondition: no reader is left.
+func (s *spilledJournals) close() {
+	if s == nil {
+		return
+	}
+	for _, m := range s.all {
+		m.changes.Close()
+		m.pieces.Close()
+	}
+}
+
 // run is pieces of one segment that follow each other.
 type run struct {
 	n        store.Transno
 	offset   int
+	length   int
 	bytes    []byte
 	afterGap bool // damage lies between this run and the one before
 }
 
-// readRuns reads a journal. The last run has no pieces. cause is empty unless the walk has met damage.
+// readRuns reads a journal into pieces. The last run has no pieces. cause is empty unless the walk has met damage.
 //
 // A piece with one flipped bit is corrected, since it then passes its checksum: its loss would put a large part of the table in doubt.
-func readRuns(t *tree) (runs []run, cause string, err error) {
+func readRuns(t *tree, pieces *spill.Array[byte]) (runs []run, cause string, err error) {
 	gap := false
 	add := func(key, value []byte) bool {
 		if len(key) != 16 {
@@ -152,11 +184,12 @@ func readRuns(t *tree) (runs []run, cause string, err error) {
 			return true
 		}
 		n, offset := store.Transno(binary.BigEndian.Uint64(key)), int(binary.BigEndian.Uint64(key[8:]))
-		if i := len(runs) - 1; i < 0 || runs[i].n != n || runs[i].offset+len(runs[i].bytes) != offset {
+		if i := len(runs) - 1; i < 0 || runs[i].n != n || runs[i].offset+runs[i].length != offset {
 			runs = append(runs, run{n: n, offset: offset, afterGap: gap})
 		}
-		last := &runs[len(runs)-1]
-		last.bytes, gap = append(last.bytes, value...), false
+		pieces.Append(value...)
+		runs[len(runs)-1].length += len(value)
+		gap = false
 		return true
 	}
 	w := walker{record: add, damaged: func(d store.Damage, g *guess) {
@@ -167,6 +200,11 @@ func readRuns(t *tree) (runs []run, cause string, err error) {
 		}
 	}}
 	err = w.walk(t, nil)
+	rest := pieces.Items
+	for i := range runs {
+		n := runs[i].length
+		runs[i].bytes, rest = rest[:n:n], rest[n:]
+	}
 	return append(runs, run{n: math.MaxUint64, afterGap: gap}), cause, err
 }
 
@@ -186,17 +224,17 @@ func (r *run) decode() (changes backlog, cut bool) {
 // loadJournal makes the backlog of a table's journal. Changes that were swept before wait again, which does no harm.
 //
 // If pieces are lost, cause says why, and stale has the keys that their changes may have had. All that is older is void there.
-func (t *table) loadJournal(journal *tree) (cause string, err error) {
-	runs, cause, err := readRuns(journal)
+func (t *table) loadJournal(journal *tree, memory *journalMemory) (cause string, err error) {
+	runs, cause, err := readRuns(journal, &memory.pieces)
 	if err != nil {
 		return "", err
 	}
-	var all backlog
+	loaded := &memory.changes
 	lose := func(from, to []byte, n store.Transno) {
 		cause = cmp.Or(cause, "a piece is missing from the journal of table "+t.table)
 		d := store.Damage{Table: t.table, From: from, To: to, Cause: cause}
 		t.stale = t.stale.merged(d)
-		all = slices.DeleteFunc(all, func(c change) bool { return c.transno() < n && d.Covers(c.key()) })
+		loaded.Items = slices.DeleteFunc(loaded.Items, func(c change) bool { return c.transno() < n && d.Covers(c.key()) })
 	}
 	var from []byte // behind the segment's last change so far
 	for i, r := range runs {
@@ -208,7 +246,8 @@ func (t *table) loadJournal(journal *tree) (cause string, err error) {
 		} else if from = nil; r.afterGap || r.offset != 0 { // Whole segments may be gone.
 			lose(nil, nil, r.n)
 		}
-		if all = append(all, changes...); len(changes) > 0 {
+		loaded.Append(changes...)
+		if len(changes) > 0 {
 			from = after(changes[len(changes)-1].key())
 			t.open(r.n, len(changes), len(r.bytes))
 		}
@@ -216,6 +255,8 @@ func (t *table) loadJournal(journal *tree) (cause string, err error) {
 			lose(from, nil, r.n)
 		}
 	}
+	all := loaded.Items
+	t.backlog = all[:0]
 	slices.SortFunc(all, func(a, b change) int {
 		return cmp.Or(bytes.Compare(a.key(), b.key()), cmp.Compare(a.transno(), b.transno()))
 	})

@@ -71,7 +71,11 @@ func open(o Options) (d *Device, err error) {
 		}
 	}
 	if o.ReadOnly {
-		return start(o)
+		o.journals = new(spilledJournals)
+		if d, err = start(o); err != nil {
+			o.journals.close()
+		}
+		return d, err
 	}
 	fresh, err := isFresh(o.dir)
 	if err != nil {

@@ -76,7 +76,8 @@ type Options struct {
 	// held. For fail points.
 	Hold func() bool
 
-	dir *dataDir // Dir, once it is open
+	dir      *dataDir         // Dir, once it is open
+	journals *spilledJournals // nil unless ReadOnly
 }
 
 func (o Options) withDefaults() Options {

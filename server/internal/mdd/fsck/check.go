@@ -13,9 +13,9 @@ import (
 	"github.com/strakefs/strake/fs/attr"
 	"github.com/strakefs/strake/fs/fid"
 	"github.com/strakefs/strake/fs/layout"
+	"github.com/strakefs/strake/internal/spill"
 	"github.com/strakefs/strake/server/internal/mdd"
 	"github.com/strakefs/strake/server/internal/mdd/record"
-	"github.com/strakefs/strake/server/internal/spill"
 	"github.com/strakefs/strake/server/quota"
 	"github.com/strakefs/strake/store"
 )

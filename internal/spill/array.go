@@ -16,7 +16,8 @@ import (
 // heapBytes is the size up to which an array needs no file.
 const heapBytes = 128 << 10
 
-// Array is a growing array of values that hold no pointers. It belongs to one goroutine. The zero value is empty, and stays on the heap.
+// Array is a growing array of values that the garbage collector need not see: they hold no pointers, or only into what is kept alive elsewhere.
+// It belongs to one goroutine. The zero value is empty, and stays on the heap.
 type Array[T any] struct {
 	// Items and pointers into it are valid until the next Append or Close.
 	Items []T
@@ -28,15 +29,15 @@ type Array[T any] struct {
 	mapped []byte
 }
 
-// Append adds an item.
-func (a *Array[T]) Append(item T) {
-	full := len(a.Items) == cap(a.Items)
-	if a.Spills && full && a.bytes(len(a.Items)) >= heapBytes && a.grow() != nil {
-		items := slices.Clone(a.Items)
+// Append adds items.
+func (a *Array[T]) Append(items ...T) {
+	count := len(a.Items) + len(items)
+	if a.Spills && count > cap(a.Items) && a.bytes(count) > heapBytes && a.grow(count+count/4) != nil {
+		kept := slices.Clone(a.Items)
 		a.Close()
-		*a = Array[T]{Items: items}
+		*a = Array[T]{Items: kept}
 	}
-	a.Items = append(a.Items, item)
+	a.Items = append(a.Items, items...)
 }
 
 func (a *Array[T]) bytes(items int) int {
@@ -44,15 +45,14 @@ func (a *Array[T]) bytes(items int) int {
 	return items * int(unsafe.Sizeof(item))
 }
 
-// grow makes room in the file for a quarter more items. After an error Items is as it was.
-func (a *Array[T]) grow() (err error) {
+// grow makes room in the file for so many items. After an error Items is as it was.
+func (a *Array[T]) grow(room int) (err error) {
 	if a.file == nil {
 		if a.file, err = temporaryFile(); err != nil {
 			return err
 		}
 	}
 	count := len(a.Items)
-	room := count + count/4 + 1
 	fd := int(a.file.Fd())
 	if err := unix.Fallocate(fd, 0, 0, int64(a.bytes(room))); err != nil {
 		return err
