@@ -43,7 +43,7 @@ func (t *table) oldestRequest() string {
 }
 
 // KeptWaiting reports whether the target is connected, and has left a request unanswered for longer than d. Requests for locks do not count:
-// those wait for other clients.
+// those wait only for other clients.
 func (i *Import) KeptWaiting(d time.Duration) bool {
 	before := int64(time.Since(i.table.epoch) - d)
 	for f := range i.table.all {

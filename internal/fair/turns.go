@@ -13,7 +13,7 @@ const (
 	contendedRequests = 4096
 	// A server is overloaded if freeTurns requests go on before it has polled its sockets. It finds that out once in probeEvery requests.
 	probeEvery, freeTurns = 64, 32
-	// batchTurns is how many requests of an overloaded server go on for each poll.
+	// batchTurns is how many requests leave the queue together.
 	batchTurns = 4
 	// stallTime is how long the queue waits while none of the requests that have left it ends. Those are then taken to be blocked, as on a lock.
 	stallTime = time.Millisecond
@@ -22,8 +22,8 @@ const (
 )
 
 // Turns shares a server's processors among flows. Left to itself, an overloaded server has its queue in the sockets, where a user's share
-// grows with the user's requests in flight. So while several flows are active and the server is overloaded, only a few requests go on for each
-// time that the process polls its sockets. The others are read into a Queue meanwhile. A process with an idle processor polls at once, and so
+// grows with the user's requests in flight. So while several flows are active and the server is overloaded, only a few requests go on between two
+// polls of its sockets. The others are read into a Queue meanwhile. A process with an idle processor polls at once, and so
 // delays nobody.
 //
 // It is safe for concurrent use.
@@ -33,8 +33,8 @@ type Turns struct {
 	// last identifies the flow of the latest request, and contended is what remains of contendedRequests.
 	last      atomic.Uint64
 	contended atomic.Int32
-	// granted has an element for each request that has left the queue, until any request is served. It keeps the queue from running empty
-	// while processors are idle for a moment, as when requests wait for the garbage collector.
+	// granted bounds the requests that have left the queue and have not ended: a batch puts batchTurns elements in, and each request that is
+	// served takes one out. It keeps the queue from running empty while processors are idle for a moment, as during a garbage collection.
 	granted chan struct{}
 
 	mu sync.Mutex

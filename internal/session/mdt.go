@@ -85,7 +85,7 @@ func newMDTLink(d dialer, c *wirepb.Config, lease func() time.Time) (*mdtLink, e
 	name := d.statsName(l.name)
 	l.locks = lockcache.New(lockcache.Options{
 		Name: name + "-mdc", Import: l.imp, Owner: &l.owner, Seed: newSeed(), Lease: lease, Log: o.Log, Stats: o.Stats,
-		Prolonging: l.urgeOSTs, KeptWaiting: l.waitsForOSTs,
+		Prolonging: l.urgeOSTs, KeptWaiting: l.keptWaiting,
 	})
 	l.mdc = mdc.New(mdc.Options{Import: l.imp, Locks: l.locks, Log: o.Log, Stats: o.Stats, StatsPrefix: "mdc." + stats.Element(name) + "-mdc."})
 	return l, nil

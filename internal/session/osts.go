@@ -202,7 +202,7 @@ func (s *ostSet) newOST(t *wirepb.Target, addresses []string) (*ost, error) {
 	o.imp.SetConnsPerPeer(connsPerPeer)
 	o.osc = osc.New(osc.Options{
 		Import: o.imp, Index: layout.OSTIndex(t.Index), Name: s.dialer.statsName(o.name), Cache: s.cache,
-		Locks:       &osc.LockOptions{Seed: newSeed(), Lease: o.lease, KeptWaiting: s.keepWaiting},
+		Locks:       &osc.LockOptions{Seed: newSeed(), Lease: o.lease, KeptWaiting: s.keptWaiting},
 		Replayed:    s.replayed,
 		Lost:        func() { s.lost.Add(1) },
 		MaxInFlight: ostInFlight,

@@ -5,10 +5,10 @@ import "time"
 // This file is what a mount does while its OSTs keep it from giving a recalled lock back.
 
 // longWait is the age of a request from which its OST counts as overloaded or hung.
-const longWait = 500 * time.Millisecond
+const longWait = 2 * time.Second
 
-// keepWaiting reports whether any OST of the set is overloaded or hung. A call that waits there may hold locks of all other targets.
-func (s *ostSet) keepWaiting() bool {
+// keptWaiting reports whether any OST of the set has left a request unanswered for longWait. A call that waits there may hold locks of all other targets.
+func (s *ostSet) keptWaiting() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.byIndex {
@@ -19,10 +19,10 @@ func (s *ostSet) keepWaiting() bool {
 	return false
 }
 
-// waitsForOSTs is ostSet.keepWaiting, and false before the mount has OSTs.
-func (l *mdtLink) waitsForOSTs() bool {
+// keptWaiting is ostSet.keptWaiting, and false before the mount has OSTs.
+func (l *mdtLink) keptWaiting() bool {
 	s := l.osts.Load()
-	return s != nil && s.keepWaiting()
+	return s != nil && s.keptWaiting()
 }
 
 // urgeOSTs runs while the MDT has long been waiting for a lock. The calls that use the lock may be waiting for a rate limit at any OST.

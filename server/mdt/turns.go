@@ -41,7 +41,7 @@ func (h *Handler) admit(e *env.Env, x *target.Export, c *rpc.Call) error {
 	return h.turns.Await(c.Context(), flowOf(&who))
 }
 
-// decodeSender reads a request into m for its caller's sake. The operation decodes it again, and refuses what does not parse.
+// decodeSender reads a request into m, to learn its user and job. The operation decodes it again, and refuses what does not parse.
 func decodeSender(x *target.Export, c *rpc.Call, m callerRequest) (who throttle.Who, ok bool) {
 	m.ResetVT()
 	if err := c.Decode(m); err != nil || m.GetCaller() == nil {

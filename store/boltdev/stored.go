@@ -26,7 +26,11 @@ func endFaults(before bool, ok *bool) {
 func (d *Device) get(e *env.Env, s *state, t store.Table, key []byte) ([]byte, error) {
 	tb := &s.tables[t]
 	if i, ok := tb.backlog.search(key); ok {
-		return tb.backlog[i].value(), nil
+		value := tb.backlog[i].value()
+		if d.o.ReadOnly && len(value) > 0 { // Close unmaps this backlog.
+			value = e.Copy(value)
+		}
+		return value, nil
 	}
 	value, there, ok := s.getMapped(e, t, key)
 	if !ok {
