@@ -23,8 +23,11 @@ func newLimitAdd(h *host) *cobra.Command {
 selects together: a file on four OSTs gets four times the bandwidth. Requests above a limit wait, and do not fail. Where several limits
 select a request, all apply.
 
---ops counts metadata requests at the MDT, and reads and writes at an OST. --bandwidth counts the bytes that an OST reads and writes.
---jobid needs jobid_var, and takes the wildcards *, ? and [a-z].`,
+--ops counts metadata requests at the MDT, and reads and writes at an OST. --bandwidth counts the bytes that an OST reads and writes, and
+so not those that small files keep on the MDT. --jobid needs jobid_var, and takes the wildcards *, ? and [a-z].
+
+When another mount needs a file, its cached writes go out at once, and the job then waits for up to 30 s to make up for them. A create or
+removal that waits for --ops keeps its directory locked in the kernel, so other users of that directory on the same mount wait with it.`,
 		Example: "  lctl limit_add backup --uid 1000 --bandwidth 100M\n  lctl limit_add scans --jobid 'find.*' --ops 500",
 	}
 	flags := c.Flags()
