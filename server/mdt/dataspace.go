@@ -33,7 +33,7 @@ const (
 	// thresholdMax bounds the space that is kept for names unless somebody says otherwise: a tenth of the device.
 	thresholdMax = 4 << 30
 	// namesMargin is kept for names besides half of the space. It makes up for the reserve, so that a device of 1 GiB has room for a million.
-	namesMargin = 352 << 20
+	namesMargin = 480 << 20
 	// spaceAge is how old may be what is known of the device's space.
 	spaceAge = 100 * time.Millisecond
 )
@@ -90,7 +90,7 @@ func (h *Handler) short(now attr.Time) bool {
 }
 
 // halfFull reports whether a database has used half of the space that it can have. What others store on its disk does not count as its own.
-func halfFull(database, avail uint64) bool { return avail <= database+min(2*database, namesMargin) }
+func halfFull(database, avail uint64) bool { return avail <= database+min(3*database, namesMargin) }
 
 // namesOnly reports whether new files keep no bytes on the MDT for lack of space. An administrator's threshold replaces the rule of the half.
 func (h *Handler) namesOnly(now attr.Time) bool {

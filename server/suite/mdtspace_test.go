@@ -66,8 +66,12 @@ func TestFileDataLeavesRoomForNames(t *testing.T) {
 	awaitHealth(true)
 	before := statfsOf(t, c.mnt)
 	fillDirectories(t, c.mnt+"/empty", empty, nil)
-	t.Logf("df -i showed %d free before %d empty files, and shows %d", before.Ffree, empty, statfsOf(t, c.mnt).Ffree)
+	after := statfsOf(t, c.mnt)
+	t.Logf("df -i showed %d free before %d empty files, and shows %d", before.Ffree, empty, after.Ffree)
 	if soak() {
+		if taken := int(before.Ffree - after.Ffree); taken > empty*11/10 || taken < empty*8/10 {
+			t.Errorf("%d files have taken the room that df -i showed for %d", empty, taken)
+		}
 		return // Names alone fill more than half now.
 	}
 	lfs := c.toolBinary(t) + " lfs "
