@@ -20,7 +20,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 COPY --from=npm /src/assets/node_modules/ assets/node_modules/
-RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=${VERSION}" -o /strake . \
+RUN CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -funcalign=64 -X main.version=${VERSION}" -o /strake . \
 	&& .ci/tree /strake /out --image \
 	&& mkdir -p /out/usr/share/doc/strake && .ci/licences --texts >/out/usr/share/doc/strake/copyright
 

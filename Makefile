@@ -6,7 +6,8 @@ export PATH := $(PATH):/usr/local/go/bin
 export GOTOOLCHAIN ?= auto
 
 VERSION   := $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
-GOBUILD    = CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X main.version=$(VERSION)"
+# Functions begin at cache lines. Otherwise a change that only moves code can cost a tenth of the rate of reads (docs/bench.md).
+GOBUILD    = CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -funcalign=64 -X main.version=$(VERSION)"
 # The settings of GOBUILD that the build cache goes by: with them every step, and every checkout, shares compiled packages.
 GOENV      = GOGC=400 CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
 # Packages that go through a mount or run for minutes; the race detector would only slow the kernel's clients down.
