@@ -61,7 +61,8 @@ func (p *pass) fetch(from, to hold, ext extent.Extent, file *heal.File) (int, er
 		return int(reply.Fetched), nil
 	}
 	if reply.Unreachable && to.link.avoid(from.OST) {
-		p.h.o.Log.Warn("an OST cannot reach another, or gets its bytes too slowly, so the MDS relays their copies", "target", to.link.Name(), "source", from.link.Name(),
+		p.h.o.Log.Warn("an OST cannot reach another, or gets its bytes too slowly, so the MDS relays their copies",
+			"target", to.link.Name(), "source", from.link.Name(),
 			"err", string(reply.FetchError))
 	}
 	return 0, errNotFetched
