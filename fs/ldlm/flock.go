@@ -125,6 +125,7 @@ func (s *step) flock(res *resource, r *FlockRequest) FlockReply {
 		return FlockReply{Outcome: Denied, Status: status.NoMemory}
 	}
 	l.fillFlock(r)
+	l.stamp = s.now
 	if l.has(markPosix) {
 		res.flock.blockers = t.blockers(&r.Range, res.flock.blockers[:0])
 		if !s.ns.waits.set(l.handle, r.Range.Owner, res.flock.blockers) {

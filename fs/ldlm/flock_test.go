@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -197,6 +198,20 @@ func TestFlockWholeRange(t *testing.T) {
 	table.Clear(&ldlm.FlockRange{Extent: extent.Extent{Start: 10, End: 11}})
 	if r := table.Ranges(); len(r) != 2 || r[1].Extent != (extent.Extent{Start: 11, End: extent.EOF}) {
 		t.Fatal(r)
+	}
+}
+
+func TestFlockWaitsSinceItsRequest(t *testing.T) {
+	ns := ldlm.New(ldlm.Config{})
+	var fx ldlm.Effects
+	r := ldlm.FlockRequest{Res: ldlm.FlockRes(fid.Root), Op: ldlm.FlockExclusive, Wait: true}
+	r.Range.Extent = extent.Extent{End: 1}
+	r.Range.Owner.Client = 1
+	ns.Flock(time.Minute, &r, &fx)
+	r.Range.Owner.Client = 2
+	waiter, _ := ns.Lock(2, ns.Flock(time.Hour, &r, &fx).Handle)
+	if waiter.Since != time.Hour {
+		t.Errorf("it waits since %v", waiter.Since)
 	}
 }
 
