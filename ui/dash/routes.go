@@ -90,7 +90,7 @@ func (s *Server) routes() *echo.Echo {
 		add(http.MethodGet, "/metrics", forReaders, echo.WrapHandler(s.opts.Metrics))
 	}
 	for _, r := range s.api() {
-		add(r.method, "/api/v1"+r.path, r.who, r.handle)
+		add(r.method, "/api/v1"+r.path, r.who, r.checked())
 	}
 	return e
 }
