@@ -223,7 +223,8 @@ func (s *Server) serve(ctx context.Context) error {
 		if len(s.cert.keyPEM) > 0 {
 			s.opts.Log.Info("the dashboard has made its certificate; compare it when the browser asks", "sha256", fingerprint(&s.cert.Certificate))
 		}
-		s.http.TLSConfig = &tls.Config{Certificates: []tls.Certificate{s.cert.Certificate}, MinVersion: tls.VersionTLS13}
+		served := &servedCert{load: s.reloadCert, now: time.Now, log: s.opts.Log, current: s.cert, checkedAt: time.Now()}
+		s.http.TLSConfig = &tls.Config{GetCertificate: served.get, MinVersion: tls.VersionTLS13}
 	}
 	s.wg.Go(func() {
 		serve := func() error { return s.http.Serve(s.listener) }
@@ -247,9 +248,7 @@ func (s *Server) Ready() {
 		s.makeToken()
 		s.secrets.stamp() // That reads them, while the disk works.
 	}
-	if err := s.cert.keep(s.secrets.dir()); err != nil {
-		s.opts.Log.Warn("the dashboard's certificate is not kept: the next start makes another one", "err", err)
-	}
+	s.keepCert(s.cert)
 	s.loadEvents()
 	if s.opts.HistoryPath != "" {
 		h, err := history.Open(s.opts.HistoryPath)

@@ -1,0 +1,82 @@
+package dash
+
+import (
+	"crypto/tls"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+// certCheckEvery is how often a dashboard looks for a renewed certificate.
+const certCheckEvery = 10 * time.Second
+
+// servedCert is the certificate of a running dashboard. It is safe for concurrent use.
+type servedCert struct {
+	// load reads the given files, or renews and keeps the dashboard's own certificate when that is due.
+	load func(current *ownCert) (*ownCert, error)
+	now  func() time.Time
+	log  *slog.Logger
+
+	mu        sync.Mutex
+	current   *ownCert  // guarded by mu
+	checkedAt time.Time // guarded by mu
+	loading   bool      // guarded by mu
+	failure   string    // the last one that was logged; guarded by mu
+}
+
+// get implements tls.Config.GetCertificate. While one handshake loads the files, the others go on, since their disk may hang.
+func (s *servedCert) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if current, due := s.beginLoad(); due {
+		s.endLoad(s.load(current))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return &s.current.Certificate, nil
+}
+
+func (s *servedCert) beginLoad() (current *ownCert, due bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.loading || s.now().Sub(s.checkedAt) < certCheckEvery {
+		return nil, false
+	}
+	s.loading = true
+	return s.current, true
+}
+
+// endLoad keeps the old certificate after an error, as between the writes of a certificate and its key.
+func (s *servedCert) endLoad(next *ownCert, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.loading, s.checkedAt = false, s.now()
+	if err != nil {
+		if err.Error() != s.failure {
+			s.log.Warn("the dashboard goes on with its old certificate", "err", err)
+		}
+		s.failure = err.Error()
+		return
+	}
+	if sum := fingerprint(&next.Certificate); sum != fingerprint(&s.current.Certificate) {
+		s.log.Info("the dashboard has a new certificate", "sha256", sum)
+	}
+	s.current, s.failure = next, ""
+}
+
+// reloadCert is servedCert.load. The dashboard's own certificate is replaced only when it is about to expire, because browsers must be told of each.
+func (s *Server) reloadCert(current *ownCert) (*ownCert, error) {
+	if s.opts.CertFile == "" && time.Until(current.Leaf.NotAfter) > certRenew {
+		return current, nil
+	}
+	next, err := certificate(s.opts.CertFile, s.opts.KeyFile, s.secrets.dir(), certNames(s.names))
+	if err != nil {
+		return nil, err
+	}
+	s.keepCert(next)
+	return next, nil
+}
+
+func (s *Server) keepCert(c *ownCert) {
+	if err := c.keep(s.secrets.dir()); err != nil {
+		s.opts.Log.Warn("the dashboard's certificate is not kept: the next start makes another one", "err", err)
+	}
+}
