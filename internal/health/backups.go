@@ -31,6 +31,12 @@ type BackupReport struct {
 	SinceMs int64 `json:"sinceMs"`
 }
 
+// FollowerBackups is the backups of a replica that does not lead. Each replica follows a schedule of its own.
+type FollowerBackups struct {
+	Replica string
+	Backups
+}
+
 // Replicated reports whether the MDT has more than one replica with a vote.
 func (c *Cluster) Replicated() bool {
 	if c.Group == nil {
@@ -52,9 +58,7 @@ func (c *Cluster) checkBackups(r *BackupReport) []admin.Finding {
 	fresh := c.Now.Sub(time.UnixMilli(r.ElsewhereMs)) < backupOld+time.Duration(r.EverySec)*time.Second
 	switch {
 	case r.Problem != "":
-		f.Severity = admin.Warning
-		f.Title = "could not be backed up: " + phrase.Printable(r.Problem)
-		f.Remedy = "See that the MDS can write to " + phrase.Printable(r.Dir) + ". It tries again within a minute."
+		f = backupFailed("", &r.Backups)
 	case c.Replicated() || fresh:
 		return nil
 	case r.NewestMs > r.ElsewhereMs:
@@ -63,4 +67,18 @@ func (c *Cluster) checkBackups(r *BackupReport) []admin.Finding {
 		f.Title = "has no replica, and its newest backup is " + phrase.Age(c.Now.UnixMilli()-r.NewestMs) + " old"
 	}
 	return []admin.Finding{f}
+}
+
+func checkFollowerBackups(followers []FollowerBackups) (found []admin.Finding) {
+	for _, f := range followers {
+		if f.Problem != "" {
+			found = append(found, backupFailed(" by replica "+phrase.Printable(f.Replica), &f.Backups))
+		}
+	}
+	return found
+}
+
+func backupFailed(byWhom string, b *Backups) admin.Finding {
+	return admin.Warning.Finding("The metadata", "could not be backed up"+byWhom+": "+phrase.Printable(b.Problem),
+		"See that the MDS can write to "+phrase.Printable(b.Dir)+". It tries again within a minute.")
 }

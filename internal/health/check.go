@@ -67,8 +67,9 @@ type Details struct {
 	// Tables are the findings of CheckTable, which each process runs on its own tables.
 	Tables []admin.Finding
 	// Backups is nil while the MDT's process does not report.
-	Backups *BackupReport
-	Quota   []QuotaOwner
+	Backups         *BackupReport
+	FollowerBackups []FollowerBackups
+	Quota           []QuotaOwner
 }
 
 // Report is the JSON of /api/v1/health and of lctl health --json.
@@ -106,6 +107,7 @@ func Check(c *Cluster, d *Details) Report {
 		d.Tables,
 		unreadableReports(c.Processes),
 		c.checkBackups(d.Backups),
+		checkFollowerBackups(d.FollowerBackups),
 		c.quotaHints(d.Quota),
 	)
 	for _, f := range further {

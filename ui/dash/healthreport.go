@@ -27,6 +27,7 @@ func (f *feed) health(now time.Time) health.Report {
 		Backups:     f.backups(now),
 		Quota:       f.quotas.view(f.registry, now).IDs,
 	}
+	d.FollowerBackups = f.followerBackups(now)
 	for i := range o.Targets {
 		d.Deactivated[o.Targets[i].Name] = deactivated(f.registry, o.Targets[i].Name)
 	}

@@ -43,6 +43,16 @@ func (f *feed) backups(now time.Time) *health.BackupReport {
 	return nil
 }
 
+// followerBackups lists the backups of the replicas that do not lead.
+func (f *feed) followerBackups(now time.Time) (all []health.FollowerBackups) {
+	for _, n := range f.everybody(now) {
+		if n.FollowerBackups != nil && n.Group != nil && !n.origin(now).Stale {
+			all = append(all, health.FollowerBackups{Replica: n.Group.Self, Backups: health.Backups(*n.FollowerBackups)})
+		}
+	}
+	return all
+}
+
 // firstStep is something that every new file system needs.
 type firstStep struct {
 	Key   string `json:"key" enum:"oss,client,backup"`

@@ -40,8 +40,8 @@ type Self struct {
 	Group *membership.Status
 	// Redundancy is the state of the files' copies; nil unless Home.
 	Redundancy *redundancy.Status
-	// Backups is nil unless Home.
-	Backups *Backups
+	// Backups is nil unless Home, and FollowerBackups is nil unless this is a replica that is not.
+	Backups, FollowerBackups *Backups
 	// Dirs are the data directories, by target.
 	Dirs map[string]string
 }
@@ -59,6 +59,8 @@ type report struct {
 	Copies  *health.Copies       `json:"copies,omitempty"`
 	Backups *health.BackupReport `json:"backups,omitempty"`
 	Trash   bool                 `json:"trash,omitempty"` // see keepsTrash
+	// FollowerBackups is Backups for a replica that does not lead.
+	FollowerBackups *Backups `json:"followerBackups,omitempty"`
 	// ReplicaDir is the data directory of a follower, which has no target to report it with.
 	ReplicaDir string `json:"replicaDir,omitempty"`
 
@@ -130,6 +132,7 @@ func (r *reporter) make(self *Self, now time.Time) *report {
 	f := r.feed
 	v := &report{Host: self.Host, Roles: self.Roles, Version: self.Version, SinceMs: unixMilli(self.Started), AtMs: now.UnixMilli(), Home: self.Home,
 		Group: self.Group, Backups: f.ownBackups(self), Trash: self.Home && f.keepsTrash(), Series: f.meansSince(r.before.at)}
+	v.FollowerBackups = self.FollowerBackups
 	m := meters{at: now, counts: map[string]float64{}, times: map[string]stats.HistogramSnapshot{}}
 	tree := readTree(f.registry)
 	if self.Group != nil && !self.Home { // A follower has the parameters of its backups, and no MDT.

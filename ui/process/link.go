@@ -110,6 +110,8 @@ func (p *Process) self() (dash.Self, bool) {
 	s := dash.Self{Host: host, FSName: p.cfg.FSName, Version: p.version, Started: p.started, Home: p.cfg.HostMGS && n.HasMDT()}
 	if s.Dirs = n.DataDirs(); s.Home {
 		s.Redundancy, s.Backups = new(n.Redundancy()), backupsOf(n.BackupStatus())
+	} else if p.cfg.HostMGS {
+		s.FollowerBackups = backupsOf(n.BackupStatus())
 	}
 	name := n.FirstTarget()
 	if p.cfg.HostMGS {
